@@ -40,6 +40,14 @@ func (p Point) IsZero() bool { return p.Index == 0 && !p.IsTime() }
 // IsTime reports whether p has a Time or an Ago.
 func (p Point) IsTime() bool { return !p.Time.IsZero() || p.Ago != 0 }
 
+// TimeAt returns the time that p selects if the present is now. It is zero unless p.IsTime.
+func (p Point) TimeAt(now time.Time) time.Time {
+	if p.Ago != 0 {
+		return now.Add(-p.Ago)
+	}
+	return p.Time
+}
+
 // String returns the text that ParsePoint reads, or "" for the zero Point.
 func (p Point) String() string {
 	switch {

@@ -137,10 +137,7 @@ func resolveSince(v request.View, p wire.Point) (uint64, time.Time, error) {
 	if !p.IsTime() {
 		return p.Index, time.Time{}, nil
 	}
-	t := p.Time
-	if p.Ago != 0 {
-		t = time.Now().Add(-p.Ago)
-	}
+	t := p.TimeAt(time.Now())
 	index, err := v.IndexAt(t)
 	if errors.Is(err, mvcc.ErrCompacted) {
 		return 0, t, nil

@@ -142,11 +142,8 @@ func (b *Backend) rewind(ctx context.Context, newest View, p wire.Point) (StateV
 // Resolve returns the index that p selects in the history up to v. It returns an index in p without
 // checking it. The error is mvcc.CompactedError for a time before the history.
 func Resolve(v View, p wire.Point) (uint64, error) {
-	switch {
-	case p.Ago != 0:
-		return v.IndexAt(time.Now().Add(-p.Ago))
-	case !p.Time.IsZero():
-		return v.IndexAt(p.Time)
+	if p.IsTime() {
+		return v.IndexAt(p.TimeAt(time.Now()))
 	}
 	return cmp.Or(p.Index, v.Index()), nil
 }

@@ -82,10 +82,7 @@ func (in *restoreInput) plan(cmd *cobra.Command, k *keyFile, onNode bool) (err e
 		if err != nil || !p.IsTime() {
 			return usage(cmd, "--until %q: give a time with its zone, such as 2026-03-01T14:30:00Z, or an age such as 10m", in.until)
 		}
-		until = p.Time
-		if p.Ago != 0 {
-			until = time.Now().Add(-p.Ago)
-		}
+		until = p.TimeAt(time.Now())
 	}
 	in.store, in.all, _, err = scanSource(cmd, k, in.paths[0])
 	if err != nil {

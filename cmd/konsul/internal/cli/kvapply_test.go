@@ -45,7 +45,7 @@ func TestApplyDiffAndUndo(t *testing.T) {
 	require.Contains(t, applied, shown+"deleted app/gone\n  -1\n1 keys created, 2 updated, 1 deleted")
 	kv(0, source, apply+"--prune --dry-run")
 	require.NotContains(t, kv(0, source, apply), "undo")
-	require.Regexp(t, `deleted app/gone  index \d+  \d{4}.*\n  -1\n4 keys differ`, kv(0, "", "diff app --from "+start))
+	require.Regexp(t, `deleted app/gone  index \d+  \S+\.\d{6}Z\n  -1\n4 keys differ`, kv(0, "", "diff app --from "+start))
 	require.NotContains(t, kv(0, "", "diff --keys-only --json --from "+start), "secret")
 
 	kv(0, "", "put app/later 1")
@@ -56,7 +56,7 @@ func TestApplyDiffAndUndo(t *testing.T) {
 	require.Contains(t, kv(1, "later: 2", apply+"--from "+start), "changed meanwhile, and are kept: app/later")
 	require.Contains(t, kv(0, "", "rollback --prefix app/ --to "+start), "rolled back to index")
 	require.Contains(t, kv(0, "", "diff --from "+start), "0 keys differ")
-	require.Contains(t, kv(1, "", "rollback --prefix app/ --to 24h"), "begins at index")
+	require.Regexp(t, `begins at index \d+ \(\S+\.\d{6}Z\)`, kv(1, "", "rollback --prefix app/ --to 24h"))
 
 	var large strings.Builder
 	for i := range 1025 {

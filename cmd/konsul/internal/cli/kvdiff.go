@@ -3,11 +3,11 @@ package cli
 import (
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire"
 )
 
 func kvDiff(f *kvFlags) *cobra.Command {
@@ -65,7 +65,7 @@ func printDifferences(w io.Writer, all []client.Difference) error {
 			title += "  index " + number(d.Index)
 		}
 		if !d.Time.IsZero() {
-			title += "  " + d.Time.Format(time.RFC3339)
+			title += "  " + wire.FormatTime(d.Time)
 		}
 		if d.Author != "" {
 			title += "  by " + readable([]byte(d.Author))

@@ -6,7 +6,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/client/wire"
 )
 
 func kvHistory(f *kvFlags) *cobra.Command {
@@ -57,12 +56,8 @@ const historyValueLen = 80
 func printHistory(cmd *cobra.Command, h client.History) error {
 	rows := [][]string{{"INDEX", "TIME", "AUTHOR", "CHANGE", "VALUE"}}
 	for _, v := range h.Versions {
-		when := "-"
 		change := "put"
 		value := v.Entry.Value
-		if !v.Time.IsZero() {
-			when = wire.FormatTime(v.Time)
-		}
 		if v.Deleted {
 			change = "delete"
 		}
@@ -70,7 +65,7 @@ func printHistory(cmd *cobra.Command, h client.History) error {
 		if len(value) > historyValueLen {
 			text += fmt.Sprintf("... (%d bytes)", len(value))
 		}
-		rows = append(rows, []string{number(v.Index), when, dash(readable([]byte(v.Author))), change, text})
+		rows = append(rows, []string{number(v.Index), timeCell(v.Time), dash(readable([]byte(v.Author))), change, text})
 	}
 	if err := table(cmd.OutOrStdout(), rows); err != nil || h.Next == 0 {
 		return err

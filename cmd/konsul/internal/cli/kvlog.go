@@ -87,10 +87,6 @@ func printLog(w io.Writer, log client.Log) error {
 const logDescriptionLen = 40
 
 func logRow(e client.LogEntry) []string {
-	when := "-"
-	if !e.Time.IsZero() {
-		when = wire.FormatTime(e.Time)
-	}
 	author := dash(readable([]byte(e.Author)))
 	if description := e.AuthorDescription; description != "" {
 		if runes := []rune(description); len(runes) > logDescriptionLen {
@@ -98,7 +94,7 @@ func logRow(e client.LogEntry) []string {
 		}
 		author += " (" + readable([]byte(description)) + ")"
 	}
-	return []string{number(e.Index), when, author, e.Kind, readable([]byte(e.Key))}
+	return []string{number(e.Index), timeCell(e.Time), author, e.Kind, readable([]byte(e.Key))}
 }
 
 func printLogDiffs(cmd *cobra.Command, c *client.Client, log client.Log) error {
@@ -151,10 +147,7 @@ func printLogNotes(w io.Writer, log client.Log) {
 		fmt.Fprintln(w, "no changes found")
 	}
 	if log.Incomplete {
-		start := number(log.OldestIndex)
-		if !log.OldestTime.IsZero() {
-			start += " (" + wire.FormatTime(log.OldestTime) + ")"
-		}
+		start := indexAndTime(log.OldestIndex, log.OldestTime)
 		fmt.Fprintf(w, "the history is complete after index %s; up to there only the last write of each key is known, and no deletion\n", start)
 	}
 	if log.Next == "" || len(log.Changes) == 0 {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -80,10 +79,7 @@ func rollback(cmd *cobra.Command, c *client.Client, o client.RollbackOptions) (c
 	result, err := c.Changes().Rollback(cmd.Context(), o)
 	switch failed, ok := errors.AsType[*client.Error](err); {
 	case ok && client.IsCompacted(err):
-		oldest := number(failed.OldestIndex)
-		if !failed.OldestTime.IsZero() {
-			oldest += " (" + failed.OldestTime.Format(time.RFC3339) + ")"
-		}
+		oldest := indexAndTime(failed.OldestIndex, failed.OldestTime)
 		text := fmt.Sprintf("kv rollback: the history of %s begins at index %s, after --to %s; another node may have more of it, "+
 			"and `konsul backup restore SOURCE --until TIME` restores all data from backups", failed.Address, oldest, o.To)
 		return result, &ExitError{Code: exitFailed, Err: &explained{text: text, cause: err}}

@@ -8,9 +8,6 @@ import (
 	"github.com/neogan74/konsul/client"
 )
 
-// pointHelp ends the help text of a pointFlag.
-const pointHelp = "this index, time (2026-03-01T09:30:00Z) or age (10m)"
-
 // readFlags are the flags --stale and --at, which select the state that a command reads.
 type readFlags struct {
 	stale bool
