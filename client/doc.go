@@ -89,10 +89,11 @@
 //
 // # Operators
 //
-// The methods of [Client] are those of an application. Tools for operators use four groups:
+// The methods of [Client] are those of an application. Tools for operators use five groups:
 //
 //   - [Client.ACL] manages tokens and policies.
 //   - [Client.Cluster] lists, adds and removes members, and transfers leadership.
-//   - [Client.Backups] saves, restores, exports, imports and rolls back data.
+//   - [Client.Backups] saves, restores, exports and imports data.
+//   - [Client.Changes] lists, compares, applies and rolls back changes of keys.
 //   - [Client.Admin] has the health, profiles, log level and compaction of one node.
 package client
