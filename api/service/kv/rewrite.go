@@ -11,9 +11,11 @@ import (
 	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/internal/request"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -62,7 +64,7 @@ func (l *leftKeys) add(key []byte) {
 	}
 }
 
-// rewrite calls run as a job. The caller must have required the permission for the whole prefix.
+// rewrite calls run as a job. The caller must have required a permission for the prefix.
 func (k *KV) rewrite(ctx context.Context, c *request.Caller, prefix []byte, dryRun bool, run func(*rewriter) error) error {
 	if c.IdempotencyKey != "" {
 		return apierror.BadRequest("this request has no Idempotency-Key, because it can be many writes; it may be repeated with the same from")
@@ -137,6 +139,11 @@ func (w *rewriter) flush() error {
 			w.count(rest...)
 			return err
 		}
+		for _, op := range ops {
+			if err := w.mayWrite(op.Key); err != nil {
+				return err
+			}
+		}
 		txn := &command.Txn{Then: ops}
 		res, err := w.writer.Apply(command.Type_TYPE_TXN, txn)
 		switch {
@@ -166,6 +173,12 @@ func (w *rewriter) mayContinue() error {
 	}
 	v.Close()
 	return cmp.Or(w.job.Err(), request.Recheck(w.c))
+}
+
+// mayWrite returns an error unless the token may write a key now. The permission that an Undo
+// requires at its start does not imply that.
+func (w *rewriter) mayWrite(key []byte) error {
+	return request.Check(w.c, permission.OnNamed(acl.Keys, acl.Write).For(key))
 }
 
 // withoutChanged returns the operations whose conditions still hold, and counts the others.

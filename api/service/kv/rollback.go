@@ -32,10 +32,18 @@ type RollbackOptions struct {
 //
 // The caller needs write permission for every key with the prefix. With hidden keys the result
 // would be a state that never existed.
-func (k *KV) Rollback(ctx context.Context, c *request.Caller, o RollbackOptions) (result wire.RolledBack, err error) {
+func (k *KV) Rollback(ctx context.Context, c *request.Caller, o RollbackOptions) (wire.RolledBack, error) {
 	if err := cmp.Or(o.check(), request.Require(c, permission.OnAll(acl.Keys, acl.Write).For(o.Prefix))); err != nil {
-		return result, err
+		return wire.RolledBack{}, err
 	}
+	return k.runRollback(ctx, c, o, rollBack)
+}
+
+// rollbackFunc adds the writes that lead from one state to an earlier one.
+type rollbackFunc func(w *rewriter, prefix []byte, from, to request.View) error
+
+// runRollback opens the two states, which pin the history meanwhile, and applies the writes of add.
+func (k *KV) runRollback(ctx context.Context, c *request.Caller, o RollbackOptions, add rollbackFunc) (result wire.RolledBack, err error) {
 	err = k.rewrite(ctx, c, o.Prefix, o.DryRun, func(w *rewriter) error {
 		to, from, err := openPair(ctx, c, request.ReadOptions{}, o.To, o.From)
 		if err != nil {
@@ -43,7 +51,15 @@ func (k *KV) Rollback(ctx context.Context, c *request.Caller, o RollbackOptions)
 		}
 		defer to.Close()
 		defer from.Close()
-		if err := rollBack(w, o.Prefix, from, to); err != nil {
+		if to.Index() > from.Index() {
+			return apierror.BadRequest("cannot roll back from index %d to the later index %d", from.Index(), to.Index())
+		}
+		w.from = from.Index()
+		defer w.keepHistory(to.Index())
+		if err := add(w, o.Prefix, from, to); err != nil {
+			return err
+		}
+		if err := w.flush(); err != nil {
 			return err
 		}
 		result = wire.RolledBack{
@@ -64,38 +80,34 @@ func (o *RollbackOptions) check() error {
 	return apierror.CheckPrefix("prefix", o.Prefix)
 }
 
-// rollBack writes the differences between two views, which pin the history meanwhile.
+// rollBack is the rollbackFunc for all keys with the prefix.
 func rollBack(w *rewriter, prefix []byte, from, to request.View) error {
-	if to.Index() > from.Index() {
-		return apierror.BadRequest("cannot roll back from index %d to the later index %d", from.Index(), to.Index())
-	}
-	w.from = from.Index()
-	defer w.keepHistory(to.Index())
 	states := comparison{storedKeys{from, prefix}, storedKeys{to, prefix}}
-	err := states.each(w.job, nil, func(key []byte, untouched bool) error {
+	return states.each(w.job, nil, func(key []byte, untouched bool) error {
 		if untouched {
 			w.unchanged++
 			return nil
 		}
-		d, err := states.read(key)
-		if err != nil || !w.needsWrite(d) {
-			return err
-		}
-		ephemeral, err := isEphemeral(to, d.After)
-		if err != nil {
-			return err
-		}
-		deadline := d.After.GetDeadline()
-		if ephemeral || (deadline != 0 && deadline <= w.node.ClusterTime()) {
-			w.skipped.add(key)
-			return nil
-		}
-		return w.add(d)
+		return rollBackKey(w, key, from, to)
 	})
+}
+
+// rollBackKey adds the write for one key, or counts why it has none.
+func rollBackKey(w *rewriter, key []byte, from, to request.View) error {
+	d, err := comparison{storedKeys{view: from}, storedKeys{view: to}}.read(key)
+	if err != nil || !w.needsWrite(d) {
+		return err
+	}
+	ephemeral, err := isEphemeral(to, d.After)
 	if err != nil {
 		return err
 	}
-	return w.flush()
+	deadline := d.After.GetDeadline()
+	if ephemeral || (deadline != 0 && deadline <= w.node.ClusterTime()) {
+		w.skipped.add(key)
+		return nil
+	}
+	return w.add(d)
 }
 
 // isEphemeral reports whether a record of v was to end with its session. Without the session it
