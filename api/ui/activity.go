@@ -2,19 +2,19 @@ package ui
 
 import (
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/service/kv"
-	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// A page of Activity names at most activityKeys keys, and keysPerChange of one change.
+// Bounds of a page of Activity.
 const (
-	activityKeys  = 50
+	activityKeys  = 50 // in all changes
 	keysPerChange = 5
+	changesPerKey = 3 // by one author, so that a busy key does not displace all others
 )
 
 // change is the effect of one log entry on the keys that the viewer may read.
@@ -29,8 +29,10 @@ type change struct {
 	Prefix string
 	// InHistory is set if this node has the state before the change.
 	InHistory bool
-	// Undoable is set if the viewer can undo the change.
+	// Undoable is set if the viewer can undo the change, as far as Keys shows.
 	Undoable bool
+	// Folded counts the earlier changes of the same key by the same author that the page omits.
+	Folded int
 }
 
 // changedKey is one key of a change. Only the page of a change sets Diff and Undo.
@@ -59,9 +61,9 @@ func changesOf(c *call, log kv.Log) (all []change) {
 		}
 	}
 	for i, ch := range all {
-		allowed := c.Caller().Allows(permission.OnAll(acl.Keys, acl.Write).For([]byte(ch.Prefix)))
+		refused := slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return !mayWrite(c, k.Name) })
 		// A rollback does not bring back a key whose TTL has ended.
-		all[i].Undoable = allowed && ch.InHistory && !ch.By.Expiry
+		all[i].Undoable = !refused && ch.InHistory && !ch.By.Expiry
 	}
 	return all
 }
@@ -83,21 +85,21 @@ func activityPage(c *call) error {
 	case idle:
 		return c.Send(http.StatusNoContent, api.Text, nil)
 	}
-	o := kv.LogOptions{Prefix: []byte(prefix), After: c.get("after"), Limit: activityKeys, PerIndex: keysPerChange}
-	log, err := c.ui.svc.KV.Log(c.Context(), c.Caller(), c.readOptions(), o)
+	list, err := readActivity(c, prefix, activityKeys)
+	if err == nil && list.omits && list.next != "" {
+		list, err = readActivity(c, prefix, kv.MaxLogLimit) // to fill the page
+	}
 	if err != nil {
 		return err
 	}
-	changes := changesOf(c, log)
-	d := data{"Prefix": prefix, "Live": c.at == 0 && o.After == ""}
-	if log.Next != "" {
-		last := len(changes) - 1
-		// A change that the end of the page has cut moves to the next page.
-		if last > 0 && log.Next != kv.LogCursor(changes[last].Index, nil) {
-			last--
-		}
-		changes = changes[:last+1]
-		d["Older"] = link("/ui/activity", "prefix", quote(prefix), "at", c.at, "after", kv.LogCursor(changes[last].Index, nil))
+	changes := list.changes
+	var at any = c.at
+	if !c.until.IsZero() {
+		at = c.until.UTC().Format(time.RFC3339Nano)
+	}
+	d := data{"Prefix": prefix, "AsOf": at, "Until": c.until, "Live": c.at == 0 && c.until.IsZero() && c.get("after") == ""}
+	if list.next != "" {
+		d["Older"] = link("/ui/activity", "prefix", quote(prefix), "at", at, "after", list.next)
 	}
 	// An age below a minute has seconds, so such a page is out of date even without a new change.
 	if !c.stale && (len(changes) == 0 || time.Since(changes[0].Time) > time.Minute) {
@@ -106,6 +108,71 @@ func activityPage(c *call) error {
 	}
 	d["Changes"] = changes
 	return c.page("activity", "Activity", d)
+}
+
+// activity is a page of changes.
+type activity struct {
+	changes []change
+	// next is the cursor of the next page; empty = this page is the last.
+	next string
+	// omits is set if changes were folded, or were later than call.until.
+	omits bool
+}
+
+// readActivity makes a page from up to limit entries of the log.
+func readActivity(c *call, prefix string, limit int) (activity, error) {
+	o := kv.LogOptions{Prefix: []byte(prefix), After: c.get("after"), Limit: limit, PerIndex: keysPerChange}
+	if o.After == "" && !c.until.IsZero() {
+		oldest, _, err := c.ui.svc.KV.HistoryStart()
+		if err != nil {
+			return activity{}, err
+		}
+		o.After = kv.LogCursor(oldest, nil) // the history has only later changes
+	}
+	log, err := c.ui.svc.KV.Log(c.Context(), c.Caller(), c.readOptions(), o)
+	if err != nil {
+		return activity{}, err
+	}
+	all := changesOf(c, log)
+	// A change that the limit has cut moves to the next page.
+	if last := len(all) - 1; last > 0 && log.Next != "" && log.Next != kv.LogCursor(all[last].Index, nil) {
+		all = all[:last]
+	}
+	changes, used := condense(all, prefix, c.until)
+	list := activity{changes: changes, omits: len(changes) < used}
+	if used < len(all) || log.Next != "" {
+		list.next = kv.LogCursor(all[used-1].Index, nil)
+	}
+	return list, nil
+}
+
+// condense fills a page from the first used changes. It omits those after until, unless that is
+// zero, and folds the changes of busy keys, except for the key that equals the filter.
+func condense(all []change, filter string, until time.Time) (page []change, used int) {
+	type series struct {
+		key string
+		by  author
+	}
+	rows := map[series][]int{} // positions in page
+	keys := 0
+	for i, ch := range all {
+		s := series{ch.Keys[0].Name, ch.By}
+		mayFold := ch.Total() == 1 && s.key != filter
+		switch {
+		case !until.IsZero() && ch.Time.After(until):
+		case mayFold && len(rows[s]) == changesPerKey:
+			page[rows[s][changesPerKey-1]].Folded++
+		case keys+len(ch.Keys) > activityKeys:
+			return page, i
+		default:
+			if mayFold {
+				rows[s] = append(rows[s], len(page))
+			}
+			page = append(page, ch)
+			keys += len(ch.Keys)
+		}
+	}
+	return page, len(all)
 }
 
 // isIdle reports whether the request refreshes a page that is still current: no key with the prefix

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -215,4 +216,80 @@ func TestAsOfTakesAnIndexATimeOrAnAge(t *testing.T) {
 	require.Equal(t, 410, tooEarly.Status)
 	require.Contains(t, string(tooEarly.Body), formatTime(then))
 	require.Equal(t, 400, s.Get("/ui/keys?at=yesterday").Status)
+}
+
+func TestActivityAsOfATimeBeforeTheHistoryHasTheLastWrites(t *testing.T) {
+	s, l, _ := serve(t, apitest.Config{})
+	l.Wall = func() time.Time { return time.Now().Add(-3 * time.Hour) }
+	setKeys(s, "", "v", "the-cause")
+	l.Wall = time.Now
+	for i := range activityKeys + 2 {
+		setKeys(s, "", "v", fmt.Sprint("afterwards", i))
+	}
+	dropHistory(t, l)
+	for _, at := range []string{"1h", time.Now().Add(-time.Hour).UTC().Format(time.RFC3339)} {
+		page := source(s, "/ui/activity?at="+at)
+		require.Regexp(t, `(?s)incomplete.*name="at"[^>]*value="20.*the-cause`, page)
+		require.NotRegexp(t, `afterwards|id="live"`, page)
+	}
+}
+
+func TestABusyKeyDoesNotDisplaceOtherChanges(t *testing.T) {
+	s, _, _ := serve(t, apitest.Config{})
+	for i := range activityKeys {
+		setKeys(s, "", "v", fmt.Sprint("quiet", i))
+	}
+	for range activityKeys + changesPerKey {
+		setKeys(s, "", "v", "busy")
+	}
+	page := source(s, "/ui/activity")
+	require.Equal(t, changesPerKey, strings.Count(page, "<bdi>busy"))
+	older := source(s, submatch(`href="([^"]+)">Older changes`, page))
+	require.Equal(t, activityKeys, strings.Count(page+older, "<bdi>quiet"))
+	folded := source(s, submatch(`href="([^"]+)">and 50 earlier`, page))
+	require.Equal(t, activityKeys, strings.Count(folded, "<bdi>busy"))
+}
+
+func TestUndoNeedsPermissionOnlyForTheKeysThatItShows(t *testing.T) {
+	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true}})
+	admin, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)
+	secret, _ := l.Token(t, `{"keys":{"app/":"write","app/hidden":"deny","exact":"write","listed":"list","web/":"write","zone":"read"}}`, 0)
+	cookie := cookieFor(t, s, secret)
+	for _, test := range []struct{ undone, kept []string }{
+		{undone: []string{"app/a", "web/a"}, kept: []string{"app/hidden", "listed"}},
+		{undone: []string{"exact"}, kept: []string{"exactly"}},
+	} {
+		index := setKeys(s, admin, "v", slices.Concat(test.undone, test.kept)...)
+		page := source(s, changeURL(index), "Cookie", cookie)
+		require.NotContains(t, page, "konsul kv rollback", "the token may not run it")
+		result := post(s, undoTarget(page), "", "Cookie", cookie).Want(200)
+		require.Contains(t, string(result.Body), fmt.Sprint("is undone. Keys changed back: ", len(test.undone)))
+		for _, key := range test.undone {
+			s.Get("/kv/"+key, "X-Konsul-Token", admin).Want(404)
+		}
+		for _, key := range test.kept {
+			s.Get("/kv/"+key, "X-Konsul-Token", admin).Want(200)
+		}
+	}
+
+	// The read-only key would be in the last of several transactions.
+	for i := range 3 {
+		setKeys(s, admin, strings.Repeat("v", 512<<10), fmt.Sprint("app/large", i))
+	}
+	setKeys(s, admin, "v", "zone")
+	index := setKeys(s, admin, "bad", "app/large0", "app/large1", "app/large2", "zone")
+	require.Empty(t, undoTarget(source(s, changeURL(index), "Cookie", cookie)))
+	require.Equal(t, 403, post(s, fmt.Sprint("/activity/undo?index=", index), "", "Cookie", cookie).Status)
+	require.Equal(t, index, l.Published())
+}
+
+func TestTheDiffOfALargeBinaryValueBeginsAtTheChange(t *testing.T) {
+	before := make([]byte, 512<<10)
+	after := slices.Clone(before)
+	after[100_000] = 0xff
+	lines := diff(before, after)
+	require.Equal(t, "note", lines[0].Kind)
+	require.Contains(t, lines, line{"ins", "ff" + strings.Repeat(" 00", hexWidth-1)})
+	require.Contains(t, lines[len(lines)-1].Text, "not compared")
+	require.Less(t, testing.AllocsPerRun(1, func() { diff(before, after) }), 10_000.0)
 }

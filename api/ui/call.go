@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"time"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/service"
@@ -28,6 +29,7 @@ type call struct {
 	ui     *Console
 	params url.Values // of the query and the form
 	at     uint64     // the index to show; 0 = the newest
+	until  time.Time  // replaces at in Activity, if the time is before the history
 	stale  bool
 }
 
@@ -35,8 +37,7 @@ func (u *Console) with(serve func(*call) error) func(*api.Request) error {
 	return func(r *api.Request) (err error) {
 		protect(r.Header())
 		c := &call{Request: r, ui: u, params: r.HTTP().URL.Query(), stale: u.stale(r.HTTP())}
-		c.at, err = c.selectedIndex()
-		if err != nil {
+		if err := c.selectState(); err != nil {
 			return c.explainCompacted(err)
 		}
 		if r.HTTP().Method == http.MethodPost {

@@ -14,8 +14,10 @@ import (
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/kv"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // changeKeys is the number of keys on the page of a change. Each can have a diff.
@@ -60,7 +62,7 @@ func changePage(c *call) error {
 	}
 	d := data{"Change": ch, "Values": values, "After": o.After}
 	if isFirstPage {
-		d["Command"] = ch.undoCommand()
+		d["Command"] = ch.undoCommand(c)
 		d["HasEffect"] = ch.More > 0 || slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return k.Undo.Writes })
 	}
 	if ch.More > 0 || log.Next != "" {
@@ -141,8 +143,12 @@ func sameContent(a, b *record.KV) bool {
 	return bytes.Equal(a.Value, b.Value) && a.Flags == b.Flags && (a.Deadline == 0) == (b.Deadline == 0)
 }
 
-// undoCommand returns the command line that is equivalent to undoChange.
-func (ch change) undoCommand() string {
+// undoCommand returns the command line that is equivalent to undoChange; "" if the token may not
+// roll back the whole prefix.
+func (ch change) undoCommand(c *call) string {
+	if !c.Caller().Allows(permission.OnAll(acl.Keys, acl.Write).For([]byte(ch.Prefix))) {
+		return ""
+	}
 	if strings.Contains(ch.Prefix, "\x00") { // a shell would cut the prefix there
 		return "POST " + link("/rollback", "prefix", ch.Prefix, "to", ch.Index-1, "from", ch.Index)
 	}
@@ -156,8 +162,7 @@ func undoChange(c *call) error {
 	if err != nil {
 		return err
 	}
-	o := kv.RollbackOptions{Prefix: []byte(c.get("prefix")), To: wire.Point{Index: index - 1}, From: wire.Point{Index: index}}
-	result, err := c.ui.svc.KV.Rollback(c.Context(), c.Caller(), o)
+	result, err := c.ui.svc.KV.Undo(c.Context(), c.Caller(), []byte(c.get("prefix")), index)
 	if err != nil {
 		return err
 	}

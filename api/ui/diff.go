@@ -27,6 +27,9 @@ func diff(before, after []byte) []line {
 	if formatOf(before) == "hex" {
 		format = "hex"
 	}
+	if format == "hex" {
+		before, after = hexWindow(before, after)
+	}
 	a := wrap(encode(before, format))
 	b := wrap(encode(after, format))
 	from := diffStart(a, b)
@@ -40,6 +43,15 @@ func diff(before, after []byte) []line {
 		lines = append(lines, line{"note", "… The rest is not compared."})
 	}
 	return lines
+}
+
+// hexWindow cuts two values to the lines that their diff shows, because encoding is slow. It keeps
+// another line at each end, from which diff can tell that there are more.
+func hexWindow(a, b []byte) (_, _ []byte) {
+	equalLines := len(commonPrefix(string(a), string(b))) / hexWidth
+	start := max(equalLines-diffContext-1, 0) * hexWidth
+	end := start + (diffLines+2)*hexWidth
+	return a[start:min(end, len(a))], b[start:min(end, len(b))]
 }
 
 // diffStart returns the offset of the line that is diffContext lines before the first difference.

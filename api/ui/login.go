@@ -25,7 +25,7 @@ const (
 type login struct {
 	cookie          [sha256.Size]byte
 	tokenID, secret string
-	// active ends with the login, and ends its streams.
+	// active ends with the login, and ends its downloads.
 	active context.Context
 	end    context.CancelFunc
 }
@@ -91,7 +91,7 @@ func (l *logins) remove(r *http.Request) {
 
 func (u *Console) secret(r *http.Request) string { return u.logins.of(r).secret }
 
-// untilSignOut returns the context for a stream. It also ends with the request's login.
+// untilSignOut returns the context for a download. It also ends with the request's login.
 func (c *call) untilSignOut() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(c.Context())
 	stop := context.AfterFunc(cmp.Or(c.ui.logins.of(c.HTTP()).active, ctx), cancel)

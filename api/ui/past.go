@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -50,27 +51,34 @@ func parsePoint(text string) (wire.Point, error) {
 	return wire.ParsePoint(text)
 }
 
-// selectedIndex returns the index that the parameter at selects; 0 = the newest. A time is resolved
-// once, so that all reads and links of a page refer to the same state.
-func (c *call) selectedIndex() (uint64, error) {
+// selectState sets c.at or c.until from the parameter at. A time is resolved once, so that all
+// reads and links of a page refer to the same state.
+func (c *call) selectState() error {
 	text := strings.TrimSpace(c.get("at"))
 	if text == "" || !showsPast(c.HTTP()) {
-		return 0, nil
+		return nil
 	}
 	point, err := parsePoint(text)
 	if err != nil {
-		return 0, apierror.BadRequest("“As of” %v", err)
+		return apierror.BadRequest("“As of” %v", err)
 	}
 	if !point.IsTime() {
-		return point.Index, nil
+		c.at = point.Index
+		return nil
 	}
 	v, _, err := c.ui.svc.Read(c.Context(), c.Caller(), service.ReadOptions{Stale: c.stale, At: point})
+	// The log reaches further back than the history: it has the last write of each key.
+	if errors.Is(err, mvcc.ErrCompacted) && c.HTTP().URL.Path == "/ui/activity" {
+		c.until = cmp.Or(point.Time, time.Now().Add(-point.Ago))
+		return nil
+	}
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer v.Close()
 	c.Ticket().EndTurn() // the handler may wait for memory
-	return v.Index(), nil
+	c.at = v.Index()
+	return nil
 }
 
 // explainCompacted replaces the error for a state before the history by one that names the start of

@@ -63,12 +63,15 @@ func formatOf(value []byte) string {
 	return "text"
 }
 
+// hexWidth is the number of bytes in a line of hex.
+const hexWidth = 16
+
 func encode(value []byte, format string) string {
 	if format != "hex" {
 		return string(value)
 	}
 	var b []byte
-	for line := range slices.Chunk(value, 16) {
+	for line := range slices.Chunk(value, hexWidth) {
 		b = fmt.Appendf(b, "% x\n", line)
 	}
 	return string(b)
