@@ -1,6 +1,6 @@
 //go:build browser
 
-// Package browser tests the console in Chromium, on three real nodes.
+// Package browser tests the console in Chromium, on real nodes.
 package browser
 
 import (
@@ -32,9 +32,15 @@ type console struct {
 	api     *client.Client
 }
 
-// start starts a cluster and a browser. With a secret, tokens are on. settings has the names and
+// start starts three nodes and a browser. With a secret, tokens are on. settings has the names and
 // values of more environment variables in turn.
 func start(t *testing.T, secret string, settings ...string) *console {
+	t.Helper()
+	return startNodes(t, 3, secret, settings...)
+}
+
+// startNodes is start for a number of nodes.
+func startNodes(t *testing.T, nodes int, secret string, settings ...string) *console {
 	t.Helper()
 	env := map[string]string{}
 	for pair := range slices.Chunk(settings, 2) {
@@ -46,7 +52,7 @@ func start(t *testing.T, secret string, settings ...string) *console {
 		env["KONSUL_ACL_ENABLED"], env["KONSUL_ACL_BOOTSTRAP_TOKEN_FILE"] = "true", file
 		env["KONSUL_TLS_CLUSTER_KEY_FILE"] = harness.ClusterSecret(t)
 	}
-	cluster := harness.New(t, harness.Options{Nodes: 3, Env: env})
+	cluster := harness.New(t, harness.Options{Nodes: nodes, Env: env})
 	for _, n := range cluster.Nodes {
 		n.SetEnv("KONSUL_RAFT_NODE_ID", n.Name)
 		n.SetEnv("KONSUL_NODE_NAME", "host-"+n.Name)
@@ -124,6 +130,16 @@ func (c *console) open(page, text string) {
 			if (!text.includes(a) || /Reload it, or use|this node's own data/.test(text)) throw Error(text.slice(0, 1500))`, text)
 		return err
 	})
+}
+
+// refreshUntil is js on a live page. It refreshes the page, without waiting for its timer.
+func (c *console) refreshUntil(body string, args ...string) {
+	c.Helper()
+	c.js(`if (Date.now() - (window.refreshedAt ?? 0) > 500) {
+			window.refreshedAt = Date.now();
+			document.dispatchEvent(new Event('visibilitychange'));
+		}
+		`+body, args...)
 }
 
 // press activates the visible control with a text, by the keyboard.

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -56,6 +57,7 @@ func TestIncident(t *testing.T) {
 	c.look("incident-3-change")
 	c.submit("Undo this change", "is undone")
 	require.Contains(c, c.js(`return $('.changes li').innerText`), "token maria")
+	require.NotContains(c, c.js(`return $('main').innerText`), "This is the past")
 	c.look("incident-4-undone")
 
 	c.has("shop/checkout/payments/timeout", "5s")
@@ -104,9 +106,13 @@ func (c *console) apply(secret, config string) {
 // startCheckout runs a service that is healthy only while its configuration has the right database.
 func (c *console) startCheckout() {
 	c.Helper()
+	var connected atomic.Bool
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host, err := c.api.Get(r.Context(), "shop/checkout/database/host")
-		if err != nil || string(host.Value) != "db.internal" {
+		if err == nil { // a failed read must not begin the outage before its cause
+			connected.Store(string(host.Value) == "db.internal")
+		}
+		if !connected.Load() {
 			http.Error(w, "cannot connect to the database", http.StatusServiceUnavailable)
 		}
 	}))

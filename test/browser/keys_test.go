@@ -99,6 +99,9 @@ func hostile(c *console) {
 	c.look("long")
 	c.open("keys?prefix=odd/", markup)
 	c.look("keys")
+	c.fill("[name=q]", `">`+markup)
+	c.submit("Search", "No key in this folder")
+	c.look("no-match")
 }
 
 // activity checks that the list is live, except under the pointer, and undoes a change too late.
@@ -110,11 +113,11 @@ func activity(c *console) {
 	c.ok(run(c, chromedp.MouseEvent("mouseMoved", x, y)))
 	c.put("other", "1")
 	c.put("live/one", "1")
-	c.see("paused while in use")
+	c.refreshUntil(`if (!$('#held').innerText) throw 'not paused'`)
 	const rows = `return all('.changes li').length`
 	require.Equal(c, "1", c.js(rows))
 	c.ok(run(c, chromedp.MouseEvent("mouseMoved", 0, 0)))
-	c.see("live/one")
+	c.see("live/one") // by the timer
 	require.Equal(c, "2", c.js(rows))
 	c.look("activity")
 
@@ -157,7 +160,7 @@ func killedLeader(c *console) {
 		c.open("", "down since")
 	}
 	c.cluster.Other(c.node).Kill9()
-	c.see("There is no leader")
+	c.refreshUntil(`if (!$('main').innerText.includes(a)) throw $('main').innerText`, "There is no leader")
 	require.NotContains(c, c.js(`return $('main').innerText`), c.node.Name+" is unreachable")
 	c.look("trouble")
 	c.submit("Keys", "this node's own data")
@@ -166,7 +169,7 @@ func killedLeader(c *console) {
 
 	c.submit("Overview", "Failure tolerance")
 	c.node.Kill9()
-	c.js(`if (!$('#outdated').innerText.includes('could not be refreshed')) throw 'the page seems to be current'`)
+	c.refreshUntil(`if (!$('#outdated').innerText.includes('could not be refreshed')) throw 'the page seems to be current'`)
 	c.js(`if (all('figure strong').some(e => e.checkVisibility())) throw 'a chart has a current value'`)
 	c.look("outdated")
 }

@@ -67,7 +67,7 @@ func overview(c *console) {
 	c.open("", "The cluster is healthy")
 	require.Equal(c, "host-node1,host-node2,host-node3", c.js(`return all('#members td a').map(a => a.innerText)`))
 	require.Equal(c, "3", c.js(`return all('td').filter(td => /iB free/.test(td.innerText)).length`))
-	c.js(`await fetch('/kv/traffic', {method: 'DELETE'}); await fetch('/kv/traffic'); // only recent requests give a value
+	c.refreshUntil(`await fetch('/kv/traffic', {method: 'DELETE'}); await fetch('/kv/traffic'); // only recent requests give a value
 		if (!all('figure strong').every(e => e.innerText >= 0)) throw 'a chart has no value'`)
 	c.js(`if ($('#no-tolerance')) throw 'three nodes tolerate a failure'`)
 	c.look("overview")

@@ -18,7 +18,7 @@ import (
 func TestNoPageIsCut(t *testing.T) {
 	harness.Parallel(t)
 	secret := strings.TrimSpace(harness.NewSecret())
-	c := start(t, secret, "KONSUL_BACKUP_DESTINATION", t.TempDir())
+	c := startNodes(t, 1, secret, "KONSUL_BACKUP_DESTINATION", t.TempDir())
 	const (
 		name   = "paymentreconciliationworkerproductioneucentral1"
 		id     = name + "7d9f8b6c5d4e3f2a"
@@ -44,10 +44,12 @@ func TestNoPageIsCut(t *testing.T) {
 	for _, page := range []struct{ name, path, text string }{
 		{"overview", "", name},
 		{"keys", "keys?prefix=config/" + name + "/", "hikari"},
+		{"search", "keys?q=HIKARI", key},
 		{"key", "keys/key?key=" + key, output},
 		{"new-key", "keys/new?key=" + key, "Flags"},
 		{"history", "keys/history?key=" + key, output},
 		{"activity", "activity", key},
+		{"early-activity", "activity?at=100h", "The list is incomplete"},
 		{"change", fmt.Sprint("activity/change?values=shown&index=", written.ModifyIndex), key},
 		{"services", "services", name},
 		{"service", "services/service?name=" + name, output},
