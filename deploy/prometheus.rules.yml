@@ -87,13 +87,14 @@ groups:
           action: Deregister instances, or raise registry_quota. See "Full registry" in docs/operations.md.
 
       - alert: KonsulServicesDown
-        # The leader's count, because a node that is cut off has an old one.
-        expr: max by (job) (konsul_services_down and on (job, instance) konsul_raft_state{state="leader"} == 1) > 0
+        # The leader's count, because a node that is cut off has an old one. Without a leader the
+        # lowest count, so that an election does not end the alert.
+        expr: (max by (job) (konsul_services_down and on (job, instance) konsul_raft_state{state="leader"} == 1) or min by (job) (konsul_services_down)) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "Services without a healthy instance: {{ $value }}."
-          action: Open the overview of the console, which names them. See "Services that are down" in docs/console.md.
+          action: Open the overview of the console, which names them. The alert also ends an hour after all instances have expired. See "Services that are down" in docs/console.md.
 
       - alert: KonsulNodeBehind
         expr: max by (job) (konsul_raft_commit_index) - on (job) group_right konsul_raft_applied_index > 10000

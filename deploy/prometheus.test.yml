@@ -201,12 +201,12 @@ tests:
           summary: 'The registry takes 90% of its quota; above 100% only small services may grow.',
           action: 'Deregister instances, or raise registry_quota. See "Full registry" in docs/operations.md.'}}]
 
-  - name: services fail and recover, while a follower has an old count
+  - name: services fail and recover, with an election, while a follower has an old count
     interval: 1m
     input_series:
       - {series: 'konsul_services_down{job="konsul", instance="n1"}', values: '0x4 2x4 0x5'}
       - {series: 'konsul_services_down{job="konsul", instance="n2"}', values: '7x15'}
-      - {series: 'konsul_raft_state{job="konsul", instance="n1", state="leader"}', values: '1x15'}
+      - {series: 'konsul_raft_state{job="konsul", instance="n1", state="leader"}', values: '1x6 0 1x7'}
       - {series: 'konsul_raft_state{job="konsul", instance="n2", state="leader"}', values: '0x15'}
     alert_rule_test:
       - {eval_time: 6m, alertname: KonsulServicesDown}
@@ -214,5 +214,5 @@ tests:
         alertname: KonsulServicesDown
         exp_alerts: [{exp_labels: {severity: critical, job: konsul}, exp_annotations: {
           summary: 'Services without a healthy instance: 2.',
-          action: 'Open the overview of the console, which names them. See "Services that are down" in docs/console.md.'}}]
+          action: 'Open the overview of the console, which names them. The alert also ends an hour after all instances have expired. See "Services that are down" in docs/console.md.'}}]
       - {eval_time: 11m, alertname: KonsulServicesDown}
