@@ -19,7 +19,7 @@ const (
 
 	elementCost = 32  // a tag, or the value of a header
 	partCost    = 100 // a pair, a header, the weights
-	markerCost  = 128 // an expired instance; less than the instance, so that an expiry always fits
+	markerCost  = 200 // an expired instance; less than the instance, so that an expiry always fits
 
 	indexedTagCost = 64  // an entry in the index of tags, without its texts
 	freeTagIndex   = 512 // the entries of a few usual tags, which most instances of a service share
@@ -83,7 +83,8 @@ func Cost(stored, value []byte) (int64, error) {
 	case of == nil || len(value) == 0:
 		return 0, nil
 	case bytes.HasPrefix(stored, []byte(GonePrefix)):
-		return markerCost + int64(len(stored)), nil
+		name, _, _ := GoneName(stored) // two more indexes have a copy of it
+		return markerCost + int64(len(stored)+2*len(name)), nil
 	case of == nodeType:
 		var n record.Node
 		if err := DecodeAt(stored, value, &n); err != nil || n.Member || n.Lost {

@@ -22,7 +22,7 @@ func TestCost(t *testing.T) {
 		{ServiceKey("w", "1"), &record.Service{Checks: []*record.Check{{Output: long}, {Output: "ok"}}}, 700 + 2*512 + 10},
 		{NodeCheckKey("n", "c"), &record.Check{Headers: []*record.Header{{Name: "h", Values: []string{"", ""}}}}, 512 + 101 + 64},
 		{LeaseKey(NodeCheckKey("n", "c")), &record.Lease{Deadline: 1, Output: &long}, 10},
-		{GoneKey("w", "1"), &record.Lease{Deadline: 1}, 140},
+		{GoneKey("w", "1"), &record.Lease{Deadline: 1}, 214},
 		{NodeKey("n"), &record.Node{Id: "n"}, 501},
 		{NodeKey("n"), &record.Node{Id: "n", Member: true}, 0},
 		{NodeKey("n"), &record.Node{Id: "n", Lost: true}, 0},

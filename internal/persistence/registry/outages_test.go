@@ -2,8 +2,10 @@ package registry
 
 import (
 	"fmt"
+	"runtime"
 	"testing"
 
+	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -20,6 +22,35 @@ func BenchmarkImpaired(b *testing.B) {
 			for b.Loop() {
 				d.Impaired("", d.NotPassing(""))
 			}
+		})
+	}
+}
+
+// BenchmarkMarkerMemory compares the memory of a marker with its cost in the quota. Each marker has
+// a service of its own, which is the worst case.
+func BenchmarkMarkerMemory(b *testing.B) {
+	const markers = 100_000
+	heap := func() float64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return float64(stats.HeapAlloc)
+	}
+	for _, length := range []int{8, keys.MaxNameLen} {
+		b.Run(fmt.Sprint("name=", length), func(b *testing.B) {
+			name := func(i int) string { return fmt.Sprintf("%0*d", length, i) }
+			before := heap()
+			var d *Draft
+			for b.Loop() {
+				d = Empty().Next()
+				for i := range markers {
+					d.w.setExpired(name(i), "id", &record.Lease{})
+				}
+			}
+			b.ReportMetric((heap()-before)/markers, "B/marker")
+			runtime.KeepAlive(d)
+			cost, _ := keys.Cost(keys.GoneKey(name(0), "id"), []byte{0})
+			b.ReportMetric(float64(cost), "cost/marker")
 		})
 	}
 }
