@@ -2691,6 +2691,7 @@ components:
         last_log_term, last_log_index, disk_full, clock_offset_ms, unreachable]
       properties:
         id: {type: string}
+        name: {type: string, description: The name in the catalog. It is missing while it is unknown.}
         address: {$ref: "#/components/schemas/RaftAddress"}
         api_address: {$ref: "#/components/schemas/ApiAddress"}
         voter: {type: boolean}

@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/registry"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -67,6 +68,8 @@ type Engine interface {
 	// Sync writes the state of a node in memory to a data directory.
 	Sync(ctx context.Context, dir string) (raftstore.Synced, error)
 	Counts() mvcc.Counts
+	// LatestRegistry is registry.Follower.Latest.
+	LatestRegistry() *registry.State
 	// RegistryUsage returns the cost of the registry and its quota, in bytes; quota 0 = none.
 	RegistryUsage() (used, quota uint64)
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/hex"
 	"errors"
+	"slices"
 
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/internal/request"
@@ -26,6 +27,7 @@ func (a *Admin) Status(ctx context.Context, c *request.Caller) (wire.Status, err
 	defer cancel()
 	status := a.cluster.Status(ctx)
 	status.Version = cmp.Or(status.Version, a.cfg.Version)
+	status.Peers = a.withNames(status.Peers)
 	return status, nil
 }
 
@@ -36,7 +38,22 @@ func (a *Admin) Peers(ctx context.Context, c *request.Caller) ([]wire.Peer, erro
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.backend.Config().ReadTimeout)
 	defer cancel()
-	return a.cluster.Peers(ctx), nil
+	return a.withNames(a.cluster.Peers(ctx)), nil
+}
+
+// withNames returns a copy of peers with their names in the catalog.
+func (a *Admin) withNames(peers []wire.Peer) []wire.Peer {
+	peers = slices.Clone(peers)
+	state := a.node.LatestRegistry()
+	if state == nil {
+		return peers
+	}
+	for i, p := range peers {
+		if n := state.Node(p.ID); n.Registered() {
+			peers[i].Name = n.Name
+		}
+	}
+	return peers
 }
 
 // MemberAddresses returns the Raft addresses of the members without a request to another node. It

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -92,11 +93,11 @@ const stateRemoved = "removed"
 func printStatus(out io.Writer, s client.Status, why string) error {
 	leader := "none"
 	if s.LeaderID != "" {
-		leader = s.LeaderID + " (" + s.LeaderAddr + ")"
+		leader = memberLabel(s, s.LeaderID) + " (" + s.LeaderAddr + ")"
 	}
 	rows := [][]string{
 		{"cluster", s.ClusterID},
-		{"node", s.NodeID + " (" + s.State + ")"},
+		{"node", memberLabel(s, s.NodeID) + " (" + s.State + ")"},
 		{"leader", leader},
 		{"term", number(s.Term)},
 		{"commit index", number(s.CommitIndex)},
@@ -136,18 +137,19 @@ const clockTolerance = 3 * time.Second
 func printTroubles(out io.Writer, s client.Status) error {
 	var found []string
 	for _, p := range s.Peers {
+		label := memberLabel(s, p.ID)
 		if p.Diverged {
-			found = append(found, p.ID+": its data has diverged from the majority's, and it serves no requests; "+
+			found = append(found, label+": its data has diverged from the majority's, and it serves no requests; "+
 				"stop it and run `konsul cluster reset --data-dir DIR --http-addr OTHER-NODES`")
 		}
 		if p.Voter && p.Unreachable && s.LeaderID != "" {
-			found = append(found, fmt.Sprintf("%s: unreachable; start it, or, if its data is lost, remove it with `konsul cluster leave %[1]s`", p.ID))
+			found = append(found, fmt.Sprintf("%s: unreachable; start it, or, if its data is lost, remove it with `konsul cluster leave %s`", label, p.ID))
 		}
 		if p.Healthy && p.Behind {
-			found = append(found, p.ID+": far behind the leader; wait until it has caught up, or check its network and disk")
+			found = append(found, label+": far behind the leader; wait until it has caught up, or check its network and disk")
 		}
 		if p.DiskFull {
-			found = append(found, p.ID+": the disk is full; the node accepts no new data")
+			found = append(found, label+": the disk is full; the node accepts no new data")
 		}
 		offset := (time.Duration(p.ClockOffsetMS) * time.Millisecond).Round(time.Second)
 		if offset.Abs() > clockTolerance {
@@ -155,7 +157,7 @@ func printTroubles(out io.Writer, s client.Status) error {
 			if offset < 0 {
 				direction = "behind"
 			}
-			found = append(found, fmt.Sprintf("%s: the clock is %v %s that of %s; synchronise the clocks (NTP)", p.ID, offset.Abs(), direction, s.NodeID))
+			found = append(found, fmt.Sprintf("%s: the clock is %v %s that of %s; synchronise the clocks (NTP)", label, offset.Abs(), direction, memberLabel(s, s.NodeID)))
 		}
 	}
 	if len(found) == 0 {
@@ -203,8 +205,25 @@ func clusterPeers(f *kvFlags) *cobra.Command {
 	}
 }
 
+// hasOwnName reports whether a member has a name that differs from its id.
+func hasOwnName(p client.Peer) bool { return p.Name != "" && p.Name != p.ID }
+
+// memberLabel returns the name of a member, and its id if that differs.
+func memberLabel(s client.Status, id string) string {
+	for _, p := range s.Peers {
+		if p.ID == id && hasOwnName(p) {
+			return readable([]byte(p.Name)) + ", id " + id
+		}
+	}
+	return id
+}
+
 func printPeers(out io.Writer, peers []client.Peer) error {
 	rows := [][]string{{"NODE", "RAFT ADDRESS", "API ADDRESS", "ROLE", "HEALTHY", "APPLIED", "LAST CONTACT", "VERSION", "FORMAT"}}
+	withIDs := slices.ContainsFunc(peers, hasOwnName)
+	if withIDs {
+		rows[0] = append(rows[0], "ID")
+	}
 	for _, p := range peers {
 		contact := fmt.Sprintf("%d ms", p.LastContactMS)
 		if p.Leader || p.LastContactMS < 0 {
@@ -219,7 +238,12 @@ func printPeers(out io.Writer, peers []client.Peer) error {
 		if p.Format == 0 {
 			format = "-"
 		}
-		rows = append(rows, []string{p.ID, p.Address, p.APIAddress, role(p), healthy(p), applied, contact, version, format})
+		name := readable([]byte(cmp.Or(p.Name, p.ID)))
+		row := []string{name, p.Address, p.APIAddress, role(p), healthy(p), applied, contact, version, format}
+		if withIDs {
+			row = append(row, p.ID)
+		}
+		rows = append(rows, row)
 	}
 	return table(out, rows)
 }

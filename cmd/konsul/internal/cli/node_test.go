@@ -37,7 +37,7 @@ var inMemory = harness.Options{Env: map[string]string{"KONSUL_PERSISTENCE_ENABLE
 
 // TestRealNode tests the commands with a real node.
 func TestRealNode(t *testing.T) {
-	cluster := harness.Start(t, harness.Options{})
+	cluster := harness.Start(t, harness.Options{Env: map[string]string{"KONSUL_NODE_NAME": "alpha"}})
 	t.Setenv("KONSUL_HTTP_ADDR", cluster.Nodes[0].HTTP)
 	file := filepath.Join(t.TempDir(), "binary")
 	binary := "\x00\xff\n" + strings.Repeat("x", 100_000)
@@ -75,13 +75,14 @@ func TestRealNode(t *testing.T) {
 	has(run(t, "", "kv", "history", "a/bin"), 0, "... (100003 bytes)")
 	has(run(t, "", "kv", "history", "none"), 3, "key not found")
 	has(run(t, "", "cluster", "status"), 0, "(leader)", cluster.Nodes[0].Raft)
-	// The members of a new cluster announce their API addresses shortly after it serves.
-	testkit.Eventually(t, "the node's API address among the peers", func() error {
-		if o := run(t, "", "cluster", "peers"); !strings.Contains(o.stdout, cluster.Nodes[0].HTTP) {
+	// The members of a new cluster announce their names and API addresses shortly after it serves.
+	testkit.Eventually(t, "the node's name and API address among the peers", func() error {
+		if o := run(t, "", "cluster", "peers"); !strings.Contains(o.stdout, cluster.Nodes[0].HTTP) || !strings.Contains(o.stdout, "\nalpha ") {
 			return errors.New(o.stdout + o.stderr)
 		}
 		return nil
 	})
+	has(run(t, "", "cluster", "status"), 0, "alpha, id "+cluster.Nodes[0].ID()+" (leader)", "FORMAT  ID\n")
 	has(run(t, "", "cluster", "snapshot"), 0, "snapshot taken at index ")
 	has(run(t, "", "cluster", "leave", "nobody"), 3, "no such member")
 	has(run(t, "", "cluster", "leave"), 1, "last voter")
