@@ -13,7 +13,7 @@ var (
 	ErrNotFound = apicall.ErrNotFound
 	// ErrServiceNotFound: no such service, or no such instance of it. It is ErrNotFound, too.
 	ErrServiceNotFound = apicall.ErrServiceNotFound
-	// ErrServiceExpired: it was registered, and its TTL has passed: register again. It is
+	// ErrServiceExpired: its TTL has passed, or it was critical for too long: register again. It is
 	// ErrNotFound, too.
 	ErrServiceExpired = apicall.ErrServiceExpired
 	// ErrSessionNotFound: no such session, because it was destroyed or its TTL has passed. It is

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"math"
 
 	"google.golang.org/protobuf/proto"
 
@@ -116,19 +117,68 @@ func applyServiceDelete(tx *entryTx, m *command.ServiceDelete) (*command.Result,
 	if err != nil {
 		return nil, err
 	}
-	forgotten := 0
-	for ; forgotten < len(gone) && !tx.spent(); forgotten++ {
-		tx.work.add(1, 0)
-		if err := tx.DropLease(gone[forgotten]); err != nil {
-			return nil, err
-		}
+	forgotten, err := dropMarkers(tx, gone, math.MaxInt64)
+	if err != nil {
+		return nil, err
 	}
-	res := resultOf(tx, command.Result_OK)
-	res.Count, res.More = count, tx.work.unfinished || forgotten < len(gone)
-	if count == 0 && (forgotten == 0 || !res.More) {
+	if count+forgotten == 0 {
 		return resultOf(tx, command.Result_SERVICE_NOT_FOUND), nil
 	}
+	res := resultOf(tx, command.Result_OK)
+	res.Count = count
+	res.More = tx.work.unfinished
+	if m.Id != "" && count > 0 {
+		return res, forgetOldExpiries(tx, m.Name)
+	}
 	return res, nil
+}
+
+// forgetOldExpiries removes the markers that are older than keys.RecentlyGoneFor, if a service has
+// no instance left. They would report a service as down that was stopped on purpose. Newer markers
+// stay, because the last instance may have stopped for the same reason as they.
+func forgetOldExpiries(tx *entryTx, name string) error {
+	limit := command.MaxExpiriesPerTick/2 - tx.work.records // the rest is for other parts of a batch
+	if limit <= 0 || tx.spent() {
+		return nil
+	}
+	gone, err := keysUnder(tx, keys.GoneInstances(name), 1)
+	if err != nil || len(gone) == 0 {
+		return err
+	}
+	live, err := keysUnder(tx, keys.ServiceInstances(name), 1)
+	if err != nil || len(live) > 0 {
+		return err
+	}
+	gone, err = keysUnder(tx, keys.GoneInstances(name), uint64(limit))
+	if err != nil {
+		return err
+	}
+	_, err = dropMarkers(tx, gone, tx.stamp.Cluster+int64(keys.GoneFor-keys.RecentlyGoneFor))
+	return err
+}
+
+// dropMarkers removes the markers under stored keys whose deadline is not after dueBy, up to the
+// bound of one entry.
+func dropMarkers(tx *entryTx, gone [][]byte, dueBy int64) (count uint64, err error) {
+	for _, stored := range gone {
+		if tx.spent() {
+			tx.work.unfinished = true
+			return count, nil
+		}
+		tx.work.add(1, 0)
+		marker, found, err := tx.Lease(stored)
+		if err != nil {
+			return 0, err
+		}
+		if !found || marker.Deadline > dueBy {
+			continue
+		}
+		if err := tx.DropLease(stored); err != nil {
+			return 0, err
+		}
+		count++
+	}
+	return count, nil
 }
 
 // deregisterFailed removes an instance as if it had expired, so that its service stays visible as

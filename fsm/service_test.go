@@ -130,10 +130,29 @@ func TestServiceAgain(t *testing.T) {
 		t.Fatalf("created at %d", res.CreateIndex)
 	}
 	m.Tick(4 * time.Second)
-	if res := m.At(0, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: "web"}); res.Code != command.Result_SERVICE_NOT_FOUND {
+	if res := m.At(0, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: "web"}); res.Code != command.Result_OK || res.Count != 0 {
 		t.Fatalf("deleting what has expired: %v", res)
 	}
 	wantCode(t, heartbeat(m, 0, "web", "web"), command.Result_SERVICE_NOT_FOUND)
+	wantNothingLeft(t, m)
+}
+
+func TestDeregisteringTheLastInstanceForgetsOldExpiries(t *testing.T) {
+	m := New(t)
+	const now = 10 * time.Minute
+	for id, ttl := range map[string]time.Duration{"old": time.Second, "recent": now - time.Second, "a": 0, "b": 0} {
+		setService(m, 1, &record.Service{Name: "web", Id: id, Ttl: int64(ttl)})
+	}
+	m.Tick(time.Minute)
+	m.Tick(now)
+	deregister := func(id string) *command.Result {
+		return m.At(now, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: "web", Id: id})
+	}
+	wantCode(t, deregister("a"), command.Result_OK)
+	wantCode(t, heartbeat(m, now, "web", "old"), command.Result_SERVICE_EXPIRED)
+	wantCode(t, deregister("b"), command.Result_OK)
+	wantCode(t, deregister("old"), command.Result_SERVICE_NOT_FOUND)
+	wantCode(t, deregister("recent"), command.Result_OK)
 	wantNothingLeft(t, m)
 }
 

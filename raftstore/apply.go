@@ -98,8 +98,6 @@ func (s *Store) applyRest(ctx context.Context, t command.Type, m proto.Message, 
 			continue
 		case err != nil:
 			return nil, Unknown(fmt.Errorf("the command was applied in part: %w", err))
-		case res.Code != command.Result_OK && total.Count == 0 && t == command.Type_TYPE_SERVICE_DELETE:
-			return res, nil // all instances had expired
 		}
 		total.Index = max(total.Index, res.Index)
 		total.Count = total.Count + res.Count

@@ -12,14 +12,8 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
-const (
-	// degradedFor is how long an expired instance makes its service degraded. The registry cannot
-	// tell whether an instance with another id has replaced it, so this is much less than the hour
-	// for which it is remembered.
-	degradedFor = 5 * time.Minute
-	// maxOutages bounds the services that the overview names as down, and those as degraded.
-	maxOutages = 10
-)
+// maxOutages bounds the services that the overview names as down, and those as degraded.
+const maxOutages = 10
 
 // serviceRow is a service together with its state.
 type serviceRow struct {
@@ -52,7 +46,7 @@ func (c *call) outages(v *catalog.Catalog, service string) outages {
 	if c.at != 0 {
 		now = cmp.Or(c.ui.svc.KV.TimeOf(c.at), now)
 	}
-	return outages{v, v.Impaired(service), now.Add(-degradedFor).UnixMicro()}
+	return outages{v, v.Impaired(service), now.Add(-keys.RecentlyGoneFor).UnixMicro()}
 }
 
 // row returns the service with a name in lower case.

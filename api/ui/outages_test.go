@@ -82,7 +82,7 @@ func TestAnExpiredServiceIsDownUntilItIsDismissed(t *testing.T) {
 		expireInstance(t, l, "Web", id)
 	}
 	require.Equal(t, []string{"web down since 2020-03-01 09:02:00 UTC 3 expired"}, list("?q=we"))
-	s.Do("DELETE", "/services/web?id=b", "")
+	s.Do("DELETE", "/services/web?id=b", "").Want(200)
 	want := []string{"web down since 2020-03-01 09:01:00 UTC 2 expired"}
 	require.Equal(t, want, list(""))
 

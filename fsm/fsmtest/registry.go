@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -259,19 +260,28 @@ func (m *Model) serviceDelete(msg *command.ServiceDelete, res *command.Result) c
 		res.Count = 1
 		return command.Result_OK
 	}
+	left := 0
 	for _, name := range slices.Sorted(maps.Keys(m.Registry.Services)) {
-		s := m.Registry.Services[name]
-		if s.Name == msg.Name && (msg.Id == "" || s.Id == msg.Id) {
+		switch s := m.Registry.Services[name]; {
+		case s.Name != msg.Name:
+		case msg.Id == "" || s.Id == msg.Id:
 			m.removeService(name)
 			res.Count++
+		default:
+			left++
 		}
 	}
-	for subject := range m.Registry.Leases {
-		if prefix := "sys:gone:" + msg.Name + "/"; subject == prefix+msg.Id || (msg.Id == "" && len(subject) > len(prefix) && subject[:len(prefix)] == prefix) {
+	removedLast := res.Count > 0 && left == 0
+	forgotten := false
+	for subject, l := range m.Registry.Leases {
+		id, ofService := strings.CutPrefix(subject, "sys:gone:"+msg.Name+"/")
+		age := m.stamp - (l.Deadline - int64(keys.GoneFor))
+		if ofService && (msg.Id == "" || id == msg.Id || (removedLast && age >= int64(keys.RecentlyGoneFor))) {
 			delete(m.Registry.Leases, subject)
+			forgotten = true
 		}
 	}
-	if res.Count == 0 {
+	if res.Count == 0 && !forgotten {
 		return command.Result_SERVICE_NOT_FOUND
 	}
 	return command.Result_OK

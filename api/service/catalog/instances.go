@@ -86,8 +86,8 @@ func withInstance(err error, name, id string) error {
 }
 
 // Deregister removes an instance, or all instances of the service if id is empty. It returns their
-// number and the index of the entry. It needs write access to the service. Error:
-// registry.ErrServiceNotFound.
+// number, without the expired ones among them, and the index of the entry. It needs write access to
+// the service. Error: registry.ErrServiceNotFound.
 func (r *Registry) Deregister(ctx context.Context, c *request.Caller, name, id string) (deleted, index uint64, err error) {
 	if err := request.Require(c, permission.OnService(name, acl.Write)); err != nil {
 		return 0, 0, err

@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"context"
-	"errors"
 	"iter"
 
 	"github.com/neogan74/konsul/api/service/apierror"
@@ -44,7 +43,8 @@ func (v *Catalog) Expired(name string) iter.Seq2[string, int64] {
 
 // Dismiss deregisters a service whose instances have all expired, so that it is no longer reported
 // as down. Unlike Deregister, it never removes an instance that has returned in the meantime. It
-// needs write access to the service. Error: bad_request, if the service has an instance.
+// needs write access to the service. Errors: registry.ErrServiceNotFound; bad_request, if the
+// service has an instance.
 func (r *Registry) Dismiss(ctx context.Context, c *request.Caller, name string) error {
 	if err := request.Require(c, permission.OnService(name, acl.Write)); err != nil {
 		return err
@@ -59,8 +59,5 @@ func (r *Registry) Dismiss(ctx context.Context, c *request.Caller, name string) 
 		return apierror.BadRequest("service %q has an instance again, so there is nothing to dismiss", name)
 	}
 	_, err = request.Apply(ctx, c, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: name, UpTo: max(v.Index(), 1)})
-	if errors.Is(err, registry.ErrServiceNotFound) { // the result counts only living instances
-		return nil
-	}
 	return err
 }

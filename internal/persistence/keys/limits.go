@@ -42,6 +42,9 @@ const (
 	MaxTTL = 10 * 365 * 24 * time.Hour
 	// GoneFor is how long an expired instance is reported as ServiceExpired, and not as NotFound.
 	GoneFor = time.Hour
+	// RecentlyGoneFor is how long an expired instance counts as missing from a service that has
+	// others. It is short, because an instance with another id may have replaced it.
+	RecentlyGoneFor = 5 * time.Minute
 )
 
 // The errors of the checks.
