@@ -130,8 +130,11 @@ func (q *Query) Point(name string) (wire.Point, error) {
 	if !ok {
 		return wire.Point{}, nil
 	}
-	// The plus sign of a time zone becomes a space unless the client has escaped it.
-	p, err := wire.ParsePoint(strings.ReplaceAll(v, " ", "+"))
+	p, err := wire.ParsePoint(v)
+	if err != nil {
+		// The plus sign of a time zone becomes a space unless the client has escaped it.
+		p, err = wire.ParsePoint(strings.ReplaceAll(v, " ", "+"))
+	}
 	if err != nil {
 		return p, apierror.BadRequest("parameter %s %v", name, err)
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 // timeLayout is the format of all times in the console. They are in UTC, as in the API.
-const timeLayout = "2006-01-02 15:04:05 UTC"
+const timeLayout = wire.ConsoleTimeLayout
 
 func formatTime(t time.Time) string { return t.UTC().Format(timeLayout) }
 
@@ -58,7 +58,7 @@ func (c *call) selectState() error {
 	if text == "" || !showsPast(c.HTTP()) {
 		return nil
 	}
-	point, err := parsePoint(text)
+	point, err := wire.ParsePoint(text)
 	if err != nil {
 		return apierror.BadRequest("“As of” %v", err)
 	}

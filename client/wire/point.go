@@ -3,6 +3,7 @@ package wire
 import (
 	"errors"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -17,16 +18,34 @@ type Point struct {
 	Ago time.Duration
 }
 
-var errPoint = errors.New("must be an index from 1 on, a time such as 2026-03-01T09:30:00Z, or an age such as 10m")
+var errPoint = errors.New("must be an index from 1 on, a time such as 2026-03-01T09:30:00Z, or an age such as 10m or 2d")
 
-// ParsePoint parses an index, a time in RFC 3339, or a positive duration. The text of its error
-// continues a sentence that begins with the name of the parameter.
+// ConsoleTimeLayout is the format of the times on the console's pages.
+const ConsoleTimeLayout = "2006-01-02 15:04:05 UTC"
+
+// ParsePoint parses an index, a time in RFC 3339 or ConsoleTimeLayout, a positive duration, or a
+// number of days such as "2d". A time of the console means the end of its second, so that the state
+// includes the change from which it was copied.
+//
+// The text of the error continues a sentence that begins with the name of the parameter.
 func ParsePoint(text string) (Point, error) {
 	if index, err := strconv.ParseUint(text, 10, 64); err == nil && index > 0 {
 		return Point{Index: index}, nil
 	}
 	if t, err := time.Parse(time.RFC3339, text); err == nil && !t.IsZero() {
 		return Point{Time: t}, nil
+	}
+	if t, err := time.Parse(ConsoleTimeLayout, text); err == nil {
+		if t.Nanosecond() == 0 {
+			t = t.Add(time.Second - time.Microsecond)
+		}
+		return Point{Time: t}, nil
+	}
+	if number, ok := strings.CutSuffix(text, "d"); ok {
+		// 16 bits of days cannot overflow a Duration.
+		if days, err := strconv.ParseUint(number, 10, 16); err == nil && days > 0 {
+			return Point{Ago: time.Duration(days) * 24 * time.Hour}, nil
+		}
 	}
 	if age, err := time.ParseDuration(text); err == nil && age > 0 {
 		return Point{Ago: age}, nil

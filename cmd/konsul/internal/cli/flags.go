@@ -37,7 +37,7 @@ func flagError(cmd *cobra.Command, err error) error {
 		if near := nearestFlag(cmd.Flags(), unknown.GetSpecifiedName()); near != "" {
 			return usage(cmd, "%w, did you mean --%s?", err, near)
 		}
-	case errors.As(err, &invalid) && invalid.GetFlag().Name == "since":
+	case errors.As(err, &invalid) && invalid.GetFlag().Name == "since" && cmd.Name() == "save":
 		return usage(cmd, "--since %q: it must be the index of a backup, which `konsul backup inspect FILE` shows", invalid.GetValue())
 	case errors.As(err, &invalid):
 		if wanted := kinds[invalid.GetFlag().Value.Type()]; wanted != "" {
@@ -66,7 +66,7 @@ var kinds = map[string]string{
 	"int64":      "a number",
 	"bool":       "true or false",
 	"duration":   "a duration such as 500ms, 30s or 2m",
-	"index|time": "an index from 1 on, a time such as 2026-03-01T09:30:00Z, or an age such as 10m",
+	"index|time": "an index from 1 on, a time such as 2026-03-01T09:30:00Z, or an age such as 10m or 2d",
 }
 
 // nearestFlag returns the flag that was probably meant, or "".

@@ -26,15 +26,16 @@ var commandHints = map[string]string{
 	"cluster save": "backup save", "restore": "backup restore", "backups": "backup list", "save": "backup save", "dump": "export",
 	"services": "service list", "catalog": "service list", "catalog services": "service list", "catalog nodes": "cluster peers",
 	"register": "service register", "deregister": "service deregister", "heartbeat": "service heartbeat", "services register": "service register", "services deregister": "service deregister",
-	"kv exists": "kv get", "kv cat": "kv get", "kv history": "kv get KEY --at INDEX", "kv find": "kv list --contains TEXT",
+	"kv exists": "kv get", "kv cat": "kv get", "kv changes": "kv log", "kv find": "kv list --contains TEXT",
 	"exists": "kv get", "getset": "kv put KEY VALUE --cas INDEX", "setnx": "kv put KEY VALUE --cas 0",
 	"incr": "kv add KEY 1", "decr": "kv add KEY -1", "incrby": "kv add", "kv incr": "kv add KEY 1", "kv decr": "kv add KEY -1",
-	"setex": "kv put KEY VALUE --ttl 10s", "expire": "kv put KEY VALUE --ttl 10s", "ttl": "kv get KEY --detail", "history": "kv get KEY --at INDEX",
+	"setex": "kv put KEY VALUE --ttl 10s", "expire": "kv put KEY VALUE --ttl 10s", "ttl": "kv get KEY --detail", "history": "kv history KEY",
 	"mset": "txn", "multi": "txn", "subscribe": "kv watch", "psubscribe": "kv watch", "ping": "health",
 	"cluster remove": "cluster leave", "cluster rm": "cluster leave", "cluster add": "cluster join", "cluster list": "cluster peers", "cluster members": "cluster peers", "cluster nodes": "cluster peers",
 	"cluster health": "health", "cluster info": "cluster status", "service ls": "service list", "service add": "service register", "service delete": "service deregister", "service remove": "service deregister",
 	"session ls": "session list", "session delete": "session destroy", "session rm": "session destroy", "backup create": "backup save", "backup ls": "backup list",
 	"force-leave": "cluster leave", "validate": "agent --print-config", "undo": "kv rollback", "rollback": "kv rollback", "kv undo": "kv rollback",
+	"log": "kv log", "changes": "kv log", "diff": "kv diff", "apply": "kv apply", "kv revert": "kv rollback",
 	"compact": "cluster compact", "compaction": "cluster compact", "defrag": "cluster compact", "bgrewriteaof": "cluster compact",
 	"auth": "acl", "auth enable": "acl bootstrap", "user": "acl token", "user add": "acl token create", "role": "acl policy", "role add": "acl policy set", "token": "acl token", "policy": "acl policy",
 	"acl init": "acl bootstrap", "acl whoami": "acl self", "acl role": "acl policy", "policy create": "acl policy set", "policy update": "acl policy set", "policy read": "acl policy get", "policy ls": "acl policy list",
@@ -75,8 +76,18 @@ func commandHint(words ...string) string {
 	return commandHints[words[0]]
 }
 
+// pointHints maps a command and a flag that it lacks to its own flag for that point in the history.
+var pointHints = map[string]string{
+	"log from": "since", "log to": "at", "log until": "at",
+	"diff since": "from", "diff at": "to", "diff until": "to",
+	"watch since": "from", "rollback at": "to",
+}
+
 // flagHint returns a hint for a flag of another tool, or "". name has no dashes.
 func flagHint(cmd *cobra.Command, name string) string {
+	if flag := pointHints[cmd.Name()+" "+name]; flag != "" {
+		return "use --" + flag
+	}
 	switch name {
 	case "rev", "revision":
 		return "use --at INDEX to read an earlier state"
@@ -99,7 +110,7 @@ func flagHint(cmd *cobra.Command, name string) string {
 		return "keys that start with a prefix are listed by `konsul kv list PREFIX --values`"
 	case "delete":
 		return "keys that start with a prefix are deleted by `konsul kv delete PREFIX --prefix`"
-	case "list", "watch":
+	case "list", "watch", "log":
 		return fmt.Sprintf("the prefix is an argument: `%s PREFIX`", cmd.CommandPath())
 	}
 	return ""

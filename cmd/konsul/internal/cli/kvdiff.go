@@ -24,7 +24,7 @@ func kvDiff(f *kvFlags) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case o.From.IsZero():
-				return usage(cmd, "--from is required: an index, a time, or an age such as 10m")
+				return usage(cmd, "--from is required: an index, a time, or an age such as 10m; `konsul kv log` shows the newest changes")
 			case len(args) > 0 && o.Prefix != "":
 				return usage(cmd, "PREFIX and --prefix exclude each other")
 			case len(args) > 0:

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire"
 )
 
 func kvHistory(f *kvFlags) *cobra.Command {
@@ -29,7 +30,7 @@ func kvHistory(f *kvFlags) *cobra.Command {
 				case err != nil:
 					return err
 				case len(h.Versions) == 0:
-					text := fmt.Sprintf("%s: key not found in the history, which goes back to index %d", what, max(h.OldestIndex, 1))
+					text := fmt.Sprintf("%s: key not found in the history, which goes back to index %d; `konsul kv log` takes a prefix", what, max(h.OldestIndex, 1))
 					return &ExitError{Code: exitNotFound, Err: &explained{text: text, cause: &client.Error{Code: "key_not_found", Op: -1}}}
 				case f.json:
 					return printJSON(cmd.OutOrStdout(), historyJSON{h, read.meta.Index})
@@ -56,10 +57,12 @@ const historyValueLen = 80
 func printHistory(cmd *cobra.Command, h client.History) error {
 	rows := [][]string{{"INDEX", "TIME", "AUTHOR", "CHANGE", "VALUE"}}
 	for _, v := range h.Versions {
-		change := "put"
+		change := wire.KeyUpdated
 		value := v.Entry.Value
 		if v.Deleted {
-			change = "delete"
+			change = wire.KeyDeleted
+		} else if v.Entry.CreateIndex == v.Index {
+			change = wire.KeyCreated
 		}
 		text := readable(value[:min(len(value), historyValueLen)])
 		if len(value) > historyValueLen {

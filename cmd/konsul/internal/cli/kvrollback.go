@@ -52,9 +52,9 @@ func kvRollback(f *kvFlags) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "roll back the keys with this prefix")
 	cmd.Flags().BoolVar(&o.All, "all", false, "all keys, instead of --prefix")
-	cmd.Flags().Var(pointFlag{&o.To}, "to", "the state to roll back to")
+	cmd.Flags().Var(pointFlag{&o.To}, "to", "the state to roll back to, before the first unwanted change")
 	cmd.Flags().Var(pointFlag{&o.From}, "from", "undo the writes up to this state, and keep later ones (default: the newest)")
-	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "count the keys, change nothing")
+	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "count the keys, change nothing; kv diff shows their names and values")
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return cmd
 }
@@ -107,7 +107,8 @@ func changesKeys(r client.RollbackResult) bool { return r.Restored+r.Reverted+r.
 
 func (f *kvFlags) reportRollback(cmd *cobra.Command, o client.RollbackOptions, r client.RollbackResult) error {
 	doc := map[string]any{"from": r.From, "to": r.To, "restored": r.Restored, "reverted": r.Reverted, "deleted": r.Deleted,
-		"unchanged": r.Unchanged, "skipped": r.Skipped, "conflicts": r.Conflicts}
+		"unchanged": r.Unchanged, "skipped": r.Skipped, "conflicts": r.Conflicts,
+		"skipped_keys": keyObjects(r.SkippedKeys), "conflict_keys": keyObjects(r.ConflictKeys)}
 	addUndo(cmd, doc, o.Prefix, r.FirstIndex, r.LastIndex)
 	if err := f.doneWithUndo(cmd, doc, describeRollback(o, r)); err != nil || r.Conflicts == 0 || o.DryRun {
 		return err
@@ -122,6 +123,10 @@ func describeRollback(o client.RollbackOptions, r client.RollbackResult) string 
 		format = "a rollback to index %d would restore %d keys, revert %d, delete %d and leave %d unchanged"
 	}
 	text := fmt.Sprintf(format, r.To, r.Restored, r.Reverted, r.Deleted, r.Unchanged)
+	if !changesKeys(r) && r.FirstIndex == 0 && r.Skipped+r.Conflicts == 0 {
+		// The usual cause is the index or the time of the unwanted change itself.
+		text += "\nnothing to undo: --to must be before the unwanted change, such as its index in `konsul kv log` minus 1"
+	}
 	if o.DryRun {
 		text += keysLine("keys were changed later, and are kept", r.ConflictKeys, r.Conflicts)
 	}

@@ -2,6 +2,7 @@ package cli_test
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -29,6 +30,32 @@ func TestCommandsReadAtATime(t *testing.T) {
 		require.Contains(t, at("1ns").stdout, "second", command)
 		require.Contains(t, at("24h").stderr, "use that time or a later one")
 		require.Contains(t, at("yesterday").stderr, "or an age such as 10m")
+	}
+}
+
+func TestPrintedTimesCanBeCopied(t *testing.T) {
+	t.Setenv("KONSUL_HTTP_ADDR", harness.Start(t, inMemory).Nodes[0].HTTP)
+	kv := func(line string) outcome { return run(t, "", strings.Fields("kv "+line)...) }
+	timeIn := regexp.MustCompile(`\d{4}-\S+Z`).FindString
+	require.Zero(t, kv("put k bad").code)
+
+	oldest := timeIn(kv("rollback --all --to 2d").stderr)
+	for _, command := range []string{"log --since 2d", "history k", "diff --from " + oldest} {
+		printed := kv(command).stdout
+		require.Contains(t, printed, "created", command)
+		require.Equal(t, "bad", kv("get k --at "+timeIn(printed)).stdout, command)
+		require.Contains(t, kv("rollback --all --to "+timeIn(printed)).stdout, "nothing to undo")
+	}
+}
+
+func TestWrongFlagsForTimesGetHints(t *testing.T) {
+	for line, hint := range map[string]string{
+		"kv log --since yesterday": "an age such as",
+		"kv log --from 1h":         "use --since",
+		"kv diff --since 1h":       "use --from",
+		"kv log --prefix app/":     "konsul kv log PREFIX",
+	} {
+		require.Contains(t, run(t, "", strings.Fields(line)...).stderr, hint)
 	}
 }
 
