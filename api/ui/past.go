@@ -42,15 +42,6 @@ func ago(t time.Time) string {
 	}
 }
 
-// parsePoint is wire.ParsePoint that also accepts a time as pages show it. That selects the end of
-// its second, so that the state includes the change from which the user has copied the time.
-func parsePoint(text string) (wire.Point, error) {
-	if t, err := time.Parse(timeLayout, text); err == nil {
-		return wire.Point{Time: t.Add(time.Second - time.Microsecond)}, nil
-	}
-	return wire.ParsePoint(text)
-}
-
 // selectState sets c.at or c.until from the parameter at. A time is resolved once, so that all
 // reads and links of a page refer to the same state.
 func (c *call) selectState() error {
