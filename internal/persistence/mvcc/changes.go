@@ -119,7 +119,7 @@ func (b *Backlog) findChanges(ctx context.Context, v *historyView, after uint64,
 	if err := b.db.waitSwept(ctx, v.engine, b.prefix, after, v.upTo); err != nil {
 		return nil, err
 	}
-	leave, err := b.db.enterHistory(ctx)
+	leave, err := b.db.enterHistory(ctx, b.db.scans)
 	if err != nil {
 		return nil, err
 	}
@@ -234,16 +234,16 @@ func (v *View) valueAt(key []byte, index uint64) ([]byte, error) {
 
 // enterHistory waits for one of the few slots for scans of the history, which read every table that
 // has something newer. The owners of the contexts take turns.
-func (db *DB) enterHistory(ctx context.Context) (leave func(), err error) {
+func (db *DB) enterHistory(ctx context.Context, slots *fair.Pool) (leave func(), err error) {
 	wait, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stop := context.AfterFunc(db.closing, cancel)
 	defer stop()
 	slot := &fair.Claim{Owner: fair.FromContext(ctx)}
-	if err := db.scans.Wait(wait, slot); err != nil {
+	if err := slots.Wait(wait, slot); err != nil {
 		return nil, cmp.Or(ctx.Err(), ErrClosed)
 	}
-	return func() { db.scans.Release(slot) }, nil
+	return func() { slots.Release(slot) }, nil
 }
 
 // historyView opens a view at upTo that also keeps the history since after; nil if there is nothing
@@ -403,7 +403,7 @@ func (db *DB) ChangedSince(ctx context.Context, prefix []byte, exact bool, after
 			return false, err
 		}
 	}
-	leave, err := db.enterHistory(ctx)
+	leave, err := db.enterHistory(ctx, db.scans)
 	if err != nil {
 		return false, err
 	}

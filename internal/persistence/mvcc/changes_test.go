@@ -74,7 +74,7 @@ func TestReadersOfTheHistoryShareAScan(t *testing.T) {
 	}
 	read := len(page)
 	for range maxScans { // no other scan can begin
-		leave, err := db.enterHistory(t.Context())
+		leave, err := db.enterHistory(t.Context(), db.scans)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -169,7 +169,7 @@ func TestScansOfTheHistoryEnd(t *testing.T) {
 	}
 	// With every slot taken, other scans wait.
 	for range maxScans {
-		leave, err := db.enterHistory(context.Background())
+		leave, err := db.enterHistory(context.Background(), db.scans)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -209,7 +209,7 @@ func TestOwnersTakeTurnsToScan(t *testing.T) {
 		entered := make(chan string, maxScans)
 		for _, group := range []string{"flooder", "flooder", "flooder", "other"} {
 			go func() {
-				if _, err := db.enterHistory(fair.NewContext(t.Context(), fair.Owner{Group: group})); err == nil {
+				if _, err := db.enterHistory(fair.NewContext(t.Context(), fair.Owner{Group: group}), db.scans); err == nil {
 					entered <- group
 				}
 			}()

@@ -59,6 +59,8 @@ type DB struct {
 	others atomic.Int64
 	// scans bounds how many scans of the history run at a time.
 	scans *fair.Pool
+	// logScans does the same for View.Log, whose long scans must not delay watches that resume.
+	logScans *fair.Pool
 	// sweep has a token when there may be a range tombstone to sweep.
 	sweep chan struct{}
 	// unverified is the result of Unverified. After Open only the scrubber changes it.
@@ -85,7 +87,10 @@ func Open(o Options, log hclog.Logger) (*DB, error) {
 		return nil, fmt.Errorf("opening engine: %w", err)
 	}
 	o.Badger, o.History = o.Badger.withDefaults(), o.History.withDefaults()
-	db := &DB{opts: o, log: log, scans: fair.NewPool(maxScans), compacting: make(chan struct{}, 1), sweep: make(chan struct{}, 1)}
+	db := &DB{
+		opts: o, log: log, scans: fair.NewPool(maxScans), logScans: fair.NewPool(maxScans),
+		compacting: make(chan struct{}, 1), sweep: make(chan struct{}, 1),
+	}
 	db.closing, db.startClosing = context.WithCancel(context.Background())
 	db.waiters.init()
 	if err := db.open(); err != nil {

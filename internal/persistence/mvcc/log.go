@@ -80,7 +80,7 @@ func (v *View) Log(ctx context.Context, o LogOptions) (page LogPage, err error) 
 		return page, ErrClosed
 	}
 	defer v.db.metrics.time(opChanges)(&err)
-	leave, err := v.db.enterHistory(ctx)
+	leave, err := v.db.enterHistory(ctx, v.db.logScans)
 	if err != nil {
 		return page, err
 	}

@@ -12,6 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // log returns all entries that View.Log has at index, without PerIndex.
@@ -181,4 +183,32 @@ func BenchmarkLog(b *testing.B) {
 	measure("deletion is older than the page", LogOptions{})
 	measure("deletion is counted", LogOptions{After: LogPosition{Index: deleted + 1}, PerIndex: 10})
 	measure("inside the deletion", LogOptions{After: LogPosition{deleted, []byte("large/05")}})
+}
+
+func TestLogNeedsNoSlotOfTheWatches(t *testing.T) {
+	db := filled(t, Options{InMemory: true}, 1)
+	defer db.scans.Release(takeAllScans(t, db))
+	v, err := db.View()
+	require.NoError(t, err)
+	defer v.Close()
+	_, err = v.Log(testkit.Context(t), LogOptions{Prefix: []byte("none"), Limit: 1})
+	require.NoError(t, err)
+}
+
+func TestLargeValuesEndAPageOfTheLog(t *testing.T) {
+	t.Parallel()
+	db := openTest(t, Options{InMemory: true})
+	value, err := keys.EncodeRecord(&record.KV{Value: make([]byte, keys.MaxValueLen)})
+	require.NoError(t, err)
+	const fit = maxLogRecords / keys.MaxValueLen
+	for i := range uint64(fit + 1) {
+		put(t, db, i+1, "kv:k", string(value))
+	}
+	v, err := db.View()
+	require.NoError(t, err)
+	defer v.Close()
+	page, err := v.Log(t.Context(), LogOptions{Limit: 2 * fit})
+	require.NoError(t, err)
+	require.Len(t, page.Entries, fit)
+	require.EqualValues(t, 1, page.Following.Index)
 }
