@@ -120,6 +120,8 @@ func (s *source) addMap(n *yaml.Node, prefix string, depth int) error {
 func (s *source) addMember(m member, key string, depth int) (err error) {
 	var value []byte
 	switch n := m.value; {
+	case len(key) > client.MaxKeyLen: // also for a map, because each of its members copies the key
+		return errorAt(m.name, "%w", errLongKey)
 	case n.Kind == yaml.MappingNode:
 		return s.addMap(n, key+"/", depth)
 	case n.Kind == yaml.SequenceNode:

@@ -63,7 +63,10 @@ func (s *source) readPath(path, prefix string) error {
 	return s.readDocument(path, prefix, file)
 }
 
-var errLongValue = fmt.Errorf("the value has more than %d bytes", client.MaxValueLen)
+var (
+	errLongKey   = fmt.Errorf("the key has more than %d bytes", client.MaxKeyLen)
+	errLongValue = fmt.Errorf("the value has more than %d bytes", client.MaxValueLen)
+)
 
 func (s *source) add(key string, value []byte) error {
 	s.size += len(key) + len(value)
@@ -71,7 +74,7 @@ func (s *source) add(key string, value []byte) error {
 	case exists:
 		return fmt.Errorf("the key %q is defined twice", key)
 	case len(key) > client.MaxKeyLen:
-		return fmt.Errorf("the key has more than %d bytes", client.MaxKeyLen)
+		return errLongKey
 	case len(value) > client.MaxValueLen:
 		return errLongValue
 	case len(s.items) == wire.MaxApplyKeys, s.size > wire.MaxApplyBytes:

@@ -58,7 +58,8 @@ func TestErrorsOfDocumentsNameTheLine(t *testing.T) {
 		"a: &a {<<: *a}":       "cycle",
 		"a: &a [*a]":           "cycle",
 		bomb:                   "expands to more than",
-		"a: " + strings.Repeat("v", client.MaxValueLen+1): "line 1: the value has more than",
+		"? " + strings.Repeat("k", client.MaxKeyLen) + "\n: {}": "line 1: the key has more than",
+		"a: " + strings.Repeat("v", client.MaxValueLen+1):       "line 1: the value has more than",
 	} {
 		_, err := Read("-", "p/", strings.NewReader(text))
 		require.ErrorContains(t, err, want)
