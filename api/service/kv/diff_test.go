@@ -1,6 +1,7 @@
 package kv_test
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/raftstore"
 )
 
 // differences returns the kind and the key of each difference in a response.
@@ -69,4 +71,18 @@ func TestAPageOfADiffEndsAfterBoundedWork(t *testing.T) {
 	page := s.Get(fmt.Sprint("/diff?from=", from))
 	require.Empty(t, differences(page))
 	require.Equal(t, "7", page.String("next"))
+}
+
+func TestAStaleReadCatchesUpWithItsTime(t *testing.T) {
+	s, l := apitest.StartLocal(t)
+	applied := s.Put("/kv/k", "old").Index()
+	s.Put("/kv/k", "new").Want(200)
+	lagging := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+		if o.Consistency == raftstore.Stale && o.At == 0 {
+			o.At = applied
+		}
+		return l.View(ctx, o)
+	}}, nil)
+	require.Equal(t, "old", lagging.Get("/kv/k?consistency=stale").String("value"))
+	require.Equal(t, "new", lagging.Get("/kv/k?consistency=stale&at="+s.Get("/kv/k").String("time")).String("value"))
 }

@@ -105,10 +105,7 @@ func ReadUnfiltered(ctx context.Context, c *Caller, o ReadOptions, filters []fsm
 		opts.Consistency, opts.MaxStale = raftstore.Stale, o.MaxStale
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.backend.cfg.ReadTimeout)
-	v, info, err := c.backend.node.View(ctx, opts)
-	if err == nil && o.At.IsTime() {
-		v, err = c.backend.rewind(ctx, v, o.At)
-	}
+	v, info, err := c.backend.viewAt(ctx, opts, o.At)
 	cancel()
 	if err != nil {
 		return nil, false, err
@@ -127,16 +124,24 @@ func ReadUnfiltered(ctx context.Context, c *Caller, o ReadOptions, filters []fsm
 	return v, changed, nil
 }
 
-// rewind closes the view of the newest state, and opens the state that p selects.
-func (b *Backend) rewind(ctx context.Context, newest View, p wire.Point) (StateView, error) {
+// viewAt opens the state that opts selects, or the state at p if that is a time.
+func (b *Backend) viewAt(ctx context.Context, opts raftstore.ReadOptions, p wire.Point) (StateView, raftstore.ReadInfo, error) {
+	newest, info, err := b.node.View(ctx, opts)
+	if err != nil || !p.IsTime() {
+		return newest, info, err
+	}
 	defer newest.Close()
 	index, err := Resolve(newest, p)
 	if err != nil {
-		return nil, err
+		return nil, info, err
+	}
+	// Without a later write, this node may lack writes before the time. It catches up if it can.
+	if index == newest.Index() && opts.Consistency == raftstore.Stale && b.Leader().Known {
+		return b.viewAt(ctx, raftstore.ReadOptions{Timing: opts.Timing}, p)
 	}
 	// The first view has already met the consistency of the read.
 	v, _, err := b.node.View(ctx, raftstore.ReadOptions{At: index, Consistency: raftstore.Stale})
-	return v, err
+	return v, info, err
 }
 
 // Resolve returns the index that p selects in the history up to v. It returns an index in p without
