@@ -54,9 +54,9 @@ func statusOf(t *testing.T, c *harness.Client, method, target, body string) int 
 }
 
 // guarded starts three nodes that need tokens.
-func guarded(t *testing.T, secret string) (c *harness.Cluster, management string) {
+func guarded(t *testing.T, secret string, env ...string) (c *harness.Cluster, management string) {
 	t.Helper()
-	c = harness.New(t, harness.Options{Nodes: 3, Env: stableSettings("KONSUL_ACL_ENABLED", "true")})
+	c = harness.New(t, harness.Options{Nodes: 3, Env: stableSettings(append(env, "KONSUL_ACL_ENABLED", "true")...)})
 	for _, n := range c.Nodes {
 		n.SetSecrets(secret)
 		n.Start()

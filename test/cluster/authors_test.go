@@ -16,10 +16,11 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// Each kind of write records its token and its time, and a restart and a restore keep both.
+// Each kind of write records its token and its time, and a restart, a snapshot and a restore keep
+// both.
 func TestTimesAndAuthorsSurviveARestartAndARestore(t *testing.T) {
 	harness.Parallel(t)
-	c, management := guarded(t, harness.NewSecret())
+	c, management := guarded(t, harness.NewSecret(), "KONSUL_RAFT_TRAILING_LOGS", "1")
 	follower := c.Other(c.Leader())
 	tokenFile := filepath.Join(t.TempDir(), "token")
 	require.NoError(t, os.WriteFile(tokenFile, []byte(management), 0o600))
@@ -72,6 +73,26 @@ func TestTimesAndAuthorsSurviveARestartAndARestore(t *testing.T) {
 	// After the restart, these events come from the engine and not from memory.
 	events := send(follower, "GET", fmt.Sprintf("/watch?key=gone&wait=0s&from=%s", client.Point{Time: began}), "")
 	require.Regexp(t, `event: delete\ndata: .*"time":"[^"]+","author":"deploy"`, string(events.Body))
+
+	for _, n := range []*harness.Node{follower, host} {
+		index := send(n, "POST", "/apply?prefix=p/", `{"items":{"p/k":"v"}}`).Index()
+		require.Contains(t, string(send(n, "GET", fmt.Sprint("/diff?from=", index-1), "").Body), `"author":"deploy"`)
+		send(n, "POST", fmt.Sprintf("/rollback?prefix=p/&to=%d&from=%d", index-1, index), "")
+		var log client.Log
+		require.NoError(t, send(n, "GET", "/changes?prefix=p/", "").JSON(&log))
+		require.Equal(t, "deleted by deploy", log.Changes[0].Kind+" by "+log.Changes[0].Author)
+	}
+
+	follower.Kill9()
+	leader := c.Leader()
+	missed := send(leader, "PUT", "/kv/missed", "v").Index()
+	send(leader, "PUT", "/kv/missed", "again")
+	snapshotNow(t, leader)
+	follower.Start()
+	follower.WaitReady(testkit.Timeout)
+	want = entries(leader)
+	require.Equal(t, want, entries(follower))
+	require.Equal(t, 410, statusOf(t, follower.Client, "GET", fmt.Sprint("/kv?at=", missed), ""), "no snapshot was installed")
 
 	backup := send(follower, "GET", "/snapshot", "").Body
 	send(follower, "DELETE", "/kv?all=true", "")
