@@ -1783,7 +1783,7 @@ components:
         op: {type: integer, description: "The position of the failed operation in its branch, from 0."}
         line: {type: integer, format: int64, description: The line of the failed record of an import.}
         offset: {type: integer, format: int64, description: The byte offset of that record.}
-        kv: {type: integer, format: int64, description: The keys that were imported before the error.}
+        kv: {type: integer, format: int64, description: The keys that were written before the error.}
         services: {type: integer, format: int64, description: The services that were imported before the error.}
         nodes: {type: integer, format: int64, description: The nodes that were imported before the error.}
         skipped: {type: integer, format: int64, description: The records that were skipped before the error.}

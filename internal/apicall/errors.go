@@ -123,6 +123,8 @@ type Error struct {
 	OldestTime time.Time
 	// NewestIndex is the cluster's newest index, for the bad_request about an index above it.
 	NewestIndex uint64
+	// Written is how many keys an import, an apply or a rollback has reported before it failed.
+	Written uint64
 	// Session is the session that holds the key, for lock_held and not_holder; "" = none.
 	Session string
 	// Wait is the rest of the lock delay, for lock_delay.
@@ -227,6 +229,7 @@ func DecodeError(status int, header http.Header, body []byte) *Error {
 	e.OldestIndex = orZero(b.OldestIndex)
 	e.OldestTime, _ = time.Parse(time.RFC3339, b.OldestTime) // zero if it is missing
 	e.NewestIndex = orZero(b.NewestIndex)
+	e.Written = orZero(b.KV)
 	e.Wait, _ = time.ParseDuration(b.Wait) // 0 if it is missing
 	if b.Op != nil {
 		e.Op = int(*b.Op)

@@ -20,7 +20,8 @@ import (
 // both.
 func TestTimesAndAuthorsSurviveARestartAndARestore(t *testing.T) {
 	harness.Parallel(t)
-	c, management := guarded(t, harness.NewSecret(), "KONSUL_RAFT_TRAILING_LOGS", "1")
+	secret := harness.NewSecret()
+	c, management := guarded(t, secret, "KONSUL_RAFT_TRAILING_LOGS", "1")
 	follower := c.Other(c.Leader())
 	tokenFile := filepath.Join(t.TempDir(), "token")
 	require.NoError(t, os.WriteFile(tokenFile, []byte(management), 0o600))
@@ -83,16 +84,14 @@ func TestTimesAndAuthorsSurviveARestartAndARestore(t *testing.T) {
 		require.Equal(t, "deleted by deploy", log.Changes[0].Kind+" by "+log.Changes[0].Author)
 	}
 
-	follower.Kill9()
-	leader := c.Leader()
-	missed := send(leader, "PUT", "/kv/missed", "v").Index()
-	send(leader, "PUT", "/kv/missed", "again")
-	snapshotNow(t, leader)
-	follower.Start()
-	follower.WaitReady(testkit.Timeout)
-	want = entries(leader)
-	require.Equal(t, want, entries(follower))
-	require.Equal(t, 410, statusOf(t, follower.Client, "GET", fmt.Sprint("/kv?at=", missed), ""), "no snapshot was installed")
+	snapshotNow(t, c.Leader())
+	late := c.AddNode()
+	late.SetSecrets(secret)
+	late.Start()
+	late.WaitReady(testkit.Timeout)
+	late.Token = management
+	require.Equal(t, want, entries(late))
+	require.NotZero(t, snapshots(t, late))
 
 	backup := send(follower, "GET", "/snapshot", "").Body
 	send(follower, "DELETE", "/kv?all=true", "")

@@ -56,13 +56,13 @@ func (k *KV) Apply(ctx context.Context, c *request.Caller, o ApplyOptions, visit
 			return err
 		}
 		defer from.Close()
-		w.from = from.Index()
+		w.from = from
 		a := applier{ApplyOptions: o, w: w, visit: visit, states: comparison{storedKeys{from, o.Prefix}, itemSet(o.Items)}}
 		if err := a.run(); err != nil {
 			return err
 		}
 		result = wire.Applied{
-			From: w.from, FirstIndex: w.first, LastIndex: w.last, Transactions: w.chunks,
+			From: from.Index(), FirstIndex: w.first, LastIndex: w.last, Transactions: w.chunks,
 			Created: w.created, Updated: w.updated, Deleted: w.deleted, Unchanged: w.unchanged,
 			Extra: a.extra.count, ExtraKeys: a.extra.names,
 			Skipped: w.skipped.count, SkippedKeys: w.skipped.names,
@@ -129,7 +129,7 @@ func (a *applier) run() error {
 	defer func() {
 		// A node keeps the history for only one request, and a single entry does not need that.
 		if a.w.chunks > 1 {
-			a.w.keepHistory(a.w.from)
+			a.w.keepHistory(a.w.from.Index())
 		}
 	}()
 	if err := a.states.each(a.w.job, nil, a.applyKey); err != nil {

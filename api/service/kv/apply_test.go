@@ -133,3 +133,15 @@ func TestApplyNeedsTheWholePrefix(t *testing.T) {
 	s.Post("/apply?prefix=p/", body, "X-Konsul-Token", reader).Want(403, "forbidden")
 	s.Post("/apply?prefix=p/&dry_run", body, "X-Konsul-Token", partial).Want(403, "forbidden")
 }
+
+func TestARefusalInTheMiddleOfAnApplyCountsTheWrittenKeys(t *testing.T) {
+	l := apitest.NewLocal(t)
+	secret, policy := l.Token(t, `{"keys":{"p/":"write"}}`, 0)
+	node := &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
+		defer l.SetPolicy(t, policy, `{"keys":{"p/":"read"}}`)
+		return l.Apply(ctx, command.Type_TYPE_TXN, m, key)
+	}}
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, node, nil)
+	a := s.Post("/apply?prefix=p/", manyItems(command.MaxOps+1, ""), "X-Konsul-Token", secret).Want(403, "forbidden")
+	require.EqualValues(t, command.MaxOps, a.Uint("kv"))
+}

@@ -143,8 +143,9 @@ func sameContent(a, b *record.KV) bool {
 }
 
 // openPair opens two unfiltered states, of which the caller must check the order. The earlier one
-// is opened first, so that two points that both select the newest state are in order.
-func openPair(ctx context.Context, c *request.Caller, o request.ReadOptions, earlier, later wire.Point) (a, b request.View, err error) {
+// is opened first, so that two points that both select the newest state are in order. The error
+// is compacted if a restore lies between them.
+func (k *KV) openPair(ctx context.Context, c *request.Caller, o request.ReadOptions, earlier, later wire.Point) (a, b request.View, err error) {
 	o.At = earlier
 	a, _, err = request.ReadUnfiltered(ctx, c, o, nil)
 	if err != nil {
@@ -156,5 +157,20 @@ func openPair(ctx context.Context, c *request.Caller, o request.ReadOptions, ear
 		a.Close()
 		return nil, nil, err
 	}
+	if err := checkNotReplaced(k.node, a); err != nil {
+		a.Close()
+		b.Close()
+		return nil, nil, err
+	}
 	return a, b, nil
+}
+
+// checkNotReplaced returns compacted if a restore or a snapshot has replaced the data that an open
+// view shows. Nothing else removes the index of an open view from the history.
+func checkNotReplaced(node Node, v request.View) error {
+	again, err := node.ViewAt(v.Index())
+	if err == nil {
+		again.Close()
+	}
+	return err
 }

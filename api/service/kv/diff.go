@@ -41,7 +41,7 @@ func (k *KV) Diff(ctx context.Context, c *request.Caller, read request.ReadOptio
 	if err := cmp.Or(o.check(), request.Require(c, permission.OnEach(acl.Read, acl.Keys).For(o.Prefix))); err != nil {
 		return DiffPage{}, err
 	}
-	from, to, err := openPair(ctx, c, read, o.From, o.To)
+	from, to, err := k.openPair(ctx, c, read, o.From, o.To)
 	if err != nil {
 		return DiffPage{}, err
 	}

@@ -105,3 +105,10 @@ func TestLogHasOnlyReadableKeys(t *testing.T) {
 	}
 	s.Get("/changes?prefix=a", "X-Konsul-Token", reader).Want(403)
 }
+
+func TestALogThatTakesTooLongSaysWhatToDo(t *testing.T) {
+	l := apitest.NewLocal(t)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ReadTimeout: -1}}, l, nil)
+	s.Put("/kv/k", "v").Want(200)
+	require.Contains(t, s.Get("/changes").String("error"), "use a longer prefix")
+}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -23,7 +25,8 @@ const (
 	// historyGrace is how long the states of a rewrite stay in the history afterwards. Its own
 	// writes may exceed the history's limit, and it may be repeated or undone.
 	historyGrace = 10 * time.Minute
-	// maxChunkBytes bounds the encoded operations of one entry. The rest is for its header.
+	// maxChunkBytes bounds the encoded operations of one entry. The rest is for its header, which
+	// has no idempotency key.
 	maxChunkBytes = command.MaxEntryBytes - 1024
 	// opFraming is the most bytes that the tag and the length of an operation take.
 	opFraming = 4
@@ -39,8 +42,8 @@ type rewriter struct {
 	job    context.Context
 	writer *request.ChunkWriter
 	dryRun bool
-	// from is the index of the state that was compared. It must be set before the first add.
-	from uint64
+	// from is the state that was compared. It must be set before the first add.
+	from request.View
 
 	ops  []*command.Op // the next chunk
 	size int
@@ -80,11 +83,25 @@ func (k *KV) rewrite(ctx context.Context, c *request.Caller, prefix []byte, dryR
 		return err
 	}
 	defer end()
-	err = run(&rewriter{node: k.node, c: c, job: job, writer: request.NewChunkWriter(ctx, job, c), dryRun: dryRun})
+	w := &rewriter{node: k.node, c: c, job: job, writer: request.NewChunkWriter(ctx, job, c), dryRun: dryRun}
+	err = run(w)
 	if err == nil || errors.Is(err, raftstore.ErrOutcomeUnknown) {
 		return err
 	}
-	return cmp.Or(apierror.Ended(job), err)
+	return w.withProgress(ctx, cmp.Or(apierror.Ended(job), err))
+}
+
+// withProgress adds the number of written keys to an error, because a code such as forbidden
+// usually means that nothing has changed.
+func (w *rewriter) withProgress(ctx context.Context, err error) error {
+	e := *apierror.Of(ctx, err)
+	if w.dryRun || w.last == 0 || e.Code == "internal" { // the log needs the cause of internal
+		return err
+	}
+	written := w.created + w.updated + w.deleted
+	e.Numbers = append(slices.Clip(e.Numbers), apierror.Number{Name: "kv", Value: written})
+	e.Text += fmt.Sprintf(" (after writing %d keys, at the indexes %d to %d)", written, w.first, w.last)
+	return &e
 }
 
 // needsWrite reports whether a key differs and no session holds it. It counts the other keys.
@@ -167,12 +184,7 @@ func (w *rewriter) flush() error {
 // mayContinue returns an error if the request has ended, the token has lost its permission, or a
 // restore has replaced the data that the open views show.
 func (w *rewriter) mayContinue() error {
-	v, err := w.node.ViewAt(w.from)
-	if err != nil {
-		return err
-	}
-	v.Close()
-	return cmp.Or(w.job.Err(), request.Recheck(w.c))
+	return cmp.Or(checkNotReplaced(w.node, w.from), w.job.Err(), request.Recheck(w.c))
 }
 
 // mayWrite returns an error unless the token may write a key now. The permission that an Undo
@@ -181,7 +193,8 @@ func (w *rewriter) mayWrite(key []byte) error {
 	return request.Check(w.c, permission.OnNamed(acl.Keys, acl.Write).For(key))
 }
 
-// withoutChanged returns the operations whose conditions still hold, and counts the others.
+// withoutChanged returns the operations whose keys are as they were at from, with conditions that
+// hold now. It counts the others.
 func (w *rewriter) withoutChanged(ops []*command.Op) (rest []*command.Op, err error) {
 	v, err := w.writer.View()
 	if err != nil {
@@ -189,11 +202,16 @@ func (w *rewriter) withoutChanged(ops []*command.Op) (rest []*command.Op, err er
 	}
 	defer v.Close()
 	for _, op := range ops {
-		current, err := request.OptionalKV(v, op.Key)
+		since, err := comparison{storedKeys{view: w.from}, storedKeys{view: v}}.read(op.Key)
+		current := since.After
 		switch {
 		case err != nil:
 			return nil, err
 		case current.GetModifyIndex() == op.GetCas():
+			rest = append(rest, op)
+		case changedBack(since) && op.GetCas() == since.Before.GetModifyIndex():
+			// The condition moves only once, or a client that keeps writing could prevent the end.
+			op.Cas = new(current.GetModifyIndex())
 			rest = append(rest, op)
 		case !hasResult(current, op):
 			w.conflicts.add(op.Key)
@@ -204,6 +222,12 @@ func (w *rewriter) withoutChanged(ops []*command.Op) (rest []*command.Op, err er
 		}
 	}
 	return rest, nil
+}
+
+// changedBack reports whether the later writes of a key cancel each other, as a change and its undo
+// do. A lock or a renewed TTL shows that a client relies on its write, so they never cancel.
+func changedBack(d Difference) bool {
+	return sameContent(d.Before, d.After) && d.After.GetSession() == "" && d.After.GetDeadline() == 0
 }
 
 // hasResult reports whether a key is already as op would leave it.
@@ -221,7 +245,7 @@ func (w *rewriter) countDone(v request.View, op *command.Op) error {
 	if err != nil {
 		return err
 	}
-	if write.Index > w.from && write.Author == w.c.Identity().ID() {
+	if write.Index > w.from.Index() && write.Author == w.c.Identity().ID() {
 		w.count(op)
 		w.wroteAt(write.Index)
 	} else {

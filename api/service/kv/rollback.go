@@ -45,7 +45,7 @@ type rollbackFunc func(w *rewriter, prefix []byte, from, to request.View) error
 // runRollback opens the two states, which pin the history meanwhile, and applies the writes of add.
 func (k *KV) runRollback(ctx context.Context, c *request.Caller, o RollbackOptions, add rollbackFunc) (result wire.RolledBack, err error) {
 	err = k.rewrite(ctx, c, o.Prefix, o.DryRun, func(w *rewriter) error {
-		to, from, err := openPair(ctx, c, request.ReadOptions{}, o.To, o.From)
+		to, from, err := k.openPair(ctx, c, request.ReadOptions{}, o.To, o.From)
 		if err != nil {
 			return err
 		}
@@ -54,7 +54,7 @@ func (k *KV) runRollback(ctx context.Context, c *request.Caller, o RollbackOptio
 		if to.Index() > from.Index() {
 			return apierror.BadRequest("cannot roll back from index %d to the later index %d", from.Index(), to.Index())
 		}
-		w.from = from.Index()
+		w.from = from
 		defer w.keepHistory(to.Index())
 		if err := add(w, o.Prefix, from, to); err != nil {
 			return err

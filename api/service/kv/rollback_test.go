@@ -143,3 +143,48 @@ func TestAnInterruptedRollbackKeepsItsHistory(t *testing.T) {
 		s.Post(rollbackTo(to), "").Want(410, "compacted")
 	})
 }
+
+func TestChangesCanBeUndoneInReverseOrder(t *testing.T) {
+	s, _ := apitest.StartLocal(t)
+	s.Put("/kv/p/0", "old").Want(200)
+	first := s.Post("/apply?prefix=p/", manyItems(2, "first"))
+	second := s.Post("/apply?prefix=p/&prune", manyItems(1, "second"))
+	s.Post(undoOf(second), "").Want(200)
+	require.Zero(t, s.Post(undoOf(first)+"&dry_run", "").Uint("conflicts"))
+	s.Post(undoOf(first), "").Want(200)
+	require.JSONEq(t, `{"kv":{"p/0":"old"},"services":{}}`, string(s.Get("/export").Body))
+}
+
+func TestRollbackKeepsAnEqualValueThatIsInUse(t *testing.T) {
+	l := apitest.NewLocal(t)
+	s := apitest.Start(t, apitest.Config{}, l, nil)
+	session := s.Post("/sessions", "{}").String("id")
+	to := l.Published()
+	for _, key := range []string{"busy", "locked", "renewed?ttl=1h"} {
+		s.Put("/kv/p/"+key, "v").Want(200)
+	}
+	from := l.Published()
+	s.Put("/kv/p/locked?acquire="+session, "v").Want(200)
+	s.Put("/kv/p/renewed?ttl=1h", "v").Want(200)
+	busy := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
+		s.Put("/kv/p/busy", "v")
+		return l.Apply(ctx, command.Type_TYPE_TXN, m, key)
+	}}, nil)
+	require.EqualValues(t, 3, busy.Post(fmt.Sprint(rollbackTo(to), "&from=", from), "").Uint("conflicts"))
+}
+
+func TestRollbackDoesNotCrossARestore(t *testing.T) {
+	s, l := apitest.StartLocal(t)
+	s.Put("/kv/p/k", "restored").Want(200)
+	backup := string(s.Get("/snapshot").Want(200).Body)
+	to := s.Put("/kv/p/k", "replaced").Index()
+	racing := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+		if o.At == to {
+			defer s.Put("/snapshot", backup)
+		}
+		return l.View(ctx, o)
+	}}, nil)
+	racing.Post(rollbackTo(to), "").Want(410, "compacted")
+	s.Post(fmt.Sprint("/apply?prefix=p/&from=", to), manyItems(1, "")).Want(410, "compacted")
+	require.Equal(t, "restored", s.Get("/kv/p/k").String("value"))
+}

@@ -78,7 +78,7 @@ func rollback(cmd *cobra.Command, c *client.Client, o client.RollbackOptions) (c
 	defer line.clear()
 	result, err := c.Changes().Rollback(cmd.Context(), o)
 	switch failed, ok := errors.AsType[*client.Error](err); {
-	case ok && client.IsCompacted(err):
+	case ok && client.IsCompacted(err) && !mayHaveWritten(err):
 		oldest := indexAndTime(failed.OldestIndex, failed.OldestTime)
 		text := fmt.Sprintf("kv rollback: the history of %s begins at index %s, after --to %s; another node may have more of it, "+
 			"and `konsul backup restore SOURCE --until TIME` restores all data from backups", failed.Address, oldest, o.To)
@@ -92,7 +92,7 @@ func rollback(cmd *cobra.Command, c *client.Client, o client.RollbackOptions) (c
 // mayHaveWritten reports whether a rollback or an apply was interrupted, and not refused.
 func mayHaveWritten(err error) bool {
 	failed, ok := errors.AsType[*client.Error](err)
-	return ok && (failed.Status == 0 || failed.Status >= http.StatusTooManyRequests)
+	return ok && (failed.Written > 0 || failed.Status == 0 || failed.Status >= http.StatusTooManyRequests)
 }
 
 // unfinished returns the error of an interrupted rollback or apply. It has no undo command, because
