@@ -61,7 +61,7 @@ func oddKeys(ctx context.Context, t *testing.T, c *client.Client) {
 	want := map[string][]byte{}
 	for i, key := range []string{"plain", "a//b", "../x", "./y", "%2F", "a b+c", "?q#f", "/lead", "trail/", "\x00", "\xff\xfe/", "😀",
 		"http://h/p", strings.Repeat("k", client.MaxKeyLen-4)} {
-		want["odd/"+key[:min(len(key), client.MaxKeyLen-4)]] = [][]byte{{}, []byte("text <&>"), {0, 0xff}, bytes.Repeat([]byte{'v'}, 512<<10)}[i%4]
+		want["odd/"+key[:min(len(key), client.MaxKeyLen-4)]] = [][]byte{{}, []byte("text <&>"), {0, 0xff}, bytes.Repeat([]byte{'v'}, client.MaxValueLen)}[i%4]
 	}
 	var start client.Meta
 	if _, err := c.Put(ctx, "before", nil, client.WithMeta(&start)); err != nil {

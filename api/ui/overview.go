@@ -5,9 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/neogan74/konsul/client/wire"
-
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )

@@ -10,7 +10,7 @@ import (
 
 // UndoCommand returns a shell command that rolls the keys with a prefix back to an index; "" is all
 // keys. more are further arguments. No argument can contain a zero byte. The command line and the
-// console show it after a deletion.
+// console show it with the change that it undoes.
 func UndoCommand(prefix string, index uint64, more ...string) string {
 	keys := "--all"
 	if prefix != "" {

@@ -32,7 +32,7 @@ const endCheckInterval = 100 * time.Millisecond
 type Sender struct {
 	// Keepalive is the pause after which a watch sends a comment. Default 2 s.
 	Keepalive time.Duration
-	// Instance appends the JSON of an instance to r.Out. Watches of keys do not need it.
+	// Instance appends the JSON of an instance to r.Out.
 	Instance func(r *api.Request, s *record.Service) error
 
 	pieces kvjson.Pieces

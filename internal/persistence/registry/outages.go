@@ -95,7 +95,12 @@ func (s *State) NodeCriticalSince(id string) int64 {
 }
 
 // Earlier returns the earlier of two times. If one is unknown, it returns the other.
-func Earlier(a, b int64) int64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
+func Earlier(a, b int64) int64 {
+	if a == 0 || b == 0 {
+		return cmp.Or(a, b)
+	}
+	return min(a, b)
+}
 
 // HasExpired reports whether an instance of a service has expired within keys.GoneFor, and was
 // neither registered again nor deregistered since.
@@ -123,8 +128,8 @@ func (w *writer) setExpired(name, id string, marker *record.Lease) {
 }
 
 // latestFirst encodes a time so that later times sort first.
-func latestFirst(time int64) string {
-	return string(binary.BigEndian.AppendUint64(nil, uint64(math.MaxInt64-time)))
+func latestFirst(micros int64) string {
+	return string(binary.BigEndian.AppendUint64(nil, uint64(math.MaxInt64-micros)))
 }
 
 // lastExpiry returns the first time with a prefix in expiredTimes, which must have one.
