@@ -1,7 +1,6 @@
 package ui
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"net/http"
@@ -121,9 +120,9 @@ type undoEffect struct {
 // undoEffectOf takes the versions of a key before a change, after it, and now; nil = missing.
 func undoEffectOf(before, after, now *record.KV) undoEffect {
 	switch {
-	case sameContent(before, now):
+	case kv.SameContent(before, now):
 		return undoEffect{Text: "It is as before this change."}
-	case now.GetModifyIndex() != after.GetModifyIndex():
+	case now.GetModifyIndex() != after.GetModifyIndex() && !kv.ChangedBack(kv.Difference{Before: after, After: now}):
 		return undoEffect{Text: "It has changed since. An undo keeps it as it is.", Kept: true}
 	case now.GetSession() != "":
 		return undoEffect{Text: "A session holds it. An undo keeps it as it is.", Kept: true}
@@ -133,14 +132,6 @@ func undoEffectOf(before, after, now *record.KV) undoEffect {
 		return undoEffect{Text: "An undo restores the previous value, unless its TTL has ended or it was to end with a session.", Writes: true}
 	}
 	return undoEffect{Text: "An undo restores the previous value.", Writes: true}
-}
-
-// sameContent compares versions as a rollback does, which ignores the length of a TTL.
-func sameContent(a, b *record.KV) bool {
-	if a == nil || b == nil {
-		return a == b
-	}
-	return bytes.Equal(a.Value, b.Value) && a.Flags == b.Flags && (a.Deadline == 0) == (b.Deadline == 0)
 }
 
 // undoCommand returns the command line that is equivalent to undoChange; "" if the token may not
@@ -155,8 +146,8 @@ func (ch change) undoCommand(c *call) string {
 	return wire.UndoCommand(ch.Prefix, ch.Index-1, "--from", strconv.FormatUint(ch.Index, 10))
 }
 
-// undoChange rolls back one index. It needs no idempotency key: each write has the version of that
-// index as its condition, so a second attempt only writes the keys that the first did not reach.
+// undoChange rolls back one index. It needs no idempotency key: it writes only keys that are as
+// that index left them, so a second attempt only writes the keys that the first did not reach.
 func undoChange(c *call) error {
 	index, err := c.changeIndex()
 	if err != nil {

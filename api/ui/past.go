@@ -1,7 +1,6 @@
 package ui
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -11,9 +10,8 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
 // timeLayout is the format of all times in the console. They are in UTC, as in the API.
@@ -59,8 +57,8 @@ func (c *call) selectState() error {
 	}
 	v, _, err := c.ui.svc.Read(c.Context(), c.Caller(), service.ReadOptions{Stale: c.stale, At: point})
 	// The log reaches further back than the history: it has the last write of each key.
-	if errors.Is(err, mvcc.ErrCompacted) && c.HTTP().URL.Path == "/ui/activity" {
-		c.until = cmp.Or(point.Time, time.Now().Add(-point.Ago))
+	if errors.Is(err, kv.ErrCompacted) && c.HTTP().URL.Path == "/ui/activity" {
+		c.until = point.TimeAt(time.Now())
 		return nil
 	}
 	if err != nil {
@@ -75,7 +73,7 @@ func (c *call) selectState() error {
 // explainCompacted replaces the error for a state before the history by one that names the start of
 // the history. It returns other errors unchanged.
 func (c *call) explainCompacted(err error) error {
-	if !errors.Is(err, mvcc.ErrCompacted) {
+	if !errors.Is(err, kv.ErrCompacted) {
 		return err
 	}
 	index, at, startErr := c.ui.svc.KV.HistoryStart()
@@ -108,7 +106,7 @@ type author struct {
 }
 
 func (c *call) author(id string) author {
-	if id == command.AuthorExpiry {
+	if id == kv.AuthorExpiry {
 		return author{Expiry: true}
 	}
 	return author{Token: id, Description: c.ui.svc.Tokens.Description(c.Caller(), id)}

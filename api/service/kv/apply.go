@@ -189,11 +189,11 @@ func (a *applier) findLateChanges() error {
 			return nil
 		}
 		then, err := readItem(a.states, key)
-		if err != nil || !sameContent(then.Before, then.After) {
+		if err != nil || !SameContent(then.Before, then.After) {
 			return err
 		}
 		now, err := readItem(comparison{newest, a.states.after}, key)
-		if err != nil || sameContent(now.Before, now.After) {
+		if err != nil || SameContent(now.Before, now.After) {
 			return err
 		}
 		if then.Before != nil {

@@ -133,9 +133,9 @@ func (d Difference) size() int {
 	return len(d.Key) + len(d.Before.GetValue()) + len(d.After.GetValue())
 }
 
-// sameContent reports whether two records, which may be nil, have the same value and flags, and
+// SameContent reports whether two records, which may be nil, have the same value and flags, and
 // both or neither expire. It ignores locks and the length of a TTL.
-func sameContent(a, b *record.KV) bool {
+func SameContent(a, b *record.KV) bool {
 	if a == nil || b == nil {
 		return a == b
 	}

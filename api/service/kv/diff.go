@@ -84,7 +84,7 @@ func (o *DiffOptions) walk(ctx context.Context, from, to request.View, visit fun
 		}
 		d, err := states.read(key)
 		size += d.size()
-		if err != nil || sameContent(d.Before, d.After) {
+		if err != nil || SameContent(d.Before, d.After) {
 			return err
 		}
 		found++

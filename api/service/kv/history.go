@@ -8,12 +8,19 @@ import (
 	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/internal/request"
+	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 // maxVersionBytes bounds the values of a page of versions. The version that reaches it is the last.
 const maxVersionBytes = 2 << 20
+
+// AuthorExpiry is the author of the changes that the end of a TTL causes.
+const AuthorExpiry = command.AuthorExpiry
+
+// ErrCompacted means that an index or a time is before the history.
+var ErrCompacted = mvcc.ErrCompacted
 
 // Version is one change of a key.
 type Version struct {

@@ -107,7 +107,7 @@ func (w *rewriter) withProgress(ctx context.Context, err error) error {
 // needsWrite reports whether a key differs and no session holds it. It counts the other keys.
 func (w *rewriter) needsWrite(d Difference) bool {
 	switch {
-	case sameContent(d.Before, d.After):
+	case SameContent(d.Before, d.After):
 		w.unchanged++
 	case d.Before.GetSession() != "":
 		w.skipped.add(d.Key)
@@ -209,7 +209,7 @@ func (w *rewriter) withoutChanged(ops []*command.Op) (rest []*command.Op, err er
 			return nil, err
 		case current.GetModifyIndex() == op.GetCas():
 			rest = append(rest, op)
-		case changedBack(since) && op.GetCas() == since.Before.GetModifyIndex():
+		case ChangedBack(since) && op.GetCas() == since.Before.GetModifyIndex():
 			// The condition moves only once, or a client that keeps writing could prevent the end.
 			op.Cas = new(current.GetModifyIndex())
 			rest = append(rest, op)
@@ -224,10 +224,10 @@ func (w *rewriter) withoutChanged(ops []*command.Op) (rest []*command.Op, err er
 	return rest, nil
 }
 
-// changedBack reports whether the later writes of a key cancel each other, as a change and its undo
+// ChangedBack reports whether the later writes of a key cancel each other, as a change and its undo
 // do. A lock or a renewed TTL shows that a client relies on its write, so they never cancel.
-func changedBack(d Difference) bool {
-	return sameContent(d.Before, d.After) && d.After.GetSession() == "" && d.After.GetDeadline() == 0
+func ChangedBack(d Difference) bool {
+	return SameContent(d.Before, d.After) && d.After.GetSession() == "" && d.After.GetDeadline() == 0
 }
 
 // hasResult reports whether a key is already as op would leave it.
@@ -235,7 +235,7 @@ func hasResult(current *record.KV, op *command.Op) bool {
 	if op.Kind == command.Op_DELETE {
 		return current == nil
 	}
-	return sameContent(current, &record.KV{Value: op.Value, Flags: op.Flags, Deadline: op.Ttl})
+	return SameContent(current, &record.KV{Value: op.Value, Flags: op.Flags, Deadline: op.Ttl})
 }
 
 // countDone counts an operation whose result v has already. A write of the caller's token is taken
