@@ -17,6 +17,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
@@ -79,7 +80,7 @@ func (l *Local) Apply0(m proto.Message, t command.Type) *command.Result {
 // do applies a command stamped with the cluster's time; mu is held.
 func (l *Local) do(c fsmtest.Command) *command.Result {
 	entry := l.Entry(c)
-	entry.Extensions = command.Stamp{Cluster: l.now.Load(), Wall: l.wallTime().UnixMicro()}.Encode()
+	entry.Extensions = command.Stamp{Cluster: l.now.Load(), Wall: record.WallMicros(l.wallTime())}.Encode()
 	return l.FSM.Apply(entry).(*command.Result)
 }
 

@@ -46,7 +46,7 @@ func (c *call) outages(v *catalog.Catalog, service string) outages {
 	if c.at != 0 {
 		now = cmp.Or(c.ui.svc.KV.TimeOf(c.at), now)
 	}
-	return outages{v, v.Impaired(service), now.Add(-keys.RecentlyGoneFor).UnixMicro()}
+	return outages{v, v.Impaired(service), record.WallMicros(now.Add(-keys.RecentlyGoneFor))}
 }
 
 // row returns the service with a name in lower case.

@@ -55,7 +55,7 @@ func (g *Generator) Next(model *Model) Command {
 		c.Stamp = g.now
 	}
 	// With whole seconds, neighboring entries often share a time, as those of one append do.
-	c.Wall = time.Unix(1e9, g.now).Truncate(time.Second).UnixMicro()
+	c.Wall = record.WallMicros(time.Unix(1e9, g.now).Truncate(time.Second))
 	return c
 }
 

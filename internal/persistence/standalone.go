@@ -114,7 +114,7 @@ func applyOp(tx *mvcc.Tx, o Op, now time.Time) error {
 	if err != nil {
 		return fmt.Errorf("key %q: %w", o.Key, err)
 	}
-	kv := &record.KV{Value: o.Value, CreateIndex: tx.Index(), ModifyIndex: tx.Index(), Time: now.UnixMicro()}
+	kv := &record.KV{Value: o.Value, CreateIndex: tx.Index(), ModifyIndex: tx.Index(), Time: record.WallMicros(now)}
 	if before != nil {
 		kv.CreateIndex = before.CreateIndex
 	}

@@ -11,6 +11,7 @@ import (
 
 	konsul "github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 // follower follows a prefix with the Go client, which must handle all faults by itself.
@@ -118,7 +119,7 @@ func (f *follower) followChanges() {
 
 func entryFromClient(e konsul.Entry) entry {
 	return entry{
-		Key: e.Key, Value: string(e.Value), Flags: e.Flags, Time: wallTime(e.Time.UnixMicro()), Author: e.Author,
+		Key: e.Key, Value: string(e.Value), Flags: e.Flags, Time: wallTime(record.WallMicros(e.Time)), Author: e.Author,
 		CreateIndex: e.CreateIndex, ModifyIndex: e.ModifyIndex, LockIndex: e.LockIndex, Session: e.Session,
 	}
 }

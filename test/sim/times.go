@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"slices"
 	"time"
+
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 // wallTime is a time in a response, in microseconds since 1970. Unlike a time.Time, it can be
@@ -15,14 +17,14 @@ type wallTime int64
 func (w *wallTime) UnmarshalJSON(text []byte) error {
 	var t time.Time
 	err := json.Unmarshal(text, &t)
-	*w = wallTime(t.UnixMicro())
+	*w = wallTime(record.WallMicros(t))
 	return err
 }
 
 // checkTime checks the index that a linearizable read has selected by a time. The nodes' wall
 // clocks differ, so times go back when the leader changes.
 func (c *checker) checkTime(r *read) {
-	limit := r.atTime.UnixMicro()
+	limit := record.WallMicros(r.atTime)
 	seen := c.seenBefore(r.sent).index
 	for _, v := range c.versions[c.after(r.index):c.after(max(seen, r.index))] {
 		if v.changesData() && v.wall <= limit {

@@ -63,10 +63,11 @@ func (v *View) Label(index uint64) (*record.Label, error) {
 	if v.engine == nil {
 		return nil, ErrClosed
 	}
-	if index > v.index || v.engine.pinAt(index) != nil {
-		return nil, nil //nolint:nilerr // the history does not have the index
+	floor := v.engine.pinFloor()
+	defer v.engine.unpin(floor)
+	if index < floor || index > v.index {
+		return nil, nil
 	}
-	defer v.engine.unpin(index)
 	return v.engine.labelAt(index)
 }
 
@@ -111,7 +112,7 @@ func (v *View) IndexAt(t time.Time) (uint64, error) {
 	}
 	floor := v.engine.pinFloor()
 	defer v.engine.unpin(floor)
-	micros := t.UnixMicro()
+	micros := record.WallMicros(t)
 	tooOld := &CompactedError{Oldest: floor}
 	// Each round takes a range of indexes with sorted times, the newest range first.
 	for end := v.index; ; {

@@ -13,3 +13,6 @@ func WallTime(micros int64) time.Time {
 	}
 	return time.UnixMicro(micros).UTC()
 }
+
+// WallMicros converts a time to the stored form that WallTime reads.
+func WallMicros(t time.Time) int64 { return t.UnixMicro() } //nolint:forbidigo // a date

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 // State is the part of fsm.FSM that a Clock reads.
@@ -127,7 +128,7 @@ func (c *Clock) Stamp(entries []*raft.Log) error {
 			continue
 		}
 		if ext == nil {
-			ext = command.Stamp{Cluster: now, Wall: c.Wall().UnixMicro()}.Encode()
+			ext = command.Stamp{Cluster: now, Wall: record.WallMicros(c.Wall())}.Encode()
 		}
 		l.Extensions = ext
 	}
