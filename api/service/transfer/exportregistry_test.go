@@ -52,14 +52,14 @@ func records(t *testing.T, s *apitest.Member) (all []proto.Message) {
 		all = append(all, n)
 	}
 	for node, c := range state.NodeChecks("") {
-		c.CreateIndex, c.ModifyIndex = 0, 0
+		c.CreateIndex, c.ModifyIndex, c.Time = 0, 0, 0
 		all = append(all, &command.CheckSet{Node: node, Check: c})
 	}
 	for service := range state.Services("") {
 		for in := range state.Instances(service.Name) {
 			in.CreateIndex, in.ModifyIndex = 0, 0
 			for _, c := range in.Checks {
-				c.CreateIndex, c.ModifyIndex = 0, 0
+				c.CreateIndex, c.ModifyIndex, c.Time = 0, 0, 0
 			}
 			all = append(all, in.Service)
 		}
@@ -96,7 +96,8 @@ func TestExportAndImportKeepEveryFieldOfTheRegistry(t *testing.T) {
 		if strings.HasSuffix(field, "Check.registrant") { // an export has no tokens
 			continue
 		}
-		if !set && !strings.HasSuffix(field, "_index") && !strings.HasSuffix(field, "Node.lost") && !strings.HasSuffix(field, "Check.args") {
+		setByApply := strings.HasSuffix(field, "_index") || strings.HasSuffix(field, "Check.time") || strings.HasSuffix(field, "Node.lost_time")
+		if !set && !setByApply && !strings.HasSuffix(field, "Node.lost") && !strings.HasSuffix(field, "Check.args") {
 			t.Errorf("%s has no value: set it in registerEverything, and add it to the format in api/native/document", field)
 		}
 	}
