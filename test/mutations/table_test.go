@@ -176,7 +176,8 @@ var mutations = []mutation{
 	},
 	{
 		name: "a watch that begins at the index of the log", file: "api/service/watches/watch.go",
-		old: "s.newestIndex(ctx)", new: "s.node.(request.Node).ReadIndex(ctx)",
+		old:    "\tswitch {\n\tcase !o.Resume:",
+		new:    "\tif i, err := s.node.(request.Node).ReadIndex(ctx); err == nil { newest.Index = i }\n\tswitch {\n\tcase !o.Resume:",
 		faults: "restore", message: `400 bad_request \(index \d+ is newer than the newest`,
 	},
 	{
