@@ -157,7 +157,7 @@ func TestEntriesKeepTheirBounds(t *testing.T) {
 				if c.before != nil {
 					c.before(m)
 				}
-				l := m.Entry(Command{Type: ct, Message: c.m, Stamp: int64(time.Hour)})
+				l := m.Entry(Command{Type: ct, Message: c.m, Stamp: int64(time.Hour), Wall: 1})
 				var before, after runtime.MemStats
 				runtime.ReadMemStats(&before)
 				res := m.Apply(l).(*command.Result)

@@ -129,6 +129,7 @@ func (t table) register(ct command.Type, h handler, b bounds) {
 	if b.records <= 0 || b.writes <= 0 || b.memory <= 0 || b.result <= 0 {
 		panic(fmt.Sprintf("fsm: %v registered without a bound", ct))
 	}
+	b.records++ // the entry's label
 	t[ct] = operation{withinQuota(h), b}
 }
 
