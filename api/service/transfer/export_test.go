@@ -35,6 +35,7 @@ func state(t *testing.T, s *apitest.Server) string {
 	for _, e := range list.Entries {
 		delete(e, "create_index")
 		delete(e, "modify_index")
+		delete(e, "time") // an import is a new change
 	}
 	b, err := json.Marshal(list.Entries)
 	if err != nil {
