@@ -73,10 +73,7 @@ func (c *Common) Get(key string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if kv.Value == nil {
-		return []byte{}, nil
-	}
-	return kv.Value, nil
+	return append([]byte{}, kv.Value...), nil // the caller may change its copy
 }
 
 // Set implements Engine.

@@ -119,6 +119,12 @@ var mutations = []mutation{
 		message: `the history was cut`,
 	},
 	{
+		name: "an old view fills the cache", file: "internal/persistence/mvcc/cache.go",
+		old: " && index >= *c.lastWrite(key)", new: "",
+		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestCachedReadsEqualStoredOnes",
+		message: `the cache differs from the engine`,
+	},
+	{
 		name: "the sweeper leaves blobs", file: "internal/persistence/mvcc/sweep.go",
 		old: "s.delete(blobKey(refs.stored, item.Version()))", new: "_ = item",
 		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestEngineBehavesLikeAMap",

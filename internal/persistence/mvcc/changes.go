@@ -279,7 +279,7 @@ type historyView struct {
 // upTo, starting at stored key from (nil = the first). The item is valid during the call.
 func (v *historyView) history(ctx context.Context, prefix, from []byte, after uint64, fn func(*badger.Item) error) error {
 	// SinceTs skips whole tables without newer versions.
-	it := v.engine.iterate(v.txn, badger.IteratorOptions{Prefix: prefix, AllVersions: true, SinceTs: after})
+	it := v.engine.iterate(v.disk(), badger.IteratorOptions{Prefix: prefix, AllVersions: true, SinceTs: after})
 	defer it.Close()
 	failpoint.Hit("history.scan")
 	n := 0
@@ -390,7 +390,7 @@ func (db *DB) ChangedSince(ctx context.Context, prefix []byte, exact bool, after
 	}
 	if exact {
 		ranges := v.engine.ranges.Load() // load before the read; sweep.go says why
-		item, err := v.engine.guard.Get(v.txn, prefix)
+		item, err := v.engine.guard.Get(v.disk(), prefix)
 		if err == nil {
 			version := item.Version
 			if version > after {
@@ -419,10 +419,10 @@ func (v *View) touched(ctx context.Context, prefix []byte, exact bool, after uin
 	o := badger.IteratorOptions{AllVersions: true, SinceTs: after}
 	var it *cursor
 	if exact {
-		it = v.engine.iterateKey(v.txn, prefix, o)
+		it = v.engine.iterateKey(v.disk(), prefix, o)
 	} else {
 		o.Prefix = prefix
-		it = v.engine.iterate(v.txn, o)
+		it = v.engine.iterate(v.disk(), o)
 	}
 	defer it.Close()
 	n := 0

@@ -32,7 +32,7 @@ func TestAScanSkipsOldVersions(t *testing.T) {
 		}
 	}
 	v := db.mustView(t)
-	it := v.engine.iterate(v.txn, badger.IteratorOptions{Prefix: []byte(keys.KVPrefix)})
+	it := v.engine.iterate(v.disk(), badger.IteratorOptions{Prefix: []byte(keys.KVPrefix)})
 	defer it.Close()
 	const most = 1 << 30
 	it.live.budget = most

@@ -34,7 +34,6 @@ type DB struct {
 
 	// update is the one Update in use, kept to reuse its memory.
 	update Update
-	recent recent
 
 	// floorMu is held while the floor and Badger's discard version move.
 	floorMu failpoint.Mutex

@@ -22,7 +22,7 @@ func (v *View) NextDue(q keys.DueQueue, from []byte, budget int) (found, resume 
 		return nil, nil, ErrClosed
 	}
 	defer v.db.metrics.time(opScan)(&err)
-	err = endScan(v.engine.queue(v.txn, q, from, func(item *badger.Item, alive bool) error {
+	err = endScan(v.engine.queue(v.disk(), q, from, func(item *badger.Item, alive bool) error {
 		if alive {
 			found = item.KeyCopy(nil)
 			return ErrStop

@@ -35,6 +35,7 @@ type engineDir struct {
 	hot    hotKeys
 	heavy  heavyKey
 
+	cache   recordCache
 	scanned scanCache
 
 	refs       atomic.Int64 // one reference of the DB, and one of each reader
@@ -143,6 +144,7 @@ func (db *DB) openEngineDir(name string, inBackground bool) (*engineDir, error) 
 	eng.before = ageSample{index: st.Floor, bytes: -st.HistoryBytes, versions: -st.HistoryVersions}
 	eng.savedFloor = st.Floor // passed to Badger after the replay
 	eng.gaps.known = eng.published.Load()
+	eng.cache.init(max(eng.versionAtOpen, eng.published.Load()))
 	eng.loadRanges(st.Ranges)
 	tables := eng.bdb.Tables()
 	eng.compactions.CheckOrder(tables)

@@ -26,7 +26,7 @@ func stepsTo(t *testing.T, db *DB, prefix string) (first string, steps int) {
 		t.Fatal(err)
 	}
 	defer v.Close()
-	it := v.engine.iterate(v.txn, badger.IteratorOptions{Prefix: []byte(prefix)})
+	it := v.engine.iterate(v.disk(), badger.IteratorOptions{Prefix: []byte(prefix)})
 	defer it.Close()
 	const most = 1 << 30
 	it.live.budget = most

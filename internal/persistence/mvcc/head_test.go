@@ -41,7 +41,7 @@ func TestEntryRetainsNoLargeValues(t *testing.T) {
 		put(t, db, uint64(i), string(key(i)), string(mustEncode(t, record1(i))))
 	}
 	u := db.NewUpdate(names + 1)
-	db.recent.forget() // as after a restart: all is read from the engine
+	db.engine.Load().cache.reset(0) // as after a restart: all is read from the engine
 	tx := u.At(names + 1)
 	for i := 1; i <= names; i++ {
 		kv, length, err := tx.Head(key(i))
@@ -133,7 +133,7 @@ func TestSetHeadKeepsTheValue(t *testing.T) {
 		touch(tx)
 		commit(u, 3, 3)
 		u = db.NewUpdate(4)
-		db.recent.forget() // read from the engine
+		db.engine.Load().cache.reset(0) // read from the engine
 		touch(u.At(4))
 		touch(u.At(5))
 		commit(u, 5, 5)

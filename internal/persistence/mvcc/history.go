@@ -67,7 +67,7 @@ func (db *DB) HistoryBytes(ctx context.Context) (size int64, err error) {
 	if err := db.waitSwept(ctx, v.engine, nil, 0, v.index); err != nil {
 		return 0, err
 	}
-	it := v.engine.iterate(v.txn, badger.IteratorOptions{Prefix: []byte(keys.KVPrefix), AllVersions: true})
+	it := v.engine.iterate(v.disk(), badger.IteratorOptions{Prefix: []byte(keys.KVPrefix), AllVersions: true})
 	defer it.Close()
 	var last []byte
 	for it.Rewind(); it.Valid(); it.Next() {

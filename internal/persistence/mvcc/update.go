@@ -138,7 +138,6 @@ func (db *DB) NewUpdate(first uint64) *Update {
 		u.Fail(fmt.Errorf("applying entry %d: %w", first, &CompactedError{Oldest: floor}))
 	}
 	u.view = eng.bdb.NewTransactionAt(base, false)
-	db.recent.begin(eng, base)
 	return u
 }
 
@@ -222,21 +221,16 @@ func (u *Update) load(c *cell) (record []byte, err error) {
 	if u.err != nil {
 		return nil, u.err
 	}
-	if cached, found := u.db.recent.get(c.key); found {
-		c.setState(cached, true)
-		return nil, nil
+	state, hit := u.engine.cache.get(c.key, u.view.ReadTs())
+	if !hit {
+		state, record, err = u.engine.fetch(u.view, c.key)
 	}
-	item, found, err := u.engine.get(u.view, c.key)
 	if err != nil {
 		u.Fail(err)
 		return nil, err
 	}
-	stored := content{value: item.Value}
-	if item.UserMeta == stubMeta {
-		stored.blob = item.Version
-	}
-	c.setState(stored.withoutLargeValue(c.key), found)
-	return item.Value, nil
+	c.setState(state.content, state.found)
+	return record, nil
 }
 
 // Commit writes the entries' changes and publishes last, which must not be below the last entry's
@@ -266,7 +260,7 @@ func (u *Update) CommitWith(last uint64, derive func([]Change) error) ([]Change,
 	if len(u.writes) > 0 {
 		u.engine.newestWrite.Store(max(u.engine.newestWrite.Load(), u.writes[len(u.writes)-1].index))
 		if err := u.write(); err != nil {
-			u.db.recent.forget() // any part of the run may have been written
+			u.engine.cache.reset(last) // any part of the run may have been written
 			return nil, fmt.Errorf("committing entries up to %d: %w", last, err)
 		}
 	}
@@ -280,9 +274,9 @@ func (u *Update) CommitWith(last uint64, derive func([]Change) error) ([]Change,
 	u.engine.services.Add(u.svcs)
 	if u.rangeAt > 0 {
 		u.engine.addRanges(u.rangeAt, u.ranges)
-		u.db.recent.forget() // the cache may have keys with the prefixes
+		u.engine.cache.reset(last) // the cache may have keys with the prefixes
 	} else {
-		u.remember(last)
+		u.engine.cache.commit(u.writes, u.first, last)
 	}
 	u.engine.gaps.wrote(u.writes, u.rangeAt, u.ranges)
 	changes := u.changes()
@@ -295,19 +289,6 @@ func (u *Update) CommitWith(last uint64, derive func([]Change) error) ([]Change,
 		u.db.wakeSweeper()
 	}
 	return changes, nil
-}
-
-// remember caches the records that this run read and wrote.
-func (u *Update) remember(last uint64) {
-	for _, c := range u.cells {
-		switch {
-		case c.known && c.found:
-			u.db.recent.put(c.key, c.content)
-		case c.known:
-			u.db.recent.drop(c.key)
-		}
-	}
-	u.db.recent.at = last
 }
 
 const (

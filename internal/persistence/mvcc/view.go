@@ -15,7 +15,7 @@ import (
 type View struct {
 	db     *DB
 	engine *engineDir
-	txn    *badger.Txn
+	txn    *badger.Txn // nil until disk is called
 	index  uint64
 }
 
@@ -51,7 +51,15 @@ func (db *DB) ViewAt(index uint64) (*View, error) {
 }
 
 func (db *DB) newView(eng *engineDir, index uint64) *View {
-	return &View{db: db, engine: eng, index: index, txn: eng.bdb.NewTransactionAt(index, false)}
+	return &View{db: db, engine: eng, index: index}
+}
+
+// disk returns the view's transaction in Badger.
+func (v *View) disk() *badger.Txn {
+	if v.txn == nil {
+		v.txn = v.engine.bdb.NewTransactionAt(v.index, false)
+	}
+	return v.txn
 }
 
 // Index returns the index whose state this is.
@@ -62,23 +70,35 @@ func (v *View) Close() {
 	if v.engine == nil {
 		return
 	}
-	v.txn.Discard()
+	if v.txn != nil {
+		v.txn.Discard()
+	}
 	v.engine.unpin(v.index)
 	v.engine.release()
 	v.engine = nil
 }
 
-// Get reads a stored key. The caller may keep the value.
+// Get reads a stored key. The caller may keep the value, but must not change it.
 func (v *View) Get(storedKey []byte) (value []byte, found bool, err error) {
 	if v.engine == nil {
 		return nil, false, ErrClosed
 	}
 	defer v.db.metrics.time(opGet)(&err)
-	item, found, err := v.engine.get(v.txn, storedKey)
-	return item.Value, found, err
+	state, value, err := v.read(storedKey)
+	return value, state.found, err
 }
 
-// KV reads a user's key; ErrKeyNotFound if it is absent.
+// read returns the state and the complete record of a stored key, from the cache if possible.
+func (v *View) read(key []byte) (state cached, record []byte, err error) {
+	state, hit := v.engine.cache.get(key, v.index)
+	if hit && state.omitted == 0 && v.engine.damageErr() == nil {
+		return state, state.value, nil
+	}
+	return v.engine.fetch(v.disk(), key)
+}
+
+// KV reads a user's key; ErrKeyNotFound if it is absent. The bytes of the value are shared, so the
+// caller must not change them.
 func (v *View) KV(key []byte) (*record.KV, error) {
 	stored := keys.KVKey(key)
 	value, found, err := v.Get(stored)
@@ -120,7 +140,7 @@ func (v *View) scan(prefix, start []byte, values bool, fn func(*badger.Item) err
 	}
 	defer v.db.metrics.time(opScan)(&err)
 	n := 0
-	return endScan(v.engine.scan(v.txn, prefix, start, v.db.opts.Badger.PrefetchSize, values, func(item *badger.Item) error {
+	return endScan(v.engine.scan(v.disk(), prefix, start, v.db.opts.Badger.PrefetchSize, values, func(item *badger.Item) error {
 		n++
 		if n%scanCheckEvery == 0 && v.db.closed.Load() {
 			return ErrClosed
@@ -162,7 +182,7 @@ func (v *View) VersionOf(storedKey []byte) (uint64, error) {
 	if v.engine == nil {
 		return 0, ErrClosed
 	}
-	item, err := v.engine.guard.Get(v.txn, storedKey)
+	item, err := v.engine.guard.Get(v.disk(), storedKey)
 	if err != nil {
 		return 0, fmt.Errorf("reading the version of %q: %w", storedKey, err)
 	}
@@ -176,7 +196,7 @@ func (v *View) DeletedAt(key []byte) (uint64, error) {
 		return 0, ErrClosed
 	}
 	stored, ranges := keys.KVKey(key), v.engine.ranges.Load() // load before opening the iterator; sweep.go says why
-	it := v.engine.iterateKey(v.txn, stored, badger.IteratorOptions{AllVersions: true})
+	it := v.engine.iterateKey(v.disk(), stored, badger.IteratorOptions{AllVersions: true})
 	defer it.Close()
 	it.Rewind()
 	if !it.Valid() {

@@ -1,0 +1,158 @@
+package mvcc
+
+import (
+	"hash/maphash"
+	"sync"
+
+	"github.com/dgraph-io/badger/v4"
+)
+
+const (
+	// maxCacheBytes bounds a recordCache. cacheOverhead is the memory of an entry besides its key
+	// and its record.
+	maxCacheBytes = 32 << 20
+	cacheOverhead = 128
+	// writeSlots is the length of recordCache.written.
+	writeSlots = 4096
+)
+
+// recordCache has the newest state of some stored keys, for the state machine and for views. Commit
+// updates it before it publishes, so an entry is right for every reader at or after its version.
+// See "The cache of records" in DESIGN.md.
+type recordCache struct {
+	mu       sync.RWMutex
+	entries  map[string]*cached
+	bytes    int
+	maxBytes int
+
+	// The cache has seen every write after index start. newest is the index of the last commit.
+	start, newest uint64
+	// written has the index of the last write of each key, by hash. Keys that share a slot only
+	// make fill refuse more often.
+	written [writeSlots]uint64
+	seed    maphash.Seed
+}
+
+// cached is the state of a key from an index on. Its bytes are shared and never change.
+type cached struct {
+	content
+	found bool
+	// since is the version of the record, or an index at which the key did not exist.
+	since uint64
+}
+
+func (e *cached) memory(keyLen int) int { return keyLen + cap(e.value) + cacheOverhead }
+
+// init prepares the cache of an engine that has no changes after index.
+func (c *recordCache) init(index uint64) {
+	c.maxBytes = maxCacheBytes
+	c.seed = maphash.MakeSeed()
+	c.reset(index)
+}
+
+// reset empties the cache, because any key may have changed up to index.
+func (c *recordCache) reset(index uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.entries = map[string]*cached{}
+	c.bytes = 0
+	c.newest = max(c.newest, index)
+	c.start = c.newest
+}
+
+// get returns the state of a key at index; false if the cache does not know it.
+func (c *recordCache) get(key []byte, index uint64) (cached, bool) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	e := c.entries[string(key)]
+	if e == nil || e.since > index {
+		return cached{}, false
+	}
+	return *e, true
+}
+
+// fill adds the state that a reader has found at index, unless the key may have changed since.
+func (c *recordCache) fill(key []byte, state cached, index uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if index >= c.start && index >= *c.lastWrite(key) {
+		c.put(key, state)
+	}
+}
+
+// commit applies the writes of the entries first to last. Only the state machine changes newest, so
+// it may read it without the lock.
+func (c *recordCache) commit(writes []write, first, last uint64) {
+	if first <= c.newest {
+		c.reset(last) // a replay: the engine may have newer versions of these keys
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.newest = last
+	for i := range writes {
+		w := &writes[i]
+		*c.lastWrite(w.key) = w.index
+		if w.del {
+			c.remove(string(w.key))
+		} else {
+			c.put(w.key, cached{content: w.withoutLargeValue(w.key), found: true, since: w.index})
+		}
+	}
+}
+
+func (c *recordCache) lastWrite(key []byte) *uint64 {
+	return &c.written[maphash.Bytes(c.seed, key)%writeSlots]
+}
+
+func (c *recordCache) put(key []byte, state cached) {
+	e := c.entries[string(key)]
+	if e == nil {
+		e = new(cached)
+		c.entries[string(key)] = e
+	} else {
+		c.bytes -= e.memory(len(key))
+	}
+	*e = state
+	c.bytes += e.memory(len(key))
+	if c.bytes > c.maxBytes {
+		c.evict()
+	}
+}
+
+// evict removes random entries until the cache is within its bound. So a hit has no order to
+// update, and a key that is used often costs one miss now and then.
+func (c *recordCache) evict() {
+	for key := range c.entries {
+		c.remove(key)
+		if c.bytes <= c.maxBytes {
+			return
+		}
+	}
+}
+
+func (c *recordCache) remove(key string) {
+	if e := c.entries[key]; e != nil {
+		c.bytes -= e.memory(len(key))
+		delete(c.entries, key)
+	}
+}
+
+// fetch reads a key from Badger and offers it to the cache. state lacks a large value; record is
+// complete.
+func (eng *engineDir) fetch(view *badger.Txn, key []byte) (state cached, record []byte, err error) {
+	item, found, err := eng.get(view, key)
+	if err != nil {
+		return cached{}, nil, err
+	}
+	state.since = view.ReadTs()
+	if found {
+		stored := content{value: item.Value}
+		if item.UserMeta == stubMeta {
+			stored.blob = item.Version
+		}
+		state = cached{content: stored.withoutLargeValue(key), found: true, since: item.Version}
+	}
+	eng.cache.fill(key, state, view.ReadTs())
+	return state, item.Value, nil
+}

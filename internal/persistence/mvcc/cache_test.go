@@ -1,0 +1,136 @@
+package mvcc
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// compareGet reads a key with and without the cache.
+func compareGet(v *View, key []byte) error {
+	got, found, err := v.Get(key)
+	if err != nil {
+		return err
+	}
+	want, exists, err := v.engine.get(v.disk(), key)
+	if err == nil && (found != exists || !bytes.Equal(got, want.Value)) {
+		err = fmt.Errorf("the cache differs from the engine: %q at %d", key, v.Index())
+	}
+	return err
+}
+
+// compareReads compares random reads of the newest state, or of an older one.
+func compareReads(db *DB, r *rand.Rand) error {
+	index := db.Published()
+	v, err := db.ViewAt(index - min(index, r.Uint64N(2)*r.Uint64N(30)))
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	for range 20 {
+		if err := compareGet(v, []byte(randomEntry(r, 1)[0].other)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// whileReading runs fn while two goroutines compare reads.
+func (m *machine) whileReading(fn func()) {
+	var done atomic.Bool
+	var readers sync.WaitGroup
+	defer readers.Wait()
+	defer done.Store(true)
+	for range 2 {
+		r := rand.New(rand.NewPCG(m.r.Uint64(), 2))
+		readers.Go(func() {
+			for !done.Load() {
+				if err := compareReads(m.db, r); err != nil {
+					m.t.Error(err)
+					return
+				}
+				runtime.Gosched()
+			}
+		})
+	}
+	fn()
+}
+
+func TestCachedReadsEqualStoredOnes(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t, 1, Options{Dir: t.TempDir(), Badger: small, RangeAfter: 4})
+	defer m.close()
+	for _, limit := range []int{maxCacheBytes, 16 << 10} {
+		m.db.engine.Load().cache.maxBytes = limit
+		m.whileReading(func() {
+			m.replay(0) // in the second round the engine is ahead
+			for i := range 150 {
+				m.grow(1+m.r.IntN(4), []int{50, 50, 50, 20_000}[i%4])
+				require.NoError(t, compareReads(m.db, m.r))
+				if i%50 == 49 {
+					m.replay(m.applied - 60)
+				}
+			}
+		})
+		m.close()
+		m.open()
+	}
+}
+
+func TestAnOldViewDoesNotFillTheCache(t *testing.T) {
+	t.Parallel()
+	db := openTest(t, Options{InMemory: true})
+	put(t, db, 1, "kv:a", "old")
+	old := db.mustView(t)
+	put(t, db, 2, "kv:a", "", "kv:b", "new")
+	for _, v := range []*View{old, db.mustView(t), old} {
+		require.NoError(t, compareGet(v, []byte("kv:a")))
+		require.NoError(t, compareGet(v, []byte("kv:b")))
+	}
+}
+
+func TestAHitSharesItsBytesAndDoesNotUseBadger(t *testing.T) {
+	t.Parallel()
+	db := openTest(t, Options{InMemory: true})
+	get := func() (first *byte, hit bool) {
+		v := db.mustView(t)
+		value, _, err := v.Get([]byte("kv:a"))
+		require.NoError(t, err)
+		return &value[0], v.txn == nil
+	}
+	changes := put(t, db, 1, "kv:a", "value")
+	first, hit := get()
+	require.True(t, hit)
+	require.Same(t, &changes[0].Value[0], first)
+
+	db.engine.Load().cache.reset(1)
+	put(t, db, 2, "kv:other", "value")
+	_, hit = get()
+	require.False(t, hit)
+	_, hit = get()
+	require.True(t, hit, "a read fills the cache")
+}
+
+func TestTheCacheIsBounded(t *testing.T) {
+	t.Parallel()
+	db := openTest(t, Options{InMemory: true})
+	c := &db.engine.Load().cache
+	c.maxBytes = 10_000
+	for i := range uint64(100) {
+		put(t, db, i+1, fmt.Sprint("kv:", i%70), strings.Repeat("x", int(i%5)*200))
+		require.NoError(t, compareGet(db.mustView(t), fmt.Append(nil, "kv:absent", i)))
+	}
+	total := 0
+	for key, e := range c.entries {
+		total += e.memory(len(key))
+	}
+	require.Equal(t, total, c.bytes)
+	require.InDelta(t, 9_000, total, 1_000)
+}
