@@ -124,7 +124,8 @@ func (b *backupRun) underLoad(ctx context.Context, s *konsul) (rounds []loadedBa
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var done atomic.Int64
-	load := loadgen.Config{Target: s.target(false, false), Workload: loadgen.WorkloadPut, Clients: b.clients, Duration: time.Hour,
+	target := &loadgen.HTTPTarget{Addresses: s.addresses, Prefix: keyPrefix}
+	load := loadgen.Config{Target: target, Workload: loadgen.WorkloadPut, Clients: b.clients, Duration: time.Hour,
 		Keys: 10_000, ValueSize: 256, ProgressEvery: 20 * time.Millisecond, Progress: func(p loadgen.Progress) { done.Store(p.Done) }}
 	ended := make(chan error, 1)
 	go func() {

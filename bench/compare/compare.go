@@ -8,8 +8,10 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -21,15 +23,18 @@ import (
 // config has the options of a run.
 type config struct {
 	binary, before, dir, jsonFile, markdownFile, plotFile string
-	clients                                               []int
+	clients, listClients                                  []int
 	workloads                                             []string
 	duration, warmup, idle                                time.Duration
 	repetitions, members                                  int
 	keys                                                  uint64
 	valueSize                                             int
 	etcdClient                                            EtcdClient
-	etcdConnections                                       int
 	systems                                               []string
+	profileDir                                            string
+	leaderOnly                                            bool
+	// network selects the loopback addresses, so that several runs can share a machine.
+	network int
 }
 
 // size returns the number of nodes of a cluster.
@@ -39,25 +44,29 @@ func parse(args []string) (*config, error) {
 	c := &config{}
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	clients := "1,64,256"
-	workloads := strings.Join(allWorkloads, ",")
-	systems := "konsul,etcd"
+	listClients := "16"
+	names := "put,get,list,list-versions"
+	known := strings.Join(slices.Sorted(maps.Keys(workloads)), ", ")
+	systems := "konsul,konsul-http,etcd"
 	f.StringVar(&c.binary, "konsul", "bin/konsul", "the Konsul binary")
 	f.StringVar(&c.before, "before", "bin/konsul-before", "the binary of the system konsul-before, to compare two versions")
-	f.StringVar(&c.dir, "dir", "", "directory for all data, on the disk to measure (default: a temporary one here)")
+	f.StringVar(&c.dir, "dir", ".", "where to create the temporary directory for all data; it selects the disk")
 	f.StringVar(&c.jsonFile, "json", "", "also write every measurement to this file")
 	f.StringVar(&c.markdownFile, "markdown", "", "also write the table to this file")
-	f.StringVar(&c.plotFile, "plot", "", "also draw the ratios of konsul to etcd into this SVG file")
+	f.StringVar(&c.plotFile, "plot", "", "also draw the throughput of puts and gets against the callers into this SVG file")
+	f.StringVar(&c.profileDir, "profile", "", "save profiles of the Konsul nodes and of the load in this directory; that slows them down")
+	f.BoolVar(&c.leaderOnly, "leader", false, "give the clients only the leader's address")
 	f.DurationVar(&c.idle, "idle", 0, "after the load, wait this long and report the memory again")
-	f.StringVar(&clients, "clients", clients, "numbers of clients")
-	f.StringVar(&workloads, "workloads", workloads, "workloads to run")
-	f.StringVar(&systems, "systems", systems, "systems to compare; also konsul-before and konsul-v1 (Consul's API); the suffix -secure adds TLS and authentication")
-	f.DurationVar(&c.duration, "duration", 5*time.Second, "duration of one measurement")
-	f.DurationVar(&c.warmup, "warmup", time.Second, "duration of the load before each measurement")
-	f.IntVar(&c.repetitions, "repetitions", 3, "measurements of each kind; the medians are printed")
+	f.StringVar(&clients, "clients", clients, "numbers of concurrent callers")
+	f.StringVar(&listClients, "list-clients", listClients, "numbers of concurrent callers for the lists")
+	f.StringVar(&names, "workloads", names, "workloads to run, of "+known)
+	f.StringVar(&systems, "systems", systems, "systems to compare; also konsul-before, konsul-before-http and konsul-v1 (Consul's API); the suffix -secure adds TLS and authentication")
+	f.DurationVar(&c.duration, "duration", 3*time.Second, "duration of one measurement")
+	f.DurationVar(&c.warmup, "warmup", 500*time.Millisecond, "duration of the load before each measurement")
+	f.IntVar(&c.repetitions, "repetitions", 5, "measurements of each kind; the medians are printed")
 	f.IntVar(&c.members, "members", members, "nodes of each cluster")
-	f.Uint64Var(&c.keys, "keys", 10_000, "number of different keys")
+	f.Uint64Var(&c.keys, "keys", 20_000, "number of different keys")
 	f.IntVar(&c.valueSize, "value-size", 256, "size of a value in bytes")
-	f.IntVar(&c.etcdConnections, "etcd-connections", 12, "share this many connections between etcd's clients (0 = one each, as Konsul's have)")
 	if err := f.Parse(args); err != nil {
 		return nil, err
 	}
@@ -66,7 +75,16 @@ func parse(args []string) (*config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("clients: %w", err)
 	}
-	c.workloads = strings.Split(workloads, ",")
+	c.listClients, err = numbers(listClients)
+	if err != nil {
+		return nil, fmt.Errorf("list-clients: %w", err)
+	}
+	c.workloads = strings.Split(names, ",")
+	for _, name := range c.workloads {
+		if _, ok := workloads[name]; !ok {
+			return nil, fmt.Errorf("unknown workload %q: use one of %s", name, known)
+		}
+	}
 	c.systems = strings.Split(systems, ",")
 	if c.repetitions < 1 || c.members < 1 || c.keys < 1 {
 		return nil, errors.New("repetitions, members and keys must be above 0")
@@ -108,6 +126,16 @@ func Run(args []string, etcd EtcdClient) error {
 	return runLoad(ctx, args, etcd)
 }
 
+// isolate gives the run its own addresses, and replaces c.dir with a new directory in it.
+func (c *config) isolate() (err error) {
+	c.network = 1 + os.Getpid()%240
+	if err := os.MkdirAll(c.dir, 0o700); err != nil {
+		return err
+	}
+	c.dir, err = os.MkdirTemp(c.dir, ".bench-")
+	return err
+}
+
 // runLoad compares the throughput and latency of the systems.
 func runLoad(ctx context.Context, args []string, etcd EtcdClient) error {
 	cfg, err := parse(args)
@@ -115,13 +143,10 @@ func runLoad(ctx context.Context, args []string, etcd EtcdClient) error {
 		return err
 	}
 	cfg.etcdClient = etcd
-	if cfg.dir == "" {
-		cfg.dir, err = os.MkdirTemp(".", ".bench-")
-		if err != nil {
-			return err
-		}
-		defer os.RemoveAll(cfg.dir)
+	if err := cfg.isolate(); err != nil {
+		return err
 	}
+	defer os.RemoveAll(cfg.dir)
 	systems, err := startAll(ctx, cfg)
 	for _, s := range systems {
 		defer s.stop()
@@ -133,9 +158,8 @@ func runLoad(ctx context.Context, args []string, etcd EtcdClient) error {
 	if err != nil {
 		return err
 	}
-	loaded := memoryOf(systems)
 	if err := sleep.For(ctx, cfg.idle); err != nil {
 		return err
 	}
-	return report(cfg, systems, all, loaded, memoryOf(systems))
+	return report(cfg, systems, all)
 }

@@ -92,7 +92,7 @@ func (c *continuousRun) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.plain, err = startKonsul(ctx, &c.cfg, filepath.Join(c.cfg.dir, "konsul"), "konsul", false, env...)
+	c.plain, err = startKonsul(ctx, &c.cfg, filepath.Join(c.cfg.dir, "konsul"), "konsul-http", false, env...)
 	if err != nil {
 		return err
 	}
@@ -134,14 +134,14 @@ func (c *continuousRun) measure(ctx context.Context) error {
 		var errs [2]error
 		var wg sync.WaitGroup
 		for i, s := range []system{c.plain, c.saving} {
-			wg.Go(func() { pair[i], errs[i] = measure(ctx, &c.cfg, s, nil, "put", c.cfg.clients[0]) })
+			t := trial{system: s, addresses: s.members(0), workload: "put", clients: c.cfg.clients[0], repetition: rep + 1}
+			wg.Go(func() { pair[i], errs[i] = t.measure(ctx, &c.cfg) })
 		}
 		wg.Wait()
 		if err := errors.Join(errs[:]...); err != nil {
 			return err
 		}
 		for _, m := range pair {
-			m.Repetition = rep + 1
 			fmt.Println(m)
 		}
 		costs = append(costs, 1-pair[0].ServerCPU/pair[1].ServerCPU)

@@ -8,45 +8,40 @@ import (
 	"net/http"
 	"path/filepath"
 	"strings"
-
-	"github.com/neogan74/konsul/bench/loadgen"
 )
 
 // EtcdClient returns the load generator's target for an etcd cluster. The module bench/etcdload
 // implements it, so that this module does not depend on gRPC.
-type EtcdClient func(EtcdOptions) loadgen.Target
+type EtcdClient func(EtcdOptions) (Target, error)
 
 // EtcdOptions describe the load on an etcd cluster.
 type EtcdOptions struct {
-	// Addresses are the members, as host:port. Connections go to them in turn.
+	// Addresses are the members, as host:port.
 	Addresses []string
 	// Prefix precedes the ten digits of every key.
 	Prefix string
 	// Stale selects serializable reads, which the addressed member serves from its own state.
 	Stale bool
-	// Connections is the number of connections that the workers share; 0 gives each worker its own.
-	Connections int
 	// TLS is nil for plain text.
 	TLS *tls.Config
-	// Login returns the token for all requests. It is nil without authentication.
-	Login func(context.Context) (string, error)
+	// User and Password are empty without authentication.
+	User, Password string
 }
 
 type etcd struct {
 	processes
 	access
-	about       string
-	addresses   []string
-	leader      string
-	client      EtcdClient
-	connections int
+	about     string
+	addresses []string
+	leader    string
+	client    EtcdClient
 }
 
 // startEtcd starts the members. secure: with TLS for clients and between members, and with
 // authentication.
 func startEtcd(ctx context.Context, cfg *config, dir string, secure bool) (system, error) {
-	e := &etcd{about: output("etcd", "--version"), client: cfg.etcdClient, connections: cfg.etcdConnections}
-	hosts := hostsOf(2, cfg.size(), secure)
+	e := &etcd{about: output("etcd", "--version"), client: cfg.etcdClient}
+	hosts := hostsOf(cfg.network, 2, cfg.size(), secure)
 	var settings []string
 	if secure {
 		a, err := newAccess(dir, hosts)
@@ -140,27 +135,16 @@ func (e *etcd) authenticate(ctx context.Context) error {
 	return nil
 }
 
-// login returns a token. It expires on a member after five minutes without use.
-func (e *etcd) login(ctx context.Context) (string, error) {
-	var result struct {
-		Token string `json:"token"`
-	}
-	err := e.call(ctx, e.leader, "auth/authenticate", map[string]any{"name": etcdUser, "password": etcdPassword}, &result)
-	return result.Token, err
-}
-
 func (e *etcd) name() string    { return "etcd" + e.suffix() }
 func (e *etcd) version() string { return e.about }
 
-func (e *etcd) target(one, stale bool) loadgen.Target {
-	o := EtcdOptions{Addresses: e.addresses, Prefix: keyPrefix, Stale: stale, Connections: e.connections, TLS: e.tls}
-	if one {
-		o.Addresses = []string{e.leader}
-	}
+func (e *etcd) connect(addresses []string, stale bool) (Target, error) {
+	o := EtcdOptions{Addresses: addresses, Prefix: keyPrefix, Stale: stale, TLS: e.tls}
 	if e.tls != nil {
-		o.Login = e.login
+		o.User = etcdUser
+		o.Password = etcdPassword
 	}
 	return e.client(o)
 }
 
-func (e *etcd) turn(n int) { e.addresses = turned(e.addresses, e.leader, n) }
+func (e *etcd) members(turn int) []string { return turned(e.addresses, e.leader, turn) }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"os"
 	"strings"
 	"sync"
 	"time"
@@ -78,7 +79,7 @@ func fill(ctx context.Context, set filler, most int, d dataset) error {
 	}
 	wg.Wait()
 	if d.versions <= 1 {
-		fmt.Printf("loaded %d keys of %d bytes in %v\n", keys, valueSize, time.Since(begin).Round(time.Second))
+		fmt.Fprintf(os.Stderr, "loaded %d keys of %d bytes in %v\n", keys, valueSize, time.Since(begin).Round(time.Second))
 	}
 	return errors.Join(errs...)
 }
@@ -86,7 +87,7 @@ func fill(ctx context.Context, set filler, most int, d dataset) error {
 // preload writes every key of d once.
 func preload(ctx context.Context, d dataset, s system) error {
 	if strings.HasSuffix(s.name(), secureSuffix) {
-		return putEach(ctx, d, s.target(true, false))
+		return putEach(ctx, d, s)
 	}
 	var set filler
 	most := 128 // etcd's limit for a transaction
@@ -106,7 +107,12 @@ func preload(ctx context.Context, d dataset, s system) error {
 
 // putEach writes every key with the client of the load. Unlike the fillers, that has TLS and a
 // token.
-func putEach(ctx context.Context, d dataset, target loadgen.Target) error {
+func putEach(ctx context.Context, d dataset, s system) error {
+	target, err := s.connect(s.members(0)[:1], false)
+	if err != nil {
+		return err
+	}
+	defer target.Close()
 	const streams = 16
 	var wg sync.WaitGroup
 	errs := make([]error, streams)

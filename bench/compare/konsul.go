@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/neogan74/konsul/bench/loadgen"
+	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -21,17 +22,32 @@ type konsul struct {
 	addresses []string
 	leader    string
 	kind      string // a key of konsuls
+	// management is the token for profiles.
+	management string
 }
 
-// konsuls has the number for hostsOf of each kind: the plain one, with the load on /v1/kv, another
-// binary, and with continuous backup.
-var konsuls = map[string]int{"konsul": 1, "konsul-v1": 5, "konsul-before": 6, withBackup: 9}
+// konsuls are the kinds of Konsul clusters.
+var konsuls = map[string]struct {
+	// number is for hostsOf.
+	number int
+	// before selects the other binary.
+	before bool
+	// single sends each operation as one HTTP request, without the Go client.
+	single bool
+}{
+	"konsul":             {number: 1},
+	"konsul-v1":          {number: 5, single: true},
+	"konsul-before":      {number: 6, before: true},
+	withBackup:           {number: 9, single: true},
+	"konsul-http":        {number: 10, single: true},
+	"konsul-before-http": {number: 11, before: true, single: true},
+}
 
 // startKonsul starts the nodes. secure: with HTTPS, tokens, and TLS between them. extra
 // is added to their environment.
 func startKonsul(ctx context.Context, cfg *config, dir, kind string, secure bool, extra ...string) (*konsul, error) {
 	binary := cfg.binary
-	if kind == "konsul-before" {
+	if konsuls[kind].before {
 		binary = cfg.before
 	}
 	binary, err := filepath.Abs(binary)
@@ -39,7 +55,7 @@ func startKonsul(ctx context.Context, cfg *config, dir, kind string, secure bool
 		return nil, err
 	}
 	k := &konsul{about: output(binary, "version"), kind: kind}
-	hosts := hostsOf(konsuls[kind], cfg.size(), secure)
+	hosts := hostsOf(cfg.network, konsuls[kind].number, cfg.size(), secure)
 	env := []string{"KONSUL_JOIN=" + strings.Join(hosts, ":8500,") + ":8500", fmt.Sprint("KONSUL_BOOTSTRAP_EXPECT=", len(hosts)), "KONSUL_SYNC_WRITES=true"}
 	env = append(env, extra...)
 	if secure {
@@ -79,6 +95,7 @@ func (k *konsul) secure(dir string, hosts []string) ([]string, error) {
 	secret := filepath.Join(dir, "cluster.key")
 	token := filepath.Join(dir, "token")
 	k.token = strings.TrimSpace(harness.NewSecret())
+	k.management = k.token
 	if err := errors.Join(os.WriteFile(secret, []byte(harness.NewSecret()), 0o600), os.WriteFile(token, []byte(k.token), 0o600)); err != nil {
 		return nil, err
 	}
@@ -102,7 +119,7 @@ func (k *konsul) restrict(ctx context.Context) error {
 	return nil
 }
 
-// find waits until every node is ready and records the leader.
+// find checks that every node is ready and records the leader.
 func (k *konsul) find(ctx context.Context) error {
 	for _, a := range k.addresses {
 		if err := k.request(ctx, http.MethodGet, a+"/health/ready", nil, nil); err != nil {
@@ -129,15 +146,15 @@ func (k *konsul) find(ctx context.Context) error {
 func (k *konsul) name() string    { return k.kind + k.suffix() }
 func (k *konsul) version() string { return k.about }
 
-func (k *konsul) target(one, stale bool) loadgen.Target {
-	t := &loadgen.HTTPTarget{Addresses: k.addresses, Prefix: keyPrefix, Stale: stale, Consul: k.kind == "konsul-v1", TLS: k.tls, Token: k.token}
-	if one {
-		t.Addresses = []string{k.leader}
+func (k *konsul) connect(addresses []string, stale bool) (_ Target, err error) {
+	t := &loadgen.HTTPTarget{Addresses: addresses, Prefix: keyPrefix, Stale: stale, Consul: k.kind == "konsul-v1", TLS: k.tls, Token: k.token}
+	if !konsuls[k.kind].single {
+		t.Client, err = client.New(client.Config{Addresses: addresses, TLS: k.tls, Token: k.token})
 	}
-	return t
+	return t, err
 }
 
-func (k *konsul) turn(n int) { k.addresses = turned(k.addresses, k.leader, n) }
+func (k *konsul) members(turn int) []string { return turned(k.addresses, k.leader, turn) }
 
 // output returns the first line that a program prints.
 func output(argv ...string) string {

@@ -18,7 +18,7 @@ import (
 // LockTTL is the TTL of the sessions of all contenders.
 const LockTTL = 15 * time.Second
 
-// Contender is a client that competes for a lock. The workers of an EtcdClient implement it.
+// Contender is a client that competes for a lock. The targets of an EtcdClient implement it.
 type Contender interface {
 	// WithLock waits for the lock, calls work, and releases the lock. With keepSession all calls
 	// use one session. Otherwise each call creates a session and ends it.
@@ -191,12 +191,13 @@ func (r *lockRun) observe(ctx context.Context, s lockSystem, c *contest) (m hand
 		fewest: slices.Min(turns), most: slices.Max(turns)}, err
 }
 
-func (e *etcd) contender(ctx context.Context, id int) (Contender, error) {
-	w, err := e.target(false, false).NewWorker(ctx, id)
+// contender returns a client of one member, as Konsul's contenders are.
+func (e *etcd) contender(_ context.Context, id int) (Contender, error) {
+	t, err := e.connect([]string{e.addresses[id%len(e.addresses)]}, false)
 	if err != nil {
 		return nil, err
 	}
-	return w.(Contender), nil
+	return t.(Contender), nil
 }
 
 func (e *etcd) logIndex(ctx context.Context) (uint64, error) {

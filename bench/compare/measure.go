@@ -1,9 +1,12 @@
 package compare
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
@@ -12,27 +15,24 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// The workloads: put and mixed are spread over all members, reads go to the leader only.
-var allWorkloads = []string{"put", "get", "get-stale", "mixed", "get-large", "list", "list-versions"}
-
 type workload struct {
-	kind       loadgen.Workload
-	one, stale bool
+	kind  loadgen.Workload
+	stale bool
 	// own are the keys of the workload. If it is zero, the workload uses those of the options.
 	own dataset
 }
 
 var workloads = map[string]workload{
 	"put":       {kind: loadgen.WorkloadPut},
-	"get":       {kind: loadgen.WorkloadGet, one: true},
-	"get-stale": {kind: loadgen.WorkloadGet, one: true, stale: true},
+	"get":       {kind: loadgen.WorkloadGet},
+	"get-stale": {kind: loadgen.WorkloadGet, stale: true},
 	"mixed":     {kind: loadgen.WorkloadMixed},
 
-	"get-large": {kind: loadgen.WorkloadGet, one: true,
+	"get-large": {kind: loadgen.WorkloadGet,
 		own: dataset{first: 9_000_000_000, keys: 500, valueSize: 64 << 10, versions: 1}},
-	"list": {kind: loadgen.WorkloadGet, one: true,
+	"list": {kind: loadgen.WorkloadGet,
 		own: dataset{first: 9_100_000_000, keys: loadgen.ListSize, valueSize: 256, versions: 1, list: true}},
-	"list-versions": {kind: loadgen.WorkloadGet, one: true,
+	"list-versions": {kind: loadgen.WorkloadGet,
 		own: dataset{first: 9_200_000_000, keys: loadgen.ListSize, valueSize: 256, versions: 41, list: true}},
 }
 
@@ -52,11 +52,23 @@ type measurement struct {
 	Failed      int64            `json:"failed"`
 	Errors      map[string]int64 `json:"errors,omitempty"`
 	IdleServers float64          `json:"other_servers_cpu_percent"` // CPU of the idle system's servers, in percent of one processor
+	// AtLeader is set if the first address of the client is the leader's.
+	AtLeader bool `json:"leader_first"`
+	// Memory is that of the largest member, right after the load.
+	Memory memory `json:"memory"`
+	// Members has the figures of each process, in the order of their start.
+	Members []member `json:"members"`
+}
+
+// member is the share of one server in a measurement.
+type member struct {
+	CPU    float64 `json:"cpu_us_per_op"`
+	Memory memory  `json:"memory"`
 }
 
 func (m measurement) String() string {
-	return fmt.Sprintf("%-13s %-13s %4d clients  #%d  %8.0f ops/s  %6.1f us of servers' CPU per op  p99 %d us  %d failed",
-		m.System, m.Workload, m.Clients, m.Repetition, m.OpsPerSec, m.ServerCPU, m.P99, m.Failed)
+	return fmt.Sprintf("%-13s %-13s %4d callers  #%d  %8.0f ops/s  %6.1f us of servers' CPU per op  p99 %d us  %d MB  %d failed",
+		m.System, m.Workload, m.Clients, m.Repetition, m.OpsPerSec, m.ServerCPU, m.P99, m.Memory.Resident/1e6, m.Failed)
 }
 
 // measureAll runs all measurements. The systems alternate within each repetition, and so does
@@ -66,23 +78,18 @@ func measureAll(ctx context.Context, cfg *config, systems []system) (all []measu
 		return nil, err
 	}
 	for _, name := range cfg.workloads {
-		w, ok := workloads[name]
-		if !ok {
-			return nil, fmt.Errorf("unknown workload %q: use one of %v", name, allWorkloads)
-		}
-		if err := w.own.write(ctx, systems); err != nil {
+		if err := workloads[name].own.write(ctx, systems); err != nil {
 			return nil, err
 		}
-		for _, clients := range cfg.clients {
+		for _, clients := range cfg.clientsOf(name) {
 			for rep := range cfg.repetitions {
 				for i := range systems {
 					s := systems[(i+rep)%len(systems)]
-					s.turn(rep)
-					m, err := measure(ctx, cfg, s, systems, name, clients)
+					t := trial{system: s, all: systems, addresses: cfg.addressesOf(s, rep), workload: name, clients: clients, repetition: rep + 1}
+					m, err := t.measure(ctx, cfg)
 					if err != nil {
-						return nil, fmt.Errorf("%s, %s, %d clients: %w", s.name(), name, clients, err)
+						return nil, fmt.Errorf("%s, %s, %d callers: %w", s.name(), name, clients, err)
 					}
-					m.Repetition = rep + 1
 					all = append(all, m)
 					fmt.Fprintln(os.Stderr, m)
 				}
@@ -92,10 +99,25 @@ func measureAll(ctx context.Context, cfg *config, systems []system) (all []measu
 	return all, nil
 }
 
-// turned returns the members with the leader first, rotated by n. The order of the others
-// stays. So over the repetitions a single client uses all members, and in a pair of
-// measurements the clients of both systems use the same kind of member: a write through a
-// follower takes one more step.
+// clientsOf returns the numbers of callers of a workload.
+func (c *config) clientsOf(workload string) []int {
+	if workloads[workload].own.list {
+		return c.listClients
+	}
+	return c.clients
+}
+
+// addressesOf returns the members that a client gets in a repetition, counted from 0. Konsul's
+// client stays with the first one, and a request through a follower takes one more step. So each
+// member is the first in turn.
+func (c *config) addressesOf(s system, repetition int) []string {
+	if c.leaderOnly {
+		return s.members(0)[:1]
+	}
+	return s.members(repetition)
+}
+
+// turned returns the members with the leader first, rotated by n.
 func turned(addresses []string, leader string, n int) []string {
 	sorted := slices.Sorted(slices.Values(addresses))
 	n += max(slices.Index(sorted, leader), 0)
@@ -103,9 +125,25 @@ func turned(addresses []string, leader string, n int) []string {
 	return slices.Concat(sorted[n:], sorted[:n])
 }
 
-func measure(ctx context.Context, cfg *config, s system, systems []system, name string, clients int) (measurement, error) {
-	w := workloads[name]
-	load := loadgen.Config{Target: s.target(w.one, w.stale), Workload: w.kind, Clients: clients, Duration: cfg.warmup,
+// trial describes one measurement.
+type trial struct {
+	system system
+	// all are the running systems.
+	all                 []system
+	addresses           []string
+	workload            string
+	clients, repetition int
+}
+
+// measure connects, warms the system up, and measures it.
+func (t trial) measure(ctx context.Context, cfg *config) (measurement, error) {
+	w := workloads[t.workload]
+	target, err := t.system.connect(t.addresses, w.stale)
+	if err != nil {
+		return measurement{}, err
+	}
+	defer target.Close()
+	load := loadgen.Config{Target: target, Workload: w.kind, Clients: t.clients, Duration: cfg.warmup,
 		Keys: cfg.keys, ValueSize: cfg.valueSize, Seed: uint64(time.Now().UnixNano())} //nolint:forbidigo // a seed
 	if w.own.keys > 0 {
 		load.Target = w.own.on(load.Target)
@@ -118,36 +156,64 @@ func measure(ctx context.Context, cfg *config, s system, systems []system, name 
 	}
 	load.Duration = cfg.duration
 	load.Seed++
-	servers := cpuOf(s)
-	others := cpuOfOthers(s, systems)
-	own := ownCPU()
-	begin := time.Now()
-	r, err := loadgen.Run(ctx, load)
+	k, ok := t.system.(*konsul)
+	if !ok || cfg.profileDir == "" {
+		return t.run(ctx, load)
+	}
+	name := fmt.Sprintf("%s-%s-%d-%d", k.name(), t.workload, t.clients, t.repetition)
+	finish, err := k.profile(ctx, filepath.Join(cfg.profileDir, name), cfg.duration)
 	if err != nil {
 		return measurement{}, err
 	}
-	if ctx.Err() != nil {
-		return measurement{}, ctx.Err()
+	m, err := t.run(ctx, load)
+	return m, errors.Join(err, finish())
+}
+
+// run runs the load and records what it costs.
+func (t trial) run(ctx context.Context, load loadgen.Config) (measurement, error) {
+	s := t.system
+	before := cpuOfEach(s)
+	others := cpuOfOthers(s, t.all)
+	own := ownCPU()
+	begin := time.Now()
+	r, err := loadgen.Run(ctx, load)
+	if err := cmp.Or(err, ctx.Err(), s.running()); err != nil {
+		return measurement{}, err
 	}
-	wall := time.Since(begin)
-	servers = cpuOf(s) - servers
-	others = cpuOfOthers(s, systems) - others
-	own = ownCPU() - own
-	ops := float64(max(r.Succeeded, 1))
-	return measurement{System: s.name(), Workload: name, Clients: clients, OpsPerSec: r.OpsPerSec,
-		ServerCPU: micros(servers) / ops, GenCPU: micros(own) / ops, IdleServers: 100 * others.Seconds() / wall.Seconds(),
-		P50: r.Latency.P50, P99: r.Latency.P99, P999: r.Latency.P999, Failed: r.Failed, Errors: r.Errors}, nil
+	if r.Succeeded == 0 {
+		return measurement{}, fmt.Errorf("no operation succeeded: %s", r.LastError)
+	}
+	ops := float64(r.Succeeded)
+	m := measurement{System: s.name(), Workload: t.workload, Clients: t.clients, Repetition: t.repetition,
+		OpsPerSec: r.OpsPerSec, P50: r.Latency.P50, P99: r.Latency.P99, P999: r.Latency.P999, Failed: r.Failed, Errors: r.Errors,
+		GenCPU:      micros(ownCPU()-own) / ops,
+		IdleServers: 100 * (cpuOfOthers(s, t.all) - others).Seconds() / time.Since(begin).Seconds(),
+		AtLeader:    t.addresses[0] == s.members(0)[0],
+		Memory:      largestMemory(s),
+	}
+	for i, after := range cpuOfEach(s) {
+		cpu := micros(after-before[i]) / ops
+		m.ServerCPU += cpu
+		m.Members = append(m.Members, member{cpu, memoryOf(s.pids()[i])})
+	}
+	return m, nil
 }
 
 func micros(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
 
+// cpuOfEach returns the CPU time that each member of a system has used.
+func cpuOfEach(s system) (list []time.Duration) {
+	for _, pid := range s.pids() {
+		d, _ := harness.ProcessCPU(pid) // running reports a member that has ended
+		list = append(list, d)
+	}
+	return list
+}
+
 // cpuOf returns the CPU time that a system's members have used.
 func cpuOf(s system) (sum time.Duration) {
-	for _, pid := range s.pids() {
-		d, err := harness.ProcessCPU(pid)
-		if err == nil { // the failure of a member shows as failed operations
-			sum += d
-		}
+	for _, d := range cpuOfEach(s) {
+		sum += d
 	}
 	return sum
 }
@@ -172,19 +238,23 @@ func ownCPU() time.Duration {
 
 // memory is in bytes. The resident memory includes pages of mapped files, which the kernel can
 // drop.
-type memory struct{ resident, anonymous int64 }
+type memory struct {
+	Resident  int64 `json:"resident"`
+	Anonymous int64 `json:"anonymous"`
+}
 
-// memoryOf returns the memory of the largest member of each system.
-func memoryOf(systems []system) map[string]memory {
-	all := map[string]memory{}
-	for _, s := range systems {
-		for _, pid := range s.pids() {
-			resident, _ := harness.ProcessResident(pid) // a failed member shows as failed operations
-			anonymous, _ := harness.ProcessMemory(pid)
-			if resident > all[s.name()].resident {
-				all[s.name()] = memory{resident, anonymous}
-			}
+func memoryOf(pid int) memory {
+	resident, _ := harness.ProcessResident(pid) // running reports a member that has ended
+	anonymous, _ := harness.ProcessMemory(pid)
+	return memory{resident, anonymous}
+}
+
+// largestMemory returns the memory of the largest member.
+func largestMemory(s system) (largest memory) {
+	for _, pid := range s.pids() {
+		if m := memoryOf(pid); m.Resident > largest.Resident {
+			largest = m
 		}
 	}
-	return all
+	return largest
 }

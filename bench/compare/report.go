@@ -9,7 +9,6 @@ import (
 	"os"
 	"runtime"
 	"slices"
-	"strings"
 )
 
 // repetitions returns the measurements of one kind.
@@ -34,22 +33,32 @@ func medians(all []measurement, system, workload string, clients int) (m measure
 	m.OpsPerSec = median(list, func(x measurement) float64 { return x.OpsPerSec })
 	m.ServerCPU = median(list, func(x measurement) float64 { return x.ServerCPU })
 	m.GenCPU = median(list, func(x measurement) float64 { return x.GenCPU })
-	m.IdleServers = median(list, func(x measurement) float64 { return x.IdleServers })
 	m.P50 = median(list, func(x measurement) int64 { return x.P50 })
 	m.P99 = median(list, func(x measurement) int64 { return x.P99 })
 	m.P999 = median(list, func(x measurement) int64 { return x.P999 })
+	m.Memory.Resident = median(list, func(x measurement) int64 { return x.Memory.Resident })
+	m.Memory.Anonymous = median(list, func(x measurement) int64 { return x.Memory.Anonymous })
 	return m, true
 }
 
-// bases are the systems that each one is compared with: the other product, and the same one without
-// TLS and authentication or with its native API.
-var bases = map[string][]string{"konsul": {"etcd", "konsul-before"}, "konsul-v1": {"konsul"}, "konsul-secure": {"konsul", "etcd-secure", "konsul-before-secure"}, "etcd-secure": {"etcd"}}
+// bases are the systems that each one is compared with: the other product, the other build, and the
+// same one without TLS and authentication or with its native API.
+var bases = map[string][]string{
+	"konsul":             {"etcd", "konsul-before"},
+	"konsul-http":        {"etcd", "konsul-before-http"},
+	"konsul-v1":          {"konsul-http", "konsul"},
+	"konsul-secure":      {"konsul", "etcd-secure", "konsul-before-secure"},
+	"konsul-http-secure": {"konsul-http", "etcd-secure", "konsul-before-http-secure"},
+	"etcd-secure":        {"etcd"},
+}
 
 // figure selects one number of a measurement.
 type figure func(measurement) float64
 
 func throughputOf(m measurement) float64 { return m.OpsPerSec }
 func serverCPUOf(m measurement) float64  { return m.ServerCPU }
+func p99Of(m measurement) float64        { return float64(m.P99) }
+func residentOf(m measurement) float64   { return float64(m.Memory.Resident) }
 
 // ratios returns a figure of the system relative to that of base for each repetition, in ascending
 // order. The measurements of a repetition ran one after the other, which reduces the effect of
@@ -68,15 +77,12 @@ func ratios(all []measurement, of figure, system, base, workload string, clients
 	return list
 }
 
-// compared is the cell with the ratios of a system to its bases.
-func compared(all []measurement, of figure, system, workload string, clients int) string {
-	var parts []string
-	for _, base := range bases[system] {
-		if r := ratios(all, of, system, base, workload, clients); len(r) > 0 {
-			parts = append(parts, fmt.Sprintf("%s **%.2f** (%.2f to %.2f)", base, r[len(r)/2], r[len(r)/4], r[len(r)-1-len(r)/4]))
-		}
+// spread is the cell with the median, the lowest and the highest of sorted ratios.
+func spread(r []float64) string {
+	if len(r) == 0 {
+		return ""
 	}
-	return strings.Join(parts, ", ")
+	return fmt.Sprintf("**%.2f** (%.2f to %.2f)", r[len(r)/2], r[0], r[len(r)-1])
 }
 
 func median[T cmp.Ordered](list []measurement, of func(measurement) T) T {
@@ -92,18 +98,21 @@ func middle[T cmp.Ordered](values []T) T {
 	return values[len(values)/2]
 }
 
-// report prints the table and writes the requested files.
-func report(cfg *config, systems []system, all []measurement, loaded, idle map[string]memory) error {
+// report prints the tables and writes the requested files.
+func report(cfg *config, systems []system, all []measurement) error {
 	var b bytes.Buffer
-	table(&b, cfg, systems, all)
-	fmt.Fprintf(&b, "\n| largest member, MB | resident after the load | of that anonymous | resident after %s more | of that anonymous |\n|---|--:|--:|--:|--:|\n", cfg.idle)
+	describe(&b, cfg, systems)
 	for _, s := range systems {
-		l := loaded[s.name()]
-		i := idle[s.name()]
-		fmt.Fprintf(&b, "| %s | %d | %d | %d | %d |\n", s.name(), l.resident/1e6, l.anonymous/1e6, i.resident/1e6, i.anonymous/1e6)
+		for _, base := range bases[s.name()] {
+			ratioTable(&b, cfg, all, s.name(), base)
+		}
+	}
+	medianTable(&b, cfg, systems, all)
+	if cfg.idle > 0 {
+		idleTable(&b, cfg, systems)
 	}
 	if cfg.plotFile != "" {
-		if err := os.WriteFile(cfg.plotFile, plot(bars(cfg, all, idle)), 0o644); err != nil {
+		if err := os.WriteFile(cfg.plotFile, plot(cfg, systems, all), 0o644); err != nil {
 			return err
 		}
 	}
@@ -130,25 +139,62 @@ func report(cfg *config, systems []system, all []measurement, loaded, idle map[s
 	return os.WriteFile(cfg.jsonFile, js, 0o644)
 }
 
-func table(w io.Writer, cfg *config, systems []system, all []measurement) {
+// describe prints the conditions of the run.
+func describe(w io.Writer, cfg *config, systems []system) {
 	for _, s := range systems {
-		fmt.Fprintf(w, "%s: %s, %d members\n", s.name(), s.version(), cfg.size())
+		load := "all callers share one official Go client"
+		if k, ok := s.(*konsul); ok && konsuls[k.kind].single {
+			load = "single HTTP requests, one connection for each caller"
+		}
+		fmt.Fprintf(w, "- `%s`: %s; %s\n", s.name(), s.version(), load)
 	}
-	fmt.Fprintf(w, "\n%d processors for the servers and the load; values of %d bytes, %d keys; medians of %d x %s; the ratio is the median of the pairs, with their middle half.\n\n", runtime.NumCPU(), cfg.valueSize, cfg.keys, cfg.repetitions, cfg.duration)
-	fmt.Fprintln(w, "| workload | clients | system | ops/s | ratio to | servers' CPU, us/op | ratio to | load's CPU, us/op | p50 ms | p99 ms | p99.9 ms | failed |")
+	fmt.Fprintf(w, "\n%d members each, %d processors for the servers and the load, %d keys with values of %d bytes, %d x %s.\n",
+		cfg.size(), runtime.NumCPU(), cfg.keys, cfg.valueSize, cfg.repetitions, cfg.duration)
+	if cfg.leaderOnly {
+		fmt.Fprintln(w, "All requests go to the leader.")
+	}
+}
+
+// ratioTable prints the ratios of a system to a base, if both were measured.
+func ratioTable(w io.Writer, cfg *config, all []measurement, system, base string) {
+	if !slices.ContainsFunc(all, func(m measurement) bool { return m.System == base }) {
+		return
+	}
+	fmt.Fprintf(w, "\n`%s` / `%s`, the median of the pairs (the lowest to the highest):\n\n", system, base)
+	fmt.Fprintln(w, "| workload | callers | ops/s | servers' CPU | p99 | resident memory |")
+	fmt.Fprintln(w, "|---|--:|--:|--:|--:|--:|")
+	for _, name := range cfg.workloads {
+		for _, clients := range cfg.clientsOf(name) {
+			fmt.Fprintf(w, "| %s | %d |", name, clients)
+			for _, of := range []figure{throughputOf, serverCPUOf, p99Of, residentOf} {
+				fmt.Fprintf(w, " %s |", spread(ratios(all, of, system, base, name, clients)))
+			}
+			fmt.Fprintln(w)
+		}
+	}
+}
+
+func medianTable(w io.Writer, cfg *config, systems []system, all []measurement) {
+	fmt.Fprint(w, "\nThe medians of each system:\n\n")
+	fmt.Fprintln(w, "| workload | callers | system | ops/s | servers' CPU, us/op | load's CPU, us/op | p50 ms | p99 ms | p99.9 ms | resident MB | anonymous MB | failed |")
 	fmt.Fprintln(w, "|---|--:|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|")
 	for _, name := range cfg.workloads {
-		for _, clients := range cfg.clients {
+		for _, clients := range cfg.clientsOf(name) {
 			for _, s := range systems {
-				m, ok := medians(all, s.name(), name, clients)
-				if !ok {
-					continue
-				}
-				fmt.Fprintln(w, "| "+strings.Join([]string{name, fmt.Sprint(clients), s.name(), fmt.Sprintf("%.0f", m.OpsPerSec), compared(all, throughputOf, s.name(), name, clients),
-					fmt.Sprintf("%.1f", m.ServerCPU), compared(all, serverCPUOf, s.name(), name, clients),
-					fmt.Sprintf("%.1f", m.GenCPU), ms(m.P50), ms(m.P99), ms(m.P999), fmt.Sprint(m.Failed)}, " | ")+" |")
+				m, _ := medians(all, s.name(), name, clients)
+				fmt.Fprintf(w, "| %s | %d | %s | %.0f | %.1f | %.1f | %s | %s | %s | %d | %d | %d |\n", name, clients, s.name(),
+					m.OpsPerSec, m.ServerCPU, m.GenCPU, ms(m.P50), ms(m.P99), ms(m.P999), m.Memory.Resident/1e6, m.Memory.Anonymous/1e6, m.Failed)
 			}
 		}
+	}
+}
+
+// idleTable prints the current memory of the systems.
+func idleTable(w io.Writer, cfg *config, systems []system) {
+	fmt.Fprintf(w, "\n| after %s without load | resident MB | anonymous MB |\n|---|--:|--:|\n", cfg.idle)
+	for _, s := range systems {
+		m := largestMemory(s)
+		fmt.Fprintf(w, "| %s | %d | %d |\n", s.name(), m.Resident/1e6, m.Anonymous/1e6)
 	}
 }
 

@@ -1,16 +1,23 @@
 package compare
 
 import (
+	"encoding/xml"
 	"strings"
 	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/bench/loadgen"
 )
 
 func TestTheTableHasMediansAndRatios(t *testing.T) {
 	var all []measurement
 	for i, ops := range []float64{300, 100, 200} {
 		all = append(all,
-			measurement{System: "konsul", Workload: "put", Clients: 64, Repetition: i, OpsPerSec: []float64{600, 150, 400}[i], ServerCPU: 30, P50: 1500, Failed: 1},
-			measurement{System: "etcd", Workload: "put", Clients: 64, Repetition: i, OpsPerSec: ops, ServerCPU: 120})
+			measurement{System: "konsul", Workload: "put", Clients: 64, Repetition: i, OpsPerSec: []float64{600, 150, 400}[i], ServerCPU: 30, P50: 1500, Failed: 1,
+				P99: 2000, Memory: memory{Resident: 60e6}},
+			measurement{System: "etcd", Workload: "put", Clients: 64, Repetition: i, OpsPerSec: ops, ServerCPU: 120,
+				P99: 4000, Memory: memory{Resident: 50e6}})
 	}
 	m, ok := medians(all, "konsul", "put", 64)
 	if !ok || m.OpsPerSec != 400 || m.P50 != 1500 || m.Failed != 3 {
@@ -24,43 +31,53 @@ func TestTheTableHasMediansAndRatios(t *testing.T) {
 		t.Fatal(err)
 	}
 	var b strings.Builder
-	table(&b, cfg, []system{&konsul{kind: "konsul"}, &etcd{}}, all)
-	if !strings.Contains(b.String(), "| put | 64 | konsul | 400 | etcd **2.00** (1.50 to 2.00) | 30.0 | etcd **0.25** (0.25 to 0.25) |") {
-		t.Error(b.String())
-	}
-	for i := range 3 {
-		all = append(all, measurement{System: "konsul-secure", Workload: "put", Clients: 64, Repetition: i, OpsPerSec: []float64{300, 75, 200}[i]})
-	}
-	if got := compared(all, throughputOf, "konsul-secure", "put", 64); got != "konsul **0.50** (0.50 to 0.50)" {
-		t.Errorf("the ratio of a secured system: %s", got)
-	}
+	ratioTable(&b, cfg, all, "konsul", "konsul-before")
+	require.Empty(t, b.String(), "the base was not measured")
+	ratioTable(&b, cfg, all, "konsul", "etcd")
+	require.Contains(t, b.String(), "| put | 64 | **2.00** (1.50 to 2.00) | **0.25** (0.25 to 0.25) | **0.50** (0.50 to 0.50) | **1.20** (1.20 to 1.20) |")
+	medianTable(&b, cfg, []system{&konsul{kind: "konsul"}}, all)
+	require.Contains(t, b.String(), "| put | 64 | konsul | 400 | 30.0 | 0.0 | 1.50 | 2.00 | 0.00 | 60 | 0 | 3 |")
 }
 
-// In a pair of measurements the first client of both systems uses the same kind of member.
 func TestClientsBeginAtTheLeaderAndTurn(t *testing.T) {
-	for n, want := range []string{"c a b", "a b c", "b c a", "c a b"} {
-		if got := strings.Join(turned([]string{"b", "c", "a"}, "c", n), " "); got != want {
-			t.Errorf("turn %d: %s, want %s", n, got, want)
+	addresses := []string{"b", "c", "a"}
+	for _, s := range []system{&konsul{addresses: addresses, leader: "c"}, &etcd{addresses: addresses, leader: "c"}} {
+		for n, want := range []string{"c a b", "a b c", "b c a", "c a b"} {
+			require.Equal(t, strings.Fields(want), new(config).addressesOf(s, n))
+			require.Equal(t, []string{"c"}, (&config{leaderOnly: true}).addressesOf(s, n))
 		}
 	}
 }
 
+func TestTheReportNamesTheClientOfEachSystem(t *testing.T) {
+	for kind, official := range map[string]bool{"konsul": true, "konsul-before": true, "konsul-http": false, "konsul-v1": false} {
+		k := &konsul{kind: kind}
+		target, err := k.connect([]string{"http://127.0.0.1:1"}, false)
+		require.NoError(t, err)
+		require.Equal(t, official, target.(*loadgen.HTTPTarget).Client != nil, kind)
+		var b strings.Builder
+		describe(&b, &config{}, []system{k})
+		require.Equal(t, official, strings.Contains(b.String(), "official Go client"), kind)
+	}
+}
+
 func TestBadFlagsAreErrors(t *testing.T) {
-	for _, args := range [][]string{{"-clients", "0"}, {"-clients", "x"}, {"-repetitions", "0"}, {"-keys", "0"}, {"-nope"}} {
+	for _, args := range [][]string{{"-clients", "0"}, {"-clients", "x"}, {"-repetitions", "0"}, {"-keys", "0"}, {"-workloads", "x"}, {"-nope"}} {
 		if _, err := parse(args); err == nil {
 			t.Errorf("%v: no error", args)
 		}
 	}
 }
 
-// A row that Konsul loses points to the other side.
-func TestThePlotShowsLosses(t *testing.T) {
-	cfg := &config{workloads: []string{"put"}, clients: []int{1}}
-	all := []measurement{{System: "konsul", Workload: "put", Clients: 1, OpsPerSec: 200}, {System: "etcd", Workload: "put", Clients: 1, OpsPerSec: 100}}
-	svg := string(plot(bars(cfg, all, map[string]memory{"konsul": {resident: 2}, "etcd": {resident: 1}})))
-	for _, want := range []string{`>2.00</text><rect x="420" y="50" width="90"`, `>0.50</text><rect x="330" y="72" width="90"`} {
-		if !strings.Contains(svg, want) {
-			t.Errorf("the plot lacks %s:\n%s", want, svg)
-		}
+func TestThePlotIsToScale(t *testing.T) {
+	cfg := &config{workloads: []string{"put"}, clients: []int{2, 1}}
+	all := []measurement{
+		{System: "konsul", Workload: "put", Clients: 1, OpsPerSec: 1000},
+		{System: "konsul", Workload: "put", Clients: 2, OpsPerSec: 2000},
+		{System: "etcd", Workload: "put", Clients: 2, OpsPerSec: 1999},
 	}
+	svg := plot(cfg, []system{&konsul{kind: "konsul"}, &etcd{}}, all)
+	require.NoError(t, xml.Unmarshal(svg, new(struct{})))
+	require.Contains(t, string(svg), `"M207 154L350 44"`)
+	require.Regexp(t, `y="49".*>1,999<.*\n.*y="35".*>2,000<`, string(svg), "the labels do not overlap")
 }

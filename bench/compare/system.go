@@ -1,6 +1,7 @@
 package compare
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,15 +16,22 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
+// Target is a client of a cluster. It keeps its connections from the warm-up to the measurement.
+type Target interface {
+	loadgen.Target
+	Close() error
+}
+
 // system is a running cluster.
 type system interface {
 	name() string
 	version() string
-	// target sends to all members, or only to the leader (one).
-	target(one, stale bool) loadgen.Target
-	// turn makes the clients start at the nth member after the leader.
-	turn(n int)
+	// members returns the addresses. The first is the member that is turn places after the leader.
+	members(turn int) []string
+	// connect returns a new client of these members.
+	connect(addresses []string, stale bool) (Target, error)
 	pids() []int
+	running() error
 	stop()
 }
 
@@ -37,12 +45,12 @@ const keyPrefix = "bench/"
 const secureSuffix = "-secure"
 
 // hostsOf returns the addresses of the members of a system.
-func hostsOf(number, members int, secure bool) (hosts []string) {
+func hostsOf(network, number, members int, secure bool) (hosts []string) {
 	if secure {
 		number += 2
 	}
 	for i := range members {
-		hosts = append(hosts, fmt.Sprintf("127.9.%d.%d", number, i+1))
+		hosts = append(hosts, fmt.Sprintf("127.%d.%d.%d", 9+network, number, i+1))
 	}
 	return hosts
 }
@@ -81,17 +89,22 @@ func (p *processes) add(dir string, env []string, argv ...string) error {
 	return nil
 }
 
+// running returns an error if a member has ended. The official clients would hide that.
+func (p *processes) running() error {
+	for i, m := range p.list {
+		if !m.Running() {
+			return fmt.Errorf("member %d has ended; its log is %s", i+1, p.logs[i])
+		}
+	}
+	return nil
+}
+
 // ready polls until check succeeds or a member has ended. An etcd with a gigabyte of data takes
 // minutes to start on two processors.
 func (p *processes) ready(ctx context.Context, check func() error) error {
 	return testkit.Poll(5*time.Minute, func() error {
-		for i, m := range p.list {
-			if !m.Running() {
-				return testkit.Permanent(fmt.Errorf("member %d has ended; its log is %s", i+1, p.logs[i]))
-			}
-		}
-		if ctx.Err() != nil {
-			return testkit.Permanent(ctx.Err())
+		if err := cmp.Or(p.running(), ctx.Err()); err != nil {
+			return testkit.Permanent(err)
 		}
 		return check()
 	})
@@ -107,7 +120,7 @@ func startAll(ctx context.Context, cfg *config) (all []system, err error) {
 		var s system
 		kind, secure := strings.CutSuffix(name, secureSuffix)
 		switch kind {
-		case "konsul", "konsul-v1", "konsul-before":
+		case "konsul", "konsul-http", "konsul-v1", "konsul-before", "konsul-before-http":
 			s, err = startKonsul(ctx, cfg, filepath.Join(dir, name), kind, secure)
 		case "etcd":
 			if cfg.etcdClient == nil {
@@ -120,7 +133,7 @@ func startAll(ctx context.Context, cfg *config) (all []system, err error) {
 			}
 			s, err = startEtcd(ctx, cfg, filepath.Join(dir, name), secure)
 		default:
-			err = fmt.Errorf("unknown system %q: use konsul, konsul-v1, konsul-before, konsul-secure, etcd or etcd-secure", name)
+			err = fmt.Errorf("unknown system %q: -h lists the systems", name)
 		}
 		if err != nil {
 			return all, err

@@ -10,29 +10,35 @@ import (
 )
 
 // WithLock implements compare.Contender with etcd's mutex.
-func (w *worker) WithLock(ctx context.Context, key string, keepSession bool, work func()) (err error) {
-	if w.session == nil {
-		w.session, err = concurrency.NewSession(w.conn.Client, concurrency.WithTTL(int(compare.LockTTL.Seconds())))
+func (t *target) WithLock(ctx context.Context, key string, keepSession bool, work func()) (err error) {
+	if t.session == nil {
+		t.session, err = concurrency.NewSession(t.Client, concurrency.WithTTL(int(compare.LockTTL.Seconds())))
 		if err != nil {
 			return err
 		}
 	}
-	mutex := concurrency.NewMutex(w.session, key)
+	mutex := concurrency.NewMutex(t.session, key)
 	err = mutex.Lock(ctx)
 	if err == nil {
 		work()
 		err = mutex.Unlock(ctx)
 	}
 	if !keepSession {
-		err = errors.Join(err, w.endSession())
+		err = errors.Join(err, t.endSession())
 	}
 	return err
 }
 
-// endSession revokes the lease of the worker's session, if it has one.
-func (w *worker) endSession() error {
-	session := w.session
-	w.session = nil
+// Close ends the session and closes the connections.
+func (t *target) Close() error {
+	_ = t.endSession() // otherwise it expires
+	return t.Client.Close()
+}
+
+// endSession revokes the lease of the target's session, if it has one.
+func (t *target) endSession() error {
+	session := t.session
+	t.session = nil
 	if session == nil {
 		return nil
 	}

@@ -4,7 +4,7 @@
 //
 // # Measurement
 //
-// A closed loop: each of N clients has one Worker (one connection), and sends its next
+// A closed loop: each of N clients has one Worker, and sends its next
 // operation after the previous response. So throughput depends on latency, and a stall of the
 // store shows as one slow operation per client, not as the many that an open arrival process
 // would have queued. Compare only runs with the same number of clients. An operation counts if
@@ -32,19 +32,22 @@
 // Delivery is the time from just before a write is sent until a watcher has its event. It does
 // not start at the acknowledgement, because the event may arrive earlier.
 //
-// # Why not net/http's client
+// # Two clients
 //
-// The generator shares the CPU with the servers it measures, so its own CPU time distorts the
-// result. The client of net/http passes each request through two goroutines of the connection.
-// HTTPWorker sends a request with one system call, and net/http only reads the response, in the
-// same goroutine.
+// With HTTPTarget.Client, all workers share the official Go client. That measures what an
+// application gets, including the CPU time of the client.
+//
+// Without it, each operation is one HTTP request on the worker's own connection. That measures the
+// servers, so the generator takes as little of their CPU as it can. The client of net/http passes
+// each request through two goroutines of the connection. HTTPWorker sends a request with one system
+// call, and net/http only reads the response, in the same goroutine.
 //
 // # Trade-offs
 //
 // One clock reading per operation, shared by its end and the start of the next, so the
 // generator's own work (choosing a key) counts as latency: well under a microsecond.
 // Every client has its own histograms (about 150 KiB each) instead of a shared one with
-// locks. An operation's time limit is enforced to within half of it, because arming
+// locks. HTTPWorker enforces an operation's time limit to within half of it, because arming
 // a timer for each would cost as much as the request.
 //
 // Watchers read with net/http and decode JSON, as consumers do, and share the CPU: with many of

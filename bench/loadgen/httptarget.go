@@ -8,11 +8,16 @@ import (
 	"net"
 	"net/url"
 	"time"
+
+	"github.com/neogan74/konsul/client"
 )
 
-// HTTPTarget is a Konsul cluster. The clients are spread over the addresses. A client whose
-// connection fails continues with the next address.
+// HTTPTarget is a Konsul cluster.
 type HTTPTarget struct {
+	// Client sends the operations of all workers, as in an application. If it is nil, each worker
+	// sends single requests on its own connection. These workers are spread over the addresses, and
+	// one whose connection fails continues with the next address.
+	Client *client.Client
 	// Addresses are URLs, "http://host:port" or "https://host:port".
 	Addresses []string
 	// Token is sent with every request, if not empty.
@@ -24,9 +29,9 @@ type HTTPTarget struct {
 	Prefix string
 	// Stale reads locally instead of linearizably.
 	Stale bool
-	// Consul sends puts and gets to /v1/kv.
+	// Consul sends puts and gets to /v1/kv. It has no effect with Client.
 	Consul bool
-	// Timeout bounds an operation (see the package's trade-offs); 0 = 10 s.
+	// Timeout bounds an operation (see the package's trade-offs); 0 = 10 s. Client has its own.
 	Timeout time.Duration
 }
 
@@ -37,9 +42,20 @@ func (t *HTTPTarget) KeyName(key uint64) string {
 	return fmt.Sprintf("%s%010d", t.Prefix, key)
 }
 
-// NewWorker connects to one of the addresses, chosen by id, or to the next one that accepts the
-// connection.
+// Close closes the idle connections of Client.
+func (t *HTTPTarget) Close() error {
+	if t.Client != nil {
+		t.Client.CloseIdleConnections()
+	}
+	return nil
+}
+
+// NewWorker returns a caller of Client. Without Client, it connects to one of the addresses, chosen
+// by id, or to the next one that accepts the connection.
 func (t *HTTPTarget) NewWorker(ctx context.Context, id int) (Worker, error) {
+	if t.Client != nil {
+		return clientWorker{t}, nil
+	}
 	if len(t.Addresses) == 0 {
 		return nil, errors.New("no addresses")
 	}

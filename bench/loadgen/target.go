@@ -3,6 +3,8 @@ package loadgen
 import (
 	"context"
 	"errors"
+
+	"github.com/neogan74/konsul/client"
 )
 
 // Kind is the kind of an operation.
@@ -57,7 +59,7 @@ type Item struct {
 	Value []byte
 }
 
-// Worker is one client of a store, with its own connection. It is for one goroutine.
+// Worker is one client of a store. It is for one goroutine.
 type Worker interface {
 	// Do runs one complete operation. After an error the worker must be usable again and
 	// reconnect by itself. The context is that of the whole run, always the same.
@@ -80,9 +82,12 @@ type CodedError interface {
 
 func codeOf(err error) string {
 	var coded CodedError
+	var refused *client.Error
 	switch {
 	case errors.As(err, &coded):
 		return coded.ErrorCode()
+	case errors.As(err, &refused):
+		return refused.Code
 	case errors.Is(err, context.DeadlineExceeded):
 		return "timeout"
 	}
