@@ -29,6 +29,7 @@ var routeCases = map[string]routeCase{
 	"GET /diff": {"keys", "read", "/diff?prefix=app/&from=1", ""}, "POST /apply": {"keys", "read", "/apply?prefix=app/x/&dry_run", `{"items":{"app/x/k":""}}`},
 	"POST /batch/set": {"keys", "write", "", `{"items":{"app/x":"1"}}`}, "POST /batch/get": {"keys", "read", "", `{"keys":["app/x"]}`},
 	"POST /add":          {"keys", "write", "/add?key=app/n&delta=1", ""},
+	"POST /bulk":         {"keys", "read", "", `{"ops":[{"op":"get","key":"app/x"}]}`},
 	"GET /changes":       {"keys", "read", "/changes?prefix=app/", ""},
 	"POST /batch/delete": {"keys", "write", "", `{"keys":["app/x"]}`}, "POST /txn": {"keys", "write", "", `{"then":[{"op":"set","key":"app/x","value":"1"}]}`},
 	"GET /watch":  {"keys", "read", "/watch?key=app/x&from=999999", ""}, // too new, so it does not begin

@@ -38,7 +38,7 @@ var fuzzBodies = []string{
 }
 
 var fuzzTargets = []string{
-	"/kv/a", "/batch/set", "/batch/get", "/batch/delete", "/txn", "/cluster/join", "/cluster/bootstrap", "/cluster/transfer", "/cluster/snapshot",
+	"/kv/a", "/batch/set", "/batch/get", "/batch/delete", "/bulk", "/txn", "/cluster/join", "/cluster/bootstrap", "/cluster/transfer", "/cluster/snapshot",
 	"PUT /services/web", "PUT /services/web/heartbeat", "PUT /services/web/checks/ttl", "PUT /checks/ttl", "PUT /checks/ttl/status", "/sessions", "PUT /sessions/a/renew",
 	"PUT /kv/a?acquire=s", "PUT /kv/a?release=s",
 }

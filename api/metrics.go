@@ -21,7 +21,7 @@ func newMetrics(cfg Config, s *Server) *metrics {
 	m := &metrics{
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "konsul_http_request_duration_seconds",
-			Help:    "Time to serve a request, without the time that blocking reads and watches wait.",
+			Help:    "Time to serve a request, without the time that blocking reads and watches wait. Each operation of /bulk also counts for its own route.",
 			Buckets: prometheus.ExponentialBuckets(50e-6, 2.5, 14), // 50 us to 7.5 s
 		}, []string{"method", "route", "status"}),
 		traffic: newTraffic(),

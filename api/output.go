@@ -51,7 +51,7 @@ func (r *Request) takeResponse(n int) error {
 	err := r.ticket.Take(admission.Response, n)
 	if err != nil {
 		// After a write the connection must end, because 429 would say that nothing has changed.
-		r.broken = r.route.action.Writes
+		r.broken = r.writes()
 	}
 	return err
 }

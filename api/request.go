@@ -41,6 +41,9 @@ type Request struct {
 	w      http.ResponseWriter
 	caller service.Caller
 	ticket *admission.Ticket
+	begin  time.Time
+
+	operations operations
 
 	arrived bool // the whole body was read
 	denied  bool // Route.Denied has run
@@ -79,8 +82,8 @@ func (r *Request) Param(name string) (string, error) {
 
 // run serves one request, or responds with refused if that is not nil.
 func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request, refused error) {
-	begin := time.Now()
 	r := s.requests.Get().(*Request)
+	r.begin = time.Now()
 	r.s = s
 	r.route = rt
 	r.r = hr
@@ -94,7 +97,7 @@ func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request, refused
 	if rt.Pattern == KeyPattern {
 		r.Key = append(r.Key, hr.URL.Path[len(rt.surface.keyPrefix):]...)
 	}
-	defer r.finish(begin)
+	defer r.finish()
 	refused = cmp.Or(r.checkHeader(), refused)
 	if refused == nil {
 		refused = r.serve()
@@ -139,6 +142,9 @@ func (r *Request) serve() error {
 	}
 	return r.runHandler()
 }
+
+// writes reports whether the request may have changed something.
+func (r *Request) writes() bool { return r.route.action.Writes || r.operations.writes }
 
 // forwardedByAgent reports whether a host agent has forwarded the request.
 func (r *Request) forwardedByAgent() bool { return (*origin)(r).Host() != "" }
@@ -197,19 +203,26 @@ func (r *Request) readIdempotencyKey() error {
 	switch {
 	case len(values) == 0:
 		return nil
-	case len(values) > 1 || values[0] == "" || len(values[0]) > command.MaxIdempotencyKeyLen:
+	case len(values) > 1 || values[0] == "":
 		return apierror.BadRequest("Idempotency-Key must be one value of 1 to %d characters", command.MaxIdempotencyKeyLen)
-	case strings.ContainsFunc(values[0], func(c rune) bool { return c < ' ' || c > '~' }):
-		return apierror.BadRequest("Idempotency-Key must be printable ASCII")
 	}
 	r.caller.IdempotencyKey = values[0]
+	return checkIdempotencyKey("Idempotency-Key", values[0])
+}
+
+// checkIdempotencyKey checks the key in the header or the field with a name.
+func checkIdempotencyKey(name, key string) error {
+	unprintable := func(c rune) bool { return c < ' ' || c > '~' }
+	if len(key) > command.MaxIdempotencyKeyLen || strings.ContainsFunc(key, unprintable) {
+		return apierror.BadRequest("%s must be printable ASCII of 1 to %d characters", name, command.MaxIdempotencyKeyLen)
+	}
 	return nil
 }
 
 var errPanic = errors.New("handler panicked")
 
 // finish is deferred. It recovers from a panic, and records the request.
-func (r *Request) finish(begin time.Time) {
+func (r *Request) finish() {
 	p := recover()
 	r.ticket.EndTurn()
 	if p != nil && p != http.ErrAbortHandler { //nolint:errorlint // a panic value, compared as net/http does
@@ -224,10 +237,10 @@ func (r *Request) finish(begin time.Time) {
 	}
 	incomplete := p != nil || r.broken
 	r.ticket.Finish()
-	took := time.Since(begin) - r.ticket.Waited() - r.discarding
+	took := time.Since(r.begin) - r.ticket.Waited() - r.discarding
 	// A revoked watch has sent 200 long ago, but the operator must see whom the node has refused. A
 	// write keeps its status, because it may have been applied.
-	if !r.route.action.Writes && r.ticket.Revoked() {
+	if !r.writes() && r.ticket.Revoked() {
 		r.status = http.StatusTooManyRequests
 	}
 	status := r.status
@@ -235,9 +248,11 @@ func (r *Request) finish(begin time.Time) {
 		status = http.StatusBadRequest
 	}
 	r.route.metrics.observe(status, took)
-	r.s.metrics.traffic.observe(&r.route.action, took)
+	if r.operations.begun == 0 {
+		r.s.metrics.traffic.observe(&r.route.action, took)
+	}
 	r.logIfSlow(took)
-	r.audit(begin)
+	r.audit()
 	if !incomplete {
 		incomplete = !r.ticket.FlushIfLarge()
 	}
@@ -257,19 +272,28 @@ func (r *Request) log() hclog.Logger {
 }
 
 // audit records a write or a refusal in the audit log.
-func (r *Request) audit(begin time.Time) {
-	unauthorized := r.denied || r.status == http.StatusUnauthorized || r.status == http.StatusForbidden
-	refused := unauthorized || r.status == http.StatusTooManyRequests
+func (r *Request) audit() {
+	refused := r.denied || isRefusal(r.status)
 	if !r.caller.Audited(refused) {
 		return
 	}
 	if !r.caller.HasSubject() {
 		r.addSubjects(refused)
 	}
-	host := r.r.RemoteAddr[:max(strings.LastIndexByte(r.r.RemoteAddr, ':'), 0)]
 	r.Out = r.caller.Audit(r.Out[:0], service.AuditEntry{
-		Time: begin, Client: strings.Trim(host, "[]"), Method: r.r.Method, Route: r.route.path, Status: r.status, Refused: refused,
+		Time: r.begin, Client: r.clientHost(), Method: r.r.Method, Route: r.route.path, Status: r.status, Refused: refused,
 	})
+}
+
+// isRefusal reports whether a status refuses a request for its token or for a limit.
+func isRefusal(status int) bool {
+	return status == http.StatusUnauthorized || status == http.StatusForbidden || status == http.StatusTooManyRequests
+}
+
+// clientHost returns the client's IP address.
+func (r *Request) clientHost() string {
+	host := r.r.RemoteAddr[:max(strings.LastIndexByte(r.r.RemoteAddr, ':'), 0)]
+	return strings.Trim(host, "[]")
 }
 
 // addSubjects adds the names in the path and the query, for a request that has reached no

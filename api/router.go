@@ -25,7 +25,8 @@ type route struct {
 // mounted is a Surface with its router.
 type mounted struct {
 	Surface
-	mux *chi.Mux
+	mux    *chi.Mux
+	routes map[Endpoint]*route
 	// keyPrefix is the path before a key, and keys has the handlers of KeyPattern by method.
 	keyPrefix string
 	keys      map[string]http.Handler
@@ -35,7 +36,7 @@ type mounted struct {
 
 // mount adds a surface to the server's router.
 func (s *Server) mount(sf Surface) {
-	m := &mounted{Surface: sf, mux: chi.NewRouter(), keyPrefix: sf.Prefix + "/kv/", keys: map[string]http.Handler{}}
+	m := &mounted{Surface: sf, mux: chi.NewRouter(), routes: map[Endpoint]*route{}, keyPrefix: sf.Prefix + "/kv/", keys: map[string]http.Handler{}}
 	s.surfaces = append(s.surfaces, m)
 	s.mux.Mount(cmp.Or(sf.Prefix, "/"), m.mux)
 	m.wrongMethod = s.handler(m, refusal("method not allowed", m.refuseMethod))
@@ -101,6 +102,7 @@ func (s *Server) handler(m *mounted, r Route) http.Handler {
 	}
 	writes := !r.ReadOnly && slices.Contains([]string{http.MethodPut, http.MethodPost, http.MethodDelete}, r.Method)
 	rt.action = service.Action{Permission: r.Permission, Writes: writes, Local: r.Local}
+	m.routes[Endpoint{r.Method, r.Pattern}] = rt
 	rt.metrics = s.metrics.forRoute(r.Method, rt.path)
 	middleware := chi.Chain(s.closeIfDraining, s.ids.assign, s.guard(rt, s.checkHost), s.guard(rt, checkOrigin))
 	return middleware.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.run(rt, w, r, nil) })

@@ -9,6 +9,12 @@ import (
 
 // sendError implements api.Surface.Error.
 func sendError(r *api.Request, f api.Failure) (int, api.ContentType) {
+	appendError(r, f)
+	r.Out = append(r.Out, '\n')
+	return f.Status, api.JSON
+}
+
+func appendError(r *api.Request, f api.Failure) {
 	e := *f.Error
 	if f.Status == http.StatusMethodNotAllowed {
 		e.Text += elsewhere[r.HTTP().URL.Path]
@@ -17,8 +23,7 @@ func sendError(r *api.Request, f api.Failure) (int, api.ContentType) {
 	if f.Status >= http.StatusInternalServerError {
 		requestID = r.Caller().RequestID
 	}
-	r.Out = append(jsonbody.AppendError(r.Out, &e, requestID), '\n')
-	return f.Status, api.JSON
+	r.Out = jsonbody.AppendError(r.Out, &e, requestID)
 }
 
 // elsewhere has hints for requests that clients of other stores send to a collection.

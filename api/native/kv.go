@@ -39,6 +39,8 @@ func (h kvHandlers) routes() []api.Route {
 		{Method: http.MethodPost, Pattern: "/batch/set", Serve: h.batchSet, Permission: write},
 		{Method: http.MethodPost, Pattern: "/batch/get", Serve: h.batchGet, Permission: read, ReadOnly: true},
 		{Method: http.MethodPost, Pattern: "/batch/delete", Serve: h.batchDelete, Permission: write},
+		// Each write in it is an api.Operation of a route that writes.
+		{Method: http.MethodPost, Pattern: "/bulk", Serve: h.bulk, Permission: read, ReadOnly: true},
 		{Method: http.MethodPost, Pattern: "/txn", Serve: h.txn, Permission: read},
 	}
 }
@@ -118,6 +120,30 @@ func pushVersion(r *api.Request, v kv.Version) error {
 	}
 	r.Out = append(r.Out, '}')
 	return r.Push()
+}
+
+// writeMessages begins the response to each kind of write.
+var writeMessages = [...]string{
+	kv.OpSet:     `{"message":"key set",`,
+	kv.OpAcquire: `{"message":"lock acquired",`,
+	kv.OpRelease: `{"message":"lock released",`,
+	kv.OpDelete:  `{"message":"key deleted",`,
+	kv.OpAdd:     `{`,
+}
+
+// appendWriteResponse appends the response to a write of one key.
+func appendWriteResponse(r *api.Request, kind kv.OpKind, key []byte, res *kv.OpResult) {
+	r.Out = append(r.Out, writeMessages[kind]...)
+	r.Out = kvjson.AppendKey(r.Out, key)
+	switch kind {
+	case kv.OpDelete:
+		r.Out = jsonwire.AppendBoolField(r.Out, `,"deleted":`, res.GetFound())
+	case kv.OpAdd:
+		r.Out = kvjson.AppendAdded(r.Out, r.Caller(), res)
+	default:
+		r.Out = kvjson.AppendWritten(r.Out, r.Caller(), res)
+	}
+	r.Out = append(r.Out, '}')
 }
 
 // readLimit reads the parameter limit, which is 1 to most.

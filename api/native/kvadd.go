@@ -6,7 +6,6 @@ import (
 	"strconv"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/internal/kvjson"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/kv"
 )
@@ -21,8 +20,7 @@ func (h kvHandlers) add(r *api.Request) error {
 	if err != nil {
 		return err
 	}
-	r.Out = kvjson.AppendKey(append(r.Out, '{'), a.Key)
-	r.Out = append(kvjson.AppendAdded(r.Out, r.Caller(), res), '}')
+	appendWriteResponse(r, kv.OpAdd, a.Key, res)
 	return r.SendJSON(http.StatusOK)
 }
 

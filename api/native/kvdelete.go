@@ -5,8 +5,6 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/internal/jsonwire"
-	"github.com/neogan74/konsul/api/internal/kvjson"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/client/wire"
@@ -25,8 +23,7 @@ func (h kvHandlers) delete(r *api.Request) error {
 	if err != nil {
 		return err
 	}
-	r.Out = kvjson.AppendKey(append(r.Out, `{"message":"key deleted",`...), r.Key)
-	r.Out = append(jsonwire.AppendBoolField(r.Out, `,"deleted":`, existed), '}')
+	appendWriteResponse(r, kv.OpDelete, r.Key, &kv.OpResult{Found: existed})
 	return r.SendJSON(http.StatusOK)
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
-	"github.com/neogan74/konsul/api/internal/kvjson"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/client/wire"
@@ -22,10 +21,6 @@ const maxPutBody = 6*keys.MaxValueLen + 4096
 // envelopeHint explains the two forms of a put.
 const envelopeHint = `with Content-Type: application/json the body is {"value":"..."}, ` +
 	"and with Content-Type: application/octet-stream it is the value itself"
-
-var putMessages = map[kv.OpKind]string{
-	kv.OpSet: "key set", kv.OpAcquire: "lock acquired", kv.OpRelease: "lock released",
-}
 
 // put handles PUT and POST /kv/{key}.
 func (h kvHandlers) put(r *api.Request) error {
@@ -43,8 +38,7 @@ func (h kvHandlers) put(r *api.Request) error {
 	if err != nil {
 		return err
 	}
-	r.Out = append(append(append(r.Out, `{"message":"`...), putMessages[p.Kind]...), `",`...)
-	r.Out = append(kvjson.AppendWritten(kvjson.AppendKey(r.Out, r.Key), r.Caller(), res), '}')
+	appendWriteResponse(r, p.Kind, r.Key, res)
 	return r.SendJSON(http.StatusOK)
 }
 

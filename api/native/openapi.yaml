@@ -398,6 +398,28 @@ paths:
         "410": {$ref: "#/components/responses/Gone"}
         default: {$ref: "#/components/responses/Failure"}
 
+  /bulk:
+    post:
+      operationId: bulk
+      tags: [keys]
+      summary: Send independent gets, or independent writes, in one request
+      description: >-
+        Each operation succeeds or fails by itself, and they run in any order. A write needs `keys: write` for its key.
+        Stale reads are only for gets.
+      x-permission: "keys: read for each name"
+      parameters:
+        - $ref: "#/components/parameters/Consistency"
+        - $ref: "#/components/parameters/MaxStale"
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/Bulk"}}}
+      responses:
+        "200":
+          description: One result for each operation, in the order of the request. Check the status of each.
+          headers: *readHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/BulkResults"}}}
+        default: {$ref: "#/components/responses/Failure"}
+
   /batch/delete:
     post:
       operationId: batchDelete
@@ -2109,6 +2131,52 @@ components:
         not_found: {type: array, items: {type: string}}
         keys_encoding: {$ref: "#/components/schemas/Encoding"}
         index: {$ref: "#/components/schemas/Index"}
+    Bulk:
+      type: object
+      additionalProperties: false
+      required: [ops]
+      properties:
+        ops: {type: array, minItems: 1, maxItems: 1024, items: {$ref: "#/components/schemas/BulkOperation"}}
+    BulkOperation:
+      type: object
+      description: |
+        `set` takes `value`, `encoding`, `flags` and `ttl`. `add` requires `delta` and takes `ttl`. All writes take
+        `cas` and `idempotency_key`.
+      additionalProperties: false
+      required: [op, key]
+      properties:
+        op: {type: string, enum: [get, set, delete, add]}
+        key: {type: string}
+        key_encoding: {$ref: "#/components/schemas/Encoding"}
+        value: {type: string}
+        encoding: {$ref: "#/components/schemas/Encoding"}
+        cas: {$ref: "#/components/schemas/Index"}
+        flags: {$ref: "#/components/schemas/Flags"}
+        ttl: {$ref: "#/components/schemas/Duration"}
+        delta: {type: integer, format: int64}
+        idempotency_key: {type: string, maxLength: 256}
+    BulkResults:
+      type: object
+      additionalProperties: false
+      required: [results]
+      properties:
+        results: {type: array, items: {$ref: "#/components/schemas/BulkResult"}}
+    BulkResult:
+      type: object
+      description: The response that the operation gets on its own route.
+      additionalProperties: false
+      required: [status, body]
+      properties:
+        status: {type: integer}
+        index: {$ref: "#/components/schemas/Index"}
+        retry_after: {type: integer, description: Seconds after which the operation may be sent again.}
+        body:
+          anyOf:
+            - $ref: "#/components/schemas/Entry"
+            - $ref: "#/components/schemas/KeyWritten"
+            - $ref: "#/components/schemas/KeyDeleted"
+            - $ref: "#/components/schemas/Added"
+            - $ref: "#/components/schemas/Error"
     Txn:
       type: object
       description: |

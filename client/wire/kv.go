@@ -64,6 +64,21 @@ type Op struct {
 	Delta   *int64   `json:"delta,omitempty"`
 }
 
+// Bulk is the body of POST /bulk.
+type Bulk struct {
+	Ops []BulkOp `json:"ops"`
+}
+
+// BulkOp is an independent get, set, delete or add.
+type BulkOp struct {
+	Op
+	IdempotencyKey string `json:"idempotency_key,omitempty"`
+}
+
+// MaxBulkValue is the size in bytes of the largest value that a get of POST /bulk returns. A larger
+// value would delay the other operations, and gains little from a shared request.
+const MaxBulkValue = 8 << 10
+
 // The kinds of a change of a key, in the responses to GET /changes, GET /diff and POST /apply.
 const (
 	KeyCreated = "created"

@@ -89,6 +89,7 @@ func (p *Pools) NewTicket() *Ticket {
 func (t *Ticket) Open(w http.ResponseWriter, r *http.Request, exempt bool) http.ResponseWriter {
 	t.request = r
 	t.exempt = exempt
+	t.inFlight.claim.Size = 1
 	t.owner = fair.Client("", r.RemoteAddr)
 	t.waits.writes.Store(r.Method != http.MethodGet && r.Method != http.MethodHead)
 	t.client, t.writer = clientOf(w, r)
@@ -163,6 +164,11 @@ func (t *Ticket) Accept() error {
 		t.writer.Header().Set("Connection", "close")
 		return errTooManyConnections
 	}
+	return t.CountRate()
+}
+
+// CountRate counts one operation for the rate of the request's owner.
+func (t *Ticket) CountRate() error {
 	withinRate := t.pools.rates.allow(t.owner)
 	if !withinRate {
 		return errClientRate
@@ -177,6 +183,13 @@ func (t *Ticket) Admit() error {
 		return nil
 	}
 	return t.inFlight.take(t, errTooManyRequests)
+}
+
+// AdmitOperations is Admit for a request that counts as n requests in progress.
+func (t *Ticket) AdmitOperations(n int) error {
+	t.Leave()
+	t.inFlight.claim.Size = int64(n)
+	return t.Admit()
 }
 
 // Leave undoes Admit. Call it before anything whose duration the client decides, because a request

@@ -120,6 +120,7 @@ var probes = map[string][]string{
 	"POST /rollback":     {"?prefix=probe&to=1"},
 	"GET /diff":          {"?prefix=probe&from=1&values"},
 	"POST /batch/get":    {`{"keys":["probe"]}`},
+	"POST /bulk":         {`{"ops":[{"op":"set","key":"probe","value":"x"}]}`},
 	"POST /batch/delete": {`{"keys":["probe"]}`},
 	"POST /txn":          {`{"compare":[{"key":"probe","target":"exists","op":"=","value":true}]}`, `{"then":[{"op":"get","key":"probe"}]}`},
 }

@@ -104,10 +104,14 @@ func eachKey(ops []*command.Op, add func([]byte)) {
 	}
 }
 
+// OmitsNames reports whether the names of NoteNames are too long for the caller's line. The audit
+// log then gets them only if c itself proposes the command.
+func OmitsNames(c *Caller) bool { return c.backend.cfg.Audit != nil && c.subjects.omitted > 0 }
+
 // auditAhead writes all names of a command in a line of their own, if the line of the request omits
 // names. It runs after NoteNames and before the proposal, so no write is applied without its names.
 func (c *Caller) auditAhead(ctx context.Context, t command.Type, m proto.Message) error {
-	if c.backend.cfg.Audit == nil || c.subjects.omitted == 0 {
+	if !OmitsNames(c) {
 		return nil
 	}
 	if err := command.Validate(t, m); err != nil { // it bounds the line

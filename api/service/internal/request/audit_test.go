@@ -178,6 +178,7 @@ func TestPaddingKeepsNoChangeOutOfTheAuditLog(t *testing.T) {
 				`"what":\["goal"\],"branch":"else"`},
 			{"POST", "/txn", `{"then":[{"op":"delete","key":"PAD"},{"op":"set","key":"goal","value":""}]}`, `"proposed":\["p+","goal"\]`},
 			{"POST", "/batch/delete", `{"keys":["PAD","goal"]}`, `"goal"`},
+			{"POST", "/bulk", `{"ops":[{"op":"delete","key":"a"},{"op":"delete","key":"PADPADgoal"}]}`, `pgoal"`},
 			{"PUT", "/kv/PADPADgoal", "", `pgoal"`},
 			{"PUT", "/v1/txn", `[{"KV":{"Verb":"delete","Key":"PAD"}},{"KV":{"Verb":"set","Key":"goal"}}]`, `"goal"`},
 			{"PUT", "/v1/txn", `[{"Check":{"Verb":"set","Check":{"Node":"one","CheckID":"` + strings.Repeat(`\"`, 512) + `"}}}]`, `\\""\]`},

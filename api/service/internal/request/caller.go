@@ -92,6 +92,24 @@ func (c *Caller) Reset(b *Backend, a *Action, o Origin, t *admission.Ticket) {
 	c.subjects.json = buffer
 }
 
+// Inherit makes c the caller of one operation in the request of parent. It has the identity of
+// parent, and its own idempotency key, position and line of the audit log. Such callers may propose
+// concurrently while the request is admitted and has no turn, because they then only read its
+// ticket.
+func (c *Caller) Inherit(parent *Caller, a *Action) {
+	c.Reset(parent.backend, a, parent.origin, parent.ticket)
+	c.RequestID = parent.RequestID
+	c.access = parent.access
+}
+
+// AdoptIfLater gives c the position and the timing of other, if other has written at a later index.
+func AdoptIfLater(c, other *Caller) {
+	if other.position.Index > c.position.Index {
+		SetPosition(c, other.position)
+		c.timing = other.timing
+	}
+}
+
 // TimingFields returns the fields of a log line that say where the time of the request went.
 func (c *Caller) TimingFields(took time.Duration) []any { return c.timing.Fields(took) }
 

@@ -1,0 +1,171 @@
+package native
+
+import (
+	"cmp"
+	"net/http"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/jsonwire"
+	"github.com/neogan74/konsul/api/internal/kvjson"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/kv"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+// bulkEndpoints has the route that each operation of POST /bulk stands for.
+var bulkEndpoints = map[string]api.Endpoint{
+	"get":    {Method: http.MethodGet, Pattern: api.KeyPattern},
+	"set":    {Method: http.MethodPut, Pattern: api.KeyPattern},
+	"delete": {Method: http.MethodDelete, Pattern: api.KeyPattern},
+	"add":    {Method: http.MethodPost, Pattern: "/add"},
+}
+
+// bulk handles POST /bulk.
+func (h kvHandlers) bulk(r *api.Request) error {
+	var o service.ReadOptions
+	if err := readConsistency(r, &o); err != nil {
+		return err
+	}
+	ops, err := readBulk(r)
+	if err != nil {
+		return err
+	}
+	if err := r.Ticket().AdmitOperations(len(ops)); err != nil {
+		return err
+	}
+	r.Out = append(r.Out, `{"results":[`...)
+	switch {
+	case ops[0].Op.Op == "get":
+		err = h.getEach(r, o, ops)
+	case o.Stale:
+		err = apierror.BadRequest("consistency=stale is only for gets")
+	default:
+		err = h.writeEach(r, ops)
+	}
+	if err != nil {
+		return err
+	}
+	r.Out = append(r.Out, `]}`...)
+	return r.End()
+}
+
+// readBulk returns at least one operation. They are all gets, or all writes.
+func readBulk(r *api.Request) ([]wire.BulkOp, error) {
+	if r.HTTP().Header["Idempotency-Key"] != nil {
+		return nil, apierror.BadRequest("this request takes no Idempotency-Key: give each write an idempotency_key")
+	}
+	var in wire.Bulk
+	if err := readBody(r, txnLimits, &in); err != nil {
+		return nil, err
+	}
+	if len(in.Ops) == 0 {
+		return nil, apierror.BadRequest("ops is missing or empty")
+	}
+	reads := in.Ops[0].Op.Op == "get"
+	for i := range in.Ops {
+		name := in.Ops[i].Op.Op
+		if _, known := bulkEndpoints[name]; !known {
+			return nil, apierror.BadRequest("ops[%d]: op must be get, set, delete or add", i)
+		}
+		if reads != (name == "get") {
+			return nil, apierror.BadRequest("ops[%d]: gets and writes cannot share a request: send one for each, or use POST /txn", i)
+		}
+	}
+	return in.Ops, nil
+}
+
+// getEach reads the keys at one index, and pushes their results.
+func (h kvHandlers) getEach(r *api.Request, o service.ReadOptions, ops []wire.BulkOp) error {
+	reader, err := h.keys.OpenReader(r.Context(), r.Caller(), o)
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	var operation api.Operation
+	for i := range ops {
+		key, invalid := decodeGet(&ops[i])
+		refused := r.BeginOperation(&operation, bulkEndpoints["get"], "")
+		var entry *record.KV
+		err := cmp.Or(refused, invalid)
+		if err == nil {
+			entry, err = reader.Get(key)
+		}
+		outcome := r.EndOperation(&operation, key, err)
+		err = pushResult(r, i, r.Caller(), outcome, func() error { return kvjson.Entry(r, key, entry, r.Push) })
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func decodeGet(in *wire.BulkOp) (key []byte, err error) {
+	hasContent := in.Value != nil || in.Encoding != "" || in.Flags != 0 || in.TTL != 0 || in.Delta != nil
+	hasCondition := in.CAS != nil || in.Session != "" || in.IdempotencyKey != ""
+	if hasContent || hasCondition {
+		return nil, apierror.BadRequest("a get takes only key and key_encoding")
+	}
+	return decodeKey(in.EncodedKey)
+}
+
+// bulkWrite is a write from its decoding to its result.
+type bulkWrite struct {
+	kv.Write
+	operation api.Operation
+	outcome   api.Failure
+}
+
+// writeEach applies the writes, and pushes their results.
+func (h kvHandlers) writeEach(r *api.Request, ops []wire.BulkOp) error {
+	all := make([]bulkWrite, len(ops))
+	admitted := make([]*kv.Write, 0, len(ops))
+	for i := range all {
+		w, in := &all[i], &ops[i]
+		refused := r.BeginOperation(&w.operation, bulkEndpoints[in.Op.Op], in.IdempotencyKey)
+		w.Caller = &w.operation.Caller
+		w.Op, w.Err = decodeOp(&in.Op)
+		w.Err = cmp.Or(refused, w.Err)
+		if w.Err == nil {
+			admitted = append(admitted, &w.Write)
+		}
+	}
+	h.keys.WriteEach(r.Context(), r.Caller(), admitted)
+	// The audit log gets every write before anything is sent, because sending can fail.
+	for i := range all {
+		w := &all[i]
+		w.outcome = r.EndOperation(&w.operation, w.Op.GetKey(), w.Err)
+	}
+	for i := range all {
+		w := &all[i]
+		err := pushResult(r, i, w.Caller, w.outcome, func() error {
+			appendWriteResponse(r, w.Op.Kind, w.Op.Key, w.Result)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// pushResult appends element i of the results. It calls body only if the operation has succeeded.
+func pushResult(r *api.Request, i int, c *service.Caller, outcome api.Failure, body func() error) error {
+	r.Out = append(r.Out, jsonwire.Comma(i)...)
+	r.Out = jsonwire.AppendUintField(r.Out, `{"status":`, uint64(outcome.Status))
+	if position, ok := c.Position(); ok {
+		r.Out = jsonwire.AppendUintField(r.Out, `,"index":`, position.Index)
+	}
+	if outcome.Error != nil && outcome.RetryAfter > 0 {
+		r.Out = jsonwire.AppendUintField(r.Out, `,"retry_after":`, uint64(outcome.RetryAfter))
+	}
+	r.Out = append(r.Out, `,"body":`...)
+	if outcome.Error != nil {
+		appendError(r, outcome)
+	} else if err := body(); err != nil {
+		return err
+	}
+	r.Out = append(r.Out, '}')
+	return r.Push()
+}

@@ -1,0 +1,74 @@
+package api
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/neogan74/konsul/api/service"
+)
+
+// Endpoint identifies a Route of a surface.
+type Endpoint struct{ Method, Pattern string }
+
+// Operation is one of several independent operations in a request. It counts as a request to its
+// own route in the limits, the metrics and the audit log, so these do not depend on how a client
+// groups its operations.
+type Operation struct {
+	// Caller is for the operations of package service. Those of one request may run concurrently.
+	Caller service.Caller
+
+	route *route
+}
+
+// operations is the state of a request that has several Operations.
+type operations struct {
+	begun  int
+	writes bool // one of them may have changed something
+}
+
+// BeginOperation prepares op, and returns an error if it must not run. In both cases the handler
+// calls EndOperation. Before the first one it calls Ticket().AdmitOperations.
+func (r *Request) BeginOperation(op *Operation, e Endpoint, idempotencyKey string) error {
+	op.route = r.route.surface.routes[e]
+	op.Caller.Inherit(&r.caller, &op.route.action)
+	r.operations.begun++
+	if r.operations.begun > 1 { // the request itself has counted for the first
+		if err := r.ticket.CountRate(); err != nil {
+			return err
+		}
+	}
+	if !op.route.action.Writes {
+		return nil
+	}
+	r.operations.writes = true
+	op.Caller.IdempotencyKey = idempotencyKey
+	if err := op.Caller.MayAudit(); err != nil {
+		return err
+	}
+	return checkIdempotencyKey("idempotency_key", idempotencyKey)
+}
+
+// EndOperation records the outcome of an operation on a key, and returns it as the client gets it.
+// If err is nil, the result has only the status 200.
+func (r *Request) EndOperation(op *Operation, key []byte, err error) Failure {
+	f := Failure{Status: http.StatusOK}
+	if err != nil {
+		f = r.FailureOf(err)
+	}
+	if f.Status == http.StatusInternalServerError {
+		r.log().Error("request failed", "error", err)
+	}
+	took := time.Since(r.begin)
+	op.route.metrics.observe(f.Status, took)
+	r.s.metrics.traffic.observe(&op.route.action, took)
+	refused := isRefusal(f.Status)
+	if op.Caller.Audited(refused) {
+		if !op.Caller.HasSubject() && len(key) > 0 {
+			op.Caller.AddSubject(key)
+		}
+		op.Caller.Audit(nil, service.AuditEntry{
+			Time: r.begin, Client: r.clientHost(), Method: op.route.Method, Route: op.route.path, Status: f.Status, Refused: refused,
+		})
+	}
+	return f
+}
