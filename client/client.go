@@ -48,6 +48,10 @@ type Config struct {
 	// AutoIdempotency gives every write that has no idempotency key a random one, so that a write
 	// with an unknown outcome can be repeated. The cluster has to store the result of each.
 	AutoIdempotency bool
+	// DisableBatching gives each call its own request, and each write its own index. Set it if the
+	// transport of HTTPClient needs the values in the context of each call. See "Batching" in the
+	// documentation of the package.
+	DisableBatching bool
 	// OnRetry, if not nil, is called with the error of a failed attempt before the wait for the
 	// next.
 	OnRetry func(err error)

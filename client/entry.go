@@ -8,6 +8,7 @@ import (
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/internal/apicall/jsonscan"
 )
 
 // MaxKeyLen is the length of the longest key, in bytes.
@@ -72,21 +73,66 @@ func marshalPlain(v any) ([]byte, error) {
 }
 
 // UnmarshalJSON reads what MarshalJSON writes.
-func (e *Entry) UnmarshalJSON(b []byte) error {
-	j := entryJSON{Value: wire.Text{}}
-	if err := json.Unmarshal(b, &j); err != nil {
-		return err
+func (e *Entry) UnmarshalJSON(b []byte) error { return jsonscan.Scan(b, e.scan) }
+
+// scan reads an entryJSON.
+func (e *Entry) scan(s *jsonscan.Scanner) {
+	*e = Entry{}
+	var key wire.EncodedKey
+	var value wire.EncodedValue
+	s.Object(func(name []byte) {
+		switch string(name) {
+		case "key":
+			key.Key = s.Text()
+		case "key_encoding":
+			key.KeyEncoding = string(s.Text())
+		case "value":
+			value.Value = s.Text()
+		case "encoding":
+			value.Encoding = string(s.Text())
+		default:
+			e.scanMetadata(s, name)
+		}
+	})
+	s.Fail(e.decodeContent(key, value))
+}
+
+func (e *Entry) scanMetadata(s *jsonscan.Scanner, name []byte) {
+	switch string(name) {
+	case "create_index":
+		e.CreateIndex = s.Uint()
+	case "modify_index":
+		e.ModifyIndex = s.Uint()
+	case "flags":
+		e.Flags = s.Uint()
+	case "lock_index":
+		e.LockIndex = s.Uint()
+	case "session":
+		e.Session = string(s.Text())
+	case "expires_in":
+		s.Fail((*wire.Duration)(&e.ExpiresIn).UnmarshalText(s.Text()))
+	case "time":
+		s.Fail(e.Time.UnmarshalJSON(s.Skip()))
+	case "author":
+		e.Author = string(s.Text())
+	default:
+		s.Skip()
 	}
-	key, err := j.DecodeKey()
+}
+
+// decodeContent sets the key and the value. It copies them, so that one entry does not keep a whole
+// response in memory.
+func (e *Entry) decodeContent(k wire.EncodedKey, v wire.EncodedValue) error {
+	key, err := k.DecodeKey()
 	if err != nil {
 		return fmt.Errorf("decoding the key: %w", err)
 	}
-	value, err := j.Value.Decode(j.Encoding)
+	e.Key = string(key)
+	value, err := v.DecodeValue()
 	if err != nil {
-		return fmt.Errorf("decoding the value of %q: %w", key, err)
+		return fmt.Errorf("decoding the value of %q: %w", e.Key, err)
 	}
-	*e = Entry{string(key), value, j.CreateIndex, j.ModifyIndex, j.Flags, j.LockIndex, j.Session,
-		time.Duration(j.ExpiresIn), j.Time, j.Author}
+	e.Value = append([]byte{}, value...)
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/internal/apicall/jsonscan"
 )
 
 // PutResult is the result of a put.
@@ -19,14 +20,30 @@ type PutResult struct {
 	LockIndex uint64 `json:"lock_index,omitempty"`
 }
 
+func (r *PutResult) scan(s *jsonscan.Scanner) {
+	s.Object(func(name []byte) {
+		switch string(name) {
+		case "modify_index":
+			r.ModifyIndex = s.Uint()
+		case "create_index":
+			r.CreateIndex = s.Uint()
+		case "lock_index":
+			r.LockIndex = s.Uint()
+		default:
+			s.Skip()
+		}
+	})
+}
+
 // Get reads a key; ErrNotFound if it does not exist.
 func (c *Client) Get(ctx context.Context, key string, options ...ReadOption) (Entry, error) {
 	if err := checkKey(key); err != nil {
 		return Entry{}, err
 	}
-	req := getRequest(keyPath(key)).applyRead(options)
+	req := &request{Method: http.MethodGet, Path: keyPath(key), BulkOp: "get", Key: key}
+	req.applyRead(options)
 	var entry Entry
-	if err := c.call(ctx, req, &entry); err != nil {
+	if err := c.call(ctx, req, entry.scan); err != nil {
 		return Entry{}, err
 	}
 	entry.Key = key
@@ -55,7 +72,7 @@ func (c *Client) Add(ctx context.Context, key string, delta int64, options ...Wr
 	if err := checkKey(key); err != nil {
 		return 0, err
 	}
-	req := &request{Method: http.MethodPost, Path: "/add"}
+	req := &request{Method: http.MethodPost, Path: "/add", BulkOp: "add", Key: key}
 	req.set("key", key)
 	req.set("delta", strconv.FormatInt(delta, 10))
 	result, err := fetch[OpResult](ctx, c, req.applyWrite(options))
@@ -105,8 +122,11 @@ func (c *Client) put(ctx context.Context, key string, value []byte, options []Wr
 	}
 	req := (&request{
 		Method: http.MethodPut, Path: keyPath(key), Body: value, ContentType: "application/octet-stream",
+		BulkOp: "set", Key: key,
 	}).applyWrite(options)
-	return fetch[PutResult](ctx, c, req)
+	var result PutResult
+	err := c.call(ctx, req, result.scan)
+	return result, err
 }
 
 // Delete removes a key and reports whether it existed. Options: CAS, IdempotencyKey, WithMeta.
@@ -114,7 +134,7 @@ func (c *Client) Delete(ctx context.Context, key string, options ...WriteOption)
 	if err := checkKey(key); err != nil {
 		return false, err
 	}
-	req := (&request{Method: http.MethodDelete, Path: keyPath(key)}).applyWrite(options)
+	req := (&request{Method: http.MethodDelete, Path: keyPath(key), BulkOp: "delete", Key: key}).applyWrite(options)
 	var result struct {
 		Deleted bool `json:"deleted"`
 	}

@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/internal/apicall/jsonscan"
 )
 
 // ListOptions select the keys of a list.
@@ -133,24 +134,37 @@ func (c *Client) page(ctx context.Context, o ListOptions, values bool, options [
 	req.applyRead(options)
 	asked := (*Meta)(req.Meta)
 	req.Meta = (*apicall.Meta)(&page.Meta)
-	var resp struct {
-		Keys         []string `json:"keys"`
-		KeysEncoding string   `json:"keys_encoding"`
-		Entries      []Entry  `json:"entries"`
-		Next         string   `json:"next"`
-	}
-	if err := c.call(ctx, req, &resp); err != nil {
+	if err := c.call(ctx, req, page.scan); err != nil {
 		return Page{}, err
 	}
-	if err := decodeKeys(resp.Keys, resp.KeysEncoding); err != nil {
-		return Page{}, err
-	}
-	page.Keys = resp.Keys
-	page.Entries = resp.Entries
-	page.Next = resp.Next
-	page.More = resp.Next != ""
 	if asked != nil {
 		*asked = page.Meta
 	}
 	return page, nil
+}
+
+// scan reads the response to GET /kv.
+func (p *Page) scan(s *jsonscan.Scanner) {
+	var keysEncoding string
+	s.Object(func(name []byte) {
+		switch string(name) {
+		case "keys":
+			p.Keys = []string{}
+			s.Array(func() { p.Keys = append(p.Keys, string(s.Text())) })
+		case "keys_encoding":
+			keysEncoding = string(s.Text())
+		case "entries":
+			p.Entries = []Entry{}
+			s.Array(func() {
+				p.Entries = append(p.Entries, Entry{})
+				p.Entries[len(p.Entries)-1].scan(s)
+			})
+		case "next":
+			p.Next = string(s.Text())
+		default:
+			s.Skip()
+		}
+	})
+	p.More = p.Next != ""
+	s.Fail(decodeKeys(p.Keys, keysEncoding))
 }

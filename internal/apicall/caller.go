@@ -36,6 +36,7 @@ type Config struct {
 	RetryTimeout    time.Duration
 	FailFast        bool
 	AutoIdempotency bool
+	DisableBatching bool
 	OnRetry         func(err error)
 }
 
@@ -54,6 +55,7 @@ type Caller struct {
 	endpoints       *endpoints
 	current         *atomic.Pointer[endpoint] // where calls begin
 	probes          *probes
+	batcher         *batcher // nil = each call has its own request
 	http            *http.Client
 	byName          map[string]*http.Client // for endpoints with an IP address, by their Host
 	transport       *http.Transport         // below any wrapper; nil if unknown
@@ -89,6 +91,9 @@ func NewLimited(cfg Config, limits Limits) (*Caller, error) {
 		autoIdempotency: cfg.AutoIdempotency,
 		onRetry:         cfg.OnRetry,
 		scheme:          "http",
+	}
+	if !cfg.DisableBatching {
+		c.batcher = &batcher{queues: map[queueKey]*queue{}}
 	}
 	if cfg.TLS != nil {
 		c.scheme = "https"
@@ -172,6 +177,7 @@ func (c *Caller) WithConnectionsOf(owner *Caller) *Caller {
 	other.http, other.transport = owner.http, owner.transport
 	other.byName = owner.byName
 	other.probes = owner.probes
+	other.batcher = owner.batcher
 	return &other
 }
 

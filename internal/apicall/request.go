@@ -2,6 +2,7 @@ package apicall
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/neogan74/konsul/internal/apicall/jsonscan"
 )
 
 // Request is one call of the API, before it has an address.
@@ -48,6 +51,9 @@ type Request struct {
 	Accept func(status int) bool
 	// Meta receives the response's headers, if not nil.
 	Meta *Meta
+	// BulkOp, if not empty, is the operation of POST /bulk that does the same to Key. Concurrent
+	// calls may then share a request; see batch.go.
+	BulkOp, Key string
 
 	// spent is set when a body that cannot be sent again has begun.
 	spent atomic.Bool
@@ -56,21 +62,52 @@ type Request struct {
 // repeatable reports whether it may be repeated although it may have been applied.
 func (r *Request) repeatable() bool { return r.Read || r.Harmless || r.IdempotencyKey != "" }
 
+// accepts reports whether a status means success.
+func (r *Request) accepts(status int) bool {
+	return (status >= 200 && status < 300) || (r.Accept != nil && r.Accept(status))
+}
+
 // Response is a complete response.
 type Response struct {
 	Status  int
 	Body    []byte
 	Address string
 	from    *endpoint
+	header  http.Header
+	index   uint64 // of an operation in a batch, which shares its header with others; else 0
 }
 
-// Decode reads the JSON of the response. After a write with invalid JSON in its response the
-// outcome counts as unknown.
-func (r *Response) Decode(req *Request, into any) error {
-	err := json.Unmarshal(r.Body, into)
-	if err == nil {
-		return nil
+// conclude sets req.Meta, and returns the error in the response, if there is one.
+func (r *Response) conclude(req *Request) (failed *Error) {
+	if !req.accepts(r.Status) {
+		failed = DecodeError(r.Status, r.header, r.Body)
+		failed.Address = r.Address
+		failed.write = !req.Read
 	}
+	// A "not found" also has an index, from which a blocking read can continue.
+	if req.Meta != nil && (failed == nil || errors.Is(failed, ErrNotFound)) {
+		*req.Meta = MetaOf(r.header)
+		req.Meta.Index = cmp.Or(r.index, req.Meta.Index)
+	}
+	return failed
+}
+
+// Decode reads the JSON of the response. into is a pointer for encoding/json, or a function for
+// jsonscan.Scan.
+func (r *Response) Decode(req *Request, into any) (err error) {
+	if read, ok := into.(func(*jsonscan.Scanner)); ok {
+		err = jsonscan.Scan(r.Body, read)
+	} else {
+		err = json.Unmarshal(r.Body, into)
+	}
+	if err != nil {
+		return r.malformed(req, err)
+	}
+	return nil
+}
+
+// malformed returns the error for invalid JSON. The outcome of a write then counts as unknown.
+func (r *Response) malformed(req *Request, err error) *Error {
 	code := CodeConnectionLost
 	if !req.Read {
 		code = CodeOutcomeUnknown
@@ -96,8 +133,7 @@ func (c *Caller) Call(ctx context.Context, req *Request, out any) (err error) {
 		return nil
 	}
 	err = resp.Decode(req, out)
-	var failed *Error
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*Error](err); ok {
 		c.nameProxy(failed, resp.from)
 	}
 	return err
@@ -105,39 +141,49 @@ func (c *Caller) Call(ctx context.Context, req *Request, out any) (err error) {
 
 // Do sends a request, with retries where that is safe, and reads the complete response.
 func (c *Caller) Do(ctx context.Context, req *Request) (*Response, error) {
+	attempt := c.attempt
+	if c.batcher != nil && req.batchable() {
+		attempt = c.attemptBatched
+	}
 	var resp *Response
-	err := c.retry(ctx, req, func(address *endpoint) *Error {
-		attempt, cancel := context.WithCancelCause(ctx)
-		defer cancel(nil)
-		stopProbing := func() {}
-		if req.repeatable() {
-			stopProbing = c.probeWhileWaiting(address, cancel)
-		}
-		if c.timeout > 0 && !req.NoTimeout {
-			var stop context.CancelFunc
-			attempt, stop = context.WithTimeout(attempt, c.timeout+req.Extra)
-			defer stop()
-		}
-		begin := time.Now()
-		httpResp, failed := c.send(attempt, address, req)
-		stopProbing()
-		if httpResp != nil && httpResp.Close {
-			c.leave(address) // a stopping node closes the connection with its last response
-		}
-		if failed != nil {
-			return failed
-		}
-		defer httpResp.Body.Close()
-		resp, failed = c.readResponse(httpResp, address, req)
-		if failed != nil {
-			failed.describeTimeout(time.Since(begin))
-		}
+	err := c.retry(ctx, req, func(address *endpoint) (failed *Error) {
+		resp, failed = attempt(ctx, address, req)
 		return failed
 	})
 	if err != nil {
 		return nil, err
 	}
 	return resp, nil
+}
+
+// attempt sends a request to one node, and reads the complete response within the timeout.
+func (c *Caller) attempt(ctx context.Context, address *endpoint, req *Request) (*Response, *Error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stopProbing := func() {}
+	if req.repeatable() {
+		stopProbing = c.probeWhileWaiting(address, cancel)
+	}
+	if c.timeout > 0 && !req.NoTimeout {
+		var stop context.CancelFunc
+		ctx, stop = context.WithTimeout(ctx, c.timeout+req.Extra)
+		defer stop()
+	}
+	begin := time.Now()
+	httpResp, failed := c.send(ctx, address, req)
+	stopProbing()
+	if httpResp != nil && httpResp.Close {
+		c.leave(address) // a stopping node closes the connection with its last response
+	}
+	if failed != nil {
+		return nil, failed
+	}
+	defer httpResp.Body.Close()
+	resp, failed := c.readResponse(httpResp, address, req)
+	if failed != nil {
+		failed.describeTimeout(time.Since(begin))
+	}
+	return resp, failed
 }
 
 // DoBriefly is Do with another timeout for each attempt, another bound on the bytes of the
@@ -222,25 +268,14 @@ func (c *Caller) build(ctx context.Context, address *endpoint, req *Request) (*h
 // readResponse reads the body. An incomplete body counts as no response.
 func (c *Caller) readResponse(resp *http.Response, address *endpoint, req *Request) (*Response, *Error) {
 	body, err := c.readBody(resp.Body)
-	success := resp.StatusCode >= 200 && resp.StatusCode < 300
-	ok := success || (req.Accept != nil && req.Accept(resp.StatusCode))
-	if ok && err != nil {
+	if req.accepts(resp.StatusCode) && err != nil {
 		return nil, transportError(address, req, true, fmt.Errorf("reading the response: %w", err))
 	}
-	var failed *Error
-	if !ok {
-		failed = DecodeError(resp.StatusCode, resp.Header, body)
-		failed.Address = address.Host
-		failed.write = !req.Read
-	}
-	// A "not found" also has an index, from which a blocking read can continue.
-	if req.Meta != nil && (ok || errors.Is(failed, ErrNotFound)) {
-		*req.Meta = MetaOf(resp.Header)
-	}
-	if !ok {
+	complete := &Response{Status: resp.StatusCode, Body: body, Address: address.Host, from: address, header: resp.Header}
+	if failed := complete.conclude(req); failed != nil {
 		return nil, failed
 	}
-	return &Response{Status: resp.StatusCode, Body: body, Address: address.Host, from: address}, nil
+	return complete, nil
 }
 
 func (c *Caller) readBody(r io.Reader) ([]byte, error) {

@@ -1,0 +1,186 @@
+package apicall
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+)
+
+// A request costs much more than the operation in it, so concurrent calls share requests. A call
+// goes at once while its queue has fewer than maxInFlight requests in flight. Otherwise it waits in
+// the next batch, which goes to POST /bulk when one of these requests ends. No call joins a batch
+// that was sent, so a read sees every write that was acknowledged before the call.
+//
+// A batch is one attempt of each of its calls. Each call then retries and fails over by itself.
+const (
+	maxInFlight = 2
+	// slowAfter is the time after which a request no longer counts as in flight. So a large value
+	// or a dead connection delays other calls only that long.
+	slowAfter = 50 * time.Millisecond
+	// A batch that reaches one of these bounds goes at once.
+	maxBatchCalls = 256
+	maxBatchBytes = 256 << 10
+)
+
+// batcher has the queues of a client. It has no goroutine and no queue while no call is running.
+type batcher struct {
+	mu     sync.Mutex // also guards the queues and their batches
+	queues map[queueKey]*queue
+}
+
+// queueKey has everything in which the calls of one request must agree.
+type queueKey struct {
+	address          *endpoint
+	token            string
+	read, repeatable bool
+	consistency      string // the query of a read
+}
+
+type queue struct {
+	key      queueKey
+	inFlight int
+	next     *batch // nil if no call waits
+}
+
+// batch is the calls that share one request.
+type batch struct {
+	caller *Caller
+	queue  *queue
+	calls  []*batchedCall
+	bytes  int
+	// waiting counts the calls that have not returned.
+	waiting int
+	// end cancels the request and frees its slot; nil until the batch is sent.
+	end func()
+
+	// done is closed when the fields below and the results of the calls are set.
+	done   chan struct{}
+	header http.Header
+	failed *Error // of the request as a whole
+}
+
+type batchedCall struct {
+	req    *Request
+	op     []byte // JSON; a copy, because a cancelled call returns the value to its owner
+	result bulkResult
+}
+
+// attemptBatched is attempt for a call that may share its request.
+func (c *Caller) attemptBatched(ctx context.Context, address *endpoint, req *Request) (*Response, *Error) {
+	key := queueKey{address: address, token: c.token, read: req.Read, repeatable: req.repeatable()}
+	if req.Read {
+		key.consistency = req.Query.Encode()
+	}
+	call := &batchedCall{req: req, op: encodeOp(req)}
+	joined, release := c.batcher.enter(c, key, call)
+	if joined == nil {
+		defer release()
+		return c.attempt(ctx, address, req)
+	}
+	select {
+	case <-joined.done:
+		c.batcher.leave(joined, call)
+	case <-ctx.Done():
+		sent := c.batcher.leave(joined, call)
+		return nil, transportError(address, req, sent, ctx.Err())
+	}
+	if joined.needsOwnRequest(call) {
+		return c.attempt(ctx, address, req)
+	}
+	return joined.responseTo(call)
+}
+
+// enter either takes a slot for the call's own request, or adds the call to the next batch.
+func (b *batcher) enter(c *Caller, key queueKey, call *batchedCall) (joined *batch, release func()) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	q := b.queues[key]
+	if q == nil {
+		q = &queue{key: key}
+		b.queues[key] = q
+	}
+	if q.inFlight < maxInFlight {
+		return nil, b.takeSlot(q)
+	}
+	if q.next == nil {
+		q.next = &batch{caller: c, queue: q, done: make(chan struct{})}
+	}
+	joined = q.next
+	joined.calls = append(joined.calls, call)
+	joined.bytes += len(call.op)
+	joined.waiting++
+	if len(joined.calls) >= maxBatchCalls || joined.bytes >= maxBatchBytes {
+		b.sendNext(q)
+	}
+	return joined, nil
+}
+
+// leave is called when a call stops waiting, and reports whether its batch was sent.
+//
+// The last call ends the request. So a cancelled call does not cancel the others, and callers that
+// call again at once are in time for the batch that gets the slot.
+func (b *batcher) leave(from *batch, call *batchedCall) (sent bool) {
+	b.mu.Lock()
+	from.waiting--
+	last := from.waiting == 0
+	sent = from.end != nil
+	if !sent {
+		from.withdraw(call)
+	}
+	b.mu.Unlock()
+	if sent && last {
+		from.end()
+	}
+	return sent
+}
+
+// withdraw removes a call from a batch that was not sent.
+func (b *batch) withdraw(call *batchedCall) {
+	b.calls = slices.DeleteFunc(b.calls, func(other *batchedCall) bool { return other == call })
+	b.bytes -= len(call.op)
+	if len(b.calls) == 0 {
+		b.queue.next = nil
+	}
+}
+
+// takeSlot counts a request as in flight until release, or for slowAfter. The caller holds mu.
+func (b *batcher) takeSlot(q *queue) (release func()) {
+	q.inFlight++
+	slow := time.AfterFunc(slowAfter, func() { b.freeSlot(q) })
+	return func() {
+		stopped := slow.Stop()
+		if stopped {
+			b.freeSlot(q)
+		}
+	}
+}
+
+func (b *batcher) freeSlot(q *queue) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	q.inFlight--
+	switch {
+	case q.next != nil && q.inFlight < maxInFlight:
+		b.sendNext(q)
+	case q.inFlight == 0:
+		delete(b.queues, q.key)
+	}
+}
+
+// sendNext starts the request of the waiting calls. The caller holds mu.
+func (b *batcher) sendNext(q *queue) {
+	next := q.next
+	q.next = nil
+	ctx, cancel := context.WithCancel(context.Background())
+	release := b.takeSlot(q)
+	next.end = func() {
+		cancel()
+		release()
+	}
+	go func() {
+		defer close(next.done)
+		next.failed = next.send(ctx)
+	}()
+}
