@@ -227,3 +227,19 @@ func TestARevokedWatchIsAuditedAsRefused(t *testing.T) {
 		require.Equal(t, largeID, lines["newest"].Token)
 	})
 }
+
+func TestEachBulkOperationHasTheLineOfItsRoute(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "audit.log")
+	log := openAudit(path, true)
+	t.Cleanup(log.Close)
+	s := apitest.StartMember(t, service.Config{ACL: true, Audit: log})
+	secret, id := s.Node.Token(t, `{"keys":{"a":"write","b":"write"}}`, 0)
+	s.Post("/bulk", `{"ops":[{"op":"get","key":"a"},{"op":"get","key":"c"}]}`, "X-Konsul-Token", secret).Want(200)
+	s.Post("/bulk", `{"ops":[{"op":"set","key":"a","value":""},{"op":"delete","key":"b"},{"op":"add","key":"c","delta":1}]}`, "X-Konsul-Token", secret).Want(200)
+	_, text := auditLines(t, path, 4)
+	require.Equal(t, 4, strings.Count(text, id), text)
+	require.Contains(t, text, `"GET","route":"/kv/{key}","what":["c"],"status":403`)
+	require.Contains(t, text, `"PUT","route":"/kv/{key}","what":["a"],"status":200,"index":`)
+	require.Contains(t, text, `"DELETE","route":"/kv/{key}","what":["b"],"status":200,"index":`)
+	require.Contains(t, text, `"POST","route":"/add","what":["c"],"status":403`)
+}
