@@ -48,7 +48,6 @@ func newSamples(c *checkedClient, n *clustertest.Node, operation string) samples
 	const host = "0b0c0d0e-0000-4000-8000-000000000002"
 	c.do(200, "PUT /acl/policies/text", `{"rules":{}}`)
 	c.do(200, "PUT /services/text", `{"address":"127.0.0.1","port":1,"checks":[{"id":"text","ttl":"1h"}]}`)
-		"bulk ops": raw(`[{"op":"get","key":"text"}]`),
 	c.do(200, "PUT /checks/text", `{"ttl":"1h"}`)
 	session := c.do(201, "POST /sessions", `{"lock_delay":"0s"}`).String("id")
 	c.do(200, "DELETE /kv/text", "")
@@ -68,6 +67,7 @@ func newSamples(c *checkedClient, n *clustertest.Node, operation string) samples
 		"getService meta":               "zone:a",
 		"registerInstance checks":       raw(`[{"ttl":"1h"}]`),
 		"batchSet items":                raw(`{"text":"v"}`),
+		"bulk ops":                      raw(`[{"op":"get","key":"text"}]`),
 		"diffKeys to":                   index,
 		"applyKeys prefix":              "a/",
 		"applyKeys keys_encoding":       nil, // no item has the prefix in both encodings
