@@ -120,10 +120,11 @@ func (cfg Config) outgoing(r *api.Request) (apicall.Forwarded, error) {
 		matches, _ := path.Match(pattern, target.Path)
 		return matches && in.Method == method
 	}
+	bulkGets := is(http.MethodPost, "/bulk") && query.Has("consistency") // a server refuses writes with it
 	return apicall.Forwarded{
 		Method: in.Method, URL: target, Header: h,
 		Read: in.Method == http.MethodGet || in.Method == http.MethodHead ||
-			is(http.MethodPost, "/batch/get") || is(http.MethodPost, "/dns-query"),
+			is(http.MethodPost, "/batch/get") || is(http.MethodPost, "/dns-query") || bulkGets,
 		Harmless: is(http.MethodPut, "/v1/session/renew/*") || is(http.MethodPut, "/sessions/*/renew"),
 		Waits:    query.Has("index") || query.Has("wait"),
 	}, nil

@@ -171,6 +171,8 @@ func TestAWriteWithAnUnknownOutcomeIsNotRepeated(t *testing.T) {
 		agentOf(t, first, second).Put("/v1/session/renew/"+session, "").Want(200)
 		agentOf(t, first, second).Put("/sessions/"+session+"/renew", "").Want(200)
 		agentOf(t, first, second).Get("/kv/b").Want(200)
+		agentOf(t, first, second).Post("/bulk?consistency=linearizable", `{"ops":[{"op":"get","key":"b"}]}`).Want(200)
+		agentOf(t, first, second).Post("/bulk", `{"ops":[{"op":"delete","key":"b"}]}`).Want(504, "outcome_unknown")
 		agentOf(t, first, second).Put("/kv/c", strings.Repeat("x", 2<<20), "Idempotency-Key", "streamed").Want(504, "outcome_unknown")
 	})
 }

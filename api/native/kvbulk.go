@@ -39,8 +39,8 @@ func (h kvHandlers) bulk(r *api.Request) error {
 	switch {
 	case ops[0].Op.Op == "get":
 		err = h.getEach(r, o, ops)
-	case o.Stale:
-		err = apierror.BadRequest("consistency=stale is only for gets")
+	case !r.Query.Empty(): // a proxy relies on this when it repeats a request with consistency
+		err = apierror.BadRequest("parameters consistency and max_stale are only for gets")
 	default:
 		err = h.writeEach(r, ops)
 	}

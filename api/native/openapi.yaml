@@ -405,7 +405,7 @@ paths:
       summary: Send independent gets, or independent writes, in one request
       description: >-
         Each operation succeeds or fails by itself, and they run in any order. A write needs `keys: write` for its key.
-        Stale reads are only for gets.
+        The parameters are only for gets.
       x-permission: "keys: read for each name"
       parameters:
         - $ref: "#/components/parameters/Consistency"

@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/base64"
 	"fmt"
+	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -120,7 +122,8 @@ func (b *batch) request() *Request {
 	req.Read = b.queue.key.read
 	req.Harmless = b.queue.key.repeatable
 	if req.Read {
-		req.Query = b.calls[0].req.Query
+		req.Query = url.Values{"consistency": {"linearizable"}} // marks a read for a host agent
+		maps.Copy(req.Query, b.calls[0].req.Query)
 		req.Header = replayable
 	}
 	return req

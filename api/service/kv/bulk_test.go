@@ -71,7 +71,7 @@ func TestAMalformedBulkChangesNothing(t *testing.T) {
 	}
 	s.Post("/bulk", bulkOf()).Want(400)
 	s.Post("/bulk", bulkOf(setOp("a")), "Idempotency-Key", "k").Want(400)
-	s.Post("/bulk?consistency=stale", bulkOf(setOp("a"))).Want(400)
+	s.Post("/bulk?consistency=linearizable", bulkOf(setOp("a"))).Want(400)
 	s.Post("/bulk", bulkOf(slices.Repeat([]string{setOp("a")}, 1025)...)).Want(413, "too_large")
 	s.Get("/kv/a").Want(404)
 }
