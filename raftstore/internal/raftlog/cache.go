@@ -8,7 +8,9 @@ import (
 
 const (
 	cacheEntries = 8192
-	cacheBytes   = 32 << 20
+	// cacheBytes is the size of two full batches: the state machine applies one while the next
+	// arrives. A follower that lags further gets its entries from the log's files.
+	cacheBytes = 8 << 20
 )
 
 // logCache keeps the newest entries in memory, for replication and for the

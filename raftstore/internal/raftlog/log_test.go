@@ -64,7 +64,7 @@ func TestLogCache(t *testing.T) {
 			c.add(entries(10, 10, 1))
 		}, "10-10"},
 		{"more than it holds", func(c *logCache) { c.add(entries(1, cacheEntries+10, 1)) }, fmt.Sprintf("11-%d", cacheEntries+10)},
-		{"more bytes than it may", func(c *logCache) { c.add(entries(1, 100, 1<<20)) }, "70-100"},
+		{"more bytes than it may", func(c *logCache) { c.add(entries(1, 100, 1<<20)) }, "94-100"},
 	} {
 		c := newLogCache()
 		test.do(c)
