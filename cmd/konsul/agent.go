@@ -67,6 +67,7 @@ func (a *agent) run(ctx context.Context) error {
 	running, stopped := context.WithCancel(ctx)
 	defer stopped()
 	go releaseWhenQuiet(running, quietAfter)
+	go adaptGCPercent(running)
 
 	askedToStop := false
 	var firstSignal time.Time

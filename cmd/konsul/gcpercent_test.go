@@ -1,0 +1,42 @@
+package main
+
+import (
+	"context"
+	"runtime"
+	"runtime/metrics"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit"
+)
+
+func TestGCPercent(t *testing.T) {
+	require.Equal(t, 100, gcPercent(10<<20, 1<<20), "a small heap")
+	require.Equal(t, 50, gcPercent(64<<20, 1<<20), "some buffers")
+	require.Equal(t, 25, gcPercent(1<<30, 1<<20), "many buffers")
+	require.Equal(t, 100, gcPercent(1<<30, 900<<20), "many pointers")
+}
+
+func TestBuffersLowerTheGCPercent(t *testing.T) {
+	t.Setenv("GOGC", "")
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	running.Go(func() { adaptGCPercent(ctx) })
+	buffer := make([]byte, 4*minGrowth)
+	testkit.Until(t, "a lower GOGC", func() bool {
+		runtime.GC()
+		sample := []metrics.Sample{{Name: "/gc/gogc:percent"}}
+		metrics.Read(sample)
+		return sample[0].Value.Uint64() < defaultGCPercent
+	})
+	runtime.KeepAlive(buffer)
+}
+
+func TestGOGCHasPrecedence(t *testing.T) {
+	t.Setenv("GOGC", "200")
+	adaptGCPercent(t.Context()) // returns at once
+}
