@@ -148,15 +148,12 @@ func (u *Update) reset() {
 	} else {
 		clear(u.cells)
 	}
-	if cap(u.slab) > maxReusedCells {
-		u.slab = nil
-	}
-	clear(u.slab[:cap(u.slab)])
+	clear(u.slab)
 	u.slab = u.slab[:0]
 	if cap(u.writes) > maxReusedCells {
 		u.writes = nil
 	}
-	clear(u.writes[:cap(u.writes)])
+	clear(u.writes)
 	u.writes = u.writes[:0]
 	u.tx.prefixes.reset()
 	u.tx = Tx{u: u, touched: u.tx.touched[:0], prefixes: u.tx.prefixes}
@@ -199,10 +196,11 @@ func (u *Update) Fail(err error) {
 // cell returns the cell of key, nil if there is none.
 func (u *Update) cell(key []byte) *cell { return u.cells[string(key)] }
 
-// newCell creates the cell of key. Cells are in slabs that are never moved.
+// newCell creates the cell of key. Cells are in slabs that are never moved. The next Update reuses
+// the last slab, so slabs grow until one is enough.
 func (u *Update) newCell(key []byte) *cell {
 	if len(u.slab) == cap(u.slab) {
-		u.slab = make([]cell, 0, 64)
+		u.slab = make([]cell, 0, min(max(2*cap(u.slab), 64), maxReusedCells))
 	}
 	u.slab = append(u.slab, cell{})
 	c := &u.slab[len(u.slab)-1]
