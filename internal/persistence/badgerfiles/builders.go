@@ -26,7 +26,7 @@ const (
 // An idle engine keeps none. bdb must stay open meanwhile.
 func TrimBuilders(bdb *badger.DB, idle bool) {
 	if p := builderPool(bdb); p != nil {
-		trim(p, idle)
+		trim(p, flushBytes(bdb), idle)
 	}
 }
 
@@ -39,8 +39,12 @@ func builderPool(bdb *badger.DB) *z.AllocatorPool {
 	return (*z.AllocatorPool)(f.UnsafePointer())
 }
 
-// trim keeps the smallest unused allocators, unless all is set, and releases the others.
-func trim(p *z.AllocatorPool, all bool) {
+// flushBytes returns the memory for building the table of a memtable with small values.
+func flushBytes(bdb *badger.DB) int { return int(bdb.Opts().MemTableSize / 8 * 9) }
+
+// trim keeps the unused allocators that are closest to size, unless all is set, and releases the
+// others.
+func trim(p *z.AllocatorPool, size int, all bool) {
 	const fresh = 512 // bytes: the pool was empty
 	var idle []*z.Allocator
 	for {
@@ -51,14 +55,31 @@ func trim(p *z.AllocatorPool, all bool) {
 		}
 		idle = append(idle, a)
 	}
-	slices.SortFunc(idle, func(a, b *z.Allocator) int { return cmp.Compare(a.Allocated(), b.Allocated()) })
+	distance := func(a *z.Allocator) int {
+		excess := int(a.Allocated()) - size
+		return max(excess, -excess)
+	}
+	slices.SortFunc(idle, func(a, b *z.Allocator) int { return cmp.Compare(distance(a), distance(b)) })
 	for i, a := range idle {
 		if !all && i < spareBuilders && a.Allocated() <= maxSpare {
+			shrink(a, size)
 			p.Return(a)
 			continue
 		}
 		a.Release()
 	}
+}
+
+// shrink replaces the buffers of a larger allocator by one of size bytes. Badger's buffers are
+// powers of two, so a table of 8.1 MiB takes 16 or 24. An allocator that grows again keeps its
+// buffers, because the values need them.
+func shrink(a *z.Allocator, size int) {
+	buffers := *allocatorBuffers.of(a)
+	if int(a.Allocated()) <= size || len(buffers[0]) == size {
+		return
+	}
+	a.TrimTo(0)
+	buffers[0] = z.Calloc(size, a.Tag)
 }
 
 // PreventMerges keeps Badger from merging the tables of level zero that begin with prefix into one

@@ -46,6 +46,9 @@ type Guard struct {
 	// sums has the checksums of the whole files that running compactions have verified, by id.
 	sums      map[uint64]uint32
 	verifying sync.Mutex
+
+	// released has the ids of the tables that ReleaseNewPages saw last.
+	released map[uint64]bool
 }
 
 // NewGuard returns the Guard of the engine in dir, which is empty for an engine in memory. key is
@@ -151,11 +154,14 @@ func (gd *Guard) secureLevel(level locked[[]*table.Table], secured *atomic.Point
 // maxFooter bounds the bytes after the index of a table: its checksum and two lengths.
 const maxFooter = 32
 
+// indexStart returns an offset in t that is at most maxFooter bytes before its index.
+func indexStart(t *table.Table) int { return max(len(t.Data)-t.IndexSize()-maxFooter, 0) }
+
 // secureIndex replaces the index in the memory map of t by a copy, and verifies the copy.
 func secureIndex(t *table.Table) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer recoverError(&err)
-	if err := makePrivate(t.Fd, t.Data, max(len(t.Data)-t.IndexSize()-maxFooter, 0)); err != nil {
+	if err := makePrivate(t.Fd, t.Data, indexStart(t)); err != nil {
 		return err
 	}
 	_, err = readerOf(t, bytes.NewReader(t.Data)).storedIndex()

@@ -12,6 +12,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/table"
 	"github.com/dgraph-io/badger/v4/y"
+	"github.com/dgraph-io/ristretto/v2/z"
 )
 
 // Badger detects a damaged block, but keeps the error in an unexported field of the table's
@@ -56,6 +57,8 @@ var (
 	tableIteratorOptions = findField[table.Iterator, int]("opt")
 
 	tableOptions = findField[table.Table, *table.Options]("opt")
+
+	allocatorBuffers = findField[z.Allocator, [][]byte]("buffers")
 )
 
 // locked is a field of Badger with the mutex that guards it.
@@ -91,11 +94,16 @@ func newTree(bdb *badger.DB) *tree {
 
 // acquire returns those of the tables with the given ids that still exist. They stay open until the
 // caller passes them to release.
-func (tr *tree) acquire(ids ...uint64) (tables []*table.Table) {
+func (tr *tree) acquire(ids ...uint64) []*table.Table {
+	return tr.acquireFunc(func(id uint64) bool { return slices.Contains(ids, id) })
+}
+
+// acquireFunc is like acquire, for the tables for which wanted returns true.
+func (tr *tree) acquireFunc(wanted func(id uint64) bool) (tables []*table.Table) {
 	for _, level := range tr.levels {
 		level.mu.RLock()
 		for _, t := range *level.value {
-			if slices.Contains(ids, t.ID()) {
+			if wanted(t.ID()) {
 				t.IncrRef()
 				tables = append(tables, t)
 			}

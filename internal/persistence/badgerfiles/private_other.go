@@ -9,3 +9,5 @@ import (
 
 // makePrivate fails: nodes run on Unix systems only.
 func makePrivate(*os.File, []byte, int) error { return errors.ErrUnsupported }
+
+func releasePages([]byte) {}

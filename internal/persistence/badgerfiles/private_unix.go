@@ -26,3 +26,10 @@ func makePrivate(f *os.File, data []byte, offset int) error {
 	}
 	return nil
 }
+
+// releasePages removes the whole pages of data, the start of a shared memory map, from the process.
+// They stay in the page cache, and the next access maps them again.
+func releasePages(data []byte) {
+	whole := len(data) - len(data)%os.Getpagesize()
+	_ = unix.Madvise(data[:whole], unix.MADV_DONTNEED) // after an error they only stay mapped
+}

@@ -42,7 +42,7 @@ func (db *DB) trimHistory() {
 }
 
 // reserveAhead allocates disk before the state machine needs it, and limits the memory of Badger's
-// table builders.
+// tables and their builders.
 func (db *DB) reserveAhead() {
 	eng, err := db.acquire()
 	if err != nil {
@@ -51,6 +51,7 @@ func (db *DB) reserveAhead() {
 	defer eng.release()
 	before, _ := db.ages.before(time.Now(), ageStep)
 	badgerfiles.TrimBuilders(eng.bdb, db.written.bytes.Load()-before.bytes < quietRate)
+	eng.guard.ReleaseNewPages()
 	eng.guard.PreventMerges([]byte(keys.BlobPrefix))
 	if db.space.low(eng, db.opts.Badger) {
 		db.space.reserve(eng, db.opts.Badger)

@@ -82,6 +82,7 @@ func (v *View) each(ctx context.Context, fn func(key, value []byte, version uint
 		return ErrClosed
 	}
 	defer v.engine.throttle.Scanning()()
+	defer v.engine.guard.ReleaseAllPages()
 	n := 0
 	err := v.engine.scan(v.disk(), nil, nil, 0, true, func(item *badger.Item) error {
 		if n%scanCheckEvery == 0 {
