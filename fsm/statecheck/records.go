@@ -25,8 +25,8 @@ func checkKV(c *checker, r snapshot.Record, key []byte, _ proto.Message) error {
 	switch {
 	case kv.Headless:
 		return errors.New("its fields are not in the canonical encoding")
-	case kv.ValueLen > keys.MaxValueLen:
-		return fmt.Errorf("a value of %d bytes, at most %d", kv.ValueLen, keys.MaxValueLen)
+	case len(kv.Value) > keys.MaxValueLen:
+		return fmt.Errorf("a value of %d bytes, at most %d", len(kv.Value), keys.MaxValueLen)
 	case len(kv.Author) > keys.MaxNameLen:
 		return fmt.Errorf("an author of %d bytes, at most %d", len(kv.Author), keys.MaxNameLen)
 	case kv.LockIndex > r.Version:

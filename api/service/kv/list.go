@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/neogan74/konsul/api/internal/admission"
@@ -219,9 +220,10 @@ func (l *lister) take(name, stored, value []byte) error {
 	}
 	var kv *record.KV
 	if l.Values && stored != nil {
-		kv = new(record.KV)
-		if err := keys.DecodeAt(stored, value, kv); err != nil {
-			return err
+		var err error
+		kv, err = keys.DecodeKV(bytes.Clone(value))
+		if err != nil {
+			return fmt.Errorf("record %q: %w", stored, err)
 		}
 	}
 	l.count++

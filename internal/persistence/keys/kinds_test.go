@@ -100,7 +100,11 @@ func TestKindOf(t *testing.T) {
 
 // ReadKV and DecodeKV accept and refuse the same records as DecodeRecord.
 func FuzzReadKV(f *testing.F) {
-	for _, m := range []proto.Message{&record.KV{}, &record.KV{Value: []byte("v"), Flags: 1, CreateIndex: 2, ModifyIndex: 3, LockIndex: 4, Session: "s", Deadline: 5}} {
+	for _, m := range []proto.Message{
+		&record.KV{},
+		&record.KV{Value: []byte("v"), Flags: 1, CreateIndex: 2, ModifyIndex: 3, LockIndex: 4, Session: "s", Deadline: 5},
+		&record.KV{LockCount: 6, Time: 7, Author: "a"},
+	} {
 		b, err := EncodeRecord(m)
 		if err != nil {
 			f.Fatal(err)
@@ -109,6 +113,8 @@ func FuzzReadKV(f *testing.F) {
 	}
 	f.Add([]byte("\x01\x32\x01\xff"))
 	f.Add([]byte("\x01\x32\x01\xff\x32\x010")) // a later session replaces the invalid one
+	f.Add([]byte("\x01\x78\x01"))              // unknown fields
+	f.Add([]byte("\x01\x7a\x01a"))
 	f.Add([]byte("\x01\x0b\x0c"))
 	f.Add([]byte("\x01\x8a\x8a\x8a\x8a\x30\x00")) // a field's number that is too large
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -118,7 +124,7 @@ func FuzzReadKV(f *testing.F) {
 		if (err == nil) != (want == nil) {
 			t.Fatalf("%x: %v, want %v", b, err, want)
 		}
-		if err == nil && (got.ValueLen != len(kv.Value) || got.CreateIndex != kv.CreateIndex || got.ModifyIndex != kv.ModifyIndex ||
+		if err == nil && (len(got.Value) != len(kv.Value) || got.CreateIndex != kv.CreateIndex || got.ModifyIndex != kv.ModifyIndex ||
 			got.LockIndex != kv.LockIndex || got.Deadline != kv.Deadline || string(got.Session) != kv.Session) {
 			t.Fatalf("%x: %+v, want %v", b, got, &kv)
 		}

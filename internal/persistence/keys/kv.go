@@ -25,11 +25,12 @@ func KVBounds(b []byte) (deadline int64, session string, err error) {
 // KVFields is a record.KV whose value was not copied.
 type KVFields struct {
 	CreateIndex, ModifyIndex, LockIndex uint64
-	Deadline                            int64
-	// Session and Author share memory with the stored value.
-	Session, Author []byte
-	// ValueLen is the length of the user's value in bytes.
-	ValueLen int
+	Flags, LockCount                    uint64
+	Deadline, Time                      int64
+	// Value, Session and Author share memory with the stored value.
+	Value, Session, Author []byte
+	// unknown means that the record has further fields.
+	unknown bool
 	// Headless means that the value is not where EncodeRecord puts it, or the rest is larger than
 	// MaxHead. The state machine could not read the record without its value (DecodeHead).
 	Headless bool
@@ -59,7 +60,7 @@ func ReadKV(b []byte) (f KVFields, err error) {
 			v, n = protowire.ConsumeBytes(b)
 			switch num {
 			case kvValueField:
-				f.ValueLen = len(v)
+				f.Value = slices.Clip(v)
 				// EncodeRecord puts the value first, with the shortest tag and length.
 				canonical := at == 1 && tag == 1 && n == protowire.SizeBytes(len(v))
 				f.Headless = f.Headless || !canonical
@@ -68,12 +69,15 @@ func ReadKV(b []byte) (f KVFields, err error) {
 				f.Session = v
 			case kvAuthorField:
 				f.Author = v
+			default:
+				f.unknown = true
 			}
 			isText := num == kvSessionField || num == kvAuthorField
 			if isText && !utf8.Valid(v) {
 				return KVFields{}, fmt.Errorf("decoding record: %w: field %d is not UTF-8", errRecord, num)
 			}
 		default:
+			f.unknown = true
 			n = protowire.ConsumeFieldValue(num, typ, b)
 		}
 		if n < 0 {
@@ -95,6 +99,14 @@ func (f *KVFields) setNumber(num protowire.Number, v uint64) {
 		f.LockIndex = v
 	case kvDeadlineField:
 		f.Deadline = int64(v)
+	case kvFlagsField:
+		f.Flags = v
+	case kvCountField:
+		f.LockCount = v
+	case kvTimeField:
+		f.Time = int64(v)
+	default:
+		f.unknown = true
 	}
 }
 
@@ -115,16 +127,19 @@ func CutValue(b []byte) (head, field []byte) {
 
 // DecodeKV reads a stored record.KV whose value then shares memory with b.
 func DecodeKV(b []byte) (*record.KV, error) {
-	head, field := CutValue(b)
-	kv := new(record.KV)
-	if err := DecodeRecord(head, kv); err != nil {
+	f, err := ReadKV(b)
+	if err != nil {
 		return nil, err
 	}
-	if len(field) > 0 && kv.Value == nil { // of two values the last one counts
-		value, _ := protowire.ConsumeBytes(field[1:])
-		kv.Value = slices.Clip(value)
+	if f.unknown {
+		kv := new(record.KV)
+		return kv, DecodeRecord(b, kv)
 	}
-	return kv, nil
+	return &record.KV{
+		Value: f.Value, Flags: f.Flags, CreateIndex: f.CreateIndex, ModifyIndex: f.ModifyIndex,
+		LockIndex: f.LockIndex, LockCount: f.LockCount, Session: string(f.Session),
+		Deadline: f.Deadline, Time: f.Time, Author: string(f.Author),
+	}, nil
 }
 
 // JoinValue is the inverse of CutValue.
@@ -179,10 +194,13 @@ var ErrNoHead = fmt.Errorf("decoding record: %w: the value is not its first fiel
 // The numbers of fields in record.proto.
 const (
 	kvValueField    = 1
+	kvFlagsField    = 2
 	kvCreateField   = 3
 	kvModifyField   = 4
 	kvLockField     = 5
 	kvSessionField  = 6
 	kvDeadlineField = 7
+	kvCountField    = 8
+	kvTimeField     = 9
 	kvAuthorField   = 10
 )
