@@ -14,7 +14,7 @@ const hexDigits = "0123456789abcdef"
 func AppendString[T ~string | ~[]byte](dst []byte, s T) []byte {
 	dst = append(dst, '"')
 	start := 0
-	for i := 0; i < len(s); {
+	for i := plainWords(s); i < len(s); {
 		c := s[i]
 		if c >= utf8.RuneSelf {
 			// Only U+2028 and U+2029 (e2 80 a8, e2 80 a9) are escaped: they end a line in
@@ -41,6 +41,25 @@ func AppendString[T ~string | ~[]byte](dst []byte, s T) []byte {
 	}
 	dst = append(dst, s[start:]...)
 	return append(dst, '"')
+}
+
+// plainWords returns the length of a prefix of s that is ASCII and needs no escapes. It examines
+// eight bytes at a time.
+func plainWords[T ~string | ~[]byte](s T) (n int) {
+	const each = 0x0101010101010101
+	for ; n+8 <= len(s); n += 8 {
+		b := s[n : n+8]
+		w := uint64(b[0]) | uint64(b[1])<<8 | uint64(b[2])<<16 | uint64(b[3])<<24 |
+			uint64(b[4])<<32 | uint64(b[5])<<40 | uint64(b[6])<<48 | uint64(b[7])<<56
+		// A subtraction sets the high bit of a byte that goes below zero.
+		control := w - each*' '
+		quote := (w ^ each*'"') - each
+		backslash := (w ^ each*'\\') - each
+		if (w|control|quote|backslash)&(each*0x80) != 0 {
+			break
+		}
+	}
+	return n
 }
 
 func appendEscape(dst []byte, c byte) []byte {
@@ -92,16 +111,30 @@ func AppendBoolField(dst []byte, before string, b bool) []byte {
 	return strconv.AppendBool(append(dst, before...), b)
 }
 
-// AppendTimeField appends before and t as a string in the format of wire.FormatTime.
+// AppendTimeField appends before and t as a string in the format of wire.FormatTime. The year must
+// be from 0 to 9999. A list has a time for each key, and package time formats it more slowly.
 func AppendTimeField(dst []byte, before string, t time.Time) []byte {
+	t = t.UTC()
+	year, month, day := t.Date()
+	hour, minute, second := t.Clock()
+	micros := t.Nanosecond() / 1e3
 	dst = append(append(dst, before...), '"')
-	// Package time has a fast path for RFC3339, but none for a fraction of fixed length.
-	dst = t.UTC().AppendFormat(dst, time.RFC3339)
-	point := len(dst) - len("Z")
-	// The added million keeps the leading zeros. The decimal point replaces its first digit.
-	dst = strconv.AppendInt(dst[:point], 1e6+int64(t.Nanosecond())/1e3, 10)
-	dst[point] = '.'
-	return append(dst, `Z"`...)
+	dst = appendPair(dst, year/100)
+	dst = append(appendPair(dst, year), '-')
+	dst = append(appendPair(dst, int(month)), '-')
+	dst = append(appendPair(dst, day), 'T')
+	dst = append(appendPair(dst, hour), ':')
+	dst = append(appendPair(dst, minute), ':')
+	dst = append(appendPair(dst, second), '.')
+	dst = appendPair(dst, micros/1e4)
+	dst = appendPair(dst, micros/100)
+	return append(appendPair(dst, micros), `Z"`...)
+}
+
+// appendPair appends the last two digits of n.
+func appendPair(dst []byte, n int) []byte {
+	pair := byte(uint(n) % 100)
+	return append(dst, '0'+pair/10, '0'+pair%10)
 }
 
 // Comma returns the separator before element i of a list.

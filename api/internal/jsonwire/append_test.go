@@ -15,6 +15,11 @@ func FuzzAppendString(f *testing.F) {
 	for _, s := range []string{"", "plain", "\x00\x1f\"\\/<>&", "é😀\u2028\u2029\u202a", "\x7f"} {
 		f.Add(s)
 	}
+	for _, special := range []string{"\x00", "\x1f", `"`, `\`, "\u2028"} {
+		for _, before := range []string{"", "1234567", "12345678 !#"} {
+			f.Add(before + special + "12345678")
+		}
+	}
 	f.Fuzz(func(t *testing.T, s string) {
 		if !utf8.ValidString(s) {
 			return
@@ -41,4 +46,22 @@ func TestAppendTimeField(t *testing.T) {
 			t.Errorf("got %s with %v allocations, want %s with none", out, allocations, want)
 		}
 	}
+}
+
+func BenchmarkAppend(b *testing.B) {
+	out := make([]byte, 0, 1024)
+	for name, part := range map[string]string{"plain": "0123456789abcdef", "json": `{"name":"value"}`} {
+		value := bytes.Repeat([]byte(part), 16)
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				AppendText(out, value)
+			}
+		})
+	}
+	b.Run("time", func(b *testing.B) {
+		now := time.Now()
+		for b.Loop() {
+			AppendTimeField(out, `,"time":`, now)
+		}
+	})
 }
