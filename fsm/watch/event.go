@@ -3,8 +3,6 @@ package watch
 import (
 	"fmt"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -40,12 +38,13 @@ func newEvent(c *mvcc.Change) (*Event, error) {
 	ev := &Event{Index: c.Index, Deleted: c.Deleted}
 	if key, ok := keys.UserKey(c.Key); ok {
 		ev.Key = key
-		if !c.Deleted {
-			ev.Record = new(record.KV)
-			return ev, decodeChange(c, ev.Record)
+		if c.Deleted {
+			ev.Label = c.Label
+			return ev, nil
 		}
-		ev.Label = c.Label
-		return ev, nil
+		var err error
+		ev.Record, err = keys.DecodeKV(c.Value) // shares the value with the ring and the cache
+		return ev, changeError(c, err)
 	}
 	if node, id, ok := keys.NodeCheckName(c.Key); ok {
 		ev.Node, ev.ID = node, id
@@ -58,13 +57,14 @@ func newEvent(c *mvcc.Change) (*Event, error) {
 	ev.Name, ev.ID = name, id
 	if !c.Deleted {
 		ev.Service = new(record.Service)
-		return ev, decodeChange(c, ev.Service)
+		return ev, changeError(c, keys.DecodeRecord(c.Value, ev.Service))
 	}
 	return ev, nil
 }
 
-func decodeChange(c *mvcc.Change, m proto.Message) error {
-	if err := keys.DecodeRecord(c.Value, m); err != nil {
+// changeError adds the key and the index of a change to err, which may be nil.
+func changeError(c *mvcc.Change, err error) error {
+	if err != nil {
 		return fmt.Errorf("change of %q at %d: %w", c.Key, c.Index, err)
 	}
 	return nil

@@ -75,7 +75,19 @@ func (h *Hub) Publish(changes []mvcc.Change, last uint64) int {
 	}
 	n := len(added)
 	h.ring.evict()
+	if h.ring.trimDue() {
+		h.ring.trim(h.slowest())
+	}
 	return n
+}
+
+// slowest returns the index up to which all watchers are complete. The caller holds mu.
+func (h *Hub) slowest() uint64 {
+	index := h.ring.last
+	for _, w := range h.index.all() {
+		index = min(index, h.position(w))
+	}
+	return index
 }
 
 // Suspend pauses all subscriptions, also new ones, before the state is replaced. Otherwise they

@@ -12,6 +12,10 @@ import (
 const (
 	ringMaxEvents = 65536
 	ringMaxBytes  = 32 << 20 // keys and values
+	// The ring keeps this part of its bounds for watchers that come later. It has more only while
+	// a watcher has yet to read it.
+	ringKeptEvents = ringMaxEvents / 8
+	ringKeptBytes  = ringMaxBytes / 8
 )
 
 // slot is one recent change. The event of a key is decoded by the first watcher that needs it, not
@@ -46,6 +50,8 @@ type ring struct {
 	bytes      int
 	// large is the newest index with a change whose value is only in the history.
 	large uint64
+	// newEvents and newBytes count the changes since the last trim.
+	newEvents, newBytes int
 
 	maxEvents, maxBytes int
 }
@@ -70,6 +76,8 @@ func (r *ring) append(changes []mvcc.Change, last uint64) []*slot {
 		s.change = changes[i]
 		r.slots = append(r.slots, s)
 		r.bytes += s.size()
+		r.newEvents++
+		r.newBytes += s.size()
 		if s.change.Large {
 			r.large = s.change.Index
 		}
@@ -95,13 +103,35 @@ func (s *slot) size() int { return len(s.change.Key) + len(s.change.Value) }
 // evict removes the oldest indexes until the ring is within its bounds and has all
 // values. It never removes part of an index.
 func (r *ring) evict() {
-	for r.base < r.large || len(r.slots)-r.head > r.maxEvents || r.bytes > r.maxBytes {
-		r.base = r.slots[r.head].change.Index
-		for r.head < len(r.slots) && r.slots[r.head].change.Index == r.base {
-			r.bytes -= r.slots[r.head].size()
-			r.slots[r.head] = nil
-			r.head++
-		}
+	for r.base < r.large || r.exceeds(r.maxEvents, r.maxBytes) {
+		r.removeOldest()
+	}
+}
+
+func (r *ring) exceeds(events, bytes int) bool {
+	return len(r.slots)-r.head > events || r.bytes > bytes
+}
+
+// trimDue reports whether the ring has grown enough to be worth a search for the slowest watcher.
+func (r *ring) trimDue() bool {
+	return r.newEvents >= ringKeptEvents/2 || r.newBytes >= ringKeptBytes/2
+}
+
+// trim shrinks the ring to its kept part, but keeps the changes after index read.
+func (r *ring) trim(read uint64) {
+	r.newEvents, r.newBytes = 0, 0
+	for r.exceeds(ringKeptEvents, ringKeptBytes) && r.slots[r.head].change.Index <= read {
+		r.removeOldest()
+	}
+}
+
+// removeOldest removes the changes of the oldest index.
+func (r *ring) removeOldest() {
+	r.base = r.slots[r.head].change.Index
+	for r.head < len(r.slots) && r.slots[r.head].change.Index == r.base {
+		r.bytes -= r.slots[r.head].size()
+		r.slots[r.head] = nil
+		r.head++
 	}
 	if r.head > 64 && r.head > len(r.slots)/2 {
 		n := copy(r.slots, r.slots[r.head:])
