@@ -125,6 +125,12 @@ var mutations = []mutation{
 		message: `the cache differs from the engine`,
 	},
 	{
+		name: "a span that lacks a new key", file: "internal/persistence/mvcc/spans.go",
+		old: " || gs.mayHaveWritten(s.since, s.lacks)", new: "",
+		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestAScanOfManyVersionsUsesTheCache",
+		message: `the cache differs from the engine`,
+	},
+	{
 		name: "the sweeper leaves blobs", file: "internal/persistence/mvcc/sweep.go",
 		old: "s.delete(blobKey(refs.stored, item.Version()))", new: "_ = item",
 		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestEngineBehavesLikeAMap",

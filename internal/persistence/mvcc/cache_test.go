@@ -3,13 +3,16 @@ package mvcc
 import (
 	"bytes"
 	"fmt"
+	"hash/crc32"
 	"math/rand/v2"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 
+	"github.com/dgraph-io/badger/v4"
 	"github.com/stretchr/testify/require"
 )
 
@@ -22,6 +25,34 @@ func compareGet(v *View, key []byte) error {
 	want, exists, err := v.engine.get(v.disk(), key)
 	if err == nil && (found != exists || !bytes.Equal(got, want.Value)) {
 		err = fmt.Errorf("the cache differs from the engine: %q at %d", key, v.Index())
+	}
+	return err
+}
+
+// compareScan reads up to limit keys with and without the cache.
+func compareScan(v *View, prefix, start string, limit int) error {
+	var got, want []string
+	add := func(list *[]string, key, value []byte, version uint64) error {
+		*list = append(*list, fmt.Sprint(string(key), " ", version, crc32.ChecksumIEEE(value)))
+		if len(*list) == limit {
+			return ErrStop
+		}
+		return nil
+	}
+	err := v.scan([]byte(prefix), []byte(start), true, func(key, value []byte, version uint64) error {
+		return add(&got, key, value, version)
+	})
+	if err != nil {
+		return err
+	}
+	err = endScan(v.engine.scan(v.disk(), []byte(prefix), func(item *badger.Item) error {
+		if string(item.Key()) < start {
+			return nil
+		}
+		return v.engine.withRecord(item, func(value []byte) error { return add(&want, item.Key(), value, item.Version()) })
+	}))
+	if err == nil && !slices.Equal(got, want) {
+		err = fmt.Errorf("the cache differs from the engine at %d: %q, want %q", v.Index(), got, want)
 	}
 	return err
 }
@@ -39,7 +70,8 @@ func compareReads(db *DB, r *rand.Rand) error {
 			return err
 		}
 	}
-	return nil
+	start := randomEntry(r, 1)[0].other
+	return compareScan(v, modelPrefixes[r.IntN(len(modelPrefixes))], start[:r.IntN(len(start)+1)], 1+r.IntN(30))
 }
 
 // whileReading runs fn while two goroutines compare reads.

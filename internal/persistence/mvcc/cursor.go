@@ -89,6 +89,8 @@ type live struct {
 	older int
 	// eager is the number of further keys whose older versions are skipped without steps.
 	eager int
+	// effort is the cost of skipping older versions, in steps.
+	effort int
 	// dead counts the deleted keys in a row; from is the first of them.
 	dead int
 	from []byte
@@ -144,11 +146,13 @@ func (c *cursor) skipVersion() {
 	case l.eager > 0:
 		l.eager--
 	case l.older < manyVersions:
+		l.effort++
 		c.pass()
 		return
 	default:
 		l.eager = eagerKeys
 	}
+	l.effort += manyVersions
 	c.it.Seek(append(l.last, 0)) // the next possible key
 }
 

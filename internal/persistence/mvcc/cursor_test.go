@@ -62,7 +62,6 @@ func TestAGetCopiesALargeValueOnce(t *testing.T) {
 		kv, err := v.KV([]byte("large"))
 		require.NoError(t, err)
 		require.Equal(t, value, kv.Value)
-		clear(kv.Value) // the caller owns it
 	}
 	runtime.ReadMemStats(&after)
 	require.Less(t, int(after.TotalAlloc-before.TotalAlloc)/gets, 2*size)

@@ -36,6 +36,7 @@ type engineDir struct {
 	heavy  heavyKey
 
 	cache   recordCache
+	spans   spans
 	scanned scanCache
 
 	refs       atomic.Int64 // one reference of the DB, and one of each reader

@@ -84,7 +84,7 @@ func (v *View) each(ctx context.Context, fn func(key, value []byte, version uint
 	defer v.engine.throttle.Scanning()()
 	defer v.engine.guard.ReleaseAllPages()
 	n := 0
-	err := v.engine.scan(v.disk(), nil, nil, 0, true, func(item *badger.Item) error {
+	err := v.engine.scan(v.disk(), nil, func(item *badger.Item) error {
 		if n%scanCheckEvery == 0 {
 			if err := v.db.interrupted(ctx); err != nil {
 				return err

@@ -265,7 +265,7 @@ func (db *DB) countHidden(eng *engineDir, x rangeTombstone) error {
 	view := eng.bdb.NewTransactionAt(x.Index-1, false)
 	defer view.Discard()
 	count := int64(0)
-	err := eng.scan(view, keys.KVKey(x.Prefix), nil, 0, false, func(*badger.Item) error {
+	err := eng.scan(view, keys.KVKey(x.Prefix), func(*badger.Item) error {
 		count++
 		if count%scanCheckEvery == 0 && db.closed.Load() {
 			return ErrClosed

@@ -187,7 +187,7 @@ func (t *Tx) scan(prefix []byte, own func(shownCell) error, seen func(*badger.It
 		}
 		return own(c)
 	}
-	err := t.u.engine.scan(t.u.view, prefix, nil, 0, false, func(item *badger.Item) error {
+	err := t.u.engine.scan(t.u.view, prefix, func(item *badger.Item) error {
 		key := item.Key()
 		for len(overlay) > 0 && bytes.Compare(overlay[0].key, key) < 0 {
 			if err := show(); err != nil {

@@ -277,6 +277,7 @@ func (u *Update) CommitWith(last uint64, derive func([]Change) error) ([]Change,
 		u.engine.cache.commit(u.writes, u.first, last)
 	}
 	u.engine.gaps.wrote(u.writes, u.rangeAt, u.ranges)
+	u.engine.spans.wrote(u.writes) // after gaps; see spans.add
 	changes := u.changes()
 	u.db.metrics.committed(begin, changes)
 	if err := derive(changes); err != nil {

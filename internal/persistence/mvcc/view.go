@@ -116,53 +116,30 @@ func (v *View) KV(key []byte) (*record.KV, error) {
 }
 
 // Scan calls fn for each stored key with prefix, from start on (nil = from the
-// first), in byte order. The slices are valid during the call. ErrStop ends it
-// without an error.
+// first), in byte order. The slices are valid during the call, and fn must not change them.
+// ErrStop ends it without an error.
 func (v *View) Scan(prefix, start []byte, fn func(key, value []byte) error) error {
-	return v.scan(prefix, start, true, func(item *badger.Item) error {
-		return v.engine.withRecord(item, func(value []byte) error { return fn(item.Key(), value) })
-	})
+	return v.scan(prefix, start, true, func(key, value []byte, _ uint64) error { return fn(key, value) })
 }
 
 // ScanKeys is Scan without the values.
 func (v *View) ScanKeys(prefix, start []byte, fn func(key []byte) error) error {
-	return v.scan(prefix, start, false, func(item *badger.Item) error { return fn(item.Key()) })
+	return v.scan(prefix, start, false, func(key, _ []byte, _ uint64) error { return fn(key) })
 }
 
 // ScanVersions is ScanKeys with the index at which each key was written.
 func (v *View) ScanVersions(prefix, start []byte, fn func(key []byte, version uint64) error) error {
-	return v.scan(prefix, start, false, func(item *badger.Item) error { return fn(item.Key(), item.Version()) })
-}
-
-func (v *View) scan(prefix, start []byte, values bool, fn func(*badger.Item) error) (err error) {
-	if v.engine == nil {
-		return ErrClosed
-	}
-	defer v.db.metrics.time(opScan)(&err)
-	n := 0
-	return endScan(v.engine.scan(v.disk(), prefix, start, v.db.opts.Badger.PrefetchSize, values, func(item *badger.Item) error {
-		n++
-		if n%scanCheckEvery == 0 && v.db.closed.Load() {
-			return ErrClosed
-		}
-		return fn(item)
-	}))
+	return v.scan(prefix, start, false, func(key, _ []byte, version uint64) error { return fn(key, version) })
 }
 
 // scanCheckEvery is how many keys a scan reads between two checks whether to end early.
 const scanCheckEvery = 256
 
-// scan walks a Badger view. Values are read in place; with prefetch > 0 Badger
-// reads them ahead, each in a goroutine.
-func (eng *engineDir) scan(view *badger.Txn, prefix, start []byte, prefetch int, values bool, fn func(*badger.Item) error) error {
-	it := eng.iterate(view, badger.IteratorOptions{
-		Prefix: prefix, PrefetchValues: values && prefetch > 0, PrefetchSize: prefetch,
-	})
+// scan walks a Badger view, without the cache.
+func (eng *engineDir) scan(view *badger.Txn, prefix []byte, fn func(*badger.Item) error) error {
+	it := eng.iterate(view, badger.IteratorOptions{Prefix: prefix})
 	defer it.Close()
-	if string(start) < string(prefix) {
-		start = prefix
-	}
-	for it.Seek(start); it.Valid(); it.Next() {
+	for it.Rewind(); it.Valid(); it.Next() {
 		if err := fn(it.Item()); err != nil {
 			return err
 		}
