@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/security/nodetls"
+	"github.com/neogan74/konsul/internal/socket"
 )
 
 const (
@@ -142,6 +143,7 @@ func (d *Dialer) connect(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, fmt.Errorf("connecting to node at %s: %w", addr, err)
 	}
 	tune(conn)
+	conn = socket.Wrap(conn)
 	if d.Wrap != nil {
 		wrapped, err := d.Wrap(conn, addr)
 		if err != nil {

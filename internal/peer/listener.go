@@ -16,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/security/nodetls"
+	"github.com/neogan74/konsul/internal/socket"
 )
 
 // maxHandshakes bounds the connections whose handshake is not complete; see package fair. Nodes
@@ -246,6 +247,7 @@ func (l *Listener) refused(from net.Addr, err error) {
 
 func (l *Listener) handshake(raw net.Conn, taken bool) (net.Conn, hello, error) {
 	tune(raw)
+	raw = socket.Wrap(raw)
 	if err := raw.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return nil, hello{}, fmt.Errorf("setting handshake deadline: %w", err)
 	}

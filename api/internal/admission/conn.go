@@ -16,6 +16,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/clock/mono"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/socket"
 )
 
 const (
@@ -81,6 +82,7 @@ type conn struct {
 }
 
 func newConn(l *listener, nc net.Conn) *conn {
+	nc = socket.Wrap(nc)
 	c := &conn{Conn: nc, source: nc, l: l}
 	owner := fair.Client("", nc.RemoteAddr().String())
 	c.owner.Store(&owner)
@@ -340,7 +342,7 @@ func (c *conn) sendPiece(fd int, p []byte) (int, error) {
 			c.l.sending.Release(turn)
 		}()
 	}
-	return syscall.Write(fd, p)
+	return socket.Write(fd, p)
 }
 
 // CloseWrite closes the connection for writing. net/http uses it so that the client gets the
