@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"context"
+	"runtime"
 	"sync"
 	"time"
 )
@@ -21,33 +22,68 @@ type indexBatcher struct {
 	running bool
 }
 
+// briefWait is how long the readers of a batch ignore their contexts. Most batches end earlier, so
+// that their readers share one timer, and need no channel of their own.
+const briefWait = 20 * time.Millisecond
+
 // indexBatch is readers that wait for one index.
 type indexBatch struct {
 	readers int
-	ended   chan struct{}
-	index   uint64
-	err     error
+	// brief is done when the batch has ended, or when timer fires after briefWait.
+	brief sync.WaitGroup
+	timer *time.Timer
+	ended chan struct{}
+	index uint64
+	err   error
 }
 
-// wait returns a read index that was fetched after the call.
+func newIndexBatch() *indexBatch {
+	batch := &indexBatch{ended: make(chan struct{})}
+	batch.brief.Add(1)
+	batch.timer = time.AfterFunc(briefWait, batch.brief.Done)
+	return batch
+}
+
+// end wakes the readers.
+func (b *indexBatch) end() {
+	close(b.ended)
+	inTime := b.timer.Stop()
+	if inTime {
+		b.brief.Done()
+	}
+}
+
+// wait returns a read index that was fetched after the call. It notices the end of ctx up to
+// briefWait late.
 func (b *indexBatcher) wait(ctx context.Context) (uint64, error) {
-	b.mu.Lock()
-	if b.next == nil {
-		b.next = &indexBatch{ended: make(chan struct{})}
+	batch := b.join()
+	batch.brief.Wait()
+	select {
+	case <-batch.ended:
+		return batch.index, batch.err
+	default:
 	}
-	batch := b.next
-	batch.readers++
-	if !b.running {
-		b.running = true
-		go b.run()
-	}
-	b.mu.Unlock()
 	select {
 	case <-batch.ended:
 		return batch.index, batch.err
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}
+}
+
+// join adds a reader to the next batch.
+func (b *indexBatcher) join() *indexBatch {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.next == nil {
+		b.next = newIndexBatch()
+	}
+	b.next.readers++
+	if !b.running {
+		b.running = true
+		go b.run()
+	}
+	return b.next
 }
 
 // run fetches indexes until no reader waits.
@@ -65,7 +101,10 @@ func (b *indexBatcher) run() {
 		start := time.Now()
 		batch.index, batch.err = b.fetch(b.ctx)
 		b.done(batch.readers, time.Since(start), batch.err)
-		close(batch.ended)
+		batch.end()
+		if batch.readers > 1 {
+			runtime.Gosched() // lets the requests that have arrived meanwhile join the next batch
+		}
 	}
 }
 

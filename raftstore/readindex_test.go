@@ -52,3 +52,16 @@ func TestReadersShareAnIndex(t *testing.T) {
 		}
 	})
 }
+
+func TestAReaderLeavesASlowBatch(t *testing.T) {
+	bubble.Serial(t, func(t *testing.T) {
+		b := &indexBatcher{running: true} // an earlier batch never ends
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		begin := time.Now()
+		_, err := b.wait(ctx)
+		if err == nil || time.Since(begin) > briefWait {
+			t.Errorf("error %v after %v", err, time.Since(begin))
+		}
+	})
+}

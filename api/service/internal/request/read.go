@@ -104,9 +104,9 @@ func ReadUnfiltered(ctx context.Context, c *Caller, o ReadOptions, filters []fsm
 	if o.Stale && !behind {
 		opts.Consistency, opts.MaxStale = raftstore.Stale, o.MaxStale
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.backend.cfg.ReadTimeout)
-	v, info, err := c.backend.viewAt(ctx, opts, o.At)
-	cancel()
+	bounded := withLazyTimeout(ctx, c.backend.cfg.ReadTimeout)
+	v, info, err := c.backend.viewAt(bounded, opts, o.At)
+	bounded.cancel()
 	if err != nil {
 		return nil, false, err
 	}
