@@ -72,6 +72,20 @@ func TestAReadSendsItsOwnHeartbeats(t *testing.T) {
 	})
 }
 
+func TestASilentVoterDelaysOneReadBriefly(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		leader := c.Leader()
+		time.Sleep(time.Second)   // both followers have responded to a heartbeat
+		c.Followers()[0].Vanish() // among equally fast voters, the leader asks the first
+		begin := time.Now()
+		for range 10 {
+			leader.MustGet("k")
+		}
+		require.LessOrEqual(t, time.Since(begin), 2*time.Millisecond)
+	})
+}
+
 // Raft drops the entries that wait for the state machine when it stops.
 func TestANodeStopsWhileEntriesWaitToBeApplied(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

@@ -102,6 +102,10 @@ func (r *reader) confirmedIndex(ctx context.Context) (uint64, error) {
 	return r.logs.LastApplicable(commit, r.db.Published)
 }
 
+// askOthersAfter is how long a confirmation waits for the fastest majority, before it also asks the
+// other voters. So a voter that fails delays one batch of reads by this time.
+const askOthersAfter = 2 * time.Millisecond
+
 // confirmLeadership returns nil if this node led in term at some moment after the
 // call: a majority of voters has acknowledged a message sent after it. See transport.Acks.
 func (r *reader) confirmLeadership(ctx context.Context, term uint64) error {
@@ -110,7 +114,10 @@ func (r *reader) confirmLeadership(ctx context.Context, term uint64) error {
 	if ok, _ := r.acks.Confirmed(self, r.voters(), term, number); ok {
 		return nil // the only voter
 	}
-	r.trans.Probe(term)
+	first, others := r.acks.Fastest(self, r.voters())
+	r.trans.Probe(term, first)
+	askOthers := time.AfterFunc(askOthersAfter, func() { r.trans.Probe(term, others) })
+	defer askOthers.Stop()
 	limit := time.NewTimer(r.cfg.LeaderLease + r.cfg.Heartbeat)
 	defer limit.Stop()
 	for {

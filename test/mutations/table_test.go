@@ -329,7 +329,7 @@ var mutations = []mutation{
 	},
 	{
 		name: "a read that waits for VerifyLeader", file: "raftstore/readindex.go",
-		old: "r.trans.Probe(term)", new: "_ = r.raft.VerifyLeader().Error()",
+		old: "r.trans.Probe(term, first)", new: "_, _ = first, r.raft.VerifyLeader().Error()",
 		pkg: "raftstore", test: "TestReadsContinueAfterTheRemovalOfAMemberThatTheyWaitFor", message: `a running majority does not serve`,
 	},
 	{

@@ -1,6 +1,9 @@
 package transport
 
 import (
+	"cmp"
+	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -35,6 +38,9 @@ type Acks struct {
 type ack struct {
 	number uint64
 	sent   time.Time // when the acknowledged message was sent, by the monotonic clock
+	// took is the duration of the exchange. It is valid if timed is set, see Fastest.
+	took  time.Duration
+	timed bool
 }
 
 // NewAcks returns the record of a node that has not led yet.
@@ -58,6 +64,8 @@ func (a *Acks) received(from raft.ServerID, term uint64, sent ack) {
 	if sent.number < a.acked[from].number || sent.sent.Before(a.acked[from].sent) {
 		return
 	}
+	sent.took = time.Since(sent.sent)
+	sent.timed = true
 	a.acked[from] = sent
 	close(a.moved)
 	a.moved = make(chan struct{})
@@ -90,6 +98,34 @@ func (a *Acks) Stored(id raft.ServerID, term uint64) uint64 {
 		return 0
 	}
 	return a.stored[id]
+}
+
+// Fastest returns the voters that a confirmation asks first, and the others except self. The first
+// are those with the shortest last exchange, as many as a majority needs. Each of them then counts
+// as the slowest until it responds, so that later confirmations avoid a voter that has failed.
+func (a *Acks) Fastest(self raft.ServerID, voters []raft.ServerID) (first, others []raft.ServerID) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	peers := slices.DeleteFunc(slices.Clone(voters), func(id raft.ServerID) bool { return id == self })
+	slices.SortStableFunc(peers, func(x, y raft.ServerID) int {
+		return cmp.Compare(a.acked[x].expected(), a.acked[y].expected())
+	})
+	spare := (len(voters) - 1) / 2
+	needed := len(peers) - spare
+	for _, id := range peers[:needed] {
+		asked := a.acked[id]
+		asked.timed = false
+		a.acked[id] = asked
+	}
+	return peers[:needed], peers[needed:]
+}
+
+// expected estimates the duration of the next exchange.
+func (a ack) expected() time.Duration {
+	if !a.timed {
+		return math.MaxInt64
+	}
+	return a.took
 }
 
 // Confirmed reports whether a majority of voters, self included, has acknowledged term since the

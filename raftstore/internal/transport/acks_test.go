@@ -2,8 +2,10 @@ package transport
 
 import (
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/require"
 )
 
 func TestAcks(t *testing.T) {
@@ -46,4 +48,25 @@ func TestAcks(t *testing.T) {
 	if ok, _ := a.Confirmed("me", []raft.ServerID{"b"}, 9, 1); ok {
 		t.Error("a node without a vote confirmed itself")
 	}
+}
+
+func TestAConfirmationAsksTheFastestMajorityFirst(t *testing.T) {
+	type ids = []raft.ServerID
+	a := NewAcks()
+	for i, id := range (ids{"e", "d", "c", "b"}) {
+		a.received(id, 7, ack{sent: time.Now().Add(-time.Duration(i) * time.Minute)})
+	}
+	voters := ids{"me", "b", "c", "d", "e"}
+	first, others := a.Fastest("me", voters)
+	require.Equal(t, ids{"e", "d"}, first)
+	require.Equal(t, ids{"c", "b"}, others)
+
+	a.received("d", 7, a.sending())
+	first, _ = a.Fastest("me", voters)
+	require.Equal(t, ids{"d", "c"}, first, "e has not responded")
+
+	first, _ = a.Fastest("me", voters[:4])
+	require.Len(t, first, 2)
+	first, _ = a.Fastest("me", voters[1:])
+	require.Len(t, first, 3, "a leader without a vote does not count")
 }

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -14,9 +15,9 @@ const probePause = 100 * time.Millisecond
 // probes records the heartbeats that Probe sends: at most one at a time to each voter.
 type probes struct {
 	mu sync.Mutex
-	// next has an entry for each voter with a heartbeat in progress. It is the heartbeat that
-	// follows, or nil.
-	next map[raft.ServerID]*probe
+	// next has the heartbeat that waits for each voter's goroutine. The goroutines stay, because a
+	// new one would grow its stack for each heartbeat.
+	next map[raft.ServerID]chan probe
 }
 
 type probe struct {
@@ -24,9 +25,9 @@ type probe struct {
 	term uint64
 }
 
-// Probe sends a heartbeat to each other voter now, or after the one in progress, if this node leads
-// in term. It does not wait: the responses go to Acks.
-func (t *Transport) Probe(term uint64) {
+// Probe sends a heartbeat to each of the voters now, or after the one in progress, if this node
+// leads in term. It does not wait: the responses go to Acks.
+func (t *Transport) Probe(term uint64, voters []raft.ServerID) {
 	t.probes.mu.Lock()
 	defer t.probes.mu.Unlock()
 	select {
@@ -34,23 +35,44 @@ func (t *Transport) Probe(term uint64) {
 		return
 	default:
 	}
-	self := raft.ServerID(t.Dialer.Identity.NodeID())
 	for _, srv := range t.servers() {
-		if srv.Suffrage != raft.Voter || srv.ID == self {
-			continue
-		}
-		_, running := t.probes.next[srv.ID]
-		t.probes.next[srv.ID] = &probe{to: srv, term: term}
-		if !running {
-			t.wg.Go(func() { t.sendProbes(srv.ID) })
+		if slices.Contains(voters, srv.ID) {
+			t.queueProbe(probe{to: srv, term: term})
 		}
 	}
 }
 
-// sendProbes sends heartbeats to a voter until none is left.
-func (t *Transport) sendProbes(id raft.ServerID) {
-	for p := t.probes.take(id); p != nil; p = t.probes.take(id) {
-		if !t.leads(p.term, id) || t.sendProbe(p) {
+// queueProbe replaces the heartbeat that waits for a voter. The caller holds probes.mu.
+func (t *Transport) queueProbe(p probe) {
+	next := t.probes.next[p.to.ID]
+	if next == nil {
+		t.probes.keepOnly(t.servers())
+		next = make(chan probe, 1)
+		t.probes.next[p.to.ID] = next
+		t.wg.Go(func() { t.sendProbes(next) })
+	}
+	select {
+	case waiting := <-next:
+		p.term = max(p.term, waiting.term)
+	default:
+	}
+	next <- p
+}
+
+// keepOnly ends the goroutines of all nodes but members. The caller holds mu.
+func (p *probes) keepOnly(members []raft.Server) {
+	for id, next := range p.next {
+		if !slices.ContainsFunc(members, func(srv raft.Server) bool { return srv.ID == id }) {
+			close(next)
+			delete(p.next, id)
+		}
+	}
+}
+
+// sendProbes sends the heartbeats for one voter.
+func (t *Transport) sendProbes(next <-chan probe) {
+	for p := range next {
+		if !t.leads(p.term, p.to.ID) || t.sendProbe(p) {
 			continue
 		}
 		select {
@@ -60,21 +82,8 @@ func (t *Transport) sendProbes(id raft.ServerID) {
 	}
 }
 
-// take returns the next heartbeat for a voter. After nil the caller must end.
-func (p *probes) take(id raft.ServerID) *probe {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	next := p.next[id]
-	if next == nil {
-		delete(p.next, id)
-		return nil
-	}
-	p.next[id] = nil
-	return next
-}
-
 // sendProbe sends the same heartbeat as raft does, and reports whether the voter accepted it.
-func (t *Transport) sendProbe(p *probe) bool {
+func (t *Transport) sendProbe(p probe) bool {
 	self := t.Dialer.Identity.NodeID()
 	addr := t.EncodePeer(raft.ServerID(self), t.LocalAddr())
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self), Addr: addr}

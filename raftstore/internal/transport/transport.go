@@ -115,7 +115,7 @@ func New(o Options) *Transport {
 	t := &Transport{
 		Options: o, streams: newStreams(o.Listener, o.Dialer), contacts: newContacts(o.Logger), needs: newNeeds(),
 		log: NewLogger(o.Logger.Named("transport")), started: make(chan struct{}),
-		rpcs: make(chan raft.RPC), stop: make(chan struct{}), probes: probes{next: map[raft.ServerID]*probe{}},
+		rpcs: make(chan raft.RPC), stop: make(chan struct{}), probes: probes{next: map[raft.ServerID]chan probe{}},
 	}
 	t.streams.responds = t.responds
 	t.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
@@ -186,6 +186,7 @@ func (t *Transport) SameNodeAt(addr raft.ServerAddress) bool {
 func (t *Transport) Close() error {
 	t.probes.mu.Lock() // Probe starts no goroutine after this
 	t.once.Do(func() { close(t.stop) })
+	t.probes.keepOnly(nil)
 	t.probes.mu.Unlock()
 	err := errors.Join(t.NetworkTransport.Close(), t.streams.Close())
 	t.CloseStreams() // the connections that were returned to the pool before
