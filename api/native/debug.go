@@ -3,6 +3,7 @@ package native
 import (
 	"cmp"
 	"net/http"
+	"strconv"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/service/admin"
@@ -26,21 +27,29 @@ func (h diagnosisHandlers) routes() []api.Route {
 
 func (h diagnosisHandlers) profile(r *api.Request) error {
 	name, nameErr := pathParam(r, "name")
-	seconds, _, secondsErr := r.Query.Number("seconds")
+	seconds, secondsErr := profileSeconds(r)
+	gc, _, gcErr := r.Query.Number("gc")
 	debug, _, debugErr := r.Query.Number("debug")
-	if err := cmp.Or(nameErr, secondsErr, debugErr, r.Query.Done()); err != nil {
+	if err := cmp.Or(nameErr, secondsErr, gcErr, debugErr, r.Query.Done()); err != nil {
 		return err
 	}
-	if debug > 1 {
-		return apierror.BadRequest("parameter debug must be 0 or 1: a dump with the arguments of functions could reveal secrets")
-	}
-	o := admin.ProfileOptions{Name: name, Seconds: seconds, Text: debug == 1}
+	o := admin.ProfileOptions{Name: name, Seconds: seconds, Debug: debug, GC: gc > 0}
 	return h.admin.Profile(r.Context(), r.Caller(), o, func(profile []byte) error {
-		if o.Text {
+		if o.Text() {
 			return r.Send(http.StatusOK, api.Text, profile)
 		}
 		return r.Send(http.StatusOK, api.Bytes, profile)
 	})
+}
+
+// profileSeconds accepts fractions, because a trace of a busy node grows fast.
+func profileSeconds(r *api.Request) (float64, error) {
+	text, _ := r.Query.Text("seconds")
+	seconds, err := strconv.ParseFloat(cmp.Or(text, "0"), 64)
+	if err != nil {
+		return 0, apierror.BadRequest("parameter seconds must be a number")
+	}
+	return seconds, nil
 }
 
 func (h diagnosisHandlers) options(r *api.Request) error {

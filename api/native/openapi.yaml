@@ -1422,7 +1422,7 @@ paths:
       operationId: getProfile
       tags: [maintenance]
       summary: Take a profile of this node
-      description: Clients such as curl can get `heap`, `allocs` and `goroutine` as text with `?debug=1`.
+      description: Clients such as curl can get `heap`, `allocs` and `goroutine` as text with `?debug=1`, and the stack of each goroutine with `?debug=2`.
       x-permission: "cluster: write"
       parameters:
         - name: name
@@ -1432,8 +1432,12 @@ paths:
           schema: {type: string, enum: [profile, trace, heap, allocs, goroutine]}
         - name: seconds
           in: query
-          description: The duration of `profile` (default 30) or `trace` (default 1). 0 means the default. Other kinds take only 0.
-          schema: {type: integer, minimum: 0, maximum: 60}
+          description: The duration of `profile` (default 30) or `trace` (default 1). 0 means the default. For other kinds, a number above 0 selects the change during that time.
+          schema: {type: number, minimum: 0, maximum: 60}
+        - name: gc
+          in: query
+          description: A number above 0 runs the garbage collector before `heap` or `allocs`.
+          schema: {type: integer, minimum: 0}
       responses:
         "200":
           description: The profile for `go tool pprof`, or the trace for `go tool trace`.

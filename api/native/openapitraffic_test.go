@@ -285,7 +285,7 @@ func (slowNode) CollectGarbage(context.Context) (mvcc.Maintained, error) {
 }
 
 func callMaintenance(c *checkedClient, n *clustertest.Node) {
-	c.do(200, "GET /debug/pprof/heap?seconds=0", "")
+	c.do(200, "GET /debug/pprof/heap?seconds=0&gc=1", "")
 	c.do(200, "GET /debug/config", "")
 	c.do(200, "GET /debug/log-level", "")
 	c.do(200, "PUT /debug/log-level", `{"level":"warn"}`)

@@ -2,9 +2,12 @@ package admin_test
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"net"
 	"net/http"
+	"regexp"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -13,6 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/google/pprof/profile"
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
@@ -95,9 +99,32 @@ func TestProfiles(t *testing.T) {
 	for _, name := range []string{"cmdline", "symbol", "block"} {
 		get(name).Want(404, "not_found")
 	}
-	for _, target := range []string{"goroutine?debug=2", "profile?seconds=61", "trace?seconds=-1", "profile?debug=1", "heap?seconds=1", "heap?gc=1"} {
+	for _, target := range []string{"profile?seconds=61", "heap?seconds=61", "trace?seconds=-1", "trace?seconds=NaN", "trace?seconds=x", "heap?seconds=1&debug=1", "heap?gc=x"} {
 		get(target).Want(400, "bad_request")
 	}
+
+	for _, target := range []string{"profile?seconds=0.01&debug=1", "heap?gc=1", "allocs?seconds=0.01&gc=1", "goroutine?debug=0&gc=1"} {
+		_, err := profile.ParseData(get(target).Want(200).Body)
+		require.NoError(t, err, target)
+	}
+	require.Contains(t, string(get("trace?seconds=0.01").Want(200).Body[:16]), "trace")
+
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	require.Contains(t, string(get("heap?gc=1&debug=2").Want(200).Body), "heap profile:")
+	runtime.ReadMemStats(&after)
+	require.Greater(t, after.NumForcedGC, before.NumForcedGC)
+
+	stacks := string(get("goroutine?debug=2").Want(200).Body)
+	require.Contains(t, stacks, "[running]:")
+	require.Contains(t, stacks, "(*Admin).Profile(...)\n")
+	require.NotRegexp(t, `[({ ]0x`, stacks, "an argument of a function")
+
+	delta := make(chan *apitest.Response)
+	go func() { delta <- get("goroutine?seconds=60") }()
+	waiting := regexp.MustCompile(`sleep\.For.*\n.*admin\.writeDelta`)
+	testkit.Until(t, "the first half of the delta", func() bool { return waiting.Match(get("goroutine?debug=1").Body) })
+	go waitForTheEnd(t.Context())
 
 	// A recording excludes another one, but no other profile. It ends when the node stops.
 	first := make(chan *apitest.Response)
@@ -107,4 +134,12 @@ func TestProfiles(t *testing.T) {
 	get("trace").Want(429, "overloaded")
 	s.Drain()
 	require.Equal(t, []byte{0x1f, 0x8b}, (<-first).Want(200).Body[:2], "gzip")
+
+	change, err := profile.ParseData((<-delta).Want(200).Body)
+	require.NoError(t, err)
+	require.Positive(t, change.DurationNanos)
+	require.Contains(t, change.String(), "waitForTheEnd")
+	require.NotContains(t, change.String(), "testing.(*M).Run", "a goroutine that has not changed")
 }
+
+func waitForTheEnd(ctx context.Context) { <-ctx.Done() }
