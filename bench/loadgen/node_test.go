@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
 	"github.com/neogan74/konsul/bench/loadgen"
@@ -268,4 +269,24 @@ func TestWatchAcrossAKill(t *testing.T) {
 	if !killed || w.Err() != nil || w.Disconnects == 0 || w.Events < 6*r.Succeeded || w.Events > 6*r.Requests || w.Interrupted {
 		t.Errorf("killed: %v, result %+v, watch %+v", killed, r, w)
 	}
+}
+
+func TestWorkersShareTheGoClient(t *testing.T) {
+	t.Parallel()
+	c, err := client.New(client.Config{Addresses: []string{node(t)}})
+	require.NoError(t, err)
+	target := &loadgen.HTTPTarget{Client: c, Prefix: "bench/"}
+	defer target.Close()
+	cfg := loadgen.Config{Target: target, Workload: loadgen.WorkloadGet, Clients: 8, Requests: 16, Keys: 1, ValueSize: 64}
+	r, err := loadgen.Run(testkit.Context(t), cfg)
+	require.NoError(t, err)
+	require.Equal(t, map[string]int64{"key_not_found": 16}, r.Errors)
+
+	for _, workload := range []loadgen.Workload{loadgen.WorkloadPut, loadgen.WorkloadGet} {
+		cfg.Workload = workload
+		require.EqualValues(t, 16, mustRun(t, cfg).Succeeded)
+	}
+	entry, err := c.Get(t.Context(), target.KeyName(0))
+	require.NoError(t, err)
+	require.Len(t, entry.Value, 64)
 }

@@ -20,6 +20,7 @@ type benchFlags struct {
 	workload    string
 	consistency string
 	json        bool
+	single      bool
 }
 
 func benchCommand() *cobra.Command {
@@ -27,12 +28,12 @@ func benchCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench",
 		Short: "Measure a cluster",
-		Long: "Put load on a cluster and measure throughput and latency. Each client has a connection\n" +
-			"of its own and sends its next request when it has the previous response; clients are spread\n" +
-			"over the addresses. The keys are bench/0000000000 and up; they stay afterwards\n" +
-			"(konsul kv delete bench/ --prefix).\n\n" +
-			"  put    one key per request\n" +
-			"  get    one key per request; all keys are written first\n" +
+		Long: "Put load on a cluster and measure throughput and latency. The clients are goroutines\n" +
+			"that share one Go client, as in an application: it uses one node, and sends concurrent calls\n" +
+			"together. Each client makes its next call when it has the previous result.\n" +
+			"The keys are bench/0000000000 and up; they stay afterwards (konsul kv delete bench/ --prefix).\n\n" +
+			"  put    one key per call\n" +
+			"  get    one key per call; all keys are written first\n" +
 			"  mixed  as many gets as puts\n" +
 			"  batch  --batch-size keys per request, all or none; requests and keys are counted\n" +
 			"  watch  --clients watchers of bench/, connected before the first write, and\n" +
@@ -41,7 +42,7 @@ func benchCommand() *cobra.Command {
 			"         watcher does not get each acknowledged write exactly once and in order.",
 		Example: "  konsul bench\n  konsul bench --workload get --clients 256 --duration 30s\n" +
 			"  konsul bench --workload batch --batch-size 500\n  konsul bench --workload watch --clients 100 --writers 2\n" +
-			"  konsul bench --workload mixed --http-addr 127.0.0.1:8501,127.0.0.1:8502,127.0.0.1:8503 --json",
+			"  konsul bench --single-requests --http-addr 127.0.0.1:8501,127.0.0.1:8502,127.0.0.1:8503 --json",
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.bench(cmd) },
 	}
@@ -58,6 +59,7 @@ func benchCommand() *cobra.Command {
 	flags.Uint64Var(&f.cfg.Keys, "keys", 10000, "number of different keys")
 	flags.StringVar(&f.consistency, "consistency", "linearizable", "for gets: linearizable or stale")
 	flags.Uint64Var(&f.cfg.Seed, "seed", 1, "seed for the sequence of keys")
+	flags.BoolVar(&f.single, "single-requests", false, "send each call as one HTTP request, with a connection for each client, spread over the addresses")
 	flags.BoolVar(&f.json, "json", false, "print JSON")
 	CompleteValues(cmd, "workload", loadgen.Workloads...)
 	CompleteValues(cmd, "consistency", "linearizable", "stale")
@@ -69,6 +71,7 @@ func (f *benchFlags) bench(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+	defer target.Close()
 	progress := newProgressLine(cmd.ErrOrStderr())
 	if f.cfg.Workload == loadgen.WorkloadGet || f.cfg.Workload == loadgen.WorkloadMixed {
 		err := target.Preload(cmd.Context(), &f.cfg, func(done uint64) {
@@ -83,7 +86,7 @@ func (f *benchFlags) bench(cmd *cobra.Command) error {
 	defer interruptible(cmd)()
 	ctx := cmd.Context()
 	f.cfg.Progress = func(p loadgen.Progress) { progress.bench(p) }
-	result, err := loadgen.Run(ctx, f.cfg)
+	result, err := f.measure(ctx, target)
 	progress.clear()
 	if err != nil {
 		var apiErr *client.Error
@@ -106,6 +109,17 @@ func (f *benchFlags) bench(cmd *cobra.Command) error {
 	return err
 }
 
+// measure runs the load. The Go client connects at its first call, so measure first checks that a
+// node is reachable. The load counts all other errors.
+func (f *benchFlags) measure(ctx context.Context, target *loadgen.HTTPTarget) (*loadgen.Result, error) {
+	if target.Client != nil {
+		if _, err := target.Client.Cluster().Status(ctx); client.IsUnreachable(err) {
+			return nil, err
+		}
+	}
+	return loadgen.Run(ctx, f.cfg)
+}
+
 // nothingSucceeded explains why no request succeeded. Without a leader a node makes requests wait,
 // so a short measurement may end before the first error.
 func (f *benchFlags) nothingSucceeded(cmd *cobra.Command, result *loadgen.Result) error {
@@ -119,7 +133,7 @@ func (f *benchFlags) nothingSucceeded(cmd *cobra.Command, result *loadgen.Result
 			}
 		}
 	}
-	if strings.HasPrefix(why, "no_leader") {
+	if strings.HasPrefix(why, "no_leader") || result.Errors["no_leader"] > 0 {
 		why += "; are more than half of the nodes running? See `konsul cluster status`"
 	}
 	return fmt.Errorf("no request succeeded: %s", why)
@@ -146,6 +160,14 @@ func (f *benchFlags) target(cmd *cobra.Command) (*loadgen.HTTPTarget, error) {
 		Prefix: "bench/", Stale: f.consistency == "stale"}
 	if cmd.Flags().Changed("timeout") {
 		target.Timeout = f.timeout
+	}
+	if !f.single {
+		// Other commands add idempotency keys, which applications do not have by default.
+		cfg.AutoIdempotency = false
+		target.Client, err = client.New(cfg)
+		if err != nil {
+			return nil, err
+		}
 	}
 	f.cfg.Target = target
 	for flag, of := range map[string]loadgen.Workload{"batch-size": loadgen.WorkloadBatch, "writers": loadgen.WorkloadWatch} {

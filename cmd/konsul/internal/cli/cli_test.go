@@ -465,7 +465,7 @@ func TestBench(t *testing.T) {
 		io.WriteString(w, `{"modify_index":1}`)
 	}))
 	defer server.Close()
-	o := run(t, "", "bench", "--workload", "mixed", "--clients", "4", "--requests", "400", "--warmup", "0s", "--keys", "50", "--json", "--http-addr", server.URL)
+	o := run(t, "", "bench", "--single-requests", "--workload", "mixed", "--clients", "4", "--requests", "400", "--warmup", "0s", "--keys", "50", "--json", "--http-addr", server.URL)
 	var r struct {
 		Requests int64            `json:"requests"`
 		OpsPerS  float64          `json:"ops_per_s"`
@@ -478,13 +478,13 @@ func TestBench(t *testing.T) {
 	if r.Requests != 400 || r.OpsPerS <= 0 || len(r.Errors) != 0 || r.Latency["p99.9"] == nil {
 		t.Errorf("result %+v", r)
 	}
-	o = run(t, "", "bench", "--duration", "2s", "--warmup", "0s", "--http-addr", server.URL)
+	o = run(t, "", "bench", "--single-requests", "--duration", "2s", "--warmup", "0s", "--http-addr", server.URL)
 	if o.code != 0 || !strings.HasPrefix(o.stdout, "put, 16 clients, 10000 keys, values of 256 bytes: ") || !strings.Contains(o.stdout, "LATENCY  p50") {
 		t.Errorf("%+v", o)
 	}
 	failing := newNode(t, map[string]string{})
-	o = run(t, "", "bench", "--requests", "20", "--warmup", "0s", "--http-addr", failing.URL)
-	if o.code != 1 || !strings.Contains(o.stdout, "key_not_found  20") || !strings.Contains(o.stderr, "no request succeeded") {
+	o = run(t, "", "bench", "--clients", "1", "--requests", "5", "--warmup", "0s", "--http-addr", failing.URL)
+	if o.code != 1 || !strings.Contains(o.stdout, "key_not_found  5") || !strings.Contains(o.stderr, "no request succeeded") {
 		t.Errorf("%+v", o)
 	}
 }
