@@ -20,6 +20,8 @@ import (
 	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
+const defaultKeys, defaultValueSize = 20_000, 256
+
 // config has the options of a run.
 type config struct {
 	binary, before, dir, jsonFile, markdownFile, plotFile string
@@ -65,8 +67,8 @@ func parse(args []string) (*config, error) {
 	f.DurationVar(&c.warmup, "warmup", 500*time.Millisecond, "duration of the load before each measurement")
 	f.IntVar(&c.repetitions, "repetitions", 5, "measurements of each kind; the medians are printed")
 	f.IntVar(&c.members, "members", members, "nodes of each cluster")
-	f.Uint64Var(&c.keys, "keys", 20_000, "number of different keys")
-	f.IntVar(&c.valueSize, "value-size", 256, "size of a value in bytes")
+	f.Uint64Var(&c.keys, "keys", defaultKeys, "number of different keys")
+	f.IntVar(&c.valueSize, "value-size", defaultValueSize, "size of a value in bytes")
 	if err := f.Parse(args); err != nil {
 		return nil, err
 	}
@@ -119,6 +121,8 @@ func Run(args []string, etcd EtcdClient) error {
 			return runLock(ctx, args[1:], etcd)
 		case "continuous":
 			return runContinuous(ctx, args[1:])
+		case "non-voters":
+			return runNonVoters(ctx, args[1:])
 		case "registry":
 			return runRegistry(ctx, args[1:])
 		}

@@ -41,6 +41,7 @@ var konsuls = map[string]struct {
 	withBackup:           {number: 9, single: true},
 	"konsul-http":        {number: 10, single: true},
 	"konsul-before-http": {number: 11, before: true, single: true},
+	withNonVoters:        {number: 14},
 }
 
 // startKonsul starts the nodes. secure: with HTTPS, tokens, and TLS between them. extra

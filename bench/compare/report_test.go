@@ -81,3 +81,16 @@ func TestThePlotIsToScale(t *testing.T) {
 	require.Contains(t, string(svg), `"M207 154L350 44"`)
 	require.Regexp(t, `y="49".*>1,999<.*\n.*y="35".*>2,000<`, string(svg), "the labels do not overlap")
 }
+
+func TestTheTableOfNonVotersHasTheFiguresOfEachRole(t *testing.T) {
+	plain := &konsul{addresses: []string{"a", "b", "c"}, leader: "a"}
+	larger := &konsul{addresses: []string{"a", "b", "c", "d"}, leader: "c"}
+	rows := nonVoterRows(&config{clients: []int{64}}, plain, larger)
+	for _, r := range rows {
+		r.results = []measurement{{OpsPerSec: 9, Members: []member{{CPU: 1}, {CPU: 2, Memory: memory{Resident: 7e6}}, {CPU: 3}, {CPU: 4}}}}
+	}
+	var b strings.Builder
+	nonVoterTable(&b, rows)
+	require.Contains(t, b.String(), "| put | 64 | 0 | leader | 9 | 1.0 | 0 |  |  |")
+	require.Contains(t, b.String(), "| get-stale | 64 | 1 | non-voter | 9 | 3.0 | 0 | 2.0 | 7 |")
+}
