@@ -137,6 +137,7 @@ func (e *etcd) authenticate(ctx context.Context) error {
 
 func (e *etcd) name() string    { return "etcd" + e.suffix() }
 func (e *etcd) version() string { return e.about }
+func (e *etcd) load() string    { return sharedClient }
 
 func (e *etcd) connect(addresses []string, stale bool) (Target, error) {
 	o := EtcdOptions{Addresses: addresses, Prefix: keyPrefix, Stale: stale, TLS: e.tls}

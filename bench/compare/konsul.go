@@ -24,6 +24,8 @@ type konsul struct {
 	kind      string // a key of konsuls
 	// management is the token for profiles.
 	management string
+	// unbatched is set for an old build without POST /bulk.
+	unbatched bool
 }
 
 // konsuls are the kinds of Konsul clusters.
@@ -81,6 +83,10 @@ func startKonsul(ctx context.Context, cfg *config, dir, kind string, secure bool
 	if err != nil {
 		k.stop()
 		return nil, fmt.Errorf("starting %s: %w", k.name(), err)
+	}
+	if konsuls[kind].before {
+		err := k.request(ctx, http.MethodPost, k.leader+"/bulk", struct{}{}, nil)
+		k.unbatched = err != nil && strings.Contains(err.Error(), "404 Not Found")
 	}
 	return k, nil
 }
@@ -150,9 +156,20 @@ func (k *konsul) version() string { return k.about }
 func (k *konsul) connect(addresses []string, stale bool) (_ Target, err error) {
 	t := &loadgen.HTTPTarget{Addresses: addresses, Prefix: keyPrefix, Stale: stale, Consul: k.kind == "konsul-v1", TLS: k.tls, Token: k.token}
 	if !konsuls[k.kind].single {
-		t.Client, err = client.New(client.Config{Addresses: addresses, TLS: k.tls, Token: k.token})
+		t.Client, err = client.New(client.Config{Addresses: addresses, TLS: k.tls, Token: k.token, DisableBatching: k.unbatched})
 	}
 	return t, err
+}
+
+// load describes how the operations are sent.
+func (k *konsul) load() string {
+	switch {
+	case konsuls[k.kind].single:
+		return "single HTTP requests, one connection for each caller"
+	case k.unbatched:
+		return sharedClient + ", without batching"
+	}
+	return sharedClient
 }
 
 func (k *konsul) members(turn int) []string { return turned(k.addresses, k.leader, turn) }

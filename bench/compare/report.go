@@ -142,11 +142,7 @@ func report(cfg *config, systems []system, all []measurement) error {
 // describe prints the conditions of the run.
 func describe(w io.Writer, cfg *config, systems []system) {
 	for _, s := range systems {
-		load := "all callers share one official Go client"
-		if k, ok := s.(*konsul); ok && konsuls[k.kind].single {
-			load = "single HTTP requests, one connection for each caller"
-		}
-		fmt.Fprintf(w, "- `%s`: %s; %s\n", s.name(), s.version(), load)
+		fmt.Fprintf(w, "- `%s`: %s; %s\n", s.name(), s.version(), s.load())
 	}
 	fmt.Fprintf(w, "\n%d members each, %d processors for the servers and the load, %d keys with values of %d bytes, %d x %s.\n",
 		cfg.size(), runtime.NumCPU(), cfg.keys, cfg.valueSize, cfg.repetitions, cfg.duration)

@@ -26,6 +26,7 @@ type Target interface {
 type system interface {
 	name() string
 	version() string
+	load() string
 	// members returns the addresses. The first is the member that is turn places after the leader.
 	members(turn int) []string
 	// connect returns a new client of these members.
@@ -37,6 +38,9 @@ type system interface {
 
 // members is the size of a cluster, unless the flag -members sets another.
 const members = 3
+
+// sharedClient describes the default load in the report.
+const sharedClient = "all callers share one official Go client"
 
 // keyPrefix precedes all keys of the load.
 const keyPrefix = "bench/"
