@@ -121,7 +121,7 @@ var mutations = []mutation{
 	{
 		name: "an old view fills the cache", file: "internal/persistence/mvcc/cache.go",
 		old: " && index >= *c.lastWrite(key)", new: "",
-		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestCachedReadsEqualStoredOnes",
+		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestAnOldViewDoesNotFillTheCache",
 		message: `the cache differs from the engine`,
 	},
 	{
