@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
@@ -24,10 +25,12 @@ import (
 	"github.com/neogan74/konsul/api/service/admin"
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/cluster/clustertest"
+	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/apicall"
 	"github.com/neogan74/konsul/internal/hostapi"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/raftstore"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m) }
@@ -278,4 +281,16 @@ func TestTheConsoleOfAServerWithTLS(t *testing.T) {
 	require.NoError(t, err)
 	assert.False(t, cookie.Secure)
 	agent.Get("/ui/keys", "Cookie", cookie.Name+"="+cookie.Value).Want(200)
+}
+
+func TestBulkWritesLeaveAServerThatRefusesThemAll(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l := apitest.NewLocal(t)
+		full := &apitest.Node{Node: l, ApplyFunc: func(context.Context, proto.Message, string) (*command.Result, error) {
+			return nil, raftstore.ErrDiskFull
+		}}
+		agent := agentOf(t, startServer(t, service.Config{}, full, nil), startServer(t, service.Config{}, l, nil))
+		agent.Post("/bulk", `{"ops":[{"op":"set","key":"a","value":""},{"op":"add","key":"n","delta":1}]}`).Want(200)
+		assert.Equal(t, "1", string(agent.Get("/kv/n?raw=true").Want(200).Body))
+	})
 }

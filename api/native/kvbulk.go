@@ -85,6 +85,9 @@ func (h kvHandlers) getEach(r *api.Request, o service.ReadOptions, ops []wire.Bu
 	defer reader.Close()
 	var operation api.Operation
 	for i := range ops {
+		if r.Context().Err() != nil { // a large value costs a read, but adds little to send
+			return apierror.ErrClientGone
+		}
 		key, invalid := decodeGet(&ops[i])
 		refused := r.BeginOperation(&operation, bulkEndpoints["get"], "")
 		var entry *record.KV
@@ -137,6 +140,9 @@ func (h kvHandlers) writeEach(r *api.Request, ops []wire.BulkOp) error {
 		w := &all[i]
 		w.outcome = r.EndOperation(&w.operation, w.Op.GetKey(), w.Err)
 	}
+	if err := nodeFailure(all); err != nil {
+		return err
+	}
 	for i := range all {
 		w := &all[i]
 		err := pushResult(r, i, w.Caller, w.outcome, func() error {
@@ -148,6 +154,19 @@ func (h kvHandlers) writeEach(r *api.Request, ops []wire.BulkOp) error {
 		}
 	}
 	return nil
+}
+
+// nodeFailure returns the error of the writes if all have the same one with the status 503 or 504.
+// A host agent or a load balancer sees only the status of the request, and would otherwise stay
+// with a node that cannot write.
+func nodeFailure(all []bulkWrite) error {
+	for i := range all {
+		outcome := all[i].outcome
+		if outcome.Status < http.StatusServiceUnavailable || outcome.Code != all[0].outcome.Code {
+			return nil
+		}
+	}
+	return all[0].Err
 }
 
 // pushResult appends element i of the results. It calls body only if the operation has succeeded.

@@ -105,13 +105,19 @@ func (w *Write) mayShare() bool {
 	return unconditional && len(w.Op.Value) <= wire.MaxBulkValue && !request.OmitsNames(w.Caller)
 }
 
-func (w *Write) proposeAlone(ctx context.Context) {
-	defer func() { // as in a handler, a panic must fail only its own request
+// propose returns a panic as an error. Otherwise it would end the process, or end the request while
+// other writes still use it and have no line in the audit log.
+func propose(ctx context.Context, c *request.Caller, txn *Txn) (res *TxnResult, err error) {
+	defer func() {
 		if p := recover(); p != nil {
-			w.Err = fmt.Errorf("write panicked: %v\n%s", p, debug.Stack())
+			err = fmt.Errorf("write panicked: %v\n%s", p, debug.Stack())
 		}
 	}()
-	res, err := request.Propose(ctx, w.Caller, command.Type_TYPE_TXN, &w.alone)
+	return request.Propose(ctx, c, command.Type_TYPE_TXN, txn)
+}
+
+func (w *Write) proposeAlone(ctx context.Context) {
+	res, err := propose(ctx, w.Caller, &w.alone)
 	w.Err = err
 	if err == nil {
 		w.Result = res.Results[0]
@@ -128,7 +134,7 @@ func proposeTogether(ctx context.Context, c *request.Caller, writes []*Write) (d
 	for i, w := range writes {
 		txn.Then[i] = w.Op
 	}
-	res, err := request.Propose(ctx, c, command.Type_TYPE_TXN, txn)
+	res, err := propose(ctx, c, txn)
 	if err != nil && mayConcernOneWrite(ctx, err) {
 		return false
 	}
@@ -146,6 +152,10 @@ func proposeTogether(ctx context.Context, c *request.Caller, writes []*Write) (d
 // example, a full disk still allows deletes, and a key with too much history is overloaded.
 func mayConcernOneWrite(ctx context.Context, err error) bool {
 	if errors.Is(err, raftstore.ErrOutcomeUnknown) {
+		return false
+	}
+	// A second wait in the queue would outlast the client's timeout, and make the outcome unknown.
+	if errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
 		return false
 	}
 	switch apierror.Of(ctx, err).Code {

@@ -3,7 +3,9 @@ package kv_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -87,6 +89,7 @@ func TestEachBulkOperationNeedsItsPermission(t *testing.T) {
 
 func TestARefusedEntryIsSplitOnlyIfItHadNoEffect(t *testing.T) {
 	t.Parallel()
+	errPanic := errors.New("panic")
 	for _, c := range []struct {
 		err       error
 		proposals int32
@@ -94,6 +97,8 @@ func TestARefusedEntryIsSplitOnlyIfItHadNoEffect(t *testing.T) {
 	}{
 		{raftstore.ErrDiskFull, 3, []int{503, 200}},
 		{raftstore.ErrOverloaded, 3, []int{429, 200}},
+		{errors.Join(raftstore.ErrOverloaded, context.DeadlineExceeded), 1, []int{429, 429}},
+		{errPanic, 1, []int{500, 500}},
 		{raftstore.ErrNoLeader, 1, []int{503, 503}},
 		{raftstore.Unknown(raftstore.ErrDiskFull), 1, []int{504, 504}},
 	} {
@@ -101,13 +106,17 @@ func TestARefusedEntryIsSplitOnlyIfItHadNoEffect(t *testing.T) {
 		var proposals atomic.Int32
 		node := &apitest.Node{Node: local, ApplyFunc: func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
 			proposals.Add(1)
+			if errors.Is(c.err, errPanic) {
+				panic(c.err)
+			}
 			if m.(*command.Txn).Then[0].Kind == command.Op_SET {
 				return nil, c.err
 			}
 			return local.Apply(ctx, command.Type_TYPE_TXN, m, key)
 		}}
 		s := apitest.Start(t, apitest.Config{}, node, apitest.SomeCluster())
-		wantStatuses(t, s.Post("/bulk", bulkOf(setOp("a"), `{"op":"delete","key":"b"}`)), c.statuses...)
+		invalid := setOp("") // keeps the request from failing as a whole
+		wantStatuses(t, s.Post("/bulk", bulkOf(setOp("a"), `{"op":"delete","key":"b"}`, invalid)), append(c.statuses, 400)...)
 		require.Equal(t, c.proposals, proposals.Load(), c.err)
 	}
 }
@@ -133,7 +142,22 @@ func TestBulkOperationsCountAsRequestsInProgress(t *testing.T) {
 		go func() { response <- s.Post("/bulk", bulkOf(setOp("a"), setOp("b"), setOp("c"))) }()
 		synctest.Wait()
 		s.Get("/kv/a").Want(429)
-		wantStatuses(t, <-response, 504, 504, 504)
+		(<-response).Want(504, "outcome_unknown")
 		s.Get("/kv/a").Want(404)
 	})
+}
+
+func TestBulkGetsEndWhenTheClientLeaves(t *testing.T) {
+	t.Parallel()
+	local := apitest.NewLocal(t)
+	ctx, leave := context.WithCancel(t.Context())
+	node := &apitest.Node{Node: local, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+		defer leave()
+		return local.View(ctx, o)
+	}}
+	request := httptest.NewRequestWithContext(ctx, "POST", "http://localhost/bulk", strings.NewReader(bulkOf(getOp("a"))))
+	request.Header.Set("Content-Type", "application/json")
+	response := httptest.NewRecorder()
+	apitest.New(apitest.Config{}, node, apitest.SomeCluster()).ServeHTTP(response, request)
+	require.Contains(t, response.Body.String(), "client_gone")
 }
