@@ -285,3 +285,43 @@ func TestDisableBatching(t *testing.T) {
 		b.wantRequests(0, 2)
 	})
 }
+
+func TestGetsGoAloneWhileValuesAreLarge(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := newBatching(t, client.Config{}, service.Config{})
+		large := strings.Repeat("x", 9<<10)
+		b.member.Put("/kv/large", large).Want(200)
+		b.member.Put("/kv/small", "1").Want(200)
+		getLarge := b.gets("large", large, nil)
+		for _, other := range []func(){b.gets("small", "1", nil), b.gets("none", "", client.ErrNotFound)} {
+			getLarge()
+			b.together(getLarge, getLarge)
+			b.wantRequests(0, 2)
+			other()
+			b.together(other, other)
+			b.wantRequests(1, 0)
+		}
+	})
+}
+
+func TestWaitingCallsLeaveAStoppingNode(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		member := apitest.StartMember(t, service.Config{})
+		var requests atomic.Int32
+		stopping := bubble.NewServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			requests.Add(1)
+			time.Sleep(time.Millisecond)
+			w.Header().Set("Connection", "close")
+			member.ServeHTTP(w, r)
+		}))
+		next := bubble.NewServer(t, member)
+		c := newClient(t, client.Config{Addresses: []string{stopping.URL, next.URL}, RetryTimeout: -1})
+		var running sync.WaitGroup
+		for range 6 {
+			running.Go(func() { assert.NoError(t, apitest.ErrorOf(c.Add(t.Context(), "n", 1))) })
+		}
+		running.Wait()
+		require.EqualValues(t, 2, requests.Load())
+		require.Equal(t, "6", string(member.Get("/kv/n?raw=true").Body))
+	})
+}

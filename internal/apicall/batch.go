@@ -5,7 +5,10 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // A request costs much more than the operation in it, so concurrent calls share requests. A call
@@ -28,6 +31,8 @@ const (
 type batcher struct {
 	mu     sync.Mutex // also guards the queues and their batches
 	queues map[queueKey]*queue
+	// largeValues is set while the latest get has found a value that is too large for a batch.
+	largeValues atomic.Bool
 }
 
 // queueKey has everything in which the calls of one request must agree.
@@ -50,6 +55,8 @@ type batch struct {
 	queue  *queue
 	calls  []*batchedCall
 	bytes  int
+	// atCurrent is set if the batch began at the address at which the client's calls began.
+	atCurrent bool
 	// waiting counts the calls that have not returned.
 	waiting int
 	// end cancels the request and frees its slot; nil until the batch is sent.
@@ -59,6 +66,8 @@ type batch struct {
 	done   chan struct{}
 	header http.Header
 	failed *Error // of the request as a whole
+	// moved means that nothing was sent, because the client has left the node meanwhile.
+	moved bool
 }
 
 type batchedCall struct {
@@ -67,8 +76,28 @@ type batchedCall struct {
 	result bulkResult
 }
 
-// attemptBatched is attempt for a call that may share its request.
+// attemptBatched is attempt for a call that may share its request. A batch reads a large value only
+// to refuse it, so after a large value gets go alone until one finds a small value or none.
 func (c *Caller) attemptBatched(ctx context.Context, address *endpoint, req *Request) (*Response, *Error) {
+	if !req.Read {
+		return c.attemptInQueue(ctx, address, req)
+	}
+	attempt := c.attemptInQueue
+	if c.batcher.largeValues.Load() {
+		attempt = c.attempt
+	}
+	resp, failed := attempt(ctx, address, req)
+	switch {
+	case failed == nil:
+		c.batcher.largeValues.Store(len(resp.Body) > wire.MaxBulkValue)
+	case failed.Status == http.StatusNotFound:
+		c.batcher.largeValues.Store(false)
+	}
+	return resp, failed
+}
+
+// attemptInQueue sends a call at once if its queue has a free slot, and otherwise in a batch.
+func (c *Caller) attemptInQueue(ctx context.Context, address *endpoint, req *Request) (*Response, *Error) {
 	key := queueKey{address: address, token: c.token, read: req.Read, repeatable: req.repeatable()}
 	if req.Read {
 		key.consistency = req.Query.Encode()
@@ -85,6 +114,9 @@ func (c *Caller) attemptBatched(ctx context.Context, address *endpoint, req *Req
 	case <-ctx.Done():
 		sent := c.batcher.leave(joined, call)
 		return nil, transportError(address, req, sent, ctx.Err())
+	}
+	if joined.moved {
+		return c.attemptInQueue(ctx, c.current.Load(), req)
 	}
 	if joined.needsOwnRequest(call) {
 		return c.attempt(ctx, address, req)
@@ -106,6 +138,7 @@ func (b *batcher) enter(c *Caller, key queueKey, call *batchedCall) (joined *bat
 	}
 	if q.next == nil {
 		q.next = &batch{caller: c, queue: q, done: make(chan struct{})}
+		q.next.atCurrent = c.current.Load() == key.address
 	}
 	joined = q.next
 	joined.calls = append(joined.calls, call)
@@ -181,6 +214,11 @@ func (b *batcher) sendNext(q *queue) {
 	}
 	go func() {
 		defer close(next.done)
-		next.failed = next.send(ctx)
+		// A stopping node closes its port when its clients have left. A write that arrives at that
+		// moment has an unknown outcome.
+		next.moved = next.atCurrent && next.caller.current.Load() != q.key.address
+		if !next.moved {
+			next.failed = next.send(ctx)
+		}
 	}()
 }
