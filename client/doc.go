@@ -27,12 +27,13 @@
 // # Batching
 //
 // Goroutines that share a client also share requests, which makes them several times faster. A call
-// of Get, Put, Delete or Add goes at once unless two requests of its kind are in flight. Otherwise it
-// waits until one of them ends, for 50 ms at most, and goes together with the other waiting calls.
-// Blocking reads, reads of the past, locks and values above 8 KiB always have their own request.
+// of Get, Put, Delete or Add goes at once unless two requests of its kind are in flight. Otherwise
+// it waits until one of them ends, for 50 ms at most, and goes together with the other waiting
+// calls. Blocking reads, reads of the past, locks and values above 8 KiB always have their own
+// request.
 //
-// Each call keeps its own result, error, retries, idempotency key and cancellation, and a read still
-// sees every write that was acknowledged before it. Two things differ:
+// Each call keeps its own result, error, retries, idempotency key and cancellation, and a read
+// still sees every write that was acknowledged before it. Two things differ:
 //
 //   - Concurrent writes of different keys may get the same ModifyIndex. A watch then yields them as
 //     one change. Two writes of the same key never share an index.
