@@ -156,6 +156,21 @@ func TestUnknownStaysUnknown(t *testing.T) {
 	}
 }
 
+// net/http itself repeats a write with an idempotency key if a reused connection breaks.
+func TestUnknownStaysUnknownOnAReusedConnection(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		d := newDouble(t, script(says(200, putOK), hangUp, failure(503, "no_leader")))
+		c := newClient(t, client.Config{Addresses: []string{d.URL}, RetryTimeout: 300 * time.Millisecond})
+		if _, err := c.Put(testkit.Context(t), "k", nil); err != nil {
+			t.Fatal(err)
+		}
+		_, err := c.Put(testkit.Context(t), "k", nil, client.IdempotencyKey("once"))
+		if !client.IsUnknownOutcome(err) || client.IsNotApplied(err) {
+			t.Errorf("a refusal hides the unknown outcome: %v", err)
+		}
+	})
+}
+
 // A host agent must not pass on the refusal of a later attempt.
 func TestAForwardedUnknownStaysUnknown(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

@@ -221,6 +221,10 @@ func (c *Caller) roundTrip(httpReq *http.Request, address *endpoint, req *Reques
 	watch := &sentWatch{keyed: req.IdempotencyKey != ""}
 	httpReq = httpReq.WithContext(httptrace.WithClientTrace(ctx, watch.trace()))
 	resp, err := c.httpFor(address).Do(httpReq)
+	if err == nil && !req.Read && watch.repeated.Load() && !hasResult(resp.StatusCode) {
+		resp.Body.Close() // this refusal says nothing about the first connection
+		err = fmt.Errorf("the connection broke, and the repeated request got %s", resp.Status)
+	}
 	if err == nil {
 		return resp, nil
 	}
@@ -340,11 +344,16 @@ type sentWatch struct {
 	mu    sync.Mutex
 	keyed bool
 	sent  bool
+	// repeated is set if the request may have gone out on an earlier connection.
+	repeated atomic.Bool
 }
 
 func (s *sentWatch) trace() *httptrace.ClientTrace {
 	return &httptrace.ClientTrace{
-		GetConn: func(string) { s.set(s.keyed && s.maybeSent()) },
+		GetConn: func(string) {
+			s.repeated.Store(s.keyed && s.maybeSent())
+			s.set(s.repeated.Load())
+		},
 		GotConn: func(httptrace.GotConnInfo) { s.set(true) },
 	}
 }
