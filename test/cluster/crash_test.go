@@ -20,7 +20,7 @@ func TestACrashAtAnyPointOfTakingASnapshot(t *testing.T) {
 		Env: settings("KONSUL_RAFT_SNAPSHOT_THRESHOLD", "50", "KONSUL_RAFT_TRAILING_LOGS", "10", "KONSUL_RAFT_SNAPSHOT_INTERVAL", "200ms")})
 	for _, point := range []string{"snapshot.before-persist", "snapshot.after-stream", "snapshot.after-durable", "snapshot.after-close", "durable.after-sync"} {
 		t.Run(point, func(t *testing.T) {
-			load := c.StartWriters("crash/"+point, 6, 100)
+			load := c.StartBatchingWriters("crash/"+point, 6, 100)
 			victim := c.Other()
 			victim.Kill9()
 			crashAt(t, victim, point)

@@ -19,7 +19,7 @@ func TestLeaderKilledFiveTimesUnderLoad(t *testing.T) {
 	testkit.Perf(t)
 	harness.Parallel(t)
 	c := three(t)
-	load := c.StartWriters("kill", 16, 256)
+	load := c.StartBatchingWriters("kill", 16, 256)
 	for round := range 5 {
 		load.Run(t, testkit.Size(1500*time.Millisecond, 4*time.Second))
 		leader := c.Leader()
@@ -42,7 +42,7 @@ func TestLeaderKilledFiveTimesUnderLoad(t *testing.T) {
 func TestAllKilledAtOnceUnderLoad(t *testing.T) {
 	harness.Parallel(t)
 	c := three(t)
-	load := c.StartWriters("all", 16, 256)
+	load := c.StartBatchingWriters("all", 16, 256)
 	for range testkit.Size(1, 6) {
 		load.Run(t, 2*time.Second)
 		killAll(t, c)

@@ -56,7 +56,7 @@ func TestOutOfInodesOnOneNode(t *testing.T) {
 		return filepath.Join(t.TempDir(), "data")
 	}})
 	victim := c.Nodes[0]
-	load := c.StartWriters("inodes", 8, 1024)
+	load := c.StartBatchingWriters("inodes", 8, 1024)
 	load.Run(t, time.Second)
 	dir := filepath.Join(small.mount, "files")
 	must(t, os.Mkdir(dir, 0o700))
@@ -150,7 +150,7 @@ func makeLeader(t *testing.T, c *harness.Cluster, n *harness.Node) {
 func full(t *testing.T, c *harness.Cluster, small *disk, name string) {
 	t.Helper()
 	victim, pid := c.Nodes[0], c.Nodes[0].PID()
-	load := c.StartWriters("full/"+name, 8, 1024)
+	load := c.StartBatchingWriters("full/"+name, 8, 1024)
 	load.Run(t, time.Second)
 	filled := time.Now()
 	// On a busy machine the node may notice a fast fill too late and end with SIGBUS

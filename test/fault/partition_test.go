@@ -60,7 +60,7 @@ func TestWritesGoOnBesideAnIsolatedLeader(t *testing.T) {
 	harness.Parallel(t)
 	w := harness.NewNetwork(t, 3)
 	c := harness.Start(t, w.Options())
-	load := c.StartWriters("isolated", 12, 128)
+	load := c.StartBatchingWriters("isolated", 12, 128)
 	for round := range harness.Size(1, 2, 8) {
 		load.Run(t, time.Second)
 		l, _, _ := roles(c)

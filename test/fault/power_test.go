@@ -90,7 +90,7 @@ func (p *powered) rounds(n int, which func(round int) []int) {
 	p.t.Helper()
 	var ledgers []*harness.Ledger
 	for round := range n {
-		load := p.StartWriters(fmt.Sprintf("power/%02d", round), 16, 256)
+		load := p.StartBatchingWriters(fmt.Sprintf("power/%02d", round), 16, 256)
 		harness.Hold(p.t.Context(), time.Duration(500+rand.IntN(1500))*time.Millisecond)
 		load.Run(p.t, 0)
 		nodes := which(round)
@@ -159,7 +159,7 @@ func TestPowerCutOnASingleNodeCluster(t *testing.T) {
 func TestPowerCutBeforeTheFirstSnapshot(t *testing.T) {
 	harness.Parallel(t)
 	p := newPowered(t, 3, "xfs", harness.Options{})
-	load := p.StartWriters("early", 4, 256)
+	load := p.StartBatchingWriters("early", 4, 256)
 	load.Run(t, 500*time.Millisecond)
 	for _, d := range p.disks { // as the kernel does every half minute
 		must(t, d.flush())

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -187,6 +188,9 @@ func OutcomeOf(err error) Outcome {
 		if e.Status == 504 || !Documented(e) {
 			return Unknown
 		}
+		return NotDone
+	}
+	if client.IsNotApplied(err) {
 		return NotDone
 	}
 	if op := (*net.OpError)(nil); (errors.As(err, &op) && op.Op == "dial") || errors.Is(err, syscall.ECONNREFUSED) {

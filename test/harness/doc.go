@@ -1,7 +1,7 @@
 // Package harness runs real Konsul processes for the black-box suites.
 //
-// It uses the program only through its command line, its environment and its HTTP interface and
-// imports none of its code. So the suites test what a user of the binary gets. Every process
-// has a parent-death signal and is ended by t.Cleanup: a test run that is killed leaves no
+// It uses the program only through its command line, its environment and its HTTP interface, and
+// imports only its public Go client. So the suites test what a user of the binary gets. Every
+// process has a parent-death signal and is ended by t.Cleanup: a test run that is killed leaves no
 // processes.
 package harness

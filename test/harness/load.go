@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -53,6 +54,11 @@ type Load struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 	burst  atomic.Int64 // writes left that a Light run sends without a pause
+
+	// goClients is nil if each write is a single request.
+	goClients map[*Node]*client.Client
+	// sharedWrites counts the acknowledged writes that have the index of another one.
+	sharedWrites atomic.Int64
 }
 
 const (
@@ -67,8 +73,12 @@ const (
 // StartWriters starts n writers that write to all nodes in turn until Stop. Values are size
 // bytes of text. In a Light run the writers are slow outside of Run.
 func (c *Cluster) StartWriters(prefix string, n, size int) *Load {
+	return c.startWriters(prefix, n, size, nil)
+}
+
+func (c *Cluster) startWriters(prefix string, n, size int, goClients map[*Node]*client.Client) *Load {
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &Load{nodes: slices.Clone(c.Nodes), cancel: cancel, Ledger: NewLedger(prefix)}
+	l := &Load{nodes: slices.Clone(c.Nodes), cancel: cancel, Ledger: NewLedger(prefix), goClients: goClients}
 	for w := range n {
 		l.wg.Go(func() { l.writer(ctx, w, n, size) })
 	}
@@ -88,6 +98,7 @@ func (l *Load) Stop() {
 func (l *Load) Run(t testing.TB, d time.Duration) {
 	t.Helper()
 	want := l.Acked() + burstWrites
+	sharedBefore := l.sharedWrites.Load()
 	if !Light() {
 		Hold(t.Context(), d)
 	}
@@ -95,13 +106,23 @@ func (l *Load) Run(t testing.TB, d time.Duration) {
 		l.burst.Store(burstWrites / 2)
 		return l.Acked() >= want
 	})
+	testkit.Until(t, "writes that share a log entry", func() bool {
+		l.burst.Store(burstWrites / 2)
+		return l.goClients == nil || l.sharedWrites.Load() > sharedBefore
+	})
 }
 
 func (l *Load) writer(ctx context.Context, w, writers, size int) {
 	for i := 0; ctx.Err() == nil; i++ {
 		node := l.nodes[(w+i)%len(l.nodes)]
 		key := fmt.Sprintf("%s/%02d/%07d", l.Prefix, w, i)
-		switch err := l.write(node, key, Text(size)); {
+		var err error
+		if l.goClients != nil && rand.IntN(groupSize) == 0 {
+			err = l.writeGroup(node, key, size)
+		} else {
+			err = l.write(node, key, Text(size))
+		}
+		switch {
 		case Light() && l.burst.Add(-1) < 0:
 			Hold(ctx, time.Duration(writers)*lightInterval)
 		case err != nil:
@@ -112,19 +133,30 @@ func (l *Load) writer(ctx context.Context, w, writers, size int) {
 
 // write sends one write and records its result.
 func (l *Load) write(node *Node, key, value string) error {
+	put := func(ctx context.Context, key string, value []byte) (uint64, error) {
+		w, err := node.Put(ctx, key, value, "")
+		return w.ModifyIndex, err
+	}
+	return l.writeWith(put, node, key, value)
+}
+
+// putFunc writes a key, and returns its modify index.
+type putFunc func(ctx context.Context, key string, value []byte) (uint64, error)
+
+func (l *Load) writeWith(put putFunc, node *Node, key, value string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), Size(testkit.Timeout, requestTimeout, requestTimeout))
 	defer cancel()
 	start := time.Now()
-	w, err := node.Put(ctx, key, []byte(value), "")
+	index, err := put(ctx, key, []byte(value))
 	end := time.Now()
-	if err == nil && w.ModifyIndex == 0 {
+	if err == nil && index == 0 {
 		err = errors.New("acknowledged without an index")
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch OutcomeOf(err) {
 	case Done:
-		l.acked[key] = Ack{value, w.ModifyIndex, start, end}
+		l.acked[key] = Ack{value, index, start, end}
 		return nil
 	case NotDone:
 		l.refused[key] = true

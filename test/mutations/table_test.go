@@ -107,6 +107,21 @@ var mutations = []mutation{
 		faults: "crash", message: `the result differs from the model, which has CAS_CONFLICT`,
 	},
 	{
+		name: "two writes of a key in one entry", file: "api/service/kv/bulk.go",
+		old: " && !sharedKeys[string(w.Op.Key)]", new: "",
+		faults: "transfer", message: `two writes of \S+ share index \d+`,
+	},
+	{
+		name: "a repeated shared entry", file: "api/service/kv/bulk.go",
+		old: "raftstore.ErrOutcomeUnknown) {\n\t\treturn false", new: "raftstore.ErrOutcomeUnknown) {\n\t\treturn true",
+		faults: "isolate,one-way", message: `a write (is applied more often|that was refused is applied).*`,
+	},
+	{
+		name: "a cancelled call as not applied", file: "internal/apicall/batch.go",
+		old: "req, sent, ctx.Err())", new: "req, sent && req.Read, ctx.Err())",
+		faults: "slow-link", message: `a write that was refused is applied.*`,
+	},
+	{
 		name: "a repeated forward", file: "raftstore/apply.go",
 		old: `Unknown(fmt.Errorf("asking %s: %w", addr, err))`, new: `fmt.Errorf("%w: asking %s: %w", ErrNoLeader, addr, err)`,
 		pkg: "test/cluster", tag: "cluster", test: "TestLeaderKilledFiveTimesUnderLoad",

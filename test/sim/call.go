@@ -13,7 +13,15 @@ import (
 	"strconv"
 	"time"
 
+	konsul "github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
+)
+
+const (
+	// patience is longer than a node works on a read or a write.
+	patience = 12 * time.Second
+	// goClient is the node of a call of the Go client, which may try several.
+	goClient = "Go client"
 )
 
 // request is an HTTP request before it is sent.
@@ -22,7 +30,7 @@ type request struct {
 	body           []byte
 	idempotencyKey string
 	secret         string // of the token; "" = ManagementSecret
-	// timeout is how long the client waits; 0 = longer than a node works on a read or a write.
+	// timeout is how long the client waits; 0 = patience.
 	timeout time.Duration
 }
 
@@ -69,11 +77,21 @@ func dialer(w World) func(context.Context, string, string) (net.Conn, error) {
 
 // refused reports whether the client may conclude that the request had no effect.
 func (c *call) refused() bool {
+	if c.node == goClient {
+		return c.err != nil && !konsul.IsUnknownOutcome(c.err)
+	}
 	// A repeated transaction gets this error if it was applied, but the history no longer has the
 	// values that it returned.
 	wasApplied := c.request.idempotencyKey != "" && c.failure.Code == "compacted"
 	isClientError := c.status >= 400 && c.status < 500 && !wasApplied
 	return isClientError || c.status == http.StatusServiceUnavailable || errors.Is(c.err, errNotSent)
+}
+
+// mayHideAttempts reports whether the Go client may have repeated a write that was applied. A
+// restore can drop the first result, so the write may then be applied again, or fail its condition.
+func (c *call) mayHideAttempts() bool {
+	mayHaveResult := !c.refused() || c.status == http.StatusConflict
+	return c.node == goClient && c.request.idempotencyKey != "" && mayHaveResult
 }
 
 // result is the response in one line.
@@ -102,7 +120,7 @@ func (c *call) String() string {
 
 // send sends a request to a node and reads the response.
 func (r *run) send(m *member, req request) *call {
-	ctx, cancel := context.WithTimeout(r.ctx, cmp.Or(req.timeout, 12*time.Second))
+	ctx, cancel := context.WithTimeout(r.ctx, cmp.Or(req.timeout, patience))
 	defer cancel()
 	c, body := r.open(ctx, m, req)
 	if body != nil {

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sort"
 	"time"
+
+	"github.com/neogan74/konsul/fsm/command"
 )
 
 // checker compares a history with the model's states and results.
@@ -15,6 +17,8 @@ type checker struct {
 	// seen has each response that was the first to show a newer version, in order of time.
 	seen     []sighting
 	problems []problem
+	// acknowledged has the write to keys that has got each result.
+	acknowledged map[*command.Result]*write
 }
 
 // sighting is the moment at which a client knew that a version was committed.
@@ -38,7 +42,7 @@ func check(journal []Applied, h *history) []problem {
 	if err != nil {
 		return []problem{{text: err.Error()}}
 	}
-	c := &checker{truth: truth}
+	c := &checker{truth: truth, acknowledged: map[*command.Result]*write{}}
 	c.collectSightings(h)
 	for _, call := range h.calls {
 		c.checkStatus(call)

@@ -15,6 +15,14 @@ func (c *checker) checkWrites(writes []*write) {
 	byIdentity := map[string][]*write{}
 	for _, w := range writes {
 		byIdentity[w.identity] = append(byIdentity[w.identity], w)
+	}
+	for _, e := range c.log {
+		txn, _ := e.Message.(*command.Txn)
+		if len(txn.GetThen()) > 1 && byIdentity[identityOf(txn, e.Key, e.Token)] == nil {
+			c.splitSharedEntry(e, txn)
+		}
+	}
+	for _, w := range writes {
 		for _, attempt := range w.attempts {
 			c.checkAttempt(w, attempt)
 		}
@@ -22,6 +30,27 @@ func (c *checker) checkWrites(writes []*write) {
 	for identity, outcomes := range c.outcomes {
 		c.checkEffects(identity, outcomes, byIdentity[identity])
 	}
+}
+
+// splitSharedEntry replaces the outcomes of a transaction that a node has made of independent
+// writes by one for each write. The other checks then treat each write as if it were alone.
+func (c *checker) splitSharedEntry(e logEntry, txn *command.Txn) {
+	identity := identityOf(txn, e.Key, e.Token)
+	for _, o := range c.outcomes[identity] {
+		if !o.hadEffect() || len(txn.Compare) > 0 {
+			return // writes share no entry that can fail, so checkEffects reports it
+		}
+		written := map[string]bool{}
+		for i, op := range txn.Then {
+			if written[string(op.Key)] {
+				c.problems = append(c.problems, problem{text: fmt.Sprintf("two writes of %s share index %d", op.Key, o.entry)})
+			}
+			written[string(op.Key)] = true
+			result := &command.Result{Index: o.entry, Succeeded: true, Results: o.result.Results[i : i+1]}
+			c.addOutcome(identityOf(single(op).command, e.Key, e.Token), outcome{entry: o.entry, result: result})
+		}
+	}
+	delete(c.outcomes, identity)
 }
 
 // checkEffects compares how often a command has had an effect with the requests for it. An attempt
@@ -41,7 +70,10 @@ func (c *checker) checkEffects(identity string, outcomes []outcome, writes []*wr
 	allowed := 0
 	for _, w := range writes {
 		for _, attempt := range w.attempts {
-			if !attempt.refused() {
+			switch {
+			case attempt.mayHideAttempts():
+				allowed += len(entries)
+			case !attempt.refused():
 				allowed++
 			}
 		}
@@ -63,6 +95,10 @@ func (c *checker) checkAttempt(w *write, attempt *call) {
 		_ = json.Unmarshal(attempt.body, &restored)
 		index = restored.Index
 	}
+	if attempt.node == goClient && attempt.status == http.StatusConflict {
+		c.checkConflict(w, attempt)
+		return
+	}
 	isFailedCondition := attempt.status == http.StatusConflict || attempt.status == http.StatusNotFound
 	if !isSuccess && (!isFailedCondition || index == 0) {
 		return
@@ -80,6 +116,29 @@ func (c *checker) checkAttempt(w *write, attempt *call) {
 		c.report(attempt, "a write has index %d, but began after a client had seen index %d\n\t%v", index, seen.index, seen.call)
 	default:
 		c.checkResult(w.txn, outcomes[i], attempt)
+		c.checkAcknowledgedOnce(w, outcomes[i], attempt)
+	}
+}
+
+// checkAcknowledgedOnce checks that equal writes, such as two deletions, have separate results.
+func (c *checker) checkAcknowledgedOnce(w *write, o outcome, attempt *call) {
+	if w.txn == nil || attempt.status != http.StatusOK {
+		return
+	}
+	if other := c.acknowledged[o.result]; other != nil && other != w {
+		c.report(attempt, "two writes have got one result\n\t%v", other.attempts[0])
+	}
+	c.acknowledged[o.result] = w
+}
+
+// checkConflict checks a failed condition that the Go client has returned, which has no index.
+func (c *checker) checkConflict(w *write, attempt *call) {
+	seen := c.seenBefore(w.attempts[0].sent)
+	isInLog := slices.ContainsFunc(c.outcomes[w.identity], func(o outcome) bool {
+		return o.result.Index > seen.index && slices.Contains(errorCodes[o.result.Code], attempt.failure.Code)
+	})
+	if !isInLog {
+		c.report(attempt, "the result differs from the model, which has no such conflict after index %d", seen.index)
 	}
 }
 
@@ -148,6 +207,9 @@ func (c *checker) checkResult(txn *command.Txn, o outcome, attempt *call) {
 		}
 	}
 	want := expectedResults(txn, o)
+	if attempt.node == goClient {
+		want[0] = goResult(txn.Then[0], want[0])
+	}
 	if err != nil || got.Succeeded != o.result.Succeeded || !slices.Equal(got.Results, want) {
 		c.report(attempt, "the result differs from the model, which has succeeded: %t, %.600s", o.result.Succeeded, fmt.Sprintf("%+v", want))
 	}

@@ -35,6 +35,8 @@ type client struct {
 	session  string
 	// guards has a comparison for each fencing token that the client has read, the newest last.
 	guards []*command.Compare
+	// crowd is nil for a client that sends only single HTTP requests.
+	crowd *crowd
 }
 
 func (r *run) newClient() *client {
@@ -47,8 +49,8 @@ func (r *run) startClients() {
 	// A client pauses for up to this time, so a short run has as many requests as a long one.
 	pause := r.Duration / pick[time.Duration](r.rand, 30, 120, 120, 300, 300, 800)
 	for _, step := range []func(*client){
-		(*client).writeKeys, (*client).writeKeys, (*client).writeKeys,
-		(*client).readKeys, (*client).readKeys, (*client).readKeys, (*client).readKeys,
+		(*client).writeKeys, (*client).writeKeys,
+		(*client).readKeys, (*client).readKeys, (*client).readKeys,
 		(*client).useLocks, (*client).useLocks, (*client).useServices, (*client).useTokens,
 		(*client).useCounters, (*client).useGuards,
 		new(agent).step, new(agent).step,
@@ -66,6 +68,8 @@ func (r *run) startClients() {
 		r.wg.Go(w.watch)
 	}
 	r.startFollowers()
+	r.startCrowd(4*pause, (*client).writeInCrowd)
+	r.startCrowd(4*pause, (*client).getInCrowd)
 }
 
 func (c *client) anyNode() *member { return c.run.anyMember(c.rand) }
@@ -102,7 +106,8 @@ func (c *client) timeout() time.Duration {
 }
 
 // write sends a change, and returns its last attempt. With retry it has an idempotency key, and is
-// repeated through other nodes until it has a result, and sometimes also after that.
+// repeated through other nodes until it has a result, and sometimes also after that. In a crowd,
+// half of these repetitions are single HTTP requests.
 func (c *client) write(m *member, ch change, retry bool) *call {
 	if retry {
 		ch.request.idempotencyKey = c.unique()
@@ -112,7 +117,12 @@ func (c *client) write(m *member, ch change, retry bool) *call {
 	defer c.run.history.addWrite(w)
 	for {
 		ch.request.timeout = c.timeout()
-		attempt := c.run.send(m, ch.request)
+		var attempt *call
+		if c.crowd != nil && (len(w.attempts) == 0 || c.rand.IntN(2) == 0) {
+			attempt = c.callGo(ch.request, goWrite(w.txn.Then[0], ch.request.idempotencyKey))
+		} else {
+			attempt = c.run.send(m, ch.request)
+		}
 		w.attempts = append(w.attempts, attempt)
 		isSettled := attempt.index != 0 && c.rand.IntN(4) > 0
 		if !retry || isSettled || len(w.attempts) == 6 {
@@ -129,7 +139,11 @@ func (c *client) write(m *member, ch change, retry bool) *call {
 func (c *client) read(m *member, r *read) *call {
 	req := r.request()
 	req.timeout = c.timeout()
-	r.call = c.run.send(m, req)
+	if c.crowd != nil {
+		r.call = c.callGo(req, goGet(r))
+	} else {
+		r.call = c.run.send(m, req)
+	}
 	c.run.history.addRead(r)
 	if r.index != 0 {
 		c.indexes = append(c.indexes, r.index)
@@ -273,19 +287,21 @@ func (c *client) useGuards() {
 	c.write(c.anyNode(), transaction(txn), c.rand.IntN(3) == 0)
 }
 
-// useCounters adds to a key, alone or twice in a transaction. The amounts are random, so that the
-// checker can tell the requests apart. Some overflow, and some find a value that is not an integer.
+// addition adds a random amount, so that the checker can tell the requests apart. Some additions
+// overflow, and some find a value that is not an integer.
+func (c *client) addition() *command.Op {
+	key := pick(c.rand, "a/count", "a/count", "b/count", "b/count", "b/1")
+	limit := pick[int64](c.rand, 1<<40, math.MaxInt64)
+	op := fsmtest.Add(key, c.rand.Int64N(limit)-limit/4)
+	op.Ttl = int64(c.ttl())
+	return op
+}
+
+// useCounters adds to a key, alone or twice in a transaction.
 func (c *client) useCounters() {
-	add := func() *command.Op {
-		key := pick(c.rand, "a/count", "a/count", "b/count", "b/count", "b/1")
-		limit := pick[int64](c.rand, 1<<40, math.MaxInt64)
-		op := fsmtest.Add(key, c.rand.Int64N(limit)-limit/4)
-		op.Ttl = int64(c.ttl())
-		return op
-	}
-	ch := single(add())
+	ch := single(c.addition())
 	if c.rand.IntN(2) == 0 {
-		ch = transaction(&command.Txn{Then: []*command.Op{add(), fsmtest.Get("a/count"), add()}})
+		ch = transaction(&command.Txn{Then: []*command.Op{c.addition(), fsmtest.Get("a/count"), c.addition()}})
 	}
 	c.write(c.anyNode(), ch, c.rand.IntN(2) == 0)
 }

@@ -98,6 +98,9 @@ func (r *run) healAll() error {
 	if err := r.awaitService(members); err != nil {
 		return err
 	}
+	if err := r.await(r.crowdsHaveBatched); err != nil {
+		return err
+	}
 	if err := r.await(func() error { return r.allExpired(members[0]) }); err != nil {
 		return err
 	}

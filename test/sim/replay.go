@@ -76,7 +76,8 @@ func (t *truth) after(index uint64) int {
 // logEntry is a decoded command.
 type logEntry struct {
 	fsmtest.Command
-	index uint64
+	index        uint64
+	tokenVersion uint64
 }
 
 // mergeJournal returns the commands that the nodes have applied, in order and each once.
@@ -94,31 +95,31 @@ func mergeJournal(journal []Applied) ([]logEntry, error) {
 		if e.Configuration {
 			continue
 		}
-		c, err := decodeCommand(e.Data, e.Stamp)
+		c, err := decodeEntry(e)
 		if err != nil {
 			return nil, fmt.Errorf("decoding entry %d of %s: %w", e.Index, e.Node, err)
 		}
-		log = append(log, logEntry{c, e.Index})
+		log = append(log, c)
 	}
 	return log, nil
 }
 
-func decodeCommand(data, stamp []byte) (fsmtest.Command, error) {
-	e, err := command.Decode(data)
+func decodeEntry(applied Applied) (logEntry, error) {
+	e, err := command.Decode(applied.Data)
 	if err != nil {
-		return fsmtest.Command{}, err
+		return logEntry{}, err
 	}
 	c := fsmtest.Command{
 		Type: e.Type, Message: command.New(e.Type),
 		Key: e.Header.GetIdempotencyKey(), Client: e.Header.GetClient(), Request: e.Header.GetRequest(),
 		Token: e.Header.GetToken(),
 	}
-	times, err := command.DecodeStamp(stamp)
+	times, err := command.DecodeStamp(applied.Stamp)
 	if err != nil {
-		return c, err
+		return logEntry{}, err
 	}
 	c.Stamp, c.Wall = times.Cluster, times.Wall
-	return c, proto.Unmarshal(e.Payload, c.Message)
+	return logEntry{c, applied.Index, e.Header.GetTokenVersion()}, proto.Unmarshal(e.Payload, c.Message)
 }
 
 // replayer applies a log to the model.
@@ -129,6 +130,8 @@ type replayer struct {
 	// replay has passed the index.
 	backups map[uint64]*fsmtest.Backup
 	upload  upload
+	// authorUpdate is the last update of changingAuthor.
+	authorUpdate logEntry
 }
 
 // upload is the restore whose pieces the state has.
@@ -182,7 +185,14 @@ func (r *replayer) saveBackups(next uint64) {
 }
 
 func (r *replayer) apply(e logEntry) {
+	if !r.authorizes(e) {
+		return
+	}
 	switch m := e.Message.(type) {
+	case *command.Acl:
+		if m.Id == changingAuthor && m.Step == command.Acl_UPDATE_TOKEN {
+			r.authorUpdate = e
+		}
 	case *command.Restore:
 		r.restoreStep(e, m)
 	case *command.Batch:
@@ -253,6 +263,6 @@ func (r *replayer) addVersion(e logEntry) *version {
 	return &r.versions[len(r.versions)-1]
 }
 
-func (r *replayer) addOutcome(identity string, o outcome) {
-	r.outcomes[identity] = append(r.outcomes[identity], o)
+func (t *truth) addOutcome(identity string, o outcome) {
+	t.outcomes[identity] = append(t.outcomes[identity], o)
 }

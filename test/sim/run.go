@@ -42,6 +42,7 @@ type run struct {
 	history   history
 	watchers  []*watcher
 	followers []*follower
+	crowds    []*crowd
 	active    []*activeFault
 	// newest is the highest index in a response, and leader the id in the last response with one.
 	newest atomic.Uint64

@@ -21,6 +21,9 @@ func (w *wallTime) UnmarshalJSON(text []byte) error {
 	return err
 }
 
+// MarshalJSON implements json.Marshaler.
+func (w wallTime) MarshalJSON() ([]byte, error) { return json.Marshal(time.UnixMicro(int64(w))) }
+
 // checkTime checks the index that a linearizable read has selected by a time. The nodes' wall
 // clocks differ, so times go back when the leader changes.
 func (c *checker) checkTime(r *read) {

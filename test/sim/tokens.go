@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
@@ -17,6 +19,9 @@ const ManagementSecret = "management"
 
 // authors are the ids of the tokens with which the clients write, if the world requires tokens.
 var authors = []string{"alice", "bob"}
+
+// changingAuthor is the id of a token that changes while a crowd writes with it.
+const changingAuthor = "carol"
 
 func secretOf(id string) string { return "secret-" + id }
 
@@ -34,7 +39,7 @@ func (r *run) createAuthors() error {
 	if !r.world.RequiresTokens() {
 		return nil
 	}
-	for left := authors; len(left) > 0; time.Sleep(100 * time.Millisecond) {
+	for left := append([]string{changingAuthor}, authors...); len(left) > 0; time.Sleep(100 * time.Millisecond) {
 		got := r.send(r.anyMember(r.rand), post("/acl/tokens", managementToken(left[0])))
 		switch {
 		case got.status == http.StatusCreated, got.status == http.StatusConflict:
@@ -54,11 +59,34 @@ func (c *client) sign(ch *change) string {
 		return identityOf(ch.command, key, "")
 	}
 	author := pick(c.rand, authors...)
+	if c.crowd != nil && c.rand.IntN(8) > 0 { // the few other tokens must stay out of the batch
+		author = c.crowd.author
+	}
 	ch.request.secret = secretOf(author)
 	if key != "" {
 		key = sha256Hex(author + "\x00" + key) // as the node does, so that tokens share no results
 	}
 	return identityOf(ch.command, key, author)
+}
+
+// changeAuthor updates the token of changingAuthor, which may then lack the permission to write.
+func (c *client) changeAuthor() {
+	policy := pick(c.rand, acl.Management, acl.Management, acl.Management, acl.ReadOnly)
+	update := post("/acl/tokens/"+changingAuthor, wire.TokenUpdate{Policies: []string{policy}})
+	update.method = http.MethodPut
+	_ = sleep.For(c.run.ctx, upTo(c.rand, 20*time.Millisecond)) // a batch follows two single calls
+	c.sendAs(ManagementSecret, update)
+}
+
+// authorizes reports whether the token of an entry may write, and has not changed since a node has
+// checked it. Other entries have no effect.
+func (r *replayer) authorizes(e logEntry) bool {
+	update, ok := r.authorUpdate.Message.(*command.Acl)
+	if !ok || e.Token != changingAuthor {
+		return true
+	}
+	version := acl.Version(sha256.Sum256([]byte(secretOf(e.Token))), r.authorUpdate.index, 0)
+	return e.tokenVersion == version && update.Policies[0] == acl.Management
 }
 
 // useTokens creates a token with a given secret, takes its permission away, and deletes it. After
