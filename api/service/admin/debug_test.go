@@ -142,4 +142,16 @@ func TestProfiles(t *testing.T) {
 	require.NotContains(t, change.String(), "testing.(*M).Run", "a goroutine that has not changed")
 }
 
+func TestTooManyGoroutinesAreNotListed(t *testing.T) {
+	l := apitest.NewLocal(t)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, apitest.SomeCluster())
+	admin, _ := l.Token(t, `{"cluster":"write"}`, 0)
+	var idle sync.WaitGroup
+	t.Cleanup(idle.Wait)
+	for range 10_000 {
+		idle.Go(func() { waitForTheEnd(t.Context()) })
+	}
+	s.Get("/debug/pprof/goroutine?debug=2", "X-Konsul-Token", admin).Want(413, "too_large")
+}
+
 func waitForTheEnd(ctx context.Context) { <-ctx.Done() }

@@ -25,6 +25,9 @@ const (
 	// A trace ends early when it has fullProfile bytes. The runtime then still writes its buffers.
 	// A profile of more than maxProfile bytes fails.
 	fullProfile, maxProfile = 8 << 20, 16 << 20
+	// maxStacks bounds the goroutines of writeStacks. Each stops the process for about 10 µs, even
+	// when the buffer is full, so a leader with many clients would lose its lease.
+	maxStacks = 10_000
 )
 
 // ProfileOptions selects a profile of this process. They are the parameters of net/http/pprof.
@@ -169,6 +172,9 @@ func currentProfile(o ProfileOptions) (*profile.Profile, error) {
 // writeStacks writes the stack of each goroutine. It omits the arguments of functions, which could
 // be parts of keys or secrets. Package pprof would use a buffer of up to 64 MiB.
 func writeStacks(out io.Writer) error {
+	if runtime.NumGoroutine() > maxStacks {
+		return apierror.New("too_large", "listing more than %d goroutines would pause the node for too long; use debug=1", maxStacks)
+	}
 	stacks := make([]byte, maxProfile)
 	n := runtime.Stack(stacks, true)
 	if n == len(stacks) {
