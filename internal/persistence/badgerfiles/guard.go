@@ -48,7 +48,8 @@ type Guard struct {
 	verifying sync.Mutex
 
 	// released has the ids of the tables that ReleaseNewPages saw last.
-	released map[uint64]bool
+	released  map[uint64]bool
+	releasing sync.Mutex
 }
 
 // NewGuard returns the Guard of the engine in dir, which is empty for an engine in memory. key is

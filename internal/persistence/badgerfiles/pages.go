@@ -5,8 +5,10 @@ package badgerfiles
 // can reclaim a page more cheaply once no process maps it.
 
 // ReleaseNewPages releases the pages of the tables that Badger has written since the last call.
-// Pages that readers map later stay. Only one goroutine may call it.
+// Pages that readers map later stay.
 func (gd *Guard) ReleaseNewPages() {
+	gd.releasing.Lock()
+	defer gd.releasing.Unlock()
 	seen := make(map[uint64]bool, len(gd.released))
 	gd.releaseTables(func(id uint64) bool {
 		seen[id] = true
