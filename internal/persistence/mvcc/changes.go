@@ -269,7 +269,8 @@ func (db *DB) historyView(after, upTo uint64) (*historyView, error) {
 	return v, nil
 }
 
-// historyView reads at one index, upTo, and pins another: View.index is the pinned one.
+// historyView reads at one index, upTo, and pins another: View.index is the pinned one. Do not use
+// its Get or Scan: they would mix the cache at one index with Badger at the other.
 type historyView struct {
 	View
 	upTo uint64
