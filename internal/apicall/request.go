@@ -12,7 +12,6 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -231,7 +230,7 @@ func (c *Caller) roundTrip(httpReq *http.Request, address *endpoint, req *Reques
 	if errors.Is(context.Cause(ctx), errNodeHangs) {
 		err = errNodeHangs
 	}
-	failed := transportError(address, req, watch.maybeSent(), err)
+	failed := transportError(address, req, watch.sent.Load(), err)
 	failed.describeTimeout(time.Since(begin))
 	return nil, failed
 }
@@ -341,9 +340,8 @@ func (e *Error) describeTimeout(took time.Duration) {
 // connection if nothing was written to the first, so only the last connection counts. With a key it
 // also repeats what was written, so every connection counts.
 type sentWatch struct {
-	mu    sync.Mutex
 	keyed bool
-	sent  bool
+	sent  atomic.Bool
 	// repeated is set if the request may have gone out on an earlier connection.
 	repeated atomic.Bool
 }
@@ -351,21 +349,9 @@ type sentWatch struct {
 func (s *sentWatch) trace() *httptrace.ClientTrace {
 	return &httptrace.ClientTrace{
 		GetConn: func(string) {
-			s.repeated.Store(s.keyed && s.maybeSent())
-			s.set(s.repeated.Load())
+			s.repeated.Store(s.keyed && s.sent.Load())
+			s.sent.Store(s.repeated.Load())
 		},
-		GotConn: func(httptrace.GotConnInfo) { s.set(true) },
+		GotConn: func(httptrace.GotConnInfo) { s.sent.Store(true) },
 	}
-}
-
-func (s *sentWatch) set(sent bool) {
-	s.mu.Lock()
-	s.sent = sent
-	s.mu.Unlock()
-}
-
-func (s *sentWatch) maybeSent() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.sent
 }
