@@ -502,7 +502,7 @@ paths:
             Server-sent events, each change once and in order. `event` is the kind, and `data` JSON with the schema that
             `x-events` names. The stream has a comment at least every 2 s, and ends with `error` or after `wait`.
 
-            Events with one index belong to one write. Only the last of them has `last` and an `id`. Apply them together
+            Events with one index are one change. Only the last of them has `last` and an `id`. Apply them together
             when it arrives. To resume, drop the events of an incomplete index and send the last `id`.
           headers: *filteredHeaders
           content:
