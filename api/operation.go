@@ -14,7 +14,7 @@ type Endpoint struct{ Method, Pattern string }
 // own route in the limits, the metrics and the audit log, so these do not depend on how a client
 // groups its operations.
 type Operation struct {
-	// Caller is for the operations of package service. Those of one request may run concurrently.
+	// Caller replaces that of the request in calls of package service, which may run concurrently.
 	Caller service.Caller
 
 	route *route

@@ -210,7 +210,7 @@ func (r *Request) readIdempotencyKey() error {
 	return checkIdempotencyKey("Idempotency-Key", values[0])
 }
 
-// checkIdempotencyKey checks the key in the header or the field with a name.
+// checkIdempotencyKey checks the syntax of key. name is its header or field, for the error.
 func checkIdempotencyKey(name, key string) error {
 	unprintable := func(c rune) bool { return c < ' ' || c > '~' }
 	if len(key) > command.MaxIdempotencyKeyLen || strings.ContainsFunc(key, unprintable) {

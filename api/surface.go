@@ -44,7 +44,7 @@ type Route struct {
 	// state, and responds or returns the refusal. The audit log has the request as refused.
 	Denied func(r *Request, refusal error) error
 
-	// ReadOnly marks a PUT, POST or DELETE that changes nothing.
+	// ReadOnly marks a PUT, POST or DELETE that changes nothing, except through Operations.
 	ReadOnly bool
 	// Local marks a route that works on this node's files, and needs no leader.
 	Local bool

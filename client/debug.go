@@ -11,8 +11,10 @@ import (
 )
 
 // Profile returns a profile of one node for go tool pprof or go tool trace; use Cluster.Node to
-// choose the node. name is heap, allocs or goroutine with 0 seconds, or profile (the CPU) or trace
-// with 1 to 60 seconds. It needs the permission cluster: write, and no leader.
+// choose the node. name is profile (the CPU) or trace with 1 to 60 seconds, or heap, allocs or
+// goroutine. For the last three, seconds above 0 selects the change during that time.
+//
+// It needs the permission cluster: write, and no leader.
 func (a Admin) Profile(ctx context.Context, name string, seconds int) ([]byte, error) {
 	req := getRequest("/debug/pprof/" + url.PathEscape(name))
 	req.Query = url.Values{"seconds": {strconv.Itoa(seconds)}}

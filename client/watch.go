@@ -70,7 +70,8 @@ type Event struct {
 }
 
 // Change has all events of one index that the watch selects and the token may read. A transaction,
-// a batch and the deletion of a prefix each have one index.
+// a batch and the deletion of a prefix each have one index. Concurrent writes may also share one;
+// see "Batching" in the documentation of the package.
 type Change struct {
 	// Index is that of the log entry. A watch with this From continues after the change.
 	Index uint64

@@ -120,7 +120,8 @@ func (cfg Config) outgoing(r *api.Request) (apicall.Forwarded, error) {
 		matches, _ := path.Match(pattern, target.Path)
 		return matches && in.Method == method
 	}
-	bulkGets := is(http.MethodPost, "/bulk") && query.Has("consistency") // a server refuses writes with it
+	// A server refuses writes to /bulk that have the parameter consistency.
+	bulkGets := is(http.MethodPost, "/bulk") && query.Has("consistency")
 	return apicall.Forwarded{
 		Method: in.Method, URL: target, Header: h,
 		Read: in.Method == http.MethodGet || in.Method == http.MethodHead ||

@@ -39,7 +39,7 @@ func (h kvHandlers) routes() []api.Route {
 		{Method: http.MethodPost, Pattern: "/batch/set", Serve: h.batchSet, Permission: write},
 		{Method: http.MethodPost, Pattern: "/batch/get", Serve: h.batchGet, Permission: read, ReadOnly: true},
 		{Method: http.MethodPost, Pattern: "/batch/delete", Serve: h.batchDelete, Permission: write},
-		// Each write in it is an api.Operation of a route that writes.
+		// ReadOnly, because each write is authorized and audited as a request to its own route.
 		{Method: http.MethodPost, Pattern: "/bulk", Serve: h.bulk, Permission: read, ReadOnly: true},
 		{Method: http.MethodPost, Pattern: "/txn", Serve: h.txn, Permission: read},
 	}

@@ -39,7 +39,7 @@ func (h kvHandlers) bulk(r *api.Request) error {
 	switch {
 	case ops[0].Op.Op == "get":
 		err = h.getEach(r, o, ops)
-	case !r.Query.Empty(): // a proxy relies on this when it repeats a request with consistency
+	case !r.Query.Empty(): // a host agent treats a request with consistency as a read
 		err = apierror.BadRequest("parameters consistency and max_stale are only for gets")
 	default:
 		err = h.writeEach(r, ops)
@@ -85,7 +85,8 @@ func (h kvHandlers) getEach(r *api.Request, o service.ReadOptions, ops []wire.Bu
 	defer reader.Close()
 	var operation api.Operation
 	for i := range ops {
-		if r.Context().Err() != nil { // a large value costs a read, but adds little to send
+		// A refused large value costs a read but sends little, so Push may miss a lost client.
+		if r.Context().Err() != nil {
 			return apierror.ErrClientGone
 		}
 		key, invalid := decodeGet(&ops[i])

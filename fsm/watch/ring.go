@@ -12,8 +12,8 @@ import (
 const (
 	ringMaxEvents = 65536
 	ringMaxBytes  = 32 << 20 // keys and values
-	// The ring keeps this part of its bounds for watchers that come later. It has more only while
-	// a watcher has yet to read it.
+	// The ring keeps this much for clients that reconnect. It grows to the bounds above only while
+	// a watcher lags.
 	ringKeptEvents = ringMaxEvents / 8
 	ringKeptBytes  = ringMaxBytes / 8
 )
@@ -117,10 +117,11 @@ func (r *ring) trimDue() bool {
 	return r.newEvents >= ringKeptEvents/2 || r.newBytes >= ringKeptBytes/2
 }
 
-// trim shrinks the ring to its kept part, but keeps the changes after index read.
-func (r *ring) trim(read uint64) {
+// trim shrinks the ring to ringKeptEvents and ringKeptBytes, but keeps the changes after the
+// position of the slowest watcher.
+func (r *ring) trim(slowest uint64) {
 	r.newEvents, r.newBytes = 0, 0
-	for r.exceeds(ringKeptEvents, ringKeptBytes) && r.slots[r.head].change.Index <= read {
+	for r.exceeds(ringKeptEvents, ringKeptBytes) && r.slots[r.head].change.Index <= slowest {
 		r.removeOldest()
 	}
 }

@@ -55,7 +55,7 @@ type batch struct {
 	queue  *queue
 	calls  []*batchedCall
 	bytes  int
-	// atCurrent is set if the batch began at the address at which the client's calls began.
+	// atCurrent is set if the queue's node was the client's current one when the batch began.
 	atCurrent bool
 	// waiting counts the calls that have not returned.
 	waiting int
@@ -72,7 +72,7 @@ type batch struct {
 
 type batchedCall struct {
 	req    *Request
-	op     []byte // JSON; a copy, because a cancelled call returns the value to its owner
+	op     []byte // JSON; a copy, because the caller may reuse its value after a cancellation
 	result bulkResult
 }
 
@@ -152,8 +152,8 @@ func (b *batcher) enter(c *Caller, key queueKey, call *batchedCall) (joined *bat
 
 // leave is called when a call stops waiting, and reports whether its batch was sent.
 //
-// The last call ends the request. So a cancelled call does not cancel the others, and callers that
-// call again at once are in time for the batch that gets the slot.
+// Only the last call ends the request and frees its slot. So a cancelled call does not cancel the
+// others, and callers that call again at once can still join the next batch.
 func (b *batcher) leave(from *batch, call *batchedCall) (sent bool) {
 	b.mu.Lock()
 	from.waiting--

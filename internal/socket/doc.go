@@ -8,6 +8,6 @@
 // package net. The monitor thread also preempts goroutines; it still wakes for the next timer, a
 // garbage collection and any other system call.
 //
-// On other systems than Linux the calls are the usual ones. So they are under the race detector,
-// which learns from them that a write happens before its read.
+// Systems other than Linux use the usual calls. So do builds with the race detector, which needs
+// them to know that a write happens before its read.
 package socket

@@ -31,7 +31,7 @@ func Write(fd int, p []byte) (int, error) {
 	return n, nil
 }
 
-// call reads or writes once. It returns 0 bytes with an error.
+// call reads or writes once. After an error the count is 0.
 func call(trap, fd uintptr, p []byte) (int, syscall.Errno) {
 	for {
 		n, _, errno := syscall.RawSyscall(trap, fd, uintptr(unsafe.Pointer(unsafe.SliceData(p))), uintptr(len(p)))

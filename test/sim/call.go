@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// patience is longer than a node works on a read or a write.
-	patience = 12 * time.Second
+	// defaultTimeout is longer than a node works on a read or a write.
+	defaultTimeout = 12 * time.Second
 	// goClient is the node of a call of the Go client, which may try several.
 	goClient = "Go client"
 )
@@ -30,7 +30,7 @@ type request struct {
 	body           []byte
 	idempotencyKey string
 	secret         string // of the token; "" = ManagementSecret
-	// timeout is how long the client waits; 0 = patience.
+	// timeout is how long the client waits; 0 = defaultTimeout.
 	timeout time.Duration
 }
 
@@ -120,7 +120,7 @@ func (c *call) String() string {
 
 // send sends a request to a node and reads the response.
 func (r *run) send(m *member, req request) *call {
-	ctx, cancel := context.WithTimeout(r.ctx, cmp.Or(req.timeout, patience))
+	ctx, cancel := context.WithTimeout(r.ctx, cmp.Or(req.timeout, defaultTimeout))
 	defer cancel()
 	c, body := r.open(ctx, m, req)
 	if body != nil {

@@ -133,7 +133,7 @@ type goCall func(context.Context, *konsul.Client, konsul.Option) (entry, error)
 
 // callGo is run.send through the Go client of the crowd.
 func (c *client) callGo(req request, do goCall) *call {
-	ctx, cancel := context.WithTimeout(c.run.ctx, cmp.Or(req.timeout, patience))
+	ctx, cancel := context.WithTimeout(c.run.ctx, cmp.Or(req.timeout, defaultTimeout))
 	defer cancel()
 	got := &call{request: req, node: goClient, sent: c.run.now()}
 	defer c.run.finish(got)

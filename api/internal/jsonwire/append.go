@@ -14,7 +14,7 @@ const hexDigits = "0123456789abcdef"
 func AppendString[T ~string | ~[]byte](dst []byte, s T) []byte {
 	dst = append(dst, '"')
 	start := 0
-	for i := plainWords(s); i < len(s); {
+	for i := plainPrefix(s); i < len(s); {
 		c := s[i]
 		if c >= utf8.RuneSelf {
 			// Only U+2028 and U+2029 (e2 80 a8, e2 80 a9) are escaped: they end a line in
@@ -43,9 +43,9 @@ func AppendString[T ~string | ~[]byte](dst []byte, s T) []byte {
 	return append(dst, '"')
 }
 
-// plainWords returns the length of a prefix of s that is ASCII and needs no escapes. It examines
+// plainPrefix returns the length of a prefix of s that is ASCII and needs no escapes. It examines
 // eight bytes at a time.
-func plainWords[T ~string | ~[]byte](s T) (n int) {
+func plainPrefix[T ~string | ~[]byte](s T) (n int) {
 	const each = 0x0101010101010101
 	for ; n+8 <= len(s); n += 8 {
 		b := s[n : n+8]

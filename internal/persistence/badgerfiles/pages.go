@@ -22,8 +22,8 @@ func (gd *Guard) ReleaseAllPages() {
 	gd.releaseTables(func(uint64) bool { return true })
 }
 
-// releaseTables leaves out the indexes. Releasing a private page would replace the verified copy by
-// the content of the file.
+// releaseTables releases the pages of the wanted tables, except those of their indexes. An index is
+// a verified private copy, which the kernel would replace by the content of the file.
 func (gd *Guard) releaseTables(wanted func(id uint64) bool) {
 	if gd.dir == "" {
 		return // the tables are on the heap

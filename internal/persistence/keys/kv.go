@@ -29,7 +29,7 @@ type KVFields struct {
 	Deadline, Time                      int64
 	// Value, Session and Author share memory with the stored value.
 	Value, Session, Author []byte
-	// unknown means that the record has further fields.
+	// unknown means that the record has fields that KVFields lacks.
 	unknown bool
 	// Headless means that the value is not where EncodeRecord puts it, or the rest is larger than
 	// MaxHead. The state machine could not read the record without its value (DecodeHead).
@@ -101,7 +101,7 @@ func (f *KVFields) setNumber(num protowire.Number, v uint64) {
 		f.Deadline = int64(v)
 	case kvFlagsField:
 		f.Flags = v
-	case kvCountField:
+	case kvLockCountField:
 		f.LockCount = v
 	case kvTimeField:
 		f.Time = int64(v)
@@ -193,14 +193,14 @@ var ErrNoHead = fmt.Errorf("decoding record: %w: the value is not its first fiel
 
 // The numbers of fields in record.proto.
 const (
-	kvValueField    = 1
-	kvFlagsField    = 2
-	kvCreateField   = 3
-	kvModifyField   = 4
-	kvLockField     = 5
-	kvSessionField  = 6
-	kvDeadlineField = 7
-	kvCountField    = 8
-	kvTimeField     = 9
-	kvAuthorField   = 10
+	kvValueField     = 1
+	kvFlagsField     = 2
+	kvCreateField    = 3
+	kvModifyField    = 4
+	kvLockField      = 5
+	kvSessionField   = 6
+	kvDeadlineField  = 7
+	kvLockCountField = 8
+	kvTimeField      = 9
+	kvAuthorField    = 10
 )

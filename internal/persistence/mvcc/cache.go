@@ -101,6 +101,7 @@ func (c *recordCache) commit(writes []write, first, last uint64) {
 	}
 }
 
+// lastWrite returns the slot of a key in written.
 func (c *recordCache) lastWrite(key []byte) *uint64 {
 	return &c.written[maphash.Bytes(c.seed, key)%writeSlots]
 }

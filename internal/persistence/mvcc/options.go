@@ -78,7 +78,7 @@ type BadgerOptions struct {
 // DefaultBadgerOptions are chosen for a small or medium store on a small machine. Under load most
 // memory is used by Badger's table builders: twice a table each, a dozen at a time, and as much
 // again with compression. So memtables are as small as the largest entry allows, tables are small
-// (tableSize), and not compressed; reads then need no cache besides the kernel's. An import of ten
+// (tableSize), and not compressed; blocks then need no cache besides the kernel's. An import of ten
 // million keys stays below 300 MB.
 func DefaultBadgerOptions() BadgerOptions {
 	return BadgerOptions{

@@ -9,8 +9,8 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
-// minSpanSteps is the mean number of steps over old versions for each key from which a range
-// becomes a span. Cheaper scans leave the cache to other records.
+// A range becomes a span if its scan takes at least minSpanSteps steps over old versions for each
+// key, on average. Cheaper scans leave the cache to other records.
 const minSpanSteps = 4
 
 // scanFunc gets a record. The slices are valid during the call.
@@ -73,6 +73,7 @@ func (s *scanner) read(from []byte) (next []byte, err error) {
 	return s.readSpan(from, known)
 }
 
+// readSpan reads the keys of a span through the cache, beginning at from.
 func (s *scanner) readSpan(from []byte, known *span) (next []byte, err error) {
 	first, _ := slices.BinarySearchFunc(known.keys, from, bytes.Compare)
 	for _, key := range known.keys[first:] {

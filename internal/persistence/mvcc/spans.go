@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	// spanKeys is the most keys in a span. A new or deleted key makes a scan read these again.
+	// spanKeys bounds the keys of a span. After a new or deleted key, a scan reads all of them from
+	// Badger again.
 	spanKeys = 64
 	// maxSpans bounds the number of spans. maxSpanBytes bounds their keys together with the
 	// records, because a span is only fast while its records fit into the cache.
@@ -59,7 +60,7 @@ func (ss *spans) next(key []byte) *span {
 }
 
 // add adds a span, unless it overlaps with another or may lack a key that was written after its
-// scan. Commit tells gs before it tells ss, so a concurrent write is found here or by wrote.
+// scan. Commit updates the gaps before the spans, so either add or wrote finds a concurrent write.
 func (ss *spans) add(s *span, gs *gaps) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()

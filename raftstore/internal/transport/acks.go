@@ -38,8 +38,9 @@ type Acks struct {
 type ack struct {
 	number uint64
 	sent   time.Time // when the acknowledged message was sent, by the monotonic clock
-	// took is the duration of the exchange. It is valid if timed is set, see Fastest.
-	took  time.Duration
+	// took is the time from that message to its response.
+	took time.Duration
+	// timed is false before the first response, and from a choice by Fastest to the next response.
 	timed bool
 }
 

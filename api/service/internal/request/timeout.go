@@ -7,7 +7,8 @@ import (
 )
 
 // lazyTimeout is context.WithTimeout for work that rarely waits for its context. It starts its
-// timer and registers with its parent only at the first call of Done or Err.
+// timer and registers with its parent only at the first call of Done or Err. Most reads call
+// neither; see briefWait in package raftstore.
 type lazyTimeout struct {
 	deadline time.Time
 
