@@ -28,7 +28,7 @@ type operations struct {
 
 // BeginOperation prepares op, and returns an error if it must not run. In both cases the handler
 // calls EndOperation. Before the first one it calls Ticket().AdmitOperations.
-func (r *Request) BeginOperation(op *Operation, e Endpoint, idempotencyKey string) error {
+func (r *Request) BeginOperation(op *Operation, e Endpoint, idempotencyKey *string) error {
 	op.route = r.route.surface.routes[e]
 	op.Caller.Inherit(&r.caller, &op.route.action)
 	r.operations.begun++
@@ -41,11 +41,14 @@ func (r *Request) BeginOperation(op *Operation, e Endpoint, idempotencyKey strin
 		return nil
 	}
 	r.operations.writes = true
-	op.Caller.IdempotencyKey = idempotencyKey
 	if err := op.Caller.MayAudit(); err != nil {
 		return err
 	}
-	return checkIdempotencyKey("idempotency_key", idempotencyKey)
+	if idempotencyKey == nil {
+		return nil
+	}
+	op.Caller.IdempotencyKey = *idempotencyKey
+	return checkIdempotencyKey("idempotency_key", *idempotencyKey)
 }
 
 // EndOperation records the outcome of an operation on a key, and returns it as the client gets it.

@@ -203,7 +203,7 @@ func (r *Request) readIdempotencyKey() error {
 	switch {
 	case len(values) == 0:
 		return nil
-	case len(values) > 1 || values[0] == "":
+	case len(values) > 1:
 		return apierror.BadRequest("Idempotency-Key must be one value of 1 to %d characters", command.MaxIdempotencyKeyLen)
 	}
 	r.caller.IdempotencyKey = values[0]
@@ -213,7 +213,7 @@ func (r *Request) readIdempotencyKey() error {
 // checkIdempotencyKey checks the syntax of key. name is its header or field, for the error.
 func checkIdempotencyKey(name, key string) error {
 	unprintable := func(c rune) bool { return c < ' ' || c > '~' }
-	if len(key) > command.MaxIdempotencyKeyLen || strings.ContainsFunc(key, unprintable) {
+	if key == "" || len(key) > command.MaxIdempotencyKeyLen || strings.ContainsFunc(key, unprintable) {
 		return apierror.BadRequest("%s must be printable ASCII of 1 to %d characters", name, command.MaxIdempotencyKeyLen)
 	}
 	return nil

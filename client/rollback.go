@@ -21,7 +21,8 @@ type RollbackOptions struct {
 	To Point
 	// From is the state that is replaced; zero = the newest. Later writes are kept. With the
 	// From of a dry run, a rollback makes only the changes that the dry run has counted. The
-	// indexes N-1 as To and N as From undo exactly the write N.
+	// indexes N-1 as To and N as From undo the writes with the index N. Concurrent writes of one
+	// client can share an index.
 	From Point
 	// DryRun counts the keys and changes nothing.
 	DryRun bool

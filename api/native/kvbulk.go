@@ -90,7 +90,7 @@ func (h kvHandlers) getEach(r *api.Request, o service.ReadOptions, ops []wire.Bu
 			return apierror.ErrClientGone
 		}
 		key, invalid := decodeGet(&ops[i])
-		refused := r.BeginOperation(&operation, bulkEndpoints["get"], "")
+		refused := r.BeginOperation(&operation, bulkEndpoints["get"], nil)
 		var entry *record.KV
 		err := cmp.Or(refused, invalid)
 		if err == nil {
@@ -107,7 +107,7 @@ func (h kvHandlers) getEach(r *api.Request, o service.ReadOptions, ops []wire.Bu
 
 func decodeGet(in *wire.BulkOp) (key []byte, err error) {
 	hasContent := in.Value != nil || in.Encoding != "" || in.Flags != 0 || in.TTL != 0 || in.Delta != nil
-	hasCondition := in.CAS != nil || in.Session != "" || in.IdempotencyKey != ""
+	hasCondition := in.CAS != nil || in.Session != "" || in.IdempotencyKey != nil
 	if hasContent || hasCondition {
 		return nil, apierror.BadRequest("a get takes only key and key_encoding")
 	}

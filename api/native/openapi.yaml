@@ -2158,7 +2158,7 @@ components:
         flags: {$ref: "#/components/schemas/Flags"}
         ttl: {$ref: "#/components/schemas/Duration"}
         delta: {type: integer, format: int64}
-        idempotency_key: {type: string, maxLength: 256}
+        idempotency_key: {type: string, minLength: 1, maxLength: 256}
     BulkResults:
       type: object
       additionalProperties: false

@@ -72,7 +72,7 @@ type Bulk struct {
 // BulkOp is an independent get, set, delete or add.
 type BulkOp struct {
 	Op
-	IdempotencyKey string `json:"idempotency_key,omitempty"`
+	IdempotencyKey *string `json:"idempotency_key,omitempty"`
 }
 
 // MaxBulkValue is the size in bytes of the largest value that a get of POST /bulk returns. A larger

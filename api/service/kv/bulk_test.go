@@ -57,7 +57,7 @@ func TestBulkWritesShareAnEntryUnlessTheyConflict(t *testing.T) {
 
 	huge := `{"op":"set","key":"huge","value":"` + strings.Repeat("x", command.MaxValueLen+1) + `"}`
 	wantStatuses(t, s.Post("/bulk", bulkOf(
-		setOp("d"), `{"op":"set","key":"e","value":"","ttl":"999999h"}`, huge, `{"op":"delete","key":"b","idempotency_key":"\n"}`,
+		setOp("d"), `{"op":"set","key":"e","value":"","ttl":"999999h"}`, huge, `{"op":"delete","key":"b","idempotency_key":""}`,
 	)), 200, s.Put("/kv/e?ttl=999999h", "").Status, 413, 400)
 
 	res = wantStatuses(t, s.Post("/bulk", bulkOf(getOp("b"), getOp("c"), `{"op":"get","key":"a","cas":1}`)), 200, 404, 400)
