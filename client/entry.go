@@ -132,7 +132,10 @@ func (e *Entry) decodeContent(k wire.EncodedKey, v wire.EncodedValue) error {
 	if err != nil {
 		return fmt.Errorf("decoding the value of %q: %w", e.Key, err)
 	}
-	e.Value = append([]byte{}, value...)
+	e.Value = value
+	if v.Encoding != wire.Base64 { // decoding has made no copy
+		e.Value = append([]byte{}, value...)
+	}
 	return nil
 }
 
