@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/bench/loadgen"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -191,12 +192,37 @@ func (t trial) run(ctx context.Context, load loadgen.Config) (measurement, error
 		AtLeader:    t.addresses[0] == s.members(0)[0],
 		Memory:      largestMemory(s),
 	}
-	for i, after := range cpuOfEach(s) {
+	used := cpuOfEach(s)
+	if load.Workload != loadgen.WorkloadGet {
+		used = awaitQuiet(ctx, func() []time.Duration { return cpuOfEach(s) })
+	}
+	for i, after := range used {
 		cpu := micros(after-before[i]) / ops
 		m.ServerCPU += cpu
 		m.Members = append(m.Members, member{cpu, memoryOf(s.pids()[i])})
 	}
 	return m, nil
+}
+
+// A cluster is quiet if its members together use less than quietCPU in a second.
+const (
+	quietCPU       = 200 * time.Millisecond
+	maxBusySeconds = 60
+)
+
+// awaitQuiet waits for the work that writes leave behind, such as compactions, and returns each
+// member's CPU time at its end. Otherwise that work would be free, and slow down the next system.
+func awaitQuiet(ctx context.Context, cpu func() []time.Duration) []time.Duration {
+	used := cpu()
+	for range maxBusySeconds {
+		err := sleep.For(ctx, time.Second)
+		later := cpu()
+		if err != nil || total(later)-total(used) < quietCPU {
+			break
+		}
+		used = later
+	}
+	return used
 }
 
 func micros(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
@@ -211,8 +237,10 @@ func cpuOfEach(s system) (list []time.Duration) {
 }
 
 // cpuOf returns the CPU time that a system's members have used.
-func cpuOf(s system) (sum time.Duration) {
-	for _, d := range cpuOfEach(s) {
+func cpuOf(s system) time.Duration { return total(cpuOfEach(s)) }
+
+func total(list []time.Duration) (sum time.Duration) {
+	for _, d := range list {
 		sum += d
 	}
 	return sum
