@@ -1,4 +1,4 @@
-package client_test
+package native_test
 
 import (
 	"context"
@@ -52,6 +52,24 @@ func newBatching(t *testing.T, cfg client.Config, svc service.Config) *batching 
 	b.Client = newClient(t, cfg)
 	return b
 }
+
+func newClient(t *testing.T, cfg client.Config) *client.Client {
+	t.Helper()
+	cfg.HTTPClient = &http.Client{Transport: &http.Transport{DialContext: bubble.Network{}.DialContext}}
+	c, err := client.New(cfg)
+	require.NoError(t, err)
+	t.Cleanup(c.CloseIdleConnections)
+	return c
+}
+
+func says(status int, body string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(status)
+		fmt.Fprint(w, body)
+	}
+}
+
+func hangUp(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 
 // occupy keeps two reads and two writes in flight until release.
 func (b *batching) occupy() (release func()) {
@@ -109,7 +127,7 @@ func (b *batching) holdResponses() (resume func()) {
 		response := httptest.NewRecorder()
 		b.member.ServeHTTP(response, r)
 		<-resumed
-		reply(w, response.Code, response.Body.String())
+		says(response.Code, response.Body.String())(w, r)
 	}
 	return func() { close(resumed) }
 }
@@ -248,17 +266,17 @@ func TestBatchesAreBounded(t *testing.T) {
 
 func TestAFailedBatchIsOneAttemptOfEachCall(t *testing.T) {
 	for name, c := range map[string]struct {
-		respond respondFunc
+		respond http.HandlerFunc
 		want    error
 	}{
-		"no leader":             {failure(503, "no_leader"), nil},
+		"no leader":             {says(503, `{"code":"no_leader"}`), nil},
 		"proxy without a route": {says(404, "<html>"), nil},
 		"lost response":         {hangUp, client.ErrOutcomeUnknown},
 		"missing result":        {says(200, `{"results":[{"status":200,"body":{}}]}`), client.ErrOutcomeUnknown},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			b := newBatching(t, client.Config{}, service.Config{})
-			b.bulk = func(w http.ResponseWriter, r *http.Request) { c.respond(w, r, 0) }
+			b.bulk = c.respond
 			b.together(b.puts("a", "1", c.want), b.puts("b", "1", c.want),
 				b.gets("c", "", client.ErrNotFound), b.gets("d", "", client.ErrNotFound))
 		})
@@ -270,7 +288,7 @@ func TestAnIdempotencyKeyHoldsAcrossRoutes(t *testing.T) {
 		b := newBatching(t, client.Config{AutoIdempotency: true}, service.Config{})
 		b.bulk = func(w http.ResponseWriter, r *http.Request) {
 			b.member.ServeHTTP(httptest.NewRecorder(), r)
-			hangUp(w, r, 0)
+			hangUp(w, r)
 		}
 		b.together(b.puts("a", "", nil, client.CAS(0)), func() { b.Add(t.Context(), "n", 1) })
 		b.wantRequests(1, 2)
