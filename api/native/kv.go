@@ -135,7 +135,15 @@ var writeMessages = [...]string{
 func appendWriteResponse(r *api.Request, kind kv.OpKind, key []byte, res *kv.OpResult) {
 	r.Out = append(r.Out, writeMessages[kind]...)
 	r.Out = kvjson.AppendKey(r.Out, key)
+	appendWriteResult(r, kind, res)
+	r.Out = append(r.Out, '}')
+}
+
+// appendWriteResult appends the fields that a write returns, alone or in a transaction.
+func appendWriteResult(r *api.Request, kind kv.OpKind, res *kv.OpResult) {
 	switch kind {
+	case kv.OpDeletePrefix:
+		r.Out = jsonwire.AppendUintField(r.Out, `,"deleted":`, res.GetDeleted())
 	case kv.OpDelete:
 		r.Out = jsonwire.AppendBoolField(r.Out, `,"deleted":`, res.GetFound())
 	case kv.OpAdd:
@@ -143,7 +151,6 @@ func appendWriteResponse(r *api.Request, kind kv.OpKind, key []byte, res *kv.OpR
 	default:
 		r.Out = kvjson.AppendWritten(r.Out, r.Caller(), res)
 	}
-	r.Out = append(r.Out, '}')
 }
 
 // readLimit reads the parameter limit, which is 1 to most.

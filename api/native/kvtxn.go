@@ -89,14 +89,8 @@ func pushOpResult(r *api.Request, op *kv.Op, res *kv.OpResult) error {
 				return err
 			}
 		}
-	case kv.OpAdd:
-		r.Out = kvjson.AppendAdded(r.Out, r.Caller(), res)
-	case kv.OpDelete:
-		r.Out = jsonwire.AppendBoolField(r.Out, `,"deleted":`, res.GetFound())
-	case kv.OpDeletePrefix:
-		r.Out = jsonwire.AppendUintField(r.Out, `,"deleted":`, res.GetDeleted())
 	default:
-		r.Out = kvjson.AppendWritten(r.Out, r.Caller(), res)
+		appendWriteResult(r, op.Kind, res)
 	}
 	r.Out = append(r.Out, '}')
 	return r.Push()
