@@ -47,8 +47,7 @@ func (r *Request) BeginOperation(op *Operation, e Endpoint, idempotencyKey *stri
 	if idempotencyKey == nil {
 		return nil
 	}
-	op.Caller.IdempotencyKey = *idempotencyKey
-	return checkIdempotencyKey("idempotency_key", *idempotencyKey)
+	return setIdempotencyKey(&op.Caller, "idempotency_key", *idempotencyKey)
 }
 
 // EndOperation records the outcome of an operation on a key, and returns it as the client gets it.

@@ -206,16 +206,16 @@ func (r *Request) readIdempotencyKey() error {
 	case len(values) > 1:
 		return apierror.BadRequest("Idempotency-Key must be one value of 1 to %d characters", command.MaxIdempotencyKeyLen)
 	}
-	r.caller.IdempotencyKey = values[0]
-	return checkIdempotencyKey("Idempotency-Key", values[0])
+	return setIdempotencyKey(&r.caller, "Idempotency-Key", values[0])
 }
 
-// checkIdempotencyKey checks the syntax of key. name is its header or field, for the error.
-func checkIdempotencyKey(name, key string) error {
-	unprintable := func(c rune) bool { return c < ' ' || c > '~' }
+// setIdempotencyKey gives c the key if it is valid. name is its header or field, for the error.
+func setIdempotencyKey(c *service.Caller, name, key string) error {
+	unprintable := func(r rune) bool { return r < ' ' || r > '~' }
 	if key == "" || len(key) > command.MaxIdempotencyKeyLen || strings.ContainsFunc(key, unprintable) {
 		return apierror.BadRequest("%s must be printable ASCII of 1 to %d characters", name, command.MaxIdempotencyKeyLen)
 	}
+	c.IdempotencyKey = key
 	return nil
 }
 
