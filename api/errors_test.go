@@ -20,7 +20,7 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// TestErrorTable checks the table of docs/http-api.md: for each error of the node the response that
+// TestErrorTable checks the table of docs/reference/http-api.md: for each error of the node the response that
 // a client gets, for writes and reads.
 func TestErrorTable(t *testing.T) {
 	node := &apitest.Node{Node: apitest.NewLocal(t)}

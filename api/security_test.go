@@ -38,10 +38,10 @@ func TestNoResponseRunsAsAPage(t *testing.T) {
 	}
 }
 
-// With the policy of docs/security.md for the change to tokens, only the routes for tokens need
+// With the policy of docs/concepts/security.md for the change to tokens, only the routes for tokens need
 // one.
 func TestTheAnonymousPolicyOfTheGuide(t *testing.T) {
-	guide, err := os.ReadFile("../docs/security.md")
+	guide, err := os.ReadFile("../docs/concepts/security.md")
 	require.NoError(t, err)
 	rules := regexp.MustCompile(`echo '(.*)' \| konsul acl policy set anonymous`).FindSubmatch(guide)
 	require.NotNil(t, rules)

@@ -17,14 +17,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Only {{ $value }} nodes of the Konsul cluster respond, which is not a majority.
-          action: Start the other nodes. If their disks are lost, see "Lost majority" in docs/operations.md.
+          action: Start the other nodes. If their disks are lost, see docs/guides/lost-majority.md.
 
       - alert: KonsulNodeDiverged
         expr: konsul_raft_diverged == 1
         labels: {severity: critical}
         annotations:
           summary: "The data of {{ $labels.instance }} differs from the majority's; the node serves no requests."
-          action: Stop the node and run `konsul cluster reset`. See "Diverged node" in docs/operations.md.
+          action: Stop the node and run `konsul cluster reset`. See docs/guides/diverged-node.md.
 
       - alert: KonsulDataMismatch
         expr: konsul_raft_data_mismatch == 1
@@ -32,7 +32,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The data of {{ $labels.instance }} differs from another member's, and no majority agrees."
-          action: Start all members. See "Diverged node" in docs/operations.md.
+          action: Start all members. See docs/guides/diverged-node.md.
 
       - alert: KonsulComparisonOverdue
         expr: time() - konsul_raft_comparison_last_success_timestamp_seconds > 6 * 3600
@@ -84,7 +84,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The registry takes {{ $value | humanizePercentage }} of its quota; above 100% only small services may grow."
-          action: Deregister instances, or raise registry_quota. See "Full registry" in docs/operations.md.
+          action: Deregister instances, or raise registry_quota. See docs/guides/full-registry.md.
 
       - alert: KonsulServicesDown
         # The leader's count, because a node that is cut off has an old one. Without a leader the
@@ -94,7 +94,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Services without a healthy instance: {{ $value }}."
-          action: Open the overview of the console, which names them. The alert also ends an hour after all instances have expired. See "Services that are down" in docs/console.md.
+          action: Open the overview of the console, which names them. The alert also ends an hour after all instances have expired. See "Services that are down" in docs/guides/console.md.
 
       - alert: KonsulNodeBehind
         expr: max by (job) (konsul_raft_commit_index) - on (job) group_right konsul_raft_applied_index > 10000

@@ -34,7 +34,7 @@ tests:
         alertname: KonsulMajorityDown
         exp_alerts: [{exp_labels: {severity: critical, job: konsul}, exp_annotations: {
           summary: 'Only 0 nodes of the Konsul cluster respond, which is not a majority.',
-          action: 'Start the other nodes. If their disks are lost, see "Lost majority" in docs/operations.md.'}}]
+          action: 'Start the other nodes. If their disks are lost, see docs/guides/lost-majority.md.'}}]
 
   - name: the nodes respond, but none leads
     interval: 10s
@@ -90,13 +90,13 @@ tests:
         alertname: KonsulNodeDiverged
         exp_alerts: [{exp_labels: {severity: critical, job: konsul, instance: n1}, exp_annotations: {
           summary: "The data of n1 differs from the majority's; the node serves no requests.",
-          action: 'Stop the node and run `konsul cluster reset`. See "Diverged node" in docs/operations.md.'}}]
+          action: 'Stop the node and run `konsul cluster reset`. See docs/guides/diverged-node.md.'}}]
       - {eval_time: 30m, alertname: KonsulDataMismatch}
       - eval_time: 450m
         alertname: KonsulDataMismatch
         exp_alerts: [{exp_labels: {severity: critical, job: konsul, instance: n1}, exp_annotations: {
           summary: "The data of n1 differs from another member's, and no majority agrees.",
-          action: 'Start all members. See "Diverged node" in docs/operations.md.'}}]
+          action: 'Start all members. See docs/guides/diverged-node.md.'}}]
       - {eval_time: 30m, alertname: KonsulComparisonOverdue}
       - eval_time: 450m
         alertname: KonsulComparisonOverdue
@@ -199,7 +199,7 @@ tests:
         alertname: KonsulRegistryAlmostFull
         exp_alerts: [{exp_labels: {severity: warning, job: konsul}, exp_annotations: {
           summary: 'The registry takes 90% of its quota; above 100% only small services may grow.',
-          action: 'Deregister instances, or raise registry_quota. See "Full registry" in docs/operations.md.'}}]
+          action: 'Deregister instances, or raise registry_quota. See docs/guides/full-registry.md.'}}]
 
   - name: services fail and recover, with an election, while a follower has an old count
     interval: 1m
@@ -214,5 +214,5 @@ tests:
         alertname: KonsulServicesDown
         exp_alerts: [{exp_labels: {severity: critical, job: konsul}, exp_annotations: {
           summary: 'Services without a healthy instance: 2.',
-          action: 'Open the overview of the console, which names them. The alert also ends an hour after all instances have expired. See "Services that are down" in docs/console.md.'}}]
+          action: 'Open the overview of the console, which names them. The alert also ends an hour after all instances have expired. See "Services that are down" in docs/guides/console.md.'}}]
       - {eval_time: 11m, alertname: KonsulServicesDown}

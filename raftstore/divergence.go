@@ -20,7 +20,7 @@ func (n *node) Diverged() error {
 		return nil
 	}
 	return fmt.Errorf("%w: %s: stop it and run `konsul cluster reset --data-dir %s --http-addr OTHER-NODES`, "+
-		`which keeps the old data; see "Diverged node" in docs/operations.md`, ErrDiverged, evidence, n.cfg.DataDir)
+		`which keeps the old data; see docs/guides/diverged-node.md`, ErrDiverged, evidence, n.cfg.DataDir)
 }
 
 // diverge takes this node out of service and out of Raft. Its data may be the only copy of

@@ -1,6 +1,6 @@
 // Package consul serves the HTTP API of HashiCorp Consul under /v1, so that programs written for
 // Consul run unchanged. It translates requests to the state that the native API (package api) reads
-// and writes, and has no state of its own. docs/consul.md has the contract.
+// and writes, and has no state of its own. docs/reference/consul.md has the contract.
 package consul
 
 import (

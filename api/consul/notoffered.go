@@ -52,5 +52,5 @@ func refuseEndpoint(r *api.Request) error {
 			}
 		}
 	}
-	return notFound("no such endpoint: docs/consul.md lists those below /v1")
+	return notFound("no such endpoint: docs/reference/consul.md lists those below /v1")
 }

@@ -18,9 +18,9 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// docs/http-api.md has every route with its permission, and every code.
+// docs/reference/http-api.md has every route with its permission, and every code.
 func TestTheContractIsComplete(t *testing.T) {
-	b, err := os.ReadFile("../../docs/http-api.md")
+	b, err := os.ReadFile("../../docs/reference/http-api.md")
 	require.NoError(t, err)
 	contract := string(b)
 
@@ -61,7 +61,7 @@ func TestEveryCodeHasAStatus(t *testing.T) {
 	require.Greater(t, codes, 40)
 }
 
-// describe returns a permission as the table in docs/http-api.md has it.
+// describe returns a permission as the table in docs/reference/http-api.md has it.
 func describe(p permission.Permission) string {
 	resources, level, ok := strings.Cut(strings.Replace(p.String(), ` ""`, "", 1), ": ")
 	if !ok {

@@ -28,7 +28,7 @@ info:
     - A request may have the header `X-Request-Id`. The response and the node's log then use this id.
     - `HEAD` works wherever `GET` does, except on `/watch`, `/export` and `/snapshot`.
 externalDocs:
-  url: https://github.com/neogan74/konsul/blob/main/docs/http-api.md
+  url: https://github.com/neogan74/konsul/blob/main/docs/reference/http-api.md
 servers:
   - {url: /, description: The node that served this document.}
   - {url: "http://127.0.0.1:8500", description: A local node with the default configuration.}

@@ -82,7 +82,7 @@ func TestEveryAlertIsDocumented(t *testing.T) {
 }
 
 func TestEveryOptionIsDocumented(t *testing.T) {
-	text := documents(t)["../../docs/configuration.md"]
+	text := documents(t)["../../docs/reference/configuration.md"]
 	defaults := config.Default()
 	for _, o := range config.Options() {
 		row := fmt.Sprintf("\n| `%s` | `%s` | ", o.Key, o.Env)
@@ -90,7 +90,7 @@ func TestEveryOptionIsDocumented(t *testing.T) {
 			row += "`" + value + "`"
 		}
 		require.Contains(t, text, row)
-		require.True(t, o.Alias == "" || strings.Contains(text, "also `--"+o.Alias+"`"), "--%s is not in docs/configuration.md", o.Alias)
+		require.True(t, o.Alias == "" || strings.Contains(text, "also `--"+o.Alias+"`"), "--%s is not in docs/reference/configuration.md", o.Alias)
 	}
 }
 
@@ -106,7 +106,7 @@ func shown(value any) string {
 }
 
 func TestEveryCommandIsDocumented(t *testing.T) {
-	text := documents(t)["../../docs/cli.md"]
+	text := documents(t)["../../docs/reference/cli.md"]
 	common := []string{"http-addr", "timeout", "json", "token-file", "help", "version", "cacert", "client-cert", "client-key", "tls-server-name"}
 	for _, name := range common[:4] {
 		require.Contains(t, text, "\n| `--"+name+"` |")
@@ -116,14 +116,14 @@ func TestEveryCommandIsDocumented(t *testing.T) {
 		section := text // flags of a group may be documented anywhere
 		if !cmd.HasSubCommands() {
 			_, after, found := strings.Cut(text, "\n### "+cmd.CommandPath()+"\n")
-			require.True(t, found, "%s is not in docs/cli.md", cmd.CommandPath())
+			require.True(t, found, "%s is not in docs/reference/cli.md", cmd.CommandPath())
 			section, _, _ = strings.Cut(after, "\n#")
 		}
 		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 			if f.Hidden || slices.Contains(common, f.Name) || isOption(cmd, f.Name) {
 				return
 			}
-			require.Regexp(t, "`--"+f.Name+"[ `]", section, "%s --%s is not in docs/cli.md", cmd.CommandPath(), f.Name)
+			require.Regexp(t, "`--"+f.Name+"[ `]", section, "%s --%s is not in docs/reference/cli.md", cmd.CommandPath(), f.Name)
 		})
 		for _, sub := range cmd.Commands() {
 			if sub.IsAvailableCommand() && sub.Name() != "help" {
@@ -134,7 +134,7 @@ func TestEveryCommandIsDocumented(t *testing.T) {
 	walk(rootCommand(program{}, func() {}))
 }
 
-// isOption reports whether a flag is an option of the node, which docs/configuration.md describes.
+// isOption reports whether a flag is an option of the node, which docs/reference/configuration.md describes.
 func isOption(cmd *cobra.Command, name string) bool {
 	node := cmd.Name() == "agent" || !cmd.HasParent()
 	return node && slices.ContainsFunc(config.Options(), func(o config.Option) bool { return name == o.Flag || name == o.Alias })

@@ -66,7 +66,7 @@ func hostAgentCommand(p program, notify func()) *cobra.Command {
 		Long: "Run the agent of a host. Programs register their services with it, and it runs their checks.\n" +
 			"It forwards all other requests and DNS queries to the servers, and stores no other data.\n\n" +
 			"SIGHUP and `konsul host reload` reload the definition files, the token files and the certificates.\n" +
-			"docs/host-agent.md has the details.",
+			"docs/reference/host-agent.md has the details.",
 		Example: "  konsul host-agent --servers 10.0.0.1,10.0.0.2,10.0.0.3\n" +
 			"  konsul host-agent --servers k1,k2,k3 --cacert ca.pem --token-file host.token --config-dir /etc/consul.d",
 		Args: cobra.NoArgs,

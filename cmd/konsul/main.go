@@ -1,5 +1,5 @@
 // Konsul is a clustered key-value store. Without arguments this program runs a node; its other
-// commands are clients. See docs/cli.md.
+// commands are clients. See docs/reference/cli.md.
 package main
 
 import (

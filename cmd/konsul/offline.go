@@ -198,7 +198,7 @@ func names(servers []raftstore.Server) string {
 }
 
 const keepOldData = "The old data of a diverged node may be the only copy of acknowledged writes.\n" +
-	`Read it before you remove it; see "Diverged node" in docs/operations.md.`
+	`Read it before you remove it; see docs/guides/diverged-node.md.`
 
 func resetCommand() *cobra.Command {
 	o := &offlineFlags{}

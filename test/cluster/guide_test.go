@@ -25,7 +25,7 @@ type step struct{ what, do, want string }
 // "gone" waits for the end of the process where a restart is more than `kill` and `./konsul` on
 // the same directory. "#" marks steps that are not in the guide: they prepare or check
 // something. Left out are systemctl, other hosts (wget, mount), and the differences in
-// docs/guide-differences.md.
+// docs/reference/guide-differences.md.
 var guide = []step{
 	{"persistence by environment", `
 KONSUL_PERSISTENCE_ENABLED=true \

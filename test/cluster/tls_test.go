@@ -115,7 +115,7 @@ func setCertificate(t *testing.T, n *harness.Node, trusted ...*certstest.Authori
 	}
 }
 
-// The authority and the certificates of three nodes are replaced under load, as docs/security.md
+// The authority and the certificates of three nodes are replaced under load, as docs/concepts/security.md
 // says.
 func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
 	harness.Parallel(t)

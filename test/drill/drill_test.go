@@ -1,6 +1,6 @@
 //go:build drill
 
-// Package drill runs the section "Compose" of docs/operations.md as written. It needs Docker on
+// Package drill runs the section docs/guides/compose.md as written. It needs Docker on
 // Linux, the image konsul:local and the ports 8501 to 8504. deploy/test-compose.sh builds the image
 // and runs it.
 package drill

@@ -93,7 +93,7 @@ func TestARollingUpdateFailsAndLosesNoWrite(t *testing.T) {
 	}
 }
 
-// The steps are those of "Scale" in docs/kubernetes.md.
+// The steps are those of "Scale" in docs/guides/kubernetes.md.
 func TestScalingRestartsNoPod(t *testing.T) {
 	const values = "clusterDomain: k8s.example\nallowedHosts: [konsul.example]\nreplicas: "
 	five, three := render(t, values+"5"), render(t, values+"3")

@@ -1,6 +1,6 @@
-# docs/kubernetes.md in Konsul's repository explains these values.
+# docs/guides/kubernetes.md in Konsul's repository explains these values.
 
-# 1, 3, 5 or 7. Before you lower it, remove the members: see "Scale" in docs/kubernetes.md.
+# 1, 3, 5 or 7. Before you lower it, remove the members: see "Scale" in docs/guides/kubernetes.md.
 replicas: 3
 
 image:
@@ -34,7 +34,7 @@ backup:
   existingSecret: "" # a Secret whose keys are variables, such as AWS_ACCESS_KEY_ID
 
 # Serves Konsul's DNS on port 8600 of the client Service. It finds services only when the policy
-# "dns" allows it: see "DNS" in docs/security.md.
+# "dns" allows it: see "DNS" in docs/concepts/security.md.
 dns: false
 
 networkPolicy:
@@ -61,6 +61,6 @@ clusterDomain: cluster.local
 # Further host names of the API, such as that of an Ingress.
 allowedHosts: []
 
-# Further options of docs/configuration.md, such as KONSUL_LOG_LEVEL: debug. The values are strings.
+# Further options of docs/reference/configuration.md, such as KONSUL_LOG_LEVEL: debug. The values are strings.
 # They override the chart's variables.
 env: {}

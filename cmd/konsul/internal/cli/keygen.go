@@ -26,7 +26,7 @@ func keygenCommand() *cobra.Command {
 			"each other's backups need the same key. Keep a copy: without the key the data is lost.\n\n" +
 			"To replace a key, put a new line before the old one, restart the nodes one after the other, and remove the old\n" +
 			"line when no backup needs it any more. That does not replace the data key, which encrypts a node's directory.\n" +
-			"If others may know the old key, follow \"Replace the data key\" in docs/operations.md instead.\n\n" +
+			"If others may know the old key, follow \"Replace the data key\" in docs/guides/encryption.md instead.\n\n" +
 			"With --cluster, generate the secret with which the nodes of a cluster authenticate each other. Copy FILE to\n" +
 			"every node, and pass it with --tls-cluster-key-file FILE.",
 		Example: "  konsul keygen konsul.key\n  konsul agent --persistence-encryption-key-file konsul.key\n" +

@@ -72,7 +72,7 @@ func importCommand() *cobra.Command {
 			"importing again is harmless. --dry-run checks everything and changes nothing.\n" +
 			"--from-consul copies from a running Consul, whose token is in " + envConsulToken + "_FILE or\n" +
 			envConsulToken + ". With --state the next import copies only the changes.\n" +
-			"--http-addr, --token-file and the flags for TLS are for Konsul. docs/migration.md has all steps.",
+			"--http-addr, --token-file and the flags for TLS are for Konsul. docs/guides/migration.md has all steps.",
 		Example: "  konsul import data.json\n  konsul import --dry-run --on-conflict fail data.json\n" +
 			"  konsul export --http-addr old:8500 | konsul import -\n  consul kv export | konsul import -\n" +
 			"  konsul import --from-consul http://consul:8500 --with-acl --dry-run\n" +

@@ -173,7 +173,7 @@ func advice(err error) string {
 	case !ok:
 		return ""
 	case errors.Is(err, apicall.ErrHostConflict):
-		return "see the section Names in docs/host-agent.md"
+		return "see the section Names in docs/reference/host-agent.md"
 	case denied(err):
 		return "give the agent a token with write access to its host (--token-file), or the name that its token is for (--node-name)"
 	case failed.Code == "host_not_allowed":

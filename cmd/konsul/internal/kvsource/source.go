@@ -1,5 +1,5 @@
 // Package kvsource reads the keys for `konsul kv apply` from a directory, or from a YAML or JSON
-// document. docs/cli.md has the rules.
+// document. docs/reference/cli.md has the rules.
 //
 // A source may come from a pull request, and the command prints its values. So reading is bounded
 // in time and memory, and stays inside the source.
