@@ -2,7 +2,7 @@
 version: "2"
 
 run:
-  build-tags: [cluster, fault, browser, programs, drill, mutations]
+  build-tags: [cluster, fault, browser, programs, drill, docs, mutations]
 
 linters:
   default: none

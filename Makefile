@@ -39,7 +39,7 @@ QUICK       := ^Test(ThreeNodesForm|AWriteIsReadable|ASingleNodeKeeps|AllKilledA
 
 .DEFAULT_GOAL := help
 .PHONY: FORCE help build run test test-all test-soak test-unit test-quick-cluster test-long-cluster test-race test-bulky test-cluster test-fault test-engine test-perf test-consul test-helm
-.PHONY: test-examples test-mutations test-programs test-browser test-compose fuzz bench lint check-sources check-proto check-bench check-platforms fmt proto cluster up down clean
+.PHONY: test-docs test-examples test-mutations test-programs test-browser test-compose fuzz bench lint check-sources check-proto check-bench check-platforms fmt proto cluster up down clean
 .PHONY: test-openapi test-openapi-python test-isolation simulate test-package dist completions check-vulns
 
 help: ## this list
@@ -97,6 +97,9 @@ test-cluster: build ## real processes: kills, pauses, joins, watches, backups
 test-examples: build ## the module examples: its tests, and its programs through the kill of the leader
 	$(GOTEST) -C examples $(TESTFLAGS) ./...
 	$(GOTEST) -tags cluster -parallel 4 $(TESTFLAGS) ./test/examples
+
+test-docs: build ## the commands in docs/, as a reader runs them; needs root, curl, dig, jq and Python
+	$(GOTEST) -tags docs -parallel 6 $(TESTFLAGS) -skip TestReadme ./test/docs
 
 test-isolation: build ## a well-behaved service beside hostile neighbours, on a server and on a host agent
 	$(GOTEST) -tags cluster -parallel 4 $(TESTFLAGS) ./test/isolation

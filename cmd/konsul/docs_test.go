@@ -20,46 +20,20 @@ import (
 // documents are the pages for users and contributors, by path.
 func documents(t *testing.T) map[string]string {
 	t.Helper()
-	paths, err := filepath.Glob("../../docs/*.md")
-	require.NoError(t, err)
-	require.NotEmpty(t, paths)
+	var paths []string
+	for _, pattern := range []string{"*.md", "bench/*.md", "docs/*.md", "docs/*/*.md"} {
+		found, err := filepath.Glob("../../" + pattern)
+		require.NoError(t, err)
+		require.NotEmpty(t, found)
+		paths = append(paths, found...)
+	}
 	texts := make(map[string]string)
-	for _, path := range append(paths, "../../README.md", "../../CONTRIBUTING.md", "../../SECURITY.md", "../../CHANGELOG.md", "../../bench/README.md") {
+	for _, path := range paths {
 		text, err := os.ReadFile(path)
 		require.NoError(t, err)
 		texts[path] = string(text)
 	}
 	return texts
-}
-
-// anchors are the names under which GitHub links to the headings of a page.
-func anchors(text string) (names []string) {
-	for _, m := range regexp.MustCompile(`(?m)^#+ (.*)$`).FindAllStringSubmatch(text, -1) {
-		name := regexp.MustCompile(`[^a-z0-9 _-]`).ReplaceAllString(strings.ToLower(m[1]), "")
-		names = append(names, strings.ReplaceAll(name, " ", "-"))
-	}
-	return names
-}
-
-func TestDocumentsLinkToWhatExists(t *testing.T) {
-	for path, text := range documents(t) {
-		for _, link := range regexp.MustCompile(`\]\(([^)\s]+)\)`).FindAllStringSubmatch(text, -1) {
-			if strings.Contains(link[1], "://") {
-				continue
-			}
-			file, anchor, _ := strings.Cut(link[1], "#")
-			target := path
-			if file != "" {
-				target = filepath.Join(filepath.Dir(path), file)
-			}
-			linked, err := os.ReadFile(target)
-			if err != nil {
-				_, err = os.Stat(target) // a directory
-			}
-			require.NoError(t, err, "%s links to %s", path, link[1])
-			require.True(t, anchor == "" || slices.Contains(anchors(string(linked)), anchor), "%s links to %s, which has no such heading", path, link[1])
-		}
-	}
 }
 
 // The files that the architecture document names must exist.

@@ -277,7 +277,7 @@ func TestTheUsersGuide(t *testing.T) {
 			if f := strings.Fields(text); len(f) != 2 || f[0] != f[1] {
 				t.Errorf("%s: %v", s.what, f)
 			}
-		case s.want != "" && !matches(s.want, text):
+		case s.want != "" && !harness.OutputMatches(s.want, text):
 			t.Errorf("%s:\n$ %s\nprints\n%s\nand should print\n%s", s.what, s.do, text, s.want)
 		}
 	}

@@ -1,0 +1,62 @@
+# Functions for the comments <!-- test: ... --> in the documents. They provide what a page
+# presupposes, such as a running node. DESIGN.md has the rules.
+
+# eventually COMMAND...: repeats the command until it succeeds, for at most a minute.
+eventually() {
+  local deadline=$((SECONDS + 60))
+  while ((SECONDS < deadline)); do
+    if "$@" &>/dev/null; then return 0; fi
+    sleep 0.1
+  done
+  "$@"
+}
+
+# wait_ready PORT...: waits for nodes, which may serve HTTP or HTTPS.
+wait_ready() {
+  local port
+  for port; do eventually is_ready "127.0.0.1:$port"; done
+}
+is_ready() { curl -fsS -m 5 "http://$1/health/ready" || curl -fsSk -m 5 "https://$1/health/ready"; }
+
+# end_process SIGNAL PID: returns when the process has released its ports and files.
+end_process() {
+  kill "-$1" "$2" || true
+  wait "$2" || true
+}
+
+# start_node [FLAGS]: starts the node of `make run`, and waits until it is ready.
+start_node() {
+  konsul agent "$@" &>>node.log &
+  node_pid=$!
+  wait_ready 8500
+}
+stop_node() { end_process TERM "$node_pid"; }
+
+# start_cluster [FLAGS]: starts the nodes of `make cluster`, and waits until they are ready.
+start_cluster() {
+  local n
+  mkdir -p .cluster
+  konsul keygen --cluster --keep .cluster/cluster.key
+  for n in 1 2 3; do start_member "$n" "$@"; done
+  wait_ready 8501 8502 8503
+  export KONSUL_HTTP_ADDR=127.0.0.1:8501,127.0.0.1:8502,127.0.0.1:8503
+}
+
+# start_member N [FLAGS]: starts one of these nodes. It does not wait, because a node is ready
+# only with a majority.
+start_member() {
+  local n=$1
+  konsul agent --node-id "n$n" --port "850$n" --raft-bind-addr "127.0.0.1:700$n" --dns-addr "127.0.0.1:860$n" \
+    --tls-cluster-key-file .cluster/cluster.key --data-dir ".cluster/n$n/data" --persistence-backup-dir ".cluster/n$n/backups" \
+    --bootstrap-expect 3 --join 127.0.0.1:8501,127.0.0.1:8502,127.0.0.1:8503 "${@:2}" &>>"n$n.log" &
+  member_pids[n]=$!
+}
+stop_member() { end_process TERM "${member_pids[$1]}"; }
+kill_member() { end_process KILL "${member_pids[$1]}"; }
+
+# start_bucket: starts an S3 server with the bucket "backups", and exports its AWS_* variables.
+start_bucket() {
+  local variables
+  read -ra variables < <(KONSUL_TEST_BUCKET=1 "$TEST_PROGRAM")
+  export "${variables[@]}"
+}
