@@ -88,7 +88,7 @@ func TestEveryReadTakesATime(t *testing.T) {
 	require.Equal(t, "new", s.Get("/kv/k?at=9999-01-01T00:00:00Z").Want(200).String("value"))
 }
 
-// The example is that of "Times and authors" in docs/reference/http-api.md.
+// The example is that of "Times and authors" in docs/reference/http-history.md.
 func TestATimeAfterTheClockSteppedBack(t *testing.T) {
 	s, l := apitest.StartLocal(t)
 	var indexes []uint64

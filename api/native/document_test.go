@@ -1,10 +1,12 @@
 package native_test
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -18,27 +20,55 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// docs/reference/http-api.md has every route with its permission, and every code.
-func TestTheContractIsComplete(t *testing.T) {
-	b, err := os.ReadFile("../../docs/reference/http-api.md")
-	require.NoError(t, err)
-	contract := string(b)
+var (
+	// routeMention matches a route in code font, and captures it without its query.
+	routeMention = regexp.MustCompile("`([A-Z]+ /[^`? ]*)")
+	// permissionRow captures the routes and their permission.
+	permissionRow = regexp.MustCompile("(?m)^\\| (`[A-Z]+ /.*) \\| (.*) \\|$")
+	// errorRow captures the status and the code.
+	errorRow = regexp.MustCompile(`(?m)^\| (\d{3}) \| ([^|]*) \|`)
+)
 
+// The reference describes every route, and names no other.
+func TestTheReferenceHasExactlyTheRoutes(t *testing.T) {
+	text := reference(t)
+	routes := routePermissions(t)
+	for _, mention := range routeMention.FindAllStringSubmatch(text, -1) {
+		require.Contains(t, routes, mention[1], "a documented route does not exist")
+	}
+
+	// A row in the table of permissions is not a description.
+	text = strings.Replace(text, section(t, text, "Permissions"), "", 1)
+	for _, mention := range routeMention.FindAllStringSubmatch(text, -1) {
+		delete(routes, mention[1])
+	}
+	require.Empty(t, routes, "routes without a description")
+}
+
+// The table of permissions has every route once, with the permission that the server requires.
+func TestTheReferenceHasExactlyThePermissions(t *testing.T) {
+	table := section(t, reference(t), "Permissions")
 	documented := map[string]string{}
-	for _, row := range regexp.MustCompile("(?m)^\\| (`[A-Z]+ /.*) \\| (.*) \\|$").FindAllStringSubmatch(section(t, contract, "Tokens"), -1) {
+	for _, row := range permissionRow.FindAllStringSubmatch(table, -1) {
 		for route := range strings.SplitSeq(row[1], ", ") {
-			documented[strings.Trim(route, "`")] = row[2]
+			route = strings.Trim(route, "`")
+			require.NotContains(t, documented, route)
+			documented[route] = row[2]
 		}
 	}
-	svc := service.New(service.Config{}, apitest.NewLocal(t), &apitest.Cluster{})
-	for _, rt := range native.Surface(svc, native.Config{}).Routes {
-		name := rt.Method + " " + strings.ReplaceAll(rt.Pattern, "{session}", "{id}")
-		require.Regexp(t, "`"+regexp.QuoteMeta(name)+"[`? ]", contract)
-		require.Equal(t, describe(rt.Permission), documented[name], name)
+	require.Equal(t, routePermissions(t), documented)
+}
+
+// The tables of errors have every code with its status, and no other code.
+func TestTheReferenceHasExactlyTheErrorCodes(t *testing.T) {
+	missing := maps.Clone(api.Statuses)
+	for _, row := range errorRow.FindAllStringSubmatch(reference(t), -1) {
+		code := strings.Trim(row[2], "`")
+		require.Contains(t, api.Statuses, code, "a documented code does not exist")
+		require.Equal(t, strconv.Itoa(api.Statuses[code]), row[1], code)
+		delete(missing, code)
 	}
-	for code := range api.Statuses {
-		require.Contains(t, contract, "`"+code+"`")
-	}
+	require.Empty(t, missing, "codes without a row")
 }
 
 // Every code that the source of the API has gets its own status.
@@ -59,6 +89,32 @@ func TestEveryCodeHasAStatus(t *testing.T) {
 		}
 	}
 	require.Greater(t, codes, 40)
+}
+
+// reference returns the text of docs/reference/http-api.md and of the pages of its subjects.
+func reference(t *testing.T) string {
+	t.Helper()
+	paths, err := filepath.Glob("../../docs/reference/http-*.md")
+	require.NoError(t, err)
+	var text strings.Builder
+	for _, path := range paths {
+		page, err := os.ReadFile(path)
+		require.NoError(t, err)
+		text.Write(page)
+	}
+	return text.String()
+}
+
+// routePermissions returns the permission of each route, both as the reference spells them.
+func routePermissions(t *testing.T) map[string]string {
+	t.Helper()
+	svc := service.New(service.Config{}, apitest.NewLocal(t), &apitest.Cluster{})
+	permissions := map[string]string{}
+	for _, route := range native.Surface(svc, native.Config{}).Routes {
+		name := route.Method + " " + strings.ReplaceAll(route.Pattern, "{session}", "{id}")
+		permissions[name] = describe(route.Permission)
+	}
+	return permissions
 }
 
 // describe returns a permission as the table in docs/reference/http-api.md has it.

@@ -17,11 +17,12 @@ import (
 	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
-// deadAfter is the silence after which a client gives a watch up, as docs/reference/http-api.md advises.
+// deadAfter is the silence after which a client gives a watch up, as
+// docs/reference/http-history.md advises.
 const deadAfter = 5 * time.Second
 
-// watcher follows a prefix by the rules of docs/reference/http-api.md. It leaves a node only if the node ends
-// the stream or is silent, so it stays behind on a node that sends nothing but comments.
+// watcher follows a prefix by the rules of docs/reference/http-history.md. It leaves a node only if
+// the node ends the stream or is silent, so it stays behind on a node that sends only comments.
 type watcher struct {
 	*client
 	prefix string
