@@ -41,6 +41,15 @@ func (s *Server) logIdentity() {
 	s.log.Info("storage", "data_dir", s.dataDir(), "durability", s.durability(), "encrypted", s.cfg.Persistence.Encryption.KeyFile != "")
 }
 
+// consoleURL returns the URL at which a browser on this machine opens the console.
+func (s *Server) consoleURL() string {
+	url := s.localAPI() + "/ui/"
+	if s.scheme() == "" {
+		return "http://" + url
+	}
+	return url
+}
+
 func (s *Server) dataDir() string {
 	if s.cfg.InMemory() {
 		return "none"
