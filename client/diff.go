@@ -74,11 +74,14 @@ type DiffPage struct {
 
 // Diff calls visit with the keys that differ between two states, in byte order and in at least one
 // page, until visit returns an error. It omits the keys that the token may not read. ErrCompacted
-// means that the history does not reach back to From.
-func (c Changes) Diff(ctx context.Context, o DiffOptions, visit func(DiffPage) error) error {
+// means that the history does not reach back to From. Options: Stale, WithMeta.
+func (c Changes) Diff(
+	ctx context.Context, o DiffOptions, visit func(DiffPage) error, options ...ReadOption,
+) error {
 	after := ""
 	for {
-		req := &request{Method: http.MethodGet, Path: "/diff", Read: true}
+		req := &request{Method: http.MethodGet, Path: "/diff"}
+		req.applyRead(options)
 		req.set("prefix", o.Prefix)
 		req.set("after", after)
 		req.set("values", strconv.FormatBool(o.Values))

@@ -22,7 +22,7 @@ import (
 // healthCommand asks a node whether it is ready, or alive, and returns the result as its exit
 // status. It is for the health check of containers without curl.
 func healthCommand() *cobra.Command {
-	var addr string
+	target := healthTarget{defaultFile: packageConfig}
 	var timeout time.Duration
 	var live bool
 	var secure cli.Secure
@@ -39,14 +39,18 @@ func healthCommand() *cobra.Command {
 		Example: "  konsul health\n  konsul health --live\n  konsul health --http-addr 10.0.0.2:8500 --timeout 1s",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			list, own := healthAddr(addr)
+			node, err := target.find()
+			if err != nil {
+				return &cli.ExitError{Code: exitUsage, Err: err}
+			}
+			list := node.Addr
 			if strings.Contains(list, ",") {
 				return &cli.ExitError{Code: exitUsage, Err: fmt.Errorf("health checks one node, but %s are several: choose one with --http-addr", list)}
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 			defer cancel()
 			trust, err := secure.Config()
-			if own != nil {
+			if own := ownTLS(node.CertFile, node.KeyFile); own != nil {
 				trust = own
 			}
 			if err != nil {
@@ -68,7 +72,9 @@ func healthCommand() *cobra.Command {
 			return nil
 		},
 	}
-	cmd.Flags().StringVar(&addr, "http-addr", "", "API address [KONSUL_HTTP_ADDR]")
+	cmd.Flags().StringVar(&target.addr, "http-addr", "", "API address [KONSUL_HTTP_ADDR]")
+	cmd.Flags().StringVar(&target.configFile, "config", "",
+		"configuration file of the node on this machine [KONSUL_CONFIG]")
 	secure.Register(cmd.Flags())
 	cmd.Flags().DurationVar(&timeout, "timeout", 3*time.Second, "how long to wait for the response")
 	cmd.Flags().BoolVar(&live, "live", false, "ask whether the process responds, not whether the node is ready")
@@ -98,25 +104,38 @@ func askAny(ctx context.Context, c *client.Client, ask func(context.Context, *cl
 	return failure
 }
 
-// healthAddr returns the address to ask, and the TLS settings if it is an HTTPS node on this
-// machine.
-func healthAddr(flag string) (addr string, own *tls.Config) {
-	addr = cmp.Or(flag, os.Getenv(clientenv.AddrVar))
-	if addr != "" {
-		return addr, nil
+// packageConfig is the configuration file of the Debian package's node.
+const packageConfig = "/etc/konsul/konsul.yaml"
+
+// healthTarget selects the node that `konsul health` asks.
+type healthTarget struct {
+	addr, configFile string // the flags
+	defaultFile      string // read if no configuration file is named
+}
+
+// find returns the node's endpoint. It has a certificate only for a node on this machine.
+func (h healthTarget) find() (localapi.Endpoint, error) {
+	if h.addr != "" {
+		return localapi.Endpoint{Addr: h.addr}, nil
 	}
+	if h.configFile != "" {
+		return configuredEndpoint(h.configFile)
+	}
+	if addr := os.Getenv(clientenv.AddrVar); addr != "" {
+		return localapi.Endpoint{Addr: addr}, nil
+	}
+	// The data directory comes first, so that a mistake in an edited configuration file does not
+	// fail the health check of a running container.
 	if dir := os.Getenv("KONSUL_DATA_DIR"); dir != "" {
 		if node, err := localapi.Read(dir); err == nil {
-			return node.Addr, ownTLS(node.CertFile, node.KeyFile)
+			return node, nil
 		}
 	}
-	host, port := os.Getenv("KONSUL_HOST"), os.Getenv("KONSUL_PORT")
-	if strings.Contains(port, "://") { // Kubernetes has set it for a Service named konsul
-		port = ""
+	file := os.Getenv("KONSUL_CONFIG")
+	if _, err := os.ReadFile(h.defaultFile); err == nil {
+		file = cmp.Or(file, h.defaultFile)
 	}
-	// The address has no scheme, so the client uses HTTPS if it has TLS settings.
-	own = ownTLS(os.Getenv("KONSUL_TLS_CERT_FILE"), os.Getenv("KONSUL_TLS_KEY_FILE"))
-	return localapi.Reachable(cmp.Or(host, "127.0.0.1"), cmp.Or(port, client.DefaultPort)), own
+	return configuredEndpoint(file)
 }
 
 // ownTLS returns the TLS settings for the node on this machine. They do not verify the node's

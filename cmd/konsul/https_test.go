@@ -216,6 +216,12 @@ func TestErrorsOfHTTPSSayWhatToDo(t *testing.T) {
 	code, _, stderr = command(t, nil, "health", "--timeout=1m", "--cacert="+ca.File)
 	require.Equal(t, 0, code, stderr)
 
+	// The certificate in the configuration file selects HTTPS.
+	file := configFile(t, "tls: {cert_file: node.pem, key_file: node-key.pem}")
+	code, _, stderr = command(t, nil, "health", "--timeout=1m", "--config", file)
+	require.Equal(t, 0, code, stderr)
+	require.Contains(t, n.stderr.String(), "console=https://"+addr+"/ui/")
+
 	// A container's health check only has the data directory.
 	t.Setenv("KONSUL_PORT", "")
 	t.Setenv("KONSUL_DATA_DIR", dir)

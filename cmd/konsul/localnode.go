@@ -6,11 +6,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
+	"strconv"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
 	"github.com/neogan74/konsul/internal/backup"
+	"github.com/neogan74/konsul/internal/localapi"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore"
@@ -73,4 +76,23 @@ func describeAccess(cfg *config.Result, dir string, acl *backup.ACLCounter) stri
 		return "The backup has no tokens. Create the first one with acl.bootstrap_token_file, or with `konsul acl bootstrap` after the start."
 	}
 	return ""
+}
+
+// configuredEndpoint returns the API of the node that a configuration file and the environment
+// describe. file may be empty.
+func configuredEndpoint(file string) (localapi.Endpoint, error) {
+	cfg, err := config.LoadPartial(config.Input{File: file, Env: os.Environ()})
+	if err != nil {
+		return localapi.Endpoint{}, err
+	}
+	// The recorded address also reflects the node's flags. The default directory is relative, so
+	// it may belong to another node.
+	if dir := cfg.Persistence.DataDir; dir != config.Default().Persistence.DataDir {
+		if node, err := localapi.Read(dir); err == nil {
+			return node, nil
+		}
+	}
+	// The address has no scheme, so the client uses HTTPS if it has TLS settings.
+	addr := localapi.Reachable(cfg.HTTP.Host, strconv.Itoa(cfg.HTTP.Port))
+	return localapi.Endpoint{Addr: addr, CertFile: cfg.TLS.CertFile, KeyFile: cfg.TLS.KeyFile}, nil
 }

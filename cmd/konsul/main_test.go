@@ -296,15 +296,15 @@ func TestHealthCommandGoesByTheNodesEnvironment(t *testing.T) {
 		t.Setenv("KONSUL_HTTP_ADDR", c.addr)
 		t.Setenv("KONSUL_HOST", c.host)
 		t.Setenv("KONSUL_PORT", c.port)
-		addr, _ := healthAddr("")
+		addr := healthAddr(t, healthTarget{})
 		require.Equal(t, c.want, addr, c)
-		addr, _ = healthAddr("flag:1")
+		addr = healthAddr(t, healthTarget{addr: "flag:1"})
 		require.Equal(t, "flag:1", addr)
 	}
 	t.Setenv("KONSUL_HTTP_ADDR", "")
 	t.Setenv("KONSUL_HOST", "0.0.0.0")
 	t.Setenv("KONSUL_PORT", "tcp://10.0.0.1:80")
-	addr, _ := healthAddr("")
+	addr := healthAddr(t, healthTarget{})
 	require.Equal(t, "127.0.0.1:8500", addr, "beside a Kubernetes Service named konsul")
 }
 

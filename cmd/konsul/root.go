@@ -50,6 +50,7 @@ func rootCommand(p program, notify func()) *cobra.Command {
 	offlineCommands(root, localNode{p.env})
 	root.AddCommand(cli.ACLCommand(func(dataDir string) error { return offline.ResetACL(raftstore.Config{DataDir: dataDir}) }))
 	root.AddCommand(cli.BackupCommand(localNode{p.env}, statecheck.Backup))
+	groupCommands(root)
 	return root
 }
 

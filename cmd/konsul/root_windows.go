@@ -1,9 +1,13 @@
 package main
 
 import (
+	"errors"
+
 	"github.com/spf13/cobra"
 
+	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
+	"github.com/neogan74/konsul/internal/localapi"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
@@ -24,8 +28,17 @@ func rootCommand(program, func()) *cobra.Command {
 	checksums := func(src snapshot.Source) snapshot.Source { return src } // the node that restores a backup checks its records
 	root.AddCommand(healthCommand(), cli.ACLCommand(nil), cli.BackupCommand(nil, checksums))
 	root.AddCommand(cli.Commands(version)...)
+	groupCommands(root)
 	return root
 }
 
 // prepareCrash is for nodes and host agents, which do not run on Windows.
 func prepareCrash() {}
+
+// configuredEndpoint returns the default address, because Windows has no node to configure.
+func configuredEndpoint(file string) (localapi.Endpoint, error) {
+	if file != "" {
+		return localapi.Endpoint{}, errors.New("nodes do not run on Windows: use --http-addr")
+	}
+	return localapi.Endpoint{Addr: localapi.Reachable("127.0.0.1", client.DefaultPort)}, nil
+}

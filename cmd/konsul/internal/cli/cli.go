@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -145,6 +146,11 @@ func group(use, short, long string, subs ...*cobra.Command) *cobra.Command {
 	}
 	// Without RunE cobra would print the help and exit with 0 for an unknown subcommand.
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		for _, sub := range cmd.Commands() { // other packages add commands, too
+			if !slices.Contains(names, sub.Name()) {
+				names = append(names, sub.Name())
+			}
+		}
 		choice := strings.Join(names, ", ")
 		if len(args) == 0 {
 			return usage(cmd, "a subcommand is required: one of %s", choice)

@@ -20,7 +20,8 @@ func clusterCommand() *cobra.Command {
 	f := &kvFlags{}
 	cmd := group("cluster", "Show and change the cluster's nodes",
 		"Show and change the cluster's nodes.",
-		clusterStatus(f), clusterPeers(f), clusterJoin(f), clusterLeave(f), clusterTransfer(f), clusterSnapshot(f), clusterCompact(f), clusterLogLevel(f))
+		clusterStatus(f), clusterLeader(f), clusterPeers(f), clusterJoin(f), clusterLeave(f),
+		clusterTransfer(f), clusterSnapshot(f), clusterCompact(f), clusterLogLevel(f))
 	f.register(cmd, adminTimeout)
 	cmd.PersistentFlags().BoolVar(&f.json, "json", false, "print JSON")
 	return cmd
@@ -182,6 +183,30 @@ func joinHint(s client.Status) string {
 		return fmt.Sprintf("it waits until it has found %d new nodes at the addresses in raft.join", s.BootstrapExpect)
 	}
 	return fmt.Sprintf("it joins when a node in raft.join accepts it, or with `konsul cluster join ADDR --http-addr %s`", s.APIAddress)
+}
+
+func clusterLeader(f *kvFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:   "leader",
+		Short: "Print the id of the leader",
+		Long: "Print the id of the leader as the node knows it. With --json, also print its\n" +
+			"addresses. The command waits for an election, and exits with 1 if none succeeds.",
+		Example: "  konsul cluster leader",
+		Args:    args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return f.run(cmd, "cluster leader", func(c *client.Client) error {
+				leader, err := c.Cluster().Leader(cmd.Context())
+				if err != nil {
+					return err
+				}
+				if f.json {
+					return printJSON(cmd.OutOrStdout(), leader)
+				}
+				_, err = fmt.Fprintln(cmd.OutOrStdout(), leader.ID)
+				return err
+			})
+		},
+	}
 }
 
 func clusterPeers(f *kvFlags) *cobra.Command {

@@ -21,7 +21,8 @@ var commandHints = map[string]string{
 	"status": "cluster status", "info": "cluster status", "endpoint": "cluster status", "endpoint health": "health", "endpoint status": "cluster status",
 	"peers": "cluster peers", "members": "cluster peers", "nodes": "cluster peers", "member": "cluster peers", "member list": "cluster peers", "operator raft": "cluster peers",
 	"member add": "cluster join", "member remove": "cluster leave", "move-leader": "cluster transfer",
-	"join": "cluster join", "transfer": "cluster transfer", "server": "agent", "start": "agent",
+	"leader": "cluster leader",
+	"join":   "cluster join", "transfer": "cluster transfer", "server": "agent", "start": "agent",
 	"snapshot": "backup save", "snapshot save": "backup save", "snapshot restore": "backup restore", "snapshot inspect": "backup inspect", "snapshot status": "backup inspect",
 	"cluster save": "backup save", "restore": "backup restore", "backups": "backup list", "save": "backup save", "dump": "export",
 	"services": "service list", "catalog": "service list", "catalog services": "service list", "catalog nodes": "cluster peers",
@@ -51,11 +52,21 @@ var absent = map[string]string{
 	"reload": "for a host agent, use `konsul host reload`; for a server, send SIGHUP to the node's process: it reads the log level again; other options need a restart",
 }
 
+// destructive are the commands that remove or replace data, members or secrets. A similar spelling
+// is too little evidence to suggest one of them.
+var destructive = []string{
+	"apply", "compact", "delete", "deregister", "destroy", "import", "leave", "recover", "reset",
+	"restore", "rollback", "rotate",
+}
+
 // nearestCommand returns the subcommand of cmd that was probably meant, or "". Short words must be
 // very similar: "ttl" does not mean "txn".
 func nearestCommand(cmd *cobra.Command, typed string) string {
 	typed = strings.ToLower(typed)
 	for _, near := range cmd.SuggestionsFor(typed) {
+		if slices.Contains(destructive, near) {
+			continue
+		}
 		if strings.HasPrefix(near, typed) || 3*spelling.Distance(typed, near) <= len(typed) {
 			return near
 		}

@@ -81,3 +81,13 @@ func TestAWriteWithoutAResponse(t *testing.T) {
 		t.Errorf("keys %v and %v", first.Load(), second.Load())
 	}
 }
+
+func TestReadsCanBeStale(t *testing.T) {
+	for _, read := range []string{"kv list", "kv diff --from 1", "session get s", "session list"} {
+		n := newNode(t, nil)
+		o := run(t, "", strings.Fields(read+" --stale --http-addr "+n.URL)...)
+		if len(n.asked) == 0 || !strings.Contains(n.asked[0], "consistency=stale") {
+			t.Errorf("%s: requests %q, %s", read, n.asked, o.stderr)
+		}
+	}
+}

@@ -114,6 +114,9 @@ func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o consulcopy.Options)
 		if err != nil && report.Keys+report.Unchanged+report.Deleted+report.Refused.Count+report.Policies.Copied+report.Tokens.Copied == 0 {
 			return err
 		}
+		if err == nil && report.Keys+report.Unchanged+report.Skipped == 0 {
+			hintPattern(cmd, o.Prefix)
+		}
 		return errors.Join(err, i.printReport(cmd, f, report, o.DryRun))
 	})
 }

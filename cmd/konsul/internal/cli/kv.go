@@ -51,6 +51,9 @@ func kvGet(f *kvFlags) *cobra.Command {
 			return f.run(cmd, "kv get "+readable([]byte(args[0])), func(c *client.Client) error {
 				entry, err := c.Get(cmd.Context(), args[0], read.options()...)
 				read.report(cmd)
+				if client.IsNotFound(err) && !f.json { // a JSON error is alone on standard error
+					hintPattern(cmd, args[0])
+				}
 				if err != nil {
 					return orBelow(cmd.Context(), c, args[0], err, read.options())
 				}
@@ -66,7 +69,7 @@ func kvGet(f *kvFlags) *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&detail, "detail", false, "print the key's metadata, too")
 	cmd.Flags().BoolVar(&raw, "raw", false, "never add a newline, even on a terminal")
-	cmd.Flags().BoolVar(&read.stale, "stale", false, "read the node's local state, without contacting the leader")
+	registerStale(cmd, &read.stale)
 	cmd.Flags().Var(pointFlag{&read.at}, "at", "read the state at "+pointHelp)
 	return cmd
 }
@@ -283,6 +286,9 @@ func deleteKey(cmd *cobra.Command, f *kvFlags, c *client.Client, key string, opt
 }
 
 func printDeleted(cmd *cobra.Command, f *kvFlags, key string, deleted bool) error {
+	if !deleted {
+		hintPattern(cmd, key)
+	}
 	if f.json {
 		return printJSON(cmd.OutOrStdout(), struct {
 			wire.EncodedKey
@@ -313,6 +319,9 @@ func deletePrefix(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix strin
 	n, err := commitDeletePrefix(cmd, c, prefix, guarded, client.WithMeta(&meta))
 	if err != nil {
 		return err
+	}
+	if n == 0 {
+		hintPattern(cmd, prefix)
 	}
 	doc := map[string]any{"deleted": n, "index": meta.Index}
 	if n > 0 && meta.Index > 0 {

@@ -13,6 +13,7 @@ import (
 func kvDiff(f *kvFlags) *cobra.Command {
 	var o client.DiffOptions
 	var keysOnly bool
+	var read readFlags
 	cmd := &cobra.Command{
 		Use:   "diff [PREFIX] --from POINT",
 		Short: "Print the difference between two states of the keys",
@@ -31,27 +32,35 @@ func kvDiff(f *kvFlags) *cobra.Command {
 				o.Prefix = args[0]
 			}
 			o.Values = !keysOnly
-			return f.stream(cmd, "kv diff", func(c *client.Client) error { return f.printDiff(cmd, c, o) })
+			return f.stream(cmd, "kv diff", func(c *client.Client) error {
+				return f.printDiff(cmd, c, o, read.options())
+			})
 		},
 	}
 	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "the same as PREFIX")
 	cmd.Flags().Var(pointFlag{&o.From}, "from", "the earlier state")
 	cmd.Flags().Var(pointFlag{&o.To}, "to", "the later state (default: the newest)")
 	cmd.Flags().BoolVar(&keysOnly, "keys-only", false, "print no values")
+	registerStale(cmd, &read.stale)
 	return cmd
 }
 
-func (f *kvFlags) printDiff(cmd *cobra.Command, c *client.Client, o client.DiffOptions) error {
+func (f *kvFlags) printDiff(
+	cmd *cobra.Command, c *client.Client, o client.DiffOptions, options []client.ReadOption,
+) error {
 	var from, to uint64
 	count := 0
 	err := c.Changes().Diff(cmd.Context(), o, func(page client.DiffPage) error {
+		count += len(page.Differences)
 		if f.json {
 			return printJSON(cmd.OutOrStdout(), page)
 		}
 		from, to = page.From, page.To
-		count += len(page.Differences)
 		return printDifferences(cmd.OutOrStdout(), page.Differences)
-	})
+	}, options...)
+	if err == nil && count == 0 {
+		hintPattern(cmd, o.Prefix)
+	}
 	if err == nil && !f.json {
 		fmt.Fprintf(cmd.ErrOrStderr(), "%d keys differ between index %d and index %d\n", count, from, to)
 	}

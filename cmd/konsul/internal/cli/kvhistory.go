@@ -41,7 +41,7 @@ func kvHistory(f *kvFlags) *cobra.Command {
 	}
 	cmd.Flags().IntVar(&limit, "limit", 20, "print at most this many versions, up to 1000")
 	cmd.Flags().Var(pointFlag{&read.at}, "at", "print the versions up to "+pointHelp)
-	cmd.Flags().BoolVar(&read.stale, "stale", false, "read the node's local state, without contacting the leader")
+	registerStale(cmd, &read.stale)
 	return cmd
 }
 

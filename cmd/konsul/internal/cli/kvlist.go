@@ -50,6 +50,7 @@ func kvList(f *kvFlags) *cobra.Command {
 					_ = out.Flush() // print the keys before the error
 					return err
 				}
+				hintUnusedPattern(cmd, c, o.Prefix, read.options()...)
 				return out.Flush()
 			})
 		},
@@ -58,6 +59,7 @@ func kvList(f *kvFlags) *cobra.Command {
 	cmd.Flags().BoolVar(&keysOnly, "keys-only", false, "print keys only (the default)")
 	cmd.Flags().BoolVar(&values, "values", false, "print values, too")
 	cmd.Flags().Var(pointFlag{&read.at}, "at", "read the state at "+pointHelp)
+	registerStale(cmd, &read.stale)
 	return cmd
 }
 

@@ -40,6 +40,9 @@ func kvLog(f *kvFlags) *cobra.Command {
 			return f.stream(cmd, what, func(c *client.Client) error {
 				log, err := c.Changes().Log(cmd.Context(), o, read.options()...)
 				read.report(cmd)
+				if err == nil && len(log.Changes) == 0 {
+					hintPattern(cmd, o.Prefix)
+				}
 				switch {
 				case err != nil:
 					return err
@@ -62,7 +65,7 @@ func kvLog(f *kvFlags) *cobra.Command {
 	cmd.Flags().Var(pointFlag{&read.at}, "at", "print the changes up to "+pointHelp)
 	cmd.Flags().StringVar(&o.After, "after", "", "continue with older changes, from the `position` that the previous page has printed")
 	cmd.Flags().BoolVar(&diff, "diff", false, "print how each change has altered the value")
-	cmd.Flags().BoolVar(&read.stale, "stale", false, "read the node's local state, without contacting the leader")
+	registerStale(cmd, &read.stale)
 	return cmd
 }
 

@@ -109,6 +109,9 @@ func (f *kvFlags) reportRollback(cmd *cobra.Command, o client.RollbackOptions, r
 	doc := map[string]any{"from": r.From, "to": r.To, "restored": r.Restored, "reverted": r.Reverted, "deleted": r.Deleted,
 		"unchanged": r.Unchanged, "skipped": r.Skipped, "conflicts": r.Conflicts,
 		"skipped_keys": keyObjects(r.SkippedKeys), "conflict_keys": keyObjects(r.ConflictKeys)}
+	if !changesKeys(r) && r.Unchanged+r.Skipped+r.Conflicts == 0 {
+		hintPattern(cmd, o.Prefix)
+	}
 	addUndo(cmd, doc, o.Prefix, r.FirstIndex, r.LastIndex)
 	if err := f.doneWithUndo(cmd, doc, describeRollback(o, r)); err != nil || r.Conflicts == 0 || o.DryRun {
 		return err

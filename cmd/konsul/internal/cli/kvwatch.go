@@ -43,6 +43,7 @@ func kvWatch(f *kvFlags) *cobra.Command {
 			o.Key = key
 			what := strings.TrimSpace("kv watch " + readable([]byte(o.Prefix+key)))
 			return f.stream(cmd, what, func(c *client.Client) error {
+				hintUnusedPattern(cmd, c, o.Prefix+key, client.Stale())
 				if key != "" && from.IsZero() {
 					return followKey(cmd, c, o, f.json)
 				}

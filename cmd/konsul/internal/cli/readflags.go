@@ -44,3 +44,8 @@ func reportSelected(cmd *cobra.Command, p client.Point, index uint64) {
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "the state of %s has index %d\n", when, index)
 }
+
+// registerStale adds the flag --stale.
+func registerStale(cmd *cobra.Command, stale *bool) {
+	cmd.Flags().BoolVar(stale, "stale", false, "read without the leader; the data may be outdated")
+}

@@ -48,12 +48,16 @@ func serviceGet(f *kvFlags) *cobra.Command {
 				if f.json {
 					return printService(cmd.OutOrStdout(), args[0], instances)
 				}
-				return printInstances(cmd.OutOrStdout(), instances, false)
+				if err := printInstances(cmd.OutOrStdout(), instances, false); err != nil {
+					return err
+				}
+				checks := failingChecks(cmd, c, instances, healthyOrStale(false, stale))
+				return printChecks(cmd.OutOrStdout(), checks)
 			})
 		},
 	}
 	cmd.Flags().BoolVar(&healthy, "healthy", false, "only instances without a critical check")
-	cmd.Flags().BoolVar(&stale, "stale", false, "read the node's local state, without contacting the leader")
+	registerStale(cmd, &stale)
 	return cmd
 }
 
@@ -140,7 +144,7 @@ func serviceList(f *kvFlags) *cobra.Command {
 	cmd.Flags().StringArrayVar(&meta, "meta", nil, "only instances with this KEY=VALUE; may be repeated")
 	cmd.Flags().BoolVar(&healthy, "healthy", false, "only instances without a critical check")
 	cmd.Flags().BoolVar(&detail, "detail", false, "list the instances, too")
-	cmd.Flags().BoolVar(&stale, "stale", false, "read the node's local state, without contacting the leader")
+	registerStale(cmd, &stale)
 	return cmd
 }
 

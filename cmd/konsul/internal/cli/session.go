@@ -102,7 +102,8 @@ func sessionDestroy(f *kvFlags) *cobra.Command {
 }
 
 func sessionGet(f *kvFlags) *cobra.Command {
-	return &cobra.Command{
+	var read readFlags
+	cmd := &cobra.Command{
 		Use:               "get ID",
 		Short:             "Show a session",
 		Long:              "Show a session. Exits with 3 if it has ended.",
@@ -111,7 +112,7 @@ func sessionGet(f *kvFlags) *cobra.Command {
 		ValidArgsFunction: completeSessions(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.run(cmd, "session get "+readable([]byte(args[0])), func(c *client.Client) error {
-				session, err := c.Session(cmd.Context(), args[0])
+				session, err := c.Session(cmd.Context(), args[0], read.options()...)
 				if err != nil {
 					return err
 				}
@@ -122,17 +123,20 @@ func sessionGet(f *kvFlags) *cobra.Command {
 			})
 		},
 	}
+	registerStale(cmd, &read.stale)
+	return cmd
 }
 
 func sessionList(f *kvFlags) *cobra.Command {
-	return &cobra.Command{
+	var read readFlags
+	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List the sessions",
 		Example: "  konsul session list\n  konsul session list --json",
 		Args:    args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.run(cmd, "session list", func(c *client.Client) error {
-				sessions, err := c.Sessions(cmd.Context())
+				sessions, err := c.Sessions(cmd.Context(), read.options()...)
 				if err != nil {
 					return err
 				}
@@ -143,6 +147,8 @@ func sessionList(f *kvFlags) *cobra.Command {
 			})
 		},
 	}
+	registerStale(cmd, &read.stale)
+	return cmd
 }
 
 func printSessions(out io.Writer, sessions []client.Session) error {

@@ -42,6 +42,9 @@ func exportCommand() *cobra.Command {
 					return c.Backups().Export(cmd.Context(), io.MultiWriter(w, m), o, read.options()...)
 				})
 				read.report(cmd)
+				if err == nil {
+					hintUnusedPattern(cmd, c, o.Prefix, client.At(read.meta.Index), client.Stale())
+				}
 				if err != nil || file == "-" {
 					return err
 				}
@@ -53,7 +56,7 @@ func exportCommand() *cobra.Command {
 	f.register(cmd, adminTimeout)
 	cmd.Flags().BoolVar(&f.json, "json", false, "print JSON about the file")
 	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "only keys with this prefix, and no services")
-	cmd.Flags().BoolVar(&read.stale, "stale", false, "export the node's local state, without contacting the leader")
+	registerStale(cmd, &read.stale)
 	cmd.Flags().Var(pointFlag{&read.at}, "at", "export the state at "+pointHelp)
 	return cmd
 }
@@ -107,6 +110,9 @@ func importCommand() *cobra.Command {
 				m.done()
 				if err != nil {
 					return err
+				}
+				if result.Keys+result.Skipped == 0 {
+					hintPattern(cmd, o.Prefix)
 				}
 				if f.json {
 					return printJSON(cmd.OutOrStdout(), result)

@@ -1,0 +1,70 @@
+package main
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestHelpHasGroups(t *testing.T) {
+	_, help, _ := command(t, nil, "--help")
+	require.Contains(t, help, "\nKeys:\n  kv ")
+	require.NotContains(t, help, "Additional Commands", "add the command to commandGroups")
+}
+
+func TestATypoSuggestsNoDestructiveCommand(t *testing.T) {
+	for _, typo := range []string{"cluster lease", "host lease", "cluster rest", "kv select"} {
+		_, _, stderr := command(t, nil, strings.Fields(typo)...)
+		require.Contains(t, stderr, "the commands are", typo)
+	}
+	_, _, stderr := command(t, nil, "cluster", "recove")
+	require.Contains(t, stderr, "recover, reset")
+}
+
+func TestANodeGuidesANewUser(t *testing.T) {
+	t.Parallel()
+	n := start(t, quickElection, "--data-dir="+t.TempDir(), "--node-id=n1")
+	defer n.stop()
+	konsul := func(line string) (stdout, stderr string) {
+		t.Helper()
+		_, stdout, stderr = command(t, nil, strings.Fields(line+" --http-addr "+n.url)...)
+		return stdout, stderr
+	}
+	require.Contains(t, n.stderr.String(), "console="+n.url+"/ui/")
+	leader, _ := konsul("cluster leader")
+	require.Equal(t, "n1\n", leader)
+	leader, _ = konsul("cluster leader --json")
+	require.Contains(t, leader, `{"leader_id":"n1","leader_addr":`)
+
+	req, err := http.NewRequest(http.MethodPut, n.url+"/v1/catalog/register", strings.NewReader(`{
+		"Node": "db1", "Address": "10.0.0.1", "Service": {"Service": "db"}, "Checks": [
+		{"CheckID": "disk", "Name": "disk", "Status": "critical", "Output": "disk\nfull"},
+		{"CheckID": "lag", "Name": "lag", "Status": "warning", "Output": "9 s", "ServiceID": "db"}
+	]}`))
+	require.NoError(t, err)
+	resp, err := httpClient.Do(req)
+	require.NoError(t, err)
+	require.NoError(t, resp.Body.Close())
+	service, _ := konsul("service get db")
+	require.Contains(t, service,
+		"\n\ndb: check lag is warning: 9 s\nnode db1: check disk is critical: disk full\n")
+
+	n.put("app/a", "1")
+	file := t.TempDir() + "/export.json"
+	withPattern := []string{
+		"kv list app/*", "kv get app/*", "kv log app/*", "kv diff app/* --from 1",
+		"export --prefix app/* " + file, "import --prefix app/* " + file,
+		"kv rollback --prefix app/* --to 1", "kv delete app/*", "kv delete app/* --prefix",
+	}
+	for _, line := range withPattern {
+		_, stderr := konsul(line)
+		require.Regexp(t, "is not a wildcard.*`konsul kv list app/`", stderr, line)
+	}
+	for _, line := range withPattern {
+		n.put("app/*", "a key may have a star")
+		_, stderr := konsul(line)
+		require.NotContains(t, stderr, "wildcard", line)
+	}
+}
