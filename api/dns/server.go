@@ -1,6 +1,6 @@
 // Package dns answers DNS queries for services and nodes below one domain, with the names that
 // HashiCorp Consul gives them. It reads the state of this node, so it also answers while there is
-// no leader. docs/reference/consul.md has the contract.
+// no leader. docs/reference/dns.md has the contract.
 package dns
 
 import (

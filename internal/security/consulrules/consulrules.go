@@ -1,5 +1,5 @@
 // Package consulrules translates the rules of Consul's policies into those of package acl.
-// docs/guides/consul-acl.md is the contract.
+// docs/reference/consul-acl.md is the contract.
 //
 // A translation never allows more than the original. That must also hold together with any other
 // policy, because the rules of all policies of a token count together. So a rule that Konsul cannot

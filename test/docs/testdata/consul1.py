@@ -1,0 +1,54 @@
+"""Serves the responses that `konsul import --from-consul` reads. See start_consul1."""
+
+import json
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+NODE = {"Node": "app1", "Address": "10.0.0.7"}
+WEB = {"ID": "web", "Service": "web", "Port": 8080}
+RULES = """
+key_prefix "app/" { policy = "write" }
+service "web" { policy = "write" }
+mesh = "read"
+"""
+RESPONSES = {
+    "/v1/agent/self": {"Config": {"Datacenter": "dc1"}},
+    "/v1/acl/token/self": {"AccessorID": "root"},
+    "/v1/acl/tokens": [
+        {
+            "AccessorID": "6a1253d2-1785-24fd-91c2-f8e78c745511",
+            "SecretID": "secret-of-web",
+            "Policies": [{"ID": "1"}],
+        },
+        {
+            "AccessorID": "8f246b77-f3e1-ff88-5b48-8ec93abf3e05",
+            "SecretID": "secret-of-app1",
+            "NodeIdentities": [{"NodeName": "app1", "Datacenter": "dc1"}],
+        },
+    ],
+    "/v1/acl/policies": [{"ID": "1", "Name": "web"}],
+    "/v1/acl/policy/1": {"Rules": RULES},
+    "/v1/catalog/nodes": [NODE],
+    "/v1/catalog/services": {"web": []},
+    "/v1/health/service/web": [{"Node": NODE, "Service": WEB}],
+    "/v1/query": [{"Name": "nearest-db"}],
+}
+KEYS = [
+    {"Key": "app/color", "Value": "Ymx1ZQ==", "ModifyIndex": 5},
+    {"Key": "app/size", "Value": "Mw==", "ModifyIndex": 6},
+]
+
+
+class Handler(BaseHTTPRequestHandler):
+    def do_GET(self):
+        path, _, query = self.path.partition("?")
+        response = RESPONSES.get(path, [])
+        if path.startswith("/v1/kv/"):
+            response = [key["Key"] for key in KEYS] if "keys=" in query else KEYS
+        self.send_response(200)
+        self.send_header("Content-Type", "application/json")
+        self.send_header("X-Consul-Index", "7")
+        self.end_headers()
+        self.wfile.write(json.dumps(response).encode())
+
+
+ThreadingHTTPServer(("10.0.0.100", 8500), Handler).serve_forever()
