@@ -40,7 +40,7 @@ QUICK       := ^Test(ThreeNodesForm|AWriteIsReadable|ASingleNodeKeeps|AllKilledA
 .DEFAULT_GOAL := help
 .PHONY: FORCE help build run test test-all test-soak test-unit test-quick-cluster test-long-cluster test-race test-bulky test-cluster test-fault test-engine test-perf test-consul test-helm
 .PHONY: test-docs test-examples test-mutations test-programs test-browser test-compose fuzz bench lint check-sources check-proto check-bench check-platforms fmt proto cluster up down clean
-.PHONY: test-openapi test-openapi-python test-isolation simulate test-package dist completions check-vulns
+.PHONY: test-openapi test-openapi-python test-isolation simulate test-package dist completions check-vulns pictures
 
 help: ## this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -146,6 +146,11 @@ bin/helm:
 
 test-browser: build ## the console in a real browser; needs chromium
 	$(GOTEST) -tags browser $(TESTFLAGS) ./test/browser
+
+pictures: FOR = 45s
+pictures: RUN = ^TestPictures$$
+pictures: build ## the screenshots in docs/pictures, after traffic for the time FOR; needs chromium and an idle machine
+	$(GOTEST) -tags browser $(TESTFLAGS) ./test/browser -args -pictures "$(CURDIR)/docs/pictures" -traffic $(FOR) $(ARGS)
 
 test-compose: ## docker-compose.yml as users get it, and the recovery drill; needs a Docker engine
 	deploy/test-compose.sh

@@ -4,10 +4,7 @@ package browser
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 
-	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -21,15 +18,12 @@ const cutElements = `return all('html, .table, .card, .notice, .diff, td')
 	.map(e => e.outerHTML.slice(0, 200))`
 
 // look checks what every page must have: on a phone, in the narrowest window that has columns, and
-// in a wide one. With KONSUL_TEST_PICTURES it saves pictures there.
+// in a wide one.
 func (c *console) look(name string) {
 	c.Helper()
 	for _, width := range []int64{390, 900, 1200} {
 		c.ok(run(c, chromedp.EmulateViewport(width, 760)))
 		c.js(`if (innerWidth != a) throw 'not resized yet'`, fmt.Sprint(width))
-		if dir := os.Getenv("KONSUL_TEST_PICTURES"); dir != "" && width != 900 {
-			c.pictures(filepath.Join(dir, fmt.Sprint(name, "-", width)))
-		}
 		assert.Empty(c, c.js(cutElements), "%s at %d px", name, width)
 	}
 	require.Empty(c, c.js(`return all('input:not([type=hidden]), select, textarea').filter(e => !e.labels.length).map(e => e.outerHTML)`))
@@ -41,17 +35,6 @@ func (c *console) look(name string) {
 func (c *console) ranNothing() {
 	c.Helper()
 	require.Equal(c, "0,false", c.js(`return [all('main img, [onerror]').length, 'hacked' in window]`))
-}
-
-func (c *console) pictures(name string) {
-	for _, scheme := range []string{"dark", "light"} {
-		c.ok(chromedp.Call(c.tab, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
-			Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}},
-		}))
-		png, err := run(c, chromedp.FullScreenshot(100))
-		require.NoError(c, err)
-		require.NoError(c, os.WriteFile(name+"-"+scheme+".png", png, 0o600))
-	}
 }
 
 func emptyPages(c *console) {
