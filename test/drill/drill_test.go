@@ -1,8 +1,7 @@
 //go:build drill
 
-// Package drill runs the section docs/guides/compose.md as written. It needs Docker on
-// Linux, the image konsul:local and the ports 8501 to 8504. deploy/test-compose.sh builds the image
-// and runs it.
+// Package drill runs docs/guides/compose.md as written. It needs Docker on Linux, the image
+// konsul:local and the ports 8501 to 8504. deploy/test-compose.sh builds the image and runs it.
 package drill
 
 import (
@@ -103,7 +102,7 @@ func TestDrill(t *testing.T) {
 	p.mustRun(p.block("restore - --data-dir"))
 	c.waitForVoters(1, 2, 3)
 	c.requireWrites(2, saved)
-	require.Len(t, p.blocks, p.next, "the drill has not run all commands of the section")
+	require.Len(t, p.blocks, p.next, "the drill has not run all commands of the page")
 }
 
 // projectName keeps the drill away from the volumes of a cluster that runs on this machine.
@@ -114,18 +113,16 @@ type project struct {
 	t      *testing.T
 	dir    string
 	bucket *s3test.Server
-	blocks []string // of the section
+	blocks []string // of the page
 	next   int
 }
 
 func newProject(t *testing.T) *project {
 	t.Helper()
 	p := &project{t: t, dir: t.TempDir()}
-	page, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "operations.md"))
+	page, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "guides", "compose.md"))
 	require.NoError(t, err)
-	_, section, _ := strings.Cut(string(page), "\n## Compose\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1) {
+	for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
 		p.blocks = append(p.blocks, m[1])
 	}
 	require.NoError(t, os.CopyFS(filepath.Join(p.dir, "deploy"), os.DirFS(filepath.Join(harness.Root(), "deploy"))))
@@ -156,7 +153,7 @@ func newProject(t *testing.T) *project {
 // block returns the next block of commands, which must contain the text.
 func (p *project) block(text string) string {
 	p.t.Helper()
-	require.Less(p.t, p.next, len(p.blocks), "the section has no block with %q", text)
+	require.Less(p.t, p.next, len(p.blocks), "the page has no block with %q", text)
 	p.next++
 	require.Contains(p.t, p.blocks[p.next-1], text)
 	return p.blocks[p.next-1]
