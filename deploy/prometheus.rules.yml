@@ -9,7 +9,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The Konsul cluster has no leader; writes and linearizable reads fail.
-          action: More than half of the nodes must run and reach each other on the Raft port. See `konsul cluster peers`.
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulnoleader
 
       - alert: KonsulMajorityDown
         expr: sum by (job) (up{job="konsul"}) <= count by (job) (up{job="konsul"}) / 2
@@ -17,14 +17,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Only {{ $value }} nodes of the Konsul cluster respond, which is not a majority.
-          action: Start the other nodes. If their disks are lost, see docs/guides/lost-majority.md.
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulmajoritydown
 
       - alert: KonsulNodeDiverged
         expr: konsul_raft_diverged == 1
         labels: {severity: critical}
         annotations:
           summary: "The data of {{ $labels.instance }} differs from the majority's; the node serves no requests."
-          action: Stop the node and run `konsul cluster reset`. See docs/guides/diverged-node.md.
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulnodediverged
 
       - alert: KonsulDataMismatch
         expr: konsul_raft_data_mismatch == 1
@@ -32,7 +32,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The data of {{ $labels.instance }} differs from another member's, and no majority agrees."
-          action: Start all members. See docs/guides/diverged-node.md.
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsuldatamismatch
 
       - alert: KonsulComparisonOverdue
         expr: time() - konsul_raft_comparison_last_success_timestamp_seconds > 6 * 3600
@@ -40,7 +40,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The state of {{ $labels.instance }} has not been compared with the majority's for hours."
-          action: Read the log of the node, and check the free space of all members.
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulcomparisonoverdue
 
       - alert: KonsulNotWatched
         expr: absent(up{job="konsul"})
@@ -48,7 +48,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Prometheus has no Konsul node to scrape; none of these alerts can fire.
-          action: See scrape_configs in prometheus.yml; the job is named konsul.
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulnotwatched
 
       - alert: KonsulNodeDown
         expr: up{job="konsul"} == 0
@@ -56,6 +56,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not respond; the cluster tolerates fewer further failures."
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulnodedown
 
       - alert: KonsulFailureToleranceReduced
         # One alert for each voter, so that the restarts of several nodes do not add up. Its value is
@@ -68,7 +69,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Voter {{ $labels.voter }} is unavailable; {{ $value }} more voters may fail."
-          action: "Start or repair it, or remove it with `konsul cluster leave {{ $labels.voter }}`."
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulfailuretolerancereduced
 
       - alert: KonsulDiskAlmostFull
         # Twice the default of min_free_space; at half of this the node refuses new data.
@@ -77,6 +78,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of disk left."
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsuldiskalmostfull
 
       - alert: KonsulRegistryAlmostFull
         expr: max by (job) (konsul_registry_bytes / konsul_registry_quota_bytes) > 0.85
@@ -84,7 +86,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The registry takes {{ $value | humanizePercentage }} of its quota; above 100% only small services may grow."
-          action: Deregister instances, or raise registry_quota. See docs/guides/full-registry.md.
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulregistryalmostfull
 
       - alert: KonsulServicesDown
         # The leader's count, because a node that is cut off has an old one. Without a leader the
@@ -94,7 +96,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Services without a healthy instance: {{ $value }}."
-          action: Open the overview of the console, which names them. The alert also ends an hour after all instances have expired. See "Services that are down" in docs/guides/console.md.
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulservicesdown
 
       - alert: KonsulNodeBehind
         expr: max by (job) (konsul_raft_commit_index) - on (job) group_right konsul_raft_applied_index > 10000
@@ -102,13 +104,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is {{ $value }} entries behind."
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulnodebehind
 
       - alert: KonsulLeaderChangesOften
         expr: increase(konsul_raft_leader_changes_total[15m]) > 5
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has seen more than 5 changes of leader in 15 minutes."
-          action: Look for a slow disk (KonsulSlowDisk), a slow network, or nodes short of processor time.
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulleaderchangesoften
 
       - alert: KonsulSlowDisk
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(konsul_raft_log_append_seconds_bucket[5m]))) > 0.1
@@ -116,6 +119,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "One in a hundred log appends on {{ $labels.instance }} takes longer than 100 ms."
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulslowdisk
 
       - alert: KonsulErrors
         expr: sum by (instance) (rate(konsul_http_request_duration_seconds_count{status=~"5.."}[5m])) > 1
@@ -123,6 +127,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} responds to {{ $value }} requests a second with 5xx."
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulerrors
 
       - alert: KonsulOverloaded
         expr: sum by (instance) (rate(konsul_http_request_duration_seconds_count{status="429"}[5m])) > 1
@@ -130,6 +135,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses requests because its queue is full."
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsuloverloaded
 
       - alert: KonsulBackupOverdue
         # Only the node that saves the backups reports a time. 0 means that there is no backup yet, and counts as
@@ -141,7 +147,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The newest scheduled backup of the Konsul cluster is overdue, or there is none.
-          action: "`konsul cluster status` on any node says why."
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulbackupoverdue
 
       - alert: KonsulBackupFailing
         # The second condition also holds if no node saves the backups.
@@ -153,7 +159,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The backup destination of the Konsul cluster does not receive new writes.
-          action: "`konsul cluster status` on any node says why."
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulbackupfailing
 
       - alert: KonsulBackupDamaged
         # The second condition is for a node that finds the damage at its start, before the first scrape.
@@ -163,7 +169,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has found a chain of backups that cannot be restored, and begins a new one."
-          action: "The node's log has the cause. Find out what changes the destination, and run `konsul backup verify`."
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulbackupdamaged
 
       - alert: KonsulClockWrong
         expr: abs(konsul_clock_timestamp_seconds - timestamp(konsul_clock_timestamp_seconds)) > 3
@@ -171,7 +177,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from that of Prometheus by {{ $value | humanizeDuration }}."
-          action: "Synchronise the clocks (NTP). Backups get wrong times, so a restore with --until selects a wrong state."
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulclockwrong
 
       - alert: KonsulCertificateExpires
         expr: konsul_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -179,4 +185,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of the API of {{ $labels.instance }} expires within 14 days, or has expired."
-          action: "Replace tls.cert_file and tls.key_file; the node reads them again by itself."
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulcertificateexpires

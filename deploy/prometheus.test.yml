@@ -29,12 +29,12 @@ tests:
         alertname: KonsulNoLeader
         exp_alerts: [{exp_labels: {severity: critical, job: konsul}, exp_annotations: &noLeader {
           summary: The Konsul cluster has no leader; writes and linearizable reads fail.,
-          action: More than half of the nodes must run and reach each other on the Raft port. See `konsul cluster peers`.}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulnoleader'}}]
       - eval_time: 3m
         alertname: KonsulMajorityDown
         exp_alerts: [{exp_labels: {severity: critical, job: konsul}, exp_annotations: {
           summary: 'Only 0 nodes of the Konsul cluster respond, which is not a majority.',
-          action: 'Start the other nodes. If their disks are lost, see docs/guides/lost-majority.md.'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulmajoritydown'}}]
 
   - name: the nodes respond, but none leads
     interval: 10s
@@ -63,7 +63,7 @@ tests:
         alertname: KonsulFailureToleranceReduced
         exp_alerts: [{exp_labels: {severity: warning, job: konsul, voter: n5}, exp_annotations: {
           summary: Voter n5 is unavailable; 1 more voters may fail.,
-          action: 'Start or repair it, or remove it with `konsul cluster leave n5`.'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulfailuretolerancereduced'}}]
 
   - name: one node is down
     interval: 10s
@@ -76,7 +76,8 @@ tests:
       - eval_time: 3m
         alertname: KonsulNodeDown
         exp_alerts: [{exp_labels: {severity: warning, job: konsul, instance: n3}, exp_annotations: {
-          summary: n3 does not respond; the cluster tolerates fewer further failures.}}]
+          summary: n3 does not respond; the cluster tolerates fewer further failures.,
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulnodedown'}}]
 
   - name: the data of a node differs
     interval: 1m
@@ -90,19 +91,19 @@ tests:
         alertname: KonsulNodeDiverged
         exp_alerts: [{exp_labels: {severity: critical, job: konsul, instance: n1}, exp_annotations: {
           summary: "The data of n1 differs from the majority's; the node serves no requests.",
-          action: 'Stop the node and run `konsul cluster reset`. See docs/guides/diverged-node.md.'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulnodediverged'}}]
       - {eval_time: 30m, alertname: KonsulDataMismatch}
       - eval_time: 450m
         alertname: KonsulDataMismatch
         exp_alerts: [{exp_labels: {severity: critical, job: konsul, instance: n1}, exp_annotations: {
           summary: "The data of n1 differs from another member's, and no majority agrees.",
-          action: 'Start all members. See docs/guides/diverged-node.md.'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsuldatamismatch'}}]
       - {eval_time: 30m, alertname: KonsulComparisonOverdue}
       - eval_time: 450m
         alertname: KonsulComparisonOverdue
         exp_alerts: [{exp_labels: {severity: warning, job: konsul, instance: n1}, exp_annotations: {
           summary: "The state of n1 has not been compared with the majority's for hours.",
-          action: 'Read the log of the node, and check the free space of all members.'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulcomparisonoverdue'}}]
 
   - name: Prometheus knows no node
     interval: 10s
@@ -112,7 +113,7 @@ tests:
         alertname: KonsulNotWatched
         exp_alerts: [{exp_labels: {severity: critical, job: konsul}, exp_annotations: {
           summary: Prometheus has no Konsul node to scrape; none of these alerts can fire.,
-          action: See scrape_configs in prometheus.yml; the job is named konsul.}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulnotwatched'}}]
 
   - name: scheduled backups succeed, on a leader that changes
     interval: 1m
@@ -139,10 +140,10 @@ tests:
         exp_alerts:
           - {exp_labels: {severity: warning, job: stops}, exp_annotations: {
             summary: The backup destination of the Konsul cluster does not receive new writes.,
-            action: '`konsul cluster status` on any node says why.'}}
+            runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulbackupfailing'}}
           - {exp_labels: {severity: warning, job: fails}, exp_annotations: {
             summary: The backup destination of the Konsul cluster does not receive new writes.,
-            action: '`konsul cluster status` on any node says why.'}}
+            runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulbackupfailing'}}
 
   - name: scheduled backups fail after the first
     interval: 1m
@@ -155,7 +156,7 @@ tests:
         alertname: KonsulBackupOverdue
         exp_alerts: [{exp_labels: {severity: warning, job: konsul}, exp_annotations: {
           summary: 'The newest scheduled backup of the Konsul cluster is overdue, or there is none.',
-          action: '`konsul cluster status` on any node says why.'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulbackupoverdue'}}]
 
   - name: a chain is damaged, while one node runs and when another starts
     interval: 1m
@@ -170,10 +171,10 @@ tests:
         exp_alerts:
           - {exp_labels: {severity: warning, job: konsul, instance: n1}, exp_annotations: {
             summary: 'n1 has found a chain of backups that cannot be restored, and begins a new one.',
-            action: "The node's log has the cause. Find out what changes the destination, and run `konsul backup verify`."}}
+            runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulbackupdamaged'}}
           - {exp_labels: {severity: warning, job: konsul, instance: n2}, exp_annotations: {
             summary: 'n2 has found a chain of backups that cannot be restored, and begins a new one.',
-            action: "The node's log has the cause. Find out what changes the destination, and run `konsul backup verify`."}}
+            runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulbackupdamaged'}}
       - {eval_time: 80m, alertname: KonsulBackupDamaged}
 
   - name: one clock is behind
@@ -186,7 +187,7 @@ tests:
         alertname: KonsulClockWrong
         exp_alerts: [{exp_labels: {severity: warning, job: konsul, instance: n2}, exp_annotations: {
           summary: 'The clock of n2 differs from that of Prometheus by 1m 30s.',
-          action: 'Synchronise the clocks (NTP). Backups get wrong times, so a restore with --until selects a wrong state.'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulclockwrong'}}]
 
   - name: the registry fills up
     interval: 1m
@@ -199,7 +200,7 @@ tests:
         alertname: KonsulRegistryAlmostFull
         exp_alerts: [{exp_labels: {severity: warning, job: konsul}, exp_annotations: {
           summary: 'The registry takes 90% of its quota; above 100% only small services may grow.',
-          action: 'Deregister instances, or raise registry_quota. See docs/guides/full-registry.md.'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulregistryalmostfull'}}]
 
   - name: services fail and recover, with an election, while a follower has an old count
     interval: 1m
@@ -214,5 +215,5 @@ tests:
         alertname: KonsulServicesDown
         exp_alerts: [{exp_labels: {severity: critical, job: konsul}, exp_annotations: {
           summary: 'Services without a healthy instance: 2.',
-          action: 'Open the overview of the console, which names them. The alert also ends an hour after all instances have expired. See "Services that are down" in docs/guides/console.md.'}}]
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulservicesdown'}}]
       - {eval_time: 11m, alertname: KonsulServicesDown}

@@ -45,14 +45,27 @@ func TestTheArchitectureNamesFilesThatExist(t *testing.T) {
 	}
 }
 
+// Each alert links to its own section of the guide, and each section belongs to an alert.
 func TestEveryAlertIsDocumented(t *testing.T) {
+	const guide = "docs/guides/alerts.md"
+	const url = "https://github.com/neogan74/konsul/blob/main/" + guide
 	rules, err := os.ReadFile("../../deploy/prometheus.rules.yml")
 	require.NoError(t, err)
-	alerts := regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(string(rules), -1)
-	require.NotEmpty(t, alerts)
-	for _, alert := range alerts {
-		require.Contains(t, documents(t)["../../docs/operations.md"], "`"+alert[1]+"`")
+	var alerts []string
+	for _, rule := range strings.Split(string(rules), "- alert: ")[1:] {
+		name, _, _ := strings.Cut(rule, "\n")
+		require.Contains(t, rule, " runbook_url: "+url+"#"+strings.ToLower(name)+"\n")
+		alerts = append(alerts, name)
 	}
+	require.NotEmpty(t, alerts)
+
+	page, err := os.ReadFile("../../" + guide)
+	require.NoError(t, err)
+	var sections []string
+	for _, heading := range regexp.MustCompile(`(?m)^## (.*)$`).FindAllSubmatch(page, -1) {
+		sections = append(sections, string(heading[1]))
+	}
+	require.ElementsMatch(t, alerts, sections)
 }
 
 func TestEveryOptionIsDocumented(t *testing.T) {
