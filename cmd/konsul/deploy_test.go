@@ -24,14 +24,10 @@ func TestDashboardsAndAlertsUseMetricsThatExist(t *testing.T) {
 	require.Equal(t, http.StatusOK, resp.StatusCode)
 	text, err := io.ReadAll(resp.Body)
 	require.NoError(t, err)
-	exists := map[string]bool{
-		"konsul_raft_peer_contact_seconds":                true, // only on a leader that has peers
-		"konsul_service_down":                             true, // only while a service is down
-		"konsul_check_runs_total":                         true, // only after a check has run
-		"konsul_tls_certificate_expiry_timestamp_seconds": true, // only with HTTPS
-		"konsul_host_refused_records":                     true, // only on a host agent
-		"konsul_host_definition_problems":                 true,
-		"konsul_host_connected":                           true,
+	// TestEveryMetricIsDocumented also finds the metrics that this single node lacks.
+	exists := map[string]bool{}
+	for name := range documentedMetrics(t) {
+		exists[name] = true
 	}
 	for _, m := range regexp.MustCompile(`(?m)^# TYPE (\S+)`).FindAllStringSubmatch(string(text), -1) {
 		exists[m[1]] = true
@@ -54,6 +50,24 @@ func TestDashboardsAndAlertsUseMetricsThatExist(t *testing.T) {
 			require.True(t, exists[family], "%s names %s, which no node has", file, name)
 		}
 	}
+}
+
+// metricShape is the type of a metric, and the sorted names of its labels, separated by ", ".
+type metricShape struct{ kind, labels string }
+
+// documentedMetrics returns the rows of the reference by the name of the metric.
+func documentedMetrics(t *testing.T) map[string]metricShape {
+	t.Helper()
+	page, err := os.ReadFile("../../docs/reference/metrics.md")
+	require.NoError(t, err)
+	row := regexp.MustCompile(`(?m)^\| (konsul_\w+) \| (\w+) \|([^|]*)\|`)
+	metrics := map[string]metricShape{}
+	for _, m := range row.FindAllStringSubmatch(strings.ReplaceAll(string(page), "`", ""), -1) {
+		require.NotContains(t, metrics, m[1], "the metric has two rows")
+		metrics[m[1]] = metricShape{kind: m[2], labels: strings.TrimSpace(m[3])}
+	}
+	require.NotEmpty(t, metrics)
+	return metrics
 }
 
 // The unit restarts a node after a crash, but not after the exit status for a wrong configuration.
