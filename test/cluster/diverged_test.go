@@ -15,8 +15,8 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// Two of three volumes are rolled back. The third node stops serving, and the steps of "Diverged
-// node" in docs/operations.md repair it and read the write that only it has.
+// Two of three volumes are rolled back. The third node stops serving, and the steps of
+// docs/guides/diverged-node.md repair it and read the write that only it has.
 func TestADivergedNodeIsRepaired(t *testing.T) {
 	harness.Parallel(t)
 	c := withIDs(t)

@@ -154,7 +154,7 @@ func full(t *testing.T, c *harness.Cluster, small *disk, name string) {
 	load.Run(t, time.Second)
 	filled := time.Now()
 	// On a busy machine the node may notice a fast fill too late and end with SIGBUS
-	// (docs/operations.md, "Full disks"). So only the performance suite fills without a pause.
+	// (docs/guides/full-disk.md). So only the performance suite fills without a pause.
 	if !testkit.Measuring() {
 		_, err := small.leave(80 << 20)
 		must(t, err)
