@@ -12,34 +12,19 @@
 //
 // Create one client and share it between goroutines. It moves to another node when one fails.
 //
+// This is the reference. For complete programs, begin with the guide:
+// https://github.com/neogan74/konsul/blob/main/docs/guides/go.md
+//
 // # Keys and values
 //
-// Both are arbitrary bytes; a key is a string that need not be UTF-8. A key goes
-// into the request's path with every byte percent-encoded that is neither unreserved
-// (RFC 3986, section 2.3) nor '/', so "a//b", "../x" and "%2F" arrive as they are.
+// Keys and values are arbitrary bytes. Do not escape a key: the client does that, so "a//b", "../x"
+// and "%2F" are stored unchanged.
 //
 // [Client.Add] changes a counter atomically, and [Client.Txn] several keys.
 //
 // [Client.WatchKey] yields the value of one key, and [Client.WatchPrefix] all keys of a prefix, now
 // and after changes. [Client.Watch] yields every change, with the events of one index together.
 // Neither a watch nor a list ever shows a part of a transaction.
-//
-// # Batching
-//
-// Goroutines that share a client also share requests, which makes them several times faster. A call
-// of Get, Put, Delete or Add goes at once unless two requests of its kind are in flight. Otherwise
-// it waits until one of them ends, for 50 ms at most, and goes together with the other waiting
-// calls. Blocking reads, reads of the past, locks and values above 8 KiB always have their own
-// request.
-//
-// Each call keeps its own result, error, retries, idempotency key and cancellation, and a read
-// still sees every write that was acknowledged before it. Two things differ:
-//
-//   - Concurrent writes of different keys may get the same ModifyIndex. A watch then yields them as
-//     one change. Two writes of the same key never share an index.
-//   - A shared request does not have the values in the contexts of its calls, such as a trace.
-//
-// Config.DisableBatching turns it off.
 //
 // # Services
 //
@@ -51,9 +36,7 @@
 //
 // [Client.Lock] waits for a key, holds it, and reports when it is lost. For a leader election every
 // candidate locks the same key, and the holder leads until the lock is lost (see the example of
-// Lock). The key's value can name the leader for others, which use [Client.WatchKey]. From a shell:
-//
-//	konsul lock leader/api --ttl 10s -- ./serve --as-leader
+// Lock). The key's value can name the leader for others, which use [Client.WatchKey].
 //
 // A lock cannot stop a process that was paused for longer than its TTL and continues. So change
 // Konsul's keys in a transaction with [Lock.Guard], which writes nothing once the lock is lost:
@@ -73,15 +56,34 @@
 //
 // # Retries
 //
-// A write ends in one of three ways: done, certainly not applied, unknown. The client only repeats
-// a write that was certainly not applied: after the errors overloaded, no_leader, not_ready,
-// shutting_down and disk_full, and if there was no connection. A write whose response was lost
-// returns [ErrOutcomeUnknown], and the caller has to decide. With an idempotency key
-// ([IdempotencyKey], or Config.AutoIdempotency) the server stores the first result, so the client
-// repeats such a write, too. Reads, heartbeats and renewals of sessions are always repeated.
+// The client retries reads, heartbeats and renewals of sessions. It retries a write after
+// [ErrNotApplied], which means that a temporary failure has prevented it: [ErrUnreachable],
+// [ErrNoLeader], [ErrNotReady], [ErrOverloaded], [ErrShuttingDown] or [ErrDiskFull]. A refused
+// write, such as one with [ErrCASConflict], has no effect either, but does not match ErrNotApplied.
+//
+// A write whose response was lost may have been applied, and returns [ErrOutcomeUnknown]. With an
+// idempotency key ([IdempotencyKey], or Config.AutoIdempotency) the server stores the first result,
+// so the client retries such a write, too.
 //
 // Retries end with the context, after Config.RetryTimeout or, with Config.FailFast, as soon as no
 // address accepts a connection. The client respects the server's Retry-After.
+//
+// # Batching
+//
+// Goroutines that share a client also share requests, which makes them several times faster. A call
+// of Get, Put, Delete or Add is sent immediately unless two requests of its kind are in flight.
+// Otherwise it waits until one of them ends, for 50 ms at most, and is sent together with the other
+// waiting calls. Blocking reads, reads of the past, locks and values above 8 KiB always have their
+// own request.
+//
+// Each call keeps its own result, error, retries, idempotency key and cancellation, and a read
+// still sees every write that was acknowledged before it. Two things differ:
+//
+//   - Concurrent writes of different keys may get the same ModifyIndex. A watch then yields them as
+//     one change. Two writes of the same key never share an index.
+//   - A shared request does not have the values in the contexts of its calls, such as a trace.
+//
+// Config.DisableBatching turns it off.
 //
 // # Addresses
 //
