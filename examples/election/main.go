@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"log"
 	"os"
@@ -14,7 +15,10 @@ import (
 	"github.com/neogan74/konsul/client"
 )
 
+var ttl = flag.Duration("ttl", client.DefaultLockTTL, "how long a failed leader keeps the lock")
+
 func main() {
+	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second Ctrl-C does not wait for an unreachable cluster
 	c, err := client.NewFromEnv()
@@ -31,7 +35,7 @@ func main() {
 // lead waits for the lock, and works until it loses the lock or a step fails.
 func lead(ctx context.Context, c *client.Client) error {
 	// The guard protects all work, so the next leader need not wait: -1 turns the lock delay off.
-	lock, err := c.Lock(ctx, "jobs/leader", client.LockOptions{LockDelay: -1})
+	lock, err := c.Lock(ctx, "jobs/leader", client.LockOptions{TTL: *ttl, LockDelay: -1})
 	if err != nil {
 		return err
 	}
@@ -43,7 +47,7 @@ func lead(ctx context.Context, c *client.Client) error {
 			return err
 		}
 		if !result.Succeeded {
-			return lock.Err()
+			return fmt.Errorf("write refused: %w", lock.Err())
 		}
 		fmt.Printf("leading with token %d, wrote at index %d\n", lock.Index, result.Index)
 		time.Sleep(500 * time.Millisecond)
