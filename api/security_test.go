@@ -38,12 +38,12 @@ func TestNoResponseRunsAsAPage(t *testing.T) {
 	}
 }
 
-// With the policy of docs/concepts/security.md for the change to tokens, only the routes for tokens need
-// one.
+// With the policy of docs/guides/tokens.md for the change to tokens, only the routes for tokens
+// need one.
 func TestTheAnonymousPolicyOfTheGuide(t *testing.T) {
-	guide, err := os.ReadFile("../docs/concepts/security.md")
+	guide, err := os.ReadFile("../docs/guides/tokens.md")
 	require.NoError(t, err)
-	rules := regexp.MustCompile(`echo '(.*)' \| konsul acl policy set anonymous`).FindSubmatch(guide)
+	rules := regexp.MustCompile(`echo '([^']*)' \| konsul acl policy set anonymous`).FindSubmatch(guide)
 	require.NotNil(t, rules)
 	l := apitest.NewLocal(t)
 	l.SetPolicy(t, "anonymous", regexp.MustCompile(`\w+`).ReplaceAllString(string(rules[1]), `"$0"`))

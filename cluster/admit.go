@@ -30,7 +30,7 @@ import (
 func (m *Manager) Join(ctx context.Context, req JoinRequest) (JoinResponse, error) {
 	if req.Incarnation != "" && m.cfg.requiresTLS() {
 		return JoinResponse{}, &InvalidError{Field: "incarnation", Why: "is not authenticated: the nodes of this cluster use TLS and join over " +
-			"their Raft port; give the node tls.cluster_key_file or a certificate, see docs/concepts/security.md"}
+			"their Raft port; give the node tls.cluster_key_file or a certificate, see docs/guides/node-tls.md"}
 	}
 	return m.join(ctx, req)
 }

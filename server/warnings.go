@@ -11,7 +11,7 @@ import (
 
 // openWarning is for the log and GET /health of a node whose Raft port accepts plain text from
 // other machines.
-const openWarning = "other machines can act as nodes of this cluster: traffic between nodes may be plain text (tls.insecure, tls.peer.mode); docs/concepts/security.md has the steps to TLS"
+const openWarning = "other machines can act as nodes of this cluster: traffic between nodes may be plain text (tls.insecure, tls.peer.mode); docs/guides/node-tls.md has the steps to TLS"
 
 // ignoredTokens is for the log and GET /health of a node that serves requests without tokens in a
 // cluster that has some.
@@ -20,7 +20,7 @@ const ignoredTokens = "the cluster has tokens, but this node serves every reques
 
 // emptyDNS is for the log and GET /health of a node whose DNS server may read no service.
 const emptyDNS = "DNS finds no service, because no policy allows it to read one: allow services and their nodes in the policy dns " +
-	"(konsul acl policy set dns, docs/concepts/security.md), or turn DNS off with an empty dns.addr"
+	"(konsul acl policy set dns, docs/guides/tokens.md), or turn DNS off with an empty dns.addr"
 
 // warnings returns the warnings of GET /health.
 func (s *Server) warnings() []string {

@@ -105,7 +105,7 @@ func (r *Result) checkACL(report reportFunc) {
 			"token: run `konsul keygen --cluster cluster.key`, copy the file to every node and set tls.cluster_key_file "+
 			"to it")
 	case r.TLS.Peer.Mode == PeerPermissive:
-		report("acl.enabled", "needs tls.peer.mode strict, because a permissive node lets others act as nodes without the secret: first finish the change to TLS, see docs/concepts/security.md")
+		report("acl.enabled", "needs tls.peer.mode strict, because a permissive node lets others act as nodes without the secret: first finish the change to TLS, see docs/guides/node-tls.md")
 	}
 	if r.ACL.BootstrapTokenFile != "" && !r.ACL.Enabled {
 		report("acl.bootstrap_token_file", "needs acl.enabled")

@@ -187,7 +187,8 @@ func hiding(t *testing.T, name, rules string) (routes []string, ask func(method,
 }
 
 // Two nodes differ only in the name of their hidden data. A token asks both for the name that one
-// has, on every route. No request registers an id: docs/concepts/security.md has that exception.
+// has, on every route. No request registers an id: docs/reference/security.md has that
+// exception.
 func TestHiddenDataLooksLikeMissingData(t *testing.T) {
 	for _, rules := range []string{webRules, strings.Replace(webRules, "{", `{"checks":"write",`, 1)} {
 		t.Run("", func(t *testing.T) {

@@ -1,5 +1,5 @@
 // Package tokens has the operations on tokens and policies. internal/security/acl decides what they
-// allow, and docs/concepts/security.md is the contract.
+// allow, and docs/reference/policies.md is the contract.
 package tokens
 
 import (

@@ -34,7 +34,7 @@ backup:
   existingSecret: "" # a Secret whose keys are variables, such as AWS_ACCESS_KEY_ID
 
 # Serves Konsul's DNS on port 8600 of the client Service. It finds services only when the policy
-# "dns" allows it: see "DNS" in docs/concepts/security.md.
+# "dns" allows it: see "DNS" in docs/reference/security.md.
 dns: false
 
 networkPolicy:

@@ -33,5 +33,5 @@ func Explain(err error) error {
 
 func mounted() string {
 	return fmt.Sprintf("with Docker, run chmod 640 on the host and add the file's group to the container (group_add); "+
-		"with Kubernetes, set defaultMode: 0440 and fsGroup: %d; see \"Files with secrets\" in docs/concepts/security.md", os.Getgid())
+		"with Kubernetes, set defaultMode: 0440 and fsGroup: %d; see \"Files with secrets\" in docs/reference/security.md", os.Getgid())
 }
