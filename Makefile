@@ -40,7 +40,7 @@ QUICK       := ^Test(ThreeNodesForm|AWriteIsReadable|ASingleNodeKeeps|AllKilledA
 .DEFAULT_GOAL := help
 .PHONY: FORCE help build run test test-all test-soak test-unit test-quick-cluster test-long-cluster test-race test-bulky test-cluster test-fault test-engine test-perf test-consul test-helm
 .PHONY: test-docs test-examples test-mutations test-programs test-browser test-compose fuzz bench lint check-sources check-proto check-bench check-platforms fmt proto cluster up down clean
-.PHONY: test-openapi test-openapi-python test-isolation simulate test-package dist completions check-vulns pictures
+.PHONY: test-openapi test-openapi-python test-isolation simulate test-package dist docs completions check-vulns pictures
 
 help: ## this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -217,6 +217,9 @@ check-bench: ## the module with etcd's client passes vet; it compiles gRPC, so o
 check-platforms: ## everything compiles for macOS, and the command line for Windows
 	GOOS=darwin GOARCH=arm64 $(GO) vet -tags failpoints ./...
 	GOOS=windows GOARCH=amd64 $(GO) build -o /dev/null ./cmd/konsul ./client
+
+docs: ## generate docs/reference/cli.md from the help texts
+	$(GO) test -count=1 -run '^TestTheCommandReferenceIsCurrent$$' ./cmd/konsul -update
 
 fmt: ## gofmt
 	@gofmt -l -w .

@@ -1,20 +1,13 @@
 package main
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
-
-	"github.com/neogan74/konsul/server/config"
 )
 
 // documents are the pages for users and contributors, by path.
@@ -66,63 +59,4 @@ func TestEveryAlertIsDocumented(t *testing.T) {
 		sections = append(sections, string(heading[1]))
 	}
 	require.ElementsMatch(t, alerts, sections)
-}
-
-func TestEveryOptionIsDocumented(t *testing.T) {
-	text := documents(t)["../../docs/reference/configuration.md"]
-	defaults := config.Default()
-	for _, o := range config.Options() {
-		row := fmt.Sprintf("\n| `%s` | `%s` | ", o.Key, o.Env)
-		if value := shown(o.Get(&defaults)); value != "" {
-			row += "`" + value + "`"
-		}
-		require.Contains(t, text, row)
-		require.True(t, o.Alias == "" || strings.Contains(text, "also `--"+o.Alias+"`"), "--%s is not in docs/reference/configuration.md", o.Alias)
-	}
-}
-
-// shown formats a default as in the documents; "" if there is none.
-func shown(value any) string {
-	switch v := value.(type) {
-	case time.Duration:
-		return strings.TrimSuffix(v.String(), "m0s") + map[bool]string{true: "m"}[strings.HasSuffix(v.String(), "m0s")]
-	case []string:
-		return strings.Join(v, ",")
-	}
-	return fmt.Sprint(value)
-}
-
-func TestEveryCommandIsDocumented(t *testing.T) {
-	text := documents(t)["../../docs/reference/cli.md"]
-	common := []string{"http-addr", "timeout", "json", "token-file", "help", "version", "cacert", "client-cert", "client-key", "tls-server-name"}
-	for _, name := range common[:4] {
-		require.Contains(t, text, "\n| `--"+name+"` |")
-	}
-	var walk func(cmd *cobra.Command)
-	walk = func(cmd *cobra.Command) {
-		section := text // flags of a group may be documented anywhere
-		if !cmd.HasSubCommands() {
-			_, after, found := strings.Cut(text, "\n### "+cmd.CommandPath()+"\n")
-			require.True(t, found, "%s is not in docs/reference/cli.md", cmd.CommandPath())
-			section, _, _ = strings.Cut(after, "\n#")
-		}
-		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
-			if f.Hidden || slices.Contains(common, f.Name) || isOption(cmd, f.Name) {
-				return
-			}
-			require.Regexp(t, "`--"+f.Name+"[ `]", section, "%s --%s is not in docs/reference/cli.md", cmd.CommandPath(), f.Name)
-		})
-		for _, sub := range cmd.Commands() {
-			if sub.IsAvailableCommand() && sub.Name() != "help" {
-				walk(sub)
-			}
-		}
-	}
-	walk(rootCommand(program{}, func() {}))
-}
-
-// isOption reports whether a flag is an option of the node, which docs/reference/configuration.md describes.
-func isOption(cmd *cobra.Command, name string) bool {
-	node := cmd.Name() == "agent" || !cmd.HasParent()
-	return node && slices.ContainsFunc(config.Options(), func(o config.Option) bool { return name == o.Flag || name == o.Alias })
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 func TestHelpHasGroups(t *testing.T) {
@@ -52,6 +54,11 @@ func TestANodeGuidesANewUser(t *testing.T) {
 		"\n\ndb: check lag is warning: 9 s\nnode db1: check disk is critical: disk full\n")
 
 	n.put("app/a", "1")
+	watch, _ := launchProgram(t, nil, "kv", "watch", "app/*", "--http-addr", n.url)
+	testkit.Until(t, "the hint of the watch", func() bool {
+		return strings.Contains(watch.stderr.String(), "is not a wildcard")
+	})
+	watch.cancel()
 	file := t.TempDir() + "/export.json"
 	withPattern := []string{
 		"kv list app/*", "kv get app/*", "kv log app/*", "kv diff app/* --from 1",

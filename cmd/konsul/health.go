@@ -29,13 +29,14 @@ func healthCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "health",
 		Short: "Exit with 0 if the node is ready, 1 if not",
-		Long: "Ask one node whether it is ready: whether it knows a leader and is caught up. With --live, check only\n" +
-			"that its process responds. Orchestrators should use --live to decide on restarts, because a restart\n" +
-			"cannot bring back a leader. Exit with 0 if the check passes, and with 1 if not. A name with several\n" +
-			"IP addresses passes if one of them does.\n\n" +
-			"Without --http-addr and KONSUL_HTTP_ADDR it asks the node whose data directory KONSUL_DATA_DIR\n" +
-			"names, as in a container, or the one that KONSUL_HOST and KONSUL_PORT name. That node is on the same\n" +
-			"machine, so the command does not verify its certificate, and uses it as the client certificate.",
+		Long: "Check whether one node is ready, which means that it knows a leader and has\n" +
+			"caught up. The exit status is 0 if it is ready, and 1 if not. Use --live to\n" +
+			"decide on restarts, because a restart cannot bring back a leader.\n\n" +
+			"Without an address, the command checks the node on this machine. It finds the\n" +
+			"node through --config, the node's variables or /etc/konsul/konsul.yaml. With\n" +
+			"HTTPS it does not verify that node's certificate, and presents it as the\n" +
+			"client certificate.\n\n" +
+			"A name with several IP addresses passes if one of them does.",
 		Example: "  konsul health\n  konsul health --live\n  konsul health --http-addr 10.0.0.2:8500 --timeout 1s",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

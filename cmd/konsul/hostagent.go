@@ -63,10 +63,11 @@ func hostAgentCommand(p program, notify func()) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "host-agent --servers ADDR,... [flags]",
 		Short: "Run the agent of a host, for programs that expect Consul on localhost",
-		Long: "Run the agent of a host. Programs register their services with it, and it runs their checks.\n" +
-			"It forwards all other requests and DNS queries to the servers, and stores no other data.\n\n" +
-			"SIGHUP and `konsul host reload` reload the definition files, the token files and the certificates.\n" +
-			"docs/reference/host-agent.md has the details.",
+		Long: "Run the agent of a host, which replaces Consul's client agent. Programs\n" +
+			"register their services with it, and it runs their checks. It forwards other\n" +
+			"requests to the servers. See docs/reference/host-agent.md.\n\n" +
+			"--cacert, --client-cert, --client-key and --tls-server-name apply to the\n" +
+			"connections to the servers. SIGHUP has the effect of `konsul host reload`.",
 		Example: "  konsul host-agent --servers 10.0.0.1,10.0.0.2,10.0.0.3\n" +
 			"  konsul host-agent --servers k1,k2,k3 --cacert ca.pem --token-file host.token --config-dir /etc/consul.d",
 		Args: cobra.NoArgs,

@@ -80,13 +80,13 @@ func recoverCommand(node localNode) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover --data-dir DIR",
 		Short: "Make a node the only member after a majority was lost for good",
-		Long: "Make a stopped node the only member of its cluster, after the majority was lost for good.\n\n" +
-			"All entries in this node's log become committed; writes that only the lost nodes had are lost. Choose the node\n" +
-			"with the newest log: `konsul cluster status` names it, and --dry-run shows the last entry of a stopped node.\n" +
-			"Then start the node, and let the others, including other survivors, join it with empty data directories.\n" +
-			"The command keeps a copy of the changed files in DIR/before-recovery-TIME.\n\n" +
-			"--skip INDEX disables a log entry that no version can apply, and that makes every node exit at startup. Stop\n" +
-			"all nodes and run it on each; nodes that do not skip the same entries refuse each other.",
+		Long: "Make a stopped node the only member of its cluster, after the majority is\n" +
+			"permanently lost. Writes that only the other nodes had are lost, so choose the\n" +
+			"node that `konsul cluster status` names. The others must then join with empty\n" +
+			"data directories. The changed files are kept in DIR/before-recovery-TIME. See\n" +
+			"docs/guides/lost-majority.md.\n\n" +
+			"With --skip, disable a log entry that makes every node exit at startup. Stop\n" +
+			"all nodes, and skip the same entry on each.",
 		Example: "  konsul cluster recover --data-dir /var/lib/konsul --dry-run\n  konsul cluster recover --data-dir /var/lib/konsul\n  konsul cluster recover --data-dir /var/lib/konsul --skip 104211",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

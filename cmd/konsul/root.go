@@ -35,10 +35,10 @@ func rootCommand(p program, notify func()) *cobra.Command {
 
 	agent := agentCommand(p, notify, "agent")
 	agent.Short = "Run a node (the default)"
-	agent.Long = "Run a node.\n\n" +
-		"Every option can be given as a flag, an environment variable (in brackets) or a key of the\n" +
-		"configuration file, in this order of precedence. The flag is the key with dashes: raft.node_id is\n" +
-		"--raft-node-id. --print-config shows the result and where each value came from."
+	agent.Long = "Run a node, as `konsul` without a command does. Each option of the node is a\n" +
+		"flag, a variable and a key of the configuration file, in this order of\n" +
+		"precedence. See docs/reference/configuration.md.\n\n" +
+		"SIGTERM and SIGINT stop the node. SIGHUP reloads the log level and the TLS files."
 	agent.Example = "  konsul agent\n" +
 		"  konsul agent --config /etc/konsul/konsul.yaml --print-config\n" +
 		"  konsul agent --bootstrap-expect 3 --join node1:8500,node2:8500,node3:8500 \\\n" +

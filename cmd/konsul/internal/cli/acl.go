@@ -33,10 +33,11 @@ func aclBootstrap(f *kvFlags, resetACL func(dataDir string) error) *cobra.Comman
 	cmd := &cobra.Command{
 		Use:   "bootstrap",
 		Short: "Create the first management token",
-		Long: "Create the first management token, which may do everything, and write its secret to the file of --out, or to\n" +
-			"standard output. This works once per cluster, without a token, on a machine where a node runs.\n\n" +
-			"If all management tokens are lost: stop a node, run the command with --reset and the node's --data-dir,\n" +
-			"start the node, and bootstrap again. Other tokens and all policies stay.",
+		Long: "Create the first management token, which has all permissions. This works once\n" +
+			"per cluster, without a token, on the machine of a node.\n\n" +
+			"If all management tokens are lost, stop a node and run the command with\n" +
+			"--reset and --data-dir. Then start the node and bootstrap again. Other tokens\n" +
+			"and all policies remain.",
 		Example: "  konsul acl bootstrap --out admin.token\n  konsul acl self --token-file admin.token",
 		Args:    args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -162,9 +163,9 @@ func tokenCreate(f *kvFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create --policy POLICY",
 		Short: "Create a token",
-		Long: "Create a token, and write its secret to the file of --out, or as the only text on standard output. The\n" +
-			"policies management, which allows everything, and read-only always exist; `konsul acl policy set`\n" +
-			"creates others.",
+		Long: "Create a token and print its secret, or save it with --out. The policies\n" +
+			"`management` and `read-only` always exist. Create others with `konsul acl\n" +
+			"policy set`.",
 		Example: "  konsul acl token create --policy app --id web-1 --out web-1.token\n" +
 			"  konsul acl token create --policy read-only --expires-in 24h --description 'Alice, on call'",
 		Args: args(0, 0),
@@ -250,10 +251,9 @@ func tokenUpdate(f *kvFlags) *cobra.Command {
 	var policies []string
 	var yes bool
 	cmd := &cobra.Command{
-		Use:   "update ID --policy POLICY",
-		Short: "Replace the policies of a token",
-		Long: "Replace the policies of a token. It keeps its secret, so its programs are not interrupted. If no token may\n" +
-			"manage tokens afterwards, the command asks for confirmation; use --yes in scripts.",
+		Use:               "update ID --policy POLICY",
+		Short:             "Replace the policies of a token",
+		Long:              "Replace the policies of a token. Its secret stays the same.",
 		Example:           "  konsul acl token update web-1 --policy app --policy locks",
 		Args:              args(1, 1),
 		ValidArgsFunction: completeTokens(f),
@@ -298,9 +298,9 @@ func tokenRotate(f *kvFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rotate ID",
 		Short: "Replace the secret of a token",
-		Long: "Replace the secret of a token, and write the new one to the file of --out, or to standard output. The old one is\n" +
-			"invalid at once: to change clients without an interruption, create another token with the same policies, and\n" +
-			"delete this one at the end.",
+		Long: "Replace the secret of a token. The old secret becomes invalid immediately. To\n" +
+			"avoid an interruption, move the clients to a second token instead, and then\n" +
+			"delete the first.",
 		Example:           "  konsul acl token rotate web-1 --out web-1.token",
 		Args:              args(1, 1),
 		ValidArgsFunction: completeTokens(f),
@@ -317,10 +317,9 @@ func tokenRotate(f *kvFlags) *cobra.Command {
 func tokenDelete(f *kvFlags) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use:   "delete ID",
-		Short: "Delete a token",
-		Long: "Delete a token. Its requests are refused at once, and its watches end. If it is the last one that may manage\n" +
-			"tokens, the command asks for confirmation; use --yes in scripts.",
+		Use:               "delete ID",
+		Short:             "Delete a token",
+		Long:              "Delete a token. Its requests are refused immediately, and its watches end.",
 		Example:           "  konsul acl token delete web-1",
 		Args:              args(1, 1),
 		ValidArgsFunction: completeTokens(f),

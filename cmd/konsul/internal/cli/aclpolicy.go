@@ -30,20 +30,16 @@ func policySet(f *kvFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set NAME FILE|-",
 		Short: "Create or replace a policy",
-		Long: "Create or replace a policy by the rules in FILE, in JSON or YAML; - is standard input. Tokens that have the\n" +
-			"policy get the new rules at once. Levels are deny, list (names without values), read and write. Anything\n" +
-			"without a rule is denied. A name that ends in / is a prefix, \"\" is everything, and the most specific rule\n" +
-			"decides. There are no wildcards; write prefix: before any other prefix:\n\n" +
+		Long: "Create or replace a policy. Its tokens get the new rules immediately. FILE has\n" +
+			"the rules in YAML or JSON:\n\n" +
 			"  keys: {app/: write, app/secret/: deny, shared/: read}\n" +
 			"  services: {web: write, \"prefix:api-\": read}\n" +
-			"  hosts: {app1: write}    # may run the host agent app1\n" +
 			"  sessions: write\n\n" +
-			"sessions, checks (nodes, checks of any host), cluster (members and maintenance), data (backup, restore, import)\n" +
-			"and acl (tokens and policies) have no names. The policy anonymous is for requests without a token,\n" +
-			"and the policy dns for DNS queries.\n\n" +
-			"FILE may also have the rules of a policy of Consul, in HCL or JSON. They are translated, with a warning\n" +
-			"for each rule that allows less than in Consul.\n\n" +
-			"If no token may manage tokens with the new rules, the command asks for confirmation; use --yes in scripts.",
+			"The levels are deny, list, read and write. A name that ends in a slash is a\n" +
+			"prefix. The most specific rule decides, and anything without a rule is denied.\n" +
+			"See docs/reference/policies.md.\n\n" +
+			"The command also translates Consul's rules, and warns if a rule allows less\n" +
+			"than in Consul.",
 		Example: "  konsul acl policy set app app.yaml\n  echo 'keys: {app/: read}' | konsul acl policy set app-reader -",
 		Args:    args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {

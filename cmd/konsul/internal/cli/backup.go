@@ -132,11 +132,12 @@ func backupSave(f *kvFlags, keys *keyFile) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "save [FILE|-]",
 		Short: "Save a backup to a local file",
-		Long: "Save a backup to a file on this machine, konsul-<time>-<index>.snap if none is named. The cluster keeps\n" +
-			"serving; the backup is the state at one index. The file gets its name when it is complete and on disk;\n" +
-			"an existing file is not replaced unless --force is given. With - the backup goes to standard output.\n" +
-			"--since saves only the changes after an index, usually that of the previous backup.\n" +
-			"--timeout bounds each wait for data, not the whole transfer.",
+		Long: "Save a backup on this machine while the cluster keeps serving. The default\n" +
+			"name is `konsul-TIME-INDEX.snap`. The file appears only when it is complete\n" +
+			"and on disk. --timeout limits each wait for data, not the whole transfer.\n\n" +
+			"The command encrypts the backup with --key-file, or with the key in the node's\n" +
+			"configuration. Without a key the backup is not encrypted, even if the node's\n" +
+			"data is.",
 		Example: "  konsul backup save\n  konsul backup save /srv/backups/monday.snap\n" +
 			"  konsul backup save tuesday.snap --since 104211     # on top of a backup of index 104211\n" +
 			"  konsul backup save --on-node                       # in the node's own backup directory\n" +

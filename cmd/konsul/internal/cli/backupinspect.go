@@ -17,8 +17,9 @@ func backupInspect(f *kvFlags, keys *keyFile, check func(snapshot.Source) snapsh
 	return &cobra.Command{
 		Use:   "inspect FILE|-",
 		Short: "Verify a local backup and summarize its contents",
-		Long: "Read a backup on this machine from its beginning to its end, check its checksum and its\n" +
-			"records, and summarize its contents. No node is contacted. With - the backup comes from standard input.",
+		Long: "Verify a backup file and summarize its contents, without contacting a node.\n" +
+			"The size and the checksum describe the unencrypted contents, so the checksum\n" +
+			"differs from the SHA-256 of the file.",
 		Example: "  konsul backup inspect monday.snap",
 		Args:    args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -15,10 +15,11 @@ func backupList(f *kvFlags, keys *keyFile) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list [SOURCE]",
 		Short: "List the backups of a node, a directory or a bucket",
-		Long: "List the files in the node's backup directory, and the times that a restore from its\n" +
-			"backup.destination can reach. With SOURCE, a directory or s3://BUCKET/PREFIX, list these times\n" +
-			"without a node. Each range of times is a full backup and its increments. The list shows missing\n" +
-			"files, but not damaged ones: `konsul backup verify` reads their contents.",
+		Long: "List the times that a restore can reach from SOURCE, which is a directory or\n" +
+			"s3://BUCKET/PREFIX. Without SOURCE, list the node's backup directory and its\n" +
+			"scheduled backups.\n\n" +
+			"The list shows missing files. To find damaged files, use `konsul backup\n" +
+			"verify`.",
 		Example: "  konsul backup list\n  konsul backup list s3://backups/konsul\n  konsul backup list --http-addr 127.0.0.1:8502 --json",
 		Args:    args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -22,19 +22,21 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 	cmd := &cobra.Command{
 		Use:   "restore SOURCE|FILE...|-",
 		Short: "Replace the cluster's data by a backup",
-		Long: "Replace all data of the cluster by a backup. SOURCE is a directory or s3://BUCKET/PREFIX: the\n" +
-			"command finds the newest state there, or the newest up to --until, and prints its index and time.\n" +
-			"AWS_ENDPOINT_URL, AWS_REGION and the usual AWS credentials apply. FILEs are a full backup and its\n" +
-			"increments in order. All files are read to the end and checked before anything\n" +
-			"changes. Members, the cluster's id, tokens and policies stay; new indexes start above all earlier\n" +
-			"ones. --with-acl replaces tokens and policies, too: yours may be invalid then.\n" +
-			"On a terminal it asks for confirmation; use --yes in scripts. With - the\n" +
-			"backup comes from standard input.\n" +
-			"With --data-dir no node is contacted: an empty data directory is filled, and a node started on it\n" +
-			"is a new cluster of one, which others can join. It has the backup's tokens and policies. Its id,\n" +
-			"address and encryption key come from the environment and --config, as for `konsul agent`.\n" +
-			"The command can be repeated until a node has started on the directory.\n" +
-			"--timeout bounds each wait for the node to accept data, not the whole upload or the restore.",
+		Long: "Replace all data of the cluster with a backup. SOURCE is a directory or\n" +
+			"s3://BUCKET/PREFIX, from which the command restores the newest state. You can\n" +
+			"also name files: a full backup, and then its increments in order. See\n" +
+			"docs/guides/restore.md.\n\n" +
+			"The command asks for confirmation, so scripts need --yes. It verifies all\n" +
+			"files before it changes anything, and keeps temporary copies in TMPDIR. The\n" +
+			"cluster keeps its id, members, tokens and policies. --with-acl needs `acl:\n" +
+			"write`, and can invalidate your own token.\n\n" +
+			"With --data-dir, the command prepares a new cluster of one, which has the\n" +
+			"backup's tokens and policies. The node's id, address and encryption key come\n" +
+			"from the environment and --config. If these have no key, --key-file encrypts\n" +
+			"the directory.\n\n" +
+			"For a bucket, the command reads AWS_ENDPOINT_URL, AWS_REGION and the usual AWS\n" +
+			"credentials. --timeout limits each wait for the node to accept data, not the\n" +
+			"whole restore.",
 		Example: "  konsul backup restore s3://backups/konsul --until 2026-03-01T14:30:00Z\n" +
 			"  konsul backup restore monday.snap\n  konsul backup restore --yes monday.snap tuesday.snap wednesday.snap\n" +
 			"  ssh vault 'cat monday.snap' | konsul backup restore --yes -\n" +

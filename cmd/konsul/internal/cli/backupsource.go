@@ -35,7 +35,8 @@ const bucketRetry = 2 * time.Minute
 func (in *restoreInput) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&in.until, "until", "", "use the newest state in SOURCE up to this time (2026-03-01T14:30:00Z) or age (10m)")
 	cmd.Flags().StringVar(&in.cluster, "cluster", "", "the cluster as 'backup list' shows it, if SOURCE has backups of several")
-	cmd.Flags().BoolVar(&in.allowUnencrypted, "allow-unencrypted", false, "accept unencrypted files in SOURCE although there is a key")
+	cmd.Flags().BoolVar(&in.allowUnencrypted, "allow-unencrypted", false,
+		"accept unencrypted files despite a key; anyone who can write to SOURCE can forge them")
 }
 
 // isSource reports whether an argument names a directory or a bucket, and not a file.

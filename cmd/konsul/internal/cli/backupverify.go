@@ -20,10 +20,10 @@ func backupVerify(f *kvFlags, keys *keyFile, check func(snapshot.Source) snapsho
 	cmd := &cobra.Command{
 		Use:   "verify SOURCE",
 		Short: "Check that a restore from a directory or a bucket would work",
-		Long: "Read the newest chain in SOURCE, a directory or s3://BUCKET/PREFIX, as a restore would: download\n" +
-			"and decrypt each file, merge them, and check the records of the result. Print the time and the index\n" +
-			"that a restore reaches, and the ids of the encryption keys that it needs. No node is contacted, and\n" +
-			"nothing changes. The exit status is 1 if a file of the chain is missing, damaged or has another key.",
+		Long: "Check that a restore from SOURCE would work, without contacting a node. The\n" +
+			"command reads the newest full backup and its increments. It prints the time\n" +
+			"and index that they reach, and the ids of the encryption keys that they need.\n\n" +
+			"The exit status is 1 if a file is missing, is damaged or needs another key.",
 		Example: "  konsul backup verify s3://backups/konsul --key-file konsul.key\n" +
 			"  konsul backup verify /mnt/backups --until 2026-03-01T14:30:00Z",
 		Args: args(1, 1),

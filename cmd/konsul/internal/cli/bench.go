@@ -28,18 +28,17 @@ func benchCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench",
 		Short: "Measure a cluster",
-		Long: "Put load on a cluster and measure throughput and latency. The clients are goroutines\n" +
-			"that share one Go client, as in an application: it uses one node, and sends concurrent calls\n" +
-			"together. Each client makes its next call when it has the previous result.\n" +
-			"The keys are bench/0000000000 and up; they stay afterwards (konsul kv delete bench/ --prefix).\n\n" +
-			"  put    one key per call\n" +
-			"  get    one key per call; all keys are written first\n" +
+		Long: "Put load on a cluster, and measure throughput and latency. The clients share\n" +
+			"one Go client, which uses one node and combines concurrent calls. Each client\n" +
+			"waits for a result before its next call. The workloads are:\n\n" +
+			"  put    write one key per call\n" +
+			"  get    read one key per call\n" +
 			"  mixed  as many gets as puts\n" +
-			"  batch  --batch-size keys per request, all or none; requests and keys are counted\n" +
-			"  watch  --clients watchers of bench/, connected before the first write, and\n" +
-			"         --writers clients that put. Delivery is the time from just before a write\n" +
-			"         is sent to its event at each watcher. It is an error (exit 1) if a\n" +
-			"         watcher does not get each acknowledged write exactly once and in order.",
+			"  batch  write --batch-size keys per call\n" +
+			"  watch  measure the time from a write to its event at each watcher\n\n" +
+			"The exit status is 1 if a watcher does not get each write once and in order.\n" +
+			"The keys remain afterwards: remove them with `konsul kv delete bench/\n" +
+			"--prefix`.",
 		Example: "  konsul bench\n  konsul bench --workload get --clients 256 --duration 30s\n" +
 			"  konsul bench --workload batch --batch-size 500\n  konsul bench --workload watch --clients 100 --writers 2\n" +
 			"  konsul bench --single-requests --http-addr 127.0.0.1:8501,127.0.0.1:8502,127.0.0.1:8503 --json",

@@ -39,8 +39,9 @@ func tlsAuthority() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ca",
 		Short: "Create a certificate authority",
-		Long: "Create a private certificate authority: " + authorityCert + ", which clients get, and " + authorityKey +
-			", which signs.\nAnyone with the key can impersonate any node: keep it away from the nodes.",
+		Long: "Create a private certificate authority that is valid for 10 years. Give\n" +
+			"`ca.pem` to clients and nodes. Keep `ca-key.pem` away from the nodes, because\n" +
+			"anyone who has it can impersonate them.",
 		Example: "  konsul tls ca -o certs",
 		Args:    args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -67,9 +68,9 @@ func tlsCert() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cert NAME...",
 		Short: "Create a certificate for a node or a client",
-		Long: "Create a certificate, signed by the authority in the same directory. NAMEs are all host names and IP\n" +
-			"addresses under which clients and other nodes reach the node; localhost is always one of them. The\n" +
-			"first is the name of the files.",
+		Long: "Create a certificate that is signed by the authority in the same directory.\n" +
+			"List all host names and IP addresses of the node. The command adds localhost,\n" +
+			"and names the files after the first name: `NAME.pem` and `NAME-key.pem`.",
 		Example: "  konsul tls cert node1.example 10.0.0.1 -o certs\n  konsul tls cert --client backup -o certs",
 		Args:    args(1, 100),
 		RunE: func(cmd *cobra.Command, names []string) error {

@@ -31,9 +31,13 @@ func clusterStatus(f *kvFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Show how a node sees the cluster",
-		Long: "Show how a node sees the cluster. Without a majority, compare the logs of all nodes that\n" +
-			"respond, and name the node to recover from. With scheduled backups, show their recovery point;\n" +
-			"the exit status is 1 while they fail or no node saves them.",
+		Long: "Show the leader, the members and the failure tolerance as one node sees them.\n" +
+			"The output names problems such as unreachable members, full disks and clocks\n" +
+			"that differ by more than 3 s.\n\n" +
+			"Without a majority, the command names the node to recover from (`recover_from`\n" +
+			"with --json). List all nodes in --http-addr for that.\n\n" +
+			"With scheduled backups, it shows the recovery point. The exit status is 1 if\n" +
+			"the backups fail or are late, or if no node saves them.",
 		Example: "  konsul cluster status\n  konsul cluster status --http-addr 127.0.0.1:8502",
 		Args:    args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -295,9 +299,9 @@ func clusterJoin(f *kvFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "join ADDR",
 		Short: "Make a node join the cluster at ADDR",
-		Long: "Make the node at --http-addr join the cluster that has a node with the API address\n" +
-			"ADDR. Run it against the node that is to join; it must not have data of its own.\n" +
-			"If nodes have certificates of their own, the command also asks ADDR to admit the node.",
+		Long: "Make the node at --http-addr join a cluster. ADDR is the API address of a\n" +
+			"member. The new node must have no data. If the nodes use your own\n" +
+			"certificates, the command needs `cluster: write` to admit the node.",
 		Example: "  konsul cluster join 10.0.0.1:8500 --http-addr 10.0.0.4:8500",
 		Args:    args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -361,9 +365,11 @@ func memberAlready(ctx context.Context, c *client.Client, addr string) (client.S
 
 func clusterLeave(f *kvFlags) *cobra.Command {
 	return &cobra.Command{
-		Use:               "leave [ID]",
-		Short:             "Remove a node from the cluster",
-		Long:              "Remove the node with this id, or the node at --http-addr, from the cluster. A leader\ntransfers its leadership first.",
+		Use:   "leave [ID]",
+		Short: "Remove a node from the cluster",
+		Long: "Remove the node with this id, or the node at --http-addr, from the cluster. A\n" +
+			"leader transfers its leadership first. The cluster refuses if the remaining\n" +
+			"voters would have no majority.",
 		Example:           "  konsul cluster leave n4\n  konsul cluster leave --http-addr 10.0.0.4:8500",
 		Args:              args(0, 1),
 		ValidArgsFunction: completeNodes(f),

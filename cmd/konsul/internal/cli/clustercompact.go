@@ -18,9 +18,11 @@ func clusterCompact(f *kvFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "compact [ID]",
 		Short: "Free disk space on all members",
-		Long: "Compact the data of all members, one after the other, or of the member with this id, and\n" +
-			"print the sizes before and after. Reads and writes continue. Deleted and overwritten values\n" +
-			"stay in the history unless --drop-history is given.",
+		Long: "Free disk space on one member, or on all members in turn, while they keep\n" +
+			"serving. Old values stay in the history unless you pass --drop-history, after\n" +
+			"which earlier changes cannot be undone.\n\n" +
+			"The command reaches each member at its advertised address or through\n" +
+			"--http-addr. If a member fails, it continues with the others and exits with 1.",
 		Example:           "  konsul cluster compact\n  konsul cluster compact --drop-history",
 		Args:              args(0, 1),
 		ValidArgsFunction: completeNodes(f),

@@ -34,9 +34,11 @@ func debugCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "debug [FILE]",
 		Short: "Save profiles, metrics, status and configuration of all nodes",
-		Long: "Write one archive (tar.gz) with profiles, metrics, status and configuration of all nodes. It has\n" +
-			"no secrets, keys or values. It needs no leader, and lists the nodes that fail in errors.txt.\n" +
-			"FILE - is standard output.",
+		Long: "Save the profiles, metrics, status and configuration of all nodes in a new\n" +
+			"archive, by default `konsul-debug-TIME.tar.gz`. The archive has addresses and\n" +
+			"paths, but no secrets, keys, values or logs. See docs/guides/slow-node.md.\n\n" +
+			"The command needs `cluster: write`, and works without a leader. If a node\n" +
+			"fails, `errors.txt` lists the missing files, and the exit status is still 0.",
 		Example: "  konsul debug\n  konsul debug --seconds 30 --trace slow.tar.gz",
 		Args:    args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -192,8 +194,9 @@ func clusterLogLevel(f *kvFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "log-level [LEVEL]",
 		Short: "Show or set the log level of all nodes",
-		Long: "Show the log level of all nodes, or set it to trace, debug, info, warn or error. A node returns\n" +
-			"to log.level when it restarts or gets SIGHUP.",
+		Long: "Show the log level of all nodes, or set it to trace, debug, info, warn or\n" +
+			"error. The level lasts until a restart or SIGHUP. The command needs `cluster:\n" +
+			"write`, and works without a leader.",
 		Example:   "  konsul cluster log-level\n  konsul cluster log-level debug --node node2",
 		Args:      args(0, 1),
 		ValidArgs: wire.LogLevels,

@@ -68,8 +68,9 @@ func hostLeave(f *kvFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "leave",
 		Short: "Take the host out of the catalog, and stop its agent",
-		Long: "Take the host out of discovery and the catalog, end its sessions, and stop its agent.\n" +
-			"The next start of the agent brings the host back with its registrations.",
+		Long: "Remove the host from the catalog, end its sessions, and stop its agent. If the\n" +
+			"servers do not confirm the removal, the command fails, but the agent still\n" +
+			"stops. Its next start registers the host and its services again.",
 		Example: "  konsul host leave\n  konsul host leave --token-file /etc/konsul/host.token",
 		Args:    args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -21,14 +21,12 @@ func keygenCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "keygen [FILE]",
 		Short: "Generate a key for encryption at rest, or a cluster's secret",
-		Long: "Generate a random key for encryption at rest, in a new FILE that only its owner can read, or on standard output.\n" +
-			"Pass it to a node with --persistence-encryption-key-file FILE, from its first start. All nodes that read\n" +
-			"each other's backups need the same key. Keep a copy: without the key the data is lost.\n\n" +
-			"To replace a key, put a new line before the old one, restart the nodes one after the other, and remove the old\n" +
-			"line when no backup needs it any more. That does not replace the data key, which encrypts a node's directory.\n" +
-			"If others may know the old key, follow \"Replace the data key\" in docs/guides/encryption.md instead.\n\n" +
-			"With --cluster, generate the secret with which the nodes of a cluster authenticate each other. Copy FILE to\n" +
-			"every node, and pass it with --tls-cluster-key-file FILE.",
+		Long: "Generate a key for encryption at rest. The command writes it to standard\n" +
+			"output, or to a new FILE that only its owner can read. Keep a copy: without\n" +
+			"the key the data is lost. To use or replace a key, see\n" +
+			"docs/guides/encryption.md.\n\n" +
+			"With --cluster, generate the secret with which nodes authenticate each other.\n" +
+			"See docs/guides/node-tls.md.",
 		Example: "  konsul keygen konsul.key\n  konsul agent --persistence-encryption-key-file konsul.key\n" +
 			"  konsul keygen --cluster cluster.key",
 		Args: args(0, 1),

@@ -38,10 +38,9 @@ func kvGet(f *kvFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "get KEY",
 		Short: "Print the value of a key",
-		Long: "Print the value of a key, byte for byte; a newline is added only on a terminal.\n" +
-			"With --json, or with --detail as a table, print the whole entry: also its indexes, its remaining\n" +
-			"TTL, which session holds it, and the time and author of its last change.\n" +
-			"Exits with 3 if the key does not exist.",
+		Long: "Print the value of a key, byte for byte. A newline is added only on a\n" +
+			"terminal. With --detail or --json, also print its indexes, TTL, session, time\n" +
+			"and author.",
 		Example: "  konsul kv get app/config\n  konsul kv get app/logo > logo.png\n  konsul kv get jobs/cleanup --detail\n" +
 			"  konsul kv get app/config --at 1042    # as it was at index 1042\n" +
 			"  konsul kv get app/config --at 10m     # as it was 10 minutes ago",
@@ -136,9 +135,9 @@ func kvPut(f *kvFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "put KEY VALUE|-|@FILE",
 		Short: "Write a key",
-		Long: "Write a key. VALUE is the text itself, - for standard input, or @FILE for a file's\n" +
-			"contents. For a text that starts with @, or is -, use standard input; before one that\n" +
-			"starts with -, put --.",
+		Long: "Write a key. The value is the text itself, `-` for standard input, or `@FILE`\n" +
+			"for the contents of a file. Put `--` before a value that starts with a dash.\n" +
+			"Use standard input for a value that starts with `@`.",
 		Example: "  konsul kv put app/config on\n  konsul kv put app/logo @logo.png\n" +
 			"  date | konsul kv put app/started -\n" +
 			"  konsul kv put app/offset -- -5\n" +
@@ -239,9 +238,10 @@ func kvDelete(f *kvFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete KEY",
 		Short: "Remove a key, or all keys with a prefix",
-		Long: "Remove a key; a missing key is not an error. With --prefix remove every key that\n" +
-			"starts with KEY, all at once, and print the command that undoes it. On a terminal --prefix\n" +
-			"shows the number of keys and asks for confirmation.",
+		Long: "Delete a key. A missing key is not an error.\n\n" +
+			"With --prefix, delete all keys that start with KEY in one write. On a terminal\n" +
+			"the command asks for confirmation. It prints an undo command to standard\n" +
+			"error, or as the field `undo` with --json.",
 		Example: "  konsul kv delete app/config\n  konsul kv delete app/ --prefix\n" +
 			"  konsul kv delete app/config --cas 1042     # only if it is unchanged since index 1042",
 		Args:              args(1, 1),

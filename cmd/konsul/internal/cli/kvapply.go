@@ -25,10 +25,24 @@ func kvApply(f *kvFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "apply --prefix PREFIX SOURCE",
 		Short: "Make a prefix equal to a directory, or to a YAML or JSON file",
-		Long: "Make the keys below PREFIX equal to SOURCE: a directory with a file for each key, or a YAML or\n" +
-			"JSON document whose nested maps become paths; - is standard input. The command prints the\n" +
-			"difference, asks for confirmation on a terminal, writes the keys that differ, and prints its\n" +
-			"undo command. A key that is locked or has changed meanwhile is kept, and the exit status is 1.",
+		Long: "Make the keys below PREFIX equal to SOURCE, which is a directory, a YAML or\n" +
+			"JSON file, or `-`. The command prints the difference, asks for confirmation on\n" +
+			"a terminal, writes the keys that differ, and prints an undo command. See\n" +
+			"docs/guides/configuration-from-git.md.\n\n" +
+			"In a directory, the path of each file is a key. The file's bytes are the\n" +
+			"value, including a final newline. Names that start with a dot are ignored.\n" +
+			"Symbolic links must stay within the directory.\n\n" +
+			"In a YAML or JSON file, nested maps become paths:\n\n" +
+			"  db: {host: a}     the key db/host with the value a\n" +
+			"  version: 1.10     the text as written: 1.10\n" +
+			"  ports: [80, 443]  one value in JSON: [80,443]\n" +
+			"  db: {}            no key\n" +
+			"  name: null        an error; write \"\" for an empty value\n\n" +
+			"YAML anchors and `!!binary` work. Custom tags and duplicate keys are errors. A\n" +
+			"source must have 1 to 10,000 keys, and at most 8 MiB as JSON. If it is\n" +
+			"invalid, nothing is written and the exit status is 2.\n\n" +
+			"Written keys keep their flags and lose their TTL. If a key is locked or\n" +
+			"another client changes it meanwhile, the command skips it and exits with 1.",
 		Example: "  konsul kv apply --prefix app/ config/ --prune\n  konsul kv apply --prefix app/ app.yaml --dry-run --keys-only",
 		Args:    args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {

@@ -17,8 +17,9 @@ func kvDiff(f *kvFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "diff [PREFIX] --from POINT",
 		Short: "Print the difference between two states of the keys",
-		Long: "Print the keys that were created, updated or deleted between two points of the history, with\n" +
-			"the time and the author of their last change. A point is an index, a time or an age.",
+		Long: "Print the keys that were created, updated or deleted between two points in the\n" +
+			"history, with a unified diff of each value. With --json, each page of the\n" +
+			"result is one line. Differences do not change the exit status.",
 		Example:           "  konsul kv diff app/ --from 10m\n  konsul kv diff --from 2026-03-01T09:30:00Z --to 1042 --keys-only",
 		Args:              args(0, 1),
 		ValidArgsFunction: completeKeys(f),

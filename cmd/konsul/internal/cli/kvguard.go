@@ -13,7 +13,7 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 )
 
-const guardHelp = "in a command that konsul lock runs: write only while that lock is held, else exit with 125"
+const guardHelp = "under 'konsul lock': write only while the lock is held, or exit with 125"
 
 // envLock is the lock that `konsul lock` names in the environment of its command.
 type envLock struct {

@@ -15,9 +15,8 @@ func kvHistory(f *kvFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "history KEY",
 		Short: "Print the versions of a key",
-		Long: "Print the writes and deletions of a key that the node's history has, the newest first,\n" +
-			"with time and author. Long values are shortened, except with --json.\n" +
-			"Exits with 3 if there is no version.",
+		Long: "Print the versions of a key with their times and authors, the newest first.\n" +
+			"Long values are shortened, except with --json.",
 		Example:           "  konsul kv history app/config\n  konsul kv history app/config --limit 5 --at 1042",
 		Args:              keyArgs(1, 1),
 		ValidArgsFunction: completeKeys(f),

@@ -28,8 +28,8 @@ func kvList(f *kvFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list [PREFIX]",
 		Short: "List keys in byte order",
-		Long: "List all keys, or those that start with PREFIX, in byte order, one per line; unprintable text is\n" +
-			"quoted. With --json print one array of keys, or with --values of entries with time and author.",
+		Long: "List all keys, or the keys that start with PREFIX, in byte order. A prefix has\n" +
+			"no wildcards: write `app/`, not `app/*`. Unprintable text is quoted.",
 		Example: "  konsul kv list\n  konsul kv list app/\n  konsul kv list app/ --values\n" +
 			"  konsul kv list app/ --json",
 		Args:              args(0, 1),

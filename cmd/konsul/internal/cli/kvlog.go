@@ -20,9 +20,11 @@ func kvLog(f *kvFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "log [PREFIX]",
 		Short: "List the newest changes of keys",
-		Long: "List the changes of all keys that the token may read, or of those that start with PREFIX,\n" +
-			"the newest first, with time and author. Values are printed only with --diff.\n" +
-			"For the time before the node's history, the list has the last write of each key that existed then.",
+		Long: "List the changes of keys with their times and authors, the newest first. With\n" +
+			"the permission `acl: read`, the list also has the description of each author's\n" +
+			"token.\n\n" +
+			"For the time before the node's history begins, it shows only the last write of\n" +
+			"each key that existed then.",
 		Example:           "  konsul kv log\n  konsul kv log app/ --since 1h --diff\n  konsul kv log app/ --limit 1000 --json",
 		Args:              args(0, 1),
 		ValidArgsFunction: completeKeys(f),

@@ -19,10 +19,12 @@ func kvRollback(f *kvFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rollback --prefix PREFIX --to POINT",
 		Short: "Roll keys back to an earlier index or time",
-		Long: "Roll the keys that start with PREFIX back to an index, a time or an age: restore deleted\n" +
-			"keys, revert changed keys and delete later keys. Locked, ephemeral and expired keys are\n" +
-			"skipped. A key that another client writes meanwhile is kept, and the exit status is 1.\n" +
-			"On a terminal the command shows the numbers of keys and asks for confirmation.",
+		Long: "Return keys to an earlier state: restore deleted keys, revert changed keys and\n" +
+			"delete newer keys. The command asks for confirmation on a terminal, and prints\n" +
+			"an undo command. See docs/guides/undo.md.\n\n" +
+			"It skips locked, ephemeral and expired keys. If another client changes a key\n" +
+			"meanwhile, the command keeps that change and exits with 1. It waits up to an\n" +
+			"hour longer than --timeout.",
 		Example: "  konsul kv rollback --prefix app/ --to 10m --dry-run\n  konsul kv rollback --prefix app/ --to 2026-03-01T09:30:00Z\n" +
 			"  konsul kv rollback --prefix app/ --to 1041 --from 1042    # undo only the write 1042",
 		Args: args(0, 0),

@@ -19,11 +19,12 @@ func kvWatch(f *kvFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "watch [PREFIX]",
 		Short: "Print changes as they happen",
-		Long: "Print every change of a key that starts with PREFIX, or of any key, until you\n" +
-			"interrupt it: index, time, author, put or delete, key and value. The changes of one\n" +
-			"transaction are printed together. With --json they are one line, with \"index\" and \"events\".\n" +
-			"With --key follow one key: print it as it is now, if it exists, and then every change.\n" +
-			"A lost connection is resumed without a gap or a repeat.",
+		Long: "Print each change of the keys that start with PREFIX, until you interrupt the\n" +
+			"command. With --json, the changes of one transaction are one line with the\n" +
+			"fields `index` and `events`.\n\n" +
+			"After a lost connection, the watch resumes without missing or repeating a\n" +
+			"change. It fails after a restore, or if no node in --http-addr still has the\n" +
+			"missed changes, so list all nodes there.",
 		Example: "  konsul kv watch\n  konsul kv watch app/\n  konsul kv watch --key app/config\n" +
 			"  konsul kv watch app/ --from 1042 --json    # everything after index 1042\n" +
 			"  konsul kv watch app/ --from 10m            # begin 10 minutes ago",

@@ -43,26 +43,31 @@ func lockCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "lock KEY [flags] -- COMMAND...",
 		Short: "Run a command while a lock is held",
-		Long: "Wait until the lock KEY is free, run COMMAND while this program holds it, and\n" +
-			"release it when COMMAND has ended. COMMAND finds in its environment\n\n" +
-			"  " + envLockKey + "      the key\n" +
-			"  " + envLockIndex + "    the fencing token: larger for each holder than for all before\n" +
-			"  " + envLockSession + "  the session that holds it\n\n" +
-			"With --guard, `konsul kv put`, `kv add`, `kv delete` and `txn` write only while the lock is held.\n" +
-			"An existing key keeps its value, unless --value is given.\n\n" +
-			"The lock protects COMMAND and all it starts. Processes that still run one second after COMMAND has\n" +
-			"ended get SIGTERM, and SIGKILL after --kill-after. Only then is the lock released. With --leave they\n" +
-			"continue without the lock, which suits a daemon that COMMAND starts on purpose. If the lock is lost,\n" +
-			"because it was revoked or could not be renewed within --ttl, everything is ended in the same way.\n" +
-			"If this program is killed, the lock is free when --ttl and --lock-delay have passed.\n" +
-			"--lock-delay should not be shorter than --kill-after.\n\n" + guard.Help + "\n" +
-			"SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 are passed on to COMMAND's process group.\n\n" +
-			"The exit status is that of COMMAND (128 and the number if a signal ended it), or\n\n" +
-			"  1    COMMAND was not run: the lock was not free within --wait, no node could be reached\n" +
-			"  2    wrong usage\n" +
-			"  125  the lock was lost while COMMAND ran\n" +
-			"  126  COMMAND cannot be run\n" +
-			"  127  there is no COMMAND of this name",
+		Long: "Wait for the lock KEY, run COMMAND, and release the lock. Waiting commands get\n" +
+			"the lock in the order in which they started. To elect a leader, run the same\n" +
+			"command on every candidate. A token needs `sessions: write`, and `keys: write`\n" +
+			"for KEY.\n\n" +
+			"COMMAND receives the signals and the environment of `konsul lock`, but not its\n" +
+			"--token-file. It also gets these variables:\n\n" +
+			"  KONSUL_LOCK_KEY      the key\n" +
+			"  KONSUL_LOCK_INDEX    the fencing token, which grows with each holder\n" +
+			"  KONSUL_LOCK_SESSION  the session that holds the lock\n\n" +
+			"If the lock is lost, COMMAND and its child processes get SIGTERM, and SIGKILL\n" +
+			"after --kill-after. They can still write in that time, so pass --guard to `kv\n" +
+			"put`, `kv add`, `kv delete` and `txn`. Keep --lock-delay at least as long as\n" +
+			"--kill-after. Child processes that outlive COMMAND by a second are stopped in\n" +
+			"the same way, before the lock is released.\n\n" +
+			"If `konsul lock` is killed or suspended, the lock becomes free after --ttl\n" +
+			"plus --lock-delay. On Linux, COMMAND and all its descendants are ended. On\n" +
+			"other systems they continue without the lock, and the lock only ever covers\n" +
+			"COMMAND's process group (on Windows, only COMMAND).\n\n" +
+			"The exit status is that of COMMAND, or one of these:\n\n" +
+			"  1      the lock was not acquired, and COMMAND did not run\n" +
+			"  2      wrong usage\n" +
+			"  125    the lock was lost\n" +
+			"  126    COMMAND cannot be run\n" +
+			"  127    COMMAND was not found\n" +
+			"  128+N  signal N ended COMMAND",
 		Example: "  konsul lock jobs/cleanup -- ./cleanup.sh\n" +
 			"  konsul lock jobs/cleanup --wait 0s -- ./cleanup.sh         # or fail at once\n" +
 			"  konsul lock leader/api --ttl 10s -- ./serve --as-leader    # leader election: run it on every machine",

@@ -32,8 +32,8 @@ func serviceGet(f *kvFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "get NAME",
 		Short: "Show the instances of a service",
-		Long: "Show the live instances of a service. Exits with 3 if there are none, because the\n" +
-			"service was never registered, or because its TTL has passed.",
+		Long: "Show the instances of a service, followed by the output of the checks that\n" +
+			"fail. The exit status is 3 if the service is not registered or has expired.",
 		Example: "  konsul service get web\n  konsul service get web --healthy --json",
 		Args:    args(1, 1),
 

@@ -71,7 +71,7 @@ func outputOf(check client.Check) string {
 	output := []rune(strings.Join(strings.Fields(check.Output), " "))
 	switch {
 	case len(output) == 0:
-		return "no output yet"
+		return "no output"
 	case len(output) > checkOutputLen:
 		return string(output[:checkOutputLen]) + "... (--json prints all)"
 	}

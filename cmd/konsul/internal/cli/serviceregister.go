@@ -27,12 +27,11 @@ func serviceRegister(shared *kvFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "register NAME",
 		Short: "Register an instance of a service",
-		Long: "Register an instance of a service, or replace it. With --ttl it expires unless a\n" +
-			"heartbeat comes in time. With --keep-alive the command stays in the foreground, sends\n" +
-			"the heartbeats, registers again if the instance was lost, and deregisters it when it is\n" +
-			"interrupted (SIGINT, SIGTERM, SIGHUP).\n\n" +
-			"HTTP, TCP and gRPC checks are spread over the members of the cluster; a TTL check is\n" +
-			"reported with `konsul service check`.",
+		Long: "Register an instance of a service, or replace it. --address and --port are\n" +
+			"required. With --keep-alive, the command also registers the instance again if\n" +
+			"it is lost.\n\n" +
+			"The members of the cluster run the HTTP, TCP and gRPC checks. See\n" +
+			"docs/concepts/health.md.",
 		Example: "  konsul service register web --address 10.0.0.7 --port 80 --tag primary --meta zone=a\n" +
 			"  konsul service register web --id web-2 --address 10.0.0.8 --port 80 --ttl 30s\n" +
 			"  konsul service register web --address 10.0.0.7 --port 80 --check-http http://10.0.0.7/health --check-interval 5s\n" +

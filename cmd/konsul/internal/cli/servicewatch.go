@@ -13,10 +13,9 @@ func serviceWatch(f *kvFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "watch [NAME]",
 		Short: "Print changes of services as they happen",
-		Long: "Print every change of an instance of the service, or of any service, until you\n" +
-			"interrupt it: index, put or delete, instance, address and health. An expiry is a delete;\n" +
-			"a heartbeat is not a change. With --json the changes of one index are one line, with\n" +
-			"\"index\" and \"events\". A lost connection is resumed without a gap or a repeat.",
+		Long: "Print each change of the instances of one service or of all services, as\n" +
+			"`konsul kv watch` does for keys. An expiry appears as a deletion. A heartbeat\n" +
+			"is not a change.",
 		Example:           "  konsul service watch\n  konsul service watch web\n  konsul service watch web --from 1042 --json",
 		Args:              args(0, 1),
 		ValidArgsFunction: completeServices(f),

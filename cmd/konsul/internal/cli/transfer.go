@@ -23,9 +23,9 @@ func exportCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "export [FILE]",
 		Short: "Write all keys and services as JSON",
-		Long: "Write all keys and services, or the keys that start with --prefix, as one JSON document\n" +
-			"at one version: to FILE, readable by its owner only, or to standard output. FILE is\n" +
-			"replaced when the export is complete. For a copy to restore a cluster from see `konsul backup`.",
+		Long: "Write all keys and services at one index as a JSON document, to FILE or to\n" +
+			"standard output. An existing FILE is replaced, and only its owner can read it.\n" +
+			"To be able to restore a cluster, use `konsul backup save` instead.",
 		Example: "  konsul export data.json\n  konsul export --prefix app/ app.json\n" +
 			"  konsul export | jq '.kv | keys | length'",
 		Args: args(0, 1),
@@ -69,13 +69,24 @@ func importCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import FILE|- | --from-consul URL",
 		Short: "Read keys and services from JSON, or from a running Consul",
-		Long: "Read keys and services from a file as `konsul export` writes it, or keys from one of\n" +
-			"`consul kv export`, or from standard input.\n" +
-			"They are written in chunks, so a failed import is partly applied, and reports how much;\n" +
-			"importing again is harmless. --dry-run checks everything and changes nothing.\n" +
-			"--from-consul copies from a running Consul, whose token is in " + envConsulToken + "_FILE or\n" +
-			envConsulToken + ". With --state the next import copies only the changes.\n" +
-			"--http-addr, --token-file and the flags for TLS are for Konsul. docs/guides/migration.md has all steps.",
+		Long: "Import a file that `konsul export` or `consul kv export` has written. The\n" +
+			"import is not atomic. If it fails, you can safely repeat it.\n\n" +
+			"With --from-consul, copy the keys, nodes, services and checks of a running\n" +
+			"Consul. See docs/guides/migration.md. The connection to Consul uses these\n" +
+			"variables:\n\n" +
+			"  CONSUL_HTTP_TOKEN_FILE, CONSUL_HTTP_TOKEN, CONSUL_HTTP_SSL, CONSUL_CACERT,\n" +
+			"  CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY, CONSUL_TLS_SERVER_NAME\n\n" +
+			"The report lists the data that is not copied, such as locks, sessions,\n" +
+			"intentions and prepared queries. The exit status is 1 if an entry cannot be\n" +
+			"copied, such as a value above 512 KiB. It is also 1 if Consul's token may read\n" +
+			"only a part of the data, which Consul reports from version 1.11 on.\n\n" +
+			"With --state, later imports keep the keys that you have changed in Konsul. If\n" +
+			"a key has changed on both sides, an explicit --on-conflict decides. Services\n" +
+			"always get Consul's version. A state file belongs to one Consul and one\n" +
+			"cluster, and needs the permission `cluster: read`.\n\n" +
+			"Nodes that have a host agent are not copied, and finding them needs `checks:\n" +
+			"read`. --delete replaces such a node if its lease has expired and its Consul\n" +
+			"agent is alive. It never deletes services on the cluster's servers.",
 		Example: "  konsul import data.json\n  konsul import --dry-run --on-conflict fail data.json\n" +
 			"  konsul export --http-addr old:8500 | konsul import -\n  consul kv export | konsul import -\n" +
 			"  konsul import --from-consul http://consul:8500 --with-acl --dry-run\n" +
@@ -125,7 +136,8 @@ func importCommand() *cobra.Command {
 	f.register(cmd, adminTimeout)
 	consul.register(cmd)
 	cmd.Flags().BoolVar(&f.json, "json", false, "print JSON")
-	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "check everything, change nothing")
+	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false,
+		"change nothing, and check everything except the registry's quota")
 	cmd.Flags().StringVar(&policy, "on-conflict", string(client.Overwrite), "what to do with keys, services and nodes that exist: overwrite, skip or fail")
 	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "only keys with this prefix, and no services")
 	CompleteValues(cmd, "on-conflict", "overwrite", "skip", "fail")

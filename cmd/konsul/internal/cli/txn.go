@@ -17,9 +17,10 @@ func txnCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "txn FILE|-",
 		Short: "Run a transaction",
-		Long: "Run a transaction from a file or standard input: if all of \"compare\" hold, the\n" +
-			"operations of \"then\" run, else those of \"else\", all or none of them.\n" +
-			"Exits with 0 whichever branch ran; the output says which.",
+		Long: "Run a transaction in the JSON format of `POST /txn`. If all conditions in\n" +
+			"`compare` hold, the operations in `then` run atomically. Otherwise those in\n" +
+			"`else` run. The output names the branch, and the exit status is 0 for both.\n\n" +
+			"With --guard, the transaction must have no `else`.",
 		Example: "  konsul txn move.json\n" +
 			"  echo '{\"compare\":[{\"key\":\"lock\",\"target\":\"exists\",\"op\":\"=\",\"value\":false}],\n" +
 			"         \"then\":[{\"op\":\"set\",\"key\":\"lock\",\"value\":\"me\"}],\n" +

@@ -16,11 +16,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Help says which processes a lock protects on this system.
-const Help = "The lock covers all descendants of COMMAND, even in another process group or session. They are\n" +
-	"killed if this program is killed, and terminated if this program is stopped and cannot renew the\n" +
-	"lock.\n"
-
 // guardianCommand is the argument with which this program starts itself as a guardian: a process
 // between `konsul lock` and the command that survives `konsul lock`. It adopts orphans, so the
 // command and all processes that it started remain its descendants. If the guardian is killed,

@@ -6,11 +6,6 @@ import (
 	"os/exec"
 )
 
-// Help says which processes a lock protects on this system.
-const Help = "On this system the lock covers COMMAND's process group (on Windows only COMMAND). A\n" +
-	"process that leaves the group, as under timeout(1), continues without the lock, and so does\n" +
-	"everything if this program is killed with SIGKILL or stopped. Linux has no such gaps.\n"
-
 // tree is a command and its process group.
 type tree struct {
 	cmd    *exec.Cmd
