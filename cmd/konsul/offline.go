@@ -87,7 +87,7 @@ func recoverCommand(node localNode) *cobra.Command {
 			"docs/guides/lost-majority.md.\n\n" +
 			"With --skip, disable a log entry that makes every node exit at startup. Stop\n" +
 			"all nodes, and skip the same entry on each.",
-		Example: "  konsul cluster recover --data-dir /var/lib/konsul --dry-run\n  konsul cluster recover --data-dir /var/lib/konsul\n  konsul cluster recover --data-dir /var/lib/konsul --skip 104211",
+		Example: "  konsul cluster recover --data-dir /var/lib/konsul/data --dry-run\n  konsul cluster recover --data-dir /var/lib/konsul/data\n  konsul cluster recover --data-dir /var/lib/konsul/data --skip 104211",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch skips := cmd.Flags().Changed("skip"); {
@@ -210,7 +210,7 @@ func resetCommand() *cobra.Command {
 			"moves the contents of the data directory to DIR/damaged-TIME. Start the node with raft.join set: it joins and\n" +
 			"catches up.\n" +
 			"If the command is interrupted, repeat it; the node does not start until it has finished.\n\n" + keepOldData,
-		Example: "  konsul cluster reset --data-dir /var/lib/konsul --http-addr node2:8500,node3:8500",
+		Example: "  konsul cluster reset --data-dir /var/lib/konsul/data --http-addr node2:8500,node3:8500",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if o.dataDir == "" {

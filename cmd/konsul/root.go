@@ -24,7 +24,7 @@ func rootCommand(p program, notify func()) *cobra.Command {
 		"Without a command it runs a node, as `konsul agent` does: a durable single-node cluster in ./data\n" +
 		"on 127.0.0.1:8500 by default. `konsul agent --help` lists all options."
 	root.Example = "  konsul                                # a node on 127.0.0.1:8500, data in ./data\n" +
-		"  konsul --port 8510 --data-dir /var/lib/konsul\n" +
+		"  konsul --port 8510 --data-dir /var/lib/konsul/data\n" +
 		"  konsul kv put color blue && konsul kv get color\n" +
 		"  konsul cluster status"
 	root.Version = version

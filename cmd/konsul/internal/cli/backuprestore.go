@@ -40,7 +40,7 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 		Example: "  konsul backup restore s3://backups/konsul --until 2026-03-01T14:30:00Z\n" +
 			"  konsul backup restore monday.snap\n  konsul backup restore --yes monday.snap tuesday.snap wednesday.snap\n" +
 			"  ssh vault 'cat monday.snap' | konsul backup restore --yes -\n" +
-			"  konsul backup restore monday.snap --data-dir /var/lib/konsul",
+			"  konsul backup restore monday.snap --data-dir /var/lib/konsul/data",
 		Args: args(1, 1000),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
