@@ -39,7 +39,7 @@ QUICK       := ^Test(ThreeNodesForm|AWriteIsReadable|ASingleNodeKeeps|AllKilledA
 
 .DEFAULT_GOAL := help
 .PHONY: FORCE help build run test test-all test-soak test-unit test-quick-cluster test-long-cluster test-race test-bulky test-cluster test-fault test-engine test-perf test-consul test-helm
-.PHONY: test-docs test-examples test-mutations test-programs test-browser test-compose fuzz bench lint check-sources check-proto check-bench check-platforms fmt proto cluster up down clean
+.PHONY: test-docs test-readme test-examples test-mutations test-programs test-browser test-compose fuzz bench lint check-sources check-proto check-bench check-platforms fmt proto cluster up down clean
 .PHONY: test-openapi test-openapi-python test-isolation simulate test-package dist docs completions check-vulns pictures
 
 help: ## this list
@@ -99,7 +99,12 @@ test-examples: build ## the module examples: its tests, and its programs through
 	$(GOTEST) -tags cluster -parallel 4 $(TESTFLAGS) ./test/examples
 
 test-docs: build ## the commands in docs/, as a reader runs them; needs root, curl, dig, jq and Python
+	$(GO) -C examples mod tidy -diff # fills the module cache, because the pages have no network
 	$(GOTEST) -tags docs -parallel 6 $(TESTFLAGS) -skip TestReadme ./test/docs
+
+# deploy/test-compose.sh calls this target, and removes the containers after a failure.
+test-readme: build
+	$(GOTEST) -tags docs $(TESTFLAGS) -run TestReadme ./test/docs
 
 test-isolation: build ## a well-behaved service beside hostile neighbours, on a server and on a host agent
 	$(GOTEST) -tags cluster -parallel 4 $(TESTFLAGS) ./test/isolation
@@ -152,7 +157,7 @@ pictures: RUN = ^TestPictures$$
 pictures: build ## the screenshots in docs/pictures, after traffic for the time FOR; needs chromium and an idle machine
 	$(GOTEST) -tags browser $(TESTFLAGS) ./test/browser -args -pictures "$(CURDIR)/docs/pictures" -traffic $(FOR) $(ARGS)
 
-test-compose: ## docker-compose.yml as users get it, and the recovery drill; needs a Docker engine
+test-compose: ## docker-compose.yml as users get it, the README, and the recovery drill; needs a Docker engine and root
 	deploy/test-compose.sh
 
 test-package: export ONLY_ARCH = $(shell $(GO) env GOARCH)

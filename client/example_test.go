@@ -76,6 +76,21 @@ func Example() {
 	// true key not found (key_not_found, HTTP 404)
 }
 
+// Follow the keys of an application in the cluster that the environment names.
+func ExampleNewFromEnv() {
+	ctx := context.Background()
+	c, err := client.NewFromEnv() // reads KONSUL_HTTP_ADDR, as the command line does
+	if err != nil {
+		panic(err)
+	}
+	for state, err := range c.WatchPrefix(ctx, "app/") {
+		if err != nil {
+			panic(err)
+		}
+		fmt.Printf("color: %s\n", state.Entries["app/color"].Value) // never half a transaction
+	}
+}
+
 // Take the addresses, the token and the TLS settings from the environment, and add a setting.
 func ExampleConfigFromEnv() {
 	cfg, err := client.ConfigFromEnv()

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Tests docker-compose.yml exactly as users get it: build, three healthy nodes, a write seen by all,
-# a node killed and back. Then it runs the recovery drill with the image that it has built.
+# a node killed and back. Then it runs the README and the recovery drill with the image that it has built.
 # Exit status 77 means that there is no Docker engine to test with.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -9,7 +9,7 @@ say() { echo "compose: $*"; }
 fail() { say "FAILED: $*"; compose ps; compose logs --tail=30; exit 1; }
 # A separate project, so that an existing cluster on this machine keeps its volumes.
 compose() { deploy/compose.sh -p konsul-test "$@"; }
-cleanup() { compose down -v --remove-orphans >/dev/null 2>&1 || true; }
+cleanup() { compose --profile extra down -v --remove-orphans >/dev/null 2>&1 || true; }
 
 if ! docker info >/dev/null 2>&1; then
   say "SKIPPED: no Docker engine on this machine; docker-compose.yml was NOT tested"
@@ -83,5 +83,6 @@ for n in 1 2 3; do value_is "$n" compose/a first || fail "node $n lost data in a
 say "all three restarted: the data is there"
 
 cleanup
+make --no-print-directory test-readme
 go test -tags drill -count=1 -vet=off -v ./test/drill
 say "PASSED"

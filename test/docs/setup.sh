@@ -46,7 +46,7 @@ start_cluster() {
 # only with a majority.
 start_member() {
   local n=$1
-  konsul agent --node-id "n$n" --port "850$n" --raft-bind-addr "127.0.0.1:700$n" --dns-addr "127.0.0.1:860$n" \
+  konsul agent --node-id "n$n" --node-name "n$n" --port "850$n" --raft-bind-addr "127.0.0.1:700$n" --dns-addr "127.0.0.1:860$n" \
     --tls-cluster-key-file .cluster/cluster.key --data-dir ".cluster/n$n/data" --persistence-backup-dir ".cluster/n$n/backups" \
     --bootstrap-expect 3 --join 127.0.0.1:8501,127.0.0.1:8502,127.0.0.1:8503 "${@:2}" &>>"n$n.log" &
   member_pids[n]=$!
@@ -59,4 +59,25 @@ start_bucket() {
   local variables
   read -ra variables < <(KONSUL_TEST_BUCKET=1 "$TEST_PROGRAM")
   export "${variables[@]}"
+}
+
+# in_checkout: lets the page use `make run` and `make cluster` in this directory, with the binary
+# that is under test.
+in_checkout() {
+  cp -R "$CHECKOUT/Makefile" "$CHECKOUT/deploy" .
+  mkdir bin
+  ln -s "$(command -v konsul)" bin/konsul
+  make() { MAKEFLAGS= command make --assume-old build "$@"; }
+}
+
+# interrupt_cluster: is Ctrl-C in the terminal of `make cluster`. It sends SIGTERM, because a
+# background job ignores SIGINT.
+interrupt_cluster() {
+  pkill --oldest --full deploy/cluster.sh
+  wait
+}
+
+# use_compose: runs `docker compose` on the checkout, as the project that deploy/test-compose.sh removes.
+use_compose() {
+  docker() { [[ $1 == compose ]] && "$CHECKOUT/deploy/compose.sh" -p konsul-test "${@:2}"; }
 }
