@@ -52,7 +52,8 @@ func (r *run) startCrowd(pause time.Duration, step func(*client)) {
 
 // burst lets all clients take one step. guide makes the choices that they have in common.
 func (g *crowd) burst(guide *client, step func(*client)) {
-	if g.api == nil || guide.rand.IntN(2) == 0 {
+	isAwaited := guide.run.serving.Load() != nil
+	if g.api == nil || isAwaited || guide.rand.IntN(2) == 0 {
 		g.connect(guide)
 	}
 	g.author = pick(guide.rand, authors[0], changingAuthor)
@@ -69,7 +70,7 @@ func (g *crowd) burst(guide *client, step func(*client)) {
 
 // connect replaces the Go client, which would otherwise stay with the first node that works.
 func (g *crowd) connect(guide *client) {
-	first, _ := guide.anyNode().Addrs()
+	first, _ := guide.nextNode().Addrs()
 	second, _ := guide.anyNode().Addrs()
 	api, err := konsul.New(konsul.Config{
 		Addresses:    []string{first, second},

@@ -98,9 +98,11 @@ func (r *run) healAll() error {
 	if err := r.awaitService(members); err != nil {
 		return err
 	}
+	r.serving.Store(&members)
 	if err := r.await(r.crowdsHaveBatched); err != nil {
 		return err
 	}
+	r.serving.Store(nil)
 	if err := r.await(func() error { return r.allExpired(members[0]) }); err != nil {
 		return err
 	}

@@ -49,7 +49,7 @@ type run struct {
 	leader atomic.Value
 	// noTTLs makes the clients stop setting deadlines.
 	noTTLs atomic.Bool
-	// serving has the healed members while the run waits for the watchers, and is nil otherwise.
+	// serving has the healed members while the run waits for watchers or crowds, or else nil.
 	serving atomic.Pointer[[]*member]
 
 	mu      sync.Mutex // guards the next two fields, and member.requested

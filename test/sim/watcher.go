@@ -53,8 +53,8 @@ func (w *watcher) watch() {
 	}
 }
 
-// nextNode returns a random node. While the run waits for the watchers it returns a healed one,
-// because a watcher could otherwise choose silent nodes until the time is over.
+// nextNode returns a random node. While the run waits for clients it returns a healed member,
+// because they could otherwise choose silent or removed nodes until the time is over.
 func (c *client) nextNode() *member {
 	if serving := c.run.serving.Load(); serving != nil {
 		return pick(c.rand, *serving...)
