@@ -67,7 +67,7 @@ func (r *run) others(m *member) []*member {
 	return slices.DeleteFunc(shuffled(r.rand, r.members), func(other *member) bool { return other == m })
 }
 
-// roles has the roles that each node has now or may still get.
+// roles has the current role of each node, followed by the roles that it may still get.
 type roles map[*member][]role
 
 // mayVote reports whether m is a voter or may become one.

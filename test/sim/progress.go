@@ -93,6 +93,9 @@ func (r *run) healAll() error {
 	r.logf("healing all nodes")
 	r.noTTLs.Store(true)
 	r.heal(func(*activeFault) bool { return true })
+	if err := r.await(r.allHaveJoined); err != nil {
+		return err
+	}
 	rs := r.roles()
 	members := slices.DeleteFunc(slices.Clone(r.members), func(m *member) bool { return !rs.isMember(m) })
 	if err := r.awaitService(members); err != nil {
@@ -121,6 +124,18 @@ func (r *run) healAll() error {
 		return nil
 	}
 	return r.checkBackups(members)
+}
+
+// allHaveJoined returns an error if a node is outside the cluster, although no operator has asked
+// for its removal.
+func (r *run) allHaveJoined() error {
+	for m, roles := range r.roles() {
+		current, requested := roles[0], roles[1:]
+		if current == outside && !slices.Contains(requested, outside) {
+			return fmt.Errorf("%s has not joined", m.ID())
+		}
+	}
+	return nil
 }
 
 // await repeats try until it succeeds. After progressTimeout it returns the last error, and the

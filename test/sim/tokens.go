@@ -34,15 +34,23 @@ func managementToken(id string) wire.TokenRequest {
 	return wire.TokenRequest{ID: id, Policies: []string{acl.Management}, SecretSHA256: sha256Hex(secretOf(id))}
 }
 
-// createAuthors waits until the new cluster has the tokens of authors.
+// createAuthors waits until the new cluster has the tokens of authors, and a policy for joins.
 func (r *run) createAuthors() error {
 	if !r.world.RequiresTokens() {
 		return nil
 	}
-	for left := append([]string{changingAuthor}, authors...); len(left) > 0; time.Sleep(100 * time.Millisecond) {
-		got := r.send(r.anyMember(r.rand), post("/acl/tokens", managementToken(left[0])))
+	// Real nodes with tokens authenticate each other with TLS. The nodes of a bubble have no TLS,
+	// so they join through the API, without a token.
+	allowJoins := post("/acl/policies/anonymous", map[string]any{"rules": map[string]string{"cluster": "write"}})
+	allowJoins.method = http.MethodPut
+	left := []request{allowJoins}
+	for _, id := range append([]string{changingAuthor}, authors...) {
+		left = append(left, post("/acl/tokens", managementToken(id)))
+	}
+	for ; len(left) > 0; time.Sleep(100 * time.Millisecond) {
+		got := r.send(r.anyMember(r.rand), left[0])
 		switch {
-		case got.status == http.StatusCreated, got.status == http.StatusConflict:
+		case got.status == http.StatusOK, got.status == http.StatusCreated, got.status == http.StatusConflict:
 			left = left[1:]
 		case r.now() > time.Minute:
 			return fmt.Errorf("no progress: %v", got)
