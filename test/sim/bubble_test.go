@@ -171,6 +171,9 @@ func (w *bubbleWorld) Applying(e failpoint.Entry) {
 
 // Hit implements failpoint.Handler.
 func (w *bubbleWorld) Hit(name string) {
+	if strings.HasSuffix(name, "/"+datadir.LogStateFile) {
+		return // raft-wal holds a sync.Mutex here, so a sleep or a pause would stop the clock
+	}
 	p := w.caller()
 	if p == nil {
 		return
@@ -225,8 +228,6 @@ var (
 func (w *bubbleWorld) delay(name string) time.Duration {
 	choices := otherSteps
 	switch {
-	case strings.HasSuffix(name, "/"+datadir.LogStateFile):
-		return 0 // raft-wal holds a sync.Mutex meanwhile
 	case name == "apply.before-batch" || name == "raftlog.before-append":
 		choices = frequentSteps
 	case strings.HasSuffix(name, ".scan") || slices.Contains([]string{"snapshot.after-stream", "replace.after-fill", "restore.before-jump"}, name):
