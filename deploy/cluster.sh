@@ -13,8 +13,15 @@ for port in 8501 8502 8503 8601 8602 8603 7001 7002 7003; do
   fi
 done
 
+if [[ -d .cluster ]]; then
+  echo "continuing with the data in .cluster; for an empty cluster, press Ctrl-C and remove it"
+fi
 mkdir -p .cluster
 bin/konsul keygen --cluster --keep .cluster/cluster.key
+
+# A signal during the start is only noted, so that no node is left running without this script.
+asked=
+trap 'asked=yes' INT TERM
 
 pids=()
 for n in 1 2 3; do
@@ -26,8 +33,14 @@ for n in 1 2 3; do
   echo $! >".cluster/n$n.pid"
   echo "n$n  api=http://127.0.0.1:850$n  pid=$!  restart: ${node[*]}"
 done
-asked=
-trap 'asked=yes; echo; kill -TERM "${pids[@]}" 2>/dev/null || true' INT TERM
+
+stop() {
+  asked=yes
+  echo
+  kill -TERM "${pids[@]}" 2>/dev/null || true
+}
+trap stop INT TERM
+[[ -z $asked ]] || stop
 
 echo "three nodes are starting; try: bin/konsul cluster status --http-addr 127.0.0.1:8501"
 status=0
