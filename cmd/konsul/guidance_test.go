@@ -40,9 +40,10 @@ func TestANodeGuidesANewUser(t *testing.T) {
 	leader, _ = konsul("cluster leader --json")
 	require.Contains(t, leader, `{"leader_id":"n1","leader_addr":`)
 
+	output := `disk\nfull\u001b` + strings.Repeat("x", 200)
 	req, err := http.NewRequest(http.MethodPut, n.url+"/v1/catalog/register", strings.NewReader(`{
 		"Node": "db1", "Address": "10.0.0.1", "Service": {"Service": "db"}, "Checks": [
-		{"CheckID": "disk", "Name": "disk", "Status": "critical", "Output": "disk\nfull"},
+		{"CheckID": "disk", "Name": "disk", "Status": "critical", "Output": "`+output+`"},
 		{"CheckID": "lag", "Name": "lag", "Status": "warning", "Output": "9 s", "ServiceID": "db"}
 	]}`))
 	require.NoError(t, err)
@@ -51,7 +52,8 @@ func TestANodeGuidesANewUser(t *testing.T) {
 	require.NoError(t, resp.Body.Close())
 	service, _ := konsul("service get db")
 	require.Contains(t, service,
-		"\n\ndb: check lag is warning: 9 s\nnode db1: check disk is critical: disk full\n")
+		"\n\ndb: check lag is warning: 9 s\nnode db1: check disk is critical: disk full")
+	require.Regexp(t, `full\\x1bx{190}\.\.\.\n$`, service, "the output is escaped and shortened")
 
 	n.put("app/a", "1")
 	watch, _ := launchProgram(t, nil, "kv", "watch", "app/*", "--http-addr", n.url)

@@ -33,8 +33,9 @@ func healthCommand() *cobra.Command {
 			"caught up. The exit status is 0 if it is ready, and 1 if not. Use --live to\n" +
 			"decide on restarts, because a restart cannot bring back a leader.\n\n" +
 			"Without an address, the command checks the node on this machine. It finds the\n" +
-			"node through --config, the node's variables or /etc/konsul/konsul.yaml. With\n" +
-			"HTTPS it does not verify that node's certificate, and presents it as the\n" +
+			"node through --config, the node's variables or /etc/konsul/konsul.yaml. It\n" +
+			"ignores that file if you may not read it, and exits with 2 if it is invalid.\n" +
+			"With HTTPS it does not verify the node's certificate, and presents it as the\n" +
 			"client certificate.\n\n" +
 			"A name with several IP addresses passes if one of them does.",
 		Example: "  konsul health\n  konsul health --live\n  konsul health --http-addr 10.0.0.2:8500 --timeout 1s",
@@ -133,6 +134,7 @@ func (h healthTarget) find() (localapi.Endpoint, error) {
 		}
 	}
 	file := os.Getenv("KONSUL_CONFIG")
+	// The user has not named the default file, so it is no error if only root can read it.
 	if _, err := os.ReadFile(h.defaultFile); err == nil {
 		file = cmp.Or(file, h.defaultFile)
 	}

@@ -73,7 +73,7 @@ func outputOf(check client.Check) string {
 	case len(output) == 0:
 		return "no output"
 	case len(output) > checkOutputLen:
-		return string(output[:checkOutputLen]) + "... (--json prints all)"
+		return string(output[:checkOutputLen]) + "..."
 	}
 	return string(output)
 }
