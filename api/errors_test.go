@@ -20,8 +20,8 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// TestErrorTable checks the table of docs/reference/http-api.md: for each error of the node the response that
-// a client gets, for writes and reads.
+// TestErrorTable checks the table of docs/reference/http-api.md: for each error of the node the
+// response that a client gets, for writes and reads.
 func TestErrorTable(t *testing.T) {
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
 	s := apitest.Start(t, apitest.Config{}, node, nil)

@@ -23,8 +23,8 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// documentedNeeds returns what docs/reference/consul.md says that the token of a request to each endpoint
-// must allow.
+// documentedNeeds returns what docs/reference/consul.md says that the token of a request to each
+// endpoint must allow.
 func documentedNeeds(t *testing.T) map[string]string {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/reference/consul.md")

@@ -32,7 +32,8 @@ func (n *testNode) consul(method, path, body string) string {
 	return strings.TrimSpace(string(text))
 }
 
-// TestMovingOver copies from a real node's /v1 to another one, in the steps of docs/guides/migration.md.
+// TestMovingOver copies from a real node's /v1 to another one, in the steps of
+// docs/guides/migration.md.
 func TestMovingOver(t *testing.T) {
 	from, to := start(t, quickElection, "--data-dir="+t.TempDir()), start(t, quickElection, "--data-dir="+t.TempDir())
 	t.Setenv("KONSUL_HTTP_ADDR", to.url)

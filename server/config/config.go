@@ -1,8 +1,8 @@
 // Package config defines and checks the options of a node.
 //
 // [Load] combines a YAML file, the environment and flags. A program that sets the options in code
-// changes the fields of [Default] instead. Package server accepts both. docs/reference/configuration.md
-// describes each option.
+// changes the fields of [Default] instead. Package server accepts both.
+// docs/reference/configuration.md describes each option.
 package config
 
 import (

@@ -19,8 +19,8 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// The operations in this file are those of a server for host agents. docs/reference/host-agent.md has the
-// contract. Write access to a host replaces the permissions for its single records
+// The operations in this file are those of a server for host agents. docs/reference/host-agent.md
+// has the contract. Write access to a host replaces the permissions for its single records
 // (request.ApplyAsOwner), so these operations must change only the records of that host.
 
 const (

@@ -1,6 +1,6 @@
 // Package hostagent runs the agent of one host. The agent owns the host's registrations, runs their
-// checks, and copies the results to the catalog of the servers. docs/reference/host-agent.md has the contract
-// and DESIGN.md the reasons.
+// checks, and copies the results to the catalog of the servers. docs/reference/host-agent.md has
+// the contract and DESIGN.md the reasons.
 package hostagent
 
 import (
