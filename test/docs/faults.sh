@@ -38,6 +38,7 @@ damage_member() {
 # diverge_n3: rolls n1 and n2 back, so that only n3 has the acknowledged write primary=db-A.
 diverge_n3() {
   local n
+  make_leader 3 # so the copies have the term of the write, and elect a leader in a later one
   for n in 1 2; do
     stop_member "$n"
     cp -a ".cluster/n$n" "copy$n"
@@ -46,11 +47,11 @@ diverge_n3() {
   done
   eventually konsul kv put primary db-A
   eventually konsul kv get primary --http-addr 127.0.0.1:8503
-  kill_member 3
   for n in 1 2; do
     lose_member "$n"
     mv "copy$n" ".cluster/n$n"
   done
+  stop_member 3 # after a kill, it might not know that the write was committed
   start_member 1
   start_member 2
   eventually konsul kv put primary db-B

@@ -10,7 +10,6 @@ start_machines() {
   printf '127.0.0.1 localhost\n' >.hosts
   for n in 1 2 3; do echo "10.9.0.$n node$n.example" >>.hosts; done
   mount --bind .hosts /etc/hosts
-  export no_proxy='*' NO_PROXY='*'
   ip link add name bridge0 up type bridge
   ip address add 10.9.0.254/24 dev bridge0
   mkdir .layers

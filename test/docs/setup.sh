@@ -1,6 +1,12 @@
 # Functions for the comments <!-- test: ... --> in the documents. They provide what a page
 # presupposes, such as a running node. DESIGN.md has the rules.
 
+# The pages must not depend on the machine's proxy, its S3 account or its umask.
+machine_no_proxy=${no_proxy:-$NO_PROXY}
+export no_proxy='*' NO_PROXY='*'
+unset "${!AWS_@}"
+umask 022
+
 # eventually COMMAND...: repeats the command until it succeeds, for at most a minute.
 eventually() {
   local deadline=$((SECONDS + 60))
@@ -54,6 +60,9 @@ start_member() {
 stop_member() { end_process TERM "${member_pids[$1]}"; }
 kill_member() { end_process KILL "${member_pids[$1]}"; }
 
+# make_leader N: a transfer can time out, and another node can win its election.
+make_leader() { eventually sh -c "konsul cluster transfer n$1 | grep -x 'n$1 leads now'"; }
+
 # start_bucket: starts an S3 server with the bucket "backups", and exports its AWS_* variables.
 start_bucket() {
   local variables
@@ -79,5 +88,8 @@ interrupt_cluster() {
 
 # use_compose: runs `docker compose` on the checkout, as the project that deploy/test-compose.sh removes.
 use_compose() {
-  docker() { [[ $1 == compose ]] && "$CHECKOUT/deploy/compose.sh" -p konsul-test "${@:2}"; }
+  docker() {
+    local -x no_proxy=$machine_no_proxy NO_PROXY=$machine_no_proxy # a build may need the proxy
+    [[ $1 == compose ]] && "$CHECKOUT/deploy/compose.sh" -p konsul-test "${@:2}"
+  }
 }
