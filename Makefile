@@ -99,7 +99,9 @@ test-examples: build ## the module examples: its tests, and its programs through
 	$(GOTEST) -tags cluster -parallel 4 $(TESTFLAGS) ./test/examples
 
 test-docs: build ## the commands in docs/, as a reader runs them; needs root, curl, dig, jq and Python
+	$(GO) mod tidy -diff
 	$(GO) -C examples mod tidy -diff # fills the module cache, because the pages have no network
+	$(GO) -C examples build ./... # or several pages would compile the server at the same time
 	$(GOTEST) -tags docs -parallel 6 $(TESTFLAGS) -skip TestReadme ./test/docs
 
 # deploy/test-compose.sh calls this target, and removes the containers after a failure.
