@@ -154,7 +154,7 @@ bin/helm:
 test-browser: build ## the console in a real browser; needs chromium
 	$(GOTEST) -tags browser $(TESTFLAGS) ./test/browser
 
-pictures: FOR = 45s
+pictures: FOR = 165s
 pictures: RUN = ^TestPictures$$
 pictures: build ## the screenshots in docs/pictures, after traffic for the time FOR; needs chromium and an idle machine
 	$(GOTEST) -tags browser $(TESTFLAGS) ./test/browser -args -pictures "$(CURDIR)/docs/pictures" -traffic $(FOR) $(ARGS)
