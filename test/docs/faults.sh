@@ -60,8 +60,10 @@ diverge_n3() {
 
 # register_large ID: registers an instance of the service "worker" that takes about 36 KB.
 register_large() {
+  local value
+  printf -v value '%0500d' 0
   konsul service register worker --id "$1" --address 10.0.0.8 --port 80 \
-    --meta=k{1..60}="$(printf '%0500d' 0)"
+    --meta=k{1..60}="$value"
 }
 
 # fill_registry: registers such instances until the quota refuses one.
