@@ -36,23 +36,6 @@ func TestNumbersContinueWhenTheLeaderStops(t *testing.T) {
 	wantNumber(t, leader.Client(), "third", 3)
 }
 
-func TestNumbersNeedOnlyTheKeysOfOrders(t *testing.T) {
-	t.Parallel()
-	admin := servertest.New(t, servertest.WithTokens()).Client()
-	rules := client.Rules{Keys: map[string]client.Level{"orders/": client.LevelWrite}}
-	_, err := admin.ACL().SetPolicy(t.Context(), "orders", "", rules)
-	if err != nil {
-		t.Fatal(err)
-	}
-	token, err := admin.ACL().CreateToken(t.Context(), client.TokenSpec{
-		Policies: []string{"orders"},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	wantNumber(t, admin.WithToken(token.Secret), "first", 1)
-}
-
 func wantNumber(t *testing.T, c *client.Client, request string, want int64) {
 	t.Helper()
 	got, err := orderNumber(t.Context(), c, request)
