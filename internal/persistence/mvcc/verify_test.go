@@ -137,7 +137,7 @@ func damageBlock(t *testing.T, dir string, prefix []byte) {
 			t.Fatal(err)
 		}
 		at := bytes.Index(b, prefix)
-		if at < 0 || at > len(b)-300_000 { // in the last block, or in the index after it
+		if at < 0 || at > len(b)-2*300_000 { // in the last block, or in the index after it
 			continue
 		}
 		f, err := os.OpenFile(path, os.O_RDWR, 0)
