@@ -212,22 +212,31 @@ func flipBit(path string, r *rand.Rand) (at int, err error) {
 
 // A cluster is lost, and a new one restores its backup. Clients still have the indexes of the
 // writes after the backup, as fencing tokens and for compare-and-set.
+//
+// It happens twice with the same backup. A restore that only skips a fixed number of indexes would
+// pass the first time, and then repeat the indexes of the second cluster.
 func TestARestoreReusesNoIndex(t *testing.T) {
 	harness.Parallel(t)
-	lost := harness.Start(t, harness.Options{}).Nodes[0]
-	mustPut(t, lost, "k", "in the backup")
-	backup := eventuallyOK(t, lost, "GET", "/v1/snapshot", "").Body
-	var last uint64
-	for range 50 {
-		last = mustPut(t, lost, "k", "after the backup")
-	}
-	lost.Kill9()
 	n := harness.Start(t, harness.Options{}).Nodes[0]
-	eventuallyOK(t, n, "PUT", "/v1/snapshot", string(backup))
-	if err := wantValue(n, "k", "in the backup", 0); err != nil {
-		t.Fatal(err)
+	putOften := func(value string) (last uint64) {
+		for range 50 {
+			last = mustPut(t, n, "k", value)
+		}
+		return last
 	}
-	if index := mustPut(t, n, "k", "after the restore"); index <= last {
-		t.Fatalf("index %d is used again: the lost cluster had reached %d", index, last)
+	putOften("in the backup") // so that the backup is ahead of a new cluster
+	backup := eventuallyOK(t, n, "GET", "/v1/snapshot", "").Body
+	for range 2 {
+		last := putOften("after the backup")
+		n.Kill9()
+		n = harness.Start(t, harness.Options{}).Nodes[0]
+		eventuallyOK(t, n, "PUT", "/v1/snapshot", string(backup))
+		if err := wantValue(n, "k", "in the backup", 0); err != nil {
+			t.Fatal(err)
+		}
+		index := mustPut(t, n, "k", "after the restore")
+		if index <= last {
+			t.Fatalf("index %d is used again: the lost cluster had reached %d", index, last)
+		}
 	}
 }
