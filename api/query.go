@@ -16,8 +16,7 @@ const maxParams = 16
 // Query holds the parameters of a request. The handler must read every parameter: unknown ones are
 // refused, because a misspelt cas would turn a conditional write into an unconditional one.
 type Query struct {
-	params [maxParams]param
-	n      int
+	params []param
 }
 
 type param struct {
@@ -41,23 +40,28 @@ func (q *Query) parse(raw string) error {
 		if err != nil {
 			return apierror.BadRequest("malformed query: %v", err)
 		}
-		if q.n == maxParams {
+		if len(q.params) == maxParams {
 			return apierror.BadRequest("more than %d parameters", maxParams)
 		}
 		if _, dup := q.find(name); dup && !repeatable(name) {
 			return apierror.BadRequest("parameter %q is given twice", name)
 		}
-		q.params[q.n] = param{name: name, value: value}
-		q.n++
+		q.params = append(q.params, param{name: name, value: value})
 	}
 	return nil
+}
+
+// emptied returns a Query without parameters that reuses the memory of q.
+func (q *Query) emptied() Query {
+	clear(q.params) // they would keep the request's URL in memory
+	return Query{params: q.params[:0]}
 }
 
 // repeatable reports whether a parameter may be given more than once.
 func repeatable(name string) bool { return name == "tag" || name == "meta" }
 
 func (q *Query) find(name string) (*param, bool) {
-	for i := range q.params[:q.n] {
+	for i := range q.params {
 		if q.params[i].name == name {
 			return &q.params[i], true
 		}
@@ -66,7 +70,7 @@ func (q *Query) find(name string) (*param, bool) {
 }
 
 // Empty reports whether the request has no parameters.
-func (q *Query) Empty() bool { return q.n == 0 }
+func (q *Query) Empty() bool { return len(q.params) == 0 }
 
 // Text returns a parameter and marks it as read.
 func (q *Query) Text(name string) (string, bool) {
@@ -88,7 +92,7 @@ func (q *Query) Peek(name string) string {
 
 // Texts returns all values of a repeatable parameter.
 func (q *Query) Texts(name string) (values []string) {
-	for i := range q.params[:q.n] {
+	for i := range q.params {
 		if p := &q.params[i]; p.name == name {
 			p.taken = true
 			values = append(values, p.value)
@@ -156,14 +160,14 @@ func (q *Query) Duration(name string) (d time.Duration, given bool, err error) {
 
 // markUnread prepares the parameters for another run of the handler.
 func (q *Query) markUnread() {
-	for i := range q.params[:q.n] {
+	for i := range q.params {
 		q.params[i].taken = false
 	}
 }
 
 // Done returns an error if the handler has not read a parameter.
 func (q *Query) Done() error {
-	for _, p := range q.params[:q.n] {
+	for _, p := range q.params {
 		if !p.taken {
 			return apierror.BadRequest("unknown parameter %q%s", p.name, paramHints[p.name])
 		}

@@ -322,7 +322,10 @@ func (r *Request) recycle() {
 	s := r.s
 	r.ticket.Close()
 	r.caller.Reset(nil, nil, nil, nil)
-	*r = Request{Key: r.Key[:0], Body: reusable(r.Body), Out: reusable(r.Out), ticket: r.ticket, caller: r.caller}
+	*r = Request{
+		Key: r.Key[:0], Query: r.Query.emptied(), Body: reusable(r.Body), Out: reusable(r.Out),
+		ticket: r.ticket, caller: r.caller,
+	}
 	s.requests.Put(r)
 }
 

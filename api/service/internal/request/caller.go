@@ -81,8 +81,7 @@ type Caller struct {
 // Reset prepares c for a request, so that callers can be pooled. Until Authorize has succeeded, an
 // operation with c panics.
 func (c *Caller) Reset(b *Backend, a *Action, o Origin, t *admission.Ticket) {
-	// A composite literal would stay in the stack frame of each waiting request, and double the
-	// stack of a blocking list.
+	// A composite literal would stay in the stack frame of each waiting request.
 	buffer := c.subjects.json[:0]
 	*c = Caller{}
 	c.backend = b
