@@ -3,15 +3,19 @@
 package cluster
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
@@ -129,7 +133,19 @@ func TestBlockingQueriesMissNothing(t *testing.T) {
 // changes.
 func TestIdleBlockingQueriesCostLittle(t *testing.T) {
 	testkit.PerfOnly(t)
+	// The bounds are a little above the figures in docs/guides/sizing.md and bench/README.md.
+	// A query takes the buffers of net/http and a stack of 8 KiB, or of 16 KiB for a list.
+	t.Run("on new connections", func(t *testing.T) { measureIdleQueries(t, false, 32_000) })
+	// Most clients first read the index. That fills the buffers, and leaves garbage.
+	t.Run("after a response", func(t *testing.T) { measureIdleQueries(t, true, 48_000) })
+}
+
+// measureIdleQueries fails if a query takes more than maxBytes. With readFirst, each connection has
+// served an ordinary read before.
+func measureIdleQueries(t *testing.T, readFirst bool, maxBytes int64) {
+	t.Helper()
 	const queries, period = 5000, 5 * time.Second
+	const request = "GET /v1/%sindex=%d HTTP/1.1\r\nHost: %s\r\n\r\n"
 	c := harness.Start(t, harness.Options{})
 	n := c.Nodes[0]
 	standStill(t, c)
@@ -142,9 +158,13 @@ func TestIdleBlockingQueriesCostLittle(t *testing.T) {
 		}
 		defer conn.Close()
 		target := []string{"kv/key?", fmt.Sprintf("kv/app/%d/?recurse&", i), fmt.Sprintf("health/service/s%d?passing&", i)}[i%3]
-		if _, err := fmt.Fprintf(conn, "GET /v1/%sindex=%d HTTP/1.1\r\nHost: %s\r\n\r\n", target, index, n.HTTP); err != nil {
-			t.Fatal(err)
+		if readFirst {
+			_, err = fmt.Fprintf(conn, request, target, 0, n.HTTP)
+			require.NoError(t, err)
+			skipResponse(t, conn)
 		}
+		_, err = fmt.Fprintf(conn, request, target, index, n.HTTP)
+		require.NoError(t, err)
 	}
 	testkit.Eventually(t, "all queries to wait", func() error {
 		if waiting := n.MustMetric("konsul_http_waiting"); waiting != queries {
@@ -158,6 +178,16 @@ func TestIdleBlockingQueriesCostLittle(t *testing.T) {
 	percent, grown := 100*(n.CPU()-used).Seconds()/period.Seconds(), n.Memory()-before
 	t.Logf("%d idle queries: %.1f %% of a core, %d MB", queries, percent, grown/1e6)
 	testkit.AtMost(t, "percent of a core", percent, 5)
-	// A query takes the buffers of net/http and a stack of 8 KiB, or of 16 KiB for a service.
-	testkit.AtMost(t, "additional bytes of memory", grown, queries*30_000)
+	testkit.AtMost(t, "additional bytes of memory", grown, queries*maxBytes)
+}
+
+// skipResponse reads one whole response from conn.
+func skipResponse(t *testing.T, conn net.Conn) {
+	t.Helper()
+	require.NoError(t, conn.SetReadDeadline(time.Now().Add(testkit.Timeout)))
+	response, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	require.NoError(t, err)
+	defer response.Body.Close()
+	_, err = io.Copy(io.Discard, response.Body)
+	require.NoError(t, err)
 }
