@@ -64,7 +64,7 @@ func TestMovingOver(t *testing.T) {
 	from.consul("PUT", "kv/app/b", "2")
 	from.consul("DELETE", "kv/app/c", "")
 	to.consul("PUT", "kv/app/a", "moved") // by a program that uses Konsul already
-	require.Contains(t, copying(0, "--state", state), "copied 1 keys, 2 are unchanged\n1 keys were deleted in Consul")
+	require.Contains(t, copying(0, "--state", state), "copied 1 key, 2 are unchanged\n1 key was deleted in Consul")
 	require.Contains(t, copying(0, "--state", state, "--delete"), "copied 0 keys, 3 are unchanged, deleted 1\n")
 	require.Equal(t, "moved", to.consul("GET", "kv/app/a?raw", ""))
 	require.Equal(t, "2", to.consul("GET", "kv/app/b?raw", ""))

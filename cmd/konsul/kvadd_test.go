@@ -59,7 +59,7 @@ func TestGuardedWrites(t *testing.T) {
 	exits(t, "kv put n 1 --guard", 0, "n is set (index ")
 	exits(t, "kv put n 1 --guard --cas 0", 1, "exists")
 	exits(t, "kv put n 1 --guard --acquire "+id, 2, "--guard")
-	exits(t, "kv delete n --guard --prefix", 0, "1 keys are deleted")
+	exits(t, "kv delete n --guard --prefix", 0, "1 key is deleted")
 	const add = `"then":[{"op":"add","key":"n","delta":1}]`
 	txn := func(doc string, code int, text string) {
 		t.Helper()

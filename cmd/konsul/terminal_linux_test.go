@@ -175,7 +175,7 @@ func TestADeletionAsksAndCanBeUndoneUntilTheHistoryIsDropped(t *testing.T) {
 	n.put("a/2", "new")
 	fmt.Fprintln(keyboard, "yes")
 	require.Equal(t, 1, <-ended)
-	require.Contains(t, screen.String(), "changed them meanwhile: a/2;")
+	require.Contains(t, screen.String(), "clients wrote meanwhile: a/2;")
 	require.Equal(t, "a/1  one\na/2  new\n", script(0, "kv list --values"))
 	require.Contains(t, script(0, undo), "0 keys restored, 1 reverted, 0 deleted, 1 unchanged\nundo: ")
 
@@ -199,5 +199,5 @@ func TestApplyAsksAfterItHasShownTheDifference(t *testing.T) {
 	require.Contains(t, output, "created app/k\n  +v\n")
 	code, output = responding(t, "yes", apply...)
 	require.Zero(t, code, output)
-	require.Contains(t, output, "1 keys created")
+	require.Contains(t, output, "1 key created")
 }

@@ -207,7 +207,8 @@ func (f *kvFlags) printSaved(cmd *cobra.Command, what string, b savedBackup) err
 	if f.json {
 		return printJSON(cmd.OutOrStdout(), b)
 	}
-	fmt.Fprintf(cmd.OutOrStdout(), "%s: %s, index %d, %d keys, %d bytes\n", what, readable([]byte(b.Path)), b.Index, b.Keys, b.SizeBytes)
+	fmt.Fprintf(cmd.OutOrStdout(), "%s: %s, index %d, %s, %d bytes\n",
+		what, readable([]byte(b.Path)), b.Index, plural(b.Keys, "key", "keys"), b.SizeBytes)
 	return nil
 }
 

@@ -16,7 +16,7 @@ func TestImportConsulsExport(t *testing.T) {
 		"\t{\"key\":\"app/empty\",\"flags\":0,\"value\":\"\",\"namespace\":\"default\"},\n\t{\"key\":\"other\",\"flags\":7,\"value\":\"w6k=\"}\n]\n"
 	run(t, file, "import", at, "--dry-run", "-").check(t, 0, "would import 3 keys and 0 services\n")
 	run(t, file, "import", at, "--prefix", "app/", "-").check(t, 0, "imported 2 keys and 0 services\n")
-	run(t, file, "import", at, "--on-conflict", "skip", "-").check(t, 0, "imported 1 keys and 0 services, 2 that exist are skipped\n")
+	run(t, file, "import", at, "--on-conflict", "skip", "-").check(t, 0, "imported 1 key and 0 services, 2 that exist are skipped\n")
 	run(t, "", "export", at).check(t, 0, `{"kv":{`+"\n"+`"app/a":{"value":"AP4=","encoding":"base64","flags":18446744073709551615},`+"\n"+
 		`"app/empty":"",`+"\n"+`"other":{"value":"é","flags":7}`+"\n"+`},"services":{`+"\n"+`}}`+"\n")
 	run(t, "[]", "import", at, "-").check(t, 0, "imported 0 keys and 0 services\n")

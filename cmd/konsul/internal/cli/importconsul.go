@@ -197,7 +197,7 @@ func (i *consulImport) printReport(cmd *cobra.Command, f *kvFlags, r consulcopy.
 func describeCopy(r consulcopy.Report, dry bool) string {
 	var text strings.Builder
 	would := map[bool]string{true: "would have "}[dry]
-	fmt.Fprintf(&text, "%scopied %d keys, %d are unchanged", would, r.Keys, r.Unchanged)
+	fmt.Fprintf(&text, "%scopied %s, %s unchanged", would, plural(r.Keys, "key", "keys"), plural(r.Unchanged, "is", "are"))
 	if r.Deleted > 0 {
 		fmt.Fprintf(&text, ", %sdeleted %d", would, r.Deleted)
 	}
@@ -206,7 +206,7 @@ func describeCopy(r consulcopy.Report, dry bool) string {
 	}
 	text.WriteByte('\n')
 	if r.Gone > 0 {
-		fmt.Fprintf(&text, "%d keys were deleted in Consul since they were copied; --delete deletes them here, too\n", r.Gone)
+		fmt.Fprintf(&text, "%s deleted in Consul after the copy; --delete does the same here\n", plural(r.Gone, "key was", "keys were"))
 	}
 	catalogWords.describe(&text, would, "instances of services", r.Services)
 	catalogWords.describe(&text, would, "nodes", r.Nodes)

@@ -327,7 +327,7 @@ func deletePrefix(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix strin
 	if n > 0 && meta.Index > 0 {
 		doc["undo"] = undoCommand(cmd, prefix, meta.Index-1)
 	}
-	return f.doneWithUndo(cmd, doc, fmt.Sprintf("%d keys are deleted", n))
+	return f.doneWithUndo(cmd, doc, plural(n, "key is", "keys are")+" deleted")
 }
 
 func commitDeletePrefix(cmd *cobra.Command, c *client.Client, prefix string, guarded bool, options ...client.WriteOption) (int, error) {
@@ -350,7 +350,7 @@ func confirmDeletion(cmd *cobra.Command, c *client.Client, prefix string) error 
 	if n == 0 {
 		return nil
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "This deletes %d keys that start with %s\n", n, readable([]byte(prefix)))
+	fmt.Fprintf(cmd.ErrOrStderr(), "This deletes %s with %s\n", plural(n, "key that starts", "keys that start"), readable([]byte(prefix)))
 	return Confirm(cmd, cmd.ErrOrStderr())
 }
 

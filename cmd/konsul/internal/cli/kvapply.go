@@ -144,15 +144,16 @@ func (a *applyCommand) report(cmd *cobra.Command, r client.ApplyResult) error {
 	}
 	addUndo(cmd, doc, a.options.Prefix, r.FirstIndex, r.LastIndex)
 	kept := r.Skipped + r.Conflicts
+	differ := plural(kept, "key still differs", "keys still differ")
 	switch err := a.doneWithUndo(cmd, doc, describeApply(r, a.options.DryRun)); {
 	case err != nil:
 		return err
 	case a.options.DryRun && r.Transactions+kept > 0:
 		return &ExitError{Code: exitDiffers}
 	case r.Conflicts > 0:
-		return fmt.Errorf("%d keys still differ from the source; apply it again, without --from, to overwrite the later changes", kept)
+		return fmt.Errorf("%s from the source; apply it again, without --from, to overwrite the later changes", differ)
 	case r.Skipped > 0:
-		return fmt.Errorf("%d keys still differ from the source; apply it again when their locks are released", kept)
+		return fmt.Errorf("%s from the source; apply it again when the locks are released", differ)
 	}
 	return nil
 }
@@ -166,10 +167,11 @@ func keyObjects(names []string) []wire.EncodedKey {
 }
 
 func describeApply(r client.ApplyResult, isPlan bool) string {
-	text := fmt.Sprintf("%d keys created, %d updated, %d deleted, %d unchanged", r.Created, r.Updated, r.Deleted, r.Unchanged)
+	created := plural(r.Created, "key", "keys")
+	text := fmt.Sprintf("%s created, %d updated, %d deleted, %d unchanged", created, r.Updated, r.Deleted, r.Unchanged)
 	if isPlan {
-		text = fmt.Sprintf("plan from index %d: create %d keys, update %d, delete %d and leave %d unchanged",
-			r.From, r.Created, r.Updated, r.Deleted, r.Unchanged)
+		text = fmt.Sprintf("plan from index %d: create %s, update %d, delete %d and leave %d unchanged",
+			r.From, created, r.Updated, r.Deleted, r.Unchanged)
 	}
 	if r.Transactions > 1 {
 		text += fmt.Sprintf("\nnot atomic: the changes take %d transactions, and readers can see the states between them", r.Transactions)

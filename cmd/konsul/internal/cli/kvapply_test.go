@@ -42,7 +42,7 @@ func TestApplyDiffAndUndo(t *testing.T) {
 	require.NotContains(t, kv(4, source, apply+"--dry-run --keys-only --json"), "secret")
 	kv(2, "", apply+"--prune")
 	applied := kv(0, source, apply+"--prune")
-	require.Contains(t, applied, shown+"deleted app/gone\n  -1\n1 keys created, 2 updated, 1 deleted")
+	require.Contains(t, applied, shown+"deleted app/gone\n  -1\n1 key created, 2 updated, 1 deleted")
 	kv(0, source, apply+"--prune --dry-run")
 	require.NotContains(t, kv(0, source, apply), "undo")
 	require.Regexp(t, `deleted app/gone  index \d+  \S+\.\d{6}Z\n  -1\n4 keys differ`, kv(0, "", "diff app --from "+start))

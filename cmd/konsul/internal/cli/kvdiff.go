@@ -63,7 +63,7 @@ func (f *kvFlags) printDiff(
 		hintPattern(cmd, o.Prefix)
 	}
 	if err == nil && !f.json {
-		fmt.Fprintf(cmd.ErrOrStderr(), "%d keys differ between index %d and index %d\n", count, from, to)
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s between index %d and index %d\n", plural(count, "key differs", "keys differ"), from, to)
 	}
 	return err
 }

@@ -118,16 +118,17 @@ func (f *kvFlags) reportRollback(cmd *cobra.Command, o client.RollbackOptions, r
 	if err := f.doneWithUndo(cmd, doc, describeRollback(o, r)); err != nil || r.Conflicts == 0 || o.DryRun {
 		return err
 	}
-	return fmt.Errorf("%d keys are not rolled back, because other clients changed them meanwhile: %s; "+
-		"`--to %d` without --from also undoes all later writes", r.Conflicts, someKeys(r.ConflictKeys, r.Conflicts), r.To)
+	kept := plural(r.Conflicts, "key is", "keys are")
+	return fmt.Errorf("%s not rolled back, because other clients wrote meanwhile: %s; "+
+		"`--to %d` without --from also undoes all later writes", kept, someKeys(r.ConflictKeys, r.Conflicts), r.To)
 }
 
 func describeRollback(o client.RollbackOptions, r client.RollbackResult) string {
-	format := "rolled back to index %d: %d keys restored, %d reverted, %d deleted, %d unchanged"
+	format := "rolled back to index %d: %s restored, %d reverted, %d deleted, %d unchanged"
 	if o.DryRun {
-		format = "a rollback to index %d would restore %d keys, revert %d, delete %d and leave %d unchanged"
+		format = "a rollback to index %d would restore %s, revert %d, delete %d and leave %d unchanged"
 	}
-	text := fmt.Sprintf(format, r.To, r.Restored, r.Reverted, r.Deleted, r.Unchanged)
+	text := fmt.Sprintf(format, r.To, plural(r.Restored, "key", "keys"), r.Reverted, r.Deleted, r.Unchanged)
 	if !changesKeys(r) && r.FirstIndex == 0 && r.Skipped+r.Conflicts == 0 {
 		// The usual cause is the index or the time of the unwanted change itself.
 		text += "\nnothing to undo: --to must be before the unwanted change, such as its index in `konsul kv log` minus 1"

@@ -149,9 +149,9 @@ func describeImport(r client.ImportResult, dry bool) string {
 	if dry {
 		did = "would import"
 	}
-	text := fmt.Sprintf("%s %d keys and %d services", did, r.Keys, r.Services)
+	text := fmt.Sprintf("%s %s and %s", did, plural(r.Keys, "key", "keys"), plural(r.Services, "service", "services"))
 	if r.Nodes > 0 {
-		text += fmt.Sprintf(", with %d nodes", r.Nodes)
+		text += ", with " + plural(r.Nodes, "node", "nodes")
 	}
 	if r.Skipped > 0 {
 		text += fmt.Sprintf(", %d that exist are skipped", r.Skipped)
