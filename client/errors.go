@@ -79,7 +79,8 @@ var (
 
 // Error is the error of a request: an error response of the server, or the reason why there is no
 // response. errors.Is matches it with the sentinels of this package, and with the error of the
-// network or the context that caused it. It has these fields:
+// network or the context that caused it. The text includes the context's cause (context.Cause), but
+// errors.Is does not match that cause. It has these fields:
 //
 //	Status      int            the HTTP status; 0 = no response, or an error inside a watch
 //	Code        string         the code of the HTTP API, or "unreachable" (nothing was sent),

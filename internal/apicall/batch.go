@@ -113,7 +113,7 @@ func (c *Caller) attemptInQueue(ctx context.Context, address *endpoint, req *Req
 		c.batcher.leave(joined, call)
 	case <-ctx.Done():
 		sent := c.batcher.leave(joined, call)
-		return nil, transportError(address, req, sent, ctx.Err())
+		return nil, transportError(ctx, address, req, sent, ctx.Err())
 	}
 	if joined.moved {
 		return c.attemptInQueue(ctx, c.current.Load(), req)

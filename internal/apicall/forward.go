@@ -103,7 +103,7 @@ func (c *Caller) forward(ctx context.Context, address *endpoint, req *Request, f
 	text, err := io.ReadAll(io.LimitReader(body.body, maxFailureBody))
 	if err != nil {
 		body.Close()
-		return nil, transportError(address, req, true, err)
+		return nil, transportError(ctx, address, req, true, err)
 	}
 	body.Reader = io.MultiReader(bytes.NewReader(text), body.body)
 	// The errors of /v1 have no code, and it has the status 500 for some invalid requests, too.

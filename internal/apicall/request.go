@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -178,7 +179,7 @@ func (c *Caller) attempt(ctx context.Context, address *endpoint, req *Request) (
 		return nil, failed
 	}
 	defer httpResp.Body.Close()
-	resp, failed := c.readResponse(httpResp, address, req)
+	resp, failed := c.readResponse(ctx, httpResp, address, req)
 	if failed != nil {
 		failed.describeTimeout(time.Since(begin))
 	}
@@ -227,10 +228,7 @@ func (c *Caller) roundTrip(httpReq *http.Request, address *endpoint, req *Reques
 	if err == nil {
 		return resp, nil
 	}
-	if errors.Is(context.Cause(ctx), errNodeHangs) {
-		err = errNodeHangs
-	}
-	failed := transportError(address, req, watch.sent.Load(), err)
+	failed := transportError(ctx, address, req, watch.sent.Load(), err)
 	failed.describeTimeout(time.Since(begin))
 	return nil, failed
 }
@@ -269,10 +267,10 @@ func (c *Caller) build(ctx context.Context, address *endpoint, req *Request) (*h
 }
 
 // readResponse reads the body. An incomplete body counts as no response.
-func (c *Caller) readResponse(resp *http.Response, address *endpoint, req *Request) (*Response, *Error) {
+func (c *Caller) readResponse(ctx context.Context, resp *http.Response, address *endpoint, req *Request) (*Response, *Error) {
 	body, err := c.readBody(resp.Body)
 	if req.accepts(resp.StatusCode) && err != nil {
-		return nil, transportError(address, req, true, fmt.Errorf("reading the response: %w", err))
+		return nil, transportError(ctx, address, req, true, fmt.Errorf("reading the response: %w", err))
 	}
 	complete := &Response{Status: resp.StatusCode, Body: body, Address: address.Host, from: address, header: resp.Header}
 	if failed := complete.conclude(req); failed != nil {
@@ -295,14 +293,22 @@ func (c *Caller) readBody(r io.Reader) ([]byte, error) {
 	return body, nil
 }
 
-func transportError(address *endpoint, req *Request, maybeSent bool, err error) *Error {
+// transportError returns the error of an attempt without a complete response. ctx is the context of
+// the attempt.
+func transportError(ctx context.Context, address *endpoint, req *Request, maybeSent bool, err error) *Error {
 	// *url.Error repeats the method and the URL, which callers know.
 	var outer *url.Error
 	if errors.As(err, &outer) {
 		err = outer.Err
 	}
+	problem := tlsProblem(err)
+	if ctx.Err() != nil {
+		// net/http returns the cause of the context, which says nothing about this connection.
+		err = contextError(ctx)
+		problem = ""
+	}
 	e := &Error{Address: address.Host, cause: err, write: !req.Read, Op: -1}
-	switch problem := tlsProblem(err); {
+	switch {
 	case problem != "":
 		e.Code = CodeUnreachable
 		e.Message = "cannot communicate with " + address.label() + ": " + problem
@@ -321,6 +327,18 @@ func transportError(address *endpoint, req *Request, maybeSent bool, err error) 
 		e.Message = "no response from " + address.label()
 	}
 	return e
+}
+
+// contextError returns the error for a context that has ended. It has the text of the context's
+// cause, such as a lost lock, but does not wrap it. The cause may be the error of another call, as
+// with errgroup, and its ErrNotApplied would then describe a write that was sent.
+func contextError(ctx context.Context) error {
+	cause := context.Cause(ctx)
+	ownCauses := []error{context.Canceled, context.DeadlineExceeded, errNodeHangs}
+	if slices.Contains(ownCauses, cause) {
+		return cause
+	}
+	return fmt.Errorf("%w: %s", ctx.Err(), cause.Error())
 }
 
 // describeTimeout replaces "deadline exceeded" by the timeout of the attempt.

@@ -24,8 +24,8 @@ func (c *Caller) retry(ctx context.Context, req *Request, try func(*endpoint) *E
 	}
 	run := &attempts{caller: c, req: req, at: c.first(ctx)}
 	for {
-		if err := ctx.Err(); err != nil {
-			return run.result(&Error{Code: CodeUnreachable, Message: "nothing was sent", cause: err, Op: -1})
+		if ctx.Err() != nil {
+			return run.result(&Error{Code: CodeUnreachable, Message: "nothing was sent", cause: contextError(ctx), Op: -1})
 		}
 		run.at = c.listed(run.at)
 		failed := try(run.at)
@@ -42,7 +42,7 @@ func (c *Caller) retry(ctx context.Context, req *Request, try func(*endpoint) *E
 			c.onRetry(failed)
 		}
 		if err := sleep.For(ctx, wait); err != nil {
-			failed.cause = errors.Join(failed.cause, err)
+			failed.cause = errors.Join(failed.cause, contextError(ctx))
 			return run.result(failed)
 		}
 	}

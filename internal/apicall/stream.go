@@ -40,7 +40,7 @@ func (c *Caller) openStream(ctx context.Context, address *endpoint, req *Request
 	if timedOut && failed == nil {
 		// The headers have arrived, but the timer cancels the body.
 		resp.Body.Close()
-		failed = transportError(address, req, true, context.DeadlineExceeded)
+		failed = transportError(open, address, req, true, context.DeadlineExceeded)
 	}
 	if failed != nil {
 		cancel(nil)
@@ -49,7 +49,7 @@ func (c *Caller) openStream(ctx context.Context, address *endpoint, req *Request
 	if resp.StatusCode != http.StatusOK {
 		defer cancel(nil)
 		defer resp.Body.Close()
-		_, failed = c.readResponse(resp, address, req)
+		_, failed = c.readResponse(open, resp, address, req)
 		if failed == nil {
 			failed = &Error{Status: resp.StatusCode, Code: "http_" + strconv.Itoa(resp.StatusCode), Message: "the response is not an event stream", Op: -1}
 		}

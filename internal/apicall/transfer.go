@@ -25,7 +25,7 @@ func (c *Caller) Download(ctx context.Context, req *Request, w io.Writer) (n int
 		}
 		defer resp.Body.Close()
 		if resp.StatusCode != http.StatusOK {
-			_, failed := c.readResponse(resp, address, req)
+			_, failed := c.readResponse(attempt, resp, address, req)
 			if failed == nil {
 				failed = &Error{Status: resp.StatusCode, Code: fmt.Sprintf("http_%d", resp.StatusCode), Address: address.Host, foreign: true, Op: -1}
 			}
@@ -38,6 +38,9 @@ func (c *Caller) Download(ctx context.Context, req *Request, w io.Writer) (n int
 		n, err = io.Copy(out, idle.reader(resp.Body))
 		if err == nil {
 			return nil
+		}
+		if attempt.Err() != nil {
+			err = contextError(attempt)
 		}
 		// A separate code, so that it is not retried.
 		failed = &Error{Code: "broken_off", Message: fmt.Sprintf("the response from %s was cut off after %d bytes", address.Host, n), Address: address.Host, cause: err, Op: -1}
@@ -98,14 +101,14 @@ func (c *Caller) uploadOnce(ctx context.Context, address *endpoint, req *Request
 		if failure := body.failure(); failure != nil {
 			return nil, &Error{Code: "cannot_read", Message: "reading the data to send: " + failure.Error(), Address: address.Host, cause: failure, includesCause: true, write: !req.Read, Op: -1}
 		}
-		return nil, idle.explain(transportError(address, req, body.touched(), err))
+		return nil, idle.explain(transportError(attempt, address, req, body.touched(), err))
 	}
 	defer httpResp.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(httpResp.Body, 1<<20))
 	resp := &Response{Status: httpResp.StatusCode, Body: text, Address: address.Host}
 	if httpResp.StatusCode == http.StatusOK {
 		if err != nil {
-			return nil, transportError(address, req, true, fmt.Errorf("reading the response: %w", err))
+			return nil, transportError(attempt, address, req, true, fmt.Errorf("reading the response: %w", err))
 		}
 		return resp, nil
 	}
