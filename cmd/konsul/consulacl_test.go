@@ -39,7 +39,7 @@ func TestMovingTokens(t *testing.T) {
 	konsul(0, "import", "--from-consul", from.URL)
 
 	report := konsul(1, "import", "--from-consul", from.URL, "--with-acl", "--state", filepath.Join(t.TempDir(), "copied.json"))
-	require.Contains(t, report, "copied 1 policies, 0 are unchanged\ncopied 1 tokens, 0 are unchanged\n")
+	require.Contains(t, report, "copied 1 policy, 0 are unchanged\ncopied 1 token, 0 are unchanged\n")
 	require.Contains(t, report, "differences in the ACLs:\n  policy app: mesh")
 	require.Contains(t, report, "1 cannot be copied:\n  policy team: ")
 	t.Setenv("KONSUL_TOKEN", "s3cret")

@@ -117,22 +117,22 @@ func TestMovingServices(t *testing.T) {
 		"Service":{"ID":"db-1","Service":"db","Port":5432,"Tags":["main"],"Weights":{"Passing":3,"Warning":1}},
 		"Checks":[{"CheckID":"ping","Status":"passing"},{"CheckID":"up","Status":"warning","ServiceID":"db-1","Definition":{"TCP":"10.0.0.9:5432","Interval":"10s"}}]}`)
 	from.consul("PUT", "agent/service/register", `{"ID":"web-1","Name":"web","Port":80,"Check":{"TTL":"1h","Status":"passing"}}`)
-	copying("registered 2 instances of services, 0 are unchanged\nregistered 1 nodes, 0 are unchanged\n")
+	copying("registered 2 service instances, 0 are unchanged\nregistered 1 node, 0 are unchanged\n")
 	require.Contains(t, same("health/service/db"), `"rack":"7"`)
 	require.Contains(t, to.consul("GET", "health/service/web?passing", ""), `"ID":"web-1"`)
-	const sameNode = "registered 0 nodes, 1 are unchanged\n"
-	copying("registered 0 instances of services, 2 are unchanged\n" + sameNode)
+	const sameNode = "registered 0 nodes, 1 is unchanged\n"
+	copying("registered 0 service instances, 2 are unchanged\n" + sameNode)
 
 	from.consul("PUT", "catalog/deregister", `{"Node":"db-host","CheckID":"up"}`)
 	from.consul("PUT", "agent/service/deregister/web-1", "")
-	copying("registered 1 instances of services, 0 are unchanged, 1 are no longer in Consul\n" + sameNode)
+	copying("registered 1 service instance, 0 are unchanged, 1 is no longer in Consul\n" + sameNode)
 	require.NotContains(t, same("health/service/db"), `"up"`)
 
 	// Both nodes have the name of this machine. web-1 has moved from one to the other, and db-1 is
 	// gone.
 	to.consul("PUT", "agent/service/register", `{"ID":"web-1","Name":"web","Port":80}`)
 	from.consul("PUT", "catalog/deregister", `{"Node":"db-host","ServiceID":"db-1"}`)
-	copying("registered 0 instances of services, 0 are unchanged, deregistered 1, 1 are no longer in Consul\n"+sameNode, "--delete")
+	copying("registered 0 service instances, 0 are unchanged, deregistered 1, 1 is no longer in Consul\n"+sameNode, "--delete")
 	require.JSONEq(t, `{"consul":[],"web":[]}`, to.consul("GET", "catalog/services", ""))
 }
 

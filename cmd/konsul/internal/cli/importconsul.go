@@ -189,7 +189,7 @@ func (i *consulImport) printReport(cmd *cobra.Command, f *kvFlags, r consulcopy.
 			"give a token that may read everything, or copy only some keys with --prefix")
 	}
 	if err == nil && r.Refused.Count > 0 {
-		err = fmt.Errorf("%d entries cannot be copied; the report names them", r.Refused.Count)
+		err = fmt.Errorf("%s cannot be copied; the report says which", plural(r.Refused.Count, "entry", "entries"))
 	}
 	return err
 }
@@ -202,16 +202,16 @@ func describeCopy(r consulcopy.Report, dry bool) string {
 		fmt.Fprintf(&text, ", %sdeleted %d", would, r.Deleted)
 	}
 	if r.Skipped > 0 {
-		fmt.Fprintf(&text, ", %d that exist are skipped", r.Skipped)
+		fmt.Fprintf(&text, ", %s skipped", plural(r.Skipped, "that exists is", "that exist are"))
 	}
 	text.WriteByte('\n')
 	if r.Gone > 0 {
 		fmt.Fprintf(&text, "%s deleted in Consul after the copy; --delete does the same here\n", plural(r.Gone, "key was", "keys were"))
 	}
-	catalogWords.describe(&text, would, "instances of services", r.Services)
-	catalogWords.describe(&text, would, "nodes", r.Nodes)
-	aclWords.describe(&text, would, "policies", r.Policies)
-	aclWords.describe(&text, would, "tokens", r.Tokens)
+	catalogWords.describe(&text, would, "service instance", "service instances", r.Services)
+	catalogWords.describe(&text, would, "node", "nodes", r.Nodes)
+	aclWords.describe(&text, would, "policy", "policies", r.Policies)
+	aclWords.describe(&text, would, "token", "tokens", r.Tokens)
 	describeLeftBehind(&text, r.LeftBehind)
 	for _, list := range []struct {
 		what string
@@ -246,20 +246,20 @@ func describeCopy(r consulcopy.Report, dry bool) string {
 type countWords struct{ copied, deleted, gone string }
 
 var (
-	catalogWords = countWords{"registered", "deregistered", "are no longer in Consul"}
-	aclWords     = countWords{"copied", "deleted", "were deleted in Consul and are still valid here (--delete deletes them)"}
+	catalogWords = countWords{"registered", "deregistered", "no longer in Consul"}
+	aclWords     = countWords{"copied", "deleted", "deleted in Consul but still valid here (use --delete)"}
 )
 
-func (w countWords) describe(text *strings.Builder, would, what string, n consulcopy.Counts) {
+func (w countWords) describe(text *strings.Builder, would, one, many string, n consulcopy.Counts) {
 	if n == (consulcopy.Counts{}) {
 		return
 	}
-	fmt.Fprintf(text, "%s%s %d %s, %d are unchanged", would, w.copied, n.Copied, what, n.Unchanged)
+	fmt.Fprintf(text, "%s%s %s, %s unchanged", would, w.copied, plural(n.Copied, one, many), plural(n.Unchanged, "is", "are"))
 	if n.Deleted > 0 {
 		fmt.Fprintf(text, ", %s%s %d", would, w.deleted, n.Deleted)
 	}
 	if n.Gone > 0 {
-		fmt.Fprintf(text, ", %d %s", n.Gone, w.gone)
+		fmt.Fprintf(text, ", %s %s", plural(n.Gone, "is", "are"), w.gone)
 	}
 	text.WriteByte('\n')
 }

@@ -154,7 +154,7 @@ func describeImport(r client.ImportResult, dry bool) string {
 		text += ", with " + plural(r.Nodes, "node", "nodes")
 	}
 	if r.Skipped > 0 {
-		text += fmt.Sprintf(", %d that exist are skipped", r.Skipped)
+		text += fmt.Sprintf(", %s skipped", plural(r.Skipped, "that exists is", "that exist are"))
 	}
 	return text
 }
