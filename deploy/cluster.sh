@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Three nodes on this machine: APIs on 127.0.0.1:8501-8503, DNS on 8601-8603, Raft on 7001-7003, data in .cluster/.
 # Ctrl-C stops all; a second Ctrl-C ends them at once. To watch the others continue without n1, run
-# `kill -9 $(cat .cluster/n1.pid)` in another terminal. The script prints the command that starts it again.
+# `kill -9 $(cat .cluster/n1.pid)` in another terminal. `deploy/practice-node.sh 1` starts it again.
 set -euo pipefail
 set -m # every node gets a process group of its own: Ctrl-C reaches this script, which stops them in order
 cd "$(dirname "$0")/.."
@@ -23,15 +23,17 @@ bin/konsul keygen --cluster --keep .cluster/cluster.key
 asked=
 trap 'asked=yes' INT TERM
 
+# prefix N: marks the lines of a node's log. It ignores signals, so that the log is complete.
+prefix() {
+  trap '' INT TERM
+  exec sed -u "s/^/[n$1] /"
+}
+
 pids=()
 for n in 1 2 3; do
-  node=(bin/konsul agent --node-id "n$n" --node-name "n$n" --port "850$n" --raft-bind-addr "127.0.0.1:700$n" --dns-addr "127.0.0.1:860$n"
-    --tls-cluster-key-file .cluster/cluster.key --data-dir ".cluster/n$n/data" --persistence-backup-dir ".cluster/n$n/backups"
-    --bootstrap-expect 3 --join 127.0.0.1:8501,127.0.0.1:8502,127.0.0.1:8503)
-  "${node[@]}" > >(trap '' INT TERM; exec sed -u "s/^/[n$n] /") 2>&1 &
+  deploy/practice-node.sh "$n" > >(prefix "$n") 2>&1 &
   pids+=($!)
-  echo $! >".cluster/n$n.pid"
-  echo "n$n  api=http://127.0.0.1:850$n  pid=$!  restart: ${node[*]}"
+  echo "n$n  api=http://127.0.0.1:850$n  pid=$!  restart: deploy/practice-node.sh $n"
 done
 
 stop() {

@@ -20,10 +20,6 @@ import (
 // other step, and Ctrl-C stops all of it.
 func TestMakeCluster(t *testing.T) {
 	dir := t.TempDir()
-	script, err := os.ReadFile(filepath.Join(harness.Root(), "deploy", "cluster.sh"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	for _, sub := range []string{"bin", "deploy"} {
 		if err := os.Mkdir(filepath.Join(dir, sub), 0o700); err != nil {
 			t.Fatal(err)
@@ -32,8 +28,14 @@ func TestMakeCluster(t *testing.T) {
 	if err := os.Symlink(harness.Binary(t, harness.Plain), filepath.Join(dir, "bin", "konsul")); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(dir, "deploy", "cluster.sh"), script, 0o700); err != nil {
-		t.Fatal(err)
+	for _, name := range []string{"deploy/cluster.sh", "deploy/practice-node.sh"} {
+		script, err := os.ReadFile(filepath.Join(harness.Root(), name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(dir, name), script, 0o700); err != nil {
+			t.Fatal(err)
+		}
 	}
 	var out bytes.Buffer // read after the end only
 	cmd := exec.Command("deploy/cluster.sh")

@@ -52,9 +52,7 @@ start_cluster() {
 # only with a majority.
 start_member() {
   local n=$1
-  konsul agent --node-id "n$n" --node-name "n$n" --port "850$n" --raft-bind-addr "127.0.0.1:700$n" --dns-addr "127.0.0.1:860$n" \
-    --tls-cluster-key-file .cluster/cluster.key --data-dir ".cluster/n$n/data" --persistence-backup-dir ".cluster/n$n/backups" \
-    --bootstrap-expect 3 --join 127.0.0.1:8501,127.0.0.1:8502,127.0.0.1:8503 "${@:2}" &>>"n$n.log" &
+  bash "$CHECKOUT/deploy/practice-node.sh" "$@" &>>"n$n.log" &
   member_pids[n]=$!
 }
 stop_member() { end_process TERM "${member_pids[$1]}"; }
