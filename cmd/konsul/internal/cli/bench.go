@@ -185,6 +185,5 @@ func (f *benchFlags) target(cmd *cobra.Command) (*loadgen.HTTPTarget, error) {
 
 // unreachable turns a failed first connection into the same error as in other commands.
 func unreachable(target *loadgen.HTTPTarget, err error) error {
-	return fmt.Errorf("%w; is a node running at %s? Start one with `konsul`, or name another with --http-addr",
-		err, strings.Join(target.Addresses, ", "))
+	return fmt.Errorf("%w; %s", err, unreachableAdvice(strings.Join(target.Addresses, ",")))
 }

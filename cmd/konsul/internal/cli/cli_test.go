@@ -201,7 +201,7 @@ func TestFailures(t *testing.T) {
 		"key not found":         {args: "kv get k", code: 3, says: []string{"kv get k: key not found"}},
 		"member not found":      {args: "cluster leave n9", response: map[string]string{"DELETE /cluster/leave/n9": `404 {"error":"no such member","code":"member_not_found"}`}, code: 3, says: []string{"no such member"}},
 		"a URL without a port":  {args: "kv get k --http-addr http://255.255.255.255", code: 1, says: []string{"port 80", "255.255.255.255:8500"}}, // no connection is possible
-		"nobody there":          {args: "kv get k --http-addr " + refused, code: 1, says: []string{"kv get k: cannot connect to " + refused + ": connection refused", "Start one with `konsul`", "--http-addr"}},
+		"nobody there":          {args: "kv get k --http-addr " + refused, code: 1, says: []string{"kv get k: cannot connect to " + refused + ": connection refused", "check that the nodes are running", "--http-addr"}},
 		"conflict":              {args: "kv put k v --cas 5", response: map[string]string{"PUT /kv/k?cas=5": `409 {"error":"the key has modify_index 12, not 5","code":"cas_conflict","modify_index":12}`}, code: 1, says: []string{"kv put k: the key has modify_index 12, not 5; read the key again"}},
 		"compacted":             {args: "kv get k --at 2", response: map[string]string{"GET /kv/k?at=2": `410 {"error":"index 2 is compacted","code":"compacted","oldest_index":30}`}, code: 1, says: []string{"begins at index 30"}},
 		"a partial rollback":    {args: "kv rollback --prefix p --to 1 --from 2", response: map[string]string{"POST /rollback?all=false&dry_run=false&from=2&prefix=p&to=1": `410 {"error":"gone","code":"compacted","kv":5}`}, code: 1, says: []string{"may be written"}},
@@ -255,10 +255,10 @@ func TestFailures(t *testing.T) {
 		"gets of a watch's":     {args: "bench --workload get --writers 5", code: 2, says: []string{"--workload watch"}},
 		"no writers":            {args: "bench --workload watch --writers 0", code: 2, says: []string{"at least 1"}},
 		"values without room":   {args: "bench --workload watch --value-size 31", code: 2, says: []string{"needs 32"}},
-		"a watch of nobody":     {args: "bench --workload watch --http-addr " + refused, code: 1, says: []string{"bench: ", "connection refused", "Start one"}},
+		"a watch of nobody":     {args: "bench --workload watch --http-addr " + refused, code: 1, says: []string{"bench: ", "connection refused", "check that the nodes are running"}},
 		"unknown consistency":   {args: "bench --consistency some", code: 2, says: []string{"linearizable or stale"}},
 		"requests and duration": {args: "bench --requests 5 --duration 5s", code: 2, says: []string{"not both"}},
-		"bench without a node":  {args: "bench --http-addr " + refused, code: 1, says: []string{"bench: ", "connection refused", "Start one"}},
+		"bench without a node":  {args: "bench --http-addr " + refused, code: 1, says: []string{"bench: ", "connection refused", "check that the nodes are running"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNode(t, tc.response)

@@ -108,7 +108,7 @@ func advice(err error) string {
 	case client.IsUnreachable(err) && e != nil && !hasPort(e.Address):
 		return fmt.Sprintf("a URL without a port means port 80 or 443; a node is at %s, unless it is configured otherwise", net.JoinHostPort(strings.Trim(e.Address, "[]"), client.DefaultPort))
 	case client.IsUnreachable(err) && e != nil:
-		return fmt.Sprintf("is a node running at %s? Start one with `konsul`, or name another with --http-addr", e.Address)
+		return unreachableAdvice(e.Address)
 	case client.IsUnknownOutcome(err) && strings.Contains(Reason(err), "may or may not have been applied"):
 		return "read before you try again"
 	case client.IsUnknownOutcome(err):
@@ -148,6 +148,17 @@ func advice(err error) string {
 		return "`konsul acl token create` creates more tokens"
 	}
 	return ""
+}
+
+// unreachableAdvice says what to do if no connection to address is possible. It suggests starting a
+// node only for the default address, because `konsul` listens there. For any other address the user
+// has a cluster, and one more node would not help.
+func unreachableAdvice(address string) string {
+	url := "http://" + strings.TrimPrefix(address, "http://")
+	if url == client.DefaultAddress {
+		return "is a node running? Start one with `konsul`, or name another with --http-addr"
+	}
+	return "check that the nodes are running, and that --http-addr or " + clientenv.AddrVar + " has their addresses"
 }
 
 // registryAdvice is advice by the API's code, for services, sessions, locks, members and tokens.

@@ -7,7 +7,20 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
 )
+
+// The command `konsul` starts a node at the default address, so it helps only there.
+func TestOnlyTheDefaultAddressSuggestsStartingANode(t *testing.T) {
+	for address, want := range map[string]bool{"127.0.0.1:8500": true, "127.0.0.1:8503": false, "10.0.0.1:8500": false} {
+		err := cli.Explain("kv get k", &client.Error{Code: "unreachable", Address: address, Op: -1})
+		if strings.Contains(err.Error(), "Start one with `konsul`") != want {
+			t.Errorf("%s: %v", address, err)
+		}
+	}
+}
 
 // TestHints checks the hints for commands and flags of other tools.
 func TestHints(t *testing.T) {

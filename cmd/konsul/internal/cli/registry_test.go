@@ -128,7 +128,7 @@ func TestRegistryFailures(t *testing.T) {
 		"lock, negative":      {args: "lock k --wait -1s -- true", code: 2, says: []string{"must not be negative"}},
 		"lock, no command":    {args: "lock k -- konsul-no-such-command", code: 127, says: []string{"command konsul-no-such-command not found"}},
 		"lock, not a command": {args: "lock k -- /dev/null", code: 126, says: []string{"/dev/null cannot be run"}},
-		"lock, no node":       {args: "lock k --http-addr REFUSED -- true", code: 1, says: []string{"lock k: cannot connect to", "Start one with `konsul`"}},
+		"lock, no node":       {args: "lock k --http-addr REFUSED -- true", code: 1, says: []string{"lock k: cannot connect to", "check that the nodes are running"}},
 		"lock, no node, JSON": {args: "lock k --json --http-addr REFUSED -- true", code: 1, says: []string{`"code":"unreachable"`}},
 	} {
 		t.Run(name, func(t *testing.T) {
