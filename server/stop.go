@@ -140,7 +140,8 @@ func (s *Server) handOver(ctx context.Context) {
 		s.log.Warn("transferring leadership failed; stopping anyway", "error", err)
 		return
 	}
-	s.log.Info("leadership transferred")
+	// Transfer also succeeds if the node steps down meanwhile, so another node may not lead yet.
+	s.log.Info("stepped down as the leader")
 }
 
 func (s *Server) closeListener() error {
