@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -17,6 +18,7 @@ import (
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // largestService returns an instance with as many checks and bytes as one may have.
@@ -153,31 +155,45 @@ func TestEntriesKeepTheirBounds(t *testing.T) {
 		}
 		for i, c := range heavy[ct] {
 			t.Run(fmt.Sprint(ct, i), func(t *testing.T) {
-				m := New(t)
-				if c.before != nil {
-					c.before(m)
-				}
-				l := m.Entry(Command{Type: ct, Message: c.m, Stamp: int64(time.Hour), Wall: 1})
-				var before, after runtime.MemStats
-				runtime.ReadMemStats(&before)
-				res := m.Apply(l).(*command.Result)
-				runtime.ReadMemStats(&after)
-				changes, _, err := m.DB.Backlog(nil).Next(t.Context(), l.Index-1, l.Index, math.MaxInt32)
-				if err != nil || res.Code != command.Result_OK || (len(changes) == 0 && ct != command.Type_TYPE_MEMBER_REMOVE && ct != command.Type_TYPE_FORMAT_RAISE) {
-					t.Fatalf("%v, %d changes, %v", res.Code, len(changes), err)
-				}
-				took := fsm.Bounds{Records: len(changes), Memory: int(after.TotalAlloc - before.TotalAlloc), Result: proto.Size(res)}
-				for _, c := range changes {
-					took.Writes += len(c.Key) + len(c.Value)
-				}
-				t.Logf("%+v of %+v", took, bound)
-				testkit.AtMost(t, "allocated bytes", took.Memory, bound.Memory)
-				if took.Records > bound.Records || took.Writes > bound.Writes || took.Result > bound.Result {
-					t.Errorf("takes %+v, and its bounds are %+v", took, bound)
-				}
+				bubble.Serial(t, func(t *testing.T) {
+					m := New(t)
+					if c.before != nil {
+						c.before(m)
+					}
+					took := measureEntry(t, m, ct, c.m)
+					t.Logf("%+v of %+v", took, bound)
+					testkit.AtMost(t, "allocated bytes", took.Memory, bound.Memory)
+					if took.Records > bound.Records || took.Writes > bound.Writes || took.Result > bound.Result {
+						t.Errorf("takes %+v, and its bounds are %+v", took, bound)
+					}
+				})
 			})
 		}
 	}
+}
+
+// measureEntry applies one entry and returns what it took. It must run in a bubble.
+func measureEntry(t *testing.T, m *Machine, ct command.Type, message proto.Message) fsm.Bounds {
+	t.Helper()
+	l := m.Entry(Command{Type: ct, Message: message, Stamp: int64(time.Hour), Wall: 1})
+	// TotalAlloc counts the whole process, including Badger's flushes and compactions of earlier
+	// writes. Wait for the running ones. A timer starts the next, and the bubble's clock stands
+	// still during Apply.
+	synctest.Wait()
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	res := m.Apply(l).(*command.Result)
+	synctest.Wait() // a flush that the entry itself has caused counts completely
+	runtime.ReadMemStats(&after)
+	changes, _, err := m.DB.Backlog(nil).Next(t.Context(), l.Index-1, l.Index, math.MaxInt32)
+	if err != nil || res.Code != command.Result_OK || (len(changes) == 0 && ct != command.Type_TYPE_MEMBER_REMOVE && ct != command.Type_TYPE_FORMAT_RAISE) {
+		t.Fatalf("%v, %d changes, %v", res.Code, len(changes), err)
+	}
+	took := fsm.Bounds{Records: len(changes), Memory: int(after.TotalAlloc - before.TotalAlloc), Result: proto.Size(res)}
+	for _, c := range changes {
+		took.Writes += len(c.Key) + len(c.Value)
+	}
+	return took
 }
 
 // An entry without a handler would stop every replica.
