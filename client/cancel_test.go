@@ -94,3 +94,22 @@ func TestACallUnderALostLockNamesTheLoss(t *testing.T) {
 		assert.ErrorContains(t, err, "context canceled: lock lost")
 	})
 }
+
+// A program that cancels its work when the disk is full still learns from the download that the
+// disk is full.
+func TestACancelledDownloadKeepsTheErrorOfItsWriter(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		errDiskFull := errors.New("disk full")
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		r, w := io.Pipe()
+		go func() {
+			synctest.Wait() // the download waits in Write
+			cancel()
+			r.CloseWithError(errDiskFull)
+		}()
+
+		err := to(t, newDouble(t, says(200, "backup"))).Backups().Download(ctx, w, client.BackupOptions{})
+		assert.ErrorIs(t, err, errDiskFull)
+	})
+}

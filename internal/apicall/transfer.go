@@ -39,7 +39,7 @@ func (c *Caller) Download(ctx context.Context, req *Request, w io.Writer) (n int
 		if err == nil {
 			return nil
 		}
-		if attempt.Err() != nil {
+		if out.err == nil && attempt.Err() != nil {
 			err = contextError(attempt)
 		}
 		// A separate code, so that it is not retried.
