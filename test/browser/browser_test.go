@@ -63,6 +63,7 @@ func startNodes(t *testing.T, nodes int, secret string, settings ...string) *con
 	var err error
 	c.api, err = client.New(client.Config{Addresses: strings.Split(cluster.Addresses(), ","), Token: secret, AutoIdempotency: true, RetryTimeout: testkit.Timeout})
 	require.NoError(t, err)
+	t.Cleanup(c.api.CloseIdleConnections)
 	testkit.Eventually(c, "the first read", func() error { _, err := c.api.Services(t.Context()); return err })
 	return c
 }

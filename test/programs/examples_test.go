@@ -251,6 +251,7 @@ func TestExamplesGuardTheirWrites(t *testing.T) {
 	node := harness.Start(t, harness.Options{}).Leader()
 	c, err := client.New(client.Config{Addresses: []string{node.HTTP}})
 	require.NoError(t, err)
+	t.Cleanup(c.CloseIdleConnections)
 	ctx := testkit.Context(t)
 	for extension := range interpreters {
 		key := "jobs/guarded" + extension
