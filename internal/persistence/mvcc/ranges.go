@@ -132,7 +132,7 @@ func (eng *engineDir) changeRanges(change func(list []rangeTombstone) []rangeTom
 }
 
 // addRanges adds the range tombstones of an entry. The caller has written the entry's other
-// changes, and publishes the entry afterwards.
+// changes and updated the gaps, and publishes the entry afterwards.
 func (eng *engineDir) addRanges(index uint64, prefixes [][]byte) {
 	eng.changeRanges(func(list []rangeTombstone) []rangeTombstone {
 		for _, prefix := range prefixes {

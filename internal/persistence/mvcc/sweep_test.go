@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -56,6 +57,59 @@ func TestTombstonesAreWrittenAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+}
+
+// A sweeper that is awake does not wait for the end of the commit that adds a range tombstone. Here
+// the commit also writes a key into a gap, and the sweeper must count that key.
+func TestTheSweeperCountsTheKeysOfAnUnfinishedCommit(t *testing.T) {
+	t.Parallel()
+	db := openTest(t, Options{InMemory: true, Badger: small, RangeAfter: 1, withoutSweeper: true})
+	value := string(asKV([]byte("v")))
+	put(t, db, 1, "kv:a/1", value, "kv:a/2", value, "kv:b", value, "kv:c", value)
+	u := db.NewUpdate(2)
+	if err := u.At(2).DeleteRange([]byte("a/")); err != nil { // leaves a gap
+		t.Fatal(err)
+	}
+	if _, err := u.Commit(2); err != nil {
+		t.Fatal(err)
+	}
+	u = db.NewUpdate(3)
+	u.At(3).Set([]byte("kv:a/2"), []byte(value))
+	if err := u.At(4).DeleteRange(nil); err != nil {
+		t.Fatal(err)
+	}
+
+	// A reader of the gaps stops the commit before it updates them. Afterwards the sweeper runs,
+	// before the commit publishes.
+	gapsMu := &db.engine.Load().gaps.mu
+	gapsMu.RLock()
+	resume := sync.OnceFunc(gapsMu.RUnlock)
+	defer resume()
+	committed := make(chan error, 1)
+	go func() {
+		_, err := u.CommitWith(4, func([]Change) error { return db.sweepAll() })
+		committed <- err
+	}()
+	testkit.Until(t, "a commit that waits for the gaps", func() bool { return hasWriter(gapsMu) })
+	if db.engine.Load().ranges.Load().touches(nil, 3, 4) {
+		t.Error("the sweeper can find the range tombstone while the gap still covers a/2")
+	}
+	resume()
+	if err := <-committed; err != nil {
+		t.Fatal(err)
+	}
+	if got := db.Counts().Keys; got != 0 {
+		t.Errorf("Counts has %d keys after all were deleted", got)
+	}
+}
+
+// hasWriter reports whether a writer holds mu or waits for it.
+func hasWriter(mu *sync.RWMutex) bool {
+	free := mu.TryRLock()
+	if free {
+		mu.RUnlock()
+	}
+	return !free
 }
 
 func TestTheSweeperTriesAgain(t *testing.T) {

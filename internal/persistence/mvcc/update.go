@@ -271,13 +271,17 @@ func (u *Update) CommitWith(last uint64, derive func([]Change) error) ([]Change,
 	u.engine.keys.Add(u.keys)
 	u.engine.services.Add(u.svcs)
 	if u.rangeAt > 0 {
-		u.engine.addRanges(u.rangeAt, u.ranges)
 		u.engine.cache.reset(last) // the cache may have keys with the prefixes
 	} else {
 		u.engine.cache.commit(u.writes, u.first, last)
 	}
 	u.engine.gaps.wrote(u.writes, u.rangeAt, u.ranges)
 	u.engine.spans.wrote(u.writes) // after gaps; see spans.add
+	if u.rangeAt > 0 {
+		// A sweeper that is awake may count the deleted keys before the run is published. The gaps
+		// must be up to date by then, or it misses the keys that the run wrote into them.
+		u.engine.addRanges(u.rangeAt, u.ranges)
+	}
 	changes := u.changes()
 	u.db.metrics.committed(begin, changes)
 	if err := derive(changes); err != nil {
