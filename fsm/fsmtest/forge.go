@@ -168,6 +168,7 @@ func Forgeries() []Forgery {
 		edit("a time after the deadlines of live records", keys.KindTime, func(m proto.Message) {
 			m.(*record.Time).Now, m.(*record.Time).Swept = 120e9, 120e9
 		}),
+		edit("a time two years after the deadlines", keys.KindTime, func(m proto.Message) { m.(*record.Time).Now += 2 * 365 * 24 * 3600e9 }),
 		edit("keys that have expired beyond the time", keys.KindTime, func(m proto.Message) { m.(*record.Time).SweptKeys = 1 << 60 }),
 		edit("a session of 2^50 keys", keys.KindSession, func(m proto.Message) { m.(*record.Session).Held = 1 << 50 }),
 		edit("a session of one key too few", keys.KindSession, func(m proto.Message) { m.(*record.Session).Held-- }),

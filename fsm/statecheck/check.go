@@ -138,6 +138,17 @@ func (d *deadlines) missed(t *record.Time) bool {
 // maxOverdue is far more than the time for which a deadline can be due without a tick.
 const maxOverdue = 365 * 24 * time.Hour
 
+// longOverdue reports whether a deadline is overdue by more than maxOverdue. In such a state, an
+// ordinary write with a TTL can exceed limit, and the next backup would be invalid.
+func (d *deadlines) longOverdue(now int64) bool {
+	for _, earliest := range d.earliest {
+		if earliest != 0 && now-earliest > int64(maxOverdue) {
+			return true
+		}
+	}
+	return false
+}
+
 // limit returns the latest valid deadline at the cluster time now. It counts from the earliest
 // deadline if that is overdue, because a restore may add the overdue time to all deadlines, and the
 // restored state must be valid, too.
@@ -228,6 +239,7 @@ func (c *checker) end() error {
 		{c.restore.read != c.restore.want, true, "the number of pieces of the restore in progress does not match its record"},
 		{c.acl.Policies != 0 || c.acl.Tokens != 0, false, "the number of policies or tokens does not match their record"},
 		{c.deadlines.latest > c.deadlines.limit(c.time.Now), true, "a deadline is later than any TTL allows"},
+		{c.deadlines.longOverdue(c.time.Now), false, "a deadline is overdue by more than a year"},
 		{c.deadlines.missed(&c.time), false, "a deadline is before the time up to which everything has expired"},
 		{c.locks.balance != balance{}, false, "the locked keys do not match the keys that the sessions hold"},
 		{c.locks.held > c.locks.counted, false, "the sessions hold more keys than their records count"},
