@@ -95,8 +95,8 @@ func TestACallUnderALostLockNamesTheLoss(t *testing.T) {
 	})
 }
 
-// A program that cancels its work when the disk is full still learns from the download that the
-// disk is full.
+// A program that cancels its work when the disk is full still gets the writer's error from the
+// download.
 func TestACancelledDownloadKeepsTheErrorOfItsWriter(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		errDiskFull := errors.New("disk full")
