@@ -22,6 +22,8 @@ type ApplyOptions struct {
 	From Point
 	// Prune removes the keys with the prefix that are not among the items.
 	Prune bool
+	// Partial writes the other keys if some are conflicts or locked.
+	Partial bool
 	// DryRun returns the differences and changes nothing. It needs only read permission.
 	DryRun bool
 }
@@ -41,14 +43,21 @@ type ApplyResult struct {
 	Extra, Skipped, Conflicts uint64
 	// ExtraKeys, SkippedKeys and ConflictKeys have the first ten of each.
 	ExtraKeys, SkippedKeys, ConflictKeys []string
+	// Withheld is the number of other keys that are not written because of skipped keys or
+	// conflicts. It is 0 with Partial, or with more than one transaction.
+	Withheld uint64
 	// Differences has the writes of a dry run, up to 20,000 keys or 8 MiB of keys and old values.
 	Differences []Difference
 }
 
 // Apply makes the keys with a prefix equal to the items, with durable writes. It keeps flags,
 // removes TTLs, and does not write equal keys. It needs write permission for the whole prefix.
-// Invalid options change nothing. After another error a part may be written, the result has only
-// From, and the call may be repeated with it. Skipped keys and conflicts are not errors.
+//
+// If the differences fit into one transaction (1,024 keys in about 1 MiB), Apply writes all or none
+// of them. Check Skipped and Conflicts in the result, because they are not errors.
+//
+// Invalid options change nothing. After another error keys may be written, the result has only
+// From, and the call may be repeated with it.
 func (c Changes) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error) {
 	doc, err := batchItems(o.Items)
 	if err != nil {
@@ -62,6 +71,9 @@ func (c Changes) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error)
 	req.set("prefix", o.Prefix)
 	req.set("prune", strconv.FormatBool(o.Prune))
 	req.set("dry_run", strconv.FormatBool(o.DryRun))
+	if o.Partial {
+		req.set("partial", "true")
+	}
 	req.setUint("from", from)
 	var resp struct {
 		wire.Applied
@@ -82,7 +94,7 @@ func (c Changes) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error)
 	return ApplyResult{
 		From: resp.From, FirstIndex: resp.FirstIndex, LastIndex: resp.LastIndex, Transactions: resp.Transactions,
 		Created: resp.Created, Updated: resp.Updated, Deleted: resp.Deleted, Unchanged: resp.Unchanged,
-		Extra: resp.Extra, Skipped: resp.Skipped, Conflicts: resp.Conflicts,
+		Extra: resp.Extra, Skipped: resp.Skipped, Conflicts: resp.Conflicts, Withheld: resp.Withheld,
 		ExtraKeys: extra, SkippedKeys: skipped, ConflictKeys: conflicts, Differences: resp.Differences,
 	}, errors.Join(extraErr, skippedErr, conflictsErr)
 }

@@ -24,6 +24,9 @@ type RollbackOptions struct {
 	// indexes N-1 as To and N as From undo the writes with the index N. Concurrent writes of one
 	// client can share an index.
 	From Point
+	// Partial lets the undo of one index write the other keys if some are conflicts or locked.
+	// Other rollbacks always do that.
+	Partial bool
 	// DryRun counts the keys and changes nothing.
 	DryRun bool
 }
@@ -43,13 +46,20 @@ type RollbackResult struct {
 	Skipped, Conflicts uint64
 	// SkippedKeys and ConflictKeys have the first ten of each.
 	SkippedKeys, ConflictKeys []string
+	// Withheld is the number of other keys that the undo of one index has not written because of
+	// locked keys or conflicts.
+	Withheld uint64
 }
 
 // Rollback gives keys the values and flags that they had in an earlier state, with new, durable
-// writes. It needs write permission for the whole prefix, and may take up to an hour. It is not
-// atomic: after an error a part may be written, the result has only From and To, and the call may
-// be repeated with them. A conflict is not an error. ErrCompacted means that the history does not
-// reach back to To.
+// writes. It needs write permission for the whole prefix, and may take up to an hour.
+//
+// The undo of one index writes all keys or none, if they fit into one transaction (1,024 keys in
+// about 1 MiB). Other rollbacks are not atomic. Check Skipped and Conflicts in the result, because
+// they are not errors.
+//
+// After an error keys may be written, the result has only From and To, and the call may be repeated
+// with them. ErrCompacted means that the history does not reach back to To.
 func (c Changes) Rollback(ctx context.Context, o RollbackOptions) (RollbackResult, error) {
 	if o.To.IsZero() {
 		return RollbackResult{}, apicall.BadRequest("the target of the rollback is missing")
@@ -66,6 +76,9 @@ func (c Changes) Rollback(ctx context.Context, o RollbackOptions) (RollbackResul
 	req.set("prefix", o.Prefix)
 	req.set("all", strconv.FormatBool(o.All))
 	req.set("dry_run", strconv.FormatBool(o.DryRun))
+	if o.Partial {
+		req.set("partial", "true")
+	}
 	req.setUint("from", from)
 	req.setUint("to", to)
 	var resp wire.RolledBack
@@ -80,7 +93,8 @@ func (c Changes) Rollback(ctx context.Context, o RollbackOptions) (RollbackResul
 	return RollbackResult{
 		From: from, To: to, FirstIndex: resp.FirstIndex, LastIndex: resp.LastIndex,
 		Restored: resp.Restored, Reverted: resp.Reverted, Deleted: resp.Deleted, Unchanged: resp.Unchanged,
-		Skipped: resp.Skipped, Conflicts: resp.Conflicts, SkippedKeys: skipped, ConflictKeys: conflicts,
+		Skipped: resp.Skipped, Conflicts: resp.Conflicts, Withheld: resp.Withheld,
+		SkippedKeys: skipped, ConflictKeys: conflicts,
 	}, errors.Join(skippedErr, conflictsErr)
 }
 

@@ -64,6 +64,10 @@ func (h kvHandlers) rollback(r *api.Request) (err error) {
 	if err != nil {
 		return err
 	}
+	o.Partial, err = r.Query.Flag("partial")
+	if err != nil {
+		return err
+	}
 	if from, _ := r.Query.Text("from"); from != "0" { // 0 is the newest index
 		o.From, err = r.Query.Point("from")
 		if err != nil {

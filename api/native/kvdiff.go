@@ -66,9 +66,10 @@ func readApply(r *api.Request) (kv.ApplyOptions, error) {
 	prefix, _ := r.Query.Text("prefix")
 	from, errFrom := r.Query.Point("from")
 	prune, errPrune := r.Query.Flag("prune")
+	partial, errPartial := r.Query.Flag("partial")
 	dryRun, errDryRun := r.Query.Flag("dry_run")
-	o := kv.ApplyOptions{Prefix: []byte(prefix), Items: map[string][]byte{}, From: from, Prune: prune, DryRun: dryRun}
-	if err := cmp.Or(errFrom, errPrune, errDryRun); err != nil {
+	o := kv.ApplyOptions{Prefix: []byte(prefix), Items: map[string][]byte{}, From: from, Prune: prune, Partial: partial, DryRun: dryRun}
+	if err := cmp.Or(errFrom, errPrune, errPartial, errDryRun); err != nil {
 		return o, err
 	}
 	var in wire.BatchItems[batchItem]

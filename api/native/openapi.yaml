@@ -285,7 +285,9 @@ paths:
       operationId: rollback
       tags: [keys]
       summary: Return the keys with a prefix to their state at an earlier index or time
-      description: A rollback is not atomic. After an error it is safe to repeat it with the same indexes.
+      description: |
+        The undo of one index writes all keys or none, if they fit into one transaction. Other rollbacks are not atomic.
+        After an error it is safe to repeat the request with the same indexes.
       x-permission: "keys: write for each name"
       parameters:
         - $ref: "#/components/parameters/Prefix"
@@ -299,10 +301,11 @@ paths:
           in: query
           description: Writes after this state are kept. The default is the newest state.
           schema: {$ref: "#/components/schemas/Point"}
+        - $ref: "#/components/parameters/Partial"
         - $ref: "#/components/parameters/DryRun"
       responses:
         "200":
-          description: The rollback is complete.
+          description: The keys are written, except for skipped keys, conflicts and withheld keys.
           headers: *writeHeaders
           content: {application/json: {schema: {$ref: "#/components/schemas/RollbackResult"}}}
         "410": {$ref: "#/components/responses/Gone"}
@@ -340,20 +343,22 @@ paths:
       tags: [keys]
       summary: Make the keys with a prefix equal to the items
       description: |
-        A dry run needs `keys: read` for the whole prefix, and any other request `keys: write`. The differences are one
-        transaction if they fit. After an error it is safe to repeat the request with the same index as `from`.
+        A dry run needs `keys: read` for the whole prefix, and any other request `keys: write`. If the differences fit into
+        one transaction, all or none of them are written.
+        After an error it is safe to repeat the request with the same index as `from`.
       x-permission: "keys: read for each name"
       parameters:
         - {name: prefix, in: query, required: true, schema: {type: string}, description: The prefix of all items. It ends with a slash.}
         - {name: prune, in: query, schema: {type: boolean}, description: Remove the other keys with the prefix.}
         - {name: from, in: query, schema: {$ref: "#/components/schemas/Point"}, description: Writes after this state are kept. The default is the newest state.}
+        - $ref: "#/components/parameters/Partial"
         - $ref: "#/components/parameters/DryRun"
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: "#/components/schemas/ApplyItems"}}}
       responses:
         "200":
-          description: The differences are written, except for skipped keys and conflicts.
+          description: The differences are written, except for skipped keys, conflicts and withheld keys.
           headers: *writeHeaders
           content: {application/json: {schema: {$ref: "#/components/schemas/ApplyResult"}}}
         "410": {$ref: "#/components/responses/Gone"}
@@ -1651,6 +1656,7 @@ components:
     Prefix: {name: prefix, in: query, schema: {type: string}, description: Select the keys that start with this text.}
     All: {name: all, in: query, schema: {type: boolean}, description: Select all keys. The request has exactly one of `prefix` and `all`.}
     DryRun: {name: dry_run, in: query, schema: {type: boolean}, description: "Check and count, but change nothing."}
+    Partial: {name: partial, in: query, schema: {type: boolean}, description: "Write the other keys if some are conflicts or locked, instead of counting them in `withheld`."}
     Healthy: {name: healthy, in: query, schema: {type: boolean}, description: Select the healthy instances.}
     # A request has at most 16 parameters, so 10 are left for tags and pairs.
     WithTag:
@@ -2016,6 +2022,7 @@ components:
         unchanged: {$ref: "#/components/schemas/Count"}
         skipped: {$ref: "#/components/schemas/Count"}
         conflicts: {$ref: "#/components/schemas/Count"}
+        withheld: {$ref: "#/components/schemas/Count"}
         skipped_keys: {type: array, items: {$ref: "#/components/schemas/KeyName"}}
         conflict_keys: {type: array, items: {$ref: "#/components/schemas/KeyName"}}
     Difference:
@@ -2070,6 +2077,7 @@ components:
         extra: {$ref: "#/components/schemas/Count"}
         skipped: {$ref: "#/components/schemas/Count"}
         conflicts: {$ref: "#/components/schemas/Count"}
+        withheld: {$ref: "#/components/schemas/Count"}
         extra_keys: {type: array, items: {$ref: "#/components/schemas/KeyName"}}
         skipped_keys: {type: array, items: {$ref: "#/components/schemas/KeyName"}}
         conflict_keys: {type: array, items: {$ref: "#/components/schemas/KeyName"}}

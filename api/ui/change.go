@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/admission"
@@ -140,10 +138,7 @@ func (ch change) undoCommand(c *call) string {
 	if !c.Caller().Allows(permission.OnAll(acl.Keys, acl.Write).For([]byte(ch.Prefix))) {
 		return ""
 	}
-	if strings.Contains(ch.Prefix, "\x00") { // a shell would cut the prefix there
-		return "POST " + link("/rollback", "prefix", ch.Prefix, "to", ch.Index-1, "from", ch.Index)
-	}
-	return wire.UndoCommand(ch.Prefix, ch.Index-1, "--from", strconv.FormatUint(ch.Index, 10))
+	return wire.UndoCommand(ch.Prefix, ch.Index, ch.Index)
 }
 
 // undoChange rolls back one index. It needs no idempotency key: it writes only keys that are as
@@ -153,7 +148,7 @@ func undoChange(c *call) error {
 	if err != nil {
 		return err
 	}
-	result, err := c.ui.svc.KV.Undo(c.Context(), c.Caller(), []byte(c.get("prefix")), index)
+	result, err := c.ui.svc.KV.Undo(c.Context(), c.Caller(), []byte(c.get("prefix")), index, c.get("partial") != "")
 	if err != nil {
 		return err
 	}

@@ -110,9 +110,6 @@ func deleteFolder(c *call) error {
 	if err != nil {
 		return err
 	}
-	how := wire.UndoCommand(prefix, index-1)
-	if strings.Contains(prefix, "\x00") { // a shell would cut the prefix there
-		how = "POST " + link("/rollback", "prefix", prefix, "to", index-1)
-	}
+	how := wire.UndoCommand(prefix, index, index)
 	return c.done(nil, folderLink(prefix[:len(prefix)-1]), "The folder is deleted. To undo this:\n"+how)
 }

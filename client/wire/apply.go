@@ -20,6 +20,7 @@ type Applied struct {
 	Extra        uint64       `json:"extra"`
 	Skipped      uint64       `json:"skipped"`
 	Conflicts    uint64       `json:"conflicts"`
+	Withheld     uint64       `json:"withheld,omitzero"`
 	ExtraKeys    []EncodedKey `json:"extra_keys"`
 	SkippedKeys  []EncodedKey `json:"skipped_keys"`
 	ConflictKeys []EncodedKey `json:"conflict_keys"`

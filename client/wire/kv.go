@@ -98,6 +98,7 @@ type RolledBack struct {
 	Unchanged    uint64       `json:"unchanged"`
 	Skipped      uint64       `json:"skipped"`
 	Conflicts    uint64       `json:"conflicts"`
+	Withheld     uint64       `json:"withheld,omitzero"`
 	SkippedKeys  []EncodedKey `json:"skipped_keys"`
 	ConflictKeys []EncodedKey `json:"conflict_keys"`
 }

@@ -2,21 +2,27 @@ package wire
 
 import (
 	"fmt"
+	"net/url"
 	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 )
 
-// UndoCommand returns a shell command that rolls the keys with a prefix back to an index; "" is all
-// keys. more are further arguments. No argument can contain a zero byte. The command line and the
-// console show it with the change that it undoes.
-func UndoCommand(prefix string, index uint64, more ...string) string {
+// UndoCommand returns a shell command that reverts the writes with the indexes first to last below
+// a prefix, and keeps later writes. The prefix "" is all keys, and more are further arguments. The
+// command line and the console show it with the change that it undoes.
+//
+// A shell would cut a prefix at a zero byte, so the result is then an HTTP request.
+func UndoCommand(prefix string, first, last uint64, more ...string) string {
+	if strings.Contains(prefix, "\x00") {
+		return fmt.Sprintf("POST /rollback?prefix=%s&to=%d&from=%d", url.QueryEscape(prefix), first-1, last)
+	}
 	keys := "--all"
 	if prefix != "" {
 		keys = "--prefix " + shellQuote(prefix)
 	}
-	text := fmt.Sprintf("konsul kv rollback %s --to %d", keys, index)
+	text := fmt.Sprintf("konsul kv rollback %s --to %d --from %d", keys, first-1, last)
 	for _, arg := range more {
 		text += " " + shellQuote(arg)
 	}
@@ -30,7 +36,9 @@ func shellQuote(s string) string {
 	if plainWord.MatchString(s) {
 		return s
 	}
-	if utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) {
+	// In fish, a backslash escapes the closing quote, and the rest of s would run as a command.
+	needsEscape := func(r rune) bool { return r == '\\' || !unicode.IsPrint(r) }
+	if utf8.ValidString(s) && !strings.ContainsFunc(s, needsEscape) {
 		return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 	}
 	word := []byte("$'")

@@ -12,9 +12,11 @@ func TestUndoCommandQuotesThePrefix(t *testing.T) {
 		"app/a-1.b": `--prefix app/a-1.b`,
 		"~/*":       `--prefix '~/*'`,
 		"it's $(ü)": `--prefix 'it'\''s $(ü)'`,
+		`\';id`:     `--prefix $'\134\047\073id'`,
 		"a\n":       `--prefix $'a\012'`,
 		"\xff1'\\":  `--prefix $'\3771\047\134'`,
 	} {
-		require.Equal(t, "konsul kv rollback "+want+" --to 7 --token-file 'a b'", UndoCommand(prefix, 7, "--token-file", "a b"))
+		require.Equal(t, "konsul kv rollback "+want+" --to 6 --from 9 --token-file 'a b'", UndoCommand(prefix, 7, 9, "--token-file", "a b"))
 	}
+	require.Equal(t, "POST /rollback?prefix=a%00&to=6&from=9", UndoCommand("a\x00", 7, 9))
 }

@@ -31,14 +31,16 @@ type ApplyOptions struct {
 	From wire.Point
 	// Prune removes the keys that are not among the items.
 	Prune bool
+	// Partial writes the other keys if some are conflicts or locked.
+	Partial bool
 	// DryRun changes nothing.
 	DryRun bool
 }
 
 // Apply gives the keys with a prefix the values of the items. It keeps their flags, removes their
-// TTLs, and does not write equal or locked keys. It runs as a job, and is one transaction if the
-// differences fit. After an error a part may be written, and the call may be repeated with the same
-// index as From. Invalid options change nothing.
+// TTLs, and does not write equal or locked keys. It runs as a job. If the differences fit into one
+// transaction, it writes all or none of them. Otherwise a part may be written after an error. The
+// call may be repeated with the same index as From. Invalid options change nothing.
 //
 // A dry run visits the first differences, up to 8 MiB of keys and old values. It needs read
 // permission for every key with the prefix; other calls need write permission.
@@ -57,13 +59,14 @@ func (k *KV) Apply(ctx context.Context, c *request.Caller, o ApplyOptions, visit
 		}
 		defer from.Close()
 		w.from = from
+		w.allOrNothing = !o.Partial
 		a := applier{ApplyOptions: o, w: w, visit: visit, states: comparison{storedKeys{from, o.Prefix}, itemSet(o.Items)}}
 		if err := a.run(); err != nil {
 			return err
 		}
 		result = wire.Applied{
 			From: from.Index(), FirstIndex: w.first, LastIndex: w.last, Transactions: w.chunks,
-			Created: w.created, Updated: w.updated, Deleted: w.deleted, Unchanged: w.unchanged,
+			Created: w.created, Updated: w.updated, Deleted: w.deleted, Unchanged: w.unchanged, Withheld: w.withheld,
 			Extra: a.extra.count, ExtraKeys: a.extra.names,
 			Skipped: w.skipped.count, SkippedKeys: w.skipped.names,
 			Conflicts: w.conflicts.count, ConflictKeys: w.conflicts.names,
@@ -135,10 +138,10 @@ func (a *applier) run() error {
 	if err := a.states.each(a.w.job, nil, a.applyKey); err != nil {
 		return err
 	}
-	if err := a.w.flush(); err != nil {
+	if err := a.findLateChanges(); err != nil {
 		return err
 	}
-	return a.findLateChanges()
+	return a.w.flush()
 }
 
 // manages reports whether the apply determines the state of a key with the prefix.
@@ -176,7 +179,8 @@ func (a *applier) applyKey(key []byte, _ bool) error {
 }
 
 // findLateChanges counts the keys that were as wanted in the compared state, and are not now. They
-// needed no write, so no condition has failed for them.
+// need no write, so no condition can fail for them. A change after this search has the same effect
+// as one after the apply.
 func (a *applier) findLateChanges() error {
 	v, err := a.w.writer.View()
 	if err != nil {

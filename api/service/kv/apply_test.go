@@ -39,15 +39,15 @@ func TestApplyWritesOnlyTheDifferences(t *testing.T) {
 	const body = `{"items":{"p/same":"old","p/value":"new","p/ttl":"old","p/held":"new","p/empty":""}}`
 	const counts = `"transactions":1,"created":1,"updated":2,"deleted":0,"unchanged":1,"extra":1,"skipped":1,"conflicts":0`
 	before := l.Published()
-	plan := s.Post("/apply?prefix=p/&dry_run", body).Want(200)
+	plan := s.Post("/apply?prefix=p/&partial&dry_run", body).Want(200)
 	require.Contains(t, string(plan.Body), counts)
 	require.Equal(t, []string{"created p/empty", "updated p/ttl", "updated p/value"}, differences(plan))
 	require.Equal(t, before, l.Published())
 
-	require.Contains(t, string(s.Post("/apply?prefix=p/", body).Body), counts)
+	require.Contains(t, string(s.Post("/apply?prefix=p/&partial", body).Body), counts)
 	require.Zero(t, s.Post("/apply?prefix=p/", body).Want(200).Uint("transactions"))
 	require.Equal(t, before+1, l.Published())
-	require.EqualValues(t, 1, s.Post("/apply?prefix=p/&prune", body).Uint("deleted"))
+	require.EqualValues(t, 1, s.Post("/apply?prefix=p/&partial&prune", body).Uint("deleted"))
 	require.JSONEq(t, `{"kv":{"p/empty":"","p/held":"old","p/same":{"value":"old","flags":1},"p/ttl":"old",
 		"p/value":{"value":"new","flags":7},"pp":"old"},"services":{}}`, string(s.Get("/export").Body))
 }
@@ -62,10 +62,10 @@ func TestApplyKeepsLaterWritesAndSoDoesItsUndo(t *testing.T) {
 	}
 	from := post(mine, "/batch/set", `{"items":{"p/both":"1","p/equal":"2","p/agreed":"1","p/quiet":"1","p/gone":"1"}}`).Index()
 	post(theirs, "/batch/set", `{"items":{"p/both":"3","p/equal":"3","p/agreed":"2","p/new":"3"}}`)
-	target := fmt.Sprint("/apply?prefix=p/&prune&from=", from)
+	target := fmt.Sprint("/apply?prefix=p/&partial&prune&from=", from)
 	const body = `{"items":{"p/both":"2","p/equal":"2","p/agreed":"2","p/quiet":"2"}}`
 	first := post(mine, target, body)
-	require.Contains(t, string(first.Body), `"conflict_keys":[{"key":"p/both"},{"key":"p/equal"},{"key":"p/new"}]`)
+	require.Contains(t, string(first.Body), `"conflict_keys":[{"key":"p/equal"},{"key":"p/new"},{"key":"p/both"}]`)
 
 	post(theirs, "/batch/set", `{"items":{"p/new":"4"}}`)
 	require.JSONEq(t, string(first.Body), string(post(mine, target, body).Body), "a retry has the same result")
@@ -144,4 +144,51 @@ func TestARefusalInTheMiddleOfAnApplyCountsTheWrittenKeys(t *testing.T) {
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, node, nil)
 	a := s.Post("/apply?prefix=p/", manyItems(command.MaxOps+1, ""), "X-Konsul-Token", secret).Want(403, "forbidden")
 	require.EqualValues(t, command.MaxOps, a.Uint("kv"))
+}
+
+func TestASmallApplyWritesAllOrNothing(t *testing.T) {
+	for name, c := range map[string]struct {
+		beforePlan, afterPlan, beforeProposal string // the key that another client writes
+		withheld                              int
+	}{
+		"a locked key":                   {beforePlan: "p/password", withheld: 1},
+		"a changed key":                  {afterPlan: "p/password", withheld: 1},
+		"a changed key that was equal":   {afterPlan: "p/host", withheld: 2},
+		"a new key that would be pruned": {afterPlan: "p/new", withheld: 2},
+		"a change in the last moment":    {beforeProposal: "p/password", withheld: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			other, l := apitest.StartLocal(t)
+			write := func(key, query string) {
+				if key != "" {
+					other.Put("/kv/"+key+query, "other").Want(200)
+				}
+			}
+			s := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
+				write(c.beforeProposal, "")
+				return l.Apply(ctx, command.Type_TYPE_TXN, m, key)
+			}}, nil)
+			other.Post("/batch/set", `{"items":{"p/host":"db","p/user":"old","p/password":"old"}}`).Want(200)
+			write(c.beforePlan, "?acquire="+other.Post("/sessions", "{}").String("id"))
+			target := fmt.Sprint("/apply?prefix=p/&prune&from=", l.Published())
+			write(c.afterPlan, "")
+
+			const body = `{"items":{"p/host":"db","p/user":"new","p/password":"new"}}`
+			for _, option := range []string{"", "&dry_run"} {
+				a := s.Post(target+option, body).Want(200)
+				require.Equal(t, "old", s.Get("/kv/p/user").String("value"))
+				require.EqualValues(t, c.withheld, a.Uint("withheld"))
+				require.Zero(t, a.Uint("updated"))
+			}
+			require.EqualValues(t, c.withheld, s.Post(target+"&partial", body).Uint("updated"))
+		})
+	}
+}
+
+func TestALargeApplyWritesAroundAConflict(t *testing.T) {
+	s, _ := apitest.StartLocal(t)
+	from := s.Put("/kv/p/0", "other").Index() - 1
+	a := s.Post(fmt.Sprint("/apply?prefix=p/&from=", from), manyItems(command.MaxOps+1, "")).Want(200)
+	require.EqualValues(t, command.MaxOps, a.Uint("created"))
+	require.EqualValues(t, 1, a.Uint("conflicts"))
 }

@@ -44,12 +44,18 @@ type rewriter struct {
 	dryRun bool
 	// from is the state that was compared. It must be set before the first add.
 	from request.View
+	// allOrNothing withholds all writes if a key is a conflict or locked. Otherwise an application
+	// could get a new user with the old password. It is cleared if the writes need a second chunk.
+	allOrNothing bool
 
 	ops  []*command.Op // the next chunk
 	size int
 
-	chunks, created, updated, deleted, unchanged uint64
-	skipped, conflicts                           leftKeys
+	chunks, created, updated, deleted, unchanged, withheld uint64
+	skipped, conflicts                                     leftKeys
+	// locked is set if a skipped key is held by a session. The other skipped keys withhold nothing,
+	// because their old values were only meant to last as long as a TTL or a session.
+	locked bool
 	// first and last are the indexes of the writes, including those of earlier attempts; 0 = none.
 	first, last uint64
 }
@@ -111,6 +117,7 @@ func (w *rewriter) needsWrite(d Difference) bool {
 		w.unchanged++
 	case d.Before.GetSession() != "":
 		w.skipped.add(d.Key)
+		w.locked = true
 	default:
 		return true
 	}
@@ -131,6 +138,7 @@ func (w *rewriter) add(d Difference) error {
 	}
 	size := proto.Size(op) + opFraming
 	if len(w.ops) == command.MaxOps || w.size+size > maxChunkBytes {
+		w.allOrNothing = false
 		if err := w.flush(); err != nil {
 			return err
 		}
@@ -143,7 +151,7 @@ func (w *rewriter) add(d Difference) error {
 	return nil
 }
 
-// flush applies the chunk, without the keys that have changed since from.
+// flush applies the chunk without the keys that have changed since from, or withholds it.
 func (w *rewriter) flush() error {
 	ops := w.ops
 	w.ops, w.size = nil, 0
@@ -151,10 +159,8 @@ func (w *rewriter) flush() error {
 		if err := w.mayContinue(); err != nil {
 			return err
 		}
-		if w.dryRun {
-			rest, err := w.withoutChanged(ops)
-			w.count(rest...)
-			return err
+		if w.dryRun || w.withholds() {
+			return w.countUnwritten(ops)
 		}
 		for _, op := range ops {
 			if err := w.mayWrite(op.Key); err != nil {
@@ -179,6 +185,22 @@ func (w *rewriter) flush() error {
 		}
 	}
 	return nil
+}
+
+// withholds reports whether a key that cannot be written prevents the other writes.
+func (w *rewriter) withholds() bool {
+	return w.allOrNothing && (w.locked || w.conflicts.count > 0)
+}
+
+// countUnwritten counts the operations of a dry run or of a withheld chunk.
+func (w *rewriter) countUnwritten(ops []*command.Op) error {
+	rest, err := w.withoutChanged(ops)
+	if w.withholds() {
+		w.withheld = uint64(len(rest))
+	} else {
+		w.count(rest...)
+	}
+	return err
 }
 
 // mayContinue returns an error if the request has ended, the token has lost its permission, or a

@@ -22,13 +22,16 @@ type RollbackOptions struct {
 	// To is the state that the keys get. From is the state that is replaced; zero = the newest.
 	// Writes after From are kept, so the indexes N-1 and N undo exactly the entry N.
 	To, From wire.Point
+	// Partial lets the undo of one entry write the other keys if some are conflicts or locked.
+	Partial bool
 	// DryRun only counts the keys, including the conflicts so far.
 	DryRun bool
 }
 
 // Rollback gives the keys with a prefix the values that they had in an earlier state. It runs as a
-// job and is not atomic: after an error a part may be written, and the call may be repeated with
-// the same indexes. The error is compacted if the history does not reach back to To.
+// job. The undo of one entry writes all keys or none, if they fit into one transaction. Otherwise a
+// part may be written after an error. The call may be repeated with the same indexes. The error is
+// compacted if the history does not reach back to To.
 //
 // The caller needs write permission for every key with the prefix. With hidden keys the result
 // would be a state that never existed.
@@ -55,6 +58,7 @@ func (k *KV) runRollback(ctx context.Context, c *request.Caller, o RollbackOptio
 			return apierror.BadRequest("cannot roll back from index %d to the later index %d", from.Index(), to.Index())
 		}
 		w.from = from
+		w.allOrNothing = !o.Partial && from.Index() == to.Index()+1
 		defer w.keepHistory(to.Index())
 		if err := add(w, o.Prefix, from, to); err != nil {
 			return err
@@ -64,7 +68,7 @@ func (k *KV) runRollback(ctx context.Context, c *request.Caller, o RollbackOptio
 		}
 		result = wire.RolledBack{
 			From: from.Index(), To: to.Index(), FirstIndex: w.first, LastIndex: w.last,
-			Restored: w.created, Reverted: w.updated, Deleted: w.deleted, Unchanged: w.unchanged,
+			Restored: w.created, Reverted: w.updated, Deleted: w.deleted, Unchanged: w.unchanged, Withheld: w.withheld,
 			Skipped: w.skipped.count, SkippedKeys: w.skipped.names,
 			Conflicts: w.conflicts.count, ConflictKeys: w.conflicts.names,
 		}

@@ -188,3 +188,20 @@ func TestRollbackDoesNotCrossARestore(t *testing.T) {
 	s.Post(fmt.Sprint("/apply?prefix=p/&from=", to), manyItems(1, "")).Want(410, "compacted")
 	require.Equal(t, "restored", s.Get("/kv/p/k").String("value"))
 }
+
+func TestTheUndoOfOneChangeWritesAllOrNothing(t *testing.T) {
+	s, l := apitest.StartLocal(t)
+	for _, key := range []string{"user", "password", "cache?ttl=1m"} {
+		s.Put("/kv/p/"+key, "old").Want(200)
+	}
+	index := s.Delete("/kv?prefix=p/").Index()
+	undo := fmt.Sprint(rollbackTo(index-1), "&from=", index)
+	l.Advance(time.Hour)
+	require.EqualValues(t, 2, s.Post(undo+"&dry_run", "").Uint("restored"), "an expired key withholds nothing")
+
+	s.Put("/kv/p/password", "later").Want(200)
+	require.EqualValues(t, 1, s.Post(undo, "").Uint("withheld"))
+	s.Get("/kv/p/user").Want(404)
+	s.Post(undo+"&partial", "").Want(200)
+	require.JSONEq(t, `{"kv":{"p/user":"old","p/password":"later"},"services":{}}`, string(s.Get("/export").Body))
+}

@@ -325,7 +325,7 @@ func deletePrefix(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix strin
 	}
 	doc := map[string]any{"deleted": n, "index": meta.Index}
 	if n > 0 && meta.Index > 0 {
-		doc["undo"] = undoCommand(cmd, prefix, meta.Index-1)
+		doc["undo"] = undoCommand(cmd, prefix, meta.Index, meta.Index)
 	}
 	return f.doneWithUndo(cmd, doc, plural(n, "key is", "keys are")+" deleted")
 }

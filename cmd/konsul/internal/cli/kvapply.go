@@ -42,7 +42,9 @@ func kvApply(f *kvFlags) *cobra.Command {
 			"source must have 1 to 10,000 keys, and at most 8 MiB as JSON. If it is\n" +
 			"invalid, nothing is written and the exit status is 2.\n\n" +
 			"Written keys keep their flags and lose their TTL. If a key is locked or\n" +
-			"another client changes it meanwhile, the command skips it and exits with 1.",
+			"another client changes it meanwhile, the command writes nothing and exits with\n" +
+			"1. With --partial, or if the differences need several transactions, it writes\n" +
+			"the other keys.",
 		Example: "  konsul kv apply --prefix app/ config/ --prune\n  konsul kv apply --prefix app/ app.yaml --dry-run --keys-only",
 		Args:    args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -59,6 +61,7 @@ func kvApply(f *kvFlags) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "the prefix of the keys; a missing slash at its end is added")
 	cmd.Flags().BoolVar(&o.Prune, "prune", false, "delete the keys that SOURCE does not have")
+	cmd.Flags().BoolVar(&o.Partial, "partial", false, partialHelp)
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "change nothing, and exit with 4 if there are differences")
 	cmd.Flags().Var(pointFlag{&o.From}, "from", "compare with this state, and keep later writes (default: the newest)")
 	cmd.Flags().BoolVar(&a.keysOnly, "keys-only", false, "print no values")
@@ -71,7 +74,7 @@ func (a *applyCommand) execute(cmd *cobra.Command, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	writes := !a.options.DryRun && plan.Transactions > 0
+	writes := !a.options.DryRun && plan.Transactions > 0 && plan.Withheld == 0
 	asks := writes && !a.yes && interactive(cmd)
 	if !a.json {
 		err = printPlan(cmd.OutOrStdout(), plan)
@@ -139,11 +142,11 @@ func (a *applyCommand) report(cmd *cobra.Command, r client.ApplyResult) error {
 	doc := map[string]any{
 		"from": r.From, "transactions": r.Transactions, "differences": r.Differences,
 		"created": r.Created, "updated": r.Updated, "deleted": r.Deleted, "unchanged": r.Unchanged,
-		"extra": r.Extra, "skipped": r.Skipped, "conflicts": r.Conflicts,
+		"extra": r.Extra, "skipped": r.Skipped, "conflicts": r.Conflicts, "withheld": r.Withheld,
 		"extra_keys": keyObjects(r.ExtraKeys), "skipped_keys": keyObjects(r.SkippedKeys), "conflict_keys": keyObjects(r.ConflictKeys),
 	}
 	addUndo(cmd, doc, a.options.Prefix, r.FirstIndex, r.LastIndex)
-	kept := r.Skipped + r.Conflicts
+	kept := r.Skipped + r.Conflicts + r.Withheld
 	differ := plural(kept, "key still differs", "keys still differ")
 	switch err := a.doneWithUndo(cmd, doc, describeApply(r, a.options.DryRun)); {
 	case err != nil:
@@ -172,6 +175,9 @@ func describeApply(r client.ApplyResult, isPlan bool) string {
 	if isPlan {
 		text = fmt.Sprintf("plan from index %d: create %s, update %d, delete %d and leave %d unchanged",
 			r.From, created, r.Updated, r.Deleted, r.Unchanged)
+	}
+	if r.Withheld > 0 {
+		text = describeWithheld(r.Withheld)
 	}
 	if r.Transactions > 1 {
 		text += fmt.Sprintf("\nnot atomic: the changes take %d transactions, and readers can see the states between them", r.Transactions)

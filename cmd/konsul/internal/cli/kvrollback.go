@@ -13,6 +13,8 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 )
 
+const partialHelp = "write the other keys if some are locked or were changed meanwhile"
+
 func kvRollback(f *kvFlags) *cobra.Command {
 	var o client.RollbackOptions
 	var yes bool
@@ -23,8 +25,10 @@ func kvRollback(f *kvFlags) *cobra.Command {
 			"delete newer keys. The command asks for confirmation on a terminal, and prints\n" +
 			"an undo command. See docs/guides/undo.md.\n\n" +
 			"It skips locked, ephemeral and expired keys. If another client changes a key\n" +
-			"meanwhile, the command keeps that change and exits with 1. It waits up to an\n" +
-			"hour longer than --timeout.",
+			"meanwhile, the command keeps that change and exits with 1. The undo of one\n" +
+			"index then writes no key at all, and neither does it if a key is locked, unless\n" +
+			"you pass --partial or it needs several transactions.\n\n" +
+			"The command waits up to an hour longer than --timeout.",
 		Example: "  konsul kv rollback --prefix app/ --to 10m --dry-run\n  konsul kv rollback --prefix app/ --to 2026-03-01T09:30:00Z\n" +
 			"  konsul kv rollback --prefix app/ --to 1041 --from 1042    # undo only the write 1042",
 		Args: args(0, 0),
@@ -56,6 +60,7 @@ func kvRollback(f *kvFlags) *cobra.Command {
 	cmd.Flags().BoolVar(&o.All, "all", false, "all keys, instead of --prefix")
 	cmd.Flags().Var(pointFlag{&o.To}, "to", "the state to roll back to, before the first unwanted change")
 	cmd.Flags().Var(pointFlag{&o.From}, "from", "undo the writes up to this state, and keep later ones (default: the newest)")
+	cmd.Flags().BoolVar(&o.Partial, "partial", false, partialHelp)
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "count the keys, change nothing; kv diff shows their names and values")
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return cmd
@@ -109,14 +114,18 @@ func changesKeys(r client.RollbackResult) bool { return r.Restored+r.Reverted+r.
 
 func (f *kvFlags) reportRollback(cmd *cobra.Command, o client.RollbackOptions, r client.RollbackResult) error {
 	doc := map[string]any{"from": r.From, "to": r.To, "restored": r.Restored, "reverted": r.Reverted, "deleted": r.Deleted,
-		"unchanged": r.Unchanged, "skipped": r.Skipped, "conflicts": r.Conflicts,
+		"unchanged": r.Unchanged, "skipped": r.Skipped, "conflicts": r.Conflicts, "withheld": r.Withheld,
 		"skipped_keys": keyObjects(r.SkippedKeys), "conflict_keys": keyObjects(r.ConflictKeys)}
 	if !changesKeys(r) && r.Unchanged+r.Skipped+r.Conflicts == 0 {
 		hintPattern(cmd, o.Prefix)
 	}
 	addUndo(cmd, doc, o.Prefix, r.FirstIndex, r.LastIndex)
-	if err := f.doneWithUndo(cmd, doc, describeRollback(o, r)); err != nil || r.Conflicts == 0 || o.DryRun {
+	err := f.doneWithUndo(cmd, doc, describeRollback(o, r))
+	switch {
+	case err != nil, o.DryRun, r.Conflicts+r.Withheld == 0:
 		return err
+	case r.Withheld > 0:
+		return errors.New("the change is not undone, because some of its keys are locked or were changed later; add --partial to undo the others")
 	}
 	kept := plural(r.Conflicts, "key is", "keys are")
 	return fmt.Errorf("%s not rolled back, because other clients wrote meanwhile: %s; "+
@@ -133,10 +142,18 @@ func describeRollback(o client.RollbackOptions, r client.RollbackResult) string 
 		// The usual cause is the index or the time of the unwanted change itself.
 		text += "\nnothing to undo: --to must be before the unwanted change, such as its index in `konsul kv log` minus 1"
 	}
-	if o.DryRun {
+	if r.Withheld > 0 {
+		text = describeWithheld(r.Withheld)
+	}
+	if o.DryRun || r.Withheld > 0 {
 		text += keysLine("keys were changed later, and are kept", r.ConflictKeys, r.Conflicts)
 	}
 	return text + keysLine("locked, ephemeral or expired keys are skipped", r.SkippedKeys, r.Skipped)
+}
+
+// describeWithheld is the summary of an apply or an undo that writes nothing instead of a part.
+func describeWithheld(n uint64) string {
+	return "no key is written, because only a part of the change is possible; --partial writes that part (" + plural(n, "key", "keys") + ")"
 }
 
 // keysLine returns a further line about total keys, or "" if there are none.
@@ -159,15 +176,16 @@ func someKeys(first []string, total uint64) string {
 	return strings.Join(names, ", ")
 }
 
-// undoCommand returns a rollback with the connection flags of cmd, so that it reaches the same
-// cluster.
-func undoCommand(cmd *cobra.Command, prefix string, index uint64, flags ...string) string {
+// undoCommand is wire.UndoCommand with the connection flags of cmd, so that the undo reaches the
+// same cluster.
+func undoCommand(cmd *cobra.Command, prefix string, first, last uint64) string {
+	var flags []string
 	cmd.InheritedFlags().VisitAll(func(f *pflag.Flag) {
 		if f.Changed && f.Name != "json" {
 			flags = append(flags, "--"+f.Name, f.Value.String())
 		}
 	})
-	return wire.UndoCommand(prefix, index, flags...)
+	return wire.UndoCommand(prefix, first, last, flags...)
 }
 
 // addUndo adds the indexes of a command's writes to doc, and the rollback that undoes only these
@@ -176,7 +194,7 @@ func addUndo(cmd *cobra.Command, doc map[string]any, prefix string, first, last 
 	if first > 0 {
 		doc["first_index"] = first
 		doc["last_index"] = last
-		doc["undo"] = undoCommand(cmd, prefix, first-1, "--from", number(last))
+		doc["undo"] = undoCommand(cmd, prefix, first, last)
 	}
 }
 
