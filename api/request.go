@@ -16,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
@@ -135,12 +136,29 @@ func (r *Request) serve() error {
 	if refusal != nil {
 		return r.deny(refusal)
 	}
+	if err := r.checkCluster(); err != nil {
+		return err
+	}
 	if r.route.action.Writes {
 		if err := cmp.Or(r.caller.MayAudit(), r.readIdempotencyKey()); err != nil {
 			return err
 		}
 	}
 	return r.runHandler()
+}
+
+// checkCluster refuses a request for another cluster. A cluster that is set up anew at the same
+// address uses the same indexes for other writes, so a resumed watch would mix the data of both.
+func (r *Request) checkCluster() error {
+	wanted := r.r.Header.Get(wire.ClusterHeader)
+	if wanted == "" {
+		return nil
+	}
+	own := r.s.service.ClusterID()
+	if own == "" || own == wanted { // a host agent leaves the check to the server
+		return nil
+	}
+	return apierror.New("reset", "the request is for the cluster %.64q, but this address now leads to another cluster", wanted)
 }
 
 // writes reports whether the request may have changed something.

@@ -15,6 +15,7 @@ import (
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/fair"
 )
 
@@ -120,7 +121,7 @@ const policyHeader = "Content-Security-Policy"
 func (r *Request) Begin(status int, t ContentType) {
 	h := r.Header()
 	if p, ok := r.caller.Position(); ok {
-		r.s.headers.set(h, p)
+		r.s.headers.set(h, p, r.s.service.ClusterID())
 	}
 	h["Content-Type"] = t
 	// A browser never runs JSON that has nosniff, so the most frequent responses need no policy.
@@ -277,14 +278,14 @@ func (r *Request) discardBody() {
 	}
 }
 
-// positionHeaders keeps the values that name this node and the leader, so that a response does not
-// allocate them.
+// positionHeaders keeps the values that name this node, its leader and its cluster, so that a
+// response does not allocate them.
 type positionHeaders struct {
-	node   []string
-	leader atomic.Pointer[[]string]
+	node            []string
+	leader, cluster cachedHeader
 }
 
-func (n *positionHeaders) set(h http.Header, p service.Position) {
+func (n *positionHeaders) set(h http.Header, p service.Position, cluster string) {
 	h["X-Konsul-Index"] = []string{strconv.FormatUint(p.Index, 10)}
 	h["X-Konsul-Node"] = n.node
 	if p.Stale {
@@ -293,15 +294,24 @@ func (n *positionHeaders) set(h http.Header, p service.Position) {
 	if p.Permissions != "" {
 		h["X-Konsul-Permissions"] = []string{p.Permissions}
 	}
-	if p.Leader == "" {
+	n.leader.set(h, "X-Konsul-Leader", p.Leader)
+	n.cluster.set(h, wire.ClusterHeader, cluster)
+}
+
+// cachedHeader keeps the last value of a header that rarely changes.
+type cachedHeader struct{ last atomic.Pointer[[]string] }
+
+// set omits an empty value.
+func (c *cachedHeader) set(h http.Header, name, value string) {
+	if value == "" {
 		return
 	}
-	value := n.leader.Load()
-	if value == nil || (*value)[0] != p.Leader {
-		value = &[]string{p.Leader}
-		n.leader.Store(value)
+	last := c.last.Load()
+	if last == nil || (*last)[0] != value {
+		last = &[]string{value}
+		c.last.Store(last)
 	}
-	h["X-Konsul-Leader"] = *value
+	h[name] = *last
 }
 
 // staleness formats d in milliseconds, rounded up because it is an upper bound. The largest number

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // Difference is a key that differs between two states: in its existence, its value, its flags, or
@@ -78,9 +79,9 @@ type DiffPage struct {
 func (c Changes) Diff(
 	ctx context.Context, o DiffOptions, visit func(DiffPage) error, options ...ReadOption,
 ) error {
-	after := ""
+	var after, cluster string
 	for {
-		req := &request{Method: http.MethodGet, Path: "/diff"}
+		req := &request{Method: http.MethodGet, Path: "/diff", Cluster: cluster, Meta: new(apicall.Meta)}
 		req.applyRead(options)
 		req.set("prefix", o.Prefix)
 		req.set("after", after)
@@ -100,5 +101,6 @@ func (c Changes) Diff(
 		o.From = Point{Index: resp.From}
 		o.To = Point{Index: resp.To}
 		after = resp.Next
+		cluster = req.Meta.Cluster
 	}
 }

@@ -42,8 +42,8 @@ var (
 	// ErrCompacted: the index is older than the history; Error.OldestIndex is the oldest one that
 	// can be read.
 	ErrCompacted = apicall.ErrCompacted
-	// ErrReset: the data was replaced under a watch (a restore). Read everything again, then watch
-	// from that index.
+	// ErrReset: a restore has replaced the data under a watch, or the index of the call belongs to
+	// another cluster. Read everything again, then continue from that index.
 	ErrReset = apicall.ErrReset
 	// ErrOutcomeUnknown: a write may or may not have been applied.
 	ErrOutcomeUnknown = apicall.ErrOutcomeUnknown
@@ -121,7 +121,7 @@ func IsNotApplied(err error) bool { return errors.Is(err, ErrNotApplied) }
 // IsCompacted reports whether an index is older than the history.
 func IsCompacted(err error) bool { return errors.Is(err, ErrCompacted) }
 
-// IsReset reports whether the data was replaced under a watch.
+// IsReset reports whether a restore or another cluster has replaced the data.
 func IsReset(err error) bool { return errors.Is(err, ErrReset) }
 
 // IsUnreachable reports whether no connection could be made.

@@ -20,7 +20,7 @@ type KeepAliveOptions struct {
 	// it is called from another goroutine.
 	OnTrouble func(error)
 	// OnRegister is called after each registration after the first: the instance had expired or was
-	// deregistered. May be nil; it is called from another goroutine.
+	// deregistered, or the cluster's data was replaced. May be nil; it is called from another goroutine.
 	OnRegister func(RegisterResult)
 }
 
@@ -35,16 +35,24 @@ type Registration struct {
 	cancel  context.CancelFunc
 	beating sync.Mutex // held during a heartbeat, but not while OnTrouble or OnRegister run
 	closing sync.Mutex // held by Close
+	// registered has the cluster and the index of the last registration. beating guards it.
+	registered Meta
 }
 
 // KeepAlive registers an instance, sends its heartbeats, and registers it again if it is lost,
 // until Close. When ctx ends, it calls Close with a timeout of five seconds. After an error the
 // instance is not registered, unless it is ErrOutcomeUnknown. The caller has to update TTL checks.
 //
+// Without an ID the instance gets its address and port as its id, such as "10.0.0.7:80", so that
+// replicas do not replace each other. Pass Registration.ID to calls that take an id.
+//
 // An instance has one Registration in a client: another KeepAlive with the same name and id
 // replaces it, and Close of the former then does nothing. Register of this client also replaces the
 // registration that is repeated, and Deregister ends the Registration.
 func (c *Client) KeepAlive(ctx context.Context, s Service, o KeepAliveOptions) (*Registration, error) {
+	if s.ID == "" {
+		s.ID = s.hostPort()
+	}
 	if s.TTL == 0 {
 		s.TTL = DefaultServiceTTL
 	}
@@ -55,14 +63,15 @@ func (c *Client) KeepAlive(ctx context.Context, s Service, o KeepAliveOptions) (
 		o.OnRegister = func(RegisterResult) {}
 	}
 	sent := time.Now()
+	var meta Meta
 	// With an idempotency key the request is repeated if its node fails, so a program that starts
 	// during an election need not handle an unknown outcome.
-	result, err := c.Register(ctx, s, IdempotencyKey(randomKey()))
+	result, err := c.Register(ctx, s, IdempotencyKey(randomKey()), WithMeta(&meta))
 	if err != nil {
 		return nil, err
 	}
 	s.ID = result.ID
-	r := &Registration{RegisterResult: result, client: c, options: o}
+	r := &Registration{RegisterResult: result, client: c, options: o, registered: meta}
 	r.service.Store(&s)
 	r.ctx, r.cancel = context.WithCancel(ctx)
 	if before := c.kept.put(r.key(), r); before != nil {
@@ -143,18 +152,32 @@ func (r *Registration) beat(within time.Duration) (again *RegisterResult, err er
 	defer r.beating.Unlock()
 	ctx, cancel := context.WithTimeout(r.ctx, max(within, time.Second))
 	defer cancel()
-	err = r.client.Heartbeat(ctx, r.Name, r.ID)
-	if !errors.Is(err, ErrServiceExpired) && !errors.Is(err, ErrServiceNotFound) {
+	lost, err := r.renew(ctx)
+	if !lost {
 		return nil, err
 	}
 	for {
+		var meta Meta
 		now := r.service.Load()
-		result, err := r.client.register(ctx, *now)
+		result, err := r.client.register(ctx, *now, WithMeta(&meta))
 		if err != nil {
 			return nil, err
 		}
 		if r.service.Load() == now { // otherwise it may have replaced a newer registration from Register
+			r.registered = meta
 			return &result, nil
 		}
 	}
+}
+
+// renew sends a heartbeat, and reports whether the cluster has lost the registration. The heartbeat
+// can succeed nevertheless: a restore, or an import into a new cluster, may bring back an instance
+// with the same id and the address of an earlier process.
+func (r *Registration) renew(ctx context.Context) (lost bool, err error) {
+	var meta Meta
+	renewed, err := r.client.heartbeat(ctx, r.Name, r.ID, &meta)
+	if err != nil {
+		return errors.Is(err, ErrServiceExpired) || errors.Is(err, ErrServiceNotFound), err
+	}
+	return meta.Cluster != r.registered.Cluster || renewed.RestoreIndex > r.registered.Index, nil
 }

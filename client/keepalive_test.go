@@ -83,7 +83,7 @@ func TestKeepAliveEndsWithTheContext(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		sameJSON(t, d.requests()[0].Body, `{"address":"a","port":0,"ttl":"30s"}`)
+		sameJSON(t, d.requests()[0].Body, `{"address":"a","id":"a:0","port":0,"ttl":"30s"}`)
 		cancel()
 		testkit.Until(t, "the deregistration", func() bool { return len(d.lines()) == 2 })
 		if err := r.Close(testkit.Context(t)); err != nil || d.lines()[1] != "DELETE /services/web?id=web-1" {
@@ -193,7 +193,7 @@ func TestKeepAliveTwice(t *testing.T) {
 		g := newRegistry(t)
 		c := to(t, g.double)
 		keep := func(port int) *client.Registration {
-			r, err := c.KeepAlive(testkit.Context(t), client.Service{Name: "web", Address: "a", Port: port, TTL: 60 * time.Millisecond}, client.KeepAliveOptions{})
+			r, err := c.KeepAlive(testkit.Context(t), client.Service{Name: "web", ID: "web", Address: "a", Port: port, TTL: 60 * time.Millisecond}, client.KeepAliveOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -108,12 +108,14 @@ func (k *keeper) destroy(ctx context.Context) error {
 }
 
 // retryUnknown repeats an idempotent operation while its outcome is unknown. If a later attempt is
-// not applied, the outcome stays unknown.
+// not applied, or a proxy refuses it, the outcome stays unknown.
 func retryUnknown(ctx context.Context, do func() error) error {
 	var unknown error
 	for failures := 0; ; failures++ {
 		err := do()
-		if unknown != nil && errors.Is(err, ErrNotApplied) {
+		byProxy := errors.Is(err, ErrNotKonsul) && !errors.Is(err, ErrOutcomeUnknown)
+		refused := byProxy || errors.Is(err, ErrNotApplied)
+		if unknown != nil && refused {
 			return unknown
 		}
 		if !errors.Is(err, ErrOutcomeUnknown) || sleep.For(ctx, apicall.Backoff(failures)) != nil {

@@ -73,7 +73,7 @@ func (c *Client) Keys(ctx context.Context, o ListOptions, options ...ReadOption)
 // first, so it never shows a part of a transaction. It ends after an error. That is ErrCompacted if
 // the loop takes longer than the history reaches back, usually at least 10 minutes, after a
 // restore, or if the list continues at a node with a shorter history. A new list with
-// ListOptions.After then continues at the newest index.
+// ListOptions.After then continues at the newest index. In another cluster the error is ErrReset.
 func (c *Client) List(ctx context.Context, o ListOptions, options ...ReadOption) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
 		for page, err := range c.pages(ctx, o, true, options) {
@@ -99,7 +99,7 @@ func (c *Client) pages(ctx context.Context, o ListOptions, values bool, options 
 				return
 			}
 			next.After = page.Next
-			nextOptions = append(slices.Clip(options), continueAt(page.Meta.Index))
+			nextOptions = append(slices.Clip(options), continueAt(page.Meta.Index), InCluster(page.Meta.Cluster))
 		}
 	}
 }

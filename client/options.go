@@ -12,6 +12,8 @@ import (
 type Meta struct {
 	// Index is the index up to which the response is complete; for a write, the index of the write.
 	Index uint64
+	// Cluster is the id of the cluster to which Index belongs; see InCluster.
+	Cluster string
 	// Node is the id of the node that responded, Leader the id of the leader it knows.
 	Node, Leader string
 	// Staleness is how old a stale response may be.
@@ -25,7 +27,7 @@ type Meta struct {
 }
 
 // ReadOption changes how something is read; see Stale, MaxStale, At, AsOf, Wait, Healthy,
-// WithMeta.
+// InCluster, WithMeta.
 type ReadOption interface{ read(*request) }
 
 // WriteOption changes how something is written; see CAS, Flags, TTL, IdempotencyKey, WithMeta.
@@ -52,6 +54,11 @@ func (o option) write(r *request) { o(r) }
 
 // WithMeta stores the information of the response's headers in m, on success and for ErrNotFound.
 func WithMeta(m *Meta) Option { return option(func(r *request) { r.Meta = (*apicall.Meta)(m) }) }
+
+// InCluster makes a call fail with ErrReset in any cluster but the one with this id; "" = any.
+// A cluster that is set up anew uses the same indexes for other writes. So if you keep an index for
+// Wait, At or CAS, also keep Meta.Cluster and pass it here. Watches and lists do that themselves.
+func InCluster(id string) Option { return option(func(r *request) { r.Cluster = id }) }
 
 // Stale reads the node's own state, without a request to the leader.
 func Stale() ReadOption {
@@ -83,7 +90,8 @@ func AsOf(p Point) ReadOption {
 
 // Wait makes the read block until something that it reads has changed after index, or until wait
 // has passed (0 = the server's default, 5 minutes; at most 10). Index is an entry's ModifyIndex or
-// an earlier response's Meta.Index.
+// an earlier response's Meta.Index. Pass InCluster with it. Otherwise the read cannot tell whether
+// the cluster was set up anew, and stops waiting when it has to be retried.
 func Wait(index uint64, wait time.Duration) ReadOption {
 	return readOption(func(r *request) {
 		r.setUint("index", index)

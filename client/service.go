@@ -5,7 +5,9 @@ import (
 	"encoding/json"
 	"errors"
 	"maps"
+	"net"
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
@@ -16,7 +18,8 @@ import (
 type Service struct {
 	// Name of the service: 1 to 128 bytes of printable text without a slash
 	Name string
-	// ID identifies the instance within the service; "" = the name.
+	// ID identifies the instance within the service; "" = the name, or for KeepAlive the address
+	// and the port. An instance replaces any other with the same name and id.
 	ID      string
 	Address string
 	Port    int
@@ -27,6 +30,9 @@ type Service struct {
 	// Checks decide whether it is healthy. The members of the cluster run them.
 	Checks []CheckSpec
 }
+
+// hostPort returns the id that KeepAlive gives an instance without one.
+func (s Service) hostPort() string { return net.JoinHostPort(s.Address, strconv.Itoa(s.Port)) }
 
 func (s Service) wire() wire.Registration {
 	reg := wire.Registration{ID: optional(s.ID), InstanceFields: wire.InstanceFields{
@@ -74,6 +80,9 @@ type RegisterResult struct {
 // Register registers or replaces an instance. If this client keeps the instance with KeepAlive,
 // that continues with the new registration. Options: IdempotencyKey, WithMeta.
 func (c *Client) Register(ctx context.Context, s Service, options ...WriteOption) (RegisterResult, error) {
+	if s.ID == "" && c.kept.get(keyOf(s.Name, s.hostPort())) != nil {
+		s.ID = s.hostPort()
+	}
 	kept := c.kept.get(keyOf(s.Name, s.ID))
 	if kept == nil {
 		return c.register(ctx, s, options...)
@@ -99,13 +108,18 @@ func (c *Client) register(ctx context.Context, s Service, options ...WriteOption
 // register it again. ErrServiceNotFound: it was never registered, or deregistered. KeepAlive sends
 // heartbeats and registers the instance again.
 func (c *Client) Heartbeat(ctx context.Context, name, id string) error {
+	_, err := c.heartbeat(ctx, name, id, nil)
+	return err
+}
+
+func (c *Client) heartbeat(ctx context.Context, name, id string, meta *Meta) (wire.Renewed, error) {
 	path, err := servicePath(name)
 	if err != nil {
-		return err
+		return wire.Renewed{}, err
 	}
-	req := &request{Method: http.MethodPut, Path: path + "/heartbeat", Harmless: true}
+	req := &request{Method: http.MethodPut, Path: path + "/heartbeat", Harmless: true, Meta: (*apicall.Meta)(meta)}
 	req.setID(id)
-	return c.call(ctx, req, nil)
+	return fetch[wire.Renewed](ctx, c, req)
 }
 
 // Deregister removes an instance; id "" = all of the service. ErrServiceNotFound if there is none.

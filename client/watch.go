@@ -28,6 +28,9 @@ type WatchOptions struct {
 	Services    bool
 	// From selects changes with an index greater than this; 0 = from now on.
 	From uint64
+	// Cluster is the Meta.Cluster of the response from which From comes; "" = the cluster of the
+	// first connection. In any other cluster the watch ends with ErrReset.
+	Cluster string
 	// Since is From for an index, a time or an age. It is used if From is 0. The first connection
 	// turns a time into an index, and the watch resumes by index.
 	Since Point
@@ -87,8 +90,8 @@ type Change struct {
 // After the loss of a connection Watch resumes without a gap, if necessary at the next address, and
 // tries to until the context ends. These errors end it: ErrCompacted if the history no longer
 // reaches back at any address (also for a consumer that is too slow), ErrReset if a restore
-// replaced the data, a refusal of the token, an error of the first connection, and that of the
-// context.
+// replaced the data or the address leads to another cluster, a refusal of the token, an error of
+// the first connection, and that of the context.
 func (c *Client) Watch(ctx context.Context, o WatchOptions) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
 		from := cmp.Or(o.From, o.Since.Index)
@@ -192,7 +195,7 @@ func (w *watcher) connection(ctx context.Context, resumed bool) error {
 }
 
 func (w *watcher) request(resumed bool) *request {
-	req := &request{Method: http.MethodGet, Path: "/watch", Read: true,
+	req := &request{Method: http.MethodGet, Path: "/watch", Read: true, Cluster: w.options.Cluster,
 		Header: http.Header{"Accept": {"text/event-stream"}}}
 	switch {
 	case w.options.Key != "":
@@ -221,6 +224,7 @@ func (w *watcher) request(resumed bool) *request {
 // consume reads one stream. It returns *streamLost if the stream can be resumed.
 func (w *watcher) consume(ctx context.Context, cancel context.CancelCauseFunc, resp *http.Response) error {
 	start := apicall.MetaOf(resp.Header)
+	w.options.Cluster = cmp.Or(w.options.Cluster, start.Cluster)
 	if !w.known && start.Index > 0 {
 		w.progress(start.Index)
 		if w.options.OnStart != nil {

@@ -44,11 +44,14 @@ type PrefixState struct {
 // fifth of one CPU at most.
 //
 // It resumes after the loss of a connection or a leader. It lists the keys again if the history no
-// longer reaches back, after a restore, and within about 2 s of a change of the token's
-// permissions; the next state may then equal the last. Index never decreases, unless the cluster is
-// rebuilt from older data. It ends as WatchService does. While no node is available it yields
-// nothing, so the last state may be out of date.
-func (c *Client) WatchPrefix(ctx context.Context, prefix string) iter.Seq2[PrefixState, error] {
+// longer reaches back, after a restore, in a cluster that was set up anew, and within about 2 s of
+// a change of the token's permissions; the next state may then equal the last. Index never
+// decreases within one cluster. It ends as WatchService does. While the cluster has no leader it
+// yields no changes, so the last state may be out of date.
+//
+// The options are Stale and MaxStale, and apply to the first state. With Stale, a program can start
+// while the cluster has no majority.
+func (c *Client) WatchPrefix(ctx context.Context, prefix string, options ...ReadOption) iter.Seq2[PrefixState, error] {
 	return func(yield func(PrefixState, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		var running sync.WaitGroup
@@ -58,7 +61,7 @@ func (c *Client) WatchPrefix(ctx context.Context, prefix string) iter.Seq2[Prefi
 		m := &mirror{client: c, prefix: prefix, changed: make(chan struct{}, 1)}
 		var failure error
 		running.Go(func() {
-			failure = m.run(ctx)
+			failure = m.run(ctx, options)
 			close(m.changed)
 		})
 		for range m.changed {
@@ -93,12 +96,13 @@ type mirror struct {
 }
 
 // run lists and watches until the context ends, or an error occurs that a retry would get again.
-func (m *mirror) run(ctx context.Context) error {
+func (m *mirror) run(ctx context.Context, options []ReadOption) error {
 	listed := false
 	for {
-		list, err := m.list(ctx)
+		list, err := m.list(ctx, options)
 		if err == nil {
 			listed = true
+			options = nil // a stale list could be older than the last state
 			err = m.watch(ctx, list)
 		}
 		if ctx.Err() != nil {
@@ -115,18 +119,18 @@ func (m *mirror) run(ctx context.Context) error {
 
 // needsNewList reports whether an error means that a list cannot be continued.
 func needsNewList(err error) bool {
-	// A cluster that was rebuilt from a backup may not have reached the index of the list.
+	// A cluster whose disks were reset to an earlier copy may not have reached the index of the list.
 	if e, ok := errors.AsType[*Error](err); ok && e.NewestIndex > 0 {
 		return true
 	}
 	return errors.Is(err, ErrCompacted) || errors.Is(err, ErrReset) || errors.Is(err, errPermissionsChanged)
 }
 
-// list replaces the state. The read is linearizable, so the new state is not older than the last.
-func (m *mirror) list(ctx context.Context) (Meta, error) {
+// list replaces the state.
+func (m *mirror) list(ctx context.Context, options []ReadOption) (Meta, error) {
 	var first *Meta
 	entries := map[string]Entry{}
-	for page, err := range m.client.pages(ctx, ListOptions{Prefix: m.prefix}, true, nil) {
+	for page, err := range m.client.pages(ctx, ListOptions{Prefix: m.prefix}, true, options) {
 		if err != nil {
 			return Meta{}, err
 		}
@@ -152,7 +156,7 @@ func (m *mirror) list(ctx context.Context) (Meta, error) {
 
 // watch applies the changes after a list until an error occurs.
 func (m *mirror) watch(ctx context.Context, list Meta) error {
-	w := &watcher{client: m.client, options: WatchOptions{Prefix: m.prefix}, list: &list, complete: list.Index, known: true}
+	w := &watcher{client: m.client, options: WatchOptions{Prefix: m.prefix, Cluster: list.Cluster}, list: &list, complete: list.Index, known: true}
 	w.yield = func(change Change) bool {
 		m.failures = 0
 		m.apply(change)

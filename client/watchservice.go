@@ -17,7 +17,8 @@ var errNoIndex = errors.New("watching: the response has no X-Konsul-Index")
 // after every change; an empty list if there are none. Unlike Watch it may skip intermediate
 // states, so it cannot fail because it is slow. It ends with the context, the loop, or an error
 // that the same request would get again. After the first successful read it retries lost
-// connections. Options as for Service; not Wait, At or WithMeta.
+// connections, and follows a restore or a cluster that was set up anew. Options as for Service; not
+// Wait, At, InCluster or WithMeta.
 //
 //	for instances, err := range c.WatchService(ctx, "web", client.Healthy()) {
 func (c *Client) WatchService(ctx context.Context, name string, options ...ReadOption) iter.Seq2[[]Instance, error] {
@@ -37,19 +38,24 @@ func (c *Client) WatchService(ctx context.Context, name string, options ...ReadO
 func follow[T any](ctx context.Context, options []ReadOption, read func([]ReadOption) (T, error), lasting func(T) T) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none, last T
-		var meta Meta
-		var index uint64
+		var position Meta // of the last successful read
+		started := false
 		for failures := 0; ; {
+			var meta Meta
 			blocking := append(options[:len(options):len(options)], WithMeta(&meta))
-			if index > 0 {
-				blocking = append(blocking, Wait(index, 0))
+			waits := position.Index > 0
+			if waits {
+				blocking = append(blocking, Wait(position.Index, 0), InCluster(position.Cluster))
 			}
 			found, err := read(blocking)
 			switch {
 			case ctx.Err() != nil:
 				yield(none, ctx.Err())
 				return
-			case err != nil && index > 0 && resumable(err):
+			case waits && errors.Is(err, ErrReset):
+				position = Meta{}
+				continue
+			case err != nil && started && resumable(err):
 				_ = sleep.For(ctx, apicall.Backoff(failures)) // the loop checks ctx
 				failures++
 				continue
@@ -61,14 +67,15 @@ func follow[T any](ctx context.Context, options []ReadOption, read func([]ReadOp
 				return
 			}
 			// If nothing has changed, the blocking read has timed out.
-			if now := lasting(found); index == 0 || !reflect.DeepEqual(now, last) {
+			if now := lasting(found); !started || !reflect.DeepEqual(now, last) {
 				last = now
 				if !yield(found, nil) {
 					return
 				}
 			}
 			failures = 0
-			index = meta.Index
+			started = true
+			position = meta
 		}
 	}
 }

@@ -239,6 +239,9 @@ func (l *Local) RegistryUsage() (used, quota uint64) {
 // NodeID and the methods below implement service.Raft with the results of a healthy leader.
 func (l *Local) NodeID() string { return LocalID }
 
+// ClusterID implements service.Node.
+func (l *Local) ClusterID() string { return "test" }
+
 // Leader implements service.Node.
 func (l *Local) Leader() (id, addr string, ok bool) { return LocalID, "127.0.0.1:7000", true }
 

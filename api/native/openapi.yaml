@@ -69,6 +69,7 @@ paths:
         - $ref: "#/components/parameters/Consistency"
         - $ref: "#/components/parameters/MaxStale"
         - $ref: "#/components/parameters/At"
+        - $ref: "#/components/parameters/InCluster"
         - $ref: "#/components/parameters/BlockingIndex"
         - $ref: "#/components/parameters/Wait"
       responses:
@@ -79,6 +80,7 @@ paths:
             X-Konsul-Index: {$ref: "#/components/headers/ResponseIndex"}
             X-Konsul-Node: {$ref: "#/components/headers/RespondingNode"}
             X-Konsul-Leader: {$ref: "#/components/headers/LeaderId"}
+            X-Konsul-Cluster: {$ref: "#/components/headers/ClusterId"}
             X-Konsul-Staleness-Ms: {$ref: "#/components/headers/Staleness"}
           content: {application/json: {schema: {$ref: "#/components/schemas/EntryOrVersions"}}}
         "404": {$ref: "#/components/responses/NotFound"}
@@ -128,6 +130,7 @@ paths:
             X-Konsul-Index: {$ref: "#/components/headers/ResponseIndex"}
             X-Konsul-Node: {$ref: "#/components/headers/RespondingNode"}
             X-Konsul-Leader: {$ref: "#/components/headers/LeaderId"}
+            X-Konsul-Cluster: {$ref: "#/components/headers/ClusterId"}
           content: {application/json: {schema: {$ref: "#/components/schemas/KeyWritten"}}}
         "404": {$ref: "#/components/responses/NotFound"}
         "409": {$ref: "#/components/responses/Conflict"}
@@ -186,6 +189,7 @@ paths:
         - $ref: "#/components/parameters/Consistency"
         - $ref: "#/components/parameters/MaxStale"
         - $ref: "#/components/parameters/At"
+        - $ref: "#/components/parameters/InCluster"
         - $ref: "#/components/parameters/BlockingIndex"
         - $ref: "#/components/parameters/Wait"
       responses:
@@ -196,6 +200,7 @@ paths:
             X-Konsul-Index: {$ref: "#/components/headers/ResponseIndex"}
             X-Konsul-Node: {$ref: "#/components/headers/RespondingNode"}
             X-Konsul-Leader: {$ref: "#/components/headers/LeaderId"}
+            X-Konsul-Cluster: {$ref: "#/components/headers/ClusterId"}
             X-Konsul-Staleness-Ms: {$ref: "#/components/headers/Staleness"}
             X-Konsul-Permissions: {$ref: "#/components/headers/PermissionsDigest"}
           content: {application/json: {schema: {$ref: "#/components/schemas/Page"}}}
@@ -273,6 +278,7 @@ paths:
         - $ref: "#/components/parameters/Consistency"
         - $ref: "#/components/parameters/MaxStale"
         - $ref: "#/components/parameters/At"
+        - $ref: "#/components/parameters/InCluster"
       responses:
         "200":
           description: One page, with the newest index first and the keys of one index in byte order.
@@ -392,6 +398,7 @@ paths:
         - $ref: "#/components/parameters/Consistency"
         - $ref: "#/components/parameters/MaxStale"
         - $ref: "#/components/parameters/At"
+        - $ref: "#/components/parameters/InCluster"
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: "#/components/schemas/BatchKeys"}}}
@@ -497,6 +504,7 @@ paths:
             EventSource, may omit it to get a stream without an end.
           schema: {$ref: "#/components/schemas/Duration"}
         - {name: prev, in: query, schema: {type: boolean}, description: Add the previous state to deletions.}
+        - $ref: "#/components/parameters/InCluster"
         - name: Last-Event-ID
           in: header
           description: The same as `from`, over which it takes precedence.
@@ -536,6 +544,7 @@ paths:
         - $ref: "#/components/parameters/Consistency"
         - $ref: "#/components/parameters/MaxStale"
         - $ref: "#/components/parameters/At"
+        - $ref: "#/components/parameters/InCluster"
         - $ref: "#/components/parameters/BlockingIndex"
         - $ref: "#/components/parameters/Wait"
       responses:
@@ -561,6 +570,7 @@ paths:
         - $ref: "#/components/parameters/Consistency"
         - $ref: "#/components/parameters/MaxStale"
         - $ref: "#/components/parameters/At"
+        - $ref: "#/components/parameters/InCluster"
         - $ref: "#/components/parameters/BlockingIndex"
         - $ref: "#/components/parameters/Wait"
       responses:
@@ -618,7 +628,7 @@ paths:
         - $ref: "#/components/parameters/IdempotencyKey"
       responses:
         "200":
-          description: The TTL starts again.
+          description: The TTL starts again. Register again if `restore_index` is above the index of your registration.
           headers: *writeHeaders
           content: {application/json: {schema: {$ref: "#/components/schemas/HeartbeatResult"}}}
         "404": {$ref: "#/components/responses/NotFound"}
@@ -637,6 +647,7 @@ paths:
         - $ref: "#/components/parameters/Consistency"
         - $ref: "#/components/parameters/MaxStale"
         - $ref: "#/components/parameters/At"
+        - $ref: "#/components/parameters/InCluster"
         - $ref: "#/components/parameters/BlockingIndex"
         - $ref: "#/components/parameters/Wait"
       responses:
@@ -681,6 +692,7 @@ paths:
         - $ref: "#/components/parameters/Consistency"
         - $ref: "#/components/parameters/MaxStale"
         - $ref: "#/components/parameters/At"
+        - $ref: "#/components/parameters/InCluster"
         - $ref: "#/components/parameters/BlockingIndex"
         - $ref: "#/components/parameters/Wait"
       responses:
@@ -814,6 +826,7 @@ paths:
         - $ref: "#/components/parameters/Consistency"
         - $ref: "#/components/parameters/MaxStale"
         - $ref: "#/components/parameters/At"
+        - $ref: "#/components/parameters/InCluster"
       responses:
         "200":
           description: All sessions.
@@ -850,6 +863,7 @@ paths:
         - $ref: "#/components/parameters/Consistency"
         - $ref: "#/components/parameters/MaxStale"
         - $ref: "#/components/parameters/At"
+        - $ref: "#/components/parameters/InCluster"
       responses:
         "200":
           description: The session.
@@ -959,6 +973,7 @@ paths:
             X-Konsul-Index: {$ref: "#/components/headers/ResponseIndex"}
             X-Konsul-Node: {$ref: "#/components/headers/RespondingNode"}
             X-Konsul-Leader: {$ref: "#/components/headers/LeaderId"}
+            X-Konsul-Cluster: {$ref: "#/components/headers/ClusterId"}
             X-Konsul-Since:
               description: The index after which an increment starts; 0 for a full backup.
               required: true
@@ -1001,6 +1016,7 @@ paths:
         - $ref: "#/components/parameters/Consistency"
         - $ref: "#/components/parameters/MaxStale"
         - $ref: "#/components/parameters/At"
+        - $ref: "#/components/parameters/InCluster"
       responses:
         "200":
           description: The data at one index.
@@ -1188,6 +1204,7 @@ paths:
             X-Konsul-Index: {$ref: "#/components/headers/ResponseIndex"}
             X-Konsul-Node: {$ref: "#/components/headers/RespondingNode"}
             X-Konsul-Leader: {$ref: "#/components/headers/LeaderId"}
+            X-Konsul-Cluster: {$ref: "#/components/headers/ClusterId"}
             Cache-Control: {$ref: "#/components/headers/NoStore"}
           content: {application/json: {schema: {$ref: "#/components/schemas/Token"}}}
         "409": {$ref: "#/components/responses/Conflict"}
@@ -1239,6 +1256,7 @@ paths:
             X-Konsul-Index: {description: Only for another token., schema: {$ref: "#/components/schemas/Index"}}
             X-Konsul-Node: {description: Only for another token., schema: {type: string}}
             X-Konsul-Leader: {$ref: "#/components/headers/LeaderId"}
+            X-Konsul-Cluster: {$ref: "#/components/headers/ClusterId"}
             Cache-Control: {$ref: "#/components/headers/NoStore"}
           content: {application/json: {schema: {$ref: "#/components/schemas/Decision"}}}
         "404": {$ref: "#/components/responses/NotFound"}
@@ -1689,6 +1707,11 @@ components:
       in: query
       description: Read this state of the history. The header `X-Konsul-Index` has its index.
       schema: {$ref: "#/components/schemas/Point"}
+    InCluster:
+      name: X-Konsul-Cluster
+      in: header
+      description: The same header of the response from which the index comes. Any other cluster responds with `reset`.
+      schema: {type: string}
     BlockingIndex:
       name: index
       in: query
@@ -1714,6 +1737,7 @@ components:
       required: true
       schema: {$ref: "#/components/schemas/Index"}
     RespondingNode: {description: The id of the node that responds., required: true, schema: {type: string}}
+    ClusterId: {description: The id of the cluster to which the index belongs., schema: {type: string}}
     LeaderId: {description: "The id of the leader, if one is known.", schema: {type: string}}
     Staleness: {description: The age of a stale read's state in milliseconds., schema: {type: integer, format: int64}}
     PermissionsDigest: {description: "With tokens, a text that changes with the caller's permissions.", schema: {type: string}}
@@ -1742,6 +1766,7 @@ components:
         X-Konsul-Index: {description: The index at which the request failed., schema: {$ref: "#/components/schemas/Index"}}
         X-Konsul-Node: {description: The id of the node that responds., schema: {type: string}}
         X-Konsul-Leader: {$ref: "#/components/headers/LeaderId"}
+        X-Konsul-Cluster: {$ref: "#/components/headers/ClusterId"}
         X-Konsul-Staleness-Ms: {$ref: "#/components/headers/Staleness"}
         Retry-After: {$ref: "#/components/headers/RetryAfter"}
       content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
@@ -2386,6 +2411,7 @@ components:
         name: {type: string}
         id: {type: string}
         expires_in: {$ref: "#/components/schemas/Duration"}
+        restore_index: {$ref: "#/components/schemas/Index"}
     CheckStatus: {type: string, enum: [passing, warning, critical], description: A warning counts as healthy.}
     CheckDefinition:
       type: object

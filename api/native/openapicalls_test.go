@@ -54,7 +54,7 @@ func newSamples(c *checkedClient, n *clustertest.Node, operation string) samples
 	index := c.do(200, "PUT /kv/text?acquire="+session, `{"value":"1"}`).Index()
 	s := samples{
 		"at": index, "from": index, "since": index, "Last-Event-ID": index, "rollback to": index,
-		"session": session, "acquire": session, "release": session, "node": n.ID(),
+		"session": session, "acquire": session, "release": session, "node": n.ID(), "X-Konsul-Cluster": n.Store.ClusterID(),
 		"wait": "1ms", "address": "127.0.0.1", "remove_after": "1h",
 		"http": "https://127.0.0.1:1/", "tcp": "127.0.0.1:1", "grpc": "127.0.0.1:1",
 		"consul_rules": `key "a" { policy = "read" }`, "secret_sha256": strings.Repeat("ab", 32),

@@ -57,8 +57,9 @@ func (h serviceHandlers) heartbeat(r *api.Request) error {
 	if err := noMore(r); err != nil {
 		return err
 	}
-	ttl, err := h.registry.Heartbeat(r.Context(), r.Caller(), name, id)
-	return respond(r, wire.Renewed{Message: "heartbeat received", Name: name, ID: id, ExpiresIn: wire.Duration(ttl)}, err)
+	renewed, err := h.registry.Heartbeat(r.Context(), r.Caller(), name, id)
+	renewed.Message = "heartbeat received"
+	return respond(r, renewed, err)
 }
 
 // instanceOf returns the service and the instance of a request. By default the instance has the

@@ -68,4 +68,6 @@ type Renewed struct {
 	Name      string   `json:"name,omitzero"`
 	ID        string   `json:"id"`
 	ExpiresIn Duration `json:"expires_in,omitzero"`
+	// RestoreIndex is, for an instance, the index of the cluster's last restore.
+	RestoreIndex uint64 `json:"restore_index,omitzero"`
 }

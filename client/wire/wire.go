@@ -7,6 +7,10 @@ import (
 	"time"
 )
 
+// ClusterHeader is the header with the id of a cluster. A response has it beside its index. A
+// request that has it fails with the code reset in any other cluster.
+const ClusterHeader = "X-Konsul-Cluster"
+
 // Duration is a duration in Go's format, such as "1m30s". It is not negative.
 type Duration time.Duration
 

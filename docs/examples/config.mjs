@@ -6,28 +6,31 @@ import {nextNode, refused, request} from './konsul.mjs';
 const get = (path, query, options) => request('GET', `${path}?${new URLSearchParams(query)}`, options);
 const valueOf = ({value, encoding}) => encoding === 'base64' ? Buffer.from(value, 'base64') : value;
 
-// load returns the present keys, their index, and the permissions with which they were read.
+// A watch can only continue a list from the same cluster, with the same permissions.
+const contextOf = ({headers}) => `${headers.get('X-Konsul-Cluster')} ${headers.get('X-Konsul-Permissions')}`;
+
+// load returns the present keys, their index, and the context in which they were read.
 async function load(prefix) {
   const config = new Map(), query = {prefix, values: true};
-  let permissions;
+  let context;
   for (;;) {
     const response = await get('/kv', query);
     query.at ??= response.headers.get('X-Konsul-Index'); // further pages show the same state
-    permissions ??= response.headers.get('X-Konsul-Permissions');
+    context ??= contextOf(response);
     const page = await response.json();
     for (const entry of page.entries) config.set(entry.key, valueOf(entry));
-    if (!page.next) return [config, query.at, permissions];
+    if (!page.next) return [config, query.at, context];
     query.after = page.next;
   }
 }
 
 // watch yields the fields of each server-sent event after the index, until the stream ends.
-async function* watch(prefix, from, permissions) {
+async function* watch(prefix, from, context) {
   const abort = new AbortController();
   const silence = setTimeout(() => abort.abort(new Error('the watch is silent')), 5000);
   try {
     const response = await get('/watch', {prefix, from}, {signal: abort.signal});
-    if (response.headers.get('X-Konsul-Permissions') !== permissions) yield {event: 'permissions'};
+    if (contextOf(response) !== context) throw refused(410, 'the cluster or the permissions have changed');
     let rest = '';
     for await (const text of response.body.pipeThrough(new TextDecoderStream())) {
       silence.refresh();
@@ -45,15 +48,15 @@ async function* watch(prefix, from, permissions) {
 
 // follow yields the keys below the prefix as a Map: first the present ones, then after each write.
 async function* follow(prefix) {
-  let config, permissions, index; // every write up to this index was yielded
+  let config, context, index; // every write up to this index was yielded
   for (;;) {
     try {
       if (index === undefined) {
-        [config, index, permissions] = await load(prefix);
+        [config, index, context] = await load(prefix);
         yield new Map(config);
       }
       const draft = new Map(config); // may have half a transaction, until its last event
-      for await (const {id, event, data: text} of watch(prefix, index, permissions)) {
+      for await (const {id, event, data: text} of watch(prefix, index, context)) {
         const data = JSON.parse(text ?? '{}');
         if (event === 'error') throw refused(['compacted', 'reset'].includes(data.code) ? 410 : 503, text);
         if (event === 'permissions') throw refused(410, 'the permissions have changed');

@@ -13,26 +13,31 @@ def value_of(entry):
     return base64.b64decode(entry["value"]) if entry.get("encoding") == "base64" else entry["value"]
 
 
+def context_of(response):
+    """A watch can only continue a list from the same cluster, with the same permissions."""
+    return response.headers["X-Konsul-Cluster"], response.headers["X-Konsul-Permissions"]
+
+
 def load(prefix):
-    """Returns the present keys, their index, and the permissions with which they were read."""
+    """Returns the present keys, their index, and the context in which they were read."""
     config, query = {}, {"prefix": prefix, "values": "true"}
     while True:
         with request("GET", "/kv?" + urlencode(query)) as response:
             if "at" not in query:  # further pages show the same state
                 query["at"] = response.headers["X-Konsul-Index"]
-                permissions = response.headers["X-Konsul-Permissions"]
+                context = context_of(response)
             page = json.load(response)
         config.update((entry["key"], value_of(entry)) for entry in page["entries"])
         if not page["next"]:
-            return config, query["at"], permissions
+            return config, query["at"], context
         query["after"] = page["next"]
 
 
-def watch(prefix, index, permissions):
+def watch(prefix, index, context):
     """Yields the fields of each server-sent event after the index, until the stream ends."""
     with request("GET", "/watch?" + urlencode({"prefix": prefix, "from": index})) as response:
-        if response.headers["X-Konsul-Permissions"] != permissions:
-            yield {"event": "permissions"}
+        if context_of(response) != context:
+            raise Refused(410, "the cluster or the permissions have changed")
         fields = {}
         for line in response:
             if line == b"\n":
@@ -49,10 +54,10 @@ def follow(prefix):
     while True:
         try:
             if index is None:
-                config, index, permissions = load(prefix)
+                config, index, context = load(prefix)
                 yield dict(config)
             draft = dict(config)  # may have half a transaction, until its last event
-            for fields in watch(prefix, index, permissions):
+            for fields in watch(prefix, index, context):
                 data = json.loads(fields.get("data", "{}"))
                 match fields.get("event"):
                     case "put":

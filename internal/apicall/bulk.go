@@ -29,7 +29,7 @@ var bulkParameters = map[string][]string{
 // batchable reports whether the request has the same meaning as an operation of POST /bulk, and is
 // small enough not to delay others.
 func (r *Request) batchable() bool {
-	if r.BulkOp == "" || len(r.Body) > wire.MaxBulkValue {
+	if r.BulkOp == "" || r.Cluster != "" || len(r.Body) > wire.MaxBulkValue {
 		return false
 	}
 	for name := range r.Query {

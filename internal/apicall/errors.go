@@ -142,6 +142,7 @@ type Error struct {
 	cause         error
 	write         bool
 	partly        bool // see MarkPartlyApplied
+	isResult      bool // see hasResult
 	foreign       bool // ErrNotKonsul
 	includesCause bool // Message includes the text of cause
 }
@@ -214,7 +215,7 @@ func DecodeError(status int, header http.Header, body []byte) *Error {
 	}
 	var b wire.Error
 	_ = json.Unmarshal(body, &b) // a detail of the wrong type must not hide the code
-	e := &Error{Status: status, RetryAfter: retryAfter(header), Op: -1}
+	e := &Error{Status: status, RetryAfter: retryAfter(header), isResult: hasResult(status, header), Op: -1}
 	if b.Code == "" {
 		e.Code = fmt.Sprintf("http_%d", status)
 		e.foreign = true

@@ -9,6 +9,8 @@ import (
 	"net/url"
 	"sync/atomic"
 	"time"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
 const (
@@ -23,7 +25,7 @@ const (
 // Forwarded is the request of another program, for Caller.Forward.
 type Forwarded struct {
 	Method string
-	// URL has the path and the query, which are sent unchanged.
+	// URL has the path and the query, which the first attempt sends unchanged.
 	URL    *url.URL
 	Header http.Header
 	// Body is the body. If Rest is not nil, the body continues there and has Length bytes in all
@@ -47,7 +49,7 @@ type Forwarded struct {
 func (c *Caller) Forward(ctx context.Context, f Forwarded) (*http.Response, error) {
 	brief := *c
 	brief.retryTimeout = min(c.retryTimeout, forwardRetries)
-	req := &Request{Read: f.Read, Harmless: f.Harmless, IdempotencyKey: f.Header.Get("Idempotency-Key")}
+	req := &Request{Read: f.Read, Harmless: f.Harmless, IdempotencyKey: f.Header.Get("Idempotency-Key"), Cluster: f.Header.Get(wire.ClusterHeader)}
 	var resp *http.Response
 	var last, unknown *Error // of the last attempt, and of the last one that may have been applied
 	err := brief.retry(ctx, req, func(address *endpoint) (failed *Error) {
@@ -72,7 +74,7 @@ func (c *Caller) Forward(ctx context.Context, f Forwarded) (*http.Response, erro
 		return nil, err
 	}
 	earlierMayHaveApplied := unknown != nil && unknown != last
-	if earlierMayHaveApplied && !hasResult(resp.StatusCode) {
+	if earlierMayHaveApplied && !hasResult(resp.StatusCode, resp.Header) {
 		resp.Body.Close() // the sender would take this refusal for "not applied"
 		return nil, unknown
 	}
@@ -122,7 +124,7 @@ func (c *Caller) forward(ctx context.Context, address *endpoint, req *Request, f
 
 // build returns the request of one attempt.
 func (f *Forwarded) build(ctx context.Context, address *endpoint, req *Request) *http.Request {
-	u := &url.URL{Scheme: address.Scheme, Host: address.target, Path: f.URL.Path, RawPath: f.URL.RawPath, RawQuery: f.URL.RawQuery}
+	u := &url.URL{Scheme: address.Scheme, Host: address.target, Path: f.URL.Path, RawPath: f.URL.RawPath, RawQuery: req.queryOfAttempt(f.URL.RawQuery)}
 	if u.RawPath != "" && u.RawPath != u.EscapedPath() { // net/http would encode it anew
 		u.Opaque = "//" + address.Host + u.RawPath
 	}

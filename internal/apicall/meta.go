@@ -5,12 +5,15 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // Meta has the information in the headers of a response. client.Meta has the same fields, and
 // documents them.
 type Meta struct {
 	Index           uint64
+	Cluster         string
 	Node, Leader    string
 	Staleness       time.Duration
 	EncryptedAtRest bool
@@ -24,9 +27,10 @@ func MetaOf(h http.Header) Meta {
 		return n
 	}
 	return Meta{
-		Index:  number("X-Konsul-Index"),
-		Node:   h.Get("X-Konsul-Node"),
-		Leader: h.Get("X-Konsul-Leader"),
+		Index:   number("X-Konsul-Index"),
+		Cluster: h.Get(wire.ClusterHeader),
+		Node:    h.Get("X-Konsul-Node"),
+		Leader:  h.Get("X-Konsul-Leader"),
 		// A node without any contact with a leader returns the largest number.
 		Staleness:       time.Duration(min(number("X-Konsul-Staleness-Ms"), math.MaxInt64/1_000_000)) * time.Millisecond,
 		EncryptedAtRest: h.Get("X-Konsul-Encrypted-At-Rest") == "true",

@@ -13,9 +13,11 @@ import (
 	"net/http/httptrace"
 	"net/url"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/apicall/jsonscan"
 )
 
@@ -29,6 +31,8 @@ type Request struct {
 	Body        []byte
 	// Document, if not nil, is sent as JSON instead of Body. Only Caller.Call encodes it.
 	Document any
+	// Cluster, if not empty, is the id of the only cluster that may serve the request.
+	Cluster string
 	// Read marks a request that changes nothing, so it may always be repeated.
 	Read bool
 	// IdempotencyKey makes a write safe to repeat; Keyable says that the server accepts a key for
@@ -57,6 +61,21 @@ type Request struct {
 
 	// spent is set when a body that cannot be sent again has begun.
 	spent atomic.Bool
+	// retried is set after the first attempt.
+	retried bool
+}
+
+// queryOfAttempt returns the encoded query for the next attempt.
+//
+// The retry of a blocking read may reach a cluster that was set up anew, where its index means
+// something else. The caller would see no error, and would keep the old data while the read waits.
+// So the retry does not block, unless the request names its cluster.
+func (r *Request) queryOfAttempt(query string) string {
+	if !r.retried || !r.Read || r.Cluster != "" {
+		return query
+	}
+	isIndex := func(parameter string) bool { return strings.HasPrefix(parameter, "index=") }
+	return strings.Join(slices.DeleteFunc(strings.Split(query, "&"), isIndex), "&")
 }
 
 // repeatable reports whether it may be repeated although it may have been applied.
@@ -221,7 +240,7 @@ func (c *Caller) roundTrip(httpReq *http.Request, address *endpoint, req *Reques
 	watch := &sentWatch{keyed: req.IdempotencyKey != ""}
 	httpReq = httpReq.WithContext(httptrace.WithClientTrace(ctx, watch.trace()))
 	resp, err := c.httpFor(address).Do(httpReq)
-	if err == nil && !req.Read && watch.repeated.Load() && !hasResult(resp.StatusCode) {
+	if err == nil && !req.Read && watch.repeated.Load() && !hasResult(resp.StatusCode, resp.Header) {
 		resp.Body.Close() // this refusal says nothing about the first connection
 		err = fmt.Errorf("the connection broke, and the repeated request got %s", resp.Status)
 	}
@@ -240,7 +259,7 @@ func (c *Caller) build(ctx context.Context, address *endpoint, req *Request) (*h
 	}
 	// Path and RawPath together make net/http send RawPath as it is: no cleaning, no
 	// re-encoding. The query must not be built by url.Parse, which would read the path anew.
-	u := &url.URL{Scheme: address.Scheme, Host: address.target, Path: path, RawPath: req.Path, RawQuery: req.Query.Encode()}
+	u := &url.URL{Scheme: address.Scheme, Host: address.target, Path: path, RawPath: req.Path, RawQuery: req.queryOfAttempt(req.Query.Encode())}
 	httpReq := (&http.Request{
 		Method: req.Method, URL: u, Host: address.Host, Header: http.Header{},
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
@@ -259,6 +278,9 @@ func (c *Caller) build(ctx context.Context, address *endpoint, req *Request) (*h
 	}
 	if req.IdempotencyKey != "" {
 		httpReq.Header.Set("Idempotency-Key", req.IdempotencyKey)
+	}
+	if req.Cluster != "" {
+		httpReq.Header.Set(wire.ClusterHeader, req.Cluster)
 	}
 	if c.token != "" {
 		httpReq.Header.Set("Authorization", "Bearer "+c.token)

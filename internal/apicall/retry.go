@@ -32,6 +32,7 @@ func (c *Caller) retry(ctx context.Context, req *Request, try func(*endpoint) *E
 		if failed == nil {
 			return nil
 		}
+		req.retried = true
 		c.nameProxy(failed, run.at)
 		run.unknown = run.unknown || errors.Is(failed, ErrOutcomeUnknown)
 		wait, again := run.next(ctx, failed)
@@ -134,22 +135,23 @@ func (a *attempts) withinBudget(ctx context.Context, wait time.Duration) bool {
 // result returns the error for the caller. If an earlier attempt may have been applied, the outcome
 // is unknown, unless the last attempt has a result of the write itself.
 func (a *attempts) result(failed *Error) error {
-	if a.unknown && !errors.Is(failed, ErrOutcomeUnknown) && !hasResult(failed.Status) {
+	if a.unknown && !errors.Is(failed, ErrOutcomeUnknown) && !failed.isResult {
 		return &Error{Code: CodeOutcomeUnknown, Message: "an earlier attempt had no response",
 			Address: failed.Address, cause: failed.withoutKind(), write: true, Op: -1}
 	}
 	return failed
 }
 
-// hasResult reports whether a response with this status is the result of a write, such as a failed
-// condition, which a repeated write shares with its earlier attempts. A node refuses with the other
-// statuses without looking at those attempts: the first one may have deleted the caller's token.
-func hasResult(status int) bool {
+// hasResult reports whether a response is the result of a write, such as a failed condition, which
+// a repeated write shares with its earlier attempts. A node refuses with the other statuses without
+// looking at those attempts: the first one may have deleted the caller's token. A proxy that has
+// lost its route also responds with 404, but only a node adds the index of the result.
+func hasResult(status int, header http.Header) bool {
 	switch status {
 	case http.StatusNotFound, http.StatusConflict, http.StatusGone:
-		return true
+		return header.Get("X-Konsul-Index") != ""
 	}
-	return status > 0 && status < http.StatusBadRequest
+	return status >= http.StatusOK && status < http.StatusMultipleChoices
 }
 
 // withoutKind returns an error with the text and the cause of e that matches no sentinel: an

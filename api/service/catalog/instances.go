@@ -7,13 +7,13 @@ import (
 	"iter"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/neogan74/konsul/api/internal/seq"
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
@@ -66,14 +66,17 @@ func setDistinctID(state *registry.State, s *record.Service) {
 	s.LocalId = uuid.NewString()
 }
 
-// Heartbeat restarts the TTL of an instance and returns it; 0 = the instance has none. It needs
-// write access to the service. Errors: registry.ErrServiceNotFound, registry.ErrServiceExpired.
-func (r *Registry) Heartbeat(ctx context.Context, c *request.Caller, name, id string) (time.Duration, error) {
+// Heartbeat restarts the TTL of an instance, if it has one. It needs write access to the service.
+// Errors: registry.ErrServiceNotFound, registry.ErrServiceExpired.
+func (r *Registry) Heartbeat(ctx context.Context, c *request.Caller, name, id string) (wire.Renewed, error) {
 	if err := request.Require(c, permission.OnService(name, acl.Write)); err != nil {
-		return 0, err
+		return wire.Renewed{}, err
 	}
 	res, err := request.Apply(ctx, c, command.Type_TYPE_HEARTBEAT, &command.Heartbeat{Name: name, Id: id})
-	return time.Duration(res.GetTtl()), withInstance(err, name, id)
+	if err != nil {
+		return wire.Renewed{}, withInstance(err, name, id)
+	}
+	return wire.Renewed{Name: name, ID: id, ExpiresIn: wire.Duration(res.Ttl), RestoreIndex: r.backend.LastRestore(ctx)}, nil
 }
 
 // withInstance adds the id to registry.ErrServiceNotFound, because the service may have other

@@ -46,6 +46,8 @@ func (c credential) identify(ctx context.Context, maxAge time.Duration) (*acl.Id
 
 func (a agentRole) nodeID() string { return a.agent.NodeID() }
 
+func (agentRole) clusterID() string { return "" }
+
 func (a agentRole) authorize(ctx context.Context, c *Caller, name []byte) error {
 	p := c.action.Permission
 	given := &credential{a.agent, c.origin.Secret()}

@@ -67,6 +67,10 @@ func (b *Backend) Config() *Config { return &b.cfg }
 // NodeID returns the id of this node.
 func (b *Backend) NodeID() string { return b.role.nodeID() }
 
+// ClusterID returns the id of the cluster to which this node's indexes belong. It is empty on a
+// node that is in no cluster yet, and on a host agent.
+func (b *Backend) ClusterID() string { return b.role.clusterID() }
+
 // Drain ends watches, blocking reads and jobs, and makes the node not ready.
 func (b *Backend) Drain() { b.drain() }
 

@@ -19,6 +19,7 @@ import (
 // Node has the methods of a node that the shared steps use. Each subject declares its own.
 type Node interface {
 	NodeID() string
+	ClusterID() string
 	Leader() (id, addr string, ok bool)
 	Term() uint64
 	LastContact() time.Duration

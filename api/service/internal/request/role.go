@@ -10,6 +10,7 @@ import (
 // has only its own registry, which is always current, and asks the servers about tokens.
 type role interface {
 	nodeID() string
+	clusterID() string
 	// authorize, leader and reached implement the exported methods with these names.
 	authorize(ctx context.Context, c *Caller, name []byte) error
 	leader() Leader
@@ -23,6 +24,8 @@ type role interface {
 type serverRole struct{ node Node }
 
 func (s serverRole) nodeID() string { return s.node.NodeID() }
+
+func (s serverRole) clusterID() string { return s.node.ClusterID() }
 
 func (serverRole) authorize(ctx context.Context, c *Caller, name []byte) error {
 	return c.authorizeOnServer(ctx, name)

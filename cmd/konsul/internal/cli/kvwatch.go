@@ -23,8 +23,9 @@ func kvWatch(f *kvFlags) *cobra.Command {
 			"command. With --json, the changes of one transaction are one line with the\n" +
 			"fields `index` and `events`.\n\n" +
 			"After a lost connection, the watch resumes without missing or repeating a\n" +
-			"change. It fails after a restore, or if no node in --http-addr still has the\n" +
-			"missed changes, so list all nodes there.",
+			"change. It fails after a restore, and in a cluster that was set up anew. It\n" +
+			"also fails if no node in --http-addr still has the missed changes, so list all\n" +
+			"nodes there.",
 		Example: "  konsul kv watch\n  konsul kv watch app/\n  konsul kv watch --key app/config\n" +
 			"  konsul kv watch app/ --from 1042 --json    # everything after index 1042\n" +
 			"  konsul kv watch app/ --from 10m            # begin 10 minutes ago",
@@ -91,6 +92,7 @@ func followKey(cmd *cobra.Command, c *client.Client, o client.WatchOptions, asJS
 		return err
 	}
 	o.From = meta.Index
+	o.Cluster = meta.Cluster
 	return watch(cmd, c, o, keyFormat, asJSON)
 }
 

@@ -57,7 +57,7 @@ func serviceRegister(shared *kvFlags) *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.service.ID, "id", "", "id of the instance (default: the name)")
+	flags.StringVar(&f.service.ID, "id", "", "id of the instance (default: the name; ADDRESS:PORT with --keep-alive)")
 	flags.StringVar(&f.service.Address, "address", "", "address or host name of the instance")
 	flags.IntVar(&f.service.Port, "port", 0, "port of the instance; 0 if it has none")
 	flags.DurationVar(&f.service.TTL, "ttl", 0, "how long it lives without a heartbeat (default: until it is deregistered; 30s with --keep-alive)")
@@ -162,7 +162,7 @@ func (f *registerFlags) keepRegistered(cmd *cobra.Command, c *client.Client) err
 	r, err := c.KeepAlive(interrupted, f.service, client.KeepAliveOptions{
 		OnTrouble: troubleReporter(cmd.ErrOrStderr(), "the heartbeat of "+name+" failed: ", "trying again"),
 		OnRegister: func(result client.RegisterResult) {
-			fmt.Fprintf(cmd.ErrOrStderr(), "konsul: %s was gone and is registered again (index %d)\n", name, result.ModifyIndex)
+			fmt.Fprintf(cmd.ErrOrStderr(), "konsul: %s was gone and is registered again (index %d)\n", instanceName(result.Name, result.ID), result.ModifyIndex)
 		},
 	})
 	if err != nil {
@@ -181,6 +181,6 @@ func (f *registerFlags) keepRegistered(cmd *cobra.Command, c *client.Client) err
 	if f.json {
 		return nil
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is deregistered\n", name)
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is deregistered\n", instanceName(r.Name, r.ID))
 	return err
 }
