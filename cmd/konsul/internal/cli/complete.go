@@ -2,6 +2,9 @@ package cli
 
 import (
 	"context"
+	"regexp"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -11,6 +14,28 @@ import (
 
 // completionTime bounds a request for completions. Tests raise it.
 var completionTime = time.Second
+
+// A shell inserts a completion without quotes, and evaluates the line at the next Tab. So a stored
+// name with backticks would run as a command, and one that begins with a dash would be a flag.
+var (
+	plainName = regexp.MustCompile(`^[\pL\pN_./][\pL\pM\pN_./:@+-]*$`)
+	notPlain  = regexp.MustCompile(`[^\pL\pM\pN_./:@+-]+`)
+)
+
+// plainCompletions drops the names that are not plain, and removes such characters from the
+// descriptions. Everything that a node returns for a completion must pass through it.
+func plainCompletions(all []cobra.Completion) (plain []cobra.Completion) {
+	for _, completion := range all {
+		name, description, _ := strings.Cut(completion, "\t")
+		if plainName.MatchString(name) {
+			plain = append(plain, cobra.CompletionWithDesc(name, notPlain.ReplaceAllString(description, " ")))
+		}
+	}
+	return plain
+}
+
+// hasTab reports whether a key would be mistaken for a name with a description.
+func hasTab(key string) bool { return strings.Contains(key, "\t") }
 
 // completeKeys completes keys up to the next "/", if a node is running.
 func completeKeys(f *kvFlags) cobra.CompletionFunc {
@@ -30,7 +55,7 @@ func completeKeys(f *kvFlags) cobra.CompletionFunc {
 		if err != nil {
 			return nil, none
 		}
-		return page.Keys, none | cobra.ShellCompDirectiveNoSpace
+		return plainCompletions(slices.DeleteFunc(page.Keys, hasTab)), none | cobra.ShellCompDirectiveNoSpace
 	}
 }
 
@@ -77,7 +102,7 @@ func completeFirst(f *kvFlags, ask func(context.Context, *client.Client) ([]stri
 		if err != nil {
 			return nil, none
 		}
-		return found, none
+		return plainCompletions(found), none
 	}
 }
 

@@ -34,7 +34,9 @@ func completionCommand() *cobra.Command {
 		Use:   "completion SHELL",
 		Short: "Print a completion script for bash, zsh, fish or powershell",
 		Long: "Print a script that completes commands, flags and (from a running node) keys.\n" +
-			"SHELL is bash, zsh, fish or powershell.",
+			"SHELL is bash, zsh, fish or powershell.\n\n" +
+			"A shell can run parts of a completed name as a command. So only names of\n" +
+			"letters, digits and the characters `_./:@+-` are completed.",
 		Example: "  source <(konsul completion bash)\n" +
 			"  konsul completion zsh > \"${fpath[1]}/_konsul\"\n" +
 			"  konsul completion fish > ~/.config/fish/completions/konsul.fish",
