@@ -7,8 +7,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // TestAProxyIsNamed checks that errors between the client and the node name the proxy.
@@ -42,6 +45,27 @@ func TestAProxyIsNamed(t *testing.T) {
 			if named := failed != nil && failed.Proxy == proxy.Host; named != strings.Contains(tc.says, "the proxy P") {
 				t.Errorf("proxy %q", failed.Proxy)
 			}
+		})
+	}
+}
+
+func TestAProxyHasNoResultOfAnEarlierAttempt(t *testing.T) {
+	for name, proxy := range map[string]respondFunc{
+		"a page":           says(404, "404 page not found"),
+		"JSON with a code": failure(404, "not_found"),
+		"a redirect":       says(302, ""),
+	} {
+		bubble.Run(t, name, func(t *testing.T) {
+			ctx := testkit.Context(t)
+			_, err := to(t, newDouble(t, script(hangUp, proxy))).Put(ctx, "a", nil, client.IdempotencyKey("1"))
+			require.ErrorIs(t, err, client.ErrOutcomeUnknown)
+
+			// On a connection that it has used before, net/http repeats the request by itself.
+			c := to(t, newDouble(t, script(says(200, "{}"), hangUp, proxy)))
+			_, err = c.Put(ctx, "a", nil)
+			require.NoError(t, err)
+			_, err = c.Put(ctx, "a", nil, client.IdempotencyKey("1"))
+			require.ErrorIs(t, err, client.ErrOutcomeUnknown)
 		})
 	}
 }

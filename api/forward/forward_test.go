@@ -294,3 +294,36 @@ func TestBulkWritesLeaveAServerThatRefusesThemAll(t *testing.T) {
 		assert.Equal(t, "1", string(agent.Get("/kv/n?raw=true").Want(200).Body))
 	})
 }
+
+// otherCluster is a node of a cluster that was set up anew.
+type otherCluster struct{ service.Node }
+
+func (otherCluster) ClusterID() string { return "other" }
+
+func TestABlockingReadDoesNotContinueInAnotherCluster(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		old := startServer(t, service.Config{}, apitest.NewLocal(t), nil)
+		anew := startServer(t, service.Config{}, otherCluster{apitest.NewLocal(t)}, nil)
+		written := agentOf(t, old).Put("/kv/a", "old").Want(200)
+		agentOf(t, anew).Put("/kv/a", "new").Want(200)
+		old.hangs.Store(true)
+
+		target := fmt.Sprint("/kv/a?raw&wait=5m&index=", written.Index())
+		agentOf(t, old, anew).Get(target, "X-Konsul-Cluster", written.Header.Get("X-Konsul-Cluster")).Want(410, "reset")
+		for _, surface := range []string{"", "/v1"} {
+			begin := time.Now()
+			assert.Equal(t, "new", string(agentOf(t, old, anew).Get(surface+target).Body))
+			assert.Less(t, time.Since(begin), time.Minute)
+		}
+	})
+}
+
+func TestTheRefusalOfAProxyLeavesAnOutcomeUnknown(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, first, second := startServers(t, service.Config{})
+		first.loses.Store(true)
+		proxy := &server{Server: bubble.NewServer(t, http.NotFoundHandler())}
+		agentOf(t, first, proxy).Put("/kv/a", "v", "Idempotency-Key", "1").Want(504, "outcome_unknown")
+		agentOf(t, first, second).Put("/kv/a?cas=0", "v", "Idempotency-Key", "2").Want(409)
+	})
+}
