@@ -19,7 +19,7 @@ import (
 )
 
 // terminal returns a pseudo terminal. What is written to keyboard is the input of tty.
-func terminal(t *testing.T) (keyboard io.Writer, tty *os.File) {
+func terminal(t *testing.T) (keyboard io.ReadWriter, tty *os.File) {
 	t.Helper()
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	require.NoError(t, err)
@@ -175,9 +175,11 @@ func TestADeletionAsksAndCanBeUndoneUntilTheHistoryIsDropped(t *testing.T) {
 	n.put("a/2", "new")
 	fmt.Fprintln(keyboard, "yes")
 	require.Equal(t, 1, <-ended)
-	require.Contains(t, screen.String(), "clients wrote meanwhile: a/2;")
-	require.Equal(t, "a/1  one\na/2  new\n", script(0, "kv list --values"))
-	require.Contains(t, script(0, undo), "0 keys restored, 1 reverted, 0 deleted, 1 unchanged\nundo: ")
+	require.Contains(t, screen.String(), "the change is not undone")
+	require.Equal(t, "a/2  new\n", script(0, "kv list --values"))
+	n.put("a/3", "later")
+	require.Contains(t, script(1, undo+" --partial"), "1 key restored, 0 reverted, 0 deleted, 0 unchanged\nundo: ")
+	require.Equal(t, "a/1  one\na/2  new\na/3  later\n", script(0, "kv list --values"))
 
 	require.Contains(t, script(2, "cluster compact --drop-history"), "--yes")
 	require.Contains(t, script(0, "cluster compact --drop-history --yes"), " after")
@@ -200,4 +202,56 @@ func TestApplyAsksAfterItHasShownTheDifference(t *testing.T) {
 	code, output = responding(t, "yes", apply...)
 	require.Zero(t, code, output)
 	require.Contains(t, output, "1 key created")
+}
+
+// onScreen runs a command whose output is a terminal, and returns what the terminal has received.
+func onScreen(t *testing.T, args ...string) string {
+	t.Helper()
+	screen, tty := terminal(t)
+	go func() {
+		defer tty.Close()
+		run(t.Context(), args, program{stdin: strings.NewReader(""), stdout: tty, stderr: tty}, func() {})
+	}()
+	shown, _ := io.ReadAll(screen) // it ends with EIO
+	return strings.ReplaceAll(string(shown), "\r\n", "\n")
+}
+
+func TestOnlyATerminalGetsControlCharactersEscaped(t *testing.T) {
+	t.Parallel()
+	n := start(t, nil, "--data-dir="+t.TempDir())
+	addr := "--http-addr=" + n.url
+	const binary = "ü\t\x1b]52;c;aWQ=\a\r\x9b\n\xe2\x82"
+	n.put("binary", binary)
+	require.Equal(t, "ü\t"+`\x1b]52;c;aWQ=\a\r\x9b`+"\n"+`\xe2\x82`, onScreen(t, "kv", "get", "binary", "--raw", addr))
+	_, piped, _ := command(t, nil, "kv", "get", "binary", addr)
+	require.Equal(t, binary, piped)
+
+	// JSON allows these characters. The value is long, so that a write ends within a character.
+	n.put("text", "\u009b\u202e"+strings.Repeat("€", 50_000))
+	for _, line := range []string{"kv get text --json", "export"} {
+		shown := onScreen(t, append(strings.Fields(line), addr)...)
+		require.True(t, strings.Contains(shown, `\u009b\u202e`), line)
+		require.Equal(t, 50_000, strings.Count(shown, "€"), line)
+	}
+}
+
+func TestApplyShowsStoredValuesOnlyOnATerminalOrOnRequest(t *testing.T) {
+	t.Parallel()
+	n := start(t, nil, "--data-dir="+t.TempDir())
+	n.put("app/updated", "password")
+	n.put("app/pruned", "password")
+	source := filepath.Join(t.TempDir(), "app.yaml")
+	require.NoError(t, os.WriteFile(source, []byte("updated: public\nunset:"), 0o600))
+	apply := func(flags string) []string {
+		return append([]string{"kv", "apply", "--prefix=app", "--prune", source, "--http-addr=" + n.url}, strings.Fields(flags)...)
+	}
+	require.Equal(t, 2, strings.Count(onScreen(t, apply("--dry-run")...), "-password"))
+	_, out, _ := command(t, nil, apply("--dry-run --show-stored")...)
+	require.Equal(t, 2, strings.Count(out, "-password"))
+	for _, flags := range []string{"--dry-run", "--dry-run --json", "--yes"} {
+		_, out, errs := command(t, nil, apply(flags)...)
+		require.NotContains(t, out+errs, "password")
+		require.Contains(t, out, "public")
+		require.Regexp(t, "omitted.*app/unset", out+errs)
+	}
 }

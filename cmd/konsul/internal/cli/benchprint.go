@@ -95,14 +95,14 @@ func newProgressLine(out io.Writer) *progressLine {
 	if !isTerminal(out) {
 		return &progressLine{}
 	}
-	return &progressLine{out: out}
+	return &progressLine{out: unescaped(out)}
 }
 
 func (p *progressLine) show(format string, values ...any) {
 	if p.out == nil {
 		return
 	}
-	text := fmt.Sprintf(format, values...)
+	text := escapeControls(fmt.Sprintf(format, values...))
 	fmt.Fprintf(p.out, "\r%-*s", p.width, text)
 	p.width = max(p.width, len(text))
 }

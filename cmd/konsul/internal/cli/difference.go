@@ -3,9 +3,7 @@ package cli
 import (
 	"bytes"
 	"fmt"
-	"strconv"
 	"strings"
-	"unicode"
 	"unicode/utf8"
 
 	"github.com/aymanbagabas/go-udiff"
@@ -31,7 +29,7 @@ func entryDiff(before, after *client.Entry) string {
 		fmt.Fprintf(&out, "  expires: %s -> %s\n", yesNo(a.ExpiresIn != 0), yesNo(b.ExpiresIn != 0))
 	}
 	for line := range strings.Lines(valueDiff(a.Value, b.Value)) {
-		out.WriteString("  " + escapeLine(line))
+		out.WriteString("  " + escapeControls(line))
 	}
 	return out.String()
 }
@@ -63,17 +61,4 @@ func endLine(s string) string {
 		return ""
 	}
 	return s + "\n"
-}
-
-// escapeLine replaces the characters that a terminal would interpret or hide with Go's escapes.
-func escapeLine(line string) string {
-	var out strings.Builder
-	for _, r := range line {
-		if unicode.IsPrint(r) || r == '\t' || r == '\n' {
-			out.WriteRune(r)
-		} else {
-			out.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
-		}
-	}
-	return out.String()
 }

@@ -20,6 +20,12 @@ func Execute(ctx context.Context, root *cobra.Command, args []string) int {
 	if status, is := guard.RunGuardian(args); is {
 		return status
 	}
+	stdout, flushStdout := escapeOnTerminal(root.OutOrStdout())
+	defer flushStdout()
+	stderr, flushStderr := escapeOnTerminal(root.ErrOrStderr())
+	defer flushStderr()
+	root.SetOut(stdout)
+	root.SetErr(stderr)
 	root.SetArgs(args)
 	err := root.ExecuteContext(ctx)
 	if err == nil {

@@ -15,8 +15,10 @@ import (
 // applyCommand is one run of `konsul kv apply`.
 type applyCommand struct {
 	*kvFlags
-	options       client.ApplyOptions
-	yes, keysOnly bool
+	options                                client.ApplyOptions
+	yes, keysOnly, showStored, numberLists bool
+	// omitted has the keys that the source names without a value.
+	omitted []string
 }
 
 func kvApply(f *kvFlags) *cobra.Command {
@@ -31,30 +33,39 @@ func kvApply(f *kvFlags) *cobra.Command {
 			"docs/guides/configuration-from-git.md.\n\n" +
 			"In a directory, the path of each file is a key. The file's bytes are the\n" +
 			"value, including a final newline. Names that start with a dot are ignored.\n" +
-			"Symbolic links must stay within the directory.\n\n" +
+			"Symbolic links must stay within the directory. A link on the path to SOURCE\n" +
+			"must stay within its git checkout or, without one, within its own directory.\n\n" +
 			"In a YAML or JSON file, nested maps become paths:\n\n" +
 			"  db: {host: a}     the key db/host with the value a\n" +
 			"  version: 1.10     the text as written: 1.10\n" +
-			"  ports: [80, 443]  one value in JSON: [80,443]\n" +
-			"  db: {}            no key\n" +
-			"  name: null        an error; write \"\" for an empty value\n\n" +
-			"YAML anchors and `!!binary` work. Custom tags and duplicate keys are errors. A\n" +
-			"source must have 1 to 10,000 keys, and at most 8 MiB as JSON. If it is\n" +
-			"invalid, nothing is written and the exit status is 2.\n\n" +
+			"  ports: [80, 443]  one value in JSON, with the types of YAML: [80,443]\n" +
+			"                    with --numbered-lists, the keys ports/0 and ports/1\n" +
+			"  name:             no key, as for null and {}; write \"\" for an empty value\n\n" +
+			"YAML anchors and `!!binary` work. Custom tags, duplicate keys and several\n" +
+			"documents in one file are errors. A source must have 1 to 10,000 keys, and at\n" +
+			"most 8 MiB as JSON. If it is invalid, nothing is written and the exit status\n" +
+			"is 2.\n\n" +
+			"A file from `konsul export` or `consul kv export` keeps the names of its keys,\n" +
+			"which must all be below PREFIX. It must not have flags, TTLs or services.\n\n" +
+			"The stored values may be secrets that SOURCE does not have, so the difference\n" +
+			"shows them only on a terminal or with --show-stored.\n\n" +
 			"Written keys keep their flags and lose their TTL. If a key is locked or\n" +
 			"another client changes it meanwhile, the command writes nothing and exits with\n" +
 			"1. With --partial, or if the differences need several transactions, it writes\n" +
 			"the other keys.",
 		Example: "  konsul kv apply --prefix app/ config/ --prune\n  konsul kv apply --prefix app/ app.yaml --dry-run --keys-only",
 		Args:    args(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
+		RunE: func(cmd *cobra.Command, args []string) error {
 			if o.Prefix == "" {
 				return usage(cmd, "--prefix with a value is required")
 			}
+			if a.keysOnly && a.showStored {
+				return usage(cmd, "--keys-only and --show-stored exclude each other")
+			}
 			o.Prefix = strings.TrimSuffix(o.Prefix, "/") + "/"
-			o.Items, err = kvsource.Read(args[0], o.Prefix, cmd.InOrStdin())
+			err := a.readSource(cmd, args[0])
 			if err != nil {
-				return &ExitError{Code: exitUsage, Err: &explained{text: "kv apply: " + escapeLine(err.Error()), cause: err}}
+				return err
 			}
 			return f.stream(cmd, "kv apply", func(c *client.Client) error { return a.execute(cmd, c) })
 		},
@@ -65,8 +76,26 @@ func kvApply(f *kvFlags) *cobra.Command {
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "change nothing, and exit with 4 if there are differences")
 	cmd.Flags().Var(pointFlag{&o.From}, "from", "compare with this state, and keep later writes (default: the newest)")
 	cmd.Flags().BoolVar(&a.keysOnly, "keys-only", false, "print no values")
+	cmd.Flags().BoolVar(&a.showStored, "show-stored", false, "print the stored values even if the output is not a terminal")
+	cmd.Flags().BoolVar(&a.numberLists, "numbered-lists", false, "give each element of a list its own key, as Traefik expects")
 	cmd.Flags().BoolVar(&a.yes, "yes", false, "skip the confirmation prompt")
 	return cmd
+}
+
+// readSource sets the items, and tells the user which names it has omitted.
+func (a *applyCommand) readSource(cmd *cobra.Command, path string) error {
+	keys, err := kvsource.Read(path, cmd.InOrStdin(), kvsource.Options{Prefix: a.options.Prefix, NumberLists: a.numberLists})
+	if err != nil {
+		return &ExitError{Code: exitUsage, Err: &explained{text: "kv apply: " + escapeControls(err.Error()), cause: err}}
+	}
+	a.options.Items = keys.Items
+	a.omitted = keys.Omitted
+	if !a.json {
+		for _, key := range a.omitted {
+			fmt.Fprintf(cmd.ErrOrStderr(), "omitted %s, which has no value\n", readable([]byte(key)))
+		}
+	}
+	return nil
 }
 
 func (a *applyCommand) execute(cmd *cobra.Command, c *client.Client) error {
@@ -103,14 +132,19 @@ func (a *applyCommand) execute(cmd *cobra.Command, c *client.Client) error {
 	return a.report(cmd, result)
 }
 
-// plan makes a dry run.
+// plan makes a dry run, and removes the values that the command must not print.
 func (a *applyCommand) plan(cmd *cobra.Command, c *client.Client) (client.ApplyResult, error) {
 	o := a.options
 	o.DryRun = true
 	plan, err := c.Changes().Apply(cmd.Context(), o)
-	if a.keysOnly {
-		for i, d := range plan.Differences {
-			plan.Differences[i] = client.Difference{Key: d.Key, Kind: d.Kind}
+	showsStored := a.showStored || isTerminal(cmd.OutOrStdout())
+	for i := range plan.Differences {
+		d := &plan.Differences[i]
+		if a.keysOnly || !showsStored {
+			d.Before = nil
+		}
+		if a.keysOnly {
+			d.After = nil
 		}
 	}
 	return plan, err
@@ -144,6 +178,7 @@ func (a *applyCommand) report(cmd *cobra.Command, r client.ApplyResult) error {
 		"created": r.Created, "updated": r.Updated, "deleted": r.Deleted, "unchanged": r.Unchanged,
 		"extra": r.Extra, "skipped": r.Skipped, "conflicts": r.Conflicts, "withheld": r.Withheld,
 		"extra_keys": keyObjects(r.ExtraKeys), "skipped_keys": keyObjects(r.SkippedKeys), "conflict_keys": keyObjects(r.ConflictKeys),
+		"omitted_keys": keyObjects(a.omitted),
 	}
 	addUndo(cmd, doc, a.options.Prefix, r.FirstIndex, r.LastIndex)
 	kept := r.Skipped + r.Conflicts + r.Withheld

@@ -41,7 +41,7 @@ func TestApplyDiffAndUndo(t *testing.T) {
 	require.NotContains(t, kv(4, source, apply+"--dry-run --keys-only"), "secret")
 	require.NotContains(t, kv(4, source, apply+"--dry-run --keys-only --json"), "secret")
 	kv(2, "", apply+"--prune")
-	applied := kv(0, source, apply+"--prune")
+	applied := kv(0, source, apply+"--prune --show-stored")
 	require.Contains(t, applied, shown+"deleted app/gone\n  -1\n1 key created, 2 updated, 1 deleted")
 	kv(0, source, apply+"--prune --dry-run")
 	require.NotContains(t, kv(0, source, apply), "undo")

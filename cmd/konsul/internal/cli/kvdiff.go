@@ -80,7 +80,11 @@ func printDifferences(w io.Writer, all []client.Difference) error {
 		if d.Author != "" {
 			title += "  by " + readable([]byte(d.Author))
 		}
-		if _, err := io.WriteString(w, title+"\n"+entryDiff(d.Before, d.After)); err != nil {
+		details := entryDiff(d.Before, d.After)
+		if d.Kind == wire.KeyUpdated && d.Before == nil && d.After != nil {
+			details = "  (the stored value is hidden)\n" + entryDiff(nil, &client.Entry{Value: d.After.Value})
+		}
+		if _, err := io.WriteString(w, title+"\n"+details); err != nil {
 			return err
 		}
 	}

@@ -122,7 +122,8 @@ func (f *lockFlags) lock(cmd *cobra.Command, key string, argv []string) error {
 		return explainLock(what, err)
 	}
 	r := &lockRun{flags: f, lock: lock, signals: signals, stop: cmd.Context().Done(), stderr: cmd.ErrOrStderr(), what: what}
-	status, err := r.run(&exec.Cmd{Path: path, Args: argv, Stdin: cmd.InOrStdin(), Stdout: cmd.OutOrStdout(), Stderr: cmd.ErrOrStderr(),
+	status, err := r.run(&exec.Cmd{Path: path, Args: argv, Stdin: cmd.InOrStdin(),
+		Stdout: unescaped(cmd.OutOrStdout()), Stderr: unescaped(cmd.ErrOrStderr()),
 		Env: append(os.Environ(), envLockKey+"="+key, envLockIndex+"="+number(lock.Index), envLockSession+"="+lock.Session)})
 	lost := r.unlock(cmd.Context())
 	switch {

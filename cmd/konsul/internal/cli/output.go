@@ -3,26 +3,12 @@ package cli
 import (
 	"encoding/json"
 	"io"
-	"os"
 	"strconv"
 	"strings"
 	"text/tabwriter"
 	"unicode"
 	"unicode/utf8"
-
-	"github.com/mattn/go-isatty"
 )
-
-// IsTerminal reports whether file is a terminal.
-func IsTerminal(file *os.File) bool {
-	return isatty.IsTerminal(file.Fd()) || isatty.IsCygwinTerminal(file.Fd())
-}
-
-// isTerminal reports whether w is a terminal.
-func isTerminal(w io.Writer) bool {
-	file, ok := w.(*os.File)
-	return ok && IsTerminal(file)
-}
 
 // printJSON writes one document on one line.
 func printJSON(w io.Writer, v any) error {

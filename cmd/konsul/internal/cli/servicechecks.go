@@ -60,7 +60,7 @@ func printChecks(out io.Writer, checks []client.Check) error {
 		}
 		line := fmt.Sprintf("%s: check %s is %s: %s",
 			owner, check.ID, check.Status, outputOf(check))
-		text = fmt.Appendln(text, escapeLine(line))
+		text = fmt.Appendln(text, escapeControls(line))
 	}
 	_, err := out.Write(text)
 	return err

@@ -3,78 +3,101 @@ package kvsource
 import (
 	"cmp"
 	"encoding/base64"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 
-	"github.com/go-json-experiment/json/jsontext"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/yamldoc"
 )
 
-func (s *source) readDocument(name, prefix string, r io.Reader) error {
-	text, err := io.ReadAll(io.LimitReader(r, wire.MaxApplyBytes+1))
+// storeWhole is the advice for a file that has no form as keys.
+const storeWhole = "to store the whole file as one value, run `konsul kv put KEY @FILE`, or apply the directory that contains it"
+
+var errNoMap = errors.New("expected a map of names and values")
+
+func (r *reader) readDocument(in io.Reader) error {
+	text, err := io.ReadAll(io.LimitReader(in, wire.MaxApplyBytes+1))
 	if err != nil {
-		return fmt.Errorf("reading %s: %w", name, err)
+		return err
 	}
 	if len(text) > wire.MaxApplyBytes {
-		return fmt.Errorf("%s has more than %d bytes", name, wire.MaxApplyBytes)
+		return fmt.Errorf("it has more than %d bytes", wire.MaxApplyBytes)
 	}
-	root, err := parse(name, text)
-	if err == nil && root != nil {
-		err = s.addMap(root, prefix, 0)
-	}
-	if err != nil {
-		return fmt.Errorf("%s: %w", name, err)
+	root, err := parse(r.name, text)
+	switch {
+	case errors.Is(err, yamldoc.ErrSecondDocument):
+		return fmt.Errorf("%w; %s", err, storeWhole)
+	case err != nil, root == nil:
+		return err
+	case isExport(root, r.Prefix):
+		r.addExport(root)
+	case isConsulExport(root):
+		r.addConsulExport(root)
+	case root.Kind == yaml.MappingNode:
+		r.addMembers(r.members(root, 0), r.Prefix, 0)
+	default:
+		return fmt.Errorf("line %d: %w; %s", root.Line, errNoMap, storeWhole)
 	}
 	return nil
 }
 
-func errorAt(n *yaml.Node, format string, args ...any) error {
-	return fmt.Errorf("line %d: %w", n.Line, fmt.Errorf(format, args...))
+// reportAt is report for a node of the document.
+func (r *reader) reportAt(n *yaml.Node, err error) {
+	if err != nil {
+		r.report(fmt.Sprintf("%s: line %d", r.name, n.Line), err)
+	}
 }
 
-// enter counts a node, and returns it or the target of its alias.
-func (s *source) enter(n *yaml.Node, depth int) (*yaml.Node, error) {
-	if err := s.step(depth); err != nil {
-		return nil, errorAt(n, "%w", err)
+// enter counts a node, and returns it or the target of its alias. It returns nil after it has
+// reported a problem.
+func (r *reader) enter(n *yaml.Node, depth int) *yaml.Node {
+	err := r.step(depth)
+	if err != nil {
+		r.reportAt(n, err)
+		return nil
 	}
 	n = cmp.Or(n.Alias, n)
 	// A tag such as !include or !vault is for another program, which has not run.
 	if tag := n.ShortTag(); !strings.HasPrefix(tag, "!!") {
-		return nil, errorAt(n, "the tag %q is not supported", tag)
+		r.reportAt(n, fmt.Errorf("the tag %.100q is not supported; remove it, or put the value in quotes", tag))
+		return nil
 	}
-	return n, nil
+	return n
 }
 
-// member is an element of a map. Its nodes are no aliases.
+// member is an element of a map or a list. Its nodes are no aliases.
 type member struct{ name, value *yaml.Node }
 
-// members returns the elements of a map, followed by those that it gets from a merge key.
-func (s *source) members(n *yaml.Node, depth int) (all []member, err error) {
-	n, err = s.enter(n, depth)
-	if err != nil {
-		return nil, err
+// members returns the valid elements of a map, followed by those that it gets from a merge key.
+func (r *reader) members(n *yaml.Node, depth int) (all []member) {
+	n = r.enter(n, depth)
+	if n == nil {
+		return nil
 	}
 	if n.Kind != yaml.MappingNode {
-		return nil, errorAt(n, "expected a map of names and values")
+		r.reportAt(n, errNoMap)
+		return nil
 	}
 	seen := map[string]bool{}
 	var merged []*yaml.Node
 	for pair := range slices.Chunk(n.Content, 2) {
-		name, errName := s.enter(pair[0], depth)
-		value, errValue := s.enter(pair[1], depth)
-		switch err := cmp.Or(errName, errValue); {
-		case err != nil:
-			return nil, err
+		name := r.enter(pair[0], depth)
+		value := r.enter(pair[1], depth)
+		switch {
+		case name == nil || value == nil:
+			continue
 		case name.Kind != yaml.ScalarNode || len(name.Value) > client.MaxKeyLen:
-			return nil, errorAt(name, "a name must be text of at most %d bytes", client.MaxKeyLen)
+			r.reportAt(name, fmt.Errorf("a name must be text of at most %d bytes", client.MaxKeyLen))
+			continue
 		case seen[name.Value]:
-			return nil, errorAt(name, "the name %q is defined twice", name.Value)
+			r.reportAt(name, fmt.Errorf("the name %.200q is defined twice", name.Value))
 		case name.ShortTag() != "!!merge":
 			all = append(all, member{name, value})
 		case value.Kind == yaml.SequenceNode:
@@ -84,121 +107,69 @@ func (s *source) members(n *yaml.Node, depth int) (all []member, err error) {
 		}
 		seen[name.Value] = true
 	}
-	return s.merge(all, seen, merged, depth+1)
+	return r.merge(all, seen, merged, depth+1)
 }
 
 // merge appends the members of other maps. As in YAML, the first definition of a name wins.
-func (s *source) merge(all []member, seen map[string]bool, others []*yaml.Node, depth int) ([]member, error) {
+func (r *reader) merge(all []member, seen map[string]bool, others []*yaml.Node, depth int) []member {
 	for _, other := range others {
-		more, err := s.members(other, depth)
-		if err != nil {
-			return nil, err
-		}
-		for _, m := range more {
+		for _, m := range r.members(other, depth) {
 			if !seen[m.name.Value] {
 				seen[m.name.Value] = true
 				all = append(all, m)
 			}
 		}
 	}
-	return all, nil
+	return all
 }
 
-func (s *source) addMap(n *yaml.Node, prefix string, depth int) error {
-	all, err := s.members(n, depth)
+// elements returns the valid elements of a list, with their positions as names.
+func (r *reader) elements(list *yaml.Node, depth int) (all []member) {
+	for i, element := range list.Content {
+		value := r.enter(element, depth)
+		if value != nil {
+			all = append(all, member{&yaml.Node{Value: strconv.Itoa(i), Line: element.Line}, value})
+		}
+	}
+	return all
+}
+
+func (r *reader) addMembers(all []member, prefix string, depth int) {
+	for _, m := range all {
+		r.reportAt(m.name, r.addValue(prefix+m.name.Value, m.value, depth+1))
+	}
+}
+
+// addValue adds a key, or the keys below it if n is a map or a numbered list.
+func (r *reader) addValue(key string, n *yaml.Node, depth int) error {
+	isList := n.Kind == yaml.SequenceNode
+	isMap := n.Kind == yaml.MappingNode
+	switch err := r.step(depth); {
+	case err != nil:
+		return err
+	case len(key) > client.MaxKeyLen: // also for a map, because each of its members copies the key
+		return errLongKey
+	case isList && !r.NumberLists:
+		return r.add(key, r.appendJSON(nil, n, depth))
+	case n.ShortTag() == "!!null", (isList || isMap) && len(n.Content) == 0:
+		r.omit(key)
+	case isList:
+		r.addMembers(r.elements(n, depth), key+"/", depth)
+	case isMap:
+		r.addMembers(r.members(n, depth), key+"/", depth)
+	case n.ShortTag() == "!!binary":
+		return r.addBase64(key, n.Value)
+	default:
+		return r.add(key, []byte(n.Value))
+	}
+	return nil
+}
+
+func (r *reader) addBase64(key, text string) error {
+	value, err := base64.StdEncoding.DecodeString(strings.ReplaceAll(text, " ", ""))
 	if err != nil {
+		r.size += len(text) // or aliases could repeat this work without a bound
 		return err
 	}
-	for _, m := range all {
-		if err := s.addMember(m, prefix+m.name.Value, depth+1); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (s *source) addMember(m member, key string, depth int) (err error) {
-	var value []byte
-	switch n := m.value; {
-	case len(key) > client.MaxKeyLen: // also for a map, because each of its members copies the key
-		return errorAt(m.name, "%w", errLongKey)
-	case n.Kind == yaml.MappingNode:
-		return s.addMap(n, key+"/", depth)
-	case n.Kind == yaml.SequenceNode:
-		value, err = s.appendJSON(nil, n, depth)
-		if err != nil {
-			return err
-		}
-	case n.ShortTag() == "!!null":
-		// This is also what an unset variable of a template or a wrong indentation leaves.
-		return errorAt(m.name, `%q has no value; write "" for an empty value, or omit the name`, key)
-	case n.ShortTag() == "!!binary":
-		value, err = base64.StdEncoding.DecodeString(strings.ReplaceAll(n.Value, " ", ""))
-		if err != nil {
-			return errorAt(n, "%w", err)
-		}
-	default:
-		value = []byte(n.Value)
-	}
-	if err := s.add(key, value); err != nil {
-		return errorAt(m.name, "%w", err)
-	}
-	return nil
-}
-
-// appendJSON appends a node as compact JSON. A scalar whose text is not JSON becomes a string, so
-// that 010 is not changed to 8.
-func (s *source) appendJSON(dst []byte, n *yaml.Node, depth int) ([]byte, error) {
-	n, err := s.enter(n, depth)
-	switch {
-	case err != nil:
-		return nil, err
-	case len(dst) > client.MaxValueLen:
-		return nil, errorAt(n, "%w", errLongValue)
-	case n.Kind == yaml.MappingNode:
-		return s.appendObject(dst, n, depth)
-	case n.Kind == yaml.SequenceNode:
-		return s.appendArray(dst, n, depth)
-	case n.ShortTag() == "!!null":
-		return append(dst, "null"...), nil
-	case n.Style == 0 && json.Valid([]byte(n.Value)):
-		return append(dst, n.Value...), nil
-	}
-	return jsontext.AppendQuote(dst, n.Value)
-}
-
-func (s *source) appendArray(dst []byte, n *yaml.Node, depth int) (_ []byte, err error) {
-	dst = append(dst, '[')
-	for i, element := range n.Content {
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		dst, err = s.appendJSON(dst, element, depth+1)
-		if err != nil {
-			return nil, err
-		}
-	}
-	return append(dst, ']'), nil
-}
-
-func (s *source) appendObject(dst []byte, n *yaml.Node, depth int) ([]byte, error) {
-	all, err := s.members(n, depth)
-	if err != nil {
-		return nil, err
-	}
-	dst = append(dst, '{')
-	for i, m := range all {
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		dst, err = jsontext.AppendQuote(dst, m.name.Value)
-		if err != nil {
-			return nil, err
-		}
-		dst, err = s.appendJSON(append(dst, ':'), m.value, depth+1)
-		if err != nil {
-			return nil, err
-		}
-	}
-	return append(dst, '}'), nil
+	return r.add(key, value)
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/neogan74/konsul/internal/yamldoc"
 )
 
 // parse returns the root of a document; nil if it is empty.
@@ -20,22 +22,7 @@ func parse(name string, text []byte) (*yaml.Node, error) {
 	if strings.EqualFold(filepath.Ext(name), ".json") || json.Valid(text) {
 		return parseJSON(text)
 	}
-	decoder := yaml.NewDecoder(bytes.NewReader(text))
-	var root *yaml.Node
-	for {
-		var doc yaml.Node
-		switch err := decoder.Decode(&doc); {
-		case errors.Is(err, io.EOF):
-			return root, nil
-		case err != nil:
-			return nil, errors.New(strings.TrimPrefix(err.Error(), "yaml: "))
-		case doc.Content[0].ShortTag() == "!!null": // templates often leave empty documents
-		case root != nil:
-			return nil, errorAt(&doc, "a second document begins; apply each document to its own prefix")
-		default:
-			root = doc.Content[0]
-		}
-	}
+	return yamldoc.Parse(text)
 }
 
 // parseJSON returns the nodes of the equivalent YAML.

@@ -1,14 +1,17 @@
-// Package kvsource reads the keys for `konsul kv apply` from a directory, or from a YAML or JSON
-// document. docs/reference/cli.md has the rules.
+// Package kvsource reads the keys for `konsul kv apply` from a directory, from a YAML or JSON
+// document, or from an export. docs/reference/cli.md has the rules.
 //
 // A source may come from a pull request, and the command prints its values. So reading is bounded
-// in time and memory, and stays inside the source.
+// in time and memory, and does not follow symbolic links to other files of the machine.
 package kvsource
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
+	"strings"
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
@@ -19,36 +22,67 @@ const (
 	maxDepth = 64
 	// maxSteps bounds the visited files or nodes. Aliases and links can multiply them.
 	maxSteps = 500_000
+	// maxProblems is the number of errors after which reading stops.
+	maxProblems = 100
 )
 
-// Read returns the keys of a source, each with the prefix, and their values. The path "-" is a
-// document on stdin. A source without keys is an error. Errors name the file and the line.
-func Read(path, prefix string, stdin io.Reader) (map[string][]byte, error) {
-	s := source{items: map[string][]byte{}}
+// Options say how a source becomes keys.
+type Options struct {
+	// Prefix begins every key, and ends with a slash.
+	Prefix string
+	// NumberLists gives each element of a list its own key, such as ports/0. By default a list is
+	// one value in JSON.
+	NumberLists bool
+}
+
+// Keys are the contents of a source.
+type Keys struct {
+	Items map[string][]byte
+	// Omitted has the keys that a document names without a value. An unset variable of a template
+	// also leaves such a name, so the user should see them.
+	Omitted []string
+}
+
+// Read returns the keys of a source. The path "-" is a document on stdin. A source without keys is
+// an error. The error has one line for each problem, with the file and the line number.
+func Read(path string, stdin io.Reader, o Options) (Keys, error) {
+	r := reader{Options: o, Keys: Keys{Items: map[string][]byte{}}, name: path}
 	var err error
 	if path == "-" {
-		path = "standard input"
-		err = s.readDocument(path, prefix, stdin)
+		r.name = "standard input"
+		err = r.readDocument(stdin)
 	} else {
-		err = s.readPath(path, prefix)
+		err = r.readPath(path)
 	}
-	if err != nil {
-		return nil, err
+	switch {
+	case err != nil:
+		return Keys{}, fmt.Errorf("%s: %w", r.name, err)
+	case len(r.problems) > 0:
+		return Keys{}, errors.New(strings.Join(r.problems, "\n"))
+	case len(r.Items) == 0:
+		return Keys{}, fmt.Errorf("%s has no keys with a value; to remove all keys of a prefix, use `konsul kv delete --prefix`", r.name)
 	}
-	if len(s.items) == 0 {
-		return nil, fmt.Errorf("%s has no keys; to remove all keys of a prefix, use `konsul kv delete --prefix`", path)
-	}
-	return s.items, nil
+	return r.Keys, nil
 }
 
-// source collects the keys.
-type source struct {
-	items       map[string][]byte
+// reader collects the keys of a source. It continues after a problem, so that the user can correct
+// all of them at once.
+type reader struct {
+	Options
+	Keys
+	name        string // of the source
 	size, steps int
+	problems    []string
+	// stopped is set when the source exceeds a bound. The rest of it is then not read.
+	stopped bool
 }
 
-func (s *source) readPath(path, prefix string) error {
-	file, err := os.Open(path)
+func (r *reader) readPath(path string) error {
+	target, err := resolveSource(path)
+	if err != nil {
+		return err
+	}
+	file, err := os.Open(target)
 	if err != nil {
 		return err
 	}
@@ -58,40 +92,71 @@ func (s *source) readPath(path, prefix string) error {
 		return err
 	}
 	if info.IsDir() {
-		return s.readDirectory(path, prefix)
+		return directory{r, target}.walk(target, r.Prefix, 0)
 	}
-	return s.readDocument(path, prefix, file)
+	return r.readDocument(file)
 }
 
 var (
 	errLongKey   = fmt.Errorf("the key has more than %d bytes", client.MaxKeyLen)
 	errLongValue = fmt.Errorf("the value has more than %d bytes", client.MaxValueLen)
+	// errTooLarge is a problem that stops the reader.
+	errTooLarge = errors.New("the source is too large")
 )
 
-func (s *source) add(key string, value []byte) error {
-	s.size += len(key) + len(value)
-	switch _, exists := s.items[key]; {
+// report records a problem, unless err is nil. It records it once, however many aliases lead there.
+func (r *reader) report(place string, err error) {
+	if err == nil || r.stopped {
+		return
+	}
+	problem := place + ": " + err.Error()
+	if !slices.Contains(r.problems, problem) {
+		r.problems = append(r.problems, problem)
+	}
+	r.stopped = errors.Is(err, errTooLarge)
+	if len(r.problems) == maxProblems {
+		r.problems = append(r.problems, "the rest of the source is not checked; correct these errors first")
+		r.stopped = true
+	}
+}
+
+func (r *reader) add(key string, value []byte) error {
+	_, exists := r.Items[key]
+	r.size += len(key) + len(value)
+	switch {
 	case exists:
 		return fmt.Errorf("the key %q is defined twice", key)
 	case len(key) > client.MaxKeyLen:
 		return errLongKey
 	case len(value) > client.MaxValueLen:
 		return errLongValue
-	case len(s.items) == wire.MaxApplyKeys, s.size > wire.MaxApplyBytes:
-		return fmt.Errorf("the source has more than %d keys or %d bytes; apply its parts to separate prefixes", wire.MaxApplyKeys, wire.MaxApplyBytes)
 	}
-	s.items[key] = value
+	r.Items[key] = value
+	return r.checkSize()
+}
+
+func (r *reader) omit(key string) {
+	r.size += len(key)
+	r.Omitted = append(r.Omitted, key)
+}
+
+func (r *reader) checkSize() error {
+	if len(r.Items) > wire.MaxApplyKeys || r.size > wire.MaxApplyBytes {
+		return fmt.Errorf("%w: it has more than %d keys or %d bytes; apply its parts to separate prefixes", errTooLarge, wire.MaxApplyKeys, wire.MaxApplyBytes)
+	}
 	return nil
 }
 
-// step counts a visited file or node.
-func (s *source) step(depth int) error {
-	s.steps++
+// step counts a visited file or node, and returns an error if the reader must not read it.
+func (r *reader) step(depth int) error {
+	r.steps++
 	switch {
+	case r.stopped:
+		return errTooLarge
 	case depth > maxDepth:
-		return fmt.Errorf("the source has a cycle, or more than %d levels", maxDepth)
-	case s.steps > maxSteps:
-		return fmt.Errorf("the source expands to more than %d elements", maxSteps)
+		return fmt.Errorf("%w: it has a cycle, or more than %d levels", errTooLarge, maxDepth)
+	case r.steps > maxSteps:
+		return fmt.Errorf("%w: it expands to more than %d elements", errTooLarge, maxSteps)
 	}
-	return nil
+	return r.checkSize()
 }

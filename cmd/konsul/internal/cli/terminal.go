@@ -1,0 +1,94 @@
+package cli
+
+import (
+	"io"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/mattn/go-isatty"
+)
+
+// IsTerminal reports whether file is a terminal.
+func IsTerminal(file *os.File) bool {
+	return isatty.IsTerminal(file.Fd()) || isatty.IsCygwinTerminal(file.Fd())
+}
+
+// isTerminal reports whether w is a terminal.
+func isTerminal(w io.Writer) bool {
+	file, ok := unescaped(w).(*os.File)
+	return ok && IsTerminal(file)
+}
+
+// escapingWriter is the output of every command on a terminal. Anyone who may write a key can store
+// control sequences that hide lines of the output or replace the operator's clipboard. The writer
+// shows them as text. It is safe for concurrent use.
+type escapingWriter struct {
+	terminal io.Writer
+
+	mu sync.Mutex
+	// partial has the first bytes of a character that the next write may complete.
+	partial []byte
+}
+
+// escapeOnTerminal returns an escapingWriter for a terminal, and w itself for a pipe or a file.
+// Call flush after the last write.
+func escapeOnTerminal(w io.Writer) (_ io.Writer, flush func()) {
+	if !isTerminal(w) {
+		return w, func() {}
+	}
+	e := &escapingWriter{terminal: w}
+	return e, e.flush
+}
+
+// unescaped returns the terminal behind w, for a progress line or a child process.
+func unescaped(w io.Writer) io.Writer {
+	if e, ok := w.(*escapingWriter); ok {
+		return e.terminal
+	}
+	return w
+}
+
+// Write implements io.Writer.
+func (e *escapingWriter) Write(p []byte) (int, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	text := string(e.partial) + string(p)
+	end := max(len(text)-utf8.UTFMax, 0)
+	for utf8.FullRuneInString(text[end:]) {
+		end++
+	}
+	e.partial = []byte(text[end:])
+	_, err := io.WriteString(e.terminal, escapeControls(text[:end]))
+	if err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+func (e *escapingWriter) flush() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if len(e.partial) > 0 {
+		_, _ = io.WriteString(e.terminal, escapeControls(string(e.partial))) // the command has ended
+	}
+}
+
+// escapeControls replaces invalid UTF-8, and the characters that a terminal would interpret or
+// hide, with Go's escapes. It keeps tabs and newlines.
+func escapeControls(text string) string {
+	var out strings.Builder
+	for char := range strings.SplitSeq(text, "") {
+		r, _ := utf8.DecodeRuneInString(char)
+		printable := utf8.ValidString(char) && unicode.IsPrint(r)
+		if printable || r == '\t' || r == '\n' {
+			out.WriteString(char)
+		} else {
+			out.WriteString(strings.Trim(strconv.Quote(char), `"`))
+		}
+	}
+	return out.String()
+}
