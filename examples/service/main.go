@@ -33,7 +33,7 @@ func main() {
 	// KeepAlive sends heartbeats. If the process dies, the instance expires after its TTL.
 	addr := listener.Addr().(*net.TCPAddr)
 	registration, err := c.KeepAlive(ctx, client.Service{
-		Name: "hello", ID: addr.String(), Address: addr.IP.String(), Port: addr.Port, TTL: 10 * time.Second,
+		Name: "hello", Address: addr.IP.String(), Port: addr.Port, TTL: 10 * time.Second,
 	}, client.KeepAliveOptions{})
 	if err != nil {
 		log.Fatal(err)
