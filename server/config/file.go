@@ -7,9 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/knadh/koanf/parsers/yaml"
-
 	"github.com/neogan74/konsul/internal/spelling"
+	"github.com/neogan74/konsul/internal/yamldoc"
 )
 
 // fileLayer reads a YAML file. Unknown keys are problems: otherwise the node would silently ignore
@@ -25,7 +24,7 @@ func fileLayer(path string, problems *problems) layer {
 		problems.add(source, "--config", "%v", err)
 		return l
 	}
-	tree, err := yaml.Parser().Unmarshal(text)
+	tree, err := yamldoc.ParseMap(text)
 	if err != nil {
 		problems.add(source, "--config", "not valid YAML: %v", err)
 		return l

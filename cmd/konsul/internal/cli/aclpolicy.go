@@ -1,22 +1,21 @@
 package cli
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
+	"github.com/go-json-experiment/json"
 	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cmd/konsul/internal/consulcopy"
 	"github.com/neogan74/konsul/internal/security/consulrules"
+	"github.com/neogan74/konsul/internal/yamldoc"
 )
 
 func policyCommand(f *kvFlags) *cobra.Command {
@@ -93,15 +92,11 @@ func translateRules(cmd *cobra.Command, path, text string) (client.Rules, error)
 // field is an error.
 func readRules(cmd *cobra.Command, path string) (client.Rules, error) {
 	var rules client.Rules
-	in := cmd.InOrStdin()
-	if path != "-" {
-		file, err := os.Open(path)
-		if err != nil {
-			return rules, err
-		}
-		defer file.Close()
-		in = file
+	in, _, err := openInput(cmd, path)
+	if err != nil {
+		return rules, err
 	}
+	defer in.Close()
 	text, err := io.ReadAll(io.LimitReader(in, maxRules+1))
 	if err != nil {
 		return rules, err
@@ -112,28 +107,38 @@ func readRules(cmd *cobra.Command, path string) (client.Rules, error) {
 	if consulrules.Recognize(string(text)) {
 		return translateRules(cmd, path, string(text))
 	}
-	var tree map[string]any
-	if err := yaml.Unmarshal(text, &tree); err != nil {
-		return rules, fmt.Errorf("the rules are neither JSON nor YAML: %w", err)
+	tree, err := yamldoc.ParseMap(text)
+	if err != nil {
+		return rules, fmt.Errorf("reading the rules as YAML or JSON: %w", err)
 	}
 	if len(tree) == 0 {
 		return rules, fmt.Errorf("there are no rules in %s", path)
 	}
-	encoded, err := json.Marshal(tree)
+	encoded, err := json.Marshal(tree, json.Deterministic(true))
 	if err != nil {
 		return rules, fmt.Errorf("the rules have a name that is not a string: %w", err)
 	}
-	decoder := json.NewDecoder(bytes.NewReader(encoded))
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(&rules); err != nil {
-		why := strings.TrimPrefix(err.Error(), "json: ")
-		if e := (*json.UnmarshalTypeError)(nil); errors.As(err, &e) {
-			why = e.Field + " has the wrong form"
-		}
+	// Unlike encoding/json, this package does not let "acl" overwrite "ACL".
+	err = json.Unmarshal(encoded, &rules, json.RejectUnknownMembers(true))
+	if err != nil {
 		return rules, fmt.Errorf("rules are invalid: %s: %s take {NAME: LEVEL}; %s take a level",
-			why, strings.Join(namedResources, ", "), strings.Join(plainResources, ", "))
+			jsonProblem(err), strings.Join(namedResources, ", "), strings.Join(plainResources, ", "))
 	}
 	return rules, nil
+}
+
+// jsonProblem describes an error of json.Unmarshal without the names of Go types.
+func jsonProblem(err error) string {
+	e, ok := errors.AsType[*json.SemanticError](err)
+	switch {
+	case !ok:
+		return strings.TrimPrefix(err.Error(), "jsontext: ")
+	case errors.Is(e.Err, json.ErrUnknownName):
+		return fmt.Sprintf("unknown field %q", e.JSONPointer.LastToken())
+	case e.Err != nil:
+		return fmt.Sprintf("%v (field %q)", e.Err, e.JSONPointer.LastToken())
+	}
+	return cmp.Or(e.JSONPointer.LastToken(), "it") + " has the wrong form"
 }
 
 func policyGet(f *kvFlags) *cobra.Command {
@@ -169,7 +174,7 @@ func printRules(out io.Writer, name string, rules client.Rules) error {
 
 // writeRules writes rules in YAML, with the names of the JSON fields.
 func writeRules(out io.Writer, rules client.Rules) error {
-	encoded, err := json.Marshal(rules)
+	encoded, err := json.Marshal(rules, json.Deterministic(true))
 	if err != nil {
 		return err
 	}
