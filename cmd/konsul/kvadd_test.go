@@ -68,6 +68,7 @@ func TestGuardedWrites(t *testing.T) {
 	txn(`{`+add+`}`, 0, "n = 1")
 	txn(`{"compare":[{"key":"n","target":"exists","op":"=","value":false}],`+add+`}`, 0, `"else" ran`)
 	txn(`{"else":[{"op":"delete","key":"n"}]}`, 2, "--guard excludes")
+	txn(`{`+add+`,"then":[]}`, 2, "duplicate")
 	txn(`null`, 2, "must be an object")
 	exits(t, "kv delete n --guard", 0, "n is deleted")
 	exits(t, "kv add n 2 --guard", 0, "2\n")

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+
+	jsonv2 "github.com/go-json-experiment/json"
 )
 
 // importDocument returns the document in r in the format of /import. A JSON array is the output of
@@ -84,9 +86,18 @@ func (x *consulExport) next() error {
 		Key   *string
 		Flags uint64
 		Value []byte
+		// These fields of an export, or of a list from /v1/kv, have a meaning only in Consul.
+		Namespace, Partition, Session       string
+		CreateIndex, ModifyIndex, LockIndex uint64
 	}
-	if err := x.in.Decode(&record); err != nil {
-		return fmt.Errorf("key %d of the array: %w", x.count+1, err)
+	var element json.RawMessage
+	err := x.in.Decode(&element)
+	if err == nil {
+		// Unknown and repeated fields are errors, or a misspelt "value" would empty the key.
+		err = jsonv2.Unmarshal(element, &record, jsonv2.RejectUnknownMembers(true), jsonv2.MatchCaseInsensitiveNames(true))
+	}
+	if err != nil {
+		return fmt.Errorf("key %d of the array: %s", x.count+1, jsonProblem(err))
 	}
 	if record.Key == nil {
 		return fmt.Errorf("element %d of the array has no key: an array must be the output of `consul kv export`", x.count+1)

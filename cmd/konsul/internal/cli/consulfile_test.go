@@ -19,11 +19,16 @@ func TestImportConsulsExport(t *testing.T) {
 	run(t, file, "import", at, "--on-conflict", "skip", "-").check(t, 0, "imported 1 key and 0 services, 2 that exist are skipped\n")
 	run(t, "", "export", at).check(t, 0, `{"kv":{`+"\n"+`"app/a":{"value":"AP4=","encoding":"base64","flags":18446744073709551615},`+"\n"+
 		`"app/empty":"",`+"\n"+`"other":{"value":"é","flags":7}`+"\n"+`},"services":{`+"\n"+`}}`+"\n")
+	const listed = `[{"LockIndex":0,"Key":"dir/","Flags":0,"Value":null,"CreateIndex":5,"ModifyIndex":5}]`
+	run(t, listed, "import", at, "-").check(t, 0, "imported 1 key and 0 services\n")
 	run(t, "[]", "import", at, "-").check(t, 0, "imported 0 keys and 0 services\n")
 	for _, c := range []struct{ doc, says string }{
 		{`[{"key":"a","value":"eA=="},{"flags":1}]`, "element 2 of the array has no key"},
 		{`[{"key":"a","value":"!"}]`, "key 1 of the array: illegal base64"},
 		{`[{"key":"a","value":"eA=="}`, "not complete"},
+		{`[{"key":"a","valeu":"eA=="}]`, `unknown field "valeu"`},
+		{`[{"key":"a","value":"eA==","Key":"b"}]`, "duplicate"},
+		{"[{\"key\":\"\xff\"}]", "invalid UTF-8"},
 		{`[] []`, "unexpected data after the array"},
 		{`[{"key":"a","value":"eA=="},{"key":"","value":"eA=="}]`, "line 2"},
 	} {

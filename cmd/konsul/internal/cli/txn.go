@@ -1,11 +1,12 @@
 package cli
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"os"
 
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
@@ -55,8 +56,10 @@ func readDocument(cmd *cobra.Command, name string) (doc []byte, err error) {
 	if err != nil {
 		return nil, explain("reading the transaction", err)
 	}
-	if !json.Valid(doc) {
-		return nil, usage(cmd, "txn %s: it is not valid JSON", name)
+	// This also refuses a repeated field, which --guard would drop before the node sees it.
+	err = json.Unmarshal(doc, new(jsontext.Value))
+	if err != nil {
+		return nil, usage(cmd, "txn %s: it is not valid JSON: %s", name, jsonProblem(err))
 	}
 	return doc, nil
 }
