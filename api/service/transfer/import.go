@@ -83,6 +83,8 @@ type Importer struct {
 
 	chunk keyChunk
 	seen  keysSeen
+	// seenInstances has "SERVICE/ID" for each instance.
+	seenInstances keysSeen
 	// state has the nodes of the cluster, and nodes the imported ones by name. Both are nil until
 	// they are needed.
 	state *registry.State

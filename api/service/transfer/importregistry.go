@@ -123,6 +123,10 @@ func (si *serviceImport) add(s *record.Service) error {
 	if err := command.Validate(command.Type_TYPE_SERVICE_SET, s.Definition()); err != nil || !si.wanted {
 		return err
 	}
+	repeated := si.seenInstances.again([]byte(keys.Fold(s.Name) + "/" + s.Id))
+	if repeated {
+		return apierror.BadRequest("the document has the instance %q twice: remove one, or give it another id", s.Id)
+	}
 	if err := cmp.Or(si.mayRegister(s.Checks), si.assignNode(s)); err != nil {
 		return err
 	}

@@ -38,3 +38,16 @@ func TestImportRefusesAKeyThatStandsTwice(t *testing.T) {
 		s.Get("/kv/b").Want(404)
 	}
 }
+
+func TestImportRefusesARepeatedInstance(t *testing.T) {
+	s, _ := apitest.StartLocal(t)
+	for _, services := range []string{
+		`"web":{"address":"a","port":1},"web":{"address":"b","port":1}`,
+		`"web":{"instances":[{"id":"x","address":"a","port":1},{"id":"x","address":"b","port":1}]}`,
+	} {
+		a := s.Post("/import", `{"services":{`+services+`}}`).Want(400, "bad_request")
+		if !strings.Contains(a.String("error"), "twice") {
+			t.Errorf("%s: %s", services, a.Body)
+		}
+	}
+}
