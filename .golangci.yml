@@ -223,7 +223,7 @@ linters:
           deny:
             - {pkg: github.com/neogan74/konsul/api/service, desc: no subject imports another}
         client:
-          files: ["**/client/*.go", "**/client/wire/*.go", "**/internal/apicall/*.go", "**/internal/clientenv/*.go", "!$test"]
+          files: ["**/client/*.go", "**/client/wire/*.go", "**/internal/apicall/*.go", "**/internal/clientenv/*.go", "**/internal/security/pemfile/*.go", "!$test"]
           list-mode: strict
           allow:
             - $gostd
@@ -231,6 +231,7 @@ linters:
             - github.com/neogan74/konsul/internal/apicall
             - github.com/neogan74/konsul/internal/clientenv
             - github.com/neogan74/konsul/internal/clock/sleep
+            - github.com/neogan74/konsul/internal/security/pemfile
         internal:
           files: ["${base-path}/internal/**", "!$test"]
           list-mode: lax

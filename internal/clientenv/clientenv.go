@@ -8,7 +8,6 @@ package clientenv
 import (
 	"cmp"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/internal/security/pemfile"
 )
 
 // The names of the variables.
@@ -134,10 +134,9 @@ func LoadTLS(authority, cert, key, serverName Setting) (*tls.Config, error) {
 		if err != nil {
 			return nil, err
 		}
-		cfg.RootCAs = x509.NewCertPool()
-		found := cfg.RootCAs.AppendCertsFromPEM(text)
-		if !found {
-			return nil, fmt.Errorf("%s: %s has no certificate in PEM", authority.name, authority.value)
+		cfg.RootCAs, err = pemfile.Pool(text)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %s: %w", authority.name, authority.value, err)
 		}
 	}
 	if (cert.value == "") != (key.value == "") {
@@ -168,7 +167,7 @@ func loadPair(cert, key Setting) (*tls.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	pair, err := tls.X509KeyPair(certPEM, keyPEM)
+	pair, err := pemfile.KeyPair(certPEM, keyPEM)
 	if err != nil {
 		return nil, fmt.Errorf("%s and %s: %w", cert.name, key.name, err)
 	}

@@ -5,7 +5,6 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
-	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
@@ -13,6 +12,8 @@ import (
 	"fmt"
 	"net"
 	"time"
+
+	"github.com/neogan74/konsul/internal/security/pemfile"
 )
 
 const (
@@ -43,7 +44,7 @@ func NewAuthority() (Pair, error) {
 
 // ParseAuthority parses the output of NewAuthority, or another authority.
 func ParseAuthority(p Pair) (*Authority, error) {
-	pair, err := tls.X509KeyPair(p.Cert, p.Key)
+	pair, err := pemfile.KeyPair(p.Cert, p.Key)
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/neogan74/konsul/internal/security/pemfile"
 )
 
 // lookEvery is the interval at which the files, which are small, are read again.
@@ -157,7 +159,7 @@ func (f *Files) read() (contents [3][]byte, err error) {
 }
 
 func (f *Files) load(contents [3][]byte) (*loaded, error) {
-	pair, err := tls.X509KeyPair(contents[0], contents[1])
+	pair, err := pemfile.KeyPair(contents[0], contents[1])
 	if err != nil {
 		return nil, fmt.Errorf("reading %s and %s: %w", f.o.CertFile, f.o.KeyFile, err)
 	}
@@ -168,9 +170,9 @@ func (f *Files) load(contents [3][]byte) (*loaded, error) {
 	}
 	roots.AppendCertsFromPEM(contents[0])
 	if f.o.ClientCAFile != "" {
-		server.ClientCAs = x509.NewCertPool()
-		if !server.ClientCAs.AppendCertsFromPEM(contents[2]) {
-			return nil, fmt.Errorf("%s has no certificate in PEM", f.o.ClientCAFile)
+		server.ClientCAs, err = pemfile.Pool(contents[2])
+		if err != nil {
+			return nil, fmt.Errorf("reading %s: %w", f.o.ClientCAFile, err)
 		}
 		roots.AppendCertsFromPEM(contents[2])
 		server.ClientAuth = tls.VerifyClientCertIfGiven

@@ -18,6 +18,7 @@ import (
 	"github.com/neogan74/konsul/internal/clock/mono"
 	"github.com/neogan74/konsul/internal/outbound"
 	"github.com/neogan74/konsul/internal/security/encryption"
+	"github.com/neogan74/konsul/internal/security/pemfile"
 	"github.com/neogan74/konsul/internal/security/secretfile"
 )
 
@@ -147,13 +148,14 @@ func (c Config) readFiles() (*material, error) {
 		part := sha256.Sum256(b)
 		hash.Write(part[:])
 	}
-	cert, err := tls.X509KeyPair(pem[0], pem[1])
+	cert, err := pemfile.KeyPair(pem[0], pem[1])
 	if err != nil {
 		return nil, fmt.Errorf("reading the node's certificate %s with the key %s: %w", c.Cert, c.Key, err)
 	}
-	m := &material{sum: [sha256.Size]byte(hash.Sum(nil)), roots: x509.NewCertPool()}
-	if !m.roots.AppendCertsFromPEM(pem[2]) {
-		return nil, fmt.Errorf("%s has no certificate of an authority in PEM", c.CA)
+	m := &material{sum: [sha256.Size]byte(hash.Sum(nil))}
+	m.roots, err = pemfile.Pool(pem[2])
+	if err != nil {
+		return nil, fmt.Errorf("reading the authorities in %s: %w", c.CA, err)
 	}
 	chain, err := x509.ParseCertificates(bytes.Join(cert.Certificate, nil))
 	if err != nil {
