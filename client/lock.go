@@ -77,6 +77,10 @@ type Lock struct {
 // wraps that of ctx and, if the lock was not free, ErrLockHeld or ErrLockDelay. The token needs
 // write permission for the key, and sessions: write.
 //
+// Lock creates the key if it is missing, even if it was deleted during the wait. So do not lock a
+// key whose existence has a meaning, such as a job in a queue: a finished job would come back. Use
+// [Client.Acquire] with [CAS] for that, as examples/queue does.
+//
 //	lock, err := c.Lock(ctx, "jobs/cleanup", client.LockOptions{})
 //	if err != nil {
 //		return err

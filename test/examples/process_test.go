@@ -53,9 +53,10 @@ func newExample(t *testing.T, name string) *example {
 }
 
 // start runs the program against the cluster.
-func (e *example) start() *process {
+func (e *example) start(args ...string) *process {
 	e.t.Helper()
-	return start(e.t, e.t.TempDir(), []string{"KONSUL_HTTP_ADDR=" + strings.Join(e.addresses, ",")}, e.program)
+	argv := append([]string{e.program}, args...)
+	return start(e.t, e.t.TempDir(), []string{"KONSUL_HTTP_ADDR=" + strings.Join(e.addresses, ",")}, argv...)
 }
 
 // process is one run of a program. It ends with the test.
