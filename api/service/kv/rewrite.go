@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -50,6 +51,9 @@ type rewriter struct {
 
 	ops  []*command.Op // the next chunk
 	size int
+	// done has the operations of the chunk whose results the caller's token has written already, by
+	// the index of that write.
+	done map[uint64][]*command.Op
 
 	chunks, created, updated, deleted, unchanged, withheld uint64
 	skipped, conflicts                                     leftKeys
@@ -155,6 +159,7 @@ func (w *rewriter) add(d Difference) error {
 func (w *rewriter) flush() error {
 	ops := w.ops
 	w.ops, w.size = nil, 0
+	w.done = map[uint64][]*command.Op{}
 	for len(ops) > 0 {
 		if err := w.mayContinue(); err != nil {
 			return err
@@ -184,6 +189,7 @@ func (w *rewriter) flush() error {
 			return err
 		}
 	}
+	w.countEarlierAttempt()
 	return nil
 }
 
@@ -195,9 +201,12 @@ func (w *rewriter) withholds() bool {
 // countUnwritten counts the operations of a dry run or of a withheld chunk.
 func (w *rewriter) countUnwritten(ops []*command.Op) error {
 	rest, err := w.withoutChanged(ops)
-	if w.withholds() {
+	switch {
+	case len(rest) == 0:
+		w.countEarlierAttempt()
+	case w.withholds():
 		w.withheld = uint64(len(rest))
-	} else {
+	default:
 		w.count(rest...)
 	}
 	return err
@@ -260,20 +269,33 @@ func hasResult(current *record.KV, op *command.Op) bool {
 	return SameContent(current, &record.KV{Value: op.Value, Flags: op.Flags, Deadline: op.Ttl})
 }
 
-// countDone counts an operation whose result v has already. A write of the caller's token is taken
-// for an earlier attempt, whose response was lost, so an undo must include it.
+// countDone counts an operation whose result v has already.
 func (w *rewriter) countDone(v request.View, op *command.Op) error {
 	write, err := newestVersion(v, op.Key)
 	if err != nil {
 		return err
 	}
 	if write.Index > w.from.Index() && write.Author == w.c.Identity().ID() {
-		w.count(op)
-		w.wroteAt(write.Index)
-	} else {
-		w.unchanged++
+		w.done[write.Index] = append(w.done[write.Index], op)
 	}
+	w.unchanged++
 	return nil
+}
+
+// countEarlierAttempt is for a chunk that has nothing left to write. An earlier attempt, whose
+// response was lost, may have written it, and an undo must include that write.
+//
+// Such an attempt completes the chunk at one index, so only the newest write counts. An older one
+// is something else, such as a key that the user has repaired by hand. An undo that began there
+// would also revert all unrelated writes since.
+func (w *rewriter) countEarlierAttempt() {
+	if len(w.done) == 0 {
+		return
+	}
+	index := slices.Max(slices.Collect(maps.Keys(w.done)))
+	w.unchanged -= uint64(len(w.done[index]))
+	w.count(w.done[index]...)
+	w.wroteAt(index)
 }
 
 func (w *rewriter) count(ops ...*command.Op) {

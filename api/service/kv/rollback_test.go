@@ -205,3 +205,16 @@ func TestTheUndoOfOneChangeWritesAllOrNothing(t *testing.T) {
 	s.Post(undo+"&partial", "").Want(200)
 	require.JSONEq(t, `{"kv":{"p/user":"old","p/password":"later"},"services":{}}`, string(s.Get("/export").Body))
 }
+
+func TestARepairByHandIsNoPartOfARollback(t *testing.T) {
+	s, _ := apitest.StartLocal(t)
+	s.Post("/batch/set", manyItems(2, "v")).Want(200)
+	index := s.Delete("/kv?prefix=p/").Index()
+	s.Put("/kv/p/0", "v").Want(200)
+	s.Put("/kv/p/later", "v").Want(200)
+	undo := fmt.Sprint(rollbackTo(index-1), "&from=", index)
+	first := s.Post(undo, "").Want(200)
+	require.JSONEq(t, string(first.Body), string(s.Post(undo, "").Body), "a retry has the same result")
+	s.Post(undoOf(first), "").Want(200)
+	require.JSONEq(t, `{"kv":{"p/0":"v","p/later":"v"},"services":{}}`, string(s.Get("/export").Body))
+}
