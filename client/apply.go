@@ -20,6 +20,9 @@ type ApplyOptions struct {
 	// From is the state with which the items are compared; zero = the newest. Later writes are
 	// kept. With the From of a dry run, Apply makes only the changes of that dry run.
 	From Point
+	// Cluster is that of the dry run from which From comes; may be empty. Any other cluster refuses
+	// the call with ErrReset.
+	Cluster string
 	// Prune removes the keys with the prefix that are not among the items.
 	Prune bool
 	// Partial writes the other keys if some are conflicts or locked.
@@ -32,6 +35,8 @@ type ApplyOptions struct {
 type ApplyResult struct {
 	// From is the index of the state that was compared.
 	From uint64
+	// Cluster is the id of the cluster to which the indexes belong.
+	Cluster string
 	// FirstIndex and LastIndex are as in [RollbackResult].
 	FirstIndex, LastIndex uint64
 	// Transactions is how many transactions the differences need. With 1 they are atomic.
@@ -63,11 +68,13 @@ func (c Changes) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error)
 	if err != nil {
 		return ApplyResult{}, err
 	}
-	from, err := c.resolve(ctx, o.Prefix, o.From)
+	from, err := c.resolve(ctx, o.Prefix, o.From, &o.Cluster)
 	if err != nil {
 		return ApplyResult{}, err
 	}
 	req := &request{Method: http.MethodPost, Path: "/apply", Document: doc, Read: o.DryRun, Harmless: true, Extra: time.Hour}
+	req.Cluster = o.Cluster
+	req.Meta = new(apicall.Meta)
 	req.set("prefix", o.Prefix)
 	req.set("prune", strconv.FormatBool(o.Prune))
 	req.set("dry_run", strconv.FormatBool(o.DryRun))
@@ -92,7 +99,8 @@ func (c Changes) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error)
 	skipped, skippedErr := decodeKeyObjects(resp.SkippedKeys)
 	conflicts, conflictsErr := decodeKeyObjects(resp.ConflictKeys)
 	return ApplyResult{
-		From: resp.From, FirstIndex: resp.FirstIndex, LastIndex: resp.LastIndex, Transactions: resp.Transactions,
+		Cluster: req.Meta.Cluster,
+		From:    resp.From, FirstIndex: resp.FirstIndex, LastIndex: resp.LastIndex, Transactions: resp.Transactions,
 		Created: resp.Created, Updated: resp.Updated, Deleted: resp.Deleted, Unchanged: resp.Unchanged,
 		Extra: resp.Extra, Skipped: resp.Skipped, Conflicts: resp.Conflicts, Withheld: resp.Withheld,
 		ExtraKeys: extra, SkippedKeys: skipped, ConflictKeys: conflicts, Differences: resp.Differences,

@@ -44,7 +44,8 @@ type Registration struct {
 // instance is not registered, unless it is ErrOutcomeUnknown. The caller has to update TTL checks.
 //
 // Without an ID the instance gets its address and port as its id, such as "10.0.0.7:80", so that
-// replicas do not replace each other. Pass Registration.ID to calls that take an id.
+// replicas do not replace each other. Pass Registration.ID to calls that take an id, such as
+// UpdateCheck, or Register with a new address.
 //
 // An instance has one Registration in a client: another KeepAlive with the same name and id
 // replaces it, and Close of the former then does nothing. Register of this client also replaces the

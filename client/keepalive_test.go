@@ -338,3 +338,35 @@ func TestKeepAliveRepeatsARegistrationWhoseResponseWasLost(t *testing.T) {
 		}
 	})
 }
+
+func TestKeepAliveRegistersOnceAfterARestore(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const restored = `{"restore_index":100}`
+		d := newDouble(t, script(withIndex("9", registered), says(200, restored), withIndex("101", registered), says(200, restored)))
+		var again atomic.Int32
+		r, err := to(t, d).KeepAlive(t.Context(), client.Service{Name: "web"}, client.KeepAliveOptions{OnRegister: func(client.RegisterResult) { again.Add(1) }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(3 * client.DefaultServiceTTL)
+		err = r.Close(t.Context())
+		if err != nil || again.Load() != 1 {
+			t.Errorf("registered again %d times, %v", again.Load(), err)
+		}
+	})
+}
+
+func TestCloseStaysUnknownAfterTheRefusalOfAProxy(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		d := newDouble(t, script(says(200, registered), hangUp, says(404, "no route"), says(200, "{}")))
+		r, err := to(t, d).KeepAlive(t.Context(), client.Service{Name: "web"}, client.KeepAliveOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = r.Close(t.Context())
+		if !errors.Is(err, client.ErrOutcomeUnknown) {
+			t.Errorf("Close: %v", err)
+		}
+		_ = r.Close(t.Context())
+	})
+}

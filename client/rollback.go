@@ -24,6 +24,9 @@ type RollbackOptions struct {
 	// indexes N-1 as To and N as From undo the writes with the index N. Concurrent writes of one
 	// client can share an index.
 	From Point
+	// Cluster is that of the dry run from which From comes; may be empty. Any other cluster refuses
+	// the call with ErrReset.
+	Cluster string
 	// Partial lets the undo of one index write the other keys if some are conflicts or locked.
 	// Other rollbacks always do that.
 	Partial bool
@@ -35,6 +38,8 @@ type RollbackOptions struct {
 type RollbackResult struct {
 	// From is the index whose state was replaced, and To the index whose state the keys got.
 	From, To uint64
+	// Cluster is the id of the cluster to which the indexes belong.
+	Cluster string
 	// FirstIndex and LastIndex are the indexes of the writes; 0 = none. A rollback from LastIndex
 	// to FirstIndex-1 undoes them. They include earlier attempts with the same From and token, also
 	// in a dry run.
@@ -64,15 +69,17 @@ func (c Changes) Rollback(ctx context.Context, o RollbackOptions) (RollbackResul
 	if o.To.IsZero() {
 		return RollbackResult{}, apicall.BadRequest("the target of the rollback is missing")
 	}
-	to, err := c.resolve(ctx, o.Prefix, o.To)
+	to, err := c.resolve(ctx, o.Prefix, o.To, &o.Cluster)
 	if err != nil {
 		return RollbackResult{}, err
 	}
-	from, err := c.resolve(ctx, o.Prefix, o.From)
+	from, err := c.resolve(ctx, o.Prefix, o.From, &o.Cluster)
 	if err != nil {
 		return RollbackResult{}, err
 	}
 	req := &request{Method: http.MethodPost, Path: "/rollback", Read: o.DryRun, Harmless: true, Extra: time.Hour}
+	req.Cluster = o.Cluster
+	req.Meta = new(apicall.Meta)
 	req.set("prefix", o.Prefix)
 	req.set("all", strconv.FormatBool(o.All))
 	req.set("dry_run", strconv.FormatBool(o.DryRun))
@@ -91,7 +98,7 @@ func (c Changes) Rollback(ctx context.Context, o RollbackOptions) (RollbackResul
 	skipped, skippedErr := decodeKeyObjects(resp.SkippedKeys)
 	conflicts, conflictsErr := decodeKeyObjects(resp.ConflictKeys)
 	return RollbackResult{
-		From: from, To: to, FirstIndex: resp.FirstIndex, LastIndex: resp.LastIndex,
+		Cluster: req.Meta.Cluster, From: from, To: to, FirstIndex: resp.FirstIndex, LastIndex: resp.LastIndex,
 		Restored: resp.Restored, Reverted: resp.Reverted, Deleted: resp.Deleted, Unchanged: resp.Unchanged,
 		Skipped: resp.Skipped, Conflicts: resp.Conflicts, Withheld: resp.Withheld,
 		SkippedKeys: skipped, ConflictKeys: conflicts,
@@ -99,16 +106,17 @@ func (c Changes) Rollback(ctx context.Context, o RollbackOptions) (RollbackResul
 }
 
 // resolve returns the index that p selects now. A retry with an age or with the newest state would
-// select another one.
-func (c Changes) resolve(ctx context.Context, prefix string, p Point) (uint64, error) {
+// select another one. If it asks a node, it sets cluster to the id of that node's cluster.
+func (c Changes) resolve(ctx context.Context, prefix string, p Point, cluster *string) (uint64, error) {
 	if p.Index != 0 {
 		return p.Index, nil
 	}
-	req := &request{Method: http.MethodGet, Path: "/kv", Read: true, Meta: new(apicall.Meta)}
+	req := &request{Method: http.MethodGet, Path: "/kv", Read: true, Cluster: *cluster, Meta: new(apicall.Meta)}
 	req.set("prefix", prefix)
 	req.setUint("limit", 1)
 	req.setPoint("at", p)
 	err := c.client.call(ctx, req, &struct{}{})
+	*cluster = req.Meta.Cluster
 	return req.Meta.Index, err
 }
 

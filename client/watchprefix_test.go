@@ -60,3 +60,16 @@ func TestWatchPrefixWithoutANodeFails(t *testing.T) {
 	}
 	require.True(t, client.IsUnreachable(end), "%v", end)
 }
+
+func TestOnlyTheFirstListOfWatchPrefixIsStale(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		d := newDouble(t, script(withIndex("4", `{"entries":[]}`), failure(410, "compacted"), failure(403, "forbidden")))
+		var end error
+		for _, err := range to(t, d).WatchPrefix(testkit.Context(t), "", client.Stale()) {
+			end = err
+		}
+		require.ErrorIs(t, end, client.ErrForbidden)
+		require.Equal(t, "GET /kv?consistency=stale&values=true", d.lines()[0])
+		require.Equal(t, "GET /kv?values=true", d.lines()[2])
+	})
+}

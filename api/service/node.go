@@ -81,6 +81,8 @@ func (n storeNode) ACL() (*acl.State, <-chan struct{}) { return n.FSM().ACL() }
 
 func (n storeNode) Published() uint64 { return n.DB().Published() }
 
+func (n storeNode) RestoreIndex() uint64 { return n.FSM().RestoreIndex() }
+
 func (n storeNode) WaitPublished(ctx context.Context, index uint64) error {
 	return n.DB().WaitPublished(ctx, index)
 }

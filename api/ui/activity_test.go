@@ -122,7 +122,7 @@ func TestUndoKeepsLaterChangesAndCanBeRepeated(t *testing.T) {
 
 	require.Equal(t, 403, s.Do(http.MethodPost, "/ui"+undoTarget(page), "", "Cookie", cookie).Status)
 	withheld := string(post(s, undoTarget(page), "", "Cookie", cookie).Want(200).Body)
-	require.Regexp(t, `(?s)not undone.*changed back: 0.*<bdi>app/b<.*Other keys: 2`, withheld)
+	require.Regexp(t, `(?s)not undone.*changed back: 0.*<bdi>app/b<.*could be changed back: 2`, withheld)
 	for range 2 {
 		result := string(post(s, undoTarget(page), "partial=on", "Cookie", cookie).Want(200).Body)
 		require.Regexp(t, `(?s)only partly undone.*changed back: 2.*changed since: 1.*<bdi>app/b<`, result)

@@ -255,3 +255,21 @@ func TestApplyShowsStoredValuesOnlyOnATerminalOrOnRequest(t *testing.T) {
 		require.Regexp(t, "omitted.*app/unset", out+errs)
 	}
 }
+
+func TestAPlanIsNotWrittenToAnotherCluster(t *testing.T) {
+	t.Parallel()
+	source := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(source, "host"), []byte("v"), 0o600))
+	for _, args := range [][]string{{"kv", "apply", source}, {"kv", "rollback", "--to=1"}} {
+		address := newMovingAddress(t, filledNode(t, "old", 0))
+		args = append(args, "--prefix=db/", "--http-addr="+address.URL)
+		keyboard, tty := terminal(t)
+		out, ended := &testkit.Log{}, make(chan int, 1)
+		go func() { ended <- run(t.Context(), args, program{stdin: tty, stdout: out, stderr: out}, func() {}) }()
+		testkit.Until(t, "the prompt", func() bool { return strings.Contains(out.String(), "Continue?") })
+		address.moveTo(filledNode(t, "new", 10))
+		fmt.Fprintln(keyboard, "yes")
+		require.Equal(t, exitFailed, <-ended, out)
+		require.Contains(t, out.String(), "another cluster")
+	}
+}

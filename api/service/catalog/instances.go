@@ -76,7 +76,7 @@ func (r *Registry) Heartbeat(ctx context.Context, c *request.Caller, name, id st
 	if err != nil {
 		return wire.Renewed{}, withInstance(err, name, id)
 	}
-	return wire.Renewed{Name: name, ID: id, ExpiresIn: wire.Duration(res.Ttl), RestoreIndex: r.backend.LastRestore(ctx)}, nil
+	return wire.Renewed{Name: name, ID: id, ExpiresIn: wire.Duration(res.Ttl), RestoreIndex: r.backend.RestoreIndex()}, nil
 }
 
 // withInstance adds the id to registry.ErrServiceNotFound, because the service may have other

@@ -6,6 +6,7 @@ package pemfile
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/asn1"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -43,7 +44,10 @@ func check(text []byte) error {
 		if block.Type != "CERTIFICATE" {
 			continue
 		}
-		if _, err := x509.ParseCertificate(block.Bytes); err != nil {
+		// This finds missing lines. x509.ParseCertificate would also refuse the bundles of older
+		// systems, which have an authority with a negative serial number.
+		_, err := asn1.Unmarshal(block.Bytes, new([]asn1.RawValue))
+		if err != nil {
 			return fmt.Errorf("PEM block %d: %w; replace or remove it", blocks, err)
 		}
 	}

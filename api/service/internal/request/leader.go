@@ -23,5 +23,8 @@ func (b *Backend) Leader() Leader { return b.role.leader() }
 // Published returns the newest index that this node can read.
 func (b *Backend) Published() uint64 { return b.node.Published() }
 
+// RestoreIndex returns the index of the last restore that this server has applied; 0 = none.
+func (b *Backend) RestoreIndex() uint64 { return b.node.RestoreIndex() }
+
 // Readable returns an error if this node does not have the cluster's state.
 func (b *Backend) Readable() error { return b.node.Readable() }

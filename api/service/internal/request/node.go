@@ -39,6 +39,8 @@ type Node interface {
 	View(ctx context.Context, o raftstore.ReadOptions) (StateView, raftstore.ReadInfo, error)
 	// Published returns the newest index that this node can read.
 	Published() uint64
+	// RestoreIndex returns the index of the last restore; 0 = none.
+	RestoreIndex() uint64
 	// ReadIndex returns an index at or above every write acknowledged before the call.
 	ReadIndex(ctx context.Context) (uint64, error)
 	WaitChange(ctx context.Context, after uint64, filters ...fsm.Filter) error

@@ -223,15 +223,3 @@ func (b *Backend) Pause(ctx context.Context, c *Caller, d time.Duration) error {
 func (b *Backend) Reached(ctx context.Context, index uint64) (bool, error) {
 	return b.role.reached(ctx, index)
 }
-
-// LastRestore returns the index of the last restore that this server has applied. It returns 0 if
-// there was none, or if the server cannot read its state at the moment.
-func (b *Backend) LastRestore(ctx context.Context) uint64 {
-	v, _, err := b.node.View(ctx, raftstore.ReadOptions{Consistency: raftstore.Stale})
-	if err != nil {
-		return 0
-	}
-	defer v.Close()
-	reset, _ := v.LastReset()
-	return reset.GetIndex()
-}

@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -125,20 +124,6 @@ func readRules(cmd *cobra.Command, path string) (client.Rules, error) {
 			jsonProblem(err), strings.Join(namedResources, ", "), strings.Join(plainResources, ", "))
 	}
 	return rules, nil
-}
-
-// jsonProblem describes an error of json.Unmarshal without the names of Go types.
-func jsonProblem(err error) string {
-	e, ok := errors.AsType[*json.SemanticError](err)
-	switch {
-	case !ok:
-		return strings.TrimPrefix(err.Error(), "jsontext: ")
-	case errors.Is(e.Err, json.ErrUnknownName):
-		return fmt.Sprintf("unknown field %q", e.JSONPointer.LastToken())
-	case e.Err != nil:
-		return fmt.Sprintf("%v (field %q)", e.Err, e.JSONPointer.LastToken())
-	}
-	return cmp.Or(e.JSONPointer.LastToken(), "it") + " has the wrong form"
 }
 
 func policyGet(f *kvFlags) *cobra.Command {

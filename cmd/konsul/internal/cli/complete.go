@@ -22,8 +22,8 @@ var (
 	notPlain  = regexp.MustCompile(`[^\pL\pM\pN_./:@+-]+`)
 )
 
-// plainCompletions drops the names that are not plain, and removes such characters from the
-// descriptions. Everything that a node returns for a completion must pass through it.
+// plainCompletions drops the names that are not plain, and replaces other characters in the
+// descriptions with spaces. Every completion that comes from a node must pass through it.
 func plainCompletions(all []cobra.Completion) (plain []cobra.Completion) {
 	for _, completion := range all {
 		name, description, _ := strings.Cut(completion, "\t")

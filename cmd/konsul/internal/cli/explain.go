@@ -128,7 +128,7 @@ func advice(err error) string {
 	case client.IsCompacted(err):
 		return fmt.Sprintf("the history of this node begins at index %d: try another node, or start again from the current state", e.OldestIndex)
 	case client.IsReset(err):
-		return "read everything again, then watch from there"
+		return "read everything again, then continue from there"
 	case errors.Is(err, client.ErrNotReady) && strings.Contains(err.Error(), "removed from the cluster"):
 		return "use another node; to let this one join again, stop it, clear its data directory and start it"
 	case errors.Is(err, client.ErrNoLeader):

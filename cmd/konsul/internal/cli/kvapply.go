@@ -15,8 +15,8 @@ import (
 // applyCommand is one run of `konsul kv apply`.
 type applyCommand struct {
 	*kvFlags
-	options                                client.ApplyOptions
-	yes, keysOnly, showStored, numberLists bool
+	options                                  client.ApplyOptions
+	yes, keysOnly, showStored, numberedLists bool
 	// omitted has the keys that the source names without a value.
 	omitted []string
 }
@@ -28,9 +28,9 @@ func kvApply(f *kvFlags) *cobra.Command {
 		Use:   "apply --prefix PREFIX SOURCE",
 		Short: "Make a prefix equal to a directory, or to a YAML or JSON file",
 		Long: "Make the keys below PREFIX equal to SOURCE, which is a directory, a YAML or\n" +
-			"JSON file, or `-`. The command prints the difference, asks for confirmation on\n" +
-			"a terminal, writes the keys that differ, and prints an undo command. See\n" +
-			"docs/guides/configuration-from-git.md.\n\n" +
+			"JSON file, or `-`. The command prints the difference, asks for confirmation if\n" +
+			"standard input is a terminal, writes the keys that differ, and prints an undo\n" +
+			"command. See docs/guides/configuration-from-git.md.\n\n" +
 			"In a directory, the path of each file is a key. The file's bytes are the\n" +
 			"value, including a final newline. Names that start with a dot are ignored.\n" +
 			"Symbolic links must stay within the directory. A link on the path to SOURCE\n" +
@@ -46,7 +46,8 @@ func kvApply(f *kvFlags) *cobra.Command {
 			"most 8 MiB as JSON. If it is invalid, nothing is written and the exit status\n" +
 			"is 2.\n\n" +
 			"A file from `konsul export` or `consul kv export` keeps the names of its keys,\n" +
-			"which must all be below PREFIX. It must not have flags, TTLs or services.\n\n" +
+			"which must all be below PREFIX. It must not have flags, TTLs, services, nodes or\n" +
+			"keys that are not UTF-8.\n\n" +
 			"The stored values may be secrets that SOURCE does not have, so the difference\n" +
 			"shows them only on a terminal or with --show-stored.\n\n" +
 			"Written keys keep their flags and lose their TTL. If a key is locked or\n" +
@@ -77,24 +78,19 @@ func kvApply(f *kvFlags) *cobra.Command {
 	cmd.Flags().Var(pointFlag{&o.From}, "from", "compare with this state, and keep later writes (default: the newest)")
 	cmd.Flags().BoolVar(&a.keysOnly, "keys-only", false, "print no values")
 	cmd.Flags().BoolVar(&a.showStored, "show-stored", false, "print the stored values even if the output is not a terminal")
-	cmd.Flags().BoolVar(&a.numberLists, "numbered-lists", false, "give each element of a list its own key, as Traefik expects")
+	cmd.Flags().BoolVar(&a.numberedLists, "numbered-lists", false, "give each element of a list its own key, as Traefik expects")
 	cmd.Flags().BoolVar(&a.yes, "yes", false, "skip the confirmation prompt")
 	return cmd
 }
 
-// readSource sets the items, and tells the user which names it has omitted.
+// readSource sets the items and the omitted keys.
 func (a *applyCommand) readSource(cmd *cobra.Command, path string) error {
-	keys, err := kvsource.Read(path, cmd.InOrStdin(), kvsource.Options{Prefix: a.options.Prefix, NumberLists: a.numberLists})
+	keys, err := kvsource.Read(path, cmd.InOrStdin(), kvsource.Options{Prefix: a.options.Prefix, NumberedLists: a.numberedLists})
 	if err != nil {
 		return &ExitError{Code: exitUsage, Err: &explained{text: "kv apply: " + escapeControls(err.Error()), cause: err}}
 	}
 	a.options.Items = keys.Items
 	a.omitted = keys.Omitted
-	if !a.json {
-		for _, key := range a.omitted {
-			fmt.Fprintf(cmd.ErrOrStderr(), "omitted %s, which has no value\n", readable([]byte(key)))
-		}
-	}
 	return nil
 }
 
@@ -103,7 +99,10 @@ func (a *applyCommand) execute(cmd *cobra.Command, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	writes := !a.options.DryRun && plan.Transactions > 0 && plan.Withheld == 0
+	if plan.Withheld > 0 && !a.options.DryRun {
+		return a.report(cmd, plan) // the differences would look as if they were written
+	}
+	writes := !a.options.DryRun && plan.Transactions > 0
 	asks := writes && !a.yes && interactive(cmd)
 	if !a.json {
 		err = printPlan(cmd.OutOrStdout(), plan)
@@ -117,14 +116,14 @@ func (a *applyCommand) execute(cmd *cobra.Command, c *client.Client) error {
 		return a.report(cmd, plan)
 	}
 	if asks || (plan.Transactions > 1 && !a.json) {
-		fmt.Fprintln(cmd.ErrOrStderr(), describeApply(plan, true))
+		fmt.Fprintln(cmd.ErrOrStderr(), a.describe(plan, true))
 	}
 	if asks {
 		if err := Confirm(cmd, cmd.ErrOrStderr()); err != nil {
 			return err
 		}
 	}
-	result, err := a.write(cmd, c, plan.From)
+	result, err := a.write(cmd, c, plan)
 	if err != nil {
 		return err
 	}
@@ -159,14 +158,15 @@ func printPlan(w io.Writer, plan client.ApplyResult) error {
 	return err
 }
 
-// write applies the plan of an index. Its errors say how to continue, even after an interrupt.
-func (a *applyCommand) write(cmd *cobra.Command, c *client.Client, from uint64) (client.ApplyResult, error) {
+// write applies a plan. Its errors say how to continue, even after an interrupt.
+func (a *applyCommand) write(cmd *cobra.Command, c *client.Client, plan client.ApplyResult) (client.ApplyResult, error) {
 	defer interruptible(cmd)()
 	o := a.options
-	o.From = client.Point{Index: from}
+	o.From = client.Point{Index: plan.From}
+	o.Cluster = plan.Cluster
 	result, err := c.Changes().Apply(cmd.Context(), o)
 	if mayHaveWritten(err) {
-		return result, unfinished("kv apply", err, "--from "+number(from))
+		return result, unfinished("kv apply", err, "--from "+number(plan.From))
 	}
 	return result, err
 }
@@ -183,15 +183,15 @@ func (a *applyCommand) report(cmd *cobra.Command, r client.ApplyResult) error {
 	addUndo(cmd, doc, a.options.Prefix, r.FirstIndex, r.LastIndex)
 	kept := r.Skipped + r.Conflicts + r.Withheld
 	differ := plural(kept, "key still differs", "keys still differ")
-	switch err := a.doneWithUndo(cmd, doc, describeApply(r, a.options.DryRun)); {
+	switch err := a.doneWithUndo(cmd, doc, a.describe(r, a.options.DryRun)); {
 	case err != nil:
 		return err
 	case a.options.DryRun && r.Transactions+kept > 0:
 		return &ExitError{Code: exitDiffers}
 	case r.Conflicts > 0:
-		return fmt.Errorf("%s from the source; apply it again, without --from, to overwrite the later changes", differ)
+		return fmt.Errorf("%s from the source; a new apply (one without --from) overwrites the later changes", differ)
 	case r.Skipped > 0:
-		return fmt.Errorf("%s from the source; apply it again when the locks are released", differ)
+		return fmt.Errorf("%s from the source; start a new apply when the locks are released", differ)
 	}
 	return nil
 }
@@ -204,7 +204,7 @@ func keyObjects(names []string) []wire.EncodedKey {
 	return objects
 }
 
-func describeApply(r client.ApplyResult, isPlan bool) string {
+func (a *applyCommand) describe(r client.ApplyResult, isPlan bool) string {
 	created := plural(r.Created, "key", "keys")
 	text := fmt.Sprintf("%s created, %d updated, %d deleted, %d unchanged", created, r.Updated, r.Deleted, r.Unchanged)
 	if isPlan {
@@ -217,10 +217,10 @@ func describeApply(r client.ApplyResult, isPlan bool) string {
 	if r.Transactions > 1 {
 		text += fmt.Sprintf("\nnot atomic: the changes take %d transactions, and readers can see the states between them", r.Transactions)
 	}
-	if r.FirstIndex > 0 && r.LastIndex-r.FirstIndex >= r.Transactions {
-		text += fmt.Sprintf("\nthe undo also reverts other writes to the prefix between the indexes %d and %d, if there are any", r.FirstIndex, r.LastIndex)
-	}
-	text += keysLine("keys are not in the source, and stay without --prune", r.ExtraKeys, r.Extra)
-	text += keysLine("locked keys are skipped", r.SkippedKeys, r.Skipped)
-	return text + keysLine("keys were changed meanwhile, and are kept", r.ConflictKeys, r.Conflicts)
+	text += undoWarning(r.FirstIndex, r.LastIndex, r.Transactions)
+	text += keysLine("keys that are locked, and are kept", r.SkippedKeys, r.Skipped)
+	text += keysLine("keys that were changed meanwhile, and are kept", r.ConflictKeys, r.Conflicts)
+	text += keysLine("keys that are not in the source, and stay without --prune", r.ExtraKeys, r.Extra)
+	const named = 10 // as in the other lists; --json has all
+	return text + keysLine("names that are omitted, because they have no value", a.omitted[:min(len(a.omitted), named)], uint64(len(a.omitted)))
 }

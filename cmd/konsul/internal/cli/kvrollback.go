@@ -24,10 +24,10 @@ func kvRollback(f *kvFlags) *cobra.Command {
 		Long: "Return keys to an earlier state: restore deleted keys, revert changed keys and\n" +
 			"delete newer keys. The command asks for confirmation on a terminal, and prints\n" +
 			"an undo command. See docs/guides/undo.md.\n\n" +
-			"It skips locked, ephemeral and expired keys. If another client changes a key\n" +
-			"meanwhile, the command keeps that change and exits with 1. The undo of one\n" +
-			"index then writes no key at all, and neither does it if a key is locked, unless\n" +
-			"you pass --partial or it needs several transactions.\n\n" +
+			"It does not write locked, ephemeral or expired keys. If another client changes\n" +
+			"a key meanwhile, the command keeps that change and exits with 1.\n\n" +
+			"The undo of one index writes nothing if a key is locked or has changed. With\n" +
+			"--partial, or if it needs several transactions, it writes the other keys.\n\n" +
 			"The command waits up to an hour longer than --timeout.",
 		Example: "  konsul kv rollback --prefix app/ --to 10m --dry-run\n  konsul kv rollback --prefix app/ --to 2026-03-01T09:30:00Z\n" +
 			"  konsul kv rollback --prefix app/ --to 1041 --from 1042    # undo only the write 1042",
@@ -45,6 +45,10 @@ func kvRollback(f *kvFlags) *cobra.Command {
 					if err != nil {
 						return err
 					}
+					if !changesKeys(plan) {
+						return f.reportRollback(cmd, o, plan)
+					}
+					o.Cluster = plan.Cluster
 					o.From = client.Point{Index: plan.From}
 					o.To = client.Point{Index: plan.To}
 				}
@@ -121,11 +125,14 @@ func (f *kvFlags) reportRollback(cmd *cobra.Command, o client.RollbackOptions, r
 	}
 	addUndo(cmd, doc, o.Prefix, r.FirstIndex, r.LastIndex)
 	err := f.doneWithUndo(cmd, doc, describeRollback(o, r))
+	onlySkipped := r.From == r.To+1 && r.Skipped > 0 && r.Conflicts == 0 && !changesKeys(r)
 	switch {
-	case err != nil, o.DryRun, r.Conflicts+r.Withheld == 0:
+	case err != nil, o.DryRun:
 		return err
-	case r.Withheld > 0:
-		return errors.New("the change is not undone, because some of its keys are locked or were changed later; add --partial to undo the others")
+	case r.Withheld > 0, onlySkipped:
+		return errors.New("the change is not undone; `konsul kv history KEY` shows what has happened to the listed keys")
+	case r.Conflicts == 0:
+		return nil
 	}
 	kept := plural(r.Conflicts, "key is", "keys are")
 	return fmt.Errorf("%s not rolled back, because other clients wrote meanwhile: %s; "+
@@ -145,15 +152,25 @@ func describeRollback(o client.RollbackOptions, r client.RollbackResult) string 
 	if r.Withheld > 0 {
 		text = describeWithheld(r.Withheld)
 	}
+	text += undoWarning(r.FirstIndex, r.LastIndex, 2) // the first and the last
 	if o.DryRun || r.Withheld > 0 {
-		text += keysLine("keys were changed later, and are kept", r.ConflictKeys, r.Conflicts)
+		text += keysLine("keys that were changed later, and are kept", r.ConflictKeys, r.Conflicts)
 	}
-	return text + keysLine("locked, ephemeral or expired keys are skipped", r.SkippedKeys, r.Skipped)
+	return text + keysLine("keys that are locked, ephemeral or expired, and are skipped", r.SkippedKeys, r.Skipped)
 }
 
 // describeWithheld is the summary of an apply or an undo that writes nothing instead of a part.
 func describeWithheld(n uint64) string {
-	return "no key is written, because only a part of the change is possible; --partial writes that part (" + plural(n, "key", "keys") + ")"
+	return "nothing is written, because some keys are locked or have changed; --partial writes the other " + plural(n, "key", "keys")
+}
+
+// undoWarning returns a further line if the indexes first to last may include writes of others. own
+// is how many of them certainly belong to the command.
+func undoWarning(first, last, own uint64) string {
+	if first == 0 || last-first < own {
+		return ""
+	}
+	return fmt.Sprintf("\nthe undo also reverts other writes to the prefix between the indexes %d and %d, if there are any", first, last)
 }
 
 // keysLine returns a further line about total keys, or "" if there are none.
@@ -161,7 +178,7 @@ func keysLine(what string, first []string, total uint64) string {
 	if total == 0 {
 		return ""
 	}
-	return fmt.Sprintf("\n%d %s: %s", total, what, someKeys(first, total))
+	return fmt.Sprintf("\n%s: %s", what, someKeys(first, total))
 }
 
 // someKeys lists the first of total keys.
@@ -171,7 +188,7 @@ func someKeys(first []string, total uint64) string {
 		names = append(names, readable([]byte(key)))
 	}
 	if total > uint64(len(first)) {
-		names = append(names, "...")
+		names = append(names, fmt.Sprintf("... (%d in all)", total))
 	}
 	return strings.Join(names, ", ")
 }

@@ -29,7 +29,8 @@ func serviceRegister(shared *kvFlags) *cobra.Command {
 		Short: "Register an instance of a service",
 		Long: "Register an instance of a service, or replace it. --address and --port are\n" +
 			"required. With --keep-alive, the command also registers the instance again if\n" +
-			"it is lost.\n\n" +
+			"it is lost. Its default id is then ADDRESS:PORT, which other commands such as\n" +
+			"`konsul service check` need as --id.\n\n" +
 			"The members of the cluster run the HTTP, TCP and gRPC checks. See\n" +
 			"docs/concepts/health.md.",
 		Example: "  konsul service register web --address 10.0.0.7 --port 80 --tag primary --meta zone=a\n" +

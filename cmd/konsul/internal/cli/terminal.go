@@ -83,7 +83,7 @@ func escapeControls(text string) string {
 	var out strings.Builder
 	for char := range strings.SplitSeq(text, "") {
 		r, _ := utf8.DecodeRuneInString(char)
-		printable := utf8.ValidString(char) && unicode.IsPrint(r)
+		printable := utf8.ValidString(char) && unicode.IsGraphic(r)
 		if printable || r == '\t' || r == '\n' {
 			out.WriteString(char)
 		} else {

@@ -72,7 +72,7 @@ func (r *reader) enter(n *yaml.Node, depth int) *yaml.Node {
 	return n
 }
 
-// member is an element of a map or a list. Its nodes are no aliases.
+// member is an element of a map or a list. Its aliases are resolved.
 type member struct{ name, value *yaml.Node }
 
 // members returns the valid elements of a map, followed by those that it gets from a merge key.
@@ -149,7 +149,7 @@ func (r *reader) addValue(key string, n *yaml.Node, depth int) error {
 		return err
 	case len(key) > client.MaxKeyLen: // also for a map, because each of its members copies the key
 		return errLongKey
-	case isList && !r.NumberLists:
+	case isList && !r.NumberedLists:
 		return r.add(key, r.appendJSON(nil, n, depth))
 	case n.ShortTag() == "!!null", (isList || isMap) && len(n.Content) == 0:
 		r.omit(key)

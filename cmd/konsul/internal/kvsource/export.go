@@ -8,8 +8,9 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// A team that moves its keys into git begins with an export. That has whole keys, so as an ordinary
-// document it would turn app/host into app/kv/app/host, and --prune would delete the original.
+// A team that moves its keys into git begins with an export. Its keys include the prefix. As an
+// ordinary document it would turn app/host into app/kv/app/host, and --prune would delete the
+// original.
 
 // exportSections are the fields of the document that `konsul export` writes.
 var exportSections = []string{"kv", "kv_base64", "nodes", "services"}
@@ -25,7 +26,7 @@ func field(n *yaml.Node, name string) *yaml.Node {
 }
 
 // isExport reports whether a document is from `konsul export`. It has exactly the form of one or,
-// if the user has edited it, still has whole keys in kv.
+// if the user has edited it, still has keys with the prefix in kv.
 func isExport(root *yaml.Node, prefix string) bool {
 	kv := field(root, "kv")
 	if kv.Kind != yaml.MappingNode {

@@ -30,9 +30,9 @@ const (
 type Options struct {
 	// Prefix begins every key, and ends with a slash.
 	Prefix string
-	// NumberLists gives each element of a list its own key, such as ports/0. By default a list is
+	// NumberedLists gives each element of a list its own key, such as ports/0. By default a list is
 	// one value in JSON.
-	NumberLists bool
+	NumberedLists bool
 }
 
 // Keys are the contents of a source.
@@ -101,7 +101,7 @@ var (
 	errLongKey   = fmt.Errorf("the key has more than %d bytes", client.MaxKeyLen)
 	errLongValue = fmt.Errorf("the value has more than %d bytes", client.MaxValueLen)
 	// errTooLarge is a problem that stops the reader.
-	errTooLarge = errors.New("the source is too large")
+	errTooLarge = errors.New("the source exceeds a limit")
 )
 
 // report records a problem, unless err is nil. It records it once, however many aliases lead there.

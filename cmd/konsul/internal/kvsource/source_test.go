@@ -113,7 +113,7 @@ func TestNamesWithoutAValueAreOmitted(t *testing.T) {
 }
 
 func TestNumberedLists(t *testing.T) {
-	o := Options{Prefix: "p/", NumberLists: true}
+	o := Options{Prefix: "p/", NumberedLists: true}
 	keys, err := Read("-", strings.NewReader("servers: [{url: a}, [1.10]]\nnone: []"), o)
 	require.NoError(t, err)
 	require.Equal(t, map[string]string{"servers/0/url": "a", "servers/1/0": "1.10"}, texts(keys.Items))
