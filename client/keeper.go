@@ -17,6 +17,7 @@ import (
 type keeper struct {
 	client  *Client
 	id      string
+	cluster string // the id of the session's cluster
 	ttl     time.Duration
 	trouble func(error)
 
@@ -33,12 +34,13 @@ type keeper struct {
 // newKeeper creates a session and starts to renew it. ctx is only for the creation.
 func (c *Client) newKeeper(ctx context.Context, spec SessionSpec, trouble func(error)) (*keeper, error) {
 	sent := time.Now()
+	var meta Meta
 	// With an idempotency key the request can be repeated without creating a second session.
-	session, err := c.CreateSession(ctx, spec, IdempotencyKey(randomKey()))
+	session, err := c.CreateSession(ctx, spec, IdempotencyKey(randomKey()), WithMeta(&meta))
 	if err != nil {
 		return nil, err
 	}
-	k := &keeper{client: c, id: session.ID, ttl: spec.TTL, trouble: trouble,
+	k := &keeper{client: c, id: session.ID, cluster: meta.Cluster, ttl: spec.TTL, trouble: trouble,
 		done: make(chan struct{}), until: sent.Add(spec.TTL)}
 	k.ctx, k.lose = context.WithCancelCause(context.WithoutCancel(ctx))
 	k.timer = time.AfterFunc(time.Until(k.until), k.expire)

@@ -223,8 +223,10 @@ func (l *Lock) monitor(index uint64) {
 	ctx := l.keeper.ctx
 	for failures := 0; ctx.Err() == nil; {
 		var meta Meta
-		entry, err := l.client.Get(ctx, l.Key, Wait(index, monitorWait), WithMeta(&meta))
+		entry, err := l.client.Get(ctx, l.Key, Wait(index, monitorWait), InCluster(l.keeper.cluster), WithMeta(&meta))
 		switch {
+		case errors.Is(err, ErrReset):
+			l.keeper.lose(errors.New("its cluster was replaced by another one"))
 		case errors.Is(err, ErrNotFound):
 			l.keeper.lose(errors.New("its key was deleted"))
 		case err == nil && (entry.Session != l.Session || entry.LockIndex != l.Index):

@@ -122,12 +122,14 @@ func (cfg Config) outgoing(r *api.Request) (apicall.Forwarded, error) {
 	}
 	// A server refuses writes to /bulk that have the parameter consistency.
 	bulkGets := is(http.MethodPost, "/bulk") && query.Has("consistency")
+	// In the console, the parameter index selects a change.
+	blocks := query.Has("index") && !strings.HasPrefix(target.Path, "/ui/")
 	return apicall.Forwarded{
 		Method: in.Method, URL: target, Header: h,
 		Read: in.Method == http.MethodGet || in.Method == http.MethodHead ||
 			is(http.MethodPost, "/batch/get") || is(http.MethodPost, "/dns-query") || bulkGets,
 		Harmless: is(http.MethodPut, "/v1/session/renew/*") || is(http.MethodPut, "/sessions/*/renew"),
-		Waits:    query.Has("index") || query.Has("wait"),
+		Waits:    blocks || query.Has("wait"),
 	}, nil
 }
 

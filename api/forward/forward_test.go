@@ -315,6 +315,7 @@ func TestABlockingReadDoesNotContinueInAnotherCluster(t *testing.T) {
 			assert.Equal(t, "new", string(agentOf(t, old, anew).Get(surface+target).Body))
 			assert.Less(t, time.Since(begin), time.Minute)
 		}
+		agentOf(t, old, anew).Get(fmt.Sprint("/ui/activity/change?index=", written.Index())).Want(200)
 	})
 }
 

@@ -36,10 +36,9 @@ func shellQuote(s string) string {
 	if plainWord.MatchString(s) {
 		return s
 	}
-	// In fish, a backslash escapes the closing quote, and the rest of s would run as a command.
-	needsEscape := func(r rune) bool { return r == '\\' || !unicode.IsPrint(r) }
-	if utf8.ValidString(s) && !strings.ContainsFunc(s, needsEscape) {
-		return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+	if utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		// Within quotes, fish would take a backslash for an escape, and could run the rest of s.
+		return "'" + strings.NewReplacer(`'`, `'\''`, `\`, `'\\'`).Replace(s) + "'"
 	}
 	word := []byte("$'")
 	for _, b := range []byte(s) {

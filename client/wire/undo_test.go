@@ -12,7 +12,7 @@ func TestUndoCommandQuotesThePrefix(t *testing.T) {
 		"app/a-1.b": `--prefix app/a-1.b`,
 		"~/*":       `--prefix '~/*'`,
 		"it's $(ü)": `--prefix 'it'\''s $(ü)'`,
-		`\';id`:     `--prefix $'\134\047\073id'`,
+		`\';id`:     `--prefix ''\\''\'';id'`,
 		"a\n":       `--prefix $'a\012'`,
 		"\xff1'\\":  `--prefix $'\3771\047\134'`,
 	} {

@@ -97,9 +97,15 @@ func TestWatchesNoticeANewCluster(t *testing.T) {
 			page()
 			commands := []func(){watchCommand(ctx, t, address, "--key=db/host"), watchCommand(ctx, t, address, "--from=1")}
 
+			lock, err := c.Lock(ctx, "lock", client.LockOptions{TTL: time.Hour})
+			require.NoError(t, err)
+			defer lock.Unlock(ctx)
+
 			address.moveTo(second)
 			require.Equal(t, "new new new", states())
-			_, err, _ := page()
+			testkit.Until(t, "the loss of the lock", func() bool { return lock.Err() != nil })
+			require.ErrorContains(t, lock.Err(), "cluster was replaced")
+			_, err, _ = page()
 			require.ErrorIs(t, err, client.ErrReset)
 			for _, requireReset := range commands {
 				requireReset()

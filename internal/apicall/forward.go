@@ -124,7 +124,10 @@ func (c *Caller) forward(ctx context.Context, address *endpoint, req *Request, f
 
 // build returns the request of one attempt.
 func (f *Forwarded) build(ctx context.Context, address *endpoint, req *Request) *http.Request {
-	u := &url.URL{Scheme: address.Scheme, Host: address.target, Path: f.URL.Path, RawPath: f.URL.RawPath, RawQuery: req.queryOfAttempt(f.URL.RawQuery)}
+	u := &url.URL{Scheme: address.Scheme, Host: address.target, Path: f.URL.Path, RawPath: f.URL.RawPath, RawQuery: f.URL.RawQuery}
+	if f.Waits {
+		u.RawQuery = req.queryOfAttempt(u.RawQuery)
+	}
 	if u.RawPath != "" && u.RawPath != u.EscapedPath() { // net/http would encode it anew
 		u.Opaque = "//" + address.Host + u.RawPath
 	}

@@ -69,7 +69,8 @@ type Request struct {
 //
 // The retry of a blocking read may reach a cluster that was set up anew, where its index means
 // something else. The caller would see no error, and would keep the old data while the read waits.
-// So the retry does not block, unless the request names its cluster.
+// So the retry does not block, unless the request names its cluster. Only the name is a guarantee,
+// because net/http also repeats requests by itself.
 func (r *Request) queryOfAttempt(query string) string {
 	if !r.retried || !r.Read || r.Cluster != "" {
 		return query
