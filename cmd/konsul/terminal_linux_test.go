@@ -227,10 +227,10 @@ func TestOnlyATerminalGetsControlCharactersEscaped(t *testing.T) {
 	require.Equal(t, binary, piped)
 
 	// JSON allows these characters. The value is long, so that a write ends within a character.
-	n.put("text", "\u009b\u202e"+strings.Repeat("€", 50_000))
+	n.put("text", "\x7f\u009b\u202e"+strings.Repeat("€", 50_000))
 	for _, line := range []string{"kv get text --json", "export"} {
 		shown := onScreen(t, append(strings.Fields(line), addr)...)
-		require.True(t, strings.Contains(shown, `\u009b\u202e`), line)
+		require.True(t, strings.Contains(shown, `\u007f\u009b\u202e`), line)
 		require.Equal(t, 50_000, strings.Count(shown, "€"), line)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -15,8 +16,17 @@ import (
 // ErrSecondDocument means that a text has more than one document that is not empty.
 var ErrSecondDocument = errors.New("a second document begins")
 
+var tagDirective = regexp.MustCompile(`(?m)^%TAG\s`)
+
+// IsNull reports whether a node has no value. A map or a list has one, even with the tag !!null.
+func IsNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
+
 // Parse returns the root of the only document that is not empty; nil if there is none.
 func Parse(text []byte) (*yaml.Node, error) {
+	// The library copies the prefix of a %TAG into each node, so a small file could take gigabytes.
+	if tagDirective.Match(text) {
+		return nil, errors.New("the directive %TAG is not supported; remove it")
+	}
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	var root *yaml.Node
 	for {
@@ -27,7 +37,7 @@ func Parse(text []byte) (*yaml.Node, error) {
 			return root, nil
 		case err != nil:
 			return nil, errors.New(strings.TrimPrefix(err.Error(), "yaml: "))
-		case doc.Content[0].ShortTag() == "!!null": // templates often leave empty documents
+		case IsNull(doc.Content[0]): // templates often leave empty documents
 		case root != nil:
 			return nil, fmt.Errorf("line %d: %w", doc.Line, ErrSecondDocument)
 		default:

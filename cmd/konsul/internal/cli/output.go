@@ -3,6 +3,7 @@ package cli
 import (
 	"encoding/json"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -17,11 +18,17 @@ func printJSON(w io.Writer, v any) error {
 	return encoder.Encode(v)
 }
 
-// table writes aligned columns.
+// table writes aligned columns. It quotes a cell that could forge further rows or columns.
 func table(w io.Writer, rows [][]string) error {
 	tw := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
 	for _, row := range rows {
-		if _, err := io.WriteString(tw, strings.Join(row, "\t")+"\n"); err != nil {
+		cells := slices.Clone(row)
+		for i, cell := range cells {
+			if strings.ContainsFunc(cell, unicode.IsControl) {
+				cells[i] = strconv.Quote(cell)
+			}
+		}
+		if _, err := io.WriteString(tw, strings.Join(cells, "\t")+"\n"); err != nil {
 			return err
 		}
 	}

@@ -185,3 +185,11 @@ func TestNoSentenceIsAFlagsValue(t *testing.T) {
 		walk(cmd)
 	}
 }
+
+func TestAStoredNameForgesNoRow(t *testing.T) {
+	n := newNode(t, map[string]string{"GET /sessions": `200 {"sessions":[{"id":"s-1","name":"a\nforged"}]}`})
+	out := run(t, "", "session", "list", "--http-addr", n.URL).stdout
+	if !strings.Contains(out, `"a\nforged"`) {
+		t.Errorf("the name is not quoted:\n%s", out)
+	}
+}

@@ -1,12 +1,14 @@
 package cli
 
 import (
+	"fmt"
 	"io"
 	"os"
 	"strconv"
 	"strings"
 	"sync"
 	"unicode"
+	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/mattn/go-isatty"
@@ -78,16 +80,21 @@ func (e *escapingWriter) flush() {
 }
 
 // escapeControls replaces invalid UTF-8, and the characters that a terminal would interpret or
-// hide, with Go's escapes. It keeps tabs and newlines.
+// hide, with escapes such as \x1b. It keeps tabs and newlines.
 func escapeControls(text string) string {
 	var out strings.Builder
 	for char := range strings.SplitSeq(text, "") {
 		r, _ := utf8.DecodeRuneInString(char)
-		printable := utf8.ValidString(char) && unicode.IsGraphic(r)
-		if printable || r == '\t' || r == '\n' {
+		valid := utf8.ValidString(char)
+		switch {
+		case valid && unicode.IsGraphic(r), r == '\t', r == '\n':
 			out.WriteString(char)
-		} else {
+		case !valid, r < ' ':
 			out.WriteString(strings.Trim(strconv.Quote(char), `"`))
+		default: // JSON can have these characters, and must stay valid
+			for _, unit := range utf16.AppendRune(nil, r) {
+				fmt.Fprintf(&out, `\u%04x`, unit)
+			}
 		}
 	}
 	return out.String()

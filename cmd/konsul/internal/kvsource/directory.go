@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"github.com/neogan74/konsul/client"
@@ -19,7 +20,7 @@ func (d directory) walk(dir, prefix string, depth int) error {
 	entries, err := os.ReadDir(dir)
 	for _, entry := range entries {
 		path := filepath.Join(dir, entry.Name())
-		d.report(path, d.visit(path, prefix+entry.Name(), depth))
+		d.report(strconv.Quote(path), d.visit(path, prefix+entry.Name(), depth))
 	}
 	return err
 }

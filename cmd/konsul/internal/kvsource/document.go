@@ -64,6 +64,7 @@ func (r *reader) enter(n *yaml.Node, depth int) *yaml.Node {
 		return nil
 	}
 	n = cmp.Or(n.Alias, n)
+	r.steps += len(n.Value) / bytesPerStep
 	// A tag such as !include or !vault is for another program, which has not run.
 	if tag := n.ShortTag(); !strings.HasPrefix(tag, "!!") {
 		r.reportAt(n, fmt.Errorf("the tag %.100q is not supported; remove it, or put the value in quotes", tag))
@@ -151,7 +152,7 @@ func (r *reader) addValue(key string, n *yaml.Node, depth int) error {
 		return errLongKey
 	case isList && !r.NumberedLists:
 		return r.add(key, r.appendJSON(nil, n, depth))
-	case n.ShortTag() == "!!null", (isList || isMap) && len(n.Content) == 0:
+	case yamldoc.IsNull(n), (isList || isMap) && len(n.Content) == 0:
 		r.omit(key)
 	case isList:
 		r.addMembers(r.elements(n, depth), key+"/", depth)
@@ -168,7 +169,6 @@ func (r *reader) addValue(key string, n *yaml.Node, depth int) error {
 func (r *reader) addBase64(key, text string) error {
 	value, err := base64.StdEncoding.DecodeString(strings.ReplaceAll(text, " ", ""))
 	if err != nil {
-		r.size += len(text) // or aliases could repeat this work without a bound
 		return err
 	}
 	return r.add(key, value)

@@ -22,6 +22,8 @@ const (
 	maxDepth = 64
 	// maxSteps bounds the visited files or nodes. Aliases and links can multiply them.
 	maxSteps = 500_000
+	// bytesPerStep makes a long scalar count as several nodes, because each alias decodes it again.
+	bytesPerStep = 256
 	// maxProblems is the number of errors after which reading stops.
 	maxProblems = 100
 )

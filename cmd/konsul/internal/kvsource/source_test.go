@@ -49,11 +49,14 @@ func TestErrorsOfDocumentsNameTheLine(t *testing.T) {
 		bomb += fmt.Sprintf("a%d: &a%[1]d {x: *a%d, y: *a%[2]d}\n", i+1, i)
 	}
 	for text, want := range map[string]string{
-		"":                                 "has no keys",
-		"a: {}":                            "has no keys",
-		"- a":                              "line 1: expected a map",
-		"a: [.inf]":                        "line 1: a list is stored as JSON",
-		`{"kv":{"q/a":"1"},"services":{}}`: `its key "q/a" is not below "p/"`,
+		"":                       "has no keys",
+		"a: {}":                  "has no keys",
+		"- a":                    "line 1: expected a map",
+		"a: 1\n--- !!null\nb: 1": "a second document",
+		"%TAG ! x\n---\na: 1":    "%TAG is not supported",
+		"a: [&n " + strings.Repeat("x", 1<<20) + strings.Repeat(", *n", 200) + "]": "expands to more than",
+		"a: [.inf]":                                "line 1: a list is stored as JSON",
+		`{"kv":{"q/a":"1"},"services":{}}`:         `its key "q/a" is not below "p/"`,
 		`{"kv":{"p/a":"1"},"services":{"web":{}}}`: `the field "services"`,
 		`{"kv":{"p/a":{"value":"1","ttl":"1h"}}}`:  `the field "ttl"`,
 		`[{"key":"p/a","flags":7,"value":""}]`:     `the field "flags"`,
@@ -133,7 +136,7 @@ func TestAllErrorsAreReportedOnce(t *testing.T) {
 	require.NoError(t, os.Symlink("..", filepath.Join(dir, "a")))
 	require.NoError(t, os.Symlink("..", filepath.Join(dir, "b")))
 	_, err = Read(dir, nil, below)
-	require.Regexp(t, `a: the symbolic link leaves.*\n.*b: the symbolic link leaves`, err)
+	require.Regexp(t, `a": the symbolic link leaves.*\n.*b": the symbolic link leaves`, err)
 }
 
 func TestLinksOnThePathToTheSourceStayInTheCheckout(t *testing.T) {
