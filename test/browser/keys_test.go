@@ -126,6 +126,19 @@ func activity(c *console) {
 	c.submit("Undo this change", "Kept because they have changed since: 1")
 	c.look("undo-kept")
 	c.has("live/"+markup, "later")
+
+	c.put("pair/user", "old")
+	c.put("pair/password", "old")
+	c.ok(c.api.DeletePrefix(c.Context(), "pair/"))
+	c.open("activity?prefix=pair/", "pair/user")
+	c.follow(".changes .actions a", "Undo this change?")
+	c.put("pair/password", "later")
+	c.submit("Undo this change", "Keys that could be changed back: 1")
+	c.look("undo-withheld")
+	c.lacks("pair/user")
+	c.js(`$('[name=partial]').click()`)
+	c.submit("Undo this change", "only partly undone")
+	c.has("pair/user", "old")
 }
 
 // killedLeader kills the leader during an edit: first while it serves the page, then while another
