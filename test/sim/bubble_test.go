@@ -217,7 +217,9 @@ var (
 		{}, {}, {chance: 1, longest: 200 * time.Millisecond, lasts: true}, {chance: 1, shortest: 2 * time.Second, longest: 4 * time.Second, lasts: true},
 		{chance: 0.5, longest: 15 * time.Second},
 	}
-	otherSteps = []slowness{
+	// A sweep takes no simulated time, so only a late start lets requests meet a range tombstone.
+	sweepStarts = []slowness{{}, {chance: 1, longest: time.Second}, {chance: 1, longest: time.Second}, {chance: 1, longest: 4 * time.Second}}
+	otherSteps  = []slowness{
 		{}, {}, {}, {}, {}, {}, {}, {}, {chance: 1, longest: 50 * time.Millisecond}, {chance: 1, longest: 50 * time.Millisecond},
 		{chance: 0.2, longest: 2 * time.Second}, {chance: 0.1, longest: 12 * time.Second},
 	}
@@ -230,6 +232,8 @@ func (w *bubbleWorld) delay(name string) time.Duration {
 	switch {
 	case name == "apply.before-batch" || name == "raftlog.before-append":
 		choices = frequentSteps
+	case name == "sweep.before-start":
+		choices = sweepStarts
 	case strings.HasSuffix(name, ".scan") || slices.Contains([]string{"snapshot.after-stream", "replace.after-fill", "restore.before-jump"}, name):
 		choices = expensiveSteps
 	}

@@ -47,6 +47,7 @@ func (db *DB) sweeper() {
 			return
 		case <-db.sweep:
 		}
+		failpoint.Hit("sweep.before-start")
 		err := db.sweepAll()
 		if err == nil || db.closed.Load() || errors.Is(err, ErrSuperseded) {
 			continue
