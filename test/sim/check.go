@@ -47,6 +47,7 @@ func check(journal []Applied, h *history) []problem {
 	for _, call := range h.calls {
 		c.checkStatus(call)
 	}
+	c.checkRewrites(h)
 	c.checkWrites(h.writes)
 	c.checkClock(h.writes)
 	c.checkHost()
@@ -63,6 +64,9 @@ func check(journal []Applied, h *history) []problem {
 	}
 	for _, p := range h.states {
 		c.checkStates(p)
+	}
+	for _, k := range h.keyStates {
+		c.checkKeyStates(k)
 	}
 	slices.SortStableFunc(c.problems, func(a, b problem) int { return cmp.Compare(a.at, b.at) })
 	return c.problems

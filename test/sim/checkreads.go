@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -206,6 +207,21 @@ func (c *checker) checkStates(p *prefixStates) {
 			c.report(p.call, "a state of WatchPrefix differs from the model at index %d: %s", s.index, firstDifference(s.entries, want))
 			return
 		}
+	}
+}
+
+// checkKeyStates checks that WatchKey has yielded only states of the model, in order and each once.
+// They have no index, so each is matched with the earliest version that is possible.
+func (c *checker) checkKeyStates(k *keyStates) {
+	rest := c.between(c.seenBefore(k.sent).index, math.MaxUint64)
+	for i, e := range k.states {
+		found := slices.IndexFunc(rest, func(v version) bool { return entryOf(k.key, v.keys[k.key]) == e })
+		isRepeated := i > 0 && e == k.states[i-1]
+		if found < 0 || isRepeated {
+			c.report(k.call, "WatchKey has yielded no new state of the model since index %d: %.300s", rest[0].index, fmt.Sprintf("%+v", e))
+			return
+		}
+		rest = rest[found:]
 	}
 }
 

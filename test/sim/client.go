@@ -54,13 +54,13 @@ func (r *run) startClients() {
 		(*client).useLocks, (*client).useLocks, (*client).useServices, (*client).useTokens,
 		(*client).useCounters, (*client).useGuards,
 		new(agent).step, new(agent).step,
+		(*client).useRewrites, (*client).useRewrites,
 	} {
-		c := r.newClient()
-		r.wg.Go(func() {
-			for sleep.For(r.ctx, upTo(c.rand, pause)) == nil {
-				step(c)
-			}
-		})
+		r.startClient(pause, step)
+	}
+	r.startClient(time.Second, func(c *client) { c.useLock(configLock) })
+	if r.rand.IntN(3) == 0 {
+		r.startClient(r.Duration/3, (*client).useLargePrefix)
 	}
 	for _, prefix := range []string{"", "", "a/", "locks/"} {
 		w := &watcher{client: r.newClient(), prefix: prefix}
@@ -70,6 +70,16 @@ func (r *run) startClients() {
 	r.startFollowers()
 	r.startCrowd(4*pause, (*client).writeInCrowd)
 	r.startCrowd(4*pause, (*client).getInCrowd)
+}
+
+// startClient starts a client that repeats a step, each time after a pause of up to pause.
+func (r *run) startClient(pause time.Duration, step func(*client)) {
+	c := r.newClient()
+	r.wg.Go(func() {
+		for sleep.For(r.ctx, upTo(c.rand, pause)) == nil {
+			step(c)
+		}
+	})
 }
 
 func (c *client) anyNode() *member { return c.run.anyMember(c.rand) }
@@ -173,7 +183,7 @@ func (c *client) writeKeys() {
 	case n < 199:
 		ch = transaction(c.randomTxn())
 	default:
-		c.write(c.anyNode(), transaction(c.manyKeys()), false)
+		c.write(c.anyNode(), transaction(c.manyKeys("a/")), false)
 		ch = deletePrefix("a/")
 	}
 	c.write(c.anyNode(), ch, c.rand.IntN(3) == 0)
@@ -206,11 +216,14 @@ func (c *client) randomOps() []*command.Op {
 	return shuffled(c.rand, ops)
 }
 
-// manyKeys sets so many keys that the engine deletes their prefix with a range tombstone.
-func (c *client) manyKeys() *command.Txn {
+// largePrefix is so many keys that the engine deletes their prefix with a range tombstone.
+const largePrefix = 300
+
+// manyKeys sets largePrefix keys below a prefix.
+func (c *client) manyKeys(prefix string) *command.Txn {
 	txn := new(command.Txn)
-	for i := range 300 {
-		txn.Then = append(txn.Then, &command.Op{Kind: command.Op_SET, Key: fmt.Append(nil, "a/many/", i), Value: []byte(c.unique())})
+	for i := range largePrefix {
+		txn.Then = append(txn.Then, &command.Op{Kind: command.Op_SET, Key: fmt.Append(nil, prefix, "many/", i), Value: []byte(c.unique())})
 	}
 	return txn
 }
@@ -237,8 +250,10 @@ func (c *client) readKeys() {
 	c.read(c.anyNode(), r)
 }
 
-// useLocks takes one step in the life of a session. Some sessions are left to expire.
-func (c *client) useLocks() {
+func (c *client) useLocks() { c.useLock(pick(c.rand, "locks/1", "locks/2")) }
+
+// useLock takes one step in the life of a session. Some sessions are left to expire.
+func (c *client) useLock(name string) {
 	if c.run.noTTLs.Load() {
 		return
 	}
@@ -246,7 +261,7 @@ func (c *client) useLocks() {
 		c.createSession()
 		return
 	}
-	key, retry := []byte(pick(c.rand, "locks/1", "locks/2")), c.rand.IntN(4) == 0
+	key, retry := []byte(name), c.rand.IntN(4) == 0
 	var ch change
 	switch n := c.rand.IntN(20); {
 	case n < 7:

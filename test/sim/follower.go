@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"context"
 	"io"
 	"maps"
 	"net/http"
@@ -14,12 +15,12 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// follower follows a prefix with the Go client, which must handle all faults by itself.
+// follower follows a prefix or a key with the Go client, which must handle all faults by itself.
 type follower struct {
 	*client
 	api    *konsul.Client
 	prefix string
-	// position is the index of the last state.
+	// position is the index of the last state, or its modify index for a key.
 	position atomic.Uint64
 }
 
@@ -35,19 +36,38 @@ type prefixState struct {
 	entries []entry // in the order of their keys
 }
 
-func (r *run) startFollowers() {
-	for _, prefix := range []string{"", "a/"} {
-		f := r.newFollower(prefix)
-		r.followers = append(r.followers, f)
-		r.wg.Go(func() { f.repeat(f.followStates) })
-	}
-	f := r.newFollower("")
-	r.wg.Go(func() { f.repeat(f.followChanges) })
+// keyStates has the entries that one call of WatchKey has yielded.
+type keyStates struct {
+	*call
+	key    string
+	states []entry
 }
 
-func (r *run) newFollower(prefix string) *follower {
+// keyTimeout ends each request of WatchKey. The Go client cannot notice by itself that a node is
+// paused, because the balancer sends its probes to other nodes.
+const keyTimeout = 20 * time.Second
+
+func (r *run) startFollowers() {
+	for _, key := range []string{"a/1", configLock, "probe"} {
+		f := r.newFollower(key, keyTimeout)
+		r.keyFollowers = append(r.keyFollowers, f)
+		r.wg.Go(func() { f.repeat(f.followKey) })
+	}
+	for _, prefix := range []string{"", "a/"} {
+		f := r.newFollower(prefix, 0)
+		r.followers = append(r.followers, f)
+		r.wg.Go(func() { f.repeat(func() { f.followStates(r.ctx) }) })
+	}
+	f := r.newFollower("", 0)
+	r.wg.Go(func() { f.repeat(f.followChanges) })
+	stale := r.newFollower(configPrefix, 0)
+	r.wg.Go(func() { stale.repeat(stale.followStale) })
+}
+
+// newFollower returns a follower whose requests end after timeout; 0 = never.
+func (r *run) newFollower(prefix string, timeout time.Duration) *follower {
 	api, err := konsul.New(konsul.Config{
-		HTTPClient: &http.Client{Transport: &balancer{client: r.newClient()}},
+		HTTPClient: &http.Client{Transport: &balancer{client: r.newClient()}, Timeout: timeout},
 		Token:      ManagementSecret,
 		Timeout:    deadAfter,
 	})
@@ -68,10 +88,20 @@ func (f *follower) begin(method string) *call {
 	return &call{request: request{method: method, target: f.prefix}, node: "any node", sent: f.run.now()}
 }
 
-// followStates records one call of WatchPrefix. After the first state, only the run may end it.
-func (f *follower) followStates() {
+// followStale records a short call of WatchPrefix, because only the first state may be stale.
+func (f *follower) followStale() {
+	ctx, cancel := context.WithCancel(f.run.ctx)
+	defer cancel()
+	// With a deadline, the client could give up a retry before the context has ended.
+	end := time.AfterFunc(upTo(f.rand, f.run.Duration/3), cancel)
+	defer end.Stop()
+	f.followStates(ctx, konsul.Stale())
+}
+
+// followStates records one call of WatchPrefix. After the first state, only ctx may end it.
+func (f *follower) followStates(ctx context.Context, options ...konsul.ReadOption) {
 	p := &prefixStates{call: f.begin("WatchPrefix"), prefix: f.prefix}
-	for state, err := range f.api.WatchPrefix(f.run.ctx, f.prefix) {
+	for state, err := range f.api.WatchPrefix(ctx, f.prefix, options...) {
 		if err != nil {
 			p.err = err
 			break
@@ -88,8 +118,29 @@ func (f *follower) followStates() {
 	}
 	p.received = f.run.now()
 	add(&f.run.history, &f.run.history.states, p)
-	if len(p.states) > 0 && f.run.ctx.Err() == nil {
+	if len(p.states) > 0 && ctx.Err() == nil {
 		f.run.t.Errorf("seed %d: WatchPrefix has ended: %v", f.run.Seed, p.call)
+	}
+}
+
+// followKey records one call of WatchKey. After the first state, only the run may end it.
+func (f *follower) followKey() {
+	k := &keyStates{call: f.begin("WatchKey"), key: f.prefix}
+	for e, err := range f.api.WatchKey(f.run.ctx, k.key) {
+		if err != nil {
+			k.err = err
+			break
+		}
+		if e.Time.IsZero() { // the key is missing
+			e.Time = time.UnixMicro(0)
+		}
+		k.states = append(k.states, entryFromClient(e))
+		f.position.Store(e.ModifyIndex)
+	}
+	k.received = f.run.now()
+	add(&f.run.history, &f.run.history.keyStates, k)
+	if len(k.states) > 0 && f.run.ctx.Err() == nil {
+		f.run.t.Errorf("seed %d: WatchKey has ended: %v", f.run.Seed, k.call)
 	}
 }
 

@@ -14,14 +14,16 @@ import (
 
 // history is everything that the clients have sent and received.
 type history struct {
-	mu      sync.Mutex
-	calls   []*call // all requests, also those below
-	writes  []*write
-	reads   []*read
-	streams []*stream
-	leaves  []leave
-	// states has the results of each call of WatchPrefix.
-	states []*prefixStates
+	mu       sync.Mutex
+	calls    []*call // all requests, also those below
+	writes   []*write
+	reads    []*read
+	streams  []*stream
+	leaves   []leave
+	rewrites []*rewrite
+	// states has the results of each call of WatchPrefix, and keyStates those of WatchKey.
+	states    []*prefixStates
+	keyStates []*keyStates
 }
 
 func (h *history) addCall(c *call)     { add(h, &h.calls, c) }
@@ -36,7 +38,7 @@ func add[T any](h *history, list *[]T, item T) {
 }
 
 func (h *history) summary() string {
-	var acknowledged, unknown, served, events, states int
+	var acknowledged, unknown, served, events, states, rewrites int
 	for _, w := range h.writes {
 		if last := w.attempts[len(w.attempts)-1]; last.index != 0 {
 			acknowledged++
@@ -55,8 +57,16 @@ func (h *history) summary() string {
 	for _, p := range h.states {
 		states += len(p.states)
 	}
-	return fmt.Sprintf("%d requests, %d writes with a result, %d with an unknown outcome, %d reads served, %d events, %d states",
-		len(h.calls), acknowledged, unknown, served, events, states)
+	for _, k := range h.keyStates {
+		states += len(k.states)
+	}
+	for _, r := range h.rewrites {
+		if r.status == http.StatusOK {
+			rewrites++
+		}
+	}
+	return fmt.Sprintf("%d requests, %d writes with a result, %d with an unknown outcome, %d reads served, %d events, %d states, %d rewrites",
+		len(h.calls), acknowledged, unknown, served, events, states, rewrites)
 }
 
 // write is a change that a client has requested. It has several attempts only with an idempotency

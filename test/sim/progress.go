@@ -37,7 +37,10 @@ func (r *run) healMajority() error {
 	}
 	r.serving.Store(&serving)
 	defer r.serving.Store(nil)
-	return r.awaitWatchers()
+	if err := r.awaitWatchers(); err != nil {
+		return err
+	}
+	return r.awaitKeyFollowers()
 }
 
 // chooseMajority returns nodes that are a majority of the voters, however the changes of members
@@ -209,6 +212,28 @@ func (r *run) awaitFollowers() error {
 		}
 		return nil
 	})
+}
+
+// awaitKeyFollowers waits until each WatchKey has the entry that a read returns, or one that was
+// written during the wait. It may never have the newest entry of a key that changes often.
+func (r *run) awaitKeyFollowers() error {
+	c := r.newClient()
+	begin := r.newest.Load()
+	for _, f := range r.keyFollowers {
+		err := r.await(func() error {
+			get := c.read(c.nextNode(), &read{key: f.prefix})
+			isServed := get.status == http.StatusOK || get.failure.Code == "key_not_found"
+			at := f.position.Load()
+			if at > begin || (isServed && at == c.modified[f.prefix]) {
+				return nil
+			}
+			return fmt.Errorf("WatchKey stays at modify index %d: %v", at, get)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (r *run) allExpired(m *member) error {

@@ -63,10 +63,17 @@ type truth struct {
 	versions []version // in order of index
 	// outcomes has the entries of each identity.
 	outcomes map[string][]outcome
+	// deletesKeys is true for the id of a session whose end deletes its keys.
+	deletesKeys map[string]bool
 }
 
 // at returns the state at an index.
 func (t *truth) at(index uint64) *version { return &t.versions[t.after(index)-1] }
+
+// between returns the state at the index first, and the later ones up to last.
+func (t *truth) between(first, last uint64) []version {
+	return t.versions[t.after(first)-1 : t.after(max(first, last))]
+}
 
 // after returns the position of the first version above an index.
 func (t *truth) after(index uint64) int {
@@ -150,10 +157,14 @@ func replay(journal []Applied) (*truth, error) {
 	}
 	r := &replayer{model: fsmtest.NewModel(), backups: map[uint64]*fsmtest.Backup{}}
 	r.log = log
+	r.deletesKeys = map[string]bool{}
 	r.versions, r.outcomes = []version{{}}, map[string][]outcome{}
 	for _, e := range log {
 		if index, ok := backupIndexOf(e.Message); ok {
 			r.backups[index] = nil
+		}
+		if create, ok := e.Message.(*command.SessionCreate); ok {
+			r.deletesKeys[create.Id] = create.Behavior == command.SessionCreate_DELETE
 		}
 	}
 	for _, e := range log {

@@ -39,11 +39,12 @@ type run struct {
 	ctx context.Context
 	wg  sync.WaitGroup
 
-	history   history
-	watchers  []*watcher
-	followers []*follower
-	crowds    []*crowd
-	active    []*activeFault
+	history      history
+	watchers     []*watcher
+	followers    []*follower
+	keyFollowers []*follower
+	crowds       []*crowd
+	active       []*activeFault
 	// newest is the highest index in a response, and leader the id in the last response with one.
 	newest atomic.Uint64
 	leader atomic.Value

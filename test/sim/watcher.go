@@ -63,9 +63,10 @@ func (c *client) nextNode() *member {
 }
 
 // streamLength returns the number of bytes after which a connection breaks. Faults rarely cut a
-// stream within an index, because a node sends small indexes in one piece.
+// stream within an index, because a node sends small indexes in one piece. Nothing is cut while the
+// run waits for clients, because a large index could otherwise be cut until the time is over.
 func (c *client) streamLength() int64 {
-	if c.rand.IntN(4) == 0 {
+	if c.rand.IntN(4) == 0 || c.run.serving.Load() != nil {
 		return math.MaxInt64
 	}
 	return c.rand.Int64N(8 << 10)

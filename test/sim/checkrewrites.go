@@ -1,0 +1,299 @@
+package sim
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/fsm/fsmtest"
+)
+
+// content is what a rewrite compares of a key.
+type content struct {
+	exists, expires bool
+	value           string
+	flags           uint64
+}
+
+func contentOf(kv fsmtest.KV) content {
+	return content{exists: kv.Modify != 0, expires: kv.Deadline != 0, value: kv.Value, flags: kv.Flags}
+}
+
+// decision is what a rewrite does with a key. If a field of the response counts the key, the
+// decision has its name.
+type decision string
+
+const (
+	keyWritable  decision = "writable" // differs at from, and has not changed since
+	keyDone      decision = "done"     // differs at from, and is as wanted now
+	keyLocked    decision = "locked"   // differs at from, where a session holds it
+	keyIgnored   decision = "ignored"  // is missing at from, and needs no write
+	keyUnchanged decision = "unchanged"
+	keyExtra     decision = "extra"
+	keySkipped   decision = "skipped"
+	keyConflict  decision = "conflicts"
+	keyWithheld  decision = "withheld"
+	keyCreated   decision = "created"
+	keyUpdated   decision = "updated"
+	keyDeleted   decision = "deleted"
+)
+
+// plan is the model of a rewrite.
+type plan struct {
+	*rewrite
+	*truth
+	// old is the state at from.
+	old map[string]fsmtest.KV
+	// begin is an index that was committed before the request was sent.
+	begin uint64
+	// allOrNothing ignores the size, because all rewrites of the workload fit into one transaction.
+	allOrNothing bool
+}
+
+// wanted returns the content that the request asks for. An apply keeps the flags of stored. Its
+// other keys are missing, because to is 0.
+func (p *plan) wanted(key string, stored fsmtest.KV) content {
+	if value, isItem := p.items[key]; isItem {
+		return content{exists: true, value: value, flags: stored.Flags}
+	}
+	return contentOf(p.at(p.to).keys[key])
+}
+
+// decide returns the decision of a node that finds now as the newest state of a key.
+func (p *plan) decide(key string, now fsmtest.KV) decision {
+	old := p.old[key]
+	wanted := p.wanted(key, old)
+	isApply := p.items != nil
+	isExtra := isApply && !p.prune && !wanted.exists
+	wasAsWanted := contentOf(old) == wanted
+	changedBack := contentOf(now) == contentOf(old) && now.Session == "" && now.Deadline == 0
+	switch {
+	case isExtra && !wasAsWanted:
+		return keyExtra
+	case wasAsWanted && isApply && !isExtra && contentOf(now) != p.wanted(key, now):
+		return keyConflict
+	case wasAsWanted && !wanted.exists:
+		return keyIgnored
+	case wasAsWanted:
+		return keyUnchanged
+	case old.Session != "":
+		return keyLocked
+	case p.deletesKeys[p.at(p.to).keys[key].Session]:
+		return keySkipped
+	case now.Modify == old.Modify || changedBack:
+		return keyWritable
+	case contentOf(now) == wanted:
+		return keyDone
+	}
+	return keyConflict
+}
+
+// decisions returns the possible decisions for each key. The node may have read any states from
+// begin up to the index end.
+func (p *plan) decisions(end uint64) map[string][]decision {
+	states := p.between(p.begin, end)
+	all := map[string][]decision{}
+	for key := range p.items {
+		all[key] = nil
+	}
+	for _, v := range append([]version{{keys: p.old}, *p.at(p.to)}, states...) {
+		for key := range v.keys {
+			if strings.HasPrefix(key, configPrefix) {
+				all[key] = nil
+			}
+		}
+	}
+	for key := range all {
+		old := p.old[key]
+		needsWrite := p.decide(key, old) == keyWritable
+		var possible []decision
+		for _, v := range states {
+			possible = append(possible, p.decide(key, v.keys[key]))
+			if needsWrite && v.keys[key].Modify != states[0].keys[key].Modify {
+				possible = append(possible, keyConflict) // the node accepts only one change back
+			}
+		}
+		if needsWrite && p.wanted(key, old).expires {
+			possible = append(possible, keySkipped) // the node only estimates cluster time
+		}
+		slices.Sort(possible)
+		all[key] = slices.Compact(possible)
+	}
+	return all
+}
+
+// checkRewrites checks the responses to applies and rollbacks, and that a request permits each of
+// their entries. It removes the outcomes of these entries, which checkWrites cannot match.
+func (c *checker) checkRewrites(h *history) {
+	var plans []*plan
+	for _, r := range h.rewrites {
+		seen := c.seenBefore(r.sent).index
+		from := cmp.Or(r.from, max(r.response.From, seen))
+		p := &plan{rewrite: r, truth: c.truth, old: c.at(from).keys, begin: max(from, seen)}
+		p.allOrNothing = !r.partial && (r.items != nil || from == r.to+1)
+		plans = append(plans, p)
+		switch {
+		case r.status != http.StatusOK:
+		case r.response.From != from:
+			c.report(r.call, "a rewrite has compared index %d instead of %d", r.response.From, from)
+		default:
+			c.checkCounts(p, h.lastIndexDuring(r.call))
+		}
+	}
+	for _, e := range c.log {
+		txn, _ := e.Message.(*command.Txn)
+		ops := txn.GetThen()
+		if len(ops) == 0 || ops[0].Cas == nil || !strings.HasPrefix(string(ops[0].Key), configPrefix) {
+			continue
+		}
+		identity := identityOf(txn, e.Key, e.Token)
+		for _, o := range c.outcomes[identity] {
+			if o.hadEffect() {
+				c.checkRewriteEntry(plans, o.entry, ops)
+			}
+		}
+		delete(c.outcomes, identity)
+	}
+}
+
+// lastIndexDuring returns an upper bound of the indexes that were committed when a call ended.
+func (h *history) lastIndexDuring(c *call) uint64 {
+	last := uint64(math.MaxUint64)
+	for _, w := range h.writes {
+		first := w.attempts[0]
+		if w.txn != nil && first.sent > c.received && first.status == http.StatusOK {
+			last = min(last, first.index-1)
+		}
+	}
+	return last
+}
+
+// checkRewriteEntry checks that a request permits an entry: the one that was acknowledged with it,
+// or else one that has failed. After any error, a rewrite may still write at any later time.
+func (c *checker) checkRewriteEntry(plans []*plan, index uint64, ops []*command.Op) {
+	i := slices.IndexFunc(plans, func(p *plan) bool { return p.entry() == index })
+	if i >= 0 {
+		err := plans[i].permits(index, ops)
+		if err != nil {
+			c.report(plans[i].call, "entry %d of a rewrite is wrong: %v", index, err)
+		}
+		return
+	}
+	for _, p := range slices.Backward(plans) {
+		mayHaveWritten := p.status != http.StatusOK && !errors.Is(p.err, errNotSent)
+		if mayHaveWritten && p.permits(index, ops) == nil {
+			return
+		}
+	}
+	c.problems = append(c.problems, problem{text: fmt.Sprintf("no rewrite permits entry %d: %.300s", index, fmt.Sprint(ops))})
+}
+
+// permits returns an error unless the request may write exactly ops at an index.
+func (p *plan) permits(index uint64, ops []*command.Op) error {
+	if p.dryRun {
+		return errors.New("a dry run has written it")
+	}
+	if index <= p.begin {
+		return errors.New("it is older than the request")
+	}
+	for _, op := range ops {
+		key := string(op.Key)
+		if contentOf(p.at(index).keys[key]) != p.wanted(key, p.old[key]) {
+			return fmt.Errorf("it gives %s a wrong content", key)
+		}
+		if d := p.decide(key, p.at(index - 1).keys[key]); d != keyWritable {
+			return fmt.Errorf("it overwrites %s (%s)", key, d)
+		}
+	}
+	others := p.decisions(index - 1)
+	for _, op := range ops {
+		delete(others, string(op.Key))
+	}
+	mayOmit := func(d decision) bool {
+		withholds := p.allOrNothing && (d == keyConflict || d == keyLocked)
+		return d != keyWritable && !withholds
+	}
+	for key, possible := range others {
+		if !slices.ContainsFunc(possible, mayOmit) {
+			return fmt.Errorf("it writes only a part, without %s %v", key, possible)
+		}
+	}
+	return nil
+}
+
+// checkCounts checks that each count of a response is between the number of keys that must be in
+// it, and the number that may be. These differ only by concurrent writes, repetitions and TTLs.
+func (c *checker) checkCounts(p *plan, end uint64) {
+	r := p.response
+	decisions := p.decisions(end)
+	hasObstacle := r.Conflicts > 0
+	for _, possible := range decisions {
+		hasObstacle = hasObstacle || slices.Contains(possible, keyLocked)
+	}
+	least, most := map[decision]uint64{}, map[decision]uint64{}
+	for key, possible := range decisions {
+		fields := p.fieldsFor(key, possible, p.allOrNothing && hasObstacle)
+		for field := range fields {
+			most[field]++
+			if len(fields) == 1 {
+				least[field]++
+			}
+		}
+	}
+	counts := map[decision]uint64{
+		keyCreated: r.Created + r.Restored, keyUpdated: r.Updated + r.Reverted, keyDeleted: r.Deleted,
+		keyUnchanged: r.Unchanged, keyExtra: r.Extra, keySkipped: r.Skipped, keyConflict: r.Conflicts, keyWithheld: r.Withheld,
+	}
+	ignored := uint64(len(decisions))
+	for _, n := range counts {
+		ignored -= n
+	}
+	counts[keyIgnored] = ignored
+	for field, n := range counts {
+		if n < least[field] || n > most[field] {
+			c.report(p.call, "a rewrite counts %d keys as %s, and the model %d to %d", int64(n), field, least[field], most[field])
+		}
+	}
+}
+
+// fieldsFor returns the fields of the response that may count a key.
+func (p *plan) fieldsFor(key string, possible []decision, withholds bool) map[decision]bool {
+	first, last := p.response.FirstIndex, p.response.LastIndex
+	wanted := p.wanted(key, p.old[key])
+	written := keyUpdated
+	switch {
+	case !wanted.exists:
+		written = keyDeleted
+	case p.old[key].Modify == 0:
+		written = keyCreated
+	}
+	if p.entry() != 0 && p.at(last).keys[key] != p.at(last - 1).keys[key] {
+		return map[decision]bool{written: true}
+	}
+	fields := map[decision]bool{}
+	for _, d := range possible {
+		switch {
+		case d == keyLocked:
+			fields[keySkipped] = true
+		case d == keyWritable && withholds:
+			fields[keyWithheld] = true
+		case d == keyWritable && p.dryRun:
+			fields[written] = true
+		case d == keyDone:
+			fields[keyUnchanged] = true
+			// The node takes a write with the same token for an earlier attempt.
+			isAsWanted := func(v version) bool { return contentOf(v.keys[key]) == wanted }
+			if last != 0 && slices.ContainsFunc(p.between(first, last), isAsWanted) {
+				fields[written] = true
+			}
+		case d != keyWritable:
+			fields[d] = true
+		}
+	}
+	return fields
+}
