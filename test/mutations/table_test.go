@@ -96,6 +96,31 @@ var mutations = []mutation{
 		faults: "restore,crash", message: `a state of WatchPrefix differs from the model.*`,
 	},
 	{
+		name: "a WatchKey that misses updates", file: "client/watchkey.go",
+		old: "e.ExpiresIn = 0; return e", new: "return Entry{CreateIndex: e.CreateIndex}",
+		faults: "transfer", message: `WatchKey stays at modify index \d+`,
+	},
+	{
+		name: "a rewrite that overwrites a later write", file: "api/service/kv/rewrite.go",
+		old: "case ChangedBack(since) && ", new: "case ",
+		faults: "transfer", message: `of a rewrite is wrong: it overwrites.*`,
+	},
+	{
+		name: "a rewrite that omits a locked key", file: "api/service/kv/rewrite.go",
+		old: "w.locked = true", new: "",
+		faults: "transfer", message: `of a rewrite is wrong: it writes only a part.*`,
+	},
+	{
+		name: "a conflict that also counts as unchanged", file: "api/service/kv/apply.go",
+		old: "a.w.unchanged--", new: "",
+		faults: "transfer", message: `a rewrite counts \d+ keys as unchanged.*`,
+	},
+	{
+		name: "a watch that does not wait for the sweep", file: "internal/persistence/mvcc/ranges.go",
+		old: "if !r.touches(prefix, after, upTo) {", new: "if true {",
+		faults: "transfer", message: `(a watch|a state of WatchPrefix) differs from the model.*`,
+	},
+	{
 		name: "an early TTL", file: "fsm/entry.go",
 		old: "now + min(ttl, ", new: "now + min(ttl-ttl/10, ",
 		pkg: "test/cluster", tag: "cluster", test: "TestTTLWithoutFaults",
