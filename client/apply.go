@@ -20,8 +20,8 @@ type ApplyOptions struct {
 	// From is the state with which the items are compared; zero = the newest. Later writes are
 	// kept. With the From of a dry run, Apply makes only the changes of that dry run.
 	From Point
-	// Cluster is that of the dry run from which From comes; may be empty. Any other cluster refuses
-	// the call with ErrReset.
+	// Cluster, if not empty, makes the call fail with ErrReset in any other cluster. Copy it from a
+	// dry run together with From.
 	Cluster string
 	// Prune removes the keys with the prefix that are not among the items.
 	Prune bool

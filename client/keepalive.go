@@ -20,7 +20,8 @@ type KeepAliveOptions struct {
 	// it is called from another goroutine.
 	OnTrouble func(error)
 	// OnRegister is called after each registration after the first: the instance had expired or was
-	// deregistered, or the cluster's data was replaced. May be nil; it is called from another goroutine.
+	// deregistered, or the cluster's data was replaced. May be nil; it is called from another
+	// goroutine.
 	OnRegister func(RegisterResult)
 }
 

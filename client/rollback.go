@@ -24,8 +24,8 @@ type RollbackOptions struct {
 	// indexes N-1 as To and N as From undo the writes with the index N. Concurrent writes of one
 	// client can share an index.
 	From Point
-	// Cluster is that of the dry run from which From comes; may be empty. Any other cluster refuses
-	// the call with ErrReset.
+	// Cluster, if not empty, makes the call fail with ErrReset in any other cluster. Copy it from a
+	// dry run together with From.
 	Cluster string
 	// Partial lets the undo of one index write the other keys if some are conflicts or locked.
 	// Other rollbacks always do that.

@@ -119,7 +119,7 @@ func (m *mirror) run(ctx context.Context, options []ReadOption) error {
 
 // needsNewList reports whether an error means that a list cannot be continued.
 func needsNewList(err error) bool {
-	// A cluster whose disks were reset to an earlier copy may not have reached the index of the list.
+	// A cluster whose disks were reset to an earlier copy may lack the index of the list.
 	if e, ok := errors.AsType[*Error](err); ok && e.NewestIndex > 0 {
 		return true
 	}

@@ -1,6 +1,6 @@
-// Package pemfile parses files with certificates, and refuses one with a damaged block. The standard
-// library skips such a block, so a lost authority would only show later, in a failed handshake.
-// Comments and blocks of other types, such as a private key, are allowed.
+// Package pemfile parses files with certificates, and refuses one with a damaged block. The
+// standard library skips such a block, so a lost authority would only show later, in a failed
+// handshake. Comments and blocks of other types, such as a private key, are allowed.
 package pemfile
 
 import (

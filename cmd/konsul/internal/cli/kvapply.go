@@ -46,8 +46,8 @@ func kvApply(f *kvFlags) *cobra.Command {
 			"most 8 MiB as JSON. If it is invalid, nothing is written and the exit status\n" +
 			"is 2.\n\n" +
 			"A file from `konsul export` or `consul kv export` keeps the names of its keys,\n" +
-			"which must all be below PREFIX. It must not have flags, TTLs, services, nodes or\n" +
-			"keys that are not UTF-8.\n\n" +
+			"which must all be below PREFIX. It must not have flags, TTLs, services, nodes\n" +
+			"or keys that are not UTF-8.\n\n" +
 			"The stored values may be secrets that SOURCE does not have, so the difference\n" +
 			"shows them only on a terminal or with --show-stored.\n\n" +
 			"Written keys keep their flags and lose their TTL. If a key is locked or\n" +
