@@ -21,23 +21,45 @@ const afterSep = "\x01"
 func under(name string) string { return keys.Fold(name) + sep }
 
 // tree is an ordered map. A copy shares all nodes with the original until one of them changes.
-type tree[V any] struct{ *btree.Map[string, V] }
+//
+// It is an interface to keep the build fast. Go compiles the methods of a generic type again in
+// each package that can reach the type through fields, even private ones. Most packages of a node
+// can reach State, and B-trees in its fields would add seconds to the compilation of each.
+type tree[V any] interface {
+	Get(key string) (value V, ok bool)
+	GetAt(position int) (key string, value V, ok bool)
+	Set(key string, value V) (previous V, replaced bool)
+	Delete(key string) (previous V, deleted bool)
+	Len() int
+	Keys() []string
+	Scan(yield func(string, V) bool)
+	Ascend(from string, yield func(string, V) bool)
+
+	copy() tree[V]
+	at(key string) V
+	prefix(prefix string) iter.Seq2[string, V]
+	first(prefix string) (rest string, value V, ok bool)
+	rank(key string) int
+}
+
+// bTree is the only implementation of tree.
+type bTree[V any] struct{ *btree.Map[string, V] }
 
 // treeDegree keeps nodes small, because each change copies the nodes on its path.
 const treeDegree = 12
 
-func newTree[V any]() tree[V] { return tree[V]{btree.NewMap[string, V](treeDegree)} }
+func newTree[V any]() tree[V] { return bTree[V]{btree.NewMap[string, V](treeDegree)} }
 
-func (t tree[V]) copy() tree[V] { return tree[V]{t.Copy()} }
+func (t bTree[V]) copy() tree[V] { return bTree[V]{t.Copy()} }
 
 // at returns the value of a key, or the zero value.
-func (t tree[V]) at(key string) V {
+func (t bTree[V]) at(key string) V {
 	v, _ := t.Get(key)
 	return v
 }
 
 // prefix returns the entries whose keys have a prefix, in order. It cuts the prefix from the keys.
-func (t tree[V]) prefix(prefix string) iter.Seq2[string, V] {
+func (t bTree[V]) prefix(prefix string) iter.Seq2[string, V] {
 	return func(yield func(string, V) bool) {
 		t.Ascend(prefix, func(key string, v V) bool {
 			rest, ok := strings.CutPrefix(key, prefix)
@@ -47,7 +69,7 @@ func (t tree[V]) prefix(prefix string) iter.Seq2[string, V] {
 }
 
 // first returns the first entry of prefix.
-func (t tree[V]) first(prefix string) (rest string, v V, ok bool) {
+func (t bTree[V]) first(prefix string) (rest string, v V, ok bool) {
 	for rest, v := range t.prefix(prefix) {
 		return rest, v, true
 	}
@@ -55,7 +77,7 @@ func (t tree[V]) first(prefix string) (rest string, v V, ok bool) {
 }
 
 // rank returns the number of keys before key.
-func (t tree[V]) rank(key string) int {
+func (t bTree[V]) rank(key string) int {
 	return sort.Search(t.Len(), func(i int) bool {
 		at, _, _ := t.GetAt(i)
 		return at >= key
