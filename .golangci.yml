@@ -2,7 +2,7 @@
 version: "2"
 
 run:
-  build-tags: [cluster, fault, browser, programs, drill, docs, mutations]
+  build-tags: [e2e, browser, programs, drill, mutations]
 
 linters:
   default: none
@@ -160,7 +160,7 @@ linters:
             - {pkg: github.com/neogan74/konsul/cluster, desc: imports go down only}
             - {pkg: github.com/neogan74/konsul/api, desc: imports go down only}
         cluster-floor:
-          files: ["**/cluster/*.go", "${base-path}/cluster/**", "!**/test/cluster/*.go"]
+          files: ["**/cluster/*.go", "${base-path}/cluster/**", "!**/test/e2e/cluster/*.go"]
           deny:
             - {pkg: github.com/neogan74/konsul/api, desc: imports go down only}
         acl-floor:

@@ -92,72 +92,72 @@ simulate: ## whole nodes under random faults, with new seeds for the time FOR; S
 	$(GO) test -tags failpoints -count=1 -vet=off -timeout 0 -v -run '^TestSimulation$$' ./test/sim -args -for $(FOR) -seed $(SEED) -faults '$(FAULTS)'
 
 test-cluster: build ## real processes: kills, pauses, joins, watches, backups
-	$(GOTEST) -tags cluster -parallel 6 $(TESTFLAGS) ./test/cluster
+	$(GOTEST) -tags e2e -parallel 6 $(TESTFLAGS) ./test/e2e/cluster
 
 test-examples: build ## the module examples: its tests, and its programs through the kill of the leader
 	$(GOTEST) -C examples $(TESTFLAGS) ./...
-	$(GOTEST) -tags cluster -parallel 4 $(TESTFLAGS) ./test/examples
+	$(GOTEST) -tags e2e -parallel 4 $(TESTFLAGS) ./test/e2e/examples
 
 test-docs: build ## the commands in docs/, as a reader runs them; needs root, curl, dig, jq and Python
 	$(GO) mod tidy -diff
 	$(GO) -C examples mod tidy -diff # fills the module cache, because the pages have no network
 	$(GO) -C examples build ./... # or several pages would compile the server at the same time
-	$(GOTEST) -tags docs -parallel 6 $(TESTFLAGS) -skip TestReadme ./test/docs
+	$(GOTEST) -tags e2e -parallel 6 $(TESTFLAGS) -skip TestReadme ./test/e2e/docs
 
 # deploy/test-compose.sh calls this target, and removes the containers after a failure.
 test-readme: build
-	$(GOTEST) -tags docs $(TESTFLAGS) -run TestReadme ./test/docs
+	$(GOTEST) -tags e2e $(TESTFLAGS) -run TestReadme ./test/e2e/docs
 
 test-isolation: build ## a well-behaved service beside hostile neighbours, on a server and on a host agent
-	$(GOTEST) -tags cluster -parallel 4 $(TESTFLAGS) ./test/isolation
+	$(GOTEST) -tags e2e -parallel 4 $(TESTFLAGS) ./test/e2e/isolation
 
 test-fault: build ## power cuts, full disks, broken networks; needs root
-	$(GOTEST) -tags fault -parallel 6 $(TESTFLAGS) ./test/fault
+	$(GOTEST) -tags e2e -parallel 6 $(TESTFLAGS) ./test/fault
 
 test-engine: ## the engine's tests with failpoints: kills, power cuts, full disks; needs root
 	$(GOTEST) -tags failpoints $(TESTFLAGS) ./internal/persistence/mvcc
 
 test-mutations: build ## breaks the program on purpose, and shows which test detects each defect; needs root
-	$(GOTEST) -tags mutations -v -count=1 -timeout 60m -run 'AreDetected/($(RUN))' ./test/mutations
+	$(GOTEST) -tags mutations -v -count=1 -timeout 60m -run 'AreDetected/($(RUN))' ./test/fault/mutations
 
 test-perf: RUN = $(PERF)
 test-perf: NOPERF =
 test-perf: TIMEOUT = $(if $(SHORT),45m,180m)
 test-perf: build ## bounds on latency, CPU time, memory and disk use, one test at a time; needs an idle machine, root and chromium
-	KONSUL_TEST_PERF=1 $(GOTEST) -tags cluster,fault,browser -p 1 -parallel 1 $(TESTFLAGS) $(call packages-with,Perf(Only)?)
+	KONSUL_TEST_PERF=1 $(GOTEST) -tags e2e,browser -p 1 -parallel 1 $(TESTFLAGS) $(call packages-with,Perf(Only)?)
 
 test-consul: build ## the tests of Consul's own Go client (RUN=Lock for those about locks)
-	$(GOTEST) -C test/consul -count=1 -timeout 20m $(if $(RUN),-run TestClient -only '$(RUN)')
+	$(GOTEST) -C test/interop/consul -count=1 -timeout 20m $(if $(RUN),-run TestClient -only '$(RUN)')
 
 test-openapi: build ## a Go client that is generated from /openapi.json
-	$(GOTEST) -C test/openapi $(TESTFLAGS)
+	$(GOTEST) -C test/interop/openapi $(TESTFLAGS)
 
 test-openapi-python: RUN = Python
 test-openapi-python: build ## the same in Python; needs openapi-python-client
-	$(GOTEST) -C test/openapi -tags python $(TESTFLAGS)
+	$(GOTEST) -C test/interop/openapi -tags python $(TESTFLAGS)
 
 test-programs: build bin/consul-template ## programs written for Consul and the examples, through kills; needs root, curl, dig, Node.js, HAProxy, RabbitMQ, Patroni and PostgreSQL
-	$(GOTEST) -tags programs -p 1 $(TESTFLAGS) ./test/programs/...
+	$(GOTEST) -tags programs -p 1 $(TESTFLAGS) ./test/interop/programs/...
 
 bin/consul-template:
 	GOBIN="$(CURDIR)/bin" $(GO) install github.com/hashicorp/consul-template@v0.41.1
 
 # The module is checked here and not in check-sources, because it needs Kubernetes' types.
 test-helm: build $(if $(shell helm version --short 2>/dev/null | grep '^v4\.'),,bin/helm) ## the Helm chart, and real nodes with its settings; needs root
-	$(GO) -C test/helm mod tidy -diff
-	$(GO) -C test/helm vet ./...
-	PATH="$(CURDIR)/bin:$$PATH" $(GOTEST) -C test/helm $(TESTFLAGS)
+	$(GO) -C test/interop/helm mod tidy -diff
+	$(GO) -C test/interop/helm vet ./...
+	PATH="$(CURDIR)/bin:$$PATH" $(GOTEST) -C test/interop/helm $(TESTFLAGS)
 
 bin/helm:
 	GOBIN="$(CURDIR)/bin" $(GO) install helm.sh/helm/v4/cmd/helm@v4.3.2
 
 test-browser: build ## the console in a real browser; needs chromium
-	$(GOTEST) -tags browser $(TESTFLAGS) ./test/browser
+	$(GOTEST) -tags browser $(TESTFLAGS) ./test/interop/browser
 
 pictures: FOR = 165s
 pictures: RUN = ^TestPictures$$
 pictures: build ## the screenshots in docs/pictures, after traffic for the time FOR; needs chromium and an idle machine
-	$(GOTEST) -tags browser $(TESTFLAGS) ./test/browser -args -pictures "$(CURDIR)/docs/pictures" -traffic $(FOR) $(ARGS)
+	$(GOTEST) -tags browser $(TESTFLAGS) ./test/interop/browser -args -pictures "$(CURDIR)/docs/pictures" -traffic $(FOR) $(ARGS)
 
 test-compose: ## docker-compose.yml as users get it, the README, and the recovery drill; needs a Docker engine and root
 	deploy/test-compose.sh
@@ -210,10 +210,10 @@ check-sources: ## the modules are tidy, and the files that the linter does not l
 	$(GO) -C examples mod tidy -diff
 	$(GO) -C examples vet ./...
 	$(GO) -C bench/etcdload mod tidy -diff
-	$(GO) -C test/consul mod tidy -diff
-	$(GO) -C test/consul vet ./...
-	$(GO) -C test/openapi mod tidy -diff
-	$(GO) -C test/openapi vet -tags python ./...
+	$(GO) -C test/interop/consul mod tidy -diff
+	$(GO) -C test/interop/consul vet ./...
+	$(GO) -C test/interop/openapi mod tidy -diff
+	$(GO) -C test/interop/openapi vet -tags python ./...
 	$(GO) vet -tags failpoints ./cmd/konsul ./internal/failpoint ./internal/persistence/mvcc ./test/sim
 	! gofmt -l . | grep .
 

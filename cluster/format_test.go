@@ -16,7 +16,7 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// Package test/upgrade tests the raise of the format.
+// Package test/compat/upgrade tests the raise of the format.
 
 func TestANodeOfAnOldFormatCannotEnter(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

@@ -84,5 +84,5 @@ say "all three restarted: the data is there"
 
 cleanup
 make --no-print-directory test-readme
-go test -tags drill -count=1 -vet=off -v ./test/drill
+go test -tags drill -count=1 -vet=off -v ./test/e2e/drill
 say "PASSED"

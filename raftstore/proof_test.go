@@ -15,7 +15,7 @@ import (
 // A paused leader resumes: acknowledgements of heartbeats sent before the pause are in its
 // sockets, and the others have elected another leader, which has accepted a write. Such an
 // acknowledgement must not confirm a read that begins now. raft.VerifyLeader accepts it: a
-// mutation in test/mutations shows that this situation occurs here.
+// mutation in test/fault/mutations shows that this situation occurs here.
 func TestOldAcknowledgementsDoNotConfirmARead(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		value, err := readAfterPause(t)

@@ -14,7 +14,7 @@ import (
 )
 
 // A kill between any two steps of Quarantine: no node starts on the directory, the node's name
-// is known, and the next call completes it. failpoint tests in test/cluster kill.
+// is known, and the next call completes it. failpoint tests in test/e2e/cluster kill.
 func TestQuarantineGoesOn(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := raftstoretest.Filled(t, true)

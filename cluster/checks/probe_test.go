@@ -167,7 +167,7 @@ func TestNoProxy(t *testing.T) {
 }
 
 // health responds to a gRPC check with the status that the service's name says. The tests of
-// test/consul check a real gRPC server.
+// test/interop/consul check a real gRPC server.
 func health(w http.ResponseWriter, r *http.Request) {
 	request, _ := io.ReadAll(r.Body)
 	switch service := string(request[min(prefixLen+2, len(request)):]); service {

@@ -1,4 +1,4 @@
-//go:build fault
+//go:build e2e
 
 package fault
 
@@ -11,7 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
-	"github.com/neogan74/konsul/test/locks"
+	"github.com/neogan74/konsul/test/harness/locks"
 )
 
 // A lock never has two holders at once during partitions. All nodes get requests all the time,

@@ -1,4 +1,4 @@
-//go:build fault
+//go:build e2e
 
 // Package fault simulates failures of power, disks and the network. It needs root, xfsprogs,
 // e2fsprogs, iproute2 and iptables: `make test-fault`, or `go test -tags fault ./test/fault`

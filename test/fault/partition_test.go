@@ -1,4 +1,4 @@
-//go:build fault
+//go:build e2e
 
 package fault
 

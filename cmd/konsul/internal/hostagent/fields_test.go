@@ -15,7 +15,7 @@ import (
 )
 
 // The tests in this file are about fields and parameters of Consul that decide which instances are
-// found. TestEveryFieldIsHonouredOrRefused in test/consul goes through all fields.
+// found. TestEveryFieldIsHonouredOrRefused in test/interop/consul goes through all fields.
 
 func TestRefusalsOnServersAndAgents(t *testing.T) {
 	const node = `{"Node":"n","Address":"10.0.0.9",`

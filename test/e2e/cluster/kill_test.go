@@ -1,0 +1,71 @@
+//go:build e2e
+
+package cluster
+
+import (
+	"testing"
+	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/test/harness"
+)
+
+// resumeWithin bounds the time without acknowledged writes after the leader was killed.
+const resumeWithin = 3 * time.Second
+
+// The leader is killed with SIGKILL five times in a row under 16 writers on all nodes; then all
+// three nodes at once.
+func TestLeaderKilledFiveTimesUnderLoad(t *testing.T) {
+	testkit.Perf(t)
+	harness.Parallel(t)
+	c := three(t)
+	load := c.StartBatchingWriters("kill", 16, 256)
+	for round := range 5 {
+		load.Run(t, testkit.Size(1500*time.Millisecond, 4*time.Second))
+		leader := c.Leader()
+		killed := time.Now()
+		leader.Kill9()
+		gap := load.WaitWrite(t, killed)
+		t.Logf("round %d: %s killed; writes resumed after %s", round+1, leader.Name, gap.Round(time.Millisecond))
+		testkit.AtMost(t, "time until writes resume", gap, resumeWithin)
+		leader.Start()
+		leader.WaitReady(testkit.Timeout)
+	}
+	load.Stop()
+	load.NoWrongErrors(t)
+	c.Verify(t, load.Ledger)
+	killAll(t, c)
+	c.Verify(t, load.Ledger)
+}
+
+// All three are killed at once under load.
+func TestAllKilledAtOnceUnderLoad(t *testing.T) {
+	harness.Parallel(t)
+	c := three(t)
+	load := c.StartBatchingWriters("all", 16, 256)
+	for range testkit.Size(1, 6) {
+		load.Run(t, 2*time.Second)
+		killAll(t, c)
+	}
+	load.Stop()
+	load.NoWrongErrors(t)
+	c.Verify(t, load.Ledger)
+}
+
+// killAll kills all nodes at nearly the same time and starts them again.
+func killAll(t *testing.T, c *harness.Cluster) {
+	t.Helper()
+	done := make(chan error, len(c.Nodes))
+	for _, n := range c.Nodes {
+		go func() { done <- n.TryKill9() }()
+	}
+	for range c.Nodes {
+		if err := <-done; err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	c.WaitReady(testkit.Timeout)
+}

@@ -1,0 +1,129 @@
+//go:build e2e
+
+// Package isolation tests that one service, host or stranger cannot harm the others: `make
+// test-isolation`. DESIGN.md in the parent directory describes the test.
+package isolation
+
+import (
+	"os"
+	"testing"
+	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/test/harness"
+)
+
+func TestMain(m *testing.M) { harness.Main(m) }
+
+// neighbour is a hostile user of a cluster.
+type neighbour struct {
+	name     string
+	rules    string            // of its token; "" = it has none
+	settings map[string]string // of the server
+	attacks  []attack
+}
+
+// attack tries to use up one resource.
+type attack struct {
+	name  string
+	start func(*attacker)
+	// reached returns nil once the attack has reached its limit. Without this proof, an attack that
+	// is malformed or too small would pass.
+	reached func(*attacker) error
+}
+
+const (
+	serviceRules = `{"services":{"evil":"write"},"keys":{"evil/":"write"},"sessions":"write"}`
+	fleetRules   = `{"hosts":{"":"write"}}`
+
+	noWait   = `^429 .*too many (watches|connections)`
+	noMemory = `^429 .*(too many large requests|others needed the memory)`
+)
+
+// Some floods only wait in a queue, and are never refused. Their proof is a number of responses.
+var neighbours = []neighbour{
+	{name: "no token", attacks: []attack{
+		{"waits from many addresses", fromAddresses(200, deniedQueries), saw(noWait)},
+		{"waits from the service's address", deniedQueries, saw(noWait)},
+		{"silent connections from many addresses", fromAddresses(200, silentConnections), saw(displaced)},
+		{"silent connections from the service's address", silentConnections, saw(displaced)},
+		{"unfinished large headers", unfinishedHeaders, saw(displaced + `|^400`)},
+		{"invented tokens", inventedTokens, sawTimes(1000, `^(401|403|429)`)},
+		{"DNS queries that hang", hangingDNSQueries, saw(dnsRefused)},
+		{"DNS connections", fromAddresses(20, silentDNSConnections), saw(displaced)},
+	}},
+	{name: "no token and a rate limit", settings: map[string]string{"KONSUL_HTTP_CLIENT_RATE": "200"}, attacks: []attack{
+		{"polls", polls, saw(`^429 .*client_rate`)},
+	}},
+	{name: "a service's token", rules: serviceRules, attacks: []attack{
+		{"watches", watches, saw(noWait)},
+		{"lock waiters", lockWaiters, saw(noWait)},
+		{"large filters", largeFilters, saw(noMemory)},
+		{"unread responses", unreadResponses, buffersAreFull},
+		{"slow bodies", slowBodies, saw(noMemory)},
+		{"large writes", largeWrites, saw(`^429`)},
+		{"instances", fillWithInstances, saw(`^409`)},
+	}},
+	{name: "a host's token", rules: fleetRules, attacks: []attack{
+		{"waits", deniedQueries, saw(noWait)},
+		{"changes of its node", changesOfNode, sawTimes(500, `^(200|429)`)},
+		{"takeover of a running host", takeOverRunningHost, saw(`^409`)},
+		{"takeover of a failed host", takeOverFailedHost, saw(`^(200|403|409)`)},
+		{"hosts", fillWithHosts, saw(`^409 .*registry_full`)},
+	}},
+	{name: "a target of checks", rules: serviceRules, attacks: []attack{
+		{"no response", checksOf("http", hang), checksWait},
+		{"endless headers", checksOf("http", endlessHeader), sawTimes(64, hungUp)},
+		{"huge certificates", checksOf("https", hugeCertificate), sawTimes(64, hungUp)},
+	}},
+}
+
+// A well-behaved service is never refused and never leaves discovery, and its failure is noticed in
+// time, whatever its neighbour does. Each neighbour attacks a server in one cluster, and a host
+// agent in another. Both clusters have one such service on the server and one on the agent.
+func TestAServiceBesideHostileNeighbours(t *testing.T) {
+	if os.Getenv("KONSUL_TEST_RACE") == "1" {
+		t.Skip("the race detector needs more than the server's 1 GiB")
+	}
+	for _, n := range neighbours {
+		t.Run(n.name, func(t *testing.T) {
+			harness.Parallel(t)
+			for _, target := range []string{"server", "agent"} {
+				t.Run(target, func(t *testing.T) {
+					harness.Parallel(t)
+					n.run(t, target)
+				})
+			}
+		})
+	}
+}
+
+// run starts a cluster, and runs the attacks on one of its processes in turn.
+func (n neighbour) run(t *testing.T, target string) {
+	t.Helper()
+	c := startCluster(t, n.settings)
+	services := []*service{startService(t, c, "direct", c.server), startService(t, c, "hosted", c.agent)}
+	if n.rules == fleetRules {
+		c.addFailedHost(t, services[1])
+	}
+	token := ""
+	if n.rules != "" {
+		token = c.token(t, "evil", n.rules)
+	}
+	// The short form outlasts the second for which a client may be silent. The long form outlasts
+	// the lease of a host.
+	duration := testkit.Size(1200*time.Millisecond, 15*time.Second)
+
+	for _, attack := range n.attacks {
+		t.Run(attack.name, func(t *testing.T) {
+			a := newAttacker(t, c, target, token)
+			attack.start(a)
+			if err := testkit.Poll(testkit.Timeout, func() error { return attack.reached(a) }); err != nil {
+				t.Errorf("the attack has not reached its limit: %v", err)
+			}
+			work(t, services, duration)
+		})
+		c.requireRunning(t)
+	}
+	work(t, services, 0)
+}

@@ -1,0 +1,405 @@
+// Package mutations breaks Konsul on purpose, to show that the fault tests can fail: `make
+// test-mutations`. The broken source exists only in an overlay of the go command.
+package mutations
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// root is the top directory of the repository.
+const root = "../../.."
+
+// mutation is a defect, and the test that detects it.
+type mutation struct {
+	name string
+	// The defect replaces old, which occurs once in file, by new.
+	file, old, new string
+	// test is in the directory pkg and needs the build tag tag, if any. The tests of test/e2e/cluster
+	// and test/fault run against a mutated program. The others are mutated themselves.
+	pkg, tag, test string
+	// faults, if not empty, makes the simulation the test, with these kinds of faults.
+	faults string
+	// message matches a failure that is about the broken property. No other failure counts.
+	message string
+}
+
+var mutations = []mutation{
+	{
+		name: "no fsync of the log", file: "raftstore/internal/raftlog/vfs.go",
+		old: "fdatasync(f.File), ", new: "",
+		pkg: "test/fault", tag: "e2e", test: "TestPowerCutBeforeTheFirstSnapshot",
+		// A node that has kept more of its log than the others reports the loss before the ledger.
+		message: `lost \S+, acknowledged at index \d+|log entry \d+ differs from that of node`,
+	},
+	{
+		name: "no fsync of the engine", file: "internal/persistence/mvcc/durable.go",
+		old: "eng.logs.Sync(ctx)", new: "ctx.Err()",
+		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestPowerCut",
+		message: `durable data is lost: .*`,
+	},
+	{
+		name: "a read without the leadership check", file: "raftstore/readindex.go",
+		old: "r.confirmLeadership(ctx, term); err", new: "ctx.Err(); err",
+		pkg: "test/e2e/cluster", tag: "e2e", test: "TestAResumedLeaderServesNothingStale",
+		message: `after the new value was acknowledged at \d+, the old leader said "old"`,
+	},
+	{
+		name: "a read that trusts VerifyLeader", file: "raftstore/readindex.go",
+		old: "ok, next := r.acks.Confirmed(self, r.voters(), term, number)", new: "ok, next := true, ctx.Done()",
+		pkg: "raftstore", test: "TestOldAcknowledgementsDoNotConfirmARead",
+		message: `a deposed leader answered a linearizable read with "old"`,
+	},
+	{
+		name: "a vote that is not stored", file: "raftstore/internal/raftlog/stable.go",
+		old: "s.live().Set(keyVote, vote)", new: "s.live().Set(keyVote, vote[:0])",
+		pkg: "test/e2e/cluster", tag: "e2e", test: "TestAVoteSurvivesAKill",
+		message: `voted for two candidates in one term`,
+	},
+	{
+		name: "a dropped watch event", file: "api/service/watches/watch.go",
+		old: "if len(events) > 0 {", new: "if len(events) > 0 && events[0].Index%50 != 0 {",
+		faults: "crash", message: `a watch differs from the model.*`,
+	},
+	{
+		name: "a deletion without its author", file: "fsm/entry.go",
+		old: "tx.Label(tx.stamp.Wall, tx.author)", new: `tx.Label(tx.stamp.Wall, "")`,
+		faults: "crash", message: `a (watch|list of changes) differs from the model.*`,
+	},
+	{
+		name: "a search that takes all times as sorted", file: "internal/persistence/mvcc/labels.go",
+		old: "t.index) && last.Time <= micros", new: "t.index)",
+		faults: "transfer", message: `a time selects index.*`,
+	},
+	{
+		name: "a last event within an index", file: "api/internal/sse/sse.go",
+		old: "next[0].Index != e.Index", new: "true",
+		faults: "crash", message: `a watch differs from the model.*`,
+	},
+	{
+		name: "a client that keeps the events of a cut index", file: "client/watch.go",
+		old: "w.pending = nil // this stream", new: "// this stream",
+		faults: "crash", message: `a watch differs from the model.*`,
+	},
+	{
+		name: "a state with half a transaction", file: "client/watchprefix.go",
+		old: "range change.Events {", new: "range change.Events[:1] {",
+		faults: "crash", message: `a state of WatchPrefix differs from the model.*`,
+	},
+	{
+		name: "pages of different indexes", file: "client/list.go",
+		old: `r.setUint("at", index)`, new: "",
+		faults: "restore,crash", message: `a state of WatchPrefix differs from the model.*`,
+	},
+	{
+		name: "a WatchKey that misses updates", file: "client/watchkey.go",
+		old: "e.ExpiresIn = 0; return e", new: "return Entry{CreateIndex: e.CreateIndex}",
+		faults: "transfer", message: `WatchKey stays at modify index \d+`,
+	},
+	{
+		name: "a rewrite that overwrites a later write", file: "api/service/kv/rewrite.go",
+		old: "case ChangedBack(since) && ", new: "case ",
+		faults: "transfer", message: `of a rewrite is wrong: it overwrites.*`,
+	},
+	{
+		name: "a rewrite that omits a locked key", file: "api/service/kv/rewrite.go",
+		old: "w.locked = true", new: "",
+		faults: "transfer", message: `of a rewrite is wrong: it writes only a part.*`,
+	},
+	{
+		name: "a conflict that also counts as unchanged", file: "api/service/kv/apply.go",
+		old: "a.w.unchanged--", new: "",
+		faults: "transfer", message: `a rewrite counts \d+ keys as unchanged.*`,
+	},
+	{
+		name: "a watch that does not wait for the sweep", file: "internal/persistence/mvcc/ranges.go",
+		old: "if !r.touches(prefix, after, upTo) {", new: "if true {",
+		faults: "transfer", message: `(a watch|a state of WatchPrefix) differs from the model.*`,
+	},
+	{
+		name: "an early TTL", file: "fsm/entry.go",
+		old: "now + min(ttl, ", new: "now + min(ttl-ttl/10, ",
+		pkg: "test/e2e/cluster", tag: "e2e", test: "TestTTLWithoutFaults",
+		message: `with ttl \S+ went \S+ early`,
+	},
+	{
+		name: "an unchecked CAS", file: "fsm/kv.go",
+		old: "cas == nil || *cas == kv.GetModifyIndex()", new: "true",
+		faults: "crash", message: `the result differs from the model, which has CAS_CONFLICT`,
+	},
+	{
+		name: "two writes of a key in one entry", file: "api/service/kv/bulk.go",
+		old: " && !sharedKeys[string(w.Op.Key)]", new: "",
+		faults: "transfer", message: `two writes of \S+ share index \d+`,
+	},
+	{
+		name: "a repeated shared entry", file: "api/service/kv/bulk.go",
+		old: "raftstore.ErrOutcomeUnknown) {\n\t\treturn false", new: "raftstore.ErrOutcomeUnknown) {\n\t\treturn true",
+		faults: "isolate,one-way", message: `a write (is applied more often|that was refused is applied).*`,
+	},
+	{
+		name: "a cancelled call as not applied", file: "internal/apicall/batch.go",
+		old: "req, sent, ctx.Err())", new: "req, sent && req.Read, ctx.Err())",
+		faults: "slow-link", message: `a write that was refused is applied.*`,
+	},
+	{
+		name: "a repeated forward", file: "raftstore/apply.go",
+		old: `Unknown(fmt.Errorf("asking %s: %w", addr, err))`, new: `fmt.Errorf("%w: asking %s: %w", ErrNoLeader, addr, err)`,
+		pkg: "test/e2e/cluster", tag: "e2e", test: "TestLeaderKilledFiveTimesUnderLoad",
+		message: `\S+ was applied twice.*`,
+	},
+	{
+		name: "large versions under one key", file: "internal/persistence/mvcc/blobs.go",
+		old: "return size > maxInline &&", new: "return size > keys.MaxRecordLen &&",
+		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestALargeHotRecordLeavesTheHistoryAlone",
+		message: `the history was cut`,
+	},
+	{
+		name: "an old view fills the cache", file: "internal/persistence/mvcc/cache.go",
+		old: " && index >= *c.lastWrite(key)", new: "",
+		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestAnOldViewDoesNotFillTheCache",
+		message: `the cache differs from the engine`,
+	},
+	{
+		name: "a span that lacks a new key", file: "internal/persistence/mvcc/spans.go",
+		old: " || gs.mayHaveWritten(s.since, s.lacks)", new: "",
+		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestAScanOfManyVersionsUsesTheCache",
+		message: `the cache differs from the engine`,
+	},
+	{
+		name: "the sweeper leaves blobs", file: "internal/persistence/mvcc/sweep.go",
+		old: "s.delete(blobKey(refs.stored, item.Version()))", new: "_ = item",
+		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestEngineBehavesLikeAMap",
+		message: `the blobs at \d+ are not those of the large records`,
+	},
+	{
+		name: "a torn snapshot", file: "internal/persistence/mvcc/snapshot.go",
+		old: "return sw.Write(snapshot.Record{Key: key, Value: value, Version: version})",
+		new: "if version > h.Index-50 && len(value) > 1000 { return nil }; " + // valid checksums, missing keys
+			"return sw.Write(snapshot.Record{Key: key, Value: value, Version: version})",
+		pkg: "test/e2e/cluster", tag: "e2e", test: "TestAFollowerCatchesUpThroughASnapshot",
+		message: `the states differ at index \d+`,
+	},
+	{
+		name: "reused indexes after a restore", file: "raftstore/restore/proposer.go",
+		old: "Index: next,", new: "Index: min(next, src.Header().Index+1),",
+		pkg: "test/e2e/cluster", tag: "e2e", test: "TestARestoreReusesNoIndex",
+		message: `index \d+ is used again`,
+	},
+	{
+		name: "a stale shared response", file: "api/service/catalog/sharedresponses.go",
+		old: "(s.version == other.version || s.index >= other.index)", new: "true",
+		pkg: "test/e2e/cluster", tag: "e2e", test: "TestBlockingQueriesMissNothing",
+		message: `the client has ".*", the cluster "`,
+	},
+	{
+		name: "a late fast-forward", file: "raftstore/restore/fastforward.go",
+		old: "s.check(); err != nil", new: "s.check(); false",
+		faults: "restore,transfer", message: `a read differs from the model.*|an acknowledged write is not in the log.*`,
+	},
+	{
+		name: "a restore that shifts no deadline", file: "fsm/restoredeadlines.go",
+		old: "return max(now-b.now, 1-b.earliest)", new: "return 0",
+		faults: "restore", message: `differs from the model.*|the refusal is wrong.*`,
+	},
+	{
+		name: "a restore that forgets a renewal", file: "fsm/restoredeadlines.go",
+		old: "max(s.shift(l.Deadline), present.Deadline)", new: "s.shift(l.Deadline)",
+		pkg: "fsm", test: "TestARestoreKeepsARenewal", message: `want LOCK_HELD`,
+	},
+	{
+		name: "a clock that runs during a restore", file: "raftstore/internal/clustertime/clock.go",
+		old: "if c.followsRestore(first.Index) {", new: "if false {",
+		pkg: "raftstore", test: "TestTimeStandsStillDuringARestore", message: `the restore has used up`,
+	},
+	{
+		name: "a keepalive that cancels the scan", file: "fsm/watch/catchup.go",
+		old: "case <-ctx.Done():", new: "case <-ctx.Done(): s.w.cancelRead(); <-read.done; s.read = nil;",
+		faults: "crash", message: `the watch of \S+ is at index \d+, and does not reach`,
+	},
+	{
+		name: "a reset without a restore", file: "fsm/restore.go",
+		old: "f.hub.Reset(f.RestoreIndex())", new: "f.hub.Reset(at)",
+		faults: "isolate,snapshot", message: `a watch has ended with reset, but there is no restore`,
+	},
+	{
+		name: "a watch that begins at the index of the log", file: "api/service/watches/watch.go",
+		old:    "\tswitch {\n\tcase !o.Resume:",
+		new:    "\tif i, err := s.node.(request.Node).ReadIndex(ctx); err == nil { newest.Index = i }\n\tswitch {\n\tcase !o.Resume:",
+		faults: "restore", message: `400 bad_request \(index \d+ is newer than the newest`,
+	},
+	{
+		name: "a leader that is never stale", file: "raftstore/staleness.go",
+		old: "ok && s.confirmed.visible(m.commit) {", new: "ok {",
+		faults: "transfer,restore", message: `a read is stale.*`,
+	},
+	{
+		name: "an unknown outcome as compacted", file: "raftstore/apply.go",
+		old: `Unknown(fmt.Errorf("entry %d took effect`, new: `(fmt.Errorf("entry %d took effect`,
+		faults: "restore,drop-history", message: `a write that was refused is applied|a write is applied more often than it was sent`,
+	},
+	{
+		name: "an increment that continues the backup of a copy", file: "internal/backup/turn.go",
+		old: "return mark != h.Mark, err", new: "return mark == 0, err",
+		pkg: "internal/backup", test: "TestACopyThatHasPassedTheOriginalIsNoticed", message: `a new timeline`,
+	},
+	{
+		name: "a chain that is never read again", file: "internal/backup/check.go",
+		old: "err := t.read(ctx, i)", new: "var err error",
+		pkg: "internal/backup", test: "TestABrokenChainIsReplaced", message: `Not equal`,
+	},
+	{
+		name: "a restore that forgets the mark of the backups", file: "fsm/restorecommit.go",
+		old: "keys.BackupsKey(), ", new: "",
+		faults: "restore", message: `a restore from the bucket fails`,
+	},
+	{
+		name: "a displaced write that is applied", file: "raftstore/proposalqueue.go",
+		old: "victim.err = errQueueFull", new: "victim.err = errQueueFull; go q.raft.Apply(append([]byte(nil), victim.data...), time.Second)",
+		faults: "slow-link", message: `a write that was refused is applied|a write is applied more often than it was sent`,
+	},
+	{
+		name: "a cost that never shrinks", file: "internal/persistence/mvcc/registrycost.go",
+		old: "t.addCost([]byte(account), change)", new: "t.addCost([]byte(account), max(change, 0))",
+		faults: "restore", message: `the stored cost \S+ differs from that of its records`,
+	},
+	{
+		name: "a change that ignores a leave", file: "api/service/catalog/hosts.go",
+		old: "expectHost(before, n)...", new: "expectHost(before, n)[:0]...",
+		faults: "slow-link", message: `leaves an instance without an agent|takes over a host with a valid lease`,
+	},
+	{
+		name: "a renewal that undoes a leave", file: "api/service/catalog/hosts.go",
+		old: "if in.Version != 0 {", new: "if false {",
+		faults: "slow-link", message: `a host that has left is in the catalog`,
+	},
+	{
+		name: "an update that keeps the policies of a token", file: "fsm/acl.go",
+		old: "t.Policies = m.Policies", new: "",
+		faults: "slow-link", message: `a token gets a wrong decision`,
+	},
+	{
+		name: "a stop without a last backup", file: "internal/backup/stop.go",
+		old: "s.Every == 0 || s.Increment == 0", new: "s.Every > 0",
+		faults: "bucket", message: `but a write was acknowledged at`,
+	},
+	{
+		name: "a backup with the counts of a replay", file: "fsm/snapshot.go",
+		old: "view.Recount()", new: "",
+		pkg: "fsm", test: "TestABackupDuringAReplayHasTheCountsOfItsIndex", message: `the header's count after the replay`,
+	},
+	{
+		name: "an entry that is withheld from a new voter", file: "raftstore/internal/transport/election.go",
+		old: "for r.CommitIndex() < t.withheld(id, m) {", new: "for index := t.withheld(id, m); r.CommitIndex() < index; {",
+		pkg: "raftstore/internal/transport", test: "TestAPromotionEndsTheWaitForACommit", message: `the entry is withheld from a voter`,
+	},
+	{
+		name: "a clock that forgets applied stamps", file: "raftstore/internal/clustertime/clock.go",
+		old: "for i := last; i > c.State.RestoreIndex(); i-- {", new: "for i := last; i > c.Published(); i-- {",
+		pkg: "raftstore", test: "TestALeaderThatHasJustStartedContinuesFromTheLastStamp", message: `cluster time has gone back`,
+	},
+	{
+		name: "a staleness from before the leadership", file: "raftstore/staleness.go",
+		old: "reported < 0 || isWithin(proven, reported)", new: "reported < 0",
+		pkg: "raftstore", test: "TestAFormerLeaderCountsFromItsLastMajority", message: `contradicts the bound`,
+	},
+	{
+		name: "a follower that responds before it shows the change", file: "cluster/forward.go",
+		old: "\tm.catchUp(ctx)\n", new: "",
+		pkg: "cluster", test: "TestAFollowerShowsTheJoinAndTheRemovalThatItForwarded", message: `does not contain`,
+	},
+	{
+		name: "tokens that wait for a repeated snapshot", file: "fsm/aclstate.go",
+		old: "max(index, a.db.Published()+1)", new: "index",
+		pkg: "fsm", test: "TestTokensAreAvailableWhileAKnownSnapshotIsInstalled", message: `requests wait for the tokens`,
+	},
+	{
+		name: "an undecodable entry that is no damage", file: "raftstore/internal/raftlog/read.go",
+		old: "return !isClosed && !ioerr.Fixable(err)", new: "return !isClosed && !ioerr.Fixable(err) && errors.Is(err, wal.ErrCorrupt)",
+		pkg: "raftstore/internal/raftlog", test: "TestEveryFlippedBitOfAnEntryIsDamageOrHarmless", message: `byte \d+, bit \d`,
+	},
+	{
+		name: "a start that ignores a checkpoint after the log", file: "raftstore/internal/startup/origin.go",
+		old: "checkpoint <= end ||", new: "true ||",
+		pkg: "raftstore", test: "TestACutOffLogBesideALostEngine", message: `without an acknowledged write`,
+	},
+	{
+		name: "a clock that outlives a snapshot", file: "fsm/clock.go",
+		old: "c.setLocked(state, now)", new: "c.setLocked(c.stamp, now)",
+		pkg: "fsm", test: "TestASnapshotReplacesTheTimeOfTheLastEntry", message: `after the deadline of the lease`,
+	},
+	{
+		name: "a refusal without a code", file: "cluster/errors.go",
+		old: `{"not_member", raftstore.ErrNotMember},`, new: "",
+		pkg: "cluster", test: "TestEveryRefusalOfTheStoreCrossesNodes", message: `node is not a member of the cluster`,
+	},
+	{
+		name: "an unknown restore as a refusal", file: "raftstore/restore/restore.go",
+		old: "err == nil && unknown &&", new: "false &&",
+		pkg: "raftstore/restore", test: "TestAnUnknownOutcomeStaysUnknown", message: `became a refusal`,
+	},
+	{
+		name: "a guard that outlives its lock", file: "fsm/txn.go",
+		old: "validToken(tx, c.Key, kv)", new: "kv.GetLockIndex(), error(nil)",
+		faults: "transfer", message: `a former holder has written`,
+	},
+	{
+		name: "a guard that ignores the lock delay of a restore", file: "fsm/lock.go",
+		old: "if isRestored {", new: "if isRestored && false {",
+		pkg: "fsm", test: "TestGuardsAfterARestore", message: `during the lock delay`,
+	},
+	{
+		name: "an addition that wraps around", file: "fsm/add.go",
+		old: "if overflows {", new: "if overflows && false {",
+		faults: "transfer", message: `the result differs from the model, which has OVERFLOW`,
+	},
+	{
+		name: "a restore that commits later entries", file: "fsm/restorecommit.go",
+		old: "return f.committed.Load()", new: "return f.db.Published()",
+		pkg: "fsm", test: "TestARestoreCommitsNoLaterEntry", message: `count as committed`,
+	},
+	{
+		name: "a damaged block as a missing key", file: "internal/persistence/badgerfiles/iterator.go",
+		old: "err != nil && !errors.Is(err, io.EOF)", new: "err != nil && !errors.Is(err, io.EOF) && false",
+		pkg: "internal/persistence/mvcc", test: "TestDamageInARunningEngine", message: `a get of a damaged block returns the error <nil>`,
+	},
+	{
+		name: "a read that waits for VerifyLeader", file: "raftstore/readindex.go",
+		old: "r.trans.Probe(term, first)", new: "_, _ = first, r.raft.VerifyLeader().Error()",
+		pkg: "raftstore", test: "TestReadsContinueAfterTheRemovalOfAMemberThatTheyWaitFor", message: `a running majority does not serve`,
+	},
+	{
+		name: "a demotion without the quorum check", file: "cluster/admit.go",
+		old: "l.mayLoseVote(ctx, *self, servers)", new: "ctx.Err()",
+		pkg: "cluster", test: "TestTakingAVoteAwayHasTheChecksOfARemoval", message: `demoting one of two live voters`,
+	},
+	{
+		name: "no vote for an unknown member", file: "raftstore/internal/transport/election.go",
+		old: "!t.HasOlderLog(term, index)", new: "true",
+		pkg: "raftstore", test: "TestAVoterElectsANodeThatItDoesNotKnowAsAVoter", message: `a running majority does not serve`,
+	},
+	{
+		name: "a log that is truncated during a snapshot", file: "raftstore/open.go",
+		old: "s.logs.Keep = s.schedule.Keep", new: "s.logs.Keep = func(_, wanted uint64) uint64 { return wanted }",
+		pkg: "raftstore", test: "TestASlowFollowerCatchesUpWithOneSnapshot", message: `the follower has not caught up after`,
+	},
+}
+
+// source returns the mutated file.
+func (m mutation) source(t *testing.T) []byte {
+	t.Helper()
+	b, err := os.ReadFile(filepath.Join(root, m.file))
+	require.NoError(t, err)
+	require.Equal(t, 1, strings.Count(string(b), m.old), "%s must have %q once: update the mutation", m.file, m.old)
+	return []byte(strings.Replace(string(b), m.old, m.new, 1))
+}
+
+func TestMutationsApply(t *testing.T) {
+	for _, m := range mutations {
+		t.Run(m.name, func(t *testing.T) { m.source(t) })
+	}
+}
