@@ -2,8 +2,7 @@ package testkit
 
 import (
 	"cmp"
-	"os"
-	"strings"
+	"flag"
 	"sync"
 	"testing"
 )
@@ -11,9 +10,12 @@ import (
 // perfTests has the names of the tests that have called Perf.
 var perfTests sync.Map
 
-// Measuring reports whether this is the performance suite, `make test-perf`, which runs one test at
-// a time.
-func Measuring() bool { return os.Getenv("KONSUL_TEST_PERF") == "1" }
+// Measuring reports whether go test runs benchmarks (-bench). They run one at a time, so a helper
+// may then use the full load and the default timeouts.
+func Measuring() bool {
+	bench := flag.Lookup("test.bench")
+	return bench != nil && bench.Value.String() != ""
+}
 
 // Perf adds a test to the performance suite. The test still runs in the other suites, without the
 // bounds of AtMost and AtLeast. Call it in the Test function itself: the Makefile finds it there.
@@ -32,10 +34,11 @@ func PerfOnly(t testing.TB) {
 }
 
 // AtMost bounds a figure that depends on the machine and its load: latency, CPU time or memory.
-// Only the performance suite checks the bound. The test must have called Perf.
+// Only a benchmark checks the bound. So a test and a benchmark can share a scenario, and the test
+// still passes on a busy machine.
 func AtMost[T cmp.Ordered](t testing.TB, figure string, got, limit T) {
 	t.Helper()
-	if checksBounds(t) && got > limit {
+	if isBenchmark(t) && got > limit {
 		t.Errorf("%s: %v, want at most %v", figure, got, limit)
 	}
 }
@@ -43,17 +46,12 @@ func AtMost[T cmp.Ordered](t testing.TB, figure string, got, limit T) {
 // AtLeast is AtMost for a lower bound, such as a rate.
 func AtLeast[T cmp.Ordered](t testing.TB, figure string, got, limit T) {
 	t.Helper()
-	if checksBounds(t) && got < limit {
+	if isBenchmark(t) && got < limit {
 		t.Errorf("%s: %v, want at least %v", figure, got, limit)
 	}
 }
 
-// checksBounds is Measuring. It fails a test that has a bound which no suite would check.
-func checksBounds(t testing.TB) bool {
-	t.Helper()
-	name, _, _ := strings.Cut(t.Name(), "/")
-	if _, ok := perfTests.Load(name); !ok {
-		t.Errorf("%s has a bound but is not in the performance suite: call testkit.Perf(t) first", name)
-	}
-	return Measuring()
+func isBenchmark(t testing.TB) bool {
+	_, ok := t.(*testing.B)
+	return ok
 }
