@@ -84,18 +84,19 @@ func build(v Variant) (string, error) {
 	return out, nil
 }
 
-// Root returns the top directory of the repository: the nearest parent directory with a go.mod.
+// Root returns the top directory of the repository. It looks for cmd/konsul and not for go.mod,
+// because test/interop is a module of its own.
 func Root() string {
 	dir, err := os.Getwd()
 	if err != nil {
 		panic(err)
 	}
 	for {
-		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
+		if _, err := os.Stat(filepath.Join(dir, "cmd", "konsul")); err == nil {
 			return dir
 		}
 		if dir == filepath.Dir(dir) {
-			panic("no go.mod in the working directory or above it")
+			panic("no cmd/konsul in the working directory or above it")
 		}
 		dir = filepath.Dir(dir)
 	}
