@@ -1,8 +1,8 @@
 # The native API. Nodes serve this document as JSON at /openapi.json. It is written by hand, and
-# openapi_test.go checks it against the routes and against real requests and responses.
+# test/interop/openapi checks it against the routes and against real requests and responses.
 #
 # OpenAPI cannot say that parameters depend on each other. The descriptions say it in these forms,
-# which openapicalls_test.go reads. The node must accept every other combination.
+# which calls_test.go there reads. The node must accept every other combination.
 #   `a` needs `b` or `c`        `a` excludes `b` and `c`    exactly one of `a` and `b`
 #   `a` with `b` needs `c`      `a` and `b` need `c`        at least one of `a` and `b`
 openapi: 3.0.3

@@ -1,6 +1,4 @@
-//go:build browser
-
-// Package browser tests the console in Chromium, on real nodes.
+// Package browser tests the console in Chromium, on real nodes: `.ci/run browser`.
 package browser
 
 import (
@@ -25,7 +23,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 
 // console is a browser on one node of a cluster, and a client that sets up and checks the data.
 type console struct {
-	*testing.T
+	testing.TB
 	tab     context.Context
 	cluster *harness.Cluster
 	node    *harness.Node
@@ -34,13 +32,13 @@ type console struct {
 
 // start starts three nodes and a browser. With a secret, tokens are on. settings has the names and
 // values of more environment variables in turn.
-func start(t *testing.T, secret string, settings ...string) *console {
+func start(t testing.TB, secret string, settings ...string) *console {
 	t.Helper()
 	return startNodes(t, 3, secret, settings...)
 }
 
 // startNodes is start for a number of nodes.
-func startNodes(t *testing.T, nodes int, secret string, settings ...string) *console {
+func startNodes(t testing.TB, nodes int, secret string, settings ...string) *console {
 	t.Helper()
 	env := map[string]string{}
 	for pair := range slices.Chunk(settings, 2) {
@@ -58,7 +56,7 @@ func startNodes(t *testing.T, nodes int, secret string, settings ...string) *con
 		n.SetEnv("KONSUL_NODE_NAME", "host-"+n.Name)
 		n.Start()
 	}
-	c := &console{T: t, tab: newTab(t), cluster: cluster, node: cluster.Nodes[0]}
+	c := &console{TB: t, tab: newTab(t), cluster: cluster, node: cluster.Nodes[0]}
 	cluster.WaitReady(testkit.Timeout)
 	var err error
 	c.api, err = client.New(client.Config{Addresses: strings.Split(cluster.Addresses(), ","), Token: secret, AutoIdempotency: true, RetryTimeout: testkit.Timeout})
@@ -68,7 +66,7 @@ func startNodes(t *testing.T, nodes int, secret string, settings ...string) *con
 	return c
 }
 
-func newTab(t *testing.T) context.Context {
+func newTab(t testing.TB) context.Context {
 	t.Helper()
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.NoSandbox, chromedp.DisableGPU, chromedp.StartTimeout(testkit.Timeout),
 		chromedp.Flag("no-proxy-server", true), chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.*"))
@@ -82,7 +80,12 @@ func newTab(t *testing.T) context.Context {
 
 // step runs a subtest. Steps share the browser, so none runs after a failure.
 func (c *console) step(name string, fn func(*console)) {
-	if !c.Run(name, func(t *testing.T) { sub := *c; sub.T = t; fn(&sub) }) {
+	passed := c.TB.(*testing.T).Run(name, func(t *testing.T) {
+		sub := *c
+		sub.TB = t
+		fn(&sub)
+	})
+	if !passed {
 		c.FailNow()
 	}
 }

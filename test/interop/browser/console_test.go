@@ -1,5 +1,3 @@
-//go:build browser
-
 package browser
 
 import (
@@ -19,7 +17,6 @@ import (
 )
 
 func TestConsole(t *testing.T) {
-	testkit.Perf(t)
 	harness.Parallel(t)
 	c := start(t, "")
 	c.step("empty pages", emptyPages)
@@ -32,6 +29,14 @@ func TestConsole(t *testing.T) {
 	c.step("sessions", sessions)
 	c.step("overview", overview)
 	c.step("killed leader", killedLeader)
+}
+
+// BenchmarkOverview bounds the time to load the overview while it lists failing services.
+func BenchmarkOverview(b *testing.B) {
+	c := start(b, "")
+	services(c)
+	health(c)
+	overview(c)
 }
 
 func TestConsoleWithTokens(t *testing.T) {

@@ -1,5 +1,3 @@
-//go:build browser
-
 package browser
 
 import (
@@ -33,8 +31,12 @@ var (
 		"highest write latency (99th percentile) that the picture of the overview may show")
 )
 
-// TestPictures takes the screenshots of the documents for `make pictures`. Without -pictures it
-// only visits the pages, so that a change of the console cannot break the target unnoticed.
+// TestPictures takes the screenshots of the documents. On an idle machine, in this directory:
+//
+//	go test -run TestPictures -pictures ../../../docs/pictures -traffic 165s
+//
+// Without -pictures it only visits the pages, so that a change of the console cannot break this
+// command unnoticed.
 func TestPictures(t *testing.T) {
 	harness.Parallel(t)
 	s := startShop(t)

@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // body describes one struct of the client in a request. Each of its fields must change the stored
@@ -155,8 +157,8 @@ type server struct {
 func startServer(t *testing.T) server {
 	t.Helper()
 	client, addr := startNode(t, "")
-	eventually(t, func() error {
-		_, _, err := client.Catalog().Nodes(nil) // it waits for the node's own record
+	testkit.Eventually(t, "the node's own record", func() error {
+		_, _, err := client.Catalog().Nodes(nil)
 		return err
 	})
 	return server{client, addr}

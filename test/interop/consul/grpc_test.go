@@ -7,32 +7,28 @@ import (
 	"net"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/consul/api"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/test/harness"
 )
 
-func listen(t *testing.T) net.Listener {
+// serveGRPC starts a server and returns its address. It has no health service if h is nil.
+func serveGRPC(t *testing.T, h *health.Server, options ...grpc.ServerOption) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return ln
-}
-
-// serveGRPC starts a server and returns its address. It has no health service if h is nil.
-func serveGRPC(t *testing.T, h *health.Server, options ...grpc.ServerOption) string {
-	t.Helper()
-	ln, s := listen(t), grpc.NewServer(options...)
+	s := grpc.NewServer(options...)
 	if h != nil {
 		healthpb.RegisterHealthServer(s, h)
 	}
@@ -45,36 +41,12 @@ func serveGRPC(t *testing.T, h *health.Server, options ...grpc.ServerOption) str
 // address of the API.
 func startNode(t *testing.T, roots string) (*api.Client, string) {
 	t.Helper()
-	web, raft := listen(t), listen(t)
-	_, port, _ := net.SplitHostPort(web.Addr().String())
-	node := exec.Command(os.Getenv("KONSUL_TEST_BINARY"), "agent", "--host", "127.0.0.1", "--port", port,
-		"--raft-bind-addr", raft.Addr().String(), "--dns-addr=", "--data-dir", t.TempDir(), "--persistence-backup-dir", t.TempDir())
-	node.Env, node.Stderr = []string{"SSL_CERT_FILE=" + roots}, t.Output()
-	web.Close()
-	raft.Close()
-	if err := node.Start(); err != nil {
-		t.Fatalf("starting KONSUL_TEST_BINARY: %v: run make test-consul", err)
-	}
-	t.Cleanup(func() {
-		_ = node.Process.Kill()
-		_ = node.Wait()
-	})
-	c, err := api.NewClient(&api.Config{Address: web.Addr().String()})
+	node := harness.Start(t, harness.Options{Env: map[string]string{"SSL_CERT_FILE": roots}}).Nodes[0]
+	c, err := api.NewClient(&api.Config{Address: node.HTTP})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return c, web.Addr().String()
-}
-
-func eventually(t *testing.T, try func() error) {
-	t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for err := try(); err != nil; err = try() {
-		if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
+	return c, node.HTTP
 }
 
 // TestGRPCChecks runs Konsul's own gRPC client against the servers of grpc-go.
@@ -111,8 +83,8 @@ func TestGRPCChecks(t *testing.T) {
 	add("passing", ": SERVING", api.AgentServiceCheck{GRPC: secure, GRPCUseTLS: true, TLSServerName: "other.test", TLSSkipVerify: true})
 	add("passing", "connected", api.AgentServiceCheck{TCP: secure, TCPUseTLS: true, TLSServerName: "example.com"})
 	add("critical", "", api.AgentServiceCheck{TCP: plain, TCPUseTLS: true})
-	eventually(t, func() error { return agent.ServiceRegister(service) })
-	eventually(t, func() error {
+	testkit.Eventually(t, "the registration", func() error { return agent.ServiceRegister(service) })
+	testkit.Eventually(t, "the results of the checks", func() error {
 		checks, err := agent.Checks()
 		if err != nil {
 			return err

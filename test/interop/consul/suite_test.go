@@ -15,7 +15,11 @@ import (
 
 	_ "github.com/hashicorp/consul/api" // these imports keep the modules in go.mod
 	_ "github.com/hashicorp/consul/api/watch"
+
+	"github.com/neogan74/konsul/test/harness"
 )
+
+func TestMain(m *testing.M) { harness.Main(m) }
 
 // module has the packages whose tests run here.
 const module = "github.com/hashicorp/consul/"
@@ -62,9 +66,7 @@ var only = flag.String("only", "", "TestClient runs only the tests that have thi
 // ports at random, and panics if ten tries fail (sdk/freeport). So processes side by side fail now
 // and then.
 func TestClient(t *testing.T) {
-	if os.Getenv("KONSUL_TEST_BINARY") == "" {
-		t.Fatal("KONSUL_TEST_BINARY does not name the program to test: run make test-consul")
-	}
+	t.Setenv("KONSUL_TEST_BINARY", harness.Binary(t, harness.Plain)) // ./consul starts it
 	bin := t.TempDir()
 	command(t, "go", "build", "-o", bin, "./consul")
 	t.Setenv("PATH", bin+string(os.PathListSeparator)+os.Getenv("PATH"))

@@ -1,5 +1,5 @@
 // Package helm tests the chart in deploy/helm/konsul without Kubernetes. docs/guides/kubernetes.md
-// says what these tests cover. They need root and the helm program: run make test-helm.
+// says what these tests cover. They need root and helm on the PATH: `.ci/run helm`.
 package helm
 
 import (

@@ -72,7 +72,7 @@ type pod struct {
 var addresses int
 
 func newCluster(t *testing.T, r release, domain string) *cluster {
-	require.NotEmpty(t, os.Getenv("KONSUL_TEST_BINARY"), "KONSUL_TEST_BINARY does not name the program to test: run make test-helm")
+	require.NotEmpty(t, os.Getenv("KONSUL_TEST_BINARY"), "KONSUL_TEST_BINARY does not name the program to test: run .ci/run helm")
 	c := &cluster{release: r, t: t, dir: t.TempDir(), domain: domain, secrets: map[string]map[string][]byte{}, pods: map[int]*pod{}}
 	if r.secret != nil {
 		c.secrets[r.secret.Name] = r.secret.Data

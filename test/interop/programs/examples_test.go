@@ -1,5 +1,3 @@
-//go:build programs
-
 package programs
 
 import (

@@ -1,8 +1,6 @@
-//go:build programs
-
 // Package programs runs programs that were written for Consul, and those of docs/examples, against
-// three nodes: `make test-programs`. It needs Debian's curl, bind9-dnsutils, haproxy, nodejs and
-// python3-consul2; make builds consul-template.
+// three nodes: `.ci/run programs`. It needs Debian's curl, bind9-dnsutils, haproxy, nodejs and
+// python3-consul2, and consul-template on the PATH.
 package programs
 
 import (
@@ -24,7 +22,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // leader was killed, and after their own node was killed and has come back.
 func TestProgramsFollowThroughKills(t *testing.T) {
 	follow := filepath.Join(t.TempDir(), "follow")
-	if out, err := exec.Command("go", "build", "-C", "../consul", "-o", follow, "./follow").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-o", follow, "../consul/follow").CombinedOutput(); err != nil {
 		t.Fatalf("building the Go program: %v\n%s", err, out)
 	}
 	c := harness.Start(t, harness.Options{Nodes: 3})
@@ -35,7 +33,7 @@ func TestProgramsFollowThroughKills(t *testing.T) {
 	start(t, agent, "/usr/bin/python3", "testdata/follow.py")
 	start(t, agent, "sh", "testdata/follow.sh")
 	rendered := filepath.Join(t.TempDir(), "rendered")
-	start(t, agent, "../../../bin/consul-template", "-template", "testdata/follow.tmpl:"+rendered)
+	start(t, agent, "consul-template", "-template", "testdata/follow.tmpl:"+rendered)
 
 	change := func(port int) {
 		put(t, third, "/v1/agent/service/register", fmt.Sprintf(`{"Name":"web","Address":"127.0.0.1","Port":%d}`, port))

@@ -1,6 +1,6 @@
-// Command follow is a program written for Consul, which test/interop/programs runs. Whenever the key
-// "question" changes, it takes a lock, and writes the question and the ports of the service "web"
-// to "answer/go".
+// Command follow is a program written for Consul, which test/interop/programs runs. Whenever the
+// key "question" changes, it takes a lock, and writes the question and the ports of the service
+// "web" to "answer/go".
 package main
 
 import (

@@ -1,7 +1,5 @@
-//go:build programs
-
 // Package hosts runs clustered programs that were written for Consul, each member on a host of its
-// own with a host agent: `make test-programs`. It needs root and Debian's iproute2, iptables,
+// own with a host agent: `.ci/run programs`. It needs root and Debian's iproute2, iptables,
 // util-linux, curl, bind9-dnsutils, rabbitmq-server, patroni, postgresql and python3-consul2.
 package hosts
 

@@ -1,4 +1,4 @@
-package native_test
+package openapi
 
 import (
 	"maps"
@@ -81,7 +81,7 @@ func checkOperation(t *testing.T, doc *openapi3.T, op *openapi3.Operation, p per
 	id := op.OperationID
 	assert.True(t, id != "" && op.Summary != "" && op.Responses.Default() != nil, "%q lacks an id, a summary or errors", id)
 	assert.True(t, len(op.Tags) == 1 && doc.Tags.Get(op.Tags[0]) != nil, "%s has the tags %q", id, op.Tags)
-	assert.Equal(t, strings.ReplaceAll(describe(p), "`", ""), op.Extensions["x-permission"], id)
+	assert.Equal(t, strings.ReplaceAll(apitest.DescribePermission(p), "`", ""), op.Extensions["x-permission"], id)
 	for status, response := range op.Responses.Map() {
 		assert.Len(t, response.Value.Content, 1, "%s %s: generated code decodes only one media type", id, status)
 	}
@@ -146,8 +146,8 @@ func TestOpenAPIHasTheWireFields(t *testing.T) {
 		schemas = slices.AppendSeq(append(schemas, schema), maps.Values(schema.Value.Properties))
 	}
 	var files []string
-	for _, pattern := range []string{"../../client/wire/*.go", "../../internal/hostapi/bodies.go", "document/*.go"} {
-		more, err := filepath.Glob(pattern)
+	for _, pattern := range []string{"client/wire/*.go", "internal/hostapi/bodies.go", "api/native/document/*.go"} {
+		more, err := filepath.Glob("../../../" + pattern)
 		require.NoError(t, err)
 		require.NotEmpty(t, more, pattern)
 		files = append(files, more...)

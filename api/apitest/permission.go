@@ -1,0 +1,24 @@
+package apitest
+
+import (
+	"strings"
+
+	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// DescribePermission returns a permission as the table in docs/reference/http-api.md has it.
+func DescribePermission(p permission.Permission) string {
+	resources, level, ok := strings.Cut(strings.Replace(p.String(), ` ""`, "", 1), ": ")
+	if !ok {
+		return p.String()
+	}
+	text := "`" + strings.ReplaceAll(resources, " or ", ": "+level+"` or `") + ": " + level + "`"
+	switch {
+	case p.Named():
+		text += " for the name"
+	case p.About(acl.Keys), p.About(acl.Services):
+		text += " for each name"
+	}
+	return text
+}
