@@ -1,8 +1,8 @@
-# golangci-lint v2; the version is pinned in the Makefile.
+# golangci-lint v2; the version is pinned in tools/go.mod. tools/style has the rules that no linter checks.
 version: "2"
 
 run:
-  build-tags: [e2e, browser, programs, drill, mutations]
+  build-tags: [e2e, python, drill, mutations]
 
 linters:
   default: none

@@ -1,7 +1,7 @@
 version: 2
 updates:
   - package-ecosystem: gomod
-    directories: [/, /bench/etcdload, /bench/etcdserver, /examples, /test/interop/consul, /test/interop/helm, /test/interop/openapi]
+    directories: [/, /bench/etcdload, /bench/etcdserver, /examples, /test/interop, /tools]
     schedule: {interval: weekly}
     groups:
       modules: {patterns: ["*"]}
