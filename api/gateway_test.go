@@ -3,13 +3,12 @@ package api
 import (
 	"encoding/binary"
 	"fmt"
+	"net/http"
+	"net/netip"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
-
-// DefaultGateways is for the tests of package api_test.
-var DefaultGateways = defaultGateways
 
 func TestGatewaysInRoutingTables(t *testing.T) {
 	const zero = "00000000000000000000000000000000"
@@ -27,4 +26,15 @@ func TestGatewaysInRoutingTables(t *testing.T) {
 		}
 	}
 	require.Equal(t, []string{"172.17.0.1", "fd00::1"}, got)
+}
+
+func TestAGatewayIsNotTheAddressOfACaller(t *testing.T) {
+	for _, ip := range defaultGateways() {
+		if !ip.IsGlobalUnicast() {
+			continue
+		}
+		o := &origin{s: new(Server), r: &http.Request{ProtoMajor: 2, RemoteAddr: netip.AddrPortFrom(ip, 1234).String()}}
+		_, err := o.Address()
+		require.ErrorContains(t, err, "gateway")
+	}
 }

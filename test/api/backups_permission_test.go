@@ -1,0 +1,28 @@
+package api_test
+
+import (
+	"context"
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/backups"
+	"github.com/neogan74/konsul/client/wire"
+)
+
+func TestOperationsOnBackupsCheckTheirOwnPermission(t *testing.T) {
+	body := func(context.Context) io.Reader { return strings.NewReader("") }
+	apitest.RefusedOnAnOpenRoute(t, service.Config{ACL: true}, func(ctx context.Context, s *service.Service, c *service.Caller) map[string]error {
+		return map[string]error{
+			"Save":          apitest.ErrorOf(s.Backups.Save(ctx, c, wire.BackupRequest{})),
+			"List":          apitest.ErrorOf(s.Backups.List(ctx, c)),
+			"Copy":          s.Backups.Copy(ctx, c, "a", io.Discard, nil),
+			"Stream":        s.Backups.Stream(ctx, c, io.Discard, backups.StreamOptions{}),
+			"ClusterID":     apitest.ErrorOf(s.Backups.ClusterID(ctx, c)),
+			"Restore":       apitest.ErrorOf(s.Backups.Restore(ctx, c, wire.RestoreRequest{})),
+			"RestoreUpload": apitest.ErrorOf(s.Backups.RestoreUpload(ctx, c, body, false)),
+		}
+	})
+}

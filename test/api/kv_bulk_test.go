@@ -1,0 +1,163 @@
+package api_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/raftstore"
+)
+
+type bulkResult struct {
+	Status     int
+	Index      uint64
+	RetryAfter int `json:"retry_after"`
+	Body       json.RawMessage
+}
+
+func bulkOf(ops ...string) string { return `{"ops":[` + strings.Join(ops, ",") + `]}` }
+func setOp(key string) string     { return fmt.Sprintf(`{"op":"set","key":%q,"value":"v"}`, key) }
+func getOp(key string) string     { return fmt.Sprintf(`{"op":"get","key":%q}`, key) }
+
+func wantStatuses(t *testing.T, r *apitest.Response, want ...int) []bulkResult {
+	t.Helper()
+	var body struct{ Results []bulkResult }
+	apitest.Parse(t, r.Want(200).Body, &body)
+	var got []int
+	for _, result := range body.Results {
+		got = append(got, result.Status)
+	}
+	require.Equal(t, want, got, "%.2000s", r.Body)
+	return body.Results
+}
+
+func TestBulkWritesShareAnEntryUnlessTheyConflict(t *testing.T) {
+	t.Parallel()
+	s, _ := apitest.StartLocal(t)
+	res := wantStatuses(t, s.Post("/bulk", bulkOf(
+		setOp("a"), setOp("b"), setOp("a"), `{"op":"set","key":"c","value":"","cas":9}`, setOp(""), `{"op":"add","key":"n"}`,
+	)), 200, 200, 200, 409, 400, 400)
+	require.Equal(t, res[0].Index, res[1].Index)
+	require.NotEqual(t, res[0].Index, res[2].Index)
+
+	huge := `{"op":"set","key":"huge","value":"` + strings.Repeat("x", command.MaxValueLen+1) + `"}`
+	wantStatuses(t, s.Post("/bulk", bulkOf(
+		setOp("d"), `{"op":"set","key":"e","value":"","ttl":"999999h"}`, huge, `{"op":"delete","key":"b","idempotency_key":""}`,
+	)), 200, s.Put("/kv/e?ttl=999999h", "").Status, 413, 400)
+
+	res = wantStatuses(t, s.Post("/bulk", bulkOf(getOp("b"), getOp("c"), `{"op":"get","key":"a","cas":1}`)), 200, 404, 400)
+	require.JSONEq(t, string(s.Get("/kv/b").Body), string(res[0].Body))
+	require.JSONEq(t, string(s.Get("/kv/c").Body), string(res[1].Body))
+}
+
+func TestAMalformedBulkChangesNothing(t *testing.T) {
+	t.Parallel()
+	s, _ := apitest.StartLocal(t)
+	for _, second := range []string{getOp("a"), `{"op":"acquire","key":"b"}`, `{"op":"delete","key":"b","cas":null}`, `{"op":"delete","key":"b","CAS":1}`, `{`} {
+		s.Post("/bulk", bulkOf(setOp("a"), second)).Want(400, "bad_request")
+	}
+	s.Post("/bulk", bulkOf()).Want(400)
+	s.Post("/bulk", bulkOf(setOp("a")), "Idempotency-Key", "k").Want(400)
+	s.Post("/bulk?consistency=linearizable", bulkOf(setOp("a"))).Want(400)
+	s.Post("/bulk", bulkOf(slices.Repeat([]string{setOp("a")}, 1025)...)).Want(413, "too_large")
+	s.Get("/kv/a").Want(404)
+}
+
+func TestEachBulkOperationNeedsItsPermission(t *testing.T) {
+	t.Parallel()
+	local := apitest.NewLocal(t)
+	secret, _ := local.Token(t, `{"keys":{"w":"write","r":"read"}}`, 0)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, local, apitest.SomeCluster())
+	wantStatuses(t, s.Post("/bulk", bulkOf(setOp("r"), setOp("w"), setOp("x")), "X-Konsul-Token", secret), 403, 200, 403)
+	wantStatuses(t, s.Post("/bulk", bulkOf(getOp("r"), getOp("w"), getOp("x")), "X-Konsul-Token", secret), 404, 200, 403)
+}
+
+func TestARefusedEntryIsSplitOnlyIfItHadNoEffect(t *testing.T) {
+	t.Parallel()
+	errPanic := errors.New("panic")
+	for _, c := range []struct {
+		err       error
+		proposals int32
+		statuses  []int
+	}{
+		{raftstore.ErrDiskFull, 3, []int{503, 200}},
+		{raftstore.ErrOverloaded, 3, []int{429, 200}},
+		{errors.Join(raftstore.ErrOverloaded, context.DeadlineExceeded), 1, []int{429, 429}},
+		{errPanic, 1, []int{500, 500}},
+		{raftstore.ErrNoLeader, 1, []int{503, 503}},
+		{raftstore.Unknown(raftstore.ErrDiskFull), 1, []int{504, 504}},
+	} {
+		local := apitest.NewLocal(t)
+		var proposals atomic.Int32
+		node := &apitest.Node{Node: local, ApplyFunc: func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
+			proposals.Add(1)
+			if errors.Is(c.err, errPanic) {
+				panic(c.err)
+			}
+			if m.(*command.Txn).Then[0].Kind == command.Op_SET {
+				return nil, c.err
+			}
+			return local.Apply(ctx, command.Type_TYPE_TXN, m, key)
+		}}
+		s := apitest.Start(t, apitest.Config{}, node, apitest.SomeCluster())
+		invalid := setOp("") // keeps the request from failing as a whole
+		wantStatuses(t, s.Post("/bulk", bulkOf(setOp("a"), `{"op":"delete","key":"b"}`, invalid)), append(c.statuses, 400)...)
+		require.Equal(t, c.proposals, proposals.Load(), c.err)
+	}
+}
+
+func TestTheRateAndTheMetricsCountBulkOperations(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := apitest.Start(t, apitest.Config{HTTP: api.Config{ClientRate: 4}}, apitest.NewLocal(t), apitest.SomeCluster())
+		wantStatuses(t, s.Post("/bulk", bulkOf(getOp("a"), getOp("b"))), 404, 404)
+		res := wantStatuses(t, s.Post("/bulk", bulkOf(setOp("a"), setOp("b"), setOp("c"))), 200, 200, 429)
+		require.Positive(t, res[2].RetryAfter)
+		require.Contains(t, string(s.Get("/metrics").Body), `_count{method="PUT",route="/kv/{key}",status="200"} 2`)
+	})
+}
+
+func TestBulkOperationsCountAsRequestsInProgress(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		node := &apitest.Node{Node: apitest.NewLocal(t), ApplyFunc: func(ctx context.Context, _ proto.Message, _ string) (*command.Result, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}}
+		s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxInFlight: 3}}, node, apitest.SomeCluster())
+		response := make(chan *apitest.Response)
+		go func() { response <- s.Post("/bulk", bulkOf(setOp("a"), setOp("b"), setOp("c"))) }()
+		synctest.Wait()
+		s.Get("/kv/a").Want(429)
+		(<-response).Want(504, "outcome_unknown")
+		s.Get("/kv/a").Want(404)
+	})
+}
+
+func TestBulkGetsEndWhenTheClientLeaves(t *testing.T) {
+	t.Parallel()
+	local := apitest.NewLocal(t)
+	ctx, leave := context.WithCancel(t.Context())
+	node := &apitest.Node{Node: local, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+		defer leave()
+		return local.View(ctx, o)
+	}}
+	request := httptest.NewRequestWithContext(ctx, "POST", "http://localhost/bulk", strings.NewReader(bulkOf(getOp("a"))))
+	request.Header.Set("Content-Type", "application/json")
+	response := httptest.NewRecorder()
+	apitest.New(apitest.Config{}, node, apitest.SomeCluster()).ServeHTTP(response, request)
+	require.Contains(t, response.Body.String(), "client_gone")
+}

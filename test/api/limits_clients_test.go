@@ -1,0 +1,198 @@
+package api_test
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/raftstore"
+)
+
+// startWithOpenKeys starts a server whose keys anyone may use, and returns the header of a token. All
+// requests come from one address, as behind a host agent.
+func startWithOpenKeys(t *testing.T, cfg api.Config) (s *apitest.Server, node *apitest.Node, token []string) {
+	t.Helper()
+	l := apitest.NewLocal(t)
+	node = &apitest.Node{Node: l}
+	l.SetPolicy(t, "anonymous", `{"keys":{"":"write"},"cluster":"read"}`)
+	secret, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)
+	s = apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, HTTP: cfg}, node, nil)
+	return s, node, []string{"X-Konsul-Token", secret}
+}
+
+func TestOneClientCannotTakeAllRequests(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, node, token := startWithOpenKeys(t, api.Config{MaxInFlight: 4})
+		entered := make(chan struct{})
+		node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) {
+			entered <- struct{}{}
+			time.Sleep(time.Second)
+			return nil, raftstore.ErrNoLeader
+		}
+		var writes sync.WaitGroup
+		for i := range 4 {
+			writes.Go(func() { s.Put(fmt.Sprint("/kv/", i), "x").Want(503) })
+			<-entered
+		}
+		refused := s.Get("/kv/a").Want(429, "overloaded")
+		require.NotEmpty(t, refused.Header.Get("Retry-After"))
+		s.Get("/health/live").Want(200)
+		s.Get("/kv/a", token...).Want(404)
+		writes.Wait()
+		s.Get("/kv/a").Want(404)
+	})
+}
+
+func TestAClientThatDoesNotReadIsNotInProgress(t *testing.T) {
+	const get = "GET /kv/value HTTP/1.1\r\nHost: localhost\r\n"
+	for name, tt := range map[string]struct {
+		size     int
+		requests string
+	}{
+		"a large response": {512 << 10, get + "\r\n"},
+		"unread bodies":    {1000, strings.Repeat(get+"Content-Length: 1\r\n\r\nx", 300)},
+	} {
+		bubble.Run(t, name, func(t *testing.T) {
+			s, _, _ := startWithOpenKeys(t, api.Config{MaxInFlight: 1})
+			s.Put("/kv/value", strings.Repeat("x", tt.size)).Want(200)
+			apitest.Raw(t, s, tt.requests)
+			s.Get("/kv/a").Want(404)
+		})
+	}
+}
+
+// stalledWriter runs a function in each Write.
+type stalledWriter struct {
+	http.ResponseWriter
+	meanwhile func()
+}
+
+func (w stalledWriter) Write(b []byte) (int, error) {
+	w.meanwhile()
+	return w.ResponseWriter.Write(b)
+}
+
+func TestASmallResponseIsNotInProgressWhileItIsSent(t *testing.T) {
+	s, _, _ := startWithOpenKeys(t, api.Config{MaxInFlight: 1})
+	status := 0
+	w := stalledWriter{httptest.NewRecorder(), func() { status = s.Get("/kv/a").Status }}
+	s.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost/kv/a", nil))
+	require.Equal(t, 404, status)
+}
+
+func TestStrangersCannotTakeAllWatches(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, _, token := startWithOpenKeys(t, api.Config{MaxWaiting: 4})
+		const watch, read = "/watch?key=a", "/kv/a?index=1"
+		kept := s.Watch(watch)
+		s.Watch(watch)
+		revokedWatch := s.Watch(watch)
+		revokedRead := apitest.Blocked(t, s, read)
+		s.Get(watch).Want(429, "overloaded")
+
+		s.Watch(watch, token...)
+		(<-revokedRead).Want(429, "overloaded")
+		own := s.Watch(watch, token...)
+		require.Contains(t, revokedWatch.Next().Data, "overloaded")
+		s.Get(watch, token...).Want(429, "overloaded") // half of the slots is its share
+		s.Get(read).Want(429, "overloaded")
+
+		s.Put("/kv/a", "x")
+		require.Equal(t, kept.Next(), own.Next())
+	})
+}
+
+func TestStrangersCannotTakeAllConnections(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, node, token := startWithOpenKeys(t, api.Config{MaxConnections: 8})
+		done := make(chan struct{})
+		defer close(done)
+		node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) {
+			<-done
+			return nil, raftstore.ErrNoLeader
+		}
+		for range 8 {
+			apitest.Raw(t, s, "DELETE /kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n")
+		}
+		s.Get("/kv/a").Want(429, "overloaded")
+		s.Get("/kv/a", token...).Want(404)
+	})
+}
+
+// Accept waits until a connection is examined, so that must not depend on another machine.
+func TestAConnectionIsExaminedWithoutTheLeader(t *testing.T) {
+	s, node, token := startWithOpenKeys(t, api.Config{MaxConnections: 1})
+	asked := make(chan struct{}, 16)
+	elected := make(chan struct{})
+	node.ViewFunc = func(context.Context, raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+		asked <- struct{}{}
+		<-elected
+		return nil, raftstore.ReadInfo{}, raftstore.ErrNoLeader
+	}
+	send := func(secret string) net.Conn {
+		conn := apitest.Raw(t, s, "GET /metrics HTTP/1.1\r\nHost: localhost\r\nX-Konsul-Token: "+secret+"\r\n\r\n")
+		<-asked
+		return conn
+	}
+	send("invented") // takes the only regular slot
+	own := send(token[1])
+	for range 8 {
+		send("invented")
+	}
+	s.Get("/health/live").Want(200)
+	close(elected)
+	_, err := own.Read(make([]byte, 1))
+	require.NoError(t, err, "the connection was not examined before its request waited")
+}
+
+func TestStrangersDoNotUseTheRateOfAToken(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, _, token := startWithOpenKeys(t, api.Config{ClientRate: 2})
+		s.Get("/kv/a").Want(404)
+		s.Get("/kv/a", "X-Konsul-Token", "invented").Want(401)
+		s.Get("/kv/a", "X-Konsul-Token", "also invented").Want(429)
+		s.Get("/openapi.json").Want(429)
+
+		s.Get("/kv/a", token...).Want(404)
+		s.Get("/openapi.json", token...).Want(200) // a route that needs no token
+		s.Get("/kv/a", token...).Want(429)
+	})
+}
+
+// With a rate a client gets 429 beyond it, and is served again a moment later. Health checks do not
+// count.
+func TestRateOfAClient(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := apitest.Start(t, apitest.Config{HTTP: api.Config{ClientRate: 3}}, apitest.NewLocal(t), nil)
+		refused := 0
+		for range 20 {
+			s.Get("/health/ready").Want(200)
+			if a := s.Get("/kv/a"); a.Status == 429 {
+				refused++
+				if a.Header.Get("Retry-After") == "" {
+					t.Fatal("no Retry-After")
+				}
+			}
+		}
+		if refused != 17 {
+			t.Errorf("%d of 20 requests were refused, want 17", refused)
+		}
+		time.Sleep(334 * time.Millisecond)
+		s.Get("/kv/a").Want(404)
+		s.Get("/kv/a").Want(429)
+	})
+}

@@ -1,0 +1,57 @@
+package api_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/raftstore"
+)
+
+type ownerRecorder struct {
+	*apitest.Local
+	owners chan fair.Owner
+}
+
+func (r ownerRecorder) Apply(ctx context.Context, t command.Type, m proto.Message, key string) (*command.Result, error) {
+	r.owners <- fair.FromContext(ctx)
+	return r.Local.Apply(ctx, t, m, key)
+}
+
+// A write without an owner would count as the node's own.
+func TestWritesHaveTheirOwner(t *testing.T) {
+	l := apitest.NewLocal(t)
+	secret, id := l.Token(t, `{"keys":{"":"write"},"data":"write"}`, 0)
+	owners := make(chan fair.Owner, 10)
+	node := ownerRecorder{l, owners}
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, node, nil)
+	s.Put("/kv/a", "v", "X-Konsul-Token", secret).Want(200)
+	s.Post("/import", `{"kv":{"b":"v"}}`, "X-Konsul-Token", secret).Want(200)
+	for range 2 {
+		require.Equal(t, fair.Owner{Group: id, Member: "127.0.0.1"}, <-owners)
+	}
+}
+
+func TestCallersWithoutATokenHaveOneShareOfIdempotencyResults(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, servers := apitest.StartClusterWith(t, 1, apitest.Config{Service: service.Config{ACL: true}})
+		s := servers[0]
+		secret := s.Post("/acl/bootstrap", "").Want(201).String("secret")
+		s.PutJSON("/acl/policies/anonymous", `{"rules":{"keys":{"":"write"}}}`, "X-Konsul-Token", secret).Want(200)
+		index := s.Put("/kv/a", "v", "Idempotency-Key", "k").Want(200).Uint("modify_index")
+		view, _, err := c.Nodes[0].Store.View(t.Context(), raftstore.ReadOptions{})
+		require.NoError(t, err)
+		defer view.Close()
+		written, err := view.VersionOf(keys.IdempotencyShareKey("token:"))
+		require.NoError(t, err)
+		require.Equal(t, index, written)
+	})
+}
