@@ -26,13 +26,13 @@ var quickElection = []string{"KONSUL_RAFT_HEARTBEAT_TIMEOUT=100ms", "KONSUL_RAFT
 // testNode is a node with its log.
 type testNode struct {
 	*Server
-	t      *testing.T
+	t      testing.TB
 	url    string
 	output *testkit.Log
 }
 
 // options returns the options for free ports and no DNS, unless env or args set others.
-func options(t *testing.T, env []string, args ...string) *config.Result {
+func options(t testing.TB, env []string, args ...string) *config.Result {
 	t.Helper()
 	set := pflag.NewFlagSet("", pflag.ContinueOnError)
 	flags := config.Register(set)
@@ -47,7 +47,7 @@ func options(t *testing.T, env []string, args ...string) *config.Result {
 }
 
 // launch starts a node that stops with the test. It does not wait for a leader.
-func launch(t *testing.T, env []string, args ...string) *testNode {
+func launch(t testing.TB, env []string, args ...string) *testNode {
 	t.Helper()
 	output := &testkit.Log{}
 	s, err := Start(Config{
@@ -65,7 +65,7 @@ func launch(t *testing.T, env []string, args ...string) *testNode {
 }
 
 // start launches a node and waits until it is ready.
-func start(t *testing.T, env []string, args ...string) *testNode {
+func start(t testing.TB, env []string, args ...string) *testNode {
 	t.Helper()
 	n := launch(t, env, args...)
 	require.NoError(t, n.WaitReady(testkit.Context(t)))

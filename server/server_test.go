@@ -111,7 +111,13 @@ func TestANodeServesDuringTheDrainDelay(t *testing.T) {
 
 func TestWatchesEndAndRequestsFinishWhenTheNodeStops(t *testing.T) {
 	t.Parallel()
-	testkit.Perf(t)
+	stopWithOpenWatches(t)
+}
+
+func BenchmarkStopWithOpenWatches(b *testing.B) { stopWithOpenWatches(b) }
+
+func stopWithOpenWatches(t testing.TB) {
+	t.Helper()
 	n := start(t, nil, "--data-dir="+t.TempDir())
 	resp, err := http.DefaultClient.Get(n.url + "/watch?prefix=a")
 	require.NoError(t, err)

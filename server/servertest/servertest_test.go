@@ -17,14 +17,6 @@ import (
 
 func TestMain(m *testing.M) { testkit.Main(m) }
 
-func TestAServerStartsWithinASecond(t *testing.T) {
-	testkit.PerfOnly(t)
-	begin := time.Now()
-	_, err := servertest.New(t).Client().Put(t.Context(), "a", nil)
-	require.NoError(t, err)
-	testkit.AtMost(t, "the start and the first write", time.Since(begin), time.Second)
-}
-
 func TestAServerIsReadyAndEndsWithItsTest(t *testing.T) {
 	t.Setenv("KONSUL_ACL_ENABLED", "true")
 	var dir string
@@ -127,4 +119,11 @@ func BenchmarkNew(b *testing.B) {
 
 func BenchmarkNewCluster(b *testing.B) {
 	benchmark(b, func(t testing.TB) { t.Helper(); servertest.NewCluster(t) })
+}
+
+func BenchmarkStartAndFirstWrite(b *testing.B) {
+	begin := time.Now()
+	_, err := servertest.New(b).Client().Put(b.Context(), "a", nil)
+	require.NoError(b, err)
+	testkit.AtMost(b, "the start and the first write", time.Since(begin), time.Second)
 }

@@ -190,9 +190,12 @@ func (v counted) ScanVersions(prefix, start []byte, fn func(key []byte, version 
 	})
 }
 
-// TestAListSkipsWhatItLeavesOut: a token for two keys must not make the node read all others.
-func TestAListSkipsWhatItLeavesOut(t *testing.T) {
-	testkit.Perf(t)
+// twoKeys are the rules of a token for two of the keys of startWithManyKeys.
+const twoKeys = `{"keys":{"m/07/0100":"read","m/13/0900":"read"}}`
+
+// startWithManyKeys starts a node with about 20,000 keys, and counts the keys that lists visit.
+func startWithManyKeys(t testing.TB) (*apitest.Server, *apitest.Local, *atomic.Int64) {
+	t.Helper()
 	l := apitest.NewLocal(t)
 	for i := range 20 {
 		txn := new(command.Txn)
@@ -206,8 +209,13 @@ func TestAListSkipsWhatItLeavesOut(t *testing.T) {
 		v, info, err := l.View(ctx, o)
 		return counted{v, &visited}, info, err
 	}}
-	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, node, nil)
-	secret, _ := l.Token(t, `{"keys":{"m/07/0100":"read","m/13/0900":"read"}}`, 0)
+	return apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, node, nil), l, &visited
+}
+
+// A token for two keys must not make the node read all others.
+func TestAListSkipsWhatItLeavesOut(t *testing.T) {
+	s, l, visited := startWithManyKeys(t)
+	secret, _ := l.Token(t, twoKeys, 0)
 	got := s.Get("/kv", "X-Konsul-Token", secret).Want(200)
 	if want := `{"keys":["m/07/0100","m/13/0900"],"next":null}`; strings.TrimSpace(string(got.Body)) != want {
 		t.Errorf("%s", got.Body)
@@ -215,7 +223,12 @@ func TestAListSkipsWhatItLeavesOut(t *testing.T) {
 	if n := visited.Load(); n < 2 || n > 100 {
 		t.Errorf("a list of two keys visited %d", n)
 	}
-	all, _ := l.Token(t, `{"keys":{"":"read"}}`, 0)
+}
+
+func BenchmarkAListSkipsWhatItLeavesOut(b *testing.B) {
+	s, l, _ := startWithManyKeys(b)
+	secret, _ := l.Token(b, twoKeys, 0)
+	all, _ := l.Token(b, `{"keys":{"":"read"}}`, 0)
 	took := func(secret string) time.Duration {
 		least := time.Hour // a busy machine only adds time
 		for range 20 {
@@ -225,5 +238,5 @@ func TestAListSkipsWhatItLeavesOut(t *testing.T) {
 		}
 		return least
 	}
-	testkit.AtMost(t, "time for two keys, compared with 10,000", took(secret), took(all))
+	testkit.AtMost(b, "time for two keys, compared with 10,000", took(secret), took(all))
 }

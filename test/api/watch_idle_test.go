@@ -22,9 +22,13 @@ func processMemory() (used uint64, goroutines int) {
 	return m.HeapInuse + m.StackInuse, runtime.NumGoroutine()
 }
 
-// TestIdleWatchers: a thousand watches take little memory, and none when they have ended.
-func TestIdleWatchers(t *testing.T) {
-	testkit.Perf(t)
+func TestIdleWatchers(t *testing.T) { idleWatchers(t) }
+
+func BenchmarkIdleWatchers(b *testing.B) { idleWatchers(b) }
+
+// idleWatchers checks that a thousand watches take little memory, and none when they have ended.
+func idleWatchers(t testing.TB) {
+	t.Helper()
 	const n = 1000
 	s, _ := apitest.StartLocal(t)
 	s.Put("/kv/a", "x").Want(200)
