@@ -22,6 +22,7 @@ import (
 // TestWritesAreRefusedAsAWhole: one thing that is not allowed is enough, before anything is
 // written.
 func TestWritesAreRefusedAsAWhole(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	secret, _ := l.Token(t, `{"keys":{"app/":"write","app/secret/":"deny","shared/":"read","names/":"list"},"services":{"web":"write"}}`, 0)
@@ -57,6 +58,7 @@ func TestWritesAreRefusedAsAWhole(t *testing.T) {
 
 // TestARestoreGrantsNoPermissions: a backup with other tokens needs more than a restore does.
 func TestARestoreGrantsNoPermissions(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	data, _ := l.Token(t, `{"data":"write"}`, 0)
 	admin, _ := l.Token(t, `{"data":"write","acl":"write"}`, 0)
@@ -72,6 +74,7 @@ func TestARestoreGrantsNoPermissions(t *testing.T) {
 
 // TestIdempotencyKeysBelongToTokens: a token never gets the response to another one's request.
 func TestIdempotencyKeysBelongToTokens(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	one, _ := l.Token(t, `{"keys":{"":"write"},"sessions":"write"}`, 0)
@@ -93,6 +96,7 @@ func TestIdempotencyKeysBelongToTokens(t *testing.T) {
 
 // TestAnUnknownTokenAsksTheLeaderOnce: strangers can send as many as they like.
 func TestAnUnknownTokenAsksTheLeaderOnce(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	var asked atomic.Int64
 	node := &apitest.Node{Node: l, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {

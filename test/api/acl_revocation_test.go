@@ -55,6 +55,7 @@ const keysWrite = `{"keys":{"":"write"}}`
 
 // TestRevocationEndsLongRequests: within a second, however the token lost its permissions.
 func TestRevocationEndsLongRequests(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		revoke func(l *apitest.Local, s *apitest.Server, connect func(bool), id string)
 		status int
@@ -125,6 +126,7 @@ func (b *lateBody) Read(p []byte) (int, error) {
 // TestRevocationWhileABodyArrives: the node authorises a request, and asks for the body (100
 // Continue). Then the token changes, and then the body arrives.
 func TestRevocationWhileABodyArrives(t *testing.T) {
+	t.Parallel()
 	client := &http.Client{Transport: &http.Transport{ExpectContinueTimeout: time.Minute}}
 	defer client.CloseIdleConnections()
 	remove := func(l *apitest.Local, id string) {
@@ -241,6 +243,7 @@ func TestAnExportHasOneSetOfPolicies(t *testing.T) {
 
 // TestPoliciesChangeUnderAWatch: a watch that may go on has the new rules from the next event on.
 func TestPoliciesChangeUnderAWatch(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	admin, _ := l.Token(t, keysWrite, 0)

@@ -93,6 +93,7 @@ func (rc routeCase) request(route string) (method, target string) {
 // TestEveryRouteNeedsItsToken calls all routes of the router without a token, and with unknown,
 // expired, too weak and sufficient ones.
 func TestEveryRouteNeedsItsToken(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	cl := apitest.SomeCluster()
 	cl.JoinFunc = func(cluster.JoinRequest) (cluster.JoinResponse, error) { return cluster.JoinResponse{}, nil }
@@ -198,6 +199,7 @@ func TestEveryRouteNeedsItsTokenOnAFollower(t *testing.T) {
 }
 
 func TestTokensAreSentInTwoWays(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	secret, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)

@@ -2,7 +2,6 @@ package api_test
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -15,9 +14,11 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 func TestOperationsOnTokensNeedATokenEvenWhileTokensAreOff(t *testing.T) {
+	t.Parallel()
 	apitest.RefusedOnAnOpenRoute(t, service.Config{}, func(ctx context.Context, s *service.Service, c *service.Caller) map[string]error {
 		return map[string]error{
 			"Create":       apitest.ErrorOf(s.Tokens.Create(ctx, c, wire.TokenRequest{})),
@@ -37,6 +38,7 @@ func TestOperationsOnTokensNeedATokenEvenWhileTokensAreOff(t *testing.T) {
 }
 
 func TestPoliciesAndTokensOfAManager(t *testing.T) {
+	t.Parallel()
 	s := apitest.StartMember(t, service.Config{ACL: true})
 	manager, _ := s.Node.Token(t, `{"acl":"write"}`, 0)
 	as := func(secret string) []string { return []string{"X-Konsul-Token", secret} }
@@ -60,24 +62,21 @@ func TestPoliciesAndTokensOfAManager(t *testing.T) {
 
 // A proxy on the node's machine connects from there for others.
 func TestTheFirstTokenIsNotGivenThroughAProxy(t *testing.T) {
-	t.Parallel()
-	_, servers := apitest.StartClusterWith(t, 1, apitest.Config{Service: service.Config{ACL: true}})
-	for _, header := range []string{"Forwarded", "Via", "X-Real-IP", "X-Forwarded-For", "X-Forwarded-Host", "x-forwarded-proto"} {
-		servers[0].Post("/acl/bootstrap", "", header, "a").Want(403, "forbidden")
-	}
-	conn, err := net.Dial("tcp", strings.TrimPrefix(servers[0].URL, "http://"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	fmt.Fprint(conn, "POST /acl/bootstrap HTTP/1.0\r\nHost: 127.0.0.1\r\nContent-Length: 0\r\n\r\n")
-	if response, err := io.ReadAll(conn); err != nil || !strings.Contains(string(response), " 403 ") {
-		t.Errorf("like nginx: %s, %v", response, err)
-	}
-	servers[0].Post("/acl/bootstrap", "").Want(201)
+	bubble.Test(t, func(t *testing.T) {
+		_, servers := apitest.StartClusterWith(t, 1, apitest.Config{Service: service.Config{ACL: true}})
+		for _, header := range []string{"Forwarded", "Via", "X-Real-IP", "X-Forwarded-For", "X-Forwarded-Host", "x-forwarded-proto"} {
+			servers[0].Post("/acl/bootstrap", "", header, "a").Want(403, "forbidden")
+		}
+		conn := apitest.Raw(t, servers[0], "POST /acl/bootstrap HTTP/1.0\r\nHost: 127.0.0.1\r\nContent-Length: 0\r\n\r\n")
+		if response, err := io.ReadAll(conn); err != nil || !strings.Contains(string(response), " 403 ") {
+			t.Errorf("like nginx: %s, %v", response, err)
+		}
+		servers[0].Post("/acl/bootstrap", "").Want(201)
+	})
 }
 
 func TestTheFirstTokenIsOnlyGivenOverLoopback(t *testing.T) {
+	t.Parallel()
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, apitest.NewLocal(t), nil)
 	for _, c := range []struct {
 		remote, local string

@@ -37,6 +37,7 @@ func filled(t *testing.T) (s *apitest.Server, l *apitest.Local, admin, secret st
 }
 
 func TestReadsLeaveOutWhatATokenMayNotRead(t *testing.T) {
+	t.Parallel()
 	s, l, admin, secret := filled(t)
 	at := l.Published()
 	s.Delete("/kv/app/secret/a", "X-Konsul-Token", admin).Want(200)
@@ -81,6 +82,7 @@ func TestReadsLeaveOutWhatATokenMayNotRead(t *testing.T) {
 
 // TestOwnersSeeWhatChecksRead: the output of a check may come from where only the node gets to.
 func TestOwnersSeeWhatChecksRead(t *testing.T) {
+	t.Parallel()
 	s, _, admin, secret := filled(t)
 	for target, sees := range map[string]bool{
 		"/services/own": true, "/services/own/checks": true, "/services/web": false, "/services/web/checks": false,
@@ -105,6 +107,7 @@ func TestOwnersSeeWhatChecksRead(t *testing.T) {
 // TestAnImportRegistersNoChecksWithoutChecksWrite: nothing of the document is applied, not even the
 // instance before the one with the check.
 func TestAnImportRegistersNoChecksWithoutChecksWrite(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	data, _ := l.Token(t, `{"data":"write"}`, 0)
@@ -126,6 +129,7 @@ func TestAnImportRegistersNoChecksWithoutChecksWrite(t *testing.T) {
 
 // TestSessionIDsAreForThoseWhoMayEndThem: an id is all it takes.
 func TestSessionIDsAreForThoseWhoMayEndThem(t *testing.T) {
+	t.Parallel()
 	s, l, admin, secret := filled(t)
 	writer, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)
 	id := s.Do("POST", "/sessions", "", "X-Konsul-Token", admin).Want(201).String("id")
@@ -153,6 +157,7 @@ func TestSessionIDsAreForThoseWhoMayEndThem(t *testing.T) {
 
 // TestWatchesLeaveOutEvents: also deletions, and what wakes a blocking read.
 func TestWatchesLeaveOutEvents(t *testing.T) {
+	t.Parallel()
 	s, l, admin, secret := filled(t)
 	from := l.Published()
 	watch := s.Watch(fmt.Sprintf("/watch?prefix=&prev=true&from=%d", from), "X-Konsul-Token", secret)
@@ -214,6 +219,7 @@ func startWithManyKeys(t testing.TB) (*apitest.Server, *apitest.Local, *atomic.I
 
 // A token for two keys must not make the node read all others.
 func TestAListSkipsWhatItLeavesOut(t *testing.T) {
+	t.Parallel()
 	s, l, visited := startWithManyKeys(t)
 	secret, _ := l.Token(t, twoKeys, 0)
 	got := s.Get("/kv", "X-Konsul-Token", secret).Want(200)

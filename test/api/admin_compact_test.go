@@ -16,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
@@ -35,6 +36,7 @@ func (n *maintaining) CollectGarbage(context.Context) (mvcc.Maintained, error) {
 }
 
 func TestMaintenanceResponses(t *testing.T) {
+	t.Parallel()
 	node := &maintaining{Node: apitest.NewLocal(t), m: mvcc.Maintained{
 		Before: mvcc.Usage{SST: 100, VLog: 20, Mem: 3}, After: mvcc.Usage{SST: 40, VLog: 10, Mem: 3}, Took: 7_000_000}}
 	s := apitest.Start(t, apitest.Config{}, node, nil)
@@ -64,54 +66,56 @@ func TestMaintenanceResponses(t *testing.T) {
 // data.
 func TestDiskUseByPart(t *testing.T) {
 	testkit.Costly(t)
-	t.Parallel()
-	c := clustertest.Started(t, clustertest.Options{Nodes: 1, Store: func(c *raftstore.Config) {
-		c.History = mvcc.History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}
-	}})
-	node := c.Nodes[0]
-	s := apitest.Serve(t, apitest.New(apitest.Config{Service: service.Config{Admin: admin.Config{RaftDir: datadir.LogDir(node.Dir), SnapshotDir: datadir.SnapshotDir(node.Dir), BackupDir: t.TempDir()}}}, service.NodeOf(node.Store), node.Manager))
-	rounds := testkit.Size(5, 40)
-	for i := range rounds {
+	bubble.Test(t, func(t *testing.T) {
+		c := clustertest.Started(t, clustertest.Options{Nodes: 1, Store: func(c *raftstore.Config) {
+			c.History = mvcc.History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}
+		}})
+		node := c.Nodes[0]
+		s := apitest.Serve(t, apitest.New(apitest.Config{Service: service.Config{Admin: admin.Config{RaftDir: datadir.LogDir(node.Dir), SnapshotDir: datadir.SnapshotDir(node.Dir), BackupDir: t.TempDir()}}}, service.NodeOf(node.Store), node.Manager))
+		rounds := testkit.Size(5, 40)
+		for i := range rounds {
+			for k := range 4 {
+				s.Put(fmt.Sprintf("/kv/k%d", k), strings.Repeat(fmt.Sprintf("%07d ", i*1000+k), 64<<10)).Want(200)
+			}
+		}
+		a := s.Post("/admin/compact", "").Want(200)
+		var got struct{ Before, After map[string]int64 }
+		apitest.Parse(t, a.Body, &got)
+		if got.After["snapshots"] == 0 || got.After["raft"] == 0 || got.After["sst"] == 0 {
+			t.Errorf("%s", a.Body)
+		}
+		var health struct {
+			Persistence struct {
+				Disk  map[string]int64
+				Total int64 `json:"disk_usage_bytes"`
+			}
+		}
+		apitest.Parse(t, s.Get("/health").Want(200).Body, &health)
+		var sum int64
+		for part, n := range health.Persistence.Disk {
+			if part != "backups" {
+				sum += n
+			}
+		}
+		if sum != health.Persistence.Total || sum == 0 {
+			t.Errorf("%+v", health)
+		}
+		metrics := string(s.Get("/metrics").Want(200).Body)
+		for _, part := range []string{"raft", "snapshots", "backups"} {
+			if !strings.Contains(metrics, `konsul_persistence_database_size_bytes{type="`+part+`"}`) {
+				t.Errorf("no %s in /metrics", part)
+			}
+		}
 		for k := range 4 {
-			s.Put(fmt.Sprintf("/kv/k%d", k), strings.Repeat(fmt.Sprintf("%07d ", i*1000+k), 64<<10)).Want(200)
+			if got := s.Get(fmt.Sprintf("/kv/k%d?raw=true", k)).Want(200); !strings.HasPrefix(string(got.Body), fmt.Sprintf("%07d ", (rounds-1)*1000+k)) {
+				t.Errorf("k%d begins with %.8s", k, got.Body)
+			}
 		}
-	}
-	a := s.Post("/admin/compact", "").Want(200)
-	var got struct{ Before, After map[string]int64 }
-	apitest.Parse(t, a.Body, &got)
-	if got.After["snapshots"] == 0 || got.After["raft"] == 0 || got.After["sst"] == 0 {
-		t.Errorf("%s", a.Body)
-	}
-	var health struct {
-		Persistence struct {
-			Disk  map[string]int64
-			Total int64 `json:"disk_usage_bytes"`
-		}
-	}
-	apitest.Parse(t, s.Get("/health").Want(200).Body, &health)
-	var sum int64
-	for part, n := range health.Persistence.Disk {
-		if part != "backups" {
-			sum += n
-		}
-	}
-	if sum != health.Persistence.Total || sum == 0 {
-		t.Errorf("%+v", health)
-	}
-	metrics := string(s.Get("/metrics").Want(200).Body)
-	for _, part := range []string{"raft", "snapshots", "backups"} {
-		if !strings.Contains(metrics, `konsul_persistence_database_size_bytes{type="`+part+`"}`) {
-			t.Errorf("no %s in /metrics", part)
-		}
-	}
-	for k := range 4 {
-		if got := s.Get(fmt.Sprintf("/kv/k%d?raw=true", k)).Want(200); !strings.HasPrefix(string(got.Body), fmt.Sprintf("%07d ", (rounds-1)*1000+k)) {
-			t.Errorf("k%d begins with %.8s", k, got.Body)
-		}
-	}
+	})
 }
 
 func TestACompactionHintsAtALargeHistory(t *testing.T) {
+	t.Parallel()
 	node := &maintaining{Node: apitest.NewLocal(t)}
 	s := apitest.Start(t, apitest.Config{}, node, nil)
 	for history, want := range map[int64]bool{10 << 20: false, 90 << 20: true} {
@@ -124,20 +128,22 @@ func TestACompactionHintsAtALargeHistory(t *testing.T) {
 
 // The snapshot before the compaction took too long: no compaction continues in the background.
 func TestACompactionThatDidNotBegin(t *testing.T) {
-	t.Parallel()
-	node := clustertest.Started(t, clustertest.Options{Nodes: 1}).Nodes[0]
-	s := apitest.Serve(t, apitest.New(apitest.Config{}, service.NodeOf(node.Store), node.Manager))
-	s.Put("/kv/a", "1").Want(200)
-	ctx, cancel := context.WithDeadline(t.Context(), time.Now().Add(-time.Second))
-	defer cancel()
-	response := httptest.NewRecorder()
-	s.ServeHTTP(response, httptest.NewRequestWithContext(ctx, http.MethodPost, "/admin/compact", nil))
-	if response.Code != 503 || !strings.Contains(response.Body.String(), "nothing was compacted") || response.Header().Get("Retry-After") == "" {
-		t.Errorf("%d %s", response.Code, response.Body)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		node := clustertest.Started(t, clustertest.Options{Nodes: 1}).Nodes[0]
+		s := apitest.Serve(t, apitest.New(apitest.Config{}, service.NodeOf(node.Store), node.Manager))
+		s.Put("/kv/a", "1").Want(200)
+		ctx, cancel := context.WithDeadline(t.Context(), time.Now().Add(-time.Second))
+		defer cancel()
+		response := httptest.NewRecorder()
+		s.ServeHTTP(response, httptest.NewRequestWithContext(ctx, http.MethodPost, "/admin/compact", nil))
+		if response.Code != 503 || !strings.Contains(response.Body.String(), "nothing was compacted") || response.Header().Get("Retry-After") == "" {
+			t.Errorf("%d %s", response.Code, response.Body)
+		}
+	})
 }
 
 func TestMoveToDiskResponses(t *testing.T) {
+	t.Parallel()
 	s := apitest.Start(t, apitest.Config{Service: service.Config{Admin: admin.Config{PersistenceType: "memory", MoveTo: "/somewhere"}}}, apitest.NewLocal(t), nil)
 	s.Put("/kv/a", "1").Want(200)
 	s.Post("/admin/sync", "").Want(409, "wrong_state")

@@ -20,6 +20,7 @@ import (
 
 // TestFieldNames checks that the response of each endpoint has exactly these fields.
 func TestFieldNames(t *testing.T) {
+	t.Parallel()
 	s := apitest.Start(t, apitest.Config{Service: service.Config{Admin: admin.Config{Version: "v1"}}}, apitest.NewLocal(t), apitest.SomeCluster())
 	for _, c := range []struct {
 		do     func() *apitest.Response
@@ -71,6 +72,7 @@ func TestFieldNames(t *testing.T) {
 }
 
 func TestClusterRequests(t *testing.T) {
+	t.Parallel()
 	cl := apitest.SomeCluster()
 	s := apitest.Start(t, apitest.Config{}, apitest.NewLocal(t), cl)
 	var joined cluster.JoinRequest
@@ -112,6 +114,7 @@ func TestClusterRequests(t *testing.T) {
 }
 
 func TestClusterErrors(t *testing.T) {
+	t.Parallel()
 	cl := apitest.SomeCluster()
 	s := apitest.Start(t, apitest.Config{}, apitest.NewLocal(t), cl)
 	for _, c := range []struct {
@@ -151,6 +154,7 @@ func TestClusterErrors(t *testing.T) {
 }
 
 func TestDigest(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	first := s.Put("/kv/a", "1").Want(200).Index()
 	d := s.Get("/cluster/digest").Want(200)
@@ -165,6 +169,7 @@ func TestDigest(t *testing.T) {
 }
 
 func TestAnUnreachableVoterDegradesHealthButNotReadiness(t *testing.T) {
+	t.Parallel()
 	up := cluster.Peer{Voter: true, Healthy: true}
 	cl := apitest.SomeCluster()
 	cl.PeersFunc = func() []cluster.Peer {
@@ -180,6 +185,7 @@ func TestAnUnreachableVoterDegradesHealthButNotReadiness(t *testing.T) {
 }
 
 func TestHealth(t *testing.T) {
+	t.Parallel()
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
 	cl := apitest.SomeCluster()
 	s := apitest.Start(t, apitest.Config{Service: service.Config{Admin: admin.Config{PersistenceType: "memory"}}}, node, cl)
@@ -219,6 +225,7 @@ func TestHealth(t *testing.T) {
 }
 
 func TestMetrics(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	s.Put("/kv/a", "x").Want(200)
 	s.Get("/nowhere").Want(404)
@@ -236,6 +243,7 @@ func TestMetrics(t *testing.T) {
 
 // A condition in the body of a deletion must not be ignored: it has to be a parameter.
 func TestDeletionsTakeNoBody(t *testing.T) {
+	t.Parallel()
 	cl := apitest.SomeCluster()
 	var left []string
 	cl.LeaveFunc = func(id string) error { left = append(left, id); return nil }
@@ -262,6 +270,7 @@ func TestDeletionsTakeNoBody(t *testing.T) {
 // Names are compared exactly in administrative requests, too, in objects within objects as well,
 // and only an object is a request.
 func TestAdministrativeFieldsAreExact(t *testing.T) {
+	t.Parallel()
 	cl := apitest.SomeCluster()
 	cl.JoinFunc = func(cluster.JoinRequest) (cluster.JoinResponse, error) { return cluster.JoinResponse{}, nil }
 	cl.BootstrapFunc = func(cluster.BootstrapRequest) (cluster.BootstrapResponse, error) {

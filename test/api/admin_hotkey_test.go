@@ -23,6 +23,7 @@ func (n hotNode) History() (mvcc.HistoryReport, error) {
 }
 
 func TestHealthNamesAHotKeyOnlyToCallersWhoMayListIt(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	secret, _ := l.Token(t, `{"cluster":"read","keys":{"app/":"list"}}`, 0)
 	const hidden = "a record (the node's log has its name)"

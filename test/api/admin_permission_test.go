@@ -11,6 +11,7 @@ import (
 )
 
 func TestAdministrativeOperationsCheckTheirOwnPermission(t *testing.T) {
+	t.Parallel()
 	apitest.RefusedOnAnOpenRoute(t, service.Config{ACL: true}, func(ctx context.Context, s *service.Service, c *service.Caller) map[string]error {
 		return map[string]error{
 			"Status":         apitest.ErrorOf(s.Admin.Status(ctx, c)),

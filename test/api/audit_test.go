@@ -131,6 +131,7 @@ func TestAudit(t *testing.T) {
 // While a required log cannot be written, writes are refused and reads are served. A log that is
 // not required stops nothing.
 func TestWritesNeedARequiredAuditLog(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "audit.log")
 	if err := os.Symlink("/dev/full", path); err != nil {
 		t.Fatal(err)
@@ -156,6 +157,7 @@ func TestWritesNeedARequiredAuditLog(t *testing.T) {
 }
 
 func TestARefusedCheckOfTheNodeIsAuditedWithItsID(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "audit.log")
 	log := openAudit(path, false)
 	t.Cleanup(log.Close)
@@ -199,6 +201,7 @@ func TestPaddingKeepsNoChangeOutOfTheAuditLog(t *testing.T) {
 }
 
 func TestAnEmptyListOfV1IsAuditedAsRefused(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "audit.log")
 	log := openAudit(path, false)
 	t.Cleanup(log.Close)
@@ -229,6 +232,7 @@ func TestARevokedWatchIsAuditedAsRefused(t *testing.T) {
 }
 
 func TestEachBulkOperationHasTheLineOfItsRoute(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "audit.log")
 	log := openAudit(path, true)
 	t.Cleanup(log.Close)

@@ -13,6 +13,7 @@ import (
 )
 
 func TestOperationsOnBackupsCheckTheirOwnPermission(t *testing.T) {
+	t.Parallel()
 	body := func(context.Context) io.Reader { return strings.NewReader("") }
 	apitest.RefusedOnAnOpenRoute(t, service.Config{ACL: true}, func(ctx context.Context, s *service.Service, c *service.Caller) map[string]error {
 		return map[string]error{

@@ -206,6 +206,7 @@ func TestBackupPathsStayInside(t *testing.T) {
 }
 
 func TestWithoutABackupDirectory(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	s.Do(http.MethodPost, "/backup", "").Want(404, "not_found")
 	s.Get("/backups").Want(404, "not_found")
@@ -214,6 +215,7 @@ func TestWithoutABackupDirectory(t *testing.T) {
 
 // A full disk for uploads is reported as such, and leaves no file.
 func TestAFullDiskIsSaid(t *testing.T) {
+	t.Parallel()
 	full := errors.New("no room")
 	dir := t.TempDir()
 	_, err := backup.Spool(dir, nil, io.LimitReader(rand.NewChaCha8([32]byte{}), 1<<30), func() error { return full })

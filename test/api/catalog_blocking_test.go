@@ -240,6 +240,7 @@ func TestALaggingNodeReturnsNoIndexThatItHasNotReached(t *testing.T) {
 
 // A request sorts the instances of a node only if it may read few. The order is the same.
 func TestTheServicesOfALargeNode(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := serveSurfaces(t, service.Config{ACL: true}, l, nil)
 	l.Apply0(&record.Node{Id: "host", Name: "host", Address: "10.0.0.1"}, command.Type_TYPE_NODE_SET)

@@ -13,6 +13,7 @@ import (
 )
 
 func TestServiceChecks(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	i := s.PutJSON("/services/web", `{"id":"w1","address":"h","port":1,"checks":[{"ttl":"10s","name":"alive"},{"http":"http://h:1/ok","interval":"2s"},
 		{"id":"port","tcp":"h:1","timeout":"1s","passing_after":2,"critical_after":3,"status":"warning"}]}`).Want(200).Index()
@@ -56,6 +57,7 @@ func TestServiceChecks(t *testing.T) {
 
 // A check of a node counts for the instances that depend on the node.
 func TestNodeChecks(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	l.Apply0(&record.Service{Name: "web", Id: "web", Node: apitest.LocalID, DependsOnNode: true}, command.Type_TYPE_SERVICE_SET)
 	a := s.PutJSON("/checks/disk", `{"ttl":"10s","status":"passing","name":"disk space"}`).Want(200)
@@ -94,6 +96,7 @@ func TestNodeChecks(t *testing.T) {
 }
 
 func TestBadChecks(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	before := l.DB.Published()
 	for _, body := range []string{
@@ -129,6 +132,7 @@ func TestBadChecks(t *testing.T) {
 }
 
 func TestPassiveChecks(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	web := `{"address":"h","port":1,"checks":[{"passive":true,"status":"passing"}]}`
 	s.PutJSON("/services/web", web).Want(200)
@@ -148,6 +152,7 @@ func TestPassiveChecks(t *testing.T) {
 }
 
 func TestSecretsOfChecksAreNotShown(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	s.PutJSON("/services/web", `{"address":"h","port":1,"checks":[{"http":"http://probe:hunter2@h:1/ok?token=hunter2"}]}`).Want(200)
 	s.PutJSON("/checks/disk", `{"http":"http://hunter2@h:1/disk"}`).Want(200)

@@ -14,6 +14,7 @@ import (
 )
 
 func TestServiceResponses(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	i := s.PutJSON("/services/web", apitest.WebBody).Want(200)
 	index := i.Index()
@@ -65,6 +66,7 @@ func TestServiceResponses(t *testing.T) {
 }
 
 func TestSeveralInstances(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for _, id := range []string{"web-2", "web-1", "web"} {
 		s.PutJSON("/services/web", fmt.Sprintf(`{"id":%q,"address":"10.0.0.1","port":1}`, id)).Want(200)
@@ -106,6 +108,7 @@ func serviceNames(a *apitest.Response) (names []string) {
 }
 
 func TestServiceSelection(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for _, body := range []string{
 		`{"id":"a","address":"h","port":1,"tags":["prod","v1"],"meta":{"zone":"a","url":"http://x"}}`,
@@ -147,6 +150,7 @@ func TestServiceSelection(t *testing.T) {
 
 // A TTL that has passed: 410 for an hour, then 404; and a list without the name.
 func TestServiceExpires(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	s.PutJSON("/services/web", apitest.WebBody).Want(200)
 	s.PutJSON("/services/db", `{"address":"h","port":1}`).Want(200)
@@ -176,6 +180,7 @@ func TestServiceExpires(t *testing.T) {
 
 // A read of the past returns the rest of a TTL at that index.
 func TestServicesOfThePast(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	i := s.PutJSON("/services/web", apitest.WebBody).Want(200).Index()
 	l.Advance(10 * time.Second)
@@ -246,6 +251,7 @@ func TestBlockingReadsOfServices(t *testing.T) {
 
 // Watches report every registration, change and expiry with its index.
 func TestWatchServices(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	one, all := s.Watch("/watch?service=web&prev=true"), s.Watch("/watch?services=true")
 	i1 := s.PutJSON("/services/web", apitest.WebBody).Want(200).Index()
@@ -295,6 +301,7 @@ func TestWatchServices(t *testing.T) {
 
 // A watch reports each of many expiries once, as a deletion with its index.
 func TestEveryExpiryIsSeen(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	const n = 200
 	w := s.Watch("/watch?services=true")
@@ -357,6 +364,7 @@ func TestRegistryOnRealCluster(t *testing.T) {
 }
 
 func TestHealthCountsServices(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for _, name := range []string{"a", "b"} {
 		s.PutJSON("/services/"+name, apitest.WebBody).Want(200)
@@ -373,6 +381,7 @@ func TestHealthCountsServices(t *testing.T) {
 
 // Invalid registrations are refused and change nothing.
 func TestBadServices(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	long, longID := strings.Repeat("n", 129), strings.Repeat("i", 513)
 	const ok = `{"address":"h","port":1}`
@@ -442,6 +451,7 @@ func TestBadServices(t *testing.T) {
 }
 
 func TestServiceRoutes(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for target, allow := range map[string]string{
 		"/services": "GET, HEAD", "/services/web": "GET, HEAD, PUT, DELETE", "/services/web/heartbeat": "PUT", "/services/web/checks": "GET, HEAD",
@@ -459,6 +469,7 @@ func TestServiceRoutes(t *testing.T) {
 
 // A large list is sent in pieces and arrives complete.
 func TestManyServices(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for i := range 300 {
 		s.PutJSON(fmt.Sprintf("/services/s%03d", i), apitest.WebBody).Want(200)

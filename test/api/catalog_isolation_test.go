@@ -33,6 +33,7 @@ const (
 )
 
 func TestAnInstanceDoesNotShadowACheckOfTheNode(t *testing.T) {
+	t.Parallel()
 	s := apitest.StartMember(t, service.Config{ACL: true})
 	web, root := tokenHeader(t, s, webRules), tokenHeader(t, s, allRules)
 	const instance = `{"Name":"web","Check":{"CheckID":"disk","TTL":"1h"}}`
@@ -50,6 +51,7 @@ func TestAnInstanceDoesNotShadowACheckOfTheNode(t *testing.T) {
 
 // A check keeps its age when its id changes, and the oldest claim of an id counts.
 func TestANativeInstanceTakesNoIDOfACheck(t *testing.T) {
+	t.Parallel()
 	s := apitest.StartMember(t, service.Config{ACL: true})
 	web, root := tokenHeader(t, s, webRules, forwarded...), tokenHeader(t, s, allRules, forwarded...)
 	register := func(check string) {
@@ -67,6 +69,7 @@ func TestANativeInstanceTakesNoIDOfACheck(t *testing.T) {
 }
 
 func TestStoredFieldsHaveTheTypesOfConsulsClient(t *testing.T) {
+	t.Parallel()
 	s := apitest.StartMember(t, service.Config{})
 	doors := func(field string) []*apitest.Response {
 		instance := `{"Service":"web",` + field + `}`
@@ -190,6 +193,7 @@ func hiding(t *testing.T, name, rules string) (routes []string, ask func(method,
 // has, on every route. No request registers an id: docs/reference/security.md has that
 // exception.
 func TestHiddenDataLooksLikeMissingData(t *testing.T) {
+	t.Parallel()
 	for _, rules := range []string{webRules, strings.Replace(webRules, "{", `{"checks":"write",`, 1)} {
 		t.Run("", func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
@@ -209,6 +213,7 @@ func TestHiddenDataLooksLikeMissingData(t *testing.T) {
 }
 
 func TestNoReadShowsAHiddenNode(t *testing.T) {
+	t.Parallel()
 	s := &apitest.Member{Node: apitest.NewLocal(t)}
 	all := serveSurfaces(t, service.Config{ACL: true}, s.Node, nil)
 	s.Server = all.Server

@@ -41,6 +41,7 @@ func responseHas(t *testing.T, s *apitest.Member, target, text string) bool {
 // The checks of a node count for an instance of /v1, also if the token may not read them, and never
 // for a native instance.
 func TestNodeChecksCountOnlyForDependentInstances(t *testing.T) {
+	t.Parallel()
 	const (
 		native = `/services/web {"address":"10.0.0.9","port":80}`
 		agent  = `/v1/agent/service/register {"Name":"web","Address":"10.0.0.9"}`
@@ -81,6 +82,7 @@ func TestBlockingReadsWakeWhenTheMemberIsLost(t *testing.T) {
 }
 
 func TestTheReasonOfAMaintenanceMayBeInvalidUTF8(t *testing.T) {
+	t.Parallel()
 	s := apitest.StartMember(t, service.Config{})
 	s.PutAll([]string{"/v1/agent/maintenance?enable=true&reason=caf%e9"})
 	require.True(t, responseHas(t, s, "/v1/agent/checks", "caf\uFFFD"))

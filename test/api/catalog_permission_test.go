@@ -12,6 +12,7 @@ import (
 )
 
 func TestOperationsOnTheRegistryCheckTheirOwnPermission(t *testing.T) {
+	t.Parallel()
 	web, check := &record.Service{Name: "web", Id: "web"}, &record.Check{Id: "c"}
 	result, o, all := catalog.CheckResult{Status: record.Status_PASSING}, service.ReadOptions{}, catalog.Selection{}
 	apitest.RefusedOnAnOpenRoute(t, service.Config{ACL: true}, func(ctx context.Context, s *service.Service, c *service.Caller) map[string]error {

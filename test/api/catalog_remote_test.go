@@ -49,6 +49,7 @@ var ofOwnHost = []struct{ target, body, want string }{
 }
 
 func TestRemoteRegistrationsMeanTheCallersHost(t *testing.T) {
+	t.Parallel()
 	for ip, host := range map[string]string{"203.0.113.9": "203.0.113.9", "2001:db8::9": "[2001:db8::9]"} {
 		s := serveConsul(apitest.Config{}, apitest.NewLocal(t))
 		export := func() string { return sendFrom(s, ip, "/export", "").Body.String() }
@@ -63,6 +64,7 @@ func TestRemoteRegistrationsMeanTheCallersHost(t *testing.T) {
 }
 
 func TestRemoteRegistrationsWithoutAKnownHost(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	direct, behindProxy := serveConsul(apitest.Config{}, l), serveConsul(apitest.Config{HTTP: api.Config{LocalProxy: true}}, l)
 	refused := func(why string, s *api.Server, ip string, header ...string) {
@@ -80,6 +82,7 @@ func TestRemoteRegistrationsWithoutAKnownHost(t *testing.T) {
 }
 
 func TestAServiceTokenChecksItsOwnHost(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := serveConsul(apitest.Config{Service: service.Config{ACL: true}}, l)
 	secret, _ := l.Token(t, `{"services":{"web":"write"}}`, 0)
@@ -90,6 +93,7 @@ func TestAServiceTokenChecksItsOwnHost(t *testing.T) {
 }
 
 func TestASecondHostWithAnIDIsLogged(t *testing.T) {
+	t.Parallel()
 	var log strings.Builder
 	s := serveConsul(apitest.Config{Service: service.Config{Logger: hclog.New(&hclog.LoggerOptions{Output: &log})}}, apitest.NewLocal(t))
 	for _, ip := range []string{"203.0.113.9", "203.0.113.9", "203.0.113.10"} {

@@ -60,6 +60,7 @@ func (s surfaces) retryOn(other surfaces) {
 }
 
 func TestWhichCallersAreRemote(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	direct, behindProxy := apitest.New(apitest.Config{}, l, nil), apitest.New(apitest.Config{HTTP: api.Config{LocalProxy: true}}, l, nil)
 	for _, c := range []struct {
@@ -97,6 +98,7 @@ func ownAddress(t *testing.T) (address string) {
 }
 
 func TestTheAgentOfRemoteCallers(t *testing.T) {
+	t.Parallel()
 	s := apitest.StartMember(t, service.Config{})
 	get := func(target string) string { return string(s.Get(target, forwarded...).Want(200).Body) }
 	require.NotContains(t, get("/v1/catalog/nodes"), record.SharedNode)
@@ -129,6 +131,7 @@ func TestTheAgentOfRemoteCallers(t *testing.T) {
 }
 
 func TestPermissionsOnTheSharedNode(t *testing.T) {
+	t.Parallel()
 	s := apitest.StartMember(t, service.Config{ACL: true})
 	as := func(rules string) []string {
 		secret, _ := s.Node.Token(t, rules, 0)
@@ -154,6 +157,7 @@ func TestPermissionsOnTheSharedNode(t *testing.T) {
 
 // The shared node has one set of ids, but the native API has one for each service.
 func TestIDsOfOtherServicesOnTheSharedNode(t *testing.T) {
+	t.Parallel()
 	s := apitest.StartMember(t, service.Config{})
 	for _, name := range []string{"web", "db", "db"} {
 		s.PutJSON("/services/"+name, `{"id":"host1","address":"h","port":1}`).Want(200)
@@ -172,6 +176,7 @@ func TestIDsOfOtherServicesOnTheSharedNode(t *testing.T) {
 
 // An instance that lost its check to another host would pass for ever.
 func TestHostsWithTheSameIDOfACheck(t *testing.T) {
+	t.Parallel()
 	s := apitest.StartMember(t, service.Config{})
 	s.PutAll([]string{
 		`/v1/agent/service/register {"Address":"h","Name":"web","ID":"a","Check":{"CheckID":"http","TCP":"a:1","Interval":"1s"}}`,
@@ -181,6 +186,7 @@ func TestHostsWithTheSameIDOfACheck(t *testing.T) {
 }
 
 func TestATokenTakesNoChecksOfOthers(t *testing.T) {
+	t.Parallel()
 	s := apitest.StartMember(t, service.Config{ACL: true})
 	as := func(rules string) []string {
 		secret, _ := s.Node.Token(t, rules, 0)

@@ -286,6 +286,7 @@ var webWrites = []struct {
 }
 
 func TestSurfacesAgreeOnPermissions(t *testing.T) {
+	t.Parallel()
 	for _, tc := range []struct {
 		name, rules   string
 		reads, writes bool

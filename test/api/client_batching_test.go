@@ -251,6 +251,7 @@ func TestHangingRequestsDelayOtherCallsBriefly(t *testing.T) {
 }
 
 func TestBatchesAreBounded(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct{ calls, size int }{"calls": {300, 1}, "bytes": {40, 8 << 10}} {
 		bubble.Run(t, name, func(t *testing.T) {
 			b := newBatching(t, client.Config{}, service.Config{})
@@ -265,6 +266,7 @@ func TestBatchesAreBounded(t *testing.T) {
 }
 
 func TestAFailedBatchIsOneAttemptOfEachCall(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		respond http.HandlerFunc
 		want    error

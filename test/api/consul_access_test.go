@@ -62,6 +62,7 @@ var queries = map[string]string{"GET /v1/kv/{key}": "?keys"}
 // TestEveryEndpointNeedsItsToken calls all endpoints without a token, and with unknown, too weak
 // and sufficient ones.
 func TestEveryEndpointNeedsItsToken(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	surface := consul.Surface(nil, consul.Config{})
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Surfaces: v1}, l, nil)
@@ -108,6 +109,7 @@ func TestEveryEndpointNeedsItsToken(t *testing.T) {
 
 // A change that the token does not allow is refused before the answer says what exists.
 func TestTransactionsRevealNothing(t *testing.T) {
+	t.Parallel()
 	s, l := startConsulWithTokens(t)
 	joinMember(t, l, false)
 	secret, _ := l.Token(t, `{"keys":{"":"read"}}`, 0)
@@ -150,6 +152,7 @@ func TestListsAreEmptyInsteadOfRefused(t *testing.T) {
 
 // The runs of checks are shared among registrants, so a token gains nothing from many services.
 func TestChecksRecordTheirToken(t *testing.T) {
+	t.Parallel()
 	s, l := startConsulWithTokens(t)
 	joinMember(t, l, false)
 	one, _ := l.Token(t, `{"services":{"":"write"}}`, 0)
@@ -181,6 +184,7 @@ func TestChecksRecordTheirToken(t *testing.T) {
 
 // A token without checks: write registers checks of its instance's address, and they are confined.
 func TestChecksOfAServiceToken(t *testing.T) {
+	t.Parallel()
 	s, l := startConsulWithTokens(t)
 	joinMember(t, l, false)
 	app, _ := l.Token(t, `{"services":{"web":"write"}}`, 0)
@@ -222,6 +226,7 @@ func TestChecksOfAServiceToken(t *testing.T) {
 
 // A token that may only read sessions knows them by other ids, which work for it.
 func TestDerivedSessionIDs(t *testing.T) {
+	t.Parallel()
 	s, l := startConsulWithTokens(t)
 	joinMember(t, l, false)
 	writer, _ := l.Token(t, `{"sessions":"write"}`, 0)

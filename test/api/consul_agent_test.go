@@ -22,6 +22,7 @@ import (
 )
 
 func TestRegistrationWithTheAgent(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	body := `{"id":"w1","NAME":"web","tags":["a"],"meta":{"tagged_addresses":"x"},"Port":80,"tagged_addresses":{"my_lan":{"address":"10.0.0.7","port":81}},
@@ -56,6 +57,7 @@ func TestRegistrationWithTheAgent(t *testing.T) {
 }
 
 func TestRegistrationsThatAreRefused(t *testing.T) {
+	t.Parallel()
 	s, _ := startConsul(t)
 	for body, want := range map[string]string{
 		`{}`: "Missing service name", `{`: "Request decode failed", `{"Name":"a","Check":{"TTL":"15s","Status":"fluffy"}}`: "Invalid check status", `{"Name":"a","Check":{"TTL":"nope"}}`: "invalid duration",
@@ -71,6 +73,7 @@ func TestRegistrationsThatAreRefused(t *testing.T) {
 
 // A check keeps only the fields for TLS that apply to its kind. Clients also send the others.
 func TestChecksWithTLS(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	const names = `"TLSServerName":"web.example","TLSSkipVerify":true,"Interval":"1s"`
@@ -86,6 +89,7 @@ func TestChecksWithTLS(t *testing.T) {
 }
 
 func TestBooleanParameters(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	ask(t, s, "PUT", "/v1/agent/service/register", `{"Name":"web","Check":{"TTL":"1m"}}`, 200, "")
@@ -100,6 +104,7 @@ func TestBooleanParameters(t *testing.T) {
 }
 
 func TestAgentInfo(t *testing.T) {
+	t.Parallel()
 	metrics, l := prometheus.NewRegistry(), apitest.NewLocal(t)
 	promauto.With(metrics).NewCounterVec(prometheus.CounterOpts{Name: "runs"}, []string{"of"}).WithLabelValues("a").Add(2)
 	promauto.With(metrics).NewHistogram(prometheus.HistogramOpts{Name: "took"}).Observe(3)
@@ -119,6 +124,7 @@ func TestAgentInfo(t *testing.T) {
 }
 
 func TestChecksOfTheAgent(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	l.Apply0(&record.Service{Name: "web", Id: "w", Node: apitest.LocalID,
@@ -146,6 +152,7 @@ func TestChecksOfTheAgent(t *testing.T) {
 }
 
 func TestMaintenanceAndHealthOfTheAgent(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	health := func(target string, status int, want string) {
@@ -202,6 +209,7 @@ func TestHashOfAService(t *testing.T) {
 }
 
 func TestRegistrationWithTheCatalog(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	node := `"Node":"foo","ID":"e0155642-135d-4739-9853-a1ee6c9f945b","Address":"127.0.0.2","TaggedAddresses":{"lan":"127.0.0.2"},"NodeMeta":{"os":"linux"}`
@@ -245,6 +253,7 @@ func TestRegistrationWithTheCatalog(t *testing.T) {
 // Patroni, for example, registers its instances as CLUSTER/MEMBER, and does not encode the slash in
 // paths.
 func TestIDsWithSlashes(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	status := func(check, want string) {
@@ -284,6 +293,7 @@ func TestIDsWithSlashes(t *testing.T) {
 }
 
 func TestChecksKeepConsulsRules(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	s.Put("/v1/agent/service/register", `{"Name":"a","Check":{"HTTP":"http://[127.0.0.1]:9/health","Interval":"1s","Timeout":"3s","DeregisterCriticalServiceAfter":"5s"}}`).Want(200)
@@ -302,6 +312,7 @@ func TestChecksKeepConsulsRules(t *testing.T) {
 
 // The native API allows several instances and checks with one node-local id.
 func TestTheAgentListsAnIDOnce(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	for _, name := range []string{"web", "api"} {

@@ -25,6 +25,7 @@ func joinMember(t *testing.T, l *apitest.Local, lost bool) {
 }
 
 func TestMembersAreNodes(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	ask(t, s, "GET", "/v1/catalog/nodes", "", 200, "[]")
 	joinMember(t, l, false)
@@ -76,6 +77,7 @@ func ids(all []object, path ...string) string {
 }
 
 func TestConsulServices(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	populate(t, s, l)
 	ask(t, s, "GET", "/v1/catalog/datacenters", "", 200, `["dc1"]`)
@@ -123,6 +125,7 @@ type entry struct {
 }
 
 func TestConsulHealth(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	populate(t, s, l)
 	web := decode[[]entry](t, s, "/v1/health/service/web")

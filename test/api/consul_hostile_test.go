@@ -31,6 +31,7 @@ func racing(t *testing.T, l *apitest.Local, before, after func()) *apitest.Serve
 }
 
 func TestConditionsHoldWhenATransactionIsApplied(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	racing(t, l, func() { s.Put("/kv/new", "v") }, func() {}).
 		Put("/v1/txn", `[{"KV":{"Verb":"delete-cas","Key":"new","Index":1}}]`).Want(409)
@@ -43,6 +44,7 @@ func TestConditionsHoldWhenATransactionIsApplied(t *testing.T) {
 }
 
 func TestGetTreeReadsAtItsPlaceInTheTransaction(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	const get, set, remove = `{"KV":{"Verb":"get-tree","Key":"q/"}}`, `{"KV":{"Verb":"set","Key":"q/set"}}`, `{"KV":{"Verb":"delete-tree","Key":"q"}}`
 	for ops, entries := range map[string]int{get + "," + remove: 1, set + "," + get: 3} {
@@ -57,6 +59,7 @@ func TestGetTreeReadsAtItsPlaceInTheTransaction(t *testing.T) {
 }
 
 func TestOperationsOnTheCatalogSeeEarlierOnes(t *testing.T) {
+	t.Parallel()
 	node := func(verb, name string) string {
 		return fmt.Sprintf(`{"Node":{"Verb":%q,"Node":{"Node":%q,"Address":"1.1.1.1"}}}`, verb, name)
 	}
@@ -82,6 +85,7 @@ func TestOperationsOnTheCatalogSeeEarlierOnes(t *testing.T) {
 }
 
 func TestATokenDoesNotReachAnotherService(t *testing.T) {
+	t.Parallel()
 	s, l := startConsulWithTokens(t)
 	joinMember(t, l, false)
 	as := func(rules string) func(target, body string) *apitest.Response {
@@ -117,6 +121,7 @@ func TestATokenDoesNotReachAnotherService(t *testing.T) {
 }
 
 func TestHostileRegistrations(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	s.Put("/v1/agent/service/register", `{"Name":"web","a\"b":1,"Service\":\"db\",\"ID":"db"}`).Want(200)
@@ -129,6 +134,7 @@ func TestHostileRegistrations(t *testing.T) {
 }
 
 func TestFiltersAreBounded(t *testing.T) {
+	t.Parallel()
 	s, _ := startConsul(t)
 	for filter, status := range map[string]int{
 		`any ServiceTags as a { a matches "^v[0-9]{1,3}$" }`:                                        200,
@@ -149,6 +155,7 @@ func TestFiltersAreBounded(t *testing.T) {
 }
 
 func TestTheTestOfAnElementIsBounded(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	s.Put("/v1/agent/service/register", fmt.Sprintf(`{"Name":"web","Tags":[%s"b"],"Meta":{"m":%q}}`,
@@ -165,6 +172,7 @@ func TestTheTestOfAnElementIsBounded(t *testing.T) {
 }
 
 func TestWaitingFiltersShareABudget(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	joinMember(t, l, false)
 	s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxMemory: 1 << 20}, Surfaces: v1}, l, nil)
@@ -190,6 +198,7 @@ func TestWaitingFiltersShareABudget(t *testing.T) {
 }
 
 func TestAHiddenCheckOfTheNodeCounts(t *testing.T) {
+	t.Parallel()
 	s, l := startConsulWithTokens(t)
 	joinMember(t, l, false)
 	admin, _ := l.Token(t, `{"checks":"write"}`, 0)
@@ -204,6 +213,7 @@ func TestAHiddenCheckOfTheNodeCounts(t *testing.T) {
 }
 
 func TestAnInstanceBreaksNoFilter(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	for _, body := range []string{

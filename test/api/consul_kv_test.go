@@ -22,6 +22,7 @@ func consulIndex(t *testing.T, a *apitest.Response) uint64 {
 }
 
 func TestOneKey(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	consulIndex(t, ask(t, s, "GET", "/v1/kv/a/b", "", 404, ""))
 	ask(t, s, "PUT", "/v1/kv/a/b?flags=18446744073709551615", "v", 200, "true")
@@ -61,6 +62,7 @@ func TestOneKey(t *testing.T) {
 }
 
 func TestConsulListsOfKeys(t *testing.T) {
+	t.Parallel()
 	s, _ := startConsul(t)
 	ask(t, s, "GET", "/v1/kv/?recurse", "", 404, "")
 	ask(t, s, "GET", "/v1/kv/?keys", "", 200, "[]")
@@ -79,6 +81,7 @@ func TestConsulListsOfKeys(t *testing.T) {
 }
 
 func TestConsulRequestsThatAreRefused(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	before := l.Published()
 	for _, c := range []struct {
@@ -152,6 +155,7 @@ func TestConsulBlockingQueries(t *testing.T) {
 }
 
 func TestConsulLocks(t *testing.T) {
+	t.Parallel()
 	s, _ := startConsul(t)
 	one, two := s.Post("/sessions", "").Want(201).String("id"), s.Post("/sessions", "").Want(201).String("id")
 	ask(t, s, "PUT", "/v1/kv/l?acquire="+one, "x", 200, "true")
@@ -172,6 +176,7 @@ func TestConsulLocks(t *testing.T) {
 }
 
 func TestConsulTransactions(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	session := s.Post("/sessions", "").Want(201).String("id")
 	s.Put("/kv/a", "1").Want(200)
@@ -209,6 +214,7 @@ func TestConsulTransactions(t *testing.T) {
 }
 
 func TestDoubledSlashes(t *testing.T) {
+	t.Parallel()
 	s, _ := startConsul(t)
 	ask(t, s, "PUT", "/v1/kv/app//port", "80", 200, "true")
 	s.Get("/kv/app/port").Want(200)

@@ -91,6 +91,7 @@ func TestTheIndexOfKeysChangesOnlyWithThem(t *testing.T) {
 }
 
 func TestAHiddenKeyDoesNotChangeAnIndex(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Surfaces: v1}, l, nil)
 	secret, _ := l.Token(t, `{"keys":{"p/":"read","p/hidden":"deny"}}`, 0)

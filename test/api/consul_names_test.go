@@ -6,6 +6,7 @@ import (
 )
 
 func TestNamesIgnoreCase(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	has := func(target string, want ...string) {
@@ -49,6 +50,7 @@ func TestNamesIgnoreCase(t *testing.T) {
 }
 
 func TestGeneratedRegistrationsFit(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	id, name := strings.Repeat("i/", 245)+"i", strings.Repeat("n", 128)

@@ -15,6 +15,7 @@ import (
 )
 
 func TestTheChecksOfOneNodeDoNotBreakAService(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	for _, node := range []string{"bad", "good"} {
 		s.Put("/v1/catalog/register", `{"Node":"`+node+`","Address":"10.0.0.1","Service":{"Service":"web"}}`).Want(200)
@@ -32,6 +33,7 @@ func TestTheChecksOfOneNodeDoNotBreakAService(t *testing.T) {
 }
 
 func TestOneInstanceDoesNotBreakAFilter(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	tags := strings.Repeat(`"`+strings.Repeat("a", 2000)+`",`, 30)
@@ -42,6 +44,7 @@ func TestOneInstanceDoesNotBreakAFilter(t *testing.T) {
 }
 
 func TestTheTagsOfOneServiceAreBounded(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	for i := range registry.MaxListedTags/1000 + 1 {
 		in := &record.Service{Name: "bad", Id: fmt.Sprint(i), Tags: []string{"all"}}

@@ -44,6 +44,7 @@ func startConsulOf(t *testing.T, cl admin.Cluster) *apitest.Server {
 }
 
 func TestConsulStatus(t *testing.T) {
+	t.Parallel()
 	cl, _ := threeNodes()
 	s := startConsulOf(t, cl)
 	consulIndex(t, ask(t, s, "GET", "/v1/status/leader", "", 200, `"127.0.0.1:7000"`))
@@ -60,6 +61,7 @@ type leaderless struct{ service.Node }
 func (leaderless) Leader() (id, addr string, ok bool) { return "", "", false }
 
 func TestTheRaftConfiguration(t *testing.T) {
+	t.Parallel()
 	cl, _ := threeNodes()
 	a := startConsulOf(t, cl).Get("/v1/operator/raft/configuration")
 	for _, want := range []string{
@@ -73,6 +75,7 @@ func TestTheRaftConfiguration(t *testing.T) {
 }
 
 func TestServersAreRemovedByIDAndByAddress(t *testing.T) {
+	t.Parallel()
 	cl, calls := threeNodes()
 	s := startConsulOf(t, cl)
 	ask(t, s, "DELETE", "/v1/operator/raft/peer?id=b", "", 200, "")
@@ -98,6 +101,7 @@ func TestServersAreRemovedByIDAndByAddress(t *testing.T) {
 }
 
 func TestAutopilotHealth(t *testing.T) {
+	t.Parallel()
 	cl, _ := threeNodes()
 	s := startConsulOf(t, cl)
 	type health struct {
@@ -130,6 +134,7 @@ func TestAutopilotHealth(t *testing.T) {
 }
 
 func TestConsulSnapshots(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	ask(t, s, "PUT", "/v1/kv/a", "old", 200, "true")
 	a := s.Get("/v1/snapshot")
@@ -145,6 +150,7 @@ func TestConsulSnapshots(t *testing.T) {
 }
 
 func TestTokensOfConsulsClients(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Surfaces: v1}, l, nil)
 	if a := s.Put("/v1/acl/bootstrap", `{"BootstrapSecret":"mine"}`); a.Status != 400 {

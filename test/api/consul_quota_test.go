@@ -11,6 +11,7 @@ import (
 )
 
 func TestAFullRegistry(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	populate(t, s, l)
 	big := `{"id":"a","address":"10.0.0.3","port":80,"ttl":"1m","tags":["` + strings.Repeat("t", 2000) + `"]}`

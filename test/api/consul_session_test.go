@@ -26,6 +26,7 @@ func consulSession(t *testing.T, s *apitest.Server, body string) string {
 }
 
 func TestConsulSessions(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	for body, want := range map[string]string{
@@ -50,6 +51,7 @@ func TestConsulSessions(t *testing.T) {
 }
 
 func TestSessionsThatAreRefused(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	consulSession(t, s, "") // the node has not registered itself yet
 	joinMember(t, l, false)
@@ -76,6 +78,7 @@ func TestSessionsThatAreRefused(t *testing.T) {
 }
 
 func TestSessionsWithChecks(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	l.Apply0(&record.Node{Id: "foo", Name: "foo"}, command.Type_TYPE_NODE_SET)
@@ -97,6 +100,7 @@ func TestSessionsWithChecks(t *testing.T) {
 
 // A session is the same in both APIs, and so is its lock.
 func TestSessionsOfBothAPIs(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	ours, theirs := s.Post("/sessions", `{"ttl":"10s","name":"native"}`).Want(201).String("id"), consulSession(t, s, `{"TTL":"10s"}`)
@@ -117,6 +121,7 @@ func TestSessionsOfBothAPIs(t *testing.T) {
 
 // Patroni sends 15 s for its ttl of 30 s. An isolated primary accepts writes for up to 20 s.
 func TestASessionLastsTwiceItsTTL(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	primary, replica := consulSession(t, s, `{"TTL":"15s","Checks":[],"LockDelay":"0s","Behavior":"delete"}`), consulSession(t, s, "")
@@ -165,6 +170,7 @@ func TestBlockingQueriesOfSessionsAndEvents(t *testing.T) {
 }
 
 func TestConsulUserEvents(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	s.Put("/v1/agent/service/register", `{"Name":"s","Tags":["t"]}`).Want(200)

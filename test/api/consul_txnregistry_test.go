@@ -8,6 +8,7 @@ import (
 )
 
 func TestTransactionsWithServices(t *testing.T) {
+	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	at := l.Published()
@@ -46,6 +47,7 @@ func TestTransactionsWithServices(t *testing.T) {
 }
 
 func TestATransactionNamesOneNodeInTwoWays(t *testing.T) {
+	t.Parallel()
 	s, _ := startConsul(t)
 	s.Put("/v1/catalog/register", `{"Node":"n","ID":"1234","Address":"10.0.0.1"}`).Want(200)
 	s.Put("/v1/txn", `[{"Node":{"Verb":"delete","Node":{"Node":"1234"}}},{"Node":{"Verb":"delete","Node":{"Node":"n"}}}]`).Want(200)

@@ -48,6 +48,7 @@ func addInstances(t *testing.T, l *apitest.Local, name string, n int) {
 }
 
 func TestDNSPermissions(t *testing.T) {
+	t.Parallel()
 	packets, err := net.ListenPacket("udp", "127.0.0.1:0")
 	require.NoError(t, err)
 	started := make(chan struct{})
@@ -101,6 +102,7 @@ func TestDNSWithAHangingServerAndWithoutALeader(t *testing.T) {
 }
 
 func TestDNSForwarder(t *testing.T) {
+	t.Parallel()
 	l, s, _ := startUpstreams(t, service.Config{})
 	addInstances(t, l, "web", 100)
 	cfg := dns.Config{Addrs: []string{"127.0.0.1:0"}, MaxUDPSize: 1232, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()}

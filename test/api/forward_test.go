@@ -269,6 +269,7 @@ func TestWaitsAndStreams(t *testing.T) {
 }
 
 func TestTheConsoleOfAServerWithTLS(t *testing.T) {
+	t.Parallel()
 	l, s, _ := startUpstreams(t, service.Config{ACL: true})
 	secure := &server{Server: httptest.NewTLSServer(s.api)}
 	defer secure.Close()

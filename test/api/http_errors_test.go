@@ -23,6 +23,7 @@ import (
 // TestErrorTable checks the table of docs/reference/http-api.md: for each error of the node the
 // response that a client gets, for writes and reads.
 func TestErrorTable(t *testing.T) {
+	t.Parallel()
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
 	s := apitest.Start(t, apitest.Config{}, node, nil)
 	for _, c := range []struct {
@@ -77,6 +78,7 @@ func TestErrorTable(t *testing.T) {
 // TestWriteTimeout: the outcome of a write that may have been proposed is unknown, whatever ended
 // it.
 func TestWriteTimeout(t *testing.T) {
+	t.Parallel()
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
 	s := apitest.Start(t, apitest.Config{Service: service.Config{WriteTimeout: 1, ReadTimeout: 1}}, node, nil)
 	node.ApplyFunc = func(ctx context.Context, _ proto.Message, _ string) (*command.Result, error) {
@@ -92,6 +94,7 @@ func TestWriteTimeout(t *testing.T) {
 }
 
 func TestPanicsGetAResponse(t *testing.T) {
+	t.Parallel()
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
 	s := apitest.Start(t, apitest.Config{}, node, nil)
 	node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) { panic("a bug") }
@@ -103,6 +106,7 @@ func TestPanicsGetAResponse(t *testing.T) {
 }
 
 func TestRoutes(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for _, target := range []string{
 		"/kv2", "/service", "/session", "/backup2", "/exports",
@@ -126,6 +130,7 @@ func TestRoutes(t *testing.T) {
 
 // A web page must not be able to write to a node that the browser can reach.
 func TestCrossOriginWritesAreRefused(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for _, method := range []string{http.MethodPut, http.MethodPost, http.MethodDelete} {
 		s.Do(method, "/kv/a", "x", "Sec-Fetch-Site", "cross-site").Want(403, "forbidden")
@@ -137,6 +142,7 @@ func TestCrossOriginWritesAreRefused(t *testing.T) {
 }
 
 func TestContentTypes(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for target, body := range map[string]string{
 		"/txn": `{"then":[{"op":"get","key":"a"}]}`, "/batch/set": `{"items":{"a":"x"}}`, "/batch/get": `{"keys":["a"]}`, "/batch/delete": `{"keys":["a"]}`,
@@ -157,6 +163,7 @@ func TestContentTypes(t *testing.T) {
 }
 
 func TestUnknownParameters(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for _, target := range []string{"/kv/a?tll=10s", "/kv/a?tag=a&tag=b", "/kv/a?csa=0", "/kv/a?cas=0&cas=0", "/kv/a?cas=", "/kv/a?flags=x", "/kv/a?%zz=1"} {
 		s.Put(target, "x").Want(400, "bad_request")
@@ -169,6 +176,7 @@ func TestUnknownParameters(t *testing.T) {
 // TestAFullShareOfIdempotencyResultsIsOverload: a client whose keys cannot be remembered is
 // refused.
 func TestAFullShareOfIdempotencyResultsIsOverload(t *testing.T) {
+	t.Parallel()
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
 	node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) {
 		return &command.Result{Code: command.Result_IDEMPOTENCY_FULL, Index: 7}, nil
@@ -181,6 +189,7 @@ func TestAFullShareOfIdempotencyResultsIsOverload(t *testing.T) {
 
 // TestTooManyRequests: requests over the limit are refused at once, and health checks still work.
 func TestTooManyRequests(t *testing.T) {
+	t.Parallel()
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
 	s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxInFlight: 1}}, node, nil)
 	entered, leave := make(chan struct{}), make(chan struct{})
@@ -204,6 +213,7 @@ func TestTooManyRequests(t *testing.T) {
 
 // TestBodiesCutShort: nothing is stored if a body is shorter than announced.
 func TestBodiesCutShort(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	before := l.DB.Published()
 	req := s.Request(http.MethodPut, "/kv/a", strings.NewReader("short"))
@@ -220,6 +230,7 @@ func TestBodiesCutShort(t *testing.T) {
 
 // An error names the invalid field as the request did.
 func TestBadServicesNameTheField(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for field, says := range map[string]string{
 		`"ttl":30`:                               `malformed JSON: "ttl": must be a duration such as "30s", and not negative`,

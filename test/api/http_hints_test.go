@@ -11,6 +11,7 @@ import (
 // TestRefusalsSayWhereToGo: requests in the style of other stores are refused with a hint how to do
 // it in Konsul.
 func TestRefusalsSayWhereToGo(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for _, tc := range []struct {
 		response *apitest.Response
@@ -44,6 +45,7 @@ func (unformed) Leader() (id, addr string, ok bool) { return "", "", false }
 func (unformed) Term() uint64                       { return 0 }
 
 func TestANodeWithoutAClusterSaysSo(t *testing.T) {
+	t.Parallel()
 	s := apitest.Start(t, apitest.Config{}, unformed{apitest.NewLocal(t)}, nil)
 	if text := s.Get("/health/ready").Want(503, "no_leader").String("error"); !strings.Contains(text, "not in a cluster yet") {
 		t.Error(text)

@@ -13,6 +13,7 @@ import (
 
 // Connections of nodes are handed over only if something authenticates them.
 func TestConnectionsOfNodes(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		upgrade string
 		plain   bool

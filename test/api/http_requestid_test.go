@@ -16,6 +16,7 @@ import (
 
 // Each response has the request's id if it is valid, else a new one.
 func TestRequestIDs(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	made := map[string]bool{}
 	for _, given := range []string{"", strings.Repeat("x", 129), "two words", `"`, `back\slash`, "größe"} {
@@ -34,6 +35,7 @@ func TestRequestIDs(t *testing.T) {
 
 // Errors of the node are in its log with the id that the client gets.
 func TestRequestIDsOfErrors(t *testing.T) {
+	t.Parallel()
 	var log strings.Builder
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
 	s := apitest.Start(t, apitest.Config{Service: service.Config{Logger: hclog.New(&hclog.LoggerOptions{Output: &log})}}, node, nil)

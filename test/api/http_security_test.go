@@ -18,6 +18,7 @@ import (
 
 // A stored page must not run in the origin of the console, and other origins must not read it.
 func TestNoResponseRunsAsAPage(t *testing.T) {
+	t.Parallel()
 	s := apitest.Start(t, apitest.Config{Surfaces: []apitest.Surface{
 		apitest.V1,
 		func(svc *service.Service) api.Surface { return ui.New(svc).Surface() },
@@ -41,6 +42,7 @@ func TestNoResponseRunsAsAPage(t *testing.T) {
 // With the policy of docs/guides/tokens.md for the change to tokens, only the routes for tokens
 // need one.
 func TestTheAnonymousPolicyOfTheGuide(t *testing.T) {
+	t.Parallel()
 	guide, err := os.ReadFile("../../docs/guides/tokens.md")
 	require.NoError(t, err)
 	rules := regexp.MustCompile(`echo '([^']*)' \| konsul acl policy set anonymous`).FindSubmatch(guide)
@@ -56,6 +58,7 @@ func TestTheAnonymousPolicyOfTheGuide(t *testing.T) {
 }
 
 func TestOnlyItsMachineManagesANodeWithoutACluster(t *testing.T) {
+	t.Parallel()
 	dir, err := backup.New(t.TempDir())
 	require.NoError(t, err)
 	cfg := apitest.Config{Service: service.Config{ACL: true, Backups: backups.Config{Dir: dir}}}

@@ -65,6 +65,7 @@ func echo(svc *service.Service) api.Surface {
 }
 
 func TestASurfaceHasItsOwnForm(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Surfaces: []apitest.Surface{echo}}, l, nil)
 	secret, _ := l.Token(t, `{"keys":{"a/":"write"},"sessions":"write"}`, 0)

@@ -11,6 +11,7 @@ import (
 )
 
 func TestTheRootSaysWhereToGo(t *testing.T) {
+	t.Parallel()
 	s := apitest.Start(t, apitest.Config{Service: service.Config{Admin: admin.Config{Version: "v1"}}}, apitest.NewLocal(t), nil)
 	if a := s.Get("/").Want(200); !strings.Contains(a.String("message"), "/cluster/status") {
 		t.Errorf("a program gets %s", a.Body)

@@ -13,6 +13,7 @@ import (
 )
 
 func TestAddAcceptsOnlyIntegers(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for _, c := range []struct {
 		value     string
@@ -46,6 +47,7 @@ func TestAddAcceptsOnlyIntegers(t *testing.T) {
 }
 
 func TestAddRefusesInvalidRequests(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for _, query := range []string{
 		"delta=1", "key=n", "key=n&delta=1.5", "key=n&delta=9223372036854775808", "key=n&delta=1&flags=1", "key=n&delta=1&ttl=1ns",
@@ -68,6 +70,7 @@ func TestAddRefusesInvalidRequests(t *testing.T) {
 }
 
 func TestAddKeepsFlagsLockAndTTL(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	id := session(t, s, "")
 	s.Put("/kv/n?flags=7&acquire="+id, "0").Want(200)
@@ -84,6 +87,7 @@ func TestAddKeepsFlagsLockAndTTL(t *testing.T) {
 }
 
 func TestARefusedAddUndoesItsTransaction(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	a := s.Post("/txn", `{"then":[{"op":"add","key":"n","delta":1},{"op":"set","key":"t","value":"secret"},{"op":"add","key":"t","delta":1}]}`)
 	require.EqualValues(t, 2, a.Want(409, "not_integer").Uint("op"))

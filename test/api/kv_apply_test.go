@@ -31,6 +31,7 @@ func undoOf(a *apitest.Response) string {
 }
 
 func TestApplyWritesOnlyTheDifferences(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	session := s.Post("/sessions", "{}").String("id")
 	for _, key := range []string{"p/same?flags=1", "p/value?flags=7", "p/ttl?ttl=1h", "p/held?acquire=" + session, "p/extra", "pp"} {
@@ -53,6 +54,7 @@ func TestApplyWritesOnlyTheDifferences(t *testing.T) {
 }
 
 func TestApplyKeepsLaterWritesAndSoDoesItsUndo(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	mine, _ := l.Token(t, `{"keys":{"p/":"write"}}`, 0)
@@ -78,6 +80,7 @@ func TestApplyKeepsLaterWritesAndSoDoesItsUndo(t *testing.T) {
 }
 
 func TestApplyIsOneTransactionWhereThatFits(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	for _, c := range []struct{ keys, size, transactions int }{
 		{command.MaxOps, 1000, 1}, {command.MaxOps + 1, 1, 2}, {2, command.MaxValueLen - 540, 1}, {2, command.MaxValueLen, 2},
@@ -90,6 +93,7 @@ func TestApplyIsOneTransactionWhereThatFits(t *testing.T) {
 }
 
 func TestADryRunFindsTheWritesOfAnInterruptedApply(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	var loseResult atomic.Bool
 	s := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
@@ -109,6 +113,7 @@ func TestADryRunFindsTheWritesOfAnInterruptedApply(t *testing.T) {
 }
 
 func TestApplyOfBadInputChangesNothing(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	before := s.Put("/kv/p/k", "v").Index()
 	afterAChunk := func(item string) string {
@@ -124,6 +129,7 @@ func TestApplyOfBadInputChangesNothing(t *testing.T) {
 }
 
 func TestApplyNeedsTheWholePrefix(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	reader, _ := l.Token(t, `{"keys":{"p/":"read"}}`, 0)
@@ -135,6 +141,7 @@ func TestApplyNeedsTheWholePrefix(t *testing.T) {
 }
 
 func TestARefusalInTheMiddleOfAnApplyCountsTheWrittenKeys(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	secret, policy := l.Token(t, `{"keys":{"p/":"write"}}`, 0)
 	node := &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
@@ -147,6 +154,7 @@ func TestARefusalInTheMiddleOfAnApplyCountsTheWrittenKeys(t *testing.T) {
 }
 
 func TestASmallApplyWritesAllOrNothing(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		beforePlan, afterPlan, beforeProposal string // the key that another client writes
 		withheld                              int
@@ -186,6 +194,7 @@ func TestASmallApplyWritesAllOrNothing(t *testing.T) {
 }
 
 func TestALargeApplyWritesAroundAConflict(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	from := s.Put("/kv/p/0", "other").Index() - 1
 	a := s.Post(fmt.Sprint("/apply?prefix=p/&from=", from), manyItems(command.MaxOps+1, "")).Want(200)

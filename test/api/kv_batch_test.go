@@ -12,6 +12,7 @@ import (
 )
 
 func TestBatch(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	set := s.Post("/batch/set", `{"items":{"a":"1","b":{"encoding":"base64","value":"/w=="},"c":{"value":"3"}}}`).Want(200)
 	if set.Uint("count") != 3 || set.Uint("modify_index") != set.Index() || set.String("message") == "" {
@@ -33,6 +34,7 @@ func TestBatch(t *testing.T) {
 }
 
 func TestBatchKeysInBase64(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	s.Post("/batch/set", `{"items":{"/w==":"x","YQ==":"y"},"keys_encoding":"base64"}`).Want(200)
 	if got := s.Get("/kv/%FF").Want(200); got.String("value") != "x" {
@@ -48,6 +50,7 @@ func TestBatchKeysInBase64(t *testing.T) {
 }
 
 func TestBatchGetStreams(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	value := strings.Repeat("v", 100<<10)
 	var keys []string
@@ -66,6 +69,7 @@ func TestBatchGetStreams(t *testing.T) {
 }
 
 func TestBatchRefuses(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	before := l.DB.Published()
 	for target, bodies := range map[string][]string{
@@ -86,6 +90,7 @@ func TestBatchRefuses(t *testing.T) {
 }
 
 func TestBatchGetIsBounded(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	value := strings.Repeat("v", 512<<10)
 	var keys []string
@@ -107,6 +112,7 @@ func TestBatchGetIsBounded(t *testing.T) {
 
 // The items are a map, whose order must not change the command.
 func TestABatchIsRepeatedWithItsIdempotencyKey(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	const body = `{"items":{"d":"1","c":"2","b":"3","a":"4"}}`
 	first := s.Post("/batch/set", body, "Idempotency-Key", "k").Want(200).Index()

@@ -24,6 +24,7 @@ func differences(a *apitest.Response) (all []string) {
 }
 
 func TestDiffListsTheKeysThatDiffer(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	s.Post("/batch/set", manyItems(command.MaxOps, "")).Want(200) // more than one batch of names
 	from := s.Post("/batch/set", `{"items":{"p/flags":"1","p/gone":"1","p/same":"1","p/value":"1"}}`).Index()
@@ -45,6 +46,7 @@ func TestDiffListsTheKeysThatDiffer(t *testing.T) {
 }
 
 func TestDiffShowsOnlyReadableKeys(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	writer, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)
@@ -60,6 +62,7 @@ func TestDiffShowsOnlyReadableKeys(t *testing.T) {
 
 // Values that are equal again produce no difference, but reading them is work.
 func TestAPageOfADiffEndsAfterBoundedWork(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	var from uint64
 	for range 2 {
@@ -74,6 +77,7 @@ func TestAPageOfADiffEndsAfterBoundedWork(t *testing.T) {
 }
 
 func TestAStaleReadCatchesUpWithItsTime(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	applied := s.Put("/kv/k", "old").Index()
 	s.Put("/kv/k", "new").Want(200)

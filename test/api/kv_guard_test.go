@@ -17,6 +17,7 @@ func holds(s *apitest.Server, target string, value any) bool {
 }
 
 func TestTheGuardFailsAfterEveryLossOfTheLock(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	var id string
 	var token uint64
@@ -56,6 +57,7 @@ func TestTheGuardFailsAfterEveryLossOfTheLock(t *testing.T) {
 }
 
 func TestCompareTheHolder(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	id := session(t, s, "")
 	require.True(t, holds(s, "session", ""))

@@ -14,6 +14,7 @@ import (
 )
 
 func TestHistoryOfAKey(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	c, err := client.New(client.Config{Addresses: []string{s.URL}})
 	require.NoError(t, err)
@@ -55,6 +56,7 @@ func TestHistoryOfAKey(t *testing.T) {
 }
 
 func TestHistoryOfLargeValuesComesInPages(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for range 5 {
 		s.Put("/kv/k", strings.Repeat("x", 512<<10)).Want(200)
@@ -66,6 +68,7 @@ func TestHistoryOfLargeValuesComesInPages(t *testing.T) {
 }
 
 func TestHistoryNeedsRead(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	secret, _ := l.Token(t, `{"keys":{"":"list","k":"write"}}`, 0)

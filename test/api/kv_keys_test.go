@@ -14,6 +14,7 @@ import (
 )
 
 func TestOddKeysRoundTrip(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for _, key := range apitest.OddKeys {
 		target := "/kv/" + apitest.EscapeAll(key)
@@ -52,6 +53,7 @@ func TestOddKeysRoundTrip(t *testing.T) {
 }
 
 func TestPathsAreTakenAsTheyAre(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for target, key := range map[string]string{
 		"/kv//a//b/": "/a//b/", "/kv/../x": "../x", "/kv/%2e%2e/x": "../x", "/kv/a%2Fb": "a/b", "/kv/%252F": "%2F", "/kv/a+b": "a+b",
@@ -69,6 +71,7 @@ func TestPathsAreTakenAsTheyAre(t *testing.T) {
 }
 
 func TestValues(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	all := make([]byte, 256)
 	for i := range all {
@@ -97,6 +100,7 @@ func TestValues(t *testing.T) {
 }
 
 func TestPutJSON(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	first := s.PutJSON("/kv/a", `{"value":"x\u00e9","flags":7}`).Want(200)
 	if first.String("message") != "key set" || first.Uint("create_index") != first.Uint("modify_index") || first.Index() != first.Uint("modify_index") {
@@ -134,6 +138,7 @@ func TestPutJSON(t *testing.T) {
 }
 
 func TestCAS(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	if a := s.Put("/kv/a?cas=5", "x").Want(409, "cas_conflict"); a.Uint("modify_index") != 0 {
 		t.Fatalf("%s", a.Body)
@@ -159,6 +164,7 @@ func TestCAS(t *testing.T) {
 }
 
 func TestIdempotencyKey(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	first := s.Put("/kv/a", "x", "Idempotency-Key", "k1").Want(200)
 	s.Put("/kv/a", "other").Want(200)
@@ -176,6 +182,7 @@ func TestIdempotencyKey(t *testing.T) {
 }
 
 func TestDeletePrefix(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for _, k := range []string{"a/1", "a/2", "b"} {
 		s.Put("/kv/"+k, "x").Want(200)
@@ -192,6 +199,7 @@ func TestDeletePrefix(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	before := l.DB.Published()
 	if a := s.Put("/kv/a", strings.Repeat("x", 524289)).Want(413, "too_large"); a.Uint("limit") != 524288 {
@@ -218,6 +226,7 @@ func TestLimits(t *testing.T) {
 
 // curl -d sends the content type of a form, whatever the body is.
 func TestPutWithoutAJSONContentType(t *testing.T) {
+	t.Parallel()
 	const form, refused = "application/x-www-form-urlencoded", "(refused)"
 	s, _ := apitest.StartLocal(t)
 	for i, c := range []struct{ method, contentType, body, want string }{

@@ -43,6 +43,7 @@ func pages(t *testing.T, s *apitest.Server, query string) (names []string, n int
 }
 
 func TestListPages(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	want := []string{"a", "a/b", "a/b/c", "a/d", "b", "base64:", "base64:_w", "base64:aGk", "b\xff", "b\xff\xfe?>", "é", "\xff"}
 	for _, k := range want {
@@ -78,6 +79,7 @@ func TestListPages(t *testing.T) {
 }
 
 func TestListFolds(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for _, k := range []string{"a", "a/", "a/1", "b/1", "b/2/3", "c", "d//x", "e"} {
 		s.Put("/kv/"+k, "x").Want(200)
@@ -111,6 +113,7 @@ func TestListFolds(t *testing.T) {
 }
 
 func TestListValues(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	big := strings.Repeat("x", 512<<10)
 	for i := range 20 {
@@ -141,6 +144,7 @@ func TestListValues(t *testing.T) {
 }
 
 func TestListRefuses(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for _, q := range []string{
 		"limit=0", "limit=10001", "limit=x", "limit=-1", "values=maybe", "prefix=%zz", "prefix=a&prefix=b", "consistency=eventual",

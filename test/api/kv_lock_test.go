@@ -11,6 +11,7 @@ import (
 )
 
 func TestSessionResponses(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	a := s.Post("/sessions", `{"ttl":"30s","behavior":"delete","lock_delay":"1s","name":"job"}`).Want(201)
 	id, index := a.String("id"), a.Index()
@@ -52,6 +53,7 @@ func TestSessionResponses(t *testing.T) {
 }
 
 func TestLockResponses(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	when := l.StopClock()
 	one, two := session(t, s, `{"ttl":"30s"}`), session(t, s, `{"ttl":"1h","lock_delay":"0s"}`)
@@ -123,6 +125,7 @@ func TestLockResponses(t *testing.T) {
 
 // A session that ends releases or deletes its keys at one index, and watches report it.
 func TestLostSessions(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	w := s.Watch("/watch?prefix=")
 	release, del := session(t, s, `{"ttl":"1s","lock_delay":"0s"}`), session(t, s, `{"ttl":"1s","behavior":"delete","lock_delay":"3s"}`)
@@ -155,6 +158,7 @@ func TestLostSessions(t *testing.T) {
 }
 
 func TestLocksInTransactions(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	when := l.StopClock()
 	one, two := session(t, s, ""), session(t, s, "")
@@ -240,6 +244,7 @@ func TestKeysWithTTL(t *testing.T) {
 
 // Invalid sessions, locks and TTLs are refused and change nothing.
 func TestBadSessionsAndLocks(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	id := session(t, s, "")
 	before := l.DB.Published()
@@ -280,6 +285,7 @@ func TestBadSessionsAndLocks(t *testing.T) {
 }
 
 func TestManyLocksOfOneSession(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	id := session(t, s, "")
 	op := func(i int) string {

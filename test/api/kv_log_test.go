@@ -32,6 +32,7 @@ func readLog(t *testing.T, c *client.Client, o client.LogOptions, options ...cli
 }
 
 func TestLogInAndBeforeTheHistory(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	c := clientOf(t, s, "", nil)
 	day := func(n int) time.Time { return time.Date(2020, 1, n, 0, 0, 0, 0, time.UTC) }
@@ -83,6 +84,7 @@ func TestLogInAndBeforeTheHistory(t *testing.T) {
 }
 
 func TestLogHasOnlyReadableKeys(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	writer, author := l.Token(t, `{"keys":{"":"write"}}`, 0)
@@ -100,6 +102,7 @@ func TestLogHasOnlyReadableKeys(t *testing.T) {
 }
 
 func TestALogThatTakesTooLongSaysWhatToDo(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ReadTimeout: -1}}, l, nil)
 	s.Put("/kv/k", "v").Want(200)

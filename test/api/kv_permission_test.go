@@ -12,6 +12,7 @@ import (
 )
 
 func TestOperationsOnKeysCheckTheirOwnPermission(t *testing.T) {
+	t.Parallel()
 	apitest.RefusedOnAnOpenRoute(t, service.Config{ACL: true}, func(ctx context.Context, s *service.Service, c *service.Caller) map[string]error {
 		key, read := []byte("k"), service.ReadOptions{}
 		_, open := s.KV.Open(ctx, c, read, key)

@@ -22,6 +22,7 @@ import (
 func rollbackTo(index uint64) string { return fmt.Sprint("/rollback?prefix=p/&to=", index) }
 
 func TestRollbackRestoresRevertsAndDeletes(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	state := func() string { return string(s.Get("/export?prefix=p/").Want(200).Body) }
 	same := s.Put("/kv/p/same", "v").Index()
@@ -58,6 +59,7 @@ func TestRollbackRestoresRevertsAndDeletes(t *testing.T) {
 
 // The prefix is too long for a line of the audit log, and the node has no audit log.
 func TestRollbackOfALongPrefix(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	key := strings.Repeat("k", 2000)
 	to := s.Put("/kv/"+key, "old").Index()
@@ -67,6 +69,7 @@ func TestRollbackOfALongPrefix(t *testing.T) {
 }
 
 func TestRollbackRespectsLocksAndDeadlines(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	releases := s.Post("/sessions", "{}").String("id")
 	deletes := s.Post("/sessions", `{"behavior":"delete"}`).String("id")
@@ -83,6 +86,7 @@ func TestRollbackRespectsLocksAndDeadlines(t *testing.T) {
 }
 
 func TestRollbackKeepsConcurrentWrites(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	to := s.Post("/batch/set", `{"items":{"p/a":"1","p/b":"1","p/quiet":"1"}}`).Index()
 	s.Delete("/kv?prefix=p/").Want(200)
@@ -96,6 +100,7 @@ func TestRollbackKeepsConcurrentWrites(t *testing.T) {
 }
 
 func TestRollbackNeedsTheWholePrefix(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	secret, _ := l.Token(t, `{"keys":{"p/":"write","p/hidden":"deny"}}`, 0)
@@ -145,6 +150,7 @@ func TestAnInterruptedRollbackKeepsItsHistory(t *testing.T) {
 }
 
 func TestChangesCanBeUndoneInReverseOrder(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	s.Put("/kv/p/0", "old").Want(200)
 	first := s.Post("/apply?prefix=p/", manyItems(2, "first"))
@@ -156,6 +162,7 @@ func TestChangesCanBeUndoneInReverseOrder(t *testing.T) {
 }
 
 func TestRollbackKeepsAnEqualValueThatIsInUse(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{}, l, nil)
 	session := s.Post("/sessions", "{}").String("id")
@@ -174,6 +181,7 @@ func TestRollbackKeepsAnEqualValueThatIsInUse(t *testing.T) {
 }
 
 func TestRollbackDoesNotCrossARestore(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	s.Put("/kv/p/k", "restored").Want(200)
 	backup := string(s.Get("/snapshot").Want(200).Body)
@@ -190,6 +198,7 @@ func TestRollbackDoesNotCrossARestore(t *testing.T) {
 }
 
 func TestTheUndoOfOneChangeWritesAllOrNothing(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	for _, key := range []string{"user", "password", "cache?ttl=1m"} {
 		s.Put("/kv/p/"+key, "old").Want(200)
@@ -207,6 +216,7 @@ func TestTheUndoOfOneChangeWritesAllOrNothing(t *testing.T) {
 }
 
 func TestARepairByHandIsNoPartOfARollback(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	s.Post("/batch/set", manyItems(2, "v")).Want(200)
 	index := s.Delete("/kv?prefix=p/").Index()

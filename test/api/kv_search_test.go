@@ -12,6 +12,7 @@ import (
 )
 
 func TestSearchFindsPartsOfNames(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	writer, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)

@@ -21,6 +21,7 @@ func setClock(l *apitest.Local, minute int) string {
 }
 
 func TestReadsAndEventsHaveTimeAndAuthor(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	login := func() (header []string, id string) {
@@ -62,6 +63,7 @@ func TestReadsAndEventsHaveTimeAndAuthor(t *testing.T) {
 }
 
 func TestEveryReadTakesATime(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	at := setClock(l, 1)
 	index := s.Put("/kv/k", "old").Want(200).Index()
@@ -90,6 +92,7 @@ func TestEveryReadTakesATime(t *testing.T) {
 
 // The example is that of "Times and authors" in docs/reference/http-history.md.
 func TestATimeAfterTheClockSteppedBack(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	var indexes []uint64
 	for _, minute := range []int{30, 34, 32, 36} {
@@ -102,6 +105,7 @@ func TestATimeAfterTheClockSteppedBack(t *testing.T) {
 }
 
 func TestThePagesOfAListResolveATimeOnce(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	c, err := client.New(client.Config{Addresses: []string{s.URL}})
 	require.NoError(t, err)

@@ -10,6 +10,7 @@ import (
 )
 
 func TestTxn(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	when := l.StopClock()
 	a := s.Put("/kv/a", "1").Want(200).Uint("modify_index")
@@ -39,6 +40,7 @@ func TestTxn(t *testing.T) {
 }
 
 func TestTxnElseAndConflict(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	now := s.Put("/kv/a", "1").Want(200).Uint("modify_index")
 	els := s.Post("/txn", `{"compare":[{"key":"a","target":"exists","op":"!=","value":true}],"then":[],"else":[{"op":"get","key":"a"}]}`).Want(200)
@@ -60,6 +62,7 @@ func TestTxnElseAndConflict(t *testing.T) {
 }
 
 func TestTxnResponseTooLarge(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	s.Put("/kv/a", strings.Repeat("x", 500<<10)).Want(200)
 	a := s.Post("/txn", `{"then":[{"op":"get","key":"a"},{"op":"get","key":"a"},{"op":"get","key":"a"}]}`).Want(413, "too_large")
@@ -69,6 +72,7 @@ func TestTxnResponseTooLarge(t *testing.T) {
 }
 
 func TestTxnRefuses(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	before := l.DB.Published()
 	for _, body := range []string{

@@ -19,6 +19,7 @@ import (
 
 // One address keeps all connections busy, and replaces each one that it loses.
 func TestOneAddressYieldsConnectionsToAnother(t *testing.T) {
+	t.Parallel()
 	for name, http2 := range map[string]bool{"HTTP/1.1": false, "HTTP/2": true} {
 		bubble.Run(t, name, func(t *testing.T) {
 			const limit = 8

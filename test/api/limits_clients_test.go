@@ -58,6 +58,7 @@ func TestOneClientCannotTakeAllRequests(t *testing.T) {
 }
 
 func TestAClientThatDoesNotReadIsNotInProgress(t *testing.T) {
+	t.Parallel()
 	const get = "GET /kv/value HTTP/1.1\r\nHost: localhost\r\n"
 	for name, tt := range map[string]struct {
 		size     int
@@ -87,6 +88,7 @@ func (w stalledWriter) Write(b []byte) (int, error) {
 }
 
 func TestASmallResponseIsNotInProgressWhileItIsSent(t *testing.T) {
+	t.Parallel()
 	s, _, _ := startWithOpenKeys(t, api.Config{MaxInFlight: 1})
 	status := 0
 	w := stalledWriter{httptest.NewRecorder(), func() { status = s.Get("/kv/a").Status }}
@@ -135,6 +137,7 @@ func TestStrangersCannotTakeAllConnections(t *testing.T) {
 
 // Accept waits until a connection is examined, so that must not depend on another machine.
 func TestAConnectionIsExaminedWithoutTheLeader(t *testing.T) {
+	t.Parallel()
 	s, node, token := startWithOpenKeys(t, api.Config{MaxConnections: 1})
 	asked := make(chan struct{}, 16)
 	elected := make(chan struct{})

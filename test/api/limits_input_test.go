@@ -30,6 +30,7 @@ import (
 )
 
 func TestInputIsBoundedBeforeItIsDecoded(t *testing.T) {
+	t.Parallel()
 	const smallBody = 4 << 10 // the limit of a route that needs no token
 	console := func(svc *service.Service) api.Surface { return ui.New(svc).Surface() }
 	s := apitest.Start(t, apitest.Config{Surfaces: []apitest.Surface{console, apitest.V1}}, apitest.NewLocal(t), nil)
@@ -151,6 +152,7 @@ func TestSlowWorkDoesNotHoldTheTurnOfABlockingQuery(t *testing.T) {
 }
 
 func TestAScanEndsWhenItsClientHasLeft(t *testing.T) {
+	t.Parallel()
 	visited := make(chan int, 1)
 	s := greedy(t, apitest.Config{Surfaces: serving(func(svc *service.Service, r *api.Request) error {
 		ctx, leave := context.WithCancel(r.Context())

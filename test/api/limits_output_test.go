@@ -202,6 +202,7 @@ func TestSlowClientsReleaseOldStates(t *testing.T) {
 
 // The alert for 5xx is about the node, so a client's mistake must not count for it.
 func TestAMistakeWithStatus500CountsAs400(t *testing.T) {
+	t.Parallel()
 	s := greedy(t, apitest.Config{Surfaces: otherSurfaces})
 	require.Equal(t, 500, s.Get("/v1/status/leader?dc=other").Status)
 	testkit.Until(t, "the count", func() bool {

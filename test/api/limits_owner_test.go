@@ -28,6 +28,7 @@ func (r ownerRecorder) Apply(ctx context.Context, t command.Type, m proto.Messag
 
 // A write without an owner would count as the node's own.
 func TestWritesHaveTheirOwner(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	secret, id := l.Token(t, `{"keys":{"":"write"},"data":"write"}`, 0)
 	owners := make(chan fair.Owner, 10)

@@ -2,8 +2,8 @@
 // forwarding. They share one package because each test binary would link the whole server again.
 // The first word of a file's name is its subject. Tests of a package's own rules stay beside it.
 //
-// Most tests use apitest.Local, a real state machine without Raft. A cluster with Raft runs in a
-// bubble, so that the load of other tests causes no election.
+// Most tests use apitest.Local, a real state machine without Raft. A cluster of several nodes runs
+// in a bubble, so that the load of other tests causes no election.
 //
 // A test is serial if it changes the working directory, or examines the heap or the goroutines of
 // the process. All parallel tests wait until the serial ones have ended.

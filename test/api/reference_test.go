@@ -29,6 +29,7 @@ var (
 
 // The reference describes every route, and names no other.
 func TestTheReferenceHasExactlyTheRoutes(t *testing.T) {
+	t.Parallel()
 	text := reference(t)
 	routes := routePermissions(t)
 	for _, mention := range routeMention.FindAllStringSubmatch(text, -1) {
@@ -45,6 +46,7 @@ func TestTheReferenceHasExactlyTheRoutes(t *testing.T) {
 
 // The table of permissions has every route once, with the permission that the server requires.
 func TestTheReferenceHasExactlyThePermissions(t *testing.T) {
+	t.Parallel()
 	table := section(t, reference(t), "Permissions")
 	documented := map[string]string{}
 	for _, row := range permissionRow.FindAllStringSubmatch(table, -1) {
@@ -59,6 +61,7 @@ func TestTheReferenceHasExactlyThePermissions(t *testing.T) {
 
 // The tables of errors have every code with its status, and no other code.
 func TestTheReferenceHasExactlyTheErrorCodes(t *testing.T) {
+	t.Parallel()
 	missing := maps.Clone(api.Statuses)
 	for _, row := range errorRow.FindAllStringSubmatch(reference(t), -1) {
 		code := strings.Trim(row[2], "`")
@@ -71,6 +74,7 @@ func TestTheReferenceHasExactlyTheErrorCodes(t *testing.T) {
 
 // Every code that the source of the API has gets its own status.
 func TestEveryCodeHasAStatus(t *testing.T) {
+	t.Parallel()
 	var files []string
 	for _, dir := range []string{".", "internal/*", "native", "native/document", "service", "service/*", "service/internal/*"} {
 		more, err := filepath.Glob("../../api/" + dir + "/*.go")

@@ -46,6 +46,7 @@ func storedState(t *testing.T, s *apitest.Server) string {
 
 func TestExportAndImportKeepEveryByte(t *testing.T) {
 	testkit.Bulky(t)
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	keys := enginetest.OddKeys()
 	for i, key := range keys {
@@ -84,6 +85,7 @@ func TestExportAndImportKeepEveryByte(t *testing.T) {
 func keyPath(key string) string { return "/kv/" + apitest.EscapeAll(key) }
 
 func TestExportIsTheSeedsFormat(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	s.Put("/kv/config/host", "10.0.0.1").Want(200)
 	s.Put("/kv/config/port", "8080").Want(200)
@@ -105,6 +107,7 @@ func TestExportIsTheSeedsFormat(t *testing.T) {
 }
 
 func TestExportAndImportOfAPrefix(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for _, key := range []string{"/kv/a", "/kv/app/1", "/kv/app/%FF", "/kv/b"} {
 		s.Put(key, "x").Want(200)
@@ -124,6 +127,7 @@ func TestExportAndImportOfAPrefix(t *testing.T) {
 }
 
 func TestExportOfThePast(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	at := s.Put("/kv/a", "then").Want(200).Index()
 	s.Put("/kv/a", "now").Want(200)
@@ -161,6 +165,7 @@ func (v *scanned) Scan(prefix, start []byte, fn func(key, value []byte) error) e
 
 // The second scan, for keys that are not text, may send nothing for a long time.
 func TestExportEndsWithItsClientWhenItFindsNothing(t *testing.T) {
+	t.Parallel()
 	local := apitest.NewLocal(t)
 	node := &apitest.Node{Node: local}
 	s := apitest.Start(t, apitest.Config{}, node, nil)
@@ -207,6 +212,7 @@ func (v *damaged) VerifyTables(_ context.Context, prefix []byte) error {
 }
 
 func TestExportOfDamagedDataIsNone(t *testing.T) {
+	t.Parallel()
 	local := apitest.NewLocal(t)
 	node := &apitest.Node{Node: local}
 	s := apitest.Start(t, apitest.Config{}, node, nil)
@@ -226,6 +232,7 @@ func TestExportOfDamagedDataIsNone(t *testing.T) {
 }
 
 func TestImportPolicies(t *testing.T) {
+	t.Parallel()
 	body := `{"kv":{"a":"new","b":"again","c":"new"}}`
 	for _, c := range []struct {
 		query         string
@@ -261,6 +268,7 @@ func TestImportPolicies(t *testing.T) {
 
 // A key that another client creates between the check and the write is not overwritten.
 func TestImportSkipsWhatAppears(t *testing.T) {
+	t.Parallel()
 	local := apitest.NewLocal(t)
 	node := &apitest.Node{Node: local}
 	s := apitest.Start(t, apitest.Config{}, node, nil)
@@ -293,6 +301,7 @@ func importDocument(n int) string {
 }
 
 func TestImportSaysWhereItEnded(t *testing.T) {
+	t.Parallel()
 	long := strings.Repeat("v", command.MaxValueLen+1)
 	for name, c := range map[string]struct {
 		record string
@@ -332,6 +341,7 @@ func TestImportSaysWhereItEnded(t *testing.T) {
 }
 
 func TestImportRefuses(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for name, body := range map[string]string{
 		"nothing":            ``,
@@ -357,6 +367,7 @@ func TestImportRefuses(t *testing.T) {
 
 // Errors of the cluster keep their codes, and say how much was imported.
 func TestImportPassesOutcomesOn(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		err    error
 		status int
@@ -405,6 +416,7 @@ func TestImportWaitsForALeader(t *testing.T) {
 }
 
 func TestImportEndsWhenTheNodeStops(t *testing.T) {
+	t.Parallel()
 	local := apitest.NewLocal(t)
 	node := &apitest.Node{Node: local}
 	s := apitest.Start(t, apitest.Config{}, node, nil)
@@ -418,6 +430,7 @@ func TestImportEndsWhenTheNodeStops(t *testing.T) {
 }
 
 func TestImportsAreBounded(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	// This client sends a body only when the server reads it. So an import has its slot when the
 	// first write returns.
@@ -458,6 +471,7 @@ func TestImportsAreBounded(t *testing.T) {
 }
 
 func TestExportAndImportServices(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	s.PutJSON("/services/web", `{"address":"10.0.0.1","port":8080}`).Want(200)
 	s.PutJSON("/services/api", apitest.WebBody).Want(200)

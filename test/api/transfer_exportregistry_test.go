@@ -86,6 +86,7 @@ func markFields(used map[string]bool, m protoreflect.Message) {
 }
 
 func TestExportAndImportKeepEveryFieldOfTheRegistry(t *testing.T) {
+	t.Parallel()
 	from, to := apitest.StartMember(t, service.Config{}), apitest.StartMember(t, service.Config{})
 	registerEverything(t, from)
 	want, used := registryRecords(t, from), map[string]bool{}
@@ -115,6 +116,7 @@ func TestExportAndImportKeepEveryFieldOfTheRegistry(t *testing.T) {
 }
 
 func TestImportMovesTheInstancesOfUnknownMembersToThisNode(t *testing.T) {
+	t.Parallel()
 	s := apitest.StartMember(t, service.Config{})
 	imported := s.Post("/import", `{"nodes":{"old1":{"member":true,"checks":[{"id":"disk","passive":true,"status":"critical"}]}},
 		"services":{"web":{"instances":[
@@ -129,6 +131,7 @@ func TestImportMovesTheInstancesOfUnknownMembersToThisNode(t *testing.T) {
 }
 
 func TestExportAndImportOfChecksNeedPermissions(t *testing.T) {
+	t.Parallel()
 	s := apitest.StartMember(t, service.Config{ACL: true})
 	bearer := func(rules string) []string {
 		secret, _ := s.Node.Token(t, rules, 0)
@@ -146,6 +149,7 @@ func TestExportAndImportOfChecksNeedPermissions(t *testing.T) {
 }
 
 func TestImportOfAServiceWithManyInstances(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	instances := make([]string, command.MaxOps+1)
 	for i := range instances {
@@ -156,11 +160,13 @@ func TestImportOfAServiceWithManyInstances(t *testing.T) {
 }
 
 func TestTheErrorOfAnImportCountsItsNodes(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	require.EqualValues(t, 1, s.Post("/import", `{"nodes":{"a":{"address":"h"},"b":1}}`).Want(400).Uint("nodes"))
 }
 
 func TestAnImportRefusesRedactedChecks(t *testing.T) {
+	t.Parallel()
 	for _, registration := range []string{
 		`/services/web {"address":"h","port":1,"checks":[{"http":"http://h/?key=secret"}]}`,
 		`/v1/agent/service/register {"Name":"web","Check":{"HTTP":"http://h/","Header":{"A":["secret"]},"Interval":"1s"}}`,
@@ -184,6 +190,7 @@ func TestAnImportRefusesRedactedChecks(t *testing.T) {
 
 // A client that runs a check itself reads its definition from the catalog.
 func TestOnlyOwnersReadTheSecretsOfChecksInV1(t *testing.T) {
+	t.Parallel()
 	s := apitest.StartMember(t, service.Config{ACL: true})
 	owner, _ := s.Node.Token(t, `{"services":{"":"write"},"checks":"write"}`, 0)
 	reader, _ := s.Node.Token(t, `{"services":{"":"read"},"checks":"read"}`, 0)
@@ -199,6 +206,7 @@ func TestOnlyOwnersReadTheSecretsOfChecksInV1(t *testing.T) {
 
 // The level of data is independent of the rules for keys.
 func TestDataPermissionsCoverAllKeys(t *testing.T) {
+	t.Parallel()
 	s := apitest.StartMember(t, service.Config{ACL: true})
 	writer, _ := s.Node.Token(t, `{"data":"write","keys":{"":"deny"},"services":{"":"deny"}}`, 0)
 	reader, _ := s.Node.Token(t, `{"data":"read","keys":{"":"deny"}}`, 0)

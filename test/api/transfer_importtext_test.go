@@ -10,6 +10,7 @@ import (
 
 // Documents as editors on Windows save them.
 func TestImportOfMarkedText(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	const doc = `{"kv":{"a":"é"}}`
 	s.Post("/import", "\ufeff"+doc).Want(200)
@@ -29,6 +30,7 @@ func TestImportOfMarkedText(t *testing.T) {
 
 // A document with two values for a key is refused.
 func TestImportRefusesAKeyThatStandsTwice(t *testing.T) {
+	t.Parallel()
 	for _, doc := range []string{`{"kv":{"a":"1","b":"2","a":"3"}}`, `{"kv":{"a":"1"},"kv_base64":{"YQ==":"2"}}`} {
 		s, _ := apitest.StartLocal(t)
 		a := s.Post("/import", doc).Want(400, "bad_request")
@@ -40,6 +42,7 @@ func TestImportRefusesAKeyThatStandsTwice(t *testing.T) {
 }
 
 func TestImportRefusesARepeatedInstance(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for _, services := range []string{
 		`"web":{"address":"a","port":1},"web":{"address":"b","port":1}`,

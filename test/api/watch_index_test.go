@@ -159,6 +159,7 @@ func TestAWatchSurvivesACutAtEveryByte(t *testing.T) {
 
 // A client that polls with a short wait must advance with each request.
 func TestAWatchWithWaitMakesProgress(t *testing.T) {
+	t.Parallel()
 	bubble.Run(t, "without time", func(t *testing.T) {
 		s, _ := apitest.StartLocal(t)
 		index := s.Put("/kv/a", "v").Want(200).Index()

@@ -117,6 +117,7 @@ func TestListsReadAllPagesAtOneIndex(t *testing.T) {
 }
 
 func TestWatchPrefixFollowsPermissions(t *testing.T) {
+	t.Parallel()
 	const first, second = `{"keys":{"a/":"read","a/2":"list"}}`, `{"keys":{"a/":"read","a/1":"deny"}}`
 	bubble.Run(t, "during the stream", func(t *testing.T) {
 		_, l, writer := startWithoutKeepalives(t)
@@ -150,6 +151,7 @@ func TestWatchPrefixFollowsPermissions(t *testing.T) {
 }
 
 func TestWatchPrefixEnds(t *testing.T) {
+	t.Parallel()
 	bubble.Run(t, "with its context, although a state is pending", func(t *testing.T) {
 		_, _, c := startWithoutKeepalives(t)
 		ctx, cancel := context.WithCancel(testkit.Context(t))

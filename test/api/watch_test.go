@@ -18,6 +18,7 @@ import (
 )
 
 func TestWatchPrefix(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	when := l.StopClock()
 	s.Put("/kv/a/0", "before").Want(200)
@@ -43,6 +44,7 @@ func TestWatchPrefix(t *testing.T) {
 }
 
 func TestWatchResumes(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	var indexes []uint64
 	for i := range 5 {
@@ -65,6 +67,7 @@ func TestWatchResumes(t *testing.T) {
 }
 
 func TestWatchKeyIsExact(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	when := l.StopClock()
 	w := s.Watch("/watch?key=a%FF")
@@ -101,6 +104,7 @@ func TestWatchSaysItIsAlive(t *testing.T) {
 }
 
 func TestWatchRefuses(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	for _, q := range []string{
 		"", "key=", "key=a&prefix=b", "service=a/b", "services=false", "key=a&services=true", "key=a&from=x", "key=a&prev=maybe", "key=a&x=1",
@@ -116,6 +120,7 @@ func TestWatchRefuses(t *testing.T) {
 
 // After a restore, the state is ahead of the log until the log is fast-forwarded.
 func TestAWatchBeginsAtTheIndexOfTheState(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	logIndex := func(context.Context) (uint64, error) { return 0, nil }
 	s := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ReadIndexFunc: logIndex}, nil)
@@ -144,6 +149,7 @@ func ends(err error) func(context.Context) ([]fsm.Event, uint64, error) {
 }
 
 func TestWatchCompacted(t *testing.T) {
+	t.Parallel()
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
 	s := apitest.Start(t, apitest.Config{}, node, nil)
 	node.SubscribeFunc = func(fsm.Filter, uint64) (service.Subscription, error) {
@@ -171,6 +177,7 @@ func TestWatchCompacted(t *testing.T) {
 }
 
 func TestWatchersAreLimited(t *testing.T) {
+	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxWaiting: 1}}, l, nil)
 	w := s.Watch("/watch?key=a")
@@ -206,6 +213,7 @@ func TestWatchCutsOffWhoDoesNotRead(t *testing.T) {
 }
 
 func TestDrain(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	w := s.Watch("/watch?key=a")
 	blocked := make(chan *apitest.Response, 1)
@@ -258,6 +266,7 @@ func TestBlockingReads(t *testing.T) {
 }
 
 func TestBlockingReadTimesOut(t *testing.T) {
+	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	put := s.Put("/kv/a", "x").Want(200).Uint("modify_index")
 	s.Put("/kv/b", "x").Want(200)
@@ -269,6 +278,7 @@ func TestBlockingReadTimesOut(t *testing.T) {
 }
 
 func TestReadsOfThePast(t *testing.T) {
+	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	first := s.Put("/kv/a", "1").Want(200).Index()
 	s.Put("/kv/a", "2").Want(200)
