@@ -38,8 +38,8 @@ func indexOf(t *testing.T, a *apitest.Response) uint64 {
 	return a.Index()
 }
 
-// startWithWebTokens starts a node with tokens. It returns the headers of a management token, and of two
-// tokens with one policy that reads the service web and the nodes.
+// startWithWebTokens starts a node with tokens. It returns the headers of a management token, and
+// of two tokens with one policy that reads the service web and the nodes.
 func startWithWebTokens(t *testing.T, surfaces ...apitest.Surface) (s *apitest.Server, root []string, web [2][]string) {
 	t.Helper()
 	if l := apitest.NewLocal(t); len(surfaces) > 0 {

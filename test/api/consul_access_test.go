@@ -40,7 +40,8 @@ func documentedNeeds(t *testing.T) map[string]string {
 	return needs
 }
 
-// consulRules returns the rules of a token with one level for a resource and another for all others.
+// consulRules returns the rules of a token with one level for a resource and another for all
+// others.
 func consulRules(resource, level, others string) string {
 	var all []string
 	for _, r := range []string{"keys", "services", "events", "agents", "sessions", "checks", "cluster", "data", "acl"} {
@@ -270,7 +271,8 @@ func TestTheAuditLogNamesWhatIsChanged(t *testing.T) {
 	})
 }
 
-// FuzzConsulDeniedKeys: whatever the path is, no request of a token reaches a key that its rules deny.
+// FuzzConsulDeniedKeys: whatever the path is, no request of a token reaches a key that its rules
+// deny.
 func FuzzConsulDeniedKeys(f *testing.F) {
 	for _, rest := range []string{
 		"", "/", "/s", "/secret/", "/secret/x", "/secret%2fx", "%2fsecret/x", "/%73ecret/x", "//secret/x", "/a/../secret/x", "/a/%2e%2e/secret/x",

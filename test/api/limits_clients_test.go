@@ -22,8 +22,8 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// startWithOpenKeys starts a server whose keys anyone may use, and returns the header of a token. All
-// requests come from one address, as behind a host agent.
+// startWithOpenKeys starts a server whose keys anyone may use, and returns the header of a token.
+// All requests come from one address, as behind a host agent.
 func startWithOpenKeys(t *testing.T, cfg api.Config) (s *apitest.Server, node *apitest.Node, token []string) {
 	t.Helper()
 	l := apitest.NewLocal(t)

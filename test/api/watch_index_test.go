@@ -21,8 +21,8 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// startWithoutKeepalives returns a node that needs tokens, and a client that may write all keys. The node
-// sends no keepalives, so a held event cannot wait for one.
+// startWithoutKeepalives returns a node that needs tokens, and a client that may write all keys.
+// The node sends no keepalives, so a held event cannot wait for one.
 func startWithoutKeepalives(t *testing.T) (*apitest.Server, *apitest.Local, *client.Client) {
 	t.Helper()
 	l := apitest.NewLocal(t)
