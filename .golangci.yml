@@ -223,7 +223,7 @@ linters:
           deny:
             - {pkg: github.com/neogan74/konsul/api/service, desc: no subject imports another}
         client:
-          files: ["**/client/*.go", "**/client/wire/*.go", "**/internal/apicall/*.go", "**/internal/clientenv/*.go", "**/internal/security/pemfile/*.go", "!$test"]
+          files: ["**/client/*.go", "**/client/wire/*.go", "**/internal/apicall/*.go", "**/internal/clientenv/*.go", "**/internal/clock/sleep/*.go", "**/internal/security/pemfile/*.go", "!$test"]
           list-mode: strict
           allow:
             - $gostd

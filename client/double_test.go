@@ -14,6 +14,8 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
+func TestMain(m *testing.M) { testkit.Main(m) }
+
 // seen is a request that a double has received.
 type seen struct {
 	Method, URI, Body string

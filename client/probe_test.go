@@ -3,7 +3,6 @@ package client_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"testing"
 	"time"
@@ -11,7 +10,6 @@ import (
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
-	"github.com/neogan74/konsul/test/harness"
 )
 
 // leaveWithin is how long a request may wait for a node that hangs: 5 s, and more for a busy
@@ -118,109 +116,4 @@ func TestAHangingNodeIsNamed(t *testing.T) {
 			t.Errorf("error %v", err)
 		}
 	})
-}
-
-// hangingNode pauses a follower with waiting requests, which must get the changes from the other
-// nodes.
-func hangingNode(ctx context.Context, t *testing.T, c *client.Client, cluster *harness.Cluster) {
-	t.Helper()
-	leader := cluster.Leader()
-	var hanging *harness.Node
-	var others []string
-	for _, n := range cluster.Nodes {
-		if n != leader && hanging == nil {
-			hanging = n
-			continue
-		}
-		others = append(others, n.HTTP)
-	}
-	put, err := c.Put(ctx, "hang", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	waits := map[string]func(*client.Client) error{
-		"blocking read": func(c *client.Client) error {
-			_, err := c.Get(ctx, "hang", client.Wait(put.ModifyIndex, 0))
-			return err
-		},
-		"watch": func(c *client.Client) error {
-			_, err := collect(ctx, c, client.WatchOptions{Key: "hang", From: put.ModifyIndex}, 1)
-			return err
-		},
-		"watch of a service": func(c *client.Client) error {
-			for instances, err := range c.WatchService(ctx, "hang") {
-				if err != nil || len(instances) > 0 {
-					return err
-				}
-			}
-			return nil
-		},
-	}
-	done := make(chan error, len(waits))
-	for name, wait := range waits {
-		waiting := newClient(t, client.Config{Addresses: append([]string{hanging.HTTP}, others...)})
-		go func() {
-			err := wait(waiting)
-			if err != nil {
-				err = fmt.Errorf("%s: %w", name, err)
-			}
-			done <- err
-		}()
-	}
-	testkit.Until(t, "all wait", func() bool {
-		n, err := hanging.Metric(ctx, "konsul_http_waiting")
-		return err == nil && int(n) == len(waits)
-	})
-	hanging.Pause()
-	defer func() {
-		hanging.Resume()
-		hanging.WaitReady(time.Minute)
-	}()
-	writer := newClient(t, client.Config{Addresses: others, AutoIdempotency: true})
-	if _, err := writer.Put(ctx, "hang", []byte("news")); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := writer.Register(ctx, client.Service{Name: "hang", Address: "h", TTL: time.Hour}); err != nil {
-		t.Fatal(err)
-	}
-	begin := time.Now()
-	for range waits {
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
-	}
-	testkit.AtMost(t, "time to leave the node", time.Since(begin), leaveWithin)
-}
-
-// plannedRestarts restarts each node during writes without idempotency keys, which must all
-// succeed.
-func plannedRestarts(ctx context.Context, t *testing.T, c *client.Client, cluster *harness.Cluster) {
-	t.Helper()
-	writing, stop := context.WithCancel(ctx)
-	defer stop()
-	writers := testkit.Size(4, 16)
-	done := make(chan error, writers)
-	for i := range writers {
-		one := newClient(t, client.Config{Addresses: c.Addresses(), RetryTimeout: time.Minute})
-		go func() {
-			for writing.Err() == nil {
-				if _, err := one.Put(ctx, fmt.Sprintf("restart/%d", i), nil); err != nil {
-					done <- err
-					return
-				}
-			}
-			done <- nil
-		}()
-	}
-	for _, n := range cluster.Nodes {
-		n.Stop()
-		n.Start()
-		n.WaitReady(time.Minute)
-	}
-	stop()
-	for range writers {
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
-	}
 }

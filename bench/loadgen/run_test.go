@@ -9,8 +9,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
+
+func TestMain(m *testing.M) { testkit.Main(m) }
 
 // fakeTarget is a Target made of functions.
 type fakeTarget struct {

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package client_test
 
 import (
@@ -15,46 +17,6 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
-
-func TestMain(m *testing.M) { harness.Main(m) }
-
-// startCluster starts three real nodes and returns a client of all of them.
-func startCluster(t *testing.T, env map[string]string) (*harness.Cluster, *client.Client) {
-	t.Helper()
-	cluster := harness.Start(t, harness.Options{Nodes: 3, Env: env})
-	return cluster, newClient(t, client.Config{Addresses: strings.Split(cluster.Addresses(), ","), AutoIdempotency: true})
-}
-
-func TestRealCluster(t *testing.T) {
-	t.Parallel()
-	// A busy machine must not cause an election, which fails writes without idempotency keys.
-	cluster, c := startCluster(t, map[string]string{"KONSUL_RAFT_HEARTBEAT_TIMEOUT": "2s", "KONSUL_RAFT_LEADER_LEASE_TIMEOUT": "2s"})
-	t.Run("odd keys and values survive every path", func(t *testing.T) { oddKeys(testkit.Context(t), t, c) })
-	t.Run("conditions", func(t *testing.T) { conditions(testkit.Context(t), t, c) })
-	t.Run("blocking reads", func(t *testing.T) { blockingRead(testkit.Context(t), t, c) })
-	t.Run("cluster", func(t *testing.T) { clusterCalls(testkit.Context(t), t, c, cluster) })
-	t.Run("services", func(t *testing.T) { services(testkit.Context(t), t, c) })
-	t.Run("checks of nodes", func(t *testing.T) { nodeChecks(testkit.Context(t), t, c) })
-	t.Run("sessions and locks", func(t *testing.T) { sessionsAndLocks(testkit.Context(t), t, c) })
-	t.Run("a lock on a key in use", func(t *testing.T) { lockKeepsTheRest(testkit.Context(t), t, c) })
-	t.Run("a counter with 20 workers", func(t *testing.T) { counter(testkit.Context(t), t, cluster) })
-	t.Run("repeated additions", func(t *testing.T) { repeatedAdditions(testkit.Context(t), t, c) })
-	t.Run("guards", func(t *testing.T) { guards(testkit.Context(t), t, c, cluster.Leader()) })
-	t.Run("planned restarts", func(t *testing.T) {
-		testkit.Costly(t)
-		plannedRestarts(testkit.Context(t), t, c, cluster)
-	})
-}
-
-func TestRealClusterWithFailures(t *testing.T) {
-	testkit.Costly(t)
-	t.Parallel()
-	testkit.Perf(t)
-	cluster, c := startCluster(t, nil)
-	t.Run("a lock and a service outlive the leader", func(t *testing.T) { helpersOutlive(testkit.Context(t), t, c, cluster) })
-	t.Run("a node that hangs", func(t *testing.T) { hangingNode(testkit.Context(t), t, c, cluster) })
-	t.Run("a killed leader", func(t *testing.T) { killedLeader(testkit.Context(t), t, c, cluster) })
-}
 
 func oddKeys(ctx context.Context, t *testing.T, c *client.Client) {
 	t.Helper()
@@ -249,54 +211,5 @@ func clusterCalls(ctx context.Context, t *testing.T, c *client.Client, cluster *
 	}
 	if err := c.Cluster().Leave(ctx, "nobody"); !client.IsNotFound(err) {
 		t.Errorf("leave: %v", err)
-	}
-}
-
-// killedLeader kills the leader during writes. With idempotency keys every write succeeds, and a
-// watch yields each exactly once, in order.
-func killedLeader(ctx context.Context, t *testing.T, c *client.Client, cluster *harness.Cluster) {
-	t.Helper()
-	const writes = 150
-	var start client.Meta
-	if _, err := c.Put(ctx, "start", nil, client.WithMeta(&start)); err != nil {
-		t.Fatal(err)
-	}
-	written := make(chan error, 1)
-	go func() {
-		for i := range writes {
-			// Each key must be new, so a write that is applied twice fails.
-			if _, err := c.Put(ctx, fmt.Sprintf("kill/%04d", i), []byte("v"), client.CAS(0)); err != nil {
-				written <- fmt.Errorf("write %d: %w", i, err)
-				return
-			}
-			if i == writes/3 {
-				leader, err := cluster.TryLeader()
-				if err == nil {
-					err = leader.TryKill9()
-				}
-				if err != nil {
-					written <- err
-					return
-				}
-			}
-		}
-		written <- nil
-	}()
-	seen := 0
-	for change, err := range c.Watch(ctx, client.WatchOptions{Prefix: "kill/", From: start.Index}) {
-		if err != nil {
-			t.Fatal(err)
-		}
-		event := change.Events[0]
-		if want := fmt.Sprintf("kill/%04d", seen); event.Key != want {
-			t.Fatalf("event of %s, want %s", event.Key, want)
-		}
-		seen++
-		if seen == writes {
-			break
-		}
-	}
-	if err := <-written; err != nil {
-		t.Error(err)
 	}
 }

@@ -1,4 +1,6 @@
-package loadgen_test
+//go:build e2e
+
+package client_test
 
 import (
 	"context"
@@ -16,16 +18,14 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-func TestMain(m *testing.M) { harness.Main(m) }
-
 // load configures a run against addresses.
-func load(t *testing.T, workload loadgen.Workload, addresses ...string) loadgen.Config {
+func load(t testing.TB, workload loadgen.Workload, addresses ...string) loadgen.Config {
 	t.Helper()
 	return loadgen.Config{Target: &loadgen.HTTPTarget{Addresses: addresses, Prefix: "bench/", Timeout: testkit.Timeout},
 		Workload: workload, Clients: 5, Requests: 300, Keys: 1000, ValueSize: 64, Seed: 1}
 }
 
-func mustRun(t *testing.T, cfg loadgen.Config) *loadgen.Result {
+func mustRun(t testing.TB, cfg loadgen.Config) *loadgen.Result {
 	t.Helper()
 	r, err := loadgen.Run(testkit.Context(t), cfg)
 	if err != nil {
@@ -41,7 +41,7 @@ func mustRun(t *testing.T, cfg loadgen.Config) *loadgen.Result {
 var inMemory = harness.Options{Env: map[string]string{"KONSUL_PERSISTENCE_ENABLED": "false"}}
 
 // node starts a node and returns the address of its API.
-func node(t *testing.T) string {
+func node(t testing.TB) string {
 	t.Helper()
 	return "http://" + harness.Start(t, inMemory).Nodes[0].HTTP
 }
@@ -91,13 +91,17 @@ func TestBatchesOnANode(t *testing.T) {
 
 // runHasEnded checks for leaks while the node runs: the end of the node would also end leaked
 // watchers. The test must not be parallel.
-func runHasEnded(t *testing.T, before goleak.Option) {
+func runHasEnded(t testing.TB, before goleak.Option) {
 	t.Helper()
 	testkit.Eventually(t, "the end of the run's goroutines", func() error { return goleak.Find(before) })
 }
 
-func TestEachWatcherSeesEachWrite(t *testing.T) {
-	testkit.Perf(t)
+func TestEachWatcherSeesEachWrite(t *testing.T) { eachWatcherSeesEachWrite(t) }
+
+func BenchmarkEachWatcherSeesEachWrite(b *testing.B) { eachWatcherSeesEachWrite(b) }
+
+func eachWatcherSeesEachWrite(t testing.TB) {
+	t.Helper()
 	address := node(t)
 	defer runHasEnded(t, goleak.IgnoreCurrent())
 	cfg := load(t, loadgen.WorkloadWatch, address)
@@ -243,7 +247,6 @@ func refusal(code string) string {
 // TestWatchAcrossAKill: when a node dies, its watchers and writers continue with another one,
 // and no watcher misses an acknowledged write.
 func TestWatchAcrossAKill(t *testing.T) {
-	testkit.Costly(t)
 	t.Parallel()
 	cluster := harness.Start(t, harness.Options{Nodes: 3})
 	var addresses []string

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package client_test
 
 import (
@@ -10,7 +12,6 @@ import (
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/testkit"
-	"github.com/neogan74/konsul/test/harness"
 )
 
 // services watches a service in two ways from its registration to its expiry.
@@ -292,36 +293,4 @@ func lockKeepsTheRest(ctx context.Context, t *testing.T, c *client.Client) {
 	if e := cycle(client.LockOptions{}); len(e.Value) != 0 || e.LockIndex == 0 {
 		t.Errorf("of a key that was not there: %+v", e)
 	}
-}
-
-// helpersOutlive kills the leader. The lock must stay held, and the service registered.
-func helpersOutlive(ctx context.Context, t *testing.T, c *client.Client, cluster *harness.Cluster) {
-	t.Helper()
-	lock, err := c.Lock(ctx, "outlive", client.LockOptions{TTL: 20 * time.Second})
-	if err != nil {
-		t.Fatal(err)
-	}
-	kept, err := c.KeepAlive(ctx, client.Service{Name: "outlive", Address: "h", TTL: 20 * time.Second}, client.KeepAliveOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	leader := cluster.Leader()
-	leader.Kill9()
-	if _, err := c.Put(ctx, "after the leader", nil); err != nil {
-		t.Fatal(err)
-	}
-	if entry, err := c.Get(ctx, "outlive"); err != nil || entry.Session != lock.Session || !lock.Held() {
-		t.Errorf("%+v, %v, %v", entry, err, lock.Err())
-	}
-	if _, err := c.Service(ctx, "outlive"); err != nil {
-		t.Error(err)
-	}
-	if err := lock.Unlock(ctx); err != nil {
-		t.Error(err)
-	}
-	if err := kept.Close(ctx); err != nil {
-		t.Error(err)
-	}
-	leader.Start()
-	cluster.WaitReady(60 * time.Second)
 }
