@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package compat tests that the program reads the files of every released version. Each directory
 // of testdata has the files that one version wrote. They never change after its release.
 package compat
