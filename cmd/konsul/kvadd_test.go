@@ -18,10 +18,9 @@ func exits(t *testing.T, line string, code int, text string) string {
 
 func exitsWithInput(t *testing.T, stdin, line string, code int, text string) string {
 	t.Helper()
-	var stdout, stderr strings.Builder
-	got := run(t.Context(), strings.Fields(line), program{stdin: strings.NewReader(stdin), stdout: &stdout, stderr: &stderr}, func() {})
-	output := stdout.String() + stderr.String()
-	require.Equal(t, code, got, "%s %s: %s", line, stdin, output)
+	o := execute(t, stdin, strings.Fields(line)...)
+	output := o.stdout + o.stderr
+	require.Equal(t, code, o.code, "%s %s: %s", line, stdin, output)
 	require.Contains(t, output, text, "%s %s", line, stdin)
 	return output
 }

@@ -1,10 +1,13 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -46,4 +49,55 @@ func TestALockedKeyPreventsAnApplyAndAnUndo(t *testing.T) {
 	require.Equal(t, "app/held\napp/ports/0\n", kv(0, "list"))
 	undone := kv(1, "rollback", "--prefix=app/", fmt.Sprint("--to=", held.ModifyIndex-1), fmt.Sprint("--from=", held.ModifyIndex))
 	require.Contains(t, undone, "the change is not undone")
+}
+
+func TestApplyDiffAndUndo(t *testing.T) {
+	address := servertest.New(t).Addr()
+	t.Setenv("KONSUL_HTTP_ADDR", address)
+	kv := func(code int, stdin, line string) string {
+		t.Helper()
+		return exitsWithInput(t, stdin, "kv "+line, code, "")
+	}
+	undo := func(output string) string {
+		t.Helper()
+		_, line, found := strings.Cut(output, "undo: konsul kv ")
+		require.True(t, found, output)
+		return kv(0, "", line)
+	}
+	const apply = "apply --prefix app - "
+	kv(0, "", "put apple/x 1")
+	kv(0, `{a: 1, b: "x\ny\n", gone: 1}`, apply)
+	var entry client.Entry
+	require.NoError(t, json.Unmarshal([]byte(kv(0, "", "get app/a --json")), &entry))
+	start := entry.Time.Format(time.RFC3339Nano)
+
+	const source = `{a: "\e[2J", b: "x\nsecret\n", c: !!binary /w==}`
+	const shown = "updated app/a\n  -1\n  +\\x1b[2J\nupdated app/b\n  @@ -1,2 +1,2 @@\n   x\n  -y\n  +secret\ncreated app/c\n  binary value: 0 -> 1 bytes\n"
+	require.Contains(t, kv(4, source, apply+"--dry-run"), "stay without --prune: app/gone")
+	require.NotContains(t, kv(4, source, apply+"--dry-run --keys-only"), "secret")
+	require.NotContains(t, kv(4, source, apply+"--dry-run --keys-only --json"), "secret")
+	kv(2, "", apply+"--prune")
+	applied := kv(0, source, apply+"--prune --show-stored")
+	require.Contains(t, applied, shown+"deleted app/gone\n  -1\n1 key created, 2 updated, 1 deleted")
+	kv(0, source, apply+"--prune --dry-run")
+	require.NotContains(t, kv(0, source, apply), "undo")
+	require.Regexp(t, `deleted app/gone  index \d+  \S+\.\d{6}Z\n  -1\n4 keys differ`, kv(0, "", "diff app --from "+start))
+	require.NotContains(t, kv(0, "", "diff --keys-only --json --from "+start), "secret")
+
+	kv(0, "", "put app/later 1")
+	undone := undo(applied)
+	require.Equal(t, "app/a\napp/b\napp/gone\napp/later\napple/x\n", kv(0, "", "list"))
+	undo(undone)
+	require.Equal(t, "app/a\napp/b\napp/c\napp/later\napple/x\n", kv(0, "", "list"))
+	require.Contains(t, kv(1, "later: 2", apply+"--from "+start), "changed meanwhile, and are kept: app/later")
+	require.Contains(t, kv(0, "", "rollback --prefix app/ --to "+start), "rolled back to index")
+	require.Contains(t, kv(0, "", "diff --from "+start), "0 keys differ")
+	require.Regexp(t, `begins at index \d+ \(\S+\.\d{6}Z\)`, kv(1, "", "rollback --prefix app/ --to 24h"))
+
+	var large strings.Builder
+	for i := range 1025 {
+		fmt.Fprintf(&large, "%d: v\n", i)
+	}
+	require.Equal(t, 2, strings.Count(kv(0, large.String(), apply), "not atomic"), "before and after")
+	require.Contains(t, kv(0, "", "diff --from "+start), "1025 keys differ")
 }

@@ -24,9 +24,6 @@ const inChild = "KONSUL_TEST_IN_CHILD"
 
 // Tests that start a process are serial: until its exec a child has the file locks of other tests.
 func TestMain(m *testing.M) {
-	if os.Getenv(inChild) == "main" {
-		main()
-	}
 	if os.Getenv(inChild) != "" {
 		os.Exit(m.Run())
 	}
@@ -171,6 +168,27 @@ func command(t *testing.T, env []string, args ...string) (code int, stdout, stde
 	var out, errs bytes.Buffer
 	code = run(t.Context(), args, program{stdin: strings.NewReader(""), stdout: &out, stderr: &errs, env: env}, func() {})
 	return code, out.String(), errs.String()
+}
+
+// outcome is the result of a command.
+type outcome struct {
+	code           int
+	stdout, stderr string
+}
+
+// execute is command with an input.
+func execute(t *testing.T, stdin string, args ...string) outcome {
+	t.Helper()
+	var stdout, stderr strings.Builder
+	p := program{stdin: strings.NewReader(stdin), stdout: &stdout, stderr: &stderr}
+	code := run(testkit.Context(t), args, p, func() {})
+	return outcome{code, stdout.String(), stderr.String()}
+}
+
+func (o outcome) check(t *testing.T, code int, stdout string) {
+	t.Helper()
+	require.Equal(t, code, o.code, o.stderr)
+	require.Equal(t, stdout, o.stdout)
 }
 
 // takenPort returns a port that is in use until the test ends.

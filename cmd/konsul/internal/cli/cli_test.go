@@ -65,7 +65,7 @@ type outcome struct {
 	stdout, stderr string // stderr includes the error, as main prints it
 }
 
-func run(t *testing.T, stdin string, args ...string) outcome {
+func run(t testing.TB, stdin string, args ...string) outcome {
 	t.Helper()
 	return runContext(testkit.Context(t), stdin, args...)
 }
@@ -282,10 +282,28 @@ func TestFailures(t *testing.T) {
 	}
 }
 
-// The node accepts requests and never responds.
+var waitingCommands = []string{"kv get k", "cluster leave n1", "kv list"}
+
 func TestTimeout(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
-	testkit.Perf(t)
+	for _, args := range waitingCommands {
+		t.Run(args, func(t *testing.T) {
+			t.Parallel()
+			timesOut(t, args)
+		})
+	}
+}
+
+func BenchmarkTimeout(b *testing.B) {
+	for _, args := range waitingCommands {
+		timesOut(b, args)
+	}
+}
+
+// timesOut runs a command against a node that accepts requests and never responds.
+func timesOut(t testing.TB, args string) {
+	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
 		<-r.Context().Done()
@@ -293,24 +311,19 @@ func TestTimeout(t *testing.T) {
 	t.Cleanup(server.Close)
 	const timeout = 3 * time.Second // the connection must be made within it
 	says := regexp.MustCompile("no response from " + server.Listener.Addr().String() + ` within ([\d.]+s)`)
-	for _, args := range []string{"kv get k", "cluster leave n1", "kv list"} {
-		t.Run(args, func(t *testing.T) {
-			t.Parallel()
-			o := run(t, "", append(strings.Fields(args), "--timeout", timeout.String(), "--http-addr", server.URL)...)
-			m := says.FindStringSubmatch(o.stderr)
-			if o.code != 1 || m == nil || strings.Contains(o.stderr, "deadline") {
-				t.Fatalf("%+v", o)
-			}
-			waited, err := time.ParseDuration(m[1])
-			if err != nil {
-				t.Fatal(err)
-			}
-			if waited >= 30*time.Second {
-				t.Errorf("waited %s: the default applies instead of --timeout", waited)
-			}
-			testkit.AtMost(t, "distance of the reported wait from the timeout", (waited - timeout).Abs(), 99*time.Millisecond)
-		})
+	o := run(t, "", append(strings.Fields(args), "--timeout", timeout.String(), "--http-addr", server.URL)...)
+	m := says.FindStringSubmatch(o.stderr)
+	if o.code != 1 || m == nil || strings.Contains(o.stderr, "deadline") {
+		t.Fatalf("%+v", o)
 	}
+	waited, err := time.ParseDuration(m[1])
+	if err != nil {
+		t.Fatal(err)
+	}
+	if waited >= 30*time.Second {
+		t.Errorf("waited %s: the default applies instead of --timeout", waited)
+	}
+	testkit.AtMost(t, "distance of the reported wait from the timeout", (waited - timeout).Abs(), 99*time.Millisecond)
 }
 
 func TestWrongPorts(t *testing.T) {

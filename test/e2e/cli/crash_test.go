@@ -1,4 +1,6 @@
-package main
+//go:build e2e && linux
+
+package cli_test
 
 import (
 	"fmt"
@@ -11,14 +13,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/test/harness"
 )
 
 // startProcess runs a node as a process of its own, without GOTRACEBACK.
 func startProcess(t *testing.T, attr *syscall.SysProcAttr) *exec.Cmd {
 	t.Helper()
-	cmd := exec.CommandContext(testkit.Context(t), os.Args[0], "--port=0", "--dns-addr=", "--persistence-enabled=false", "--raft-bind-addr="+testkit.Addr(t))
+	binary := harness.Binary(t, harness.Plain)
+	cmd := exec.CommandContext(testkit.Context(t), binary, "--port=0", "--dns-addr=", "--persistence-enabled=false", "--raft-bind-addr="+testkit.Addr(t))
 	var log testkit.Log
-	cmd.Dir, cmd.Env, cmd.Stderr, cmd.SysProcAttr = t.TempDir(), []string{inChild + "=main"}, &log, attr
+	cmd.Dir, cmd.Env, cmd.Stderr, cmd.SysProcAttr = t.TempDir(), []string{}, &log, attr
 	err := cmd.Start()
 	if err != nil && attr != nil {
 		t.Skipf("this user cannot make namespaces: %v", err)
@@ -29,6 +33,7 @@ func startProcess(t *testing.T, attr *syscall.SysProcAttr) *exec.Cmd {
 }
 
 func TestACrashHasItsOwnStatusAndDumpsNoData(t *testing.T) {
+	t.Parallel()
 	cmd := startProcess(t, nil)
 	for file, want := range map[string]string{"limits": `Max core file size +0 +0 `, "coredump_filter": `^0+\n`} {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", cmd.Process.Pid, file))
@@ -48,6 +53,7 @@ func asProcess1() *syscall.SysProcAttr {
 }
 
 func TestProcess1ReapsOrphans(t *testing.T) {
+	t.Parallel()
 	cmd := startProcess(t, asProcess1())
 	defer func() { _, _ = cmd.Process.Kill(), cmd.Wait() }()
 	// kill -0 succeeds for a zombie.
@@ -60,6 +66,7 @@ func TestProcess1ReapsOrphans(t *testing.T) {
 }
 
 func TestExitStatusOfProcess1(t *testing.T) {
+	t.Parallel()
 	for sig, want := range map[syscall.Signal]int{syscall.SIGTERM: 0, syscall.SIGQUIT: 128 + int(syscall.SIGABRT)} {
 		cmd := startProcess(t, asProcess1())
 		require.NoError(t, cmd.Process.Signal(sig))

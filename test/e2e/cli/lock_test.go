@@ -1,4 +1,4 @@
-//go:build linux
+//go:build e2e && linux
 
 package cli_test
 
@@ -19,6 +19,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
@@ -26,11 +28,19 @@ import (
 
 // lockTest tests the program with one real node.
 type lockTest struct {
-	*testing.T
+	testing.TB
 	node   *harness.Node
 	client *client.Client
 	dir    string
 	env    []string // further variables for the program
+}
+
+func newLockTest(t testing.TB) *lockTest {
+	t.Helper()
+	node := harness.Start(t, inMemory).Nodes[0]
+	c, err := client.New(client.Config{Addresses: []string{node.HTTP}})
+	require.NoError(t, err)
+	return &lockTest{TB: t, node: node, client: c, dir: t.TempDir()}
 }
 
 // process is a run of the program that the test controls with signals and files.
@@ -142,9 +152,7 @@ const lockTTL = 5 * time.Second
 // TestLockCommand tests konsul lock with real nodes. Each test has its own, and counts its
 // sessions.
 func TestLockCommand(t *testing.T) {
-	testkit.Costly(t)
 	t.Parallel()
-	testkit.Perf(t)
 	for name, test := range map[string]func(*lockTest){
 		"the command's own status":   lockPassesOn,
 		"the key's value":            lockKeepsValue,
@@ -164,15 +172,12 @@ func TestLockCommand(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			node := harness.Start(t, inMemory).Nodes[0]
-			c, err := client.New(client.Config{Addresses: []string{node.HTTP}})
-			if err != nil {
-				t.Fatal(err)
-			}
-			test(&lockTest{T: t, node: node, client: c, dir: t.TempDir()})
+			test(newLockTest(t))
 		})
 	}
 }
+
+func BenchmarkTheLockOfAKilledHolder(b *testing.B) { lockIsKilled(newLockTest(b)) }
 
 func lockPassesOn(t *lockTest) {
 	p := t.start("lock", "k", "--", "sh", "-c", `echo "$KONSUL_LOCK_KEY $KONSUL_LOCK_INDEX $KONSUL_LOCK_SESSION"; echo oops >&2; exit 7`)

@@ -1,4 +1,4 @@
-//go:build linux
+//go:build e2e && linux
 
 package cli_test
 
@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
@@ -21,9 +24,10 @@ import (
 // An interrupt ends a save or a restore, and no incomplete file is left.
 func TestAnInterruptLeavesNoUnfinishedBackup(t *testing.T) {
 	t.Parallel()
-	whole := aBackup(t, 100)
+	whole, err := os.ReadFile("../../compat/testdata/v0.1.0/plain/full.snap")
+	require.NoError(t, err)
 	sending, hang := make(chan struct{}, 1), make(chan struct{})
-	at := handler(t, func(w http.ResponseWriter, r *http.Request) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut {
 			_, _ = io.Copy(io.Discard, r.Body)
 			sending <- struct{}{}
@@ -32,11 +36,12 @@ func TestAnInterruptLeavesNoUnfinishedBackup(t *testing.T) {
 			w.(http.Flusher).Flush()
 		}
 		<-hang
-	})
+	}))
+	defer node.Close()
 	defer close(hang)
 	konsul := func(dir string, args ...string) (end func(os.Signal) string) {
 		var said strings.Builder
-		cmd := exec.Command(harness.Binary(t, harness.Plain), append(args, at)...)
+		cmd := exec.Command(harness.Binary(t, harness.Plain), append(args, "--http-addr="+node.URL)...)
 		cmd.Dir, cmd.Stderr, cmd.WaitDelay = dir, &said, testkit.Timeout
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
