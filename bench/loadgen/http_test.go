@@ -185,6 +185,7 @@ func TestHTTPWorkerGoesToTheNextAddress(t *testing.T) {
 }
 
 func TestHTTPWorkerGivesUpInTime(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	release := make(chan struct{})
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-release }))

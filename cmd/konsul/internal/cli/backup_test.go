@@ -14,6 +14,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // aBackup returns a complete backup of n keys.
@@ -45,6 +46,7 @@ func handler(t *testing.T, fn http.HandlerFunc) (flag string) {
 
 // --timeout bounds each wait, not the complete transfer, because large backups take long.
 func TestBackupsTakeAsLongAsTheyTake(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	whole := aBackup(t, 100)
 	const timeout = 3 * time.Second
@@ -73,6 +75,7 @@ func TestBackupsTakeAsLongAsTheyTake(t *testing.T) {
 
 // If a node stops sending, the command fails and removes the incomplete backup.
 func TestABackupThatStandsStill(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	whole := aBackup(t, 100)
 	hang := make(chan struct{})

@@ -474,7 +474,6 @@ func TestBench(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
-		time.Sleep(20 * time.Millisecond) // keeps the run by duration cheap
 		io.WriteString(w, `{"modify_index":1}`)
 	}))
 	defer server.Close()
@@ -491,13 +490,23 @@ func TestBench(t *testing.T) {
 	if r.Requests != 400 || r.OpsPerS <= 0 || len(r.Errors) != 0 || r.Latency["p99.9"] == nil {
 		t.Errorf("result %+v", r)
 	}
-	o = run(t, "", "bench", "--single-requests", "--duration", "2s", "--warmup", "0s", "--http-addr", server.URL)
-	if o.code != 0 || !strings.HasPrefix(o.stdout, "put, 16 clients, 10000 keys, values of 256 bytes: ") || !strings.Contains(o.stdout, "LATENCY  p50") {
-		t.Errorf("%+v", o)
-	}
 	failing := newNode(t, map[string]string{})
 	o = run(t, "", "bench", "--clients", "1", "--requests", "5", "--warmup", "0s", "--http-addr", failing.URL)
 	if o.code != 1 || !strings.Contains(o.stdout, "key_not_found  5") || !strings.Contains(o.stderr, "no request succeeded") {
+		t.Errorf("%+v", o)
+	}
+}
+
+func TestBenchByDuration(t *testing.T) {
+	testkit.Long(t)
+	t.Parallel()
+	at := handler(t, func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		time.Sleep(20 * time.Millisecond) // keeps the run cheap
+		io.WriteString(w, `{"modify_index":1}`)
+	})
+	o := run(t, "", "bench", "--single-requests", "--duration", "2s", "--warmup", "0s", at)
+	if o.code != 0 || !strings.HasPrefix(o.stdout, "put, 16 clients, 10000 keys, values of 256 bytes: ") || !strings.Contains(o.stdout, "LATENCY  p50") {
 		t.Errorf("%+v", o)
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/disk/statefile"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -121,6 +122,7 @@ func TestAnIdleHostOnlyRenewsItsLease(t *testing.T) {
 }
 
 func TestANewOutputReachesTheCatalogLater(t *testing.T) {
+	testkit.Long(t)
 	run(t, options{}, func(t *testing.T, f *fleet) {
 		h := f.startHost("a")
 		h.register("web")

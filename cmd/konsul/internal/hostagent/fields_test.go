@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // The tests in this file are about fields and parameters of Consul that decide which instances are
@@ -194,6 +195,7 @@ func TestRetryOfAnEventWhoseRecipientsHaveChanged(t *testing.T) {
 }
 
 func TestEnableTagOverrideAfterFailures(t *testing.T) {
+	testkit.Long(t)
 	run(t, options{}, func(t *testing.T, f *fleet) {
 		h := f.startHost("a")
 		register := func(tag string) {

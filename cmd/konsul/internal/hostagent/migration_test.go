@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cmd/konsul/internal/consulcopy"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // migration follows docs/guides/migration.md. A second fleet stands in for Consul and its agents.
@@ -186,6 +187,7 @@ func TestMigrationAndTheWayBack(t *testing.T) {
 }
 
 func TestMigrationOfAHostAtAnyMoment(t *testing.T) {
+	testkit.Long(t)
 	const leaseExpiry = 15 * time.Second
 	for name, steps := range map[string]func(*migration, *migrant){
 		"an import between the two agents": func(m *migration, x *migrant) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 func TestADeadHostLeavesDiscoveryAndIsRemoved(t *testing.T) {
@@ -61,6 +62,7 @@ func TestADeadHostLeavesDiscoveryAndIsRemoved(t *testing.T) {
 }
 
 func TestFailuresOfServersExpireNoHost(t *testing.T) {
+	testkit.Long(t)
 	run(t, options{servers: 3}, func(t *testing.T, f *fleet) {
 		var hosts []*host
 		var sessions []string
