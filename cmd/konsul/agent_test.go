@@ -85,12 +85,16 @@ func TestDirectoryOpenToOthersAfterAReset(t *testing.T) {
 }
 
 func TestOneNodePerDataDirectory(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	first := start(t, nil, "--data-dir="+dir)
 	second, _ := launch(t, nil, "--data-dir="+dir)
 	require.Equal(t, 1, second.wait())
-	require.Contains(t, second.stderr.String(), "--data-dir")
+	last := lastLine(second.stderr.String())
+	require.Contains(t, last, "data directory is in use")
+	require.Contains(t, last, "--data-dir")
+	require.Equal(t, 1, strings.Count(strings.ToLower(last), "another konsul"), last)
 	require.Contains(t, second.stderr.String(), dir)
 	first.stop()
 }
@@ -194,24 +198,11 @@ func TestTheSameSignalTwiceStopsAsOnce(t *testing.T) {
 	require.NoError(t, a.run(context.Background()))
 }
 
-func TestStartErrorsSayWhatToDo(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	first := start(t, nil, "--data-dir="+dir)
-	defer first.stop()
-	second, _ := launch(t, nil, "--data-dir="+dir)
-	require.Equal(t, 1, second.wait())
-	last := lastLine(second.stderr.String())
-	require.Contains(t, last, "data directory is in use")
-	require.Contains(t, last, "--data-dir")
-	require.Equal(t, 1, strings.Count(strings.ToLower(last), "another konsul"), last)
-}
-
 // `kill PID; konsul` works as a restart, although the first node is still stopping when the second
 // starts. The test is not parallel, because the stop must end within predecessorTimeout.
 func TestARestartWaitsForTheStop(t *testing.T) {
 	dir := t.TempDir()
-	first := start(t, nil, "--data-dir="+dir)
+	first := start(t, quickElection, "--data-dir="+dir)
 	first.put("a", "1")
 	second, started := launch(t, nil, "--data-dir="+dir)
 	second.logs("waiting for the node")

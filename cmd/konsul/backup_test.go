@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -141,7 +142,7 @@ func TestFailedScheduledBackupsAreSeen(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- a.run(t.Context()) }()
 	t.Cleanup(func() { require.NoError(t, <-ended) })
-	n := &testNode{t: t}
+	n := &testNode{t: t, http: &http.Client{Transport: &http.Transport{}}}
 	n.url = "http://" + n.address(started)
 	shows := func(path string, want ...string) {
 		t.Helper()

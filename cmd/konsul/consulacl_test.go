@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/server/servertest"
 )
 
 func TestMovingTokens(t *testing.T) {
@@ -26,7 +28,7 @@ func TestMovingTokens(t *testing.T) {
 	}))
 	defer from.Close()
 	t.Setenv("CONSUL_HTTP_TOKEN", "s3cret-of-root")
-	t.Setenv("KONSUL_HTTP_ADDR", start(t, quickElection, "--data-dir="+t.TempDir()).url)
+	t.Setenv("KONSUL_HTTP_ADDR", servertest.New(t).Addr())
 	konsul := func(status int, args ...string) string {
 		t.Helper()
 		code, stdout, stderr := command(t, nil, args...)

@@ -23,7 +23,7 @@ func (n *testNode) consul(method, path, body string) string {
 	n.t.Helper()
 	req, err := http.NewRequest(method, n.url+"/v1/"+path, strings.NewReader(body))
 	require.NoError(n.t, err)
-	resp, err := httpClient.Do(req)
+	resp, err := n.http.Do(req)
 	require.NoError(n.t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
@@ -35,12 +35,12 @@ func (n *testNode) consul(method, path, body string) string {
 // TestMovingOver copies from a real node's /v1 to another one, in the steps of
 // docs/guides/migration.md.
 func TestMovingOver(t *testing.T) {
-	from, to := start(t, quickElection, "--data-dir="+t.TempDir()), start(t, quickElection, "--data-dir="+t.TempDir())
-	t.Setenv("KONSUL_HTTP_ADDR", to.url)
+	t.Parallel()
+	from, to := start(t, nil, "--data-dir="+t.TempDir()), start(t, nil, "--data-dir="+t.TempDir())
 	state := filepath.Join(t.TempDir(), "copied.json")
 	copying := func(status int, args ...string) string {
 		t.Helper()
-		code, stdout, stderr := command(t, nil, append([]string{"import", "--from-consul", from.url}, args...)...)
+		code, stdout, stderr := command(t, nil, append([]string{"import", "--from-consul", from.url, "--http-addr", to.url}, args...)...)
 		require.Equal(t, status, code, "%s%s", stdout, stderr)
 		return stdout + stderr
 	}
@@ -87,8 +87,11 @@ func TestMovingOver(t *testing.T) {
 	text, err := os.ReadFile(state)
 	require.NoError(t, err)
 	require.Equal(t, `{"kv":{}}`, string(text))
+}
+
+func TestAMissingTokenFileOfConsul(t *testing.T) {
 	t.Setenv("CONSUL_HTTP_TOKEN_FILE", filepath.Join(t.TempDir(), "none"))
-	require.Contains(t, copying(2), "CONSUL_HTTP_TOKEN_FILE: open")
+	exits(t, "import --from-consul 127.0.0.1:1 --http-addr 127.0.0.1:2", 2, "CONSUL_HTTP_TOKEN_FILE: open")
 }
 
 // TestMovingServices copies services between the catalogs of real nodes. Both members have the name
@@ -179,7 +182,7 @@ func TestASnapshotOfConsulIsRecognized(t *testing.T) {
 		for path, method := range map[string]string{"/v1/snapshot": "PUT", "/snapshot": "PUT", "/import": "POST"} {
 			req, err := http.NewRequest(method, n.url+path, bytes.NewReader(c.content))
 			require.NoError(t, err)
-			resp, err := httpClient.Do(req)
+			resp, err := n.http.Do(req)
 			require.NoError(t, err)
 			text, err := io.ReadAll(resp.Body)
 			require.NoError(t, err)

@@ -51,6 +51,7 @@ func unpack(t *testing.T, packed []byte) map[string]string {
 }
 
 func TestDebugAndLogLevel(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	clusterKey, masterKey := encryption.NewKeyLine(), encryption.NewKeyLine()
 	token, key, value, name := rand.Text()+rand.Text(), rand.Text(), rand.Text(), rand.Text()

@@ -14,10 +14,10 @@ import (
 // An alert for a metric that does not exist never fires. The test is serial, because the
 // newest node in a process gets the metrics of the Raft library.
 func TestDashboardsAndAlertsUseMetricsThatExist(t *testing.T) {
-	n := start(t, nil, "--data-dir="+t.TempDir(), "--persistence-backup-dir="+t.TempDir(), "--backup-schedule=24h", "--audit-file="+t.TempDir()+"/audit.log")
+	n := start(t, quickElection, "--data-dir="+t.TempDir(), "--persistence-backup-dir="+t.TempDir(), "--backup-schedule=24h", "--audit-file="+t.TempDir()+"/audit.log")
 	defer n.stop()
 	n.put("a", "b")
-	resp, err := httpClient.Get(n.url + "/metrics")
+	resp, err := n.http.Get(n.url + "/metrics")
 	require.NoError(t, err)
 	defer resp.Body.Close()
 	require.Equal(t, http.StatusOK, resp.StatusCode)

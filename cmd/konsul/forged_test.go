@@ -70,7 +70,7 @@ func (n *testNode) ask(method, path string, body io.Reader) (int, string) {
 	n.t.Helper()
 	req, err := http.NewRequest(method, n.url+path, body)
 	require.NoError(n.t, err)
-	resp, err := httpClient.Do(req)
+	resp, err := n.http.Do(req)
 	require.NoError(n.t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)

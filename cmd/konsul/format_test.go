@@ -65,7 +65,7 @@ func (n *testNode) send(method, path, token, body string) (int, string) {
 	if token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
-	resp, err := httpClient.Do(req)
+	resp, err := n.http.Do(req)
 	require.NoError(n.t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)

@@ -47,7 +47,7 @@ func TestANodeGuidesANewUser(t *testing.T) {
 		{"CheckID": "lag", "Name": "lag", "Status": "warning", "Output": "9 s", "ServiceID": "db"}
 	]}`))
 	require.NoError(t, err)
-	resp, err := httpClient.Do(req)
+	resp, err := n.http.Do(req)
 	require.NoError(t, err)
 	require.NoError(t, resp.Body.Close())
 	service, _ := konsul("service get db")

@@ -21,7 +21,6 @@ import (
 // startHostAgent runs `konsul host-agent`, and returns the addresses of its API.
 func startHostAgent(t *testing.T, args ...string) (*testNode, []string) {
 	t.Helper()
-	t.Setenv("GOMAXPROCS", "set") // otherwise the agent limits the processors of all tests
 	n, started := launchProgram(t, nil, append([]string{"host-agent", "--data-dir", t.TempDir()}, args...)...)
 	addrs := strings.Split(n.address(started), ",")
 	n.url = "http://" + addrs[0]
@@ -55,9 +54,10 @@ func lookUp(t *testing.T, addr, name string) string {
 
 // This is the setup of docs/guides/host-agent.md: both use one port, each on its own addresses.
 func TestAHostAgentBesideAServer(t *testing.T) {
+	t.Parallel()
 	_, port, err := net.SplitHostPort(testkit.Addr(t))
 	require.NoError(t, err)
-	server := start(t, quickElection, "--host=127.0.85.1", "--port="+port, "--node-name=k1-server", "--dns-domain=Corp.Test", "--data-dir="+t.TempDir())
+	server := start(t, nil, "--host=127.0.85.1", "--port="+port, "--node-name=k1-server", "--dns-domain=Corp.Test", "--data-dir="+t.TempDir())
 	dir := t.TempDir()
 	define := func(text string) { require.NoError(t, os.WriteFile(filepath.Join(dir, "a.hcl"), []byte(text), 0o600)) }
 	define(`service { name = "web" } watches = [] recursors = [] ports {}`)
@@ -97,7 +97,9 @@ func TestAHostAgentBesideAServer(t *testing.T) {
 }
 
 func TestAHostAgentWithHTTPS(t *testing.T) {
-	server := start(t, quickElection, "--node-name=server", "--data-dir="+t.TempDir())
+	testkit.Long(t)
+	t.Parallel()
+	server := start(t, nil, "--node-name=server", "--data-dir="+t.TempDir())
 	ca, next := certstest.New(t), certstest.New(t)
 	cert, user := ca.Node("localhost"), ca.User("program", time.Hour)
 	agent, addrs := startHostAgent(t, "--servers", server.url, "--node-name", "a", "--dns-addr=", "--http-addr", "127.0.0.1:0",
@@ -128,7 +130,8 @@ func TestAHostAgentWithHTTPS(t *testing.T) {
 }
 
 func TestHostLeaveCommand(t *testing.T) {
-	server := start(t, quickElection, "--node-name=server", "--data-dir="+t.TempDir())
+	t.Parallel()
+	server := start(t, nil, "--node-name=server", "--data-dir="+t.TempDir())
 	agent, _ := startHostAgent(t, "--servers", server.url, "--node-name", "a", "--dns-addr=", "--http-addr", "127.0.0.1:0")
 	agent.logs("the host is in the catalog")
 	code, _, _ := command(t, nil, "host", "leave", "--http-addr", agent.url+","+server.url)
@@ -143,7 +146,8 @@ func TestHostLeaveCommand(t *testing.T) {
 }
 
 func TestAHostAgentThatCannotWriteLeavesWithSuccess(t *testing.T) {
-	server := start(t, quickElection, "--node-name=server", "--data-dir="+t.TempDir())
+	t.Parallel()
+	server := start(t, nil, "--node-name=server", "--data-dir="+t.TempDir())
 	data := t.TempDir()
 	agent, _ := startHostAgent(t, "--servers", server.url, "--node-name", "a", "--dns-addr=", "--http-addr", "127.0.0.1:0",
 		"--data-dir", data, "--leave-on-stop")

@@ -133,6 +133,7 @@ func TestReloadOfCertificates(t *testing.T) {
 // Three nodes that require client certificates form a cluster over HTTPS with their own
 // certificates, a fourth joins, and the commands work with the environment variables.
 func TestAClusterOverHTTPS(t *testing.T) {
+	testkit.Long(t)
 	ca := certstest.New(t)
 	user := ca.User("user", time.Hour)
 	var ports, join []string
@@ -228,7 +229,7 @@ func TestErrorsOfHTTPSSayWhatToDo(t *testing.T) {
 	code, _, stderr = command(t, nil, "health", "--timeout=1m")
 	require.Equal(t, 0, code, stderr)
 
-	resp, err := httpClient.Get("http://" + addr + "/")
+	resp, err := n.http.Get("http://" + addr + "/")
 	require.NoError(t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)

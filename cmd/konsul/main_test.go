@@ -27,13 +27,10 @@ func TestMain(m *testing.M) {
 	if os.Getenv(inChild) != "" {
 		os.Exit(m.Run())
 	}
+	os.Setenv("GOMAXPROCS", "set") // otherwise a host agent limits the processors of all tests
 	testkit.MostlyWaiting()
 	testkit.Main(m)
 }
-
-// httpClient has its own transport, because an httptest.Server closes the connections of the
-// default one.
-var httpClient = &http.Client{Transport: &http.Transport{}}
 
 // quickElection shortens the start of a node in serial tests. It is too short for a node with
 // peers.
@@ -49,6 +46,9 @@ type testNode struct {
 	exit    chan int
 	stderr  *testkit.Log
 	cancel  context.CancelFunc
+	// http has its own transport, so that the test can close its connections. A node that stops
+	// would wait half a second for them.
+	http *http.Client
 }
 
 // launch runs the program on free ports and without DNS, unless args say otherwise. It does not
@@ -69,7 +69,11 @@ func launchProgram(t *testing.T, env []string, args ...string) (*testNode, <-cha
 	n := &testNode{t: t, signals: make(chan os.Signal, 4), exit: make(chan int, 1), stderr: &testkit.Log{}}
 	started := make(chan string, 1)
 	ctx, cancel := context.WithCancel(context.Background())
-	n.cancel = cancel
+	n.http = &http.Client{Transport: &http.Transport{}}
+	n.cancel = func() {
+		n.http.CloseIdleConnections()
+		cancel()
+	}
 	p := program{
 		stdin: strings.NewReader(""), stdout: io.Discard, stderr: n.stderr, env: env, signals: n.signals,
 		started: func(addr string) { started <- addr },
@@ -80,7 +84,7 @@ func launchProgram(t *testing.T, env []string, args ...string) (*testNode, <-cha
 		n.exit <- run(ctx, args, p, func() {})
 	}()
 	t.Cleanup(func() {
-		cancel()
+		n.cancel()
 		<-ended // a node that stops writes to its directory, which is removed next
 		if t.Failed() {
 			t.Logf("log of the node:\n%s", n.stderr)
@@ -95,7 +99,7 @@ func start(t *testing.T, env []string, args ...string) *testNode {
 	n, started := launch(t, env, args...)
 	n.url = "http://" + n.address(started)
 	testkit.Until(t, "the node to be ready", func() bool {
-		resp, err := httpClient.Get(n.url + "/health/ready")
+		resp, err := n.http.Get(n.url + "/health/ready")
 		if err != nil {
 			return false
 		}
@@ -122,7 +126,7 @@ func (n *testNode) put(key, value string) {
 	n.t.Helper()
 	req, err := http.NewRequest(http.MethodPut, n.url+"/kv/"+key, strings.NewReader(value))
 	require.NoError(n.t, err)
-	resp, err := httpClient.Do(req)
+	resp, err := n.http.Do(req)
 	require.NoError(n.t, err)
 	defer resp.Body.Close()
 	require.Equal(n.t, http.StatusOK, resp.StatusCode)
@@ -135,7 +139,7 @@ func (n *testNode) get(key string) string {
 
 func (n *testNode) body(path string) string {
 	n.t.Helper()
-	resp, err := httpClient.Get(n.url + path)
+	resp, err := n.http.Get(n.url + path)
 	require.NoError(n.t, err)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
@@ -158,6 +162,7 @@ func (n *testNode) wait() int {
 // stop stops the node with SIGTERM, like a service manager.
 func (n *testNode) stop() {
 	n.t.Helper()
+	n.http.CloseIdleConnections()
 	n.signals <- syscall.SIGTERM
 	require.Equal(n.t, 0, n.wait(), "exit status after SIGTERM:\n%s", n.stderr)
 }

@@ -16,6 +16,7 @@ import (
 
 // The reference lists exactly the metrics of nodes and host agents, with their types and labels.
 func TestEveryMetricIsDocumented(t *testing.T) {
+	t.Parallel()
 	dnsAddr := testkit.Addr(t)
 	first := start(t, nil, "--data-dir="+t.TempDir(), "--dns-addr="+dnsAddr,
 		"--persistence-backup-dir="+t.TempDir(), "--backup-schedule=24h",

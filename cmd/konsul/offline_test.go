@@ -18,7 +18,7 @@ import (
 // status returns the cluster's status as the node sees it.
 func (n *testNode) status() (s client.Status) {
 	n.t.Helper()
-	resp, err := httpClient.Get(n.url + "/cluster/status")
+	resp, err := n.http.Get(n.url + "/cluster/status")
 	require.NoError(n.t, err)
 	defer resp.Body.Close()
 	require.NoError(n.t, json.NewDecoder(resp.Body).Decode(&s))
@@ -36,6 +36,7 @@ func (n *testNode) members() (ids []string) {
 // A reset only moves the data after the node has left its own cluster, which needs a leader.
 // Otherwise the cluster would keep a member that never votes again.
 func TestResetAsksTheNodesOwnCluster(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	dirs := t.TempDir()
 	dir := func(name string) string { return filepath.Join(dirs, name) }

@@ -35,6 +35,7 @@ func terminal(t *testing.T) (keyboard io.ReadWriter, tty *os.File) {
 
 // The time until the question is answered does not count for the timeout of the cluster.
 func TestResetCanBeThoughtAbout(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	n := start(t, nil, "--node-id=n1", "--data-dir="+dir)

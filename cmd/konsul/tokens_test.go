@@ -22,6 +22,7 @@ func firstToken(t *testing.T, n *testNode) string {
 
 // The logs of a node with another secret than its cluster, and of a member there, say what to do.
 func TestANodeWithAnotherSecretSaysSo(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	secret := func(name string) string {
@@ -45,6 +46,7 @@ func TestANodeWithAnotherSecretSaysSo(t *testing.T) {
 
 // A member that was restarted with another secret finds that out as a candidate.
 func TestAMemberWithAnotherSecretSaysSo(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	files := []string{filepath.Join(t.TempDir(), "ours.key"), filepath.Join(t.TempDir(), "other.key")}
 	for _, file := range files {
