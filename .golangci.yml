@@ -2,7 +2,7 @@
 version: "2"
 
 run:
-  build-tags: [e2e, python, drill, mutations]
+  build-tags: [e2e, python, docker, mutations]
 
 linters:
   default: none

@@ -9,7 +9,7 @@ say() { echo "compose: $*"; }
 fail() { say "FAILED: $*"; compose ps; compose logs --tail=30; exit 1; }
 # A separate project, so that an existing cluster on this machine keeps its volumes.
 compose() { deploy/compose.sh -p konsul-test "$@"; }
-cleanup() { compose --profile extra down -v --remove-orphans >/dev/null 2>&1 || true; }
+cleanup() { compose --profile extra down -v --remove-orphans --timeout 0 >/dev/null 2>&1 || true; }
 
 if ! docker info >/dev/null 2>&1; then
   say "SKIPPED: no Docker engine on this machine; docker-compose.yml was NOT tested"
@@ -25,21 +25,24 @@ until_true() {
     sleep 0.5
   done
 }
-container() { compose ps -q "konsul$1"; }
+# `compose ps` would do, but docker-compose takes most of a second to start.
+container() {
+  docker ps -aq -f label=com.docker.compose.project=konsul-test -f "label=com.docker.compose.service=konsul$1"
+}
 healthy() { [[ $(docker inspect -f '{{.State.Health.Status}}' "$(container "$1")") == healthy ]]; }
-# Docker's health check asks whether a node is alive; a test wants it ready.
-ready() { healthy "$1" && curl -fsS -m 5 "http://127.0.0.1:850$1/health/ready"; }
+ready() { curl -fsS -m 5 "http://127.0.0.1:850$1/health/ready"; }
 value_is() { [[ $(curl -fsS -m 5 "http://127.0.0.1:850$1/kv/$2?raw=true") == "$3" ]]; }
 put() { curl -fsS -m 10 -X PUT --data-binary "$3" "http://127.0.0.1:850$1/kv/$2"; }
 
-trap cleanup EXIT
+work=$(mktemp -d)
+trap 'cleanup; rm -rf "$work"' EXIT
 cleanup
 deploy/base-image.sh
 
 say "docker compose up --build -d"
 compose up --build -d
 for n in 1 2 3; do until_true 90 "konsul$n did not become ready" ready "$n"; done
-say "three nodes are healthy and ready"
+say "three nodes are ready"
 
 for n in 1 2 3; do
   curl -fsS -m 5 "http://127.0.0.1:850$n/metrics" | grep '^konsul_peer_plaintext_allowed 0$' >/dev/null || fail "node $n takes plain text from other nodes"
@@ -67,6 +70,10 @@ fi
 docker cp "$(container 1):/etc/ssl/certs/ca-certificates.crt" - | tar -xO | grep 'BEGIN CERTIFICATE' >/dev/null || # all of it is read: no broken pipe
   fail "the image has no certificates of authorities: checks over https cannot run"
 
+# Docker runs the first health check 5 s after the start, so the other checks come first.
+for n in 1 2 3; do until_true 90 "konsul$n did not become healthy" healthy "$n"; done
+say "Docker reports three healthy nodes"
+
 docker kill "$(container 2)" >/dev/null
 until_true 60 "two of three nodes do not take a write" put 3 compose/b second
 until_true 60 "node 1 does not have the write made while node 2 was down" value_is 1 compose/b second
@@ -82,7 +89,9 @@ for n in 1 2 3; do until_true 90 "konsul$n did not come back after a restart of 
 for n in 1 2 3; do value_is "$n" compose/a first || fail "node $n lost data in a restart of all"; done
 say "all three restarted: the data is there"
 
+docker cp "$(container 1):/usr/local/bin/konsul" "$work"
 cleanup
-make --no-print-directory test-readme
-go test -tags drill -count=1 -vet=off -v ./test/e2e/drill
+# With the settings of the Makefile, Go does not compile the packages again.
+KONSUL_TEST_BINARY=$work/konsul CGO_ENABLED=0 \
+  go test -trimpath -tags e2e,docker -count=1 -vet=off -v -run '^Test(Readme|Drill)$' ./test/e2e/docs
 say "PASSED"

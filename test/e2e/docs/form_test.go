@@ -68,7 +68,7 @@ func TestLinksLeadToFilesAndHeadings(t *testing.T) {
 
 // Error messages, help texts, alerts and comments name pages, some with a heading in quotes.
 func TestSourcesNamePagesThatExist(t *testing.T) {
-	mention := regexp.MustCompile(`(?:"([A-Z][\w ?]+)\\?" in )?\b((?:test/)?docs/[\w/-]+\.md(?:#[\w-]+)?)`)
+	mention := regexp.MustCompile(`(?:"([A-Z][\w ?]+)\\?" in )?\b((?:test/e2e/)?docs/[\w/-]+\.md(?:#[\w-]+)?)`)
 	for _, file := range files(t, `\.(go|md|proto|ya?ml|json|sh|service|env|txt|html|py|m?js)$`) {
 		for line := range strings.Lines(read(t, file)) {
 			if !strings.Contains(line, "docs/") {

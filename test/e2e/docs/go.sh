@@ -1,11 +1,12 @@
 # Functions for the pages that build Go programs. None of them writes into $CHECKOUT.
 
-# use_module_cache makes the go command work without a network. `go mod tidy -diff` in the root
-# module and in examples/ has put all modules into the cache, and has verified their checksums.
+# use_module_cache makes the go command work without a network. fillGoCaches in run_test.go has put
+# all modules into the cache, and has verified their checksums.
 use_module_cache() {
   GOPROXY="file://$(go env GOMODCACHE)/cache/download"
   # Vet would analyze the whole server for `go test`, and `make lint` vets the examples.
-  GOFLAGS="$(go env GOFLAGS) -vet=off"
+  # With -trimpath the pages share compiled packages, although their directories differ.
+  GOFLAGS="$(go env GOFLAGS) -vet=off -trimpath"
   export GOPROXY GOFLAGS GONOSUMDB='*' CGO_ENABLED=0
 }
 

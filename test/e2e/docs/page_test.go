@@ -1,5 +1,5 @@
 // Package docs tests the documents: it checks their links and their form, and with the build tag
-// docs it runs their commands. DESIGN.md says how to write a page for it.
+// e2e it runs their commands. DESIGN.md says how to write a page for it.
 package docs
 
 import (
@@ -15,6 +15,9 @@ import (
 
 // root is the directory of the repository. All paths in this package are relative to it.
 const root = "../../.."
+
+// usersGuide has the commands of the guide whose interface Konsul follows.
+const usersGuide = "test/e2e/docs/testdata/guide.md"
 
 // page is a Markdown file.
 type page struct {
@@ -103,11 +106,11 @@ func read(t *testing.T, path string) string {
 	return string(text)
 }
 
-// userPages returns the README and the pages of docs/.
+// userPages returns the README, the pages of docs/ and the users' guide.
 func userPages(t *testing.T) []page {
 	t.Helper()
 	var pages []page
-	for _, path := range files(t, `^(README|docs/.*)\.md$`) {
+	for _, path := range append(files(t, `^(README|docs/.*)\.md$`), usersGuide) {
 		pages = append(pages, parsePage(path, read(t, path)))
 	}
 	return pages

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -36,15 +37,32 @@ func TestPages(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			startShell(t, true).mustFollow(p)
+			s := startShell(t, true)
+			if slices.ContainsFunc(p.blocks, usesGo) {
+				require.NoError(t, fillGoCaches())
+			}
+			s.mustFollow(p)
 		})
 	}
 }
 
-// The README uses Docker, which publishes ports in the network of the machine.
-// deploy/test-compose.sh runs this test, and removes the containers.
-func TestReadme(t *testing.T) {
-	startShell(t, false).mustFollow(parsePage("README.md", read(t, "README.md")))
+// usesGo reports whether a block calls a function of go.sh.
+func usesGo(b block) bool {
+	return strings.Contains(b.text, "beside_checkout") || strings.Contains(b.text, "copy_examples")
+}
+
+// fillGoCaches downloads the modules that `go mod tidy` needs, because the pages have no network.
+// It also compiles the server with the settings of go.sh, or several pages would do so at once.
+var fillGoCaches = sync.OnceValue(func() error {
+	return harness.Shell(`cd %s
+		go mod tidy -diff
+		go -C examples mod tidy -diff
+		CGO_ENABLED=0 go -C examples build -trimpath ./...`, root)
+})
+
+func TestTheUsersGuide(t *testing.T) {
+	t.Parallel()
+	startShell(t, true).mustFollow(parsePage(usersGuide, read(t, usersGuide)))
 }
 
 func TestAWrongPageFails(t *testing.T) {
@@ -145,7 +163,8 @@ func (s *shell) do(st step) error {
 	case st.shown:
 		return s.compare(st)
 	}
-	return s.script(st.code)
+	_, err := s.script(st.code)
+	return err
 }
 
 // compare runs a step. It may fail only if the page shows some of its message.
@@ -155,9 +174,25 @@ func (s *shell) compare(st step) error {
 		return testkit.Permanent(err)
 	}
 	failsUnnoticed := status != 0 && strings.Trim(st.output, ". \n") == ""
-	if failsUnnoticed || (st.shown && !harness.OutputMatches(st.output, got)) {
+	if failsUnnoticed || (st.shown && !outputMatches(st.output, got)) {
 		return fmt.Errorf("$ %sends with status %d and prints\n%s\nbut the page shows\n%s", st.code, status, got, st.output)
 	}
 	s.t.Logf("$ %s%s", st.code, got)
 	return nil
+}
+
+// outputMatches reports whether the output of a command is the one that a document shows. In want,
+// "..." matches any text. White space at the ends of lines and of the whole text is ignored.
+func outputMatches(want, got string) bool {
+	pattern := regexp.QuoteMeta(trimLines(want))
+	pattern = strings.ReplaceAll(pattern, regexp.QuoteMeta("..."), "(?s:.*?)")
+	return regexp.MustCompile("^" + pattern + "$").MatchString(trimLines(got))
+}
+
+func trimLines(text string) string {
+	lines := strings.Split(text, "\n")
+	for i := range lines {
+		lines[i] = strings.TrimRight(lines[i], " \t\r")
+	}
+	return strings.TrimSpace(strings.Join(lines, "\n"))
 }

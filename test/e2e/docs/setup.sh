@@ -84,10 +84,16 @@ interrupt_cluster() {
   wait
 }
 
-# use_compose: runs `docker compose` on the checkout, as the project that deploy/test-compose.sh removes.
+# use_compose [DIRECTORY]: runs `docker compose` on the files of the checkout or of a copy, also on
+# a machine that has only docker-compose.
 use_compose() {
+  compose_script=${1:-$CHECKOUT}/deploy/compose.sh
   docker() {
     local -x no_proxy=$machine_no_proxy NO_PROXY=$machine_no_proxy # a build may need the proxy
-    [[ $1 == compose ]] && "$CHECKOUT/deploy/compose.sh" -p konsul-test "${@:2}"
+    if [[ $1 == compose ]]; then
+      "$compose_script" "${@:2}"
+    else
+      command docker "$@"
+    fi
   }
 }

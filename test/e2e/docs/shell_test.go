@@ -34,6 +34,9 @@ type shell struct {
 // of a page with it. A separate network lets all pages use the documented ports at the same time.
 func startShell(t *testing.T, separateNetwork bool) *shell {
 	t.Helper()
+	if os.Geteuid() != 0 {
+		t.Skip("needs root, to run the page in namespaces of its own")
+	}
 	s := &shell{t: t, dir: t.TempDir(), private: t.TempDir()}
 	require.NoError(t, os.Symlink(harness.Binary(t, harness.Plain), filepath.Join(s.private, "konsul")))
 	self, err := os.Executable()
@@ -64,7 +67,8 @@ func startShell(t *testing.T, separateNetwork bool) *shell {
 		kill.Stop()
 		statuses.Close()
 	})
-	require.NoError(t, s.script(setup), "these tests need root, unshare and ip")
+	_, err = s.script(setup)
+	require.NoError(t, err, "these tests need unshare, ip and the permission to create namespaces")
 	return s
 }
 
@@ -85,8 +89,8 @@ func (s *shell) run(code string) (output string, status int, err error) {
 	return string(printed), status, nil
 }
 
-// script runs commands that must all succeed.
-func (s *shell) script(code string) error {
-	_, _, err := s.run("set -e; " + code)
-	return err
+// script runs commands that must all succeed, and returns their output.
+func (s *shell) script(code string) (string, error) {
+	output, _, err := s.run("set -e; " + code)
+	return output, err
 }

@@ -1,17 +1,12 @@
-//go:build drill
+//go:build e2e && docker
 
-// Package drill runs docs/guides/compose.md as written. It needs Docker on Linux, the image
-// konsul:local and the ports 8501 to 8504. deploy/test-compose.sh builds the image and runs it.
-package drill
+package docs
 
 import (
-	"errors"
 	"fmt"
 	"net"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -19,24 +14,29 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/backup/s3test"
-	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 	"github.com/neogan74/konsul/test/harness/living"
 )
 
-func TestMain(m *testing.M) { testkit.Main(m) }
+// These tests need Docker, the image konsul:local and the ports of docker-compose.yml, so they run
+// one at a time. deploy/test-compose.sh builds the image and runs them.
+
+func TestReadme(t *testing.T) {
+	startComposeShell(t).mustFollow(parsePage("README.md", read(t, "README.md")))
+}
 
 // maxLoss is the period before a disaster whose writes may be missing from the bucket.
 const maxLoss = 15 * time.Second
 
+// The drill follows docs/guides/compose.md under writes and locks. Between the blocks it causes the
+// disasters, and checks which writes have survived.
 func TestDrill(t *testing.T) {
 	p := newProject(t)
 	p.mustRun(p.block("mkdir"))
 	token := strings.TrimSpace(p.mustRun("cat secrets/admin.token"))
 	c := startClients(t, token)
 	c.waitForVoters(1, 2, 3)
-	p.mustRun("docker cp $(docker compose ps -q konsul1):/usr/local/bin/konsul .")
-	programs := living.Start(t, filepath.Join(p.dir, "konsul"), []string{"127.0.0.1:8501", "127.0.0.1:8502"}, token)
+	programs := living.Start(t, harness.Binary(t, harness.Plain), []string{"127.0.0.1:8501", "127.0.0.1:8502"}, token)
 	started := time.Now()
 
 	p.mustRun(p.block("up -d konsul4"))
@@ -64,13 +64,8 @@ func TestDrill(t *testing.T) {
 	caughtUp := time.Now()
 	c.requireWrites(1, caughtUp)
 	p.loseVolumes(2, 4)
-	status := p.block("cluster status")
-	testkit.Eventually(t, "the status to name the survivor", func() error {
-		if out, _ := p.run(status); !strings.Contains(out, "recover from konsul1") {
-			return errors.New(out)
-		}
-		return nil
-	})
+	status := step{code: p.block("cluster status"), shown: true, output: "...recover from konsul1...", repeat: true}
+	require.NoError(t, p.do(status))
 	c.forget(caughtUp, time.Now())
 	p.mustRun(p.block("cluster recover"))
 	p.mustRun(p.block("cluster reset"))
@@ -84,8 +79,9 @@ func TestDrill(t *testing.T) {
 	p.loseVolumes(1, 2, 3)
 	p.mustRun("docker compose --profile extra down --volumes")
 	down := time.Now()
-	out, err := p.run("docker compose run --rm -e KONSUL_ENCRYPTION_KEY_FILE= konsul1 backup restore s3://backups/konsul --data-dir /data")
-	require.Error(t, err, "a restore without the key")
+	out, exitStatus, err := p.run("docker compose run --rm -e KONSUL_ENCRYPTION_KEY_FILE= konsul1 backup restore s3://backups/konsul --data-dir /data")
+	require.NoError(t, err)
+	require.NotZero(t, exitStatus, "a restore without the key")
 	require.Contains(t, out, "--key-file")
 	p.mustRun(p.block("restore s3://"))
 	c.waitForVoters(1, 2, 3)
@@ -102,31 +98,49 @@ func TestDrill(t *testing.T) {
 	p.mustRun(p.block("restore - --data-dir"))
 	c.waitForVoters(1, 2, 3)
 	c.requireWrites(2, saved)
-	require.Len(t, p.blocks, p.next, "the drill has not run all commands of the page")
+	require.Empty(t, p.blocks, "the drill has not run all commands of the page")
 }
 
-// projectName keeps the drill away from the volumes of a cluster that runs on this machine.
-const projectName = "konsul-drill"
+// projectName keeps the tests away from the volumes of a cluster that runs on this machine.
+const projectName = "konsul-test"
 
-// project is a directory with the compose files, and the shell of the operator.
+// startComposeShell starts a shell in the network of the machine, where Docker publishes ports.
+func startComposeShell(t *testing.T) *shell {
+	t.Helper()
+	s := startShell(t, false)
+	s.mustRun("export COMPOSE_PROJECT_NAME=" + projectName)
+	t.Cleanup(func() { removeProject(t, projectName) })
+	return s
+}
+
+// removeProject removes the containers and volumes of a project. It does not use the shell of the
+// test, because a failed command has ended it.
+func removeProject(t *testing.T, name string) {
+	t.Helper()
+	compose := func(args ...string) ([]byte, error) {
+		args = append([]string{"-p", name, "--profile", "extra"}, args...)
+		return exec.Command(filepath.Join(root, "deploy", "compose.sh"), args...).CombinedOutput()
+	}
+	if t.Failed() {
+		logs, _ := compose("logs", "--no-color", "--tail", "40")
+		t.Logf("%s", logs)
+	}
+	out, err := compose("down", "--volumes", "--timeout", "0")
+	require.NoError(t, err, "%s", out)
+}
+
+// project is the shell of the operator, in a directory with the compose files.
 type project struct {
-	t      *testing.T
-	dir    string
-	bucket *s3test.Server
-	blocks []string // of the page
-	next   int
+	*shell
+	blocks []block // that have not run yet
 }
 
 func newProject(t *testing.T) *project {
 	t.Helper()
-	p := &project{t: t, dir: t.TempDir()}
-	page, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "guides", "compose.md"))
-	require.NoError(t, err)
-	for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
-		p.blocks = append(p.blocks, m[1])
-	}
-	require.NoError(t, os.CopyFS(filepath.Join(p.dir, "deploy"), os.DirFS(filepath.Join(harness.Root(), "deploy"))))
-	require.NoError(t, os.Symlink(filepath.Join(harness.Root(), "docker-compose.yml"), filepath.Join(p.dir, "docker-compose.yml")))
+	const guide = "docs/guides/compose.md"
+	p := &project{shell: startComposeShell(t), blocks: parsePage(guide, read(t, guide)).blocks}
+	// The page writes .env and secrets beside the compose files, so it needs a copy of them.
+	p.mustRun(`cp -R "$CHECKOUT/deploy" "$CHECKOUT/docker-compose.yml" .; use_compose "$PWD"`)
 
 	// Containers reach this machine at the address of Docker's bridge.
 	bridge, err := net.InterfaceByName("docker0")
@@ -135,48 +149,21 @@ func newProject(t *testing.T) *project {
 	require.NoError(t, err)
 	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: addresses[0].(*net.IPNet).IP})
 	require.NoError(t, err)
-	p.bucket = s3test.StartOn(l)
-	t.Cleanup(p.bucket.Close)
-
-	const remove = "docker compose --profile extra down --volumes --timeout 0"
-	p.mustRun(remove)
-	t.Cleanup(func() {
-		if t.Failed() {
-			logs, _ := p.run("docker compose --profile extra logs --no-color --tail 40")
-			t.Log(logs)
-		}
-		p.mustRun(remove)
-	})
+	bucket := s3test.StartOn(l)
+	t.Cleanup(bucket.Close)
+	p.mustRun("export " + strings.Join(bucket.Env(), " "))
+	p.mustRun("export KONSUL_BACKUP_DESTINATION=s3://" + s3test.Bucket + "/konsul")
 	return p
 }
 
 // block returns the next block of commands, which must contain the text.
 func (p *project) block(text string) string {
 	p.t.Helper()
-	require.Less(p.t, p.next, len(p.blocks), "the page has no block with %q", text)
-	p.next++
-	require.Contains(p.t, p.blocks[p.next-1], text)
-	return p.blocks[p.next-1]
-}
-
-// run runs commands until one fails, and returns their output.
-func (p *project) run(commands string) (string, error) {
-	// Some machines have Compose only as docker-compose.
-	const shell = `docker() { if [[ $1 == compose ]]; then deploy/compose.sh "${@:2}"; else command docker "$@"; fi; }; `
-	cmd := exec.Command("timeout", "180", "bash", "-ec", shell+commands)
-	cmd.Dir = p.dir
-	cmd.Env = append(os.Environ(), "COMPOSE_PROJECT_NAME="+projectName, "KONSUL_BACKUP_DESTINATION=s3://"+s3test.Bucket+"/konsul")
-	cmd.Env = append(cmd.Env, p.bucket.Env()...)
-	out, err := cmd.CombinedOutput()
-	return string(out), err
-}
-
-func (p *project) mustRun(commands string) string {
-	p.t.Helper()
-	p.t.Log("$ " + strings.TrimSpace(commands))
-	out, err := p.run(commands)
-	require.NoError(p.t, err, out)
-	return out
+	require.NotEmpty(p.t, p.blocks, "the page has no block with %q", text)
+	next := p.blocks[0]
+	p.blocks = p.blocks[1:]
+	require.Contains(p.t, next.text, text)
+	return next.text
 }
 
 // trialRestore starts a separate node from the bucket, and returns the words of the output that
@@ -188,15 +175,13 @@ func (p *project) trialRestore() []string {
 	rename := strings.NewReplacer("konsul-trial", name).Replace
 	defer func() {
 		if p.t.Failed() {
-			out, _ := p.run(rename("set +e; docker logs konsul-trial; docker rm --force konsul-trial; docker compose -p konsul-trial down --volumes"))
-			p.t.Log(out)
+			out, _ := exec.Command("sh", "-c", rename("docker logs konsul-trial; docker rm --force konsul-trial")).CombinedOutput()
+			p.t.Logf("%s", out)
+			removeProject(p.t, name)
 		}
 	}()
 	p.mustRun(rename(p.block("konsul-trial run")))
-	testkit.Eventually(p.t, "the trial to be ready", func() error {
-		_, err := p.run("docker exec " + name + " konsul health")
-		return err
-	})
+	p.mustRun(rename("eventually docker exec konsul-trial konsul health"))
 	return strings.Fields(p.mustRun(rename(p.block("kv list"))))
 }
 
@@ -209,4 +194,13 @@ func (p *project) loseVolumes(nodes ...int) {
 		volumes += fmt.Sprintf(" %[1]s_data%[2]d %[1]s_backups%[2]d", projectName, n)
 	}
 	p.mustRun("docker rm --force $(docker compose ps -q" + services + "); docker volume rm" + volumes)
+}
+
+// mustRun is script for a test that cannot continue after a failure.
+func (s *shell) mustRun(code string) string {
+	s.t.Helper()
+	s.t.Log("$ " + strings.TrimSpace(code))
+	output, err := s.script(code)
+	require.NoError(s.t, err)
+	return output
 }

@@ -1,6 +1,6 @@
-//go:build drill
+//go:build e2e && docker
 
-package drill
+package docs
 
 import (
 	"cmp"
