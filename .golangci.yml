@@ -253,6 +253,9 @@ linters:
       # A function literal, as for bubble.Test, is a part of its test.
       - source: 'func\(t \*testing\.T'
         linters: [thelper]
+      # A scenario is the body of a test and of a benchmark. As a helper it would hide its lines.
+      - source: 'func( \w+Scenario)?\(t testing\.TB'
+        linters: [thelper]
 
 formatters:
   enable: [gofmt, goimports]

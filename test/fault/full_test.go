@@ -21,28 +21,35 @@ import (
 // disk_full and the cluster continues to work. When there is space again, the same process has
 // the same state as the others.
 func TestDiskFullOnOneNode(t *testing.T) {
-	testkit.Perf(t)
 	harness.Parallel(t)
 	for _, kind := range testkit.Size([]string{"xfs"}, []string{"xfs", "ext4"}) {
-		t.Run(kind, func(t *testing.T) {
-			small := newDisk(t, kind, 1500)
-			c := harness.Start(t, harness.Options{Nodes: 3, DataDir: func(i int) string {
-				if i == 0 {
-					return filepath.Join(small.mount, "data")
-				}
-				return filepath.Join(t.TempDir(), "data")
-			}})
-			for round := range testkit.Size(1, 3) {
-				makeLeader(t, c, c.Nodes[0])
-				full(t, c, small, fmt.Sprintf("leader%d", round))
-				makeLeader(t, c, c.Nodes[1])
-				full(t, c, small, fmt.Sprintf("follower%d", round))
-			}
-			c.Nodes[0].Restart()
-			c.WaitReady(testkit.Timeout)
-			c.SameDigest()
-		})
+		t.Run(kind, func(t *testing.T) { fullDiskScenario(t, kind) })
 	}
+}
+
+func BenchmarkDiskFullOnOneNode(b *testing.B) {
+	for _, kind := range testkit.Size([]string{"xfs"}, []string{"xfs", "ext4"}) {
+		b.Run(kind, func(b *testing.B) { fullDiskScenario(b, kind) })
+	}
+}
+
+func fullDiskScenario(t testing.TB, kind string) {
+	small := newDisk(t, kind, 1500)
+	c := harness.Start(t, harness.Options{Nodes: 3, DataDir: func(i int) string {
+		if i == 0 {
+			return filepath.Join(small.mount, "data")
+		}
+		return filepath.Join(t.TempDir(), "data")
+	}})
+	for round := range testkit.Size(1, 3) {
+		makeLeader(t, c, c.Nodes[0])
+		full(t, c, small, fmt.Sprintf("leader%d", round))
+		makeLeader(t, c, c.Nodes[1])
+		full(t, c, small, fmt.Sprintf("follower%d", round))
+	}
+	c.Nodes[0].Restart()
+	c.WaitReady(testkit.Timeout)
+	c.SameDigest()
 }
 
 // A disk with free space but without inodes for new files is also full.
@@ -129,7 +136,7 @@ func TestDeletionsMakeRoom(t *testing.T) {
 	c.SameDigest()
 }
 
-func makeLeader(t *testing.T, c *harness.Cluster, n *harness.Node) {
+func makeLeader(t testing.TB, c *harness.Cluster, n *harness.Node) {
 	t.Helper()
 	testkit.Eventually(t, n.Name+" to lead", func() error {
 		leader, err := c.TryLeader()
@@ -147,14 +154,14 @@ func makeLeader(t *testing.T, c *harness.Cluster, n *harness.Node) {
 }
 
 // full fills the small disk of node 1 under load, checks the cluster, and frees the space.
-func full(t *testing.T, c *harness.Cluster, small *disk, name string) {
+func full(t testing.TB, c *harness.Cluster, small *disk, name string) {
 	t.Helper()
 	victim, pid := c.Nodes[0], c.Nodes[0].PID()
 	load := c.StartBatchingWriters("full/"+name, 8, 1024)
 	load.Run(t, time.Second)
 	filled := time.Now()
 	// On a busy machine the node may notice a fast fill too late and end with SIGBUS
-	// (docs/guides/full-disk.md). So only the performance suite fills without a pause.
+	// (docs/guides/full-disk.md). So only the benchmark fills without a pause.
 	if !testkit.Measuring() {
 		_, err := small.leave(80 << 20)
 		must(t, err)

@@ -1,7 +1,7 @@
 //go:build e2e
 
 // Package fault simulates failures of power, disks and the network. It needs root, xfsprogs,
-// e2fsprogs, iproute2 and iptables: `make test-fault`, or `go test -tags fault ./test/fault`
+// e2fsprogs, iproute2 and iptables: `.ci/run fault`, or `go test -tags e2e ./test/fault`
 // (-short for fewer rounds).
 package fault
 

@@ -21,9 +21,9 @@ import (
 )
 
 var (
-	mixtureTime = flag.Duration("mixture", 0, "how long TestMixture lasts; default 1h, with -short 2m")
-	mixtureSeed = flag.Uint64("mixture-seed", 0, "the seed of TestMixture's choices; default random")
-	mixtureOnly = flag.String("mixture-only", "", "the workloads and faults of TestMixture, separated by commas; default all")
+	mixtureTime = flag.Duration("mixture", 0, "how long the mixture lasts; default 1h, with -short 2m")
+	mixtureSeed = flag.Uint64("mixture-seed", 0, "the seed of the mixture's choices; default random")
+	mixtureOnly = flag.String("mixture-only", "", "the workloads and faults of the mixture, separated by commas; default all")
 )
 
 // nodeMemory is the limit of each node, in bytes.
@@ -32,7 +32,7 @@ const nodeMemory = 1 << 30
 // mixture is a cluster under heavy load and faults at the same time.
 type mixture struct {
 	*harness.Cluster
-	t    *testing.T
+	t    testing.TB
 	net  *harness.Network
 	disk *disk // of node 1
 	rand *rand.Rand
@@ -50,17 +50,16 @@ type mixture struct {
 // are killed, paused, isolated, slowed down and run out of disk space. No acknowledged write is
 // lost, all refusals are documented, 99 % of the successful requests outside of elections take
 // less than a second, and no process ends by itself.
-func TestMixture(t *testing.T) {
-	testkit.PerfOnly(t)
+func BenchmarkMixture(b *testing.B) {
 	length := cmp.Or(*mixtureTime, testkit.Size(2*time.Minute, time.Hour))
-	m := newMixture(t)
-	for end, round := time.Now().Add(length), 1; time.Now().Before(end) && !t.Failed(); round++ {
+	m := newMixture(b)
+	for end, round := time.Now().Add(length), 1; time.Now().Before(end) && !b.Failed(); round++ {
 		m.round(round, min(time.Until(end), 60*time.Second))
 	}
-	t.Logf("%d processes were ended by a disk that was filled", m.busErrors)
+	b.Logf("%d processes were ended by a disk that was filled", m.busErrors)
 }
 
-func newMixture(t *testing.T) *mixture {
+func newMixture(t testing.TB) *mixture {
 	t.Helper()
 	seed := *mixtureSeed
 	if seed == 0 {

@@ -39,7 +39,7 @@ func roles(c *harness.Cluster) (l, f, g int) {
 }
 
 // recovers checks that every node accepts writes soon after the network is repaired.
-func recovers(t *testing.T, c *harness.Cluster) {
+func recovers(t testing.TB, c *harness.Cluster) {
 	t.Helper()
 	for _, n := range c.Nodes {
 		begin := time.Now()
@@ -56,8 +56,13 @@ func recovers(t *testing.T, c *harness.Cluster) {
 // While the leader is isolated the others accept writes again within a few seconds, and no
 // write is lost.
 func TestWritesGoOnBesideAnIsolatedLeader(t *testing.T) {
-	testkit.Perf(t)
 	harness.Parallel(t)
+	isolatedLeaderScenario(t)
+}
+
+func BenchmarkWritesGoOnBesideAnIsolatedLeader(b *testing.B) { isolatedLeaderScenario(b) }
+
+func isolatedLeaderScenario(t testing.TB) {
 	w := harness.NewNetwork(t, 3)
 	c := harness.Start(t, w.Options())
 	load := c.StartBatchingWriters("isolated", 12, 128)

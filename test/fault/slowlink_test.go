@@ -14,10 +14,13 @@ import (
 // send than the timeout of one message. It catches up. In the meantime leadership is not
 // transferred to it, and writes continue after each attempt.
 func TestAFollowerBehindASlowLinkCatchesUp(t *testing.T) {
-	testkit.Perf(t)
-	if !testkit.Measuring() {
-		testkit.Long(t)
-	}
+	testkit.Long(t)
+	slowLinkScenario(t)
+}
+
+func BenchmarkAFollowerBehindASlowLinkCatchesUp(b *testing.B) { slowLinkScenario(b) }
+
+func slowLinkScenario(t testing.TB) {
 	w := harness.NewNetwork(t, 3)
 	c := harness.Start(t, w.Options())
 	l, f, _ := roles(c)

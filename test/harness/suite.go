@@ -15,10 +15,11 @@ func Parallel(t *testing.T) {
 }
 
 // Light reports whether tests share the processors and must save CPU time. That is the short form,
-// except in the performance suite, whose bounds are for the full load.
+// except in benchmarks, whose bounds are for the full load.
 func Light() bool { return testing.Short() && !testkit.Measuring() }
 
-// Size is testkit.Size for a test of the performance suite, with a smaller size for a Light run.
+// Size is testkit.Size for a scenario that a test shares with a benchmark. It adds a smaller size
+// for a Light run.
 func Size[T any](light, short, long T) T {
 	if Light() {
 		return light

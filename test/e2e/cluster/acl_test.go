@@ -22,7 +22,7 @@ import (
 type issued struct{ ID, Secret string }
 
 // manage sends a request to /acl and returns the token in the answer. body may be nil.
-func manage(t *testing.T, c *harness.Client, method, path string, body any) issued {
+func manage(t testing.TB, c *harness.Client, method, path string, body any) issued {
 	t.Helper()
 	var text []byte
 	if body != nil {
@@ -43,7 +43,7 @@ func manage(t *testing.T, c *harness.Client, method, path string, body any) issu
 }
 
 // statusOf returns the status of a request, 0 without an answer.
-func statusOf(t *testing.T, c *harness.Client, method, target, body string) int {
+func statusOf(t testing.TB, c *harness.Client, method, target, body string) int {
 	t.Helper()
 	a, err := c.Do(testkit.Context(t), method, target, []byte(body))
 	if err != nil {
@@ -54,7 +54,7 @@ func statusOf(t *testing.T, c *harness.Client, method, target, body string) int 
 }
 
 // guarded starts three nodes that need tokens.
-func guarded(t *testing.T, secret string, env ...string) (c *harness.Cluster, management string) {
+func guarded(t testing.TB, secret string, env ...string) (c *harness.Cluster, management string) {
 	t.Helper()
 	c = harness.New(t, harness.Options{Nodes: 3, Env: stableSettings(append(env, "KONSUL_ACL_ENABLED", "true")...)})
 	for _, n := range c.Nodes {
@@ -70,8 +70,13 @@ func guarded(t *testing.T, secret string, env ...string) (c *harness.Cluster, ma
 }
 
 func TestTokens(t *testing.T) {
-	testkit.Perf(t)
 	harness.Parallel(t)
+	tokensScenario(t)
+}
+
+func BenchmarkTokens(b *testing.B) { tokensScenario(b) }
+
+func tokensScenario(t testing.TB) {
 	secret := harness.NewSecret()
 	c, management := guarded(t, secret)
 	nobody := c.Nodes[1].As("")
@@ -123,7 +128,7 @@ func TestTokens(t *testing.T) {
 }
 
 // bringsIn makes a new node join on request, before it has the tokens of the cluster.
-func bringsIn(t *testing.T, c *harness.Cluster, secret string) {
+func bringsIn(t testing.TB, c *harness.Cluster, secret string) {
 	t.Helper()
 	n := c.AddNode()
 	n.SetSecrets(secret)
@@ -148,7 +153,7 @@ func bringsIn(t *testing.T, c *harness.Cluster, secret string) {
 }
 
 // endsWatches deletes a token and checks that its watch on every node ends within a second.
-func endsWatches(t *testing.T, c *harness.Cluster, app issued) {
+func endsWatches(t testing.TB, c *harness.Cluster, app issued) {
 	t.Helper()
 	ended := make(chan time.Time, len(c.Nodes))
 	for _, n := range c.Nodes {
@@ -177,7 +182,7 @@ func endsWatches(t *testing.T, c *harness.Cluster, app issued) {
 }
 
 // restores checks that a restore keeps the cluster's tokens, unless it is to replace them.
-func restores(t *testing.T, c *harness.Cluster) {
+func restores(t testing.TB, c *harness.Cluster) {
 	t.Helper()
 	n := c.Nodes[0]
 	backup, err := n.Get(testkit.Context(t), "/snapshot")

@@ -57,7 +57,7 @@ func (p *poller) awaitCurrent(t *testing.T, after string) {
 }
 
 // eventuallyOK repeats a request until it succeeds.
-func eventuallyOK(t *testing.T, n *harness.Node, method, target, body string) (a *harness.Response) {
+func eventuallyOK(t testing.TB, n *harness.Node, method, target, body string) (a *harness.Response) {
 	t.Helper()
 	testkit.Eventually(t, method+" "+target, func() (err error) {
 		a, err = n.Do(testkit.Context(t), method, target, []byte(body))
@@ -131,18 +131,17 @@ func TestBlockingQueriesMissNothing(t *testing.T) {
 
 // 5,000 blocking queries for keys and services take little memory and CPU time while nothing
 // changes.
-func TestIdleBlockingQueriesCostLittle(t *testing.T) {
-	testkit.PerfOnly(t)
+func BenchmarkIdleBlockingQueriesCostLittle(b *testing.B) {
 	// The bounds are a little above the figures in docs/guides/sizing.md and bench/README.md.
 	// A query takes the buffers of net/http and a stack of 8 KiB, or of 16 KiB for a list.
-	t.Run("on new connections", func(t *testing.T) { measureIdleQueries(t, false, 32_000) })
+	b.Run("on new connections", func(b *testing.B) { measureIdleQueries(b, false, 32_000) })
 	// Most clients first read the index. That fills the buffers, and leaves garbage.
-	t.Run("after a response", func(t *testing.T) { measureIdleQueries(t, true, 48_000) })
+	b.Run("after a response", func(b *testing.B) { measureIdleQueries(b, true, 48_000) })
 }
 
 // measureIdleQueries fails if a query takes more than maxBytes. With readFirst, each connection has
 // served an ordinary read before.
-func measureIdleQueries(t *testing.T, readFirst bool, maxBytes int64) {
+func measureIdleQueries(t testing.TB, readFirst bool, maxBytes int64) {
 	t.Helper()
 	const queries, period = 5000, 5 * time.Second
 	const request = "GET /v1/%sindex=%d HTTP/1.1\r\nHost: %s\r\n\r\n"
@@ -182,7 +181,7 @@ func measureIdleQueries(t *testing.T, readFirst bool, maxBytes int64) {
 }
 
 // skipResponse reads one whole response from conn.
-func skipResponse(t *testing.T, conn net.Conn) {
+func skipResponse(t testing.TB, conn net.Conn) {
 	t.Helper()
 	require.NoError(t, conn.SetReadDeadline(time.Now().Add(testkit.Timeout)))
 	response, err := http.ReadResponse(bufio.NewReader(conn), nil)

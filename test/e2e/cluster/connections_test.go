@@ -18,49 +18,48 @@ import (
 
 // While 64 clients work, a node has thousands of other connections, half of them slow or silent.
 // The 99th percentile of the clients at most doubles, and the node's memory is bounded.
-func TestManyConnections(t *testing.T) {
-	testkit.PerfOnly(t)
+func BenchmarkManyConnections(b *testing.B) {
 	connections, period := testkit.Size(1000, 10_000), testkit.Size(3*time.Second, 10*time.Second)
-	c := harness.Start(t, harness.Options{Nodes: 1})
+	c := harness.Start(b, harness.Options{Nodes: 1})
 	n := c.Nodes[0]
-	mustPut(t, n, "large", strings.Repeat("v", 400<<10))
+	mustPut(b, n, "large", strings.Repeat("v", 400<<10))
 	elections := c.WatchElections()
 	work := func(phase string) harness.Took {
 		clients := c.StartClients(phase, 64, 128, 50*time.Millisecond) // without the pause they would take all processors
-		harness.Hold(t.Context(), period)
+		harness.Hold(b.Context(), period)
 		clients.Stop()
-		clients.NoWrongErrors(t)
+		clients.NoWrongErrors(b)
 		return clients.Percentile(0.99, elections)
 	}
 	work("warm up")
 	before, alone := n.Memory(), work("alone")
 
-	crowd := newCrowd(t, n.HTTP, connections)
+	crowd := newCrowd(b, n.HTTP, connections)
 	among := work("among others")
 	during, open := n.Memory(), n.MustMetric("konsul_http_connections")
 	crowd.leave()
 	after := work("alone again")
 
-	t.Logf("%d connections, %.0f of them open at the end: the 99th percentile of %d requests is %v, before %v, after %v; memory %d MiB, before %d MiB",
+	b.Logf("%d connections, %.0f of them open at the end: the 99th percentile of %d requests is %v, before %v, after %v; memory %d MiB, before %d MiB",
 		connections, open, among.N, among.At, alone.At, after.At, during>>20, before>>20)
 	// Below 10 ms the scheduler of a busy machine decides. With a single processor, which the node
 	// shares with this test, the ratio is only reported: the garbage collector's work for the
 	// connections delays requests. The short form runs beside other work, so it only finds
 	// connections that block the clients.
 	if quiet := max(alone.At, after.At, testkit.Size(250*time.Millisecond, 10*time.Millisecond)); among.At > 2*quiet {
-		report := t.Errorf
+		report := b.Errorf
 		if runtime.NumCPU() < 2 {
-			report = t.Logf
+			report = b.Logf
 		}
 		report("the 99th percentile is %v instead of %v; slow requests: %q", among.At, quiet, among.Slow)
 	}
 	// The budget for requests and answers, the buffers of connections, and what the work itself
 	// takes.
 	if most := int64(64<<20 + connections*48<<10 + 128<<20); during-before > most {
-		t.Errorf("the memory has grown by %d MiB, want at most %d", (during-before)>>20, most>>20)
+		b.Errorf("the memory has grown by %d MiB, want at most %d", (during-before)>>20, most>>20)
 	}
 	if int(open) < connections/2 {
-		t.Errorf("only %.0f of %d connections are open", open, connections)
+		b.Errorf("only %.0f of %d connections are open", open, connections)
 	}
 }
 
@@ -73,7 +72,7 @@ type crowd struct {
 	done  sync.WaitGroup
 }
 
-func newCrowd(t *testing.T, addr string, size int) *crowd {
+func newCrowd(t testing.TB, addr string, size int) *crowd {
 	t.Helper()
 	cr := &crowd{stop: make(chan struct{})}
 	t.Cleanup(cr.leave)

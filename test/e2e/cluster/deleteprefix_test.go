@@ -22,8 +22,13 @@ const othersWait = 2 * time.Second
 // One request deletes any number of keys at once without blocking other clients. Watchers get
 // an event for every key, and the nodes, increments and restores agree.
 func TestDeletingAPrefixWithManyKeys(t *testing.T) {
-	testkit.Perf(t)
 	harness.Parallel(t)
+	deletePrefixScenario(t)
+}
+
+func BenchmarkDeletingAPrefixWithManyKeys(b *testing.B) { deletePrefixScenario(b) }
+
+func deletePrefixScenario(t testing.TB) {
 	keys := harness.Size(70_000, 100_000, 1_000_000) // more than the ring of events holds
 	c := stable(t)
 	n := c.Other(c.Leader())
@@ -66,7 +71,7 @@ func TestDeletingAPrefixWithManyKeys(t *testing.T) {
 }
 
 // fillPrefix imports keys below a prefix.
-func fillPrefix(t *testing.T, n *harness.Node, prefix string, keys int) {
+func fillPrefix(t testing.TB, n *harness.Node, prefix string, keys int) {
 	t.Helper()
 	var body bytes.Buffer
 	body.WriteString(`{"kv":{`)
@@ -88,7 +93,7 @@ func fillPrefix(t *testing.T, n *harness.Node, prefix string, keys int) {
 }
 
 // mustBackup saves a backup on a node, an increment if since is not 0, and returns its index.
-func mustBackup(t *testing.T, n *harness.Node, path string, since uint64) uint64 {
+func mustBackup(t testing.TB, n *harness.Node, path string, since uint64) uint64 {
 	t.Helper()
 	var made struct{ Index uint64 }
 	a, err := n.Post(testkit.Context(t), "/backup", map[string]any{"path": path, "since": since})
@@ -104,7 +109,7 @@ func mustBackup(t *testing.T, n *harness.Node, path string, since uint64) uint64
 	return made.Index
 }
 
-func deletePrefix(t *testing.T, n *harness.Node, prefix string) int {
+func deletePrefix(t testing.TB, n *harness.Node, prefix string) int {
 	t.Helper()
 	var out struct{ Deleted int }
 	a, err := n.Do(testkit.Context(t), http.MethodDelete, "/kv?prefix="+prefix, nil)
@@ -122,7 +127,7 @@ func deletePrefix(t *testing.T, n *harness.Node, prefix string) int {
 
 // othersWhile runs a client on each node that writes and reads during fn, and returns the
 // duration of the slowest request. None may fail.
-func othersWhile(t *testing.T, c *harness.Cluster, fn func()) (slowest time.Duration) {
+func othersWhile(t testing.TB, c *harness.Cluster, fn func()) (slowest time.Duration) {
 	t.Helper()
 	ctx, stop := context.WithCancel(context.Background())
 	var mu sync.Mutex

@@ -19,13 +19,13 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-func TestDNS(t *testing.T) {
-	testkit.Perf(t)
-	harness.Parallel(t)
-	c := stable(t)
-	n := c.Nodes[0]
-	addresses := []string{"192.0.2.1", "192.0.2.2", "192.0.2.3"}
-	for i, address := range addresses {
+var webAddresses = []string{"192.0.2.1", "192.0.2.2", "192.0.2.3"}
+
+// startWithWebService starts three nodes with one instance each, and returns a query for them.
+func startWithWebService(t testing.TB) (c *harness.Cluster, query []byte) {
+	t.Helper()
+	c = stable(t)
+	for i, address := range webAddresses {
 		eventuallyOK(t, c.Nodes[i], "PUT", "/v1/agent/service/register", fmt.Sprintf(`{"Name":"web","Address":%q,"Port":80}`, address))
 	}
 	standStill(t, c)
@@ -33,6 +33,13 @@ func TestDNS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return c, query
+}
+
+func TestDNS(t *testing.T) {
+	harness.Parallel(t)
+	c, query := startWithWebService(t)
+	n := c.Nodes[0]
 
 	t.Run("damaged packets change nothing", func(t *testing.T) {
 		before := c.SameDigest()
@@ -68,30 +75,37 @@ func TestDNS(t *testing.T) {
 			got = append(got, hosts...)
 		}
 		slices.Sort(got)
-		if !slices.Equal(got, addresses) {
-			t.Errorf("got %v, want %v", got, addresses)
+		if !slices.Equal(got, webAddresses) {
+			t.Errorf("got %v, want %v", got, webAddresses)
 		}
 	})
 
-	t.Run("10,000 queries a second beside other clients", func(t *testing.T) {
-		period := harness.Size(300*time.Millisecond, 2*time.Second, 10*time.Second)
-		clients := c.StartClients("ordinary", 8, 128, 10*time.Millisecond)
-		var answers atomic.Int64
-		var askers sync.WaitGroup
-		for range 32 {
-			conn := dialDNS(t, n)
-			askers.Go(func() { answers.Add(askDNS(t, conn, query, len(addresses), period)) })
-		}
-		askers.Wait()
-		clients.Stop()
-		c.Verify(t, clients.Ledger)
-		rate := float64(answers.Load()) / period.Seconds()
-		t.Logf("%.0f queries a second beside %.0f puts and as many gets", rate, float64(clients.Acked())/period.Seconds())
-		testkit.AtLeast(t, "queries a second", rate, testkit.Size(1000.0, 10_000))
-	})
+	t.Run("many queries beside other clients", func(t *testing.T) { dnsLoadScenario(t, c, query) })
 }
 
-func dialDNS(t *testing.T, n *harness.Node) net.Conn {
+func BenchmarkDNS(b *testing.B) {
+	c, query := startWithWebService(b)
+	dnsLoadScenario(b, c, query)
+}
+
+func dnsLoadScenario(t testing.TB, c *harness.Cluster, query []byte) {
+	period := harness.Size(300*time.Millisecond, 2*time.Second, 10*time.Second)
+	clients := c.StartClients("ordinary", 8, 128, 10*time.Millisecond)
+	var answers atomic.Int64
+	var askers sync.WaitGroup
+	for range 32 {
+		conn := dialDNS(t, c.Nodes[0])
+		askers.Go(func() { answers.Add(askDNS(t, conn, query, len(webAddresses), period)) })
+	}
+	askers.Wait()
+	clients.Stop()
+	c.Verify(t, clients.Ledger)
+	rate := float64(answers.Load()) / period.Seconds()
+	t.Logf("%.0f queries a second beside %.0f puts and as many gets", rate, float64(clients.Acked())/period.Seconds())
+	testkit.AtLeast(t, "queries a second", rate, testkit.Size(1000.0, 10_000))
+}
+
+func dialDNS(t testing.TB, n *harness.Node) net.Conn {
 	t.Helper()
 	conn, err := net.Dial("udp", n.DNS)
 	if err != nil {
@@ -103,7 +117,7 @@ func dialDNS(t *testing.T, n *harness.Node) net.Conn {
 
 // askDNS repeats a query for a period and counts the answers. Each must have the given number of
 // records.
-func askDNS(t *testing.T, conn net.Conn, query []byte, records int, period time.Duration) (answers int64) {
+func askDNS(t testing.TB, conn net.Conn, query []byte, records int, period time.Duration) (answers int64) {
 	t.Helper()
 	end := time.Now().Add(period)
 	_ = conn.SetDeadline(end.Add(testkit.Timeout))

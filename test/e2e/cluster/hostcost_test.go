@@ -31,10 +31,9 @@ func percentOfCore(cpu time.Duration, begin time.Time) float64 {
 }
 
 // Half of the services have an HTTP check, and the others update a TTL check, each every 10 s.
-func TestAHostAgentWithAHundredServicesCostsLittle(t *testing.T) {
-	testkit.PerfOnly(t)
+func BenchmarkAHostAgentWithAHundredServicesCostsLittle(b *testing.B) {
 	const services, interval = 100, 10 * time.Second
-	c := harness.Start(t, harness.Options{})
+	c := harness.Start(b, harness.Options{})
 	agent := c.StartHostAgent("app")
 	var probes atomic.Int64
 	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -43,9 +42,9 @@ func TestAHostAgentWithAHundredServicesCostsLittle(t *testing.T) {
 	}))
 	defer target.Close()
 	put := func(path string, body any) {
-		a, err := agent.SendJSON(testkit.Context(t), "PUT", "/v1/agent/"+path, body)
-		require.NoError(t, err)
-		require.NoError(t, a.Want(200))
+		a, err := agent.SendJSON(testkit.Context(b), "PUT", "/v1/agent/"+path, body)
+		require.NoError(b, err)
+		require.NoError(b, a.Want(200))
 	}
 	for i := range services {
 		check := object{"TTL": "30s"}
@@ -68,24 +67,23 @@ func TestAHostAgentWithAHundredServicesCostsLittle(t *testing.T) {
 	begin, cpu, probed := time.Now(), agent.CPU(), probes.Load()
 	run(time.Minute)
 	percent := percentOfCore(agent.CPU()-cpu, begin)
-	t.Logf("%.2f %% of a core; at most %.1f MB resident; now %.1f MB anonymous and %.1f MB of the program's file", percent,
+	b.Logf("%.2f %% of a core; at most %.1f MB resident; now %.1f MB anonymous and %.1f MB of the program's file", percent,
 		float64(resident)/1e6, float64(agent.Memory())/1e6, float64(agent.StatusBytes("RssFile"))/1e6)
-	testkit.AtMost(t, "percent of a core", percent, 1)
-	testkit.AtMost(t, "resident bytes", resident, 40e6)
-	testkit.AtLeast(t, "runs of HTTP checks", probes.Load()-probed, 5*services/2)
+	testkit.AtMost(b, "percent of a core", percent, 1)
+	testkit.AtMost(b, "resident bytes", resident, 40e6)
+	testkit.AtLeast(b, "runs of HTTP checks", probes.Load()-probed, 5*services/2)
 	var passing []any
-	a, err := c.Nodes[0].Get(testkit.Context(t), "/v1/health/state/passing")
-	require.NoError(t, err)
-	require.NoError(t, a.JSON(&passing))
-	require.Len(t, passing, services+2, "the checks of the services, the host and the server")
+	a, err := c.Nodes[0].Get(testkit.Context(b), "/v1/health/state/passing")
+	require.NoError(b, err)
+	require.NoError(b, a.JSON(&passing))
+	require.Len(b, passing, services+2, "the checks of the services, the host and the server")
 }
 
 // Idle hosts cost the servers little, and keep their leases when the leader is killed.
-func TestTwoThousandIdleHostsCostLittle(t *testing.T) {
-	testkit.PerfOnly(t)
+func BenchmarkTwoThousandIdleHostsCostLittle(b *testing.B) {
 	const hosts = 2000
-	c := three(t)
-	ctx, cancel := context.WithCancel(t.Context())
+	c := three(b)
+	ctx, cancel := context.WithCancel(b.Context())
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
@@ -94,11 +92,11 @@ func TestTwoThousandIdleHostsCostLittle(t *testing.T) {
 		running.Go(func() {
 			harness.Hold(ctx, time.Duration(i)*8*time.Millisecond)
 			if err := f.runHost(ctx, i, strings.Split(c.Addresses(), ",")); err != nil {
-				t.Error(err)
+				b.Error(err)
 			}
 		})
 	}
-	require.NoError(t, testkit.Poll(2*time.Minute, func() error {
+	require.NoError(b, testkit.Poll(2*time.Minute, func() error {
 		if n := f.idle.Load(); n < hosts {
 			return fmt.Errorf("only %d hosts are idle", n)
 		}
@@ -108,25 +106,25 @@ func TestTwoThousandIdleHostsCostLittle(t *testing.T) {
 	leader := c.Leader()
 	follower := c.Other(leader)
 	index := func() uint64 {
-		s, err := leader.Status(testkit.Context(t))
-		require.NoError(t, err)
+		s, err := leader.Status(testkit.Context(b))
+		require.NoError(b, err)
 		return s.CommitIndex
 	}
-	begin, first, disk := time.Now(), index(), harness.DiskUse(t, leader.DataDir)
+	begin, first, disk := time.Now(), index(), harness.DiskUse(b, leader.DataDir)
 	leaderCPU, followerCPU := leader.CPU(), follower.CPU()
 	harness.Hold(ctx, time.Minute)
 	percent, hours := percentOfCore(leader.CPU()-leaderCPU, begin), time.Since(begin).Hours()
-	t.Logf("leader: %.1f %% of a core, %d MB; follower: %.1f %%; %.0f log entries an hour; the leader's disk use went from %d to %d MB",
+	b.Logf("leader: %.1f %% of a core, %d MB; follower: %.1f %%; %.0f log entries an hour; the leader's disk use went from %d to %d MB",
 		percent, leader.Memory()/1e6, percentOfCore(follower.CPU()-followerCPU, begin), float64(index()-first)/hours,
-		disk/1e6, harness.DiskUse(t, leader.DataDir)/1e6)
-	testkit.AtMost(t, "the leader's percent of a core", percent, 25)
-	require.Same(t, leader, c.Leader())
+		disk/1e6, harness.DiskUse(b, leader.DataDir)/1e6)
+	testkit.AtMost(b, "the leader's percent of a core", percent, 25)
+	require.Same(b, leader, c.Leader())
 
 	leader.Kill9()
 	harness.Hold(ctx, 2*catalog.HostTTL)
 	renewed := f.renewals.Load()
-	testkit.Until(t, "further renewals", func() bool { return f.renewals.Load() > renewed+hosts })
-	require.Zero(t, f.disturbed.Load(), "renewals that found an expired lease or other records")
+	testkit.Until(b, "further renewals", func() bool { return f.renewals.Load() > renewed+hosts })
+	require.Zero(b, f.disturbed.Load(), "renewals that found an expired lease or other records")
 }
 
 // fleet counts the renewals of simulated hosts.

@@ -21,14 +21,13 @@ import (
 
 // On nodes with 1 GiB, a value of 500 KB is written ten times a second. No write is refused,
 // increments continue, and an earlier deletion of other keys can still be undone.
-func TestABusyKeyHarmsNoOtherKey(t *testing.T) {
-	testkit.PerfOnly(t)
+func BenchmarkABusyKeyHarmsNoOtherKey(b *testing.B) {
 	const size, every = 500_000, 100 * time.Millisecond
 	duration := testkit.Size(time.Minute, 5*time.Minute)
 	writes := int(duration / every)
 
 	server := s3test.Start()
-	t.Cleanup(server.Close)
+	b.Cleanup(server.Close)
 	const bucket = "s3://" + s3test.Bucket + "/konsul"
 	env := settings("KONSUL_BACKUP_DESTINATION", bucket)
 	for _, e := range server.Env() {
@@ -36,24 +35,24 @@ func TestABusyKeyHarmsNoOtherKey(t *testing.T) {
 		env[name] = value
 	}
 	little := func(int) []string { return []string{"prlimit", fmt.Sprintf("--data=%d", 1<<30)} }
-	c := harness.Start(t, harness.Options{Nodes: 3, Env: env, Prefix: little})
+	c := harness.Start(b, harness.Options{Nodes: 3, Env: env, Prefix: little})
 	leader := c.Leader()
 	request := func(n *harness.Node, method, target string) *harness.Response {
-		t.Helper()
-		response, err := n.Do(testkit.Context(t), method, target, nil)
-		require.NoError(t, err)
-		require.NoError(t, response.Want(http.StatusOK), "%s %s on %s", method, target, n.Name)
+		b.Helper()
+		response, err := n.Do(testkit.Context(b), method, target, nil)
+		require.NoError(b, err)
+		require.NoError(b, response.Want(http.StatusOK), "%s %s on %s", method, target, n.Name)
 		return response
 	}
 	var health wire.Health
-	require.NoError(t, request(leader, http.MethodGet, "/health").JSON(&health))
-	require.Greater(t, health.Persistence.History.LimitBytes, int64(writes)*size*11/10, "the disk is too small for this test")
+	require.NoError(b, request(leader, http.MethodGet, "/health").JSON(&health))
+	require.Greater(b, health.Persistence.History.LimitBytes, int64(writes)*size*11/10, "the disk is too small for this test")
 	backupAge := func() time.Duration {
 		return time.Since(time.Unix(int64(leader.MustMetric("konsul_backup_recovery_point_timestamp_seconds")), 0))
 	}
-	testkit.Until(t, "the first backup", func() bool { return backupAge() < time.Minute })
+	testkit.Until(b, "the first backup", func() bool { return backupAge() < time.Minute })
 
-	before := mustPut(t, leader, "shop/price", "10")
+	before := mustPut(b, leader, "shop/price", "10")
 	request(leader, http.MethodDelete, "/kv?prefix=shop/")
 
 	value, random := make([]byte, size), rand.NewChaCha8([32]byte{})
@@ -64,8 +63,8 @@ func TestABusyKeyHarmsNoOtherKey(t *testing.T) {
 		time.Sleep(time.Until(begin.Add(time.Duration(i) * every)))
 		_, _ = random.Read(value)
 		sent := time.Now()
-		_, err := c.Nodes[i%len(c.Nodes)].Put(testkit.Context(t), "state", value, "")
-		require.NoError(t, err, "write %d", i)
+		_, err := c.Nodes[i%len(c.Nodes)].Put(testkit.Context(b), "state", value, "")
+		require.NoError(b, err, "write %d", i)
 		slowest = max(slowest, time.Since(sent))
 		for _, n := range c.Nodes {
 			memory = max(memory, n.Memory())
@@ -75,22 +74,22 @@ func TestABusyKeyHarmsNoOtherKey(t *testing.T) {
 		}
 	}
 	took := time.Since(begin)
-	t.Logf("%d writes in %v, the slowest in %v; peak memory %d MiB; recovery point at most %v old; the leader's CPU %v, disk %s",
+	b.Logf("%d writes in %v, the slowest in %v; peak memory %d MiB; recovery point at most %v old; the leader's CPU %v, disk %s",
 		writes, took, slowest, memory>>20, oldestBackup, leader.CPU(), diskParts(leader))
-	testkit.AtMost(t, "time for all writes", took, duration*11/10)
-	testkit.AtMost(t, "age of the recovery point", oldestBackup, 30*time.Second)
+	testkit.AtMost(b, "time for all writes", took, duration*11/10)
+	testkit.AtMost(b, "age of the recovery point", oldestBackup, 30*time.Second)
 
 	for _, n := range c.Nodes {
 		request(n, http.MethodGet, fmt.Sprint("/kv/shop/price?at=", before))
 	}
 	request(leader, http.MethodPost, fmt.Sprint("/rollback?prefix=shop/&to=", before))
-	price, err := leader.Read(testkit.Context(t), "shop/price", "")
-	require.NoError(t, err)
-	require.Equal(t, "10", string(price.Bytes()))
+	price, err := leader.Read(testkit.Context(b), "shop/price", "")
+	require.NoError(b, err)
+	require.Equal(b, "10", string(price.Bytes()))
 
-	list := exec.Command(harness.Binary(t, harness.Plain), "backup", "list", bucket)
+	list := exec.Command(harness.Binary(b, harness.Plain), "backup", "list", bucket)
 	list.Env = server.Env()
 	out, err := list.CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	require.Equal(t, 1, strings.Count(string(out), "complete"), "only the first backup is a full one:\n%s", out)
+	require.NoError(b, err, "%s", out)
+	require.Equal(b, 1, strings.Count(string(out), "complete"), "only the first backup is a full one:\n%s", out)
 }

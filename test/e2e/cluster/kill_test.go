@@ -16,8 +16,13 @@ const resumeWithin = 3 * time.Second
 // The leader is killed with SIGKILL five times in a row under 16 writers on all nodes; then all
 // three nodes at once.
 func TestLeaderKilledFiveTimesUnderLoad(t *testing.T) {
-	testkit.Perf(t)
 	harness.Parallel(t)
+	killedLeaderScenario(t)
+}
+
+func BenchmarkLeaderKilledFiveTimesUnderLoad(b *testing.B) { killedLeaderScenario(b) }
+
+func killedLeaderScenario(t testing.TB) {
 	c := three(t)
 	load := c.StartBatchingWriters("kill", 16, 256)
 	for round := range 5 {
@@ -53,7 +58,7 @@ func TestAllKilledAtOnceUnderLoad(t *testing.T) {
 }
 
 // killAll kills all nodes at nearly the same time and starts them again.
-func killAll(t *testing.T, c *harness.Cluster) {
+func killAll(t testing.TB, c *harness.Cluster) {
 	t.Helper()
 	done := make(chan error, len(c.Nodes))
 	for _, n := range c.Nodes {

@@ -13,7 +13,7 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-func anyFault(t *testing.T, c *harness.Cluster) {
+func anyFault(t testing.TB, c *harness.Cluster) {
 	t.Helper()
 	switch rand.IntN(5) {
 	case 0:
@@ -30,7 +30,7 @@ func anyFault(t *testing.T, c *harness.Cluster) {
 	}
 }
 
-func pauseLeader(t *testing.T, c *harness.Cluster) {
+func pauseLeader(t testing.TB, c *harness.Cluster) {
 	t.Helper()
 	n := c.Leader()
 	n.Pause()
@@ -38,7 +38,7 @@ func pauseLeader(t *testing.T, c *harness.Cluster) {
 	n.Resume()
 }
 
-func killLeader(t *testing.T, c *harness.Cluster) {
+func killLeader(t testing.TB, c *harness.Cluster) {
 	t.Helper()
 	n := c.Leader()
 	n.Kill9()
@@ -47,7 +47,7 @@ func killLeader(t *testing.T, c *harness.Cluster) {
 	n.WaitReady(testkit.Timeout)
 }
 
-func transferLeader(t *testing.T, c *harness.Cluster) {
+func transferLeader(t testing.TB, c *harness.Cluster) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	defer cancel()

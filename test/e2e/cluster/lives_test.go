@@ -36,7 +36,7 @@ type lives struct {
 
 // startLives starts one client on each node that puts keys with a TTL of up to longest, a
 // hundred a second in total, and watches their deletion on all nodes.
-func startLives(t *testing.T, c *harness.Cluster, longest time.Duration) *lives {
+func startLives(t testing.TB, c *harness.Cluster, longest time.Duration) *lives {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &lives{of: map[string]*life{}, cancel: cancel}
@@ -104,7 +104,7 @@ func (l *lives) out(from, to time.Time) {
 
 // judge waits until all keys have expired. It checks that none expired early, or later than
 // allowed plus the outages during its life, and logs the delays.
-func (l *lives) judge(t *testing.T, allowed time.Duration) {
+func (l *lives) judge(t testing.TB, allowed time.Duration) {
 	t.Helper()
 	testkit.Until(t, "enough keys", func() bool {
 		l.mu.Lock()

@@ -16,8 +16,13 @@ import (
 // transferred, and holders stop without releasing their locks. Each session is used through both
 // APIs.
 func TestLocksUnderFaults(t *testing.T) {
-	testkit.Perf(t)
 	harness.Parallel(t)
+	locksScenario(t)
+}
+
+func BenchmarkLocksUnderFaults(b *testing.B) { locksScenario(b) }
+
+func locksScenario(t testing.TB) {
 	c := three(t, "KONSUL_SESSION_TTL_MIN", "1s")
 	load := locks.Default()
 	load.BothAPIs = true

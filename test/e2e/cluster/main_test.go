@@ -1,8 +1,7 @@
 //go:build e2e
 
-// Package cluster runs complete clusters of real processes: `make test-cluster`, or `go test
-// -tags cluster ./test/e2e/cluster` (-short for the form that CI runs on every change). DESIGN.md
-// in the parent directory describes each suite.
+// Package cluster runs complete clusters of real processes: `go test -tags e2e ./test/e2e/cluster`
+// (-short for the form that CI runs on every change). test/DESIGN.md describes each suite.
 package cluster
 
 import (
@@ -18,13 +17,13 @@ import (
 func TestMain(m *testing.M) { harness.Main(m) }
 
 // three starts three nodes.
-func three(t *testing.T, env ...string) *harness.Cluster {
+func three(t testing.TB, env ...string) *harness.Cluster {
 	t.Helper()
 	return harness.Start(t, harness.Options{Nodes: 3, Env: settings(env...)})
 }
 
 // stable starts three nodes for a test that needs no election after the first.
-func stable(t *testing.T, env ...string) *harness.Cluster {
+func stable(t testing.TB, env ...string) *harness.Cluster {
 	t.Helper()
 	return harness.Start(t, harness.Options{Nodes: 3, Env: stableSettings(env...)})
 }
@@ -48,7 +47,7 @@ func settled(t *testing.T) *harness.Cluster {
 }
 
 // standStill waits until the nodes write nothing by themselves.
-func standStill(t *testing.T, c *harness.Cluster) {
+func standStill(t testing.TB, c *harness.Cluster) {
 	t.Helper()
 	testkit.Until(t, "all nodes to register", func() bool {
 		var checks []any

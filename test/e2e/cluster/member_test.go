@@ -20,8 +20,13 @@ const waitAllowed = 3 * time.Second
 // A fourth node joins under load, is promoted, becomes the leader and leaves. No acknowledged
 // write is lost, and writes never stop for long.
 func TestJoinTransferAndLeaveUnderLoad(t *testing.T) {
-	testkit.Perf(t)
 	harness.Parallel(t)
+	membershipScenario(t)
+}
+
+func BenchmarkJoinTransferAndLeaveUnderLoad(b *testing.B) { membershipScenario(b) }
+
+func membershipScenario(t testing.TB) {
 	c := stable(t)
 	load := c.StartWriters("member", 8, 200)
 	steady(t, load, "start", func() {})
@@ -49,7 +54,7 @@ func TestJoinTransferAndLeaveUnderLoad(t *testing.T) {
 }
 
 // steady runs a change under load and fails if writes stopped for too long.
-func steady(t *testing.T, load *harness.Load, what string, change func()) {
+func steady(t testing.TB, load *harness.Load, what string, change func()) {
 	t.Helper()
 	begin := time.Now()
 	change()
@@ -59,7 +64,7 @@ func steady(t *testing.T, load *harness.Load, what string, change func()) {
 	testkit.AtMost(t, what+": time without an acknowledged write", gap, waitAllowed)
 }
 
-func wantPeers(t *testing.T, n *harness.Node, voters int) {
+func wantPeers(t testing.TB, n *harness.Node, voters int) {
 	t.Helper()
 	testkit.Eventually(t, fmt.Sprint(voters, " voters"), func() error {
 		s, err := n.Status(testkit.Context(t))
@@ -81,7 +86,7 @@ func wantPeers(t *testing.T, n *harness.Node, voters int) {
 
 // leave asks n to remove a member. It repeats the request after the refusals that a busy machine
 // causes: a member responds too late, or there is an election.
-func leave(t *testing.T, n *harness.Node, id string) {
+func leave(t testing.TB, n *harness.Node, id string) {
 	t.Helper()
 	testkit.Eventually(t, "the removal of "+id, func() error {
 		a, err := n.Do(testkit.Context(t), "DELETE", "/cluster/leave/"+id, nil)
@@ -98,7 +103,7 @@ func leave(t *testing.T, n *harness.Node, id string) {
 
 // transferTo asks node to transfer leadership to a member (nil: any) and waits until that is
 // the leader.
-func transferTo(t *testing.T, node *harness.Node, c *harness.Cluster, to *harness.Node) {
+func transferTo(t testing.TB, node *harness.Node, c *harness.Cluster, to *harness.Node) {
 	t.Helper()
 	before := c.Leader()
 	body := map[string]string{}
@@ -126,7 +131,7 @@ func transferTo(t *testing.T, node *harness.Node, c *harness.Cluster, to *harnes
 
 // removedServesNothing checks that a removed node answers neither linearizable reads nor
 // writes.
-func removedServesNothing(t *testing.T, n *harness.Node) {
+func removedServesNothing(t testing.TB, n *harness.Node) {
 	t.Helper()
 	begin := time.Now()
 	var served time.Duration
@@ -178,8 +183,13 @@ func TestANodeOfAnotherClusterIsRefused(t *testing.T) {
 // On SIGTERM a leader transfers its leadership before it exits: the gap is short and the exit
 // status 0.
 func TestARollingRestartIsHardlyNoticed(t *testing.T) {
-	testkit.Perf(t)
 	harness.Parallel(t)
+	rollingRestartScenario(t)
+}
+
+func BenchmarkARollingRestartIsHardlyNoticed(b *testing.B) { rollingRestartScenario(b) }
+
+func rollingRestartScenario(t testing.TB) {
 	c := three(t)
 	load := c.StartWriters("rolling", 8, 200)
 	for range 3 {

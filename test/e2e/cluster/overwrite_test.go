@@ -35,7 +35,7 @@ func fillKey(i int) string { return fmt.Sprintf("fill/%09d", i) }
 func (f *filler) live() int64 { return int64(f.keys) * int64(f.size+len(fillKey(0))) }
 
 // run writes n keys, in order or at random.
-func (f *filler) run(t *testing.T, node *harness.Node, n int, any bool) {
+func (f *filler) run(t testing.TB, node *harness.Node, n int, any bool) {
 	t.Helper()
 	var wg sync.WaitGroup
 	var next atomic.Int64
@@ -108,16 +108,15 @@ func (f *filler) set(node *harness.Node, items map[string]string) error {
 // A store that is overwritten repeatedly uses at most three times the disk space of its live
 // data, plus the allowed history, without manual maintenance. This test uses the minimum
 // history, a fifth of the tables.
-func TestOverwriteIsBounded(t *testing.T) {
-	testkit.PerfOnly(t)
+func BenchmarkOverwriteIsBounded(b *testing.B) {
 	f := &filler{keys: 1_000_000, size: 256}
 	writes := testkit.Size(4_000_000, 20_000_000) // both exceed the limit if nothing is removed
 	limit := 3 * f.live()
 	env := settings("KONSUL_HISTORY_SHARE", "0")
-	c := harness.Start(t, harness.Options{Nodes: 1, Env: env})
+	c := harness.Start(b, harness.Options{Nodes: 1, Env: env})
 	n := c.Nodes[0]
 	begin := time.Now()
-	f.run(t, n, f.keys, false)
+	f.run(b, n, f.keys, false)
 	peak := atomic.Int64{}
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
@@ -129,28 +128,28 @@ func TestOverwriteIsBounded(t *testing.T) {
 			case <-stop:
 				return
 			case <-tick.C:
-				peak.Store(max(peak.Load(), harness.DiskUse(t, n.DataDir)))
+				peak.Store(max(peak.Load(), harness.DiskUse(b, n.DataDir)))
 			}
 		}
 	})
-	f.run(t, n, writes, true)
+	f.run(b, n, writes, true)
 	close(stop)
 	wg.Wait()
 	took := time.Since(begin)
-	end := harness.DiskUse(t, n.DataDir)
-	t.Logf("%d writes of %d bytes in %v (%.0f/s); alive %d MB; peak %d MB, at the end %d MB (%.2f times)",
+	end := harness.DiskUse(b, n.DataDir)
+	b.Logf("%d writes of %d bytes in %v (%.0f/s); alive %d MB; peak %d MB, at the end %d MB (%.2f times)",
 		f.written.Load(), f.size, took.Round(time.Second), float64(f.written.Load())/took.Seconds(), f.live()>>20, peak.Load()>>20, end>>20, float64(end)/float64(f.live()))
 	settle := time.Now()
 	if err := testkit.Poll(15*time.Minute, func() error {
-		if now := harness.DiskUse(t, n.DataDir); now > limit {
+		if now := harness.DiskUse(b, n.DataDir); now > limit {
 			return fmt.Errorf("%d MB, at most %d: %s", now>>20, limit>>20, diskParts(n))
 		}
 		return nil
 	}); err != nil {
-		t.Fatalf("waiting for the disk usage to fall: %v", err)
+		b.Fatalf("waiting for the disk usage to fall: %v", err)
 	}
-	now := harness.DiskUse(t, n.DataDir)
-	t.Logf("after %v %d MB (%.2f times): %s", time.Since(settle).Round(time.Second), now>>20, float64(now)/float64(f.live()), diskParts(n))
+	now := harness.DiskUse(b, n.DataDir)
+	b.Logf("after %v %d MB (%.2f times): %s", time.Since(settle).Round(time.Second), now>>20, float64(now)/float64(f.live()), diskParts(n))
 }
 
 // diskParts returns the disk usage in /health.

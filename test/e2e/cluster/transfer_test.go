@@ -25,8 +25,13 @@ const transferMemory = 400 << 20
 // Export and import need only the memory for a chunk and for the engine, on every node, however
 // many keys there are.
 func TestImportAndExportTakeLittleMemory(t *testing.T) {
-	testkit.Perf(t)
 	harness.Parallel(t)
+	importExportScenario(t)
+}
+
+func BenchmarkImportAndExportTakeLittleMemory(b *testing.B) { importExportScenario(b) }
+
+func importExportScenario(t testing.TB) {
 	keys := harness.Size(40_000, 400_000, 10_000_000)
 	c := stable(t)
 	follower := c.Other(c.Leader())
@@ -80,7 +85,7 @@ func memories(c *harness.Cluster) (all []int64) {
 }
 
 // watchMemory samples the nodes' memory until the returned function is called.
-func watchMemory(t *testing.T, c *harness.Cluster, idle []int64, what string) func(took time.Duration) {
+func watchMemory(t testing.TB, c *harness.Cluster, idle []int64, what string) func(took time.Duration) {
 	t.Helper()
 	most := make([]int64, len(c.Nodes))
 	stop := make(chan struct{})

@@ -17,8 +17,13 @@ import (
 
 // Without faults a TTL is never early and at most 1.5 s late.
 func TestTTLWithoutFaults(t *testing.T) {
-	testkit.Perf(t)
 	harness.Parallel(t)
+	ttlScenario(t)
+}
+
+func BenchmarkTTLWithoutFaults(b *testing.B) { ttlScenario(b) }
+
+func ttlScenario(t testing.TB) {
 	c := three(t)
 	l := startLives(t, c, 3*time.Second)
 	harness.Hold(t.Context(), harness.Size(0, 5*time.Second, 20*time.Second))
@@ -27,33 +32,36 @@ func TestTTLWithoutFaults(t *testing.T) {
 }
 
 // Ten leaders in a row are killed with SIGKILL. No key expires early, or later than the outages
-// plus 2 s.
-func TestTTLWhileLeadersAreKilled(t *testing.T) {
-	testkit.Perf(t)
-	harness.Parallel(t)
-	c := three(t)
-	l := startLives(t, c, 5*time.Second)
+// plus 2 s. The simulation checks the former after every change.
+func BenchmarkTTLWhileLeadersAreKilled(b *testing.B) {
+	c := three(b)
+	l := startLives(b, c, 5*time.Second)
 	probe := c.StartWriters("probe", 4, 16)
 	for range testkit.Size(3, 10) {
-		harness.Hold(t.Context(), time.Second)
+		harness.Hold(b.Context(), time.Second)
 		leader := c.Leader()
 		killed := time.Now()
 		leader.Kill9()
-		l.outageSince(t, killed, c.Other(leader))
+		l.outageSince(b, killed, c.Other(leader))
 		leader.Start()
 		leader.WaitReady(testkit.Timeout)
 	}
 	probe.Stop()
-	probe.NoWrongErrors(t)
-	l.judge(t, 2*time.Second)
-	c.Verify(t, probe.Ledger)
+	probe.NoWrongErrors(b)
+	l.judge(b, 2*time.Second)
+	c.Verify(b, probe.Ledger)
 }
 
 // The leader is paused for 5 s. Another node is elected in the meantime, while the clock of the
 // first one continues. Then the first one becomes the leader again.
 func TestTTLWhileTheLeaderSleeps(t *testing.T) {
-	testkit.Perf(t)
 	harness.Parallel(t)
+	sleepingLeaderScenario(t)
+}
+
+func BenchmarkTTLWhileTheLeaderSleeps(b *testing.B) { sleepingLeaderScenario(b) }
+
+func sleepingLeaderScenario(t testing.TB) {
 	c := three(t)
 	l := startLives(t, c, 8*time.Second)
 	for range testkit.Size(1, 4) {
@@ -79,7 +87,7 @@ func TestTTLWhileTheLeaderSleeps(t *testing.T) {
 
 // outageSince waits until another node accepts a write after a fault, and records the time in
 // between.
-func (l *lives) outageSince(t *testing.T, fault time.Time, other *harness.Node) {
+func (l *lives) outageSince(t testing.TB, fault time.Time, other *harness.Node) {
 	t.Helper()
 	testkit.Eventually(t, "a write after the fault", func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
@@ -92,11 +100,11 @@ func (l *lives) outageSince(t *testing.T, fault time.Time, other *harness.Node) 
 	l.out(fault, end)
 }
 
-// services is the number of services in both tests.
+// services is the number of services in both benchmarks.
 const services = 10000
 
 // register registers all services from many clients at once; ttl returns the TTL of each.
-func register(t *testing.T, c *harness.Cluster, ttl func() time.Duration) {
+func register(t testing.TB, c *harness.Cluster, ttl func() time.Duration) {
 	t.Helper()
 	each(t, 48, func(i int) error {
 		body := map[string]any{"address": "10.0.0.1", "port": 8000 + i%1000, "tags": []string{"v1"}, "ttl": ttl().String()}
@@ -109,7 +117,7 @@ func register(t *testing.T, c *harness.Cluster, ttl func() time.Duration) {
 }
 
 // each calls fn for every service from this many goroutines.
-func each(t *testing.T, clients int, fn func(i int) error) {
+func each(t testing.TB, clients int, fn func(i int) error) {
 	t.Helper()
 	var next, failed atomic.Int64
 	var wg sync.WaitGroup
@@ -132,13 +140,12 @@ func each(t *testing.T, clients int, fn func(i int) error) {
 const servicesMetric = "konsul_persistence_services"
 
 // 10,000 services expire at the same time under 16 writers: no election, no failed write.
-func TestAStormOfExpiries(t *testing.T) {
-	testkit.PerfOnly(t)
-	c := three(t)
+func BenchmarkAStormOfExpiries(b *testing.B) {
+	c := three(b)
 	n := c.Nodes[0]
 	at := time.Now().Add(testkit.Size(20*time.Second, 60*time.Second))
-	register(t, c, func() time.Duration { return time.Until(at).Round(time.Millisecond) })
-	testkit.Eventually(t, "all services on "+n.Name, func() error {
+	register(b, c, func() time.Duration { return time.Until(at).Round(time.Millisecond) })
+	testkit.Eventually(b, "all services on "+n.Name, func() error {
 		if got := n.MustMetric(servicesMetric); got != services {
 			return fmt.Errorf("%v services", got)
 		}
@@ -146,54 +153,53 @@ func TestAStormOfExpiries(t *testing.T) {
 	})
 	left := time.Until(at)
 	if left < 2*time.Second {
-		t.Fatalf("registering took too long: %s are left", left)
+		b.Fatalf("registering took too long: %s are left", left)
 	}
-	t.Logf("%d services registered, %s before they expire", services, left.Round(time.Second))
-	before, err := n.Status(testkit.Context(t))
+	b.Logf("%d services registered, %s before they expire", services, left.Round(time.Second))
+	before, err := n.Status(testkit.Context(b))
 	if err != nil {
-		t.Fatal(err)
+		b.Fatal(err)
 	}
-	harness.Hold(t.Context(), left-2*time.Second)
+	harness.Hold(b.Context(), left-2*time.Second)
 	load := c.StartWriters("storm", 16, 256)
-	harness.Hold(t.Context(), time.Until(at)-200*time.Millisecond) // the answer takes some time, too
+	harness.Hold(b.Context(), time.Until(at)-200*time.Millisecond) // the answer takes some time, too
 	if got := n.MustMetric(servicesMetric); got != services {
-		t.Errorf("%v of %d services are left before they are due", got, services)
+		b.Errorf("%v of %d services are left before they are due", got, services)
 	}
-	testkit.Eventually(t, "all services to expire", func() error {
+	testkit.Eventually(b, "all services to expire", func() error {
 		if got := n.MustMetric(servicesMetric); got != 0 {
 			return fmt.Errorf("%v are left", got)
 		}
 		return nil
 	})
 	took := time.Since(at)
-	harness.Hold(t.Context(), time.Second)
+	harness.Hold(b.Context(), time.Second)
 	load.Stop()
 	end := time.Now()
-	after, err := n.Status(testkit.Context(t))
+	after, err := n.Status(testkit.Context(b))
 	if err != nil {
-		t.Fatal(err)
+		b.Fatal(err)
 	}
-	t.Logf("all expired within %s; %d writes beside them, the longest pause %s", took.Round(10*time.Millisecond),
+	b.Logf("all expired within %s; %d writes beside them, the longest pause %s", took.Round(10*time.Millisecond),
 		load.Acked(), load.LongestGap(at.Add(-time.Second), end).Round(time.Millisecond))
 	if before.Term != after.Term || before.LeaderID != after.LeaderID {
-		t.Errorf("an election: leader %s in term %d, then %s in term %d", before.LeaderID, before.Term, after.LeaderID, after.Term)
+		b.Errorf("an election: leader %s in term %d, then %s in term %d", before.LeaderID, before.Term, after.LeaderID, after.Term)
 	}
 	if len(load.Errors) > 0 {
-		t.Errorf("writes failed: %v", load.Errors)
+		b.Errorf("writes failed: %v", load.Errors)
 	}
-	load.NoWrongErrors(t)
-	c.Verify(t, load.Ledger)
+	load.NoWrongErrors(b)
+	c.Verify(b, load.Ledger)
 }
 
 // The cost of 10,000 services with a TTL of 10 s and a heartbeat every 5 s.
-func TestTenThousandHeartbeats(t *testing.T) {
-	testkit.PerfOnly(t)
+func BenchmarkTenThousandHeartbeats(b *testing.B) {
 	const ttl, every = 10 * time.Second, 5 * time.Second
-	c := three(t)
-	register(t, c, func() time.Duration { return time.Minute })
-	each(t, 48, func(i int) error { return heartbeat(c, i) }) // warm
-	register(t, c, func() time.Duration { return ttl })
-	ctx, cancel := context.WithCancel(t.Context())
+	c := three(b)
+	register(b, c, func() time.Duration { return time.Minute })
+	each(b, 48, func(i int) error { return heartbeat(c, i) }) // warm
+	register(b, c, func() time.Duration { return ttl })
+	ctx, cancel := context.WithCancel(b.Context())
 	defer cancel()
 	var beats, failed atomic.Int64
 	var wg sync.WaitGroup
@@ -206,7 +212,7 @@ func TestTenThousandHeartbeats(t *testing.T) {
 					harness.Hold(ctx, time.Until(due))
 					if err := heartbeat(c, i); err != nil && ctx.Err() == nil {
 						failed.Add(1)
-						t.Errorf("heartbeat of service %d: %v", i, err)
+						b.Errorf("heartbeat of service %d: %v", i, err)
 						return
 					}
 					beats.Add(1)
@@ -226,13 +232,13 @@ func TestTenThousandHeartbeats(t *testing.T) {
 	for i, n := range c.Nodes {
 		cpu := n.CPU() - used[i]
 		sum += cpu
-		t.Logf("%s: %.0f%% of a core, %d MiB of memory", n.Name, 100*cpu.Seconds()/took.Seconds(), n.Memory()>>20)
+		b.Logf("%s: %.0f%% of a core, %d MiB of memory", n.Name, 100*cpu.Seconds()/took.Seconds(), n.Memory()>>20)
 	}
-	t.Logf("%.0f heartbeats/s, %.1f ticks/s: %.0f%% of a core on three nodes together, %s for each heartbeat",
+	b.Logf("%.0f heartbeats/s, %.1f ticks/s: %.0f%% of a core on three nodes together, %s for each heartbeat",
 		float64(done)/took.Seconds(), (c.Leader().MustMetric("konsul_raft_ticks_total")-ticks)/took.Seconds(),
 		100*sum.Seconds()/took.Seconds(), (sum / time.Duration(max(done, 1))).Round(time.Microsecond))
 	if got := c.Nodes[0].MustMetric(servicesMetric); got != services {
-		t.Errorf("%v of %d services are left, though all were renewed", got, services)
+		b.Errorf("%v of %d services are left, though all were renewed", got, services)
 	}
 	cancel()
 	wg.Wait()

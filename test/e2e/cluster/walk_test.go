@@ -37,10 +37,15 @@ import (
 // route by itself. The test is serial, because the floods keep all processors busy and would cause
 // elections in other tests.
 func TestNoRouteStopsANode(t *testing.T) {
+	everyRouteScenario(t)
+}
+
+func BenchmarkNoRouteStopsANode(b *testing.B) { everyRouteScenario(b) }
+
+func everyRouteScenario(t testing.TB) {
 	if os.Getenv("KONSUL_TEST_RACE") == "1" {
 		t.Skip("the race detector needs more than the node's 1 GiB")
 	}
-	testkit.Perf(t)
 	v := startVictim(t)
 	v.seed(t)
 	weak := v.weakToken(t)
@@ -56,12 +61,12 @@ func TestNoRouteStopsANode(t *testing.T) {
 		v.floodAll(t, slices.Concat(plans...), load{refused: 1, served: 3, streams: 2})
 	} else {
 		for _, p := range plans {
-			t.Run(strings.ReplaceAll(p[0].String(), "/", "_"), func(t *testing.T) {
+			subtest(t, strings.ReplaceAll(p[0].String(), "/", "_"), func(t testing.TB) {
 				v.floodAll(t, p, load{refused: 50, served: 250, streams: 4})
 			})
 			v.checkRunning(t)
 		}
-		t.Run("host agent", func(t *testing.T) { v.floodAgent(t, weak, slices.Concat(plans...)) })
+		subtest(t, "host agent", func(t testing.TB) { v.floodAgent(t, weak, slices.Concat(plans...)) })
 	}
 	v.floodConnections(t)
 	v.must(t, walkRequest{method: "GET", target: "/ui/access", header: weak}) // the token and its login have lasted
@@ -71,9 +76,20 @@ func TestNoRouteStopsANode(t *testing.T) {
 	t.Logf("the node has used %s of CPU time", v.CPU())
 }
 
+// subtest is the method Run, which testing.TB lacks.
+func subtest(t testing.TB, name string, f func(testing.TB)) {
+	t.Helper()
+	switch t := t.(type) {
+	case *testing.T:
+		t.Run(name, func(t *testing.T) { f(t) })
+	case *testing.B:
+		t.Run(name, func(b *testing.B) { f(b) })
+	}
+}
+
 // floodAgent sends the floods to a host agent of the node. The agent serves the routes of /v1/agent
 // itself, and forwards the others.
-func (v *victim) floodAgent(t *testing.T, weak http.Header, plans []plan) {
+func (v *victim) floodAgent(t testing.TB, weak http.Header, plans []plan) {
 	t.Helper()
 	agent := &victim{Node: v.startAgent(), plain: true, admin: v.admin, prober: v.bystander, bystander: v.bystander}
 	for i := range 32 { // for large responses
@@ -105,7 +121,7 @@ func (r route) String() string { return r.Method + " " + r.path() }
 
 // allRoutes returns the tables that the router mounts. chi.Walk would miss the routes of keys,
 // which do not go through chi.
-func allRoutes(t *testing.T) (all []route) {
+func allRoutes(t testing.TB) (all []route) {
 	t.Helper()
 	svc := service.New(service.Config{}, apitest.NewLocal(t), &apitest.Cluster{})
 	for _, s := range []api.Surface{native.Surface(svc, native.Config{}), consul.Surface(svc, consul.Config{}), ui.New(svc).Surface()} {
@@ -130,7 +146,7 @@ type victim struct {
 	prober, bystander *http.Transport
 }
 
-func startVictim(t *testing.T) *victim {
+func startVictim(t testing.TB) *victim {
 	t.Helper()
 	ca := certstest.New(t)
 	cert, secret, dir := ca.Node("localhost"), rand.Text()+rand.Text(), t.TempDir()
@@ -155,7 +171,7 @@ func startVictim(t *testing.T) *victim {
 	return v
 }
 
-func (v *victim) checkRunning(t *testing.T) {
+func (v *victim) checkRunning(t testing.TB) {
 	t.Helper()
 	if !v.Running() {
 		t.Fatal("the node has ended")
@@ -181,7 +197,7 @@ func (v *victim) try(ctx context.Context, through *http.Transport, r walkRequest
 }
 
 // must repeats a request until it succeeds.
-func (v *victim) must(t *testing.T, r walkRequest) response {
+func (v *victim) must(t testing.TB, r walkRequest) response {
 	t.Helper()
 	a, err := v.try(t.Context(), v.prober, r, response.success)
 	if err != nil {
@@ -204,7 +220,7 @@ type object = map[string]any
 
 // seed stores the data for large responses. A key, a service, an instance, a check, a node and a
 // policy have the name "seed", so that it fits any parameter. The weak token writes "own".
-func (v *victim) seed(t *testing.T) {
+func (v *victim) seed(t testing.TB) {
 	t.Helper()
 	var g errgroup.Group
 	g.SetLimit(16)
@@ -253,7 +269,7 @@ func (v *victim) seed(t *testing.T) {
 
 // weakToken returns the headers for all surfaces of the strongest token that must be harmless. It
 // reads everything, and writes one prefix and one service.
-func (v *victim) weakToken(t *testing.T) http.Header {
+func (v *victim) weakToken(t testing.TB) http.Header {
 	t.Helper()
 	v.must(t, v.asAdmin("PUT", "/acl/policies/seed", object{"rules": object{
 		"keys": object{"": "read", "own": "write", "own/": "write"}, "services": object{"": "read", "own": "write"},
@@ -270,7 +286,7 @@ func (v *victim) weakToken(t *testing.T) http.Header {
 }
 
 // checkProbes fails the test if the floods would miss their targets.
-func (v *victim) checkProbes(t *testing.T, plans []plan) {
+func (v *victim) checkProbes(t testing.TB, plans []plan) {
 	t.Helper()
 	metrics := v.must(t, v.asAdmin("GET", "/metrics", "")).body
 	type count struct{ reads, found, large, bodies, fields int }

@@ -42,7 +42,7 @@ type attack struct {
 }
 
 // floodAll runs each attack on the routes of the plans.
-func (v *victim) floodAll(t *testing.T, plans []plan, l load) {
+func (v *victim) floodAll(t testing.TB, plans []plan, l load) {
 	t.Helper()
 	docs := documents{}
 	for _, a := range []attack{
@@ -194,7 +194,7 @@ func (h *hostile) close() {
 
 // flood sends the requests of all connections at the same time. The node must serve another client
 // while it works on them, and again while it holds what remains of them.
-func (v *victim) flood(t *testing.T, a attack, conns []*hostile) {
+func (v *victim) flood(t testing.TB, a attack, conns []*hostile) {
 	t.Helper()
 	begin, cpu := time.Now(), v.CPU()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -279,7 +279,7 @@ func (v *victim) flood(t *testing.T, a attack, conns []*hostile) {
 }
 
 // floodConnections opens more connections than a node with 1 GiB has memory for.
-func (v *victim) floodConnections(t *testing.T) {
+func (v *victim) floodConnections(t testing.TB) {
 	t.Helper()
 	const limit = 4096 // for Go's memory limit of 512 MiB; a sixteenth more may wait
 	for range limit + limit/8 {
@@ -316,7 +316,7 @@ func waitAtMost(wg *sync.WaitGroup, d time.Duration) {
 // serveBystander writes and reads a small and a large value as a client with another address and
 // token, and returns how long each took. The large one needs the memory that all requests share, so
 // only it may get 429 first.
-func (v *victim) serveBystander(t *testing.T, attack string) (took []time.Duration) {
+func (v *victim) serveBystander(t testing.TB, attack string) (took []time.Duration) {
 	t.Helper()
 	unique := time.Now().String()
 	for _, value := range []string{unique, strings.Repeat(unique, 1000)} {

@@ -55,7 +55,7 @@ func (p plan) request(name, query string, body ...string) walkRequest {
 }
 
 // probe finds out which requests cost a route most.
-func (v *victim) probe(t *testing.T, rt route, header http.Header, fields []string) plan {
+func (v *victim) probe(t testing.TB, rt route, header http.Header, fields []string) plan {
 	t.Helper()
 	p := plan{route: rt, header: header, size: -1}
 	p.limit = v.bodyLimit(t, p)
@@ -78,7 +78,7 @@ func (v *victim) probe(t *testing.T, rt route, header http.Header, fields []stri
 }
 
 // ask returns the response to a request. It repeats the request while the node is busy.
-func (v *victim) ask(t *testing.T, r walkRequest) response {
+func (v *victim) ask(t testing.TB, r walkRequest) response {
 	t.Helper()
 	a, err := v.try(t.Context(), v.prober, r, func(a response) error {
 		if a.busy() {
@@ -122,7 +122,7 @@ func (p plan) candidates(names []string) (all []walkRequest) {
 
 // bodyLimit returns the size of the largest body that a route begins to read. It only announces
 // bodies: the node responds with "100 Continue" when a handler reads.
-func (v *victim) bodyLimit(t *testing.T, p plan) int {
+func (v *victim) bodyLimit(t testing.TB, p plan) int {
 	t.Helper()
 	reads := func(size int) bool {
 		var asked atomic.Bool
@@ -151,7 +151,7 @@ func (v *victim) bodyLimit(t *testing.T, p plan) int {
 
 // fieldsOf returns the names that a route decodes. The response to such a field with a wrong type
 // differs from the response to an unknown field.
-func (v *victim) fieldsOf(t *testing.T, p plan, names []string) (known []string) {
+func (v *victim) fieldsOf(t testing.TB, p plan, names []string) (known []string) {
 	t.Helper()
 	const unknown = "no_such_field"
 	respond := func(body string) string { return v.ask(t, p.request("own", "", body)).body }
@@ -173,7 +173,7 @@ func (v *victim) fieldsOf(t *testing.T, p plan, names []string) (known []string)
 
 // collectionFields returns the JSON names of all fields in the source of the surfaces that can
 // hold an array or an object. /v1 has no schema to take them from.
-func collectionFields(t *testing.T) []string {
+func collectionFields(t testing.TB) []string {
 	t.Helper()
 	names := map[string]bool{}
 	scalar := regexp.MustCompile(`^\*?(string|bool|u?int\d*|float\d+|(\w+\.)?[dD]uration)$`)

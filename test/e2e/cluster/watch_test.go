@@ -22,8 +22,13 @@ func status(err error) int {
 
 // A blocking read ends only when the data it covers changes.
 func TestBlockingReads(t *testing.T) {
-	testkit.Perf(t)
 	harness.Parallel(t)
+	blockingReadsScenario(t)
+}
+
+func BenchmarkBlockingReads(b *testing.B) { blockingReadsScenario(b) }
+
+func blockingReadsScenario(t testing.TB) {
 	c := stable(t)
 	last := mustPut(t, c.Nodes[0], "b/key", "1")
 	for _, n := range c.Nodes {

@@ -18,7 +18,7 @@ import (
 const idleWatcherBytes = 64 << 10
 
 // idleConn opens a watch on a separate connection and returns it after the headers.
-func idleConn(t *testing.T, n *harness.Node, prefix string, buffer int) net.Conn {
+func idleConn(t testing.TB, n *harness.Node, prefix string, buffer int) net.Conn {
 	t.Helper()
 	conn, err := net.Dial("tcp", n.HTTP)
 	if err != nil {
@@ -41,28 +41,27 @@ func idleConn(t *testing.T, n *harness.Node, prefix string, buffer int) net.Conn
 }
 
 // 1,000 idle watchers need little memory, and no CPU time when other keys change.
-func TestAThousandIdleWatchersCostLittle(t *testing.T) {
-	testkit.PerfOnly(t)
+func BenchmarkAThousandIdleWatchersCostLittle(b *testing.B) {
 	const watchers = 1000
-	c := three(t)
+	c := three(b)
 	n := c.Nodes[0]
-	loadFor(t, c, "warm", 2*time.Second)
+	loadFor(b, c, "warm", 2*time.Second)
 	before := n.Memory()
 	for i := range watchers {
-		idleConn(t, n, fmt.Sprintf("idle/%d/", i), 0)
+		idleConn(b, n, fmt.Sprintf("idle/%d/", i), 0)
 	}
 	after := n.Memory()
 	each := (after - before) / watchers
-	t.Logf("resident before %d KiB, with %d watchers %d KiB: %d bytes each", before>>10, watchers, after>>10, each)
+	b.Logf("resident before %d KiB, with %d watchers %d KiB: %d bytes each", before>>10, watchers, after>>10, each)
 	if each > idleWatcherBytes {
-		t.Errorf("an idle watcher costs %d bytes, allowed are %d", each, idleWatcherBytes)
+		b.Errorf("an idle watcher costs %d bytes, allowed are %d", each, idleWatcherBytes)
 	}
-	rate, cpu := loadFor(t, c, "unrelated", testkit.Size(3*time.Second, 10*time.Second))
-	t.Logf("with the watchers idle: %d writes/s, %s of processor time per write on this node", rate, cpu)
+	rate, cpu := loadFor(b, c, "unrelated", testkit.Size(3*time.Second, 10*time.Second))
+	b.Logf("with the watchers idle: %d writes/s, %s of processor time per write on this node", rate, cpu)
 }
 
 // loadFor writes for d and returns the rate and the CPU time of node 1 per write.
-func loadFor(t *testing.T, c *harness.Cluster, prefix string, d time.Duration) (perSecond int, cpu time.Duration) {
+func loadFor(t testing.TB, c *harness.Cluster, prefix string, d time.Duration) (perSecond int, cpu time.Duration) {
 	t.Helper()
 	used := c.Nodes[0].CPU()
 	load := c.StartWriters(prefix, 16, 100)
@@ -75,8 +74,13 @@ func loadFor(t *testing.T, c *harness.Cluster, prefix string, d time.Duration) (
 // Consumers that never read are disconnected, while others get all events. Events are not
 // buffered for them: 20 times the 50 MB that they do not read would be 1 GB.
 func TestConsumersThatNeverReadAreCutOff(t *testing.T) {
-	testkit.Perf(t)
 	harness.Parallel(t)
+	stuckConsumersScenario(t)
+}
+
+func BenchmarkConsumersThatNeverReadAreCutOff(b *testing.B) { stuckConsumersScenario(b) }
+
+func stuckConsumersScenario(t testing.TB) {
 	c := stable(t)
 	n := c.Nodes[0]
 	const writes, consumers = 250, 20
@@ -104,7 +108,7 @@ func TestConsumersThatNeverReadAreCutOff(t *testing.T) {
 }
 
 // putLarge writes values of 200 KiB over ten keys and returns the last index.
-func putLarge(t *testing.T, n *harness.Node, writes int) (last uint64) {
+func putLarge(t testing.TB, n *harness.Node, writes int) (last uint64) {
 	t.Helper()
 	value := strings.Repeat("x", 200<<10)
 	for i := range writes {
@@ -115,7 +119,7 @@ func putLarge(t *testing.T, n *harness.Node, writes int) (last uint64) {
 
 // wantCutOff waits until the server has closed the connection, and checks that it had not sent
 // everything.
-func wantCutOff(t *testing.T, conn net.Conn, d time.Duration) {
+func wantCutOff(t testing.TB, conn net.Conn, d time.Duration) {
 	t.Helper()
 	local := conn.LocalAddr().String()
 	begin := time.Now()

@@ -44,13 +44,13 @@ type watcher struct {
 }
 
 // follow starts a watcher of prefix for the changes after index from.
-func follow(t *testing.T, name, prefix string, from uint64, nodes ...*harness.Node) *watcher {
+func follow(t testing.TB, name, prefix string, from uint64, nodes ...*harness.Node) *watcher {
 	t.Helper()
 	return followWith(t, nil, name, prefix, from, nodes...)
 }
 
 // followWith is follow with a hook.
-func followWith(t *testing.T, hook func(change), name, prefix string, from uint64, nodes ...*harness.Node) *watcher {
+func followWith(t testing.TB, hook func(change), name, prefix string, from uint64, nodes ...*harness.Node) *watcher {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &watcher{name: name, nodes: nodes, query: "prefix=" + prefix, complete: from, hook: hook, stop: cancel, done: make(chan struct{})}
@@ -128,7 +128,7 @@ func (w *watcher) fail(err error) {
 
 // upTo waits until the watcher has seen index or a later one, and returns the changes up to
 // index.
-func (w *watcher) upTo(t *testing.T, index uint64) []change {
+func (w *watcher) upTo(t testing.TB, index uint64) []change {
 	t.Helper()
 	testkit.Eventually(t, fmt.Sprintf("%s to see index %d", w.name, index), func() error {
 		w.mu.Lock()

@@ -1,7 +1,7 @@
 //go:build e2e
 
-// Package isolation tests that one service, host or stranger cannot harm the others: `make
-// test-isolation`. DESIGN.md in the parent directory describes the test.
+// Package isolation tests that one service, host or stranger cannot harm the others.
+// test/DESIGN.md describes the test.
 package isolation
 
 import (

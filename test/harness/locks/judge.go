@@ -96,7 +96,7 @@ func (j *Judge) Holds() int {
 }
 
 // Check stops the contenders after one hold for every three seconds so far. It fails the test if a
-// lock was held by two at once. The test must have called testkit.Perf.
+// lock was held by two at once. A benchmark also fails if it has to wait for these holds.
 func (j *Judge) Check(t testing.TB) {
 	t.Helper()
 	least := int(j.now() / (3 * time.Second))
