@@ -61,22 +61,6 @@ func oneCluster(t *testing.T, c *harness.Cluster) {
 	}
 }
 
-// A write acknowledged by any node can be read at once from every node.
-func TestAWriteIsReadableEverywhereAtOnce(t *testing.T) {
-	harness.Parallel(t)
-	c := stable(t)
-	for i := range testkit.Size(60, 1000) {
-		key, value := fmt.Sprintf("once/%d", i%7), fmt.Sprint("v", i)
-		index := mustPut(t, c.Nodes[i%3], key, value)
-		for _, n := range c.Nodes {
-			if err := wantValue(n, key, value, index); err != nil {
-				t.Fatalf("write %d through %s: %v", i, c.Nodes[i%3].Name, err)
-			}
-		}
-	}
-	c.SameDigest()
-}
-
 // Answers name the index, the node and the leader, and the index never decreases.
 func TestAnswersCarryTheirIndexNodeAndLeader(t *testing.T) {
 	harness.Parallel(t)

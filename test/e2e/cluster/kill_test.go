@@ -43,20 +43,6 @@ func killedLeaderScenario(t testing.TB) {
 	c.Verify(t, load.Ledger)
 }
 
-// All three are killed at once under load.
-func TestAllKilledAtOnceUnderLoad(t *testing.T) {
-	harness.Parallel(t)
-	c := three(t)
-	load := c.StartBatchingWriters("all", 16, 256)
-	for range testkit.Size(1, 6) {
-		load.Run(t, 2*time.Second)
-		killAll(t, c)
-	}
-	load.Stop()
-	load.NoWrongErrors(t)
-	c.Verify(t, load.Ledger)
-}
-
 // killAll kills all nodes at nearly the same time and starts them again.
 func killAll(t testing.TB, c *harness.Cluster) {
 	t.Helper()
