@@ -27,12 +27,15 @@ cp -L /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/"
 GOMODCACHE="$root/go/pkg/mod" GOFLAGS= \
   GOPROXY="file://$(go env GOMODCACHE)/cache/download,$(go env GOPROXY)" go mod download
 # The compiled packages of this machine, so that the Dockerfile's build takes seconds instead of
-# minutes. With -trimpath they do not depend on their directory. Files that end in -a are the index.
+# minutes. With -trimpath they do not depend on their directory.
+# Files that end in -a are the index. Most of them belong to other builds, and every file slows down
+# each step of Docker, so only those that name one of the packages are copied.
 cache=$(go env GOCACHE)
 mkdir -p "$root/root/.cache/go-build"
+packages=$(CGO_ENABLED=0 go list -trimpath -deps -export -f '{{.Export}}' ./cmd/konsul)
 {
-  CGO_ENABLED=0 go list -trimpath -deps -export -f '{{.Export}}' ./cmd/konsul
-  find "$cache" -name '*-a'
+  echo "$packages"
+  grep -oE '[0-9a-f]{64}' <<<"$packages" | grep -rlF -f - --include='*-a' "$cache"
 } | sed "/^$/d; s|^$cache/||" | tar -C "$cache" -cT - | tar -C "$root/root/.cache/go-build" -x
 # Without overlay file systems, Docker copies the complete image for each step of a build.
 chmod -R u+w "$root/go"
