@@ -14,8 +14,6 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service/permission"
-	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 var (
@@ -113,25 +111,9 @@ func routePermissions(t *testing.T) map[string]string {
 	permissions := map[string]string{}
 	for _, route := range nativeRoutes(apitest.NewLocal(t)) {
 		name := route.Method + " " + strings.ReplaceAll(route.Pattern, "{session}", "{id}")
-		permissions[name] = describePermission(route.Permission)
+		permissions[name] = apitest.DescribePermission(route.Permission)
 	}
 	return permissions
-}
-
-// describePermission returns a permission as the table in docs/reference/http-api.md has it.
-func describePermission(p permission.Permission) string {
-	resources, level, ok := strings.Cut(strings.Replace(p.String(), ` ""`, "", 1), ": ")
-	if !ok {
-		return p.String()
-	}
-	text := "`" + strings.ReplaceAll(resources, " or ", ": "+level+"` or `") + ": " + level + "`"
-	switch {
-	case p.Named():
-		text += " for the name"
-	case p.About(acl.Keys), p.About(acl.Services):
-		text += " for each name"
-	}
-	return text
 }
 
 // section returns the text below a heading.
