@@ -92,7 +92,7 @@ func TestAllMembersReturnWithOtherAddresses(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "rotated, a majority" {
-				testkit.Costly(t)
+				testkit.Long(t)
 			}
 			bubble.Test(t, func(t *testing.T) {
 				var c *clustertest.Cluster

@@ -30,7 +30,7 @@ func (r *replica) disturb(t *testing.T, random *rand.Rand, h history, since, app
 		}
 		r.checkpoint = since
 		r.DB.AdvanceFloor(uint64(since))
-		if p == 0 && !testing.Short() { // a compaction takes half a second
+		if p == 0 && testkit.Size(false, true) { // a compaction takes half a second
 			if _, err := r.DB.Compact(t.Context()); err != nil {
 				t.Fatal(err)
 			}

@@ -147,8 +147,7 @@ var heavy = map[command.Type][]struct {
 
 // The largest entries of each kind stay within the bounds of the table.
 func TestEntriesKeepTheirBounds(t *testing.T) {
-	testkit.Bulky(t)
-	testkit.Perf(t)
+	testkit.Long(t)
 	for ct, bound := range fsm.AllBounds() {
 		if len(heavy[ct]) == 0 {
 			t.Errorf("%v: this test has no entry of this kind", ct)
@@ -162,7 +161,9 @@ func TestEntriesKeepTheirBounds(t *testing.T) {
 					}
 					took := measureEntry(t, m, ct, c.m)
 					t.Logf("%+v of %+v", took, bound)
-					testkit.AtMost(t, "allocated bytes", took.Memory, bound.Memory)
+					if took.Memory > bound.Memory && !testkit.Race() { // the race detector allocates more
+						t.Errorf("allocates %d bytes, and its bound is %d", took.Memory, bound.Memory)
+					}
 					if took.Records > bound.Records || took.Writes > bound.Writes || took.Result > bound.Result {
 						t.Errorf("takes %+v, and its bounds are %+v", took, bound)
 					}

@@ -35,7 +35,7 @@ func largeAnswer(m *Machine) []*command.Op {
 // The keys of one client cannot evict another's answers: when its share is full, new keys are
 // refused until its answers are 10 minutes old.
 func TestAnswersStayWhateverOthersDo(t *testing.T) {
-	testkit.Bulky(t)
+	testkit.Long(t)
 	m := New(t)
 	gets := largeAnswer(m)
 	paid := from("shop", time.Minute, once("payment", Set("order", "paid")))

@@ -107,7 +107,7 @@ func TestGuardsAfterARestore(t *testing.T) {
 // The backup's cluster time is an hour ahead. A second restore keeps the rest of the delays, and
 // so does a restore of the result into another cluster.
 func TestLockDelaysSurviveFurtherRestores(t *testing.T) {
-	testkit.Bulky(t)
+	testkit.Long(t)
 	old := New(t)
 	session(old, time.Hour, &command.SessionCreate{Id: "next", Ttl: int64(time.Hour)})
 	file := checkedBackup(t, old)

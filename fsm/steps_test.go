@@ -33,7 +33,7 @@ func holders(t *testing.T, m *Machine, session string, keys int) (held int) {
 // bytes. Until the last one its remaining keys are locked, and it can neither be renewed nor
 // acquire.
 func TestSessionEndsInSteps(t *testing.T) {
-	testkit.Bulky(t)
+	testkit.Long(t)
 	const keys = 40
 	m := New(t)
 	holdLarge(m, &command.SessionCreate{Id: "a", LockDelay: int64(time.Hour)}, keys)
@@ -93,7 +93,7 @@ func TestSessionOfManyKeysExpiresInSteps(t *testing.T) {
 // A transaction compares and rewrites a bounded number of stored bytes. Operations that need no
 // value do not count.
 func TestTransactionOverManyLargeValues(t *testing.T) {
-	testkit.Bulky(t)
+	testkit.Long(t)
 	const keys = command.MaxStoredBytes/command.MaxValueLen + 1
 	m := New(t)
 	holdLarge(m, &command.SessionCreate{Id: "a"}, keys)

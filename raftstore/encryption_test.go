@@ -39,7 +39,7 @@ func masterKeys(t *testing.T, lines ...string) *encryption.Keys {
 // and one without: log, engine and snapshots of the encrypted ones hold nothing in
 // the clear, snapshots pass between all of them, and a key can be replaced.
 func TestEncryptedNodes(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		lines := []string{encryption.NewKeyLine(), encryption.NewKeyLine()}
 		c := raftstoretest.New(t, 3, func(i int, cfg *raftstore.Config) {

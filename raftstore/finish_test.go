@@ -15,7 +15,7 @@ import (
 // A command that exceeds the work limit of one entry is complete when it returns, also
 // under an idempotency key.
 func TestLargeCommandsAreCompleteOnReturn(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		const keys = 2*command.MaxStoredBytes/command.MaxValueLen + 2
 		n := raftstoretest.New(t, 1).Nodes[0]

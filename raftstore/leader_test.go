@@ -65,7 +65,7 @@ func TestShutdownLeavesNothingBehind(t *testing.T) {
 }
 
 func TestLeaderChangesAndSnapshotsLeaveNothingBehind(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Long(t)
 	bubble.Serial(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		for i := range 9 { // every connection there will be

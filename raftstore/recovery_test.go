@@ -113,7 +113,7 @@ func TestLostLogIsRefused(t *testing.T) {
 // A start that would lose data is refused, and changes nothing: when the missing files are put
 // back, all data is there.
 func TestLostPartsAreRefused(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Long(t)
 	t.Parallel()
 	for name, lose := range map[string]func(t *testing.T, dir string){
 		"the log": func(t *testing.T, dir string) { remove(t, filepath.Join(dir, "raft")) },
@@ -241,7 +241,7 @@ func TestCorruptSnapshot(t *testing.T) {
 // Raft's metadata of a snapshot have no checksum of their own: if they contradict the record
 // beside them the snapshot is corrupt, though its data are complete.
 func TestSnapshotWithOtherMetadata(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Long(t)
 	t.Parallel()
 	edit := func(t *testing.T, pattern, old, made string) func(dir string) {
 		t.Helper()
@@ -387,7 +387,7 @@ func glob(t *testing.T, dir, pattern string) []string {
 // takes as long as the engine is large. The log of a node that is restarted often, and
 // counts anew each time, is cut as well.
 func TestALargeEngineIsNotWrittenForFewBytes(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		const value = 256 << 10
 		c := raftstoretest.New(t, 1, tiny, func(_ int, c *raftstore.Config) {

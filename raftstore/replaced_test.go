@@ -109,7 +109,7 @@ func TestAFollowerWithAnOldConfigurationRemovesNoMember(t *testing.T) {
 // A member gets an empty data directory, and joins again. It receives configurations with its
 // predecessor as a voter, then one without its id, and then its own.
 func TestAJoinerIsNotRemovedByOldConfigurations(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Long(t)
 	for _, from := range []string{"log", "snapshot"} {
 		t.Run(from, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {

@@ -37,7 +37,7 @@ func restore(t *testing.T, n *raftstoretest.Node, files ...raftstoretest.Saved) 
 
 // A chain of increments with deletions, restored into the running cluster it is of.
 func TestRestoreIntoTheSameCluster(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		raftstoretest.Init(t, c, raftstoretest.ClusterID)
@@ -187,7 +187,7 @@ func TestRestoreIntoANewCluster(t *testing.T) {
 // Writers continue during the restore: what is acknowledged before the restore is gone, what
 // is acknowledged after it is there, and the nodes agree.
 func TestRestoreUnderLoad(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Long(t)
 	t.Parallel()
 	for name, ahead := range map[string]bool{"of this cluster": false, "of one that is ahead": true} {
 		bubble.Run(t, name, func(t *testing.T) {

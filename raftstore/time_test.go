@@ -197,7 +197,7 @@ func TestTimeStandsStillDuringARestore(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "one leader" {
-				testkit.Costly(t)
+				testkit.Long(t)
 			}
 			bubble.Test(t, func(t *testing.T) {
 				c := raftstoretest.New(t, 3)

@@ -18,7 +18,7 @@ import (
 // A backup with valid checksums and invalid records is refused by every API and command, with the
 // reason, and the node keeps its data.
 func TestForgedBackupsAreRefusedEverywhere(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	m := fsmtest.New(t)

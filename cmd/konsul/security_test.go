@@ -66,7 +66,7 @@ func TestTheClustersSecretIsShownNowhere(t *testing.T) {
 
 // With certificates of their own, only the command of an operator with a token adds a node.
 func TestAnOperatorAdmitsANodeWithItsOwnCertificate(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Long(t)
 	t.Parallel()
 	ca, audit := certstest.New(t), filepath.Join(t.TempDir(), "audit")
 	args := func(id string, more ...string) []string {

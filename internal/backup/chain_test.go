@@ -18,7 +18,7 @@ import (
 
 // longChain makes a full backup and increments, n files together, each with incompressible
 // values of size bytes, at keys that interleave with those of the others.
-func longChain(t *testing.T, keys *encryption.FileKeys, n, records, size int) (files []File, names []string) {
+func longChain(t testing.TB, keys *encryption.FileKeys, n, records, size int) (files []File, names []string) {
 	t.Helper()
 	dir := t.TempDir()
 	rnd := rand.NewChaCha8([32]byte{1})
@@ -60,44 +60,50 @@ func heap() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// A restore reads all files of a chain at once. It needs one block for each file and little
-// more, so that a chain of 1000 files does not exhaust the node's memory.
-func TestALongChainTakesLittleMemory(t *testing.T) {
-	testkit.Perf(t)
-	for name, c := range map[string]struct {
-		keys *encryption.FileKeys
-		most int64 // KiB for each file; a block is 64
-	}{"in the clear": {nil, 100}, "encrypted": {fileKeys(t), 180}} {
-		t.Run(name, func(t *testing.T) {
-			const n = 100
-			records := testkit.Size(50, 150)
-			files, names := longChain(t, c.keys, n, records, 4096)
-			chain, err := NewChain(t.Context(), c.keys, files, names, nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			before := heap()
-			src, err := chain.Source(t.Context(), nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			for range n * records / 2 {
-				if _, err := src.Next(); err != nil {
-					t.Fatal(err)
-				}
-			}
-			testkit.AtMost(t, "KiB for each file", (heap()-before)/n>>10, c.most)
-			rest := 0
-			for ; err == nil; rest++ {
-				_, err = src.Next()
-			}
-			if !errors.Is(err, io.EOF) || rest-1 != n*records/2 {
-				t.Errorf("%v after %d more records", err, rest-1)
-			}
-			testkit.AtMost(t, "KiB for each file that has ended", (heap()-before)/n>>10, 8)
-			runtime.KeepAlive(src)
-		})
+func TestALongChainHasAllRecords(t *testing.T) {
+	testkit.Long(t)
+	readLongChains(t)
+}
+
+// A restore reads all files of a chain at once. It needs one block of 64 KiB for each file and
+// little more, so that a chain of 1000 files does not exhaust the node's memory.
+func BenchmarkMemoryOfALongChain(b *testing.B) { readLongChains(b) }
+
+func readLongChains(t testing.TB) {
+	t.Helper()
+	readLongChain(t, nil, 100)
+	readLongChain(t, fileKeys(t), 180)
+}
+
+func readLongChain(t testing.TB, keys *encryption.FileKeys, maxKiB int64) {
+	t.Helper()
+	const n = 100
+	records := testkit.Size(50, 150)
+	files, names := longChain(t, keys, n, records, 4096)
+	chain, err := NewChain(t.Context(), keys, files, names, nil)
+	if err != nil {
+		t.Fatal(err)
 	}
+	before := heap()
+	src, err := chain.Source(t.Context(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range n * records / 2 {
+		if _, err := src.Next(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	testkit.AtMost(t, "KiB for each file", (heap()-before)/n>>10, maxKiB)
+	rest := 0
+	for ; err == nil; rest++ {
+		_, err = src.Next()
+	}
+	if !errors.Is(err, io.EOF) || rest-1 != n*records/2 {
+		t.Errorf("%v after %d more records", err, rest-1)
+	}
+	testkit.AtMost(t, "KiB for each file that has ended", (heap()-before)/n>>10, 8)
+	runtime.KeepAlive(src)
 }
 
 // The reading of a small file stops when it unpacks to more than the free space.

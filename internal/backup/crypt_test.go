@@ -13,7 +13,7 @@ import (
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
-func fileKeys(t *testing.T) *encryption.FileKeys {
+func fileKeys(t testing.TB) *encryption.FileKeys {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "key")
 	if err := os.WriteFile(path, []byte(encryption.NewKeyLine()), 0o600); err != nil {

@@ -3,34 +3,14 @@ package testkit
 import (
 	"cmp"
 	"flag"
-	"sync"
 	"testing"
 )
-
-// perfTests has the names of the tests that have called Perf.
-var perfTests sync.Map
 
 // Measuring reports whether go test runs benchmarks (-bench). They run one at a time, so a helper
 // may then use the full load and the default timeouts.
 func Measuring() bool {
 	bench := flag.Lookup("test.bench")
 	return bench != nil && bench.Value.String() != ""
-}
-
-// Perf adds a test to the performance suite. The test still runs in the other suites, without the
-// bounds of AtMost and AtLeast. Call it in the Test function itself: the Makefile finds it there.
-func Perf(t testing.TB) {
-	t.Helper()
-	perfTests.Store(t.Name(), true)
-}
-
-// PerfOnly is Perf for a test that only measures. The other suites skip the test.
-func PerfOnly(t testing.TB) {
-	t.Helper()
-	Perf(t)
-	if !Measuring() {
-		t.Skip("a measurement: make test-perf runs it")
-	}
 }
 
 // AtMost bounds a figure that depends on the machine and its load: latency, CPU time or memory.

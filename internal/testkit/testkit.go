@@ -1,5 +1,5 @@
 // Package testkit has the helpers that the tests of all packages share: the leak check, polling,
-// ports, and the choice of a suite. test/DESIGN.md has the rules.
+// ports, and the kinds of tests. test/DESIGN.md has the rules.
 package testkit
 
 import (
@@ -58,11 +58,11 @@ func findLeaks(timeout time.Duration, ignore ...goleak.Option) error {
 	return Poll(timeout, func() error { return goleak.Find(ignore...) })
 }
 
-// Long skips the test in the short form (-short). `make test-all` runs it.
+// Long skips the test with -short, and so leaves it out of `make test`.
 func Long(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("long: make test-all runs it")
+		t.Skip("a long test: run it without -short")
 	}
 }
 
@@ -72,30 +72,11 @@ var raceDetector bool
 // Race reports whether the tests run under the race detector.
 func Race() bool { return raceDetector }
 
-// Costly leaves a test that takes about a second of CPU time out of `make test`. The gate still
-// runs it, under the race detector, and so do the long form and the performance suite.
-func Costly(t testing.TB) {
-	t.Helper()
-	if testing.Short() && !Race() && !Measuring() {
-		t.Skip("costly: make test-race and the long form run it")
+// Size chooses the amount of work of a test, such as a number of keys or a duration. It returns
+// small with -short, and under the race detector, which makes a test up to ten times slower.
+func Size[T any](small, full T) T {
+	if testing.Short() || Race() {
+		return small
 	}
-}
-
-// Bulky is Costly for a test whose subject is a large amount of data, and not concurrency. The race
-// detector makes such a test about ten times slower, so the gate runs it in `make test-bulky`
-// instead. Call Bulky in the Test function itself, because the Makefile finds it there.
-func Bulky(t testing.TB) {
-	t.Helper()
-	if testing.Short() && !Measuring() && os.Getenv("KONSUL_TEST_BULKY") != "1" {
-		t.Skip("bulky: make test-bulky and the long form run it")
-	}
-}
-
-// Size returns the size or duration of a test for the form that runs: short with -short,
-// otherwise long.
-func Size[T any](short, long T) T {
-	if testing.Short() {
-		return short
-	}
-	return long
+	return full
 }

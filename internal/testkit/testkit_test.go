@@ -56,20 +56,22 @@ func TestPolling(t *testing.T) {
 	})
 }
 
-func TestOnlyThePerformanceSuiteChecksBounds(t *testing.T) {
-	bounds := func(r *recorder) {
-		AtMost(r, "a", 2, 2)
-		AtMost(r, "b", 3, 2)
-		AtLeast(r, "c", 2, 2)
-		AtLeast(r, " d", 1, 2)
+func TestOnlyABenchmarkChecksBounds(t *testing.T) {
+	AtMost(t, "a figure", 3, 2)
+	AtLeast(t, "a figure", 1, 2)
+
+	fails := func(bound func(testing.TB, string, int, int), got, limit int) (failed bool) {
+		testing.Benchmark(func(b *testing.B) {
+			bound(b, "a figure", got, limit)
+			failed = b.Failed()
+			b.SkipNow() // one round is enough
+		})
+		return failed
 	}
-	t.Setenv("KONSUL_TEST_PERF", "")
-	assert.Contains(t, failure(t, bounds), "is not in the performance suite")
-	Perf(t)
-	defer perfTests.Clear()
-	assert.Empty(t, failure(t, bounds))
-	t.Setenv("KONSUL_TEST_PERF", "1")
-	assert.Equal(t, "b: 3, want at most 2 d: 1, want at least 2", failure(t, bounds))
+	assert.False(t, fails(AtMost, 2, 2))
+	assert.True(t, fails(AtMost, 3, 2))
+	assert.False(t, fails(AtLeast, 2, 2))
+	assert.True(t, fails(AtLeast, 1, 2))
 }
 
 func TestALeakedGoroutineIsFound(t *testing.T) {

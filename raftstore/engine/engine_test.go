@@ -28,7 +28,7 @@ func TestEngineOnTheLeader(t *testing.T) {
 }
 
 func TestEngineThroughAFollower(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Long(t)
 	t.Parallel()
 	c := raftstoretest.New(t, 3, longTimeouts)
 	enginetest.Run(t, func(t *testing.T) persistence.Engine {

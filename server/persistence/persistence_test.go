@@ -36,7 +36,7 @@ func TestTheExampleOfTheGuide(t *testing.T) {
 }
 
 func TestTheEngineOfAFollower(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Long(t)
 	backups := t.TempDir()
 	cluster := servertest.NewCluster(t, servertest.WithConfig(func(c *config.Config) {
 		c.Persistence.BackupDir = backups
@@ -115,7 +115,7 @@ func TestAnEngineClosesWithItsNode(t *testing.T) {
 }
 
 func TestAnEngineWithoutAMajorityIsUnavailable(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Long(t)
 	t.Parallel()
 	cluster := servertest.NewCluster(t)
 	for _, s := range cluster.Nodes() {

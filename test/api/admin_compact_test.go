@@ -65,7 +65,7 @@ func TestMaintenanceResponses(t *testing.T) {
 // The report has the size of every part of a real node's data, and a compaction frees overwritten
 // data.
 func TestDiskUseByPart(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.Started(t, clustertest.Options{Nodes: 1, Store: func(c *raftstore.Config) {
 			c.History = mvcc.History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}

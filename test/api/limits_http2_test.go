@@ -104,7 +104,7 @@ func TestUnreadResponsesKeepLargeHeadersInTheBudget(t *testing.T) {
 }
 
 func TestUnfinishedHeadersOverTLSAreBounded(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		s := secure(t, apitest.Config{})
 		begin := func(from string, n int) *tls.Conn {

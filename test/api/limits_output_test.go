@@ -72,7 +72,7 @@ func (w *stuckWriter) Write(b []byte) (int, error) {
 // Clients that do not read take no more than the budget, and small responses pass them. When they
 // read, all get their complete response.
 func TestUnreadResponsesStayInTheBudget(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Long(t)
 	bubble.Serial(t, func(t *testing.T) {
 		const budget = 2 << 20
 		l := apitest.NewLocal(t)

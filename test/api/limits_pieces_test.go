@@ -33,7 +33,7 @@ func (e shownEntry) value(t *testing.T) string {
 }
 
 func TestLargeValuesComeWhole(t *testing.T) {
-	testkit.Bulky(t)
+	testkit.Long(t)
 	t.Parallel()
 	for name, value := range apitest.LargeValues() {
 		t.Run(name, func(t *testing.T) {

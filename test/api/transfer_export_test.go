@@ -45,7 +45,7 @@ func storedState(t *testing.T, s *apitest.Server) string {
 }
 
 func TestExportAndImportKeepEveryByte(t *testing.T) {
-	testkit.Bulky(t)
+	testkit.Long(t)
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	keys := enginetest.OddKeys()

@@ -36,7 +36,7 @@ func (p *heapProbe) Write(b []byte) (int, error) {
 }
 
 func TestADryRunDoesNotKeepItsRecords(t *testing.T) {
-	testkit.Bulky(t)
+	testkit.Long(t)
 	s, _ := apitest.StartLocal(t)
 	for _, c := range []struct{ begin, record, end string }{
 		{`{"nodes":{`, `"%0100d":{"address":"h"},`, `"last":{}}}`},

@@ -109,7 +109,7 @@ func split(group ...string) dropRule {
 // The watches of a node without a majority end, so that their clients move to another node. The
 // watches of the majority continue.
 func TestWatchesEndWithoutAMajority(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Long(t)
 	// Each case returns its rule and the nodes that it cuts off from the majority.
 	cases := map[string]func(leader, follower string) (dropRule, []string){
 		"an isolated leader":    func(l, _ string) (dropRule, []string) { return split(l), []string{l} },

@@ -136,7 +136,7 @@ func overwriteLarge(t *testing.T, db *DB, key string, megabytes int) {
 
 // The schedule must notice a few old blobs among many small keys, and only after the history.
 func TestAQuietEngineDropsOldBlobs(t *testing.T) {
-	testkit.Bulky(t)
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: History{MaxBytes: 1 << 30}})
 		var pairs []string
@@ -166,6 +166,9 @@ func TestAQuietEngineDropsOldBlobs(t *testing.T) {
 
 func TestABusyEngineDropsOldBlobs(t *testing.T) {
 	testkit.Long(t)
+	if testkit.Race() {
+		t.Skip("too much data for the race detector")
+	}
 	bubble.Test(t, func(t *testing.T) {
 		const history = 150 << 20
 		db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: History{MaxBytes: history}})

@@ -52,7 +52,7 @@ var noHistoryAtAll = History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}
 
 // A compaction continues when its caller stops waiting, even if it has only just begun.
 func TestCompactGoesOnByItself(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Long(t)
 	t.Parallel()
 	keys := testkit.Size[int64](3000, 10000)
 	db, index := overwrittenDB(t, Options{Dir: t.TempDir(), History: noHistoryAtAll}, int(keys), 6, 1000)
@@ -136,7 +136,7 @@ func TestCompactAfterACompactionInTheBackground(t *testing.T) {
 
 // What was deleted is removed from the disk, and does not exist again.
 func TestCompactForgetsWhatWasDeleted(t *testing.T) {
-	testkit.Bulky(t)
+	testkit.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	db, index := overwrittenDB(t, Options{Dir: dir, History: noHistoryAtAll}, 5000, 2, 1000)
@@ -272,7 +272,7 @@ func TestOneCompactionAtATime(t *testing.T) {
 
 // The schedule compacts a quiet engine that is mostly garbage, once.
 func TestScheduledCompaction(t *testing.T) {
-	testkit.Bulky(t)
+	testkit.Long(t)
 	t.Parallel()
 	db, _ := overwrittenDB(t, Options{Dir: t.TempDir(), History: noHistoryAtAll}, 10000, testkit.Size(5, 12), 1000)
 	eng := db.engine.Load()

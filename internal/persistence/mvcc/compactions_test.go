@@ -15,7 +15,7 @@ import (
 // Badger leaves out a table that a compaction cannot create, without an error, and
 // removes its sources. The engine is then marked corrupt, at once and for later starts.
 func TestALostTableIsNoticed(t *testing.T) {
-	testkit.Bulky(t)
+	testkit.Long(t)
 	t.Parallel()
 	told := make(damageLog, 1)
 	dir := t.TempDir()

@@ -167,7 +167,7 @@ func readAll(t *testing.T, db *DB, r *rand.Rand) error {
 // TestDamageIsNeverShown flips bits anywhere in an engine's files: either
 // everything that is read is right, or there is an error.
 func TestDamageIsNeverShown(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Long(t)
 	t.Parallel()
 	whole := behindEngine(t)
 	var files []string

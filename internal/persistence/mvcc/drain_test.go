@@ -16,7 +16,7 @@ import (
 // after a crash a node may start with other settings or other defaults. Badger would end
 // the process at one that does not fit.
 func TestLogsOfLargerMemtables(t *testing.T) {
-	testkit.Bulky(t)
+	testkit.Long(t)
 	t.Parallel()
 	const entries, each = 90, 1000
 	live := t.TempDir()

@@ -117,7 +117,7 @@ func TestLogsAreAllocatedAhead(t *testing.T) {
 // TestTablesAreVerifiedWhileTheyGo: compactions truncate and remove tables
 // while they are verified.
 func TestTablesAreVerifiedWhileTheyGo(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Long(t)
 	// Serial, because its loops are busy for as long as the writes take.
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: shortHistory})
 	stop := make(chan struct{})

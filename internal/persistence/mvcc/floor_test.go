@@ -200,7 +200,7 @@ func TestAgesAnswerByBytes(t *testing.T) {
 // The history of a store that is overwritten is limited to the size of the store,
 // whatever the rules for age and number allow.
 func TestHistoryIsBoundedInBytes(t *testing.T) {
-	testkit.Bulky(t)
+	testkit.Long(t)
 	t.Parallel()
 	noCompactions := small // so the tables, and with them the budget, only grow
 	noCompactions.NumLevelZeroTables = 32

@@ -30,7 +30,7 @@ func (u *Update) retained() (n int) {
 // An entry that concerns many large records has only their heads in memory, and stores
 // each record complete.
 func TestEntryRetainsNoLargeValues(t *testing.T) {
-	testkit.Bulky(t)
+	testkit.Long(t)
 	const names = 40 // 20 MB, more than keptBytes
 	db := openTest(t, Options{InMemory: true, Badger: small})
 	record1 := func(i int) *record.KV {

@@ -94,7 +94,7 @@ func TestTheHistoryOfAChainMayExceedItsLimitForAWhile(t *testing.T) {
 
 // Older samples are dropped more, so that the history of a week is covered.
 func TestAgesThinOut(t *testing.T) {
-	testkit.Bulky(t)
+	testkit.Long(t)
 	var a ages
 	const n = 200_000
 	for i := range n {

@@ -24,6 +24,9 @@ import (
 func TestADeletionOutlivesAMergeOfLevelZero(t *testing.T) {
 	t.Parallel()
 	testkit.Long(t)
+	if testkit.Race() {
+		t.Skip("too much data for the race detector")
+	}
 	for name, low := range map[string]bool{"no lower level": false, "a lower level with other keys": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -68,6 +71,9 @@ func deletionOutlivesMerge(t *testing.T, low bool) {
 func TestTablesWithBlobsAreNotMergedOnLevelZero(t *testing.T) {
 	t.Parallel()
 	testkit.Long(t)
+	if testkit.Race() {
+		t.Skip("too much data for the race detector")
+	}
 	for range 20 { // either of two compactors may be first
 		db, _ := firstCompaction(t, false)
 		if db == nil {

@@ -63,7 +63,7 @@ func logNames(t *testing.T, dir string) []string {
 // A log that something else removed is damage, whether or not others were removed with
 // it; a flushed one is not.
 func TestALostLogIsFound(t *testing.T) {
-	testkit.Bulky(t)
+	testkit.Long(t)
 	t.Parallel()
 	for _, key := range [][]byte{nil, randomBytes(1, 32)} {
 		dir, durable := killedEngine(t, key)
@@ -201,7 +201,7 @@ func TestTheEndOfALogIsNoDamage(t *testing.T) {
 
 // Second names are removed with their logs, even while the engine is in use.
 func TestSecondNamesGo(t *testing.T) {
-	testkit.Bulky(t)
+	testkit.Long(t)
 	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
 	for i := uint64(1); i <= testkit.Size[uint64](700, 1500); i++ {
@@ -235,7 +235,7 @@ func TestSecondNamesGo(t *testing.T) {
 // of the first and its deletion, of the second. The process ends when Badger has removed the
 // second log and not yet the first: the value must not exist again.
 func TestAFlushedLogIsNotReplayed(t *testing.T) {
-	testkit.Bulky(t)
+	testkit.Long(t)
 	t.Parallel()
 	live := t.TempDir()
 	db, eng, ids := twoHeldLogs(t, live)

@@ -446,7 +446,7 @@ func TestReplayOntoAnEngineThatIsAhead(t *testing.T) {
 // TestDeletedKeysStayDeleted compacts deletions away and checks that no key
 // exists again: with Badger before 4.9.4 old values could reappear.
 func TestDeletedKeysStayDeleted(t *testing.T) {
-	testkit.Bulky(t)
+	testkit.Long(t)
 	t.Parallel()
 	m := newMachine(t, 9, Options{Dir: t.TempDir(), Badger: small, History: History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}})
 	for range testkit.Size(3, 6) {

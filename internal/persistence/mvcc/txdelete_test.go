@@ -85,8 +85,14 @@ func TestDeleteRangeIsAScanAndDeletes(t *testing.T) {
 // The cost of one entry that deletes the same many keys again and again, with different prefixes,
 // must not be their product: all nodes apply it, at each replay.
 func TestManyPrefixesOfOneEntryAreCheap(t *testing.T) {
-	testkit.Bulky(t)
-	testkit.Perf(t)
+	testkit.Long(t)
+	deleteManyPrefixes(t)
+}
+
+func BenchmarkManyPrefixesOfOneEntry(b *testing.B) { deleteManyPrefixes(b) }
+
+func deleteManyPrefixes(t testing.TB) {
+	t.Helper()
 	const keys, ops = 20000, 1024
 	db := openTest(t, Options{InMemory: true})
 	deep := "kv:" + strings.Repeat("d", ops)

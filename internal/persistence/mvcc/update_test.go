@@ -86,7 +86,7 @@ func TestUpdateRefusesWhatCannotBeApplied(t *testing.T) {
 // TestLargeUpdate: more than one Badger batch can have is written nevertheless,
 // and deleted again.
 func TestLargeUpdate(t *testing.T) {
-	testkit.Bulky(t)
+	testkit.Long(t)
 	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
 	u := db.NewUpdate(1)

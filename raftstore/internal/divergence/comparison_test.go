@@ -102,10 +102,9 @@ func TestWhichMemberDiverges(t *testing.T) {
 }
 
 // The scans of 5 million keys with values of 100 bytes take less than 2 % of a core.
-func TestComparisonCost(t *testing.T) {
-	testkit.PerfOnly(t)
-	db, err := mvcc.Open(mvcc.Options{Dir: t.TempDir()}, hclog.NewNullLogger())
-	require.NoError(t, err)
+func BenchmarkComparisonCost(b *testing.B) {
+	db, err := mvcc.Open(mvcc.Options{Dir: b.TempDir()}, hclog.NewNullLogger())
+	require.NoError(b, err)
 	defer db.Close()
 	c := &Comparison{Node: nodeFor(new(string)), Engine: db}
 	random := rand.NewChaCha8([32]byte{})
@@ -118,18 +117,18 @@ func TestComparisonCost(t *testing.T) {
 			tx.Set(keys.KVKey(fmt.Appendf(nil, "bench/%04d/%03d", index, i)), value)
 		}
 		_, err := u.Commit(index)
-		require.NoError(t, err)
+		require.NoError(b, err)
 	}
 	cpuTime := func() time.Duration {
 		var u syscall.Rusage
-		require.NoError(t, syscall.Getrusage(syscall.RUSAGE_SELF, &u))
+		require.NoError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &u))
 		return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 	}
-	c.scan(t.Context(), db.Published()) // the compactions after the writes end meanwhile
+	c.scan(b.Context(), db.Published()) // the compactions after the writes end meanwhile
 	begun, before := time.Now(), cpuTime()
-	c.scan(t.Context(), db.Published())
+	c.scan(b.Context(), db.Published())
 	cpu, interval := cpuTime()-before, c.pauseEnd.Sub(begun)
-	require.NotEmpty(t, c.own.Digest)
-	t.Logf("a scan takes %v and %v of CPU time, every %v", time.Since(begun), cpu, interval)
-	testkit.AtMost(t, "percent of a core", 100*cpu.Seconds()/interval.Seconds(), 2)
+	require.NotEmpty(b, c.own.Digest)
+	b.Logf("a scan takes %v and %v of CPU time, every %v", time.Since(begun), cpu, interval)
+	testkit.AtMost(b, "percent of a core", 100*cpu.Seconds()/interval.Seconds(), 2)
 }
