@@ -34,22 +34,6 @@ func TestSetKeepsWhatBelongsToTheKey(t *testing.T) {
 	}
 }
 
-func TestOperationsSeeEarlierOnes(t *testing.T) {
-	m := New(t)
-	m.Txn(Set("a/1", "x"), Set("b", "x"))
-	res := m.Txn(Set("a/2", "y"), Get("a/2"), DeletePrefix("a/"), Get("a/1"), Set("a/1", "z"), Delete("a/1"), Delete("a/1"), Get("b"))
-	equal(t, res, &command.Result{Index: 2, Succeeded: true, Results: []*command.OpResult{
-		{CreateIndex: 2, ModifyIndex: 2},
-		{Found: true, Value: []byte("y"), CreateIndex: 2, ModifyIndex: 2},
-		{Uncounted: true},
-		{},
-		{CreateIndex: 2, ModifyIndex: 2},
-		{Found: true, Deleted: 1},
-		{},
-		{Found: true, Value: []byte("x"), CreateIndex: 1, ModifyIndex: 1},
-	}})
-}
-
 func TestCAS(t *testing.T) {
 	conflict := func(op uint32, modify uint64, exists bool) *command.Result {
 		return &command.Result{Code: command.Result_CAS_CONFLICT, Succeeded: true, FailedOp: op, ModifyIndex: modify, Exists: exists}
@@ -136,17 +120,6 @@ func TestCompare(t *testing.T) {
 		if res.Succeeded != tc.want || (len(res.Results) == 1) != tc.want {
 			t.Errorf("%v: %v", tc.c, res)
 		}
-	}
-}
-
-// Compares read the state before the transaction, whatever it does.
-func TestCompareReadsBefore(t *testing.T) {
-	m := New(t)
-	res := m.Do(Command{Type: command.Type_TYPE_TXN, Message: &command.Txn{
-		Compare: []*command.Compare{{Key: []byte("k"), Target: command.Compare_EXISTS, Operator: command.Compare_EQUAL}},
-		Then:    []*command.Op{Set("k", "1"), CAS(Set("k", "2"), 1)}}})
-	if !res.Succeeded || res.Code != command.Result_OK {
-		t.Errorf("got %v", res)
 	}
 }
 

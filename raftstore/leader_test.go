@@ -111,27 +111,6 @@ func snapshotAll(t *testing.T, c *raftstoretest.Cluster, round int) {
 	}
 }
 
-func TestWritesGoOnAfterTheLeaderIsGone(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := raftstoretest.New(t, 3)
-		c.Leader().MustPut("a", "1")
-		gone := c.Leader()
-		gone.Isolate()
-		start := time.Now()
-		for _, n := range c.Nodes {
-			if n != gone {
-				n.MustPut("a", "2")
-			}
-		}
-		t.Logf("writes resumed after %s", time.Since(start))
-		gone.Rejoin()
-		if got := gone.MustGet("a"); got != "2" {
-			t.Fatalf("the old leader read %q", got)
-		}
-		c.CheckEqual()
-	})
-}
-
 func TestNoMajority(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) {

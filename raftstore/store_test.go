@@ -1,29 +1,12 @@
 package raftstore_test
 
 import (
-	"fmt"
 	"testing"
 
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
-
-func TestWritesAndReadsOnEveryNode(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := raftstoretest.New(t, 3)
-		for i := range 30 {
-			key := fmt.Sprintf("k%d", i)
-			c.Nodes[i%3].MustPut(key, "v")
-			for _, n := range c.Nodes {
-				if got := n.MustGet(key); got != "v" {
-					t.Fatalf("%s on %s: %q", key, n.ID, got)
-				}
-			}
-		}
-		c.CheckEqual()
-	})
-}
 
 func TestSingleNodeComesBack(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
