@@ -31,6 +31,7 @@ func withSlowFollower(t *testing.T) (c *clustertest.Cluster, slow *clustertest.N
 }
 
 func TestAVoterThatIsFarBehindDoesNotCount(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c, slow := withSlowFollower(t)
 		leader := c.Leader()
@@ -52,6 +53,7 @@ func TestAVoterThatIsFarBehindDoesNotCount(t *testing.T) {
 
 // The follower lacks some entries at all times, and receives each of them after it was committed.
 func TestAVoterThatKeepsUpWithSteadyWritesCounts(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c, _ := withSlowFollower(t)
 		leader := c.Leader()

@@ -94,6 +94,7 @@ func TestARemovedNodeJoinsOnlyAfterAnOperatorAdmitsIt(t *testing.T) {
 }
 
 func TestAMemberFindsANewLeaderThroughAMemberThatHasMoved(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c, _ := certified(t, 1, new(events))
 		first := c.Leader()

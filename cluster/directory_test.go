@@ -45,6 +45,7 @@ func staysOut(t *testing.T, n *clustertest.Node) {
 // Writes that n2 and n3 acknowledged while n1 was down must not be lost because n2 comes back with
 // an empty directory and votes for n1.
 func TestAWipedVoterIsNotCountedAgain(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.Started(t, clustertest.Options{Store: named(nil)})
 		n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
@@ -178,6 +179,7 @@ func TestANodeWithStateAtTheAddressesOfAnotherCluster(t *testing.T) {
 // The directory of a removed node is recovered as a cluster of its own, as in the repair of a
 // diverged node. Its first election takes long enough for an announcement to the former members.
 func TestARecoveredNodeDoesNotAskItsFormerCluster(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		configs, recovered := map[string]raftstore.Config{}, false
 		c := clustertest.Started(t, clustertest.Options{Store: func(sc *raftstore.Config) {

@@ -98,6 +98,7 @@ func TestRestartOfAllWithTheSameConfiguration(t *testing.T) {
 
 // The Helm chart grows from one node to five in this way.
 func TestFurtherNodesDoNotOutvoteASilentNode(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, clustertest.Options{Nodes: 5, Expect: 3})
 		for _, n := range c.Nodes {

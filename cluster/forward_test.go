@@ -15,6 +15,7 @@ import (
 
 // The other two nodes are a majority, so the change is complete before the slow follower has it.
 func TestAFollowerShowsTheTransferThatItForwarded(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c, slow := withSlowFollower(t)
 		for range 30 { // the response and the first message of the next leader race

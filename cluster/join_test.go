@@ -260,6 +260,7 @@ func TestASingleNodeMoves(t *testing.T) {
 
 // Machines that exchange their addresses stay members, both of them.
 func TestTwoMembersExchangeAddresses(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.Started(t, clustertest.Options{})
 		f := c.Followers()

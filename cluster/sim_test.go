@@ -285,6 +285,7 @@ func (net *simNet) settled() bool {
 }
 
 func TestOneClusterWhateverHappens(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for _, c := range []struct {
 		name          string
@@ -305,6 +306,7 @@ func TestOneClusterWhateverHappens(t *testing.T) {
 // A data directory that is cleared at any moment, with the same node id, does not lead to a second
 // cluster, and never replaces the directory that voted.
 func TestOneClusterThoughADirectoryIsCleared(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for _, nodes := range []int{2, 3, 5} {
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {

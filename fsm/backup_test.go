@@ -45,6 +45,7 @@ func (r *replica) disturb(t *testing.T, random *rand.Rand, h history, since, app
 // A full backup and increments from random replicas restore the state, byte for byte. The log has
 // all kinds of commands, with deletions of prefixes and expiries.
 func TestAChainOfIncrementsIsTheState(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for seed := range testkit.Size[uint64](1, 3) {
 		const step = 30

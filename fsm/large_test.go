@@ -32,6 +32,7 @@ func holdLarge(m *Machine, s *command.SessionCreate, n int) {
 
 // One entry that changes more values than are kept in memory reaches watchers like any other.
 func TestWatchersSeeEveryLargeValue(t *testing.T) {
+	testkit.Long(t)
 	const keys = 40
 	m := New(t)
 	holdLarge(m, &command.SessionCreate{Id: "s"}, keys)

@@ -102,6 +102,7 @@ func TestTheFirstTokenOfTheConfiguration(t *testing.T) {
 // The first start from a backup has its tokens; a restore into a running cluster keeps the
 // cluster's, unless the backup's are asked for.
 func TestRestoresAndTokens(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		old := raftstoretest.New(t, 1)
 		raftstoretest.Init(t, old, "old")

@@ -13,6 +13,7 @@ import (
 
 // A removed node that is added again, and gets this by a snapshot, is a member again.
 func TestAddedAgainBySnapshot(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) { cfg.TrailingLogs = 2 })
 		lead := c.Leader()

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
@@ -13,6 +14,7 @@ import (
 // A lagging node gets large entries from a leader that has to read them from its disk, and
 // then applies them again from its own.
 func TestLargeEntriesReachAFollowerAndASecondStart(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) { cfg.SnapshotThreshold = 1 << 30 })
 		away := c.Followers()[0]

@@ -70,6 +70,7 @@ func TestACheckpointHasTheConfigurationOfItsIndex(t *testing.T) {
 
 // The engine subtracts the keys of a deleted prefix from its count in the background.
 func TestACheckpointHasTheCountsOfItsIndex(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 1)
 		n := c.Leader()

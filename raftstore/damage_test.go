@@ -52,6 +52,7 @@ func TestStartGoesOnFromACheckpoint(t *testing.T) {
 // TestFlippedBits flips bits in a stopped node's files, except for the engine's, which have
 // their own tests. The node serves all its data, or does not start and names the recovery steps.
 func TestFlippedBits(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		n := raftstoretest.Filled(t, true)
 		for i := range 30 {
@@ -121,6 +122,7 @@ func TestFlippedBits(t *testing.T) {
 // A file of the engine is missing after a kill. Badger would open without it, and without its
 // data. The engine is rebuilt.
 func TestRemovedFiles(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for _, pattern := range []string{"engine/*/MANIFEST", "engine/*/*.mem", "engine/*/state.json"} {
 		bubble.Run(t, filepath.Base(pattern), func(t *testing.T) {
@@ -228,6 +230,7 @@ func flip(t *testing.T, path string, r *rand.Rand) (what string) {
 // A damaged entry below the applied index does no harm: a follower that needs it gets a
 // snapshot.
 func TestSnapshotStandsInForADamagedEntry(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		leader := c.Leader()

@@ -17,6 +17,7 @@ import (
 // A deposed leader has more uncommitted entries than the new one has written since, and the
 // new leaders have only a snapshot of the point where the two logs diverge.
 func TestADeposedLeaderWithALongTailCatchesUp(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) { cfg.TrailingLogs = 1 })
 		old := c.Leader()

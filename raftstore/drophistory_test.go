@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/datadir"
@@ -15,6 +16,7 @@ import (
 )
 
 func TestDropHistoryFreesTablesLogAndSnapshots(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		var dir string
 		c := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) { dir, cfg.Badger.NumLevelZeroTables = cfg.DataDir, 3 })

@@ -159,6 +159,7 @@ func TestTTLIsNeverEarlyAndHardlyLate(t *testing.T) {
 // Leaders vanish, and come back with clocks that have gone on meanwhile. Nothing expires
 // early, or later than the outages and 2 s.
 func TestTTLOverLeaderChanges(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3, hourApart)
 		l := newLives(t)

@@ -19,6 +19,7 @@ import (
 // A snapshot that began before the fast-forward, and ends after it, would be raft's newest.
 // The restore waits for a mutex, so the test runs in real time.
 func TestASnapshotDoesNotOutliveTheJump(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	old := raftstoretest.New(t, 1).Nodes[0]
 	for old.MustPut("a", "1") < testkit.Size[uint64](50, 300) {
@@ -158,6 +159,7 @@ func wantRestored(t *testing.T, c *raftstoretest.Cluster) {
 // A leader pauses just before raft.Restore. The next leader completes the restore and accepts a
 // write, and the first one leads again when it continues.
 func TestALateFastForwardKeepsAcknowledgedWrites(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		slow, next := c.Leader(), c.Followers()[0]
@@ -187,6 +189,7 @@ func TestALateFastForwardKeepsAcknowledgedWrites(t *testing.T) {
 
 // Two leaders fast-forward to the same index, each in its term.
 func TestANodeFollowsTheFastForwardOfALaterLeader(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		alone, _, resume := fastForwardAlone(t, c)
@@ -199,6 +202,7 @@ func TestANodeFollowsTheFastForwardOfALaterLeader(t *testing.T) {
 // The majority is a node that has fast-forwarded, and one with a later term in its log that has
 // not. Only the second can be elected, and the first cannot store its entries.
 func TestAMajorityCompletesAFastForwardOfOneNode(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		alone, next, _ := fastForwardAlone(t, c)
@@ -214,6 +218,7 @@ func TestAMajorityCompletesAFastForwardOfOneNode(t *testing.T) {
 
 // A node with an empty log would accept a leader's entries from index 1 on.
 func TestNoEntryIsStoredBelowAFastForward(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		alone, _, _ := fastForwardAlone(t, c)

@@ -138,6 +138,7 @@ func TestNoMajority(t *testing.T) {
 
 // Raft doubles its pause with each failure to reach a follower, up to 10 s.
 func TestFollowerGetsEntriesSoonAfterItIsBack(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		away := c.Followers()[0]

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/internal/startup"
@@ -17,6 +18,7 @@ import (
 // The engine drops its history up to the newest snapshot. If that snapshot is lost, and no
 // checkpoint has followed it, the replay starts at a state that the engine no longer has.
 func TestAStartDoesNotReplayBelowTheHistory(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for name, snapshots := range map[string]int{"from the first entry": 1, "from an older snapshot": 2} {
 		bubble.Run(t, name, func(t *testing.T) {

@@ -115,6 +115,7 @@ func TestANodeStopsWhileEntriesWaitToBeApplied(t *testing.T) {
 }
 
 func TestAVoterElectsANodeThatItDoesNotKnowAsAVoter(t *testing.T) {
+	testkit.Long(t)
 	for _, missed := range []string{"admission", "promotion"} {
 		bubble.Run(t, missed, func(t *testing.T) {
 			c := raftstoretest.New(t, 3)

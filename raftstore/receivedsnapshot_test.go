@@ -18,6 +18,7 @@ import (
 // A follower refuses a snapshot whose records no state machine can continue from, keeps its
 // state, and accepts the next one.
 func TestAFollowerRefusesASnapshotOfNonsense(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		logs := map[string]*testkit.Log{}
 		c := raftstoretest.New(t, 3, func(i int, cfg *raftstore.Config) {

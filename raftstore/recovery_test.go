@@ -64,6 +64,7 @@ func remove(t *testing.T, path string) {
 }
 
 func TestEngineIsRebuilt(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for _, snapshot := range []bool{false, true} {
 		for name, damage := range map[string]func(t *testing.T, dir string){
@@ -185,6 +186,7 @@ func TestLostClusterIDComesFromTheSnapshot(t *testing.T) {
 }
 
 func TestCorruptSnapshot(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	corrupt := func(t *testing.T, dir string) {
 		t.Helper()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
@@ -60,6 +61,7 @@ func (d snapshotDamage) wantQuarantined(t *testing.T, n *raftstoretest.Node) {
 }
 
 func TestAnIdleNodeReplacesADamagedSnapshot(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for name, damage := range map[string]snapshotDamage{"data": flippedData, "metadata": unreadableMeta, "term": laterTerm, "deleted": deleted} {
 		bubble.Run(t, name, func(t *testing.T) {
@@ -93,6 +95,7 @@ func TestAStartReplacesADeletedSnapshot(t *testing.T) {
 
 // The follower does not wait for the periodic check.
 func TestALeaderReplacesADamagedSnapshotForAFollower(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for name, damage := range map[string]snapshotDamage{
 		"data": flippedData, "address": otherAddress, "metadata": unreadableMeta, "term": laterTerm,

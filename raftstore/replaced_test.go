@@ -41,6 +41,7 @@ func afterRestore(fn func()) hclog.Logger {
 // The first node of a cluster gets a new disk. The snapshot that it receives has it as the only
 // member, and it loses contact before the later entries arrive.
 func TestAJoinerDoesNotLeadByAnOldConfiguration(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 1)
 		first := c.Leader()
@@ -85,6 +86,7 @@ func TestAJoinerDoesNotLeadByAnOldConfiguration(t *testing.T) {
 
 // A member that joined while a follower was down asks it at the end of the follower's snapshot.
 func TestAFollowerWithAnOldConfigurationRemovesNoMember(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		behind := c.Followers()[0]
@@ -157,6 +159,7 @@ func TestAJoinerIsNotRemovedByOldConfigurations(t *testing.T) {
 // A node has the role of a snapshot before readers see its state. With its former vote it would be
 // ready for a moment.
 func TestTheRoleChangesBeforeTheStateIsPublished(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		var n *raftstoretest.Node
 		votes := make(chan bool, 1)

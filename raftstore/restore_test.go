@@ -128,6 +128,7 @@ func restartAll(t *testing.T, c *raftstoretest.Cluster) {
 // A backup of a cluster with a long log is restored into new clusters with short ones: the log
 // is fast-forwarded on all nodes, and stays there after restarts and for joiners.
 func TestRestoreIntoANewCluster(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for _, size := range []int{1, 3} {
 		bubble.Run(t, fmt.Sprint(size), func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
@@ -68,6 +69,7 @@ func retains(n *raftstoretest.Node) bool {
 
 // The leader takes several snapshots while one is sent, so it also removes the file of that one.
 func TestASlowFollowerCatchesUpWithOneSnapshot(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3, shortLog)
 		leader, slow := missWrites(c)
@@ -90,6 +92,7 @@ func TestASlowFollowerCatchesUpFromTheLog(t *testing.T) {
 
 // The leader has received its own snapshot, so its log lacks the last entry of that snapshot.
 func TestASlowJoinerCatchesUpWithOneSnapshot(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3, shortLog)
 		first, leader := c.Leader(), c.Followers()[0]
@@ -112,6 +115,7 @@ func TestASlowJoinerCatchesUpWithOneSnapshot(t *testing.T) {
 }
 
 func TestTheLogIsRetainedWithinBounds(t *testing.T) {
+	testkit.Long(t)
 	for name, end := range map[string]func(t *testing.T, leader, slow *raftstoretest.Node){
 		"the follower stops": func(t *testing.T, leader, slow *raftstoretest.Node) {
 			slow.Stop()
@@ -157,6 +161,7 @@ func TestAFollowerThatReturnsHasNotKeptUp(t *testing.T) {
 
 // Raft keeps the term of its last entry in memory, also when a snapshot has replaced that entry.
 func TestASnapshotReplacesTheLastEntryOfADeposedLeader(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		deposed := c.Leader()

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
@@ -59,6 +60,7 @@ func TestASlowLeaderTransfersItsLeadership(t *testing.T) {
 }
 
 func TestSlowDisksCauseNoFlapping(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		const slow, fast = 200 * time.Millisecond, 2 * time.Millisecond
 		c := raftstoretest.New(t, 3)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
@@ -16,6 +17,7 @@ import (
 // Leadership is handed again and again to a voter that cannot store entries. Each transfer is
 // refused and writes go on. Without a name the other voter gets it, as before a shutdown.
 func TestTransferToAVoterThatCannotLead(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for name, breakIt := range map[string]func(*raftstoretest.Node) (repair func()){
 		"it is down":     func(n *raftstoretest.Node) func() { n.Stop(); return n.Start },

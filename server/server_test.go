@@ -138,6 +138,7 @@ func stopWithOpenWatches(t testing.TB) {
 // A node with data whose join addresses belong to another cluster reports that and accepts no
 // writes, because they would be lost when it joins that cluster.
 func TestANodeConfiguredToJoinAnotherClusterTakesNoWrites(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	there := start(t, nil, "--data-dir="+dir+"/there", "--persistence-backup-dir="+dir+"/b1")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/encryption"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 func TestWarningsAboutWeakerPromises(t *testing.T) {
@@ -31,6 +32,7 @@ func TestWarningsAboutAnOpenRaftPort(t *testing.T) {
 
 // A node without acl.enabled in a cluster with tokens is a way around them.
 func TestANodeThatIgnoresTheTokensSaysSo(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	n := start(t, nil, "--data-dir="+dir)

@@ -434,6 +434,7 @@ func TestSilentRecursor(t *testing.T) {
 
 // A connection that sends half a query is closed.
 func TestSlowConnection(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	r := start(t, dns.Config{})
 	conn, err := net.Dial("tcp", r.addr)

@@ -10,9 +10,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 func TestASearchOfKeysStopsEarlyAndContinues(t *testing.T) {
+	testkit.Long(t)
 	s, _, _ := serve(t, apitest.Config{})
 	for batch := range 21 { // 8 MiB of names
 		items := make([]string, 100)

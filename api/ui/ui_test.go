@@ -156,6 +156,7 @@ func TestSessionsShowOnlyWhatTheTokenMaySee(t *testing.T) {
 }
 
 func TestTenThousandServices(t *testing.T) {
+	testkit.Long(t)
 	s, l, _ := serve(t, apitest.Config{})
 	for i := range 10_000 {
 		l.Apply0(&record.Service{Name: fmt.Sprintf("s%04d", i), Id: "a", Node: "n", Address: "a", Port: 1}, command.Type_TYPE_SERVICE_SET)

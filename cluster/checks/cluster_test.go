@@ -177,6 +177,7 @@ func nodeCheck(t *testing.T, n *raftstoretest.Node, node, id string) record.Stat
 
 // The others run the checks of a member that is lost or removed, and its share of the shared node.
 func TestChecksMoveToTheLivingMembers(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		var code atomic.Int64

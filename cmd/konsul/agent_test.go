@@ -21,6 +21,7 @@ import (
 )
 
 func TestNodeWithoutConfigurationKeepsItsData(t *testing.T) {
+	testkit.Long(t)
 	t.Chdir(t.TempDir())
 	first := start(t, nil)
 	first.put("greeting", "hello")

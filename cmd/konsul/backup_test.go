@@ -21,6 +21,7 @@ import (
 // The backup commands neither replace nor write to anything but regular files, and do not wait for
 // a pipe. The node checks names in its own backup directory.
 func TestBackupCommandsTakeFilesOnly(t *testing.T) {
+	testkit.Long(t)
 	t.Chdir(t.TempDir())
 	n := start(t, quickElection, "--data-dir=data", "--persistence-backup-dir=backups")
 	defer n.stop()
@@ -131,6 +132,7 @@ func TestAScheduleInTheDirectoryOfALostCluster(t *testing.T) {
 
 // Health and metrics show that scheduled backups fail, and that they succeed again.
 func TestFailedScheduledBackupsAreSeen(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	require.NoError(t, os.Mkdir(dir+"/backups", 0o700))

@@ -18,6 +18,7 @@ import (
 
 // The node requires HTTPS, a client certificate and a token.
 func TestProgramsAndCommandsReadTheSameEnvironment(t *testing.T) {
+	testkit.Long(t)
 	ca := certstest.New(t)
 	user := ca.User("user", time.Hour)
 	secret := rand.Text() + rand.Text()

@@ -35,6 +35,7 @@ func (n *testNode) consul(method, path, body string) string {
 // TestMovingOver copies from a real node's /v1 to another one, in the steps of
 // docs/guides/migration.md.
 func TestMovingOver(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	from, to := start(t, nil, "--data-dir="+t.TempDir()), start(t, nil, "--data-dir="+t.TempDir())
 	state := filepath.Join(t.TempDir(), "copied.json")
@@ -97,6 +98,7 @@ func TestAMissingTokenFileOfConsul(t *testing.T) {
 // TestMovingServices copies services between the catalogs of real nodes. Both members have the name
 // of this machine.
 func TestMovingServices(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	from, to := start(t, nil, "--data-dir="+t.TempDir()), start(t, nil, "--data-dir="+t.TempDir())
 	state := filepath.Join(t.TempDir(), "copied.json")

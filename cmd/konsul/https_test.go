@@ -184,6 +184,7 @@ func TestAClusterOverHTTPS(t *testing.T) {
 }
 
 func TestErrorsOfHTTPSSayWhatToDo(t *testing.T) {
+	testkit.Long(t)
 	ca, other := certstest.New(t), certstest.New(t)
 	dir := t.TempDir()
 	n, _ := startSecure(t, dir, ca.Node("node"), ca.Trust())

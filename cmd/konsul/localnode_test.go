@@ -8,10 +8,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/security/encryption"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // The backup commands use the node's configuration, and report tokens and encryption.
 func TestBackupCommandsWithTokensAndEncryption(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	write := func(name, text string) string {

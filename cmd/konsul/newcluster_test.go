@@ -171,6 +171,7 @@ func TestReplicasWithoutAnIDAreAllFound(t *testing.T) {
 }
 
 func TestWatchPrefixStartsWithoutAMajority(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	ctx := testkit.Context(t)
 	cluster := servertest.NewCluster(t)

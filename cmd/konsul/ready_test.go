@@ -16,6 +16,7 @@ import (
 
 // A new cluster accepts every kind of request as soon as a node is ready. No request is repeated.
 func TestANewClusterServesAsSoonAsItIsReady(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		nodes int

@@ -141,6 +141,7 @@ func TestDeletingTheLastManagementTokenAsks(t *testing.T) {
 }
 
 func TestADeletionAsksAndCanBeUndoneUntilTheHistoryIsDropped(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	audit := filepath.Join(t.TempDir(), "audit")
 	n := start(t, nil, "--data-dir="+t.TempDir(), "--audit-file="+audit, "--persistence-badger-l0-tables=1")

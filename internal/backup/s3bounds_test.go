@@ -15,9 +15,11 @@ import (
 	"github.com/neogan74/konsul/internal/backup/s3test"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/outbound"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 func TestTheResponsesOfABucketAreBounded(t *testing.T) {
+	testkit.Long(t)
 	server, s := bucket(t)
 	respond := func(status int, body string) {
 		server.Inject(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {

@@ -32,6 +32,7 @@ func openBadger(t *testing.T, dir string, syncWrites bool) *persistence.BadgerEn
 }
 
 func TestMemoryEngine(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	enginetest.Run(t, func(t *testing.T) persistence.Engine {
 		t.Helper()
@@ -50,6 +51,7 @@ func TestBadgerEngine(t *testing.T) {
 }
 
 func TestBadgerEngineSyncWrites(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	enginetest.Run(t, func(t *testing.T) persistence.Engine {
 		t.Helper()

@@ -19,6 +19,7 @@ func longTimeouts(_ int, c *raftstore.Config) {
 }
 
 func TestEngineOnTheLeader(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	c := raftstoretest.New(t, 3, longTimeouts)
 	enginetest.Run(t, func(t *testing.T) persistence.Engine {

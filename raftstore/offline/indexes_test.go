@@ -19,6 +19,7 @@ import (
 
 // Each cluster is lost in turn, and all restores use the same file, which has a held lock.
 func TestIndexesGrowOverRestoresAndRecoveries(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 1)
 		raftstoretest.Init(t, c, raftstoretest.ClusterID)

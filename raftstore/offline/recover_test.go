@@ -97,6 +97,7 @@ func TestAHalfRecoveryIsRepeated(t *testing.T) {
 // Indexes that the lost nodes assigned after this node's last entry are not used again:
 // neither for another write, nor as the base of an increment.
 func TestIndexesDoNotComeBackAfterARecovery(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		n := raftstoretest.Filled(t, true)
 		n.Stop()
@@ -159,6 +160,7 @@ func firstIndex(t *testing.T, cfg raftstore.Config) uint64 {
 // Two lost nodes of three return with their data, and elect a leader before the recovered node
 // starts.
 func TestLostNodesThatReturnStopServing(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		n := c.Followers()[0]

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/internal/startup"
@@ -52,6 +53,7 @@ func TestRecoverNamesTheEntryThatCannotBeApplied(t *testing.T) {
 }
 
 func TestNodesSkipTheSameEntries(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		c.Leader().MustPut("k", "v")

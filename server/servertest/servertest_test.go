@@ -39,6 +39,7 @@ func TestAServerIsReadyAndEndsWithItsTest(t *testing.T) {
 }
 
 func TestAClusterKeepsItsDataAndAddresses(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	cluster := servertest.NewCluster(t, servertest.WithTokens())
 	first := cluster.Leader()

@@ -259,6 +259,7 @@ func TestALinkThatComesAndGoes(t *testing.T) {
 // Damage to a file in the backup directory, alone or in a chain, encrypted or not, is found before
 // anything changes. TestDamagedBackupsChangeNothing tests uploads.
 func TestDamagedFilesChangeNothing(t *testing.T) {
+	testkit.Long(t)
 	key := filepath.Join(t.TempDir(), "key")
 	if err := os.WriteFile(key, []byte(encryption.NewKeyLine()), 0o600); err != nil {
 		t.Fatal(err)

@@ -27,6 +27,7 @@ import (
 	"github.com/neogan74/konsul/cluster/catalog"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -162,6 +163,7 @@ func (s surfaces) form(target string) *apitest.Response {
 }
 
 func TestSurfacesAgreeOnHealth(t *testing.T) {
+	testkit.Long(t)
 	// The members: one has no fault, one has a critical check, and one stops.
 	const sound, failing, stopping = 0, 1, 2
 	native, v1 := surfaces.registerNative, surfaces.registerConsul

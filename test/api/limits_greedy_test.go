@@ -191,6 +191,7 @@ func dialNarrow(t *testing.T, s *apitest.Server) net.Conn {
 }
 
 func TestSlowReadersShareABudget(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 2 << 20}, Service: service.Config{ReadTimeout: testkit.Timeout}})
 	large := strings.Repeat("v", 512<<10)
@@ -285,6 +286,7 @@ func TestRefusedRequestsGetTheirResponse(t *testing.T) {
 
 // Watches whose clients do not read end when they hold too much memory, and can be resumed.
 func TestWatchesThatDoNotReadShareABudget(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 2 << 20, SendTimeout: time.Hour}})
 	large := strings.Repeat("v", 512<<10)
@@ -308,6 +310,7 @@ func TestWatchesThatDoNotReadShareABudget(t *testing.T) {
 
 // Events without values take memory, too.
 func TestWatchesOfEmptyValuesShareTheBudget(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxMemory: 1 << 20, SendTimeout: time.Hour}, Native: native.Config{Keepalive: 50 * time.Millisecond}}, l, nil)

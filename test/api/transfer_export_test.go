@@ -301,6 +301,7 @@ func importDocument(n int) string {
 }
 
 func TestImportSaysWhereItEnded(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	long := strings.Repeat("v", command.MaxValueLen+1)
 	for name, c := range map[string]struct {

@@ -131,6 +131,7 @@ func TestAHandshakeDoesNotDelayAccept(t *testing.T) {
 
 // Large writes need a turn. Small ones do not, and a client that does not read does not keep one.
 func TestLargeWritesTakeTurns(t *testing.T) {
+	testkit.Long(t)
 	l := listen(t)
 	small, _ := pair(t, l)
 	large, reader := pair(t, l)

@@ -3,10 +3,13 @@ package badgerfiles
 import (
 	"testing"
 	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // The Watcher pauses a real compaction.
 func TestCompactionsPause(t *testing.T) {
+	testkit.Long(t)
 	w := openWatched(t)
 	w.compact(t)
 	p := w.Throttle

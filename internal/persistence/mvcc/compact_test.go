@@ -76,6 +76,7 @@ func TestCompactGoesOnByItself(t *testing.T) {
 
 // A compaction keeps what exists, byte for byte.
 func TestCompactLeavesWhatIsAlive(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	const size = 1000
 	keys := testkit.Size[int64](3000, 10000)
@@ -110,6 +111,7 @@ func TestCompactLeavesWhatIsAlive(t *testing.T) {
 // raised. With one table on level zero it does so in some rounds: Badger's timer has a random
 // phase.
 func TestCompactAfterACompactionInTheBackground(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	eager := small
 	eager.NumLevelZeroTables = 1
@@ -176,6 +178,7 @@ func TestCompactForgetsWhatWasDeleted(t *testing.T) {
 // Compactions during writes, deletions and reads of the past change nothing that
 // readers see.
 func TestCompactBesideEverything(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	m := newMachine(t, 11, Options{Dir: t.TempDir(), Badger: small, History: History{MinAge: 1, MinIndexes: 200, MaxIndexes: 200}})
 	defer m.close()
@@ -217,6 +220,7 @@ func TestCompactBesideEverything(t *testing.T) {
 
 // A memtable that is nearly empty is flushed as well.
 func TestCompactFlushesAYoungMemtable(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: BadgerOptions{MemTableSize: minMemTableSize},
 		History: History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1, MaxBytes: 1}})

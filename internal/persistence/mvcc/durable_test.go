@@ -39,6 +39,7 @@ func TestMakeDurable(t *testing.T) {
 // TestMakeDurableWhileFilesComeAndGo: flushes and compactions create and remove
 // files all the time, which is no error.
 func TestMakeDurableWhileFilesComeAndGo(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: shortHistory})
 	stop := make(chan struct{})

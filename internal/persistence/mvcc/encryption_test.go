@@ -13,11 +13,13 @@ import (
 
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // TestEncryptedEngine: nothing that was stored can be read in the engine's files,
 // they open with the same key only, and damage is still found.
 func TestEncryptedEngine(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	key := bytes.Repeat([]byte{7}, 32)

@@ -84,6 +84,7 @@ func TestAQueuesHeadIsNear(t *testing.T) {
 // Readers at any index see every key that exists, whatever gaps other scans have added: a
 // scan returns what the files have.
 func TestGapsHideNothing(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	const keys = 1500
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})

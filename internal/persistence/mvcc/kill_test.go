@@ -153,6 +153,7 @@ func judge(t *testing.T, dir string, durable uint64) {
 // TestKilledWhileApplying: after kill -9 at any moment, a replay from the durable
 // index restores everything.
 func TestKilledWhileApplying(t *testing.T) {
+	testkit.Long(t)
 	for round := range testkit.Size(2, 4) {
 		dir := t.TempDir()
 		cmd, lastDurable := startApplying(t, dir, 1+round)

@@ -153,6 +153,7 @@ func TestALogsNameIsUsedAgain(t *testing.T) {
 // A kill at any moment while a log is removed is no damage: flushed, truncated, removed,
 // its mark removed, its second name removed. Some file systems have no second names.
 func TestTheEndOfALogIsNoDamage(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	const log = "00004.mem"
 	for name, c := range map[string]struct {

@@ -51,6 +51,7 @@ func TestOpenSweepsLeftovers(t *testing.T) {
 }
 
 func TestOpenFindsDamage(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for name, damage := range map[string]func(t *testing.T, root string){
 		"CURRENT lost":           func(t *testing.T, root string) { t.Helper(); removeFile(t, root, "CURRENT") },

@@ -9,6 +9,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -32,6 +33,7 @@ func twoLevels(t *testing.T) Options {
 // A block is damaged long after the start. Whatever meets it first marks the engine as damaged, for
 // this process and for the next start.
 func TestDamageInARunningEngine(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	key := []byte("kv:0")
 	for name, meet := range map[string]func(*testing.T, *DB){

@@ -113,6 +113,7 @@ func hasWriter(mu *sync.RWMutex) bool {
 }
 
 func TestTheSweeperTriesAgain(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	var failed atomic.Bool
 	log := hclog.New(&hclog.LoggerOptions{Exclude: func(_ hclog.Level, msg string, _ ...any) bool {

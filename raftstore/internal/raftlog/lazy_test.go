@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/security/encryption"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // read returns what raft reads for one message.
@@ -54,6 +55,7 @@ func encryptedLog(t *testing.T) *Log {
 // Raft reads 100 entries of 400 KB and retains almost nothing; what is sent and applied is
 // complete.
 func TestRaftHoldsNoLargeEntries(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	memory, err := Open(Options{Logger: hclog.NewNullLogger()})
 	if err != nil {

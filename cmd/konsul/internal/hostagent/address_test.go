@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/cmd/konsul/internal/hostagent"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // machine has addresses. It reaches the servers from the first one.
@@ -28,6 +29,7 @@ func (m *machine) list() (all []net.Addr, _ error) {
 func (m *machine) choose(context.Context) (string, error) { return (*m.addresses.Load())[0], nil }
 
 func TestAHostFollowsItsAddress(t *testing.T) {
+	testkit.Long(t)
 	for name, tokens := range map[string]bool{"with tokens": true, "without": false} {
 		t.Run(name, func(t *testing.T) { run(t, options{acl: tokens}, followAddress) })
 	}

@@ -344,6 +344,7 @@ func services(n int) string {
 
 // The agent has no log and no engine. A route that uses one of them panics, which gives 500.
 func TestEveryRouteWorksWithoutAServer(t *testing.T) {
+	testkit.Long(t)
 	routes := consul.HostSurface(service.NewAgent(nil, nil), consul.Config{}, nil).Routes
 	require.NotEmpty(t, routes)
 	bodies := map[string]string{

@@ -157,6 +157,7 @@ func (m *migration) switchLookups(toServers bool) {
 }
 
 func TestMigrationAndTheWayBack(t *testing.T) {
+	testkit.Long(t)
 	run(t, options{}, func(t *testing.T, f *fleet) {
 		m := newMigration(t, f)
 		m.after("the first import")

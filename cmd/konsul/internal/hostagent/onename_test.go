@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -28,6 +29,7 @@ func (c lossyConn) Write(b []byte) (int, error) {
 }
 
 func TestServersBehindOneName(t *testing.T) {
+	testkit.Long(t)
 	run(t, options{servers: 3}, func(t *testing.T, f *fleet) {
 		h := f.newHost("a")
 		var used, hanging atomic.Value
