@@ -12,13 +12,13 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-all, test-soak]
+        suites: [all, soak]
     steps:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
         with: {persist-credentials: false}
       - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
-        with: {go-version-file: test/interop/consul/go.mod} # Consul's client needs a newer Go than Konsul
-      - run: sudo -E env "PATH=$PATH" make ${{ matrix.target }}
+        with: {go-version-file: test/interop/go.mod} # Consul's client needs a newer Go than Konsul
+      - run: sudo -E env "PATH=$PATH" .ci/run ${{ matrix.suites }}
   vulnerabilities:
     runs-on: ubuntu-latest
     timeout-minutes: 15
@@ -27,4 +27,4 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
         with: {go-version: "1.26", check-latest: true} # as in a release
-      - run: make check-vulns
+      - run: .ci/run vulns

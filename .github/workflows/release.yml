@@ -1,4 +1,4 @@
-# Publishes a version when its tag is pushed. The Makefile pins GoReleaser and govulncheck.
+# Publishes a version when its tag is pushed. tools/go.mod pins GoReleaser and govulncheck.
 # actions/attest signs the provenance of its subject or, with sbom-path, its SBOM.
 name: release
 on:
@@ -18,9 +18,9 @@ jobs:
       - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
         # The newest patch release has the security fixes of the standard library.
         with: {go-version: "1.26", check-latest: true, cache: false}
-      - run: make check-vulns
+      - run: .ci/run vulns
       - run: make test
-      - run: sudo -E env "PATH=$PATH" make test-package
+      - run: sudo -E env "PATH=$PATH" .ci/run package
 
   # Each architecture builds on its own kind of machine, so the Dockerfile needs no emulator.
   image:

@@ -20,7 +20,7 @@ import (
 
 var updateReference = flag.Bool("update", false, "write docs/reference/cli.md")
 
-const generatedMarker = "<!-- `make docs` generates the rest from the help texts. -->\n"
+const generatedMarker = "<!-- `make generate` generates the rest from the help texts. -->\n"
 
 func TestTheCommandReferenceIsCurrent(t *testing.T) {
 	const path = "../../docs/reference/cli.md"
@@ -45,7 +45,7 @@ func TestTheCommandReferenceIsCurrent(t *testing.T) {
 		require.NoError(t, os.WriteFile(path, []byte(want), 0o644))
 		return
 	}
-	require.True(t, want == string(page), "%s differs from the help texts: run `make docs`", path)
+	require.True(t, want == string(page), "%s differs from the help texts: run `make generate`", path)
 }
 
 // subcommand returns the command of root with this name.

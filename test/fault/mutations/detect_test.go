@@ -27,7 +27,7 @@ const (
 // Each test passes without its mutation, and fails with it for the expected reason.
 func TestMutationsAreDetected(t *testing.T) {
 	intact := os.Getenv("KONSUL_TEST_BINARY")
-	require.NotEmpty(t, intact, "KONSUL_TEST_BINARY is not set: use make test-mutations")
+	require.NotEmpty(t, intact, "KONSUL_TEST_BINARY is not set: use .ci/run mutations")
 	passes := map[string]bool{} // the tests that have passed without a mutation
 	for _, m := range mutations {
 		if m.faults != "" {
@@ -41,7 +41,7 @@ func TestMutationsAreDetected(t *testing.T) {
 				passes[m.test] = true
 			}
 			overlay := m.overlay(t)
-			if m.pkg == "test/e2e/cluster" || m.pkg == "test/fault" {
+			if m.tag == "e2e" {
 				m.detect(t, m.buildTests(t), m.build(t, "build", "-overlay", overlay, "./cmd/konsul"))
 			} else {
 				m.detect(t, m.buildTests(t, "-overlay", overlay), intact)
@@ -96,11 +96,14 @@ func (m mutation) build(t *testing.T, verb string, args ...string) string {
 	return binary
 }
 
-// run runs the short form of the test against a program, and returns its output. A simulation takes
-// at most about the given time.
+// run runs the test against a program, and returns its output. A simulation takes at most about the
+// given time.
 func (m mutation) run(t *testing.T, tests, program string, simulate time.Duration) (string, error) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), tests, "-test.v", "-test.short", "-test.timeout=10m", fmt.Sprintf("-test.run=^%s$", m.test))
+	cmd := exec.CommandContext(t.Context(), tests, "-test.v", "-test.timeout=10m", fmt.Sprintf("-test.run=^%s$", m.test))
+	if m.tag != "" { // as in .ci/run, which runs the long tests only if they have no tag
+		cmd.Args = append(cmd.Args, "-test.short")
+	}
 	if m.faults != "" {
 		cmd.Args = append(cmd.Args, "-faults="+m.faults, "-for="+simulate.String(), "-keep="+t.TempDir())
 	}

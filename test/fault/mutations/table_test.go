@@ -1,5 +1,5 @@
-// Package mutations breaks Konsul on purpose, to show that the fault tests can fail: `make
-// test-mutations`. The broken source exists only in an overlay of the go command.
+// Package mutations breaks Konsul on purpose, to show that the fault tests can fail:
+// `.ci/run mutations`. The broken source exists only in an overlay of the go command.
 package mutations
 
 import (
@@ -19,8 +19,8 @@ type mutation struct {
 	name string
 	// The defect replaces old, which occurs once in file, by new.
 	file, old, new string
-	// test is in the directory pkg and needs the build tag tag, if any. The tests of test/e2e/cluster
-	// and test/fault run against a mutated program. The others are mutated themselves.
+	// test is in the directory pkg and needs the build tag tag, if any. A test with the tag e2e
+	// runs against a mutated program. The others are mutated themselves.
 	pkg, tag, test string
 	// faults, if not empty, makes the simulation the test, with these kinds of faults.
 	faults string
