@@ -2,7 +2,7 @@
 version: "2"
 
 run:
-  build-tags: [e2e, python, docker, mutations]
+  build-tags: [e2e, docker, mutations]
 
 linters:
   default: none
@@ -223,7 +223,7 @@ linters:
           deny:
             - {pkg: github.com/neogan74/konsul/api/service, desc: no subject imports another}
         client:
-          files: ["**/client/*.go", "**/client/wire/*.go", "**/internal/apicall/*.go", "**/internal/clientenv/*.go", "**/internal/clock/sleep/*.go", "**/internal/security/pemfile/*.go", "!$test"]
+          files: ["**/client/*.go", "**/client/wire/*.go", "**/internal/apicall/**", "**/internal/clientenv/*.go", "**/internal/clock/sleep/*.go", "**/internal/security/pemfile/*.go", "!$test"]
           list-mode: strict
           allow:
             - $gostd

@@ -5,8 +5,9 @@ FOR          ?= 2m
 SEED         ?= 0
 
 # The program and its tests are built with the same settings, so Go compiles each package once.
+# Vet would add half a minute to the first `make test`, so only `make lint` runs it.
 export CGO_ENABLED := 0
-export GOFLAGS     += -trimpath
+export GOFLAGS     += -trimpath -vet=off
 
 # Go knows what is out of date, so make always calls it.
 .PHONY: help build run cluster up down test test-race test-e2e test-all simulate lint generate
@@ -52,6 +53,7 @@ simulate: ## whole nodes under random faults for the time FOR; SEED=N repeats a 
 lint: ## formatting, vet, the rules for imports and for style
 	go -C tools build -o ../bin/ github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 	bin/golangci-lint run
+	cd test/interop && ../../bin/golangci-lint run ./browser ./programs/...
 	go -C tools run ./style ..
 	! gofmt -l . | grep .
 

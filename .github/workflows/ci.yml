@@ -20,4 +20,5 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
         with: {go-version-file: go.mod}
-      - run: make test
+      - run: go test -timeout 30m ./...
+      - run: go test -tags e2e -short ./test/e2e/client ./test/compat

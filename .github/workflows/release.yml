@@ -19,7 +19,7 @@ jobs:
         # The newest patch release has the security fixes of the standard library.
         with: {go-version: "1.26", check-latest: true, cache: false}
       - run: .ci/run vulns
-      - run: make test
+      - run: make test test-e2e
       - run: sudo -E env "PATH=$PATH" .ci/run package
 
   # Each architecture builds on its own kind of machine, so the Dockerfile needs no emulator.

@@ -51,6 +51,8 @@ func (c *checker) checkSource(file, text string) error {
 			if n.Op == token.LOR && (isAnd(n.X) || isAnd(n.Y)) {
 				c.reportAt(n.OpPos, "put parentheses around &&, or give it a name")
 			}
+		case *ast.FuncDecl:
+			c.checkBounds(n)
 		case *ast.GoStmt:
 			goroutine = n.Pos()
 		case *ast.SelectorExpr:
@@ -78,6 +80,19 @@ func (c *checker) checkHeader(init ast.Stmt) {
 	declares := ok && assignment.Tok == token.DEFINE
 	if init != nil && !declares {
 		c.reportAt(init.Pos(), "move the statement out of the header")
+	}
+}
+
+// checkBounds reports a bound that cannot fail, because only a benchmark checks bounds.
+func (c *checker) checkBounds(fn *ast.FuncDecl) {
+	if !strings.HasPrefix(fn.Name.Name, "Test") {
+		return
+	}
+	for node := range ast.Preorder(fn) {
+		name, ok := node.(*ast.SelectorExpr)
+		if ok && (name.Sel.Name == "AtMost" || name.Sel.Name == "AtLeast") {
+			c.reportAt(name.Pos(), "a test ignores this bound: move it to a benchmark")
+		}
 	}
 }
 

@@ -4,7 +4,7 @@
 # all modules into the cache, and has verified their checksums.
 use_module_cache() {
   GOPROXY="file://$(go env GOMODCACHE)/cache/download"
-  # Vet would analyze the whole server for `go test`, and `make lint` vets the examples.
+  # Vet would analyze the whole server for `go test`, and `.ci/run sources` vets the examples.
   # With -trimpath the pages share compiled packages, although their directories differ.
   GOFLAGS="$(go env GOFLAGS) -vet=off -trimpath"
   export GOPROXY GOFLAGS GONOSUMDB='*' CGO_ENABLED=0
