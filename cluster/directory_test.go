@@ -116,6 +116,7 @@ func TestAnImpostorChangesNothing(t *testing.T) {
 
 // The old directory of a node comes back after a new one has replaced it.
 func TestADirectoryWhosePlaceIsTakenIsRemoved(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		also := map[string]string{}
 		c := clustertest.Started(t, clustertest.Options{Store: named(also)})

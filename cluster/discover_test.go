@@ -73,6 +73,7 @@ func startAll(nodes ...*clustertest.Node) {
 // The certificates have only the name, and the nodes serve only that Host. The name has no records
 // at first, and later those of the nodes' new addresses.
 func TestOneJoinNameStandsForAllItsAddresses(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		var z zone
 		ca := certstest.New(t)

@@ -66,6 +66,7 @@ func TestALateNodeIsWaitedFor(t *testing.T) {
 }
 
 func TestFiveNodesThatExpectThree(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.Started(t, clustertest.Options{Nodes: 5, Expect: 3})
 		c.Nodes[4].MustPut("a", "1")
@@ -76,6 +77,7 @@ func TestFiveNodesThatExpectThree(t *testing.T) {
 }
 
 func TestRestartOfAllWithTheSameConfiguration(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.Started(t, clustertest.Options{})
 		c.Nodes[1].MustPut("a", "1")
@@ -128,6 +130,7 @@ func TestFurtherNodesDoNotOutvoteASilentNode(t *testing.T) {
 // Two fresh nodes and one with state must not roll the old one back
 // (hashicorp/raft#122): they join it.
 func TestNoBootstrapWhereANodeHasState(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, clustertest.Options{})
 		old := c.Nodes[0]

@@ -142,6 +142,7 @@ func (i identity) ClusterID() string { return i.cluster }
 // The status at a join address names a member and a new address. The process there is accepted
 // only if it is that member.
 func TestOnlyTheMemberItselfIsFoundAtANewAddress(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c, ca := certified(t, 2, new(events))
 		victim, other := c.Nodes[0], c.Nodes[1]

@@ -42,6 +42,7 @@ func mustManage(t *testing.T, n *raftstoretest.Node, secret string) {
 // A request in the data directory of a stopped node lets the running cluster accept one more first
 // token, once.
 func TestResetOfTheFirstToken(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		if code := firstToken(t, c.Nodes[0], "lost"); code != command.Result_OK {

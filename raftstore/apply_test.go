@@ -84,6 +84,7 @@ func TestCutOffLeaderDoesNotKnow(t *testing.T) {
 // Writers on all nodes, while leaders change: acknowledged writes are there, once, and those
 // that were certainly not applied are not.
 func TestAcknowledgedWritesStay(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		c.Delay(testkit.Size(40*time.Millisecond, 4*time.Millisecond))

@@ -20,6 +20,7 @@ import (
 // would have the engine's index, but raft's older configuration, and the next start would not
 // look for the changes in between: here a voter would forget the other.
 func TestACheckpointHasTheConfigurationOfItsIndex(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 1)
 		n := c.Nodes[0]

@@ -186,6 +186,7 @@ func TestCutOffLog(t *testing.T) {
 // A rebuild of the engine must not hide that the log has lost acknowledged entries: this node could
 // help to elect a leader that lacks them.
 func TestACutOffLogBesideALostEngine(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		n := raftstoretest.Filled(t, true)
 		n.MustPut("last", "marked")

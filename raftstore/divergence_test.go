@@ -76,6 +76,7 @@ func requireDiverged(t *testing.T, c *raftstoretest.Cluster, n *raftstoretest.No
 
 // The leader differs while one of three is down. No node stops until the third one is back.
 func TestAMajorityDecidesWhichStateHasDiverged(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		odd, third := c.Leader(), c.Followers()[0]

@@ -54,6 +54,7 @@ func TestABackupIsHeldOnEveryNode(t *testing.T) {
 // All nodes keep the history since the last continuous backup that is known to be saved, and no
 // more.
 func TestAChainIsHeldFromItsEnd(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) {
 			cfg.History = mvcc.History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}

@@ -21,6 +21,7 @@ func get(key string) *command.Op { return &command.Op{Kind: command.Op_GET, Key:
 // A repeated transaction returns what the first one did, on every node, though the values
 // are not stored with its response.
 func TestARepeatReadsTheFirstValues(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) {
 			cfg.History = mvcc.History{MinAge: 1, MinIndexes: 1, MaxIndexes: 50}

@@ -82,6 +82,7 @@ func TestASlowFollowerCatchesUpWithOneSnapshot(t *testing.T) {
 }
 
 func TestASlowFollowerCatchesUpFromTheLog(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		leader, slow := missWrites(raftstoretest.New(t, 3, shortLog))
 		slow.Start()

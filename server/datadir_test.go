@@ -8,10 +8,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/server/config"
 )
 
 func TestMemoryModeWritesNothing(t *testing.T) {
+	testkit.Long(t)
 	t.Chdir(t.TempDir())
 	n := start(t, append([]string{"KONSUL_PERSISTENCE_ENABLED=false"}, quickElection...))
 	n.put("a", "b")

@@ -18,6 +18,7 @@ import (
 // Connections can use half of the file descriptors, because the engine needs the others. Beyond
 // that the longest idle ones are closed, and health checks and other clients are still served.
 func TestConnectionsAreBounded(t *testing.T) {
+	testkit.Long(t)
 	var was syscall.Rlimit
 	require.NoError(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &was))
 	defer syscall.Setrlimit(syscall.RLIMIT_NOFILE, &was) // if the start fails

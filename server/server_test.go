@@ -25,6 +25,7 @@ import (
 
 // The test is serial, so that all new goroutines are its own.
 func TestTwoNodesInOneProcess(t *testing.T) {
+	testkit.Long(t)
 	before := goleak.IgnoreCurrent()
 	first := start(t, nil, "--data-dir="+t.TempDir(), "--port="+testkit.Port(t))
 	second := start(t, nil, "--data-dir="+t.TempDir(), "--port="+testkit.Port(t), "--join="+first.Addr())

@@ -116,6 +116,7 @@ func TestAnOldDataDirectoryIsRefusedUnchanged(t *testing.T) {
 }
 
 func TestABackupOfAnotherFormatIsRefusedUnchanged(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	key, backups, empty := tempFile(t, encryption.NewKeyLine()), t.TempDir(), t.TempDir()
 	keys, err := encryption.ReadKeyFile(key)

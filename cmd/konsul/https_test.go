@@ -36,6 +36,7 @@ func startSecure(t *testing.T, dir string, files certstest.Files, trust *tls.Con
 }
 
 func TestClientCertificates(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	ca, other := certstest.New(t), certstest.New(t)
 	node := ca.Node("node")

@@ -290,6 +290,7 @@ func TestHealthCommand(t *testing.T) {
 
 // A container's health check finds a node whose port comes from a flag, and does not need a leader.
 func TestHealthOfANodeWithoutALeader(t *testing.T) {
+	testkit.Long(t)
 	dir := t.TempDir()
 	n, started := launch(t, nil, "--data-dir="+dir, "--raft-bootstrap-expect=2", "--raft-join=127.0.0.1:1")
 	defer n.stop()

@@ -23,6 +23,7 @@ import (
 // The cluster's secret is in its file, and nowhere else: not in what a node prints, sends, or
 // stores. The same holds for the secret of a token.
 func TestTheClustersSecretIsShownNowhere(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	line := encryption.NewKeyLine()
 	text := strings.TrimSpace(line)

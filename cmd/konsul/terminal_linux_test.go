@@ -91,6 +91,7 @@ func responding(t *testing.T, response string, args ...string) (code int, output
 
 // A restore shows what it replaces, and does nothing without a yes.
 func TestARestoreAsksOnATerminal(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	n := start(t, nil, "--data-dir="+dir+"/data", "--persistence-backup-dir="+dir+"/backups")

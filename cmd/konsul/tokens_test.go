@@ -69,6 +69,7 @@ func TestAMemberWithAnotherSecretSaysSo(t *testing.T) {
 
 // A restore with the tokens of the backup may remove the token that it was requested with.
 func TestARestoreOfTokensEndsWithoutItsOwn(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(dir+"/cluster.key", []byte(encryption.NewKeyLine()), 0o600))

@@ -257,6 +257,7 @@ func TestDamageIsFound(t *testing.T) {
 
 // TestDamageIsFoundInLargeFiles samples a file of many blocks.
 func TestDamageIsFoundInLargeFiles(t *testing.T) {
+	testkit.Long(t)
 	file, _ := encode(t, testHeader, randomRecords(5, 3000, 800))
 	r := rand.New(rand.NewPCG(5, 5))
 	for range 60 {

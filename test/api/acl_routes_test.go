@@ -149,6 +149,7 @@ func TestEveryRouteNeedsItsToken(t *testing.T) {
 // TestEveryRouteNeedsItsTokenOnAFollower: tokens are created through the leader, and checked by a
 // follower.
 func TestEveryRouteNeedsItsTokenOnAFollower(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c, servers := apitest.StartClusterWith(t, 3, apitest.Config{Service: service.Config{ACL: true}})
 		i := slices.Index(c.Nodes, c.Leader())

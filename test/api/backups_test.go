@@ -18,6 +18,7 @@ import (
 	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -150,6 +151,7 @@ func TestSnapshotStreams(t *testing.T) {
 
 // Files that are damaged, truncated, too new or no backups are refused before anything changes.
 func TestDamagedBackupsChangeNothing(t *testing.T) {
+	testkit.Long(t)
 	s, local, _ := startWithBackups(t)
 	for i := range 60 {
 		s.Put(fmt.Sprintf("/kv/k%d", i), fmt.Sprint(rand.Uint64(), rand.Uint64()))

@@ -17,6 +17,7 @@ import (
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/ui"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -213,6 +214,7 @@ func TestHiddenDataLooksLikeMissingData(t *testing.T) {
 }
 
 func TestNoReadShowsAHiddenNode(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	s := &apitest.Member{Node: apitest.NewLocal(t)}
 	all := serveSurfaces(t, service.Config{ACL: true}, s.Node, nil)

@@ -12,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 func TestTheChecksOfOneNodeDoNotBreakAService(t *testing.T) {
@@ -44,6 +45,7 @@ func TestOneInstanceDoesNotBreakAFilter(t *testing.T) {
 }
 
 func TestTheTagsOfOneServiceAreBounded(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	s, l := startConsul(t)
 	for i := range registry.MaxListedTags/1000 + 1 {

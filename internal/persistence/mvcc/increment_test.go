@@ -81,6 +81,7 @@ func TestAnIncrementDoesNotWaitForTheSweeper(t *testing.T) {
 
 // Damage in a table of index 2 shows whether an increment verifies the table.
 func TestAnIncrementVerifiesOnlyTheTablesThatItReads(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	source := openTest(t, Options{InMemory: true, Badger: small})
 	var pairs []string

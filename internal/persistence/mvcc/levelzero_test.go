@@ -195,6 +195,7 @@ func hasTable(eng *engineDir, is func(badger.TableInfo) bool) bool {
 
 // Badger's discard version is withdrawn even while the floor cannot be written.
 func TestTheFloorIsTakenBackWhenItCannotBeWritten(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	db, err := Open(Options{Dir: t.TempDir(), Badger: BadgerOptions{MemTableSize: minMemTableSize},
 		History: History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1, MaxBytes: 1}}, hclog.NewNullLogger())

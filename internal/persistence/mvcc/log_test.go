@@ -196,6 +196,7 @@ func TestLogNeedsNoSlotOfTheWatches(t *testing.T) {
 }
 
 func TestLargeValuesEndAPageOfTheLog(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	db := openTest(t, Options{InMemory: true})
 	value, err := keys.EncodeRecord(&record.KV{Value: make([]byte, keys.MaxValueLen)})

@@ -69,6 +69,7 @@ func TestACancelledCheckIsNoDamage(t *testing.T) {
 // Damage in a table that was intact when it was first read: VerifyTables reports it for its prefix.
 // VerifyTables for another prefix does not read that part.
 func TestDamageWithinAPrefix(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
 	for i := uint64(1); i <= testkit.Size[uint64](35, 120); i++ {
