@@ -32,6 +32,7 @@ func AtLeast[T cmp.Ordered](t testing.TB, figure string, got, limit T) {
 }
 
 func isBenchmark(t testing.TB) bool {
+	t.Helper()
 	_, ok := t.(*testing.B)
 	return ok
 }

@@ -62,6 +62,7 @@ func TestOnlyABenchmarkChecksBounds(t *testing.T) {
 
 	fails := func(bound func(testing.TB, string, int, int), got, limit int) (failed bool) {
 		testing.Benchmark(func(b *testing.B) {
+			b.Helper()
 			bound(b, "a figure", got, limit)
 			failed = b.Failed()
 			b.SkipNow() // one round is enough
