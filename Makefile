@@ -34,14 +34,15 @@ down: ## stop and remove the containers; the data stays in its volumes
 test: ## the short tests, with three real nodes in one process; needs only Go
 	go test -short ./...
 
+# Without atexit_sleep_ms=0, each of the test binaries sleeps for a second before it exits.
 test-race: ## the short and the long tests under the race detector; needs a C compiler
-	CGO_ENABLED=1 go test -race -timeout 30m ./...
+	GORACE="atexit_sleep_ms=0 $$GORACE" CGO_ENABLED=1 go test -race -timeout 30m ./...
 
 # Go does not see that these tests depend on bin/konsul, so -count=1 turns its cache off.
 test-e2e: export KONSUL_TEST_BINARY := $(CURDIR)/bin/konsul
 test-e2e: build ## real processes: clusters, the command line, examples, documents; needs Linux
 	go test -C examples ./...
-	go test -tags e2e -short -count=1 -p 1 -timeout 30m ./test/e2e/... ./test/compat
+	go test -tags e2e -short -count=1 -parallel 6 -timeout 30m ./test/e2e/... ./test/compat
 
 test-all: ## what CI runs every night; needs root and about two hours. `.ci/run help` lists the suites
 	.ci/run all

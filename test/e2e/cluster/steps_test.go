@@ -36,3 +36,11 @@ steps: 1 passed, 2 failed, 1 skipped
 	_, err = runSteps("true", "exit 77")
 	assert.NoError(t, err)
 }
+
+// The first step fails only after the second has run.
+func TestAStepInTheBackgroundFailsTheRun(t *testing.T) {
+	t.Setenv("MARK", t.TempDir()+"/mark")
+	summary, err := runSteps(`until [ -e "$MARK" ]; do sleep 0.1; done; false &`, `touch "$MARK"`)
+	assert.Error(t, err)
+	assert.Regexp(t, `^FAILED until .*\nok touch .*\nsteps: 1 passed, 1 failed`, summary)
+}
