@@ -24,7 +24,7 @@ func startProcess(t *testing.T, attr *syscall.SysProcAttr) *exec.Cmd {
 	var log testkit.Log
 	cmd.Dir, cmd.Env, cmd.Stderr, cmd.SysProcAttr = t.TempDir(), []string{}, &log, attr
 	err := cmd.Start()
-	if err != nil && attr != nil {
+	if err != nil && attr.Cloneflags != 0 {
 		t.Skipf("this user cannot make namespaces: %v", err)
 	}
 	require.NoError(t, err)
@@ -34,7 +34,7 @@ func startProcess(t *testing.T, attr *syscall.SysProcAttr) *exec.Cmd {
 
 func TestACrashHasItsOwnStatusAndDumpsNoData(t *testing.T) {
 	t.Parallel()
-	cmd := startProcess(t, nil)
+	cmd := startProcess(t, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL})
 	for file, want := range map[string]string{"limits": `Max core file size +0 +0 `, "coredump_filter": `^0+\n`} {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", cmd.Process.Pid, file))
 		require.NoError(t, err)

@@ -81,15 +81,15 @@ func parsePage(path, text string) page {
 func files(t *testing.T, pattern string) []string {
 	t.Helper()
 	wanted := regexp.MustCompile(pattern)
-	notOurs := regexp.MustCompile(`^(\.git|\.cluster|bin|data|backups|secrets)$`)
+	notOurs := regexp.MustCompile(`^(\.[^/]+|bin|data|backups|secrets)$`)
 	var paths []string
 	err := fs.WalkDir(os.DirFS(root), ".", func(path string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
-		case entry.IsDir() && notOurs.MatchString(path):
+		case entry.IsDir() && notOurs.MatchString(path) && path != ".github":
 			return fs.SkipDir
-		case !entry.IsDir() && wanted.MatchString(path):
+		case entry.Type().IsRegular() && wanted.MatchString(path):
 			paths = append(paths, path)
 		}
 		return nil
