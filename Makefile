@@ -42,7 +42,7 @@ test-race: ## the short and the long tests under the race detector; needs a C co
 test-e2e: export KONSUL_TEST_BINARY := $(CURDIR)/bin/konsul
 test-e2e: build ## real processes: clusters, the command line, examples, documents; needs Linux
 	go test -C examples ./...
-	go test -tags e2e -short -count=1 -parallel 6 -timeout 30m ./test/e2e/... ./test/compat
+	go test -tags e2e -short -count=1 -p 1 -timeout 30m ./test/e2e/... ./test/compat
 
 test-all: ## what CI runs every night; needs root and about two hours. `.ci/run help` lists the suites
 	.ci/run all
