@@ -23,6 +23,7 @@ const (
 	displaced  = "disconnected before any timeout"
 	timedOut   = "disconnected later"
 	dnsRefused = "a DNS query failed before any timeout"
+	dnsQueued  = "a DNS query waited until the agent's timeout"
 	checked    = "a check has connected"
 	hungUp     = "a check has hung up"
 )
@@ -32,6 +33,10 @@ const (
 	headerTimeout = 8 * time.Second
 	dnsTimeout    = 1500 * time.Millisecond
 )
+
+// forwardTimeout is the time that an agent gives a DNS query. The recursor's timeout is a second
+// shorter, so only a query that has waited in the agent's queue takes this long.
+const forwardTimeout = 3 * time.Second
 
 // attacker runs one attack until its test ends, and counts the outcomes.
 type attacker struct {
@@ -98,6 +103,15 @@ func sawTimes(want int, pattern string) func(*attacker) error {
 		}
 		return nil
 	}
+}
+
+// dnsSlotsAreTaken proves an attack with DNS queries that hang. A server refuses the queries beyond
+// its limit, whereas an agent queues them.
+func dnsSlotsAreTaken(a *attacker) error {
+	if a.target == a.cluster.agent {
+		return saw(dnsQueued)(a)
+	}
+	return saw(dnsRefused)(a)
 }
 
 // buffersAreFull proves an attack whose requests wait for memory instead of failing.

@@ -89,8 +89,14 @@ func hangingDNSQueries(a *attacker) {
 				if err != nil || resp.Id == id {
 					break
 				}
-				if resp.Rcode == dns.RcodeServerFailure && time.Since(sent[resp.Id]) < dnsTimeout {
+				if resp.Rcode != dns.RcodeServerFailure {
+					continue
+				}
+				took := time.Since(sent[resp.Id])
+				if took < dnsTimeout {
 					a.record(dnsRefused)
+				} else if took >= forwardTimeout {
+					a.record(dnsQueued)
 				}
 			}
 			harness.Hold(a.t.Context(), 10*time.Millisecond)

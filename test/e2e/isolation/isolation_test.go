@@ -49,7 +49,7 @@ var neighbours = []neighbour{
 		{"silent connections from the service's address", silentConnections, saw(displaced)},
 		{"unfinished large headers", unfinishedHeaders, saw(displaced + `|^400`)},
 		{"invented tokens", inventedTokens, sawTimes(1000, `^(401|403|429)`)},
-		{"DNS queries that hang", hangingDNSQueries, saw(dnsRefused)},
+		{"DNS queries that hang", hangingDNSQueries, dnsSlotsAreTaken},
 		{"DNS connections", fromAddresses(20, silentDNSConnections), saw(displaced)},
 	}},
 	{name: "no token and a rate limit", settings: map[string]string{"KONSUL_HTTP_CLIENT_RATE": "200"}, attacks: []attack{
