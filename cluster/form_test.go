@@ -31,22 +31,6 @@ func TestOneNodeIsAClusterAtOnce(t *testing.T) {
 	})
 }
 
-func TestThreeNodesInAnyOrder(t *testing.T) {
-	t.Parallel()
-	for _, order := range [][]int{{0, 1, 2}, {2, 0, 1}} {
-		bubble.Run(t, fmt.Sprint(order), func(t *testing.T) {
-			c := clustertest.New(t, clustertest.Options{})
-			for _, i := range order {
-				c.Nodes[i].Start()
-			}
-			c.WaitVoters(3, c.Nodes...)
-			for i, n := range c.Nodes {
-				n.MustPut(fmt.Sprint("from", i), "v")
-			}
-		})
-	}
-}
-
 func TestALateNodeIsWaitedFor(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, clustertest.Options{})

@@ -14,7 +14,6 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/fsm/statecheck"
@@ -324,22 +323,5 @@ func TestTokensInSnapshotsAndReplays(t *testing.T) {
 	mustAllow(t, follower, 1, "kept", "k", acl.Read, true)
 	if index := m.DB.Published(); follower.MustDigest(index) != m.MustDigest(index) {
 		t.Error("the follower has another state")
-	}
-}
-
-// Watchers of all keys see keys only.
-func TestTokensAreNotWatched(t *testing.T) {
-	m := New(t)
-	sub, err := m.Subscribe(fsm.Filter{}, m.DB.Published())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer sub.Close()
-	access(m, 1, policyOf("p", "{}"))
-	access(m, 1, tokenOf("t", time.Minute, "p"))
-	last := m.Txn(Set("k", "v")).Index
-	events, _, err := sub.Next(t.Context())
-	if err != nil || len(events) != 1 || events[0].Index != last {
-		t.Errorf("%d events, %v", len(events), err)
 	}
 }

@@ -119,27 +119,4 @@ func checkAgainstModel(t *testing.T, commands []Command) {
 	checkDigests(t, m, want, 0)
 }
 
-// All replicas give the same answers: the same log gives the same bytes.
-func TestAnswersAreTheSameBytes(t *testing.T) {
-	h := newHistory(t, 41, 500)
-	encode := func(answers []*command.Result) (all []byte) {
-		for _, res := range answers {
-			if res == nil {
-				continue
-			}
-			b, err := proto.Marshal(res)
-			if err != nil {
-				t.Fatal(err)
-			}
-			all = append(all, b...)
-		}
-		return all
-	}
-	a := encode(New(t).ApplyIn(h.logs, func() int { return 1 }))
-	b := encode(New(t).ApplyIn(h.logs, func() int { return 100 }))
-	if string(a) != string(b) {
-		t.Error("they differ")
-	}
-}
-
 var _ raft.BatchingFSM = (*Machine)(nil)

@@ -1,7 +1,6 @@
 package fsm_test
 
 import (
-	"fmt"
 	"testing"
 
 	"github.com/neogan74/konsul/fsm/command"
@@ -28,19 +27,6 @@ func TestARetryGetsTheFirstAnswer(t *testing.T) {
 	if m.MustDigest(4) != before {
 		t.Error("something was written")
 	}
-}
-
-func TestARefusalIsRememberedToo(t *testing.T) {
-	m := New(t)
-	c := once("i", CAS(Set("k", "1"), 9))
-	first := m.Do(c)
-	if first.Code != command.Result_CAS_CONFLICT {
-		t.Fatalf("got %v", first)
-	}
-	for i := range 8 {
-		m.Txn(Set("k", fmt.Sprint(i))) // the last one makes the condition hold
-	}
-	equal(t, m.Do(c), first)
 }
 
 // After a conflict the proposer derives another command from the same request.

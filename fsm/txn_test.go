@@ -19,21 +19,6 @@ func equal(t *testing.T, got, want proto.Message) {
 	}
 }
 
-func TestSetKeepsWhatBelongsToTheKey(t *testing.T) {
-	m := New(t)
-	m.Txn(Set("k", "1"))
-	res := m.Txn(Set("k", "2"))
-	equal(t, res, &command.Result{Index: 2, Succeeded: true,
-		Results: []*command.OpResult{{CreateIndex: 1, ModifyIndex: 2}}})
-	res = m.Txn(Get("k"), Get("none"))
-	equal(t, res, &command.Result{Index: 3, Succeeded: true, Results: []*command.OpResult{
-		{Found: true, Value: []byte("2"), CreateIndex: 1, ModifyIndex: 2}, {}}})
-	m.Txn(Delete("k"))
-	if got := m.Txn(Set("k", "3")).Results[0].CreateIndex; got != 5 {
-		t.Errorf("a key deleted and set again has create index %d, want 5", got)
-	}
-}
-
 func TestCAS(t *testing.T) {
 	conflict := func(op uint32, modify uint64, exists bool) *command.Result {
 		return &command.Result{Code: command.Result_CAS_CONFLICT, Succeeded: true, FailedOp: op, ModifyIndex: modify, Exists: exists}

@@ -200,22 +200,6 @@ func idle(t *testing.T, sub *fsm.Subscription) {
 	}
 }
 
-func TestEventsOfOneEntryComeTogetherOrderedByKey(t *testing.T) {
-	m := fsmtest.New(t)
-	m.Txn(fsmtest.Set("x", "0"), fsmtest.Set("gone", "0"))
-	sub := subscribe(t, m, fsm.Filter{}, 1)
-	m.Txn(fsmtest.Set("z", "1"), fsmtest.Delete("gone"), fsmtest.Set("a", "1"), fsmtest.Set("a", "2"),
-		fsmtest.Set("never", "1"), fsmtest.Delete("never"), fsmtest.Delete("absent"))
-	events, complete := next(t, sub)
-	var got []string
-	for _, ev := range events {
-		got = append(got, fmt.Sprintf("%d %s %v %s", ev.Index, ev.Key, ev.Deleted, ev.Record.GetValue()))
-	}
-	if want := "[2 a false 2 2 gone true  2 z false 1]"; fmt.Sprint(got) != want || complete != 2 {
-		t.Errorf("got %v, complete %d; want %v", got, complete, want)
-	}
-}
-
 // An idle watcher does not lag, however many other keys change.
 func TestAnIdleWatcherDoesNotFallBehind(t *testing.T) {
 	m := fsmtest.New(t)

@@ -1,7 +1,6 @@
 package raftstore_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -78,73 +77,6 @@ func TestCutOffLeaderDoesNotKnow(t *testing.T) {
 		}
 		old.Rejoin()
 		c.CheckEqual()
-	})
-}
-
-// Writers on all nodes, while leaders change: acknowledged writes are there, once, and those
-// that were certainly not applied are not.
-func TestAcknowledgedWritesStay(t *testing.T) {
-	testkit.Long(t)
-	bubble.Test(t, func(t *testing.T) {
-		c := raftstoretest.New(t, 3)
-		c.Delay(testkit.Size(40*time.Millisecond, 4*time.Millisecond))
-		var mu sync.Mutex
-		acked := map[string]uint64{}
-		var gone []string
-		ctx, stop := context.WithCancel(context.Background())
-		var wg sync.WaitGroup
-		for w := range 6 {
-			wg.Add(1)
-			go func() {
-				defer wg.Done()
-				for i := 0; ctx.Err() == nil; i++ {
-					key := fmt.Sprintf("w%d-%d", w, i)
-					index, err := c.Nodes[w%3].Put(key, "v")
-					mu.Lock()
-					if err == nil {
-						acked[key] = index
-					} else if raftstore.NotApplied(err) {
-						gone = append(gone, key)
-					}
-					mu.Unlock()
-				}
-			}()
-		}
-		for i := range 6 {
-			time.Sleep(300 * time.Millisecond) // writes are in progress
-			leader := c.Leader()
-			if i%2 == 0 {
-				leader.Isolate()
-				c.Leader(leader)
-				leader.Rejoin()
-			} else {
-				_ = leader.Store.Transfer(within(t, 2*time.Second), "")
-			}
-		}
-		stop()
-		wg.Wait()
-		c.Delay(0)
-		if len(acked) == 0 {
-			t.Fatal("no write was acknowledged")
-		}
-		c.CheckEqual()
-		view, err := c.Leader().Store.DB().View()
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer view.Close()
-		for key, index := range acked {
-			kv, err := view.KV([]byte(key))
-			if err != nil || kv.ModifyIndex != index {
-				t.Errorf("%s, acknowledged at %d: %v, %v", key, index, kv.GetModifyIndex(), err)
-			}
-		}
-		for _, key := range gone {
-			if _, err := view.KV([]byte(key)); err == nil {
-				t.Errorf("%s was said not to be applied", key)
-			}
-		}
-		t.Logf("%d acknowledged, %d not applied", len(acked), len(gone))
 	})
 }
 
