@@ -113,7 +113,8 @@ var heavy = map[command.Type][]struct {
 				names[i] = fmt.Sprint(i, strings.Repeat("n", command.MaxNameLen-2))
 				m.At(1, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_SET_POLICY, Id: names[i], Rules: "{}"})
 			}
-			applyAll(m, command.MaxTokens, func(i int) *command.Acl { return tokenOf(fmt.Sprint(i), 0, names...) })
+			tokens := testkit.Size(100, command.MaxTokens) // their number affects only the memory
+			applyAll(m, tokens, func(i int) *command.Acl { return tokenOf(fmt.Sprint(i), 0, names...) })
 		}, &command.Acl{Step: command.Acl_DELETE_POLICY, Id: "p"}},
 	},
 	command.Type_TYPE_BATCH: {
