@@ -35,8 +35,9 @@ test: ## the short tests, with three real nodes in one process; needs only Go
 	go test -short ./...
 
 # Without atexit_sleep_ms=0, each of the test binaries sleeps for a second before it exits.
+# test/api takes two minutes on one processor, so it starts first.
 test-race: ## the short and the long tests under the race detector; needs a C compiler
-	GORACE="atexit_sleep_ms=0 $$GORACE" CGO_ENABLED=1 go test -race -timeout 30m ./...
+	GORACE="atexit_sleep_ms=0 $$GORACE" CGO_ENABLED=1 go test -race -timeout 30m ./test/api ./...
 
 # Go does not see that these tests depend on bin/konsul, so -count=1 turns its cache off.
 test-e2e: export KONSUL_TEST_BINARY := $(CURDIR)/bin/konsul
