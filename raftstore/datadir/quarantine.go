@@ -98,16 +98,11 @@ func moveAll(dir, to string) error {
 
 // interrupted is the directory of a Quarantine that was interrupted; "" = there is none.
 func interrupted(dir string) (string, error) {
-	found, err := filepath.Glob(filepath.Join(globQuote(dir), quarantinePrefix+"2*"+movingSuffix))
+	found, err := filesys.Glob(dir, quarantinePrefix+"2*"+movingSuffix)
 	if err != nil || len(found) == 0 {
 		return "", err
 	}
 	return found[0], nil
-}
-
-// globQuote makes a pattern that only dir matches.
-func globQuote(dir string) string {
-	return strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`).Replace(dir)
 }
 
 // unusedName is prefix and the time, plus a suffix if that name exists.
@@ -127,7 +122,7 @@ func Sweep(dir string) error {
 	if err := statefile.Sweep(dir); err != nil {
 		return err
 	}
-	found, err := filepath.Glob(filepath.Join(globQuote(dir), backupPrefix+"*"+makingSuffix))
+	found, err := filesys.Glob(dir, backupPrefix+"*"+makingSuffix)
 	for _, path := range found {
 		err = errors.Join(err, os.RemoveAll(path))
 	}

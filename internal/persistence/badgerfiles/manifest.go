@@ -12,6 +12,8 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/options"
 	"github.com/dgraph-io/badger/v4/table"
+
+	"github.com/neogan74/konsul/internal/disk/filesys"
 )
 
 // tableFile is a table as the MANIFEST names it.
@@ -39,7 +41,7 @@ func CheckManifest(dir, other string) error {
 		return err
 	}
 	for _, pattern := range []string{"*.sst", "*.mem"} {
-		if found, err := filepath.Glob(filepath.Join(dir, pattern)); err != nil {
+		if found, err := filesys.Glob(dir, pattern); err != nil {
 			return err
 		} else if len(found) > 0 {
 			other = filepath.Base(found[0])

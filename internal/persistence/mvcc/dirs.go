@@ -52,7 +52,7 @@ func currentOrNew(root string) (string, error) {
 	}
 	// state.json is written after CURRENT, so one without CURRENT means that
 	// CURRENT was lost, not that a first start was interrupted.
-	if found, err := filepath.Glob(filepath.Join(root, "*", stateFile)); err != nil {
+	if found, err := filesys.Glob(root, "*/"+stateFile); err != nil {
 		return "", err
 	} else if len(found) > 0 {
 		return "", fmt.Errorf("%w: %s is missing, but %s is there", ErrCorrupt, filepath.Join(root, currentFile), found[0])

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft-wal/types"
 
+	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/raftstore/datadir"
@@ -49,7 +50,7 @@ func (m *walMeta) Load(dir string) (types.PersistentState, error) {
 	}
 	if !found {
 		// Raft-wal would treat the segments as leftovers and remove them.
-		segments, err := filepath.Glob(filepath.Join(dir, "*.wal"))
+		segments, err := filesys.Glob(dir, "*.wal")
 		if err != nil {
 			return types.PersistentState{}, err
 		}
