@@ -106,6 +106,18 @@ func allocateLog(path string, create bool, size int64) error {
 	return errors.Join(err, f.Close())
 }
 
+// FreeUnusedLogs frees the blocks that AllocateLogs gave to the next logs. Call it after the last
+// write. Badger writes a table when it closes, and a full disk has only these blocks for it.
+func FreeUnusedLogs(dir string) error {
+	logs, err := LogFiles(dir)
+	for id, size := range logs {
+		if size == 0 { // a removal would free nothing, because the log has a second link
+			err = errors.Join(err, os.Truncate(filepath.Join(dir, LogName(id)), 0))
+		}
+	}
+	return err
+}
+
 // removeEmptyLogs removes logs of length 0 from dir, which Badger refuses to open. Such a log was
 // allocated ahead, or Badger had truncated but not removed it when the process ended.
 func removeEmptyLogs(dir string) error {
@@ -121,7 +133,7 @@ func removeEmptyLogs(dir string) error {
 		}
 	}
 	// A value log of length 0, created just before a power cut, is also an error for Badger.
-	vlogs, err := filepath.Glob(filepath.Join(dir, "*.vlog"))
+	vlogs, err := filesys.Glob(dir, "*.vlog")
 	if err != nil {
 		return err
 	}

@@ -236,6 +236,9 @@ func (eng *engineDir) release() {
 }
 
 func (eng *engineDir) shut() {
+	if eng.dir != "" {
+		_ = badgerfiles.FreeUnusedLogs(eng.dir) // Badger must close in any case
+	}
 	eng.closeErr = eng.bdb.Close()
 	eng.unwatch()
 	if eng.superseded.Load() && eng.dir != "" {

@@ -21,6 +21,8 @@ type space struct {
 	budget int64 // bytes that may be written before the next check of the disk
 	// short is why wait blocks; nil if it does not.
 	short atomic.Pointer[error]
+	// stopped is set by StopWaiting.
+	stopped atomic.Bool
 }
 
 // Waits returns why applying waits: ErrNoSpace, or another error of the disk; nil if it does not. A
@@ -31,6 +33,10 @@ func (db *DB) Waits() error {
 	}
 	return nil
 }
+
+// StopWaiting makes writes fail with ErrClosed where they would wait for the disk. A node that
+// stops calls it, because Raft waits for the entry that is being applied.
+func (db *DB) StopWaiting() { db.space.stopped.Store(true) }
 
 const (
 	// perWrite is the most that Badger adds to a write, in bytes: skip list node, log header,
@@ -128,9 +134,8 @@ func (s *space) wait(db *DB, eng *engineDir, n int64) error {
 		if warn {
 			db.log.Error("applying entries is blocked by the disk", "error", err)
 		}
-		select {
-		case <-time.After(spacePoll):
-		case <-db.closing.Done():
+		time.Sleep(spacePoll)
+		if s.stopped.Load() || db.closed.Load() {
 			return fmt.Errorf("%w: %w", ErrClosed, err)
 		}
 		if eng.superseded.Load() {
