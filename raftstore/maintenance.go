@@ -65,15 +65,20 @@ const (
 // tables.
 func (s *Store) reclaimSpace() {
 	var (
-		compacted mvcc.Counts // the counts at the last successful attempt; deletions and writes change them, renewals do not
-		due       time.Time   // of the next attempt; zero = there is nothing to gain
+		// compacted has the counts at the last successful attempt since the disk became full; nil =
+		// none. Deletions and writes change them, renewals do not.
+		compacted *mvcc.Counts
+		due       time.Time // of the next attempt; zero = there is nothing to gain
 	)
 	pause := reclaimPause
 	s.every(reclaimEvery, func() {
 		full := s.disk.belowMinimum()
 		s.db.SetLowSpace(full)
 		switch now := s.db.Counts(); {
-		case !full || now == compacted:
+		case !full:
+			compacted = nil
+			due = time.Time{}
+		case compacted != nil && now == *compacted:
 			due = time.Time{}
 		case due.IsZero():
 			due = time.Now().Add(pause)
@@ -81,7 +86,7 @@ func (s *Store) reclaimSpace() {
 			begin := time.Now()
 			switch _, err := s.Compact(s.stopping); {
 			case err == nil:
-				compacted = now
+				compacted = &now
 			case !errors.Is(err, mvcc.ErrMaintaining) && s.stopping.Err() == nil:
 				s.log.Warn("reclaiming space on a full disk failed", "error", err)
 			}
