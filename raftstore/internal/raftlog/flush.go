@@ -75,12 +75,12 @@ func (f *Flusher) All() error { return f.Wait(^uint64(0)) }
 // complete only when all of it is on disk.
 type flushedMeta struct {
 	types.MetaStore
-	flush *Flusher
+	sync func() error
 }
 
 // CommitState implements types.MetaStore.
 func (m *flushedMeta) CommitState(s types.PersistentState) error {
-	if err := m.flush.All(); err != nil {
+	if err := m.sync(); err != nil {
 		return fmt.Errorf("waiting for the log: %w", err)
 	}
 	return m.MetaStore.CommitState(s)

@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft-wal/segment"
 
 	"github.com/neogan74/konsul/internal/clock/mono"
+	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/disk/ioerr"
 	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/security/encryption"
@@ -54,11 +55,12 @@ type Hooks struct {
 // ErrDiskFull before anything is written. No-ops, membership changes and a new leader's first entry
 // still pass: they are tiny and keep the cluster manageable.
 type Log struct {
-	Dir    string // "" = in memory
-	reopen func() (rawLog, error)
-	Logger hclog.Logger
-	Cache  *logCache
-	sealer *entrySealer // nil without encryption
+	Dir        string // "" = in memory
+	syncWrites bool
+	reopen     func() (rawLog, error)
+	Logger     hclog.Logger
+	Cache      *logCache
+	sealer     *entrySealer // nil without encryption
 	Hooks
 	firstEntry []byte // see logOptions
 	// installed: a snapshot has just replaced the state; raft removes the log next.
@@ -68,7 +70,7 @@ type Log struct {
 	compactTo atomic.Uint64
 	// sentLink is the entry before the log's first one, without data. See SendingSnapshot.
 	sentLink atomic.Pointer[raft.Log]
-	// fatal ends the process; see StoreLogs and DeleteRange.
+	// fatal is Options.Fatal; see StoreLogs and DeleteRange.
 	fatal func(error)
 
 	// stamp sets the cluster time of entries before they are stored.
@@ -112,7 +114,7 @@ type Options struct {
 	// disk too.
 	FirstEntry []byte
 	Logger     hclog.Logger
-	// Fatal ends the process: raft relies on something that is not on disk.
+	// Fatal ends the process or halts the store: raft relies on something that is not on disk.
 	Fatal func(error)
 }
 
@@ -133,6 +135,7 @@ func Open(o Options) (*Log, error) {
 	if err := writable(s.Dir); err != nil {
 		return nil, fmt.Errorf("opening log: %w", err)
 	}
+	s.syncWrites = o.SyncWrites
 	s.reopen = s.opener(o)
 	var err error
 	s.inner, err = s.reopen()
@@ -159,7 +162,7 @@ func (s *Log) opener(o Options) func() (rawLog, error) {
 		defer fs.opening.Store(false)
 		return wal.Open(s.Dir,
 			wal.WithSegmentFiler(segment.NewFiler(s.Dir, fs)),
-			wal.WithMetaStore(&flushedMeta{MetaStore: &walMeta{}, flush: &s.Flush}),
+			wal.WithMetaStore(&flushedMeta{MetaStore: &walMeta{}, sync: s.Sync}),
 			wal.WithSegmentSize(o.SegmentSize),
 			wal.WithLogger(s.Logger))
 	}
@@ -209,9 +212,21 @@ func (s *Log) LastIndex() (uint64, error) { return s.raw().LastIndex() }
 // IsMonotonic implements raft.MonotonicLogStore: raft-wal has no gaps.
 func (s *Log) IsMonotonic() bool { return s.Dir != "" }
 
-// Close closes the files. Call it after raft has stopped.
+// Sync returns when all entries are on disk, also without SyncWrites.
+func (s *Log) Sync() error {
+	if s.syncWrites || s.Dir == "" {
+		return s.Flush.All()
+	}
+	path, err := lastSegment(s.Dir)
+	if err != nil || path == "" {
+		return err
+	}
+	return filesys.Sync(path)
+}
+
+// Close makes all entries durable and closes the files. Call it after raft has stopped.
 func (s *Log) Close() error {
-	err := s.Flush.All()
+	err := s.Sync()
 	if c, ok := s.raw().(*wal.WAL); ok {
 		return errors.Join(err, c.Close())
 	}

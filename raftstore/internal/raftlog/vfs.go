@@ -172,9 +172,10 @@ func (f *walFile) WriteAt(b []byte, off int64) (int, error) {
 	return f.File.WriteAt(b, off)
 }
 
-// Sync makes the written data durable, or only starts to if the flusher allows it.
+// Sync makes the written data durable, or only starts to if the flusher allows it. Without
+// SyncWrites it syncs only the first batch: in a new log, that batch lists the members.
 func (f *walFile) Sync() error {
-	if !f.fs.sync {
+	if !f.fs.sync && f.metadataSynced.Load() {
 		return nil
 	}
 	if f.metadataSynced.Load() {

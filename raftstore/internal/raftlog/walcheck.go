@@ -1,11 +1,16 @@
 package raftlog
 
 import (
+	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
+	"os"
 	"path/filepath"
+	"strings"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
 
@@ -36,7 +41,7 @@ func checkTail(path string, last uint64) error {
 	if err != nil {
 		return fmt.Errorf("reading %s: %w", path, err)
 	}
-	end := readableEnd(b)
+	end, _ := readableEnd(b)
 	var l raft.Log
 	codec := wal.BinaryCodec{}
 	for at := end + walFrameLen; at+2*walFrameLen <= len(b); at += walFrameLen {
@@ -54,25 +59,61 @@ func checkTail(path string, last uint64) error {
 	return nil
 }
 
-// readableEnd returns the end of the last batch that raft-wal accepts.
-func readableEnd(b []byte) int {
-	at, end, start := walHeaderLen, 0, 0
-	for at+walFrameLen <= len(b) {
+// DropTornTail removes everything from the first unreadable batch of the last segment on. Call it
+// before Open if the log was written without SyncWrites and was not closed. The disk has then
+// stored the batches in any order, so a power cut can leave a gap even on a healthy disk.
+//
+// Entries up to synced were on disk. A gap among them is damage, and the file stays as it is.
+func DropTornTail(dataDir string, synced uint64, log hclog.Logger) error {
+	path, err := lastSegment(datadir.LogDir(dataDir))
+	if err != nil || path == "" {
+		return err
+	}
+	b, err := filesys.ReadWritten(path)
+	if err != nil {
+		return fmt.Errorf("reading %s: %w", path, err)
+	}
+	var first uint64 // raft-wal names a segment after its first entry
+	if _, err := fmt.Sscanf(filepath.Base(path), "%d-", &first); err != nil {
+		return fmt.Errorf("reading the name of %s: %w", path, err)
+	}
+	end, entries := readableEnd(b)
+	torn := bytes.TrimRight(b[end:], "\x00")
+	if len(torn) == 0 || first+entries <= synced {
+		return filesys.Sync(path) // after a crash of the process, the entries may be only in memory
+	}
+	log.Warn("the last writes are lost, because they were not synced", "file", path, "bytes", len(torn))
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(make([]byte, len(torn)), int64(end))
+	return errors.Join(err, f.Sync(), f.Close())
+}
+
+// readableEnd returns the end of the last batch that raft-wal accepts, and the number of entries
+// before it.
+func readableEnd(b []byte) (end int, entries uint64) {
+	var seen uint64
+	for at := walHeaderLen; at+walFrameLen <= len(b); {
 		size := int(binary.LittleEndian.Uint32(b[at+4:]))
 		switch b[at] {
-		case walEntryFrame, walIndexFrame:
+		case walEntryFrame:
+			seen++
+			fallthrough
+		case walIndexFrame:
 			at += walFrameLen + (size+walFrameLen-1)/walFrameLen*walFrameLen
 		case walEndOfBatch:
-			if crc32.Checksum(b[start:at], castagnoli) != uint32(size) {
-				return end
+			if crc32.Checksum(b[end:at], castagnoli) != uint32(size) {
+				return end, entries
 			}
 			at += walFrameLen
-			end, start = at, at
+			end, entries = at, seen
 		default:
-			return end
+			return end, entries
 		}
 	}
-	return end
+	return end, entries
 }
 
 func framePayload(b []byte, at int) []byte {
@@ -95,11 +136,19 @@ func decodeEntry(codec wal.BinaryCodec, b []byte, l *raft.Log) (err error) {
 	return codec.Decode(b, l)
 }
 
-// lastSegment returns the path of the segment that is being written.
-func lastSegment(dir string) (string, error) {
-	found, err := filepath.Glob(filepath.Join(dir, "*.wal"))
-	if err != nil || len(found) == 0 {
-		return "", err
+// lastSegment returns the path of the segment that is being written; "" if there is none. A name is
+// INDEX-ID.wal, and only the id always grows: a truncated segment may still await its removal.
+func lastSegment(dir string) (path string, err error) {
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, os.ErrNotExist) {
+		return "", nil
 	}
-	return found[len(found)-1], nil // their names sort in order of creation
+	newest := ""
+	for _, e := range entries {
+		if _, id, _ := strings.Cut(e.Name(), "-"); filepath.Ext(id) == ".wal" && id > newest {
+			newest = id
+			path = filepath.Join(dir, e.Name())
+		}
+	}
+	return path, err
 }
