@@ -77,8 +77,8 @@ type Option func(*FSM)
 
 // WithFatal sets the function that is called when this replica cannot continue:
 // an entry cannot be decoded or applied, the engine cannot be written, or a
-// snapshot cannot be restored. fn must end the process; if it returns, the FSM
-// panics. The default is to panic at once.
+// snapshot cannot be restored. fn usually ends the process. If it returns, the FSM
+// panics, and must get no more entries. The default is to panic at once.
 func WithFatal(fn func(error)) Option {
 	return func(f *FSM) { f.fatal = fn }
 }

@@ -92,7 +92,7 @@ func (c *checkpoints) restored() {
 
 // check takes a checkpoint if one is due.
 func (c *checkpoints) check() {
-	if c.cfg.InMemory || !c.due() {
+	if c.cfg.InMemory || c.haltErr() != nil || !c.due() {
 		return
 	}
 	if err := c.take(); err != nil {
@@ -112,6 +112,10 @@ func (c *checkpoints) due() bool {
 // take makes everything applied durable in the engine and records it.
 func (c *checkpoints) take() error {
 	c.mu.Lock()
+	if err := c.haltErr(); err != nil { // the engine may have a part of an entry
+		c.mu.Unlock()
+		return fmt.Errorf("taking a checkpoint: %w", err)
+	}
 	// conf or the counts do not match the engine's index yet. A start would keep wrong counts, and
 	// a restore refuses a backup that has them.
 	if c.engineIndex > 0 || c.db.CountsPending() {
@@ -137,6 +141,9 @@ func (c *checkpoints) take() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), checkpointTimeout)
 	defer cancel()
+	if err := c.logs.Sync(); err != nil { // a start refuses a log that ends before the checkpoint
+		return fmt.Errorf("taking a checkpoint: %w", err)
+	}
 	failpoint.Hit("checkpoint.before-durable")
 	if err := c.db.MakeDurable(ctx, index); err != nil {
 		return fmt.Errorf("taking a checkpoint: %w", err)

@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/security/nodetls"
+	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/startup"
 )
 
@@ -100,6 +101,9 @@ type Config struct {
 	// WallClock gives entries their wall-clock time while this node leads; nil = time.Now.
 	WallClock func() time.Time
 
+	// embedded is set by OpenEmbedded.
+	embedded bool
+
 	// Only tests set the remaining fields.
 
 	// largeEngine is the size of the tables from which only bytes, not entries, trigger snapshots;
@@ -179,6 +183,8 @@ func (c Config) validate() error {
 		return fmt.Errorf("%w: no data directory", ErrBadConfig)
 	case len(c.NodeID) > 128:
 		return fmt.Errorf("%w: node id is longer than 128 bytes", ErrBadConfig)
+	case c.NodeID == datadir.EmbeddedID && !c.embedded:
+		return fmt.Errorf("%w: the node id %q is reserved: choose another one", ErrBadConfig, c.NodeID)
 	case c.SnapshotRetention < 1:
 		return fmt.Errorf("%w: at least one snapshot must be kept", ErrBadConfig)
 	case c.QueueDepth < 1:

@@ -3,6 +3,7 @@ package raftstore
 import (
 	"fmt"
 	"math"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,7 +15,12 @@ import (
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
-const diskInterval = 200 * time.Millisecond
+// The free space is measured every diskInterval, and after each diskBytes of log entries. Time
+// alone is not enough: a fast writer could pass both limits between two measurements.
+const (
+	diskInterval = 200 * time.Millisecond
+	diskBytes    = 2 << 20
+)
 
 // minFiles is how many more files a data directory's disk must be able to hold: the log's next
 // segments, and the tables of a compaction.
@@ -32,6 +38,10 @@ type diskWatch struct {
 	// engineWaits, if set, returns why the engine cannot write, if it cannot: it may need more
 	// space than the reserve, or the disk fails in another way.
 	engineWaits func() error
+
+	// checking orders the measurements. unchecked counts the bytes appended since the last one.
+	checking  sync.Mutex
+	unchecked atomic.Int64
 
 	low  atomic.Bool
 	out  atomic.Bool
@@ -56,12 +66,17 @@ func BackupSpaceCheck(dataDir string, minFree int64) func(dir string) error {
 		if minFree == 0 || dataDir == "" || !sameDevice(dir, dataDir) {
 			return nil
 		}
-		need := minFree + minFree/4 + backupStep
+		need := resumeAt(minFree) + backupStep
 		if free, ok := datadir.HasSpace(dir, 0, need); !ok {
 			return fmt.Errorf("%w: %s has %d bytes left, a backup must leave %d", ErrDiskFull, dir, free, need)
 		}
 		return nil
 	}
+}
+
+// CheckBackupSpace is the BackupSpaceCheck of this node.
+func (n *node) CheckBackupSpace(dir string) error {
+	return BackupSpaceCheck(n.cfg.dir(), n.cfg.MinFreeSpace)(dir)
 }
 
 // sameDevice reports whether two paths are on one file system, as far as known.
@@ -102,13 +117,24 @@ func (d *diskWatch) err() error {
 		return fmt.Errorf("%w: it cannot write to its data directory: %w", ErrNotReady, *fault)
 	}
 	if d.belowReserve() {
-		return fmt.Errorf("%w: %d bytes are free, and even deletions need %d: free disk space on this node", ErrDiskFull, d.free.Load(), d.reserve)
+		return fmt.Errorf("%w: %d bytes are free, and even deletions need %d: free disk space on this node", ErrDiskFull, d.free.Load(), resumeAt(d.reserve))
 	}
-	return fmt.Errorf("%w: %d bytes are free, and writes need %d: delete keys, or free disk space", ErrDiskFull, d.free.Load(), d.minFree)
+	return fmt.Errorf("%w: %d bytes are free, and writes need %d: delete keys, or free disk space", ErrDiskFull, d.free.Load(), resumeAt(d.minFree))
+}
+
+// appended is called after each append to the log.
+func (d *diskWatch) appended(bytes int) {
+	unchecked := d.unchecked.Add(int64(bytes))
+	if unchecked >= diskBytes {
+		d.check()
+	}
 }
 
 // check measures once.
 func (d *diskWatch) check() {
+	d.checking.Lock()
+	defer d.checking.Unlock()
+	d.unchecked.Store(0)
 	if d.minFree == 0 || d.dir == "" {
 		return
 	}
@@ -152,10 +178,13 @@ func (d *diskWatch) cause() string {
 	return "the disk is full"
 }
 
+// resumeAt returns the free space that a disk needs after it has fallen below limit.
+func resumeAt(limit int64) int64 { return limit + limit/4 }
+
 // crossed reports whether the disk has gone below a limit, or back above it.
 func crossed(below bool, free, limit int64, unusable bool) bool {
 	if below {
-		return !unusable && free >= limit+limit/4
+		return !unusable && free >= resumeAt(limit)
 	}
 	return unusable || free < limit
 }

@@ -93,9 +93,8 @@ const raftStopTimeout = 10 * time.Second
 
 // Shutdown stops the node: it refuses new work, transfers leadership, and closes the transport,
 // raft, the state machine and the files, in that order. It returns when everything has stopped, or
-// with an error that names the parts that did not. The data directory is then free, and marked as
-// cleanly shut down if nothing failed. Later calls wait for the first and return its result. ctx
-// bounds only the graceful part.
+// with an error that names the parts that did not. The data directory is then free. Later calls
+// wait for the first and return its result. ctx bounds only the graceful part.
 func (s *Store) Shutdown(ctx context.Context) error {
 	s.closeOnce.Do(func() { s.shutErr = s.shutdown(ctx) })
 	return s.shutErr
@@ -114,6 +113,7 @@ func (s *Store) shutdown(ctx context.Context) error {
 	s.drain(ctx)     // 3. raft drops queued futures when it stops
 	errs := []error{s.syncAtStop()}
 	s.fsm.StopSnapshots() // 4. raft would wait for a snapshot that is being written
+	s.db.StopWaiting()    // and for an entry that needs disk space
 	// 5. Raft panics if it stops during a fast-forward. Closing the transport ends the leadership,
 	// and with it the fast-forward.
 	errs = append(errs, s.disconnect())
@@ -129,7 +129,7 @@ func (s *Store) shutdown(ctx context.Context) error {
 	}
 	err := errors.Join(append(errs, s.fsm.Close())...)
 	s.metrics.unregister()
-	return errors.Join(err, s.files.Close(err == nil))
+	return errors.Join(err, s.files.Close())
 }
 
 // drain waits for proposals and read rounds in progress. They end when they are

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync/atomic"
@@ -39,11 +40,13 @@ type node struct {
 	client  *peer.Client
 	addr    string // advertised
 	acks    *transport.Acks
-	trans   *transport.Transport // nil in memory
+	trans   *transport.Transport // nil in memory, and in an embedded store
 	raft    *raft.Raft
 
 	// removedAt is the last index of the log when this process marked the node as removed.
 	removedAt atomic.Uint64
+	// halted is the result of haltErr.
+	halted atomic.Pointer[error]
 
 	// up is closed when the node is open. closing ends when it accepts no new work, stopping when
 	// the goroutines of this package must end.
@@ -54,6 +57,9 @@ type node struct {
 
 func newNode(cfg Config) *node {
 	n := &node{cfg: cfg, log: cfg.Logger.Named("raftstore"), acks: transport.NewAcks(), up: make(chan struct{})}
+	if cfg.embedded {
+		n.cfg.Fatal = n.halt
+	}
 	n.work.start = time.Now()
 	n.closing, n.startClosing = context.WithCancel(context.Background())
 	n.stopping, n.startStopping = context.WithCancel(context.Background())
@@ -212,7 +218,22 @@ func (n *node) usable() error {
 	if n.id.Removed() {
 		return ErrRemoved
 	}
-	return n.Diverged()
+	return cmp.Or(n.haltErr(), n.Diverged())
+}
+
+// haltErr returns why this store applies no more entries and serves no requests, or nil. Its next
+// start continues as after a crash. Only a store that no other member relies on halts: an embedded
+// one, or one that stops while an entry waits for the disk. Others call Config.Fatal.
+func (n *node) haltErr() error {
+	if err := n.halted.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+func (n *node) halt(err error) {
+	n.log.Error("the store applies no more entries until it is opened again", "error", err)
+	n.halted.CompareAndSwap(nil, &err)
 }
 
 // withDeadline gives a context without a deadline the default one.

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -22,7 +23,7 @@ import (
 
 // Open starts a node on its data directory and returns when it takes part in Raft. A new node
 // has no cluster yet: call Bootstrap, or SetClusterID and have a leader add it. Errors:
-// ErrBadConfig, ErrLocked, ErrDamaged.
+// ErrBadConfig, ErrLocked, ErrDamaged, datadir.ErrWrongOwner.
 func Open(cfg Config) (*Store, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -34,7 +35,7 @@ func Open(cfg Config) (*Store, error) {
 		if !errors.Is(err, fs.ErrPermission) { // package cmd adds the user name
 			err = ioerr.Explain(err)
 		}
-		return nil, fmt.Errorf("opening node: %w", err)
+		return nil, fmt.Errorf("opening the store: %w", err)
 	}
 	close(s.up)
 	return s, nil
@@ -72,6 +73,7 @@ func (s *Store) open() error {
 	s.logs = files.Log
 	s.snaps = files.Snapshots
 	s.db = files.DB
+	s.disk.engineWaits = s.db.Waits
 	s.disk.check()
 	s.fsm, err = fsm.New(s.db, s.log, s.cfg.Registerer, fsm.WithFatal(s.cannotApply))
 	if err != nil {
@@ -86,6 +88,7 @@ func (s *Store) open() error {
 		DiskFull: s.disk.belowReserve, Applied: s.logMatch.Applied,
 		Observe: func(entries, bytes int, took time.Duration) {
 			s.metrics.appended(entries, bytes, took)
+			s.disk.appended(bytes)
 			s.latency.observe(bytes, took)
 			s.work.appended.Add(int64(took))
 		},
@@ -97,7 +100,7 @@ func (s *Store) open() error {
 	}
 	s.raft, err = raft.NewRaft(s.raftConfig(!from.Restore), s.machine, s.logs.ForRaft(), files.Stable, s.snaps, trans)
 	if err != nil {
-		return fmt.Errorf("starting raft: %w", err)
+		return fmt.Errorf("starting raft: %w", cmp.Or(s.haltErr(), err)) // Raft omits the cause
 	}
 	s.logs.SetStamp(s.beforeAppend) // refuseCopy may take longer than the election of a single voter
 	s.snaps.StartFrom(nil)
@@ -160,7 +163,7 @@ func (s *Store) connect() (raft.Transport, error) {
 	dialer.MinTimeout = s.MinTimeout()
 	s.client = peer.NewClient(dialer)
 	s.registerMethods()
-	if s.cfg.InMemory {
+	if s.cfg.InMemory || s.cfg.embedded {
 		s.addr = s.cfg.Address()
 		_, trans := raft.NewInmemTransport(raft.ServerAddress(s.addr))
 		return trans, nil
@@ -231,7 +234,6 @@ func (s *Store) refuseCopy() error {
 // begin connects the parts with raft, and starts the loops. None is needed for raft to run.
 func (s *Store) begin() {
 	s.logs.SetAsyncSync(s.maySyncAsync)
-	s.disk.engineWaits = s.db.Waits
 	s.restorer = s.newRestorer()
 	s.forwarding = fair.NewPool(maxForwardedBytes)
 	s.contenders = fair.NewPool(maxContenderBytes)
@@ -260,6 +262,6 @@ func (s *Store) abandon() {
 		s.metrics.unregister()
 	}
 	if s.files != nil {
-		_ = s.files.Close(false)
+		_ = s.files.Close()
 	}
 }

@@ -334,7 +334,7 @@ func (q *proposalQueue) resultOf(f raft.ApplyFuture) (*command.Result, error) {
 		return nil, fmt.Errorf("%w: a restore is being completed", ErrNotReady)
 	}
 	if !ok {
-		return nil, fmt.Errorf("%w: the state machine returned %T", ErrOutcomeUnknown, f.Response())
+		return nil, fmt.Errorf("%w: the state machine returned %v", ErrOutcomeUnknown, f.Response())
 	}
 	return res, nil
 }

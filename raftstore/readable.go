@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -17,7 +18,7 @@ var errNoState = fmt.Errorf("%w: it does not have the cluster's data until it ha
 // A node is readable once it has applied a read index of a leader. After a restart it is readable
 // without a leader if its engine has kept that state. Errors: ErrNotReady, ErrRemoved, ErrDiverged.
 func (r *reader) Readable() error {
-	if err := r.Diverged(); err != nil {
+	if err := cmp.Or(r.haltErr(), r.Diverged()); err != nil {
 		return err
 	}
 	switch {

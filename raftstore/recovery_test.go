@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
@@ -87,7 +88,11 @@ func TestUncleanEndWithoutSync(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := raftstoretest.Filled(t, true)
 		n.Config.SyncWrites = false
-		if err := restart(t, n, func(dir string) { remove(t, filepath.Join(dir, "clean")) }); err != nil {
+		if err := restart(t, n, func(dir string) {
+			if err := datadir.SetUnsynced(dir, true); err != nil {
+				t.Fatal(err)
+			}
+		}); err != nil {
 			t.Fatal(err)
 		}
 		raftstoretest.CheckFilled(t, n)

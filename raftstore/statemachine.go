@@ -1,9 +1,11 @@
 package raftstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -42,11 +44,13 @@ func (m *stateMachine) ApplyBatch(logs []*raft.Log) []any {
 	results := make([]any, 0, len(logs))
 	for run, err := range m.node.logs.Loaded(logs, raftlog.ApplyBytes) {
 		if err != nil { // as raft does itself when it cannot read a committed entry
-			err = fmt.Errorf("applying the log: %w", err)
-			m.node.cannotApply(err)
-			panic(err)
+			m.node.cannotApply(fmt.Errorf("applying the log: %w", err))
+			break
 		}
 		results = append(results, m.apply(run)...)
+	}
+	if err := m.node.haltErr(); err != nil {
+		return slices.Repeat([]any{err}, len(logs))
 	}
 	return results
 }
@@ -58,7 +62,8 @@ func (m *stateMachine) apply(logs []*raft.Log) []any {
 	m.checkpoints.mu.Lock()
 	m.checkpoints.applied(logs)
 	m.noteRole()
-	out := m.FSM.ApplyBatch(logs)
+	var out []any
+	m.unlessHalted(func() { out = m.FSM.ApplyBatch(logs) })
 	m.noteFormat() // before a checkpoint or a snapshot covers the entry that raised it
 	m.checkpoints.mu.Unlock()
 	m.schedule.Applied(logs)
@@ -71,6 +76,20 @@ func (m *stateMachine) apply(logs []*raft.Log) []any {
 		}
 	}
 	return out
+}
+
+// unlessHalted makes a call of the fsm, unless the store has halted. The fsm panics after it has
+// reported a failure to cannotApply. If that has halted the store, the panic ends here.
+func (m *stateMachine) unlessHalted(call func()) {
+	if m.node.haltErr() != nil {
+		return
+	}
+	defer func() {
+		if m.node.haltErr() != nil {
+			_ = recover()
+		}
+	}()
+	call()
 }
 
 // noteRole records this node's role. It is called before entries are published: Ready must not see
@@ -96,6 +115,10 @@ func (m *stateMachine) noteFormat() {
 // cannotApply is called when an entry cannot be applied. If the cause is damage in the engine,
 // the engine reports it, too, but not always first.
 func (n *node) cannotApply(err error) {
+	if errors.Is(err, mvcc.ErrClosed) { // the entry was waiting for the disk when Shutdown began
+		n.halt(err)
+		return
+	}
 	if errors.Is(err, mvcc.ErrCorrupt) {
 		err = startup.ExplainDamage(err)
 	} else if errors.Is(err, command.ErrUndecodable) {
@@ -112,7 +135,11 @@ func (m *stateMachine) Restore(r io.ReadCloser) error {
 	if list, err := m.node.snaps.List(); err == nil && len(list) > 0 { // Raft has stored it; see noteRole
 		m.removal.setRole(list[0].Configuration)
 	}
-	err := m.FSM.Restore(r)
+	var err error
+	m.unlessHalted(func() { err = m.FSM.Restore(r) })
+	if starting := m.ticker.Load() == nil; starting { // later, Raft would panic at the error
+		err = cmp.Or(err, m.node.haltErr())
+	}
 	if err == nil {
 		m.noteFormat()
 	}
@@ -133,6 +160,9 @@ func (m *stateMachine) Restore(r io.ReadCloser) error {
 
 // Snapshot implements raft.FSM. A snapshot must not contain more than raft has applied.
 func (m *stateMachine) Snapshot() (raft.FSMSnapshot, error) {
+	if err := m.node.haltErr(); err != nil {
+		return nil, err
+	}
 	m.checkpoints.mu.Lock()
 	ahead := m.checkpoints.engineIndex
 	m.checkpoints.mu.Unlock()

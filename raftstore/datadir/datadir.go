@@ -1,17 +1,15 @@
 // Package datadir has the parts of a node's data directory that are neither log, snapshots nor
-// engine: the lock, the node's identity, the mark of a clean shutdown, and quarantined data.
+// engine: the lock, the node's identity, the mark of unsynced writes, and quarantined data.
 package datadir
 
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 
 	"github.com/neogan74/konsul/internal/disk/atomicfile"
 	"github.com/neogan74/konsul/internal/disk/filesys"
-	"github.com/neogan74/konsul/internal/disk/statefile"
 )
 
 // The files of a data directory:
@@ -24,18 +22,19 @@ import (
 //	incarnation      the directory id: random, made with the directory, never changed
 //	cluster.json     the cluster, and node id and directory id once more, with a checksum
 //	checkpoint.json  where the next start continues (package raftstore)
-//	clean            present only after a clean shutdown
+//	unsynced         a run without SyncWrites has begun, and has not closed its files
 //	acl-reset        the next start proposes a reset of the first token; the reset's id
 //	raft/            the log (package raftlog)
 //	snapshots/       Raft snapshots (package raftstore)
-//	engine/          the engine (package persistence)
+//	engine/          the engine (package mvcc)
 const (
 	lockFile        = "LOCK"
 	unusedFile      = "UNUSED"
 	nodeIDFile      = "node-id"
 	directoryIDFile = "incarnation"
-	cleanFile       = "clean"
+	unsyncedFile    = "unsynced"
 	aclResetFile    = "acl-reset"
+	engineName      = "engine"
 	lostAndFound    = "lost+found"
 
 	ClusterFile  = "cluster.json"
@@ -80,26 +79,26 @@ func IsNode(dir string) error {
 	return err
 }
 
-// TakeClean reports whether the last shutdown was clean, and removes its mark, so that a crash of
-// this run is detected.
-func TakeClean(dir string) (bool, error) {
-	err := os.Remove(filepath.Join(dir, cleanFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	}
-	if err != nil {
-		return false, fmt.Errorf("removing the mark of a clean shutdown: %w", err)
-	}
-	return true, filesys.Sync(dir)
-}
+// Unsynced reports whether a run without SyncWrites has ended without closing its files. A power
+// cut may then have lost any part of its last writes.
+func Unsynced(dir string) bool { return exists(dir, unsyncedFile) }
 
-// MarkClean records a clean shutdown.
-func MarkClean(dir string) error {
-	return statefile.Replace(filepath.Join(dir, cleanFile), []byte("1\n"))
+// SetUnsynced sets the result of Unsynced. It is durable on return.
+func SetUnsynced(dir string, unsynced bool) error {
+	switch {
+	case unsynced == Unsynced(dir):
+		return nil
+	case unsynced:
+		return mark(dir, unsyncedFile)
+	}
+	return unmark(dir, unsyncedFile)
 }
 
 // RecoverySteps returns the operator's remedy for a node that cannot start.
 func RecoverySteps(dir string) string {
+	if id, _ := NodeIDOf(dir); id == EmbeddedID {
+		return "open an engine in an empty directory, and restore a backup"
+	}
 	return fmt.Sprintf("`konsul cluster reset --data-dir %s --http-addr OTHER-NODES` resets this node, which then copies "+
 		"all data from the others; with no other node left, restore a backup", dir)
 }

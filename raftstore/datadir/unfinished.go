@@ -26,8 +26,8 @@ const (
 // replaceable lists the files of a Writer and those of a node that was never in a cluster. Begin
 // removes no others.
 var replaceable = []string{
-	string(Syncing), string(Restoring), unusedFile, nodeIDFile, directoryIDFile, cleanFile, aclResetFile,
-	ClusterFile, LogName, SnapshotName, encryption.File, "engine", "api-address", "spool",
+	string(Syncing), string(Restoring), unusedFile, nodeIDFile, directoryIDFile, unsyncedFile, aclResetFile,
+	ClusterFile, LogName, SnapshotName, encryption.File, engineName, "api-address", "spool",
 }
 
 // Begin makes and locks the data directory dir for w. If dir exists, Begin needs no access to its

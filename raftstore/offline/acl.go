@@ -15,6 +15,9 @@ func ResetACL(cfg raftstore.Config) error {
 	if err := datadir.CheckFormat(cfg.DataDir); err != nil {
 		return err
 	}
+	if err := datadir.CheckOwner(cfg.DataDir, false); err != nil {
+		return err
+	}
 	if datadir.ClusterIDOf(cfg.DataDir) == "" {
 		return fmt.Errorf("%w: %s is not the data directory of a member", raftstore.ErrBadConfig, cfg.DataDir)
 	}

@@ -58,7 +58,7 @@ func Recover(ctx context.Context, cfg raftstore.Config, addr string, confirm fun
 	if err != nil {
 		return plan, err
 	}
-	defer func() { _ = files.Close(files.WasClean && plan.Backup == "") }() // a declined plan keeps the mark
+	defer files.Close()
 	r := &recovery{Files: files, dir: cfg.DataDir, origin: origin}
 	r.fsm, err = fsm.New(files.DB, cfg.Files().Logger, prometheus.NewRegistry())
 	if err != nil {

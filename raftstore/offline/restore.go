@@ -70,7 +70,7 @@ func markIfNeverJoined(cfg raftstore.Config) error {
 	if err != nil {
 		return fmt.Errorf("checking whether %s has data: %w", dir, err)
 	}
-	defer files.Close(false)
+	defer files.Close()
 	last, err := files.Log.LastIndex()
 	if err != nil || last > 0 || origin.Base != nil || files.Stable.Term() > 0 {
 		return err

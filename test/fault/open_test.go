@@ -59,7 +59,7 @@ func TestAStartThatCannotOpenFiles(t *testing.T) {
 		case !serves && !strings.Contains(out, "too many open files"):
 			t.Errorf("with %d files, the node does not name the cause: %s", files, out)
 		// At one step Badger ends the process itself, so the node cannot add the remedy there.
-		case strings.Contains(out, "konsul: opening node") && !strings.Contains(out, "ulimit -n"):
+		case strings.Contains(out, "konsul: opening the store") && !strings.Contains(out, "ulimit -n"):
 			t.Errorf("with %d files, the node does not name the remedy: %s", files, out)
 		}
 	}

@@ -47,31 +47,36 @@ type Files struct {
 	Stable    *raftlog.Stable
 	Snapshots *snapstore.Store
 	DB        *mvcc.DB
-	// WasClean: the last run ended with a clean shutdown.
-	WasClean bool
 
 	dir  string
 	lock *os.File
+	// opened is set when Open has succeeded, and so has repaired the effects of a power cut.
+	opened bool
 }
 
 // Open opens a node's files. forRecovery also opens a node on which Recover was interrupted, and
 // one whose log ends before its checkpoint.
-// Errors: ErrLocked, ErrDamaged, ErrBadConfig.
+// Errors: ErrLocked, ErrDamaged, ErrBadConfig, ErrWrongOwner.
 func Open(o Options, forRecovery bool) (f *Files, from Origin, err error) {
 	f = &Files{dir: o.DataDir}
 	defer func() {
 		if err != nil {
-			_ = f.Close(false) // err is the more useful error
+			_ = f.Close() // err is the more useful error
 			f = nil
 		}
 	}()
-	f.WasClean, err = f.claim(o.NodeID)
-	if err != nil {
+	if err := f.claim(o.NodeID); err != nil {
 		return f, from, err
 	}
 	keys, err := openKeys(o)
 	if err != nil {
 		return f, from, err
+	}
+	unsynced := f.dir != "" && datadir.Unsynced(f.dir)
+	if unsynced {
+		if err := dropTornTail(o); err != nil {
+			return f, from, err
+		}
 	}
 	f.Log, err = OpenLog(o, keys)
 	if err != nil {
@@ -96,7 +101,7 @@ func Open(o Options, forRecovery bool) (f *Files, from Origin, err error) {
 	if err := f.Stable.ForgetHalfBootstrap(f.Log, f.Snapshots); err != nil {
 		return f, from, err
 	}
-	d := decision{Options: o, keys: keys, log: f.Log, term: f.Stable.Term(), snapshots: f.Snapshots, clean: f.WasClean, forRecovery: forRecovery}
+	d := decision{Options: o, keys: keys, log: f.Log, term: f.Stable.Term(), snapshots: f.Snapshots, unsynced: unsynced, forRecovery: forRecovery}
 	from, err = d.run()
 	f.DB = d.db
 	if err != nil {
@@ -105,13 +110,25 @@ func Open(o Options, forRecovery bool) (f *Files, from Origin, err error) {
 	if err := f.ID.ConfirmClusterID(from.clusterID); err != nil || f.dir == "" {
 		return f, from, err
 	}
+	if err := datadir.SetUnsynced(f.dir, !o.SyncWrites); err != nil {
+		return f, from, err
+	}
+	f.opened = true
 	// This is last, so that a restore can be repeated after a start with another node id or key.
 	return f, from, datadir.MarkUsed(f.dir)
 }
 
-// Close closes the files and frees the data directory. clean records that the node was shut down
-// cleanly, if closing succeeds.
-func (f *Files) Close(clean bool) error {
+// dropTornTail repairs a log whose entries after the checkpoint were not synced.
+func dropTornTail(o Options) error {
+	var synced uint64
+	if cp, _ := ReadCheckpoint(o.DataDir); cp != nil { // decision.checkpoint reports an error
+		synced = cp.Index
+	}
+	return raftlog.DropTornTail(o.DataDir, synced, o.Logger)
+}
+
+// Close makes the log durable, closes the files and frees the data directory.
+func (f *Files) Close() error {
 	var errs []error
 	if f.DB != nil {
 		errs = append(errs, f.DB.Close())
@@ -123,34 +140,37 @@ func (f *Files) Close(clean bool) error {
 	if f.lock == nil {
 		return err
 	}
-	if err == nil && clean {
-		err = datadir.MarkClean(f.dir)
+	if err == nil && f.opened {
+		err = datadir.SetUnsynced(f.dir, false)
 	}
 	return errors.Join(err, f.lock.Close())
 }
 
 // claim locks the data directory for this process and loads the node's identity.
-func (f *Files) claim(nodeID string) (clean bool, err error) {
+func (f *Files) claim(nodeID string) (err error) {
 	if f.dir != "" {
+		embedded := nodeID == datadir.EmbeddedID
+		if err := datadir.CheckOwner(f.dir, embedded); err != nil {
+			return err
+		}
 		if err := datadir.Make(f.dir); err != nil {
-			return false, err
+			return err
 		}
 		f.lock, err = datadir.Lock(f.dir)
 		if err != nil {
-			return false, err
+			return err
 		}
 		if err := datadir.Complete(f.dir); err != nil {
-			return false, err
+			return err
 		}
-		if err := datadir.Sweep(f.dir); err != nil {
-			return false, err
+		if !embedded { // a program may keep its own *.tmp files beside those of its engine
+			if err := datadir.Sweep(f.dir); err != nil {
+				return err
+			}
 		}
 	}
 	f.ID, err = datadir.Load(f.dir, nodeID)
-	if err != nil || f.dir == "" {
-		return true, err
-	}
-	return datadir.TakeClean(f.dir)
+	return err
 }
 
 // openKeys opens the keys of the data directory, before anything in it is read.

@@ -53,7 +53,7 @@ type decision struct {
 	log         *raftlog.Log
 	term        uint64 // of Raft
 	snapshots   *snapstore.Store
-	clean       bool // the last run ended with a clean shutdown
+	unsynced    bool // see datadir.Unsynced
 	forRecovery bool // the operator accepts that entries may be lost
 
 	db          *mvcc.DB
@@ -135,7 +135,7 @@ func (d *decision) canReplayAfter(index uint64) bool {
 // elect a leader that lacks them. An engine that is ahead of the log reveals such a loss, but the
 // engine may be damaged as well, so this compares the checkpoint.
 func (d *decision) checkEnd(checkpoint, end uint64) error {
-	if checkpoint <= end || !d.SyncWrites || d.forRecovery {
+	if checkpoint <= end || d.forRecovery {
 		return nil
 	}
 	return fmt.Errorf("%w: this node has applied entries up to %d, but the raft log and the snapshots end at %d: put %s back, or %s",
@@ -223,8 +223,8 @@ func (d *decision) engine(snapIndex uint64) (db *mvcc.DB, fresh bool, err error)
 		return nil, false, err
 	case d.DataDir == "":
 		return db, false, nil
-	case !d.SyncWrites && !d.clean && (d.last > 0 || snapIndex > 0):
-		why = "writes are not synced and the last shutdown was not clean"
+	case d.unsynced && (d.last > 0 || snapIndex > 0):
+		why = "the last run did not sync its writes, and did not close its files"
 	case db.MaxVersion() > max(d.last, snapIndex) && !restoredAhead(db, max(d.last, snapIndex)):
 		newest := db.MaxVersion()
 		why = fmt.Sprintf("it has entries up to %d, but the log and the snapshots only up to %d", newest, max(d.last, snapIndex))
@@ -265,7 +265,7 @@ func (d *decision) reset(db *mvcc.DB, why string, snapIndex uint64) (*mvcc.DB, e
 
 func (d *decision) open() (*mvcc.DB, error) {
 	return mvcc.Open(mvcc.Options{
-		Dir: d.DataDir, InMemory: d.DataDir == "", SyncWrites: d.SyncWrites,
+		Dir: d.DataDir, InMemory: d.DataDir == "",
 		EncryptionKey: d.keys.Engine(), Badger: d.Badger, History: d.History, MaintenanceInterval: d.MaintenanceInterval, Registerer: d.Registerer,
 		VerifyInBackground: true, Damaged: d.engineDamaged,
 	}, d.Logger.Named("engine"))

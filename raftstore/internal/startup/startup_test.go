@@ -52,11 +52,8 @@ func TestAStartFromASnapshot(t *testing.T) {
 	if _, _, err := Open(o, false); !errors.Is(err, datadir.ErrLocked) {
 		t.Errorf("opened twice: %v", err)
 	}
-	if err := f.Close(true); err != nil {
+	if err := f.Close(); err != nil {
 		t.Fatal(err)
-	}
-	if clean, err := datadir.TakeClean(o.DataDir); err != nil || !clean {
-		t.Errorf("marked as cleanly shut down: %v, %v", clean, err)
 	}
 }
 
@@ -67,7 +64,7 @@ func TestAnIncompleteRecovery(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(f.BeginRecovery(""), f.Close(true)); err != nil {
+	if err := errors.Join(f.BeginRecovery(""), f.Close()); err != nil {
 		t.Fatal(err)
 	}
 	if _, _, err := Open(o, false); !errors.Is(err, datadir.ErrDamaged) {
@@ -77,14 +74,14 @@ func TestAnIncompleteRecovery(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(f.BeginRecovery(from.Newest.ID), f.Close(true)); err != nil {
+	if err := errors.Join(f.BeginRecovery(from.Newest.ID), f.Close()); err != nil {
 		t.Fatal(err)
 	}
 	f, _, err = Open(o, false)
 	if err != nil {
 		t.Fatalf("after the snapshot was complete: %v", err)
 	}
-	if err := f.Close(true); err != nil {
+	if err := f.Close(); err != nil {
 		t.Error(err)
 	}
 }

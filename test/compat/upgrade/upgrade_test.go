@@ -230,3 +230,11 @@ func TestThePreviousVersionCannotJoinAfterTheRaise(t *testing.T) {
 		c.WaitVoters(2, c.Nodes...)
 	})
 }
+
+// With the first format, an engine would refuse the backups of nodes of its own version.
+func TestAnEmbeddedStoreRaisesItsFormat(t *testing.T) {
+	s, err := raftstore.OpenEmbedded("", false, nil)
+	require.NoError(t, err)
+	defer s.Close()
+	require.Equal(t, next, s.Format())
+}

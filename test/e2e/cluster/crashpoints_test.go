@@ -55,7 +55,7 @@ func TestACrashAtAnyPointOfUpkeep(t *testing.T) {
 		{name: "garbage", do: asked("/admin/gc"), points: []string{"gc.before-file", "gc.after-file"}},
 		{name: "checkpoint", short: 2, points: []string{
 			"durable.after-state", "write.data/checkpoint.json", "checkpoint.before-durable", "durable.after-sync", "durable.after-marks", "write.1/state.json",
-			"wrote.1/state.json", "checkpoint.after-durable", "wrote.data/checkpoint.json", "checkpoint.after-write", "write.data/clean", "wrote.data/clean",
+			"wrote.1/state.json", "checkpoint.after-durable", "wrote.data/checkpoint.json", "checkpoint.after-write",
 		}, do: func(t *testing.T, n *harness.Node) {
 			t.Helper()
 			// The last snapshot is taken at the stop; an earlier one may have reached the point.
