@@ -60,10 +60,6 @@ linters:
           files: ["!**/internal/persistence/**/*.go", "!**/internal/persistence/*.go"]
           deny:
             - {pkg: github.com/dgraph-io/badger, desc: only internal/persistence knows the engine}
-        engine-top:
-          files: ["**/internal/persistence/mvcc/*.go", "**/internal/persistence/badgerfiles/*.go", "**/internal/persistence/keys/*.go"]
-          deny:
-            - {pkg: github.com/neogan74/konsul/internal/persistence$, desc: "persistence imports mvcc, never the reverse"}
         engine-files:
           files: ["!**/internal/persistence/mvcc/*.go", "!**/internal/persistence/badgerfiles/*.go"]
           deny:
@@ -121,7 +117,6 @@ linters:
         snapshot-floor:
           files: ["**/internal/snapshot/*.go"]
           deny: &above-snapshot
-            - {pkg: github.com/neogan74/konsul/internal/persistence$, desc: imports go down only}
             - {pkg: github.com/neogan74/konsul/fsm, desc: imports go down only}
             - {pkg: github.com/neogan74/konsul/raftstore, desc: imports go down only}
             - {pkg: github.com/neogan74/konsul/cluster, desc: imports go down only}

@@ -33,7 +33,7 @@ func (s *Server) openBackups(keys *encryption.Keys) error {
 		return fmt.Errorf("%w: persistence.backup_dir: %w", config.ErrInvalid, err)
 	}
 	dir.Encrypt(keys.Files())
-	checkSpace := s.backupSpaceCheck()
+	checkSpace := raftstore.BackupSpaceCheck(s.cfg.Persistence.DataDir, int64(s.cfg.Persistence.MinFreeSpace))
 	dir.SetSpaceCheck(checkSpace)
 	dir.Sweep(s.log)
 	s.backups = dir
@@ -47,10 +47,6 @@ func (s *Server) openBackups(keys *encryption.Keys) error {
 		return fmt.Errorf("%w: backup.destination: %w", config.ErrInvalid, err)
 	}
 	return nil
-}
-
-func (s *Server) backupSpaceCheck() func(dir string) error {
-	return raftstore.BackupSpaceCheck(s.cfg.Persistence.DataDir, int64(s.cfg.Persistence.MinFreeSpace))
 }
 
 // sweepSpool removes incomplete uploads. This node must have locked the data directory.

@@ -197,11 +197,10 @@ func (s *Server) Client() *client.Client { return s.client }
 // node has stopped, the methods return [persistence.ErrClosed].
 func (s *Server) Engine() persistence.Engine {
 	return engine.New(s.store, engine.Options{
-		Context:        s.background,
-		BackupDir:      s.cfg.Persistence.BackupDir,
-		Keys:           s.backups.Keys(),
-		CheckFreeSpace: s.backupSpaceCheck(),
-		MayWrite:       s.cluster.Fault,
+		Context:   s.background,
+		BackupDir: s.cfg.Persistence.BackupDir,
+		Keys:      s.backups.Keys(),
+		MayWrite:  s.cluster.Fault,
 	})
 }
 

@@ -23,15 +23,18 @@ func (e *Engine) Backup(path string) error {
 		return err
 	}
 	dir.Encrypt(e.opts.Keys)
-	dir.SetSpaceCheck(e.opts.CheckFreeSpace)
+	dir.SetSpaceCheck(e.store.CheckBackupSpace)
 	_, err = dir.Save(func(w io.Writer) (snapshot.Header, snapshot.Footer, error) {
-		return e.store.Backup(e.opts.Context, w, raftstore.BackupOptions{})
+		// An embedded store is never stale (see read), and needs no history for increments.
+		return e.store.Backup(e.opts.Context, w, raftstore.BackupOptions{Stale: e.embedded})
 	}, as)
 	return e.convert(err)
 }
 
 // Restore implements persistence.Engine, for the whole cluster.
 func (e *Engine) Restore(path string) error {
+	end := e.beginWrite(maxWriteBytes)
+	defer end()
 	if err := e.writable(); err != nil {
 		return err
 	}
@@ -39,6 +42,9 @@ func (e *Engine) Restore(path string) error {
 }
 
 func (e *Engine) restore(path string) error {
+	if err := e.store.CheckFreeSpace(); err != nil { // the store would retry for a minute
+		return err
+	}
 	dir, name, err := backup.Locate(e.opts.BackupDir, path)
 	if err != nil {
 		return err
@@ -58,6 +64,7 @@ func (e *Engine) restore(path string) error {
 	if err != nil {
 		return err
 	}
-	_, err = e.store.Restore(ctx, src, raftstore.RestoreOptions{})
+	// An embedded engine has no tokens of its own. It keeps those of the file for its next backup.
+	_, err = e.store.Restore(ctx, src, raftstore.RestoreOptions{WithACL: e.embedded})
 	return err
 }

@@ -1,28 +1,23 @@
-// Package engine offers a node of a cluster as a persistence.Engine: reads are linearizable, and a
-// write is one log entry.
+// Package engine implements the Engine of server/persistence, which documents the contract. Every
+// form of it runs on a raftstore.Store: reads are linearizable, and a write is one log entry. New
+// uses the store of a node, and Open creates a store without ports. See "Embedded engines" in
+// DESIGN.md of package raftstore.
 package engine
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
-	"time"
 
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/persistence"
-	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
-	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/raftstore"
 )
-
-// ErrUnavailable wraps the reasons for which the cluster has not applied a valid call.
-var ErrUnavailable = errors.New("cluster is unavailable")
 
 // Options configure an Engine. All are optional.
 type Options struct {
@@ -34,35 +29,26 @@ type Options struct {
 	BackupDir string
 	// Keys encrypt backups; nil for none.
 	Keys *encryption.FileKeys
-	// CheckFreeSpace, if not nil, returns an error if a directory has too little free space for a
-	// backup. See raftstore.BackupSpaceCheck.
-	CheckFreeSpace func(dir string) error
 }
 
-// Engine is persistence.Engine on any node of a cluster. Close closes the Engine, not the node.
+// Engine is persistence.Exporter on a store.
 type Engine struct {
 	store  *raftstore.Store
 	opts   Options
 	closed atomic.Bool
 
-	persistence.Common
+	// embedded is set if the store belongs to this engine, and has no other members.
+	embedded bool
+	// writing counts the bytes of an embedded engine's writes in progress; see beginWrite.
+	writing *semaphore.Weighted
 }
-
-var (
-	_ persistence.Engine   = (*Engine)(nil)
-	_ persistence.Exporter = (*Engine)(nil)
-)
 
 // New returns an Engine on a node.
 func New(store *raftstore.Store, o Options) *Engine {
 	if o.Context == nil {
 		o.Context = context.Background()
 	}
-	e := &Engine{store: store, opts: o}
-	// The node's clock decides when a service expires, so no deadline that is still stored has
-	// passed.
-	e.Common = persistence.NewCommon(e.view, e.apply, func() int64 { return 0 })
-	return e
+	return &Engine{store: store, opts: o}
 }
 
 func (e *Engine) isClosed() bool { return e.closed.Load() || e.opts.Context.Err() != nil }
@@ -80,32 +66,33 @@ func (e *Engine) writable() error {
 	return nil
 }
 
-func (e *Engine) view() (*mvcc.View, error) {
+// read calls fn with a view that has every write that was acknowledged before.
+func read[T any](e *Engine, fn func(*mvcc.View) (T, error)) (T, error) {
+	var none T
 	if e.isClosed() {
-		return nil, mvcc.ErrClosed
+		return none, mvcc.ErrClosed
 	}
-	v, _, err := e.store.View(e.opts.Context, raftstore.ReadOptions{})
-	return v, e.convert(err)
-}
-
-// apply proposes ops as one entry.
-func (e *Engine) apply(ops ...persistence.Op) error {
-	if len(ops) == 0 && !e.isClosed() {
-		return nil
+	var o raftstore.ReadOptions
+	if e.embedded {
+		// The only member applies each write before it acknowledges it, so it is never stale.
+		o.Consistency = raftstore.Stale
 	}
-	txn := &command.Txn{}
-	for _, o := range ops {
-		op := &command.Op{Kind: command.Op_SET, Key: []byte(o.Key), Value: o.Value}
-		if o.Delete {
-			op.Kind = command.Op_DELETE
-		}
-		txn.Then = append(txn.Then, op)
+	v, _, err := e.store.View(e.opts.Context, o)
+	if err != nil {
+		return none, e.convert(err)
 	}
-	return e.propose(command.Type_TYPE_TXN, txn)
+	defer v.Close()
+	result, err := fn(v)
+	if err != nil {
+		return none, convertFileError(err)
+	}
+	return result, nil
 }
 
 // propose applies a command; any other result than OK or one of also is an error.
 func (e *Engine) propose(t command.Type, m proto.Message, also ...command.Result_Code) error {
+	end := e.beginWrite(proto.Size(m))
+	defer end()
 	if err := e.writable(); err != nil {
 		return err
 	}
@@ -116,49 +103,5 @@ func (e *Engine) propose(t command.Type, m proto.Message, also ...command.Result
 	if res.Code != command.Result_OK && !slices.Contains(also, res.Code) {
 		return fmt.Errorf("write refused: %v", res.Code)
 	}
-	return nil
-}
-
-// convert converts an error to the engine's own, where it has one.
-func (e *Engine) convert(err error) error {
-	var limit *command.LimitError
-	switch {
-	case err == nil, errors.Is(err, raftstore.ErrOutcomeUnknown):
-		return err
-	case errors.As(err, &limit):
-		return fmt.Errorf("%w: %w", keys.ErrEntryTooLarge, err)
-	case e.isClosed(): // ErrShuttingDown is no proof of that: it may come from the leader
-		return fmt.Errorf("%w: %w", mvcc.ErrClosed, err)
-	case raftstore.NotApplied(err):
-		return fmt.Errorf("%w: %w", ErrUnavailable, err)
-	}
-	return err
-}
-
-// ImportData implements persistence.Exporter; each batch is an entry of the log.
-func (e *Engine) ImportData(data map[string]any) error { return persistence.ImportData(data, e) }
-
-// The engine's services are instances whose id is the name, with data that is not
-// interpreted. They live in cluster time, like all others.
-
-// SetService implements persistence.Engine.
-func (e *Engine) SetService(name string, data []byte, ttl time.Duration) error {
-	if err := keys.CheckService(name, data, ttl); err != nil {
-		return err
-	}
-	return e.propose(command.Type_TYPE_SERVICE_SET, &record.Service{Name: name, Id: name, Ttl: int64(ttl), Data: data})
-}
-
-// DeleteService implements persistence.Engine.
-func (e *Engine) DeleteService(name string) error {
-	if err := keys.CheckName(name); err != nil {
-		return err
-	}
-	return e.propose(command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: name}, command.Result_SERVICE_NOT_FOUND)
-}
-
-// Close implements persistence.Engine: the node keeps running.
-func (e *Engine) Close() error {
-	e.closed.Store(true)
 	return nil
 }

@@ -1,17 +1,19 @@
 // Package persistence has the [Engine] and the [Transaction] of the users' guide.
 //
 // The method Engine of server.Server returns a replicated engine. [NewEngine], [NewBadgerEngine]
-// and [NewMemoryEngine] return standalone engines, which have no ports and no cluster. A standalone
-// engine and a node cannot share a data directory; a backup moves data between them.
+// and [NewMemoryEngine] return embedded engines, which run the same state machine without ports
+// or other members. An embedded engine and a node cannot share a data directory; a backup moves
+// data between them. docs/guides/embedded-engine.md is the introduction.
 package persistence
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/neogan74/konsul/internal/persistence"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/raftstore/engine"
 )
 
 // Engine is a store of keys and services. It is safe for concurrent use.
@@ -32,7 +34,8 @@ type Engine interface {
 	// GetService returns the data of a service, ErrServiceNotFound or ErrServiceExpired.
 	GetService(name string) ([]byte, error)
 	// SetService stores a service that expires after ttl, or never if ttl is 0. It does not
-	// interpret data, which may have up to 65,024 bytes.
+	// interpret data, which may have up to 65,024 bytes. Names that differ only in case are
+	// instances of one service, so use one spelling.
 	SetService(name string, data []byte, ttl time.Duration) error
 	// DeleteService removes a service. An absent service is not an error.
 	DeleteService(name string) error
@@ -47,12 +50,13 @@ type Engine interface {
 	BeginTx() (Transaction, error)
 
 	// Backup saves the state of one moment in a file, while reads and writes continue. It replaces
-	// an existing file, and the new one is durable on return. path must be in the backup directory,
-	// if the engine has one.
+	// an existing file, and the new one is durable on return. If the engine has a backup directory,
+	// a relative path begins there, and another path must be inside it. The same holds for Restore.
 	Backup(path string) error
 	// Restore replaces all data with a backup of any engine. A damaged file changes nothing.
 	Restore(path string) error
-	// Close releases the engine. The other methods then return ErrClosed.
+	// Close releases the engine. The other methods then return ErrClosed. An embedded engine first
+	// makes its writes durable, and compacts its files after many writes.
 	Close() error
 }
 
@@ -76,9 +80,11 @@ type Exporter interface {
 	Engine
 	// ExportData returns {"kv": {key: value}, "services": {name: data}} for one moment. A value
 	// that is not UTF-8 is {"encoding": "base64", "value": ...}, and such a key is in "kv_base64".
+	// Numbers are of type json.Number. The result has no TTLs, and one instance of each service;
+	// only Backup saves everything.
 	ExportData() (map[string]any, error)
 	// ImportData writes the result of ExportData, also after a round trip through JSON. It checks
-	// all data first and then writes batches, so a part may exist after an error.
+	// all data first and then writes batches, so a part may exist after an error. Other keys stay.
 	ImportData(data map[string]any) error
 }
 
@@ -87,10 +93,10 @@ const (
 	MaxKeyLen     = keys.MaxKeyLen     // 4 KiB
 	MaxValueLen   = keys.MaxValueLen   // 512 KiB
 	MaxOps        = keys.MaxOps        // 1024 writes in a batch
-	MaxEntryBytes = keys.MaxEntryBytes // 1 MiB in a batch
+	MaxEntryBytes = keys.MaxEntryBytes // 1 MiB in a batch, including about 16 bytes for each write
 )
 
-// Config selects a standalone engine. The zero value selects an engine in memory.
+// Config selects an embedded engine. The zero value selects an engine in memory.
 type Config struct {
 	Enabled    bool   // false keeps the data in memory with either Type
 	Type       string // TypeMemory or TypeBadger; required if Enabled
@@ -102,27 +108,64 @@ type Config struct {
 
 // The values of Config.Type.
 const (
-	TypeMemory = persistence.TypeMemory // "memory"
-	TypeBadger = persistence.TypeBadger // "badger"
+	TypeMemory = "memory"
+	TypeBadger = "badger"
 )
 
-// BadgerEngine is a standalone engine in a directory. It has the methods of [Exporter].
-type BadgerEngine = persistence.BadgerEngine
+// BadgerEngine is an embedded engine in a directory. It has the methods of [Exporter].
+type BadgerEngine struct{ exporter }
 
-// MemoryEngine is a standalone engine in memory. It has the methods of [Exporter].
-type MemoryEngine = persistence.MemoryEngine
+// MemoryEngine is an embedded engine in memory. It has the methods of [Exporter].
+type MemoryEngine struct{ exporter }
+
+// exporter keeps the field of the two engines private.
+type exporter = Exporter
 
 // NewEngine returns the *[BadgerEngine] or *[MemoryEngine] that cfg describes. log may be nil.
-// Errors: [ErrBadConfig], and those of [NewBadgerEngine].
+// Errors: those of [NewBadgerEngine].
 func NewEngine(cfg Config, log hclog.Logger) (Engine, error) {
-	return persistence.NewEngine(persistence.Config(cfg), log)
+	if !cfg.Enabled && cfg.Type == "" {
+		cfg.Type = TypeMemory
+	}
+	if cfg.Type != TypeMemory && cfg.Type != TypeBadger {
+		return nil, fmt.Errorf("%w: unknown type %q, it must be %q or %q", ErrBadConfig, cfg.Type, TypeBadger, TypeMemory)
+	}
+	if !cfg.Enabled || cfg.Type == TypeMemory {
+		return openMemory(cfg.BackupDir, log), nil
+	}
+	e, err := openBadger(cfg, log)
+	if err != nil {
+		return nil, err // not e, which would be an Engine that is not nil
+	}
+	return e, nil
 }
 
 // NewBadgerEngine opens or creates an engine in dataDir. syncWrites is as in [Config], and log may
-// be nil. Errors: [ErrLocked], [ErrCorrupt].
+// be nil. Errors: [ErrBadConfig], [ErrLocked], [ErrNodeDirectory], [ErrCorrupt], [ErrDiskFull].
 func NewBadgerEngine(dataDir string, syncWrites bool, log hclog.Logger) (*BadgerEngine, error) {
-	return persistence.NewBadgerEngine(dataDir, syncWrites, log)
+	return openBadger(Config{DataDir: dataDir, SyncWrites: syncWrites}, log)
 }
 
-// NewMemoryEngine returns an empty engine that loses its data at Close.
-func NewMemoryEngine() *MemoryEngine { return persistence.NewMemoryEngine() }
+// NewMemoryEngine returns an empty engine that loses its data at Close. It has goroutines until
+// then.
+func NewMemoryEngine() *MemoryEngine { return openMemory("", nil) }
+
+func openBadger(cfg Config, log hclog.Logger) (*BadgerEngine, error) {
+	if cfg.DataDir == "" {
+		return nil, fmt.Errorf("%w: type %q needs a data directory", ErrBadConfig, TypeBadger)
+	}
+	e, err := engine.Open(cfg.DataDir, cfg.BackupDir, cfg.SyncWrites, log)
+	if err != nil {
+		return nil, err
+	}
+	return &BadgerEngine{e}, nil
+}
+
+func openMemory(backupDir string, log hclog.Logger) *MemoryEngine {
+	e, err := engine.Open("", backupDir, false, log)
+	if err != nil {
+		// It uses no file, no port and no input, so only a defect can make it fail.
+		panic(fmt.Sprintf("persistence: opening an engine in memory: %v", err))
+	}
+	return &MemoryEngine{e}
+}

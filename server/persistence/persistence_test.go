@@ -11,8 +11,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	internal "github.com/neogan74/konsul/internal/persistence"
-	"github.com/neogan74/konsul/internal/persistence/enginetest"
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/server/config"
@@ -35,16 +36,22 @@ func TestTheExampleOfTheGuide(t *testing.T) {
 	require.True(t, second == nil)
 }
 
-func TestTheEngineOfAFollower(t *testing.T) {
+func TestTheEngineOfANode(t *testing.T) {
 	testkit.Long(t)
 	backups := t.TempDir()
 	cluster := servertest.NewCluster(t, servertest.WithConfig(func(c *config.Config) {
 		c.Persistence.BackupDir = backups
 	}))
-	follower := cluster.Followers()[0]
 	t.Setenv("GOTMPDIR", backups) // the suite saves backups in the TempDir of its subtests
-	enginetest.Run(t, func(t *testing.T) internal.Engine {
-		e := follower.Engine()
+	t.Run("leader", func(t *testing.T) { runSuite(t, emptyEngine(cluster.Leader())) })
+	t.Run("follower", func(t *testing.T) { runSuite(t, emptyEngine(cluster.Followers()[0])) })
+}
+
+// emptyEngine deletes all data before each test of the suite, which is faster than a new cluster.
+func emptyEngine(node *servertest.Server) func(*testing.T) persistence.Engine {
+	return func(t *testing.T) persistence.Engine {
+		t.Helper()
+		e := node.Engine()
 		keys, err := e.List("")
 		require.NoError(t, err)
 		for batch := range slices.Chunk(keys, persistence.MaxOps) {
@@ -56,7 +63,7 @@ func TestTheEngineOfAFollower(t *testing.T) {
 			require.NoError(t, e.DeleteService(name))
 		}
 		return e
-	})
+	}
 }
 
 func TestBackupsFollowTheOptionsOfTheNode(t *testing.T) {
@@ -128,4 +135,42 @@ func TestAnEngineWithoutAMajorityIsUnavailable(t *testing.T) {
 	_, err := alone.Engine().Get("a")
 	assert.ErrorIs(t, err, persistence.ErrUnavailable)
 	wg.Wait()
+}
+
+func TestTokensSurviveTheWayThroughAnEmbeddedEngine(t *testing.T) {
+	testkit.Long(t)
+	t.Parallel()
+	backups := t.TempDir()
+	path := filepath.Join(backups, "a.snap")
+	s := servertest.New(t, servertest.WithTokens(), servertest.WithConfig(func(c *config.Config) {
+		c.Persistence.BackupDir = backups
+	}))
+	require.NoError(t, s.Engine().Backup(path))
+	e := openMemory(t)
+	require.NoError(t, e.Restore(path))
+	require.NoError(t, e.Backup(path))
+	_, err := s.Client().Backups().Restore(t.Context(), []string{path}, client.RestoreOptions{WithACL: true})
+	require.NoError(t, err)
+	_, err = s.Client().Put(t.Context(), "a", nil)
+	require.NoError(t, err)
+}
+
+func TestARegisteredInstanceReadsAsJSON(t *testing.T) {
+	in := registry.Instance{Service: &record.Service{
+		Name: "web", Id: "web-1", Address: "10.0.0.1", Port: 80, Tags: []string{"a"}, Meta: []*record.Pair{{Key: "k", Value: "v"}},
+	}}
+	b, err := in.Bytes()
+	require.NoError(t, err)
+	require.JSONEq(t, `{"name":"web","id":"web-1","address":"10.0.0.1","port":80,"tags":["a"],"meta":{"k":"v"}}`, string(b))
+}
+
+func TestAnExportKeepsLargeNumbers(t *testing.T) {
+	t.Parallel()
+	const data = `{"id":9007199254740993}`
+	e := openMemory(t).(persistence.Exporter)
+	mustSetService(t, e, "web", data, 0)
+	exported, err := e.ExportData()
+	require.NoError(t, err)
+	require.NoError(t, e.ImportData(exported))
+	wantService(t, e, "web", data)
 }

@@ -18,7 +18,6 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/persistence/enginetest"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -48,7 +47,7 @@ func TestExportAndImportKeepEveryByte(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
-	keys := enginetest.OddKeys()
+	keys := append([]string{"\xff"}, apitest.OddKeys...)
 	for i, key := range keys {
 		s.Put(keyPath(key)+fmt.Sprintf("?flags=%d", i%3), fmt.Sprintf("value %d", i)).Want(200)
 	}

@@ -47,10 +47,9 @@ func blobKey(key []byte, version uint64) []byte {
 	return binary.BigEndian.AppendUint64(b, version*scatter)
 }
 
-// needsBlob reports whether a record of size bytes is written as a blob. A standalone engine writes
-// none: it keeps no history, and the additional keys might not fit into its one transaction.
-func (db *DB) needsBlob(key []byte, size int) bool {
-	return size > maxInline && !keys.IsIndexEntry(key) && !db.opts.Standalone
+// needsBlob reports whether a record of size bytes is written as a blob.
+func needsBlob(key []byte, size int) bool {
+	return size > maxInline && !keys.IsIndexEntry(key)
 }
 
 // newStub returns the stub of a record.

@@ -193,9 +193,6 @@ func isDone(done chan struct{}) bool {
 	}
 }
 
-// Closed reports whether Close was called.
-func (db *DB) Closed() bool { return db.closed.Load() }
-
 // acquire takes a reference on the live engine directory; release it.
 func (db *DB) acquire() (*engineDir, error) {
 	for {

@@ -26,12 +26,9 @@ func (db *DB) AdvanceFloor(newestSnapshot uint64) {
 	}
 	defer eng.release()
 	db.newestSnapshot.Store(max(newestSnapshot, db.newestSnapshot.Load()))
-	target := min(newestSnapshot, db.keepFrom(eng))
-	if !db.opts.Standalone {
-		// After a power cut, versions above the durable index may be missing. The
-		// replay writes them again, and reads the state that it starts from.
-		target = min(target, eng.durable.Load())
-	}
+	// After a power cut, versions above the durable index may be missing. The replay writes them
+	// again, and reads the state that it starts from.
+	target := min(newestSnapshot, db.keepFrom(eng), eng.durable.Load())
 	raised := eng.raiseFloor(target)
 	unsaved := eng.floor.Load() > eng.savedFloor // also after an earlier call has failed
 	if raised || unsaved {

@@ -145,9 +145,6 @@ func (eng *engineDir) backups() (*record.Backups, error) {
 // keepBackups lowers keep to the oldest backup that increments may start from, but not below
 // oldest, which is the limit by size. Continuous backups have chainLimit instead.
 func (db *DB) keepBackups(eng *engineDir, keep, oldest uint64) uint64 {
-	if db.opts.Standalone {
-		return keep
-	}
 	b, err := eng.backups()
 	if err != nil {
 		db.log.Warn("cannot read the backups that the history is kept for", "error", err)

@@ -34,9 +34,7 @@ func (db *DB) janitor() {
 
 // trimHistory advances the floor between snapshots.
 func (db *DB) trimHistory() {
-	if snapshot := db.newestSnapshot.Load(); db.opts.Standalone {
-		db.AdvanceFloor(db.Published())
-	} else if snapshot > 0 {
+	if snapshot := db.newestSnapshot.Load(); snapshot > 0 {
 		db.AdvanceFloor(snapshot)
 	}
 }

@@ -21,9 +21,6 @@ type Options struct {
 	Dir string
 	// InMemory keeps everything in memory and ignores Dir.
 	InMemory bool
-	// SyncWrites fsyncs every write. It applies to standalone engines only: for
-	// the others the Raft log is the write-ahead log.
-	SyncWrites bool
 	// EncryptionKey, of encryption.KeySize bytes, encrypts the engine's files; nil for none.
 	// The key of an engine cannot change.
 	EncryptionKey []byte
@@ -49,9 +46,6 @@ type Options struct {
 	// Registerer registers the engine's metrics; nil for none.
 	Registerer prometheus.Registerer
 
-	// Standalone: there is no Raft log to apply again after a crash, so each run of entries is
-	// one Badger transaction.
-	Standalone bool
 	// withoutSweeper keeps range tombstones, for tests.
 	withoutSweeper bool
 }
@@ -172,7 +166,7 @@ func (o Options) badgerOptions(dir string, log hclog.Logger) badger.Options {
 	t := o.Badger
 	b := badger.DefaultOptions(dir).
 		WithInMemory(o.InMemory).
-		WithSyncWrites(o.SyncWrites && o.Standalone).
+		WithSyncWrites(false).      // the Raft log is the write-ahead log
 		WithDetectConflicts(false). // one writer; and in managed mode the list would never shrink
 		WithNumVersionsToKeep(1).   // of the versions at or below the discard version
 		WithMemTableSize(t.MemTableSize).

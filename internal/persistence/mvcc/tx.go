@@ -128,7 +128,7 @@ func (u *Update) recordWrite(index uint64, c *cell) {
 		*count--
 	}
 	oldBlob := c.blob
-	if u.db.needsBlob(c.key, c.next.size()) {
+	if needsBlob(c.key, c.next.size()) {
 		c.next.blob = index
 	}
 	c.setState(c.next, c.exists)

@@ -303,12 +303,6 @@ const (
 
 // write puts all writes into Badger.
 func (u *Update) write() error {
-	if u.db.opts.Standalone {
-		if err := u.db.space.wait(u.db, u.engine, u.bytes+int64(len(u.writes))*perWrite); err != nil {
-			return err
-		}
-		return u.writeAtomically()
-	}
 	kept := 0
 	for writes := u.writes; len(writes) > 0; {
 		n, size := 0, int64(0)
@@ -366,29 +360,6 @@ func (u *Update) writeSome(writes []write, kept *int) error {
 		}
 	}
 	return batch.Flush()
-}
-
-// writeAtomically is for an engine without a Raft log: no replay would complete half a batch after
-// a crash, so the batch is one Badger transaction, which is atomic. The entries have one index.
-func (u *Update) writeAtomically() error {
-	txn := u.engine.bdb.NewTransactionAt(u.tx.index, true)
-	defer txn.Discard()
-	for i := range u.writes {
-		w := &u.writes[i]
-		value, err := u.complete(w.key, w.content)
-		switch {
-		case err != nil:
-		case w.del:
-			err = txn.Delete(w.key)
-		default:
-			w.content = content{value: value}
-			err = txn.Set(w.key, value)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return txn.CommitAt(u.tx.index, nil)
 }
 
 func (u *Update) changes() []Change {

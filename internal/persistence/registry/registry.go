@@ -58,34 +58,26 @@ func (v View) NodeCheck(node, id string) (*record.Check, error) {
 }
 
 // GetService returns the data of the instance that has the service's name for an id, or else of the
-// first one. A deadline at or before now counts as expired. Errors: ErrServiceExpired,
-// ErrServiceNotFound.
-func (v View) GetService(name string, now int64) ([]byte, error) {
+// first one. Errors: ErrServiceExpired, ErrServiceNotFound.
+func (v View) GetService(name string) ([]byte, error) {
 	state, err := Load(v.View, name)
 	if err != nil {
 		return nil, err
 	}
 	var first *Instance
-	gone := false
 	for in := range state.Instances(name) {
-		switch {
-		case !in.alive(now):
-			gone = gone || in.Deadline > now-int64(keys.GoneFor)
-		case first == nil || in.Id == name:
+		if first == nil || in.Id == name {
 			first = &in
 		}
 	}
 	if first != nil {
 		return first.Bytes()
 	}
-	if !gone {
-		err = v.Scan(keys.GoneInstances(name), nil, func(stored, value []byte) error {
-			var l record.Lease
-			err := keys.DecodeAt(stored, value, &l)
-			gone = gone || l.Deadline > now
-			return err
-		})
-	}
+	gone := false
+	err = v.ScanKeys(keys.GoneInstances(name), nil, func([]byte) error {
+		gone = true
+		return mvcc.ErrStop
+	})
 	switch {
 	case err != nil:
 		return nil, err
@@ -95,13 +87,11 @@ func (v View) GetService(name string, now int64) ([]byte, error) {
 	return nil, ErrServiceNotFound
 }
 
-// alive reports whether an instance has not expired at a time of the caller's clock.
-func (in *Instance) alive(now int64) bool { return in.Deadline == 0 || in.Deadline > now }
-
 // Bytes returns an instance as Engine.GetService does: the data that it was
 // registered with, or, if it was registered with fields, these as JSON.
 func (in *Instance) Bytes() ([]byte, error) {
-	if len(in.Data) > 0 {
+	hasFields := in.Id != in.Name || in.Address != "" || in.Port != 0 || len(in.Tags) > 0 || len(in.Meta) > 0
+	if len(in.Data) > 0 || !hasFields {
 		return in.Data, nil
 	}
 	out := struct {
@@ -118,21 +108,15 @@ func (in *Instance) Bytes() ([]byte, error) {
 	return json.Marshal(out)
 }
 
-// ServiceNames returns the names of services that have an instance whose deadline is after now, in
-// byte order.
-func (v View) ServiceNames(now int64) ([]string, error) {
+// ServiceNames returns the names of services that have an instance, in byte order.
+func (v View) ServiceNames() ([]string, error) {
 	state, err := Load(v.View, "")
 	if err != nil {
 		return nil, err
 	}
 	names := []string{}
 	for service := range state.Services("") {
-		for in := range state.Instances(service.Name) {
-			if in.alive(now) {
-				names = append(names, service.Name)
-				break
-			}
-		}
+		names = append(names, service.Name)
 	}
 	slices.Sort(names)
 	return names, nil

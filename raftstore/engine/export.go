@@ -1,6 +1,7 @@
-package persistence
+package engine
 
 import (
+	"bytes"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -11,33 +12,17 @@ import (
 	"unicode/utf8"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
-// Exporter is an Engine that returns all its data at once, in the form of the users'
-// JSON, for tools and small stores. The API streams instead.
-type Exporter interface {
-	Engine
-	// ExportData returns {"kv": {key: value}, "services": {name: data}} with all keys at one
-	// version. A value is a string, or {"encoding": "base64", "value": ...}; keys that are not
-	// UTF-8 are in "kv_base64", in base64; a service's data is decoded if it is JSON.
-	ExportData() (map[string]any, error)
-	// ImportData writes the result of ExportData, directly or after a round trip through JSON.
-	// Everything is checked first, and then written in batches: after a write error some of them
-	// may exist. Errors: ErrBadData, those of the limits, those of BatchSet.
-	ImportData(data map[string]any) error
-}
+// ExportData implements persistence.Exporter.
+func (e *Engine) ExportData() (map[string]any, error) { return read(e, export) }
 
-// ExportData implements Exporter.
-func (c *Common) ExportData() (map[string]any, error) {
-	v, err := c.view()
-	if err != nil {
-		return nil, err
-	}
-	defer v.Close()
+func export(v *mvcc.View) (map[string]any, error) {
 	kv, odd := map[string]any{}, map[string]any{}
-	err = v.Scan([]byte(keys.KVPrefix), nil, func(stored, value []byte) error {
+	err := v.Scan([]byte(keys.KVPrefix), nil, func(stored, value []byte) error {
 		key, _ := keys.UserKey(stored)
 		var r record.KV
 		if err := keys.DecodeRecord(value, &r); err != nil {
@@ -56,7 +41,7 @@ func (c *Common) ExportData() (map[string]any, error) {
 	if err != nil {
 		return nil, err
 	}
-	services, err := exportServices(registry.Of(v), c.now())
+	services, err := exportServices(registry.Of(v))
 	if err != nil {
 		return nil, err
 	}
@@ -67,19 +52,22 @@ func (c *Common) ExportData() (map[string]any, error) {
 	return data, nil
 }
 
-func exportServices(v registry.View, now int64) (map[string]any, error) {
-	names, err := v.ServiceNames(now)
+func exportServices(v registry.View) (map[string]any, error) {
+	names, err := v.ServiceNames()
 	if err != nil {
 		return nil, err
 	}
 	services := map[string]any{}
 	for _, name := range names {
-		data, err := v.GetService(name, now)
+		data, err := v.GetService(name)
 		if err != nil {
 			return nil, err
 		}
 		var doc map[string]any
-		if json.Unmarshal(data, &doc) == nil && doc != nil {
+		decoder := json.NewDecoder(bytes.NewReader(data))
+		decoder.UseNumber() // a float64 would round a large integer
+		err = decoder.Decode(&doc)
+		if err == nil && doc != nil && json.Valid(data) {
 			services[name] = doc
 		} else {
 			services[name] = textOrBase64(data)
@@ -95,13 +83,13 @@ func textOrBase64(b []byte) any {
 	return map[string]any{"encoding": "base64", "value": base64.StdEncoding.EncodeToString(b)}
 }
 
-// ImportData implements Exporter.ImportData for e.
-func ImportData(data map[string]any, e Engine) error {
+// ImportData implements persistence.Exporter. Each batch is an entry of the log.
+func (e *Engine) ImportData(data map[string]any) error {
 	items, services := map[string][]byte{}, map[string][]byte{}
 	for section, content := range data {
 		members, ok := content.(map[string]any)
 		if !ok && content != nil {
-			return fmt.Errorf("%w: %s is not an object", ErrBadData, section)
+			return fmt.Errorf("%w: %s is a %T, it must be a map[string]any", ErrBadData, section, content)
 		}
 		for name, value := range members {
 			if err := importOne(section, name, value, items, services); err != nil {
@@ -112,7 +100,7 @@ func ImportData(data map[string]any, e Engine) error {
 			return fmt.Errorf("%w: there is no section %q", ErrBadData, section)
 		}
 	}
-	if err := importKeys(items, e); err != nil {
+	if err := e.importKeys(items); err != nil {
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(services)) {
@@ -173,7 +161,7 @@ func importBytes(value any) ([]byte, error) {
 }
 
 // importKeys writes in batches, in the order of keys.
-func importKeys(items map[string][]byte, e Engine) error {
+func (e *Engine) importKeys(items map[string][]byte) error {
 	batch, size := map[string][]byte{}, 0
 	flush := func() error {
 		if len(batch) == 0 {

@@ -1,7 +1,4 @@
-// Package enginetest is the conformance suite of persistence.Engine. The memory
-// engine, the Badger engine and the replicated store, on the leader and through a
-// follower, all pass it.
-package enginetest
+package persistence_test
 
 import (
 	"bytes"
@@ -11,16 +8,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/neogan74/konsul/internal/persistence"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/server/persistence"
 )
 
-// Open returns an empty engine that is closed at the end of t.
-type Open func(t *testing.T) persistence.Engine
-
-// Run runs the suite. open is called once for each test.
-func Run(t *testing.T, open func(t *testing.T) persistence.Engine) {
+// runSuite runs the conformance suite, which every form of the engine passes. open returns an empty
+// engine for each test.
+func runSuite(t *testing.T, open func(t *testing.T) persistence.Engine) {
 	t.Helper()
 	for _, test := range []struct {
 		name string
@@ -119,8 +114,8 @@ func testNotFound(t *testing.T, e persistence.Engine) {
 	wantList(t, e, "nobody")
 }
 
-// OddKeys returns keys that must be stored and returned unchanged.
-func OddKeys() []string {
+// oddKeys returns keys that must be stored and returned unchanged.
+func oddKeys() []string {
 	return []string{
 		"a", " ", "a//b", "/a", "a/", "//", "../x", ".", "..", "%2F", "a%2Fb", "a b", "+", "?x=1#y", "\\", "kv:", "svc:x", "sys:cluster",
 		"\x00", "a\x00", "a\x00b", "\xff", "\xff\xff", "\xfe\xff\x00", "é", "日本語", "😀", "\n\r\t", "\"'`", "!badger!", "{}", "null",
@@ -130,7 +125,7 @@ func OddKeys() []string {
 
 func testOddKeys(t *testing.T, e persistence.Engine) {
 	t.Helper()
-	keys := OddKeys()
+	keys := oddKeys()
 	for i, key := range keys {
 		mustSet(t, e, key, fmt.Sprint(i))
 	}

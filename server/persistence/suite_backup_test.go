@@ -1,4 +1,4 @@
-package enginetest
+package persistence_test
 
 import (
 	"errors"
@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/backup"
-	"github.com/neogan74/konsul/internal/persistence"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/server/persistence"
 )
 
 func testBackup(t *testing.T, e persistence.Engine) {

@@ -1,4 +1,4 @@
-package enginetest
+package persistence_test
 
 import (
 	"errors"
@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/neogan74/konsul/internal/persistence"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/server/persistence"
 )
 
 func mustBegin(t *testing.T, e persistence.Engine) persistence.Transaction {

@@ -1,4 +1,4 @@
-package enginetest
+package persistence_test
 
 import (
 	"errors"
@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/neogan74/konsul/internal/persistence"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/server/persistence"
 )
 
 func mustSetService(t *testing.T, e persistence.Engine, name, data string, ttl time.Duration) {
@@ -49,6 +49,8 @@ func testService(t *testing.T, e persistence.Engine) {
 	if _, err := e.GetService("web"); err.Error() != "service not found" {
 		t.Fatalf("the error's text is %q", err)
 	}
+	mustSetService(t, e, "web", "", 0)
+	wantService(t, e, "web", "")
 	mustSetService(t, e, "web", `{"port":80}`, 0)
 	wantService(t, e, "web", `{"port":80}`)
 	mustSetService(t, e, "web", "\x00\xff", time.Hour)

@@ -1,4 +1,4 @@
-package enginetest
+package persistence_test
 
 import (
 	"bytes"
@@ -7,9 +7,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/neogan74/konsul/internal/persistence"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/server/persistence"
 )
 
 func testBatchSet(t *testing.T, e persistence.Engine) {

@@ -1,4 +1,4 @@
-package enginetest
+package persistence_test
 
 import (
 	"encoding/json"
@@ -7,8 +7,8 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/neogan74/konsul/internal/persistence"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/server/persistence"
 )
 
 func exporter(t *testing.T, e persistence.Engine) persistence.Exporter {
@@ -42,7 +42,7 @@ func testExport(t *testing.T, e persistence.Engine) {
 		t.Fatalf("an empty engine: %v, %v", data, err)
 	}
 	want := map[string]string{"binary": "\x00\xff", "empty": ""}
-	for i, key := range OddKeys() {
+	for i, key := range oddKeys() {
 		want[key] = fmt.Sprint(i)
 	}
 	for key, value := range want {
