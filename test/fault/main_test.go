@@ -6,12 +6,18 @@
 package fault
 
 import (
+	"os"
 	"testing"
 
 	"github.com/neogan74/konsul/test/harness"
 )
 
-func TestMain(m *testing.M) { harness.MainInNamespaces(m) }
+func TestMain(m *testing.M) {
+	if len(os.Args) == 4 && os.Args[1] == engineWriter {
+		panic(writeUntilKilled(os.Args[2], os.Args[3] == "true"))
+	}
+	harness.MainInNamespaces(m)
+}
 
 var sh = harness.Shell
 

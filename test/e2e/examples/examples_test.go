@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -157,4 +158,19 @@ func TestEachExampleFitsOnAScreen(t *testing.T) {
 		require.NoError(t, err)
 		require.LessOrEqual(t, strings.Count(string(source), "\n"), 60, file)
 	}
+}
+
+func TestTheAPIReferenceWorksFromAnotherModule(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	require.NoError(t, os.CopyFS(dir, os.DirFS("testdata")))
+	out, err := exec.Command("go", "-C", module, "run", filepath.Join(dir, "reference.go"), dir).CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	require.Regexp(t, `(?m)^failed to open BadgerDB: Cannot acquire directory lock: .*
+key not found
+service not found
+service expired
+{"kv":{"a":"1","c":"3"},"services":{}}
+\[a c\]
+Corruption detected: .*restore a backup$`, string(out))
 }
