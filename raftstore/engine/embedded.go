@@ -23,13 +23,14 @@ func Open(dataDir, backupDir string, syncWrites bool, log hclog.Logger) (*Engine
 	return e, nil
 }
 
-// These bounds are below those of the store's queue of proposals: 8 MiB, and 1,024 writes.
+// The writes in progress have at most maxWriteBytes, and each counts as at least minWriteBytes. So
+// there are at most 1,024, and they always fit into the store's queue of proposals.
 const (
 	maxWriteBytes = 8 << 20
 	minWriteBytes = 8 << 10
 )
 
-// beginWrite waits until an embedded store has room for a write of size bytes; the caller then
+// beginWrite waits until an embedded store can accept a write of size bytes; the caller then
 // calls end. A node refuses writes when its queue is full or a restore is in progress, but the
 // callers of a local store expect to wait, and do not retry. A size of maxWriteBytes excludes all
 // other writes.
