@@ -318,6 +318,18 @@ func TestADamagedTableIsAnErrorUntilTheEngineIsOpenedAgain(t *testing.T) {
 	}
 }
 
+// The mark makes the next start rebuild the tables, which only a crash should cause.
+func TestADirectoryIsMarkedAsUnsyncedUntilClose(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for _, syncWrites := range []bool{false, true} {
+		e := openBadger(t, dir, syncWrites)
+		require.Equal(t, !syncWrites, datadir.Unsynced(dir))
+		require.NoError(t, e.Close())
+		require.False(t, datadir.Unsynced(dir))
+	}
+}
+
 func TestAGapInTheLogIsDamageUnlessAPowerCutExplainsIt(t *testing.T) {
 	t.Parallel()
 	dir := damagedEngine(t, "raft/*.wal")

@@ -33,6 +33,7 @@ func TestTheExampleOfTheGuide(t *testing.T) {
 	require.Implements(t, (*persistence.Exporter)(nil), e)
 	second, err := persistence.NewEngine(cfg, nil)
 	require.ErrorIs(t, err, persistence.ErrLocked)
+	require.ErrorContains(t, err, cfg.DataDir)
 	require.True(t, second == nil)
 }
 
