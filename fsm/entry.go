@@ -25,6 +25,8 @@ type entryTx struct {
 	work   work
 	access bool   // the entry may have changed policies or tokens
 	raised uint32 // the format to which the entry has raised the log; 0 = none
+	// message is that of the entry's transaction, for its label.
+	message string
 	// deleted are the keys and prefixes that the entry has deleted so far.
 	deleted []keys.Deletion
 
@@ -67,18 +69,19 @@ func (tx *entryTx) begin(t *mvcc.Tx, stamp command.Stamp) {
 func (tx *entryTx) Rollback() {
 	tx.Tx.Rollback()
 	tx.time, tx.deleted = nil, nil
+	tx.message = ""
 }
 
 // end stores the entry's deletions, all in one write, and its label.
 func (tx *entryTx) end() error {
 	if len(tx.deleted) == 0 {
 		// Without an author, the writes of different tokens can share a label.
-		return tx.Label(tx.stamp.Wall, "")
+		return tx.Label(tx.stamp.Wall, "", tx.message)
 	}
 	if err := keys.AddDeletions(tx, tx.Set, tx.deleted); err != nil {
 		return err
 	}
-	return tx.Label(tx.stamp.Wall, tx.author)
+	return tx.Label(tx.stamp.Wall, tx.author, tx.message)
 }
 
 // markModified records in kv that this entry is its last change.

@@ -20,6 +20,7 @@ func applyTxn(tx *entryTx, txn *command.Txn) (*command.Result, error) {
 	if tx.excessive() {
 		return refuseTooLarge(tx, 0, holds), nil
 	}
+	tx.message = cmp.Or(tx.message, txn.Message)
 	ops := txn.Then
 	if !holds {
 		ops = txn.Else

@@ -972,10 +972,13 @@ func (x *Compare) GetExists() bool {
 // Txn runs the operations of `then` if all comparisons hold, and otherwise those of `else`. Every
 // write of keys is a Txn: a single put has one operation and no comparison.
 type Txn struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Compare       []*Compare             `protobuf:"bytes,1,rep,name=compare,proto3" json:"compare,omitempty"`
-	Then          []*Op                  `protobuf:"bytes,2,rep,name=then,proto3" json:"then,omitempty"`
-	Else          []*Op                  `protobuf:"bytes,3,rep,name=else,proto3" json:"else,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Compare []*Compare             `protobuf:"bytes,1,rep,name=compare,proto3" json:"compare,omitempty"`
+	Then    []*Op                  `protobuf:"bytes,2,rep,name=then,proto3" json:"then,omitempty"`
+	Else    []*Op                  `protobuf:"bytes,3,rep,name=else,proto3" json:"else,omitempty"`
+	// message says why the keys change. It is stored in the entry's label, so a Batch keeps only the
+	// first message of its parts.
+	Message       string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1029,6 +1032,13 @@ func (x *Txn) GetElse() []*Op {
 		return x.Else
 	}
 	return nil
+}
+
+func (x *Txn) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
 }
 
 type ClusterInit struct {
@@ -2926,11 +2936,12 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x05EQUAL\x10\x01\x12\r\n" +
 	"\tNOT_EQUAL\x10\x02\x12\b\n" +
 	"\x04LESS\x10\x03\x12\v\n" +
-	"\aGREATER\x10\x04\"\x91\x01\n" +
+	"\aGREATER\x10\x04\"\xab\x01\n" +
 	"\x03Txn\x124\n" +
 	"\acompare\x18\x01 \x03(\v2\x1a.konsul.command.v1.CompareR\acompare\x12)\n" +
 	"\x04then\x18\x02 \x03(\v2\x15.konsul.command.v1.OpR\x04then\x12)\n" +
-	"\x04else\x18\x03 \x03(\v2\x15.konsul.command.v1.OpR\x04else\",\n" +
+	"\x04else\x18\x03 \x03(\v2\x15.konsul.command.v1.OpR\x04else\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\",\n" +
 	"\vClusterInit\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\"\xa0\x01\n" +

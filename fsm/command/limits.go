@@ -20,6 +20,8 @@ const (
 
 	// MaxIdempotencyKeyLen is in bytes.
 	MaxIdempotencyKeyLen = 256
+	// MaxMessageLen is in bytes, for the message of a transaction.
+	MaxMessageLen = 256
 	// MaxClientLen is in bytes, for the client in a header.
 	MaxClientLen = 128
 	// MaxNodeIDLen and MaxAddressLen are in bytes, for members.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
@@ -102,6 +103,17 @@ func (m *Txn) validate() error {
 		if err := op.validate(); err != nil {
 			return inList(err, "else", i)
 		}
+	}
+	return CheckMessage(m.Message)
+}
+
+// CheckMessage returns an *InvalidError unless s can be the message of a transaction. Others read
+// it in a list of changes, where a line break or a change of direction could forge a row.
+func CheckMessage(s string) error {
+	unprintable := func(r rune) bool { return !unicode.IsGraphic(r) }
+	if len(s) > MaxMessageLen || !utf8.ValidString(s) || strings.ContainsFunc(s, unprintable) {
+		problem := fmt.Sprintf("must be at most %d bytes of printable UTF-8", MaxMessageLen)
+		return &InvalidError{Field: "message", Problem: problem}
 	}
 	return nil
 }

@@ -27,6 +27,7 @@ type KVFields struct {
 	CreateIndex, ModifyIndex, LockIndex uint64
 	Flags, LockCount                    uint64
 	Deadline, Time                      int64
+	Counter                             bool
 	// Value, Session and Author share memory with the stored value.
 	Value, Session, Author []byte
 	// unknown means that the record has fields that KVFields lacks.
@@ -105,6 +106,8 @@ func (f *KVFields) setNumber(num protowire.Number, v uint64) {
 		f.LockCount = v
 	case kvTimeField:
 		f.Time = int64(v)
+	case kvCounterField:
+		f.Counter = v != 0
 	default:
 		f.unknown = true
 	}
@@ -138,7 +141,7 @@ func DecodeKV(b []byte) (*record.KV, error) {
 	return &record.KV{
 		Value: f.Value, Flags: f.Flags, CreateIndex: f.CreateIndex, ModifyIndex: f.ModifyIndex,
 		LockIndex: f.LockIndex, LockCount: f.LockCount, Session: string(f.Session),
-		Deadline: f.Deadline, Time: f.Time, Author: string(f.Author),
+		Deadline: f.Deadline, Time: f.Time, Author: string(f.Author), Counter: f.Counter,
 	}, nil
 }
 
@@ -203,4 +206,5 @@ const (
 	kvLockCountField = 8
 	kvTimeField      = 9
 	kvAuthorField    = 10
+	kvCounterField   = 11
 )

@@ -12,9 +12,9 @@ import (
 // versions of stored keys, so they are replicated, and they are dropped with the history that they
 // describe. See "Times" in DESIGN.md.
 
-// Label gives the entry a time, in microseconds since 1970, and an author. Call it after the
-// entry's last write. An entry that has written nothing gets no label.
-func (t *Tx) Label(micros int64, author string) error {
+// Label gives the entry a time, in microseconds since 1970, an author and a message. Call it
+// after the entry's last write. An entry that has written nothing gets no label.
+func (t *Tx) Label(micros int64, author, message string) error {
 	if len(t.touched) == 0 && len(t.ranges) == 0 {
 		return nil
 	}
@@ -23,12 +23,12 @@ func (t *Tx) Label(micros int64, author string) error {
 		return err
 	}
 	continues := last != nil && sameBlock(last.SortedFrom, t.index) && last.Time <= micros
-	if continues && last.Time == micros && last.Author == author {
+	if continues && last.Time == micros && last.Author == author && last.Message == message {
 		// The leader gives one time to all entries that it appends together, so they share a label.
 		t.u.label = last
 		return nil
 	}
-	label := &record.Label{Time: micros, Author: author, SortedFrom: t.index}
+	label := &record.Label{Time: micros, Author: author, Message: message, SortedFrom: t.index}
 	if continues {
 		label.SortedFrom = last.SortedFrom
 	}

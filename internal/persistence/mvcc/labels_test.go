@@ -27,7 +27,7 @@ func applyLabeled(t *testing.T, db *DB, entries []labeled, size int) {
 		for _, e := range run {
 			tx := u.At(e.index)
 			tx.Set([]byte("kv:a"), keys.EmptyRecord())
-			require.NoError(t, tx.Label(e.micros, e.author))
+			require.NoError(t, tx.Label(e.micros, e.author, ""))
 		}
 		_, err := u.Commit(run[len(run)-1].index)
 		require.NoError(t, err)

@@ -42,6 +42,8 @@ type LogOptions struct {
 	Limit int
 	// PerIndex is the most changes of one index on the page; 0 = no limit.
 	PerIndex int
+	// SkipRoutine omits the changes for which keys.IsRoutine holds.
+	SkipRoutine bool
 	// Allowed, if not nil, hides keys. For a hidden key it also returns the next key that may be
 	// allowed; nil if there is none.
 	Allowed func(key []byte) (ok bool, next []byte)
@@ -54,6 +56,8 @@ type LogEntry struct {
 	// Time and Author are as in record.KV.
 	Time   int64
 	Author string
+	// Message is as in record.Label; empty before the history.
+	Message string
 	// Omitted counts the changes of the same index after this one that PerIndex has left out.
 	Omitted int
 	// LastOmitted is the highest key of those changes.
@@ -222,7 +226,7 @@ func skipKey(it *cursor, stored []byte) {
 
 // add makes a change a candidate, if it is in the range of the scan.
 func (s *logScan) add(index uint64, stored []byte, deleted bool) {
-	if index <= s.low || index > s.high {
+	if index <= s.low || index > s.high || (s.SkipRoutine && s.isRoutine(index, stored, deleted)) {
 		return
 	}
 	if s.PerIndex > 0 {
@@ -242,6 +246,22 @@ func (s *logScan) add(index uint64, stored []byte, deleted bool) {
 	if len(s.found) > 2*s.Limit {
 		s.trim()
 	}
+}
+
+// isRoutine is keys.IsRoutine for a change. A change that cannot be read stays in the log.
+func (s *logScan) isRoutine(index uint64, stored []byte, deleted bool) bool {
+	var after []byte
+	if !deleted {
+		after, _ = s.view.valueAt(stored, index)
+		kv, err := keys.ReadKV(after)
+		if err != nil || kv.CreateIndex == index || index <= s.floor {
+			return err == nil && keys.IsRoutine(nil, after)
+		}
+	}
+	txn := s.view.engine.bdb.NewTransactionAt(index-1, false)
+	defer txn.Discard()
+	before, err := s.view.engine.read(txn, stored)
+	return err == nil && keys.IsRoutine(before.Value, after)
 }
 
 // trim sorts the candidates, and keeps one more than the page needs.
@@ -294,6 +314,13 @@ func (s *logScan) page(ctx context.Context) (LogPage, error) {
 
 // describe sets the time and the author of an entry. It returns the size of its record in bytes.
 func (s *logScan) describe(e *LogEntry) (size int, err error) {
+	if e.Index >= s.floor {
+		label, err := s.view.engine.labelAt(e.Index)
+		if err != nil {
+			return 0, err
+		}
+		e.Message = label.GetMessage()
+	}
 	if e.Deleted {
 		label, err := s.view.engine.labelAt(e.Index)
 		e.Time, e.Author = label.GetTime(), label.GetAuthor()

@@ -162,7 +162,9 @@ type KV struct {
 	// wall clock; 0 = unknown.
 	Time int64 `protobuf:"varint,9,opt,name=time,proto3" json:"time,omitempty"`
 	// author is the id of the token of that entry; empty for an entry without a token.
-	Author        string `protobuf:"bytes,10,opt,name=author,proto3" json:"author,omitempty"`
+	Author string `protobuf:"bytes,10,opt,name=author,proto3" json:"author,omitempty"`
+	// counter is set if the value is the result of an addition.
+	Counter       bool `protobuf:"varint,11,opt,name=counter,proto3" json:"counter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -267,6 +269,13 @@ func (x *KV) GetAuthor() string {
 	return ""
 }
 
+func (x *KV) GetCounter() bool {
+	if x != nil {
+		return x.Counter
+	}
+	return false
+}
+
 // Label is a value under "sys:label:". It describes the entry that wrote it, and the following
 // entries up to the next label.
 type Label struct {
@@ -277,7 +286,9 @@ type Label struct {
 	Author string `protobuf:"bytes,2,opt,name=author,proto3" json:"author,omitempty"`
 	// sorted_from is an index from which the times up to this label never decrease. It is the index
 	// of the first label in this block (keys.LabelBlock), or of the last one whose clock went back.
-	SortedFrom    uint64 `protobuf:"varint,3,opt,name=sorted_from,json=sortedFrom,proto3" json:"sorted_from,omitempty"`
+	SortedFrom uint64 `protobuf:"varint,3,opt,name=sorted_from,json=sortedFrom,proto3" json:"sorted_from,omitempty"`
+	// message is that of the entry's transaction, if it had one.
+	Message       string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -331,6 +342,13 @@ func (x *Label) GetSortedFrom() uint64 {
 		return x.SortedFrom
 	}
 	return 0
+}
+
+func (x *Label) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
 }
 
 // Service is the value under "svc:" + name + "/" + id: one instance of a service. Its deadline is in
@@ -2519,7 +2537,7 @@ var File_internal_persistence_record_record_proto protoreflect.FileDescriptor
 
 const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\n" +
-	"(internal/persistence/record/record.proto\x12\x10konsul.record.v1\"\x96\x02\n" +
+	"(internal/persistence/record/record.proto\x12\x10konsul.record.v1\"\xb0\x02\n" +
 	"\x02KV\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x14\n" +
 	"\x05flags\x18\x02 \x01(\x04R\x05flags\x12!\n" +
@@ -2533,12 +2551,14 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"lock_count\x18\b \x01(\x04R\tlockCount\x12\x12\n" +
 	"\x04time\x18\t \x01(\x03R\x04time\x12\x16\n" +
 	"\x06author\x18\n" +
-	" \x01(\tR\x06author\"T\n" +
+	" \x01(\tR\x06author\x12\x18\n" +
+	"\acounter\x18\v \x01(\bR\acounter\"n\n" +
 	"\x05Label\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x16\n" +
 	"\x06author\x18\x02 \x01(\tR\x06author\x12\x1f\n" +
 	"\vsorted_from\x18\x03 \x01(\x04R\n" +
-	"sortedFrom\"\x85\x04\n" +
+	"sortedFrom\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\x85\x04\n" +
 	"\aService\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12!\n" +
 	"\fcreate_index\x18\x02 \x01(\x04R\vcreateIndex\x12!\n" +

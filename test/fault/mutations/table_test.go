@@ -67,7 +67,7 @@ var mutations = []mutation{
 	},
 	{
 		name: "a deletion without its author", file: "fsm/entry.go",
-		old: "tx.Label(tx.stamp.Wall, tx.author)", new: `tx.Label(tx.stamp.Wall, "")`,
+		old: "tx.Label(tx.stamp.Wall, tx.author,", new: `tx.Label(tx.stamp.Wall, "",`,
 		faults: "crash", message: `a (watch|list of changes) differs from the model.*`,
 	},
 	{
