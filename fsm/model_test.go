@@ -84,8 +84,8 @@ func (h history) checkState(t *testing.T, m *fsmtest.Machine, index uint64) {
 			return err
 		}
 		got[string(user)] = fsmtest.KV{Value: string(kv.Value), Flags: kv.Flags, Create: kv.CreateIndex, Modify: kv.ModifyIndex,
-			Lock: kv.LockIndex, LockCount: kv.LockCount, Session: kv.Session, Deadline: kv.Deadline, Time: kv.Time, Author: kv.Author,
-			Counter: kv.Counter}
+			Lock: kv.LockIndex, LockCount: kv.LockCount, Session: kv.Session, Deadline: kv.Deadline,
+			Time: kv.Time, Author: kv.Author, Counter: kv.Counter}
 		return nil
 	})
 	if err != nil {

@@ -135,7 +135,7 @@ func checkLabel(_ *checker, r snapshot.Record, _ []byte, m proto.Message) error 
 		return fmt.Errorf("its times are sorted from %d, and it was written at %d", rec.SortedFrom, r.Version)
 	}
 	if len(rec.Message) > command.MaxMessageLen {
-		return fmt.Errorf("a message of %d bytes, at most %d", len(rec.Message), command.MaxMessageLen)
+		return fmt.Errorf("a message of more than %d bytes", command.MaxMessageLen)
 	}
 	if !bytes.Equal(r.Key, keys.LabelKey(rec.SortedFrom)) {
 		return errOtherKey
