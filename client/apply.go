@@ -29,6 +29,8 @@ type ApplyOptions struct {
 	Partial bool
 	// DryRun returns the differences and changes nothing. It needs only read permission.
 	DryRun bool
+	// Message is as in [Txn.Message]. Each transaction carries it.
+	Message string
 }
 
 // ApplyResult describes the changes of [Changes.Apply].
@@ -80,6 +82,9 @@ func (c Changes) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error)
 	req.set("dry_run", strconv.FormatBool(o.DryRun))
 	if o.Partial {
 		req.set("partial", "true")
+	}
+	if o.Message != "" {
+		req.set("message", o.Message)
 	}
 	req.setUint("from", from)
 	var resp struct {

@@ -32,6 +32,8 @@ type RollbackOptions struct {
 	Partial bool
 	// DryRun counts the keys and changes nothing.
 	DryRun bool
+	// Message is as in [Txn.Message]. Each transaction carries it.
+	Message string
 }
 
 // RollbackResult has the numbers of keys of a rollback.
@@ -85,6 +87,9 @@ func (c Changes) Rollback(ctx context.Context, o RollbackOptions) (RollbackResul
 	req.set("dry_run", strconv.FormatBool(o.DryRun))
 	if o.Partial {
 		req.set("partial", "true")
+	}
+	if o.Message != "" {
+		req.set("message", o.Message)
 	}
 	req.setUint("from", from)
 	req.setUint("to", to)

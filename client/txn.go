@@ -23,6 +23,7 @@ type Txn struct {
 	compare []Compare
 	then    []Op
 	els     []Op
+	message string
 }
 
 // Txn starts a transaction.
@@ -43,6 +44,13 @@ func (t *Txn) Then(ops ...Op) *Txn {
 // Else adds operations that run if a condition does not hold.
 func (t *Txn) Else(ops ...Op) *Txn {
 	t.els = append(t.els, ops...)
+	return t
+}
+
+// Message says why the keys change, in at most 256 bytes of printable UTF-8. The log of changes and
+// the history of a key show it to everyone who may read one of the changed keys.
+func (t *Txn) Message(text string) *Txn {
+	t.message = text
 	return t
 }
 
@@ -193,7 +201,7 @@ func (c *Client) CommitJSON(ctx context.Context, doc []byte, options ...WriteOpt
 }
 
 func (t *Txn) document() ([]byte, error) {
-	var doc wire.Txn
+	doc := wire.Txn{Message: t.message}
 	for _, cmp := range t.compare {
 		if err := checkKey(cmp.key); err != nil {
 			return nil, err

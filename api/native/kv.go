@@ -110,6 +110,7 @@ func (h kvHandlers) history(r *api.Request, o service.ReadOptions, limit int) er
 func pushVersion(r *api.Request, v kv.Version) error {
 	r.Out = jsonwire.AppendUintField(r.Out, `{"index":`, v.Index)
 	r.Out = kvjson.AppendLabel(r.Out, v.Time, v.Author)
+	r.Out = appendMessage(r.Out, v.Message)
 	if v.KV == nil {
 		r.Out = append(r.Out, `,"deleted":true}`...)
 		return nil

@@ -60,6 +60,7 @@ func readPrefix(r *api.Request) ([]byte, error) {
 // rollback handles POST /rollback.
 func (h kvHandlers) rollback(r *api.Request) (err error) {
 	var o kv.RollbackOptions
+	o.Message, _ = r.Query.Text("message")
 	o.DryRun, err = r.Query.Flag("dry_run")
 	if err != nil {
 		return err

@@ -54,7 +54,15 @@ func appendLogEntry(dst []byte, e kv.LogEntry, authorDescription string) []byte 
 	if authorDescription != "" {
 		dst = jsonwire.AppendStringField(dst, `,"author_description":`, authorDescription)
 	}
+	dst = appendMessage(dst, e.Message)
 	dst = jsonwire.AppendStringField(dst, `,"kind":`, e.Kind)
 	dst = kvjson.AppendKey(append(dst, ','), e.Key)
 	return append(dst, '}')
+}
+
+func appendMessage(dst []byte, message string) []byte {
+	if message == "" {
+		return dst
+	}
+	return jsonwire.AppendStringField(dst, `,"message":`, message)
 }

@@ -41,7 +41,7 @@ func (h kvHandlers) txn(r *api.Request) (err error) {
 	if err := readBody(r, txnLimits, &in); err != nil {
 		return err
 	}
-	txn := new(kv.Txn)
+	txn := &kv.Txn{Message: in.Message}
 	txn.Compare, err = decodeEach("compare", in.Compare, decodeCompare)
 	if err != nil {
 		return err

@@ -308,6 +308,7 @@ paths:
           description: Writes after this state are kept. The default is the newest state.
           schema: {$ref: "#/components/schemas/Point"}
         - $ref: "#/components/parameters/Partial"
+        - $ref: "#/components/parameters/WithMessage"
         - $ref: "#/components/parameters/DryRun"
       responses:
         "200":
@@ -358,6 +359,7 @@ paths:
         - {name: prune, in: query, schema: {type: boolean}, description: Remove the other keys with the prefix.}
         - {name: from, in: query, schema: {$ref: "#/components/schemas/Point"}, description: Writes after this state are kept. The default is the newest state.}
         - $ref: "#/components/parameters/Partial"
+        - $ref: "#/components/parameters/WithMessage"
         - $ref: "#/components/parameters/DryRun"
       requestBody:
         required: true
@@ -1675,6 +1677,7 @@ components:
     All: {name: all, in: query, schema: {type: boolean}, description: Select all keys. The request has exactly one of `prefix` and `all`.}
     DryRun: {name: dry_run, in: query, schema: {type: boolean}, description: "Check and count, but change nothing."}
     Partial: {name: partial, in: query, schema: {type: boolean}, description: "Write the other keys if some are conflicts or locked, instead of counting them in `withheld`."}
+    WithMessage: {name: message, in: query, schema: {$ref: "#/components/schemas/ChangeMessage"}, description: The message of each transaction.}
     Healthy: {name: healthy, in: query, schema: {type: boolean}, description: Select the healthy instances.}
     # A request has at most 16 parameters, so 10 are left for tags and pairs.
     WithTag:
@@ -1904,6 +1907,10 @@ components:
     Author:
       type: string
       description: The id of the token that changed a key, or `konsul/expiry` for a TTL. A change without a token has none.
+    ChangeMessage:
+      type: string
+      maxLength: 256
+      description: Why keys were changed, in at most 256 bytes of printable UTF-8. Other text fails with `bad_request`. It lasts as long as the history.
     LockIndex:
       type: integer
       format: int64
@@ -1930,6 +1937,7 @@ components:
         index: {$ref: "#/components/schemas/Index"}
         time: {$ref: "#/components/schemas/ChangeTime"}
         author: {$ref: "#/components/schemas/Author"}
+        message: {$ref: "#/components/schemas/ChangeMessage"}
         entry: {$ref: "#/components/schemas/Entry"}
         deleted: {type: boolean}
     Log:
@@ -1953,6 +1961,7 @@ components:
         time: {$ref: "#/components/schemas/ChangeTime"}
         author: {$ref: "#/components/schemas/Author"}
         author_description: {type: string, description: "The present description of the author's token. It needs `acl: read`."}
+        message: {$ref: "#/components/schemas/ChangeMessage"}
         kind: {type: string, enum: [created, updated, deleted]}
         key: {type: string}
         key_encoding: {$ref: "#/components/schemas/Encoding"}
@@ -2224,6 +2233,7 @@ components:
         compare: {type: array, maxItems: 1024, items: {$ref: "#/components/schemas/Comparison"}}
         then: {type: array, maxItems: 1024, items: {$ref: "#/components/schemas/Operation"}}
         else: {type: array, maxItems: 1024, items: {$ref: "#/components/schemas/Operation"}}
+        message: {$ref: "#/components/schemas/ChangeMessage"}
     Comparison:
       type: object
       additionalProperties: false

@@ -19,9 +19,10 @@ const (
 
 // change is the effect of one log entry on the keys that the viewer may read.
 type change struct {
-	Index uint64
-	Time  time.Time
-	By    author
+	Index   uint64
+	Time    time.Time
+	By      author
+	Message string
 	// Keys are the first keys in byte order, and More counts the others.
 	Keys []changedKey
 	More int
@@ -50,7 +51,10 @@ func changesOf(c *call, log kv.Log) (all []change) {
 	for i, e := range log.Changes {
 		key := string(e.Key)
 		if i == 0 || e.Index != log.Changes[i-1].Index {
-			all = append(all, change{Index: e.Index, Time: e.Time, By: c.author(e.Author), Prefix: key, InHistory: e.Index > log.Oldest})
+			all = append(all, change{
+				Index: e.Index, Time: e.Time, By: c.author(e.Author), Message: e.Message,
+				Prefix: key, InHistory: e.Index > log.Oldest,
+			})
 		}
 		ch := &all[len(all)-1]
 		ch.Keys = append(ch.Keys, changedKey{Name: key, Kind: e.Kind})
@@ -98,8 +102,10 @@ func activityPage(c *call) error {
 		at = c.until.UTC().Format(time.RFC3339Nano)
 	}
 	d := data{"Prefix": prefix, "AsOf": at, "Until": c.until, "Live": c.at == 0 && c.until.IsZero() && c.get("after") == ""}
+	d["Routine"] = c.get("routine")
 	if list.next != "" {
-		d["Older"] = link("/ui/activity", "prefix", quote(prefix), "at", at, "after", list.next)
+		d["Older"] = link("/ui/activity", "prefix", quote(prefix), "at", at, "after", list.next,
+			"routine", c.get("routine"))
 	}
 	// An age below a minute has seconds, so such a page is out of date even without a new change.
 	if !c.stale && (len(changes) == 0 || time.Since(changes[0].Time) > time.Minute) {
@@ -109,6 +115,9 @@ func activityPage(c *call) error {
 	d["Changes"] = changes
 	return c.page("activity", "Activity", d)
 }
+
+// hidesRoutine reports whether Activity omits counters, locks and keys with a TTL.
+func (c *call) hidesRoutine() bool { return c.get("routine") == "" }
 
 // activity is a page of changes.
 type activity struct {
@@ -122,6 +131,7 @@ type activity struct {
 // readActivity makes a page from up to limit entries of the log.
 func readActivity(c *call, prefix string, limit int) (activity, error) {
 	o := kv.LogOptions{Prefix: []byte(prefix), After: c.get("after"), Limit: limit, PerIndex: keysPerChange}
+	o.SkipRoutine = c.hidesRoutine()
 	if o.After == "" && !c.until.IsZero() {
 		oldest, _, err := c.ui.svc.KV.HistoryStart()
 		if err != nil {
@@ -183,6 +193,7 @@ func isIdle(c *call, prefix string) (bool, error) {
 		return false, err
 	}
 	o := kv.LogOptions{Prefix: []byte(prefix), Since: wire.Point{Index: shown}, Limit: 1}
+	o.SkipRoutine = c.hidesRoutine()
 	log, err := c.ui.svc.KV.Log(c.Context(), c.Caller(), c.readOptions(), o)
 	return len(log.Changes) == 0 && log.Oldest <= shown, err
 }

@@ -176,7 +176,7 @@ func TestAnExpiryAndAChangeBeforeTheHistoryHaveNoUndo(t *testing.T) {
 	index := s.Put("/kv/k?ttl=1m", "v").Want(200).Index()
 	dropHistory(t, l)
 	l.Advance(time.Hour)
-	page := source(s, "/ui/activity")
+	page := source(s, "/ui/activity?routine=shown")
 	require.Regexp(t, "(?s)by the expiry of a TTL.*by a client without a token.*Before the history", page)
 	require.NotContains(t, page, "Undo")
 	require.Equal(t, 410, s.Get(changeURL(index)).Status)
@@ -294,4 +294,52 @@ func TestTheDiffOfALargeBinaryValueBeginsAtTheChange(t *testing.T) {
 	require.Contains(t, lines, line{"ins", "ff" + strings.Repeat(" 00", hexWidth-1)})
 	require.Contains(t, lines[len(lines)-1].Text, "not compared")
 	require.Less(t, testing.AllocsPerRun(1, func() { diff(before, after) }), 10_000.0)
+}
+
+func TestFormsCarryAMessage(t *testing.T) {
+	s, l, _ := serve(t, apitest.Config{})
+	setKeys(s, "", "v", "other") // index 1 cannot be a change
+	send := func(message string, target ...any) uint64 {
+		t.Helper()
+		require.Equal(t, 400, post(s, fmt.Sprint(target...), "message=a%0Ab").Status)
+		post(s, fmt.Sprint(target...), "message=<i>"+message).Want(200)
+		index := l.Published()
+		for _, page := range []string{"/ui/activity", changeURL(index), "/ui/keys/history?key=a/k"} {
+			require.Contains(t, string(s.Get(page).Want(200).Body), "&lt;i&gt;"+message, page)
+		}
+		return index
+	}
+	saved := send("save", "/keys/save?key=a/k&value=v&format=text")
+	for _, page := range []string{"/ui/keys/key?key=a/k", "/ui/keys?prefix=a/", changeURL(saved)} {
+		require.Contains(t, source(s, page), `name="message"`, page)
+	}
+	deleted := send("delete", "/keys/delete?key=a/k&cas=", saved)
+	send("undo", "/activity/undo?prefix=a/&index=", deleted)
+	send("folder", "/keys/delete-folder?prefix=a/&confirm=a/")
+	send("revert", "/keys/revert?key=a/k&at=", saved)
+}
+
+func TestActivityHidesRoutineChangesUnlessAsked(t *testing.T) {
+	s, l, _ := serve(t, apitest.Config{})
+	setKeys(s, "", "v", "config")
+	session := s.Post("/sessions", `{"ttl":"1m"}`).String("id")
+	for _, step := range []string{"acquire", "release", "acquire"} {
+		s.Put("/kv/lock?"+step+"="+session, "").Want(200)
+		s.Put("/kv/alive?ttl=1m", "v").Want(200)
+	}
+	l.Advance(time.Hour)
+	for i := range activityKeys {
+		s.Post(fmt.Sprint("/add?delta=1&key=count/", i), "").Want(200)
+	}
+	s.Put("/kv/count/0", "0").Want(200)
+	s.Delete("/kv?prefix=count/1").Want(200)
+	s.Put("/kv/config?ttl=1m", "v").Want(200)
+
+	page := source(s, "/ui/activity")
+	require.Equal(t, 3, strings.Count(page, `class="changed"`))
+	require.Regexp(t, "(?s)key=config.*key=count%2F0.*key=config", page)
+	page = source(s, submatch(`href="([^"]+)">Show them`, page))
+	page = source(s, submatch(`href="([^"]+)">Older changes`, page))
+	require.Contains(t, page, "key=lock")
+	require.Contains(t, page, "key=alive")
 }

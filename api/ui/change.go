@@ -148,7 +148,9 @@ func undoChange(c *call) error {
 	if err != nil {
 		return err
 	}
-	result, err := c.ui.svc.KV.Undo(c.Context(), c.Caller(), []byte(c.get("prefix")), index, c.get("partial") != "")
+	prefix, message := []byte(c.get("prefix")), c.get("message")
+	partial := c.get("partial") != ""
+	result, err := c.ui.svc.KV.Undo(c.Context(), c.Caller(), prefix, index, partial, message)
 	if err != nil {
 		return err
 	}

@@ -54,8 +54,8 @@ func readCAS(c *call) (kv.CAS, error) {
 	return kv.CAS{Index: index, Given: true}, err
 }
 
-func put(c *call, key string, value []byte, message string) (err error) {
-	p := kv.Put{Kind: kv.OpSet, Key: []byte(key), Value: value}
+func put(c *call, key string, value []byte, notice string) (err error) {
+	p := kv.Put{Kind: kv.OpSet, Key: []byte(key), Value: value, Message: c.get("message")}
 	p.CAS, err = readCAS(c)
 	if err != nil {
 		return err
@@ -72,7 +72,7 @@ func put(c *call, key string, value []byte, message string) (err error) {
 	if isConflict(c, err) {
 		return conflict(c, key, value)
 	}
-	return c.done(err, link("/ui/keys/key", "key", key), message)
+	return c.done(err, link("/ui/keys/key", "key", key), notice)
 }
 
 func isConflict(c *call, err error) bool {
@@ -88,13 +88,19 @@ func conflict(c *call, key string, value []byte) error {
 	return c.render(http.StatusConflict, "conflict", data{"Now": now, "Diff": diff(now.KV.Value, value)})
 }
 
+// commit applies an operation with the message of the form.
+func (c *call) commit(op *kv.Op) (*kv.TxnResult, error) {
+	txn := &kv.Txn{Then: []*kv.Op{op}, Message: c.get("message")}
+	return c.ui.svc.KV.Txn(c.Context(), c.writer(), txn)
+}
+
 func deleteKey(c *call) error {
 	key := c.get("key")
 	cas, err := readCAS(c)
 	if err != nil {
 		return err
 	}
-	_, err = c.ui.svc.KV.Delete(c.Context(), c.writer(), []byte(key), cas)
+	_, err = c.commit(&kv.Op{Kind: kv.OpDelete, Key: []byte(key), Cas: &cas.Index})
 	if isConflict(c, err) {
 		return conflict(c, key, nil)
 	}
@@ -106,10 +112,10 @@ func deleteFolder(c *call) error {
 	if !strings.HasSuffix(prefix, "/") || unquote(c.get("confirm")) != prefix {
 		return apierror.BadRequest("to delete the folder, type its name: %s", quote(prefix))
 	}
-	_, index, err := c.ui.svc.KV.DeletePrefix(c.Context(), c.writer(), []byte(prefix))
+	res, err := c.commit(&kv.Op{Kind: kv.OpDeletePrefix, Key: []byte(prefix)})
 	if err != nil {
 		return err
 	}
-	how := wire.UndoCommand(prefix, index, index)
+	how := wire.UndoCommand(prefix, res.Index, res.Index)
 	return c.done(nil, folderLink(prefix[:len(prefix)-1]), "The folder is deleted. To undo this:\n"+how)
 }

@@ -40,6 +40,7 @@ type Txn struct {
 	Compare []Compare `json:"compare,omitempty"`
 	Then    []Op      `json:"then,omitempty"`
 	Else    []Op      `json:"else,omitempty"`
+	Message string    `json:"message,omitempty"`
 }
 
 // Compare is a condition of a transaction.

@@ -28,6 +28,8 @@ type Version struct {
 	// Time is when the leader logged the change, and Author is the id of its token, if it had one.
 	Time   time.Time
 	Author string
+	// Message is that of the change's transaction; empty before the history. Only History sets it.
+	Message string
 	// KV is the record without its deadline; nil for a deletion.
 	KV *record.KV
 }
@@ -62,8 +64,13 @@ func (k *KV) History(ctx context.Context, c *request.Caller, o request.ReadOptio
 			h.Next = h.Versions[len(h.Versions)-1].Index - 1
 			break
 		}
+		label, err := v.Label(one.Index)
+		if err != nil {
+			return h, err
+		}
+		one.Message = label.GetMessage()
 		h.Versions = append(h.Versions, one)
-		size += len(one.KV.GetValue())
+		size += len(one.KV.GetValue()) + len(one.Message)
 	}
 	if err != nil {
 		return h, err

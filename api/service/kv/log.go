@@ -39,14 +39,17 @@ type LogOptions struct {
 	Limit int
 	// PerIndex is the most changes of one index on the page; 0 = no limit. See LogEntry.Omitted.
 	PerIndex int
+	// SkipRoutine omits the normal use of counters, locks and keys with a TTL; see keys.IsRoutine.
+	SkipRoutine bool
 }
 
 // LogEntry is one change of a key.
 type LogEntry struct {
 	Index uint64
-	// Time and Author are as in Version.
-	Time   time.Time
-	Author string
+	// Time, Author and Message are as in Version.
+	Time    time.Time
+	Author  string
+	Message string
 	// Kind is wire.KeyCreated, wire.KeyUpdated or wire.KeyDeleted.
 	Kind string
 	Key  []byte
@@ -122,7 +125,10 @@ func (k *KV) Log(ctx context.Context, c *request.Caller, read request.ReadOption
 		return Log{}, err
 	}
 	limit := min(cmp.Or(o.Limit, DefaultLogLimit), MaxLogLimit)
-	page, err := k.scanLog(ctx, c, v, mvcc.LogOptions{Prefix: o.Prefix, Since: since, After: after, Limit: limit, PerIndex: o.PerIndex})
+	page, err := k.scanLog(ctx, c, v, mvcc.LogOptions{
+		Prefix: o.Prefix, Since: since, After: after,
+		Limit: limit, PerIndex: o.PerIndex, SkipRoutine: o.SkipRoutine,
+	})
 	if err != nil {
 		return Log{}, err
 	}
@@ -159,7 +165,7 @@ func (k *KV) scanLog(ctx context.Context, c *request.Caller, v request.View, o m
 	}
 	size := 0
 	for _, e := range page.Entries {
-		size += entrySize + len(e.Key) + len(e.Author)
+		size += entrySize + len(e.Key) + len(e.Author) + len(e.Message)
 	}
 	_ = c.Ticket().Take(admission.Source, size) // never fails
 	return page, request.TakeTurnUnlessWrite(c)
@@ -176,7 +182,7 @@ func logOf(page mvcc.LogPage, since time.Time) Log {
 		}
 		log.Changes = append(log.Changes, LogEntry{
 			Index: e.Index, Time: record.WallTime(e.Time), Author: e.Author, Kind: logKind(e), Key: e.Key,
-			Omitted: e.Omitted, LastOmitted: e.LastOmitted,
+			Message: e.Message, Omitted: e.Omitted, LastOmitted: e.LastOmitted,
 		})
 	}
 	if page.Following == nil || tooOld(*page.Following) {

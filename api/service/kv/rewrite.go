@@ -26,8 +26,8 @@ const (
 	// historyGrace is how long the states of a rewrite stay in the history afterwards. Its own
 	// writes may exceed the history's limit, and it may be repeated or undone.
 	historyGrace = 10 * time.Minute
-	// maxChunkBytes bounds the encoded operations of one entry. The rest is for its header, which
-	// has no idempotency key.
+	// maxChunkBytes bounds the encoded operations of one entry. The rest is for the message, and
+	// for the header, which has no idempotency key.
 	maxChunkBytes = command.MaxEntryBytes - 1024
 	// opFraming is the most bytes that the tag and the length of an operation take.
 	opFraming = 4
@@ -43,6 +43,8 @@ type rewriter struct {
 	job    context.Context
 	writer *request.ChunkWriter
 	dryRun bool
+	// message goes into each transaction.
+	message string
 	// from is the state that was compared. It must be set before the first add.
 	from request.View
 	// allOrNothing withholds all writes if a key is a conflict or locked. Otherwise an application
@@ -172,7 +174,7 @@ func (w *rewriter) flush() error {
 				return err
 			}
 		}
-		txn := &command.Txn{Then: ops}
+		txn := &command.Txn{Then: ops, Message: w.message}
 		res, err := w.writer.Apply(command.Type_TYPE_TXN, txn)
 		switch {
 		case err != nil:

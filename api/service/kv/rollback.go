@@ -26,6 +26,8 @@ type RollbackOptions struct {
 	Partial bool
 	// DryRun only counts the keys, including the conflicts so far.
 	DryRun bool
+	// Message says why the keys change. Each transaction carries it.
+	Message string
 }
 
 // Rollback gives the keys with a prefix the values that they had in an earlier state. It runs as a
@@ -58,6 +60,7 @@ func (k *KV) runRollback(ctx context.Context, c *request.Caller, o RollbackOptio
 			return apierror.BadRequest("cannot roll back from index %d to the later index %d", from.Index(), to.Index())
 		}
 		w.from = from
+		w.message = o.Message
 		w.allOrNothing = !o.Partial && from.Index() == to.Index()+1
 		defer w.keepHistory(to.Index())
 		if err := add(w, o.Prefix, from, to); err != nil {
@@ -81,7 +84,7 @@ func (o *RollbackOptions) check() error {
 	if o.To.IsZero() {
 		return apierror.BadRequest("to is required: an index, a time or an age")
 	}
-	return apierror.CheckPrefix("prefix", o.Prefix)
+	return cmp.Or(apierror.CheckPrefix("prefix", o.Prefix), command.CheckMessage(o.Message))
 }
 
 // rollBack is the rollbackFunc for all keys with the prefix.

@@ -12,10 +12,14 @@ import (
 
 // Undo is a Rollback of the changes that Log shows the caller for one index and a prefix. It needs
 // write permission only for those keys, and changes nothing if that is missing for one of them.
-// Keys that the caller may not read are neither changed nor counted. For partial, see
-// RollbackOptions.Partial.
-func (k *KV) Undo(ctx context.Context, c *request.Caller, prefix []byte, index uint64, partial bool) (wire.RolledBack, error) {
+// Keys that the caller may not read are neither changed nor counted. For partial and message, see
+// RollbackOptions.
+func (k *KV) Undo(
+	ctx context.Context, c *request.Caller, prefix []byte, index uint64,
+	partial bool, message string,
+) (wire.RolledBack, error) {
 	o := RollbackOptions{Prefix: prefix, To: wire.Point{Index: index - 1}, From: wire.Point{Index: index}, Partial: partial}
+	o.Message = message
 	if c.Allows(permission.OnAll(acl.Keys, acl.Write).For(prefix)) {
 		return k.Rollback(ctx, c, o)
 	}

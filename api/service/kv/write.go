@@ -33,6 +33,8 @@ type Put struct {
 	KeepValue bool
 	// UnlessSame keeps the modify index if a set or an acquisition would change nothing.
 	UnlessSame bool
+	// Message says why the key changes.
+	Message string
 }
 
 // Put writes a key, for which the caller needs write permission. The result has the key's indexes
@@ -40,6 +42,7 @@ type Put struct {
 // with lock_held, lock_delay, not_holder, session_not_found or limit_reached.
 func (k *KV) Put(ctx context.Context, c *request.Caller, p Put) (*OpResult, error) {
 	one := newSingle(p.Kind, p.Key, p.CAS)
+	one.txn.Message = p.Message
 	op := &one.op
 	op.Value = p.Value
 	op.Flags = p.Flags

@@ -140,7 +140,7 @@ func callKeys(c *checkedClient) {
 	c.do(200, fmt.Sprint("POST /apply?prefix=applied/&prune=true&dry_run=true&from=", applied), `{"items":{"applied/a":"2"}}`)
 	c.do(200, fmt.Sprintf("GET /diff?prefix=app&after=a&limit=100&values=true&from=%d&to=%d", first, applied), "")
 	c.do(200, "DELETE /kv?all=true", "")
-	c.do(200, fmt.Sprint("POST /rollback?all=true&to=", first), "")
+	c.do(200, fmt.Sprint("POST /rollback?all=true&message=why&to=", first), "")
 }
 
 func callBatches(c *checkedClient) {
@@ -158,6 +158,10 @@ func callBatches(c *checkedClient) {
 		{"op":"get","key":"b/3"}, {"op":"get","key":"none"},
 		{"op":"delete","key":"/w==","key_encoding":"base64"}, {"op":"delete_prefix","key":"b/"}
 	],"else":[{"op":"get","key":"b/1"}]}`)
+	c.do(200, "POST /txn", `{"then":[{"op":"set","key":"noted/a","value":"1"}],"message":"why"}`)
+	c.do(200, "POST /apply?prefix=noted/&message=why", `{"items":{"noted/a":"2"}}`)
+	c.do(200, "GET /changes?prefix=noted/", "")
+	c.do(200, "GET /kv/noted/a?history=true", "")
 	c.do(409, "POST /txn", `{"then":[{"op":"set","key":"app/PUT","value":"v","cas":0}]}`)
 	c.do(200, "POST /bulk", `{"ops":[{"op":"get","key":"b/1"},{"op":"get","key":"none"}]}`)
 	c.do(200, "POST /bulk", `{"ops":[{"op":"set","key":"bulk/a","value":"1"},{"op":"add","key":"bulk/n","delta":1},{"op":"delete","key":"none"}]}`)
