@@ -42,3 +42,20 @@ func TestKVLog(t *testing.T) {
 	require.Contains(t, all, "  +third\n")
 	require.Contains(t, all, "updated  app/a\n  the history no longer has")
 }
+
+func TestCommandsCarryAMessage(t *testing.T) {
+	s, l := apitest.StartLocal(t)
+	t.Setenv("KONSUL_HTTP_ADDR", s.URL)
+	session := s.Post("/sessions", `{"ttl":"1m"}`).String("id")
+	t.Setenv("KONSUL_LOCK_KEY", "lock")
+	t.Setenv("KONSUL_LOCK_INDEX", fmt.Sprint(s.Put("/kv/lock?acquire="+session, "").Index()))
+	const txn = `{"then":[{"op":"set","key":"a/k","value":"1"}],"message":"in-file"}`
+	exitsWithInput(t, txn, "txn -", 0, "")
+	exitsWithInput(t, txn, "txn - --guard -m guarded", 0, "")
+	exitsWithInput(t, txn, "txn - -m \x1b", 2, "printable UTF-8")
+	exitsWithInput(t, "k: 2", "kv apply --prefix a/ - --message deploy", 0, "")
+	exits(t, fmt.Sprint("kv rollback --prefix a/ -m revert --to ", l.Published()-1), 0, "")
+	for _, line := range []string{"kv log", "kv log --diff", "kv log --json", "kv history a/k"} {
+		require.Regexp(t, "(?s)revert.*deploy.*guarded.*in-file", exits(t, line, 0, ""), line)
+	}
+}

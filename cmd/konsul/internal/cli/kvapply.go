@@ -74,6 +74,7 @@ func kvApply(f *kvFlags) *cobra.Command {
 	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "the prefix of the keys; a missing slash at its end is added")
 	cmd.Flags().BoolVar(&o.Prune, "prune", false, "delete the keys that SOURCE does not have")
 	cmd.Flags().BoolVar(&o.Partial, "partial", false, partialHelp)
+	registerMessage(cmd, &o.Message)
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "change nothing, and exit with 4 if there are differences")
 	cmd.Flags().Var(pointFlag{&o.From}, "from", "compare with this state, and keep later writes (default: the newest)")
 	cmd.Flags().BoolVar(&a.keysOnly, "keys-only", false, "print no values")

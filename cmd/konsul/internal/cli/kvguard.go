@@ -46,12 +46,17 @@ func commitDocument(cmd *cobra.Command, c *client.Client, doc []byte, guarded bo
 	if err != nil {
 		return client.TxnResult{}, err
 	}
-	var txn map[string][]json.RawMessage // the node validates the elements
-	if err := json.Unmarshal(doc, &txn); err != nil || txn == nil {
+	var txn map[string]json.RawMessage // the node validates the fields
+	var compares []json.RawMessage
+	err = json.Unmarshal(doc, &txn)
+	if err == nil && txn["compare"] != nil {
+		err = json.Unmarshal(txn["compare"], &compares)
+	}
+	if err != nil || txn == nil {
 		return client.TxnResult{}, usage(cmd, `the transaction must be an object with the arrays "compare" and "then"`)
 	}
 	for field := range txn {
-		if field != "compare" && field != "then" {
+		if field != "compare" && field != "then" && field != "message" {
 			return client.TxnResult{}, usage(cmd, `--guard excludes the field %q: only "then" runs under the lock`, field)
 		}
 	}
@@ -61,8 +66,11 @@ func commitDocument(cmd *cobra.Command, c *client.Client, doc []byte, guarded bo
 	if err != nil {
 		return client.TxnResult{}, err
 	}
-	position := len(txn["compare"])
-	txn["compare"] = append(txn["compare"], guard)
+	position := len(compares)
+	txn["compare"], err = json.Marshal(append(compares, guard))
+	if err != nil {
+		return client.TxnResult{}, err
+	}
 	doc, err = json.Marshal(txn)
 	if err != nil {
 		return client.TxnResult{}, err

@@ -54,7 +54,7 @@ type historyJSON struct {
 const historyValueLen = 80
 
 func printHistory(cmd *cobra.Command, h client.History) error {
-	rows := [][]string{{"INDEX", "TIME", "AUTHOR", "CHANGE", "VALUE"}}
+	rows := [][]string{{"INDEX", "TIME", "AUTHOR", "CHANGE", "VALUE", "MESSAGE"}}
 	for _, v := range h.Versions {
 		change := wire.KeyUpdated
 		value := v.Entry.Value
@@ -67,9 +67,11 @@ func printHistory(cmd *cobra.Command, h client.History) error {
 		if len(value) > historyValueLen {
 			text += fmt.Sprintf("... (%d bytes)", len(value))
 		}
-		rows = append(rows, []string{number(v.Index), timeCell(v.Time), dash(readable([]byte(v.Author))), change, text})
+		author, message := dash(readable([]byte(v.Author))), readable([]byte(v.Message))
+		row := []string{number(v.Index), timeCell(v.Time), author, change, text, message}
+		rows = append(rows, row)
 	}
-	if err := table(cmd.OutOrStdout(), rows); err != nil || h.Next == 0 {
+	if err := table(cmd.OutOrStdout(), trimMessages(rows)); err != nil || h.Next == 0 {
 		return err
 	}
 	_, err := fmt.Fprintf(cmd.ErrOrStderr(), "there are older versions: continue with --at %d\n", h.Next)

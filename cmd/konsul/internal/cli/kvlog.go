@@ -22,7 +22,7 @@ func kvLog(f *kvFlags) *cobra.Command {
 		Short: "List the newest changes of keys",
 		Long: "List the changes of keys with their times and authors, the newest first. With\n" +
 			"the permission `acl: read`, the list also has the description of each author's\n" +
-			"token.\n\n" +
+			"token. Changes that were made with --message show it.\n\n" +
 			"For the time before the node's history begins, it shows only the last write of\n" +
 			"each key that existed then.",
 		Example:           "  konsul kv log\n  konsul kv log app/ --since 1h --diff\n  konsul kv log app/ --limit 1000 --json",
@@ -81,11 +81,11 @@ func printLog(w io.Writer, log client.Log) error {
 	if len(log.Changes) == 0 {
 		return nil
 	}
-	rows := [][]string{{"INDEX", "TIME", "AUTHOR", "CHANGE", "KEY"}}
+	rows := [][]string{{"INDEX", "TIME", "AUTHOR", "CHANGE", "KEY", "MESSAGE"}}
 	for _, e := range log.Changes {
-		rows = append(rows, logRow(e))
+		rows = append(rows, append(logRow(e), readable([]byte(e.Message))))
 	}
-	return table(w, rows)
+	return table(w, trimMessages(rows))
 }
 
 // logDescriptionLen is how many characters of a token's description a row has.
@@ -110,7 +110,11 @@ func printLogDiffs(cmd *cobra.Command, c *client.Client, log client.Log) error {
 		} else if err != nil {
 			return err
 		}
-		if _, err := fmt.Fprintf(cmd.OutOrStdout(), "%s\n%s", strings.Join(logRow(e), "  "), diff); err != nil {
+		title := strings.Join(logRow(e), "  ")
+		if e.Message != "" {
+			title += "  " + readable([]byte(e.Message))
+		}
+		if _, err := fmt.Fprintf(cmd.OutOrStdout(), "%s\n%s", title, diff); err != nil {
 			return err
 		}
 	}

@@ -65,6 +65,7 @@ func kvRollback(f *kvFlags) *cobra.Command {
 	cmd.Flags().Var(pointFlag{&o.To}, "to", "the state to roll back to, before the first unwanted change")
 	cmd.Flags().Var(pointFlag{&o.From}, "from", "undo the writes up to this state, and keep later ones (default: the newest)")
 	cmd.Flags().BoolVar(&o.Partial, "partial", false, partialHelp)
+	registerMessage(cmd, &o.Message)
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "count the keys, change nothing; kv diff shows their names and values")
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return cmd

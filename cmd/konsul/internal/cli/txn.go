@@ -15,6 +15,7 @@ import (
 func txnCommand() *cobra.Command {
 	f := &kvFlags{}
 	var guarded bool
+	var message string
 	cmd := &cobra.Command{
 		Use:   "txn FILE|-",
 		Short: "Run a transaction",
@@ -32,6 +33,10 @@ func txnCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			doc, err = withMessage(cmd, doc, message)
+			if err != nil {
+				return err
+			}
 			return f.run(cmd, "txn "+args[0], func(c *client.Client) error {
 				result, err := commitDocument(cmd, c, doc, guarded)
 				if err != nil {
@@ -44,6 +49,7 @@ func txnCommand() *cobra.Command {
 	f.register(cmd, defaultTimeout)
 	cmd.Flags().BoolVar(&f.json, "json", false, "print JSON")
 	cmd.Flags().BoolVar(&guarded, "guard", false, guardHelp)
+	registerMessage(cmd, &message)
 	return cmd
 }
 
