@@ -55,7 +55,7 @@ func deletePrefix(prefix string) change {
 
 // transaction returns the change that uses POST /txn.
 func transaction(txn *command.Txn) change {
-	body := wire.Txn{Then: encodeOps(txn.Then), Else: encodeOps(txn.Else)}
+	body := wire.Txn{Then: encodeOps(txn.Then), Else: encodeOps(txn.Else), Message: txn.Message}
 	for _, c := range txn.Compare {
 		compare := wire.Compare{Target: "exists", Op: "=", Value: fmt.Append(nil, c.Exists)}
 		switch c.Target {

@@ -199,7 +199,12 @@ func (c *client) randomTxn() *command.Txn {
 	if c.rand.IntN(2) == 0 {
 		compare = &command.Compare{Key: []byte(key), Target: command.Compare_MODIFY_INDEX, Operator: command.Compare_GREATER, Number: c.modified[key]}
 	}
-	return &command.Txn{Compare: []*command.Compare{compare}, Then: c.randomOps(), Else: c.randomOps()}
+	txn := &command.Txn{
+		Compare: []*command.Compare{compare}, Then: c.randomOps(), Else: c.randomOps(),
+	}
+	// Messages repeat, because entries with the same time and message can share a label.
+	txn.Message = [...]string{"", "deploy", "repair"}[c.count%3]
+	return txn
 }
 
 // randomOps returns the operations of a branch. One of them writes a unique value.

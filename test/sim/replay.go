@@ -25,6 +25,8 @@ type version struct {
 	stamp time.Duration
 	// wall is the leader's wall-clock time of the entry, in microseconds.
 	wall int64
+	// message is that of the entry's transaction.
+	message string
 	// now is the cluster time in the state, in nanoseconds.
 	now    int64
 	keys   map[string]fsmtest.KV
@@ -266,10 +268,12 @@ func (r *replayer) restore(e logEntry, wanted, backupIndex uint64) {
 
 func (r *replayer) addVersion(e logEntry) *version {
 	m := r.model
+	txn, _ := e.Message.(*command.Txn)
 	r.versions = append(r.versions, version{
 		index: m.Index, stamp: time.Duration(e.Stamp), wall: e.Wall, now: m.Registry.Now, keys: m.Keys(), changes: m.Changes,
 		leases: maps.Clone(m.Registry.Leases), services: maps.Clone(m.Registry.Services),
-		host: hostFrom(m.Registry.Nodes[hostName], m.Registry.Checks[hostLease]),
+		host:    hostFrom(m.Registry.Nodes[hostName], m.Registry.Checks[hostLease]),
+		message: txn.GetMessage(),
 	})
 	return &r.versions[len(r.versions)-1]
 }

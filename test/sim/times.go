@@ -54,11 +54,12 @@ func (v *version) changesData() bool { return len(v.changes) > 0 || v.restored }
 
 // loggedChange is a change in the response to GET /changes.
 type loggedChange struct {
-	Index  uint64
-	Key    string
-	Kind   string
-	Time   wallTime
-	Author string
+	Index   uint64
+	Key     string
+	Kind    string
+	Time    wallTime
+	Author  string
+	Message string
 }
 
 // changesLimit is the size of a page of changes.
@@ -86,6 +87,11 @@ func (c *checker) checkChanges(r *read) {
 	}
 	slices.SortStableFunc(want, func(a, b loggedChange) int { return cmp.Compare(b.Index, a.Index) })
 	want = want[:min(len(want), changesLimit)]
+	for i, change := range want {
+		if change.Index >= got.Oldest { // a message lasts as long as the history
+			want[i].Message = c.at(change.Index).message
+		}
+	}
 	if !slices.Equal(got.Changes, want) {
 		c.report(r.call, "a list of changes differs from the model at index %d: %s", r.index, firstDifference(got.Changes, want))
 	}
