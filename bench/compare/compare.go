@@ -11,6 +11,7 @@ import (
 	"maps"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -123,6 +124,10 @@ func Run(args []string, etcd EtcdClient) error {
 			return runContinuous(ctx, args[1:])
 		case "non-voters":
 			return runNonVoters(ctx, args[1:])
+		case "aging":
+			return runAging(ctx, args[1:], etcd)
+		case "history":
+			return runHistory(ctx, args[1:])
 		case "registry":
 			return runRegistry(ctx, args[1:])
 		}
@@ -138,6 +143,21 @@ func (c *config) isolate() (err error) {
 	}
 	c.dir, err = os.MkdirTemp(c.dir, ".bench-")
 	return err
+}
+
+// isolated calls run after isolate, and removes the directory unless run fails.
+func (c *config) isolated(run func() error) (err error) {
+	c.dir, err = filepath.Abs(c.dir)
+	if err != nil {
+		return err
+	}
+	if err := c.isolate(); err != nil {
+		return err
+	}
+	if err := run(); err != nil {
+		return fmt.Errorf("%w (logs and data are in %s)", err, c.dir)
+	}
+	return os.RemoveAll(c.dir)
 }
 
 // runLoad compares the throughput and latency of the systems.

@@ -44,6 +44,8 @@ var konsuls = map[string]struct {
 	"konsul-http":        {number: 10, single: true},
 	"konsul-before-http": {number: 11, before: true, single: true},
 	withNonVoters:        {number: 14},
+	withIncrements:       {number: 20},
+	afterBackup:          {number: 21},
 }
 
 // startKonsul starts the nodes. secure: with HTTPS, tokens, and TLS between them. extra

@@ -57,6 +57,8 @@ type measurement struct {
 	AtLeader bool `json:"leader_first"`
 	// Memory is that of the largest member, right after the load.
 	Memory memory `json:"memory"`
+	// Written is the mean of the bytes that the members wrote to the disk; only "aging" sets it.
+	Written float64 `json:"written_bytes_per_op,omitzero"`
 	// Members has the figures of each process, in the order of their start.
 	Members []member `json:"members"`
 }
