@@ -88,6 +88,10 @@ type Log struct {
 	// cut: a suffix was removed and its replacement is not stored yet. Until then
 	// raft has a wrong last index, so the replacement must not be refused.
 	cut atomic.Bool
+	// tailIndex is the offset of an index that opening has found in the last segment; 0 = none.
+	tailIndex uint64
+	// endRequested is set by EndSegment.
+	endRequested atomic.Bool
 	// Appending is the start of the append in progress.
 	Appending mono.Instant
 	// FailedAt is when the last append failed for another reason than free space; unset if it
@@ -157,14 +161,28 @@ func Open(o Options) (*Log, error) {
 // next segment.
 func (s *Log) opener(o Options) func() (rawLog, error) {
 	fs := &walFS{sync: o.SyncWrites, flush: &s.Flush, batch: func() uint64 { return s.batch.first }, ended: s.flushed}
-	return func() (rawLog, error) {
+	open := func() (*wal.WAL, error) {
+		s.tailIndex = 0
 		fs.opening.Store(true)
 		defer fs.opening.Store(false)
 		return wal.Open(s.Dir,
-			wal.WithSegmentFiler(segment.NewFiler(s.Dir, fs)),
+			wal.WithSegmentFiler(endingFiler{segment.NewFiler(s.Dir, fs), s}),
 			wal.WithMetaStore(&flushedMeta{MetaStore: &walMeta{}, sync: s.Sync}),
 			wal.WithSegmentSize(o.SegmentSize),
 			wal.WithLogger(s.Logger))
+	}
+	return func() (rawLog, error) {
+		w, err := open()
+		if err != nil || s.tailIndex == 0 {
+			return w, err
+		}
+		if err := w.Close(); err != nil {
+			return nil, err
+		}
+		if err := repairSealedTail(s.Dir, s.tailIndex); err != nil {
+			return nil, err
+		}
+		return open()
 	}
 }
 

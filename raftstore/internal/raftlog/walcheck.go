@@ -83,11 +83,16 @@ func DropTornTail(dataDir string, synced uint64, log hclog.Logger) error {
 		return filesys.Sync(path) // after a crash of the process, the entries may be only in memory
 	}
 	log.Warn("the last writes are lost, because they were not synced", "file", path, "bytes", len(torn))
+	return zero(path, end, len(torn))
+}
+
+// zero durably overwrites a part of a file with zeros.
+func zero(path string, offset, length int) error {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteAt(make([]byte, len(torn)), int64(end))
+	_, err = f.WriteAt(make([]byte, length), int64(offset))
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
