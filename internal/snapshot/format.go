@@ -4,6 +4,7 @@
 package snapshot
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 )
@@ -58,6 +59,9 @@ type Header struct {
 	// Since, if not 0, makes the file an increment: the records that changed
 	// after Since, deletions included.
 	Since uint64
+	// Scope, if not empty, limits that to the keys with this prefix. Of the other keys the
+	// increment has all that exist, so a key that it lacks was deleted.
+	Scope string
 	// Mark and SinceMark belong to the states at Index and at Since. Only backups need them.
 	Mark, SinceMark Mark
 	// Timeline is 0 until the cluster finds backups of a copy of itself, and random afterwards.
@@ -69,6 +73,14 @@ type Header struct {
 	// Format is the format of the log whose state this is; 0 is written as logformat.First.
 	// A version that does not know it refuses the file.
 	Format uint32
+}
+
+// sinceOf returns the index above which the version of a key must be.
+func (h *Header) sinceOf(key []byte) uint64 {
+	if bytes.HasPrefix(key, []byte(h.Scope)) {
+		return h.Since
+	}
+	return 0
 }
 
 // Record is one key at its newest version at or below Header.Index. Records

@@ -53,7 +53,10 @@ type Merge struct {
 	sources []Source
 	heads   []head
 	header  Header
-	err     error
+	// Outside of scope, the source number scoped replaces all earlier ones; see Header.Scope.
+	scope  []byte
+	scoped int
+	err    error
 }
 
 // head is the current record of a source.
@@ -68,10 +71,17 @@ func NewMerge(sources []Source) *Merge {
 	m := &Merge{sources: sources, heads: make([]head, len(sources))}
 	for i := range m.heads {
 		m.heads[i].taken = true
+		if scope := sources[i].Header().Scope; scope != "" {
+			m.scope, m.scoped = []byte(scope), i
+		}
 	}
 	m.header = sources[len(sources)-1].Header()
 	first := sources[0].Header()
 	m.header.Since, m.header.SinceMark = first.Since, first.SinceMark
+	m.header.Scope = ""
+	if first.Since > 0 {
+		m.header.Scope = string(m.scope)
+	}
 	return m
 }
 
@@ -81,11 +91,12 @@ func (m *Merge) Header() Header { return m.header }
 // Next implements Source.
 func (m *Merge) Next() (Record, error) {
 	for m.err == nil {
-		r, ok := m.next()
+		r, source := m.next()
 		switch {
 		case m.err != nil:
-		case !ok:
+		case source < 0:
 			m.err = io.EOF
+		case source < m.scoped && !bytes.HasPrefix(r.Key, m.scope):
 		case !r.Deleted || m.header.Since > 0:
 			return r, nil
 		}
@@ -93,8 +104,8 @@ func (m *Merge) Next() (Record, error) {
 	return Record{}, m.err
 }
 
-// next returns the newest record of the lowest key; false if there is none left.
-func (m *Merge) next() (Record, bool) {
+// next returns the newest record of the lowest key and its source; -1 if there is none left.
+func (m *Merge) next() (Record, int) {
 	best := -1
 	for i := range m.heads {
 		h := &m.heads[i]
@@ -105,7 +116,7 @@ func (m *Merge) next() (Record, bool) {
 				h.ended = true
 			case err != nil:
 				m.err = err
-				return Record{}, false
+				return Record{}, -1
 			}
 			h.record = r
 			h.taken = false
@@ -119,7 +130,7 @@ func (m *Merge) next() (Record, bool) {
 		}
 	}
 	if best < 0 {
-		return Record{}, false
+		return Record{}, -1
 	}
 	r := m.heads[best].record
 	// Consume the key in every source, so that its older versions are skipped.
@@ -128,7 +139,7 @@ func (m *Merge) next() (Record, bool) {
 			h.taken = true
 		}
 	}
-	return r, true
+	return r, best
 }
 
 // Copy writes all records of src as one file to w.

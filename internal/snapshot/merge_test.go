@@ -13,7 +13,7 @@ import (
 )
 
 // TestMergeIsTheState makes random changes, backs them up in increments and compares the merged
-// backups with the final state.
+// backups with the final state. Some increments have a scope, and some are merged beforehand.
 func TestMergeIsTheState(t *testing.T) {
 	for seed := range uint64(50) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
@@ -38,34 +38,67 @@ func TestMergeIsTheState(t *testing.T) {
 			if since == 0 {
 				from = state
 			}
+			scope := ""
+			if since > 0 && rnd.IntN(2) == 0 {
+				scope = "key-1"
+				maps.DeleteFunc(from, func(key string, _ Record) bool { return !strings.HasPrefix(key, scope) })
+				for key, r := range state {
+					if !strings.HasPrefix(key, scope) {
+						from[key] = r
+					}
+				}
+			}
 			var records []Record
 			for _, key := range slices.Sorted(maps.Keys(from)) {
 				records = append(records, from[key])
 			}
-			file, _ := encode(t, Header{ClusterID: "c", Index: version, Since: since}, records)
+			file, _ := encode(t, Header{ClusterID: "c", Index: version, Since: since, Scope: scope}, records)
 			files = append(files, file)
 			since, touched = version, map[string]Record{}
 		}
-		var sources []Source
-		for _, f := range files {
-			r, err := NewReader(bytes.NewReader(f))
-			if err != nil {
-				t.Fatal(err)
-			}
-			sources = append(sources, r)
+		if len(files) > 2 && seed%2 == 0 {
+			first := 1 + rnd.IntN(len(files)-2)
+			end := first + 2 + rnd.IntN(len(files)-first-1)
+			files = slices.Replace(files, first, end, mergeFiles(t, files[first:end]))
 		}
-		var merged bytes.Buffer
-		if _, err := Copy(&merged, NewMerge(sources)); err != nil {
-			t.Fatalf("seed %d: %v", seed, err)
-		}
-		h, got, _, err := decode(&merged)
+		h, got, _, err := decode(bytes.NewReader(mergeFiles(t, files)))
 		var want []Record
 		for _, key := range slices.Sorted(maps.Keys(state)) {
 			want = append(want, state[key])
 		}
-		if err != nil || h.Index != version || h.Since != 0 || !equalRecords(got, want) {
+		if err != nil || h.Index != version || h.Since != 0 || h.Scope != "" || !equalRecords(got, want) {
 			t.Fatalf("seed %d: %v, header %+v, %d records, want %d", seed, err, h, len(got), len(want))
 		}
+	}
+}
+
+func mergeFiles(t *testing.T, files [][]byte) []byte {
+	t.Helper()
+	var sources []Source
+	for _, f := range files {
+		r, err := NewReader(bytes.NewReader(f))
+		if err != nil {
+			t.Fatal(err)
+		}
+		sources = append(sources, r)
+	}
+	var merged bytes.Buffer
+	if _, err := Copy(&merged, NewMerge(sources)); err != nil {
+		t.Fatal(err)
+	}
+	return merged.Bytes()
+}
+
+func TestAnIncrementHasOldVersionsOnlyOutsideOfItsScope(t *testing.T) {
+	for key, allowed := range map[string]bool{"a": true, "kv:a": false, "z": true} {
+		w, err := NewWriter(io.Discard, Header{Index: 9, Since: 5, Scope: "kv:"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := w.Write(Record{Key: []byte(key), Version: 5}); (err == nil) != allowed {
+			t.Errorf("%s: %v", key, err)
+		}
+		w.Abort()
 	}
 }
 

@@ -108,7 +108,7 @@ func (sr *Reader) decodeHeader(msg []byte) error {
 	}
 	sr.header = Header{
 		ClusterID: h.ClusterId, Index: h.Index, Since: h.Since,
-		Mark: Mark(h.Mark), SinceMark: Mark(h.SinceMark), Timeline: h.Timeline,
+		Mark: Mark(h.Mark), SinceMark: Mark(h.SinceMark), Timeline: h.Timeline, Scope: h.Scope,
 		CreatedAt: h.CreatedAt, Keys: h.Keys, Services: h.Services, Format: sr.header.Format,
 	}
 	return nil
@@ -165,7 +165,7 @@ func (sr *Reader) parse() (Record, error) {
 	switch {
 	case c.bad || flags&^flagDeleted != 0 || len(r.Key) == 0:
 		return Record{}, corrupt("record %d: bad framing", sr.footer.Records)
-	case r.Version > sr.header.Index || r.Version <= sr.header.Since:
+	case r.Version > sr.header.Index || r.Version <= sr.header.sinceOf(r.Key):
 		return Record{}, corrupt("record %d: version %d", sr.footer.Records, r.Version)
 	case r.Deleted && (sr.header.Since == 0 || len(r.Value) > 0):
 		return Record{}, corrupt("record %d: misplaced deletion", sr.footer.Records)

@@ -39,7 +39,9 @@ type HeaderProto struct {
 	Mark      uint64 `protobuf:"varint,7,opt,name=mark,proto3" json:"mark,omitempty"`
 	SinceMark uint64 `protobuf:"varint,8,opt,name=since_mark,json=sinceMark,proto3" json:"since_mark,omitempty"`
 	// timeline tells copies of one cluster apart.
-	Timeline      uint32 `protobuf:"varint,9,opt,name=timeline,proto3" json:"timeline,omitempty"`
+	Timeline uint32 `protobuf:"varint,9,opt,name=timeline,proto3" json:"timeline,omitempty"`
+	// scope, if not empty, is the prefix of the keys for which an increment has only the changes.
+	Scope         string `protobuf:"bytes,10,opt,name=scope,proto3" json:"scope,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -137,11 +139,18 @@ func (x *HeaderProto) GetTimeline() uint32 {
 	return 0
 }
 
+func (x *HeaderProto) GetScope() string {
+	if x != nil {
+		return x.Scope
+	}
+	return ""
+}
+
 var File_internal_snapshot_snapshot_proto protoreflect.FileDescriptor
 
 const file_internal_snapshot_snapshot_proto_rawDesc = "" +
 	"\n" +
-	" internal/snapshot/snapshot.proto\x12\x12konsul.snapshot.v1\"\xf6\x01\n" +
+	" internal/snapshot/snapshot.proto\x12\x12konsul.snapshot.v1\"\x8c\x02\n" +
 	"\vHeaderProto\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -154,7 +163,9 @@ const file_internal_snapshot_snapshot_proto_rawDesc = "" +
 	"\x04mark\x18\a \x01(\x04R\x04mark\x12\x1d\n" +
 	"\n" +
 	"since_mark\x18\b \x01(\x04R\tsinceMark\x12\x1a\n" +
-	"\btimeline\x18\t \x01(\rR\btimelineB.Z,github.com/neogan74/konsul/internal/snapshotb\x06proto3"
+	"\btimeline\x18\t \x01(\rR\btimeline\x12\x14\n" +
+	"\x05scope\x18\n" +
+	" \x01(\tR\x05scopeB.Z,github.com/neogan74/konsul/internal/snapshotb\x06proto3"
 
 var (
 	file_internal_snapshot_snapshot_proto_rawDescOnce sync.Once

@@ -60,7 +60,7 @@ func NewWriter(w io.Writer, h Header) (*Writer, error) {
 func (sw *Writer) writeHeader(h Header) error {
 	msg, err := proto.MarshalOptions{Deterministic: true}.Marshal(&HeaderProto{
 		ClusterId: h.ClusterID, Index: h.Index, Since: h.Since, CreatedAt: h.CreatedAt, Keys: h.Keys, Services: h.Services,
-		Mark: uint64(h.Mark), SinceMark: uint64(h.SinceMark), Timeline: h.Timeline,
+		Mark: uint64(h.Mark), SinceMark: uint64(h.SinceMark), Timeline: h.Timeline, Scope: h.Scope,
 	})
 	if err != nil {
 		return fmt.Errorf("encoding snapshot header: %w", err)
@@ -109,8 +109,8 @@ func (sw *Writer) check(r Record) error {
 		return fmt.Errorf("key of %d bytes", len(r.Key))
 	case len(r.Value) > MaxValueLen:
 		return fmt.Errorf("value of %d bytes", len(r.Value))
-	case r.Version > sw.header.Index || r.Version <= sw.header.Since:
-		return fmt.Errorf("version %d outside (%d, %d]", r.Version, sw.header.Since, sw.header.Index)
+	case r.Version > sw.header.Index || r.Version <= sw.header.sinceOf(r.Key):
+		return fmt.Errorf("version %d outside (%d, %d]", r.Version, sw.header.sinceOf(r.Key), sw.header.Index)
 	case r.Deleted && (sw.header.Since == 0 || len(r.Value) > 0):
 		return errors.New("a deletion has no value and belongs in an increment")
 	case sw.footer.Records > 0 && bytes.Compare(r.Key, sw.lastKey) <= 0:
