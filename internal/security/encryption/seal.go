@@ -26,6 +26,15 @@ func newSealer(key []byte) *Sealer {
 	return &Sealer{aead}
 }
 
+// DeriveSealer returns a Sealer with a key that is derived from secret for one purpose; nil if
+// secret is nil.
+func DeriveSealer(secret []byte, purpose string) *Sealer {
+	if secret == nil {
+		return nil
+	}
+	return newSealer(derive(secret, purpose))
+}
+
 // Seal appends the encrypted plain to dst. Open fails unless it gets the same where.
 func (s *Sealer) Seal(dst, plain, where []byte) []byte {
 	at := len(dst)

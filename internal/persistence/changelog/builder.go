@@ -1,0 +1,270 @@
+package changelog
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"io/fs"
+	"os"
+	"time"
+
+	"github.com/tidwall/btree"
+
+	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/failpoint"
+)
+
+const (
+	// A read decodes a whole block to find one item, so blocks are small.
+	changeBlockBytes = 32 << 10
+	keyBlockBytes    = 4 << 10
+	// minBlockKeys keeps the directory of key blocks small if the keys are long.
+	minBlockKeys = 16
+)
+
+// builder is the part of an open segment that is not in its file yet. A failed write leaves it
+// unchanged, so the write can be repeated.
+type builder struct {
+	file *os.File // nil in memory
+	// blocks are the change blocks. Unless pending is empty, it has the changes of the last one.
+	blocks  []changeBlock
+	pending []byte
+	keys    btree.Map[string, *keyEntry]
+	memory  int       // estimates blocks and keys, in bytes
+	since   time.Time // of the first change
+	buf     []byte
+}
+
+// createSegment returns an empty, open segment.
+func (l *Log) createSegment(from Position) (s *segment, err error) {
+	s = &segment{log: l, id: l.ids.Add(1), from: from, to: from, time: time.Now(), open: new(builder)}
+	if l.opts.Dir == "" {
+		return s, nil
+	}
+	if err := os.MkdirAll(l.opts.Dir, 0o700); err != nil { // it may have been deleted to free space
+		return nil, err
+	}
+	s.path = s.pathWith(extTemporary)
+	s.open.file, err = os.OpenFile(s.path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	return s, err
+}
+
+// reopen reads the keys of a segment that a crash has left open.
+func (s *segment) reopen() (err error) {
+	s.open = new(builder)
+	for offset := int64(0); offset < s.size; {
+		block, next, err := s.readBlock(offset)
+		if err != nil {
+			return err
+		}
+		changes, err := decodeList(block, (*decoder).change)
+		if err != nil {
+			return err
+		}
+		for _, c := range changes {
+			s.open.index(c, offset)
+		}
+		offset = next
+	}
+	s.open.file, err = os.OpenFile(s.path, os.O_WRONLY, 0)
+	return err
+}
+
+// add appends a change.
+func (s *segment) add(c Change) error {
+	if len(s.open.pending) >= changeBlockBytes {
+		if err := s.flush(); err != nil {
+			return err
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.open.index(c, s.size)
+	s.open.pending = appendChange(s.open.pending, c)
+	s.to = Position{c.Index, c.Seq + 1}
+	return nil
+}
+
+// index records that a change is in the block at an offset.
+func (b *builder) index(c Change, offset int64) {
+	if len(b.blocks) == 0 {
+		b.since = time.Now()
+	}
+	if len(b.blocks) == 0 || b.blocks[len(b.blocks)-1].offset != offset {
+		b.blocks = append(b.blocks, changeBlock{first: c.Position, offset: offset, routine: true})
+		b.memory += itemBytes
+	}
+	last := len(b.blocks) - 1
+	b.blocks[last].routine = b.blocks[last].routine && c.Routine
+
+	entry, found := b.keys.Get(string(c.Key))
+	if !found {
+		entry = &keyEntry{created: len(c.Before) == 0}
+		b.keys.Set(string(c.Key), entry)
+		b.memory += len(c.Key) + itemBytes
+	}
+	number := binary.BigEndian.AppendUint32(make([]byte, 0, 4), uint32(last))
+	if !bytes.HasSuffix(entry.blocks, number) {
+		entry.blocks = append(entry.blocks, number...)
+		b.memory += len(number)
+	}
+}
+
+func (b *builder) keysFrom(from []byte) (entries []keyEntry) {
+	b.keys.Ascend(string(from), func(key string, e *keyEntry) bool {
+		entries = append(entries, keyEntry{[]byte(key), e.blocks, e.created})
+		return len(entries) < minBlockKeys
+	})
+	return entries
+}
+
+// setEnd sets the position up to which the segment is complete, and its time.
+func (s *segment) setEnd(to Position, at time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.to = to
+	s.time = at
+}
+
+// flush writes the pending changes as a block.
+func (s *segment) flush() error {
+	b := s.open
+	if len(b.pending) == 0 {
+		return nil
+	}
+	b.buf = encodeBlock(b.buf, b.pending, s.place(s.size), s.log.opts.Sealer)
+	return s.write(b.buf, func() { b.pending = b.pending[:0] })
+}
+
+// write appends to the file. Readers see the new size and the effect of done at the same moment.
+func (s *segment) write(data []byte, done func()) error {
+	if s.path != "" {
+		if _, err := s.open.file.WriteAt(data, s.size); err != nil {
+			return err
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.path == "" {
+		s.data = append(s.data, data...)
+	}
+	s.size += int64(len(data))
+	done()
+	return nil
+}
+
+// seal completes the file and syncs it. It does not rename it.
+func (s *segment) seal() error {
+	if err := s.flush(); err != nil {
+		return err
+	}
+	file := s.open.file
+	err := s.write(s.encodeIndex(), func() { s.open = nil })
+	if err != nil || file == nil {
+		return err
+	}
+	// A crash or a failed write may have left bytes beyond the end.
+	return s.synced(errors.Join(file.Truncate(s.size), file.Sync(), file.Close()))
+}
+
+// synced takes the result of an fsync. After a failure the kernel may have discarded the data, and
+// another fsync would succeed nevertheless.
+func (s *segment) synced(err error) error {
+	if err != nil {
+		s.lose(err)
+	}
+	failpoint.Hit("history.after-sync")
+	return err
+}
+
+// encodeIndex returns everything that follows the change blocks.
+func (s *segment) encodeIndex() (out []byte) {
+	b := s.open
+	offset := func() int64 { return s.size + int64(len(out)) }
+	addBlock := func(plain []byte, place int64) {
+		b.buf = encodeBlock(b.buf, plain, s.place(place), s.log.opts.Sealer)
+		out = append(out, b.buf...)
+	}
+
+	var entries, keyBlocks []byte
+	count := 0
+	b.keys.Scan(func(key string, e *keyEntry) bool {
+		if len(entries) == 0 {
+			keyBlocks = appendBytes(keyBlocks, []byte(key))
+			keyBlocks = binary.AppendUvarint(keyBlocks, uint64(offset()))
+		}
+		entries = appendBytes(entries, []byte(key))
+		entries = appendBytes(entries, e.blocks)
+		entries = appendBool(entries, e.created)
+		count++
+		if count == b.keys.Len() || (count%minBlockKeys == 0 && len(entries) >= keyBlockBytes) {
+			addBlock(entries, offset())
+			entries = entries[:0]
+		}
+		return true
+	})
+
+	var changeBlocks []byte
+	for _, block := range b.blocks {
+		changeBlocks = appendPosition(changeBlocks, block.first)
+		changeBlocks = binary.AppendUvarint(changeBlocks, uint64(block.offset))
+		changeBlocks = appendBool(changeBlocks, block.routine)
+	}
+
+	trailer := binary.BigEndian.AppendUint64(nil, uint64(offset()))
+	addBlock(changeBlocks, changeDirectory)
+	trailer = binary.BigEndian.AppendUint64(trailer, uint64(offset()))
+	addBlock(keyBlocks, keyDirectory)
+	return append(out, trailer...)
+}
+
+// sync makes the segment durable: it syncs the file, and then records the extent in its name.
+func (s *segment) sync() error {
+	if s.path == "" || s.lost.Load() {
+		return nil
+	}
+	if s.open == nil {
+		return s.rename(s.pathWith(extSealed))
+	}
+	if err := s.flush(); err != nil {
+		return err
+	}
+	if err := s.synced(s.open.file.Sync()); err != nil {
+		return err
+	}
+	return s.rename(s.pathWith(extOpen))
+}
+
+func (s *segment) rename(path string) error {
+	s.mu.Lock()
+	err := os.Rename(s.path, path)
+	if err == nil {
+		s.path = path
+	}
+	s.mu.Unlock()
+	if errors.Is(err, fs.ErrNotExist) {
+		s.lose(err)
+	}
+	if err != nil {
+		return err
+	}
+	failpoint.Hit("history.after-rename")
+	return filesys.Sync(s.log.opts.Dir)
+}
+
+// close closes the file of an open segment, which cannot be written afterwards.
+func (s *segment) close() {
+	if s.open != nil && s.open.file != nil {
+		_ = s.open.file.Close() // everything that the name promises is synced
+	}
+}
+
+// remove deletes the file. Readers get ErrMissing for the blocks that are not in memory.
+func (s *segment) remove() error {
+	s.lost.Store(true)
+	s.close()
+	if s.path == "" {
+		return nil
+	}
+	return os.RemoveAll(s.path) // a missing file is no error
+}

@@ -1,0 +1,120 @@
+package changelog
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+)
+
+// Position is a place in the order of all changes: the change number Seq, from 0, of an index.
+type Position struct{ Index, Seq uint64 }
+
+// After returns the position that follows all changes up to index.
+func After(index uint64) Position { return Position{Index: index + 1} }
+
+func (p Position) compare(q Position) int {
+	return cmp.Or(cmp.Compare(p.Index, q.Index), cmp.Compare(p.Seq, q.Seq))
+}
+
+func (p Position) less(q Position) bool { return p.compare(q) < 0 }
+
+func earlier(p, q Position) Position {
+	if p.less(q) {
+		return p
+	}
+	return q
+}
+
+func later(p, q Position) Position {
+	if p.less(q) {
+		return q
+	}
+	return p
+}
+
+// Change is the effect of one entry of the Raft log on one key. The slices of a change that was
+// read are shared with its whole block: do not modify them, and copy them to keep them for long.
+type Change struct {
+	Position
+	Key []byte
+	// Before and After are the key's records. They are empty if the key is absent.
+	Before, After []byte
+	// Routine marks a change that Filter.SkipRoutine leaves out.
+	Routine bool
+}
+
+// All blocks consist of unsigned varints, and of byte strings that begin with their length.
+
+func appendBytes(b, field []byte) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(field))), field...)
+}
+
+func appendBool(b []byte, set bool) []byte {
+	if set {
+		return append(b, 1)
+	}
+	return append(b, 0)
+}
+
+func appendPosition(b []byte, p Position) []byte {
+	return binary.AppendUvarint(binary.AppendUvarint(b, p.Index), p.Seq)
+}
+
+func appendChange(b []byte, c Change) []byte {
+	b = appendPosition(b, c.Position)
+	b = appendBytes(b, c.Key)
+	b = appendBytes(b, c.Before)
+	b = appendBytes(b, c.After)
+	return appendBool(b, c.Routine)
+}
+
+// decoder reads the fields of a block. After an error it returns zero values.
+type decoder struct {
+	rest []byte
+	err  error
+}
+
+func (d *decoder) fail() {
+	d.rest = nil
+	d.err = fmt.Errorf("%w: a block ends inside a field", errDamaged)
+}
+
+func (d *decoder) number() uint64 {
+	value, n := binary.Uvarint(d.rest)
+	if n <= 0 {
+		d.fail()
+		return 0
+	}
+	d.rest = d.rest[n:]
+	return value
+}
+
+// bytes returns nil for an empty string.
+func (d *decoder) bytes() []byte {
+	n := d.number()
+	if n > uint64(len(d.rest)) {
+		d.fail()
+	}
+	if n == 0 || d.err != nil {
+		return nil
+	}
+	field := d.rest[:n:n]
+	d.rest = d.rest[n:]
+	return field
+}
+
+func (d *decoder) position() Position { return Position{d.number(), d.number()} }
+
+func (d *decoder) change() Change {
+	return Change{Position: d.position(), Key: d.bytes(), Before: d.bytes(), After: d.bytes(), Routine: d.number() != 0}
+}
+
+// decodeList decodes a block that is a sequence of items.
+func decodeList[T any](block []byte, item func(*decoder) T) ([]T, error) {
+	var list []T
+	d := decoder{rest: block}
+	for len(d.rest) > 0 {
+		list = append(list, item(&d))
+	}
+	return list, d.err
+}

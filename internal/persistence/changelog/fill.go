@@ -1,0 +1,158 @@
+package changelog
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// A request has the two positions of a gap. The response is one block with a page of the last
+// segment in the gap: the two positions of the page, the age of the segment in seconds, and the
+// changes. It is empty if the node does not have the end of the gap.
+
+// pageBytes is the size at which a page ends. Other calls between the nodes wait behind a page.
+const pageBytes = 256 << 10
+
+// Fetch sends a request to Serve on another node, and returns its response.
+type Fetch func(request []byte) ([]byte, error)
+
+// Gap returns the newest range up to index upTo that the log lacks and would keep, if there is one.
+func (l *Log) Gap(upTo uint64) (from, to Position, found bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.gapBefore(After(upTo))
+}
+
+func (l *Log) gapBefore(end Position) (from, to Position, found bool) {
+	from = later(l.start, l.trimmed)
+	_, to = l.cover(from, end)
+	for _, s := range l.segments() {
+		if s.from.less(to) && !s.lost.Load() {
+			from = later(from, s.to)
+		}
+	}
+	return from, to, from.less(to)
+}
+
+// Fill copies one segment at the end of a Gap from another node. It is durable on return. The error
+// is ErrMissing if that node does not have it.
+func (l *Log) Fill(from, to Position, fetch Fetch) error {
+	first, err := fetchPage(from, to, fetch)
+	if err != nil {
+		return err
+	}
+	s, err := l.createSegment(first.from)
+	if err != nil {
+		return err
+	}
+	err = s.receive(first, to, fetch)
+	if err == nil {
+		err = l.install(s)
+	}
+	if err != nil {
+		return errors.Join(err, s.remove())
+	}
+	return l.Trim()
+}
+
+// receive adds a page and the following ones up to a position, and seals the segment.
+func (s *segment) receive(p page, to Position, fetch Fetch) (err error) {
+	for {
+		if p.from != s.to || s.size > 2*maxSegmentBytes || s.open.memory > 2*maxKeyMemory {
+			return errors.New("the segments of the other node have changed during the copy")
+		}
+		for _, c := range p.changes {
+			if err := s.add(c); err != nil {
+				return err
+			}
+		}
+		s.setEnd(p.to, time.Now().Add(-p.age))
+		if p.to == to {
+			return s.seal()
+		}
+		p, err = fetchPage(p.to, to, fetch)
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// install adds a received segment, unless the history was dropped or has changed during the copy.
+func (l *Log) install(s *segment) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	// A damaged file of the same range may have the same name.
+	if err := l.trim(); err != nil {
+		return err
+	}
+	from, to, _ := l.gapBefore(s.to)
+	if s.from.less(from) || s.to != to {
+		return ErrMissing
+	}
+	if err := s.sync(); err != nil {
+		return err
+	}
+	l.insert(s)
+	return nil
+}
+
+// page is a decoded response.
+type page struct {
+	from, to Position
+	age      time.Duration
+	changes  []Change
+}
+
+func fetchPage(from, to Position, fetch Fetch) (page, error) {
+	request := appendPosition(appendPosition(nil, from), to)
+	response, err := fetch(request)
+	if err != nil {
+		return page{}, err
+	}
+	if len(response) == 0 {
+		return page{}, ErrMissing
+	}
+	block, err := decodeBlock(response, request, nil)
+	if err != nil {
+		return page{}, err
+	}
+	d := decoder{rest: block}
+	p := page{from: d.position(), to: d.position(), age: time.Duration(d.number()) * time.Second}
+	if d.err != nil || p.from.less(from) || !p.from.less(p.to) || to.less(p.to) {
+		return page{}, fmt.Errorf("%w: the response is not for the requested range", errDamaged)
+	}
+	p.changes, err = decodeList(d.rest, (*decoder).change)
+	return p, err
+}
+
+// Serve responds to a request of Fill on another node, with changes up to index upTo. The response
+// is not encrypted.
+func (l *Log) Serve(ctx context.Context, request []byte, upTo uint64) ([]byte, error) {
+	d := decoder{rest: request}
+	from, to := d.position(), d.position()
+	parts, _ := l.cover(from, to)
+	if d.err != nil || len(parts) == 0 || After(upTo).less(to) {
+		return nil, d.err
+	}
+	last := parts[len(parts)-1]
+	var changes []byte
+	for c, err := range (Range{[]part{last}}).Forward(ctx, Filter{}) {
+		if err != nil {
+			return nil, err
+		}
+		if len(changes) >= pageBytes {
+			to = c.Position
+			break
+		}
+		changes = appendChange(changes, c)
+	}
+	last.segment.mu.RLock()
+	age := max(time.Since(last.segment.time), 0)
+	last.segment.mu.RUnlock()
+
+	block := appendPosition(appendPosition(nil, last.from), to)
+	block = binary.AppendUvarint(block, uint64(age/time.Second))
+	return encodeBlock(nil, append(block, changes...), request, nil), nil
+}

@@ -1,0 +1,213 @@
+package changelog
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"iter"
+	"slices"
+	"sort"
+)
+
+// Range has the changes between two positions. It holds no resources, and does not keep the log
+// from removing them: a read may then fail with ErrMissing.
+type Range struct{ parts []part }
+
+// part is the share of one segment in a Range.
+type part struct {
+	segment  *segment
+	from, to Position
+}
+
+// Range returns the changes from one position up to, but not including, another. The error is
+// ErrMissing if the log does not have all of them.
+func (l *Log) Range(from, to Position) (Range, error) {
+	parts, reached := l.cover(from, to)
+	if from.less(reached) {
+		return Range{}, ErrMissing
+	}
+	return Range{parts}, nil
+}
+
+// Oldest returns the lowest index after which the log has all changes up to index upTo.
+func (l *Log) Oldest(upTo uint64) uint64 {
+	_, reached := l.cover(Position{}, After(upTo))
+	if reached.Seq > 0 {
+		return reached.Index // the first changes of this index are gone
+	}
+	return reached.Index - 1
+}
+
+// cover goes back from the position to, until it reaches from or a gap. It returns the parts that
+// it has passed, the oldest first.
+func (l *Log) cover(from, to Position) (parts []part, reached Position) {
+	reached = to
+	for _, s := range slices.Backward(l.segments()) {
+		if !s.from.less(reached) || s.lost.Load() {
+			continue
+		}
+		if !from.less(reached) || s.end().less(reached) {
+			break
+		}
+		p := part{s, later(s.from, from), reached}
+		parts = append(parts, p)
+		reached = p.from
+	}
+	slices.Reverse(parts)
+	return parts, reached
+}
+
+// Filter selects changes. The zero value selects all.
+type Filter struct {
+	// From is the lowest key. All keys are below To, unless that is nil.
+	From, To []byte
+	// Allowed, if not nil, hides keys. For a hidden key it also returns the next key that may be
+	// allowed; nil if there is none.
+	Allowed func(key []byte) (ok bool, next []byte)
+	// SkipRoutine leaves out the changes that are marked as routine. Range.Keys ignores it.
+	SkipRoutine bool
+}
+
+// Key returns the filter for one key.
+func Key(key []byte) Filter { return Filter{From: key, To: successor(key)} }
+
+// successor returns the lowest key above key.
+func successor(key []byte) []byte { return append(slices.Clip(key), 0) }
+
+func (f Filter) endsBefore(key []byte) bool { return f.To != nil && bytes.Compare(key, f.To) >= 0 }
+
+func (f Filter) allows(key []byte) (ok bool, next []byte) {
+	if f.Allowed == nil {
+		return true, nil
+	}
+	return f.Allowed(key)
+}
+
+func (f Filter) matches(c *Change) bool {
+	if bytes.Compare(c.Key, f.From) < 0 || f.endsBefore(c.Key) || (f.SkipRoutine && c.Routine) {
+		return false
+	}
+	ok, _ := f.allows(c.Key)
+	return ok
+}
+
+// Forward yields the changes that match, the oldest first. It ends after an error.
+func (r Range) Forward(ctx context.Context, f Filter) iter.Seq2[Change, error] {
+	return r.walk(ctx, f, false)
+}
+
+// Backward is Forward in the opposite order.
+func (r Range) Backward(ctx context.Context, f Filter) iter.Seq2[Change, error] {
+	return r.walk(ctx, f, true)
+}
+
+// First returns the first change of a key. Its index is 0 if there is none.
+func (r Range) First(key []byte) (Change, error) {
+	for c, err := range r.Forward(context.Background(), Key(key)) {
+		return c, err
+	}
+	return Change{}, nil
+}
+
+// Last returns the last change of a key. Its index is 0 if there is none.
+func (r Range) Last(key []byte) (Change, error) {
+	for c, err := range r.Backward(context.Background(), Key(key)) {
+		return c, err
+	}
+	return Change{}, nil
+}
+
+func (r Range) walk(ctx context.Context, f Filter, backward bool) iter.Seq2[Change, error] {
+	return func(yield func(Change, error) bool) {
+		for _, p := range inOrder(r.parts, backward) {
+			more, err := p.walk(ctx, f, backward, yield)
+			if err != nil {
+				yield(Change{}, err)
+			}
+			if !more {
+				return
+			}
+		}
+	}
+}
+
+// walk yields the changes of a part, and reports whether the next part should follow.
+func (p *part) walk(ctx context.Context, f Filter, backward bool, yield func(Change, error) bool) (more bool, err error) {
+	blocks, wanted, err := p.blocks(f)
+	if err != nil {
+		return false, err
+	}
+	for i, b := range inOrder(blocks, backward) {
+		if (wanted != nil && !wanted[i]) || (f.SkipRoutine && b.routine) {
+			continue
+		}
+		if err := ctx.Err(); err != nil {
+			return false, err
+		}
+		changes, err := p.segment.changes(*b)
+		if err != nil {
+			return false, err
+		}
+		for _, c := range inOrder(changes, backward) {
+			if c.less(p.from) || !c.less(p.to) || !f.matches(c) {
+				continue
+			}
+			if !yield(*c, nil) {
+				return false, nil
+			}
+		}
+	}
+	return true, nil
+}
+
+func inOrder[T any](list []T, backward bool) iter.Seq2[int, *T] {
+	return func(yield func(int, *T) bool) {
+		for i := range list {
+			if backward {
+				i = len(list) - 1 - i
+			}
+			if !yield(i, &list[i]) {
+				return
+			}
+		}
+	}
+}
+
+// A search of the keys saves reading blocks. That does not pay if the part has only fewBlocks, or
+// if more than manyKeys match.
+const (
+	fewBlocks = 2
+	manyKeys  = 8192
+)
+
+// blocks returns the change blocks of the part. Unless wanted is nil, it marks those that have a
+// matching key.
+func (p *part) blocks(f Filter) (blocks []changeBlock, wanted []bool, err error) {
+	keys := keyCursor{segment: p.segment, filter: f}
+	if err := keys.next(); err != nil || keys.done {
+		return nil, nil, err
+	}
+	all, err := p.segment.changeBlocks()
+	if err != nil {
+		return nil, nil, err
+	}
+	low := max(sort.Search(len(all), func(i int) bool { return p.from.less(all[i].first) })-1, 0)
+	high := sort.Search(len(all), func(i int) bool { return !all[i].first.less(p.to) })
+	blocks = all[low:high]
+
+	wanted = make([]bool, len(blocks))
+	for count := 0; !keys.done; count++ {
+		if len(blocks) <= fewBlocks || count == manyKeys {
+			return blocks, nil, nil
+		}
+		for rest := keys.entry.blocks; len(rest) >= 4; rest = rest[4:] {
+			if n := int(binary.BigEndian.Uint32(rest)); low <= n && n < high {
+				wanted[n-low] = true
+			}
+		}
+		if err := keys.next(); err != nil {
+			return nil, nil, err
+		}
+	}
+	return blocks, wanted, nil
+}

@@ -1,0 +1,245 @@
+package changelog
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sort"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+)
+
+// segment has all changes from one position up to, but not including, another. One goroutine at a
+// time writes it (builder.go), and any number read it.
+type segment struct {
+	log  *Log
+	id   uint64 // for the cache
+	from Position
+	// lost is set when the segment is damaged or removed.
+	lost atomic.Bool
+
+	// mu guards the fields below. The writer needs it only to change them.
+	mu   sync.RWMutex
+	to   Position
+	time time.Time // when to last grew
+	size int64
+	path string   // empty in memory
+	data []byte   // the content, in memory
+	open *builder // nil once the segment is sealed
+}
+
+// The extensions of the files. A start removes the temporary ones.
+const (
+	extSealed    = "seg"
+	extOpen      = "open"
+	extTemporary = "part"
+)
+
+// nameFormat has the positions from and to, the time in seconds since 1970, the size in bytes and
+// the extension, as in "101.0-2501.0-1798675200-65536.seg".
+const nameFormat = "%d.%d-%d.%d-%d-%d.%s"
+
+func (s *segment) pathWith(ext string) string {
+	seconds := max(s.time.Unix(), 0) //nolint:forbidigo // a date
+	return filepath.Join(s.log.opts.Dir, fmt.Sprintf(nameFormat, s.from.Index, s.from.Seq, s.to.Index, s.to.Seq, seconds, s.size, ext))
+}
+
+// parseName returns the segment of a file, and its extension; that is empty for an unknown name.
+func (l *Log) parseName(name string) (s *segment, ext string) {
+	s = &segment{log: l, id: l.ids.Add(1), path: filepath.Join(l.opts.Dir, name)}
+	var seconds int64
+	_, err := fmt.Sscanf(name, nameFormat, &s.from.Index, &s.from.Seq, &s.to.Index, &s.to.Seq, &seconds, &s.size, &ext)
+	if err != nil {
+		return nil, ""
+	}
+	// With a monotonic reading, a later jump of the clock does not expire the segment.
+	now := time.Now()
+	s.time = now.Add(time.Unix(seconds, 0).Sub(now))
+	return s, ext
+}
+
+func (s *segment) end() Position {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.to
+}
+
+// place identifies the block at an offset among those of all logs of a node.
+func (s *segment) place(offset int64) []byte {
+	place := appendPosition([]byte(filepath.Base(s.log.opts.Dir)), s.from)
+	return binary.AppendUvarint(place, uint64(offset))
+}
+
+// changeBlock is an item of the directory of change blocks.
+type changeBlock struct {
+	first   Position
+	offset  int64
+	routine bool // all of its changes are routine
+}
+
+func (d *decoder) changeBlock() changeBlock {
+	return changeBlock{d.position(), int64(d.number()), d.number() != 0}
+}
+
+// keyBlock is an item of the directory of key blocks.
+type keyBlock struct {
+	first  []byte
+	offset int64
+}
+
+func (d *decoder) keyBlock() keyBlock { return keyBlock{d.bytes(), int64(d.number())} }
+
+// keyEntry is an item of a key block.
+type keyEntry struct {
+	key []byte
+	// blocks has the numbers of the change blocks with the key, 4 bytes each, in rising order.
+	blocks []byte
+	// created is set if the key is absent at the start of the segment.
+	created bool
+}
+
+func (d *decoder) keyEntry() keyEntry { return keyEntry{d.bytes(), d.bytes(), d.number() != 0} }
+
+// The trailer has the offsets of the two directories, 8 bytes each. These constants are their
+// distances from the end of the file, and stand for these offsets in readList.
+const (
+	changeDirectory = -16
+	keyDirectory    = -8
+)
+
+// changeBlocks returns the directory of the change blocks.
+func (s *segment) changeBlocks() ([]changeBlock, error) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if s.open != nil {
+		return slices.Clone(s.open.blocks), nil
+	}
+	return readList(s, changeDirectory, (*decoder).changeBlock)
+}
+
+// changes returns the changes of a block.
+func (s *segment) changes(b changeBlock) ([]Change, error) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if s.open != nil && b.offset == s.size {
+		return decodeList(bytes.Clone(s.open.pending), (*decoder).change)
+	}
+	return readList(s, b.offset, (*decoder).change)
+}
+
+// keysFrom returns some of the next keys in order, beginning at from; none if there are no more.
+func (s *segment) keysFrom(from []byte) ([]keyEntry, error) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if s.open != nil {
+		return s.open.keysFrom(from), nil
+	}
+	blocks, err := readList(s, keyDirectory, (*decoder).keyBlock)
+	if err != nil {
+		return nil, err
+	}
+	above := sort.Search(len(blocks), func(i int) bool { return bytes.Compare(blocks[i].first, from) > 0 })
+	for _, b := range blocks[max(above-1, 0):] {
+		entries, err := readList(s, b.offset, (*decoder).keyEntry)
+		if err != nil {
+			return nil, err
+		}
+		first := sort.Search(len(entries), func(i int) bool { return bytes.Compare(entries[i].key, from) >= 0 })
+		if first < len(entries) {
+			return entries[first:], nil
+		}
+	}
+	return nil, nil
+}
+
+// readList returns the items of the block at an offset. The caller holds mu.
+func readList[T any](s *segment, offset int64, item func(*decoder) T) ([]T, error) {
+	id := blockID{s.id, offset}
+	if list, ok := s.log.cache.get(id).([]T); ok {
+		return list, nil
+	}
+	block, _, err := s.readBlock(offset)
+	if err != nil {
+		return nil, s.readFailed(err)
+	}
+	list, err := decodeList(block, item)
+	if err != nil {
+		return nil, s.readFailed(err)
+	}
+	s.log.cache.put(id, cachedBlock{list, len(block) + itemBytes*(len(list)+1)})
+	return list, nil
+}
+
+// readBlock returns the content of the block at an offset, and the offset of the next one. It opens
+// the file each time, so a long history needs no file descriptors.
+func (s *segment) readBlock(offset int64) (plain []byte, next int64, err error) {
+	var file io.ReaderAt = bytes.NewReader(s.data)
+	if s.path != "" {
+		f, err := os.Open(s.path)
+		if err != nil {
+			return nil, 0, err
+		}
+		defer f.Close()
+		file = f
+	}
+	// The offset and the length have no checksum of their own. If one is wrong, so is the block's.
+	read := func(offset, length int64) ([]byte, error) {
+		if offset < 0 || length > maxBlock || offset > s.size-length {
+			return nil, fmt.Errorf("%w: a block has %d bytes at offset %d", errDamaged, length, offset)
+		}
+		b := make([]byte, length)
+		_, err := file.ReadAt(b, offset)
+		return b, err
+	}
+	place := s.place(offset)
+	if offset < 0 {
+		field, err := read(s.size+offset, 8)
+		if err != nil {
+			return nil, 0, err
+		}
+		offset = int64(binary.BigEndian.Uint64(field))
+	}
+	header, err := read(offset, blockHeader)
+	if err != nil {
+		return nil, 0, err
+	}
+	block, err := read(offset, blockHeader+int64(binary.BigEndian.Uint32(header)))
+	if err != nil {
+		return nil, 0, err
+	}
+	plain, err = decodeBlock(block, place, s.log.opts.Sealer)
+	return plain, offset + int64(len(block)), err
+}
+
+// isDamage reports whether a file is missing, or has a wrong content or type. Other errors, such as
+// too many open files, may pass and must not cost any history.
+func isDamage(err error) bool {
+	causes := []error{errDamaged, io.EOF, fs.ErrNotExist, fs.ErrExist, syscall.EIO, syscall.EISDIR, syscall.ENOTDIR}
+	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
+}
+
+// readFailed returns the error of a read. Damage turns the segment into a gap.
+func (s *segment) readFailed(err error) error {
+	if !isDamage(err) {
+		return fmt.Errorf("reading the history: %w", err)
+	}
+	s.lose(err)
+	return ErrMissing
+}
+
+// lose turns the segment into a gap. The next Trim removes its file.
+func (s *segment) lose(cause error) {
+	known := s.lost.Swap(true)
+	if !known {
+		s.log.opts.Logger.Error("a file of the history is damaged or missing; the history begins after it, unless another member has these changes: check the disk",
+			"file", s.path, "first_index", s.from.Index, "error", cause)
+	}
+}
