@@ -71,9 +71,9 @@ func (c *Client) Keys(ctx context.Context, o ListOptions, options ...ReadOption)
 
 // List yields all entries in the order of their keys. It reads every page at the index of the
 // first, so it never shows a part of a transaction. It ends after an error. That is ErrCompacted if
-// the loop takes longer than the history reaches back, usually at least 10 minutes, after a
-// restore, or if the list continues at a node with a shorter history. A new list with
-// ListOptions.After then continues at the newest index. In another cluster the error is ErrReset.
+// the loop takes longer than the history reaches back, after a restore, or if the list continues
+// at a node with a shorter history. A new list with ListOptions.After then continues at the newest
+// index. In another cluster the error is ErrReset.
 func (c *Client) List(ctx context.Context, o ListOptions, options ...ReadOption) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
 		for page, err := range c.pages(ctx, o, true, options) {

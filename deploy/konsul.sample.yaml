@@ -41,9 +41,11 @@ persistence:
   # With less free disk than this the node refuses new data and transfers leadership. It resumes
   # when there is free space again. 0 turns the check off.              [KONSUL_MIN_FREE_SPACE]
   min_free_space: 256MB
-  # Percent of the disk that may be history: the last 10 minutes, for watches and reads of the past, and
-  # what changed since the newest backups, for increments. Less, if it would leave less than three times
-  # as much free; at least 32 MB and a fifth of the data.               [KONSUL_HISTORY_SHARE]
+  # How long changes stay in the history, so that they can be read and undone.
+  #                                                                     [KONSUL_HISTORY_RETENTION]
+  history_retention: 30d
+  # Percent of the disk that the history may use, and at least 64 MB. It shrinks when the disk
+  # fills up.                                                           [KONSUL_HISTORY_SHARE]
   history_share: 5
   # The storage engine. At most about 200 MB of memory with these, under heavy load.
   badger:

@@ -59,8 +59,7 @@ func (f *FSM) MarkAt(index uint64) (mark snapshot.Mark, timeline uint32, err err
 		return 0, 0, err
 	}
 	defer view.Close()
-	var rec record.Backups
-	_, err = keys.Read(view, keys.BackupsKey(), &rec)
+	rec, err := view.Backups()
 	return snapshot.Mark(rec.Mark), rec.Timeline, err
 }
 
@@ -97,14 +96,14 @@ func (f *FSM) stream(ctx context.Context, w io.Writer, view *mvcc.SnapshotView, 
 func (f *FSM) LastChange() uint64 {
 	f.mu.Lock() // an index is published before noteChanges runs
 	defer f.mu.Unlock()
-	return max(f.changed, f.db.Floor()) // a replaced state has no history
+	return f.changed
 }
 
 // noteChanges advances LastChange if changes has more than the cluster time and marks of backups.
 // f.mu is held.
 func (f *FSM) noteChanges(changes []mvcc.Change) {
 	for _, c := range changes {
-		if !bytes.Equal(c.Key, keys.TimeKey()) && !bytes.Equal(c.Key, keys.BackupsKey()) && !keys.IsLabel(c.Key) {
+		if !bytes.Equal(c.Key, keys.TimeKey()) && !bytes.Equal(c.Key, keys.BackupsKey()) && !bytes.Equal(c.Key, keys.LabelKey()) {
 			f.changed = max(f.changed, f.applied)
 			return
 		}
@@ -114,45 +113,31 @@ func (f *FSM) noteChanges(changes []mvcc.Change) {
 // CheckSince returns mvcc.CompactedError or mvcc.FutureIndexError if no increment can lead from
 // since to index. The stream checks that too, but then the HTTP status has been sent.
 func (f *FSM) CheckSince(since, index uint64) error {
-	switch floor := f.db.Floor(); {
+	switch oldest := f.db.OldestSince(); {
 	case since == 0:
 	case since > index:
 		return &mvcc.FutureIndexError{Newest: index}
-	case since < floor:
-		return fmt.Errorf("an increment since index %d is no longer possible, take a full backup: %w", since, &mvcc.CompactedError{Oldest: floor})
+	case since < oldest:
+		return fmt.Errorf("an increment since index %d is no longer possible, take a full backup: %w", since, &mvcc.CompactedError{Oldest: oldest})
 	}
 	return nil
 }
 
-// applyBackupMark records the index that the next increments start from: that of the
-// newest full backup, or of the newest increment after it. A late mark never lowers it.
-// Continuous backups have their own indexes, so they and other backups do not affect each other.
+// applyBackupMark gives the state a new mark when a backup begins. At the end of a full backup it
+// records its index, for the health report; a late entry never lowers it.
 func applyBackupMark(tx *entryTx, m *command.BackupMark) (*command.Result, error) {
 	res := resultOf(tx, command.Result_OK)
-	if max(m.Index, m.Since) >= tx.Index() {
+	if m.Full >= tx.Index() {
 		return res, nil // a backup of another cluster or of a state before a restore
 	}
 	var rec record.Backups
 	if _, err := tx.read(keys.BackupsKey(), &rec); err != nil {
 		return nil, err
 	}
-	if !m.Done {
+	if m.Full == 0 {
 		rec.Mark = uint64(snapshot.Mark(rec.Mark).Next(m.Random))
 		rec.Timeline = cmp.Or(m.Timeline, rec.Timeline)
 	}
-	switch {
-	case m.Timeline != 0: // no backup begins
-	case m.Continuous:
-		rec.ChainBase, rec.ChainTip = cmp.Or(m.Since, rec.ChainBase), tx.Index()
-	case !m.Done:
-		rec.Begun = tx.Index()
-	case m.Since == 0 && m.Index > rec.Full:
-		rec.Full, rec.Increment = m.Index, 0
-	case m.Since > 0 && m.Index > rec.Full:
-		rec.Increment = max(rec.Increment, m.Index)
-	}
-	if m.Done && rec.Begun <= m.Index {
-		rec.Begun = 0
-	}
+	rec.Full = max(rec.Full, m.Full)
 	return res, setRecord(tx, keys.BackupsKey(), &rec)
 }

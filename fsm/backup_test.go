@@ -12,7 +12,7 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
-// replica is a machine that keeps as little history as it may.
+// replica is a machine that keeps as few versions as it may.
 type replica struct {
 	*fsmtest.Machine
 	options mvcc.Options
@@ -20,16 +20,17 @@ type replica struct {
 	checkpoint int
 }
 
-// disturb may drop the history up to index since, compact the tables, or restart the replica.
+// disturb may raise the floor, compact the tables, or restart the replica. A floor above since
+// makes the next increment read the history.
 func (r *replica) disturb(t *testing.T, random *rand.Rand, h history, since, applied int) {
 	t.Helper()
 	switch p := random.IntN(10); p {
 	case 0, 1, 2:
-		if err := r.DB.MakeDurable(t.Context(), uint64(since)); err != nil {
+		r.checkpoint = []int{since, applied}[random.IntN(2)]
+		if err := r.DB.MakeDurable(t.Context(), uint64(r.checkpoint)); err != nil {
 			t.Fatal(err)
 		}
-		r.checkpoint = since
-		r.DB.AdvanceFloor(uint64(since))
+		r.DB.AdvanceFloor(uint64(r.checkpoint))
 		if p == 0 && testkit.Size(false, true) { // a compaction takes half a second
 			if _, err := r.DB.Compact(t.Context()); err != nil {
 				t.Fatal(err)
@@ -52,7 +53,7 @@ func TestAChainOfIncrementsIsTheState(t *testing.T) {
 		h, random := newHistory(t, seed, step*testkit.Size(10, 50)), rand.New(rand.NewPCG(seed, 2))
 		var replicas []*replica
 		for _, rangeAfter := range []int{1, 2, 1 << 30} {
-			o := mvcc.Options{Dir: t.TempDir(), RangeAfter: rangeAfter, History: mvcc.History{MinAge: 1, MinIndexes: 1}}
+			o := mvcc.Options{Dir: t.TempDir(), RangeAfter: rangeAfter, History: mvcc.History{NoFloorDelay: true}}
 			replicas = append(replicas, &replica{Machine: fsmtest.Open(t, o), options: o})
 		}
 		restored := fsmtest.New(t)

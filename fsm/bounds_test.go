@@ -1,8 +1,10 @@
 package fsm_test
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
-	"math"
+	"io"
 	"runtime"
 	"strings"
 	"testing"
@@ -11,12 +13,15 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/logformat"
+	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
@@ -103,7 +108,8 @@ var heavy = map[command.Type][]struct {
 	command.Type_TYPE_MEMBER_SET:    {{m: &command.MemberSet{Id: "n", RaftAddress: strings.Repeat("a", command.MaxAddressLen)}}},
 	command.Type_TYPE_MEMBER_REMOVE: {{m: &command.MemberRemove{Id: "n"}}},
 	command.Type_TYPE_FORMAT_RAISE:  {{m: &command.FormatRaise{Format: logformat.Newest}}},
-	command.Type_TYPE_BACKUP_MARK:   {{func(m *Machine) { m.Txn(Set("k", "v")) }, &command.BackupMark{Index: 1, Done: true}}},
+	command.Type_TYPE_BACKUP_MARK:   {{func(m *Machine) { m.Txn(Set("k", "v")) }, &command.BackupMark{Full: 1}}},
+	command.Type_TYPE_HISTORY_DROP:  {{func(m *Machine) { m.Txn(Set("k", "v")) }, &command.HistoryDrop{}}},
 	command.Type_TYPE_ACL: {
 		{m: largestPolicy("p")},
 		{func(m *Machine) { // all tokens are read
@@ -187,15 +193,37 @@ func measureEntry(t *testing.T, m *Machine, ct command.Type, message proto.Messa
 	res := m.Apply(l).(*command.Result)
 	synctest.Wait() // a flush that the entry itself has caused counts completely
 	runtime.ReadMemStats(&after)
-	changes, _, err := m.DB.Backlog(nil).Next(t.Context(), l.Index-1, l.Index, math.MaxInt32)
-	if err != nil || res.Code != command.Result_OK || (len(changes) == 0 && ct != command.Type_TYPE_MEMBER_REMOVE && ct != command.Type_TYPE_FORMAT_RAISE) {
-		t.Fatalf("%v, %d changes, %v", res.Code, len(changes), err)
+	records, size := writtenAt(t, m, l.Index)
+	if res.Code != command.Result_OK || (records == 0 && ct != command.Type_TYPE_MEMBER_REMOVE && ct != command.Type_TYPE_FORMAT_RAISE) {
+		t.Fatalf("%v, %d records", res.Code, records)
 	}
-	took := fsm.Bounds{Records: len(changes), Memory: int(after.TotalAlloc - before.TotalAlloc), Result: proto.Size(res)}
-	for _, c := range changes {
-		took.Writes += len(c.Key) + len(c.Value)
+	return fsm.Bounds{Records: records, Writes: size, Memory: int(after.TotalAlloc - before.TotalAlloc), Result: proto.Size(res)}
+}
+
+// writtenAt returns the number and the bytes of the records that the newest entry has written. It
+// reads an increment, because the history lacks most internal records.
+func writtenAt(t *testing.T, m *Machine, index uint64) (records, size int) {
+	t.Helper()
+	require.NoError(t, m.DB.WaitSwept(t.Context()))
+	view, err := m.DB.Snapshot(index)
+	require.NoError(t, err)
+	defer view.Close()
+	var file bytes.Buffer
+	_, err = view.WriteTo(t.Context(), &file, snapshot.Header{Since: index - 1})
+	require.NoError(t, err)
+	increment, err := snapshot.NewReader(&file)
+	require.NoError(t, err)
+	for {
+		r, err := increment.Next()
+		if errors.Is(err, io.EOF) {
+			return records, size
+		}
+		require.NoError(t, err)
+		if r.Version == index {
+			records++
+			size += len(r.Key) + len(r.Value)
+		}
 	}
-	return took
 }
 
 // An entry without a handler would stop every replica.

@@ -25,7 +25,7 @@ func (f *FSM) recount(index uint64) {
 }
 
 func (f *FSM) countAt(index uint64) (mvcc.Counts, error) {
-	view, err := f.db.ViewAt(index)
+	view, err := f.db.RecentViewAt(index)
 	if err != nil {
 		return mvcc.Counts{}, fmt.Errorf("viewing index %d: %w", index, err)
 	}

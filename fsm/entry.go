@@ -27,6 +27,8 @@ type entryTx struct {
 	raised uint32 // the format to which the entry has raised the log; 0 = none
 	// message is that of the entry's transaction, for its label.
 	message string
+	// droppedAt is the index of the entry if it drops the history, for its label.
+	droppedAt uint64
 	// deleted are the keys and prefixes that the entry has deleted so far.
 	deleted []keys.Deletion
 
@@ -74,14 +76,16 @@ func (tx *entryTx) Rollback() {
 
 // end stores the entry's deletions, all in one write, and its label.
 func (tx *entryTx) end() error {
+	label := &record.Label{Time: tx.stamp.Wall, ClusterTime: tx.stamp.Cluster, Message: tx.message, DroppedAt: tx.droppedAt}
 	if len(tx.deleted) == 0 {
 		// Without an author, the writes of different tokens can share a label.
-		return tx.Label(tx.stamp.Wall, "", tx.message)
+		return tx.Label(label)
 	}
 	if err := keys.AddDeletions(tx, tx.Set, tx.deleted); err != nil {
 		return err
 	}
-	return tx.Label(tx.stamp.Wall, tx.author, tx.message)
+	label.Author = tx.author
+	return tx.Label(label)
 }
 
 // markModified records in kv that this entry is its last change.

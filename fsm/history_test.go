@@ -12,29 +12,44 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/fsm/command"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // compacted returns a machine at index 100 whose history begins at 80: key "old" was set at 1 and
 // deleted at 2, "kept" was set at 3, "k" always.
 func compacted(t *testing.T, ring int) *Machine {
 	t.Helper()
-	m := Open(t, mvcc.Options{InMemory: true, History: mvcc.History{MinAge: 1, MinIndexes: 20, MaxIndexes: 20}})
+	m := Open(t, mvcc.Options{InMemory: true, History: shortHistory})
 	m.SetRing(ring, 1<<20)
 	m.Txn(Set("old", "1"))
 	m.Txn(Delete("old"))
 	m.Txn(Set("kept", "1"))
-	for len(m.Log) < 100 {
+	writeUpTo(m, 80)
+	expireHistory(t, m)
+	writeUpTo(m, 100)
+	return m
+}
+
+// shortHistory keeps only the changes above the newest snapshot.
+var shortHistory = mvcc.History{Retention: time.Millisecond, NoFloorDelay: true}
+
+func writeUpTo(m *Machine, index int) {
+	for len(m.Log) < index {
 		m.Txn(Set("k", "1"))
 	}
+}
+
+// expireHistory lets all changes of a machine with shortHistory expire. It must run in a bubble.
+func expireHistory(t *testing.T, m *Machine) {
+	t.Helper()
 	persist(t, m)
-	if got := m.DB.Floor(); got != 80 {
-		t.Fatalf("floor %d, want 80", got)
-	}
-	return m
+	time.Sleep(2 * time.Second)
+	require.Equal(t, m.DB.Published(), m.DB.OldestSince())
 }
 
 func wantCompacted(t *testing.T, err error) {
@@ -45,79 +60,112 @@ func wantCompacted(t *testing.T, err error) {
 	}
 }
 
-func TestASnapshotLetsGoOfHistory(t *testing.T) {
-	m := compacted(t, 4)
-	_, err := m.Subscribe(fsm.Filter{}, 79)
-	wantCompacted(t, err)
-	events, complete := next(t, subscribe(t, m, fsm.Filter{}, 80))
-	if len(events) == 0 || events[0].Index != 81 || complete != 100 {
-		t.Errorf("%d events up to %d", len(events), complete)
-	}
+func TestAWatchCannotStartBeforeTheHistory(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		m := compacted(t, 4)
+		_, err := m.Subscribe(fsm.Filter{}, 79)
+		wantCompacted(t, err)
+		events, complete := next(t, subscribe(t, m, fsm.Filter{}, 80))
+		if len(events) == 0 || events[0].Index != 81 || complete != 100 {
+			t.Errorf("%d events up to %d", len(events), complete)
+		}
+	})
 }
 
 // A consumer that never reads costs nothing and gets CompactedError in the end.
 func TestASlowConsumerIsCutOff(t *testing.T) {
-	m := Open(t, mvcc.Options{InMemory: true, History: mvcc.History{MinAge: 1, MinIndexes: 20, MaxIndexes: 20}})
-	m.SetRing(4, 1<<20)
-	slow := subscribe(t, m, fsm.Filter{}, 0)
-	quiet := subscribe(t, m, fsm.Filter{Key: []byte("none")}, 0)
-	for len(m.Log) < 100 {
-		m.Txn(Set("k", "1"))
-	}
-	persist(t, m)
-	_, _, err := slow.Next(t.Context())
-	wantCompacted(t, err)
-	idle(t, quiet)
-	if got := quiet.Progress(); got != 100 {
-		t.Errorf("the quiet one is at %d", got)
-	}
-	// It has missed nothing, so it is not cut off, though its cursor is old.
-	m.Txn(Set("none", "1"))
-	for len(m.Log) < 106 {
-		m.Txn(Set("k", "1"))
-	}
-	persist(t, m)
-	if events, _ := next(t, quiet); len(events) != 1 || events[0].Index != 101 {
-		t.Errorf("the quiet one got %v", events)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		m := Open(t, mvcc.Options{InMemory: true, History: shortHistory})
+		m.SetRing(4, 1<<20)
+		slow := subscribe(t, m, fsm.Filter{}, 0)
+		quiet := subscribe(t, m, fsm.Filter{Key: []byte("none")}, 0)
+		writeUpTo(m, 80)
+		expireHistory(t, m)
+		writeUpTo(m, 100)
+		_, _, err := slow.Next(t.Context())
+		wantCompacted(t, err)
+		idle(t, quiet)
+		if got := quiet.Progress(); got != 100 {
+			t.Errorf("the quiet one is at %d", got)
+		}
+		// It has missed nothing, so it is not cut off, though its cursor is old.
+		m.Txn(Set("none", "1"))
+		writeUpTo(m, 106)
+		if events, _ := next(t, quiet); len(events) != 1 || events[0].Index != 101 {
+			t.Errorf("the quiet one got %v", events)
+		}
+	})
 }
 
 // Changes in the ring can be read even if the history begins after them.
-func TestTheRingReachesBelowTheFloor(t *testing.T) {
-	m := compacted(t, 1000)
-	events, _ := next(t, subscribe(t, m, fsm.Filter{}, 0))
-	if len(events) == 0 || events[0].Index != 1 {
-		t.Errorf("got %d events", len(events))
-	}
+func TestTheRingReachesBeforeTheHistory(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		m := compacted(t, 1000)
+		events, _ := next(t, subscribe(t, m, fsm.Filter{}, 0))
+		if len(events) == 0 || events[0].Index != 1 {
+			t.Errorf("got %d events", len(events))
+		}
+	})
 }
 
-func TestWaitingBelowTheFloor(t *testing.T) {
-	m := compacted(t, 4)
-	for name, tc := range map[string]struct {
-		filter fsm.Filter
-		after  uint64
-		now    bool
-	}{
-		"a prefix, not known":              {fsm.Filter{Prefix: []byte("old")}, 1, true},
-		"a deleted key, not known":         {fsm.Filter{Key: []byte("old")}, 1, true},
-		"an existing key knows its change": {fsm.Filter{Key: []byte("kept")}, 2, true},
-		"an existing key knows there none": {fsm.Filter{Key: []byte("kept")}, 3, false},
-		"above the floor":                  {fsm.Filter{Prefix: []byte("old")}, 85, false},
-		"ahead of this node":               {fsm.Filter{Prefix: []byte("k")}, 1000, false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			wait := 20 * time.Millisecond
-			if tc.now {
-				wait = testkit.Timeout // nothing is written, so a call that waits still fails
-			}
-			ctx, cancel := context.WithTimeout(t.Context(), wait)
-			defer cancel()
+func TestWaitingBeforeTheHistory(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		m := compacted(t, 4)
+		for name, tc := range map[string]struct {
+			filter fsm.Filter
+			after  uint64
+			now    bool
+		}{
+			"a prefix, not known":              {fsm.Filter{Prefix: []byte("old")}, 1, true},
+			"a deleted key, not known":         {fsm.Filter{Key: []byte("old")}, 1, true},
+			"an existing key knows its change": {fsm.Filter{Key: []byte("kept")}, 2, true},
+			"an existing key knows there none": {fsm.Filter{Key: []byte("kept")}, 3, false},
+			"in the history":                   {fsm.Filter{Prefix: []byte("old")}, 85, false},
+			"ahead of this node":               {fsm.Filter{Prefix: []byte("k")}, 1000, false},
+		} {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			err := m.WaitChange(ctx, tc.after, tc.filter)
+			cancel()
 			if (tc.now && err != nil) || (!tc.now && !errors.Is(err, context.DeadlineExceeded)) {
-				t.Errorf("got %v", err)
+				t.Errorf("%s: got %v", name, err)
 			}
-		})
+		}
+	})
+}
+
+// The ring still has the dropped changes, but only for the watches that were open before.
+func TestNoNewWatchGetsADroppedChange(t *testing.T) {
+	m := New(t)
+	slow := subscribe(t, m, fsm.Filter{}, 0)
+	writeUpTo(m, 79)
+	m.Do(Command{Type: command.Type_TYPE_HISTORY_DROP, Message: &command.HistoryDrop{}})
+	_, err := m.Subscribe(fsm.Filter{}, 1)
+	wantCompacted(t, err)
+	events, _ := next(t, slow)
+	require.Len(t, events, 79)
+}
+
+// A drop changes no data, and all replicas begin their history at the last one, however they have
+// reached the state.
+func TestRandomDropsOfTheHistory(t *testing.T) {
+	const n = 200
+	g := NewGenerator(5, 24)
+	g.Drops = true
+	h := generateHistory(t, g, n)
+	dropped := h.model.Dropped
+	require.NotZero(t, dropped)
+	batched, single, restored := New(t), New(t), New(t)
+	h.checkResults(t, 0, batched.ApplyIn(h.logs, h.sizes(1, 64)))
+	single.ApplyIn(h.logs, h.sizes(1, 1))
+	require.NoError(t, restored.Restore(persist(t, single).Reader()))
+	for _, m := range []*Machine{batched, single, restored} {
+		h.checkState(t, m, n)
+		require.Equal(t, single.MustDigest(n), m.MustDigest(n))
+		require.Equal(t, dropped, m.DB.HistoryStart())
+		_, err := m.DB.ViewAt(dropped - 1)
+		require.ErrorIs(t, err, mvcc.ErrCompacted)
 	}
+	h.checkState(t, batched, dropped)
 }
 
 // After a restart the log is replayed from an index before the clients'. They resume without a gap

@@ -17,7 +17,7 @@ func TestTicksAndBackupMarksAreNoChange(t *testing.T) {
 		index := m.Txn(op).Index
 		now := time.Duration(index) * time.Minute
 		m.Tick(now)
-		m.At(now, command.Type_TYPE_BACKUP_MARK, &command.BackupMark{Index: index, Done: true})
+		m.At(now, command.Type_TYPE_BACKUP_MARK, &command.BackupMark{Full: index})
 		require.Equal(t, index, m.LastChange())
 	}
 }

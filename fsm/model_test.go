@@ -31,7 +31,11 @@ type history struct {
 // newHistory makes n entries; now and then one is a configuration.
 func newHistory(t *testing.T, seed uint64, n int) history {
 	t.Helper()
-	g := fsmtest.NewGenerator(seed, 24)
+	return generateHistory(t, fsmtest.NewGenerator(seed, 24), n)
+}
+
+func generateHistory(t *testing.T, g *fsmtest.Generator, n int) history {
+	t.Helper()
 	h := history{model: fsmtest.NewModel()}
 	for i := 1; i <= n; i++ {
 		l := &raft.Log{Index: uint64(i), Term: 1}

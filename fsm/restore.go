@@ -81,6 +81,7 @@ func (f *FSM) replace(rc io.ReadCloser) (snapshot.Header, error) {
 func (f *FSM) replaceEngine(index uint64, replace func() error) error {
 	f.acl.expect(index)
 	err := f.registry.Replace(replace)
+	f.changed = f.db.Published()
 	return errors.Join(err, f.acl.load())
 }
 

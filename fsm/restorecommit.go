@@ -106,7 +106,7 @@ func (f *FSM) tryCommit(l *raft.Log) (*command.Result, error) {
 	}
 	before := l.Index - 1
 	f.db.Publish(before)
-	view, err := f.db.ViewAt(before)
+	view, err := f.db.RecentViewAt(before)
 	if err != nil {
 		return nil, err
 	}
@@ -294,11 +294,11 @@ func (c *restoreCommit) newState(h snapshot.Header) (snapshot.Source, error) {
 	}
 	own = append(own, snapshot.Record{Key: keys.TimeKey(), Version: at, Value: clusterTime})
 	// The history begins here, so an earlier time selects no state.
-	label, err := keys.EncodeRecord(&record.Label{Time: c.stamp.Wall, SortedFrom: at})
+	label, err := keys.EncodeRecord(&record.Label{Time: c.stamp.Wall, ClusterTime: now, SortedFrom: at})
 	if err != nil {
 		return nil, err
 	}
-	own = append(own, snapshot.Record{Key: keys.LabelKey(at), Version: at, Value: label})
+	own = append(own, snapshot.Record{Key: keys.LabelKey(), Version: at, Value: label})
 	backup, err := c.backup(now)
 	if err != nil {
 		return nil, err

@@ -48,7 +48,7 @@ func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 }
 
 func (f *FSM) clusterIDAt(index uint64) (string, error) {
-	view, err := f.db.ViewAt(index)
+	view, err := f.db.RecentViewAt(index)
 	if err != nil {
 		return "", fmt.Errorf("viewing index %d: %w", index, err)
 	}
@@ -147,7 +147,7 @@ func (f *FSM) SnapshotIndex() uint64 { return f.snapshotIndex.Load() }
 
 // SetSnapshotIndex records the index of a durable snapshot. Persist calls it,
 // and the owner of the snapshot store does at the start. The engine may then
-// compact its history up to that index. at is when the snapshot was made, for
+// drop old versions up to that index. at is when the snapshot was made, for
 // the metrics; zero = unknown.
 func (f *FSM) SetSnapshotIndex(index uint64, at time.Time) {
 	for {

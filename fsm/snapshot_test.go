@@ -12,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // persist takes a snapshot into a new sink.
@@ -172,13 +173,13 @@ type wrapper struct{ io.ReadCloser }
 
 func (w wrapper) WrappedReadCloser() io.ReadCloser { return w.ReadCloser }
 
-// Raft's index of a snapshot may be above the one in its header. Watches cannot start before it.
+// Raft's index of a snapshot may be above the one in its header, after entries without a command.
+// Watches cannot start among the changes that the node has missed.
 func TestRestoreAtAHigherIndex(t *testing.T) {
-	m := New(t)
-	m.Txn(Set("a", "1"))
-	sink := persist(t, m)
-	m.Txn(Set("a", "2"))
-	m.Txn(Set("a", "3"))
+	leader, m := New(t), New(t)
+	writeUpTo(leader, 5)
+	writeUpTo(m, 3)
+	sink := persist(t, leader)
 	if err := m.Restore(wrapper{indexed{sink.Reader(), 9}}); err != nil {
 		t.Fatal(err)
 	}
@@ -188,7 +189,7 @@ func TestRestoreAtAHigherIndex(t *testing.T) {
 	if _, err := m.Subscribe(fsm.Filter{}, 3); !errors.Is(err, fsm.ErrGap) {
 		t.Errorf("subscribing from before: %v", err)
 	}
-	if err := m.WaitChange(t.Context(), 3, fsm.Filter{}); err != nil {
+	if err := m.WaitChange(testkit.Context(t), 3, fsm.Filter{}); err != nil {
 		t.Errorf("waiting from before: %v", err)
 	}
 	subscribe(t, m, fsm.Filter{}, 9)

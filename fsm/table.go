@@ -59,10 +59,11 @@ var (
 		records: command.MaxExpiriesPerTick * (5 + 2*(command.MaxChecks+1)),
 		writes:  4 * command.MaxStoredBytes, memory: 256 << 20, result: 256,
 	}
-	// ofTxn is for transactions: the size of the entry, and MaxStoredBytes.
+	// ofTxn is for transactions: the size of the entry, and MaxStoredBytes. The history reads
+	// the old and the new form of each large record once more.
 	ofTxn = bounds{
 		records: 8 * command.MaxOps, writes: 8*command.MaxEntryBytes + command.MaxStoredBytes,
-		memory: 128 << 20, result: command.MaxResultBytes + 256*command.MaxOps,
+		memory: 192 << 20, result: command.MaxResultBytes + 256*command.MaxOps,
 		except: "for the head of a large record the engine may have to read all of it",
 	}
 	// ofNode is for the record of a node, with its addresses and meta.
@@ -118,6 +119,7 @@ func newTable() table {
 	t.register(command.Type_TYPE_NODE_SET, decoded(applyNodeSet), ofNode)
 	t.register(command.Type_TYPE_NODE_DELETE, decoded(applyNodeDelete), ofOne)
 	t.register(command.Type_TYPE_USER_EVENT, decoded(applyUserEvent), ofUserEvent)
+	t.register(command.Type_TYPE_HISTORY_DROP, decoded(applyHistoryDrop), ofOne)
 	return t
 }
 

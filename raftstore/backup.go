@@ -29,8 +29,8 @@ func (s *Store) Backup(ctx context.Context, w io.Writer, o BackupOptions) (snaps
 		w = &pacer{ctx: ctx, w: w, applied: s.db.Published}
 	}
 	h, footer, err := s.fsm.Backup(ctx, w, o.Since, o.Begin)
-	if err == nil && !o.Continuous {
-		s.markBackup(ctx, &command.BackupMark{Index: h.Index, Since: h.Since, Done: true})
+	if err == nil && o.Since == 0 && !o.Continuous {
+		s.markBackup(ctx, &command.BackupMark{Full: h.Index})
 	}
 	return h, footer, err
 }
@@ -46,7 +46,7 @@ func (s *Store) beginBackup(ctx context.Context, o BackupOptions) error {
 	if o.Stale { // it must not wait for a leader, so it keeps the mark that the state has
 		return nil
 	}
-	s.markBackup(ctx, &command.BackupMark{Since: o.Since, Continuous: o.Continuous, Random: rand.Uint32()})
+	s.markBackup(ctx, &command.BackupMark{Random: rand.Uint32()})
 	return s.awaitBackupState(ctx, false) // a follower may not have applied the mark yet
 }
 
@@ -58,21 +58,33 @@ func (s *Store) BackupAt(ctx context.Context, w io.Writer, h snapshot.Header) er
 	return s.fsm.BackupAt(ctx, &pacer{ctx: ctx, w: w, applied: s.db.Published}, h)
 }
 
+// Hold implements backup.Node.
+func (s *Store) Hold() (release func(), err error) {
+	view, err := s.db.View()
+	if err != nil {
+		return nil, err
+	}
+	return view.Close, nil
+}
+
 // BackupPosition implements backup.Node. Errors: those of View.
 func (s *Store) BackupPosition(ctx context.Context, stale bool) (backup.Position, error) {
 	if err := s.awaitBackupState(ctx, stale); err != nil {
 		return backup.Position{}, err
 	}
-	// The mark is read last, so that it is not older than any state up to the index.
 	changed := s.fsm.LastChange()
-	index := s.db.Published()
-	marks, err := s.db.Backups()
+	view, err := s.db.View()
+	if err != nil {
+		return backup.Position{}, err
+	}
+	defer view.Close()
+	marks, err := view.Backups()
 	if err != nil {
 		return backup.Position{}, err
 	}
 	return backup.Position{
 		Cluster: s.fsm.ClusterID(), Timeline: marks.Timeline, Mark: snapshot.Mark(marks.Mark),
-		Changed: changed, Oldest: s.db.Floor(), Index: index,
+		Changed: changed, Oldest: s.db.OldestSince(), Index: view.Index(),
 	}, nil
 }
 
@@ -130,8 +142,7 @@ func (s *Store) BeginTimeline(ctx context.Context) error {
 const markTime = 2 * time.Second
 
 // markBackup records the beginning or the end of a backup in the log. If it fails the backup is
-// still good, but it has the previous mark, and members may drop the history that its next
-// increment needs.
+// still good, but it has the previous mark.
 func (s *Store) markBackup(ctx context.Context, m *command.BackupMark) {
 	if _, _, known := s.Leader(); !known {
 		return
@@ -139,7 +150,7 @@ func (s *Store) markBackup(ctx context.Context, m *command.BackupMark) {
 	ctx, cancel := context.WithTimeout(ctx, markTime)
 	defer cancel()
 	if _, err := s.Apply(ctx, command.Type_TYPE_BACKUP_MARK, m, ""); err != nil {
-		s.log.Warn("cannot record a backup in the log, so the history for its next increment may not be kept", "error", err)
+		s.log.Warn("cannot record a backup in the log; the backup itself is not affected", "error", err)
 	}
 }
 

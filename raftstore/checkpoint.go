@@ -27,7 +27,8 @@ const (
 )
 
 // checkpoints shortens the next start. A checkpoint makes the applied entries durable in the engine
-// and records their index, so that Raft replays only the entries after it.
+// and records their index, so that Raft replays only the entries after it. The engine can then drop
+// the older versions.
 type checkpoints struct {
 	*node
 	// mu keeps conf consistent with the applied entries.
@@ -92,7 +93,7 @@ func (c *checkpoints) restored() {
 
 // check takes a checkpoint if one is due.
 func (c *checkpoints) check() {
-	if c.cfg.InMemory || c.haltErr() != nil || !c.due() {
+	if c.haltErr() != nil || !c.due() {
 		return
 	}
 	if err := c.take(); err != nil {
@@ -149,12 +150,18 @@ func (c *checkpoints) take() error {
 		return fmt.Errorf("taking a checkpoint: %w", err)
 	}
 	failpoint.Hit("checkpoint.after-durable")
-	if err := cp.Write(c.cfg.DataDir); err != nil {
-		return fmt.Errorf("taking a checkpoint: %w", err)
+	if !c.cfg.InMemory {
+		if err := cp.Write(c.cfg.DataDir); err != nil {
+			return fmt.Errorf("taking a checkpoint: %w", err)
+		}
 	}
 	failpoint.Hit("checkpoint.after-write")
 	c.mu.Lock()
 	c.last = index
 	c.mu.Unlock()
-	return nil
+	first, err := c.logs.FirstIndex()
+	if err == nil && startup.Linked(first, c.fsm.SnapshotIndex()) { // else a start ignores it
+		c.db.AdvanceFloor(index)
+	}
+	return err
 }

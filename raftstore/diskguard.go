@@ -46,10 +46,10 @@ type diskGuard struct {
 
 // admit returns an error if this node may not accept a command, as the leader or to forward it.
 // While its own disk or a majority's is full, it accepts only commands that do not grow the state.
-// It also refuses to overwrite a record whose history is at its bound (mvcc.History.KeyMemory).
+// It also refuses to overwrite a record whose versions are at their bound (mvcc.History.KeyMemory).
 // Errors: ErrDiskFull, ErrOverloaded.
 func (g *diskGuard) admit(data []byte) error {
-	if over := g.db.OverHistory(); over != nil && command.Overwrites(data, over) {
+	if over := g.db.HotKeys(); over != nil && command.Overwrites(data, over) {
 		return errHotKey
 	}
 	low := g.disk.belowMinimum()

@@ -31,7 +31,7 @@ func OpenEmbedded(dir string, syncWrites bool, log hclog.Logger) (*Store, error)
 		SyncWrites:    syncWrites,
 		Logger:        log,
 		// No caller reads the past, and no follower needs old entries.
-		History:             mvcc.History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1},
+		History:             mvcc.History{Off: true},
 		TrailingLogs:        1,
 		SnapshotRetention:   1,
 		MaintenanceInterval: 5 * time.Minute,

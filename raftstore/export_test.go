@@ -162,3 +162,11 @@ func (s *Store) AroundFastForwards(fn func(state io.Reader, install func(io.Read
 		return fn(state, func(r io.Reader) error { return s.raft.Restore(meta, r, timeout) })
 	}
 }
+
+// CutLog takes a snapshot and removes the log before it, on this node only.
+func (s *Store) CutLog(ctx context.Context) error {
+	if err := s.TakeSnapshot(ctx); err != nil {
+		return err
+	}
+	return s.dropLog()
+}

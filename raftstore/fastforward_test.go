@@ -80,8 +80,7 @@ func TestAnOlderSnapshotDoesNotUndoTheJump(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		c.Leader().MustPut("k", "old")
 		for _, n := range c.Nodes {
-			_, err := n.Store.DropHistory(t.Context())
-			require.NoError(t, err)
+			require.NoError(t, n.Store.CutLog(t.Context()))
 		}
 		alone, _, resume := fastForwardAlone(t, c)
 		alone.Rejoin()

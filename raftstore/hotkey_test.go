@@ -13,7 +13,7 @@ import (
 )
 
 // A compaction has all versions of a key in memory, so their size must have a bound.
-func TestTheHistoryOfOneKeyIsBounded(t *testing.T) {
+func TestTheVersionsOfOneKeyAreBounded(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const versions = 10 // of the value below, in the bound
 		value := strings.Repeat("v", 4000)
@@ -22,13 +22,13 @@ func TestTheHistoryOfOneKeyIsBounded(t *testing.T) {
 		}).Leader()
 		db := n.Store.DB()
 
-		// Many keys with the same bytes keep their history.
+		// Many keys with the same bytes are not hot.
 		for i := range 3 * versions {
 			n.MustPut(strings.Repeat("k", i+1), value)
 		}
-		require.Less(t, db.NeededSnapshot(), db.Published()-versions)
+		require.Less(t, db.NeededFloor(), db.Published()-versions)
 
-		// A steady writer is not refused, and the history stays between half of the bound and all.
+		// A steady writer is not refused, and Badger keeps between half of the bound and all.
 		for i := range 3 * versions {
 			last := n.MustPut("hot", value)
 			time.Sleep(time.Second)
@@ -39,7 +39,7 @@ func TestTheHistoryOfOneKeyIsBounded(t *testing.T) {
 
 		history, err := db.History()
 		require.NoError(t, err)
-		require.Equal(t, "kv:hot", string(history.HotKey))
+		require.Zero(t, history.Oldest, "a hot key does not shorten the history")
 
 		// An open view prevents that. Then only the hot key is refused.
 		view, err := db.View()

@@ -42,6 +42,9 @@ func (s *Store) loops(ticks *clustertime.Ticker) []loop {
 		{"free space", func() { s.every(diskInterval, s.disk.check) }},
 		{"disks of the voters", s.guard.watch},
 		{"compaction on a full disk", s.reclaimSpace},
+		{"gaps of the history", func() { s.every(historyPoll, s.fillHistory) }},
+		{"report on the history", func() { s.every(time.Second, func() { _, _ = s.db.History() }) }},
+		{"dropped history", func() { s.every(historyPoll, s.purgeInBackground) }},
 		{"first token", s.prepareACL},
 		{"stalled appends", func() { s.every(diskInterval, s.checkStall) }},
 	}

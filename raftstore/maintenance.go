@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -61,8 +60,7 @@ const (
 )
 
 // reclaimSpace frees the space of deleted data while the disk is full: a new snapshot replaces the
-// log and older snapshots, the history is dropped, and a compaction removes the rest from the
-// tables.
+// log and older snapshots, and a compaction removes the rest from the tables.
 func (s *Store) reclaimSpace() {
 	var (
 		// compacted has the counts at the last successful attempt since the disk became full; nil =
@@ -73,7 +71,6 @@ func (s *Store) reclaimSpace() {
 	pause := reclaimPause
 	s.every(reclaimEvery, func() {
 		full := s.disk.belowMinimum()
-		s.db.SetLowSpace(full)
 		switch now := s.db.Counts(); {
 		case !full:
 			compacted = nil
@@ -84,7 +81,7 @@ func (s *Store) reclaimSpace() {
 			due = time.Now().Add(pause)
 		case time.Now().After(due):
 			begin := time.Now()
-			switch _, err := s.Compact(s.stopping); {
+			switch _, err := s.compact(s.stopping); {
 			case err == nil:
 				compacted = &now
 			case !errors.Is(err, mvcc.ErrMaintaining) && s.stopping.Err() == nil:
@@ -96,11 +93,22 @@ func (s *Store) reclaimSpace() {
 	})
 }
 
-// Compact frees the space of deleted data: it takes a snapshot, because the engine keeps all
-// versions since the last one, and compacts the engine. It needs less free disk than writes do. If
+// Compact frees the space of deleted data: it takes a snapshot, which replaces the log and the
+// old versions before it, and compacts the engine. It needs less free disk than writes do. If
 // ctx ends, the compaction continues; ErrNotReady means that ctx ended before it began. Other
 // errors: ErrDiskFull and those of mvcc.DB.Compact.
 func (s *Store) Compact(ctx context.Context) (mvcc.Maintained, error) {
+	// After a drop, the command line asks each member to compact, and so waits for its purge.
+	if _, _, hasLeader := s.Leader(); hasLeader {
+		_ = s.catchUp(ctx, nil) // a node that cannot catch up still compacts
+	}
+	if err := s.purgeIfDue(ctx); err != nil {
+		return mvcc.Maintained{}, err
+	}
+	return s.compact(ctx)
+}
+
+func (s *Store) compact(ctx context.Context) (mvcc.Maintained, error) {
 	if err := s.usable(); err != nil {
 		return mvcc.Maintained{}, err
 	}
@@ -112,39 +120,6 @@ func (s *Store) Compact(ctx context.Context) (mvcc.Maintained, error) {
 		return mvcc.Maintained{}, err
 	}
 	return s.db.Compact(ctx)
-}
-
-// DropHistory is like Compact, but leaves only the current state: it also removes the history that
-// no open view needs, the log before the new snapshot, and older snapshots.
-func (s *Store) DropHistory(ctx context.Context) (mvcc.Maintained, error) {
-	// A follower may not have applied the deletion yet. Without a leader it drops its own history.
-	_ = s.catchUp(ctx, nil)
-	// The deletion of a prefix pins the history until it is swept.
-	if err := s.db.WaitSwept(ctx); err != nil {
-		return mvcc.Maintained{}, fmt.Errorf("%w: %w", ErrNotReady, err)
-	}
-	s.db.DropHistory()
-	m, err := s.Compact(ctx)
-	if err != nil && ctx.Err() == nil {
-		return m, err
-	}
-	// The log is last, so followers have had time to fetch its entries.
-	return m, cmp.Or(err, s.dropLog())
-}
-
-// dropLog removes the entries and snapshots before the newest snapshot.
-func (s *Store) dropLog() error {
-	first, err := s.logs.FirstIndex()
-	if err != nil {
-		return err
-	}
-	if newest := s.fsm.SnapshotIndex(); first > 0 && first < newest {
-		if err := s.logs.DeleteRange(first, newest-1); err != nil {
-			return err
-		}
-	}
-	s.snaps.RemoveUnusable(math.MaxUint64)
-	return nil
 }
 
 // snapshotFits checks whether a snapshot would leave the reserve free. Its size is known only

@@ -1,14 +1,19 @@
 package raftstore_test
 
 import (
-	"errors"
-	"fmt"
+	"bytes"
+	"crypto/sha256"
 	"io"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -16,82 +21,36 @@ import (
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
-// After a full backup from one node, all nodes keep the history for increments since it.
-func TestABackupIsHeldOnEveryNode(t *testing.T) {
+// A backup does not hold the floor. Every node takes increments since it from its history.
+func TestEveryNodeTakesAnIncrementFromItsHistory(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) {
-			cfg.History = mvcc.History{MinAge: 1, MinIndexes: 1, MaxIndexes: 10}
-		})
-		ctx := testkit.Context(t)
-		leader := c.Leader()
-		leader.MustPut("a", "1")
-		full, _, err := c.Followers()[0].Store.Backup(ctx, io.Discard, raftstore.BackupOptions{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		for i := range 60 {
-			leader.MustPut("a", fmt.Sprint(i))
-		}
+		c := raftstoretest.New(t, 3, noFloorDelay)
+		c.Leader().MustPut("a", "1")
+		full := raftstoretest.Save(t, c.Followers()[0], 0)
+		last := c.Leader().MustPut("a", "2")
 		for _, n := range c.Nodes {
-			testkit.Eventually(t, "a snapshot", func() error {
-				if n.Store.DB().Published() < full.Index+60 {
-					return errors.New("not there yet")
-				}
-				return n.Store.Raft().Snapshot().Error()
-			})
-			if _, _, err := n.Store.Backup(ctx, io.Discard, raftstore.BackupOptions{Since: full.Index}); err != nil {
-				t.Errorf("an increment since the full backup, from %s: %v", n.Store.NodeID(), err)
-			}
-			var compacted *mvcc.CompactedError
-			_, _, err := n.Store.Backup(ctx, io.Discard, raftstore.BackupOptions{Since: 1})
-			if !errors.As(err, &compacted) || compacted.Oldest > full.Index {
-				t.Errorf("an increment since the first entry, from %s: %v", n.Store.NodeID(), err)
-			}
+			raiseFloor(t, n, last)
+			raftstoretest.Chain(t, full, raftstoretest.Save(t, n, full.Header.Index))
+			history, err := n.Store.DB().History()
+			require.NoError(t, err)
+			require.Equal(t, full.Header.Index, history.FullBackup)
 		}
 	})
 }
 
-// All nodes keep the history since the last continuous backup that is known to be saved, and no
-// more.
-func TestAChainIsHeldFromItsEnd(t *testing.T) {
+func TestHoldKeepsTheStateOfABackup(t *testing.T) {
 	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
-		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) {
-			cfg.History = mvcc.History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}
-		})
-		save := func(n *raftstoretest.Node, since uint64, continuous bool) uint64 {
-			t.Helper()
-			h, _, err := n.Store.Backup(t.Context(), io.Discard, raftstore.BackupOptions{Since: since, Continuous: continuous})
-			if err != nil {
-				t.Fatalf("a backup since %d: %v", since, err)
-			}
-			return h.Index
-		}
-		wantFloor := func(when string, want uint64) {
-			t.Helper()
-			c.Leader().MustPut("a", when)
-			for _, n := range c.Nodes {
-				n.MustGet("a")
-				if err := n.Store.Raft().Snapshot().Error(); err != nil || n.Store.DB().Floor() != want {
-					t.Fatalf("%s: the floor of %s is %d, want %d: %v", when, n.Store.NodeID(), n.Store.DB().Floor(), want, err)
-				}
-			}
-		}
-		c.Leader().MustPut("a", "1")
-		tip := save(c.Leader(), 0, true)
-		wantFloor("after the full backup", tip)
-		tip = save(c.Nodes[1], tip, true)
-		save(c.Nodes[2], tip, true) // its upload fails
-		wantFloor("after a lost increment", tip)
-
-		manual := save(c.Leader(), 0, false)
-		save(c.Leader(), 0, true)
-		restarted := c.Followers()[0]
-		restarted.Stop()
-		restarted.Start()
-		wantFloor("after other full backups and a restart", tip)
-		save(restarted, save(restarted, tip, true), true)
-		wantFloor("after the chain has passed a manual backup", manual)
+		n := raftstoretest.New(t, 1, noFloorDelay).Leader()
+		release, err := n.Store.Hold()
+		require.NoError(t, err)
+		h := raftstoretest.Save(t, n, 0).Header
+		n.MustPut("a", "1")
+		require.NoError(t, n.Store.Checkpoint())
+		require.NoError(t, n.Store.BackupAt(t.Context(), io.Discard, h))
+		release()
+		raiseFloor(t, n, n.MustPut("a", "2"))
+		require.ErrorIs(t, n.Store.BackupAt(t.Context(), io.Discard, h), mvcc.ErrCompacted)
 	})
 }
 
@@ -111,5 +70,52 @@ func TestAnIncrementOfACopyIsRefused(t *testing.T) {
 		names := []string{"full", "increment"}
 		require.NoError(t, snapshot.CheckChain([]snapshot.Header{fulls[0], increments[0]}, names))
 		require.ErrorContains(t, snapshot.CheckChain([]snapshot.Header{fulls[0], increments[1]}, names), "different copies")
+	})
+}
+
+// The history has no deletions of tokens or leases, so the increment must replace all of them.
+func TestAnIncrementFromTheHistoryRestoresDeletions(t *testing.T) {
+	testkit.Long(t)
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 1, noFloorDelay)
+		raftstoretest.Init(t, c, raftstoretest.ClusterID)
+		n := c.Leader()
+		apply := func(ct command.Type, m proto.Message) {
+			res, err := n.Store.Apply(t.Context(), ct, m, "")
+			require.NoError(t, err)
+			require.Equal(t, command.Result_OK, res.Code, ct)
+		}
+		for _, id := range []string{"kept", "gone"} {
+			hash := sha256.Sum256([]byte(id))
+			apply(command.Type_TYPE_SERVICE_SET, &record.Service{Name: id, Id: id, Ttl: int64(time.Hour)})
+			apply(command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: id, Ttl: int64(time.Hour)})
+			apply(command.Type_TYPE_ACL, &command.Acl{
+				Step: command.Acl_CREATE_TOKEN, Id: id, Sha256: hash[:], Policies: []string{"management"},
+			})
+		}
+		raftstoretest.Churn(t, c, 1, 40)
+		full := raftstoretest.Save(t, n, 0)
+		apply(command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: "gone", Id: "gone"})
+		apply(command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: "gone"})
+		apply(command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: "gone"})
+		raftstoretest.Churn(t, c, 2, 40)
+		raiseFloor(t, n, n.Store.AppliedIndex())
+		fromHistory := raftstoretest.Save(t, n, full.Header.Index)
+		raftstoretest.Churn(t, c, 3, 10)
+		fromBadger := raftstoretest.Save(t, n, fromHistory.Header.Index)
+
+		chain, err := raftstoretest.Chain(t, full, fromHistory, fromBadger).Source(t.Context(), nil)
+		require.NoError(t, err)
+		var merged, direct bytes.Buffer
+		_, err = snapshot.Copy(&merged, chain)
+		require.NoError(t, err)
+		require.NoError(t, n.Store.BackupAt(t.Context(), &direct, chain.Header()))
+		require.Equal(t, fsmtest.ReadFile(t, direct.Bytes()), fsmtest.ReadFile(t, merged.Bytes()))
+
+		want := raftstoretest.Contents(t, n)
+		raftstoretest.Churn(t, c, 4, 10)
+		restore(t, n, full, fromHistory, fromBadger)
+		raftstoretest.WantContents(t, n, want)
+		require.EqualValues(t, 1, n.Store.DB().Counts().Services)
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/disk/ioerr"
@@ -120,7 +121,7 @@ func (s *Store) open() error {
 // continueFrom prepares the parts for the point from which raft continues.
 func (s *Store) continueFrom(from startup.Origin) {
 	s.schedule = snapstore.NewSchedule(snapstore.ScheduleOptions{
-		Snapshots: s.snaps, Log: s.logs, Newest: s.fsm.SnapshotIndex, Needed: s.db.NeededSnapshot,
+		Snapshots: s.snaps, Log: s.logs, Newest: s.fsm.SnapshotIndex, Needed: s.db.NeededFloor,
 		TableBytes: s.tableBytes, DiskFull: s.disk.belowMinimum, SpareBytes: s.disk.spare, Followers: s.followerNeeds,
 		Threshold: s.cfg.SnapshotThreshold, Interval: s.cfg.SnapshotInterval, Trailing: s.cfg.TrailingLogs, LargeEngine: s.cfg.largeEngine, Logger: s.log,
 	})
@@ -237,6 +238,8 @@ func (s *Store) begin() {
 	s.restorer = s.newRestorer()
 	s.forwarding = fair.NewPool(maxForwardedBytes)
 	s.contenders = fair.NewPool(maxContenderBytes)
+	s.purging = semaphore.NewWeighted(1)
+	s.loadPurged()
 	s.locks = fsm.NewLockQueue(s.fsm, s.ClusterTime)
 	s.transfers = newTransferrer(s.node, s.queue)
 	ticks := newTicker(s.leadership)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -24,7 +25,7 @@ func TestARepeatReadsTheFirstValues(t *testing.T) {
 	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) {
-			cfg.History = mvcc.History{MinAge: 1, MinIndexes: 1, MaxIndexes: 50}
+			cfg.History = mvcc.History{Retention: 10 * time.Second, NoFloorDelay: true}
 		})
 		leader := c.Leader()
 		ctx := testkit.Context(t)
@@ -35,7 +36,7 @@ func TestARepeatReadsTheFirstValues(t *testing.T) {
 		if err != nil || string(first.Results[0].Value) != "before" || string(first.Results[2].Value) != large {
 			t.Fatalf("%d results, %v", len(first.GetResults()), err)
 		}
-		leader.MustPut("a", "after")
+		raiseFloor(t, leader, leader.MustPut("a", "after"))
 		for _, n := range c.Nodes {
 			again, err := n.Store.Apply(raftstore.ForClient(ctx, "elsewhere"), command.Type_TYPE_TXN, txn, "key")
 			if err != nil || !proto.Equal(again, first) {
@@ -44,9 +45,8 @@ func TestARepeatReadsTheFirstValues(t *testing.T) {
 		}
 		// When the history does not reach back any more, that is said, and nothing is applied.
 		testkit.Eventually(t, "the history to end", func() error {
-			for range 60 {
-				leader.MustPut("b", "y")
-			}
+			time.Sleep(5 * time.Second)
+			leader.MustPut("b", "y")
 			if err := leader.Store.Raft().Snapshot().Error(); err != nil {
 				return err
 			}

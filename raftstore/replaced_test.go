@@ -45,8 +45,7 @@ func TestAJoinerDoesNotLeadByAnOldConfiguration(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 1)
 		first := c.Leader()
-		_, err := first.Store.DropHistory(t.Context())
-		require.NoError(t, err)
+		require.NoError(t, first.Store.CutLog(t.Context()))
 		others := []*raftstoretest.Node{addVoter(t, c, "n2"), addVoter(t, c, "n3")}
 		c.MoveTo(others[0])
 		require.NoError(t, c.Leader().Store.RemoveServer(t.Context(), first.ID))
@@ -94,8 +93,7 @@ func TestAFollowerWithAnOldConfigurationRemovesNoMember(t *testing.T) {
 		c.Leader().MustPut("k", "v") // the leader repeats this message, so it has no configuration
 		bubble.Tick()
 		added := addVoter(t, c, "n4")
-		_, err := c.Leader().Store.DropHistory(t.Context())
-		require.NoError(t, err)
+		require.NoError(t, c.Leader().Store.CutLog(t.Context()))
 
 		asked := make(chan struct{})
 		behind.Config.Logger = afterRestore(func() {
@@ -118,8 +116,7 @@ func TestAJoinerIsNotRemovedByOldConfigurations(t *testing.T) {
 				c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) { cfg.MaxAppendEntries = 1 })
 				leader, n := c.Leader(), c.Followers()[0]
 				if from == "snapshot" {
-					_, err := leader.Store.DropHistory(t.Context())
-					require.NoError(t, err)
+					require.NoError(t, leader.Store.CutLog(t.Context()))
 				}
 				n.Stop()
 				require.NoError(t, leader.Store.RemoveServer(t.Context(), n.ID))
@@ -174,8 +171,7 @@ func TestTheRoleChangesBeforeTheStateIsPublished(t *testing.T) {
 		require.NoError(t, leader.Store.Demote(t.Context(), n.ID))
 		leader.MustPut("k", "w")
 		leader.MustPut("k", "x")
-		_, err := leader.Store.DropHistory(t.Context())
-		require.NoError(t, err)
+		require.NoError(t, leader.Store.CutLog(t.Context()))
 		n.Rejoin()
 		testkit.Until(t, "the snapshot", func() bool { return len(votes) > 0 })
 		require.False(t, <-votes)

@@ -174,8 +174,7 @@ func TestASnapshotReplacesTheLastEntryOfADeposedLeader(t *testing.T) {
 		last := deposed.Store.Raft().LastIndex()
 		for leader.MustPut("k", "before") < last {
 		}
-		_, err := leader.Store.DropHistory(t.Context())
-		require.NoError(t, err)
+		require.NoError(t, leader.Store.CutLog(t.Context()))
 		require.Equal(t, last, leader.Store.SnapshotIndex())
 
 		after := leader.MustPut("k", "after")

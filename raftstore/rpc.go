@@ -23,6 +23,7 @@ const (
 	methodMember    uint16 = 3  // nothing -> memberResponse in JSON, or ErrNotMember; any node
 	methodDisk      uint16 = 6  // nothing -> diskReport; any node
 	methodAwaitLock uint16 = 13 // a session, a zero byte and a key -> nothing, at its turn; leader
+	methodHistory   uint16 = 14 // see mvcc.DB.ServeHistory; any node
 
 	// A version that changes the digest of a state must use another id.
 	methodCompare uint16 = 12 // divergence.Report -> divergence.Round, in JSON; leader
@@ -47,6 +48,9 @@ func (s *Store) registerMethods() {
 	s.server.Handle(methodReadIndex, manyCallers, s.handleReadIndex)
 	s.server.Handle(methodAwaitLock, lockWaiters, s.handleAwaitLock)
 	s.server.Handle(methodCompare, peer.Small(longestCall), s.handleCompare)
+	history := peer.Small(fetchTimeout)
+	history.Response = peer.MaxBody
+	s.server.Handle(methodHistory, history, s.handleHistory)
 	unguarded := peer.Small(longestCall)
 	unguarded.Unguarded = true
 	s.server.Handle(methodMember, unguarded, s.handleMember)

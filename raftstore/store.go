@@ -5,6 +5,9 @@ package raftstore
 import (
 	"net"
 	"sync"
+	"sync/atomic"
+
+	"golang.org/x/sync/semaphore"
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/clock/mono"
@@ -42,6 +45,9 @@ type Store struct {
 	repair     *repair
 	logMatch   *divergence.LogMatch
 	comparison *divergence.Comparison
+
+	purging *semaphore.Weighted // held during a purge
+	purged  atomic.Uint64       // the index of the last drop that was purged
 
 	aclPrepared chan struct{} // closed when prepareACL has returned
 

@@ -51,7 +51,7 @@ func (s *Server) storeConfig(keys *encryption.Keys, metrics prometheus.Registere
 		SyncWrites:          data.SyncWrites,
 		Encryption:          keys,
 		Badger:              data.Badger.EngineOptions(),
-		History:             mvcc.History{DiskShare: data.HistoryShare},
+		History:             mvcc.History{Retention: data.HistoryRetention, DiskShare: data.HistoryShare},
 		MaintenanceInterval: data.Maintenance,
 		SnapshotThreshold:   raft.SnapshotThreshold,
 		SnapshotInterval:    raft.SnapshotInterval,

@@ -4,6 +4,7 @@ package apitest
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -20,6 +21,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -48,7 +50,8 @@ type Local struct {
 // NewLocal makes a Local, closed at the end of the test.
 func NewLocal(t testing.TB) *Local {
 	t.Helper()
-	l := &Local{Machine: fsmtest.New(t)}
+	o := mvcc.Options{InMemory: true, History: mvcc.History{NoFloorDelay: true}}
+	l := &Local{Machine: fsmtest.Open(t, o)}
 	l.Queue = fsm.NewLockQueue(l.FSM, l.ClusterTime)
 	l.now.Store(int64(time.Minute)) // the cluster is not new
 	l.Apply0(&command.ClusterInit{ClusterId: "test"}, command.Type_TYPE_CLUSTER_INIT)
@@ -93,6 +96,24 @@ func (l *Local) Advance(d time.Duration) {
 
 // Sleep advances cluster time without a log entry.
 func (l *Local) Sleep(d time.Duration) { l.now.Add(int64(d)) }
+
+// RaiseFloor makes the newest index the floor, so that reads of earlier states use the history.
+func (l *Local) RaiseFloor(t testing.TB) {
+	t.Helper()
+	index := l.Published()
+	if err := errors.Join(l.DB.WaitSwept(t.Context()), l.DB.MakeDurable(t.Context(), index)); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Until(t, "the views of earlier requests to close", func() bool {
+		l.DB.AdvanceFloor(index)
+		return l.DB.Floor() == index
+	})
+}
+
+// DropHistory applies an entry that begins a new history, and returns its index.
+func (l *Local) DropHistory() uint64 {
+	return l.Apply0(&command.HistoryDrop{}, command.Type_TYPE_HISTORY_DROP).Index
+}
 
 // ClusterTime implements service.Node.
 func (l *Local) ClusterTime() int64 { return l.now.Load() }
@@ -202,9 +223,6 @@ func (l *Local) Usage() (mvcc.Usage, error) { return l.DB.Usage() }
 // History implements service.Node.
 func (l *Local) History() (mvcc.HistoryReport, error) { return l.DB.History() }
 
-// HistoryBytes implements service.Node.
-func (l *Local) HistoryBytes(ctx context.Context) (int64, error) { return l.DB.HistoryBytes(ctx) }
-
 // CollectGarbage implements service.Node.
 func (l *Local) CollectGarbage(ctx context.Context) (mvcc.Maintained, error) {
 	return l.DB.CollectGarbage(ctx)
@@ -213,7 +231,7 @@ func (l *Local) CollectGarbage(ctx context.Context) (mvcc.Maintained, error) {
 // Compact implements service.Node.
 func (l *Local) Compact(ctx context.Context, dropHistory bool) (mvcc.Maintained, error) {
 	if dropHistory {
-		l.DB.DropHistory()
+		l.DropHistory()
 	}
 	return l.DB.Compact(ctx)
 }

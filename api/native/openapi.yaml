@@ -1098,7 +1098,7 @@ paths:
       summary: Hash this node's replicated state
       x-permission: "cluster: read"
       parameters:
-        - {name: at, in: query, schema: {$ref: "#/components/schemas/PastIndex"}, description: Hash the state at this index.}
+        - {name: at, in: query, schema: {$ref: "#/components/schemas/PastIndex"}, description: Hash the state at this recent index. An older one is `compacted` even if the history has it.}
       responses:
         "200":
           description: The digest. All nodes have the same one at one index.
@@ -2804,7 +2804,7 @@ components:
       additionalProperties: false
       required: [
         id, address, api_address, voter, leader, last_contact_ms, applied_index, healthy, behind, version, format, diverged,
-        last_log_term, last_log_index, disk_full, clock_offset_ms, unreachable]
+        last_log_term, last_log_index, disk_full, history_seconds, history_fetching, clock_offset_ms, unreachable]
       properties:
         id: {type: string}
         name: {type: string, description: The name in the catalog. It is missing while it is unknown.}
@@ -2826,6 +2826,8 @@ components:
         last_log_index: {$ref: "#/components/schemas/Index"}
         disk_full: {type: boolean}
         disk_free_bytes: {type: integer, format: int64, description: Missing if the member does not measure it.}
+        history_seconds: {type: integer, format: int64, description: How far back the member's history of the keys reaches.}
+        history_fetching: {type: boolean, description: The member is copying older changes from the others.}
         clock_offset_ms: {type: integer, format: int64, description: How far the member's clock is ahead of this node's.}
         unreachable: {type: boolean, description: The member did not respond within a second.}
     PeerList:
@@ -3135,11 +3137,12 @@ components:
       type: object
       description: Bytes on disk, by part.
       additionalProperties: false
-      required: [sst, vlog, mem, raft, snapshots, backups]
+      required: [sst, vlog, mem, history, raft, snapshots, backups]
       properties:
         sst: {type: integer, format: int64}
         vlog: {type: integer, format: int64}
         mem: {type: integer, format: int64}
+        history: {type: integer, format: int64}
         raft: {type: integer, format: int64}
         snapshots: {type: integer, format: int64}
         backups: {type: integer, format: int64}
@@ -3153,7 +3156,7 @@ components:
       type: object
       additionalProperties: false
       properties:
-        drop_history: {type: boolean, description: Also drop deleted and overwritten values from the history.}
+        drop_history: {type: boolean, description: Also drop the history of every member.}
     Maintenance:
       type: object
       additionalProperties: false
@@ -3164,7 +3167,7 @@ components:
         after: {$ref: "#/components/schemas/DiskUsage"}
         reclaimed_bytes: {type: integer, format: int64}
         duration_ms: {type: integer, format: int64}
-        hint: {type: string, description: Advice if the history takes much of the remaining space.}
+        hint: {type: string, description: "Advice if the history takes much of the remaining space, or if a reader delays the removal of old values."}
     ConfigRequest:
       type: object
       additionalProperties: false
@@ -3210,7 +3213,7 @@ components:
       properties:
         status: {type: string, enum: [healthy, degraded, unhealthy]}
         reason: {type: string}
-        warnings: {type: array, items: {type: string}, description: "Unsafe or ineffective parts of the configuration, a registry that is almost full, and a key that shortens the history."}
+        warnings: {type: array, items: {type: string}, description: "Unsafe or ineffective parts of the configuration, and a registry that is almost full."}
         persistence: {$ref: "#/components/schemas/PersistenceHealth"}
         raft: {$ref: "#/components/schemas/RaftHealth"}
     PersistenceHealth:
@@ -3232,12 +3235,14 @@ components:
       type: object
       description: The past that watches, reads with `at` and increments can reach.
       additionalProperties: false
-      required: [oldest_index, seconds, bytes, limit_bytes, full_backup_index, increment_possible]
+      required: [oldest_index, seconds, bytes, limit_bytes, retention_seconds, fetching, full_backup_index, increment_possible]
       properties:
         oldest_index: {$ref: "#/components/schemas/Index"}
         seconds: {type: integer, format: int64}
         bytes: {type: integer, format: int64}
         limit_bytes: {type: integer, format: int64}
+        retention_seconds: {type: integer, format: int64, description: The option `persistence.history_retention`.}
+        fetching: {type: boolean, description: Whether the node is copying older changes from other members.}
         full_backup_index: {$ref: "#/components/schemas/Index"}
         increment_possible: {type: boolean, description: Whether the history reaches back to the newest full backup.}
     RaftHealth:

@@ -95,8 +95,6 @@ func (n storeNode) Usage() (mvcc.Usage, error) { return n.DB().Usage() }
 
 func (n storeNode) History() (mvcc.HistoryReport, error) { return n.DB().History() }
 
-func (n storeNode) HistoryBytes(ctx context.Context) (int64, error) { return n.DB().HistoryBytes(ctx) }
-
 func (n storeNode) CollectGarbage(ctx context.Context) (mvcc.Maintained, error) {
 	return n.DB().CollectGarbage(ctx)
 }

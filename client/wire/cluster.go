@@ -69,6 +69,10 @@ type Peer struct {
 	DiskFull bool `json:"disk_full"`
 	// DiskFreeBytes is the free space of that disk; 0 if the member does not measure it.
 	DiskFreeBytes int64 `json:"disk_free_bytes,omitempty"`
+	// HistorySeconds is how far back the member's history of the keys reaches.
+	HistorySeconds int64 `json:"history_seconds"`
+	// HistoryFetching is set while the member copies older changes from the others.
+	HistoryFetching bool `json:"history_fetching"`
 	// ClockOffsetMS is how far the member's clock is ahead of the responding node's, in
 	// milliseconds. Its error is at most the duration of a request.
 	ClockOffsetMS int64 `json:"clock_offset_ms"`

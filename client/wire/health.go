@@ -17,8 +17,7 @@ type Health struct {
 	Status string `json:"status"`
 	// Reason says why the node is not healthy, and what to do.
 	Reason string `json:"reason,omitempty"`
-	// Warnings describe an unsafe or ineffective configuration, a registry that is almost full, or
-	// a key that shortens the history.
+	// Warnings describe an unsafe or ineffective configuration, or a registry that is almost full.
 	Warnings    []string          `json:"warnings,omitempty"`
 	Persistence PersistenceHealth `json:"persistence"`
 	Raft        RaftHealth        `json:"raft"`
@@ -46,21 +45,26 @@ type DiskUsage struct {
 	SST       int64 `json:"sst"`
 	VLog      int64 `json:"vlog"`
 	Mem       int64 `json:"mem"`
+	History   int64 `json:"history"`
 	Raft      int64 `json:"raft"`
 	Snapshots int64 `json:"snapshots"`
 	Backups   int64 `json:"backups"`
 }
 
 // Total returns the size of the data directory: all parts except Backups.
-func (u DiskUsage) Total() int64 { return u.SST + u.VLog + u.Mem + u.Raft + u.Snapshots }
+func (u DiskUsage) Total() int64 { return u.SST + u.VLog + u.Mem + u.History + u.Raft + u.Snapshots }
 
 // HistoryHealth describes a node's history and its bounds.
 type HistoryHealth struct {
 	OldestIndex uint64 `json:"oldest_index"`
-	// Seconds is a lower bound of the age of OldestIndex.
+	// Seconds is how far back the history of the keys reaches.
 	Seconds    int64 `json:"seconds"`
 	Bytes      int64 `json:"bytes"`
 	LimitBytes int64 `json:"limit_bytes"`
+	// RetentionSeconds is the option persistence.history_retention.
+	RetentionSeconds int64 `json:"retention_seconds"`
+	// Fetching is set while the node copies older changes from other members.
+	Fetching bool `json:"fetching"`
 	// FullBackupIndex is the index of the newest full backup; 0 = none is known.
 	FullBackupIndex uint64 `json:"full_backup_index"`
 	// IncrementPossible is set if the node can take an increment since that backup.

@@ -2,9 +2,9 @@ package wire
 
 // CompactRequest is the body of POST /admin/compact.
 type CompactRequest struct {
-	// DropHistory also removes all earlier versions, the Raft log and old snapshots. Reads,
-	// watches, rollbacks and incremental backups that need an earlier index then fail with the code
-	// compacted.
+	// DropHistory also removes all earlier versions, the Raft log and old snapshots, on every
+	// member. It needs a leader. Reads, watches, rollbacks and incremental backups that need an
+	// earlier index then fail with the code compacted.
 	DropHistory bool `json:"drop_history"`
 }
 
@@ -16,7 +16,7 @@ type CompactResult struct {
 	After          *DiskUsage `json:"after,omitzero"`
 	ReclaimedBytes int64      `json:"reclaimed_bytes"`
 	DurationMS     int64      `json:"duration_ms"`
-	// Hint is set if the history still takes much space, and says how to free it.
+	// Hint is set if the history takes much space, or if a reader delays the removal of old values.
 	Hint string `json:"hint,omitzero"`
 }
 

@@ -59,6 +59,7 @@ const (
 	Type_TYPE_RESTORE         Type = 20 // Restore
 	Type_TYPE_NODE_DELETE     Type = 21 // NodeDelete
 	Type_TYPE_USER_EVENT      Type = 22 // UserEvent
+	Type_TYPE_HISTORY_DROP    Type = 23 // HistoryDrop
 )
 
 // Enum value maps for Type.
@@ -87,6 +88,7 @@ var (
 		20: "TYPE_RESTORE",
 		21: "TYPE_NODE_DELETE",
 		22: "TYPE_USER_EVENT",
+		23: "TYPE_HISTORY_DROP",
 	}
 	Type_value = map[string]int32{
 		"TYPE_UNSPECIFIED":     0,
@@ -112,6 +114,7 @@ var (
 		"TYPE_RESTORE":         20,
 		"TYPE_NODE_DELETE":     21,
 		"TYPE_USER_EVENT":      22,
+		"TYPE_HISTORY_DROP":    23,
 	}
 )
 
@@ -451,7 +454,7 @@ func (x Acl_Step) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Acl_Step.Descriptor instead.
 func (Acl_Step) EnumDescriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{22, 0}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{23, 0}
 }
 
 type Restore_Step int32
@@ -510,7 +513,7 @@ func (x Restore_Step) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Restore_Step.Descriptor instead.
 func (Restore_Step) EnumDescriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{24, 0}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{25, 0}
 }
 
 type Result_Code int32
@@ -656,7 +659,7 @@ func (x Result_Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Result_Code.Descriptor instead.
 func (Result_Code) EnumDescriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{25, 0}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{26, 0}
 }
 
 // Header has the fields that all types of entries share.
@@ -2167,18 +2170,49 @@ func (x *UserEvent) GetRecipients() []uint64 {
 	return nil
 }
 
-// BackupMark records that a backup begins or is complete, so that every member keeps the history
-// that later increments need. A beginning also gives the state a new mark (snapshot.Mark).
+// HistoryDrop makes every member remove its history before this entry.
+type HistoryDrop struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryDrop) Reset() {
+	*x = HistoryDrop{}
+	mi := &file_fsm_command_command_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryDrop) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryDrop) ProtoMessage() {}
+
+func (x *HistoryDrop) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_command_command_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryDrop.ProtoReflect.Descriptor instead.
+func (*HistoryDrop) Descriptor() ([]byte, []int) {
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{21}
+}
+
+// BackupMark records the beginning of a backup, or the end of a full one.
 type BackupMark struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// index is the index of a complete backup. A backup that begins has none yet: it will save the
-	// state of this entry, or a later one.
-	Index uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	// since is the index that an increment starts from; 0 = a full backup.
-	Since uint64 `protobuf:"varint,2,opt,name=since,proto3" json:"since,omitempty"`
-	Done  bool   `protobuf:"varint,3,opt,name=done,proto3" json:"done,omitempty"`
-	// continuous: the next increment starts from this backup or, if it is lost, from since.
-	Continuous bool `protobuf:"varint,4,opt,name=continuous,proto3" json:"continuous,omitempty"`
+	// full is the index of a full backup that is complete. If it is 0, a backup begins: it will save
+	// the state of this entry, or a later one.
+	Full uint64 `protobuf:"varint,1,opt,name=full,proto3" json:"full,omitempty"`
 	// random is the random part of the new mark.
 	Random uint32 `protobuf:"varint,5,opt,name=random,proto3" json:"random,omitempty"`
 	// timeline, if not 0, begins that timeline instead of a backup.
@@ -2189,7 +2223,7 @@ type BackupMark struct {
 
 func (x *BackupMark) Reset() {
 	*x = BackupMark{}
-	mi := &file_fsm_command_command_proto_msgTypes[21]
+	mi := &file_fsm_command_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2201,7 +2235,7 @@ func (x *BackupMark) String() string {
 func (*BackupMark) ProtoMessage() {}
 
 func (x *BackupMark) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[21]
+	mi := &file_fsm_command_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2214,35 +2248,14 @@ func (x *BackupMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupMark.ProtoReflect.Descriptor instead.
 func (*BackupMark) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{21}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{22}
 }
 
-func (x *BackupMark) GetIndex() uint64 {
+func (x *BackupMark) GetFull() uint64 {
 	if x != nil {
-		return x.Index
+		return x.Full
 	}
 	return 0
-}
-
-func (x *BackupMark) GetSince() uint64 {
-	if x != nil {
-		return x.Since
-	}
-	return 0
-}
-
-func (x *BackupMark) GetDone() bool {
-	if x != nil {
-		return x.Done
-	}
-	return false
-}
-
-func (x *BackupMark) GetContinuous() bool {
-	if x != nil {
-		return x.Continuous
-	}
-	return false
 }
 
 func (x *BackupMark) GetRandom() uint32 {
@@ -2282,7 +2295,7 @@ type Acl struct {
 
 func (x *Acl) Reset() {
 	*x = Acl{}
-	mi := &file_fsm_command_command_proto_msgTypes[22]
+	mi := &file_fsm_command_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2294,7 +2307,7 @@ func (x *Acl) String() string {
 func (*Acl) ProtoMessage() {}
 
 func (x *Acl) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[22]
+	mi := &file_fsm_command_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2307,7 +2320,7 @@ func (x *Acl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acl.ProtoReflect.Descriptor instead.
 func (*Acl) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{22}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Acl) GetStep() Acl_Step {
@@ -2377,7 +2390,7 @@ type FormatRaise struct {
 
 func (x *FormatRaise) Reset() {
 	*x = FormatRaise{}
-	mi := &file_fsm_command_command_proto_msgTypes[23]
+	mi := &file_fsm_command_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2389,7 +2402,7 @@ func (x *FormatRaise) String() string {
 func (*FormatRaise) ProtoMessage() {}
 
 func (x *FormatRaise) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[23]
+	mi := &file_fsm_command_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2402,7 +2415,7 @@ func (x *FormatRaise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormatRaise.ProtoReflect.Descriptor instead.
 func (*FormatRaise) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{23}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *FormatRaise) GetFormat() uint32 {
@@ -2439,7 +2452,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_fsm_command_command_proto_msgTypes[24]
+	mi := &file_fsm_command_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2451,7 +2464,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[24]
+	mi := &file_fsm_command_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2464,7 +2477,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{24}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Restore) GetStep() Restore_Step {
@@ -2576,7 +2589,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_fsm_command_command_proto_msgTypes[25]
+	mi := &file_fsm_command_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2588,7 +2601,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[25]
+	mi := &file_fsm_command_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2601,7 +2614,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{25}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Result) GetCode() Result_Code {
@@ -2759,7 +2772,7 @@ type OpResult struct {
 
 func (x *OpResult) Reset() {
 	*x = OpResult{}
-	mi := &file_fsm_command_command_proto_msgTypes[26]
+	mi := &file_fsm_command_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2771,7 +2784,7 @@ func (x *OpResult) String() string {
 func (*OpResult) ProtoMessage() {}
 
 func (x *OpResult) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[26]
+	mi := &file_fsm_command_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2784,7 +2797,7 @@ func (x *OpResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpResult.ProtoReflect.Descriptor instead.
 func (*OpResult) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{26}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *OpResult) GetFound() bool {
@@ -3035,15 +3048,11 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"tag_filter\x18\x06 \x01(\tR\ttagFilter\x12\x1e\n" +
 	"\n" +
 	"recipients\x18\a \x03(\x06R\n" +
-	"recipients\"\xa0\x01\n" +
+	"recipients\"\r\n" +
+	"\vHistoryDrop\"T\n" +
 	"\n" +
-	"BackupMark\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
-	"\x05since\x18\x02 \x01(\x04R\x05since\x12\x12\n" +
-	"\x04done\x18\x03 \x01(\bR\x04done\x12\x1e\n" +
-	"\n" +
-	"continuous\x18\x04 \x01(\bR\n" +
-	"continuous\x12\x16\n" +
+	"BackupMark\x12\x12\n" +
+	"\x04full\x18\x01 \x01(\x04R\x04full\x12\x16\n" +
 	"\x06random\x18\x05 \x01(\rR\x06random\x12\x1a\n" +
 	"\btimeline\x18\x06 \x01(\rR\btimeline\"\x8b\x03\n" +
 	"\x03Acl\x12/\n" +
@@ -3156,7 +3165,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\tuncounted\x18\t \x01(\bR\tuncounted\x12\x10\n" +
 	"\x03sum\x18\v \x01(\x12R\x03sum\x12\x12\n" +
 	"\x04time\x18\f \x01(\x03R\x04time\x12\x16\n" +
-	"\x06author\x18\r \x01(\tR\x06author*\xe8\x03\n" +
+	"\x06author\x18\r \x01(\tR\x06author*\xff\x03\n" +
 	"\x04Type\x12\x14\n" +
 	"\x10TYPE_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bTYPE_TXN\x10\x01\x12\x15\n" +
@@ -3182,7 +3191,8 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\rTYPE_NODE_SET\x10\x13\x12\x10\n" +
 	"\fTYPE_RESTORE\x10\x14\x12\x14\n" +
 	"\x10TYPE_NODE_DELETE\x10\x15\x12\x13\n" +
-	"\x0fTYPE_USER_EVENT\x10\x16B(Z&github.com/neogan74/konsul/fsm/commandb\x06proto3"
+	"\x0fTYPE_USER_EVENT\x10\x16\x12\x15\n" +
+	"\x11TYPE_HISTORY_DROP\x10\x17B(Z&github.com/neogan74/konsul/fsm/commandb\x06proto3"
 
 var (
 	file_fsm_command_command_proto_rawDescOnce sync.Once
@@ -3197,7 +3207,7 @@ func file_fsm_command_command_proto_rawDescGZIP() []byte {
 }
 
 var file_fsm_command_command_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_fsm_command_command_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_fsm_command_command_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_fsm_command_command_proto_goTypes = []any{
 	(Type)(0),                   // 0: konsul.command.v1.Type
 	(Op_Kind)(0),                // 1: konsul.command.v1.Op.Kind
@@ -3228,16 +3238,17 @@ var file_fsm_command_command_proto_goTypes = []any{
 	(*Part)(nil),                // 26: konsul.command.v1.Part
 	(*NodeDelete)(nil),          // 27: konsul.command.v1.NodeDelete
 	(*UserEvent)(nil),           // 28: konsul.command.v1.UserEvent
-	(*BackupMark)(nil),          // 29: konsul.command.v1.BackupMark
-	(*Acl)(nil),                 // 30: konsul.command.v1.Acl
-	(*FormatRaise)(nil),         // 31: konsul.command.v1.FormatRaise
-	(*Restore)(nil),             // 32: konsul.command.v1.Restore
-	(*Result)(nil),              // 33: konsul.command.v1.Result
-	(*OpResult)(nil),            // 34: konsul.command.v1.OpResult
-	(*record.Check)(nil),        // 35: konsul.record.v1.Check
-	(record.Status)(0),          // 36: konsul.record.v1.Status
-	(*record.Service)(nil),      // 37: konsul.record.v1.Service
-	(*record.Node)(nil),         // 38: konsul.record.v1.Node
+	(*HistoryDrop)(nil),         // 29: konsul.command.v1.HistoryDrop
+	(*BackupMark)(nil),          // 30: konsul.command.v1.BackupMark
+	(*Acl)(nil),                 // 31: konsul.command.v1.Acl
+	(*FormatRaise)(nil),         // 32: konsul.command.v1.FormatRaise
+	(*Restore)(nil),             // 33: konsul.command.v1.Restore
+	(*Result)(nil),              // 34: konsul.command.v1.Result
+	(*OpResult)(nil),            // 35: konsul.command.v1.OpResult
+	(*record.Check)(nil),        // 36: konsul.record.v1.Check
+	(record.Status)(0),          // 37: konsul.record.v1.Status
+	(*record.Service)(nil),      // 38: konsul.record.v1.Service
+	(*record.Node)(nil),         // 39: konsul.record.v1.Node
 }
 var file_fsm_command_command_proto_depIdxs = []int32{
 	1,  // 0: konsul.command.v1.Op.kind:type_name -> konsul.command.v1.Op.Kind
@@ -3246,24 +3257,24 @@ var file_fsm_command_command_proto_depIdxs = []int32{
 	10, // 3: konsul.command.v1.Txn.compare:type_name -> konsul.command.v1.Compare
 	9,  // 4: konsul.command.v1.Txn.then:type_name -> konsul.command.v1.Op
 	9,  // 5: konsul.command.v1.Txn.else:type_name -> konsul.command.v1.Op
-	35, // 6: konsul.command.v1.CheckSet.check:type_name -> konsul.record.v1.Check
-	36, // 7: konsul.command.v1.CheckUpdate.status:type_name -> konsul.record.v1.Status
+	36, // 6: konsul.command.v1.CheckSet.check:type_name -> konsul.record.v1.Check
+	37, // 7: konsul.command.v1.CheckUpdate.status:type_name -> konsul.record.v1.Status
 	4,  // 8: konsul.command.v1.SessionCreate.behavior:type_name -> konsul.command.v1.SessionCreate.Behavior
 	25, // 9: konsul.command.v1.Batch.expect:type_name -> konsul.command.v1.Expect
 	26, // 10: konsul.command.v1.Batch.parts:type_name -> konsul.command.v1.Part
 	11, // 11: konsul.command.v1.Part.txn:type_name -> konsul.command.v1.Txn
-	37, // 12: konsul.command.v1.Part.service_set:type_name -> konsul.record.v1.Service
+	38, // 12: konsul.command.v1.Part.service_set:type_name -> konsul.record.v1.Service
 	16, // 13: konsul.command.v1.Part.service_delete:type_name -> konsul.command.v1.ServiceDelete
 	18, // 14: konsul.command.v1.Part.check_set:type_name -> konsul.command.v1.CheckSet
 	19, // 15: konsul.command.v1.Part.check_delete:type_name -> konsul.command.v1.CheckDelete
 	20, // 16: konsul.command.v1.Part.check_update:type_name -> konsul.command.v1.CheckUpdate
-	38, // 17: konsul.command.v1.Part.node_set:type_name -> konsul.record.v1.Node
+	39, // 17: konsul.command.v1.Part.node_set:type_name -> konsul.record.v1.Node
 	27, // 18: konsul.command.v1.Part.node_delete:type_name -> konsul.command.v1.NodeDelete
 	5,  // 19: konsul.command.v1.Acl.step:type_name -> konsul.command.v1.Acl.Step
 	6,  // 20: konsul.command.v1.Restore.step:type_name -> konsul.command.v1.Restore.Step
 	7,  // 21: konsul.command.v1.Result.code:type_name -> konsul.command.v1.Result.Code
-	34, // 22: konsul.command.v1.Result.results:type_name -> konsul.command.v1.OpResult
-	33, // 23: konsul.command.v1.Result.parts:type_name -> konsul.command.v1.Result
+	35, // 22: konsul.command.v1.Result.results:type_name -> konsul.command.v1.OpResult
+	34, // 23: konsul.command.v1.Result.parts:type_name -> konsul.command.v1.Result
 	24, // [24:24] is the sub-list for method output_type
 	24, // [24:24] is the sub-list for method input_type
 	24, // [24:24] is the sub-list for extension type_name
@@ -3283,7 +3294,7 @@ func file_fsm_command_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_command_command_proto_rawDesc), len(file_fsm_command_command_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

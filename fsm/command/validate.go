@@ -48,7 +48,9 @@ func Validate(t Type, m proto.Message) error {
 	case *SessionDestroy:
 		err = expect(t, Type_TYPE_SESSION_DESTROY, m.validate)
 	case *BackupMark:
-		err = expect(t, Type_TYPE_BACKUP_MARK, m.validate)
+		err = expect(t, Type_TYPE_BACKUP_MARK, func() error { return nil })
+	case *HistoryDrop:
+		err = expect(t, Type_TYPE_HISTORY_DROP, func() error { return nil })
 	case *FormatRaise:
 		err = expect(t, Type_TYPE_FORMAT_RAISE, m.validate)
 	case *Acl:

@@ -19,7 +19,7 @@ import (
 // of the registry.
 func Dump(t testing.TB, db *mvcc.DB, index uint64) []string {
 	t.Helper()
-	view, err := db.ViewAt(index)
+	view, err := db.RecentViewAt(index)
 	if err != nil {
 		t.Fatalf("view at %d: %v", index, err)
 	}

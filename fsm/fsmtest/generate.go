@@ -20,7 +20,9 @@ type Generator struct {
 	variants *rand.Rand
 	// Keys is how many keys there are.
 	Keys int
-	sent []Command // the commands with an idempotency key
+	// Drops adds entries that drop the history. Most tests read all earlier states.
+	Drops bool
+	sent  []Command // the commands with an idempotency key
 	// now is cluster time; a new leader may start a little before it.
 	now int64
 }
@@ -61,12 +63,16 @@ func (g *Generator) Next(model *Model) Command {
 
 func (g *Generator) next(model *Model) Command {
 	r := g.Rand
+	if g.Drops && r.IntN(50) == 0 {
+		return Command{Type: command.Type_TYPE_HISTORY_DROP, Message: &command.HistoryDrop{}}
+	}
 	if model.Index > 0 && r.IntN(50) == 0 {
-		mark := &command.BackupMark{Index: 1 + r.Uint64N(model.Index+1), Done: r.IntN(2) == 0}
-		mark.Since = r.Uint64N(mark.Index) * r.Uint64N(2)
-		mark.Continuous = !mark.Done && mark.Index%2 == 0
-		mark.Random = uint32(mark.Index)
-		if !mark.Done && mark.Index%5 == 0 {
+		index, done := 1+r.Uint64N(model.Index+1), r.IntN(2) == 0
+		mark := &command.BackupMark{Random: uint32(r.Uint64N(index) + r.Uint64N(2))}
+		if done {
+			mark.Full = index
+		}
+		if mark.Full == 0 && mark.Random%5 == 0 {
 			mark.Timeline = mark.Random
 		}
 		return Command{Type: command.Type_TYPE_BACKUP_MARK, Message: mark}

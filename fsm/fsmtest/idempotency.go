@@ -60,44 +60,20 @@ func (m *Model) forgetResults(now int64) {
 
 func (m *Model) markBackup(mark *command.BackupMark) {
 	b := &m.backups
-	if mark.Index >= m.Index || mark.Since >= m.Index {
+	if mark.Full >= m.Index {
 		return
 	}
-	if !mark.Done {
+	if mark.Full == 0 {
 		b.Mark = (b.Mark>>32+1)<<32 + uint64(mark.Random)
 		if mark.Timeline != 0 {
 			b.Timeline = mark.Timeline
 		}
 	}
-	if mark.Timeline != 0 {
-		return
-	}
-	if mark.Continuous {
-		b.ChainTip = m.Index
-		if mark.Since > 0 {
-			b.ChainBase = mark.Since
-		}
-		return
-	}
-	if !mark.Done {
-		b.Begun = m.Index
-		return
-	}
-	if b.Begun <= mark.Index {
-		b.Begun = 0
-	}
-	if mark.Index <= b.Full {
-		return
-	}
-	if mark.Since == 0 {
-		b.Full, b.Increment = mark.Index, 0
-	} else {
-		b.Increment = max(b.Increment, mark.Index)
-	}
+	b.Full = max(b.Full, mark.Full)
 }
 
 func (m *Model) dumpResults() (lines []string) {
-	if b := &m.backups; b.Full+b.Increment+b.Begun+b.ChainTip+b.Mark > 0 {
+	if b := &m.backups; b.Full+b.Mark > 0 {
 		lines = append(lines, dumpMessage("sys:backups", b))
 	}
 	if m.resultQueue.due != 0 {

@@ -65,6 +65,8 @@ type Model struct {
 	// unheld is how many keys of a session were deleted by prefix and are still counted in its
 	// record.
 	unheld map[string]uint64
+	// Dropped is the index of the last entry that dropped the history; 0 = there was none.
+	Dropped uint64
 	// restored is the index of the last restore; 0 = there was none.
 	restored uint64
 }
@@ -154,6 +156,8 @@ func (m *Model) apply(c Command) *command.Result {
 		m.userEvent(msg)
 	case *command.BackupMark:
 		m.markBackup(msg)
+	case *command.HistoryDrop:
+		m.Dropped = m.Index
 	case *command.MemberSet:
 		m.Members[msg.Id] = msg
 	case *command.MemberRemove:

@@ -1,7 +1,6 @@
 package statecheck
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -74,7 +73,7 @@ func checkShare(c *checker, _ snapshot.Record, client []byte, m proto.Message) e
 }
 
 func checkBackups(_ *checker, r snapshot.Record, _ []byte, m proto.Message) error {
-	if rec := m.(*record.Backups); max(rec.Full, rec.Increment, rec.Begun, rec.ChainBase, rec.ChainTip) > r.Version {
+	if m.(*record.Backups).Full > r.Version {
 		return errors.New("it names a backup with a later index than its own")
 	}
 	return nil
@@ -137,8 +136,8 @@ func checkLabel(_ *checker, r snapshot.Record, _ []byte, m proto.Message) error 
 	if len(rec.Message) > command.MaxMessageLen {
 		return fmt.Errorf("a message of more than %d bytes", command.MaxMessageLen)
 	}
-	if !bytes.Equal(r.Key, keys.LabelKey(rec.SortedFrom)) {
-		return errOtherKey
+	if rec.DroppedAt > r.Version {
+		return fmt.Errorf("the history was dropped at %d, and it was written at %d", rec.DroppedAt, r.Version)
 	}
 	return nil
 }

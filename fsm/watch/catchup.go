@@ -36,7 +36,7 @@ type pageRead struct {
 // only if the watcher fails. The caller holds the hub's lock and has checked the watcher's error.
 func (s *Subscription) startRead(owner fair.Owner, upTo uint64) {
 	if s.backlog == nil {
-		s.backlog = s.hub.db.Backlog(s.w.stored)
+		s.backlog = s.hub.db.Backlog(s.w.stored, s.w.exact)
 		s.backlog.Reserve = s.reservePage
 	}
 	ctx, cancel := context.WithCancel(fair.NewContext(context.Background(), owner))
@@ -67,9 +67,6 @@ func (s *Subscription) readPage(ctx context.Context, after, upTo uint64) ([]Even
 	}
 	var events []Event
 	for i := range changes {
-		if !s.w.matches(changes[i].Key) {
-			continue
-		}
 		ev, err := newEvent(&changes[i])
 		if err != nil {
 			return nil, 0, err

@@ -28,10 +28,8 @@ type Hub struct {
 	index     watchIndex
 	closed    error // not nil: no new watchers
 	suspended bool  // the state is being replaced
-	// oldest is the index at which the state was last replaced, and replacedAt the time. Watchers
-	// cannot start before it, even if the new state's history goes back further: its older
-	// versions may never have existed in this cluster.
-	oldest     uint64
+	// replaced is the index at which the state was last replaced, and replacedAt the time.
+	replaced   uint64
 	replacedAt time.Time
 	// restored is the index of the last restore, or 0.
 	restored uint64
@@ -45,7 +43,6 @@ func NewHub(db *mvcc.DB, restored uint64) *Hub {
 		pages:    fair.NewPool(maxPagesBytes),
 		ring:     newRing(db.Published()),
 		index:    newWatchIndex(),
-		oldest:   restored,
 		restored: restored,
 	}
 }
@@ -130,7 +127,7 @@ func (h *Hub) Resume(at uint64) {
 	fresh := newRing(at)
 	fresh.maxEvents, fresh.maxBytes = h.ring.maxEvents, h.ring.maxBytes
 	h.ring = fresh
-	h.oldest = at
+	h.replaced = at
 	h.replacedAt = time.Now()
 	h.suspended = false
 }
@@ -155,19 +152,23 @@ func (h *Hub) position(w *watcher) uint64 {
 
 // checkHistory returns an error if a subscription cannot start after index from. The caller holds
 // mu.
-func (h *Hub) checkHistory(from uint64) error {
-	floor := h.db.Floor()
+func (h *Hub) checkHistory(t target, from uint64) error {
 	switch {
 	case h.closed != nil:
 		return h.closed
 	case h.suspended:
-		return nil // the floor may be of either state, so Resume decides
-	case from < h.oldest && from >= h.restored && time.Since(h.replacedAt) < gapTime:
-		return ErrGap
-	case from < h.oldest, from < floor && from < h.ring.base:
-		return &mvcc.CompactedError{Oldest: max(h.oldest, floor)}
+		return nil // the history may be of either state, so Resume decides
+	case from >= max(h.ring.base, h.db.HistoryStart()):
+		return nil
 	}
-	return nil
+	switch oldest := h.db.Oldest(t.stored); {
+	case from >= oldest:
+		return nil
+	case from < h.replaced && from >= h.restored && time.Since(h.replacedAt) < gapTime:
+		return ErrGap
+	default:
+		return &mvcc.CompactedError{Oldest: oldest}
+	}
 }
 
 // register adds a watcher that has seen everything up to from. It starts as

@@ -56,7 +56,7 @@ type Subscription struct {
 func (h *Hub) Subscribe(filter Filter, from uint64) (*Subscription, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if err := h.checkHistory(from); err != nil {
+	if err := h.checkHistory(filter.target(), from); err != nil {
 		return nil, err
 	}
 	w := h.register(filter.target(), from, make(chan struct{}, 1))

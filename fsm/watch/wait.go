@@ -44,16 +44,16 @@ func (h *Hub) WaitChange(ctx context.Context, after uint64, filters ...Filter) e
 	}
 }
 
-// watch registers the watcher of a blocking read. Unlike a subscription, it may start below the
-// floor, because the version of a key can show that it has not changed.
+// watch registers the watcher of a blocking read. Unlike a subscription, it may start before the
+// history, because the version of a key can show that it has not changed.
 func (h *Hub) watch(t target, after uint64, wake chan struct{}) (*watcher, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.closed != nil {
 		return nil, h.closed
 	}
-	if after < h.oldest {
-		return nil, &mvcc.CompactedError{Oldest: h.oldest}
+	if after < h.restored && !h.suspended { // until Resume, the caller would read the old state again
+		return nil, &mvcc.CompactedError{Oldest: h.restored}
 	}
 	return h.register(t, after, wake), nil
 }
@@ -70,8 +70,6 @@ func (h *Hub) changedSince(ctx context.Context, w *watcher, after uint64) (bool,
 	switch {
 	case errors.Is(err, mvcc.ErrCompacted):
 		return true, nil // the history is gone, so the caller reads again
-	case errors.Is(err, mvcc.ErrFutureIndex):
-		return false, nil // this node has not applied it yet
 	case err != nil && errors.Is(err, ctx.Err()):
 		return false, fmt.Errorf("%w: %w", ErrUnsearched, err)
 	case err != nil:

@@ -17,9 +17,11 @@ type Node interface {
 	BackupMarkAt(index uint64) (snapshot.Mark, error)
 	// Backup streams the newest state to w.
 	Backup(ctx context.Context, w io.Writer, o Options) (snapshot.Header, snapshot.Footer, error)
-	// BackupAt streams the earlier state that h describes to w, with that header. It fails if the
-	// history no longer has the state.
+	// BackupAt streams the earlier state that h describes to w, with that header. It may fail
+	// unless Hold keeps the state.
 	BackupAt(ctx context.Context, w io.Writer, h snapshot.Header) error
+	// Hold keeps the newest state and all later ones for BackupAt, until release is called.
+	Hold() (release func(), err error)
 	// BeginTimeline gives the cluster a new, random timeline. The change is committed, and applied
 	// on this node, on return.
 	BeginTimeline(ctx context.Context) error
@@ -48,7 +50,7 @@ type Options struct {
 	// Stale takes this node's state, without asking a leader. Use it when there is no leader.
 	Stale bool
 	// Continuous marks a backup of a chain in which each increment starts from the last one saved.
-	// Members keep the history since the end of that chain, and not since its full backup.
+	// The health report does not offer it as the start of an increment.
 	Continuous bool
 	// Begin, if not nil, is called with the header before anything is written.
 	Begin func(snapshot.Header)

@@ -48,6 +48,7 @@ type model struct {
 	index, oldest atomic.Uint64
 	timeline      atomic.Uint32
 	noLeader      atomic.Bool
+	held          atomic.Uint64 // the index of the open Hold; 0 = none
 
 	mu    sync.Mutex
 	marks []snapshot.Header // with Index and Mark
@@ -102,7 +103,15 @@ func (m *model) Backup(_ context.Context, w io.Writer, o Options) (snapshot.Head
 	return h, snapshot.Footer{}, writeModel(w, h)
 }
 
+func (m *model) Hold() (release func(), err error) {
+	m.held.Store(m.index.Load())
+	return func() { m.held.Store(0) }, nil
+}
+
 func (m *model) BackupAt(_ context.Context, w io.Writer, h snapshot.Header) error {
+	if held := m.held.Load(); h.Index < m.index.Load() && (held == 0 || h.Index < held) {
+		return errors.New("the floor has passed the state")
+	}
 	return writeModel(w, h)
 }
 
@@ -458,4 +467,23 @@ func (n lateIncrements) Backup(ctx context.Context, w io.Writer, o Options) (sna
 		n.index.Add(1)
 	}
 	return n.model.Backup(ctx, w, o)
+}
+
+// Writes continue while the increment before a full backup is uploaded.
+func TestAFullBackupInAChainHoldsItsState(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.lead(time.Minute, func(schedule *Schedule) { schedule.Increment = 45 * time.Second })
+		pass(50 * time.Second)
+		s.index.Add(10)
+		s.inject(func(_ context.Context, op string, do func() error) error {
+			if strings.HasPrefix(op, "put") {
+				s.index.Add(1)
+			}
+			return do()
+		})
+		pass(15 * time.Second)
+		require.Equal(t, "100 100-110 110", brief(s.catalog()))
+		require.Zero(t, s.held.Load())
+	})
 }

@@ -47,7 +47,7 @@ func (s *Schedule) saveAsFull(ctx context.Context, increment Info) (Info, error)
 // save streams the output of write into the store. write calls begin before its first byte, because
 // the header decides the name.
 //
-// The stream pins the history, and a write to a file system that hangs cannot be cancelled. So the
+// The stream pins old versions, and a write to a file system that hangs cannot be cancelled. So the
 // stream ends, without waiting for Put, if ctx ends or the store reads nothing.
 func (s *Schedule) save(ctx context.Context, atStop bool, write func(ctx context.Context, w io.Writer, begin func(snapshot.Header)) error) (Info, error) {
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -268,6 +268,11 @@ func (t *turn) awaitIncrement(ctx context.Context) error {
 // continue both. So they do not wait for the long upload, and if the full backup is ever damaged,
 // the previous one leads to the same states.
 func (t *turn) saveFullInChain(ctx context.Context) error {
+	release, err := t.Node.Hold()
+	if err != nil {
+		return err
+	}
+	defer release()
 	tip, err := t.saveIncrement(ctx, true)
 	if err != nil || tip.Name == "" {
 		return err

@@ -54,6 +54,7 @@ func Recover(ctx context.Context, cfg raftstore.Config, addr string, confirm fun
 	if err := datadir.IsNode(cfg.DataDir); err != nil {
 		return plan, fmt.Errorf("%w: %s is not a node's data directory: %w", raftstore.ErrBadConfig, cfg.DataDir, err)
 	}
+	cfg.History.Off = true // cfg lacks the node's limits, so an open history would be trimmed
 	files, origin, err := startup.Open(cfg.Files(), true)
 	if err != nil {
 		return plan, err

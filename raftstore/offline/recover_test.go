@@ -7,6 +7,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/disk/statefile"
@@ -184,5 +187,28 @@ func TestLostNodesThatReturnStopServing(t *testing.T) {
 		if got := n.MustGet("k"); got != "recovered" {
 			t.Errorf("the recovered node has %q", got)
 		}
+	})
+}
+
+// The command does not know the node's limits of the history, and must not apply others.
+func TestADeclinedRecoveryKeepsTheHistory(t *testing.T) {
+	testkit.Long(t)
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.Filled(t, true)
+		_, err := n.Store.Compact(t.Context())
+		require.NoError(t, err)
+		n.Stop()
+		cfg := n.Config
+		cfg.History.MinBytes = 1
+		declined := errors.New("declined")
+		_, err = offline.Recover(t.Context(), cfg, "", func(offline.Recovery) error {
+			time.Sleep(3 * time.Second)
+			return declined
+		})
+		require.ErrorIs(t, err, declined)
+		n.Start()
+		history, err := n.Store.DB().History()
+		require.NoError(t, err)
+		require.Zero(t, history.Oldest)
 	})
 }

@@ -65,7 +65,8 @@ func markIfNeverJoined(cfg raftstore.Config) error {
 	if candidate := datadir.IsNode(dir) == nil && datadir.Complete(dir) == nil && datadir.ClusterIDOf(dir) == ""; !candidate {
 		return nil
 	}
-	cfg.NodeID = "" // any id
+	cfg.NodeID = ""        // any id
+	cfg.History.Off = true // as in Recover
 	files, origin, err := startup.Open(cfg.Files(), false)
 	if err != nil {
 		return fmt.Errorf("checking whether %s has data: %w", dir, err)

@@ -123,6 +123,9 @@ func (r *Result) checkPersistence(report reportFunc) {
 	if d := r.Persistence.Maintenance; d != 0 && d < time.Second {
 		report("persistence.maintenance_interval", "%v is too short; use at least 1s, or 0 for never", d)
 	}
+	if d := r.Persistence.HistoryRetention; d < time.Second {
+		report("persistence.history_retention", "%v is too short; use at least 1s, for example 30d", d)
+	}
 	if s := r.Persistence.HistoryShare; s < 0 || s > 50 {
 		report("persistence.history_share", "%d is out of range; use 0 to 50 percent, to leave disk space for the data", s)
 	}

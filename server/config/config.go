@@ -97,17 +97,18 @@ type HTTP struct {
 
 // Persistence configures where and how durably the node stores its data.
 type Persistence struct {
-	Enabled      bool          `koanf:"enabled" env:"KONSUL_PERSISTENCE_ENABLED" doc:"false keeps everything in memory: single node only, lost on exit"`
-	Type         string        `koanf:"type" env:"KONSUL_PERSISTENCE_TYPE" doc:"badger or memory"`
-	DataDir      string        `koanf:"data_dir" env:"KONSUL_DATA_DIR" alias:"data-dir" doc:"directory of the engine, the Raft log, snapshots and the node id"`
-	BackupDir    string        `koanf:"backup_dir" env:"KONSUL_BACKUP_DIR" doc:"the only directory that requests write backups to and read them from; must not be data_dir or a parent of it"`
-	SyncWrites   bool          `koanf:"sync_writes" env:"KONSUL_SYNC_WRITES" doc:"fsync the Raft log before a write is acknowledged"`
-	WALEnabled   bool          `koanf:"wal_enabled" env:"KONSUL_WAL_ENABLED" doc:"must stay true with type badger: the Raft log is the write-ahead log"`
-	Maintenance  time.Duration `koanf:"maintenance_interval" env:"KONSUL_MAINTENANCE_INTERVAL" doc:"how often to collect garbage, and to compact a quiet node if that frees enough space; 0 means only on request"`
-	MinFreeSpace Size          `koanf:"min_free_space" env:"KONSUL_MIN_FREE_SPACE" doc:"with less free disk than this, the node refuses new data, but not deletions, and transfers leadership; 0 turns it off"`
-	HistoryShare int           `koanf:"history_share" env:"KONSUL_HISTORY_SHARE" doc:"percent of the disk that the history may use (the last 10 minutes, and changes since the newest backups, for increments); less when free space is low"`
-	Badger       Badger        `koanf:"badger"`
-	Encryption   Encryption    `koanf:"encryption"`
+	Enabled          bool          `koanf:"enabled" env:"KONSUL_PERSISTENCE_ENABLED" doc:"false keeps everything in memory: single node only, lost on exit"`
+	Type             string        `koanf:"type" env:"KONSUL_PERSISTENCE_TYPE" doc:"badger or memory"`
+	DataDir          string        `koanf:"data_dir" env:"KONSUL_DATA_DIR" alias:"data-dir" doc:"directory of the engine, the Raft log, snapshots and the node id"`
+	BackupDir        string        `koanf:"backup_dir" env:"KONSUL_BACKUP_DIR" doc:"the only directory that requests write backups to and read them from; must not be data_dir or a parent of it"`
+	SyncWrites       bool          `koanf:"sync_writes" env:"KONSUL_SYNC_WRITES" doc:"fsync the Raft log before a write is acknowledged"`
+	WALEnabled       bool          `koanf:"wal_enabled" env:"KONSUL_WAL_ENABLED" doc:"must stay true with type badger: the Raft log is the write-ahead log"`
+	Maintenance      time.Duration `koanf:"maintenance_interval" env:"KONSUL_MAINTENANCE_INTERVAL" doc:"how often to collect garbage, and to compact a quiet node if that frees enough space; 0 means only on request"`
+	MinFreeSpace     Size          `koanf:"min_free_space" env:"KONSUL_MIN_FREE_SPACE" doc:"with less free disk than this, the node refuses new data, but not deletions, and transfers leadership; 0 turns it off"`
+	HistoryRetention time.Duration `koanf:"history_retention" env:"KONSUL_HISTORY_RETENTION" doc:"how long changes stay in the history, so that they can be read and undone"`
+	HistoryShare     int           `koanf:"history_share" env:"KONSUL_HISTORY_SHARE" doc:"percent of the disk that the history may use; less when free space is low"`
+	Badger           Badger        `koanf:"badger"`
+	Encryption       Encryption    `koanf:"encryption"`
 }
 
 // Badger tunes the storage engine.
@@ -229,15 +230,16 @@ func Default() Config {
 	return Config{
 		HTTP: HTTP{Host: "127.0.0.1", Port: 8500},
 		Persistence: Persistence{
-			Enabled:      true,
-			Type:         TypeBadger,
-			DataDir:      "./data",
-			BackupDir:    "./backups",
-			SyncWrites:   true,
-			WALEnabled:   true,
-			Maintenance:  5 * time.Minute,
-			MinFreeSpace: 256 << 20,
-			HistoryShare: 5,
+			Enabled:          true,
+			Type:             TypeBadger,
+			DataDir:          "./data",
+			BackupDir:        "./backups",
+			SyncWrites:       true,
+			WALEnabled:       true,
+			Maintenance:      5 * time.Minute,
+			MinFreeSpace:     256 << 20,
+			HistoryRetention: 30 * day,
+			HistoryShare:     5,
 			Badger: Badger{
 				MemTableSize:  Size(engine.MemTableSize),
 				NumMemtables:  engine.NumMemtables,

@@ -203,6 +203,7 @@ func TestContractNames(t *testing.T) {
 		"KONSUL_WAL_ENABLED":               "persistence.wal_enabled",
 		"KONSUL_MAINTENANCE_INTERVAL":      "persistence.maintenance_interval",
 		"KONSUL_MIN_FREE_SPACE":            "persistence.min_free_space",
+		"KONSUL_HISTORY_RETENTION":         "persistence.history_retention",
 		"KONSUL_HISTORY_SHARE":             "persistence.history_share",
 		"BADGER_MEMTABLE_SIZE":             "persistence.badger.memtable_size",
 		"BADGER_NUM_MEMTABLES":             "persistence.badger.num_memtables",
@@ -384,4 +385,17 @@ func TestNewDerivesDefaultsAndChecks(t *testing.T) {
 	_, err = c.Check()
 	require.ErrorIs(t, err, config.ErrInvalid)
 	require.ErrorContains(t, err, "acl.enabled (set by the program): needs a secret")
+}
+
+func TestHistoryRetentionTakesDays(t *testing.T) {
+	for text, hours := range map[string]time.Duration{"30d": 720, "1d": 24, "36h": 36} {
+		r := mustLoad(t, "persistence: {history_retention: "+text+"}", nil)
+		require.Equal(t, hours*time.Hour, r.Persistence.HistoryRetention)
+		r = mustLoad(t, "", nil, "--persistence-history-retention="+text)
+		require.Equal(t, hours*time.Hour, r.Persistence.HistoryRetention)
+	}
+	for _, bad := range []string{"d", "0d", "-1d", "1.5d", "999999d", "30"} {
+		_, err := load(t, "", []string{"KONSUL_HISTORY_RETENTION=" + bad})
+		require.ErrorContains(t, err, "KONSUL_HISTORY_RETENTION", bad)
+	}
 }

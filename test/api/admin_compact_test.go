@@ -24,12 +24,10 @@ import (
 // maintaining is a node whose maintenance methods a test replaces.
 type maintaining struct {
 	service.Node
-	m       mvcc.Maintained
-	history int64
-	err     error
+	m   mvcc.Maintained
+	err error
 }
 
-func (n *maintaining) HistoryBytes(context.Context) (int64, error)            { return n.history, nil }
 func (n *maintaining) Compact(context.Context, bool) (mvcc.Maintained, error) { return n.m, n.err }
 func (n *maintaining) CollectGarbage(context.Context) (mvcc.Maintained, error) {
 	return n.m, n.err
@@ -37,8 +35,9 @@ func (n *maintaining) CollectGarbage(context.Context) (mvcc.Maintained, error) {
 
 func TestMaintenanceResponses(t *testing.T) {
 	t.Parallel()
-	node := &maintaining{Node: apitest.NewLocal(t), m: mvcc.Maintained{
-		Before: mvcc.Usage{SST: 100, VLog: 20, Mem: 3}, After: mvcc.Usage{SST: 40, VLog: 10, Mem: 3}, Took: 7_000_000}}
+	node := &maintaining{Node: apitest.NewLocal(t), m: mvcc.Maintained{Took: 7_000_000}}
+	node.m.Before.SST, node.m.Before.History = 100, 20
+	node.m.After.SST, node.m.After.History = 40, 10
 	s := apitest.Start(t, apitest.Config{}, node, nil)
 	for target, message := range map[string]string{"/admin/gc": "garbage collected", "/admin/compact": "compacted"} {
 		node.err = nil
@@ -55,6 +54,8 @@ func TestMaintenanceResponses(t *testing.T) {
 		if a := s.Post(target, "").Want(202); a.Object()["after"] != nil {
 			t.Errorf("%s: %s", target, a.Body)
 		}
+		node.err = raftstore.Unknown(context.DeadlineExceeded) // the entry of a drop
+		s.Post(target, "").Want(504, "outcome_unknown")
 		node.err = nil
 		s.Post(target+"?all=true", "").Want(400, "bad_request")
 		s.Post(target, `{"ratio":1}`).Want(400, "bad_request")
@@ -67,9 +68,7 @@ func TestMaintenanceResponses(t *testing.T) {
 func TestDiskUseByPart(t *testing.T) {
 	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
-		c := clustertest.Started(t, clustertest.Options{Nodes: 1, Store: func(c *raftstore.Config) {
-			c.History = mvcc.History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}
-		}})
+		c := clustertest.Started(t, clustertest.Options{Nodes: 1})
 		node := c.Nodes[0]
 		s := apitest.Serve(t, apitest.New(apitest.Config{Service: service.Config{Admin: admin.Config{RaftDir: datadir.LogDir(node.Dir), SnapshotDir: datadir.SnapshotDir(node.Dir), BackupDir: t.TempDir()}}}, service.NodeOf(node.Store), node.Manager))
 		rounds := testkit.Size(5, 40)
@@ -81,7 +80,7 @@ func TestDiskUseByPart(t *testing.T) {
 		a := s.Post("/admin/compact", "").Want(200)
 		var got struct{ Before, After map[string]int64 }
 		apitest.Parse(t, a.Body, &got)
-		if got.After["snapshots"] == 0 || got.After["raft"] == 0 || got.After["sst"] == 0 {
+		if got.After["snapshots"] == 0 || got.After["raft"] == 0 || got.After["sst"] == 0 || got.After["history"] == 0 {
 			t.Errorf("%s", a.Body)
 		}
 		var health struct {
@@ -119,7 +118,7 @@ func TestACompactionHintsAtALargeHistory(t *testing.T) {
 	node := &maintaining{Node: apitest.NewLocal(t)}
 	s := apitest.Start(t, apitest.Config{}, node, nil)
 	for history, want := range map[int64]bool{10 << 20: false, 90 << 20: true} {
-		node.m, node.history = mvcc.Maintained{After: mvcc.Usage{SST: 100 << 20}}, history
+		node.m.After.SST, node.m.After.History = 100<<20, history
 		if a := s.Post("/admin/compact", "").Want(200); strings.Contains(string(a.Body), "--drop-history") != want {
 			t.Errorf("%d bytes of history: %s", history, a.Body)
 		}

@@ -61,15 +61,13 @@ func TestLogInAndBeforeTheHistory(t *testing.T) {
 	want("updated a, created b", false, since(1), client.AsOf(client.Point{Time: day(3)}))
 	want("", false, client.LogOptions{Since: client.Point{Ago: time.Hour}})
 
-	require.NoError(t, l.DB.MakeDurable(t.Context(), l.Published()))
-	l.DB.DropHistory()
-	l.DB.AdvanceFloor(deleted)
+	dropped := l.DropHistory()
 	on(7, "DELETE", "/kv/b")
 	want("deleted b, updated a, created b", true, client.LogOptions{Limit: 1})
 	want("deleted b, updated a", true, since(2))
 	want("deleted b", false, since(6))
 	_, log := readLog(t, c, client.LogOptions{})
-	require.Equal(t, deleted, log.OldestIndex)
+	require.Equal(t, dropped, log.OldestIndex)
 	require.Equal(t, []time.Time{day(7), day(6), day(3)}, []time.Time{log.Changes[0].Time, log.OldestTime, log.Changes[1].Time})
 
 	backup := s.Get("/snapshot").Want(200).Body

@@ -70,6 +70,12 @@ func TestRollbackOfALongPrefix(t *testing.T) {
 
 func TestRollbackRespectsLocksAndDeadlines(t *testing.T) {
 	t.Parallel()
+	t.Run("above the floor", func(t *testing.T) { rollBackLocksAndDeadlines(t, false) })
+	t.Run("below the floor", func(t *testing.T) { rollBackLocksAndDeadlines(t, true) })
+}
+
+func rollBackLocksAndDeadlines(t *testing.T, belowFloor bool) {
+	t.Helper()
 	s, l := apitest.StartLocal(t)
 	releases := s.Post("/sessions", "{}").String("id")
 	deletes := s.Post("/sessions", `{"behavior":"delete"}`).String("id")
@@ -80,6 +86,10 @@ func TestRollbackRespectsLocksAndDeadlines(t *testing.T) {
 	s.Put("/kv/p/held?acquire="+releases, "new").Want(200)
 	s.Put("/kv/p/later?acquire="+releases, "new").Want(200)
 	l.Advance(10 * time.Minute)
+	if belowFloor {
+		s.Delete("/sessions/" + deletes).Want(200)
+		l.RaiseFloor(t)
+	}
 	require.Contains(t, string(s.Post(rollbackTo(to), "").Body), `"skipped_keys":[{"key":"p/ephemeral"},{"key":"p/expired"},{"key":"p/held"},{"key":"p/later"}]`)
 	require.JSONEq(t, `{"kv":{"p/alive":{"value":"old","ttl":"50m0s"},"p/held":"new","p/later":"new","p/released":"old"},"services":{}}`, string(s.Get("/export").Body))
 	require.NotContains(t, s.Get("/kv/p/released").Object(), "session")
@@ -109,19 +119,17 @@ func TestRollbackNeedsTheWholePrefix(t *testing.T) {
 	require.EqualValues(t, 1, s.Post("/rollback?prefix=p/own/&to=1", "", "X-Konsul-Token", secret).Uint("deleted"))
 }
 
-// The history has one index, so each write of the rollback would push its target out.
+// The target of the rollback expires before the rollback is repeated.
 func TestAnInterruptedRollbackKeepsItsHistory(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		l := &apitest.Local{Machine: fsmtest.Open(t, mvcc.Options{InMemory: true, History: mvcc.History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}})}
-		trim := func() {
-			require.NoError(t, l.DB.WaitSwept(t.Context()))
-			require.NoError(t, l.DB.MakeDurable(t.Context(), l.Published()))
-			l.DB.AdvanceFloor(l.Published())
+		l := &apitest.Local{Machine: fsmtest.Open(t, mvcc.Options{InMemory: true, History: mvcc.History{Retention: time.Minute, NoFloorDelay: true}})}
+		trimAfter := func(d time.Duration) {
+			l.RaiseFloor(t)
+			time.Sleep(d)
 		}
 		const keys = 3
 		writes := 0
 		s := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
-			defer trim()
 			writes++
 			if writes == 2*keys+1 { // the last chunk
 				return nil, raftstore.ErrOutcomeUnknown
@@ -134,16 +142,15 @@ func TestAnInterruptedRollbackKeepsItsHistory(t *testing.T) {
 		}
 		to := s.Delete("/kv?prefix=p/").Index() - 1
 		s.Post(rollbackTo(to), "").Want(504)
-		trim()
+		trimAfter(5 * time.Minute)
 		require.Contains(t, string(s.Post(rollbackTo(to), "").Body), `"restored":1,"reverted":0,"deleted":0,"unchanged":2`)
-		time.Sleep(11 * time.Minute)
-		trim()
+		trimAfter(11 * time.Minute)
 		require.Greater(t, s.Post(rollbackTo(to), "").Want(410, "compacted").Uint("oldest_index"), to)
 
-		// A node that is short of space keeps no history for rollbacks.
+		// A drop of the history has precedence.
 		to = l.Published()
 		l.DB.KeepHistory(to, time.Hour)
-		l.DB.SetLowSpace(true)
+		l.DropHistory()
 		s.Put("/kv/q", "v").Want(200)
 		s.Post(rollbackTo(to), "").Want(410, "compacted")
 	})

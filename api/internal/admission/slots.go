@@ -22,7 +22,7 @@ const (
 )
 
 // jobSlots returns the slots of each kind of job. They are few, because each backup and each
-// transfer pins the history, and takes some megabytes.
+// transfer pins old versions, and takes some megabytes.
 func jobSlots(timeout time.Duration) map[Job]*slots {
 	return map[Job]*slots{
 		BackupJob:    newSlots(4, timeout, "too many backups at the same time on this node"),

@@ -61,8 +61,6 @@ type Engine interface {
 	Usage() (mvcc.Usage, error)
 	CheckFreeSpace() error
 	History() (mvcc.HistoryReport, error)
-	// HistoryBytes measures the deleted and overwritten values, which takes a scan.
-	HistoryBytes(ctx context.Context) (int64, error)
 	CollectGarbage(ctx context.Context) (mvcc.Maintained, error)
 	Compact(ctx context.Context, dropHistory bool) (mvcc.Maintained, error)
 	// Sync writes the state of a node in memory to a data directory.

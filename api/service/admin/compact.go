@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/raftstore"
 )
 
 // engineTimeout bounds the wait for a compaction, a garbage collection or a sync.
@@ -41,27 +42,28 @@ func (a *Admin) CollectGarbage(ctx context.Context, c *request.Caller) (wire.Com
 // Compact compacts this node's engine. After ten minutes it returns a result without After, and the
 // work continues in the background. It needs cluster: write. Errors: already_running, disk_full.
 func (a *Admin) Compact(ctx context.Context, c *request.Caller, in wire.CompactRequest) (wire.CompactResult, error) {
-	advice := "`konsul cluster compact --drop-history` or the field drop_history frees that space"
 	if in.DropHistory {
 		c.AddSubject([]byte("drop_history"))
-		advice = "they are new, or a running backup, export or rollback reads them: repeat the compaction later"
 	}
 	if err := request.Require(c, permission.On(acl.Cluster, acl.Write)); err != nil {
 		return wire.CompactResult{}, err
 	}
 	ctx, cancel := engineContext(ctx, c)
 	defer cancel()
+	pending := false
 	res, err := a.reclaim(ctx, "compacted", func(ctx context.Context) (mvcc.Maintained, error) {
-		return a.node.Compact(ctx, in.DropHistory)
+		m, err := a.node.Compact(ctx, in.DropHistory)
+		pending = m.KeptDropped
+		return m, err
 	})
-	if res.After == nil {
-		return res, err
+	switch {
+	case res.After == nil:
+	case pending:
+		res.Hint = "a running backup, export or rollback still reads old values; the node removes them when it has ended"
+	case !in.DropHistory && res.After.History >= max(1<<20, res.After.SST/4):
+		res.Hint = fmt.Sprintf("the history takes %d MiB; `konsul cluster compact --drop-history` or the field drop_history frees that space", res.After.History>>20)
 	}
-	// The size is only for a hint, so its error does not fail the compaction.
-	if history, _ := a.node.HistoryBytes(ctx); history >= max(1<<20, res.After.SST/4) {
-		res.Hint = fmt.Sprintf("the history has %d MiB of deleted and overwritten values; %s", history>>20, advice)
-	}
-	return res, nil
+	return res, err
 }
 
 // reclaim calls work, and compares the disk usage before and after it.
@@ -70,7 +72,10 @@ func (a *Admin) reclaim(ctx context.Context, message string, work func(context.C
 	m, err := work(ctx)
 	before = withEngine(before, m.Before)
 	if err != nil {
-		if err := cmp.Or(apierror.Ended(ctx), err); !errors.Is(err, context.DeadlineExceeded) {
+		err = cmp.Or(apierror.Ended(ctx), err)
+		// Dropping the history begins with a write, whose timeout leaves no work running.
+		writeFailed := raftstore.NotApplied(err) || errors.Is(err, raftstore.ErrOutcomeUnknown)
+		if writeFailed || !errors.Is(err, context.DeadlineExceeded) {
 			return wire.CompactResult{}, err
 		}
 		return wire.CompactResult{Message: "the work continues in the background", Before: before}, nil
@@ -90,6 +95,7 @@ func (a *Admin) directories() wire.DiskUsage {
 
 func withEngine(d wire.DiskUsage, u mvcc.Usage) wire.DiskUsage {
 	d.SST, d.VLog, d.Mem = u.SST, u.VLog, u.Mem
+	d.History = u.History
 	return d
 }
 

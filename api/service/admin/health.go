@@ -19,7 +19,6 @@ import (
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/disk/filesys"
-	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
@@ -54,31 +53,11 @@ func (a *Admin) Health(ctx context.Context, c *request.Caller) (wire.Health, err
 	if used, quota := h.Persistence.RegistryBytes, h.Persistence.RegistryQuotaBytes; quota > 0 && used > command.AlmostFull(quota) {
 		h.Warnings = append(slices.Clip(h.Warnings), fmt.Sprintf("the registry takes %d of %d bytes, so long outputs of checks are cut: %s", used, quota, apierror.QuotaAdvice))
 	}
-	if history.HotKey != nil {
-		h.Warnings = append(slices.Clip(h.Warnings), historyWarning(c, history.HotKey, "give the node more memory"))
-	}
-	if history.HeavyKey != nil {
-		h.Warnings = append(slices.Clip(h.Warnings), historyWarning(c, history.HeavyKey, "raise persistence.history_share"))
-	}
 	ready := a.ready(ctx)
 	peers := <-asked
 	h.Raft.FailureTolerance = cluster.FailureTolerance(peers)
 	h.Status, h.Reason = a.diagnose(h, ready, peers)
 	return h, nil
-}
-
-// historyWarning says that a stored key shortens the history. The health report may be public, so
-// the warning has the name only if the caller could also list it.
-func historyWarning(c *request.Caller, stored []byte, remedy string) string {
-	visible := c.Allows(permission.OnAll(acl.Services, acl.Read)) && c.Allows(permission.On(acl.Checks, acl.Read))
-	if key, ok := keys.UserKey(stored); ok {
-		visible = c.Allows(permission.OnNamed(acl.Keys, acl.List).For(key))
-	}
-	name := "a record (the node's log has its name)"
-	if visible {
-		name = keys.Describe(stored)
-	}
-	return name + " has so many versions that it shortens the history of all keys: write it less often, or " + remedy
 }
 
 // diagnose returns the status of a health report, and its most serious reason.
@@ -114,7 +93,8 @@ func (a *Admin) persistenceHealth(history mvcc.HistoryReport, historyErr error) 
 		DiskUsageBytes: disk.Total(), Disk: disk, NumKeys: counts.Keys, NumServices: counts.Services,
 		RegistryBytes: used, RegistryQuotaBytes: quota,
 		History: wire.HistoryHealth{
-			OldestIndex: history.Oldest, Seconds: int64(history.Age.Seconds()), Bytes: history.Bytes, LimitBytes: history.Limit,
+			OldestIndex: history.Oldest, Seconds: int64(history.Age().Seconds()), Bytes: history.Bytes, LimitBytes: history.Limit,
+			RetentionSeconds: int64(history.Retention.Seconds()), Fetching: history.Fetching,
 			FullBackupIndex: history.FullBackup, IncrementPossible: history.FullBackup > 0 && history.FullBackup >= history.Oldest,
 		},
 	}

@@ -135,12 +135,6 @@ type applier struct {
 }
 
 func (a *applier) run() error {
-	defer func() {
-		// A node keeps the history for only one request, and a single entry does not need that.
-		if a.w.chunks > 1 {
-			a.w.keepHistory(a.w.from.Index())
-		}
-	}()
 	if err := a.states.each(a.w.job, nil, a.applyKey); err != nil {
 		return err
 	}

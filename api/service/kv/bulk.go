@@ -149,7 +149,7 @@ func proposeTogether(ctx context.Context, c *request.Caller, writes []*Write) (d
 }
 
 // mayConcernOneWrite reports whether other writes of a refused transaction may succeed alone. For
-// example, a full disk still allows deletes, and a key with too much history is overloaded.
+// example, a full disk still allows deletes, and a key with too many versions is overloaded.
 func mayConcernOneWrite(ctx context.Context, err error) bool {
 	if errors.Is(err, raftstore.ErrOutcomeUnknown) {
 		return false

@@ -165,8 +165,8 @@ func (k *KV) openPair(ctx context.Context, c *request.Caller, o request.ReadOpti
 	return a, b, nil
 }
 
-// checkNotReplaced returns compacted if a restore or a snapshot has replaced the data that an open
-// view shows. Nothing else removes the index of an open view from the history.
+// checkNotReplaced returns compacted if the history no longer has the state of an open view, above
+// all because a restore has replaced the data.
 func checkNotReplaced(node Node, v request.View) error {
 	again, err := node.ViewAt(v.Index())
 	if err == nil {

@@ -88,7 +88,7 @@ func (o *DiffOptions) walk(ctx context.Context, from, to request.View, visit fun
 			return err
 		}
 		found++
-		d.Last, err = newestVersion(to, key)
+		d.Last, err = newestVersion(ctx, to, key)
 		if err != nil {
 			return err
 		}

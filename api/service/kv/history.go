@@ -58,8 +58,8 @@ func (k *KV) History(ctx context.Context, c *request.Caller, o request.ReadOptio
 		return h, err
 	}
 	_ = c.Ticket().Take(admission.Source, maxVersionBytes) // never fails
-	one, err := newestVersion(v, key)
-	for size := 0; err == nil && one.Index > 0; one, err = k.versionBefore(one.Index, key) {
+	one, err := newestVersion(ctx, v, key)
+	for size := 0; err == nil && one.Index > 0; one, err = k.versionBefore(ctx, one.Index, key) {
 		if len(h.Versions) == limit || size >= maxVersionBytes {
 			h.Next = h.Versions[len(h.Versions)-1].Index - 1
 			break
@@ -72,7 +72,8 @@ func (k *KV) History(ctx context.Context, c *request.Caller, o request.ReadOptio
 		h.Versions = append(h.Versions, one)
 		size += len(one.KV.GetValue()) + len(one.Message)
 	}
-	if err != nil {
+	reachedOldest := len(h.Versions) > 0 && errors.Is(err, mvcc.ErrCompacted)
+	if err != nil && !reachedOldest {
 		return h, err
 	}
 	past, err := k.node.History()
@@ -81,13 +82,13 @@ func (k *KV) History(ctx context.Context, c *request.Caller, o request.ReadOptio
 }
 
 // newestVersion returns the last change of a key up to v; its index is 0 if there is none.
-func newestVersion(v request.View, key []byte) (Version, error) {
+func newestVersion(ctx context.Context, v request.View, key []byte) (Version, error) {
 	kv, err := request.OptionalKV(v, key)
 	if err != nil {
 		return Version{}, err
 	}
 	if kv == nil {
-		index, err := v.DeletedAt(key)
+		index, err := v.DeletedAt(ctx, key)
 		if err != nil || index == 0 {
 			return Version{}, err
 		}
@@ -98,20 +99,17 @@ func newestVersion(v request.View, key []byte) (Version, error) {
 	return Version{Index: kv.ModifyIndex, Time: record.WallTime(kv.Time), Author: kv.Author, KV: kv}, nil
 }
 
-// versionBefore returns the last change of a key before an index, if the history has it.
-func (k *KV) versionBefore(index uint64, key []byte) (Version, error) {
+// versionBefore returns the last change of a key before an index.
+func (k *KV) versionBefore(ctx context.Context, index uint64, key []byte) (Version, error) {
 	if index <= 1 {
 		return Version{}, nil
 	}
 	v, err := k.node.ViewAt(index - 1)
-	if errors.Is(err, mvcc.ErrCompacted) {
-		return Version{}, nil
-	}
 	if err != nil {
 		return Version{}, err
 	}
 	defer v.Close()
-	return newestVersion(v, key)
+	return newestVersion(ctx, v, key)
 }
 
 // TimeOf returns the time of the last write up to an index. It is zero if this node's history does
@@ -130,24 +128,5 @@ func (k *KV) TimeOf(index uint64) time.Time {
 // before the first write. It needs no permission and no leader.
 func (k *KV) HistoryStart() (index uint64, at time.Time, err error) {
 	history, err := k.node.History()
-	if err != nil {
-		return 0, at, err
-	}
-	index = max(history.Oldest, 1)
-	at = k.TimeOf(index)
-	if !at.IsZero() {
-		return index, at, nil
-	}
-	// The first entries of a cluster write nothing, and so have no time. A search for a time that
-	// is too early finds the first entry that has one.
-	v, err := k.node.ViewAt(k.backend.Published())
-	if err != nil {
-		return 0, at, err
-	}
-	defer v.Close()
-	_, err = v.IndexAt(time.Unix(0, 0))
-	if tooEarly, ok := errors.AsType[*mvcc.CompactedError](err); ok {
-		return index, tooEarly.OldestTime, nil
-	}
-	return index, at, err
+	return max(history.Oldest, 1), history.OldestTime, err
 }

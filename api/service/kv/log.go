@@ -174,7 +174,7 @@ func (k *KV) scanLog(ctx context.Context, c *request.Caller, v request.View, o m
 // logOf converts a page. If since is not zero, the log ends before the first change that is not
 // later.
 func logOf(page mvcc.LogPage, since time.Time) Log {
-	log := Log{Oldest: page.Floor, OldestTime: record.WallTime(page.FloorTime)}
+	log := Log{Oldest: page.Oldest, OldestTime: record.WallTime(page.OldestTime)}
 	tooOld := func(e mvcc.LogEntry) bool { return !since.IsZero() && !record.WallTime(e.Time).After(since) }
 	for _, e := range page.Entries {
 		if tooOld(e) {

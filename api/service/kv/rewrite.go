@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	// historyGrace is how long the states of a rewrite stay in the history afterwards. Its own
-	// writes may exceed the history's limit, and it may be repeated or undone.
+	// historyGrace is how long the target of a rollback stays in the history after a write. Its
+	// own writes may exceed the history's limit, and it may be repeated or undone.
 	historyGrace = 10 * time.Minute
 	// maxChunkBytes bounds the encoded operations of one entry. The rest is for the message, and
 	// for the header, which has no idempotency key.
@@ -47,6 +47,8 @@ type rewriter struct {
 	message string
 	// from is the state that was compared. It must be set before the first add.
 	from request.View
+	// target is the index of the state that a rollback returns to; 0 for an apply.
+	target uint64
 	// allOrNothing withholds all writes if a key is a conflict or locked. Otherwise an application
 	// could get a new user with the old password. It is cleared if the writes need a second chunk.
 	allOrNothing bool
@@ -174,6 +176,9 @@ func (w *rewriter) flush() error {
 				return err
 			}
 		}
+		if w.target > 0 {
+			w.node.KeepHistory(w.target, historyGrace)
+		}
 		txn := &command.Txn{Then: ops, Message: w.message}
 		res, err := w.writer.Apply(command.Type_TYPE_TXN, txn)
 		switch {
@@ -273,7 +278,7 @@ func hasResult(current *record.KV, op *command.Op) bool {
 
 // countDone counts an operation whose result v has already.
 func (w *rewriter) countDone(v request.View, op *command.Op) error {
-	write, err := newestVersion(v, op.Key)
+	write, err := newestVersion(w.job, v, op.Key)
 	if err != nil {
 		return err
 	}
@@ -316,11 +321,4 @@ func (w *rewriter) count(ops ...*command.Op) {
 func (w *rewriter) wroteAt(index uint64) {
 	w.first = min(cmp.Or(w.first, index), index)
 	w.last = max(w.last, index)
-}
-
-// keepHistory keeps the history since index for historyGrace, if this request has written.
-func (w *rewriter) keepHistory(index uint64) {
-	if w.writer.LastIndex() > 0 {
-		w.node.KeepHistory(index, historyGrace)
-	}
 }

@@ -47,7 +47,7 @@ func (k *KV) Rollback(ctx context.Context, c *request.Caller, o RollbackOptions)
 // rollbackFunc adds the writes that lead from one state to an earlier one.
 type rollbackFunc func(w *rewriter, prefix []byte, from, to request.View) error
 
-// runRollback opens the two states, which pin the history meanwhile, and applies the writes of add.
+// runRollback opens the two states, and applies the writes of add.
 func (k *KV) runRollback(ctx context.Context, c *request.Caller, o RollbackOptions, add rollbackFunc) (result wire.RolledBack, err error) {
 	err = k.rewrite(ctx, c, o.Prefix, o.DryRun, func(w *rewriter) error {
 		to, from, err := k.openPair(ctx, c, request.ReadOptions{}, o.To, o.From)
@@ -62,7 +62,7 @@ func (k *KV) runRollback(ctx context.Context, c *request.Caller, o RollbackOptio
 		w.from = from
 		w.message = o.Message
 		w.allOrNothing = !o.Partial && from.Index() == to.Index()+1
-		defer w.keepHistory(to.Index())
+		w.target = to.Index()
 		if err := add(w, o.Prefix, from, to); err != nil {
 			return err
 		}

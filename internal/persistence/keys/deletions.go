@@ -10,7 +10,7 @@ import (
 )
 
 // Deletion says that users' keys in a range may have been deleted, at Index or before. Unlike
-// the engine's tombstones, deletions outlive the history, so every deleted key is in one of them.
+// the engine's tombstones, deletions are never dropped, so every deleted key is in one of them.
 // To stay within a bound they are merged into wider ranges.
 type Deletion struct {
 	// From and To are stored keys, and To is exclusive. Without To the range is the key From.

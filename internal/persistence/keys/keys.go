@@ -20,7 +20,7 @@ import (
 //	sys:acl-token:<id>             a token            record.AclToken
 //	sys:cluster                    the cluster        record.Cluster
 //	sys:format                     the log's format   record.Format
-//	sys:backups                    the backup mark, and where increments start  record.Backups
+//	sys:backups                    the backup mark, and the newest full backup record.Backups
 //	sys:member:<node id>           a member           record.Member
 //	sys:idem:<idempotency key>     an idempotency result record.Idempotency
 //	sys:idem-queue:<index, 8 B BE> the results by age: the idempotency key
@@ -35,7 +35,7 @@ import (
 //	sys:delay:<key>                the lock delay of a user's key record.Lease
 //	sys:held:<session>/<key>       a user's key that a session holds: nothing
 //	sys:deletions:<level, 1 B>     where and when users' keys were deleted: a list of Deletion
-//	sys:label:<number, 1 B>        the time of an entry and the author of its deletions record.Label
+//	sys:label                      the time and the message of the last change record.Label
 //	sys:restore                    the restore in progress record.Restore
 //	sys:restore-chunk:<seq, 8 B BE> a chunk of its backup
 //	sys:reset                      the last restore   record.Reset
@@ -63,6 +63,7 @@ const (
 	clusterKey        = SysPrefix + "cluster"
 	formatKey         = SysPrefix + "format"
 	backupsKey        = SysPrefix + "backups"
+	labelKey          = SysPrefix + "label"
 	memberPrefix      = SysPrefix + "member:"
 	idempotencyPrefix = SysPrefix + "idem:"
 	idemQueuePrefix   = SysPrefix + "idem-queue:"
@@ -112,7 +113,10 @@ func ClusterKey() []byte { return []byte(clusterKey) }
 // FormatKey returns the stored key of the format of the log.
 func FormatKey() []byte { return []byte(formatKey) }
 
-// BackupsKey returns the stored key of the backups that the history is kept for.
+// LabelKey returns the stored key of the label of the last change.
+func LabelKey() []byte { return []byte(labelKey) }
+
+// BackupsKey returns the stored key of the marks of backups.
 func BackupsKey() []byte { return []byte(backupsKey) }
 
 // MemberPrefix returns the prefix of all members' keys.

@@ -81,7 +81,7 @@ var kinds = [KindEnd]struct {
 	KindDelay:             {delayPrefix, func() proto.Message { return new(record.Lease) }},
 	KindHeld:              {HeldPrefix, nil},
 	KindDeletions:         {deletionsPrefix, nil},
-	KindLabel:             {labelPrefix, func() proto.Message { return new(record.Label) }},
+	KindLabel:             {labelKey, func() proto.Message { return new(record.Label) }},
 	KindRestore:           {restoreKey, func() proto.Message { return new(record.Restore) }},
 	KindRestoreChunk:      {restoreChunkPrefix, nil},
 	KindReset:             {resetKey, func() proto.Message { return new(record.Reset) }},
@@ -108,29 +108,6 @@ func (k Kind) Record() proto.Message {
 		return nil
 	}
 	return kinds[k].record()
-}
-
-// Describe names the record of a stored key for operators, such as `key "app/x"`. A lease has the
-// name of its subject. The ids of sessions and idempotency keys are secrets, so internal records
-// are named only by their prefix.
-func Describe(stored []byte) string {
-	kind, rest := KindOf(stored)
-	switch kind {
-	case KindKV:
-		return fmt.Sprintf("key %.200q", rest)
-	case KindService:
-		return fmt.Sprintf("instance %q", idOf(string(rest)))
-	case KindCheck:
-		return fmt.Sprintf("check %q", idOf(string(rest)))
-	case KindNode:
-		return fmt.Sprintf("node %q", rest)
-	case KindSession:
-		return "a session"
-	case KindLease:
-		return Describe(rest)
-	default:
-		return fmt.Sprintf("internal record %q", kinds[kind].prefix)
-	}
 }
 
 // CheckSize returns an error if the engine cannot store r.

@@ -105,7 +105,7 @@ func (eng *engineDir) blobTables() []badger.TableInfo {
 	return slices.DeleteFunc(eng.bdb.Tables(), func(t badger.TableInfo) bool { return !hasOnlyBlobs(t) })
 }
 
-// neededBlobBytes returns the size of the blobs that the state and the history need. It reads all
+// neededBlobBytes returns the size of the blobs of the states since the floor. It reads all
 // versions of all keys, but no blob.
 func (db *DB) neededBlobBytes(ctx context.Context, eng *engineDir) (size int64, err error) {
 	floor := eng.floor.Load()

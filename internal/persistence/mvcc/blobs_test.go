@@ -3,12 +3,10 @@ package mvcc
 import (
 	"bytes"
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
-	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -41,50 +39,23 @@ func advanceFloor(t *testing.T, db *DB) {
 	db.AdvanceFloor(db.Published())
 }
 
-func TestALargeHotRecordLeavesTheHistoryAlone(t *testing.T) {
+func TestALargeHotRecordIsNotRefused(t *testing.T) {
 	t.Parallel()
 	db := openTest(t, Options{InMemory: true, Badger: small, History: History{KeyMemory: 64 << 10}})
 	const writes = 30
 	for index := uint64(1); index <= writes; index++ {
 		put(t, db, index, "kv:hot", largeRecord(index), "svc:hot/1", largeRecord(index))
 	}
-	refuses := db.OverHistory() != nil
+	refuses := db.HotKeys() != nil
 	advanceFloor(t, db)
-	require.Zero(t, db.Floor(), "the history was cut")
+	require.Zero(t, db.Floor(), "the delay of the floor was cut")
 	require.False(t, refuses)
-	changes, _, err := changesPage(t.Context(), db, nil, 0, writes, 1000)
+	changes, _, err := changesPage(t.Context(), db, allKeys, 0, writes, 1000)
 	require.NoError(t, err)
-	require.Len(t, changes, 2*writes)
+	require.Len(t, changes, writes)
 	for _, c := range changes {
 		require.Equal(t, largeRecord(c.Index), string(c.Value))
 	}
-	size, err := db.HistoryBytes(t.Context())
-	require.NoError(t, err)
-	require.InEpsilon(t, (writes-1)*len(largeRecord(1)), size, 0.01)
-}
-
-func TestAKeyThatShortensTheHistoryIsNamed(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		var log bytes.Buffer
-		o := Options{InMemory: true, Badger: small, History: History{KeyMemory: 8 << 10}}
-		db, err := Open(o, hclog.New(&hclog.LoggerOptions{Output: &log, JSONFormat: true}))
-		require.NoError(t, err)
-		hotKey := func() string {
-			advanceFloor(t, db)
-			h, err := db.History()
-			require.NoError(t, err)
-			return string(h.HotKey)
-		}
-		for index := uint64(1); index <= 10; index++ {
-			put(t, db, index, "kv:hot", strings.Repeat("v", 1000))
-		}
-		require.Equal(t, "kv:hot", hotKey())
-		require.Equal(t, "kv:hot", hotKey())
-		db.DropHistory()
-		require.Empty(t, hotKey(), "the history would be as short without the key")
-		require.NoError(t, db.Close())
-		require.Equal(t, 1, strings.Count(log.String(), `key \"hot\"`), log.String())
-	})
 }
 
 // An engine that has loaded a snapshot has its large records inline. That must make no difference.
@@ -134,11 +105,12 @@ func overwriteLarge(t *testing.T, db *DB, key string, megabytes int) {
 	}
 }
 
-// The schedule must notice a few old blobs among many small keys, and only after the history.
+// The schedule must notice a few old blobs among many small keys, and only below the floor.
 func TestAQuietEngineDropsOldBlobs(t *testing.T) {
 	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
-		db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: History{MaxBytes: 1 << 30}})
+		db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: noHistoryAtAll})
+		reader := db.mustView(t)
 		var pairs []string
 		for i := range 5000 {
 			pairs = append(pairs, fmt.Sprint("kv:", i), "v")
@@ -152,9 +124,9 @@ func TestAQuietEngineDropsOldBlobs(t *testing.T) {
 				require.Less(t, int(table.UncompressedSize), 2*tableSize, "a compaction has a whole table in memory")
 			}
 		}
-		require.False(t, db.worthCompacting(eng, time.Now()))
+		require.False(t, db.worthCompacting(eng))
 
-		db.DropHistory()
+		reader.Close()
 		advanceFloor(t, db)
 		before := mustDigest(t, db, db.Published())
 		db.maintainOnce(t.Context())
@@ -170,12 +142,11 @@ func TestABusyEngineDropsOldBlobs(t *testing.T) {
 		t.Skip("too much data for the race detector")
 	}
 	bubble.Test(t, func(t *testing.T) {
-		const history = 150 << 20
-		db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: History{MaxBytes: history}})
+		db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: History{Off: true}})
 		bounded := func(what string) {
 			stored, _ := db.engine.Load().stored()
 			t.Logf("%s: %d MiB", what, stored>>20)
-			require.Less(t, stored, int64(2*history), what)
+			require.Less(t, stored, int64(100<<20), what)
 		}
 		overwriteLarge(t, db, "kv:a", 500)
 		bounded("a key that is being written")
@@ -185,31 +156,5 @@ func TestABusyEngineDropsOldBlobs(t *testing.T) {
 		db.maintainOnce(t.Context())
 		overwriteLarge(t, db, "kv:c", 150)
 		bounded("keys that are no longer written")
-	})
-}
-
-func TestAKeyThatFillsTheHistoryIsNamed(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		var log bytes.Buffer
-		o := Options{InMemory: true, Badger: small, History: History{MaxBytes: 128 << 10}}
-		db, err := Open(o, hclog.New(&hclog.LoggerOptions{Output: &log, JSONFormat: true}))
-		require.NoError(t, err)
-		// write spreads large records over a number of keys, and returns the key that is named
-		// then.
-		write := func(records, spread int) string {
-			for i := range records {
-				put(t, db, db.Published()+1, fmt.Sprint("kv:", i%spread), largeRecord(1), "kv:small", "v")
-				time.Sleep(ageStep)
-			}
-			advanceFloor(t, db)
-			h, err := db.History()
-			require.NoError(t, err)
-			return string(h.HeavyKey)
-		}
-		require.Empty(t, write(5, 1), "the history still has space")
-		require.Equal(t, "kv:0", write(25, 1))
-		require.Empty(t, write(25, 5), "no single key is the cause")
-		require.NoError(t, db.Close())
-		require.Equal(t, 1, strings.Count(log.String(), `key \"0\"`), log.String())
 	})
 }

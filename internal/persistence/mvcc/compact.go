@@ -16,6 +16,8 @@ import (
 type Maintained struct {
 	Before, After Usage
 	Took          time.Duration
+	// KeptDropped is set if the floor was too low to remove the versions of a dropped history.
+	KeptDropped bool
 }
 
 // gcRatio is the minimum share of garbage for which a value log file is rewritten.
@@ -47,12 +49,16 @@ func (db *DB) CollectGarbage(ctx context.Context) (Maintained, error) {
 	})
 }
 
-// Compact rewrites the engine's tables into one level, without the versions that are older than the
-// history. Reads and writes continue. It reads and writes the complete engine once, in steps that
+// Compact rewrites the engine's tables into one level, without the old versions that are below the
+// floor. Reads and writes continue. It reads and writes the complete engine once, in steps that
 // need BadgerOptions.Reserve of free disk. Under heavy writes it does not finish until they pause.
 // When ctx ends, it continues in the background and Compact returns ctx's error. Any goroutine may
 // call it. Errors: ErrMaintaining, ErrNoSpace, ErrSuperseded, ErrClosed.
 func (db *DB) Compact(ctx context.Context) (Maintained, error) {
+	db.floorMu.Lock()
+	db.skipFloorDelay()
+	db.floorMu.Unlock()
+	db.AdvanceFloor(0)
 	return db.maintain(ctx, opCompact, db.compact)
 }
 
@@ -70,7 +76,8 @@ func (db *DB) maintain(ctx context.Context, op string, work func(context.Context
 		return m, err
 	}
 	begin := time.Now()
-	m.Before, err = eng.usage()
+	m.KeptDropped = eng.floor.Load() < db.history.start.Load()
+	m.Before, err = db.usage(eng)
 	if err != nil {
 		eng.release()
 		<-db.compacting
@@ -98,9 +105,6 @@ func (db *DB) maintain(ctx context.Context, op string, work func(context.Context
 }
 
 func (db *DB) compact(ctx context.Context, eng *engineDir) error {
-	if snapshot := db.newestSnapshot.Load(); snapshot > 0 {
-		db.AdvanceFloor(snapshot)
-	}
 	if err := db.checkSpaceToCompact(eng); err != nil {
 		return fmt.Errorf("compacting: %w", err)
 	}
@@ -129,7 +133,7 @@ func (db *DB) compact(ctx context.Context, eng *engineDir) error {
 	}
 	_, versions := eng.storedInline()
 	counts := db.Counts()
-	kept := int64(counts.Keys+counts.Services) + db.historyVersions(eng) + db.written.versions.Load() - before
+	kept := int64(counts.Keys+counts.Services) + db.recentVersions() + db.written.versions.Load() - before
 	db.others.Store(max(versions-kept, 0))
 	return nil
 }
@@ -196,7 +200,7 @@ func (db *DB) checkSpaceToCompact(eng *engineDir) error {
 	}
 	need := db.opts.Badger.Reserve()
 	if eng.throttle.Scans() > 0 { // scans keep their tables until they end
-		used, err := eng.usage()
+		used, err := db.usage(eng)
 		if err != nil {
 			return err
 		}
@@ -208,10 +212,11 @@ func (db *DB) checkSpaceToCompact(eng *engineDir) error {
 	return nil
 }
 
-// historyVersions returns the approximate number of versions in the history.
-func (db *DB) historyVersions(eng *engineDir) int64 {
-	_, versions := db.writtenSince(eng.floor.Load())
-	return versions
+// recentVersions returns the approximate number of versions above the floor.
+func (db *DB) recentVersions() int64 {
+	db.floorMu.Lock()
+	defer db.floorMu.Unlock()
+	return db.written.versions.Load() - db.atFloor.versions
 }
 
 // A scheduled compaction runs if garbage is more than a quarter of the live data and more than
@@ -224,19 +229,16 @@ const (
 )
 
 // isQuiet reports whether so little was written recently that a compaction can finish.
-func (db *DB) isQuiet(now time.Time) bool {
-	before, known := db.ages.before(now, quietTime)
-	return known && float64(db.written.bytes.Load()-before.bytes) <= quietRate*now.Sub(before.at).Seconds()
-}
+func (db *DB) isQuiet() bool { return db.quietFor() >= quietTime }
 
 // worthCompacting reports whether a scheduled compaction should run now.
-func (db *DB) worthCompacting(eng *engineDir, now time.Time) bool {
-	if !db.isQuiet(now) {
+func (db *DB) worthCompacting(eng *engineDir) bool {
+	if !db.isQuiet() {
 		return false
 	}
 	stored, versions := eng.storedInline()
 	counts := db.Counts()
-	alive := int64(counts.Keys+counts.Services) + db.others.Load() + db.historyVersions(eng)
+	alive := int64(counts.Keys+counts.Services) + db.others.Load() + db.recentVersions()
 	garbage := versions - alive
 	if garbage > alive/4 && stored/max(versions, 1)*garbage > garbageBytes {
 		return true
@@ -284,9 +286,8 @@ func (db *DB) maintainOnce(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	now := time.Now()
-	worth := db.worthCompacting(eng, now)
-	if !db.isQuiet(now) && db.hasBlobGarbage(eng) {
+	worth := db.worthCompacting(eng)
+	if !db.isQuiet() && db.hasBlobGarbage(eng) {
 		if err := db.rewriteBlobTables(ctx, eng); err != nil && ctx.Err() == nil {
 			db.log.Warn("removing old versions of large records", "error", err)
 		}

@@ -48,7 +48,7 @@ func overwrittenDB(t *testing.T, o Options, keys, rounds, size int) (*DB, uint64
 	return db, index
 }
 
-var noHistoryAtAll = History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}
+var noHistoryAtAll = History{NoFloorDelay: true, Off: true}
 
 // A compaction continues when its caller stops waiting, even if it has only just begun.
 func TestCompactGoesOnByItself(t *testing.T) {
@@ -83,7 +83,7 @@ func TestCompactLeavesWhatIsAlive(t *testing.T) {
 	for name, o := range map[string]Options{"on disk": {Dir: t.TempDir()}, "in memory": {InMemory: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			o.History = noHistoryAtAll
+			o.History = noDelay
 			db, index := overwrittenDB(t, o, int(keys), 6, size)
 			before := mustDigest(t, db, index)
 			m, err := db.Compact(context.Background())
@@ -100,7 +100,7 @@ func TestCompactLeavesWhatIsAlive(t *testing.T) {
 			if live := keys * (size + 9); !o.InMemory && (m.After.SST > live*11/10 || m.Before.SST < m.After.SST*3/2) {
 				t.Errorf("%d bytes before and %d after, alive are %d", m.Before.SST, m.After.SST, live)
 			}
-			if changes, _, err := changesPage(context.Background(), db, nil, db.Floor(), index, 1000); err != nil || len(changes) > 50 {
+			if changes, _, err := changesPage(context.Background(), db, allKeys, index-1, index, 1000); err != nil || len(changes) != 50 {
 				t.Errorf("%d changes, %v", len(changes), err)
 			}
 		})
@@ -180,7 +180,7 @@ func TestCompactForgetsWhatWasDeleted(t *testing.T) {
 func TestCompactBesideEverything(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
-	m := newMachine(t, 11, Options{Dir: t.TempDir(), Badger: small, History: History{MinAge: 1, MinIndexes: 200, MaxIndexes: 200}})
+	m := newMachine(t, 11, Options{Dir: t.TempDir(), Badger: small, History: noDelay})
 	defer m.close()
 	done := make(chan error, 1)
 	stop := make(chan struct{})
@@ -204,13 +204,14 @@ func TestCompactBesideEverything(t *testing.T) {
 		if err := m.db.MakeDurable(context.Background(), index); err != nil {
 			t.Fatal(err)
 		}
-		m.db.AdvanceFloor(index)
+		m.db.AdvanceFloor(index - min(index, 200))
 		if mustDigest(t, m.db, index) != m.model.digest(index) {
 			t.Fatalf("at %d the state is not the model's", index)
 		}
 		if past := m.db.Floor(); past > 0 && mustDigest(t, m.db, past) != m.model.digest(past) {
 			t.Fatalf("at %d, the floor, the state is not the model's", past)
 		}
+		m.checkReads(m.indexFrom(0))
 	}
 	close(stop)
 	if err := <-done; err != nil {
@@ -223,7 +224,7 @@ func TestCompactFlushesAYoungMemtable(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: BadgerOptions{MemTableSize: minMemTableSize},
-		History: History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1, MaxBytes: 1}})
+		History: noDelay})
 	for i := range uint64(20) {
 		put(t, db, i+1, "kv:a", fmt.Sprint(i))
 	}
@@ -280,16 +281,14 @@ func TestScheduledCompaction(t *testing.T) {
 	t.Parallel()
 	db, _ := overwrittenDB(t, Options{Dir: t.TempDir(), History: noHistoryAtAll}, 10000, testkit.Size(5, 12), 1000)
 	eng := db.engine.Load()
-	now := time.Now()
-	db.ages.reset() // on a busy machine the last write may be older than quietTime
-	db.noteAge(now, db.Published())
-	if db.worthCompacting(eng, now.Add(quietTime/2)) {
+	db.written.quietFor.Store(0) // on a busy machine the last write may be older than quietTime
+	if db.worthCompacting(eng) {
 		t.Fatal("it is not quiet yet")
 	}
-	db.noteAge(now.Add(quietTime), db.Published())
-	now = now.Add(2 * quietTime)
+	testkit.Until(t, "a janitor that has seen the last write", func() bool { return db.quietFor() > 0 })
+	db.written.quietFor.Store(int64(quietTime))
 	stored, versions := eng.stored()
-	worth := db.worthCompacting(eng, now)
+	worth := db.worthCompacting(eng)
 	garbage := stored / max(versions, 1) * (versions - 10000)
 	if worth != (garbage > garbageBytes && versions > 12500) {
 		t.Fatalf("worth it: %v, with %d versions and %d bytes of garbage", worth, versions, garbage)
@@ -298,7 +297,7 @@ func TestScheduledCompaction(t *testing.T) {
 	if _, err := db.Compact(context.Background()); err != nil {
 		t.Fatal(err)
 	}
-	if db.worthCompacting(eng, now) {
+	if db.worthCompacting(eng) {
 		t.Fatal("it was just compacted")
 	}
 }

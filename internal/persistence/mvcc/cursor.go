@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/dgraph-io/badger/v4"
 
@@ -63,6 +64,19 @@ func (c *cursor) Next() {
 	}
 }
 
+func (c *cursor) isAt(key []byte) bool { return c.Valid() && bytes.Equal(c.Item().Key(), key) }
+
+// skipKey moves a cursor over all versions past those of a key.
+func (c *cursor) skipKey(key []byte) {
+	for n := 0; c.isAt(key); n++ {
+		if n == manyVersions {
+			c.Seek(append(slices.Clip(key), 0))
+			return
+		}
+		c.Next()
+	}
+}
+
 // Valid reports whether there is an item.
 func (c *cursor) Valid() bool {
 	return (c.live == nil || !c.live.spent) && c.it.Valid()
@@ -89,8 +103,6 @@ type live struct {
 	older int
 	// eager is the number of further keys whose older versions are skipped without steps.
 	eager int
-	// effort is the cost of skipping older versions, in steps.
-	effort int
 	// dead counts the deleted keys in a row; from is the first of them.
 	dead int
 	from []byte
@@ -146,13 +158,11 @@ func (c *cursor) skipVersion() {
 	case l.eager > 0:
 		l.eager--
 	case l.older < manyVersions:
-		l.effort++
 		c.pass()
 		return
 	default:
 		l.eager = eagerKeys
 	}
-	l.effort += manyVersions
 	c.it.Seek(append(l.last, 0)) // the next possible key
 }
 

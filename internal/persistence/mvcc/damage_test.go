@@ -10,10 +10,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
-	"github.com/dgraph-io/badger/v4"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/testkit"
@@ -83,7 +83,7 @@ func copyEngine(t *testing.T, from, to string) {
 	t.Helper()
 	files := func() []string {
 		names, _ := fs.Glob(os.DirFS(from), EngineDir+"/*/*") // the pattern is valid
-		return names
+		return append(names, historyFiles(from)...)
 	}
 	testkit.Eventually(t, "a consistent copy of the engine", func() error {
 		before := files()
@@ -148,18 +148,38 @@ func readAll(t *testing.T, db *DB, r *rand.Rand) error {
 		}
 		from = next
 	}
-	// The versions before, and history.
-	seen := 0
-	h, err := db.historyView(0, behindIndex)
+	return readPast(t, db)
+}
+
+// readPast checks the first version of each key, which Badger still has, and the history.
+func readPast(t *testing.T, db *DB) error {
+	t.Helper()
+	v, err := db.ViewAt(behindKeys)
 	if err != nil {
 		return err
 	}
-	defer h.Close()
-	if err := h.history(context.Background(), nil, nil, 0, func(*badger.Item) error { seen++; return nil }); err != nil {
+	defer v.Close()
+	seen := 0
+	check := func(key, value []byte) error {
+		i := seen % behindKeys
+		seen++
+		require.Equal(t, behindKey(i), key)
+		require.Equal(t, behindValue(i, uint64(seen)), value)
+		return nil
+	}
+	if err := v.Scan(allKeys, nil, check); err != nil {
 		return err
 	}
-	if seen != behindIndex {
-		t.Fatalf("the history has %d changes, not %d", seen, behindIndex)
+	require.Equal(t, behindKeys, seen)
+	for seen = 0; seen < behindIndex; {
+		page, _, err := changesPage(t.Context(), db, allKeys, uint64(seen), behindIndex, behindIndex)
+		if err != nil {
+			return err
+		}
+		require.NotEmpty(t, page)
+		for _, c := range page {
+			_ = check(c.Key, c.Value)
+		}
 	}
 	return nil
 }
@@ -179,13 +199,15 @@ func TestDamageIsNeverShown(t *testing.T) {
 		files = append(files, found...)
 	}
 	files = append(files, filepath.Join(whole, EngineDir, "CURRENT"))
+	files = append(files, historyFiles(whole)...)
 	r := rand.New(rand.NewPCG(4, 4))
-	refused, failed, unharmed := 0, 0, 0
+	refused, failed, shortened, unharmed := 0, 0, 0, 0
 	for _, path := range files {
 		name, err := filepath.Rel(whole, path)
 		if err != nil {
 			t.Fatal(err)
 		}
+		inHistory := strings.Contains(name, HistoryDir)
 		rounds := 1
 		if ext := filepath.Ext(name); ext == ".sst" || ext == ".mem" {
 			rounds = testkit.Size(2, 6)
@@ -197,6 +219,7 @@ func TestDamageIsNeverShown(t *testing.T) {
 			told := make(damageLog, 1)
 			db, err := openBehind(dir, told)
 			if err != nil {
+				require.False(t, inHistory, "%s: %v", what, err)
 				if !errors.Is(err, ErrCorrupt) {
 					t.Errorf("%s: %v, not ErrCorrupt", what, err)
 				}
@@ -210,6 +233,10 @@ func TestDamageIsNeverShown(t *testing.T) {
 			switch err := readAll(t, db, r); {
 			case err == nil:
 				unharmed++
+			case inHistory:
+				shortened++
+				require.ErrorIs(t, err, ErrCompacted, what)
+				put(t, db, behindIndex+1, "kv:a", "the engine still works")
 			case !errors.Is(err, ErrCorrupt):
 				t.Errorf("%s: %v, not ErrCorrupt", what, err)
 			default:
@@ -228,8 +255,8 @@ func TestDamageIsNeverShown(t *testing.T) {
 			}
 		}
 	}
-	t.Logf("%d refused, %d failed, %d unharmed", refused, failed, unharmed)
-	if refused == 0 || failed == 0 {
+	t.Logf("%d refused, %d failed, %d shortened, %d unharmed", refused, failed, shortened, unharmed)
+	if refused == 0 || failed == 0 || shortened == 0 {
 		t.Error("the test proves nothing")
 	}
 }

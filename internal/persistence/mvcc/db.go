@@ -40,25 +40,23 @@ type DB struct {
 	// replaced has the done channel of each superseded engine directory that may still have views.
 	// floorMu guards it.
 	replaced []chan struct{}
-	ages     ages
-	written  written
-	// newestSnapshot is the newest index that AdvanceFloor was called with. The janitor uses it to
-	// advance the floor between snapshots.
-	newestSnapshot atomic.Uint64
-	lowSpace       atomic.Bool               // see SetLowSpace
-	dropBefore     atomic.Uint64             // see DropHistory
-	kept           atomic.Pointer[keptIndex] // see KeepHistory
-	// lostBackup is the last backup whose history was dropped because it was too large.
-	lostBackup atomic.Uint64
+	// released and recent are the last two samples of the writes; see delayedIndex. atFloor is the
+	// last one that the floor has reached. floorMu guards them.
+	released, recent, atFloor sample
+	// replayFrom is the newest index that AdvanceFloor was called with. The janitor uses it to
+	// advance the floor between checkpoints. floorMu guards it.
+	replayFrom uint64
+	written    written
+
+	history  history
+	recorder recorder
 
 	// compacting has a token while a compaction or a garbage collection runs.
 	compacting chan struct{}
 	// others is how many versions the last compaction left that are neither keys nor
-	// services nor history.
+	// services nor above the floor.
 	others atomic.Int64
-	// scans bounds how many scans of the history run at a time.
-	scans *fair.Pool
-	// logScans does the same for View.Log, whose long scans must not delay watches that resume.
+	// logScans bounds how many calls of View.Log run at a time.
 	logScans *fair.Pool
 	// sweep has a token when there may be a range tombstone to sweep.
 	sweep chan struct{}
@@ -87,20 +85,17 @@ func Open(o Options, log hclog.Logger) (*DB, error) {
 	}
 	o.Badger, o.History = o.Badger.withDefaults(), o.History.withDefaults()
 	db := &DB{
-		opts: o, log: log, scans: fair.NewPool(maxScans), logScans: fair.NewPool(maxScans),
+		opts: o, log: log, metrics: newMetrics(o.Registerer), logScans: fair.NewPool(maxLogScans),
 		compacting: make(chan struct{}, 1), sweep: make(chan struct{}, 1),
 	}
 	db.closing, db.startClosing = context.WithCancel(context.Background())
 	db.waiters.init()
+	db.recorder.init(db)
 	if err := db.open(); err != nil {
 		return nil, fmt.Errorf("opening engine: %w", err)
 	}
-	// History from before the start counts too. Its age is not known, so it counts as new.
-	eng := db.engine.Load()
-	eng.before.at = time.Now()
-	db.ages.note(eng.before)
-	db.noteAge(eng.before.at, db.Published())
-	eng.writtenSince = db.writtenSince
+	db.recent = db.sample()
+	db.wg.Go(db.recorder.run)
 	db.wg.Go(db.janitor)
 	db.wg.Go(db.maintenance)
 	if !o.withoutSweeper {
@@ -139,7 +134,10 @@ func (db *DB) open() (err error) {
 		return err
 	}
 	db.engine.Store(eng)
-	db.metrics, err = newMetrics(db)
+	err = db.openHistory(eng)
+	if err == nil {
+		err = db.metrics.register(db)
+	}
 	if err != nil {
 		eng.shut()
 		return err
@@ -158,6 +156,11 @@ func (db *DB) Close() error {
 	db.waiters.close()
 	db.wg.Wait()
 	db.metrics.unregister()
+	for _, l := range db.history.logs() {
+		if err := l.Close(); err != nil {
+			db.log.Warn("cannot close a file of the history; the next start completes it", "error", err)
+		}
+	}
 	eng := db.engine.Load()
 	eng.release()
 	err := db.awaitClosed(eng)
@@ -220,4 +223,11 @@ func (db *DB) MaxVersion() uint64 {
 // IsNoSpace reports whether err means that the disk has no space, inodes or quota left.
 func IsNoSpace(err error) bool {
 	return filesys.IsFull(err) || errors.Is(err, ErrNoSpace)
+}
+
+func (db *DB) interrupted(ctx context.Context) error {
+	if db.closed.Load() {
+		return ErrClosed
+	}
+	return ctx.Err()
 }

@@ -10,8 +10,8 @@ import (
 )
 
 // The index of deadlines has two queues on disk: entries are added at the end and
-// removed at the front, and removed ones stay as tombstones for as long as the
-// history. So every search has a given start and limits itself: Badger's own
+// removed at the front, and removed ones stay as tombstones until a
+// compaction. So every search has a given start and limits itself: Badger's own
 // iterator would step over all tombstones up to the next live entry.
 
 // NextDue finds the earliest entry of a queue at or after a stored key (see keys.DueQueue.From),
@@ -150,6 +150,10 @@ func (t *Tx) SetTime(r *record.Time) error {
 // Time returns the newest cluster time that an entry used, in nanoseconds since the cluster began.
 // Records with an earlier deadline have expired, and a later tick removes them.
 func (v *View) Time() (int64, error) {
+	if v.isPast() { // the record of the time has no history
+		label, err := readLabel(v)
+		return label.GetClusterTime(), err
+	}
 	t, err := v.time()
 	return t.GetNow(), err
 }

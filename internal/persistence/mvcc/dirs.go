@@ -21,6 +21,7 @@ import (
 //	engine/LOCK      flock: one process at a time
 //	engine/CURRENT   the name of the live engine directory, and a newline
 //	engine/<n>/      Badger's files and state.json; n counts up
+//	engine/history/  the change logs
 const (
 	// EngineDir is the engine's part of a data directory.
 	EngineDir   = "engine"

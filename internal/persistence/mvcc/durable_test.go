@@ -41,7 +41,7 @@ func TestMakeDurable(t *testing.T) {
 func TestMakeDurableWhileFilesComeAndGo(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
-	db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: shortHistory})
+	db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: noDelay})
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -65,7 +65,7 @@ func TestMakeDurableWhileFilesComeAndGo(t *testing.T) {
 	close(stop)
 	wg.Wait()
 	u, err := db.Usage()
-	if err != nil || u.SST == 0 || u.Mem == 0 || u.Total() != u.SST+u.Mem+u.VLog {
+	if err != nil || u.SST == 0 || u.Mem == 0 || u.Total() != u.SST+u.Mem+u.VLog+u.History {
 		t.Fatal(u, err)
 	}
 }
@@ -120,7 +120,7 @@ func TestLogsAreAllocatedAhead(t *testing.T) {
 func TestTablesAreVerifiedWhileTheyGo(t *testing.T) {
 	testkit.Long(t)
 	// Serial, because its loops are busy for as long as the writes take.
-	db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: shortHistory})
+	db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: noDelay})
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	for range 2 {

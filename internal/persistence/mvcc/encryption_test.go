@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -49,6 +51,7 @@ func TestEncryptedEngine(t *testing.T) {
 	}
 	closeDB(t, db)
 
+	require.NotEmpty(t, historyFiles(dir))
 	tables := 0
 	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -85,6 +88,9 @@ func TestEncryptedEngine(t *testing.T) {
 	if err != nil || again != digest {
 		t.Errorf("another digest after opening again: %v", err)
 	}
+	changes, _, err := changesPage(t.Context(), db, allKeys, 0, n, 1)
+	require.NoError(t, err, "a start with a wrong key must not cost the history")
+	require.Equal(t, value, changes[0].Value)
 	live := db.engine.Load().dir
 	closeDB(t, db)
 

@@ -27,17 +27,9 @@ type engineDir struct {
 	versionAtOpen uint64
 	// published is the newest index that readers may see.
 	published atomic.Uint64
-	// writtenSince is the DB's method; nil until its history is known.
-	writtenSince func(index uint64) (bytes, versions int64)
-	// before describes the history at the start.
-	before ageSample
-	gaps   gaps
-	hot    hotKeys
-	heavy  heavyKey
-
-	cache   recordCache
-	spans   spans
-	scanned scanCache
+	gaps      gaps
+	hot       hotKeys
+	cache     recordCache
 
 	refs       atomic.Int64 // one reference of the DB, and one of each reader
 	superseded atomic.Bool
@@ -48,7 +40,7 @@ type engineDir struct {
 	// admitted below a floor that is about to move.
 	pinMu sync.Mutex
 	pins  map[uint64]int
-	// floor is the oldest index that can be read.
+	// floor is the oldest index whose state Badger has.
 	floor atomic.Uint64
 
 	// tombstoneMu is held while tombstones with old versions are written, and by MakeDurable: all
@@ -142,14 +134,12 @@ func (db *DB) openEngineDir(name string, inBackground bool) (*engineDir, error) 
 	eng.durable.Store(st.Durable)
 	eng.floor.Store(st.Floor)
 	eng.published.Store(max(st.Durable, st.Floor))
-	eng.before = ageSample{index: st.Floor, bytes: -st.HistoryBytes, versions: -st.HistoryVersions}
 	eng.savedFloor = st.Floor // passed to Badger after the replay
 	eng.gaps.known = eng.published.Load()
 	eng.cache.init(max(eng.versionAtOpen, eng.published.Load()))
 	eng.loadRanges(st.Ranges)
-	tables := eng.bdb.Tables()
-	eng.compactions.CheckOrder(tables)
-	eng.hot.init(db.opts.History.KeyMemory, tables)
+	eng.compactions.CheckOrder(eng.bdb.Tables())
+	eng.hot.init(db.opts.History.KeyMemory)
 	if !known {
 		if err := eng.writeState(); err != nil {
 			eng.shut()
@@ -248,7 +238,7 @@ func (eng *engineDir) shut() {
 	close(eng.done)
 }
 
-// pin keeps the history for a reader at the published index.
+// pin keeps the versions for a reader at the published index.
 func (eng *engineDir) pin() uint64 {
 	eng.pinMu.Lock()
 	defer eng.pinMu.Unlock()
@@ -257,7 +247,7 @@ func (eng *engineDir) pin() uint64 {
 	return index
 }
 
-// pinAt keeps the history for a reader at index, if the history still reaches back to it.
+// pinAt keeps the versions for a reader at index, if Badger still has them.
 func (eng *engineDir) pinAt(index uint64) error {
 	eng.pinMu.Lock()
 	defer eng.pinMu.Unlock()
@@ -269,6 +259,16 @@ func (eng *engineDir) pinAt(index uint64) error {
 	}
 	eng.pins[index]++
 	return nil
+}
+
+// pinNear pins and returns the result of wanted, or the closest index that Badger has. The floor
+// does not move during the call.
+func (eng *engineDir) pinNear(wanted func() uint64) uint64 {
+	eng.pinMu.Lock()
+	defer eng.pinMu.Unlock()
+	index := min(max(wanted(), eng.floor.Load()), eng.published.Load())
+	eng.pins[index]++
+	return index
 }
 
 func (eng *engineDir) unpin(index uint64) {

@@ -16,6 +16,8 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -69,7 +71,7 @@ func TestKilledWhileReplacing(t *testing.T) {
 		if db.Published() != index || db.DurableIndex() != index || mustDigest(t, db, index) != want {
 			t.Errorf("%s: the engine is at %d, want %d", c.point, db.Published(), index)
 		}
-		if got := engineFiles(t, dir); len(got) != 3 {
+		if got := engineFiles(t, dir); len(got) != 4 {
 			t.Errorf("%s: left behind: %v", c.point, got)
 		}
 		if err := db.Close(); err != nil {
@@ -82,7 +84,8 @@ func TestKilledWhileReplacing(t *testing.T) {
 // the recorded state of the logs is right at each, and the next start finds no damage.
 func TestKilledWhileMakingDurable(t *testing.T) {
 	for _, point := range []string{"durable.after-sync", "durable.after-marks", "durable.after-state",
-		"sweep.after-step", "sweep.after-sync", "sweep.after-state"} {
+		"sweep.after-step", "sweep.after-sync", "sweep.after-state",
+		"history.before-write", "history.after-sync", "history.after-rename"} {
 		dir := t.TempDir()
 		for range 2 { // the second run begins with the marks of the first
 			out, err := child(t, "TestChildApplies", dir, "KONSUL_FAILPOINTS="+point+"=kill").CombinedOutput()
@@ -103,8 +106,8 @@ func run(t *testing.T, name string, args ...string) {
 }
 
 // powerCut runs the child on a file system of its own, simulates a power cut, and
-// opens what is left on the disk. survived is nil if everything durable is there.
-func powerCut(t *testing.T, rounds int) (survived error) {
+// judges what is left on the disk.
+func powerCut(t *testing.T, rounds int) {
 	t.Helper()
 	base := t.TempDir()
 	image, mount := filepath.Join(base, "disk"), filepath.Join(base, "mnt")
@@ -127,43 +130,13 @@ func powerCut(t *testing.T, rounds int) (survived error) {
 	durable := lastDurable()
 	run(t, "umount", mount)
 	run(t, "mount", "-o", "loop", image, mount)
-	return examine(mount, durable)
-}
-
-// examine is a short judge that does not fail the test: does everything durable
-// exist?
-func examine(dir string, durable uint64) error {
-	o := killOptions
-	o.Dir = dir
-	db, err := Open(o, nil)
-	if err != nil {
-		return err
-	}
-	defer db.Close()
-	if got := db.DurableIndex(); got < durable {
-		return fmt.Errorf("durable index is %d, promised %d", got, durable)
-	}
-	index := db.DurableIndex()
-	m := newModel()
-	for i, e := range fixedLog(index) {
-		m.apply(uint64(i+1), e)
-	}
-	sum, n, err := db.Digest(context.Background(), index)
-	if err != nil {
-		return err
-	}
-	if sum != m.digest(index) {
-		return fmt.Errorf("at %d: another state, %d records, want %d", index, n, len(m.at(index)))
-	}
-	return nil
+	judge(t, mount, durable)
 }
 
 // TestPowerCut: what MakeDurable returned for survives a power cut.
 func TestPowerCut(t *testing.T) {
 	for round := range 6 {
-		if err := powerCut(t, 1+2*round); err != nil {
-			t.Errorf("round %d: durable data is lost: %v", round, err)
-		}
+		powerCut(t, 1+2*round)
 	}
 }
 
@@ -245,7 +218,7 @@ func TestReplaceOnAFullDisk(t *testing.T) {
 		if _, err := db.Replace(context.Background(), bytes.NewReader(file)); !errors.Is(err, ErrNoSpace) {
 			t.Fatalf("%s: %v", size, err)
 		}
-		if mustDigest(t, db, 20) != before || len(engineFiles(t, mount)) != 3 {
+		if mustDigest(t, db, 20) != before || len(engineFiles(t, mount)) != 4 {
 			t.Fatalf("%s: %v", size, engineFiles(t, mount))
 		}
 	}
@@ -278,4 +251,25 @@ func TestADiskThatAnotherProgramFills(t *testing.T) {
 	testkit.Until(t, "a write to wait for space", func() bool { return errors.Is(db.Waits(), ErrNoSpace) })
 	run(t, "rm", ballast)
 	<-done
+}
+
+// The history has a disk of its own here, because the engine stops writing before its disk is full.
+func TestAFullDiskLeavesAGapInTheHistory(t *testing.T) {
+	dir := t.TempDir()
+	mount := filepath.Join(dir, EngineDir, HistoryDir)
+	closeDB(t, openTest(t, Options{Dir: dir, Badger: small}))
+	run(t, "mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", mount)
+	t.Cleanup(func() { run(t, "umount", mount) })
+	m := newMachine(t, 1, Options{Dir: dir, Badger: small, History: noDelay})
+	defer m.close()
+	for range 5 {
+		m.grow(60, 30000)
+		m.snapshot()
+		m.checkRemainingPast()
+	}
+	require.NotZero(t, m.oldest, "the disk was never full")
+	m.reopen()
+	m.checkRemainingPast()
+	run(t, "mount", "-o", "remount,size=100m", mount)
+	m.checkHistoryResumes()
 }

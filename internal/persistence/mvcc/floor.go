@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
@@ -9,15 +10,16 @@ import (
 	"github.com/neogan74/konsul/internal/failpoint"
 )
 
-// Floor returns the oldest index that can be read. It never decreases, except that Replace starts a
-// new history at the snapshot's index.
+// Floor returns the oldest index whose state Badger has. Older ones are in the history. It never
+// decreases, except that Replace sets it to the snapshot's index.
 func (db *DB) Floor() uint64 { return db.engine.Load().floor.Load() }
 
-// AdvanceFloor lets Badger drop history up to the newest durable snapshot: a start applies the log
-// from there again and must read the same state. It keeps the versions that open readers and the
-// history rule need. The floor is durable before Badger may drop anything. Any goroutine may call
-// it.
-func (db *DB) AdvanceFloor(newestSnapshot uint64) {
+// AdvanceFloor lets Badger drop old versions up to replayFrom, the index of a durable snapshot or
+// checkpoint: a start applies the log from there again and must read the same state. It keeps the
+// versions of open views, and the most recent ones. The floor is durable before Badger may drop
+// anything. The highest replayFrom so far counts, so 0 only checks the other bounds again. Any
+// goroutine may call it.
+func (db *DB) AdvanceFloor(replayFrom uint64) {
 	db.floorMu.Lock()
 	defer db.floorMu.Unlock()
 	eng, err := db.acquire()
@@ -25,11 +27,14 @@ func (db *DB) AdvanceFloor(newestSnapshot uint64) {
 		return
 	}
 	defer eng.release()
-	db.newestSnapshot.Store(max(newestSnapshot, db.newestSnapshot.Load()))
+	db.replayFrom = max(replayFrom, db.replayFrom)
 	// After a power cut, versions above the durable index may be missing. The replay writes them
 	// again, and reads the state that it starts from.
-	target := min(newestSnapshot, db.keepFrom(eng), eng.durable.Load())
+	target := min(db.replayFrom, db.delayedIndex(), eng.durable.Load())
 	raised := eng.raiseFloor(target)
+	if eng.floor.Load() >= db.released.index {
+		db.atFloor = db.released
+	}
 	unsaved := eng.floor.Load() > eng.savedFloor // also after an earlier call has failed
 	if raised || unsaved {
 		failpoint.Hit("floor.after-raise")
@@ -39,7 +44,7 @@ func (db *DB) AdvanceFloor(newestSnapshot uint64) {
 		if err != nil {
 			// The new floor applies to readers already. Badger keeps more than it must,
 			// and the next call tries again.
-			db.log.Error("history is not trimmed", "error", err)
+			db.log.Error("cannot drop old versions; retrying", "error", err)
 		} else {
 			eng.savedFloor = eng.floor.Load()
 			failpoint.Hit("floor.after-state")
@@ -96,35 +101,51 @@ func (eng *engineDir) raiseFloor(target uint64) (moved bool) {
 	return true
 }
 
-// pinFloor keeps the whole history until unpin is called with the result, which is the floor.
-func (eng *engineDir) pinFloor() uint64 {
-	eng.pinMu.Lock()
-	defer eng.pinMu.Unlock()
-	floor := eng.floor.Load()
-	eng.pins[floor]++
-	return floor
+// Members compare their digests at an index of a moment ago, and increments are smallest if Badger
+// has their start. So the floor is one to two periods behind. A period ends after maxFloorDelay, or
+// when it has lasted minFloorDelay and delayBytes were written.
+const (
+	maxFloorDelay = 10 * time.Minute
+	minFloorDelay = 1250 * time.Millisecond
+	delayBytes    = 8 << 20
+)
+
+// written counts the writes since the engine was opened: keys and values, in bytes, and versions.
+type written struct {
+	bytes, versions atomic.Int64
+	// quietFor is for how many nanoseconds fewer than quietRate bytes a second were written.
+	quietFor atomic.Int64
 }
 
-// keepFrom returns the oldest index that the history rule keeps.
-func (db *DB) keepFrom(eng *engineDir) uint64 {
-	h, published := db.opts.History, eng.published.Load()
-	if db.lowSpace.Load() || failpoint.On("floor.no-history") {
-		return published
+// sample has the published index and the counts of written at some time.
+type sample struct {
+	at              time.Time
+	index           uint64
+	bytes, versions int64
+}
+
+func (db *DB) sample() sample {
+	return sample{time.Now(), db.Published(), db.written.bytes.Load(), db.written.versions.Load()}
+}
+
+// delayedIndex returns the highest floor that the delay allows. The caller holds floorMu.
+func (db *DB) delayedIndex() uint64 {
+	now := db.sample()
+	longest := min(maxFloorDelay, db.opts.History.Retention/2) // nothing above the floor expires
+	age := now.at.Sub(db.recent.at)
+	switch {
+	case db.opts.History.NoFloorDelay || failpoint.On("floor.no-delay"):
+		db.released, db.recent = now, now
+	case age >= longest, age >= minFloorDelay && now.bytes-db.recent.bytes >= delayBytes:
+		db.released, db.recent = db.recent, now
 	}
-	keep := back(published, h.MinIndexes)
-	oldest := db.ages.indexWithin(db.written.bytes.Load(), db.historyLimit(eng))
-	if h.MinAge >= ageStep { // an age below the time between two samples counts as 0
-		byAge := db.ages.indexAt(time.Now().Add(-h.MinAge))
-		keep = min(keep, byAge)
-		db.reportHeavyKey(eng, oldest > byAge)
-	}
-	keep = max(keep, back(published, h.MaxIndexes), oldest)
-	keep = db.keepBackups(eng, keep, oldest)
-	if k := db.kept.Load(); k != nil && time.Now().Before(k.until) {
-		keep = min(keep, k.index)
-	}
-	keep = max(keep, db.dropBefore.Load())
-	return min(db.limitByHotKey(eng, keep), published)
+	return max(db.released.index, db.history.start.Load(), db.NeededFloor())
+}
+
+// skipFloorDelay lets the floor rise to the published index. The caller holds floorMu.
+func (db *DB) skipFloorDelay() {
+	db.released = db.sample()
+	db.recent = db.released
 }
 
 // stored returns how many bytes and versions the tables have, uncompressed.
@@ -142,27 +163,3 @@ func sumTables(tables []badger.TableInfo) (bytes, versions int64) {
 	}
 	return bytes, versions
 }
-
-// SetLowSpace sets whether the disk is short of space. While it is, no history is kept before the
-// newest snapshot, because that would keep the space of deleted data in use.
-func (db *DB) SetLowSpace(low bool) { db.lowSpace.Store(low) }
-
-// DropHistory exempts everything before the published index from the history rule. The floor
-// follows with the next snapshot, as far as open views allow.
-func (db *DB) DropHistory() { db.dropBefore.Store(db.Published()) }
-
-// keptIndex is the last request of KeepHistory.
-type keptIndex struct {
-	index uint64
-	until time.Time
-}
-
-// KeepHistory keeps the history since index for d, beyond its limits. It replaces the previous
-// call. SetLowSpace, DropHistory and History.KeyMemory have precedence.
-func (db *DB) KeepHistory(index uint64, d time.Duration) {
-	db.floorMu.Lock() // wait for an AdvanceFloor in progress while the caller's view is still open
-	defer db.floorMu.Unlock()
-	db.kept.Store(&keptIndex{index, time.Now().Add(d)})
-}
-
-func back(index, by uint64) uint64 { return index - min(index, by) }

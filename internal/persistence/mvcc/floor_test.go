@@ -4,14 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// shortHistory keeps what a test needs and no more.
-var shortHistory = History{MinAge: 1, MinIndexes: 10, MaxIndexes: 50}
+// noDelay makes the floor follow each checkpoint.
+var noDelay = History{NoFloorDelay: true}
 
 // filled has entries 1 to n, durable; entry i writes kv:k<i mod 10>.
 func filled(t *testing.T, o Options, n uint64) *DB {
@@ -26,52 +30,61 @@ func filled(t *testing.T, o Options, n uint64) *DB {
 	return db
 }
 
-func TestFloorFollowsTheSnapshotAndTheHistoryRule(t *testing.T) {
+func TestFloorFollowsTheCheckpoint(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct {
-		name     string
-		history  History
-		snapshot uint64
-		want     uint64
-	}{
-		{"the snapshot is older than the history", History{MinAge: 1, MinIndexes: 10, MaxIndexes: 50}, 40, 40},
-		{"the history reaches further back", History{MinAge: 1, MinIndexes: 30, MaxIndexes: 50}, 95, 70},
-		{"there are not so many indexes", History{MinAge: 1, MinIndexes: 1000, MaxIndexes: 2000}, 95, 0},
-		{"at most so many indexes", History{MinAge: time.Hour, MinIndexes: 10, MaxIndexes: 50}, 95, 50},
-		{"by age: nothing is old yet", History{MinAge: time.Hour, MinIndexes: 10, MaxIndexes: 5000}, 95, 0},
-		{"no snapshot", History{MinAge: 1, MinIndexes: 10, MaxIndexes: 50}, 0, 0},
-		{"a snapshot of the future", History{MinAge: 1, MinIndexes: 1, MaxIndexes: 50}, 1000, 99},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			db := filled(t, Options{Dir: t.TempDir(), Badger: small, History: c.history}, 100)
-			db.AdvanceFloor(c.snapshot)
-			if got := db.Floor(); got != c.want {
-				t.Fatalf("floor %d, want %d", got, c.want)
-			}
-			db.AdvanceFloor(c.snapshot / 2) // it never decreases
-			if got := db.Floor(); got != c.want {
-				t.Fatalf("floor %d after an older snapshot, want %d", got, c.want)
-			}
-		})
+	db := filled(t, Options{InMemory: true, Badger: small, History: noDelay}, 100)
+	put(t, db, 101, "kv:a", "not durable")
+	for _, step := range []struct{ checkpoint, want uint64 }{{0, 0}, {40, 40}, {20, 40}, {1000, 100}} {
+		db.AdvanceFloor(step.checkpoint)
+		require.Equal(t, step.want, db.Floor(), "after checkpoint %d", step.checkpoint)
 	}
 }
 
-func TestAgesAnswerByTime(t *testing.T) {
-	var a ages
-	start := time.Now()
-	for i := range 10 {
-		a.note(ageSample{at: start.Add(time.Duration(i) * time.Minute), index: uint64(i * 100)})
-	}
-	for ago, want := range map[time.Duration]uint64{-time.Hour: 0, 0: 0, 90 * time.Second: 100, 5 * time.Minute: 500, time.Hour: 900} {
-		if got := a.indexAt(start.Add(ago)); got != want {
-			t.Errorf("after %v: %d, want %d", ago, got, want)
+func TestTheFloorIsOneToTwoPeriodsBehind(t *testing.T) {
+	testkit.Long(t)
+	bubble.Run(t, "few writes", func(t *testing.T) {
+		db := openTest(t, Options{InMemory: true, Badger: small})
+		time.Sleep(maxFloorDelay - rateEvery)
+		put(t, db, 1, "kv:a", "v")
+		advanceFloor(t, db)
+		time.Sleep(maxFloorDelay)
+		require.Zero(t, db.Floor())
+		time.Sleep(3 * rateEvery)
+		require.EqualValues(t, 1, db.Floor(), "the floor needs no further checkpoint")
+	})
+	bubble.Run(t, "many writes", func(t *testing.T) {
+		db := openTest(t, Options{InMemory: true, Badger: small})
+		const perPeriod = 25 // half of them have delayBytes
+		value := strings.Repeat("v", 2*delayBytes/perPeriod)
+		for index := uint64(1); index <= 3*perPeriod; index++ {
+			time.Sleep(minFloorDelay / perPeriod)
+			put(t, db, index, "kv:a", value)
+			advanceFloor(t, db)
+			require.GreaterOrEqual(t, index-db.Floor(), min(index, perPeriod-1))
+			require.LessOrEqual(t, index-db.Floor(), uint64(2*perPeriod+1))
 		}
+	})
+}
+
+func TestAHotKeyEndsTheDelayOfTheFloor(t *testing.T) {
+	t.Parallel()
+	db := openTest(t, Options{InMemory: true, Badger: small, History: History{KeyMemory: 8 << 10}})
+	reader := db.mustView(t)
+	for index := uint64(1); index <= 20; index++ {
+		put(t, db, index, "kv:hot", strings.Repeat("v", 1000))
 	}
+	advanceFloor(t, db)
+	require.True(t, db.HotKeys()([]byte("kv:hot")))
+	require.False(t, db.HotKeys()([]byte("kv:other")))
+	reader.Close()
+	advanceFloor(t, db)
+	require.Nil(t, db.HotKeys())
+	require.Zero(t, db.Oldest(allKeys), "the history was cut")
 }
 
 func TestOpenReadersHoldTheFloor(t *testing.T) {
 	t.Parallel()
-	db := filled(t, Options{Dir: t.TempDir(), Badger: small, History: shortHistory}, 100)
+	db := filled(t, Options{Dir: t.TempDir(), Badger: small, History: noDelay}, 100)
 	old := mustDigest(t, db, 30)
 	view, err := db.ViewAt(30)
 	if err != nil {
@@ -90,7 +103,7 @@ func TestOpenReadersHoldTheFloor(t *testing.T) {
 		want  uint64
 	}{{func() {}, 30}, {view.Close, 30}, {view.Close, 30}, {second.Close, 60}, {snap.Close, 90}} {
 		step.close()
-		db.AdvanceFloor(100)
+		db.AdvanceFloor(90)
 		if err := db.engine.Load().bdb.Flatten(1); err != nil {
 			t.Fatal(err)
 		}
@@ -102,7 +115,7 @@ func TestOpenReadersHoldTheFloor(t *testing.T) {
 		}
 	}
 	var compacted *CompactedError
-	if _, err := db.ViewAt(89); !errors.As(err, &compacted) || compacted.Oldest != 90 || !errors.Is(err, ErrCompacted) {
+	if _, err := db.RecentViewAt(89); !errors.As(err, &compacted) || compacted.Oldest != 90 || !errors.Is(err, ErrCompacted) {
 		t.Fatal(err)
 	}
 	if _, err := db.Snapshot(89); !errors.Is(err, ErrCompacted) {
@@ -116,13 +129,13 @@ func TestOpenReadersHoldTheFloor(t *testing.T) {
 func TestFloorSurvivesReopening(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	db := filled(t, Options{Dir: dir, Badger: small, History: shortHistory}, 100)
+	db := filled(t, Options{Dir: dir, Badger: small, History: noDelay}, 100)
 	put(t, db, 101, "kv:a", "1")
-	db.AdvanceFloor(100)
+	db.AdvanceFloor(91)
 	if err := db.Close(); err != nil {
 		t.Fatal(err)
 	}
-	db = openTest(t, Options{Dir: dir, Badger: small, History: shortHistory})
+	db = openTest(t, Options{Dir: dir, Badger: small, History: noDelay})
 	if db.Floor() != 91 || db.DurableIndex() != 100 || db.Published() != 100 || db.MaxVersion() != 101 {
 		t.Fatal(db.Floor(), db.DurableIndex(), db.Published(), db.MaxVersion())
 	}
@@ -134,25 +147,16 @@ func TestFloorSurvivesReopening(t *testing.T) {
 	}
 }
 
-func TestChangedSinceBelowTheFloor(t *testing.T) {
+func TestChangedSinceBeforeTheHistory(t *testing.T) {
 	t.Parallel()
-	db := filled(t, Options{Dir: t.TempDir(), Badger: small, History: shortHistory}, 100)
+	db := filled(t, Options{Dir: t.TempDir(), Badger: small, History: noDelay}, 100)
 	put(t, db, 101, "kv:gone", "x")
 	put(t, db, 102, "kv:gone", "")
-	for i := uint64(103); i <= 130; i++ {
+	dropHistoryAt(t, db, 120)
+	for i := uint64(121); i <= 130; i++ {
 		put(t, db, i, "kv:other", "x")
 	}
-	db.AdvanceFloor(130) // not above the durable index
-	if db.Floor() != 100 {
-		t.Fatal(db.Floor())
-	}
-	if err := db.MakeDurable(context.Background(), 130); err != nil {
-		t.Fatal(err)
-	}
-	db.AdvanceFloor(130)
-	if db.Floor() != 120 {
-		t.Fatal(db.Floor())
-	}
+	advanceFloor(t, db)
 	for _, c := range []struct {
 		key   string
 		exact bool
@@ -176,52 +180,5 @@ func TestChangedSinceBelowTheFloor(t *testing.T) {
 		if got != c.want || !errors.Is(err, c.err) {
 			t.Errorf("%+v: %v, %v", c, got, err)
 		}
-	}
-}
-
-func TestAgesAnswerByBytes(t *testing.T) {
-	var a ages
-	if got := a.indexWithin(100, 1); got != 0 {
-		t.Errorf("knowing nothing: %d", got)
-	}
-	for i := range 10 {
-		a.note(ageSample{index: uint64(i * 100), bytes: int64(i * 1000), versions: int64(i * 10)})
-	}
-	for budget, want := range map[int64]uint64{0: 900, 499: 900, 500: 900, 1500: 800, 2000: 800, 9499: 100, 9500: 0, 1 << 40: 0} {
-		if got := a.indexWithin(9500, budget); got != want {
-			t.Errorf("%d bytes: %d, want %d", budget, got, want)
-		}
-	}
-	if s, known := a.since(250); !known || s.versions != 20 {
-		t.Errorf("since 250: %+v", s)
-	}
-}
-
-// The history of a store that is overwritten is limited to the size of the store,
-// whatever the rules for age and number allow.
-func TestHistoryIsBoundedInBytes(t *testing.T) {
-	testkit.Long(t)
-	t.Parallel()
-	noCompactions := small // so the tables, and with them the budget, only grow
-	noCompactions.NumLevelZeroTables = 32
-	db := openTest(t, Options{Dir: t.TempDir(), Badger: noCompactions, History: History{MinAge: time.Hour, MinIndexes: 1 << 40, MaxIndexes: 1 << 40, MaxBytes: 20 << 20}})
-	const size = 1 << 18
-	const total = 120 << 20 // its share exceeds MaxBytes
-	index := uint64(0)
-	for n := 0; n < total; n += size {
-		index++
-		put(t, db, index, "kv:"+string(rune('a'+index%8)), string(randomBytes(index, size)))
-	}
-	if err := db.MakeDurable(context.Background(), index); err != nil {
-		t.Fatal(err)
-	}
-	budget := func() int64 {
-		stored, _ := db.engine.Load().stored()
-		return max(20<<20, stored/historyShare)
-	}
-	least := budget() - 2*noteEvery
-	db.AdvanceFloor(index)
-	if kept, most := int64(index-db.Floor())*size, budget(); kept < least || kept > most {
-		t.Errorf("%d bytes of history are kept, want %d to %d", kept, least, most)
 	}
 }

@@ -78,13 +78,6 @@ func (gs *gaps) addChecked(from, to []byte, index uint64) {
 	}
 }
 
-// mayHaveWritten reports whether a matching key may have been written after index.
-func (gs *gaps) mayHaveWritten(index uint64, matches func(key []byte) bool) bool {
-	gs.mu.RLock()
-	defer gs.mu.RUnlock()
-	return index < gs.known || slices.ContainsFunc(gs.puts, func(p putKey) bool { return p.index > index && matches(p.key) })
-}
-
 // add adds a gap, merged with those that it overlaps.
 func (gs *gaps) add(g gap) {
 	first := gs.after(g.from)

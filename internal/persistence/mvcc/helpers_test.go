@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
 )
@@ -105,10 +106,12 @@ func randomBytes(seed uint64, n int) []byte {
 	return b
 }
 
+var allKeys = []byte(keys.KVPrefix)
+
 // changesPage returns the first page of the changes after index after; more reports whether there
 // are others up to upTo.
 func changesPage(ctx context.Context, db *DB, prefix []byte, after, upTo uint64, limit int) (changes []Change, more bool, err error) {
-	changes, complete, err := db.Backlog(prefix).Next(ctx, after, upTo, limit)
+	changes, complete, err := db.Backlog(prefix, false).Next(ctx, after, upTo, limit)
 	return changes, complete < min(upTo, db.Published()), err
 }
 

@@ -1,112 +1,229 @@
 package mvcc
 
 import (
+	"bytes"
 	"fmt"
-	"strings"
+	"os"
+	"path/filepath"
+	"slices"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// The history is kept for increments since the newest full backup, until it exceeds its
-// limit. What was written before a restart counts.
-func TestTheHistoryIsKeptForBackups(t *testing.T) {
-	t.Parallel()
-	const mib = 1 << 20
-	o := Options{Dir: t.TempDir(), Badger: small, History: History{MinAge: 1, MinIndexes: 5, MaxIndexes: 10, MaxBytes: 4 * mib}}
-	db := openTest(t, o)
-	mark, err := keys.EncodeRecord(&record.Backups{Full: 20, Increment: 30})
+// historyFiles returns the paths of the history's files in a data directory.
+func historyFiles(dir string) []string {
+	paths, _ := filepath.Glob(filepath.Join(dir, EngineDir, HistoryDir, "*", "*")) // the pattern is valid
+	return paths
+}
+
+// putLabeled applies an entry that writes a stored key, and labels it with the current time.
+func putLabeled(t *testing.T, db *DB, key, value string) {
+	t.Helper()
+	index := db.Published() + 1
+	u := db.NewUpdate(index)
+	tx := u.At(index)
+	tx.Set([]byte(key), []byte(value))
+	require.NoError(t, tx.Label(&record.Label{Time: record.WallMicros(time.Now())}))
+	_, err := u.Commit(index)
+	require.NoError(t, err)
+}
+
+func dropHistoryAt(t *testing.T, db *DB, index uint64) {
+	t.Helper()
+	u := db.NewUpdate(index)
+	require.NoError(t, u.At(index).Label(&record.Label{DroppedAt: index}))
+	_, err := u.Commit(index)
+	require.NoError(t, err)
+}
+
+func valueAt(db *DB, key string, index uint64) (string, error) {
+	v, err := db.ViewAt(index)
 	if err != nil {
-		t.Fatal(err)
+		return "", err
 	}
-	index := uint64(0)
-	write := func(n int) {
-		for range n {
-			index++
-			put(t, db, index, "kv:k", strings.Repeat(fmt.Sprint(index%10), mib/4))
-			db.noteAge(time.Now(), index)
-		}
-		if err := db.MakeDurable(t.Context(), index); err != nil {
-			t.Fatal(err)
-		}
-		db.AdvanceFloor(index)
+	defer v.Close()
+	value, _, err := v.Get([]byte(key))
+	return string(value), err
+}
+
+func requireValueAt(t *testing.T, db *DB, key string, index uint64, want string) {
+	t.Helper()
+	got, err := valueAt(db, key, index)
+	require.NoError(t, err)
+	require.Equal(t, want, got)
+}
+
+func requireCompactedAt(t *testing.T, db *DB, key string, index uint64) {
+	t.Helper()
+	_, err := valueAt(db, key, index)
+	require.ErrorIs(t, err, ErrCompacted)
+}
+
+// applyLimits raises the floor and waits until the logs are trimmed. It needs a bubble.
+func applyLimits(t *testing.T, db *DB) {
+	t.Helper()
+	advanceFloor(t, db)
+	time.Sleep(2 * recordEvery)
+}
+
+// churn adds about so many KB to the history of a key.
+func churn(t *testing.T, db *DB, key string, kilobytes int) {
+	t.Helper()
+	for range kilobytes {
+		putLabeled(t, db, key, string(randomBytes(db.Published(), 1000)))
+		time.Sleep(time.Millisecond)
 	}
-	check := func(when string, oldest uint64) {
-		t.Helper()
-		h, err := db.History()
-		if err != nil || h.Oldest != oldest || h.FullBackup != 20 || h.Bytes > h.Limit+mib {
-			t.Fatalf("%s: %+v, %v; the oldest should be %d", when, h, err, oldest)
-		}
-	}
-	for index < 30 { // small ones
-		index++
-		put(t, db, index, fmt.Sprint("kv:", index), "v")
-	}
-	index++
-	put(t, db, index, "sys:backups", string(mark))
-	write(10)
-	check("within the bound", 20)
-	if err := db.Close(); err != nil {
-		t.Fatal(err)
-	}
-	db = openTest(t, o)
-	db.Publish(index)
-	db.AdvanceFloor(index)
-	check("after a restart", 20)
-	write(10)
-	if h, err := db.History(); err != nil || h.Oldest <= 30 {
-		t.Fatalf("over the bound: %+v, %v", h, err)
+	applyLimits(t, db)
+}
+
+func TestHeartbeatsAddNothingToTheHistory(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: noDelay})
+		putLabeled(t, db, "kv:a", "first")
+		applyLimits(t, db)
+		size := db.history.size()
+		require.Positive(t, size)
+		churn(t, db, keys.LeasePrefix+"a", 20)
+		require.Equal(t, size, db.history.size())
+		putLabeled(t, db, "kv:a", "second")
+		advanceFloor(t, db)
+		requireValueAt(t, db, "kv:a", 10, "first")
+	})
+}
+
+var smallHistory = History{NoFloorDelay: true, MinBytes: 64 << 10}
+
+func TestAFlappingRegistryLeavesTheHistoryOfKeysAlone(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		db := openTest(t, Options{InMemory: true, Badger: small, History: smallHistory})
+		putLabeled(t, db, "kv:a", "first")
+		putLabeled(t, db, "kv:a", "second")
+		churn(t, db, "svc:web/1", 200)
+		requireValueAt(t, db, "kv:a", 1, "first")
+		requireCompactedAt(t, db, "svc:web/1", 3)
+		require.Less(t, db.history.size(), smallHistory.MinBytes)
+	})
+}
+
+func TestKeepHistory(t *testing.T) {
+	const keep = 10 * time.Second
+	for name, end := range map[string]func(*testing.T, *DB){
+		"until its time is over": func(*testing.T, *DB) { time.Sleep(keep) },
+		"until the space ends":   func(t *testing.T, db *DB) { churn(t, db, "kv:a", 200) },
+		"until a drop":           func(t *testing.T, db *DB) { dropHistoryAt(t, db, db.Published()+1) },
+	} {
+		bubble.Run(t, name, func(t *testing.T) {
+			db := openTest(t, Options{InMemory: true, Badger: small, History: smallHistory})
+			putLabeled(t, db, "kv:a", "first")
+			db.KeepHistory(1, keep)
+			db.KeepHistory(90, keep) // another caller needs less
+			churn(t, db, "kv:a", 100)
+			requireValueAt(t, db, "kv:a", 1, "first")
+			open, err := db.ViewAt(1)
+			require.NoError(t, err)
+			defer open.Close()
+
+			end(t, db)
+			applyLimits(t, db)
+			requireCompactedAt(t, db, "kv:a", 1)
+			_, _, err = open.Get([]byte("kv:a"))
+			require.ErrorIs(t, err, ErrCompacted)
+		})
 	}
 }
 
-// Heavy writes do not break the chain of continuous backups. A long outage of the destination does.
-func TestTheHistoryOfAChainMayExceedItsLimitForAWhile(t *testing.T) {
-	t.Parallel()
-	db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: History{MinAge: 1, MinIndexes: 1, MaxBytes: 4500}})
-	mark, err := keys.EncodeRecord(&record.Backups{ChainBase: 3, ChainTip: 17})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for index := uint64(1); index <= 20; index++ {
-		put(t, db, index, "kv:k", strings.Repeat("v", 1000), "sys:backups", string(mark))
-		db.noteAge(time.Now(), index)
-	}
-	if err := db.MakeDurable(t.Context(), 20); err != nil {
-		t.Fatal(err)
-	}
-	db.AdvanceFloor(20)
-	if db.Floor() != 3 {
-		t.Errorf("right after the writes the floor is %d, want the base", db.Floor())
-	}
-	db.ages.mu.Lock()
-	for i, s := range db.ages.samples {
-		db.ages.samples[i].at = s.at.Add(-chainGrace)
-	}
-	db.ages.mu.Unlock()
-	db.AdvanceFloor(20)
-	if db.Floor() != 17 {
-		t.Errorf("later the floor is %d, want the tip, which is within the limit", db.Floor())
-	}
-}
-
-// Older samples are dropped more, so that the history of a week is covered.
-func TestAgesThinOut(t *testing.T) {
+// The engine is closed between its writes, because Badger's timers make a month in a bubble slow.
+func TestTheHistoryReachesBackThirtyDays(t *testing.T) {
 	testkit.Long(t)
-	var a ages
-	const n = 200_000
-	for i := range n {
-		a.note(ageSample{index: uint64(i), bytes: int64(i)})
+	bubble.Test(t, func(t *testing.T) {
+		const day = 24 * time.Hour
+		o := Options{Dir: t.TempDir(), Badger: small, History: noDelay}
+		now := time.Now().Add(60 * day)
+		ago := func(days time.Duration) time.Time { return now.Add(-days * day) }
+		for _, days := range []time.Duration{60, 31, 29, 7} {
+			time.Sleep(time.Until(ago(days)))
+			db := openTest(t, o)
+			putLabeled(t, db, "kv:a", fmt.Sprintf("%d days ago", days))
+			applyLimits(t, db)
+			closeDB(t, db)
+		}
+		time.Sleep(time.Until(now))
+		db := openTest(t, o)
+		applyLimits(t, db)
+		v := db.mustView(t)
+		for days, want := range map[time.Duration]string{30: "31 days ago", 29: "29 days ago", 8: "29 days ago", 0: "7 days ago"} {
+			index, err := v.IndexAt(ago(days))
+			require.NoError(t, err)
+			requireValueAt(t, db, "kv:a", index, want)
+		}
+		_, err := v.IndexAt(ago(32))
+		require.ErrorIs(t, err, ErrCompacted)
+		report, err := db.History()
+		require.NoError(t, err)
+		require.EqualValues(t, 2, report.Oldest)
+		require.WithinDuration(t, ago(31), report.OldestTime, time.Second)
+	})
+}
+
+func TestADroppedHistoryIsGone(t *testing.T) {
+	testkit.Long(t)
+	t.Parallel()
+	const secret = "Zq8#vK2!xW"
+	begin := func(t *testing.T, o Options) *DB {
+		db := openTest(t, o)
+		putLabeled(t, db, "kv:a", secret)
+		putLabeled(t, db, "kv:a", "second")
+		advanceFloor(t, db)
+		return db
 	}
-	if len(a.samples) > maxAges {
-		t.Errorf("%d samples", len(a.samples))
+	install := func(t *testing.T, db *DB, change func(leader *DB)) {
+		leader := begin(t, Options{InMemory: true, Badger: small})
+		change(leader)
+		_, err := db.Replace(t.Context(), bytes.NewReader(takeSnapshot(t, leader, 3, testSnapshotHeader)))
+		require.NoError(t, err)
 	}
-	if s, known := a.since(n / 2); !known || s.index > n/2 || s.index < n/4 {
-		t.Errorf("half way: %+v", s)
-	}
-	if got := a.indexWithin(n, 100); got < n-100 || got > n-95 {
-		t.Errorf("within 100 bytes of the end: %d", got)
+	for name, drop := range map[string]func(*testing.T, *DB){
+		"by an entry": func(t *testing.T, db *DB) { dropHistoryAt(t, db, 3) },
+		"by a snapshot after that entry": func(t *testing.T, db *DB) {
+			install(t, db, func(leader *DB) { dropHistoryAt(t, leader, 3) })
+		},
+		"by a restore": func(t *testing.T, db *DB) {
+			reset, err := keys.EncodeRecord(&record.Reset{Index: 3})
+			require.NoError(t, err)
+			install(t, db, func(leader *DB) { put(t, leader, 3, string(keys.ResetKey()), string(reset)) })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := Options{Dir: t.TempDir(), Badger: small}
+			hasSecret := func(path string) bool {
+				content, err := os.ReadFile(path)
+				require.NoError(t, err)
+				return bytes.Contains(content, []byte(secret))
+			}
+			db := begin(t, o)
+			require.True(t, slices.ContainsFunc(historyFiles(o.Dir), hasSecret))
+			drop(t, db)
+			requireCompactedAt(t, db, "kv:a", 2)
+			_, _, err := changesPage(t.Context(), db, allKeys, 0, 2, 10)
+			require.ErrorIs(t, err, ErrCompacted)
+
+			putLabeled(t, db, "kv:a", "third")
+			advanceFloor(t, db)
+			require.EqualValues(t, 3, db.Floor(), "the delay must not keep dropped versions")
+			require.False(t, slices.ContainsFunc(historyFiles(o.Dir), hasSecret))
+			closeDB(t, db)
+			o.History = noDelay
+			db = openTest(t, o)
+			advanceFloor(t, db)
+			require.EqualValues(t, 3, db.HistoryStart())
+			requireValueAt(t, db, "kv:a", 3, "second")
+		})
 	}
 }

@@ -2,104 +2,119 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
 
 	"github.com/dgraph-io/badger/v4"
-	"github.com/dgraph-io/badger/v4/y"
 
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
+	"github.com/neogan74/konsul/internal/persistence/changelog"
+	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
-// increment writes the newest version of every key that changed after an index. It reads the
-// memtables and the tables with newer versions. It does not wait for the sweeper, which can take
-// minutes: it also reads the old records that a range tombstone hides, and writes their deletions.
-type increment struct {
-	view   historyView
-	since  uint64
-	ranges *ranges
-	// unswept are the stored prefixes that can have such records, in order.
-	unswept []string
-	out     *snapshot.Writer
-	last    []byte // the highest key so far
+// An increment has the records that were written since an index, and the deletions. Badger knows
+// the recent deletions, and the history those of users' keys. See "Increments" in DESIGN.md.
+
+// OldestSince returns the lowest index that an increment can start from.
+func (db *DB) OldestSince() uint64 {
+	return min(db.Oldest([]byte(keys.KVPrefix)), max(db.Floor(), db.history.start.Load()))
 }
 
-// increment writes the changes after since, and then verifies the tables that they were read from.
-func (v *View) increment(ctx context.Context, since uint64, out *snapshot.Writer) error {
-	if since > v.index {
-		return &FutureIndexError{Newest: v.index}
-	}
-	if err := v.engine.pinAt(since); err != nil {
-		return err
-	}
-	defer v.engine.unpin(since)
-	ranges := v.engine.ranges.Load() // load before the read; sweep.go says why
-	in := increment{view: historyView{*v, v.index}, since: since, ranges: ranges, unswept: ranges.prefixes(since, v.index), out: out}
-	if err := in.scan(ctx); err != nil {
-		return err
-	}
-	return v.verify(func(dir string, key []byte) error {
-		return badgerfiles.VerifyTablesExcept(ctx, dir, key, slices.DeleteFunc(v.engine.bdb.Tables(), in.reads))
-	})
+// pinChanges reports whether Badger has every change after since as a version, and then keeps these
+// until unpin. The keys of a deleted prefix get their tombstones late.
+func (v *View) pinChanges(since uint64) bool {
+	return !v.engine.ranges.Load().anyBetween(since, v.index) && v.engine.pinAt(since) == nil
 }
 
-// scan merges the newer versions of all keys and all versions of the unswept prefixes, by key.
-func (in *increment) scan(ctx context.Context) error {
-	left := in.unswept
-	// scanUnswept reads the remaining prefixes up to a key, or all of them for nil.
-	scanUnswept := func(upTo []byte) error {
-		for len(left) > 0 && (upTo == nil || left[0] <= string(upTo)) {
-			if err := in.view.history(ctx, []byte(left[0]), in.last, 0, in.add); err != nil {
-				return err
-			}
-			left = left[1:]
-		}
-		return nil
-	}
-	err := in.view.history(ctx, nil, nil, in.since, func(item *badger.Item) error {
-		if err := scanUnswept(item.Key()); err != nil {
+// writeNewVersions writes the newest version of every key that has one above since. It reads only
+// the memtables and the tables with such versions.
+func (v *View) writeNewVersions(ctx context.Context, since uint64, out *snapshot.Writer) error {
+	it := v.engine.iterate(v.disk(), badger.IteratorOptions{AllVersions: true, SinceTs: since})
+	defer it.Close()
+	var key []byte
+	for it.Rewind(); it.Valid(); it.skipKey(key) {
+		item := it.Item()
+		key = item.KeyCopy(key)
+		err := v.engine.withRecord(item, func(value []byte) error {
+			return out.Write(snapshot.Record{Key: key, Value: value, Version: item.Version(), Deleted: item.IsDeletedOrExpired()})
+		})
+		if err := cmp.Or(err, v.db.interrupted(ctx)); err != nil {
 			return err
 		}
-		return in.add(item)
+	}
+	if err := it.Err(); err != nil {
+		return err
+	}
+	// Badger also opens a table whose newest version equals since, and damage there can end the
+	// scan of a complete level.
+	return v.verifyRead(ctx, func(t badger.TableInfo) bool { return t.MaxVersion >= since })
+}
+
+// writeFromHistory writes the users' keys that have changed after since, and all other records.
+func (v *View) writeFromHistory(ctx context.Context, since uint64, out *snapshot.Writer) error {
+	users := []byte(keys.KVPrefix)
+	writeOthers := func(key, value []byte, version uint64) error {
+		return cmp.Or(v.db.interrupted(ctx), out.Write(snapshot.Record{Key: key, Value: value, Version: version}))
+	}
+	err := v.scan(nil, nil, true, func(key, value []byte, version uint64) error {
+		if bytes.Compare(key, users) >= 0 {
+			return ErrStop
+		}
+		return writeOthers(key, value, version)
 	})
 	if err != nil {
 		return err
 	}
-	return scanUnswept(nil)
-}
-
-// add writes the change of a key, if it has one. The newest version of a key comes first.
-func (in *increment) add(item *badger.Item) error {
-	if bytes.Compare(item.Key(), in.last) <= 0 {
-		return nil
+	if err := v.writeChangedKeys(ctx, since, out); err != nil {
+		return v.db.asCompacted(&v.db.history.keys, err)
 	}
-	in.last = item.KeyCopy(in.last)
-	r := snapshot.Record{Key: in.last, Version: item.Version(), Deleted: item.IsDeletedOrExpired()}
-	if !r.Deleted && in.ranges.hides(r.Key, r.Version, in.view.upTo) {
-		r.Version, r.Deleted = in.view.upTo, true
+	if err := v.scan(nil, keys.PrefixEnd(users), true, writeOthers); err != nil {
+		return err
 	}
-	switch {
-	case r.Version <= in.since:
-		return nil
-	case r.Deleted:
-		return in.out.Write(r)
-	}
-	return in.view.engine.withRecord(item, func(value []byte) error {
-		r.Value = value
-		return in.out.Write(r)
+	return v.verifyRead(ctx, func(t badger.TableInfo) bool {
+		return !bytes.HasPrefix(t.Left, users) || !bytes.HasPrefix(t.Right, users)
 	})
 }
 
-// reads reports whether scan opens a table. Badger also opens a table whose newest version equals
-// since, and damage there can end the scan of a complete level. Tables of blobs do not count; see
-// View.VerifyTables.
-func (in *increment) reads(t badger.TableInfo) bool {
-	if hasOnlyBlobs(t) {
-		return false
+func (v *View) writeChangedKeys(ctx context.Context, since uint64, out *snapshot.Writer) error {
+	if err := v.db.recorder.wait(ctx, v.index); err != nil {
+		return err
 	}
-	first, last := y.ParseKey(t.Left), y.ParseKey(t.Right)
-	return t.MaxVersion >= in.since || slices.ContainsFunc(in.unswept, func(prefix string) bool {
-		return string(first[:min(len(first), len(prefix))]) <= prefix && prefix <= string(last)
+	changes, err := v.db.history.keys.between(since, v.index)
+	if err != nil {
+		return err
+	}
+	changed, err := changes.Keys(prefixFilter([]byte(keys.KVPrefix), nil))
+	for ; err == nil && changed.Key() != nil; err = changed.Next() {
+		if err := cmp.Or(v.db.interrupted(ctx), v.writeIfChanged(changed, since, out)); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+// writeIfChanged writes the current key of changed, unless it is the same as at since.
+func (v *View) writeIfChanged(changed *changelog.Keys, since uint64, out *snapshot.Writer) error {
+	item, found, err := v.engine.get(v.disk(), changed.Key())
+	if err != nil || (found && item.Version <= since) {
+		return err
+	}
+	if found {
+		return out.Write(snapshot.Record{Key: changed.Key(), Value: item.Value, Version: item.Version})
+	}
+	before, err := changed.Before()
+	if err != nil || before == nil {
+		return err
+	}
+	return out.Write(snapshot.Record{Key: changed.Key(), Version: v.index, Deleted: true})
+}
+
+// verifyRead verifies the tables that a scan has read; VerifyTables says why.
+func (v *View) verifyRead(ctx context.Context, wasRead func(badger.TableInfo) bool) error {
+	return v.verify(func(dir string, key []byte) error {
+		others := slices.DeleteFunc(v.engine.bdb.Tables(), func(t badger.TableInfo) bool { return wasRead(t) && !hasOnlyBlobs(t) })
+		return badgerfiles.VerifyTablesExcept(ctx, dir, key, others)
 	})
 }

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -69,7 +70,8 @@ func TestAnIncrementDoesNotWaitForTheSweeper(t *testing.T) {
 	deleteRangeAt(t, db, 4, "b/")
 	put(t, db, 5, "kv:b/2", v, "kv:c", v)
 	for since, want := range map[uint64][]string{
-		1: {"+kv:a", "-kv:b/1", "+kv:b/2", "-kv:b/3", "-kv:b/x/1", "-kv:b/x/2", "+kv:c", "-" + due, "-" + held},
+		// All other records are listed, so those of b/1 are deleted by their absence.
+		1: {"+kv:a", "-kv:b/1", "+kv:b/2", "-kv:b/x/1", "-kv:b/x/2", "+kv:c", "+" + string(keys.DueKey(5, []byte("kv:d")))},
 		4: {"+kv:b/2", "+kv:c"},
 		5: nil,
 	} {
@@ -83,32 +85,32 @@ func TestAnIncrementDoesNotWaitForTheSweeper(t *testing.T) {
 func TestAnIncrementVerifiesOnlyTheTablesThatItReads(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
-	source := openTest(t, Options{InMemory: true, Badger: small})
-	var pairs []string
-	for i := range uint64(5) {
-		pairs = append(pairs, fmt.Sprint("kv:old/", i), string(asKV(randomBytes(i, 300_000))))
-	}
-	put(t, source, 2, pairs...)
-	var file memFile
-	file.Write(takeSnapshot(t, source, 2, snapshot.Header{}))
 	for name, c := range map[string]struct {
-		since   uint64
-		deleted string
-		want    error
+		since, floor uint64
+		damaged      string
+		want         error
 	}{
-		"an older table":          {3, "new/", nil},
-		"a table with that index": {2, "new/", ErrCorrupt},
-		"an unswept prefix":       {3, "old/", ErrCorrupt},
+		"an older table":                  {3, 2, "kv:old/", nil},
+		"a table with that index":         {2, 2, "kv:old/", ErrCorrupt},
+		"below the floor, unchanged keys": {3, 4, "kv:old/", nil},
+		"below the floor, other records":  {3, 4, "svc:old/", ErrCorrupt},
 	} {
-		db := openTest(t, Options{Dir: t.TempDir(), Badger: small, RangeAfter: 1, withoutSweeper: true})
-		if _, err := db.Replace(t.Context(), file.reader()); err != nil {
+		source := openTest(t, Options{InMemory: true, Badger: small})
+		var pairs []string
+		for i := range uint64(5) {
+			pairs = append(pairs, fmt.Sprint(c.damaged, i), string(asKV(randomBytes(i, 300_000))))
+		}
+		put(t, source, 2, pairs...)
+		db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: noDelay})
+		if _, err := db.Replace(t.Context(), bytes.NewReader(takeSnapshot(t, source, 2, snapshot.Header{}))); err != nil {
 			t.Fatal(err)
 		}
-		v := string(asKV([]byte("v")))
-		put(t, db, 3, "kv:new/1", v, "kv:new/2", v)
-		deleteRangeAt(t, db, 4, c.deleted)
-		db.SetCounts(Counts{}) // otherwise the count reads all tables
-		damageBlock(t, db.engine.Load().dir, []byte("kv:old/3"))
+		put(t, db, 4, "kv:new", string(asKV([]byte("v"))))
+		if err := db.MakeDurable(t.Context(), 4); err != nil {
+			t.Fatal(err)
+		}
+		db.AdvanceFloor(c.floor)
+		damageBlock(t, db.engine.Load().dir, []byte(c.damaged+"3"))
 		if _, err := incrementOf(t, db, c.since); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}

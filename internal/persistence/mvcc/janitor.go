@@ -7,35 +7,37 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
-// reserveEvery is how often space is reserved in advance.
-const reserveEvery = 500 * time.Millisecond
+const (
+	// janitorEvery is how often the floor advances and space is reserved.
+	janitorEvery = 500 * time.Millisecond
+	// rateEvery is the time over which the rate of writes is measured.
+	rateEvery = 5 * time.Second
+)
 
 // janitor advances the floor and reserves space until Close.
 func (db *DB) janitor() {
-	age, reserveTick := time.NewTicker(ageStep), time.NewTicker(reserveEvery)
-	defer age.Stop()
-	defer reserveTick.Stop()
+	tick := time.NewTicker(janitorEvery)
+	defer tick.Stop()
+	last := db.sample()
 	for {
 		select {
 		case <-db.closing.Done():
 			return
-		case now := <-age.C:
-			db.noteAge(now, db.Published())
-			db.engine.Load().scanned.expire(now)
-			db.trimHistory()
-		case <-reserveTick.C:
-			db.reserveAhead()
-			if db.NeededSnapshot() > db.Floor() {
-				db.trimHistory()
-			}
+		case <-tick.C:
 		}
-	}
-}
-
-// trimHistory advances the floor between snapshots.
-func (db *DB) trimHistory() {
-	if snapshot := db.newestSnapshot.Load(); snapshot > 0 {
-		db.AdvanceFloor(snapshot)
+		now := db.sample()
+		quiet := now.bytes-last.bytes <= quietRate*int64(rateEvery/time.Second)
+		if quiet {
+			db.written.quietFor.Add(int64(janitorEvery))
+		} else {
+			db.written.quietFor.Store(0)
+		}
+		db.reserveAhead()
+		periodOver := now.at.Sub(last.at) >= rateEvery
+		if periodOver || !quiet || db.NeededFloor() > 0 {
+			db.AdvanceFloor(0)
+			last = now
+		}
 	}
 }
 
@@ -47,8 +49,7 @@ func (db *DB) reserveAhead() {
 		return
 	}
 	defer eng.release()
-	before, _ := db.ages.before(time.Now(), ageStep)
-	badgerfiles.TrimBuilders(eng.bdb, db.written.bytes.Load()-before.bytes < quietRate)
+	badgerfiles.TrimBuilders(eng.bdb, db.quietFor() >= rateEvery)
 	eng.guard.ReleaseNewPages()
 	eng.guard.PreventMerges([]byte(keys.BlobPrefix))
 	if db.space.low(eng, db.opts.Badger) {
@@ -58,3 +59,5 @@ func (db *DB) reserveAhead() {
 		eng.stateMu.Unlock()
 	}
 }
+
+func (db *DB) quietFor() time.Duration { return time.Duration(db.written.quietFor.Load()) }

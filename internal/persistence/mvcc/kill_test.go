@@ -46,7 +46,7 @@ const (
 	killBatch  = 16
 )
 
-var killOptions = Options{Badger: small, History: History{MinAge: 1, MinIndexes: 500, MaxIndexes: 2000}, RangeAfter: 3}
+var killOptions = Options{Badger: small, History: noDelay, RangeAfter: 3}
 
 // TestChildApplies runs in the child: it applies the log, makes it durable now
 // and then, and prints that, until it is killed.
@@ -77,7 +77,7 @@ func TestChildApplies(t *testing.T) {
 			if err := db.MakeDurable(context.Background(), last); err != nil {
 				t.Fatal(err)
 			}
-			db.AdvanceFloor(last)
+			db.AdvanceFloor(last - min(last, 500))
 			fmt.Printf("durable %d\n", last)
 		}
 	}
@@ -128,6 +128,7 @@ func judge(t *testing.T, dir string, durable uint64) {
 	o.Dir = dir
 	m := &machine{t: t, r: rand.New(rand.NewPCG(1, 1)), o: o, model: newModel()}
 	m.open()
+	defer m.close()
 	got := m.db.DurableIndex()
 	if got < durable {
 		t.Fatalf("durable index is %d, the child had said %d", got, durable)
@@ -140,14 +141,12 @@ func judge(t *testing.T, dir string, durable uint64) {
 	}
 	m.check(got)
 	m.applied = got
+	m.checkPast()
 	m.db.SetCounts(m.model.counts(got))
 	m.counted = true
 	m.applyTo(end)
 	m.check(end)
-	for range 5 {
-		m.check(m.db.Floor() + m.r.Uint64N(end-m.db.Floor()+1))
-	}
-	m.close()
+	m.checkPast()
 }
 
 // TestKilledWhileApplying: after kill -9 at any moment, a replay from the durable

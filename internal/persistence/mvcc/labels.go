@@ -1,122 +1,105 @@
 package mvcc
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// A label has the wall-clock time of an entry, and the author of its deletions. Labels are
-// versions of stored keys, so they are replicated, and they are dropped with the history that they
-// describe. See "Times" in DESIGN.md.
+// A label has the time and the message of an entry, and the author of its deletions. It is a record
+// with a history, so the label of index N is that record in the state at N. See "Times" in
+// DESIGN.md.
 
-// Label gives the entry a time, in microseconds since 1970, an author and a message. Call it
-// after the entry's last write. An entry that has written nothing gets no label.
-func (t *Tx) Label(micros int64, author, message string) error {
-	if len(t.touched) == 0 && len(t.ranges) == 0 {
+// Label gives the entry a label, which it completes and may keep. Call it after the entry's last
+// write. With DroppedAt set to the entry's index, the history before the entry is removed.
+//
+// An entry that has written only "sys:" records gets no label, so a heartbeat adds nothing to
+// the history. The exception is the first entry, whose label dates the empty state.
+func (t *Tx) Label(label *record.Label) (err error) {
+	if t.u.label == nil {
+		t.u.label, err = readLabel(t)
+		if err != nil {
+			return err
+		}
+	}
+	last := t.u.label
+	// A deleted prefix counts even if it was empty: a replica with a range tombstone cannot tell.
+	visible := len(t.prefixes.gone) > 0 || slices.ContainsFunc(t.touched, func(c *cell) bool {
+		return last == nil || !bytes.HasPrefix(c.key, []byte(keys.SysPrefix))
+	})
+	// The leader gives one time to all entries that it appends together, so they share a label.
+	shared := last != nil && last.Time == label.Time && last.Author == label.Author && last.Message == label.Message
+	if label.DroppedAt == 0 && (!visible || shared) {
 		return nil
 	}
-	last, err := t.lastLabel()
-	if err != nil {
-		return err
-	}
-	continues := last != nil && sameBlock(last.SortedFrom, t.index) && last.Time <= micros
-	if continues && last.Time == micros && last.Author == author && last.Message == message {
-		// The leader gives one time to all entries that it appends together, so they share a label.
-		t.u.label = last
-		return nil
-	}
-	label := &record.Label{Time: micros, Author: author, Message: message, SortedFrom: t.index}
-	if continues {
+	label.DroppedAt = max(label.DroppedAt, last.GetDroppedAt())
+	label.SortedFrom = t.index
+	if last != nil && last.Time <= label.Time {
 		label.SortedFrom = last.SortedFrom
 	}
 	value, err := keys.EncodeRecord(label)
 	if err != nil {
 		return fmt.Errorf("encoding the label: %w", err)
 	}
-	t.Set(keys.LabelKey(t.index), value)
+	t.Set(keys.LabelKey(), value)
 	t.u.label = label
 	return nil
 }
 
-// lastLabel returns the newest label before this entry, if it is in the entry's block. Otherwise
-// it returns nil or a label of another block.
-func (t *Tx) lastLabel() (*record.Label, error) {
-	if t.u.label != nil {
-		return t.u.label, nil
-	}
+// readLabel returns the label of a state; nil if it has none.
+func readLabel(state keys.Getter) (*record.Label, error) {
 	label := new(record.Label)
-	found, err := keys.Read(t, keys.LabelKey(t.index), label)
+	found, err := keys.Read(state, keys.LabelKey(), label)
 	if err != nil || !found {
 		return nil, err
 	}
 	return label, nil
 }
 
-func sameBlock(a, b uint64) bool { return a/keys.LabelBlock == b/keys.LabelBlock }
-
-// Label returns the label of the newest entry up to index that has written a record. It returns
-// nil if there is none, or if index is before the history or after the view.
+// Label returns the label of the newest entry up to index that has one. It returns nil if there is
+// none, or if index is before the history or after the view.
 func (v *View) Label(index uint64) (*record.Label, error) {
-	if v.engine == nil {
-		return nil, ErrClosed
-	}
-	floor := v.engine.pinFloor()
-	defer v.engine.unpin(floor)
-	if index < floor || index > v.index {
+	if index > v.index || index < min(v.db.history.start.Load(), v.index) {
 		return nil, nil
 	}
-	return v.engine.labelAt(index)
+	label, err := v.labelAt(index)
+	if errors.Is(err, ErrCompacted) {
+		return nil, nil
+	}
+	return label, err
 }
 
-// labelAt is View.Label for an index whose history the caller has pinned.
-func (eng *engineDir) labelAt(index uint64) (*record.Label, error) {
-	txn := eng.bdb.NewTransactionAt(index, false)
-	defer txn.Discard()
-	var newest *record.Label
-	// The key of the index's block usually has the label. If the block has none yet, the search
-	// continues with the blocks before it.
-	for i := range min(keys.LabelKeys, index/keys.LabelBlock+1) {
-		inBlock := index - i*keys.LabelBlock
-		key := keys.LabelKey(inBlock)
-		item, found, err := eng.get(txn, key)
-		if err != nil {
-			return nil, err
-		}
-		if !found {
-			continue
-		}
-		label := new(record.Label)
-		if err := keys.DecodeAt(key, item.Value, label); err != nil {
-			return nil, err
-		}
-		if sameBlock(label.SortedFrom, inBlock) {
-			return label, nil
-		}
-		if label.SortedFrom > newest.GetSortedFrom() {
-			newest = label
-		}
+func (v *View) labelAt(index uint64) (*record.Label, error) {
+	state, err := v.at(index)
+	if err != nil {
+		return nil, err
 	}
-	return newest, nil
+	defer state.Close()
+	return readLabel(state)
 }
 
 // IndexAt returns the newest index up to the view's whose label has a time up to t. So a time
 // after the last write gives the view's index. If a leader's clock stepped back, so that t occurred
 // twice, the result belongs to the second occurrence. The error is a CompactedError if the history
 // has no such index.
-func (v *View) IndexAt(t time.Time) (uint64, error) {
-	if v.engine == nil {
-		return 0, ErrClosed
-	}
-	floor := v.engine.pinFloor()
-	defer v.engine.unpin(floor)
-	micros := record.WallMicros(t)
-	tooOld := &CompactedError{Oldest: floor}
+func (v *View) IndexAt(t time.Time) (index uint64, err error) {
+	err = v.sinceOldest(func(oldest uint64) error {
+		index, err = v.indexAt(oldest, record.WallMicros(t))
+		return err
+	})
+	return index, err
+}
+
+func (v *View) indexAt(oldest uint64, micros int64) (uint64, error) {
+	tooOld := &CompactedError{Oldest: oldest}
 	// Each round takes a range of indexes with sorted times, the newest range first.
 	for end := v.index; ; {
-		last, err := v.engine.labelAt(end)
+		last, err := v.labelAt(end)
 		if err != nil {
 			return 0, err
 		}
@@ -126,16 +109,16 @@ func (v *View) IndexAt(t time.Time) (uint64, error) {
 		if last.Time <= micros {
 			return end, nil
 		}
-		start := max(last.SortedFrom, floor)
-		first, err := v.engine.labelAt(start)
+		start := max(min(last.SortedFrom, end), oldest)
+		first, err := v.labelAt(start)
 		if err != nil {
 			return 0, err
 		}
 		if first.GetTime() <= micros {
-			return v.engine.searchTime(start, end, micros)
+			return v.searchTime(start, end, micros)
 		}
 		tooOld = &CompactedError{Oldest: start, OldestTime: record.WallTime(first.GetTime())}
-		if start == floor {
+		if start == oldest {
 			return 0, tooOld
 		}
 		end = start - 1
@@ -144,10 +127,10 @@ func (v *View) IndexAt(t time.Time) (uint64, error) {
 
 // searchTime returns the last index with a time up to micros, by bisection. The times from low to
 // high are sorted. That of low is at most micros, and that of high is later.
-func (eng *engineDir) searchTime(low, high uint64, micros int64) (uint64, error) {
+func (v *View) searchTime(low, high uint64, micros int64) (uint64, error) {
 	for high-low > 1 {
 		middle := low + (high-low)/2
-		label, err := eng.labelAt(middle)
+		label, err := v.labelAt(middle)
 		if err != nil {
 			return 0, err
 		}
@@ -158,26 +141,4 @@ func (eng *engineDir) searchTime(low, high uint64, micros int64) (uint64, error)
 		}
 	}
 	return low, nil
-}
-
-// labelDeletions sets the labels of the deletions among changes, which are in order of index. The
-// caller has pinned their history.
-func (eng *engineDir) labelDeletions(changes []Change) (err error) {
-	var label *record.Label
-	var index uint64 // of label
-	for i := range changes {
-		c := &changes[i]
-		if !c.Deleted {
-			continue
-		}
-		if c.Index != index {
-			index = c.Index
-			label, err = eng.labelAt(index)
-			if err != nil {
-				return err
-			}
-		}
-		c.Label = label
-	}
-	return nil
 }

@@ -27,18 +27,17 @@ func applyLabeled(t *testing.T, db *DB, entries []labeled, size int) {
 		for _, e := range run {
 			tx := u.At(e.index)
 			tx.Set([]byte("kv:a"), keys.EmptyRecord())
-			require.NoError(t, tx.Label(e.micros, e.author, ""))
+			require.NoError(t, tx.Label(&record.Label{Time: e.micros, Author: e.author}))
 		}
 		_, err := u.Commit(run[len(run)-1].index)
 		require.NoError(t, err)
 	}
 }
 
-// randomLabels returns entries whose clock stands still, advances and steps back. Their indexes
-// skip whole blocks, and use each key of the labels several times.
+// randomLabels returns entries whose clock stands still, advances and steps back.
 func randomLabels(seed uint64) (entries []labeled) {
 	r := rand.New(rand.NewPCG(seed, 0))
-	gaps := []uint64{1, 1, 1, 1, 1, 1, 1, 5, keys.LabelBlock / 2, 3 * keys.LabelBlock, keys.LabelKeys * keys.LabelBlock}
+	gaps := []uint64{1, 1, 1, 1, 1, 1, 1, 5, 100, 10_000}
 	steps := []int64{0, 0, 0, 1, 2, 3, 5, 8, -12}
 	authors := []string{"", "", "", "alice"}
 	e := labeled{micros: 1000}
@@ -65,22 +64,24 @@ func linearIndexAt(entries []labeled, micros int64) uint64 {
 
 func TestATimeSelectsTheNewestIndexThatIsNotLater(t *testing.T) {
 	for seed := range uint64(3) {
-		db := openTest(t, Options{InMemory: true})
+		db := openTest(t, Options{InMemory: true, History: noDelay})
 		entries := randomLabels(seed)
 		applyLabeled(t, db, entries, 7)
 		v := db.mustView(t)
-		for _, floor := range []uint64{0, entries[40].index, entries[70].index - 1} {
-			db.engine.Load().raiseFloor(floor)
+		require.NoError(t, db.MakeDurable(t.Context(), v.Index()))
+		db.AdvanceFloor(entries[85].index)
+		for _, oldest := range []uint64{0, entries[40].index, entries[70].index - 1} {
+			db.history.start.Store(oldest)
 			for _, e := range entries {
 				micros := e.micros - int64(e.index%2)
 				want := linearIndexAt(entries, micros)
 				got, err := v.IndexAt(time.UnixMicro(micros))
-				if want == 0 || want < floor {
-					require.ErrorIs(t, err, ErrCompacted, "seed %d, floor %d, time %d", seed, floor, micros)
+				if want == 0 || want < oldest {
+					require.ErrorIs(t, err, ErrCompacted, "seed %d, oldest %d, time %d", seed, oldest, micros)
 					continue
 				}
 				require.NoError(t, err)
-				require.Equal(t, want, got, "seed %d, floor %d, time %d", seed, floor, micros)
+				require.Equal(t, want, got, "seed %d, oldest %d, time %d", seed, oldest, micros)
 			}
 		}
 		v.Close()
@@ -108,7 +109,7 @@ func TestEntriesWithOneTimeShareALabel(t *testing.T) {
 	applyLabeled(t, db, []labeled{{1, 10, ""}, {2, 10, ""}, {3, 10, ""}}, 2)
 	v := db.mustView(t)
 	defer v.Close()
-	version, err := v.VersionOf(keys.LabelKey(3))
+	version, err := v.VersionOf(keys.LabelKey())
 	require.NoError(t, err)
 	require.EqualValues(t, 1, version)
 }
@@ -121,7 +122,7 @@ func TestATimeBeforeTheHistoryNamesItsStart(t *testing.T) {
 	_, err := v.IndexAt(time.UnixMicro(9))
 	require.Equal(t, &CompactedError{Oldest: 3, OldestTime: record.WallTime(10)}, err)
 
-	db.engine.Load().raiseFloor(4)
+	db.history.start.Store(4)
 	_, err = v.IndexAt(time.UnixMicro(19))
 	require.Equal(t, &CompactedError{Oldest: 4, OldestTime: record.WallTime(20)}, err)
 	label, err := v.Label(3)

@@ -100,7 +100,7 @@ func firstCompaction(t *testing.T, low bool) (*DB, func()) {
 	t.Helper()
 	hold := holdCompaction{hclog.NewNullLogger(), new(atomic.Bool), make(chan string, 1), make(chan struct{})}
 	db, err := Open(Options{Dir: t.TempDir(), Badger: BadgerOptions{MemTableSize: minMemTableSize},
-		History: History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1, MaxBytes: 1}}, hold)
+		History: noDelay}, hold)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -198,7 +198,7 @@ func TestTheFloorIsTakenBackWhenItCannotBeWritten(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
 	db, err := Open(Options{Dir: t.TempDir(), Badger: BadgerOptions{MemTableSize: minMemTableSize},
-		History: History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1, MaxBytes: 1}}, hclog.NewNullLogger())
+		History: noDelay}, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}

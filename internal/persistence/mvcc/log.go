@@ -5,20 +5,16 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"math"
 	"slices"
 
-	"github.com/dgraph-io/badger/v4"
-
+	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/persistence/changelog"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
 const (
-	// A scan skips the tables that have only older versions, so Log tries recent indexes first.
-	// Its first scan covers logSpan indexes, the second logGrowth times as many, and the third all
-	// others. More scans would not pay, because in the worst case each reads every table.
-	logSpan   = 1024
-	logGrowth = 64
+	// maxLogScans bounds the calls of Log that run at the same time.
+	maxLogScans = 2
 	// maxLogRecords ends a page early, in bytes of the records that are read for time and author.
 	maxLogRecords = 32 << 20
 )
@@ -69,41 +65,46 @@ type LogPage struct {
 	Entries []LogEntry
 	// Following is the first entry after the page; nil if there is none. Its Omitted is not set.
 	Following *LogEntry
-	// Floor is the index after which no change is missing. FloorTime is its time in microseconds
+	// Oldest is the index after which no change is missing. OldestTime is its time in microseconds
 	// since 1970; 0 = unknown.
-	Floor     uint64
-	FloorTime int64
+	Oldest     uint64
+	OldestTime int64
 }
 
-// Log returns the newest changes of users' keys up to the view's index. Up to the floor it has only
-// the last write of each key that existed at the floor. It waits for a slot for scans of the
-// history, and may read all keys with the prefix, so ctx should have a deadline and a fair.Owner.
-// See "The log of changes" in DESIGN.md.
+// Log returns the newest changes of users' keys up to the view's index. Before the history it has
+// only the last write of each key that existed at its start. It waits for one of a few slots, and
+// may read all keys with the prefix, so ctx should have a deadline and a fair.Owner.
 func (v *View) Log(ctx context.Context, o LogOptions) (page LogPage, err error) {
 	if v.engine == nil {
 		return page, ErrClosed
 	}
 	defer v.db.metrics.time(opChanges)(&err)
-	leave, err := v.db.enterHistory(ctx, v.db.logScans)
-	if err != nil {
+	if err := v.db.recorder.wait(ctx, v.index); err != nil {
 		return page, err
 	}
-	defer leave()
-	s := logScan{LogOptions: o, view: v, floor: v.engine.pinFloor(), counts: map[uint64]indexCount{}}
-	defer v.engine.unpin(s.floor)
-	if err := s.find(ctx); err != nil {
+	slot := &fair.Claim{Owner: fair.FromContext(ctx)}
+	if err := v.db.logScans.Wait(ctx, slot); err != nil {
 		return page, err
 	}
-	return s.page(ctx)
+	defer v.db.logScans.Release(slot)
+	err = v.sinceOldest(func(oldest uint64) error {
+		s := logScan{LogOptions: o, view: v, oldest: oldest, low: o.Since, counts: map[uint64]indexCount{}}
+		if err := s.find(ctx); err != nil {
+			return err
+		}
+		page, err = s.page(ctx)
+		return err
+	})
+	return page, err
 }
 
 // logScan is the state of one View.Log.
 type logScan struct {
 	LogOptions
-	view  *View
-	floor uint64
-	// The current scan takes the changes above low and up to high. low rises when the page is full.
-	low, high uint64
+	view   *View
+	oldest uint64 // the start of the history
+	// Only changes above low count. It rises when the page is full.
+	low uint64
 	// found has the candidates for the page and for the entry that follows it.
 	found []LogEntry
 	// counts has the number of changes of each index in found, if PerIndex is set.
@@ -116,117 +117,111 @@ type indexCount struct {
 	lastOmitted []byte
 }
 
-// find scans ranges of indexes, the newest first, until the page is full.
+// find adds the changes of one index after the other, the newest first, until the page is full.
 func (s *logScan) find(ctx context.Context) error {
+	defer s.trim()
 	high := s.view.index
 	if index := s.After.Index; index > 0 && index <= high {
 		high = index - 1
-		if len(s.After.Key) > 0 {
-			// The rest of the index has its own scan, which can start at the key and end early.
-			if err := s.scan(ctx, index-1, index, append(keys.KVKey(s.After.Key), 0)); err != nil {
+		if len(s.After.Key) > 0 && index > s.oldest {
+			if err := s.addIndex(ctx, index, keys.KVKey(s.After.Key)); err != nil {
 				return err
 			}
 		}
 	}
-	// A scan also passes all versions above high, so a shorter span would save little.
-	first := max(logSpan, s.view.engine.published.Load()-high)
-	for _, span := range []uint64{first, first * logGrowth, math.MaxUint64} {
-		low := back(high, span)
-		if err := s.scan(ctx, low, high, nil); err != nil {
+	changes, err := s.view.db.history.keys.between(min(max(s.Since, s.oldest), high), high)
+	if err != nil || s.isFull() {
+		return err
+	}
+	for c, err := range changes.Backward(ctx, s.filter(nil)) {
+		if err == nil && c.Index <= high {
+			high = c.Index - 1
+			err = s.addIndex(ctx, c.Index, nil) // its keys must be in rising order
+		}
+		if err != nil || s.isFull() {
 			return err
 		}
-		high = low
 	}
-	return nil
-}
-
-// scan adds the changes above low and up to high, from a stored key on, unless the page is full.
-func (s *logScan) scan(ctx context.Context, low, high uint64, from []byte) error {
-	s.low, s.high = max(low, s.Since), high
-	if s.low >= s.high || len(s.found) > s.Limit {
+	if s.Since >= s.oldest {
 		return nil
 	}
-	eng := s.view.engine
-	prefix := keys.KVKey(s.Prefix)
-	ranges := eng.ranges.Load() // load before opening the iterator; sweep.go says why
-	o := badger.IteratorOptions{Prefix: prefix, AllVersions: true}
-	// The keys that a range tombstone has deleted can have any age.
-	if !ranges.touches(prefix, s.low, s.high) {
-		ranges = nil
-		o.SinceTs = s.low
-	}
-	// A read below the floor would find garbage that Badger has not dropped yet.
-	txn := eng.bdb.NewTransactionAt(max(high, s.floor), false)
-	defer txn.Discard()
-	it := eng.iterate(txn, o)
-	defer it.Close()
-	defer s.trim()
-
-	var stored []byte
-	it.Seek([]byte(max(string(prefix), string(from))))
-	for n := 0; it.Valid() && s.low < s.high; n++ {
-		if n%scanCheckEvery == 0 {
-			if err := s.view.db.interrupted(ctx); err != nil {
-				return err
-			}
-		}
-		stored = it.Item().KeyCopy(stored)
-		ok, next := s.allowed(stored)
-		switch {
-		case ok:
-			s.addVersions(it, stored, ranges)
-			skipKey(it, stored)
-		case next != nil:
-			it.Seek(keys.KVKey(next))
-		default:
-			return it.Err()
-		}
-	}
-	return it.Err()
+	return s.addBeforeHistory(ctx)
 }
 
+func (s *logScan) isFull() bool { return len(s.found) > s.Limit }
+
+// filter selects the changes of the page's keys, from a stored key on.
+func (s *logScan) filter(from []byte) changelog.Filter {
+	f := prefixFilter(keys.KVKey(s.Prefix), from)
+	f.Allowed = s.allowed
+	f.SkipRoutine = s.SkipRoutine
+	return f
+}
+
+// allowed is LogOptions.Allowed for stored keys.
 func (s *logScan) allowed(stored []byte) (ok bool, next []byte) {
 	if s.Allowed == nil {
 		return true, nil
 	}
-	return s.Allowed(stored[len(keys.KVPrefix):])
-}
-
-// addVersions adds the changes of the key at the cursor, until its versions are too old.
-func (s *logScan) addVersions(it *cursor, stored []byte, ranges *ranges) {
-	end := s.high // the last index before the key's next version
-	for ; atKey(it, stored); it.Next() {
-		version, deleted := it.Item().Version(), it.Item().IsDeletedOrExpired()
-		if !deleted && ranges.hides(stored, version, end) {
-			s.add(ranges.hiddenFrom(stored, version, end), stored, true)
-		}
-		// Badger may drop a tombstone at or below the floor at any time.
-		if !deleted || version > s.floor {
-			s.add(version, stored, deleted)
-		}
-		if version <= max(s.low, s.floor) {
-			return
-		}
-		end = version - 1
+	ok, next = s.Allowed(stored[len(keys.KVPrefix):])
+	if next != nil {
+		next = keys.KVKey(next)
 	}
+	return ok, next
 }
 
-func atKey(it *cursor, stored []byte) bool { return it.Valid() && bytes.Equal(it.Item().Key(), stored) }
-
-// skipKey moves a cursor past the remaining versions of a key.
-func skipKey(it *cursor, stored []byte) {
-	for n := 0; atKey(it, stored); n++ {
-		if n == manyVersions {
-			it.Seek(append(slices.Clip(stored), 0))
-			return
-		}
-		it.Next()
+// addIndex adds the changes of one index, from a stored key on.
+func (s *logScan) addIndex(ctx context.Context, index uint64, from []byte) error {
+	changes, err := s.view.db.history.keys.between(index-1, index)
+	if err != nil {
+		return err
 	}
+	for c, err := range changes.Forward(ctx, s.filter(from)) {
+		if err != nil || index <= s.low {
+			return err
+		}
+		s.add(index, c.Key, c.After == nil)
+	}
+	return nil
 }
 
-// add makes a change a candidate, if it is in the range of the scan.
+// addBeforeHistory adds the last write of each key that existed at the start of the history.
+func (s *logScan) addBeforeHistory(ctx context.Context) error {
+	state, err := s.view.at(s.oldest)
+	if err != nil {
+		return err
+	}
+	defer state.Close()
+	prefix := keys.KVKey(s.Prefix)
+	for next := prefix; next != nil && err == nil; {
+		from := next
+		next = nil
+		err = state.scan(prefix, from, s.SkipRoutine, func(stored, record []byte, version uint64) error {
+			ok, nextAllowed := s.allowed(stored)
+			if !ok {
+				next = nextAllowed
+				return ErrStop
+			}
+			if !s.SkipRoutine || !keys.IsRoutine(nil, record) {
+				s.add(version, stored, false)
+			}
+			return ctx.Err()
+		})
+	}
+	return err
+}
+
+// precedes reports whether the change of a user's key at an index comes after p.
+func (p LogPosition) precedes(index uint64, key []byte) bool {
+	if index == p.Index {
+		return len(p.Key) > 0 && bytes.Compare(key, p.Key) > 0
+	}
+	return p.Index == 0 || index < p.Index
+}
+
+// add makes a change a candidate, if it can be on the page. The keys of an index come in order.
 func (s *logScan) add(index uint64, stored []byte, deleted bool) {
-	if index <= s.low || index > s.high || (s.SkipRoutine && s.isRoutine(index, stored, deleted)) {
+	if index <= s.low || !s.After.precedes(index, stored[len(keys.KVPrefix):]) {
 		return
 	}
 	if s.PerIndex > 0 {
@@ -248,22 +243,6 @@ func (s *logScan) add(index uint64, stored []byte, deleted bool) {
 	}
 }
 
-// isRoutine is keys.IsRoutine for a change. A change that cannot be read stays in the log.
-func (s *logScan) isRoutine(index uint64, stored []byte, deleted bool) bool {
-	var after []byte
-	if !deleted {
-		after, _ = s.view.valueAt(stored, index)
-		kv, err := keys.ReadKV(after)
-		if err != nil || kv.CreateIndex == index || index <= s.floor {
-			return err == nil && keys.IsRoutine(nil, after)
-		}
-	}
-	txn := s.view.engine.bdb.NewTransactionAt(index-1, false)
-	defer txn.Discard()
-	before, err := s.view.engine.read(txn, stored)
-	return err == nil && keys.IsRoutine(before.Value, after)
-}
-
 // trim sorts the candidates, and keeps one more than the page needs.
 func (s *logScan) trim() {
 	slices.SortFunc(s.found, func(a, b LogEntry) int {
@@ -283,11 +262,11 @@ func (s *logScan) trim() {
 
 // page completes the entries that were found.
 func (s *logScan) page(ctx context.Context) (LogPage, error) {
-	label, err := s.view.engine.labelAt(s.floor)
+	label, err := s.view.labelAt(s.oldest)
 	if err != nil {
 		return LogPage{}, err
 	}
-	page := LogPage{Entries: s.found, Floor: s.floor, FloorTime: label.GetTime()}
+	page := LogPage{Entries: s.found, Oldest: s.oldest, OldestTime: label.GetTime()}
 	read := 0
 	for i := range s.found {
 		if err := s.view.db.interrupted(ctx); err != nil {
@@ -298,7 +277,7 @@ func (s *logScan) page(ctx context.Context) (LogPage, error) {
 		if err != nil {
 			return LogPage{}, err
 		}
-		if i == s.Limit || read > maxLogRecords {
+		if i == s.Limit || read >= maxLogRecords {
 			page.Entries, page.Following = s.found[:i], e
 			break
 		}
@@ -312,29 +291,26 @@ func (s *logScan) page(ctx context.Context) (LogPage, error) {
 	return page, nil
 }
 
-// describe sets the time and the author of an entry. It returns the size of its record in bytes.
+// describe sets the time, the author and the message of an entry. It returns the size of its value
+// in bytes.
 func (s *logScan) describe(e *LogEntry) (size int, err error) {
-	if e.Index >= s.floor {
-		label, err := s.view.engine.labelAt(e.Index)
-		if err != nil {
-			return 0, err
-		}
-		e.Message = label.GetMessage()
-	}
-	if e.Deleted {
-		label, err := s.view.engine.labelAt(e.Index)
-		e.Time, e.Author = label.GetTime(), label.GetAuthor()
-		return 0, err
-	}
-	value, err := s.view.valueAt(keys.KVKey(e.Key), e.Index)
+	state, err := s.view.at(max(e.Index, s.oldest))
 	if err != nil {
 		return 0, err
 	}
-	kv, err := keys.DecodeKV(value)
+	defer state.Close()
+	if e.Index >= s.oldest {
+		label, err := readLabel(state)
+		e.Time, e.Author, e.Message = label.GetTime(), label.GetAuthor(), label.GetMessage()
+		if err != nil || e.Deleted {
+			return 0, err
+		}
+	}
+	kv, err := state.KV(e.Key)
 	if err != nil {
 		return 0, err
 	}
 	e.Time, e.Author = kv.Time, kv.Author
 	e.Created = kv.CreateIndex == e.Index
-	return len(value), nil
+	return len(kv.Value), nil
 }

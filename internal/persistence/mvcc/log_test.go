@@ -7,22 +7,26 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // log returns all entries that View.Log has at index, without PerIndex.
-func (m *model) log(index, floor uint64, o LogOptions) (all []LogEntry) {
-	atFloor := m.at(floor)
+func (m *model) log(index, oldest uint64, o LogOptions) (all []LogEntry) {
+	atOldest := m.at(oldest)
 	for _, c := range m.between(keys.KVPrefix+string(o.Prefix), o.Since, index) {
 		key, _ := keys.UserKey(c.Key)
 		allowed, _ := o.Allowed(key)
-		if allowed && (c.Index > floor || atFloor[string(c.Key)].Index == c.Index) {
+		if allowed && (c.Index > oldest || atOldest[string(c.Key)].Index == c.Index) {
 			all = append(all, LogEntry{LogPosition: LogPosition{c.Index, key}, Deleted: c.Deleted})
 		}
 	}
@@ -48,7 +52,7 @@ func logPageOf(entries []LogEntry, o LogOptions) (page, rest []LogEntry) {
 	return page, nil
 }
 
-// checkLog reads the log at index page by page, with random options. The floor must not move.
+// checkLog reads the log at index page by page, with random options.
 func (m *machine) checkLog(index uint64) {
 	m.t.Helper()
 	v, err := m.db.ViewAt(index)
@@ -62,13 +66,13 @@ func (m *machine) checkLog(index uint64) {
 		PerIndex: m.r.IntN(4),
 		Allowed:  func(key []byte) (bool, []byte) { return !bytes.HasPrefix(key, hidden), keys.PrefixEnd(hidden) },
 	}
-	rest := m.model.log(index, m.db.Floor(), o)
+	rest := m.model.log(index, m.oldest, o)
 	for {
 		var want []LogEntry
 		want, rest = logPageOf(rest, o)
 		got, err := v.Log(m.t.Context(), o)
 		require.NoError(m.t, err)
-		require.Equal(m.t, want, got.Entries, "at %d with floor %d: %+v", index, got.Floor, o)
+		require.Equal(m.t, want, got.Entries, "at %d with a history since %d: %+v", index, got.Oldest, o)
 		if rest == nil {
 			require.Nil(m.t, got.Following)
 			return
@@ -79,26 +83,6 @@ func (m *machine) checkLog(index uint64) {
 			o.After.Key = nil
 		}
 	}
-}
-
-// The histories of TestEngineBehavesLikeAMap are too short for more than one scan.
-func TestLogHasEachChangeAtTheEndsOfItsScansOnce(t *testing.T) {
-	t.Parallel()
-	db := openTest(t, Options{InMemory: true, Badger: small})
-	const newest = 1 << 20
-	const first = newest - logSpan
-	const second = first - logSpan*logGrowth
-	indexes := []uint64{1, second - 1, second, second + 1, first - 1, first, first + 1, newest}
-	for _, index := range indexes {
-		put(t, db, index, "kv:k", string(asKV([]byte("v"))))
-	}
-	page, err := db.mustView(t).Log(t.Context(), LogOptions{Limit: 100})
-	require.NoError(t, err)
-	var got []uint64
-	for _, e := range slices.Backward(page.Entries) {
-		got = append(got, e.Index)
-	}
-	require.Equal(t, indexes, got)
 }
 
 func TestLogExaminesFewKeysOfALargeIndex(t *testing.T) {
@@ -185,14 +169,32 @@ func BenchmarkLog(b *testing.B) {
 	measure("inside the deletion", LogOptions{After: LogPosition{deleted, []byte("large/05")}})
 }
 
-func TestLogNeedsNoSlotOfTheWatches(t *testing.T) {
-	db := filled(t, Options{InMemory: true}, 1)
-	defer db.scans.Release(takeAllScans(t, db))
-	v, err := db.View()
-	require.NoError(t, err)
-	defer v.Close()
-	_, err = v.Log(testkit.Context(t), LogOptions{Prefix: []byte("none"), Limit: 1})
-	require.NoError(t, err)
+func TestOwnersTakeTurnsToReadTheLog(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		db := filled(t, Options{InMemory: true, Badger: small}, 1)
+		all := &fair.Claim{Size: maxLogScans}
+		require.NoError(t, db.logScans.Take(t.Context(), all))
+		var readers sync.WaitGroup
+		var order []string
+		for _, group := range []string{"flooder", "flooder", "flooder", "other"} {
+			v := db.mustView(t)
+			readers.Go(func() {
+				o := LogOptions{Limit: 1, Allowed: func([]byte) (bool, []byte) {
+					order = append(order, group)
+					return false, nil
+				}}
+				if _, err := v.Log(fair.NewContext(t.Context(), fair.Owner{Group: group}), o); err != nil {
+					t.Error(err)
+				}
+			})
+			synctest.Wait()
+		}
+		_, _, err := changesPage(t.Context(), db, allKeys, 0, 1, 1)
+		require.NoError(t, err, "a watch needs no slot")
+		db.logScans.Shrink(all, maxLogScans-1)
+		readers.Wait()
+		require.Contains(t, order[:2], "other")
+	})
 }
 
 func TestLargeValuesEndAPageOfTheLog(t *testing.T) {

@@ -280,7 +280,7 @@ func TestAFlushedLogIsNotReplayed(t *testing.T) {
 func twoHeldLogs(t *testing.T, dir string) (db *DB, eng *engineDir, ids []uint64) {
 	t.Helper()
 	o := Options{Dir: dir, Badger: BadgerOptions{MemTableSize: minMemTableSize, NumLevelZeroTables: 3, ValueLogFileSize: smallValueLog}}
-	o.History = History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1, MaxBytes: 1}
+	o.History = noDelay
 	index := uint64(0)
 	write := func(key, value string) {
 		index++

@@ -25,16 +25,16 @@ const (
 
 type metrics struct {
 	reg        prometheus.Registerer
+	vectors    []prometheus.Collector
 	registered []prometheus.Collector
 	done       map[string]prometheus.Counter
 	failed     map[string]prometheus.Counter
 	seconds    map[string]prometheus.Observer
 }
 
-// newMetrics registers the engine's metrics, if there is a registerer.
-func newMetrics(db *DB) (*metrics, error) {
+func newMetrics(reg prometheus.Registerer) *metrics {
 	m := &metrics{
-		reg: db.opts.Registerer, done: map[string]prometheus.Counter{},
+		reg: reg, done: map[string]prometheus.Counter{},
 		failed: map[string]prometheus.Counter{}, seconds: map[string]prometheus.Observer{},
 	}
 	operations := prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -49,17 +49,23 @@ func newMetrics(db *DB) (*metrics, error) {
 		m.done[op] = operations.WithLabelValues(op, "success")
 		m.failed[op] = operations.WithLabelValues(op, "error")
 	}
+	m.vectors = []prometheus.Collector{operations, seconds}
+	return m
+}
+
+// register registers the metrics of an open engine, if there is a registerer.
+func (m *metrics) register(db *DB) error {
 	if m.reg == nil {
-		return m, nil
+		return nil
 	}
-	for _, c := range append([]prometheus.Collector{operations, seconds}, gauges(db)...) {
+	for _, c := range append(gauges(db), m.vectors...) {
 		if err := m.reg.Register(c); err != nil {
 			m.unregister()
-			return nil, fmt.Errorf("registering metrics: %w", err)
+			return fmt.Errorf("registering metrics: %w", err)
 		}
 		m.registered = append(m.registered, c)
 	}
-	return m, nil
+	return nil
 }
 
 // DatabaseSizeHelp is the help text of konsul_persistence_database_size_bytes.
@@ -83,9 +89,14 @@ func gauges(db *DB) []prometheus.Collector {
 		size("sst", func(u Usage) int64 { return u.SST }),
 		size("vlog", func(u Usage) int64 { return u.VLog }),
 		size("mem", func(u Usage) int64 { return u.Mem }),
+		size("history", func(u Usage) int64 { return u.History }),
+		gauge("konsul_persistence_history_seconds", "How far back the history of the keys reaches.", nil, func() float64 {
+			report, _ := db.History() // empty after an error
+			return report.Age().Seconds()
+		}),
 		gauge("konsul_persistence_published_index", "Newest index that readers see.", nil, func() float64 { return float64(db.Published()) }),
 		gauge("konsul_persistence_durable_index", "Everything up to this index survives a power cut without the log.", nil, func() float64 { return float64(db.DurableIndex()) }),
-		gauge("konsul_persistence_floor_index", "Oldest index that can be read.", nil, func() float64 { return float64(db.Floor()) }),
+		gauge("konsul_persistence_floor_index", "Oldest index whose state is in the engine's tables. Older ones are in the history.", nil, func() float64 { return float64(db.Floor()) }),
 		gauge("konsul_persistence_unverified_bytes", "Bytes of tables that are not verified yet.", nil, func() float64 { return float64(db.Unverified()) }),
 		gauge("konsul_persistence_keys", "User keys.", nil, func() float64 { return float64(db.Counts().Keys) }),
 		gauge("konsul_persistence_services", "Services.", nil, func() float64 { return float64(db.Counts().Services) }),

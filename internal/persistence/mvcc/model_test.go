@@ -82,7 +82,7 @@ func (m *model) between(prefix string, after, upTo uint64) []Change {
 
 // apply applies one entry to the model and returns its changes.
 func (m *model) apply(index uint64, e entry) []Change {
-	tx := &modelTx{before: m.at(index - 1), next: map[string]Change{}}
+	tx := &modelTx{index: index, before: m.at(index - 1), next: map[string]Change{}}
 	e.run(tx)
 	var changes []Change
 	for _, key := range slices.Sorted(maps.Keys(tx.next)) {
@@ -101,6 +101,7 @@ func (m *model) apply(index uint64, e entry) []Change {
 
 // txn has the methods of Tx that an entry of the test needs.
 type txn interface {
+	Index() uint64
 	Get(key []byte) ([]byte, bool, error)
 	Set(key, value []byte)
 	Delete(key []byte)
@@ -118,7 +119,12 @@ func asKV(value []byte) []byte {
 	return b
 }
 
-type modelTx struct{ before, next map[string]Change }
+type modelTx struct {
+	index        uint64
+	before, next map[string]Change
+}
+
+func (t *modelTx) Index() uint64 { return t.index }
 
 func (t *modelTx) Get(key []byte) ([]byte, bool, error) {
 	c, ok := t.next[string(key)]
@@ -136,7 +142,7 @@ func (t *modelTx) Delete(key []byte)     { t.next[string(key)] = Change{Deleted:
 func (t *modelTx) Rollback()             { clear(t.next) }
 
 func (t *modelTx) DeleteRange(prefix []byte) error {
-	return t.Scan(keys.KVKey(prefix), func(key, _ []byte) error { t.Delete(key); return nil })
+	return t.Scan(keys.KVKey(prefix), func(key, _ []byte) error { deleteRecord(t, key); return nil })
 }
 
 func (t *modelTx) Scan(prefix []byte, fn func(key, value []byte) error) error {
@@ -172,13 +178,15 @@ func (e entry) run(tx txn) {
 func (s step) run(tx txn) error {
 	switch s.kind {
 	case "put":
-		tx.Set([]byte(s.key), s.value)
+		setRecord(tx, []byte(s.key), s.value)
 	case "delete":
-		tx.Delete([]byte(s.key))
+		deleteRecord(tx, []byte(s.key))
 	case "delete prefix":
-		return tx.Scan([]byte(s.key), func(key, _ []byte) error { tx.Delete(key); return nil })
+		return tx.Scan([]byte(s.key), func(key, _ []byte) error { deleteRecord(tx, key); return nil })
 	case "delete range":
 		return tx.DeleteRange([]byte(s.key))
+	case "touch":
+		return touchRecord(tx, []byte(s.key))
 	case "rollback":
 		tx.Rollback()
 	case "count": // a value that depends on everything under a prefix
@@ -188,7 +196,7 @@ func (s step) run(tx txn) error {
 			h.Write(value)
 			return nil
 		})
-		tx.Set([]byte(s.key), asKV(h.Sum(nil)))
+		setRecord(tx, []byte(s.key), asKV(h.Sum(nil)))
 		return err
 	default: // steps that read one key
 		value, found, err := tx.Get([]byte(s.other))
@@ -196,21 +204,79 @@ func (s step) run(tx txn) error {
 		case err != nil:
 			return err
 		case s.kind == "copy" && found:
-			tx.Set([]byte(s.key), bytes.Clone(value))
+			setRecord(tx, []byte(s.key), bytes.Clone(value))
 		case s.kind == "swap if even" && (!found || len(value)%2 == 0):
-			tx.Set([]byte(s.other), s.value)
+			setRecord(tx, []byte(s.other), s.value)
 		case s.kind == "delete if there" && found:
-			tx.Delete([]byte(s.other))
+			deleteRecord(tx, []byte(s.other))
 		}
 	}
 	return nil
 }
 
+// holdOf returns the session and the hold of a stored key. Some users' keys are always locked.
+func holdOf(stored []byte) (session string, hold []byte) {
+	key, isKey := keys.UserKey(stored)
+	digit := stored[len(stored)-1]
+	if !isKey || digit > '2' {
+		return "", nil
+	}
+	return string(digit), keys.HeldKey(string(digit), key)
+}
+
+// setRecord writes a record with its index and its hold, as the state machine does.
+func setRecord(tx txn, key, value []byte) {
+	kv, err := keys.DecodeKV(value)
+	if err != nil {
+		panic(err)
+	}
+	session, hold := holdOf(key)
+	value, err = keys.EncodeRecord(&record.KV{Value: kv.Value, ModifyIndex: tx.Index(), Session: session})
+	if err != nil {
+		panic(err)
+	}
+	tx.Set(key, value)
+	if hold != nil {
+		tx.Set(hold, keys.EmptyRecord())
+	}
+}
+
+func deleteRecord(tx txn, key []byte) {
+	tx.Delete(key)
+	if _, hold := holdOf(key); hold != nil {
+		tx.Delete(hold)
+	}
+}
+
+// touchRecord changes only the head of a user's key, so the engine does not have a large value in
+// memory.
+func touchRecord(tx txn, key []byte) error {
+	value, found, err := tx.Get(key)
+	if err != nil || !found || !bytes.HasPrefix(key, allKeys) {
+		return err
+	}
+	kv, err := keys.DecodeKV(value)
+	if err != nil {
+		return err
+	}
+	kv.ModifyIndex = tx.Index()
+	if engine, ok := tx.(*Tx); ok {
+		kv.Value = nil
+		return engine.SetHead(key, kv)
+	}
+	value, err = keys.EncodeRecord(kv)
+	tx.Set(key, value)
+	return err
+}
+
+// noHistoryPrefix stands for the internal records whose changes are not logged.
+const noHistoryPrefix = "sys:other:"
+
 // randomEntry returns entries over few keys, so that they overlap.
 func randomEntry(r *rand.Rand, maxValue int) entry {
-	prefixes := []string{"kv:a/", "kv:b/", "kv:a/b/", "svc:", "sys:"}
+	prefixes := []string{"kv:a/", "kv:b/", "kv:a/b/", "svc:", noHistoryPrefix}
 	key := func() string { return prefixes[r.IntN(len(prefixes))] + fmt.Sprint(r.IntN(12)) }
-	kinds := []string{"put", "put", "put", "put", "delete", "copy", "swap if even", "delete if there", "put", "put", "copy", "count"}
+	kinds := []string{"put", "put", "put", "put", "delete", "copy", "swap if even", "delete if there", "put", "put", "copy", "count", "touch"}
 	e := make(entry, 1+r.IntN(4)*r.IntN(2))
 	for i := range e {
 		value := make([]byte, r.IntN(1+r.IntN(maxValue)))

@@ -42,7 +42,7 @@ func TestOpenSweepsLeftovers(t *testing.T) {
 		t.Fatal(err)
 	}
 	db := openTest(t, Options{Dir: dir, Badger: small})
-	if got := strings.Join(engineFiles(t, dir), " "); got != "1 CURRENT LOCK" {
+	if got := strings.Join(engineFiles(t, dir), " "); got != "1 CURRENT LOCK history" {
 		t.Fatal(got)
 	}
 	if mustDigest(t, db, 20) != sum {
@@ -105,7 +105,7 @@ func TestOpenFindsDamage(t *testing.T) {
 				t.Fatal("a reset engine is not empty")
 			}
 			put(t, db, 1, "kv:a", "1")
-			if n := len(engineFiles(t, dir)); n != 3 {
+			if n := len(engineFiles(t, dir)); n != 4 {
 				t.Fatal("the damaged engine is still there: ", engineFiles(t, dir))
 			}
 		})
@@ -153,7 +153,7 @@ func TestOpenTakesEmptyLogs(t *testing.T) {
 func TestFilesArePrivate(t *testing.T) {
 	t.Parallel()
 	dir, _ := closedEngine(t, 5)
-	for _, name := range []string{"", "1"} {
+	for _, name := range []string{"", "1", HistoryDir, HistoryDir + "/keys"} {
 		info, err := os.Stat(filepath.Join(dir, EngineDir, name))
 		if err != nil || info.Mode().Perm() != 0o700 {
 			t.Errorf("%q: %v, %v", name, info.Mode(), err)

@@ -3,7 +3,6 @@ package mvcc
 import (
 	"cmp"
 	"fmt"
-	"runtime/debug"
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
@@ -116,49 +115,6 @@ func (o BadgerOptions) Validate() error {
 		return fmt.Errorf("%w: prefetch size %d, must be 0 to 10000", ErrBadConfig, o.PrefetchSize)
 	}
 	return nil
-}
-
-// History bounds how much of the past stays readable: the last MinAge or the last MinIndexes,
-// whichever is more, but at most MaxIndexes, and as far back as the newest backups
-// (record.Backups). All of it is bounded in bytes, because a store that is overwritten all the time
-// must not grow with its former content: by DiskShare, a fifth of the engine or MaxBytes, whichever
-// is the most.
-type History struct {
-	MinAge     time.Duration
-	MinIndexes uint64
-	MaxIndexes uint64
-	// MaxBytes is how much history a small store may have, in bytes of keys and values.
-	MaxBytes int64
-	// DiskShare is how many percent of the disk may be history, as long as that leaves three
-	// times as much free. 0 = none beyond the other bounds.
-	DiskShare int
-	// KeyMemory is the memory that a compaction may need for the versions of one key, in bytes. It
-	// has precedence over the other fields: a key keeps between half of it and all of it, and
-	// shortens the history of all keys. If the floor is late, it may reach half as much again. The
-	// default is an eighth of Go's memory limit, from 64 to 512 MiB. Records above 4 KiB count only
-	// with their key.
-	KeyMemory int64
-}
-
-// historyShare: a 1/historyShare of the tables' size may be history.
-const historyShare = 5
-
-// DefaultHistory returns the default bounds.
-func DefaultHistory() History {
-	return History{
-		MinAge: 10 * time.Minute, MinIndexes: 100_000, MaxIndexes: 10_000_000, MaxBytes: 32 << 20,
-		KeyMemory: min(max(debug.SetMemoryLimit(-1)/8, 64<<20), 512<<20),
-	}
-}
-
-func (h History) withDefaults() History {
-	d := DefaultHistory()
-	h.MinAge = cmp.Or(h.MinAge, d.MinAge)
-	h.MinIndexes = cmp.Or(h.MinIndexes, d.MinIndexes)
-	h.MaxIndexes = cmp.Or(h.MaxIndexes, d.MaxIndexes)
-	h.MaxBytes = cmp.Or(h.MaxBytes, d.MaxBytes)
-	h.KeyMemory = cmp.Or(h.KeyMemory, d.KeyMemory)
-	return h
 }
 
 // badgerOptions translates to Badger's own, for the engine in dir.

@@ -16,6 +16,7 @@ func (db *DB) Published() uint64 { return db.engine.Load().published.Load() }
 func (db *DB) Publish(index uint64) {
 	eng := db.engine.Load()
 	if index > eng.published.Load() {
+		db.recorder.add(commit{}, index)
 		eng.published.Store(index)
 		db.waiters.wake(index)
 	}

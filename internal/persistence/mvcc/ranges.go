@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"math"
 	"slices"
 	"sort"
 
@@ -18,7 +17,7 @@ import (
 //
 // Range tombstones are local to the node and not in the key space. One is in memory before its
 // index is published, and in state.json once its index is durable there; until then a restart
-// applies the entry again. It keeps the history at the index before it, which has the keys.
+// applies the entry again. It holds the floor at the index before it, which has the keys.
 type rangeTombstone struct {
 	Index uint64 `json:"index"`
 	// Prefix is a prefix of users' keys, without KVPrefix.
@@ -76,39 +75,9 @@ func (r *ranges) hides(stored []byte, version, at uint64) bool {
 	return false
 }
 
-// hiddenFrom returns the first index up to at for which hides is true; at+1 if there is none.
-func (r *ranges) hiddenFrom(stored []byte, version, at uint64) uint64 {
-	hidden := func(i int) bool { return r.hides(stored, version, version+uint64(i)) }
-	return version + uint64(sort.Search(int(at-version)+1, hidden))
-}
-
-// touches reports whether a range tombstone after one index and up to another may have deleted a
-// key with a stored prefix.
-func (r *ranges) touches(stored []byte, after, upTo uint64) bool {
-	if r == nil {
-		return false
-	}
-	return slices.ContainsFunc(r.list, func(x rangeTombstone) bool {
-		if x.Index <= after || x.Index > upTo {
-			return false
-		}
-		deleted := keys.KVKey(x.Prefix)
-		return bytes.HasPrefix(deleted, stored) || bytes.HasPrefix(stored, deleted)
-	})
-}
-
-// prefixes returns, in order, the stored prefixes of all records that the range tombstones after
-// one index and up to another can hide; see keys.Owner.
-func (r *ranges) prefixes(after, upTo uint64) (stored []string) {
-	if !r.touches(nil, after, upTo) {
-		return nil
-	}
-	for _, x := range r.list {
-		if after < x.Index && x.Index <= upTo {
-			stored = append(stored, string(keys.KVKey(x.Prefix)))
-		}
-	}
-	return append(stored, keys.DuePrefix, keys.HeldPrefix)
+// anyBetween reports whether there is a range tombstone above one index and up to another.
+func (r *ranges) anyBetween(after, upTo uint64) bool {
+	return r != nil && slices.ContainsFunc(r.list, func(x rangeTombstone) bool { return after < x.Index && x.Index <= upTo })
 }
 
 // changeRanges replaces the list of range tombstones.
@@ -150,7 +119,7 @@ func (eng *engineDir) addRanges(index uint64, prefixes [][]byte) {
 	})
 }
 
-// pinUnpublished keeps the history at an index, which may not be published yet, until unpin.
+// pinUnpublished holds the floor at an index, which may not be published yet, until unpin.
 func (eng *engineDir) pinUnpublished(index uint64) {
 	eng.pinMu.Lock()
 	defer eng.pinMu.Unlock()
@@ -179,23 +148,18 @@ func (eng *engineDir) storedRanges(durable uint64) []rangeTombstone {
 	return slices.DeleteFunc(slices.Clone(r.list), func(x rangeTombstone) bool { return x.swept || x.Index > durable })
 }
 
-// WaitSwept waits until there is no range tombstone, and Counts is exact. Errors: ctx's, ErrClosed,
-// or one that says that the state was replaced.
+// WaitSwept waits until the published range tombstones are swept, and Counts excludes their keys.
+// Errors: ctx's, ErrClosed, ErrSuperseded.
 func (db *DB) WaitSwept(ctx context.Context) error {
 	eng, err := db.acquire()
 	if err != nil {
 		return err
 	}
 	defer eng.release()
-	return db.waitSwept(ctx, eng, nil, 0, math.MaxUint64)
-}
-
-// waitSwept waits until no range tombstone between two indexes affects a stored prefix: the history
-// then has every single deletion. Errors: ctx's, ErrClosed, ErrSuperseded.
-func (db *DB) waitSwept(ctx context.Context, eng *engineDir, prefix []byte, after, upTo uint64) error {
+	upTo := eng.published.Load()
 	for {
 		r := eng.ranges.Load()
-		if !r.touches(prefix, after, upTo) {
+		if !r.anyBetween(0, upTo) {
 			return nil
 		}
 		if eng.superseded.Load() {

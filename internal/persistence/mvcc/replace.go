@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/pb"
@@ -26,7 +25,8 @@ import (
 // verifies the complete snapshot and makes the new files durable, and only then changes CURRENT: a
 // crash anywhere leaves the old engine or the new one, complete. Open views continue to read the
 // old one until they are closed, then its files are removed. Published, floor and durable index
-// become the snapshot's index, and the counts those in its header.
+// become the snapshot's index, and the counts those in its header. The history stays, with a gap
+// before that index, unless the snapshot follows a restore.
 //
 // After an error the old engine stays live. No Update may be open.
 func (db *DB) Replace(ctx context.Context, r io.Reader) (h snapshot.Header, err error) {
@@ -199,6 +199,10 @@ func feed(ctx context.Context, dir string, sw *badger.StreamWriter, sr snapshot.
 
 // switchTo makes eng the live engine directory, on disk and then for readers.
 func (db *DB) switchTo(eng *engineDir) error {
+	start, err := db.historyStart(eng)
+	if err != nil {
+		return err
+	}
 	if eng.dir != "" {
 		failpoint.Hit("replace.before-switch")
 		if err := writeCurrent(db.root, eng.name); err != nil {
@@ -208,11 +212,11 @@ func (db *DB) switchTo(eng *engineDir) error {
 		db.space.reserve(eng, db.opts.Badger)
 	}
 	index := eng.published.Load()
-	eng.writtenSince = db.writtenSince
+	db.continueHistory(start, index)
+	db.history.fetching.Store(db.Oldest([]byte(keys.KVPrefix)) > start)
 	old := db.engine.Swap(eng)
-	db.newestSnapshot.Store(0) // the newest snapshot belongs to another history
-	db.ages.reset()
-	db.noteAge(time.Now(), index)
+	db.replayFrom = 0 // it belongs to the old engine
+	db.skipFloorDelay()
 	db.waiters.wake(index)
 	old.superseded.Store(true)
 	old.changeRanges(func(list []rangeTombstone) []rangeTombstone { return list }) // wakes calls that wait for the sweeper
@@ -254,7 +258,10 @@ func (db *DB) replaceFrom(ctx context.Context, src snapshot.Source) error {
 	if h.Since != 0 {
 		return fmt.Errorf("replacing engine: the snapshot is an increment since %d", h.Since)
 	}
-	db.floorMu.Lock() // no history is trimmed meanwhile
+	if err := db.syncHistory(ctx, db.Published()); err != nil {
+		return fmt.Errorf("replacing engine: %w", err)
+	}
+	db.floorMu.Lock() // the floor does not move meanwhile
 	defer db.floorMu.Unlock()
 	eng, err := db.build(ctx, src)
 	if err != nil {

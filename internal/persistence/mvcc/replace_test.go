@@ -63,7 +63,7 @@ func TestReplace(t *testing.T) {
 			}
 			old.Close()
 			if !memory {
-				if got := fmt.Sprint(engineFiles(t, dir)); got != "[2 CURRENT LOCK]" {
+				if got := fmt.Sprint(engineFiles(t, dir)); got != "[2 CURRENT LOCK history]" {
 					t.Fatal(got)
 				}
 			}
@@ -134,7 +134,7 @@ func TestReplaceRefusesDamage(t *testing.T) {
 		if mustDigest(t, db, 20) != before || db.Published() != 20 {
 			t.Fatalf("%s: the old state is gone", name)
 		}
-		if got := fmt.Sprint(engineFiles(t, dir)); got != "[1 CURRENT LOCK]" {
+		if got := fmt.Sprint(engineFiles(t, dir)); got != "[1 CURRENT LOCK history]" {
 			t.Fatalf("%s: left behind: %s", name, got)
 		}
 	}
@@ -152,41 +152,6 @@ func (f *failingReader) Read(b []byte) (int, error) {
 		err = f.err
 	}
 	return n, err
-}
-
-// TestIncrements: a full snapshot and an increment give the later state.
-func TestIncrements(t *testing.T) {
-	m := newMachine(t, 33, Options{InMemory: true, Badger: small})
-	defer m.close()
-	m.grow(300, 300)
-	state := map[string]snapshot.Record{}
-	for _, h := range []snapshot.Header{{Index: 100}, {Index: 200, Since: 100}, {Index: 300, Since: 200}} {
-		r, err := snapshot.NewReader(bytes.NewReader(takeSnapshot(t, m.db, h.Index, h)))
-		if err != nil {
-			t.Fatal(err)
-		}
-		for {
-			rec, err := r.Next()
-			if err != nil {
-				break
-			}
-			if rec.Deleted {
-				delete(state, string(rec.Key))
-				continue
-			}
-			rec.Value = bytes.Clone(rec.Value)
-			state[string(rec.Key)] = rec
-		}
-		want := m.model.at(h.Index)
-		for key, v := range want {
-			if got, ok := state[key]; !ok || !bytes.Equal(got.Value, v.Value) || got.Version != v.Index {
-				t.Fatalf("at %d: %q is %+v", h.Index, key, got)
-			}
-		}
-		if len(state) != len(want) {
-			t.Fatalf("at %d: %d records, want %d", h.Index, len(state), len(want))
-		}
-	}
 }
 
 func TestSnapshotWhileWriting(t *testing.T) {

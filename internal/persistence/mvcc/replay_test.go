@@ -7,10 +7,13 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"testing"
-	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -25,6 +28,8 @@ type machine struct {
 	model   *model
 	log     []entry // entry i has index i+1
 	applied uint64  // by the engine, since it was opened
+	oldest  uint64  // the index at which the history must begin
+	loaded  uint64  // the index of the last Replace, which writes no blobs
 	counted bool    // Counts are exact: they were set since the engine was opened
 }
 
@@ -56,11 +61,14 @@ func (m *machine) close() {
 func (m *machine) grow(n int, maxValue int) {
 	m.t.Helper()
 	for range n {
-		e := randomEntry(m.r, maxValue)
-		m.log = append(m.log, e)
-		m.model.apply(uint64(len(m.log)), e)
+		m.append(randomEntry(m.r, maxValue))
 	}
 	m.applyTo(uint64(len(m.log)))
+}
+
+func (m *machine) append(e entry) {
+	m.log = append(m.log, e)
+	m.model.apply(uint64(len(m.log)), e)
 }
 
 // applyTo applies the log up to index, in batches of any size, and checks the
@@ -130,7 +138,7 @@ func checkChanges(t *testing.T, what string, got, want []Change) {
 	}
 }
 
-// replay applies the log again from an index that is still in the history, as a
+// replay applies the log again from an index that is not below the floor, as a
 // start does from its snapshot, to an engine that has later versions.
 func (m *machine) replay(from uint64) {
 	m.t.Helper()
@@ -138,14 +146,14 @@ func (m *machine) replay(from uint64) {
 	m.applied = from
 	m.db.SetCounts(m.model.counts(from))
 	m.counted = true
-	m.db.trimHistory() // the janitor may do this at any time
+	m.db.AdvanceFloor(0) // the janitor may do this at any time
 	m.applyTo(end)
 }
 
-// replayHistory replays from a random index of the history. A node never replays from below its
+// replayRecent replays from a random index above the floor. A node never replays from below its
 // newest snapshot, so the janitor may raise the floor up to there. This replay may start lower, and
 // therefore holds the floor with a view.
-func (m *machine) replayHistory() {
+func (m *machine) replayRecent() {
 	m.t.Helper()
 	m.db.floorMu.Lock()
 	view, err := m.db.ViewAt(m.indexFrom(m.db.Floor()))
@@ -166,8 +174,43 @@ func (m *machine) indexFrom(oldest uint64) uint64 {
 // the rest, or of a part of it: the log may end anywhere.
 func (m *machine) reopen() {
 	m.t.Helper()
+	m.reopenAfter(func() {})
+}
+
+// crash is reopen with the files of the history as a kill leaves them.
+func (m *machine) crash() {
+	m.t.Helper()
+	live, saved := filepath.Join(m.o.Dir, EngineDir, HistoryDir), filepath.Join(m.o.Dir, "saved")
+	testkit.Eventually(m.t, "a consistent copy of the history", func() error {
+		before := historyFiles(m.o.Dir)
+		err := errors.Join(os.RemoveAll(saved), os.CopyFS(saved, os.DirFS(live)))
+		if !slices.Equal(before, historyFiles(m.o.Dir)) {
+			return errors.New("the files have changed")
+		}
+		return err
+	})
+	m.reopenAfter(func() { require.NoError(m.t, errors.Join(os.RemoveAll(live), os.Rename(saved, live))) })
+}
+
+// replace installs a snapshot that is some entries ahead. These are a gap in the history.
+func (m *machine) replace(skipped int) {
+	m.t.Helper()
+	for range skipped {
+		m.append(randomEntry(m.r, 20))
+		m.applied++
+		m.oldest = m.applied
+	}
+	_, err := m.db.Replace(m.t.Context(), bytes.NewReader(m.fullBackup(m.applied)))
+	require.NoError(m.t, err)
+	m.loaded = m.applied
+	m.db.SetCounts(m.model.counts(m.applied))
+}
+
+func (m *machine) reopenAfter(whileClosed func()) {
+	m.t.Helper()
 	end, durable := m.applied, m.db.DurableIndex()
 	m.close()
+	whileClosed()
 	m.open()
 	if got := m.db.DurableIndex(); got != durable {
 		m.t.Fatalf("durable index is %d after reopening, was %d", got, durable)
@@ -189,8 +232,8 @@ func (m *machine) flatten() {
 	}
 }
 
-// snapshot does what a Raft snapshot does: it makes the state durable, and then history may be
-// dropped.
+// snapshot does what a Raft snapshot does: it makes the state durable, and then the floor may
+// rise.
 func (m *machine) snapshot() {
 	m.t.Helper()
 	if err := m.db.MakeDurable(context.Background(), m.applied); err != nil {
@@ -221,7 +264,7 @@ func (m *machine) checkBlobs(index uint64) {
 	}
 	var want []string
 	for _, c := range m.model.at(index) {
-		if len(c.Value) > maxInline {
+		if len(c.Value) > maxInline && c.Index > m.loaded {
 			want = append(want, string(blobKey(c.Key, c.Index)))
 		}
 	}
@@ -252,95 +295,12 @@ func (m *machine) diff(index uint64) {
 	m.t.Fatalf("the engine differs from the model at %d (applied %d, floor %d)", index, m.applied, m.db.Floor())
 }
 
-// checkPast compares a few indexes of the history, and the changes after them.
-func (m *machine) checkPast() {
-	m.t.Helper()
-	m.db.floorMu.Lock() // the janitor raises the floor when a sweep has ended
-	defer m.db.floorMu.Unlock()
-	floor := m.db.Floor()
-	for range 4 {
-		index := m.indexFrom(floor)
-		m.check(index)
-		if !m.o.withoutSweeper {
-			m.checkPages(index)
-		}
-		m.checkChangedSince(index)
-		m.checkLog(index)
-	}
-	if floor > 0 {
-		var compacted *CompactedError
-		if _, err := m.db.ViewAt(floor - 1); !errors.As(err, &compacted) || compacted.Oldest != floor {
-			m.t.Fatalf("a view below the floor %d: %v", floor, err)
-		}
-		if _, _, err := changesPage(context.Background(), m.db, nil, floor-1, m.applied, 10); !errors.Is(err, ErrCompacted) {
-			m.t.Fatalf("changes below the floor %d: %v", floor, err)
-		}
-	}
-	if _, err := m.db.ViewAt(m.applied + 1); !errors.Is(err, ErrFutureIndex) {
-		m.t.Fatalf("a view of the future: %v", err)
-	}
-}
-
-var modelPrefixes = []string{"", "kv:", "kv:a/", "kv:a/1", "svc:", "nobody"}
-
-// checkPages reads the changes after index page by page.
-func (m *machine) checkPages(index uint64) {
-	m.t.Helper()
-	prefix := modelPrefixes[m.r.IntN(len(modelPrefixes))]
-	limit := 1 + m.r.IntN(30)
-	b := m.db.Backlog([]byte(prefix))
-	b.remembers = 1 + m.r.IntN(60)
-	var got []Change
-	for after := index; after < m.applied; {
-		upTo := m.applied
-		if m.r.IntN(3) == 0 {
-			upTo -= m.r.Uint64N(upTo - after)
-		}
-		page, complete, err := b.Next(context.Background(), after, upTo, limit)
-		if err != nil {
-			m.t.Fatal(err)
-		}
-		partial := b.from != nil // of one index
-		if complete < after || complete > upTo || (!partial && (complete == after || (len(page) > 0 && page[len(page)-1].Index > complete))) {
-			m.t.Fatalf("%d changes after %d, complete up to %d of %d", len(page), after, complete, upTo)
-		}
-		if len(page) > limit && page[0].Index != page[len(page)-1].Index {
-			m.t.Fatalf("%d changes of several indexes, limit %d", len(page), limit)
-		}
-		got, after = append(got, page...), complete
-		if m.r.IntN(10) == 0 {
-			m.db.engine.Load().scanned.expire(time.Now().Add(scanLifetime))
-		}
-	}
-	checkChanges(m.t, "Changes", got, m.model.between(prefix, index, m.applied))
-}
-
-func (m *machine) checkChangedSince(index uint64) {
-	m.t.Helper()
-	for _, prefix := range modelPrefixes {
-		got, err := m.db.ChangedSince(context.Background(), []byte(prefix), false, index)
-		want := len(m.model.between(prefix, index, m.applied)) > 0
-		if got && m.db.engine.Load().ranges.Load() != nil {
-			want = true // true is allowed where nothing changed
-		}
-		if err != nil || got != want {
-			m.t.Fatalf("ChangedSince(%q, %d) = %v, %v, want %v", prefix, index, got, err, want)
-		}
-	}
-	for key, versions := range m.model.versions {
-		got, err := m.db.ChangedSince(context.Background(), []byte(key), true, index)
-		if want := versions[len(versions)-1].Index > index; err != nil || got != want {
-			m.t.Fatalf("ChangedSince(%q exactly, %d) = %v, %v, want %v", key, index, got, err, want)
-		}
-	}
-}
-
 var modelSeeds = flag.Uint64("seeds", 0, "run TestEngineBehavesLikeAMap with the seeds from 1 to this number")
 
 // TestEngineBehavesLikeAMap runs random operations on an engine: new entries,
 // replays onto later versions, reopening, losing the effects of the last entries,
-// compacting and trimming history. It compares the engine with the model at random
-// indexes.
+// compacting, raising the floor and installing snapshots. It compares the engine with the model at
+// random indexes on both sides of the floor.
 func TestEngineBehavesLikeAMap(t *testing.T) {
 	t.Parallel()
 	seeds := testkit.Size([]uint64{1, 3}, []uint64{1, 2, 3, 4})
@@ -364,11 +324,14 @@ func TestEngineBehavesLikeAMap(t *testing.T) {
 func runTurns(t *testing.T, seed uint64, o Options) {
 	t.Helper()
 	o.Badger = small
-	o.History = History{MinAge: 1, MinIndexes: 150, MaxIndexes: 400}
+	o.History = noDelay
 	o.RangeAfter = 3
 	m := newMachine(t, seed, o)
-	for range 60 {
+	for i := range 60 {
 		m.turn()
+		if i == 30 {
+			m.replace(int(seed % 3))
+		}
 	}
 	m.checkPast()
 	m.close()
@@ -380,11 +343,12 @@ func (m *machine) turn() {
 	case n < 4:
 		m.grow(1+m.r.IntN(60), []int{20, 300, 30000}[m.r.IntN(3)])
 	case n < 6 && m.applied > 0:
-		m.replayHistory()
+		m.replayRecent()
 	case n == 6 && !m.o.InMemory:
-		m.reopen()
+		[]func(){m.reopen, m.crash}[m.r.IntN(2)]()
 	case n == 7:
-		m.snapshot()
+		require.NoError(m.t, m.db.MakeDurable(m.t.Context(), m.applied))
+		m.db.AdvanceFloor(m.indexFrom(m.db.Floor()))
 	case n == 8:
 		m.flatten()
 	default:
@@ -395,7 +359,7 @@ func (m *machine) turn() {
 // The floor may lag behind the newest snapshot and catch up at any time, but not pass a view.
 func TestAViewProtectsAReplayFromBelowTheSnapshot(t *testing.T) {
 	t.Parallel()
-	m := newMachine(t, 1, Options{InMemory: true, Badger: small, History: History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}})
+	m := newMachine(t, 1, Options{InMemory: true, Badger: small, History: noDelay})
 	reader, err := m.db.View()
 	if err != nil {
 		t.Fatal(err)
@@ -404,11 +368,11 @@ func TestAViewProtectsAReplayFromBelowTheSnapshot(t *testing.T) {
 	m.snapshot()
 	reader.Close()
 
-	m.replayHistory()
+	m.replayRecent()
 	m.check(100)
-	m.db.trimHistory()
-	if floor := m.db.Floor(); floor != 99 {
-		t.Errorf("after the replay the floor is %d, want 99", floor)
+	m.db.AdvanceFloor(0)
+	if floor := m.db.Floor(); floor != 100 {
+		t.Errorf("after the replay the floor is %d, want 100", floor)
 	}
 	m.close()
 }
@@ -448,12 +412,10 @@ func TestReplayOntoAnEngineThatIsAhead(t *testing.T) {
 func TestDeletedKeysStayDeleted(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
-	m := newMachine(t, 9, Options{Dir: t.TempDir(), Badger: small, History: History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}})
+	m := newMachine(t, 9, Options{Dir: t.TempDir(), Badger: small, History: noDelay})
 	for range testkit.Size(3, 6) {
 		m.grow(150, 60000)
-		e := entry{{kind: "delete prefix", key: "kv:"}}
-		m.log = append(m.log, e)
-		m.model.apply(uint64(len(m.log)), e)
+		m.append(entry{{kind: "delete prefix", key: "kv:"}})
 		m.applyTo(uint64(len(m.log)))
 		m.snapshot()
 		m.flatten()

@@ -54,7 +54,7 @@ func (db *DB) rewriteTables(ctx context.Context, eng *engineDir, floor uint64) (
 }
 
 // rewriteBlobTables is for an engine that is too busy for Compact. Its compactions do not reach the
-// blobs of a record that is no longer written, which may be as large as the whole history. So it
+// blobs of a record that is no longer written, which may be larger than all other data. So it
 // writes a deletion above each table of blobs. Later writes push the deletions down through the
 // levels, and Badger rewrites the tables on their way.
 func (db *DB) rewriteBlobTables(ctx context.Context, eng *engineDir) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
+	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
@@ -24,7 +26,7 @@ type SnapshotView struct {
 // Snapshot pins the state at index and returns at once; writes continue. Close it. Read the Counts
 // for the header after the call: WriteTo corrects them only if they are not exact now.
 func (db *DB) Snapshot(index uint64) (*SnapshotView, error) {
-	v, err := db.ViewAt(index)
+	v, err := db.RecentViewAt(index)
 	if err != nil {
 		return nil, err
 	}
@@ -56,22 +58,33 @@ func (s *SnapshotView) WriteTo(ctx context.Context, w io.Writer, h snapshot.Head
 		}
 		h.Keys, h.Services = c.Keys, c.Services
 	}
+	write := s.v.writeAll
+	switch {
+	case h.Since == 0:
+	case h.Since > h.Index:
+		return f, &FutureIndexError{Newest: h.Index}
+	case s.v.pinChanges(h.Since):
+		defer s.v.engine.unpin(h.Since)
+		write = s.v.writeNewVersions
+	default:
+		h.Scope = keys.KVPrefix
+		write = s.v.writeFromHistory
+	}
 	sw, err := snapshot.NewWriter(w, h)
 	if err != nil {
 		return f, err
 	}
 	defer sw.Abort()
-	if h.Since > 0 {
-		err = s.v.increment(ctx, h.Since, sw)
-	} else {
-		err = s.v.each(ctx, func(key, value []byte, version uint64) error {
-			return sw.Write(snapshot.Record{Key: key, Value: value, Version: version})
-		})
-	}
-	if err != nil {
+	if err := write(ctx, h.Since, sw); err != nil {
 		return f, fmt.Errorf("streaming state at %d: %w", h.Index, err)
 	}
 	return sw.Close()
+}
+
+func (v *View) writeAll(ctx context.Context, _ uint64, out *snapshot.Writer) error {
+	return v.each(ctx, func(key, value []byte, version uint64) error {
+		return out.Write(snapshot.Record{Key: key, Value: value, Version: version})
+	})
 }
 
 // each reads the complete state, in key order, and then verifies the tables that it was read from.
@@ -104,7 +117,7 @@ func (v *View) each(ctx context.Context, fn func(key, value []byte, version uint
 // change on disk before the iterator leaves it. Without a prefix it takes about a second for each
 // GB of the engine. With one it reads only those blocks, and the indexes of all tables, which are
 // about 2 % of the engine. Tables of blobs are left out: a read copies a blob right after verifying
-// it, and most of them may be history.
+// it, and many of them may be old versions.
 func (v *View) VerifyTables(ctx context.Context, prefix []byte) error {
 	return v.verify(func(dir string, key []byte) error {
 		if len(prefix) == 0 {
@@ -133,10 +146,13 @@ func (v *View) verify(check func(dir string, key []byte) error) error {
 //	key length (4, BE) | key | version (8, BE) | value length (4, BE) | value
 //
 // Two nodes with the same state at index have the same digest, whatever their
-// history, tables or options.
+// history, tables or options. The index must not be below the floor.
 func (db *DB) Digest(ctx context.Context, index uint64) (sum [32]byte, records uint64, err error) {
 	defer db.metrics.time(opDigest)(&err)
-	v, err := db.ViewAt(index)
+	v, err := db.RecentViewAt(index)
+	if errors.Is(err, ErrCompacted) {
+		return sum, 0, fmt.Errorf("only a recent state has a digest, so use a newer index: %w", err)
+	}
 	if err != nil {
 		return sum, 0, err
 	}

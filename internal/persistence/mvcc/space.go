@@ -187,7 +187,7 @@ func (s *space) refill(eng *engineDir, o BadgerOptions, n int64) error {
 	if err != nil {
 		return err
 	}
-	used, err := eng.usage()
+	used, err := badgerfiles.UsageOf(eng.dir)
 	if err != nil {
 		return err
 	}
@@ -217,7 +217,14 @@ func classifyOpen(dir string, err error) error {
 }
 
 // Usage is the disk usage of the engine's files.
-type Usage = badgerfiles.Usage
+type Usage struct {
+	badgerfiles.Usage
+	// History is the size of the change logs.
+	History int64
+}
+
+// Total returns the size of all files.
+func (u Usage) Total() int64 { return u.Usage.Total() + u.History }
 
 // Usage adds up the files; all zero in memory.
 func (db *DB) Usage() (Usage, error) {
@@ -226,12 +233,14 @@ func (db *DB) Usage() (Usage, error) {
 		return Usage{}, err
 	}
 	defer eng.release()
-	return eng.usage()
+	return db.usage(eng)
 }
 
-func (eng *engineDir) usage() (u Usage, err error) {
+func (db *DB) usage(eng *engineDir) (u Usage, err error) {
 	if eng.dir == "" {
 		return u, nil
 	}
-	return badgerfiles.UsageOf(eng.dir)
+	u.History = db.history.size()
+	u.Usage, err = badgerfiles.UsageOf(eng.dir)
+	return u, err
 }

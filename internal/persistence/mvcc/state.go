@@ -19,12 +19,9 @@ const (
 type state struct {
 	// Durable: everything at or below this index survives a power cut.
 	Durable uint64 `json:"durable_index"`
-	// Floor is the oldest index that can be read. It is written before Badger may drop older
+	// Floor is the oldest index that Badger has. It is written before Badger may drop older
 	// versions, so that no start offers versions that were dropped.
 	Floor uint64 `json:"floor"`
-	// HistoryBytes and HistoryVersions approximate the writes after Floor.
-	HistoryBytes    int64 `json:"history_bytes,omitempty"`
-	HistoryVersions int64 `json:"history_versions,omitempty"`
 	// LogState describes the logs of the memtables and their durable records.
 	badgerfiles.LogState
 	// MemTableSize is the largest size that a memtable with a log here may have. See drainLogs.
@@ -56,9 +53,6 @@ func (eng *engineDir) writeState() error {
 	}
 	st := state{Durable: eng.durable.Load(), Floor: eng.floor.Load(), LogState: eng.logs.LogState, MemTableSize: eng.memTableSize}
 	st.Ranges = eng.storedRanges(st.Durable)
-	if eng.writtenSince != nil {
-		st.HistoryBytes, st.HistoryVersions = eng.writtenSince(st.Floor)
-	}
 	if err := eng.damageErr(); err != nil {
 		st.Damaged = err.Error()
 	}

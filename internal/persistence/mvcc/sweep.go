@@ -1,7 +1,6 @@
 package mvcc
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -24,7 +23,7 @@ import (
 // tombstones before it opens the iterator or gets the key.
 
 const (
-	// sweepKeys and sweepBytes bound one step: the versions read and the bytes of keys written.
+	// sweepKeys and sweepBytes bound one step: the keys read and the bytes of keys written.
 	sweepKeys  = 1000
 	sweepBytes = 1 << 20
 	// sweepRetryPause is the pause after an error.
@@ -150,34 +149,25 @@ func (s *sweepStep) read(eng *engineDir) error {
 	s.dead = s.dead[:0]
 	s.bytes = 0
 	s.alive = 0
-	var last []byte
-	rewritten := false   // the entry wrote a new record of the last key
-	sawPrevious := false // the last key's version before the entry was read
+	var key []byte
 	steps := 0
-	for it.Seek(s.from); it.Valid(); it.Next() {
-		item := it.Item()
-		if key := item.Key(); last == nil || !bytes.Equal(key, last) {
-			if steps > sweepKeys || s.bytes > sweepBytes {
-				s.from = bytes.Clone(key)
-				return nil
-			}
-			last = append(last[:0], key...)
-			rewritten = false
-			sawPrevious = false
+	for it.Seek(s.from); it.Valid(); it.skipKey(key) {
+		key = it.Item().KeyCopy(key)
+		if steps > sweepKeys || s.bytes > sweepBytes {
+			s.from = key
+			return nil
 		}
 		steps++
-		switch {
-		case sawPrevious: // an older version
-		case item.Version() == s.of.Index:
-			rewritten = !item.IsDeletedOrExpired()
-		default:
-			sawPrevious = true
-			if item.IsDeletedOrExpired() || ranges.hides(last, item.Version(), s.of.Index-1) {
-				continue
-			}
-			if err := s.add(eng, view, item, rewritten); err != nil {
-				return err
-			}
+		rewritten := false // the entry wrote a new record of the key
+		for it.isAt(key) && it.Item().Version() == s.of.Index {
+			rewritten = !it.Item().IsDeletedOrExpired()
+			it.Next()
+		}
+		if !it.isAt(key) || it.Item().IsDeletedOrExpired() || ranges.hides(key, it.Item().Version(), s.of.Index-1) {
+			continue
+		}
+		if err := s.add(eng, view, it.Item(), rewritten); err != nil {
+			return err
 		}
 	}
 	s.from = nil
@@ -289,7 +279,7 @@ func (db *DB) countHidden(eng *engineDir, x rangeTombstone) error {
 }
 
 // endRange removes a range tombstone whose keys have their tombstones. If it is in state.json, the
-// tombstones are fsynced first, then it is removed there, and only then may the history before it
+// tombstones are fsynced first, then it is removed there, and only then may the versions before it
 // be dropped. The marks of the logs are renewed with it: a start must find the tombstones, or see
 // that the keys that they delete are in no log that Badger reads again (badgerfiles.Logs).
 func (eng *engineDir) endRange(c rangeTombstone) error {

@@ -91,7 +91,7 @@ func TestTheSweeperCountsTheKeysOfAnUnfinishedCommit(t *testing.T) {
 		committed <- err
 	}()
 	testkit.Until(t, "a commit that waits for the gaps", func() bool { return hasWriter(gapsMu) })
-	if db.engine.Load().ranges.Load().touches(nil, 3, 4) {
+	if db.engine.Load().ranges.Load().anyBetween(3, 4) {
 		t.Error("the sweeper can find the range tombstone while the gap still covers a/2")
 	}
 	resume()

@@ -111,8 +111,9 @@ func (t *Tx) finish() {
 func (u *Update) recordWrite(index uint64, c *cell) {
 	count := u.counter(c.key)
 	// The old record decides whether a deletion is a change, whether a count changes, and whether
-	// there is a blob to delete. None of that matters for writing an entry of an index.
-	writesIndexEntry := c.exists && keys.IsIndexEntry(c.key)
+	// there is a blob to delete. None of that matters for writing an entry of an index, unless the
+	// history needs it.
+	writesIndexEntry := c.exists && keys.IsIndexEntry(c.key) && u.db.history.logOf(c.key) == nil
 	if !c.known && !writesIndexEntry {
 		if _, err := u.load(c); err != nil {
 			return
@@ -127,14 +128,14 @@ func (u *Update) recordWrite(index uint64, c *cell) {
 	case count != nil && !c.exists:
 		*count--
 	}
-	oldBlob := c.blob
+	before := c.content
 	if needsBlob(c.key, c.next.size()) {
 		c.next.blob = index
 	}
 	c.setState(c.next, c.exists)
 	c.written = true
 	c.next = content{}
-	w := write{index: index, key: c.key, content: c.content, del: !c.found, oldBlob: oldBlob}
+	w := write{index: index, key: c.key, content: c.content, del: !c.found, before: before}
 	if w.del {
 		w.label = u.label
 	}

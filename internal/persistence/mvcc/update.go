@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -55,7 +56,7 @@ type Update struct {
 	svcs    int64
 	bytes   int64
 	err     error
-	// label is that of the newest entry of the run that has one.
+	// label is the newest label, once an entry of the run has read it.
 	label *record.Label
 }
 
@@ -87,10 +88,10 @@ type write struct {
 	key   []byte
 	content
 	del bool
+	// before is the record that is replaced or deleted, unless a range tombstone hides it.
+	before content
 	// label is that of the entry, for a deletion.
 	label *record.Label
-	// oldBlob is the version of the blob of the record that is replaced or deleted; 0 = none.
-	oldBlob uint64
 }
 
 func (w *write) size() int64 { return int64(len(w.key) + w.content.size()) }
@@ -106,7 +107,7 @@ func (w *write) inlineSize() int64 {
 // logSize returns the most that w adds to the log of a memtable, in bytes.
 func (w *write) logSize() int64 {
 	size := w.size() + perWrite
-	if w.blob != 0 || w.oldBlob != 0 {
+	if w.blob != 0 || w.before.blob != 0 {
 		size += 2 * (int64(len(w.key)) + perWrite) // the keys of the two blobs
 	}
 	return size
@@ -117,7 +118,7 @@ const maxReusedCells = 4096
 
 // NewUpdate begins applying entries from index first on. They read the state at first-1, and fail
 // with a CompactedError if that is below the floor. An Update does not hold the floor, which may
-// rise to the newest snapshot at any time. So first must be above that snapshot, unless the caller
+// rise to the index of AdvanceFloor at any time. So first must be above that, unless the caller
 // keeps a View of first-1 open.
 func (db *DB) NewUpdate(first uint64) *Update {
 	u := &db.update
@@ -262,11 +263,11 @@ func (u *Update) CommitWith(last uint64, derive func([]Change) error) ([]Change,
 			return nil, fmt.Errorf("committing entries up to %d: %w", last, err)
 		}
 	}
-	u.db.wrote(u.bytes, len(u.writes), last)
+	u.db.written.bytes.Add(u.bytes)
+	u.db.written.versions.Add(int64(len(u.writes)))
 	for i := range u.writes {
 		w := &u.writes[i]
 		u.engine.hot.add(w.key, w.index, w.inlineSize())
-		u.engine.heavy.add(w.key, w.size(), u.db.opts.History.MaxBytes)
 	}
 	u.engine.keys.Add(u.keys)
 	u.engine.services.Add(u.svcs)
@@ -276,7 +277,6 @@ func (u *Update) CommitWith(last uint64, derive func([]Change) error) ([]Change,
 		u.engine.cache.commit(u.writes, u.first, last)
 	}
 	u.engine.gaps.wrote(u.writes, u.rangeAt, u.ranges)
-	u.engine.spans.wrote(u.writes) // after gaps; see spans.add
 	if u.rangeAt > 0 {
 		// A sweeper that is awake may count the deleted keys before the run is published. The gaps
 		// must be up to date by then, or it misses the keys that the run wrote into them.
@@ -287,9 +287,16 @@ func (u *Update) CommitWith(last uint64, derive func([]Change) error) ([]Change,
 	if err := derive(changes); err != nil {
 		return nil, fmt.Errorf("committing entries up to %d: %w", last, err)
 	}
+	if dropped := u.label.GetDroppedAt(); dropped > u.db.history.start.Load() {
+		u.db.history.start.Store(dropped)
+	}
+	queueFull := u.db.recorder.add(u.forHistory(), last)
 	u.db.Publish(last)
 	if u.rangeAt > 0 {
 		u.db.wakeSweeper()
+	}
+	if queueFull {
+		_ = u.db.recorder.wait(context.Background(), last) // after Close the next Update fails
 	}
 	return changes, nil
 }
@@ -328,8 +335,8 @@ func (u *Update) writeSome(writes []write, kept *int) error {
 	entries := make([]badger.Entry, len(writes))
 	for i := range writes {
 		w, e := &writes[i], &entries[i]
-		if w.oldBlob != 0 {
-			if err := batch.DeleteAt(blobKey(w.key, w.oldBlob), w.index); err != nil {
+		if w.before.blob != 0 {
+			if err := batch.DeleteAt(blobKey(w.key, w.before.blob), w.index); err != nil {
 				return err
 			}
 		}

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 
@@ -10,13 +11,15 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// View is the state at one index. It keeps the history and the engine's files until Close, so keep
-// it short. One goroutine at a time may use it.
+// View is the state at one index. It holds the floor and the engine's files until Close, so keep it
+// short. One goroutine at a time may use it.
 type View struct {
 	db     *DB
 	engine *engineDir
 	txn    *badger.Txn // nil until disk is called
 	index  uint64
+	// base is the index that is pinned and read in Badger. It is above index only in past.go.
+	base uint64
 }
 
 // View opens the published state.
@@ -32,9 +35,9 @@ func (db *DB) View() (*View, error) {
 	return db.newView(eng, eng.pin()), nil
 }
 
-// ViewAt opens the state at index; CompactedError if the history does not reach
-// back so far, FutureIndexError if it is not published yet.
-func (db *DB) ViewAt(index uint64) (*View, error) {
+// RecentViewAt is ViewAt for callers that need every record, such as snapshots. It reads only
+// Badger, so the error is a CompactedError for any index below the floor.
+func (db *DB) RecentViewAt(index uint64) (*View, error) {
 	eng, err := db.acquire()
 	if err != nil {
 		return nil, err
@@ -51,13 +54,13 @@ func (db *DB) ViewAt(index uint64) (*View, error) {
 }
 
 func (db *DB) newView(eng *engineDir, index uint64) *View {
-	return &View{db: db, engine: eng, index: index}
+	return &View{db: db, engine: eng, index: index, base: index}
 }
 
 // disk returns the view's transaction in Badger.
 func (v *View) disk() *badger.Txn {
 	if v.txn == nil {
-		v.txn = v.engine.bdb.NewTransactionAt(v.index, false)
+		v.txn = v.engine.bdb.NewTransactionAt(v.base, false)
 	}
 	return v.txn
 }
@@ -73,7 +76,7 @@ func (v *View) Close() {
 	if v.txn != nil {
 		v.txn.Discard()
 	}
-	v.engine.unpin(v.index)
+	v.engine.unpin(v.base)
 	v.engine.release()
 	v.engine = nil
 }
@@ -85,12 +88,15 @@ func (v *View) Get(storedKey []byte) (value []byte, found bool, err error) {
 	}
 	defer v.db.metrics.time(opGet)(&err)
 	state, value, err := v.read(storedKey)
+	if err == nil && v.isPast() && (!state.found || state.since > v.index) {
+		return v.getPast(storedKey)
+	}
 	return value, state.found, err
 }
 
 // read returns the state and the complete record of a stored key, from the cache if possible.
 func (v *View) read(key []byte) (state cached, record []byte, err error) {
-	state, hit := v.engine.cache.get(key, v.index)
+	state, hit := v.engine.cache.get(key, v.base)
 	if hit && state.omitted == 0 && v.engine.damageErr() == nil {
 		return state, state.value, nil
 	}
@@ -127,9 +133,49 @@ func (v *View) ScanKeys(prefix, start []byte, fn func(key []byte) error) error {
 	return v.scan(prefix, start, false, func(key, _ []byte, _ uint64) error { return fn(key) })
 }
 
-// ScanVersions is ScanKeys with the index at which each key was written.
+// ScanVersions is ScanKeys with the index at which each key was written. Below the floor that may
+// be 0, except for users' keys.
 func (v *View) ScanVersions(prefix, start []byte, fn func(key []byte, version uint64) error) error {
 	return v.scan(prefix, start, false, func(key, _ []byte, version uint64) error { return fn(key, version) })
+}
+
+// scanFunc gets a record. The slices are valid during the call.
+type scanFunc func(key, value []byte, version uint64) error
+
+func (v *View) scan(prefix, start []byte, values bool, fn scanFunc) (err error) {
+	if v.engine == nil {
+		return ErrClosed
+	}
+	defer v.db.metrics.time(opScan)(&err)
+	if v.isPast() {
+		return endScan(v.scanPast(prefix, start, values, fn))
+	}
+	return endScan(v.scanBase(prefix, start, values, fn))
+}
+
+// scanBase scans Badger.
+func (v *View) scanBase(prefix, start []byte, values bool, fn scanFunc) (err error) {
+	prefetch := v.db.opts.Badger.PrefetchSize
+	it := v.engine.iterate(v.disk(), badger.IteratorOptions{Prefix: prefix, PrefetchValues: values && prefetch > 0, PrefetchSize: prefetch})
+	defer it.Close()
+	if bytes.Compare(start, prefix) < 0 {
+		start = prefix
+	}
+	for it.Seek(start); it.Valid(); it.Next() {
+		item := it.Item()
+		switch {
+		case v.db.closed.Load():
+			err = ErrClosed
+		case values:
+			err = v.engine.withRecord(item, func(record []byte) error { return fn(item.Key(), record, item.Version()) })
+		default:
+			err = fn(item.Key(), nil, item.Version())
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return it.Err()
 }
 
 // scanCheckEvery is how many keys a scan reads between two checks whether to end early.
@@ -154,7 +200,7 @@ func endScan(err error) error {
 	return err
 }
 
-// VersionOf returns the version of an existing key.
+// VersionOf returns the version of an existing key. The view must not be below the floor.
 func (v *View) VersionOf(storedKey []byte) (uint64, error) {
 	if v.engine == nil {
 		return 0, ErrClosed
@@ -164,30 +210,6 @@ func (v *View) VersionOf(storedKey []byte) (uint64, error) {
 		return 0, fmt.Errorf("reading the version of %q: %w", storedKey, err)
 	}
 	return item.Version, nil
-}
-
-// DeletedAt returns the index at which a user's key was deleted; 0 if it exists, or if the history
-// has no deletion.
-func (v *View) DeletedAt(key []byte) (uint64, error) {
-	if v.engine == nil {
-		return 0, ErrClosed
-	}
-	stored, ranges := keys.KVKey(key), v.engine.ranges.Load() // load before opening the iterator; sweep.go says why
-	it := v.engine.iterateKey(v.disk(), stored, badger.IteratorOptions{AllVersions: true})
-	defer it.Close()
-	it.Rewind()
-	if !it.Valid() {
-		return 0, it.Err()
-	}
-	version := it.Item().Version()
-	index := version
-	if !it.Item().IsDeletedOrExpired() {
-		index = ranges.hiddenFrom(stored, version, v.index)
-	}
-	if index > v.index || index <= v.engine.floor.Load() {
-		return 0, nil
-	}
-	return index, nil
 }
 
 // Deletions calls fn for each range in which users' keys were deleted, also before the history.
@@ -207,5 +229,12 @@ func (v *View) Restoring() (*record.Restore, error) {
 func (v *View) LastReset() (*record.Reset, error) {
 	rec := new(record.Reset)
 	_, err := keys.Read(v, keys.ResetKey(), rec)
+	return rec, err
+}
+
+// Backups reads the marks of the backups; an empty record if there was none.
+func (v *View) Backups() (*record.Backups, error) {
+	rec := new(record.Backups)
+	_, err := keys.Read(v, keys.BackupsKey(), rec)
 	return rec, err
 }

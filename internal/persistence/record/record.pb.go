@@ -276,7 +276,7 @@ func (x *KV) GetCounter() bool {
 	return false
 }
 
-// Label is a value under "sys:label:". It describes the entry that wrote it, and the following
+// Label is the value under "sys:label". It describes the entry that wrote it, and the following
 // entries up to the next label.
 type Label struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -285,10 +285,14 @@ type Label struct {
 	Time   int64  `protobuf:"varint,1,opt,name=time,proto3" json:"time,omitempty"`
 	Author string `protobuf:"bytes,2,opt,name=author,proto3" json:"author,omitempty"`
 	// sorted_from is an index from which the times up to this label never decrease. It is the index
-	// of the first label in this block (keys.LabelBlock), or of the last one whose clock went back.
+	// of the first label, or of the last one whose clock went back.
 	SortedFrom uint64 `protobuf:"varint,3,opt,name=sorted_from,json=sortedFrom,proto3" json:"sorted_from,omitempty"`
 	// message is that of the entry's transaction, if it had one.
-	Message       string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	// cluster_time is that of the entry, in nanoseconds. Reads of the past derive TTLs from it.
+	ClusterTime int64 `protobuf:"varint,5,opt,name=cluster_time,json=clusterTime,proto3" json:"cluster_time,omitempty"`
+	// dropped_at is the index of the last entry that dropped the history; 0 = none.
+	DroppedAt     uint64 `protobuf:"varint,6,opt,name=dropped_at,json=droppedAt,proto3" json:"dropped_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -349,6 +353,20 @@ func (x *Label) GetMessage() string {
 		return x.Message
 	}
 	return ""
+}
+
+func (x *Label) GetClusterTime() int64 {
+	if x != nil {
+		return x.ClusterTime
+	}
+	return 0
+}
+
+func (x *Label) GetDroppedAt() uint64 {
+	if x != nil {
+		return x.DroppedAt
+	}
+	return 0
 }
 
 // Service is the value under "svc:" + name + "/" + id: one instance of a service. Its deadline is in
@@ -1793,19 +1811,11 @@ func (x *Format) GetFormat() uint32 {
 	return 0
 }
 
-// Backups is the value under "sys:backups": the indexes that the history is kept for, so that
-// increments can be taken since them. 0 = none.
+// Backups is the value under "sys:backups".
 type Backups struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// full is the index of the newest full backup, increment of the newest increment after it.
-	Full      uint64 `protobuf:"varint,1,opt,name=full,proto3" json:"full,omitempty"`
-	Increment uint64 `protobuf:"varint,2,opt,name=increment,proto3" json:"increment,omitempty"`
-	// begun is the index at which the newest unfinished backup began.
-	Begun uint64 `protobuf:"varint,3,opt,name=begun,proto3" json:"begun,omitempty"`
-	// Continuous backups set only these. chain_tip is the index at which the last one began; it may
-	// not reach the destination. chain_base is the index that the last increment started from.
-	ChainBase uint64 `protobuf:"varint,4,opt,name=chain_base,json=chainBase,proto3" json:"chain_base,omitempty"`
-	ChainTip  uint64 `protobuf:"varint,5,opt,name=chain_tip,json=chainTip,proto3" json:"chain_tip,omitempty"`
+	// full is the index of the newest full backup that is not continuous.
+	Full uint64 `protobuf:"varint,1,opt,name=full,proto3" json:"full,omitempty"`
 	// mark changes at the beginning of each backup, and so identifies the state that it saves
 	// (snapshot.Mark).
 	Mark uint64 `protobuf:"varint,6,opt,name=mark,proto3" json:"mark,omitempty"`
@@ -1848,34 +1858,6 @@ func (*Backups) Descriptor() ([]byte, []int) {
 func (x *Backups) GetFull() uint64 {
 	if x != nil {
 		return x.Full
-	}
-	return 0
-}
-
-func (x *Backups) GetIncrement() uint64 {
-	if x != nil {
-		return x.Increment
-	}
-	return 0
-}
-
-func (x *Backups) GetBegun() uint64 {
-	if x != nil {
-		return x.Begun
-	}
-	return 0
-}
-
-func (x *Backups) GetChainBase() uint64 {
-	if x != nil {
-		return x.ChainBase
-	}
-	return 0
-}
-
-func (x *Backups) GetChainTip() uint64 {
-	if x != nil {
-		return x.ChainTip
 	}
 	return 0
 }
@@ -2552,13 +2534,16 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\x04time\x18\t \x01(\x03R\x04time\x12\x16\n" +
 	"\x06author\x18\n" +
 	" \x01(\tR\x06author\x12\x18\n" +
-	"\acounter\x18\v \x01(\bR\acounter\"n\n" +
+	"\acounter\x18\v \x01(\bR\acounter\"\xb0\x01\n" +
 	"\x05Label\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x16\n" +
 	"\x06author\x18\x02 \x01(\tR\x06author\x12\x1f\n" +
 	"\vsorted_from\x18\x03 \x01(\x04R\n" +
 	"sortedFrom\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\"\x85\x04\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\x12!\n" +
+	"\fcluster_time\x18\x05 \x01(\x03R\vclusterTime\x12\x1d\n" +
+	"\n" +
+	"dropped_at\x18\x06 \x01(\x04R\tdroppedAt\"\x85\x04\n" +
 	"\aService\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12!\n" +
 	"\fcreate_index\x18\x02 \x01(\x04R\vcreateIndex\x12!\n" +
@@ -2704,14 +2689,9 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fcreate_index\x18\x02 \x01(\x04R\vcreateIndex\" \n" +
 	"\x06Format\x12\x16\n" +
-	"\x06format\x18\x01 \x01(\rR\x06format\"\xbd\x01\n" +
+	"\x06format\x18\x01 \x01(\rR\x06format\"M\n" +
 	"\aBackups\x12\x12\n" +
-	"\x04full\x18\x01 \x01(\x04R\x04full\x12\x1c\n" +
-	"\tincrement\x18\x02 \x01(\x04R\tincrement\x12\x14\n" +
-	"\x05begun\x18\x03 \x01(\x04R\x05begun\x12\x1d\n" +
-	"\n" +
-	"chain_base\x18\x04 \x01(\x04R\tchainBase\x12\x1b\n" +
-	"\tchain_tip\x18\x05 \x01(\x04R\bchainTip\x12\x12\n" +
+	"\x04full\x18\x01 \x01(\x04R\x04full\x12\x12\n" +
 	"\x04mark\x18\x06 \x01(\x04R\x04mark\x12\x1a\n" +
 	"\btimeline\x18\a \x01(\rR\btimeline\"^\n" +
 	"\vIdempotency\x12!\n" +

@@ -20,7 +20,7 @@ const (
 	// The pause after a scan is comparePauseFactor times its duration, at least minComparePause.
 	comparePauseFactor = 100
 	minComparePause    = 15 * time.Second
-	// compareTimeout bounds a scan, which pins the history since its index.
+	// compareTimeout bounds a scan, which pins the versions since its index.
 	compareTimeout = 15 * time.Minute
 )
 
@@ -89,6 +89,7 @@ type Comparison struct {
 	own      Report
 	pauseEnd time.Time
 	agreed   uint64 // the newest index at which a majority had this node's digest
+	outvoted uint64 // the newest index at which a majority had another one
 
 	succeeded  atomic.Int64           // when a majority last agreed, in seconds since 1970
 	difference atomic.Pointer[string] // set while digests differ and none has a majority
@@ -128,8 +129,8 @@ func (c *Comparison) scanDue(index uint64) bool {
 	if index == c.own.Index && (c.own.Digest != "" || time.Now().Before(c.pauseEnd)) {
 		return false
 	}
-	inHistory := index > 0 && c.Engine.Floor() <= index && index <= c.Engine.Published()
-	return inHistory && c.mayScan()
+	inEngine := index > 0 && c.Engine.Floor() <= index && index <= c.Engine.Published()
+	return inEngine && c.mayScan()
 }
 
 // scan sets this node's digest at index. After an error it has none.
@@ -167,12 +168,24 @@ func (c *Comparison) decide(ctx context.Context, round Round) {
 			c.Logger.Error("members have different data", "error", c.Mismatch())
 		}
 	default:
-		// A second scan rules out a faulty read, and a state that a snapshot has replaced since.
-		c.scan(ctx, round.Index)
-		if c.own.Digest == own {
+		if c.confirm(ctx, round.Index) {
 			c.Diverge(difference)
 		}
 	}
+}
+
+// confirm reports whether a second scan also differs from the majority. That rules out a faulty
+// read, and a state that a snapshot has replaced since. A busy engine no longer has the state at
+// index, so the scan of the next round is the second one.
+func (c *Comparison) confirm(ctx context.Context, index uint64) bool {
+	previous := c.outvoted
+	c.outvoted = index
+	if c.Engine.Floor() > index {
+		return c.agreed < previous && previous < index
+	}
+	own := c.own.Digest
+	c.scan(ctx, index)
+	return c.own.Digest == own
 }
 
 func (c *Comparison) succeed() {

@@ -2,6 +2,7 @@ package divergence
 
 import (
 	"context"
+	"encoding/hex"
 	"fmt"
 	"math/rand/v2"
 	"syscall"
@@ -98,6 +99,41 @@ func TestWhichMemberDiverges(t *testing.T) {
 			}
 		}
 		require.Equal(t, tc.want, got, name)
+	}
+}
+
+// busyEngine is an engine whose floor passes the index of each scan.
+type busyEngine struct {
+	engine
+	floor uint64
+}
+
+func (e *busyEngine) Digest(ctx context.Context, index uint64) ([32]byte, uint64, error) {
+	e.floor = index + 1
+	return e.engine.Digest(ctx, index)
+}
+
+func (e *busyEngine) Floor() uint64 { return e.floor }
+
+func TestTheNextRoundConfirmsADifferenceBelowTheFloor(t *testing.T) {
+	sum := [32]byte{'x'}
+	majority := hex.EncodeToString(sum[:])
+	for scans, diverges := range map[string]bool{"y": false, "yy": true, "yxy": false, "yxyy": true} {
+		var evidence string
+		round := Round{Digests: map[string]string{"a": majority, "b": majority}}
+		c := &Comparison{
+			Node: nodeFor(&evidence), NodeID: "c", Engine: &busyEngine{engine: engine{scans}},
+			IsLeader: func() bool { return false },
+			DiskFull: func() bool { return false },
+			Voters:   func() []raft.ServerID { return []raft.ServerID{"a", "b", "c"} },
+			Send:     func(Report) (Round, error) { return round, nil },
+		}
+		for range scans {
+			round.Index++
+			c.Step(t.Context())
+			c.Step(t.Context()) // the same round confirms nothing
+		}
+		require.Equal(t, diverges, evidence != "", scans)
 	}
 }
 

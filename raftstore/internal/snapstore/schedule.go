@@ -14,11 +14,11 @@ import (
 	"github.com/neogan74/konsul/raftstore/internal/raftlog"
 )
 
-// Disk use depends on bytes: until the next snapshot the log keeps all entries, and the engine all
-// versions that a replay would read. So a snapshot is due when the entries since the last one reach
-// a share of the engine's size. This bounds both, and the cost of snapshots relative to writes. A
-// number of entries makes a snapshot due, too, but not in a large engine: a snapshot is as large as
-// the state, and 8,192 entries are a second's writes.
+// Disk use depends on bytes: until the next snapshot the log keeps all entries. So a snapshot is
+// due when the entries since the last one reach a share of the engine's size. This bounds the log,
+// and the cost of snapshots relative to writes. A number of entries makes a snapshot due, too, but
+// not in a large engine: a snapshot is as large as the state, and 8,192 entries are a second's
+// writes.
 const (
 	lookEvery = time.Second
 	// Entries worth a 1/dueShare of the engine's tables, and at least dueBytes, make a snapshot

@@ -117,14 +117,14 @@ func (d *decision) run() (Origin, error) {
 	}
 	// Only now is it certain that the snapshot and the log can replace the engine.
 	if !d.canReplayAfter(found.intactIndex()) {
-		d.db, err = d.reset(d.db, "its history does not reach back to an intact snapshot", found.intactIndex())
+		d.db, err = d.reset(d.db, "it no longer has the state of an intact checkpoint or snapshot", found.intactIndex())
 	}
 	return out, err
 }
 
 // canReplayAfter reports whether the engine still has the state that the entries after index read.
-// The engine drops its history up to the newest snapshot, so this is false only if that snapshot is
-// lost or corrupt.
+// The engine drops old versions up to the newest checkpoint or snapshot, so this is false only if
+// that is lost or corrupt.
 func (d *decision) canReplayAfter(index uint64) bool {
 	floor := d.db.Floor()
 	// A replay skips the entries up to the last restore.
@@ -149,7 +149,7 @@ func (d *decision) trustEngine(out *Origin, found snapshots, cp *Checkpoint) (bo
 	hasCheckpoint := cp != nil && cp.usable(durable, d.first, d.last, d.log.TermOf)
 	logEndsBeforeCorrupt := len(found.corrupt) > 0 && d.last < found.newest
 	switch {
-	case hasCheckpoint && cp.Index >= found.intactIndex() && d.linked(found.intactIndex()):
+	case hasCheckpoint && cp.Index >= found.intactIndex() && Linked(d.first, found.intactIndex()):
 		out.Base = cp.meta()
 		out.clusterID = cp.ClusterID
 		d.db.SetCounts(cp.counts())
@@ -176,11 +176,11 @@ func (d *decision) trustEngine(out *Origin, found snapshots, cp *Checkpoint) (bo
 	return true, d.checkLog(out.Base)
 }
 
-// linked is false if the log begins right after the newest snapshot, as after a restore. Raft
+// Linked is false if the first entry of the log follows the snapshot, as after a restore. Raft
 // treats its starting point as its newest snapshot. If that is a later checkpoint, a leader cannot
 // send entries to a follower that has the real snapshot, because the entry before them is missing,
 // and sends the snapshot forever.
-func (d *decision) linked(snapIndex uint64) bool { return snapIndex == 0 || d.first != snapIndex+1 }
+func Linked(first, snapIndex uint64) bool { return snapIndex == 0 || first != snapIndex+1 }
 
 func (d *decision) checkpoint() (*Checkpoint, error) {
 	if d.DataDir == "" {

@@ -59,7 +59,7 @@ type View interface {
 	KV(key []byte) (*record.KV, error)
 	// DeletedAt returns the index at which a key was deleted; 0 if it exists, or if the history has
 	// no deletion.
-	DeletedAt(key []byte) (uint64, error)
+	DeletedAt(ctx context.Context, key []byte) (uint64, error)
 	// Label returns the time of an index and the author of its deletions; nil outside the history.
 	// Show the author only with a deleted key that the caller may read.
 	Label(index uint64) (*record.Label, error)

@@ -41,11 +41,11 @@ func (v *filteredView) KV(key []byte) (*record.KV, error) {
 	return v.all.KV(key)
 }
 
-func (v *filteredView) DeletedAt(key []byte) (uint64, error) {
+func (v *filteredView) DeletedAt(ctx context.Context, key []byte) (uint64, error) {
 	if !v.reader.Identity().AllowsName(acl.Keys, key, acl.Read) {
 		return 0, nil
 	}
-	return v.all.DeletedAt(key)
+	return v.all.DeletedAt(ctx, key)
 }
 
 // Deletions omits the keys and ranges that are hidden completely.

@@ -1,0 +1,169 @@
+package mvcc
+
+import (
+	"bytes"
+	"context"
+
+	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/internal/persistence/changelog"
+	"github.com/neogan74/konsul/internal/persistence/keys"
+)
+
+const (
+	// A page of a Backlog ends with the index that reaches pageBytes. An index comes in pieces if
+	// it has more than pieceChanges or pieceBytes.
+	pageBytes    = 1 << 20
+	pieceChanges = 8192
+	pieceBytes   = 4 << 20
+)
+
+// Backlog reads the history for a watch, a page at a time. One goroutine at a time may use it. It
+// keeps only its position between calls.
+type Backlog struct {
+	// Reserve, if not nil, is called once before Next allocates memory for changes. It may wait for
+	// that memory; Next returns its error.
+	Reserve func(ctx context.Context) error
+
+	db     *DB
+	log    *historyLog
+	filter changelog.Filter
+	// rest is where the next piece of an index begins.
+	rest changelog.Position
+}
+
+// Backlog returns a Backlog of the stored keys with prefix or, if exact, of that one key. They must
+// be of one kind that has a history. It reads nothing yet.
+func (db *DB) Backlog(prefix []byte, exact bool) *Backlog {
+	prefix = bytes.Clone(prefix)
+	b := &Backlog{db: db, log: db.history.logOf(prefix), filter: prefixFilter(prefix, nil)}
+	if exact {
+		b.filter = changelog.Key(prefix)
+	}
+	return b
+}
+
+// Next returns the changes after index after and up to upTo (or the published index, if that is
+// lower), in order of index, then key. The page ends with the index that reaches limit changes.
+// complete is the index up to which no change is missing; continue after it. It may grow without a
+// change. An index with very many changes comes in pieces: they begin when after is the index
+// before it, and until the last one, complete stays there.
+//
+// The error is a CompactedError if the history does not reach back to after.
+func (b *Backlog) Next(ctx context.Context, after, upTo uint64, limit int) (page []Change, complete uint64, err error) {
+	defer b.db.metrics.time(opChanges)(&err)
+	upTo = max(after, min(upTo, b.db.Published()))
+	changes, err := b.changes(ctx, after, upTo)
+	if err == nil && b.Reserve != nil {
+		err = b.Reserve(ctx)
+	}
+	if err == nil {
+		page, complete, err = b.readPage(ctx, changes, after, upTo, limit)
+	}
+	if err == nil {
+		err = b.db.labelDeletions(page)
+	}
+	if err != nil {
+		return nil, after, b.db.asCompacted(b.log, err)
+	}
+	return page, complete, nil
+}
+
+// changes waits for the recorder, and returns the unread changes between two indexes.
+func (b *Backlog) changes(ctx context.Context, after, upTo uint64) (changelog.Range, error) {
+	if upTo <= after {
+		return changelog.Range{}, nil
+	}
+	if err := b.db.recorder.wait(ctx, upTo); err != nil {
+		return changelog.Range{}, err
+	}
+	if after < b.db.history.start.Load() { // the recorder may not have removed the files yet
+		return changelog.Range{}, changelog.ErrMissing
+	}
+	from := changelog.After(after)
+	if from.Index == b.rest.Index {
+		from = b.rest
+	}
+	return b.log.Range(from, changelog.After(upTo))
+}
+
+func (b *Backlog) readPage(ctx context.Context, changes changelog.Range, after, upTo uint64, limit int) (page []Change, complete uint64, err error) {
+	failpoint.Hit("backlog.scan")
+	b.rest = changelog.Position{}
+	size := 0
+	whole := 0 // this many changes of the page belong to complete indexes
+	for c, err := range changes.Forward(ctx, b.filter) {
+		if err != nil {
+			return nil, 0, err
+		}
+		if len(page) > 0 && page[len(page)-1].Index != c.Index {
+			whole = len(page)
+			if whole >= limit || size >= pageBytes {
+				return page, c.Index - 1, nil
+			}
+		}
+		if len(page) >= pieceChanges || size >= pieceBytes {
+			// A piece must not move the reader's position, or a watch could continue from its
+			// memory there, and get the piece again.
+			if after < c.Index-1 {
+				return page[:whole], c.Index - 1, nil
+			}
+			b.rest = c.Position
+			return page, c.Index - 1, nil
+		}
+		page = append(page, Change{Index: c.Index, Key: bytes.Clone(c.Key), Value: bytes.Clone(c.After), Deleted: c.After == nil})
+		size += len(c.Key) + len(c.After)
+	}
+	return page, upTo, nil
+}
+
+// labelDeletions sets the labels of the deleted users' keys among changes.
+func (db *DB) labelDeletions(changes []Change) error {
+	v, err := db.View()
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	last := new(Change)
+	for i := range changes {
+		c := &changes[i]
+		if _, isKey := keys.UserKey(c.Key); !isKey || !c.Deleted {
+			continue
+		}
+		c.Label = last.Label
+		if c.Index != last.Index {
+			c.Label, err = v.labelAt(c.Index)
+		}
+		if err != nil {
+			return err
+		}
+		last = c
+	}
+	return nil
+}
+
+// ChangedSince reports whether the keys of Backlog(prefix, exact) have changed after an index.
+// Deletions count. The error is a CompactedError if the history does not reach back to the index.
+// An exact key that exists needs no history: its version is enough.
+func (db *DB) ChangedSince(ctx context.Context, prefix []byte, exact bool, after uint64) (changed bool, err error) {
+	defer db.metrics.time(opChanges)(&err)
+	v, err := db.View()
+	if err != nil {
+		return false, err
+	}
+	defer v.Close()
+	if exact {
+		state, _, err := v.read(prefix)
+		if err != nil || state.found {
+			return state.since > after, err
+		}
+	}
+	b := db.Backlog(prefix, exact)
+	changes, err := b.changes(ctx, after, v.index)
+	if err != nil {
+		return false, db.asCompacted(b.log, err)
+	}
+	for _, err := range changes.Forward(ctx, b.filter) {
+		return err == nil, db.asCompacted(b.log, err)
+	}
+	return false, nil
+}

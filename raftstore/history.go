@@ -1,0 +1,216 @@
+package raftstore
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/disk/statefile"
+	"github.com/neogan74/konsul/internal/persistence/changelog"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/raftstore/internal/status"
+)
+
+const (
+	// historyPoll is how often to check whether the history has a gap, or was dropped.
+	historyPoll = 500 * time.Millisecond
+	// fetchTimeout bounds the request for one page of the history.
+	fetchTimeout = 15 * time.Second
+	// fetchSpace is the free space above the minimum that copying a file needs, in bytes.
+	fetchSpace = 64 << 20
+	// purgePause is the pause after a purge that failed.
+	purgePause = 30 * time.Second
+	// purgedFormat is that of the file with Store.purged.
+	purgedFormat = 1
+)
+
+// fillHistory copies the changes that this node lacks from the other members. It asks the leader
+// last, because that has the most work.
+func (s *Store) fillHistory() {
+	if s.Readable() != nil {
+		return
+	}
+	if s.disk.spare() < fetchSpace {
+		s.db.FillHistory(nil) // so that the status does not show a copy in progress
+		return
+	}
+	leader, _, _ := s.Leader()
+	var members []changelog.Fetch
+	for _, member := range s.servers() {
+		fetch := func(request []byte) ([]byte, error) {
+			ctx, cancel := context.WithTimeout(s.stopping, fetchTimeout)
+			defer cancel()
+			return s.client.Call(ctx, string(member.ID), string(member.Address), methodHistory, request)
+		}
+		switch string(member.ID) {
+		case s.NodeID():
+		case leader:
+			members = append(members, fetch)
+		default:
+			members = slices.Insert(members, 0, fetch)
+		}
+	}
+	s.db.FillHistory(members)
+}
+
+// handleHistory serves fillHistory of another member, unless this node's data may be wrong.
+func (s *Store) handleHistory(ctx context.Context, from string, request []byte) ([]byte, error) {
+	select {
+	case <-s.up:
+	default: // the port is open before raft runs
+		return nil, status.Encode(ErrNotReady)
+	}
+	if !s.isMember(from) || cmp.Or(s.usable(), s.Readable(), s.comparison.Mismatch()) != nil {
+		return nil, status.Encode(ErrNotReady)
+	}
+	return s.db.ServeHistory(ctx, request)
+}
+
+// DropHistory removes all earlier versions from every member, for example after a secret has
+// leaked. It returns when this node has removed them, unless an open view postpones that
+// (Maintained.KeptDropped). The other members do so when they apply the entry.
+// Errors: those of Apply and Compact.
+func (s *Store) DropHistory(ctx context.Context) (mvcc.Maintained, error) {
+	if err := s.purging.Acquire(ctx, 1); err != nil {
+		return mvcc.Maintained{}, fmt.Errorf("%w: %w", ErrNotReady, err)
+	}
+	defer s.purging.Release(1)
+	before, err := s.db.Usage()
+	if err != nil {
+		return mvcc.Maintained{}, err
+	}
+	applying, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
+	defer cancel()
+	res, err := s.Apply(applying, command.Type_TYPE_HISTORY_DROP, &command.HistoryDrop{}, "")
+	if err != nil {
+		return mvcc.Maintained{}, err
+	}
+	if err := s.waitApplied(applying, res.Index); err != nil {
+		return mvcc.Maintained{}, err
+	}
+	m, err := s.purge(ctx, res.Index)
+	m.Before = before
+	return m, err
+}
+
+// purgeDue returns the index of a drop that this node can purge now; 0 if there is none. Another
+// member may have proposed it, or the purge may have been interrupted.
+func (s *Store) purgeDue() uint64 {
+	dropped := s.db.HistoryStart()
+	if dropped <= max(s.purged.Load(), s.fsm.RestoreIndex()) || dropped > s.db.Published() {
+		return 0
+	}
+	heldByView := s.fsm.SnapshotIndex() >= dropped && s.db.Floor() < dropped
+	_, _, hasLeader := s.Leader()
+	if heldByView || !hasLeader || s.disk.belowReserve() || s.Readable() != nil {
+		return 0
+	}
+	return dropped
+}
+
+// purgeIfDue completes a drop, or waits for the call that does.
+func (s *Store) purgeIfDue(ctx context.Context) error {
+	if s.purgeDue() == 0 {
+		return nil
+	}
+	if err := s.purging.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer s.purging.Release(1)
+	dropped := s.purgeDue()
+	if dropped == 0 {
+		return nil
+	}
+	_, err := s.purge(ctx, dropped)
+	return err
+}
+
+func (s *Store) purgeInBackground() {
+	if err := s.purgeIfDue(s.stopping); err != nil && s.stopping.Err() == nil {
+		s.log.Warn("cannot remove the dropped history from the engine and the log; retrying", "error", err)
+		_ = sleep.For(s.stopping, purgePause)
+	}
+}
+
+// purge removes the versions before an index from the engine's tables, the Raft log and the
+// snapshots. The engine removes the files of the history by itself. The caller holds s.purging.
+func (s *Store) purge(ctx context.Context, index uint64) (mvcc.Maintained, error) {
+	// The deletion of a prefix holds the floor until it is swept.
+	if err := s.db.WaitSwept(ctx); err != nil {
+		return mvcc.Maintained{}, fmt.Errorf("%w: %w", ErrNotReady, err)
+	}
+	if err := s.beginLogFile(ctx); err != nil {
+		return mvcc.Maintained{}, err
+	}
+	m, err := s.compact(ctx)
+	if err != nil || m.KeptDropped {
+		return m, err
+	}
+	// The log is last, so followers have had time to fetch its entries.
+	if err := s.dropLog(); err != nil {
+		return m, err
+	}
+	s.purged.Store(index)
+	if s.cfg.InMemory {
+		return m, nil
+	}
+	return m, statefile.Write(s.purgedFile(), purgedFormat, purgedState{index})
+}
+
+type purgedState struct {
+	Index uint64 `json:"index"`
+}
+
+func (s *Store) purgedFile() string {
+	return filepath.Join(s.cfg.DataDir, mvcc.EngineDir, "purged.json")
+}
+
+// loadPurged sets s.purged. If the file cannot be read, the last purge is repeated.
+func (s *Store) loadPurged() {
+	if s.cfg.InMemory {
+		return
+	}
+	var state purgedState
+	if _, err := statefile.Read(s.purgedFile(), purgedFormat, &state); err == nil {
+		s.purged.Store(state.Index)
+	}
+}
+
+// beginLogFile moves the end of the Raft log to a new file, so that dropLog can remove the current
+// one. That takes three empty entries: one ends the file, and dropLog leaves two.
+func (s *Store) beginLogFile(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
+	defer cancel()
+	s.logs.EndSegment()
+	for range 3 {
+		res, err := s.Apply(ctx, command.Type_TYPE_TXN, &command.Txn{}, "")
+		if err != nil {
+			return err
+		}
+		if err := s.waitApplied(ctx, res.Index); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// dropLog removes the entries and snapshots before the newest snapshot.
+func (s *Store) dropLog() error {
+	first, err := s.logs.FirstIndex()
+	if err != nil {
+		return err
+	}
+	if newest := s.fsm.SnapshotIndex(); first > 0 && first < newest {
+		if err := s.logs.DeleteRange(first, newest-1); err != nil {
+			return err
+		}
+	}
+	s.snaps.RemoveUnusable(math.MaxUint64)
+	return nil
+}
