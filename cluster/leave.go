@@ -119,7 +119,8 @@ func (l *leader) notifyRemoved(ctx context.Context, s raftstore.Server) {
 }
 
 // checkQuorum returns an error if the cluster would have no majority without a member: no voter
-// would remain, or too few of them are available.
+// would remain, or too few of them are available. It also refuses while none of them has the
+// history yet, so that a script which replaces all nodes does not lose it.
 func (l *leader) checkQuorum(ctx context.Context, leaving raftstore.Server, servers []raftstore.Server) error {
 	var rest []raftstore.Server
 	for _, s := range servers {
@@ -134,7 +135,11 @@ func (l *leader) checkQuorum(ctx context.Context, leaving raftstore.Server, serv
 		return ErrLastVoter
 	}
 	var remedies []string // one for each voter that is not available
+	fetching := 0
 	for i, info := range l.poller.askServers(ctx, rest) {
+		if info != nil && info.HistoryFetching {
+			fetching++
+		}
 		id := rest[i].ID
 		switch {
 		case id != l.cfg.NodeID && (info == nil || info.Removed || info.Diverged):
@@ -146,6 +151,10 @@ func (l *leader) checkQuorum(ctx context.Context, leaving raftstore.Server, serv
 	available := len(rest) - len(remedies)
 	if available <= len(rest)/2 {
 		return fmt.Errorf("without the vote of node %s, %w: first %s", leaving.ID, ErrWouldLoseQuorum, strings.Join(remedies, "; "))
+	}
+	if fetching == len(rest) {
+		return fmt.Errorf("%w: all other voters are still copying the history, and node %s may have the only copy: "+
+			"try again when `konsul cluster status` no longer shows that they are fetching", raftstore.ErrNotReady, leaving.ID)
 	}
 	return nil
 }

@@ -152,6 +152,8 @@ func TestLeaderKeepsAMajorityOfAvailableVoters(t *testing.T) {
 		{"one is down", 3, fakePeers{"b": {}}, ErrWouldLoseQuorum},
 		{"one has diverged", 3, fakePeers{"b": {}, "c": {Diverged: true}}, ErrWouldLoseQuorum},
 		{"one is far behind", 3, fakePeers{"b": {Applied: 9}, "c": {Stale: true}}, ErrWouldLoseQuorum},
+		{"one copies the history", 3, fakePeers{"b": {}, "c": {HistoryFetching: true}}, nil},
+		{"both copy it", 3, fakePeers{"b": {HistoryFetching: true}, "c": {HistoryFetching: true}}, raftstore.ErrNotReady},
 		{"there is no other", 1, nil, ErrLastVoter},
 	} {
 		e := testEnv(Config{})

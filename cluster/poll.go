@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -27,6 +28,7 @@ type nodeState interface {
 	raftView
 	Incarnation() string
 	Removed() bool
+	DB() *mvcc.DB
 }
 
 // ownInfo returns this node's description of itself for other nodes.
@@ -48,6 +50,9 @@ func (p *poller) ownInfo() nodeInfo {
 		DiskFull:      p.store.CheckFreeSpace() != nil,
 		Clock:         p.cfg.Clock().UnixMilli(), //nolint:forbidigo // a date
 	}
+	history := p.store.DB().CachedHistory()
+	i.HistorySeconds = int64(history.Age().Seconds())
+	i.HistoryFetching = history.Fetching
 	if p.cfg.Backup != nil {
 		i.Backup = p.cfg.Backup()
 	}

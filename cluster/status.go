@@ -117,6 +117,8 @@ func (m *Manager) askPeers(ctx context.Context) ([]Peer, []*nodeInfo) {
 			inTouch := info.LastContactMS >= 0 && info.LastContactMS < m.time.unhealthyAfter.Milliseconds()
 			p.Diverged = info.Diverged
 			p.DiskFreeBytes = info.DiskFree
+			p.HistorySeconds = info.HistorySeconds
+			p.HistoryFetching = info.HistoryFetching
 			p.Behind = info.behind
 			p.Healthy = !info.Removed && !info.Diverged && (info.Leader || inTouch)
 		}

@@ -53,6 +53,21 @@ func TestStatusShowsFullDisksAndWrongClocks(t *testing.T) {
 	})
 }
 
+func TestStatusShowsTheHistoryOfEachMember(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := clustertest.Started(t, clustertest.Options{})
+		c.Leader().MustPut("a", "1")
+		time.Sleep(3 * time.Second)
+		peers := c.Leader().Manager.Status(testkit.Context(t)).Peers
+		require.Len(t, peers, 3)
+		for _, p := range peers {
+			require.GreaterOrEqual(t, p.HistorySeconds, int64(3), p.ID)
+			require.Less(t, p.HistorySeconds, int64(600), p.ID)
+			require.False(t, p.HistoryFetching, p.ID)
+		}
+	})
+}
+
 // A removed node says why it serves no more.
 func TestARemovedNodeSaysSo(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

@@ -91,6 +91,9 @@ type nodeInfo struct {
 	DiskFree      int64  `json:"disk_free,omitempty"`
 	Clock         int64  `json:"clock,omitempty"` // the wall clock, in milliseconds since 1970
 
+	HistorySeconds  int64 `json:"history_seconds,omitempty"`
+	HistoryFetching bool  `json:"history_fetching,omitempty"`
+
 	Backup *wire.BackupStatus `json:"backup,omitempty"` // the result of Config.Backup
 
 	// offset is Clock minus this node's clock in the middle of the call; the caller sets it.

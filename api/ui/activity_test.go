@@ -20,6 +20,7 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/audit"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // setKeys gives keys one value in a transaction, and returns its index. secret may be empty.
@@ -43,14 +44,6 @@ func submatch(pattern, text string) string {
 		return ""
 	}
 	return match[1]
-}
-
-// dropHistory makes the newest index the start of the history.
-func dropHistory(t *testing.T, l *apitest.Local) {
-	t.Helper()
-	require.NoError(t, l.DB.MakeDurable(t.Context(), l.Published()))
-	l.DB.DropHistory()
-	l.DB.AdvanceFloor(l.Published())
 }
 
 func changeURL(index uint64) string { return fmt.Sprint("/ui/activity/change?index=", index) }
@@ -174,7 +167,7 @@ func TestAnExpiryAndAChangeBeforeTheHistoryHaveNoUndo(t *testing.T) {
 	s, l, _ := serve(t, apitest.Config{})
 	setKeys(s, "", "v", "old")
 	index := s.Put("/kv/k?ttl=1m", "v").Want(200).Index()
-	dropHistory(t, l)
+	l.DropHistory()
 	l.Advance(time.Hour)
 	page := source(s, "/ui/activity?routine=shown")
 	require.Regexp(t, "(?s)by the expiry of a TTL.*by a client without a token.*Before the history", page)
@@ -200,8 +193,8 @@ func TestAsOfTakesAnIndexATimeOrAnAge(t *testing.T) {
 	s, l, _ := serve(t, apitest.Config{})
 	then := time.Now().Add(-72 * time.Hour).Truncate(time.Second).Add(time.Second / 2)
 	l.Wall = func() time.Time { return then }
-	index := setKeys(s, "", "v", "early")
-	dropHistory(t, l)
+	setKeys(s, "", "v", "early")
+	index := l.DropHistory()
 	l.Wall = time.Now
 	setKeys(s, "", "v", "afterwards")
 	for _, path := range []string{"/ui/keys", "/ui/activity"} {
@@ -228,7 +221,7 @@ func TestActivityAsOfATimeBeforeTheHistoryHasTheLastWrites(t *testing.T) {
 	for i := range activityKeys + 2 {
 		setKeys(s, "", "v", fmt.Sprint("afterwards", i))
 	}
-	dropHistory(t, l)
+	l.DropHistory()
 	for _, at := range []string{"1h", time.Now().Add(-time.Hour).UTC().Format(time.RFC3339)} {
 		page := source(s, "/ui/activity?at="+at)
 		require.Regexp(t, `(?s)incomplete.*name="at"[^>]*value="20.*the-cause`, page)
@@ -342,4 +335,39 @@ func TestActivityHidesRoutineChangesUnlessAsked(t *testing.T) {
 	page = source(s, submatch(`href="([^"]+)">Older changes`, page))
 	require.Contains(t, page, "key=lock")
 	require.Contains(t, page, "key=alive")
+}
+
+func TestPagesOfThePastAreTheSameBelowTheFloor(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, l, _ := serve(t, apitest.Config{})
+		setMinute(l, 1)
+		register(t, l, checked("web", "a", critical))
+		session := s.Post("/sessions", `{"name":"job"}`).Want(201).String("id")
+		s.Put("/kv/app/lock?acquire="+session, "").Want(200)
+		index := setKeys(s, "", "old", "app/a", "app/b", "app/dir/c")
+		setMinute(l, 2)
+		register(t, l, checked("web", "a", passing))
+		s.Delete("/sessions/" + session).Want(200)
+		deleted := s.Delete("/kv?prefix=app/").Want(200).Index()
+		setKeys(s, "", "new", "app/later")
+
+		pages := map[string]string{}
+		for _, target := range []string{
+			"/ui/keys?prefix=app/&", "/ui/keys?q=dir&", "/ui/keys/history?key=app/a&", "/ui/activity?",
+			"/ui/keys/key?key=app/lock&", "/ui/services?", "/ui/services/service?name=web&",
+			"/ui/services/instance?name=web&id=a&", "/ui/nodes?", "/ui/sessions?",
+		} {
+			target += fmt.Sprint("at=", index)
+			pages[target] = source(s, target)
+		}
+		for _, target := range []string{"/ui/activity", changeURL(deleted) + "&values=shown"} {
+			pages[target] = source(s, target)
+		}
+		l.RaiseFloor(t)
+		for target, want := range pages {
+			require.Equal(t, want, source(s, target), target)
+		}
+		post(s, undoTarget(source(s, changeURL(deleted))), "").Want(200)
+		require.Equal(t, "old", s.Get("/kv/app/b").String("value"))
+	})
 }

@@ -19,6 +19,11 @@ type member struct {
 	DownSince time.Time
 }
 
+// HistoryStart returns the time back to which the member's history reaches.
+func (m member) HistoryStart() time.Time {
+	return time.Now().Add(-time.Duration(m.HistorySeconds) * time.Second)
+}
+
 // problem is something that is wrong, and a command that helps.
 type problem struct {
 	Text, Command string

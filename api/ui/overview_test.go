@@ -5,7 +5,9 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
+	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -17,6 +19,20 @@ func TestLinksToMembersKeepHTTPS(t *testing.T) {
 	assert.Equal(t, "https://h:1", u.urlOf(wire.Peer{APIAddress: "https://h:1"}, true))
 	assert.Empty(t, u.urlOf(wire.Peer{APIAddress: "h:1"}, true))
 	assert.Empty(t, u.urlOf(wire.Peer{}, false))
+}
+
+func TestTheOverviewShowsTheHistoryOfEachMember(t *testing.T) {
+	members := apitest.SomeCluster()
+	members.StatusFunc = func() wire.Status {
+		return wire.Status{Peers: []wire.Peer{
+			{ID: "n1", HistorySeconds: 30 * 24 * 3600},
+			{ID: "n2", HistorySeconds: 300, HistoryFetching: true},
+		}}
+	}
+	console := func(s *service.Service) api.Surface { return New(s).Surface() }
+	s := apitest.Start(t, apitest.Config{Surfaces: []apitest.Surface{console}}, apitest.NewLocal(t), members)
+	text := tag.ReplaceAllString(string(s.Get("/ui/").Want(200).Body), "")
+	assert.Regexp(t, `(?s)n1.*30 days ago\s+0 ms.*n2.*5 min ago fetching`, text)
 }
 
 func TestANodeHasOneName(t *testing.T) {

@@ -177,6 +177,9 @@ func TestTheConfigurationReferenceIsCurrent(t *testing.T) {
 func shown(value any) string {
 	switch v := value.(type) {
 	case time.Duration:
+		if day := 24 * time.Hour; v >= 30*day {
+			return fmt.Sprintf("%dd", v/day)
+		}
 		return strings.Replace(v.String(), "m0s", "m", 1)
 	case []string:
 		return strings.Join(v, ",")

@@ -185,7 +185,10 @@ func TestADeletionAsksAndCanBeUndoneUntilTheHistoryIsDropped(t *testing.T) {
 	require.Equal(t, "a/1  one\na/2  new\na/3  later\n", script(0, "kv list --values"))
 
 	require.Contains(t, script(2, "cluster compact --drop-history"), "--yes")
+	script(0, "kv put twice 1")
+	script(0, "kv put twice 2")
 	require.Contains(t, script(0, "cluster compact --drop-history --yes"), " after")
+	require.Contains(t, script(0, "kv history twice"), "older versions are not in the history")
 	require.Regexp(t, `begins at index \d+.*backup restore SOURCE --until`, script(1, undo))
 	testkit.Until(t, "the line in the audit log", func() bool {
 		lines, _ := os.ReadFile(audit)

@@ -97,13 +97,13 @@ const entry = `{"key":"k","value":"v\u0000<","create_index":3,"modify_index":9,"
 // TestOutput: what each command prints, asks and sends.
 func TestOutput(t *testing.T) {
 	const peers = `{"peers":[
-		{"id":"n1","address":"10.0.0.1:7000","api_address":"10.0.0.1:8500","voter":true,"leader":true,"last_contact_ms":0,"applied_index":120,"healthy":true,"version":"1.2.0","format":2},
-		{"id":"node-two","address":"10.0.0.2:7000","api_address":"10.0.0.2:8500","voter":true,"leader":false,"last_contact_ms":12,"applied_index":119,"healthy":true},
+		{"id":"n1","address":"10.0.0.1:7000","api_address":"10.0.0.1:8500","voter":true,"leader":true,"last_contact_ms":0,"applied_index":120,"healthy":true,"version":"1.2.0","format":2,"history_seconds":2591999},
+		{"id":"node-two","address":"10.0.0.2:7000","api_address":"10.0.0.2:8500","voter":true,"leader":false,"last_contact_ms":12,"applied_index":119,"healthy":true,"history_seconds":90000,"history_fetching":true},
 		{"id":"n3","address":"10.0.0.3:7000","api_address":"","voter":false,"leader":false,"last_contact_ms":-1,"applied_index":0,"healthy":false,"unreachable":true}]`
-	const peersTable = `NODE      RAFT ADDRESS   API ADDRESS    ROLE       HEALTHY  APPLIED  LAST CONTACT  VERSION  FORMAT
-n1        10.0.0.1:7000  10.0.0.1:8500  leader     yes      120      -             1.2.0    2
-node-two  10.0.0.2:7000  10.0.0.2:8500  voter      yes      119      12 ms         -        -
-n3        10.0.0.3:7000                 non-voter  no       -        -             -        -
+	const peersTable = `NODE      RAFT ADDRESS   API ADDRESS    ROLE       HEALTHY  APPLIED  HISTORY         LAST CONTACT  VERSION  FORMAT
+n1        10.0.0.1:7000  10.0.0.1:8500  leader     yes      120      29d             -             1.2.0    2
+node-two  10.0.0.2:7000  10.0.0.2:8500  voter      yes      119      25h (fetching)  12 ms         -        -
+n3        10.0.0.3:7000                 non-voter  no       -        -               -             -        -
 `
 	file := filepath.Join(t.TempDir(), "value")
 	if err := os.WriteFile(file, []byte("from\x00file"), 0o600); err != nil {
@@ -146,12 +146,12 @@ n3        10.0.0.3:7000                 non-voter  no       -        -          
 			out: "cluster        c-1\nnode           n1 (leader)\nleader         n1 (10.0.0.1:7000)\nterm           3\ncommit index   121\napplied index  120\nlast log       term 3, index 122\nlog format     1 (2 when every member reads it)\n\n" + peersTable +
 				"\nfailure tolerance: 1 (how many more voters may fail)\n"},
 		"status with troubles": {args: "cluster status", response: map[string]string{"GET /health/ready": "200 {}", "GET /cluster/status": `200 {"cluster_id":"c-1","node_id":"n1","state":"leader","has_state":true,"leader_id":"n1","leader_addr":"a:1",
-			"peers":[{"id":"n1","voter":true,"unreachable":true,"clock_offset_ms":-3400},{"id":"n2","disk_full":true,"clock_offset_ms":3600},{"id":"n3","healthy":true,"behind":true,"clock_offset_ms":-3600000}]}`},
+			"peers":[{"id":"n1","voter":true,"unreachable":true,"clock_offset_ms":-3400},{"id":"n2","disk_full":true,"history_seconds":179,"clock_offset_ms":3600},{"id":"n3","healthy":true,"behind":true,"clock_offset_ms":-3600000}]}`},
 			out: "cluster        c-1\nnode           n1 (leader)\nleader         n1 (a:1)\nterm           0\ncommit index   0\napplied index  0\nlast log       term 0, index 0\nlog format     0\n\n" +
-				"NODE  RAFT ADDRESS  API ADDRESS  ROLE       HEALTHY  APPLIED  LAST CONTACT  VERSION  FORMAT\n" +
-				"n1                               voter      no       -        0 ms          -        -\n" +
-				"n2                               non-voter  no       0        0 ms          -        -\n" +
-				"n3                               non-voter  behind   0        0 ms          -        -\n" +
+				"NODE  RAFT ADDRESS  API ADDRESS  ROLE       HEALTHY  APPLIED  HISTORY  LAST CONTACT  VERSION  FORMAT\n" +
+				"n1                               voter      no       -        -        0 ms          -        -\n" +
+				"n2                               non-voter  no       0        2m       0 ms          -        -\n" +
+				"n3                               non-voter  behind   0        0s       0 ms          -        -\n" +
 				"\nfailure tolerance: 0 (how many more voters may fail)\n" +
 				"\nn1: unreachable; start it, or, if its data is lost, remove it with `konsul cluster leave n1`\nn2: the disk is full; the node accepts no new data\nn2: the clock is 4s ahead of that of n1; synchronise the clocks (NTP)\nn3: far behind the leader; wait until it has caught up, or check its network and disk\nn3: the clock is 1h0m0s behind that of n1; synchronise the clocks (NTP)\n"},
 		"join": {args: "cluster join h:8500", response: map[string]string{"POST /cluster/join": `200 {"cluster_id":"c-1","node_id":"n4","leader_id":"n1","voter":false}`}, body: `{"join":["h:8500"]}`, out: "n4 has joined the cluster c-1\n"},

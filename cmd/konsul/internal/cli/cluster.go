@@ -34,6 +34,8 @@ func clusterStatus(f *kvFlags) *cobra.Command {
 		Long: "Show the leader, the members and the failure tolerance as one node sees them.\n" +
 			"The output names problems such as unreachable members, full disks and clocks\n" +
 			"that differ by more than 3 s.\n\n" +
+			"HISTORY is how far back a member can read and undo changes. It is marked as\n" +
+			"fetching while the member copies older changes from the others.\n\n" +
 			"Without a majority, the command names the node to recover from (`recover_from`\n" +
 			"with --json). List all nodes in --http-addr for that.\n\n" +
 			"With scheduled backups, it shows the recovery point. The exit status is 1 if\n" +
@@ -248,7 +250,7 @@ func memberLabel(s client.Status, id string) string {
 }
 
 func printPeers(out io.Writer, peers []client.Peer) error {
-	rows := [][]string{{"NODE", "RAFT ADDRESS", "API ADDRESS", "ROLE", "HEALTHY", "APPLIED", "LAST CONTACT", "VERSION", "FORMAT"}}
+	rows := [][]string{{"NODE", "RAFT ADDRESS", "API ADDRESS", "ROLE", "HEALTHY", "APPLIED", "HISTORY", "LAST CONTACT", "VERSION", "FORMAT"}}
 	withIDs := slices.ContainsFunc(peers, hasOwnName)
 	if withIDs {
 		rows[0] = append(rows[0], "ID")
@@ -268,7 +270,7 @@ func printPeers(out io.Writer, peers []client.Peer) error {
 			format = "-"
 		}
 		name := readable([]byte(cmp.Or(p.Name, p.ID)))
-		row := []string{name, p.Address, p.APIAddress, role(p), healthy(p), applied, contact, version, format}
+		row := []string{name, p.Address, p.APIAddress, role(p), healthy(p), applied, historyReach(p), contact, version, format}
 		if withIDs {
 			row = append(row, p.ID)
 		}
@@ -283,6 +285,28 @@ func healthy(p client.Peer) string {
 		return "behind"
 	}
 	return yesNo(p.Healthy)
+}
+
+// historyReach returns a member's cell in the column HISTORY. It rounds down, so the member can
+// read the state of that age.
+func historyReach(p client.Peer) (cell string) {
+	const day = 24 * time.Hour
+	switch age := time.Duration(p.HistorySeconds) * time.Second; {
+	case p.Unreachable:
+		return "-"
+	case age >= 2*day:
+		cell = fmt.Sprintf("%dd", age/day)
+	case age >= 2*time.Hour:
+		cell = fmt.Sprintf("%dh", age/time.Hour)
+	case age >= 2*time.Minute:
+		cell = fmt.Sprintf("%dm", age/time.Minute)
+	default:
+		cell = fmt.Sprintf("%ds", p.HistorySeconds)
+	}
+	if p.HistoryFetching {
+		cell += " (fetching)"
+	}
+	return cell
 }
 
 func role(p client.Peer) string {

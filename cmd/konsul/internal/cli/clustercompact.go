@@ -19,8 +19,9 @@ func clusterCompact(f *kvFlags) *cobra.Command {
 		Use:   "compact [ID]",
 		Short: "Free disk space on all members",
 		Long: "Free disk space on one member, or on all members in turn, while they keep\n" +
-			"serving. Old values stay in the history unless you pass --drop-history, after\n" +
-			"which earlier changes cannot be undone.\n\n" +
+			"serving. Old values stay in the history unless you pass --drop-history.\n\n" +
+			"Dropping the history needs a leader, and applies to all members even if you name\n" +
+			"one. Earlier changes cannot be undone afterwards.\n\n" +
 			"The command reaches each member at its advertised address or through\n" +
 			"--http-addr. If a member fails, it continues with the others and exits with 1.",
 		Example:           "  konsul cluster compact\n  konsul cluster compact --drop-history",
@@ -38,8 +39,8 @@ func clusterCompact(f *kvFlags) *cobra.Command {
 				}
 				if o.DropHistory && !yes {
 					if interactive(cmd) {
-						fmt.Fprintf(cmd.ErrOrStderr(), "This drops the history on %d members of cluster %s. Earlier changes cannot be undone afterwards.\n",
-							len(status.Peers), status.ClusterID)
+						fmt.Fprintf(cmd.ErrOrStderr(), "This drops the history on all members of cluster %s. Earlier changes cannot be undone afterwards.\n",
+							status.ClusterID)
 					}
 					if err := Confirm(cmd, cmd.ErrOrStderr()); err != nil {
 						return err
@@ -49,7 +50,7 @@ func clusterCompact(f *kvFlags) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&o.DropHistory, "drop-history", false, "also drop the history, the Raft log and old snapshots")
+	cmd.Flags().BoolVar(&o.DropHistory, "drop-history", false, "also drop the history, the Raft log and old snapshots on all members")
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return cmd
 }
@@ -57,6 +58,7 @@ func clusterCompact(f *kvFlags) *cobra.Command {
 // compactMembers prints a line for each member. A member that fails does not stop the others.
 func (f *kvFlags) compactMembers(cmd *cobra.Command, c *client.Client, s client.Status, o client.CompactOptions) error {
 	var failures []string
+	advice := "repeat the command with the id of such a member, and with its address in --http-addr if that differs"
 	for _, p := range s.Peers {
 		var result client.CompactResult
 		node, err := findMember(cmd.Context(), c, s.ClusterID, p)
@@ -66,6 +68,10 @@ func (f *kvFlags) compactMembers(cmd *cobra.Command, c *client.Client, s client.
 		if err != nil {
 			failures = append(failures, p.ID+": "+Reason(err))
 			continue
+		}
+		if o.DropHistory { // one drop applies to all members, and another would take newer changes
+			o.DropHistory = false
+			advice = "the history is dropped, and such a member removes its copy by itself when it has caught up"
 		}
 		doc := map[string]any{"node_id": p.ID, "before_bytes": result.Before.Total()}
 		after := "the compaction continues in the background"
@@ -80,8 +86,7 @@ func (f *kvFlags) compactMembers(cmd *cobra.Command, c *client.Client, s client.
 		}
 	}
 	if len(failures) > 0 {
-		return fmt.Errorf("%s; repeat the command with the id of such a member, and with its address in --http-addr if that differs",
-			strings.Join(failures, "; "))
+		return fmt.Errorf("%s; %s", strings.Join(failures, "; "), advice)
 	}
 	return nil
 }

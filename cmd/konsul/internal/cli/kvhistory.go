@@ -71,9 +71,14 @@ func printHistory(cmd *cobra.Command, h client.History) error {
 		row := []string{number(v.Index), timeCell(v.Time), author, change, text, message}
 		rows = append(rows, row)
 	}
-	if err := table(cmd.OutOrStdout(), trimMessages(rows)); err != nil || h.Next == 0 {
+	if err := table(cmd.OutOrStdout(), trimMessages(rows)); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(cmd.ErrOrStderr(), "there are older versions: continue with --at %d\n", h.Next)
-	return err
+	switch oldest := h.Versions[len(h.Versions)-1]; {
+	case h.Next != 0:
+		fmt.Fprintf(cmd.ErrOrStderr(), "there are older versions: continue with --at %d\n", h.Next)
+	case oldest.Entry.CreateIndex != oldest.Index:
+		fmt.Fprintf(cmd.ErrOrStderr(), "older versions are not in the history, which begins at index %d\n", h.OldestIndex)
+	}
+	return nil
 }
