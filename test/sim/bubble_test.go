@@ -230,7 +230,7 @@ var (
 func (w *bubbleWorld) delay(name string) time.Duration {
 	choices := otherSteps
 	switch {
-	case name == "apply.before-batch" || name == "raftlog.before-append":
+	case name == "apply.before-batch" || name == "raftlog.before-append" || strings.HasPrefix(name, "history."):
 		choices = frequentSteps
 	case name == "sweep.before-start":
 		choices = sweepStarts

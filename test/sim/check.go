@@ -56,6 +56,7 @@ func check(journal []Applied, h *history) []problem {
 	}
 	c.checkRestores()
 	c.checkRestoreClocks(journal)
+	c.checkPast(journal, h)
 	for _, r := range h.reads {
 		c.checkRead(r)
 	}

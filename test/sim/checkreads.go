@@ -20,7 +20,7 @@ import (
 )
 
 func (c *checker) checkRead(r *read) {
-	if r.status != http.StatusOK && r.failure.Code != "key_not_found" {
+	if !r.isServed() {
 		return
 	}
 	switch {

@@ -24,6 +24,9 @@ type history struct {
 	// states has the results of each call of WatchPrefix, and keyStates those of WatchKey.
 	states    []*prefixStates
 	keyStates []*keyStates
+	// limits and damaged, the ids of the nodes with a damaged file, explain a loss of the past.
+	limits  HistoryLimits
+	damaged []string
 }
 
 func (h *history) addCall(c *call)     { add(h, &h.calls, c) }
@@ -38,7 +41,7 @@ func add[T any](h *history, list *[]T, item T) {
 }
 
 func (h *history) summary() string {
-	var acknowledged, unknown, served, events, states, rewrites int
+	var acknowledged, unknown, served, past, events, states, rewrites int
 	for _, w := range h.writes {
 		if last := w.attempts[len(w.attempts)-1]; last.index != 0 {
 			acknowledged++
@@ -49,6 +52,9 @@ func (h *history) summary() string {
 	for _, r := range h.reads {
 		if r.index != 0 {
 			served++
+		}
+		if r.isPast() && r.isServed() {
+			past++
 		}
 	}
 	for _, s := range h.streams {
@@ -65,8 +71,8 @@ func (h *history) summary() string {
 			rewrites++
 		}
 	}
-	return fmt.Sprintf("%d requests, %d writes with a result, %d with an unknown outcome, %d reads served, %d events, %d states, %d rewrites",
-		len(h.calls), acknowledged, unknown, served, events, states, rewrites)
+	return fmt.Sprintf("%d requests, %d writes with a result, %d with an unknown outcome, %d reads served (%d of the past), %d events, %d states, %d rewrites",
+		len(h.calls), acknowledged, unknown, served, past, events, states, rewrites)
 }
 
 // write is a change that a client has requested. It has several attempts only with an idempotency

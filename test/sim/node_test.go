@@ -63,6 +63,7 @@ type process struct {
 }
 
 func (n *node) ID() string                { return n.Settings.ID }
+func (n *node) DataPath() string          { return n.dir }
 func (n *node) Addrs() (api, raft string) { return n.ip + ":8500", n.ip + ":7000" }
 
 func (n *node) Start() {
@@ -154,6 +155,7 @@ func (p *process) run(dir string, join []string) error {
 		SnapshotInterval: n.SnapshotInterval, SnapshotThreshold: n.SnapshotThreshold,
 		TrailingLogs: n.TrailingLogs, MaxAppendEntries: n.MaxAppendEntries, QueueDepth: n.world.queueDepth(),
 		SegmentSize: 1 << 20, Badger: mvcc.BadgerOptions{ValueLogFileSize: 1 << 20}, Logger: log, Registerer: metrics,
+		History:        mvcc.History{NoFloorDelay: n.NoFloorDelay, Retention: n.Limits.Retention, MinBytes: n.Limits.Bytes},
 		WallClock:      func() time.Time { return time.Now().Add(n.clockError) },
 		BootstrapToken: sha256.Sum256([]byte(ManagementSecret)),
 		Fatal:          func(err error) { panic(fmt.Sprintf("%s cannot continue: %v", p.name, err)) },

@@ -44,6 +44,8 @@ func (r *run) addMember() *member {
 		SnapshotThreshold: pick[uint64](r.rand, 20, 200, 8192),
 		TrailingLogs:      pick[uint64](r.rand, 1, 10, 100, 10240),
 		MaxAppendEntries:  pick(r.rand, 4, 32, 512),
+		NoFloorDelay:      r.rand.IntN(5) > 0,
+		Limits:            r.Limits,
 	}
 	r.logf("new node %+v", s)
 	m := &member{Node: r.world.NewNode(s, r.Nodes), requested: []*role{new(voter)}}
@@ -91,12 +93,8 @@ func (rs roles) count(match func(*member) bool) (n int) {
 // roles combines the newest configuration that a node has applied with the changes that may still
 // follow it.
 func (r *run) roles() roles {
-	journal, err := r.world.Journal()
-	if err != nil {
-		r.t.Fatalf("seed %d: reading the journal: %v", r.Seed, err)
-	}
 	var newest Applied
-	for _, e := range journal {
+	for _, e := range r.journal() {
 		if e.Configuration && e.Index > newest.Index {
 			newest = e
 		}

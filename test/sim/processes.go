@@ -14,8 +14,9 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// processSleeps are the actions of the failpoints in a process. Every write passes the last two.
-const processSleeps = "*=random(0.2,300ms);apply.before-batch=random(0.01,300ms);raftlog.before-append=random(0.01,300ms)"
+// processSleeps are the actions of the failpoints in a process. Every write passes the last three.
+const processSleeps = "*=random(0.2,300ms);apply.before-batch=random(0.01,300ms);raftlog.before-append=random(0.01,300ms);" +
+	"history.before-write=random(0.01,300ms)"
 
 // processWorld is a World of real processes, built with failpoints.
 type processWorld struct {
@@ -59,7 +60,10 @@ func (w *processWorld) NewNode(s Settings, founding int) Node {
 	if w.nodes >= founding {
 		w.cluster.AddNode()
 	}
-	n := &processNode{Node: w.cluster.Nodes[w.nodes], world: w, id: s.ID, number: w.nodes}
+	n := &processNode{Node: w.cluster.Nodes[w.nodes], world: w, id: s.ID, number: w.nodes, failpoints: processSleeps}
+	if s.NoFloorDelay {
+		n.failpoints += ";floor.no-delay=on"
+	}
 	w.nodes++
 	for name, value := range map[string]any{
 		"NODE_ID": s.ID, "HEARTBEAT_TIMEOUT": s.Timeout, "ELECTION_TIMEOUT": s.Timeout, "LEADER_LEASE_TIMEOUT": s.Timeout,
@@ -106,20 +110,22 @@ func (w *processWorld) Journal() (journal []Applied, err error) {
 // processNode is a Node of a processWorld.
 type processNode struct {
 	*harness.Node
-	world  *processWorld
-	id     string
-	number int
+	world      *processWorld
+	id         string
+	number     int
+	failpoints string
 	// mustRun is set from a start to the next signal that ends the process.
 	mustRun bool
 }
 
 func (n *processNode) ID() string                { return n.id }
+func (n *processNode) DataPath() string          { return n.DataDir }
 func (n *processNode) Addrs() (api, raft string) { return n.HTTP, n.Raft }
 
 func (n *processNode) Start() {
 	journal := filepath.Join(n.Dir, fmt.Sprint("journal-", len(n.world.journals)))
 	n.world.journals[journal] = n.id
-	n.SetEnv("KONSUL_FAILPOINTS", processSleeps+";journal="+journal)
+	n.SetEnv("KONSUL_FAILPOINTS", n.failpoints+";journal="+journal)
 	n.Node.Start()
 	n.mustRun = true
 }

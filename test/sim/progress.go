@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
@@ -91,7 +92,7 @@ func (r *run) abandon(m *member) {
 }
 
 // healAll heals the remaining nodes. Every member must serve, and have the same state as the
-// others. Everything with a TTL must expire.
+// others, and the same past. Everything with a TTL must expire.
 func (r *run) healAll() error {
 	r.logf("healing all nodes")
 	r.noTTLs.Store(true)
@@ -106,6 +107,9 @@ func (r *run) healAll() error {
 	}
 	r.serving.Store(&members)
 	if err := r.await(r.crowdsHaveBatched); err != nil {
+		return err
+	}
+	if err := r.readWholePast(members); err != nil {
 		return err
 	}
 	r.serving.Store(nil)
@@ -257,14 +261,18 @@ func (r *run) readWholeState(m *member) error {
 
 func (r *run) sameDigests(members []*member) error {
 	target := fmt.Sprint("/cluster/digest?at=", r.newest.Load())
-	var first *call
-	for _, m := range members {
-		c := r.send(m, request{method: http.MethodGet, target: target})
+	// All are asked at once, because a digest can take seconds, and needs an index above the floor.
+	calls := make([]*call, len(members))
+	var wg sync.WaitGroup
+	for i, m := range members {
+		wg.Go(func() { calls[i] = r.send(m, request{method: http.MethodGet, target: target}) })
+	}
+	wg.Wait()
+	first := calls[0]
+	for _, c := range calls {
 		switch {
 		case c.status != http.StatusOK:
 			return errors.New(c.String())
-		case first == nil:
-			first = c
 		case string(c.body) != string(first.body):
 			return fmt.Errorf("the states differ:\n\t%v\n\t%v", first, c)
 		}

@@ -67,6 +67,8 @@ type truth struct {
 	outcomes map[string][]outcome
 	// deletesKeys is true for the id of a session whose end deletes its keys.
 	deletesKeys map[string]bool
+	// starts has the indexes of the restores, and of the entries that drop the history.
+	starts []uint64
 }
 
 // at returns the state at an index.
@@ -208,6 +210,8 @@ func (r *replayer) apply(e logEntry) {
 		}
 	case *command.Restore:
 		r.restoreStep(e, m)
+	case *command.HistoryDrop:
+		r.starts = append(r.starts, e.index)
 	case *command.Batch:
 		if concernsHost(m) {
 			r.model.Index, r.model.Changes = e.index-1, nil
@@ -261,6 +265,7 @@ func (r *replayer) restore(e logEntry, wanted, backupIndex uint64) {
 	}
 	r.model.Changes = nil
 	r.model.Restore(r.backups[backupIndex], index, e.Stamp)
+	r.starts = append(r.starts, index)
 	v := r.addVersion(e)
 	v.restored, v.backupIndex, v.fastForwarded = true, backupIndex, index > e.index
 	r.addOutcome(restoreIdentity(backupIndex), outcome{entry: e.index, result: &command.Result{Index: index}})

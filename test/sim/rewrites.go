@@ -110,7 +110,7 @@ func (c *client) useRewrites() {
 	case 0:
 		r.to = r.from - 1
 	case 1:
-		r.to = r.from - min(c.rand.Uint64N(100), r.from-1)
+		r.to = r.from - min(c.rand.Uint64N(pick[uint64](c.rand, 100, 2000)), r.from-1)
 	default:
 		r.items = map[string]string{}
 		r.prune = c.rand.IntN(2) == 0

@@ -21,6 +21,8 @@ type Options struct {
 	Nodes int
 	// Faults has the names of the faults that occur; nil = the seed chooses some.
 	Faults []string
+	// Limits are those of all nodes. Only a bubble supports them.
+	Limits HistoryLimits
 	// Timeline gets a line for each fault. Requests, if not nil, gets one for each request.
 	Timeline, Requests func(line string)
 }
@@ -67,7 +69,7 @@ func Run(t testing.TB, w World, o Options) string {
 	ctx, cancel := context.WithCancel(t.Context())
 	r := &run{
 		Options: o, t: t, world: w, rand: rand.New(rand.NewPCG(o.Seed, 0)),
-		begin: time.Now(), http: &http.Client{Transport: transport}, ctx: ctx,
+		begin: time.Now(), http: &http.Client{Transport: transport}, ctx: ctx, history: history{limits: o.Limits},
 	}
 	stop := sync.OnceFunc(func() {
 		cancel()
@@ -80,12 +82,8 @@ func Run(t testing.TB, w World, o Options) string {
 
 	failure := r.phases()
 	stop()
-	journal, err := w.Journal()
-	if err != nil {
-		t.Fatalf("seed %d: reading the journal: %v", o.Seed, err)
-	}
 	// Wrong data comes first, because it often causes a lack of progress.
-	problems := check(journal, &r.history)
+	problems := check(r.journal(), &r.history)
 	for _, problem := range problems[:min(len(problems), 5)] {
 		t.Errorf("seed %d: %v", o.Seed, problem)
 	}
@@ -121,6 +119,14 @@ func (r *run) phases() error {
 		return fmt.Errorf("after all nodes were healed: %w", err)
 	}
 	return nil
+}
+
+func (r *run) journal() []Applied {
+	journal, err := r.world.Journal()
+	if err != nil {
+		r.t.Fatalf("seed %d: reading the journal: %v", r.Seed, err)
+	}
+	return journal
 }
 
 // now is the time since the start of the run.

@@ -96,6 +96,13 @@ func scratchRoot() string {
 	return os.TempDir()
 }
 
+// someLimits has the limits of the history. A short retention gives many files, and few bytes also
+// split an index across files.
+var someLimits = []HistoryLimits{
+	{}, {}, {Retention: 10 * time.Minute}, {Retention: 10 * time.Minute},
+	{Retention: 15 * time.Second}, {Retention: time.Minute}, {Bytes: 32 << 10}, {Bytes: 256 << 10},
+}
+
 // TestOneRun is the process of one run. It prints the timeline as it goes.
 func TestOneRun(t *testing.T) {
 	if *detailLog == "" {
@@ -115,6 +122,7 @@ func TestOneRun(t *testing.T) {
 		detail(line)
 	}
 	o := Options{Seed: *seed, Duration: time.Minute, Timeline: timeline, Requests: detail}
+	o.Limits = pick(rand.New(rand.NewPCG(*seed, 2)), someLimits...)
 	if *faults != "" {
 		o.Faults = strings.Split(*faults, ",")
 	}

@@ -26,6 +26,8 @@ const deadAfter = 5 * time.Second
 type watcher struct {
 	*client
 	prefix string
+	// until, if not 0, ends a stream at this position.
+	until uint64
 	// position is the index up to which the watcher has all changes.
 	position atomic.Uint64
 	// changed is the index of the last complete change.
@@ -112,6 +114,9 @@ func (w *watcher) readEvents(s *stream, body io.Reader, silence *time.Timer) {
 				w.changed.Store(s.complete)
 			}
 			clear(fields)
+			if w.until != 0 && s.complete >= w.until {
+				return
+			}
 		}
 	}
 }

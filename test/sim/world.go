@@ -41,6 +41,8 @@ type Node interface {
 	ID() string
 	// Addrs returns the addresses of the HTTP API and of Raft, as host:port.
 	Addrs() (api, raft string)
+	// DataPath returns the current data directory.
+	DataPath() string
 	Start()
 	// Terminate begins a clean stop, like SIGTERM.
 	Terminate()
@@ -74,4 +76,19 @@ type Settings struct {
 	SnapshotThreshold uint64
 	TrailingLogs      uint64
 	MaxAppendEntries  int
+	// NoFloorDelay makes the node read everything before its last checkpoint from the history.
+	NoFloorDelay bool
+	Limits       HistoryLimits
+}
+
+// HistoryLimits bound the history of a node. At most one field is set; 0 = the default.
+type HistoryLimits struct {
+	Retention time.Duration
+	Bytes     int64
+}
+
+// canTrim reports whether a run can reach the limits. A longer retention only makes the files
+// smaller.
+func (l HistoryLimits) canTrim() bool {
+	return l.Bytes > 0 || (l.Retention > 0 && l.Retention < 10*time.Minute)
 }
