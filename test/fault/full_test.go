@@ -13,13 +13,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 // The disk of one node, the leader or a follower, runs completely full. The node reports
 // disk_full and the cluster continues to work. When there is space again, the same process has
-// the same state as the others.
+// the same state and the same past as the others.
 func TestDiskFullOnOneNode(t *testing.T) {
 	harness.Parallel(t)
 	for _, kind := range testkit.Size([]string{"xfs"}, []string{"xfs", "ext4"}) {
@@ -91,6 +93,7 @@ func TestOutOfInodesOnOneNode(t *testing.T) {
 	load.Stop()
 	load.NoWrongErrors(t)
 	c.Verify(t, load.Ledger)
+	c.VerifyPast(t, load.Ledger)
 	c.SameDigest()
 }
 
@@ -134,6 +137,105 @@ func TestDeletionsMakeRoom(t *testing.T) {
 	}
 	c.WaitReady(testkit.Timeout)
 	c.SameDigest()
+}
+
+// Another program takes most of the free space. The node removes its oldest changes before it has
+// to refuse a write, and keeps the newest.
+func TestTheHistoryGivesWayToWrites(t *testing.T) {
+	harness.Parallel(t)
+	d, n := startOnSmallDisk(t, 1000)
+	first := putRandom(t, n, "busy")
+	for range 200 {
+		putRandom(t, n, "busy")
+	}
+	require.NoError(t, firstEvent(t, n, first))
+	before := historySize(t, n)
+	require.Greater(t, before, int64(45<<20))
+
+	_, err := d.leave(smallDiskReserve + before/2)
+	must(t, err)
+	testkit.Until(t, "a shorter history", func() bool { return historySize(t, n) < before*3/4 })
+	last := putRandom(t, n, "busy")
+	n.Restart() // so that no change comes from memory
+	n.WaitReady(testkit.Timeout)
+	require.ErrorContains(t, firstEvent(t, n, first), "compacted")
+	require.NoError(t, firstEvent(t, n, last-3))
+}
+
+// The old values of a deleted prefix need more than the free space. The node keeps only a part of
+// them, and refuses no write.
+func TestALargeDeletionDoesNotFillTheDisk(t *testing.T) {
+	harness.Parallel(t)
+	d, n := startOnSmallDisk(t, 1200)
+	for i := range 600 {
+		putRandom(t, n, fmt.Sprint("large/", i))
+	}
+	// Otherwise the node could make room by removing older changes or its log.
+	response, err := n.Post(testkit.Context(t), "/admin/compact", map[string]bool{"drop_history": true})
+	must(t, err)
+	must(t, response.Want(200))
+	before := putRandom(t, n, "other")
+	const spare = 80 << 20
+	_, err = d.leave(smallDiskReserve + spare)
+	must(t, err)
+
+	response, err = n.Do(testkit.Context(t), "DELETE", "/kv?prefix=large/", nil)
+	must(t, err)
+	must(t, response.Want(200))
+	recorded := make(chan error, 1)
+	go func() {
+		_, err := n.Get(t.Context(), "/changes?limit=1") // it waits for the history
+		recorded <- err
+	}()
+	for done := false; !done; {
+		done = len(recorded) > 0
+		_, err := n.Put(testkit.Context(t), "other", nil, "")
+		must(t, err)
+		require.Less(t, historySize(t, n), int64(spare), "the history takes all free space")
+	}
+	must(t, <-recorded)
+	require.ErrorContains(t, firstEvent(t, n, before), "compacted", "a watch must not get a part of the deletion")
+}
+
+// smallDiskReserve is min_free_space of startOnSmallDisk, in bytes.
+const smallDiskReserve = 200 << 20
+
+// startOnSmallDisk starts a single node whose history is only bounded by the free space.
+func startOnSmallDisk(t *testing.T, megabytes int) (*disk, *harness.Node) {
+	t.Helper()
+	d := newDisk(t, "xfs", megabytes)
+	c := harness.Start(t, harness.Options{
+		Nodes: 1, DataDir: func(int) string { return filepath.Join(d.mount, "data") },
+		Env: map[string]string{"KONSUL_MIN_FREE_SPACE": fmt.Sprint(smallDiskReserve>>20, "MiB"), "KONSUL_HISTORY_SHARE": "50"},
+	})
+	return d, c.Nodes[0]
+}
+
+func putRandom(t *testing.T, n *harness.Node, key string) (index uint64) {
+	t.Helper()
+	written, err := n.Put(testkit.Context(t), key, randomValue(), "")
+	must(t, err)
+	return written.ModifyIndex
+}
+
+func historySize(t *testing.T, n *harness.Node) int64 {
+	t.Helper()
+	return harness.DiskUse(t, filepath.Join(n.DataDir, "engine", "history"))
+}
+
+// firstEvent returns an error unless a node sends the first change after an index.
+func firstEvent(t *testing.T, n *harness.Node, after uint64) error {
+	t.Helper()
+	s, err := n.Watch(testkit.Context(t), fmt.Sprint("prefix=&from=", after), 0)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	e, err := s.Next()
+	if e.Type == "error" {
+		return errors.New(e.Data)
+	}
+	return err
 }
 
 func makeLeader(t testing.TB, c *harness.Cluster, n *harness.Node) {
@@ -187,6 +289,7 @@ func full(t testing.TB, c *harness.Cluster, small *disk, name string) {
 	load.Stop()
 	load.NoWrongErrors(t)
 	c.Verify(t, load.Ledger)
+	c.VerifyPast(t, load.Ledger)
 	if victim.PID() != pid || !victim.Running() {
 		t.Errorf("%s: the process did not survive the full disk", name)
 	}

@@ -85,7 +85,7 @@ func (p *powered) each(which []int, do func(i int) error) {
 }
 
 // rounds cuts the power repeatedly under load and checks the writes after each cut. At the end
-// it checks all of them again.
+// it checks all of them again, also in the history.
 func (p *powered) rounds(n int, which func(round int) []int) {
 	p.t.Helper()
 	var ledgers []*harness.Ledger
@@ -105,6 +105,7 @@ func (p *powered) rounds(n int, which func(round int) []int) {
 	}
 	for _, l := range ledgers {
 		p.Verify(p.t, l)
+		p.VerifyPast(p.t, l)
 	}
 }
 
@@ -174,4 +175,5 @@ func TestPowerCutBeforeTheFirstSnapshot(t *testing.T) {
 	load.Stop()
 	load.NoWrongErrors(t)
 	p.Verify(t, load.Ledger)
+	p.VerifyPast(t, load.Ledger)
 }

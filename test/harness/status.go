@@ -127,6 +127,17 @@ func (c *Cluster) SameDigest() Digest {
 
 // TrySameDigest is SameDigest for a caller that handles the error.
 func (c *Cluster) TrySameDigest() (Digest, error) {
+	// A digest needs a recent index. Under load, a node's floor can pass it while others are asked.
+	for attempt := 1; ; attempt++ {
+		d, err := c.compareDigests()
+		refusal, ok := errors.AsType[*APIError](err)
+		if !ok || refusal.Code != "compacted" || attempt == 5 {
+			return d, err
+		}
+	}
+}
+
+func (c *Cluster) compareDigests() (Digest, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	defer cancel()
 	var at uint64

@@ -318,14 +318,7 @@ func takeBackups(t *testing.T, c *harness.Cluster, m *backupModel) []*modelBacku
 					b.since = b.base.index
 				}
 				mu.Unlock()
-				err := b.take(n, j%2 == 0)
-				if e := (*harness.APIError)(nil); errors.As(err, &e) && e.Code == "compacted" && !testing.Short() {
-					// The history no longer reaches back to the base: save a full backup instead.
-					t.Logf("%s: %v", n.Name, err)
-					b.base, b.since = nil, 0
-					err = b.take(n, j%2 == 0)
-				}
-				if err != nil {
+				if err := b.take(n, j%2 == 0); err != nil {
 					t.Errorf("%s: a backup since %d: %v", n.Name, b.since, err)
 					return
 				}

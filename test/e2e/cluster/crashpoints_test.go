@@ -10,10 +10,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
@@ -39,7 +42,7 @@ func asked(target string) func(*testing.T, *harness.Node) {
 }
 
 // A node is killed between every two steps of operations that change its files. Afterwards it
-// has all acknowledged writes and no leftover files.
+// has all acknowledged writes, also in its history, and no leftover files.
 func TestACrashAtAnyPointOfUpkeep(t *testing.T) {
 	harness.Parallel(t)
 	snapshot, compact := asked("/cluster/snapshot"), asked("/admin/compact")
@@ -49,9 +52,10 @@ func TestACrashAtAnyPointOfUpkeep(t *testing.T) {
 		{name: "compaction", short: 1, points: []string{"compact.after-read", "compact.after-flatten", "compact.after-floor", "compact.after-touch"},
 			do: func(t *testing.T, n *harness.Node) {
 				t.Helper()
-				snapshotNow(t, n) // the history below it is garbage
+				snapshotNow(t, n) // the versions below it are garbage
 				compact(t, n)
 			}},
+		{name: "history", do: snapshot, short: 1, points: []string{"history.after-sync", "history.after-rename", "history.before-write"}},
 		{name: "garbage", do: asked("/admin/gc"), points: []string{"gc.before-file", "gc.after-file"}},
 		{name: "checkpoint", short: 2, points: []string{
 			"durable.after-state", "write.data/checkpoint.json", "checkpoint.before-durable", "durable.after-sync", "durable.after-marks", "write.1/state.json",
@@ -77,6 +81,38 @@ func TestACrashAtAnyPointOfUpkeep(t *testing.T) {
 	}
 }
 
+// A start after a kill seals the open file of the history, and replaces the changes that it applies
+// again. The node is killed during that, and then while it drops the history.
+func TestACrashWhileTheHistoryIsRepairedOrDropped(t *testing.T) {
+	testkit.Long(t)
+	r := newCrashRig(t)
+	for _, point := range []string{"history.after-sync", "history.after-rename", "history.before-write"} {
+		r.crash(t, "checkpoint.after-durable", func(_ *testing.T, n *harness.Node) { n.Terminate() })
+		r.launch(t, point+"=kill")
+		r.dies(t, point)
+	}
+	r.start(t, "")
+	leaked := mustPut(t, r.n, "secret", "leaked")
+	mustPut(t, r.n, "secret", "replaced")
+	r.n.Stop()
+	files := globbed(t, r.n, "engine/history/*/*")
+	require.True(t, r.launch(t, "history.after-remove=kill"))
+	r.n.MarkDown()
+	_, _ = r.n.Post(testkit.Context(t), "/admin/compact", map[string]bool{"drop_history": true})
+	r.dies(t, "history.after-remove")
+
+	r.launch(t, "")
+	_, err := r.n.Read(testkit.Context(t), "secret", fmt.Sprint("at=", leaked))
+	require.ErrorContains(t, err, "compacted")
+	require.NoError(t, wantValue(r.n, "secret", "replaced", 0))
+	testkit.Until(t, "the removal of the old files", func() bool {
+		return !slices.ContainsFunc(files, func(path string) bool {
+			_, err := os.Stat(path)
+			return err == nil
+		})
+	})
+}
+
 // crashRig is a cluster of one node that is killed repeatedly.
 type crashRig struct {
 	c *harness.Cluster
@@ -100,7 +136,10 @@ func newCrashRig(t *testing.T, env ...string) *crashRig {
 func (r *crashRig) crash(t *testing.T, point string, do func(*testing.T, *harness.Node)) {
 	t.Helper()
 	r.start(t, "")
-	if !r.launch(t, point+"=kill;floor.no-history=on") {
+	if strings.HasPrefix(point, "history.") {
+		r.n.Stop() // after a kill, the start itself would reach the point
+	}
+	if !r.launch(t, point+"=kill;floor.no-delay=on") {
 		return
 	}
 	r.n.MarkDown()
@@ -138,6 +177,7 @@ func (r *crashRig) start(t *testing.T, failpoints string) bool {
 	for _, l := range r.ledgers {
 		l.NoWrongErrors(t)
 		r.c.Verify(t, l)
+		r.c.VerifyPast(t, l)
 	}
 	nothingLeft(t, r.n)
 	return true
@@ -358,6 +398,7 @@ func crashReset(t *testing.T, c *harness.Cluster, point string, l *harness.Ledge
 	nothingLeft(t, victim)
 	wantPeers(t, c.Nodes[0], 3)
 	c.Verify(t, l)
+	c.VerifyPast(t, l)
 }
 
 func crashRecover(t *testing.T, c *harness.Cluster, old, point string, l *harness.Ledger) {

@@ -46,7 +46,8 @@ func BenchmarkABusyKeyHarmsNoOtherKey(b *testing.B) {
 	}
 	var health wire.Health
 	require.NoError(b, request(leader, http.MethodGet, "/health").JSON(&health))
-	require.Greater(b, health.Persistence.History.LimitBytes, int64(writes)*size*11/10, "the disk is too small for this test")
+	// A change has both values, and the keys get seven eighths of the limit.
+	require.Greater(b, health.Persistence.History.LimitBytes, int64(writes)*size*5/2, "the disk is too small for this test")
 	backupAge := func() time.Duration {
 		return time.Since(time.Unix(int64(leader.MustMetric("konsul_backup_recovery_point_timestamp_seconds")), 0))
 	}

@@ -107,7 +107,7 @@ func (f *filler) set(node *harness.Node, items map[string]string) error {
 
 // A store that is overwritten repeatedly uses at most three times the disk space of its live
 // data, plus the allowed history, without manual maintenance. This test uses the minimum
-// history, a fifth of the tables.
+// history, 64 MiB.
 func BenchmarkOverwriteIsBounded(b *testing.B) {
 	f := &filler{keys: 1_000_000, size: 256}
 	writes := testkit.Size(4_000_000, 20_000_000) // both exceed the limit if nothing is removed

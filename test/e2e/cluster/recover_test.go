@@ -90,7 +90,7 @@ func TestRecoverAfterTheMajorityIsLost(t *testing.T) {
 
 // A bit flips in a file of a stopped node, or a file of its engine is missing. The node starts
 // with all data, or it ends with an error and recovers: by itself at the next start, or with
-// the command that the error names.
+// the command that the error names. It also gets its history back.
 func TestADamagedNodeComesBack(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.New(t, harness.Options{Nodes: 3, Env: settings("KONSUL_RAFT_TRAILING_LOGS", "300", "KONSUL_RAFT_SNAPSHOT_THRESHOLD", "1000", "KONSUL_RAFT_SNAPSHOT_INTERVAL", "300ms")})
@@ -100,6 +100,10 @@ func TestADamagedNodeComesBack(t *testing.T) {
 	}
 	c.WaitReady(testkit.Timeout)
 	victim := c.Nodes[2]
+	load := c.StartWriters("past", 4, 200)
+	load.Run(t, 0)
+	load.Stop()
+	damageHistory(t, c, victim, load.Ledger)
 	putMany(t, c, victim, testkit.Size(3000, 13_000))
 	putMany(t, c, victim, 200)
 	r := rand.New(rand.NewPCG(3, 3))
@@ -108,7 +112,7 @@ func TestADamagedNodeComesBack(t *testing.T) {
 	}, []string{
 		"engine/*/*.sst", "engine/*/*.mem", "engine/*/*.vlog", "engine/*/MANIFEST", "engine/*/state.json", "engine/CURRENT",
 		"raft/*.wal", "raft/state.json", "snapshots/*/state.bin", "snapshots/*/meta.json", "snapshots/*/konsul.json",
-		"checkpoint.json", "cluster.json", "cluster-state.json", "node-id", "incarnation",
+		"checkpoint.json", "cluster.json", "cluster-state.json", "node-id", "incarnation", "engine/history/*/*",
 	}) {
 		for range testkit.Size(1, 4) {
 			t.Run(pattern, func(t *testing.T) { damageOne(t, c, victim, pattern, r) })
@@ -119,6 +123,27 @@ func TestADamagedNodeComesBack(t *testing.T) {
 	}
 	for _, pattern := range []string{"engine/*/MANIFEST", "engine/*/*.mem"} {
 		t.Run("removed "+pattern, func(t *testing.T) { damageOne(t, c, victim, pattern, nil) })
+	}
+	c.VerifyPast(t, load.Ledger)
+}
+
+// damageHistory flips a bit in the changes of a load. The node must notice it, and fetch them.
+func damageHistory(t *testing.T, c *harness.Cluster, victim *harness.Node, l *harness.Ledger) {
+	t.Helper()
+	c.Verify(t, l)
+	victim.Stop()
+	for _, path := range globbed(t, victim, "engine/history/keys/*") {
+		content := read(t, path)
+		content[len(content)/4] ^= 1
+		if err := os.WriteFile(path, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	victim.Start()
+	victim.WaitReady(testkit.Timeout)
+	c.VerifyPast(t, l)
+	if !strings.Contains(victim.Log(64<<20), "a file of the history is damaged") {
+		t.Error("the node has not reported the damage")
 	}
 }
 

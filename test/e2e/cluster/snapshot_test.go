@@ -3,7 +3,6 @@
 package cluster
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -17,18 +16,19 @@ import (
 )
 
 // A follower is down until the log no longer has the entries that it needs. It catches up
-// through a snapshot and has the same state.
+// through a snapshot and has the same state. Then it gets the history from the others.
 func TestAFollowerCatchesUpThroughASnapshot(t *testing.T) {
 	harness.Parallel(t)
 	writes := testkit.Size(8_000, 100_000)
 	c := stable(t, "KONSUL_RAFT_SNAPSHOT_THRESHOLD", "2000", "KONSUL_RAFT_TRAILING_LOGS", "500", "KONSUL_RAFT_SNAPSHOT_INTERVAL", "1s")
 	follower := c.Other(c.Leader())
-	mustPut(t, follower, "before", "here")
+	before := mustPut(t, follower, "before", "here")
 	missed, err := follower.Status(testkit.Context(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 	follower.Kill9()
+	mustPut(t, c.Leader(), "before", "overwritten")
 	putMany(t, c, follower, writes)
 	snapshotNow(t, c.Other(follower))
 	testkit.Until(t, "a snapshot on the leader", func() bool { return snapshots(t, c.Leader()) > 0 })
@@ -44,34 +44,22 @@ func TestAFollowerCatchesUpThroughASnapshot(t *testing.T) {
 	if err := wantValue(follower, "many/0000000", value(0), 0); err != nil {
 		t.Fatal(err)
 	}
-	olderIsCompacted(t, follower, missed.AppliedIndex)
+	hasThePast(t, follower, before)
 	follower.Restart() // the installed snapshot must be durable
 	follower.WaitReady(testkit.Timeout)
 	c.SameDigest()
 }
 
-// olderIsCompacted checks that a node whose history starts with an installed snapshot reports
-// that, and the start of the history, for a read, a wait and a watch of an older index.
-func olderIsCompacted(t *testing.T, n *harness.Node, older uint64) {
+// hasThePast waits until a node has fetched the changes that a snapshot has skipped.
+func hasThePast(t *testing.T, n *harness.Node, older uint64) {
 	t.Helper()
-	var werr error
-	testkit.Until(t, "the node to stop sending watches to other nodes", func() bool {
-		_, werr = n.Watch(testkit.Context(t), fmt.Sprintf("prefix=many/&from=%d", older), 0)
-		return status(werr) != 503 // for 10 s after the snapshot
+	var entries []harness.Entry
+	testkit.Eventually(t, "the history before the snapshot", func() (err error) {
+		entries, err = n.List(testkit.Context(t), "", fmt.Sprintf("at=%d&consistency=stale", older))
+		return err
 	})
-	_, rerr := n.Read(testkit.Context(t), "before", fmt.Sprintf("at=%d&consistency=stale", older))
-	for what, err := range map[string]error{"a watch": werr, "a read": rerr} {
-		e := (*harness.APIError)(nil)
-		if !errors.As(err, &e) || e.Status != 410 || e.Code != "compacted" || e.OldestIndex <= older {
-			t.Errorf("%s from index %d: %v, want 410 compacted with a newer oldest_index", what, older, err)
-			continue
-		}
-		s, err := n.Watch(testkit.Context(t), fmt.Sprintf("prefix=many/&from=%d", e.OldestIndex), 0)
-		if err != nil {
-			t.Errorf("a watch from the oldest index %d: %v", e.OldestIndex, err)
-			continue
-		}
-		s.Close()
+	if len(entries) != 1 || entries[0].Value != "here" {
+		t.Errorf("index %d has %d keys, want only the first value of one: %.200s", older, len(entries), fmt.Sprint(entries))
 	}
 }
 

@@ -67,12 +67,12 @@ var mutations = []mutation{
 	},
 	{
 		name: "a deletion without its author", file: "fsm/entry.go",
-		old: "tx.Label(tx.stamp.Wall, tx.author,", new: `tx.Label(tx.stamp.Wall, "",`,
+		old: "label.Author = tx.author", new: "",
 		faults: "crash", message: `a (watch|list of changes) differs from the model.*`,
 	},
 	{
 		name: "a search that takes all times as sorted", file: "internal/persistence/mvcc/labels.go",
-		old: "t.index) && last.Time <= micros", new: "t.index)",
+		old: " && last.Time <= label.Time", new: "",
 		faults: "transfer", message: `a time selects index.*`,
 	},
 	{
@@ -116,9 +116,35 @@ var mutations = []mutation{
 		faults: "transfer", message: `a rewrite counts \d+ keys as unchanged.*`,
 	},
 	{
-		name: "a watch that does not wait for the sweep", file: "internal/persistence/mvcc/ranges.go",
-		old: "if !r.touches(prefix, after, upTo) {", new: "if true {",
-		faults: "transfer", message: `(a watch|a state of WatchPrefix) differs from the model.*`,
+		name: "a history without the keys of a deleted prefix", file: "internal/persistence/mvcc/recorder.go",
+		old: "if u.rangeAt > published {", new: "if false {",
+		faults: "transfer", message: `(a watch|a read|a list of changes|a state of WatchPrefix) differs from the model.*`,
+	},
+	{
+		name: "a history that undoes no change", file: "internal/persistence/mvcc/recorder.go",
+		old: "c.Index = w.index", new: "c.Index = w.index; if isKey { c.Before = after }",
+		faults: "snapshot", message: `(a read|a list of changes) differs from the model.*|of a rewrite is wrong.*`,
+	},
+	{
+		name: "a history that no checkpoint syncs", file: "internal/persistence/mvcc/durable.go",
+		old: "db.syncHistory(ctx, index)", new: "db.recorder.wait(ctx, index)",
+		faults: "crash-all,snapshot", message: `has lost the history of index \d+|must reach back to index \d+`,
+	},
+	{
+		name: "a history whose gaps stay", file: "raftstore/history.go",
+		old: "s.db.FillHistory(members)", new: "s.db.FillHistory(members[:0])",
+		faults: "damage-history,crash", message: `must reach back to index \d+`,
+	},
+	{
+		name: "a history that outlives a drop", file: "internal/persistence/mvcc/update.go",
+		old: "u.db.history.start.Store(dropped)", new: "",
+		faults: "drop-history", message: `a read returns a state before the restore or the drop.*`,
+	},
+	{
+		name: "a history that ignores the free space", file: "internal/persistence/mvcc/history.go",
+		old: "(size+free-h.MinFreeSpace)/2", new: "total+free",
+		pkg: "test/fault", tag: "e2e", test: "TestALargeDeletionDoesNotFillTheDisk",
+		message: `disk_full|the history takes all free space`,
 	},
 	{
 		name: "an early TTL", file: "fsm/entry.go",
@@ -155,19 +181,13 @@ var mutations = []mutation{
 	{
 		name: "large versions under one key", file: "internal/persistence/mvcc/blobs.go",
 		old: "return size > maxInline &&", new: "return size > keys.MaxRecordLen &&",
-		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestALargeHotRecordLeavesTheHistoryAlone",
-		message: `the history was cut`,
+		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestALargeHotRecordIsNotRefused",
+		message: `the delay of the floor was cut`,
 	},
 	{
 		name: "an old view fills the cache", file: "internal/persistence/mvcc/cache.go",
 		old: " && index >= *c.lastWrite(key)", new: "",
 		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestAnOldViewDoesNotFillTheCache",
-		message: `the cache differs from the engine`,
-	},
-	{
-		name: "a span that lacks a new key", file: "internal/persistence/mvcc/spans.go",
-		old: " || gs.mayHaveWritten(s.since, s.lacks)", new: "",
-		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestAScanOfManyVersionsUsesTheCache",
 		message: `the cache differs from the engine`,
 	},
 	{
@@ -178,9 +198,9 @@ var mutations = []mutation{
 	},
 	{
 		name: "a torn snapshot", file: "internal/persistence/mvcc/snapshot.go",
-		old: "return sw.Write(snapshot.Record{Key: key, Value: value, Version: version})",
-		new: "if version > h.Index-50 && len(value) > 1000 { return nil }; " + // valid checksums, missing keys
-			"return sw.Write(snapshot.Record{Key: key, Value: value, Version: version})",
+		old: "return out.Write(snapshot.Record{Key: key, Value: value, Version: version})",
+		new: "if version > v.index-50 && len(value) > 1000 { return nil }; " + // valid checksums, missing keys
+			"return out.Write(snapshot.Record{Key: key, Value: value, Version: version})",
 		pkg: "test/e2e/cluster", tag: "e2e", test: "TestAFollowerCatchesUpThroughASnapshot",
 		message: `the states differ at index \d+`,
 	},
