@@ -9,7 +9,9 @@ type values struct {
 	size int
 }
 
-const valueSpread = 4096
+// valueSpread is the number of offsets. Neighboring values must not overlap, or a system that
+// compresses blocks of them would seem to write less.
+const valueSpread = 4 << 20
 
 func newValues(size int, seed uint64) *values {
 	const letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
@@ -26,7 +28,7 @@ func newValues(size int, seed uint64) *values {
 }
 
 func (v *values) at(n uint64) []byte {
-	from := n % valueSpread
+	from := n * 1_000_003 % valueSpread // the prime scatters consecutive numbers
 	return v.pool[from : from+uint64(v.size)]
 }
 
