@@ -1,11 +1,11 @@
 package changelog
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"io/fs"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/tidwall/btree"
@@ -29,11 +29,24 @@ type builder struct {
 	// blocks are the change blocks. Unless pending is empty, it has the changes of the last one.
 	blocks  []changeBlock
 	pending []byte
-	keys    btree.Map[string, *keyEntry]
-	memory  int       // estimates blocks and keys, in bytes
-	since   time.Time // of the first change
-	buf     []byte
+	// keys has the place in uses of each key's newest use.
+	keys   btree.Map[string, int32]
+	uses   []keyUse
+	memory int       // estimates blocks, keys and uses, in bytes
+	since  time.Time // of the first change
+	buf    []byte
 }
+
+// keyUse says that a change block has a key. The uses of a key form a list, the newest first. They
+// have no pointers, so they cost the garbage collector no time.
+type keyUse struct {
+	block    uint32
+	previous int32 // the place in builder.uses; -1 for the key's first use
+	created  bool  // the key is absent before the block
+}
+
+// The memory of a key in a builder, besides its bytes, and that of a keyUse.
+const keyBytes, useBytes = 48, 12
 
 // createSegment returns an empty, open segment.
 func (l *Log) createSegment(from Position) (s *segment, err error) {
@@ -97,22 +110,36 @@ func (b *builder) index(c Change, offset int64) {
 	last := len(b.blocks) - 1
 	b.blocks[last].routine = b.blocks[last].routine && c.Routine
 
-	entry, found := b.keys.Get(string(c.Key))
-	if !found {
-		entry = &keyEntry{created: len(c.Before) == 0}
-		b.keys.Set(string(c.Key), entry)
-		b.memory += len(c.Key) + itemBytes
+	previous, found := b.keys.Set(string(c.Key), int32(len(b.uses)))
+	switch {
+	case !found:
+		previous = -1
+		b.memory += len(c.Key) + keyBytes
+	case b.uses[previous].block == uint32(last):
+		b.keys.Set(string(c.Key), previous) // one use for each block is enough
+		return
 	}
-	number := binary.BigEndian.AppendUint32(make([]byte, 0, 4), uint32(last))
-	if !bytes.HasSuffix(entry.blocks, number) {
-		entry.blocks = append(entry.blocks, number...)
-		b.memory += len(number)
+	b.uses = append(b.uses, keyUse{block: uint32(last), previous: previous, created: len(c.Before) == 0})
+	b.memory += useBytes
+}
+
+// entry returns a key with its uses, in the form of a key block.
+func (b *builder) entry(key string, newest int32) keyEntry {
+	e := keyEntry{key: []byte(key)}
+	var blocks []uint32
+	for at := newest; at >= 0; at = b.uses[at].previous {
+		blocks = append(blocks, b.uses[at].block)
+		e.created = b.uses[at].created
 	}
+	for _, block := range slices.Backward(blocks) {
+		e.blocks = binary.BigEndian.AppendUint32(e.blocks, block)
+	}
+	return e
 }
 
 func (b *builder) keysFrom(from []byte) (entries []keyEntry) {
-	b.keys.Ascend(string(from), func(key string, e *keyEntry) bool {
-		entries = append(entries, keyEntry{[]byte(key), e.blocks, e.created})
+	b.keys.Ascend(string(from), func(key string, newest int32) bool {
+		entries = append(entries, b.entry(key, newest))
 		return len(entries) < minBlockKeys
 	})
 	return entries
@@ -188,12 +215,13 @@ func (s *segment) encodeIndex() (out []byte) {
 
 	var entries, keyBlocks []byte
 	count := 0
-	b.keys.Scan(func(key string, e *keyEntry) bool {
+	b.keys.Scan(func(key string, newest int32) bool {
+		e := b.entry(key, newest)
 		if len(entries) == 0 {
-			keyBlocks = appendBytes(keyBlocks, []byte(key))
+			keyBlocks = appendBytes(keyBlocks, e.key)
 			keyBlocks = binary.AppendUvarint(keyBlocks, uint64(offset()))
 		}
-		entries = appendBytes(entries, []byte(key))
+		entries = appendBytes(entries, e.key)
 		entries = appendBytes(entries, e.blocks)
 		entries = appendBool(entries, e.created)
 		count++
