@@ -165,7 +165,8 @@ func (db *DB) Digest(ctx context.Context, index uint64) (sum [32]byte, records u
 		buf = append(buf, key...)
 		buf = binary.BigEndian.AppendUint64(buf, version)
 		buf = binary.BigEndian.AppendUint32(buf, uint32(len(value)))
-		h.Write(append(buf, value...))
+		h.Write(buf)
+		h.Write(value)
 		records++
 		return nil
 	})
