@@ -1,17 +1,19 @@
 package mvcc
 
 import (
+	"bytes"
+	"encoding/binary"
 	"hash/maphash"
+	"slices"
 	"sync"
 
 	"github.com/dgraph-io/badger/v4"
 )
 
 const (
-	// maxCacheBytes bounds a recordCache. cacheOverhead is the memory of an entry besides its key
-	// and its record.
+	// maxCacheBytes bounds a recordCache. cacheOverhead is an entry's share of the map.
 	maxCacheBytes = 32 << 20
-	cacheOverhead = 128
+	cacheOverhead = 56
 	// writeSlots is the length of recordCache.written.
 	writeSlots = 4096
 )
@@ -21,7 +23,7 @@ const (
 // See "The cache of records" in DESIGN.md.
 type recordCache struct {
 	mu       sync.RWMutex
-	entries  map[string]*cached
+	entries  map[uint64]cacheEntry // by the hash of the key
 	bytes    int
 	maxBytes int
 
@@ -41,7 +43,42 @@ type cached struct {
 	since uint64
 }
 
-func (e *cached) memory(keyLen int) int { return keyLen + cap(e.value) + cacheOverhead }
+// cacheEntry is a key and its state in one allocation, because the time of a garbage collection
+// grows with the number of objects. Five varints precede the key and the record.
+type cacheEntry []byte
+
+func newCacheEntry(key []byte, state cached) cacheEntry {
+	var found uint64
+	if state.found {
+		found = 1
+	}
+	header := make([]byte, 0, 5*binary.MaxVarintLen64)
+	for _, n := range []uint64{found, state.since, state.blob, uint64(state.omitted), uint64(len(key))} {
+		header = binary.AppendUvarint(header, n)
+	}
+	return slices.Concat(header, key, state.value)
+}
+
+func (e cacheEntry) decode() (key []byte, state cached) {
+	next := func() uint64 {
+		n, size := binary.Uvarint(e)
+		e = e[size:]
+		return n
+	}
+	state.found = next() == 1
+	state.since = next()
+	state.blob = next()
+	state.omitted = int(next())
+	keyLen := int(next())
+	key, value := e[:keyLen], e[keyLen:]
+	complete := state.found && state.omitted == 0 // such a record may be empty, but is not nil
+	if complete || len(value) > 0 {
+		state.value = slices.Clip(value)
+	}
+	return key, state
+}
+
+func (e cacheEntry) memory() int { return cap(e) + cacheOverhead }
 
 // init prepares the cache of an engine that has no changes after index.
 func (c *recordCache) init(index uint64) {
@@ -54,7 +91,7 @@ func (c *recordCache) init(index uint64) {
 func (c *recordCache) reset(index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.entries = map[string]*cached{}
+	c.entries = map[uint64]cacheEntry{}
 	c.bytes = 0
 	c.newest = max(c.newest, index)
 	c.start = c.newest
@@ -64,11 +101,15 @@ func (c *recordCache) reset(index uint64) {
 func (c *recordCache) get(key []byte, index uint64) (cached, bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	e := c.entries[string(key)]
-	if e == nil || e.since > index {
+	e := c.entries[c.hash(key)]
+	if e == nil {
 		return cached{}, false
 	}
-	return *e, true
+	owner, state := e.decode()
+	if !bytes.Equal(owner, key) || state.since > index {
+		return cached{}, false
+	}
+	return state, true
 }
 
 // fill adds the state that a reader has found at index, unless the key may have changed since.
@@ -94,7 +135,7 @@ func (c *recordCache) commit(writes []write, first, last uint64) {
 		w := &writes[i]
 		*c.lastWrite(w.key) = w.index
 		if w.del {
-			c.remove(string(w.key))
+			c.remove(c.hash(w.key))
 		} else {
 			c.put(w.key, cached{content: w.withoutLargeValue(w.key), found: true, since: w.index})
 		}
@@ -103,19 +144,20 @@ func (c *recordCache) commit(writes []write, first, last uint64) {
 
 // lastWrite returns the slot of a key in written.
 func (c *recordCache) lastWrite(key []byte) *uint64 {
-	return &c.written[maphash.Bytes(c.seed, key)%writeSlots]
+	return &c.written[c.hash(key)%writeSlots]
 }
 
+func (c *recordCache) hash(key []byte) uint64 { return maphash.Bytes(c.seed, key) }
+
+// put replaces the entry of key, or that of another key with the same hash.
 func (c *recordCache) put(key []byte, state cached) {
-	e := c.entries[string(key)]
-	if e == nil {
-		e = new(cached)
-		c.entries[string(key)] = e
-	} else {
-		c.bytes -= e.memory(len(key))
+	hash := c.hash(key)
+	if old := c.entries[hash]; old != nil {
+		c.bytes -= old.memory()
 	}
-	*e = state
-	c.bytes += e.memory(len(key))
+	e := newCacheEntry(key, state)
+	c.entries[hash] = e
+	c.bytes += e.memory()
 	if c.bytes > c.maxBytes {
 		c.evict()
 	}
@@ -124,18 +166,18 @@ func (c *recordCache) put(key []byte, state cached) {
 // evict removes random entries until the cache is within its bound. So a hit has no order to
 // update, and a key that is used often costs one miss now and then.
 func (c *recordCache) evict() {
-	for key := range c.entries {
-		c.remove(key)
+	for hash := range c.entries {
+		c.remove(hash)
 		if c.bytes <= c.maxBytes {
 			return
 		}
 	}
 }
 
-func (c *recordCache) remove(key string) {
-	if e := c.entries[key]; e != nil {
-		c.bytes -= e.memory(len(key))
-		delete(c.entries, key)
+func (c *recordCache) remove(hash uint64) {
+	if e := c.entries[hash]; e != nil {
+		c.bytes -= e.memory()
+		delete(c.entries, hash)
 	}
 }
 

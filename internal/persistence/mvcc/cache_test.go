@@ -137,10 +137,11 @@ func TestAHitSharesItsBytesAndDoesNotUseBadger(t *testing.T) {
 		require.NoError(t, err)
 		return &value[0], v.txn == nil
 	}
-	changes := put(t, db, 1, "kv:a", "value")
+	put(t, db, 1, "kv:a", "value")
 	first, hit := get()
 	require.True(t, hit)
-	require.Same(t, &changes[0].Value[0], first)
+	second, _ := get()
+	require.Same(t, first, second)
 
 	db.engine.Load().cache.reset(1)
 	put(t, db, 2, "kv:other", "value")
@@ -160,9 +161,36 @@ func TestTheCacheIsBounded(t *testing.T) {
 		require.NoError(t, compareGet(db.mustView(t), fmt.Append(nil, "kv:absent", i)))
 	}
 	total := 0
-	for key, e := range c.entries {
-		total += e.memory(len(key))
+	for _, e := range c.entries {
+		total += e.memory()
 	}
 	require.Equal(t, total, c.bytes)
 	require.InDelta(t, 9_000, total, 1_000)
+}
+
+func TestTheCacheReturnsEachKindOfState(t *testing.T) {
+	t.Parallel()
+	var c recordCache
+	c.init(0)
+	for name, want := range map[string]cached{
+		"absent":       {since: 7},
+		"empty":        {found: true, since: 1, content: content{value: []byte{}}},
+		"complete":     {found: true, since: 1 << 40, content: content{value: []byte("record")}},
+		"only a head":  {found: true, since: 9, content: content{value: []byte("head"), omitted: 9000, blob: 8}},
+		"with no head": {found: true, since: 9, content: content{omitted: 9000}},
+	} {
+		c.fill([]byte(name), want, want.since)
+		got, hit := c.get([]byte(name), want.since)
+		require.True(t, hit, name)
+		require.Equal(t, want, got, name)
+	}
+}
+
+func TestAKeyWithTheSameHashIsNoHit(t *testing.T) {
+	t.Parallel()
+	var c recordCache
+	c.init(0)
+	c.entries[c.hash([]byte("a"))] = newCacheEntry([]byte("b"), cached{found: true})
+	_, hit := c.get([]byte("a"), 1)
+	require.False(t, hit)
 }

@@ -55,7 +55,7 @@ func (t *Tx) Get(key []byte) (value []byte, found bool, err error) {
 }
 
 // Set writes a key. It keeps value, which must not be changed afterwards and is at most
-// keys.MaxRecordLen long; key is copied. The cache retains value, so it must not be a part of a
+// keys.MaxRecordLen long; key is copied. Watches retain value, so it must not be a part of a
 // larger buffer.
 func (t *Tx) Set(key, value []byte) {
 	if len(value) > keys.MaxRecordLen {
