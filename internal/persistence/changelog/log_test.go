@@ -238,6 +238,19 @@ func TestReadsEqualTheModelAcrossCrashesAndFailures(t *testing.T) {
 	}
 }
 
+func TestAKeyThatIsCreatedAgainInALaterBlockKeepsItsPast(t *testing.T) {
+	fullBlock := make([]byte, changeBlockBytes)
+	m := &model{last: 2, changes: []Change{
+		{Position: Position{Index: 1}, Key: keyOf(0), Before: fullBlock},
+		{Position: Position{Index: 2}, Key: keyOf(0), After: []byte("again")},
+	}}
+	n := newNode(t, m, maxSegmentBytes, Options{Dir: t.TempDir()})
+	n.apply(0, m.last)
+	require.NoError(t, n.compare(0, m.last, Filter{}), "the open segment")
+	require.NoError(t, n.Close())
+	require.NoError(t, n.compare(0, m.last, Filter{}), "the sealed segment")
+}
+
 // A node that does not sync its Raft log can lose entries, and then has others at their indexes.
 func TestAppendReplacesLaterChanges(t *testing.T) {
 	n := newNode(t, newModel(1, 60, 10), 1000, Options{Dir: t.TempDir()})
