@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"math"
@@ -8,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/neogan74/konsul/fsm/command"
@@ -101,15 +103,18 @@ type pastBounds struct {
 	required uint64
 }
 
-func (r *run) pastBounds(members []*member) pastBounds {
-	journal := r.journal()
+func (r *run) pastBounds(members []*member) (pastBounds, error) {
+	journal, err := r.world.Journal()
+	if err != nil {
+		return pastBounds{}, err
+	}
 	// Restores and drops do not depend on the other entries, which are expensive to replay.
 	t, err := replay(slices.DeleteFunc(slices.Clone(journal), func(a Applied) bool {
 		e, err := command.Decode(a.Data)
 		return err != nil || (e.Type != command.Type_TYPE_RESTORE && e.Type != command.Type_TYPE_HISTORY_DROP)
 	}))
 	if err != nil {
-		r.t.Fatalf("seed %d: %v", r.Seed, err)
+		return pastBounds{}, err
 	}
 	b := pastBounds{start: t.historyStart(math.MaxUint64)}
 	// A removed node or a damaged file may have had the only copy of some changes.
@@ -123,7 +128,7 @@ func (r *run) pastBounds(members []*member) pastBounds {
 		}
 	}
 	b.required = max(b.required, b.start, r.mayBeTrimmed(journal))
-	return b
+	return b, nil
 }
 
 // mayBeTrimmed returns the index up to which the limits may have removed the changes.
@@ -146,28 +151,40 @@ func (r *run) mayBeTrimmed(journal []Applied) uint64 {
 }
 
 // readWholePast waits until each member has its history back, and reads it for the checker.
+// All are read at once: clients write meanwhile, so each slow read would lengthen the next one.
 func (r *run) readWholePast(members []*member) error {
-	c := r.newClient()
-	for _, m := range members {
-		err := r.await(func() error {
-			lacking, err := c.readPastOf(m)
-			if err != nil {
-				return err
-			}
-			// The bounds only rise, so they must be taken after the reads.
-			b := r.pastBounds(members)
-			if lacking > b.required {
-				time.Sleep(2 * time.Second) // each attempt reads much
-				return fmt.Errorf("the history of %s must reach back to index %d, but lacks changes up to %d", m.ID(), b.required, lacking)
-			}
-			return c.refusesBefore(m, b.start)
+	errs := make([]error, len(members))
+	var wg sync.WaitGroup
+	for i, m := range members {
+		c := r.newClient()
+		wg.Go(func() {
+			errs[i] = r.await(func() error { return c.hasWholePast(m, members) })
 		})
-		if err != nil {
-			return err
-		}
+	}
+	wg.Wait()
+	if err := cmp.Or(errs...); err != nil {
+		return err
 	}
 	r.logf("%s have their history", ids(members))
 	return nil
+}
+
+// hasWholePast returns an error unless the history of one of the members is within pastBounds.
+func (c *client) hasWholePast(m *member, members []*member) error {
+	lacking, err := c.readPastOf(m)
+	if err != nil {
+		return err
+	}
+	// The bounds only rise, so they must be taken after the reads.
+	b, err := c.run.pastBounds(members)
+	if err != nil {
+		return err
+	}
+	if lacking > b.required {
+		time.Sleep(2 * time.Second) // each attempt reads much
+		return fmt.Errorf("the history of %s must reach back to index %d, but lacks changes up to %d", m.ID(), b.required, lacking)
+	}
+	return c.refusesBefore(m, b.start)
 }
 
 // readPastOf reads all changes that a node has, and its state at many indexes. It returns the index
