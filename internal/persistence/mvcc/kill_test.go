@@ -57,6 +57,10 @@ func TestChildApplies(t *testing.T) {
 	}
 	o := killOptions
 	o.Dir = dir
+	// A sweep reaches these failpoints only if its range tombstone is durable. The sweeper usually
+	// finishes before that, so the child itself sweeps after MakeDurable.
+	point := os.Getenv("KONSUL_FAILPOINTS")
+	o.withoutSweeper = point == "sweep.after-sync=kill" || point == "sweep.after-state=kill"
 	db := openTest(t, o)
 	next := fixedEntries()
 	floor := db.Floor() // an earlier child may have raised it, and no node replays entries below it
@@ -76,6 +80,11 @@ func TestChildApplies(t *testing.T) {
 		if last%(20*killBatch) == 0 {
 			if err := db.MakeDurable(context.Background(), last); err != nil {
 				t.Fatal(err)
+			}
+			if o.withoutSweeper {
+				if err := db.sweepAll(); err != nil {
+					t.Fatal(err)
+				}
 			}
 			db.AdvanceFloor(last - min(last, 500))
 			fmt.Printf("durable %d\n", last)
