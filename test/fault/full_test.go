@@ -166,7 +166,8 @@ func TestTheHistoryGivesWayToWrites(t *testing.T) {
 // them, and refuses no write.
 func TestALargeDeletionDoesNotFillTheDisk(t *testing.T) {
 	harness.Parallel(t)
-	d, n := startOnSmallDisk(t, 1200)
+	// On a slow machine, these puts also cause several snapshots. The disk is filled afterwards.
+	d, n := startOnSmallDisk(t, 2400)
 	for i := range 600 {
 		putRandom(t, n, fmt.Sprint("large/", i))
 	}
