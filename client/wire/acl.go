@@ -28,7 +28,9 @@ type Rules struct {
 	Checks   Level            `json:"checks,omitempty"`  // nodes, and checks of any address
 	Cluster  Level            `json:"cluster,omitempty"` // members and maintenance
 	Data     Level            `json:"data,omitempty"`    // backup, restore, snapshot, import
-	ACL      Level            `json:"acl,omitempty"`     // tokens and policies
+	ACL      Level            `json:"acl,omitempty"`     // tokens, policies and login rules
+	// NodeSessions is Sessions for the sessions of single nodes.
+	NodeSessions map[string]Level `json:"node_sessions,omitempty"`
 }
 
 // Policy is a named set of rules.
@@ -60,6 +62,9 @@ type PolicyList struct {
 // Token is a token in a response.
 type Token struct {
 	ID string `json:"id"`
+	// Name is the author of the token's changes and the owner of its sessions. Several tokens may
+	// have the same name.
+	Name string `json:"name"`
 	// Secret is only in the response to the request that creates it. The cluster stores its hash.
 	Secret      string   `json:"secret,omitzero"`
 	Description string   `json:"description,omitzero"`
@@ -73,7 +78,10 @@ type Token struct {
 // TokenRequest is the body of POST /acl/tokens.
 type TokenRequest struct {
 	// ID is shown in logs; "" = a random one.
-	ID          string   `json:"id,omitzero"`
+	ID string `json:"id,omitzero"`
+	// Name says who uses the token, such as "shop" or "alice@example.com"; "" = the id. It has no
+	// slash, and cannot be changed. A token that replaces another needs the same name.
+	Name        string   `json:"name,omitzero"`
 	Description string   `json:"description,omitzero"`
 	Policies    []string `json:"policies,omitzero"`
 	// ExpiresIn is the lifetime, such as "24h"; "" = unlimited.
@@ -101,7 +109,7 @@ type Self struct {
 	Rules map[string]Rules `json:"rules,omitempty"`
 }
 
-// ACLDeleted is the response to the deletion of a token or a policy.
+// ACLDeleted is the response to the deletion of a token, a policy or a login rule.
 type ACLDeleted struct {
 	Message string `json:"message"`
 	ID      string `json:"id"`

@@ -19,9 +19,10 @@ type SessionSpec struct {
 
 // Session is a live session.
 type Session struct {
-	// ID is omitted for a token without sessions: write.
-	ID        string    `json:"id,omitzero"`
-	Name      string    `json:"name"`
+	ID   string `json:"id"`
+	Name string `json:"name"`
+	// Owner is the name of the token that created the session; "" if there was none.
+	Owner     string    `json:"owner,omitzero"`
 	Node      string    `json:"node"`
 	TTL       Duration  `json:"ttl"`
 	ExpiresIn *Duration `json:"expires_in,omitzero"`
