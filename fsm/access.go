@@ -13,47 +13,46 @@ import (
 // names the identity and its version, and the entry is refused if the state has another version.
 
 // authorized reports whether the identity in a header is unchanged in the state before the entry,
-// and has not expired at the entry's time. decoded is nil, or has the tokens and policies of
-// exactly that state. It only saves the time to read them.
-func authorized(h *command.Header, state keys.Getter, decoded *acl.State, now func() (int64, error)) (ok bool, err error) {
+// and has not expired at the entry's time. It also returns the name of the token. decoded is nil,
+// or has the tokens and policies of exactly that state. It only saves the time to read them.
+func authorized(h *command.Header, state keys.Getter, decoded *acl.State, now func() (int64, error)) (name string, ok bool, err error) {
 	if !h.HasIdentity() {
-		return true, nil
+		return "", true, nil
 	}
-	var version uint64
-	var expires int64
+	var who acl.Summary
 	if decoded != nil {
-		version, expires, ok = decoded.VersionOf(h.Token)
+		who, ok = decoded.SummaryOf(h.Token)
 	} else {
-		version, expires, ok, err = readVersion(state, h.Token)
+		who, ok, err = readSummary(state, h.Token)
 	}
-	if err != nil || !ok || version != h.TokenVersion {
-		return false, err
+	if err != nil || !ok || who.Version != h.TokenVersion {
+		return "", false, err
 	}
-	if expires == 0 {
-		return true, nil
+	if who.Expires == 0 {
+		return who.Name, true, nil
 	}
 	at, err := now()
-	return at < expires, err
+	return who.Name, at < who.Expires, err
 }
 
-// readVersion is acl.State.VersionOf for stored records.
-func readVersion(state keys.Getter, id string) (version uint64, expires int64, found bool, err error) {
+// readSummary is acl.State.SummaryOf for stored records.
+func readSummary(state keys.Getter, id string) (who acl.Summary, found bool, err error) {
 	t := &record.AclToken{Policies: []string{acl.Anonymous}}
 	if id != "" {
 		t.Reset()
 		if found, err := keys.Read(state, keys.ACLTokenKey(id), t); err != nil || !found {
-			return 0, 0, false, err
+			return who, false, err
 		}
 	}
 	var sum uint64
 	for _, name := range t.Policies {
 		p := new(record.AclPolicy) // a built-in policy has no record
 		if _, err := keys.Read(state, keys.ACLPolicyKey(name), p); err != nil {
-			return 0, 0, false, err
+			return who, false, err
 		}
 		sum += p.ModifyIndex
 	}
 	var hash [sha256.Size]byte
 	copy(hash[:], t.Sha256)
-	return acl.Version(hash, t.ModifyIndex, sum), t.Deadline, true, nil
+	return acl.Summary{Name: t.Name, Version: acl.Version(hash, t.ModifyIndex, sum), Expires: t.Deadline}, true, nil
 }

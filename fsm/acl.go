@@ -36,6 +36,12 @@ func applyACL(tx *entryTx, m *command.Acl) (*command.Result, error) {
 		return rotateToken(tx, m)
 	case command.Acl_DELETE_TOKEN:
 		return deleteToken(tx, all, m.Id)
+	case command.Acl_SET_LOGIN_RULE:
+		return setLoginRule(tx, all, m)
+	case command.Acl_DELETE_LOGIN_RULE:
+		return deleteLoginRule(tx, all, m.Id)
+	case command.Acl_LOGIN:
+		return login(tx, all, m)
 	case command.Acl_BOOTSTRAP:
 		return bootstrapACL(tx, all, m)
 	case command.Acl_RESET:
@@ -89,6 +95,13 @@ func deletePolicy(tx *entryTx, all *record.Acl, name string) (*command.Result, e
 	} else if !found {
 		return refuseACL(tx, command.Result_ACL_NOT_FOUND, name)
 	}
+	rule, err := findLoginRule(tx, name)
+	if err != nil {
+		return nil, err
+	}
+	if rule != "" {
+		return refuseACL(tx, command.Result_ACL_IN_RULE, rule)
+	}
 	user, err := findToken(tx, []byte(name), func(t *record.AclToken) bool { return slices.Contains(t.Policies, name) })
 	if err != nil {
 		return nil, err
@@ -101,9 +114,18 @@ func deletePolicy(tx *entryTx, all *record.Acl, name string) (*command.Result, e
 	return resultOf(tx, command.Result_OK), setRecord(tx, keys.ACLKey(), all)
 }
 
-// findToken returns the id of the first token for which the function is returns true; "" if there
-// is none. It decodes only records that contain the bytes of part.
-func findToken(tx *entryTx, part []byte, is func(*record.AclToken) bool) (id string, err error) {
+// findToken returns the first result of findTokens; "" if there is none.
+func findToken(tx *entryTx, part []byte, is func(*record.AclToken) bool) (string, error) {
+	ids, err := findTokens(tx, part, 1, is)
+	if len(ids) == 0 {
+		return "", err
+	}
+	return ids[0], nil
+}
+
+// findTokens returns the ids of up to limit tokens for which the function is returns true. It
+// decodes only records that contain the bytes of part.
+func findTokens(tx *entryTx, part []byte, limit int, is func(*record.AclToken) bool) (ids []string, err error) {
 	prefix := keys.ACLTokenKey("")
 	err = tx.Scan(prefix, func(key, value []byte) error {
 		if !bytes.Contains(value, part) {
@@ -114,15 +136,17 @@ func findToken(tx *entryTx, part []byte, is func(*record.AclToken) bool) (id str
 			return err
 		}
 		if is(t) {
-			id = string(key[len(prefix):])
+			ids = append(ids, string(key[len(prefix):]))
+		}
+		if len(ids) == limit {
 			return mvcc.ErrStop
 		}
 		return nil
 	})
 	if err != nil {
-		return "", fmt.Errorf("reading tokens: %w", err)
+		return nil, fmt.Errorf("reading tokens: %w", err)
 	}
-	return id, nil
+	return ids, nil
 }
 
 // findSecret returns the id of the token whose secret has a hash; "" if there is none.
@@ -166,7 +190,10 @@ func createToken(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result,
 	if res, err := missingPolicy(tx, m); res != nil || err != nil {
 		return res, err
 	}
-	t := &record.AclToken{Description: m.Description, Sha256: m.Sha256, Policies: m.Policies}
+	t := &record.AclToken{
+		Name: m.TokenName(), Description: m.Description, Sha256: m.Sha256, Policies: m.Policies,
+		JwtHash: m.JwtHash, ClaimsHash: m.ClaimsHash,
+	}
 	if m.Ttl > 0 {
 		var err error
 		t.Deadline, err = tx.deadline(m.Ttl)
@@ -236,31 +263,55 @@ func changeToken(tx *entryTx, id string, change func(*record.AclToken)) (*comman
 }
 
 func deleteToken(tx *entryTx, all *record.Acl, id string) (*command.Result, error) {
-	found, err := removeToken(tx, all, id)
+	removed, err := removeToken(tx, all, id)
 	if err != nil {
 		return nil, err
 	}
-	if !found {
+	if removed == nil {
 		return refuseACL(tx, command.Result_ACL_NOT_FOUND, id)
 	}
-	return resultOf(tx, command.Result_OK), nil
+	other, err := findToken(tx, []byte(removed.Name), func(t *record.AclToken) bool { return t.Name == removed.Name })
+	if err == nil && other == "" {
+		err = markRevoked(tx, removed.Name)
+	}
+	return resultOf(tx, command.Result_OK), err
 }
 
-// removeToken removes a token with its entry in the index of deadlines; false if there is none.
-func removeToken(tx *entryTx, all *record.Acl, id string) (bool, error) {
+// markRevoked records that the present sessions of an owner must end. An owner may have more
+// sessions than one entry can end, so the leader ends them afterwards (cluster/catalog). The index
+// in the marker spares the sessions that a later token with the same name creates.
+func markRevoked(tx *entryTx, owner string) error {
+	marker := keys.RevokedKey(owner)
+	if err := tx.lease(marker, int64(command.RevokedFor)); err != nil {
+		return err
+	}
+	lease, _, err := tx.Lease(marker)
+	if err != nil {
+		return err
+	}
+	lease.RevokedAt = tx.Index()
+	return setRecord(tx, marker, lease)
+}
+
+// removeToken removes a token with its entry in the index of deadlines, and returns it; nil if
+// there is none.
+func removeToken(tx *entryTx, all *record.Acl, id string) (*record.AclToken, error) {
 	stored, t := keys.ACLTokenKey(id), new(record.AclToken)
 	if found, err := tx.read(stored, t); err != nil || !found {
-		return false, err
+		return nil, err
 	}
 	if t.Deadline != 0 {
 		tx.DropDue(t.Deadline, stored)
 	}
 	tx.Delete(stored)
 	all.Tokens--
-	return true, setRecord(tx, keys.ACLKey(), all)
+	return t, setRecord(tx, keys.ACLKey(), all)
 }
 
 // endDueToken removes a token whose deadline has passed. A token is never renewed.
+//
+// Unlike a revocation, an expiry ends no session. A client that cannot get a new token in time
+// still relies on its locks until the TTL of its session ends.
 func endDueToken(tx *entryTx, due mvcc.Due, id string) (cost int, ended bool, err error) {
 	all, t := new(record.Acl), new(record.AclToken)
 	found, err := tx.read(due.Subject, t)
@@ -299,7 +350,7 @@ func bootstrapACL(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result
 		}
 	}
 	all.Bootstrapped = true
-	return addToken(tx, all, m.Id, &record.AclToken{Description: m.Description, Sha256: m.Sha256, Policies: []string{acl.Management}})
+	return addToken(tx, all, m.Id, &record.AclToken{Name: m.TokenName(), Description: m.Description, Sha256: m.Sha256, Policies: []string{acl.Management}})
 }
 
 // resetACL allows one more bootstrap. The id makes a repeated reset harmless.

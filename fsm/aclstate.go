@@ -94,7 +94,7 @@ func (a *aclState) load() error {
 		return fmt.Errorf("reading policies and tokens: %w", err)
 	}
 	defer view.Close()
-	next := newACLRecords(acl.NewState(false, nil, nil))
+	next := &aclRecords{Policies: map[string]*acl.Policy{}, Tokens: map[string]*acl.Token{}, LoginRules: map[string]*acl.LoginRule{}}
 	if err := view.Scan(keys.ACLKey(), nil, next.set); err != nil {
 		return fmt.Errorf("reading policies and tokens: %w", err)
 	}
@@ -140,19 +140,16 @@ func isACLChange(c mvcc.Change) bool { return bytes.HasPrefix(c.Key, keys.ACLKey
 
 // aclRecords are the parts of the next acl.State. Policies and tokens are never changed, so states
 // share them.
-type aclRecords struct {
-	bootstrapped bool
-	policies     map[string]*acl.Policy
-	tokens       map[string]*acl.Token
-}
+type aclRecords acl.Records
 
 func newACLRecords(from *acl.State) *aclRecords {
-	return &aclRecords{from.Bootstrapped, maps.Clone(from.Policies), maps.Clone(from.Tokens)}
+	return &aclRecords{
+		Bootstrapped: from.Bootstrapped,
+		Policies:     maps.Clone(from.Policies), Tokens: maps.Clone(from.Tokens), LoginRules: maps.Clone(from.LoginRules),
+	}
 }
 
-func (r *aclRecords) build() *acl.State {
-	return acl.NewState(r.bootstrapped, slices.Collect(maps.Values(r.policies)), slices.Collect(maps.Values(r.tokens)))
-}
+func (r *aclRecords) build() *acl.State { return acl.NewState(acl.Records(*r)) }
 
 // set decodes one record.
 func (r *aclRecords) set(stored, value []byte) error {
@@ -162,7 +159,7 @@ func (r *aclRecords) set(stored, value []byte) error {
 	case keys.KindACL:
 		var all record.Acl
 		err := keys.DecodeAt(stored, value, &all)
-		r.bootstrapped = all.Bootstrapped
+		r.Bootstrapped = all.Bootstrapped
 		return err
 	case keys.KindACLPolicy:
 		var p record.AclPolicy
@@ -170,20 +167,33 @@ func (r *aclRecords) set(stored, value []byte) error {
 			return err
 		}
 		rules, err := acl.Parse([]byte(p.Rules))
-		r.policies[name] = &acl.Policy{Name: name, Description: p.Description, Rules: rules, ModifyIndex: p.ModifyIndex}
+		r.Policies[name] = &acl.Policy{Name: name, Description: p.Description, Rules: rules, ModifyIndex: p.ModifyIndex}
 		return err
+	case keys.KindACLLoginRule:
+		var saved record.AclLoginRule
+		if err := keys.DecodeAt(stored, value, &saved); err != nil {
+			return err
+		}
+		rule, err := acl.ParseLoginRule(saved.Rule)
+		if err != nil {
+			return fmt.Errorf("record %q: %w", stored, err)
+		}
+		rule.Name, rule.ModifyIndex = name, saved.ModifyIndex
+		r.LoginRules[name] = rule
+		return nil
 	default:
 		var t record.AclToken
 		if err := keys.DecodeAt(stored, value, &t); err != nil {
 			return err
 		}
 		token := &acl.Token{
-			ID: name, Description: t.Description, Policies: t.Policies, Expires: t.Deadline, CreateIndex: t.CreateIndex, ModifyIndex: t.ModifyIndex,
+			ID: name, Name: t.Name, Description: t.Description, Policies: t.Policies, Expires: t.Deadline,
+			JWTHash: t.JwtHash, ClaimsHash: t.ClaimsHash, CreateIndex: t.CreateIndex, ModifyIndex: t.ModifyIndex,
 		}
 		if copy(token.Hash[:], t.Sha256) != sha256.Size {
 			return fmt.Errorf("record %q: a hash of %d bytes", stored, len(t.Sha256))
 		}
-		r.tokens[name] = token
+		r.Tokens[name] = token
 		return nil
 	}
 }
@@ -191,8 +201,10 @@ func (r *aclRecords) set(stored, value []byte) error {
 func (r *aclRecords) drop(stored []byte) {
 	switch kind, rest := keys.KindOf(stored); kind {
 	case keys.KindACLPolicy:
-		delete(r.policies, string(rest))
+		delete(r.Policies, string(rest))
+	case keys.KindACLLoginRule:
+		delete(r.LoginRules, string(rest))
 	case keys.KindACLToken:
-		delete(r.tokens, string(rest))
+		delete(r.Tokens, string(rest))
 	}
 }

@@ -23,6 +23,9 @@ func kvAcquire(tx *entryTx, op *command.Op, out *command.OpResult) (*command.Res
 	if !found || ses.Ending {
 		return refused(command.Result_SESSION_NOT_FOUND)
 	}
+	if !tx.mayUse(ses) {
+		return refused(command.Result_NOT_OWNER)
+	}
 	stored := keys.KVKey(op.Key)
 	kv, length, err := readHead(tx, stored)
 	if err != nil {
@@ -126,6 +129,13 @@ func kvRelease(tx *entryTx, op *command.Op, out *command.OpResult) (*command.Res
 	}
 	if kv == nil || kv.Session != op.Session {
 		return &command.Result{Code: command.Result_NOT_HOLDER, Session: kv.GetSession()}, nil
+	}
+	ses, _, err := readSession(tx, op.Session)
+	if err != nil {
+		return nil, err
+	}
+	if !tx.mayUse(ses) {
+		return refused(command.Result_NOT_OWNER)
 	}
 	if err := unhold(tx, kv.Session, op.Key); err != nil {
 		return nil, err

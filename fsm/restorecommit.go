@@ -175,7 +175,7 @@ func (c *restoreCommit) check() (*command.Result, *snapshot.Header, error) {
 		res.Index = last.Index // the COMMIT was applied before
 		return res, nil, nil
 	}
-	if ok, err := authorized(c.by, c.view, nil, c.now); err != nil || !ok {
+	if _, ok, err := authorized(c.by, c.view, nil, c.now); err != nil || !ok {
 		return &command.Result{Code: command.Result_ACCESS_CHANGED, Index: c.entry}, nil, err
 	}
 	current, err := c.view.Restoring()

@@ -139,7 +139,7 @@ func (s *shifted) shiftValue(kind keys.Kind, r snapshot.Record) (snapshot.Record
 	switch kind {
 	case keys.KindKV:
 		return s.shiftKey(r)
-	case keys.KindLease, keys.KindGone, keys.KindDelay:
+	case keys.KindLease, keys.KindGone, keys.KindDelay, keys.KindRevoked:
 		return s.shiftLease(r)
 	case keys.KindACLToken:
 		return rewrite(r, new(record.AclToken), func(t *record.AclToken) { t.Deadline = s.shift(t.Deadline) })

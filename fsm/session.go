@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"cmp"
+
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -11,6 +13,9 @@ func readSession(tx *entryTx, id string) (*record.Session, bool, error) {
 	found, err := tx.read(keys.SessionKey(id), ses)
 	return ses, found, err
 }
+
+// mayUse reports whether the entry may renew or end a session, or acquire and release keys with it.
+func (tx *entryTx) mayUse(ses *record.Session) bool { return tx.operator || ses.OpenTo(tx.author) }
 
 // applySessionCreate creates a session. The proposer chooses a random id; an id
 // that exists is refused.
@@ -35,6 +40,7 @@ func applySessionCreate(tx *entryTx, m *command.SessionCreate) (*command.Result,
 	return res, setRecord(tx, keys.SessionKey(m.Id), &record.Session{
 		Id:            m.Id,
 		Name:          m.Name,
+		Owner:         tx.author,
 		Node:          m.Node,
 		Ttl:           m.Ttl,
 		Behavior:      uint32(m.Behavior),
@@ -56,6 +62,9 @@ func applySessionRenew(tx *entryTx, m *command.SessionRenew) (*command.Result, e
 	if !found || ses.Ending {
 		return resultOf(tx, command.Result_SESSION_NOT_FOUND), nil
 	}
+	if !tx.mayUse(ses) {
+		return resultOf(tx, command.Result_NOT_OWNER), nil
+	}
 	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex, res.Ttl = ses.CreateIndex, ses.Ttl
 	if ses.Ttl == 0 {
@@ -74,6 +83,10 @@ func applySessionDestroy(tx *entryTx, m *command.SessionDestroy) (*command.Resul
 	if !found {
 		return resultOf(tx, command.Result_SESSION_NOT_FOUND), nil
 	}
+	if !tx.mayUse(ses) {
+		return resultOf(tx, command.Result_NOT_OWNER), nil
+	}
+	tx.author = cmp.Or(m.Author, tx.author)
 	err = endSession(tx, ses)
 	res := resultOf(tx, command.Result_OK)
 	res.More = tx.work.unfinished

@@ -75,8 +75,9 @@ var (
 	}
 	// ofUserEvent is for an event with its recipients, which take 8 bytes each.
 	ofUserEvent = bounds{records: ofOne.records, writes: ofOne.writes + 8*command.MaxEventRecipients, memory: ofOne.memory, result: ofOne.result}
-	// ofACL is for changes of policies and tokens. They may read all tokens.
-	ofACL = bounds{records: 8, writes: 2 * command.MaxRulesBytes, memory: 256 << 20, result: 512}
+	// ofACL is for changes of policies, tokens and login rules. They may read all tokens, and the
+	// change of a login rule removes the rule's tokens with their deadlines.
+	ofACL = bounds{records: 8 + 2*command.MaxTokens, writes: 2*command.MaxRulesBytes + 128*command.MaxTokens, memory: 256 << 20, result: 512}
 
 	ofRestore = bounds{
 		records: 2, writes: command.MaxEntryBytes, memory: 8 << 20, result: 256,
@@ -148,10 +149,12 @@ func (t table) applyEntry(tx *entryTx, data []byte, tokens *acl.State) (*command
 	}
 	// The check comes first, so a deleted token does not get the result of an idempotency key, and
 	// the key does not store the refusal.
-	if ok, err := authorized(entry.Header, tx, tokens, tx.now); err != nil || !ok {
+	name, ok, err := authorized(entry.Header, tx, tokens, tx.now)
+	if err != nil || !ok {
 		return &command.Result{Code: command.Result_ACCESS_CHANGED, Index: tx.Index()}, err
 	}
-	tx.author = entry.Header.GetToken()
+	tx.author = name
+	tx.operator = !entry.Header.HasIdentity() || entry.Header.GetOperator()
 	tx.quota = entry.Header.GetRegistryQuota()
 	if key := entry.Header.GetIdempotencyKey(); key != "" {
 		return applyWithKey(tx, key, entry, op.apply)

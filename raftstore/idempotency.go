@@ -40,11 +40,14 @@ func WithRequestID(ctx context.Context, id string) context.Context {
 
 // commandHeader returns the header of a command; nil if it needs none.
 func commandHeader(ctx context.Context, idempotencyKey string, registryQuota uint64) *command.Header {
-	token, version := acl.FromContext(ctx)
-	if idempotencyKey == "" && registryQuota == 0 && token == "" && version == 0 {
+	who := acl.FromContext(ctx)
+	if idempotencyKey == "" && registryQuota == 0 && who == nil {
 		return nil
 	}
-	h := &command.Header{IdempotencyKey: idempotencyKey, RegistryQuota: registryQuota, Token: token, TokenVersion: version}
+	h := &command.Header{IdempotencyKey: idempotencyKey, RegistryQuota: registryQuota}
+	if who != nil {
+		h.Token, h.TokenVersion, h.Operator = who.ID(), who.Version, who.IsOperator()
+	}
 	if idempotencyKey != "" {
 		h.Client, _ = ctx.Value(clientKey{}).(string)
 		h.Request, _ = ctx.Value(requestKey{}).([]byte)

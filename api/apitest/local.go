@@ -125,8 +125,11 @@ func (l *Local) Apply(ctx context.Context, t command.Type, m proto.Message, key 
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	token, version := acl.FromContext(ctx)
-	res := l.do(fsmtest.Command{Type: t, Message: m, Key: key, Quota: l.Quota.Load(), Token: token, TokenVersion: version})
+	entry := fsmtest.Command{Type: t, Message: m, Key: key, Quota: l.Quota.Load()}
+	if who := acl.FromContext(ctx); who != nil {
+		entry.Token, entry.TokenVersion, entry.Operator = who.ID(), who.Version, who.IsOperator()
+	}
+	res := l.do(entry)
 	if txn, ok := m.(*command.Txn); ok {
 		return res, l.CountDeleted(ctx, txn, res)
 	}

@@ -127,7 +127,7 @@ func (c *Catalog) lead() {
 	var reconcilers sync.WaitGroup
 	defer reconcilers.Wait()
 	defer cancel()
-	for _, d := range []reconciler{newMembers(c).reconciler(), {name: "ending sessions", plan: c.endSessions}, newOverdue(c.log).reconciler()} {
+	for _, d := range []reconciler{newMembers(c).reconciler(), c.sessionReconciler(), newOverdue(c.log).reconciler()} {
 		reconcilers.Go(func() { c.runReconciler(ctx, d) })
 	}
 	for ctx.Err() == nil {

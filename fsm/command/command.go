@@ -40,9 +40,17 @@ type Entry struct {
 	Payload []byte
 }
 
-// AuthorExpiry is the author of the changes of a Tick. No token has this id, because the id of a
-// token has no slash.
-const AuthorExpiry = "konsul/expiry"
+// The authors of the changes that the cluster makes itself. No token has such a name: a hand-made
+// name has no slash, and no login rule may be named clusterName.
+const (
+	clusterName = "konsul"
+	// AuthorExpiry ends keys and sessions whose TTL has passed.
+	AuthorExpiry = clusterName + "/expiry"
+	// AuthorCheck ends a session whose check or node has failed or was removed.
+	AuthorCheck = clusterName + "/check"
+	// AuthorRevocation ends a session whose owner has lost its last token.
+	AuthorRevocation = clusterName + "/revocation"
+)
 
 // HasIdentity reports whether the entry depends on a token, or on the policy anonymous.
 func (h *Header) HasIdentity() bool { return h.GetToken() != "" || h.GetTokenVersion() != 0 }

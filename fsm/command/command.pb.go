@@ -154,8 +154,8 @@ const (
 	Op_DELETE           Op_Kind = 3
 	Op_DELETE_PREFIX    Op_Kind = 4
 	// ACQUIRE is a SET that also makes `session` the holder of the key. RELEASE frees the key, and
-	// with has_value also writes it. They can fail with LOCK_HELD, LOCK_DELAY, SESSION_NOT_FOUND or
-	// NOT_HOLDER.
+	// with has_value also writes it. They can fail with LOCK_HELD, LOCK_DELAY, SESSION_NOT_FOUND,
+	// NOT_OWNER or NOT_HOLDER.
 	Op_ACQUIRE Op_Kind = 5
 	Op_RELEASE Op_Kind = 6
 	// ADD adds `delta` to the decimal integer in the key; an absent key counts as 0. It can fail
@@ -385,14 +385,16 @@ const (
 	Acl_STEP_UNSPECIFIED Acl_Step = 0
 	// SET_POLICY creates or replaces a policy.
 	Acl_SET_POLICY Acl_Step = 1
-	// DELETE_POLICY fails with ACL_NOT_FOUND, or with ACL_IN_USE while a token has the policy.
+	// DELETE_POLICY fails with ACL_NOT_FOUND, or with ACL_IN_USE or ACL_IN_RULE while a token or a
+	// login rule has the policy.
 	Acl_DELETE_POLICY Acl_Step = 2
 	// CREATE_TOKEN fails with ACL_EXISTS if another token has the id or the given secret, or with
 	// ACL_NOT_FOUND for a policy that does not exist.
 	Acl_CREATE_TOKEN Acl_Step = 3
 	// ROTATE_TOKEN replaces only the secret of a token, or fails with ACL_NOT_FOUND.
 	Acl_ROTATE_TOKEN Acl_Step = 4
-	// DELETE_TOKEN fails with ACL_NOT_FOUND if the token does not exist.
+	// DELETE_TOKEN fails with ACL_NOT_FOUND if the token does not exist. If it is the last token
+	// with its name, the name is marked as revoked (keys.RevokedKey).
 	Acl_DELETE_TOKEN Acl_Step = 5
 	// BOOTSTRAP creates the first token, which has the policy "management". Another BOOTSTRAP fails
 	// with ACL_BOOTSTRAPPED until a RESET.
@@ -402,31 +404,44 @@ const (
 	// UPDATE_TOKEN replaces the description and the policies of a token. It fails with
 	// ACL_NOT_FOUND for a token or a policy that does not exist.
 	Acl_UPDATE_TOKEN Acl_Step = 8
+	// SET_LOGIN_RULE creates or replaces a login rule, or fails with ACL_NOT_FOUND for a policy that
+	// does not exist. A change revokes the rule's tokens.
+	Acl_SET_LOGIN_RULE Acl_Step = 9
+	// DELETE_LOGIN_RULE also revokes the rule's tokens, or fails with ACL_NOT_FOUND.
+	Acl_DELETE_LOGIN_RULE Acl_Step = 10
+	// LOGIN is CREATE_TOKEN for a verified JWT. It fails with ACL_NOT_FOUND if the rule has changed.
+	Acl_LOGIN Acl_Step = 11
 )
 
 // Enum value maps for Acl_Step.
 var (
 	Acl_Step_name = map[int32]string{
-		0: "STEP_UNSPECIFIED",
-		1: "SET_POLICY",
-		2: "DELETE_POLICY",
-		3: "CREATE_TOKEN",
-		4: "ROTATE_TOKEN",
-		5: "DELETE_TOKEN",
-		6: "BOOTSTRAP",
-		7: "RESET",
-		8: "UPDATE_TOKEN",
+		0:  "STEP_UNSPECIFIED",
+		1:  "SET_POLICY",
+		2:  "DELETE_POLICY",
+		3:  "CREATE_TOKEN",
+		4:  "ROTATE_TOKEN",
+		5:  "DELETE_TOKEN",
+		6:  "BOOTSTRAP",
+		7:  "RESET",
+		8:  "UPDATE_TOKEN",
+		9:  "SET_LOGIN_RULE",
+		10: "DELETE_LOGIN_RULE",
+		11: "LOGIN",
 	}
 	Acl_Step_value = map[string]int32{
-		"STEP_UNSPECIFIED": 0,
-		"SET_POLICY":       1,
-		"DELETE_POLICY":    2,
-		"CREATE_TOKEN":     3,
-		"ROTATE_TOKEN":     4,
-		"DELETE_TOKEN":     5,
-		"BOOTSTRAP":        6,
-		"RESET":            7,
-		"UPDATE_TOKEN":     8,
+		"STEP_UNSPECIFIED":  0,
+		"SET_POLICY":        1,
+		"DELETE_POLICY":     2,
+		"CREATE_TOKEN":      3,
+		"ROTATE_TOKEN":      4,
+		"DELETE_TOKEN":      5,
+		"BOOTSTRAP":         6,
+		"RESET":             7,
+		"UPDATE_TOKEN":      8,
+		"SET_LOGIN_RULE":    9,
+		"DELETE_LOGIN_RULE": 10,
+		"LOGIN":             11,
 	}
 )
 
@@ -571,6 +586,10 @@ const (
 	// the sum is not one. Nothing was changed.
 	Result_NOT_INTEGER Result_Code = 25
 	Result_OVERFLOW    Result_Code = 26
+	// NOT_OWNER: the session belongs to another name; nothing was changed.
+	Result_NOT_OWNER Result_Code = 27
+	// ACL_IN_RULE: the login rule Result.name has the policy.
+	Result_ACL_IN_RULE Result_Code = 28
 )
 
 // Enum value maps for Result_Code.
@@ -603,6 +622,8 @@ var (
 		24: "ACCESS_CHANGED",
 		25: "NOT_INTEGER",
 		26: "OVERFLOW",
+		27: "NOT_OWNER",
+		28: "ACL_IN_RULE",
 	}
 	Result_Code_value = map[string]int32{
 		"OK":                0,
@@ -632,6 +653,8 @@ var (
 		"ACCESS_CHANGED":    24,
 		"NOT_INTEGER":       25,
 		"OVERFLOW":          26,
+		"NOT_OWNER":         27,
+		"ACL_IN_RULE":       28,
 	}
 )
 
@@ -681,8 +704,10 @@ type Header struct {
 	// token and token_version name the identity that has authorized the command (acl.Identity);
 	// token is empty for a request without one. If either is set, the entry is applied only if the
 	// identity still has this version and has not expired. Otherwise the result is ACCESS_CHANGED.
-	Token         string `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
-	TokenVersion  uint64 `protobuf:"fixed64,6,opt,name=token_version,json=tokenVersion,proto3" json:"token_version,omitempty"`
+	Token        string `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
+	TokenVersion uint64 `protobuf:"fixed64,6,opt,name=token_version,json=tokenVersion,proto3" json:"token_version,omitempty"`
+	// operator lets that identity use and end the sessions of all owners.
+	Operator      bool `protobuf:"varint,7,opt,name=operator,proto3" json:"operator,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -757,6 +782,13 @@ func (x *Header) GetTokenVersion() uint64 {
 		return x.TokenVersion
 	}
 	return 0
+}
+
+func (x *Header) GetOperator() bool {
+	if x != nil {
+		return x.Operator
+	}
+	return false
 }
 
 // Op is one operation on a key.
@@ -1742,8 +1774,10 @@ func (x *SessionRenew) GetId() string {
 }
 
 type SessionDestroy struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// author is the cause, if the cluster itself ends the session: AuthorCheck or AuthorRevocation.
+	Author        string `protobuf:"bytes,2,opt,name=author,proto3" json:"author,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1781,6 +1815,13 @@ func (*SessionDestroy) Descriptor() ([]byte, []int) {
 func (x *SessionDestroy) GetId() string {
 	if x != nil {
 		return x.Id
+	}
+	return ""
+}
+
+func (x *SessionDestroy) GetAuthor() string {
+	if x != nil {
+		return x.Author
 	}
 	return ""
 }
@@ -2272,14 +2313,14 @@ func (x *BackupMark) GetTimeline() uint32 {
 	return 0
 }
 
-// Acl changes a policy or a token.
+// Acl changes a policy, a token or a login rule.
 type Acl struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Step  Acl_Step               `protobuf:"varint,1,opt,name=step,proto3,enum=konsul.command.v1.Acl_Step" json:"step,omitempty"`
-	// id is the name of a policy, or the id of a token or RESET; the proposer chooses a random id.
+	// id is the name of a policy or a login rule, or the id of a token or RESET.
 	Id          string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	Description string `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
-	// rules are those of the policy, in JSON (internal/security/acl).
+	// rules are those of the policy, or the login rule, in JSON (internal/security/acl).
 	Rules string `protobuf:"bytes,4,opt,name=rules,proto3" json:"rules,omitempty"`
 	// sha256 is the hash of the token's secret, which is random.
 	Sha256   []byte   `protobuf:"bytes,5,opt,name=sha256,proto3" json:"sha256,omitempty"`
@@ -2288,7 +2329,15 @@ type Acl struct {
 	Ttl int64 `protobuf:"varint,7,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	// given_secret means that a client has chosen the secret of a new token. Only such a secret is
 	// compared with those of all other tokens, because a new random one equals none.
-	GivenSecret   bool `protobuf:"varint,8,opt,name=given_secret,json=givenSecret,proto3" json:"given_secret,omitempty"`
+	GivenSecret bool `protobuf:"varint,8,opt,name=given_secret,json=givenSecret,proto3" json:"given_secret,omitempty"`
+	// name is that of a new token; "" = its id.
+	Name string `protobuf:"bytes,9,opt,name=name,proto3" json:"name,omitempty"`
+	// The other fields are for LOGIN. rule_index is the modify index of the rule that has accepted the
+	// JWT, and replaces has the ids of the tokens that make room. The hashes are as in acl.Token.
+	RuleIndex     uint64   `protobuf:"varint,10,opt,name=rule_index,json=ruleIndex,proto3" json:"rule_index,omitempty"`
+	Replaces      []string `protobuf:"bytes,11,rep,name=replaces,proto3" json:"replaces,omitempty"`
+	JwtHash       uint64   `protobuf:"fixed64,12,opt,name=jwt_hash,json=jwtHash,proto3" json:"jwt_hash,omitempty"`
+	ClaimsHash    uint64   `protobuf:"fixed64,13,opt,name=claims_hash,json=claimsHash,proto3" json:"claims_hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2377,6 +2426,41 @@ func (x *Acl) GetGivenSecret() bool {
 		return x.GivenSecret
 	}
 	return false
+}
+
+func (x *Acl) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Acl) GetRuleIndex() uint64 {
+	if x != nil {
+		return x.RuleIndex
+	}
+	return 0
+}
+
+func (x *Acl) GetReplaces() []string {
+	if x != nil {
+		return x.Replaces
+	}
+	return nil
+}
+
+func (x *Acl) GetJwtHash() uint64 {
+	if x != nil {
+		return x.JwtHash
+	}
+	return 0
+}
+
+func (x *Acl) GetClaimsHash() uint64 {
+	if x != nil {
+		return x.ClaimsHash
+	}
+	return 0
 }
 
 // FormatRaise raises the format of the log (package logformat). It is proposed only when every
@@ -2555,6 +2639,7 @@ type Result struct {
 	// failed_op is the position of the refused operation in its branch, counted from 0.
 	FailedOp uint32 `protobuf:"varint,5,opt,name=failed_op,json=failedOp,proto3" json:"failed_op,omitempty"`
 	// modify_index and exists are the current state of the failed op's key, for CAS_CONFLICT.
+	// After SET_LOGIN_RULE, modify_index is that of the rule.
 	ModifyIndex uint64 `protobuf:"varint,6,opt,name=modify_index,json=modifyIndex,proto3" json:"modify_index,omitempty"`
 	Exists      bool   `protobuf:"varint,7,opt,name=exists,proto3" json:"exists,omitempty"`
 	// session is the holder, for LOCK_HELD and NOT_HOLDER.
@@ -2895,14 +2980,15 @@ var File_fsm_command_command_proto protoreflect.FileDescriptor
 
 const file_fsm_command_command_proto_rawDesc = "" +
 	"\n" +
-	"\x19fsm/command/command.proto\x12\x11konsul.command.v1\x1a(internal/persistence/record/record.proto\"\xc5\x01\n" +
+	"\x19fsm/command/command.proto\x12\x11konsul.command.v1\x1a(internal/persistence/record/record.proto\"\xe1\x01\n" +
 	"\x06Header\x12'\n" +
 	"\x0fidempotency_key\x18\x01 \x01(\tR\x0eidempotencyKey\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\x12\x18\n" +
 	"\arequest\x18\x03 \x01(\fR\arequest\x12%\n" +
 	"\x0eregistry_quota\x18\x04 \x01(\x04R\rregistryQuota\x12\x14\n" +
 	"\x05token\x18\x05 \x01(\tR\x05token\x12#\n" +
-	"\rtoken_version\x18\x06 \x01(\x06R\ftokenVersion\"\x83\x03\n" +
+	"\rtoken_version\x18\x06 \x01(\x06R\ftokenVersion\x12\x1a\n" +
+	"\boperator\x18\a \x01(\bR\boperator\"\x83\x03\n" +
 	"\x02Op\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.konsul.command.v1.Op.KindR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -3009,9 +3095,10 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\n" +
 	"\x06DELETE\x10\x01\"\x1e\n" +
 	"\fSessionRenew\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\" \n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"8\n" +
 	"\x0eSessionDestroy\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"\x8a\x01\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
+	"\x06author\x18\x02 \x01(\tR\x06author\"\x8a\x01\n" +
 	"\x05Batch\x121\n" +
 	"\x06expect\x18\x01 \x03(\v2\x19.konsul.command.v1.ExpectR\x06expect\x12-\n" +
 	"\x05parts\x18\x02 \x03(\v2\x17.konsul.command.v1.PartR\x05parts\x12\x1f\n" +
@@ -3054,7 +3141,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"BackupMark\x12\x12\n" +
 	"\x04full\x18\x01 \x01(\x04R\x04full\x12\x16\n" +
 	"\x06random\x18\x05 \x01(\rR\x06random\x12\x1a\n" +
-	"\btimeline\x18\x06 \x01(\rR\btimeline\"\x8b\x03\n" +
+	"\btimeline\x18\x06 \x01(\rR\btimeline\"\xcc\x04\n" +
 	"\x03Acl\x12/\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x1b.konsul.command.v1.Acl.StepR\x04step\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12 \n" +
@@ -3063,7 +3150,15 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x06sha256\x18\x05 \x01(\fR\x06sha256\x12\x1a\n" +
 	"\bpolicies\x18\x06 \x03(\tR\bpolicies\x12\x10\n" +
 	"\x03ttl\x18\a \x01(\x03R\x03ttl\x12!\n" +
-	"\fgiven_secret\x18\b \x01(\bR\vgivenSecret\"\xa1\x01\n" +
+	"\fgiven_secret\x18\b \x01(\bR\vgivenSecret\x12\x12\n" +
+	"\x04name\x18\t \x01(\tR\x04name\x12\x1d\n" +
+	"\n" +
+	"rule_index\x18\n" +
+	" \x01(\x04R\truleIndex\x12\x1a\n" +
+	"\breplaces\x18\v \x03(\tR\breplaces\x12\x19\n" +
+	"\bjwt_hash\x18\f \x01(\x06R\ajwtHash\x12\x1f\n" +
+	"\vclaims_hash\x18\r \x01(\x06R\n" +
+	"claimsHash\"\xd7\x01\n" +
 	"\x04Step\x12\x14\n" +
 	"\x10STEP_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -3074,7 +3169,11 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\fDELETE_TOKEN\x10\x05\x12\r\n" +
 	"\tBOOTSTRAP\x10\x06\x12\t\n" +
 	"\x05RESET\x10\a\x12\x10\n" +
-	"\fUPDATE_TOKEN\x10\b\"%\n" +
+	"\fUPDATE_TOKEN\x10\b\x12\x12\n" +
+	"\x0eSET_LOGIN_RULE\x10\t\x12\x15\n" +
+	"\x11DELETE_LOGIN_RULE\x10\n" +
+	"\x12\t\n" +
+	"\x05LOGIN\x10\v\"%\n" +
 	"\vFormatRaise\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\"\xb4\x02\n" +
 	"\aRestore\x123\n" +
@@ -3093,7 +3192,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x05CHUNK\x10\x02\x12\n" +
 	"\n" +
 	"\x06COMMIT\x10\x03\x12\t\n" +
-	"\x05ABORT\x10\x04\"\x9e\b\n" +
+	"\x05ABORT\x10\x04\"\xbe\b\n" +
 	"\x06Result\x122\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x1e.konsul.command.v1.Result.CodeR\x04code\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1c\n" +
@@ -3113,7 +3212,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x0ewithout_values\x18\x0f \x01(\bR\rwithoutValues\x12\x12\n" +
 	"\x04name\x18\x10 \x01(\tR\x04name\x12/\n" +
 	"\x05parts\x18\x11 \x03(\v2\x19.konsul.command.v1.ResultR\x05parts\x12%\n" +
-	"\x0efailed_compare\x18\x12 \x01(\rR\rfailedCompare\"\xe6\x03\n" +
+	"\x0efailed_compare\x18\x12 \x01(\rR\rfailedCompare\"\x86\x04\n" +
 	"\x04Code\x12\x06\n" +
 	"\x02OK\x10\x00\x12\x10\n" +
 	"\fCAS_CONFLICT\x10\x01\x12\x0e\n" +
@@ -3148,7 +3247,9 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\rREGISTRY_FULL\x10\x17\x12\x12\n" +
 	"\x0eACCESS_CHANGED\x10\x18\x12\x0f\n" +
 	"\vNOT_INTEGER\x10\x19\x12\f\n" +
-	"\bOVERFLOW\x10\x1a\"\xe0\x02\n" +
+	"\bOVERFLOW\x10\x1a\x12\r\n" +
+	"\tNOT_OWNER\x10\x1b\x12\x0f\n" +
+	"\vACL_IN_RULE\x10\x1c\"\xe0\x02\n" +
 	"\bOpResult\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x14\n" +

@@ -3,9 +3,9 @@ package command
 import "slices"
 
 // Grows reports whether applying an entry may add data to the state. A leader with little disk
-// space refuses such entries. It still accepts deletions, ticks, marks of backups, renewals and new
-// secrets, and changes of members' addresses, so that a member can move and a node with more space
-// can join. Grows is true for an entry that cannot be decoded.
+// space refuses such entries. It still accepts deletions, ticks, marks of backups, renewals, logins
+// and new secrets, and changes of members' addresses, so that a member can move and a node with
+// more space can join. Grows is true for an entry that cannot be decoded.
 func Grows(entry []byte) bool {
 	e, err := Decode(entry)
 	if err != nil {
@@ -24,7 +24,7 @@ func Grows(entry []byte) bool {
 		if Unmarshal(e.Payload, &a) != nil {
 			return true
 		}
-		return a.Step == Acl_SET_POLICY || a.Step == Acl_CREATE_TOKEN || a.Step == Acl_BOOTSTRAP
+		return a.Step == Acl_SET_POLICY || a.Step == Acl_SET_LOGIN_RULE || a.Step == Acl_CREATE_TOKEN || a.Step == Acl_BOOTSTRAP
 	case Type_TYPE_RESTORE:
 		var r Restore
 		return Unmarshal(e.Payload, &r) != nil || r.Step != Restore_ABORT

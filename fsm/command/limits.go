@@ -23,7 +23,7 @@ const (
 	// MaxMessageLen is in bytes, for the message of a transaction.
 	MaxMessageLen = 256
 	// MaxClientLen is in bytes, for the client in a header.
-	MaxClientLen = 128
+	MaxClientLen = 16 + acl.MaxNameLen
 	// MaxNodeIDLen and MaxAddressLen are in bytes, for members.
 	MaxNodeIDLen  = 128
 	MaxAddressLen = 512
@@ -139,3 +139,7 @@ type InvalidError struct {
 }
 
 func (e *InvalidError) Error() string { return e.Field + " " + e.Problem }
+
+// RevokedFor is how long the state marks an owner as revoked, in cluster time. The leader usually
+// ends the owner's sessions within a second.
+const RevokedFor = 10 * time.Minute

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/neogan74/konsul/internal/security/acl"
 )
@@ -21,12 +23,16 @@ func (m *Acl) validate() error {
 	case Acl_DELETE_POLICY:
 		return m.checkChangeable()
 	case Acl_CREATE_TOKEN:
-		return cmp.Or(m.checkPolicies(), checkTTL("ttl", m.Ttl), m.checkSecret())
+		return cmp.Or(optional(checkSegment, "name", m.Name), m.checkNewToken())
+	case Acl_LOGIN:
+		return cmp.Or(m.validateLogin(), m.checkNewToken())
+	case Acl_SET_LOGIN_RULE:
+		return cmp.Or(m.validateLoginRule(), m.checkPolicies())
 	case Acl_UPDATE_TOKEN:
 		return m.checkPolicies()
 	case Acl_ROTATE_TOKEN, Acl_BOOTSTRAP:
 		return m.checkSecret()
-	case Acl_DELETE_TOKEN, Acl_RESET:
+	case Acl_DELETE_TOKEN, Acl_DELETE_LOGIN_RULE, Acl_RESET:
 		return nil
 	default:
 		return &InvalidError{Field: "step", Problem: "is missing or unknown"}
@@ -44,6 +50,58 @@ func (m *Acl) validatePolicy() error {
 		return &InvalidError{Field: "rules", Problem: "are invalid: " + err.Error()}
 	}
 	return nil
+}
+
+func (m *Acl) validateLoginRule() error {
+	if strings.EqualFold(m.Id, clusterName) {
+		return &InvalidError{Field: "rule name", Problem: "is reserved for the cluster's own changes: choose another one"}
+	}
+	if len(m.Rules) > MaxRulesBytes {
+		return &LimitError{What: "login rule", Limit: MaxRulesBytes, Got: len(m.Rules)}
+	}
+	rule, err := acl.ParseLoginRule(m.Rules)
+	if err != nil {
+		return &InvalidError{Field: "login rule", Problem: "is invalid: " + err.Error()}
+	}
+	if !slices.Equal(rule.Policies, m.Policies) {
+		return &InvalidError{Field: "policies", Problem: "are not those of the login rule"}
+	}
+	return nil
+}
+
+func (m *Acl) validateLogin() error {
+	if n := len(m.Replaces); n > acl.MaxReplaced {
+		return &LimitError{What: "replaces", Limit: acl.MaxReplaced, Got: n}
+	}
+	for i, id := range m.Replaces {
+		if err := checkPlainID("", id); err != nil {
+			return inList(err, "replaces", i)
+		}
+	}
+	return checkPlainID("login rule", acl.LoginRuleOf(m.Name))
+}
+
+func (m *Acl) checkNewToken() error {
+	return cmp.Or(CheckTokenName(m.TokenName()), m.checkPolicies(), checkTTL("ttl", m.Ttl), m.checkSecret())
+}
+
+// TokenName returns the name of the token that the command creates.
+func (m *Acl) TokenName() string {
+	if m.Step == Acl_BOOTSTRAP {
+		return acl.FirstName
+	}
+	return cmp.Or(m.Name, m.Id)
+}
+
+// CheckTokenName checks the name of a token, whether it is hand-made or from a login.
+func CheckTokenName(name string) error {
+	if len(name) > acl.MaxNameLen {
+		return &LimitError{What: "name", Limit: acl.MaxNameLen, Got: len(name)}
+	}
+	if name != strings.TrimSpace(name) { // it would look like another name
+		return &InvalidError{Field: "name", Problem: "may not begin or end with a space"}
+	}
+	return checkID("name", name)
 }
 
 // checkChangeable refuses changes of built-in policies.

@@ -302,7 +302,12 @@ func checkAll(field string, ids []string) error {
 
 func (m *SessionRenew) validate() error { return checkSegment("id", m.Id) }
 
-func (m *SessionDestroy) validate() error { return checkSegment("id", m.Id) }
+func (m *SessionDestroy) validate() error {
+	if m.Author != "" && m.Author != AuthorCheck && m.Author != AuthorRevocation {
+		return &InvalidError{Field: "author", Problem: "is not a cause for the end of a session"}
+	}
+	return checkSegment("id", m.Id)
+}
 
 // CutOutput makes a check's output valid for CheckUpdate: valid UTF-8 of at most
 // MaxCheckOutput bytes.

@@ -159,9 +159,10 @@ type Command struct {
 	Quota uint64
 	// Request is command.Header.Request.
 	Request []byte
-	// Token and TokenVersion are those of command.Header.
+	// Token, TokenVersion and Operator are those of command.Header.
 	Token        string
 	TokenVersion uint64
+	Operator     bool
 	// Stamp is the entry's cluster time; 0 = it has none.
 	Stamp int64
 	// Wall is the entry's wall-clock time, in microseconds since 1970.
@@ -184,7 +185,7 @@ func MustEncode(t testing.TB, c Command) []byte {
 	}
 	b, err := command.Encode(&command.Header{
 		IdempotencyKey: c.Key, Client: c.Client, Request: c.Request, RegistryQuota: command.QuotaFor(c.Type, c.Quota),
-		Token: c.Token, TokenVersion: c.TokenVersion,
+		Token: c.Token, TokenVersion: c.TokenVersion, Operator: c.Operator,
 	}, c.Type, c.Message)
 	if err != nil {
 		t.Fatalf("encoding %v: %v", c.Message, err)

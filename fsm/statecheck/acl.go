@@ -1,12 +1,14 @@
 package statecheck
 
 import (
+	"cmp"
 	"fmt"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
@@ -21,7 +23,10 @@ func checkACL(c *checker, _ snapshot.Record, _ []byte, m proto.Message) error {
 	if all.Policies > command.MaxPolicies || all.Tokens > maxTokens {
 		return fmt.Errorf("%d policies and %d tokens, at most %d and %d", all.Policies, all.Tokens, command.MaxPolicies, maxTokens)
 	}
-	c.acl.Policies, c.acl.Tokens = all.Policies, all.Tokens
+	if all.LoginRules > acl.MaxLoginRules {
+		return fmt.Errorf("%d login rules, at most %d", all.LoginRules, acl.MaxLoginRules)
+	}
+	c.acl.Policies, c.acl.Tokens, c.acl.LoginRules = all.Policies, all.Tokens, all.LoginRules
 	return nil
 }
 
@@ -39,7 +44,7 @@ func checkACLToken(c *checker, r snapshot.Record, id []byte, m proto.Message) er
 	t := m.(*record.AclToken)
 	c.acl.Tokens--
 	create := &command.Acl{Step: command.Acl_CREATE_TOKEN, Id: string(id), Description: t.Description, Sha256: t.Sha256, Policies: t.Policies}
-	if err := command.Validate(command.Type_TYPE_ACL, create); err != nil {
+	if err := cmp.Or(command.Validate(command.Type_TYPE_ACL, create), command.CheckTokenName(t.Name)); err != nil {
 		return err
 	}
 	switch {
@@ -49,4 +54,16 @@ func checkACLToken(c *checker, r snapshot.Record, id []byte, m proto.Message) er
 		c.take(&c.deadlines.balance, c.item(uint64(t.Deadline), r.Key))
 	}
 	return checkIndexes(r, t.CreateIndex, t.ModifyIndex)
+}
+
+func checkACLLoginRule(c *checker, r snapshot.Record, name []byte, m proto.Message) error {
+	rule := m.(*record.AclLoginRule)
+	c.acl.LoginRules--
+	set := &command.Acl{Step: command.Acl_SET_LOGIN_RULE, Id: string(name), Rules: rule.Rule, Policies: rule.Policies}
+	return cmp.Or(command.Validate(command.Type_TYPE_ACL, set), checkIndexes(r, rule.ModifyIndex, rule.ModifyIndex))
+}
+
+func checkRevoked(c *checker, r snapshot.Record, owner []byte, m proto.Message) error {
+	l := m.(*record.Lease)
+	return cmp.Or(command.CheckTokenName(string(owner)), checkIndexes(r, l.RevokedAt, l.RevokedAt), c.ends(r.Key, l))
 }

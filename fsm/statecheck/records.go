@@ -11,6 +11,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
@@ -27,8 +28,8 @@ func checkKV(c *checker, r snapshot.Record, key []byte, _ proto.Message) error {
 		return errors.New("its fields are not in the canonical encoding")
 	case len(kv.Value) > keys.MaxValueLen:
 		return fmt.Errorf("a value of %d bytes, at most %d", len(kv.Value), keys.MaxValueLen)
-	case len(kv.Author) > keys.MaxNameLen:
-		return fmt.Errorf("an author of %d bytes, at most %d", len(kv.Author), keys.MaxNameLen)
+	case len(kv.Author) > acl.MaxNameLen:
+		return fmt.Errorf("an author of %d bytes, at most %d", len(kv.Author), acl.MaxNameLen)
 	case kv.LockIndex > r.Version:
 		return fmt.Errorf("it was locked at %d and written at %d", kv.LockIndex, r.Version)
 	case kv.Deadline < 0:
@@ -106,6 +107,8 @@ func checkSession(c *checker, r snapshot.Record, id []byte, m proto.Message) err
 	switch {
 	case s.Id != string(id):
 		return errOtherKey
+	case len(s.Owner) > acl.MaxNameLen:
+		return fmt.Errorf("an owner of %d bytes, at most %d", len(s.Owner), acl.MaxNameLen)
 	case s.Held > command.MaxSessionKeys:
 		return fmt.Errorf("it holds %d keys, at most %d", s.Held, command.MaxSessionKeys)
 	}

@@ -16,6 +16,7 @@ import (
 //	evt:<slot, 1 B>                one of the newest user events record.UserEvent
 //	evt:                           the order of the slots record.UserEvent
 //	sys:acl                        common ACL record  record.Acl
+//	sys:acl-login:<name>           a login rule       record.AclLoginRule
 //	sys:acl-policy:<name>          a policy           record.AclPolicy
 //	sys:acl-token:<id>             a token            record.AclToken
 //	sys:cluster                    the cluster        record.Cluster
@@ -33,6 +34,7 @@ import (
 //	sys:due:<deadline, 8 B BE><subject> the index of deadlines, see DueQueue: nothing
 //	sys:gone:<name>/<id>           an instance that expired record.Lease
 //	sys:delay:<key>                the lock delay of a user's key record.Lease
+//	sys:revoked:<name>             a name that lost its last token record.Lease
 //	sys:held:<session>/<key>       a user's key that a session holds: nothing
 //	sys:deletions:<level, 1 B>     where and when users' keys were deleted: a list of Deletion
 //	sys:label                      the time and the message of the last change record.Label
@@ -40,9 +42,9 @@ import (
 //	sys:restore-chunk:<seq, 8 B BE> a chunk of its backup
 //	sys:reset                      the last restore   record.Reset
 //
-// A subject is the stored key of a record with a deadline: kv:, svc:, chk:, ses:, sys:gone: or
-// sys:delay:, or one without a lease: sys:acl-token: or sys:idem-window. The TTL check of an
-// instance has no key of its own: its subject is svc:<name>/<id>/<check>. A slash in an id is
+// A subject is the stored key of a record with a deadline: kv:, svc:, chk:, ses:, sys:gone:,
+// sys:delay: or sys:revoked:, or one without a lease: sys:acl-token: or sys:idem-window. The TTL
+// check of an instance has no key: its subject is svc:<name>/<id>/<check>. A slash in an id is
 // stored as two other bytes (storedSlash). The name of a service and the id of a node are stored in
 // lower case (Fold); the records have the registered spelling.
 //
@@ -58,6 +60,7 @@ const (
 	UserEventPrefix = "evt:"
 
 	aclKey            = SysPrefix + "acl"
+	aclLoginPrefix    = SysPrefix + "acl-login:"
 	aclPolicyPrefix   = SysPrefix + "acl-policy:"
 	aclTokenPrefix    = SysPrefix + "acl-token:"
 	clusterKey        = SysPrefix + "cluster"
@@ -75,6 +78,7 @@ const (
 	LeasePrefix       = SysPrefix + "lease:"
 	DuePrefix         = SysPrefix + "due:"
 	GonePrefix        = SysPrefix + "gone:"
+	revokedPrefix     = SysPrefix + "revoked:"
 	delayPrefix       = SysPrefix + "delay:"
 	HeldPrefix        = SysPrefix + "held:"
 	deletionsPrefix   = SysPrefix + "deletions:"

@@ -26,6 +26,7 @@ const (
 	KindACL
 	KindACLPolicy
 	KindACLToken
+	KindACLLoginRule
 	KindCluster
 	KindFormat
 	KindBackups
@@ -39,6 +40,7 @@ const (
 	KindDue
 	KindGone
 	KindDelay
+	KindRevoked
 	KindHeld
 	KindDeletions
 	KindLabel
@@ -66,6 +68,7 @@ var kinds = [KindEnd]struct {
 	KindACL:               {aclKey, func() proto.Message { return new(record.Acl) }},
 	KindACLPolicy:         {aclPolicyPrefix, func() proto.Message { return new(record.AclPolicy) }},
 	KindACLToken:          {aclTokenPrefix, func() proto.Message { return new(record.AclToken) }},
+	KindACLLoginRule:      {aclLoginPrefix, func() proto.Message { return new(record.AclLoginRule) }},
 	KindCluster:           {clusterKey, func() proto.Message { return new(record.Cluster) }},
 	KindBackups:           {backupsKey, func() proto.Message { return new(record.Backups) }},
 	KindFormat:            {formatKey, func() proto.Message { return new(record.Format) }},
@@ -79,6 +82,7 @@ var kinds = [KindEnd]struct {
 	KindDue:               {DuePrefix, nil},
 	KindGone:              {GonePrefix, func() proto.Message { return new(record.Lease) }},
 	KindDelay:             {delayPrefix, func() proto.Message { return new(record.Lease) }},
+	KindRevoked:           {revokedPrefix, func() proto.Message { return new(record.Lease) }},
 	KindHeld:              {HeldPrefix, nil},
 	KindDeletions:         {deletionsPrefix, nil},
 	KindLabel:             {labelKey, func() proto.Message { return new(record.Label) }},

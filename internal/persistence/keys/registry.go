@@ -93,6 +93,10 @@ func GoneInstances(name string) []byte { return path(GonePrefix, Fold(name), "")
 // DelayKey returns the stored key that marks a user's key as under a lock delay.
 func DelayKey(key []byte) []byte { return join(delayPrefix, key) }
 
+// RevokedKey returns the stored key that marks an owner of sessions as revoked, or with "" the
+// prefix of all. An acl.LoginPrefix stands for all names of its rule.
+func RevokedKey(owner string) []byte { return join(revokedPrefix, []byte(owner)) }
+
 // HeldKey returns the stored key that records that a session holds a user's key.
 func HeldKey(session string, key []byte) []byte { return append(HeldKeys(session), key...) }
 
@@ -109,7 +113,8 @@ func LeaseKey(subject []byte) []byte {
 
 // isMarker reports whether a subject has no record besides its lease.
 func isMarker(subject []byte) bool {
-	return bytes.HasPrefix(subject, []byte(GonePrefix)) || bytes.HasPrefix(subject, []byte(delayPrefix))
+	return bytes.HasPrefix(subject, []byte(GonePrefix)) || bytes.HasPrefix(subject, []byte(delayPrefix)) ||
+		bytes.HasPrefix(subject, []byte(revokedPrefix))
 }
 
 // cutPath splits prefix<name>/<id>.

@@ -161,7 +161,7 @@ type KV struct {
 	// time is when the leader logged the entry at modify_index, in microseconds since 1970 by its
 	// wall clock; 0 = unknown.
 	Time int64 `protobuf:"varint,9,opt,name=time,proto3" json:"time,omitempty"`
-	// author is the id of the token of that entry; empty for an entry without a token.
+	// author is the name of the token of that entry; empty for an entry without a token.
 	Author string `protobuf:"bytes,10,opt,name=author,proto3" json:"author,omitempty"`
 	// counter is set if the value is the result of an addition.
 	Counter       bool `protobuf:"varint,11,opt,name=counter,proto3" json:"counter,omitempty"`
@@ -1045,6 +1045,8 @@ type Session struct {
 	NodeChecks    []string `protobuf:"bytes,11,rep,name=node_checks,json=nodeChecks,proto3" json:"node_checks,omitempty"`
 	ServiceChecks []string `protobuf:"bytes,12,rep,name=service_checks,json=serviceChecks,proto3" json:"service_checks,omitempty"`
 	Grace         int64    `protobuf:"varint,13,opt,name=grace,proto3" json:"grace,omitempty"`
+	// owner is the name of the token that created the session; empty if there was none.
+	Owner         string `protobuf:"bytes,14,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1168,6 +1170,13 @@ func (x *Session) GetGrace() int64 {
 		return x.Grace
 	}
 	return 0
+}
+
+func (x *Session) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
 }
 
 // Node is the value under "nod:" + id: a node that instances and checks belong to. The members of
@@ -1449,7 +1458,9 @@ type Lease struct {
 	Output *string `protobuf:"bytes,3,opt,name=output,proto3,oneof" json:"output,omitempty"`
 	// time is only set in the marker of an expired instance. It is the time of the entry at which the
 	// instance stopped being healthy, as in KV.
-	Time          int64 `protobuf:"varint,4,opt,name=time,proto3" json:"time,omitempty"`
+	Time int64 `protobuf:"varint,4,opt,name=time,proto3" json:"time,omitempty"`
+	// revoked_at is only set in the marker of a revoked name. It is the index of the revocation.
+	RevokedAt     uint64 `protobuf:"varint,5,opt,name=revoked_at,json=revokedAt,proto3" json:"revoked_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1508,6 +1519,13 @@ func (x *Lease) GetOutput() string {
 func (x *Lease) GetTime() int64 {
 	if x != nil {
 		return x.Time
+	}
+	return 0
+}
+
+func (x *Lease) GetRevokedAt() uint64 {
+	if x != nil {
+		return x.RevokedAt
 	}
 	return 0
 }
@@ -2293,9 +2311,10 @@ type Acl struct {
 	Bootstrapped bool `protobuf:"varint,1,opt,name=bootstrapped,proto3" json:"bootstrapped,omitempty"`
 	// last_reset is the id of the last reset.
 	LastReset string `protobuf:"bytes,2,opt,name=last_reset,json=lastReset,proto3" json:"last_reset,omitempty"`
-	// policies and tokens count the stored records of each kind.
+	// policies, tokens and login_rules count the stored records of each kind.
 	Policies      uint64 `protobuf:"varint,3,opt,name=policies,proto3" json:"policies,omitempty"`
 	Tokens        uint64 `protobuf:"varint,4,opt,name=tokens,proto3" json:"tokens,omitempty"`
+	LoginRules    uint64 `protobuf:"varint,5,opt,name=login_rules,json=loginRules,proto3" json:"login_rules,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2354,6 +2373,13 @@ func (x *Acl) GetPolicies() uint64 {
 func (x *Acl) GetTokens() uint64 {
 	if x != nil {
 		return x.Tokens
+	}
+	return 0
+}
+
+func (x *Acl) GetLoginRules() uint64 {
+	if x != nil {
+		return x.LoginRules
 	}
 	return 0
 }
@@ -2436,9 +2462,13 @@ type AclToken struct {
 	Sha256   []byte   `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	Policies []string `protobuf:"bytes,3,rep,name=policies,proto3" json:"policies,omitempty"`
 	// deadline is when the token expires, in nanoseconds of cluster time; 0 = never.
-	Deadline      int64  `protobuf:"varint,4,opt,name=deadline,proto3" json:"deadline,omitempty"`
-	CreateIndex   uint64 `protobuf:"varint,5,opt,name=create_index,json=createIndex,proto3" json:"create_index,omitempty"`
-	ModifyIndex   uint64 `protobuf:"varint,6,opt,name=modify_index,json=modifyIndex,proto3" json:"modify_index,omitempty"`
+	Deadline    int64  `protobuf:"varint,4,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	CreateIndex uint64 `protobuf:"varint,5,opt,name=create_index,json=createIndex,proto3" json:"create_index,omitempty"`
+	ModifyIndex uint64 `protobuf:"varint,6,opt,name=modify_index,json=modifyIndex,proto3" json:"modify_index,omitempty"`
+	// name, jwt_hash and claims_hash are as in acl.Token.
+	Name          string `protobuf:"bytes,7,opt,name=name,proto3" json:"name,omitempty"`
+	JwtHash       uint64 `protobuf:"fixed64,8,opt,name=jwt_hash,json=jwtHash,proto3" json:"jwt_hash,omitempty"`
+	ClaimsHash    uint64 `protobuf:"fixed64,9,opt,name=claims_hash,json=claimsHash,proto3" json:"claims_hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2509,6 +2539,89 @@ func (x *AclToken) GetCreateIndex() uint64 {
 }
 
 func (x *AclToken) GetModifyIndex() uint64 {
+	if x != nil {
+		return x.ModifyIndex
+	}
+	return 0
+}
+
+func (x *AclToken) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *AclToken) GetJwtHash() uint64 {
+	if x != nil {
+		return x.JwtHash
+	}
+	return 0
+}
+
+func (x *AclToken) GetClaimsHash() uint64 {
+	if x != nil {
+		return x.ClaimsHash
+	}
+	return 0
+}
+
+// AclLoginRule is the value under "sys:acl-login:" + name.
+type AclLoginRule struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// rule is an acl.LoginRule in JSON. policies repeats its policies, so that apply needs no JSON.
+	Rule          string   `protobuf:"bytes,1,opt,name=rule,proto3" json:"rule,omitempty"`
+	Policies      []string `protobuf:"bytes,2,rep,name=policies,proto3" json:"policies,omitempty"`
+	ModifyIndex   uint64   `protobuf:"varint,3,opt,name=modify_index,json=modifyIndex,proto3" json:"modify_index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AclLoginRule) Reset() {
+	*x = AclLoginRule{}
+	mi := &file_internal_persistence_record_record_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AclLoginRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AclLoginRule) ProtoMessage() {}
+
+func (x *AclLoginRule) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_persistence_record_record_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AclLoginRule.ProtoReflect.Descriptor instead.
+func (*AclLoginRule) Descriptor() ([]byte, []int) {
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *AclLoginRule) GetRule() string {
+	if x != nil {
+		return x.Rule
+	}
+	return ""
+}
+
+func (x *AclLoginRule) GetPolicies() []string {
+	if x != nil {
+		return x.Policies
+	}
+	return nil
+}
+
+func (x *AclLoginRule) GetModifyIndex() uint64 {
 	if x != nil {
 		return x.ModifyIndex
 	}
@@ -2615,7 +2728,7 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\x06SCRIPT\x10\x06\"4\n" +
 	"\x06Header\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
-	"\x06values\x18\x02 \x03(\tR\x06values\"\xde\x02\n" +
+	"\x06values\x18\x02 \x03(\tR\x06values\"\xf4\x02\n" +
 	"\aSession\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -2632,7 +2745,8 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\vnode_checks\x18\v \x03(\tR\n" +
 	"nodeChecks\x12%\n" +
 	"\x0eservice_checks\x18\f \x03(\tR\rserviceChecks\x12\x14\n" +
-	"\x05grace\x18\r \x01(\x03R\x05grace\"\xc9\x02\n" +
+	"\x05grace\x18\r \x01(\x03R\x05grace\x12\x14\n" +
+	"\x05owner\x18\x0e \x01(\tR\x05owner\"\xc9\x02\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -2662,12 +2776,14 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	" \x03(\fR\x06owners\x12\x1e\n" +
 	"\n" +
 	"recipients\x18\v \x03(\x06R\n" +
-	"recipients\"y\n" +
+	"recipients\"\x98\x01\n" +
 	"\x05Lease\x12\x1a\n" +
 	"\bdeadline\x18\x01 \x01(\x03R\bdeadline\x12\x18\n" +
 	"\aindexed\x18\x02 \x01(\x03R\aindexed\x12\x1b\n" +
 	"\x06output\x18\x03 \x01(\tH\x00R\x06output\x88\x01\x01\x12\x12\n" +
-	"\x04time\x18\x04 \x01(\x03R\x04timeB\t\n" +
+	"\x04time\x18\x04 \x01(\x03R\x04time\x12\x1d\n" +
+	"\n" +
+	"revoked_at\x18\x05 \x01(\x04R\trevokedAtB\t\n" +
 	"\a_output\"M\n" +
 	"\x04Time\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x03R\x03now\x12\x14\n" +
@@ -2720,25 +2836,35 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\arestore\x18\x03 \x01(\tR\arestore\x12%\n" +
 	"\x0ebackup_cluster\x18\x04 \x01(\tR\rbackupCluster\x12!\n" +
 	"\fbackup_index\x18\x05 \x01(\x04R\vbackupIndex\x12.\n" +
-	"\x13locks_delayed_until\x18\x06 \x01(\x03R\x11locksDelayedUntil\"|\n" +
+	"\x13locks_delayed_until\x18\x06 \x01(\x03R\x11locksDelayedUntil\"\x9d\x01\n" +
 	"\x03Acl\x12\"\n" +
 	"\fbootstrapped\x18\x01 \x01(\bR\fbootstrapped\x12\x1d\n" +
 	"\n" +
 	"last_reset\x18\x02 \x01(\tR\tlastReset\x12\x1a\n" +
 	"\bpolicies\x18\x03 \x01(\x04R\bpolicies\x12\x16\n" +
-	"\x06tokens\x18\x04 \x01(\x04R\x06tokens\"\x89\x01\n" +
+	"\x06tokens\x18\x04 \x01(\x04R\x06tokens\x12\x1f\n" +
+	"\vlogin_rules\x18\x05 \x01(\x04R\n" +
+	"loginRules\"\x89\x01\n" +
 	"\tAclPolicy\x12 \n" +
 	"\vdescription\x18\x01 \x01(\tR\vdescription\x12\x14\n" +
 	"\x05rules\x18\x02 \x01(\tR\x05rules\x12!\n" +
 	"\fcreate_index\x18\x03 \x01(\x04R\vcreateIndex\x12!\n" +
-	"\fmodify_index\x18\x04 \x01(\x04R\vmodifyIndex\"\xc2\x01\n" +
+	"\fmodify_index\x18\x04 \x01(\x04R\vmodifyIndex\"\x92\x02\n" +
 	"\bAclToken\x12 \n" +
 	"\vdescription\x18\x01 \x01(\tR\vdescription\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12\x1a\n" +
 	"\bpolicies\x18\x03 \x03(\tR\bpolicies\x12\x1a\n" +
 	"\bdeadline\x18\x04 \x01(\x03R\bdeadline\x12!\n" +
 	"\fcreate_index\x18\x05 \x01(\x04R\vcreateIndex\x12!\n" +
-	"\fmodify_index\x18\x06 \x01(\x04R\vmodifyIndex*H\n" +
+	"\fmodify_index\x18\x06 \x01(\x04R\vmodifyIndex\x12\x12\n" +
+	"\x04name\x18\a \x01(\tR\x04name\x12\x19\n" +
+	"\bjwt_hash\x18\b \x01(\x06R\ajwtHash\x12\x1f\n" +
+	"\vclaims_hash\x18\t \x01(\x06R\n" +
+	"claimsHash\"a\n" +
+	"\fAclLoginRule\x12\x12\n" +
+	"\x04rule\x18\x01 \x01(\tR\x04rule\x12\x1a\n" +
+	"\bpolicies\x18\x02 \x03(\tR\bpolicies\x12!\n" +
+	"\fmodify_index\x18\x03 \x01(\x04R\vmodifyIndex*H\n" +
 	"\x06Status\x12\x16\n" +
 	"\x12STATUS_UNSPECIFIED\x10\x00\x12\v\n" +
 	"\aPASSING\x10\x01\x12\v\n" +
@@ -2758,7 +2884,7 @@ func file_internal_persistence_record_record_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_persistence_record_record_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_persistence_record_record_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_internal_persistence_record_record_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_internal_persistence_record_record_proto_goTypes = []any{
 	(Status)(0),               // 0: konsul.record.v1.Status
 	(Check_Kind)(0),           // 1: konsul.record.v1.Check.Kind
@@ -2788,6 +2914,7 @@ var file_internal_persistence_record_record_proto_goTypes = []any{
 	(*Acl)(nil),               // 25: konsul.record.v1.Acl
 	(*AclPolicy)(nil),         // 26: konsul.record.v1.AclPolicy
 	(*AclToken)(nil),          // 27: konsul.record.v1.AclToken
+	(*AclLoginRule)(nil),      // 28: konsul.record.v1.AclLoginRule
 }
 var file_internal_persistence_record_record_proto_depIdxs = []int32{
 	6, // 0: konsul.record.v1.Service.meta:type_name -> konsul.record.v1.Pair
@@ -2817,7 +2944,7 @@ func file_internal_persistence_record_record_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_persistence_record_record_proto_rawDesc), len(file_internal_persistence_record_record_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -172,6 +172,9 @@ func (p *Permissions) KeepsLevels(q *Permissions) bool {
 // Allows reports whether want is allowed on a resource without names.
 func (p *Permissions) Allows(r Resource, want Level) bool { return p.plain[r] >= want }
 
+// IsOperator reports whether the token may use and end the sessions of all owners.
+func (p *Permissions) IsOperator() bool { return p.Allows(Sessions, Write) && p.Allows(Cluster, Write) }
+
 // HidesNodes reports whether the token finds an instance only if it may read the instance's node,
 // and may not read all nodes. See Rules.Nodes.
 func (p *Permissions) HidesNodes() bool { return p.hidesNodes }

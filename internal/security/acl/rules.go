@@ -63,10 +63,11 @@ type Resource uint8
 const (
 	Keys Resource = iota
 	Services
-	Events // user events
-	Agents // read: the description and the metrics of an agent; write: its reload and its leave
-	Nodes  // Checks and Hosts for single nodes; see Rules.Nodes
-	Hosts  // write: running the host agent with the name
+	Events       // user events
+	Agents       // read: the description and the metrics of an agent; write: its reload and its leave
+	Nodes        // Checks and Hosts for single nodes; see Rules.Nodes
+	NodeSessions // Sessions for single nodes
+	Hosts        // write: running the host agent with the name
 	Sessions
 	Checks  // nodes, and checks that can read from addresses that only a node can reach
 	Cluster // membership and maintenance
@@ -75,7 +76,7 @@ const (
 	resources
 )
 
-var resourceNames = [resources]string{"keys", "services", "events", "agents", "nodes", "hosts", "sessions", "checks", "cluster", "data", "acl"}
+var resourceNames = [resources]string{"keys", "services", "events", "agents", "nodes", "node_sessions", "hosts", "sessions", "checks", "cluster", "data", "acl"}
 
 func (r Resource) String() string { return resourceNames[r] }
 
@@ -114,6 +115,9 @@ type Rules struct {
 	Cluster  *Level           `json:"cluster,omitempty"`
 	Data     *Level           `json:"data,omitempty"`
 	ACL      *Level           `json:"acl,omitempty"`
+	// NodeSessions has levels for the sessions of single nodes, as Consul's session rules do.
+	// Sessions is the same as a rule for all nodes.
+	NodeSessions map[string]Level `json:"node_sessions,omitempty"`
 }
 
 // plain returns the field for a resource without names.
@@ -125,6 +129,7 @@ func (r *Rules) plain(res Resource) **Level {
 func (r *Rules) named(res Resource) *map[string]Level {
 	return [...]*map[string]Level{
 		Keys: &r.Keys, Services: &r.Services, Events: &r.Events, Agents: &r.Agents, Nodes: &r.Nodes, Hosts: &r.Hosts,
+		NodeSessions: &r.NodeSessions,
 	}[res]
 }
 
@@ -166,11 +171,13 @@ type rule struct {
 
 func (r rule) pattern() pattern { return parseName(r.resource, r.text) }
 
-// deciding returns the rules that count for a resource. Those of Nodes overlap with two others.
+// deciding returns the rules that count for a resource. Those for single nodes overlap with others.
 func (r *Rules) deciding(res Resource) []rule {
 	switch res {
 	case Checks, Nodes:
 		return append(r.written(Checks), r.written(Nodes)...)
+	case Sessions, NodeSessions:
+		return append(r.written(Sessions), r.written(NodeSessions)...)
 	case Hosts:
 		return append(r.written(Hosts), r.written(Nodes)...)
 	}

@@ -66,15 +66,35 @@ const (
 	MaxTokenPolicies = 64
 )
 
+// MaxNameLen is the length of the longest name of a token, in bytes.
+const MaxNameLen = 256
+
+// FirstName is the name of the first management token.
+const FirstName = "bootstrap"
+
 // Token is the record that a secret identifies. The secret itself is not stored.
 type Token struct {
 	ID, Description string
+	// Name says who uses the token, and never changes. Tokens with the same name count as one
+	// caller: as an author, as the owner of sessions, and for idempotency keys and fair shares.
+	Name string
+	// JWTHash identifies the JWT of a login, and ClaimsHash its claims without the times and the
+	// JWT's id. Both are 0 for a hand-made token.
+	JWTHash, ClaimsHash uint64
 	// Hash is the SHA-256 of the secret. The secret is random, so a slow hash would add nothing.
 	Hash     [sha256.Size]byte
 	Policies []string
 	// Expires is in nanoseconds of cluster time; 0 = never.
 	Expires                  int64
 	CreateIndex, ModifyIndex uint64
+}
+
+// String returns the id for messages, and the name if it differs: "3f9c (shop)".
+func (t *Token) String() string {
+	if t.Name == t.ID {
+		return t.ID
+	}
+	return t.ID + " (" + t.Name + ")"
 }
 
 // NewSecret returns a random secret and its hash.
@@ -113,12 +133,18 @@ func NewContext(ctx context.Context, id *Identity) context.Context {
 	return context.WithValue(ctx, contextKey{}, id)
 }
 
-// FromContext returns the token's id and the version of the identity in ctx; zero if it has none.
-func FromContext(ctx context.Context) (token string, version uint64) {
-	if id, _ := ctx.Value(contextKey{}).(*Identity); id != nil {
-		return id.ID(), id.Version
+// FromContext returns the identity in ctx; nil if it has none.
+func FromContext(ctx context.Context) *Identity {
+	id, _ := ctx.Value(contextKey{}).(*Identity)
+	return id
+}
+
+// Name returns the name of the token; "" = there is none.
+func (id *Identity) Name() string {
+	if id.Token == nil {
+		return ""
 	}
-	return "", 0
+	return id.Token.Name
 }
 
 // ID returns the id of the token; "" = there is none.
@@ -129,12 +155,18 @@ func (id *Identity) ID() string {
 	return id.Token.ID
 }
 
-// State has all policies and tokens at one index. It never changes.
-type State struct {
+// Records are the stored parts of a State.
+type Records struct {
 	// Bootstrapped: the first management token was given out.
 	Bootstrapped bool
 	Policies     map[string]*Policy
 	Tokens       map[string]*Token // by id
+	LoginRules   map[string]*LoginRule
+}
+
+// State has all policies, tokens and login rules at one index. It never changes.
+type State struct {
+	Records
 
 	byHash    map[[sha256.Size]byte]*Token
 	anonymous *Identity
@@ -143,19 +175,10 @@ type State struct {
 	combined  sync.Map // of the names of policies to *Permissions
 }
 
-// NewState returns the state that these records make.
-func NewState(bootstrapped bool, policies []*Policy, tokens []*Token) *State {
-	s := &State{
-		Bootstrapped: bootstrapped,
-		Policies:     make(map[string]*Policy, len(policies)),
-		Tokens:       make(map[string]*Token, len(tokens)),
-		byHash:       make(map[[sha256.Size]byte]*Token, len(tokens)),
-	}
-	for _, p := range policies {
-		s.Policies[p.Name] = p
-	}
-	for _, t := range tokens {
-		s.Tokens[t.ID] = t
+// NewState returns the state that these records make. The caller must not change them afterwards.
+func NewState(r Records) *State {
+	s := &State{Records: r, byHash: make(map[[sha256.Size]byte]*Token, len(r.Tokens))}
+	for _, t := range r.Tokens {
 		s.byHash[t.Hash] = t
 	}
 	s.anonymous = &Identity{Permissions: s.combine([]string{Anonymous}), Version: s.version(&Token{Policies: []string{Anonymous}})}
@@ -205,17 +228,24 @@ func (s *State) version(t *Token) uint64 {
 	return Version(t.Hash, t.ModifyIndex, sum)
 }
 
-// VersionOf returns the version and the expiry of a token, or with "" those of requests without
-// one. Unlike Of it does not combine policies, so it takes the same time whatever their size.
-func (s *State) VersionOf(id string) (version uint64, expires int64, found bool) {
+// Summary has the facts about an identity that the state machine needs.
+type Summary struct {
+	Name    string
+	Version uint64
+	Expires int64
+}
+
+// SummaryOf describes the token with an id, or with "" the requests without one. Unlike Of it does
+// not combine policies, so it takes the same time whatever their size.
+func (s *State) SummaryOf(id string) (who Summary, found bool) {
 	if id == "" {
-		return s.anonymous.Version, 0, true
+		return Summary{Version: s.anonymous.Version}, true
 	}
 	t := s.Tokens[id]
 	if t == nil {
-		return 0, 0, false
+		return Summary{}, false
 	}
-	return s.version(t), t.Expires, true
+	return Summary{Name: t.Name, Version: s.version(t), Expires: t.Expires}, true
 }
 
 // ErrUnknown means that no token has this secret, or that it has expired.

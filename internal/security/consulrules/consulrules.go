@@ -3,8 +3,7 @@
 //
 // A translation never allows more than the original. That must also hold together with any other
 // policy, because the rules of all policies of a token count together. So a rule that Konsul cannot
-// express is dropped only if it restricts nothing. For example, `session "db1"` with "deny" limits
-// another policy's `session_prefix ""`. Konsul has one level for all sessions, so it denies all.
+// express is dropped only if it restricts nothing.
 package consulrules
 
 import (
@@ -250,16 +249,11 @@ func (p *Policy) addNamed(resource acl.Resource, r rule) {
 }
 
 func (p *Policy) addSession(r rule) {
-	const reason = `, because Konsul has one permission for the sessions of all nodes; use session_prefix ""`
-	switch {
-	case r.isPrefix && r.name == "":
+	if r.isPrefix && r.name == "" {
 		p.Rules.Add(acl.Sessions, "", r.level)
-	case r.level == acl.Write, r.name == "": // no node has the empty name
-		p.warn(r, "it allows no session"+reason)
-	default:
-		p.Rules.Add(acl.Sessions, "", acl.Deny)
-		p.warn(r, "it denies all sessions"+reason)
+		return
 	}
+	p.addNamed(acl.NodeSessions, r)
 }
 
 func (p *Policy) warn(r rule, text string) { p.Warnings = append(p.Warnings, r.String()+": "+text) }

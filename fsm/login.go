@@ -1,0 +1,118 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// Each token of a login comes from the present version of its rule: a change of the rule revokes
+// the tokens, and a login that was verified with an earlier version is refused.
+
+func setLoginRule(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result, error) {
+	if res, err := missingPolicy(tx, m); res != nil || err != nil {
+		return res, err
+	}
+	stored, rule := keys.ACLLoginRuleKey(m.Id), new(record.AclLoginRule)
+	found, err := tx.read(stored, rule)
+	res := resultOf(tx, command.Result_OK)
+	switch {
+	case err != nil:
+		return nil, err
+	case rule.Rule == m.Rules: // a deployment that sets all its rules must not end their locks
+		res.ModifyIndex = rule.ModifyIndex
+		return res, nil
+	case found:
+		err = revokeLogins(tx, all, m.Id)
+	case all.LoginRules >= acl.MaxLoginRules:
+		return limited(tx, acl.MaxLoginRules), nil
+	default:
+		all.LoginRules++
+		err = setRecord(tx, keys.ACLKey(), all)
+	}
+	if err != nil {
+		return nil, err
+	}
+	res.ModifyIndex = tx.Index()
+	return res, setRecord(tx, stored, &record.AclLoginRule{Rule: m.Rules, Policies: m.Policies, ModifyIndex: tx.Index()})
+}
+
+func deleteLoginRule(tx *entryTx, all *record.Acl, name string) (*command.Result, error) {
+	stored := keys.ACLLoginRuleKey(name)
+	found, err := tx.read(stored, new(record.AclLoginRule))
+	if err != nil {
+		return nil, err
+	}
+	if !found {
+		return refuseACL(tx, command.Result_ACL_NOT_FOUND, name)
+	}
+	if err := revokeLogins(tx, all, name); err != nil {
+		return nil, err
+	}
+	tx.Delete(stored)
+	all.LoginRules--
+	return resultOf(tx, command.Result_OK), setRecord(tx, keys.ACLKey(), all)
+}
+
+// revokeLogins removes the tokens of a rule, and marks all its names as revoked.
+func revokeLogins(tx *entryTx, all *record.Acl, rule string) error {
+	prefix := acl.LoginPrefix(rule)
+	ids, err := findTokens(tx, []byte(prefix), command.MaxTokens, func(t *record.AclToken) bool { return acl.LoginRuleOf(t.Name) == rule })
+	if err != nil {
+		return err
+	}
+	if err := removeTokens(tx, all, ids); err != nil {
+		return err
+	}
+	return markRevoked(tx, prefix)
+}
+
+// login creates the token for a JWT that the proposer has verified.
+func login(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result, error) {
+	name, rule := acl.LoginRuleOf(m.Name), new(record.AclLoginRule)
+	found, err := tx.read(keys.ACLLoginRuleKey(name), rule)
+	if err != nil {
+		return nil, err
+	}
+	if !found || rule.ModifyIndex != m.RuleIndex {
+		return refuseACL(tx, command.Result_ACL_NOT_FOUND, name)
+	}
+	if err := removeTokens(tx, all, m.Replaces); err != nil {
+		return nil, err
+	}
+	res, err := createToken(tx, all, m)
+	if res.GetCode() != command.Result_OK {
+		tx.Rollback()
+	}
+	return res, err
+}
+
+func removeTokens(tx *entryTx, all *record.Acl, ids []string) error {
+	for _, id := range ids {
+		if _, err := removeToken(tx, all, id); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// findLoginRule returns the name of the first rule that gives a policy; "" if there is none.
+func findLoginRule(tx *entryTx, policy string) (name string, err error) {
+	prefix := keys.ACLLoginRuleKey("")
+	err = tx.Scan(prefix, func(key, value []byte) error {
+		rule := new(record.AclLoginRule)
+		err := keys.DecodeAt(key, value, rule)
+		if name == "" && slices.Contains(rule.Policies, policy) {
+			name = string(key[len(prefix):])
+		}
+		return err
+	})
+	if err != nil {
+		return "", fmt.Errorf("reading login rules: %w", err)
+	}
+	return name, nil
+}
