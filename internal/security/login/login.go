@@ -1,0 +1,160 @@
+// Package login decides whether a JWT satisfies a login rule, and which older tokens the new token
+// replaces. Both happen before the proposal, so the state machine needs neither a clock nor the
+// network, and no JWT enters the log.
+package login
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/coreos/go-oidc/v3/oidc"
+
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// MaxJWT is the size of the longest JWT, in bytes.
+const MaxJWT = 16 << 10
+
+// algorithms has only signatures with public keys. With HMAC, anyone who knows a rule could sign.
+var algorithms = []string{
+	oidc.RS256, oidc.RS384, oidc.RS512, oidc.PS256, oidc.PS384, oidc.PS512,
+	oidc.ES256, oidc.ES384, oidc.ES512, oidc.EdDSA,
+}
+
+// ErrUnavailable means that a JWT is neither accepted nor refused, because the keys are missing.
+var ErrUnavailable = errors.New("cannot fetch the keys of the issuer")
+
+// Verifier verifies JWTs, and caches the keys of their issuers. The zero value is ready. It is safe
+// for concurrent use, and keeps no goroutine or connection.
+type Verifier struct {
+	mu      sync.Mutex
+	issuers map[source]*issuer
+}
+
+// Verify returns the token that a rule gives for a JWT, without an id, a secret and an expiry. The
+// description is the JWT's subject. Verify may wait for the issuer for a few seconds.
+//
+// An error other than ErrUnavailable says why the JWT is refused. The caller may see it: it never
+// has the value that the rule requires of a claim in rule.Claims.
+func (v *Verifier) Verify(ctx context.Context, rule *acl.LoginRule, jwt string) (*acl.Token, error) {
+	keys := &ruleKeys{verifier: v, rule: rule}
+	config := &oidc.Config{ClientID: rule.Audience, SupportedSigningAlgs: algorithms}
+	verified, err := oidc.NewVerifier(rule.Issuer, keys, config).Verify(ctx, jwt)
+	expired, isExpired := errors.AsType[*oidc.TokenExpiredError](err)
+	switch {
+	case keys.err != nil:
+		return nil, keys.err
+	case isExpired && expired.Expiry.IsZero():
+		return nil, errors.New(`it lacks the claim "exp"`)
+	case err != nil:
+		return nil, err
+	case verified.Subject == "":
+		return nil, errors.New(`it lacks the claim "sub"`)
+	}
+	var all claims
+	if err := verified.Claims(&all); err != nil {
+		return nil, err
+	}
+	if err := all.match(rule.Claims); err != nil {
+		return nil, err
+	}
+	name, err := all.text(rule.NameClaim)
+	if err != nil {
+		return nil, err
+	}
+	return &acl.Token{
+		Name: acl.LoginPrefix(rule.Name) + name, Description: verified.Subject, Policies: rule.Policies,
+		JWTHash: all.hashWithout(), ClaimsHash: all.hashWithout("exp", "nbf", "iat", "jti"),
+	}, nil
+}
+
+// ruleKeys is the oidc.KeySet of a rule, for one JWT. It keeps its error, because package oidc
+// passes on only the text.
+type ruleKeys struct {
+	verifier *Verifier
+	rule     *acl.LoginRule
+	err      error
+}
+
+func (k *ruleKeys) VerifySignature(ctx context.Context, jwt string) (payload []byte, err error) {
+	defer func() { k.err = err }()
+	if k.rule.Keys == "" {
+		return k.verifier.issuerOf(k.rule).verify(ctx, jwt)
+	}
+	keys, err := parseKeys([]byte(k.rule.Keys))
+	if err != nil {
+		return nil, err
+	}
+	return keys.verify(ctx, jwt)
+}
+
+// claims is the payload of a JWT.
+type claims map[string]any
+
+// UnmarshalJSON keeps the digits of numbers. As float64, two large ids could be equal.
+func (c *claims) UnmarshalJSON(text []byte) error {
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.UseNumber()
+	return d.Decode((*map[string]any)(c))
+}
+
+func (c claims) match(required map[string]string) error {
+	for _, name := range slices.Sorted(maps.Keys(required)) {
+		value, err := c.text(name)
+		if err != nil {
+			return err
+		}
+		if value != required[name] {
+			return fmt.Errorf("its claim %q is %.200q, and the rule requires another value", name, value)
+		}
+	}
+	return nil
+}
+
+// text returns a claim that is a string, a number or a boolean. The result is not empty.
+func (c claims) text(name string) (string, error) {
+	value := c.find(name)
+	switch value.(type) {
+	case []any, map[string]any:
+		return "", fmt.Errorf("its claim %q is a list or an object, and a rule needs a single value", name)
+	}
+	if value == nil || value == "" {
+		return "", fmt.Errorf("it lacks the claim %q", name)
+	}
+	return fmt.Sprint(value), nil
+}
+
+var pointerEscapes = strings.NewReplacer("~1", "/", "~0", "~")
+
+// find returns a claim, or nil. A name that begins with a slash is a JSON pointer (RFC 6901).
+func (c claims) find(name string) any {
+	pointer, isPointer := strings.CutPrefix(name, "/")
+	if !isPointer {
+		return c[name]
+	}
+	var value any = map[string]any(c)
+	for member := range strings.SplitSeq(pointer, "/") {
+		object, _ := value.(map[string]any)
+		value = object[pointerEscapes.Replace(member)]
+	}
+	return value
+}
+
+func (c claims) hashWithout(names ...string) uint64 {
+	rest := maps.Clone(c)
+	for _, name := range names {
+		delete(rest, name)
+	}
+	text, _ := json.Marshal(rest) // it sorts the members, and cannot fail for decoded JSON
+	sum := sha256.Sum256(text)
+	return binary.BigEndian.Uint64(sum[:])
+}
