@@ -48,7 +48,7 @@ var Statuses = func() map[string]int {
 		http.StatusUnauthorized: "unauthenticated",
 		http.StatusForbidden:    "forbidden host_not_allowed",
 		http.StatusNotFound: "not_found key_not_found service_not_found session_not_found check_not_found " +
-			"member_not_found token_not_found policy_not_found",
+			"member_not_found token_not_found policy_not_found login_rule_not_found",
 		http.StatusMethodNotAllowed: "method_not_allowed",
 		http.StatusConflict: "cas_conflict exists not_integer overflow limit_reached registry_full lock_held lock_delay not_holder policy_in_use acl_bootstrapped " +
 			"wrong_cluster wrong_state already_running removed last_voter would_lose_quorum not_voter address_in_use member_exists not_admitted host_conflict",
@@ -58,7 +58,7 @@ var Statuses = func() map[string]int {
 		http.StatusTooManyRequests:       "overloaded",
 		statusClientGone:                 "client_gone",
 		http.StatusInternalServerError:   "internal permission file_error",
-		http.StatusServiceUnavailable:    "no_leader not_ready not_formed shutting_down disk_full audit_failed transfer_failed",
+		http.StatusServiceUnavailable:    "no_leader not_ready not_formed shutting_down disk_full audit_failed issuer_unavailable transfer_failed",
 		http.StatusGatewayTimeout:        "outcome_unknown",
 	} {
 		for code := range strings.FieldsSeq(codes) {

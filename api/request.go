@@ -144,6 +144,11 @@ func (r *Request) serve() error {
 			return err
 		}
 	}
+	if r.route.Downloads {
+		if err := r.caller.MayAudit(); err != nil {
+			return err
+		}
+	}
 	return r.runHandler()
 }
 

@@ -101,7 +101,7 @@ func (s *Server) handler(m *mounted, r Route) http.Handler {
 		panic("the route " + r.Method + " " + rt.path + " states no permission")
 	}
 	writes := !r.ReadOnly && slices.Contains([]string{http.MethodPut, http.MethodPost, http.MethodDelete}, r.Method)
-	rt.action = service.Action{Permission: r.Permission, Writes: writes, Local: r.Local}
+	rt.action = service.Action{Permission: r.Permission, Writes: writes, Downloads: r.Downloads, Local: r.Local}
 	m.routes[Endpoint{r.Method, r.Pattern}] = rt
 	rt.metrics = s.metrics.forRoute(r.Method, rt.path)
 	middleware := chi.Chain(s.closeIfDraining, s.ids.assign, s.guard(rt, s.checkHost), s.guard(rt, checkOrigin))

@@ -46,6 +46,8 @@ type Route struct {
 
 	// ReadOnly marks a PUT, POST or DELETE that changes nothing, except through Operations.
 	ReadOnly bool
+	// Downloads marks a GET that sends a backup or an export, and so has a line in the audit log.
+	Downloads bool
 	// Local marks a route that works on this node's files, and needs no leader.
 	Local bool
 	// Exempt frees a route from the limits, so that health and metrics work on an overloaded node.

@@ -24,7 +24,7 @@ func (s *Server) Traffic() Traffic { return s.metrics.traffic }
 func (t Traffic) observe(a *service.Action, took time.Duration) {
 	p := &a.Permission
 	isData := p.About(acl.Keys) || p.About(acl.Services) || p.About(acl.Events) ||
-		p.About(acl.Nodes) || p.About(acl.Checks) || p.About(acl.Sessions)
+		p.About(acl.Nodes) || p.About(acl.Checks) || p.About(acl.NodeSessions)
 	if !isData {
 		return
 	}

@@ -112,14 +112,14 @@ func Open(cfg Config) *Log {
 // Write does not wait. If the queue is full, the line is dropped and counted. An optional line,
 // such as one about a refused request, is dropped when the token has used its share, and Trouble
 // does not report that.
-func (l *Log) Write(tokenID string, line []byte, optional bool) {
+func (l *Log) Write(tokenName string, line []byte, optional bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	kind := &l.regular
 	fits := kind.size+len(line) <= maxQueue // Ready has checked the share
 	if optional {
 		kind = &l.optional
-		fits = kind.admits(tokenID, len(line), maxOptional)
+		fits = kind.admits(tokenName, len(line), maxOptional)
 	}
 	if !fits {
 		l.dropped.Inc()
@@ -130,20 +130,20 @@ func (l *Log) Write(tokenID string, line []byte, optional bool) {
 		return
 	}
 	l.queue = append(l.queue, line...)
-	kind.add(tokenID, len(line))
+	kind.add(tokenName, len(line))
 	l.signal()
 }
 
 // WriteLong queues a line that may exceed MaxLine. appendLine appends it. WriteLong waits until the
 // queue is short, so that long lines displace no others. While the file cannot be written, it
 // returns an error if the log is required, and otherwise treats the line as optional.
-func (l *Log) WriteLong(ctx context.Context, tokenID string, appendLine func([]byte) []byte) error {
-	for !l.appendIfShort(tokenID, appendLine) {
+func (l *Log) WriteLong(ctx context.Context, tokenName string, appendLine func([]byte) []byte) error {
+	for !l.appendIfShort(tokenName, appendLine) {
 		if trouble := l.Trouble(); trouble != nil {
 			if l.cfg.Required {
 				return trouble
 			}
-			l.Write(tokenID, appendLine(nil), true)
+			l.Write(tokenName, appendLine(nil), true)
 			return nil
 		}
 		if err := sleep.For(ctx, pollEvery); err != nil {
@@ -153,7 +153,7 @@ func (l *Log) WriteLong(ctx context.Context, tokenID string, appendLine func([]b
 	return nil
 }
 
-func (l *Log) appendIfShort(tokenID string, appendLine func([]byte) []byte) bool {
+func (l *Log) appendIfShort(tokenName string, appendLine func([]byte) []byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.regular.size >= maxAhead {
@@ -161,7 +161,7 @@ func (l *Log) appendIfShort(tokenID string, appendLine func([]byte) []byte) bool
 	}
 	before := len(l.queue)
 	l.queue = appendLine(l.queue)
-	l.regular.add(tokenID, len(l.queue)-before)
+	l.regular.add(tokenName, len(l.queue)-before)
 	l.signal()
 	return true
 }
@@ -178,7 +178,7 @@ var errSlow = errors.New("the file is too slow for the request rate")
 
 // Ready returns an error if the log is required and the line about another write might be lost.
 // As the queue fills, the token with the most bytes in it is refused first.
-func (l *Log) Ready(tokenID string) error {
+func (l *Log) Ready(tokenName string) error {
 	if l == nil || !l.cfg.Required {
 		return nil
 	}
@@ -187,7 +187,7 @@ func (l *Log) Ready(tokenID string) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.regular.admits(tokenID, 0, maxQueue/2) {
+	if !l.regular.admits(tokenName, 0, maxQueue/2) {
 		return l.explain(errSlow)
 	}
 	return nil

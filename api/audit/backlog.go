@@ -10,16 +10,16 @@ type backlog struct {
 }
 
 // admits reports whether n more bytes are within a token's share of limit.
-func (b *backlog) admits(tokenID string, n, limit int) bool {
-	held := b.queued[tokenID] + b.writing[tokenID]
+func (b *backlog) admits(tokenName string, n, limit int) bool {
+	held := b.queued[tokenName] + b.writing[tokenName]
 	return fair.MayGrow(int64(held+n), int64(limit-b.size-n))
 }
 
-func (b *backlog) add(tokenID string, n int) {
+func (b *backlog) add(tokenName string, n int) {
 	if b.queued == nil {
 		b.queued = make(map[string]int)
 	}
-	b.queued[tokenID] += n
+	b.queued[tokenName] += n
 	b.size += n
 }
 

@@ -101,6 +101,7 @@ func (f *surface) endpoints() []api.Route {
 	add(http.MethodPost, "/operator/raft/transfer-leader", permission.On(acl.Cluster, acl.Write), (*call).raftTransfer)
 	add(http.MethodGet, "/operator/autopilot/health", permission.On(acl.Cluster, acl.Read), (*call).autopilotHealth)
 	add(http.MethodGet, "/snapshot", permission.On(acl.Data, acl.Read), (*call).snapshotGet)
+	all[len(all)-1].Downloads = true
 	add(http.MethodPut, "/snapshot", permission.On(acl.Data, acl.Write), (*call).snapshotPut)
 	add(http.MethodGet, "/acl/token/self", permission.Open, (*call).aclSelf)
 	add(http.MethodPut, "/acl/bootstrap", permission.Open, (*call).aclBootstrap)
@@ -156,7 +157,7 @@ func (f *surface) addAgent(add addRoute) {
 
 // addSessions adds the endpoints for sessions and user events.
 func (f *surface) addSessions(add addRoute) {
-	read, write := permission.On(acl.Sessions, acl.Read), permission.On(acl.Sessions, acl.Write)
+	read, write := permission.OnSessions(acl.Read), permission.OnSessions(acl.Write)
 	add(http.MethodPut, "/session/create", write, (*call).sessionCreate)
 	add(http.MethodPut, "/session/destroy/{session}", write, (*call).sessionDestroy)
 	add(http.MethodPut, "/session/renew/{session}", write, (*call).sessionRenew)

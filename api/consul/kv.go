@@ -12,7 +12,6 @@ import (
 	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -159,7 +158,7 @@ func (c *call) appendEntry(dst, key []byte, rec keyed, value []byte) []byte {
 		dst = jsonwire.AppendBase64(dst, value)
 	}
 	if s := rec.GetSession(); s != "" {
-		dst = appendText(append(dst, `,"Session":`...), []byte(catalog.SessionAlias(c.Caller(), s)))
+		dst = appendText(append(dst, `,"Session":`...), []byte(s))
 	}
 	return appendIndexes(dst, rec.GetCreateIndex(), rec.GetModifyIndex())
 }

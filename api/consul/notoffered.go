@@ -14,7 +14,7 @@ var notOffered = []struct{ paths, advice string }{
 	{"acl/policy acl/policies acl/templated-policy acl/templated-policies", "use `konsul acl policy`"},
 	{"acl/role acl/roles", "give a token several policies with `konsul acl token create`"},
 	{"acl/login acl/logout acl/oidc acl/auth-method acl/auth-methods acl/binding-rule acl/binding-rules",
-		"there are no auth methods; create tokens with `konsul acl token create`"},
+		"use `konsul acl login-rule` and POST /acl/login"},
 	{"acl/replication operator/area peering peerings exported-services imported-services",
 		"a cluster has one datacenter and no peers; copy data between clusters with `konsul export` and `konsul import`"},
 	{"acl", "use `konsul acl token`"},

@@ -10,7 +10,6 @@ import (
 
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/catalog"
-	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -180,27 +179,7 @@ func (c *call) sessionInfo() error {
 		return err
 	}
 	defer v.Close()
-	id, err = c.realSession(v, id)
-	if err != nil {
-		return err
-	}
 	return c.oneSession(v, id)
-}
-
-// realSession returns the id of a session. A token that may only read sessions knows it by a
-// derived one.
-func (c *call) realSession(v service.View, shown string) (id string, err error) {
-	if c.Caller().SeesSessions() {
-		return shown, nil
-	}
-	err = v.Sessions(func(s *record.Session, _ int64) error {
-		if catalog.SessionAlias(c.Caller(), s.Id) == shown {
-			id = s.Id
-			return kv.ErrStop
-		}
-		return nil
-	})
-	return id, err
 }
 
 // oneSession responds with a list of one session, or of none if it does not exist.
@@ -216,7 +195,7 @@ func (c *call) oneSession(v service.View, id string) error {
 	if err != nil {
 		return err
 	}
-	return c.reply([]session{c.session(n, s)})
+	return c.reply([]session{sessionOf(n, s)})
 }
 
 // sessionList is GET /v1/session/list, and /v1/session/node/{node}.
@@ -239,7 +218,7 @@ func (c *call) sessionList() error {
 		if err != nil {
 			return err
 		}
-		element, err := json.Marshal(c.session(n, s))
+		element, err := json.Marshal(sessionOf(n, s))
 		if err != nil {
 			return err
 		}
@@ -276,9 +255,9 @@ type session struct {
 	CreateIndex, ModifyIndex uint64
 }
 
-func (c *call) session(n *record.Node, s *record.Session) session {
+func sessionOf(n *record.Node, s *record.Session) session {
 	out := session{
-		ID: catalog.SessionAlias(c.Caller(), s.Id), Name: s.Name, Node: n.Name,
+		ID: s.Id, Name: s.Name, Node: n.Name,
 		LockDelay: time.Duration(s.LockDelay), Behavior: "release", TTL: ttlText(time.Duration(s.Ttl - s.Grace)),
 		NodeChecks:  slices.DeleteFunc(append([]string{}, s.NodeChecks...), func(id string) bool { return id == registry.NodeExists }),
 		CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex,

@@ -23,7 +23,7 @@ func (h backupHandlers) routes() []api.Route {
 		{Method: http.MethodPost, Pattern: "/backup", Serve: h.save, Permission: write, Local: true},
 		{Method: http.MethodGet, Pattern: "/backups", Serve: h.list, Permission: read, Local: true},
 		{Method: http.MethodPost, Pattern: "/restore", Serve: h.restore, Permission: write},
-		{Method: http.MethodGet, Pattern: "/snapshot", Serve: h.download, Permission: read, NoHead: true},
+		{Method: http.MethodGet, Pattern: "/snapshot", Serve: h.download, Permission: read, Downloads: true, NoHead: true},
 		{Method: http.MethodPut, Pattern: "/snapshot", Serve: h.upload, Permission: write},
 	}
 }

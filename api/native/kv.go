@@ -11,14 +11,12 @@ import (
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/api/service/permission"
-	"github.com/neogan74/konsul/api/service/tokens"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // kvHandlers serves the routes for keys.
 type kvHandlers struct {
-	keys   *kv.KV
-	tokens *tokens.Tokens // describes authors
+	keys *kv.KV
 }
 
 func (h kvHandlers) routes() []api.Route {

@@ -29,7 +29,7 @@ func (h kvHandlers) changes(r *api.Request) error {
 	r.Out = append(r.Out, `{"changes":[`...)
 	for i, change := range log.Changes {
 		r.Out = append(r.Out, jsonwire.Comma(i)...)
-		r.Out = appendLogEntry(r.Out, change, h.tokens.Description(r.Caller(), change.Author))
+		r.Out = appendLogEntry(r.Out, change)
 		if err := r.Push(); err != nil {
 			return err
 		}
@@ -48,12 +48,9 @@ func (h kvHandlers) changes(r *api.Request) error {
 	return r.End()
 }
 
-func appendLogEntry(dst []byte, e kv.LogEntry, authorDescription string) []byte {
+func appendLogEntry(dst []byte, e kv.LogEntry) []byte {
 	dst = jsonwire.AppendUintField(dst, `{"index":`, e.Index)
 	dst = kvjson.AppendLabel(dst, e.Time, e.Author)
-	if authorDescription != "" {
-		dst = jsonwire.AppendStringField(dst, `,"author_description":`, authorDescription)
-	}
 	dst = appendMessage(dst, e.Message)
 	dst = jsonwire.AppendStringField(dst, `,"kind":`, e.Kind)
 	dst = kvjson.AppendKey(append(dst, ','), e.Key)

@@ -42,7 +42,7 @@ func (c Config) withDefaults() Config {
 func Surface(svc *service.Service, cfg Config) api.Surface {
 	cfg = cfg.withDefaults()
 	routes := slices.Concat(
-		kvHandlers{svc.KV, svc.Tokens}.routes(),
+		kvHandlers{svc.KV}.routes(),
 		newWatches(svc, cfg.Keepalive).routes(),
 		document.Routes(svc, readOptions),
 		serviceHandlers{svc.Registry}.routes(),

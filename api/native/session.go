@@ -21,7 +21,7 @@ import (
 type sessionHandlers struct{ svc *service.Service }
 
 func (h sessionHandlers) routes() []api.Route {
-	read, write := permission.On(acl.Sessions, acl.Read), permission.On(acl.Sessions, acl.Write)
+	read, write := permission.OnSessions(acl.Read), permission.OnSessions(acl.Write)
 	return []api.Route{
 		{Method: http.MethodPost, Pattern: "/sessions", Serve: h.create, Permission: write},
 		{Method: http.MethodGet, Pattern: "/sessions", Serve: h.list, Permission: read},
@@ -131,12 +131,9 @@ func (h sessionHandlers) view(r *api.Request) (service.View, error) {
 
 func sessionOf(c *service.Caller, s *record.Session, deadline int64) wire.Session {
 	out := wire.Session{
-		Name: s.Name, Node: s.Node, TTL: wire.Duration(s.Ttl), ExpiresIn: convert.ExpiresIn(c, deadline),
+		ID: s.Id, Name: s.Name, Owner: s.Owner, Node: s.Node, TTL: wire.Duration(s.Ttl), ExpiresIn: convert.ExpiresIn(c, deadline),
 		Behavior: wire.ReleaseKeys, LockDelay: wire.Duration(s.LockDelay), Held: s.Held,
 		CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex,
-	}
-	if c.SeesSessions() {
-		out.ID = s.Id
 	}
 	if catalog.DeletesKeys(s) {
 		out.Behavior = wire.DeleteKeys

@@ -20,6 +20,12 @@ func (h tokenHandlers) routes() []api.Route {
 	return []api.Route{
 		{Method: http.MethodPost, Pattern: "/acl/bootstrap", Serve: h.bootstrap, Permission: permission.Open},
 		{Method: http.MethodGet, Pattern: "/acl/self", Serve: h.self, Permission: permission.AnyToken},
+		{Method: http.MethodDelete, Pattern: "/acl/self", Serve: h.deleteSelf, Permission: permission.AnyToken},
+		{Method: http.MethodPost, Pattern: "/acl/login", Serve: h.login, Permission: permission.Open},
+		{Method: http.MethodGet, Pattern: "/acl/login-rules", Serve: h.listLoginRules, Permission: read},
+		{Method: http.MethodGet, Pattern: "/acl/login-rules/{name}", Serve: h.getLoginRule, Permission: read},
+		{Method: http.MethodPut, Pattern: "/acl/login-rules/{name}", Serve: h.setLoginRule, Permission: write},
+		{Method: http.MethodDelete, Pattern: "/acl/login-rules/{name}", Serve: h.deleteLoginRule, Permission: write},
 		{Method: http.MethodGet, Pattern: "/acl/rules", Serve: h.access, Permission: permission.Open, Separate: true},
 		{Method: http.MethodPost, Pattern: "/acl/check", Serve: h.check, Permission: permission.AnyToken, ReadOnly: true},
 		{Method: http.MethodGet, Pattern: "/acl/policies", Serve: h.listPolicies, Permission: read},
@@ -58,6 +64,14 @@ func (h tokenHandlers) self(r *api.Request) error {
 	}
 	self, err := h.tokens.Self(r.Context(), r.Caller())
 	return respondPrivate(r, http.StatusOK, self, err)
+}
+
+func (h tokenHandlers) deleteSelf(r *api.Request) error {
+	if err := noMore(r); err != nil {
+		return err
+	}
+	id, err := h.tokens.DeleteSelf(r.Context(), r.Caller())
+	return respondPrivate(r, http.StatusOK, wire.ACLDeleted{Message: "token deleted", ID: id}, err)
 }
 
 func (h tokenHandlers) access(r *api.Request) error {

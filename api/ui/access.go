@@ -101,7 +101,7 @@ func replacesUnseen(c *call, name string, want wire.PolicyRequest) bool {
 }
 
 func createToken(c *call) error {
-	in := wire.TokenRequest{Description: c.get("description"), Policies: strings.Fields(c.get("policies")), ExpiresIn: c.get("ttl")}
+	in := wire.TokenRequest{Name: c.get("name"), Description: c.get("description"), Policies: strings.Fields(c.get("policies")), ExpiresIn: c.get("ttl")}
 	token, err := c.ui.svc.Tokens.Create(c.Context(), c.Caller(), in)
 	if err != nil {
 		return err

@@ -52,7 +52,7 @@ func changesOf(c *call, log kv.Log) (all []change) {
 		key := string(e.Key)
 		if i == 0 || e.Index != log.Changes[i-1].Index {
 			all = append(all, change{
-				Index: e.Index, Time: e.Time, By: c.author(e.Author), Message: e.Message,
+				Index: e.Index, Time: e.Time, By: author(e.Author), Message: e.Message,
 				Prefix: key, InHistory: e.Index > log.Oldest,
 			})
 		}
@@ -67,7 +67,7 @@ func changesOf(c *call, log kv.Log) (all []change) {
 	for i, ch := range all {
 		refused := slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return !mayWrite(c, k.Name) })
 		// A rollback does not bring back a key whose TTL has ended.
-		all[i].Undoable = !refused && ch.InHistory && !ch.By.Expiry
+		all[i].Undoable = !refused && ch.InHistory && !ch.By.Expiry()
 	}
 	return all
 }

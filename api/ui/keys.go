@@ -110,8 +110,8 @@ func keyPage(c *call) error {
 	}
 	return c.page("key", quote(key), data{
 		"Key": key, "KV": e.KV, "TTL": e.TTL, "Format": format, "Text": encode(e.KV.Value, format), "Size": int64(len(e.KV.Value)),
-		"Writes": c.at == 0 && mayWrite(c, key), "SeesSessions": c.Caller().SeesSessions(),
-		"Changed": record.WallTime(e.KV.Time), "By": c.author(e.KV.Author),
+		"Writes":  c.at == 0 && mayWrite(c, key),
+		"Changed": record.WallTime(e.KV.Time), "By": author(e.KV.Author),
 	})
 }
 
@@ -137,7 +137,7 @@ func historyPage(c *call) error {
 	all := make([]version, len(h.Versions))
 	var before []byte
 	for i, v := range slices.Backward(h.Versions) {
-		all[i] = version{v, c.author(v.Author), diff(before, v.KV.GetValue()), max(v.Index, h.Oldest)}
+		all[i] = version{v, author(v.Author), diff(before, v.KV.GetValue()), max(v.Index, h.Oldest)}
 		before = v.KV.GetValue()
 	}
 	if last := len(all) - 1; h.Next != 0 { // the last one was only read for the diff

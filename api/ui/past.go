@@ -95,19 +95,22 @@ func presentLink(r *http.Request) string {
 	return link(path, "key", q.Get("key"), "prefix", q.Get("prefix"), "name", q.Get("name"), "id", q.Get("id"), "q", q.Get("q"))
 }
 
-// author is the origin of a change.
-type author struct {
-	// Token is the id of the token; empty if the change had none.
-	Token string
-	// Description is that of the token, if it still exists and the viewer may read it.
-	Description string
-	// Expiry is set if the cluster made the change at the end of a TTL.
-	Expiry bool
+// author is the name of the token that made a change, or the cluster's cause; empty if the client
+// had no token.
+type author string
+
+// Cause explains a change that the cluster has made itself; empty for that of a client.
+func (a author) Cause() string {
+	switch a {
+	case kv.AuthorExpiry:
+		return "the expiry of a TTL"
+	case kv.AuthorCheck:
+		return "the failure of a session's check"
+	case kv.AuthorRevocation:
+		return "the revocation of a session's owner"
+	}
+	return ""
 }
 
-func (c *call) author(id string) author {
-	if id == kv.AuthorExpiry {
-		return author{Expiry: true}
-	}
-	return author{Token: id, Description: c.ui.svc.Tokens.Description(c.Caller(), id)}
-}
+// Expiry reports whether the cluster made the change at the end of a TTL.
+func (a author) Expiry() bool { return a == kv.AuthorExpiry }

@@ -7,9 +7,7 @@ import (
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/api/service/kv"
-	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // maxLocks bounds the locks that the page shows for one session.
@@ -19,7 +17,7 @@ type session struct {
 	*record.Session
 	Left, NodeName string
 	Locks          []lock
-	More           bool
+	More, MayEnd   bool
 }
 
 // Deletes reports whether the end of the session deletes its keys.
@@ -32,7 +30,7 @@ type lock struct {
 }
 
 func sessionsPage(c *call) error {
-	d := data{"Writes": c.Caller().Allows(permission.On(acl.Sessions, acl.Write))}
+	d := data{}
 	if err := readSessions(c, d); err != nil {
 		return err
 	}
@@ -53,6 +51,7 @@ func readSessions(c *call, d data) error {
 	all = paginateSlice(c, all, d)
 	for _, s := range all {
 		s.NodeName = c.nodeName(s.Node)
+		s.MayEnd = catalog.MayEndSession(c.Caller(), s.Session, s.NodeName)
 		err = cmp.Or(err, s.readLocks(v))
 	}
 	d["Sessions"] = all

@@ -23,7 +23,7 @@ var allTabs = []tab{
 	{"Keys", "keys", true, permission.OnEach(acl.List, acl.Keys)},
 	{"Services", "services", true, permission.OnEach(acl.Read, acl.Services)},
 	{"Nodes", "nodes", true, permission.On(acl.Checks, acl.Read)},
-	{"Sessions", "sessions", false, permission.On(acl.Sessions, acl.Read)},
+	{"Sessions", "sessions", false, permission.OnSessions(acl.Read)},
 	{"Activity", "activity", true, permission.OnEach(acl.Read, acl.Keys)},
 	{"Backups", "backups", false, permission.On(acl.Data, acl.Read)},
 	{"Access", "access", false, permission.AnyToken},

@@ -71,12 +71,12 @@ func (u *Console) endpoints() []api.Route {
 		{Method: post, Pattern: "/services/rotation", Serve: u.with(rotation), Permission: writeServices},
 		{Method: get, Pattern: "/nodes", Serve: u.with(nodesPage), Permission: permission.On(acl.Checks, acl.Read)},
 		{Method: get, Pattern: "/nodes/node", Serve: u.with(nodePage), Permission: permission.On(acl.Checks, acl.Read)},
-		{Method: get, Pattern: "/sessions", Serve: u.with(sessionsPage), Permission: permission.On(acl.Sessions, acl.Read)},
-		{Method: post, Pattern: "/sessions/end", Serve: u.with(endSession), Permission: permission.On(acl.Sessions, acl.Write)},
+		{Method: get, Pattern: "/sessions", Serve: u.with(sessionsPage), Permission: permission.OnSessions(acl.Read)},
+		{Method: post, Pattern: "/sessions/end", Serve: u.with(endSession), Permission: permission.OnSessions(acl.Write)},
 
 		{Method: get, Pattern: "/backups", Serve: u.with(backupsPage), Permission: readData},
-		{Method: get, Pattern: "/backups/download", Serve: u.with(download), Permission: readData, NoHead: true},
-		{Method: get, Pattern: "/backups/file", Serve: u.with(downloadFile), Permission: readData},
+		{Method: get, Pattern: "/backups/download", Serve: u.with(download), Permission: readData, Downloads: true, NoHead: true},
+		{Method: get, Pattern: "/backups/file", Serve: u.with(downloadFile), Permission: readData, Downloads: true},
 		{Method: post, Pattern: "/backups/take", Serve: u.with(takeBackup), Permission: writeData, Local: true},
 		{Method: post, Pattern: "/backups/restore", Serve: u.with(restore), Permission: writeData},
 

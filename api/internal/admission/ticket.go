@@ -121,7 +121,7 @@ func (t *Ticket) Owner() fair.Owner { return t.owner }
 // Client returns the sender of the request. Unlike the ticket, other goroutines may use it.
 func (t *Ticket) Client() Client { return t.client }
 
-// Examine counts a connection that has no token yet for the one whose id knownToken returns. Call
+// Examine counts a connection that has no token yet for the one whose name knownToken returns. Call
 // it before the request waits for anything, because the listener may accept no other connection
 // until then. knownToken must not wait either.
 func (t *Ticket) Examine(knownToken func() string) {
@@ -131,10 +131,10 @@ func (t *Ticket) Examine(knownToken func() string) {
 	}
 }
 
-// SetToken makes the request count for a verified token. Until then it counts as one without a
-// token. Call it before Accept, or a flood of requests without a token could get it refused.
-func (t *Ticket) SetToken(id string) {
-	t.owner.Group = id
+// SetToken makes the request count for the name of a verified token. Until then it counts as one
+// without a token. Call it before Accept, or a flood of such requests could get it refused.
+func (t *Ticket) SetToken(name string) {
+	t.owner.Group = name
 	t.updateOwner()
 }
 

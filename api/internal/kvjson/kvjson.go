@@ -96,7 +96,7 @@ func appendLock(dst []byte, c *service.Caller, rec Record) []byte {
 	if n := rec.GetLockIndex(); n != 0 {
 		dst = jsonwire.AppendUintField(dst, `,"lock_index":`, n)
 	}
-	if s := rec.GetSession(); s != "" && c.SeesSessions() {
+	if s := rec.GetSession(); s != "" {
 		dst = jsonwire.AppendStringField(dst, `,"session":`, s)
 	}
 	return dst

@@ -71,6 +71,9 @@ func refusedByRegistry(res *command.Result) error {
 			text = fmt.Sprintf("the key is held by session %s", res.Session)
 		}
 		return lockFailure("not_holder", res, text)
+	case command.Result_NOT_OWNER:
+		return New("forbidden", "the session has another owner: use a token with the name of the token that created it, "+
+			"or an operator's token, which has sessions: write and cluster: write")
 	case command.Result_SESSION_NOT_FOUND:
 		return registry.ErrSessionNotFound
 	case command.Result_SERVICE_NOT_FOUND:
@@ -124,10 +127,9 @@ func refusedACL(change *command.Acl, res *command.Result) error {
 		}
 		return &Error{Code: "exists", Text: fmt.Sprintf("there is a token %s", res.Name)}
 	case command.Result_ACL_NOT_FOUND:
-		if change.Step != command.Acl_DELETE_POLICY && !slices.Contains(change.Policies, res.Name) {
-			return NoToken(res.Name)
-		}
-		return NoPolicy(res.Name)
+		return missingInACL(change, res.Name)
+	case command.Result_ACL_IN_RULE:
+		return New("policy_in_use", "login rule %s has this policy: change or delete the rule first", res.Name)
 	case command.Result_ACL_IN_USE:
 		return &Error{Code: "policy_in_use", Text: fmt.Sprintf("token %s has this policy: delete the token first", res.Name)}
 	case command.Result_ACL_BOOTSTRAPPED:
@@ -138,6 +140,23 @@ func refusedACL(change *command.Acl, res *command.Result) error {
 			Text: fmt.Sprintf("there are %d already, which is the limit", res.Limit), Numbers: []Number{{Name: "limit", Value: res.Limit}}}
 	}
 	return fmt.Errorf("result code %v", res.Code)
+}
+
+func missingInACL(change *command.Acl, name string) error {
+	switch {
+	case change.Step == command.Acl_LOGIN:
+		return &Error{Code: "not_ready", RetryAfter: RetrySoon, Text: "the login rule changed during the login; log in again"}
+	case change.Step == command.Acl_DELETE_LOGIN_RULE:
+		return NoLoginRule(name)
+	case change.Step == command.Acl_DELETE_POLICY, slices.Contains(change.Policies, name):
+		return NoPolicy(name)
+	}
+	return NoToken(name)
+}
+
+// NoLoginRule returns the error for an unknown name of a login rule.
+func NoLoginRule(name string) error {
+	return New("login_rule_not_found", "there is no login rule %s", name)
 }
 
 // NoToken returns the error for an unknown id of a token.

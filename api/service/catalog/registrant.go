@@ -22,7 +22,7 @@ func attributed(c *request.Caller, fn editFunc) editFunc {
 	}
 }
 
-// setRegistrant marks the new active checks of s with the caller's token. Otherwise a token that
+// setRegistrant marks the new active checks of s with the caller's name. Otherwise a token that
 // may write a prefix would get a share of the runs for each name of a service that it invents.
 func setRegistrant(c *request.Caller, s *record.Service, stored []*record.Check) {
 	token := c.Token()
@@ -30,7 +30,7 @@ func setRegistrant(c *request.Caller, s *record.Service, stored []*record.Check)
 		return
 	}
 	hash := fnv.New64a()
-	_, _ = hash.Write([]byte(token.ID))
+	_, _ = hash.Write([]byte(token.Name))
 	for _, check := range s.GetChecks() {
 		if check.Active() && check.Registrant == 0 && !slices.Contains(stored, check) {
 			check.Registrant = hash.Sum64()

@@ -14,8 +14,9 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// Sessions has the operations on sessions. Each needs sessions: write, and its change is committed
-// when it returns. Surfaces read sessions through [Backend.Read].
+// Sessions has the operations on sessions. Each needs write access to the sessions of the node. Only
+// the owner of a session and operators may renew or destroy it; other callers get forbidden. A
+// change is committed when its operation returns. Surfaces read sessions through [Backend.Read].
 type Sessions struct{ registry *Registry }
 
 // NewSessions returns the operations on sessions, which may depend on the nodes and checks of r.
@@ -44,7 +45,7 @@ type SessionSpec struct {
 // a repeated request returns the same id. Errors for a binding: ErrNodeNotFound,
 // *FailingCheckError.
 func (s *Sessions) Create(ctx context.Context, c *request.Caller, spec SessionSpec) (id string, index uint64, err error) {
-	if err := request.Require(c, permission.On(acl.Sessions, acl.Write)); err != nil {
+	if err := request.Require(c, permission.OnSessions(acl.Write)); err != nil {
 		return "", 0, err
 	}
 	create := &command.SessionCreate{
@@ -59,6 +60,10 @@ func (s *Sessions) Create(ctx context.Context, c *request.Caller, spec SessionSp
 			return "", 0, err
 		}
 	}
+	nodeOf := func(v request.View) (*record.Node, error) { return v.Node(create.Node) }
+	if err := s.authorize(ctx, c, nodeOf); err != nil {
+		return "", 0, err
+	}
 	res, err := request.ApplyDerived(ctx, c, command.Type_TYPE_SESSION_CREATE, create)
 	if err != nil {
 		return "", 0, err
@@ -66,25 +71,48 @@ func (s *Sessions) Create(ctx context.Context, c *request.Caller, spec SessionSp
 	return create.Id, res.Index, nil
 }
 
+// authorize requires write access to the sessions of a node. Most tokens have it for all nodes. Only
+// for the others it reads the node, with nodeOf.
+func (s *Sessions) authorize(ctx context.Context, c *request.Caller, nodeOf func(request.View) (*record.Node, error)) error {
+	if all := permission.On(acl.Sessions, acl.Write); c.Allows(all) {
+		return request.Require(c, all)
+	}
+	v, _, err := s.registry.backend.Read(ctx, c, request.ReadOptions{})
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	node, err := nodeOf(v)
+	if err != nil {
+		return err
+	}
+	return request.Require(c, permission.OnNamed(acl.NodeSessions, acl.Write).For([]byte(node.Name)))
+}
+
+func nodeOfSession(id string) func(request.View) (*record.Node, error) {
+	return func(v request.View) (*record.Node, error) {
+		session, _, err := v.Session(id)
+		if err != nil {
+			return nil, err
+		}
+		return v.Node(session.Node)
+	}
+}
+
 // newID returns a random id for a kind of record. With an idempotency key the id is a hash of that
 // key, because a retry through another node must return the same id.
 func newID(c *request.Caller, kind string) string {
 	if key := request.IdempotencyKey(c); key != "" {
-		return hashedID("konsul " + kind + " " + key)
+		sum := sha256.Sum256([]byte("konsul " + kind + " " + key))
+		return uuid.UUID(sum[:16]).String()
 	}
 	return uuid.NewString()
-}
-
-// hashedID returns a hash of text in the form of a UUID.
-func hashedID(text string) string {
-	sum := sha256.Sum256([]byte(text))
-	return uuid.UUID(sum[:16]).String()
 }
 
 // Renew restarts the TTL of a session and returns it; 0 = the session has none. Error:
 // registry.ErrSessionNotFound.
 func (s *Sessions) Renew(ctx context.Context, c *request.Caller, id string) (time.Duration, error) {
-	if err := request.Require(c, permission.On(acl.Sessions, acl.Write)); err != nil {
+	if err := s.authorize(ctx, c, nodeOfSession(id)); err != nil {
 		return 0, err
 	}
 	res, err := request.Apply(ctx, c, command.Type_TYPE_SESSION_RENEW, &command.SessionRenew{Id: id})
@@ -94,7 +122,7 @@ func (s *Sessions) Renew(ctx context.Context, c *request.Caller, id string) (tim
 // Destroy ends a session, and returns the index of the entry. Its keys are released or deleted, and
 // their lock delay begins. Error: registry.ErrSessionNotFound.
 func (s *Sessions) Destroy(ctx context.Context, c *request.Caller, id string) (index uint64, err error) {
-	if err := request.Require(c, permission.On(acl.Sessions, acl.Write)); err != nil {
+	if err := s.authorize(ctx, c, nodeOfSession(id)); err != nil {
 		return 0, err
 	}
 	res, err := request.Apply(ctx, c, command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: id})
@@ -104,11 +132,9 @@ func (s *Sessions) Destroy(ctx context.Context, c *request.Caller, id string) (i
 // DeletesKeys reports whether the end of a session deletes its keys.
 func DeletesKeys(s *record.Session) bool { return s.Behavior == uint32(command.SessionCreate_DELETE) }
 
-// SessionAlias returns the id of a session if the caller [Caller.SeesSessions]. Otherwise it
-// returns a stable id that no operation accepts.
-func SessionAlias(c *request.Caller, id string) string {
-	if c.SeesSessions() {
-		return id
-	}
-	return hashedID("konsul holder " + id)
+// MayEndSession reports whether Destroy would accept the caller, so that a surface can offer it.
+func MayEndSession(c *request.Caller, s *record.Session, nodeName string) bool {
+	who := c.Identity()
+	onNode := who.AllowsName(acl.NodeSessions, []byte(nodeName), acl.Write)
+	return onNode && (who.IsOperator() || s.OpenTo(who.Name()))
 }

@@ -16,8 +16,12 @@ import (
 // maxVersionBytes bounds the values of a page of versions. The version that reaches it is the last.
 const maxVersionBytes = 2 << 20
 
-// AuthorExpiry is the author of the changes that the end of a TTL causes.
-const AuthorExpiry = command.AuthorExpiry
+// The authors of the changes that the cluster makes itself.
+const (
+	AuthorExpiry     = command.AuthorExpiry
+	AuthorCheck      = command.AuthorCheck
+	AuthorRevocation = command.AuthorRevocation
+)
 
 // ErrCompacted means that an index or a time is before the history.
 var ErrCompacted = mvcc.ErrCompacted
@@ -25,7 +29,7 @@ var ErrCompacted = mvcc.ErrCompacted
 // Version is one change of a key.
 type Version struct {
 	Index uint64
-	// Time is when the leader logged the change, and Author is the id of its token, if it had one.
+	// Time is when the leader logged the change, and Author is the name of its token, if any.
 	Time   time.Time
 	Author string
 	// Message is that of the change's transaction; empty before the history. Only History sets it.

@@ -282,7 +282,7 @@ func (w *rewriter) countDone(v request.View, op *command.Op) error {
 	if err != nil {
 		return err
 	}
-	if write.Index > w.from.Index() && write.Author == w.c.Identity().ID() {
+	if write.Index > w.from.Index() && write.Author == w.c.Name() {
 		w.done[write.Index] = append(w.done[write.Index], op)
 	}
 	w.unchanged++

@@ -109,6 +109,8 @@ func (p Permission) String() string {
 		return "nothing"
 	case p.scope == anyToken:
 		return "a valid token"
+	case p.scope == some && p.About(acl.NodeSessions):
+		text = acl.Sessions.String() // the usual rule that grants it
 	case p.scope == one:
 		text += fmt.Sprintf(" %q", apierror.ClipName(p.name))
 	case p.scope == all:
@@ -158,7 +160,7 @@ func Refuse(who *acl.Identity, needed string) *apierror.Error {
 	if who.Token == nil {
 		return apierror.New("unauthenticated", "%s is needed, and the request has no token: send the header Authorization: Bearer SECRET", needed)
 	}
-	return apierror.New("forbidden", "%s is needed, and token %s does not allow it", needed, who.Token.ID)
+	return apierror.New("forbidden", "%s is needed, and token %s does not allow it", needed, who.Token)
 }
 
 // OnService is the permission for one service.
@@ -183,3 +185,7 @@ func OnChecksOf(name string, l acl.Level) Permission {
 	}
 	return OnService(name, l)
 }
+
+// OnSessions is the permission for the sessions of at least one node. The operation checks the node
+// of a session, and the state machine checks its owner.
+func OnSessions(l acl.Level) Permission { return OnEach(l, resources[acl.NodeSessions]...) }

@@ -76,7 +76,7 @@ func parsePermission(in wire.AccessCheck) (permission.Permission, error) {
 	case err != nil:
 		return permission.Permission{}, apierror.BadRequest("%s", err)
 	case resource.Named() != (in.Name != ""):
-		return permission.Permission{}, apierror.BadRequest("keys, services, events, agents, nodes and hosts need a name, and the other resources have none")
+		return permission.Permission{}, apierror.BadRequest("keys, services, events, agents, nodes, node_sessions and hosts need a name, and the other resources have none")
 	case resource.Named():
 		return permission.OnNamed(resource, level).For([]byte(in.Name)), nil
 	}
@@ -96,7 +96,8 @@ func (t *Tokens) Access(ctx context.Context, c *request.Caller) (hostapi.Access,
 	if err := request.RequireToken(ctx, c, permission.Open); err != nil {
 		return hostapi.Access{}, err
 	}
-	out, policies := hostapi.Access{Enabled: true, Token: c.Identity().ID(), Rules: []wire.Rules{}}, []string{acl.Anonymous}
+	out := hostapi.Access{Enabled: true, Token: c.Identity().ID(), Name: c.Name(), Rules: []wire.Rules{}}
+	policies := []string{acl.Anonymous}
 	if c.Identity().Token != nil {
 		policies = c.Identity().Token.Policies
 	}

@@ -99,7 +99,7 @@ func describeRules(r acl.Rules) wire.Rules {
 		Keys: describeLevels(r.Keys), Services: describeLevels(r.Services), Events: describeLevels(r.Events),
 		Agents: describeLevels(r.Agents), Nodes: describeLevels(r.Nodes), Hosts: describeLevels(r.Hosts),
 		Sessions: describeLevel(r.Sessions), Checks: describeLevel(r.Checks), Cluster: describeLevel(r.Cluster),
-		Data: describeLevel(r.Data), ACL: describeLevel(r.ACL),
+		Data: describeLevel(r.Data), ACL: describeLevel(r.ACL), NodeSessions: describeLevels(r.NodeSessions),
 	}
 }
 

@@ -12,12 +12,15 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/internal/security/login"
 )
 
 // Tokens has the operations on tokens and policies. They need a token even while tokens are off.
@@ -27,6 +30,9 @@ import (
 type Tokens struct {
 	backend *request.Backend
 	node    Node
+
+	verifier login.Verifier
+	logins   *semaphore.Weighted // of maxLogins
 }
 
 // Node has the method of a node that Tokens uses.
@@ -35,7 +41,9 @@ type Node interface {
 }
 
 // New returns the operations on the tokens of a node's cluster.
-func New(b *request.Backend, node Node) *Tokens { return &Tokens{backend: b, node: node} }
+func New(b *request.Backend, node Node) *Tokens {
+	return &Tokens{backend: b, node: node, logins: semaphore.NewWeighted(maxLogins)}
+}
 
 var errRemoteBootstrap = apierror.New("forbidden", "the first token is only given to a client on the node's machine, "+
 	"over a loopback address and without a proxy or http.local_proxy; acl.bootstrap_token_file sets it without a request")
@@ -63,7 +71,7 @@ func (t *Tokens) Create(ctx context.Context, c *request.Caller, in wire.TokenReq
 		return wire.Token{}, err
 	}
 	return t.create(ctx, c, &command.Acl{
-		Step: command.Acl_CREATE_TOKEN, Id: id, Description: in.Description, Policies: in.Policies, Ttl: int64(ttl),
+		Step: command.Acl_CREATE_TOKEN, Id: id, Name: in.Name, Description: in.Description, Policies: in.Policies, Ttl: int64(ttl),
 		Sha256: hash, GivenSecret: hash != nil,
 	})
 }
@@ -104,7 +112,7 @@ func (t *Tokens) create(ctx context.Context, c *request.Caller, change *command.
 		return wire.Token{}, err
 	}
 	token := wire.Token{
-		ID: change.Id, Secret: secret, Description: change.Description, Policies: change.Policies,
+		ID: change.Id, Name: change.TokenName(), Secret: secret, Description: change.Description, Policies: change.Policies,
 		CreateIndex: index, ModifyIndex: index,
 	}
 	if change.Ttl != 0 {
@@ -181,19 +189,6 @@ func (t *Tokens) find(ctx context.Context, c *request.Caller, level acl.Level, i
 	return t.describe(state.Tokens[id]), nil
 }
 
-// Description returns the description of a token from this node's own state, so it needs no leader.
-// The result is empty if the token does not exist, or if the caller has no token with acl: read.
-func (t *Tokens) Description(c *request.Caller, id string) string {
-	if c.Token() == nil || !c.Allows(permission.On(acl.ACL, acl.Read)) {
-		return ""
-	}
-	token := request.Tokens(c).Tokens[id]
-	if token == nil {
-		return ""
-	}
-	return token.Description
-}
-
 // List returns all tokens, sorted by id and without secrets. It needs acl: read.
 func (t *Tokens) List(ctx context.Context, c *request.Caller) ([]wire.Token, error) {
 	state, err := t.newest(ctx, c, acl.Read)
@@ -207,11 +202,21 @@ func (t *Tokens) List(ctx context.Context, c *request.Caller) ([]wire.Token, err
 	return list, nil
 }
 
-// Delete deletes a token, and ends its watches and blocking reads. It needs acl: write. Errors:
-// token_not_found.
+// Delete deletes a token, and ends its watches and blocking reads. If it is the last token with its
+// name, the leader then ends the name's sessions. It needs acl: write. Errors: token_not_found.
 func (t *Tokens) Delete(ctx context.Context, c *request.Caller, id string) error {
 	_, err := changeACL(ctx, c, "token id", &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: id})
 	return err
+}
+
+// DeleteSelf is Delete for the caller's token, whose id it returns. It needs any valid token.
+func (t *Tokens) DeleteSelf(ctx context.Context, c *request.Caller) (id string, err error) {
+	if err := request.RequireToken(ctx, c, permission.AnyToken); err != nil {
+		return "", err
+	}
+	id = c.Token().ID
+	_, err = request.Apply(ctx, c, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: id})
+	return id, err
 }
 
 // changeACL authorizes and applies a change without a secret. field names its id in errors.
@@ -238,7 +243,7 @@ func (t *Tokens) newest(ctx context.Context, c *request.Caller, level acl.Level)
 
 func (t *Tokens) describe(token *acl.Token) wire.Token {
 	out := wire.Token{
-		ID: token.ID, Description: token.Description, Policies: token.Policies,
+		ID: token.ID, Name: token.Name, Description: token.Description, Policies: token.Policies,
 		CreateIndex: token.CreateIndex, ModifyIndex: token.ModifyIndex,
 	}
 	if token.Expires != 0 {

@@ -19,7 +19,7 @@ type Agent interface {
 	// Identify returns the permissions for a secret, which may be empty. It asks a server unless it
 	// has done so within maxAge. If no server responds before ctx ends, it returns the cached ones.
 	Identify(ctx context.Context, secret string, maxAge time.Duration) (*acl.Identity, error)
-	// KnownToken returns the id of the token that Identify has last found for a secret; "" = none.
+	// KnownToken returns the name of the token that Identify has last found for a secret; "" = none.
 	KnownToken(secret string) string
 	// HasDefaultToken reports whether the empty secret stands for a token.
 	HasDefaultToken() bool

@@ -7,24 +7,27 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // maxNames bounds the names in a line of the audit log, in bytes. With the other fields a line is
 // at most audit.MaxLine long.
 const maxNames = 1 << 10
 
-// subjects has the names that a request is about, as a part of a JSON array. It never has a value,
-// or the id of a session.
+// subjects has the names that a request is about, as a part of a JSON array. It never has a value.
 type subjects struct {
 	json    []byte
-	omitted int  // names beyond maxNames
-	ranElse bool // the comparisons of a transaction did not hold
+	grant   []byte // see grantOf
+	omitted int    // names beyond maxNames
+	ranElse bool   // the comparisons of a transaction did not hold
 }
 
 // AddSubject adds a name to the line of the audit log.
@@ -56,7 +59,48 @@ func NoteNames(c *Caller, m proto.Message) {
 	if c.backend.cfg.Audit != nil {
 		c.subjects.ranElse = false // a transaction of /v1 is tried again
 		eachName(m, c.AddSubject)
+		c.subjects.grant = grantOf(m)
 	}
+}
+
+// grantOf returns the permissions that a command gives, as a JSON object; nil if it gives none.
+func grantOf(m proto.Message) []byte {
+	change, _ := m.(*command.Acl)
+	var grant map[string]any
+	switch change.GetStep() {
+	case command.Acl_SET_POLICY:
+		grant = map[string]any{"rules": jsontext.Value(change.Rules)}
+	case command.Acl_SET_LOGIN_RULE:
+		grant = map[string]any{"login_rule": jsontext.Value(change.Rules)}
+	case command.Acl_UPDATE_TOKEN:
+		grant = map[string]any{"policies": change.Policies}
+	case command.Acl_BOOTSTRAP:
+		grant = map[string]any{"name": change.TokenName(), "policies": []string{acl.Management}}
+	case command.Acl_CREATE_TOKEN:
+		grant = map[string]any{"name": change.TokenName(), "policies": change.Policies}
+	case command.Acl_LOGIN:
+		grant = map[string]any{"name": change.Name, "policies": change.Policies, "subject": change.Description}
+	default:
+		return nil
+	}
+	if change.Ttl != 0 {
+		grant["expires_in"] = time.Duration(change.Ttl).String()
+	}
+	text, err := json.Marshal(grant, json.Deterministic(true))
+	if err != nil {
+		return nil // the text is not UTF-8, so the command fails its validation
+	}
+	return text
+}
+
+// omitsGrant reports whether the grant is too long for the line of the request.
+func (n *subjects) omitsGrant() bool { return len(n.json)+len(n.grant) > maxNames }
+
+func (n *subjects) appendGrant(line []byte) []byte {
+	if n.grant == nil {
+		return line
+	}
+	return append(append(line, `,"grant":`...), n.grant...)
 }
 
 // eachName calls add for the names of everything that a command may change.
@@ -108,18 +152,20 @@ func eachKey(ops []*command.Op, add func([]byte)) {
 // log then gets them only if c itself proposes the command.
 func OmitsNames(c *Caller) bool { return c.backend.cfg.Audit != nil && c.subjects.omitted > 0 }
 
-// auditAhead writes all names of a command in a line of their own, if the line of the request omits
-// names. It runs after NoteNames and before the proposal, so no write is applied without its names.
+// auditAhead writes the names and the grant of a command in a line of their own, if they are too
+// long for the line of the request. It runs after NoteNames and before the proposal, so no write is
+// applied without them.
 func (c *Caller) auditAhead(ctx context.Context, t command.Type, m proto.Message) error {
-	if !OmitsNames(c) {
+	if !OmitsNames(c) && !c.subjects.omitsGrant() {
 		return nil
 	}
 	if err := command.Validate(t, m); err != nil { // it bounds the line
 		return err
 	}
-	return auditFailed(c.backend.cfg.Audit.WriteLong(ctx, c.TokenID(), func(line []byte) []byte {
+	return auditFailed(c.backend.cfg.Audit.WriteLong(ctx, c.Name(), func(line []byte) []byte {
 		add := func(name []byte) { line = appendName(line, name, line[len(line)-1] == '[') }
-		line = append(c.beginLine(line, time.Now()), `,"proposed":[`...)
+		line = c.subjects.appendGrant(c.beginLine(line, time.Now()))
+		line = append(line, `,"proposed":[`...)
 		if txn, ok := m.(*command.Txn); ok && len(txn.Else) > 0 {
 			eachKey(txn.Then, add)
 			line = append(line, `],"else":[`...)
@@ -142,9 +188,9 @@ func (c *Caller) noteBranch(m proto.Message, res *command.Result) {
 // SkipAudit omits the line of a request whose route writes, for example for a dry run.
 func SkipAudit(c *Caller) { c.unaudited = true }
 
-// MayAudit refuses a write if the audit log is required and does not take lines.
+// MayAudit refuses a write or a download if the audit log is required and does not take lines.
 func (c *Caller) MayAudit() error {
-	err := c.backend.cfg.Audit.Ready(c.TokenID())
+	err := c.backend.cfg.Audit.Ready(c.Name())
 	c.unaudited = err != nil
 	c.admittedWrite = err == nil
 	return auditFailed(err)
@@ -154,16 +200,16 @@ func auditFailed(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &apierror.Error{Code: "audit_failed", Text: "writes are refused: " + err.Error(), RetryAfter: 5}
+	return &apierror.Error{Code: "audit_failed", Text: "writes and downloads are refused: " + err.Error(), RetryAfter: 5}
 }
 
 // HasSubject reports whether an operation has added a name for the audit log.
 func (c *Caller) HasSubject() bool { return len(c.subjects.json) > 0 || c.subjects.omitted > 0 }
 
-// Audited reports whether the request needs a line: it writes, or it was refused for its token or
-// for a limit.
+// Audited reports whether the request needs a line: it writes, it downloads a backup or an export,
+// or it was refused for its token or for a limit.
 func (c *Caller) Audited(refused bool) bool {
-	return c.backend.cfg.Audit != nil && !c.unaudited && (refused || c.action.Writes)
+	return c.backend.cfg.Audit != nil && !c.unaudited && (refused || c.action.Writes || c.action.Downloads)
 }
 
 // AuditEntry has the transport's part of a line in the audit log.
@@ -188,6 +234,9 @@ func (c *Caller) Audit(buf []byte, e AuditEntry) []byte {
 	if c.subjects.omitted > 0 {
 		number(`,"omitted":`, uint64(c.subjects.omitted))
 	}
+	if !c.subjects.omitsGrant() {
+		buf = c.subjects.appendGrant(buf)
+	}
 	if c.subjects.ranElse {
 		text(`,"branch":`, "else")
 	}
@@ -196,7 +245,7 @@ func (c *Caller) Audit(buf []byte, e AuditEntry) []byte {
 		number(`,"index":`, c.position.Index)
 	}
 	buf = append(buf, '}', '\n')
-	c.backend.cfg.Audit.Write(c.TokenID(), buf, e.Refused || !c.admittedWrite)
+	c.backend.cfg.Audit.Write(c.Name(), buf, e.Refused || !c.admittedWrite)
 	return buf
 }
 
@@ -206,6 +255,7 @@ func (c *Caller) beginLine(dst []byte, at time.Time) []byte {
 	dst = jsonwire.AppendString(append(dst, `","request_id":`...), c.RequestID)
 	if t := c.Token(); t != nil {
 		dst = jsonwire.AppendString(append(dst, `,"token":`...), t.ID)
+		dst = jsonwire.AppendString(append(dst, `,"name":`...), t.Name)
 	}
 	return dst
 }

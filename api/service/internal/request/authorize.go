@@ -26,11 +26,6 @@ func (c *Caller) mayPropose(m proto.Message) error {
 			if err := Check(c, permission.OnNamed(acl.Keys, acl.Read).For(compare.Key)); err != nil {
 				return err
 			}
-			if compare.Target == command.Compare_SESSION { // a read hides the holder without it
-				if err := Check(c, permission.On(acl.Sessions, acl.Write)); err != nil {
-					return err
-				}
-			}
 		}
 		return cmp.Or(c.mayDo(m.Then), c.mayDo(m.Else))
 	case *command.CheckSet:

@@ -20,6 +20,8 @@ type Action struct {
 	Permission permission.Permission
 	// Writes is set if the route changes something. The audit log has each such request.
 	Writes bool
+	// Downloads is set if the route sends a backup or an export. The audit log treats it as a write.
+	Downloads bool
 	// Local is set if the route works on this node's files, so that it needs no leader.
 	Local bool
 }
@@ -168,6 +170,17 @@ func (c *Caller) Identity() *acl.Identity { return c.who }
 // needs no token.
 func Tokens(c *Caller) *acl.State { return c.tokens }
 
+// NewestTokens returns the tokens with every acknowledged change, for an operation whose caller has
+// no token yet. It ends the request's turn, so the operation may then wait for other machines.
+func NewestTokens(ctx context.Context, c *Caller) (*acl.State, error) {
+	c.ticket.EndTurn()
+	if err := c.backend.askLeader(ctx, c.backend.cfg.ReadTimeout); err != nil {
+		return nil, err
+	}
+	tokens, _ := c.backend.node.ACL()
+	return tokens, nil
+}
+
 // Token returns the caller's token; nil if it has none, or is not authorized yet.
 func (c *Caller) Token() *acl.Token {
 	if c.who == nil {
@@ -176,10 +189,10 @@ func (c *Caller) Token() *acl.Token {
 	return c.who.Token
 }
 
-// TokenID returns the id of the caller's token; "" if Token returns nil.
-func (c *Caller) TokenID() string {
+// Name returns the name of the caller's token; "" if Token returns nil.
+func (c *Caller) Name() string {
 	if t := c.Token(); t != nil {
-		return t.ID
+		return t.Name
 	}
 	return ""
 }
@@ -253,7 +266,7 @@ func (c *Caller) Authorize(ctx context.Context, name []byte) error {
 	c.ticket.Examine(c.knownToken)
 	err := c.backend.role.authorize(ctx, c, name)
 	if token := c.Token(); token != nil {
-		c.ticket.SetToken(token.ID)
+		c.ticket.SetToken(token.Name)
 	}
 	return err
 }
@@ -281,7 +294,7 @@ func (c *Caller) authorizeOnServer(ctx context.Context, name []byte) error {
 	return Require(c, p.For(name))
 }
 
-// knownToken returns the id of the request's token if this node knows it, and otherwise "". The
+// knownToken returns the name of the request's token if this node knows it, and otherwise "". The
 // token may be out of date, so it decides only whose share the request uses.
 func (c *Caller) knownToken() string { return c.backend.role.knownToken(c) }
 
@@ -451,7 +464,3 @@ func RequireToken(ctx context.Context, c *Caller, p permission.Permission) error
 	}
 	return Require(c, p)
 }
-
-// SeesSessions reports whether a response may have the ids of other clients' sessions. An id is all
-// that a token with sessions: write needs to end a session.
-func (c *Caller) SeesSessions() bool { return c.who.Allows(acl.Sessions, acl.Write) }

@@ -41,10 +41,10 @@ func (s serverRole) knownToken(c *Caller) string {
 	}
 	tokens, _ := s.node.ACL()
 	who, err := tokens.Authenticate(secret, s.node.ClusterTime())
-	if err != nil || who.Token == nil {
+	if err != nil {
 		return ""
 	}
-	return who.Token.ID
+	return who.Name()
 }
 
 func (s serverRole) leader() Leader {

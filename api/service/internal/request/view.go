@@ -2,6 +2,7 @@ package request
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -136,22 +137,43 @@ func (v *filteredView) Instance(name, id string) (*record.Service, error) {
 }
 
 func (v *filteredView) Session(id string) (*record.Session, int64, error) {
-	if !v.reader.Identity().Allows(acl.Sessions, acl.Read) {
-		return nil, 0, registry.ErrSessionNotFound
+	s, deadline, err := v.all.Session(id)
+	if err != nil {
+		return nil, 0, err
 	}
-	return v.all.Session(id)
+	visible, err := v.seesSession(s)
+	if !visible {
+		return nil, 0, cmp.Or(err, registry.ErrSessionNotFound)
+	}
+	return s, deadline, nil
 }
 
 func (v *filteredView) Sessions(fn func(s *record.Session, deadline int64) error) error {
-	if !v.reader.Identity().Allows(acl.Sessions, acl.Read) {
-		return nil
-	}
-	return v.all.Sessions(fn)
+	return v.all.Sessions(func(s *record.Session, deadline int64) error {
+		visible, err := v.seesSession(s)
+		if !visible {
+			return err
+		}
+		return fn(s, deadline)
+	})
 }
 
+func (v *filteredView) seesSession(s *record.Session) (bool, error) {
+	who := v.reader.Identity()
+	if who.Allows(acl.Sessions, acl.Read) {
+		return true, nil
+	}
+	node, err := v.all.Node(s.Node)
+	if err != nil {
+		return false, err
+	}
+	return who.AllowsName(acl.NodeSessions, []byte(node.Name), acl.Read), nil
+}
+
+// Held needs no permission for the session, because each key names its holder.
 func (v *filteredView) Held(session string, fn func(key []byte) error) error {
 	return v.all.Held(session, func(key []byte) error {
-		if !v.reader.Identity().Allows(acl.Sessions, acl.Read) || !v.reader.Identity().AllowsName(acl.Keys, key, acl.Read) {
+		if !v.reader.Identity().AllowsName(acl.Keys, key, acl.Read) {
 			return nil
 		}
 		return fn(key)

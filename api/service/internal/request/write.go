@@ -4,9 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -132,7 +130,7 @@ func Conclude(c *Caller, m proto.Message, res *command.Result) (*command.Result,
 	leader, _, _ := c.backend.node.Leader()
 	SetPosition(c, Position{Index: res.Index, Leader: leader})
 	if res.Code != command.Result_OK {
-		return res, c.withoutSession(apierror.OfResult(m, res))
+		return res, apierror.OfResult(m, res)
 	}
 	c.noteBranch(m, res)
 	return res, nil
@@ -161,36 +159,23 @@ func (b *Backend) MayWrite() error {
 }
 
 // IdempotencyKey returns the key for the log. With tokens it is a hash that includes the token's
-// id, so that no token gets the result of another one.
+// name. So a new token can repeat the request of the old one, and no other caller gets the result.
 func IdempotencyKey(c *Caller) string {
 	if c.IdempotencyKey == "" || !c.backend.cfg.ACL {
 		return c.IdempotencyKey
 	}
-	sum := sha256.Sum256([]byte(c.who.ID() + "\x00" + c.IdempotencyKey))
+	sum := sha256.Sum256([]byte(c.who.Name() + "\x00" + c.IdempotencyKey))
 	return hex.EncodeToString(sum[:])
 }
 
-// client returns the token or the address for whose share an idempotency result counts. If tokens
+// client returns the name or the address for whose share an idempotency result counts. If tokens
 // are required, all callers without one have one share: each address could otherwise take half of
 // the free space.
 func (c *Caller) client() string {
 	if c.who.Token == nil && !c.backend.cfg.ACL {
 		return c.origin.Client()
 	}
-	client := "token:" + c.who.ID()
-	return client[:min(len(client), command.MaxClientLen)]
-}
-
-// withoutSession removes the id of another client's session from an error, unless the token may see
-// it.
-func (c *Caller) withoutSession(err error) error {
-	var f *apierror.Error
-	if c.SeesSessions() || !errors.As(err, &f) || f.Session == "" {
-		return err
-	}
-	f.Text = strings.ReplaceAll(f.Text, "session "+f.Session, "another session")
-	f.Session = ""
-	return f
+	return "token:" + c.who.Name()
 }
 
 // ExpectValues waits for the memory of the values that a transaction may read. After the entry is

@@ -53,7 +53,7 @@ func (id identity) owner() fair.Owner {
 	case id.Token == nil:
 		return fair.Owner{}
 	}
-	return fair.Owner{Group: id.Token.ID}
+	return fair.Owner{Group: id.Token.Name}
 }
 
 func (ids *identities) get(key [sha256.Size]byte) (id identity, known bool) {
@@ -222,7 +222,7 @@ func identityOf(access hostapi.Access, host string) (*acl.Identity, error) {
 	}
 	who := &acl.Identity{Permissions: acl.Combine(all)}
 	if access.Token != "" {
-		who.Token = &acl.Token{ID: access.Token}
+		who.Token = &acl.Token{ID: access.Token, Name: access.Name}
 	}
 	return who, nil
 }

@@ -1,0 +1,54 @@
+package native
+
+import (
+	"cmp"
+	"net/http"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/client/wire"
+)
+
+func (h tokenHandlers) login(r *api.Request) error {
+	var in wire.LoginRequest
+	if err := readAdmin(r, &in); err != nil {
+		return err
+	}
+	token, err := h.tokens.Login(r.Context(), r.Caller(), in)
+	return respondPrivate(r, http.StatusCreated, token, err)
+}
+
+func (h tokenHandlers) listLoginRules(r *api.Request) error {
+	if err := r.Query.Done(); err != nil {
+		return err
+	}
+	list, err := h.tokens.LoginRules(r.Context(), r.Caller())
+	return respondPrivate(r, http.StatusOK, wire.LoginRuleList{Rules: list}, err)
+}
+
+func (h tokenHandlers) getLoginRule(r *api.Request) error {
+	name, err := pathParam(r, "name")
+	if err := cmp.Or(err, r.Query.Done()); err != nil {
+		return err
+	}
+	rule, err := h.tokens.LoginRule(r.Context(), r.Caller(), name)
+	return respondPrivate(r, http.StatusOK, rule, err)
+}
+
+func (h tokenHandlers) setLoginRule(r *api.Request) error {
+	var in wire.LoginRule
+	name, err := pathParam(r, "name")
+	if err := cmp.Or(err, readAdmin(r, &in)); err != nil {
+		return err
+	}
+	rule, err := h.tokens.SetLoginRule(r.Context(), r.Caller(), name, in)
+	return respondPrivate(r, http.StatusOK, rule, err)
+}
+
+func (h tokenHandlers) deleteLoginRule(r *api.Request) error {
+	name, err := pathParam(r, "name")
+	if err := cmp.Or(err, noMore(r)); err != nil {
+		return err
+	}
+	err = h.tokens.DeleteLoginRule(r.Context(), r.Caller(), name)
+	return respondPrivate(r, http.StatusOK, wire.ACLDeleted{Message: "login rule deleted", ID: name}, err)
+}
