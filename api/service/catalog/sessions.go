@@ -77,6 +77,9 @@ func (s *Sessions) authorize(ctx context.Context, c *request.Caller, nodeOf func
 	if all := permission.On(acl.Sessions, acl.Write); c.Allows(all) {
 		return request.Require(c, all)
 	}
+	if err := request.Require(c, permission.OnSessions(acl.Write)); err != nil {
+		return err
+	}
 	v, _, err := s.registry.backend.Read(ctx, c, request.ReadOptions{})
 	if err != nil {
 		return err

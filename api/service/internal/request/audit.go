@@ -126,6 +126,10 @@ func eachName(m proto.Message, add func([]byte)) {
 		add([]byte(m.Name))
 	case *command.NodeDelete:
 		add([]byte(m.Id))
+	case *command.SessionCreate:
+		add([]byte(m.Id))
+	case *command.SessionDestroy:
+		add([]byte(m.Id))
 	case *command.Acl:
 		add([]byte(m.Id))
 	case *command.Batch:
