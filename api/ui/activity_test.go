@@ -146,7 +146,7 @@ func TestUndoOfABinaryKey(t *testing.T) {
 func TestActivityShowsAndOffersOnlyWhatTheTokenAllows(t *testing.T) {
 	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true}})
 	admin, policy := l.Token(t, `{"keys":{"":"write"},"acl":"write"}`, 0)
-	token := fmt.Sprintf(`{"id":"deploy","description":"the pipeline","policies":[%q]}`, policy)
+	token := fmt.Sprintf(`{"name":"deploy","policies":[%q]}`, policy)
 	deploy := s.Post("/acl/tokens", token, "X-Konsul-Token", admin).Want(201).String("secret")
 	index := setKeys(s, deploy, "v", "app/a", "private")
 	s.Delete("/kv/private", "X-Konsul-Token", deploy).Want(200)
@@ -155,8 +155,7 @@ func TestActivityShowsAndOffersOnlyWhatTheTokenAllows(t *testing.T) {
 	for _, target := range []string{"/ui/activity", changeURL(index), "/ui/keys/key?key=app/a", "/ui/keys/history?key=app/a"} {
 		page := source(s, target, "Cookie", reader)
 		require.Contains(t, page, ">deploy<", target)
-		require.NotRegexp(t, "private|the pipeline|Undo", page, target)
-		require.Contains(t, source(s, target, "Cookie", cookieFor(t, s, admin)), "the pipeline", target)
+		require.NotRegexp(t, "private|Undo", page, target)
 	}
 	require.Equal(t, 2, strings.Count(source(s, "/ui/keys/history?key=private", "Cookie", cookieFor(t, s, admin)), ">deploy<"))
 	require.Equal(t, 404, s.Get(changeURL(index+1), "Cookie", reader).Status)

@@ -127,7 +127,7 @@ func TestAFormIsAuditedOnceWithItsToken(t *testing.T) {
 		log.Close()
 		b, err := os.ReadFile(file)
 		require.NoError(t, err)
-		require.Regexp(t, `^.*"token":"`+id+`","client":"127.0.0.1","method":"POST","route":"/ui/keys/save","what":\["k"\].*\n$`, string(b))
+		require.Regexp(t, `^.*"token":"`+id+`","name":"`+id+`","client":"127.0.0.1","method":"POST","route":"/ui/keys/save","what":\["k"\].*\n$`, string(b))
 	})
 }
 
@@ -146,13 +146,15 @@ func TestSessionsShowOnlyWhatTheTokenMaySee(t *testing.T) {
 	for _, key := range []string{"public", "private"} {
 		s.Put("/kv/"+key+"?acquire="+id, "v", "X-Konsul-Token", owner).Want(200)
 	}
-	reader, _ := l.Token(t, `{"keys":{"public":"read"},"sessions":"read"}`, 0)
+	reader, _ := l.Token(t, `{"keys":{"public":"read"},"sessions":"write"}`, 0)
 	for _, target := range []string{"/ui/sessions", "/ui/keys/key?key=public"} {
 		page := string(s.Get(target, "Cookie", cookieFor(t, s, reader)).Want(200).Body)
 		require.Contains(t, page, "public")
 		require.NotContains(t, page, "private")
-		require.NotContains(t, page, id)
+		require.NotContains(t, page, "End this session")
 	}
+	require.Equal(t, 403, post(s, "/sessions/end", "id="+id, "Cookie", cookieFor(t, s, reader)).Status)
+	require.Contains(t, source(s, "/ui/sessions", "Cookie", cookieFor(t, s, owner)), "End this session")
 }
 
 func TestTenThousandServices(t *testing.T) {

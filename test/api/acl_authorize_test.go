@@ -35,7 +35,6 @@ func TestWritesAreRefusedAsAWhole(t *testing.T) {
 		{"POST", "/txn", `{"compare":[{"key":"app/secret/a","target":"value","op":"<","value":"m"}],"then":[{"op":"get","key":"app/a"}]}`, `keys "app/secret/a": read`},
 		{"POST", "/txn", `{"compare":[{"key":"names/a","target":"exists","op":"=","value":true}]}`, `keys "names/a": read`},
 		{"POST", "/txn", `{"compare":[{"key":"names/a","target":"lock_index","op":">","value":0}]}`, `keys "names/a": read`},
-		{"POST", "/txn", `{"compare":[{"key":"app/a","target":"session","op":"=","value":"s"}]}`, `sessions: write`},
 		{"POST", "/txn", `{"then":[{"op":"add","key":"shared/a","delta":0}]}`, `keys "shared/a": write`},
 		{"POST", "/add?key=shared/a&delta=0", "", `keys "shared/a": write`},
 		{"POST", "/txn", `{"then":[{"op":"delete_prefix","key":"app/"}]}`, `all keys below "app/": write`},

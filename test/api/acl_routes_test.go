@@ -54,6 +54,8 @@ var routeCases = map[string]routeCase{
 	"GET /acl/self": {"", "token", "", ""}, "POST /acl/check": {"", "token", "", `{"resource":"data","level":"read"}`},
 	"GET /acl/policies": {"acl", "read", "", ""}, "GET /acl/policies/{name}": {"acl", "read", "", ""}, "PUT /acl/policies/{name}": {"acl", "write", "", `{"rules":{}}`},
 	"DELETE /acl/policies/{name}": {"acl", "write", "", ""}, "GET /acl/tokens": {"acl", "read", "", ""}, "POST /acl/tokens": {"acl", "write", "", `{}`},
+	"DELETE /acl/self": {"", "token", "", ""}, "POST /acl/login": {}, "GET /acl/login-rules": {"acl", "read", "", ""},
+	"GET /acl/login-rules/{name}": {"acl", "read", "", ""}, "PUT /acl/login-rules/{name}": {"acl", "write", "", `{}`}, "DELETE /acl/login-rules/{name}": {"acl", "write", "", ""},
 	"PUT /acl/tokens/{id}": {"acl", "write", "", ""},
 	"GET /acl/tokens/{id}": {"acl", "read", "", ""}, "DELETE /acl/tokens/{id}": {"acl", "write", "", ""}, "POST /acl/tokens/{id}/rotate": {"acl", "write", "", ""},
 	"GET /health": {"cluster", "read", "", ""}, "GET /metrics": {"cluster", "read", "", ""},

@@ -21,18 +21,23 @@ func TestOperationsOnTokensNeedATokenEvenWhileTokensAreOff(t *testing.T) {
 	t.Parallel()
 	apitest.RefusedOnAnOpenRoute(t, service.Config{}, func(ctx context.Context, s *service.Service, c *service.Caller) map[string]error {
 		return map[string]error{
-			"Create":       apitest.ErrorOf(s.Tokens.Create(ctx, c, wire.TokenRequest{})),
-			"Update":       apitest.ErrorOf(s.Tokens.Update(ctx, c, "a", wire.TokenUpdate{})),
-			"Rotate":       apitest.ErrorOf(s.Tokens.Rotate(ctx, c, "a")),
-			"Get":          apitest.ErrorOf(s.Tokens.Get(ctx, c, "a")),
-			"List":         apitest.ErrorOf(s.Tokens.List(ctx, c)),
-			"Delete":       s.Tokens.Delete(ctx, c, "a"),
-			"Self":         apitest.ErrorOf(s.Tokens.Self(ctx, c)),
-			"Check":        apitest.ErrorOf(s.Tokens.Check(ctx, c, wire.AccessCheck{})),
-			"Policies":     apitest.ErrorOf(s.Tokens.Policies(ctx, c)),
-			"Policy":       apitest.ErrorOf(s.Tokens.Policy(ctx, c, "a")),
-			"SetPolicy":    apitest.ErrorOf(s.Tokens.SetPolicy(ctx, c, "a", wire.PolicyRequest{Rules: &wire.Rules{}})),
-			"DeletePolicy": s.Tokens.DeletePolicy(ctx, c, "a"),
+			"Create":          apitest.ErrorOf(s.Tokens.Create(ctx, c, wire.TokenRequest{})),
+			"Update":          apitest.ErrorOf(s.Tokens.Update(ctx, c, "a", wire.TokenUpdate{})),
+			"Rotate":          apitest.ErrorOf(s.Tokens.Rotate(ctx, c, "a")),
+			"Get":             apitest.ErrorOf(s.Tokens.Get(ctx, c, "a")),
+			"List":            apitest.ErrorOf(s.Tokens.List(ctx, c)),
+			"Delete":          s.Tokens.Delete(ctx, c, "a"),
+			"Self":            apitest.ErrorOf(s.Tokens.Self(ctx, c)),
+			"Check":           apitest.ErrorOf(s.Tokens.Check(ctx, c, wire.AccessCheck{})),
+			"Policies":        apitest.ErrorOf(s.Tokens.Policies(ctx, c)),
+			"Policy":          apitest.ErrorOf(s.Tokens.Policy(ctx, c, "a")),
+			"SetPolicy":       apitest.ErrorOf(s.Tokens.SetPolicy(ctx, c, "a", wire.PolicyRequest{Rules: &wire.Rules{}})),
+			"DeleteSelf":      apitest.ErrorOf(s.Tokens.DeleteSelf(ctx, c)),
+			"LoginRules":      apitest.ErrorOf(s.Tokens.LoginRules(ctx, c)),
+			"LoginRule":       apitest.ErrorOf(s.Tokens.LoginRule(ctx, c, "a")),
+			"SetLoginRule":    apitest.ErrorOf(s.Tokens.SetLoginRule(ctx, c, "a", wire.LoginRule{Issuer: "https://a"})),
+			"DeleteLoginRule": s.Tokens.DeleteLoginRule(ctx, c, "a"),
+			"DeletePolicy":    s.Tokens.DeletePolicy(ctx, c, "a"),
 		}
 	})
 }

@@ -127,34 +127,6 @@ func TestAnImportRegistersNoChecksWithoutChecksWrite(t *testing.T) {
 	s.Post("/import", first+`,{"id":"2","address":"a","port":1,"checks":[{"tcp":"localhost:22"}]}]}}}`, "X-Konsul-Token", both).Want(200)
 }
 
-// TestSessionIDsAreForThoseWhoMayEndThem: an id is all it takes.
-func TestSessionIDsAreForThoseWhoMayEndThem(t *testing.T) {
-	t.Parallel()
-	s, l, admin, secret := filled(t)
-	writer, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)
-	id := s.Do("POST", "/sessions", "", "X-Konsul-Token", admin).Want(201).String("id")
-	s.Put("/kv/app/lock?acquire="+id, "x", "X-Konsul-Token", admin).Want(200)
-	watch := s.Watch("/watch?key=app/lock&from=1", "X-Konsul-Token", secret)
-	shown := watch.Next().Data
-	for _, a := range []*apitest.Response{
-		s.Get("/kv/app/lock", "X-Konsul-Token", secret).Want(200),
-		s.Get("/kv?values=true", "X-Konsul-Token", secret).Want(200),
-		s.Get("/sessions", "X-Konsul-Token", secret).Want(200),
-		s.Put("/kv/app/lock", "y", "X-Konsul-Token", writer).Want(200),
-		s.Put("/kv/app/lock?acquire=other", "y", "X-Konsul-Token", writer).Want(404, "session_not_found"),
-		s.Put("/kv/app/lock?release=other", "y", "X-Konsul-Token", writer).Want(409, "not_holder"),
-		s.Post("/txn", `{"then":[{"op":"get","key":"app/lock"}]}`, "X-Konsul-Token", writer).Want(200),
-	} {
-		shown += string(a.Body)
-	}
-	if strings.Contains(shown, id) {
-		t.Errorf("the id %s is in %s", id, shown)
-	}
-	if a := s.Get("/kv/app/lock", "X-Konsul-Token", admin).Want(200); a.String("session") != id {
-		t.Errorf("%s", a.Body)
-	}
-}
-
 // TestWatchesLeaveOutEvents: also deletions, and what wakes a blocking read.
 func TestWatchesLeaveOutEvents(t *testing.T) {
 	t.Parallel()

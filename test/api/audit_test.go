@@ -28,12 +28,13 @@ func openAudit(path string, required bool) *audit.Log {
 }
 
 type auditLine struct {
-	Time, Token, Client, Method, Route string
-	RequestID                          string `json:"request_id"`
-	What, Proposed, Else               []string
-	Branch                             string
-	Omitted, Status                    int
-	Index                              uint64
+	Time, Token, Name, Client, Method, Route string
+	Grant                                    json.RawMessage
+	RequestID                                string `json:"request_id"`
+	What, Proposed, Else                     []string
+	Branch                                   string
+	Omitted, Status                          int
+	Index                                    uint64
 }
 
 // auditLines returns the last line of each request by its id, once the file has n lines.
@@ -94,12 +95,12 @@ func TestAudit(t *testing.T) {
 		s.Get("/kv?prefix=app/", "X-Request-Id", "none").Want(401)
 
 		lines, text := auditLines(t, path, 17)
-		for _, hidden := range []string{value, secret, made, session} {
+		for _, hidden := range []string{value, secret, made} {
 			if strings.Contains(text, hidden) {
 				t.Errorf("the audit log has %q:\n%s", hidden, text)
 			}
 		}
-		if len(lines) != 16 || strings.Contains(text, "read") {
+		if len(lines) != 16 || strings.Contains(text, `read"`) {
 			t.Errorf("%d lines:\n%s", len(lines), text)
 		}
 		management := first.String("id")
@@ -111,6 +112,7 @@ func TestAudit(t *testing.T) {
 			"add":       {Method: "POST", Route: "/add", What: []string{"app/n"}, Status: 200, Token: management},
 			"prefix":    {Method: "DELETE", Route: "/kv", What: []string{"app/"}, Status: 200, Token: management},
 			"service":   {Method: "PUT", Route: "/services/{name}", What: []string{"web"}, Status: 200, Token: management},
+			"session":   {Method: "POST", Route: "/sessions", What: []string{session}, Status: 201, Token: management},
 			"renew":     {Method: "PUT", Route: "/sessions/{session}/renew", Status: 200, Token: management},
 			"token":     {Method: "POST", Route: "/acl/tokens", What: []string{"ci"}, Status: 201, Token: management},
 			"dry":       {Method: "POST", Route: "/import", Status: 200, Token: management},
@@ -241,7 +243,7 @@ func TestEachBulkOperationHasTheLineOfItsRoute(t *testing.T) {
 	s.Post("/bulk", `{"ops":[{"op":"get","key":"a"},{"op":"get","key":"c"}]}`, "X-Konsul-Token", secret).Want(200)
 	s.Post("/bulk", `{"ops":[{"op":"set","key":"a","value":""},{"op":"delete","key":"b"},{"op":"add","key":"c","delta":1}]}`, "X-Konsul-Token", secret).Want(200)
 	_, text := auditLines(t, path, 4)
-	require.Equal(t, 4, strings.Count(text, id), text)
+	require.Equal(t, 4, strings.Count(text, `"token":"`+id), text)
 	require.Contains(t, text, `"GET","route":"/kv/{key}","what":["c"],"status":403`)
 	require.Contains(t, text, `"PUT","route":"/kv/{key}","what":["a"],"status":200,"index":`)
 	require.Contains(t, text, `"DELETE","route":"/kv/{key}","what":["b"],"status":200,"index":`)

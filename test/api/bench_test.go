@@ -138,7 +138,7 @@ func BenchmarkPutWithToken(b *testing.B) {
 
 func BenchmarkAuthenticate(b *testing.B) {
 	secret, hash := acl.NewSecret()
-	tokens := acl.NewState(true, nil, []*acl.Token{{ID: "a", Hash: hash}})
+	tokens := acl.NewState(acl.Records{Tokens: map[string]*acl.Token{"a": {ID: "a", Hash: hash}}})
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := tokens.Authenticate(secret, 0); err != nil {

@@ -225,24 +225,6 @@ func TestChecksOfAServiceToken(t *testing.T) {
 	require.Equal(t, 4, confined())
 }
 
-// A token that may only read sessions knows them by other ids, which work for it.
-func TestDerivedSessionIDs(t *testing.T) {
-	t.Parallel()
-	s, l := startConsulWithTokens(t)
-	joinMember(t, l, false)
-	writer, _ := l.Token(t, `{"sessions":"write"}`, 0)
-	reader, _ := l.Token(t, `{"sessions":"read"}`, 0)
-	s.Do("PUT", "/v1/session/create", `{"Name":"job"}`, "X-Consul-Token", writer).Want(200)
-	list := string(s.Get("/v1/session/list", "X-Consul-Token", reader).Want(200).Body)
-	id := regexp.MustCompile(`"ID":"([^"]+)"`).FindStringSubmatch(list)
-	if id == nil || strings.Contains(string(s.Get("/v1/session/list", "X-Consul-Token", writer).Body), id[1]) {
-		t.Fatalf("%s", list)
-	}
-	if a := s.Get("/v1/session/info/"+id[1], "X-Consul-Token", reader).Want(200); !strings.Contains(string(a.Body), `"Name":"job"`) {
-		t.Errorf("%s", a.Body)
-	}
-}
-
 func TestTheAuditLogNamesWhatIsChanged(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "audit")

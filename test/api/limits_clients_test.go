@@ -18,6 +18,7 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -173,6 +174,21 @@ func TestStrangersDoNotUseTheRateOfAToken(t *testing.T) {
 		s.Get("/kv/a", token...).Want(404)
 		s.Get("/openapi.json", token...).Want(200) // a route that needs no token
 		s.Get("/kv/a", token...).Want(429)
+	})
+}
+
+func TestTheTokensOfANameHaveOneRate(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l := apitest.NewLocal(t)
+		s := apitest.Start(t, apitest.Config{HTTP: api.Config{ClientRate: 1}, Service: service.Config{ACL: true}}, l, nil)
+		getAs := func(id, name string) *apitest.Response {
+			secret, hash := acl.NewSecret()
+			l.ChangeACL(t, &command.Acl{Step: command.Acl_CREATE_TOKEN, Id: id, Name: name, Sha256: hash[:]})
+			return s.Get("/acl/self", "X-Konsul-Token", secret)
+		}
+		getAs("1", "shop").Want(200)
+		getAs("2", "shop").Want(429)
+		getAs("3", "pay").Want(200)
 	})
 }
 

@@ -184,7 +184,7 @@ func TestTokens(t *testing.T) {
 	other, otherHash := NewSecret()
 	app := &Policy{Name: "app", Rules: Rules{Keys: map[string]Level{"app/": Write}}}
 	short := &Token{ID: "short", Hash: hash, Policies: []string{"app", "not there"}, Expires: 100}
-	s := NewState(true, []*Policy{app}, []*Token{short, {ID: "admin", Hash: otherHash, Policies: []string{Management}}})
+	s := stateOf([]*Policy{app}, []*Token{short, {ID: "admin", Hash: otherHash, Policies: []string{Management}}})
 	id, err := s.Authenticate(secret, 99)
 	if err != nil || id.Token != short || !id.AllowsName(Keys, []byte("app/x"), Write) || id.AllowsName(Keys, []byte("x"), List) {
 		t.Fatalf("%+v %v", id, err)
@@ -209,20 +209,20 @@ func TestTokens(t *testing.T) {
 	// After a rotation the old secret is worth nothing, also for a request that began with it.
 	rotated := *short
 	_, rotated.Hash = NewSecret()
-	after := NewState(true, nil, []*Token{&rotated})
+	after := stateOf(nil, []*Token{&rotated})
 	if id, err := after.Renew(id, 0); !errors.Is(err, ErrUnknown) {
 		t.Errorf("%+v %v", id, err)
 	}
 	reader := &Policy{Name: Anonymous, Rules: Rules{Keys: map[string]Level{"": Read}}}
 	anonymous, _ := s.Authenticate("", 0)
-	if id, err := NewState(true, []*Policy{reader}, nil).Renew(anonymous, 0); err != nil || !id.AllowsName(Keys, nil, Read) {
+	if id, err := stateOf([]*Policy{reader}, nil).Renew(anonymous, 0); err != nil || !id.AllowsName(Keys, nil, Read) {
 		t.Errorf("%+v %v", id, err)
 	}
 }
 
 func TestExplainAlwaysNamesTheSameRule(t *testing.T) {
 	rules := Rules{Nodes: map[string]Level{"": Read, "a": Deny, "b": Deny, "c": Deny}}
-	s := NewState(true, []*Policy{{Name: "p", Rules: rules}}, nil)
+	s := stateOf([]*Policy{{Name: "p", Rules: rules}}, nil)
 	for range 20 {
 		if got := s.Explain([]string{"p"}, Checks, ""); got != `policy "p" has nodes "a": deny` {
 			t.Fatal(got)
@@ -232,7 +232,7 @@ func TestExplainAlwaysNamesTheSameRule(t *testing.T) {
 
 func TestExplain(t *testing.T) {
 	write := Write
-	s := NewState(true, []*Policy{
+	s := stateOf([]*Policy{
 		{Name: "app", Rules: Rules{Keys: map[string]Level{"app/": Write, "app/x": Read}, Data: &write, Checks: &write}},
 		{Name: "no", Rules: Rules{Nodes: map[string]Level{"prefix:db": Read}, Keys: map[string]Level{"key:app/x": Deny}}},
 	}, nil)
@@ -286,7 +286,7 @@ func TestNamesOfServicesIgnoreCase(t *testing.T) {
 	if !p.AllowsName(Keys, []byte("Payments"), Write) || !p.AllowsName(Keys, []byte("db"), Write) {
 		t.Error("rules for keys are exact")
 	}
-	if got := NewState(true, []*Policy{app}, nil).Explain([]string{"app"}, Services, "Db"); got != `policy "app" has services "DB": deny` {
+	if got := stateOf([]*Policy{app}, nil).Explain([]string{"app"}, Services, "Db"); got != `policy "app" has services "DB": deny` {
 		t.Error(got)
 	}
 }
@@ -317,4 +317,15 @@ func TestReadOnlyTakesNothingAway(t *testing.T) {
 	if err != nil || !Combine(readOnly).Equal(Combine(want)) {
 		t.Errorf("read-only is %+v, %v", readOnly, err)
 	}
+}
+
+func stateOf(policies []*Policy, tokens []*Token) *State {
+	r := Records{Policies: map[string]*Policy{}, Tokens: map[string]*Token{}}
+	for _, p := range policies {
+		r.Policies[p.Name] = p
+	}
+	for _, t := range tokens {
+		r.Tokens[t.ID] = t
+	}
+	return NewState(r)
 }

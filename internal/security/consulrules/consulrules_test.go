@@ -23,8 +23,8 @@ var examples = []struct{ text, rules, warning string }{
 	{text: `service web { policy = "write" intentions = "read" }`, rules: `{"services":{"web":"write"},"nodes":{"":"list"}}`, warning: "no service mesh"},
 	{text: `service "a/b" { policy = "write" }`, rules: `{}`, warning: "no slash"},
 	{text: `node "app1" { policy = "write" }`, rules: `{"nodes":{"app1":"write"}}`, warning: "/v1/catalog"},
-	{text: `session "app1" { policy = "write" }`, rules: `{}`, warning: `session "app1": it allows no session`},
-	{text: `session_prefix "db" { policy = "read" }`, rules: `{"sessions":"deny"}`, warning: "denies all sessions"},
+	{text: `session "app1" { policy = "write" }`, rules: `{"node_sessions":{"app1":"write"}}`},
+	{text: `session_prefix "db" { policy = "read" }`, rules: `{"node_sessions":{"prefix:db":"read"}}`},
 	{text: `acl = "WRITE" operator = "Deny"`, rules: `{"cluster":"deny"}`, warning: "acl: it has no effect"},
 	{text: `key "a" { policy = "Write" }`, rules: `{"keys":{"a":"read"}}`, warning: "lower case"},
 	{text: `node_prefix "" { policy = "write" } node "a" { policy = "read" }`, rules: `{"nodes":{"":"write","a":"read"}}`, warning: "excludes some nodes"},
@@ -98,11 +98,10 @@ func TestNoCombinationOfPoliciesAllowsMoreThanInConsul(t *testing.T) {
 	r := rand.New(rand.NewPCG(seed, 0))
 	pick := func(of ...string) string { return of[r.IntN(len(of))] }
 	names := []string{"a", "ab", "abc", "b", "a*", "key:a", "prefix:"}
-	exact := map[acl.Resource]string{acl.Keys: "key", acl.Services: "service", acl.Events: "event", acl.Agents: "agent", acl.Nodes: "node", acl.Hosts: "node"}
+	exact := map[acl.Resource]string{acl.Keys: "key", acl.Services: "service", acl.Events: "event", acl.Agents: "agent", acl.Nodes: "node", acl.Hosts: "node", acl.NodeSessions: "session"}
 	for range 2000 {
 		var rules []consulRule
 		var policies []acl.Rules
-		warned := false
 		kinds := []string{pick("key", "event", "agent", "session"), pick("service", "session"), "node"}
 		for range 3 {
 			text := ""
@@ -114,7 +113,6 @@ func TestNoCombinationOfPoliciesAllowsMoreThanInConsul(t *testing.T) {
 			p, err := consulrules.Translate("rules", text)
 			require.NoError(t, err)
 			policies = append(policies, p.Rules)
-			warned = warned || len(p.Warnings) > 0
 		}
 		konsul := acl.Combine(policies...)
 		for _, name := range append(names, "other") {
@@ -129,7 +127,7 @@ func TestNoCombinationOfPoliciesAllowsMoreThanInConsul(t *testing.T) {
 					check(resource, konsul.AllowsName(resource, []byte(name), level) == consul(kind))
 				}
 				check(acl.Checks, !konsul.Allows(acl.Checks, level) || consul("node"))
-				check(acl.Sessions, konsul.Allows(acl.Sessions, level) == consul("session") || (warned && consul("session")))
+				check(acl.Sessions, !konsul.Allows(acl.Sessions, level) || consul("session"))
 			}
 			findsAll := konsul.AllowsAny(acl.Services, nil, acl.Read) && !konsul.HidesNodes()
 			check("instances", !findsAll || consulLevel(rules, "node", name) >= acl.Read)

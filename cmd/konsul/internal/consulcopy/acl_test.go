@@ -171,7 +171,7 @@ func (m *aclMove) decides(table string) {
 func TestTheOldSecretsGetConsulsDecisions(t *testing.T) {
 	withACLs(t, func(t *testing.T, m *aclMove) {
 		r := m.copyACL()
-		require.Equal(t, []string{"policy consul.dns", "policy one-host"}, namesIn(r.Differences))
+		require.Equal(t, []string{"policy consul.dns"}, namesIn(r.Differences))
 		require.Equal(t, []string{"kubernetes"}, namesIn(r.LeftBehind["auth methods"]))
 		require.Equal(t, []string{"dc2-only"}, namesIn(r.LeftBehind["policies for other datacenters"]))
 		m.decides(`

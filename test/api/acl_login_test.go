@@ -1,0 +1,209 @@
+package api_test
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/security/login/logintest"
+)
+
+// managed is a node that requires tokens, with the policy "app" and the header of its first token.
+type managed struct {
+	*apitest.Member
+	root []string
+}
+
+func startManaged(t *testing.T, cfg service.Config) managed {
+	cfg.ACL = true
+	s := apitest.StartMember(t, cfg)
+	s.Node.SetPolicy(t, "app", `{"keys":{"":"write"},"sessions":"write"}`)
+	return managed{s, headerOfToken(s.Post("/acl/bootstrap", ""))}
+}
+
+func headerOfToken(created *apitest.Response) []string {
+	return []string{"X-Konsul-Token", created.Want(201).String("secret")}
+}
+
+// token creates a token with the policy "app", and returns its header.
+func (s managed) token(name string) []string {
+	return headerOfToken(s.Post("/acl/tokens", `{"name":"`+name+`","policies":["app"]}`, s.root...))
+}
+
+func (s managed) setRule(name string, rule wire.LoginRule) *apitest.Response {
+	body, _ := json.Marshal(rule)
+	return s.PutJSON("/acl/login-rules/"+name, string(body), s.root...)
+}
+
+func (s managed) login(rule, jwt string) *apitest.Response {
+	body, _ := json.Marshal(wire.LoginRequest{Rule: rule, JWT: jwt})
+	return s.Post("/acl/login", string(body))
+}
+
+func TestALoginGivesAnOrdinaryTokenThatExpires(t *testing.T) {
+	t.Parallel()
+	s, issuer := startManaged(t, service.Config{}), logintest.New()
+	s.setRule("ci", issuer.Rule("app")).Want(200)
+	token := headerOfToken(s.login("ci", issuer.JWT("acme/config", nil)+"\n"))
+	s.Put("/kv/a", "1", token...).Want(200)
+	s.Get("/acl/tokens", token...).Want(403)
+	s.Node.Advance(time.Hour)
+	s.Get("/kv/a", token...).Want(401)
+	require.Equal(t, "ci/acme/config", s.Get("/kv/a", s.root...).String("author"))
+}
+
+func TestForgedExpiredAndForeignJWTsAreRefused(t *testing.T) {
+	t.Parallel()
+	s, issuer := startManaged(t, service.Config{}), logintest.New()
+	s.setRule("ci", issuer.Rule("app")).Want(200)
+	with := func(claim string, value any) string { return issuer.JWT("a", map[string]any{claim: value}) }
+	encode := func(text string) string { return base64.RawURLEncoding.EncodeToString([]byte(text)) }
+	valid := strings.Split(issuer.JWT("a", nil), ".")
+	header, payload, signature := valid[0], valid[1], valid[2]
+	symmetric := encode(`{"alg":"HS256"}`) + "." + payload
+	mac := hmac.New(sha256.New, []byte(issuer.Keys()))
+	mac.Write([]byte(symmetric))
+
+	before := s.Node.Published()
+	for _, c := range []struct{ name, jwt, reason string }{
+		{"empty", "", "malformed"},
+		{"cut off", header + "." + payload, "malformed"},
+		{"algorithm none", encode(`{"alg":"none"}`) + "." + payload + ".", "algorithm"},
+		{"the public key as a secret", symmetric + "." + encode(string(mac.Sum(nil))), "algorithm"},
+		{"no signature", header + "." + payload + ".", "signature"},
+		{"another key", logintest.New().JWT("a", nil), "signature"},
+		{"another payload", header + "." + strings.Split(with("sub", "b"), ".")[1] + "." + signature, "signature"},
+		{"expired", with("exp", time.Now().Unix()-1), "expired"},
+		{"no expiry", with("exp", nil), `"exp"`},
+		{"not valid yet", with("nbf", time.Now().Unix()+1800), "not before"},
+		{"another issuer", with("iss", "https://other.example"), "different provider"},
+		{"another audience", with("aud", "vault"), "audience"},
+		{"no audience", with("aud", nil), "audience"},
+		{"no subject", with("sub", nil), `"sub"`},
+		{"another tenant", with("team", "pay"), "another value"},
+		{"a longer claim", with("team", "shop2"), "another value"},
+		{"a claim in another case", with("team", "Shop"), "another value"},
+		{"a list with the claim", with("team", []string{"shop"}), "single value"},
+		{"no claim", with("team", nil), `"team"`},
+		{"a line break in the name", with("sub", "a\nb"), "printable"},
+		{"a long name", with("sub", strings.Repeat("a", 254)), "256"},
+	} {
+		require.Contains(t, s.login("ci", c.jwt).Want(401, "unauthenticated").String("error"), c.reason, c.name)
+	}
+	s.login("other", issuer.JWT("a", nil)).Want(401, "unauthenticated")
+	s.login("ci", with("filler", strings.Repeat("a", 16<<10))).Want(413, "too_large")
+	require.Equal(t, before, s.Node.Published(), "a refused JWT has reached the log")
+	s.login("ci", strings.Join(valid, ".")).Want(201)
+}
+
+func TestUnsafeLoginRulesAreRefused(t *testing.T) {
+	t.Parallel()
+	s, issuer := startManaged(t, service.Config{}), logintest.New()
+	for reason, change := range map[string]func(*wire.LoginRule){
+		"issuer is missing":    func(r *wire.LoginRule) { r.Issuer = "" },
+		"audience is missing":  func(r *wire.LoginRule) { r.Audience = "" },
+		"claims are missing":   func(r *wire.LoginRule) { r.Claims = nil },
+		"does not identify":    func(r *wire.LoginRule) { r.Claims = map[string]string{"/aud": "konsul"} },
+		"needs a value":        func(r *wire.LoginRule) { r.Claims["team"] = "" },
+		"policies are missing": func(r *wire.LoginRule) { r.Policies = nil },
+		"may only contain":     func(r *wire.LoginRule) { r.Policies = []string{"${team}"} },
+		"lifetime":             func(r *wire.LoginRule) { r.Lifetime = wire.Duration(25 * time.Hour) },
+		"HTTPS":                func(r *wire.LoginRule) { r.Issuer, r.Keys = "http://issuer.example", "" },
+		"certificates in PEM":  func(r *wire.LoginRule) { r.CA, r.Keys = "ca.pem", "" },
+	} {
+		rule := issuer.Rule("app")
+		change(&rule)
+		require.Contains(t, s.setRule("ci", rule).Want(400, "bad_request").String("error"), reason)
+	}
+	s.setRule("ci", issuer.Rule("missing")).Want(404, "policy_not_found")
+	require.JSONEq(t, `{"rules":[]}`, string(s.Get("/acl/login-rules", s.root...).Body))
+}
+
+func TestALoginCannotGetTheNameOfAnotherCaller(t *testing.T) {
+	t.Parallel()
+	s, issuer := startManaged(t, service.Config{}), logintest.New()
+	s.setRule("a", issuer.Rule("app")).Want(200)
+	s.setRule("b", issuer.Rule("app")).Want(200)
+	for _, owner := range [][]string{s.token("shop"), headerOfToken(s.login("a", issuer.JWT("shop", nil)))} {
+		session := s.Post("/sessions", "", owner...).Want(201).String("id")
+		for _, subject := range []string{"shop", "a/shop", "../a/shop"} {
+			s.Delete("/sessions/"+session, headerOfToken(s.login("b", issuer.JWT(subject, nil)))...).Want(403)
+		}
+	}
+	s.setRule("konsul", issuer.Rule("app")).Want(400)
+	for _, name := range []string{"a/shop", "konsul/expiry", "shop ", `a\u202eb`} {
+		s.Post("/acl/tokens", `{"name":"`+name+`"}`, s.root...).Want(400)
+	}
+}
+
+func TestAChangeOfALoginRuleRevokesItsTokens(t *testing.T) {
+	t.Parallel()
+	s, issuer := startManaged(t, service.Config{}), logintest.New()
+	index := s.setRule("ci", issuer.Rule("app", "read-only")).Want(200).Uint("modify_index")
+	s.setRule("ci2", issuer.Rule("app")).Want(200)
+	require.Contains(t, s.Delete("/acl/policies/app", s.root...).Want(409, "policy_in_use").String("error"), "login rule ci")
+	jwt := issuer.JWT("a", nil)
+	token, other := headerOfToken(s.login("ci", jwt)), headerOfToken(s.login("ci2", jwt))
+	require.Equal(t, index, s.setRule("ci", issuer.Rule("read-only", "app")).Uint("modify_index"))
+	s.Get("/acl/self", token...).Want(200)
+
+	s.setRule("ci", issuer.Rule("app")).Want(200)
+	s.Get("/acl/self", token...).Want(401)
+	token = headerOfToken(s.login("ci", jwt))
+	s.Delete("/acl/login-rules/ci", s.root...).Want(200)
+	s.Get("/acl/self", token...).Want(401)
+	s.login("ci", jwt).Want(401)
+	s.Delete("/acl/login-rules/ci", s.root...).Want(404, "login_rule_not_found")
+	s.Get("/acl/self", other...).Want(200)
+}
+
+func TestAPodInARestartLoopHarmsNoOtherPod(t *testing.T) {
+	t.Parallel()
+	s, issuer := startManaged(t, service.Config{}), logintest.New()
+	s.setRule("pods", issuer.Rule("app")).Want(200)
+	healthy := headerOfToken(s.login("pods", issuer.JWT("shop", nil)))
+	looping := issuer.JWT("shop", nil)
+	for range 50 {
+		s.Get("/acl/self", headerOfToken(s.login("pods", looping))...).Want(200)
+	}
+	s.Get("/acl/self", healthy...).Want(200)
+	require.Len(t, s.Get("/acl/tokens", s.root...).Object()["tokens"], 2+32)
+}
+
+func TestAnUnreachableIssuerEndsNoToken(t *testing.T) {
+	t.Parallel()
+	s, issuer := startManaged(t, service.Config{}), logintest.Start(t)
+	s.setRule("ci", issuer.Rule("app")).Want(200)
+	token := headerOfToken(s.login("ci", issuer.JWT("a", nil)))
+	issuer.Down.Store(true)
+	s.login("ci", issuer.JWT("a", nil)).Want(201)
+	issuer.Rotate()
+	refusal := s.login("ci", issuer.JWT("a", nil)).Want(503, "issuer_unavailable")
+	require.Contains(t, refusal.String("error"), "openid-configuration: status 503")
+	s.Put("/kv/a", "1", token...).Want(200)
+	issuer.Down.Store(false)
+	s.login("ci", issuer.JWT("a", nil)).Want(201)
+}
+
+// BenchmarkLogin measures a login without Raft, while the logins have used up their room.
+func BenchmarkLogin(b *testing.B) {
+	l, issuer := apitest.NewLocal(b), logintest.New()
+	server := apitest.Start(b, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
+	s := managed{&apitest.Member{Server: server}, headerOfToken(server.Post("/acl/bootstrap", ""))}
+	s.setRule("pods", issuer.Rule("read-only")).Want(200)
+	for pod := range 5000 {
+		s.login("pods", issuer.JWT("shop", map[string]any{"pod": pod})).Want(201)
+	}
+	for pod := 0; b.Loop(); pod++ {
+		s.login("pods", issuer.JWT("shop", map[string]any{"pod": pod})).Want(201)
+	}
+}
