@@ -43,7 +43,9 @@ const (
 // Token grants permissions to the requests that carry its secret.
 type Token struct {
 	ID, Description string
-	// Secret goes into Config.Token. Only CreateToken, RotateToken and ACL.Bootstrap set it: the
+	// Name is the author of the token's changes and the owner of its sessions.
+	Name string
+	// Secret goes into Config.Token. Only CreateToken, RotateToken, Login and Bootstrap set it: the
 	// cluster does not store it.
 	Secret   string
 	Policies []string
@@ -54,7 +56,7 @@ type Token struct {
 
 // MarshalJSON writes the token as the HTTP API does.
 func (t Token) MarshalJSON() ([]byte, error) {
-	w := wire.Token{ID: t.ID, Secret: t.Secret, Description: t.Description, Policies: t.Policies, CreateIndex: t.CreateIndex, ModifyIndex: t.ModifyIndex}
+	w := wire.Token{ID: t.ID, Name: t.Name, Secret: t.Secret, Description: t.Description, Policies: t.Policies, CreateIndex: t.CreateIndex, ModifyIndex: t.ModifyIndex}
 	if t.ExpiresIn != 0 {
 		w.ExpiresIn = (*wire.Duration)(&t.ExpiresIn)
 	}
@@ -70,7 +72,7 @@ func (t *Token) UnmarshalJSON(b []byte) error {
 }
 
 func tokenOf(w wire.Token) Token {
-	t := Token{ID: w.ID, Secret: w.Secret, Description: w.Description, Policies: w.Policies, CreateIndex: w.CreateIndex, ModifyIndex: w.ModifyIndex}
+	t := Token{ID: w.ID, Name: w.Name, Secret: w.Secret, Description: w.Description, Policies: w.Policies, CreateIndex: w.CreateIndex, ModifyIndex: w.ModifyIndex}
 	if w.ExpiresIn != nil {
 		t.ExpiresIn = time.Duration(*w.ExpiresIn)
 	}
@@ -81,7 +83,10 @@ func tokenOf(w wire.Token) Token {
 type TokenSpec struct {
 	// ID is shown in logs; "" = a random one.
 	ID, Description string
-	Policies        []string
+	// Name says who uses the token; "" = the id. It has no slash, and cannot be changed. A token
+	// that replaces another needs the same name.
+	Name     string
+	Policies []string
 	// ExpiresIn is how long the token is valid; 0 = until it is deleted.
 	ExpiresIn time.Duration
 	// Secret is a secret that programs have already, such as that of a token of Consul. It must be
@@ -124,7 +129,7 @@ func (a ACL) Check(ctx context.Context, check AccessCheck) (AccessDecision, erro
 // CreateToken creates a token. The result has the new secret, which cannot be read again. With
 // s.ID and s.Secret the call may be repeated: it succeeds without a change if that token exists.
 func (a ACL) CreateToken(ctx context.Context, s TokenSpec) (Token, error) {
-	body := wire.TokenRequest{ID: s.ID, Description: s.Description, Policies: s.Policies}
+	body := wire.TokenRequest{ID: s.ID, Name: s.Name, Description: s.Description, Policies: s.Policies}
 	if s.ExpiresIn != 0 {
 		body.ExpiresIn = s.ExpiresIn.String()
 	}
@@ -175,7 +180,8 @@ func (a ACL) RotateToken(ctx context.Context, id string) (Token, error) {
 	return fetch[Token](ctx, a.client, &request{Method: http.MethodPost, Path: path + "/rotate"})
 }
 
-// DeleteToken deletes a token. Its watches and waiting reads end.
+// DeleteToken deletes a token. Its watches and waiting reads end. If it is the last token with its
+// name, the sessions of that name end, too.
 func (a ACL) DeleteToken(ctx context.Context, id string) error {
 	path, err := aclPath("/acl/tokens/", id)
 	if err != nil {
@@ -230,7 +236,7 @@ func (a ACL) DeletePolicy(ctx context.Context, name string) error {
 
 func aclPath(below, name string) (string, error) {
 	if name == "" {
-		return "", apicall.BadRequest("the token id or policy name is empty")
+		return "", apicall.BadRequest("the id or name is empty")
 	}
 	return below + escape(name, false), nil
 }

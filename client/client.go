@@ -30,6 +30,11 @@ type Config struct {
 	// Token is the secret of a token, for a cluster that needs one. It is sent with every request,
 	// so use https outside of a machine.
 	Token string
+	// TokenFile is a file with the secret, instead of Token. The client follows its changes.
+	TokenFile string
+	// LoginRule and JWTFile make the client log in with the JWT in that file, instead of using
+	// Token or TokenFile. See "Tokens" in the documentation of the package.
+	LoginRule, JWTFile string
 	// TLS has the settings for https: the certificate authorities to trust, a client certificate,
 	// the expected name in the server's certificate. If it is not nil, an address without a scheme
 	// means https. Default: the system's authorities.
@@ -53,7 +58,7 @@ type Config struct {
 	// documentation of the package.
 	DisableBatching bool
 	// OnRetry, if not nil, is called with the error of a failed attempt before the wait for the
-	// next.
+	// next. For a login it is called from another goroutine.
 	OnRetry func(err error)
 }
 

@@ -106,6 +106,19 @@
 // watches omit entries that the token may not read. [ACL.CreateToken] and [ACL.SetPolicy]
 // manage tokens and policies.
 //
+// With Config.TokenFile the client follows a file. It reads the file at most once in a second, and
+// when a node refuses the token. It keeps the last secret while the file is missing or empty. The
+// new token must have the name of the old one, because that name owns the sessions.
+//
+// With Config.LoginRule and Config.JWTFile the first call logs in. A call in the second half of the
+// token's lifetime starts the next login in the background, with the file's current JWT. A call
+// without a valid token waits for the login. It fails with [ErrUnauthenticated] if the JWT is
+// refused, and with [ErrNotApplied] if the cluster or the issuer is unavailable. The client never
+// logs out by itself.
+//
+// Watches, blocking reads, locks and registrations continue with the new token, and refused
+// requests are repeated. Exports, imports, backups and restores must end before their token does.
+//
 // # Operators
 //
 // The methods of [Client] are those of an application. Tools for operators use five groups:

@@ -70,6 +70,8 @@ var (
 	// not have the same error.
 	ErrUnauthenticated = apicall.ErrUnauthenticated
 	ErrForbidden       = apicall.ErrForbidden
+	// ErrIssuerUnavailable: a login has failed because the nodes cannot get the issuer's keys.
+	ErrIssuerUnavailable = apicall.ErrIssuerUnavailable
 	// ErrBootstrapped: the cluster has had its first management token already.
 	ErrBootstrapped = apicall.ErrBootstrapped
 	// ErrNotKonsul: the response is not from Konsul's API. After a write without an

@@ -110,13 +110,13 @@ func (k *keeper) destroy(ctx context.Context) error {
 }
 
 // retryUnknown repeats an idempotent operation while its outcome is unknown. If a later attempt is
-// not applied, or a proxy refuses it, the outcome stays unknown.
+// not applied, has no valid token, or a proxy refuses it, the outcome stays unknown.
 func retryUnknown(ctx context.Context, do func() error) error {
 	var unknown error
 	for failures := 0; ; failures++ {
 		err := do()
 		byProxy := errors.Is(err, ErrNotKonsul) && !errors.Is(err, ErrOutcomeUnknown)
-		refused := byProxy || errors.Is(err, ErrNotApplied)
+		refused := byProxy || errors.Is(err, ErrNotApplied) || errors.Is(err, ErrUnauthenticated)
 		if unknown != nil && refused {
 			return unknown
 		}

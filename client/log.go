@@ -27,8 +27,6 @@ type LogEntry struct {
 	// Time and Author are as in Entry.
 	Time   time.Time `json:"time,omitzero"`
 	Author string    `json:"author,omitempty"`
-	// AuthorDescription is the present description of the author's token. It needs acl: read.
-	AuthorDescription string `json:"author_description,omitempty"`
 	// Message is from [Txn.Message], an apply or a rollback; empty before the history.
 	Message string `json:"message,omitempty"`
 	// Kind is "created", "updated" or "deleted".

@@ -35,6 +35,9 @@ type SessionSpec struct {
 // Session is a session, which can hold keys.
 type Session struct {
 	ID, Name string
+	// Owner is the name of the token that created it. Only tokens with this name, and operators,
+	// may use or end it; "" = anyone with the permission.
+	Owner string
 	// Node is the node that created it.
 	Node      string
 	TTL       time.Duration
@@ -98,7 +101,7 @@ func (c *Client) Sessions(ctx context.Context, options ...ReadOption) ([]Session
 // MarshalJSON encodes the session as the HTTP API does.
 func (s Session) MarshalJSON() ([]byte, error) {
 	return marshalPlain(wire.Session{
-		ID: s.ID, Name: s.Name, Node: s.Node, TTL: wire.Duration(s.TTL), ExpiresIn: optional(wire.Duration(s.ExpiresIn)),
+		ID: s.ID, Name: s.Name, Owner: s.Owner, Node: s.Node, TTL: wire.Duration(s.TTL), ExpiresIn: optional(wire.Duration(s.ExpiresIn)),
 		Behavior: string(s.Behavior), LockDelay: wire.Duration(s.LockDelay), Held: s.Held,
 		CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex,
 	})
@@ -111,7 +114,7 @@ func (s *Session) UnmarshalJSON(b []byte) error {
 		return err
 	}
 	*s = Session{
-		ID: w.ID, Name: w.Name, Node: w.Node, TTL: time.Duration(w.TTL), ExpiresIn: time.Duration(valueOf(w.ExpiresIn)),
+		ID: w.ID, Name: w.Name, Owner: w.Owner, Node: w.Node, TTL: time.Duration(w.TTL), ExpiresIn: time.Duration(valueOf(w.ExpiresIn)),
 		Behavior: Behavior(w.Behavior), LockDelay: time.Duration(w.LockDelay), Held: w.Held,
 		CreateIndex: w.CreateIndex, ModifyIndex: w.ModifyIndex,
 	}

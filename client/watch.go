@@ -90,8 +90,8 @@ type Change struct {
 // After the loss of a connection Watch resumes without a gap, if necessary at the next address, and
 // tries to until the context ends. These errors end it: ErrCompacted if the history no longer
 // reaches back at any address (also for a consumer that is too slow), ErrReset if a restore
-// replaced the data or the address leads to another cluster, a refusal of the token, an error of
-// the first connection, and that of the context.
+// replaced the data or the address leads to another cluster, a refusal of the newest token or of
+// the login, an error of the first connection, and that of the context.
 func (c *Client) Watch(ctx context.Context, o WatchOptions) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
 		from := cmp.Or(o.From, o.Since.Index)
@@ -326,7 +326,8 @@ func (w *watcher) errorFrame(fr *frame) error {
 	if e.Code == "http_0" {
 		return &streamLost{errors.New("the server ended the watch: " + string(fr.data))}
 	}
-	if resumable(e) {
+	// The client or its host agent may have a newer token. If not, the next connection is refused.
+	if resumable(e) || errors.Is(e, ErrUnauthenticated) {
 		return &streamLost{e}
 	}
 	return e

@@ -19,7 +19,7 @@ var notOffered = []struct{ paths, advice string }{
 		"a cluster has one datacenter and no peers; copy data between clusters with `konsul export` and `konsul import`"},
 	{"acl", "use `konsul acl token`"},
 	{"internal/acl", "use `konsul acl check`"},
-	{"agent/token", "write the token to the file of `konsul host-agent --token-file` or `--default-token-file`, and send the agent SIGHUP"},
+	{"agent/token", "write the token to the file of `konsul host-agent --token-file` or `--default-token-file`"},
 	{"agent/join", "add a server with `konsul cluster join`, and a host with `konsul host-agent --servers`"},
 	{"agent/leave", "only a host agent has it; remove a server with `konsul cluster leave`"},
 	{"agent/force-leave", "remove a server with `konsul cluster leave`, and a stopped host with PUT /v1/catalog/deregister"},

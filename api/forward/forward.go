@@ -36,8 +36,8 @@ var errLoop = &apierror.Error{Code: "not_ready", RetryAfter: 1, Text: "an addres
 type Config struct {
 	// Client has the servers and the TLS settings. Its token is not used.
 	Client *hostapi.Client
-	// DefaultToken returns the secret for a request without one; nil or "" = none.
-	DefaultToken func() string
+	// DefaultToken returns the token for a request without one; nil = none.
+	DefaultToken func() *apicall.TokenFile
 	// HostID is the UUID of the agent's node, for the header X-Konsul-Host.
 	HostID string
 }
@@ -111,10 +111,9 @@ func (cfg Config) outgoing(r *api.Request) (apicall.Forwarded, error) {
 	h.Add("Via", "1.1 konsul-host-agent")
 	h.Set("X-Konsul-Host", cfg.HostID)
 	h.Set("X-Request-Id", r.Caller().RequestID)
+	var token *apicall.TokenFile
 	if cfg.DefaultToken != nil && api.HeaderSecret(h)+h.Get("X-Consul-Token")+query.Get("token") == "" {
-		if secret := cfg.DefaultToken(); secret != "" {
-			h.Set("X-Konsul-Token", secret)
-		}
+		token = cfg.DefaultToken()
 	}
 	is := func(method, pattern string) bool {
 		matches, _ := path.Match(pattern, target.Path)
@@ -125,11 +124,12 @@ func (cfg Config) outgoing(r *api.Request) (apicall.Forwarded, error) {
 	// In the console, the parameter index selects a change.
 	blocks := query.Has("index") && !strings.HasPrefix(target.Path, "/ui/")
 	return apicall.Forwarded{
-		Method: in.Method, URL: target, Header: h,
+		Method: in.Method, URL: target, Header: h, Token: token,
 		Read: in.Method == http.MethodGet || in.Method == http.MethodHead ||
 			is(http.MethodPost, "/batch/get") || is(http.MethodPost, "/dns-query") || bulkGets,
-		Harmless: is(http.MethodPut, "/v1/session/renew/*") || is(http.MethodPut, "/sessions/*/renew"),
-		Waits:    blocks || query.Has("wait"),
+		Harmless: is(http.MethodPut, "/v1/session/renew/*") || is(http.MethodPut, "/sessions/*/renew") ||
+			is(http.MethodPost, "/acl/login"),
+		Waits: blocks || query.Has("wait"),
 	}, nil
 }
 

@@ -62,6 +62,8 @@ func TestProgramsAndCommandsReadTheSameEnvironment(t *testing.T) {
 		"a secret":                    {env{"TOKEN_FILE": "", "TOKEN": secret}, ""},
 		"the file overrides a secret": {env{"TOKEN": "wrong"}, ""},
 		"no token":                    {env{"TOKEN_FILE": ""}, "token"},
+		"the file overrides a login":  {env{"LOGIN_RULE": "ci", "JWT_FILE": secretFile}, ""},
+		"a JWT instead of a path":     {env{"TOKEN_FILE": "", "LOGIN_RULE": "ci", "JWT_FILE": secret}, "reading the JWT file"},
 		"no authority":                {env{"CACERT": ""}, "not trusted"},
 		"another server name":         {env{"TLS_SERVER_NAME": "other"}, "not other"},
 		"a certificate without a key": {env{"CLIENT_KEY": ""}, "KONSUL_CLIENT_CERT and KONSUL_CLIENT_KEY must"},

@@ -212,6 +212,7 @@ func (f *hostFlags) complete() (err error) {
 
 // settings reads the token files and the definition files.
 func (f *hostFlags) settings() (s hostagent.Settings, err error) {
+	s.AgentFile, s.DefaultFile = f.tokenFile, f.defaultTokenFile
 	s.Tokens.Agent, err = f.readToken("--token-file", f.tokenFile)
 	if err != nil {
 		return s, err

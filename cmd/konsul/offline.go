@@ -96,7 +96,7 @@ func recoverCommand(node localNode) *cobra.Command {
 			case skips && (skip == 0 || raftAddr != "" || o.dryRun):
 				return cli.Usage(cmd, "--skip needs an index above 0, and excludes --raft-addr and --dry-run")
 			}
-			for _, name := range []string{"http-addr", "token-file", "timeout", "cacert", "client-cert", "client-key", "tls-server-name"} {
+			for _, name := range []string{"http-addr", "token-file", "login-rule", "jwt-file", "timeout", "cacert", "client-cert", "client-key", "tls-server-name"} {
 				if cmd.Flags().Changed(name) {
 					return cli.Usage(cmd, "--%s does not apply to this command, which contacts no node", name)
 				}

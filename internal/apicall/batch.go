@@ -38,7 +38,7 @@ type batcher struct {
 // queueKey has everything in which the calls of one request must agree.
 type queueKey struct {
 	address          *endpoint
-	token            string
+	token            token
 	read, repeatable bool
 	consistency      string // the query of a read
 }
@@ -98,7 +98,7 @@ func (c *Caller) attemptBatched(ctx context.Context, address *endpoint, req *Req
 
 // attemptInQueue sends a call at once if its queue has a free slot, and otherwise in a batch.
 func (c *Caller) attemptInQueue(ctx context.Context, address *endpoint, req *Request) (*Response, *Error) {
-	key := queueKey{address: address, token: c.token, read: req.Read, repeatable: req.repeatable()}
+	key := queueKey{address: address, token: req.token, read: req.Read, repeatable: req.repeatable()}
 	if req.Read {
 		key.consistency = req.Query.Encode()
 	}

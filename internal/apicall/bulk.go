@@ -119,6 +119,7 @@ func (b *batch) request() *Request {
 		body = append(body, call.op...)
 	}
 	req := &Request{Method: http.MethodPost, Path: "/bulk", ContentType: "application/json", Body: append(body, end...)}
+	req.token = b.queue.key.token
 	req.Read = b.queue.key.read
 	req.Harmless = b.queue.key.repeatable
 	if req.Read {

@@ -30,6 +30,9 @@ type Config struct {
 	Addresses       []string
 	LookupHost      func(ctx context.Context, host string) ([]string, error)
 	Token           string
+	TokenFile       string
+	LoginRule       string
+	JWTFile         string
 	TLS             *tls.Config
 	HTTPClient      *http.Client
 	Timeout         time.Duration
@@ -60,7 +63,7 @@ type Caller struct {
 	byName          map[string]*http.Client // for endpoints with an IP address, by their Host
 	transport       *http.Transport         // below any wrapper; nil if unknown
 	maxResponse     int64
-	token           string
+	tokens          tokenSource
 	timeout         time.Duration
 	retryTimeout    time.Duration
 	failFast        bool
@@ -84,7 +87,6 @@ func NewLimited(cfg Config, limits Limits) (*Caller, error) {
 		probes:          new(probes),
 		http:            cfg.HTTPClient,
 		maxResponse:     limits.MaxResponseSize,
-		token:           cfg.Token,
 		timeout:         orDefault(cfg.Timeout, DefaultTimeout),
 		retryTimeout:    orDefault(cfg.RetryTimeout, DefaultRetryTimeout),
 		failFast:        cfg.FailFast,
@@ -110,9 +112,6 @@ func NewLimited(cfg Config, limits Limits) (*Caller, error) {
 	if slices.ContainsFunc(list, func(e *endpoint) bool { return e.Scheme == "https" }) {
 		c.scheme = "https" // for Node
 	}
-	if strings.ContainsAny(cfg.Token, "\r\n") {
-		return nil, errors.New("the token has a line break in it")
-	}
 	if c.http == nil {
 		c.http = &http.Client{Transport: newTransport(cfg.TLS)}
 	}
@@ -127,6 +126,11 @@ func NewLimited(cfg Config, limits Limits) (*Caller, error) {
 	if err := c.setNames(cfg, limits); err != nil {
 		return nil, err
 	}
+	tokens, err := newTokenSource(cfg, c)
+	if err != nil {
+		return nil, err
+	}
+	c.tokens = tokens
 	return c, nil
 }
 
@@ -165,8 +169,17 @@ func (c *Caller) NumNodes() int { return len(c.endpoints.all()) }
 // address.
 func (c *Caller) WithToken(secret string) *Caller {
 	other := *c
-	other.token = secret
+	other.tokens = FollowFile("", secret)
 	return &other
+}
+
+// Secret returns the secret that a call would send now. It logs in if that is necessary.
+func (c *Caller) Secret(ctx context.Context) (string, error) {
+	current, failed := c.tokens.get(ctx, "")
+	if failed != nil {
+		return "", failed
+	}
+	return current.secret, nil
 }
 
 // WithConnectionsOf returns a Caller with the settings and the current address of c that uses the

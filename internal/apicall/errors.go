@@ -17,44 +17,46 @@ import (
 // The kinds of failure, for errors.Is. Package client exports and documents those that its calls
 // return.
 var (
-	ErrNotFound        = errors.New("not found")
-	ErrServiceNotFound = errors.New("service not found")
-	ErrServiceExpired  = errors.New("service expired")
-	ErrSessionNotFound = errors.New("session not found")
-	ErrCheckNotFound   = errors.New("check not found")
-	ErrLockHeld        = errors.New("lock held")
-	ErrLockDelay       = errors.New("lock delay")
-	ErrNotHolder       = errors.New("not the holder")
-	ErrLimitReached    = errors.New("limit reached")
-	ErrRegistryFull    = errors.New("registry full")
-	ErrHostConflict    = errors.New("host conflict")
-	ErrCASConflict     = errors.New("cas conflict")
-	ErrNotInteger      = errors.New("not an integer")
-	ErrOverflow        = errors.New("integer overflow")
-	ErrCompacted       = errors.New("index compacted")
-	ErrReset           = errors.New("data was replaced")
-	ErrOutcomeUnknown  = errors.New("outcome unknown")
-	ErrNotApplied      = errors.New("not applied")
-	ErrUnreachable     = errors.New("unreachable")
-	ErrOverloaded      = errors.New("overloaded")
-	ErrNoLeader        = errors.New("no leader")
-	ErrNotReady        = errors.New("not ready")
-	ErrShuttingDown    = errors.New("shutting down")
-	ErrDiskFull        = errors.New("disk full")
-	ErrTooLarge        = errors.New("too large")
-	ErrBadRequest      = errors.New("bad request")
-	ErrUnauthenticated = errors.New("unauthenticated")
-	ErrForbidden       = errors.New("forbidden")
-	ErrBootstrapped    = errors.New("bootstrapped already")
-	ErrNotKonsul       = errors.New("not a Konsul response")
+	ErrNotFound          = errors.New("not found")
+	ErrServiceNotFound   = errors.New("service not found")
+	ErrServiceExpired    = errors.New("service expired")
+	ErrSessionNotFound   = errors.New("session not found")
+	ErrCheckNotFound     = errors.New("check not found")
+	ErrLockHeld          = errors.New("lock held")
+	ErrLockDelay         = errors.New("lock delay")
+	ErrNotHolder         = errors.New("not the holder")
+	ErrLimitReached      = errors.New("limit reached")
+	ErrRegistryFull      = errors.New("registry full")
+	ErrHostConflict      = errors.New("host conflict")
+	ErrCASConflict       = errors.New("cas conflict")
+	ErrNotInteger        = errors.New("not an integer")
+	ErrOverflow          = errors.New("integer overflow")
+	ErrCompacted         = errors.New("index compacted")
+	ErrReset             = errors.New("data was replaced")
+	ErrOutcomeUnknown    = errors.New("outcome unknown")
+	ErrNotApplied        = errors.New("not applied")
+	ErrUnreachable       = errors.New("unreachable")
+	ErrOverloaded        = errors.New("overloaded")
+	ErrNoLeader          = errors.New("no leader")
+	ErrNotReady          = errors.New("not ready")
+	ErrShuttingDown      = errors.New("shutting down")
+	ErrDiskFull          = errors.New("disk full")
+	ErrTooLarge          = errors.New("too large")
+	ErrBadRequest        = errors.New("bad request")
+	ErrUnauthenticated   = errors.New("unauthenticated")
+	ErrForbidden         = errors.New("forbidden")
+	ErrIssuerUnavailable = errors.New("issuer unavailable")
+	ErrBootstrapped      = errors.New("bootstrapped already")
+	ErrNotKonsul         = errors.New("not a Konsul response")
 )
 
 // Codes made by this package; all others are the server's.
 const (
-	codeBadRequest     = "bad_request"
-	CodeUnreachable    = "unreachable"
-	CodeConnectionLost = "connection_lost"
-	CodeOutcomeUnknown = "outcome_unknown"
+	codeBadRequest      = "bad_request"
+	codeUnauthenticated = "unauthenticated"
+	CodeUnreachable     = "unreachable"
+	CodeConnectionLost  = "connection_lost"
+	CodeOutcomeUnknown  = "outcome_unknown"
 )
 
 // codes maps the API's codes to sentinels, and says whether nothing was applied and the same
@@ -63,41 +65,43 @@ var codes = map[string]struct {
 	sentinels  []error
 	notApplied bool
 }{
-	"key_not_found":     {is(ErrNotFound), false},
-	"service_not_found": {is(ErrServiceNotFound, ErrNotFound), false},
-	"service_expired":   {is(ErrServiceExpired, ErrNotFound), false},
-	"session_not_found": {is(ErrSessionNotFound, ErrNotFound), false},
-	"check_not_found":   {is(ErrCheckNotFound, ErrNotFound), false},
-	"token_not_found":   {is(ErrNotFound), false},
-	"policy_not_found":  {is(ErrNotFound), false},
-	"not_found":         {is(ErrNotFound), false},
-	"member_not_found":  {is(ErrNotFound), false},
-	"cas_conflict":      {is(ErrCASConflict), false},
-	"exists":            {is(ErrCASConflict), false}, // the condition was that the key does not exist
-	"not_integer":       {is(ErrNotInteger), false},
-	"overflow":          {is(ErrOverflow), false},
-	"lock_held":         {is(ErrLockHeld), false},
-	"lock_delay":        {is(ErrLockDelay), false},
-	"not_holder":        {is(ErrNotHolder), false},
-	"limit_reached":     {is(ErrLimitReached), false},
-	"registry_full":     {is(ErrRegistryFull), false},
-	"host_conflict":     {is(ErrHostConflict), false},
-	"compacted":         {is(ErrCompacted), false},
-	"reset":             {is(ErrReset), false},
-	"too_large":         {is(ErrTooLarge), false},
-	"unauthenticated":   {is(ErrUnauthenticated), false},
-	"forbidden":         {is(ErrForbidden), false},
-	"acl_bootstrapped":  {is(ErrBootstrapped), false},
-	codeBadRequest:      {is(ErrBadRequest), false},
-	CodeOutcomeUnknown:  {is(ErrOutcomeUnknown), false},
-	CodeUnreachable:     {is(ErrUnreachable), true},
-	"overloaded":        {is(ErrOverloaded), true},
-	"no_leader":         {is(ErrNoLeader), true},
-	"not_ready":         {is(ErrNotReady), true},
-	"shutting_down":     {is(ErrShuttingDown), true},
-	"disk_full":         {is(ErrDiskFull), true},
-	"not_formed":        {is(ErrNotReady), true},
-	"transfer_failed":   {nil, true},
+	"key_not_found":        {is(ErrNotFound), false},
+	"service_not_found":    {is(ErrServiceNotFound, ErrNotFound), false},
+	"service_expired":      {is(ErrServiceExpired, ErrNotFound), false},
+	"session_not_found":    {is(ErrSessionNotFound, ErrNotFound), false},
+	"check_not_found":      {is(ErrCheckNotFound, ErrNotFound), false},
+	"token_not_found":      {is(ErrNotFound), false},
+	"policy_not_found":     {is(ErrNotFound), false},
+	"login_rule_not_found": {is(ErrNotFound), false},
+	"not_found":            {is(ErrNotFound), false},
+	"member_not_found":     {is(ErrNotFound), false},
+	"cas_conflict":         {is(ErrCASConflict), false},
+	"exists":               {is(ErrCASConflict), false}, // the condition was that the key does not exist
+	"not_integer":          {is(ErrNotInteger), false},
+	"overflow":             {is(ErrOverflow), false},
+	"lock_held":            {is(ErrLockHeld), false},
+	"lock_delay":           {is(ErrLockDelay), false},
+	"not_holder":           {is(ErrNotHolder), false},
+	"limit_reached":        {is(ErrLimitReached), false},
+	"registry_full":        {is(ErrRegistryFull), false},
+	"host_conflict":        {is(ErrHostConflict), false},
+	"compacted":            {is(ErrCompacted), false},
+	"reset":                {is(ErrReset), false},
+	"too_large":            {is(ErrTooLarge), false},
+	codeUnauthenticated:    {is(ErrUnauthenticated), false},
+	"forbidden":            {is(ErrForbidden), false},
+	"acl_bootstrapped":     {is(ErrBootstrapped), false},
+	codeBadRequest:         {is(ErrBadRequest), false},
+	CodeOutcomeUnknown:     {is(ErrOutcomeUnknown), false},
+	CodeUnreachable:        {is(ErrUnreachable), true},
+	"overloaded":           {is(ErrOverloaded), true},
+	"no_leader":            {is(ErrNoLeader), true},
+	"not_ready":            {is(ErrNotReady), true},
+	"shutting_down":        {is(ErrShuttingDown), true},
+	"disk_full":            {is(ErrDiskFull), true},
+	"not_formed":           {is(ErrNotReady), true},
+	"issuer_unavailable":   {is(ErrIssuerUnavailable), true},
+	"transfer_failed":      {nil, true},
 }
 
 func is(sentinels ...error) []error { return sentinels }
@@ -144,6 +148,7 @@ type Error struct {
 	partly        bool // see MarkPartlyApplied
 	isResult      bool // see hasResult
 	foreign       bool // ErrNotKonsul
+	ofLogin       bool // ErrLogin
 	includesCause bool // Message includes the text of cause
 }
 
@@ -171,6 +176,8 @@ func (e *Error) Is(target error) bool {
 	switch target {
 	case ErrNotKonsul:
 		return e.foreign
+	case ErrLogin:
+		return e.ofLogin
 	case ErrNotApplied:
 		return kind.notApplied && !e.partly
 	case ErrOutcomeUnknown:

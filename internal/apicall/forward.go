@@ -18,7 +18,7 @@ const (
 	forwardRetries = 3 * time.Second
 	// slowFailure is the duration from which any failed attempt makes later calls use another node.
 	slowFailure = time.Second
-	// maxFailureBody is how many bytes of a response with a 5xx status Forward looks at.
+	// maxFailureBody is how many bytes of an error response Forward looks at.
 	maxFailureBody = 4 << 10
 )
 
@@ -37,6 +37,8 @@ type Forwarded struct {
 	// Read marks a request that changes nothing, Harmless a write that may be applied twice, and
 	// Waits a request that a healthy node may take long for, such as a blocking read.
 	Read, Harmless, Waits bool
+	// Token is for a request without its own; nil = none.
+	Token *TokenFile
 }
 
 // Forward sends the request of another program, without the client's token, and returns a node's
@@ -47,7 +49,10 @@ type Forwarded struct {
 // a read, is harmless, has the header Idempotency-Key, or was certainly not applied. The error is
 // an *Error, and ErrOutcomeUnknown if a write may have been applied.
 func (c *Caller) Forward(ctx context.Context, f Forwarded) (*http.Response, error) {
-	brief := *c
+	brief := c.WithToken("")
+	if f.Token != nil {
+		brief.tokens = f.Token
+	}
 	brief.retryTimeout = min(c.retryTimeout, forwardRetries)
 	req := &Request{Read: f.Read, Harmless: f.Harmless, IdempotencyKey: f.Header.Get("Idempotency-Key"), Cluster: f.Header.Get(wire.ClusterHeader)}
 	var resp *http.Response
@@ -99,7 +104,9 @@ func (c *Caller) forward(ctx context.Context, address *endpoint, req *Request, f
 	}
 	body := &forwardedBody{Reader: resp.Body, body: resp.Body, end: end}
 	resp.Body = body
-	if resp.StatusCode < http.StatusInternalServerError {
+	denied := resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden
+	mayChangeToken := denied && req.token.secret != "" && f.Rest == nil
+	if resp.StatusCode < http.StatusInternalServerError && !mayChangeToken {
 		return resp, nil
 	}
 	text, err := io.ReadAll(io.LimitReader(body.body, maxFailureBody))
@@ -111,6 +118,10 @@ func (c *Caller) forward(ctx context.Context, address *endpoint, req *Request, f
 	// The errors of /v1 have no code, and it has the status 500 for some invalid requests, too.
 	failed = &Error{Status: resp.StatusCode, Address: address.Host, RetryAfter: retryAfter(resp.Header), write: !req.Read, Op: -1}
 	switch {
+	case failed.Status == http.StatusUnauthorized && DecodeError(0, nil, text).Written == 0,
+		denied && bytes.HasPrefix(text, []byte("ACL not found")):
+		failed.Code = codeUnauthenticated
+		req.retried = true // a second wait could exceed the timeout of the sender
 	case failed.RetryAfter > 0:
 		failed.Code = "not_ready"
 	case failed.Status == http.StatusBadGateway, failed.Status == http.StatusGatewayTimeout,
@@ -133,6 +144,9 @@ func (f *Forwarded) build(ctx context.Context, address *endpoint, req *Request) 
 	}
 	out := (&http.Request{Method: f.Method, URL: u, Host: address.Host, Header: f.Header.Clone()}).WithContext(ctx)
 	out.Header.Del("X-Idempotency-Key") // net/http repeats a write that has it, and nodes ignore it
+	if req.token.secret != "" {
+		out.Header.Set("X-Konsul-Token", req.token.secret)
+	}
 	switch {
 	case f.Rest != nil:
 		out.ContentLength = f.Length

@@ -122,7 +122,7 @@ func (c *Caller) hangs(ctx context.Context, address *endpoint) bool {
 	httpReq, err := c.build(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		ConnectStart: func(string, string) { tried.Store(true) },
 		GotConn:      func(httptrace.GotConnInfo) { tried.Store(true) },
-	}), address, &Request{Method: http.MethodGet, Path: "/health/live", Read: true})
+	}), address, &Request{Method: http.MethodGet, Path: "/health/live", Read: true, token: token{secret: c.tokens.Secret()}})
 	if err != nil {
 		return false
 	}

@@ -63,6 +63,8 @@ type Request struct {
 	spent atomic.Bool
 	// retried is set after the first attempt.
 	retried bool
+	// token is that of the current attempt.
+	token token
 }
 
 // queryOfAttempt returns the encoded query for the next attempt.
@@ -81,6 +83,9 @@ func (r *Request) queryOfAttempt(query string) string {
 
 // repeatable reports whether it may be repeated although it may have been applied.
 func (r *Request) repeatable() bool { return r.Read || r.Harmless || r.IdempotencyKey != "" }
+
+// waits reports whether the node may hold the request for the time in Extra.
+func (r *Request) waits() bool { return r.Extra > 0 && (r.Query.Has("wait") || r.Query.Has("index")) }
 
 // accepts reports whether a status means success.
 func (r *Request) accepts(status int) bool {
@@ -283,8 +288,8 @@ func (c *Caller) build(ctx context.Context, address *endpoint, req *Request) (*h
 	if req.Cluster != "" {
 		httpReq.Header.Set(wire.ClusterHeader, req.Cluster)
 	}
-	if c.token != "" {
-		httpReq.Header.Set("Authorization", "Bearer "+c.token)
+	if req.token.secret != "" {
+		httpReq.Header.Set("Authorization", "Bearer "+req.token.secret)
 	}
 	return httpReq, nil
 }

@@ -14,6 +14,8 @@ import (
 const (
 	backoffMin = 25 * time.Millisecond
 	backoffMax = time.Second
+	// maxRefusals bounds the tokens in a row that one call tries in vain.
+	maxRefusals = 3
 )
 
 // retry calls try with one address after the other until it succeeds, fails with a permanent error,
@@ -28,9 +30,12 @@ func (c *Caller) retry(ctx context.Context, req *Request, try func(*endpoint) *E
 			return run.result(&Error{Code: CodeUnreachable, Message: "nothing was sent", cause: contextError(ctx), Op: -1})
 		}
 		run.at = c.listed(run.at)
-		failed := try(run.at)
+		failed := run.tryWithToken(ctx, try)
 		if failed == nil {
 			return nil
+		}
+		if failed.ofLogin { // it has had its own retries
+			return run.result(failed)
 		}
 		req.retried = true
 		c.nameProxy(failed, run.at)
@@ -60,6 +65,48 @@ type attempts struct {
 	refused      int // of those, how many accepted no connection or belong to removed nodes
 	rounds       int
 	unknown      bool // an earlier attempt may have been applied
+}
+
+// tryWithToken makes an attempt, and repeats it if the node refuses the token and there is a newer
+// one. A node refuses a token before it applies a write, except for those that may be repeated.
+func (a *attempts) tryWithToken(ctx context.Context, try func(*endpoint) *Error) (failed *Error) {
+	refused := ""
+	for refusals := 0; refusals < maxRefusals; refusals++ {
+		node := a.caller.current.Load()
+		newest, noToken := a.caller.tokens.get(ctx, refused)
+		if noToken != nil {
+			return noToken
+		}
+		if now := a.caller.current.Load(); now != node { // the login has failed over
+			a.at = now
+		}
+		if a.mayChangeTo(newest) {
+			a.req.token = newest
+		}
+		if failed != nil && a.req.token.secret == refused {
+			break
+		}
+		begin := time.Now()
+		failed = try(a.at)
+		if failed == nil || !errors.Is(failed, ErrUnauthenticated) {
+			break
+		}
+		refused = a.req.token.secret
+		if waited := time.Since(begin); a.req.waits() && waited >= loginPause {
+			// The token has ended during the wait, which may take many lifetimes.
+			a.req.Extra = max(a.req.Extra-waited, 0)
+			a.req.Query.Set("wait", max(a.req.Extra, time.Millisecond).String())
+			refusals = 0
+		}
+	}
+	return failed
+}
+
+// mayChangeTo reports whether the next attempt may have another token. An idempotency key counts
+// for one name, so a token with another name would apply a write for the second time.
+func (a *attempts) mayChangeTo(t token) bool {
+	sameName := t.name != "" && t.name == a.req.token.name
+	return !a.unknown || a.req.Read || a.req.Harmless || sameName
 }
 
 // next decides whether, where and when to try again after a failure.

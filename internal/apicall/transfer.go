@@ -69,6 +69,11 @@ func (s *sink) Write(p []byte) (int, error) {
 // Upload sends a body of any length and reads the response. It tries another address only as long
 // as nothing of the body was read.
 func (c *Caller) Upload(ctx context.Context, req *Request, body io.Reader) (*Response, error) {
+	current, failed := c.tokens.get(ctx, "")
+	if failed != nil {
+		return nil, failed
+	}
+	req.token = current
 	source := &source{r: body}
 	at := c.first(ctx)
 	for tried := 1; ; tried++ {
@@ -76,6 +81,9 @@ func (c *Caller) Upload(ctx context.Context, req *Request, body io.Reader) (*Res
 		switch {
 		case failed == nil:
 			return resp, nil
+		case errors.Is(failed, ErrUnauthenticated):
+			_, _ = c.tokens.get(ctx, current.secret) // for the next call; this body is spent
+			return resp, failed
 		case source.touched() || !errors.Is(failed, ErrUnreachable):
 			return resp, failed
 		}

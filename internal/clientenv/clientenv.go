@@ -23,6 +23,8 @@ const (
 	AddrVar       = "KONSUL_HTTP_ADDR"
 	TokenVar      = "KONSUL_TOKEN"
 	TokenFileVar  = "KONSUL_TOKEN_FILE"
+	LoginRuleVar  = "KONSUL_LOGIN_RULE"
+	JWTFileVar    = "KONSUL_JWT_FILE"
 	CACertVar     = "KONSUL_CACERT"
 	ClientCertVar = "KONSUL_CLIENT_CERT"
 	ClientKeyVar  = "KONSUL_CLIENT_KEY"
@@ -80,18 +82,45 @@ func Addresses(flag string) ([]string, error) {
 	return addresses, nil
 }
 
-// Token returns the secret in the file that --token-file or its variable names, or else the one in
-// TokenVar. No flag has the secret itself, because every user of the machine can see arguments.
-func Token(fileFlag string) (string, error) {
-	file := Flag("--token-file", fileFlag).or(TokenFileVar)
-	if file.value != "" {
-		return ReadSecret(file)
-	}
+// TokenFlags has the values of the flags that select a token. No flag has the secret itself,
+// because every user of the machine can see arguments.
+type TokenFlags struct{ TokenFile, LoginRule, JWTFile string }
+
+// Credentials has the fields of client.Config that select a token.
+type Credentials struct{ Token, TokenFile, LoginRule, JWTFile string }
+
+// Token returns the credentials that the flags select. Without flags the order is TokenFileVar,
+// TokenVar, and the variables of a login.
+func Token(flags TokenFlags) (Credentials, error) {
+	file := Flag("--token-file", flags.TokenFile).or(TokenFileVar)
 	secret := os.Getenv(TokenVar)
-	if strings.ContainsAny(secret, "\r\n") {
-		return "", fmt.Errorf("%s: the token has a line break in it", TokenVar)
+	loginFlags := flags.LoginRule != "" || flags.JWTFile != ""
+	switch {
+	case loginFlags && file.isFlag:
+		return Credentials{}, errors.New("--token-file excludes --login-rule and --jwt-file")
+	case loginFlags, file.value == "" && secret == "":
+		rule, jwt, err := Login(flags)
+		return Credentials{LoginRule: rule, JWTFile: jwt.value}, err
+	case file.value != "":
+		content, err := ReadSecret(file)
+		if apicall.IsRegularFile(file.value) {
+			return Credentials{TokenFile: file.value}, err
+		}
+		return Credentials{Token: content}, err // a pipe has its content once
+	case strings.ContainsAny(secret, "\r\n"):
+		return Credentials{}, fmt.Errorf("%s: the token has a line break in it", TokenVar)
 	}
-	return secret, nil
+	return Credentials{Token: secret}, nil
+}
+
+// Login returns the login rule and the JWT file from the flags and their variables, if any.
+func Login(flags TokenFlags) (rule string, jwt Setting, err error) {
+	rule = cmp.Or(flags.LoginRule, os.Getenv(LoginRuleVar))
+	jwt = Flag("--jwt-file", flags.JWTFile).or(JWTFileVar)
+	if (rule == "") != (jwt.value == "") {
+		err = fmt.Errorf("a login needs both %s (--login-rule) and %s (--jwt-file)", LoginRuleVar, JWTFileVar)
+	}
+	return rule, jwt, err
 }
 
 // ReadSecret reads the secret of a token from a file with one line.

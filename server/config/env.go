@@ -12,6 +12,8 @@ var otherEnv = map[string]bool{
 	"KONSUL_HTTP_ADDR":       true,
 	"KONSUL_TOKEN":           true,
 	"KONSUL_TOKEN_FILE":      true,
+	"KONSUL_LOGIN_RULE":      true,
+	"KONSUL_JWT_FILE":        true,
 	"KONSUL_CACERT":          true,
 	"KONSUL_CLIENT_CERT":     true,
 	"KONSUL_CLIENT_KEY":      true,

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -189,6 +191,18 @@ func TestTokensShareNoRequest(t *testing.T) {
 			assert.ErrorIs(t, err, client.ErrUnauthenticated)
 		})
 		b.wantRequests(1, 1)
+	})
+}
+
+func TestABatchContinuesWithANewToken(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		file := filepath.Join(t.TempDir(), "token")
+		require.NoError(t, os.WriteFile(file, []byte("deleted"), 0o600))
+		b := newBatching(t, client.Config{TokenFile: file}, service.Config{ACL: true})
+		secret, _ := b.member.Node.Token(t, `{"keys":{"":"write"}}`, 0)
+		require.NoError(t, os.WriteFile(file, []byte(secret), 0o600))
+		b.together(b.puts("a", "1", nil, client.CAS(0)), b.puts("b", "1", nil, client.CAS(0)))
+		b.wantRequests(1, 4)
 	})
 }
 

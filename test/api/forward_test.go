@@ -136,7 +136,7 @@ func TestForwardedTokens(t *testing.T) {
 		var fallback atomic.Value
 		fallback.Store("")
 		agent := startAgent(t, api.Config{}, forward.Config{
-			Client: newHostClient(t, "the agent's own", s), DefaultToken: func() string { return fallback.Load().(string) },
+			Client: newHostClient(t, "the agent's own", s), DefaultToken: func() *apicall.TokenFile { return apicall.FollowFile("", fallback.Load().(string)) },
 		})
 		agent.Post("/acl/bootstrap", "").Want(403) // only for the server's machine
 		writer, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)

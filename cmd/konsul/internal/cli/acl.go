@@ -21,7 +21,8 @@ func ACLCommand(resetACL func(dataDir string) error) *cobra.Command {
 	cmd := group("acl", "Manage tokens and policies",
 		"Manage tokens and policies, for clusters with acl.enabled. A policy is a named set of rules. A token has\n"+
 			"policies, and a secret that clients send, from a file that --token-file or "+clientenv.TokenFileVar+" names.",
-		aclBootstrap(f, resetACL), aclSelf(f), aclCheck(f), tokenCommand(f), policyCommand(f))
+		aclBootstrap(f, resetACL), aclSelf(f), aclCheck(f), tokenCommand(f), policyCommand(f),
+		aclLogin(f), aclLogout(f), loginRuleCommand(f))
 	f.register(cmd, defaultTimeout)
 	cmd.PersistentFlags().BoolVar(&f.json, "json", false, "print JSON")
 	return cmd
@@ -102,7 +103,7 @@ func aclSelf(f *kvFlags) *cobra.Command {
 
 // The subjects of rules.
 var (
-	namedResources = []string{"keys", "services", "events", "agents", "nodes", "hosts"}
+	namedResources = []string{"keys", "services", "events", "agents", "nodes", "hosts", "node_sessions"}
 	plainResources = []string{"sessions", "checks", "cluster", "data", "acl"}
 )
 
@@ -112,7 +113,7 @@ func aclCheck(f *kvFlags) *cobra.Command {
 		Use:   "check RESOURCE [NAME] LEVEL",
 		Short: "Check whether a token has a permission, and why",
 		Long: "Check whether a token has a permission, and show which rule decides. RESOURCE is one of\n" +
-			strings.Join(namedResources, ", ") + " with a NAME, or one of " + strings.Join(plainResources, ", ") + ".\n" +
+			strings.Join(namedResources, ", ") + " with a NAME, or one of\n" + strings.Join(plainResources, ", ") + ".\n" +
 			"LEVEL is list, read or write. Exits with 0 if it is allowed, 1 if not.",
 		Example: "  konsul acl check keys app/config write\n  konsul acl check cluster read --id backup",
 		Args:    args(2, 3),
@@ -165,8 +166,10 @@ func tokenCreate(f *kvFlags) *cobra.Command {
 		Short: "Create a token",
 		Long: "Create a token and print its secret, or save it with --out. The policies\n" +
 			"`management` and `read-only` always exist. Create others with `konsul acl\n" +
-			"policy set`.",
-		Example: "  konsul acl token create --policy app --id web-1 --out web-1.token\n" +
+			"policy set`.\n\n" +
+			"The name is the author of the token's changes and the owner of its sessions.\n" +
+			"Give a token that replaces another the same name.",
+		Example: "  konsul acl token create --policy app --name web --id web-1 --out web-1.token\n" +
 			"  konsul acl token create --policy read-only --expires-in 24h --description 'Alice, on call'",
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -183,6 +186,7 @@ func tokenCreate(f *kvFlags) *cobra.Command {
 	}
 	secretFlag(cmd, &out)
 	cmd.Flags().StringSliceVar(&spec.Policies, "policy", nil, "a policy of the token; may be repeated")
+	cmd.Flags().StringVar(&spec.Name, "name", "", "who uses the token, such as shop or alice@example.com (default: the id)")
 	cmd.Flags().StringVar(&spec.ID, "id", "", "id of the token, which logs show (default: a random one)")
 	cmd.Flags().StringVar(&spec.Description, "description", "", "what the token is for")
 	cmd.Flags().DurationVar(&spec.ExpiresIn, "expires-in", 0, "how long it is valid (default: until it is deleted)")
@@ -217,13 +221,13 @@ func printTokens(out io.Writer, tokens []client.Token) error {
 	if len(tokens) == 0 {
 		return nil
 	}
-	rows := [][]string{{"ID", "POLICIES", "EXPIRES IN", "DESCRIPTION"}}
+	rows := [][]string{{"ID", "NAME", "POLICIES", "EXPIRES IN", "DESCRIPTION"}}
 	for _, t := range tokens {
 		expires := "-"
 		if t.ExpiresIn > 0 {
 			expires = t.ExpiresIn.Round(time.Second).String()
 		}
-		rows = append(rows, []string{t.ID, dash(strings.Join(t.Policies, ", ")), expires, readable([]byte(t.Description))})
+		rows = append(rows, []string{t.ID, dash(readable([]byte(t.Name))), dash(strings.Join(t.Policies, ", ")), expires, readable([]byte(t.Description))})
 	}
 	return table(out, rows)
 }
@@ -282,7 +286,7 @@ func tokenUpdate(f *kvFlags) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringSliceVar(&policies, "policy", nil, "a policy of the token; may be repeated")
-	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt, even if no token may manage tokens afterwards")
+	cmd.Flags().BoolVar(&yes, "yes", false, yesHelp)
 	return cmd
 }
 
@@ -299,8 +303,8 @@ func tokenRotate(f *kvFlags) *cobra.Command {
 		Use:   "rotate ID",
 		Short: "Replace the secret of a token",
 		Long: "Replace the secret of a token. The old secret becomes invalid immediately. To\n" +
-			"avoid an interruption, move the clients to a second token instead, and then\n" +
-			"delete the first.",
+			"avoid an interruption, move the clients to a second token with the same name\n" +
+			"instead, and then delete the first.",
 		Example:           "  konsul acl token rotate web-1 --out web-1.token",
 		Args:              args(1, 1),
 		ValidArgsFunction: completeTokens(f),
@@ -319,7 +323,7 @@ func tokenDelete(f *kvFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:               "delete ID",
 		Short:             "Delete a token",
-		Long:              "Delete a token. Its requests are refused immediately, and its watches end.",
+		Long:              "Delete a token. Its requests are refused immediately, and its watches end.\n" + lastTokenHelp,
 		Example:           "  konsul acl token delete web-1",
 		Args:              args(1, 1),
 		ValidArgsFunction: completeTokens(f),

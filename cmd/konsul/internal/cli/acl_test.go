@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	issued = `{"id":"web-1","secret":"s3cret","policies":["app"],"create_index":7,"modify_index":7}`
-	listed = `{"id":"web-1","description":"the shop","policies":["app","read-only"],"expires_in":"1h0m0.2s","create_index":7,"modify_index":7}`
+	issued = `{"id":"web-1","name":"web","secret":"s3cret","policies":["app"],"create_index":7,"modify_index":7}`
+	listed = `{"id":"web-1","name":"web","description":"the shop","policies":["app","read-only"],"expires_in":"1h0m0.2s","create_index":7,"modify_index":7}`
 	policy = `{"name":"app","rules":{"keys":{"":"read","app/":"write","key:true":"deny"},"acl":"deny"},"modify_index":9}`
 )
 
@@ -36,7 +36,7 @@ func TestACL(t *testing.T) {
 		"create without a policy": {args: "acl token create", code: 2, says: "--policy is required"},
 		"rotate":                  {args: "acl token rotate web-1", asked: "POST /acl/tokens/web-1/rotate", response: "200 " + issued, out: "s3cret\n"},
 		"list tokens": {args: "acl token list", asked: "GET /acl/tokens", response: `200 {"tokens":[` + listed + `]}`,
-			out: "ID     POLICIES        EXPIRES IN  DESCRIPTION\nweb-1  app, read-only  1h0m0s      the shop\n"},
+			out: "ID     NAME  POLICIES        EXPIRES IN  DESCRIPTION\nweb-1  web   app, read-only  1h0m0s      the shop\n"},
 		"get":           {args: "acl token get web-1 --json", asked: "GET /acl/tokens/web-1", response: "200 " + listed, out: listed + "\n"},
 		"delete":        {args: "acl token delete web-1 --yes", asked: "DELETE /acl/tokens/web-1", response: "200 {}", out: "web-1 is deleted\n"},
 		"set from YAML": {args: "acl policy set --yes app " + file, asked: "PUT /acl/policies/app", response: "200 " + policy, body: `{"rules":{"keys":{"":"read","app/":"write"},"sessions":"write"}}`, out: "app is set\n"},
@@ -48,7 +48,7 @@ func TestACL(t *testing.T) {
 			asked: "PUT /acl/policies/app", response: "200 " + policy, body: `{"rules":{"keys":{"007":"deny","a":"read","null":"deny"}}}`, out: "app is set\n"},
 		"a misspelt rule in HCL": {args: "acl policy set app -", stdin: `key_prefx "app" { policy = "deny" }`, code: 2, says: `standard input:1: unknown key "key_prefx"`},
 		"too long":               {args: "acl policy set app -", stdin: `operator = "read" #` + strings.Repeat("x", 1<<20), code: 2, says: "more than 1048576 bytes"},
-		"keys without names":     {args: "acl policy set app -", stdin: "keys: read", code: 2, says: "keys has the wrong form: keys, services, events, agents, nodes, hosts take {NAME: LEVEL}"},
+		"keys without names":     {args: "acl policy set app -", stdin: "keys: read", code: 2, says: "keys has the wrong form: keys, services, events, agents, nodes, hosts, node_sessions take {NAME: LEVEL}"},
 		"a misspelt resource":    {args: "acl policy set app -", stdin: "key: {app/: write}", code: 2, says: `unknown field "key"`},
 		"two documents":          {args: "acl policy set app -", stdin: "data: read\n---\nacl: deny", code: 2, says: "line 2: a second document"},
 		"two JSON objects":       {args: "acl policy set app -", stdin: `{"data":"read"} {"acl":"deny"}`, code: 2, says: "reading the rules"},
@@ -60,7 +60,7 @@ func TestACL(t *testing.T) {
 		"list policies":          {args: "acl policy list", asked: "GET /acl/policies", response: `200 {"policies":[{"name":"read-only","built_in":true,"rules":{}}]}`, out: "NAME       BUILT IN  DESCRIPTION\nread-only  yes       \n"},
 		"delete a policy":        {args: "acl policy delete app", asked: "DELETE /acl/policies/app", response: "200 {}", out: "app is deleted\n"},
 		"self": {args: "acl self", asked: "GET /acl/self", response: `200 {"id":"web-1","policies":["app"],"rules":{"app":{"data":"read"}}}`,
-			out: "ID     POLICIES  EXPIRES IN  DESCRIPTION\nweb-1  app       -           \n\n# app\ndata: read\n"},
+			out: "ID     NAME  POLICIES  EXPIRES IN  DESCRIPTION\nweb-1  -     app       -           \n\n# app\ndata: read\n"},
 		"allowed": {args: "acl check keys app/x write --id web-1", asked: "POST /acl/check", response: `200 {"allowed":true,"because":"app: app/"}`,
 			body: `{"token":"web-1","resource":"keys","name":"app/x","level":"write"}`, out: "allowed: app: app/\n"},
 		"not allowed":       {args: "acl check acl write", asked: "POST /acl/check", response: `200 {"allowed":false,"because":"no rule"}`, body: `{"resource":"acl","level":"write"}`, out: "not allowed: no rule\n", code: 1},
@@ -102,7 +102,7 @@ func TestTheLastManagerIsNotDeletedByMistake(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNode(t, map[string]string{"GET /acl/tokens": c.tokens, "GET /acl/policies": policies, "PUT /acl/policies/leads": "200 " + policy,
-				"GET /acl/tokens/lead": "200 " + listed, "PUT /acl/tokens/lead": "200 " + listed,
+				"GET /acl/login-rules": "200 {}", "GET /acl/tokens/lead": "200 " + listed, "PUT /acl/tokens/lead": "200 " + listed,
 				"DELETE /acl/tokens/root": "200 {}", "DELETE /acl/tokens/lead": "200 {}", "DELETE /acl/tokens/web": "200 {}"})
 			t.Setenv("KONSUL_HTTP_ADDR", n.URL)
 			o := run(t, c.stdin, strings.Fields("acl "+c.args)...)

@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -23,6 +24,13 @@ func readManagers(cmd *cobra.Command, c *client.Client) (m managers, err error) 
 	if err != nil {
 		return m, err
 	}
+	rules, err := c.ACL().LoginRules(cmd.Context())
+	if err != nil {
+		return m, err
+	}
+	for _, rule := range rules {
+		m.setLoginRule(rule.Name, rule.Policies)
+	}
 	policies, err := c.ACL().Policies(cmd.Context())
 	m.levels = make(map[string]client.Level, len(policies))
 	for _, p := range policies {
@@ -39,14 +47,25 @@ func (m *managers) setPolicies(id string, policies []string) {
 	}
 }
 
-// none reports whether no token may manage tokens. Among the policies of a token deny wins.
+// setLoginRule replaces the tokens of a login rule by one that stands for its future logins.
+func (m *managers) setLoginRule(name string, policies []string) {
+	prefix := name + "/"
+	m.tokens = slices.DeleteFunc(m.tokens, func(t client.Token) bool { return strings.HasPrefix(t.Name, prefix) })
+	m.tokens = append(m.tokens, client.Token{Name: prefix, Policies: policies})
+}
+
+// none reports whether no token may manage tokens.
 func (m *managers) none() bool {
-	return !slices.ContainsFunc(m.tokens, func(t client.Token) bool {
-		has := func(level client.Level) bool {
-			return slices.ContainsFunc(t.Policies, func(name string) bool { return m.levels[name] == level })
-		}
-		return has(client.LevelWrite) && !has(client.LevelDeny)
-	})
+	levelOf := func(policy string) client.Level { return m.levels[policy] }
+	return !slices.ContainsFunc(m.tokens, func(t client.Token) bool { return manages(t, levelOf) })
+}
+
+// manages reports whether a token may manage tokens. Among its policies deny wins.
+func manages(t client.Token, levelOf func(policy string) client.Level) bool {
+	has := func(level client.Level) bool {
+		return slices.ContainsFunc(t.Policies, func(policy string) bool { return levelOf(policy) == level })
+	}
+	return has(client.LevelWrite) && !has(client.LevelDeny)
 }
 
 // confirmLockout asks whether to continue if no token may manage tokens after a change.

@@ -64,7 +64,7 @@ func policySet(f *kvFlags) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt, even if no token may manage tokens afterwards")
+	cmd.Flags().BoolVar(&yes, "yes", false, yesHelp)
 	cmd.Flags().StringVar(&description, "description", "", "what the policy is for")
 	return cmd
 }
@@ -91,12 +91,7 @@ func translateRules(cmd *cobra.Command, path, text string) (client.Rules, error)
 // field is an error.
 func readRules(cmd *cobra.Command, path string) (client.Rules, error) {
 	var rules client.Rules
-	in, _, err := openInput(cmd, path)
-	if err != nil {
-		return rules, err
-	}
-	defer in.Close()
-	text, err := io.ReadAll(io.LimitReader(in, maxRules+1))
+	text, err := readRuleFile(cmd, path)
 	if err != nil {
 		return rules, err
 	}
@@ -106,24 +101,40 @@ func readRules(cmd *cobra.Command, path string) (client.Rules, error) {
 	if consulrules.Recognize(string(text)) {
 		return translateRules(cmd, path, string(text))
 	}
+	form := fmt.Sprintf("%s take {NAME: LEVEL}; %s take a level", strings.Join(namedResources, ", "), strings.Join(plainResources, ", "))
+	err = decodeRules(path, text, &rules, form)
+	return rules, err
+}
+
+// readRuleFile returns up to maxRules+1 bytes of a file.
+func readRuleFile(cmd *cobra.Command, path string) ([]byte, error) {
+	in, _, err := openInput(cmd, path)
+	if err != nil {
+		return nil, err
+	}
+	defer in.Close()
+	return io.ReadAll(io.LimitReader(in, maxRules+1))
+}
+
+// decodeRules reads YAML into the JSON fields of rules. form describes them for an error.
+func decodeRules(path string, text []byte, rules any, form string) error {
 	tree, err := yamldoc.ParseMap(text)
 	if err != nil {
-		return rules, fmt.Errorf("reading the rules as YAML or JSON: %w", err)
+		return fmt.Errorf("reading the rules as YAML or JSON: %w", err)
 	}
 	if len(tree) == 0 {
-		return rules, fmt.Errorf("there are no rules in %s", path)
+		return fmt.Errorf("there are no rules in %s", path)
 	}
 	encoded, err := json.Marshal(tree, json.Deterministic(true))
 	if err != nil {
-		return rules, fmt.Errorf("the rules have a name that is not a string: %w", err)
+		return fmt.Errorf("the rules have a name that is not a string: %w", err)
 	}
 	// Unlike encoding/json, this package does not let "acl" overwrite "ACL".
-	err = json.Unmarshal(encoded, &rules, json.RejectUnknownMembers(true))
+	err = json.Unmarshal(encoded, rules, json.RejectUnknownMembers(true))
 	if err != nil {
-		return rules, fmt.Errorf("rules are invalid: %s: %s take {NAME: LEVEL}; %s take a level",
-			jsonProblem(err), strings.Join(namedResources, ", "), strings.Join(plainResources, ", "))
+		return fmt.Errorf("rules are invalid: %s: %s", jsonProblem(err), form)
 	}
-	return rules, nil
+	return nil
 }
 
 func policyGet(f *kvFlags) *cobra.Command {
@@ -158,7 +169,7 @@ func printRules(out io.Writer, name string, rules client.Rules) error {
 }
 
 // writeRules writes rules in YAML, with the names of the JSON fields.
-func writeRules(out io.Writer, rules client.Rules) error {
+func writeRules(out io.Writer, rules any) error {
 	encoded, err := json.Marshal(rules, json.Deterministic(true))
 	if err != nil {
 		return err

@@ -21,7 +21,10 @@ import (
 // the timeout. Invalid flags are usage errors.
 func Connect(cmd *cobra.Command) (*client.Client, time.Duration, error) {
 	var c connection
-	flags := map[string]*string{"http-addr": &c.addr, "token-file": &c.tokenFile}
+	flags := map[string]*string{
+		"http-addr": &c.addr, "token-file": &c.tokenFlags.TokenFile,
+		"login-rule": &c.tokenFlags.LoginRule, "jwt-file": &c.tokenFlags.JWTFile,
+	}
 	for _, f := range secureFlags {
 		flags[f.name] = f.field(&c.secure)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/bench/loadgen"
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // benchFlags are the flags of `konsul bench`.
@@ -155,7 +156,16 @@ func (f *benchFlags) target(cmd *cobra.Command) (*loadgen.HTTPTarget, error) {
 	if err != nil {
 		return nil, err
 	}
-	target := &loadgen.HTTPTarget{Addresses: c.Addresses(), Token: cfg.Token, TLS: cfg.TLS,
+	caller, err := apicall.New(apicall.Config(cfg))
+	if err != nil {
+		return nil, err
+	}
+	defer caller.CloseIdleConnections()
+	secret, err := caller.Secret(cmd.Context()) // the generator's own connections keep one token
+	if err != nil {
+		return nil, explain("bench", err)
+	}
+	target := &loadgen.HTTPTarget{Addresses: c.Addresses(), Token: secret, TLS: cfg.TLS,
 		Prefix: "bench/", Stale: f.consistency == "stale"}
 	if cmd.Flags().Changed("timeout") {
 		target.Timeout = f.timeout

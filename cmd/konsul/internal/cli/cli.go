@@ -51,12 +51,13 @@ func Prepare(root *cobra.Command) {
 
 // connection has the flags for the address, the token and the timeout.
 type connection struct {
-	addr, tokenFile string
-	noToken         bool // the command needs no token
-	secure          Secure
-	timeout         time.Duration
+	addr       string
+	tokenFlags clientenv.TokenFlags
+	noToken    bool // the command needs no token
+	secure     Secure
+	timeout    time.Duration
 	// token is kept for the further clients of a command, because its file may be a pipe.
-	token string
+	token clientenv.Credentials
 }
 
 // register adds the flags that all client commands have, to cmd and those below it.
@@ -70,7 +71,9 @@ func (c *connection) register(cmd *cobra.Command, timeout time.Duration) {
 func (c *connection) registerOn(flags *pflag.FlagSet, timeout time.Duration) {
 	flags.StringVar(&c.addr, "http-addr", "",
 		"API address (a host alone means port "+client.DefaultPort+"), or several separated by commas for fail-over ["+clientenv.AddrVar+"] (default "+client.DefaultAddress+")")
-	flags.StringVar(&c.tokenFile, "token-file", "", "file with the secret of a token, for nodes that need one ["+clientenv.TokenFileVar+"] (default: the secret in "+clientenv.TokenVar+")")
+	flags.StringVar(&c.tokenFlags.TokenFile, "token-file", "", "file with the secret of a token, for nodes that need one ["+clientenv.TokenFileVar+"] (default: the secret in "+clientenv.TokenVar+")")
+	flags.StringVar(&c.tokenFlags.LoginRule, "login-rule", "", "log in with this rule and --jwt-file, instead of a stored token ["+clientenv.LoginRuleVar+"]")
+	flags.StringVar(&c.tokenFlags.JWTFile, "jwt-file", "", "file with the JWT for --login-rule ["+clientenv.JWTFileVar+"]")
 	c.secure.Register(flags)
 	flags.DurationVar(&c.timeout, "timeout", timeout, "how long to wait for a response")
 }
@@ -83,13 +86,14 @@ func (c *connection) config() (cfg client.Config, err error) {
 	if err != nil {
 		return cfg, err
 	}
-	if !c.noToken && c.token == "" {
-		c.token, err = clientenv.Token(c.tokenFile)
+	if !c.noToken && c.token.Token == "" {
+		c.token, err = clientenv.Token(c.tokenFlags)
 		if err != nil {
 			return cfg, err
 		}
 	}
-	cfg.Token = c.token
+	cfg.Token, cfg.TokenFile = c.token.Token, c.token.TokenFile
+	cfg.LoginRule, cfg.JWTFile = c.token.LoginRule, c.token.JWTFile
 	cfg.TLS, err = c.secure.Config()
 	return c.forNodes(cfg, len(cfg.Addresses)), err
 }

@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/apicall"
 	"github.com/neogan74/konsul/internal/clientenv"
 )
 
@@ -139,6 +140,8 @@ func advice(err error) string {
 		return "nothing was changed: try again"
 	case errors.Is(err, client.ErrDiskFull):
 		return "nothing was changed; `konsul cluster status` names the nodes"
+	case errors.Is(err, client.ErrUnauthenticated) && errors.Is(err, apicall.ErrLogin):
+		return "check the JWT file, and compare its claims with `konsul acl login-rule get`"
 	case errors.Is(err, client.ErrUnauthenticated):
 		return "name the file with the secret of a token with --token-file or in " + clientenv.TokenFileVar + "; `konsul acl token create` " +
 			"creates one, and `konsul acl bootstrap` the first"
@@ -163,17 +166,18 @@ func unreachableAdvice(address string) string {
 
 // registryAdvice is advice by the API's code, for services, sessions, locks, members and tokens.
 var registryAdvice = map[string]string{
-	"service_not_found": "see `konsul service list --detail`",
-	"service_expired":   "its TTL has passed without a heartbeat: register it again",
-	"check_not_found":   "see `konsul service get NAME --json` for its checks",
-	"session_not_found": "it was destroyed or has expired: create another with `konsul session create`",
-	"lock_held":         "wait for it with `konsul lock`, or look up the holder with `konsul session get ID`",
-	"lock_delay":        "try again after the lock delay",
-	"not_holder":        "see `konsul kv get KEY --detail` for the holder",
-	"limit_reached":     "release some keys, or use one more session",
-	"policy_not_found":  "see `konsul acl policy list`; `konsul acl policy set` creates a policy",
-	"token_not_found":   "see `konsul acl token list`",
-	"member_exists":     "give the node another id (raft.node_id), or remove the lost member first with `konsul cluster leave ID`",
+	"service_not_found":    "see `konsul service list --detail`",
+	"service_expired":      "its TTL has passed without a heartbeat: register it again",
+	"check_not_found":      "see `konsul service get NAME --json` for its checks",
+	"session_not_found":    "it was destroyed or has expired: create another with `konsul session create`",
+	"lock_held":            "wait for it with `konsul lock`, or look up the holder with `konsul session get ID`",
+	"lock_delay":           "try again after the lock delay",
+	"not_holder":           "see `konsul kv get KEY --detail` for the holder",
+	"limit_reached":        "release some keys, or use one more session",
+	"policy_not_found":     "see `konsul acl policy list`; `konsul acl policy set` creates a policy",
+	"login_rule_not_found": "see `konsul acl login-rule list`",
+	"token_not_found":      "see `konsul acl token list`",
+	"member_exists":        "give the node another id (raft.node_id), or remove the lost member first with `konsul cluster leave ID`",
 }
 
 func hasPort(address string) bool {

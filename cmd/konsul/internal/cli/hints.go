@@ -40,14 +40,14 @@ var commandHints = map[string]string{
 	"compact": "cluster compact", "compaction": "cluster compact", "defrag": "cluster compact", "bgrewriteaof": "cluster compact",
 	"auth": "acl", "auth enable": "acl bootstrap", "user": "acl token", "user add": "acl token create", "role": "acl policy", "role add": "acl policy set", "token": "acl token", "policy": "acl policy",
 	"acl init": "acl bootstrap", "acl whoami": "acl self", "acl role": "acl policy", "policy create": "acl policy set", "policy update": "acl policy set", "policy read": "acl policy get", "policy ls": "acl policy list",
+	"login": "acl login", "logout": "acl logout", "acl auth-method": "acl login-rule", "acl binding-rule": "acl login-rule",
 	"token read": "acl token get", "token ls": "acl token list", "token add": "acl token create", "token revoke": "acl token delete",
 	"sessions": "session list", "lease": "session create", "lease grant": "session create", "lease revoke": "session destroy", "lease list": "session list", "elect": "lock",
 }
 
 // absent maps commands of other tools that have no equivalent here to what to do instead.
 var absent = map[string]string{
-	"login": "the secret of a token is in a file: name it with --token-file or in KONSUL_TOKEN_FILE",
-	"stop":  "send SIGTERM to the node's process", "shutdown": "send SIGTERM to the node's process",
+	"stop": "send SIGTERM to the node's process", "shutdown": "send SIGTERM to the node's process",
 	"leave":  "for a host agent, use `konsul host leave`; for a server, `konsul cluster leave`",
 	"reload": "for a host agent, use `konsul host reload`; for a server, send SIGHUP to the node's process: it reads the log level again; other options need a restart",
 }
@@ -55,7 +55,7 @@ var absent = map[string]string{
 // destructive are the commands that remove or replace data, members or secrets. A similar spelling
 // is too little evidence to suggest one of them.
 var destructive = []string{
-	"apply", "compact", "delete", "deregister", "destroy", "import", "leave", "recover", "reset",
+	"apply", "compact", "delete", "deregister", "destroy", "import", "leave", "logout", "recover", "reset",
 	"restore", "rollback", "rotate",
 }
 

@@ -20,9 +20,8 @@ func kvLog(f *kvFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "log [PREFIX]",
 		Short: "List the newest changes of keys",
-		Long: "List the changes of keys with their times and authors, the newest first. With\n" +
-			"the permission `acl: read`, the list also has the description of each author's\n" +
-			"token. Changes that were made with --message show it.\n\n" +
+		Long: "List the changes of keys with their times and authors, the newest first.\n" +
+			"Changes that were made with --message show it.\n\n" +
 			"For the time before the node's history begins, it shows only the last write of\n" +
 			"each key that existed then.",
 		Example:           "  konsul kv log\n  konsul kv log app/ --since 1h --diff\n  konsul kv log app/ --limit 1000 --json",
@@ -88,17 +87,8 @@ func printLog(w io.Writer, log client.Log) error {
 	return table(w, trimMessages(rows))
 }
 
-// logDescriptionLen is how many characters of a token's description a row has.
-const logDescriptionLen = 40
-
 func logRow(e client.LogEntry) []string {
 	author := dash(readable([]byte(e.Author)))
-	if description := e.AuthorDescription; description != "" {
-		if runes := []rune(description); len(runes) > logDescriptionLen {
-			description = string(runes[:logDescriptionLen]) + "..."
-		}
-		author += " (" + readable([]byte(description)) + ")"
-	}
 	return []string{number(e.Index), timeCell(e.Time), author, e.Kind, readable([]byte(e.Key))}
 }
 

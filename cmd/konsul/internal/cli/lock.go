@@ -48,7 +48,7 @@ func lockCommand() *cobra.Command {
 			"command on every candidate. A token needs `sessions: write`, and `keys: write`\n" +
 			"for KEY.\n\n" +
 			"COMMAND receives the signals and the environment of `konsul lock`, but not its\n" +
-			"--token-file. It also gets these variables:\n\n" +
+			"--token-file or the flags of a login. It also gets these variables:\n\n" +
 			"  KONSUL_LOCK_KEY      the key\n" +
 			"  KONSUL_LOCK_INDEX    the fencing token, which grows with each holder\n" +
 			"  KONSUL_LOCK_SESSION  the session that holds the lock\n\n" +

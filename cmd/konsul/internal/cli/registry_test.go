@@ -63,7 +63,7 @@ web      web-2  [::1]:8080   healthy                    -           -     -     
 		"session destroy":   {args: "session destroy s-1", line: "DELETE /sessions/s-1", response: `200 {}`, out: "s-1 is destroyed\n"},
 		"session get":       {args: "session get s-1 --json", line: "GET /sessions/s-1", response: "200 " + session, out: session + "\n"},
 		"session list": {args: "session list", line: "GET /sessions", response: `200 {"sessions":[` + session + `,{"id":"s-2","behavior":"delete","lock_delay":"0s"}]}`,
-			out: "ID   NAME  TTL  EXPIRES IN  BEHAVIOR  LOCK DELAY  KEYS  NODE\ns-1  job   15s  9s          release   5s          2     n1\ns-2  -     -    -           delete    0s          0     -\n"},
+			out: "ID   NAME  OWNER  TTL  EXPIRES IN  BEHAVIOR  LOCK DELAY  KEYS  NODE\ns-1  job   -      15s  9s          release   5s          2     n1\ns-2  -     -      -    -           delete    0s          0     -\n"},
 		"session list json": {args: "session list --json", line: "GET /sessions", response: `200 {"sessions":[]}`, out: `{"sessions":[]}` + "\n"},
 		"put with a ttl":    {args: "kv put k v --ttl 90s", line: "PUT /kv/k?ttl=1m30s", response: `200 {"modify_index":9}`, body: "v", out: "k is set (index 9)\n"},
 		"put and acquire":   {args: "kv put k v --acquire s-1 --json", line: "PUT /kv/k?acquire=s-1", response: `200 {"modify_index":9,"create_index":3,"lock_index":9}`, body: "v", out: `{"key":"k","modify_index":9,"create_index":3,"lock_index":9}` + "\n"},

@@ -15,7 +15,7 @@ func sessionCommand() *cobra.Command {
 	cmd := group("session", "Create, renew and end sessions, which can hold keys",
 		"Create, renew and end sessions. A session holds keys (konsul kv put --acquire) until it\n"+
 			"releases them, is destroyed, or has not been renewed for its TTL. `konsul lock` manages a session\n"+
-			"for one command.",
+			"for one command. Only tokens with the name of its owner, and operators, may use or end a session.",
 		sessionCreate(f), sessionRenew(f), sessionDestroy(f), sessionGet(f), sessionList(f))
 	f.register(cmd, defaultTimeout)
 	cmd.PersistentFlags().BoolVar(&f.json, "json", false, "print JSON")
@@ -155,14 +155,14 @@ func printSessions(out io.Writer, sessions []client.Session) error {
 	if len(sessions) == 0 {
 		return nil
 	}
-	rows := [][]string{{"ID", "NAME", "TTL", "EXPIRES IN", "BEHAVIOR", "LOCK DELAY", "KEYS", "NODE"}}
+	rows := [][]string{{"ID", "NAME", "OWNER", "TTL", "EXPIRES IN", "BEHAVIOR", "LOCK DELAY", "KEYS", "NODE"}}
 	for _, s := range sessions {
 		ttl, expires := "-", "-"
 		if s.TTL > 0 {
 			ttl = s.TTL.String()
 			expires = s.ExpiresIn.Round(100 * time.Millisecond).String()
 		}
-		rows = append(rows, []string{s.ID, dash(s.Name), ttl, expires, string(s.Behavior), s.LockDelay.String(), fmt.Sprint(s.Held), dash(s.Node)})
+		rows = append(rows, []string{s.ID, dash(s.Name), dash(readable([]byte(s.Owner))), ttl, expires, string(s.Behavior), s.LockDelay.String(), fmt.Sprint(s.Held), dash(s.Node)})
 	}
 	return table(out, rows)
 }

@@ -1,8 +1,10 @@
+//go:build unix
+
 package cli
 
 import (
+	"fmt"
 	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -12,16 +14,19 @@ import (
 
 // The token file may be a pipe, as with --token-file <(pass konsul), which has its content once.
 func TestACommandReadsItsTokenOnce(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "token")
-	require.NoError(t, os.WriteFile(file, []byte("secret\n"), 0o600))
+	r, w, err := os.Pipe()
+	require.NoError(t, err)
+	defer r.Close()
+	fmt.Fprintln(w, "secret")
+	require.NoError(t, w.Close())
 	cmd := new(cobra.Command)
 	cmd.SetContext(t.Context())
-	f := &connection{addr: "127.0.0.1:1", tokenFile: file, timeout: time.Second}
-	_, err := f.client(cmd)
+	f := &connection{addr: "127.0.0.1:1", timeout: time.Second}
+	f.tokenFlags.TokenFile = fmt.Sprint("/dev/fd/", r.Fd())
+	_, err = f.client(cmd)
 	require.NoError(t, err)
-	require.NoError(t, os.Truncate(file, 0))
 
-	catalog, err := f.catalog(cmd)
+	cfg, err := f.config()
 	require.NoError(t, err)
-	require.Equal(t, "secret", catalog.Token)
+	require.Equal(t, "secret", cfg.Token)
 }

@@ -17,7 +17,7 @@ func CatalogOf(cfg client.Config) (*Source, error) {
 	}
 	address, err := ParseAddress(to.Addresses()[0], false)
 	return &Source{
-		Address: address, Token: cfg.Token, HTTP: &http.Client{Transport: anyServer{to}},
+		Address: address, HTTP: &http.Client{Transport: anyServer{to}},
 		Name: "Konsul", Advice: "`konsul acl self` shows what your token may do",
 	}, err
 }
@@ -32,7 +32,13 @@ func (t anyServer) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	secret, err := t.to.Secret(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	header := r.Header.Clone()
+	header.Set("X-Consul-Token", secret)
 	return t.to.Forward(r.Context(), apicall.Forwarded{
-		Method: r.Method, URL: r.URL, Header: r.Header, Body: body, Read: r.Method == http.MethodGet, Harmless: true,
+		Method: r.Method, URL: r.URL, Header: header, Body: body, Read: r.Method == http.MethodGet, Harmless: true,
 	})
 }

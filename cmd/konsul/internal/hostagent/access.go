@@ -75,9 +75,9 @@ func (a *Agent) KnownToken(secret string) string {
 
 // Identify implements catalog.Agent. While no server responds, a known token keeps its rules.
 // An agent that has no token and has never needed one then allows everything.
-func (a *Agent) Identify(ctx context.Context, secret string, maxAge time.Duration) (*acl.Identity, error) {
+func (a *Agent) Identify(ctx context.Context, own string, maxAge time.Duration) (*acl.Identity, error) {
 	tokens := a.tokens.Load()
-	secret = cmp.Or(secret, tokens.Default)
+	secret := cmp.Or(own, tokens.Default)
 	key := sha256.Sum256([]byte(secret))
 	have, known := a.identities.get(key)
 	if !have.enforced && maxAge > 0 { // no token can end, so frequent lookups are useless
@@ -98,11 +98,13 @@ func (a *Agent) Identify(ctx context.Context, secret string, maxAge time.Duratio
 	have, known = a.identities.get(key) // another lookup may have found that the token is deleted
 	noResponse := unreachable(err) || errors.Is(err, context.DeadlineExceeded)
 	switch {
+	case own == "" && a.tokens.outdated(tokens, err):
+		return a.Identify(ctx, own, maxAge)
 	case denied(err):
 		return nil, apierror.New("unauthenticated", "%v", acl.ErrUnknown)
 	case known && have.outlasts(err, maxAge):
 		return have.Identity, nil
-	case noResponse && *tokens == Tokens{} && !a.store.file.needsTokens.Load():
+	case noResponse && tokens == Tokens{} && !a.store.file.needsTokens.Load():
 		all, _ := acl.BuiltIn(acl.Management)
 		return &acl.Identity{Permissions: acl.Combine(all)}, nil
 	case rejected(err): // /v1 would hide the reason behind "No cluster leader"

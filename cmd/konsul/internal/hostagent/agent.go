@@ -77,14 +77,36 @@ func (c *Config) CloseListeners() {
 
 // Settings can change while the agent runs.
 type Settings struct {
-	Tokens      Tokens
-	Definitions *consul.Definitions
+	Tokens Tokens
+	// AgentFile and DefaultFile are the files of Tokens, which the agent follows; "" = none.
+	AgentFile, DefaultFile string
+	Definitions            *consul.Definitions
 }
 
 // Tokens has secrets; "" = none.
 type Tokens struct {
 	// Agent needs write access to the host. Default is for requests without a token.
 	Agent, Default string
+}
+
+// tokenFiles has the tokens of a running agent. A reload replaces them.
+type tokenFiles struct {
+	agent, byDefault atomic.Pointer[apicall.TokenFile]
+}
+
+// Load returns the current secrets.
+func (f *tokenFiles) Load() Tokens {
+	return Tokens{Agent: f.agent.Load().Secret(), Default: f.byDefault.Load().Secret()}
+}
+
+// outdated reports whether err is the refusal of a token, and the files have newer ones than used.
+func (f *tokenFiles) outdated(used Tokens, err error) bool {
+	if !errors.Is(err, apicall.ErrUnauthenticated) {
+		return false
+	}
+	agent, _ := f.agent.Load().Read() // after an error the last secret stays
+	byDefault, _ := f.byDefault.Load().Read()
+	return used != Tokens{Agent: agent, Default: byDefault}
 }
 
 const (
@@ -103,7 +125,7 @@ const (
 type Agent struct {
 	store      *store
 	servers    *hostapi.Client
-	tokens     atomic.Pointer[Tokens]
+	tokens     tokenFiles
 	identities identities
 	syncer     *syncer
 	leaving    leaving
@@ -195,7 +217,7 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 // serve serves /v1/agent from the store, and forwards all other requests.
 func (a *Agent) serve(cfg Config) {
 	svc := service.NewAgent(a, a.log)
-	others := forward.Route(forward.Config{Client: a.servers, HostID: a.store.node.Uuid, DefaultToken: func() string { return a.tokens.Load().Default }})
+	others := forward.Route(forward.Config{Client: a.servers, HostID: a.store.node.Uuid, DefaultToken: a.tokens.byDefault.Load})
 	v1 := consul.HostSurface(svc, consul.Config{Version: cfg.Version, Revision: cfg.Revision, Gatherer: cfg.Metrics},
 		func() string { return *a.store.file.datacenter.Load() })
 	root := native.HostSurface()
@@ -316,7 +338,11 @@ func (a *Agent) save(ctx context.Context, by fair.Owner, secret string, edit fun
 		return nil, apierror.ErrClientGone
 	}
 	defer a.saving.Release(turn)
-	return a.store.update(secret, edit)
+	name := ""
+	if secret != "" { // requests and definition files without a token have one share
+		name = a.KnownToken(secret)
+	}
+	return a.store.update(secret, name, edit)
 }
 
 // Report implements catalog.Agent. It waits briefly until the servers have a new status.

@@ -1,6 +1,8 @@
 package hostagent
 
 import (
+	"cmp"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api/service/apierror"
@@ -18,10 +20,11 @@ const (
 	outputCost = 1 << 10
 )
 
-// ownerOf returns for whom a record counts: the token that has registered it, and then its service.
-func ownerOf(m proto.Message, secret string) fair.Owner {
+// ownerOf returns for whom a record counts: the name of the token that has registered it, or else
+// that token, and then its service.
+func ownerOf(m proto.Message, from source) fair.Owner {
 	if in, ok := m.(*record.Service); ok {
-		return fair.Owner{Group: "token " + secret, Member: keys.Fold(in.Name)}
+		return fair.Owner{Group: "token " + cmp.Or(from.Name, from.Token), Member: keys.Fold(in.Name)}
 	}
 	return fair.Owner{Group: "node"}
 }
@@ -32,14 +35,13 @@ type usage struct{ records, bytes fair.Set[ref] }
 func usageOf(records map[ref]proto.Message, sources map[ref]source) *usage {
 	u := new(usage)
 	for of, m := range records {
-		secret := sources[of].Token
-		size := len(secret)
+		size := len(sources[of].Token)
 		if in, ok := m.(*record.Service); ok {
 			size += proto.Size(in.Definition()) + len(in.Checks)*outputCost
 		} else {
 			size += proto.Size(m.(*record.Check).Definition())
 		}
-		owner := ownerOf(m, secret)
+		owner := ownerOf(m, sources[of])
 		u.records.Add(of, owner, 1)
 		u.bytes.Add(of, owner, int64(size))
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/api/consul"
+	"github.com/neogan74/konsul/internal/apicall"
 	"github.com/neogan74/konsul/internal/fair"
 )
 
@@ -64,7 +65,8 @@ func (a *Agent) apply(settings Settings) error {
 	if err := a.store.define(files); err != nil {
 		return fmt.Errorf("storing the definitions: %w", err)
 	}
-	a.tokens.Store(&settings.Tokens)
+	a.tokens.agent.Store(apicall.FollowFile(settings.AgentFile, settings.Tokens.Agent))
+	a.tokens.byDefault.Store(apicall.FollowFile(settings.DefaultFile, settings.Tokens.Default))
 
 	if len(files.Ignored) > 0 {
 		a.log.Warn("these keys of the definition files have no effect", "keys", strings.Join(slices.Compact(files.Ignored), ", "))

@@ -100,6 +100,9 @@ func (s *syncer) send(ctx context.Context, of ref, change hostapi.HostChange) er
 		}
 	}
 	err := s.sendWith(ctx, first, change)
+	if s.tokens.outdated(tokens, err) {
+		return s.send(ctx, of, change)
+	}
 	if first != second && (denied(err) || errors.Is(err, apicall.ErrOverloaded)) {
 		again := s.sendWith(ctx, second, change)
 		if !denied(again) {

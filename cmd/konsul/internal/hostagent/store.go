@@ -26,6 +26,8 @@ type source struct {
 	// Token is the secret that has registered an instance. The servers need it for each new
 	// definition.
 	Token string `json:"token,omitempty"`
+	// Name is that of Token; "" = unknown, as for the tokens in definition files.
+	Name string `json:"name,omitempty"`
 	// File is set for a record of a definition file.
 	File bool `json:"file,omitempty"`
 	// Checks has the ids of the instance's checks in that file. Requests have added the others.
@@ -111,8 +113,8 @@ func (s *store) publish(d *registry.Draft) {
 }
 
 // update saves the changes of a request, and returns the changed records. secret becomes the
-// token of the instance that the request registers.
-func (s *store) update(secret string, edit func(*registry.State) (registry.Changes, error)) (changed []ref, err error) {
+// token of the instance that the request registers, and name is the name of that token.
+func (s *store) update(secret, name string, edit func(*registry.State) (registry.Changes, error)) (changed []ref, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	changes, err := edit(s.state.Load())
@@ -128,7 +130,7 @@ func (s *store) update(secret string, edit func(*registry.State) (registry.Chang
 		changed = append(changed, instanceRef(c.ID))
 		if c.Registered {
 			from := d.sources[instanceRef(c.ID)]
-			from.Token = secret
+			from.Token, from.Name = secret, name
 			from.registered = d.Index()
 			d.sources[instanceRef(c.ID)] = from
 		}

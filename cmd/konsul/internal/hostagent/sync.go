@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -49,7 +48,7 @@ const (
 type syncer struct {
 	store   *store
 	servers *hostapi.Client
-	tokens  *atomic.Pointer[Tokens]
+	tokens  *tokenFiles
 	log     hclog.Logger
 
 	// Only run uses these fields.
@@ -282,7 +281,7 @@ func (s *syncer) readStore() {
 // nextLocal returns the entry of s.local for a record that has changed in the store.
 func (s *syncer) nextLocal(of ref, m proto.Message) local {
 	from := (*s.store.sources.Load())[of]
-	next := local{record: m, fingerprint: fingerprintOf(m), owner: ownerOf(m, from.Token), registered: from.registered}
+	next := local{record: m, fingerprint: fingerprintOf(m), owner: ownerOf(m, from), registered: from.registered}
 	if in, ok := m.(*record.Service); ok && registry.AllowsTagOverride(in) {
 		last, known := s.local[of]
 		old, _ := last.record.(*record.Service)
@@ -335,7 +334,7 @@ func (s *syncer) isDue(of ref) bool {
 }
 
 func (s *syncer) attemptFor(of ref) attempt {
-	return attempt{s.local[of].fingerprint, s.store.token(of), *s.tokens.Load()}
+	return attempt{s.local[of].fingerprint, s.store.token(of), s.tokens.Load()}
 }
 
 func (s *syncer) renewIfDue(ctx context.Context) error {

@@ -1,0 +1,64 @@
+package client
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/apicall"
+)
+
+// The types of login rules.
+type (
+	// LoginRule says which JWTs get tokens. [wire.LoginRule] describes the fields.
+	LoginRule = wire.LoginRule
+	// NamedLoginRule is a stored login rule.
+	NamedLoginRule = wire.NamedLoginRule
+)
+
+// Login exchanges a JWT for an expiring token; ErrUnauthenticated if the rule refuses it. It
+// neither uses nor changes the client's own token. With Config.LoginRule a client logs in by
+// itself.
+func (a ACL) Login(ctx context.Context, rule, jwt string) (Token, error) {
+	return fetch[Token](ctx, a.client.WithToken(""), (*request)(apicall.LoginRequest(rule, jwt)))
+}
+
+// Logout is DeleteToken for the client's own token, and needs no permission. A client with
+// Config.LoginRule logs in again for its next call.
+func (a ACL) Logout(ctx context.Context) error {
+	return a.client.call(ctx, &request{Method: http.MethodDelete, Path: "/acl/self"}, nil)
+}
+
+// SetLoginRule creates or replaces a login rule. A change revokes the rule's tokens and ends their
+// sessions. Setting an equal rule changes nothing.
+func (a ACL) SetLoginRule(ctx context.Context, name string, rule LoginRule) (NamedLoginRule, error) {
+	path, err := aclPath("/acl/login-rules/", name)
+	if err != nil {
+		return NamedLoginRule{}, err
+	}
+	return fetch[NamedLoginRule](ctx, a.client, &request{Method: http.MethodPut, Path: path, Document: rule, Harmless: true})
+}
+
+// LoginRules lists the login rules.
+func (a ACL) LoginRules(ctx context.Context) ([]NamedLoginRule, error) {
+	list, err := fetch[wire.LoginRuleList](ctx, a.client, getRequest("/acl/login-rules"))
+	return list.Rules, err
+}
+
+// LoginRule reads a login rule; ErrNotFound.
+func (a ACL) LoginRule(ctx context.Context, name string) (NamedLoginRule, error) {
+	path, err := aclPath("/acl/login-rules/", name)
+	if err != nil {
+		return NamedLoginRule{}, err
+	}
+	return fetch[NamedLoginRule](ctx, a.client, getRequest(path))
+}
+
+// DeleteLoginRule deletes a login rule, revokes its tokens and ends their sessions.
+func (a ACL) DeleteLoginRule(ctx context.Context, name string) error {
+	path, err := aclPath("/acl/login-rules/", name)
+	if err != nil {
+		return err
+	}
+	return a.client.call(ctx, &request{Method: http.MethodDelete, Path: path}, nil)
+}
