@@ -89,5 +89,6 @@ func (c *Client) with(caller *apicall.Caller) *Client { return &Client{caller: c
 // Addresses returns the addresses, with their scheme, in the order of the configuration.
 func (c *Client) Addresses() []string { return c.caller.Addresses() }
 
-// CloseIdleConnections closes connections that no request is using, and cancels a running lookup.
+// CloseIdleConnections closes connections that no request is using, and cancels a running lookup
+// or login.
 func (c *Client) CloseIdleConnections() { c.caller.CloseIdleConnections() }

@@ -154,6 +154,17 @@ func TestLoginsAreSharedAndRare(t *testing.T) {
 	})
 }
 
+func TestLoginIsInterruptedWithoutFailingACall(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		hangs := func(_ http.ResponseWriter, r *http.Request, _ int) { <-r.Context().Done() }
+		c, _ := loggingIn(t, newDouble(t, script(hangs, issues("a", "ci/x"), accepts)))
+		begin := time.Now()
+		time.AfterFunc(time.Second, c.CloseIdleConnections)
+		require.NoError(t, putKey(t, c))
+		assert.Less(t, time.Since(begin), 2*time.Second)
+	})
+}
+
 func TestLoginRenewsWithoutDelayingCalls(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		d := newDouble(t, func(w http.ResponseWriter, r *http.Request, n int) {

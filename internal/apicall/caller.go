@@ -203,8 +203,12 @@ func (c *Caller) Addresses() []string {
 	return out
 }
 
-// CloseIdleConnections closes connections that no request is using, and cancels a running lookup.
+// CloseIdleConnections closes connections that no request is using, and cancels a running lookup
+// or login.
 func (c *Caller) CloseIdleConnections() {
+	if l, ok := c.tokens.(*login); ok {
+		l.interrupt()
+	}
 	if l := c.endpoints.last.Load(); l != nil {
 		l.cancel()
 	}

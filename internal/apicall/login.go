@@ -37,7 +37,8 @@ type login struct {
 	mu               sync.Mutex
 	token            token
 	renewAt, expires time.Time
-	running          chan struct{} // closed when the login ends; nil if none runs
+	running          chan struct{}      // closed when the login ends; nil if none runs
+	cancel           context.CancelFunc // of the running login
 	pauseEnd         time.Time
 	failed           *Error // of the last login
 }
@@ -50,23 +51,23 @@ func (l *login) Secret() string {
 }
 
 func (l *login) get(ctx context.Context, refused string) (token, *Error) {
-	if done := l.startIfDue(refused); done != nil {
+	for {
+		valid, running, failed := l.poll(refused)
+		if running == nil {
+			return valid, failed
+		}
 		select {
-		case <-done:
+		case <-running:
+			refused = ""
 		case <-ctx.Done():
-			return token{}, l.failure(&Error{Code: CodeUnreachable, Message: "no token yet", cause: contextError(ctx)})
+			return token{}, l.failure(&Error{Code: CodeUnreachable, Message: "no token yet", cause: contextError(ctx), Op: -1})
 		}
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.failed != nil && !time.Now().Before(l.expires) {
-		return token{}, l.failure(l.failed)
-	}
-	return l.token, nil
 }
 
-// startIfDue starts a login if one is due. It returns a channel if the call must wait for it.
-func (l *login) startIfDue(refused string) <-chan struct{} {
+// poll starts a login if one is due. It returns a valid token, or else a login to wait for, or else
+// the error of the login that has just failed.
+func (l *login) poll(refused string) (valid token, running <-chan struct{}, failed *Error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
@@ -76,24 +77,33 @@ func (l *login) startIfDue(refused string) <-chan struct{} {
 	justFailed := l.failed != nil && now.Before(l.pauseEnd)
 	if l.running == nil && !now.Before(l.renewAt) && !justFailed {
 		l.running = make(chan struct{})
-		time.AfterFunc(l.pauseEnd.Sub(now), l.run)
+		ctx, cancel := context.WithTimeout(context.Background(), loginTimeout)
+		l.cancel = cancel
+		time.AfterFunc(l.pauseEnd.Sub(now), func() { l.run(ctx) })
 	}
 	if now.Before(l.expires) {
-		return nil
+		return l.token, nil, nil
 	}
-	return l.running
+	if l.running == nil {
+		return token{}, nil, l.failure(l.failed)
+	}
+	return token{}, l.running, nil
 }
 
 // run logs in. It outlasts the call that has started it, because other calls may wait for it.
-func (l *login) run() {
-	made, err := l.send()
+func (l *login) run(ctx context.Context) {
+	made, err := l.send(ctx)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
 	l.failed, _ = errors.AsType[*Error](err)
+	if errors.Is(ctx.Err(), context.Canceled) {
+		l.failed = nil // the calls that wait start another login
+	}
+	l.cancel()
 	if err == nil {
 		l.token = token{made.Secret, made.Name}
-		l.expires = now.Add(time.Duration(*made.ExpiresIn))
+		l.expires = now.Add(max(time.Duration(*made.ExpiresIn), loginPause))
 	}
 	l.renewAt = now.Add(l.expires.Sub(now) / 2) // also after a failure, so that there are few
 	l.pauseEnd = now.Add(loginPause)
@@ -101,14 +111,21 @@ func (l *login) run() {
 	l.running = nil
 }
 
+// interrupt cancels a running login.
+func (l *login) interrupt() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.running != nil {
+		l.cancel()
+	}
+}
+
 // send returns a token with a lifetime, or an *Error.
-func (l *login) send() (made wire.Token, err error) {
+func (l *login) send(ctx context.Context) (made wire.Token, err error) {
 	jwt, err := l.jwt.Read()
 	if err != nil {
 		return made, BadRequest("reading the JWT file: %v", err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), loginTimeout)
-	defer cancel()
 	err = l.caller.Call(ctx, LoginRequest(l.rule, jwt), &made)
 	if err == nil && (made.Secret == "" || made.ExpiresIn == nil) {
 		return made, BadRequest("the response has no expiring token")
