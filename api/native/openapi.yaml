@@ -24,7 +24,7 @@ info:
     - A write is applied after a status of 2xx. It is not applied after 4xx or 503. After 504 or a broken connection
       its outcome is unknown: send it again with the same `Idempotency-Key`.
     - `x-permission` of an operation is the permission that its token needs if the node has `acl.enabled`.
-      Operations on tokens and policies always need a token.
+      Operations on tokens, policies and login rules always need a token.
     - A request may have the header `X-Request-Id`. The response and the node's log then use this id.
     - `HEAD` works wherever `GET` does, except on `/watch`, `/export` and `/snapshot`.
 externalDocs:
@@ -41,10 +41,10 @@ tags:
   - {name: services, description: Services and their instances.}
   - {name: hosts, description: The requests of host agents. Other programs do not need them.}
   - {name: checks, description: Health checks of instances and nodes.}
-  - {name: sessions, description: "Sessions, which hold keys as locks."}
+  - {name: sessions, description: "Sessions, which hold keys as locks. Only the owner and operators may use or end one."}
   - {name: data, description: "Backup, restore, export and import."}
   - {name: cluster, description: Members and leadership.}
-  - {name: acl, description: Tokens and policies.}
+  - {name: acl, description: "Tokens, policies and logins."}
   - {name: maintenance, description: Maintenance of the node that gets the request.}
   - {name: node, description: "Health, metrics and the description of a node."}
 
@@ -996,7 +996,7 @@ paths:
       parameters:
         - name: with_acl
           in: query
-          description: "Also replace tokens and policies. This needs `acl: write`."
+          description: "Also replace tokens, policies and login rules. This needs `acl: write`."
           schema: {type: boolean}
       requestBody:
         required: true
@@ -1227,6 +1227,92 @@ paths:
             Cache-Control: {$ref: "#/components/headers/NoStore"}
           content: {application/json: {schema: {$ref: "#/components/schemas/Token"}}}
         default: {$ref: "#/components/responses/Failure"}
+    delete:
+      operationId: deleteOwnToken
+      tags: [acl]
+      summary: Delete the token of this request
+      description: &endsSessions If it is the last token with its name, the sessions of that name end.
+      x-permission: a valid token
+      security: *tokenRequired
+      responses:
+        "200": {$ref: "#/components/responses/AclRemoved"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /acl/login:
+    post:
+      operationId: logIn
+      tags: [acl]
+      summary: Exchange a JWT for a token that expires
+      description: This is safe to repeat. An unknown rule or a refused JWT gets 401.
+      x-permission: nothing
+      security: []
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/Login"}}}
+      responses:
+        "201":
+          description: The token with its secret.
+          headers: *aclHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Token"}}}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /acl/login-rules:
+    get:
+      operationId: listLoginRules
+      tags: [acl]
+      summary: List the login rules
+      x-permission: "acl: read"
+      security: *tokenRequired
+      responses:
+        "200":
+          description: All login rules.
+          headers: *aclHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/LoginRuleList"}}}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /acl/login-rules/{name}:
+    parameters:
+      - {name: name, in: path, required: true, schema: {$ref: "#/components/schemas/Name"}, description: The login rule.}
+    get:
+      operationId: getLoginRule
+      tags: [acl]
+      summary: Read a login rule
+      x-permission: "acl: read"
+      security: *tokenRequired
+      responses:
+        "200": {$ref: "#/components/responses/OneLoginRule"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        default: {$ref: "#/components/responses/Failure"}
+    put:
+      operationId: putLoginRule
+      tags: [acl]
+      summary: Create or replace a login rule
+      description: A change revokes the rule's tokens and ends their sessions. An equal rule changes nothing.
+      x-permission: "acl: write"
+      security: *tokenRequired
+      parameters:
+        - $ref: "#/components/parameters/IdempotencyKey"
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/LoginRuleDefinition"}}}
+      responses:
+        "200": {$ref: "#/components/responses/OneLoginRule"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+    delete:
+      operationId: deleteLoginRule
+      tags: [acl]
+      summary: Delete a login rule, revoke its tokens and end their sessions
+      x-permission: "acl: write"
+      security: *tokenRequired
+      parameters:
+        - $ref: "#/components/parameters/IdempotencyKey"
+      responses:
+        "200": {$ref: "#/components/responses/AclRemoved"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        default: {$ref: "#/components/responses/Failure"}
 
   /acl/rules:
     get:
@@ -1309,7 +1395,7 @@ paths:
     delete:
       operationId: deletePolicy
       tags: [acl]
-      summary: Delete a policy that no token has
+      summary: Delete a policy that no token or login rule has
       x-permission: "acl: write"
       security: *tokenRequired
       parameters:
@@ -1388,6 +1474,7 @@ paths:
       operationId: deleteToken
       tags: [acl]
       summary: Delete a token
+      description: *endsSessions
       x-permission: "acl: write"
       security: *tokenRequired
       parameters:
@@ -1793,8 +1880,12 @@ components:
       description: The policy.
       headers: *aclHeaders
       content: {application/json: {schema: {$ref: "#/components/schemas/Policy"}}}
+    OneLoginRule:
+      description: The login rule, with its defaults.
+      headers: *aclHeaders
+      content: {application/json: {schema: {$ref: "#/components/schemas/LoginRule"}}}
     AclRemoved:
-      description: The token or policy was deleted.
+      description: The token, policy or login rule was deleted.
       headers: *aclHeaders
       content: {application/json: {schema: {$ref: "#/components/schemas/AclDeleted"}}}
     ProbeSucceeded:
@@ -1856,7 +1947,7 @@ components:
         | 401 | unauthenticated |
         | 403 | forbidden, host_not_allowed |
         | 404 | not_found, key_not_found, service_not_found, check_not_found, session_not_found |
-        | 404 | member_not_found, token_not_found, policy_not_found |
+        | 404 | member_not_found, token_not_found, policy_not_found, login_rule_not_found |
         | 405 | method_not_allowed |
         | 409 | cas_conflict, exists, not_integer, overflow, lock_held, not_holder, lock_delay, limit_reached, registry_full |
         | 409 | wrong_cluster, member_exists, not_admitted, address_in_use, removed, last_voter, would_lose_quorum, not_voter, host_conflict |
@@ -1867,19 +1958,19 @@ components:
         | 429 | overloaded |
         | 499 | client_gone |
         | 500 | internal, permission, file_error |
-        | 503 | no_leader, not_ready, shutting_down, audit_failed, disk_full, transfer_failed, not_formed |
+        | 503 | no_leader, not_ready, shutting_down, audit_failed, disk_full, transfer_failed, not_formed, issuer_unavailable |
         | 504 | outcome_unknown |
       enum: [
         bad_request, not_a_backup, backup_corrupt, backup_too_new, backup_too_old, backup_chain, backup_key,
         unauthenticated, forbidden, host_not_allowed,
         not_found, key_not_found, service_not_found, check_not_found, session_not_found,
-        member_not_found, token_not_found, policy_not_found, method_not_allowed,
+        member_not_found, token_not_found, policy_not_found, login_rule_not_found, method_not_allowed,
         cas_conflict, exists, not_integer, overflow, lock_held, not_holder, lock_delay, limit_reached, registry_full,
         wrong_cluster, member_exists, not_admitted, address_in_use, removed, last_voter, would_lose_quorum, not_voter, host_conflict,
         acl_bootstrapped, policy_in_use, wrong_state, already_running,
         service_expired, compacted, reset, too_large, unsupported_media_type, overloaded, client_gone,
         internal, permission, file_error,
-        no_leader, not_ready, shutting_down, audit_failed, disk_full, transfer_failed, not_formed, outcome_unknown]
+        no_leader, not_ready, shutting_down, audit_failed, disk_full, transfer_failed, not_formed, issuer_unavailable, outcome_unknown]
 
     # Keys
     Entry:
@@ -1906,7 +1997,9 @@ components:
       description: When a key was changed, by the leader's clock. Only the index gives the order of changes.
     Author:
       type: string
-      description: The id of the token that changed a key, or `konsul/expiry` for a TTL. A change without a token has none.
+      description: |
+        The name of the token that changed a key. A change without a token has none. The cluster's own changes have
+        `konsul/expiry`, `konsul/check` or `konsul/revocation`.
     ChangeMessage:
       type: string
       maxLength: 256
@@ -1916,7 +2009,7 @@ components:
       format: int64
       minimum: 1
       description: The fencing token of a key that is or was a lock. It grows from holder to holder.
-    Holder: {type: string, description: "The session that holds the key. Only a token with `sessions: write` sees it."}
+    Holder: {type: string, description: The session that holds the key.}
     EntryOrVersions:
       oneOf: [{$ref: "#/components/schemas/Entry"}, {$ref: "#/components/schemas/Versions"}]
     Versions:
@@ -1960,7 +2053,6 @@ components:
         index: {$ref: "#/components/schemas/Index"}
         time: {$ref: "#/components/schemas/ChangeTime"}
         author: {$ref: "#/components/schemas/Author"}
-        author_description: {type: string, description: "The present description of the author's token. It needs `acl: read`."}
         message: {$ref: "#/components/schemas/ChangeMessage"}
         kind: {type: string, enum: [created, updated, deleted]}
         key: {type: string}
@@ -2245,8 +2337,8 @@ components:
           type: string
           description: >-
             `lock_index` is the fencing token of the key's holder, and 0 without a holder.
-            Compare it with `=` to guard writes under a lock. `session` is the id of the holder, or empty,
-            and needs `sessions: write`. `exists` and `session` take only `=` and `!=`.
+            Compare it with `=` to guard writes under a lock. `session` is the id of the holder, or empty.
+            `exists` and `session` take only `=` and `!=`.
           enum: [value, modify_index, create_index, exists, session, lock_index]
         op: {type: string, enum: ["=", "!=", "<", ">"], x-enum-varnames: [Equal, NotEqual, Less, Greater]}
         value:
@@ -2513,9 +2605,10 @@ components:
     Session:
       type: object
       additionalProperties: false
-      required: [name, node, ttl, behavior, lock_delay, held, create_index, modify_index]
+      required: [id, name, node, ttl, behavior, lock_delay, held, create_index, modify_index]
       properties:
-        id: {type: string, description: "Only a token with `sessions: write` sees it."}
+        id: {type: string}
+        owner: {type: string, description: The name of the token that created the session.}
         name: {type: string}
         node: {type: string}
         ttl: {$ref: "#/components/schemas/Duration"}
@@ -2646,7 +2739,7 @@ components:
       required: [path]
       properties:
         path: {$ref: "#/components/schemas/BackupPaths"}
-        with_acl: {type: boolean, description: "Also replace tokens and policies. This needs `acl: write`."}
+        with_acl: {type: boolean, description: "Also replace tokens, policies and login rules. This needs `acl: write`."}
     RestoreResult:
       type: object
       additionalProperties: false
@@ -2980,6 +3073,7 @@ components:
         nodes: {type: object, additionalProperties: {$ref: "#/components/schemas/Level"}}
         hosts: {type: object, additionalProperties: {$ref: "#/components/schemas/Level"}}
         sessions: {$ref: "#/components/schemas/Level"}
+        node_sessions: {type: object, additionalProperties: {$ref: "#/components/schemas/Level"}}
         checks: {$ref: "#/components/schemas/Level"}
         cluster: {$ref: "#/components/schemas/Level"}
         data: {$ref: "#/components/schemas/Level"}
@@ -2991,6 +3085,7 @@ components:
       properties:
         enabled: {type: boolean, description: Whether the node requires tokens.}
         token: {type: string, description: The id of the request's token.}
+        name: {type: string, description: The name of that token.}
         rules: {type: array, items: {$ref: "#/components/schemas/Rules"}}
     HostRenewal:
       type: object
@@ -3072,6 +3167,7 @@ components:
       additionalProperties: false
       properties:
         id: {$ref: "#/components/schemas/Name"}
+        name: {type: string, description: "Who uses the token, without a slash. The default is the id. It cannot be changed."}
         description: {type: string}
         policies: {type: array, items: {type: string}}
         expires_in: {$ref: "#/components/schemas/Duration"}
@@ -3086,9 +3182,10 @@ components:
     Token:
       type: object
       additionalProperties: false
-      required: [id, policies, create_index, modify_index]
+      required: [id, name, policies, create_index, modify_index]
       properties:
         id: {type: string}
+        name: {type: string, description: The author of the token's changes and the owner of its sessions. Tokens may share it.}
         secret: {type: string, description: Only in the response that creates it. The cluster stores only its hash.}
         description: {type: string}
         policies: {type: array, items: {type: string}}
@@ -3105,6 +3202,52 @@ components:
       required: [tokens]
       properties:
         tokens: {type: array, items: {$ref: "#/components/schemas/Token"}}
+    Login:
+      type: object
+      additionalProperties: false
+      required: [rule, jwt]
+      properties:
+        rule: {$ref: "#/components/schemas/Name"}
+        jwt: {type: string, maxLength: 16384}
+    LoginRuleDefinition:
+      type: object
+      description: "`keys` excludes `ca`. The `lifetime` of a token is 1 s to 24 h, and by default 1 h."
+      additionalProperties: false
+      required: [issuer, audience, claims, policies]
+      properties:
+        issuer: {type: string, description: "The claim `iss`. Without `keys`, an HTTPS URL for OpenID Connect discovery."}
+        keys: {type: string, description: "The issuer's public keys, as a JSON Web Key Set or in PEM."}
+        ca: {type: string, description: "The certificate authorities for discovery, in PEM."}
+        audience: {type: string, description: "A value of the claim `aud`."}
+        claims:
+          type: object
+          description: The exact values of further claims. A name that begins with a slash is a JSON pointer.
+          minProperties: 1
+          additionalProperties: {type: string}
+        name_claim: {type: string, description: "The claim whose value gives a token the name RULE/VALUE. The default is `sub`."}
+        policies: {type: array, minItems: 1, items: {type: string}}
+        lifetime: {$ref: "#/components/schemas/Duration"}
+    LoginRule:
+      type: object
+      additionalProperties: false
+      required: [name, issuer, audience, claims, name_claim, policies, lifetime, modify_index]
+      properties:
+        name: {type: string}
+        issuer: {type: string}
+        keys: {type: string}
+        ca: {type: string}
+        audience: {type: string}
+        claims: {type: object, additionalProperties: {type: string}}
+        name_claim: {type: string}
+        policies: {type: array, items: {type: string}}
+        lifetime: {$ref: "#/components/schemas/Duration"}
+        modify_index: {$ref: "#/components/schemas/Index"}
+    LoginRuleList:
+      type: object
+      additionalProperties: false
+      required: [rules]
+      properties:
+        rules: {type: array, items: {$ref: "#/components/schemas/LoginRule"}}
     AclDeleted:
       type: object
       additionalProperties: false
@@ -3115,13 +3258,13 @@ components:
     PermissionQuery:
       type: object
       description: |
-        Keys, services, events, agents, nodes and hosts have names. So a query has exactly one of `name`,
+        Keys, services, events, agents, nodes, node_sessions and hosts have names. So a query has exactly one of `name`,
         `resource=sessions`, `resource=checks`, `resource=cluster`, `resource=data` and `resource=acl`.
       additionalProperties: false
       required: [resource, level]
       properties:
         token: {type: string, description: "The id of another token. This needs `acl: read`."}
-        resource: {type: string, enum: [keys, services, events, agents, nodes, hosts, sessions, checks, cluster, data, acl]}
+        resource: {type: string, enum: [keys, services, events, agents, nodes, node_sessions, hosts, sessions, checks, cluster, data, acl]}
         name: {type: string, minLength: 1}
         level: {$ref: "#/components/schemas/Level"}
     Decision:

@@ -17,6 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/cluster/clustertest"
+	"github.com/neogan74/konsul/internal/security/certs"
+	"github.com/neogan74/konsul/internal/security/login/logintest"
 )
 
 // callAllCombinations derives calls from the document, as the user of a generated client does: each
@@ -25,9 +27,11 @@ import (
 func callAllCombinations(c *checkedClient, n *clustertest.Node) {
 	for _, name := range slices.Sorted(maps.Keys(c.routes)) {
 		route := c.routes[name]
-		// These calls need other nodes. callCluster sends them.
-		if id := route.Operation.OperationID; id == "joinCluster" || id == "bootstrapCluster" {
-			continue
+		switch route.Operation.OperationID {
+		case "joinCluster", "bootstrapCluster":
+			continue // They need other nodes. callCluster sends them.
+		case "logIn", "deleteOwnToken":
+			continue // They need their own credentials. callLogin sends them.
 		}
 		for _, f := range newSamples(c, n, route.Operation.OperationID).forms(route) {
 			for _, args := range f.calls() {
@@ -85,6 +89,13 @@ func newSamples(c *checkedClient, n *clustertest.Node, operation string) samples
 	switch operation {
 	case "uploadBackup":
 		s["body"] = string(c.do(200, "GET /snapshot", "").Body)
+	case "putLoginRule":
+		s["issuer"] = "https://issuer.example"
+		s["claims"] = raw(`{"sub":"text"}`)
+		s["keys"] = logintest.New().Keys()
+		ca, err := certs.NewAuthority()
+		require.NoError(c.t, err)
+		s["ca"] = string(ca.Cert)
 	case "deleteToken":
 		c.do(201, "POST /acl/tokens", `{"id":"text"}`)
 	}

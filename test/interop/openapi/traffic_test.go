@@ -2,6 +2,7 @@ package openapi
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -22,6 +23,7 @@ import (
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/security/login/logintest"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -43,6 +45,7 @@ func TestOpenAPIDescribesRealTraffic(t *testing.T) {
 		c.secret = c.do(201, "POST /acl/bootstrap", "").String("secret")
 
 		callTokens(c)
+		callLogin(c)
 		callKeys(c)
 		callBatches(c)
 		callSessions(c)
@@ -101,6 +104,23 @@ func callTokens(c *checkedClient) {
 	c.do(200, "DELETE /acl/tokens/app", "")
 	c.do(404, "DELETE /acl/tokens/app", "")
 	c.do(200, "DELETE /acl/policies/app", "")
+}
+
+func callLogin(c *checkedClient) {
+	issuer := logintest.New()
+	rule, err := json.Marshal(issuer.Rule("read-only"))
+	require.NoError(c.t, err)
+	c.do(200, "GET /acl/login-rules", "")
+	c.do(200, "PUT /acl/login-rules/pods", string(rule))
+	c.do(200, "GET /acl/login-rules", "")
+	c.do(200, "GET /acl/login-rules/pods", "")
+	anonymous := c.on(c.server, "")
+	login := fmt.Sprintf(`{"rule":"pods","jwt":%q}`, issuer.JWT("shop", nil))
+	secret := anonymous.do(201, "POST /acl/login", login).String("secret")
+	c.on(c.server, secret).do(200, "DELETE /acl/self", "")
+	c.do(200, "DELETE /acl/login-rules/pods", "", "Idempotency-Key", "delete the rule")
+	c.do(404, "GET /acl/login-rules/pods", "")
+	anonymous.do(401, "POST /acl/login", login)
 }
 
 func callKeys(c *checkedClient) {
