@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/backup/s3test"
+	"github.com/neogan74/konsul/internal/security/login/logintest"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
@@ -25,7 +26,21 @@ func TestMain(m *testing.M) {
 		fmt.Println(strings.Join(s3test.Start().Env(), " "))
 		select {}
 	}
+	if os.Getenv("KONSUL_TEST_ISSUER") != "" {
+		printServiceAccount()
+		return
+	}
 	harness.Main(m)
+}
+
+// printServiceAccount prints an issuer, its keys, and a JWT like one of Kubernetes, for use_kubectl.
+func printServiceAccount() {
+	issuer := logintest.New()
+	jwt := issuer.JWT("system:serviceaccount:prod:shop", map[string]any{
+		"aud":           []string{"konsul.example.com"},
+		"kubernetes.io": map[string]any{"serviceaccount": map[string]string{"name": "shop"}},
+	})
+	fmt.Println(issuer.Rule().Issuer, issuer.Keys(), jwt)
 }
 
 // The commands of each page of docs/ work in their order, and print what the page shows.

@@ -68,6 +68,20 @@ start_bucket() {
   export "${variables[@]}"
 }
 
+# use_kubectl: replaces kubectl with the responses that the guide for the login needs.
+use_kubectl() {
+  read -r kube_issuer kube_keys kube_jwt < <(KONSUL_TEST_ISSUER=1 "$TEST_PROGRAM")
+  kubectl() {
+    case $* in
+      'get --raw /.well-known/openid-configuration') echo "{\"issuer\":\"$kube_issuer\"}" ;;
+      'get --raw /openid/v1/jwks') echo "$kube_keys" ;;
+      '-n prod create serviceaccount shop') echo 'serviceaccount/shop created' ;;
+      '-n prod create token shop --audience konsul.example.com') echo "$kube_jwt" ;;
+      *) return 1 ;;
+    esac
+  }
+}
+
 # in_checkout: lets the page use `make run` and `make cluster` in this directory, with the binary
 # that is under test.
 in_checkout() {
