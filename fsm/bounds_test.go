@@ -21,6 +21,7 @@ import (
 
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/logformat"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -122,6 +123,7 @@ var heavy = map[command.Type][]struct {
 			tokens := testkit.Size(100, command.MaxTokens) // their number affects only the memory
 			applyAll(m, tokens, func(i int) *command.Acl { return tokenOf(fmt.Sprint(i), 0, names...) })
 		}, &command.Acl{Step: command.Acl_DELETE_POLICY, Id: "p"}},
+		{func(m *Machine) { manyLogins(m, testkit.Size(100, command.MaxTokens/2)) }, LoginRule("ci", "b", acl.ReadOnly)},
 	},
 	command.Type_TYPE_BATCH: {
 		{m: &command.Batch{Parts: func() (parts []*command.Part) { // the most instances and checks

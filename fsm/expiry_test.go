@@ -351,6 +351,9 @@ func removeEverything(m *Machine, h history) {
 	for id := range h.model.Registry.Nodes {
 		m.Do(Command{Type: command.Type_TYPE_NODE_DELETE, Message: &command.NodeDelete{Id: id}})
 	}
+	for name := range h.model.ACL.LoginRules {
+		access(m, 0, &command.Acl{Step: command.Acl_DELETE_LOGIN_RULE, Id: name})
+	}
 	for id := range h.model.ACL.Tokens { // before the policies that they have
 		m.Do(Command{Type: command.Type_TYPE_ACL, Message: &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: id}})
 	}

@@ -152,7 +152,7 @@ func TestModel(t *testing.T) {
 	const n = 1500
 	met := map[command.Result_Code]int{}
 	var ended uint64
-	for seed := range uint64(4) {
+	for seed := range uint64(8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := newHistory(t, seed, n)
 			for _, res := range h.want {
@@ -184,7 +184,7 @@ func TestModel(t *testing.T) {
 	for code, name := range command.Result_Code_name {
 		switch command.Result_Code(code) {
 		case command.Result_RESULT_TOO_LARGE, command.Result_LIMIT, command.Result_IDEMPOTENCY_FULL, command.Result_REGISTRY_FULL,
-			command.Result_ACCESS_CHANGED, command.Result_RESTORING, command.Result_RESTORE_LOST, command.Result_RESTORE_REFUSED: // tests of their own
+			command.Result_RESTORING, command.Result_RESTORE_LOST, command.Result_RESTORE_REFUSED: // tests of their own
 		default:
 			if met[command.Result_Code(code)] < 10 {
 				t.Errorf("%s was answered %d times", name, met[command.Result_Code(code)])
@@ -337,7 +337,7 @@ func restorable(t *testing.T, sink *fsmtest.Sink) {
 		}
 		seen[kind] = true
 	}
-	for _, kind := range []string{"kv", "svc", "chk", "ses", "time", "lease", "due", "idem", "idem-queue", "idem-window", "acl", "acl-policy", "acl-token"} {
+	for _, kind := range []string{"kv", "svc", "chk", "ses", "time", "lease", "due", "idem", "idem-queue", "idem-window", "acl", "acl-policy", "acl-token", "acl-login", "revoked"} {
 		if !seen[kind] {
 			t.Errorf("no record of kind %s to look at", kind)
 		}

@@ -61,6 +61,8 @@ func withEveryDeadline(t *testing.T, now time.Duration) *Machine {
 	txn := &command.Txn{Then: []*command.Op{setTTL("k", "v", ttl), Set("plain", "v"), acquire("delayed", "gone")}}
 	m.Do(Command{Type: command.Type_TYPE_TXN, Message: txn, Key: "once", Stamp: int64(before)})
 	access(m, before, tokenOf("backup", ttl, acl.ReadOnly))
+	access(m, before, tokenOf("revoked", 0))
+	access(m, before, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: "revoked"})
 	heartbeat(m, now, "web", "alive")
 	m.Tick(now)
 

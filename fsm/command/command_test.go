@@ -79,6 +79,12 @@ var golden = map[string]struct {
 	"acl-token": {nil, command.Type_TYPE_ACL, &command.Acl{
 		Step: command.Acl_CREATE_TOKEN, Id: "t-1", Description: "ci", Sha256: bytes.Repeat([]byte{7}, 32), Policies: []string{"app", "read-only"}, Ttl: 3600e9}},
 	"session-destroy": {nil, command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: "s-1"}},
+	"session-revoked": {nil, command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: "s-1", Author: command.AuthorRevocation}},
+	"acl-login-rule": {&command.Header{Token: "t-1", TokenVersion: 9, Operator: true}, command.Type_TYPE_ACL, &command.Acl{
+		Step: command.Acl_SET_LOGIN_RULE, Id: "ci", Rules: loginRule, Policies: []string{"app"}}},
+	"acl-login": {nil, command.Type_TYPE_ACL, &command.Acl{
+		Step: command.Acl_LOGIN, Id: "t-2", Name: "ci/shop", Sha256: bytes.Repeat([]byte{8}, 32), Policies: []string{"app"}, Ttl: 1e9,
+		RuleIndex: 12, Replaces: []string{"t-0"}, JwtHash: 1 << 63, ClaimsHash: 5}},
 }
 
 func TestGoldenEntries(t *testing.T) {
@@ -92,7 +98,7 @@ func TestGoldenEntries(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if e.Type != g.typ || e.Header.GetIdempotencyKey() != g.header.GetIdempotencyKey() {
+			if e.Type != g.typ || !proto.Equal(e.Header, g.header) {
 				t.Errorf("type %v, header %v", e.Type, e.Header)
 			}
 			got := g.msg.ProtoReflect().New().Interface()

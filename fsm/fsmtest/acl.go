@@ -20,10 +20,11 @@ type ACL struct {
 	Reset              string // the last one
 	Policies           map[string]*record.AclPolicy
 	Tokens             map[string]*record.AclToken
+	LoginRules         map[string]*record.AclLoginRule
 }
 
 func newACL() ACL {
-	return ACL{Policies: map[string]*record.AclPolicy{}, Tokens: map[string]*record.AclToken{}}
+	return ACL{Policies: map[string]*record.AclPolicy{}, Tokens: map[string]*record.AclToken{}, LoginRules: map[string]*record.AclLoginRule{}}
 }
 
 // access returns the result of a change of policies and tokens. It refuses the same changes as the
@@ -31,7 +32,6 @@ func newACL() ACL {
 func (m *Model) access(c *command.Acl) *command.Result {
 	res := &command.Result{Index: m.Index}
 	policy, token := m.ACL.Policies[c.Id], m.ACL.Tokens[c.Id]
-	same := token != nil && string(token.Sha256) == string(c.Sha256)
 	switch c.Step {
 	case command.Acl_SET_POLICY:
 		if policy == nil {
@@ -40,25 +40,18 @@ func (m *Model) access(c *command.Acl) *command.Result {
 		m.ACL.Policies[c.Id] = &record.AclPolicy{Description: c.Description, Rules: c.Rules, CreateIndex: policy.CreateIndex, ModifyIndex: m.Index}
 		m.ACL.Used, res.CreateIndex = true, policy.CreateIndex
 	case command.Acl_DELETE_POLICY:
-		if policy == nil {
-			res.Code, res.Name = command.Result_ACL_NOT_FOUND, c.Id
-			break
-		}
-		for _, id := range slices.Sorted(maps.Keys(m.ACL.Tokens)) {
-			if slices.Contains(m.ACL.Tokens[id].Policies, c.Id) {
-				res.Code, res.Name = command.Result_ACL_IN_USE, id
-				return res
-			}
-		}
-		delete(m.ACL.Policies, c.Id)
+		res.Code, res.Name = m.deletePolicy(c.Id)
 	case command.Acl_CREATE_TOKEN, command.Acl_BOOTSTRAP:
-		if token != nil && !same {
-			res.Code, res.Name = command.Result_ACL_EXISTS, c.Id
-		} else if same {
-			res.CreateIndex = token.CreateIndex
-		} else {
-			m.newToken(c, res)
+		m.createToken(c, res)
+	case command.Acl_LOGIN:
+		m.login(c, res)
+	case command.Acl_SET_LOGIN_RULE:
+		m.setLoginRule(c, res)
+	case command.Acl_DELETE_LOGIN_RULE:
+		if m.ACL.LoginRules[c.Id] == nil {
+			res.Code, res.Name = command.Result_ACL_NOT_FOUND, c.Id
 		}
+		m.deleteLoginRule(c.Id)
 	case command.Acl_UPDATE_TOKEN:
 		if missing := m.missingPolicy(c.Policies); missing != "" || token == nil {
 			res.Code, res.Name = command.Result_ACL_NOT_FOUND, cmp.Or(missing, c.Id)
@@ -75,8 +68,9 @@ func (m *Model) access(c *command.Acl) *command.Result {
 	case command.Acl_DELETE_TOKEN:
 		if token == nil {
 			res.Code, res.Name = command.Result_ACL_NOT_FOUND, c.Id
+			break
 		}
-		delete(m.ACL.Tokens, c.Id)
+		m.deleteToken(c.Id)
 	case command.Acl_RESET:
 		m.ACL.Bootstrapped = m.ACL.Bootstrapped && m.ACL.Reset == c.Id
 		m.ACL.Used, m.ACL.Reset = true, c.Id
@@ -85,13 +79,47 @@ func (m *Model) access(c *command.Acl) *command.Result {
 	return res
 }
 
+// deletePolicy returns the code and the name in the result.
+func (m *Model) deletePolicy(policy string) (command.Result_Code, string) {
+	if m.ACL.Policies[policy] == nil {
+		return command.Result_ACL_NOT_FOUND, policy
+	}
+	for _, name := range slices.Sorted(maps.Keys(m.ACL.LoginRules)) {
+		if slices.Contains(m.ACL.LoginRules[name].Policies, policy) {
+			return command.Result_ACL_IN_RULE, name
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(m.ACL.Tokens)) {
+		if slices.Contains(m.ACL.Tokens[id].Policies, policy) {
+			return command.Result_ACL_IN_USE, id
+		}
+	}
+	delete(m.ACL.Policies, policy)
+	return command.Result_OK, ""
+}
+
+func (m *Model) createToken(c *command.Acl, res *command.Result) {
+	switch token := m.ACL.Tokens[c.Id]; {
+	case token == nil:
+		m.newToken(c, res)
+	case string(token.Sha256) == string(c.Sha256):
+		res.CreateIndex = token.CreateIndex
+	default:
+		res.Code, res.Name = command.Result_ACL_EXISTS, c.Id
+	}
+}
+
 func (m *Model) newToken(c *command.Acl, res *command.Result) {
-	t := &record.AclToken{Description: c.Description, Sha256: c.Sha256, Policies: c.Policies, CreateIndex: m.Index, ModifyIndex: m.Index}
+	t := &record.AclToken{
+		Name: cmp.Or(c.Name, c.Id), Description: c.Description, Sha256: c.Sha256, Policies: c.Policies,
+		JwtHash: c.JwtHash, ClaimsHash: c.ClaimsHash, CreateIndex: m.Index, ModifyIndex: m.Index,
+	}
 	if c.Step == command.Acl_BOOTSTRAP {
 		if m.ACL.Bootstrapped {
 			res.Code = command.Result_ACL_BOOTSTRAPPED
 			return
 		}
+		t.Name = "bootstrap"
 		t.Policies, m.ACL.Bootstrapped = []string{acl.Management}, true
 		delete(m.ACL.Tokens, m.tokenWith(c.Sha256))
 	} else if same := m.tokenWith(c.Sha256); c.GivenSecret && same != "" {
@@ -141,8 +169,12 @@ func (m *Model) endTokens(now int64) (ended uint64) {
 
 func (m *Model) dumpACL() (lines []string) {
 	all := &record.Acl{Bootstrapped: m.ACL.Bootstrapped, LastReset: m.ACL.Reset, Policies: uint64(len(m.ACL.Policies)), Tokens: uint64(len(m.ACL.Tokens))}
+	all.LoginRules = uint64(len(m.ACL.LoginRules))
 	if m.ACL.Used {
 		lines = append(lines, dumpMessage(string(keys.ACLKey()), all))
+	}
+	for name, rule := range m.ACL.LoginRules {
+		lines = append(lines, dumpMessage("sys:acl-login:"+name, rule))
 	}
 	for name, p := range m.ACL.Policies {
 		lines = append(lines, dumpMessage(string(keys.ACLPolicyKey(name)), p))
@@ -160,7 +192,7 @@ func (m *Model) dumpACL() (lines []string) {
 func (g *Generator) access() *command.Acl {
 	r := g.Rand
 	hash := sha256.Sum256([]byte{byte(r.IntN(40))})
-	m := &command.Acl{Id: fmt.Sprint("t", r.IntN(6))}
+	m := &command.Acl{Id: g.token()}
 	switch p := r.IntN(100); {
 	case p < 15:
 		m.Step, m.Id, m.Rules = command.Acl_SET_POLICY, g.policy(), fmt.Sprintf(`{"keys":{"k%d/":"read"}}`, r.IntN(3))
@@ -168,6 +200,7 @@ func (g *Generator) access() *command.Acl {
 		m.Step, m.Id = command.Acl_DELETE_POLICY, g.policy()
 	case p < 60:
 		m.Step, m.Sha256, m.Ttl = command.Acl_CREATE_TOKEN, hash[:], g.ttl(2)
+		m.Name = []string{"", "shop", "shop", "ci"}[r.IntN(4)]
 		m.GivenSecret = r.IntN(2) == 0
 		for range r.IntN(3) {
 			m.Policies = append(m.Policies, g.policy())
@@ -185,5 +218,7 @@ func (g *Generator) access() *command.Acl {
 	}
 	return m
 }
+
+func (g *Generator) token() string { return fmt.Sprint("t", g.Rand.IntN(6)) }
 
 func (g *Generator) policy() string { return []string{"app", "app-2", acl.Anonymous}[g.Rand.IntN(3)] }

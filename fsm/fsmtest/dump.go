@@ -27,7 +27,7 @@ func Dump(t testing.TB, db *mvcc.DB, index uint64) []string {
 	var lines []string
 	costs := Costs{}
 	for _, prefix := range []string{keys.ServicePrefix, keys.CheckPrefix, keys.SessionPrefix, keys.NodePrefix, keys.UserEventPrefix,
-		"sys:lease:", "sys:due:", "sys:gone:", "sys:delay:", "sys:held:", "sys:idem-share:", "sys:backups", "sys:acl"} {
+		"sys:lease:", "sys:due:", "sys:gone:", "sys:delay:", "sys:revoked:", "sys:held:", "sys:idem-share:", "sys:backups", "sys:acl"} {
 		err := view.Scan([]byte(prefix), nil, func(key, value []byte) error {
 			if string(key) == keys.UserEventPrefix {
 				return nil // the order of the slots
@@ -84,7 +84,7 @@ func dumpRecord(prefix string, key, value []byte) (string, error) {
 	default:
 		l := new(record.Lease)
 		err := keys.DecodeRecord(value, l)
-		return dumpLease(string(key), Lease{l.Deadline, l.Indexed, l.Output, l.Time}), err
+		return dumpLease(string(key), Lease{l.Deadline, l.Indexed, l.Output, l.Time, l.RevokedAt}), err
 	}
 	err := keys.DecodeRecord(value, m)
 	return dumpMessage(string(key), m), err
@@ -97,7 +97,7 @@ func dumpLease(key string, l Lease) string {
 	if l.Output != nil {
 		output = fmt.Sprintf(" %q", *l.Output)
 	}
-	return fmt.Sprintf("%s %d %d %d%s", key, l.Deadline, l.Indexed, l.Time, output)
+	return fmt.Sprintf("%s %d %d %d %d%s", key, l.Deadline, l.Indexed, l.Time, l.RevokedAt, output)
 }
 
 func dumpMessage(key string, m proto.Message) string {

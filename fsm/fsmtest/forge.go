@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
@@ -138,6 +139,8 @@ func Fixture() []Command {
 		{Type: command.Type_TYPE_USER_EVENT, Message: &command.UserEvent{Id: "e", Name: "deploy"}, Stamp: 5},
 		{Type: command.Type_TYPE_ACL, Message: &command.Acl{Step: command.Acl_SET_POLICY, Id: "app", Rules: `{"keys":{"app/":"write"}}`}, Stamp: 5},
 		{Type: command.Type_TYPE_ACL, Message: &command.Acl{Step: command.Acl_CREATE_TOKEN, Id: "t", Sha256: make([]byte, 32), Policies: []string{"app"}, Ttl: ttl}, Stamp: 6},
+		{Type: command.Type_TYPE_ACL, Message: LoginRule("ci", "old", "app"), Stamp: 6},
+		{Type: command.Type_TYPE_ACL, Message: LoginRule("ci", "new", "app"), Stamp: 6}, // a revocation
 	}
 }
 
@@ -198,10 +201,18 @@ func Forgeries() []Forgery {
 		edit("a token without a secret", keys.KindACLToken, func(m proto.Message) { m.(*record.AclToken).Sha256 = nil }),
 		edit("a token that never expires and has a deadline", keys.KindACLToken, func(m proto.Message) { m.(*record.AclToken).Deadline = 0 }),
 		edit("a token with a future index", keys.KindACLToken, func(m proto.Message) { m.(*record.AclToken).ModifyIndex = 1 << 62 }),
+		edit("a token without a name", keys.KindACLToken, func(m proto.Message) { m.(*record.AclToken).Name = "" }),
+		edit("an owner too long", keys.KindSession, func(m proto.Message) { m.(*record.Session).Owner = strings.Repeat("o", acl.MaxNameLen+1) }),
+		edit("a login rule that requires nothing", keys.KindACLLoginRule, func(m proto.Message) { m.(*record.AclLoginRule).Rule = "{}" }),
+		edit("a login rule that hides its policies", keys.KindACLLoginRule, func(m proto.Message) { m.(*record.AclLoginRule).Policies = nil }),
+		edit("a login rule with a future index", keys.KindACLLoginRule, func(m proto.Message) { m.(*record.AclLoginRule).ModifyIndex = 1 << 62 }),
+		edit("a revocation of future sessions", keys.KindRevoked, func(m proto.Message) { m.(*record.Lease).RevokedAt = 1 << 62 }),
+		drop("a login rule missing", keys.KindACLLoginRule),
+		drop("a revocation missing", keys.KindRevoked),
 		drop("tokens without a count", keys.KindACL),
 		drop("a policy missing", keys.KindACLPolicy),
 		put("a built-in policy", keys.ACLPolicyKey("management"), &record.AclPolicy{Rules: "{}", CreateIndex: 1, ModifyIndex: 1}),
-		put("one more token", keys.ACLTokenKey("u"), &record.AclToken{Sha256: make([]byte, 32), Policies: []string{"management"}, CreateIndex: 1, ModifyIndex: 1}),
+		put("one more token", keys.ACLTokenKey("u"), &record.AclToken{Name: "u", Sha256: make([]byte, 32), Policies: []string{"management"}, CreateIndex: 1, ModifyIndex: 1}),
 		put("a deadline without a subject", keys.DueKey(90e9, []byte("ses:gone")), nil),
 		put("a deadline that cannot be read", keys.DueKey(90e9, []byte("x")), nil),
 		put("a deadline in a thousand years", keys.GoneKey("a", "b"), &record.Lease{Deadline: 1 << 62, Indexed: 1 << 62}),

@@ -43,6 +43,7 @@ func (g *Generator) Next(model *Model) Command {
 	if c.Type == command.Type_TYPE_NODE_SET && g.variants.IntN(3) == 0 {
 		c = Command{Type: command.Type_TYPE_USER_EVENT, Message: g.userEvent()}
 	}
+	g.sign(model, &c)
 	g.now += g.Rand.Int64N(int64(500 * time.Millisecond))
 	switch p := g.Rand.IntN(200); {
 	case p < 10: // by a leader that is not ready yet
@@ -79,6 +80,9 @@ func (g *Generator) next(model *Model) Command {
 	}
 	if r.IntN(6) == 0 {
 		return Command{Type: command.Type_TYPE_ACL, Message: g.access()}
+	}
+	if r.IntN(16) == 0 {
+		return Command{Type: command.Type_TYPE_ACL, Message: g.login(model)}
 	}
 	if r.IntN(20) == 0 {
 		if r.IntN(3) == 0 {

@@ -39,7 +39,8 @@ func (g *Generator) registry(model *Model) Command {
 	case p < 95:
 		return Command{Type: command.Type_TYPE_SESSION_RENEW, Message: &command.SessionRenew{Id: g.session(model)}}
 	default:
-		return Command{Type: command.Type_TYPE_SESSION_DESTROY, Message: &command.SessionDestroy{Id: g.session(model)}}
+		author := []string{"", "", command.AuthorCheck, command.AuthorRevocation}[g.variants.IntN(4)]
+		return Command{Type: command.Type_TYPE_SESSION_DESTROY, Message: &command.SessionDestroy{Id: g.session(model), Author: author}}
 	}
 }
 

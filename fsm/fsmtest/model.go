@@ -57,9 +57,10 @@ type Model struct {
 	Times []int64
 	// Dumps are those after entries whose index is a multiple of DumpEvery.
 	Dumps map[uint64][]string
-	// stamp, wall and author are those of the entry being applied.
+	// stamp, wall, author and operator are those of the entry being applied.
 	stamp, wall int64
 	author      string
+	operator    bool
 	// Deleted has the counts of deleted keys that the proposer has to compute, by index.
 	Deleted map[uint64][]uint64
 	// unheld is how many keys of a session were deleted by prefix and are still counted in its
@@ -114,7 +115,12 @@ func (m *Model) end() {
 func (m *Model) Apply(c Command) *command.Result {
 	m.begin()
 	defer m.end()
-	m.stamp, m.wall, m.author = c.Stamp, c.Wall, c.Token
+	if !m.Authorizes(c) {
+		return &command.Result{Code: command.Result_ACCESS_CHANGED, Index: m.Index}
+	}
+	m.stamp, m.wall = c.Stamp, c.Wall
+	m.author = m.ACL.Tokens[c.Token].GetName()
+	m.operator = c.Operator || !c.hasIdentity()
 	if c.Type == command.Type_TYPE_TICK {
 		m.author = command.AuthorExpiry
 	}
@@ -204,8 +210,9 @@ func (m *Model) txn(txn *command.Txn) *command.Result {
 func (m *Model) op(state map[string]KV, op *command.Op, out *command.OpResult) *command.Result {
 	key := string(op.Key)
 	kv, exists := state[key]
-	if op.Kind == command.Op_ACQUIRE && m.Registry.Sessions[op.Session] == nil {
-		return &command.Result{Code: command.Result_SESSION_NOT_FOUND}
+	use := m.useSession(op.Session)
+	if op.Kind == command.Op_ACQUIRE && use != command.Result_OK {
+		return &command.Result{Code: use}
 	}
 	if op.Cas != nil && *op.Cas != kv.Modify {
 		return &command.Result{Code: command.Result_CAS_CONFLICT}
@@ -255,6 +262,9 @@ func (m *Model) op(state map[string]KV, op *command.Op, out *command.OpResult) *
 	case command.Op_RELEASE:
 		if !exists || kv.Session != op.Session {
 			return &command.Result{Code: command.Result_NOT_HOLDER, Session: kv.Session}
+		}
+		if use != command.Result_OK {
+			return &command.Result{Code: use}
 		}
 		kv.Session = ""
 		if op.HasValue {

@@ -1,6 +1,7 @@
 package fsmtest
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,6 +19,8 @@ type Lease struct {
 	Output            *string
 	// Time is that of the marker of an expired instance.
 	Time int64
+	// RevokedAt is the index in the marker of a revoked owner.
+	RevokedAt uint64
 }
 
 // Registry is the newest state of services, checks, sessions and time in the model.
@@ -114,27 +117,28 @@ func (m *Model) registry(c Command) *command.Result {
 			code = command.Result_EXISTS
 			break
 		}
-		m.Registry.Sessions[msg.Id] = &record.Session{Id: msg.Id, Name: msg.Name, Node: msg.Node, Ttl: msg.Ttl,
+		m.Registry.Sessions[msg.Id] = &record.Session{Id: msg.Id, Name: msg.Name, Owner: m.author, Node: msg.Node, Ttl: msg.Ttl,
 			Behavior: uint32(msg.Behavior), LockDelay: msg.LockDelay, CreateIndex: m.Index, ModifyIndex: m.Index}
 		if msg.Ttl > 0 {
 			m.lease("ses:"+msg.Id, msg.Ttl)
 		}
 		res.CreateIndex = m.Index
 	case *command.SessionRenew:
-		s, found := m.Registry.Sessions[msg.Id]
-		if !found {
-			code = command.Result_SESSION_NOT_FOUND
+		code = m.useSession(msg.Id)
+		if code != command.Result_OK {
 			break
 		}
+		s := m.Registry.Sessions[msg.Id]
 		res.CreateIndex, res.Ttl = s.CreateIndex, s.Ttl
 		if s.Ttl > 0 {
 			m.lease("ses:"+msg.Id, s.Ttl)
 		}
 	case *command.SessionDestroy:
-		if _, found := m.Registry.Sessions[msg.Id]; !found {
-			code = command.Result_SESSION_NOT_FOUND
+		code = m.useSession(msg.Id)
+		if code != command.Result_OK {
 			break
 		}
+		m.author = cmp.Or(msg.Author, m.author)
 		m.change(func(state map[string]KV) { m.endSession(state, msg.Id) })
 	case *command.Tick:
 		m.change(func(state map[string]KV) { m.tick(state, res) })

@@ -87,7 +87,7 @@ func (b *Backup) shiftTo(now int64) {
 		}
 	}
 	for subject, l := range b.registry.Leases {
-		b.registry.Leases[subject] = Lease{l.Deadline + offset, l.Indexed + offset, l.Output, l.Time}
+		b.registry.Leases[subject] = Lease{l.Deadline + offset, l.Indexed + offset, l.Output, l.Time, l.RevokedAt}
 	}
 	for key, result := range b.results {
 		result.deadline += offset

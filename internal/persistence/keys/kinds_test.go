@@ -90,6 +90,7 @@ func TestKindOf(t *testing.T) {
 		"kv:": KindKV, "kv:a:b": KindKV, "sys:idem:k": KindIdempotency, "sys:idem-queue:1": KindIdempotencyQueue,
 		"sys:idem-window": KindIdempotencyWindow, "sys:idem-window2": KindNone, "sys:restore": KindRestore,
 		"sys:restore-chunk:1": KindRestoreChunk, "sys:restored": KindNone, "sys:time": KindTime, "sys:times": KindNone,
+		"sys:acl": KindACL, "sys:acl-login:ci": KindACLLoginRule, "sys:revoked:ci/": KindRevoked,
 		"": KindNone, "other:a": KindNone, "sys:": KindNone, "!badger!x": KindNone,
 	} {
 		if got, _ := KindOf([]byte(key)); got != want {
