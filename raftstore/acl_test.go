@@ -7,6 +7,9 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
+
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -138,5 +141,26 @@ func TestRestoresAndTokens(t *testing.T) {
 				t.Errorf("%s has %d tokens", n.ID, len(state.Tokens))
 			}
 		}
+	})
+}
+
+func TestAForwardedCommandKeepsItsIdentity(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		leader, follower := c.Leader(), c.Followers()[0]
+		as := func(id, policy string, typ command.Type, m proto.Message) command.Result_Code {
+			hash := sha256.Sum256([]byte(id))
+			create := &command.Acl{Step: command.Acl_CREATE_TOKEN, Id: id, Sha256: hash[:], Policies: []string{policy}}
+			_, err := leader.Store.Apply(t.Context(), command.Type_TYPE_ACL, create, "")
+			require.NoError(t, err)
+			state, _ := leader.Store.FSM().ACL()
+			res, err := follower.Store.Apply(acl.NewContext(t.Context(), state.Of(state.Tokens[id])), typ, m, "")
+			require.NoError(t, err)
+			return res.Code
+		}
+		destroy := &command.SessionDestroy{Id: "s"}
+		require.Equal(t, command.Result_OK, as("shop", acl.ReadOnly, command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "s"}))
+		require.Equal(t, command.Result_NOT_OWNER, as("mail", acl.ReadOnly, command.Type_TYPE_SESSION_DESTROY, destroy))
+		require.Equal(t, command.Result_OK, as("operator", acl.Management, command.Type_TYPE_SESSION_DESTROY, destroy))
 	})
 }

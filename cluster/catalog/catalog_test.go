@@ -205,6 +205,7 @@ func TestSessionsEndWithTheirChecks(t *testing.T) {
 		}
 		create("a-missing", []string{"none"}, nil) // a new leader finds it
 		create("b-node", []string{"alive"}, nil)
+		hold(t, n, "b-node")
 		create("c-service", nil, []string{"web:up"})
 		create("d-exists", []string{registry.NodeExists}, nil)
 		run(t, n, Config{Name: "host"})
@@ -217,6 +218,7 @@ func TestSessionsEndWithTheirChecks(t *testing.T) {
 		left("b-node", "d-exists")
 		apply(t, n, command.Type_TYPE_CHECK_DELETE, &command.CheckDelete{Node: "foo", Id: "alive"})
 		left("d-exists")
+		requireAuthor(t, n, "b-node", command.AuthorCheck)
 		apply(t, n, command.Type_TYPE_NODE_DELETE, &command.NodeDelete{Id: "foo"})
 		left()
 	})
