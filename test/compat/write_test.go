@@ -3,6 +3,7 @@
 package compat
 
 import (
+	"encoding/json"
 	"flag"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/security/login/logintest"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
@@ -56,6 +58,10 @@ func (f fixture) write(t *testing.T) {
 	konsul("service", "register", "web", "--address", "192.0.2.1", "--port", "8080", "--tag", "primary", "--meta", "zone=a", "--check-ttl", "24h")
 	put(n.Client, "/acl/policies/app", `{"rules":{"keys":{"app/":"read"}}}`)
 	konsul("acl", "token", "create", "--id", "app", "--policy", "app", "--expires-in", "720h", "--out", f.path("app.token"))
+	rule, err := json.Marshal(logintest.New().Rule("app"))
+	require.NoError(t, err)
+	put(n.Client, "/acl/login-rules/ci", string(rule))
+	konsul("acl", "token", "create", "--id", "revoked", "--policy", "app")
 
 	hostDir := t.TempDir()
 	host := startHost(t, c, hostDir)
@@ -74,6 +80,7 @@ func (f fixture) write(t *testing.T) {
 	konsul("kv", "put", "app/color", "green", "--flags", "42")
 	konsul("kv", "put", "other", largeValue)
 	konsul("kv", "delete", "app/deleted")
+	konsul("acl", "token", "delete", "revoked") // leaves a marker
 	konsul("service", "check", "web", "ttl", "--status", "warning", "--output", "slow")
 	konsul("backup", "save", f.path("increment.snap"), "--since", index[1])
 	n.Stop()
