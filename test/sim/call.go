@@ -42,6 +42,12 @@ func post(target string, body any) request {
 	return request{method: http.MethodPost, target: target, body: text}
 }
 
+func putJSON(target string, body any) request {
+	req := post(target, body)
+	req.method = http.MethodPut
+	return req
+}
+
 // call is a request that was sent to a node, with its response.
 type call struct {
 	request request

@@ -49,6 +49,8 @@ func check(journal []Applied, h *history) []problem {
 	}
 	c.checkRewrites(h)
 	c.checkWrites(h.writes)
+	c.checkOwners(h)
+	c.checkRevocations()
 	c.checkClock(h.writes)
 	c.checkHost()
 	for _, l := range h.leaves {

@@ -151,7 +151,7 @@ func (c *checker) checkRewrites(h *history) {
 		if len(ops) == 0 || ops[0].Cas == nil || !strings.HasPrefix(string(ops[0].Key), configPrefix) {
 			continue
 		}
-		identity := identityOf(txn, e.Key, e.Token)
+		identity := identityOf(txn, e.Key, e.author)
 		for _, o := range c.outcomes[identity] {
 			if o.hadEffect() {
 				c.checkRewriteEntry(plans, o.entry, ops)

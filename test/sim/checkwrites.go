@@ -18,7 +18,7 @@ func (c *checker) checkWrites(writes []*write) {
 	}
 	for _, e := range c.log {
 		txn, _ := e.Message.(*command.Txn)
-		if len(txn.GetThen()) > 1 && byIdentity[identityOf(txn, e.Key, e.Token)] == nil {
+		if len(txn.GetThen()) > 1 && e.Key == "" && byIdentity[identityOf(txn, e.Key, e.author)] == nil {
 			c.splitSharedEntry(e, txn)
 		}
 	}
@@ -35,7 +35,7 @@ func (c *checker) checkWrites(writes []*write) {
 // splitSharedEntry replaces the outcomes of a transaction that a node has made of independent
 // writes by one for each write. The other checks then treat each write as if it were alone.
 func (c *checker) splitSharedEntry(e logEntry, txn *command.Txn) {
-	identity := identityOf(txn, e.Key, e.Token)
+	identity := identityOf(txn, e.Key, e.author)
 	for _, o := range c.outcomes[identity] {
 		if !o.hadEffect() || len(txn.Compare) > 0 {
 			return // writes share no entry that can fail, so checkEffects reports it
@@ -47,7 +47,7 @@ func (c *checker) splitSharedEntry(e logEntry, txn *command.Txn) {
 			}
 			written[string(op.Key)] = true
 			result := &command.Result{Index: o.entry, Succeeded: true, Results: o.result.Results[i : i+1]}
-			c.addOutcome(identityOf(single(op).command, e.Key, e.Token), outcome{entry: o.entry, result: result})
+			c.addOutcome(identityOf(single(op).command, e.Key, e.author), outcome{entry: o.entry, result: result})
 		}
 	}
 	delete(c.outcomes, identity)
@@ -152,7 +152,7 @@ func (c *checker) checkRefusedAcquisition(op *command.Op, attempt *call) {
 	c.checkFresh(attempt, 0)
 	v := c.at(attempt.index)
 	holder := v.keys[string(op.Key)].Session
-	_, hasSession := v.leases["ses:"+op.Session]
+	_, hasSession := v.sessions[op.Session]
 	_, hasDelay := v.leases["sys:delay:"+string(op.Key)]
 	isTrue := map[string]bool{
 		"session_not_found": !hasSession,

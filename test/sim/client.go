@@ -37,6 +37,10 @@ type client struct {
 	guards []*command.Compare
 	// crowd is nil for a client that sends only single HTTP requests.
 	crowd *crowd
+	// tenant is nil for a client that writes as an operator.
+	tenant *tenant
+	// author is the name with which the client has signed its last write.
+	author string
 }
 
 func (r *run) newClient() *client {
@@ -66,6 +70,9 @@ func (r *run) startClients() {
 		w := &watcher{client: r.newClient(), prefix: prefix}
 		r.watchers = append(r.watchers, w)
 		r.wg.Go(w.watch)
+	}
+	if r.world.RequiresTokens() {
+		r.startTenants(pause)
 	}
 	r.startFollowers()
 	r.startCrowd(4*pause, (*client).writeInCrowd)
@@ -122,15 +129,19 @@ func (c *client) write(m *member, ch change, retry bool) *call {
 	if retry {
 		ch.request.idempotencyKey = c.unique()
 	}
-	w := &write{identity: c.sign(&ch)}
+	w := &write{identity: c.sign(&ch), session: sessionOf(ch.command)}
+	w.author = c.author
 	w.txn, _ = ch.command.(*command.Txn)
 	defer c.run.history.addWrite(w)
 	for {
 		ch.request.timeout = c.timeout()
 		var attempt *call
-		if c.crowd != nil && (len(w.attempts) == 0 || c.rand.IntN(2) == 0) {
+		switch {
+		case c.tenant != nil:
+			attempt = c.tenant.send(c, m, ch.request)
+		case c.crowd != nil && (len(w.attempts) == 0 || c.rand.IntN(2) == 0):
 			attempt = c.callGo(ch.request, goWrite(w.txn.Then[0], ch.request.idempotencyKey))
-		} else {
+		default:
 			attempt = c.run.send(m, ch.request)
 		}
 		w.attempts = append(w.attempts, attempt)
@@ -328,6 +339,9 @@ func (c *client) useCounters() {
 
 func (c *client) createSession() {
 	ttl, delay := pick(c.rand, time.Second, 4*time.Second), pick(c.rand, 0, 500*time.Millisecond, 2*time.Second)
+	if c.tenant != nil && c.rand.IntN(3) > 0 {
+		ttl = 0 // an expiry would hide a revocation without effect
+	}
 	create := &command.SessionCreate{Name: c.unique(), Ttl: int64(ttl), LockDelay: int64(delay)}
 	spec := wire.SessionSpec{Name: create.Name, TTL: wire.Duration(ttl), LockDelay: new(wire.Duration(delay))}
 	if c.rand.IntN(2) == 0 {
@@ -337,4 +351,7 @@ func (c *client) createSession() {
 	var created wire.SessionCreated
 	_ = json.Unmarshal(attempt.body, &created) // an error leaves the id empty
 	c.session = created.ID
+	if created.ID != "" {
+		add(&c.run.history, &c.run.history.sessions, ownedSession{created.ID, c.author})
+	}
 }

@@ -21,6 +21,7 @@ type history struct {
 	streams  []*stream
 	leaves   []leave
 	rewrites []*rewrite
+	sessions []ownedSession
 	// states has the results of each call of WatchPrefix, and keyStates those of WatchKey.
 	states    []*prefixStates
 	keyStates []*keyStates
@@ -80,6 +81,8 @@ func (h *history) summary() string {
 type write struct {
 	// identity matches the request with the log entries that it may cause; see identityOf.
 	identity string
+	// author is the name of its tokens, and session the id of the session that it uses, if any.
+	author, session string
 	// txn is the command of a write to keys, and nil for other writes.
 	txn      *command.Txn
 	attempts []*call

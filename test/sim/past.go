@@ -108,10 +108,10 @@ func (r *run) pastBounds(members []*member) (pastBounds, error) {
 	if err != nil {
 		return pastBounds{}, err
 	}
-	// Restores and drops do not depend on the other entries, which are expensive to replay.
+	// Restores and drops depend only on tokens. The other entries are expensive to replay.
 	t, err := replay(slices.DeleteFunc(slices.Clone(journal), func(a Applied) bool {
 		e, err := command.Decode(a.Data)
-		return err != nil || (e.Type != command.Type_TYPE_RESTORE && e.Type != command.Type_TYPE_HISTORY_DROP)
+		return err != nil || (e.Type != command.Type_TYPE_RESTORE && e.Type != command.Type_TYPE_HISTORY_DROP && e.Type != command.Type_TYPE_ACL)
 	}))
 	if err != nil {
 		return pastBounds{}, err

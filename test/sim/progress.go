@@ -116,6 +116,9 @@ func (r *run) healAll() error {
 	if err := r.await(func() error { return r.allExpired(members[0]) }); err != nil {
 		return err
 	}
+	if err := r.await(func() error { return r.revokedSessionsHaveEnded(members[0]) }); err != nil {
+		return err
+	}
 	if err := r.await(func() error { return r.sameDigests(members) }); err != nil {
 		return err
 	}

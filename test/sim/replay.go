@@ -33,6 +33,9 @@ type version struct {
 	leases map[string]fsmtest.Lease
 	// services has the instances by "name/id".
 	services map[string]*record.Service
+	sessions map[string]*record.Session
+	// revoked has the create indexes of the sessions whose owners were revoked.
+	revoked []uint64
 	// host is the node hostName.
 	host host
 	// changes are the events of the entry.
@@ -69,6 +72,8 @@ type truth struct {
 	deletesKeys map[string]bool
 	// starts has the indexes of the restores, and of the entries that drop the history.
 	starts []uint64
+	// revokedAt has the index of the first revocation in the life of a session, by its id.
+	revokedAt map[string]uint64
 }
 
 // at returns the state at an index.
@@ -87,8 +92,9 @@ func (t *truth) after(index uint64) int {
 // logEntry is a decoded command.
 type logEntry struct {
 	fsmtest.Command
-	index        uint64
-	tokenVersion uint64
+	index uint64
+	// author is the name of the token; "" if the token is gone.
+	author string
 }
 
 // mergeJournal returns the commands that the nodes have applied, in order and each once.
@@ -123,14 +129,14 @@ func decodeEntry(applied Applied) (logEntry, error) {
 	c := fsmtest.Command{
 		Type: e.Type, Message: command.New(e.Type),
 		Key: e.Header.GetIdempotencyKey(), Client: e.Header.GetClient(), Request: e.Header.GetRequest(),
-		Token: e.Header.GetToken(),
+		Token: e.Header.GetToken(), TokenVersion: e.Header.GetTokenVersion(),
 	}
 	times, err := command.DecodeStamp(applied.Stamp)
 	if err != nil {
 		return logEntry{}, err
 	}
 	c.Stamp, c.Wall = times.Cluster, times.Wall
-	return logEntry{c, applied.Index, e.Header.GetTokenVersion()}, proto.Unmarshal(e.Payload, c.Message)
+	return logEntry{Command: c, index: applied.Index}, proto.Unmarshal(e.Payload, c.Message)
 }
 
 // replayer applies a log to the model.
@@ -141,8 +147,6 @@ type replayer struct {
 	// replay has passed the index.
 	backups map[uint64]*fsmtest.Backup
 	upload  upload
-	// authorUpdate is the last update of changingAuthor.
-	authorUpdate logEntry
 }
 
 // upload is the restore whose pieces the state has.
@@ -161,6 +165,7 @@ func replay(journal []Applied) (*truth, error) {
 	}
 	r := &replayer{model: fsmtest.NewModel(), backups: map[uint64]*fsmtest.Backup{}}
 	r.log = log
+	r.revokedAt = map[string]uint64{}
 	r.deletesKeys = map[string]bool{}
 	r.versions, r.outcomes = []version{{}}, map[string][]outcome{}
 	for _, e := range log {
@@ -171,10 +176,13 @@ func replay(journal []Applied) (*truth, error) {
 			r.deletesKeys[create.Id] = create.Behavior == command.SessionCreate_DELETE
 		}
 	}
-	for _, e := range log {
-		if e.index > r.model.Index { // entries up to the index of a restore have no effect
+	for i := range log {
+		e := &log[i]
+		e.author = r.model.ACL.Tokens[e.Token].GetName()
+		e.Operator = !slices.Contains(tenants, e.author) // the flag in the header could be wrong
+		if e.index > r.model.Index {                     // entries up to the index of a restore have no effect
 			r.saveBackups(e.index)
-			r.apply(e)
+			r.apply(*e)
 		}
 	}
 	return &r.truth, nil
@@ -205,30 +213,32 @@ func (r *replayer) apply(e logEntry) {
 	}
 	switch m := e.Message.(type) {
 	case *command.Acl:
-		if m.Id == changingAuthor && m.Step == command.Acl_UPDATE_TOKEN {
-			r.authorUpdate = e
-		}
+		r.applyACL(e, m)
 	case *command.Restore:
 		r.restoreStep(e, m)
 	case *command.HistoryDrop:
 		r.starts = append(r.starts, e.index)
 	case *command.Batch:
 		if concernsHost(m) {
-			r.model.Index, r.model.Changes = e.index-1, nil
-			r.model.Apply(e.Command)
-			r.addVersion(e)
+			r.applyToModel(e)
 		}
 	case *command.Txn, *command.SessionCreate, *command.SessionRenew, *command.SessionDestroy, *command.Tick,
 		*record.Service, *command.Heartbeat, *command.ServiceDelete:
-		r.model.Index, r.model.Changes = e.index-1, nil
-		result := r.model.Apply(e.Command)
-		r.addVersion(e)
-		// Nodes propose ticks and empty transactions by themselves.
-		if proto.Size(m) > 0 && e.Type != command.Type_TYPE_TICK {
-			r.addOutcome(identityOf(m, e.Key, e.Token), outcome{e.index, result, r.model.Deleted[result.Index]})
+		result := r.applyToModel(e)
+		// Nodes propose ticks, empty transactions and some ends of sessions by themselves.
+		end, _ := m.(*command.SessionDestroy)
+		if proto.Size(m) > 0 && e.Type != command.Type_TYPE_TICK && end.GetAuthor() == "" {
+			r.addOutcome(identityOf(m, e.Key, e.author), outcome{e.index, result, r.model.Deleted[result.Index]})
 		}
 	}
 	// The other commands concern members and backups, and change no key, session or instance.
+}
+
+func (r *replayer) applyToModel(e logEntry) *command.Result {
+	r.model.Index, r.model.Changes = e.index-1, nil
+	result := r.model.Apply(e.Command)
+	r.addVersion(e)
+	return result
 }
 
 // restoreGap must equal the unexported constant of package fsm, which is part of the log's format.
@@ -267,6 +277,7 @@ func (r *replayer) restore(e logEntry, wanted, backupIndex uint64) {
 	r.model.Restore(r.backups[backupIndex], index, e.Stamp)
 	r.starts = append(r.starts, index)
 	v := r.addVersion(e)
+	v.revoked = r.at(backupIndex).revoked // a restore undoes every later end of a session
 	v.restored, v.backupIndex, v.fastForwarded = true, backupIndex, index > e.index
 	r.addOutcome(restoreIdentity(backupIndex), outcome{entry: e.index, result: &command.Result{Index: index}})
 }
@@ -277,8 +288,9 @@ func (r *replayer) addVersion(e logEntry) *version {
 	r.versions = append(r.versions, version{
 		index: m.Index, stamp: time.Duration(e.Stamp), wall: e.Wall, now: m.Registry.Now, keys: m.Keys(), changes: m.Changes,
 		leases: maps.Clone(m.Registry.Leases), services: maps.Clone(m.Registry.Services),
-		host:    hostFrom(m.Registry.Nodes[hostName], m.Registry.Checks[hostLease]),
-		message: txn.GetMessage(),
+		host:     hostFrom(m.Registry.Nodes[hostName], m.Registry.Checks[hostLease]),
+		message:  txn.GetMessage(),
+		sessions: maps.Clone(m.Registry.Sessions), revoked: r.versions[len(r.versions)-1].revoked,
 	})
 	return &r.versions[len(r.versions)-1]
 }

@@ -3,12 +3,13 @@ package sim
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
@@ -17,11 +18,14 @@ import (
 // of a token is refused, and useTokens checks nothing.
 const ManagementSecret = "management"
 
-// authors are the ids of the tokens with which the clients write, if the world requires tokens.
+// authors are the names of the operators as which most clients write, if the world requires tokens.
 var authors = []string{"alice", "bob"}
 
-// changingAuthor is the id of a token that changes while a crowd writes with it.
+// changingAuthor is the name of a token that changes while a crowd writes with it.
 const changingAuthor = "carol"
+
+// tokenOf returns the id of an author's token.
+func tokenOf(author string) string { return "token-of-" + author }
 
 func secretOf(id string) string { return "secret-" + id }
 
@@ -30,22 +34,23 @@ func sha256Hex(text string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-func managementToken(id string) wire.TokenRequest {
-	return wire.TokenRequest{ID: id, Policies: []string{acl.Management}, SecretSHA256: sha256Hex(secretOf(id))}
+func managementToken(id, name string) wire.TokenRequest {
+	return wire.TokenRequest{ID: id, Name: name, Policies: []string{acl.Management}, SecretSHA256: sha256Hex(secretOf(id))}
 }
 
-// createAuthors waits until the new cluster has the tokens of authors, and a policy for joins.
+// createAuthors waits until the new cluster has the tokens of authors, and the policies.
 func (r *run) createAuthors() error {
 	if !r.world.RequiresTokens() {
 		return nil
 	}
 	// Real nodes with tokens authenticate each other with TLS. The nodes of a bubble have no TLS,
 	// so they join through the API, without a token.
-	allowJoins := post("/acl/policies/anonymous", map[string]any{"rules": map[string]string{"cluster": "write"}})
-	allowJoins.method = http.MethodPut
-	left := []request{allowJoins}
-	for _, id := range append([]string{changingAuthor}, authors...) {
-		left = append(left, post("/acl/tokens", managementToken(id)))
+	left := []request{
+		putJSON("/acl/policies/anonymous", json.RawMessage(`{"rules":{"cluster":"write"}}`)),
+		putJSON("/acl/policies/"+tenantPolicy, json.RawMessage(`{"rules":{"keys":{"":"write"},"sessions":"write"}}`)),
+	}
+	for _, name := range append([]string{changingAuthor}, authors...) {
+		left = append(left, post("/acl/tokens", managementToken(tokenOf(name), name)))
 	}
 	for ; len(left) > 0; time.Sleep(100 * time.Millisecond) {
 		got := r.send(r.anyMember(r.rand), left[0])
@@ -70,9 +75,13 @@ func (c *client) sign(ch *change) string {
 	if c.crowd != nil && c.rand.IntN(8) > 0 { // the few other tokens must stay out of the batch
 		author = c.crowd.author
 	}
-	ch.request.secret = secretOf(author)
+	ch.request.secret = secretOf(tokenOf(author))
+	if c.tenant != nil {
+		author = c.tenant.name // tenant.send chooses a token for each attempt
+	}
+	c.author = author
 	if key != "" {
-		key = sha256Hex(author + "\x00" + key) // as the node does, so that tokens share no results
+		key = sha256Hex(author + "\x00" + key) // as the node does, so that names share no results
 	}
 	return identityOf(ch.command, key, author)
 }
@@ -80,8 +89,7 @@ func (c *client) sign(ch *change) string {
 // changeAuthor updates the token of changingAuthor, which may then lack the permission to write.
 func (c *client) changeAuthor() {
 	policy := pick(c.rand, acl.Management, acl.Management, acl.Management, acl.ReadOnly)
-	update := post("/acl/tokens/"+changingAuthor, wire.TokenUpdate{Policies: []string{policy}})
-	update.method = http.MethodPut
+	update := putJSON("/acl/tokens/"+tokenOf(changingAuthor), wire.TokenUpdate{Policies: []string{policy}})
 	_ = sleep.For(c.run.ctx, upTo(c.rand, 20*time.Millisecond)) // a batch follows two single calls
 	c.sendAs(ManagementSecret, update)
 }
@@ -89,12 +97,8 @@ func (c *client) changeAuthor() {
 // authorizes reports whether the token of an entry may write, and has not changed since a node has
 // checked it. Other entries have no effect.
 func (r *replayer) authorizes(e logEntry) bool {
-	update, ok := r.authorUpdate.Message.(*command.Acl)
-	if !ok || e.Token != changingAuthor {
-		return true
-	}
-	version := acl.Version(sha256.Sum256([]byte(secretOf(e.Token))), r.authorUpdate.index, 0)
-	return e.tokenVersion == version && update.Policies[0] == acl.Management
+	isReadOnly := slices.Contains(r.model.ACL.Tokens[e.Token].GetPolicies(), acl.ReadOnly)
+	return r.model.Authorizes(e.Command) && !isReadOnly
 }
 
 // useTokens creates a token with a given secret, takes its permission away, and deletes it. After
@@ -103,13 +107,12 @@ func (r *replayer) authorizes(e logEntry) bool {
 func (c *client) useTokens() {
 	id := c.unique()
 	secret := secretOf(id)
-	token := managementToken(id)
+	token := managementToken(id, c.name)
 	create := post("/acl/tokens", token)
 	token.ID += "-twin"
 	createTwin := post("/acl/tokens", token)
 	path := "/acl/tokens/" + id
-	update := post(path, wire.TokenUpdate{Policies: []string{acl.ReadOnly}})
-	update.method = http.MethodPut
+	update := putJSON(path, wire.TokenUpdate{Policies: []string{acl.ReadOnly}})
 	use := request{method: http.MethodGet, target: path}
 
 	if c.sendAs(ManagementSecret, create).status != http.StatusCreated {

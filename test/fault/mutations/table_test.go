@@ -373,6 +373,31 @@ var mutations = []mutation{
 		pkg: "fsm", test: "TestGuardsAfterARestore", message: `during the lock delay`,
 	},
 	{
+		name: "a session without an owner check", file: "fsm/session.go",
+		old: "tx.operator || ses.OpenTo(tx.author)", new: "true",
+		faults: "transfer", message: `another name has used a session`,
+	},
+	{
+		name: "every token as an operator", file: "raftstore/idempotency.go",
+		old: "who.IsOperator()", new: "true",
+		faults: "transfer", message: `another name has used a session`,
+	},
+	{
+		name: "a revocation that is ignored", file: "cluster/catalog/sessions.go",
+		old: "revoked.ends(s)", new: "revoked.ends(s) && false",
+		faults: "transfer", message: `a session has survived the revocation of its owner`,
+	},
+	{
+		name: "a revocation that ends later sessions", file: "cluster/catalog/sessions.go",
+		old: "s.CreateIndex < max(", new: "0 < max(",
+		faults: "transfer", message: `a session has ended without a cause`,
+	},
+	{
+		name: "an idempotency key for each token", file: "api/service/internal/request/write.go",
+		old: "[]byte(c.who.Name() + ", new: "[]byte(c.who.ID() + ",
+		faults: "transfer", message: `no client has sent entry`,
+	},
+	{
 		name: "an addition that wraps around", file: "fsm/add.go",
 		old: "if overflows {", new: "if overflows && false {",
 		faults: "transfer", message: `the result differs from the model, which has OVERFLOW`,
