@@ -117,7 +117,8 @@
 // logs out by itself.
 //
 // Watches, blocking reads, locks and registrations continue with the new token, and refused
-// requests are repeated. Exports, imports, backups and restores must end before their token does.
+// requests are repeated. With a token file, a write whose outcome is unknown is not repeated with a
+// new token. Exports, imports, backups and restores must end before their token does.
 //
 // # Operators
 //

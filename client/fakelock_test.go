@@ -30,7 +30,7 @@ type fakeLock struct {
 	delay    time.Time // until then the key cannot be acquired
 	silent   bool      // requests are read and never served
 	// before returns what to do with a call: "" = respond, "drop" = apply it and close the
-	// connection, "503" = refuse.
+	// connection, "401" and "503" = refuse.
 	before func(call string) string
 	calls  []string
 	// responses has the response for each idempotency key.
@@ -91,6 +91,10 @@ func (f *fakeLock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	what := f.before(call)
+	if what == "401" {
+		reply(w, 401, `{"code":"unauthenticated"}`)
+		return
+	}
 	if what == "503" {
 		reply(w, 503, `{"error":"no leader","code":"no_leader"}`)
 		return

@@ -15,6 +15,9 @@ import (
 // DefaultLockTTL is the TTL of a lock's session if LockOptions has none.
 const DefaultLockTTL = 15 * time.Second
 
+// defaultLockDelay is the lock delay that the cluster gives a session by default.
+const defaultLockDelay = 15 * time.Second
+
 // monitorWait is how long one request of a waiting or holding lock may take.
 const monitorWait = time.Minute
 
@@ -49,7 +52,7 @@ type LockOptions struct {
 // Lock is a key held by its own session, which is renewed until Unlock. The lock is lost before
 // that if the session was destroyed or has expired, if the key was deleted or acquired by another
 // session, or if the TTL has passed since the last successful renewal was sent, measured on this
-// machine.
+// machine. It is also lost if the cluster refuses the client's token for a third of the lock delay.
 //
 // A lock cannot stop a process that was paused and continues after the loss. So write Konsul's
 // keys in transactions with [Lock.Guard]. Send Index with changes of other systems, and let them
@@ -107,7 +110,7 @@ func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, er
 		return nil, err
 	}
 	l := &Lock{Key: key, Session: w.keeper.id, Index: held.LockIndex, client: c, keeper: w.keeper, watched: make(chan struct{})}
-	go l.monitor(held.ModifyIndex)
+	go l.monitor(held.ModifyIndex, cmp.Or(o.LockDelay, defaultLockDelay))
 	return l, nil
 }
 
@@ -218,12 +221,19 @@ func (l *Lock) release(ctx context.Context) error {
 
 // monitor reads the key to detect that it was deleted or acquired by another session, which the
 // renewals of the session do not show. It also detects a destroyed session sooner.
-func (l *Lock) monitor(index uint64) {
+//
+// A refused token may only have expired, and a new one may follow. But it may also be revoked,
+// which ends the session unseen. So the holder waits for a new token only for a part of the lock
+// delay, after which the next holder begins.
+func (l *Lock) monitor(index uint64, lockDelay time.Duration) {
 	defer close(l.watched)
 	ctx := l.keeper.ctx
 	for failures := 0; ctx.Err() == nil; {
 		var meta Meta
 		entry, err := l.client.Get(ctx, l.Key, Wait(index, monitorWait), InCluster(l.keeper.cluster), WithMeta(&meta))
+		if errors.Is(err, ErrUnauthenticated) && !l.regainsAccess(max(lockDelay/3, time.Second)) {
+			l.keeper.lose(fmt.Errorf("its owner may be revoked: %w", err))
+		}
 		switch {
 		case errors.Is(err, ErrReset):
 			l.keeper.lose(errors.New("its cluster was replaced by another one"))
@@ -240,6 +250,18 @@ func (l *Lock) monitor(index uint64) {
 			failures++
 		}
 	}
+}
+
+// regainsAccess reports whether the client can read the key again within a time.
+func (l *Lock) regainsAccess(limit time.Duration) bool {
+	ctx, cancel := context.WithTimeout(l.keeper.ctx, limit)
+	defer cancel()
+	for failures := 0; sleep.For(ctx, apicall.Backoff(failures)) == nil; failures++ {
+		if _, err := l.client.Get(ctx, l.Key); err == nil {
+			return true
+		}
+	}
+	return false
 }
 
 func takenBy(session string) error {

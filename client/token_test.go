@@ -111,6 +111,10 @@ func TestTokenFileDoesNotRepeatAnUnknownWrite(t *testing.T) {
 func TestLoginAndTheOutcomeOfAWrite(t *testing.T) {
 	a, b, c := issues("a", "ci/x"), issues("b", "ci/x"), issues("c", "ci/x")
 	unknown := failure(504, "outcome_unknown")
+	refusesForNow := func(w http.ResponseWriter, r *http.Request, n int) {
+		w.Header().Set("Retry-After", "5")
+		refusesToken(w, r, n)
+	}
 	for name, tc := range map[string]struct {
 		responses []respondFunc
 		secrets   string
@@ -120,6 +124,8 @@ func TestLoginAndTheOutcomeOfAWrite(t *testing.T) {
 		"no token works":        {[]respondFunc{a, refusesToken, b, refusesToken, c, refusesToken}, "login a login b login c", client.ErrUnauthenticated},
 		"a brief outage":        {[]respondFunc{failure(503, "issuer_unavailable"), unknown, hangUp, a, accepts}, "login login login login a", nil},
 		"a refused JWT":         {[]respondFunc{refusesToken}, "login", client.ErrUnauthenticated},
+		"a new key":             {[]respondFunc{refusesForNow, a, accepts}, "login login a", nil},
+		"a forged key":          {[]respondFunc{refusesForNow}, "login login", client.ErrUnauthenticated},
 		"no such route":         {[]respondFunc{failure(404, "not_found")}, "login", client.ErrUnauthenticated},
 		"an unknown login":      {[]respondFunc{unknown}, "(login ?)+", client.ErrNotApplied},
 		"unknown, same name":    {[]respondFunc{a, unknown, refusesToken, b, accepts}, "login a a login b", nil},
@@ -146,7 +152,7 @@ func TestLoginsAreSharedAndRare(t *testing.T) {
 		for range 10 {
 			wg.Go(func() {
 				assert.Error(t, putKey(t, c))
-				assert.ErrorContains(t, putKey(t, c), `logging in with rule "ci": it is unauthenticated`)
+				assert.ErrorContains(t, putKey(t, c), `logging in: it is unauthenticated`)
 			})
 		}
 		wg.Wait()
@@ -236,4 +242,24 @@ func TestTokenSettingsAreChecked(t *testing.T) {
 		require.ErrorContains(t, err, want)
 		assert.NotContains(t, err.Error(), "s3cret")
 	}
+}
+
+// A revocation ends the session, but its holder sees only that its token is refused.
+func TestALockEndsBeforeItsLockDelayIfTheTokenStaysRefused(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newFakeLock(t)
+		lock := mustLock(t, f, client.LockOptions{TTL: time.Hour})
+		respond := func(with string) {
+			f.change(func() { f.before = func(string) string { return with } })
+			f.CloseClientConnections()
+		}
+		respond("401")
+		time.Sleep(2 * time.Second)
+		respond("")
+		time.Sleep(10 * time.Second)
+		require.True(t, lock.Held())
+		respond("401")
+		time.Sleep(10 * time.Second)
+		require.ErrorContains(t, lock.Err(), "may be revoked")
+	})
 }

@@ -86,8 +86,7 @@ func CompareExists(key string, exists bool) Compare {
 }
 
 // CompareSession compares the id of the session that holds the key; op is = or !=, and "" means no
-// holder. The token needs sessions: write. A session can lose a lock and acquire it again, so guard
-// writes with CompareLockIndex.
+// holder. A session can lose a lock and acquire it again, so guard writes with CompareLockIndex.
 func CompareSession(key, op, session string) Compare {
 	return Compare{key: key, target: "session", op: op, value: session}
 }

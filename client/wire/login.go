@@ -10,8 +10,8 @@ type LoginRequest struct {
 // LoginRule says which JWTs a cluster exchanges for tokens, and what these tokens allow. It is the
 // body of PUT /acl/login-rules/{name}.
 type LoginRule struct {
-	// Issuer must equal the claim "iss". Without Keys it must be an HTTPS URL, below which the nodes
-	// find the issuer's keys by OpenID Connect discovery.
+	// Issuer must equal the claim "iss". Without Keys it must be an HTTPS URL, below which the
+	// nodes find the issuer's keys by OpenID Connect discovery.
 	Issuer string `json:"issuer"`
 	// Keys has the issuer's public keys, as a JSON Web Key Set or in PEM; "" = use discovery.
 	Keys string `json:"keys,omitzero"`

@@ -44,7 +44,7 @@ func TestLoginCommands(t *testing.T) {
 	konsul("acl login-rule list"+admin, 0, "ci +https://issuer.example +read-only +1h")
 	konsul("acl login-rule get none"+admin, 3, "login-rule list")
 
-	konsul("kv get k"+forged, 1, `logging in with rule "ci": .*check the JWT file`)
+	konsul("kv get k"+forged, 1, `logging in: .*check the JWT file`)
 	konsul("acl login"+forged, 1, "check the JWT file")
 	konsul("kv get k --login-rule ci", 2, "--jwt-file")
 	konsul("kv get k"+job+admin, 2, "excludes")

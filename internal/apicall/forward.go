@@ -118,7 +118,7 @@ func (c *Caller) forward(ctx context.Context, address *endpoint, req *Request, f
 	// The errors of /v1 have no code, and it has the status 500 for some invalid requests, too.
 	failed = &Error{Status: resp.StatusCode, Address: address.Host, RetryAfter: retryAfter(resp.Header), write: !req.Read, Op: -1}
 	switch {
-	case failed.Status == http.StatusUnauthorized && DecodeError(0, nil, text).Written == 0,
+	case failed.Status == http.StatusUnauthorized && DecodeError(0, nil, text).Written == 0, // a repeat would hide the written keys
 		denied && bytes.HasPrefix(text, []byte("ACL not found")):
 		failed.Code = codeUnauthenticated
 		req.retried = true // a second wait could exceed the timeout of the sender

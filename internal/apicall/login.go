@@ -3,12 +3,12 @@ package apicall
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"sync"
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
 const (
@@ -105,7 +105,7 @@ func (l *login) run(ctx context.Context) {
 		l.token = token{made.Secret, made.Name}
 		l.expires = now.Add(max(time.Duration(*made.ExpiresIn), loginPause))
 	}
-	l.renewAt = now.Add(l.expires.Sub(now) / 2) // also after a failure, so that there are few
+	l.renewAt = now.Add(l.expires.Sub(now) / 2) // after a failure, too, wait half of the remaining lifetime
 	l.pauseEnd = now.Add(loginPause)
 	close(l.running)
 	l.running = nil
@@ -127,6 +127,11 @@ func (l *login) send(ctx context.Context) (made wire.Token, err error) {
 		return made, BadRequest("reading the JWT file: %v", err)
 	}
 	err = l.caller.Call(ctx, LoginRequest(l.rule, jwt), &made)
+	refusal, _ := errors.AsType[*Error](err)
+	keyMayBeNew := errors.Is(err, ErrUnauthenticated) && refusal.RetryAfter > 0
+	if keyMayBeNew && sleep.For(ctx, refusal.RetryAfter) == nil { // the node may fetch the issuer's keys again
+		err = l.caller.Call(ctx, LoginRequest(l.rule, jwt), &made)
+	}
 	if err == nil && (made.Secret == "" || made.ExpiresIn == nil) {
 		return made, BadRequest("the response has no expiring token")
 	}
@@ -137,7 +142,7 @@ func (l *login) send(ctx context.Context) (made wire.Token, err error) {
 // succeed, and otherwise ErrUnauthenticated. Any other code would pass for the result of the call.
 func (l *login) failure(of *Error) *Error {
 	e := *of
-	e.Message = fmt.Sprintf("logging in with rule %q: %s", l.rule, e.Message)
+	e.Message = "logging in: " + e.Message
 	e.isResult = false
 	e.ofLogin = true
 	switch {

@@ -43,7 +43,7 @@ type Request struct {
 	Harmless bool
 	// NoBackoff returns ErrOverloaded and ErrDiskFull at once, for a caller that has other work.
 	NoBackoff bool
-	// NoRetry returns the error of the first attempt.
+	// NoRetry returns the error of the first attempt, unless a newer token replaces a refused one.
 	NoRetry bool
 	// NoTimeout lets only the context bound an attempt of Call or Do.
 	NoTimeout bool
@@ -86,6 +86,12 @@ func (r *Request) repeatable() bool { return r.Read || r.Harmless || r.Idempoten
 
 // waits reports whether the node may hold the request for the time in Extra.
 func (r *Request) waits() bool { return r.Extra > 0 && (r.Query.Has("wait") || r.Query.Has("index")) }
+
+// shortenWait makes the next attempt wait only for the rest of the time.
+func (r *Request) shortenWait(waited time.Duration) {
+	r.Extra = max(r.Extra-waited, 0)
+	r.Query.Set("wait", max(r.Extra, time.Millisecond).String())
+}
 
 // accepts reports whether a status means success.
 func (r *Request) accepts(status int) bool {

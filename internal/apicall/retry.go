@@ -16,6 +16,8 @@ const (
 	backoffMax = time.Second
 	// maxRefusals bounds the tokens in a row that one call tries in vain.
 	maxRefusals = 3
+	// minWaited tells a token that has ended during a wait from one that was refused at once.
+	minWaited = 500 * time.Millisecond
 )
 
 // retry calls try with one address after the other until it succeeds, fails with a permanent error,
@@ -68,20 +70,15 @@ type attempts struct {
 }
 
 // tryWithToken makes an attempt, and repeats it if the node refuses the token and there is a newer
-// one. A node refuses a token before it applies a write, except for those that may be repeated.
+// one. A refused write has changed nothing. Only an apply or a rollback may have written a part,
+// and these may be repeated.
 func (a *attempts) tryWithToken(ctx context.Context, try func(*endpoint) *Error) (failed *Error) {
 	refused := ""
-	for refusals := 0; refusals < maxRefusals; refusals++ {
-		node := a.caller.current.Load()
-		newest, noToken := a.caller.tokens.get(ctx, refused)
-		if noToken != nil {
-			return noToken
-		}
-		if now := a.caller.current.Load(); now != node { // the login has failed over
-			a.at = now
-		}
-		if a.mayChangeTo(newest) {
-			a.req.token = newest
+	for refusals := 0; refusals < maxRefusals; {
+		loginErr := a.updateToken(ctx, refused)
+		wrotePart := failed != nil && failed.Written > 0
+		if loginErr != nil && !wrotePart {
+			return loginErr
 		}
 		if failed != nil && a.req.token.secret == refused {
 			break
@@ -92,14 +89,29 @@ func (a *attempts) tryWithToken(ctx context.Context, try func(*endpoint) *Error)
 			break
 		}
 		refused = a.req.token.secret
-		if waited := time.Since(begin); a.req.waits() && waited >= loginPause {
-			// The token has ended during the wait, which may take many lifetimes.
-			a.req.Extra = max(a.req.Extra-waited, 0)
-			a.req.Query.Set("wait", max(a.req.Extra, time.Millisecond).String())
-			refusals = 0
+		refusals++
+		if waited := time.Since(begin); a.req.waits() && waited >= minWaited {
+			a.req.shortenWait(waited)
+			refusals = 1 // a wait may outlast many tokens
 		}
 	}
 	return failed
+}
+
+// updateToken gives the request the newest token that it may have. The error is that of a login.
+func (a *attempts) updateToken(ctx context.Context, refused string) *Error {
+	before := a.caller.current.Load()
+	newest, failed := a.caller.tokens.get(ctx, refused)
+	if failed != nil {
+		return failed
+	}
+	if current := a.caller.current.Load(); current != before { // the login has failed over
+		a.at = current
+	}
+	if a.mayChangeTo(newest) {
+		a.req.token = newest
+	}
+	return nil
 }
 
 // mayChangeTo reports whether the next attempt may have another token. An idempotency key counts

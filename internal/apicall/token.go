@@ -41,7 +41,7 @@ func newTokenSource(cfg Config, c *Caller) (tokenSource, error) {
 		return nil, errors.New("the token has a line break in it")
 	case (cfg.LoginRule == "") != (cfg.JWTFile == ""):
 		return nil, errors.New("Config.LoginRule and Config.JWTFile must be used together")
-	case cfg.Token != "" && cfg.TokenFile != "", cfg.Token+cfg.TokenFile != "" && cfg.LoginRule != "":
+	case cfg.Token != "" && cfg.TokenFile != "", cfg.Token != "" && cfg.LoginRule != "", cfg.TokenFile != "" && cfg.LoginRule != "":
 		return nil, errors.New("set only one of Config.Token, Config.TokenFile and Config.LoginRule")
 	case cfg.LoginRule != "":
 		return &login{caller: c.WithToken(""), rule: cfg.LoginRule, jwt: FollowFile(cfg.JWTFile, "")}, nil
@@ -124,8 +124,8 @@ func (f *TokenFile) get(ctx context.Context, refused string) (token, *Error) {
 	}
 }
 
-// inGrace reports whether a secret was first refused only a moment ago. That time is at most the
-// age of f, so a command with a wrong secret fails quickly.
+// inGrace reports whether a secret was first refused only a moment ago. A new client waits less,
+// so a command with a wrong secret fails quickly.
 func (f *TokenFile) inGrace(refused string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
