@@ -111,13 +111,16 @@ func (cfg Config) outgoing(r *api.Request) (apicall.Forwarded, error) {
 	h.Add("Via", "1.1 konsul-host-agent")
 	h.Set("X-Konsul-Host", cfg.HostID)
 	h.Set("X-Request-Id", r.Caller().RequestID)
-	var token *apicall.TokenFile
-	if cfg.DefaultToken != nil && api.HeaderSecret(h)+h.Get("X-Consul-Token")+query.Get("token") == "" {
-		token = cfg.DefaultToken()
-	}
 	is := func(method, pattern string) bool {
 		matches, _ := path.Match(pattern, target.Path)
 		return matches && in.Method == method
+	}
+	hasToken := api.HeaderSecret(h)+h.Get("X-Consul-Token")+query.Get("token") != ""
+	// A fleet may share the default token, so a program must not revoke it by omitting its own.
+	logsOut := is(http.MethodDelete, "/acl/self")
+	var token *apicall.TokenFile
+	if cfg.DefaultToken != nil && !hasToken && !logsOut {
+		token = cfg.DefaultToken()
 	}
 	// A server refuses writes to /bulk that have the parameter consistency.
 	bulkGets := is(http.MethodPost, "/bulk") && query.Has("consistency")

@@ -31,6 +31,9 @@ func TestTheAgentFollowsItsTokenFiles(t *testing.T) {
 		s.Tokens.Agent, s.Tokens.Default = replace(s.AgentFile, own), replace(s.DefaultFile, others)
 		h.start()
 
+		for _, logout := range []string{"/acl/self", "/acl/self/", "//acl/self", "/acl/%73elf", "/acl/x/../self"} {
+			assert.NotEqual(t, 200, h.Delete(logout).Status, logout)
+		}
 		index := h.Put("/kv/k", "v").Want(200).Index()
 		waiting := h.begin("GET", fmt.Sprint("/v1/kv/k?wait=10s&index=", index), "")
 		replace(s.DefaultFile, others)
@@ -61,7 +64,6 @@ func TestANewTokenGetsNoNewShareOfTheHost(t *testing.T) {
 		accepts := func(id int, name string) bool {
 			body := fmt.Sprintf(`{"Name":"db","ID":"db%d","Checks":[%s]}`, id, checks)
 			response := h.Put(register, body, token(name)...)
-			t.Log(name, id, response.Status, string(response.Body))
 			return response.Status == 200
 		}
 		id := 0
