@@ -105,8 +105,8 @@ func loginRuleSet(f *kvFlags) *cobra.Command {
 		Long: "Create or replace a login rule. Any change revokes the rule's tokens, and ends\n" +
 			"their sessions and locks. FILE has the rule in YAML or JSON:\n\n" +
 			"  issuer: https://token.actions.githubusercontent.com\n" +
-			"  audience: konsul\n" +
-			"  claims: {repository: example/shop, ref: refs/heads/main}\n" +
+			"  audience: konsul.example.com\n" +
+			"  claims: {repository_id: '123456789', ref: refs/heads/main, event_name: push}\n" +
 			"  policies: [shop-config]\n\n" +
 			"The optional fields are name_claim (default: sub), lifetime (default: 1h), ca,\n" +
 			"and keys (default: by discovery).",

@@ -53,7 +53,7 @@ func (f *kvFlags) issue(cmd *cobra.Command, out string, create func() (client.To
 	if f.json {
 		return printJSON(cmd.OutOrStdout(), token)
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "The secret of token %s (%s) is in %s.\n", token.ID, strings.Join(token.Policies, ", "), out)
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "The secret of token %s (%s) is in %s.\n", token.ID, readable([]byte(token.Name)), out)
 	return err
 }
 

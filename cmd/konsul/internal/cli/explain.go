@@ -141,7 +141,7 @@ func advice(err error) string {
 	case errors.Is(err, client.ErrDiskFull):
 		return "nothing was changed; `konsul cluster status` names the nodes"
 	case errors.Is(err, client.ErrUnauthenticated) && errors.Is(err, apicall.ErrLogin):
-		return "check the JWT file, and compare its claims with `konsul acl login-rule get`"
+		return "check the JWT file, and the rule; `konsul acl login-rule list` names the rules, and `get` prints one"
 	case errors.Is(err, client.ErrUnauthenticated):
 		return "name the file with the secret of a token with --token-file or in " + clientenv.TokenFileVar + "; `konsul acl token create` " +
 			"creates one, and `konsul acl bootstrap` the first"

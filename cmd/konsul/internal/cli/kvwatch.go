@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -96,8 +97,16 @@ func followKey(cmd *cobra.Command, c *client.Client, o client.WatchOptions, asJS
 	return watch(cmd, c, o, keyFormat, asJSON)
 }
 
-// lossReporter reports that the connection is lost.
-func lossReporter(out io.Writer) func(error) { return troubleReporter(out, "", "resuming") }
+// lossReporter reports that the connection is lost. The end of a token is routine: the watch either
+// continues with the next token, or fails with an error of its own.
+func lossReporter(out io.Writer) func(error) {
+	report := troubleReporter(out, "", "resuming")
+	return func(err error) {
+		if !errors.Is(err, client.ErrUnauthenticated) {
+			report(err)
+		}
+	}
+}
 
 // troubleReporter prints errors, but limits repeated ones: while a node is down, every attempt
 // returns the same.
