@@ -29,6 +29,10 @@ func accessPage(c *call) error {
 			return err
 		}
 		d["Tokens"] = paginateSlice(c, all, d)
+		d["LoginRules"], err = tokens.LoginRules(c.Context(), c.Caller())
+		if err != nil {
+			return err
+		}
 		d["Policies"], err = tokens.Policies(c.Context(), c.Caller())
 		if err != nil {
 			return err

@@ -157,6 +157,16 @@ func TestSessionsShowOnlyWhatTheTokenMaySee(t *testing.T) {
 	require.Contains(t, source(s, "/ui/sessions", "Cookie", cookieFor(t, s, owner)), "End this session")
 }
 
+func TestAccessShowsNamesAndLoginRules(t *testing.T) {
+	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true}})
+	admin, _ := l.Token(t, `{"acl":"write"}`, 0)
+	rule := `{"issuer":"https://ci.example","audience":"a","claims":{"sub":"b"},"policies":["read-only"]}`
+	s.PutJSON("/acl/login-rules/ci", rule, "X-Konsul-Token", admin).Want(200)
+	cookie := cookieFor(t, s, admin)
+	post(s, "/access/token", "name=alice", "Cookie", cookie).Want(200)
+	require.Regexp(t, `(?s)https://ci.example.*>alice<`, source(s, "/ui/access", "Cookie", cookie))
+}
+
 func TestTenThousandServices(t *testing.T) {
 	testkit.Long(t)
 	s, l, _ := serve(t, apitest.Config{})

@@ -25,7 +25,6 @@ async function send(form) {
   const body = new URLSearchParams(new FormData(form));
   const url = new URL(form.action);
   // A node does not read the body of a refused form, so the audit log takes the name from the URL.
-  // The id of a session is a secret, and is only in the body.
   const subject = body.get('name') ?? url.searchParams.get('path') ?? url.searchParams.get('id');
   if (subject && !url.searchParams.has('name')) url.searchParams.set('subject', subject.slice(0, 1024));
   const response = await fetch(url, {
