@@ -13,15 +13,18 @@ import (
 	"github.com/neogan74/konsul/api/service/apierror"
 )
 
+// maxOpenBody bounds the body of a request that needs no token. It has room for a large JWT.
+const maxOpenBody = 16 << 10
+
 // ReadBody reads the whole body into r.Body, checks the token again and admits the request. If its
 // announced length exceeds limit, it is refused before it is read. A route with the permission
-// Open takes at most 4 KiB. Use ReadJSON or ReadForm for a body that the handler decodes.
+// Open takes at most 16 KiB. Use ReadJSON or ReadForm for a body that the handler decodes.
 func (r *Request) ReadBody(subject string, limit int) error {
 	if err := r.CheckEncoding(); err != nil {
 		return err
 	}
 	if r.route.Permission.IsOpen() {
-		limit = min(limit, admission.SmallSize)
+		limit = min(limit, maxOpenBody)
 	}
 	if r.r.ContentLength > int64(limit) {
 		return apierror.TooLarge(subject, limit)

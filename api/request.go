@@ -148,6 +148,7 @@ func (r *Request) serve() error {
 		if err := r.caller.MayAudit(); err != nil {
 			return err
 		}
+		r.audit() // the client decides when a download ends, so the last line may come late
 	}
 	return r.runHandler()
 }
@@ -305,7 +306,7 @@ func (r *Request) audit() {
 	}
 	r.Out = r.caller.Audit(r.Out[:0], service.AuditEntry{
 		Time: r.begin, Client: r.clientHost(), Method: r.r.Method, Route: r.route.path, Status: r.status, Refused: refused,
-	})
+	})[:0]
 }
 
 // isRefusal reports whether a status refuses a request for its token or for a limit.

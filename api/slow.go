@@ -7,7 +7,7 @@ import (
 )
 
 // logIfSlow logs where the time of a slow request went. took is without the time that it waited for
-// changes. The line has the route, because a path may have a key or the id of a session.
+// changes. The line has the route, because a path may have a key.
 func (r *Request) logIfSlow(took time.Duration) {
 	// A slow client must not use up the lines that the log allows for this message.
 	took -= r.transferred

@@ -18,7 +18,7 @@ http:
   # A proxy on this machine forwards requests: treat all callers as remote, so that their
   # registrations and sessions belong to the cluster, not to this node. [KONSUL_HTTP_LOCAL_PROXY]
   local_proxy: false
-  # Requests a second that one address may send with each token, and without one (0: no limit).
+  # Requests a second that one address may send with the tokens of each name, and without a token (0: no limit).
   client_rate: 0                     # [KONSUL_HTTP_CLIENT_RATE]
 
 persistence:

@@ -95,7 +95,7 @@ func deletePolicy(tx *entryTx, all *record.Acl, name string) (*command.Result, e
 	} else if !found {
 		return refuseACL(tx, command.Result_ACL_NOT_FOUND, name)
 	}
-	rule, err := findLoginRule(tx, name)
+	rule, err := ruleWithPolicy(tx, name)
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // LockState is the state of a key for a session that wants to acquire it.
@@ -22,6 +23,7 @@ type LockState struct {
 	KV *record.KV
 
 	session string
+	owner   string // of the session
 	// ticket is the index at which the session was created, or last acquired or released a key;
 	// 0 if the session has ended.
 	ticket uint64
@@ -38,6 +40,7 @@ func ReadLock(v *mvcc.View, key []byte, session string, now int64) (s LockState,
 	var ses record.Session
 	found, err := keys.Read(v, keys.SessionKey(session), &ses)
 	if found && err == nil && !ses.Ending {
+		s.owner = ses.Owner
 		s.ticket, err = v.VersionOf(keys.SessionKey(session))
 	}
 	if err != nil {
@@ -62,13 +65,18 @@ func (s LockState) Taken() bool { return s.heldByOther() || s.delay > 0 }
 
 func (s LockState) heldByOther() bool { return s.KV.GetSession() != "" && s.KV.Session != s.session }
 
-// Refusal returns the result that kvAcquire has in this state for an operation without a cas, if
-// the session has ended or the key is taken. Otherwise it returns nil.
-func (s LockState) Refusal() *command.Result {
+// Forbids reports whether the session belongs to another owner than who.
+func (s LockState) Forbids(who *acl.Identity) bool { return !who.MayUseSessionOf(s.owner) }
+
+// Refusal returns the result that kvAcquire has in this state for an operation of who without a
+// cas, if the session has ended or is forbidden, or the key is taken. Otherwise it returns nil.
+func (s LockState) Refusal(who *acl.Identity) *command.Result {
 	res := &command.Result{Index: s.Index, Succeeded: true, ModifyIndex: s.KV.GetModifyIndex(), Exists: s.KV != nil}
 	switch {
 	case s.ticket == 0:
 		res.Code = command.Result_SESSION_NOT_FOUND
+	case s.Forbids(who):
+		res.Code = command.Result_NOT_OWNER
 	case s.heldByOther():
 		res.Code, res.Session = command.Result_LOCK_HELD, s.KV.Session
 	case s.delay > 0:

@@ -100,8 +100,8 @@ func removeTokens(tx *entryTx, all *record.Acl, ids []string) error {
 	return nil
 }
 
-// findLoginRule returns the name of the first rule that gives a policy; "" if there is none.
-func findLoginRule(tx *entryTx, policy string) (name string, err error) {
+// ruleWithPolicy returns the name of the first rule that gives a policy; "" if there is none.
+func ruleWithPolicy(tx *entryTx, policy string) (name string, err error) {
 	prefix := keys.ACLLoginRuleKey("")
 	err = tx.Scan(prefix, func(key, value []byte) error {
 		rule := new(record.AclLoginRule)

@@ -6,6 +6,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 func readSession(tx *entryTx, id string) (*record.Session, bool, error) {
@@ -15,7 +16,9 @@ func readSession(tx *entryTx, id string) (*record.Session, bool, error) {
 }
 
 // mayUse reports whether the entry may renew or end a session, or acquire and release keys with it.
-func (tx *entryTx) mayUse(ses *record.Session) bool { return tx.operator || ses.OpenTo(tx.author) }
+func (tx *entryTx) mayUse(ses *record.Session) bool {
+	return tx.operator || acl.Owns(tx.author, ses.Owner)
+}
 
 // applySessionCreate creates a session. The proposer chooses a random id; an id
 // that exists is refused.

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -49,8 +50,8 @@ func TestLockQueueOutlivesTheLeader(t *testing.T) {
 
 		applied := lock(command.Op_ACQUIRE, 1)
 		state, err := old.Store.ReadLock(ctx, raftstore.Linearizable, key, "1")
-		if err != nil || applied.Code != command.Result_LOCK_HELD || !proto.Equal(state.Refusal(), applied) {
-			t.Errorf("read %v, %v; applied %v", state.Refusal(), err, applied)
+		if err != nil || applied.Code != command.Result_LOCK_HELD || !proto.Equal(state.Refusal(new(acl.Identity)), applied) {
+			t.Errorf("read %v, %v; applied %v", state.Refusal(new(acl.Identity)), err, applied)
 		}
 		for i := 1; i <= contenders; i++ {
 			lock(command.Op_RELEASE, i-1)

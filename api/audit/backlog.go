@@ -5,7 +5,7 @@ import "github.com/neogan74/konsul/internal/fair"
 // backlog counts the bytes of lines that are not in the file yet. The zero value is empty.
 type backlog struct {
 	size            int
-	queued, writing map[string]int // by the id of the token
+	queued, writing map[string]int // by the name of the token
 	lost            int            // lines that were dropped since the last write
 }
 

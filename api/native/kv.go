@@ -146,9 +146,9 @@ func appendWriteResult(r *api.Request, kind kv.OpKind, res *kv.OpResult) {
 	case kv.OpDelete:
 		r.Out = jsonwire.AppendBoolField(r.Out, `,"deleted":`, res.GetFound())
 	case kv.OpAdd:
-		r.Out = kvjson.AppendAdded(r.Out, r.Caller(), res)
+		r.Out = kvjson.AppendAdded(r.Out, res)
 	default:
-		r.Out = kvjson.AppendWritten(r.Out, r.Caller(), res)
+		r.Out = kvjson.AppendWritten(r.Out, res)
 	}
 }
 

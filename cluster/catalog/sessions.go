@@ -41,10 +41,10 @@ func (c *Catalog) endSessions(v view) (todo []proposal, next trigger, err error)
 		onNodes = onNodes || len(s.NodeChecks) > 0
 		onServices = onServices || len(s.ServiceChecks) > 0
 		if check, failed := v.FailedCheck(s, s.CreateIndex, members...); failed {
-			c.log.Info("ending a session whose check was critical or removed", "session", s.Name, "node", s.Node, "check", check)
+			c.log.Info("ending a session whose check was critical or removed", "session", s.Id, "name", s.Name, "node", s.Node, "check", check)
 			todo = append(todo, proposal{command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: s.Id, Author: command.AuthorCheck}})
 		} else if revoked.ends(s) {
-			c.log.Info("ending a session whose owner was revoked", "session", s.Name, "owner", s.Owner)
+			c.log.Info("ending a session whose owner was revoked", "session", s.Id, "name", s.Name, "owner", s.Owner)
 			todo = append(todo, proposal{command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: s.Id, Author: command.AuthorRevocation}})
 		}
 		return nil

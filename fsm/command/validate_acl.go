@@ -88,7 +88,7 @@ func (m *Acl) checkNewToken() error {
 // TokenName returns the name of the token that the command creates.
 func (m *Acl) TokenName() string {
 	if m.Step == Acl_BOOTSTRAP {
-		return acl.FirstName
+		return acl.BootstrapName
 	}
 	return cmp.Or(m.Name, m.Id)
 }

@@ -3,7 +3,7 @@ package fair
 import "context"
 
 // System is the owner of the work that a node does for itself, such as storing the results of
-// checks. Its group cannot be the id of a token.
+// checks. Its group cannot be the name of a token.
 var System = Owner{Group: "/system"}
 
 // Context carries the owner of a request to the pools of lower layers. Another context may embed it

@@ -92,7 +92,7 @@ type HTTP struct {
 	AllowedHosts []string `koanf:"allowed_hosts" env:"KONSUL_HTTP_ALLOWED_HOSTS" doc:"additional host names that requests without TLS may use, such as that of a load balancer"`
 	ConsoleLinks []string `koanf:"console_links" env:"KONSUL_HTTP_CONSOLE_LINKS" doc:"NODE-ID=URL, comma separated: where the console links to for nodes whose advertised address a browser cannot reach"`
 	LocalProxy   bool     `koanf:"local_proxy" env:"KONSUL_HTTP_LOCAL_PROXY" doc:"a proxy on this machine forwards requests: treat all callers as remote, so that their registrations and sessions belong to the cluster and not to this node"`
-	ClientRate   int      `koanf:"client_rate" env:"KONSUL_HTTP_CLIENT_RATE" doc:"requests per second that one address may send with each token, and without one; 0 means no limit"`
+	ClientRate   int      `koanf:"client_rate" env:"KONSUL_HTTP_CLIENT_RATE" doc:"requests per second that one address may send with the tokens of each name, and without a token; 0 means no limit"`
 }
 
 // Persistence configures where and how durably the node stores its data.

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -87,6 +88,7 @@ func TestForgedExpiredAndForeignJWTsAreRefused(t *testing.T) {
 		{"not valid yet", with("nbf", time.Now().Unix()+1800), "not before"},
 		{"another issuer", with("iss", "https://other.example"), "different provider"},
 		{"another audience", with("aud", "vault"), "audience"},
+		{"an audience in another case", issuer.JWT("a", map[string]any{"aud": nil, "AUD": "konsul"}), "only in case"},
 		{"no audience", with("aud", nil), "audience"},
 		{"no subject", with("sub", nil), `"sub"`},
 		{"another tenant", with("team", "pay"), "another value"},
@@ -103,6 +105,7 @@ func TestForgedExpiredAndForeignJWTsAreRefused(t *testing.T) {
 	s.login("ci", with("filler", strings.Repeat("a", 16<<10))).Want(413, "too_large")
 	require.Equal(t, before, s.Node.Published(), "a refused JWT has reached the log")
 	s.login("ci", strings.Join(valid, ".")).Want(201)
+	s.login("ci", with("filler", strings.Repeat("a", 11<<10))).Want(201)
 }
 
 func TestUnsafeLoginRulesAreRefused(t *testing.T) {
@@ -179,8 +182,8 @@ func TestAPodInARestartLoopHarmsNoOtherPod(t *testing.T) {
 	require.Len(t, s.Get("/acl/tokens", s.root...).Object()["tokens"], 2+32)
 }
 
+// The tests with discovery are not parallel, because a fetch has a timeout in real time.
 func TestAnUnreachableIssuerEndsNoToken(t *testing.T) {
-	t.Parallel()
 	s, issuer := startManaged(t, service.Config{}), logintest.Start(t)
 	s.setRule("ci", issuer.Rule("app")).Want(200)
 	token := headerOfToken(s.login("ci", issuer.JWT("a", nil)))
@@ -192,6 +195,24 @@ func TestAnUnreachableIssuerEndsNoToken(t *testing.T) {
 	s.Put("/kv/a", "1", token...).Want(200)
 	issuer.Down.Store(false)
 	s.login("ci", issuer.JWT("a", nil)).Want(201)
+}
+
+func TestAnIssuerThatHangsHoldsUpNoOtherRule(t *testing.T) {
+	s, issuer := startManaged(t, service.Config{}), logintest.New()
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer silent.Close()
+	rule := issuer.Rule("app")
+	s.setRule("other", rule).Want(200)
+	rule.Issuer, rule.Keys = "https://"+silent.Addr().String(), ""
+	s.setRule("hangs", rule).Want(200)
+	waiting := make(chan *apitest.Response, 1)
+	go func() { waiting <- s.login("hangs", issuer.JWT("a", nil)) }()
+	fetch, err := silent.Accept()
+	require.NoError(t, err)
+	s.login("other", issuer.JWT("a", nil)).Want(201)
+	fetch.Close()
+	require.NotContains(t, (<-waiting).Want(503).String("error"), "deadline")
 }
 
 // BenchmarkLogin measures a login without Raft, while the logins have used up their room.

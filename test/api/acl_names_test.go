@@ -38,6 +38,17 @@ func TestOnlyTheOwnerAndOperatorsUseASession(t *testing.T) {
 	}
 }
 
+// An old session is first in the queue, and its turn would keep the key from all others.
+func TestNobodyWaitsForALockWithTheSessionOfAnother(t *testing.T) {
+	t.Parallel()
+	s := startManaged(t, service.Config{})
+	old := s.Post("/sessions", "", s.token("pay")...).String("id")
+	s.Put("/kv/k?acquire="+s.Post("/sessions", "", s.root...).String("id"), "", s.root...).Want(200)
+	for _, wait := range []string{"", "&wait=5m"} {
+		s.Put("/kv/k?acquire="+old+wait, "", s.token("shop")...).Want(403, "forbidden")
+	}
+}
+
 func TestRulesForTheSessionsOfOneNode(t *testing.T) {
 	t.Parallel()
 	s := startManaged(t, service.Config{})
@@ -87,20 +98,23 @@ func TestTheAuditLogHasGrantsLoginsAndDownloads(t *testing.T) {
 	s.setRule("ci", issuer.Rule("app")).Want(200)
 	jwt := issuer.JWT("deploy", nil)
 	loggedIn := headerOfToken(s.login("ci", jwt))
-	s.login("ci", jwt[:len(jwt)-4]).Want(401)
+	s.login("ci", logintest.New().JWT("deploy", nil)).Want(401)
 	want := []string{
 		`"grant":` + long + `,"proposed":["long"]`,
 		`"what":["t1"],"grant":{"name":"shop","policies":["app"]},"status":201`,
 		`"what":["t1"],"grant":{"policies":["management"]},"status":200`,
 		`"claims":{"team":"shop"},"name_claim":"sub","policies":["app"]`,
 		`"grant":{"expires_in":"1h0m0s","name":"ci/deploy","policies":["app"],"subject":"deploy"},"status":201`,
-		`"route":"/acl/login","what":["ci"],"status":401`,
+		`"route":"/acl/login","what":["ci"],"reason":"its signature matches no key of the rule's issuer","status":401`,
 	}
 	for _, route := range []string{"/snapshot", "/v1/snapshot", "/export"} {
 		s.Get(route, shop...).Want(200)
-		want = append(want, `"token":"t1","name":"shop","client":"127.0.0.1","method":"GET","route":"`+route+`"`)
+		line := `"token":"t1","name":"shop","client":"127.0.0.1","method":"GET","route":"` + route + `"`
+		want = append(want, line+"}", line+`,"status":200`)
 	}
-	_, text := auditLines(t, path, 11)
+	s.Put("/snapshot?with_acl=true", "no backup", shop...)
+	want = append(want, `"what":["with_acl"]`)
+	_, text := auditLines(t, path, 15)
 	for _, part := range want {
 		require.Contains(t, text, part)
 	}

@@ -28,13 +28,13 @@ func openAudit(path string, required bool) *audit.Log {
 }
 
 type auditLine struct {
-	Time, Token, Name, Client, Method, Route string
-	Grant                                    json.RawMessage
-	RequestID                                string `json:"request_id"`
-	What, Proposed, Else                     []string
-	Branch                                   string
-	Omitted, Status                          int
-	Index                                    uint64
+	Time, Token, Name, Client, Method, Route, Reason string
+	Grant                                            json.RawMessage
+	RequestID                                        string `json:"request_id"`
+	What, Proposed, Else                             []string
+	Branch                                           string
+	Omitted, Status                                  int
+	Index                                            uint64
 }
 
 // auditLines returns the last line of each request by its id, once the file has n lines.
@@ -113,7 +113,7 @@ func TestAudit(t *testing.T) {
 			"prefix":    {Method: "DELETE", Route: "/kv", What: []string{"app/"}, Status: 200, Token: management},
 			"service":   {Method: "PUT", Route: "/services/{name}", What: []string{"web"}, Status: 200, Token: management},
 			"session":   {Method: "POST", Route: "/sessions", What: []string{session}, Status: 201, Token: management},
-			"renew":     {Method: "PUT", Route: "/sessions/{session}/renew", Status: 200, Token: management},
+			"renew":     {Method: "PUT", Route: "/sessions/{session}/renew", What: []string{session}, Status: 200, Token: management},
 			"token":     {Method: "POST", Route: "/acl/tokens", What: []string{"ci"}, Status: 201, Token: management},
 			"dry":       {Method: "POST", Route: "/import", Status: 200, Token: management},
 			"import":    {Method: "POST", Route: "/import", What: []string{"api", "app/i"}, Status: 200, Token: management},

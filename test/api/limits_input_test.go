@@ -49,8 +49,8 @@ func TestInputIsBoundedBeforeItIsDecoded(t *testing.T) {
 		{"POST", "/batch/set", `{"items":{"\\":"\"` + deep + `"}}`, 200, "keys set"},
 		{"POST", "/ui/keys/save", strings.Repeat("a&", 128), 413, "fields in the form"},
 		{"GET", "/v1/status/leader?" + strings.Repeat("a&", 128), "", 400, "parameters"},
-		{"POST", "/acl/bootstrap", strings.Repeat(" ", smallBody) + "{}", 413, "too large"},
-		{"POST", "/ui/sign-in", strings.Repeat("a", smallBody+1), 413, "too large"},
+		{"POST", "/acl/bootstrap", strings.Repeat(" ", 16<<10) + "{}", 413, "too large"},
+		{"POST", "/ui/sign-in", strings.Repeat("a", 16<<10+1), 413, "too large"},
 	} {
 		a := s.Do(c.method, c.target, c.body, "X-Konsul-Form", "page")
 		if a.Status != c.status || !strings.Contains(string(a.Body), c.want) {

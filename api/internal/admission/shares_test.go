@@ -18,7 +18,7 @@ import (
 func withToken(t *testing.T, p *Pools) *Ticket {
 	t.Helper()
 	ticket := open(t.Context(), p, "0")
-	ticket.SetToken("app")
+	ticket.SetName("app")
 	return ticket
 }
 

@@ -121,19 +121,19 @@ func (t *Ticket) Owner() fair.Owner { return t.owner }
 // Client returns the sender of the request. Unlike the ticket, other goroutines may use it.
 func (t *Ticket) Client() Client { return t.client }
 
-// Examine counts a connection that has no token yet for the one whose name knownToken returns. Call
+// Examine counts a connection that has no token yet for the one whose name knownName returns. Call
 // it before the request waits for anything, because the listener may accept no other connection
-// until then. knownToken must not wait either.
-func (t *Ticket) Examine(knownToken func() string) {
+// until then. knownName must not wait either.
+func (t *Ticket) Examine(knownName func() string) {
 	c, _ := t.client.(*conn)
 	if c != nil && c.owner.Load().Group == "" {
-		c.examined(fair.Owner{Group: knownToken(), Member: t.owner.Member})
+		c.examined(fair.Owner{Group: knownName(), Member: t.owner.Member})
 	}
 }
 
-// SetToken makes the request count for the name of a verified token. Until then it counts as one
+// SetName makes the request count for the name of a verified token. Until then it counts as one
 // without a token. Call it before Accept, or a flood of such requests could get it refused.
-func (t *Ticket) SetToken(name string) {
+func (t *Ticket) SetName(name string) {
 	t.owner.Group = name
 	t.updateOwner()
 }

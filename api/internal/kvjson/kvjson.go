@@ -13,7 +13,6 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/internal/jsonwire"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
@@ -44,7 +43,7 @@ type Record interface {
 func Fields(r *api.Request, rec Record) error {
 	r.Out = append(r.Out, `,"value":`...)
 	coded, err := Text(r, rec.GetValue(), r.Push)
-	r.Out = appendAfterValue(r.Out, r.Caller(), rec, coded)
+	r.Out = appendAfterValue(r.Out, rec, coded)
 	r.Out = AppendLabel(r.Out, record.WallTime(rec.GetTime()), rec.GetAuthor())
 	return err
 }
@@ -61,38 +60,38 @@ func AppendLabel(dst []byte, t time.Time, author string) []byte {
 	return dst
 }
 
-func appendRecord(dst []byte, c *service.Caller, rec Record) []byte {
+func appendRecord(dst []byte, rec Record) []byte {
 	dst, coded := jsonwire.AppendText(append(dst, `,"value":`...), rec.GetValue())
-	return appendAfterValue(dst, c, rec, coded)
+	return appendAfterValue(dst, rec, coded)
 }
 
-func appendAfterValue(dst []byte, c *service.Caller, rec Record, coded bool) []byte {
+func appendAfterValue(dst []byte, rec Record, coded bool) []byte {
 	if coded {
 		dst = append(dst, `,"encoding":"base64"`...)
 	}
 	dst = jsonwire.AppendUintField(dst, `,"create_index":`, rec.GetCreateIndex())
 	dst = jsonwire.AppendUintField(dst, `,"modify_index":`, rec.GetModifyIndex())
 	dst = jsonwire.AppendUintField(dst, `,"flags":`, rec.GetFlags())
-	return appendLock(dst, c, rec)
+	return appendLock(dst, rec)
 }
 
 // AppendWritten appends the state of a key after a put, an acquisition or a release.
-func AppendWritten(dst []byte, c *service.Caller, res *kv.OpResult) []byte {
+func AppendWritten(dst []byte, res *kv.OpResult) []byte {
 	dst = jsonwire.AppendUintField(dst, `,"modify_index":`, res.GetModifyIndex())
 	dst = jsonwire.AppendUintField(dst, `,"create_index":`, res.GetCreateIndex())
-	return appendLock(dst, c, res)
+	return appendLock(dst, res)
 }
 
 // AppendAdded appends the state of a key after an addition. It has the sum also as a string,
 // because JavaScript rounds numbers above 2^53.
-func AppendAdded(dst []byte, c *service.Caller, res *kv.OpResult) []byte {
+func AppendAdded(dst []byte, res *kv.OpResult) []byte {
 	dst = strconv.AppendInt(append(dst, `,"sum":`...), res.GetSum(), 10)
 	dst = jsonwire.AppendStringField(dst, `,"value":`, strconv.FormatInt(res.GetSum(), 10))
-	return AppendWritten(dst, c, res)
+	return AppendWritten(dst, res)
 }
 
 // appendLock appends the fencing token and the holder of a key that was ever locked.
-func appendLock(dst []byte, c *service.Caller, rec Record) []byte {
+func appendLock(dst []byte, rec Record) []byte {
 	if n := rec.GetLockIndex(); n != 0 {
 		dst = jsonwire.AppendUintField(dst, `,"lock_index":`, n)
 	}
@@ -112,7 +111,7 @@ func entry(r *api.Request, key []byte, rec *record.KV, shared *Pieces, push func
 	c := r.Caller()
 	r.Out = AppendKey(append(r.Out, '{'), key)
 	if len(rec.GetValue()) <= piece {
-		r.Out = appendRecord(r.Out, c, rec)
+		r.Out = appendRecord(r.Out, rec)
 	} else {
 		r.Out = append(r.Out, `,"value":`...)
 		var coded bool
@@ -124,7 +123,7 @@ func entry(r *api.Request, key []byte, rec *record.KV, shared *Pieces, push func
 		if err != nil {
 			return err
 		}
-		r.Out = appendAfterValue(r.Out, c, rec, coded)
+		r.Out = appendAfterValue(r.Out, rec, coded)
 	}
 	// A deadline is in cluster time, which is no wall clock, so the response has the remaining
 	// time.

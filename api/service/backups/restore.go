@@ -91,6 +91,9 @@ func (b *Backups) RestoreUpload(ctx context.Context, c *request.Caller, body fun
 }
 
 func mayRestore(ctx context.Context, c *request.Caller, withACL bool) error {
+	if withACL {
+		c.AddSubject([]byte("with_acl")) // it may bring back revoked tokens
+	}
 	if err := request.Require(c, permission.On(acl.Data, acl.Write)); err != nil {
 		return err
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// Sessions has the operations on sessions. Each needs write access to the sessions of the node. Only
-// the owner of a session and operators may renew or destroy it; other callers get forbidden. A
+// Sessions has the operations on sessions. Each needs write access to the sessions of the node.
+// Only the owner of a session and operators may renew or destroy it; other callers get forbidden. A
 // change is committed when its operation returns. Surfaces read sessions through [Backend.Read].
 type Sessions struct{ registry *Registry }
 
@@ -71,8 +71,8 @@ func (s *Sessions) Create(ctx context.Context, c *request.Caller, spec SessionSp
 	return create.Id, res.Index, nil
 }
 
-// authorize requires write access to the sessions of a node. Most tokens have it for all nodes. Only
-// for the others it reads the node, with nodeOf.
+// authorize requires write access to the sessions of a node. Most tokens have it for all nodes.
+// Only for the others it reads the node, with nodeOf.
 func (s *Sessions) authorize(ctx context.Context, c *request.Caller, nodeOf func(request.View) (*record.Node, error)) error {
 	if all := permission.On(acl.Sessions, acl.Write); c.Allows(all) {
 		return request.Require(c, all)
@@ -139,5 +139,5 @@ func DeletesKeys(s *record.Session) bool { return s.Behavior == uint32(command.S
 func MayEndSession(c *request.Caller, s *record.Session, nodeName string) bool {
 	who := c.Identity()
 	onNode := who.AllowsName(acl.NodeSessions, []byte(nodeName), acl.Write)
-	return onNode && (who.IsOperator() || s.OpenTo(who.Name()))
+	return onNode && who.MayUseSessionOf(s.Owner)
 }

@@ -75,7 +75,7 @@ func (a acquisition) try(ctx context.Context) (*TxnResult, error) {
 			if err != nil {
 				return nil, err
 			}
-			if refusal := state.Refusal(); refusal != nil {
+			if refusal := state.Refusal(a.c.Identity()); refusal != nil {
 				return request.Conclude(a.c, &a.one.txn, refusal)
 			}
 		}
@@ -99,13 +99,18 @@ var errLockBusy = apierror.Overloaded("nothing was applied: other acquisitions o
 // taken. It continues to wait while the key is free, because the queue then advances.
 func (a acquisition) queue(ctx context.Context, wait time.Duration, keepValue bool) (*TxnResult, error) {
 	end := time.Now().Add(wait)
-	for check := wait == 0; time.Since(end) < a.kv.backend.Config().WriteTimeout; check = true {
+	// The session of another owner must not enter the queue, because its turn would hold up the
+	// others.
+	local, err := a.read(ctx, raftstore.Stale)
+	forbidden := err == nil && local.Forbids(a.c.Identity())
+	for check := wait == 0 || forbidden; time.Since(end) < a.kv.backend.Config().WriteTimeout; check = true {
 		if check { // the read also ends the wait on a node that has no leader
 			state, err := a.read(ctx, raftstore.Linearizable)
 			if err != nil {
 				return nil, err
 			}
-			if refusal := state.Refusal(); refusal != nil && time.Until(end) <= 0 {
+			mayWait := time.Until(end) > 0 && !state.Forbids(a.c.Identity())
+			if refusal := state.Refusal(a.c.Identity()); refusal != nil && !mayWait {
 				return request.Conclude(a.c, &a.one.txn, refusal)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/security/login"
 )
@@ -30,9 +32,6 @@ func (t *Tokens) Login(ctx context.Context, c *request.Caller, in wire.LoginRequ
 		return wire.Token{}, err
 	}
 	c.AddSubject([]byte(in.Rule))
-	if len(in.JWT) > login.MaxJWT {
-		return wire.Token{}, apierror.TooLarge("the JWT is", login.MaxJWT)
-	}
 	state, err := request.NewestTokens(ctx, c)
 	if err != nil {
 		return wire.Token{}, err
@@ -41,27 +40,64 @@ func (t *Tokens) Login(ctx context.Context, c *request.Caller, in wire.LoginRequ
 	if rule == nil {
 		return wire.Token{}, apierror.New("unauthenticated", "there is no login rule %s", in.Rule)
 	}
-	token, err := t.verifier.Verify(ctx, rule, strings.TrimSpace(in.JWT))
-	if err == nil {
-		err = command.CheckTokenName(token.Name)
-	}
-	if errors.Is(err, login.ErrUnavailable) {
-		text := fmt.Sprintf("login rule %s: %v; existing tokens stay valid", rule.Name, err)
-		return wire.Token{}, &apierror.Error{Code: "issuer_unavailable", Text: text, RetryAfter: apierror.RetrySoon}
-	}
+	token, err := t.verify(ctx, c, rule, strings.TrimSpace(in.JWT))
 	if err != nil {
-		return wire.Token{}, apierror.New("unauthenticated", "login rule %s refuses the JWT: %.500s", rule.Name, err)
+		return wire.Token{}, err
 	}
 	return t.createForLogin(ctx, c, rule, token)
 }
 
-func (t *Tokens) createForLogin(ctx context.Context, c *request.Caller, rule *acl.LoginRule, token *acl.Token) (wire.Token, error) {
-	wait, cancel := context.WithTimeout(ctx, t.backend.Config().WriteTimeout)
-	defer cancel()
-	if err := t.logins.Acquire(wait, 1); err != nil {
-		return wire.Token{}, apierror.Overloaded("other logins were ahead until the time limit; try again")
+// verify checks one JWT at a time. Otherwise a flood of forged JWTs would take all processors from
+// Raft, and the leader would step down. The wait for an issuer holds up no other JWT.
+func (t *Tokens) verify(ctx context.Context, c *request.Caller, rule *acl.LoginRule, jwt string) (*acl.Token, error) {
+	slot, err := t.await(ctx, t.verifying, c.Owner())
+	if err != nil {
+		return nil, err
 	}
-	defer t.logins.Release(1)
+	defer func() { t.verifying.Release(slot) }()
+	token, err := t.verifier.Verify(ctx, rule, jwt, func(fetch func()) (err error) {
+		t.verifying.Release(slot)
+		fetch()
+		slot, err = t.await(ctx, t.verifying, c.Owner())
+		return err
+	})
+	if err == nil {
+		err = command.CheckTokenName(token.Name)
+	}
+	if err == nil || errors.Is(err, errLoginsAhead) {
+		return token, err
+	}
+	request.NoteReason(c, err)
+	if errors.Is(err, login.ErrUnavailable) {
+		text := fmt.Sprintf("login rule %s: %v; existing tokens stay valid", rule.Name, err)
+		return nil, &apierror.Error{Code: "issuer_unavailable", Text: text, RetryAfter: apierror.RetrySoon}
+	}
+	refusal := apierror.New("unauthenticated", "login rule %s refuses the JWT: %.500s", rule.Name, err)
+	if errors.Is(err, login.ErrKeyMayBeNew) {
+		refusal.RetryAfter = int(login.FetchEvery.Seconds())
+	}
+	return nil, refusal
+}
+
+var errLoginsAhead = apierror.Overloaded("other logins were ahead until the time limit; try again")
+
+// await waits for a slot in a pool. The caller may release the result even after an error.
+func (t *Tokens) await(ctx context.Context, pool *fair.Pool, owner fair.Owner) (*fair.Claim, error) {
+	ctx, cancel := context.WithTimeout(ctx, t.backend.Config().WriteTimeout)
+	defer cancel()
+	slot := &fair.Claim{Owner: owner}
+	if err := pool.Wait(ctx, slot); err != nil {
+		return slot, errLoginsAhead
+	}
+	return slot, nil
+}
+
+func (t *Tokens) createForLogin(ctx context.Context, c *request.Caller, rule *acl.LoginRule, token *acl.Token) (wire.Token, error) {
+	slot, err := t.await(ctx, t.proposing, fair.Owner{Group: token.Name, Member: strconv.FormatUint(token.JWTHash, 36)})
+	if err != nil {
+		return wire.Token{}, err
+	}
+	defer t.proposing.Release(slot)
 	state, err := request.NewestTokens(ctx, c)
 	if err != nil {
 		return wire.Token{}, err

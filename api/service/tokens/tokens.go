@@ -12,13 +12,12 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/security/login"
 )
@@ -32,7 +31,8 @@ type Tokens struct {
 	node    Node
 
 	verifier login.Verifier
-	logins   *semaphore.Weighted // of maxLogins
+	// verifying and proposing bound the logins in these two steps.
+	verifying, proposing *fair.Pool
 }
 
 // Node has the method of a node that Tokens uses.
@@ -42,7 +42,10 @@ type Node interface {
 
 // New returns the operations on the tokens of a node's cluster.
 func New(b *request.Backend, node Node) *Tokens {
-	return &Tokens{backend: b, node: node, logins: semaphore.NewWeighted(maxLogins)}
+	return &Tokens{
+		backend: b, node: node, verifier: login.Verifier{Log: b.Config().Logger},
+		verifying: fair.NewPool(1), proposing: fair.NewPool(maxLogins),
+	}
 }
 
 var errRemoteBootstrap = apierror.New("forbidden", "the first token is only given to a client on the node's machine, "+

@@ -115,7 +115,3 @@ func HeadersOf(m map[string][]string) (headers []*Header) {
 	}
 	return headers
 }
-
-// OpenTo reports whether the tokens with a name may use the session. A session without an owner is
-// open to all, so that its locks survive when tokens are turned on.
-func (s *Session) OpenTo(name string) bool { return s.Owner == "" || s.Owner == name }

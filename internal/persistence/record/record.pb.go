@@ -716,7 +716,7 @@ type Check struct {
 	Member string `protobuf:"bytes,30,opt,name=member,proto3" json:"member,omitempty"`
 	// args are the program of a SCRIPT check and its arguments. They may contain secrets.
 	Args []string `protobuf:"bytes,31,rep,name=args,proto3" json:"args,omitempty"`
-	// registrant is a hash of the id of the token that registered an active check of an instance;
+	// registrant is a hash of the name of the token that registered an active check of an instance;
 	// 0 = none. The checks of one registrant have one share of a node's capacity for runs.
 	Registrant uint64 `protobuf:"fixed64,32,opt,name=registrant,proto3" json:"registrant,omitempty"`
 	// warning_after is the number of consecutive failures that give a passing check a warning, before

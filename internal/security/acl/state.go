@@ -69,8 +69,8 @@ const (
 // MaxNameLen is the length of the longest name of a token, in bytes.
 const MaxNameLen = 256
 
-// FirstName is the name of the first management token.
-const FirstName = "bootstrap"
+// BootstrapName is the name of the first management token.
+const BootstrapName = "bootstrap"
 
 // Token is the record that a secret identifies. The secret itself is not stored.
 type Token struct {
@@ -146,6 +146,15 @@ func (id *Identity) Name() string {
 	}
 	return id.Token.Name
 }
+
+// MayUseSessionOf reports whether the identity may use and end the sessions of an owner.
+func (id *Identity) MayUseSessionOf(owner string) bool {
+	return Owns(id.Name(), owner) || id.IsOperator()
+}
+
+// Owns reports whether a name counts as the owner of a session. A session without an owner is open
+// to all, so that its locks survive when tokens are turned on.
+func Owns(name, owner string) bool { return owner == "" || owner == name }
 
 // ID returns the id of the token; "" = there is none.
 func (id *Identity) ID() string {

@@ -27,9 +27,9 @@ const (
 	// does not respond, that time is keepFor, so that logins continue during a short outage.
 	refreshAfter = 5 * time.Minute
 	keepFor      = time.Hour
-	// fetchEvery and fetchBurst bound the fetches from one issuer. A forged JWT looks like one with a
-	// new key, so anyone can cause a fetch.
-	fetchEvery = 5 * time.Second
+	// FetchEvery and fetchBurst bound the fetches from one issuer. A forged JWT looks like one with
+	// a new key, so anyone can cause a fetch.
+	FetchEvery = 5 * time.Second
 	fetchBurst = 3
 	// fetchTimeout bounds a fetch, and maxDocument each of its two responses, in bytes.
 	fetchTimeout = 3 * time.Second
@@ -53,7 +53,7 @@ type cachedKeys struct {
 }
 
 func newIssuer(fetch func(context.Context) (keySet, error)) *issuer {
-	i := &issuer{fetch: fetch, limiter: rate.NewLimiter(rate.Every(fetchEvery), fetchBurst)}
+	i := &issuer{fetch: fetch, limiter: rate.NewLimiter(rate.Every(FetchEvery), fetchBurst)}
 	i.cache.Store(new(cachedKeys))
 	return i
 }
@@ -68,24 +68,40 @@ func (v *Verifier) issuerOf(rule *acl.LoginRule) *issuer {
 	from := source{issuer: rule.Issuer, ca: rule.CA}
 	if v.issuers[from] == nil {
 		maps.DeleteFunc(v.issuers, func(_ source, i *issuer) bool { return time.Since(i.used) > keepFor })
-		v.issuers[from] = newIssuer(from.fetch)
+		v.issuers[from] = newIssuer(func(ctx context.Context) (keySet, error) {
+			keys, err := from.fetch(ctx)
+			if err != nil && v.Log != nil {
+				v.Log.Warn("cannot fetch the keys of an issuer; logins fail once the cached keys are too old", "issuer", from.issuer, "error", fmt.Sprintf("%.500s", err))
+			}
+			return keys, err
+		})
 	}
 	v.issuers[from].used = time.Now()
 	return v.issuers[from]
 }
 
 // verify returns the payload of a JWT that the issuer has signed.
-func (i *issuer) verify(ctx context.Context, jwt string) ([]byte, error) {
+func (i *issuer) verify(ctx context.Context, jwt string, wait WaitFunc) ([]byte, error) {
 	payload, err := i.cache.Load().within(refreshAfter).verify(ctx, jwt)
 	if err == nil {
 		return payload, nil
 	}
-	cached := i.refresh(ctx)
-	payload, err = cached.within(keepFor).verify(ctx, jwt)
+	var fetched bool
+	err = wait(func() { fetched = i.refresh(ctx) })
 	if err != nil {
-		return nil, cmp.Or(cached.err, err)
+		return nil, err
 	}
-	return payload, nil
+	cached := i.cache.Load()
+	payload, err = cached.within(keepFor).verify(ctx, jwt)
+	switch {
+	case err == nil:
+		return payload, nil
+	case cached.err != nil:
+		return nil, cached.err
+	case !fetched:
+		return nil, ErrKeyMayBeNew
+	}
+	return nil, err
 }
 
 // within returns the keys, or none if they are older than maxAge.
@@ -96,16 +112,17 @@ func (c *cachedKeys) within(maxAge time.Duration) keySet {
 	return c.keys
 }
 
-// refresh fetches the keys if the rate allows it, and returns the cache. Concurrent callers share
+// refresh fetches the keys, and reports whether the rate has allowed that. Concurrent callers share
 // one fetch, so that fetch continues if its own caller gives up.
-func (i *issuer) refresh(ctx context.Context) *cachedKeys {
-	_, _, _ = i.flight.Do("", func() (any, error) {
-		if i.limiter.Allow() {
+func (i *issuer) refresh(ctx context.Context) bool {
+	fetched, _, _ := i.flight.Do("", func() (any, error) {
+		allowed := i.limiter.Allow()
+		if allowed {
 			i.update(context.WithoutCancel(ctx))
 		}
-		return nil, nil
+		return allowed, nil
 	})
-	return i.cache.Load()
+	return fetched.(bool)
 }
 
 func (i *issuer) update(ctx context.Context) {

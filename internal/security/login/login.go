@@ -5,6 +5,7 @@ package login
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -17,12 +18,10 @@ import (
 	"sync"
 
 	"github.com/coreos/go-oidc/v3/oidc"
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/internal/security/acl"
 )
-
-// MaxJWT is the size of the longest JWT, in bytes.
-const MaxJWT = 16 << 10
 
 // algorithms has only signatures with public keys. With HMAC, anyone who knows a rule could sign.
 var algorithms = []string{
@@ -30,23 +29,40 @@ var algorithms = []string{
 	oidc.ES256, oidc.ES384, oidc.ES512, oidc.EdDSA,
 }
 
+// uniqueClaims differ between the JWTs of one caller.
+var uniqueClaims = []string{"exp", "nbf", "iat", "jti", "auth_time", "nonce", "at_hash", "c_hash"}
+
 // ErrUnavailable means that a JWT is neither accepted nor refused, because the keys are missing.
 var ErrUnavailable = errors.New("cannot fetch the keys of the issuer")
+
+// ErrKeyMayBeNew refuses a JWT for which the keys were not fetched again, because of the limit on
+// fetches. If the JWT has a new key of the issuer, it is accepted after FetchEvery.
+var ErrKeyMayBeNew = fmt.Errorf("%w; if the key is new, try again in %v", errSignature, FetchEvery)
 
 // Verifier verifies JWTs, and caches the keys of their issuers. The zero value is ready. It is safe
 // for concurrent use, and keeps no goroutine or connection.
 type Verifier struct {
+	// Log, if not nil, gets the failed fetches. Cached keys hide these from the callers for a
+	// while.
+	Log hclog.Logger
+
 	mu      sync.Mutex
 	issuers map[source]*issuer
 }
 
+// WaitFunc calls fetch, which may take a few seconds. Verify returns its error unchanged.
+type WaitFunc func(fetch func()) error
+
 // Verify returns the token that a rule gives for a JWT, without an id, a secret and an expiry. The
-// description is the JWT's subject. Verify may wait for the issuer for a few seconds.
+// description is the JWT's subject.
+//
+// Anyone can send a JWT, and signatures take CPU time, so the caller must bound concurrent calls.
+// Verify waits for the issuer only inside of wait, so that the bound need not count that time.
 //
 // An error other than ErrUnavailable says why the JWT is refused. The caller may see it: it never
 // has the value that the rule requires of a claim in rule.Claims.
-func (v *Verifier) Verify(ctx context.Context, rule *acl.LoginRule, jwt string) (*acl.Token, error) {
-	keys := &ruleKeys{verifier: v, rule: rule}
+func (v *Verifier) Verify(ctx context.Context, rule *acl.LoginRule, jwt string, wait WaitFunc) (*acl.Token, error) {
+	keys := &ruleKeys{verifier: v, rule: rule, wait: wait}
 	config := &oidc.Config{ClientID: rule.Audience, SupportedSigningAlgs: algorithms}
 	verified, err := oidc.NewVerifier(rule.Issuer, keys, config).Verify(ctx, jwt)
 	expired, isExpired := errors.AsType[*oidc.TokenExpiredError](err)
@@ -64,7 +80,7 @@ func (v *Verifier) Verify(ctx context.Context, rule *acl.LoginRule, jwt string) 
 	if err := verified.Claims(&all); err != nil {
 		return nil, err
 	}
-	if err := all.match(rule.Claims); err != nil {
+	if err := cmp.Or(all.checkCase(), all.match(rule.Claims)); err != nil {
 		return nil, err
 	}
 	name, err := all.text(rule.NameClaim)
@@ -73,7 +89,7 @@ func (v *Verifier) Verify(ctx context.Context, rule *acl.LoginRule, jwt string) 
 	}
 	return &acl.Token{
 		Name: acl.LoginPrefix(rule.Name) + name, Description: verified.Subject, Policies: rule.Policies,
-		JWTHash: all.hashWithout(), ClaimsHash: all.hashWithout("exp", "nbf", "iat", "jti"),
+		JWTHash: all.hashWithout(), ClaimsHash: all.hashWithout(uniqueClaims...),
 	}, nil
 }
 
@@ -82,13 +98,14 @@ func (v *Verifier) Verify(ctx context.Context, rule *acl.LoginRule, jwt string) 
 type ruleKeys struct {
 	verifier *Verifier
 	rule     *acl.LoginRule
+	wait     WaitFunc
 	err      error
 }
 
 func (k *ruleKeys) VerifySignature(ctx context.Context, jwt string) (payload []byte, err error) {
 	defer func() { k.err = err }()
 	if k.rule.Keys == "" {
-		return k.verifier.issuerOf(k.rule).verify(ctx, jwt)
+		return k.verifier.issuerOf(k.rule).verify(ctx, jwt, k.wait)
 	}
 	keys, err := parseKeys([]byte(k.rule.Keys))
 	if err != nil {
@@ -105,6 +122,19 @@ func (c *claims) UnmarshalJSON(text []byte) error {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
 	return d.Decode((*map[string]any)(c))
+}
+
+// checkCase refuses a claim such as "AUD", which package oidc takes for "aud". Some issuers let
+// their users add claims.
+func (c claims) checkCase() error {
+	for name := range c {
+		for _, standard := range []string{"iss", "sub", "aud", "exp", "nbf"} {
+			if name != standard && strings.EqualFold(name, standard) {
+				return fmt.Errorf("its claim %q differs from %q only in case", name, standard)
+			}
+		}
+	}
+	return nil
 }
 
 func (c claims) match(required map[string]string) error {

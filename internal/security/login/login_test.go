@@ -33,6 +33,11 @@ func ruleOf(i *logintest.Issuer) *acl.LoginRule {
 	return &acl.LoginRule{Name: "r", Issuer: r.Issuer, Keys: r.Keys, CA: r.CA, Audience: r.Audience, Claims: r.Claims, NameClaim: "sub"}
 }
 
+func run(fetch func()) error {
+	fetch()
+	return nil
+}
+
 func publicPEM(t *testing.T, key any) string {
 	der, err := x509.MarshalPKIXPublicKey(key)
 	require.NoError(t, err)
@@ -50,7 +55,7 @@ func TestStaticKeys(t *testing.T) {
 		require.NoError(t, err)
 		signed, err := jwt.Signed(signer).Claims(all).Serialize()
 		require.NoError(t, err)
-		_, err = new(Verifier).Verify(t.Context(), rule, signed)
+		_, err = new(Verifier).Verify(t.Context(), rule, signed, run)
 		require.NoError(t, err, algorithm)
 	}
 
@@ -75,7 +80,7 @@ func TestNestedClaimsAndNumbersMatchExactly(t *testing.T) {
 	rule.NameClaim = "/k8s.io/name"
 	verify := func(id int64) (*acl.Token, error) {
 		nested := map[string]any{"name": "web", "a/b": map[string]any{"id": id}}
-		return new(Verifier).Verify(t.Context(), rule, i.JWT("s", map[string]any{"k8s.io": nested, "https://example.com/ok": true}))
+		return new(Verifier).Verify(t.Context(), rule, i.JWT("s", map[string]any{"k8s.io": nested, "https://example.com/ok": true}), run)
 	}
 	first, err := verify(9007199254740993)
 	require.NoError(t, err)
@@ -99,7 +104,7 @@ func TestTheCacheOfKeys(t *testing.T) {
 			return parseKeys([]byte(signer.Keys()))
 		})
 		verify := func(signed string) error {
-			_, err := cache.verify(t.Context(), signed)
+			_, err := cache.verify(t.Context(), signed, run)
 			return err
 		}
 		forged, old := logintest.New().JWT("a", nil), signer.JWT("a", nil)
@@ -118,6 +123,12 @@ func TestTheCacheOfKeys(t *testing.T) {
 			time.Sleep(time.Second / 2)
 		}
 		require.InDelta(t, 12, signer.Requests.Load(), fetchBurst, "fetches in a minute of forged JWTs")
+		require.Error(t, verify(forged))
+		signer.Rotate()
+		valid = signer.JWT("a", nil)
+		require.ErrorIs(t, verify(valid), ErrKeyMayBeNew)
+		time.Sleep(FetchEvery)
+		require.NoError(t, verify(valid))
 
 		time.Sleep(time.Minute)
 		signer.Down.Store(true)

@@ -33,7 +33,8 @@ func TestMain(m *testing.M) {
 	harness.Main(m)
 }
 
-// printServiceAccount prints an issuer, its keys, and a JWT like one of Kubernetes, for use_kubectl.
+// printServiceAccount prints an issuer, its keys, and a JWT like one of Kubernetes, for
+// use_kubectl.
 func printServiceAccount() {
 	issuer := logintest.New()
 	jwt := issuer.JWT("system:serviceaccount:prod:shop", map[string]any{

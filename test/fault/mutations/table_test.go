@@ -374,7 +374,7 @@ var mutations = []mutation{
 	},
 	{
 		name: "a session without an owner check", file: "fsm/session.go",
-		old: "tx.operator || ses.OpenTo(tx.author)", new: "true",
+		old: "tx.operator || acl.Owns(tx.author, ses.Owner)", new: "true",
 		faults: "transfer", message: `another name has used a session`,
 	},
 	{

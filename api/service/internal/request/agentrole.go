@@ -19,8 +19,9 @@ type Agent interface {
 	// Identify returns the permissions for a secret, which may be empty. It asks a server unless it
 	// has done so within maxAge. If no server responds before ctx ends, it returns the cached ones.
 	Identify(ctx context.Context, secret string, maxAge time.Duration) (*acl.Identity, error)
-	// KnownToken returns the name of the token that Identify has last found for a secret; "" = none.
-	KnownToken(secret string) string
+	// KnownName returns the name of the token that Identify has last found for a secret; "" =
+	// none.
+	KnownName(secret string) string
 	// HasDefaultToken reports whether the empty secret stands for a token.
 	HasDefaultToken() bool
 }
@@ -78,7 +79,7 @@ func (a agentRole) identifyForwarded(ctx context.Context, c *Caller, given *cred
 	}
 }
 
-func (a agentRole) knownToken(c *Caller) string { return a.agent.KnownToken(c.origin.Secret()) }
+func (a agentRole) knownName(c *Caller) string { return a.agent.KnownName(c.origin.Secret()) }
 
 func (agentRole) leader() Leader { return Leader{} }
 

@@ -26,6 +26,7 @@ const maxNames = 1 << 10
 type subjects struct {
 	json    []byte
 	grant   []byte // see grantOf
+	reason  string // see NoteReason
 	omitted int    // names beyond maxNames
 	ranElse bool   // the comparisons of a transaction did not hold
 }
@@ -83,6 +84,9 @@ func grantOf(m proto.Message) []byte {
 	default:
 		return nil
 	}
+	if len(change.Replaces) > 0 {
+		grant["replaces"] = change.Replaces
+	}
 	if change.Ttl != 0 {
 		grant["expires_in"] = time.Duration(change.Ttl).String()
 	}
@@ -127,6 +131,8 @@ func eachName(m proto.Message, add func([]byte)) {
 	case *command.NodeDelete:
 		add([]byte(m.Id))
 	case *command.SessionCreate:
+		add([]byte(m.Id))
+	case *command.SessionRenew:
 		add([]byte(m.Id))
 	case *command.SessionDestroy:
 		add([]byte(m.Id))
@@ -189,6 +195,12 @@ func (c *Caller) noteBranch(m proto.Message, res *command.Result) {
 	}
 }
 
+// NoteReason adds to the line why a login has failed, which its status does not tell.
+func NoteReason(c *Caller, err error) {
+	const maxReason = maxNames / 6 // JSON may need six bytes for one
+	c.subjects.reason = command.CutText(strings.ToValidUTF8(err.Error(), ""), maxReason)
+}
+
 // SkipAudit omits the line of a request whose route writes, for example for a dry run.
 func SkipAudit(c *Caller) { c.unaudited = true }
 
@@ -196,7 +208,7 @@ func SkipAudit(c *Caller) { c.unaudited = true }
 func (c *Caller) MayAudit() error {
 	err := c.backend.cfg.Audit.Ready(c.Name())
 	c.unaudited = err != nil
-	c.admittedWrite = err == nil
+	c.mustAudit = err == nil
 	return auditFailed(err)
 }
 
@@ -220,7 +232,7 @@ func (c *Caller) Audited(refused bool) bool {
 type AuditEntry struct {
 	Time                  time.Time
 	Client, Method, Route string
-	Status                int
+	Status                int // 0 = the response has not begun
 	Refused               bool
 }
 
@@ -241,15 +253,20 @@ func (c *Caller) Audit(buf []byte, e AuditEntry) []byte {
 	if !c.subjects.omitsGrant() {
 		buf = c.subjects.appendGrant(buf)
 	}
+	if c.subjects.reason != "" {
+		text(`,"reason":`, c.subjects.reason)
+	}
 	if c.subjects.ranElse {
 		text(`,"branch":`, "else")
 	}
-	number(`,"status":`, uint64(e.Status))
+	if e.Status != 0 {
+		number(`,"status":`, uint64(e.Status))
+	}
 	if c.position.Index > 0 {
 		number(`,"index":`, c.position.Index)
 	}
 	buf = append(buf, '}', '\n')
-	c.backend.cfg.Audit.Write(c.Name(), buf, e.Refused || !c.admittedWrite)
+	c.backend.cfg.Audit.Write(c.Name(), buf, e.Refused || !c.mustAudit)
 	return buf
 }
 

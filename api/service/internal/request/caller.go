@@ -20,7 +20,8 @@ type Action struct {
 	Permission permission.Permission
 	// Writes is set if the route changes something. The audit log has each such request.
 	Writes bool
-	// Downloads is set if the route sends a backup or an export. The audit log treats it as a write.
+	// Downloads is set if the route sends a backup or an export. The audit log treats it as a
+	// write.
 	Downloads bool
 	// Local is set if the route works on this node's files, so that it needs no leader.
 	Local bool
@@ -76,8 +77,8 @@ type Caller struct {
 
 	subjects  subjects
 	unaudited bool
-	// admittedWrite is set if MayAudit has succeeded. The lines of all other requests are optional.
-	admittedWrite bool
+	// mustAudit is set if MayAudit has succeeded. The lines of all other requests are optional.
+	mustAudit bool
 }
 
 // Reset prepares c for a request, so that callers can be pooled. Until Authorize has succeeded, an
@@ -263,10 +264,10 @@ func (a *access) renew(tokens *acl.State, now int64) error {
 // Authorize identifies the caller and checks the permission of the route. name is the key or the
 // service in the path, for a permission of OnNamed.
 func (c *Caller) Authorize(ctx context.Context, name []byte) error {
-	c.ticket.Examine(c.knownToken)
+	c.ticket.Examine(c.knownName)
 	err := c.backend.role.authorize(ctx, c, name)
 	if token := c.Token(); token != nil {
-		c.ticket.SetToken(token.Name)
+		c.ticket.SetName(token.Name)
 	}
 	return err
 }
@@ -279,7 +280,7 @@ func (c *Caller) authorizeOnServer(ctx context.Context, name []byte) error {
 		return nil
 	case p.IsOpen():
 		c.who = unprivileged
-		c.ticket.SetToken(c.knownToken())
+		c.ticket.SetName(c.knownName())
 		return nil
 	}
 	if err := c.confirmTokens(ctx); err != nil {
@@ -294,9 +295,9 @@ func (c *Caller) authorizeOnServer(ctx context.Context, name []byte) error {
 	return Require(c, p.For(name))
 }
 
-// knownToken returns the name of the request's token if this node knows it, and otherwise "". The
+// knownName returns the name of the request's token if this node knows it, and otherwise "". The
 // token may be out of date, so it decides only whose share the request uses.
-func (c *Caller) knownToken() string { return c.backend.role.knownToken(c) }
+func (c *Caller) knownName() string { return c.backend.role.knownName(c) }
 
 // RefuseUnknownToken returns an error only if the request has a secret that is certainly invalid.
 // It is for a server's routes that need no token, on which Authorize refuses none.

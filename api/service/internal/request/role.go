@@ -15,8 +15,8 @@ type role interface {
 	authorize(ctx context.Context, c *Caller, name []byte) error
 	leader() Leader
 	reached(ctx context.Context, index uint64) (bool, error)
-	// knownToken implements Caller.knownToken. It asks no other machine.
-	knownToken(c *Caller) string
+	// knownName implements Caller.knownName. It asks no other machine.
+	knownName(c *Caller) string
 	// supervise starts the goroutines that review long requests until ctx ends.
 	supervise(ctx context.Context, l *longRequests)
 }
@@ -31,7 +31,7 @@ func (serverRole) authorize(ctx context.Context, c *Caller, name []byte) error {
 	return c.authorizeOnServer(ctx, name)
 }
 
-func (s serverRole) knownToken(c *Caller) string {
+func (s serverRole) knownName(c *Caller) string {
 	if !c.backend.cfg.ACL {
 		return ""
 	}

@@ -66,8 +66,8 @@ func (ids *identities) get(key [sha256.Size]byte) (id identity, known bool) {
 // HasDefaultToken implements catalog.Agent.
 func (a *Agent) HasDefaultToken() bool { return a.tokens.Load().Default != "" }
 
-// KnownToken implements catalog.Agent.
-func (a *Agent) KnownToken(secret string) string {
+// KnownName implements catalog.Agent.
+func (a *Agent) KnownName(secret string) string {
 	secret = cmp.Or(secret, a.tokens.Load().Default)
 	have, _ := a.identities.get(sha256.Sum256([]byte(secret)))
 	return have.owner().Group

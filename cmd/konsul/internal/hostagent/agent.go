@@ -340,7 +340,7 @@ func (a *Agent) save(ctx context.Context, by fair.Owner, secret string, edit fun
 	defer a.saving.Release(turn)
 	name := ""
 	if secret != "" { // requests and definition files without a token have one share
-		name = a.KnownToken(secret)
+		name = a.KnownName(secret)
 	}
 	return a.store.update(secret, name, edit)
 }
