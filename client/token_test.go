@@ -24,12 +24,14 @@ var (
 )
 
 func secretFile(t *testing.T, secret string) string {
+	t.Helper()
 	path := filepath.Join(t.TempDir(), "secret")
 	replace(t, path, secret)
 	return path
 }
 
 func replace(t *testing.T, path, secret string) {
+	t.Helper()
 	assert.NoError(t, os.WriteFile(path, []byte(secret+"\n"), 0o600))
 }
 
@@ -58,11 +60,13 @@ func delayed(d time.Duration, respond respondFunc) respondFunc {
 }
 
 func loggingIn(t *testing.T, d *double) (c *client.Client, jwtFile string) {
+	t.Helper()
 	jwtFile = secretFile(t, "first")
 	return newClient(t, client.Config{Addresses: []string{d.URL}, LoginRule: "ci", JWTFile: jwtFile}), jwtFile
 }
 
 func putKey(t *testing.T, c *client.Client, options ...client.WriteOption) error {
+	t.Helper()
 	_, err := c.Put(t.Context(), "k", nil, options...)
 	return err
 }

@@ -129,7 +129,8 @@ func (l *login) send(ctx context.Context) (made wire.Token, err error) {
 	err = l.caller.Call(ctx, LoginRequest(l.rule, jwt), &made)
 	refusal, _ := errors.AsType[*Error](err)
 	keyMayBeNew := errors.Is(err, ErrUnauthenticated) && refusal.RetryAfter > 0
-	if keyMayBeNew && sleep.For(ctx, refusal.RetryAfter) == nil { // the node may fetch the issuer's keys again
+	if keyMayBeNew { // after the pause, the node may fetch the issuer's keys again
+		_ = sleep.For(ctx, refusal.RetryAfter) // the call checks ctx
 		err = l.caller.Call(ctx, LoginRequest(l.rule, jwt), &made)
 	}
 	if err == nil && (made.Secret == "" || made.ExpiresIn == nil) {

@@ -116,11 +116,12 @@ func (f *TokenFile) get(ctx context.Context, refused string) (token, *Error) {
 	if refused == "" || f.path == "" {
 		return token{secret: f.Secret()}, nil
 	}
-	for {
+	for ended := false; ; {
 		secret, _ := f.Read() // it has a secret
-		if secret != refused || !f.inGrace(refused) || sleep.For(ctx, fileGrace/20) != nil {
+		if secret != refused || !f.inGrace(refused) || ended {
 			return token{secret: secret}, nil
 		}
+		ended = sleep.For(ctx, fileGrace/20) != nil
 	}
 }
 

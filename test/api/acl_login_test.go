@@ -25,6 +25,7 @@ type managed struct {
 }
 
 func startManaged(t *testing.T, cfg service.Config) managed {
+	t.Helper()
 	cfg.ACL = true
 	s := apitest.StartMember(t, cfg)
 	s.Node.SetPolicy(t, "app", `{"keys":{"":"write"},"sessions":"write"}`)

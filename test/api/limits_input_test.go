@@ -31,7 +31,7 @@ import (
 
 func TestInputIsBoundedBeforeItIsDecoded(t *testing.T) {
 	t.Parallel()
-	const smallBody = 4 << 10 // the limit of a route that needs no token
+	const smallBody = 16 << 10 // the limit of a route that needs no token
 	console := func(svc *service.Service) api.Surface { return ui.New(svc).Surface() }
 	s := apitest.Start(t, apitest.Config{Surfaces: []apitest.Surface{console, apitest.V1}}, apitest.NewLocal(t), nil)
 	deep, wide := strings.Repeat("[", 17), "["+strings.Repeat("0,", 64<<10)+"0]"
@@ -49,8 +49,8 @@ func TestInputIsBoundedBeforeItIsDecoded(t *testing.T) {
 		{"POST", "/batch/set", `{"items":{"\\":"\"` + deep + `"}}`, 200, "keys set"},
 		{"POST", "/ui/keys/save", strings.Repeat("a&", 128), 413, "fields in the form"},
 		{"GET", "/v1/status/leader?" + strings.Repeat("a&", 128), "", 400, "parameters"},
-		{"POST", "/acl/bootstrap", strings.Repeat(" ", 16<<10) + "{}", 413, "too large"},
-		{"POST", "/ui/sign-in", strings.Repeat("a", 16<<10+1), 413, "too large"},
+		{"POST", "/acl/bootstrap", strings.Repeat(" ", smallBody) + "{}", 413, "too large"},
+		{"POST", "/ui/sign-in", strings.Repeat("a", smallBody+1), 413, "too large"},
 	} {
 		a := s.Do(c.method, c.target, c.body, "X-Konsul-Form", "page")
 		if a.Status != c.status || !strings.Contains(string(a.Body), c.want) {

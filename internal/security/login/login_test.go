@@ -39,6 +39,7 @@ func run(fetch func()) error {
 }
 
 func publicPEM(t *testing.T, key any) string {
+	t.Helper()
 	der, err := x509.MarshalPKIXPublicKey(key)
 	require.NoError(t, err)
 	return string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))

@@ -39,6 +39,7 @@ func New() *Issuer {
 // Start returns an issuer that serves its keys over HTTPS until the test ends. Its rules use
 // discovery.
 func Start(t testing.TB) *Issuer {
+	t.Helper()
 	i := New()
 	server := httptest.NewTLSServer(http.HandlerFunc(i.serve))
 	t.Cleanup(server.Close)
@@ -81,8 +82,9 @@ func (i *Issuer) Rule(policies ...string) wire.LoginRule {
 
 // JWT returns a new JWT that is valid for an hour. changes replace its claims; nil removes one.
 func (i *Issuer) JWT(subject string, changes map[string]any) string {
+	expiry := jwt.NewNumericDate(time.Now().Add(time.Hour))
 	claims := map[string]any{
-		"iss": i.url, "aud": "konsul", "sub": subject, "team": "shop", "exp": time.Now().Add(time.Hour).Unix(), "jti": rand.Text(),
+		"iss": i.url, "aud": "konsul", "sub": subject, "team": "shop", "exp": expiry, "jti": rand.Text(),
 	}
 	maps.Copy(claims, changes)
 	maps.DeleteFunc(claims, func(_ string, value any) bool { return value == nil })
