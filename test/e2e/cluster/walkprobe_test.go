@@ -48,7 +48,8 @@ func (p plan) request(name, query string, body ...string) walkRequest {
 	if query != "" {
 		r.target += "?" + query
 	}
-	if p.Pattern == "/sign-out" { // it would end the login of all other requests
+	logsOut := p.Method == http.MethodDelete && p.Pattern == "/acl/self"
+	if logsOut || p.Pattern == "/sign-out" { // it would end the login of all other requests
 		r.header = nil
 	}
 	return r
