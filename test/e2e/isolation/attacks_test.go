@@ -116,7 +116,7 @@ func lockWaiters(a *attacker) {
 	ctx := testkit.Context(a.t)
 	sessions := make([]string, 16)
 	for i := range sessions {
-		id, err := a.cluster.admin.CreateSession(ctx, time.Hour, 0)
+		id, err := a.api.CreateSession(ctx, time.Hour, 0)
 		require.NoError(a.t, err)
 		sessions[i] = id
 	}

@@ -30,6 +30,8 @@ func TestNoPageIsCut(t *testing.T) {
 	session, err := c.api.CreateSession(c.Context(), client.SessionSpec{Name: id, TTL: time.Hour})
 	require.NoError(c, err)
 	c.ok(c.api.Acquire(c.Context(), key+"/lock", nil, session.ID))
+	rule := client.LoginRule{Issuer: "https://" + host, Audience: "konsul", Claims: map[string]string{"sub": id}, Policies: []string{name}}
+	c.ok(c.api.ACL().SetLoginRule(c.Context(), name, rule))
 	c.signIn(secret)
 	c.js(`const r = await fetch('/v1/catalog/register', {method: 'PUT', body: a, headers: {'X-Consul-Token': b}}); if (!r.ok) throw await r.text()`,
 		fmt.Sprintf(`{"Node":%[1]q,"Address":"2001:db8:85a3:1234:5678:8a2e:370:7334","NodeMeta":{"image":%[3]q},
@@ -43,7 +45,7 @@ func TestNoPageIsCut(t *testing.T) {
 		{"overview", "", name},
 		{"keys", "keys?prefix=config/" + name + "/", "hikari"},
 		{"search", "keys?q=HIKARI", key},
-		{"key", "keys/key?key=" + key, output},
+		{"key", "keys/key?key=" + key, "Changed at index"},
 		{"new-key", "keys/new?key=" + key, "Flags"},
 		{"history", "keys/history?key=" + key, output},
 		{"activity", "activity", key},

@@ -57,7 +57,7 @@ func TestPictures(t *testing.T) {
 	}
 	s.picture("overview")
 	require.Error(t, s.checkOverview(0), "every write takes longer than 0 s")
-	s.open("keys/history?key=shop/shipping/rates.json", "token maria")
+	s.open("keys/history?key=shop/shipping/rates.json", "by maria")
 	s.picture("history")
 	s.open("backups", "s3://")
 	s.submit("Take a backup", "Restore this backup")
