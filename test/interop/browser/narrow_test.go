@@ -47,7 +47,7 @@ func TestNoPageIsCut(t *testing.T) {
 		{"search", "keys?q=HIKARI", key},
 		{"key", "keys/key?key=" + key, "Changed at index"},
 		{"new-key", "keys/new?key=" + key, "Flags"},
-		{"history", "keys/history?key=" + key, output},
+		{"history", "keys/history?key=" + key, "by " + name},
 		{"activity", "activity", key},
 		{"early-activity", "activity?at=100h", "The list is incomplete"},
 		{"change", fmt.Sprint("activity/change?values=shown&index=", written.ModifyIndex), key},
