@@ -231,10 +231,13 @@ func (l *Lock) monitor(index uint64, lockDelay time.Duration) {
 	for failures := 0; ctx.Err() == nil; {
 		var meta Meta
 		entry, err := l.client.Get(ctx, l.Key, Wait(index, monitorWait), InCluster(l.keeper.cluster), WithMeta(&meta))
-		if errors.Is(err, ErrUnauthenticated) && !l.regainsAccess(max(lockDelay/3, time.Second)) {
-			l.keeper.lose(fmt.Errorf("its owner may be revoked: %w", err))
-		}
 		switch {
+		case errors.Is(err, ErrUnauthenticated):
+			l.keeper.trouble(err)
+			regained := l.regainsAccess(max(lockDelay/3, time.Second))
+			if !regained {
+				l.keeper.lose(fmt.Errorf("its owner may be revoked: %w", err))
+			}
 		case errors.Is(err, ErrReset):
 			l.keeper.lose(errors.New("its cluster was replaced by another one"))
 		case errors.Is(err, ErrNotFound):
