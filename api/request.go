@@ -335,8 +335,8 @@ func (r *Request) addSubjects(refused bool) {
 		_ = r.Query.parse(r.r.URL.RawQuery) // it keeps the parameters before a malformed one
 	}
 	for _, param := range [...]string{"key", "prefix", "service", "name", "subject"} {
-		if value, ok := r.Query.Text(param); ok {
-			r.caller.AddSubject([]byte(value))
+		if p, ok := r.Query.find(param); ok { // Text would keep the handler from refusing it
+			r.caller.AddSubject([]byte(p.value))
 		}
 	}
 }

@@ -64,9 +64,9 @@ func TestRulesForTheSessionsOfOneNode(t *testing.T) {
 	s.Put("/v1/session/create", `{"Node":"own","Checks":[]}`, host...).Want(200)
 	s.Put("/v1/session/create", `{"Node":"visible","Checks":[]}`, host...).Want(403)
 	s.Post("/sessions", "", host...).Want(403)
-	for node, status := range map[string]int{"own": 200, "visible": 403, "hidden": 404} {
+	for node, status := range map[string]int{"own": 200, "visible": 403, "hidden": 403} {
 		s.Put("/v1/session/renew/"+unowned[node], "", host...).Want(status)
-		s.Delete("/sessions/"+unowned[node], host...).Want(status)
+		s.Put("/v1/session/destroy/"+unowned[node], "", host...).Want(status)
 	}
 }
 
@@ -120,4 +120,5 @@ func TestTheAuditLogHasGrantsLoginsAndDownloads(t *testing.T) {
 	}
 	require.NotContains(t, text, strings.Split(jwt, ".")[1])
 	require.NotContains(t, text, loggedIn[1])
+	s.Get("/export?key=a", shop...).Want(400)
 }

@@ -80,7 +80,8 @@ func (s *Sessions) authorize(ctx context.Context, c *request.Caller, nodeOf func
 	if err := request.Require(c, permission.OnSessions(acl.Write)); err != nil {
 		return err
 	}
-	v, _, err := s.registry.backend.Read(ctx, c, request.ReadOptions{})
+	// A hidden session must not count as missing, because /v1 would report its end as a success.
+	v, _, err := request.ReadUnfiltered(ctx, c, request.ReadOptions{}, nil)
 	if err != nil {
 		return err
 	}
