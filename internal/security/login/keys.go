@@ -13,11 +13,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/coreos/go-oidc/v3/oidc"
 	"github.com/go-jose/go-jose/v4"
 
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/internal/security/pemfile"
 )
 
 // maxKeys bounds the keys of an issuer, because a forged JWT is tried with each.
@@ -124,9 +126,8 @@ func parseAuthorities(text string) (*x509.CertPool, error) {
 	if text == "" {
 		return nil, nil
 	}
-	pool := x509.NewCertPool()
-	found := pool.AppendCertsFromPEM([]byte(text))
-	if !found || bytes.Contains([]byte(text), []byte("PRIVATE KEY")) {
+	pool, err := pemfile.Pool([]byte(text))
+	if err != nil || strings.Contains(text, "PRIVATE KEY") {
 		return nil, errors.New("ca must have certificates in PEM, and no private key")
 	}
 	return pool, nil
