@@ -70,15 +70,7 @@ func (m *Acl) validateLoginRule() error {
 }
 
 func (m *Acl) validateLogin() error {
-	if n := len(m.Replaces); n > acl.MaxReplaced {
-		return &LimitError{What: "replaces", Limit: acl.MaxReplaced, Got: n}
-	}
-	for i, id := range m.Replaces {
-		if err := checkPlainID("", id); err != nil {
-			return inList(err, "replaces", i)
-		}
-	}
-	return checkPlainID("login rule", acl.LoginRuleOf(m.Name))
+	return cmp.Or(checkPlainIDs("replaces", m.Replaces, acl.MaxReplaced), checkPlainID("login rule", acl.LoginRuleOf(m.Name)))
 }
 
 func (m *Acl) checkNewToken() error {
@@ -113,12 +105,16 @@ func (m *Acl) checkChangeable() error {
 }
 
 func (m *Acl) checkPolicies() error {
-	if n := len(m.Policies); n > MaxTokenPolicies {
-		return &LimitError{What: "policies", Limit: MaxTokenPolicies, Got: n}
+	return checkPlainIDs("policies", m.Policies, MaxTokenPolicies)
+}
+
+func checkPlainIDs(field string, ids []string, limit int) error {
+	if len(ids) > limit {
+		return &LimitError{What: field, Limit: limit, Got: len(ids)}
 	}
-	for i, name := range m.Policies {
-		if err := checkPlainID("", name); err != nil {
-			return inList(err, "policies", i)
+	for i, id := range ids {
+		if err := checkPlainID("", id); err != nil {
+			return inList(err, field, i)
 		}
 	}
 	return nil
