@@ -13,7 +13,7 @@ import (
 	"github.com/neogan74/konsul/api/service/apierror"
 )
 
-// maxOpenBody bounds the body of a request that needs no token. It has room for a large JWT.
+// maxOpenBody bounds the body of a request that needs no token. A large JWT must fit.
 const maxOpenBody = 16 << 10
 
 // ReadBody reads the whole body into r.Body, checks the token again and admits the request. If its

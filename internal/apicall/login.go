@@ -22,7 +22,7 @@ const (
 var ErrLogin = errors.New("login failed")
 
 // LoginRequest returns the request that exchanges a JWT for a token. It counts as a read, because
-// nobody can use the token of a lost response.
+// no client can use the token of a lost response.
 func LoginRequest(rule, jwt string) *Request {
 	return &Request{Method: http.MethodPost, Path: "/acl/login", Document: wire.LoginRequest{Rule: rule, JWT: jwt}, Read: true}
 }

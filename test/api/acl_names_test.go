@@ -39,7 +39,7 @@ func TestOnlyTheOwnerAndOperatorsUseASession(t *testing.T) {
 }
 
 // An old session is first in the queue, and its turn would keep the key from all others.
-func TestNobodyWaitsForALockWithTheSessionOfAnother(t *testing.T) {
+func TestTheLockQueueRefusesTheSessionOfAnotherOwner(t *testing.T) {
 	t.Parallel()
 	s := startManaged(t, service.Config{})
 	old := s.Post("/sessions", "", s.token("pay")...).String("id")
