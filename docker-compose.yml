@@ -23,6 +23,8 @@ x-node: &node
   restart: unless-stopped
   # SIGTERM transfers leadership first; see docs/guides/restart.md.
   stop_grace_period: 30s
+  networks:
+    default: {aliases: [konsul-nodes]}
   depends_on:
     secret: {condition: service_completed_successfully}
 
@@ -30,8 +32,9 @@ x-environment: &environment
   KONSUL_RAFT_BIND_ADDR: 0.0.0.0:7000
   KONSUL_DNS_ADDR: 0.0.0.0:8600
   KONSUL_TLS_CLUSTER_KEY_FILE: /secret/cluster.key
-  # The same list everywhere; it may include the node's own address.
-  KONSUL_JOIN: konsul1:8500,konsul2:8500,konsul3:8500
+  # The same list everywhere; it may include the node's own address. konsul-nodes stands for all running
+  # nodes. If only konsul4 still has data, the others thus find it, and do not form a second cluster.
+  KONSUL_JOIN: konsul1:8500,konsul2:8500,konsul3:8500,konsul-nodes:8500
   KONSUL_BOOTSTRAP_EXPECT: "3"
   # The console links to the published ports, because the host does not know the names above.
   KONSUL_HTTP_CONSOLE_LINKS: konsul1=http://127.0.0.1:8501,konsul2=http://127.0.0.1:8502,konsul3=http://127.0.0.1:8503,konsul4=http://127.0.0.1:8504

@@ -42,10 +42,10 @@ type electorate struct {
 	majority   int         // counts all nodes that may have a vote
 }
 
-// candidates returns the nodes that could form a cluster. An address that does not respond counts,
-// because the node there may have voted; nodes that only join do not count.
+// candidates returns the nodes that could form a cluster. Nodes that only join do not count for
+// the majority, because they never vote.
 func (b *bootstrapper) candidates(v discovery) electorate {
-	acceptors := 1 + len(v.silent)
+	acceptors := 1
 	var e electorate
 	for _, s := range v.nodes {
 		switch s.status.BootstrapExpect {
@@ -69,19 +69,17 @@ func (b *bootstrapper) candidates(v discovery) electorate {
 // Several proposers at once are safe (see votes), only slower.
 func (b *bootstrapper) proposeInTurn(ctx context.Context, v discovery) error {
 	e := b.candidates(v)
-	have := 1 + len(e.candidates)
-	enough := have >= b.cfg.BootstrapExpect
-	// An earlier vote may have decided already. A majority is enough to find that out.
-	hasVoted := b.votes.current().Value != nil
-	if have < e.majority || (!enough && !hasVoted) {
+	if 1+len(e.candidates) < max(b.cfg.BootstrapExpect, e.majority) {
 		b.loseTurn()
 		b.logWaiting(e)
 		return nil
 	}
-	// The nodes at the join addresses do not count this node, and a silent one may have a cluster.
-	if !v.includesSelf && len(v.silent) > 0 && !hasVoted {
+	// A majority of empty nodes does not prove that there is no cluster. If three of five nodes
+	// lose their disks, only the other two know of it.
+	if len(v.silent) > 0 {
 		b.loseTurn()
-		b.notices.log(hclog.Info, "bootstrap", "waiting for all join addresses, because none of them leads to this node", "silent", v.silent)
+		b.notices.log(hclog.Info, "bootstrap", "waiting for all join addresses, because a node there may have a cluster: "+
+			"start these nodes, or remove them from raft.join if they have no data", "addresses", v.silent)
 		return nil
 	}
 	if b.turnSince.IsZero() {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -47,10 +46,8 @@ type foundNode struct {
 // discovery is the result of querying the join addresses.
 type discovery struct {
 	nodes []foundNode // distinct nodes, without this one
-	// silent has an address once for each node that may be there and did not respond.
+	// silent has the addresses at which another node may be that did not respond.
 	silent []string
-	// includesSelf is set if an address leads to this node, or is its advertised one.
-	includesSelf bool
 }
 
 // discover asks all addresses in parallel. A node with several addresses is listed once; this node
@@ -79,10 +76,11 @@ func (f *finder) discoverWith(ctx context.Context, addrs []string, silent func(a
 		if p.missing > 0 && !errors.Is(ctx.Err(), context.Canceled) {
 			silent(addrs[i], p.err)
 		}
-		v.includesSelf = v.includesSelf || f.advertises(addrs[i]) // behind NAT it may not respond
-		v.silent = append(v.silent, slices.Repeat(addrs[i:i+1], p.missing)...)
+		// Behind NAT a node may not reach its own address.
+		if p.missing > 0 && !f.advertises(addrs[i]) {
+			v.silent = append(v.silent, addrs[i])
+		}
 		for _, s := range p.nodes {
-			v.includesSelf = v.includesSelf || s.status.NodeID == f.cfg.NodeID
 			if !ids[keys.Fold(s.status.NodeID)] {
 				ids[keys.Fold(s.status.NodeID)] = true
 				v.nodes = append(v.nodes, s)
@@ -139,8 +137,8 @@ func (f *finder) probe(ctx context.Context, addr string) probed {
 }
 
 // missingNodes returns the number of nodes that may be at the IP addresses of base besides the
-// found ones. A node need not listen on all addresses of its machine, and counting those could make
-// a majority impossible. So the IPv4 and IPv6 addresses count as the same nodes, and a name that a
+// found ones. A node need not listen on all addresses of its machine, and a new cluster would wait
+// for those for ever. So the IPv4 and IPv6 addresses count as the same nodes, and a name that a
 // node advertises counts as that node.
 func missingNodes(base string, ips []string, found []foundNode) int {
 	ids := map[string]bool{}

@@ -107,17 +107,17 @@ func TestOneJoinNameStandsForAllItsAddresses(t *testing.T) {
 	})
 }
 
-// Two of four nodes are enough for bootstrap_expect, but the other two could form a cluster, too.
+// Two of three nodes are enough for bootstrap_expect, but the third may have a cluster.
 func TestEachSilentAddressOfANameCountsAsANode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var z zone
-		c, _, ips := behindOneName(t, &z, clustertest.Options{Nodes: 4, Expect: 2})
+		c, _, ips := behindOneName(t, &z, clustertest.Options{Nodes: 3, Expect: 2})
 		z.set("set.test", ips...)
 		startAll(c.Nodes[:2]...)
 		time.Sleep(10 * time.Second)
 		require.False(t, c.Nodes[0].Store.HasState() || c.Nodes[1].Store.HasState())
 		c.Nodes[2].Start()
-		c.WaitVoters(3, c.Nodes[:3]...)
+		c.WaitVoters(3, c.Nodes...)
 	})
 }
 

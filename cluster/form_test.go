@@ -82,14 +82,10 @@ func TestRestartOfAllWithTheSameConfiguration(t *testing.T) {
 	})
 }
 
-// The Helm chart grows from one node to five in this way.
-func TestFurtherNodesDoNotOutvoteASilentNode(t *testing.T) {
-	testkit.Long(t)
+// After a recovery or a restore, one node has all data, and the empty ones may start before it.
+func TestEmptyNodesDoNotOutvoteASilentNode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, clustertest.Options{Nodes: 5, Expect: 3})
-		for _, n := range c.Nodes {
-			n.Join = c.APIs()[:3]
-		}
 		old, fresh := c.Nodes[0], c.Nodes[1:]
 		old.Expect, old.Join = 1, nil
 		old.Start()

@@ -51,17 +51,15 @@ func TestFinderListsEachOtherNodeOnce(t *testing.T) {
 		name          string
 		addrs         []string
 		nodes, silent int
-		self          bool
 	}{
-		{"two addresses of one node", []string{"b1", "b2"}, 1, 0, false},
-		{"this node", []string{"self", "b1"}, 1, 0, true},
-		{"a node that is down", []string{"down", "b1"}, 1, 1, false},
-		{"the advertised address does not respond", []string{"nat"}, 0, 1, true},
+		{"two addresses of one node", []string{"b1", "b2"}, 1, 0},
+		{"this node", []string{"self", "b1"}, 1, 0},
+		{"a node that is down", []string{"down", "b1"}, 1, 1},
+		{"the advertised address does not respond", []string{"nat"}, 0, 0},
 	} {
 		got := f.discover(t.Context(), c.addrs)
 		require.Len(t, got.nodes, c.nodes, c.name)
 		require.Len(t, got.silent, c.silent, c.name)
-		require.Equal(t, c.self, got.includesSelf, c.name)
 	}
 }
 
@@ -99,16 +97,15 @@ func TestARefusalEndsWhenTheNodeHasState(t *testing.T) {
 func TestBootstrapperCountsEveryNodeThatMayHaveVoted(t *testing.T) {
 	b := &bootstrapper{env: testEnv(Config{BootstrapExpect: 3})}
 	for _, c := range []struct {
-		name                         string
-		expects                      []int // bootstrap_expect of the other nodes that respond
-		silent, candidates, majority int
+		name                 string
+		expects              []int // bootstrap_expect of the other nodes that respond
+		candidates, majority int
 	}{
-		{"all respond", []int{3, 3}, 0, 2, 2},
-		{"addresses without a response count", []int{3, 3}, 2, 2, 3},
-		{"nodes that only join do not count", []int{3, 3, 0, 0}, 0, 2, 2},
-		{"nodes that expect another number count", []int{3, 3, 5, 5}, 0, 2, 3},
+		{"all expect the same number", []int{3, 3}, 2, 2},
+		{"nodes that only join do not count", []int{3, 3, 0, 0}, 2, 2},
+		{"nodes that expect another number count", []int{3, 3, 5, 5}, 2, 3},
 	} {
-		found := discovery{silent: make([]string, c.silent)}
+		var found discovery
 		for _, n := range c.expects {
 			found.nodes = append(found.nodes, foundNode{status: Status{BootstrapExpect: n}})
 		}

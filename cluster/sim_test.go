@@ -91,8 +91,9 @@ type simNode struct {
 
 // simNet is an unreliable network between the nodes' HTTP APIs.
 type simNet struct {
-	loss float64
-	mu   sync.Mutex
+	expect int // bootstrap_expect of all nodes
+	loss   float64
+	mu     sync.Mutex
 	// wall has the partition of each node.
 	wall  map[string]int
 	nodes map[string]*simNode
@@ -105,7 +106,20 @@ type simWire struct {
 
 var errLost = errors.New("lost")
 
+// RoundTrip replaces most lost responses to a status request with the status that the node had at
+// its first start. A node proposes only after all others have responded, so the faults would
+// otherwise rarely hit a proposal.
 func (w simWire) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := w.deliver(r)
+	if !errors.Is(err, errLost) || r.URL.Path != "/cluster/status" || rand.N(10) == 0 {
+		return resp, err
+	}
+	id := r.URL.Hostname()
+	first := Status{NodeID: id, Address: id + ":7000", APIAddress: id, BootstrapExpect: w.net.expect}
+	return fakeAPIs{r.URL.Host: first}.RoundTrip(r)
+}
+
+func (w simWire) deliver(r *http.Request) (*http.Response, error) {
 	to := r.URL.Hostname()
 	w.net.mu.Lock()
 	node, cut := w.net.nodes[to], w.net.wall[w.from] != w.net.wall[to]
@@ -228,7 +242,7 @@ func (n *simNode) wipe(t *testing.T) {
 
 func newSim(t *testing.T, nodes, expect int, loss float64) *simNet {
 	t.Helper()
-	net := &simNet{loss: loss, wall: map[string]int{}, nodes: map[string]*simNode{}}
+	net := &simNet{expect: expect, loss: loss, wall: map[string]int{}, nodes: map[string]*simNode{}}
 	var join []string
 	for i := range nodes {
 		join = append(join, fmt.Sprintf("n%d", i))

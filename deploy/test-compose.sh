@@ -89,6 +89,15 @@ for n in 1 2 3; do until_true 90 "konsul$n did not come back after a restart of 
 for n in 1 2 3; do value_is "$n" compose/a first || fail "node $n lost data in a restart of all"; done
 say "all three restarted: the data is there"
 
+compose up -d konsul4 >/dev/null 2>&1
+until_true 60 "konsul4 did not join" ready 4
+docker rm --force "$(container 1)" "$(container 2)" "$(container 3)" >/dev/null
+docker volume rm konsul-test_data{1,2,3} >/dev/null
+compose up -d >/dev/null 2>&1
+is_refused() { curl -sS -m 5 "http://127.0.0.1:850$1/health" | grep 'this data directory is new'; }
+for n in 1 2 3; do until_true 60 "the empty konsul$n did not find the cluster of konsul4" is_refused "$n"; done
+say "only konsul4 has data: the others form no second cluster"
+
 docker cp "$(container 1):/usr/local/bin/konsul" "$work"
 cleanup
 # With the settings of the Makefile, Go does not compile the packages again.
