@@ -53,7 +53,7 @@ func (t *memberTable) explainNoLeader(req JoinRequest, err error) error {
 	}
 	self, _ := find(servers, req.NodeID, "")
 	if refused := t.checkDirectory(req, self, records[req.NodeID]); refused != nil {
-		return fmt.Errorf("%w (there is no leader now)", refused)
+		return fmt.Errorf("%w (there is no leader now; if the majority has lost its data, see docs/guides/lost-majority.md)", refused)
 	}
 	return err
 }

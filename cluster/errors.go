@@ -13,8 +13,7 @@ import (
 var (
 	// ErrUnknownMember: no node with that id belongs to the cluster.
 	ErrUnknownMember = errors.New("no such member")
-	// ErrLastVoter: the node is the only voter. To end the cluster, stop the node and clear its
-	// data directory.
+	// ErrLastVoter: the node is the only voter. To end the cluster, stop the node.
 	ErrLastVoter = errors.New("the last voter cannot leave")
 	// ErrWouldLoseQuorum: too few of the remaining voters are available to form a majority.
 	ErrWouldLoseQuorum = errors.New("the remaining voters would have no majority")

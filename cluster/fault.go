@@ -62,9 +62,10 @@ func (f *faults) logForeign(s foundNode) {
 
 func (f *faults) foreign(s foundNode) error {
 	own := f.store.ClusterID()
-	return fmt.Errorf("this node has the state of cluster %s, but the join address %s leads to cluster %s: correct the join addresses, "+
-		"or, to give up the data of this node and join %s, stop it, clear its data directory and start it: %w",
-		own, s.base, s.status.ClusterID, s.status.ClusterID, raftstore.ErrWrongCluster)
+	return fmt.Errorf("this node has the state of cluster %s, but the join address %s leads to cluster %s: "+
+		"check which cluster has your data; correct the join addresses, or stop the nodes of the unwanted cluster and "+
+		"rename their data directories, which may have the only copy of its data: %w",
+		own, s.base, s.status.ClusterID, raftstore.ErrWrongCluster)
 }
 
 // checkJoinAddresses compares the cluster at the join addresses with this node's own until it finds

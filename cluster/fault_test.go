@@ -92,7 +92,7 @@ func TestANodeOfAnotherClusterSaysSoAgainAndAgain(t *testing.T) {
 			t.Errorf("trouble %v", err)
 		}
 		n.kill()
-		if got := len(log.Lines("[ERROR]", "ours", "theirs", "clear its data directory")); got < 2 || got > 3 {
+		if got := len(log.Lines("[ERROR]", "ours", "theirs", "may have the only copy")); got < 2 || got > 3 {
 			t.Errorf("said %d times in 65 s:\n%s", got, log.String())
 		}
 	})

@@ -176,7 +176,8 @@ func (m *Manager) checkTarget(s *foundNode) error {
 	case !s.status.HasState:
 		return fmt.Errorf("%s: %w", s.base, ErrNotFormed)
 	case own != "" && its != "" && own != its:
-		return fmt.Errorf("this node belongs to cluster %s, %s to %s; clear this node's data directory to join another: %w",
+		return fmt.Errorf("this node belongs to cluster %s, %s to %s; to join another cluster, stop this node and "+
+			"rename its data directory, which may have the only copy of its data: %w",
 			own, s.base, its, raftstore.ErrWrongCluster)
 	}
 	return nil

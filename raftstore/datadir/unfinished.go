@@ -129,10 +129,10 @@ func Complete(dir string) error {
 	switch {
 	case exists(dir, string(Restoring)):
 		return fmt.Errorf("%w: %s holds a restore that did not finish (it has the file %s): "+
-			"repeat `konsul backup restore SOURCE --data-dir %s`, or empty the directory to start over", ErrDamaged, dir, Restoring, dir)
+			"repeat `konsul backup restore SOURCE --data-dir %s`, or rename the directory to start over", ErrDamaged, dir, Restoring, dir)
 	case exists(dir, string(Syncing)):
 		return fmt.Errorf("%w: %s holds a sync that did not finish (it has the file %s), and not all of the data: "+
-			"sync again from the node in memory, or empty the directory to start over", ErrDamaged, dir, Syncing)
+			"sync again from the node in memory, or rename the directory to start over", ErrDamaged, dir, Syncing)
 	}
 	moving, err := interrupted(dir)
 	if err != nil {

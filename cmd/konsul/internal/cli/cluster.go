@@ -119,7 +119,7 @@ func printStatus(out io.Writer, s client.Status, why string) error {
 	switch {
 	case err != nil:
 	case s.State == stateRemoved:
-		_, err = fmt.Fprintln(out, "\nremoved from its cluster: to come back it needs an empty data directory")
+		_, err = fmt.Fprintln(out, "\nremoved from its cluster: to let it join again, stop it, rename its data directory and start it")
 	case why != "":
 		_, err = fmt.Fprintln(out, "\nnot ready: "+why)
 	case !s.HasState && s.LeaderID == "":

@@ -131,7 +131,7 @@ func advice(err error) string {
 	case client.IsReset(err):
 		return "read everything again, then continue from there"
 	case errors.Is(err, client.ErrNotReady) && strings.Contains(err.Error(), "removed from the cluster"):
-		return "use another node; to let this one join again, stop it, clear its data directory and start it"
+		return "use another node; to let this one join again, stop it, rename its data directory and start it"
 	case errors.Is(err, client.ErrNoLeader):
 		return "are more than half of the nodes running? See `konsul cluster status`"
 	case errors.Is(err, client.ErrNotReady):

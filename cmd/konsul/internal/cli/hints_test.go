@@ -62,7 +62,7 @@ func TestAdvice(t *testing.T) {
 		"unknown": {args: "kv put k v", asked: "PUT /kv/k", response: `504 {"error":"outcome unknown: it may or may not have been applied","code":"outcome_unknown"}`,
 			out: "konsul: kv put k: outcome unknown: it may or may not have been applied; read before you try again\n"},
 		"a removed node": {args: "kv get k", asked: "GET /kv/k", response: `503 {"error":"node was removed from the cluster","code":"not_ready"}`,
-			out: "konsul: kv get k: node was removed from the cluster; use another node; to let this one join again, stop it, clear its data directory and start it\n"},
+			out: "konsul: kv get k: node was removed from the cluster; use another node; to let this one join again, stop it, rename its data directory and start it\n"},
 		"a file that is not there": {args: "kv put k @home", out: "konsul: reading the value: open home: no such file or directory; a text that starts with @ comes from standard input, with - as VALUE\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
