@@ -2,6 +2,8 @@ package server
 
 import (
 	"context"
+	"fmt"
+	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -22,40 +24,49 @@ const ignoredTokens = "the cluster has tokens, but this node serves every reques
 const emptyDNS = "DNS finds no service, because no policy allows it to read one: allow services and their nodes in the policy dns " +
 	"(konsul acl policy set dns, docs/guides/tokens.md), or turn DNS off with an empty dns.addr"
 
+// unknownFirstToken is for the log and GET /health of a node that was started with a new token file
+// on old data, or whose first token was deleted, rotated or replaced by a restore.
+const unknownFirstToken = "the secret that this node has read from %s (acl.bootstrap_token_file) is not a token of this cluster: " +
+	"put a management token into the file or remove the option, and restart the node; " +
+	"if you have no such token, see docs/guides/tokens.md#replace-a-lost-management-token"
+
 // warnings returns the warnings of GET /health.
 func (s *Server) warnings() []string {
-	all := configWarnings(s.cfg)
 	tokens, _ := s.store.FSM().ACL()
-	if w := s.tokenWarning(tokens); w != "" {
-		all = append(all, w)
+	return append(configWarnings(s.cfg), s.tokenWarnings(tokens)...)
+}
+
+// tokenWarnings describes the conflicts between the cluster's tokens and this node's configuration.
+func (s *Server) tokenWarnings(tokens *acl.State) []string {
+	if len(tokens.Tokens) == 0 {
+		return nil
+	}
+	if !s.cfg.ACL.Enabled {
+		return []string{ignoredTokens}
+	}
+	var all []string
+	file := s.cfg.ACL.BootstrapTokenFile
+	if file != "" && tokens.Bootstrapped && !tokens.HasSecret(s.creds.firstToken) {
+		all = append(all, fmt.Sprintf(unknownFirstToken, file))
+	}
+	if s.dns != nil && !tokens.ForDNS().FindsInstances() {
+		all = append(all, emptyDNS)
 	}
 	return all
 }
 
-// tokenWarning describes a conflict between the cluster's tokens and this node's configuration; ""
-// if there is none.
-func (s *Server) tokenWarning(tokens *acl.State) string {
-	switch {
-	case len(tokens.Tokens) == 0:
-		return ""
-	case !s.cfg.ACL.Enabled:
-		return ignoredTokens
-	case s.dns != nil && !tokens.ForDNS().FindsInstances():
-		return emptyDNS
-	}
-	return ""
-}
-
-// logTokenWarnings logs the warning of tokenWarning each time it appears, until ctx ends.
+// logTokenWarnings logs a warning of tokenWarnings each time it appears, until ctx ends.
 func (s *Server) logTokenWarnings(ctx context.Context) {
-	last := ""
+	var last []string
 	for ctx.Err() == nil {
 		tokens, changed := s.store.FSM().ACL()
-		w := s.tokenWarning(tokens)
-		if w != "" && w != last {
-			s.log.Warn(w)
+		current := s.tokenWarnings(tokens)
+		for _, w := range current {
+			if !slices.Contains(last, w) {
+				s.log.Warn(w)
+			}
 		}
-		last = w
+		last = current
 		select {
 		case <-changed:
 		case <-ctx.Done():

@@ -2,6 +2,7 @@ package server
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -61,4 +62,27 @@ func TestANodeThatIgnoresTheTokensSaysSo(t *testing.T) {
 	_, err = n.client(admin.Secret).ACL().SetPolicy(t.Context(), "dns", "", rules)
 	require.NoError(t, err)
 	require.Empty(t, warnings().Warnings)
+}
+
+func TestANodeReportsATokenFileOfAnotherCluster(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	file := filepath.Join(t.TempDir(), "admin.token")
+	key := filepath.Join(t.TempDir(), "cluster.key")
+	require.NoError(t, os.WriteFile(key, []byte(encryption.NewKeyLine()), 0o600))
+	startWithNewSecret := func() *testNode {
+		require.NoError(t, os.WriteFile(file, []byte(encryption.NewKeyLine()), 0o600))
+		return start(t, quickElection, "--data-dir="+dir, "--acl-enabled", "--acl-bootstrap-token-file="+file,
+			"--tls-cluster-key-file="+key, "--metrics-public")
+	}
+	warning := fmt.Sprintf(unknownFirstToken, file)
+
+	n := startWithNewSecret()
+	require.NotContains(t, n.body("/health"), warning)
+	n.stop()
+	require.NotContains(t, n.output.String(), warning)
+
+	n = startWithNewSecret()
+	n.logs(warning)
+	require.Contains(t, n.body("/health"), warning)
 }

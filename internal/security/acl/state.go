@@ -278,6 +278,9 @@ func (s *State) Renew(id *Identity, now int64) (*Identity, error) {
 	return s.find(id.Token.Hash, now)
 }
 
+// HasSecret reports whether a token has the secret with this SHA-256.
+func (s *State) HasSecret(hash [sha256.Size]byte) bool { return s.byHash[hash] != nil }
+
 func (s *State) find(hash [sha256.Size]byte, now int64) (*Identity, error) {
 	t := s.byHash[hash]
 	if t == nil {
