@@ -1,14 +1,28 @@
 # docs/guides/kubernetes.md in Konsul's repository explains these values.
 
+# For a parent chart that has this one as a dependency with `condition: konsul.enabled`.
+enabled: true
+
+# These change the names of the objects. Set them before the installation or never: under another
+# name, the pods get new, empty volumes.
+nameOverride: ""
+fullnameOverride: ""
+
 # 1, 3, 5 or 7. Before you lower it, remove the members: see "Scale" in docs/guides/kubernetes.md.
 replicas: 3
 
 image:
   repository: ghcr.io/neogan74/konsul
   tag: "" # empty: the chart's appVersion
-  pullSecrets: [] # names of Secrets
+  pullPolicy: IfNotPresent
+imagePullSecrets: [] # such as {name: registry}
 
-# The volume of each pod. Kubernetes refuses a change of these values after the installation.
+# RollingUpdate, or OnDelete to replace each pod yourself. See "Update" in docs/guides/kubernetes.md.
+updateStrategy:
+  type: RollingUpdate
+
+# The volume of each pod. Kubernetes refuses a plain change of these values: see
+# "Enlarge the volumes" in docs/guides/kubernetes.md.
 storage:
   size: 10Gi
   className: "" # empty: the default class
@@ -37,6 +51,12 @@ backup:
 # "dns" allows it: see "DNS" in docs/reference/security.md.
 dns: false
 
+# The Service for clients. Before you open it to other networks, set httpsSecret and
+# networkPolicy.clients.
+service:
+  type: ClusterIP
+  annotations: {}
+
 networkPolicy:
   enabled: true
   # The peers that may reach the API and DNS. The default is every pod of the namespace.
@@ -52,6 +72,28 @@ serviceMonitor:
 antiAffinity: required
 nodeSelector: {}
 tolerations: []
+affinity: {} # a list in podAntiAffinity replaces the one that antiAffinity generates
+topologySpreadConstraints: []
+priorityClassName: ""
+
+commonLabels: {} # for the pods and the chart's objects
+podLabels: {}
+podAnnotations: {}
+
+# Choose the user before the installation, because only that user can read the data. If the platform
+# assigns the ids, as OpenShift does, set all three to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+securityContext:
+  readOnlyRootFilesystem: true
+  allowPrivilegeEscalation: false
+  capabilities: {drop: [ALL]}
 
 # An existing ServiceAccount, for example one with a cloud role for the bucket.
 serviceAccountName: ""
@@ -64,3 +106,9 @@ allowedHosts: []
 # Further options of docs/reference/configuration.md, such as KONSUL_LOG_LEVEL: debug. The values are strings.
 # They override the chart's variables.
 env: {}
+
+# Further entries of the pod, in the form of Kubernetes: a variable from a Secret, for example, or a
+# file with the authority of the bucket.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []

@@ -153,7 +153,23 @@ func selects(t *testing.T, selector *meta.LabelSelector, set map[string]string) 
 // everything changes every value.
 const everything = `
 replicas: 5
-image: {repository: registry.example/konsul, tag: "1.0", pullSecrets: [pull]}
+image: {repository: registry.example/konsul, tag: "1.0", pullPolicy: Always}
+imagePullSecrets: [{name: pull}]
+nameOverride: store
+fullnameOverride: shop-store
+updateStrategy: {rollingUpdate: {partition: 2}}
+service: {type: LoadBalancer, annotations: {internal: "true"}}
+commonLabels: {team: shop, app.kubernetes.io/instance: ignored, app.kubernetes.io/component: store}
+podLabels: {tier: data, app.kubernetes.io/name: ignored}
+podAnnotations: {mesh: "false"}
+priorityClassName: critical
+podSecurityContext: {runAsUser: 4321, fsGroup: null}
+securityContext: {readOnlyRootFilesystem: false}
+affinity: {nodeAffinity: {preferredDuringSchedulingIgnoredDuringExecution: [{weight: 7, preference: {}}]}}
+topologySpreadConstraints: [{maxSkew: 1, topologyKey: rack, whenUnsatisfiable: DoNotSchedule}]
+extraEnv: [{name: HTTPS_PROXY, valueFrom: {secretKeyRef: {name: proxy, key: url}}}]
+extraVolumes: [{name: ca, configMap: {name: bucket-ca}}]
+extraVolumeMounts: [{name: ca, mountPath: /ca}]
 storage: {size: 1Ti, className: ssd}
 resources: {limits: {memory: 2Gi}}
 existingSecret: keys
@@ -247,9 +263,58 @@ func TestValuesReachTheObjects(t *testing.T) {
 	assert.Equal(t, "konsul", r.headless.Labels[r.monitor.Spec.JobLabel])
 }
 
+func TestTheCustomaryValuesReachTheObjects(t *testing.T) {
+	r := render(t, everything)
+	pod, c := r.set.Spec.Template, r.container()
+	assert.Equal(t, "shop-store", r.set.Name)
+	assert.EqualValues(t, 2, *r.set.Spec.UpdateStrategy.RollingUpdate.Partition)
+	assert.Equal(t, core.ServiceTypeLoadBalancer, r.client.Spec.Type)
+	assert.Equal(t, "true", r.client.Annotations["internal"])
+	assert.Equal(t, "shop", r.budget.Labels["team"])
+	assert.Subset(t, pod.Labels, map[string]string{"team": "shop", "tier": "data", "app.kubernetes.io/name": "store"})
+	assert.Equal(t, "false", pod.Annotations["mesh"])
+	assert.Equal(t, "critical", pod.Spec.PriorityClassName)
+	assert.EqualValues(t, 4321, *pod.Spec.SecurityContext.RunAsUser)
+	assert.Nil(t, pod.Spec.SecurityContext.FSGroup)
+	assert.NotNil(t, pod.Spec.Affinity.NodeAffinity)
+	assert.NotNil(t, pod.Spec.Affinity.PodAntiAffinity)
+	assert.Equal(t, "rack", pod.Spec.TopologySpreadConstraints[0].TopologyKey)
+	assert.Equal(t, "bucket-ca", pod.Spec.Volumes[len(pod.Spec.Volumes)-1].ConfigMap.Name)
+	assert.Contains(t, c.VolumeMounts, core.VolumeMount{Name: "ca", MountPath: "/ca"})
+	assert.Equal(t, "proxy", c.Env[len(c.Env)-1].ValueFrom.SecretKeyRef.Name)
+	assert.Equal(t, core.PullAlways, c.ImagePullPolicy)
+	assert.False(t, *c.SecurityContext.ReadOnlyRootFilesystem)
+}
+
+func TestTheChartWorksAsADependency(t *testing.T) {
+	parent := t.TempDir()
+	require.NoError(t, os.CopyFS(filepath.Join(parent, "charts/konsul"), os.DirFS(chart)))
+	require.NoError(t, os.WriteFile(filepath.Join(parent, "Chart.yaml"), []byte(`
+apiVersion: v2
+name: shop
+version: 1.0.0
+dependencies:
+  - {name: konsul, version: "*", condition: konsul.enabled}
+  - {name: konsul, version: "*", alias: locks}
+`), 0o600))
+	both := run(t, "helm", "template", "shop", parent, "--set", "konsul.enabled=true,global.team=shop")
+	assert.Contains(t, both, "serviceName: shop-konsul-nodes")
+	assert.Contains(t, both, "serviceName: shop-locks-nodes")
+	one := run(t, "helm", "template", "shop", parent, "--set", "konsul.enabled=false")
+	assert.NotContains(t, one, "shop-konsul")
+	assert.NotContains(t, one, "app.kubernetes.io/name: konsul", "the selectors of the two would overlap")
+}
+
+func TestGeneratedKeyFilesAreWholeLines(t *testing.T) {
+	files := render(t, "").secret.Data
+	assert.Regexp(t, `^\S+\n$`, string(files["cluster.key"]))
+	assert.Regexp(t, `^\S+\n$`, string(files["encryption.key"]))
+}
+
 func TestBadValuesAreRefused(t *testing.T) {
 	for values, want := range map[string]string{
-		"replicas: 2":                     "replicas",
+		"replicas: 2": "replicas",
+		"updateStrategy: {rollingUpdate: {maxUnavailable: 2}}": "maxUnavailable",
 		"replica: 3":                      "replica",
 		"storage: {class: ssd}":           "class",
 		"backup: {destination: /backups}": "destination",
@@ -270,8 +335,6 @@ func TestRenderingWithAnExistingSecretIsRepeatable(t *testing.T) {
 	assert.Equal(t, r, render(t, everything))
 }
 
-// Helm reads the Secret of an earlier installation from an API server. This one serves only
-// discovery and that Secret.
 func TestAnUpgradeKeepsTheGeneratedSecret(t *testing.T) {
 	first := render(t, "").secret
 	assert.True(t, *first.Immutable)
@@ -279,14 +342,77 @@ func TestAnUpgradeKeepsTheGeneratedSecret(t *testing.T) {
 	assert.NotEqual(t, first.Data["cluster.key"], first.Data["admin.token"])
 	assert.NotEqual(t, first.Data, render(t, "").secret.Data)
 
+	second := render(t, "", upgradeFlags(t, "v1.37.0", map[string]any{"secrets/konsul": first})...)
+	assert.Equal(t, first.Data, second.secret.Data)
+}
+
+func TestAnUpgradeThatWouldStopTheMajorityIsRefused(t *testing.T) {
+	const old, current = "v1.36.2-eks-1", "v1.37.0-gke.1"
+	for _, c := range []struct {
+		name, version string
+		pods          string // a letter for each: ready, down, terminating or missing
+		values, want  string
+	}{
+		{"all are ready", old, "rrr", "", ""},
+		{"the first is down", old, "drr", "", "not ready: konsul-0;"},
+		{"the second is missing", old, "rmr", "", "not ready: konsul-1;"},
+		{"the first is terminating", old, "trr", "", "not ready: konsul-0;"},
+		{"the repair of a failed upgrade", old, "rrd", "", ""},
+		{"the repair of all", old, "ddd", "", ""},
+		{"the operator replaces the pods", old, "drr", "updateStrategy: {type: OnDelete}", ""},
+		{"Kubernetes waits by itself", current, "drr", "", ""},
+		{"one of five is down", old, "drrrr", "replicas: 5", ""},
+		{"two of five are down", old, "drdrr", "replicas: 5", "not ready: konsul-0, konsul-2;"},
+		{"a single pod", old, "r", "replicas: 1", ""},
+		{"more replicas", old, "rrr", "replicas: 7", ""},
+		{"fewer replicas, and a member remains", current, "rrrdr", "", "cluster leave konsul-4"},
+		{"fewer replicas, and the members have left", old, "rrrdd", "", ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			objects := map[string]any{}
+			for i, state := range c.pods {
+				p := podObject(state != 'd')
+				if state == 't' {
+					p.DeletionTimestamp = new(meta.Now())
+				}
+				if state != 'm' {
+					objects[fmt.Sprint("pods/konsul-", i)] = p
+				}
+			}
+			_, err := template("konsul", c.values, upgradeFlags(t, c.version, objects)...)
+			if c.want == "" {
+				assert.NoError(t, err)
+			} else {
+				assert.ErrorContains(t, err, c.want)
+			}
+		})
+	}
+}
+
+func podObject(ready bool) *core.Pod {
+	status := core.ConditionFalse
+	if ready {
+		status = core.ConditionTrue
+	}
+	p := &core.Pod{TypeMeta: meta.TypeMeta{APIVersion: "v1", Kind: "Pod"}}
+	p.Status.Conditions = []core.PodCondition{{Type: core.PodScheduled, Status: core.ConditionTrue}, {Type: core.PodReady, Status: status}}
+	return p
+}
+
+// upgradeFlags returns the flags with which Helm renders an upgrade. It starts an API server for
+// them, which serves only discovery and the objects, under names such as "pods/konsul-0".
+func upgradeFlags(t *testing.T, kubernetes string, objects map[string]any) []string {
+	t.Helper()
 	var groups meta.APIGroupList
 	responses := map[string]any{
-		"/version": map[string]string{"major": "1", "minor": "37", "gitVersion": "v1.37.0"},
+		"/version": map[string]string{"gitVersion": kubernetes},
 		"/api":     meta.APIVersions{Versions: []string{"v1"}},
 		"/apis":    &groups,
-		"/api/v1/namespaces/" + namespace + "/secrets/" + first.Name: first,
 	}
-	for version, kinds := range map[string][]string{"v1": {"Secret", "Service"}, "apps/v1": {"StatefulSet"},
+	for name, object := range objects {
+		responses["/api/v1/namespaces/"+namespace+"/"+name] = object
+	}
+	for version, kinds := range map[string][]string{"v1": {"Pod", "Secret", "Service"}, "apps/v1": {"StatefulSet"},
 		"policy/v1": {"PodDisruptionBudget"}, "networking.k8s.io/v1": {"NetworkPolicy"}} {
 		list := meta.APIResourceList{GroupVersion: version}
 		for _, kind := range kinds {
@@ -308,12 +434,10 @@ func TestAnUpgradeKeepsTheGeneratedSecret(t *testing.T) {
 		w.Header().Set("Content-Type", "application/json")
 		assert.NoError(t, json.NewEncoder(w).Encode(response))
 	}))
-	defer server.Close()
+	t.Cleanup(server.Close)
 	home := t.TempDir()
 	t.Setenv("KUBECACHEDIR", home)
 	config := filepath.Join(home, "config")
 	require.NoError(t, os.WriteFile(config, nil, 0o600))
-
-	second := render(t, "", "--is-upgrade", "--dry-run=server", "--disable-openapi-validation", "--kubeconfig", config, "--kube-apiserver", server.URL)
-	assert.Equal(t, first.Data, second.secret.Data)
+	return []string{"--is-upgrade", "--dry-run=server", "--disable-openapi-validation", "--kubeconfig", config, "--kube-apiserver", server.URL}
 }

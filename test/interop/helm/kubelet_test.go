@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -63,6 +64,8 @@ type cluster struct {
 
 type pod struct {
 	name, ip, root string
+	spec           core.PodSpec
+	mustRestart    bool // set by kubectl rollout restart
 	env            []string
 	cmd            *exec.Cmd
 	exited         chan struct{}
@@ -80,22 +83,37 @@ func newCluster(t *testing.T, r release, domain string) *cluster {
 	return c
 }
 
-// install starts the missing pods together, and waits until all are ready.
-func (c *cluster) install() {
+// scale stops the surplus pods, and starts the missing ones together.
+func (c *cluster) scale() {
+	for i := range c.pods {
+		if i >= int(*c.set.Spec.Replicas) {
+			c.stop(i)
+		}
+	}
 	for i := range int(*c.set.Spec.Replicas) {
 		if c.pods[i] == nil {
 			c.start(i)
 		}
 	}
+}
+
+// install scales, and waits until all pods are ready.
+func (c *cluster) install() {
+	c.scale()
 	for i := range c.pods {
 		c.awaitReady(i)
 	}
 }
 
-// update replaces the pods as the StatefulSet controller does: one at a time, the last one first.
+// update replaces the outdated pods as the StatefulSet controller does: one at a time, the last one
+// first.
 func (c *cluster) update(r release) {
 	c.release = r
+	c.install()
 	for i := len(c.pods) - 1; i >= 0; i-- {
+		if !c.pods[i].mustRestart && reflect.DeepEqual(c.pods[i].spec, r.set.Spec.Template.Spec) {
+			continue
+		}
 		c.stop(i)
 		c.start(i)
 		c.awaitReady(i)
@@ -103,10 +121,15 @@ func (c *cluster) update(r release) {
 	}
 }
 
+// start starts a pod of the StatefulSet.
 func (c *cluster) start(i int) {
-	t, spec, container := c.t, c.set.Spec.Template.Spec, c.container()
+	c.startPod(i, fmt.Sprintf("%s-%d", c.set.Name, i), c.set.Spec.Template.Spec)
+}
+
+func (c *cluster) startPod(i int, name string, spec core.PodSpec) {
+	t, container := c.t, spec.Containers[0]
 	addresses++
-	p := &pod{name: fmt.Sprintf("%s-%d", c.set.Name, i), ip: fmt.Sprintf("10.213.0.%d", addresses), exited: make(chan struct{})}
+	p := &pod{name: name, spec: spec, ip: fmt.Sprintf("10.213.0.%d", addresses), exited: make(chan struct{})}
 	p.root = filepath.Join(c.dir, p.ip)
 	link := fmt.Sprint("pod", addresses)
 	run(t, "sh", "-ec", `ip netns add $1; ip link add $1 type veth peer name eth0 netns $1; ip link set $1 master pods up
@@ -165,12 +188,14 @@ func user(spec core.PodSpec) []string {
 // volume returns the directory of a volume, with the owners and modes that the kubelet gives it.
 // Only the volume of the claim outlives its pod.
 func (c *cluster) volume(p *pod, name string) string {
-	spec := c.set.Spec.Template.Spec
+	spec := p.spec
 	dir := filepath.Join(c.dir, name+"-"+p.ip)
 	i := slices.IndexFunc(spec.Volumes, func(v core.Volume) bool { return v.Name == name })
 	if i < 0 {
 		require.Equal(c.t, c.set.Spec.VolumeClaimTemplates[0].Name, name)
 		dir = filepath.Join(c.dir, name+"-"+p.name)
+	} else if spec.Volumes[i].PersistentVolumeClaim != nil {
+		dir = filepath.Join(c.dir, spec.Volumes[i].PersistentVolumeClaim.ClaimName)
 	}
 	own := func(path string, mode os.FileMode) {
 		require.NoError(c.t, os.Chown(path, 0, int(*spec.SecurityContext.FSGroup)))
@@ -217,6 +242,20 @@ func (c *cluster) probe(p *pod, probe *core.Probe) bool {
 	return response.StatusCode == http.StatusOK
 }
 
+func (c *cluster) isReady(p *pod) bool { return c.probe(p, c.container().ReadinessProbe) }
+
+func (c *cluster) log(i int) string { return run(c.t, "cat", c.pods[i].root+".log") }
+
+// await waits until a condition holds.
+func (c *cluster) await(what string, holds func() bool) {
+	c.t.Helper()
+	deadline := time.Now().Add(waitTimeout)
+	for !holds() {
+		require.True(c.t, time.Now().Before(deadline), "timeout while waiting for %s", what)
+		time.Sleep(100 * time.Millisecond)
+	}
+}
+
 // awaitReady waits for the three probes of a pod, and adds the pod to the client Service.
 func (c *cluster) awaitReady(i int) {
 	p, container := c.pods[i], c.container()
@@ -252,6 +291,14 @@ func (c *cluster) stop(i int) {
 	case <-grace:
 		c.t.Fatalf("%s outlives its grace period", p.name)
 	}
+	c.kill(i)
+}
+
+// kill deletes a pod at once.
+func (c *cluster) kill(i int) {
+	p := c.pods[i]
+	_ = p.cmd.Process.Kill() // it may have ended
+	<-p.exited
 	run(c.t, "ip", "link", "del", "pod"+strings.TrimPrefix(p.ip, "10.213.0."))
 	delete(c.pods, i)
 	c.publish()

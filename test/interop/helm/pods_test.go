@@ -93,32 +93,6 @@ func TestARollingUpdateFailsAndLosesNoWrite(t *testing.T) {
 	}
 }
 
-// The steps are those of "Scale" in docs/guides/kubernetes.md.
-func TestScalingRestartsNoPod(t *testing.T) {
-	const values = "clusterDomain: k8s.example\nallowedHosts: [konsul.example]\nreplicas: "
-	five, three := render(t, values+"5"), render(t, values+"3")
-	require.Equal(t, five.set.Spec.Template, three.set.Spec.Template)
-	c := newCluster(t, five, "k8s.example")
-	members := func() int { return strings.Count(c.konsul(0, "cluster", "peers"), ":7000") }
-	c.install()
-	require.Equal(t, 5, members())
-	for _, host := range []string{"konsul", "konsul.shop.svc", "konsul.shop.svc.k8s.example", "konsul.example"} {
-		require.NoError(t, request(c.service(), "PUT", "http://"+host+":8500/kv/color", string(c.secret.Data["admin.token"])))
-	}
-
-	c.konsul(0, "cluster", "leave", "konsul-4")
-	c.konsul(0, "cluster", "leave", "konsul-3")
-	for i := 3; i < 5; i++ {
-		c.stop(i)
-		require.NoError(t, os.RemoveAll(filepath.Join(c.dir, fmt.Sprint("data-konsul-", i))))
-	}
-	require.Equal(t, 3, members())
-
-	c.install()
-	require.Equal(t, 5, members())
-	assert.Equal(t, "value", c.konsul(4, "kv", "get", "color"))
-}
-
 func TestOneReplicaGrowsToThreeAndLosesItsVolume(t *testing.T) {
 	c := newCluster(t, render(t, "replicas: 1"), "cluster.local")
 	c.install()

@@ -1,9 +1,16 @@
+{{/* The name of the application. A dependency's alias replaces the chart's name. */}}
+{{- define "konsul.app" -}}
+{{ .Values.nameOverride | default .Chart.Name }}
+{{- end -}}
+
 {{/* The name of the StatefulSet and of the client Service. Kubernetes appends 11 characters to it
 in a label of at most 63. */}}
 {{- define "konsul.name" -}}
-{{- $name := ternary .Release.Name (printf "%s-konsul" .Release.Name) (contains "konsul" .Release.Name) -}}
+{{- $app := include "konsul.app" . -}}
+{{- $usual := ternary .Release.Name (printf "%s-%s" .Release.Name $app) (contains $app .Release.Name) -}}
+{{- $name := .Values.fullnameOverride | default $usual -}}
 {{- if not (regexMatch "^[a-z][-a-z0-9]{0,51}$" $name) -}}
-{{- fail (printf "%s cannot name a Service and a StatefulSet: choose a release name that begins with a letter, has no dot and has at most 45 characters" $name) -}}
+{{- fail (printf "%s cannot name a Service and a StatefulSet: it must begin with a letter, and have at most 52 lower-case letters, digits and dashes; choose a release name that fits, or set fullnameOverride" $name) -}}
 {{- end -}}
 {{- $name -}}
 {{- end -}}
@@ -18,26 +25,47 @@ in a label of at most 63. */}}
 {{- end -}}
 
 {{- define "konsul.selector" -}}
-app.kubernetes.io/name: konsul
+app.kubernetes.io/name: {{ include "konsul.app" . | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
+{{/* In a merge the first value wins, so the operator's labels cannot break a selector. */}}
 {{- define "konsul.labels" -}}
-{{ include "konsul.selector" . }}
-app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
+{{- $chart := printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" -}}
+{{- $helm := dict "app.kubernetes.io/managed-by" .Release.Service "helm.sh/chart" $chart -}}
+{{ merge (include "konsul.selector" . | fromYaml) $helm .Values.commonLabels | toYaml }}
+{{- end -}}
+
+{{/* Spreads the pods over machines and zones, as YAML. */}}
+{{- define "konsul.affinity" -}}
+podAntiAffinity:
+  {{- if eq .Values.antiAffinity "required" }}
+  requiredDuringSchedulingIgnoredDuringExecution:
+    - topologyKey: kubernetes.io/hostname
+      labelSelector:
+        matchLabels: {{- include "konsul.selector" . | nindent 10 }}
+  {{- end }}
+  preferredDuringSchedulingIgnoredDuringExecution:
+    {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
+    - weight: 100
+      podAffinityTerm:
+        topologyKey: {{ . }}
+        labelSelector:
+          matchLabels: {{- include "konsul.selector" $ | nindent 12 }}
+    {{- end }}
 {{- end -}}
 
 {{/* The variables of a node, as YAML.
 
-The first three pods form the cluster, and the others join it. So the pods of 3, 5 and 7 replicas
-are equal, and scaling restarts none of them. */}}
+Any pod may be the last one with data, so empty pods must ask all others before they form a cluster.
+KONSUL_JOIN therefore names each pod, although scaling then restarts them. The name of the headless
+Service would not do, because it omits pods that still wait for a machine or a volume. */}}
 {{- define "konsul.env" -}}
 {{- $name := include "konsul.name" . -}}
 {{- $domain := include "konsul.domain" . -}}
-{{- $founders := min 3 .Values.replicas | int -}}
+{{- $replicas := int .Values.replicas -}}
 {{- $join := list -}}
-{{- range until $founders -}}
+{{- range until $replicas -}}
 {{- $join = append $join (printf "%s-%d.%s:8500" $name . $domain) -}}
 {{- end -}}
 {{- $hosts := list (printf "%s.%s" $name .Release.Namespace) (printf "*.svc.%s" .Values.clusterDomain) -}}
@@ -47,10 +75,10 @@ KONSUL_HTTP_ADVERTISE_ADDR: $(POD_NAME).{{ $domain }}:8500
 KONSUL_HTTP_ALLOWED_HOSTS: {{ concat $hosts .Values.allowedHosts | join "," | quote }}
 KONSUL_RAFT_BIND_ADDR: 0.0.0.0:7000
 KONSUL_RAFT_ADVERTISE_ADDR: $(POD_NAME).{{ $domain }}:7000
-{{- if gt $founders 1 }}
+{{- if gt $replicas 1 }}
 KONSUL_JOIN: {{ join "," $join | quote }}
 {{- end }}
-KONSUL_BOOTSTRAP_EXPECT: {{ quote $founders }}
+KONSUL_BOOTSTRAP_EXPECT: {{ quote $replicas }}
 # The root of the volume belongs to root, so the node cannot give it mode 0700.
 KONSUL_DATA_DIR: /data/node
 KONSUL_BACKUP_DIR: /data/backups

@@ -1,6 +1,6 @@
 {{- if not .Values.existingSecret -}}
 {{- $name := include "konsul.name" . -}}
-{{- $data := (lookup "v1" "Secret" .Release.Namespace $name).data -}}
+{{- $data := (lookup "v1" "Secret" .Release.Namespace $name).data | default dict -}}
 apiVersion: v1
 kind: Secret
 metadata:
@@ -13,7 +13,9 @@ metadata:
 # `helm template` cannot read the existing Secret and generates other keys. Kubernetes refuses them.
 immutable: true
 data:
-  {{- range list "cluster.key" "admin.token" "encryption.key" }}
-  {{ . }}: {{ get ($data | default dict) . | default (randBytes 32 | b64enc) | quote }}
+  admin.token: {{ get $data "admin.token" | default (randBytes 32 | b64enc) | quote }}
+  {{- /* A key file has one key on each line. It ends with a newline, so that a key can be appended. */}}
+  {{- range list "cluster.key" "encryption.key" }}
+  {{ . }}: {{ get $data . | default (randBytes 32 | println | b64enc) | quote }}
   {{- end }}
 {{- end }}

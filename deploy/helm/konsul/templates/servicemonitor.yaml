@@ -7,11 +7,11 @@ metadata:
   labels: {{- merge (include "konsul.labels" . | fromYaml) .Values.serviceMonitor.labels | toYaml | nindent 4 }}
 spec:
   # The alerts of deploy/prometheus.rules.yml expect the job "konsul".
-  jobLabel: app.kubernetes.io/name
+  jobLabel: konsul/job
   # Only the headless Service, so that each pod is scraped once.
   selector:
     matchLabels: {{- include "konsul.selector" . | nindent 6 }}
-      app.kubernetes.io/component: nodes
+      konsul/job: konsul
   endpoints:
     - port: api
       {{- with .Values.httpsSecret }}

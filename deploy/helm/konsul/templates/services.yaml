@@ -5,7 +5,11 @@ metadata:
   name: {{ include "konsul.name" . }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "konsul.labels" . | nindent 4 }}
+  {{- with .Values.service.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
+  type: {{ .Values.service.type }}
   selector: {{- include "konsul.selector" . | nindent 4 }}
   ports:
     - {name: api, port: 8500, targetPort: api}
@@ -21,7 +25,7 @@ metadata:
   name: {{ include "konsul.name" . }}-nodes
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "konsul.labels" . | nindent 4 }}
-    app.kubernetes.io/component: nodes
+    konsul/job: konsul # for the ServiceMonitor
 spec:
   clusterIP: None
   # Pods become ready only after they have found each other.

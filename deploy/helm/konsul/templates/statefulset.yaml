@@ -1,3 +1,4 @@
+{{- if .Release.IsUpgrade }}{{ include "konsul.checkUpgrade" . }}{{ end -}}
 {{- $scheme := ternary "HTTP" "HTTPS" (empty .Values.httpsSecret) -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -8,16 +9,19 @@ metadata:
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ include "konsul.name" . }}-nodes
-  # No pod is ready before a majority runs, so the pods must start together. Updates still replace
-  # one pod at a time.
+  # No pod is ready before a majority runs, so the pods must start together.
   podManagementPolicy: Parallel
+  updateStrategy: {{- toYaml .Values.updateStrategy | nindent 4 }}
   # A new pod enters the Service before the next one stops.
   minReadySeconds: 5
   selector:
     matchLabels: {{- include "konsul.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "konsul.selector" . | nindent 8 }}
+      labels: {{- merge (include "konsul.selector" . | fromYaml) .Values.podLabels .Values.commonLabels | toYaml | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
       # The links of a Service named konsul would be KONSUL_PORT and other KONSUL_ variables.
       enableServiceLinks: false
@@ -27,44 +31,27 @@ spec:
       {{- end }}
       # A node stops within its drain delay and 25 s.
       terminationGracePeriodSeconds: 60
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
-      affinity:
-        podAntiAffinity:
-          {{- if eq .Values.antiAffinity "required" }}
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: {{- include "konsul.selector" . | nindent 18 }}
-          {{- end }}
-          preferredDuringSchedulingIgnoredDuringExecution:
-            {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: {{ . }}
-                labelSelector:
-                  matchLabels: {{- include "konsul.selector" $ | nindent 20 }}
-            {{- end }}
+      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ quote . }}
+      {{- end }}
+      affinity: {{- mergeOverwrite (include "konsul.affinity" . | fromYaml) .Values.affinity | toYaml | nindent 8 }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints: {{- toYaml . | nindent 8 }}
+      {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
       {{- end }}
       {{- with .Values.tolerations }}
       tolerations: {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ quote . }}
-        {{- end }}
+      {{- with .Values.imagePullSecrets }}
+      imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
       containers:
         - name: konsul
           image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [agent, "--dns-addr={{ if .Values.dns }}0.0.0.0:8600{{ end }}"]
           workingDir: /backups
           env:
@@ -72,6 +59,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             {{- range $name, $value := mergeOverwrite (include "konsul.env" . | fromYaml) .Values.env }}
             - {name: {{ quote $name }}, value: {{ quote $value }}}
+            {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
           {{- with .Values.backup.existingSecret }}
           envFrom:
@@ -104,16 +94,16 @@ spec:
             failureThreshold: 3
           resources: {{- toYaml .Values.resources | nindent 12 }}
           terminationMessagePolicy: FallbackToLogsOnError
-          securityContext:
-            readOnlyRootFilesystem: true
-            allowPrivilegeEscalation: false
-            capabilities: {drop: [ALL]}
+          securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: scratch, mountPath: /backups}
             - {name: secret, mountPath: /secret, readOnly: true}
             {{- if .Values.httpsSecret }}
             - {name: https, mountPath: /https, readOnly: true}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
       # A node refuses a secret that all users may read. 288 is mode 0440.
       volumes:
@@ -123,6 +113,9 @@ spec:
         {{- with .Values.httpsSecret }}
         - name: https
           secret: {secretName: {{ quote . }}, defaultMode: 288}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
   # Kubernetes refuses any change of this template, so it has no label with a version.
   volumeClaimTemplates:
