@@ -80,13 +80,17 @@ func (c *copier) surveyDatacenters(ctx context.Context) {
 	}
 }
 
-// surveyChecks reports the checks that would take an instance out of discovery when its host moves.
+// surveyChecks reports the checks that can change the health of an instance when its host moves.
 func (c *copier) surveyChecks(in *instance) {
 	id := in.Service.text("ID")
 	for _, check := range in.Checks {
 		kind := check.text("Type")
 		if check.text("ServiceID") == id && slices.Contains(unsupportedChecks, kind) {
 			c.report.leave("checks that no host agent can run", kind+" check of "+id+" on "+in.Node.text("Node"))
+		}
+		checkID := check.text("CheckID")
+		if checkID == "_node_maintenance" || checkID == "_service_maintenance:"+id {
+			c.report.leave("maintenance that ends if its host moves without `konsul host-agent import`", id+" on "+in.Node.text("Node"))
 		}
 	}
 }

@@ -202,6 +202,16 @@ func TestTheReportHasChecksThatCannotRun(t *testing.T) {
 	})
 }
 
+func TestTheReportWarnsOfMaintenance(t *testing.T) {
+	withCatalog(t, func(t *testing.T, m *move, _ *apitest.Server) {
+		const check = `,{"Node":"N1","CheckID":"_service_maintenance:web","Status":"critical","ServiceID":"web"}`
+		m.from.documents["health/service/web"] = fmt.Sprintf(webInstance, "passing", check)
+		r := m.registers(counts{Copied: 2}, counts{Copied: 3})
+		const kind = "maintenance that ends if its host moves without `konsul host-agent import`"
+		require.Equal(t, []string{"web on N1"}, namesIn(r.LeftBehind[kind]))
+	})
+}
+
 // In each case Consul shows no nodes and services, although they are still registered.
 func TestMissingDataIsNotDeleted(t *testing.T) {
 	const self, servers = "acl/token/self", "catalog/service/consul"
