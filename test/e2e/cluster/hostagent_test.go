@@ -89,7 +89,8 @@ func TestHostAgent(t *testing.T) {
 	services := token("dns", client.Rules{Services: map[string]client.Level{"": "write"}})
 	own := token("hosts", client.Rules{Hosts: map[string]client.Level{"": "write"}})
 	write("host.token", own)
-	write("default.token", own)
+	// DNS follows the policy dns, although the default token may read none of these services.
+	write("default.token", token("other", client.Rules{Services: map[string]client.Level{"other": "write"}}))
 
 	httpAddr, dnsAddr := testkit.Addr(t), testkit.Addr(t)
 	common := []string{"--servers", server.HTTP, "--cacert", ca.File, "--token-file", "host.token", "--node-name", "app"}

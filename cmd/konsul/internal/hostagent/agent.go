@@ -249,9 +249,11 @@ func (a *Agent) serveOn(listener net.Listener) {
 // dnsDomain returns the domain of the servers, or the default if none has ever responded.
 func (a *Agent) dnsDomain() string { return cmp.Or(*a.store.file.dnsDomain.Load(), "consul") }
 
+// resolve prefers the agent's token, for which the servers apply the policy dns. A default token
+// often may read only the host's own services.
 func (a *Agent) resolve(ctx context.Context, query []byte, udpSize int) ([]byte, error) {
 	tokens := a.tokens.Load()
-	return a.servers.WithToken(cmp.Or(tokens.Default, tokens.Agent)).ExchangeDNS(ctx, query, udpSize)
+	return a.servers.WithToken(cmp.Or(tokens.Agent, tokens.Default)).ExchangeDNS(ctx, query, udpSize)
 }
 
 func (a *Agent) registerMetrics(reg prometheus.Registerer) {
