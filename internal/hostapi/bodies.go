@@ -32,6 +32,8 @@ type HostState struct {
 	Version uint64 `json:"version"`
 	// Records is nil if the request has the same version.
 	Records *HostRecords `json:"records,omitzero"`
+	// Removed has the ids of the instances that the node has lost by passing to this agent.
+	Removed []string `json:"removed,omitempty"`
 }
 
 // HostRecords has a fingerprint of each instance of a host and of each check of its node, by id.

@@ -51,15 +51,20 @@ func (r *Registry) RenewHost(ctx context.Context, c *request.Caller, name string
 	if renewed, err := r.renewUnchanged(ctx, c, name, in); renewed || err != nil {
 		return hostapi.HostState{Alive: true, Version: in.Version}, err
 	}
-	claimed := false
+	var removed, last []string
 	claim := func(e *registry.Edit) (err error) {
-		claimed, err = claimHost(e, name, in)
+		last, err = claimHost(e, name, in)
 		return err
 	}
-	for !claimed {
+	for {
 		if err := r.editHost(ctx, c, name, claim, request.ApplyAsOwner); err != nil {
 			return hostapi.HostState{}, err
 		}
+		if len(last) == 0 {
+			break
+		}
+		removed = append(removed, last...)
+		removed = removed[:min(len(removed), MaxListedInstances)]
 	}
 	state, err := r.linearizable(ctx, c)
 	if err != nil {
@@ -69,7 +74,7 @@ func (r *Registry) RenewHost(ctx context.Context, c *request.Caller, name string
 	if err != nil {
 		return hostapi.HostState{}, err
 	}
-	out := hostapi.HostState{Version: state.Version(registry.Scope{NodeID: n.Id}).Index}
+	out := hostapi.HostState{Version: state.Version(registry.Scope{NodeID: n.Id}).Index, Removed: removed}
 	if alive(state, n) || in.Revive {
 		out.Alive, err = renewLease(ctx, c, state, n)
 	}
@@ -198,36 +203,36 @@ func renewLease(ctx context.Context, c *request.Caller, state *registry.State, n
 // claimHost writes the record of a host and the definition of its lease.
 //
 // A node that passes to another agent or address first loses the instances that the caller may not
-// write. An agent that has their tokens registers them again. claimHost returns false if it has
-// only removed some, and must run again.
-func claimHost(e *registry.Edit, name string, in hostapi.HostRenewal) (claimed bool, err error) {
+// write. An agent that has their tokens registers them again. If claimHost has only removed some,
+// it returns their ids and must run again.
+func claimHost(e *registry.Edit, name string, in hostapi.HostRenewal) (removed []string, err error) {
 	if id, err := uuid.Parse(in.ID); err != nil || id.String() != in.ID || in.Address == "" {
-		return false, apierror.BadRequest("a host needs an address, and a UUID in lower case as its id")
+		return nil, apierror.BadRequest("a host needs an address, and a UUID in lower case as its id")
 	}
 	if in.Version != 0 {
 		if _, err := hostNodeAt(e.Before(), name, in.ID, in.Address); err != nil {
-			return false, err
+			return nil, err
 		}
 	}
 	have := e.Node(name)
 	takesOver := have != nil && (have.Uuid != in.ID || have.Address != in.Address)
 	switch other := e.Before().NodeNamed(in.ID); {
 	case have.IsAgent(), record.NamesShared(name), have != nil && !keys.SameName(have.Name, name):
-		return false, hostConflict("the name %q belongs to a server or is the id of a node: choose another with --node-name", name)
+		return nil, hostConflict("the name %q belongs to a server or is the id of a node: choose another with --node-name", name)
 	case other != nil && other.Id != have.GetId():
-		return false, hostConflict("another node has the id %s: start the agent with an empty data directory", in.ID)
+		return nil, hostConflict("another node has the id %s: start the agent with an empty data directory", in.ID)
 	case takesOver && alive(e.Before(), have):
-		return false, hostConflict("the host at %s has the name %q and a valid lease: stop its agent, or choose another name with --node-name", have.Address, name)
+		return nil, hostConflict("the host at %s has the name %q and a valid lease: stop its agent, or choose another name with --node-name", have.Address, name)
 	}
 	if takesOver {
-		removed := e.RemoveForeignInstances(have.Id, command.MaxParts-hostExpectations)
-		if removed > 0 {
-			return false, nil
+		removed = e.RemoveForeignInstances(have.Id, command.MaxParts-hostExpectations)
+		if len(removed) > 0 {
+			return removed, nil
 		}
 	}
 	node := &record.Node{Name: name, Address: in.Address, Uuid: in.ID, Meta: record.PairsOf(in.Meta)}
 	e.SetHost(node, HostTTL, time.Duration(in.RemoveAfter))
-	return true, nil
+	return nil, nil
 }
 
 // hostRecords lists a bounded number of records. An agent removes those that it does not have, and

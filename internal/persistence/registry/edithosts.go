@@ -44,16 +44,16 @@ func (e *Edit) ReleaseHost(host *record.Node) {
 }
 
 // RemoveForeignInstances removes up to limit instances of a node whose services the caller may not
-// write, and returns their number.
-func (e *Edit) RemoveForeignInstances(node string, limit int) (removed int) {
+// write, and returns their node-local ids.
+func (e *Edit) RemoveForeignInstances(node string, limit int) (removed []string) {
 	for in := range e.state.InstancesOn(node) {
-		if removed == limit {
+		if len(removed) == limit {
 			break
 		}
 		if !e.caller.CanWrite(in.Name) {
 			c, _ := e.storedInstance(in.Service)
 			c.New = nil
-			removed++
+			removed = append(removed, c.ID)
 		}
 	}
 	return removed

@@ -44,6 +44,7 @@ func (s *syncer) update(ctx context.Context, of ref) error {
 	switch {
 	case err == nil && m == nil:
 		delete(s.catalog, of)
+		s.warnIfUnknown(of)
 	case err == nil:
 		s.catalog[of] = copied{try.fingerprint, m, time.Now()}
 		sent := s.local[of]
@@ -69,6 +70,18 @@ func (s *syncer) update(ctx context.Context, of ref) error {
 	}
 	delete(s.refused, of)
 	return nil
+}
+
+// warnIfUnknown names a record that has left the catalog although no one has deregistered it here.
+func (s *syncer) warnIfUnknown(of ref) {
+	if _, known := s.local[of]; known {
+		return
+	}
+	kind := "service"
+	if of.check {
+		kind = "check"
+	}
+	s.log.Warn("removed a record from the catalog, because this agent does not have it; register it here if the host needs it", kind, of.id)
 }
 
 // rejected reports whether the servers work, but do not accept a record.

@@ -228,6 +228,7 @@ func (s *syncer) round(ctx context.Context) error {
 	address := s.renewal.Address
 	s.readStore() // only now, because the renewal may have taken seconds
 	s.fillQueue()
+	first := s.unsentFailures()
 	var nothingHeld fair.Set[ref]
 	begin := time.Now()
 	for sent := 0; s.queue.Len() > 0; sent++ {
@@ -240,8 +241,14 @@ func (s *syncer) round(ctx context.Context) error {
 		if s.renewal.Address != address {
 			return nil // the next round reads the moved instances
 		}
-		of := s.queue.Next(&nothingHeld)
-		s.queue.Served(of)
+		var of ref
+		if sent < len(first) {
+			of = first[sent]
+			s.queue.Remove(of)
+		} else {
+			of = s.queue.Next(&nothingHeld)
+			s.queue.Served(of)
+		}
 		if err := s.update(ctx, of); err != nil {
 			return err
 		}
@@ -250,6 +257,18 @@ func (s *syncer) round(ctx context.Context) error {
 		return nil
 	}
 	return s.renew(ctx, true)
+}
+
+// unsentFailures returns the critical checks of the node that wait for their first turn. They go
+// before the instances, which would otherwise be healthy for a moment on a node in maintenance.
+func (s *syncer) unsentFailures() (all []ref) {
+	for of := range s.queue.All() {
+		check, _ := s.local[of].record.(*record.Check)
+		if check.GetStatus() == record.Status_CRITICAL && s.catalog[of].record == nil {
+			all = append(all, of)
+		}
+	}
+	return all
 }
 
 // readStore updates s.local, and forgets the records that are gone on both sides.
@@ -371,6 +390,11 @@ func (s *syncer) renew(ctx context.Context, revive bool) error {
 	s.renewal.Version = state.Version
 	s.store.file.datacenter.Store(&state.Datacenter)
 	s.store.file.dnsDomain.Store(&state.DNSDomain)
+	for _, id := range state.Removed {
+		if s.store.state.Load().LocalInstance(s.store.node.Id, id).Service == nil {
+			s.warnIfUnknown(instanceRef(id))
+		}
+	}
 	if state.Records == nil {
 		return nil
 	}
