@@ -40,6 +40,8 @@ type Definitions struct {
 	// Problems describes the definitions that are not served as they are written:
 	// "FILE:LINE: effect: reason". If there are any, NodeChecks has a check that lists them.
 	Problems []string
+	// HasDataDir is set if a file has Consul's data_dir, where its agent keeps further records.
+	HasDataDir bool
 }
 
 // DefinedInstance is an instance with all its checks. It has no node, and an address only if its
@@ -52,7 +54,8 @@ type DefinedInstance struct {
 
 // LoadDefinitions reads the files *.json and *.hcl of a directory in lexical order. It follows
 // symbolic links and skips subdirectories. A script check is an error unless scripts is set. Apart
-// from script checks, all records pass the validation of package service.
+// from script checks, all records pass the validation of package service. If dir is "", there are
+// no definitions.
 //
 // A malformed file is an error, as in Consul. A definition that only Konsul cannot serve, and a
 // repeated id, are in Definitions.Problems instead.
@@ -60,11 +63,26 @@ type DefinedInstance struct {
 // An error in a file has the form "FILE:LINE: problem". An error about a whole file, such as its
 // size, has no line.
 func LoadDefinitions(dir string, scripts bool) (*Definitions, error) {
+	l, err := readDefinitions(dir, scripts)
+	if err != nil {
+		return nil, err
+	}
+	if err := l.finish(); err != nil {
+		return nil, err
+	}
+	l.addProblemsCheck()
+	return new(l.Definitions), nil
+}
+
+func readDefinitions(dir string, scripts bool) (*loader, error) {
+	l := &loader{scripts: scripts, services: map[string]*definedService{}}
+	if dir == "" {
+		return l, nil
+	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, fmt.Errorf("reading the definition files: %w", err)
 	}
-	l := &loader{scripts: scripts, services: map[string]*definedService{}}
 	var files, size int
 	for _, e := range entries {
 		name := filepath.Join(dir, e.Name())
@@ -84,7 +102,7 @@ func LoadDefinitions(dir string, scripts bool) (*Definitions, error) {
 			return nil, err
 		}
 	}
-	return l.finish()
+	return l, nil
 }
 
 // readDefinitionFile returns nothing for a directory.
@@ -134,6 +152,10 @@ type loader struct {
 	// nested has the checks inside services, and topLevel the others. The instance of a top-level
 	// check may be in a later file.
 	nested, topLevel []*definedCheck
+	// saved has the checks from Consul's data directory.
+	saved []*definedCheck
+	// leftBehind describes the ignored keys for which Consul's agent runs or registers something.
+	leftBehind []string
 }
 
 // definedService is a service in a file.
@@ -185,6 +207,10 @@ func (l *loader) file(name string, src []byte) error {
 			if hint := settingHints[m.Key]; hint != "" {
 				l.Hints = append(l.Hints, name+": "+m.Key+": "+hint)
 			}
+			if m.Is("watches") && len(m.Elements()) > 0 {
+				l.leftBehind = append(l.leftBehind, m.Place.String()+": watches do not run: "+settingHints["watches"])
+			}
+			l.HasDataDir = l.HasDataDir || m.Key == "data_dir"
 		}
 	}
 	return nil
@@ -195,6 +221,9 @@ func (l *loader) shape(members conffile.Object, t reflect.Type, unused []string)
 	return conffile.Shape(members, t, func(m conffile.Node) bool {
 		if m.Is(unused...) {
 			l.Ignored = append(l.Ignored, m.Place.String()+": "+m.Key)
+		}
+		if m.Is("SidecarService") {
+			l.leftBehind = append(l.leftBehind, m.Place.String()+": the sidecar is omitted: Konsul has no service mesh")
 		}
 		return m.Is(unused...)
 	})
@@ -346,20 +375,20 @@ func (c *definedCheck) build(key checkKey) error {
 }
 
 // finish joins the services and the checks of all files.
-func (l *loader) finish() (*Definitions, error) {
+func (l *loader) finish() error {
 	for _, c := range l.topLevel {
 		id := cmp.Or(c.CheckID, c.ID, c.Name)
 		switch {
 		case id == "":
-			return nil, c.at.Errorf("a check outside a service needs a name or an id")
+			return c.at.Errorf("a check outside a service needs a name or an id")
 		case c.ServiceID != "" && l.services[c.ServiceID] == nil:
-			return nil, c.at.Errorf("no file defines a service with the id %q", c.ServiceID)
+			return c.at.Errorf("no file defines a service with the id %q", c.ServiceID)
 		}
 		if err := c.build(checkKey{c.ServiceID, id}); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	checks := l.resolveCheckIDs(slices.Concat(l.nested, l.topLevel)) // Consul's order
+	checks := l.resolveCheckIDs(slices.Concat(l.saved, l.nested, l.topLevel)) // Consul's order
 	for _, c := range checks {
 		l.addCheck(c)
 	}
@@ -373,6 +402,5 @@ func (l *loader) finish() (*Definitions, error) {
 			c.check.Args = c.program
 		}
 	}
-	l.addProblemsCheck()
-	return new(l.Definitions), nil
+	return nil
 }

@@ -94,6 +94,7 @@ func hostAgentCommand(p program, notify func()) *cobra.Command {
 	flags.StringVar(&f.log.Level, "log-level", "info", "trace, debug, info, warn or error")
 	flags.StringVar(&f.log.Format, "log-format", "text", "text or json")
 	flags.SortFlags = false
+	cmd.AddCommand(hostImportCommand())
 	return cmd
 }
 
@@ -220,10 +221,6 @@ func (f *hostFlags) settings() (s hostagent.Settings, err error) {
 	s.Tokens.Default, err = f.readToken("--default-token-file", f.defaultTokenFile)
 	if err != nil {
 		return s, err
-	}
-	s.Definitions = new(consul.Definitions)
-	if f.configDir == "" {
-		return s, nil
 	}
 	s.Definitions, err = consul.LoadDefinitions(f.configDir, f.scripts)
 	if err != nil {

@@ -188,6 +188,10 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 	if err := a.apply(settings); err != nil {
 		return nil, err
 	}
+	if settings.Definitions.HasDataDir && !a.store.file.found {
+		a.log.Warn("the host starts without the maintenance and the API registrations of Consul's agent; " +
+			"to keep them, stop this agent and run `konsul host-agent import`")
+	}
 	a.syncer = &syncer{
 		store: a.store, servers: a.servers.WithConnectionsOf(forSyncer), tokens: &a.tokens, address: address, log: a.log,
 		local: map[ref]local{}, refused: map[ref]refusal{}, ended: make(chan struct{}),

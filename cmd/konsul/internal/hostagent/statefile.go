@@ -20,6 +20,7 @@ import (
 )
 
 const (
+	fileName   = "host.json"
 	fileFormat = 1
 	// maxDowntime is the longest stop after which the saved statuses still count. After a longer
 	// one, such as a reboot, the services may be gone.
@@ -65,7 +66,7 @@ func openStore(dir string, node *record.Node) (_ *store, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	f := &stateFile{path: filepath.Join(dir, "host.json")}
+	f := &stateFile{path: filepath.Join(dir, fileName)}
 	f.lock, err = filesys.Lock(filepath.Join(dir, "host.lock"))
 	if err != nil {
 		return nil, err
@@ -93,8 +94,7 @@ func openStore(dir string, node *record.Node) (_ *store, err error) {
 	if outdated { // save the discarded statuses at once
 		s.unsaved = time.Now().Add(-saveAfter)
 	}
-	d := &draft{Draft: registry.Empty().Next(), node: node, sources: map[ref]source{}}
-	d.SetNode(node)
+	d := emptyDraft(node)
 	for _, r := range content.Records {
 		if err := d.load(r, outdated); err != nil {
 			return nil, fmt.Errorf("%s: %w: %w", f.path, statefile.ErrDamaged, err)

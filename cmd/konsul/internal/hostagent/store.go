@@ -83,6 +83,12 @@ type draft struct {
 	sources map[ref]source
 }
 
+func emptyDraft(node *record.Node) *draft {
+	d := &draft{Draft: registry.Empty().Next(), node: node, sources: map[ref]source{}}
+	d.SetNode(node)
+	return d
+}
+
 // next returns a draft with the present records. The caller holds mu.
 func (s *store) next() *draft {
 	state := s.state.Load()

@@ -1,0 +1,63 @@
+//go:build !windows
+
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/neogan74/konsul/cmd/konsul/internal/hostagent"
+)
+
+func hostImportCommand() *cobra.Command {
+	var im hostagent.Import
+	cmd := &cobra.Command{
+		Use:   "import CONSUL_DATA_DIR",
+		Short: "Take over the services, checks and maintenance of Consul's agent",
+		Long: "Copy the services, checks and maintenance of this host from the data_dir of\n" +
+			"Consul's agent, and name what cannot move. Run the command after that agent has\n" +
+			"stopped, and before the first start of the host agent. It does not change\n" +
+			"Consul's files. See docs/guides/migration.md.",
+		Example: "  konsul host-agent import /opt/consul --dry-run\n" +
+			"  konsul host-agent import /opt/consul",
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			im.ConsulDir = args[0]
+			return failed(importHost(im, cmd.OutOrStdout()))
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&im.ConfigDir, "config-dir", "/etc/consul.d", "directory with Consul's service definitions; empty = none")
+	flags.StringVar(&im.DataDir, "data-dir", "/var/lib/konsul-host-agent", "data directory of the host agent")
+	flags.BoolVar(&im.Scripts, "enable-local-script-checks", false, "accept script checks in the definition files; the host agent needs this flag, too")
+	flags.BoolVar(&im.DryRun, "dry-run", false, "write nothing, and fail if something cannot move")
+	return cmd
+}
+
+// importHost fails for a problem only in a dry run. Otherwise Consul's agent has stopped already,
+// and the other services of the host must return.
+func importHost(im hostagent.Import, out io.Writer) error {
+	all, err := im.Run()
+	if err != nil {
+		return err
+	}
+	for _, problem := range all.Problems {
+		fmt.Fprintln(out, "cannot move:", problem)
+	}
+	for _, in := range all.Instances {
+		fmt.Fprintf(out, "service %q\n", in.Id)
+		for _, check := range in.Checks {
+			fmt.Fprintf(out, "  check %q\n", check.Id)
+		}
+	}
+	for _, check := range all.NodeChecks {
+		fmt.Fprintf(out, "check %q\n", check.Id)
+	}
+	if im.DryRun && len(all.Problems) > 0 {
+		return errors.New("parts of this host cannot move; replace or remove them before you stop Consul's agent")
+	}
+	return nil
+}

@@ -1,0 +1,61 @@
+package hostagent
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/neogan74/konsul/api/consul"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+// Import prepares the data directory of a new agent with the records of a Consul agent.
+type Import struct {
+	ConsulDir, ConfigDir, DataDir string
+	// Scripts allows script checks in ConfigDir.
+	Scripts bool
+	DryRun  bool
+}
+
+// Run returns the imported records and the problems. It only reads Consul's directories.
+func (im Import) Run() (*consul.Definitions, error) {
+	path := filepath.Join(im.DataDir, fileName)
+	if _, err := os.Stat(path); err == nil {
+		return nil, fmt.Errorf("%s exists already; to replace its registrations with Consul's, stop the host agent and remove that file", path)
+	}
+	files, err := consul.LoadDefinitions(im.ConfigDir, im.Scripts)
+	if err != nil {
+		return nil, err
+	}
+	all, err := consul.LoadAgent(im.ConsulDir, im.ConfigDir, im.Scripts)
+	if err != nil {
+		return nil, err
+	}
+	node := &record.Node{Id: "host", Name: "host"} // each start moves the records to the real node
+	d := emptyDraft(node)
+	if err := d.define(all); err != nil {
+		return nil, err
+	}
+	// A start removes a file's record if no file has it. So all records first count as those of
+	// requests, and then the files claim theirs.
+	for of, from := range d.sources {
+		d.sources[of] = source{Token: from.Token}
+	}
+	if err := d.define(files); err != nil {
+		return nil, err
+	}
+	records := (&store{node: node}).records(d.State)
+	if err := usageOf(records, d.sources).check(new(usage)); err != nil {
+		return nil, err
+	}
+	if im.DryRun {
+		return all, nil
+	}
+	s, err := openStore(im.DataDir, node)
+	if err != nil {
+		return nil, fmt.Errorf("opening the data directory (--data-dir): %w", err)
+	}
+	err = s.file.save(records, d.sources)
+	return all, errors.Join(err, s.file.lock.Close())
+}
