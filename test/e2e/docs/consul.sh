@@ -29,6 +29,26 @@ start_consul1() {
   eventually curl -fsS http://10.0.0.100:8500/v1/agent/self
 }
 
+# install_consul_agent: gives the host app1 the files of a Consul agent, and stand-ins for the
+# commands that replace that agent. The page gets its own /var/lib.
+install_consul_agent() {
+  mkdir -p private-var-lib/konsul-host-agent
+  cp -r "$CHECKOUT/test/e2e/docs/testdata/consul-app1" private-var-lib/consul
+  mount --bind private-var-lib /var/lib || return
+  ln -s /var/lib/konsul-host-agent app1-data
+  echo 'service { name = "web" port = 8080 tags = ["moved"] }' >/etc/consul.d/web.hcl
+  echo 'watches = [{ type = "nodes" }]' >/etc/consul.d/watches.hcl
+  consul() { [[ $* == leave ]]; }
+  sudo() {
+    case $* in
+    'systemctl disable --now consul') ;;
+    'systemctl enable --now konsul-host-agent') start_app1 ;;
+    'chown -R konsul: /var/lib/konsul-host-agent') ;; # the test has no such user
+    *) "$@" ;;
+    esac
+  }
+}
+
 # start_app1: runs the command of konsul-host-agent.service on the host app1, with the flags in
 # ./host-agent.env, and waits until the host is in the catalog.
 start_app1() {

@@ -1,10 +1,20 @@
-"""Serves the responses that `konsul import --from-consul` reads. See start_consul1."""
+"""Serves the responses that the import and the migration guide read. See start_consul1."""
 
 import json
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 NODE = {"Node": "app1", "Address": "10.0.0.7"}
 WEB = {"ID": "web", "Service": "web", "Port": 8080}
+# The agent of app1 has these records; see install_consul_agent.
+SERVICES = {
+    "web": dict(WEB, Address="", Tags=["moved"]),
+    "web-2": dict(WEB, ID="web-2", Address="", Port=8081, Tags=["api"]),
+}
+CHECKS = [
+    {"CheckID": "serfHealth", "ServiceID": "", "Status": "passing", "Notes": ""},
+    {"CheckID": "service:web-2", "ServiceID": "web-2", "Status": "passing", "Notes": ""},
+    {"CheckID": "_service_maintenance:web-2", "ServiceID": "web-2", "Status": "critical", "Notes": "new disk"},
+]
 RULES = """
 key_prefix "app/" { policy = "write" }
 service "web" { policy = "write" }
@@ -28,6 +38,8 @@ RESPONSES = {
     "/v1/acl/policies": [{"ID": "1", "Name": "web"}],
     "/v1/acl/policy/1": {"Rules": RULES},
     "/v1/catalog/nodes": [NODE],
+    "/v1/catalog/node/app1": {"Node": NODE, "Services": SERVICES},
+    "/v1/health/node/app1": CHECKS,
     "/v1/catalog/services": {"web": []},
     "/v1/health/service/web": [{"Node": NODE, "Service": WEB}],
     "/v1/query": [{"Name": "nearest-db"}],
