@@ -87,7 +87,10 @@ func TestImportedRecordsBehaveLikeRegistrations(t *testing.T) {
 func TestANodeInMaintenanceArrivesBeforeItsInstances(t *testing.T) {
 	run(t, options{}, func(t *testing.T, f *fleet) {
 		h := f.newHost("a")
-		files := map[string]string{"checks/1": savedCheck("_node_maintenance", "", "null")}
+		files := map[string]string{
+			"checks/1": savedCheck("_node_maintenance", "", "null"),
+			"checks/2": savedCheck("disk", "", `{"TTL":10000000000}`), // one check could be first by chance
+		}
 		for i := range 20 {
 			files[fmt.Sprint("services/", i)] = fmt.Sprintf(`{"Service":{"ID":"web%d","Service":"web"}}`, i)
 		}
@@ -98,11 +101,12 @@ func TestANodeInMaintenanceArrivesBeforeItsInstances(t *testing.T) {
 			CreateIndex uint64
 		}
 		checks := decode[[]created](t, f.get("/v1/health/state/critical"))
-		require.Len(t, checks, 1)
+		require.Len(t, checks, 2)
 		assert.Equal(t, "new disk", checks[0].Notes)
 		for _, in := range decode[[]created](t, f.get("/v1/catalog/service/web")) {
-			assert.Greater(t, in.CreateIndex, checks[0].CreateIndex)
+			assert.Greater(t, in.CreateIndex, max(checks[0].CreateIndex, checks[1].CreateIndex))
 		}
+		h.put("check/pass/disk", "")
 		assert.Empty(t, f.passing("web"))
 		h.put("maintenance?enable=false", "")
 		assert.Len(t, strings.Fields(f.passing("web")), 20)
