@@ -101,17 +101,11 @@ func TestStoredFieldsHaveTheTypesOfConsulsClient(t *testing.T) {
 
 // probes has more requests for the routes that take names from the body or the query.
 var probes = map[string][]string{
-	"PUT /v1/catalog/deregister": {
-		`{"Node":"one","ServiceID":"probe"}`, `{"Node":"one","CheckID":"service:probe"}`, `{"Node":"one","CheckID":"probe"}`, `{"Node":"konsul-cluster","ServiceID":"probe"}`,
-	},
 	"PUT /v1/catalog/register": {
 		`{"Node":"one","SkipNodeUpdate":true,"Service":{"Service":"probe"}}`, `{"Node":"one","SkipNodeUpdate":true,"Check":{"CheckID":"c","ServiceID":"probe"}}`,
 	},
-	"PUT /v1/agent/service/register": {`{"Name":"probe"}`},
-	"PUT /v1/agent/check/register":   {`{"Name":"c","ServiceID":"probe","TTL":"1h"}`},
-	"PUT /v1/session/create": {
-		`{"ServiceChecks":[{"ID":"service:probe"},{"ID":"none"}]}`, `{"Checks":["service:probe","none"]}`, `{"NodeChecks":["probe"]}`, `{"Checks":["probe"]}`,
-	},
+	"PUT /v1/agent/service/register":              {`{"Name":"probe"}`},
+	"PUT /v1/agent/check/register":                {`{"Name":"c","ServiceID":"probe","TTL":"1h"}`},
 	"PUT /v1/txn":                                 txnProbes(),
 	"PUT /v1/agent/check/update/{check}":          {`{"Status":"passing"}`},
 	"GET /v1/kv/{key}":                            {"?keys", "?recurse", "/gone/?keys", "/gone/?recurse"},
@@ -137,7 +131,10 @@ func txnProbes() (all []string) {
 			`"Check":{"Verb":%q,"Check":{"Node":"one","CheckID":"probe","ModifyIndex":1}}`,
 			`"KV":{"Verb":%q,"Key":"probe","Index":1}`,
 		} {
-			all = append(all, "[{"+fmt.Sprintf(op, verb)+"}]")
+			removesID := strings.HasPrefix(verb, "delete") && !strings.HasPrefix(op, `"KV"`)
+			if !removesID {
+				all = append(all, "[{"+fmt.Sprintf(op, verb)+"}]")
+			}
 		}
 	}
 	return append(all, `[{"KV":{"Verb":"get-tree","Key":"probe"}}]`)
@@ -191,8 +188,8 @@ func hiding(t *testing.T, name, rules string) (routes []string, ask func(method,
 }
 
 // Two nodes differ only in the name of their hidden data. A token asks both for the name that one
-// has, on every route. No request registers an id: docs/reference/security.md has that
-// exception.
+// has, on every route. No request registers an id, removes one from the catalog, or ties a session
+// to one: docs/reference/security.md has these exceptions.
 func TestHiddenDataLooksLikeMissingData(t *testing.T) {
 	t.Parallel()
 	for _, rules := range []string{webRules, strings.Replace(webRules, "{", `{"checks":"write",`, 1)} {

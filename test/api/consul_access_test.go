@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
@@ -122,6 +123,52 @@ func TestTransactionsRevealNothing(t *testing.T) {
 			t.Errorf("%s: %d %s", op, a.Status, a.Body)
 		}
 	}
+}
+
+// A write that the token may not make fails, whether or not the token may read its target.
+func TestARefusedWriteReportsNoSuccess(t *testing.T) {
+	t.Parallel()
+	s := apitest.StartMember(t, service.Config{ACL: true})
+	const check = `/v1/catalog/register {"Node":"one","SkipNodeUpdate":true,"Check":{"CheckID":"c","ServiceID":"db"}}`
+	s.PutAll([]string{
+		`/v1/agent/service/register {"Name":"private","ID":"db","Check":{"CheckID":"up","TTL":"1h"}}`,
+		`/v1/agent/check/register {"Name":"disk","TTL":"1h"}`,
+		check,
+	}, tokenHeader(t, s, allRules)...)
+	blind := tokenHeader(t, s, webRules)
+	reader := tokenHeader(t, s, `{"services":{"":"read","web":"write"},"checks":"read"}`)
+	before := s.Node.Published()
+	for _, c := range []struct {
+		blind, reader int
+		request       string
+	}{
+		{403, 403, `/v1/catalog/deregister {"Node":"one","ServiceID":"db"}`},
+		{403, 403, `/v1/catalog/deregister {"Node":"one","CheckID":"up"}`},
+		{403, 403, `/v1/catalog/deregister {"Node":"one","CheckID":"disk"}`},
+		{400, 400, `/v1/catalog/deregister {"Node":"one","ServiceID":"consul"}`},
+		{400, 400, `/v1/catalog/deregister {"Node":"one","CheckID":"serfHealth"}`},
+		{200, 200, `/v1/catalog/deregister {"Node":"one","ServiceID":"missing"}`},
+		{403, 403, `/v1/catalog/register {"Node":"one","Address":"elsewhere"}`},
+		{404, 403, check},
+		{403, 403, `/v1/txn [{"Service":{"Verb":"delete","Node":"one","Service":{"ID":"db"}}}]`},
+		{403, 409, `/v1/txn [{"Service":{"Verb":"delete-cas","Node":"one","Service":{"ID":"db","Service":"web"}}}]`},
+		{403, 403, `/v1/txn [{"Check":{"Verb":"delete","Check":{"Node":"one","CheckID":"up"}}}]`},
+		{403, 409, `/v1/txn [{"Check":{"Verb":"delete-cas","Check":{"Node":"one","CheckID":"disk"}}}]`},
+		{400, 400, `/v1/txn [{"Check":{"Verb":"delete","Check":{"Node":"one","CheckID":"serfHealth"}}}]`},
+		{404, 403, "/v1/agent/service/deregister/db"},
+		{404, 403, "/v1/agent/service/maintenance/db?enable=false"},
+		{404, 403, "/v1/agent/check/deregister/up"},
+		{404, 403, "/v1/agent/check/deregister/disk"},
+		{404, 403, "/v1/agent/check/fail/up"},
+		{403, 403, "/v1/agent/maintenance?enable=false"},
+	} {
+		target, body, _ := strings.Cut(c.request, " ")
+		response := s.Put(target, body, blind...)
+		assert.Equal(t, c.blind, response.Status, c.request)
+		assert.NotContains(t, string(response.Body), "private", c.request)
+		assert.Equal(t, c.reader, s.Put(target, body, reader...).Status, c.request)
+	}
+	require.Equal(t, before, s.Node.Published())
 }
 
 // A caller without the permission gets an empty list, whose blocking query shows no change.

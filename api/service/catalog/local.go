@@ -69,9 +69,11 @@ func (r *Registry) RegisterLocalCheck(ctx context.Context, c *request.Caller, in
 // DeregisterLocalCheck removes a check of the node or of an instance. Error: ErrCheckNotFound.
 func (r *Registry) DeregisterLocalCheck(ctx context.Context, c *request.Caller, id string) error {
 	return r.store.edit(ctx, c, func(e *registry.Edit) error {
-		if !e.RemoveCheck(r.AgentOf(c), id) {
+		check, _ := e.Check(r.AgentOf(c), id)
+		if check == nil {
 			return apierror.ErrCheckNotFound
 		}
+		e.RemoveCheck(r.AgentOf(c), id)
 		return nil
 	})
 }

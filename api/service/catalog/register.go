@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/fsm/command"
@@ -163,11 +164,29 @@ func deregister(e *registry.Edit, node, instance, check string) (more bool, err 
 	switch n := e.Node(node); {
 	case n == nil:
 	case instance != "":
-		e.RemoveInstance(n.Id, instance)
+		return false, removeInstance(e, n, instance)
 	case check != "":
-		e.RemoveCheck(n.Id, check)
+		return false, removeCheck(e, n, check)
 	default:
 		return e.RemoveNode(node, maxRemovedWithNode)
 	}
 	return false, nil
+}
+
+// removeInstance and removeCheck refuse the records that responses derive from a node. These are
+// not stored, so their removal would succeed without an effect.
+func removeInstance(e *registry.Edit, n *record.Node, id string) error {
+	if n.Member && id == registry.MemberService && e.Instance(n.Id, id) == nil {
+		return apierror.BadRequest("instance %s is the server %q itself: remove it with konsul cluster leave", id, n.Name)
+	}
+	e.RemoveInstance(n.Id, id)
+	return nil
+}
+
+func removeCheck(e *registry.Edit, n *record.Node, id string) error {
+	if n.IsAgent() && id == registry.SerfHealth && e.Before().NodeCheck(n.Id, id) == nil {
+		return apierror.BadRequest("check %s is built into node %q and cannot be deregistered", id, n.Name)
+	}
+	e.RemoveCheck(n.Id, id)
+	return nil
 }

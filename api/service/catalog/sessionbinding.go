@@ -22,15 +22,15 @@ type SessionBinding struct {
 	NodeChecks, ServiceChecks, Checks []string
 }
 
-// FailingCheckError means that a check of a SessionBinding is critical, missing or hidden.
+// FailingCheckError means that a check of a SessionBinding is critical or missing.
 type FailingCheckError struct{ Check string }
 
 func (e *FailingCheckError) Error() string {
 	return fmt.Sprintf("check %q is critical, or does not exist on the session's node", e.Check)
 }
 
-// bind adds a binding to a command. The node must exist. The caller must be able to read each
-// check, and none may be critical.
+// bind adds a binding to a command. The node must exist, and no check may be critical. As in
+// Consul, the caller needs the permission for the sessions of the node, and none for the checks.
 func (s *Sessions) bind(ctx context.Context, c *request.Caller, b *SessionBinding, create *command.SessionCreate) error {
 	state, err := s.registry.linearizable(ctx, c)
 	if err != nil {
@@ -43,27 +43,18 @@ func (s *Sessions) bind(ctx context.Context, c *request.Caller, b *SessionBindin
 		}
 		create.Node = node.Id
 	}
-	create.NodeChecks, create.ServiceChecks = b.split(c, state, create.Node)
+	create.NodeChecks, create.ServiceChecks = b.split(state, create.Node)
 	if create.Node == record.SharedNode && endless(create) {
 		create.Node = s.registry.backend.NodeID()
 	}
-	holds := func(one *record.Session) bool {
-		one.Node = create.Node
-		_, failed := state.FailedCheck(one, math.MaxUint64, s.registry.backend.NodeID())
-		return !failed
+	// The permission comes first, because the next error reveals the status of a check.
+	if err := s.authorize(ctx, c, nodeWithID(create.Node)); err != nil {
+		return err
 	}
-	// The error names the first check that fails, whatever the reason is.
-	for _, id := range create.NodeChecks {
-		visible := record.BuiltInCheck(id) || seesNode(c, state.Node(create.Node))
-		if !visible || !holds(&record.Session{NodeChecks: []string{id}}) {
-			return &FailingCheckError{id}
-		}
-	}
-	for _, id := range create.ServiceChecks {
-		visible := sees(c, state.InstanceWithCheck(create.Node, id).Service)
-		if !visible || !holds(&record.Session{ServiceChecks: []string{id}}) {
-			return &FailingCheckError{id}
-		}
+	session := &record.Session{Node: create.Node, NodeChecks: create.NodeChecks, ServiceChecks: create.ServiceChecks}
+	id, failed := state.FailedCheck(session, math.MaxUint64, s.registry.backend.NodeID())
+	if failed {
+		return &FailingCheckError{id}
 	}
 	return nil
 }
@@ -77,10 +68,10 @@ func endless(create *command.SessionCreate) bool {
 
 // split sorts the checks by their kind. Without a check of the node, the session depends on the
 // existence of the node.
-func (b *SessionBinding) split(c *request.Caller, state *registry.State, node string) (ofNode, ofServices []string) {
+func (b *SessionBinding) split(state *registry.State, node string) (ofNode, ofServices []string) {
 	ofNode, ofServices = b.NodeChecks, b.ServiceChecks
 	for _, id := range b.Checks {
-		if ref, _ := findLocalCheck(c, state, node, id); ref.Service != "" {
+		if state.NodeCheck(node, id) == nil && state.InstanceWithCheck(node, id).Service != nil {
 			ofServices = append(ofServices, id)
 		} else {
 			ofNode = append(ofNode, id)

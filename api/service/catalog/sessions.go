@@ -56,12 +56,11 @@ func (s *Sessions) Create(ctx context.Context, c *request.Caller, spec SessionSp
 		create.Behavior = command.SessionCreate_DELETE
 	}
 	if spec.Binding != nil {
-		if err := s.bind(ctx, c, spec.Binding, create); err != nil {
-			return "", 0, err
-		}
+		err = s.bind(ctx, c, spec.Binding, create)
+	} else {
+		err = s.authorize(ctx, c, nodeWithID(create.Node))
 	}
-	nodeOf := func(v request.View) (*record.Node, error) { return v.Node(create.Node) }
-	if err := s.authorize(ctx, c, nodeOf); err != nil {
+	if err != nil {
 		return "", 0, err
 	}
 	res, err := request.ApplyDerived(ctx, c, command.Type_TYPE_SESSION_CREATE, create)
@@ -91,6 +90,10 @@ func (s *Sessions) authorize(ctx context.Context, c *request.Caller, nodeOf func
 		return err
 	}
 	return request.Require(c, permission.OnNamed(acl.NodeSessions, acl.Write).For([]byte(node.Name)))
+}
+
+func nodeWithID(id string) func(request.View) (*record.Node, error) {
+	return func(v request.View) (*record.Node, error) { return v.Node(id) }
 }
 
 func nodeOfSession(id string) func(request.View) (*record.Node, error) {

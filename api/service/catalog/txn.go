@@ -110,7 +110,8 @@ func (t *Txn) Commit(ctx context.Context, keys *command.Txn) (*command.Result, e
 
 // Do checks an operation against the state so far, and adds its changes. A deletion has no result.
 // failure is the reason if a condition of the operation does not hold. A write needs the
-// permissions of RegisterInCatalog, and a hidden record counts as missing.
+// permissions of RegisterInCatalog. A hidden record counts as missing, but Commit refuses its
+// deletion.
 func (t *Txn) Do(op *Op) (result *OpResult, failure string, err error) {
 	// The permission comes first, because a failure says whether the record exists.
 	if op.Verb != "get" {
@@ -189,8 +190,7 @@ func (t *Txn) doOnInstance(op *Op, n *record.Node) (*OpResult, string, error) {
 	case failure != "":
 		return nil, failure, nil
 	case op.deletes():
-		t.edit.RemoveInstance(n.Id, op.Instance.Id)
-		return nil, "", nil
+		return nil, "", removeInstance(t.edit, n, op.Instance.Id)
 	case op.Writes():
 		if err := setInstance(t.caller, t.edit, n, op.Instance); err != nil {
 			return nil, "", err
@@ -207,8 +207,7 @@ func (t *Txn) doOnCheck(op *Op, n *record.Node) (*OpResult, string, error) {
 	case failure != "":
 		return nil, failure, nil
 	case op.deletes():
-		t.edit.RemoveCheck(n.Id, id)
-		return nil, "", nil
+		return nil, "", removeCheck(t.edit, n, id)
 	case op.Writes():
 		err := setCheck(t.edit, n, *op.Check)
 		if unknown, ok := errors.AsType[*UnknownInstanceError](err); ok {

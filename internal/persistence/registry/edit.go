@@ -56,6 +56,9 @@ func toWrite[R proto.Message](tracked []*Change[R]) (changes []*Change[R]) {
 
 // Permissions says what the caller of an edit may do with a service, or with NodesAndTheirChecks.
 // A record that the caller cannot read is hidden: a request that names it finds nothing.
+//
+// Removals are the exception. Removing a missing record succeeds, so the caller would believe that
+// a hidden one is gone. The edit therefore removes it, and the authorization of the Changes fails.
 type Permissions interface {
 	CanRead(service string) bool
 	CanWrite(service string) bool

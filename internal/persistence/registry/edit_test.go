@@ -205,7 +205,9 @@ func TestEdit(t *testing.T) {
 		"visible records are removed": {
 			steps: []step{removeOthers}, removed: disk + ", " + db + ", db/s port=passing", added: "db/d",
 		},
-		"hidden records stay":                      {caller: only("web"), steps: []step{removeOthers}},
+		"the removal of hidden records is left to the authorization": {
+			caller: only("web"), steps: []step{removeOthers}, removed: disk + ", " + db + ", db/s port=passing", added: "db/d",
+		},
 		"a node is replaced":                       {steps: []step{setNode("a")}, removed: "node a", added: "node a new"},
 		"members, hosts and the shared node stay":  {steps: []step{setNode("member"), setNode("host"), setNode(shared)}},
 		"a node does not take the id of a member":  {steps: []step{setNode("m1")}, added: "node node:m1 new"},

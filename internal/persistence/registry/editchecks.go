@@ -54,8 +54,8 @@ func (e *Edit) SetCheck(node, instance string, check *record.Check) error {
 		c.New = check
 		return nil
 	}
-	if e.Instance(node, instance) == nil {
-		return ErrServiceNotFound
+	if _, err := e.WritableInstance(node, instance); err != nil {
+		return err
 	}
 	c := e.instance(node, instance)
 	e.freeCheckID(node, check, c)
@@ -64,16 +64,18 @@ func (e *Edit) SetCheck(node, instance string, check *record.Check) error {
 	return nil
 }
 
-// RemoveCheck removes the check that Edit.Check returns, and reports whether there was one.
-func (e *Edit) RemoveCheck(node, id string) bool {
-	check, of := e.Check(node, id)
-	switch {
-	case of != nil:
-		deleteCheck(of, id)
-	case check != nil:
-		e.nodeCheck(node, id).New = nil
+// RemoveCheck removes the check that Edit.Check returns, or else a hidden one; see Permissions.
+func (e *Edit) RemoveCheck(node, id string) {
+	_, visibleOwner := e.Check(node, id)
+	ofNode := e.nodeCheck(node, id)
+	if visibleOwner == nil && ofNode.New != nil {
+		ofNode.New = nil
+		return
 	}
-	return check != nil
+	owner := e.instanceWithCheck(node, id, nil)
+	if owner != nil {
+		deleteCheck(owner.New, id)
+	}
 }
 
 // MakeCheckIDsUnique takes the id of each new check away from all other records on its node. The

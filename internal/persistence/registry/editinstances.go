@@ -83,12 +83,8 @@ func (e *Edit) SetInstance(s *record.Service) error {
 	return nil
 }
 
-// RemoveInstance removes an instance with its checks, unless it is missing or hidden.
-func (e *Edit) RemoveInstance(node, id string) {
-	if e.Instance(node, id) != nil {
-		e.instance(node, id).New = nil
-	}
-}
+// RemoveInstance removes an instance with its checks, even a hidden one; see Permissions.
+func (e *Edit) RemoveInstance(node, id string) { e.instance(node, id).New = nil }
 
 // replacedBy returns the change of the instance that has the id of s on its node, or an error if s
 // must not replace that instance.

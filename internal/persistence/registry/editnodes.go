@@ -14,7 +14,8 @@ func (e *Edit) Node(nameOrUUID string) *record.Node { return e.node(nameOrUUID).
 
 // SetNode creates or replaces the node with the name of n, and returns its record. It ignores the
 // id of n. Members, the shared node and the nodes of host agents stay as they are: with another
-// address or UUID, for example, a host could not renew its lease.
+// address or UUID, for example, a host could not renew its lease. Asking for another address still
+// needs the permission, as in Consul.
 //
 // Clients reach instances by the name and the addresses of their node, so a new one needs write
 // access to every service there. Call MoveInstances after a new address. Errors: *DeniedError,
@@ -22,6 +23,9 @@ func (e *Edit) Node(nameOrUUID string) *record.Node { return e.node(nameOrUUID).
 func (e *Edit) SetNode(n *record.Node) (*record.Node, error) {
 	old := e.Node(n.Name)
 	if old != nil && (old.IsAgent() || e.state.HostLease(old.Id) != nil) {
+		if old.Id != record.SharedNode && n.Address != old.Address {
+			return old, e.requireWrite(NodesAndTheirChecks, n.Name)
+		}
 		return old, nil
 	}
 	// Consul would take this for a new name, and remove the other node with its instances. To
