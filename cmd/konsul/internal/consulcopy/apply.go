@@ -147,6 +147,10 @@ func (c *copier) decideGone(it *item, now *client.Entry, untouched bool) *client
 			c.report.Deleted++
 		}
 		return nil
+	case it.mayExist:
+		it.ready = true
+		c.report.Refused.add(it.key, "Consul no longer lists it, and refuses a request for its name; if it was deleted there, delete it here")
+		return nil
 	case !untouched:
 		// Another client has changed the key, so it stays.
 		it.ready = true

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"unicode/utf8"
 )
 
 // serverService is the service that Consul's servers register for themselves.
@@ -55,7 +56,9 @@ const nodeItself = ""
 
 // registration is a node or an instance, with its own checks.
 type registration struct {
-	nodeID string
+	nodeID, nodeName string
+	// service is the name of an instance's service, in lower case.
+	service string
 	// body is for /v1/catalog/register.
 	body json.RawMessage
 	// statuses are those of the checks, by their ids.
@@ -88,12 +91,13 @@ func (c catalog) addInstance(in *instance) {
 	body := in.Node.pick("Node", "Address")
 	body["SkipNodeUpdate"] = json.RawMessage("true")
 	body["Service"], _ = json.Marshal(in.Service.omit()) // raw JSON can be encoded
-	c.add(in.Node, in.Service.text("ID"), body, in.Checks)
+	r := c.add(in.Node, in.Service.text("ID"), body, in.Checks)
+	r.service = strings.ToLower(in.Service.text("Service"))
 	c.addNode(in.Node, in.Checks)
 }
 
-func (c catalog) add(n object, id string, body object, checks []object) {
-	r := &registration{nodeID: n.text("ID"), statuses: map[string]string{}}
+func (c catalog) add(n object, id string, body object, checks []object) *registration {
+	r := &registration{nodeID: n.text("ID"), nodeName: n.text("Node"), statuses: map[string]string{}}
 	own := []object{}
 	for _, check := range checks {
 		if check.text("ServiceID") == id {
@@ -103,16 +107,17 @@ func (c catalog) add(n object, id string, body object, checks []object) {
 	}
 	body["Checks"], _ = json.Marshal(own) // raw JSON can be encoded
 	r.body, _ = json.Marshal(body)
-	name := strings.ToLower(n.text("Node"))
+	name := strings.ToLower(r.nodeName)
 	if c[name] == nil {
 		c[name] = node{}
 	}
 	c[name][id] = r
+	return r
 }
 
 // readCatalog returns all nodes, and the instances that accept returns true for. accept may change
-// an instance.
-func (s *Source) readCatalog(ctx context.Context, accept func(*instance) bool) (catalog, error) {
+// an instance. It calls skip for each service that cannot be read because of its name.
+func (s *Source) readCatalog(ctx context.Context, accept func(*instance) bool, skip func(name string, err error)) (catalog, error) {
 	all, err := s.readNodes(ctx)
 	if err != nil && !errors.Is(err, errNotFound) {
 		return nil, fmt.Errorf("listing the nodes of %s: %w", s.Name, err)
@@ -124,8 +129,14 @@ func (s *Source) readCatalog(ctx context.Context, accept func(*instance) bool) (
 	delete(names, serverService)
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		var instances []instance
-		if err := s.getJSON(ctx, "/v1/health/service/"+name, &instances); err != nil {
+		err := s.getJSON(ctx, "/v1/health/service/"+name, &instances)
+		switch {
+		case refusesName(err):
+			skip(name, err)
+		case err != nil:
 			return nil, fmt.Errorf("reading service %q from %s: %w", name, s.Name, err)
+		case len(instances) == 0 && strings.ContainsRune(name, utf8.RuneError):
+			skip(name, errNotUTF8)
 		}
 		for _, in := range instances {
 			if in.Service != nil && accept(&in) {

@@ -8,12 +8,14 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+	"unicode"
 
 	"github.com/neogan74/konsul/cmd/konsul/internal/consulcopy"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -30,6 +32,8 @@ type fakeConsul struct {
 	// documents are the responses by their paths below /v1: JSON, "filtered JSON" or "STATUS text".
 	documents map[string]string
 	token     string // of the source
+	// isOld also redirects a path whose dots and slashes are encoded, as older versions do.
+	isOld bool
 	// before, if not nil, may serve a request itself.
 	before func(w http.ResponseWriter, r *http.Request) bool
 }
@@ -93,7 +97,7 @@ func (f *fakeConsul) serve(w http.ResponseWriter, r *http.Request) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	w.Header().Set("X-Consul-Default-Acl-Policy", "deny") // also without ACLs
-	if f.serveDocument(w, r) {
+	if f.refusePath(w, r) || f.serveDocument(w, r) {
 		return
 	}
 	key, ok := strings.CutPrefix(r.URL.Path, "/v1/kv/")
@@ -120,6 +124,21 @@ func (f *fakeConsul) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	f.largest = max(f.largest, len(found))
 	json.NewEncoder(w).Encode(found)
+}
+
+var uncleanPath = regexp.MustCompile(`//|/\.\.?(/|$)`)
+
+// refusePath responds to the paths that reach none of Consul's endpoints.
+func (f *fakeConsul) refusePath(w http.ResponseWriter, r *http.Request) bool {
+	switch {
+	case strings.ContainsFunc(r.URL.Path, unicode.IsControl):
+		w.WriteHeader(http.StatusBadRequest)
+	case uncleanPath.MatchString(r.URL.EscapedPath()), f.isOld && uncleanPath.MatchString(r.URL.Path):
+		w.WriteHeader(http.StatusMovedPermanently)
+	default:
+		return false
+	}
+	return true
 }
 
 func (f *fakeConsul) serveDocument(w http.ResponseWriter, r *http.Request) bool {

@@ -103,12 +103,12 @@ type item struct {
 	record *copied // for the next pass
 	ready  bool    // there is nothing left to do
 	tried  bool    // this pass has tried to write it
+	// mayExist means that Consul does not list the key, but cannot confirm its deletion.
+	mayExist bool
 }
 
 func (c *copier) keys(ctx context.Context) error {
-	all, err := c.from.list(ctx, c.o.Prefix, func(name string) {
-		c.report.Refused.add(name, "its name is not UTF-8, which Consul's API cannot show")
-	})
+	all, err := c.from.list(ctx, c.o.Prefix, func(name string) { c.report.unreadable(name, errNotUTF8) })
 	if err != nil {
 		return err
 	}
@@ -124,15 +124,11 @@ func (c *copier) keys(ctx context.Context) error {
 			return err
 		}
 		keys, bytes := 0, 0
-		err = c.from.read(ctx, next, func(e *Entry) error {
+		err = c.read(ctx, next, func(e *Entry) error {
 			keys++
 			bytes += len(e.Value)
 			return c.entry(ctx, e)
 		})
-		if errors.Is(err, errRedirected) {
-			c.report.Refused.add(next.name, errRedirected.Error())
-			err = nil
-		}
 		if err != nil {
 			return err
 		}
@@ -144,12 +140,46 @@ func (c *copier) keys(ctx context.Context) error {
 	return c.flush(ctx)
 }
 
-// entry handles a key of Consul.
-func (c *copier) entry(ctx context.Context, e *Entry) error {
-	if err := c.goneBefore(ctx, func(key string) bool { return key < e.Key }); err != nil {
+// read is Source.read, but continues if Consul refuses the name of the piece. It then reads the
+// keys one by one: Consul may refuse the prefix "a/." and accept the key "a/.env".
+func (c *copier) read(ctx context.Context, p piece, fn func(*Entry) error) error {
+	err := c.from.read(ctx, p, fn)
+	if !refusesName(err) {
 		return err
 	}
-	last, err := c.last.take(func(key string) bool { return key == e.Key })
+	if p.single {
+		c.report.unreadable(p.name, err)
+		return c.keep(ctx, p.name)
+	}
+	for _, name := range p.listed {
+		if err := c.read(ctx, piece{name: name, single: true}, fn); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keep leaves the copy of a key and its record as they are.
+func (c *copier) keep(ctx context.Context, key string) error {
+	last, err := c.advanceTo(ctx, key)
+	if err != nil {
+		return err
+	}
+	return c.add(ctx, &item{key: key, record: last, ready: true})
+}
+
+// advanceTo handles the records of the last pass before a key that Consul has. It returns the
+// record of that key, or nil.
+func (c *copier) advanceTo(ctx context.Context, key string) (*copied, error) {
+	if err := c.goneBefore(ctx, func(other string) bool { return other < key }); err != nil {
+		return nil, err
+	}
+	return c.last.take(func(other string) bool { return other == key })
+}
+
+// entry handles a key of Consul.
+func (c *copier) entry(ctx context.Context, e *Entry) error {
+	last, err := c.advanceTo(ctx, e.Key)
 	if err != nil {
 		return err
 	}
@@ -207,16 +237,16 @@ func (c *copier) gone(ctx context.Context, it *item) error {
 		c.report.Gone++
 		return nil
 	}
-	err := c.from.read(ctx, piece{it.key, true}, func(e *Entry) error {
+	err := c.from.read(ctx, piece{name: it.key, single: true}, func(e *Entry) error {
 		it.entry = e
 		return nil
 	})
 	if err == nil && it.entry == nil {
 		err = c.from.requireIndex(it.last.From)
 	}
-	if errors.Is(err, errRedirected) {
-		it.ready = true
-		err = nil
+	if refusesName(err) {
+		it.mayExist = true
+		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("asking Consul whether %q is deleted: %w", it.key, err)

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cmd/konsul/internal/consulcopy"
@@ -234,6 +236,37 @@ func TestManyKeys(t *testing.T) {
 		t.Errorf("%d requests", n)
 	}
 	m.pass("5000 unchanged")
+}
+
+// With many keys, the start of an unusual name becomes the path of a request.
+func TestUnusualKeysAreCopiedOrReported(t *testing.T) {
+	m := newMove(t)
+	m.o.Delete = true
+	unusual := []string{".", "..", ".gitignore", "/a", "c/", "c/\n", "c/ ", "c/#", "c/%2F", "c/../a", "c/.env", "c//", "c//a", "c/?"}
+	for _, key := range unusual {
+		m.from.put(key, "v", 0)
+	}
+	m.pass("14 copied")
+	for i := range 1030 {
+		m.from.put(fmt.Sprintf("c/k%04d", i), "v", 0)
+	}
+	m.from.put("c/\xff", "v", 0)
+	r := m.pass("1030 copied, 13 unchanged, 2 refused")
+	require.Equal(t, []string{"c/\uFFFD", "c/\n"}, namesIn(r.Refused))
+
+	m.from.delete("c/\xff")
+	m.from.isOld = true
+	r = m.pass("1037 unchanged, 7 refused")
+	require.Equal(t, []string{".", "..", "/a", "c/\n", "c/../a", "c//", "c//a"}, namesIn(r.Refused))
+
+	m.from.isOld = false
+	for _, key := range unusual {
+		m.from.delete(key)
+	}
+	m.pass("1030 unchanged, 13 deleted, 1 refused") // Consul cannot confirm that c/\n is deleted
+	_, err := m.to.Delete(t.Context(), "c/\n")
+	require.NoError(t, err)
+	m.pass("1030 unchanged")
 }
 
 // TestTruncatedResponses: a request is repeated, and no key is copied twice or lost.

@@ -107,6 +107,8 @@ func (n *names) next() (string, error) {
 type piece struct {
 	name   string
 	single bool
+	// listed has the names that the list of all keys has for a prefix.
+	listed []string
 }
 
 // pieces divides the keys into requests of a bounded size. Consul has no pages, but it reads any
@@ -147,7 +149,7 @@ func (p *pieces) next() (piece, error) {
 	}
 	if length > len(first) { // more than limit keys begin with this one
 		p.take(1)
-		return piece{first, true}, nil
+		return piece{name: first, single: true}, nil
 	}
 	for length < len(first) && !utf8.RuneStart(first[length]) {
 		length++
@@ -156,13 +158,14 @@ func (p *pieces) next() (piece, error) {
 	for n < len(p.ahead) && strings.HasPrefix(p.ahead[n], first[:length]) {
 		n++
 	}
-	p.take(n)
-	return piece{first[:length], false}, nil
+	return piece{name: first[:length], listed: p.take(n)}, nil
 }
 
-func (p *pieces) take(n int) {
+func (p *pieces) take(n int) []string {
+	taken := p.ahead[:n]
 	p.last = p.ahead[n-1]
-	p.ahead = append(p.ahead[:0], p.ahead[n:]...)
+	p.ahead = p.ahead[n:]
+	return taken
 }
 
 // adapt sets the size of the next pieces from the total size of the last piece's values.

@@ -30,6 +30,8 @@ type Report struct {
 	Tokens   Counts `json:"tokens"`
 	// Differences name the rules and settings of the ACLs that Konsul does not follow exactly.
 	Differences Named `json:"acl_differences"`
+	// Ignored rules need no action: Consul ignores them, too, or Konsul lacks their feature.
+	Ignored Named `json:"ignored_rules"`
 	// Moved nodes of Consul are not copied, because a host agent of Konsul has their name.
 	Moved Named `json:"moved"`
 	// LeftBehind has the other things in Consul that are not copied, by their kind.
@@ -38,6 +40,11 @@ type Report struct {
 	Unknown Named `json:"unknown"`
 	// Filtered means that Consul omitted entries that the token may not read.
 	Filtered bool `json:"filtered,omitempty"`
+}
+
+// unreadable adds a key or a service that cannot be read because of its name.
+func (r *Report) unreadable(name string, err error) {
+	r.Refused.add(name, "it cannot be read, so rename or delete it: "+err.Error())
 }
 
 // leave adds a thing to LeftBehind. kind is a plural, such as "prepared queries".

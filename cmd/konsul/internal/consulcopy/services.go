@@ -50,9 +50,14 @@ func (c *copier) services(ctx context.Context) error {
 
 // nodes copies each node. It updates sums, which has nodeCopy.sums for each name.
 func (c *copier) nodes(ctx context.Context, sums map[string]map[string]uint64) error {
+	unread := map[string]bool{}
+	skip := func(service string, err error) {
+		unread[strings.ToLower(service)] = true
+		c.report.unreadable("service "+service, err)
+	}
 	// The members are read second. So a host agent that is not among them has changed the id of
 	// its node since the catalog was read, which nodeCopy.put detects.
-	have, err := c.o.Catalog.readCatalog(ctx, func(*instance) bool { return true })
+	have, err := c.o.Catalog.readCatalog(ctx, func(*instance) bool { return true }, skip)
 	if err != nil {
 		return err
 	}
@@ -60,7 +65,7 @@ func (c *copier) nodes(ctx context.Context, sums map[string]map[string]uint64) e
 	if err != nil {
 		return err
 	}
-	want, err := c.from.readCatalog(ctx, func(in *instance) bool { return c.accept(in, members) })
+	want, err := c.from.readCatalog(ctx, func(in *instance) bool { return c.accept(in, members) }, skip)
 	if err != nil {
 		return err
 	}
@@ -72,7 +77,10 @@ func (c *copier) nodes(ctx context.Context, sums map[string]map[string]uint64) e
 	// The nodes that Consul no longer has come first, because a renamed node needs its old id.
 	gone := slices.DeleteFunc(slices.Sorted(maps.Keys(sums)), func(name string) bool { return want[name] != nil })
 	for _, name := range slices.Concat(gone, slices.Sorted(maps.Keys(want))) {
-		n := nodeCopy{copier: c, name: name, member: members[name], want: want[name], have: have[name], sums: sums[name]}
+		n := nodeCopy{copier: c, name: name, member: members[name], want: want[name], have: have[name], sums: sums[name], unread: unread}
+		if stored := n.have[nodeItself]; stored != nil {
+			n.name = stored.nodeName // Konsul ignores case in fewer alphabets than Consul
+		}
 		if err := n.run(ctx); err != nil && !errors.Is(err, errTakenOver) {
 			return err
 		}
@@ -119,6 +127,8 @@ type nodeCopy struct {
 	want, have node
 	// sums has the checksums of the registrations that were copied, by the same ids as want.
 	sums map[string]uint64
+	// unread has the services whose instances are unknown, by their names in lower case.
+	unread map[string]bool
 	// verified means that put has checked the owner of the node.
 	verified bool
 }
@@ -219,6 +229,7 @@ func (n *nodeCopy) deregisterRest(ctx context.Context) error {
 		case n.want[id] != nil:
 		case n.have[id] == nil:
 			delete(n.sums, id)
+		case id != nodeItself && n.unread[n.have[id].service]:
 		case !n.mayDelete(), hasInstances, n.member.isServer():
 			n.counts(id).Gone++
 		default:

@@ -1,6 +1,7 @@
 package consulcopy_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"strings"
@@ -101,6 +102,35 @@ func TestServices(t *testing.T) {
 		m.o.Prefix = ""
 		m.registers(counts{Unchanged: 1, Deleted: 1}, counts{Unchanged: 1, Deleted: 1, Gone: 1})
 		require.JSONEq(t, `{"own":[],"web":["a"]}`, read(konsul, "catalog/services"))
+	})
+}
+
+func TestUnusualServicesAndNodesAreCopiedOrReported(t *testing.T) {
+	withCatalog(t, func(t *testing.T, m *move, konsul *apitest.Server) {
+		m.o.Delete = true
+		names := map[string][]string{"lost\xff": nil}
+		for _, name := range []string{".", "..", "%2F ?#", "\u0531", "a//b", "tab\t"} {
+			names[name] = nil
+			m.from.documents["health/service/"+name] = fmt.Sprintf(`[
+				{"Node":{"Node":"n","Address":"h"},"Service":{"ID":%[1]q,"Service":%[1]q}},
+				{"Node":{"Node":%[1]q,"Address":"h"},"Service":{"ID":"i","Service":%[1]q}}]`, name)
+		}
+		list, _ := json.Marshal(names)
+		m.from.documents["catalog/services"] = string(list)
+		m.from.documents["health/service/lost\uFFFD"] = "[]"
+		r, err := m.try(t.Context())
+		require.NoError(t, err)
+		refused := []string{"service lost\uFFFD", "service tab\t", "node a//b with its services", "service a//b of node n"}
+		require.Equal(t, refused, namesIn(r.Refused), "%v", r.Refused)
+		require.Equal(t, counts{Copied: 8}, r.Services)
+
+		// The instances of "." and ".." stay, and do not prevent other deletions.
+		m.from.isOld = true
+		m.from.documents["health/service/\u0531"] = "[]"
+		r, err = m.try(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, counts{Unchanged: 2, Deleted: 2}, r.Services)
+		require.JSONEq(t, `{".":[],"..":[],"%2F ?#":[]}`, read(konsul, "catalog/services"))
 	})
 }
 

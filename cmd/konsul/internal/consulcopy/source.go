@@ -2,6 +2,7 @@ package consulcopy
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -83,7 +84,8 @@ func ParseAddress(text string, secure bool) (*url.URL, error) {
 var (
 	errNotFound   = errors.New("not found")
 	errNotConsul  = errors.New("does not respond like Consul: is it the address of its API?")
-	errRedirected = errors.New("the response is a redirect, because of the slashes or dots in the name")
+	errRedirected = errors.New("the response is a redirect")
+	errNotUTF8    = errors.New("its name has U+FFFD, which Consul's API shows for bytes that are not UTF-8")
 )
 
 // finalError is an error that is not retried.
@@ -209,7 +211,7 @@ func (s *Source) check(resp *http.Response) error {
 		return finalError{errRedirected}
 	}
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, 512)) // the status says enough without it
-	err := fmt.Errorf("%s at %s: HTTP %d: %s", s.Name, s.Address.Host, resp.StatusCode, strings.TrimSpace(string(text)))
+	err := fmt.Errorf("%s at %s: HTTP %d: %s", s.Name, s.Address.Host, resp.StatusCode, cmp.Or(strings.TrimSpace(string(text)), http.StatusText(resp.StatusCode)))
 	switch {
 	case resp.StatusCode == http.StatusForbidden, resp.StatusCode == http.StatusUnauthorized:
 		return finalError{fmt.Errorf("%w; %s", err, s.Advice)}
@@ -221,6 +223,13 @@ func (s *Source) check(resp *http.Response) error {
 
 // refusedError means that the server refuses the request's content.
 type refusedError struct{ error }
+
+// refusesName reports whether a read has failed because of the name in its path, so that other
+// names can still be read. Consul refuses control characters there, and older versions redirect
+// "//" and "/./" even if they are encoded.
+func refusesName(err error) bool {
+	return errors.Is(err, errRedirected) || errors.As(err, new(refusedError))
+}
 
 // body applies the idle timeout only during a Read, and not while the copy waits for Konsul.
 type body struct {
@@ -234,14 +243,16 @@ func (b *body) Read(p []byte) (int, error) {
 	return b.in.Read(p)
 }
 
-// escape percent-encodes a path for a request, which must have every byte of a key.
+// escape percent-encodes a path for a request, which must have every byte of a key. It also encodes
+// a dot or a slash after a slash, because Consul redirects "a/." and "a//b" to shorter paths.
 func escape(path string) string {
 	const kept = "/-._~"
 	var out strings.Builder
 	for i := range len(path) {
 		c := path[i]
 		alphanumeric := ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9')
-		if alphanumeric || strings.IndexByte(kept, c) >= 0 {
+		redirects := i > 0 && path[i-1] == '/' && (c == '.' || c == '/')
+		if alphanumeric || (strings.IndexByte(kept, c) >= 0 && !redirects) {
 			out.WriteByte(c)
 			continue
 		}
