@@ -24,15 +24,27 @@ type Policy struct {
 	Rules acl.Rules
 	// Warnings name the rules that allow less than in Consul, each with the reason.
 	Warnings []string
+	// Harmless has those of the Warnings that need no action: Consul ignores the rule, too, or the
+	// rule is for a feature that Konsul lacks.
+	Harmless []string
 	// Mistake is the error for the first unknown key, or nil. Consul ignores such a key, so Rules
 	// still match Consul's decisions. But the author of a misspelt "deny" must be told.
 	Mistake error
+
+	isCommunity bool
 }
 
 // Translate translates rules in HCL or JSON. Errors begin with source and the line. The caller
 // bounds the size of text.
-func Translate(source, text string) (Policy, error) {
-	var p Policy
+func Translate(source, text string) (Policy, error) { return translate(Policy{}, source, text) }
+
+// TranslateCommunity is Translate for a policy of Consul's Community Edition. Like that edition, it
+// ignores the blocks of Consul Enterprise.
+func TranslateCommunity(source, text string) (Policy, error) {
+	return translate(Policy{isCommunity: true}, source, text)
+}
+
+func translate(p Policy, source, text string) (Policy, error) {
 	members, err := conffile.ParseText(source, text)
 	if err != nil {
 		return Policy{}, err
@@ -136,7 +148,7 @@ func (p *Policy) addMember(n conffile.Node) error {
 		}
 		return err
 	case slices.Contains(enterpriseBlocks, r.kind):
-		return n.Errorf("Konsul has no %ss: move the rules that apply out of this block", r.kind)
+		return p.skipEnterprise(n, n.Errorf("Konsul has no %ss: move the rules that apply out of this block, and remove it", r.kind))
 	case r.isPrefix || !slices.Contains(kindsWithoutNames, r.kind):
 		p.ignore(n)
 		return nil
@@ -159,9 +171,12 @@ func (p *Policy) addBlock(r rule, block conffile.Node) error {
 		case "policy":
 			levels = append(levels, field)
 		case "intentions":
-			p.warn(r, "its intentions have no effect, because Konsul has no service mesh")
+			p.note(r.String(), "its intentions have no effect, because Konsul has no service mesh")
 		case "sentinel":
-			return field.Errorf("Konsul cannot enforce the Sentinel code of %s: remove it", r)
+			refusal := field.Errorf("Konsul cannot enforce the Sentinel code of %s: remove it", r)
+			if err := p.skipEnterprise(field, refusal); err != nil {
+				return err
+			}
 		default:
 			p.ignore(field)
 		}
@@ -181,7 +196,7 @@ func (p *Policy) add(r rule, n conffile.Node) (err error) {
 	// Consul accepts a level in any case, but knows only lower case when it merges rules.
 	if text, _ := n.Value.(string); text != strings.ToLower(text) && r.level != acl.Deny {
 		if slices.Contains(kindsWithoutNames, r.kind) {
-			p.warn(r, "it has no effect, as in Consul, because its level is not in lower case")
+			p.note(r.String(), "it has no effect, as in Consul, because its level is not in lower case")
 			return nil
 		}
 		if r.level == acl.Write {
@@ -219,7 +234,7 @@ func (p *Policy) addRule(r rule) {
 		p.Rules.Add(acl.ACL, "", r.level)
 	default:
 		if r.level != acl.Deny {
-			p.warn(r, "it has no effect, because Konsul does not offer this feature")
+			p.note(r.String(), "it has no effect, because Konsul does not offer this feature")
 		}
 	}
 }
@@ -257,6 +272,23 @@ func (p *Policy) addSession(r rule) {
 }
 
 func (p *Policy) warn(r rule, text string) { p.Warnings = append(p.Warnings, r.String()+": "+text) }
+
+// note adds a harmless warning.
+func (p *Policy) note(subject, text string) {
+	warning := subject + ": " + text
+	p.Warnings = append(p.Warnings, warning)
+	p.Harmless = append(p.Harmless, warning)
+}
+
+// skipEnterprise skips a block of Consul Enterprise if Consul ignores it, too. Otherwise it returns
+// refusal, because the block can limit the other rules, for example with "deny".
+func (p *Policy) skipEnterprise(block conffile.Node, refusal error) error {
+	if !p.isCommunity {
+		return refusal
+	}
+	p.note(keyOf(block), "the block has no effect, as in Consul's Community Edition")
+	return nil
+}
 
 func (p *Policy) ignore(n conffile.Node) {
 	p.Mistake = cmp.Or(p.Mistake, n.Errorf("unknown key %q", n.Key))

@@ -171,7 +171,8 @@ func (m *aclMove) decides(table string) {
 func TestTheOldSecretsGetConsulsDecisions(t *testing.T) {
 	withACLs(t, func(t *testing.T, m *aclMove) {
 		r := m.copyACL()
-		require.Equal(t, []string{"policy consul.dns"}, namesIn(r.Differences))
+		require.Equal(t, []string{"policy consul.dns"}, namesIn(r.Ignored))
+		require.Empty(t, r.Differences)
 		require.Equal(t, []string{"kubernetes"}, namesIn(r.LeftBehind["auth methods"]))
 		require.Equal(t, []string{"dc2-only"}, namesIn(r.LeftBehind["policies for other datacenters"]))
 		m.decides(`
@@ -424,7 +425,6 @@ func TestATokenForOneNodeCanUseThatNode(t *testing.T) {
 			root PUT /v1/catalog/register {"Node":"app1","Address":"10.1.1.1","Check":{"Name":"disk","Status":"passing"}} => 200
 			root PUT /v1/catalog/register {"Node":"db1","Address":"10.2.2.2","Check":{"Name":"disk","Status":"passing"}} => 200
 			app1 PUT /v1/session/create {"Node":"app1","NodeChecks":["disk"]} => 200
-			app1 PUT /v1/session/create {"Node":"db1","NodeChecks":["disk"]} => 500
 			app1 PUT /v1/txn [{"Node":{"Verb":"get","Node":{"Node":"app1"}}}] => 200 +10.1.1.1
 			app1 PUT /v1/txn [{"Node":{"Verb":"get","Node":{"Node":"db1"}}}] => 409`)
 	})
@@ -459,10 +459,57 @@ func TestADryRunReportsTooManyTokens(t *testing.T) {
 
 func TestConsulsOwnPolicyIsNoDifference(t *testing.T) {
 	withACLs(t, func(t *testing.T, m *aclMove) {
-		before := m.copyACL().Differences
+		before := m.copyACL().Ignored
 		m.policies["builtin/global-read-only"] = `operator = "read" mesh = "read"`
 		r := m.copyACL()
 		require.EqualValues(t, 1, r.Policies.Copied)
-		require.Equal(t, before, r.Differences)
+		require.Equal(t, before, r.Ignored)
+	})
+}
+
+func TestUnusualNamesOfPolicies(t *testing.T) {
+	withACLs(t, func(t *testing.T, m *aclMove) {
+		names := []string{"-", "_a", "a/", "a/b", "Management", strings.Repeat("p", 128)}
+		for _, name := range names {
+			m.policies[name] = `key "a" { policy = "write" }`
+		}
+		m.tokens["web"] = has(names...)
+		m.copyACL()
+		m.decides(`web PUT /v1/kv/a x => 200`)
+	})
+}
+
+func TestEnterpriseRulesAreIgnoredOnlyIfConsulIgnoresThem(t *testing.T) {
+	withACLs(t, func(t *testing.T, m *aclMove) {
+		m.policies["builtin/global-read-only"] = `partition_prefix "" { mesh = "read" }`
+		m.policies["vault"] = `key_prefix "vault/" { policy = "write" sentinel { code = "main" } }
+			namespace "default" { key "vault/a" { policy = "deny" } }
+			partition_prefix "" { key_prefix "" { policy = "write" } }`
+		for _, config := range []string{`"Version":"1.21.4+ent"`, `"Version":"1.21.4","Server":false`, `"Version":""`} {
+			m.from.documents["agent/self"] = `{"Config":{"Version":"1.21.4","Server":true}}`
+			m.copyACL()
+			m.decides(`
+				vault PUT /v1/kv/vault/a x => 200
+				vault PUT /v1/kv/other x => 403`)
+
+			m.from.documents["agent/self"] = `{"Config":{` + config + `}}`
+			m.copyACL("policy vault", "token vault")
+			m.decides(`
+				vault PUT /v1/kv/vault/a x => 403
+				vault PUT /v1/kv/other x => 403`)
+		}
+	})
+}
+
+func TestASessionNeedsNoPermissionForItsChecks(t *testing.T) {
+	withACLs(t, func(t *testing.T, m *aclMove) {
+		m.copyACL()
+		m.decides(`
+			root PUT /v1/catalog/register {"Node":"app1","Address":"h","Checks":[{"Name":"disk","Status":"passing"},{"Name":"bad"}]} => 200
+			root PUT /v1/catalog/register {"Node":"app1","Address":"h","Service":{"Service":"db"},"Check":{"Name":"up","ServiceID":"db","Status":"passing"}} => 200
+			one-host PUT /v1/session/create {"Node":"app1","Checks":["disk","up"]} => 200
+			one-host PUT /v1/session/create {"Node":"app1","NodeChecks":["disk"],"ServiceChecks":[{"ID":"up"}]} => 200
+			one-host PUT /v1/session/create {"Node":"app1","Checks":["bad"]} => 500
+			one-host PUT /v1/session/create {"Node":"one","Checks":["missing"]} => 403`)
 	})
 }

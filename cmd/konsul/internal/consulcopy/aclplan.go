@@ -25,6 +25,8 @@ type aclPlan struct {
 	// policies are by name. The value is nil for one that cannot be translated.
 	policies map[string]*plannedPolicy
 	tokens   []plannedToken
+	// warnings name the rules that may need action.
+	warnings []Key
 }
 
 type plannedPolicy struct {
@@ -40,9 +42,9 @@ type plannedToken struct {
 // aclPlanner makes an aclPlan, and reports what it cannot express.
 type aclPlanner struct {
 	aclPlan
-	from       *Source
-	report     *Report
-	datacenter string
+	from   *Source
+	report *Report
+	agent  agentSelf
 	// byID has the names of the policies that each role and each policy of Consul stands for.
 	byID map[string][]string
 }
@@ -52,9 +54,9 @@ func planACL(ctx context.Context, from *Source, report *Report) (*aclPlan, error
 	if err != nil {
 		return nil, err
 	}
-	p := &aclPlanner{from: from, report: report, datacenter: all.agent.Config.Datacenter, byID: map[string][]string{}}
+	p := &aclPlanner{from: from, report: report, agent: all.agent, byID: map[string][]string{}}
 	p.policies = map[string]*plannedPolicy{}
-	p.reportSettings(all.agent)
+	p.reportSettings()
 	for _, policy := range all.policies {
 		p.addPolicy(policy)
 	}
@@ -72,8 +74,8 @@ func planACL(ctx context.Context, from *Source, report *Report) (*aclPlan, error
 	return &p.aclPlan, nil
 }
 
-func (p *aclPlanner) reportSettings(agent agentSelf) {
-	settings := agent.DebugConfig
+func (p *aclPlanner) reportSettings() {
+	settings := p.agent.DebugConfig
 	if cmp.Or(settings.ACLResolverSettings.ACLDefaultPolicy, settings.ACLDefaultPolicy) == "allow" {
 		p.report.Differences.add(`default_policy = "allow"`, "Konsul denies whatever no rule allows, also without a token")
 	}
@@ -84,7 +86,7 @@ func (p *aclPlanner) reportSettings(agent agentSelf) {
 
 // appliesHere reports whether a grant for some datacenters counts in the one that is copied.
 func (p *aclPlanner) appliesHere(datacenters ...string) bool {
-	return len(datacenters) == 0 || slices.Contains(datacenters, p.datacenter)
+	return len(datacenters) == 0 || slices.Contains(datacenters, p.agent.Config.Datacenter)
 }
 
 func (p *aclPlanner) addPolicy(policy consulPolicy) {
@@ -112,21 +114,36 @@ func policyName(name string) string {
 }
 
 func (p *aclPlanner) translate(name, description, rules string) {
-	translated, err := consulrules.Translate("rules", rules)
+	// No operator can change this policy. Its blocks only allow reading, so they limit no rule.
+	isReadOnly := name == policyName(globalReadOnly)
+	translate := consulrules.Translate
+	if p.agent.isCommunity() || isReadOnly {
+		translate = consulrules.TranslateCommunity
+	}
+	label := policyLabel + name
+	translated, err := translate("rules", rules)
 	if err != nil {
+		reason := err.Error()
+		if p.agent.isClient() {
+			reason += " (an import from one of Consul's servers skips the blocks that its edition ignores)"
+		}
 		p.policies[name] = nil
-		p.report.Refused.add(policyLabel+name, err.Error())
+		p.report.Refused.add(label, reason)
 		return
 	}
 	p.policies[name] = &plannedPolicy{description, translated.Rules}
-	if name == policyName(globalReadOnly) {
-		return // every Consul has it, and no operator can remove its rules for features that Konsul lacks
+	if isReadOnly {
+		return
 	}
 	if translated.Mistake != nil {
-		p.report.Differences.add(policyLabel+name, translated.Mistake.Error()+", which Consul ignores, too")
+		p.warnings = append(p.warnings, Key{label, translated.Mistake.Error() + ", which Consul ignores, too"})
 	}
 	for _, warning := range translated.Warnings {
-		p.report.Differences.add(policyLabel+name, warning)
+		if slices.Contains(translated.Harmless, warning) {
+			p.report.Ignored.add(label, warning)
+		} else {
+			p.warnings = append(p.warnings, Key{label, warning})
+		}
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"time"
 )
 
@@ -19,7 +20,10 @@ type consulACL struct {
 }
 
 type agentSelf struct {
-	Config      struct{ Datacenter string }
+	Config struct {
+		Datacenter, Version string
+		Server              *bool
+	}
 	DebugConfig struct {
 		ACLEnableKeyListPolicy bool
 		// The default policy has moved into ACLResolverSettings in Consul 1.11.
@@ -27,6 +31,15 @@ type agentSelf struct {
 		ACLResolverSettings struct{ ACLDefaultPolicy string }
 	}
 }
+
+// isCommunity reports whether the servers are known to run Consul's Community Edition. The version
+// of Consul Enterprise has a suffix such as "+ent". A client agent can have another edition than
+// its servers.
+func (a agentSelf) isCommunity() bool {
+	return !a.isClient() && a.Config.Version != "" && !strings.Contains(a.Config.Version, "+")
+}
+
+func (a agentSelf) isClient() bool { return a.Config.Server != nil && !*a.Config.Server }
 
 // grants are the sources of permissions that both tokens and roles have.
 type grants struct {
