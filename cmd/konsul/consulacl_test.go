@@ -41,9 +41,14 @@ func TestMovingTokens(t *testing.T) {
 	konsul(0, "import", "--from-consul", from.URL)
 
 	report := konsul(1, "import", "--from-consul", from.URL, "--with-acl", "--state", filepath.Join(t.TempDir(), "copied.json"))
-	require.Contains(t, report, "copied 1 policy, 0 are unchanged\ncopied 1 token, 0 are unchanged\n")
-	require.Contains(t, report, "differences in the ACLs:\n  policy app: mesh")
-	require.Contains(t, report, "1 cannot be copied:\n  policy team: ")
+	require.Regexp(t, `^1 cannot be copied:
+  policy team: .*
+1 to check in the ACLs:
+  DNS: .*
+copied 0 keys, 0 are unchanged
+copied 1 policy, 0 are unchanged
+copied 1 token, 0 are unchanged
+no action needed: 1 ACL rule has no effect`, report)
 	t.Setenv("KONSUL_TOKEN", "s3cret")
 	konsul(0, "acl", "check", "keys", "apple", "write")
 	konsul(1, "acl", "check", "keys", "pear", "read")

@@ -52,8 +52,8 @@ func TestMovingOver(t *testing.T) {
 	require.Zero(t, code, stderr)
 	from.consul("PUT", "kv/app/leader?acquire="+strings.TrimSpace(session), "node-7")
 
-	require.Regexp(t, `^would have copied 4 keys, 0 are unchanged\nleft behind in Consul:\n  sessions: unnamed on .*\n`+
-		`1 locked in Consul \(locks are not copied\):\n  app/leader\n$`, copying(0, "--dry-run", "--state", state))
+	require.Regexp(t, `^left behind in Consul:\n  sessions: unnamed on .*\n`+
+		`1 locked in Consul \(locks are not copied\):\n  app/leader\nwould have copied 4 keys, 0 are unchanged\n$`, copying(0, "--dry-run", "--state", state))
 	require.NoFileExists(t, state)
 	require.Contains(t, copying(0, "--state", state), "copied 4 keys, 0 are unchanged\n")
 	require.Contains(t, to.consul("GET", "kv/app/a", ""), `"Flags":42,"Value":"MQ=="`)
@@ -65,7 +65,7 @@ func TestMovingOver(t *testing.T) {
 	from.consul("PUT", "kv/app/b", "2")
 	from.consul("DELETE", "kv/app/c", "")
 	to.consul("PUT", "kv/app/a", "moved") // by a program that uses Konsul already
-	require.Contains(t, copying(0, "--state", state), "copied 1 key, 2 are unchanged\n1 key was deleted in Consul")
+	require.Contains(t, copying(0, "--state", state), "deleted in Consul but still here (see --delete): 1 key\n")
 	require.Contains(t, copying(0, "--state", state, "--delete"), "copied 0 keys, 3 are unchanged, deleted 1\n")
 	require.Equal(t, "moved", to.consul("GET", "kv/app/a?raw", ""))
 	require.Equal(t, "2", to.consul("GET", "kv/app/b?raw", ""))
@@ -106,7 +106,7 @@ func TestMovingServices(t *testing.T) {
 		t.Helper()
 		code, stdout, stderr := command(t, nil, append([]string{"import", "--from-consul", from.url, "--http-addr", to.url, "--state", state}, args...)...)
 		require.Zero(t, code, stderr)
-		require.Equal(t, "copied 0 keys, 0 are unchanged\n"+want, stdout)
+		require.Equal(t, want, strings.Replace(stdout, "copied 0 keys, 0 are unchanged\n", "", 1))
 	}
 	same := func(path string) string {
 		t.Helper()
@@ -130,14 +130,15 @@ func TestMovingServices(t *testing.T) {
 
 	from.consul("PUT", "catalog/deregister", `{"Node":"db-host","CheckID":"up"}`)
 	from.consul("PUT", "agent/service/deregister/web-1", "")
-	copying("registered 1 service instance, 0 are unchanged, 1 is no longer in Consul\n" + sameNode)
+	const oneGone = "deleted in Consul but still here (see --delete): 1 service instance\n"
+	copying(oneGone + "registered 1 service instance, 0 are unchanged\n" + sameNode)
 	require.NotContains(t, same("health/service/db"), `"up"`)
 
 	// Both nodes have the name of this machine. web-1 has moved from one to the other, and db-1 is
 	// gone.
 	to.consul("PUT", "agent/service/register", `{"ID":"web-1","Name":"web","Port":80}`)
 	from.consul("PUT", "catalog/deregister", `{"Node":"db-host","ServiceID":"db-1"}`)
-	copying("registered 0 service instances, 0 are unchanged, deregistered 1, 1 is no longer in Consul\n"+sameNode, "--delete")
+	copying(oneGone+"registered 0 service instances, 0 are unchanged, deregistered 1\n"+sameNode, "--delete")
 	require.JSONEq(t, `{"consul":[],"web":[]}`, to.consul("GET", "catalog/services", ""))
 }
 

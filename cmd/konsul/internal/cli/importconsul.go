@@ -194,60 +194,84 @@ func (i *consulImport) printReport(cmd *cobra.Command, f *kvFlags, r consulcopy.
 	return err
 }
 
+// describeCopy returns the report. It begins with what needs action, the most urgent first. The
+// numbers follow, and then the lists that need no action.
 func describeCopy(r consulcopy.Report, dry bool) string {
 	var text strings.Builder
-	would := map[bool]string{true: "would have "}[dry]
-	fmt.Fprintf(&text, "%scopied %s, %s unchanged", would, plural(r.Keys, "key", "keys"), plural(r.Unchanged, "is", "are"))
-	if r.Deleted > 0 {
-		fmt.Fprintf(&text, ", %sdeleted %d", would, r.Deleted)
+	if r.Filtered {
+		text.WriteString("the copy is incomplete: Consul's token may not read everything\n")
 	}
-	if r.Skipped > 0 {
-		fmt.Fprintf(&text, ", %s skipped", plural(r.Skipped, "that exists is", "that exist are"))
-	}
-	text.WriteByte('\n')
-	if r.Gone > 0 {
-		fmt.Fprintf(&text, "%s deleted in Consul after the copy; --delete does the same here\n", plural(r.Gone, "key was", "keys were"))
-	}
-	catalogWords.describe(&text, would, "service instance", "service instances", r.Services)
-	catalogWords.describe(&text, would, "node", "nodes", r.Nodes)
-	aclWords.describe(&text, would, "policy", "policies", r.Policies)
-	aclWords.describe(&text, would, "token", "tokens", r.Tokens)
+	describeNamed(&text, "cannot be copied", r.Refused)
+	describeGone(&text, r)
+	describeNamed(&text, "changed here and in Consul since the last import, and left as they are here (--on-conflict overwrite takes Consul's values)", r.Kept)
+	describeNamed(&text, "to check in the ACLs", r.Differences)
 	describeLeftBehind(&text, r.LeftBehind)
-	for _, list := range []struct {
-		what string
-		keys consulcopy.Named
-	}{
-		{"not checked, so more may be left behind", r.Unknown},
-		{"in Consul and not copied, because they have a host agent here", r.Moved},
-		{"differences in the ACLs", r.Differences},
-		{"locked in Consul (locks are not copied)", r.Locked},
-		{"changed here and in Consul since the last import, and left as they are here (--on-conflict overwrite takes Consul's values)", r.Kept},
-		{"cannot be copied", r.Refused},
-	} {
-		if list.keys.Count == 0 {
-			continue
-		}
-		fmt.Fprintf(&text, "%d %s:\n", list.keys.Count, list.what)
-		for _, key := range list.keys.Keys {
-			line := "  " + readable([]byte(key.Key))
-			if key.Reason != "" {
-				line += ": " + key.Reason
-			}
-			text.WriteString(line + "\n")
-		}
-		if more := list.keys.Count - uint64(len(list.keys.Keys)); more > 0 {
-			fmt.Fprintf(&text, "  and %d more\n", more)
-		}
+	describeNamed(&text, "not checked, so more may be left behind", r.Unknown)
+	describeNamed(&text, "locked in Consul (locks are not copied)", r.Locked)
+	describeCounts(&text, r, dry)
+	describeNamed(&text, "in Consul and not copied, because they have a host agent here", r.Moved)
+	if r.Ignored.Count > 0 {
+		fmt.Fprintf(&text, "no action needed: %s no effect (see --json)\n", plural(r.Ignored.Count, "ACL rule has", "ACL rules have"))
 	}
 	return text.String()
 }
 
+func describeNamed(text *strings.Builder, heading string, list consulcopy.Named) {
+	if list.Count == 0 {
+		return
+	}
+	fmt.Fprintf(text, "%d %s:\n", list.Count, heading)
+	for _, key := range list.Keys {
+		line := "  " + readable([]byte(key.Key))
+		if key.Reason != "" {
+			line += ": " + key.Reason
+		}
+		text.WriteString(line + "\n")
+	}
+	if more := list.Count - uint64(len(list.Keys)); more > 0 {
+		fmt.Fprintf(text, "  and %d more\n", more)
+	}
+}
+
+func describeGone(text *strings.Builder, r consulcopy.Report) {
+	var parts []string
+	add := func(n uint64, one, many string) {
+		if n > 0 {
+			parts = append(parts, plural(n, one, many))
+		}
+	}
+	add(r.Tokens.Gone, "valid token", "valid tokens")
+	add(r.Policies.Gone, "policy", "policies")
+	add(r.Gone, "key", "keys")
+	add(r.Services.Gone, "service instance", "service instances")
+	add(r.Nodes.Gone, "node", "nodes")
+	if len(parts) > 0 {
+		fmt.Fprintf(text, "deleted in Consul but still here (see --delete): %s\n", strings.Join(parts, ", "))
+	}
+}
+
+func describeCounts(text *strings.Builder, r consulcopy.Report, dry bool) {
+	would := map[bool]string{true: "would have "}[dry]
+	fmt.Fprintf(text, "%scopied %s, %s unchanged", would, plural(r.Keys, "key", "keys"), plural(r.Unchanged, "is", "are"))
+	if r.Deleted > 0 {
+		fmt.Fprintf(text, ", %sdeleted %d", would, r.Deleted)
+	}
+	if r.Skipped > 0 {
+		fmt.Fprintf(text, ", %s skipped", plural(r.Skipped, "that exists is", "that exist are"))
+	}
+	text.WriteByte('\n')
+	catalogWords.describe(text, would, "service instance", "service instances", r.Services)
+	catalogWords.describe(text, would, "node", "nodes", r.Nodes)
+	aclWords.describe(text, would, "policy", "policies", r.Policies)
+	aclWords.describe(text, would, "token", "tokens", r.Tokens)
+}
+
 // countWords are the words for the fields of consulcopy.Counts.
-type countWords struct{ copied, deleted, gone string }
+type countWords struct{ copied, deleted string }
 
 var (
-	catalogWords = countWords{"registered", "deregistered", "no longer in Consul"}
-	aclWords     = countWords{"copied", "deleted", "deleted in Consul but still valid here (use --delete)"}
+	catalogWords = countWords{"registered", "deregistered"}
+	aclWords     = countWords{"copied", "deleted"}
 )
 
 func (w countWords) describe(text *strings.Builder, would, one, many string, n consulcopy.Counts) {
@@ -257,9 +281,6 @@ func (w countWords) describe(text *strings.Builder, would, one, many string, n c
 	fmt.Fprintf(text, "%s%s %s, %s unchanged", would, w.copied, plural(n.Copied, one, many), plural(n.Unchanged, "is", "are"))
 	if n.Deleted > 0 {
 		fmt.Fprintf(text, ", %s%s %d", would, w.deleted, n.Deleted)
-	}
-	if n.Gone > 0 {
-		fmt.Fprintf(text, ", %s %s", plural(n.Gone, "is", "are"), w.gone)
 	}
 	text.WriteByte('\n')
 }

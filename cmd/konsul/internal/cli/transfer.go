@@ -76,10 +76,14 @@ func importCommand() *cobra.Command {
 			"variables:\n\n" +
 			"  CONSUL_HTTP_TOKEN_FILE, CONSUL_HTTP_TOKEN, CONSUL_HTTP_SSL, CONSUL_CACERT,\n" +
 			"  CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY, CONSUL_TLS_SERVER_NAME\n\n" +
-			"The report lists the data that is not copied, such as locks, sessions,\n" +
-			"intentions and prepared queries. The exit status is 1 if an entry cannot be\n" +
-			"copied, such as a value above 512 KiB. It is also 1 if Consul's token may read\n" +
-			"only a part of the data, which Consul reports from version 1.11 on.\n\n" +
+			"The report begins with what needs action. It lists the data that is not\n" +
+			"copied, such as locks, sessions, intentions and prepared queries.\n\n" +
+			"If an entry cannot be copied, the import names it, continues, and exits with\n" +
+			"status 1. Examples are a value above 512 KiB, a key that is not UTF-8, and a\n" +
+			"service with a slash in its name. An earlier copy stays, even with --delete. A\n" +
+			"dry run does not find the services and nodes that Konsul would refuse. The\n" +
+			"status is also 1 if Consul's token may read only a part of the data, which\n" +
+			"Consul reports from version 1.11 on.\n\n" +
 			"With --state, later imports keep the keys that you have changed in Konsul. If\n" +
 			"a key has changed on both sides, an explicit --on-conflict decides. Services\n" +
 			"always get Consul's version. A state file belongs to one Consul and one\n" +
