@@ -19,31 +19,41 @@ const (
 // configuration. It returns when both are done, or when the store stops.
 func (s *Store) prepareACL() {
 	defer close(s.aclPrepared)
+	wasReset := false
 	if !s.cfg.InMemory {
 		id, err := datadir.ACLReset(s.cfg.DataDir)
 		if err == nil && id != "" {
-			if !s.proposeACL(&command.Acl{Step: command.Acl_RESET, Id: id}) {
+			always := func() bool { return true }
+			wasReset = s.proposeACL(&command.Acl{Step: command.Acl_RESET, Id: id}, always)
+			if !wasReset {
 				return
 			}
-			s.log.Warn("the cluster accepts a new first token: run `konsul acl bootstrap`")
+			s.log.Warn("the cluster accepts a new first token: run `konsul acl bootstrap`, unless acl.bootstrap_token_file is set")
 			err = datadir.ACLResetDone(s.cfg.DataDir)
 		}
 		if err != nil {
 			s.log.Error("resetting the first token", "error", err)
 		}
 	}
-	if s.cfg.BootstrapToken != [sha256.Size]byte{} {
-		s.proposeACL(&command.Acl{
-			Step: command.Acl_BOOTSTRAP, Id: datadir.NewID(), Description: "from the configuration", Sha256: s.cfg.BootstrapToken[:],
-		})
+	if s.cfg.BootstrapToken == [sha256.Size]byte{} {
+		return
 	}
+	// A follower may not have applied its own reset yet, so its state does not count after one.
+	needsToken := func() bool {
+		state, _ := s.fsm.ACL()
+		return wasReset || !state.Bootstrapped
+	}
+	first := &command.Acl{
+		Step: command.Acl_BOOTSTRAP, Id: datadir.NewID(), Description: "from the configuration", Sha256: s.cfg.BootstrapToken[:],
+	}
+	s.proposeACL(first, needsToken)
 }
 
-// proposeACL proposes a command until it is applied, also while there is no leader or no cluster
-// yet. The command may be repeated. It returns false if the store stops.
-func (s *Store) proposeACL(m *command.Acl) bool {
+// proposeACL proposes a command until it is applied or no longer needed, also while there is no
+// leader or no cluster yet. The command may be repeated. It returns false if the store stops.
+func (s *Store) proposeACL(m *command.Acl, needed func() bool) bool {
 	for pause := aclRetry; ; pause = min(2*pause, aclRetryMax) {
-		if state, _ := s.fsm.ACL(); m.Step == command.Acl_BOOTSTRAP && state.Bootstrapped {
+		if !needed() {
 			return true
 		}
 		changed := s.LeaderChanges()

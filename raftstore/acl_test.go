@@ -103,6 +103,23 @@ func TestTheFirstTokenOfTheConfiguration(t *testing.T) {
 	})
 }
 
+// A follower gets the result of its reset before it has applied the reset itself.
+func TestAResetAcceptsTheTokenOfTheConfiguration(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		n := c.Nodes[0]
+		firstToken(t, n, "lost")
+		mustManage(t, n, "lost")
+		n.Stop()
+		if err := offline.ResetACL(n.Config); err != nil {
+			t.Fatal(err)
+		}
+		n.Config.BootstrapToken = sha256.Sum256([]byte("configured"))
+		n.Start()
+		mustManage(t, n, "configured")
+	})
+}
+
 // The first start from a backup has its tokens; a restore into a running cluster keeps the
 // cluster's, unless the backup's are asked for.
 func TestRestoresAndTokens(t *testing.T) {
