@@ -34,10 +34,8 @@ func (n *node) snapshot(ctx context.Context) error {
 			return err
 		}
 	}
-	done := make(chan error, 1)
-	go func() { done <- n.raft.Snapshot().Error() }() // ends with raft at the latest
 	select {
-	case err := <-done:
+	case err := <-n.snaps.Take(n.raft):
 		if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			return nil
 		}

@@ -114,6 +114,7 @@ func (s *Schedule) Run(ctx context.Context, r *raft.Raft) {
 	s.changed = s.last
 	for {
 		var due bool
+		var newest uint64 // the snapshot on which the decision rests
 		select {
 		case <-ctx.Done():
 			return
@@ -121,16 +122,18 @@ func (s *Schedule) Run(ctx context.Context, r *raft.Raft) {
 			if err := s.Log.Compact(); err != nil {
 				s.Logger.Warn("cannot remove the log entries that a follower no longer needs", "error", err)
 			}
+			newest = s.Newest()
 			due = s.dueByBytes(r)
 		case <-entries.C:
+			newest = s.Newest()
 			due = s.dueByEntries(r.LastIndex())
 			entries.Reset(s.pause())
 		}
 		if !due {
 			continue
 		}
-		done := make(chan error, 1)
-		go func() { done <- r.Snapshot().Error() }() // ends with raft at the latest
+		// A snapshot that is in progress, for example for a compaction, makes this one unnecessary.
+		done := s.Snapshots.take(r, func() bool { return s.Newest() == newest })
 		select {
 		case <-ctx.Done():
 			return
@@ -140,6 +143,28 @@ func (s *Schedule) Run(ctx context.Context, r *raft.Raft) {
 			}
 		}
 	}
+}
+
+// Take asks Raft for a snapshot outside the schedule. The channel receives the result, at the
+// latest when Raft stops.
+func (s *Store) Take(r *raft.Raft) <-chan error {
+	return s.take(r, func() bool { return true })
+}
+
+// take waits for earlier calls, and then asks Raft for a snapshot if it is still needed. Raft
+// itself writes the whole state for each request, even if nothing has changed.
+func (s *Store) take(r *raft.Raft, needed func() bool) <-chan error {
+	done := make(chan error, 1)
+	go func() {
+		s.taking <- struct{}{}
+		defer func() { <-s.taking }()
+		if !needed() {
+			done <- nil
+			return
+		}
+		done <- r.Snapshot().Error()
+	}()
+	return done
 }
 
 // pause differs between members, so that they do not all write snapshots at the same time.

@@ -4,10 +4,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -110,6 +113,55 @@ func TestEntriesMakeASnapshotDue(t *testing.T) {
 		t.Fatal(err)
 	}
 	due(110, true)
+}
+
+// slowMachine needs a minute for each snapshot, and counts them.
+type slowMachine struct {
+	raft.MockFSM
+	snapshots atomic.Uint64
+}
+
+func (m *slowMachine) Snapshot() (raft.FSMSnapshot, error) {
+	time.Sleep(time.Minute)
+	m.snapshots.Add(1)
+	return m.MockFSM.Snapshot()
+}
+
+func TestTheScheduleDoesNotRepeatASnapshotInProgress(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		logger := hclog.NewNullLogger()
+		store, err := Open(Options{Logger: logger})
+		require.NoError(t, err)
+		log, err := raftlog.Open(raftlog.Options{Logger: logger})
+		require.NoError(t, err)
+		defer log.Close()
+		machine := new(slowMachine)
+		schedule := NewSchedule(ScheduleOptions{
+			Snapshots: store, Log: log, Interval: time.Hour, Logger: logger,
+			Newest:     machine.snapshots.Load,
+			Needed:     func() uint64 { return 1 }, // a snapshot is due until there is one
+			TableBytes: func() int64 { return 0 },
+			DiskFull:   func() bool { return false },
+		})
+		config := raft.DefaultConfig()
+		config.LocalID = "here"
+		config.Logger = logger
+		schedule.Configure(config)
+		_, trans := raft.NewInmemTransport("here")
+		memory := raft.NewInmemStore()
+		r, err := raft.NewRaft(config, machine, memory, memory, store, trans)
+		require.NoError(t, err)
+		defer r.Shutdown()
+		members := raft.Configuration{Servers: []raft.Server{{ID: "here", Address: "here"}}}
+		require.NoError(t, r.BootstrapCluster(members).Error())
+		<-r.LeaderCh()
+		require.NoError(t, r.Apply(nil, 0).Error())
+
+		go schedule.Run(t.Context(), r)
+		require.NoError(t, <-store.Take(r))
+		time.Sleep(2 * time.Minute)
+		require.EqualValues(t, 1, machine.snapshots.Load())
+	})
 }
 
 func TestSnapshotsOfOneMomentHaveDifferentNames(t *testing.T) {

@@ -53,6 +53,8 @@ type Store struct {
 	start    atomic.Pointer[raft.SnapshotMeta]
 	replaced replacements
 	removing sync.Mutex // one RemoveUnusable at a time
+	// taking is full while take waits for Raft.
+	taking chan struct{}
 	// created is when the last snapshot got its name.
 	created mono.Instant
 	damaged chan Damage
@@ -64,6 +66,7 @@ type Store struct {
 // Open opens the snapshots of a data directory.
 func Open(o Options) (*Store, error) {
 	s := &Store{diskFull: o.DiskFull, log: o.Logger.Named("snapshots"), damaged: make(chan Damage, 1)}
+	s.taking = make(chan struct{}, 1)
 	if o.DataDir == "" {
 		s.SnapshotStore = raft.NewInmemSnapshotStore()
 		return s, nil
