@@ -49,6 +49,8 @@ type Log struct {
 	// active is the segment that Append continues; nil if it has to begin one.
 	active *segment
 	limits Limits
+	// unchecked counts the bytes of the changes since add has read the limits.
+	unchecked int
 	// Fill adds nothing before start, which DropUpTo sets, or before trimmed, which is the end of
 	// the last segment that Trim removed. limitAtTrim is the limit in bytes at that time.
 	start, trimmed Position
@@ -197,6 +199,12 @@ func (l *Log) Append(after, upTo uint64, changes iter.Seq2[Change, error]) error
 }
 
 func (l *Log) add(c Change) error {
+	// Trim cannot run during an Append, and the rest of the segment may no longer fit on the disk.
+	l.unchecked += len(c.Key) + len(c.Before) + len(c.After)
+	if l.unchecked > maxUnchecked {
+		l.limits = l.opts.Limits(l.Size())
+		l.unchecked = 0
+	}
 	if l.isFull(l.active) {
 		l.active.setEnd(c.Position, time.Now())
 		// The limits apply here too, because the deletion of one prefix could fill the disk.

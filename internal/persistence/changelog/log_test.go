@@ -413,6 +413,19 @@ func TestOneLargeIndexStaysWithinTheSpace(t *testing.T) {
 	require.ErrorIs(t, n.compare(24, 25, Filter{}), ErrMissing)
 }
 
+func TestAppendNoticesThatTheSpaceHasShrunk(t *testing.T) {
+	n := newNode(t, nil, maxSegmentBytes, Options{})
+	value := make([]byte, 64<<10)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(value) // never fails
+	var changes []Change
+	for i := range 100 {
+		changes = append(changes, Change{Position: Position{Index: 1}, Key: keyOf(i), Before: value})
+	}
+	n.bounds.Space = 2 << 20
+	require.NoError(t, n.Append(0, 1, sequence(changes, nil)))
+	require.Less(t, n.Size(), int64(3<<20))
+}
+
 func TestFillJoinsSegmentsWithOtherBoundaries(t *testing.T) {
 	t.Parallel()
 	m := newModel(1, 80, 3000)

@@ -32,6 +32,9 @@ const (
 	maxKeyMemory = 8 << 20
 )
 
+// maxUnchecked is how many bytes Append adds before it reads the limits again.
+const maxUnchecked = 1 << 20
+
 // isFull reports whether an open segment should get no more changes.
 func (l *Log) isFull(s *segment) bool {
 	size := s.size + int64(len(s.open.pending))
