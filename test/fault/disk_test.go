@@ -123,6 +123,10 @@ func (d *disk) replug() error {
 // atOnce is the free space that fill leaves at first: more than a node's min_free_space.
 const atOnce = 300 << 20
 
+// settle waits until the space of removed files is free. XFS frees it in the background; a freeze
+// waits for that, but a sync does not.
+func (d *disk) settle() error { return sh("fsfreeze -f %s && fsfreeze -u %s", d.mount, d.mount) }
+
 // leave allocates all but free bytes at once and returns the file that occupies the space.
 func (d *disk) leave(free int64) (string, error) {
 	path := filepath.Join(d.mount, "ballast")

@@ -177,6 +177,7 @@ func TestALargeDeletionDoesNotFillTheDisk(t *testing.T) {
 	must(t, response.Want(200))
 	before := putRandom(t, n, "other")
 	const spare = 80 << 20
+	must(t, d.settle())
 	_, err = d.leave(smallDiskReserve + spare)
 	must(t, err)
 
