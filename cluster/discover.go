@@ -73,11 +73,11 @@ func (f *finder) discoverWith(ctx context.Context, addrs []string, silent func(a
 	var v discovery
 	ids := map[string]bool{keys.Fold(f.cfg.NodeID): true}
 	for i, p := range probes {
-		if p.missing > 0 && !errors.Is(ctx.Err(), context.Canceled) {
+		if p.err != nil && !errors.Is(ctx.Err(), context.Canceled) {
 			silent(addrs[i], p.err)
 		}
 		// Behind NAT a node may not reach its own address.
-		if p.missing > 0 && !f.advertises(addrs[i]) {
+		if p.err != nil && !f.advertises(addrs[i]) {
 			v.silent = append(v.silent, addrs[i])
 		}
 		for _, s := range p.nodes {
@@ -102,20 +102,19 @@ const maxRecords = 256
 
 // probed is the result of asking all IP addresses of one API address.
 type probed struct {
-	nodes   []foundNode // the responses; this node may be among them
-	missing int         // the number of nodes that may be there and did not respond
-	err     error       // one of the failures; not nil if missing > 0
+	nodes []foundNode // the responses; this node may be among them
+	err   error       // one of the failures, if a node may be there that did not respond
 }
 
 // probe asks every IP address of addr for its status, in parallel.
 func (f *finder) probe(ctx context.Context, addr string) probed {
 	base, err := baseURL(addr)
 	if err != nil {
-		return probed{missing: 1, err: err}
+		return probed{err: err}
 	}
 	ips, err := f.http.resolve(ctx, base)
 	if err != nil {
-		return probed{missing: 1, err: err}
+		return probed{err: err}
 	}
 	ips = ips[:min(len(ips), maxRecords)]
 	found, errs := make([]*foundNode, len(ips)), make([]error, len(ips))
@@ -124,27 +123,27 @@ func (f *finder) probe(ctx context.Context, addr string) probed {
 		wg.Go(func() { found[i], errs[i] = f.askStatus(ctx, endpoint{base, ip}) })
 	}
 	wg.Wait()
-	p := probed{err: cmp.Or(errs...)}
+	var p probed
 	for _, s := range found {
 		if s != nil {
 			p.nodes = append(p.nodes, *s)
 		}
 	}
-	if p.err != nil {
-		p.missing = missingNodes(base, ips, p.nodes)
+	if mayHaveMoreNodes(base, ips, p.nodes) {
+		p.err = cmp.Or(errs...)
 	}
 	return p
 }
 
-// missingNodes returns the number of nodes that may be at the IP addresses of base besides the
+// mayHaveMoreNodes reports whether further nodes may be at the IP addresses of base besides the
 // found ones. A node need not listen on all addresses of its machine, and a new cluster would wait
 // for those for ever. So the IPv4 and IPv6 addresses count as the same nodes, and a name that a
 // node advertises counts as that node.
-func missingNodes(base string, ips []string, found []foundNode) int {
+func mayHaveMoreNodes(base string, ips []string, found []foundNode) bool {
 	ids := map[string]bool{}
 	for _, s := range found {
 		if own, _ := baseURL(s.status.APIAddress); own == base {
-			return 0
+			return false
 		}
 		ids[s.status.NodeID] = true
 	}
@@ -156,7 +155,7 @@ func missingNodes(base string, ips []string, found []foundNode) int {
 	}
 	v4 := len(ips) - v6
 	machines := max(v4, v6)
-	return max(0, machines-len(ids))
+	return machines > len(ids)
 }
 
 func (f *finder) askStatus(ctx context.Context, e endpoint) (*foundNode, error) {
