@@ -23,8 +23,7 @@ func (s *Store) prepareACL() {
 	if !s.cfg.InMemory {
 		id, err := datadir.ACLReset(s.cfg.DataDir)
 		if err == nil && id != "" {
-			always := func() bool { return true }
-			wasReset = s.proposeACL(&command.Acl{Step: command.Acl_RESET, Id: id}, always)
+			wasReset = s.proposeACL(&command.Acl{Step: command.Acl_RESET, Id: id}, true)
 			if !wasReset {
 				return
 			}
@@ -38,22 +37,20 @@ func (s *Store) prepareACL() {
 	if s.cfg.BootstrapToken == [sha256.Size]byte{} {
 		return
 	}
-	// A follower may not have applied its own reset yet, so its state does not count after one.
-	needsToken := func() bool {
-		state, _ := s.fsm.ACL()
-		return wasReset || !state.Bootstrapped
-	}
 	first := &command.Acl{
 		Step: command.Acl_BOOTSTRAP, Id: datadir.NewID(), Description: "from the configuration", Sha256: s.cfg.BootstrapToken[:],
 	}
-	s.proposeACL(first, needsToken)
+	// A follower may not have applied its own reset yet, so its state does not count after one.
+	s.proposeACL(first, wasReset)
 }
 
-// proposeACL proposes a command until it is applied or no longer needed, also while there is no
-// leader or no cluster yet. The command may be repeated. It returns false if the store stops.
-func (s *Store) proposeACL(m *command.Acl, needed func() bool) bool {
+// proposeACL proposes a command until it is applied, also while there is no leader or no cluster
+// yet. The command may be repeated. Without force, it ends as soon as this node sees a first token.
+// It returns false if the store stops.
+func (s *Store) proposeACL(m *command.Acl, force bool) bool {
 	for pause := aclRetry; ; pause = min(2*pause, aclRetryMax) {
-		if !needed() {
+		state, _ := s.fsm.ACL()
+		if state.Bootstrapped && !force {
 			return true
 		}
 		changed := s.LeaderChanges()
