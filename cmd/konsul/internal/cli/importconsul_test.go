@@ -25,5 +25,5 @@ func TestAnImportFailsIfItsTokenReadsOnlyAPart(t *testing.T) {
 	cmd.SetOut(&out)
 	err := new(consulImport).printReport(cmd, new(kvFlags), consulcopy.Report{Keys: 1, Filtered: true}, false)
 	require.ErrorContains(t, err, "the copy is incomplete")
-	require.Contains(t, out.String(), "copied 1 key")
+	require.Regexp(t, "^the copy is incomplete.*\ncopied 1 key", out.String())
 }

@@ -485,14 +485,20 @@ func TestEnterpriseRulesAreIgnoredOnlyIfConsulIgnoresThem(t *testing.T) {
 		m.policies["vault"] = `key_prefix "vault/" { policy = "write" sentinel { code = "main" } }
 			namespace "default" { key "vault/a" { policy = "deny" } }
 			partition_prefix "" { key_prefix "" { policy = "write" } }`
-		for _, config := range []string{`"Version":"1.21.4+ent"`, `"Version":"1.21.4","Server":false`, `"Version":""`} {
+		for _, config := range []string{
+			`{"Config":{"Version":"1.21.4+ent"}}`,
+			`{"Config":{"Version":"1.21.4","VersionMetadata":"ent"}}`,
+			`{"Config":{"Version":"1.21.4"},"DebugConfig":{"VersionMetadata":"ent"}}`,
+			`{"Config":{"Version":"1.21.4","Server":false}}`,
+			`{"Config":{}}`,
+		} {
 			m.from.documents["agent/self"] = `{"Config":{"Version":"1.21.4","Server":true}}`
 			m.copyACL()
 			m.decides(`
 				vault PUT /v1/kv/vault/a x => 200
 				vault PUT /v1/kv/other x => 403`)
 
-			m.from.documents["agent/self"] = `{"Config":{` + config + `}}`
+			m.from.documents["agent/self"] = config
 			m.copyACL("policy vault", "token vault")
 			m.decides(`
 				vault PUT /v1/kv/vault/a x => 403

@@ -124,7 +124,8 @@ func (p *aclPlanner) translate(name, description, rules string) {
 	translated, err := translate("rules", rules)
 	if err != nil {
 		reason := err.Error()
-		if p.agent.isClient() {
+		_, communityErr := consulrules.TranslateCommunity("rules", rules)
+		if p.agent.isClient() && communityErr == nil {
 			reason += " (an import from one of Consul's servers skips the blocks that its edition ignores)"
 		}
 		p.policies[name] = nil

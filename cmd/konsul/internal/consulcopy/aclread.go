@@ -21,10 +21,11 @@ type consulACL struct {
 
 type agentSelf struct {
 	Config struct {
-		Datacenter, Version string
-		Server              *bool
+		Datacenter, Version, VersionMetadata string
+		Server                               *bool
 	}
 	DebugConfig struct {
+		VersionMetadata        string
 		ACLEnableKeyListPolicy bool
 		// The default policy has moved into ACLResolverSettings in Consul 1.11.
 		ACLDefaultPolicy    string
@@ -33,10 +34,11 @@ type agentSelf struct {
 }
 
 // isCommunity reports whether the servers are known to run Consul's Community Edition. The version
-// of Consul Enterprise has a suffix such as "+ent". A client agent can have another edition than
-// its servers.
+// of Consul Enterprise has metadata, such as the "ent" of "1.21.4+ent". A client agent can have
+// another edition than its servers.
 func (a agentSelf) isCommunity() bool {
-	return !a.isClient() && a.Config.Version != "" && !strings.Contains(a.Config.Version, "+")
+	hasMetadata := strings.Contains(a.Config.Version, "+") || a.DebugConfig.VersionMetadata != "" || a.Config.VersionMetadata != ""
+	return !a.isClient() && a.Config.Version != "" && !hasMetadata
 }
 
 func (a agentSelf) isClient() bool { return a.Config.Server != nil && !*a.Config.Server }

@@ -83,6 +83,7 @@ func (c *copier) surveyDatacenters(ctx context.Context) {
 // surveyChecks reports the checks that can change the health of an instance when its host moves.
 func (c *copier) surveyChecks(in *instance) {
 	id := in.Service.text("ID")
+	inMaintenance := false
 	for _, check := range in.Checks {
 		kind := check.text("Type")
 		if check.text("ServiceID") == id && slices.Contains(unsupportedChecks, kind) {
@@ -90,8 +91,11 @@ func (c *copier) surveyChecks(in *instance) {
 		}
 		checkID := check.text("CheckID")
 		if checkID == "_node_maintenance" || checkID == "_service_maintenance:"+id {
-			c.report.leave("maintenance that ends if its host moves without `konsul host-agent import`", id+" on "+in.Node.text("Node"))
+			inMaintenance = true
 		}
+	}
+	if inMaintenance {
+		c.report.leave("maintenance that ends if its host moves without `konsul host-agent import`", id+" on "+in.Node.text("Node"))
 	}
 }
 
