@@ -46,7 +46,8 @@ type savedResult struct {
 // that requests have added, including maintenance. If both have an id, the definition file counts,
 // as after a restart of Consul. scripts applies only to the definition files.
 //
-// Problems names all that a host agent cannot take over. NodeChecks has no check that lists them.
+// Problems names all that a host agent cannot take over. Unlike LoadDefinitions, LoadAgent does not
+// add the check konsul:definitions.
 func LoadAgent(dataDir, configDir string, scripts bool) (*Definitions, error) {
 	// An agent without registrations has no services/, so a wrong path would look like one.
 	if _, err := os.Stat(filepath.Join(dataDir, "serf")); err != nil {

@@ -3115,7 +3115,7 @@ components:
         dns_domain: {type: string, description: The option dns.domain of the server.}
         version: {type: integer, format: int64, description: Changes with the records of the host.}
         records: {$ref: "#/components/schemas/HostRecords"}
-        removed: {type: array, items: {type: string}, description: The ids of the instances that the node has lost by passing to this agent.}
+        removed: {type: array, items: {type: string}, description: The ids of the instances that were removed when this agent took over the node.}
     HostRecords:
       type: object
       description: A fingerprint of each record by its id. It is missing if the request has the same version.

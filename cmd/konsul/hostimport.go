@@ -18,11 +18,12 @@ func hostImportCommand() *cobra.Command {
 		Use:   "import CONSUL_DATA_DIR",
 		Short: "Take over the services, checks and maintenance of Consul's agent",
 		Long: "Copy the services, checks and maintenance of this host from the data_dir of\n" +
-			"Consul's agent, and name what cannot move. Run the command after that agent has\n" +
-			"stopped, and before the first start of the host agent. It does not change\n" +
-			"Consul's files. See docs/guides/migration.md.",
-		Example: "  konsul host-agent import /opt/consul --dry-run\n" +
-			"  konsul host-agent import /opt/consul",
+			"Consul's agent, and name what cannot move. Consul's files do not change.\n\n" +
+			"Use --dry-run while Consul's agent still runs. Import after it has stopped, give\n" +
+			"the new data directory to the host agent's user, and start the host agent.\n" +
+			"See docs/guides/migration.md.",
+		Example: "  konsul host-agent import /var/lib/consul --dry-run\n" +
+			"  konsul host-agent import /var/lib/consul",
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			im.ConsulDir = args[0]

@@ -32,7 +32,7 @@ type HostState struct {
 	Version uint64 `json:"version"`
 	// Records is nil if the request has the same version.
 	Records *HostRecords `json:"records,omitzero"`
-	// Removed has the ids of the instances that the node has lost by passing to this agent.
+	// Removed has the ids of the instances that were removed when this agent took over the node.
 	Removed []string `json:"removed,omitempty"`
 }
 

@@ -189,8 +189,9 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 		return nil, err
 	}
 	if settings.Definitions.HasDataDir && !a.store.file.found {
-		a.log.Warn("the host starts without the maintenance and the API registrations of Consul's agent; " +
-			"to keep them, stop this agent and run `konsul host-agent import`")
+		a.log.Warn("the host starts without the maintenance and the API registrations of Consul's agent; "+
+			"to keep them, stop this agent, rename its state file, and run `konsul host-agent import` as in docs/guides/migration.md#each-host",
+			"state_file", a.store.file.path)
 	}
 	a.syncer = &syncer{
 		store: a.store, servers: a.servers.WithConnectionsOf(forSyncer), tokens: &a.tokens, address: address, log: a.log,

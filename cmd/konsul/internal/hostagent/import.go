@@ -37,8 +37,8 @@ func (im Import) Run() (*consul.Definitions, error) {
 	if err := d.define(all); err != nil {
 		return nil, err
 	}
-	// A start removes a file's record if no file has it. So all records first count as those of
-	// requests, and then the files claim theirs.
+	// define marks all records as coming from definition files, and a start would remove those
+	// without a file. So clear the marks, and then mark only the records of the files.
 	for of, from := range d.sources {
 		d.sources[of] = source{Token: from.Token}
 	}

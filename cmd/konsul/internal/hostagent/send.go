@@ -72,7 +72,7 @@ func (s *syncer) update(ctx context.Context, of ref) error {
 	return nil
 }
 
-// warnIfUnknown names a record that has left the catalog although no one has deregistered it here.
+// warnIfUnknown names a removed record that this agent has not had since its start.
 func (s *syncer) warnIfUnknown(of ref) {
 	if _, known := s.local[of]; known {
 		return
