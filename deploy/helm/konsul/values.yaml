@@ -81,7 +81,8 @@ podLabels: {}
 podAnnotations: {}
 
 # Choose the user before the installation, because only that user can read the data. If the platform
-# assigns the ids, as OpenShift does, set all three to null.
+# assigns the ids, as OpenShift does, set runAsUser, runAsGroup and fsGroup to null. Use --set or
+# --values for that, because Helm ignores null in the values.yaml of a parent chart.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532

@@ -229,6 +229,7 @@ func TestTheDefaultsAreSafe(t *testing.T) {
 	assert.Len(t, pod.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution, 1)
 	assert.Equal(t, 1, r.budget.Spec.MaxUnavailable.IntValue())
 	assert.Equal(t, apps.ParallelPodManagement, r.set.Spec.PodManagementPolicy)
+	assert.Equal(t, &apps.RollingUpdateStatefulSetStrategy{Partition: new(int32(0))}, r.set.Spec.UpdateStrategy.RollingUpdate)
 	assert.True(t, r.headless.Spec.PublishNotReadyAddresses)
 	assert.False(t, r.client.Spec.PublishNotReadyAddresses)
 	assert.Nil(t, r.monitor)
@@ -268,6 +269,7 @@ func TestTheCustomaryValuesReachTheObjects(t *testing.T) {
 	pod, c := r.set.Spec.Template, r.container()
 	assert.Equal(t, "shop-store", r.set.Name)
 	assert.EqualValues(t, 2, *r.set.Spec.UpdateStrategy.RollingUpdate.Partition)
+	assert.Equal(t, apps.StatefulSetUpdateStrategy{Type: "OnDelete"}, render(t, "updateStrategy: {type: OnDelete}").set.Spec.UpdateStrategy)
 	assert.Equal(t, core.ServiceTypeLoadBalancer, r.client.Spec.Type)
 	assert.Equal(t, "true", r.client.Annotations["internal"])
 	assert.Equal(t, "shop", r.budget.Labels["team"])
@@ -284,6 +286,11 @@ func TestTheCustomaryValuesReachTheObjects(t *testing.T) {
 	assert.Equal(t, "proxy", c.Env[len(c.Env)-1].ValueFrom.SecretKeyRef.Name)
 	assert.Equal(t, core.PullAlways, c.ImagePullPolicy)
 	assert.False(t, *c.SecurityContext.ReadOnlyRootFilesystem)
+}
+
+func TestNullMeansEmpty(t *testing.T) {
+	r := render(t, "{podLabels: null, commonLabels: null, affinity: null, env: null, allowedHosts: null}")
+	assert.Equal(t, render(t, "").set, r.set)
 }
 
 func TestTheChartWorksAsADependency(t *testing.T) {
@@ -366,7 +373,7 @@ func TestAnUpgradeThatWouldStopTheMajorityIsRefused(t *testing.T) {
 		{"a single pod", old, "r", "replicas: 1", ""},
 		{"more replicas", old, "rrr", "replicas: 7", ""},
 		{"fewer replicas, and a member remains", current, "rrrdr", "", "cluster leave konsul-4"},
-		{"fewer replicas, and the members have left", old, "rrrdd", "", ""},
+		{"fewer replicas, and the surplus pods are not ready", old, "rrrdd", "", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			objects := map[string]any{}

@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -73,8 +72,7 @@ func TestTheGuideRecoversFromALostMajority(t *testing.T) {
 	}
 
 	// The empty pods form no cluster, neither before the survivors have an address nor afterwards.
-	o.awaitLog(0, "konsul-1, konsul-2")
-	time.Sleep(5 * time.Second)
+	o.awaitLog(0, "waiting for 2 more node(s): seen konsul-0 (this node), konsul-1, konsul-2")
 	require.Zero(t, o.readyPods())
 	o.scale()
 	o.awaitLog(0, "docs/guides/lost-majority.md")
@@ -112,7 +110,6 @@ func TestTheGuideEnlargesTheVolumes(t *testing.T) {
 	o := installed(t, "", "cluster.local")
 	before := maps.Clone(o.pods)
 	o.follow("Enlarge the volumes")
-	o.rollout("status")
 	size := o.set.Spec.VolumeClaimTemplates[0].Spec.Resources.Requests.Storage().String()
 	for i, p := range o.pods {
 		assert.Same(t, before[i], p, "the pod was restarted")

@@ -144,8 +144,15 @@ func (o *operator) secretObject(name string) *core.Secret {
 }
 
 func (o *operator) get(name string) string {
-	var object any = o.set
-	if name != "statefulset/konsul" {
+	var object any
+	switch name {
+	case "statefulset/konsul":
+		object = o.set
+	case "pod/konsul-offline":
+		end := &core.ContainerStateTerminated{ExitCode: int32(o.pods[offlinePod].cmd.ProcessState.ExitCode())}
+		status := core.ContainerStatus{State: core.ContainerState{Terminated: end}}
+		object = core.Pod{Status: core.PodStatus{ContainerStatuses: []core.ContainerStatus{status}}}
+	default:
 		object = o.secretObject(strings.TrimPrefix(name, "secret/"))
 	}
 	text, err := json.Marshal(object)

@@ -33,7 +33,7 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- define "konsul.labels" -}}
 {{- $chart := printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" -}}
 {{- $helm := dict "app.kubernetes.io/managed-by" .Release.Service "helm.sh/chart" $chart -}}
-{{ merge (include "konsul.selector" . | fromYaml) $helm .Values.commonLabels | toYaml }}
+{{ merge (include "konsul.selector" . | fromYaml) $helm (.Values.commonLabels | default dict) | toYaml }}
 {{- end -}}
 
 {{/* Spreads the pods over machines and zones, as YAML. */}}
@@ -72,7 +72,7 @@ Service would not do, because it omits pods that still wait for a machine or a v
 KONSUL_RAFT_NODE_ID: $(POD_NAME)
 KONSUL_HOST: 0.0.0.0
 KONSUL_HTTP_ADVERTISE_ADDR: $(POD_NAME).{{ $domain }}:8500
-KONSUL_HTTP_ALLOWED_HOSTS: {{ concat $hosts .Values.allowedHosts | join "," | quote }}
+KONSUL_HTTP_ALLOWED_HOSTS: {{ concat $hosts (.Values.allowedHosts | default list) | join "," | quote }}
 KONSUL_RAFT_BIND_ADDR: 0.0.0.0:7000
 KONSUL_RAFT_ADVERTISE_ADDR: $(POD_NAME).{{ $domain }}:7000
 {{- if gt $replicas 1 }}

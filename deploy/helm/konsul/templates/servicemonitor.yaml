@@ -4,7 +4,7 @@ kind: ServiceMonitor
 metadata:
   name: {{ include "konsul.name" . }}
   namespace: {{ .Release.Namespace | quote }}
-  labels: {{- merge (include "konsul.labels" . | fromYaml) .Values.serviceMonitor.labels | toYaml | nindent 4 }}
+  labels: {{- merge (include "konsul.labels" . | fromYaml) (.Values.serviceMonitor.labels | default dict) | toYaml | nindent 4 }}
 spec:
   # The alerts of deploy/prometheus.rules.yml expect the job "konsul".
   jobLabel: konsul/job

@@ -11,14 +11,21 @@ spec:
   serviceName: {{ include "konsul.name" . }}-nodes
   # No pod is ready before a majority runs, so the pods must start together.
   podManagementPolicy: Parallel
-  updateStrategy: {{- toYaml .Values.updateStrategy | nindent 4 }}
+  updateStrategy:
+    type: {{ .Values.updateStrategy.type }}
+    {{- if eq .Values.updateStrategy.type "RollingUpdate" }}
+    # Without a partition, Kubernetes replaces a failed pod with the old version during an update.
+    # Version 1.37 then deletes that pod again and again.
+    rollingUpdate:
+      partition: {{ (.Values.updateStrategy.rollingUpdate).partition | default 0 }}
+    {{- end }}
   # A new pod enters the Service before the next one stops.
   minReadySeconds: 5
   selector:
     matchLabels: {{- include "konsul.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- merge (include "konsul.selector" . | fromYaml) .Values.podLabels .Values.commonLabels | toYaml | nindent 8 }}
+      labels: {{- merge (include "konsul.selector" . | fromYaml) (.Values.podLabels | default dict) (.Values.commonLabels | default dict) | toYaml | nindent 8 }}
       {{- with .Values.podAnnotations }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -35,7 +42,7 @@ spec:
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ quote . }}
       {{- end }}
-      affinity: {{- mergeOverwrite (include "konsul.affinity" . | fromYaml) .Values.affinity | toYaml | nindent 8 }}
+      affinity: {{- mergeOverwrite (include "konsul.affinity" . | fromYaml) (.Values.affinity | default dict) | toYaml | nindent 8 }}
       {{- with .Values.topologySpreadConstraints }}
       topologySpreadConstraints: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -57,7 +64,7 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            {{- range $name, $value := mergeOverwrite (include "konsul.env" . | fromYaml) .Values.env }}
+            {{- range $name, $value := mergeOverwrite (include "konsul.env" . | fromYaml) (.Values.env | default dict) }}
             - {name: {{ quote $name }}, value: {{ quote $value }}}
             {{- end }}
             {{- with .Values.extraEnv }}
