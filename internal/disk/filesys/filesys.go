@@ -18,7 +18,7 @@ var ErrLocked = errors.New("already locked")
 // Lock locks the file at path, and creates it if necessary. Closing the file or the end of the
 // process releases the lock. It returns ErrLocked if the file is locked.
 func Lock(path string) (*os.File, error) {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|syscall.O_NOFOLLOW, 0o600)
 	if err != nil {
 		return nil, err
 	}

@@ -17,6 +17,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/neogan74/konsul/internal/failpoint"
 )
@@ -108,7 +109,10 @@ const unfinished = ".tmp"
 // Replace atomically replaces the content of the file at path by b. It is durable on return.
 func Replace(path string, b []byte) error {
 	tmp := path + unfinished
-	f, err := os.OpenFile(tmp, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
+	// Always create a new file: root may run a command in the directory of another user, who could
+	// have put a link there. If the name remains, OpenFile fails.
+	_ = syscall.Unlink(tmp)
+	f, err := os.OpenFile(tmp, os.O_CREATE|os.O_WRONLY|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}

@@ -174,3 +174,18 @@ func TestAnAgentWithoutTheImportNamesWhatItRemoves(t *testing.T) {
 		})
 	}
 }
+
+// The import runs as root, and the agent's user may own the directory.
+func TestTheImportFollowsNoLink(t *testing.T) {
+	run(t, options{}, func(t *testing.T, f *fleet) {
+		im := f.newHost("a").consulAgent("", map[string]string{})
+		target := filepath.Join(t.TempDir(), "target")
+		for _, name := range []string{"host.json.tmp", "host.lock"} {
+			im.DataDir = t.TempDir()
+			require.NoError(t, os.Symlink(target, filepath.Join(im.DataDir, name)))
+			_, err := im.Run()
+			assert.Equal(t, name == "host.lock", err != nil, "%s: %v", name, err)
+			assert.NoFileExists(t, target)
+		}
+	})
+}
