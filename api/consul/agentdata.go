@@ -69,6 +69,7 @@ func LoadAgent(dataDir, configDir string, scripts bool) (*Definitions, error) {
 	if err := l.restoreResults(filepath.Join(dataDir, "checks", "state")); err != nil {
 		return nil, err
 	}
+	l.reportEarlyDeregistrations()
 	l.Problems = append(l.Problems, l.leftBehind...)
 	return new(l.Definitions), nil
 }
@@ -154,8 +155,22 @@ func (l *loader) restoreResults(dir string) error {
 	return readSaved(l, dir, func(_ conffile.Place, saved *savedResult) {
 		check := byID[saved.CheckID]
 		status, known := record.ParseStatus(saved.Status)
-		if check.GetTtl() > 0 && known && time.Now().Unix() < saved.Expires {
+		expires := time.Unix(saved.Expires, 0)
+		if check.GetTtl() > 0 && known && time.Now().Before(expires) {
 			check.Status = status
 		}
 	})
+}
+
+// reportEarlyDeregistrations names the checks that could remove a healthy instance. A check may be
+// critical after the move until it has new results, and no file would bring the instance back.
+func (l *loader) reportEarlyDeregistrations() {
+	for _, c := range l.saved {
+		untilPassing := max(c.check.GetTtl(), c.check.GetInterval()*(int64(c.SuccessBeforePassing)-1))
+		after := c.check.GetDeregisterAfter()
+		if after > 0 && after < untilPassing {
+			l.report(c.at, "check %.100q may deregister its service before it passes: raise its DeregisterCriticalServiceAfter above %v",
+				c.key.id, time.Duration(untilPassing))
+		}
+	}
 }

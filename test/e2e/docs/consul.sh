@@ -44,6 +44,7 @@ install_consul_agent() {
     'systemctl disable --now consul') ;;
     'systemctl enable --now konsul-host-agent') start_app1 ;;
     'chown -R konsul: /var/lib/konsul-host-agent') ;; # the test has no such user
+    '-u konsul '*) "${@:3}" ;;
     *) "$@" ;;
     esac
   }

@@ -284,7 +284,7 @@ func (a *Agent) runChecks(ctx context.Context) {
 			a.runner.Assign(state)
 			assigned = state
 		}
-		next, err := a.store.expire(time.Now())
+		next, err := a.store.expire(time.Now(), a.log)
 		if err != nil {
 			a.log.Error("saving the state of the host failed; retrying", "error", err)
 		}

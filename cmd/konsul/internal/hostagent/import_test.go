@@ -130,12 +130,15 @@ func TestTheImportNamesWhatCannotMove(t *testing.T) {
 				"checks/2":   savedCheck("of-node", "", script),
 				"checks/3":   savedCheck("orphan", "gone", "null"),
 				"checks/4":   savedCheck("empty", "web", "null"),
+				"checks/5":   savedCheck("hourly", "web", `{"TTL":"1h","DeregisterCriticalServiceAfter":"1m"}`),
+				"checks/6":   savedCheck("slow", "web", `{"TCP":"127.0.0.1:1","Interval":"10m","SuccessBeforePassing":2,"DeregisterCriticalServiceAfter":"1m"}`),
 			})
 		im.DryRun = true
 		problems := h.runImport(im)
 		for _, want := range []string{
 			"watches do not run", "the sidecar is omitted", `"db" is replaced`, `"other" is omitted`, "4:1: the file is omitted",
 			`"of-web" stays critical`, `"of-node" of the node is omitted`, `"orphan" is omitted`, `"empty" stays critical`,
+			`"hourly" may deregister`, `"slow" may deregister`,
 		} {
 			assert.Contains(t, problems, want)
 		}
@@ -149,6 +152,8 @@ func TestTheImportNamesWhatCannotMove(t *testing.T) {
 		assert.NotContains(t, h.get("/v1/agent/checks"), `"Type":"script"`)
 		assert.Equal(t, "critical", f.check("a", "of-web").Status)
 		assert.Empty(t, f.registered("db"), "it has left with its file")
+		time.Sleep(2 * time.Minute)
+		assert.Contains(t, h.logged(), "critical for too long: service=web")
 	})
 }
 

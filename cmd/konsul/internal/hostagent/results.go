@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api/service/catalog"
@@ -66,7 +67,7 @@ func (s *store) setResult(u *command.CheckUpdate, old *record.Check) {
 
 // expire makes TTL checks critical, deregisters instances that have been critical for too long, and
 // saves new statuses. It returns when it must run again: within saveAfter.
-func (s *store) expire(now time.Time) (next time.Time, err error) {
+func (s *store) expire(now time.Time, log hclog.Logger) (next time.Time, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	next = now.Add(saveAfter)
@@ -111,10 +112,14 @@ func (s *store) expire(now time.Time) (next time.Time, err error) {
 		}
 		err = s.commit(d)
 	}
-	if err == nil { // otherwise the next start must not trust the statuses in the file
-		s.file.touch()
+	if err != nil {
+		return next, err // without a touch, so that the next start does not trust the saved statuses
 	}
-	return next, err
+	s.file.touch()
+	for _, of := range overdue {
+		log.Warn("deregistered a service whose check was critical for too long", "service", of.id)
+	}
+	return next, nil
 }
 
 // registration tells an instance from a later one with the same id.
