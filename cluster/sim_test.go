@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/logformat"
@@ -106,12 +107,12 @@ type simWire struct {
 
 var errLost = errors.New("lost")
 
-// RoundTrip replaces most lost responses to a status request with the status that the node had at
+// RoundTrip replaces a lost response to a status request with the status that the node had at
 // its first start. A node proposes only after all others have responded, so the faults would
 // otherwise rarely hit a proposal.
 func (w simWire) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := w.deliver(r)
-	if !errors.Is(err, errLost) || r.URL.Path != "/cluster/status" || rand.N(10) == 0 {
+	if !errors.Is(err, errLost) || r.URL.Path != "/cluster/status" {
 		return resp, err
 	}
 	id := r.URL.Hostname()
@@ -315,6 +316,30 @@ func TestOneClusterWhateverHappens(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A majority may have accepted a value just before its proposer failed. A node may then have formed
+// that cluster already, so the next proposer must not choose another one.
+func TestAProposerKeepsAnAcceptedValue(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		net := newSim(t, 3, 3, 0)
+		defer net.stop()
+		value := &BootstrapValue{ClusterID: "accepted"}
+		for id, n := range net.nodes {
+			value.Members = append(value.Members, BootstrapMember{ID: id, Address: n.config.RaftAddr, Incarnation: n.store.Incarnation()})
+		}
+		for _, id := range []string{"n1", "n2"} {
+			stored, err := openVotes(net.nodes[id].config.DataDir)
+			require.NoError(t, err)
+			_, err = stored.accept(Ballot{Round: 1, Node: "n2"}, value)
+			require.NoError(t, err)
+		}
+		for _, n := range net.nodes {
+			n.start(t)
+		}
+		time.Sleep(time.Minute)
+		require.Equal(t, map[string]int{"accepted": 3}, net.clusters(t))
+	})
 }
 
 // A data directory that is cleared at any moment, with the same node id, does not lead to a second
