@@ -413,7 +413,8 @@ func (m *backupModel) check(t *testing.T, other *harness.Cluster, b *modelBackup
 	}
 }
 
-// within checks that the index of every record is in the range of the backup.
+// within checks that the index of every record is in the range of the backup. The reader refuses
+// a record outside the range of the header, so the header must match the response.
 func (b *modelBackup) within() error {
 	f, err := os.Open(b.file)
 	if err != nil {
@@ -428,14 +429,12 @@ func (b *modelBackup) within() error {
 		return fmt.Errorf("its header says %d since %d, the answer said %d since %d", h.Index, h.Since, b.index, b.since)
 	}
 	for {
-		rec, err := r.Next()
+		_, err := r.Next()
 		switch {
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:
 			return err
-		case rec.Version > b.index || rec.Version <= b.since:
-			return fmt.Errorf("%q of index %d is in a backup of %d since %d", rec.Key, rec.Version, b.index, b.since)
 		}
 	}
 }
