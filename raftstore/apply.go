@@ -140,7 +140,7 @@ func mayRetry(err error) bool {
 // maxForwardedBytes bounds the large commands for which a follower awaits the leader's response.
 // All its requests use one connection, so more large commands would delay its reads and small
 // writes.
-const maxForwardedBytes = 2 * maxBatchBytes
+const maxForwardedBytes = 8 << 20
 
 func (s *Store) tryApply(ctx context.Context, data []byte) (*command.Result, error) {
 	if s.raft.State() == raft.Leader {

@@ -9,8 +9,9 @@ import (
 
 // Every write and every tick waits for the batch in flight, so a batch must be short.
 const (
-	// maxBatchBytes ends a batch. Its last proposal may exceed the bound.
-	maxBatchBytes = 4 << 20
+	// maxBatchBytes ends a batch. Its last proposal may exceed the bound. A small write waits for
+	// two batches of a neighbour's large values, so 0.2 s if the node stores 10 MiB a second.
+	maxBatchBytes = 1 << 20
 	// batchApplyTime is how long applying a batch should take at most.
 	batchApplyTime = 100 * time.Millisecond
 	// minBatch is the lowest limit of a batch, so that proposals share a sync of the log even if

@@ -8,8 +8,8 @@ import (
 
 const (
 	cacheEntries = 8192
-	// cacheBytes is the size of two full batches: the state machine applies one while the next
-	// arrives. A follower that lags further gets its entries from the log's files.
+	// cacheBytes holds several full batches: the state machine applies one while the next ones
+	// arrive. A follower that lags further gets its entries from the log's files.
 	cacheBytes = 8 << 20
 )
 
