@@ -159,7 +159,11 @@ func (a *attacker) with(conn net.Conn, use func()) {
 // they send at most 2,000 a second.
 func (a *attacker) flood(n int, request func(client int) []byte) {
 	a.connect(a.target.HTTP, n, func(client int, conn net.Conn) {
-		for a.exchange(conn, request(client)) {
+		for {
+			_, open := a.exchange(conn, request(client))
+			if !open {
+				return
+			}
 			harness.Hold(a.t.Context(), time.Duration(n)*time.Second/2000)
 		}
 	})
@@ -170,8 +174,9 @@ func (a *attacker) repeat(n int, request []byte) {
 	a.flood(n, func(int) []byte { return request })
 }
 
-// exchange sends a request and records the outcome. It reports whether the connection stays open.
-func (a *attacker) exchange(conn net.Conn, request []byte) bool {
+// exchange sends a request and records the outcome. It returns the status, which is 0 without a
+// response, and whether the connection stays open.
+func (a *attacker) exchange(conn net.Conn, request []byte) (status int, open bool) {
 	timeout := headerTimeout
 	if conn.RemoteAddr().String() == a.target.DNS {
 		timeout = dnsTimeout
@@ -185,12 +190,12 @@ func (a *attacker) exchange(conn net.Conn, request []byte) bool {
 		} else {
 			a.record(timedOut)
 		}
-		return false
+		return 0, false
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	a.recordResponse(resp.StatusCode, body)
-	return err == nil && !resp.Close
+	return resp.StatusCode, err == nil && !resp.Close
 }
 
 // request returns a request with the neighbour's token.

@@ -156,8 +156,22 @@ func slowBodies(a *attacker) {
 	a.connect(a.target.HTTP, largeClients, func(_ int, conn net.Conn) { a.exchange(conn, unfinished) })
 }
 
+// largeWrites keeps the queue of writes full. A client pauses after a refusal, or receiving refused
+// values would take all processors. The network has no shares, so the test would then depend on
+// the speed of the machine.
 func largeWrites(a *attacker) {
-	a.repeat(largeClients, a.request("PUT", "/v1/kv/evil/written", largestValue))
+	request := a.request("PUT", "/v1/kv/evil/written", largestValue)
+	a.connect(a.target.HTTP, largeClients, func(_ int, conn net.Conn) {
+		for {
+			status, open := a.exchange(conn, request)
+			if status != http.StatusOK {
+				harness.Hold(a.t.Context(), time.Second)
+			}
+			if !open {
+				return
+			}
+		}
+	})
 }
 
 func fillWithInstances(a *attacker) {
