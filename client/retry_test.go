@@ -412,7 +412,7 @@ func TestConfigurationIsChecked(t *testing.T) {
 // With FailFast there are no retries at a node that was removed from its cluster, only at other
 // addresses.
 func TestARemovedNodeIsNotWaitedFor(t *testing.T) {
-	gone := newDouble(t, says(503, `{"error":"node was removed from the cluster","code":"not_ready"}`))
+	gone := newDouble(t, says(503, `{"error":"node was removed from the cluster","code":"not_ready","removed":true}`))
 	reported := 0
 	cfg := client.Config{Addresses: []string{gone.URL}, FailFast: true, OnRetry: func(error) { reported++ }}
 	if _, err := newClient(t, cfg).Put(testkit.Context(t), "k", nil); !errors.Is(err, client.ErrNotReady) || len(gone.requests()) != 1 {

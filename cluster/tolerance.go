@@ -1,13 +1,9 @@
 package cluster
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 )
-
-// ErrVotersUnavailable means that the cluster tolerates fewer failures than its size allows.
-var ErrVotersUnavailable = errors.New("not all voters are available")
 
 // FailureTolerance returns how many more voters may fail before the cluster refuses writes. It is
 // also 0 if the available voters are not a majority.
@@ -24,8 +20,8 @@ func FailureTolerance(peers []Peer) int {
 	return max(available-(all/2+1), 0)
 }
 
-// CheckVoters returns nil if all voters are available. Otherwise it returns ErrVotersUnavailable,
-// with the name of each unavailable voter and its repair.
+// CheckVoters returns nil if all voters are available. Otherwise its error names each
+// unavailable voter and its repair.
 func CheckVoters(peers []Peer) error {
 	var faults []string
 	for _, p := range peers {
@@ -46,7 +42,7 @@ func CheckVoters(peers []Peer) error {
 	if len(faults) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w, and the failure tolerance is %d; %s", ErrVotersUnavailable, FailureTolerance(peers), strings.Join(faults, "; "))
+	return fmt.Errorf("not all voters are available, and the failure tolerance is %d; %s", FailureTolerance(peers), strings.Join(faults, "; "))
 }
 
 // markBehind marks the members that are far behind: they have not kept up with the leader for

@@ -4,11 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // Errors are plain text without a prefix, because clients compare the beginning of some of them.
@@ -37,6 +36,7 @@ func withStatus(err error) error {
 // sendError implements api.Surface.Error.
 func sendError(r *api.Request, f api.Failure) (int, api.ContentType) {
 	status, text := fail(f)
+	r.Header().Set(wire.ErrorCodeHeader, f.Code)
 	r.Out = append(r.Out, text...)
 	return status, api.Text
 }
@@ -49,12 +49,10 @@ func fail(f api.Failure) (status int, text string) {
 	case "acl_bootstrapped":
 		return http.StatusForbidden, "Permission denied: ACL bootstrap no longer allowed: " + f.Text
 	case "unauthenticated", "forbidden":
-		if f.Text == acl.ErrUnknown.Error() {
+		if errors.Is(f.Error, apierror.ErrUnknownToken) {
 			return http.StatusForbidden, "ACL not found: " + f.Text
 		}
 		return http.StatusForbidden, "Permission denied: " + f.Text
-	case "too_large": // Vault and OpenBao search for these words
-		return f.Status, strings.Replace(f.Text, "value too large", "value is too large", 1)
 	case "outcome_unknown":
 		return http.StatusInternalServerError, "rpc error: outcome unknown: " + f.Text
 	case "not_ready", "shutting_down":

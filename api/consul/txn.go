@@ -11,6 +11,7 @@ import (
 	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/client/wire"
@@ -59,6 +60,12 @@ func (c *call) txn() error {
 	}
 	if len(ops) > maxTxnOps {
 		return api.Fail(http.StatusRequestEntityTooLarge, "too_large", fmt.Sprintf("Transaction contains too many operations (%d > %d)", len(ops), maxTxnOps))
+	}
+	for _, op := range ops {
+		if op.KV != nil && len(op.KV.Value) > keys.MaxValueLen {
+			// Vault and OpenBao search for the words "is too large".
+			return apierror.New("too_large", "Value for key %.200q is too large (%d > %d bytes)", op.KV.Key, len(op.KV.Value), keys.MaxValueLen)
+		}
 	}
 	if slices.ContainsFunc(ops, hasLargeResult) {
 		if err := c.Ticket().Take(admission.Planned, resultMemory); err != nil {

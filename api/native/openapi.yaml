@@ -1929,6 +1929,7 @@ components:
         session: {type: string, description: The session that holds the key.}
         wait: {$ref: "#/components/schemas/Duration"}
         field: {type: string, description: The field of the request that caused the error.}
+        removed: {type: boolean, description: "With `not_ready`, if the node was removed from its cluster."}
         key: {type: string}
         key_encoding: {$ref: "#/components/schemas/Encoding"}
         op: {type: integer, description: "The position of the failed operation in its branch, from 0."}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -39,7 +38,7 @@ func overviewPage(c *call) error {
 	if err != nil {
 		return err
 	}
-	h, err := c.ui.svc.Admin.Health(c.Context(), c.Caller())
+	h, err := c.ui.svc.Admin.OwnHealth(c.Context(), c.Caller())
 	if err != nil {
 		return err
 	}
@@ -90,7 +89,7 @@ func problems(s wire.Status, h wire.Health, members []member) (all []problem) {
 			LastResort: "A recovery makes a new cluster of the remaining nodes, and may lose the newest writes. See:",
 			Command:    "konsul cluster recover --help",
 		})
-	} else if h.Reason != "" && !strings.HasPrefix(h.Reason, cluster.ErrVotersUnavailable.Error()) { // the loop names each voter
+	} else if h.Reason != "" {
 		all = append(all, problem{Text: "This node is not healthy: " + h.Reason})
 	}
 	for _, p := range members {

@@ -1,5 +1,8 @@
 package wire
 
+// ErrorCodeHeader has the Code of an error below /v1, where the body is plain text as in Consul.
+const ErrorCodeHeader = "X-Konsul-Error-Code"
+
 // Error is the body of a response with an error status, and the data of a watch's error event. Each
 // code has only some of the details.
 type Error struct {
@@ -39,6 +42,8 @@ type Error struct {
 	// if the key is not valid UTF-8.
 	Key         *string `json:"key,omitzero"`
 	KeyEncoding string  `json:"key_encoding,omitzero"`
+	// Removed marks the not_ready of a node that was removed from its cluster.
+	Removed bool `json:"removed,omitzero"`
 	// RequestID identifies the request in the node's log, for a status from 500.
 	RequestID string `json:"request_id,omitzero"`
 }

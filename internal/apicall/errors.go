@@ -39,6 +39,7 @@ var (
 	ErrOverloaded        = errors.New("overloaded")
 	ErrNoLeader          = errors.New("no leader")
 	ErrNotReady          = errors.New("not ready")
+	ErrRemoved           = errors.New("removed from the cluster")
 	ErrShuttingDown      = errors.New("shutting down")
 	ErrDiskFull          = errors.New("disk full")
 	ErrTooLarge          = errors.New("too large")
@@ -144,6 +145,7 @@ type Error struct {
 	RetryAfter time.Duration
 
 	cause         error
+	detail        error // a sentinel that is more specific than Code, or nil
 	write         bool
 	partly        bool // see MarkPartlyApplied
 	isResult      bool // see hasResult
@@ -174,6 +176,8 @@ func (e *Error) Unwrap() error { return e.cause }
 func (e *Error) Is(target error) bool {
 	kind := codes[e.Code]
 	switch target {
+	case e.detail:
+		return true
 	case ErrNotKonsul:
 		return e.foreign
 	case ErrLogin:
@@ -203,12 +207,6 @@ func MarkPartlyApplied(err error) {
 // unchanged.
 func (e *Error) isFileError() bool { return e.Code == "permission" || e.Code == "file_error" }
 
-// removed reports whether the node was removed from its cluster, so retries are useless. The API
-// has no separate code for it.
-func (e *Error) removed() bool {
-	return errors.Is(e, ErrNotReady) && strings.Contains(e.Message, "removed from the cluster")
-}
-
 // BadRequest returns the error of an invalid request, which is not sent.
 func BadRequest(format string, args ...any) *Error {
 	return &Error{Code: codeBadRequest, Message: fmt.Sprintf(format, args...), Op: -1}
@@ -218,7 +216,7 @@ func BadRequest(format string, args ...any) *Error {
 // (such as a proxy's page), the message is the text of the status.
 func DecodeError(status int, header http.Header, body []byte) *Error {
 	if status == http.StatusBadRequest && bytes.Contains(body, []byte("HTTP request to an HTTPS server")) { // net/http's own response
-		return &Error{Code: CodeUnreachable, Message: "nothing was sent: it speaks https, and not http", Op: -1}
+		return &Error{Code: CodeUnreachable, Message: "nothing was sent: " + ErrSpeaksHTTPS.Error(), detail: ErrSpeaksHTTPS, Op: -1}
 	}
 	var b wire.Error
 	_ = json.Unmarshal(body, &b) // a detail of the wrong type must not hide the code
@@ -239,6 +237,9 @@ func DecodeError(status int, header http.Header, body []byte) *Error {
 	e.NewestIndex = orZero(b.NewestIndex)
 	e.Written = orZero(b.KV)
 	e.Wait, _ = time.ParseDuration(b.Wait) // 0 if it is missing
+	if b.Removed {
+		e.detail = ErrRemoved
+	}
 	if b.Op != nil {
 		e.Op = int(*b.Op)
 	}

@@ -115,17 +115,18 @@ func (c *Caller) forward(ctx context.Context, address *endpoint, req *Request, f
 		return nil, transportError(ctx, address, req, true, err)
 	}
 	body.Reader = io.MultiReader(bytes.NewReader(text), body.body)
-	// The errors of /v1 have no code, and it has the status 500 for some invalid requests, too.
+	// The statuses of /v1 are ambiguous: it has 500 for some invalid requests, too.
+	consulCode := resp.Header.Get(wire.ErrorCodeHeader)
 	failed = &Error{Status: resp.StatusCode, Address: address.Host, RetryAfter: retryAfter(resp.Header), write: !req.Read, Op: -1}
 	switch {
 	case failed.Status == http.StatusUnauthorized && DecodeError(0, nil, text).Written == 0, // a repeat would hide the written keys
-		denied && bytes.HasPrefix(text, []byte("ACL not found")):
+		denied && consulCode == codeUnauthenticated:
 		failed.Code = codeUnauthenticated
 		req.retried = true // a second wait could exceed the timeout of the sender
 	case failed.RetryAfter > 0:
 		failed.Code = "not_ready"
 	case failed.Status == http.StatusBadGateway, failed.Status == http.StatusGatewayTimeout,
-		bytes.HasPrefix(text, []byte("rpc error: outcome unknown")):
+		consulCode == CodeOutcomeUnknown:
 		failed.Code = CodeConnectionLost
 	default:
 		return resp, nil

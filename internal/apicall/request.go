@@ -339,14 +339,15 @@ func transportError(ctx context.Context, address *endpoint, req *Request, maybeS
 	if ctx.Err() != nil {
 		// net/http returns the cause of the context, which says nothing about this connection.
 		err = contextError(ctx)
-		problem = ""
+		problem = nil
 	}
 	e := &Error{Address: address.Host, cause: err, write: !req.Read, Op: -1}
 	switch {
-	case problem != "":
+	case problem != nil:
 		e.Code = CodeUnreachable
-		e.Message = "cannot communicate with " + address.label() + ": " + problem
-		e.includesCause = problem == speaksHTTP
+		e.Message = "cannot communicate with " + address.label() + ": " + problem.Error()
+		e.detail = problem
+		e.includesCause = errors.Is(problem, ErrSpeaksHTTP)
 		if inner := (*net.OpError)(nil); errors.As(err, &inner) {
 			e.cause = inner // without the prefix of net/http
 		}

@@ -135,7 +135,7 @@ func (a *attempts) next(ctx context.Context, failed *Error) (time.Duration, bool
 	}
 	if failOver {
 		a.inRound++
-		if failed.Code == CodeUnreachable || failed.removed() {
+		if failed.Code == CodeUnreachable || errors.Is(failed, ErrRemoved) {
 			a.refused++
 		}
 		if a.inRound < len(a.caller.endpoints.all()) {

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"time"
 
@@ -82,11 +81,13 @@ func (r *Restorer) checkMembersSpace(ctx context.Context, f snapshot.Footer) err
 	var full error
 	r.eachOther(func(srv raft.Server) {
 		_, err := r.Client.Call(ctx, string(srv.ID), string(srv.Address), methodSpace, body)
-		var remote *peer.Error
-		if errors.As(err, &remote) && errors.Is(status.Decode(remote), datadir.ErrDiskFull) {
+		if remote, ok := errors.AsType[*peer.Error](err); ok {
+			err = status.DecodeFrom(string(srv.ID), remote)
+		}
+		if errors.Is(err, datadir.ErrDiskFull) {
 			mu.Lock()
 			defer mu.Unlock()
-			full = errors.Join(full, fmt.Errorf("restoring on %s: %w%s", srv.ID, datadir.ErrDiskFull, strings.TrimPrefix(remote.Text, datadir.ErrDiskFull.Error())))
+			full = errors.Join(full, fmt.Errorf("restoring on %w", err))
 		}
 	})
 	return full
@@ -122,7 +123,7 @@ func (r *Restorer) awaitMember(ctx context.Context, srv raft.Server, index uint6
 			return nil
 		case err == nil:
 		case errors.As(err, &remote):
-			return status.Decode(remote)
+			return status.DecodeFrom(string(srv.ID), remote)
 		default:
 			return err
 		}

@@ -24,6 +24,7 @@ func TestAdministrativeOperationsCheckTheirOwnPermission(t *testing.T) {
 			"Leave":          s.Admin.Leave(ctx, c, "a"),
 			"Transfer":       apitest.ErrorOf(s.Admin.Transfer(ctx, c, "")),
 			"TakeSnapshot":   apitest.ErrorOf(s.Admin.TakeSnapshot(ctx, c)),
+			"OwnHealth":      apitest.ErrorOf(s.Admin.OwnHealth(ctx, c)),
 			"Health":         apitest.ErrorOf(s.Admin.Health(ctx, c)),
 			"Raft":           apitest.ErrorOf(s.Admin.Raft(c)),
 			"CollectGarbage": apitest.ErrorOf(s.Admin.CollectGarbage(ctx, c)),

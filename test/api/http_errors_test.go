@@ -68,6 +68,9 @@ func TestErrorTable(t *testing.T) {
 			if got := a.Header.Get("Retry-After") != ""; got != c.retry {
 				t.Errorf("%v: Retry-After %q", c.err, a.Header.Get("Retry-After"))
 			}
+			if got := strings.Contains(string(a.Body), `"removed":true`); got != errors.Is(c.err, raftstore.ErrRemoved) {
+				t.Errorf("%v: the field removed is wrong in %s", c.err, a.Body)
+			}
 			if strings.Contains(string(a.Body), "a bug with details") {
 				t.Errorf("details of a bug went out: %s", a.Body)
 			}

@@ -7,7 +7,7 @@ import (
 
 // AppendError appends an error as a wire.Error. requestID may be empty.
 func AppendError(dst []byte, e *apierror.Error, requestID string) []byte {
-	doc := wire.Error{Text: e.Text, Code: e.Code, Session: e.Session, Field: e.Field, RequestID: requestID}
+	doc := wire.Error{Text: e.Text, Code: e.Code, Session: e.Session, Field: e.Field, Removed: e.Removed, RequestID: requestID}
 	for _, n := range e.Numbers {
 		setNumber(&doc, n)
 	}

@@ -44,7 +44,26 @@ func (a *Admin) Health(ctx context.Context, c *request.Caller) (wire.Health, err
 	peersCtx, cancel := context.WithTimeout(ctx, a.cfg.HealthTimeout)
 	defer cancel()
 	asked := make(chan []wire.Peer, 1)
-	go func() { asked <- a.cluster.Peers(peersCtx) }() // this and ready may each take HealthTimeout
+	go func() { asked <- a.cluster.Peers(peersCtx) }() // this and ownHealth may each take HealthTimeout
+	h := a.ownHealth(ctx)
+	peers := <-asked
+	h.Raft.FailureTolerance = cluster.FailureTolerance(peers)
+	if err := cluster.CheckVoters(peers); err != nil && h.Status == wire.NodeHealthy {
+		h.Status = wire.NodeDegraded
+		h.Reason = err.Error()
+	}
+	return h, nil
+}
+
+// OwnHealth is Health without the faults of other voters, and without the failure tolerance.
+func (a *Admin) OwnHealth(ctx context.Context, c *request.Caller) (wire.Health, error) {
+	if err := request.Require(c, a.Monitoring()); err != nil {
+		return wire.Health{}, err
+	}
+	return a.ownHealth(ctx), nil
+}
+
+func (a *Admin) ownHealth(ctx context.Context) wire.Health {
 	history, historyErr := a.node.History()
 	h := wire.Health{Persistence: a.persistenceHealth(history, historyErr), Raft: a.raftHealth()}
 	if a.cfg.Warnings != nil {
@@ -53,15 +72,12 @@ func (a *Admin) Health(ctx context.Context, c *request.Caller) (wire.Health, err
 	if used, quota := h.Persistence.RegistryBytes, h.Persistence.RegistryQuotaBytes; quota > 0 && used > command.AlmostFull(quota) {
 		h.Warnings = append(slices.Clip(h.Warnings), fmt.Sprintf("the registry takes %d of %d bytes, so long outputs of checks are cut: %s", used, quota, apierror.QuotaAdvice))
 	}
-	ready := a.ready(ctx)
-	peers := <-asked
-	h.Raft.FailureTolerance = cluster.FailureTolerance(peers)
-	h.Status, h.Reason = a.diagnose(h, ready, peers)
-	return h, nil
+	h.Status, h.Reason = a.diagnose(h, a.ready(ctx))
+	return h
 }
 
 // diagnose returns the status of a health report, and its most serious reason.
-func (a *Admin) diagnose(h wire.Health, ready error, peers []wire.Peer) (status, reason string) {
+func (a *Admin) diagnose(h wire.Health, ready error) (status, reason string) {
 	degraded := a.node.Degraded()
 	switch {
 	case !h.Persistence.Healthy:
@@ -77,7 +93,7 @@ func (a *Admin) diagnose(h wire.Health, ready error, peers []wire.Peer) (status,
 	if a.cfg.Trouble != nil {
 		trouble = a.cfg.Trouble()
 	}
-	if err := cmp.Or(ready, degraded, a.node.CheckFreeSpace(), trouble, cluster.CheckVoters(peers)); err != nil {
+	if err := cmp.Or(ready, degraded, a.node.CheckFreeSpace(), trouble); err != nil {
 		return wire.NodeDegraded, err.Error()
 	}
 	return wire.NodeHealthy, ""

@@ -18,6 +18,7 @@ import (
 	"github.com/neogan74/konsul/internal/disk/ioerr"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -35,6 +36,7 @@ type Error struct {
 	Wait       time.Duration // the rest of the lock delay
 	Key        []byte        // the key that the error is about, if the request has several
 	OldestTime time.Time     // the start of the history, for a time before it
+	Removed    bool          // the node is not ready because it was removed from its cluster
 }
 
 // Number is a detail of an Error.
@@ -51,6 +53,8 @@ const RetrySoon = 1
 var (
 	// ErrDraining refuses or ends a long request while the node stops.
 	ErrDraining = &Error{Code: "shutting_down", Text: "this node is shutting down", RetryAfter: RetrySoon}
+	// ErrUnknownToken refuses a token that does not exist, or has expired.
+	ErrUnknownToken = &Error{Code: "unauthenticated", Text: acl.ErrUnknown.Error()}
 	// ErrCheckNotFound means that there is no check with the id.
 	ErrCheckNotFound = errors.New("check not found")
 	// ErrContended means that other writes changed the data during each attempt.
@@ -165,7 +169,8 @@ func Of(ctx context.Context, err error) *Error {
 func sentinelError(err error) *Error {
 	for _, s := range sentinels {
 		if errors.Is(err, s.is) {
-			return &Error{Code: s.code, Text: ioerr.Explain(err).Error(), RetryAfter: s.retryAfter}
+			removed := errors.Is(s.is, raftstore.ErrRemoved)
+			return &Error{Code: s.code, Text: ioerr.Explain(err).Error(), RetryAfter: s.retryAfter, Removed: removed}
 		}
 	}
 	return nil

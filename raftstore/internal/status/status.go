@@ -97,21 +97,25 @@ func Encode(err error) error {
 	return err
 }
 
-// Decode restores the meaning of another node's error. An error without a known code is
-// ErrOutcomeUnknown.
-func Decode(e *peer.Error) error {
+// Decode is DecodeFrom for an error of the leader.
+func Decode(e *peer.Error) error { return DecodeFrom("leader", e) }
+
+// DecodeFrom restores the meaning of another node's error, and puts node before its text. An error
+// without a known code is ErrOutcomeUnknown.
+func DecodeFrom(node string, e *peer.Error) error {
+	text := node + ": " + e.Text
 	for _, c := range codes {
 		if e.Code == c.code {
-			return &remoteError{is: c.err, text: e.Text}
+			return &remoteError{is: c.err, text: text}
 		}
 	}
 	switch e.Code {
 	case peer.CodeBusy:
-		return &remoteError{is: ErrOverloaded, text: e.Text}
+		return &remoteError{is: ErrOverloaded, text: text}
 	case peer.CodeUnknownMethod:
-		return &remoteError{is: ErrNotReady, text: e.Text}
+		return &remoteError{is: ErrNotReady, text: text}
 	}
-	return &remoteError{is: ErrOutcomeUnknown, text: e.Text}
+	return &remoteError{is: ErrOutcomeUnknown, text: text}
 }
 
 // remoteError has the other node's text and wraps the local sentinel error.
@@ -120,5 +124,5 @@ type remoteError struct {
 	text string
 }
 
-func (e *remoteError) Error() string { return "leader: " + e.text }
+func (e *remoteError) Error() string { return e.text }
 func (e *remoteError) Unwrap() error { return e.is }

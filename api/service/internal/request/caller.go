@@ -245,8 +245,6 @@ func Require(c *Caller, p permission.Permission) error {
 // Check returns an error if the token does not have a permission now.
 func Check(c *Caller, p permission.Permission) error { return p.Check(c.who) }
 
-var errUnknownToken = &apierror.Error{Code: "unauthenticated", Text: acl.ErrUnknown.Error()}
-
 // renew checks the required permission again if tokens or policies have changed, or if the token
 // can expire.
 func (a *access) renew(tokens *acl.State, now int64) error {
@@ -255,7 +253,7 @@ func (a *access) renew(tokens *acl.State, now int64) error {
 	}
 	who, err := tokens.Renew(a.who, now)
 	if err != nil {
-		return errUnknownToken
+		return apierror.ErrUnknownToken
 	}
 	a.tokens, a.who = tokens, who
 	return a.required.Check(who)
@@ -306,7 +304,7 @@ func (c *Caller) RefuseUnknownToken(ctx context.Context) error {
 		return nil
 	}
 	err := Identify(ctx, c, c.origin.Secret())
-	if errors.Is(err, errUnknownToken) {
+	if errors.Is(err, apierror.ErrUnknownToken) {
 		return err
 	}
 	return nil
@@ -369,7 +367,7 @@ func Authenticate(c *Caller, secret string) (err error) {
 	c.tokens, _ = c.backend.node.ACL()
 	c.who, err = c.tokens.Authenticate(secret, c.backend.node.ClusterTime())
 	if err != nil {
-		return errUnknownToken
+		return apierror.ErrUnknownToken
 	}
 	return nil
 }

@@ -87,7 +87,7 @@ func (l *longRequests) run(ctx context.Context) {
 		if err := l.backend.node.Readable(); err != nil {
 			// A response that has begun has its data.
 			reads := func(r *longRequest) bool { return !r.writes && r.response == nil }
-			l.endIf(reads, &apierror.Error{Code: "not_ready", Text: err.Error(), RetryAfter: apierror.RetrySoon})
+			l.endIf(reads, apierror.NotReady(err))
 		}
 		if l.backend.cfg.ACL {
 			l.reviewTokens()

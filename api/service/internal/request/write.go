@@ -120,7 +120,7 @@ func CatchUp(ctx context.Context, c *Caller) error {
 		return err
 	}
 	if c.who.Version == refused { // the token has expired, and this node's clock is behind
-		return errUnknownToken
+		return apierror.ErrUnknownToken
 	}
 	return nil
 }

@@ -124,16 +124,18 @@ func (f *benchFlags) measure(ctx context.Context, target *loadgen.HTTPTarget) (*
 // so a short measurement may end before the first error.
 func (f *benchFlags) nothingSucceeded(cmd *cobra.Command, result *loadgen.Result) error {
 	why := result.LastError
+	noLeader := result.Errors["no_leader"] > 0
 	if why == "" {
 		why = "none got a response"
 		if c, err := f.client(cmd); err == nil {
 			_, err = c.Cluster().Leader(context.WithoutCancel(cmd.Context()))
 			if err != nil {
 				why = errorCode(err)
+				noLeader = errors.Is(err, client.ErrNoLeader)
 			}
 		}
 	}
-	if strings.HasPrefix(why, "no_leader") || result.Errors["no_leader"] > 0 {
+	if noLeader {
 		why += "; are more than half of the nodes running? See `konsul cluster status`"
 	}
 	return fmt.Errorf("no request succeeded: %s", why)

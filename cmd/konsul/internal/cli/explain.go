@@ -85,6 +85,8 @@ func reason(err error) string {
 	return e.Error()
 }
 
+const unknownOutcomeAdvice = "check whether the change was applied before you try again"
+
 // advice says what to do about an error; "" if there is nothing to say.
 func advice(err error) string {
 	var e *client.Error
@@ -95,7 +97,7 @@ func advice(err error) string {
 	case e != nil && e.Proxy != "":
 		text := "the proxy is set by HTTP_PROXY; to reach the node without it, add its host to NO_PROXY"
 		if client.IsUnknownOutcome(err) {
-			text = "it may or may not have been applied: read before you try again; " + text
+			text = unknownOutcomeAdvice + "; " + text
 		}
 		return text
 	case e != nil && SecureAdvice(err, e.Address) != "":
@@ -103,25 +105,21 @@ func advice(err error) string {
 	case errors.Is(err, client.ErrNotKonsul):
 		return ""
 	case hungUp(err) && client.IsUnknownOutcome(err):
-		return "it may or may not have been applied: read before you try again (or is this the port of Raft, and not of the API?)"
+		return unknownOutcomeAdvice + " (or is this the port of Raft, and not of the API?)"
 	case hungUp(err):
 		return "is it the address of the API, and not of Raft?"
 	case client.IsUnreachable(err) && e != nil && !hasPort(e.Address):
 		return fmt.Sprintf("a URL without a port means port 80 or 443; a node is at %s, unless it is configured otherwise", net.JoinHostPort(strings.Trim(e.Address, "[]"), client.DefaultPort))
 	case client.IsUnreachable(err) && e != nil:
 		return unreachableAdvice(e.Address)
-	case client.IsUnknownOutcome(err) && strings.Contains(Reason(err), "may or may not have been applied"):
-		return "read before you try again"
 	case client.IsUnknownOutcome(err):
-		return "it may or may not have been applied: read before you try again"
+		return unknownOutcomeAdvice
 	case e != nil && e.Code == "exists" && e.ModifyIndex == 0: // a file; the server says what to do
 		return ""
 	case e != nil && e.Code == "permission":
 		return "nothing was changed: give the user that runs the node access to the file and its directory"
 	case client.IsCASConflict(err):
 		return "read the key again and decide"
-	case e != nil && e.Code == "member_exists" && strings.Contains(err.Error(), "konsul cluster leave"):
-		return "" // the server says what to do
 	case e != nil && registryAdvice[e.Code] != "":
 		return registryAdvice[e.Code]
 	case e != nil && !e.OldestTime.IsZero():
@@ -130,7 +128,7 @@ func advice(err error) string {
 		return fmt.Sprintf("the history of this node begins at index %d: try another node, or start again from the current state", e.OldestIndex)
 	case client.IsReset(err):
 		return "read everything again, then continue from there"
-	case errors.Is(err, client.ErrNotReady) && strings.Contains(err.Error(), "removed from the cluster"):
+	case errors.Is(err, apicall.ErrRemoved):
 		return "use another node; to let this one join again, stop it, rename its data directory and start it"
 	case errors.Is(err, client.ErrNoLeader):
 		return "are more than half of the nodes running? See `konsul cluster status`"
@@ -164,7 +162,7 @@ func unreachableAdvice(address string) string {
 	return "check that the nodes are running, and that --http-addr or " + clientenv.AddrVar + " has their addresses"
 }
 
-// registryAdvice is advice by the API's code, for services, sessions, locks, members and tokens.
+// registryAdvice is advice by the API's code, for services, sessions, locks and tokens.
 var registryAdvice = map[string]string{
 	"service_not_found":    "see `konsul service list --detail`",
 	"service_expired":      "its TTL has passed without a heartbeat: register it again",
@@ -177,7 +175,6 @@ var registryAdvice = map[string]string{
 	"policy_not_found":     "see `konsul acl policy list`; `konsul acl policy set` creates a policy",
 	"login_rule_not_found": "see `konsul acl login-rule list`",
 	"token_not_found":      "see `konsul acl token list`",
-	"member_exists":        "give the node another id (raft.node_id), or remove the lost member first with `konsul cluster leave ID`",
 }
 
 func hasPort(address string) bool {

@@ -60,8 +60,8 @@ func TestAdvice(t *testing.T) {
 		"a host agent": {args: "host reload", asked: "PUT /v1/agent/reload", response: "403 Permission denied",
 			out: "konsul: host reload: Permission denied; use --token-file with a management token, or one with hosts: {NAME: write} or agents: {NAME: write}\n"},
 		"unknown": {args: "kv put k v", asked: "PUT /kv/k", response: `504 {"error":"outcome unknown: it may or may not have been applied","code":"outcome_unknown"}`,
-			out: "konsul: kv put k: outcome unknown: it may or may not have been applied; read before you try again\n"},
-		"a removed node": {args: "kv get k", asked: "GET /kv/k", response: `503 {"error":"node was removed from the cluster","code":"not_ready"}`,
+			out: "konsul: kv put k: outcome unknown: it may or may not have been applied; check whether the change was applied before you try again\n"},
+		"a removed node": {args: "kv get k", asked: "GET /kv/k", response: `503 {"error":"node was removed from the cluster","code":"not_ready","removed":true}`,
 			out: "konsul: kv get k: node was removed from the cluster; use another node; to let this one join again, stop it, rename its data directory and start it\n"},
 		"a file that is not there": {args: "kv put k @home", out: "konsul: reading the value: open home: no such file or directory; a text that starts with @ comes from standard input, with - as VALUE\n"},
 	} {

@@ -101,7 +101,6 @@ func TestRegistryFailures(t *testing.T) {
 		"a lock delay":        {args: "kv put k v --acquire s", line: "PUT /kv/k?acquire=s", response: `409 {"error":"nobody may hold it for 4s more","code":"lock_delay","wait":"4s"}`, code: 1, says: []string{"for 4s more; try again after the lock delay"}},
 		"not the holder":      {args: "kv put k v --release s", line: "PUT /kv/k?release=s", response: `409 {"error":"nobody does","code":"not_holder"}`, code: 1, says: []string{"konsul kv get KEY --detail"}},
 		"too many keys":       {args: "kv put k v --acquire s", line: "PUT /kv/k?acquire=s", response: `409 {"error":"as many as it may","code":"limit_reached","limit":4096}`, code: 1, says: []string{"one more session"}},
-		"a taken member id":   {args: "cluster join h:1", line: "POST /cluster/join", response: `409 {"error":"a member with this id exists","code":"member_exists"}`, code: 1, says: []string{"raft.node_id", "konsul cluster leave ID"}},
 		"no address":          {args: "service register web --port 80", code: 2, says: []string{"--address is missing"}},
 		"no port":             {args: "service register web --address a", code: 2, says: []string{"--port is missing"}},
 		"a port":              {args: "service register web --address a --port 70000", code: 2, says: []string{"0 to 65535"}},

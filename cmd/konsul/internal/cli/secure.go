@@ -4,11 +4,11 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"strings"
 
 	"github.com/spf13/pflag"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/apicall"
 	"github.com/neogan74/konsul/internal/clientenv"
 )
 
@@ -46,11 +46,11 @@ func SecureAdvice(err error, address string) string {
 		name    x509.HostnameError
 		invalid x509.CertificateInvalidError
 	)
-	switch text := err.Error(); {
+	switch {
 	case !client.IsUnreachable(err):
-	case strings.Contains(text, "it speaks http,"):
+	case errors.Is(err, apicall.ErrSpeaksHTTP):
 		return "use the address http://" + address
-	case strings.Contains(text, "it speaks https,"):
+	case errors.Is(err, apicall.ErrSpeaksHTTPS):
 		return "use the address https://" + address + ", or give the certificate of that node's authority with --cacert or KONSUL_CACERT"
 	case errors.As(err, &unknown):
 		return "give the certificate of its authority with --cacert or KONSUL_CACERT"
@@ -58,7 +58,7 @@ func SecureAdvice(err error, address string) string {
 		return "use a name from the node's certificate, or give that name with --tls-server-name"
 	case errors.As(err, &invalid):
 		return "the node needs another certificate (tls.cert_file)"
-	case strings.Contains(text, "this client's certificate"):
+	case errors.Is(err, apicall.ErrClientCertificate):
 		return "give a certificate from an authority that the node trusts (tls.client_ca_file) with --client-cert and --client-key"
 	}
 	return ""

@@ -101,7 +101,7 @@ func (a *Agent) Identify(ctx context.Context, own string, maxAge time.Duration) 
 	case own == "" && a.tokens.outdated(tokens, err):
 		return a.Identify(ctx, own, maxAge)
 	case denied(err):
-		return nil, apierror.New("unauthenticated", "%v", acl.ErrUnknown)
+		return nil, apierror.ErrUnknownToken
 	case known && have.outlasts(err, maxAge):
 		return have.Identity, nil
 	case noResponse && tokens == Tokens{} && !a.store.file.needsTokens.Load():
