@@ -17,6 +17,8 @@ func TestEachRuleReportsItsProblem(t *testing.T) {
 		{"p/p.go", "package p; var v = a && b || c", "parentheses"},
 		{"p/p.go", "package p; func f() { go f() }", "add a TestMain"},
 		{"p/p_test.go", "package p; func TestF() { testkit.AtMost() }", "to a benchmark"},
+		{"p/p.go", `package p; var v = strings.Contains(err.Error(), "full")`, "text of an error"},
+		{"p/p.go", `package p; var v = e.Message != "" && e.Message == "full"`, "text of an error"},
 		{workflow, "jobs:\n", "only the permission"},
 		{workflow, header + "  - uses: a/b@v1", "pin the action"},
 		{workflow, header + "  permissions: write-all", "only a job of release.yml"},

@@ -47,7 +47,10 @@ func (c *checker) checkSource(file, text string) error {
 			c.checkHeader(n.Init)
 		case *ast.SwitchStmt:
 			c.checkHeader(n.Init)
+		case *ast.CallExpr:
+			c.checkSearch(file, n)
 		case *ast.BinaryExpr:
+			c.checkComparison(file, n)
 			if n.Op == token.LOR && (isAnd(n.X) || isAnd(n.Y)) {
 				c.reportAt(n.OpPos, "put parentheses around &&, or give it a name")
 			}
