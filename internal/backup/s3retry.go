@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"sync/atomic"
 	"time"
 
+	"github.com/cenkalti/backoff/v5"
 	"github.com/minio/minio-go/v7"
 
 	"github.com/neogan74/konsul/internal/clock/sleep"
@@ -27,18 +27,19 @@ const (
 	// send nothing until they have copied the whole file.
 	completionTimeout = 30 * time.Minute
 
-	firstRetryPause = 100 * time.Millisecond
-	maxRetryPause   = 4 * time.Second
+	// Each pause varies by a third, so that concurrent downloads do not retry at the same moment.
+	firstRetryPause = 75 * time.Millisecond
+	maxRetryPause   = 3 * time.Second
 )
 
 // retry repeats a request while it fails temporarily, for retryFor after its first failure. It
-// returns the last error.
+// returns the last error. backoff.Retry would count from the start of a long upload instead.
 func (s *s3Store) retry(ctx context.Context, request func() error) error {
 	err := request()
 	giveUp := time.Now().Add(s.retryFor)
-	for pause := firstRetryPause; s.isTemporary(err) && time.Now().Before(giveUp); pause = min(2*pause, maxRetryPause) {
-		// The random part keeps concurrent downloads from retrying at the same moment.
-		if sleep.For(ctx, pause/2+rand.N(pause/2)) != nil {
+	pauses := backoff.ExponentialBackOff{InitialInterval: firstRetryPause, MaxInterval: maxRetryPause, Multiplier: 2, RandomizationFactor: 1.0 / 3}
+	for s.isTemporary(err) && time.Now().Before(giveUp) {
+		if sleep.For(ctx, pauses.NextBackOff()) != nil {
 			break
 		}
 		err = request()
