@@ -43,11 +43,15 @@ type diskWatch struct {
 	checking  sync.Mutex
 	unchecked atomic.Int64
 
-	low  atomic.Bool
-	out  atomic.Bool
-	free atomic.Int64
+	measured atomic.Pointer[diskState] // nil before the first measurement
+}
+
+// diskState is the result of one measurement.
+type diskState struct {
+	level spaceLevel
+	free  int64 // in bytes; 0 if the disk is not measured
 	// fault is why the disk accepts no writes, if not for lack of space.
-	fault atomic.Pointer[error]
+	fault error
 }
 
 func newDiskWatch(dir string, minFree, reserve int64, log hclog.Logger) *diskWatch {
@@ -85,21 +89,30 @@ func sameDevice(a, b string) bool {
 	return unix.Stat(a, &sa) == nil && unix.Stat(b, &sb) == nil && sa.Dev == sb.Dev
 }
 
+// state returns the latest measurement.
+func (d *diskWatch) state() diskState {
+	if s := d.measured.Load(); s != nil {
+		return *s
+	}
+	return diskState{level: spaceForAll}
+}
+
 // belowMinimum reports whether this node must not accept more data.
-func (d *diskWatch) belowMinimum() bool { return d.low.Load() }
+func (d *diskWatch) belowMinimum() bool { return d.state().level != spaceForAll }
 
 // belowReserve reports whether this node must not accept any command.
-func (d *diskWatch) belowReserve() bool { return d.out.Load() }
+func (d *diskWatch) belowReserve() bool { return d.state().level == noSpace }
 
 // spare returns the free bytes above the minimum; no limit if they are not measured.
 func (d *diskWatch) spare() int64 {
+	s := d.state()
 	switch {
-	case d.belowMinimum():
+	case s.level != spaceForAll:
 		return 0
-	case d.free.Load() == 0:
+	case s.free == 0:
 		return math.MaxInt64
 	}
-	return d.free.Load() - d.minFree
+	return s.free - d.minFree
 }
 
 // refusal returns why this node must not accept any command, or nil.
@@ -113,13 +126,14 @@ func (d *diskWatch) refusal() error {
 // err is ErrDiskFull with the free space and the remedy, or ErrNotReady with another fault of the
 // disk.
 func (d *diskWatch) err() error {
-	if fault := d.fault.Load(); fault != nil {
-		return fmt.Errorf("%w: it cannot write to its data directory: %w", ErrNotReady, *fault)
+	s := d.state()
+	if s.fault != nil {
+		return fmt.Errorf("%w: it cannot write to its data directory: %w", ErrNotReady, s.fault)
 	}
-	if d.belowReserve() {
-		return fmt.Errorf("%w: %d bytes are free, and even deletions need %d: free disk space on this node", ErrDiskFull, d.free.Load(), resumeAt(d.reserve))
+	if s.level == noSpace {
+		return fmt.Errorf("%w: %d bytes are free, and even deletions need %d: free disk space on this node", ErrDiskFull, s.free, resumeAt(d.reserve))
 	}
-	return fmt.Errorf("%w: %d bytes are free, and writes need %d: delete keys, or free disk space", ErrDiskFull, d.free.Load(), resumeAt(d.minFree))
+	return fmt.Errorf("%w: %d bytes are free, and writes need %d: delete keys, or free disk space", ErrDiskFull, s.free, resumeAt(d.minFree))
 }
 
 // appended is called after each append to the log.
@@ -143,48 +157,47 @@ func (d *diskWatch) check() {
 		d.log.Warn("cannot measure the free space", "error", err)
 		return
 	}
-	d.free.Store(free)
 	noFiles := files < minFiles
 	var why error
 	if d.engineWaits != nil {
 		why = d.engineWaits()
 	}
-	unusable := noFiles || why != nil
-	d.fault.Store(nil)
+	before := d.state().level
+	now := diskState{level: d.levelOf(free, before), free: free}
+	if noFiles || why != nil {
+		now.level = noSpace
+	}
+	cause := "the disk is full"
 	if why != nil && !mvcc.IsNoSpace(why) {
-		d.fault.Store(&why)
+		now.fault = why
+		cause = "its data directory cannot be written"
+	}
+	d.measured.Store(&now)
+	if now.level == before {
+		return
 	}
 	facts := []any{"dir", d.dir, "free", free, "min_free_space", d.minFree, "reserve", d.reserve, "out_of_inodes", noFiles, "engine_waits", why}
-	if out := d.out.Load(); crossed(out, free, d.reserve, unusable) {
-		d.out.Store(!out)
-		if !out {
-			d.log.Error("this node accepts no commands, not even deletions: "+d.cause(), facts...)
-		}
+	if before == spaceForAll {
+		d.log.Error("this node accepts no new data: "+cause, facts...)
 	}
-	if low := d.low.Load(); crossed(low, free, d.minFree, unusable) {
-		d.low.Store(!low)
-		if low {
-			d.log.Info("disk has space again: this node accepts writes", facts...)
-			return
-		}
-		d.log.Error("this node accepts no new data: "+d.cause(), facts...)
+	switch now.level {
+	case noSpace:
+		d.log.Error("this node accepts no commands, not even deletions: "+cause, facts...)
+	case spaceForAll:
+		d.log.Info("disk has space again: this node accepts writes", facts...)
 	}
 }
 
-func (d *diskWatch) cause() string {
-	if d.fault.Load() != nil {
-		return "its data directory cannot be written"
+// levelOf returns the level of a disk with free bytes, given its previous level.
+func (d *diskWatch) levelOf(free int64, before spaceLevel) spaceLevel {
+	switch {
+	case free < d.reserve, before == noSpace && free < resumeAt(d.reserve):
+		return noSpace
+	case free < d.minFree, before != spaceForAll && free < resumeAt(d.minFree):
+		return spaceForDeletions
 	}
-	return "the disk is full"
+	return spaceForAll
 }
 
 // resumeAt returns the free space that a disk needs after it has fallen below limit.
 func resumeAt(limit int64) int64 { return limit + limit/4 }
-
-// crossed reports whether the disk has gone below a limit, or back above it.
-func crossed(below bool, free, limit int64, unusable bool) bool {
-	if below {
-		return !unusable && free >= resumeAt(limit)
-	}
-	return unusable || free < limit
-}

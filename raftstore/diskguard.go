@@ -93,16 +93,6 @@ func (r spaceLevel) String() string {
 	return [...]string{"for all", "for deletions", "none", "unknown"}[r]
 }
 
-func (d *diskWatch) spaceLevel() spaceLevel {
-	switch {
-	case d.belowReserve():
-		return noSpace
-	case d.belowMinimum():
-		return spaceForDeletions
-	}
-	return spaceForAll
-}
-
 // diskReport is a voter's response about its disk. The fields are sent in order, big endian.
 type diskReport struct {
 	Space spaceLevel
@@ -118,7 +108,7 @@ type diskReports map[raft.ServerID]diskReport
 
 func (g *diskGuard) report() diskReport {
 	since, resigned := g.resigned.Since()
-	return diskReport{Space: g.disk.spaceLevel(), LastIndex: g.raft.LastIndex(), Latency: g.latency.longest(), Resigned: resigned && since < resignFor}
+	return diskReport{Space: g.disk.state().level, LastIndex: g.raft.LastIndex(), Latency: g.latency.longest(), Resigned: resigned && since < resignFor}
 }
 
 func (g *diskGuard) handleDisk(context.Context, string, []byte) ([]byte, error) {

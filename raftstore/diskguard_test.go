@@ -85,3 +85,21 @@ func TestWhenADiskIsSlow(t *testing.T) {
 		})
 	}
 }
+
+func TestBothLimitsOfADiskHaveAHysteresis(t *testing.T) {
+	d := &diskWatch{minFree: 400, reserve: 100}
+	level := spaceForAll
+	for _, step := range []struct {
+		free int64
+		want spaceLevel
+	}{
+		{400, spaceForAll}, {399, spaceForDeletions}, {100, spaceForDeletions}, {99, noSpace},
+		{124, noSpace}, {125, spaceForDeletions}, {499, spaceForDeletions}, {500, spaceForAll},
+		{0, noSpace}, {499, spaceForDeletions},
+	} {
+		level = d.levelOf(step.free, level)
+		if level != step.want {
+			t.Fatalf("with %d free bytes the space is %q, want %q", step.free, level, step.want)
+		}
+	}
+}

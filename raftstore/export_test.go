@@ -118,13 +118,18 @@ func (s *Store) AgeCheckpoint() {
 func (s *Store) SetDiskFull(full bool) { s.SetDiskLow(full) }
 
 // SetDiskLow is SetDiskFull.
-func (s *Store) SetDiskLow(low bool) {
-	s.disk.low.Store(low)
-	s.disk.out.Store(low)
-}
+func (s *Store) SetDiskLow(low bool) { s.disk.setLevel(noSpace, low) }
 
 // SetDiskShort says that the disk has space for deletions only.
-func (s *Store) SetDiskShort(short bool) { s.disk.low.Store(short) }
+func (s *Store) SetDiskShort(short bool) { s.disk.setLevel(spaceForDeletions, short) }
+
+// setLevel gives the disk a level if on is true, and otherwise space for all commands.
+func (d *diskWatch) setLevel(level spaceLevel, on bool) {
+	if !on {
+		level = spaceForAll
+	}
+	d.measured.Store(&diskState{level: level, free: d.state().free})
+}
 
 // TermOf is the term of an entry in this node's log, 0 = not there.
 func (s *Store) TermOf(index uint64) uint64 { return s.logs.TermOf(index) }

@@ -123,7 +123,7 @@ func (s *Store) compact(ctx context.Context) (mvcc.Maintained, error) {
 // snapshotFits checks whether a snapshot would leave the reserve free. Its size is known only
 // when it is made, so it is made and discarded. Errors: ErrDiskFull.
 func (n *node) snapshotFits(ctx context.Context) error {
-	_, _, err := n.fsm.Backup(ctx, &allowance{n.disk.free.Load() - resumeAt(n.disk.reserve)}, 0, nil)
+	_, _, err := n.fsm.Backup(ctx, &allowance{n.disk.state().free - resumeAt(n.disk.reserve)}, 0, nil)
 	if err != nil {
 		return fmt.Errorf("a snapshot does not fit: %w", err)
 	}

@@ -221,7 +221,7 @@ func (c *stateCollector) Collect(ch chan<- prometheus.Metric) {
 		gauge(d.contact, contact.Seconds())
 	}
 	gauge(d.queue, float64(s.queue.slots.inUse()))
-	gauge(d.free, float64(s.disk.free.Load()))
+	gauge(d.free, float64(s.disk.state().free))
 	gauge(d.snapshot, float64(s.fsm.SnapshotIndex()))
 	gauge(d.clock, time.Duration(s.ClusterTime()).Seconds())
 	if s.raft.State() != raft.Leader {

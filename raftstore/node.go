@@ -208,7 +208,7 @@ func (n *node) CheckFreeSpace() error {
 
 // FreeSpace returns the free bytes of the data directory's disk. It is 0 for a node in memory and
 // for one without Config.MinFreeSpace, which do not measure it.
-func (n *node) FreeSpace() int64 { return n.disk.free.Load() }
+func (n *node) FreeSpace() int64 { return n.disk.state().free }
 
 // usable returns why this node accepts no requests, or nil.
 func (n *node) usable() error {
