@@ -26,6 +26,9 @@ import (
 // has no cluster yet: call Bootstrap, or SetClusterID and have a leader add it. Errors:
 // ErrBadConfig, ErrLocked, ErrDamaged, datadir.ErrWrongOwner.
 func Open(cfg Config) (*Store, error) {
+	if err := checkVersions(); err != nil {
+		return nil, err
+	}
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
 		return nil, err

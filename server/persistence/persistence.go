@@ -131,7 +131,11 @@ func NewEngine(cfg Config, log hclog.Logger) (Engine, error) {
 		return nil, fmt.Errorf("%w: unknown type %q, it must be %q or %q", ErrBadConfig, cfg.Type, TypeBadger, TypeMemory)
 	}
 	if !cfg.Enabled || cfg.Type == TypeMemory {
-		return openMemory(cfg.BackupDir, log), nil
+		e, err := engine.Open("", cfg.BackupDir, false, log)
+		if err != nil {
+			return nil, err
+		}
+		return &MemoryEngine{e}, nil
 	}
 	e, err := openBadger(cfg, log)
 	if err != nil {
@@ -147,8 +151,15 @@ func NewBadgerEngine(dataDir string, syncWrites bool, log hclog.Logger) (*Badger
 }
 
 // NewMemoryEngine returns an empty engine that loses its data at Close. It has goroutines until
-// then.
-func NewMemoryEngine() *MemoryEngine { return openMemory("", nil) }
+// then. It panics if the program has an untested version of Badger or Raft; [NewEngine] returns
+// that error instead.
+func NewMemoryEngine() *MemoryEngine {
+	e, err := engine.Open("", "", false, nil)
+	if err != nil {
+		panic(fmt.Sprintf("persistence: opening an engine in memory: %v", err))
+	}
+	return &MemoryEngine{e}
+}
 
 func openBadger(cfg Config, log hclog.Logger) (*BadgerEngine, error) {
 	if cfg.DataDir == "" {
@@ -159,13 +170,4 @@ func openBadger(cfg Config, log hclog.Logger) (*BadgerEngine, error) {
 		return nil, err
 	}
 	return &BadgerEngine{e}, nil
-}
-
-func openMemory(backupDir string, log hclog.Logger) *MemoryEngine {
-	e, err := engine.Open("", backupDir, false, log)
-	if err != nil {
-		// It uses no file, no port and no input, so only a defect can make it fail.
-		panic(fmt.Sprintf("persistence: opening an engine in memory: %v", err))
-	}
-	return &MemoryEngine{e}
 }

@@ -17,25 +17,55 @@ import (
 
 // Badger detects a damaged block, but keeps the error in an unexported field of the table's
 // iterator. This file has all access to such fields. If a new version of Badger renames one or
-// changes its type, the program and every test panic at their start.
+// changes its type, CheckFields fails.
+
+// missingFields names the fields that this version of Badger lacks. It is complete when the
+// package is initialized.
+var missingFields []string
+
+// CheckFields returns an error if Badger lacks a field that this package uses. A Guard must not be
+// used then.
+func CheckFields() error {
+	if len(missingFields) == 0 {
+		return nil
+	}
+	return fmt.Errorf("this program has a version of Badger that Konsul cannot use, because it lacks %s: "+
+		"build it with the version in docs/guides/embedding.md", strings.Join(missingFields, ", "))
+}
 
 // field is the offset of an unexported field of type F in the struct S.
 type field[S, F any] uintptr
 
-// findField returns the field at path, for example "left.iter".
+// findField returns the field at path, for example "left.iter", or adds it to missingFields. The
+// step "*" leads to the element of a pointer or a slice; the offset is useless then.
 func findField[S, F any](path string) field[S, F] {
-	typ, offset := reflect.TypeFor[S](), uintptr(0)
-	for name := range strings.SplitSeq(path, ".") {
-		f, found := typ.FieldByName(name)
-		if !found {
-			panic(fmt.Sprintf("Badger's %v has no field %s", reflect.TypeFor[S](), path))
-		}
-		typ, offset = f.Type, offset+f.Offset
-	}
+	typ, offset := follow(reflect.TypeFor[S](), path)
 	if typ != reflect.TypeFor[F]() {
-		panic(fmt.Sprintf("the field %s of Badger's %v is a %v", path, reflect.TypeFor[S](), typ))
+		missingFields = append(missingFields, fmt.Sprintf("%v.%s of type %v", reflect.TypeFor[S](), path, reflect.TypeFor[F]()))
 	}
 	return field[S, F](offset)
+}
+
+// follow returns the type and the offset of the field at path, or nil if there is none.
+func follow(typ reflect.Type, path string) (reflect.Type, uintptr) {
+	var offset uintptr
+	for name := range strings.SplitSeq(path, ".") {
+		hasElement := typ.Kind() == reflect.Pointer || typ.Kind() == reflect.Slice
+		if name == "*" && hasElement {
+			typ = typ.Elem()
+			continue
+		}
+		if typ.Kind() != reflect.Struct {
+			return nil, 0
+		}
+		f, found := typ.FieldByName(name)
+		if !found || len(f.Index) > 1 { // the offset of a promoted field is in another struct
+			return nil, 0
+		}
+		typ = f.Type
+		offset += f.Offset
+	}
+	return typ, offset
 }
 
 // of returns the address of the field in s.
@@ -76,12 +106,20 @@ func addressOf[T any](v reflect.Value) *T {
 	return reflect.NewAt(v.Type(), v.Addr().UnsafePointer()).Interface().(*T)
 }
 
-// tree gives access to the tables of an open Badger. If its fields change, every Open fails.
+// tree gives access to the tables of an open Badger.
 type tree struct {
 	levels []locked[[]*table.Table]
 	// compacting has the ids of the tables that the running compactions read.
 	compacting locked[map[uint64]struct{}]
 }
+
+// These are the fields that newTree reads.
+var (
+	_ = findField[badger.DB, sync.RWMutex]("lc.*.cstatus.RWMutex")
+	_ = findField[badger.DB, map[uint64]struct{}]("lc.*.cstatus.tables")
+	_ = findField[badger.DB, sync.RWMutex]("lc.*.levels.*.*.RWMutex")
+	_ = findField[badger.DB, []*table.Table]("lc.*.levels.*.*.tables")
+)
 
 func newTree(bdb *badger.DB) *tree {
 	controller := reflect.ValueOf(bdb).Elem().FieldByName("lc").Elem()

@@ -18,6 +18,7 @@ import (
 	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 )
 
 // DB stores versions. Any goroutine may read. Only one at a time, the state machine, may use an
@@ -79,6 +80,9 @@ const closeTimeout = 10 * time.Second
 func Open(o Options, log hclog.Logger) (*DB, error) {
 	if log == nil {
 		log = hclog.NewNullLogger()
+	}
+	if err := badgerfiles.CheckFields(); err != nil {
+		return nil, fmt.Errorf("opening engine: %w", err)
 	}
 	if err := o.Badger.Validate(); err != nil {
 		return nil, fmt.Errorf("opening engine: %w", err)
