@@ -85,6 +85,23 @@ func TestSourcesNamePagesThatExist(t *testing.T) {
 	}
 }
 
+// A design names tests as the evidence for its claims.
+func TestDesignsNameTestsThatExist(t *testing.T) {
+	declaration := regexp.MustCompile(`func (Test\w+)\(`)
+	exists := map[string]bool{}
+	for _, file := range files(t, `_test\.go$`) {
+		for _, m := range declaration.FindAllStringSubmatch(read(t, file), -1) {
+			exists[m[1]] = true
+		}
+	}
+	mention := regexp.MustCompile("`(Test[A-Z]\\w+)`")
+	for _, file := range files(t, `DESIGN\.md$`) {
+		for _, m := range mention.FindAllStringSubmatch(read(t, file), -1) {
+			assert.True(t, exists[m[1]], "%s names %s, which does not exist", file, m[1])
+		}
+	}
+}
+
 func TestTheIndexHasEveryPage(t *testing.T) {
 	const index = "docs/README.md"
 	linked := parsePage(index, read(t, index)).links()
