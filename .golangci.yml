@@ -218,19 +218,20 @@ linters:
           deny:
             - {pkg: github.com/neogan74/konsul/api/service, desc: no subject imports another}
         client:
-          files: ["**/client/*.go", "**/client/wire/*.go", "**/internal/apicall/**", "**/internal/clientenv/*.go", "**/internal/clock/sleep/*.go", "**/internal/security/pemfile/*.go", "!$test"]
+          files: ["${base-path}/client/**", "**/internal/jsonscan/*.go", "**/internal/clock/sleep/*.go", "**/internal/security/pemfile/*.go", "!$test"]
           list-mode: strict
           allow:
             - $gostd
             - github.com/neogan74/konsul/client/wire
-            - github.com/neogan74/konsul/internal/apicall
-            - github.com/neogan74/konsul/internal/clientenv
+            - github.com/neogan74/konsul/client/apicall
+            - github.com/neogan74/konsul/client/clientenv
             - github.com/neogan74/konsul/internal/clock/sleep
+            - github.com/neogan74/konsul/internal/jsonscan
             - github.com/neogan74/konsul/internal/security/pemfile
         internal:
-          files: ["${base-path}/internal/**", "!$test"]
+          files: ["${base-path}/internal/**", "!$test", "!**/logintest/*.go"] # only tests use logintest
           list-mode: lax
-          allow: [github.com/neogan74/konsul/internal, github.com/neogan74/konsul/client/wire] # wire imports nothing
+          allow: [github.com/neogan74/konsul/internal]
           deny:
             - {pkg: github.com/neogan74/konsul, desc: internal imports nothing above it}
         logging:

@@ -8,8 +8,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // ACL has the calls that manage tokens and policies. [Client.ACL] returns it.

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // ApplyOptions have the wanted state of a prefix.

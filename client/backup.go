@@ -5,8 +5,8 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // Backups has the calls that copy the data and bring it back: backups, exports and imports.

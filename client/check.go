@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // CheckStatus is passing, warning or critical.

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/client/apicall"
 )
 
 // Defaults of Config.

@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // Cluster has the calls that inspect and change the members of the cluster. [Client.Cluster]

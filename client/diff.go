@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // Difference is a key that differs between two states: in its existence, its value, its flags, or

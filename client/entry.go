@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/apicall"
-	"github.com/neogan74/konsul/internal/apicall/jsonscan"
+	"github.com/neogan74/konsul/internal/jsonscan"
 )
 
 // MaxKeyLen is the length of the longest key, in bytes.

@@ -1,7 +1,7 @@
 package client
 
 import (
-	"github.com/neogan74/konsul/internal/clientenv"
+	"github.com/neogan74/konsul/client/clientenv"
 )
 
 // NewFromEnv returns a client with the configuration of [ConfigFromEnv]. It sends no request.

@@ -3,7 +3,7 @@ package client
 import (
 	"errors"
 
-	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/client/apicall"
 )
 
 // The kinds of failure, for errors.Is. One *Error may be several of them.

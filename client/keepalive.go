@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 

@@ -5,9 +5,9 @@ import (
 	"net/http"
 	"strconv"
 
+	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/apicall"
-	"github.com/neogan74/konsul/internal/apicall/jsonscan"
+	"github.com/neogan74/konsul/internal/jsonscan"
 )
 
 // PutResult is the result of a put.

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/neogan74/konsul/internal/apicall"
-	"github.com/neogan74/konsul/internal/apicall/jsonscan"
+	"github.com/neogan74/konsul/client/apicall"
+	"github.com/neogan74/konsul/internal/jsonscan"
 )
 
 // ListOptions select the keys of a list.

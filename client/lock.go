@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // The types of login rules.

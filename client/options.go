@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/client/apicall"
 )
 
 // Meta has the information in the headers of a response.

@@ -5,7 +5,7 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/client/apicall"
 )
 
 // request is one call of the API. It is not an alias, because options.go gives it methods. The

@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // RollbackOptions select the keys and the target of a rollback.

@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // Service is the registration of an instance of a service.

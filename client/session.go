@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // Behavior says what happens to the keys of a session that ends.

@@ -6,8 +6,8 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // Conflict selects how an import treats a key, a service or a node that exists.

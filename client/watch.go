@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 

@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/clientenv"
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
-	"github.com/neogan74/konsul/internal/clientenv"
 	"github.com/neogan74/konsul/internal/localapi"
 )
 

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/client/hostapi"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/clock/sleep"
-	"github.com/neogan74/konsul/internal/hostapi"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"

@@ -18,9 +18,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/client/apicall"
+	"github.com/neogan74/konsul/client/hostapi"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/apicall"
-	"github.com/neogan74/konsul/internal/hostapi"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )

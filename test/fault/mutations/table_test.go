@@ -168,7 +168,7 @@ var mutations = []mutation{
 		faults: "isolate,one-way", message: `a write (is applied more often|that was refused is applied).*`,
 	},
 	{
-		name: "a cancelled call as not applied", file: "internal/apicall/batch.go",
+		name: "a cancelled call as not applied", file: "client/apicall/batch.go",
 		old: "req, sent, ctx.Err())", new: "req, sent && req.Read, ctx.Err())",
 		faults: "slow-link", message: `a write that was refused is applied.*`,
 	},

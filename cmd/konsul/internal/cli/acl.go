@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/internal/clientenv"
+	"github.com/neogan74/konsul/client/clientenv"
 )
 
 // ACLCommand returns `konsul acl`. resetACL lets a stopped node allow one more bootstrap; nil =

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/internal/clientenv"
+	"github.com/neogan74/konsul/client/clientenv"
 )
 
 // Helpers for subcommands that another package adds to a command of this package.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/bench/loadgen"
 	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/client/apicall"
 )
 
 // benchFlags are the flags of `konsul bench`.

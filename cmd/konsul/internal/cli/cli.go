@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/internal/clientenv"
+	"github.com/neogan74/konsul/client/clientenv"
 )
 
 // retryTimeout is how long a command retries a request that was not applied. An election takes

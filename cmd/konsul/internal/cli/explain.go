@@ -11,8 +11,8 @@ import (
 	"syscall"
 
 	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/internal/apicall"
-	"github.com/neogan74/konsul/internal/clientenv"
+	"github.com/neogan74/konsul/client/apicall"
+	"github.com/neogan74/konsul/client/clientenv"
 )
 
 // explain turns an error into one line: what failed, why, and what to do next.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/neogan74/konsul/internal/clientenv"
+	"github.com/neogan74/konsul/client/clientenv"
 	"github.com/neogan74/konsul/internal/spelling"
 )
 

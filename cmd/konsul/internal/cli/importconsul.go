@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/clientenv"
 	"github.com/neogan74/konsul/cmd/konsul/internal/consulcopy"
-	"github.com/neogan74/konsul/internal/clientenv"
 )
 
 // The environment variables for the secret of Consul's token, as Consul's own commands have them.

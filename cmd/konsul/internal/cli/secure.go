@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/internal/apicall"
-	"github.com/neogan74/konsul/internal/clientenv"
+	"github.com/neogan74/konsul/client/apicall"
+	"github.com/neogan74/konsul/client/clientenv"
 )
 
 // Secure has the flags of a command for https.

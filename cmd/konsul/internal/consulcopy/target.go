@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/client/apicall"
 )
 
 // CatalogOf returns Options.Catalog for the cluster of a client's configuration. It uses the /v1

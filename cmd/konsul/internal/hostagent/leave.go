@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/internal/hostapi"
+	"github.com/neogan74/konsul/client/hostapi"
 )
 
 // leaveTimeout leaves time to try a second server after one that hangs.

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/apicall"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 

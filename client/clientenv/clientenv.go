@@ -14,7 +14,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/internal/security/pemfile"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/internal/apicall"
-	"github.com/neogan74/konsul/internal/hostapi"
+	"github.com/neogan74/konsul/client/apicall"
+	"github.com/neogan74/konsul/client/hostapi"
 )
 
 func TestResponsesCanBeBounded(t *testing.T) {

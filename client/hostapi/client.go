@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/client/apicall"
 )
 
 // dnsTimeout bounds one attempt of ExchangeDNS. Resolvers wait for a few seconds in all.

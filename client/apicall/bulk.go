@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/apicall/jsonscan"
+	"github.com/neogan74/konsul/internal/jsonscan"
 )
 
 // This file translates between single requests and the operations of POST /bulk.

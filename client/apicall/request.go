@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/apicall/jsonscan"
+	"github.com/neogan74/konsul/internal/jsonscan"
 )
 
 // Request is one call of the API, before it has an address.
