@@ -2,4 +2,6 @@
 // limits, authorizes it with package service, and records it in the metrics and the audit log.
 //
 // The routes belong to surfaces, which are the packages below this one. See DESIGN.md.
+//
+// This package is not meant for other modules: its API may change in any release.
 package api

@@ -1,5 +1,7 @@
 // Package cluster manages the membership of a cluster: forming it, joining and leaving, votes and
 // addresses, and forwarding operations to the leader. See DESIGN.md.
+//
+// This package is not meant for other modules: its API may change in any release.
 package cluster
 
 import (

@@ -1,6 +1,8 @@
 // Package fsm is the state machine: it turns the entries of the Raft log into
 // versions of the engine, notifies watchers of changes, and writes and restores
 // snapshots. DESIGN.md has the rules that every change here must keep.
+//
+// This package is not meant for other modules: its API may change in any release.
 package fsm
 
 import (

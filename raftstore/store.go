@@ -1,5 +1,7 @@
 // Package raftstore implements a node of the cluster: reads, writes and membership on top of a
 // Raft log. See DESIGN.md.
+//
+// This package is not meant for other modules: its API may change in any release.
 package raftstore
 
 import (

@@ -1,5 +1,7 @@
 // Package apitest is the test kit of the API: a node without a log, test doubles with function
 // fields, and a client that returns responses unchanged.
+//
+// This package is not meant for other modules: its API may change in any release.
 package apitest
 
 import (

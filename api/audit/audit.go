@@ -1,5 +1,7 @@
 // Package audit writes the audit log through a bounded queue and one goroutine, so that requests do
 // not wait for the disk.
+//
+// This package is not meant for other modules: its API may change in any release.
 package audit
 
 import (

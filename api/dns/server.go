@@ -1,6 +1,8 @@
 // Package dns answers DNS queries for services and nodes below one domain, with the names that
 // HashiCorp Consul gives them. It reads the state of this node, so it also answers while there is
 // no leader. docs/reference/dns.md has the contract.
+//
+// This package is not meant for other modules: its API may change in any release.
 package dns
 
 import (

@@ -1,5 +1,7 @@
 // Package forward is the route with which a host agent passes requests on to the servers. Package
 // client chooses the server and decides about retries. See ../DESIGN.md.
+//
+// This package is not meant for other modules: its API may change in any release.
 package forward
 
 import (

@@ -3,6 +3,8 @@
 // The native API, Consul's API, DNS and the console are surfaces: they decode a request, call an
 // operation with a [Caller], and encode the result. No surface decides about permissions or health,
 // and no operation knows HTTP. Each subject has a package below this one. See DESIGN.md.
+//
+// This package is not meant for other modules: its API may change in any release.
 package service
 
 import (

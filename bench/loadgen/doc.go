@@ -54,4 +54,6 @@
 // them delivery measures the generator as well. Package client drops events that the server
 // sends again for the same position of the log, so the checks cover the events that a consumer
 // receives, not every byte on the wire.
+//
+// This package is not meant for other modules: its API may change in any release.
 package loadgen

@@ -3,4 +3,6 @@
 // hostapi build their calls on it.
 //
 // Programs import it through package client, so it must not depend on other modules.
+//
+// This package is not meant for other modules: its API may change in any release.
 package apicall

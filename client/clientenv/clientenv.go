@@ -3,6 +3,8 @@
 // rules: a flag overrides its variable, and an empty value counts as none.
 //
 // Programs import it through package client, so it must not depend on other modules.
+//
+// This package is not meant for other modules: its API may change in any release.
 package clientenv
 
 import (

@@ -1,5 +1,7 @@
 // Package hostapi has the part of the HTTP API that only host agents use: the bodies, which the
 // servers share, and the agent's client.
+//
+// This package is not meant for other modules: its API may change in any release.
 package hostapi
 
 import (

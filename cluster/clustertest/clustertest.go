@@ -1,5 +1,7 @@
 // Package clustertest runs clusters in one process: real stores and their managers, and the part of
 // the HTTP API that nodes need to form a cluster. Like raftstoretest, it works best in bubble.Test.
+//
+// This package is not meant for other modules: its API may change in any release.
 package clustertest
 
 import (

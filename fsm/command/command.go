@@ -3,6 +3,8 @@
 //
 // Package fsm applies them. A proposer calls Validate and Encode, the state machine calls Decode
 // and Unmarshal.
+//
+// This package is not meant for other modules: its API may change in any release.
 package command
 
 import (

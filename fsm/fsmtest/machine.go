@@ -1,5 +1,7 @@
 // Package fsmtest is the test kit of the state machine: a machine on a real engine, a generator of
 // commands, and a model of their expected effects.
+//
+// This package is not meant for other modules: its API may change in any release.
 package fsmtest
 
 import (

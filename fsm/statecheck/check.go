@@ -4,6 +4,8 @@
 //
 // It reads a state once, in key order, and keeps no more than one record in memory. Records
 // of two kinds that must match are compared by sums (balance).
+//
+// This package is not meant for other modules: its API may change in any release.
 package statecheck
 
 import (

@@ -2,6 +2,8 @@
 // form of it runs on a raftstore.Store: reads are linearizable, and a write is one log entry. New
 // uses the store of a node, and Open creates a store without ports. See "Embedded engines" in
 // DESIGN.md of package raftstore.
+//
+// This package is not meant for other modules: its API may change in any release.
 package engine
 
 import (

@@ -1,5 +1,7 @@
 // Package offline works on the data directories of nodes that are not running. See DESIGN.md of
 // package raftstore.
+//
+// This package is not meant for other modules: its API may change in any release.
 package offline
 
 import (

@@ -1,6 +1,8 @@
 // Package raftstoretest runs clusters in one process, and stops them with the test.
 //
 // Use it inside bubble.Test. Outside a bubble the nodes use real sockets, and elections are slow.
+//
+// This package is not meant for other modules: its API may change in any release.
 package raftstoretest
 
 import (

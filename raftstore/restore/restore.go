@@ -1,4 +1,6 @@
 // Package restore replaces the state of a running cluster by a backup. See DESIGN.md.
+//
+// This package is not meant for other modules: its API may change in any release.
 package restore
 
 import (

@@ -4,6 +4,8 @@
 // The same workload and checker run on two kinds of World: whole nodes in a testing/synctest bubble
 // (`make simulate`), and real processes (test/e2e/cluster and test/fault). DESIGN.md explains the
 // checks, and how to read a failure.
+//
+// This package is not meant for other modules: its API may change in any release.
 package sim
 
 import (

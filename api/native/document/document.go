@@ -7,6 +7,8 @@
 // name them. format.go has the records.
 //
 // A document can have any length. Both directions keep only one record in memory.
+//
+// This package is not meant for other modules: its API may change in any release.
 package document
 
 import (

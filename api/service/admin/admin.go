@@ -1,5 +1,7 @@
 // Package admin has the operations of operators: on the members of the cluster, and on this node's
 // health, engine, profiles and log.
+//
+// This package is not meant for other modules: its API may change in any release.
 package admin
 
 import (

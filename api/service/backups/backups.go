@@ -1,5 +1,7 @@
 // Package backups has the requests that save, list, download and restore backups. internal/backup
 // has the files and the schedule, and raftstore/restore replaces the state.
+//
+// This package is not meant for other modules: its API may change in any release.
 package backups
 
 import (

@@ -1,5 +1,7 @@
 // Package catalog has the operations on instances, checks, nodes, sessions and user events, and the
 // queries that find them.
+//
+// This package is not meant for other modules: its API may change in any release.
 package catalog
 
 import (

@@ -1,5 +1,7 @@
 // Package kv has the operations on keys: reads, lists, writes, transactions, locks, the history of
 // a key, and rollbacks. See DESIGN.md.
+//
+// This package is not meant for other modules: its API may change in any release.
 package kv
 
 import (

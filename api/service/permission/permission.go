@@ -1,5 +1,7 @@
 // Package permission describes what a route or an operation needs from a token, such as write
 // access to one key. internal/security/acl has the other side: what a token allows.
+//
+// This package is not meant for other modules: its API may change in any release.
 package permission
 
 import (

@@ -1,6 +1,8 @@
 // Package transfer exports and imports keys, services and nodes as single records. Unlike a backup,
 // an export has only the data that its caller may read, and an import adds to the present data.
 // api/native/document encodes the records as JSON.
+//
+// This package is not meant for other modules: its API may change in any release.
 package transfer
 
 import (

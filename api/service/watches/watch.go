@@ -1,5 +1,7 @@
 // Package watches streams the changes of keys and instances that a caller may read. fsm/watch finds
 // the changes; this package chooses the start of a stream, and filters it by permissions.
+//
+// This package is not meant for other modules: its API may change in any release.
 package watches
 
 import (

@@ -1,5 +1,7 @@
 // Package living runs the programs that a restore must not disturb: the Go client, `konsul lock`,
 // a host agent, and a client of Consul's API. Each keeps an instance or a lock alive.
+//
+// This package is not meant for other modules: its API may change in any release.
 package living
 
 import (

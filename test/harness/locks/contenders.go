@@ -9,6 +9,8 @@
 //   - no other contender may rely on the same lock;
 //   - no other contender may have used a greater fencing token with the guarded resource;
 //   - the session may not end.
+//
+// This package is not meant for other modules: its API may change in any release.
 package locks
 
 import (
