@@ -179,18 +179,18 @@ func TestAWriteWithAnUnknownOutcomeIsNotRepeated(t *testing.T) {
 }
 
 // The status 500 of /v1 does not say that the outcome is unknown. Only the error's code does.
-func TestARenewalWithAnUnknownOutcomeGoesToTheNextServer(t *testing.T) {
+func TestARenewalWithAnUnknownOutcomeIsRepeated(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		l := apitest.NewLocal(t)
-		deposed := &apitest.Node{Node: l}
-		deposed.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) {
+		node := &apitest.Node{Node: apitest.NewLocal(t)}
+		upstream := startUpstream(t, service.Config{}, node, nil)
+		agent := agentOf(t, upstream)
+		session := agent.Post("/sessions", `{"ttl":"1h"}`).String("id")
+		node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) {
 			return nil, raftstore.ErrOutcomeUnknown
 		}
-		first := startUpstream(t, service.Config{}, deposed, nil)
-		second := startUpstream(t, service.Config{}, l, nil)
-		session := agentOf(t, second).Post("/sessions", `{"ttl":"1h"}`).String("id")
-		agentOf(t, first).Put("/v1/session/renew/"+session, "").Want(500)
-		agentOf(t, first, second).Put("/v1/session/renew/"+session, "").Want(200)
+		upstream.requests.Store(0)
+		agent.Put("/v1/session/renew/"+session, "").Want(500)
+		assert.Greater(t, upstream.requests.Load(), int32(1))
 	})
 }
 
