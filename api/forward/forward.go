@@ -1,5 +1,7 @@
 // Package forward is the route with which a host agent passes requests on to the servers. Package
 // client chooses the server and decides about retries. See ../DESIGN.md.
+//
+// This package is not meant for other modules: its API may change in any release.
 package forward
 
 import (
@@ -17,8 +19,8 @@ import (
 	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/permission"
-	"github.com/neogan74/konsul/internal/apicall"
-	"github.com/neogan74/konsul/internal/hostapi"
+	"github.com/neogan74/konsul/client/apicall"
+	"github.com/neogan74/konsul/client/hostapi"
 )
 
 const (

@@ -24,10 +24,10 @@ import (
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/admin"
 	"github.com/neogan74/konsul/api/ui"
+	"github.com/neogan74/konsul/client/apicall"
+	"github.com/neogan74/konsul/client/hostapi"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/apicall"
-	"github.com/neogan74/konsul/internal/hostapi"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -175,6 +175,22 @@ func TestAWriteWithAnUnknownOutcomeIsNotRepeated(t *testing.T) {
 		agentOf(t, first, second).Post("/bulk?consistency=linearizable", `{"ops":[{"op":"get","key":"b"}]}`).Want(200)
 		agentOf(t, first, second).Post("/bulk", `{"ops":[{"op":"delete","key":"b"}]}`).Want(504, "outcome_unknown")
 		agentOf(t, first, second).Put("/kv/c", strings.Repeat("x", 2<<20), "Idempotency-Key", "streamed").Want(504, "outcome_unknown")
+	})
+}
+
+// The status 500 of /v1 does not say that the outcome is unknown. Only the error's code does.
+func TestARenewalWithAnUnknownOutcomeIsRepeated(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		node := &apitest.Node{Node: apitest.NewLocal(t)}
+		upstream := startUpstream(t, service.Config{}, node, nil)
+		agent := agentOf(t, upstream)
+		session := agent.Post("/sessions", `{"ttl":"1h"}`).String("id")
+		node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) {
+			return nil, raftstore.ErrOutcomeUnknown
+		}
+		upstream.requests.Store(0)
+		agent.Put("/v1/session/renew/"+session, "").Want(500)
+		assert.Greater(t, upstream.requests.Load(), int32(1))
 	})
 }
 

@@ -14,10 +14,10 @@ import (
 
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/catalog"
-	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/client/apicall"
+	"github.com/neogan74/konsul/client/hostapi"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/fair"
-	"github.com/neogan74/konsul/internal/hostapi"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
@@ -101,7 +101,7 @@ func (a *Agent) Identify(ctx context.Context, own string, maxAge time.Duration) 
 	case own == "" && a.tokens.outdated(tokens, err):
 		return a.Identify(ctx, own, maxAge)
 	case denied(err):
-		return nil, apierror.New("unauthenticated", "%v", acl.ErrUnknown)
+		return nil, apierror.ErrUnknownToken
 	case known && have.outlasts(err, maxAge):
 		return have.Identity, nil
 	case noResponse && tokens == Tokens{} && !a.store.file.needsTokens.Load():
