@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -197,7 +196,6 @@ func (s *Store) remoteApply(addr string, err error) error {
 
 // propose hands a command to raft, on the leader, and waits for its result.
 func (s *Store) propose(ctx context.Context, data []byte) (*command.Result, error) {
-	runtime.Gosched() // lets other ready goroutines add to the same batch
 	p := &proposal{data: data, localOwner: fair.FromContext(ctx)}
 	if err := s.admitProposal(p); err != nil {
 		return nil, err

@@ -2,7 +2,6 @@ package raftstore
 
 import (
 	"context"
-	"runtime"
 	"sync"
 	"time"
 )
@@ -22,47 +21,18 @@ type indexBatcher struct {
 	running bool
 }
 
-// briefWait is how long the readers of a batch ignore their contexts. Most batches end earlier, so
-// that their readers share one timer, and need no channel of their own.
-const briefWait = 20 * time.Millisecond
-
 // indexBatch is readers that wait for one index.
 type indexBatch struct {
 	readers int
-	// brief is done when the batch has ended, or when timer fires after briefWait.
-	brief sync.WaitGroup
-	timer *time.Timer
+	// ended is closed when index and err are set.
 	ended chan struct{}
 	index uint64
 	err   error
 }
 
-func newIndexBatch() *indexBatch {
-	batch := &indexBatch{ended: make(chan struct{})}
-	batch.brief.Add(1)
-	batch.timer = time.AfterFunc(briefWait, batch.brief.Done)
-	return batch
-}
-
-// end wakes the readers.
-func (b *indexBatch) end() {
-	close(b.ended)
-	inTime := b.timer.Stop()
-	if inTime {
-		b.brief.Done()
-	}
-}
-
-// wait returns a read index that was fetched after the call. It notices the end of ctx up to
-// briefWait late.
+// wait returns a read index that was fetched after the call.
 func (b *indexBatcher) wait(ctx context.Context) (uint64, error) {
 	batch := b.join()
-	batch.brief.Wait()
-	select {
-	case <-batch.ended:
-		return batch.index, batch.err
-	default:
-	}
 	select {
 	case <-batch.ended:
 		return batch.index, batch.err
@@ -76,7 +46,7 @@ func (b *indexBatcher) join() *indexBatch {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.next == nil {
-		b.next = newIndexBatch()
+		b.next = &indexBatch{ended: make(chan struct{})}
 	}
 	b.next.readers++
 	if !b.running {
@@ -101,10 +71,7 @@ func (b *indexBatcher) run() {
 		start := time.Now()
 		batch.index, batch.err = b.fetch(b.ctx)
 		b.done(batch.readers, time.Since(start), batch.err)
-		batch.end()
-		if batch.readers > 1 {
-			runtime.Gosched() // lets the requests that have arrived meanwhile join the next batch
-		}
+		close(batch.ended)
 	}
 }
 

@@ -60,7 +60,7 @@ func TestAReaderLeavesASlowBatch(t *testing.T) {
 		cancel()
 		begin := time.Now()
 		_, err := b.wait(ctx)
-		if err == nil || time.Since(begin) > briefWait {
+		if err == nil || time.Since(begin) > 0 {
 			t.Errorf("error %v after %v", err, time.Since(begin))
 		}
 	})

@@ -104,9 +104,9 @@ func ReadUnfiltered(ctx context.Context, c *Caller, o ReadOptions, filters []fsm
 	if o.Stale && !behind {
 		opts.Consistency, opts.MaxStale = raftstore.Stale, o.MaxStale
 	}
-	bounded := withLazyTimeout(ctx, c.backend.cfg.ReadTimeout)
+	bounded, cancel := context.WithTimeout(ctx, c.backend.cfg.ReadTimeout)
 	v, info, err := c.backend.viewAt(bounded, opts, o.At)
-	bounded.cancel()
+	cancel()
 	if err != nil {
 		return nil, false, err
 	}
