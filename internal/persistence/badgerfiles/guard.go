@@ -35,8 +35,6 @@ type Guard struct {
 
 	// tree is nil until Badger is open.
 	tree atomic.Pointer[tree]
-	// cached is true if Badger has a block cache.
-	cached bool
 
 	// secured has, for each level, the list of tables that secureIndexes saw last. It changes while
 	// securing is locked.
@@ -62,7 +60,6 @@ func NewGuard(dir string, key []byte, noted func(error)) *Guard {
 // Opened is called when Badger is open, before the first read.
 func (gd *Guard) Opened(bdb *badger.DB) error {
 	tr := newTree(bdb)
-	gd.cached = bdb.Opts().BlockCacheSize > 0
 	gd.secured = make([]atomic.Pointer[[]*table.Table], len(tr.levels))
 	for i := range gd.secured {
 		gd.secured[i].Store(new([]*table.Table))
@@ -104,9 +101,22 @@ func (gd *Guard) recoverDamage(err *error) {
 	}
 }
 
-// isPlain reports whether Badger reads the blocks of t in place. Such a block must not enter the
-// block cache: the cache would point into the file, and a cached block is not verified again.
-func isPlain(t *table.Table) bool { return t.CompressionType() == options.None && t.KeyID() == 0 }
+// SafeBlockCache returns the size of the block cache with which Badger may open dir. That is the
+// wanted size, unless compression was turned on later and plain tables remain. Badger would cache a
+// plain block as a pointer into its file, and never verify it again.
+func SafeBlockCache(dir string, wanted int64) (int64, error) {
+	const holdsNothing = 1 // byte; Badger refuses to compress without a cache
+	tables, err := manifestTables(dir)
+	if err != nil {
+		return 0, err
+	}
+	for _, t := range tables {
+		if t.compression == options.None && t.keyID == 0 {
+			return min(wanted, holdsNothing), nil
+		}
+	}
+	return wanted, nil
+}
 
 // secureIndexes protects the indexes of all tables that are new since the last call. Badger reads
 // an index from the memory map of the file, where one changed bit of the bloom filter hides a key.

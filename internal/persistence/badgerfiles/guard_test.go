@@ -59,6 +59,8 @@ func openLayered(t *testing.T, o badger.Options, cache int64) *badger.DB {
 		require.NoError(t, txn.CommitAt(version, nil))
 		require.NoError(t, db.Close()) // writes the memtable to a table
 	}
+	cache, err := SafeBlockCache(dir, cache)
+	require.NoError(t, err)
 	db, err := badger.OpenManaged(o.WithBlockCacheSize(cache))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
@@ -174,7 +176,7 @@ func readIntact(t *testing.T, db *badger.DB) {
 	gd := NewGuard(db.Opts().Dir, nil, func(error) {})
 	require.NoError(t, gd.Opened(db))
 	txn := db.NewTransactionAt(math.MaxUint64, false)
-	defer txn.Discard()
+	defer gd.Discard(txn)
 	require.NoError(t, getLayered(t, gd, txn, "no damage"))
 	require.NoError(t, scanLayered(t, gd, txn, "no damage"))
 }
@@ -186,7 +188,7 @@ func readDamaged(t *testing.T, db *badger.DB, tbl *table.Table, at int64) (faile
 	gd := NewGuard(db.Opts().Dir, nil, func(error) {})
 	require.NoError(t, gd.Opened(db))
 	txn := db.NewTransactionAt(math.MaxUint64, false)
-	defer txn.Discard()
+	defer gd.Discard(txn)
 	invert(t, tbl.Fd, at)
 	defer invert(t, tbl.Fd, at)
 	what := fmt.Sprintf("byte %d of %d in table %d", at, tbl.Size(), tbl.ID())
@@ -219,7 +221,7 @@ func TestAnUnreadablePageIsDamage(t *testing.T) {
 	require.NoError(t, gd.Opened(db))
 	require.NoError(t, os.Truncate(table.NewFilename(db.Tables()[0].ID, db.Opts().Dir), 0))
 	txn := db.NewTransactionAt(math.MaxUint64, false)
-	defer txn.Discard()
+	defer gd.Discard(txn)
 	require.ErrorIs(t, getLayered(t, gd, txn, "a truncated table"), ErrCorrupt)
 }
 

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"unsafe"
 
 	"github.com/dgraph-io/badger/v4"
@@ -72,7 +71,6 @@ func follow(typ reflect.Type, path string) (reflect.Type, uintptr) {
 func (f field[S, F]) of(s *S) *F { return (*F)(unsafe.Add(unsafe.Pointer(s), uintptr(f))) }
 
 var (
-	openIterators  = findField[badger.Txn, atomic.Int32]("numIterators")
 	iteratorSource = findField[badger.Iterator, y.Iterator]("iitr")
 	mergeLeft      = findField[table.MergeIterator, y.Iterator]("left.iter")
 	mergeRight     = findField[table.MergeIterator, y.Iterator]("right.iter")
@@ -80,11 +78,9 @@ var (
 	concatTables    = findField[table.ConcatIterator, []*table.Table]("tables")
 	concatIterators = findField[table.ConcatIterator, []*table.Iterator]("iters")
 	concatPosition  = findField[table.ConcatIterator, int]("idx")
-	concatOptions   = findField[table.ConcatIterator, int]("options")
 
-	tableIteratorTable   = findField[table.Iterator, *table.Table]("t")
-	tableIteratorError   = findField[table.Iterator, error]("err")
-	tableIteratorOptions = findField[table.Iterator, int]("opt")
+	tableIteratorTable = findField[table.Iterator, *table.Table]("t")
+	tableIteratorError = findField[table.Iterator, error]("err")
 
 	tableOptions = findField[table.Table, *table.Options]("opt")
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"runtime/debug"
-	"slices"
 	"sort"
 
 	"github.com/dgraph-io/badger/v4"
@@ -34,15 +33,24 @@ type levelIterator struct {
 // Iterate opens an iterator in txn.
 func (gd *Guard) Iterate(txn *badger.Txn, o badger.IteratorOptions) *Iterator {
 	it := &Iterator{guard: gd}
-	it.open(txn, func() *badger.Iterator { return txn.NewIterator(o) })
+	it.open(func() *badger.Iterator { return txn.NewIterator(o) })
 	return it
 }
 
 // IterateKey opens an iterator over the versions of one key.
 func (gd *Guard) IterateKey(txn *badger.Txn, key []byte, o badger.IteratorOptions) *Iterator {
 	it := &Iterator{guard: gd}
-	it.open(txn, func() *badger.Iterator { return txn.NewKeyIterator(key, o) })
+	it.open(func() *badger.Iterator { return txn.NewKeyIterator(key, o) })
 	return it
+}
+
+// Discard replaces Txn.Discard for a transaction that only reads. Badger counts an iterator even if
+// damage prevents its creation, and Txn.Discard would then panic. In managed mode a transaction
+// holds nothing, so the call can be omitted.
+func (gd *Guard) Discard(txn *badger.Txn) {
+	if gd.Err() == nil {
+		txn.Discard()
+	}
 }
 
 // tombstone is the bit of a deletion in the metadata of a version (bitDelete in Badger).
@@ -60,7 +68,7 @@ type Item struct {
 // reads the same blocks. The value log is not read, because the engine never writes to it.
 func (gd *Guard) Get(txn *badger.Txn, key []byte) (item Item, err error) {
 	it := Iterator{guard: gd}
-	it.open(txn, func() *badger.Iterator { return txn.NewKeyIterator(key, badger.IteratorOptions{}) })
+	it.open(func() *badger.Iterator { return txn.NewKeyIterator(key, badger.IteratorOptions{}) })
 	defer it.Close()
 	found := false
 	it.step(func() {
@@ -85,11 +93,8 @@ func (gd *Guard) Get(txn *badger.Txn, key []byte) (item Item, err error) {
 
 // open creates Badger's iterator, which selects its tables. The indexes are secured afterwards,
 // because a table may be added at any time.
-func (it *Iterator) open(txn *badger.Txn, create func() *badger.Iterator) {
+func (it *Iterator) open(create func() *badger.Iterator) {
 	it.step(func() { it.it = create() })
-	if errors.Is(it.err, ErrCorrupt) {
-		openIterators.of(txn).Add(-1) // Badger has counted it, and Txn.Discard would panic
-	}
 	if it.err != nil {
 		return
 	}
@@ -109,14 +114,8 @@ func (it *Iterator) collect(source y.Iterator) {
 		it.collect(*mergeRight.of(s))
 	case *table.Iterator:
 		it.tables = append(it.tables, s)
-		if it.guard.cached && isPlain(*tableIteratorTable.of(s)) {
-			*tableIteratorOptions.of(s) |= table.NOCACHE
-		}
 	case *table.ConcatIterator:
 		it.levels = append(it.levels, levelIterator{ConcatIterator: s})
-		if it.guard.cached && slices.ContainsFunc(*concatTables.of(s), isPlain) {
-			*concatOptions.of(s) |= table.NOCACHE
-		}
 	}
 }
 

@@ -66,7 +66,7 @@ func hasOnlyBlobs(t badger.TableInfo) bool { return bytes.HasPrefix(t.Right, []b
 // index at or above the floor.
 func (eng *engineDir) readBlob(key []byte, version uint64) ([]byte, error) {
 	view := eng.bdb.NewTransactionAt(version, false)
-	defer view.Discard()
+	defer eng.guard.Discard(view)
 	blob, err := eng.guard.Get(view, blobKey(key, version))
 	if errors.Is(err, badger.ErrKeyNotFound) {
 		return nil, eng.guard.Report(fmt.Errorf("%w: %s: a large record of index %d is missing", ErrCorrupt, eng.dir, version))
@@ -110,7 +110,7 @@ func (eng *engineDir) blobTables() []badger.TableInfo {
 func (db *DB) neededBlobBytes(ctx context.Context, eng *engineDir) (size int64, err error) {
 	floor := eng.floor.Load()
 	view := eng.bdb.NewTransactionAt(eng.published.Load(), false)
-	defer view.Discard()
+	defer eng.guard.Discard(view)
 	it := eng.iterate(view, badger.IteratorOptions{AllVersions: true})
 	defer it.Close()
 	var finished []byte // the key whose remaining versions are garbage

@@ -91,3 +91,21 @@ func getRandom(b *testing.B, db *DB) float64 {
 	}
 	return float64(cpuTime(b)-before) / gets
 }
+
+func TestTheBlockCacheWaitsForCompressedTables(t *testing.T) {
+	const wanted = 8 << 20
+	dir := t.TempDir()
+	db := openTest(t, Options{Dir: dir, Badger: DefaultBadgerOptions()})
+	put(t, db, 1, "kv:key", "value")
+	replaceByItself(t, db) // writes a plain table
+	require.NoError(t, db.Close())
+
+	compressed := Options{Dir: dir, Badger: BadgerOptions{BlockCacheSize: wanted}}
+	db = openTest(t, compressed)
+	require.EqualValues(t, 1, db.engine.Load().bdb.Opts().BlockCacheSize)
+	replaceByItself(t, db)
+	require.NoError(t, db.Close())
+
+	db = openTest(t, compressed)
+	require.EqualValues(t, wanted, db.engine.Load().bdb.Opts().BlockCacheSize)
+}

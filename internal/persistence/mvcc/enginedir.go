@@ -176,6 +176,10 @@ func (eng *engineDir) openBadger(db *DB, memTableSize int64) (err error) {
 		}
 		return eng.guard.Opened(eng.bdb)
 	}
+	opts.BlockCacheSize, err = badgerfiles.SafeBlockCache(eng.dir, opts.BlockCacheSize)
+	if err != nil {
+		return err
+	}
 	eng.compactions = badgerfiles.NewCompactions(eng.dir, func(err error) { _ = eng.guard.Report(err) })
 	if err := eng.compactions.Open(); err != nil {
 		return err

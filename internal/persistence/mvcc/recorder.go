@@ -268,7 +268,7 @@ func (s *changeSource) addRanges(c commit) error {
 	}
 	slices.SortFunc(prefixes, bytes.Compare)
 	before := s.engine.bdb.NewTransactionAt(c.rangeAt-1, false)
-	defer before.Discard()
+	defer s.engine.guard.Discard(before)
 	for _, prefix := range append(prefixes, []byte(keys.HeldPrefix)) {
 		err := s.engine.scan(before, prefix, func(item *badger.Item) error {
 			if !ownedByAny(item.Key(), c.ranges) {
@@ -339,7 +339,7 @@ func (s *changeSource) complete(key []byte, known content, index uint64) ([]byte
 		return known.value, nil
 	}
 	txn := s.engine.bdb.NewTransactionAt(index, false)
-	defer txn.Discard()
+	defer s.engine.guard.Discard(txn)
 	item, err := s.engine.read(txn, key)
 	return item.Value, err
 }

@@ -167,7 +167,7 @@ func (eng *engineDir) nextRewriteMark() ([]byte, error) {
 // none.
 func (eng *engineDir) newestRewriteMark() (mark []byte, err error) {
 	view := eng.bdb.NewTransactionAt(eng.floor.Load(), false)
-	defer view.Discard()
+	defer eng.guard.Discard(view)
 	it := eng.iterate(view, badger.IteratorOptions{Prefix: []byte(rewriteMarkPrefix), AllVersions: true})
 	defer it.Close()
 	for it.Rewind(); it.Valid(); it.Next() {

@@ -142,7 +142,7 @@ type sweepStep struct {
 // may be missing after a crash.
 func (s *sweepStep) read(eng *engineDir) error {
 	view := eng.bdb.NewTransactionAt(s.of.Index, false)
-	defer view.Discard()
+	defer eng.guard.Discard(view)
 	ranges := eng.ranges.Load()
 	it := eng.iterate(view, badger.IteratorOptions{Prefix: keys.KVKey(s.of.Prefix), AllVersions: true})
 	defer it.Close()
@@ -254,7 +254,7 @@ func (eng *engineDir) writeDeletions(keys [][]byte, index uint64) error {
 // sweep, which takes many times as long.
 func (db *DB) countHidden(eng *engineDir, x rangeTombstone) error {
 	view := eng.bdb.NewTransactionAt(x.Index-1, false)
-	defer view.Discard()
+	defer eng.guard.Discard(view)
 	count := int64(0)
 	err := eng.scan(view, keys.KVKey(x.Prefix), func(*badger.Item) error {
 		count++

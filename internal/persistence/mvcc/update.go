@@ -249,7 +249,7 @@ func (u *Update) CommitWith(last uint64, derive func([]Change) error) ([]Change,
 		return nil, u.err
 	}
 	defer u.engine.release()
-	defer u.view.Discard()
+	defer u.engine.guard.Discard(u.view)
 	if last < u.tx.index {
 		u.Fail(fmt.Errorf("committing up to %d after entry %d", last, u.tx.index))
 	}

@@ -74,7 +74,7 @@ func (v *View) Close() {
 		return
 	}
 	if v.txn != nil {
-		v.txn.Discard()
+		v.engine.guard.Discard(v.txn)
 	}
 	v.engine.unpin(v.base)
 	v.engine.release()
