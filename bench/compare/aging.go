@@ -130,7 +130,7 @@ func (a *aging) inTurns(
 func (a *aging) put(ctx context.Context, t trial) (m measurement, err error) {
 	s := t.system
 	t.workload, t.clients, t.addresses = "put", agingWriters, a.cfg.addressesOf(s, 1)
-	target, err := s.connect(t.addresses, false)
+	target, err := s.connect(t.addresses, clientOptions{})
 	if err != nil {
 		return m, err
 	}
@@ -160,7 +160,7 @@ func (a *aging) put(ctx context.Context, t trial) (m measurement, err error) {
 // list measures lists of the keys that the puts have changed.
 func (a *aging) list(ctx context.Context, t trial) (measurement, error) {
 	t.workload, t.clients, t.addresses = "list", agingReaders, a.cfg.addressesOf(t.system, t.repetition)
-	target, err := t.system.connect(t.addresses, false)
+	target, err := t.system.connect(t.addresses, clientOptions{})
 	if err != nil {
 		return measurement{}, err
 	}

@@ -48,7 +48,7 @@ func parse(args []string) (*config, error) {
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	clients := "1,64,256"
 	listClients := "16"
-	names := "put,get,list,list-versions"
+	names := "put,get,list,list-versions,txn,put-large,get-large,put-watched,put-idempotent"
 	known := strings.Join(slices.Sorted(maps.Keys(workloads)), ", ")
 	systems := "konsul,konsul-http,etcd"
 	f.StringVar(&c.binary, "konsul", "bin/konsul", "the Konsul binary")
@@ -60,13 +60,13 @@ func parse(args []string) (*config, error) {
 	f.StringVar(&c.profileDir, "profile", "", "save profiles of the Konsul nodes and of the load in this directory; that slows them down")
 	f.BoolVar(&c.leaderOnly, "leader", false, "give the clients only the leader's address")
 	f.DurationVar(&c.idle, "idle", 0, "after the load, wait this long and report the memory again")
-	f.StringVar(&clients, "clients", clients, "numbers of concurrent callers")
+	f.StringVar(&clients, "clients", clients, "numbers of concurrent callers for put, get, get-stale and mixed")
 	f.StringVar(&listClients, "list-clients", listClients, "numbers of concurrent callers for the lists")
 	f.StringVar(&names, "workloads", names, "workloads to run, of "+known)
 	f.StringVar(&systems, "systems", systems, "systems to compare; also konsul-before, konsul-before-http and konsul-v1 (Consul's API); the suffix -secure adds TLS and authentication")
 	f.DurationVar(&c.duration, "duration", 3*time.Second, "duration of one measurement")
 	f.DurationVar(&c.warmup, "warmup", 500*time.Millisecond, "duration of the load before each measurement")
-	f.IntVar(&c.repetitions, "repetitions", 5, "measurements of each kind; the medians are printed")
+	f.IntVar(&c.repetitions, "repetitions", members, "measurements of each kind; the medians are printed")
 	f.IntVar(&c.members, "members", members, "nodes of each cluster")
 	f.Uint64Var(&c.keys, "keys", defaultKeys, "number of different keys")
 	f.IntVar(&c.valueSize, "value-size", defaultValueSize, "size of a value in bytes")
@@ -171,19 +171,45 @@ func runLoad(ctx context.Context, args []string, etcd EtcdClient) error {
 		return err
 	}
 	defer os.RemoveAll(cfg.dir)
-	systems, err := startAll(ctx, cfg)
-	for _, s := range systems {
-		defer s.stop()
-	}
-	if err != nil {
-		return err
-	}
-	all, err := measureAll(ctx, cfg, systems)
-	if err != nil {
-		return err
+	var systems []system
+	defer func() { stopAll(systems) }()
+	var all []measurement
+	for i, name := range cfg.workloads {
+		w := workloads[name]
+		if i == 0 || w.alone || workloads[cfg.workloads[i-1]].alone {
+			stopAll(systems)
+			systems, err = startFor(ctx, cfg, w)
+			if err != nil {
+				return err
+			}
+		}
+		results, err := measureWorkload(ctx, cfg, systems, name)
+		if err != nil {
+			return err
+		}
+		all = append(all, results...)
 	}
 	if err := sleep.For(ctx, cfg.idle); err != nil {
 		return err
 	}
 	return report(cfg, systems, all)
+}
+
+// startFor starts new clusters, and writes the keys of the options unless no workload will use
+// them. The caller stops the clusters, also after an error.
+func startFor(ctx context.Context, cfg *config, w workload) ([]system, error) {
+	if err := os.RemoveAll(cfg.dir); err != nil {
+		return nil, err
+	}
+	systems, err := startAll(ctx, cfg)
+	if err != nil || (w.alone && w.own.keys > 0) {
+		return systems, err
+	}
+	return systems, cfg.dataset().write(ctx, systems)
+}
+
+func stopAll(systems []system) {
+	for _, s := range systems {
+		s.stop()
+	}
 }

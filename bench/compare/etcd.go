@@ -139,8 +139,8 @@ func (e *etcd) name() string    { return "etcd" + e.suffix() }
 func (e *etcd) version() string { return e.about }
 func (e *etcd) load() string    { return sharedClient }
 
-func (e *etcd) connect(addresses []string, stale bool) (Target, error) {
-	o := EtcdOptions{Addresses: addresses, Prefix: keyPrefix, Stale: stale, TLS: e.tls}
+func (e *etcd) connect(addresses []string, options clientOptions) (Target, error) {
+	o := EtcdOptions{Addresses: addresses, Prefix: keyPrefix, Stale: options.stale, TLS: e.tls}
 	if e.tls != nil {
 		o.User = etcdUser
 		o.Password = etcdPassword

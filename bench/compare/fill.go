@@ -108,7 +108,7 @@ func preload(ctx context.Context, d dataset, s system) error {
 // putEach writes every key with the client of the load. Unlike the fillers, that has TLS and a
 // token.
 func putEach(ctx context.Context, d dataset, s system) error {
-	target, err := s.connect(s.members(0)[:1], false)
+	target, err := s.connect(s.members(0)[:1], clientOptions{})
 	if err != nil {
 		return err
 	}

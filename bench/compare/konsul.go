@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 
 	"github.com/neogan74/konsul/bench/loadgen"
 	"github.com/neogan74/konsul/client"
@@ -155,12 +156,38 @@ func (k *konsul) find(ctx context.Context) error {
 func (k *konsul) name() string    { return k.kind + k.suffix() }
 func (k *konsul) version() string { return k.about }
 
-func (k *konsul) connect(addresses []string, stale bool) (_ Target, err error) {
-	t := &loadgen.HTTPTarget{Addresses: addresses, Prefix: keyPrefix, Stale: stale, Consul: k.kind == "konsul-v1", TLS: k.tls, Token: k.token}
+func (k *konsul) connect(addresses []string, options clientOptions) (_ Target, err error) {
+	t := &loadgen.HTTPTarget{Addresses: addresses, Prefix: keyPrefix, Stale: options.stale, Consul: k.kind == "konsul-v1", TLS: k.tls, Token: k.token}
 	if !konsuls[k.kind].single {
-		t.Client, err = client.New(client.Config{Addresses: addresses, TLS: k.tls, Token: k.token, DisableBatching: k.unbatched})
+		t.Client, err = client.New(client.Config{Addresses: addresses, TLS: k.tls, Token: k.token,
+			DisableBatching: k.unbatched, AutoIdempotency: options.idempotent})
 	}
-	return t, err
+	return konsulTarget{t}, err
+}
+
+// konsulTarget adds the operations that need the Go client.
+type konsulTarget struct{ *loadgen.HTTPTarget }
+
+// Swap implements Target.
+func (t konsulTarget) Swap(ctx context.Context, key, index uint64, value []byte) (uint64, error) {
+	name := t.KeyName(key)
+	result, err := t.Client.Txn().If(client.CompareModifyIndex(name, "=", index)).Then(client.OpSet(name, value)).Commit(ctx)
+	if err == nil && !result.Succeeded {
+		return 0, ErrCompareFailed
+	}
+	return result.Index, err
+}
+
+// WatchKey implements Target.
+func (t konsulTarget) WatchKey(ctx context.Context, key uint64, started func(), events *atomic.Int64) error {
+	options := client.WatchOptions{Key: t.KeyName(key), OnStart: func(uint64) { started() }}
+	for change, err := range t.Client.Watch(ctx, options) {
+		if err != nil {
+			return err
+		}
+		events.Add(int64(len(change.Events)))
+	}
+	return ctx.Err()
 }
 
 // load describes how the operations are sent.

@@ -193,7 +193,7 @@ func (r *lockRun) observe(ctx context.Context, s lockSystem, c *contest) (m hand
 
 // contender returns a client of one member, as Konsul's contenders are.
 func (e *etcd) contender(_ context.Context, id int) (Contender, error) {
-	t, err := e.connect([]string{e.addresses[id%len(e.addresses)]}, false)
+	t, err := e.connect([]string{e.addresses[id%len(e.addresses)]}, clientOptions{})
 	if err != nil {
 		return nil, err
 	}

@@ -16,27 +16,6 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-type workload struct {
-	kind  loadgen.Workload
-	stale bool
-	// own are the keys of the workload. If it is zero, the workload uses those of the options.
-	own dataset
-}
-
-var workloads = map[string]workload{
-	"put":       {kind: loadgen.WorkloadPut},
-	"get":       {kind: loadgen.WorkloadGet},
-	"get-stale": {kind: loadgen.WorkloadGet, stale: true},
-	"mixed":     {kind: loadgen.WorkloadMixed},
-
-	"get-large": {kind: loadgen.WorkloadGet,
-		own: dataset{first: 9_000_000_000, keys: 500, valueSize: 64 << 10, versions: 1}},
-	"list": {kind: loadgen.WorkloadGet,
-		own: dataset{first: 9_100_000_000, keys: loadgen.ListSize, valueSize: 256, versions: 1, list: true}},
-	"list-versions": {kind: loadgen.WorkloadGet,
-		own: dataset{first: 9_200_000_000, keys: loadgen.ListSize, valueSize: 256, versions: 41, list: true}},
-}
-
 // measurement is one system under one load for one duration.
 type measurement struct {
 	System     string `json:"system"`
@@ -50,6 +29,7 @@ type measurement struct {
 	P50         int64            `json:"p50_us"`
 	P99         int64            `json:"p99_us"`
 	P999        int64            `json:"p99.9_us"`
+	Succeeded   int64            `json:"succeeded"`
 	Failed      int64            `json:"failed"`
 	Errors      map[string]int64 `json:"errors,omitempty"`
 	IdleServers float64          `json:"other_servers_cpu_percent"` // CPU of the idle system's servers, in percent of one processor
@@ -57,7 +37,7 @@ type measurement struct {
 	AtLeader bool `json:"leader_first"`
 	// Memory is that of the largest member, right after the load.
 	Memory memory `json:"memory"`
-	// Written is the mean of the bytes that the members wrote to the disk; only "aging" sets it.
+	// Written is the mean of the bytes that the members wrote to the disk; 0 for reads.
 	Written float64 `json:"written_bytes_per_op,omitzero"`
 	// Members has the figures of each process, in the order of their start.
 	Members []member `json:"members"`
@@ -70,32 +50,29 @@ type member struct {
 }
 
 func (m measurement) String() string {
-	return fmt.Sprintf("%-13s %-13s %4d callers  #%d  %8.0f ops/s  %6.1f us of servers' CPU per op  p99 %d us  %d MB  %d failed",
+	return fmt.Sprintf("%-13s %-14s %4d callers  #%d  %8.0f ops/s  %6.1f us of servers' CPU per op  p99 %d us  %d MB  %d failed",
 		m.System, m.Workload, m.Clients, m.Repetition, m.OpsPerSec, m.ServerCPU, m.P99, m.Memory.Resident/1e6, m.Failed)
 }
 
-// measureAll runs all measurements. The systems alternate within each repetition, and so does
-// the first one, so that changes in the machine's speed affect both.
-func measureAll(ctx context.Context, cfg *config, systems []system) (all []measurement, err error) {
-	if err := cfg.dataset().write(ctx, systems); err != nil {
+// measureWorkload runs the measurements of a workload. The systems alternate within each
+// repetition, and so does the first one, so that changes in the machine's speed affect both.
+func measureWorkload(ctx context.Context, cfg *config, running []system, name string) (all []measurement, err error) {
+	w := workloads[name]
+	systems := slices.DeleteFunc(slices.Clone(running), func(s system) bool { return !w.runsOn(s) })
+	if err := w.own.write(ctx, systems); err != nil {
 		return nil, err
 	}
-	for _, name := range cfg.workloads {
-		if err := workloads[name].own.write(ctx, systems); err != nil {
-			return nil, err
-		}
-		for _, clients := range cfg.clientsOf(name) {
-			for rep := range cfg.repetitions {
-				for i := range systems {
-					s := systems[(i+rep)%len(systems)]
-					t := trial{system: s, all: systems, addresses: cfg.addressesOf(s, rep), workload: name, clients: clients, repetition: rep + 1}
-					m, err := t.measure(ctx, cfg)
-					if err != nil {
-						return nil, fmt.Errorf("%s, %s, %d callers: %w", s.name(), name, clients, err)
-					}
-					all = append(all, m)
-					fmt.Fprintln(os.Stderr, m)
+	for _, clients := range cfg.clientsOf(name) {
+		for rep := range cfg.repetitions {
+			for i := range systems {
+				s := systems[(i+rep)%len(systems)]
+				t := trial{system: s, all: running, addresses: cfg.addressesOf(s, rep), workload: name, clients: clients, repetition: rep + 1}
+				m, err := t.measure(ctx, cfg)
+				if err != nil {
+					return nil, fmt.Errorf("%s, %s, %d callers: %w", s.name(), name, clients, err)
 				}
+				all = append(all, m)
+				fmt.Fprintln(os.Stderr, m)
 			}
 		}
 	}
@@ -104,7 +81,11 @@ func measureAll(ctx context.Context, cfg *config, systems []system) (all []measu
 
 // clientsOf returns the numbers of callers of a workload.
 func (c *config) clientsOf(workload string) []int {
-	if workloads[workload].own.list {
+	w := workloads[workload]
+	if w.callers > 0 {
+		return []int{w.callers}
+	}
+	if w.own.list {
 		return c.listClients
 	}
 	return c.clients
@@ -139,9 +120,9 @@ type trial struct {
 }
 
 // measure connects, warms the system up, and measures it.
-func (t trial) measure(ctx context.Context, cfg *config) (measurement, error) {
+func (t trial) measure(ctx context.Context, cfg *config) (m measurement, err error) {
 	w := workloads[t.workload]
-	target, err := t.system.connect(t.addresses, w.stale)
+	target, err := t.system.connect(t.addresses, w.clientOptions)
 	if err != nil {
 		return measurement{}, err
 	}
@@ -151,6 +132,14 @@ func (t trial) measure(ctx context.Context, cfg *config) (measurement, error) {
 	if w.own.keys > 0 {
 		load.Target = w.own.on(load.Target)
 		load.Keys = w.own.keys
+		load.ValueSize = w.own.valueSize
+	}
+	if w.txn {
+		load.Target = swapTarget{target, t.clients, uint64(t.repetition) * load.Keys, make([]uint64, load.Keys)}
+	}
+	if w.watched {
+		stop := watchAll(ctx, target, w.own)
+		defer func() { err = errors.Join(err, stop(m.Succeeded)) }()
 	}
 	if cfg.warmup > 0 {
 		if _, err := loadgen.Run(ctx, load); err != nil {
@@ -168,7 +157,7 @@ func (t trial) measure(ctx context.Context, cfg *config) (measurement, error) {
 	if err != nil {
 		return measurement{}, err
 	}
-	m, err := t.run(ctx, load)
+	m, err = t.run(ctx, load)
 	return m, errors.Join(err, finish())
 }
 
@@ -177,6 +166,7 @@ func (t trial) run(ctx context.Context, load loadgen.Config) (measurement, error
 	s := t.system
 	before := cpuOfEach(s)
 	others := cpuOfOthers(s, t.all)
+	written, _ := bytesWritten(s) // 0 where the kernel does not count them
 	own := ownCPU()
 	begin := time.Now()
 	r, err := loadgen.Run(ctx, load)
@@ -189,6 +179,7 @@ func (t trial) run(ctx context.Context, load loadgen.Config) (measurement, error
 	ops := float64(r.Succeeded)
 	m := measurement{System: s.name(), Workload: t.workload, Clients: t.clients, Repetition: t.repetition,
 		OpsPerSec: r.OpsPerSec, P50: r.Latency.P50, P99: r.Latency.P99, P999: r.Latency.P999, Failed: r.Failed, Errors: r.Errors,
+		Succeeded:   r.Succeeded,
 		GenCPU:      micros(ownCPU()-own) / ops,
 		IdleServers: 100 * (cpuOfOthers(s, t.all) - others).Seconds() / time.Since(begin).Seconds(),
 		AtLeader:    t.addresses[0] == s.members(0)[0],
@@ -197,6 +188,8 @@ func (t trial) run(ctx context.Context, load loadgen.Config) (measurement, error
 	used := cpuOfEach(s)
 	if load.Workload != loadgen.WorkloadGet {
 		used = awaitQuiet(ctx, func() []time.Duration { return cpuOfEach(s) })
+		after, _ := bytesWritten(s)
+		m.Written = float64(after-written) / float64(len(used)) / ops
 	}
 	for i, after := range used {
 		cpu := micros(after-before[i]) / ops

@@ -33,6 +33,7 @@ func medians(all []measurement, system, workload string, clients int) (m measure
 	m.OpsPerSec = median(list, func(x measurement) float64 { return x.OpsPerSec })
 	m.ServerCPU = median(list, func(x measurement) float64 { return x.ServerCPU })
 	m.GenCPU = median(list, func(x measurement) float64 { return x.GenCPU })
+	m.Written = median(list, func(x measurement) float64 { return x.Written })
 	m.P50 = median(list, func(x measurement) int64 { return x.P50 })
 	m.P99 = median(list, func(x measurement) int64 { return x.P99 })
 	m.P999 = median(list, func(x measurement) int64 { return x.P999 })
@@ -58,6 +59,7 @@ type figure func(measurement) float64
 func throughputOf(m measurement) float64 { return m.OpsPerSec }
 func serverCPUOf(m measurement) float64  { return m.ServerCPU }
 func p99Of(m measurement) float64        { return float64(m.P99) }
+func writtenOf(m measurement) float64    { return m.Written }
 func residentOf(m measurement) float64   { return float64(m.Memory.Resident) }
 
 // ratios returns a figure of the system relative to that of base for each repetition, in ascending
@@ -157,12 +159,15 @@ func ratioTable(w io.Writer, cfg *config, all []measurement, system, base string
 		return
 	}
 	fmt.Fprintf(w, "\n`%s` / `%s`, the median of the pairs (the lowest to the highest):\n\n", system, base)
-	fmt.Fprintln(w, "| workload | callers | ops/s | servers' CPU | p99 | resident memory |")
-	fmt.Fprintln(w, "|---|--:|--:|--:|--:|--:|")
+	fmt.Fprintln(w, "| workload | callers | ops/s | servers' CPU | p99 | resident memory | bytes to disk |")
+	fmt.Fprintln(w, "|---|--:|--:|--:|--:|--:|--:|")
 	for _, name := range cfg.workloads {
 		for _, clients := range cfg.clientsOf(name) {
+			if repetitions(all, system, name, clients) == nil {
+				continue
+			}
 			fmt.Fprintf(w, "| %s | %d |", name, clients)
-			for _, of := range []figure{throughputOf, serverCPUOf, p99Of, residentOf} {
+			for _, of := range []figure{throughputOf, serverCPUOf, p99Of, residentOf, writtenOf} {
 				fmt.Fprintf(w, " %s |", spread(ratios(all, of, system, base, name, clients)))
 			}
 			fmt.Fprintln(w)
@@ -172,14 +177,17 @@ func ratioTable(w io.Writer, cfg *config, all []measurement, system, base string
 
 func medianTable(w io.Writer, cfg *config, systems []system, all []measurement) {
 	fmt.Fprint(w, "\nThe medians of each system:\n\n")
-	fmt.Fprintln(w, "| workload | callers | system | ops/s | servers' CPU, us/op | load's CPU, us/op | p50 ms | p99 ms | p99.9 ms | resident MB | anonymous MB | failed |")
-	fmt.Fprintln(w, "|---|--:|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|")
+	fmt.Fprintln(w, "| workload | callers | system | ops/s | servers' CPU, us/op | load's CPU, us/op | p50 ms | p99 ms | p99.9 ms | resident MB | anonymous MB | a node's bytes/op | failed |")
+	fmt.Fprintln(w, "|---|--:|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|")
 	for _, name := range cfg.workloads {
 		for _, clients := range cfg.clientsOf(name) {
 			for _, s := range systems {
-				m, _ := medians(all, s.name(), name, clients)
-				fmt.Fprintf(w, "| %s | %d | %s | %.0f | %.1f | %.1f | %s | %s | %s | %d | %d | %d |\n", name, clients, s.name(),
-					m.OpsPerSec, m.ServerCPU, m.GenCPU, ms(m.P50), ms(m.P99), ms(m.P999), m.Memory.Resident/1e6, m.Memory.Anonymous/1e6, m.Failed)
+				m, ok := medians(all, s.name(), name, clients)
+				if !ok {
+					continue
+				}
+				fmt.Fprintf(w, "| %s | %d | %s | %.0f | %.1f | %.1f | %s | %s | %s | %d | %d | %.0f | %d |\n", name, clients, s.name(),
+					m.OpsPerSec, m.ServerCPU, m.GenCPU, ms(m.P50), ms(m.P99), ms(m.P999), m.Memory.Resident/1e6, m.Memory.Anonymous/1e6, m.Written, m.Failed)
 			}
 		}
 	}

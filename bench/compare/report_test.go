@@ -6,8 +6,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/neogan74/konsul/bench/loadgen"
 )
 
 func TestTheTableHasMediansAndRatios(t *testing.T) {
@@ -36,7 +34,7 @@ func TestTheTableHasMediansAndRatios(t *testing.T) {
 	ratioTable(&b, cfg, all, "konsul", "etcd")
 	require.Contains(t, b.String(), "| put | 64 | **2.00** (1.50 to 2.00) | **0.25** (0.25 to 0.25) | **0.50** (0.50 to 0.50) | **1.20** (1.20 to 1.20) |")
 	medianTable(&b, cfg, []system{&konsul{kind: "konsul"}}, all)
-	require.Contains(t, b.String(), "| put | 64 | konsul | 400 | 30.0 | 0.0 | 1.50 | 2.00 | 0.00 | 60 | 0 | 3 |")
+	require.Contains(t, b.String(), "| put | 64 | konsul | 400 | 30.0 | 0.0 | 1.50 | 2.00 | 0.00 | 60 | 0 | 0 | 3 |")
 }
 
 func TestClientsBeginAtTheLeaderAndTurn(t *testing.T) {
@@ -52,9 +50,9 @@ func TestClientsBeginAtTheLeaderAndTurn(t *testing.T) {
 func TestTheReportNamesTheClientOfEachSystem(t *testing.T) {
 	for kind, official := range map[string]bool{"konsul": true, "konsul-before": true, "konsul-http": false, "konsul-v1": false} {
 		k := &konsul{kind: kind}
-		target, err := k.connect([]string{"http://127.0.0.1:1"}, false)
+		target, err := k.connect([]string{"http://127.0.0.1:1"}, clientOptions{})
 		require.NoError(t, err)
-		require.Equal(t, official, target.(*loadgen.HTTPTarget).Client != nil, kind)
+		require.Equal(t, official, target.(konsulTarget).Client != nil, kind)
 		var b strings.Builder
 		describe(&b, &config{}, []system{k})
 		require.Equal(t, official, strings.Contains(b.String(), "official Go client"), kind)

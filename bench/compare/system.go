@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/neogan74/konsul/bench/loadgen"
@@ -19,6 +20,10 @@ import (
 // Target is a client of a cluster. It keeps its connections from the warm-up to the measurement.
 type Target interface {
 	loadgen.Target
+	// Swap sets a key in a transaction if it has this modify index, and returns the new index.
+	Swap(ctx context.Context, key, index uint64, value []byte) (uint64, error)
+	// WatchKey calls started once, and then counts the key's events until an error or ctx ends it.
+	WatchKey(ctx context.Context, key uint64, started func(), events *atomic.Int64) error
 	Close() error
 }
 
@@ -30,7 +35,7 @@ type system interface {
 	// members returns the addresses. The first is the member that is turn places after the leader.
 	members(turn int) []string
 	// connect returns a new client of these members.
-	connect(addresses []string, stale bool) (Target, error)
+	connect(addresses []string, options clientOptions) (Target, error)
 	pids() []int
 	running() error
 	stop()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -38,6 +39,37 @@ func newTarget(o compare.EtcdOptions) (compare.Target, error) {
 // NewWorker implements loadgen.Target.
 func (t *target) NewWorker(context.Context, int) (loadgen.Worker, error) { return worker{t}, nil }
 
+func (t *target) keyName(key uint64) string { return fmt.Sprintf("%s%010d", t.options.Prefix, key) }
+
+// Swap implements compare.Target.
+func (t *target) Swap(ctx context.Context, key, index uint64, value []byte) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	name := t.keyName(key)
+	unchanged := clientv3.Compare(clientv3.ModRevision(name), "=", int64(index))
+	resp, err := t.Txn(ctx).If(unchanged).Then(clientv3.OpPut(name, string(value))).Commit()
+	if err != nil {
+		return 0, err
+	}
+	if !resp.Succeeded {
+		return 0, compare.ErrCompareFailed
+	}
+	return uint64(resp.Header.Revision), nil
+}
+
+// WatchKey implements compare.Target.
+func (t *target) WatchKey(ctx context.Context, key uint64, started func(), events *atomic.Int64) error {
+	responses := t.Watch(ctx, t.keyName(key)) // returns when the member has created the watch
+	started()
+	for resp := range responses {
+		if err := resp.Err(); err != nil {
+			return err
+		}
+		events.Add(int64(len(resp.Events)))
+	}
+	return ctx.Err()
+}
+
 // worker is one caller of the client.
 type worker struct{ target *target }
 
@@ -45,7 +77,7 @@ type worker struct{ target *target }
 func (w worker) Do(ctx context.Context, op *loadgen.Op) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	key := fmt.Sprintf("%s%010d", w.target.options.Prefix, op.Key)
+	key := w.target.keyName(op.Key)
 	if op.Kind == loadgen.Put {
 		_, err := w.target.Put(ctx, key, string(op.Value))
 		return err
