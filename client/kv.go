@@ -7,7 +7,6 @@ import (
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/apicall"
-	"github.com/neogan74/konsul/internal/apicall/jsonscan"
 )
 
 // PutResult is the result of a put.
@@ -18,21 +17,6 @@ type PutResult struct {
 	// LockIndex of an Acquire is the index at which its session became the holder: a
 	// fencing token that only grows from holder to holder.
 	LockIndex uint64 `json:"lock_index,omitempty"`
-}
-
-func (r *PutResult) scan(s *jsonscan.Scanner) {
-	s.Object(func(name []byte) {
-		switch string(name) {
-		case "modify_index":
-			r.ModifyIndex = s.Uint()
-		case "create_index":
-			r.CreateIndex = s.Uint()
-		case "lock_index":
-			r.LockIndex = s.Uint()
-		default:
-			s.Skip()
-		}
-	})
 }
 
 // Get reads a key; ErrNotFound if it does not exist.
@@ -124,9 +108,7 @@ func (c *Client) put(ctx context.Context, key string, value []byte, options []Wr
 		Method: http.MethodPut, Path: keyPath(key), Body: value, ContentType: "application/octet-stream",
 		BulkOp: "set", Key: key,
 	}).applyWrite(options)
-	var result PutResult
-	err := c.call(ctx, req, result.scan)
-	return result, err
+	return fetch[PutResult](ctx, c, req)
 }
 
 // Delete removes a key and reports whether it existed. Options: CAS, IdempotencyKey, WithMeta.

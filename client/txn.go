@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
@@ -180,7 +181,12 @@ func (t *Txn) Commit(ctx context.Context, options ...WriteOption) (TxnResult, er
 	if err != nil {
 		return TxnResult{}, err
 	}
-	result, err := t.client.CommitJSON(ctx, doc, options...)
+	req := &request{Method: "POST", Path: "/txn", Document: doc}
+	isGet := func(op Op) bool { return op.kind == "get" }
+	if !slices.ContainsFunc(t.then, isGet) && !slices.ContainsFunc(t.els, isGet) {
+		req.BulkOp = "txn"
+	}
+	result, err := fetch[TxnResult](ctx, t.client, req.applyWrite(options))
 	if err != nil || result.Succeeded {
 		return result, err
 	}
@@ -199,8 +205,8 @@ func (c *Client) CommitJSON(ctx context.Context, doc []byte, options ...WriteOpt
 	return fetch[TxnResult](ctx, c, req.applyWrite(options))
 }
 
-func (t *Txn) document() ([]byte, error) {
-	doc := wire.Txn{Message: t.message}
+func (t *Txn) document() (*wire.Txn, error) {
+	doc := &wire.Txn{Message: t.message}
 	for _, cmp := range t.compare {
 		if err := checkKey(cmp.key); err != nil {
 			return nil, err
@@ -219,10 +225,7 @@ func (t *Txn) document() ([]byte, error) {
 		return nil, err
 	}
 	doc.Else, err = opsJSON(t.els)
-	if err != nil {
-		return nil, err
-	}
-	return json.Marshal(doc)
+	return doc, err
 }
 
 func opsJSON(ops []Op) ([]wire.Op, error) {

@@ -20,6 +20,7 @@ var bulkEndpoints = map[string]api.Endpoint{
 	"set":    {Method: http.MethodPut, Pattern: api.KeyPattern},
 	"delete": {Method: http.MethodDelete, Pattern: api.KeyPattern},
 	"add":    {Method: http.MethodPost, Pattern: "/add"},
+	"txn":    {Method: http.MethodPost, Pattern: "/txn"},
 }
 
 // bulk handles POST /bulk.
@@ -67,7 +68,10 @@ func readBulk(r *api.Request) ([]wire.BulkOp, error) {
 	for i := range in.Ops {
 		name := in.Ops[i].Op.Op
 		if _, known := bulkEndpoints[name]; !known {
-			return nil, apierror.BadRequest("ops[%d]: op must be get, set, delete or add", i)
+			return nil, apierror.BadRequest("ops[%d]: op must be get, set, delete, add or txn", i)
+		}
+		if (name == "txn") != (in.Ops[i].Txn != nil) {
+			return nil, apierror.BadRequest("ops[%d]: the op txn needs the field txn, and no other op takes it", i)
 		}
 		if reads != (name == "get") {
 			return nil, apierror.BadRequest("ops[%d]: gets and writes cannot share a request: send one for each, or use POST /txn", i)
@@ -105,10 +109,14 @@ func (h kvHandlers) getEach(r *api.Request, o service.ReadOptions, ops []wire.Bu
 	return nil
 }
 
-func decodeGet(in *wire.BulkOp) (key []byte, err error) {
+// hasWriteFields reports whether an operation has a field that only the write of a key takes.
+func hasWriteFields(in *wire.Op) bool {
 	hasContent := in.Value != nil || in.Encoding != "" || in.Flags != 0 || in.TTL != 0 || in.Delta != nil
-	hasCondition := in.CAS != nil || in.Session != "" || in.IdempotencyKey != nil
-	if hasContent || hasCondition {
+	return hasContent || in.CAS != nil || in.Session != ""
+}
+
+func decodeGet(in *wire.BulkOp) (key []byte, err error) {
+	if hasWriteFields(&in.Op) || in.IdempotencyKey != nil {
 		return nil, apierror.BadRequest("a get takes only key and key_encoding")
 	}
 	return decodeKey(in.EncodedKey)
@@ -121,6 +129,18 @@ type bulkWrite struct {
 	outcome   api.Failure
 }
 
+func (w *bulkWrite) decode(in *wire.BulkOp) (err error) {
+	switch {
+	case in.Txn == nil:
+		w.Op, err = decodeOp(&in.Op)
+	case in.Key != nil || in.KeyEncoding != "" || hasWriteFields(&in.Op):
+		err = apierror.BadRequest("a txn takes only txn and idempotency_key")
+	default:
+		w.Txn, err = decodeTxn(in.Txn)
+	}
+	return err
+}
+
 // writeEach applies the writes, and pushes their results.
 func (h kvHandlers) writeEach(r *api.Request, ops []wire.BulkOp) error {
 	all := make([]bulkWrite, len(ops))
@@ -129,8 +149,8 @@ func (h kvHandlers) writeEach(r *api.Request, ops []wire.BulkOp) error {
 		w, in := &all[i], &ops[i]
 		refused := r.BeginOperation(&w.operation, bulkEndpoints[in.Op.Op], in.IdempotencyKey)
 		w.Caller = &w.operation.Caller
-		w.Op, w.Err = decodeOp(&in.Op)
-		w.Err = cmp.Or(refused, w.Err)
+		invalid := w.decode(in)
+		w.Err = cmp.Or(refused, invalid)
 		if w.Err == nil {
 			admitted = append(admitted, &w.Write)
 		}
@@ -147,6 +167,9 @@ func (h kvHandlers) writeEach(r *api.Request, ops []wire.BulkOp) error {
 	for i := range all {
 		w := &all[i]
 		err := pushResult(r, i, w.Caller, w.outcome, func() error {
+			if w.Op == nil {
+				return pushTxnResult(r, ops[i].Txn, w.Txn, w.TxnResult)
+			}
 			appendWriteResponse(r, w.Op.Kind, w.Op.Key, w.Result)
 			return nil
 		})

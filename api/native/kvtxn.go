@@ -36,21 +36,12 @@ var (
 var txnLimits = jsonbody.Limits{Subject: "request", Bytes: 8 << 20, Elements: keys.MaxOps}
 
 // txn handles POST /txn.
-func (h kvHandlers) txn(r *api.Request) (err error) {
+func (h kvHandlers) txn(r *api.Request) error {
 	var in wire.Txn
 	if err := readBody(r, txnLimits, &in); err != nil {
 		return err
 	}
-	txn := &kv.Txn{Message: in.Message}
-	txn.Compare, err = decodeEach("compare", in.Compare, decodeCompare)
-	if err != nil {
-		return err
-	}
-	txn.Then, err = decodeEach("then", in.Then, decodeOp)
-	if err != nil {
-		return err
-	}
-	txn.Else, err = decodeEach("else", in.Else, decodeOp)
+	txn, err := decodeTxn(&in)
 	if err != nil {
 		return err
 	}
@@ -58,6 +49,28 @@ func (h kvHandlers) txn(r *api.Request) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := pushTxnResult(r, &in, txn, res); err != nil {
+		return err
+	}
+	return r.End()
+}
+
+func decodeTxn(in *wire.Txn) (txn *kv.Txn, err error) {
+	txn = &kv.Txn{Message: in.Message}
+	txn.Compare, err = decodeEach("compare", in.Compare, decodeCompare)
+	if err != nil {
+		return nil, err
+	}
+	txn.Then, err = decodeEach("then", in.Then, decodeOp)
+	if err != nil {
+		return nil, err
+	}
+	txn.Else, err = decodeEach("else", in.Else, decodeOp)
+	return txn, err
+}
+
+// pushTxnResult appends the response to txn, which was decoded from in.
+func pushTxnResult(r *api.Request, in *wire.Txn, txn *kv.Txn, res *kv.TxnResult) error {
 	ran := in.Then
 	if !res.Succeeded {
 		ran = in.Else
@@ -74,7 +87,7 @@ func (h kvHandlers) txn(r *api.Request) (err error) {
 		}
 	}
 	r.Out = append(r.Out, `]}`...)
-	return r.End()
+	return nil
 }
 
 // pushOpResult appends the key of an operation and the fields that its own endpoint returns, and

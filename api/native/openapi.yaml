@@ -2278,12 +2278,14 @@ components:
     BulkOperation:
       type: object
       description: |
-        `set` takes `value`, `encoding`, `flags` and `ttl`. `add` requires `delta` and takes `ttl`. All writes take
-        `cas` and `idempotency_key`.
+        `set` takes `value`, `encoding`, `flags` and `ttl`. `add` requires `delta` and takes `ttl`. These and
+        `delete` take `cas`. `txn` requires `txn`, which must not contain a `get`; all others require `key`. All writes
+        take `idempotency_key`.
       additionalProperties: false
-      required: [op, key]
+      required: [op]
       properties:
-        op: {type: string, enum: [get, set, delete, add]}
+        op: {type: string, enum: [get, set, delete, add, txn]}
+        txn: {$ref: "#/components/schemas/Txn"}
         key: {type: string}
         key_encoding: {$ref: "#/components/schemas/Encoding"}
         value: {type: string}
@@ -2314,6 +2316,7 @@ components:
             - $ref: "#/components/schemas/KeyWritten"
             - $ref: "#/components/schemas/KeyDeleted"
             - $ref: "#/components/schemas/Added"
+            - $ref: "#/components/schemas/TxnResult"
             - $ref: "#/components/schemas/Error"
     Txn:
       type: object

@@ -70,9 +70,10 @@ type Bulk struct {
 	Ops []BulkOp `json:"ops"`
 }
 
-// BulkOp is an independent get, set, delete or add.
+// BulkOp is an independent get, set, delete, add or txn.
 type BulkOp struct {
 	Op
+	Txn            *Txn    `json:"txn,omitempty"`
 	IdempotencyKey *string `json:"idempotency_key,omitempty"`
 }
 

@@ -55,8 +55,8 @@ type Request struct {
 	Accept func(status int) bool
 	// Meta receives the response's headers, if not nil.
 	Meta *Meta
-	// BulkOp, if not empty, is the operation of POST /bulk that does the same to Key. Concurrent
-	// calls may then share a request; see batch.go.
+	// BulkOp, if not empty, is the operation of POST /bulk that does the same to Key, or runs the
+	// transaction in Document. Concurrent calls may then share a request; see batch.go.
 	BulkOp, Key string
 
 	// spent is set when a body that cannot be sent again has begun.

@@ -180,6 +180,38 @@ func TestBatchedCallsKeepTheirOwnResults(t *testing.T) {
 	})
 }
 
+func TestBatchedTransactionsKeepTheirOwnResults(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := newBatching(t, client.Config{}, service.Config{})
+		b.puts("old", "1", nil)()
+		set := func(key string) client.Op { return client.OpSet(key, []byte("\xff")) }
+		exists := client.CompareExists("old", true)
+		var then, otherwise, read client.TxnResult
+		var refused error
+		ctx := t.Context()
+		b.together(
+			func() { then, _ = b.Txn().If(exists).Then(set("a"), client.OpAdd("n", 2)).Commit(ctx) },
+			func() {
+				otherwise, _ = b.Txn().If(exists, client.CompareExists("none", true)).Else(set("b")).Commit(ctx)
+			},
+			func() { _, refused = b.Txn().Then(set("c"), set("old").WithCAS(0)).Commit(ctx) },
+			func() { read, _ = b.Txn().Then(client.OpGet("old")).Commit(ctx) },
+			b.puts("d", "1", nil))
+		b.wantRequests(1, 1)
+		require.True(t, then.Succeeded)
+		require.EqualValues(t, 2, then.Results[1].Sum)
+		require.Equal(t, 1, otherwise.FailedCompare)
+		require.NotEqual(t, then.Index, otherwise.Index)
+		require.True(t, read.Results[0].Found)
+		var conflict *client.Error
+		require.ErrorAs(t, refused, &conflict)
+		require.ErrorIs(t, conflict, client.ErrCASConflict)
+		require.Equal(t, 1, conflict.Op)
+		b.gets("b", "\xff", nil)()
+		b.gets("c", "", client.ErrNotFound)()
+	})
+}
+
 func TestTokensShareNoRequest(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := newBatching(t, client.Config{}, service.Config{ACL: true})
@@ -308,7 +340,12 @@ func TestAnIdempotencyKeyHoldsAcrossRoutes(t *testing.T) {
 		}
 		b.together(b.puts("a", "", nil, client.CAS(0)), func() { b.Add(t.Context(), "n", 1) })
 		b.wantRequests(1, 2)
-		b.gets("n", "1", nil)()
+		b.together(func() {
+			_, err := b.Txn().Then(client.OpAdd("n", 10)).Commit(t.Context())
+			assert.NoError(t, err)
+		})
+		b.wantRequests(1, 1)
+		b.gets("n", "11", nil)()
 	})
 }
 

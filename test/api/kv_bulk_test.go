@@ -33,6 +33,7 @@ type bulkResult struct {
 func bulkOf(ops ...string) string { return `{"ops":[` + strings.Join(ops, ",") + `]}` }
 func setOp(key string) string     { return fmt.Sprintf(`{"op":"set","key":%q,"value":"v"}`, key) }
 func getOp(key string) string     { return fmt.Sprintf(`{"op":"get","key":%q}`, key) }
+func txnOp(then string) string    { return `{"op":"txn","txn":{"then":[` + then + `]}}` }
 
 func wantStatuses(t *testing.T, r *apitest.Response, want ...int) []bulkResult {
 	t.Helper()
@@ -68,7 +69,8 @@ func TestBulkWritesShareAnEntryUnlessTheyConflict(t *testing.T) {
 func TestAMalformedBulkChangesNothing(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
-	for _, second := range []string{getOp("a"), `{"op":"acquire","key":"b"}`, `{"op":"delete","key":"b","cas":null}`, `{"op":"delete","key":"b","CAS":1}`, `{`} {
+	for _, second := range []string{getOp("a"), `{"op":"acquire","key":"b"}`, `{"op":"delete","key":"b","cas":null}`, `{"op":"delete","key":"b","CAS":1}`, `{`,
+		`{"op":"txn"}`, `{"op":"delete","key":"b","txn":{}}`} {
 		s.Post("/bulk", bulkOf(setOp("a"), second)).Want(400, "bad_request")
 	}
 	s.Post("/bulk", bulkOf()).Want(400)
@@ -78,6 +80,14 @@ func TestAMalformedBulkChangesNothing(t *testing.T) {
 	s.Get("/kv/a").Want(404)
 }
 
+func TestInvalidTransactionsOfABulkFailAlone(t *testing.T) {
+	t.Parallel()
+	s, _ := apitest.StartLocal(t)
+	misplacedCAS := `{"op":"txn","cas":9,"txn":{"then":[` + setOp("b") + `]}}`
+	wantStatuses(t, s.Post("/bulk", bulkOf(txnOp(setOp("a")), txnOp(""), txnOp(getOp("a")), txnOp(setOp("")), misplacedCAS)),
+		200, 400, 400, 400, 400)
+}
+
 func TestEachBulkOperationNeedsItsPermission(t *testing.T) {
 	t.Parallel()
 	local := apitest.NewLocal(t)
@@ -85,6 +95,8 @@ func TestEachBulkOperationNeedsItsPermission(t *testing.T) {
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, local, apitest.SomeCluster())
 	wantStatuses(t, s.Post("/bulk", bulkOf(setOp("r"), setOp("w"), setOp("x")), "X-Konsul-Token", secret), 403, 200, 403)
 	wantStatuses(t, s.Post("/bulk", bulkOf(getOp("r"), getOp("w"), getOp("x")), "X-Konsul-Token", secret), 404, 200, 403)
+	comparesHidden := `{"op":"txn","txn":{"compare":[{"key":"x","target":"exists","op":"=","value":true}]}}`
+	wantStatuses(t, s.Post("/bulk", bulkOf(txnOp(setOp("r")), txnOp(setOp("w")), comparesHidden), "X-Konsul-Token", secret), 403, 200, 403)
 }
 
 func TestARefusedEntryIsSplitOnlyIfItHadNoEffect(t *testing.T) {

@@ -56,17 +56,18 @@ func (r *Reader) Close() { r.view.Close() }
 type Write struct {
 	// Caller has inherited from the caller of the request, and has the write's idempotency key.
 	Caller *request.Caller
-	// Op is a set, a delete or an add.
+	// Op is a set, a delete or an add. If it is nil, the write is Txn.
 	Op *Op
-	// WriteEach sets either Result or Err.
-	Result *OpResult
-	Err    error
-
-	alone Txn // the command of Put, Delete or Add for Op
+	// Txn is the command of the write's own route. WriteEach sets it for an Op.
+	Txn *Txn
+	// WriteEach sets either Err, or Result for an Op, or TxnResult.
+	Result    *OpResult
+	TxnResult *TxnResult
+	Err       error
 }
 
 // WriteEach applies independent writes in any order. Each has the permission check, the result and
-// the errors of Put, Delete or Add. Writes that cannot fail in the state machine share one log
+// the errors of Put, Delete, Add or Txn. Writes that cannot fail in the state machine share one log
 // entry. Each other write has its own entry, so its condition and its idempotency key work as they
 // do alone. The position of c becomes that of the last entry.
 func (k *KV) WriteEach(ctx context.Context, c *request.Caller, writes []*Write) {
@@ -76,9 +77,7 @@ func (k *KV) WriteEach(ctx context.Context, c *request.Caller, writes []*Write) 
 	// watches and the history.
 	sharedKeys := make(map[string]bool, len(writes))
 	for _, w := range writes {
-		w.alone.Then = []*Op{w.Op}
-		request.NoteNames(w.Caller, &w.alone)
-		w.Err = request.Admit(w.Caller, &w.alone)
+		w.Err = w.admit()
 		switch {
 		case w.Err != nil:
 		case w.mayShare() && !sharedKeys[string(w.Op.Key)]:
@@ -100,8 +99,23 @@ func (k *KV) WriteEach(ctx context.Context, c *request.Caller, writes []*Write) 
 	}
 }
 
+// admit returns an error if the write must not be proposed.
+func (w *Write) admit() error {
+	if w.Op != nil {
+		w.Txn = &Txn{Then: []*Op{w.Op}}
+	}
+	if err := checkNotEmpty(w.Txn); err != nil {
+		return err
+	}
+	if request.ReadsValues(w.Txn) { // each would need the memory of the largest possible result
+		return apierror.BadRequest("a transaction with a get cannot share a request: send it to POST /txn")
+	}
+	request.NoteNames(w.Caller, w.Txn)
+	return request.Admit(w.Caller, w.Txn)
+}
+
 func (w *Write) mayShare() bool {
-	unconditional := w.Op.Cas == nil && w.Op.Kind != OpAdd && w.Caller.IdempotencyKey == ""
+	unconditional := w.Op != nil && w.Op.Cas == nil && w.Op.Kind != OpAdd && w.Caller.IdempotencyKey == ""
 	return unconditional && len(w.Op.Value) <= wire.MaxBulkValue && !request.OmitsNames(w.Caller)
 }
 
@@ -117,9 +131,14 @@ func propose(ctx context.Context, c *request.Caller, txn *Txn) (res *TxnResult, 
 }
 
 func (w *Write) proposeAlone(ctx context.Context) {
-	res, err := propose(ctx, w.Caller, &w.alone)
-	w.Err = err
-	if err == nil {
+	res, err := propose(ctx, w.Caller, w.Txn)
+	switch {
+	case w.Op == nil:
+		w.TxnResult = res
+		w.Err = withFailedOp(ctx, res, err)
+	case err != nil:
+		w.Err = err
+	default:
 		w.Result = res.Results[0]
 	}
 }

@@ -67,21 +67,33 @@ const (
 // If an operation is refused, nothing is applied. Txn then returns a result with FailedOp, and an
 // error that has the same number as "op".
 func (k *KV) Txn(ctx context.Context, c *request.Caller, txn *Txn) (*TxnResult, error) {
-	if len(txn.Compare)+len(txn.Then)+len(txn.Else) == 0 {
-		return nil, apierror.BadRequest("the transaction is empty")
+	if err := checkNotEmpty(txn); err != nil {
+		return nil, err
 	}
 	if err := request.ExpectValues(c, txn); err != nil {
 		return nil, err
 	}
 	res, err := applyTxn(ctx, c, txn)
+	return res, withFailedOp(ctx, res, err)
+}
+
+func checkNotEmpty(txn *Txn) error {
+	if len(txn.Compare)+len(txn.Then)+len(txn.Else) == 0 {
+		return apierror.BadRequest("the transaction is empty")
+	}
+	return nil
+}
+
+// withFailedOp adds the number of the refused operation to the error of a transaction.
+func withFailedOp(ctx context.Context, res *TxnResult, err error) error {
 	switch res.GetCode() {
 	case command.Result_CAS_CONFLICT, command.Result_RESULT_TOO_LARGE, command.Result_LOCK_HELD, command.Result_LOCK_DELAY,
 		command.Result_NOT_OWNER, command.Result_NOT_HOLDER, command.Result_SESSION_NOT_FOUND, command.Result_LIMIT, command.Result_NOT_INTEGER, command.Result_OVERFLOW:
 		e := apierror.Of(ctx, err)
 		e.Numbers = append(e.Numbers, apierror.Number{Name: "op", Value: uint64(res.FailedOp)})
-		return res, e
+		return e
 	}
-	return res, err
+	return err
 }
 
 // applyTxn is request.Apply for a transaction. The node validates the limits of the command.

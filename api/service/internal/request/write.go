@@ -178,11 +178,16 @@ func (c *Caller) client() string {
 	return "token:" + c.who.Name()
 }
 
+// ReadsValues reports whether a branch of the transaction has a get.
+func ReadsValues(txn *command.Txn) bool {
+	isGet := func(op *command.Op) bool { return op.Kind == command.Op_GET }
+	return slices.ContainsFunc(txn.Then, isGet) || slices.ContainsFunc(txn.Else, isGet)
+}
+
 // ExpectValues waits for the memory of the values that a transaction may read. After the entry is
 // applied, it is too late to refuse the request.
 func ExpectValues(c *Caller, txn *command.Txn) error {
-	isGet := func(op *command.Op) bool { return op.Kind == command.Op_GET }
-	if !slices.ContainsFunc(txn.Then, isGet) && !slices.ContainsFunc(txn.Else, isGet) {
+	if !ReadsValues(txn) {
 		return nil
 	}
 	_ = c.ticket.Take(admission.Source, command.MaxResultBytes) // never fails
