@@ -79,7 +79,7 @@ type BulkOp struct {
 
 // MaxBulkValue is the size in bytes of the largest value that a get of POST /bulk returns. A larger
 // value would delay the other operations, and gains little from a shared request.
-const MaxBulkValue = 8 << 10
+const MaxBulkValue = 32 << 10
 
 // The kinds of a change of a key, in the responses to GET /changes, GET /diff and POST /apply.
 const (

@@ -140,9 +140,10 @@ func TestBatchedCallsKeepTheirOwnResults(t *testing.T) {
 		begin := time.Now()
 		b.puts("old", "1", nil)()
 		b.wantRequests(0, 1)
-		large := strings.Repeat("x", 9<<10)
+		large := strings.Repeat("x", 33<<10)
 		b.together(
 			b.puts("a", "1", nil, client.Flags(7), client.TTL(time.Hour)),
+			b.puts("medium", large[:16<<10], nil),
 			b.puts("empty", "", nil),
 			b.puts("\xff\"", "\x00\xfe", nil),
 			b.puts("json", `{"é":"\n"}`, nil, client.CAS(0)),
@@ -161,6 +162,7 @@ func TestBatchedCallsKeepTheirOwnResults(t *testing.T) {
 		var batchedMeta, singleMeta client.Meta
 		b.together(
 			func() { batched, _ = b.Get(t.Context(), "a", client.WithMeta(&batchedMeta)) },
+			b.gets("medium", large[:16<<10], nil),
 			b.gets("empty", "", nil),
 			b.gets("\xff\"", "\x00\xfe", nil),
 			b.gets("json", `{"é":"\n"}`, nil),
@@ -360,7 +362,7 @@ func TestDisableBatching(t *testing.T) {
 func TestGetsGoAloneWhileValuesAreLarge(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := newBatching(t, client.Config{}, service.Config{})
-		large := strings.Repeat("x", 9<<10)
+		large := strings.Repeat("x", 33<<10)
 		b.member.Put("/kv/large", large).Want(200)
 		b.member.Put("/kv/small", "1").Want(200)
 		getLarge := b.gets("large", large, nil)
