@@ -3,6 +3,7 @@ package native
 import (
 	"cmp"
 	"net/http"
+	"strconv"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonwire"
@@ -11,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
@@ -108,7 +110,9 @@ func (h kvHandlers) history(r *api.Request, o service.ReadOptions, limit int) er
 func pushVersion(r *api.Request, v kv.Version) error {
 	r.Out = jsonwire.AppendUintField(r.Out, `{"index":`, v.Index)
 	r.Out = kvjson.AppendLabel(r.Out, v.Time, v.Author)
-	r.Out = appendMessage(r.Out, v.Message)
+	if v.Message != "" {
+		r.Out = jsonwire.AppendStringField(r.Out, `,"message":`, v.Message)
+	}
 	if v.KV == nil {
 		r.Out = append(r.Out, `,"deleted":true}`...)
 		return nil
@@ -121,35 +125,54 @@ func pushVersion(r *api.Request, v kv.Version) error {
 	return r.Push()
 }
 
-// writeMessages begins the response to each kind of write.
-var writeMessages = [...]string{
-	kv.OpSet:     `{"message":"key set",`,
-	kv.OpAcquire: `{"message":"lock acquired",`,
-	kv.OpRelease: `{"message":"lock released",`,
-	kv.OpDelete:  `{"message":"key deleted",`,
-	kv.OpAdd:     `{`,
+var writeMessages = map[kv.OpKind]string{
+	kv.OpSet:     "key set",
+	kv.OpAcquire: "lock acquired",
+	kv.OpRelease: "lock released",
+	kv.OpDelete:  "key deleted",
+}
+
+// writeResult is the result of a write. It has Message on its own route, and Op in a transaction.
+type writeResult struct {
+	Message string `json:"message,omitzero"`
+	Op      string `json:"op,omitzero"`
+	wire.EncodedKey
+	// Deleted is a boolean for a key, and a number for a prefix.
+	Deleted any    `json:"deleted,omitzero"`
+	Sum     *int64 `json:"sum,omitzero"`
+	// Value is Sum as a string, because JavaScript rounds numbers above 2^53.
+	Value       string `json:"value,omitzero"`
+	ModifyIndex uint64 `json:"modify_index,omitzero"`
+	CreateIndex uint64 `json:"create_index,omitzero"`
+	LockIndex   uint64 `json:"lock_index,omitzero"`
+	Session     string `json:"session,omitzero"`
+}
+
+func newWriteResult(kind kv.OpKind, key []byte, res *kv.OpResult) *writeResult {
+	out := &writeResult{EncodedKey: wire.KeyOf(key)}
+	switch kind {
+	case kv.OpDeletePrefix:
+		out.Deleted = res.GetDeleted()
+		return out
+	case kv.OpDelete:
+		out.Deleted = res.GetFound()
+		return out
+	case kv.OpAdd:
+		out.Sum = new(res.GetSum())
+		out.Value = strconv.FormatInt(res.GetSum(), 10)
+	}
+	out.ModifyIndex = res.GetModifyIndex()
+	out.CreateIndex = res.GetCreateIndex()
+	out.LockIndex = res.GetLockIndex()
+	out.Session = res.GetSession()
+	return out
 }
 
 // appendWriteResponse appends the response to a write of one key.
 func appendWriteResponse(r *api.Request, kind kv.OpKind, key []byte, res *kv.OpResult) {
-	r.Out = append(r.Out, writeMessages[kind]...)
-	r.Out = kvjson.AppendKey(r.Out, key)
-	appendWriteResult(r, kind, res)
-	r.Out = append(r.Out, '}')
-}
-
-// appendWriteResult appends the fields that a write returns, alone or in a transaction.
-func appendWriteResult(r *api.Request, kind kv.OpKind, res *kv.OpResult) {
-	switch kind {
-	case kv.OpDeletePrefix:
-		r.Out = jsonwire.AppendUintField(r.Out, `,"deleted":`, res.GetDeleted())
-	case kv.OpDelete:
-		r.Out = jsonwire.AppendBoolField(r.Out, `,"deleted":`, res.GetFound())
-	case kv.OpAdd:
-		r.Out = kvjson.AppendAdded(r.Out, res)
-	default:
-		r.Out = kvjson.AppendWritten(r.Out, res)
-	}
+	out := newWriteResult(kind, key, res)
+	out.Message = writeMessages[kind]
+	r.Out = jsonwire.Append(r.Out, out)
 }
 
 // readLimit reads the parameter limit, which is 1 to most.

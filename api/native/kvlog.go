@@ -5,8 +5,8 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonwire"
-	"github.com/neogan74/konsul/api/internal/kvjson"
 	"github.com/neogan74/konsul/api/service/kv"
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // changes handles GET /changes.
@@ -29,14 +29,14 @@ func (h kvHandlers) changes(r *api.Request) error {
 	r.Out = append(r.Out, `{"changes":[`...)
 	for i, change := range log.Changes {
 		r.Out = append(r.Out, jsonwire.Comma(i)...)
-		r.Out = appendLogEntry(r.Out, change)
+		r.Out = jsonwire.Append(r.Out, newLogEntry(change))
 		if err := r.Push(); err != nil {
 			return err
 		}
 	}
 	r.Out = jsonwire.AppendUintField(r.Out, `],"oldest_index":`, log.Oldest)
 	if !log.OldestTime.IsZero() {
-		r.Out = jsonwire.AppendTimeField(r.Out, `,"oldest_time":`, log.OldestTime)
+		r.Out = jsonwire.AppendStringField(r.Out, `,"oldest_time":`, wire.FormatTime(log.OldestTime))
 	}
 	if log.Incomplete {
 		r.Out = append(r.Out, `,"incomplete":true`...)
@@ -48,18 +48,20 @@ func (h kvHandlers) changes(r *api.Request) error {
 	return r.End()
 }
 
-func appendLogEntry(dst []byte, e kv.LogEntry) []byte {
-	dst = jsonwire.AppendUintField(dst, `{"index":`, e.Index)
-	dst = kvjson.AppendLabel(dst, e.Time, e.Author)
-	dst = appendMessage(dst, e.Message)
-	dst = jsonwire.AppendStringField(dst, `,"kind":`, e.Kind)
-	dst = kvjson.AppendKey(append(dst, ','), e.Key)
-	return append(dst, '}')
+// logEntry is an element of the response to GET /changes.
+type logEntry struct {
+	Index   uint64 `json:"index"`
+	Time    string `json:"time,omitzero"`
+	Author  string `json:"author,omitzero"`
+	Message string `json:"message,omitzero"`
+	Kind    string `json:"kind"`
+	wire.EncodedKey
 }
 
-func appendMessage(dst []byte, message string) []byte {
-	if message == "" {
-		return dst
+func newLogEntry(e kv.LogEntry) *logEntry {
+	out := &logEntry{Index: e.Index, Author: e.Author, Message: e.Message, Kind: e.Kind, EncodedKey: wire.KeyOf(e.Key)}
+	if !e.Time.IsZero() {
+		out.Time = wire.FormatTime(e.Time)
 	}
-	return jsonwire.AppendStringField(dst, `,"message":`, message)
+	return out
 }

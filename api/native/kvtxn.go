@@ -81,8 +81,8 @@ func pushTxnResult(r *api.Request, in *wire.Txn, txn *kv.Txn, res *kv.TxnResult)
 	}
 	r.Out = append(jsonwire.AppendUintField(r.Out, `,"index":`, res.Index), `,"results":[`...)
 	for i, op := range txn.Branch(res) {
-		r.Out = jsonwire.AppendStringField(append(r.Out, jsonwire.Comma(i)...), `{"op":`, ran[i].Op)
-		if err := pushOpResult(r, op, res.Results[i]); err != nil {
+		r.Out = append(r.Out, jsonwire.Comma(i)...)
+		if err := pushOpResult(r, ran[i].Op, op, res.Results[i]); err != nil {
 			return err
 		}
 	}
@@ -90,20 +90,21 @@ func pushTxnResult(r *api.Request, in *wire.Txn, txn *kv.Txn, res *kv.TxnResult)
 	return nil
 }
 
-// pushOpResult appends the key of an operation and the fields that its own endpoint returns, and
-// ends the object.
-func pushOpResult(r *api.Request, op *kv.Op, res *kv.OpResult) error {
-	r.Out = kvjson.AppendKey(append(r.Out, ','), op.Key)
-	switch op.Kind {
-	case kv.OpGet:
-		r.Out = jsonwire.AppendBoolField(r.Out, `,"found":`, res.GetFound())
-		if res.GetFound() {
-			if err := kvjson.Fields(r, res); err != nil {
-				return err
-			}
+// pushOpResult appends the name and the key of an operation, and the fields that its own endpoint
+// returns.
+func pushOpResult(r *api.Request, name string, op *kv.Op, res *kv.OpResult) error {
+	if op.Kind != kv.OpGet {
+		out := newWriteResult(op.Kind, op.Key, res)
+		out.Op = name
+		r.Out = jsonwire.Append(r.Out, out)
+		return r.Push()
+	}
+	r.Out = kvjson.AppendKey(append(r.Out, `{"op":"get",`...), op.Key)
+	r.Out = jsonwire.AppendBoolField(r.Out, `,"found":`, res.GetFound())
+	if res.GetFound() {
+		if err := kvjson.Fields(r, res); err != nil {
+			return err
 		}
-	default:
-		appendWriteResult(r, op.Kind, res)
 	}
 	r.Out = append(r.Out, '}')
 	return r.Push()

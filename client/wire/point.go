@@ -80,6 +80,9 @@ func (p Point) String() string {
 	return ""
 }
 
+// TimeLayout is the layout of FormatTime, for a time in UTC.
+const TimeLayout = "2006-01-02T15:04:05.000000Z"
+
 // FormatTime returns the time of a change as the API shows it: RFC 3339 in UTC, with microseconds.
 // A time that is cut to seconds would select the state before the change.
-func FormatTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000000Z") }
+func FormatTime(t time.Time) string { return t.UTC().Format(TimeLayout) }

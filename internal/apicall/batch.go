@@ -102,11 +102,7 @@ func (c *Caller) attemptInQueue(ctx context.Context, address *endpoint, req *Req
 	if req.Read {
 		key.consistency = req.Query.Encode()
 	}
-	op, err := encodeOp(req)
-	if err != nil {
-		return nil, BadRequest("encoding the request: %v", err)
-	}
-	call := &batchedCall{req: req, op: op}
+	call := &batchedCall{req: req, op: encodeOp(req)}
 	joined, release := c.batcher.enter(c, key, call)
 	if joined == nil {
 		defer release()

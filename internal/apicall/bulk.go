@@ -2,7 +2,7 @@ package apicall
 
 import (
 	"context"
-	"encoding/json"
+	"encoding/base64"
 	"fmt"
 	"maps"
 	"net/http"
@@ -37,40 +37,64 @@ func (r *Request) batchable() bool {
 			return false
 		}
 	}
-	// A header loses the spaces around its value, and JSON changes bytes that are not UTF-8. A retry
-	// on the other route would then have another idempotency key.
-	unprintable := strings.ContainsFunc(r.IdempotencyKey, func(c rune) bool { return c < ' ' || c > '~' })
-	return !unprintable && strings.TrimSpace(r.IdempotencyKey) == r.IdempotencyKey
+	// A header loses the spaces around its value, so a retry could have another idempotency key.
+	return isPlain(r.IdempotencyKey) && strings.TrimSpace(r.IdempotencyKey) == r.IdempotencyKey
 }
 
-// bulkOp is a wire.BulkOp that takes its numbers from the text of a query.
-type bulkOp struct {
-	Op string `json:"op"`
-	*wire.EncodedKey
-	wire.EncodedValue
-	CAS            json.Number `json:"cas,omitempty"`
-	Flags          json.Number `json:"flags,omitempty"`
-	Delta          json.Number `json:"delta,omitempty"`
-	TTL            string      `json:"ttl,omitempty"`
-	Txn            any         `json:"txn,omitempty"`
-	IdempotencyKey string      `json:"idempotency_key,omitempty"`
-}
-
-// encodeOp returns a batchable request as the JSON of a wire.BulkOp.
-func encodeOp(r *Request) ([]byte, error) {
-	if r.BulkOp == "txn" {
-		return json.Marshal(&bulkOp{Op: r.BulkOp, Txn: r.Document, IdempotencyKey: r.IdempotencyKey})
+// encodeOp returns a batchable request as the JSON of a wire.BulkOp. With encoding/json, the
+// benchmark loses about a tenth of its gets.
+func encodeOp(r *Request) []byte {
+	op := make([]byte, 0, 48+len(r.Key)+len(r.Body))
+	op = appendPlain(op, `{"op":`, r.BulkOp)
+	if r.Key != "" {
+		op = appendBytes(op, `,"key":`, `,"key_encoding":`, r.Key)
 	}
-	return json.Marshal(&bulkOp{
-		Op:             r.BulkOp,
-		EncodedKey:     new(wire.KeyOf([]byte(r.Key))),
-		EncodedValue:   wire.ValueOf(r.Body),
-		CAS:            json.Number(r.Query.Get("cas")),
-		Flags:          json.Number(r.Query.Get("flags")),
-		Delta:          json.Number(r.Query.Get("delta")),
-		TTL:            r.Query.Get("ttl"),
-		IdempotencyKey: r.IdempotencyKey,
-	})
+	switch {
+	case r.BulkOp == "txn":
+		op = append(op, `,"txn":`...)
+		op = append(op, r.Body...)
+	case r.Body != nil:
+		op = appendBytes(op, `,"value":`, `,"encoding":`, r.Body)
+	}
+	for _, name := range [...]string{"cas", "flags", "delta"} {
+		if r.Query.Has(name) {
+			op = fmt.Appendf(op, `,"%s":%s`, name, r.Query.Get(name))
+		}
+	}
+	if r.Query.Has("ttl") {
+		op = appendPlain(op, `,"ttl":`, r.Query.Get("ttl"))
+	}
+	if r.IdempotencyKey != "" {
+		op = appendPlain(op, `,"idempotency_key":`, r.IdempotencyKey)
+	}
+	return append(op, '}')
+}
+
+// appendBytes appends a field with any bytes. base64 is cheaper than escapes for both sides.
+func appendBytes[T string | []byte](dst []byte, field, encodingField string, b T) []byte {
+	if isPlain(b) {
+		return appendPlain(dst, field, b)
+	}
+	dst = appendPlain(dst, field, base64.StdEncoding.AppendEncode(nil, []byte(b)))
+	return appendPlain(dst, encodingField, wire.Base64)
+}
+
+// appendPlain appends a field whose text needs no escapes.
+func appendPlain[T string | []byte](dst []byte, field string, text T) []byte {
+	dst = append(dst, field...)
+	dst = append(dst, '"')
+	dst = append(dst, text...)
+	return append(dst, '"')
+}
+
+// isPlain reports whether b is printable ASCII that needs no escapes in JSON.
+func isPlain[T string | []byte](b T) bool {
+	for i := range len(b) {
+		if c := b[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {
+			return false
+		}
+	}
+	return true
 }
 
 // send makes the request of a batch, and stores the result of each call.

@@ -1,3 +1,4 @@
-// Package jsonwire appends JSON to a buffer, without reflection and allocations. It is for keys,
-// values, events and the responses of /v1. Package jsonbody handles all other JSON.
+// Package jsonwire appends parts of a JSON document to a buffer. It is for output that is sent
+// while it is written, or whose size is bounded while it grows. Package jsonbody reads requests and
+// sends complete responses.
 package jsonwire

@@ -1,19 +1,19 @@
 // Package kvjson writes the JSON of keys and values in the native API's format, for
 // responses and for events.
 //
-// These encoders are written by hand. They are on the hot path, and they send a large value in
-// pieces: its JSON can be six times its size, and thousands of slow clients may get it at once.
+// These encoders are written by hand. With a library, a list costs the server twice the CPU time.
+// They also send a large value in pieces: its JSON can be six times its size, and thousands of slow
+// clients may get it at once.
 package kvjson
 
 import (
-	"strconv"
 	"time"
 	"unicode/utf8"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/internal/jsonwire"
-	"github.com/neogan74/konsul/api/service/kv"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -52,7 +52,7 @@ func Fields(r *api.Request, rec Record) error {
 // zero time and an empty author.
 func AppendLabel(dst []byte, t time.Time, author string) []byte {
 	if !t.IsZero() {
-		dst = jsonwire.AppendTimeField(dst, `,"time":`, t)
+		dst = t.UTC().AppendFormat(append(dst, `,"time":`...), `"`+wire.TimeLayout+`"`)
 	}
 	if author != "" {
 		dst = jsonwire.AppendStringField(dst, `,"author":`, author)
@@ -72,26 +72,6 @@ func appendAfterValue(dst []byte, rec Record, coded bool) []byte {
 	dst = jsonwire.AppendUintField(dst, `,"create_index":`, rec.GetCreateIndex())
 	dst = jsonwire.AppendUintField(dst, `,"modify_index":`, rec.GetModifyIndex())
 	dst = jsonwire.AppendUintField(dst, `,"flags":`, rec.GetFlags())
-	return appendLock(dst, rec)
-}
-
-// AppendWritten appends the state of a key after a put, an acquisition or a release.
-func AppendWritten(dst []byte, res *kv.OpResult) []byte {
-	dst = jsonwire.AppendUintField(dst, `,"modify_index":`, res.GetModifyIndex())
-	dst = jsonwire.AppendUintField(dst, `,"create_index":`, res.GetCreateIndex())
-	return appendLock(dst, res)
-}
-
-// AppendAdded appends the state of a key after an addition. It has the sum also as a string,
-// because JavaScript rounds numbers above 2^53.
-func AppendAdded(dst []byte, res *kv.OpResult) []byte {
-	dst = strconv.AppendInt(append(dst, `,"sum":`...), res.GetSum(), 10)
-	dst = jsonwire.AppendStringField(dst, `,"value":`, strconv.FormatInt(res.GetSum(), 10))
-	return AppendWritten(dst, res)
-}
-
-// appendLock appends the fencing token and the holder of a key that was ever locked.
-func appendLock(dst []byte, rec Record) []byte {
 	if n := rec.GetLockIndex(); n != 0 {
 		dst = jsonwire.AppendUintField(dst, `,"lock_index":`, n)
 	}

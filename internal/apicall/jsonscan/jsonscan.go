@@ -1,5 +1,5 @@
 // Package jsonscan reads the JSON of the most frequent responses: entries, and the results of
-// writes. encoding/json passes each byte of a value through its state machine several times. The
+// a batch. encoding/json passes each byte of a value through its state machine several times. The
 // client depends on no other module, so it cannot use a faster library.
 //
 // A scanner refuses a document that is cut off or has the wrong structure. It trusts the bytes
