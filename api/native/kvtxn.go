@@ -36,21 +36,12 @@ var (
 var txnLimits = jsonbody.Limits{Subject: "request", Bytes: 8 << 20, Elements: keys.MaxOps}
 
 // txn handles POST /txn.
-func (h kvHandlers) txn(r *api.Request) (err error) {
+func (h kvHandlers) txn(r *api.Request) error {
 	var in wire.Txn
 	if err := readBody(r, txnLimits, &in); err != nil {
 		return err
 	}
-	txn := &kv.Txn{Message: in.Message}
-	txn.Compare, err = decodeEach("compare", in.Compare, decodeCompare)
-	if err != nil {
-		return err
-	}
-	txn.Then, err = decodeEach("then", in.Then, decodeOp)
-	if err != nil {
-		return err
-	}
-	txn.Else, err = decodeEach("else", in.Else, decodeOp)
+	txn, err := decodeTxn(&in)
 	if err != nil {
 		return err
 	}
@@ -58,6 +49,28 @@ func (h kvHandlers) txn(r *api.Request) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := pushTxnResult(r, &in, txn, res); err != nil {
+		return err
+	}
+	return r.End()
+}
+
+func decodeTxn(in *wire.Txn) (txn *kv.Txn, err error) {
+	txn = &kv.Txn{Message: in.Message}
+	txn.Compare, err = decodeEach("compare", in.Compare, decodeCompare)
+	if err != nil {
+		return nil, err
+	}
+	txn.Then, err = decodeEach("then", in.Then, decodeOp)
+	if err != nil {
+		return nil, err
+	}
+	txn.Else, err = decodeEach("else", in.Else, decodeOp)
+	return txn, err
+}
+
+// pushTxnResult appends the response to txn, which was decoded from in.
+func pushTxnResult(r *api.Request, in *wire.Txn, txn *kv.Txn, res *kv.TxnResult) error {
 	ran := in.Then
 	if !res.Succeeded {
 		ran = in.Else
@@ -68,29 +81,30 @@ func (h kvHandlers) txn(r *api.Request) (err error) {
 	}
 	r.Out = append(jsonwire.AppendUintField(r.Out, `,"index":`, res.Index), `,"results":[`...)
 	for i, op := range txn.Branch(res) {
-		r.Out = jsonwire.AppendStringField(append(r.Out, jsonwire.Comma(i)...), `{"op":`, ran[i].Op)
-		if err := pushOpResult(r, op, res.Results[i]); err != nil {
+		r.Out = append(r.Out, jsonwire.Comma(i)...)
+		if err := pushOpResult(r, ran[i].Op, op, res.Results[i]); err != nil {
 			return err
 		}
 	}
 	r.Out = append(r.Out, `]}`...)
-	return r.End()
+	return nil
 }
 
-// pushOpResult appends the key of an operation and the fields that its own endpoint returns, and
-// ends the object.
-func pushOpResult(r *api.Request, op *kv.Op, res *kv.OpResult) error {
-	r.Out = kvjson.AppendKey(append(r.Out, ','), op.Key)
-	switch op.Kind {
-	case kv.OpGet:
-		r.Out = jsonwire.AppendBoolField(r.Out, `,"found":`, res.GetFound())
-		if res.GetFound() {
-			if err := kvjson.Fields(r, res); err != nil {
-				return err
-			}
+// pushOpResult appends the name and the key of an operation, and the fields that its own endpoint
+// returns.
+func pushOpResult(r *api.Request, name string, op *kv.Op, res *kv.OpResult) error {
+	if op.Kind != kv.OpGet {
+		out := newWriteResult(op.Kind, op.Key, res)
+		out.Op = name
+		r.Out = jsonwire.Append(r.Out, out)
+		return r.Push()
+	}
+	r.Out = kvjson.AppendKey(append(r.Out, `{"op":"get",`...), op.Key)
+	r.Out = jsonwire.AppendBoolField(r.Out, `,"found":`, res.GetFound())
+	if res.GetFound() {
+		if err := kvjson.Fields(r, res); err != nil {
+			return err
 		}
-	default:
-		appendWriteResult(r, op.Kind, res)
 	}
 	r.Out = append(r.Out, '}')
 	return r.Push()

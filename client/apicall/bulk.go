@@ -41,12 +41,19 @@ func (r *Request) batchable() bool {
 	return isPlain(r.IdempotencyKey) && strings.TrimSpace(r.IdempotencyKey) == r.IdempotencyKey
 }
 
-// encodeOp returns a batchable request as the JSON of a wire.BulkOp.
+// encodeOp returns a batchable request as the JSON of a wire.BulkOp. With encoding/json, the
+// benchmark loses about a tenth of its gets.
 func encodeOp(r *Request) []byte {
 	op := make([]byte, 0, 48+len(r.Key)+len(r.Body))
 	op = appendPlain(op, `{"op":`, r.BulkOp)
-	op = appendBytes(op, `,"key":`, `,"key_encoding":`, r.Key)
-	if r.Body != nil {
+	if r.Key != "" {
+		op = appendBytes(op, `,"key":`, `,"key_encoding":`, r.Key)
+	}
+	switch {
+	case r.BulkOp == "txn":
+		op = append(op, `,"txn":`...)
+		op = append(op, r.Body...)
+	case r.Body != nil:
 		op = appendBytes(op, `,"value":`, `,"encoding":`, r.Body)
 	}
 	for _, name := range [...]string{"cas", "flags", "delta"} {
