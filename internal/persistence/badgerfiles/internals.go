@@ -11,12 +11,11 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/table"
 	"github.com/dgraph-io/badger/v4/y"
-	"github.com/dgraph-io/ristretto/v2/z"
 )
 
 // Badger detects a damaged block, but keeps the error in an unexported field of the table's
-// iterator. This file has all access to such fields. If a new version of Badger renames one or
-// changes its type, CheckFields fails.
+// iterator. This file has all access to such fields, which the package only reads. If a new version
+// of Badger renames one or changes its type, CheckFields fails.
 
 // missingFields names the fields that this version of Badger lacks. It is complete when the
 // package is initialized.
@@ -83,8 +82,6 @@ var (
 	tableIteratorError = findField[table.Iterator, error]("err")
 
 	tableOptions = findField[table.Table, *table.Options]("opt")
-
-	allocatorBuffers = findField[z.Allocator, [][]byte]("buffers")
 )
 
 // locked is a field of Badger with the mutex that guards it.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/dgraph-io/badger/v4"
 )
@@ -50,6 +51,22 @@ func disordered(tables []badger.TableInfo) bool {
 			return low.Level > 0 && low.MaxVersion > t.MaxVersion && overlap(t, low)
 		})
 	})
+}
+
+// PreventMerges keeps Badger from merging the tables of level zero into one table of level zero.
+// Badger does that when the next level is busy, and builds the result in memory. A dozen tables of
+// large values take 768 MiB there, which ends a node with 1 GiB. Without the merge, writes wait
+// once level zero is full.
+//
+// Badger has no option for this, but it merges only tables whose exported field CreatedAt is 10 s
+// old. So the tables get a time in the future, and the caller must repeat the call within 10 s.
+func (gd *Guard) PreventMerges() {
+	zero := gd.tree.Load().levels[0]
+	zero.mu.Lock()
+	defer zero.mu.Unlock()
+	for _, t := range *zero.value {
+		t.CreatedAt = time.Now().Add(time.Hour)
+	}
 }
 
 func overlap(a, b badger.TableInfo) bool {

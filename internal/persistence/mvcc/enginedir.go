@@ -14,7 +14,6 @@ import (
 	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
-	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
 // engineDir is one open engine directory. Replace may supersede it while there are readers: each
@@ -198,7 +197,7 @@ func (eng *engineDir) openBadger(db *DB, memTableSize int64) (err error) {
 	if err := errors.Join(eng.guard.Opened(eng.bdb), eng.compactions.Open()); err != nil {
 		return errors.Join(err, eng.bdb.Close())
 	}
-	eng.guard.PreventMerges([]byte(keys.BlobPrefix)) // the tables of the last run are old enough already
+	eng.guard.PreventMerges() // the tables of the last run are old enough already
 	return nil
 }
 

@@ -1,11 +1,6 @@
 package mvcc
 
-import (
-	"time"
-
-	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
-	"github.com/neogan74/konsul/internal/persistence/keys"
-)
+import "time"
 
 const (
 	// janitorEvery is how often the floor advances and space is reserved.
@@ -42,16 +37,17 @@ func (db *DB) janitor() {
 }
 
 // reserveAhead allocates disk before the state machine needs it, and limits the memory of Badger's
-// tables and their builders.
+// tables.
 func (db *DB) reserveAhead() {
 	eng, err := db.acquire()
 	if err != nil {
 		return
 	}
 	defer eng.release()
-	badgerfiles.TrimBuilders(eng.bdb, db.quietFor() >= rateEvery)
 	eng.guard.ReleaseNewPages()
-	eng.guard.PreventMerges([]byte(keys.BlobPrefix))
+	if !db.opts.withMerges {
+		eng.guard.PreventMerges()
+	}
 	if db.space.low(eng, db.opts.Badger) {
 		db.space.reserve(eng, db.opts.Badger)
 		eng.stateMu.Lock()

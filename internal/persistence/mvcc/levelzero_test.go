@@ -38,7 +38,7 @@ func TestADeletionOutlivesAMergeOfLevelZero(t *testing.T) {
 func deletionOutlivesMerge(t *testing.T, low bool) {
 	t.Helper()
 	for range 20 { // either of two compactors may be first
-		db, stop := firstCompaction(t, low)
+		db, stop := firstCompaction(t, Options{withMerges: true}, low)
 		if db == nil {
 			continue
 		}
@@ -68,14 +68,14 @@ func deletionOutlivesMerge(t *testing.T, low bool) {
 }
 
 // A merge of level zero builds one table in memory, and blobs take three times their size there.
-func TestTablesWithBlobsAreNotMergedOnLevelZero(t *testing.T) {
+func TestTablesAreNotMergedOnLevelZero(t *testing.T) {
 	t.Parallel()
 	testkit.Long(t)
 	if testkit.Race() {
 		t.Skip("too much data for the race detector")
 	}
 	for range 20 { // either of two compactors may be first
-		db, _ := firstCompaction(t, false)
+		db, _ := firstCompaction(t, Options{}, false)
 		if db == nil {
 			continue
 		}
@@ -84,10 +84,10 @@ func TestTablesWithBlobsAreNotMergedOnLevelZero(t *testing.T) {
 		}
 		time.Sleep(15 * time.Second) // Badger merges tables that are 10 s old
 		merged := func(t badger.TableInfo) bool {
-			return t.OnDiskSize > 3*minMemTableSize && bytes.Compare(t.Left, afterBlobs) < 0
+			return t.OnDiskSize > 3*minMemTableSize
 		}
 		if hasTable(db.engine.Load(), merged) {
-			t.Error("tables with blobs were merged")
+			t.Error("tables were merged")
 		}
 		return
 	}
@@ -96,11 +96,12 @@ func TestTablesWithBlobsAreNotMergedOnLevelZero(t *testing.T) {
 
 // firstCompaction returns an engine whose first compaction, which has kv:key, is blocked
 // until stop is called; nil if the compactor ran it that merges tables of level zero.
-func firstCompaction(t *testing.T, low bool) (*DB, func()) {
+func firstCompaction(t *testing.T, o Options, low bool) (*DB, func()) {
 	t.Helper()
 	hold := holdCompaction{hclog.NewNullLogger(), new(atomic.Bool), make(chan string, 1), make(chan struct{})}
-	db, err := Open(Options{Dir: t.TempDir(), Badger: BadgerOptions{MemTableSize: minMemTableSize},
-		History: noDelay}, hold)
+	o.Dir = t.TempDir()
+	o.History = noDelay
+	db, err := Open(o, hold)
 	if err != nil {
 		t.Fatal(err)
 	}

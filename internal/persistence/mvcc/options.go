@@ -47,6 +47,8 @@ type Options struct {
 
 	// withoutSweeper keeps range tombstones, for tests.
 	withoutSweeper bool
+	// withMerges lets Badger merge tables of level zero, as a late janitor would, for tests.
+	withMerges bool
 }
 
 // BadgerOptions are the engine's sizes, in bytes, and counts.
