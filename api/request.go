@@ -73,12 +73,12 @@ func (r *Request) Caller() *service.Caller { return &r.caller }
 func (r *Request) Ticket() *admission.Ticket { return r.ticket }
 
 // Param returns a parameter of the path, percent-decoded.
-func (r *Request) Param(name string) (string, error) {
+func (r *Request) Param(name string) string {
 	value := chi.URLParam(r.r, name)
-	if r.r.URL.RawPath == "" {
-		return value, nil
+	if r.r.URL.RawPath != "" { // the router has used the raw path
+		value, _ = url.PathUnescape(value) // net/http refuses a path with a malformed escape
 	}
-	return url.PathUnescape(value) // the router has used the raw path
+	return value
 }
 
 // run serves one request, or responds with refused if that is not nil.
@@ -203,11 +203,7 @@ func (r *Request) authorize() error {
 	case p.About(acl.Keys):
 		name = r.Key
 	default:
-		param, err := r.Param("name")
-		if err != nil {
-			return apierror.BadRequest("malformed service name: %v", err)
-		}
-		name = []byte(param)
+		name = []byte(r.Param("name"))
 	}
 	return r.caller.Authorize(r.Context(), name)
 }
@@ -327,7 +323,7 @@ func (r *Request) addSubjects(refused bool) {
 		r.caller.AddSubject(r.Key)
 	}
 	for _, param := range [...]string{"name", "service", "check", "event", "id"} {
-		if name, err := r.Param(param); err == nil && name != "" {
+		if name := r.Param(param); name != "" {
 			r.caller.AddSubject([]byte(name))
 		}
 	}

@@ -33,11 +33,8 @@ func (c *call) checkRegister() error {
 
 // onCheck runs an operation with the id of the check in the path, and responds.
 func (c *call) onCheck(op func(id string) error) error {
-	id, err := c.Param("check")
-	if err != nil {
-		return refuse("Malformed check ID: %v", err)
-	}
-	err = op(id)
+	id := c.Param("check")
+	err := op(id)
 	switch {
 	case errors.Is(err, apierror.ErrCheckNotFound):
 		return notFound("Unknown check ID %q. Ensure that the check ID is passed, not the check name.", id)

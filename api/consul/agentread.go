@@ -37,10 +37,7 @@ func (c *call) appendAgentService(dst []byte, s *record.Service) []byte {
 // agentService is GET /v1/agent/service/{service}. With the parameter hash it waits until the
 // service has another hash.
 func (c *call) agentService() error {
-	id, err := c.Param("service")
-	if err != nil {
-		return refuse("Malformed service ID: %v", err)
-	}
+	id := c.Param("service")
 	for end := time.Now().Add(c.wait); ; {
 		v, err := c.catalog()
 		if err != nil {
@@ -122,10 +119,7 @@ func (c *call) agentHealthByName() error { return c.agentHealth("name", (*catalo
 // agentHealth is GET /v1/agent/health/service/id/{service} and
 // /v1/agent/health/service/name/{name}. find returns the candidates for the parameter.
 func (c *call) agentHealth(param string, find func(*catalogView, string) iter.Seq[registry.Instance]) error {
-	wanted, err := c.Param(param)
-	if err != nil {
-		return refuse("Malformed service: %v", err)
-	}
+	wanted := c.Param(param)
 	v, err := c.catalog()
 	if err != nil {
 		return err

@@ -40,11 +40,8 @@ func (c *call) done(err error) error {
 
 // onInstance runs an operation with the id of the instance in the path, and responds.
 func (c *call) onInstance(op func(id string) error) error {
-	id, err := c.Param("service")
-	if err != nil {
-		return refuse("Malformed service ID: %v", err)
-	}
-	err = op(id)
+	id := c.Param("service")
+	err := op(id)
 	if errors.Is(err, registry.ErrServiceNotFound) {
 		return notFound("Unknown service ID %q. Ensure that the service ID is passed, not the service name.", id)
 	}

@@ -158,10 +158,7 @@ func (v *catalogView) selectedTags(name string, wanted *selection, f *filter) (t
 // respondInstances responds with a list for the service in the path. It calls add for each instance
 // that the request selects.
 func (c *call) respondInstances(add func(*catalogView, *list, *record.Node, registry.Instance) error) error {
-	name, err := c.Param("name")
-	if err != nil {
-		return refuse("Malformed service name: %v", err)
-	}
+	name := c.Param("name")
 	wanted := c.selection()
 	return c.respondList(registry.Scope{Service: name}, func(v *catalogView, l *list) error {
 		for in := range nearest(v, &wanted, v.instancesOf(name), nodeOfInstance) {
@@ -183,15 +180,6 @@ func (c *call) catalogService() error {
 	})
 }
 
-// nodeParam returns the name of the node in the path.
-func (c *call) nodeParam() (string, error) {
-	name, err := c.Param("node")
-	if err != nil {
-		return "", refuse("Malformed node name: %v", err)
-	}
-	return name, nil
-}
-
 // catalogNode is GET /v1/catalog/node/{node}: the services are an object.
 func (c *call) catalogNode() error { return c.servicesOfNode("null", true) }
 
@@ -203,10 +191,7 @@ func (c *call) catalogNodeServices() error {
 // servicesOfNode responds with the node in the path and its services, or with missing if there is
 // no such node.
 func (c *call) servicesOfNode(missing string, byID bool) error {
-	name, err := c.nodeParam()
-	if err != nil {
-		return err
-	}
+	name := c.Param("node")
 	filter, err := c.filter()
 	if err != nil {
 		return err

@@ -26,10 +26,7 @@ func userEventOf(e *record.UserEvent) userEvent {
 
 // eventFire is PUT /v1/event/fire/{event}.
 func (c *call) eventFire() error {
-	name, err := c.Param("event")
-	if err != nil {
-		return err
-	}
+	name := c.Param("event")
 	payload, err := c.body("Payload", catalog.MaxEventPayload)
 	if err != nil {
 		return err

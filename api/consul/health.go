@@ -10,10 +10,7 @@ import (
 
 // healthNode is GET /v1/health/node/{node}: the checks of a node and of its services.
 func (c *call) healthNode() error {
-	name, err := c.nodeParam()
-	if err != nil {
-		return err
-	}
+	name := c.Param("node")
 	return c.respondList(registry.Scope{Node: name}, func(v *catalogView, l *list) error {
 		n := v.NodeNamed(name)
 		if n == nil {
@@ -48,10 +45,7 @@ func (l *list) addChecks(n *record.Node, of *record.Service, checks []*record.Ch
 
 // healthState is GET /v1/health/state/{state}: all checks with a status.
 func (c *call) healthState() error {
-	state, err := c.Param("state")
-	if err != nil {
-		return refuse("Malformed state: %v", err)
-	}
+	state := c.Param("state")
 	status, known := record.ParseStatus(state)
 	if state != "any" && !known {
 		return refuse("Invalid state %q: must be any, passing, warning or critical", state)

@@ -136,11 +136,8 @@ func readLockDelay(raw json.RawMessage) (time.Duration, error) {
 
 // sessionDestroy is PUT /v1/session/destroy/{session}.
 func (c *call) sessionDestroy() error {
-	id, err := c.Param("session")
-	if err != nil {
-		return err
-	}
-	_, err = c.surface.svc.Sessions.Destroy(c.Context(), c.Caller(), id)
+	id := c.Param("session")
+	_, err := c.surface.svc.Sessions.Destroy(c.Context(), c.Caller(), id)
 	if err != nil && !errors.Is(err, registry.ErrSessionNotFound) {
 		return err
 	}
@@ -149,11 +146,8 @@ func (c *call) sessionDestroy() error {
 
 // sessionRenew is PUT /v1/session/renew/{session}.
 func (c *call) sessionRenew() error {
-	id, err := c.Param("session")
-	if err != nil {
-		return err
-	}
-	_, err = c.surface.svc.Sessions.Renew(c.Context(), c.Caller(), id)
+	id := c.Param("session")
+	_, err := c.surface.svc.Sessions.Renew(c.Context(), c.Caller(), id)
 	if errors.Is(err, registry.ErrSessionNotFound) {
 		return notFound("Session id '%s' not found", id)
 	}
@@ -170,10 +164,7 @@ func (c *call) sessionRenew() error {
 
 // sessionInfo is GET /v1/session/info/{session}.
 func (c *call) sessionInfo() error {
-	id, err := c.Param("session")
-	if err != nil {
-		return err
-	}
+	id := c.Param("session")
 	v, err := c.open(fsm.Filter{Sessions: true}, fsm.Filter{Nodes: true})
 	if err != nil {
 		return err
@@ -232,9 +223,9 @@ func (c *call) sessionList() error {
 
 // sessionNode returns the id of the node in the path; "" if the path has none.
 func (c *call) sessionNode() (string, error) {
-	name, err := c.nodeParam()
-	if name == "" || err != nil {
-		return "", err
+	name := c.Param("node")
+	if name == "" {
+		return "", nil
 	}
 	v, err := c.catalog()
 	if err != nil {

@@ -103,11 +103,11 @@ func (h memberHandlers) bootstrap(r *api.Request) error {
 }
 
 func (h memberHandlers) leave(r *api.Request) error {
-	id, err := pathParam(r, "id")
-	if err := cmp.Or(err, noMore(r)); err != nil {
+	id := r.Param("id")
+	if err := noMore(r); err != nil {
 		return err
 	}
-	err = h.admin.Leave(r.Context(), r.Caller(), id)
+	err := h.admin.Leave(r.Context(), r.Caller(), id)
 	return respond(r, wire.Left{Message: "node left", NodeID: id}, err)
 }
 

@@ -26,14 +26,13 @@ func (h diagnosisHandlers) routes() []api.Route {
 }
 
 func (h diagnosisHandlers) profile(r *api.Request) error {
-	name, nameErr := pathParam(r, "name")
 	seconds, secondsErr := profileSeconds(r)
 	gc, _, gcErr := r.Query.Number("gc")
 	debug, _, debugErr := r.Query.Number("debug")
-	if err := cmp.Or(nameErr, secondsErr, gcErr, debugErr, r.Query.Done()); err != nil {
+	if err := cmp.Or(secondsErr, gcErr, debugErr, r.Query.Done()); err != nil {
 		return err
 	}
-	o := admin.ProfileOptions{Name: name, Seconds: seconds, Debug: debug, GC: gc > 0}
+	o := admin.ProfileOptions{Name: r.Param("name"), Seconds: seconds, Debug: debug, GC: gc > 0}
 	return h.admin.Profile(r.Context(), r.Caller(), o, func(profile []byte) error {
 		if o.Text() {
 			return r.Send(http.StatusOK, api.Text, profile)

@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"net/http"
 
 	"google.golang.org/protobuf/encoding/protojson"
@@ -35,8 +34,8 @@ func (h hostHandlers) routes() []api.Route {
 
 func (h hostHandlers) renew(r *api.Request) error {
 	var in hostapi.HostRenewal
-	name, err := pathParam(r, "name")
-	if err := cmp.Or(err, readBody(r, jsonbody.Small, &in)); err != nil {
+	name := r.Param("name")
+	if err := readBody(r, jsonbody.Small, &in); err != nil {
 		return err
 	}
 	state, err := h.registry.RenewHost(r.Context(), r.Caller(), name, in)
@@ -47,8 +46,8 @@ func (h hostHandlers) renew(r *api.Request) error {
 
 func (h hostHandlers) leave(r *api.Request) error {
 	var in hostapi.HostLeave
-	name, err := pathParam(r, "name")
-	if err := cmp.Or(err, readBody(r, jsonbody.Small, &in)); err != nil {
+	name := r.Param("name")
+	if err := readBody(r, jsonbody.Small, &in); err != nil {
 		return err
 	}
 	return respond(r, struct{}{}, h.registry.LeaveHost(r.Context(), r.Caller(), name, in))
@@ -58,11 +57,12 @@ var hostChangeLimits = jsonbody.Limits{Subject: "change", Bytes: 2 * catalog.Max
 
 func (h hostHandlers) change(r *api.Request) error {
 	var in hostapi.HostChange
-	name, err := pathParam(r, "name")
-	if err := cmp.Or(err, readBody(r, hostChangeLimits, &in)); err != nil {
+	name := r.Param("name")
+	if err := readBody(r, hostChangeLimits, &in); err != nil {
 		return err
 	}
 	change := catalog.HostChange{ID: in.ID, RemoveInstance: in.RemoveInstance, RemoveCheck: in.RemoveCheck, KeepTags: in.KeepTags, Failed: in.Failed}
+	var err error
 	switch given := min(len(in.Instance), 1) + min(len(in.Check), 1) + min(len(in.RemoveInstance), 1) + min(len(in.RemoveCheck), 1); {
 	case given != 1:
 		return apierror.BadRequest("a change has exactly one of instance, check, remove_instance and remove_check")

@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
@@ -26,8 +25,8 @@ func (h tokenHandlers) listLoginRules(r *api.Request) error {
 }
 
 func (h tokenHandlers) getLoginRule(r *api.Request) error {
-	name, err := pathParam(r, "name")
-	if err := cmp.Or(err, r.Query.Done()); err != nil {
+	name := r.Param("name")
+	if err := r.Query.Done(); err != nil {
 		return err
 	}
 	rule, err := h.tokens.LoginRule(r.Context(), r.Caller(), name)
@@ -36,8 +35,8 @@ func (h tokenHandlers) getLoginRule(r *api.Request) error {
 
 func (h tokenHandlers) setLoginRule(r *api.Request) error {
 	var in wire.LoginRule
-	name, err := pathParam(r, "name")
-	if err := cmp.Or(err, readAdmin(r, &in)); err != nil {
+	name := r.Param("name")
+	if err := readAdmin(r, &in); err != nil {
 		return err
 	}
 	rule, err := h.tokens.SetLoginRule(r.Context(), r.Caller(), name, in)
@@ -45,10 +44,10 @@ func (h tokenHandlers) setLoginRule(r *api.Request) error {
 }
 
 func (h tokenHandlers) deleteLoginRule(r *api.Request) error {
-	name, err := pathParam(r, "name")
-	if err := cmp.Or(err, noMore(r)); err != nil {
+	name := r.Param("name")
+	if err := noMore(r); err != nil {
 		return err
 	}
-	err = h.tokens.DeleteLoginRule(r.Context(), r.Caller(), name)
+	err := h.tokens.DeleteLoginRule(r.Context(), r.Caller(), name)
 	return respondPrivate(r, http.StatusOK, wire.ACLDeleted{Message: "login rule deleted", ID: name}, err)
 }

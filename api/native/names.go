@@ -1,30 +1,19 @@
 package native
 
 import (
-	"cmp"
-
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/service/apierror"
 )
 
-// pathParam returns a parameter of the path.
-func pathParam(r *api.Request, name string) (string, error) {
-	value, err := r.Param(name)
-	if err != nil {
-		return "", apierror.BadRequest("malformed %s in the path: %v", name, err)
-	}
-	return value, nil
-}
-
 // pathName returns a parameter of the path that must be a name. subject is for errors.
 func pathName(r *api.Request, param, subject string) (string, error) {
-	name, err := pathParam(r, param)
-	return name, cmp.Or(err, apierror.CheckName(subject, name))
+	name := r.Param(param)
+	return name, apierror.CheckName(subject, name)
 }
 
 func checkInPath(r *api.Request) (string, error) {
-	id, err := pathParam(r, "check")
-	return id, cmp.Or(err, apierror.CheckID("check id", id))
+	id := r.Param("check")
+	return id, apierror.CheckID("check id", id)
 }
 
 func serviceInPath(r *api.Request) (string, error) { return pathName(r, "name", "service name") }

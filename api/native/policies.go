@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
@@ -17,8 +16,8 @@ func (h tokenHandlers) listPolicies(r *api.Request) error {
 }
 
 func (h tokenHandlers) getPolicy(r *api.Request) error {
-	name, err := pathParam(r, "name")
-	if err := cmp.Or(err, r.Query.Done()); err != nil {
+	name := r.Param("name")
+	if err := r.Query.Done(); err != nil {
 		return err
 	}
 	policy, err := h.tokens.Policy(r.Context(), r.Caller(), name)
@@ -27,8 +26,8 @@ func (h tokenHandlers) getPolicy(r *api.Request) error {
 
 func (h tokenHandlers) setPolicy(r *api.Request) error {
 	var in wire.PolicyRequest
-	name, err := pathParam(r, "name")
-	if err := cmp.Or(err, readAdmin(r, &in)); err != nil {
+	name := r.Param("name")
+	if err := readAdmin(r, &in); err != nil {
 		return err
 	}
 	policy, err := h.tokens.SetPolicy(r.Context(), r.Caller(), name, in)
@@ -36,10 +35,10 @@ func (h tokenHandlers) setPolicy(r *api.Request) error {
 }
 
 func (h tokenHandlers) deletePolicy(r *api.Request) error {
-	name, err := pathParam(r, "name")
-	if err := cmp.Or(err, noMore(r)); err != nil {
+	name := r.Param("name")
+	if err := noMore(r); err != nil {
 		return err
 	}
-	err = h.tokens.DeletePolicy(r.Context(), r.Caller(), name)
+	err := h.tokens.DeletePolicy(r.Context(), r.Caller(), name)
 	return respondPrivate(r, http.StatusOK, wire.ACLDeleted{Message: "policy deleted", ID: name}, err)
 }

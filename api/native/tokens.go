@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
@@ -109,8 +108,8 @@ func (h tokenHandlers) create(r *api.Request) error {
 }
 
 func (h tokenHandlers) get(r *api.Request) error {
-	id, err := pathParam(r, "id")
-	if err := cmp.Or(err, r.Query.Done()); err != nil {
+	id := r.Param("id")
+	if err := r.Query.Done(); err != nil {
 		return err
 	}
 	token, err := h.tokens.Get(r.Context(), r.Caller(), id)
@@ -119,8 +118,8 @@ func (h tokenHandlers) get(r *api.Request) error {
 
 func (h tokenHandlers) update(r *api.Request) error {
 	var in wire.TokenUpdate
-	id, err := pathParam(r, "id")
-	if err := cmp.Or(err, readAdmin(r, &in)); err != nil {
+	id := r.Param("id")
+	if err := readAdmin(r, &in); err != nil {
 		return err
 	}
 	token, err := h.tokens.Update(r.Context(), r.Caller(), id, in)
@@ -128,17 +127,17 @@ func (h tokenHandlers) update(r *api.Request) error {
 }
 
 func (h tokenHandlers) delete(r *api.Request) error {
-	id, err := pathParam(r, "id")
-	if err := cmp.Or(err, noMore(r)); err != nil {
+	id := r.Param("id")
+	if err := noMore(r); err != nil {
 		return err
 	}
-	err = h.tokens.Delete(r.Context(), r.Caller(), id)
+	err := h.tokens.Delete(r.Context(), r.Caller(), id)
 	return respondPrivate(r, http.StatusOK, wire.ACLDeleted{Message: "token deleted", ID: id}, err)
 }
 
 func (h tokenHandlers) rotate(r *api.Request) error {
-	id, err := pathParam(r, "id")
-	if err := cmp.Or(err, noMore(r)); err != nil {
+	id := r.Param("id")
+	if err := noMore(r); err != nil {
 		return err
 	}
 	token, err := h.tokens.Rotate(r.Context(), r.Caller(), id)

@@ -44,10 +44,7 @@ func echo(svc *service.Service) api.Surface {
 		Routes: []api.Route{
 			{Method: http.MethodGet, Pattern: "/kv/{key}", Serve: get, Permission: permission.OnEach(acl.Read, acl.Keys)},
 			{Method: http.MethodPut, Pattern: "/say/{name}", Permission: permission.On(acl.Sessions, acl.Write), Serve: func(r *api.Request) error {
-				name, err := r.Param("name")
-				if err != nil {
-					return err
-				}
+				name := r.Param("name")
 				if err := r.ReadBody("body", 10); err != nil {
 					return err
 				}
