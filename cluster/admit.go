@@ -106,10 +106,7 @@ func (l *leader) join(ctx context.Context, req JoinRequest) (JoinResponse, error
 	if err := l.checkFormat(req); err != nil {
 		return JoinResponse{}, err
 	}
-	servers, err := l.store.Servers()
-	if err != nil {
-		return JoinResponse{}, fmt.Errorf("reading configuration: %w", err)
-	}
+	servers := l.store.Servers()
 	for _, s := range servers {
 		if s.ID != req.NodeID && keys.SameName(s.ID, req.NodeID) { // they would share one node of the catalog
 			return JoinResponse{}, &InvalidError{Field: "node_id", Why: "differs only in case from that of member " + s.ID + ": choose another one"}

@@ -46,12 +46,11 @@ func (t *memberTable) directoryOf(id string, have *record.Member) string {
 // that a leader would refuse the join, it returns that refusal, so that the operator sees the
 // cause.
 func (t *memberTable) explainNoLeader(req JoinRequest, err error) error {
-	servers, serr := t.store.Servers()
 	records, rerr := t.records()
-	if req.Rejoin || serr != nil || rerr != nil {
+	if req.Rejoin || rerr != nil {
 		return err
 	}
-	self, _ := find(servers, req.NodeID, "")
+	self, _ := find(t.store.Servers(), req.NodeID, "")
 	if refused := t.checkDirectory(req, self, records[req.NodeID]); refused != nil {
 		return fmt.Errorf("%w (there is no leader now; if the majority has lost its data, see docs/guides/lost-majority.md)", refused)
 	}

@@ -34,19 +34,13 @@ func (r *reconciler) raiseFormat(ctx context.Context) error {
 	if r.store.Format() >= logformat.Newest {
 		return nil
 	}
-	servers, err := r.store.Servers()
-	if err != nil {
-		return fmt.Errorf("reading configuration: %w", err)
-	}
+	servers := r.store.Servers()
 	for id, info := range r.poller.askSome(ctx, servers, func(raftstore.Server) bool { return true }) {
 		r.formats[id] = info.Format
 	}
 	r.changes.lock() // so that no node joins meanwhile
 	defer r.changes.unlock()
-	servers, err = r.store.Servers()
-	if err != nil {
-		return fmt.Errorf("reading configuration: %w", err)
-	}
+	servers = r.store.Servers()
 	format, who := r.formats.lowest(servers)
 	if who != "" {
 		r.notices.log(hclog.Info, "format", "the log keeps its format until every member reads a newer one: upgrade this member, or start or remove it",

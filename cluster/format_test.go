@@ -25,8 +25,7 @@ func TestANodeOfAnOldFormatCannotEnter(t *testing.T) {
 			_, err := n.Manager.Join(t.Context(), cluster.JoinRequest{NodeID: "old", Address: "127.0.0.1:1", Incarnation: "i", Format: format})
 			require.ErrorContains(t, err, "install Konsul")
 		}
-		servers, err := n.Store.Servers()
-		require.NoError(t, err)
+		servers := n.Store.Servers()
 		require.Len(t, servers, 1)
 
 		conn, err := bubble.Network{}.DialContext(t.Context(), "tcp", n.Raft)

@@ -56,10 +56,7 @@ func (m *Manager) LeaveSelf(ctx context.Context) error {
 func (l *leader) leave(ctx context.Context, req idRequest) (none, error) {
 	l.changes.lock()
 	defer l.changes.unlockAndWake()
-	servers, err := l.store.Servers()
-	if err != nil {
-		return none{}, fmt.Errorf("reading configuration: %w", err)
-	}
+	servers := l.store.Servers()
 	server, _ := find(servers, req.ID, "")
 	if server == nil {
 		if err := l.confirmMembers(ctx); err != nil { // an earlier attempt may have left an uncommitted removal

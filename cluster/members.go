@@ -24,7 +24,7 @@ type memberTable struct {
 // configurationStore reads the Raft configuration of this node's cluster.
 type configurationStore interface {
 	ClusterID() string
-	Servers() ([]raftstore.Server, error)
+	Servers() []raftstore.Server
 }
 
 // memberStore is the part of the store that a memberTable uses.
@@ -35,17 +35,13 @@ type memberStore interface {
 
 // has reports whether this node's configuration has the node id.
 func (t *memberTable) has(id string) bool {
-	servers, err := t.store.Servers()
-	self, _ := find(servers, id, "")
-	return err == nil && self != nil
+	self, _ := find(t.store.Servers(), id, "")
+	return self != nil
 }
 
 // configuration returns the servers of the Raft configuration and the member records.
 func (t *memberTable) configuration() ([]raftstore.Server, map[string]*record.Member, error) {
-	servers, err := t.store.Servers()
-	if err != nil {
-		return nil, nil, fmt.Errorf("reading configuration: %w", err)
-	}
+	servers := t.store.Servers()
 	records, err := t.records()
 	return servers, records, err
 }

@@ -64,8 +64,7 @@ func (r *redirector) redirect(ctx context.Context, member raftstore.Server, addr
 // has by now.
 func (r *redirector) dropRedirects() {
 	r.moved.DeleteFunc(func(id, addr string) bool {
-		servers, err := r.store.Servers()
-		member, _ := find(servers, id, "")
-		return err == nil && (member == nil || member.Address == addr)
+		member, _ := find(r.store.Servers(), id, "")
+		return member == nil || member.Address == addr
 	})
 }

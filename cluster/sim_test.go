@@ -38,17 +38,17 @@ type simStore struct {
 	first       []raftstore.Server // the configuration it bootstrapped with
 }
 
-func (s *simStore) NodeID() string                       { return s.id }
-func (s *simStore) LastLog() (term, index uint64)        { return 0, 0 }
-func (s *simStore) Leader() (string, string, bool)       { return "", "", false }
-func (s *simStore) IsLeader() bool                       { return false }
-func (s *simStore) LeaderChanges() <-chan struct{}       { return nil }
-func (s *simStore) State() string                        { return "follower" }
-func (s *simStore) Term() uint64                         { return 0 }
-func (s *simStore) CommitIndex() uint64                  { return 0 }
-func (s *simStore) AppliedIndex() uint64                 { return 0 }
-func (s *simStore) Format() uint32                       { return logformat.First }
-func (s *simStore) Servers() ([]raftstore.Server, error) { return nil, errors.New("not here") }
+func (s *simStore) NodeID() string                 { return s.id }
+func (s *simStore) LastLog() (term, index uint64)  { return 0, 0 }
+func (s *simStore) Leader() (string, string, bool) { return "", "", false }
+func (s *simStore) IsLeader() bool                 { return false }
+func (s *simStore) LeaderChanges() <-chan struct{} { return nil }
+func (s *simStore) State() string                  { return "follower" }
+func (s *simStore) Term() uint64                   { return 0 }
+func (s *simStore) CommitIndex() uint64            { return 0 }
+func (s *simStore) AppliedIndex() uint64           { return 0 }
+func (s *simStore) Format() uint32                 { return logformat.First }
+func (s *simStore) Servers() []raftstore.Server    { return nil }
 
 func (s *simStore) ClusterID() string { s.mu.Lock(); defer s.mu.Unlock(); return s.clusterID }
 func (s *simStore) Diverged() error   { return nil }

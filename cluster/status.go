@@ -67,11 +67,7 @@ func (m *Manager) LeaderInfo() (wire.Leader, error) {
 // Addresses returns the sorted Raft addresses of the members. It asks no other node. The result is
 // empty if this node belongs to no cluster.
 func (m *Manager) Addresses() (all []string) {
-	servers, err := m.store.Servers()
-	if err != nil || !m.store.HasState() {
-		return nil
-	}
-	for _, s := range servers {
+	for _, s := range m.store.Servers() {
 		all = append(all, s.Address)
 	}
 	slices.Sort(all)
@@ -88,8 +84,8 @@ func (m *Manager) Peers(ctx context.Context) []Peer {
 
 // askPeers is Peers. It also returns the response of each member, or nil, in the same order.
 func (m *Manager) askPeers(ctx context.Context) ([]Peer, []*nodeInfo) {
-	servers, err := m.store.Servers()
-	if err != nil || !m.store.HasState() {
+	servers := m.store.Servers()
+	if !m.store.HasState() {
 		return []Peer{}, nil
 	}
 	records, err := m.members.records()

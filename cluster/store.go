@@ -58,7 +58,7 @@ type (
 		LeaderChanges() <-chan struct{}
 		LastContact() time.Duration
 		KeptUpWithin(limit time.Duration) bool
-		Servers() ([]raftstore.Server, error)
+		Servers() []raftstore.Server
 		ReadIndex(ctx context.Context) (uint64, error)
 	}
 	// membership has the operations that only the leader can do.

@@ -22,10 +22,7 @@ func (m *Manager) Transfer(ctx context.Context, to string) (string, error) {
 func (l *leader) transfer(ctx context.Context, req idRequest) (idRequest, error) {
 	l.changes.lock()
 	defer l.changes.unlock()
-	servers, err := l.store.Servers()
-	if err != nil {
-		return idRequest{}, fmt.Errorf("reading configuration: %w", err)
-	}
+	servers := l.store.Servers()
 	if req.ID != "" {
 		server, _ := find(servers, req.ID, "")
 		switch {

@@ -49,17 +49,17 @@ func TestACheckpointHasTheConfigurationOfItsIndex(t *testing.T) {
 		write(t, filepath.Join(dir, "checkpoint.json"), string(old))
 
 		n.Start() // alone: there is no leader, nothing is applied again
-		if members, err := n.Store.Servers(); err != nil || len(members) != 2 {
-			t.Fatalf("members %v, %v", members, err)
+		if members := n.Store.Servers(); len(members) != 2 {
+			t.Fatalf("members %v", members)
 		}
 		n.Store.AgeCheckpoint() // a minute without the other node
 		time.Sleep(2500 * time.Millisecond)
 		n.Stop()
 
 		n.Start()
-		members, err := n.Store.Servers()
-		if err != nil || len(members) != 2 {
-			t.Errorf("members %v, %v", members, err)
+		members := n.Store.Servers()
+		if len(members) != 2 {
+			t.Errorf("members %v", members)
 		}
 		time.Sleep(2 * time.Second)
 		if n.Store.IsLeader() {

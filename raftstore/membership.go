@@ -33,13 +33,7 @@ func (s *Store) Bootstrap(clusterID string, servers []Server) error {
 }
 
 // Servers are the members by the latest configuration, which may not be committed yet.
-func (s *Store) Servers() ([]Server, error) {
-	f := s.raft.GetConfiguration()
-	if err := f.Error(); err != nil {
-		return nil, fmt.Errorf("reading configuration: %w", err)
-	}
-	return Members(f.Configuration()), nil
-}
+func (s *Store) Servers() []Server { return Members(s.raft.GetConfiguration().Configuration()) }
 
 // AddNonvoter adds a member without a vote, or gives a member a new address: a
 // voter stays one. Leader only; the change is committed on return.
@@ -51,11 +45,7 @@ func (s *Store) AddNonvoter(ctx context.Context, id, addr string) error {
 
 // Promote gives a member a vote. Leader only; committed on return.
 func (s *Store) Promote(ctx context.Context, id string) error {
-	servers, err := s.Servers()
-	if err != nil {
-		return err
-	}
-	for _, srv := range servers {
+	for _, srv := range s.Servers() {
 		if srv.ID != id {
 			continue
 		}

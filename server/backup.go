@@ -140,7 +140,7 @@ func (s *Server) saveLastBackup() {
 	saver := s.cfg.Backup.Node
 	takesTurns := saver == config.BackupByLeader || saver == s.store.NodeID()
 	// A copy or a trial names no member, so that it writes nothing to the destination.
-	members, _ := s.store.Servers()
+	members := s.store.Servers()
 	namesMember := slices.ContainsFunc(members, func(m raftstore.Server) bool { return m.ID == saver })
 	if !takesTurns && !namesMember {
 		s.log.Warn("no last backup is saved, because backup.node names no member: the destination may lack the newest writes", "backup.node", saver)

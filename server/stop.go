@@ -129,8 +129,7 @@ func (s *Server) handOver(ctx context.Context) {
 		}
 		return
 	}
-	servers, err := s.store.Servers()
-	if err != nil || len(servers) < 2 || !s.store.IsLeader() {
+	if len(s.store.Servers()) < 2 || !s.store.IsLeader() {
 		return
 	}
 	// The timeout is short, because no node responds if the whole cluster stops at the same time.

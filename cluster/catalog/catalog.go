@@ -88,8 +88,7 @@ func (c *Catalog) start() {
 func (c *Catalog) awaitMembership() {
 	for c.ctx.Err() == nil {
 		changed := c.node.LeaderChanges()
-		members, _ := c.members() // none after an error
-		if slices.Contains(members, c.node.NodeID()) {
+		if slices.Contains(c.members(), c.node.NodeID()) {
 			return
 		}
 		select {

@@ -35,10 +35,7 @@ func (m *members) reconciler() reconciler {
 
 // due reports whether the set of members, or of responding members, has changed.
 func (m *members) due() bool {
-	all, present, err := m.watch.Members()
-	if err != nil {
-		return false
-	}
+	all, present := m.watch.Members()
 	responded := slices.DeleteFunc(slices.Clone(present), func(id string) bool {
 		_, contacted := m.node.PeerContact(id)
 		return !contacted && id != m.node.NodeID()

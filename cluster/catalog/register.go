@@ -18,9 +18,8 @@ import (
 // register keeps the record of this node up to date. The state may lag: then the proposal does not
 // apply, and register runs again when the missing change arrives.
 func (c *Catalog) register(v view) ([]proposal, trigger, error) {
-	members, err := c.members()
-	if err != nil || !slices.Contains(members, c.node.NodeID()) { // a node that was removed must not register itself again
-		return nil, retry, err
+	if !slices.Contains(c.members(), c.node.NodeID()) { // a node that was removed must not register itself again
+		return nil, retry, nil
 	}
 	have := v.registered(c.node.NodeID())
 	want := c.self(v, have)
@@ -32,12 +31,11 @@ func (c *Catalog) register(v view) ([]proposal, trigger, error) {
 }
 
 // members returns the ids of the cluster's members.
-func (c *Catalog) members() (ids []string, err error) {
-	servers, err := c.node.Servers()
-	for _, s := range servers {
+func (c *Catalog) members() (ids []string) {
+	for _, s := range c.node.Servers() {
 		ids = append(ids, s.ID)
 	}
-	return ids, err
+	return ids
 }
 
 // self returns the record that this node should have. have is the one that it has, or nil.

@@ -24,10 +24,7 @@ func (c *Catalog) sessionReconciler() reconciler {
 // also ends them if the check has recovered since: a service that restarts may have registered its
 // check again before the reconciler runs. The same holds for an owner with a new token.
 func (c *Catalog) endSessions(v view) (todo []proposal, next trigger, err error) {
-	members, err := c.members()
-	if err != nil {
-		return nil, next, err
-	}
+	members := c.members()
 	revoked, err := readRevocations(v)
 	if err != nil {
 		return nil, next, err

@@ -73,12 +73,8 @@ func (t *task) unreachable() (res result, ok bool) {
 // sameMachine reports whether a node has the same loopback interface as this one, judging by
 // their addresses.
 func (r *Runner) sameMachine(node string) bool {
-	servers, err := r.node.Servers()
-	if err != nil {
-		return false
-	}
 	var mine, other string
-	for _, s := range servers {
+	for _, s := range r.node.Servers() {
 		host, _, _ := net.SplitHostPort(s.Address)
 		switch keys.Fold(s.ID) {
 		case keys.Fold(r.node.NodeID()):

@@ -31,11 +31,11 @@ type fakeNode struct {
 	servers []raftstore.Server
 }
 
-func (n *fakeNode) NodeID() string                       { return "n1" }
-func (n *fakeNode) FSM() *fsm.FSM                        { return nil }
-func (n *fakeNode) Ready(context.Context) error          { return nil }
-func (n *fakeNode) Leader() (id, addr string, ok bool)   { return "", "", !n.cutOff.Load() }
-func (n *fakeNode) Servers() ([]raftstore.Server, error) { return n.servers, nil }
+func (n *fakeNode) NodeID() string                     { return "n1" }
+func (n *fakeNode) FSM() *fsm.FSM                      { return nil }
+func (n *fakeNode) Ready(context.Context) error        { return nil }
+func (n *fakeNode) Leader() (id, addr string, ok bool) { return "", "", !n.cutOff.Load() }
+func (n *fakeNode) Servers() []raftstore.Server        { return n.servers }
 
 func (n *fakeNode) Apply(_ context.Context, _ command.Type, m proto.Message, _ string) (*command.Result, error) {
 	u := m.(*command.CheckUpdate)

@@ -38,7 +38,7 @@ type Node interface {
 	// the call.
 	Ready(ctx context.Context) error
 	Leader() (id, addr string, ok bool)
-	Servers() ([]raftstore.Server, error)
+	Servers() []raftstore.Server
 }
 
 const (

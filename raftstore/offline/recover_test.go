@@ -58,8 +58,8 @@ func TestAStartEndsARecovery(t *testing.T) {
 		}
 		n.Start()
 		raftstoretest.CheckFilled(t, n)
-		if members, err := n.Store.Servers(); err != nil || len(members) != 1 || members[0].Address != moved {
-			t.Errorf("members %v, %v", members, err)
+		if members := n.Store.Servers(); len(members) != 1 || members[0].Address != moved {
+			t.Errorf("members %v", members)
 		}
 		n.Stop()
 		if first := firstIndex(t, n.Config); first <= r.Index {

@@ -2,7 +2,6 @@
 package contact
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -16,7 +15,7 @@ const minSilent = 2
 // Node is the part of the leader's node that is needed; *raftstore.Store implements it.
 type Node interface {
 	NodeID() string
-	Servers() ([]raftstore.Server, error)
+	Servers() []raftstore.Server
 	// PeerContact returns, on the leader, the time since the last contact with a peer.
 	PeerContact(id string) (time.Duration, bool)
 }
@@ -37,11 +36,8 @@ func NewWatch(node Node, after time.Duration) *Watch {
 
 // Members returns the sorted ids of all members, and of the members that are not absent. A member
 // that has never responded counts as silent since the Watch began.
-func (w *Watch) Members() (all, present []string, err error) {
-	servers, err := w.node.Servers()
-	if err != nil {
-		return nil, nil, fmt.Errorf("reading the members: %w", err)
-	}
+func (w *Watch) Members() (all, present []string) {
+	servers := w.node.Servers()
 	present = make([]string, 0, len(servers))
 	for _, s := range servers {
 		all = append(all, s.ID)
@@ -60,5 +56,5 @@ func (w *Watch) Members() (all, present []string, err error) {
 	}
 	slices.Sort(all)
 	slices.Sort(present)
-	return all, present, nil
+	return all, present
 }

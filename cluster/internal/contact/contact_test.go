@@ -13,8 +13,8 @@ type node struct{ silent time.Duration }
 
 func (n *node) NodeID() string { return "n1" }
 
-func (n *node) Servers() ([]raftstore.Server, error) {
-	return []raftstore.Server{{ID: "n2"}, {ID: "n1"}}, nil
+func (n *node) Servers() []raftstore.Server {
+	return []raftstore.Server{{ID: "n2"}, {ID: "n1"}}
 }
 
 func (n *node) PeerContact(id string) (time.Duration, bool) { return n.silent, id == "n2" }
@@ -29,9 +29,9 @@ func TestOneSilentLookMakesNoNodeAbsent(t *testing.T) {
 		want   []string
 	}{{time.Minute, both}, {time.Second, both}, {time.Minute, both}, {time.Minute, one}, {time.Second, both}} {
 		n.silent = step.silent
-		all, present, err := w.Members()
-		if err != nil || !slices.Equal(all, both) || !slices.Equal(present, step.want) {
-			t.Errorf("step %d: members %v, present %v, want %v; %v", i, all, present, step.want, err)
+		all, present := w.Members()
+		if !slices.Equal(all, both) || !slices.Equal(present, step.want) {
+			t.Errorf("step %d: members %v, present %v, want %v", i, all, present, step.want)
 		}
 	}
 }
