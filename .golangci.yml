@@ -85,10 +85,6 @@ linters:
           files: ["!**/api/*.go", "!$test"]
           deny:
             - {pkg: github.com/go-chi/chi, desc: only api knows the router}
-        config:
-          files: ["!**/server/config/*.go"]
-          deny:
-            - {pkg: github.com/knadh/koanf, desc: only server/config reads configuration}
         below-server:
           files: ["!**/cmd/konsul/*.go", "!${base-path}/server/*.go", "!${base-path}/server/*/*_test.go", "!${base-path}/server/servertest/*.go", "!${base-path}/test/**"]
           deny:

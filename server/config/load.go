@@ -8,9 +8,6 @@ import (
 	"reflect"
 	"slices"
 	"time"
-
-	"github.com/knadh/koanf/providers/confmap"
-	"github.com/knadh/koanf/v2"
 )
 
 // ErrInvalid is wrapped by every error of [Load] and [Config.Check]: the configuration must be
@@ -46,10 +43,7 @@ func newLayer() layer {
 // [ErrInvalid].
 func Load(in Input) (*Result, error) {
 	var problems problems
-	r, err := merge(&problems, in.fileLayer(&problems), envLayer(in.Env, &problems), in.Flags.layer(&problems))
-	if err != nil {
-		return nil, err
-	}
+	r := merge(&problems, in.fileLayer(&problems), envLayer(in.Env, &problems), in.Flags.layer(&problems))
 	r.check(&problems)
 	return r, problems.err()
 }
@@ -94,8 +88,8 @@ func (r *Result) Check() (*Result, error) {
 // flags, so it does not check the combination of options. It ignores unknown variables.
 func LoadPartial(in Input) (*Result, error) {
 	var found, ignored problems
-	r, err := merge(&found, in.fileLayer(&found), envLayer(in.Env, &ignored))
-	return r, cmp.Or(err, found.err())
+	r := merge(&found, in.fileLayer(&found), envLayer(in.Env, &ignored))
+	return r, found.err()
 }
 
 func (in Input) fileLayer(problems *problems) layer {
@@ -103,29 +97,27 @@ func (in Input) fileLayer(problems *problems) layer {
 }
 
 // merge parses the layers; a later one overrides an earlier one.
-func merge(problems *problems, layers ...layer) (*Result, error) {
-	merged := koanf.New(".")
+func merge(problems *problems, layers ...layer) *Result {
+	values := map[string]any{}
 	r := &Result{Config: Default(), sources: map[string]string{}}
 	for _, l := range layers {
-		if err := merged.Load(confmap.Provider(l.values, "."), nil); err != nil {
-			return nil, fmt.Errorf("merging the configuration: %w", err)
-		}
+		maps.Copy(values, l.values)
 		maps.Copy(r.sources, l.names)
 	}
 	for _, o := range Options() {
-		r.set(o, merged, problems)
+		r.set(o, values[o.Key], problems)
 	}
 	r.deriveDefaults()
-	return r, nil
+	return r
 }
 
 // set parses an option's effective value into its field.
-func (r *Result) set(o Option, merged *koanf.Koanf, problems *problems) {
+func (r *Result) set(o Option, raw any, problems *problems) {
 	if r.sources[o.Key] == "" {
 		r.sources[o.Key] = sourceDefault
 		return
 	}
-	v, err := o.parse(merged.Get(o.Key))
+	v, err := o.parse(raw)
 	if err != nil {
 		problems.add(r.sources[o.Key], o.Key, "%v", err)
 		return

@@ -45,7 +45,7 @@ func collect(t reflect.Type, prefix string, path []int) []Option {
 	var all []Option
 	for i := range t.NumField() {
 		f := t.Field(i)
-		key := prefix + f.Tag.Get("koanf")
+		key := prefix + f.Tag.Get("key")
 		at := append(append([]int(nil), path...), i)
 		if f.Type.Kind() == reflect.Struct {
 			all = append(all, collect(f.Type, key+".", at)...)
