@@ -2,8 +2,6 @@ package cluster
 
 import (
 	"context"
-
-	"github.com/neogan74/konsul/internal/logformat"
 )
 
 // Bootstrap handles POST /cluster/bootstrap, with which nodes without TLS form a cluster.
@@ -52,9 +50,6 @@ func (b *bootstrapper) vote(req BootstrapRequest) (BootstrapResponse, error) {
 
 // checkBootstrap checks a request from outside: nodes of this version send only valid ones.
 func checkBootstrap(req BootstrapRequest) error {
-	if req.Format < logformat.First {
-		return &InvalidError{Field: "format", Why: logformat.TooOld("the caller").Error()}
-	}
 	switch req.Phase {
 	case PhasePrepare:
 		return checkBallot(req.Ballot)

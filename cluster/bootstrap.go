@@ -146,7 +146,6 @@ func (b *bootstrapper) newValue(promised []BootstrapMember) *BootstrapValue {
 func (b *bootstrapper) runPhase(ctx context.Context, e electorate, req BootstrapRequest) ([]BootstrapMember, *BootstrapValue, error) {
 	req.From = b.cfg.NodeID
 	req.Expect = b.cfg.BootstrapExpect
-	req.Format = b.cfg.NewestFormat
 	own, err := b.agree(ctx, req)
 	if err != nil {
 		return nil, nil, err

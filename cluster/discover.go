@@ -12,7 +12,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
@@ -176,9 +175,6 @@ func (f *finder) askStatus(ctx context.Context, e endpoint) (*foundNode, error) 
 	if s.status.NodeID == "" {
 		return nil, fmt.Errorf("%s does not respond as a konsul node", base)
 	}
-	if s.status.NodeID != f.cfg.NodeID && s.status.NewestFormat < logformat.First {
-		return nil, logformat.TooOld("the node at " + base)
-	}
 	return s, nil
 }
 
@@ -191,9 +187,6 @@ func (f *finder) logSilent(addr string, err error) {
 	text := "no konsul node responds at this address"
 	if nonNodeResponded(err) {
 		text = "this is not the API address of a konsul node; use the API address, not the Raft address"
-	}
-	if errors.Is(err, logformat.ErrTooOld) {
-		text = "this node cannot share a cluster with the node at this address"
 	}
 	if advice := explainTLS(err); advice != "" {
 		text = "cannot connect to the node at this address: " + advice

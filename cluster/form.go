@@ -106,7 +106,7 @@ func (b *bootstrapper) notifyMembers(ctx context.Context, value *BootstrapValue)
 			e.candidates = append(e.candidates, s)
 		}
 	}
-	b.askAll(ctx, e, BootstrapRequest{Phase: PhaseDecide, From: b.cfg.NodeID, Expect: b.cfg.BootstrapExpect, Format: b.cfg.NewestFormat, Value: value})
+	b.askAll(ctx, e, BootstrapRequest{Phase: PhaseDecide, From: b.cfg.NodeID, Expect: b.cfg.BootstrapExpect, Value: value})
 }
 
 // self returns this node as a member of a new cluster.

@@ -8,7 +8,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/internal/clock/sleep"
-	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -153,9 +152,6 @@ func (m *Manager) reach(ctx context.Context, addr string) (*foundNode, error) {
 	err := p.err
 	if Code(err) != "" {
 		return nil, err
-	}
-	if errors.Is(err, logformat.ErrTooOld) {
-		return nil, &InvalidError{Field: "join", Why: err.Error()}
 	}
 	// The cause is not wrapped: a deadline in it would make the outcome of the join look unknown.
 	hint := "check that a node runs there and that no firewall is in between"

@@ -52,7 +52,6 @@ type BootstrapRequest struct {
 	Phase  string          `json:"phase"`
 	From   string          `json:"from"`
 	Expect int             `json:"expect"`
-	Format uint32          `json:"format"` // the newest log format that the sender reads
 	Ballot Ballot          `json:"ballot"`
 	Value  *BootstrapValue `json:"value,omitempty"` // accept and decide
 }

@@ -3011,12 +3011,11 @@ components:
     BootstrapRequest:
       type: object
       additionalProperties: false
-      required: [phase, from, expect, format, ballot]
+      required: [phase, from, expect, ballot]
       properties:
         phase: {type: string, enum: [prepare, accept, decide]}
         from: {type: string}
         expect: {type: integer}
-        format: {type: integer}
         ballot: {$ref: "#/components/schemas/Ballot"}
         value: {$ref: "#/components/schemas/FirstMembers"}
     BootstrapVote:

@@ -25,7 +25,7 @@ var (
 	Added = map[string]uint32{}
 )
 
-// ErrTooOld means that data or a node has a format before First.
+// ErrTooOld means that data has a format before First.
 var ErrTooOld = errors.New("the format is too old")
 
 // TooOld returns ErrTooOld with the steps that move the data to this version.

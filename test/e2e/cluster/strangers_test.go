@@ -17,7 +17,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/security/certs/certstest"
 	"github.com/neogan74/konsul/internal/security/nodetls"
@@ -243,7 +242,7 @@ func TestStrangersGetNothing(t *testing.T) {
 	}
 	wantWrongCluster(t, target, ours)
 	randomBytes(t, target, alert)
-	ballot := map[string]any{"phase": "prepare", "from": "x", "expect": 3, "format": logformat.First, "ballot": map[string]any{"round": 1 << 40, "node": "x"}}
+	ballot := map[string]any{"phase": "prepare", "from": "x", "expect": 3, "ballot": map[string]any{"round": 1 << 40, "node": "x"}}
 	if a, err := target.Post(testkit.Context(t), "/cluster/bootstrap", ballot); err != nil || a.Status != 400 {
 		t.Errorf("a stranger takes part in forming clusters: %v, %v", a, err)
 	}

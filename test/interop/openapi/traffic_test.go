@@ -21,7 +21,6 @@ import (
 	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/backup"
-	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/security/login/logintest"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -341,7 +340,7 @@ func callCluster(c *checkedClient, nodes *clustertest.Cluster) {
 	joiner.do(200, "GET /cluster/status", "")
 	joiner.do(200, "GET /health", "")
 	joiner.do(503, "GET /health/ready", "")
-	joiner.do(200, "POST /cluster/bootstrap", fmt.Sprintf(`{"phase":"prepare","from":"a","expect":3,"format":%d,"ballot":{"round":1,"node":"a"}}`, logformat.First))
+	joiner.do(200, "POST /cluster/bootstrap", `{"phase":"prepare","from":"a","expect":3,"ballot":{"round":1,"node":"a"}}`)
 	joiner.do(200, "POST /cluster/join", fmt.Sprintf(`{"join":[%q]}`, first.API))
 	nodes.WaitVoters(2, first, second)
 	member := fmt.Sprintf(`{"node_id":%q,"address":%q,"api_address":%q,"voter":true`, second.ID(), second.Raft, second.API)
