@@ -7,9 +7,10 @@ import (
 
 // AppendError appends an error as a wire.Error. requestID may be empty.
 func AppendError(dst []byte, e *apierror.Error, requestID string) []byte {
-	doc := wire.Error{Text: e.Text, Code: e.Code, Session: e.Session, Field: e.Field, RequestID: requestID}
-	for _, n := range e.Numbers {
-		setNumber(&doc, n)
+	doc := wire.Error{
+		Text: e.Text, Code: e.Code, Session: e.Session, Field: e.Field, RequestID: requestID,
+		ModifyIndex: e.ModifyIndex, Limit: e.Limit, OldestIndex: e.OldestIndex, NewestIndex: e.NewestIndex, Op: e.Op,
+		Line: e.Line, Offset: e.Offset, KV: e.KV, Services: e.Services, Skipped: e.Skipped, Nodes: e.Nodes,
 	}
 	if e.Wait > 0 {
 		doc.Wait = e.Wait.String()
@@ -24,16 +25,4 @@ func AppendError(dst []byte, e *apierror.Error, requestID string) []byte {
 	}
 	dst, _ = Append(dst, &doc) // strings and numbers cannot fail
 	return dst
-}
-
-// setNumber sets the field that has the name of n. A new name needs a field in wire.Error.
-func setNumber(doc *wire.Error, n apierror.Number) {
-	fields := map[string]**uint64{
-		"modify_index": &doc.ModifyIndex, "limit": &doc.Limit, "oldest_index": &doc.OldestIndex,
-		"newest_index": &doc.NewestIndex, "op": &doc.Op, "line": &doc.Line, "offset": &doc.Offset,
-		"kv": &doc.KV, "services": &doc.Services, "skipped": &doc.Skipped, "nodes": &doc.Nodes,
-	}
-	if field, ok := fields[n.Name]; ok {
-		*field = &n.Value
-	}
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -250,6 +249,7 @@ func (p *parser) locate(ctx context.Context, err error) error {
 		where += fmt.Sprintf(", %q", apierror.ClipName(p.record))
 	}
 	e.Text = where + ": " + e.Text
-	e.Numbers = append(slices.Clip(e.Numbers), apierror.Number{Name: "line", Value: uint64(at.line)}, apierror.Number{Name: "offset", Value: uint64(at.offset)})
+	e.Line = new(uint64(at.line))
+	e.Offset = new(uint64(at.offset))
 	return &e
 }

@@ -29,18 +29,15 @@ type Error struct {
 	// RetryAfter is in seconds. It is set if and only if nothing was applied and the same request
 	// may succeed later.
 	RetryAfter int
-	Numbers    []Number      // modify_index, limit, oldest_index, newest_index, op
 	Field      string        // the invalid field of a cluster request
 	Session    string        // the session that holds the key
 	Wait       time.Duration // the rest of the lock delay
 	Key        []byte        // the key that the error is about, if the request has several
 	OldestTime time.Time     // the start of the history, for a time before it
-}
 
-// Number is a detail of an Error.
-type Number struct {
-	Name  string
-	Value uint64
+	// wire.Error describes these details; nil = the error does not have it.
+	ModifyIndex, Limit, OldestIndex, NewestIndex, Op *uint64
+	Line, Offset, KV, Services, Skipped, Nodes       *uint64
 }
 
 func (e *Error) Error() string { return e.Text }
@@ -73,7 +70,7 @@ func BadRequest(format string, args ...any) *Error { return New("bad_request", f
 // TooLarge returns the error for a subject that exceeds a limit.
 func TooLarge(subject string, limit int) *Error {
 	e := New("too_large", "%s too large: at most %d", subject, limit)
-	e.Numbers = []Number{{Name: "limit", Value: uint64(limit)}}
+	e.Limit = new(uint64(limit))
 	return e
 }
 
@@ -200,7 +197,7 @@ func typedError(err error) *Error {
 		return compactedError(err, compacted)
 	case errors.As(err, &future):
 		f := BadRequest("%s", err)
-		f.Numbers = []Number{{Name: "newest_index", Value: future.Newest}}
+		f.NewestIndex = new(future.Newest)
 		return f
 	}
 	return nil
@@ -209,7 +206,7 @@ func typedError(err error) *Error {
 // compactedError maps err, which wraps cause. A request with a time gets a text about times.
 func compactedError(err error, cause *mvcc.CompactedError) *Error {
 	e := New("compacted", "%s", err)
-	e.Numbers = []Number{{Name: "oldest_index", Value: cause.Oldest}}
+	e.OldestIndex = new(cause.Oldest)
 	e.OldestTime = cause.OldestTime
 	if !e.OldestTime.IsZero() {
 		e.Text = fmt.Sprintf("the time is before this node's history, which begins at %s: use that time or a later one",

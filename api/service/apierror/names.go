@@ -24,7 +24,7 @@ func CheckID(subject, id string) error {
 func badName(subject, name, rule string, limit int) error {
 	e := BadRequest("%s must be 1 to %d bytes of %s", subject, limit, rule)
 	if len(name) > limit {
-		e.Numbers = []Number{{Name: "limit", Value: uint64(limit)}}
+		e.Limit = new(uint64(limit))
 	}
 	return e
 }
@@ -41,7 +41,7 @@ func CheckKey(subject string, key []byte) error {
 func CheckPrefix(subject string, prefix []byte) error {
 	if len(prefix) > keys.MaxKeyLen {
 		e := BadRequest("%s too long: %d bytes, at most %d", subject, len(prefix), keys.MaxKeyLen)
-		e.Numbers = []Number{{Name: "limit", Value: keys.MaxKeyLen}}
+		e.Limit = new(uint64(keys.MaxKeyLen))
 		return e
 	}
 	return nil

@@ -38,7 +38,7 @@ func OfResult(m proto.Message, res *command.Result) error {
 }
 
 func casConflict(txn *command.Txn, res *command.Result) *Error {
-	f := &Error{Code: "cas_conflict", Numbers: []Number{{Name: "modify_index", Value: res.ModifyIndex}}}
+	f := &Error{Code: "cas_conflict", ModifyIndex: new(res.ModifyIndex)}
 	ops := txn.Branch(res)
 	var want uint64
 	if int(res.FailedOp) < len(ops) {
@@ -87,15 +87,15 @@ func refusedByRegistry(res *command.Result) error {
 			Code: "registry_full",
 			Text: fmt.Sprintf("the registry is full: the registration would take it beyond its quota of %d bytes, "+
 				"and the service or node has used its share of the reserve; %s", res.Limit, QuotaAdvice),
-			Numbers: []Number{{Name: "limit", Value: res.Limit}},
+			Limit: new(res.Limit),
 		}
 	case command.Result_EXISTS:
 		return &Error{Code: "exists", Text: "there is a session with this id"}
 	case command.Result_LIMIT:
 		return &Error{
-			Code:    "limit_reached",
-			Text:    fmt.Sprintf("the session holds %d keys, which is the limit", res.Limit),
-			Numbers: []Number{{Name: "limit", Value: res.Limit}},
+			Code:  "limit_reached",
+			Text:  fmt.Sprintf("the session holds %d keys, which is the limit", res.Limit),
+			Limit: new(res.Limit),
 		}
 	}
 	return fmt.Errorf("result code %v", res.Code)
@@ -104,7 +104,7 @@ func refusedByRegistry(res *command.Result) error {
 func lockFailure(code string, res *command.Result, text string) *Error {
 	return &Error{
 		Code: code, Text: text, Session: res.Session,
-		Numbers: []Number{{Name: "modify_index", Value: res.ModifyIndex}},
+		ModifyIndex: new(res.ModifyIndex),
 	}
 }
 
@@ -137,7 +137,7 @@ func refusedACL(change *command.Acl, res *command.Result) error {
 			Text: "the first token was created already; if all management tokens are lost, `konsul acl bootstrap --reset` on a stopped node allows another one"}
 	case command.Result_LIMIT:
 		return &Error{Code: "limit_reached",
-			Text: fmt.Sprintf("there are %d already, which is the limit", res.Limit), Numbers: []Number{{Name: "limit", Value: res.Limit}}}
+			Text: fmt.Sprintf("there are %d already, which is the limit", res.Limit), Limit: new(res.Limit)}
 	}
 	return fmt.Errorf("result code %v", res.Code)
 }

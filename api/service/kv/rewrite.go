@@ -113,7 +113,7 @@ func (w *rewriter) withProgress(ctx context.Context, err error) error {
 		return err
 	}
 	written := w.created + w.updated + w.deleted
-	e.Numbers = append(slices.Clip(e.Numbers), apierror.Number{Name: "kv", Value: written})
+	e.KV = new(written)
 	e.Text += fmt.Sprintf(" (after writing %d keys, at the indexes %d to %d)", written, w.first, w.last)
 	return &e
 }

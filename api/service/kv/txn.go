@@ -78,7 +78,7 @@ func (k *KV) Txn(ctx context.Context, c *request.Caller, txn *Txn) (*TxnResult, 
 	case command.Result_CAS_CONFLICT, command.Result_RESULT_TOO_LARGE, command.Result_LOCK_HELD, command.Result_LOCK_DELAY,
 		command.Result_NOT_OWNER, command.Result_NOT_HOLDER, command.Result_SESSION_NOT_FOUND, command.Result_LIMIT, command.Result_NOT_INTEGER, command.Result_OVERFLOW:
 		e := apierror.Of(ctx, err)
-		e.Numbers = append(e.Numbers, apierror.Number{Name: "op", Value: uint64(res.FailedOp)})
+		e.Op = new(uint64(res.FailedOp))
 		return res, e
 	}
 	return res, err

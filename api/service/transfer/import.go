@@ -109,10 +109,12 @@ func (im *Importer) failure(ctx context.Context, err error) error {
 		return err
 	}
 	e, done := *apierror.Of(ctx, err), im.result
-	e.Numbers = append(slices.Clip(e.Numbers), apierror.Number{Name: "kv", Value: done.Keys}, apierror.Number{Name: "services", Value: done.Services}, apierror.Number{Name: "skipped", Value: done.Skipped})
+	e.KV = new(done.Keys)
+	e.Services = new(done.Services)
+	e.Skipped = new(done.Skipped)
 	counts := fmt.Sprintf("%d keys and %d services", done.Keys, done.Services)
 	if done.Nodes > 0 {
-		e.Numbers = append(e.Numbers, apierror.Number{Name: "nodes", Value: done.Nodes})
+		e.Nodes = new(done.Nodes)
 		counts = fmt.Sprintf("%d nodes, %s", done.Nodes, counts)
 	}
 	switch {

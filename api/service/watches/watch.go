@@ -159,7 +159,7 @@ func (s *Watches) startIndex(ctx context.Context, c *request.Caller, o Options) 
 		return newest.Index, nil
 	case o.From.Index > newest.Index:
 		e := apierror.BadRequest("index %d is newer than the newest, %d", o.From.Index, newest.Index)
-		e.Numbers = []apierror.Number{{Name: "newest_index", Value: newest.Index}}
+		e.NewestIndex = new(newest.Index)
 		return 0, e
 	}
 	return request.Resolve(v, o.From)
