@@ -81,8 +81,12 @@ func (r *Request) Param(name string) string {
 	return value
 }
 
-// run serves one request, or responds with refused if that is not nil.
-func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request, refused error) {
+// run serves one request.
+func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request) {
+	if s.service.Draining() { // sends the client to another node
+		w.Header()["Connection"] = closeConnection
+	}
+	w.Header()[requestIDHeader] = s.ids.of(hr.Header)
 	r := s.requests.Get().(*Request)
 	r.begin = time.Now()
 	r.s = s
@@ -99,7 +103,7 @@ func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request, refused
 		r.Key = append(r.Key, hr.URL.Path[len(rt.surface.keyPrefix):]...)
 	}
 	defer r.finish()
-	refused = cmp.Or(r.checkHeader(), refused)
+	refused := cmp.Or(r.checkHeader(), s.checkHost(hr), checkOrigin(hr))
 	if refused == nil {
 		refused = r.serve()
 	}

@@ -26,14 +26,6 @@ func newRequestIDs() *requestIDs {
 
 const requestIDHeader = "X-Request-Id"
 
-// assign is middleware that puts the request's id into the header of the response.
-func (ids *requestIDs) assign(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header()[requestIDHeader] = ids.of(r.Header)
-		next.ServeHTTP(w, r)
-	})
-}
-
 // of returns the id that a request has, if it is valid, and otherwise a new one.
 func (ids *requestIDs) of(h http.Header) []string {
 	if given := h[requestIDHeader]; len(given) == 1 && validRequestID(given[0]) {

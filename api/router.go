@@ -91,7 +91,7 @@ func refusal(name string, serve func(*Request) error) Route {
 	return Route{Method: anyMethod, Pattern: name, Serve: serve, Permission: permission.Open, Exempt: true}
 }
 
-// handler returns the handler of a route, behind the middleware.
+// handler returns the handler of a route.
 func (s *Server) handler(m *mounted, r Route) http.Handler {
 	rt := &route{Route: r, surface: m, path: m.Prefix + r.Pattern}
 	if r.Method == anyMethod {
@@ -104,32 +104,7 @@ func (s *Server) handler(m *mounted, r Route) http.Handler {
 	rt.action = service.Action{Permission: r.Permission, Writes: writes, Downloads: r.Downloads, Local: r.Local}
 	m.routes[Endpoint{r.Method, r.Pattern}] = rt
 	rt.metrics = s.metrics.forRoute(r.Method, rt.path)
-	middleware := chi.Chain(s.closeIfDraining, s.ids.assign, s.guard(rt, s.checkHost), s.guard(rt, checkOrigin))
-	return middleware.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.run(rt, w, r, nil) })
-}
-
-// guard returns middleware that refuses a request if check fails. The refusal counts for the route
-// in the metrics and the audit log.
-func (s *Server) guard(rt *route, check func(*http.Request) error) func(http.Handler) http.Handler {
-	return func(next http.Handler) http.Handler {
-		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if err := check(r); err != nil {
-				s.run(rt, w, r, err)
-				return
-			}
-			next.ServeHTTP(w, r)
-		})
-	}
-}
-
-// closeIfDraining sends clients to other nodes while this one stops.
-func (s *Server) closeIfDraining(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if s.service.Draining() {
-			w.Header()["Connection"] = closeConnection
-		}
-		next.ServeHTTP(w, r)
-	})
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.run(rt, w, r) })
 }
 
 // ServeHTTP finds the route and serves the request.
