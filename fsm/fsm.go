@@ -103,17 +103,14 @@ func New(db *mvcc.DB, log hclog.Logger, reg prometheus.Registerer, opts ...Optio
 		return nil, err
 	}
 	f.hub = watch.NewHub(db, f.restoreIndex.Load())
-	var err error
-	f.metrics, err = newMetrics(reg, f)
-	if err != nil {
-		return nil, fmt.Errorf("registering metrics: %w", err)
-	}
+	f.metrics = newMetrics(reg, f)
 	if err := f.loadFormat(); err != nil {
 		return nil, err
 	}
 	if err := f.acl.load(); err != nil {
 		return nil, err
 	}
+	var err error
 	f.registry, err = registry.Follow(db)
 	if err != nil {
 		return nil, err
@@ -140,10 +137,9 @@ func (f *FSM) StopSnapshots() { f.cancel() }
 // Close stops a snapshot in progress and ends all subscriptions and waits with
 // ErrClosed. It does not close the engine. Call it while Raft is stopping or
 // after it has stopped.
-func (f *FSM) Close() error {
+func (f *FSM) Close() {
 	f.cancel()
 	f.hub.Close(ErrClosed)
-	return nil
 }
 
 // Apply applies one entry; see ApplyBatch.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
 // metrics of one state machine, on the registerer it was given.
@@ -17,51 +18,41 @@ type metrics struct {
 	restoreDuration  prometheus.Histogram
 }
 
-func newMetrics(reg prometheus.Registerer, f *FSM) (*metrics, error) {
+func newMetrics(reg prometheus.Registerer, f *FSM) *metrics {
+	auto := promauto.With(reg)
 	m := &metrics{
-		applies: prometheus.NewCounter(prometheus.CounterOpts{
+		applies: auto.NewCounter(prometheus.CounterOpts{
 			Name: "konsul_fsm_applied_total", Help: "Log entries applied to the state machine."}),
-		batchSize: prometheus.NewHistogram(prometheus.HistogramOpts{
+		batchSize: auto.NewHistogram(prometheus.HistogramOpts{
 			Name: "konsul_fsm_apply_batch_size", Help: "Log entries applied in one write to the engine.",
 			Buckets: prometheus.ExponentialBuckets(1, 2, 11)}),
-		applyDuration: prometheus.NewHistogram(prometheus.HistogramOpts{
+		applyDuration: auto.NewHistogram(prometheus.HistogramOpts{
 			Name: "konsul_fsm_apply_duration_seconds", Help: "Time to apply one batch of log entries.",
 			Buckets: prometheus.ExponentialBuckets(10e-6, 2.5, 14)}),
-		events: prometheus.NewCounter(prometheus.CounterOpts{
+		events: auto.NewCounter(prometheus.CounterOpts{
 			Name: "konsul_fsm_events_total", Help: "Changes published to watchers."}),
-		snapshotDuration: prometheus.NewHistogram(prometheus.HistogramOpts{
+		snapshotDuration: auto.NewHistogram(prometheus.HistogramOpts{
 			Name: "konsul_fsm_snapshot_duration_seconds", Help: "Time to write a snapshot and make it durable.",
 			Buckets: prometheus.ExponentialBuckets(0.005, 2.5, 12)}),
-		snapshotSize: prometheus.NewGauge(prometheus.GaugeOpts{
+		snapshotSize: auto.NewGauge(prometheus.GaugeOpts{
 			Name: "konsul_fsm_snapshot_size_bytes", Help: "Size of the newest snapshot this node has written."}),
-		restoreDuration: prometheus.NewHistogram(prometheus.HistogramOpts{
+		restoreDuration: auto.NewHistogram(prometheus.HistogramOpts{
 			Name: "konsul_fsm_restore_duration_seconds", Help: "Time to replace the state by a snapshot.",
 			Buckets: prometheus.ExponentialBuckets(0.005, 2.5, 12)}),
 	}
-	if reg == nil {
-		return m, nil
-	}
-	collectors := []prometheus.Collector{
-		m.applies, m.batchSize, m.applyDuration, m.events, m.snapshotDuration, m.snapshotSize, m.restoreDuration,
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "konsul_fsm_watchers", Help: "Subscriptions and blocking reads that are open."},
-			func() float64 { return float64(f.hub.Watchers()) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "konsul_fsm_published_index", Help: "Newest index that readers of this node see."},
-			func() float64 { return float64(f.db.Published()) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "konsul_fsm_last_snapshot_index", Help: "Index of the newest durable snapshot; 0 if none is known."},
-			func() float64 { return float64(f.SnapshotIndex()) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "konsul_fsm_last_snapshot_age_seconds", Help: "Age of the newest durable snapshot; -1 if not known."},
-			f.snapshotAge),
-	}
-	for _, c := range collectors {
-		if err := reg.Register(c); err != nil {
-			return nil, err
-		}
-	}
-	return m, nil
+	auto.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "konsul_fsm_watchers", Help: "Subscriptions and blocking reads that are open."},
+		func() float64 { return float64(f.hub.Watchers()) })
+	auto.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "konsul_fsm_published_index", Help: "Newest index that readers of this node see."},
+		func() float64 { return float64(f.db.Published()) })
+	auto.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "konsul_fsm_last_snapshot_index", Help: "Index of the newest durable snapshot; 0 if none is known."},
+		func() float64 { return float64(f.SnapshotIndex()) })
+	auto.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "konsul_fsm_last_snapshot_age_seconds", Help: "Age of the newest durable snapshot; -1 if not known."},
+		f.snapshotAge)
+	return m
 }
 
 // snapshotAge is only for display, so the wall clock is good enough.

@@ -47,7 +47,8 @@ func mortal(t *testing.T) (db *mvcc.DB, f *fsm.FSM, cause *error) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := errors.Join(f.Close(), db.Close()); err != nil {
+		f.Close()
+		if err := db.Close(); err != nil {
 			t.Error(err)
 		}
 	})

@@ -130,9 +130,8 @@ func (s *Store) shutdown(ctx context.Context) error {
 			s.log.Warn("no checkpoint was taken; the next start takes longer", "error", err)
 		}
 	}
-	err := errors.Join(append(errs, s.fsm.Close())...)
-	s.metrics.unregister()
-	return errors.Join(err, s.files.Close())
+	s.fsm.Close()
+	return errors.Join(append(errs, s.files.Close())...)
 }
 
 // drain waits for proposals and read rounds in progress. They end when they are

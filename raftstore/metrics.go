@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/neogan74/konsul/raftstore/internal/transport"
 )
@@ -13,9 +14,6 @@ import (
 // metrics are this node's own. Raft's go to a global registry of their own
 // library, where two nodes in one process would share them and idle ones expire.
 type metrics struct {
-	reg prometheus.Registerer
-	all []prometheus.Collector
-
 	proposals     *prometheus.CounterVec
 	rounds        *prometheus.CounterVec
 	readers       prometheus.Counter
@@ -31,21 +29,16 @@ type metrics struct {
 
 func newMetrics(s *Store) *metrics {
 	m := &metrics{}
+	reg := promauto.With(s.cfg.Registerer)
 	counter := func(name, help string) prometheus.Counter {
-		c := prometheus.NewCounter(prometheus.CounterOpts{Namespace: "konsul", Subsystem: "raft", Name: name, Help: help})
-		m.all = append(m.all, c)
-		return c
+		return reg.NewCounter(prometheus.CounterOpts{Namespace: "konsul", Subsystem: "raft", Name: name, Help: help})
 	}
 	vec := func(name, help, label string) *prometheus.CounterVec {
-		c := prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "konsul", Subsystem: "raft", Name: name, Help: help}, []string{label})
-		m.all = append(m.all, c)
-		return c
+		return reg.NewCounterVec(prometheus.CounterOpts{Namespace: "konsul", Subsystem: "raft", Name: name, Help: help}, []string{label})
 	}
 	histogram := func(name, help string) prometheus.Histogram {
-		h := prometheus.NewHistogram(prometheus.HistogramOpts{Namespace: "konsul", Subsystem: "raft", Name: name, Help: help,
+		return reg.NewHistogram(prometheus.HistogramOpts{Namespace: "konsul", Subsystem: "raft", Name: name, Help: help,
 			Buckets: prometheus.ExponentialBuckets(0.0001, 2, 16)}) // 0.1 ms to 3.3 s
-		m.all = append(m.all, h)
-		return h
 	}
 	m.proposals = vec("proposals_total", "Valid writes that this node received, by outcome.", "outcome")
 	m.rounds = vec("read_rounds_total", "Rounds that confirmed or requested a read index.", "outcome")
@@ -61,37 +54,12 @@ func newMetrics(s *Store) *metrics {
 	}
 	m.ticks = vec("ticks_total", "Ticks that this leader proposed to expire records, by outcome.", "outcome")
 	m.expiryDelay = histogram("expiry_delay_seconds", "On the leader: how long after the earliest deadline its tick was applied.")
-	m.all = append(m.all, &stateCollector{s: s},
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "konsul_registry_bytes", Help: "Estimated memory of all instances, checks and nodes."},
-			func() float64 { used, _ := s.RegistryUsage(); return float64(used) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "konsul_registry_quota_bytes", Help: "Size of the registry above which registrations are refused."},
-			func() float64 { return float64(s.cfg.RegistryQuota) }))
+	reg.NewGaugeFunc(prometheus.GaugeOpts{Name: "konsul_registry_bytes", Help: "Estimated memory of all instances, checks and nodes."},
+		func() float64 { used, _ := s.RegistryUsage(); return float64(used) })
+	reg.NewGaugeFunc(prometheus.GaugeOpts{Name: "konsul_registry_quota_bytes", Help: "Size of the registry above which registrations are refused."},
+		func() float64 { return float64(s.cfg.RegistryQuota) })
+	s.cfg.Registerer.MustRegister(&stateCollector{s: s})
 	return m
-}
-
-// register exposes the metrics. The parts that they read must exist, because a scrape may follow at
-// once. After an error the caller must call unregister.
-func (m *metrics) register(reg prometheus.Registerer) error {
-	if reg == nil {
-		return nil
-	}
-	m.reg = reg
-	for i, c := range m.all {
-		if err := reg.Register(c); err != nil {
-			m.all = m.all[:i]
-			return err
-		}
-	}
-	return nil
-}
-
-func (m *metrics) unregister() {
-	if m.reg == nil {
-		return
-	}
-	for _, c := range m.all {
-		m.reg.Unregister(c)
-	}
 }
 
 func (m *metrics) proposed(err error) {

@@ -60,7 +60,6 @@ func (s *Store) makeParts() {
 
 // open builds the node from the disk up. Each step needs the ones before it.
 func (s *Store) open() error {
-	s.metrics = newMetrics(s)
 	s.disk = newDiskWatch(s.cfg.dir(), s.cfg.MinFreeSpace, s.cfg.Badger.Reserve(), s.log)
 	o := s.cfg.Files()
 	o.Logger = s.log
@@ -80,10 +79,8 @@ func (s *Store) open() error {
 	if err != nil {
 		return err
 	}
+	s.metrics = newMetrics(s)
 	s.makeParts()
-	if err := s.metrics.register(s.cfg.Registerer); err != nil {
-		return err
-	}
 	s.logs.Hooks = raftlog.Hooks{
 		Covered: s.fsm.SnapshotIndex, Damaged: s.repair.logDamaged, SnapshotTerm: s.snaps.TermAt,
 		DiskFull: s.disk.belowReserve, Applied: s.logMatch.Applied,
@@ -259,10 +256,7 @@ func (s *Store) abandon() {
 		s.client.Close()
 	}
 	if s.fsm != nil {
-		_ = s.fsm.Close()
-	}
-	if s.metrics != nil {
-		s.metrics.unregister()
+		s.fsm.Close()
 	}
 	if s.files != nil {
 		_ = s.files.Close()

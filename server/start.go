@@ -110,10 +110,7 @@ func (s *Server) start(clientToken string, fatal func(error)) error {
 
 	// 10. Start this node's share of the checks. They wait until the node is ready, because an old
 	// state may have services that have since been removed.
-	s.checks, err = checks.Start(s.store, log, fair.MaxConnections()/16, metrics)
-	if err != nil {
-		return err
-	}
+	s.checks = checks.Start(s.store, log, fair.MaxConnections()/16, metrics)
 
 	// 11. Register this node for programs written for Consul, and start reconciling the catalog
 	// with the health of nodes.

@@ -42,7 +42,6 @@ func (s *Server) drain(ctx context.Context) error {
 func (s *Server) stop(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, gracefulTimeout)
 	defer cancel()
-	defer s.metrics.unregisterAll()
 
 	// 1. Become not ready, end watches, and close each connection with its next response, so that
 	// clients connect to other nodes.
@@ -104,7 +103,9 @@ func (s *Server) stop(ctx context.Context) error {
 		s.saveLastBackup()
 	}
 
-	// 7. Stop Raft, the engine and the log, and then unlock the data directory.
+	// 7. Remove the metrics, which read the store. Stop Raft, the engine and the log, and then
+	// unlock the data directory.
+	s.metrics.unregisterAll()
 	if s.store != nil {
 		if err := s.store.Shutdown(ctx); err != nil {
 			return fmt.Errorf("closing the node: %w", err)

@@ -6,6 +6,7 @@ import (
 
 	wire "github.com/miekg/dns"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
 type metrics struct {
@@ -14,20 +15,17 @@ type metrics struct {
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
-	m := &metrics{
-		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+	auto := promauto.With(reg)
+	return &metrics{
+		seconds: auto.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "konsul_dns_query_duration_seconds",
 			Help:    "Time to answer a DNS query, by the type of the question and the result.",
 			Buckets: prometheus.ExponentialBuckets(10e-6, 4, 10), // 10 us to 2.6 s
 		}, []string{"type", "result"}),
-		dropped: prometheus.NewCounter(prometheus.CounterOpts{
+		dropped: auto.NewCounter(prometheus.CounterOpts{
 			Name: "konsul_dns_dropped_total", Help: "DNS queries that were not answered because too many were in progress.",
 		}),
 	}
-	if reg != nil {
-		reg.MustRegister(m.seconds, m.dropped)
-	}
-	return m
 }
 
 func (m *metrics) observe(resp *wire.Msg, d time.Duration) {

@@ -89,22 +89,18 @@ type home struct {
 // Start waits until the node is ready, follows the state and runs its checks. slots is the size of
 // each of the three lanes, and is clamped to the range from 64 to 512. Metrics are registered with
 // reg if it is not nil.
-func Start(node Node, log hclog.Logger, slots int, reg prometheus.Registerer) (*Runner, error) {
+func Start(node Node, log hclog.Logger, slots int, reg prometheus.Registerer) *Runner {
 	r := newRunner(node, log, slots, newProber().run)
-	var err error
-	r.metrics, err = newMetrics(r, reg)
-	if err != nil {
-		return nil, err
-	}
+	r.metrics = newMetrics(r, reg)
 	r.start()
-	return r, nil
+	return r
 }
 
 // StartOnHost returns a runner for a host agent, which calls Assign after each change of its state.
-func StartOnHost(host Host, log hclog.Logger, reg prometheus.Registerer) (r *Runner, err error) {
-	r = newRunner(host, log, hostSlots, newProber().run)
-	r.metrics, err = newMetrics(r, reg)
-	return r, err
+func StartOnHost(host Host, log hclog.Logger, reg prometheus.Registerer) *Runner {
+	r := newRunner(host, log, hostSlots, newProber().run)
+	r.metrics = newMetrics(r, reg)
+	return r
 }
 
 // Assign makes a runner of StartOnHost run all active checks of a state.
@@ -126,7 +122,7 @@ func newRunner(host Host, log hclog.Logger, slots int, probe func(context.Contex
 		members: members{keys.Fold(host.NodeID())},
 	}
 	r.node, _ = host.(Node)
-	r.metrics, _ = newMetrics(r, nil)
+	r.metrics = newMetrics(r, nil)
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
 }
@@ -147,7 +143,6 @@ func (r *Runner) Close() {
 	r.mu.Unlock()
 	r.cancel()
 	r.wg.Wait()
-	r.metrics.unregister()
 }
 
 // Count returns the number of checks that this node runs.

@@ -198,10 +198,7 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 		local: map[ref]local{}, refused: map[ref]refusal{}, ended: make(chan struct{}),
 		renewal: hostapi.HostRenewal{ID: node.Uuid, Address: cfg.Address, Meta: cfg.Meta, RemoveAfter: wire.Duration(cfg.RemoveAfter)},
 	}
-	a.runner, err = checks.StartOnHost(results{a.store}, a.log, cfg.Metrics)
-	if err != nil {
-		return nil, err
-	}
+	a.runner = checks.StartOnHost(results{a.store}, a.log, cfg.Metrics)
 	if len(cfg.DNS.Addrs) > 0 {
 		cfg.DNS.Logger = a.log.Named("dns")
 		cfg.DNS.Registerer = cfg.Metrics
