@@ -32,6 +32,7 @@ const LocalID = "local"
 // the Raft log. It leads a cluster of one node. Cluster time changes only with Advance and Sleep.
 type Local struct {
 	*fsmtest.Machine
+	service.Engine
 	// Queue has the sessions that wait for locks.
 	Queue *fsm.LockQueue
 
@@ -52,6 +53,7 @@ func NewLocal(t testing.TB) *Local {
 	t.Helper()
 	o := mvcc.Options{InMemory: true, History: mvcc.History{NoFloorDelay: true}}
 	l := &Local{Machine: fsmtest.Open(t, o)}
+	l.Engine = l.DB
 	l.Queue = fsm.NewLockQueue(l.FSM, l.ClusterTime)
 	l.now.Store(int64(time.Minute)) // the cluster is not new
 	l.Apply0(&command.ClusterInit{ClusterId: "test"}, command.Type_TYPE_CLUSTER_INIT)
@@ -207,30 +209,6 @@ func (l *Local) Subscribe(f fsm.Filter, from uint64) (service.Subscription, erro
 	return s, nil
 }
 
-// Published implements service.Node.
-func (l *Local) Published() uint64 { return l.DB.Published() }
-
-// WaitPublished implements service.Node.
-func (l *Local) WaitPublished(ctx context.Context, index uint64) error {
-	return l.DB.WaitPublished(ctx, index)
-}
-
-// Digest implements service.Node.
-func (l *Local) Digest(ctx context.Context, index uint64) ([32]byte, uint64, error) {
-	return l.DB.Digest(ctx, index)
-}
-
-// Usage implements service.Node.
-func (l *Local) Usage() (mvcc.Usage, error) { return l.DB.Usage() }
-
-// History implements service.Node.
-func (l *Local) History() (mvcc.HistoryReport, error) { return l.DB.History() }
-
-// CollectGarbage implements service.Node.
-func (l *Local) CollectGarbage(ctx context.Context) (mvcc.Maintained, error) {
-	return l.DB.CollectGarbage(ctx)
-}
-
 // Compact implements service.Node.
 func (l *Local) Compact(ctx context.Context, dropHistory bool) (mvcc.Maintained, error) {
 	if dropHistory {
@@ -239,17 +217,11 @@ func (l *Local) Compact(ctx context.Context, dropHistory bool) (mvcc.Maintained,
 	return l.DB.Compact(ctx)
 }
 
-// KeepHistory implements service.Node.
-func (l *Local) KeepHistory(index uint64, d time.Duration) { l.DB.KeepHistory(index, d) }
-
 // Sync implements service.Node; it writes nothing.
 func (l *Local) Sync(_ context.Context, dir string) (raftstore.Synced, error) {
 	counts := l.DB.Counts()
 	return raftstore.Synced{Dir: dir, Index: l.DB.Published(), Keys: counts.Keys, Services: counts.Services}, nil
 }
-
-// Counts implements service.Node.
-func (l *Local) Counts() mvcc.Counts { return l.DB.Counts() }
 
 // RegistryUsage implements service.Node.
 func (l *Local) RegistryUsage() (used, quota uint64) {

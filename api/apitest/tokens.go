@@ -9,9 +9,6 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// ACL implements service.Node.
-func (l *Local) ACL() (*acl.State, <-chan struct{}) { return l.FSM.ACL() }
-
 // Token makes a token with these rules, in JSON, which lives for ttl (0 = no expiry). It returns
 // its secret and its id, which is also the name of its policy.
 func (l *Local) Token(t testing.TB, rules string, ttl time.Duration) (secret, id string) {

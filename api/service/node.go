@@ -33,10 +33,25 @@ type Node interface {
 }
 
 // NodeOf returns the node of a store.
-func NodeOf(store *raftstore.Store) Node { return storeNode{store} }
+func NodeOf(store *raftstore.Store) Node { return storeNode{store, store.DB()} }
 
 // storeNode adapts *raftstore.Store to Node.
-type storeNode struct{ *raftstore.Store }
+type storeNode struct {
+	*raftstore.Store
+	Engine
+}
+
+// Engine has the methods of Node that *mvcc.DB implements.
+type Engine interface {
+	Published() uint64
+	WaitPublished(ctx context.Context, index uint64) error
+	Digest(ctx context.Context, index uint64) (sum [32]byte, records uint64, err error)
+	Usage() (mvcc.Usage, error)
+	Counts() mvcc.Counts
+	History() (mvcc.HistoryReport, error)
+	KeepHistory(index uint64, d time.Duration)
+	CollectGarbage(ctx context.Context) (mvcc.Maintained, error)
+}
 
 func (n storeNode) View(ctx context.Context, o raftstore.ReadOptions) (request.StateView, raftstore.ReadInfo, error) {
 	v, info, err := n.Store.View(ctx, o)
@@ -79,25 +94,7 @@ func (n storeNode) Subscribe(f fsm.Filter, from uint64) (request.Subscription, e
 
 func (n storeNode) ACL() (*acl.State, <-chan struct{}) { return n.FSM().ACL() }
 
-func (n storeNode) Published() uint64 { return n.DB().Published() }
-
 func (n storeNode) RestoreIndex() uint64 { return n.FSM().RestoreIndex() }
-
-func (n storeNode) WaitPublished(ctx context.Context, index uint64) error {
-	return n.DB().WaitPublished(ctx, index)
-}
-
-func (n storeNode) Digest(ctx context.Context, index uint64) ([32]byte, uint64, error) {
-	return n.DB().Digest(ctx, index)
-}
-
-func (n storeNode) Usage() (mvcc.Usage, error) { return n.DB().Usage() }
-
-func (n storeNode) History() (mvcc.HistoryReport, error) { return n.DB().History() }
-
-func (n storeNode) CollectGarbage(ctx context.Context) (mvcc.Maintained, error) {
-	return n.DB().CollectGarbage(ctx)
-}
 
 // Compact returns a distinct error if the compaction has not begun, because then none continues in
 // the background.
@@ -112,10 +109,6 @@ func (n storeNode) Compact(ctx context.Context, dropHistory bool) (mvcc.Maintain
 	}
 	return m, err
 }
-
-func (n storeNode) KeepHistory(index uint64, d time.Duration) { n.DB().KeepHistory(index, d) }
-
-func (n storeNode) Counts() mvcc.Counts { return n.DB().Counts() }
 
 var errNotCompacted = &apierror.Error{Code: "not_ready", RetryAfter: 60,
 	Text: "nothing was compacted: the snapshot that is needed first takes longer; it continues in the background, try again later"}

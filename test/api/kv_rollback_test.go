@@ -123,6 +123,7 @@ func TestRollbackNeedsTheWholePrefix(t *testing.T) {
 func TestAnInterruptedRollbackKeepsItsHistory(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := &apitest.Local{Machine: fsmtest.Open(t, mvcc.Options{InMemory: true, History: mvcc.History{Retention: time.Minute, NoFloorDelay: true}})}
+		l.Engine = l.DB
 		trimAfter := func(d time.Duration) {
 			l.RaiseFloor(t)
 			time.Sleep(d)
