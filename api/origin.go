@@ -9,7 +9,7 @@ import (
 	"github.com/neogan74/konsul/internal/fair"
 )
 
-// origin is a Request as package service uses it. It implements service.Origin.
+// origin is a Request as package service uses it. It implements request.Origin.
 type origin Request
 
 func (o *origin) Secret() string { return o.route.surface.Secret(o.r) }

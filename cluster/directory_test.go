@@ -133,7 +133,7 @@ func TestADirectoryWhosePlaceIsTakenIsRemoved(t *testing.T) {
 		c.WaitVoters(3, rest...)
 		old.Start()
 		testkit.Eventually(t, "the old directory to be refused", func() error {
-			if !old.Manager.Removed() {
+			if !old.Store.Removed() {
 				return errors.New("it does not know")
 			}
 			return nil

@@ -87,7 +87,7 @@ func TestAFourthNodeJoinsUnderWritesAndLeaves(t *testing.T) {
 func wantRemoved(t *testing.T, n *clustertest.Node) {
 	t.Helper()
 	testkit.Eventually(t, "the node to report that it was removed", func() error {
-		if !n.Manager.Removed() || n.Manager.Joined() {
+		if !n.Store.Removed() || n.Manager.Joined() {
 			return errors.New("it does not know")
 		}
 		return nil

@@ -14,9 +14,6 @@ func (m *Manager) Joined() bool {
 	return !m.store.Removed() && m.store.HasState() && m.members.has(m.cfg.NodeID)
 }
 
-// Removed says whether this node was removed from its cluster.
-func (m *Manager) Removed() bool { return m.store.Removed() }
-
 // markRemoved makes this node stop serving. The mark is durable when it returns.
 func (m *Manager) markRemoved() error {
 	if m.store.Removed() {

@@ -32,8 +32,6 @@ type ReadOptions struct {
 	MaxStale time.Duration
 	// At reads the past: the state as of this index. 0 = the newest.
 	At uint64
-	// MinIndex is the index that the version must have reached; the read waits for it.
-	MinIndex uint64
 	// Timing, if not nil, gets the time that a linearizable read waits.
 	Timing *Timing
 }
@@ -91,9 +89,6 @@ func (r *reader) View(ctx context.Context, o ReadOptions) (*mvcc.View, ReadInfo,
 		}
 	}
 	if err := r.Readable(); err != nil {
-		return nil, info, err
-	}
-	if err := r.waitApplied(ctx, o.MinIndex); err != nil {
 		return nil, info, err
 	}
 	view, err := r.viewAt(o.At)

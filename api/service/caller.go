@@ -12,8 +12,6 @@ type (
 	Caller = request.Caller
 	// Action describes the route of a request.
 	Action = request.Action
-	// Origin has the facts about the client of a request.
-	Origin = request.Origin
 	// AuditEntry has the transport's part of a line in the audit log.
 	AuditEntry = request.AuditEntry
 	// Position says which state a request has read or written.

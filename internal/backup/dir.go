@@ -48,9 +48,6 @@ func New(path string) (*Dir, error) {
 	return &Dir{path: strings.TrimSuffix(path, "/"), abs: abs}, nil
 }
 
-// Path is the directory as it was configured.
-func (d *Dir) Path() string { return d.path }
-
 // Shown returns the name of a file for display: below the path as it was configured.
 func (d *Dir) Shown(name string) string { return d.path + "/" + name }
 

@@ -82,9 +82,6 @@ func (id *Identity) loadNodeID(configured string) error {
 	case kept != "" && !ValidNodeID(kept):
 		return fmt.Errorf("%w: %s holds an invalid node id %q", ErrDamaged, path, kept)
 	case kept == "" && configured == "":
-		if err := id.mustBeNew(path); err != nil {
-			return err
-		}
 		id.nodeID = NewID()
 	case kept == "":
 	case configured == "" || configured == kept:
@@ -95,20 +92,6 @@ func (id *Identity) loadNodeID(configured string) error {
 			"use another data directory for node %q", ErrBadConfig, configured, id.dir, kept, configured)
 	}
 	return statefile.Replace(path, []byte(id.nodeID+"\n"))
-}
-
-// mustBeNew refuses to generate a name for a node that had one: its cluster would not know the
-// new name, and the node would wait forever.
-func (id *Identity) mustBeNew(path string) error {
-	_, err := os.Stat(filepath.Join(id.dir, ClusterFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("reading cluster id: %w", err)
-	}
-	return fmt.Errorf("%w: %s is missing or empty, but this node was in a cluster: configure the node id it had there, "+
-		"or move %s away and join again as a new node", ErrDamaged, path, id.dir)
 }
 
 // ValidNodeID reports whether id is 1 to 128 of A-Z a-z 0-9 . _ -, as in the configuration.

@@ -23,7 +23,7 @@ func (r *Result) Print(w io.Writer) error {
 			}
 		}
 		open = open[:len(sections)]
-		line := fmt.Sprintf("%s%s: %s", indent(len(sections)), name, yamlValue(o, o.Get(&r.Config)))
+		line := fmt.Sprintf("%s%s: %s", indent(len(sections)), name, yamlValue(o.Get(&r.Config)))
 		fmt.Fprintf(&b, "%-44s # %s\n", line, r.sources[o.Key])
 	}
 	_, err := io.WriteString(w, b.String())
@@ -34,7 +34,7 @@ func indent(depth int) string { return strings.Repeat("  ", depth) }
 
 // yamlValue quotes text that YAML could read as another type. For these values Go's quoting is
 // valid YAML.
-func yamlValue(o Option, v any) string {
+func yamlValue(v any) string {
 	switch v := v.(type) {
 	case []string:
 		quoted := make([]string, len(v))

@@ -138,7 +138,7 @@ func TestIdempotencyResultsCountForTheClient(t *testing.T) {
 		c, servers := apitest.StartCluster(t, 2)
 		for i, s := range servers {
 			last := s.Put(fmt.Sprint("/kv/", i), "v", "Idempotency-Key", fmt.Sprint("key-", i)).Want(200).Uint("modify_index")
-			view, _, err := c.Nodes[i].Store.View(t.Context(), raftstore.ReadOptions{MinIndex: last})
+			view, _, err := c.Nodes[i].Store.View(t.Context(), raftstore.ReadOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -36,17 +36,6 @@ func Space(dir string) (total, free, files int64, err error) {
 	return int64(st.Blocks) * st.Bsize, int64(st.Bavail) * st.Bsize, files, nil
 }
 
-// MaxFiles returns how many files and memory maps the process may have, assuming the kernel's
-// default limit of maps.
-func MaxFiles() int64 {
-	const maps = 65530
-	var files unix.Rlimit
-	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {
-		return 1024
-	}
-	return int64(min(files.Cur, maps))
-}
-
 // FileUsage returns the disk usage of a file in bytes: its blocks, not its length.
 func FileUsage(info fs.FileInfo) int64 {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {

@@ -25,8 +25,5 @@ func Space(dir string) (total, free, files int64, err error) {
 	return int64(st.Blocks) * int64(st.Bsize), int64(st.Bavail) * int64(st.Bsize), math.MaxInt64, nil
 }
 
-// MaxFiles returns the minimum that every system allows.
-func MaxFiles() int64 { return 256 }
-
 // FileUsage returns the length of a file.
 func FileUsage(info fs.FileInfo) int64 { return info.Size() }
