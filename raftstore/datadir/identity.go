@@ -50,18 +50,10 @@ func (id *Identity) NodeID() string { return id.nodeID }
 func (id *Identity) Incarnation() string { return id.directoryID }
 
 // ClusterID implements peer.Identity.
-func (id *Identity) ClusterID() string {
-	id.mu.RLock()
-	defer id.mu.RUnlock()
-	return id.rec.ClusterID
-}
+func (id *Identity) ClusterID() string { return id.record().ClusterID }
 
 // Removed reports whether this node has detected its removal from the cluster.
-func (id *Identity) Removed() bool {
-	id.mu.RLock()
-	defer id.mu.RUnlock()
-	return id.rec.Removed
-}
+func (id *Identity) Removed() bool { return id.record().Removed }
 
 // Load reads the identity of the node in the data directory dir, or makes one for a new node.
 // configured is the node id of the configuration, if there is one. Errors: ErrDamaged,
@@ -128,9 +120,8 @@ func (id *Identity) Join(clusterID string) error { return id.enter(clusterID, tr
 
 // Joining reports whether this node has joined a cluster and has never had its state.
 func (id *Identity) Joining() bool {
-	id.mu.RLock()
-	defer id.mu.RUnlock()
-	return id.rec.Joined && id.rec.CaughtUp == 0
+	rec := id.record()
+	return rec.Joined && rec.CaughtUp == 0
 }
 
 func (id *Identity) enter(clusterID string, joins bool) error {
@@ -151,38 +142,19 @@ func (id *Identity) enter(clusterID string, joins bool) error {
 
 // SetRemoved records whether this node was removed from the cluster.
 func (id *Identity) SetRemoved(removed bool) error {
-	id.mu.Lock()
-	defer id.mu.Unlock()
-	if id.rec.Removed == removed {
-		return nil
-	}
-	rec := id.rec
-	rec.Removed = removed
-	return id.storeLocked(rec)
+	return id.update(func(rec *clusterRecord) { rec.Removed = removed })
 }
 
 // CaughtUp returns the index at which this node first had the state of its cluster; 0 = never.
-func (id *Identity) CaughtUp() uint64 {
-	id.mu.RLock()
-	defer id.mu.RUnlock()
-	return id.rec.CaughtUp
-}
+func (id *Identity) CaughtUp() uint64 { return id.record().CaughtUp }
 
 // SetCaughtUp records that index, unless one is recorded. Durable on return.
 func (id *Identity) SetCaughtUp(index uint64) error {
-	id.mu.Lock()
-	defer id.mu.Unlock()
-	rec := id.rec
-	rec.CaughtUp = cmp.Or(rec.CaughtUp, index)
-	return id.storeLocked(rec)
+	return id.update(func(rec *clusterRecord) { rec.CaughtUp = cmp.Or(rec.CaughtUp, index) })
 }
 
 // Diverged returns the evidence that SetDiverged has recorded.
-func (id *Identity) Diverged() string {
-	id.mu.RLock()
-	defer id.mu.RUnlock()
-	return id.rec.Diverged
-}
+func (id *Identity) Diverged() string { return id.record().Diverged }
 
 // SetDiverged records how this node's data differs from the majority's; "" removes the record.
 // After an error the change holds until the process ends.
@@ -219,6 +191,21 @@ func (id *Identity) CopyTo(dir string) error {
 	id.mu.RLock()
 	defer id.mu.RUnlock()
 	return to.storeLocked(id.rec)
+}
+
+func (id *Identity) record() clusterRecord {
+	id.mu.RLock()
+	defer id.mu.RUnlock()
+	return id.rec
+}
+
+// update changes the record durably. After an error it is unchanged.
+func (id *Identity) update(change func(*clusterRecord)) error {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	rec := id.rec
+	change(&rec)
+	return id.storeLocked(rec)
 }
 
 func (id *Identity) storeLocked(rec clusterRecord) error {

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/neogan74/konsul/internal/disk/statefile"
@@ -95,12 +96,9 @@ func (id *Identity) loadNodeID(configured string) error {
 }
 
 // ValidNodeID reports whether id is 1 to 128 of A-Z a-z 0-9 . _ -, as in the configuration.
-func ValidNodeID(id string) bool {
-	plain := func(r rune) bool {
-		return (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') || (r >= '0' && r <= '9') || r == '.' || r == '_' || r == '-'
-	}
-	return id != "" && len(id) <= 128 && !strings.ContainsFunc(id, func(r rune) bool { return !plain(r) })
-}
+func ValidNodeID(id string) bool { return nodeIDPattern.MatchString(id) }
+
+var nodeIDPattern = regexp.MustCompile(`^[A-Za-z0-9._-]{1,128}$`)
 
 // loadDirectoryID reads the directory id. It makes one for a new directory.
 func (id *Identity) loadDirectoryID() error {

@@ -11,19 +11,11 @@ import (
 const maxSkipped = 8
 
 // Skipped lists the log entries that have no effect on this node, in order, with commas.
-func (id *Identity) Skipped() string {
-	id.mu.RLock()
-	defer id.mu.RUnlock()
-	return id.rec.Skipped
-}
+func (id *Identity) Skipped() string { return id.record().Skipped }
 
 // SetSkipped replaces the list.
 func (id *Identity) SetSkipped(list string) error {
-	id.mu.Lock()
-	defer id.mu.Unlock()
-	rec := id.rec
-	rec.Skipped = list
-	return id.storeLocked(rec)
+	return id.update(func(rec *clusterRecord) { rec.Skipped = list })
 }
 
 // SkippedEntries are the indexes in the list.
