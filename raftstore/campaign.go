@@ -27,9 +27,7 @@ type candidacy struct {
 // deletions waits as long, unless the leader asks it to take over: if all disks are full, one
 // of them must lead.
 func (c *candidacy) mayCampaign(asked bool) bool {
-	select {
-	case <-c.up: // see refuseCopy
-	default:
+	if !c.isUp() { // see refuseCopy
 		return false
 	}
 	if c.duplicateID.Load() || c.Removed() || c.Diverged() != nil || c.disk.belowReserve() {

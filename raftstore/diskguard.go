@@ -122,9 +122,7 @@ func (g *diskGuard) report() diskReport {
 }
 
 func (g *diskGuard) handleDisk(context.Context, string, []byte) ([]byte, error) {
-	select {
-	case <-g.up:
-	default: // the port is open before raft runs
+	if !g.isUp() {
 		return nil, status.Encode(ErrNotReady)
 	}
 	if err := g.usable(); err != nil {

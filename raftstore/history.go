@@ -61,9 +61,7 @@ func (s *Store) fillHistory() {
 
 // handleHistory serves fillHistory of another member, unless this node's data may be wrong.
 func (s *Store) handleHistory(ctx context.Context, from string, request []byte) ([]byte, error) {
-	select {
-	case <-s.up:
-	default: // the port is open before raft runs
+	if !s.isUp() {
 		return nil, status.Encode(ErrNotReady)
 	}
 	if !s.isMember(from) || cmp.Or(s.usable(), s.Readable(), s.comparison.Mismatch()) != nil {

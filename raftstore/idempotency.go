@@ -62,13 +62,9 @@ func (s *Store) readAgain(ctx context.Context, m proto.Message, res *command.Res
 	if !ok {
 		return fmt.Errorf("%w: the result of %T lacks values", ErrOutcomeUnknown, m)
 	}
-	ops := txn.Then
-	if !res.Succeeded {
-		ops = txn.Else
-	}
 	err := s.waitApplied(ctx, res.Index)
 	if err == nil {
-		err = s.readValues(ops, res)
+		err = s.readValues(txn.Branch(res), res)
 	}
 	var compacted *mvcc.CompactedError
 	switch {

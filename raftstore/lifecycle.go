@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/raftstore/internal/clustertime"
 	"github.com/neogan74/konsul/raftstore/internal/divergence"
 )
@@ -141,12 +142,8 @@ func (s *Store) shutdown(ctx context.Context) error {
 func (s *Store) drain(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 4*(s.cfg.LeaderLease+s.cfg.Heartbeat))
 	defer cancel()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
 	for s.queue.slots.inUse() > 0 || s.indexes.busy() || s.getsCommands() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if sleep.For(ctx, 5*time.Millisecond) != nil {
 			return
 		}
 	}

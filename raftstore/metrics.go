@@ -159,9 +159,7 @@ func (c *stateCollector) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (c *stateCollector) Collect(ch chan<- prometheus.Metric) {
 	s, d := c.s, &stateDescs
-	select {
-	case <-s.up:
-	default:
+	if !s.isUp() {
 		return // not open yet
 	}
 	gauge := func(desc *prometheus.Desc, v float64, labels ...string) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -119,17 +120,7 @@ func (n *node) Leader() (id, raftAddr string, ok bool) {
 }
 
 // State is "leader", "follower", "candidate" or "shutdown".
-func (n *node) State() string {
-	switch n.raft.State() {
-	case raft.Leader:
-		return "leader"
-	case raft.Candidate:
-		return "candidate"
-	case raft.Shutdown:
-		return "shutdown"
-	}
-	return "follower"
-}
+func (n *node) State() string { return strings.ToLower(n.raft.State().String()) }
 
 // Term is the current term.
 func (n *node) Term() uint64 { return n.raft.CurrentTerm() }
@@ -209,6 +200,16 @@ func (n *node) CheckFreeSpace() error {
 // FreeSpace returns the free bytes of the data directory's disk. It is 0 for a node in memory and
 // for one without Config.MinFreeSpace, which do not measure it.
 func (n *node) FreeSpace() int64 { return n.disk.free.Load() }
+
+// isUp reports whether Open has finished. Other nodes can connect before Raft runs.
+func (n *node) isUp() bool {
+	select {
+	case <-n.up:
+		return true
+	default:
+		return false
+	}
+}
 
 // usable returns why this node accepts no requests, or nil.
 func (n *node) usable() error {

@@ -85,39 +85,28 @@ func (c *repair) scrub() {
 // afterTables waits until the engine's tables are verified: one background reader at a time is
 // enough.
 func (c *repair) afterTables() bool {
-	t := time.NewTicker(snapRetry)
-	defer t.Stop()
-	for {
-		select {
-		case <-c.stopping.Done():
-			return false
-		case <-t.C:
-			if c.db.Unverified() == 0 {
-				return true
-			}
+	for sleep.For(c.stopping, snapRetry) == nil {
+		if c.db.Unverified() == 0 {
+			return true
 		}
 	}
+	return false
 }
 
 // replace takes a new snapshot, with retries, and quarantines the damaged ones.
 func (c *repair) replace(ids ...string) {
 	why := errors.New("the newest snapshot is damaged; a new one is being taken")
 	c.why.Store(&why)
-	t := time.NewTimer(0)
-	defer t.Stop()
 	for {
-		select {
-		case <-c.stopping.Done():
-			return
-		case <-t.C:
-		}
 		before := c.fsm.SnapshotIndex()
 		err := c.take()
 		if err == nil {
 			break
 		}
 		c.log.Warn("cannot take a snapshot to replace the damaged one yet", "newest", before, "error", err)
-		t.Reset(snapRetry)
+		if sleep.For(c.stopping, snapRetry) != nil {
+			return
+		}
 	}
 	for _, id := range ids {
 		if err := c.snaps.Quarantine(id); err != nil {
@@ -131,7 +120,12 @@ func (c *repair) replace(ids ...string) {
 // take returns when there is a new snapshot. Right after a start raft cannot take one until a
 // leader has reported the commit index.
 func (c *repair) take() error {
-	return await(c.stopping, c.raft.Snapshot())
+	select {
+	case err := <-c.snaps.Take(c.raft):
+		return err
+	case <-c.stopping.Done():
+		return ErrShuttingDown
+	}
 }
 
 // logDamaged is called when a log entry that a follower or raft needs cannot be read. If it
@@ -149,7 +143,7 @@ func (c *repair) logDamaged(index uint64, err error) {
 	c.log.Error("a log entry is damaged; a snapshot replaces it", "index", index, "error", err)
 	go func() {
 		defer c.replacingEntry.Store(false)
-		if err := c.raft.Snapshot().Error(); err != nil { // ends with raft
+		if err := c.take(); err != nil {
 			c.log.Warn("cannot take a snapshot to replace a damaged log entry", "error", err)
 		}
 	}()

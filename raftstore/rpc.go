@@ -186,9 +186,7 @@ func (n *node) removalCommitted(ctx context.Context, id string) bool {
 // only after it has confirmed its leadership: a deposed leader may not know which nodes have
 // joined since.
 func (s *Store) serves(ctx context.Context, from string) error {
-	select {
-	case <-s.up:
-	default: // the port is open before raft runs
+	if !s.isUp() {
 		return ErrNotReady
 	}
 	if err := s.usable(); err != nil {
@@ -213,10 +211,5 @@ func (s *Store) serves(ctx context.Context, from string) error {
 
 // servesAtOnce is serves for a known member, without waiting.
 func (s *Store) servesAtOnce(from string) bool {
-	select {
-	case <-s.up:
-	default:
-		return false
-	}
-	return s.usable() == nil && s.raft.State() == raft.Leader && s.isMember(from)
+	return s.isUp() && s.usable() == nil && s.raft.State() == raft.Leader && s.isMember(from)
 }

@@ -31,9 +31,7 @@ func (r *removal) guard(from string) error {
 	if !r.BindsIDs() {
 		return nil
 	}
-	select {
-	case <-r.up:
-	default: // the port is open before raft runs
+	if !r.isUp() {
 		return status.Encode(ErrNotReady)
 	}
 	if r.stranger(from) {
