@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net"
 	"strings"
 	"time"
@@ -47,11 +48,11 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	set(&c.SendTimeout, 20*time.Second)
-	set(&c.MaxInFlight, 4096)
-	set(&c.MaxConnections, 16384)
-	set(&c.MaxMemory, 64<<20)
-	set(&c.MaxWaiting, 10000)
+	c.SendTimeout = cmp.Or(c.SendTimeout, 20*time.Second)
+	c.MaxInFlight = cmp.Or(c.MaxInFlight, 4096)
+	c.MaxConnections = cmp.Or(c.MaxConnections, 16384)
+	c.MaxMemory = cmp.Or(c.MaxMemory, 64<<20)
+	c.MaxWaiting = cmp.Or(c.MaxWaiting, 10000)
 	c.MaxWaiting = min(c.MaxWaiting, max(1, c.MaxConnections/4*3))
 	hosts := make([]string, len(c.AllowedHosts))
 	for i, name := range c.AllowedHosts {
@@ -62,11 +63,4 @@ func (c Config) withDefaults() Config {
 		c.Registerer = prometheus.NewRegistry()
 	}
 	return c
-}
-
-func set[T comparable](v *T, to T) {
-	var zero T
-	if *v == zero {
-		*v = to
-	}
 }

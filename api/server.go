@@ -13,6 +13,7 @@ import (
 
 	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/fair"
 )
 
@@ -112,7 +113,6 @@ func (s *Server) HTTPServer() *http.Server {
 			MaxReadFrameSize: maxFrame, WriteByteTimeout: s.cfg.SendTimeout,
 		},
 		ErrorLog:    s.log.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
-		BaseContext: func(net.Listener) context.Context { return context.Background() },
 		ConnContext: admission.ConnContext,
 		ConnState:   admission.ConnState,
 	}
@@ -128,12 +128,8 @@ func (s *Server) Drain() { s.service.Drain() }
 func (s *Server) Settle(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, settleTime)
 	defer cancel()
-	ticker := time.NewTicker(settleTime / 50)
-	defer ticker.Stop()
 	for s.pools.Connections() > 0 {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
+		if sleep.For(ctx, settleTime/50) != nil {
 			return
 		}
 	}

@@ -119,20 +119,20 @@ const defaultBindAddr = "127.0.0.1:7000"
 
 // withDefaults returns a copy with every zero field filled.
 func (c Config) withDefaults() Config {
-	or(&c.BindAddr, defaultBindAddr)
-	or(&c.SnapshotThreshold, 8192)
-	or(&c.SnapshotInterval, 30*time.Second)
-	or(&c.TrailingLogs, 10240)
-	or(&c.SnapshotRetention, 2)
-	or(&c.Heartbeat, 500*time.Millisecond)
-	or(&c.Election, max(500*time.Millisecond, c.Heartbeat))
-	or(&c.LeaderLease, min(500*time.Millisecond, c.Heartbeat))
-	or(&c.CommitTimeout, 50*time.Millisecond)
-	or(&c.MaxAppendEntries, 512)
-	or(&c.QueueDepth, 4096)
-	or(&c.RequestTimeout, 10*time.Second)
-	or(&c.ElectionWait, 5*time.Second)
-	or(&c.StallTimeout, 5*time.Second)
+	c.BindAddr = cmp.Or(c.BindAddr, defaultBindAddr)
+	c.SnapshotThreshold = cmp.Or(c.SnapshotThreshold, 8192)
+	c.SnapshotInterval = cmp.Or(c.SnapshotInterval, 30*time.Second)
+	c.TrailingLogs = cmp.Or(c.TrailingLogs, 10240)
+	c.SnapshotRetention = cmp.Or(c.SnapshotRetention, 2)
+	c.Heartbeat = cmp.Or(c.Heartbeat, 500*time.Millisecond)
+	c.Election = cmp.Or(c.Election, max(500*time.Millisecond, c.Heartbeat))
+	c.LeaderLease = cmp.Or(c.LeaderLease, min(500*time.Millisecond, c.Heartbeat))
+	c.CommitTimeout = cmp.Or(c.CommitTimeout, 50*time.Millisecond)
+	c.MaxAppendEntries = cmp.Or(c.MaxAppendEntries, 512)
+	c.QueueDepth = cmp.Or(c.QueueDepth, 4096)
+	c.RequestTimeout = cmp.Or(c.RequestTimeout, 10*time.Second)
+	c.ElectionWait = cmp.Or(c.ElectionWait, 5*time.Second)
+	c.StallTimeout = cmp.Or(c.StallTimeout, 5*time.Second)
 	if c.WallClock == nil {
 		c.WallClock = time.Now
 	}
@@ -149,13 +149,6 @@ func (c Config) withDefaults() Config {
 		c.Fatal = func(err error) { panic(err) }
 	}
 	return c
-}
-
-func or[T comparable](field *T, def T) {
-	var zero T
-	if *field == zero {
-		*field = def
-	}
 }
 
 // Files returns the options of the node's files, for package offline.

@@ -62,14 +62,7 @@ func (r *response) find() bool {
 	return true
 }
 
-func (r *response) wants(types ...uint16) bool {
-	for _, t := range types {
-		if r.q.Qtype == t {
-			return true
-		}
-	}
-	return r.q.Qtype == wire.TypeANY
-}
+func (r *response) wants(t uint16) bool { return r.q.Qtype == t || r.q.Qtype == wire.TypeANY }
 
 // apex adds the records of the domain.
 func (r *response) apex() {

@@ -55,19 +55,9 @@ type clientConn struct {
 func newClientConn(raw net.Conn) *clientConn {
 	c := &clientConn{conn: raw, w: newWriter(raw), calls: make(map[uint64]*call), ended: make(chan struct{})}
 	c.lastRead.Set(time.Now())
-	c.wg.Add(3)
-	go func() {
-		defer c.wg.Done()
-		c.close(c.w.run())
-	}()
-	go func() {
-		defer c.wg.Done()
-		c.close(c.read())
-	}()
-	go func() {
-		defer c.wg.Done()
-		c.keepAlive()
-	}()
+	c.wg.Go(func() { c.close(c.w.run()) })
+	c.wg.Go(func() { c.close(c.read()) })
+	c.wg.Go(c.keepAlive)
 	return c
 }
 

@@ -4,12 +4,12 @@
 package raftstoretest
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -52,7 +52,7 @@ func Config(t testing.TB, id string) raftstore.Config {
 	t.Helper()
 	out := hclog.NewNullLogger()
 	if os.Getenv("KONSUL_TEST_LOG") != "" {
-		out = hclog.New(&hclog.LoggerOptions{Name: id, Level: hclog.Debug, Output: testWriter{t}})
+		out = hclog.New(&hclog.LoggerOptions{Name: id, Level: hclog.Debug, Output: t.Output()})
 	}
 	timeout := 500 * time.Millisecond
 	if !bubble.Inside() {
@@ -74,13 +74,6 @@ func Alone(cfg *raftstore.Config) {
 	if !bubble.Inside() {
 		cfg.Heartbeat, cfg.LeaderLease = 50*time.Millisecond, 50*time.Millisecond
 	}
-}
-
-type testWriter struct{ t testing.TB }
-
-func (w testWriter) Write(b []byte) (int, error) {
-	w.t.Log(string(bytes.TrimRight(b, "\n")))
-	return len(b), nil
 }
 
 // New starts n voters and waits until they have caught up with their leader. change
@@ -202,14 +195,8 @@ func (c *Cluster) Leader(except ...*Node) *Node {
 	var leader *Node
 	testkit.Eventually(c.T, "a leader", func() error {
 		bubble.Tick() // an election or a transfer in progress ends
-	nodes:
 		for _, n := range c.Up() {
-			for _, e := range except {
-				if n == e {
-					continue nodes
-				}
-			}
-			if n.Store.IsLeader() {
+			if n.Store.IsLeader() && !slices.Contains(except, n) {
 				leader = n
 				return nil
 			}

@@ -138,10 +138,7 @@ func Filled(t testing.TB, snapshot bool) *Node {
 	t.Helper()
 	c := New(t, 1, func(_ int, cfg *raftstore.Config) { cfg.TrailingLogs = 1 })
 	n := c.Nodes[0]
-	init := &command.ClusterInit{ClusterId: n.Store.ClusterID()}
-	if _, err := n.Store.Apply(context.Background(), command.Type_TYPE_CLUSTER_INIT, init, ""); err != nil {
-		t.Fatal(err)
-	}
+	Init(t, c, n.Store.ClusterID())
 	for i := range 20 {
 		n.MustPut(fmt.Sprintf("k%d", i), "v")
 	}

@@ -8,12 +8,14 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/security/pemfile"
 )
 
@@ -99,15 +101,8 @@ func (f *Files) Problem() error {
 
 // Watch calls Reload periodically until ctx ends.
 func (f *Files) Watch(ctx context.Context) {
-	look := time.NewTicker(lookEvery)
-	defer look.Stop()
-	for {
-		select {
-		case <-look.C:
-			f.Reload()
-		case <-ctx.Done():
-			return
-		}
+	for sleep.For(ctx, lookEvery) == nil {
+		f.Reload()
 	}
 }
 
@@ -116,7 +111,7 @@ func (f *Files) Reload() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	contents, err := f.read()
-	if err == nil && same(contents, f.seen) {
+	if err == nil && slices.EqualFunc(contents[:], f.seen[:], bytes.Equal) {
 		return
 	}
 	f.seen = contents
@@ -138,10 +133,6 @@ func (f *Files) Reload() {
 		f.o.Logger.Error("the certificate of the API was not replaced, the old one stays", "error", err)
 	}
 	f.failed = err
-}
-
-func same(a, b [3][]byte) bool {
-	return bytes.Equal(a[0], b[0]) && bytes.Equal(a[1], b[1]) && bytes.Equal(a[2], b[2])
 }
 
 // read returns the contents of the certificate, key and client authority files.

@@ -21,12 +21,7 @@ func printResult(out io.Writer, r *loadgen.Result) error {
 	fmt.Fprintf(out, "%s, %d clients, %d keys, values of %d bytes: %d requests%s in %.1f s, %.0f/s%s\n",
 		r.Workload, r.Clients, r.Keys, r.ValueSize, r.Requests, of, r.Seconds, r.OpsPerSec, keys)
 	rows := [][]string{latencyHead}
-	kinds := make([]string, 0, len(r.ByKind))
-	for kind := range r.ByKind {
-		kinds = append(kinds, kind)
-	}
-	slices.Sort(kinds)
-	for _, kind := range kinds {
+	for _, kind := range slices.Sorted(maps.Keys(r.ByKind)) {
 		rows = append(rows, latencyRow(kind, r.ByKind[kind]))
 	}
 	rows = append(rows, latencyRow("all", r.Latency))

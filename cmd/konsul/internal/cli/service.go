@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -186,12 +187,7 @@ func printInstances(out io.Writer, instances []client.Instance, names bool) erro
 	return table(out, rows)
 }
 
-func address(i client.Instance) string {
-	if strings.Contains(i.Address, ":") {
-		return "[" + i.Address + "]:" + strconv.Itoa(i.Port)
-	}
-	return i.Address + ":" + strconv.Itoa(i.Port)
-}
+func address(i client.Instance) string { return net.JoinHostPort(i.Address, strconv.Itoa(i.Port)) }
 
 // health returns "healthy", or the checks that do not pass.
 func health(i client.Instance) string {
