@@ -104,7 +104,7 @@ func (f *forwarder) lookUp(req *query, q wire.Question, resp *wire.Msg) (outside
 	if !wantsAddress || len(got.Answer) == 0 {
 		return ""
 	}
-	if alias, ok := got.Answer[len(got.Answer)-1].(*wire.CNAME); ok && !inZone(f.domain(), alias.Target) {
+	if alias, ok := got.Answer[len(got.Answer)-1].(*wire.CNAME); ok && !wire.IsSubDomain(f.domain(), alias.Target) {
 		return alias.Target
 	}
 	return ""

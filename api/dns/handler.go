@@ -105,7 +105,7 @@ func (h *handler) respond(req *query) *wire.Msg {
 		resp.Rcode = wire.RcodeNotImplemented
 	case opt != nil && opt.Version() != 0:
 		resp.Rcode = wire.RcodeBadVers
-	case !inZone(h.zone, q.Name):
+	case !wire.IsSubDomain(h.zone, q.Name):
 		h.recursors.resolve(req, resp)
 		h.replaceZoneRecords(req, resp)
 	case q.Qclass != wire.ClassINET && q.Qclass != wire.ClassANY:
@@ -179,7 +179,7 @@ func (h *handler) readCatalog(req *query, q wire.Question, resp *wire.Msg) (outs
 // domain with those of the catalog. Otherwise the target of one service's alias could put a false
 // address for another service into the caches of clients.
 func (h *handler) replaceZoneRecords(req *query, got *wire.Msg) {
-	inDomain := func(rr wire.RR) bool { return inZone(h.zone, rr.Header().Name) }
+	inDomain := func(rr wire.RR) bool { return wire.IsSubDomain(h.zone, rr.Header().Name) }
 	got.Ns = slices.DeleteFunc(got.Ns, inDomain)
 	got.Extra = slices.DeleteFunc(got.Extra, inDomain)
 	first := slices.IndexFunc(got.Answer, inDomain)

@@ -104,49 +104,17 @@ func inKind(k kind, labels []string) queryTarget {
 	return queryTarget{kind: k, name: labels[n-1], tag: strings.Join(labels[:n-1], ".")}
 }
 
-// inZone is wire.IsSubDomain, but allocates nothing for a name without escapes.
-func inZone(zone, name string) bool {
-	if strings.Contains(name, `\`) {
-		return wire.IsSubDomain(zone, name)
-	}
-	start := len(name) - len(zone)
-	atLabel := start == 0 || (start > 0 && name[start-1] == '.')
-	return atLabel && strings.EqualFold(name[start:], zone)
-}
-
 // labelsOf returns the labels of a name before the zone, as bytes in lower case.
-func labelsOf(name, zone string) []string {
-	if len(name) > len(zone) && !strings.Contains(name, `\`) { // the usual case
-		return strings.Split(strings.ToLower(name[:len(name)-len(zone)-1]), ".")
+func labelsOf(name, zone string) (labels []string) {
+	// A packed name has no escapes, and each label follows its length.
+	packed := make([]byte, 256)
+	if _, err := wire.PackDomainName(name, packed, 0, nil, false); err != nil {
+		return nil
 	}
-	all := wire.SplitDomainName(name)
-	all = slices.Clone(all[:len(all)-wire.CountLabel(zone)])
-	for i, label := range all {
-		all[i] = strings.ToLower(unescape(label))
+	for range wire.CountLabel(name) - wire.CountLabel(zone) {
+		end := 1 + int(packed[0])
+		labels = append(labels, strings.ToLower(string(packed[1:end])))
+		packed = packed[end:]
 	}
-	return all
+	return labels
 }
-
-// unescape returns the bytes of a label, in which the library writes some as \. or \195.
-func unescape(label string) string {
-	if !strings.Contains(label, `\`) {
-		return label
-	}
-	var b []byte
-	for i := 0; i < len(label); i++ {
-		if label[i] != '\\' || i+1 == len(label) {
-			b = append(b, label[i])
-			continue
-		}
-		i++
-		if i+2 < len(label) && digit(label[i]) && digit(label[i+1]) && digit(label[i+2]) {
-			b = append(b, (label[i]-'0')*100+(label[i+1]-'0')*10+label[i+2]-'0')
-			i += 2
-			continue
-		}
-		b = append(b, label[i])
-	}
-	return string(b)
-}
-
-func digit(c byte) bool { return '0' <= c && c <= '9' }

@@ -220,7 +220,7 @@ func (r *response) follow(alias string) {
 	if !wantsAddress || r.aliasDepth == maxAliases || r.err != nil {
 		return
 	}
-	if !inZone(r.h.zone, alias) {
+	if !wire.IsSubDomain(r.h.zone, alias) {
 		r.outside = alias
 		return
 	}

@@ -44,7 +44,7 @@ func ownerOf(req *wire.Msg, zone, client string) fair.Owner {
 		return fair.Owner{Group: "zone", Member: client}
 	}
 	name := req.Question[0].Name
-	if !inZone(zone, name) {
+	if !wire.IsSubDomain(zone, name) {
 		// If the name servers of example.com hang, all names below it do. So they have one owner.
 		domain, _ := wire.PrevLabel(name, 2)
 		return fair.Owner{Group: "outside", Member: client + " " + strings.ToLower(name[domain:])}
