@@ -71,12 +71,10 @@ func manages(t client.Token, levelOf func(policy string) client.Level) bool {
 // confirmLockout asks whether to continue if no token may manage tokens after a change.
 func (f *kvFlags) confirmLockout(cmd *cobra.Command, what string, change func(*managers)) error {
 	var m managers
-	ctx := cmd.Context()
 	err := f.run(cmd, what, func(c *client.Client) (err error) {
 		m, err = readManagers(cmd, c)
 		return err
 	})
-	cmd.SetContext(ctx) // run has replaced it by one with a timeout
 	if err != nil {
 		return err
 	}

@@ -62,7 +62,6 @@ func aclLogout(f *kvFlags) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			const what = "acl logout"
 			var own client.Permissions
-			ctx := cmd.Context()
 			err := f.run(cmd, what, func(c *client.Client) (err error) {
 				if f.token.LoginRule != "" {
 					return usage(cmd, "%s: name the token with --token-file; a login would only make another", what)
@@ -70,7 +69,6 @@ func aclLogout(f *kvFlags) *cobra.Command {
 				own, err = c.ACL().Self(cmd.Context())
 				return err
 			})
-			cmd.SetContext(ctx) // run has replaced it by one with a timeout
 			if err != nil {
 				return err
 			}
@@ -132,13 +130,10 @@ func loginRuleSet(f *kvFlags) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if f.json {
-					return printJSON(cmd.OutOrStdout(), after)
-				}
 				if before.ModifyIndex != 0 && before.ModifyIndex != after.ModifyIndex {
-					return f.done(cmd, nil, args[0]+" is changed, and its tokens are revoked")
+					return f.done(cmd, after, args[0]+" is changed, and its tokens are revoked")
 				}
-				return f.done(cmd, nil, args[0]+" is set")
+				return f.done(cmd, after, args[0]+" is set")
 			})
 		},
 	}

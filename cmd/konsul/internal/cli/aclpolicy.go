@@ -56,11 +56,7 @@ func policySet(f *kvFlags) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if f.json {
-					return printJSON(cmd.OutOrStdout(), policy)
-				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is set\n", args[0])
-				return err
+				return f.done(cmd, policy, fmt.Sprintf("%s is set", args[0]))
 			})
 		},
 	}

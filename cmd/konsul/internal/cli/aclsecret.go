@@ -50,11 +50,7 @@ func (f *kvFlags) issue(cmd *cobra.Command, out string, create func() (client.To
 		return err
 	}
 	token.Secret = ""
-	if f.json {
-		return printJSON(cmd.OutOrStdout(), token)
-	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "The secret of token %s (%s) is in %s.\n", token.ID, readable([]byte(token.Name)), out)
-	return err
+	return f.done(cmd, token, fmt.Sprintf("The secret of token %s (%s) is in %s.", token.ID, readable([]byte(token.Name)), out))
 }
 
 // showSecret prints the secret on standard output and all else on standard error, so that a program

@@ -117,7 +117,6 @@ func (f *kvFlags) confirm(cmd *cobra.Command, in *restoreInput) error {
 	if _, err := keyboard(cmd); err != nil {
 		return err
 	}
-	defer cmd.SetContext(cmd.Context()) // run replaces it by one with a timeout
 	err := f.run(cmd, "backup restore", func(c *client.Client) error {
 		s, err := c.Cluster().Status(cmd.Context())
 		if err != nil {

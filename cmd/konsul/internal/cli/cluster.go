@@ -205,11 +205,7 @@ func clusterLeader(f *kvFlags) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if f.json {
-					return printJSON(cmd.OutOrStdout(), leader)
-				}
-				_, err = fmt.Fprintln(cmd.OutOrStdout(), leader.ID)
-				return err
+				return f.done(cmd, leader, leader.ID)
 			})
 		},
 	}
@@ -341,11 +337,7 @@ func clusterJoin(f *kvFlags) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if f.json {
-					return printJSON(cmd.OutOrStdout(), joined)
-				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s has joined the cluster %s\n", joined.NodeID, joined.ClusterID)
-				return err
+				return f.done(cmd, joined, fmt.Sprintf("%s has joined the cluster %s", joined.NodeID, joined.ClusterID))
 			})
 		},
 	}
@@ -477,7 +469,7 @@ func clusterSnapshot(f *kvFlags) *cobra.Command {
 }
 
 // done reports a success.
-func (f *kvFlags) done(cmd *cobra.Command, doc map[string]any, text string) error {
+func (f *kvFlags) done(cmd *cobra.Command, doc any, text string) error {
 	if f.json {
 		return printJSON(cmd.OutOrStdout(), doc)
 	}

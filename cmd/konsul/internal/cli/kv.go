@@ -373,6 +373,7 @@ func (c *connection) run(cmd *cobra.Command, what string, fn func(*client.Client
 	return c.stream(cmd, what, func(made *client.Client) error {
 		ctx, cancel := context.WithTimeout(cmd.Context(), c.timeout)
 		defer cancel()
+		defer cmd.SetContext(cmd.Context()) // the next step of the command gets its own timeout
 		cmd.SetContext(ctx)
 		return fn(made)
 	})

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"fmt"
 	"slices"
 	"strconv"
 	"time"
@@ -36,11 +35,7 @@ func kvAdd(f *kvFlags) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if f.json {
-					return printJSON(cmd.OutOrStdout(), result)
-				}
-				_, err = fmt.Fprintln(cmd.OutOrStdout(), result.Sum)
-				return err
+				return f.done(cmd, result, strconv.FormatInt(result.Sum, 10))
 			})
 		},
 	}

@@ -148,11 +148,7 @@ func metaPairs(cmd *cobra.Command, texts []string) (map[string]string, error) {
 }
 
 func (f *registerFlags) registered(cmd *cobra.Command, result client.RegisterResult) error {
-	if f.json {
-		return printJSON(cmd.OutOrStdout(), result)
-	}
-	_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s is registered (index %d)\n", instanceName(result.Name, result.ID), result.ModifyIndex)
-	return err
+	return f.done(cmd, result, fmt.Sprintf("%s is registered (index %d)", instanceName(result.Name, result.ID), result.ModifyIndex))
 }
 
 // keepRegistered keeps the instance registered until an interrupt.

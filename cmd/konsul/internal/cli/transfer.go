@@ -129,11 +129,7 @@ func importCommand() *cobra.Command {
 				if result.Keys+result.Skipped == 0 {
 					hintPattern(cmd, o.Prefix)
 				}
-				if f.json {
-					return printJSON(cmd.OutOrStdout(), result)
-				}
-				_, err = fmt.Fprintln(cmd.OutOrStdout(), describeImport(result, o.DryRun))
-				return err
+				return f.done(cmd, result, describeImport(result, o.DryRun))
 			})
 		},
 	}
