@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -8,7 +9,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/peer"
@@ -63,7 +63,7 @@ func (s *Store) handleApplies(requests []*peer.Request) {
 	s.forwarded.Set(time.Now())
 	if !s.servesAtOnce(requests[0].From()) {
 		for _, r := range requests {
-			r.Handle(s.handleApply)
+			r.Handle(s.refuseApply)
 		}
 		return
 	}
@@ -85,14 +85,8 @@ func (s *Store) handleApplies(requests []*peer.Request) {
 // respondFailed responds to a forwarded command that failed. The other node logs the error that its
 // client gets; this node logs the cause, with the same request id.
 func (n *node) respondFailed(r *peer.Request, err error) {
-	n.logForwarded(r.RequestID(), r.From(), err)
+	n.log.Debug("a forwarded command failed", "request_id", r.RequestID(), "from", r.From(), "error", err)
 	r.Respond(nil, status.Encode(err))
-}
-
-func (n *node) logForwarded(requestID, from string, err error) {
-	if n.log.IsDebug() {
-		n.log.Debug("a forwarded command failed", "request_id", requestID, "from", from, "error", err)
-	}
 }
 
 func (s *Store) newRemoteProposal(r *peer.Request) (*proposal, error) {
@@ -116,22 +110,10 @@ func (s *Store) checkForwarded(body []byte) error {
 	return nil
 }
 
-// handleApply is handleApplies for one command that may have to wait before it is served.
-func (s *Store) handleApply(ctx context.Context, from string, body []byte) ([]byte, error) {
-	if err := s.serves(ctx, from); err != nil {
-		return nil, status.Encode(err)
-	}
-	if err := s.checkForwarded(body); err != nil {
-		return nil, status.Encode(err)
-	}
-	ctx, cancel := s.withDeadline(ctx)
-	defer cancel()
-	res, err := s.propose(ctx, body)
-	if err != nil {
-		s.logForwarded(peer.RequestID(ctx), from, err)
-		return nil, status.Encode(err)
-	}
-	return proto.Marshal(res)
+// refuseApply tells a caller why this node did not take its command. The reason may need a wait.
+func (s *Store) refuseApply(ctx context.Context, from string, _ []byte) ([]byte, error) {
+	// If this node has begun to serve meanwhile, the caller's next attempt succeeds.
+	return nil, status.Encode(cmp.Or(s.serves(ctx, from), ErrNotReady))
 }
 
 func (s *Store) handleReadIndex(ctx context.Context, from string, _ []byte) ([]byte, error) {
