@@ -2,7 +2,6 @@ package api
 
 import (
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -35,36 +34,8 @@ func newMetrics(cfg Config, s *Server) *metrics {
 	return m
 }
 
-// routeMetrics finds the histogram of a route by status without building labels.
-type routeMetrics struct {
-	seconds  prometheus.ObserverVec // curried with method and route
-	mu       sync.RWMutex
-	byStatus map[int]prometheus.Observer
-}
-
-func (m *metrics) forRoute(method, pattern string) *routeMetrics {
-	return &routeMetrics{
-		seconds:  m.seconds.MustCurryWith(prometheus.Labels{"method": method, "route": pattern}),
-		byStatus: map[int]prometheus.Observer{},
-	}
-}
-
-func (r *routeMetrics) observe(status int, d time.Duration) {
-	r.mu.RLock()
-	o := r.byStatus[status]
-	r.mu.RUnlock()
-	if o == nil {
-		o = r.add(status)
-	}
-	o.Observe(d.Seconds())
-}
-
-func (r *routeMetrics) add(status int) prometheus.Observer {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	o := r.seconds.WithLabelValues(strconv.Itoa(status))
-	r.byStatus[status] = o
-	return o
+func (m *metrics) observe(rt *route, status int, d time.Duration) {
+	m.seconds.WithLabelValues(rt.Method, rt.path, strconv.Itoa(status)).Observe(d.Seconds())
 }
 
 // CertificateExpiry returns the metric for the time at which the API's certificate expires.

@@ -61,7 +61,7 @@ func (r *Request) EndOperation(op *Operation, key []byte, err error) Failure {
 		r.log().Error("request failed", "error", err)
 	}
 	took := time.Since(r.begin)
-	op.route.metrics.observe(f.Status, took)
+	r.s.metrics.observe(op.route, f.Status, took)
 	r.s.metrics.traffic.observe(&op.route.action, took)
 	refused := isRefusal(f.Status)
 	if op.Caller.Audited(refused) {

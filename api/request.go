@@ -271,7 +271,7 @@ func (r *Request) finish() {
 	if r.invalid { // otherwise any client could cause the alert for errors of the node
 		status = http.StatusBadRequest
 	}
-	r.route.metrics.observe(status, took)
+	r.s.metrics.observe(r.route, status, took)
 	if r.operations.begun == 0 {
 		r.s.metrics.traffic.observe(&r.route.action, took)
 	}

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"sync/atomic"
 	"time"
 
 	"github.com/neogan74/konsul/api/internal/admission"
@@ -121,7 +120,7 @@ const policyHeader = "Content-Security-Policy"
 func (r *Request) Begin(status int, t ContentType) {
 	h := r.Header()
 	if p, ok := r.caller.Position(); ok {
-		r.s.headers.set(h, p, r.s.service.ClusterID())
+		r.s.setPosition(h, p)
 	}
 	h["Content-Type"] = t
 	// A browser never runs JSON that has nosniff, so the most frequent responses need no policy.
@@ -278,40 +277,21 @@ func (r *Request) discardBody() {
 	}
 }
 
-// positionHeaders keeps the values that name this node, its leader and its cluster, so that a
-// response does not allocate them.
-type positionHeaders struct {
-	node            []string
-	leader, cluster cachedHeader
-}
-
-func (n *positionHeaders) set(h http.Header, p service.Position, cluster string) {
+func (s *Server) setPosition(h http.Header, p service.Position) {
 	h["X-Konsul-Index"] = []string{strconv.FormatUint(p.Index, 10)}
-	h["X-Konsul-Node"] = n.node
+	h["X-Konsul-Node"] = []string{s.service.NodeID()}
 	if p.Stale {
 		h["X-Konsul-Staleness-Ms"] = []string{staleness(p.Staleness)}
 	}
 	if p.Permissions != "" {
 		h["X-Konsul-Permissions"] = []string{p.Permissions}
 	}
-	n.leader.set(h, "X-Konsul-Leader", p.Leader)
-	n.cluster.set(h, wire.ClusterHeader, cluster)
-}
-
-// cachedHeader keeps the last value of a header that rarely changes.
-type cachedHeader struct{ last atomic.Pointer[[]string] }
-
-// set omits an empty value.
-func (c *cachedHeader) set(h http.Header, name, value string) {
-	if value == "" {
-		return
+	if p.Leader != "" {
+		h["X-Konsul-Leader"] = []string{p.Leader}
 	}
-	last := c.last.Load()
-	if last == nil || (*last)[0] != value {
-		last = &[]string{value}
-		c.last.Store(last)
+	if id := s.service.ClusterID(); id != "" {
+		h[wire.ClusterHeader] = []string{id}
 	}
-	h[name] = *last
 }
 
 // staleness formats d in milliseconds, rounded up because it is an upper bound. The largest number

@@ -19,7 +19,6 @@ type route struct {
 	surface *mounted
 	path    string // the prefix and the pattern
 	action  service.Action
-	metrics *routeMetrics
 }
 
 // mounted is a Surface with its router.
@@ -103,7 +102,6 @@ func (s *Server) handler(m *mounted, r Route) http.Handler {
 	writes := !r.ReadOnly && slices.Contains([]string{http.MethodPut, http.MethodPost, http.MethodDelete}, r.Method)
 	rt.action = service.Action{Permission: r.Permission, Writes: writes, Downloads: r.Downloads, Local: r.Local}
 	m.routes[Endpoint{r.Method, r.Pattern}] = rt
-	rt.metrics = s.metrics.forRoute(r.Method, rt.path)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.run(rt, w, r) })
 }
 

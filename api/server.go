@@ -53,7 +53,6 @@ type Server struct {
 
 	requests sync.Pool // *Request
 	ids      *requestIDs
-	headers  positionHeaders
 	machine  machine
 
 	pools      *admission.Pools
@@ -69,7 +68,6 @@ func New(cfg Config, svc *service.Service, surfaces ...Surface) *Server {
 		cfg: cfg, service: svc, log: svc.Config().Logger, mux: chi.NewRouter(),
 		ids:        newRequestIDs(),
 		delegating: fair.NewPool(1),
-		headers:    positionHeaders{node: []string{svc.NodeID()}},
 		pools: admission.New(admission.Config{
 			MaxConnections: cfg.MaxConnections,
 			MaxInFlight:    cfg.MaxInFlight,

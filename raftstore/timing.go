@@ -36,23 +36,10 @@ var stageNames = [numStages]string{"queue", "fsync", "replication", "apply", "fo
 
 type timingKey struct{}
 
-// callerContext has both values of WithCaller in one allocation.
-type callerContext struct {
-	fair.Context
-	timing *Timing
-}
-
-func (c *callerContext) Value(key any) any {
-	if key == (timingKey{}) {
-		return c.timing
-	}
-	return c.Context.Value(key)
-}
-
 // WithCaller makes Apply count a command for the share of an owner, and add the time of its stages
 // to t before it returns.
 func WithCaller(ctx context.Context, owner fair.Owner, t *Timing) context.Context {
-	return &callerContext{Context: fair.Context{Context: ctx, Owner: owner}, timing: t}
+	return context.WithValue(fair.NewContext(ctx, owner), timingKey{}, t)
 }
 
 // timingOf returns nil if ctx has no Timing.

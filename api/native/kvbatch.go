@@ -74,12 +74,9 @@ func (h kvHandlers) batchDelete(r *api.Request) error {
 
 // txnOfEach returns a transaction with one operation for each key.
 func txnOfEach(kind kv.OpKind, all [][]byte) *kv.Txn {
-	ops := make([]kv.Op, len(all))
 	txn := &kv.Txn{Then: make([]*kv.Op, len(all))}
 	for i, key := range all {
-		ops[i].Kind = kind
-		ops[i].Key = key
-		txn.Then[i] = &ops[i]
+		txn.Then[i] = &kv.Op{Kind: kind, Key: key}
 	}
 	return txn
 }

@@ -9,8 +9,8 @@ import (
 // ErrShare means that a pool is full, and that the owner has reached its share of it.
 var ErrShare = errors.New("the capacity is exhausted, and the caller has used its share")
 
-// Pool is a semaphore that is fair to owners. It starts no goroutine, and allocates nothing while
-// it has free capacity. It is safe for concurrent use.
+// Pool is a semaphore that is fair to owners. It starts no goroutine. It is safe for concurrent
+// use.
 type Pool struct {
 	capacity int64
 

@@ -92,13 +92,3 @@ func TestEqualOwnersTakeTurns(t *testing.T) {
 	}
 	require.Equal(t, []string{"ax1", "bx1", "ay1", "bx2", "ax2", "ax3"}, order)
 }
-
-func TestFreeCapacityCostsNoAllocation(t *testing.T) {
-	p := NewPool(1)
-	c := new(Claim)
-	require.Zero(t, testing.AllocsPerRun(100, func() {
-		c.Owner = Client("token", "10.0.0.1:80")
-		require.NoError(t, p.Take(t.Context(), c))
-		p.Release(c)
-	}))
-}

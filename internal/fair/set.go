@@ -15,10 +15,6 @@ type Set[T comparable] struct {
 	groups  map[string]*account[T]
 	members map[Owner]*account[T]
 	added   uint64
-
-	// Every request passes through several sets, so they reuse their records.
-	spareEntries  spares[entry[T]]
-	spareAccounts spares[account[T]]
 }
 
 // entry is an item in the list of its member.
@@ -90,8 +86,7 @@ func (s *Set[T]) Add(item T, o Owner, size int64) {
 	if e == nil {
 		member := s.open(o)
 		s.added++
-		e = s.spareEntries.get()
-		*e = entry[T]{item: item, order: s.added, member: member}
+		e = &entry[T]{item: item, order: s.added, member: member}
 		member.link(e)
 		s.items[item] = e
 	}
@@ -108,8 +103,6 @@ func (s *Set[T]) Remove(item T) bool {
 	delete(s.items, item)
 	e.member.unlink(e)
 	s.closeEmpty(e.member).grow(-e.size)
-	*e = entry[T]{}
-	s.spareEntries.put(e)
 	return true
 }
 
@@ -192,26 +185,19 @@ func (s *Set[T]) closeEmpty(member *account[T]) *account[T] {
 	}
 	owner, group := member.owner, member.parent
 	delete(s.members, owner)
-	s.removePart(member)
+	heap.Remove(&group.parts, member.index)
 	if len(group.parts) > 0 {
 		return group
 	}
 	delete(s.groups, owner.Group)
-	s.removePart(group)
+	heap.Remove(&s.all.parts, group.index)
 	return &s.all
 }
 
 func (s *Set[T]) addPart(parent *account[T]) *account[T] {
-	a := s.spareAccounts.get()
-	a.parent = parent
+	a := &account[T]{parent: parent}
 	parent.parts.Push(a)
 	return a
-}
-
-func (s *Set[T]) removePart(a *account[T]) {
-	heap.Remove(&a.parent.parts, a.index)
-	*a = account[T]{parts: a.parts}
-	s.spareAccounts.put(a)
 }
 
 // total returns the size of an account that may not exist.
@@ -291,25 +277,4 @@ func (h *largestFirst[T]) Pop() any {
 	(*h)[n] = nil
 	*h = (*h)[:n]
 	return last
-}
-
-// spares keeps up to maxSpares unused records.
-type spares[R any] []*R
-
-const maxSpares = 256
-
-func (s *spares[R]) get() *R {
-	n := len(*s) - 1
-	if n < 0 {
-		return new(R)
-	}
-	r := (*s)[n]
-	*s = (*s)[:n]
-	return r
-}
-
-func (s *spares[R]) put(r *R) {
-	if len(*s) < maxSpares {
-		*s = append(*s, r)
-	}
 }

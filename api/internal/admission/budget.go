@@ -76,9 +76,7 @@ func (c *claim) reset(b *budget, client Client, owner fair.Owner) {
 	c.client = client
 	c.owner = owner
 	c.lowPriority = false
-	if c.lost.Load() { // an atomic load is cheaper than a store
-		c.lost.Store(false)
-	}
+	c.lost.Store(false)
 }
 
 // setOwner makes the claim count for another owner.

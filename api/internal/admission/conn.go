@@ -163,9 +163,7 @@ func (c *conn) idle() {
 func (c *conn) active() {
 	c.inHeader.Store(false)
 	c.endHeader()
-	if !c.served.Load() {
-		c.served.Store(true)
-	}
+	c.served.Store(true)
 	c.silent.Clear()
 }
 

@@ -26,12 +26,13 @@ const (
 type acquisition struct {
 	kv  *KV
 	c   *request.Caller
-	one *single
+	txn *Txn
+	op  *Op // the only operation of txn
 }
 
 // acquire proposes an acquisition, unless a read shows that it would be refused. Such a refusal
 // changes nothing, so it is linearizable at the index of the read.
-func (k *KV) acquire(ctx context.Context, c *request.Caller, p *Put, one *single) (*TxnResult, error) {
+func (k *KV) acquire(ctx context.Context, c *request.Caller, p *Put, txn *Txn) (*TxnResult, error) {
 	switch {
 	case p.Queued && (p.CAS.Given || c.IdempotencyKey != ""):
 		return nil, apierror.BadRequest("an acquisition that waits takes neither cas nor an Idempotency-Key; it is safe to repeat without one")
@@ -40,19 +41,19 @@ func (k *KV) acquire(ctx context.Context, c *request.Caller, p *Put, one *single
 	case p.KeepValue && (!p.Queued || len(p.Value) > 0 || p.Flags != 0 || p.TTL != 0):
 		return nil, apierror.BadRequest("keep_value needs wait, and takes no value, flags or ttl")
 	case p.CAS.Given || c.IdempotencyKey != "": // only the log has the first result of an idempotency key
-		return applyTxn(ctx, c, &one.txn)
+		return applyTxn(ctx, c, txn)
 	}
-	request.NoteNames(c, &one.txn)
+	request.NoteNames(c, txn)
 	if err := request.Require(c, permission.OnNamed(acl.Keys, acl.Write).For(p.Key)); err != nil {
 		return nil, err
 	}
-	if err := request.Admit(c, &one.txn); err != nil {
+	if err := request.Admit(c, txn); err != nil {
 		return nil, err
 	}
-	if err := command.Validate(command.Type_TYPE_TXN, &one.txn); err != nil {
+	if err := command.Validate(command.Type_TYPE_TXN, txn); err != nil {
 		return nil, err
 	}
-	a := acquisition{kv: k, c: c, one: one}
+	a := acquisition{kv: k, c: c, txn: txn, op: txn.Then[0]}
 	if p.Queued {
 		return a.queue(ctx, p.Wait, p.KeepValue)
 	}
@@ -66,7 +67,7 @@ func (a acquisition) try(ctx context.Context) (*TxnResult, error) {
 	defer cancel()
 	// The stale read only saves the request to the leader if the key is free.
 	local, err := a.read(ctx, raftstore.Stale)
-	key := string(a.one.op.Key)
+	key := string(a.op.Key)
 	done := make(chan struct{})
 	defer close(done)
 	for check := err == nil && local.Taken(); ; check = true {
@@ -76,7 +77,7 @@ func (a acquisition) try(ctx context.Context) (*TxnResult, error) {
 				return nil, err
 			}
 			if refusal := state.Refusal(a.c.Identity()); refusal != nil {
-				return request.Conclude(a.c, &a.one.txn, refusal)
+				return request.Conclude(a.c, a.txn, refusal)
 			}
 		}
 		other, busy := a.kv.attempts.LoadOrStore(key, done)
@@ -90,7 +91,7 @@ func (a acquisition) try(ctx context.Context) (*TxnResult, error) {
 		}
 	}
 	defer a.kv.attempts.Delete(key)
-	return request.Propose(ctx, a.c, command.Type_TYPE_TXN, &a.one.txn)
+	return request.Propose(ctx, a.c, command.Type_TYPE_TXN, a.txn)
 }
 
 var errLockBusy = apierror.Overloaded("nothing was applied: other acquisitions of this key were ahead until the time limit; try again")
@@ -111,7 +112,7 @@ func (a acquisition) queue(ctx context.Context, wait time.Duration, keepValue bo
 			}
 			mayWait := time.Until(end) > 0 && !state.Forbids(a.c.Identity())
 			if refusal := state.Refusal(a.c.Identity()); refusal != nil && !mayWait {
-				return request.Conclude(a.c, &a.one.txn, refusal)
+				return request.Conclude(a.c, a.txn, refusal)
 			}
 		}
 		turn, err := a.awaitTurn(ctx, max(time.Until(end), minTurnWait))
@@ -124,7 +125,7 @@ func (a acquisition) queue(ctx context.Context, wait time.Duration, keepValue bo
 		if !turn {
 			continue
 		}
-		res, err := request.Propose(ctx, a.c, command.Type_TYPE_TXN, &a.one.txn)
+		res, err := request.Propose(ctx, a.c, command.Type_TYPE_TXN, a.txn)
 		if c := res.GetCode(); c != command.Result_LOCK_HELD && c != command.Result_LOCK_DELAY && c != command.Result_CAS_CONFLICT {
 			return res, err
 		}
@@ -136,7 +137,7 @@ func (a acquisition) queue(ctx context.Context, wait time.Duration, keepValue bo
 func (a acquisition) awaitTurn(ctx context.Context, wait time.Duration) (turn bool, err error) {
 	var refused error
 	_, err = request.Block(ctx, a.c, wait, func(ctx context.Context) error {
-		turn, refused = a.kv.node.AwaitLock(ctx, a.one.op.Key, a.one.op.Session)
+		turn, refused = a.kv.node.AwaitLock(ctx, a.op.Key, a.op.Session)
 		return ctx.Err()
 	})
 	if err := cmp.Or(refused, err); err != nil {
@@ -145,7 +146,7 @@ func (a acquisition) awaitTurn(ctx context.Context, wait time.Duration) (turn bo
 	if err := request.Recheck(a.c); err != nil {
 		return false, err
 	}
-	return turn, request.Admit(a.c, &a.one.txn)
+	return turn, request.Admit(a.c, a.txn)
 }
 
 // copyValue makes the operation write the key's current value, flags and TTL, on the condition that
@@ -155,7 +156,7 @@ func (a acquisition) copyValue(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	op, kv := &a.one.op, state.KV
+	op, kv := a.op, state.KV
 	op.Value = kv.GetValue()
 	op.Flags = kv.GetFlags()
 	op.Cas = new(kv.GetModifyIndex())
@@ -169,7 +170,7 @@ func (a acquisition) copyValue(ctx context.Context) error {
 func (a acquisition) read(ctx context.Context, c raftstore.Consistency) (fsm.LockState, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.kv.backend.Config().ReadTimeout)
 	defer cancel()
-	state, err := a.kv.node.ReadLock(ctx, c, a.one.op.Key, a.one.op.Session)
+	state, err := a.kv.node.ReadLock(ctx, c, a.op.Key, a.op.Session)
 	if err == nil && c == raftstore.Linearizable { // the client may get this state in a refusal
 		err = request.Recheck(a.c)
 	}

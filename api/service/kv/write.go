@@ -41,13 +41,9 @@ type Put struct {
 // and its holder. If the condition fails, the error is cas_conflict or exists. A lock can also fail
 // with lock_held, lock_delay, not_holder, session_not_found or limit_reached.
 func (k *KV) Put(ctx context.Context, c *request.Caller, p Put) (*OpResult, error) {
-	one := newSingle(p.Kind, p.Key, p.CAS)
-	one.txn.Message = p.Message
-	op := &one.op
-	op.Value = p.Value
-	op.Flags = p.Flags
-	op.Ttl = int64(p.TTL)
-	op.Session = p.Session
+	op := &Op{Kind: p.Kind, Key: p.Key, Value: p.Value, Flags: p.Flags, Ttl: int64(p.TTL), Session: p.Session}
+	txn := single(op, p.CAS)
+	txn.Message = p.Message
 	if p.Kind == OpRelease {
 		op.HasValue = !p.KeepValue
 	} else {
@@ -56,9 +52,9 @@ func (k *KV) Put(ctx context.Context, c *request.Caller, p Put) (*OpResult, erro
 	var res *TxnResult
 	var err error
 	if p.Kind == OpAcquire {
-		res, err = k.acquire(ctx, c, &p, one)
+		res, err = k.acquire(ctx, c, &p, txn)
 	} else {
-		res, err = applyTxn(ctx, c, &one.txn)
+		res, err = applyTxn(ctx, c, txn)
 	}
 	if err != nil {
 		return nil, err
@@ -78,10 +74,8 @@ type Addition struct {
 // Add adds to a key, for which the caller needs write permission. A missing key counts as 0. The
 // result has the sum and the key's indexes. Errors: not_integer, overflow, cas_conflict, exists.
 func (k *KV) Add(ctx context.Context, c *request.Caller, a Addition) (*OpResult, error) {
-	one := newSingle(OpAdd, a.Key, a.CAS)
-	one.op.Delta = a.Delta
-	one.op.Ttl = int64(a.TTL)
-	res, err := applyTxn(ctx, c, &one.txn)
+	txn := single(&Op{Kind: OpAdd, Key: a.Key, Delta: a.Delta, Ttl: int64(a.TTL)}, a.CAS)
+	res, err := applyTxn(ctx, c, txn)
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +85,7 @@ func (k *KV) Add(ctx context.Context, c *request.Caller, a Addition) (*OpResult,
 // Delete deletes a key, for which the caller needs write permission. It reports whether the key
 // existed, also if the condition fails with cas_conflict or exists.
 func (k *KV) Delete(ctx context.Context, c *request.Caller, key []byte, cas CAS) (existed bool, err error) {
-	res, err := applyTxn(ctx, c, &newSingle(OpDelete, key, cas).txn)
+	res, err := applyTxn(ctx, c, single(&Op{Kind: OpDelete, Key: key}, cas))
 	if err != nil {
 		return res.GetExists(), err
 	}
@@ -102,28 +96,17 @@ func (k *KV) Delete(ctx context.Context, c *request.Caller, key []byte, cas CAS)
 // returns their number and the index of the write. The caller needs write permission for every key
 // with the prefix, whether it exists or not.
 func (k *KV) DeletePrefix(ctx context.Context, c *request.Caller, prefix []byte) (deleted, index uint64, err error) {
-	res, err := applyTxn(ctx, c, &newSingle(OpDeletePrefix, prefix, CAS{}).txn)
+	res, err := applyTxn(ctx, c, single(&Op{Kind: OpDeletePrefix, Key: prefix}, CAS{}))
 	if err != nil {
 		return 0, 0, err
 	}
 	return res.Results[0].Deleted, res.Index, nil
 }
 
-// single is a transaction of one operation, in one allocation.
-type single struct {
-	txn  Txn
-	op   Op
-	then [1]*Op
-	cas  uint64
-}
-
-func newSingle(kind OpKind, key []byte, cas CAS) *single {
-	one := &single{cas: cas.Index}
-	one.op.Kind, one.op.Key = kind, key
+// single returns a transaction of one operation.
+func single(op *Op, cas CAS) *Txn {
 	if cas.Given {
-		one.op.Cas = &one.cas
+		op.Cas = new(cas.Index)
 	}
-	one.then[0] = &one.op
-	one.txn.Then = one.then[:]
-	return one
+	return &Txn{Then: []*Op{op}}
 }
