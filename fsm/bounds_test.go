@@ -27,6 +27,88 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
+// bounds limits the cost of applying one entry of a kind, for any state. Entries are applied one
+// after the other, so a large one delays all others. TestEntriesKeepTheirBounds applies the
+// largest that the limits allow.
+type bounds struct {
+	// records is the number of stored records that are changed. Together with writes it bounds the
+	// time: about 10 us for each record and 10 ms for each MB.
+	records int
+	// writes is the size of these records, and so of the events for watchers, in
+	// bytes.
+	writes int
+	// memory is the number of allocated bytes, garbage included.
+	memory int
+	// result is the size of the Result, in bytes.
+	result int
+	// except describes the exceptions from these bounds, if there are any.
+	except string
+}
+
+var (
+	// ofOne is for entries that change a few small records.
+	ofOne = bounds{records: 8, writes: 16 << 10, memory: 4 << 20, result: 256}
+	// ofService is for entries that change an instance, its checks and their
+	// leases.
+	ofService = bounds{records: 4 + 4*(command.MaxChecks+1), writes: 4 * command.MaxServiceBytes, memory: 8 << 20, result: 256}
+	// ofMany is for entries that end many records: MaxExpiriesPerTick of them, each with its
+	// leases, or as many as exceed MaxStoredBytes.
+	ofMany = bounds{
+		records: command.MaxExpiriesPerTick * (5 + 2*(command.MaxChecks+1)),
+		writes:  4 * command.MaxStoredBytes, memory: 256 << 20, result: 256,
+	}
+	// ofTxn is for transactions: the size of the entry, and MaxStoredBytes. The history reads
+	// the old and the new form of each large record once more.
+	ofTxn = bounds{
+		records: 8 * command.MaxOps, writes: 8*command.MaxEntryBytes + command.MaxStoredBytes,
+		memory: 192 << 20, result: command.MaxResultBytes + 256*command.MaxOps,
+		except: "for the head of a large record the engine may have to read all of it",
+	}
+	// ofNode is for the record of a node, with its addresses and meta.
+	ofNode = bounds{records: 3, writes: 4 * command.MaxServiceBytes, memory: 8 << 20, result: 256}
+	// ofBatch is for one transaction and instances of services, in one entry.
+	ofBatch = bounds{
+		records: ofTxn.records + command.MaxParts*ofService.records, writes: ofTxn.writes + command.MaxParts*ofService.writes,
+		memory: 2 * ofTxn.memory, result: ofTxn.result + 256*command.MaxParts,
+	}
+	// ofUserEvent is for an event with its recipients, which take 8 bytes each.
+	ofUserEvent = bounds{records: ofOne.records, writes: ofOne.writes + 8*command.MaxEventRecipients, memory: ofOne.memory, result: ofOne.result}
+	// ofACL is for changes of policies, tokens and login rules. They may read all tokens, and the
+	// change of a login rule removes the rule's tokens with their deadlines.
+	ofACL = bounds{records: 8 + 2*command.MaxTokens, writes: 2*command.MaxRulesBytes + 128*command.MaxTokens, memory: 256 << 20, result: 512}
+
+	ofRestore = bounds{
+		records: 2, writes: command.MaxEntryBytes, memory: 8 << 20, result: 256,
+		except: "COMMIT writes an engine of the backup's size, a block at a time; BEGIN and ABORT delete a record for each 512 KiB of the last one",
+	}
+)
+
+var allBounds = map[command.Type]bounds{
+	command.Type_TYPE_TXN:             ofTxn,
+	command.Type_TYPE_CLUSTER_INIT:    ofOne,
+	command.Type_TYPE_MEMBER_SET:      ofOne,
+	command.Type_TYPE_MEMBER_REMOVE:   ofOne,
+	command.Type_TYPE_TICK:            ofMany,
+	command.Type_TYPE_SERVICE_SET:     ofService,
+	command.Type_TYPE_SERVICE_DELETE:  ofMany,
+	command.Type_TYPE_HEARTBEAT:       ofOne,
+	command.Type_TYPE_CHECK_SET:       ofOne,
+	command.Type_TYPE_CHECK_DELETE:    ofOne,
+	command.Type_TYPE_CHECK_UPDATE:    ofService,
+	command.Type_TYPE_SESSION_CREATE:  ofOne,
+	command.Type_TYPE_SESSION_RENEW:   ofOne,
+	command.Type_TYPE_SESSION_DESTROY: ofMany,
+	command.Type_TYPE_FORMAT_RAISE:    ofOne,
+	command.Type_TYPE_BACKUP_MARK:     ofOne,
+	command.Type_TYPE_ACL:             ofACL,
+	command.Type_TYPE_RESTORE:         ofRestore,
+	command.Type_TYPE_BATCH:           ofBatch,
+	command.Type_TYPE_NODE_SET:        ofNode,
+	command.Type_TYPE_NODE_DELETE:     ofOne,
+	command.Type_TYPE_USER_EVENT:      ofUserEvent,
+	command.Type_TYPE_HISTORY_DROP:    ofOne,
+}
+
 // largestService returns an instance with as many checks and bytes as one may have.
 func largestService(id string) *record.Service {
 	m := &record.Service{Name: "web", Id: id, Ttl: int64(time.Minute)}
@@ -154,10 +236,11 @@ var heavy = map[command.Type][]struct {
 	}, &command.Restore{Step: command.Restore_CHUNK, Id: "r", Data: make([]byte, 512<<10)}}},
 }
 
-// The largest entries of each kind stay within the bounds of the table.
+// The largest entries of each kind stay within their bounds.
 func TestEntriesKeepTheirBounds(t *testing.T) {
 	testkit.Long(t)
-	for ct, bound := range fsm.AllBounds() {
+	for ct, bound := range allBounds {
+		bound.records++ // the entry's label
 		if len(heavy[ct]) == 0 {
 			t.Errorf("%v: this test has no entry of this kind", ct)
 		}
@@ -170,10 +253,10 @@ func TestEntriesKeepTheirBounds(t *testing.T) {
 					}
 					took := measureEntry(t, m, ct, c.m)
 					t.Logf("%+v of %+v", took, bound)
-					if took.Memory > bound.Memory && !testkit.Race() { // the race detector allocates more
-						t.Errorf("allocates %d bytes, and its bound is %d", took.Memory, bound.Memory)
+					if took.memory > bound.memory && !testkit.Race() { // the race detector allocates more
+						t.Errorf("allocates %d bytes, and its bound is %d", took.memory, bound.memory)
 					}
-					if took.Records > bound.Records || took.Writes > bound.Writes || took.Result > bound.Result {
+					if took.records > bound.records || took.writes > bound.writes || took.result > bound.result {
 						t.Errorf("takes %+v, and its bounds are %+v", took, bound)
 					}
 				})
@@ -183,7 +266,7 @@ func TestEntriesKeepTheirBounds(t *testing.T) {
 }
 
 // measureEntry applies one entry and returns what it took. It must run in a bubble.
-func measureEntry(t *testing.T, m *Machine, ct command.Type, message proto.Message) fsm.Bounds {
+func measureEntry(t *testing.T, m *Machine, ct command.Type, message proto.Message) bounds {
 	t.Helper()
 	l := m.Entry(Command{Type: ct, Message: message, Stamp: int64(time.Hour), Wall: 1})
 	// TotalAlloc counts the whole process, including Badger's flushes and compactions of earlier
@@ -199,7 +282,7 @@ func measureEntry(t *testing.T, m *Machine, ct command.Type, message proto.Messa
 	if res.Code != command.Result_OK || (records == 0 && ct != command.Type_TYPE_MEMBER_REMOVE && ct != command.Type_TYPE_FORMAT_RAISE) {
 		t.Fatalf("%v, %d records", res.Code, records)
 	}
-	return fsm.Bounds{Records: records, Writes: size, Memory: int(after.TotalAlloc - before.TotalAlloc), Result: proto.Size(res)}
+	return bounds{records: records, writes: size, memory: int(after.TotalAlloc - before.TotalAlloc), result: proto.Size(res)}
 }
 
 // writtenAt returns the number and the bytes of the records that the newest entry has written. It
@@ -228,21 +311,12 @@ func writtenAt(t *testing.T, m *Machine, index uint64) (records, size int) {
 	}
 }
 
-// An entry without a handler would stop every replica.
+// An entry without a handler would stop every replica, and one without bounds could stall them.
 func TestEveryTypeHasAHandler(t *testing.T) {
-	handled := fsm.AllBounds()
 	for n, name := range command.Type_name {
-		if _, ok := handled[command.Type(n)]; !ok && command.Type(n) != command.Type_TYPE_UNSPECIFIED {
-			t.Errorf("%s has no handler in table.go", name)
+		if ct := command.Type(n); ct != command.Type_TYPE_UNSPECIFIED {
+			require.True(t, fsm.HasHandler(ct), "%s has no handler in table.go", name)
+			require.NotZero(t, allBounds[ct], "%s is not in allBounds", name)
 		}
 	}
-}
-
-func TestNoEntryWithoutABound(t *testing.T) {
-	defer func() {
-		if recover() == nil {
-			t.Error("a kind of entry was registered without a bound")
-		}
-	}()
-	fsm.RegisterWithout()
 }

@@ -20,20 +20,8 @@ func (d *deadlines) found() bool {
 	return d.known || d.none
 }
 
-// Bounds are those of one kind of entry.
-type Bounds struct{ Records, Writes, Memory, Result int }
-
-// AllBounds returns the bounds of each kind of entry.
-func AllBounds() map[command.Type]Bounds {
-	all := make(map[command.Type]Bounds)
-	for ct, op := range newTable() {
-		all[ct] = Bounds{op.records, op.writes, op.memory, op.result}
-	}
-	return all
-}
-
-// RegisterWithout registers a kind of entry without a bound.
-func RegisterWithout() { make(table).register(command.Type_TYPE_TXN, decoded(applyTxn), bounds{}) }
+// HasHandler reports whether entries of a type can be applied.
+func HasHandler(ct command.Type) bool { return handlers[ct] != nil }
 
 // HoldClock blocks all uses of the clock until release is called.
 func (f *FSM) HoldClock() (release func()) {

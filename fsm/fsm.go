@@ -29,7 +29,6 @@ type FSM struct {
 	db      *mvcc.DB
 	log     hclog.Logger
 	fatal   func(error)
-	table   table
 	hub     *watch.Hub
 	metrics *metrics
 
@@ -89,7 +88,6 @@ func New(db *mvcc.DB, log hclog.Logger, reg prometheus.Registerer, opts ...Optio
 	f := &FSM{
 		db:    db,
 		log:   log.Named("fsm"),
-		table: newTable(),
 		fatal: func(error) {},
 	}
 	f.changed = db.Published()
@@ -227,7 +225,7 @@ func (f *FSM) applySome(logs []*raft.Log, results []any, start time.Time) (r run
 			return r, abort(update, l.Index, err)
 		}
 		tx.begin(update.At(l.Index), stamp)
-		res, err := f.table.applyEntry(tx, l.Data, tokens)
+		res, err := applyEntry(tx, l.Data, tokens)
 		if err == nil {
 			err = tx.end()
 		}
