@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/cluster/internal/contact"
@@ -118,24 +119,17 @@ const maxProposals = 16
 // expectation and a missing record are not errors: the state has changed, and that runs the
 // reconciler again.
 func (c *Catalog) propose(ctx context.Context, all []proposal) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, maxProposals)
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(maxProposals)
 	for _, p := range all {
-		slots <- struct{}{}
-		if ctx.Err() != nil {
-			break
-		}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			if err := c.apply(ctx, p); err != nil {
-				cancel(err)
+		group.Go(func() error {
+			if err := ctx.Err(); err != nil {
+				return err
 			}
+			return c.apply(ctx, p)
 		})
 	}
-	wg.Wait()
-	return context.Cause(ctx)
+	return group.Wait()
 }
 
 func (c *Catalog) apply(ctx context.Context, p proposal) error {
