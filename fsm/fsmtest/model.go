@@ -2,6 +2,7 @@ package fsmtest
 
 import (
 	"bytes"
+	"cmp"
 	"maps"
 	"math/big"
 	"slices"
@@ -415,16 +416,16 @@ func (m *Model) compare(state map[string]KV, c *command.Compare) bool {
 		}
 		sign = strings.Compare(kv.Value, string(c.Value))
 	case command.Compare_MODIFY_INDEX:
-		sign = order(kv.Modify, c.Number)
+		sign = cmp.Compare(kv.Modify, c.Number)
 	case command.Compare_CREATE_INDEX:
-		sign = order(kv.Create, c.Number)
+		sign = cmp.Compare(kv.Create, c.Number)
 	case command.Compare_SESSION:
 		sign = strings.Compare(kv.Session, string(c.Value))
 	case command.Compare_LOCK_INDEX:
 		if kv.Session == "" || m.checkDelay(string(c.Key)) != nil {
 			kv.Lock = 0
 		}
-		sign = order(kv.Lock, c.Number)
+		sign = cmp.Compare(kv.Lock, c.Number)
 	}
 	switch c.Operator {
 	case command.Compare_EQUAL:
@@ -436,14 +437,4 @@ func (m *Model) compare(state map[string]KV, c *command.Compare) bool {
 	default:
 		return sign > 0
 	}
-}
-
-func order(a, b uint64) int {
-	switch {
-	case a < b:
-		return -1
-	case a > b:
-		return 1
-	}
-	return 0
 }

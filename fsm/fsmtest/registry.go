@@ -408,16 +408,7 @@ func (m *Model) tick(state map[string]KV, res *command.Result) {
 	due = slices.DeleteFunc(due, func(e entry) bool { return e.at > now })
 	slices.SortFunc(due, func(a, b entry) int {
 		queueOfA, queueOfB := keys.DueQueueOf([]byte(a.subject)), keys.DueQueueOf([]byte(b.subject))
-		if queueOfA != queueOfB {
-			return order(uint64(queueOfA), uint64(queueOfB))
-		}
-		if a.at != b.at {
-			return order(uint64(a.at), uint64(b.at))
-		}
-		if a.subject < b.subject {
-			return -1
-		}
-		return 1
+		return cmp.Or(cmp.Compare(queueOfA, queueOfB), cmp.Compare(a.at, b.at), cmp.Compare(a.subject, b.subject))
 	})
 	for _, e := range due {
 		res.Count += m.endDue(state, e.subject, now)
