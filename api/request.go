@@ -73,16 +73,20 @@ func (r *Request) Caller() *service.Caller { return &r.caller }
 func (r *Request) Ticket() *admission.Ticket { return r.ticket }
 
 // Param returns a parameter of the path, percent-decoded.
-func (r *Request) Param(name string) (string, error) {
+func (r *Request) Param(name string) string {
 	value := chi.URLParam(r.r, name)
-	if r.r.URL.RawPath == "" {
-		return value, nil
+	if r.r.URL.RawPath != "" { // the router has used the raw path
+		value, _ = url.PathUnescape(value) // net/http refuses a path with a malformed escape
 	}
-	return url.PathUnescape(value) // the router has used the raw path
+	return value
 }
 
-// run serves one request, or responds with refused if that is not nil.
-func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request, refused error) {
+// run serves one request.
+func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request) {
+	if s.service.Draining() { // sends the client to another node
+		w.Header()["Connection"] = closeConnection
+	}
+	w.Header()[requestIDHeader] = s.ids.of(hr.Header)
 	r := s.requests.Get().(*Request)
 	r.begin = time.Now()
 	r.s = s
@@ -99,7 +103,7 @@ func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request, refused
 		r.Key = append(r.Key, hr.URL.Path[len(rt.surface.keyPrefix):]...)
 	}
 	defer r.finish()
-	refused = cmp.Or(r.checkHeader(), refused)
+	refused := cmp.Or(r.checkHeader(), s.checkHost(hr), checkOrigin(hr))
 	if refused == nil {
 		refused = r.serve()
 	}
@@ -203,11 +207,7 @@ func (r *Request) authorize() error {
 	case p.About(acl.Keys):
 		name = r.Key
 	default:
-		param, err := r.Param("name")
-		if err != nil {
-			return apierror.BadRequest("malformed service name: %v", err)
-		}
-		name = []byte(param)
+		name = []byte(r.Param("name"))
 	}
 	return r.caller.Authorize(r.Context(), name)
 }
@@ -271,7 +271,7 @@ func (r *Request) finish() {
 	if r.invalid { // otherwise any client could cause the alert for errors of the node
 		status = http.StatusBadRequest
 	}
-	r.route.metrics.observe(status, took)
+	r.s.metrics.observe(r.route, status, took)
 	if r.operations.begun == 0 {
 		r.s.metrics.traffic.observe(&r.route.action, took)
 	}
@@ -327,7 +327,7 @@ func (r *Request) addSubjects(refused bool) {
 		r.caller.AddSubject(r.Key)
 	}
 	for _, param := range [...]string{"name", "service", "check", "event", "id"} {
-		if name, err := r.Param(param); err == nil && name != "" {
+		if name := r.Param(param); name != "" {
 			r.caller.AddSubject([]byte(name))
 		}
 	}

@@ -31,7 +31,6 @@ type FSM struct {
 	db      *mvcc.DB
 	log     hclog.Logger
 	fatal   func(error)
-	table   table
 	hub     *watch.Hub
 	metrics *metrics
 
@@ -91,7 +90,6 @@ func New(db *mvcc.DB, log hclog.Logger, reg prometheus.Registerer, opts ...Optio
 	f := &FSM{
 		db:    db,
 		log:   log.Named("fsm"),
-		table: newTable(),
 		fatal: func(error) {},
 	}
 	f.changed = db.Published()
@@ -105,17 +103,14 @@ func New(db *mvcc.DB, log hclog.Logger, reg prometheus.Registerer, opts ...Optio
 		return nil, err
 	}
 	f.hub = watch.NewHub(db, f.restoreIndex.Load())
-	var err error
-	f.metrics, err = newMetrics(reg, f)
-	if err != nil {
-		return nil, fmt.Errorf("registering metrics: %w", err)
-	}
+	f.metrics = newMetrics(reg, f)
 	if err := f.loadFormat(); err != nil {
 		return nil, err
 	}
 	if err := f.acl.load(); err != nil {
 		return nil, err
 	}
+	var err error
 	f.registry, err = registry.Follow(db)
 	if err != nil {
 		return nil, err
@@ -142,10 +137,9 @@ func (f *FSM) StopSnapshots() { f.cancel() }
 // Close stops a snapshot in progress and ends all subscriptions and waits with
 // ErrClosed. It does not close the engine. Call it while Raft is stopping or
 // after it has stopped.
-func (f *FSM) Close() error {
+func (f *FSM) Close() {
 	f.cancel()
 	f.hub.Close(ErrClosed)
-	return nil
 }
 
 // Apply applies one entry; see ApplyBatch.
@@ -233,7 +227,7 @@ func (f *FSM) applySome(logs []*raft.Log, results []any, start time.Time) (r run
 			return r, abort(update, l.Index, err)
 		}
 		tx.begin(update.At(l.Index), stamp)
-		res, err := f.table.applyEntry(tx, l.Data, tokens)
+		res, err := applyEntry(tx, l.Data, tokens)
 		if err == nil {
 			err = tx.end()
 		}

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/neogan74/konsul/internal/disk/statefile"
@@ -82,9 +83,6 @@ func (id *Identity) loadNodeID(configured string) error {
 	case kept != "" && !ValidNodeID(kept):
 		return fmt.Errorf("%w: %s holds an invalid node id %q", ErrDamaged, path, kept)
 	case kept == "" && configured == "":
-		if err := id.mustBeNew(path); err != nil {
-			return err
-		}
 		id.nodeID = NewID()
 	case kept == "":
 	case configured == "" || configured == kept:
@@ -97,27 +95,10 @@ func (id *Identity) loadNodeID(configured string) error {
 	return statefile.Replace(path, []byte(id.nodeID+"\n"))
 }
 
-// mustBeNew refuses to generate a name for a node that had one: its cluster would not know the
-// new name, and the node would wait forever.
-func (id *Identity) mustBeNew(path string) error {
-	_, err := os.Stat(filepath.Join(id.dir, ClusterFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("reading cluster id: %w", err)
-	}
-	return fmt.Errorf("%w: %s is missing or empty, but this node was in a cluster: configure the node id it had there, "+
-		"or move %s away and join again as a new node", ErrDamaged, path, id.dir)
-}
-
 // ValidNodeID reports whether id is 1 to 128 of A-Z a-z 0-9 . _ -, as in the configuration.
-func ValidNodeID(id string) bool {
-	plain := func(r rune) bool {
-		return (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') || (r >= '0' && r <= '9') || r == '.' || r == '_' || r == '-'
-	}
-	return id != "" && len(id) <= 128 && !strings.ContainsFunc(id, func(r rune) bool { return !plain(r) })
-}
+func ValidNodeID(id string) bool { return nodeIDPattern.MatchString(id) }
+
+var nodeIDPattern = regexp.MustCompile(`^[A-Za-z0-9._-]{1,128}$`)
 
 // loadDirectoryID reads the directory id. It makes one for a new directory.
 func (id *Identity) loadDirectoryID() error {
