@@ -3,13 +3,11 @@ package native
 import (
 	"cmp"
 	"net/http"
-	"time"
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/kv"
@@ -19,9 +17,6 @@ import (
 
 // maxPutBody is the largest JSON body of a put, in bytes. A byte can take six in JSON (\u0000).
 const maxPutBody = 6*keys.MaxValueLen + 4096
-
-// maxEnvelopeFields bounds the names that the decoder stores for each object of an envelope.
-const maxEnvelopeFields = 16
 
 // envelopeHint explains the two forms of a put.
 const envelopeHint = `with Content-Type: application/json the body is {"value":"..."}, ` +
@@ -151,45 +146,57 @@ func isEnvelope(body []byte, unknownFields bool) bool {
 
 // decode reads an envelope. Its fields may repeat the parameters, but not contradict them.
 func (p *put) decode(r *api.Request) (err error) {
-	var in struct {
-		wire.EncodedValue
-		CAS   *uint64        `json:"cas"`
-		Flags *uint64        `json:"flags"`
-		TTL   *wire.Duration `json:"ttl"`
-	}
-	if err := r.Ticket().Take(admission.Decoded, admission.DecodedSize(r.Body, 0)); err != nil {
-		return err
-	}
-	if err := jsonbody.Unmarshal(r.Body, maxEnvelopeFields, &in); err != nil {
+	query := *p
+	var value wire.EncodedValue
+	if err := jsonbody.Fields(r.Body, func(f jsonbody.Field) error { return p.decodeField(f, &value) }); err != nil {
 		return apierror.BadRequest("%s; %s", err, envelopeHint)
 	}
-	err = cmp.Or(
-		merge("cas", in.CAS, &p.CAS.Index, &p.CAS.Given),
-		merge("flags", in.Flags, &p.Flags, &p.hasFlags),
-		merge("ttl", (*time.Duration)(in.TTL), &p.TTL, &p.hasTTL),
-	)
-	if err != nil {
-		return err
+	switch {
+	case query.CAS.Given && query.CAS != p.CAS:
+		return contradiction("cas", query.CAS.Index, p.CAS.Index)
+	case query.hasFlags && query.Flags != p.Flags:
+		return contradiction("flags", query.Flags, p.Flags)
+	case query.hasTTL && query.TTL != p.TTL:
+		return contradiction("ttl", query.TTL, p.TTL)
 	}
-	if in.Value == nil && (p.Kind == kv.OpRelease || p.KeepValue) {
+	if value.Value == nil && (p.Kind == kv.OpRelease || p.KeepValue) {
 		p.KeepValue = true
 		return nil
 	}
-	p.Value, err = decodeValue(in.EncodedValue)
+	p.Value, err = decodeValue(value)
 	return err
 }
 
-// merge sets a parameter to the field of the body, unless the query has given another value.
-func merge[T comparable](name string, field, param *T, given *bool) error {
-	if field == nil {
-		return nil
+func contradiction(name string, inQuery, inBody any) error {
+	return apierror.BadRequest("%s is %v in the query and %v in the body: send only one of them", name, inQuery, inBody)
+}
+
+func (p *put) decodeField(f jsonbody.Field, value *wire.EncodedValue) (err error) {
+	var text []byte
+	switch string(f.Name) {
+	case "value":
+		value.Value, err = f.Text()
+	case "encoding":
+		text, err = f.Text()
+		value.Encoding = string(text)
+	case "cas":
+		p.CAS.Given = true
+		p.CAS.Index, err = f.Uint()
+	case "flags":
+		p.hasFlags = true
+		p.Flags, err = f.Uint()
+	case "ttl":
+		text, err = f.Text()
+		if err == nil {
+			err = (*wire.Duration)(&p.TTL).UnmarshalText(text)
+		}
+		if err != nil {
+			err = api.BadDuration("ttl", `"30s"`)
+		}
+	default:
+		err = f.Invalid("is unknown")
 	}
-	if *given && *param != *field {
-		return apierror.BadRequest("%s is %v in the query and %v in the body: send only one of them", name, *param, *field)
-	}
-	*param = *field
-	*given = true
-	return nil
+	return err
 }
 
 // decodeValue returns a value that must be present.

@@ -39,3 +39,10 @@ func TestUnmarshalIsStrict(t *testing.T) {
 		require.ErrorContains(t, Unmarshal([]byte(body), 2, &v), want, body)
 	}
 }
+
+// The names in a nested object would take many times the memory of the document.
+func TestFieldsRefusesANestedValueBeforeItReadsIt(t *testing.T) {
+	for _, doc := range []string{`{"value":{"a":1,"a"`, `{"value":[{"a":1,"a"`} {
+		require.ErrorContains(t, Fields([]byte(doc), nil), "must not be an object or an array")
+	}
+}
