@@ -11,6 +11,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/table"
 	"github.com/dgraph-io/badger/v4/y"
+	"github.com/dgraph-io/ristretto/v2/z"
 )
 
 // Badger detects a damaged block, but keeps the error in an unexported field of the table's
@@ -82,6 +83,7 @@ var (
 	tableIteratorError = findField[table.Iterator, error]("err")
 
 	tableOptions = findField[table.Table, *table.Options]("opt")
+	builderPool  = findField[badger.DB, *z.AllocatorPool]("allocPool")
 )
 
 // locked is a field of Badger with the mutex that guards it.

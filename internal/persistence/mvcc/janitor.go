@@ -1,12 +1,20 @@
 package mvcc
 
-import "time"
+import (
+	"runtime/debug"
+	"time"
+
+	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
+)
 
 const (
 	// janitorEvery is how often the floor advances and space is reserved.
 	janitorEvery = 500 * time.Millisecond
 	// rateEvery is the time over which the rate of writes is measured.
 	rateEvery = 5 * time.Second
+	// Unused table builders may have a 1/builderShare of Go's memory limit. Releasing more would
+	// slow down large writes, which then allocate new builders.
+	builderShare = 16
 )
 
 // janitor advances the floor and reserves space until Close.
@@ -37,13 +45,14 @@ func (db *DB) janitor() {
 }
 
 // reserveAhead allocates disk before the state machine needs it, and limits the memory of Badger's
-// tables.
+// tables and their builders.
 func (db *DB) reserveAhead() {
 	eng, err := db.acquire()
 	if err != nil {
 		return
 	}
 	defer eng.release()
+	badgerfiles.TrimBuilders(eng.bdb, uint64(debug.SetMemoryLimit(-1)/builderShare))
 	eng.guard.ReleaseNewPages()
 	if !db.opts.withMerges {
 		eng.guard.PreventMerges()
