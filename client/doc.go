@@ -74,7 +74,7 @@
 // of Get, Put, Delete, Add or Txn.Commit is sent immediately unless two requests of its kind are in
 // flight. Otherwise it waits until one of them ends, for 50 ms at most, and is sent together with
 // the other waiting calls. Blocking reads, reads of the past, Acquire, Release, transactions with
-// an OpGet, and values or transactions above 32 KiB always have their own request.
+// OpGet or OpDeletePrefix, and values or transactions above 32 KiB always have their own request.
 //
 // Each call keeps its own result, error, retries, idempotency key and cancellation, and a read
 // still sees every write that was acknowledged before it. Two things differ:

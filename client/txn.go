@@ -182,8 +182,9 @@ func (t *Txn) Commit(ctx context.Context, options ...WriteOption) (TxnResult, er
 		return TxnResult{}, err
 	}
 	req := &request{Method: "POST", Path: "/txn", Document: doc}
-	isGet := func(op Op) bool { return op.kind == "get" }
-	if !slices.ContainsFunc(t.then, isGet) && !slices.ContainsFunc(t.els, isGet) {
+	// A batch cannot return values, and its other calls must not wait for a large deletion.
+	goesAlone := func(op Op) bool { return op.kind == "get" || op.kind == "delete_prefix" }
+	if !slices.ContainsFunc(t.then, goesAlone) && !slices.ContainsFunc(t.els, goesAlone) {
 		req.BulkOp = "txn"
 	}
 	result, err := fetch[TxnResult](ctx, t.client, req.applyWrite(options))

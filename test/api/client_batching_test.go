@@ -198,8 +198,9 @@ func TestBatchedTransactionsKeepTheirOwnResults(t *testing.T) {
 			},
 			func() { _, refused = b.Txn().Then(set("c"), set("old").WithCAS(0)).Commit(ctx) },
 			func() { read, _ = b.Txn().Then(client.OpGet("old")).Commit(ctx) },
+			func() { _, _ = b.Txn().Then(client.OpDeletePrefix("none/")).Commit(ctx) },
 			b.puts("d", "1", nil))
-		b.wantRequests(1, 1)
+		b.wantRequests(1, 2)
 		require.True(t, then.Succeeded)
 		require.EqualValues(t, 2, then.Results[1].Sum)
 		require.Equal(t, 1, otherwise.FailedCompare)
