@@ -1,6 +1,7 @@
 package jsonwire
 
 import (
+	"bytes"
 	"encoding/base64"
 	"strconv"
 	"unicode/utf8"
@@ -12,7 +13,7 @@ import (
 // Append appends the JSON of v, and replaces bytes that are not UTF-8. It panics if the type of v
 // has no JSON form.
 func Append(dst []byte, v any) []byte {
-	text, err := json.Marshal(v, jsontext.AllowInvalidUTF8(true))
+	text, err := json.Marshal(v, jsontext.AllowInvalidUTF8(true), jsontext.EscapeForJS(true))
 	if err != nil {
 		panic(err)
 	}
@@ -20,9 +21,16 @@ func Append(dst []byte, v any) []byte {
 }
 
 // AppendString appends s as a JSON string. It replaces each byte that is not UTF-8 with U+FFFD.
+//
+// It also escapes the separators U+2028 and U+2029. Some readers of lines, such as Python's
+// splitlines, would otherwise cut an event of a watch in two.
 func AppendString[T ~string | ~[]byte](dst []byte, s T) []byte {
-	dst, _ = jsontext.AppendQuote(dst, s) // the error only reports a replacement
-	return dst
+	const separatorStart = "\xe2\x80"         // the first two bytes of both
+	quoted, _ := jsontext.AppendQuote(dst, s) // the error only reports a replacement
+	if bytes.Contains(quoted[len(dst):], []byte(separatorStart)) {
+		return Append(dst, string(s))
+	}
+	return quoted
 }
 
 // AppendBase64 appends b as a JSON string in standard base64.
