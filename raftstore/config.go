@@ -85,7 +85,8 @@ type Config struct {
 	RegistryQuota uint64
 
 	Logger hclog.Logger
-	// Registerer gets this node's metrics; nil for none. Two nodes must not share one.
+	// Registerer gets this node's metrics; nil for none. Two nodes must not share one, because
+	// a duplicate metric can panic. The metrics stay registered until the caller removes them.
 	Registerer prometheus.Registerer
 	// Fatal is called when this replica cannot continue; it must end the process. Nil: panic.
 	Fatal func(error)

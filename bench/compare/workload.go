@@ -115,7 +115,7 @@ func watchAll(ctx context.Context, target Target, d dataset) (stop func(puts int
 		group.Go(func() error {
 			err := target.WatchKey(ctx, d.first+key, func() { close(started) }, &events)
 			if ctx.Err() != nil {
-				return nil
+				return nil //nolint:nilerr // stop has ended the watch
 			}
 			return fmt.Errorf("the watch of key %d has ended: %w", key, err)
 		})
