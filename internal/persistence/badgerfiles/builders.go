@@ -5,13 +5,17 @@ import (
 	"github.com/dgraph-io/ristretto/v2/z"
 )
 
-// TrimBuilders releases the unused memory for building tables that exceeds keep bytes. Badger has a
-// pool of eight allocators, and each grows to the largest table that it has built. With large
+// spareBytes is the unused memory for building tables that a busy engine keeps. With small values
+// it is enough for a flush and one part of a compaction.
+const spareBytes = 32 << 20
+
+// TrimBuilders releases unused memory for building tables, all of it if the engine is idle. Badger
+// has a pool of eight allocators, and each grows to the largest table that it has built. With large
 // values the pool reaches 450 MB, and a node with 1 GiB fails when clients also fill its buffers.
 //
 // Badger has no option for that, so TrimBuilders takes allocators from the pool as a compaction
 // does, and returns only some. bdb must stay open meanwhile.
-func TrimBuilders(bdb *badger.DB, keep uint64) {
+func TrimBuilders(bdb *badger.DB, idle bool) {
 	const fresh = 512 // bytes; an empty pool creates an allocator of this size
 	pool := *builderPool.of(bdb)
 	var unused []*z.Allocator
@@ -23,8 +27,9 @@ func TrimBuilders(bdb *badger.DB, keep uint64) {
 		}
 		unused = append(unused, a)
 	}
+	keep := uint64(spareBytes)
 	for _, a := range unused {
-		if a.Allocated() > keep {
+		if idle || a.Allocated() > keep {
 			a.Release()
 			continue
 		}

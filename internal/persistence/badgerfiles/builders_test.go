@@ -10,18 +10,20 @@ import (
 func TestSpareBuildersAreReleased(t *testing.T) {
 	bdb := openWatched(t).DB
 	pool := *builderPool.of(bdb)
-	for _, size := range []int{8 << 20, 2 << 20, 2 << 20, 1 << 20, 1 << 20} {
-		pool.Return(z.NewAllocator(size, "test"))
-	}
-	TrimBuilders(bdb, 3<<20)
-	var kept uint64
-	for range 8 {
-		a := pool.Get(1024, "test")
-		if a.Allocated() > 1024 {
-			kept += a.Allocated()
+	trim := func(idle bool) (kept int) {
+		for _, size := range []int{2 * spareBytes, spareBytes / 2, spareBytes / 2, spareBytes / 2} {
+			pool.Return(z.NewAllocator(size, "test"))
 		}
-		a.Release()
+		TrimBuilders(bdb, idle)
+		for range 8 {
+			a := pool.Get(1024, "test")
+			if a.Allocated() > 1024 {
+				kept += int(a.Allocated())
+			}
+			a.Release()
+		}
+		return kept
 	}
-	require.Positive(t, kept)
-	require.LessOrEqual(t, kept, uint64(3<<20))
+	require.Equal(t, spareBytes, trim(false))
+	require.Zero(t, trim(true))
 }

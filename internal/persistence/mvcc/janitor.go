@@ -1,7 +1,6 @@
 package mvcc
 
 import (
-	"runtime/debug"
 	"time"
 
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
@@ -12,9 +11,6 @@ const (
 	janitorEvery = 500 * time.Millisecond
 	// rateEvery is the time over which the rate of writes is measured.
 	rateEvery = 5 * time.Second
-	// Unused table builders may have a 1/builderShare of Go's memory limit. Releasing more would
-	// slow down large writes, which then allocate new builders.
-	builderShare = 16
 )
 
 // janitor advances the floor and reserves space until Close.
@@ -52,7 +48,7 @@ func (db *DB) reserveAhead() {
 		return
 	}
 	defer eng.release()
-	badgerfiles.TrimBuilders(eng.bdb, uint64(debug.SetMemoryLimit(-1)/builderShare))
+	badgerfiles.TrimBuilders(eng.bdb, db.quietFor() >= rateEvery)
 	eng.guard.ReleaseNewPages()
 	if !db.opts.withMerges {
 		eng.guard.PreventMerges()
