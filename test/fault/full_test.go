@@ -35,9 +35,13 @@ func BenchmarkDiskFullOnOneNode(b *testing.B) {
 	}
 }
 
+// longHistory returns the settings with which a small disk keeps the history of a whole load. With
+// the default share, the node would remove the oldest changes before the test compares them.
+func longHistory() map[string]string { return map[string]string{"KONSUL_HISTORY_SHARE": "50"} }
+
 func fullDiskScenario(t testing.TB, kind string) {
 	small := newDisk(t, kind, 1500)
-	c := harness.Start(t, harness.Options{Nodes: 3, DataDir: func(i int) string {
+	c := harness.Start(t, harness.Options{Nodes: 3, Env: longHistory(), DataDir: func(i int) string {
 		if i == 0 {
 			return filepath.Join(small.mount, "data")
 		}
@@ -57,8 +61,8 @@ func fullDiskScenario(t testing.TB, kind string) {
 // A disk with free space but without inodes for new files is also full.
 func TestOutOfInodesOnOneNode(t *testing.T) {
 	harness.Parallel(t)
-	small := newDisk(t, "ext4 -N 2000", 600)
-	c := harness.Start(t, harness.Options{Nodes: 3, DataDir: func(i int) string {
+	small := newDisk(t, "ext4 -N 2000", 1500)
+	c := harness.Start(t, harness.Options{Nodes: 3, Env: longHistory(), DataDir: func(i int) string {
 		if i == 0 {
 			return filepath.Join(small.mount, "data")
 		}
