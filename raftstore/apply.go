@@ -196,11 +196,10 @@ func (s *Store) remoteApply(addr string, err error) error {
 
 // propose hands a command to raft, on the leader, and waits for its result.
 func (s *Store) propose(ctx context.Context, data []byte) (*command.Result, error) {
-	p := &proposal{data: data, localOwner: fair.FromContext(ctx)}
+	p := &proposal{data: data, owner: fair.FromContext(ctx), done: make(chan struct{})}
 	if err := s.admitProposal(p); err != nil {
 		return nil, err
 	}
-	p.done = make(chan struct{})
 	s.queue.put(p)
 	return s.queue.wait(ctx, p)
 }

@@ -54,7 +54,7 @@ func (b *backlog) takeBatch() []*proposal {
 	for b.byOwner.Len() > 0 && len(batch) < b.limit && bytes < maxBatchBytes {
 		p := b.byOwner.Next(&shares)
 		b.byOwner.Served(p)
-		shares.Add(p, p.owner(), p.weight())
+		shares.Add(p, p.owner, p.weight())
 		batch = append(batch, p)
 		bytes += len(p.data)
 	}
@@ -65,7 +65,7 @@ func (b *backlog) takeBatch() []*proposal {
 // has reached its share.
 func (b *backlog) takeVictim(p *proposal) *proposal {
 	b.sortByOwner()
-	victim, ok := b.byOwner.Victim(p.owner(), p.weight())
+	victim, ok := b.byOwner.Victim(p.owner, p.weight())
 	if !ok {
 		return nil
 	}
@@ -87,7 +87,7 @@ func (b *backlog) applied(size int, took time.Duration) {
 
 func (b *backlog) sortByOwner() {
 	for _, p := range b.arrived {
-		b.byOwner.Push(p, p.owner(), p.weight())
+		b.byOwner.Push(p, p.owner, p.weight())
 	}
 	b.clearArrived()
 }
@@ -96,13 +96,6 @@ func (b *backlog) clearArrived() {
 	clear(b.arrived)
 	b.arrived = b.arrived[:0]
 	b.arrivedBytes = 0
-}
-
-func (p *proposal) owner() fair.Owner {
-	if p.remote != nil {
-		return p.remote.Owner()
-	}
-	return p.localOwner
 }
 
 // weight is how much a proposal counts for its owner's share. Small ones count equally, because

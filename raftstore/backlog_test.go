@@ -13,10 +13,10 @@ func TestOwnersShareTheBytesOfABatch(t *testing.T) {
 	b := backlog{limit: 500, maxLimit: 500}
 	large := make([]byte, 512<<10)
 	for range 20 {
-		b.add(&proposal{data: large, localOwner: fair.Owner{Group: "flooder"}})
+		b.add(&proposal{data: large, owner: fair.Owner{Group: "flooder"}})
 	}
 	for range 100 {
-		b.add(&proposal{data: large[:50], localOwner: fair.Owner{Group: "fleet"}})
+		b.add(&proposal{data: large[:50], owner: fair.Owner{Group: "fleet"}})
 	}
 	require.Len(t, b.takeBatch(), 100+2)
 	require.Len(t, b.takeBatch(), 2)

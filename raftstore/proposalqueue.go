@@ -4,17 +4,14 @@ import (
 	"context"
 	"fmt"
 	"runtime/debug"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/fair"
-	"github.com/neogan74/konsul/internal/peer"
 )
 
 var errQueueFull = fmt.Errorf("%w: the queue of proposals is full, and this caller has used its share: send fewer writes at a time", ErrOverloaded)
@@ -26,18 +23,16 @@ func errWaitedTooLong(ctx context.Context) error {
 
 // proposal is one command on its way through raft.
 type proposal struct {
-	data []byte
-	// localOwner is the owner of a proposal from this node. A forwarded one has it in remote.
-	localOwner fair.Owner
+	data  []byte
+	owner fair.Owner
 	// step leaves proposalWaiting once: either the proposal queue takes the proposal, or its caller
 	// abandons it and it never reaches raft.
 	step   atomic.Int32
 	future raft.ApplyFuture
-	// Either done is closed when err and result are set, or remote gets a response.
+	// done is closed when err and result are set.
 	done   chan struct{}
 	err    error
 	result *command.Result
-	remote *peer.Request
 	// For timingAt. sent is set before step is proposalTaken, and ended before done is closed.
 	queued      time.Duration
 	sent, ended reading
@@ -111,20 +106,16 @@ func (q *proposalQueue) reserve(p *proposal) bool {
 		}
 		victim.err = errQueueFull
 		q.respond(victim, q.readClocks())
-		q.flush([]*proposal{victim})
 	}
 	return true
 }
 
-// put queues proposals that were admitted. It does not block.
-func (q *proposalQueue) put(ps ...*proposal) {
-	now := time.Since(q.work.start)
+// put queues a proposal that was admitted. It does not block.
+func (q *proposalQueue) put(p *proposal) {
+	p.queued = time.Since(q.work.start)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for _, p := range ps {
-		p.queued = now
-		q.waiting.add(p)
-	}
+	q.waiting.add(p)
 	if !q.inFlight && q.coalescer.enough(q.waiting.len()) {
 		q.sendLocked(true)
 	}
@@ -163,7 +154,7 @@ func (q *proposalQueue) sendLocked(inTime bool) {
 		clocks := q.readClocks()
 		for _, p := range taken {
 			p.sent = clocks
-			if q.submit(p, now) {
+			if q.submit(p) {
 				batch = append(batch, p)
 			}
 		}
@@ -210,9 +201,9 @@ func (q *proposalQueue) isPaused() bool {
 }
 
 // submit passes one proposal to raft; false = it has ended already.
-func (q *proposalQueue) submit(p *proposal, now time.Time) bool {
+func (q *proposalQueue) submit(p *proposal) bool {
 	taken := p.step.CompareAndSwap(proposalWaiting, proposalTaken)
-	if !taken || p.late(now) {
+	if !taken {
 		q.slots.release(int64(len(p.data)))
 		return false
 	}
@@ -222,7 +213,6 @@ func (q *proposalQueue) submit(p *proposal, now time.Time) bool {
 	}
 	if refused(p.future) {
 		q.end(p, p.sent)
-		q.flush([]*proposal{p})
 		return false
 	}
 	return true
@@ -236,12 +226,6 @@ func (notLeader) Error() error  { return raft.ErrNotLeader }
 func (notLeader) Index() uint64 { return 0 }
 func (notLeader) Response() any { return nil }
 
-// late reports whether the deadline of the forwarding node has passed. That node gets no response:
-// it has given up already.
-func (p *proposal) late(now time.Time) bool {
-	return p.remote != nil && !p.remote.Deadline.IsZero() && !now.Before(p.remote.Deadline)
-}
-
 // end waits for raft's result of a proposal and passes it on.
 func (q *proposalQueue) end(p *proposal, at reading) {
 	p.result, p.err = q.resultOf(p.future)
@@ -251,20 +235,8 @@ func (q *proposalQueue) end(p *proposal, at reading) {
 // respond passes the result or the error of a proposal to its caller.
 func (q *proposalQueue) respond(p *proposal, at reading) {
 	p.ended = at
-	if p.remote == nil {
-		q.slots.release(int64(len(p.data)))
-		close(p.done)
-		return
-	}
-	t := p.timingAt(at)
-	if took := t.total(); took >= SlowRequest { // the other node may have stopped waiting
-		q.log.Warn("slow forwarded write", append([]any{"request_id", p.remote.RequestID(), "from", p.remote.From()}, t.Fields(took)...)...)
-	}
-	if p.err != nil {
-		q.respondFailed(p.remote, p.err)
-		return
-	}
-	p.remote.Respond(proto.MarshalOptions{}.MarshalAppend(t.responsePrefix(), p.result))
+	q.slots.release(int64(len(p.data)))
+	close(p.done)
 }
 
 func (q *proposalQueue) run() {
@@ -278,26 +250,9 @@ func (q *proposalQueue) run() {
 			for _, p := range batch {
 				q.end(p, clocks)
 			}
-			q.flush(batch)
 		case <-q.stopping.Done():
 			return
 		}
-	}
-}
-
-// flush sends the responses to other nodes, one write per node. Only then do these proposals count
-// as ended, for Shutdown.
-func (q *proposalQueue) flush(batch []*proposal) {
-	var callers []*peer.Request
-	for _, p := range batch {
-		if p.remote == nil {
-			continue
-		}
-		if !slices.ContainsFunc(callers, p.remote.SameCaller) {
-			p.remote.Flush()
-			callers = append(callers, p.remote)
-		}
-		q.slots.release(int64(len(p.data)))
 	}
 }
 

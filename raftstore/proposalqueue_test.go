@@ -126,8 +126,8 @@ func TestTimeOfAForwardedProposalEndsInTheGate(t *testing.T) {
 			_, err := follower.Store.Apply(within(t, 200*time.Millisecond), command.Type_TYPE_TXN, raftstoretest.Set("late", "v"), "")
 			ch <- err
 		}()
-		// The follower cannot tell how far it got.
-		if err := <-ch; !errors.Is(err, raftstore.ErrOutcomeUnknown) {
+		// The time ends on both nodes at once, so the leader's refusal may still arrive.
+		if err := <-ch; !errors.Is(err, raftstore.ErrOutcomeUnknown) && !errors.Is(err, raftstore.ErrOverloaded) {
 			t.Errorf("late: %v", err)
 		}
 		testkit.Eventually(t, "the forwarded proposal", func() error {

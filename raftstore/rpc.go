@@ -1,7 +1,6 @@
 package raftstore
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/peer"
@@ -36,15 +36,17 @@ const longestCall = time.Minute
 // time.
 var manyCallers = peer.Bounds{Request: 256, Response: 256, InFlight: 64 << 20, Time: longestCall, Unguarded: true}
 
+// forwardedCommands allows more than the proposal queue holds. So under overload it is the queue
+// that refuses commands, and it refuses those of the largest owner.
+var forwardedCommands = peer.Bounds{
+	Request: command.MaxEntryBytes, Response: peer.MaxBody, InFlight: 2 * maxInflightBytes, Time: longestCall, Unguarded: true,
+}
+
 // registerMethods registers this package's methods. The unguarded ones call serves, whose
 // ErrNotMember informs a node of its removal.
 func (s *Store) registerMethods() {
 	s.server.Guard = s.removal.guard
-	// The proposal queue bounds the requests in progress (maxInflightBytes), except on a leader
-	// that has to confirm its term first.
-	s.server.HandleBatch(methodApply, peer.Bounds{
-		Request: command.MaxEntryBytes, Response: peer.MaxBody, InFlight: maxInflightBytes, Time: longestCall, Unguarded: true,
-	}, s.handleApplies)
+	s.server.Handle(methodApply, forwardedCommands, s.handleApply)
 	s.server.Handle(methodReadIndex, manyCallers, s.handleReadIndex)
 	s.server.Handle(methodAwaitLock, lockWaiters, s.handleAwaitLock)
 	s.server.Handle(methodCompare, peer.Small(longestCall), s.handleCompare)
@@ -57,44 +59,31 @@ func (s *Store) registerMethods() {
 	s.server.Handle(methodDisk, peer.Small(longestCall), s.guard.handleDisk)
 }
 
-// handleApplies proposes commands that another node sent together. It never forwards: the
-// caller looks for the leader again.
-func (s *Store) handleApplies(requests []*peer.Request) {
+// handleApply responds to a command from another node. That node logs what its client gets. This
+// one logs the cause of an error or a delay, with the same request id.
+func (s *Store) handleApply(ctx context.Context, from string, data []byte) ([]byte, error) {
 	s.forwarded.Set(time.Now())
-	if !s.servesAtOnce(requests[0].From()) {
-		for _, r := range requests {
-			r.Handle(s.refuseApply)
-		}
-		return
+	var timing Timing
+	res, err := s.proposeForwarded(withTiming(ctx, &timing), from, data)
+	if took := timing.total(); took >= SlowRequest {
+		s.log.Warn("slow forwarded write", append([]any{"request_id", peer.RequestID(ctx), "from", from}, timing.Fields(took)...)...)
 	}
-	batch := make([]*proposal, 0, len(requests))
-	for _, r := range requests {
-		p, err := s.newRemoteProposal(r)
-		if err != nil {
-			s.respondFailed(r, err)
-			continue
-		}
-		batch = append(batch, p)
+	if err != nil {
+		s.log.Debug("a forwarded command failed", "request_id", peer.RequestID(ctx), "from", from, "error", err)
+		return nil, status.Encode(err)
 	}
-	if len(batch) < len(requests) {
-		requests[0].Flush()
-	}
-	s.queue.put(batch...)
+	return proto.MarshalOptions{}.MarshalAppend(timing.responsePrefix(), res)
 }
 
-// respondFailed responds to a forwarded command that failed. The other node logs the error that its
-// client gets; this node logs the cause, with the same request id.
-func (n *node) respondFailed(r *peer.Request, err error) {
-	n.log.Debug("a forwarded command failed", "request_id", r.RequestID(), "from", r.From(), "error", err)
-	r.Respond(nil, status.Encode(err))
-}
-
-func (s *Store) newRemoteProposal(r *peer.Request) (*proposal, error) {
-	if err := s.checkForwarded(r.Body); err != nil {
+// proposeForwarded never forwards the command again: the caller looks for the leader.
+func (s *Store) proposeForwarded(ctx context.Context, from string, data []byte) (*command.Result, error) {
+	if err := s.serves(ctx, from); err != nil {
 		return nil, err
 	}
-	p := &proposal{data: r.Body, remote: r}
-	return p, s.admitProposal(p)
+	if err := s.checkForwarded(data); err != nil {
+		return nil, err
+	}
+	return s.propose(ctx, data)
 }
 
 // checkForwarded fully validates a command from another node, because a command that cannot be
@@ -108,12 +97,6 @@ func (s *Store) checkForwarded(body []byte) error {
 		return fmt.Errorf("%w: only the leader raises the format of the log", ErrNotReady)
 	}
 	return nil
-}
-
-// refuseApply tells a caller why this node did not take its command. The reason may need a wait.
-func (s *Store) refuseApply(ctx context.Context, from string, _ []byte) ([]byte, error) {
-	// If this node has begun to serve meanwhile, the caller's next attempt succeeds.
-	return nil, status.Encode(cmp.Or(s.serves(ctx, from), ErrNotReady))
 }
 
 func (s *Store) handleReadIndex(ctx context.Context, from string, _ []byte) ([]byte, error) {
@@ -189,9 +172,4 @@ func (s *Store) serves(ctx context.Context, from string) error {
 		return fmt.Errorf("%w: %s", ErrNotMember, from)
 	}
 	return ErrNotReady
-}
-
-// servesAtOnce is serves for a known member, without waiting.
-func (s *Store) servesAtOnce(from string) bool {
-	return s.isUp() && s.usable() == nil && s.raft.State() == raft.Leader && s.isMember(from)
 }

@@ -39,7 +39,11 @@ type timingKey struct{}
 // WithCaller makes Apply count a command for the share of an owner, and add the time of its stages
 // to t before it returns.
 func WithCaller(ctx context.Context, owner fair.Owner, t *Timing) context.Context {
-	return context.WithValue(fair.NewContext(ctx, owner), timingKey{}, t)
+	return withTiming(fair.NewContext(ctx, owner), t)
+}
+
+func withTiming(ctx context.Context, t *Timing) context.Context {
+	return context.WithValue(ctx, timingKey{}, t)
 }
 
 // timingOf returns nil if ctx has no Timing.

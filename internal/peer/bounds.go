@@ -14,7 +14,7 @@ type Bounds struct {
 	// Request and Response are the largest bodies, in bytes; at most MaxBody.
 	Request, Response int
 	// InFlight bounds the bytes of requests, of all callers together, that handlers process at
-	// once; further requests fail with CodeBusy. A BatchHandler must limit itself.
+	// once; further requests fail with CodeBusy.
 	InFlight int64
 	// Time bounds a request, whatever the caller's deadline is.
 	Time time.Duration
@@ -30,23 +30,22 @@ func Small(t time.Duration) Bounds {
 // requestCost is added to the body size of each request, for its goroutine and context.
 const requestCost = 4 << 10
 
-// method is a registered method: one of the two handlers is set.
+// method is a registered method.
 type method struct {
 	Bounds
-	one      Handler
-	batch    BatchHandler
+	handler  Handler
 	forming  bool // only for connections of KindForming
 	inFlight atomic.Int64
 }
 
-func newMethod(id uint16, b Bounds) *method {
+func newMethod(id uint16, b Bounds, h Handler) *method {
 	validRequest := 0 < b.Request && b.Request <= MaxBody
 	validResponse := 0 < b.Response && b.Response <= MaxBody
 	oneRequestFits := b.InFlight >= int64(b.Request)
 	if !validRequest || !validResponse || !oneRequestFits || b.Time <= 0 {
 		panic(fmt.Sprintf("peer: method %d has no bounds, or they are out of range: %+v", id, b))
 	}
-	return &method{Bounds: b}
+	return &method{Bounds: b, handler: h}
 }
 
 // admit reserves capacity for a request; release returns it.

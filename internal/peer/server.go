@@ -37,16 +37,13 @@ func NewServer() *Server {
 
 // Handle registers a method. It panics if the method is registered twice or without bounds.
 func (s *Server) Handle(id uint16, b Bounds, h Handler) {
-	m := newMethod(id, b)
-	m.one = h
-	s.register(id, m)
+	s.register(id, newMethod(id, b, h))
 }
 
 // HandleForming registers a method for nodes that may not be in this node's cluster; see
 // Client.CallForming.
 func (s *Server) HandleForming(id uint16, b Bounds, h Handler) {
-	m := newMethod(id, b)
-	m.one = h
+	m := newMethod(id, b, h)
 	m.forming = true
 	s.register(id, m)
 }
@@ -104,12 +101,8 @@ func (s *Server) serve(ctx context.Context, conn net.Conn, h hello) {
 
 func (ss *session) read(ctx context.Context, conn net.Conn) error {
 	r := bufio.NewReaderSize(conn, 64<<10)
-	batch := pendingBatch{ss: ss}
 	var originFrame frame // the newest frameOrigin
 	for {
-		if !buffered(r) { // the next read may block, and the batch must not wait for it
-			batch.dispatch()
-		}
 		f, err := readFrame(r)
 		if err != nil {
 			return err
@@ -125,14 +118,11 @@ func (ss *session) read(ctx context.Context, conn net.Conn) error {
 				f.origin = originFrame.body
 			}
 			m := ss.srv.method(f.method, ss.kind)
-			switch err := ss.check(f, m); {
-			case err != nil:
+			if err := ss.check(f, m); err != nil {
 				ss.fail(f.id, asError(err))
-			case m.batch != nil:
-				batch.add(ctx, f, m)
-			default:
-				ss.begin(ctx, f, m, m.one)
+				continue
 			}
+			ss.begin(ctx, f, m)
 		case frameCancel:
 			ss.mu.Lock()
 			stop := ss.inFlight[f.id]
@@ -162,7 +152,7 @@ func (ss *session) check(f frame, m *method) error {
 }
 
 // begin starts a handler.
-func (ss *session) begin(ctx context.Context, f frame, m *method, h Handler) {
+func (ss *session) begin(ctx context.Context, f frame, m *method) {
 	if !m.admit(len(f.body)) {
 		ss.fail(f.id, &Error{Code: CodeBusy, Text: fmt.Sprintf("the requests in flight of method %d take more than %d bytes", f.method, m.InFlight)})
 		return
@@ -186,14 +176,14 @@ func (ss *session) begin(ctx context.Context, f frame, m *method, h Handler) {
 		return
 	}
 	ss.wg.Add(1)
-	go ss.run(ctx, stop, m, h, f)
+	go ss.run(ctx, stop, m, f)
 }
 
-func (ss *session) run(ctx context.Context, stop context.CancelFunc, m *method, h Handler, f frame) {
+func (ss *session) run(ctx context.Context, stop context.CancelFunc, m *method, f frame) {
 	defer ss.wg.Done()
 	defer m.release(len(f.body))
 	defer stop()
-	body, err := h(ctx, ss.from, f.body)
+	body, err := m.handler(ctx, ss.from, f.body)
 	ss.mu.Lock()
 	delete(ss.inFlight, f.id)
 	ss.mu.Unlock()

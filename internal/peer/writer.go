@@ -2,7 +2,6 @@ package peer
 
 import (
 	"net"
-	"runtime"
 	"sync"
 	"time"
 )
@@ -60,31 +59,6 @@ func (w *writer) put(it item) bool {
 	return true
 }
 
-// add queues a frame without blocking and without waking the writer, which flush does. It returns
-// false if the queue is full.
-func (w *writer) add(it item) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.closed {
-		return true // the connection is closed
-	}
-	if w.bytes > 0 && w.bytes+it.size > maxPending {
-		return false
-	}
-	w.pending = append(w.pending, it)
-	w.bytes += it.size
-	return true
-}
-
-// flush wakes the writer.
-func (w *writer) flush() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if len(w.pending) > 0 {
-		w.wake.Signal()
-	}
-}
-
 // run writes until close is called or a write fails.
 func (w *writer) run() error {
 	var buf []byte
@@ -118,14 +92,8 @@ func (w *writer) run() error {
 func (w *writer) take(batch []item) []item {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.pending) == 0 && !w.closed {
-		for !w.closed && len(w.pending) == 0 {
-			w.wake.Wait()
-		}
-		// Let other runnable goroutines queue their frames, too.
-		w.mu.Unlock()
-		runtime.Gosched()
-		w.mu.Lock()
+	for !w.closed && len(w.pending) == 0 {
+		w.wake.Wait()
 	}
 	if w.closed {
 		return nil
