@@ -53,7 +53,6 @@ func (f *File) Bytes() []byte {
 	if err != nil {
 		return nil
 	}
-	defer w.Abort()
 	for _, r := range f.Records {
 		if w.Write(r) != nil {
 			return nil

@@ -98,7 +98,6 @@ func TestAnIncrementHasOldVersionsOnlyOutsideOfItsScope(t *testing.T) {
 		if err := w.Write(Record{Key: []byte(key), Version: 5}); (err == nil) != allowed {
 			t.Errorf("%s: %v", key, err)
 		}
-		w.Abort()
 	}
 }
 

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
-	"time"
 
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -170,54 +169,6 @@ func TestWriterReportsAFailingDisk(t *testing.T) {
 			t.Errorf("capacity for %d bytes: %v", capacity, err)
 		}
 	}
-}
-
-// After Abort the writer must not write to the output: the caller closes it.
-func TestAbortEndsTheWriting(t *testing.T) {
-	slow := &slowWriter{began: make(chan struct{}, 1)}
-	w, err := NewWriter(slow, testHeader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	slow.pause = 50 * time.Millisecond
-	for _, r := range randomRecords(1, blockTarget/500, 3000) {
-		if err := w.Write(r); err != nil {
-			t.Fatal(err)
-		}
-	}
-	<-slow.began // a block is being written
-	w.Abort()
-	written := slow.written // unsynchronized, so that the race detector finds a late write
-	if written == 0 {
-		t.Fatal("Abort did not wait for the block that was being written")
-	}
-	if err := w.Write(Record{Key: []byte("~"), Version: 1}); err == nil {
-		t.Error("a record was taken after Abort")
-	}
-	if _, err := w.Close(); err == nil {
-		t.Error("the file was finished after Abort")
-	}
-	if slow.written != written {
-		t.Error("something was written after Abort")
-	}
-}
-
-type slowWriter struct {
-	pause   time.Duration
-	began   chan struct{}
-	written int
-}
-
-func (w *slowWriter) Write(b []byte) (int, error) {
-	if w.pause > 0 {
-		select {
-		case w.began <- struct{}{}:
-		default:
-		}
-		time.Sleep(w.pause)
-		w.written += len(b)
-	}
-	return len(b), nil
 }
 
 type limitedWriter struct {

@@ -16,14 +16,11 @@ import (
 	"github.com/neogan74/konsul/internal/logformat"
 )
 
-// Writer writes one snapshot. It is not safe for concurrent use. While the caller fills a block,
-// another goroutine compresses, hashes and writes the previous one. After an error every later call
+// Writer writes one snapshot. It is not safe for concurrent use. After an error every later call
 // returns that error.
 type Writer struct {
 	out     blockWriter
-	raw     []byte     // the open block
-	spare   []byte     // the block being written
-	writing chan error // result of the write in progress; nil if there is none
+	raw     []byte // the open block
 	lastKey []byte
 	header  Header
 	footer  Footer
@@ -31,7 +28,7 @@ type Writer struct {
 	closed  bool
 }
 
-// blockWriter is the part of a Writer that the background goroutine uses.
+// blockWriter compresses, hashes and writes the blocks of a Writer.
 type blockWriter struct {
 	w      io.Writer
 	sum    hash.Hash
@@ -41,8 +38,7 @@ type blockWriter struct {
 	stored int    // blocks stored since the last compressed one
 }
 
-// NewWriter writes the header to w and returns a writer of the records. It may write to w at
-// any time until Close or Abort returns.
+// NewWriter writes the header to w and returns a writer of the records.
 func NewWriter(w io.Writer, h Header) (*Writer, error) {
 	// A window no larger than a block limits the memory.
 	enc, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest),
@@ -132,38 +128,13 @@ func appendRecord(b []byte, r Record) []byte {
 	return append(b, r.Value...)
 }
 
-// flush starts writing the open block after the previous one is written.
+// flush writes the open block.
 func (sw *Writer) flush() error {
-	if err := sw.wait(); err != nil || len(sw.raw) == 0 {
-		return err
-	}
-	// Two buffers alternate: the caller fills one while the goroutine writes the other.
-	block := sw.raw
-	done := make(chan error, 1)
-	sw.raw = sw.spare[:0]
-	sw.spare = block
-	sw.writing = done
-	go func() { done <- sw.out.block(block) }()
-	return nil
-}
-
-// wait waits for the block that is being written.
-func (sw *Writer) wait() error {
-	if sw.writing != nil {
-		if err := <-sw.writing; sw.err == nil {
-			sw.err = err
-		}
-		sw.writing = nil
+	if sw.err == nil && len(sw.raw) > 0 {
+		sw.err = sw.out.block(sw.raw)
+		sw.raw = sw.raw[:0]
 	}
 	return sw.err
-}
-
-// Abort stops the writing of a snapshot that was not closed. Nothing is written after it
-// returns.
-func (sw *Writer) Abort() {
-	if err := sw.wait(); err == nil && !sw.closed {
-		sw.err = errors.New("writing snapshot: aborted")
-	}
 }
 
 // block compresses a block and writes it.
@@ -241,9 +212,6 @@ func (sw *Writer) Close() (Footer, error) {
 		return sw.footer, nil
 	}
 	if err := sw.flush(); err != nil {
-		return Footer{}, err
-	}
-	if err := sw.wait(); err != nil {
 		return Footer{}, err
 	}
 	b := append([]byte(nil), frameFooter)

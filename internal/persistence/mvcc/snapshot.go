@@ -74,7 +74,6 @@ func (s *SnapshotView) WriteTo(ctx context.Context, w io.Writer, h snapshot.Head
 	if err != nil {
 		return f, err
 	}
-	defer sw.Abort()
 	if err := write(ctx, h.Since, sw); err != nil {
 		return f, fmt.Errorf("streaming state at %d: %w", h.Index, err)
 	}
