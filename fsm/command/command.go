@@ -138,39 +138,11 @@ func Unmarshal(b []byte, m proto.Message) error {
 	if err := proto.Unmarshal(b, m); err != nil {
 		return fmt.Errorf("%w: %w", ErrUndecodable, err)
 	}
-	if hasUnknown(m) {
+	if unknownIn(m.ProtoReflect()) {
 		return fmt.Errorf("%w: a field of %s is from a newer version", ErrUndecodable,
 			m.ProtoReflect().Descriptor().FullName())
 	}
 	return nil
-}
-
-// hasUnknown looks for unknown fields, at any depth. Header and Txn have their own code because
-// they are the hot path.
-func hasUnknown(m proto.Message) bool {
-	if h, ok := m.(*Header); ok {
-		return len(h.ProtoReflect().GetUnknown()) > 0
-	}
-	txn, ok := m.(*Txn)
-	if !ok {
-		return unknownIn(m.ProtoReflect())
-	}
-	if len(txn.ProtoReflect().GetUnknown()) > 0 {
-		return true
-	}
-	for _, c := range txn.Compare {
-		if len(c.ProtoReflect().GetUnknown()) > 0 {
-			return true
-		}
-	}
-	for _, ops := range [2][]*Op{txn.Then, txn.Else} {
-		for _, op := range ops {
-			if len(op.ProtoReflect().GetUnknown()) > 0 {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // unknownIn looks for unknown fields and enumeration values in a message of any kind,
