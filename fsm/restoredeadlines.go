@@ -163,7 +163,7 @@ func (s *shifted) shift(deadline int64) int64 {
 // shiftKey shifts the deadline of a key, and keeps its present deadline if that is later. Programs
 // use such a key as a lock, and rely on it for a whole TTL after each write.
 func (s *shifted) shiftKey(r snapshot.Record) (snapshot.Record, error) {
-	saved, err := keys.ReadKV(r.Value) // most keys have no deadline, and need no decoding
+	saved, err := keys.DecodeKV(r.Value)
 	if err != nil || saved.Deadline == 0 {
 		return r, err
 	}

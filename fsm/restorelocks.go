@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"bytes"
 	"errors"
 	"io"
 
@@ -140,13 +139,16 @@ func (d *lockDelays) sameLock(r snapshot.Record) (bool, error) {
 	if err != nil || !found {
 		return false, err
 	}
-	present, err := keys.ReadKV(value)
+	present, err := keys.DecodeKV(value)
 	if err != nil {
 		return false, err
 	}
-	saved, err := keys.ReadKV(r.Value)
+	saved, err := keys.DecodeKV(r.Value)
+	if err != nil {
+		return false, err
+	}
 	expiresSooner := saved.Deadline != 0 && (present.Deadline == 0 || saved.Deadline < present.Deadline)
-	return bytes.Equal(saved.Session, present.Session) && saved.LockIndex == present.LockIndex && !expiresSooner, err
+	return saved.Session == present.Session && saved.LockIndex == present.LockIndex && !expiresSooner, nil
 }
 
 // allUntil returns the cluster time until which no key can be acquired, or 0.

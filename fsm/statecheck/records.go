@@ -18,13 +18,13 @@ import (
 // The records that clients create. They are validated like the commands that write them.
 
 func checkKV(c *checker, r snapshot.Record, key []byte, _ proto.Message) error {
-	kv, err := keys.ReadKV(r.Value)
+	kv, err := keys.DecodeKV(r.Value)
 	if err != nil {
 		return err
 	}
 	c.keys++
 	switch {
-	case kv.Headless:
+	case !keys.IsCanonical(r.Value, kv):
 		return errors.New("its fields are not in the canonical encoding")
 	case len(kv.Value) > keys.MaxValueLen:
 		return fmt.Errorf("a value of %d bytes, at most %d", len(kv.Value), keys.MaxValueLen)
@@ -38,7 +38,7 @@ func checkKV(c *checker, r snapshot.Record, key []byte, _ proto.Message) error {
 		c.take(&c.deadlines.balance, c.item(uint64(kv.Deadline), r.Key))
 	}
 	if len(kv.Session) > 0 {
-		c.add(&c.locks.balance, c.item(0, kv.Session, []byte("/"), key))
+		c.add(&c.locks.balance, c.item(0, []byte(kv.Session), []byte("/"), key))
 	}
 	if err := keys.CheckKey(key); err != nil {
 		return err

@@ -99,8 +99,8 @@ func TestKindOf(t *testing.T) {
 	}
 }
 
-// ReadKV and DecodeKV accept and refuse the same records as DecodeRecord.
-func FuzzReadKV(f *testing.F) {
+// All ways to read a canonical record agree.
+func FuzzDecodeKV(f *testing.F) {
 	for _, m := range []proto.Message{
 		&record.KV{},
 		&record.KV{Value: []byte("v"), Flags: 1, CreateIndex: 2, ModifyIndex: 3, LockIndex: 4, Session: "s", Deadline: 5},
@@ -117,23 +117,17 @@ func FuzzReadKV(f *testing.F) {
 	f.Add([]byte("\x01\x78\x01"))              // unknown fields
 	f.Add([]byte("\x01\x7a\x01a"))
 	f.Add([]byte("\x01\x0b\x0c"))
+	f.Add([]byte("\x01\x0a\x01v\x0a\x00"))        // a second value
+	f.Add([]byte("\x01\x0a\x81\x00v"))            // a padded length
 	f.Add([]byte("\x01\x8a\x8a\x8a\x8a\x30\x00")) // a field's number that is too large
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var kv record.KV
-		want := DecodeRecord(b, &kv)
-		got, err := ReadKV(b)
-		if (err == nil) != (want == nil) {
-			t.Fatalf("%x: %v, want %v", b, err, want)
-		}
-		if err == nil && (len(got.Value) != len(kv.Value) || got.CreateIndex != kv.CreateIndex || got.ModifyIndex != kv.ModifyIndex ||
-			got.LockIndex != kv.LockIndex || got.Deadline != kv.Deadline || string(got.Session) != kv.Session) {
-			t.Fatalf("%x: %+v, want %v", b, got, &kv)
-		}
-		if shared, err := DecodeKV(b); (err == nil) != (want == nil) || (err == nil && !proto.Equal(shared, &kv)) {
-			t.Fatalf("%x: DecodeKV returns %v, %v, want %v, %v", b, shared, err, &kv, want)
-		}
-		if err != nil || got.Headless {
+		kv, err := DecodeKV(b)
+		if err != nil || !IsCanonical(b, kv) {
 			return
+		}
+		var want record.KV
+		if err := DecodeRecord(b, &want); err != nil || !proto.Equal(kv, &want) {
+			t.Fatalf("%x: DecodeKV returns %v, want %v, %v", b, kv, &want, err)
 		}
 		// The state machine can read it without its value.
 		if head, field := CutValue(b); (len(field) > 0 && valueLen(len(field)) != len(kv.Value)) || bytes.HasPrefix(head[1:], []byte{kvValueTag}) {

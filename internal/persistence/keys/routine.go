@@ -1,35 +1,36 @@
 package keys
 
-import "bytes"
+import "github.com/neogan74/konsul/internal/persistence/record"
 
 // IsRoutine reports whether a change is the normal use of a counter, a lock or a key with a TTL.
 // Programs make so many of these that they bury the change that has caused an incident.
 //
 // before and after are the stored record.KV on both sides of the change; nil = the key is absent.
-// A change with an invalid record is not routine. For valid records IsRoutine does not allocate.
+// A change with an invalid record is not routine.
 func IsRoutine(before, after []byte) bool {
-	var old, now KVFields
+	old, now := new(record.KV), new(record.KV)
 	var oldErr, nowErr error
 	if before != nil {
-		old, oldErr = ReadKV(before)
+		old, oldErr = DecodeKV(before)
 	}
 	if after != nil {
-		now, nowErr = ReadKV(after)
+		now, nowErr = DecodeKV(after)
+	}
+	if oldErr != nil || nowErr != nil {
+		return false
 	}
 	// The lock index stays after a release, and many programs release a lock and then delete it.
 	wasPlain := before != nil && !old.Counter && old.Deadline == 0 && old.LockIndex == 0
 	switch {
-	case oldErr != nil || nowErr != nil:
-		return false
 	case after == nil:
 		return !wasPlain
 	case wasPlain && now.Deadline != 0:
 		return false // the expiry will be routine, so only this change explains the key's loss
 	case now.Counter || now.Deadline != 0:
 		return true
-	case now.LockIndex > old.LockIndex || !bytes.Equal(old.Session, now.Session):
+	case now.LockIndex > old.LockIndex || old.Session != now.Session:
 		return true // an acquisition or a release
 	}
 	// A put keeps the holder, so only the author tells it from the holder's next acquisition.
-	return len(now.Session) > 0 && bytes.Equal(old.Author, now.Author)
+	return now.Session != "" && old.Author == now.Author
 }

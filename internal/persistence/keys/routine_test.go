@@ -44,7 +44,6 @@ func TestIsRoutine(t *testing.T) {
 		"delete a free lock":    {released, nil, true},
 	} {
 		require.Equal(t, c.want, IsRoutine(c.before, c.after), name)
-		require.Zero(t, testing.AllocsPerRun(10, func() { IsRoutine(c.before, c.after) }), name)
 	}
 	require.False(t, IsRoutine([]byte("invalid"), counter))
 }

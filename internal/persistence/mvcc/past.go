@@ -137,8 +137,8 @@ func modifyIndex(stored, record []byte) uint64 {
 	if _, isKey := keys.UserKey(stored); !isKey {
 		return 0
 	}
-	kv, _ := keys.ReadKV(record) // the reader of the value gets the error
-	return kv.ModifyIndex
+	kv, _ := keys.DecodeKV(record) // the reader of the value gets the error
+	return kv.GetModifyIndex()
 }
 
 // DeletedAt returns the index at which a user's key was deleted; 0 if it exists, or if the history

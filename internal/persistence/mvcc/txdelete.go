@@ -118,11 +118,11 @@ type keyRefs struct {
 }
 
 func refsOf(stored, value []byte) (keyRefs, error) {
-	deadline, session, err := keys.KVBounds(value)
+	kv, err := keys.DecodeKV(value)
 	if err != nil {
-		err = fmt.Errorf("record %q: %w", stored, err)
+		return keyRefs{}, fmt.Errorf("record %q: %w", stored, err)
 	}
-	return keyRefs{stored, deadline, session}, err
+	return keyRefs{stored, kv.Deadline, kv.Session}, nil
 }
 
 // others returns the stored keys of the deadline and the session.
