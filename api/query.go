@@ -51,12 +51,6 @@ func (q *Query) parse(raw string) error {
 	return nil
 }
 
-// emptied returns a Query without parameters that reuses the memory of q.
-func (q *Query) emptied() Query {
-	clear(q.params) // they would keep the request's URL in memory
-	return Query{params: q.params[:0]}
-}
-
 // repeatable reports whether a parameter may be given more than once.
 func repeatable(name string) bool { return name == "tag" || name == "meta" }
 

@@ -21,11 +21,7 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// keepBuffer is the largest buffer, in bytes, that goes back to the pool.
-const keepBuffer = 64 << 10
-
-// Request is one request and its response. Requests are pooled: nothing of a Request may be used
-// after its handler has returned.
+// Request is one request and its response. It must not be used after its handler has returned.
 type Request struct {
 	// Key is the key in the path of KeyPattern, percent-decoded once.
 	Key []byte
@@ -87,20 +83,16 @@ func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request) {
 		w.Header()["Connection"] = closeConnection
 	}
 	w.Header()[requestIDHeader] = s.ids.of(hr.Header)
-	r := s.requests.Get().(*Request)
-	r.begin = time.Now()
-	r.s = s
-	r.route = rt
-	r.r = hr
-	r.w = r.ticket.Open(w, hr, rt.Exempt)
+	r := &Request{s: s, route: rt, r: hr, begin: time.Now()}
+	r.ticket, r.w = s.pools.NewTicket(w, hr, rt.Exempt)
 	if rt.Separate && !r.forwardedByAgent() {
 		r.ticket.Separate(rt.Pattern)
 	}
-	r.caller.Reset(s.service.Backend, &rt.action, (*origin)(r), r.ticket)
+	r.caller.Init(s.service.Backend, &rt.action, (*origin)(r), r.ticket)
 	r.caller.RequestID = w.Header()[requestIDHeader][0]
 	w.Header()["X-Content-Type-Options"] = noSniff
 	if rt.Pattern == KeyPattern {
-		r.Key = append(r.Key, hr.URL.Path[len(rt.surface.keyPrefix):]...)
+		r.Key = []byte(hr.URL.Path[len(rt.surface.keyPrefix):])
 	}
 	defer r.finish()
 	refused := cmp.Or(r.checkHeader(), s.checkHost(hr), checkOrigin(hr))
@@ -280,7 +272,7 @@ func (r *Request) finish() {
 	if !incomplete {
 		incomplete = !r.ticket.FlushIfLarge()
 	}
-	r.recycle()
+	r.ticket.Close()
 	if incomplete {
 		panic(http.ErrAbortHandler) // the client must not take a part for the complete response
 	}
@@ -339,24 +331,4 @@ func (r *Request) addSubjects(refused bool) {
 			r.caller.AddSubject([]byte(p.value))
 		}
 	}
-}
-
-// recycle returns the request to the pool, with its ticket and its small buffers.
-func (r *Request) recycle() {
-	s := r.s
-	r.ticket.Close()
-	r.caller.Reset(nil, nil, nil, nil)
-	*r = Request{
-		Key: r.Key[:0], Query: r.Query.emptied(), Body: reusable(r.Body), Out: reusable(r.Out),
-		ticket: r.ticket, caller: r.caller,
-	}
-	s.requests.Put(r)
-}
-
-// reusable empties a buffer. It drops a large one, which the pool would keep outside the budget.
-func reusable(b []byte) []byte {
-	if cap(b) > keepBuffer {
-		return nil
-	}
-	return b[:0]
 }

@@ -231,7 +231,7 @@ func (r *Request) fail(err error) {
 	if f.Status == http.StatusUnauthorized {
 		r.Header().Set("Www-Authenticate", "Bearer")
 	}
-	r.Out = reusable(r.Out)
+	r.Out = nil
 	status, contentType := r.route.surface.Error(r, f)
 	if err := r.ticket.Take(admission.ErrorText, len(r.Out)); err != nil { // an error may quote the request
 		r.status = status
@@ -261,7 +261,7 @@ func (r *Request) discardBody() {
 	rc := http.NewResponseController(r.w)
 	_ = rc.Flush()
 	r.Body = nil
-	r.Out = reusable(r.Out)
+	r.Out = nil
 	r.ticket.ReleaseBuffers()
 	if r.r.Header.Get("Expect") != "" {
 		return // the client has not begun, and net/http closes the connection

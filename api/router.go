@@ -26,16 +26,15 @@ type mounted struct {
 	Surface
 	mux    *chi.Mux
 	routes map[Endpoint]*route
-	// keyPrefix is the path before a key, and keys has the handlers of KeyPattern by method.
+	// keyPrefix is the path before a key.
 	keyPrefix string
-	keys      map[string]http.Handler
 	// wrongMethod responds with 405.
 	wrongMethod http.Handler
 }
 
 // mount adds a surface to the server's router.
 func (s *Server) mount(sf Surface) {
-	m := &mounted{Surface: sf, mux: chi.NewRouter(), routes: map[Endpoint]*route{}, keyPrefix: sf.Prefix + "/kv/", keys: map[string]http.Handler{}}
+	m := &mounted{Surface: sf, mux: chi.NewRouter(), routes: map[Endpoint]*route{}, keyPrefix: sf.Prefix + "/kv/"}
 	s.surfaces = append(s.surfaces, m)
 	s.mux.Mount(cmp.Or(sf.Prefix, "/"), m.mux)
 	m.wrongMethod = s.handler(m, refusal("method not allowed", m.refuseMethod))
@@ -58,7 +57,7 @@ func (s *Server) mount(sf Surface) {
 		for _, method := range methods {
 			switch rt.Pattern {
 			case KeyPattern:
-				m.keys[method] = h
+				m.mux.Method(method, "/kv/*", h)
 			case "":
 				s.mux.Method(method, sf.Prefix, h)
 			default:
@@ -111,10 +110,6 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if m.LoosePaths {
 			r = s.normalizePath(m, r)
 		}
-		if m.isKey(r.URL) {
-			cmp.Or(m.keys[r.Method], m.wrongMethod).ServeHTTP(w, r)
-			return
-		}
 	}
 	s.mux.ServeHTTP(w, s.escapeRest(r))
 }
@@ -152,14 +147,6 @@ func (s *Server) normalizePath(m *mounted, r *http.Request) *http.Request {
 	return r
 }
 
-// isKey reports whether a path names a key. The prefix must not be encoded: "/kv%2Fa" is not a key.
-func (m *mounted) isKey(u *url.URL) bool {
-	if len(m.keys) == 0 || !strings.HasPrefix(u.Path, m.keyPrefix) {
-		return false
-	}
-	return u.RawPath == "" || strings.HasPrefix(u.RawPath, m.keyPrefix)
-}
-
 // escapeRest returns the request with the slashes encoded that belong to a parameter, see
 // Route.Pattern. With a wildcard of chi, GET /service/{id} would also match
 // /service/deregister/{id}, which must get 405.
@@ -171,7 +158,8 @@ func (s *Server) escapeRest(r *http.Request) *http.Request {
 			longest = before
 		}
 	}
-	if longest == "" || !strings.Contains(path[len(longest):], "/") {
+	isKey := strings.HasSuffix(longest, "/kv/") // its route has a wildcard
+	if longest == "" || isKey || !strings.Contains(path[len(longest):], "/") {
 		return r
 	}
 	r = r.Clone(r.Context())
@@ -185,9 +173,6 @@ func (m *mounted) refuseMethod(r *Request) error {
 	path := cmp.Or(strings.TrimPrefix(cmp.Or(u.RawPath, u.Path), m.Prefix), "/")
 	methods := []string{http.MethodGet, http.MethodHead, http.MethodPut, http.MethodPost, http.MethodDelete}
 	return r.WrongMethod(slices.DeleteFunc(methods, func(method string) bool {
-		if m.isKey(u) {
-			return m.keys[method] == nil
-		}
 		return !m.mux.Match(chi.NewRouteContext(), method, path)
 	})...)
 }

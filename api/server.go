@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"net"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/go-chi/chi/v5"
@@ -51,9 +50,8 @@ type Server struct {
 	// beforeParams has the paths that precede a parameter with slashes, see escapeRest.
 	beforeParams []string
 
-	requests sync.Pool // *Request
-	ids      *requestIDs
-	machine  machine
+	ids     *requestIDs
+	machine machine
 
 	pools      *admission.Pools
 	delegating *fair.Pool // see Request.Delegate
@@ -79,7 +77,6 @@ func New(cfg Config, svc *service.Service, surfaces ...Surface) *Server {
 			WriteTimeout:   writeTimeout,
 		}),
 	}
-	s.requests.New = func() any { return &Request{ticket: s.pools.NewTicket()} }
 	s.metrics = newMetrics(cfg, s)
 	s.mux.MethodNotAllowed(s.unknownMethod)
 	for _, sf := range surfaces {

@@ -60,8 +60,8 @@ type Route struct {
 	NoHead bool
 }
 
-// KeyPattern is the pattern of the routes for one key. They do not go through chi, which would
-// allocate a context and a copy of every request.
+// KeyPattern is the pattern of the routes for one key. The key is the rest of the path, and may be
+// empty.
 const KeyPattern = "/kv/{key}"
 
 // HeaderSecret returns the secret in the header X-Konsul-Token or Authorization; "" = none.

@@ -152,11 +152,11 @@ func dropHopByHop(h http.Header) {
 }
 
 // attachBody gives f the body of r. net/http may read a body after the response has arrived, but r
-// is pooled: after stop, nothing uses r.
+// ends with its handler: after stop, nothing uses r.
 func attachBody(ctx context.Context, r *api.Request, f *apicall.Forwarded) (stop func(), err error) {
 	complete, err := r.ReadStart(maxBuffered)
 	f.Body = r.Body
-	r.Body = nil // the next request must not reuse the buffer
+	r.Body = nil
 	if complete || err != nil {
 		return func() {}, err
 	}

@@ -70,13 +70,11 @@ func (b *budget) used() int64 {
 	return b.held.Size()
 }
 
-// reset prepares an empty claim for a request of client.
-func (c *claim) reset(b *budget, client Client, owner fair.Owner) {
+// init prepares a new claim for a request of client.
+func (c *claim) init(b *budget, client Client, owner fair.Owner) {
 	c.budget = b
 	c.client = client
 	c.owner = owner
-	c.lowPriority = false
-	c.lost.Store(false)
 }
 
 // setOwner makes the claim count for another owner.

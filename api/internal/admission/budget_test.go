@@ -16,8 +16,8 @@ func TestAWaitForMemoryEndsWithItsContext(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := newBudget(10)
 		var holder, waiter claim
-		holder.reset(m, new(conn), fair.Owner{})
-		waiter.reset(m, new(conn), fair.Owner{})
+		holder.init(m, new(conn), fair.Owner{})
+		waiter.init(m, new(conn), fair.Owner{})
 		require.True(t, holder.take(10, inOrder))
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
@@ -32,8 +32,8 @@ func TestASilentClientLosesItsMemory(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m, stream := newBudget(10), newStream(new(conn), nil)
 		var silent, waiter claim
-		silent.reset(m, stream, fair.Owner{})
-		waiter.reset(m, new(conn), fair.Owner{})
+		silent.init(m, stream, fair.Owner{})
+		waiter.init(m, new(conn), fair.Owner{})
 		require.True(t, silent.take(10, inOrder))
 		stream.AwaitBody()
 		begin := time.Now()
@@ -57,8 +57,8 @@ func TestAClaimThatIsRevokedWhileItWaitsGetsNoMemoryButKeepsItsClient(t *testing
 		m := newBudget(10)
 		stream := uncutClient{newStream(new(conn), nil), t}
 		var body, other claim
-		body.reset(m, stream, fair.Owner{})
-		other.reset(m, new(conn), fair.Owner{})
+		body.init(m, stream, fair.Owner{})
+		other.init(m, new(conn), fair.Owner{})
 		require.True(t, body.take(10, inOrder))
 		stream.AwaitBody()
 		time.AfterFunc(2*silenceGrace, func() { other.take(1, atOnce) })
@@ -70,7 +70,7 @@ func TestAClaimThatIsRevokedWhileItWaitsGetsNoMemoryButKeepsItsClient(t *testing
 func TestAnOverdraftEndsAtTwiceTheBudget(t *testing.T) {
 	m := newBudget(100)
 	var c claim
-	c.reset(m, (*conn)(nil), fair.Owner{})
+	c.init(m, (*conn)(nil), fair.Owner{})
 	if !c.take(100, overdraw) || !c.take(60, overdraw) || !c.take(40, overdraw) || c.take(1, overdraw) {
 		t.Errorf("%d bytes are taken, want 200", m.used())
 	}

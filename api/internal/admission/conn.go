@@ -91,7 +91,7 @@ func newConn(l *listener, nc net.Conn) *conn {
 		c.unexamined.Set(time.Now())
 	}
 	c.send = c.sendSome
-	c.claim.reset(l.memory, c, owner)
+	c.claim.init(l.memory, c, owner)
 	c.inHeader.Store(true)
 	c.silent.Set(time.Now())
 	return c

@@ -11,14 +11,24 @@ import (
 	"github.com/neogan74/konsul/internal/fair"
 )
 
-// Ticket records what one request has taken from the pools. Its life is Open, any other methods,
-// Finish and Close; then it can be opened for another request. It is not safe for concurrent use.
+// Ticket records what one request has taken from the pools. Call Finish and then Close when the
+// request ends. It is not safe for concurrent use.
 type Ticket struct {
-	pools *Pools
-	// Other goroutines revoke claims, so Close must not overwrite these with the rest.
+	pools   *Pools
+	request *http.Request
+	writer  http.ResponseWriter
+	client  Client
+	exempt  bool
+	owner   fair.Owner
+
+	// Other goroutines may revoke these.
 	buffers, decoded, retained claim
 	inFlight, waiting, turn    poolSlot
-	ticketState
+
+	waits  interrupter
+	slot   *slot // nil if the request is no job
+	waited time.Duration
+	sizes  sizes
 }
 
 // poolSlot is a ticket's slot in a pool that counts requests.
@@ -57,46 +67,24 @@ func (p *poolSlot) release() {
 	}
 }
 
-// ticketState is the part of a Ticket that Close clears.
-type ticketState struct {
-	request *http.Request
-	writer  http.ResponseWriter
-	client  Client
-	exempt  bool
-	owner   fair.Owner
-
-	waits  interrupter
-	slot   *slot // nil if the request is no job
-	waited time.Duration
-	sizes  sizes
-}
-
-// NewTicket returns a closed ticket.
-func (p *Pools) NewTicket() *Ticket {
-	t := &Ticket{pools: p}
+// NewTicket returns the ticket of a request, and the writer that the response must use. An exempt
+// request, such as a health check, needs neither admission nor a turn. Its memory counts.
+func (p *Pools) NewTicket(w http.ResponseWriter, r *http.Request, exempt bool) (*Ticket, http.ResponseWriter) {
+	t := &Ticket{pools: p, request: r, exempt: exempt, owner: fair.Client("", r.RemoteAddr)}
+	t.client, t.writer = clientOf(w, r)
+	t.waits.writes.Store(r.Method != http.MethodGet && r.Method != http.MethodHead)
+	t.buffers.init(p.buffers, t.client, t.owner)
 	t.buffers.waits = &t.waits
+	t.decoded.init(p.decoded, t.client, t.owner)
 	t.decoded.waits = &t.waits
+	t.retained.init(p.retained, t.client, t.owner)
 	t.retained.waits = &t.waits
 	t.inFlight.pool = p.inFlight
+	t.inFlight.claim.Size = 1
 	t.turn.pool = p.turns
 	t.waiting.pool = p.waiting
 	t.waiting.claim.Revoke = func() { t.waits.interrupt(errTooManyWaiting) }
-	return t
-}
-
-// Open assigns the ticket to a request, and returns the writer that the response must use. An
-// exempt request, such as a health check, needs neither admission nor a turn. Its memory counts.
-func (t *Ticket) Open(w http.ResponseWriter, r *http.Request, exempt bool) http.ResponseWriter {
-	t.request = r
-	t.exempt = exempt
-	t.inFlight.claim.Size = 1
-	t.owner = fair.Client("", r.RemoteAddr)
-	t.waits.writes.Store(r.Method != http.MethodGet && r.Method != http.MethodHead)
-	t.client, t.writer = clientOf(w, r)
-	t.buffers.reset(t.pools.buffers, t.client, t.owner)
-	t.decoded.reset(t.pools.decoded, t.client, t.owner)
-	t.retained.reset(t.pools.retained, t.client, t.owner)
-	return t.writer
+	return t, t.writer
 }
 
 // Finish stops counting the request as in progress or as waiting. The request keeps its memory
@@ -112,7 +100,6 @@ func (t *Ticket) Close() {
 	t.decoded.release()
 	t.retained.release()
 	t.client.endRequest()
-	t.ticketState = ticketState{}
 }
 
 // Owner returns for whom the request counts in shared pools.

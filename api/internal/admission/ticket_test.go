@@ -32,8 +32,7 @@ func openWith(ctx context.Context, p *Pools, host, method string) *Ticket {
 	r := httptest.NewRequestWithContext(ConnContext(ctx, new(conn)), method, "/", nil)
 	r.RemoteAddr = "10.0.0." + host + ":1"
 	r.ProtoMajor = 2
-	ticket := p.NewTicket()
-	ticket.Open(httptest.NewRecorder(), r, false)
+	ticket, _ := p.NewTicket(httptest.NewRecorder(), r, false)
 	return ticket
 }
 

@@ -81,17 +81,13 @@ type Caller struct {
 	mustAudit bool
 }
 
-// Reset prepares c for a request, so that callers can be pooled. Until Authorize has succeeded, an
-// operation with c panics.
-func (c *Caller) Reset(b *Backend, a *Action, o Origin, t *admission.Ticket) {
-	// A composite literal would stay in the stack frame of each waiting request.
-	buffer := c.subjects.json[:0]
-	*c = Caller{}
+// Init prepares a zero Caller for a request. Until Authorize has succeeded, an operation with c
+// panics.
+func (c *Caller) Init(b *Backend, a *Action, o Origin, t *admission.Ticket) {
 	c.backend = b
 	c.action = a
 	c.origin = o
 	c.ticket = t
-	c.subjects.json = buffer
 }
 
 // Inherit makes c the caller of one operation in the request of parent. It has the identity of
@@ -99,7 +95,8 @@ func (c *Caller) Reset(b *Backend, a *Action, o Origin, t *admission.Ticket) {
 // concurrently while the request is admitted and has no turn, because they then only read its
 // ticket.
 func (c *Caller) Inherit(parent *Caller, a *Action) {
-	c.Reset(parent.backend, a, parent.origin, parent.ticket)
+	*c = Caller{} // it may have served the previous operation
+	c.Init(parent.backend, a, parent.origin, parent.ticket)
 	c.RequestID = parent.RequestID
 	c.access = parent.access
 }
