@@ -207,7 +207,7 @@ func (c *checker) checkResult(txn *command.Txn, o outcome, attempt *call) {
 		}
 	}
 	want := expectedResults(txn, o)
-	if attempt.node == goClient {
+	if attempt.node == goClient && len(txn.Compare) == 0 {
 		want[0] = goResult(txn.Then[0], want[0])
 	}
 	if err != nil || got.Succeeded != o.result.Succeeded || !slices.Equal(got.Results, want) {

@@ -140,7 +140,7 @@ func (c *client) write(m *member, ch change, retry bool) *call {
 		case c.tenant != nil:
 			attempt = c.tenant.send(c, m, ch.request)
 		case c.crowd != nil && (len(w.attempts) == 0 || c.rand.IntN(2) == 0):
-			attempt = c.callGo(ch.request, goWrite(w.txn.Then[0], ch.request.idempotencyKey))
+			attempt = c.callGo(ch.request, goWrite(w.txn, ch.request.idempotencyKey))
 		default:
 			attempt = c.run.send(m, ch.request)
 		}

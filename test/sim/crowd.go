@@ -116,11 +116,13 @@ func (c *client) writeInCrowd() {
 	key := pick(c.rand, someKeys...)
 	cas := pick(c.rand, nil, nil, nil, new(c.modified[key]))
 	var ch change
-	switch c.rand.IntN(6) {
+	switch c.rand.IntN(7) {
 	case 0:
 		ch = single(c.addition())
 	case 1:
 		ch = single(&command.Op{Kind: command.Op_DELETE, Key: []byte(key), Cas: cas})
+	case 2:
+		ch = transaction(c.setEither(key))
 	default:
 		ch = c.put(key, cas, c.ttl())
 	}
@@ -129,8 +131,17 @@ func (c *client) writeInCrowd() {
 	c.modified[key] = written.ModifyIndex
 }
 
+// setEither returns a transaction that sets key if that has changed, and otherwise any key.
+func (c *client) setEither(key string) *command.Txn {
+	return &command.Txn{
+		Compare: []*command.Compare{{Key: []byte(key), Target: command.Compare_MODIFY_INDEX, Operator: command.Compare_GREATER, Number: c.modified[key]}},
+		Then:    []*command.Op{{Kind: command.Op_SET, Key: []byte(key), Value: c.value()}},
+		Else:    []*command.Op{{Kind: command.Op_SET, Key: []byte(pick(c.rand, someKeys...)), Value: c.value()}},
+	}
+}
+
 // goCall calls a method of the Go client with an option, and returns its result as the API has it.
-type goCall func(context.Context, *konsul.Client, konsul.Option) (entry, error)
+type goCall func(context.Context, *konsul.Client, konsul.Option) (any, error)
 
 // callGo is run.send through the Go client of the crowd.
 func (c *client) callGo(req request, do goCall) *call {
@@ -154,7 +165,7 @@ func (c *client) callGo(req request, do goCall) *call {
 }
 
 func goGet(r *read) goCall {
-	return func(ctx context.Context, api *konsul.Client, meta konsul.Option) (entry, error) {
+	return func(ctx context.Context, api *konsul.Client, meta konsul.Option) (any, error) {
 		options := []konsul.ReadOption{meta}
 		if r.stale {
 			options = append(options, konsul.MaxStale(r.maxStale))
@@ -164,8 +175,21 @@ func goGet(r *read) goCall {
 	}
 }
 
-func goWrite(op *command.Op, idempotencyKey string) goCall {
-	return func(ctx context.Context, api *konsul.Client, meta konsul.Option) (entry, error) {
+// goTxn sends a transaction from setEither.
+func goTxn(txn *command.Txn, idempotencyKey string) goCall {
+	set := func(ops []*command.Op) konsul.Op { return konsul.OpSet(string(ops[0].Key), ops[0].Value) }
+	changed := konsul.CompareModifyIndex(string(txn.Compare[0].Key), ">", txn.Compare[0].Number)
+	return func(ctx context.Context, api *konsul.Client, meta konsul.Option) (any, error) {
+		return api.Txn().If(changed).Then(set(txn.Then)).Else(set(txn.Else)).Commit(ctx, meta, konsul.IdempotencyKey(idempotencyKey))
+	}
+}
+
+func goWrite(txn *command.Txn, idempotencyKey string) goCall {
+	if len(txn.Compare) > 0 {
+		return goTxn(txn, idempotencyKey)
+	}
+	op := txn.Then[0]
+	return func(ctx context.Context, api *konsul.Client, meta konsul.Option) (any, error) {
 		options := []konsul.WriteOption{meta, konsul.IdempotencyKey(idempotencyKey)}
 		if op.Cas != nil {
 			options = append(options, konsul.CAS(*op.Cas))
