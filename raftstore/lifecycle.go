@@ -142,7 +142,7 @@ func (s *Store) shutdown(ctx context.Context) error {
 func (s *Store) drain(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 4*(s.cfg.LeaderLease+s.cfg.Heartbeat))
 	defer cancel()
-	for s.queue.slots.inUse() > 0 || s.indexes.busy() || s.getsCommands() {
+	for s.queue.slots.inUse() > 0 || s.responding.Load() > 0 || s.indexes.busy() || s.getsCommands() {
 		if sleep.For(ctx, 5*time.Millisecond) != nil {
 			return
 		}

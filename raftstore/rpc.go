@@ -63,6 +63,8 @@ func (s *Store) registerMethods() {
 // one logs the cause of an error or a delay, with the same request id.
 func (s *Store) handleApply(ctx context.Context, from string, data []byte) ([]byte, error) {
 	s.forwarded.Set(time.Now())
+	s.responding.Add(1)
+	defer s.responding.Add(-1)
 	var timing Timing
 	res, err := s.proposeForwarded(withTiming(ctx, &timing), from, data)
 	if took := timing.total(); took >= SlowRequest {

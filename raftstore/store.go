@@ -56,8 +56,10 @@ type Store struct {
 	files   *startup.Files
 	server  *peer.Server
 	running running
-	// forwarded is when a follower last sent a command.
-	forwarded mono.Instant
+	// forwarded is when a follower last sent a command, and responding counts the commands that
+	// have no response yet.
+	forwarded  mono.Instant
+	responding atomic.Int64
 
 	closeOnce sync.Once
 	shutErr   error
