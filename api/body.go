@@ -82,7 +82,7 @@ func (r *Request) receive(subject string, limit int) error {
 			return err
 		}
 	}
-	r.Body = grow(r.Body[:0], min(most, admission.SmallSize))
+	r.Body = make([]byte, 0, min(most, admission.SmallSize))
 	for {
 		n, err := r.r.Body.Read(r.Body[len(r.Body):cap(r.Body)])
 		r.Body = r.Body[:len(r.Body)+n]
@@ -99,7 +99,8 @@ func (r *Request) receive(subject string, limit int) error {
 			if err := r.ticket.Take(admission.Body, more); err != nil {
 				return err
 			}
-			r.Body = grow(r.Body, more)
+			// slices.Grow would allocate more than the ticket has counted.
+			r.Body = append(make([]byte, 0, len(r.Body)+more), r.Body...)
 		}
 	}
 }
@@ -113,14 +114,6 @@ func (r *Request) bodyError(err error) error {
 		return apierror.ErrClientGone
 	}
 	return apierror.BadRequest("the request's body did not arrive: %v", err)
-}
-
-// grow adds capacity for n more bytes.
-func grow(b []byte, n int) []byte {
-	if cap(b)-len(b) >= n {
-		return b
-	}
-	return append(make([]byte, 0, len(b)+n), b...)
 }
 
 // Unsupported returns the error for a body in a form that the endpoint does not read.

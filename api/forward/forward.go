@@ -156,7 +156,6 @@ func dropHopByHop(h http.Header) {
 func attachBody(ctx context.Context, r *api.Request, f *apicall.Forwarded) (stop func(), err error) {
 	complete, err := r.ReadStart(maxBuffered)
 	f.Body = r.Body
-	r.Body = nil
 	if complete || err != nil {
 		return func() {}, err
 	}

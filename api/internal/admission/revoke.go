@@ -35,8 +35,7 @@ func longestSilent[T comparable](held *fair.Set[T], grace time.Duration, silence
 // interrupter lets a pool end the wait of a request that must give way to a smaller owner, so that
 // its client gets a response. It is safe for concurrent use.
 //
-// A pool calls interrupt under its own lock, before it forgets the request. Otherwise the ticket
-// could belong to the next request already.
+// A pool calls interrupt under its own lock, before it forgets the request.
 type interrupter struct {
 	mu    sync.Mutex
 	end   context.CancelCauseFunc // nil while the request does not wait

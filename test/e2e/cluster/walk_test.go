@@ -119,8 +119,7 @@ type route struct {
 func (r route) path() string   { return r.surface.Prefix + r.Pattern }
 func (r route) String() string { return r.Method + " " + r.path() }
 
-// allRoutes returns the tables that the router mounts. chi.Walk would miss the routes of keys,
-// which do not go through chi.
+// allRoutes returns the tables that the router mounts.
 func allRoutes(t testing.TB) (all []route) {
 	t.Helper()
 	svc := service.New(service.Config{}, apitest.NewLocal(t), &apitest.Cluster{})
