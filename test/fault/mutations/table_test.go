@@ -40,7 +40,7 @@ var mutations = []mutation{
 		name: "no fsync of the engine", file: "internal/persistence/mvcc/durable.go",
 		old: "eng.logs.Sync(ctx)", new: "ctx.Err()",
 		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestPowerCut",
-		message: `durable data is lost: .*`,
+		message: `engine is corrupt: .* that were durable.*`,
 	},
 	{
 		name: "a read without the leadership check", file: "raftstore/readindex.go",
@@ -374,7 +374,7 @@ var mutations = []mutation{
 	},
 	{
 		name: "a session without an owner check", file: "fsm/session.go",
-		old: "tx.operator || acl.Owns(tx.author, ses.Owner)", new: "true",
+		old: "tx.operator || acl.Owns(tx.author, ses.Owner)", new: "true || acl.Owns(tx.author, ses.Owner)",
 		faults: "transfer", message: `another name has used a session`,
 	},
 	{
