@@ -134,8 +134,12 @@ func (d *disk) leave(free int64) (string, error) {
 	if err := syscall.Statfs(d.mount, &fs); err != nil {
 		return "", err
 	}
+	var taken int64 // by earlier calls
+	if info, err := os.Stat(path); err == nil {
+		taken = info.Size()
+	}
 	if rest := int64(fs.Bfree)*fs.Bsize - free; rest > 0 {
-		return path, sh("fallocate -l %d %s", rest, path)
+		return path, sh("fallocate -o %d -l %d %s", taken, rest, path)
 	}
 	return path, nil
 }

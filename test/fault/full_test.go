@@ -156,9 +156,13 @@ func TestTheHistoryGivesWayToWrites(t *testing.T) {
 	before := historySize(t, n)
 	require.Greater(t, before, int64(45<<20))
 
-	_, err := d.leave(smallDiskReserve + before/2)
-	must(t, err)
-	testkit.Until(t, "a shorter history", func() bool { return historySize(t, n) < before*3/4 })
+	// The engine may still flush memtables, and free enough space for the history. So the other
+	// program takes that space, too.
+	testkit.Until(t, "a shorter history", func() bool {
+		_, err := d.leave(smallDiskReserve + before/2)
+		must(t, err)
+		return historySize(t, n) < before*3/4
+	})
 	last := putRandom(t, n, "busy")
 	n.Restart() // so that no change comes from memory
 	n.WaitReady(testkit.Timeout)
