@@ -221,7 +221,8 @@ func (db *DB) MaxVersion() uint64 {
 		return 0
 	}
 	defer eng.release()
-	return eng.bdb.MaxVersion()
+	// Badger's MaxVersion would race with the writes of the sweeper.
+	return max(eng.versionAtOpen, eng.newestWrite.Load())
 }
 
 // IsNoSpace reports whether err means that the disk has no space, inodes or quota left.

@@ -56,7 +56,7 @@ type engineDir struct {
 	// savedFloor is the floor in state.json, and discardVersion the one that Badger was given. The
 	// DB's floorMu guards them.
 	savedFloor, discardVersion uint64
-	// newestWrite is the newest version that an Update has written to Badger, or is writing.
+	// newestWrite is the newest version that is or was being written since Badger was opened.
 	// newestAtSweep is its value when the sweeper last finished writing tombstones with old
 	// versions; see updateDiscardVersion.
 	newestWrite, newestAtSweep atomic.Uint64

@@ -92,6 +92,7 @@ func (db *DB) buildInMemory(ctx context.Context, sr snapshot.Source) (*engineDir
 		eng.shut()
 		return nil, err
 	}
+	eng.newestWrite.Store(eng.bdb.MaxVersion())
 	index := sr.Header().Index
 	eng.durable.Store(index)
 	eng.floor.Store(index)
