@@ -214,6 +214,8 @@ func TestSecondNamesGo(t *testing.T) {
 		}
 	}
 	testkit.Until(t, "the end of the flushes", func() bool {
+		// A second name stays while a mark names its log, and only a new index replaces the marks.
+		put(t, db, db.Published()+1, "kv:last", "")
 		if err := db.MakeDurable(context.Background(), db.Published()); err != nil {
 			t.Fatal(err)
 		}
@@ -224,8 +226,7 @@ func TestSecondNamesGo(t *testing.T) {
 		}
 		for name := range held {
 			if _, err := os.Stat(filepath.Join(db.engine.Load().dir, name)); err != nil {
-				delete(held, name)
-				return len(held) == 0
+				return false
 			}
 		}
 		return len(held) <= 4
