@@ -73,7 +73,7 @@ func checkJoin(req JoinRequest) error {
 var (
 	nodeID = regexp.MustCompile(`^[A-Za-z0-9._-]{1,128}$`)
 	// hostName is a name or an IP address, an IPv6 one with or without a zone.
-	hostName = regexp.MustCompile(`^[A-Za-z0-9._:%-]{1,255}$`)
+	hostName = regexp.MustCompile(`^[A-Za-z0-9._:%-]+$`)
 )
 
 func checkAddress(name, addr string) error {
@@ -86,7 +86,7 @@ func checkAddress(name, addr string) error {
 	}
 	number, err := strconv.ParseUint(port, 10, 16)
 	validPort := err == nil && number != 0
-	validHost := hostName.MatchString(host) && !net.ParseIP(host).IsUnspecified()
+	validHost := len(host) <= 255 && hostName.MatchString(host) && !net.ParseIP(host).IsUnspecified()
 	if !validPort || !validHost {
 		return &InvalidError{Field: name, Why: fmt.Sprintf("%q is not an address that other nodes can reach", addr)}
 	}

@@ -48,7 +48,11 @@ func (r *Result) check(p *problems) {
 	oneOf(report, "log.format", r.Log.Format, "text", "json")
 }
 
-var hostName = regexp.MustCompile(`^[A-Za-z0-9._-]{1,253}$`)
+var hostName = regexp.MustCompile(`^[A-Za-z0-9._-]+$`)
+
+// isHostName checks the length separately. As part of the pattern, it would cost each process
+// hundreds of kilobytes.
+func isHostName(name string) bool { return len(name) <= 253 && hostName.MatchString(name) }
 
 var consoleLink = regexp.MustCompile(`^[^=]+=https?://[^/?#@\s]+$`)
 
@@ -70,7 +74,7 @@ func (r *Result) checkHTTP(report reportFunc) {
 		}
 	}
 	for _, name := range r.HTTP.AllowedHosts {
-		if name != "*" && !hostName.MatchString(strings.TrimPrefix(name, "*.")) {
+		if name != "*" && !isHostName(strings.TrimPrefix(name, "*.")) {
 			report("http.allowed_hosts", "%q is not a host name, *.DOMAIN or *; leave out the scheme and the port", name)
 		}
 	}

@@ -75,7 +75,7 @@ func tlsCert() *cobra.Command {
 		Args:    args(1, 100),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			for _, name := range names {
-				if !certName.MatchString(name) {
+				if len(strings.TrimPrefix(name, "*.")) > 251 || !certName.MatchString(name) {
 					return usage(cmd, "%q is neither a host name nor an IP address", name)
 				}
 			}
@@ -112,7 +112,7 @@ func tlsCert() *cobra.Command {
 
 // certName is a host name, with or without a leading *., or an IP address. It is part of a file's
 // name.
-var certName = regexp.MustCompile(`^(\*\.)?[A-Za-z0-9_:][A-Za-z0-9._:-]{0,250}$`)
+var certName = regexp.MustCompile(`^(\*\.)?[A-Za-z0-9_:][A-Za-z0-9._:-]*$`)
 
 func (f *certFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringVarP(&f.dir, "out", "o", ".", "directory of the authority and the certificates")
