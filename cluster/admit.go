@@ -15,6 +15,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
 // Join handles POST /cluster/join: it adds a node to the cluster, or updates a member. Any node
@@ -58,7 +59,7 @@ func wrongCluster(its, own string) error {
 
 // checkJoin refuses addresses that no node could dial.
 func checkJoin(req JoinRequest) error {
-	if !nodeID.MatchString(req.NodeID) {
+	if !datadir.ValidNodeID(req.NodeID) {
 		return &InvalidError{Field: "node_id", Why: "must be 1 to 128 of A-Z a-z 0-9 . _ -"}
 	}
 	if err := checkAddress("address", req.Address); err != nil {
@@ -70,11 +71,8 @@ func checkJoin(req JoinRequest) error {
 	return checkAddress("api_address", strings.TrimPrefix(req.APIAddress, "https://"))
 }
 
-var (
-	nodeID = regexp.MustCompile(`^[A-Za-z0-9._-]{1,128}$`)
-	// hostName is a name or an IP address, an IPv6 one with or without a zone.
-	hostName = regexp.MustCompile(`^[A-Za-z0-9._:%-]+$`)
-)
+// hostName is a name or an IP address, an IPv6 one with or without a zone.
+var hostName = regexp.MustCompile(`^[A-Za-z0-9._:%-]+$`)
 
 func checkAddress(name, addr string) error {
 	if addr == "" {

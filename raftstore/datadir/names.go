@@ -95,10 +95,12 @@ func (id *Identity) loadNodeID(configured string) error {
 	return statefile.Replace(path, []byte(id.nodeID+"\n"))
 }
 
-// ValidNodeID reports whether id is 1 to 128 of A-Z a-z 0-9 . _ -, as in the configuration.
-func ValidNodeID(id string) bool { return nodeIDPattern.MatchString(id) }
+// ValidNodeID reports whether id is 1 to 128 of A-Z a-z 0-9 . _ -.
+func ValidNodeID(id string) bool { return len(id) <= maxNodeID && nodeIDPattern.MatchString(id) }
 
-var nodeIDPattern = regexp.MustCompile(`^[A-Za-z0-9._-]{1,128}$`)
+const maxNodeID = 128
+
+var nodeIDPattern = regexp.MustCompile(`^[A-Za-z0-9._-]+$`)
 
 // loadDirectoryID reads the directory id. It makes one for a new directory.
 func (id *Identity) loadDirectoryID() error {

@@ -15,13 +15,12 @@ import (
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
 // minMemTable is the smallest memtable with which the largest log entry fits in one engine
 // batch.
 const minMemTable = 8 << 20
-
-var nodeIDPattern = regexp.MustCompile(`^[A-Za-z0-9._-]{1,128}$`)
 
 // check checks the values and their combinations.
 func (r *Result) check(p *problems) {
@@ -196,16 +195,21 @@ func (r *Result) checkBackup(report reportFunc) {
 	if r.Backup.Keep < 0 {
 		report("backup.keep", "must not be negative; 0 keeps all")
 	}
-	if !nodeIDPattern.MatchString(r.Backup.Node) {
+	if !datadir.ValidNodeID(r.Backup.Node) {
 		report("backup.node", "%q is not a node id; %s selects the current leader", r.Backup.Node, BackupByLeader)
 	}
 }
 
-// datacenterPattern matches one label of a DNS name.
-var datacenterPattern = regexp.MustCompile(`^[a-z0-9_-]{1,63}$`)
+// The limits of dns.domain. A datacenter is one label of a DNS name.
+const maxDomainLabels, maxLabel = 4, 63
+
+var labelPattern = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)
+
+// isLabel reports whether s is 1 to maxLen of A-Z a-z 0-9 _ -.
+func isLabel(s string, maxLen int) bool { return len(s) <= maxLen && labelPattern.MatchString(s) }
 
 func (r *Result) checkCatalog(report reportFunc) {
-	if !datacenterPattern.MatchString(r.Datacenter) {
+	if !isLabel(r.Datacenter, maxLabel) || r.Datacenter != strings.ToLower(r.Datacenter) {
 		report("datacenter", "%q must be 1 to 63 of a-z 0-9 _ -", r.Datacenter)
 	}
 	if r.Node.Name != "" && keys.CheckName(r.Node.Name) != nil {
@@ -218,7 +222,7 @@ func (r *Result) checkCatalog(report reportFunc) {
 	for _, text := range r.Node.Meta {
 		key, value, found := strings.Cut(text, "=")
 		switch {
-		case !found || !metaKeyPattern.MatchString(key) || len(value) > maxMetaValue || !utf8.ValidString(value):
+		case !found || !isLabel(key, maxMetaKey) || len(value) > maxMetaValue || !utf8.ValidString(value):
 			report("node.meta", "%q must be key=value, with a key of 1 to 128 of A-Z a-z 0-9 _ - and a value of at most %d bytes", text, maxMetaValue)
 		case strings.HasPrefix(key, "consul-"):
 			report("node.meta", "%q: keys that begin with consul- are set by the node itself", text)
@@ -231,7 +235,12 @@ func (r *Result) checkCatalog(report reportFunc) {
 	atLeast(report, "registry_quota", r.RegistryQuota, 1<<20)
 }
 
-var domainPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,63}(\.[A-Za-z0-9_-]{1,63}){0,3}\.?$`)
+// isDomain reports whether s is a valid dns.domain, with or without a final dot.
+func isDomain(s string) bool {
+	labels := strings.Split(strings.TrimSuffix(s, "."), ".")
+	invalid := func(label string) bool { return !isLabel(label, maxLabel) }
+	return len(labels) <= maxDomainLabels && !slices.ContainsFunc(labels, invalid)
+}
 
 func (r *Result) checkDNS(report reportFunc) {
 	if r.DNS.Addr != "" {
@@ -239,7 +248,7 @@ func (r *Result) checkDNS(report reportFunc) {
 			report("dns.addr", "%v", err)
 		}
 	}
-	if !domainPattern.MatchString(r.DNS.Domain) {
+	if !isDomain(r.DNS.Domain) {
 		report("dns.domain", "%q is not a domain of at most four labels", r.DNS.Domain)
 	}
 	for _, addr := range r.DNS.Servers() {
@@ -256,10 +265,8 @@ func (r *Result) checkDNS(report reportFunc) {
 	within(report, "dns.ttl", r.DNS.TTL, 0, 7*24*time.Hour)
 }
 
-// maxNodeMeta and maxMetaValue are Consul's limits.
-const maxNodeMeta, maxMetaValue = 60, 512
-
-var metaKeyPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,128}$`)
+// The limits of node.meta are those of Consul.
+const maxNodeMeta, maxMetaKey, maxMetaValue = 60, 128, 512
 
 func (r *Result) checkEngine(report reportFunc) {
 	b := r.Persistence.Badger
@@ -290,7 +297,7 @@ func (r *Result) checkRaftAddresses(report reportFunc) {
 }
 
 func (r *Result) checkCluster(report reportFunc) {
-	if r.Raft.NodeID != "" && !nodeIDPattern.MatchString(r.Raft.NodeID) {
+	if r.Raft.NodeID != "" && !datadir.ValidNodeID(r.Raft.NodeID) {
 		report("raft.node_id", "%q must be 1 to 128 of A-Z a-z 0-9 . _ -", r.Raft.NodeID)
 	}
 	if record.NamesShared(r.Raft.NodeID) {
