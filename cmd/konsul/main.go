@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"runtime"
 	"syscall"
 
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
@@ -30,6 +31,10 @@ type program struct {
 }
 
 func main() {
+	if len(os.Args) > 1 && os.Args[1] == "host-agent" {
+		// A host agent serves no heap profile, so the samples would only waste 0.5 MB.
+		runtime.MemProfileRate = 0
+	}
 	signals := make(chan os.Signal, 4)
 	os.Exit(run(context.Background(), os.Args[1:], program{
 		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, env: os.Environ(), signals: signals,
