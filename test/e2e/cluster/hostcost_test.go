@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -30,11 +32,25 @@ func percentOfCore(cpu time.Duration, begin time.Time) float64 {
 	return 100 * cpu.Seconds() / time.Since(begin).Seconds()
 }
 
+// restartInstalled restarts the agent from an installed copy of its program, as a host runs it.
+// Linux maps up to 4 MB more of a file that the linker has just written, and the amount varies.
+func restartInstalled(b *testing.B, agent *harness.Node) {
+	b.Helper()
+	path := filepath.Join(b.TempDir(), "konsul")
+	out, err := exec.CommandContext(b.Context(), "install", agent.Binary(), path).CombinedOutput()
+	require.NoError(b, err, "%s", out)
+	agent.Kill9()
+	agent.SetBinary(path)
+	agent.Start()
+	agent.WaitReady(testkit.Timeout)
+}
+
 // Half of the services have an HTTP check, and the others update a TTL check, each every 10 s.
 func BenchmarkAHostAgentWithAHundredServicesCostsLittle(b *testing.B) {
 	const services, interval = 100, 10 * time.Second
 	c := harness.Start(b, harness.Options{})
 	agent := c.StartHostAgent("app")
+	restartInstalled(b, agent)
 	var probes atomic.Int64
 	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		probes.Add(1)
