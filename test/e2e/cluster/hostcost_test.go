@@ -39,9 +39,8 @@ func restartInstalled(b *testing.B, agent *harness.Node) {
 	path := filepath.Join(b.TempDir(), "konsul")
 	out, err := exec.CommandContext(b.Context(), "install", agent.Binary(), path).CombinedOutput()
 	require.NoError(b, err, "%s", out)
-	agent.Kill9()
 	agent.SetBinary(path)
-	agent.Start()
+	agent.Restart()
 	agent.WaitReady(testkit.Timeout)
 }
 
