@@ -10,7 +10,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 
 	. "github.com/neogan74/konsul/fsm/fsmtest"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 

@@ -3,7 +3,7 @@ package audit
 import (
 	"time"
 
-	"github.com/neogan74/konsul/api/internal/jsonwire"
+	"github.com/neogan74/konsul/internal/jsonwire"
 )
 
 // Member writes the line of a change of membership. certain is false if its outcome is unknown. A

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
 )
 
 // member is a server or a host agent as Consul's gossip would know it.

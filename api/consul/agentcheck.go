@@ -7,7 +7,7 @@ import (
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
 )
 
 // checkRegister is PUT /v1/agent/check/register: a check of the agent, or of one of its instances.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/conffile"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
 )
 
 // Consul's API returns neither the tokens of registrations nor the full definitions of checks. Its

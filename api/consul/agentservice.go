@@ -6,7 +6,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/service/catalog"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
 )
 
 // serviceRegister is PUT /v1/agent/service/register. The instance belongs to the caller's agent.

@@ -12,9 +12,9 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/admission"
-	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/internal/jsonwire"
 )
 
 const (

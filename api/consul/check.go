@@ -6,10 +6,10 @@ import (
 	"reflect"
 	"time"
 
-	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
 )
 
 // checkExtra is the JSON in Check.extra. It describes a check that a client runs.

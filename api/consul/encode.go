@@ -1,7 +1,7 @@
 package consul
 
 import (
-	"github.com/neogan74/konsul/api/internal/jsonwire"
+	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 

@@ -3,9 +3,9 @@ package consul
 import (
 	"slices"
 
-	"github.com/neogan74/konsul/api/internal/jsonwire"
+	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
 )
 
 // healthNode is GET /v1/health/node/{node}: the checks of a node and of its services.

@@ -6,9 +6,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/neogan74/konsul/api/internal/jsonwire"
+	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
 )
 
 // serviceExtra is the JSON in Service.extra: the fields of a registration that have no field of

@@ -9,10 +9,10 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/admission"
-	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/internal/kvjson"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/kv"
+	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 

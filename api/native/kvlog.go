@@ -4,9 +4,9 @@ import (
 	"cmp"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/jsonwire"
 )
 
 // changes handles GET /changes.

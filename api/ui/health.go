@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/neogan74/konsul/api/internal/seq"
 	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/internal/seq"
 )
 
 // tally counts instances or checks by their status.

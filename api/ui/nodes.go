@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/internal/seq"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/internal/seq"
 )
 
 // node is a node of the catalog together with the reasons for its status.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/server/config"

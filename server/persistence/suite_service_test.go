@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/server/persistence"
 )

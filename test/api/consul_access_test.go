@@ -20,7 +20,7 @@ import (
 	"github.com/neogan74/konsul/api/audit"
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/admission"
-	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 

@@ -6,14 +6,14 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/neogan74/konsul/api/internal/seq"
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/internal/seq"
 )
 
 // Catalog has the services, checks and nodes that a caller may read, all at one index. Its

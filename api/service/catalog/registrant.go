@@ -6,7 +6,7 @@ import (
 
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
 )
 
 // attributed returns an edit that runs fn, and then setRegistrant for each changed instance.

@@ -8,7 +8,7 @@ import (
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
 )
 
 // A program that was written for an agent on its own host omits its address and checks localhost.

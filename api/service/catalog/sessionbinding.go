@@ -10,7 +10,7 @@ import (
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
 )
 
 // SessionBinding names the node and the checks that a session depends on. The session ends when the

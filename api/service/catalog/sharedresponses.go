@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/fair"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 

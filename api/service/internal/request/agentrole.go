@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/clock/sleep"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 

@@ -3,7 +3,7 @@ package request
 import (
 	"time"
 
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 

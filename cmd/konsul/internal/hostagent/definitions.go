@@ -9,7 +9,7 @@ import (
 
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
 )
 
 // define replaces the records that come from definition files. They are durable on return. After an

@@ -10,7 +10,7 @@ import (
 	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
 )
 
 // saveAfter is how long a new status may be missing in the file. A flapping check would otherwise

@@ -15,7 +15,7 @@ import (
 	"github.com/neogan74/konsul/client/hostapi"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/registry"
 )
 
 // update makes a record of the catalog equal to the local one. A record that the servers refuse is
