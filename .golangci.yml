@@ -52,7 +52,7 @@ linters:
     thelper:
       tb: {name: false} # t, whatever it is
     # Imports go down only, and each library is used in one place.
-    #   cmd/konsul -> server -> surfaces -> api -> api/service -> cluster -> raftstore -> fsm -> internal/persistence -> internal/snapshot
+    #   cmd/konsul -> server -> surfaces -> api -> service -> cluster -> raftstore -> fsm -> internal/persistence -> internal/snapshot
     # Beside them: client and cmd/konsul/internal/cli use only HTTP.
     depguard:
       rules:
@@ -106,7 +106,7 @@ linters:
           deny:
             - {pkg: github.com/neogan74/konsul/cluster, desc: only server assembles a node}
             - {pkg: github.com/neogan74/konsul/api$, desc: only server assembles a node}
-            - {pkg: github.com/neogan74/konsul/api/service, desc: only server assembles a node}
+            - {pkg: github.com/neogan74/konsul/service, desc: only server assembles a node}
             - {pkg: github.com/neogan74/konsul/api/native, desc: only server assembles a node}
             - {pkg: github.com/neogan74/konsul/api/dns, desc: only server assembles a node}
             - {pkg: github.com/neogan74/konsul/api/ui, desc: only server assembles a node}
@@ -174,21 +174,21 @@ linters:
         consulcopy-floor:
           files: ["**/cmd/konsul/internal/consulcopy/*.go", "**/cmd/konsul/internal/kvsource/*.go", "!$test"]
           deny: *above-client
-        # A surface decodes, calls api/service and encodes.
+        # A surface decodes, calls service and encodes.
         surfaces:
           files: ["**/api/native/**", "**/api/consul/**", "**/api/dns/**", "**/api/forward/**", "**/api/ui/**", "**/api/internal/**", "!$test"]
           deny:
-            - {pkg: github.com/neogan74/konsul/fsm/command, desc: only api/service builds commands}
-            - {pkg: github.com/neogan74/konsul/internal/persistence/mvcc, desc: only api/service opens views}
-            - {pkg: github.com/neogan74/konsul/raftstore, desc: only api/service uses the node}
+            - {pkg: github.com/neogan74/konsul/fsm/command, desc: only service builds commands}
+            - {pkg: github.com/neogan74/konsul/internal/persistence/mvcc, desc: only service opens views}
+            - {pkg: github.com/neogan74/konsul/raftstore, desc: only service uses the node}
             - {pkg: github.com/neogan74/konsul/api/native$, desc: no surface imports another}
             - {pkg: github.com/neogan74/konsul/api/consul, desc: no surface imports another}
             - {pkg: github.com/neogan74/konsul/api/dns, desc: no surface imports another}
             - {pkg: github.com/neogan74/konsul/api/ui, desc: no surface imports another}
         admission:
-          files: ["**/api/internal/admission/*.go"]
+          files: ["**/service/admission/*.go"]
           list-mode: lax
-          allow: [github.com/neogan74/konsul/api/service/apierror]
+          allow: [github.com/neogan74/konsul/service/apierror]
           deny:
             - {pkg: github.com/neogan74/konsul/api, desc: the server and the operations both use admission}
         native-parts:
@@ -196,23 +196,23 @@ linters:
           deny:
             - {pkg: github.com/neogan74/konsul/api/native/, desc: no surface imports another}
         service:
-          files: ["**/api/service/**", "!$test"]
+          files: ["**/service/**", "!$test"]
           list-mode: lax
-          allow: [github.com/neogan74/konsul/api/service/, github.com/neogan74/konsul/api/audit, github.com/neogan74/konsul/api/internal/]
+          allow: [github.com/neogan74/konsul/service/, github.com/neogan74/konsul/service/audit, github.com/neogan74/konsul/api/internal/]
           deny:
             - {pkg: net/http, desc: operations do not depend on a protocol}
             - {pkg: github.com/neogan74/konsul/api, desc: imports go down only}
         # The subjects share only the three packages below them. The exception is transfer, which
         # exports and imports the records of catalog.
         service-subjects:
-          files: ["**/api/service/*/**", "!**/api/service/transfer/**", "!$test"]
+          files: ["**/service/*/**", "!**/service/transfer/**", "!$test"]
           list-mode: lax
           allow:
-            - github.com/neogan74/konsul/api/service/apierror
-            - github.com/neogan74/konsul/api/service/permission
-            - github.com/neogan74/konsul/api/service/internal/request
+            - github.com/neogan74/konsul/service/apierror
+            - github.com/neogan74/konsul/service/permission
+            - github.com/neogan74/konsul/service/internal/request
           deny:
-            - {pkg: github.com/neogan74/konsul/api/service, desc: no subject imports another}
+            - {pkg: github.com/neogan74/konsul/service, desc: no subject imports another}
         client:
           files: ["${base-path}/client/**", "**/internal/jsonscan/*.go", "**/internal/clock/sleep/*.go", "**/internal/security/pemfile/*.go", "!$test"]
           list-mode: strict

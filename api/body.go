@@ -9,8 +9,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/neogan74/konsul/api/internal/admission"
-	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/service/admission"
+	"github.com/neogan74/konsul/service/apierror"
 )
 
 // maxOpenBody bounds the body of a request that needs no token. A large JWT must fit.

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/service/apierror"
 )
 
 // Failure is an error with its status.

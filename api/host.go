@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/service/apierror"
 )
 
 // checkHost refuses a request whose Host is not a name of this node. A web page can give its own

@@ -5,8 +5,8 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/neogan74/konsul/api/internal/admission"
-	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/service/admission"
+	"github.com/neogan74/konsul/service/apierror"
 )
 
 // Decoded input takes many times the memory of its bytes, so its structure has limits, too.

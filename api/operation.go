@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/service"
 )
 
 // Endpoint identifies a Route of a surface.

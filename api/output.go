@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/neogan74/konsul/api/internal/admission"
-	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/service/admission"
+	"github.com/neogan74/konsul/service/apierror"
 )
 
 // output is the state of sending. Every byte of a large response passes takeResponse and write, so

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/service/apierror"
 )
 
 // maxParams bounds the parameters of a request: no endpoint has so many.

@@ -13,12 +13,12 @@ import (
 	"github.com/go-chi/chi/v5"
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/neogan74/konsul/api/internal/admission"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/admission"
+	"github.com/neogan74/konsul/service/apierror"
 )
 
 // Request is one request and its response. It must not be used after its handler has returned.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 // Respond responds to a read of the registry, which may be a blocking query. encode appends the

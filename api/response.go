@@ -10,12 +10,12 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/neogan74/konsul/api/internal/admission"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/admission"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 // ContentType is the value of the header Content-Type. Responses share it, so that setting it

@@ -3,7 +3,7 @@ package api
 import (
 	"time"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/service"
 )
 
 // logIfSlow logs where the time of a slow request went. took is without the time that it waited for

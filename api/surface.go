@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/service/permission"
 )
 
 // Surface is one API on the server's address. It decodes requests, calls package service, and

@@ -5,8 +5,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service"
 )
 
 // Traffic has the durations in seconds of the requests for keys, services, checks and sessions

@@ -14,7 +14,7 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// api/service/watches and the simulation test WatchPrefix with real nodes.
+// service/watches and the simulation test WatchPrefix with real nodes.
 func TestWatchPrefixListsAgain(t *testing.T) {
 	page := func(index, key, next string) respondFunc {
 		return withIndex(index, fmt.Sprintf(`{"entries":[{"key":%q}],"next":%q}`, key, next))

@@ -10,12 +10,12 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/server/config"
+	"github.com/neogan74/konsul/service/backups"
 )
 
 // spoolDir, in the data directory, holds uploaded backups until they are verified.

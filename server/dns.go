@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/api/dns"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/service"
 )
 
 // startDNS starts the DNS server. Several nodes on one machine have the same default address, so

@@ -13,8 +13,6 @@ import (
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/dns"
 	"github.com/neogan74/konsul/api/native"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/admin"
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/internal/fair"
@@ -24,6 +22,8 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/server/config"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/admin"
 )
 
 // This file translates the options into the configuration of each part.

@@ -23,9 +23,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/audit"
 	"github.com/neogan74/konsul/api/dns"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cluster"
@@ -37,6 +35,8 @@ import (
 	"github.com/neogan74/konsul/raftstore/engine"
 	"github.com/neogan74/konsul/server/config"
 	"github.com/neogan74/konsul/server/persistence"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/audit"
 )
 
 // Options is a [config.Config] that the program has built from [config.Default], or the result of

@@ -4,13 +4,13 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/neogan74/konsul/api/audit"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/cluster/catalog"
 	"github.com/neogan74/konsul/cluster/checks"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/audit"
 )
 
 // start starts the parts, each after the parts that it uses. After an error the caller must call

@@ -3,8 +3,8 @@ package apitest
 import (
 	"strings"
 
-	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service/permission"
 )
 
 // DescribePermission returns a permission as the table in docs/reference/http-api.md has it.

@@ -16,9 +16,9 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/dns"
 	"github.com/neogan74/konsul/api/native"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/admin"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/admin"
 )
 
 // Server is a listening API.

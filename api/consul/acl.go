@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/service/admission"
 
 	"github.com/neogan74/konsul/api"
 )

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"errors"
 
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 // checkRegister is PUT /v1/agent/check/register: a check of the agent, or of one of its instances.

@@ -5,8 +5,8 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 // serviceRegister is PUT /v1/agent/service/register. The instance belongs to the caller's agent.

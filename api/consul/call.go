@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/internal/admission"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/jsonwire"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/admission"
 )
 
 const (

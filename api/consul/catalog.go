@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/seq"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 // selection has the parameters node-meta, near and tag.

@@ -6,10 +6,10 @@ import (
 	"reflect"
 	"time"
 
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 // checkExtra is the JSON in Check.extra. It describes a check that a client runs.

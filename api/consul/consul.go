@@ -14,11 +14,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/permission"
 )
 
 // Config configures the surface.

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/conffile"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 // This file decides what becomes of the parts of Consul's files that Konsul cannot serve. They must

@@ -13,10 +13,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/neogan74/konsul/api/internal/convert"
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/conffile"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/convert"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/service/apierror"
 )
 
 // Errors are plain text without a prefix, because clients compare the beginning of some of them.

@@ -15,8 +15,8 @@ import (
 	"github.com/hashicorp/go-bexpr"
 	"github.com/hashicorp/go-bexpr/grammar"
 
-	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/service/admission"
 )
 
 // Parsing a filter, and testing an element with it, each have two attempts. The first has low

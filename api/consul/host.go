@@ -5,10 +5,10 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/catalog"
-	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/permission"
 )
 
 // HostSurface returns the part of the API that a host agent serves itself. svc comes from

@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/service/permission"
 )
 
 // notOffered has advice for the endpoints of Consul that Konsul lacks. A path also stands for those

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/catalog"
-	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/kv"
 )
 
 // plan turns the operations of a /v1 transaction into a native one. It tracks what earlier

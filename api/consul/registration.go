@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/neogan74/konsul/api/internal/convert"
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/convert"
 )
 
 // registration is a service in a body.

@@ -5,12 +5,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/seq"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 // apiVersion is the version of Consul whose API this is. Clients see it as the version of every

@@ -8,12 +8,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 const (

@@ -4,8 +4,8 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/service/backups"
 )
 
 // snapshotGet is GET /v1/snapshot: a backup of the native API, which Consul's clients pass on

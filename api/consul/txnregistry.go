@@ -5,10 +5,10 @@ import (
 	"cmp"
 	"encoding/json"
 
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 // registryOp is an operation of a transaction on a node, a service or a check.

@@ -18,11 +18,11 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/dns"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/service"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m) }

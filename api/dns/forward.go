@@ -9,10 +9,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 	wire "github.com/miekg/dns"
 
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 // forwardTimeout bounds one query of a forwarder, with all of its attempts.

@@ -9,9 +9,9 @@ import (
 
 	wire "github.com/miekg/dns"
 
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 // maxPacket is the largest packet that the server receives over UDP, in bytes. It fits every usual

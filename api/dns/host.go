@@ -7,9 +7,9 @@ import (
 
 	wire "github.com/miekg/dns"
 
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 // host is an address, or the name of a host as in messages.

@@ -16,8 +16,8 @@ import (
 	wire "github.com/miekg/dns"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 const (

@@ -20,11 +20,11 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/dns"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/service"
 )
 
 func handlerConfig(recursors ...string) dns.Config {

@@ -5,10 +5,10 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
-	"github.com/neogan74/konsul/api/service/admin"
-	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service/admin"
+	"github.com/neogan74/konsul/service/permission"
 )
 
 // engineHandlers serves the routes below /admin, which maintain this node's engine.

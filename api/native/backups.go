@@ -7,11 +7,11 @@ import (
 	"strconv"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/backups"
-	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/backups"
+	"github.com/neogan74/konsul/service/permission"
 )
 
 // backupHandlers serves the routes that back up and restore the cluster's state.

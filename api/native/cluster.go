@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service/admin"
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service/admin"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/permission"
 )
 
 // memberHandlers serves the routes below /cluster.

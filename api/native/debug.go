@@ -6,9 +6,9 @@ import (
 	"strconv"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service/admin"
-	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/service/admin"
+	"github.com/neogan74/konsul/service/apierror"
 )
 
 // diagnosisHandlers serves the routes below /debug. They work without a leader, and the reads also

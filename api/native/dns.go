@@ -7,10 +7,10 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/internal/admission"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/admission"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/permission"
 )
 
 // Resolver answers a DNS query of a caller; see dns.NewResolver.

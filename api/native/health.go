@@ -8,9 +8,9 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/permission"
 )
 
 // monitoringHandlers serves the routes that describe this node. They also work on an overloaded

@@ -7,14 +7,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/internal/convert"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/catalog"
-	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/hostapi"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/convert"
+	"github.com/neogan74/konsul/service/permission"
 )
 
 // hostHandlers serves the routes that host agents call.

@@ -6,8 +6,8 @@ import (
 	"strconv"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/kv"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/kv"
 )
 
 // add handles POST /add.

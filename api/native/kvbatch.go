@@ -12,10 +12,10 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
 	"github.com/neogan74/konsul/api/internal/kvjson"
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/jsonwire"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/kv"
 )
 
 // batchItem is a value of POST /batch/set: a string, or an object that can have an encoding.

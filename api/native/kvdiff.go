@@ -6,11 +6,11 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
 	"github.com/neogan74/konsul/api/internal/kvjson"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/jsonwire"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/kv"
 )
 
 var applyLimits = jsonbody.Limits{Subject: "request", Bytes: wire.MaxApplyBytes, Elements: wire.MaxApplyKeys}

@@ -8,12 +8,12 @@ import (
 	"unicode/utf8"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/internal/kvjson"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/admission"
+	"github.com/neogan74/konsul/service/kv"
 )
 
 // list handles GET /kv.

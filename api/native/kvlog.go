@@ -4,9 +4,9 @@ import (
 	"cmp"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/jsonwire"
+	"github.com/neogan74/konsul/service/kv"
 )
 
 // changes handles GET /changes.

@@ -9,10 +9,10 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/kv"
 )
 
 // maxPutBody is the largest JSON body of a put, in bytes. A byte can take six in JSON (\u0000).

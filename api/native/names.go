@@ -2,7 +2,7 @@ package native
 
 import (
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/service/apierror"
 )
 
 // pathName returns a parameter of the path that must be a name. subject is for errors.

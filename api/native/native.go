@@ -13,7 +13,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/native/document"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/service"
 )
 
 // Config configures the surface. Zero values mean the defaults.

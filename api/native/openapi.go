@@ -10,7 +10,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
-	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/service/permission"
 )
 
 //go:embed openapi.yaml

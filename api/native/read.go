@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/apierror"
 )
 
 const (

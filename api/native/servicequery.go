@@ -7,13 +7,13 @@ import (
 	"strings"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/internal/convert"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/convert"
 )
 
 // readSelection reads the parameters of a read of instances. They must be the last ones to be read.

@@ -5,10 +5,10 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
-	"github.com/neogan74/konsul/api/service/permission"
-	"github.com/neogan74/konsul/api/service/tokens"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/tokens"
 )
 
 // tokenHandlers serves the routes below /acl.

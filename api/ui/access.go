@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/internal/jsonbody"
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/permission"
-	"github.com/neogan74/konsul/api/service/tokens"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/security/consulrules"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/tokens"
 )
 
 func accessPage(c *call) error {

@@ -14,10 +14,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/audit"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/internal/backup"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/audit"
+	"github.com/neogan74/konsul/service/backups"
 )
 
 func TestAdministrativeFormsAreAuditedOnceWithASubject(t *testing.T) {

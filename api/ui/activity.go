@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/service/kv"
 )
 
 // Bounds of a page of Activity.

@@ -18,9 +18,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/audit"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/audit"
 )
 
 // setKeys gives keys one value in a transaction, and returns its index. secret may be empty.

@@ -8,11 +8,11 @@ import (
 	"slices"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/backups"
-	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/backups"
+	"github.com/neogan74/konsul/service/permission"
 )
 
 // confirmation returns the text that a user types to restore a backup.

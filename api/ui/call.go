@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/service"
 )
 
 const (

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/seq"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 // tally counts instances or checks by their status.

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/neogan74/konsul/api/internal/admission"
-	"github.com/neogan74/konsul/api/service/kv"
-	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service/admission"
+	"github.com/neogan74/konsul/service/kv"
+	"github.com/neogan74/konsul/service/permission"
 )
 
 func folderLink(key string) string { return link("/ui/keys", "prefix", quote(folderOf(key))) }

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/service/apierror"
 )
 
 const (

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 // maxOutages bounds the services that the overview names as down, and those as degraded.

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/service"
 )
 
 type member struct {

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/kv"
 )
 
 // timeLayout is the format of all times in the console. They are in UTC, as in the API.

@@ -16,7 +16,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/internal/admission"
+	"github.com/neogan74/konsul/service/admission"
 )
 
 //go:embed pages assets

@@ -6,13 +6,13 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/catalog"
-	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/seq"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/permission"
 )
 
 func servicesPage(c *call) error {

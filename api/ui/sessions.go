@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/catalog"
-	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/kv"
 )
 
 // maxLocks bounds the locks that the page shows for one session.

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/permission"
 )
 
 // tab is a link in the header of each page.

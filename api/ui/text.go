@@ -14,7 +14,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/service/apierror"
 )
 
 func invisible(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) }

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/service"
 )
 
 func TestKVLog(t *testing.T) {

@@ -14,9 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/login/logintest"
+	"github.com/neogan74/konsul/service"
 )
 
 // managed is a node that requires tokens, with the policy "app" and the header of its first token.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/security/login/logintest"
+	"github.com/neogan74/konsul/service"
 )
 
 func TestOnlyTheOwnerAndOperatorsUseASession(t *testing.T) {

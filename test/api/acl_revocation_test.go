@@ -13,13 +13,13 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/backups"
 )
 
 // cutOff returns the node with a switch for its contact with the leader.

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/admin"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/admin"
 )
 
 // routeCase calls a route and says what it needs, apart from the table in routes.go.

@@ -12,9 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/service"
 )
 
 func TestOperationsOnTokensNeedATokenEvenWhileTokensAreOff(t *testing.T) {

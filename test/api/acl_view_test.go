@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/service"
 )
 
 const someRules = `{"keys":{"app/":"read","app/secret/":"deny","app/secret/open":"read","names/":"list"},"services":{"web":"read","own":"write","named":"list"},"checks":"read","sessions":"read"}`

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/admin"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/admin"
 )
 
 // TestFieldNames checks that the response of each endpoint has exactly these fields.

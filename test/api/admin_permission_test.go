@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cluster"
+	"github.com/neogan74/konsul/service"
 )
 
 func TestAdministrativeOperationsCheckTheirOwnPermission(t *testing.T) {

@@ -16,11 +16,11 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/audit"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/admin"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/admin"
+	"github.com/neogan74/konsul/service/audit"
 )
 
 func openAudit(path string, required bool) *audit.Log {

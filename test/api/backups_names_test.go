@@ -18,12 +18,12 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/backups"
 )
 
 // startBackupNode starts a real node whose backup directory is ./backups, beside other files. keys

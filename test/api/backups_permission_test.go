@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/backups"
 )
 
 func TestOperationsOnBackupsCheckTheirOwnPermission(t *testing.T) {

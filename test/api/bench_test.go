@@ -14,11 +14,11 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/service"
 )
 
 // fixedView has one record for every key.

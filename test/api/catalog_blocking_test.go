@@ -19,12 +19,12 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/consul"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/catalog"
-	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/permission"
 )
 
 // indexOf returns the index for the next blocking query.

@@ -15,10 +15,10 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/native"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/service"
 )
 
 // tokenHeader returns the header of a new token, and more.

@@ -5,10 +5,10 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 func TestOperationsOnTheRegistryCheckTheirOwnPermission(t *testing.T) {

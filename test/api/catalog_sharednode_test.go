@@ -14,8 +14,8 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/service"
 )
 
 // forwarded makes a request over loopback that of a remote caller.

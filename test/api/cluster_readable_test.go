@@ -10,13 +10,13 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/backups"
 )
 
 func TestAnEmptyNodeServesNoReads(t *testing.T) {

@@ -15,8 +15,8 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/consul"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/service"
 )
 
 // Consul responds with 500 to some mistakes of a client. Only the node's own failures are logged.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/admin"
 	"github.com/neogan74/konsul/cluster"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/admin"
 )
 
 // threeNodes is a cluster whose third member does not answer. calls has what was asked of it.

@@ -15,7 +15,6 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/dns"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/hostapi"
@@ -24,6 +23,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/service"
 )
 
 // resolve asks for the addresses of a name over HTTP.

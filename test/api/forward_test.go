@@ -21,8 +21,6 @@ import (
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/forward"
 	"github.com/neogan74/konsul/api/native"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/admin"
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/hostapi"
@@ -31,6 +29,8 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/admin"
 )
 
 // server is the API of a node, with faults of its process and its network.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/service"
 )
 
 // The fuzz targets send their input through the complete handler to a real engine. No response may

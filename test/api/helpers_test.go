@@ -8,7 +8,7 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/native"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/service"
 )
 
 // v1 adds Consul's API to a test server.

@@ -8,10 +8,10 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/permission"
 )
 
 // echo is a surface that responds with what it gets.

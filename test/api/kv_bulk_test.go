@@ -17,10 +17,10 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/service"
 )
 
 type bulkResult struct {

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/service"
 )
 
 func TestHistoryOfAKey(t *testing.T) {

@@ -5,10 +5,10 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/kv"
-	"github.com/neogan74/konsul/api/service/watches"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/kv"
+	"github.com/neogan74/konsul/service/watches"
 )
 
 func TestOperationsOnKeysCheckTheirOwnPermission(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/service"
 )
 
 func TestSearchFindsPartsOfNames(t *testing.T) {

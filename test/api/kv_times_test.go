@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/service"
 )
 
 // setClock gives the next writes a time on a day after the start of the node, and returns its text.

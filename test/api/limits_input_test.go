@@ -15,11 +15,6 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/catalog"
-	"github.com/neogan74/konsul/api/service/kv"
-	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -27,6 +22,11 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/kv"
+	"github.com/neogan74/konsul/service/permission"
 )
 
 func TestInputIsBoundedBeforeItIsDecoded(t *testing.T) {

@@ -11,11 +11,11 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/service"
 )
 
 // registerEverything sets each field of the registry's records in at least one record.

@@ -14,11 +14,11 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/native"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/service"
 )
 
 // startWithoutKeepalives returns a node that needs tokens, and a client that may write all keys.

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/client/hostapi"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/clock/sleep"
@@ -16,6 +15,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 // All agents want the same name, so that their requests conflict.

@@ -23,14 +23,14 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/native"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/admin"
-	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/cluster/catalog"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/admin"
+	"github.com/neogan74/konsul/service/backups"
 )
 
 // node is a Node in a bubble.

@@ -1,8 +1,8 @@
 package jsonbody
 
 import (
-	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/service/apierror"
 )
 
 // AppendError appends an error as a wire.Error. requestID may be empty.

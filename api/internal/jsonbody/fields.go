@@ -9,7 +9,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/service/apierror"
 )
 
 // Field is a field of an object. Name and the result of Text may point into the document.

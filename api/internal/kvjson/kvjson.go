@@ -11,10 +11,10 @@ import (
 	"unicode/utf8"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/service/admission"
 )
 
 // AppendKey appends the field "key", and "key_encoding" if the key is not UTF-8.

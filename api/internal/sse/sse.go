@@ -15,14 +15,14 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
 	"github.com/neogan74/konsul/api/internal/kvjson"
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/watches"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/service/admission"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/watches"
 )
 
 // endCheckInterval is how often a stream checks whether it can end, once Options.End has passed.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/service/apierror"
 )
 
 const (

@@ -3,11 +3,11 @@ package document
 import (
 	"cmp"
 
-	"github.com/neogan74/konsul/api/internal/convert"
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/transfer"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/convert"
+	"github.com/neogan74/konsul/service/transfer"
 )
 
 // entry is the value of a key. Text without flags and TTL may be a plain string instead.

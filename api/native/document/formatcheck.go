@@ -3,9 +3,9 @@ package document
 import (
 	"fmt"
 
-	"github.com/neogan74/konsul/api/internal/convert"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/service/convert"
 )
 
 // check has the fields of a native check, and those that only /v1 or the server sets.

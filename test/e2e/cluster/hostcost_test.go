@@ -19,11 +19,11 @@ import (
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/hostapi"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/service/catalog"
 	"github.com/neogan74/konsul/test/harness"
 )
 

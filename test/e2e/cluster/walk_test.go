@@ -22,10 +22,10 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/native"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/internal/security/certs/certstest"
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/test/harness"
 )
 

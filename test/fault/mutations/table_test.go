@@ -61,7 +61,7 @@ var mutations = []mutation{
 		message: `voted for two candidates in one term`,
 	},
 	{
-		name: "a dropped watch event", file: "api/service/watches/watch.go",
+		name: "a dropped watch event", file: "service/watches/watch.go",
 		old: "if len(events) > 0 {", new: "if len(events) > 0 && events[0].Index%50 != 0 {",
 		faults: "crash", message: `a watch differs from the model.*`,
 	},
@@ -101,17 +101,17 @@ var mutations = []mutation{
 		faults: "transfer", message: `WatchKey stays at modify index \d+`,
 	},
 	{
-		name: "a rewrite that overwrites a later write", file: "api/service/kv/rewrite.go",
+		name: "a rewrite that overwrites a later write", file: "service/kv/rewrite.go",
 		old: "case ChangedBack(since) && ", new: "case ",
 		faults: "transfer", message: `of a rewrite is wrong: it overwrites.*`,
 	},
 	{
-		name: "a rewrite that omits a locked key", file: "api/service/kv/rewrite.go",
+		name: "a rewrite that omits a locked key", file: "service/kv/rewrite.go",
 		old: "w.locked = true", new: "",
 		faults: "transfer", message: `of a rewrite is wrong: it writes only a part.*`,
 	},
 	{
-		name: "a conflict that also counts as unchanged", file: "api/service/kv/apply.go",
+		name: "a conflict that also counts as unchanged", file: "service/kv/apply.go",
 		old: "a.w.unchanged--", new: "",
 		faults: "transfer", message: `a rewrite counts \d+ keys as unchanged.*`,
 	},
@@ -163,12 +163,12 @@ var mutations = []mutation{
 		faults: "crash", message: `the result differs from the model, which has CAS_CONFLICT`,
 	},
 	{
-		name: "two writes of a key in one entry", file: "api/service/kv/bulk.go",
+		name: "two writes of a key in one entry", file: "service/kv/bulk.go",
 		old: " && !sharedKeys[string(w.Op.Key)]", new: "",
 		faults: "transfer", message: `two writes of \S+ share index \d+`,
 	},
 	{
-		name: "a repeated shared entry", file: "api/service/kv/bulk.go",
+		name: "a repeated shared entry", file: "service/kv/bulk.go",
 		old: "raftstore.ErrOutcomeUnknown) {\n\t\treturn false", new: "raftstore.ErrOutcomeUnknown) {\n\t\treturn true",
 		faults: "isolate,one-way", message: `a write (is applied more often|that was refused is applied).*`,
 	},
@@ -216,7 +216,7 @@ var mutations = []mutation{
 		message: `index \d+ is used again`,
 	},
 	{
-		name: "a stale shared response", file: "api/service/catalog/sharedresponses.go",
+		name: "a stale shared response", file: "service/catalog/sharedresponses.go",
 		old: "(s.version == other.version || s.index >= other.index)", new: "true",
 		pkg: "test/e2e/cluster", tag: "e2e", test: "TestBlockingQueriesMissNothing",
 		message: `the client has ".*", the cluster "`,
@@ -252,7 +252,7 @@ var mutations = []mutation{
 		faults: "isolate,snapshot", message: `a watch has ended with reset, but there is no restore`,
 	},
 	{
-		name: "a watch that begins at the index of the log", file: "api/service/watches/watch.go",
+		name: "a watch that begins at the index of the log", file: "service/watches/watch.go",
 		old:    "\tswitch {\n\tcase !o.Resume:",
 		new:    "\tif i, err := s.node.(request.Node).ReadIndex(ctx); err == nil { newest.Index = i }\n\tswitch {\n\tcase !o.Resume:",
 		faults: "restore", message: `400 bad_request \(index \d+ is newer than the newest`,
@@ -293,12 +293,12 @@ var mutations = []mutation{
 		faults: "restore", message: `the stored cost \S+ differs from that of its records`,
 	},
 	{
-		name: "a change that ignores a leave", file: "api/service/catalog/hosts.go",
+		name: "a change that ignores a leave", file: "service/catalog/hosts.go",
 		old: "expectHost(before, n)...", new: "expectHost(before, n)[:0]...",
 		faults: "slow-link", message: `leaves an instance without an agent|takes over a host with a valid lease`,
 	},
 	{
-		name: "a renewal that undoes a leave", file: "api/service/catalog/hosts.go",
+		name: "a renewal that undoes a leave", file: "service/catalog/hosts.go",
 		old: "if in.Version != 0 {", new: "if false {",
 		faults: "slow-link", message: `a host that has left is in the catalog`,
 	},
@@ -403,7 +403,7 @@ var mutations = []mutation{
 		faults: "transfer", message: `a session has survived the revocation of its owner`,
 	},
 	{
-		name: "a denied name that logs in", file: "api/service/tokens/login.go",
+		name: "a denied name that logs in", file: "service/tokens/login.go",
 		old: "slices.Contains(rule.DeniedNames, token.Name)", new: "false",
 		faults: "transfer", message: `a denied name has logged in`,
 	},
@@ -413,7 +413,7 @@ var mutations = []mutation{
 		faults: "transfer", message: `the result differs from the model|the refusal is wrong`,
 	},
 	{
-		name: "an idempotency key for each token", file: "api/service/internal/request/write.go",
+		name: "an idempotency key for each token", file: "service/internal/request/write.go",
 		old: "[]byte(c.who.Name() + ", new: "[]byte(c.who.ID() + ",
 		faults: "transfer", message: `no client has sent entry`,
 	},

@@ -17,9 +17,9 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/native"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/permission"
 )
 
 // The document is valid, and agrees with the program's routes, permissions and error codes.

@@ -12,10 +12,10 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/consul"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cmd/konsul/internal/consulcopy"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/service"
 )
 
 // webInstance has the fields that Consul sends. Its arguments are a status and further checks.

@@ -12,13 +12,13 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/hostapi"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 const (

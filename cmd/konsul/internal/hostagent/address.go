@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 // Network describes the addresses of the machine. With the zero value they never change.

@@ -25,8 +25,6 @@ import (
 	"github.com/neogan74/konsul/api/dns"
 	"github.com/neogan74/konsul/api/forward"
 	"github.com/neogan74/konsul/api/native"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/hostapi"
 	"github.com/neogan74/konsul/client/wire"
@@ -39,6 +37,8 @@ import (
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/certs"
 	"github.com/neogan74/konsul/internal/security/expiry"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/apierror"
 )
 
 // Config configures an agent.

@@ -15,11 +15,11 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/consul"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 func TestEachHostHasItsOwnRegistrations(t *testing.T) {

@@ -27,8 +27,6 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/native"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/cluster/catalog"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/cmd/konsul/internal/hostagent"
@@ -37,6 +35,8 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/backups"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m) }

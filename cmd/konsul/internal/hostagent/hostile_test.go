@@ -10,10 +10,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 const writeWeb = `{"services":{"web":"write"}}`

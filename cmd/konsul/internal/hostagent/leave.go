@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/client/hostapi"
+	"github.com/neogan74/konsul/service/apierror"
 )
 
 // leaveTimeout leaves time to try a second server after one that hangs.

@@ -14,7 +14,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/hostapi"
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
@@ -22,6 +21,7 @@ import (
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/service/catalog"
 )
 
 const (

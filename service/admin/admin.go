@@ -1,0 +1,133 @@
+// Package admin has the operations of operators: on the members of the cluster, and on this node's
+// health, engine, profiles and log.
+//
+// This package is not meant for other modules: its API may change in any release.
+package admin
+
+import (
+	"cmp"
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/cluster"
+	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/service/internal/request"
+)
+
+// Config configures an Admin. Zero values mean the defaults.
+type Config struct {
+	// SharedProcess refuses profiles and changes of the log level, because the process and the
+	// logger belong to a program that embeds the node.
+	SharedProcess bool
+	// Timeout bounds joining, leaving, transfers, snapshots and digests. Default 60 s.
+	Timeout time.Duration
+	// HealthTimeout bounds the checks of readiness and health. It is at least 800 ms.
+	HealthTimeout time.Duration
+	// MetricsPublic opens the metrics and the health report to callers without a token.
+	MetricsPublic bool
+
+	// Version is the program's.
+	Version string
+	// Options is the node's configuration as YAML, for Admin.Options. It must have no secret.
+	Options string
+	// PersistenceType is "badger" or "memory"; default "badger".
+	PersistenceType string
+	// RaftDir, SnapshotDir and BackupDir are the directories whose sizes the health report has;
+	// empty = none.
+	RaftDir, SnapshotDir, BackupDir string
+	// MoveTo is the data directory that a node in memory can move to; empty on any other node.
+	MoveTo string
+
+	// Warnings describes an unsafe configuration for the health report. It may be nil.
+	Warnings func() []string
+	// Trouble returns a fault of a node that still serves, for the health report. It may be nil.
+	Trouble func() error
+}
+
+// Node has the methods of a node that Admin uses.
+type Node interface {
+	Engine
+	Raft
+}
+
+// Engine is this node's engine.
+type Engine interface {
+	WaitPublished(ctx context.Context, index uint64) error
+	ViewAt(index uint64) (request.View, error)
+	Digest(ctx context.Context, index uint64) (sum [32]byte, records uint64, err error)
+	Usage() (mvcc.Usage, error)
+	CheckFreeSpace() error
+	DiskSpace() raftstore.DiskSpace
+	History() (mvcc.HistoryReport, error)
+	CollectGarbage(ctx context.Context) (mvcc.Maintained, error)
+	Compact(ctx context.Context, dropHistory bool) (mvcc.Maintained, error)
+	// Sync writes the state of a node in memory to a data directory.
+	Sync(ctx context.Context, dir string) (raftstore.Synced, error)
+	Counts() mvcc.Counts
+	// LatestRegistry is registry.Follower.Latest.
+	LatestRegistry() *registry.State
+	// RegistryUsage returns the cost of the registry and its quota, in bytes; quota 0 = none.
+	RegistryUsage() (used, quota uint64)
+}
+
+// Raft is this node's state in the cluster.
+type Raft interface {
+	State() string
+	CommitIndex() uint64
+	AppliedIndex() uint64
+	// Degraded returns an error if this node is repairing its files, has a slow disk, or differs
+	// from another member.
+	Degraded() error
+	// Ready is nil if a leader is known and this node is caught up.
+	Ready(ctx context.Context) error
+}
+
+// Cluster manages the membership; *cluster.Manager implements it.
+type Cluster interface {
+	Status(ctx context.Context) cluster.Status
+	Peers(ctx context.Context) []cluster.Peer
+	Addresses() []string
+	LeaderInfo() (wire.Leader, error)
+	Join(ctx context.Context, r cluster.JoinRequest) (cluster.JoinResponse, error)
+	// SendJoin makes this node join the cluster of the node at an API address.
+	SendJoin(ctx context.Context, addr string) (cluster.JoinResponse, error)
+	Bootstrap(ctx context.Context, r cluster.BootstrapRequest) (cluster.BootstrapResponse, error)
+	Leave(ctx context.Context, id string) error
+	Transfer(ctx context.Context, to string) (newLeader string, err error)
+	TakeSnapshot(ctx context.Context) (index uint64, err error)
+	// Fault returns an error if this node must not get requests although Raft may work.
+	Fault() error
+}
+
+// Admin has the operations on the cluster and on this node. A change of the membership or of the
+// leader is committed when its operation returns. After Config.Timeout its outcome is unknown.
+type Admin struct {
+	cfg     Config
+	backend *request.Backend
+	node    Node
+	cluster Cluster
+
+	// digests has a claim while a digest is computed.
+	digests *fair.Pool
+	// moving is set when Configure has allowed Sync.
+	moving atomic.Bool
+	// withdrawn is set by Withdraw.
+	withdrawn atomic.Bool
+}
+
+// New returns the operations on a node and its cluster.
+func New(cfg Config, b *request.Backend, node Node, cl Cluster) *Admin {
+	cfg.Timeout = cmp.Or(cfg.Timeout, time.Minute)
+	cfg.HealthTimeout = max(cfg.HealthTimeout, minHealthTimeout)
+	cfg.Version = cmp.Or(cfg.Version, "unknown")
+	cfg.PersistenceType = cmp.Or(cfg.PersistenceType, "badger")
+	return &Admin{cfg: cfg, backend: b, node: node, cluster: cl, digests: fair.NewPool(1)}
+}
+
+// Config returns the configuration with its defaults. The caller must not change it.
+func (a *Admin) Config() *Config { return &a.cfg }

@@ -1,0 +1,175 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"time"
+
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/backup"
+	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/service/admission"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/internal/request"
+	"github.com/neogan74/konsul/service/permission"
+)
+
+// maxChain bounds the files of one restore.
+const maxChain = 1000
+
+// ClusterID returns the id of the cluster whose data a restore would replace, so that a user can
+// confirm it. It needs data: write.
+func (b *Backups) ClusterID(ctx context.Context, c *request.Caller) (string, error) {
+	if err := request.Check(c, permission.On(acl.Data, acl.Write)); err != nil {
+		return "", err
+	}
+	return b.cluster.Status(ctx).ClusterID, nil
+}
+
+// Restore replaces the cluster's data by files of this node's backup directory. It verifies all
+// files before it changes anything, and the new state is committed when it returns. It needs data:
+// write, and acl: write for WithACL. Errors: not_found, not_a_backup, and the codes backup_*.
+func (b *Backups) Restore(ctx context.Context, c *request.Caller, in wire.RestoreRequest) (wire.RestoreResult, error) {
+	for _, path := range in.Path {
+		c.AddSubject([]byte(path))
+	}
+	if err := mayRestore(ctx, c, in.WithACL); err != nil {
+		return wire.RestoreResult{}, err
+	}
+	dir := b.cfg.Dir
+	switch {
+	case dir == nil:
+		return wire.RestoreResult{}, errNoBackupDir
+	case len(in.Path) == 0:
+		return wire.RestoreResult{}, apierror.BadRequest("path is missing: the backup to restore, or a list of a full one and its increments")
+	case len(in.Path) > maxChain:
+		return wire.RestoreResult{}, apierror.BadRequest("%d paths, at most %d", len(in.Path), maxChain)
+	}
+	job, end, err := request.BeginJob(ctx, c, admission.RestoreJob)
+	if err != nil {
+		return wire.RestoreResult{}, err
+	}
+	defer end()
+	var files []backup.File
+	for _, path := range in.Path {
+		f, err := dir.Open(path)
+		if err != nil {
+			return wire.RestoreResult{}, apierror.OfFile(err)
+		}
+		defer f.Close()
+		files = append(files, f)
+	}
+	return b.restore(ctx, job, c, files, in.Path, in.WithACL)
+}
+
+// RestoreUpload is Restore for one complete backup in the request. It calls body once, after it has
+// authorized the request. The reader must end with the context.
+func (b *Backups) RestoreUpload(ctx context.Context, c *request.Caller, body func(context.Context) io.Reader, withACL bool) (wire.RestoreResult, error) {
+	if err := mayRestore(ctx, c, withACL); err != nil {
+		return wire.RestoreResult{}, err
+	}
+	job, end, err := request.BeginJob(ctx, c, admission.RestoreJob)
+	if err != nil {
+		return wire.RestoreResult{}, err
+	}
+	defer end()
+	f, err := b.spool(body(job))
+	if err != nil {
+		return wire.RestoreResult{}, apierror.OfFile(err)
+	}
+	defer f.Close()
+	if err := c.Reauthorize(ctx); err != nil {
+		return wire.RestoreResult{}, err
+	}
+	if err := mayReplaceTokens(ctx, c, withACL); err != nil {
+		return wire.RestoreResult{}, err
+	}
+	return b.restore(ctx, job, c, []backup.File{f}, []string{"the uploaded backup"}, withACL)
+}
+
+// spool stores an upload. It stops as soon as the received part is too large to restore, which is
+// long before the upload fills the disk.
+func (b *Backups) spool(upload io.Reader) (*os.File, error) {
+	counted := &io.LimitedReader{R: upload, N: math.MaxInt64}
+	return backup.Spool(b.cfg.SpoolDir, b.cfg.Dir.Keys(), counted, func() error {
+		received := math.MaxInt64 - counted.N
+		err := b.node.CheckRestoreSpace(snapshot.Footer{Size: received, Bytes: uint64(received)})
+		if err != nil && received > 0 {
+			return fmt.Errorf("%w; these figures cover only the first %d MiB of the backup: allow for its data and four times its file", err, received>>20)
+		}
+		return err
+	})
+}
+
+func mayRestore(ctx context.Context, c *request.Caller, withACL bool) error {
+	if withACL {
+		c.AddSubject([]byte("with_acl")) // it may bring back revoked tokens
+	}
+	if err := request.Require(c, permission.On(acl.Data, acl.Write)); err != nil {
+		return err
+	}
+	return mayReplaceTokens(ctx, c, withACL)
+}
+
+// mayReplaceTokens checks the caller's token against this node's newest state. Like the operations
+// of Tokens, a restore with tokens needs a token even while tokens are off.
+func mayReplaceTokens(ctx context.Context, c *request.Caller, withACL bool) error {
+	if err := request.Recheck(c); err != nil || !withACL {
+		return err
+	}
+	if request.Tokens(c) == nil {
+		return request.RequireToken(ctx, c, permission.On(acl.ACL, acl.Write))
+	}
+	return request.Check(c, permission.On(acl.ACL, acl.Write))
+}
+
+// restore verifies and restores a chain of files. job is the context of request.BeginJob for ctx.
+func (b *Backups) restore(ctx, job context.Context, c *request.Caller, files []backup.File, names []string, withACL bool) (wire.RestoreResult, error) {
+	if err := b.backend.MayWrite(); err != nil {
+		return wire.RestoreResult{}, err
+	}
+	if withACL { // the restore may remove the caller's token, which must not end it half way
+		client, cancel := b.backend.UntilDrained(ctx)
+		defer cancel(nil)
+		timed, stop := context.WithTimeout(client, request.JobTimeout)
+		defer stop()
+		job = timed
+	}
+	begin, log := time.Now(), b.backend.Config().Logger.With("request_id", c.RequestID)
+	chain, err := backup.NewChain(job, b.cfg.Dir.Keys(), files, names, b.node.CheckRestoreSpace)
+	if err != nil {
+		return wire.RestoreResult{}, apierror.OfFile(err)
+	}
+	footer, err := chain.Footer(job)
+	if err != nil {
+		return wire.RestoreResult{}, apierror.OfFile(err)
+	}
+	src, err := chain.Source(job, nil)
+	if err != nil {
+		return wire.RestoreResult{}, apierror.OfFile(err)
+	}
+	if err := mayReplaceTokens(ctx, c, withACL); err != nil { // reading the files has taken a while
+		return wire.RestoreResult{}, err
+	}
+	log.Warn("restoring a backup", "index", chain.Header.Index, "cluster_id", chain.Header.ClusterID, "files", len(files), "bytes", chain.Bytes)
+	counted := &backup.ACLCounter{Source: src}
+	index, err := b.node.Restore(request.WithIdentity(job, c), counted, raftstore.RestoreOptions{WithACL: withACL, Footer: footer})
+	if errors.Is(err, raftstore.ErrAccessChanged) {
+		return wire.RestoreResult{}, cmp.Or(request.CatchUp(ctx, c), error(request.ErrWriteOutdated))
+	}
+	if err != nil {
+		return wire.RestoreResult{}, apierror.OfWrite(apierror.OfFile(err))
+	}
+	log.Warn("backup restored", "index", index, "with_acl", withACL, "took", time.Since(begin))
+	return wire.RestoreResult{
+		DurationMS: time.Since(begin).Milliseconds(), Index: index, Backup: describeBackup(chain.Header),
+		ACL: wire.RestoredACL{Tokens: counted.Tokens, Policies: counted.Policies, Restored: withACL},
+	}, nil
+}

@@ -1,0 +1,31 @@
+package service
+
+import (
+	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/service/internal/request"
+)
+
+// Surfaces cannot import internal/request, because its functions propose commands and read without
+// a filter. These are the names of that package that they need; it has their full descriptions.
+type (
+	// Caller is one request. Every operation takes one.
+	Caller = request.Caller
+	// Action describes the route of a request.
+	Action = request.Action
+	// AuditEntry has the transport's part of a line in the audit log.
+	AuditEntry = request.AuditEntry
+	// Position says which state a request has read or written.
+	Position = request.Position
+	// ReadOptions selects the state that a read returns.
+	ReadOptions = request.ReadOptions
+	// View is one version of the data.
+	View = request.View
+
+	// StateView is the unfiltered view that a Node returns.
+	StateView = request.StateView
+	// Subscription is the cursor over changes that a Node returns.
+	Subscription = request.Subscription
+)
+
+// SlowRequest is the duration from which a request is logged with its Caller.TimingFields.
+const SlowRequest = raftstore.SlowRequest

@@ -1,0 +1,105 @@
+package request
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/service/apierror"
+)
+
+const (
+	// retryTimeout bounds the retries of a chunk that was not applied. An election or a full queue
+	// may last as long.
+	retryTimeout = 30 * time.Second
+	retryPause   = 100 * time.Millisecond
+)
+
+// ChunkWriter proposes the entries of a job that has many: an import or a rollback. It checks no
+// permission and does not filter its views, so the operation must require all that it needs first.
+type ChunkWriter struct {
+	c *Caller
+	// ctx is the job's context, see BeginJob. request is the context from which it derives.
+	ctx, request context.Context
+	// index is that of the last applied entry; 0 = none.
+	index uint64
+}
+
+// NewChunkWriter returns a writer for the request with the context ctx. job derives from ctx; see
+// BeginJob.
+func NewChunkWriter(ctx, job context.Context, c *Caller) *ChunkWriter {
+	return &ChunkWriter{c: c, ctx: job, request: ctx}
+}
+
+// LastIndex returns the index of the last applied entry; 0 = none.
+func (w *ChunkWriter) LastIndex() uint64 { return w.index }
+
+// View opens the newest version. It retries while the node is not ready.
+func (w *ChunkWriter) View() (v StateView, err error) {
+	err = w.retry(func() error {
+		ctx, cancel := context.WithTimeout(w.ctx, w.c.backend.cfg.ReadTimeout)
+		defer cancel()
+		v, _, err = w.c.backend.node.View(ctx, raftstore.ReadOptions{})
+		return err
+	})
+	return v, err
+}
+
+// State returns the registry after all acknowledged writes, unfiltered.
+func (w *ChunkWriter) State() (*registry.State, error) {
+	v, err := w.View()
+	if err != nil {
+		return nil, err
+	}
+	defer v.Close()
+	return v.State(w.ctx, "")
+}
+
+// Apply proposes one entry, notes its names for the audit log, and sets the caller's position. It
+// proposes the entry again only if it was certainly not applied. The caller must check the code of
+// the result.
+func (w *ChunkWriter) Apply(t command.Type, m proto.Message) (res *command.Result, err error) {
+	b := w.c.backend
+	if err := b.MayWrite(); err != nil {
+		return nil, err
+	}
+	NoteNames(w.c, m)
+	if err := w.c.auditAhead(w.ctx, t, m); err != nil {
+		return nil, err
+	}
+	err = w.retry(func() error {
+		// w.ctx ends when the node drains, which would leave the outcome of this entry unknown.
+		ctx, cancel := context.WithTimeout(raftstore.WithRequestID(w.request, w.c.RequestID), b.cfg.WriteTimeout)
+		defer cancel()
+		res, err = w.c.submit(fair.NewContext(ctx, w.c.Owner()), t, m, "", nil)
+		return err
+	})
+	if err != nil {
+		return nil, apierror.OfWrite(err)
+	}
+	w.index = res.Index
+	leader, _, _ := b.node.Leader()
+	SetPosition(w.c, Position{Index: res.Index, Leader: leader})
+	return res, nil
+}
+
+// retry repeats do for up to retryTimeout, as long as it certainly had no effect.
+func (w *ChunkWriter) retry(do func() error) error {
+	deadline := time.Now().Add(retryTimeout)
+	for {
+		err := do()
+		if err == nil || !raftstore.NotApplied(err) || time.Now().After(deadline) || w.ctx.Err() != nil {
+			return err
+		}
+		select {
+		case <-time.After(retryPause):
+		case <-w.ctx.Done():
+			return err
+		}
+	}
+}

@@ -1,0 +1,195 @@
+package request
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/service/admission"
+	"github.com/neogan74/konsul/service/apierror"
+)
+
+// Apply authorizes and proposes a command, notes its names for the audit log, and sets the caller's
+// position. If the command was applied without effect, it returns both the result and an *Error.
+func Apply(ctx context.Context, c *Caller, t command.Type, m proto.Message) (*command.Result, error) {
+	NoteNames(c, m)
+	if err := Admit(c, m); err != nil {
+		return nil, err
+	}
+	return Propose(ctx, c, t, m)
+}
+
+// Admit returns an error if the caller may not propose a command now.
+func Admit(c *Caller, m proto.Message) error {
+	if err := c.ticket.Admit(); err != nil { // a request with a body that the handler does not read
+		return err
+	}
+	if err := c.mayPropose(m); err != nil {
+		return err
+	}
+	return c.backend.MayWrite()
+}
+
+// Propose is Apply for a command that is admitted.
+func Propose(ctx context.Context, c *Caller, t command.Type, m proto.Message) (*command.Result, error) {
+	return c.propose(ctx, t, m, c.mayPropose)
+}
+
+// ApplyAsOwner is ApplyDerived for a batch whose records all belong to the caller, such as those of
+// its host. The permission of Require then replaces the permissions for the parts of the batch.
+func ApplyAsOwner(ctx context.Context, c *Caller, b *command.Batch) (*command.Result, error) {
+	NoteNames(c, b)
+	if err := c.ticket.Admit(); err != nil {
+		return nil, err
+	}
+	if err := c.backend.MayWrite(); err != nil {
+		return nil, err
+	}
+	return c.propose(c.derived(ctx), command.Type_TYPE_BATCH, b, nil)
+}
+
+func (c *Caller) propose(ctx context.Context, t command.Type, m proto.Message, may func(proto.Message) error) (*command.Result, error) {
+	ctx = raftstore.WithCaller(raftstore.WithRequestID(ctx, c.RequestID), c.Owner(), &c.timing)
+	ctx, cancel := context.WithTimeout(ctx, c.backend.cfg.WriteTimeout)
+	idem := IdempotencyKey(c)
+	if idem != "" {
+		ctx = raftstore.ForClient(ctx, c.client())
+	}
+	defer cancel()
+	if err := c.auditAhead(ctx, t, m); err != nil {
+		return nil, err
+	}
+	res, err := c.submit(ctx, t, m, idem, may)
+	if err != nil {
+		return nil, apierror.OfWrite(err)
+	}
+	return Conclude(c, m, res)
+}
+
+// submit is the only way from a request to the log. The entry has no effect if the caller's token
+// or one of its policies has changed before it. submit then authorizes the command again, also with
+// may unless that is nil, and repeats it.
+func (c *Caller) submit(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string, may func(proto.Message) error) (*command.Result, error) {
+	c.ticket.EndTurn()
+	for {
+		res, err := c.backend.node.Apply(WithIdentity(ctx, c), t, m, idempotencyKey)
+		if err != nil || res.Code != command.Result_ACCESS_CHANGED {
+			return res, err
+		}
+		before := c.who
+		if err := CatchUp(ctx, c); err != nil {
+			return nil, err
+		}
+		if may != nil {
+			if err := may(m); err != nil {
+				return nil, err
+			}
+		}
+		if !c.who.KeepsLevels(before.Permissions) { // the operation may have relied on the lost level
+			return nil, ErrWriteOutdated
+		}
+	}
+}
+
+// ErrWriteOutdated means that the token has lost a permission on which the write may have relied.
+var ErrWriteOutdated = &apierror.Error{Code: "not_ready", RetryAfter: apierror.RetrySoon,
+	Text: "the write was not applied, because the policies of its token changed meanwhile; send it again"}
+
+// WithIdentity returns a context whose commands depend on the caller's token and its policies.
+func WithIdentity(ctx context.Context, c *Caller) context.Context {
+	if c.tokens == nil {
+		return ctx
+	}
+	return acl.NewContext(ctx, c.who)
+}
+
+// CatchUp renews the caller's identity after the log has refused it. It returns an error if the
+// token no longer allows the request.
+func CatchUp(ctx context.Context, c *Caller) error {
+	refused := c.who.Version
+	if err := c.backend.askLeader(ctx, c.backend.cfg.ReadTimeout); err != nil {
+		return err
+	}
+	if err := Recheck(c); err != nil {
+		return err
+	}
+	if c.who.Version == refused { // the token has expired, and this node's clock is behind
+		return apierror.ErrUnknownToken
+	}
+	return nil
+}
+
+// Conclude sets the caller's position, and returns an error for a refusal.
+func Conclude(c *Caller, m proto.Message, res *command.Result) (*command.Result, error) {
+	leader, _, _ := c.backend.node.Leader()
+	SetPosition(c, Position{Index: res.Index, Leader: leader})
+	if res.Code != command.Result_OK {
+		return res, apierror.OfResult(m, res)
+	}
+	c.noteBranch(m, res)
+	return res, nil
+}
+
+// ApplyDerived is Apply for a command that depends on this node or on its state. A retry derives
+// another command, so the idempotency key stands for the request instead.
+func ApplyDerived(ctx context.Context, c *Caller, t command.Type, m proto.Message) (*command.Result, error) {
+	return Apply(c.derived(ctx), c, t, m)
+}
+
+func (c *Caller) derived(ctx context.Context) context.Context {
+	if c.IdempotencyKey == "" {
+		return ctx
+	}
+	return raftstore.ForRequest(ctx, c.origin.Hash())
+}
+
+// MayWrite refuses writes if the node's join addresses lead to another cluster. The clients mean
+// that cluster, and the data here is lost when the node joins it.
+func (b *Backend) MayWrite() error {
+	if err := b.cluster.Fault(); err != nil {
+		return apierror.NotReady(err)
+	}
+	return nil
+}
+
+// IdempotencyKey returns the key for the log. With tokens it is a hash that includes the token's
+// name. So a new token can repeat the request of the old one, and no other caller gets the result.
+func IdempotencyKey(c *Caller) string {
+	if c.IdempotencyKey == "" || !c.backend.cfg.ACL {
+		return c.IdempotencyKey
+	}
+	sum := sha256.Sum256([]byte(c.who.Name() + "\x00" + c.IdempotencyKey))
+	return hex.EncodeToString(sum[:])
+}
+
+// client returns the name or the address for whose share an idempotency result counts. If tokens
+// are required, all callers without one have one share: each address could otherwise take half of
+// the free space.
+func (c *Caller) client() string {
+	if c.who.Token == nil && !c.backend.cfg.ACL {
+		return c.origin.Client()
+	}
+	return "token:" + c.who.Name()
+}
+
+// ReadsValues reports whether a branch of the transaction has a get.
+func ReadsValues(txn *command.Txn) bool {
+	isGet := func(op *command.Op) bool { return op.Kind == command.Op_GET }
+	return slices.ContainsFunc(txn.Then, isGet) || slices.ContainsFunc(txn.Else, isGet)
+}
+
+// ExpectValues waits for the memory of the values that a transaction may read. After the entry is
+// applied, it is too late to refuse the request.
+func ExpectValues(c *Caller, txn *command.Txn) error {
+	if !ReadsValues(txn) {
+		return nil
+	}
+	_ = c.ticket.Take(admission.Source, command.MaxResultBytes) // never fails
+	return c.ticket.Take(admission.Planned, command.MaxResultBytes)
+}

@@ -1,0 +1,209 @@
+package kv
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/internal/request"
+	"github.com/neogan74/konsul/service/permission"
+)
+
+// maxPlanKeys is how many differences a dry run visits: all items, and as many removals.
+const maxPlanKeys = 2 * wire.MaxApplyKeys
+
+// ApplyOptions has the wanted state of a prefix.
+type ApplyOptions struct {
+	// Prefix must end with a slash, so that pruning "app" cannot remove "apple".
+	Prefix []byte
+	// Items has at least one key, so that an empty source cannot remove all keys. Each begins with
+	// Prefix.
+	Items map[string][]byte
+	// From is the state that is compared; zero = the newest. Later writes are kept.
+	From wire.Point
+	// Prune removes the keys that are not among the items.
+	Prune bool
+	// Partial writes the other keys if some are conflicts or locked.
+	Partial bool
+	// DryRun changes nothing.
+	DryRun bool
+	// Message says why the keys change. Each transaction carries it.
+	Message string
+}
+
+// Apply gives the keys with a prefix the values of the items. It keeps their flags, removes their
+// TTLs, and does not write equal or locked keys. It runs as a job. If the differences fit into one
+// transaction, it writes all or none of them. Otherwise a part may be written after an error. The
+// call may be repeated with the same index as From. Invalid options change nothing.
+//
+// A dry run visits the first differences, up to 8 MiB of keys and old values. It needs read
+// permission for every key with the prefix; other calls need write permission.
+func (k *KV) Apply(ctx context.Context, c *request.Caller, o ApplyOptions, visit func(Difference) error) (result wire.Applied, err error) {
+	level := acl.Write
+	if o.DryRun {
+		level = acl.Read
+	}
+	if err := cmp.Or(o.check(), request.Require(c, permission.OnAll(acl.Keys, level).For(o.Prefix))); err != nil {
+		return result, err
+	}
+	err = k.rewrite(ctx, c, o.Prefix, o.DryRun, func(w *rewriter) error {
+		from, _, err := request.ReadUnfiltered(ctx, c, request.ReadOptions{At: o.From}, nil)
+		if err != nil {
+			return err
+		}
+		defer from.Close()
+		w.from = from
+		w.message = o.Message
+		w.allOrNothing = !o.Partial
+		a := applier{ApplyOptions: o, w: w, visit: visit, states: comparison{storedKeys{from, o.Prefix}, itemSet(o.Items)}}
+		if err := a.run(); err != nil {
+			return err
+		}
+		result = wire.Applied{
+			From: from.Index(), FirstIndex: w.first, LastIndex: w.last, Transactions: w.chunks,
+			Created: w.created, Updated: w.updated, Deleted: w.deleted, Unchanged: w.unchanged, Withheld: w.withheld,
+			Extra: a.extra.count, ExtraKeys: a.extra.names,
+			Skipped: w.skipped.count, SkippedKeys: w.skipped.names,
+			Conflicts: w.conflicts.count, ConflictKeys: w.conflicts.names,
+		}
+		return nil
+	})
+	return result, err
+}
+
+func (o *ApplyOptions) check() error {
+	prefix := string(o.Prefix)
+	if !strings.HasSuffix(prefix, "/") {
+		return apierror.BadRequest("prefix is required, and must end with a slash")
+	}
+	if len(o.Items) == 0 {
+		return apierror.BadRequest("items is missing or empty")
+	}
+	if err := command.CheckMessage(o.Message); err != nil {
+		return err
+	}
+	for key, value := range o.Items {
+		switch err := apierror.CheckKey("key", []byte(key)); {
+		case err != nil:
+			return err
+		case !strings.HasPrefix(key, prefix):
+			return apierror.BadRequest("the key %.200q does not begin with the prefix", key)
+		case len(value) > command.MaxValueLen:
+			return apierror.TooLarge(fmt.Sprintf("the value of %.200q is", key), command.MaxValueLen)
+		}
+	}
+	return nil
+}
+
+// itemSet is the keySet of the items of an apply.
+type itemSet map[string][]byte
+
+func (s itemSet) batchAfter(key []byte) (batch []keyVersion, _ error) {
+	for name := range s {
+		if name > string(key) {
+			batch = append(batch, keyVersion{key: []byte(name)})
+		}
+	}
+	slices.SortFunc(batch, func(a, b keyVersion) int { return bytes.Compare(a.key, b.key) })
+	return batch, nil
+}
+
+func (s itemSet) get(key []byte) (item *record.KV, _ error) {
+	if value, ok := s[string(key)]; ok {
+		item = &record.KV{Value: value}
+	}
+	return item, nil
+}
+
+// applier is the state of one Apply.
+type applier struct {
+	ApplyOptions
+	w      *rewriter
+	states comparison
+	extra  leftKeys
+
+	visit                 func(Difference) error
+	visited, visitedBytes int
+}
+
+func (a *applier) run() error {
+	if err := a.states.each(a.w.job, nil, a.applyKey); err != nil {
+		return err
+	}
+	if err := a.findLateChanges(); err != nil {
+		return err
+	}
+	return a.w.flush()
+}
+
+// manages reports whether the apply determines the state of a key with the prefix.
+func (a *applier) manages(key []byte) bool {
+	_, isItem := a.Items[string(key)]
+	return isItem || a.Prune
+}
+
+// readItem is comparison.read for items, which take the flags of the stored key.
+func readItem(states comparison, key []byte) (Difference, error) {
+	d, err := states.read(key)
+	if d.After != nil {
+		d.After.Flags = d.Before.GetFlags()
+	}
+	return d, err
+}
+
+func (a *applier) applyKey(key []byte, _ bool) error {
+	if !a.manages(key) {
+		a.extra.add(key)
+		return nil
+	}
+	d, err := readItem(a.states, key)
+	if err != nil || !a.w.needsWrite(d) {
+		return err
+	}
+	if a.DryRun && a.visited < maxPlanKeys && a.visitedBytes < maxPage {
+		a.visited++
+		a.visitedBytes += len(key) + len(d.Before.GetValue())
+		if err := a.visit(d); err != nil {
+			return err
+		}
+	}
+	return a.w.add(d)
+}
+
+// findLateChanges counts the keys that were as wanted in the compared state, and are not now. They
+// need no write, so no condition can fail for them. A change after this search has the same effect
+// as one after the apply.
+func (a *applier) findLateChanges() error {
+	v, err := a.w.writer.View()
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	newest := storedKeys{v, a.Prefix}
+	return comparison{a.states.before, newest}.each(a.w.job, nil, func(key []byte, untouched bool) error {
+		if untouched || !a.manages(key) {
+			return nil
+		}
+		then, err := readItem(a.states, key)
+		if err != nil || !SameContent(then.Before, then.After) {
+			return err
+		}
+		now, err := readItem(comparison{newest, a.states.after}, key)
+		if err != nil || SameContent(now.Before, now.After) {
+			return err
+		}
+		if then.Before != nil {
+			a.w.unchanged--
+		}
+		a.w.conflicts.add(key)
+		return nil
+	})
+}

@@ -1,0 +1,176 @@
+package kv
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/service/internal/request"
+)
+
+// keySet is one side of a comparison: a state of the history, or the items of an apply.
+type keySet interface {
+	// batchAfter returns some of the next keys in byte order; none at the end.
+	batchAfter(key []byte) ([]keyVersion, error)
+	// get returns nil if the set does not have the key.
+	get(key []byte) (*record.KV, error)
+}
+
+// keyVersion is a key and the index of its last write; 0 if it is not stored.
+type keyVersion struct {
+	key   []byte
+	index uint64
+}
+
+// storedKeys is the keySet of the keys with a prefix in a view.
+type storedKeys struct {
+	view   request.View
+	prefix []byte
+}
+
+func (s storedKeys) batchAfter(key []byte) (batch []keyVersion, err error) {
+	size := 0
+	err = s.view.ScanVersions(keys.KVKey(s.prefix), append(keys.KVKey(key), 0), func(stored []byte, index uint64) error {
+		name, _ := keys.UserKey(stored)
+		batch = append(batch, keyVersion{bytes.Clone(name), index})
+		size += entrySize + len(name)
+		if size >= batchSize {
+			return ErrStop
+		}
+		return nil
+	})
+	return batch, err
+}
+
+func (s storedKeys) get(key []byte) (*record.KV, error) { return request.OptionalKV(s.view, key) }
+
+// keyCursor reads a keySet in batches, so that no scan is open while a visitor waits.
+type keyCursor struct {
+	set   keySet
+	last  []byte
+	batch []keyVersion
+	ended bool
+}
+
+// peek returns the next key, which is nil at the end.
+func (c *keyCursor) peek() (next keyVersion, err error) {
+	if len(c.batch) == 0 && !c.ended {
+		c.batch, err = c.set.batchAfter(c.last)
+		c.ended = len(c.batch) == 0
+	}
+	if err != nil || c.ended {
+		return keyVersion{}, err
+	}
+	return c.batch[0], nil
+}
+
+// skip moves past key if it is the next one.
+func (c *keyCursor) skip(key []byte) {
+	if !c.ended && bytes.Equal(c.batch[0].key, key) {
+		c.last = key
+		c.batch = c.batch[1:]
+	}
+}
+
+// comparison is the common part of a diff, a rollback and an apply.
+type comparison struct{ before, after keySet }
+
+// each visits the keys of both sets that follow start, in byte order, until visit returns an error.
+// It reads no values: untouched means that both sets have the same write of the key. visit may keep
+// the key.
+func (c comparison) each(ctx context.Context, start []byte, visit func(key []byte, untouched bool) error) error {
+	before := keyCursor{set: c.before, last: start}
+	after := keyCursor{set: c.after, last: start}
+	for {
+		a, errA := before.peek()
+		b, errB := after.peek()
+		key := a.key
+		if key == nil || (b.key != nil && bytes.Compare(b.key, key) < 0) {
+			key = b.key
+		}
+		if err := cmp.Or(ctx.Err(), errA, errB); err != nil || key == nil {
+			return err
+		}
+		if err := visit(key, a.index == b.index && bytes.Equal(a.key, b.key)); err != nil {
+			return err
+		}
+		before.skip(key)
+		after.skip(key)
+	}
+}
+
+// read returns the records of a key in both sets.
+func (c comparison) read(key []byte) (Difference, error) {
+	before, errBefore := c.before.get(key)
+	after, errAfter := c.after.get(key)
+	return Difference{Key: key, Before: before, After: after}, cmp.Or(errBefore, errAfter)
+}
+
+// Difference is a key in two states.
+type Difference struct {
+	Key []byte
+	// Before and After are nil if the key does not exist in that state.
+	Before, After *record.KV
+	// Last is the key's last change between the states. Only Diff sets it.
+	Last Version
+}
+
+// Kind returns wire.KeyCreated, wire.KeyUpdated or wire.KeyDeleted.
+func (d Difference) Kind() string {
+	switch {
+	case d.Before == nil:
+		return wire.KeyCreated
+	case d.After == nil:
+		return wire.KeyDeleted
+	}
+	return wire.KeyUpdated
+}
+
+func (d Difference) size() int {
+	return len(d.Key) + len(d.Before.GetValue()) + len(d.After.GetValue())
+}
+
+// SameContent reports whether two records, which may be nil, have the same value and flags, and
+// both or neither expire. It ignores locks and the length of a TTL.
+func SameContent(a, b *record.KV) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return bytes.Equal(a.Value, b.Value) && a.Flags == b.Flags && (a.Deadline == 0) == (b.Deadline == 0)
+}
+
+// openPair opens two unfiltered states, of which the caller must check the order. The earlier one
+// is opened first, so that two points that both select the newest state are in order. The error
+// is compacted if a restore lies between them.
+func (k *KV) openPair(ctx context.Context, c *request.Caller, o request.ReadOptions, earlier, later wire.Point) (a, b request.View, err error) {
+	o.At = earlier
+	a, _, err = request.ReadUnfiltered(ctx, c, o, nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	o.At = later
+	b, _, err = request.ReadUnfiltered(ctx, c, o, nil)
+	if err != nil {
+		a.Close()
+		return nil, nil, err
+	}
+	if err := checkNotReplaced(k.node, a); err != nil {
+		a.Close()
+		b.Close()
+		return nil, nil, err
+	}
+	return a, b, nil
+}
+
+// checkNotReplaced returns compacted if the history no longer has the state of an open view, above
+// all because a restore has replaced the data.
+func checkNotReplaced(node Node, v request.View) error {
+	again, err := node.ViewAt(v.Index())
+	if err == nil {
+		again.Close()
+	}
+	return err
+}

@@ -1,0 +1,136 @@
+package kv
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/service/admission"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/internal/request"
+)
+
+// maxVersionBytes bounds the values of a page of versions. The version that reaches it is the last.
+const maxVersionBytes = 2 << 20
+
+// The authors of the changes that the cluster makes itself.
+const (
+	AuthorExpiry     = command.AuthorExpiry
+	AuthorCheck      = command.AuthorCheck
+	AuthorRevocation = command.AuthorRevocation
+)
+
+// ErrCompacted means that an index or a time is before the history.
+var ErrCompacted = mvcc.ErrCompacted
+
+// Version is one change of a key.
+type Version struct {
+	Index uint64
+	// Time is when the leader logged the change, and Author is the name of its token, if any.
+	Time   time.Time
+	Author string
+	// Message is that of the change's transaction; empty before the history. Only History sets it.
+	Message string
+	// KV is the record without its deadline; nil for a deletion.
+	KV *record.KV
+}
+
+// History is a page of the versions of a key, the newest first.
+type History struct {
+	Versions []Version
+	// Oldest is the oldest index in this node's history.
+	Oldest uint64
+	// Next is the ReadOptions.At of the next page; 0 = this page is the last.
+	Next uint64
+}
+
+// History returns at most limit versions of a key, up to the state that o selects. limit must be
+// positive. The caller needs read permission for the key. A key without versions is no error.
+func (k *KV) History(ctx context.Context, c *request.Caller, o request.ReadOptions, key []byte, limit int) (h History, err error) {
+	if err := apierror.CheckKey("key", key); err != nil {
+		return h, err
+	}
+	v, err := k.Open(ctx, c, o, key)
+	if err != nil {
+		return h, err
+	}
+	defer v.Close()
+	if err := c.Ticket().Take(admission.Planned, maxVersionBytes); err != nil {
+		return h, err
+	}
+	_ = c.Ticket().Take(admission.Source, maxVersionBytes) // never fails
+	one, err := newestVersion(ctx, v, key)
+	for size := 0; err == nil && one.Index > 0; one, err = k.versionBefore(ctx, one.Index, key) {
+		if len(h.Versions) == limit || size >= maxVersionBytes {
+			h.Next = h.Versions[len(h.Versions)-1].Index - 1
+			break
+		}
+		label, err := v.Label(one.Index)
+		if err != nil {
+			return h, err
+		}
+		one.Message = label.GetMessage()
+		h.Versions = append(h.Versions, one)
+		size += len(one.KV.GetValue()) + len(one.Message)
+	}
+	reachedOldest := len(h.Versions) > 0 && errors.Is(err, mvcc.ErrCompacted)
+	if err != nil && !reachedOldest {
+		return h, err
+	}
+	past, err := k.node.History()
+	h.Oldest = past.Oldest
+	return h, err
+}
+
+// newestVersion returns the last change of a key up to v; its index is 0 if there is none.
+func newestVersion(ctx context.Context, v request.View, key []byte) (Version, error) {
+	kv, err := request.OptionalKV(v, key)
+	if err != nil {
+		return Version{}, err
+	}
+	if kv == nil {
+		index, err := v.DeletedAt(ctx, key)
+		if err != nil || index == 0 {
+			return Version{}, err
+		}
+		label, err := v.Label(index)
+		return Version{Index: index, Time: record.WallTime(label.GetTime()), Author: label.GetAuthor()}, err
+	}
+	kv.Deadline = 0 // a version that was replaced does not expire
+	return Version{Index: kv.ModifyIndex, Time: record.WallTime(kv.Time), Author: kv.Author, KV: kv}, nil
+}
+
+// versionBefore returns the last change of a key before an index.
+func (k *KV) versionBefore(ctx context.Context, index uint64, key []byte) (Version, error) {
+	if index <= 1 {
+		return Version{}, nil
+	}
+	v, err := k.node.ViewAt(index - 1)
+	if err != nil {
+		return Version{}, err
+	}
+	defer v.Close()
+	return newestVersion(ctx, v, key)
+}
+
+// TimeOf returns the time of the last write up to an index. It is zero if this node's history does
+// not have it. It needs no permission and no leader.
+func (k *KV) TimeOf(index uint64) time.Time {
+	v, err := k.node.ViewAt(index)
+	if err != nil {
+		return time.Time{}
+	}
+	defer v.Close()
+	label, _ := v.Label(index) // nil after an error
+	return record.WallTime(label.GetTime())
+}
+
+// HistoryStart returns the oldest index of this node's history, and the oldest time, which is zero
+// before the first write. It needs no permission and no leader.
+func (k *KV) HistoryStart() (index uint64, at time.Time, err error) {
+	history, err := k.node.History()
+	return max(history.Oldest, 1), history.OldestTime, err
+}

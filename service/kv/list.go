@@ -1,0 +1,249 @@
+package kv
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service/admission"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/internal/request"
+	"github.com/neogan74/konsul/service/permission"
+)
+
+const (
+	// maxPage ends a page early, in bytes of keys and values.
+	maxPage = 8 << 20
+	// maxFolded is how many keys of one folder are skipped one by one before a new scan starts
+	// after them.
+	maxFolded = 64
+	// batchSize is the memory in bytes from which a scan ends and its keys are visited.
+	batchSize = 64 << 10
+	// entrySize estimates the memory of a key in a batch without its name and value, in bytes.
+	entrySize = 64
+)
+
+// ListOptions selects keys.
+type ListOptions struct {
+	Prefix []byte
+	// After starts the list after this key, or after all keys of this folder; empty = at the start.
+	After []byte
+	// Separator, if not empty, folds keys into folders. A folder is a key up to and including the
+	// first separator after the prefix.
+	Separator []byte
+	// Contains, if not empty, selects the keys that have it in their name, in any case. It excludes
+	// Separator. A page then examines a bounded number of keys, so it can be short or empty and
+	// still have a next page.
+	Contains []byte
+	// Limit is the number of names on a page; 0 = all names. A page also ends at 8 MiB.
+	Limit int
+	// Values also reads the records.
+	Values bool
+}
+
+// level returns the level that the list needs.
+func (o ListOptions) level() acl.Level {
+	if o.Values {
+		return acl.Read
+	}
+	return acl.List
+}
+
+// ListFunc gets a key or a folder, whose name is valid only during the call. kv is nil for a folder
+// and without ListOptions.Values. An error ends the list.
+type ListFunc func(name []byte, kv *record.KV) error
+
+// List is Walk on a view of Backend.Read. The caller needs list permission, or read permission for
+// values, on at least one name with the prefix. A blocking read waits for a change below the
+// prefix.
+func (k *KV) List(ctx context.Context, c *request.Caller, read request.ReadOptions, o ListOptions, visit ListFunc) (next []byte, err error) {
+	if err := cmp.Or(apierror.CheckPrefix("prefix", o.Prefix), apierror.CheckPrefix("after", o.After), apierror.CheckPrefix("separator", o.Separator)); err != nil {
+		return nil, err
+	}
+	if err := apierror.CheckPrefix("the text to search for", o.Contains); err != nil {
+		return nil, err
+	}
+	if len(o.Contains) > 0 && len(o.Separator) > 0 {
+		return nil, apierror.BadRequest("contains and separator exclude each other: a search returns whole keys")
+	}
+	if err := request.Require(c, permission.OnEach(o.level(), acl.Keys).For(o.Prefix)); err != nil {
+		return nil, err
+	}
+	// The history is the first choice, because prefixChanged reads all keys and not one page.
+	if read.Wait > 0 && !k.inHistory(read.After) {
+		read, err = k.skipHistory(ctx, c, read, func(v request.View) (bool, error) { return prefixChanged(v, o.Prefix, nil, read.After) })
+		if err != nil {
+			return nil, err
+		}
+	}
+	v, _, err := k.backend.Read(ctx, c, read, fsm.Filter{Prefix: o.Prefix})
+	if err != nil {
+		return nil, err
+	}
+	defer v.Close()
+	request.ReportPermissions(c)
+	return Walk(c, v, o, visit)
+}
+
+// Walk visits the keys and folders of a view in byte order. next is the After of the next page; nil
+// if this page is the last.
+//
+// It visits between two scans, because visit may wait for a client, and an open scan of the engine
+// keeps copies of several values.
+func Walk(c *request.Caller, v request.View, o ListOptions, visit ListFunc) (next []byte, err error) {
+	l := lister{ListOptions: o, visit: visit, ticket: c.Ticket(), search: search{part: appendLower(nil, o.Contains)}}
+	if err := l.walk(v); err != nil || !l.more {
+		return nil, err
+	}
+	return l.last, nil
+}
+
+// lister is the state of one Walk.
+type lister struct {
+	ListOptions
+	visit  ListFunc // nil = only newest is needed
+	ticket *admission.Ticket
+	search search
+
+	// batch has the names of the last scan, and batched their memory in bytes.
+	batch   []listed
+	batched int
+	names   []byte
+
+	count, size int
+	last        []byte // the name that was taken last, or that a search has passed
+	more        bool   // the page is full, and there are names after last
+	newest      uint64 // the highest modify index among the keys that were read without values
+}
+
+type listed struct {
+	name []byte
+	kv   *record.KV
+}
+
+func (l *lister) walk(v request.View) (err error) {
+	for start := l.first(); start != nil && err == nil; {
+		start, err = l.scan(v, start)
+		if err == nil && l.visit != nil {
+			err = l.visitBatch()
+		}
+	}
+	return err
+}
+
+func (l *lister) visitBatch() error {
+	_ = l.ticket.Take(admission.Source, l.batched) // never fails
+	for _, e := range l.batch {
+		if err := l.visit(e.name, e.kv); err != nil {
+			return err
+		}
+	}
+	clear(l.batch)
+	l.batch = l.batch[:0]
+	l.batched = 0
+	l.names = l.names[:0]
+	return nil
+}
+
+// first returns the stored key at which the list starts.
+func (l *lister) first() []byte {
+	start := keys.KVKey(l.Prefix)
+	if len(l.After) == 0 {
+		return start
+	}
+	behind := append(keys.KVKey(l.After), 0)
+	if folder := l.folderOf(l.After); folder != nil {
+		behind = keys.PrefixEnd(keys.KVKey(folder))
+	}
+	if bytes.Compare(behind, start) > 0 {
+		return behind
+	}
+	return start
+}
+
+// scan continues at start. It returns the start of the next scan, or nil at the end.
+func (l *lister) scan(v request.View, start []byte) (next []byte, err error) {
+	skipped := 0
+	each := func(stored, value []byte) error {
+		if l.batched >= batchSize {
+			next = bytes.Clone(stored)
+			return mvcc.ErrStop
+		}
+		key, _ := keys.UserKey(stored)
+		folder := l.folderOf(key)
+		switch {
+		case l.search.examined >= maxSearched:
+			l.more = true
+			return mvcc.ErrStop
+		case !l.search.matches(key, value):
+			// The view has only keys that the caller may list, so this one can be the cursor.
+			l.last = append(l.last[:0], key...)
+			return nil
+		case folder == nil:
+			return l.take(key, stored, value)
+		case !bytes.Equal(folder, l.last):
+			skipped = 0
+			return l.take(folder, nil, nil)
+		}
+		skipped++
+		if skipped > maxFolded {
+			next = keys.PrefixEnd(keys.KVKey(folder))
+			return mvcc.ErrStop
+		}
+		return nil
+	}
+	prefix := keys.KVKey(l.Prefix)
+	if l.Values {
+		err = v.Scan(prefix, start, each)
+	} else {
+		err = v.ScanVersions(prefix, start, func(stored []byte, version uint64) error {
+			l.newest = max(l.newest, version)
+			return each(stored, nil)
+		})
+	}
+	return next, err
+}
+
+// take adds one name to the batch, or ends the page. stored is nil for a folder.
+func (l *lister) take(name, stored, value []byte) error {
+	l.size += len(name) + len(value)
+	if l.Limit > 0 && (l.count == l.Limit || l.size > maxPage) {
+		l.more = true
+		return mvcc.ErrStop
+	}
+	var kv *record.KV
+	if l.Values && stored != nil {
+		var err error
+		kv, err = keys.DecodeKV(bytes.Clone(value))
+		if err != nil {
+			return fmt.Errorf("record %q: %w", stored, err)
+		}
+	}
+	l.count++
+	l.last = append(l.last[:0], name...)
+	if l.visit != nil {
+		l.names = append(l.names, name...)
+		l.batch = append(l.batch, listed{slices.Clip(l.names[len(l.names)-len(name):]), kv})
+		l.batched += entrySize + len(name) + len(value)
+	}
+	return nil
+}
+
+// folderOf returns the folder of a key; nil if it is in none.
+func (l *lister) folderOf(key []byte) []byte {
+	if len(l.Separator) == 0 || !bytes.HasPrefix(key, l.Prefix) {
+		return nil
+	}
+	i := bytes.Index(key[len(l.Prefix):], l.Separator)
+	if i < 0 {
+		return nil
+	}
+	return key[:len(l.Prefix)+i+len(l.Separator)]
+}

@@ -1,0 +1,324 @@
+package kv
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/service/admission"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/internal/request"
+	"github.com/neogan74/konsul/service/permission"
+)
+
+const (
+	// historyGrace is how long the target of a rollback stays in the history after a write. Its
+	// own writes may exceed the history's limit, and it may be repeated or undone.
+	historyGrace = 10 * time.Minute
+	// maxChunkBytes bounds the encoded operations of one entry. The rest is for the message, and
+	// for the header, which has no idempotency key.
+	maxChunkBytes = command.MaxEntryBytes - 1024
+	// opFraming is the most bytes that the tag and the length of an operation take.
+	opFraming = 4
+	// maxLeftKeys is how many keys a leftKeys names.
+	maxLeftKeys = 10
+)
+
+// rewriter writes the differences of a rollback or an apply, in as few transactions as possible.
+// Each write has the condition that its key is unchanged since the state that was compared.
+type rewriter struct {
+	node   Node
+	c      *request.Caller
+	job    context.Context
+	writer *request.ChunkWriter
+	dryRun bool
+	// message goes into each transaction.
+	message string
+	// from is the state that was compared. It must be set before the first add.
+	from request.View
+	// target is the index of the state that a rollback returns to; 0 for an apply.
+	target uint64
+	// allOrNothing withholds all writes if a key is a conflict or locked. Otherwise an application
+	// could get a new user with the old password. It is cleared if the writes need a second chunk.
+	allOrNothing bool
+
+	ops  []*command.Op // the next chunk
+	size int
+	// done has the operations of the chunk whose results the caller's token has written already, by
+	// the index of that write.
+	done map[uint64][]*command.Op
+
+	chunks, created, updated, deleted, unchanged, withheld uint64
+	skipped, conflicts                                     leftKeys
+	// locked is set if a skipped key is held by a session. The other skipped keys withhold nothing,
+	// because their old values were only meant to last as long as a TTL or a session.
+	locked bool
+	// first and last are the indexes of the writes, including those of earlier attempts; 0 = none.
+	first, last uint64
+}
+
+// leftKeys counts keys that differ from the wanted state and are not written, and names the first.
+type leftKeys struct {
+	count uint64
+	names []wire.EncodedKey
+}
+
+func (l *leftKeys) add(key []byte) {
+	l.count++
+	if l.count <= maxLeftKeys {
+		l.names = append(l.names, wire.KeyOf(key))
+	}
+}
+
+// rewrite calls run as a job. The caller must have required a permission for the prefix.
+func (k *KV) rewrite(ctx context.Context, c *request.Caller, prefix []byte, dryRun bool, run func(*rewriter) error) error {
+	if c.IdempotencyKey != "" {
+		return apierror.BadRequest("this request has no Idempotency-Key, because it can be many writes; it may be repeated with the same from")
+	}
+	if len(prefix) > 0 {
+		c.AddSubject(prefix)
+	}
+	if dryRun {
+		request.SkipAudit(c)
+	}
+	job, end, err := request.BeginJob(ctx, c, admission.TransferJob)
+	if err != nil {
+		return err
+	}
+	defer end()
+	w := &rewriter{node: k.node, c: c, job: job, writer: request.NewChunkWriter(ctx, job, c), dryRun: dryRun}
+	err = run(w)
+	if err == nil || errors.Is(err, raftstore.ErrOutcomeUnknown) {
+		return err
+	}
+	return w.withProgress(ctx, cmp.Or(apierror.Ended(job), err))
+}
+
+// withProgress adds the number of written keys to an error, because a code such as forbidden
+// usually means that nothing has changed.
+func (w *rewriter) withProgress(ctx context.Context, err error) error {
+	e := *apierror.Of(ctx, err)
+	if w.dryRun || w.last == 0 || e.Code == "internal" { // the log needs the cause of internal
+		return err
+	}
+	written := w.created + w.updated + w.deleted
+	e.KV = new(written)
+	e.Text += fmt.Sprintf(" (after writing %d keys, at the indexes %d to %d)", written, w.first, w.last)
+	return &e
+}
+
+// needsWrite reports whether a key differs and no session holds it. It counts the other keys.
+func (w *rewriter) needsWrite(d Difference) bool {
+	switch {
+	case SameContent(d.Before, d.After):
+		w.unchanged++
+	case d.Before.GetSession() != "":
+		w.skipped.add(d.Key)
+		w.locked = true
+	default:
+		return true
+	}
+	return false
+}
+
+// add adds the write that gives a key the value, the flags and the deadline of d.After.
+func (w *rewriter) add(d Difference) error {
+	op := &command.Op{Kind: command.Op_DELETE, Key: d.Key, Cas: new(d.Before.GetModifyIndex())}
+	if d.After != nil {
+		op.Kind = command.Op_SET
+		op.Value = d.After.Value
+		op.Flags = d.After.Flags
+	}
+	if deadline := d.After.GetDeadline(); deadline != 0 {
+		left := time.Duration(deadline - w.node.ClusterTime())
+		op.Ttl = int64(min(max(left, command.MinTTL), command.MaxTTL))
+	}
+	size := proto.Size(op) + opFraming
+	if len(w.ops) == command.MaxOps || w.size+size > maxChunkBytes {
+		w.allOrNothing = false
+		if err := w.flush(); err != nil {
+			return err
+		}
+	}
+	if len(w.ops) == 0 {
+		w.chunks++
+	}
+	w.ops = append(w.ops, op)
+	w.size += size
+	return nil
+}
+
+// flush applies the chunk without the keys that have changed since from, or withholds it.
+func (w *rewriter) flush() error {
+	ops := w.ops
+	w.ops, w.size = nil, 0
+	w.done = map[uint64][]*command.Op{}
+	for len(ops) > 0 {
+		if err := w.mayContinue(); err != nil {
+			return err
+		}
+		if w.dryRun || w.withholds() {
+			return w.countUnwritten(ops)
+		}
+		for _, op := range ops {
+			if err := w.mayWrite(op.Key); err != nil {
+				return err
+			}
+		}
+		if w.target > 0 {
+			w.node.KeepHistory(w.target, historyGrace)
+		}
+		txn := &command.Txn{Then: ops, Message: w.message}
+		res, err := w.writer.Apply(command.Type_TYPE_TXN, txn)
+		switch {
+		case err != nil:
+			return err
+		case res.Code == command.Result_OK:
+			w.count(ops...)
+			w.wroteAt(res.Index)
+			return nil
+		case res.Code != command.Result_CAS_CONFLICT:
+			return apierror.OfResult(txn, res)
+		}
+		ops, err = w.withoutChanged(ops)
+		if err != nil {
+			return err
+		}
+	}
+	w.countEarlierAttempt()
+	return nil
+}
+
+// withholds reports whether a key that cannot be written prevents the other writes.
+func (w *rewriter) withholds() bool {
+	return w.allOrNothing && (w.locked || w.conflicts.count > 0)
+}
+
+// countUnwritten counts the operations of a dry run or of a withheld chunk.
+func (w *rewriter) countUnwritten(ops []*command.Op) error {
+	rest, err := w.withoutChanged(ops)
+	switch {
+	case len(rest) == 0:
+		w.countEarlierAttempt()
+	case w.withholds():
+		w.withheld = uint64(len(rest))
+	default:
+		w.count(rest...)
+	}
+	return err
+}
+
+// mayContinue returns an error if the request has ended, the token has lost its permission, or a
+// restore has replaced the data that the open views show.
+func (w *rewriter) mayContinue() error {
+	return cmp.Or(checkNotReplaced(w.node, w.from), w.job.Err(), request.Recheck(w.c))
+}
+
+// mayWrite returns an error unless the token may write a key now. The permission that an Undo
+// requires at its start does not imply that.
+func (w *rewriter) mayWrite(key []byte) error {
+	return request.Check(w.c, permission.OnNamed(acl.Keys, acl.Write).For(key))
+}
+
+// withoutChanged returns the operations whose keys are as they were at from, with conditions that
+// hold now. It counts the others.
+func (w *rewriter) withoutChanged(ops []*command.Op) (rest []*command.Op, err error) {
+	v, err := w.writer.View()
+	if err != nil {
+		return nil, err
+	}
+	defer v.Close()
+	for _, op := range ops {
+		since, err := comparison{storedKeys{view: w.from}, storedKeys{view: v}}.read(op.Key)
+		current := since.After
+		switch {
+		case err != nil:
+			return nil, err
+		case current.GetModifyIndex() == op.GetCas():
+			rest = append(rest, op)
+		case ChangedBack(since) && op.GetCas() == since.Before.GetModifyIndex():
+			// The condition moves only once, or a client that keeps writing could prevent the end.
+			op.Cas = new(current.GetModifyIndex())
+			rest = append(rest, op)
+		case !hasResult(current, op):
+			w.conflicts.add(op.Key)
+		default:
+			if err := w.countDone(v, op); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return rest, nil
+}
+
+// ChangedBack reports whether the later writes of a key cancel each other, as a change and its undo
+// do. A lock or a renewed TTL shows that a client relies on its write, so they never cancel.
+func ChangedBack(d Difference) bool {
+	return SameContent(d.Before, d.After) && d.After.GetSession() == "" && d.After.GetDeadline() == 0
+}
+
+// hasResult reports whether a key is already as op would leave it.
+func hasResult(current *record.KV, op *command.Op) bool {
+	if op.Kind == command.Op_DELETE {
+		return current == nil
+	}
+	return SameContent(current, &record.KV{Value: op.Value, Flags: op.Flags, Deadline: op.Ttl})
+}
+
+// countDone counts an operation whose result v has already.
+func (w *rewriter) countDone(v request.View, op *command.Op) error {
+	write, err := newestVersion(w.job, v, op.Key)
+	if err != nil {
+		return err
+	}
+	if write.Index > w.from.Index() && write.Author == w.c.Name() {
+		w.done[write.Index] = append(w.done[write.Index], op)
+	}
+	w.unchanged++
+	return nil
+}
+
+// countEarlierAttempt is for a chunk that has nothing left to write. An earlier attempt, whose
+// response was lost, may have written it, and an undo must include that write.
+//
+// Such an attempt completes the chunk at one index, so only the newest write counts. An older one
+// is something else, such as a key that the user has repaired by hand. An undo that began there
+// would also revert all unrelated writes since.
+func (w *rewriter) countEarlierAttempt() {
+	if len(w.done) == 0 {
+		return
+	}
+	index := slices.Max(slices.Collect(maps.Keys(w.done)))
+	w.unchanged -= uint64(len(w.done[index]))
+	w.count(w.done[index]...)
+	w.wroteAt(index)
+}
+
+func (w *rewriter) count(ops ...*command.Op) {
+	for _, op := range ops {
+		switch {
+		case op.Kind == command.Op_DELETE:
+			w.deleted++
+		case op.GetCas() == 0:
+			w.created++
+		default:
+			w.updated++
+		}
+	}
+}
+
+func (w *rewriter) wroteAt(index uint64) {
+	w.first = min(cmp.Or(w.first, index), index)
+	w.last = max(w.last, index)
+}

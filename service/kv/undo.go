@@ -1,0 +1,51 @@
+package kv
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service/internal/request"
+	"github.com/neogan74/konsul/service/permission"
+)
+
+// Undo is a Rollback of the changes that Log shows the caller for one index and a prefix. It needs
+// write permission only for those keys, and changes nothing if that is missing for one of them.
+// Keys that the caller may not read are neither changed nor counted. For partial and message, see
+// RollbackOptions.
+func (k *KV) Undo(
+	ctx context.Context, c *request.Caller, prefix []byte, index uint64,
+	partial bool, message string,
+) (wire.RolledBack, error) {
+	o := RollbackOptions{Prefix: prefix, To: wire.Point{Index: index - 1}, From: wire.Point{Index: index}, Partial: partial}
+	o.Message = message
+	if c.Allows(permission.OnAll(acl.Keys, acl.Write).For(prefix)) {
+		return k.Rollback(ctx, c, o)
+	}
+	if err := cmp.Or(o.check(), request.Require(c, permission.OnEach(acl.Write, acl.Keys).For(prefix))); err != nil {
+		return wire.RolledBack{}, err
+	}
+	return k.runRollback(ctx, c, o, undoVisible)
+}
+
+// undoVisible is rollBack for the keys that the caller may read. Only their names come from
+// filtered views. Otherwise a key would seem deleted if a policy hid it between two reads.
+func undoVisible(w *rewriter, prefix []byte, from, to request.View) error {
+	visible := comparison{
+		storedKeys{request.ViewFor(w.job, w.c, from), prefix},
+		storedKeys{request.ViewFor(w.job, w.c, to), prefix},
+	}
+	eachChanged := func(visit func(key []byte) error) error {
+		return visible.each(w.job, nil, func(key []byte, untouched bool) error {
+			if untouched || !w.c.Allows(permission.OnNamed(acl.Keys, acl.Read).For(key)) {
+				return nil
+			}
+			return visit(key)
+		})
+	}
+	if err := eachChanged(w.mayWrite); err != nil {
+		return err
+	}
+	return eachChanged(func(key []byte) error { return rollBackKey(w, key, from, to) })
+}

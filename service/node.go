@@ -1,0 +1,114 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/service/admin"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/backups"
+	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/internal/request"
+	"github.com/neogan74/konsul/service/kv"
+	"github.com/neogan74/konsul/service/tokens"
+	"github.com/neogan74/konsul/service/watches"
+)
+
+// Node has the methods of a node that the subjects use. NodeOf returns the real one, and tests use
+// apitest.Local.
+type Node interface {
+	request.Node
+	kv.Node
+	catalog.Node
+	watches.Node
+	tokens.Node
+	backups.Node
+	admin.Node
+}
+
+// NodeOf returns the node of a store.
+func NodeOf(store *raftstore.Store) Node { return storeNode{store, store.DB()} }
+
+// storeNode adapts *raftstore.Store to Node.
+type storeNode struct {
+	*raftstore.Store
+	Engine
+}
+
+// Engine has the methods of Node that *mvcc.DB implements.
+type Engine interface {
+	Published() uint64
+	WaitPublished(ctx context.Context, index uint64) error
+	Digest(ctx context.Context, index uint64) (sum [32]byte, records uint64, err error)
+	Usage() (mvcc.Usage, error)
+	Counts() mvcc.Counts
+	History() (mvcc.HistoryReport, error)
+	KeepHistory(index uint64, d time.Duration)
+	CollectGarbage(ctx context.Context) (mvcc.Maintained, error)
+}
+
+func (n storeNode) View(ctx context.Context, o raftstore.ReadOptions) (request.StateView, raftstore.ReadInfo, error) {
+	v, info, err := n.Store.View(ctx, o)
+	if err != nil {
+		return nil, info, err
+	}
+	if o.At != 0 {
+		return n.FSM().Registry().At(v), info, nil
+	}
+	s, err := n.FSM().Registry().Newest(v)
+	return s, info, err
+}
+
+func (n storeNode) Newest() (request.StateView, error) { return n.FSM().Registry().Open() }
+
+func (n storeNode) LatestRegistry() *registry.State { return n.FSM().Registry().Latest() }
+
+func (n storeNode) ViewAt(index uint64) (request.View, error) {
+	v, err := n.DB().ViewAt(index)
+	if err != nil {
+		return nil, err
+	}
+	return registry.Of(v), nil
+}
+
+func (n storeNode) WaitChange(ctx context.Context, after uint64, filters ...fsm.Filter) error {
+	return n.FSM().WaitChange(ctx, after, filters...)
+}
+
+func (n storeNode) Subscribe(f fsm.Filter, from uint64) (request.Subscription, error) {
+	if err := n.Readable(); err != nil {
+		return nil, err
+	}
+	s, err := n.FSM().Subscribe(f, from)
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+func (n storeNode) ACL() (*acl.State, <-chan struct{}) { return n.FSM().ACL() }
+
+func (n storeNode) RestoreIndex() uint64 { return n.FSM().RestoreIndex() }
+
+// Compact returns a distinct error if the compaction has not begun, because then none continues in
+// the background.
+func (n storeNode) Compact(ctx context.Context, dropHistory bool) (mvcc.Maintained, error) {
+	compact := n.Store.Compact
+	if dropHistory {
+		compact = n.Store.DropHistory
+	}
+	m, err := compact(ctx)
+	if errors.Is(err, raftstore.ErrNotReady) && errors.Is(err, context.DeadlineExceeded) {
+		err = errNotCompacted
+	}
+	return m, err
+}
+
+var errNotCompacted = &apierror.Error{Code: "not_ready", RetryAfter: 60,
+	Text: "nothing was compacted: a snapshot or another compaction must end first; it continues in the background, try again later"}

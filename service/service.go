@@ -1,0 +1,100 @@
+// Package service has the operations of a node, with their authorization and their audit.
+//
+// The native API, Consul's API, DNS and the console are surfaces: they decode a request, call an
+// operation with a [Caller], and encode the result. No surface decides about permissions or health,
+// and no operation knows HTTP. Each subject has a package below this one. See DESIGN.md.
+//
+// This package is not meant for other modules: its API may change in any release.
+package service
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/neogan74/konsul/service/admin"
+	"github.com/neogan74/konsul/service/audit"
+	"github.com/neogan74/konsul/service/backups"
+	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/internal/request"
+	"github.com/neogan74/konsul/service/kv"
+	"github.com/neogan74/konsul/service/tokens"
+	"github.com/neogan74/konsul/service/transfer"
+	"github.com/neogan74/konsul/service/watches"
+)
+
+// Config configures a Service. Zero values mean the defaults.
+type Config struct {
+	// ACL makes requests need tokens. Without it every caller may do everything, except to manage
+	// tokens.
+	ACL bool
+	// Audit gets a line for each write and each refusal; nil = none.
+	Audit *audit.Log
+
+	// WriteTimeout bounds one write; after it the outcome is unknown. Default 10 s.
+	WriteTimeout time.Duration
+	// ReadTimeout bounds the wait of a linearizable read for a leader and for this node to catch
+	// up. Default 10 s.
+	ReadTimeout time.Duration
+
+	// RegistrationWait is how long after the start requests to the catalog wait for this node's
+	// record. Clients expect a node that responds to be in the catalog. 0 = they do not wait.
+	RegistrationWait time.Duration
+
+	Admin   admin.Config
+	Backups backups.Config
+
+	Logger hclog.Logger
+}
+
+// Service has the operations of one node, by subject. It is safe for concurrent use.
+type Service struct {
+	// Backend has the methods that belong to no subject, such as Read, Leader and Drain.
+	*request.Backend
+
+	KV       *kv.KV
+	Registry *catalog.Registry
+	Sessions *catalog.Sessions
+	Watches  *watches.Watches
+	Tokens   *tokens.Tokens
+	Transfer *transfer.Transfer
+	Backups  *backups.Backups
+	Admin    *admin.Admin
+}
+
+// New returns the operations of a node. It starts no goroutine.
+func New(cfg Config, node Node, cl admin.Cluster) *Service {
+	b := request.NewBackend(cfg.shared(), node, cl)
+	registry := catalog.NewRegistry(b, node, cfg.RegistrationWait)
+	return &Service{
+		Backend:  b,
+		KV:       kv.New(b, node),
+		Registry: registry,
+		Sessions: catalog.NewSessions(registry),
+		Watches:  watches.New(b, node),
+		Tokens:   tokens.New(b, node),
+		Transfer: transfer.New(b, registry),
+		Backups:  backups.New(cfg.Backups, b, node, cl),
+		Admin:    admin.New(cfg.Admin, b, node, cl),
+	}
+}
+
+// NewAgent returns the operations of a host agent. Its only subject is the Registry of its host,
+// see catalog.NewAgentRegistry. It starts no goroutine.
+func NewAgent(agent catalog.Agent, log hclog.Logger) *Service {
+	cfg := Config{Logger: log}
+	b := request.NewAgentBackend(cfg.shared(), agent)
+	return &Service{Backend: b, Registry: catalog.NewAgentRegistry(b, agent)}
+}
+
+// shared returns the settings that all subjects use, with their defaults.
+func (c *Config) shared() request.Config {
+	return request.Config{
+		ACL:          c.ACL,
+		Audit:        c.Audit,
+		WriteTimeout: cmp.Or(c.WriteTimeout, 10*time.Second),
+		ReadTimeout:  cmp.Or(c.ReadTimeout, 10*time.Second),
+		Logger:       cmp.Or(c.Logger, hclog.NewNullLogger()).Named("api"),
+	}
+}

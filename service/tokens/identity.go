@@ -1,0 +1,110 @@
+package tokens
+
+import (
+	"context"
+
+	"github.com/neogan74/konsul/client/hostapi"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/internal/request"
+	"github.com/neogan74/konsul/service/permission"
+)
+
+// Authenticate makes the token with a secret the caller's, and returns its id. Anyone may call it.
+// It needs no leader if this node has the token. Errors: unauthenticated.
+func (t *Tokens) Authenticate(ctx context.Context, c *request.Caller, secret string) (id string, err error) {
+	if request.Authenticate(c, secret) != nil {
+		if err := t.backend.Readable(); err != nil {
+			return "", err // the tokens are part of the missing state
+		}
+		if err := request.Identify(ctx, c, secret); err != nil {
+			return "", err
+		}
+	}
+	if err := request.Require(c, permission.AnyToken); err != nil {
+		return "", err
+	}
+	return c.Identity().Token.ID, nil
+}
+
+// Self returns the caller's token and the rules of its policies. It needs any valid token.
+func (t *Tokens) Self(ctx context.Context, c *request.Caller) (wire.Self, error) {
+	if err := request.RequireToken(ctx, c, permission.AnyToken); err != nil {
+		return wire.Self{}, err
+	}
+	self := wire.Self{Token: t.describe(c.Identity().Token), Rules: map[string]wire.Rules{}}
+	for _, name := range self.Policies {
+		if p := request.Tokens(c).Policy(name); p != nil {
+			self.Rules[name] = describeRules(p.Rules)
+		}
+	}
+	return self, nil
+}
+
+// Check reports whether a token has a permission, and which rule decides. Any valid token may check
+// itself. A check of another token needs acl: read. Errors: token_not_found.
+func (t *Tokens) Check(ctx context.Context, c *request.Caller, in wire.AccessCheck) (wire.AccessDecision, error) {
+	if err := request.RequireToken(ctx, c, permission.AnyToken); err != nil {
+		return wire.AccessDecision{}, err
+	}
+	p, err := parsePermission(in)
+	if err != nil {
+		return wire.AccessDecision{}, err
+	}
+	who, state := c.Identity(), request.Tokens(c)
+	if in.Token != "" && in.Token != who.Token.ID {
+		state, err = t.newest(ctx, c, acl.Read)
+		if err != nil {
+			return wire.AccessDecision{}, err
+		}
+		if state.Tokens[in.Token] == nil {
+			return wire.AccessDecision{}, apierror.NoToken(in.Token)
+		}
+		who = state.Of(state.Tokens[in.Token])
+	}
+	return wire.AccessDecision{Allowed: p.MetBy(who), Because: state.Explain(who.Token.Policies, p.Resource(), in.Name)}, nil
+}
+
+func parsePermission(in wire.AccessCheck) (permission.Permission, error) {
+	resource, err := acl.ParseResource(in.Resource)
+	if err != nil {
+		return permission.Permission{}, apierror.BadRequest("%s", err)
+	}
+	level, err := acl.ParseLevel(string(in.Level))
+	switch {
+	case err != nil:
+		return permission.Permission{}, apierror.BadRequest("%s", err)
+	case resource.Named() != (in.Name != ""):
+		return permission.Permission{}, apierror.BadRequest("keys, services, events, agents, nodes, node_sessions and hosts need a name, and the other resources have none")
+	case resource.Named():
+		return permission.OnNamed(resource, level).For([]byte(in.Name)), nil
+	}
+	return permission.On(resource, level), nil
+}
+
+// Access returns the rules that apply to the caller, so that a host agent can authorize it. Anyone
+// may call it. Errors: unauthenticated.
+func (t *Tokens) Access(ctx context.Context, c *request.Caller) (hostapi.Access, error) {
+	if !t.backend.Config().ACL {
+		all, _ := acl.BuiltIn(acl.Management)
+		return hostapi.Access{Rules: []wire.Rules{describeRules(all)}}, nil
+	}
+	if err := t.backend.Readable(); err != nil {
+		return hostapi.Access{}, err
+	}
+	if err := request.RequireToken(ctx, c, permission.Open); err != nil {
+		return hostapi.Access{}, err
+	}
+	out := hostapi.Access{Enabled: true, Token: c.Identity().ID(), Name: c.Name(), Rules: []wire.Rules{}}
+	policies := []string{acl.Anonymous}
+	if c.Identity().Token != nil {
+		policies = c.Identity().Token.Policies
+	}
+	for _, name := range policies {
+		if p := request.Tokens(c).Policy(name); p != nil {
+			out.Rules = append(out.Rules, describeRules(p.Rules))
+		}
+	}
+	return out, request.TakeTurnUnlessWrite(c)
+}

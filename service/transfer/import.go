@@ -1,0 +1,131 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service/admission"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/internal/request"
+	"github.com/neogan74/konsul/service/permission"
+)
+
+// ImportOptions configures an import.
+type ImportOptions struct {
+	// Prefix, if not empty, selects the keys to import. All other records are only validated.
+	Prefix []byte
+	// OnConflict applies to a key, a service or a node that exists. Only for
+	// keys is the test atomic with the write.
+	OnConflict wire.Conflict
+	// DryRun validates and counts the records, and changes nothing.
+	DryRun bool
+}
+
+func (o *ImportOptions) check(c *request.Caller) error {
+	switch {
+	case !slices.Contains([]wire.Conflict{wire.Overwrite, wire.Skip, wire.FailOnConflict}, o.OnConflict):
+		return apierror.BadRequest("on_conflict must be overwrite, skip or fail")
+	case c.IdempotencyKey != "":
+		return apierror.BadRequest("an import has no Idempotency-Key, because it is many writes; it may be repeated without one")
+	}
+	return apierror.CheckPrefix("prefix", o.Prefix)
+}
+
+// Import calls read, which passes the records of a document to the Importer until its context ends.
+// It runs as a job and needs data: write. Checks that a node runs also need checks: write.
+//
+// The records are applied in chunks while they arrive, so an import takes the memory of one chunk
+// and is not atomic. An error has the numbers of the records that were applied. The import may be
+// repeated.
+func (t *Transfer) Import(ctx context.Context, c *request.Caller, o ImportOptions, read func(context.Context, *Importer) error) (wire.ImportResult, error) {
+	if err := cmp.Or(o.check(c), request.Require(c, permission.On(acl.Data, acl.Write))); err != nil {
+		return wire.ImportResult{}, err
+	}
+	leave, err := request.TakeSlot(c, admission.TransferJob)
+	if err != nil {
+		return wire.ImportResult{}, err
+	}
+	defer leave()
+	job, cancel := request.LongContext(ctx, c) // no timeout: a document can have any length
+	defer cancel()
+	defer c.Ticket().ExtendDeadlines(0) // the response gets a deadline of its own
+
+	im := &Importer{c: c, w: request.NewChunkWriter(ctx, job, c), nodeID: t.backend.NodeID(), options: o}
+	err = read(job, im)
+	if err == nil {
+		err = im.flushKeys()
+	}
+	if err != nil {
+		return im.result, im.failure(ctx, err)
+	}
+	request.SetPosition(c, request.Position{Index: max(im.w.LastIndex(), t.backend.Published()), Leader: t.backend.Leader().ID})
+	return im.result, nil
+}
+
+// Importer takes the records of one import. It must not be used after an error.
+type Importer struct {
+	c       *request.Caller
+	w       *request.ChunkWriter
+	nodeID  string // of this node
+	options ImportOptions
+	// result counts the applied records; in a dry run those that would have been applied.
+	result wire.ImportResult
+
+	chunk keyChunk
+	seen  keysSeen
+	// seenInstances has "SERVICE/ID" for each instance.
+	seenInstances keysSeen
+	// state has the nodes of the cluster, and nodes the imported ones by name. Both are nil until
+	// they are needed.
+	state *registry.State
+	nodes map[string]*record.Node
+}
+
+// apply proposes a command, unless this is a dry run. A refused command is an error.
+func (im *Importer) apply(t command.Type, m proto.Message) (*command.Result, error) {
+	if im.options.DryRun {
+		return nil, nil
+	}
+	res, err := im.w.Apply(t, m)
+	if err == nil && res.Code != command.Result_OK {
+		err = apierror.OfResult(m, res)
+	}
+	return res, err
+}
+
+// failure adds the progress of the import to an error.
+func (im *Importer) failure(ctx context.Context, err error) error {
+	if errors.Is(err, apierror.ErrClientGone) {
+		return err
+	}
+	e, done := *apierror.Of(ctx, err), im.result
+	e.KV = new(done.Keys)
+	e.Services = new(done.Services)
+	e.Skipped = new(done.Skipped)
+	counts := fmt.Sprintf("%d keys and %d services", done.Keys, done.Services)
+	if done.Nodes > 0 {
+		e.Nodes = new(done.Nodes)
+		counts = fmt.Sprintf("%d nodes, %s", done.Nodes, counts)
+	}
+	switch {
+	case im.options.DryRun:
+		e.Text += "; nothing was imported (dry run)"
+	case e.Code == "outcome_unknown":
+		e.Text += fmt.Sprintf("; %s were imported, and up to %d more may have been", counts, command.MaxOps)
+	case im.w.LastIndex() == 0:
+		e.Text += "; nothing was imported"
+	default:
+		e.Text += "; " + counts + " were imported before"
+	}
+	return &e
+}
