@@ -5,21 +5,21 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // Respond responds to a read of the registry, which may be a blocking query. encode appends the
 // JSON to r.Out and calls Push. It may run several times or not at all, and other requests may send
 // its result. So the JSON must depend only on the catalog, the URL and the caller's permissions.
 // describe, if not nil, sets headers for the index of the response.
-func (r *Request) Respond(q catalog.Query, describe func(index uint64), encode func(*catalog.Catalog) error) error {
+func (r *Request) Respond(q registry.Query, describe func(index uint64), encode func(*registry.Catalog) error) error {
 	if q.Wait > 0 {
 		// url.ParseQuery would drop parameters that Query accepts, such as those with a semicolon.
 		params := slices.DeleteFunc(strings.Split(r.r.URL.RawQuery, "&"), func(p string) bool {
 			return strings.HasPrefix(p, "index=") || strings.HasPrefix(p, "wait=")
 		})
 		q.Key += r.r.URL.EscapedPath() + "?" + strings.Join(params, "&")
-		q.Encode = func(dst []byte, v *catalog.Catalog, limit int) ([]byte, error) {
+		q.Encode = func(dst []byte, v *registry.Catalog, limit int) ([]byte, error) {
 			own := r.Out[:0]
 			r.Out = dst
 			r.encodeLimit = limit
@@ -53,7 +53,7 @@ func (r *Request) Respond(q catalog.Query, describe func(index uint64), encode f
 // returns an error instead: encode must return it, and then runs again for this request alone.
 func (r *Request) Detach(work func() error) error {
 	if r.encodeLimit > 0 {
-		return catalog.ErrTooLargeToShare
+		return registry.ErrTooLargeToShare
 	}
 	return r.ticket.WithoutTurn(work)
 }

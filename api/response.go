@@ -15,7 +15,7 @@ import (
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/admission"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // ContentType is the value of the header Content-Type. Responses share it, so that setting it
@@ -181,7 +181,7 @@ func (r *Request) Push() error { return r.PushAs(http.StatusOK, JSON) }
 // PushAs is Push for any status and type.
 func (r *Request) PushAs(status int, t ContentType) error {
 	if r.encodeLimit > 0 && len(r.Out) > r.encodeLimit {
-		return catalog.ErrTooLargeToShare
+		return registry.ErrTooLargeToShare
 	}
 	if r.encodeLimit > 0 || len(r.Out) < ChunkSize {
 		return nil

@@ -27,8 +27,6 @@ import (
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cluster"
-	"github.com/neogan74/konsul/cluster/catalog"
-	"github.com/neogan74/konsul/cluster/checks"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/security/expiry"
 	"github.com/neogan74/konsul/raftstore"
@@ -37,6 +35,8 @@ import (
 	"github.com/neogan74/konsul/server/persistence"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/audit"
+	"github.com/neogan74/konsul/service/registry/checks"
+	"github.com/neogan74/konsul/service/registry/reconcile"
 )
 
 // Options is a [config.Config] that the program has built from [config.Default], or the result of
@@ -99,7 +99,7 @@ type Server struct {
 	api      *api.Server
 	http     *http.Server
 	checks   *checks.Runner
-	catalog  *catalog.Catalog
+	catalog  *reconcile.Catalog
 
 	background     context.Context // of cluster.Run, schedule.Run, the watchers and the engines
 	stopBackground context.CancelFunc

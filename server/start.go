@@ -5,12 +5,12 @@ import (
 	"fmt"
 
 	"github.com/neogan74/konsul/cluster"
-	"github.com/neogan74/konsul/cluster/catalog"
-	"github.com/neogan74/konsul/cluster/checks"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/audit"
+	"github.com/neogan74/konsul/service/registry/checks"
+	"github.com/neogan74/konsul/service/registry/reconcile"
 )
 
 // start starts the parts, each after the parts that it uses. After an error the caller must call
@@ -116,7 +116,7 @@ func (s *Server) start(clientToken string, fatal func(error)) error {
 
 	// 11. Register this node for programs written for Consul, and start reconciling the catalog
 	// with the health of nodes.
-	s.catalog = catalog.Start(s.store, catalog.Config{Name: s.name(), Meta: cfg.Node.MetaPairs()}, log)
+	s.catalog = reconcile.Start(s.store, reconcile.Config{Name: s.name(), Meta: cfg.Node.MetaPairs()}, log)
 	log.Info("serving", "api", s.scheme()+s.Addr(), "console", s.consoleURL())
 	s.writeAddressFile()
 	return nil

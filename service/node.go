@@ -7,15 +7,15 @@ import (
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
-	"github.com/neogan74/konsul/internal/registry"
+	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service/admin"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/backups"
-	"github.com/neogan74/konsul/service/catalog"
 	"github.com/neogan74/konsul/service/internal/request"
 	"github.com/neogan74/konsul/service/kv"
+	"github.com/neogan74/konsul/service/registry"
 	"github.com/neogan74/konsul/service/tokens"
 	"github.com/neogan74/konsul/service/watches"
 )
@@ -25,7 +25,7 @@ import (
 type Node interface {
 	request.Node
 	kv.Node
-	catalog.Node
+	registry.Node
 	watches.Node
 	tokens.Node
 	backups.Node
@@ -67,14 +67,14 @@ func (n storeNode) View(ctx context.Context, o raftstore.ReadOptions) (request.S
 
 func (n storeNode) Newest() (request.StateView, error) { return n.FSM().Registry().Open() }
 
-func (n storeNode) LatestRegistry() *registry.State { return n.FSM().Registry().Latest() }
+func (n storeNode) LatestRegistry() *registrystate.State { return n.FSM().Registry().Latest() }
 
 func (n storeNode) ViewAt(index uint64) (request.View, error) {
 	v, err := n.DB().ViewAt(index)
 	if err != nil {
 		return nil, err
 	}
-	return registry.Of(v), nil
+	return registrystate.Of(v), nil
 }
 
 func (n storeNode) WaitChange(ctx context.Context, after uint64, filters ...fsm.Filter) error {

@@ -16,9 +16,9 @@ import (
 	"github.com/neogan74/konsul/service/admin"
 	"github.com/neogan74/konsul/service/audit"
 	"github.com/neogan74/konsul/service/backups"
-	"github.com/neogan74/konsul/service/catalog"
 	"github.com/neogan74/konsul/service/internal/request"
 	"github.com/neogan74/konsul/service/kv"
+	"github.com/neogan74/konsul/service/registry"
 	"github.com/neogan74/konsul/service/tokens"
 	"github.com/neogan74/konsul/service/transfer"
 	"github.com/neogan74/konsul/service/watches"
@@ -54,8 +54,8 @@ type Service struct {
 	*request.Backend
 
 	KV       *kv.KV
-	Registry *catalog.Registry
-	Sessions *catalog.Sessions
+	Registry *registry.Registry
+	Sessions *registry.Sessions
 	Watches  *watches.Watches
 	Tokens   *tokens.Tokens
 	Transfer *transfer.Transfer
@@ -66,26 +66,26 @@ type Service struct {
 // New returns the operations of a node. It starts no goroutine.
 func New(cfg Config, node Node, cl admin.Cluster) *Service {
 	b := request.NewBackend(cfg.shared(), node, cl)
-	registry := catalog.NewRegistry(b, node, cfg.RegistrationWait)
+	reg := registry.NewRegistry(b, node, cfg.RegistrationWait)
 	return &Service{
 		Backend:  b,
 		KV:       kv.New(b, node),
-		Registry: registry,
-		Sessions: catalog.NewSessions(registry),
+		Registry: reg,
+		Sessions: registry.NewSessions(reg),
 		Watches:  watches.New(b, node),
 		Tokens:   tokens.New(b, node),
-		Transfer: transfer.New(b, registry),
+		Transfer: transfer.New(b, reg),
 		Backups:  backups.New(cfg.Backups, b, node, cl),
 		Admin:    admin.New(cfg.Admin, b, node, cl),
 	}
 }
 
 // NewAgent returns the operations of a host agent. Its only subject is the Registry of its host,
-// see catalog.NewAgentRegistry. It starts no goroutine.
-func NewAgent(agent catalog.Agent, log hclog.Logger) *Service {
+// see registry.NewAgentRegistry. It starts no goroutine.
+func NewAgent(agent registry.Agent, log hclog.Logger) *Service {
 	cfg := Config{Logger: log}
 	b := request.NewAgentBackend(cfg.shared(), agent)
-	return &Service{Backend: b, Registry: catalog.NewAgentRegistry(b, agent)}
+	return &Service{Backend: b, Registry: registry.NewAgentRegistry(b, agent)}
 }
 
 // shared returns the settings that all subjects use, with their defaults.

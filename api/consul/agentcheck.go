@@ -5,15 +5,15 @@ import (
 	"errors"
 
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/registry"
+	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // checkRegister is PUT /v1/agent/check/register: a check of the agent, or of one of its instances.
 func (c *call) checkRegister() error {
 	var b checkBody
-	if err := c.decode("Check", catalog.MaxRegistrationBody, &b); err != nil {
+	if err := c.decode("Check", registry.MaxRegistrationBody, &b); err != nil {
 		return err
 	}
 	id := cmp.Or(b.CheckID, b.ID, b.Name)
@@ -25,7 +25,7 @@ func (c *call) checkRegister() error {
 		return err
 	}
 	err = c.registry().RegisterLocalCheck(c.Context(), c.Caller(), b.ServiceID, check)
-	if errors.Is(err, registry.ErrServiceNotFound) {
+	if errors.Is(err, registrystate.ErrServiceNotFound) {
 		return notFound("ServiceID %q does not exist", b.ServiceID)
 	}
 	return c.done(err)
@@ -38,7 +38,7 @@ func (c *call) onCheck(op func(id string) error) error {
 	switch {
 	case errors.Is(err, apierror.ErrCheckNotFound):
 		return notFound("Unknown check ID %q. Ensure that the check ID is passed, not the check name.", id)
-	case errors.Is(err, catalog.ErrNoTTL):
+	case errors.Is(err, registry.ErrNoTTL):
 		return refuse500("CheckID %q does not have associated TTL", id)
 	}
 	return c.done(err)
@@ -57,7 +57,7 @@ func checkStatus(status record.Status) func(*call) error {
 // checkUpdate is PUT /v1/agent/check/update/{check}.
 func (c *call) checkUpdate() error {
 	var b struct{ Status, Output string }
-	if err := c.decode("Result", catalog.MaxRegistrationBody, &b); err != nil {
+	if err := c.decode("Result", registry.MaxRegistrationBody, &b); err != nil {
 		return err
 	}
 	status, err := statusOf(b.Status)
@@ -72,6 +72,6 @@ func (c *call) checkUpdate() error {
 
 func (c *call) updateCheck(status record.Status, output string) error {
 	return c.onCheck(func(id string) error {
-		return c.registry().UpdateLocalCheck(c.Context(), c.Caller(), id, catalog.CheckResult{Status: status, Output: output})
+		return c.registry().UpdateLocalCheck(c.Context(), c.Caller(), id, registry.CheckResult{Status: status, Output: output})
 	})
 }

@@ -12,16 +12,16 @@ import (
 	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/registry"
+	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/seq"
 	"github.com/neogan74/konsul/service"
-	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // agentServices is GET /v1/agent/services.
 func (c *call) agentServices() error {
 	agent := c.agent()
-	return c.respondList(registry.Scope{NodeID: agent}, func(v *catalogView, l *list) error {
+	return c.respondList(registrystate.Scope{NodeID: agent}, func(v *catalogView, l *list) error {
 		v.ShowAgent(agent)
 		l.asObject()
 		return l.addInstances(v.LocalInstances(agent), c.appendAgentService)
@@ -60,7 +60,7 @@ func (c *call) agentService() error {
 			body = jsonwire.AppendStringField(body[:len(body)-1], `,"ContentHash":`, hash)
 			return c.Send(http.StatusOK, api.JSON, c.indented(append(body, '}')))
 		}
-		q := catalog.Query{ReadOptions: service.ReadOptions{After: index, Wait: left}, Scope: registry.Scope{Service: in.Name}}
+		q := registry.Query{ReadOptions: service.ReadOptions{After: index, Wait: left}, Scope: registrystate.Scope{Service: in.Name}}
 		if err := c.registry().Await(c.Context(), c.Caller(), q); err != nil {
 			return err
 		}
@@ -70,13 +70,13 @@ func (c *call) agentService() error {
 // agentChecks is GET /v1/agent/checks. It omits SerfHealth, which is the cluster's check.
 func (c *call) agentChecks() error {
 	agent := c.agent()
-	return c.respondList(registry.Scope{NodeID: agent}, func(v *catalogView, l *list) error {
+	return c.respondList(registrystate.Scope{NodeID: agent}, func(v *catalogView, l *list) error {
 		v.ShowAgent(agent)
 		l.asObject()
 		self := v.Node(agent)
 		listed := map[string]bool{}
 		add := func(of *record.Service, check *record.Check) error {
-			id := registry.CheckID(of, check)
+			id := registrystate.CheckID(of, check)
 			if listed[id] { // the native API allows several checks with one id
 				return nil
 			}
@@ -109,8 +109,8 @@ var statuses = []struct {
 }{{"passing", http.StatusOK}, {"warning", http.StatusTooManyRequests}, {"critical", http.StatusServiceUnavailable}, {"maintenance", http.StatusServiceUnavailable}}
 
 func (c *call) agentHealthByID() error {
-	return c.agentHealth("service", func(v *catalogView, id string) iter.Seq[registry.Instance] {
-		return slices.Values([]registry.Instance{v.LocalInstance(c.agent(), id)})
+	return c.agentHealth("service", func(v *catalogView, id string) iter.Seq[registrystate.Instance] {
+		return slices.Values([]registrystate.Instance{v.LocalInstance(c.agent(), id)})
 	})
 }
 
@@ -118,7 +118,7 @@ func (c *call) agentHealthByName() error { return c.agentHealth("name", (*catalo
 
 // agentHealth is GET /v1/agent/health/service/id/{service} and
 // /v1/agent/health/service/name/{name}. find returns the candidates for the parameter.
-func (c *call) agentHealth(param string, find func(*catalogView, string) iter.Seq[registry.Instance]) error {
+func (c *call) agentHealth(param string, find func(*catalogView, string) iter.Seq[registrystate.Instance]) error {
 	wanted := c.Param(param)
 	v, err := c.catalog()
 	if err != nil {
@@ -129,7 +129,7 @@ func (c *call) agentHealth(param string, find func(*catalogView, string) iter.Se
 	self := v.Node(c.agent())
 	found := false
 	worst := 0
-	local := seq.Where(find(v, wanted), func(in registry.Instance) bool { return keys.SameName(in.GetNode(), self.Id) })
+	local := seq.Where(find(v, wanted), func(in registrystate.Instance) bool { return keys.SameName(in.GetNode(), self.Id) })
 	for in := range local { // the status of the response precedes its body
 		found = true
 		worst = max(worst, severity(in, v.inheritedChecks(self, in)))
@@ -163,18 +163,18 @@ func (c *call) agentHealth(param string, find func(*catalogView, string) iter.Se
 }
 
 // appendHealth appends a service of the agent as /v1/agent/health has it.
-func (v *catalogView) appendHealth(dst []byte, self *record.Node, in registry.Instance) []byte {
+func (v *catalogView) appendHealth(dst []byte, self *record.Node, in registrystate.Instance) []byte {
 	inherited := v.inheritedChecks(self, in)
 	dst = jsonwire.AppendStringField(dst, `{"AggregatedStatus":`, statuses[severity(in, inherited)].name)
 	dst = v.c.appendAgentService(append(dst, `,"Service":`...), in.Service)
 	return v.c.appendChecks(dst, self, in, slices.DeleteFunc(inherited, func(check *record.Check) bool {
-		return check.Id == registry.SerfHealth && check.Status == record.Status_PASSING // Consul's agent omits it
+		return check.Id == registrystate.SerfHealth && check.Status == record.Status_PASSING // Consul's agent omits it
 	}))
 }
 
 // severity returns the index in statuses for an instance with these checks of its node.
-func severity(in registry.Instance, inherited []*record.Check) int {
-	if !in.Healthy() && slices.ContainsFunc(slices.Concat(inherited, in.Checks), registry.IsMaintenance) {
+func severity(in registrystate.Instance, inherited []*record.Check) int {
+	if !in.Healthy() && slices.ContainsFunc(slices.Concat(inherited, in.Checks), registrystate.IsMaintenance) {
 		return len(statuses) - 1
 	}
 	return int(in.Status() - record.Status_PASSING)

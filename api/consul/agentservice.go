@@ -5,14 +5,14 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/internal/registry"
-	"github.com/neogan74/konsul/service/catalog"
+	registrystate "github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // serviceRegister is PUT /v1/agent/service/register. The instance belongs to the caller's agent.
 func (c *call) serviceRegister() error {
 	var r registration
-	if err := c.decode("Service", catalog.MaxRegistrationBody, &r); err != nil {
+	if err := c.decode("Service", registry.MaxRegistrationBody, &r); err != nil {
 		return err
 	}
 	s, err := r.record()
@@ -42,7 +42,7 @@ func (c *call) done(err error) error {
 func (c *call) onInstance(op func(id string) error) error {
 	id := c.Param("service")
 	err := op(id)
-	if errors.Is(err, registry.ErrServiceNotFound) {
+	if errors.Is(err, registrystate.ErrServiceNotFound) {
 		return notFound("Unknown service ID %q. Ensure that the service ID is passed, not the service name.", id)
 	}
 	return c.done(err)
@@ -54,12 +54,12 @@ func (c *call) serviceDeregister() error {
 }
 
 // maintenance reads the parameters enable and reason.
-func (c *call) maintenance() (registry.Maintenance, error) {
+func (c *call) maintenance() (registrystate.Maintenance, error) {
 	if c.query.Get("enable") == "" {
-		return registry.Maintenance{}, refuse("Missing value for enable")
+		return registrystate.Maintenance{}, refuse("Missing value for enable")
 	}
 	enable, err := c.flag("enable")
-	return registry.Maintenance{Enable: enable, Reason: c.query.Get("reason")}, err
+	return registrystate.Maintenance{Enable: enable, Reason: c.query.Get("reason")}, err
 }
 
 // serviceMaintenance is PUT /v1/agent/service/maintenance/{service}.

@@ -8,21 +8,21 @@ import (
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/registry"
+	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/seq"
-	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // selection has the parameters node-meta, near and tag.
 type selection struct {
 	meta      []string // each "key:value"
-	instances catalog.Selection
+	instances registry.Selection
 	near      string
 }
 
 func (c *call) selection() selection {
 	tags := slices.DeleteFunc(c.query["tag"], func(tag string) bool { return tag == "" })
-	return selection{meta: c.query["node-meta"], instances: catalog.Selection{Tags: tags, FoldTags: true}, near: c.query.Get("near")}
+	return selection{meta: c.query["node-meta"], instances: registry.Selection{Tags: tags, FoldTags: true}, near: c.query.Get("near")}
 }
 
 // takesNode reports whether a node has all metadata that the request asks for.
@@ -37,7 +37,7 @@ func (s *selection) takesNode(n *record.Node) bool {
 }
 
 // takes reports whether an instance has all tags and its node all metadata.
-func (s *selection) takes(in registry.Instance, n *record.Node) bool {
+func (s *selection) takes(in registrystate.Instance, n *record.Node) bool {
 	return s.instances.Matches(in) && s.takesNode(n)
 }
 
@@ -64,8 +64,8 @@ func nearest[T any](v *catalogView, s *selection, all iter.Seq[T], nodeOf func(T
 	}
 }
 
-func idOfNode(n *record.Node) string             { return n.Id }
-func nodeOfInstance(in registry.Instance) string { return in.Node }
+func idOfNode(n *record.Node) string                  { return n.Id }
+func nodeOfInstance(in registrystate.Instance) string { return in.Node }
 
 // catalogDatacenters is GET /v1/catalog/datacenters.
 func (c *call) catalogDatacenters() error { return c.reply([]string{c.surface.datacenter()}) }
@@ -73,7 +73,7 @@ func (c *call) catalogDatacenters() error { return c.reply([]string{c.surface.da
 // catalogNodes is GET /v1/catalog/nodes.
 func (c *call) catalogNodes() error {
 	wanted := c.selection()
-	return c.respondList(registry.Scope{Nodes: true}, func(v *catalogView, l *list) error {
+	return c.respondList(registrystate.Scope{Nodes: true}, func(v *catalogView, l *list) error {
 		for n := range nearest(v, &wanted, v.Nodes(), idOfNode) {
 			n = complete(n)
 			if !wanted.takesNode(n) {
@@ -92,7 +92,7 @@ func (c *call) catalogNodes() error {
 func (c *call) catalogServices() error {
 	wanted := c.selection()
 	selects := len(wanted.meta)+len(wanted.instances.Tags) > 0 || c.query.Get("filter") != ""
-	return c.respondList(registry.Scope{Names: !selects}, func(v *catalogView, l *list) error {
+	return c.respondList(registrystate.Scope{Names: !selects}, func(v *catalogView, l *list) error {
 		l.asObject()
 		for name := range v.serviceNames() {
 			tags, listed, err := v.Tags(name), true, error(nil)
@@ -113,8 +113,8 @@ func (c *call) catalogServices() error {
 // serviceNames returns the names of all services, that of the members included.
 func (v *catalogView) serviceNames() iter.Seq[string] {
 	var members []string
-	if len(v.MemberInstances()) > 0 && v.Service(registry.MemberService).Instances == 0 {
-		members = []string{registry.MemberService}
+	if len(v.MemberInstances()) > 0 && v.Service(registrystate.MemberService).Instances == 0 {
+		members = []string{registrystate.MemberService}
 	}
 	return seq.Concat(slices.Values(members), func(yield func(string) bool) {
 		for s := range v.Services() {
@@ -147,7 +147,7 @@ func (v *catalogView) selectedTags(name string, wanted *selection, f *filter) (t
 		found = true
 		for _, tag := range in.Tags {
 			all[tag] = true
-			if len(all) == registry.MaxListedTags {
+			if len(all) == registrystate.MaxListedTags {
 				return slices.Sorted(maps.Keys(all)), true, nil
 			}
 		}
@@ -157,10 +157,10 @@ func (v *catalogView) selectedTags(name string, wanted *selection, f *filter) (t
 
 // respondInstances responds with a list for the service in the path. It calls add for each instance
 // that the request selects.
-func (c *call) respondInstances(add func(*catalogView, *list, *record.Node, registry.Instance) error) error {
+func (c *call) respondInstances(add func(*catalogView, *list, *record.Node, registrystate.Instance) error) error {
 	name := c.Param("name")
 	wanted := c.selection()
-	return c.respondList(registry.Scope{Service: name}, func(v *catalogView, l *list) error {
+	return c.respondList(registrystate.Scope{Service: name}, func(v *catalogView, l *list) error {
 		for in := range nearest(v, &wanted, v.instancesOf(name), nodeOfInstance) {
 			if n := v.node(in.Node); wanted.takes(in, n) {
 				if err := add(v, l, n, in); err != nil {
@@ -174,7 +174,7 @@ func (c *call) respondInstances(add func(*catalogView, *list, *record.Node, regi
 
 // catalogService is GET /v1/catalog/service/{name}: the instances of a service.
 func (c *call) catalogService() error {
-	return c.respondInstances(func(_ *catalogView, l *list, n *record.Node, in registry.Instance) error {
+	return c.respondInstances(func(_ *catalogView, l *list, n *record.Node, in registrystate.Instance) error {
 		l.element = c.surface.appendCatalogService(l.element[:0], n, in.Service)
 		return l.add(l.element)
 	})
@@ -196,7 +196,7 @@ func (c *call) servicesOfNode(missing string, byID bool) error {
 	if err != nil {
 		return err
 	}
-	return c.respond(registry.Scope{Node: name}, func(v *catalogView) error {
+	return c.respond(registrystate.Scope{Node: name}, func(v *catalogView) error {
 		n := v.NodeNamed(name)
 		if n == nil {
 			c.Out = append(c.Out, missing...)
@@ -218,10 +218,10 @@ func (c *call) servicesOfNode(missing string, byID bool) error {
 
 // addInstances adds instances of one node that are ordered by node-local id. The native API allows
 // several with one id, and an object gets only the first of them.
-func (l *list) addInstances(all iter.Seq[registry.Instance], appendInstance func([]byte, *record.Service) []byte) error {
+func (l *list) addInstances(all iter.Seq[registrystate.Instance], appendInstance func([]byte, *record.Service) []byte) error {
 	last := ""
 	for in := range all {
-		id := registry.ServiceID(in.Service)
+		id := registrystate.ServiceID(in.Service)
 		if l.closer == '}' && id == last {
 			continue
 		}

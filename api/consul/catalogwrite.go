@@ -7,7 +7,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // nodeBody is a node in a body.
@@ -39,7 +39,7 @@ type catalogCheck struct {
 }
 
 // record returns the check.
-func (b *catalogCheck) record() (check catalog.Check, err error) {
+func (b *catalogCheck) record() (check registry.Check, err error) {
 	if b == nil || b.CheckID+b.Name == "" {
 		return check, refuse("Missing check ID")
 	}
@@ -79,7 +79,7 @@ type catalogRegistration struct {
 	Checks         []*catalogCheck
 }
 
-func (b *catalogRegistration) records() (reg catalog.Registration, err error) {
+func (b *catalogRegistration) records() (reg registry.Registration, err error) {
 	switch {
 	case !b.SkipNodeUpdate:
 		if err := b.validate(); err != nil {
@@ -117,7 +117,7 @@ func (b *catalogRegistration) records() (reg catalog.Registration, err error) {
 // runs.
 func (c *call) catalogRegister() error {
 	var b catalogRegistration
-	if err := c.decode("Registration", catalog.MaxRegistrationBody, &b); err != nil {
+	if err := c.decode("Registration", registry.MaxRegistrationBody, &b); err != nil {
 		return err
 	}
 	if err := cmp.Or(c.surface.requireOwnDatacenter(b.Datacenter), b.requireDefault()); err != nil {
@@ -128,7 +128,7 @@ func (c *call) catalogRegister() error {
 		return err
 	}
 	err = c.registry().RegisterInCatalog(c.Context(), c.Caller(), reg)
-	if unknown, ok := errors.AsType[*catalog.UnknownInstanceError](err); ok {
+	if unknown, ok := errors.AsType[*registry.UnknownInstanceError](err); ok {
 		return notFound("Unknown service ID %q for check ID %q", unknown.Instance, unknown.Check)
 	}
 	if err != nil {
@@ -144,7 +144,7 @@ func (c *call) catalogDeregister() error {
 		tenancy
 		Datacenter, Node, ServiceID, CheckID string
 	}
-	if err := c.decode("Deregistration", catalog.MaxRegistrationBody, &b); err != nil {
+	if err := c.decode("Deregistration", registry.MaxRegistrationBody, &b); err != nil {
 		return err
 	}
 	if err := cmp.Or(c.surface.requireOwnDatacenter(b.Datacenter), b.requireDefault()); err != nil {

@@ -8,8 +8,8 @@ import (
 
 	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/registry"
-	"github.com/neogan74/konsul/service/catalog"
+	registrystate "github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // checkExtra is the JSON in Check.extra. It describes a check that a client runs.
@@ -61,15 +61,15 @@ func extraOf(check *record.Check) (e checkExtra) {
 // appendCheck appends a check of a node, or of an instance if of is not nil.
 func (c *call) appendCheck(dst []byte, n *record.Node, of *record.Service, check *record.Check) []byte {
 	extra := extraOf(check)
-	owner := catalog.OwnsChecks(c.Caller(), of.GetName())
+	owner := registry.OwnsChecks(c.Caller(), of.GetName())
 	dst = jsonwire.AppendStringField(dst, `{"Node":`, n.Name)
-	dst = jsonwire.AppendStringField(dst, `,"CheckID":`, registry.CheckID(of, check))
+	dst = jsonwire.AppendStringField(dst, `,"CheckID":`, registrystate.CheckID(of, check))
 	dst = jsonwire.AppendStringField(dst, `,"Name":`, check.Name)
 	dst = jsonwire.AppendStringField(dst, `,"Status":`, check.Status.Name())
 	dst = jsonwire.AppendStringField(dst, `,"Notes":`, check.Notes)
-	dst = jsonwire.AppendStringField(dst, `,"Output":`, catalog.CheckOutput(c.Caller(), of.GetName(), check))
+	dst = jsonwire.AppendStringField(dst, `,"Output":`, registry.CheckOutput(c.Caller(), of.GetName(), check))
 	if of != nil {
-		dst = jsonwire.AppendStringField(dst, `,"ServiceID":`, registry.ServiceID(of))
+		dst = jsonwire.AppendStringField(dst, `,"ServiceID":`, registrystate.ServiceID(of))
 		dst = jsonwire.AppendStringField(dst, `,"ServiceName":`, of.Name)
 		dst = appendStrings(dst, `,"ServiceTags":`, of.Tags)
 	} else {
@@ -89,7 +89,7 @@ func typeOf(check *record.Check) string {
 	switch {
 	case check.Kind != record.Check_PASSIVE:
 		return check.Kind.Name()
-	case registry.IsMaintenance(check):
+	case registrystate.IsMaintenance(check):
 		return "maintenance"
 	}
 	return ""
@@ -105,7 +105,7 @@ func appendDefinition(dst []byte, d *definition, owner bool) []byte {
 	if !owner {
 		shown.Header = nil
 		shown.Body = ""
-		shown.HTTP = catalog.ShownTarget(shown.HTTP)
+		shown.HTTP = registry.ShownTarget(shown.HTTP)
 	}
 	b, err := json.Marshal(shown)
 	if err != nil {

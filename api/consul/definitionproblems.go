@@ -7,7 +7,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/conffile"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // This file decides what becomes of the parts of Consul's files that Konsul cannot serve. They must
@@ -79,7 +79,7 @@ func (l *loader) addCheck(c *definedCheck) {
 
 // addInstance adds an instance that has all its checks, unless Konsul cannot serve it.
 func (l *loader) addInstance(s *definedService) {
-	if err := cmp.Or(s.refusal, catalog.ValidateInstance(s.Service)); err != nil {
+	if err := cmp.Or(s.refusal, registry.ValidateInstance(s.Service)); err != nil {
 		l.report(s.at, "service %.100q is omitted: %v", s.Id, err)
 		return
 	}

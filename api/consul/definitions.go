@@ -15,8 +15,8 @@ import (
 
 	"github.com/neogan74/konsul/internal/conffile"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/service/catalog"
 	"github.com/neogan74/konsul/service/convert"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 const (
@@ -347,8 +347,8 @@ func (c *definedCheck) takeProgram(allowed bool) error {
 		return errors.New("a check with args may not have ttl, http, tcp or grpc")
 	case c.Interval <= 0:
 		return errors.New("a check with args needs an interval")
-	case c.program[0] == "" || strings.Contains(text, "\x00") || len(text) > catalog.MaxCheckDetails:
-		return fmt.Errorf("args must begin with a program, and have no null character and at most %d bytes", catalog.MaxCheckDetails)
+	case c.program[0] == "" || strings.Contains(text, "\x00") || len(text) > registry.MaxCheckDetails:
+		return fmt.Errorf("args must begin with a program, and have no null character and at most %d bytes", registry.MaxCheckDetails)
 	}
 	c.Args = nil
 	c.ScriptArgs = nil
@@ -375,7 +375,7 @@ func (c *definedCheck) build(key checkKey) error {
 			return c.at.Errorf("%w", err)
 		}
 		c.check = check
-		c.refusal = catalog.ValidateCheck(check)
+		c.refusal = registry.ValidateCheck(check)
 	}
 	return nil
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // userEvent is an event in responses.
@@ -27,7 +27,7 @@ func userEventOf(e *record.UserEvent) userEvent {
 // eventFire is PUT /v1/event/fire/{event}.
 func (c *call) eventFire() error {
 	name := c.Param("event")
-	payload, err := c.body("Payload", catalog.MaxEventPayload)
+	payload, err := c.body("Payload", registry.MaxEventPayload)
 	if err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func (c *call) eventFire() error {
 		NodeFilter: c.query.Get("node"), ServiceFilter: c.query.Get("service"), TagFilter: c.query.Get("tag"),
 	}
 	for _, filter := range [...]string{e.NodeFilter, e.ServiceFilter, e.TagFilter} {
-		if len(filter) > catalog.MaxEventFilter || spendOnRegexp(filter, maxRegexps) < 0 {
+		if len(filter) > registry.MaxEventFilter || spendOnRegexp(filter, maxRegexps) < 0 {
 			return refuse("Invalid filter of the event: it is too long or too complex; fire several events with simpler ones")
 		}
 	}

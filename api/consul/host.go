@@ -7,8 +7,8 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service"
-	"github.com/neogan74/konsul/service/catalog"
 	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // HostSurface returns the part of the API that a host agent serves itself. svc comes from
@@ -30,7 +30,7 @@ func HostSurface(svc *service.Service, cfg Config, datacenter func() string) api
 // hostReload is PUT /v1/agent/reload. Consul's response is empty, and its clients ignore a body.
 func (c *call) hostReload() error {
 	problems, err := c.registry().ReloadLocal(c.Context(), c.Caller())
-	if _, ok := errors.AsType[catalog.ReloadError](err); ok {
+	if _, ok := errors.AsType[registry.ReloadError](err); ok {
 		return refuse500("%v", err)
 	}
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/service/catalog"
 	"github.com/neogan74/konsul/service/convert"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // registration is a service in a body.
@@ -147,10 +147,10 @@ func (b *checkBody) record(id string) (*record.Check, error) {
 		if b.Interval <= 0 {
 			return nil, refuse("Invalid check %q: Interval must be > 0 for a check with HTTP, TCP or GRPC", id)
 		}
-		interval := max(time.Duration(b.Interval), catalog.MinCheckInterval)
-		timeout := min(cmp.Or(time.Duration(b.Timeout), defaultTimeout), catalog.MaxCheckTimeout)
+		interval := max(time.Duration(b.Interval), registry.MinCheckInterval)
+		timeout := min(cmp.Or(time.Duration(b.Timeout), defaultTimeout), registry.MaxCheckTimeout)
 		check.Interval = int64(interval)
-		check.Timeout = int64(max(timeout, catalog.MinCheckTimeout))
+		check.Timeout = int64(max(timeout, registry.MinCheckTimeout))
 		check.PassingAfter = b.SuccessBeforePassing
 		check.CriticalAfter = b.FailuresBeforeCritical
 		if b.FailuresBeforeWarning < b.FailuresBeforeCritical { // otherwise the check is critical first

@@ -7,10 +7,10 @@ import (
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/registry"
+	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/seq"
 	"github.com/neogan74/konsul/service"
-	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // apiVersion is the version of Consul whose API this is. Clients see it as the version of every
@@ -19,18 +19,18 @@ const apiVersion = "1.21.0"
 
 // catalogView is a view of the registry in Consul's terms.
 type catalogView struct {
-	*catalog.Catalog
+	*registry.Catalog
 	c *call
 	// members caches the results of complete, by id.
 	members map[string]*record.Node
 }
 
-func (c *call) registry() *catalog.Registry { return c.surface.svc.Registry }
+func (c *call) registry() *registry.Registry { return c.surface.svc.Registry }
 
 // agent returns the id of the node that /v1/agent means for this caller.
 func (c *call) agent() string { return c.registry().AgentOf(c.Caller()) }
 
-func (c *call) catalogOf(v *catalog.Catalog) *catalogView {
+func (c *call) catalogOf(v *registry.Catalog) *catalogView {
 	return &catalogView{Catalog: v, c: c, members: map[string]*record.Node{}}
 }
 
@@ -47,20 +47,20 @@ func (c *call) catalog() (*catalogView, error) {
 }
 
 // respond responds to a read of a scope, which may be a blocking query; see api.Request.Respond.
-func (c *call) respond(scope registry.Scope, encode func(*catalogView) error) error {
+func (c *call) respond(scope registrystate.Scope, encode func(*catalogView) error) error {
 	c.registry().AwaitOwnNode(c.Context())
 	if err := c.checkIndex(); err != nil {
 		return err
 	}
-	q := catalog.Query{ReadOptions: c.read, Scope: scope, Key: c.agent()}
+	q := registry.Query{ReadOptions: c.read, Scope: scope, Key: c.agent()}
 	if c.query.Get("near") == "_agent" { // all other queries of host agents can share their responses
 		q.Key += " " + c.Caller().Host()
 	}
-	return c.Respond(q, c.describe, func(v *catalog.Catalog) error { return encode(c.catalogOf(v)) })
+	return c.Respond(q, c.describe, func(v *registry.Catalog) error { return encode(c.catalogOf(v)) })
 }
 
 // respondList is respond for a list without the elements that the request's filter leaves out.
-func (c *call) respondList(scope registry.Scope, fill func(*catalogView, *list) error) error {
+func (c *call) respondList(scope registrystate.Scope, fill func(*catalogView, *list) error) error {
 	filter, err := c.filter()
 	if err != nil {
 		return err
@@ -91,7 +91,7 @@ func byName(a, b *record.Node) int { return strings.Compare(keys.Fold(a.Name), k
 // not have a status, unless that is 0.
 func (v *catalogView) checksOf(n *record.Node, status record.Status) (all []*record.Check) {
 	if n.IsAgent() {
-		all = append(all, registry.MemberCheck(n))
+		all = append(all, registrystate.MemberCheck(n))
 	}
 	if status > record.Status_PASSING {
 		return slices.AppendSeq(all, v.FailingNodeChecks(n.Id))
@@ -105,15 +105,15 @@ func (v *catalogView) checksOf(n *record.Node, status record.Status) (all []*rec
 // inheritedChecks returns the checks of its node n that count for the status of an instance. Many
 // clients derive the status from the list of checks, so a placeholder stands for a failing check
 // that the token may not read.
-func (v *catalogView) inheritedChecks(n *record.Node, in registry.Instance) []*record.Check {
+func (v *catalogView) inheritedChecks(n *record.Node, in registrystate.Instance) []*record.Check {
 	if !in.DependsOnNode || in.Node == "" {
 		return nil
 	}
 	checks := v.InheritedChecks(n.Id)
 	if n.IsAgent() {
-		checks = slices.Insert(checks, 0, registry.MemberCheck(n))
+		checks = slices.Insert(checks, 0, registrystate.MemberCheck(n))
 	}
-	if registry.Worst(checks) < in.NodeStatus {
+	if registrystate.Worst(checks) < in.NodeStatus {
 		checks = append(checks, omittedChecks(in.NodeStatus))
 	}
 	return checks
@@ -125,15 +125,15 @@ func omittedChecks(worst record.Status) *record.Check {
 }
 
 // instancesOf returns the instances of a service.
-func (v *catalogView) instancesOf(name string) iter.Seq[registry.Instance] {
-	if keys.SameName(name, registry.MemberService) {
+func (v *catalogView) instancesOf(name string) iter.Seq[registrystate.Instance] {
+	if keys.SameName(name, registrystate.MemberService) {
 		return seq.Concat(slices.Values(v.MemberInstances()), v.Instances(name))
 	}
 	return v.Instances(name)
 }
 
 // on returns all instances on a node.
-func (v *catalogView) on(n *record.Node) iter.Seq[registry.Instance] {
-	members := slices.DeleteFunc(v.MemberInstances(), func(in registry.Instance) bool { return in.Node != n.Id })
+func (v *catalogView) on(n *record.Node) iter.Seq[registrystate.Instance] {
+	members := slices.DeleteFunc(v.MemberInstances(), func(in registrystate.Instance) bool { return in.Node != n.Id })
 	return seq.Concat(slices.Values(members), v.LocalInstances(n.Id))
 }

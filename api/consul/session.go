@@ -11,9 +11,9 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/registry"
+	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/service"
-	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 const (
@@ -54,10 +54,10 @@ func (c *call) sessionCreate() error {
 		return err
 	}
 	id, _, err := c.surface.svc.Sessions.Create(c.Context(), c.Caller(), spec)
-	switch failing, ok := errors.AsType[*catalog.FailingCheckError](err); {
+	switch failing, ok := errors.AsType[*registry.FailingCheckError](err); {
 	case ok:
 		return refuse500("Check '%s' is critical, or does not exist on the session's node", failing.Check)
-	case errors.Is(err, catalog.ErrNodeNotFound):
+	case errors.Is(err, registry.ErrNodeNotFound):
 		return refuse500("Missing node registration: there is no node %.200q", cmp.Or(in.Node, c.Caller().Host()))
 	case err != nil:
 		return err
@@ -66,8 +66,8 @@ func (c *call) sessionCreate() error {
 }
 
 // spec returns the session with Consul's defaults.
-func (in *sessionRequest) spec(minTTL time.Duration) (catalog.SessionSpec, error) {
-	spec := catalog.SessionSpec{Name: in.Name, DeleteKeys: in.Behavior == "delete", Binding: in.binding()}
+func (in *sessionRequest) spec(minTTL time.Duration) (registry.SessionSpec, error) {
+	spec := registry.SessionSpec{Name: in.Name, DeleteKeys: in.Behavior == "delete", Binding: in.binding()}
 	err := in.requireDefault()
 	for _, check := range in.ServiceChecks {
 		err = cmp.Or(err, namespaces.check("field", "Namespace", check.Namespace))
@@ -95,10 +95,10 @@ func (in *sessionRequest) spec(minTTL time.Duration) (catalog.SessionSpec, error
 
 // binding returns the node and the checks. A request without lists of the node's checks means
 // serfHealth.
-func (in *sessionRequest) binding() *catalog.SessionBinding {
-	b := &catalog.SessionBinding{Node: in.Node, NodeChecks: in.NodeChecks, Checks: in.Checks}
+func (in *sessionRequest) binding() *registry.SessionBinding {
+	b := &registry.SessionBinding{Node: in.Node, NodeChecks: in.NodeChecks, Checks: in.Checks}
 	if in.NodeChecks == nil && in.Checks == nil {
-		b.NodeChecks = []string{registry.SerfHealth}
+		b.NodeChecks = []string{registrystate.SerfHealth}
 	}
 	for _, check := range in.ServiceChecks {
 		b.ServiceChecks = append(b.ServiceChecks, check.ID)
@@ -109,7 +109,7 @@ func (in *sessionRequest) binding() *catalog.SessionBinding {
 // readLockDelay reads a duration, or a number: below 1000 it is in seconds, else in nanoseconds.
 func readLockDelay(raw json.RawMessage) (time.Duration, error) {
 	if len(raw) == 0 || string(raw) == "null" {
-		return catalog.DefaultLockDelay, nil
+		return registry.DefaultLockDelay, nil
 	}
 	var d time.Duration
 	var text string
@@ -138,7 +138,7 @@ func readLockDelay(raw json.RawMessage) (time.Duration, error) {
 func (c *call) sessionDestroy() error {
 	id := c.Param("session")
 	_, err := c.surface.svc.Sessions.Destroy(c.Context(), c.Caller(), id)
-	if err != nil && !errors.Is(err, registry.ErrSessionNotFound) {
+	if err != nil && !errors.Is(err, registrystate.ErrSessionNotFound) {
 		return err
 	}
 	return c.sendBool(true)
@@ -148,7 +148,7 @@ func (c *call) sessionDestroy() error {
 func (c *call) sessionRenew() error {
 	id := c.Param("session")
 	_, err := c.surface.svc.Sessions.Renew(c.Context(), c.Caller(), id)
-	if errors.Is(err, registry.ErrSessionNotFound) {
+	if errors.Is(err, registrystate.ErrSessionNotFound) {
 		return notFound("Session id '%s' not found", id)
 	}
 	if err != nil {
@@ -176,7 +176,7 @@ func (c *call) sessionInfo() error {
 // oneSession responds with a list of one session, or of none if it does not exist.
 func (c *call) oneSession(v service.View, id string) error {
 	s, _, err := v.Session(id)
-	if errors.Is(err, registry.ErrSessionNotFound) {
+	if errors.Is(err, registrystate.ErrSessionNotFound) {
 		return c.reply([]session{})
 	}
 	if err != nil {
@@ -250,10 +250,10 @@ func sessionOf(n *record.Node, s *record.Session) session {
 	out := session{
 		ID: s.Id, Name: s.Name, Node: n.Name,
 		LockDelay: time.Duration(s.LockDelay), Behavior: "release", TTL: ttlText(time.Duration(s.Ttl - s.Grace)),
-		NodeChecks:  slices.DeleteFunc(append([]string{}, s.NodeChecks...), func(id string) bool { return id == registry.NodeExists }),
+		NodeChecks:  slices.DeleteFunc(append([]string{}, s.NodeChecks...), func(id string) bool { return id == registrystate.NodeExists }),
 		CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex,
 	}
-	if catalog.DeletesKeys(s) {
+	if registry.DeletesKeys(s) {
 		out.Behavior = "delete"
 	}
 	for _, id := range s.ServiceChecks {

@@ -15,8 +15,8 @@ import (
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/admission"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/catalog"
 	"github.com/neogan74/konsul/service/kv"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 const (
@@ -95,7 +95,7 @@ func keysOf(ops []txnOp) (all [][]byte) {
 }
 
 func (c *call) tryTxn(ops []txnOp) (done bool, err error) {
-	var edit *catalog.Txn
+	var edit *registry.Txn
 	if slices.ContainsFunc(ops, func(op txnOp) bool { return op.KV == nil }) {
 		edit, err = c.registry().Begin(c.Context(), c.Caller())
 		if err != nil {

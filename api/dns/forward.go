@@ -12,16 +12,16 @@ import (
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // forwardTimeout bounds one query of a forwarder, with all of its attempts.
 const forwardTimeout = 3 * time.Second
 
 // NewResolver returns the function with which a server answers queries over HTTP; see
-// catalog.Discovery.For for the permissions. udpSize is the size of the answer if the query has
+// registry.Discovery.For for the permissions. udpSize is the size of the answer if the query has
 // reached a forwarder over UDP, and otherwise 0. Addrs, the sizes and Registerer of cfg are unused.
-func NewResolver(cfg Config, discovery catalog.Discovery) func(ctx context.Context, c *service.Caller, query []byte, udpSize int) ([]byte, error) {
+func NewResolver(cfg Config, discovery registry.Discovery) func(ctx context.Context, c *service.Caller, query []byte, udpSize int) ([]byte, error) {
 	shared := newRecursors(cfg.Recursors)
 	pools := newPools()
 	return func(ctx context.Context, c *service.Caller, packed []byte, udpSize int) ([]byte, error) {

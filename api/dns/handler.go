@@ -11,7 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // maxPacket is the largest packet that the server receives over UDP, in bytes. It fits every usual
@@ -22,7 +22,7 @@ const maxPacket = 1232
 type handler struct {
 	cfg       Config
 	zone      string // the domain, as in messages
-	discovery catalog.Discovery
+	discovery registry.Discovery
 	worst     record.Status // of an instance in a response
 	recursors recursors
 	// lookUp answers a question for a name in the domain. If the answer ends with an alias whose
@@ -30,7 +30,7 @@ type handler struct {
 	lookUp func(req *query, q wire.Question, resp *wire.Msg) (outside string)
 }
 
-func newHandler(cfg Config, discovery catalog.Discovery, outside recursors) *handler {
+func newHandler(cfg Config, discovery registry.Discovery, outside recursors) *handler {
 	worst := record.Status_WARNING
 	if cfg.OnlyPassing {
 		worst = record.Status_PASSING
@@ -41,7 +41,7 @@ func newHandler(cfg Config, discovery catalog.Discovery, outside recursors) *han
 }
 
 // NewHandler returns the handler that Start serves. Its background work ends with ctx.
-func NewHandler(ctx context.Context, cfg Config, discovery catalog.Discovery) wire.Handler {
+func NewHandler(ctx context.Context, cfg Config, discovery registry.Discovery) wire.Handler {
 	return newFront(ctx, cfg, newHandler(cfg, discovery, newRecursors(cfg.Recursors)))
 }
 

@@ -8,8 +8,8 @@ import (
 	wire "github.com/miekg/dns"
 
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/registry"
-	"github.com/neogan74/konsul/service/catalog"
+	registrystate "github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // host is an address, or the name of a host as in messages.
@@ -48,12 +48,12 @@ func hostOf(address string) host {
 
 // familyTags names the tagged address that a type of query prefers. With these, one instance or
 // node has an address in both versions of IP.
-var familyTags = map[uint16]string{wire.TypeA: registry.LANIPv4, wire.TypeAAAA: registry.LANIPv6}
+var familyTags = map[uint16]string{wire.TypeA: registrystate.LANIPv4, wire.TypeAAAA: registrystate.LANIPv6}
 
 // addressOf returns the address of an instance for a type of query. It may be that of its node.
-func addressOf(v *catalog.Catalog, in registry.Instance, qtype uint16) host {
+func addressOf(v *registry.Catalog, in registrystate.Instance, qtype uint16) host {
 	if tag := familyTags[qtype]; tag != "" {
-		if address := registry.TaggedAddress(in.Service, tag); address != "" {
+		if address := registrystate.TaggedAddress(in.Service, tag); address != "" {
 			return hostOf(address)
 		}
 	}
@@ -61,7 +61,7 @@ func addressOf(v *catalog.Catalog, in registry.Instance, qtype uint16) host {
 		return hostOf(in.Address)
 	}
 	n := v.Node(in.Node)
-	if own := registry.OwnAddress(in.Service, n); own != "" {
+	if own := registrystate.OwnAddress(in.Service, n); own != "" {
 		return hostOf(own)
 	}
 	return addressOfNode(n, qtype)
@@ -89,7 +89,7 @@ func labelOf(n *record.Node) string {
 
 // tagged reports whether an instance has a tag, and whether a longer tag ends in it (b.c for c).
 // tag is in lower case.
-func tagged(in registry.Instance, tag string) (has, below bool) {
+func tagged(in registrystate.Instance, tag string) (has, below bool) {
 	if tag == "" {
 		return true, false
 	}
@@ -102,7 +102,7 @@ func tagged(in registry.Instance, tag string) (has, below bool) {
 }
 
 // workOf estimates the work of tagged and addressOf; see freeWork.
-func workOf(in registry.Instance, tag string) int {
+func workOf(in registrystate.Instance, tag string) int {
 	size := len(in.Address) + len(in.Extra)
 	if tag != "" {
 		for _, t := range in.Tags {

@@ -12,8 +12,8 @@ import (
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/registry"
-	"github.com/neogan74/konsul/service/catalog"
+	registrystate "github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 const (
@@ -28,7 +28,7 @@ type response struct {
 	*wire.Msg
 	h          *handler
 	q          wire.Question
-	catalog    *catalog.Catalog
+	catalog    *registry.Catalog
 	query      *query
 	maxRecords int // that fit
 	aliasDepth int // how many aliases led here
@@ -93,7 +93,7 @@ func (r *response) servers(yield func(host) bool) {
 func (r *response) service(at queryTarget) (exists bool) {
 	// A name that begins with an underscore may have others of the form _NAME._TAG below it.
 	exists = at.tag == "" && strings.HasPrefix(at.name, "_")
-	selected := func(yield func(registry.Instance, host) bool) {
+	selected := func(yield func(registrystate.Instance, host) bool) {
 		for in := range r.shuffled(at.name) {
 			r.err = r.query.spend(workOf(in, at.tag))
 			if r.err != nil {
@@ -117,7 +117,7 @@ func (r *response) service(at queryTarget) (exists bool) {
 	}
 	// If all addresses are IPv4 and the query wants none, one instance shows that the name exists.
 	summary := r.catalog.Service(at.name)
-	noRecords := !r.wants(wire.TypeA) && summary.IPv4 == summary.Instances && at.name != registry.MemberService
+	noRecords := !r.wants(wire.TypeA) && summary.IPv4 == summary.Instances && at.name != registrystate.MemberService
 	r.hosts(func(yield func(host) bool) {
 		for _, to := range selected {
 			if !yield(to) || noRecords {
@@ -129,8 +129,8 @@ func (r *response) service(at queryTarget) (exists bool) {
 }
 
 // shuffled returns the instances of a service in random order.
-func (r *response) shuffled(name string) iter.Seq[registry.Instance] {
-	if name != registry.MemberService {
+func (r *response) shuffled(name string) iter.Seq[registrystate.Instance] {
+	if name != registrystate.MemberService {
 		return r.catalog.Shuffled(name)
 	}
 	all := slices.AppendSeq(r.catalog.MemberInstances(), r.catalog.Instances(name))
@@ -139,7 +139,7 @@ func (r *response) shuffled(name string) iter.Seq[registry.Instance] {
 }
 
 // ports adds SRV records, and the addresses of their targets.
-func (r *response) ports(all iter.Seq2[registry.Instance, host]) {
+func (r *response) ports(all iter.Seq2[registrystate.Instance, host]) {
 	known := map[string]bool{}
 	for in, at := range all {
 		if len(r.Answer) >= r.maxRecords {

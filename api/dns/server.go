@@ -17,7 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/internal/fair"
-	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 const (
@@ -69,7 +69,7 @@ type Server struct {
 }
 
 // Start listens on the addresses for UDP and TCP. The error is that of the listener.
-func Start(cfg Config, discovery catalog.Discovery) (*Server, error) {
+func Start(cfg Config, discovery registry.Discovery) (*Server, error) {
 	return start(cfg, func(ctx context.Context) wire.Handler { return NewHandler(ctx, cfg, discovery) })
 }
 

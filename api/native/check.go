@@ -11,9 +11,9 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/catalog"
 	"github.com/neogan74/konsul/service/convert"
 	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // checkHandlers has the handlers for the checks of instances and of nodes.
@@ -40,7 +40,7 @@ func (h checkHandlers) listOfService(r *api.Request) error {
 	if err := cmp.Or(err, r.Query.Done()); err != nil {
 		return err
 	}
-	return r.Respond(catalog.InstancesQuery(name, o), nil, func(v *catalog.Catalog) error {
+	return r.Respond(registry.InstancesQuery(name, o), nil, func(v *registry.Catalog) error {
 		if err := v.Exists(name); err != nil {
 			return err
 		}
@@ -122,7 +122,7 @@ func (h checkHandlers) deregister(r *api.Request) error {
 }
 
 // nodeCheckOf returns the check that a request names. Its node is by default the caller's agent.
-func (h checkHandlers) nodeCheckOf(r *api.Request) (ref catalog.CheckRef, err error) {
+func (h checkHandlers) nodeCheckOf(r *api.Request) (ref registry.CheckRef, err error) {
 	ref.ID, err = checkInPath(r)
 	if err == nil {
 		ref.Node, err = nodeInQuery(r, h.svc.Registry.AgentOf(r.Caller()))
@@ -139,7 +139,7 @@ func (h checkHandlers) updateOfNode(r *api.Request) error {
 }
 
 func (h checkHandlers) updateOfInstance(r *api.Request) (err error) {
-	var ref catalog.CheckRef
+	var ref registry.CheckRef
 	ref.Service, ref.Instance, err = instanceOf(r)
 	if err != nil {
 		return err
@@ -151,7 +151,7 @@ func (h checkHandlers) updateOfInstance(r *api.Request) (err error) {
 	return h.update(r, ref)
 }
 
-func (h checkHandlers) update(r *api.Request, ref catalog.CheckRef) error {
+func (h checkHandlers) update(r *api.Request, ref registry.CheckRef) error {
 	var result wire.CheckResult
 	if err := readBody(r, jsonbody.Small, &result); err != nil {
 		return err
@@ -160,7 +160,7 @@ func (h checkHandlers) update(r *api.Request, ref catalog.CheckRef) error {
 	if err != nil {
 		return err
 	}
-	err = h.svc.Registry.UpdateCheck(r.Context(), r.Caller(), ref, catalog.CheckResult{Status: status, Output: result.Output})
+	err = h.svc.Registry.UpdateCheck(r.Context(), r.Caller(), ref, registry.CheckResult{Status: status, Output: result.Output})
 	return respond(r, wire.CheckUpdated{
 		Message: "check updated", Name: ref.Service, ID: ref.Instance, Node: ref.Node, Check: ref.ID, Status: result.Status,
 	}, err)

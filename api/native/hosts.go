@@ -12,14 +12,14 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/catalog"
 	"github.com/neogan74/konsul/service/convert"
 	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // hostHandlers serves the routes that host agents call.
 type hostHandlers struct {
-	registry   *catalog.Registry
+	registry   *registry.Registry
 	datacenter string
 	dnsDomain  string
 }
@@ -53,7 +53,7 @@ func (h hostHandlers) leave(r *api.Request) error {
 	return respond(r, struct{}{}, h.registry.LeaveHost(r.Context(), r.Caller(), name, in))
 }
 
-var hostChangeLimits = jsonbody.Limits{Subject: "change", Bytes: 2 * catalog.MaxRegistrationBody, Elements: catalog.ListLimit("tags")}
+var hostChangeLimits = jsonbody.Limits{Subject: "change", Bytes: 2 * registry.MaxRegistrationBody, Elements: registry.ListLimit("tags")}
 
 func (h hostHandlers) change(r *api.Request) error {
 	var in hostapi.HostChange
@@ -61,7 +61,7 @@ func (h hostHandlers) change(r *api.Request) error {
 	if err := readBody(r, hostChangeLimits, &in); err != nil {
 		return err
 	}
-	change := catalog.HostChange{ID: in.ID, RemoveInstance: in.RemoveInstance, RemoveCheck: in.RemoveCheck, KeepTags: in.KeepTags, Failed: in.Failed}
+	change := registry.HostChange{ID: in.ID, RemoveInstance: in.RemoveInstance, RemoveCheck: in.RemoveCheck, KeepTags: in.KeepTags, Failed: in.Failed}
 	var err error
 	switch given := min(len(in.Instance), 1) + min(len(in.Check), 1) + min(len(in.RemoveInstance), 1) + min(len(in.RemoveCheck), 1); {
 	case given != 1:

@@ -8,13 +8,13 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/catalog"
 	"github.com/neogan74/konsul/service/convert"
 	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // serviceHandlers has the handlers for instances. servicequery.go has the reads.
-type serviceHandlers struct{ registry *catalog.Registry }
+type serviceHandlers struct{ registry *registry.Registry }
 
 func (h serviceHandlers) routes() []api.Route {
 	read, write := permission.OnNamed(acl.Services, acl.Read), permission.OnNamed(acl.Services, acl.Write)
@@ -27,7 +27,7 @@ func (h serviceHandlers) routes() []api.Route {
 	}
 }
 
-var registrationLimits = jsonbody.Limits{Subject: "service", Bytes: catalog.MaxRegistrationBody, Elements: jsonbody.Small.Elements}
+var registrationLimits = jsonbody.Limits{Subject: "service", Bytes: registry.MaxRegistrationBody, Elements: jsonbody.Small.Elements}
 
 func (h serviceHandlers) register(r *api.Request) error {
 	name, err := serviceInPath(r)

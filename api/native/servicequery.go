@@ -9,15 +9,15 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/registry"
+	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/catalog"
 	"github.com/neogan74/konsul/service/convert"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // readSelection reads the parameters of a read of instances. They must be the last ones to be read.
-func readSelection(r *api.Request) (o service.ReadOptions, s catalog.Selection, err error) {
+func readSelection(r *api.Request) (o service.ReadOptions, s registry.Selection, err error) {
 	o, err = readOptions(r)
 	if err != nil {
 		return o, s, err
@@ -43,7 +43,7 @@ func (h serviceHandlers) get(r *api.Request) error {
 	if err != nil {
 		return err
 	}
-	return r.Respond(catalog.InstancesQuery(name, o), nil, func(v *catalog.Catalog) error {
+	return r.Respond(registry.InstancesQuery(name, o), nil, func(v *registry.Catalog) error {
 		if err := v.Exists(name); err != nil {
 			return err
 		}
@@ -52,7 +52,7 @@ func (h serviceHandlers) get(r *api.Request) error {
 }
 
 // first returns the first instance; ok is false if there is none.
-func first(instances iter.Seq[registry.Instance]) (in registry.Instance, ok bool) {
+func first(instances iter.Seq[registrystate.Instance]) (in registrystate.Instance, ok bool) {
 	for in := range instances {
 		return in, true
 	}
@@ -60,7 +60,7 @@ func first(instances iter.Seq[registry.Instance]) (in registry.Instance, ok bool
 }
 
 // appendService appends a wire.Service. With a selection it may have no instances.
-func appendService(r *api.Request, name string, instances iter.Seq[registry.Instance]) error {
+func appendService(r *api.Request, name string, instances iter.Seq[registrystate.Instance]) error {
 	var head any = map[string]string{"name": name}
 	if in, ok := first(instances); ok {
 		fields := convert.Instance(r.Caller(), in)
@@ -91,7 +91,7 @@ func (h serviceHandlers) list(r *api.Request) error {
 	if err != nil {
 		return err
 	}
-	return r.Respond(catalog.ListQuery(o, selection, !detail), nil, func(v *catalog.Catalog) error {
+	return r.Respond(registry.ListQuery(o, selection, !detail), nil, func(v *registry.Catalog) error {
 		return jsonbody.AppendArray(r, "services", func(list *jsonbody.Array) (err error) {
 			for s := range v.Services() {
 				instances := v.Select(s.Name, selection)

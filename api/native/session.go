@@ -12,9 +12,9 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/catalog"
 	"github.com/neogan74/konsul/service/convert"
 	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // sessionHandlers has the handlers for sessions.
@@ -47,8 +47,8 @@ func (h sessionHandlers) create(r *api.Request) error {
 }
 
 // readSessionSpec reads the body, which is optional.
-func readSessionSpec(r *api.Request) (catalog.SessionSpec, error) {
-	in := wire.SessionSpec{Behavior: new(wire.ReleaseKeys), LockDelay: new(wire.Duration(catalog.DefaultLockDelay))}
+func readSessionSpec(r *api.Request) (registry.SessionSpec, error) {
+	in := wire.SessionSpec{Behavior: new(wire.ReleaseKeys), LockDelay: new(wire.Duration(registry.DefaultLockDelay))}
 	err := readOptionalBody(r, jsonbody.Small, &in)
 	switch {
 	case err != nil:
@@ -57,7 +57,7 @@ func readSessionSpec(r *api.Request) (catalog.SessionSpec, error) {
 	case in.Name != "":
 		err = apierror.CheckName("name", in.Name)
 	}
-	return catalog.SessionSpec{
+	return registry.SessionSpec{
 		Name: in.Name, TTL: time.Duration(in.TTL), LockDelay: time.Duration(*in.LockDelay), DeleteKeys: *in.Behavior == wire.DeleteKeys,
 	}, err
 }
@@ -165,7 +165,7 @@ func sessionOf(c *service.Caller, s *record.Session, deadline int64) wire.Sessio
 		Behavior: wire.ReleaseKeys, LockDelay: wire.Duration(s.LockDelay), Held: s.Held,
 		CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex,
 	}
-	if catalog.DeletesKeys(s) {
+	if registry.DeletesKeys(s) {
 		out.Behavior = wire.DeleteKeys
 	}
 	return out

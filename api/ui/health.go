@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/registry"
+	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/seq"
-	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // tally counts instances or checks by their status.
@@ -32,7 +32,7 @@ func (t tally) with(status record.Status) tally {
 	return t
 }
 
-func countFailing(notPassing iter.Seq[registry.Instance]) (t tally) {
+func countFailing(notPassing iter.Seq[registrystate.Instance]) (t tally) {
 	for in := range notPassing {
 		t = t.with(in.Status())
 	}
@@ -57,13 +57,13 @@ func failingFirst[T any](failing, all iter.Seq[T], t tally, status func(T) recor
 // catalogPage makes the rows of one page about services or nodes.
 type catalogPage struct {
 	c      *call
-	v      *catalog.Catalog
+	v      *registry.Catalog
 	filter string // in lower case
 	// inherited has the reasons that nodes pass on, because many rows may have the same node.
 	inherited map[string]reasons
 }
 
-func newCatalogPage(c *call, v *catalog.Catalog) *catalogPage {
+func newCatalogPage(c *call, v *registry.Catalog) *catalogPage {
 	return &catalogPage{c: c, v: v, filter: strings.ToLower(strings.TrimSpace(c.get("q"))), inherited: map[string]reasons{}}
 }
 
@@ -93,11 +93,11 @@ type checkResult struct {
 
 // result returns the result of a check of a service, or of a node if name is "".
 func (p *catalogPage) result(name string, check *record.Check) checkResult {
-	output := catalog.CheckOutput(p.c.Caller(), name, check)
+	output := registry.CheckOutput(p.c.Caller(), name, check)
 	return checkResult{
-		Check: check, ShownTarget: catalog.ShownTarget(check.Target), ShownOutput: output, Hidden: output != check.Output,
-		Lease:       name == "" && check.Id == registry.SerfHealth && check.Kind == record.Check_TTL,
-		Maintenance: registry.IsMaintenance(check), OfNode: name == "", TTL: time.Duration(check.Ttl), Changed: record.WallTime(check.Time),
+		Check: check, ShownTarget: registry.ShownTarget(check.Target), ShownOutput: output, Hidden: output != check.Output,
+		Lease:       name == "" && check.Id == registrystate.SerfHealth && check.Kind == record.Check_TTL,
+		Maintenance: registrystate.IsMaintenance(check), OfNode: name == "", TTL: time.Duration(check.Ttl), Changed: record.WallTime(check.Time),
 	}
 }
 
@@ -140,14 +140,14 @@ func (p *catalogPage) reasons(name string, all iter.Seq[*record.Check]) (r reaso
 func (p *catalogPage) nodeReasons(n *record.Node, checks iter.Seq[*record.Check]) reasons {
 	r := p.reasons("", checks)
 	if n.Member && n.Lost {
-		r.Shown = slices.Insert(r.Shown, 0, checkResult{Check: registry.MemberCheck(n), OfNode: true, Lost: true})
+		r.Shown = slices.Insert(r.Shown, 0, checkResult{Check: registrystate.MemberCheck(n), OfNode: true, Lost: true})
 	}
 	return r
 }
 
 // instance is an instance together with the reasons for its status.
 type instance struct {
-	registry.Instance
+	registrystate.Instance
 	Endpoint, NodeName string
 	// ShowsNode is set if the token may read the node. Otherwise Inherited is empty, and
 	// HiddenReason is set if the node does not pass.
@@ -157,10 +157,10 @@ type instance struct {
 	At                      uint64 // the index for links
 }
 
-func (p *catalogPage) instance(in registry.Instance) instance {
+func (p *catalogPage) instance(in registrystate.Instance) instance {
 	out := instance{
 		Instance: in, Endpoint: endpoint(in), NodeName: p.v.NodeName(in.Node), ShowsNode: p.v.ShowsNode(in.Node), Shared: in.Node == record.SharedNode,
-		OutOfRotation: slices.ContainsFunc(in.Checks, registry.IsMaintenance), Own: p.reasons(in.Name, slices.Values(in.Checks)), At: p.c.at,
+		OutOfRotation: slices.ContainsFunc(in.Checks, registrystate.IsMaintenance), Own: p.reasons(in.Name, slices.Values(in.Checks)), At: p.c.at,
 	}
 	switch {
 	case in.NodeStatus <= record.Status_PASSING:
@@ -175,7 +175,7 @@ func (p *catalogPage) instance(in registry.Instance) instance {
 	return out
 }
 
-func endpoint(in registry.Instance) string {
+func endpoint(in registrystate.Instance) string {
 	if in.Port == 0 {
 		return in.Address
 	}

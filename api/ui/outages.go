@@ -8,8 +8,8 @@ import (
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/registry"
-	"github.com/neogan74/konsul/service/catalog"
+	registrystate "github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // maxOutages bounds the services that the overview names as down, and those as degraded.
@@ -17,7 +17,7 @@ const maxOutages = 10
 
 // serviceRow is a service together with its state.
 type serviceRow struct {
-	*registry.Health
+	*registrystate.Health
 	Degraded bool
 }
 
@@ -34,14 +34,14 @@ func (s serviceRow) ChangesBefore() string {
 
 // outages has the state of the services in a catalog.
 type outages struct {
-	v        *catalog.Catalog
-	impaired map[string]*registry.Health
+	v        *registry.Catalog
+	impaired map[string]*registrystate.Health
 	// recent is the time from which an expiry counts, in microseconds since 1970.
 	recent int64
 }
 
 // outages returns the state of one service, or of all services for "".
-func (c *call) outages(v *catalog.Catalog, service string) outages {
+func (c *call) outages(v *registry.Catalog, service string) outages {
 	now := time.Now()
 	if c.at != 0 {
 		now = cmp.Or(c.ui.svc.KV.TimeOf(c.at), now)
@@ -54,10 +54,10 @@ func (o outages) row(name string) serviceRow {
 	if h := o.impaired[name]; h != nil {
 		return serviceRow{h, o.degraded(h)}
 	}
-	return serviceRow{Health: &registry.Health{Name: o.v.Service(name).Name, Instances: o.v.Count(name)}}
+	return serviceRow{Health: &registrystate.Health{Name: o.v.Service(name).Name, Instances: o.v.Count(name)}}
 }
 
-func (o outages) degraded(h *registry.Health) bool {
+func (o outages) degraded(h *registrystate.Health) bool {
 	return !h.Down() && (h.Critical+h.Warning > 0 || h.LastExpiry >= o.recent)
 }
 

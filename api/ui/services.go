@@ -7,12 +7,12 @@ import (
 	"slices"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
-	"github.com/neogan74/konsul/internal/registry"
+	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/seq"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/catalog"
 	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 func servicesPage(c *call) error {
@@ -39,19 +39,19 @@ func (p *catalogPage) matchesService(s serviceRow) bool {
 	return false
 }
 
-func (p *catalogPage) matchesInstance(in registry.Instance) bool {
+func (p *catalogPage) matchesInstance(in registrystate.Instance) bool {
 	return p.filter == "" || p.matches(in.Name, in.Id, endpoint(in), p.v.NodeName(in.Node)) || p.matches(in.Tags...) || p.matchesPairs(in.Meta)
 }
 
 func servicePage(c *call) error {
 	name := c.get("name")
-	res, err := c.ui.svc.Registry.Query(c.Context(), c.Caller(), catalog.InstancesQuery(name, c.readOptions()))
+	res, err := c.ui.svc.Registry.Query(c.Context(), c.Caller(), registry.InstancesQuery(name, c.readOptions()))
 	if err != nil {
 		return err
 	}
 	defer res.Close()
 	v := res.Catalog
-	if err := v.Exists(name); errors.Is(err, registry.ErrServiceNotFound) {
+	if err := v.Exists(name); errors.Is(err, registrystate.ErrServiceNotFound) {
 		return err
 	}
 	p := newCatalogPage(c, v)
@@ -64,24 +64,24 @@ func servicePage(c *call) error {
 
 // instances returns the data of the template "instances". all has total instances, and notPassing
 // has those of them that do not pass.
-func (p *catalogPage) instances(notPassing, all iter.Seq[registry.Instance], total int) data {
+func (p *catalogPage) instances(notPassing, all iter.Seq[registrystate.Instance], total int) data {
 	t := countFailing(notPassing)
 	t.Total = total
-	found := seq.Where(failingFirst(notPassing, all, t, registry.Instance.Status), p.matchesInstance)
+	found := seq.Where(failingFirst(notPassing, all, t, registrystate.Instance.Status), p.matchesInstance)
 	return data{"Tally": t, "Instances": paginate(p.c, "skip", found, p.instance)}
 }
 
 func instancePage(c *call) error {
 	name := c.get("name")
 	id := c.get("id")
-	res, err := c.ui.svc.Registry.Query(c.Context(), c.Caller(), catalog.InstancesQuery(name, c.readOptions()))
+	res, err := c.ui.svc.Registry.Query(c.Context(), c.Caller(), registry.InstancesQuery(name, c.readOptions()))
 	if err != nil {
 		return err
 	}
 	defer res.Close()
 	in := res.Catalog.Instance(name, id)
 	if in.Service == nil {
-		return fmt.Errorf("%w: %q has no instance %q", registry.ErrServiceNotFound, name, id)
+		return fmt.Errorf("%w: %q has no instance %q", registrystate.ErrServiceNotFound, name, id)
 	}
 	p := newCatalogPage(c, res.Catalog)
 	return c.page("instance", quote(id), data{
@@ -91,7 +91,7 @@ func instancePage(c *call) error {
 }
 
 func rotation(c *call) error {
-	m := registry.Maintenance{Enable: c.get("enable") == "true", Reason: c.get("reason")}
+	m := registrystate.Maintenance{Enable: c.get("enable") == "true", Reason: c.get("reason")}
 	message := "The instance is back in rotation."
 	if m.Enable {
 		message = "The instance is out of rotation."

@@ -6,8 +6,8 @@ import (
 
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/service"
-	"github.com/neogan74/konsul/service/catalog"
 	"github.com/neogan74/konsul/service/kv"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // maxLocks bounds the locks that the page shows for one session.
@@ -21,7 +21,7 @@ type session struct {
 }
 
 // Deletes reports whether the end of the session deletes its keys.
-func (s *session) Deletes() bool { return catalog.DeletesKeys(s.Session) }
+func (s *session) Deletes() bool { return registry.DeletesKeys(s.Session) }
 
 type lock struct {
 	Key   string
@@ -51,7 +51,7 @@ func readSessions(c *call, d data) error {
 	all = paginateSlice(c, all, d)
 	for _, s := range all {
 		s.NodeName = c.nodeName(s.Node)
-		s.MayEnd = catalog.MayEndSession(c.Caller(), s.Session, s.NodeName)
+		s.MayEnd = registry.MayEndSession(c.Caller(), s.Session, s.NodeName)
 		err = cmp.Or(err, s.readLocks(v))
 	}
 	d["Sessions"] = all

@@ -8,7 +8,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // The defaults of a check that a node runs.
@@ -105,8 +105,8 @@ func CheckFields(c *record.Check) wire.CheckFields {
 // it. It does not set the check's owner.
 func Check(c *service.Caller, name string, check *record.Check) wire.Check {
 	f := CheckFields(check)
-	f.HTTP = catalog.ShownTarget(f.HTTP)
-	f.TCP = catalog.ShownTarget(f.TCP)
+	f.HTTP = registry.ShownTarget(f.HTTP)
+	f.TCP = registry.ShownTarget(f.TCP)
 	if f.PassingAfter == 1 { // responses omit the default
 		f.PassingAfter = 0
 	}
@@ -118,7 +118,7 @@ func Check(c *service.Caller, name string, check *record.Check) wire.Check {
 		Name:        check.Name,
 		Kind:        check.Kind.Name(),
 		Status:      check.Status.Name(),
-		Output:      catalog.CheckOutput(c, name, check),
+		Output:      registry.CheckOutput(c, name, check),
 		CreateIndex: check.CreateIndex,
 		ModifyIndex: check.ModifyIndex,
 		CheckFields: f,

@@ -10,9 +10,9 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/admission"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/catalog"
 	"github.com/neogan74/konsul/service/internal/request"
 	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // ExportedKey is a key in an export or an import.
@@ -51,7 +51,7 @@ func (t *Transfer) Export(ctx context.Context, c *request.Caller, o request.Read
 	defer v.Close()
 	x := &Exporter{c: c, ctx: job, view: t.backend.Filter(v, c), prefix: prefix, allowed: c.Identity().Permissions}
 	if len(prefix) == 0 {
-		x.catalog, err = t.registry.Catalog(ctx, c, v, catalog.Query{ReadOptions: o})
+		x.catalog, err = t.registry.Catalog(ctx, c, v, registry.Query{ReadOptions: o})
 		if err != nil {
 			return err
 		}
@@ -68,7 +68,7 @@ type Exporter struct {
 	c       *request.Caller
 	ctx     context.Context
 	view    request.View
-	catalog *catalog.Catalog // nil with a prefix
+	catalog *registry.Catalog // nil with a prefix
 	prefix  []byte
 	// allowed has the permissions at the start. After a change, data could be missing from a valid
 	// document.

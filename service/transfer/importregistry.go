@@ -10,12 +10,12 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/registry"
+	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/catalog"
 	"github.com/neogan74/konsul/service/internal/request"
 	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // Node imports a node and its checks. The record of a member is never changed. The checks of a
@@ -25,7 +25,7 @@ func (im *Importer) Node(n ExportedNode) error {
 	n.Id = n.Name
 	if record.NamesShared(n.Name) {
 		n.Node = record.Shared() // only its checks are imported
-		catalog.PinLoopback(im.nodeID, n.Id, n.Checks...)
+		registry.PinLoopback(im.nodeID, n.Id, n.Checks...)
 	} else if err := command.Validate(command.Type_TYPE_NODE_SET, n.Node); err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (im *Importer) Node(n ExportedNode) error {
 	case im.state.Node(n.Id).Registered() || keys.SameName(n.Id, im.thisNode().Id): // a member has the name for an id
 		n.Id = "node:" + n.Id
 	}
-	wanted, err := im.wants("node", n.Name, func(state *registry.State) bool {
+	wanted, err := im.wants("node", n.Name, func(state *registrystate.State) bool {
 		if setsRecord {
 			return have != nil
 		}
@@ -92,7 +92,7 @@ func (im *Importer) Service(name string, read func(add func(*record.Service) err
 	si := serviceImport{Importer: im, wanted: len(im.options.Prefix) == 0, taken: map[[2]string]bool{}}
 	var err error
 	if si.wanted {
-		si.wanted, err = im.wants("service", name, func(state *registry.State) bool {
+		si.wanted, err = im.wants("service", name, func(state *registrystate.State) bool {
 			return state.Service(name).Instances > 0
 		})
 	}
@@ -130,7 +130,7 @@ func (si *serviceImport) add(s *record.Service) error {
 	if err := cmp.Or(si.mayRegister(s.Checks), si.assignNode(s)); err != nil {
 		return err
 	}
-	catalog.PinLoopback(si.nodeID, s.Node, s.Checks...)
+	registry.PinLoopback(si.nodeID, s.Node, s.Checks...)
 	si.pending = append(si.pending, s)
 	si.bytes += proto.Size(s)
 	if len(si.pending) < command.MaxOps && si.bytes < importChunkBytes {
@@ -156,10 +156,10 @@ func (si *serviceImport) assignNode(s *record.Service) error {
 		s.InheritsAddress = s.InheritsAddress && (s.Address == "" || s.Address == n.Address)
 	}
 	s.Node = n.Id
-	if si.taken[[2]string{s.Node, registry.ServiceID(s)}] { // instances of several nodes meet here
+	if si.taken[[2]string{s.Node, registrystate.ServiceID(s)}] { // instances of several nodes meet here
 		s.LocalId = ""
 	}
-	si.taken[[2]string{s.Node, registry.ServiceID(s)}] = true
+	si.taken[[2]string{s.Node, registrystate.ServiceID(s)}] = true
 	return nil
 }
 
@@ -210,7 +210,7 @@ func (im *Importer) mayRegister(checks []*record.Check) error {
 }
 
 // wants reports whether to import a service or a node, according to OnConflict.
-func (im *Importer) wants(kind, name string, exists func(*registry.State) bool) (bool, error) {
+func (im *Importer) wants(kind, name string, exists func(*registrystate.State) bool) (bool, error) {
 	if !im.keepsExisting() {
 		return true, nil
 	}

@@ -6,17 +6,17 @@
 package transfer
 
 import (
-	"github.com/neogan74/konsul/service/catalog"
 	"github.com/neogan74/konsul/service/internal/request"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // Transfer has the exports and imports of one node. It is safe for concurrent use.
 type Transfer struct {
 	backend  *request.Backend
-	registry *catalog.Registry
+	registry *registry.Registry
 }
 
 // New returns the exports and imports of a node.
-func New(b *request.Backend, r *catalog.Registry) *Transfer {
+func New(b *request.Backend, r *registry.Registry) *Transfer {
 	return &Transfer{backend: b, registry: r}
 }

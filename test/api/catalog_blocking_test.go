@@ -23,8 +23,8 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
-	"github.com/neogan74/konsul/service/catalog"
 	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // indexOf returns the index for the next blocking query.
@@ -145,8 +145,8 @@ func TestEqualBlockingQueriesShareTheirResponse(t *testing.T) {
 		var encodings, padding atomic.Int64
 		list := func(r *api.Request) error {
 			after, _, _ := r.Query.Number("index")
-			q := catalog.ListQuery(service.ReadOptions{After: after, Wait: time.Minute}, catalog.Selection{}, false)
-			return r.Respond(q, nil, func(v *catalog.Catalog) error {
+			q := registry.ListQuery(service.ReadOptions{After: after, Wait: time.Minute}, registry.Selection{}, false)
+			return r.Respond(q, nil, func(v *registry.Catalog) error {
 				encodings.Add(1)
 				for in := range v.All() {
 					r.Out = append(r.Out, in.Name+" "...)
@@ -197,7 +197,7 @@ func TestBlockingQueriesOfDifferentStatesShareTheirResponse(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		encodings, resume := 0, make(chan struct{})
 		count := func(r *api.Request) error {
-			return r.Respond(catalog.InstancesQuery("web", service.ReadOptions{Wait: time.Minute}), nil, func(v *catalog.Catalog) error {
+			return r.Respond(registry.InstancesQuery("web", service.ReadOptions{Wait: time.Minute}), nil, func(v *registry.Catalog) error {
 				encodings++
 				<-resume
 				r.Out = fmt.Append(r.Out, v.Service("web").Instances)

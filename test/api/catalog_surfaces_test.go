@@ -22,13 +22,13 @@ import (
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/dns"
 	"github.com/neogan74/konsul/api/ui"
-	"github.com/neogan74/konsul/cluster/catalog"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/admin"
+	"github.com/neogan74/konsul/service/registry/reconcile"
 )
 
 // surfaces has the four surfaces of one node.
@@ -206,9 +206,9 @@ func TestSurfacesAgreeOnHealth(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.Started(t, clustertest.Options{})
 		var members []surfaces
-		var catalogs []*catalog.Catalog
+		var catalogs []*reconcile.Catalog
 		for _, n := range c.Nodes {
-			catalogs = append(catalogs, catalog.Start(n.Store, catalog.Config{Name: n.ID()}, hclog.NewNullLogger()))
+			catalogs = append(catalogs, reconcile.Start(n.Store, reconcile.Config{Name: n.ID()}, hclog.NewNullLogger()))
 			defer catalogs[len(catalogs)-1].Close()
 			members = append(members, serveSurfaces(t, service.Config{RegistrationWait: time.Minute}, service.NodeOf(n.Store), n.Manager))
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
-	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // contend starts an acquisition of the key job that waits, and returns when it blocks.
@@ -65,7 +65,7 @@ func TestLockQueue(t *testing.T) {
 
 		lost := s.Delete("/sessions/" + ids[4]).Want(200).Index()
 		s.Put("/kv/job?wait=1s&acquire="+gone, "").Want(409, "lock_delay")
-		l.Sleep(catalog.DefaultLockDelay)
+		l.Sleep(registry.DefaultLockDelay)
 		if token := (<-again).Want(200).Uint("lock_index"); token != lost+1 {
 			t.Errorf("lost at %d, acquired at %d", lost, token)
 		}

@@ -18,15 +18,15 @@ import (
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/registry"
+	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/catalog"
 	"github.com/neogan74/konsul/service/kv"
 	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 func TestInputIsBoundedBeforeItIsDecoded(t *testing.T) {
@@ -134,8 +134,8 @@ func TestSlowWorkDoesNotHoldTheTurnOfABlockingQuery(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var working atomic.Int32
 		s := greedy(t, apitest.Config{Surfaces: serving(func(_ *service.Service, r *api.Request) error {
-			q := catalog.Query{ReadOptions: service.ReadOptions{Wait: 1}, Scope: registry.Scope{Service: "web"}}
-			return r.Respond(q, nil, func(*catalog.Catalog) error {
+			q := registry.Query{ReadOptions: service.ReadOptions{Wait: 1}, Scope: registrystate.Scope{Service: "web"}}
+			return r.Respond(q, nil, func(*registry.Catalog) error {
 				return r.Detach(func() error {
 					working.Add(1)
 					<-r.Context().Done()

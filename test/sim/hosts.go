@@ -13,16 +13,16 @@ import (
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/registry"
+	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/snapshot"
-	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // All agents want the same name, so that their requests conflict.
 const (
 	hostName  = "app"
 	hostPath  = "/hosts/" + hostName
-	hostLease = hostName + "/" + registry.SerfHealth
+	hostLease = hostName + "/" + registrystate.SerfHealth
 )
 
 // agent sends the requests of a host agent. It takes a new id after each leave.
@@ -57,7 +57,7 @@ func (a *agent) step(c *client) {
 		a.renewal.Address = c.unique()
 		a.renewal.Version = 0
 	default: // the next renewal races with the expiry, and with the other agent
-		_ = sleep.For(c.run.ctx, catalog.HostTTL)
+		_ = sleep.For(c.run.ctx, registry.HostTTL)
 	}
 }
 
@@ -176,7 +176,7 @@ func (c *checker) checkHostOfBackup(backup *call) {
 		switch {
 		case bytes.Equal(r.Key, keys.NodeKey(hostName)):
 			return keys.DecodeRecord(r.Value, node)
-		case bytes.Equal(r.Key, keys.NodeCheckKey(hostName, registry.SerfHealth)):
+		case bytes.Equal(r.Key, keys.NodeCheckKey(hostName, registrystate.SerfHealth)):
 			return keys.DecodeRecord(r.Value, lease)
 		}
 		return nil

@@ -24,13 +24,13 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/cluster"
-	"github.com/neogan74/konsul/cluster/catalog"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/admin"
 	"github.com/neogan74/konsul/service/backups"
+	"github.com/neogan74/konsul/service/registry/reconcile"
 )
 
 // node is a Node in a bubble.
@@ -180,7 +180,7 @@ func (p *process) run(dir string, join []string) error {
 	ctx, leave := context.WithCancel(context.Background())
 	managed := make(chan error, 1)
 	go func() { managed <- manager.Run(ctx) }()
-	nodes := catalog.Start(store, catalog.Config{Name: n.ID()}, log)
+	nodes := reconcile.Start(store, reconcile.Config{Name: n.ID()}, log)
 	stopBackups := p.startBackups(store, log)
 
 	graceful := 15 * time.Second

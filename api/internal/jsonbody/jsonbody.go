@@ -20,7 +20,7 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // Limits bounds a document, and with it the memory that decoding takes.
@@ -112,7 +112,7 @@ func check(b []byte, l Limits) error {
 // tooMany returns the error for an array or object with more than limit elements. It reports the
 // limit of the field if that is lower, because the request must also meet that one.
 func tooMany(at jsontext.Pointer, limit int) error {
-	if own := catalog.ListLimit(at.LastToken()); own > 0 {
+	if own := registry.ListLimit(at.LastToken()); own > 0 {
 		limit = min(limit, own)
 	}
 	return apierror.TooLarge("number of elements in "+field(at), limit)

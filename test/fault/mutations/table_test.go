@@ -216,7 +216,7 @@ var mutations = []mutation{
 		message: `index \d+ is used again`,
 	},
 	{
-		name: "a stale shared response", file: "service/catalog/sharedresponses.go",
+		name: "a stale shared response", file: "service/registry/sharedresponses.go",
 		old: "(s.version == other.version || s.index >= other.index)", new: "true",
 		pkg: "test/e2e/cluster", tag: "e2e", test: "TestBlockingQueriesMissNothing",
 		message: `the client has ".*", the cluster "`,
@@ -293,12 +293,12 @@ var mutations = []mutation{
 		faults: "restore", message: `the stored cost \S+ differs from that of its records`,
 	},
 	{
-		name: "a change that ignores a leave", file: "service/catalog/hosts.go",
+		name: "a change that ignores a leave", file: "service/registry/hosts.go",
 		old: "expectHost(before, n)...", new: "expectHost(before, n)[:0]...",
 		faults: "slow-link", message: `leaves an instance without an agent|takes over a host with a valid lease`,
 	},
 	{
-		name: "a renewal that undoes a leave", file: "service/catalog/hosts.go",
+		name: "a renewal that undoes a leave", file: "service/registry/hosts.go",
 		old: "if in.Version != 0 {", new: "if false {",
 		faults: "slow-link", message: `a host that has left is in the catalog`,
 	},
@@ -388,12 +388,12 @@ var mutations = []mutation{
 		faults: "transfer", message: `another name has used a session`,
 	},
 	{
-		name: "a revocation that is ignored", file: "cluster/catalog/sessions.go",
+		name: "a revocation that is ignored", file: "service/registry/reconcile/sessions.go",
 		old: "revoked.ends(s)", new: "revoked.ends(s) && false",
 		faults: "transfer", message: `a session has survived the revocation of its owner`,
 	},
 	{
-		name: "a revocation that ends later sessions", file: "cluster/catalog/sessions.go",
+		name: "a revocation that ends later sessions", file: "service/registry/reconcile/sessions.go",
 		old: "s.CreateIndex < max(", new: "0 < max(",
 		faults: "transfer", message: `a session has ended without a cause`,
 	},

@@ -28,7 +28,6 @@ import (
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/hostapi"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/cluster/checks"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/fair"
@@ -39,6 +38,7 @@ import (
 	"github.com/neogan74/konsul/internal/security/expiry"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/registry/checks"
 )
 
 // Config configures an agent.

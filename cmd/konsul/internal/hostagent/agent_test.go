@@ -19,7 +19,7 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
-	"github.com/neogan74/konsul/service/catalog"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 func TestEachHostHasItsOwnRegistrations(t *testing.T) {
@@ -304,7 +304,7 @@ func TestLimits(t *testing.T) {
 	run(t, options{}, func(t *testing.T, f *fleet) {
 		h := f.newHost("a")
 		h.cut.Store(true) // the limits are the agent's own
-		h.define(services(catalog.MaxHostRecords - 1)).start()
+		h.define(services(registry.MaxHostRecords - 1)).start()
 		h.put("check/register", `{"Name":"disk","TTL":"1h"}`)
 		refused := h.Put("/v1/agent/service/register", definition("web", 80))
 		assert.Contains(t, string(refused.Body), "at most 1024", refused.Status)
@@ -314,10 +314,10 @@ func TestLimits(t *testing.T) {
 
 		// Smaller services have a reserve, of which one token cannot take all.
 		var invented strings.Builder
-		for i := range catalog.MaxHostRecords / 4 {
+		for i := range registry.MaxHostRecords / 4 {
 			fmt.Fprintf(&invented, "service { name = \"s%d\" }\n", i)
 		}
-		require.NoError(t, h.define(services(catalog.MaxHostRecords-2)+invented.String()).reload())
+		require.NoError(t, h.define(services(registry.MaxHostRecords-2)+invented.String()).reload())
 		assert.Contains(t, string(h.Put(register, definition("db", 80)).Body), "at most 1024")
 		h.register("db", as("other")...)
 

@@ -27,7 +27,6 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/native"
-	"github.com/neogan74/konsul/cluster/catalog"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/cmd/konsul/internal/hostagent"
 	"github.com/neogan74/konsul/fsm/command"
@@ -37,6 +36,7 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/backups"
+	"github.com/neogan74/konsul/service/registry/reconcile"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m) }
@@ -99,7 +99,7 @@ func (f *fleet) startServers() {
 		} else if f.servers[i].Load() != nil {
 			continue
 		}
-		reconcilers := catalog.Start(n.Store, catalog.Config{Name: fmt.Sprint("server", i)}, hclog.NewNullLogger())
+		reconcilers := reconcile.Start(n.Store, reconcile.Config{Name: fmt.Sprint("server", i)}, hclog.NewNullLogger())
 		s := apitest.Start(f.t, apitest.Config{
 			Service:  service.Config{ACL: f.acl, RegistrationWait: time.Minute, Backups: backups.Config{SpoolDir: f.t.TempDir()}},
 			HTTP:     api.Config{ClientRate: f.rate},

@@ -9,8 +9,8 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/registry"
-	"github.com/neogan74/konsul/service/catalog"
+	registrystate "github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 // saveAfter is how long a new status may be missing in the file. A flapping check would otherwise
@@ -25,7 +25,7 @@ func (s *store) report(u *command.CheckUpdate) (code command.Result_Code, urgent
 	state := s.state.Load()
 	check := state.NodeCheck(u.Node, u.Id)
 	if u.Service != "" {
-		check = registry.CheckWithID(state.Instance(u.Service, u.Instance).Service, u.Id)
+		check = registrystate.CheckWithID(state.Instance(u.Service, u.Instance).Service, u.Id)
 	}
 	if check == nil || (u.CreateIndex != 0 && u.CreateIndex != check.CreateIndex) {
 		return command.Result_CHECK_NOT_FOUND, false
@@ -49,7 +49,7 @@ func (s *store) setResult(u *command.CheckUpdate, old *record.Check) {
 		d.SetNodeCheck(u.Node, check)
 	} else {
 		in := proto.CloneOf(d.Instance(u.Service, u.Instance).Service)
-		check := registry.CheckWithID(in, u.Id)
+		check := registrystate.CheckWithID(in, u.Id)
 		check.Status, check.Output = u.Status, u.Output
 		d.SetInstance(in)
 	}
@@ -138,7 +138,7 @@ func (s *store) noteFailed(in *record.Service) {
 	if older := s.failed.Load(); older != nil {
 		all = append(all, *older...)
 	}
-	all = all[:min(len(all), catalog.MaxHostRecords)]
+	all = all[:min(len(all), registry.MaxHostRecords)]
 	s.failed.Store(&all)
 }
 
@@ -150,7 +150,7 @@ func (s *store) hasFailed(m proto.Message) bool {
 }
 
 // eachCheck visits the checks of a state, each with an update that names it.
-func (s *store) eachCheck(state *registry.State, visit func(*command.CheckUpdate, *record.Check)) {
+func (s *store) eachCheck(state *registrystate.State, visit func(*command.CheckUpdate, *record.Check)) {
 	for in := range state.InstancesOn(s.node.Id) {
 		for _, c := range in.Checks {
 			visit(&command.CheckUpdate{Service: in.Name, Instance: in.Id, Id: c.Id}, c)

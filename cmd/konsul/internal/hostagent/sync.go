@@ -20,18 +20,18 @@ import (
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/registry"
-	"github.com/neogan74/konsul/service/catalog"
+	registrystate "github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/service/registry"
 )
 
 const (
 	// renewEvery leaves time to try two servers that hang before the lease expires.
-	renewEvery = catalog.HostTTL / 3
+	renewEvery = registry.HostTTL / 3
 	// retryEvery is the mean pause after a failure.
 	retryEvery = time.Second
 	// conflictTimeout is how long the agent waits for the lease of another agent to expire. That
 	// may be this host before it lost its data directory or changed its address.
-	conflictTimeout = catalog.HostTTL + 3*time.Second
+	conflictTimeout = registry.HostTTL + 3*time.Second
 	// outputEvery is the least time between two writes of a record in which only outputs differ.
 	// The write waits for the next renewal.
 	outputEvery = 5*time.Minute - renewEvery
@@ -133,11 +133,11 @@ func (s *syncer) run(ctx context.Context) error {
 }
 
 // waitForChange returns when the store has a state after this one, or at a deadline.
-func waitForChange(ctx context.Context, state *registry.State, deadline time.Time) {
+func waitForChange(ctx context.Context, state *registrystate.State, deadline time.Time) {
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
 	select {
-	case <-state.Version(registry.Scope{}).Changed:
+	case <-state.Version(registrystate.Scope{}).Changed:
 	case <-timer.C:
 	case <-ctx.Done():
 	}
@@ -301,7 +301,7 @@ func (s *syncer) readStore() {
 func (s *syncer) nextLocal(of ref, m proto.Message) local {
 	from := (*s.store.sources.Load())[of]
 	next := local{record: m, fingerprint: fingerprintOf(m), owner: ownerOf(m, from), registered: from.registered}
-	if in, ok := m.(*record.Service); ok && registry.AllowsTagOverride(in) {
+	if in, ok := m.(*record.Service); ok && registrystate.AllowsTagOverride(in) {
 		last, known := s.local[of]
 		old, _ := last.record.(*record.Service)
 		hasNewTags := known && !slices.Equal(old.GetTags(), in.Tags)
@@ -403,7 +403,7 @@ func (s *syncer) renew(ctx context.Context, revive bool) error {
 	// The list is cut if other callers have registered many instances on this node. An instance
 	// that the agent has sent may then be missing from it, but must still be removed when it is
 	// deregistered.
-	if len(state.Records.Instances) >= catalog.MaxListedInstances {
+	if len(state.Records.Instances) >= registry.MaxListedInstances {
 		for of := range s.local {
 			if have, exists := known[of]; exists && !of.check {
 				s.catalog[of] = have

@@ -1,9 +1,0 @@
-package catalog
-
-import (
-	"testing"
-
-	"github.com/neogan74/konsul/internal/testkit"
-)
-
-func TestMain(m *testing.M) { testkit.Main(m) }

@@ -1,0 +1,161 @@
+package registry
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/google/uuid"
+
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/internal/seq"
+	"github.com/neogan74/konsul/service/internal/request"
+	"github.com/neogan74/konsul/service/permission"
+)
+
+// Register registers or replaces an instance, and returns the index of the entry. It sets the node
+// of s to the shared node. It needs write access to the service, and checks: write for a check that
+// cannot be confined.
+func (r *Registry) Register(ctx context.Context, c *request.Caller, s *record.Service) (index uint64, err error) {
+	if err := request.Require(c, permission.OnService(s.Name, acl.Write)); err != nil {
+		return 0, err
+	}
+	s.Node = record.SharedNode
+	if err := locateChecks(c, s.Node, s.Checks...); err != nil {
+		return 0, err
+	}
+	if err := confineChecks(c, s, nil); err != nil {
+		return 0, err
+	}
+	setRegistrant(c, s, nil)
+	if state, err := r.newest(ctx); err == nil { // without a state the id may be ambiguous
+		setDistinctID(state, s)
+	}
+	res, err := request.ApplyDerived(ctx, c, command.Type_TYPE_SERVICE_SET, s)
+	return res.GetIndex(), err
+}
+
+// setDistinctID gives a native instance a node-local id with which it takes no id from others.
+// Clients such as Fabio join checks by that id, so with the id of another service's instance, the
+// maintenance of one would take both out of service. The ids of its checks derive from it.
+func setDistinctID(state *registry.State, s *record.Service) {
+	other := func(in registry.Instance) bool { return in.Service != nil && !registry.SameInstance(in.Service, s) }
+	taken := func(c *record.Check) bool {
+		id := registry.CheckID(s, c)
+		return state.NodeCheck(s.Node, id) != nil || other(state.InstanceWithCheck(s.Node, id))
+	}
+	// The instance keeps its present node-local id if it can. An empty one means the stored id.
+	before := ""
+	if have := state.Instance(s.Name, s.Id).Service; have.GetNode() == s.Node {
+		before = have.LocalId
+	}
+	for _, id := range [...]string{before, s.Id + "@" + s.Name} {
+		s.LocalId = id
+		collides := other(state.LocalInstance(s.Node, registry.ServiceID(s))) || slices.ContainsFunc(s.Checks, taken)
+		if len(id) <= command.MaxIDLen && !collides {
+			return
+		}
+	}
+	s.LocalId = uuid.NewString()
+}
+
+// Heartbeat restarts the TTL of an instance, if it has one. It needs write access to the service.
+// Errors: registry.ErrServiceNotFound, registry.ErrServiceExpired.
+func (r *Registry) Heartbeat(ctx context.Context, c *request.Caller, name, id string) (wire.Renewed, error) {
+	if err := request.Require(c, permission.OnService(name, acl.Write)); err != nil {
+		return wire.Renewed{}, err
+	}
+	res, err := request.Apply(ctx, c, command.Type_TYPE_HEARTBEAT, &command.Heartbeat{Name: name, Id: id})
+	if err != nil {
+		return wire.Renewed{}, withInstance(err, name, id)
+	}
+	return wire.Renewed{Name: name, ID: id, ExpiresIn: wire.Duration(res.Ttl), RestoreIndex: r.backend.RestoreIndex()}, nil
+}
+
+// withInstance adds the id to registry.ErrServiceNotFound, because the service may have other
+// instances.
+func withInstance(err error, name, id string) error {
+	if id == "" || !errors.Is(err, registry.ErrServiceNotFound) {
+		return err
+	}
+	return fmt.Errorf("%w: %q has no instance %q", err, name, id)
+}
+
+// Deregister removes an instance, or all instances of the service if id is empty. It returns their
+// number, without the expired ones among them, and the index of the entry. It needs write access to
+// the service. Error: registry.ErrServiceNotFound.
+func (r *Registry) Deregister(ctx context.Context, c *request.Caller, name, id string) (deleted, index uint64, err error) {
+	if err := request.Require(c, permission.OnService(name, acl.Write)); err != nil {
+		return 0, 0, err
+	}
+	res, err := request.Apply(ctx, c, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: name, Id: id})
+	return res.GetCount(), res.GetIndex(), withInstance(err, name, id)
+}
+
+// Selection selects instances. The zero value selects all.
+type Selection struct {
+	// Worst is the worst status to select; 0 = any.
+	Worst record.Status
+	// An instance must have all Tags, and all of Meta. An element of Meta is "key:value".
+	Tags, Meta []string
+	// FoldTags ignores the case of tags.
+	FoldTags bool
+}
+
+// Matches reports whether s selects an instance.
+func (s *Selection) Matches(in registry.Instance) bool {
+	if s.Worst != 0 && in.Status() > s.Worst {
+		return false
+	}
+	for _, want := range s.Tags {
+		if !slices.ContainsFunc(in.Tags, func(tag string) bool { return tag == want || (s.FoldTags && strings.EqualFold(tag, want)) }) {
+			return false
+		}
+	}
+	for _, want := range s.Meta { // compared as a whole, so that a key may contain a colon
+		if !slices.ContainsFunc(in.Meta, func(p *record.Pair) bool { return p.Key+":"+p.Value == want }) {
+			return false
+		}
+	}
+	return true
+}
+
+// InstancesQuery returns the query for the instances of a service. It needs read access to the
+// service.
+func InstancesQuery(name string, o request.ReadOptions) Query {
+	return Query{ReadOptions: o, Scope: registry.Scope{Service: name}, needs: new(permission.OnService(name, acl.Read))}
+}
+
+// ListQuery returns the query for a list of services. It needs read access to some service.
+// List access is enough for the names without a selection, which would reveal more.
+func ListQuery(o request.ReadOptions, s Selection, namesOnly bool) Query {
+	selectsAll := s.Worst == 0 && len(s.Tags)+len(s.Meta) == 0
+	q := Query{ReadOptions: o, namesOnly: namesOnly && selectsAll}
+	q.Scope.Names = q.namesOnly
+	q.needs = new(permission.OnEach(q.level(), acl.Services))
+	return q
+}
+
+// Select returns the selected instances of a service, ordered by id.
+func (v *Catalog) Select(name string, s Selection) iter.Seq[registry.Instance] {
+	return seq.Where(v.Instances(name), s.Matches)
+}
+
+// Exists returns nil if a service has an instance. Errors: registry.ErrServiceNotFound,
+// registry.ErrServiceExpired. It needs the catalog of a server.
+func (v *Catalog) Exists(name string) error {
+	if v.Service(name).Instances > 0 {
+		return nil
+	}
+	if v.shows(name) && v.state.HasExpired(name) {
+		return registry.ErrServiceExpired
+	}
+	return registry.ErrServiceNotFound
+}

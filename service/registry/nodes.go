@@ -1,0 +1,33 @@
+package registry
+
+import (
+	"context"
+	"time"
+)
+
+// registrationPoll is how often AwaitOwnNode reads the state.
+const registrationPoll = 20 * time.Millisecond
+
+// AwaitOwnNode returns when this node is in the catalog, when the registrationWait of NewRegistry
+// has passed, or when ctx ends.
+func (r *Registry) AwaitOwnNode(ctx context.Context) {
+	if r.settled.Load() {
+		return
+	}
+	limited, cancel := context.WithDeadline(ctx, r.registeredBy)
+	defer cancel()
+	for limited.Err() == nil && !r.hasOwnNode(ctx) {
+		select {
+		case <-time.After(registrationPoll):
+		case <-limited.Done():
+		}
+	}
+	if ctx.Err() == nil {
+		r.settled.Store(true)
+	}
+}
+
+func (r *Registry) hasOwnNode(ctx context.Context) bool {
+	state, err := r.newest(ctx)
+	return err == nil && state.Node(r.backend.NodeID()).Registered()
+}

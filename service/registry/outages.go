@@ -1,0 +1,63 @@
+package registry
+
+import (
+	"context"
+	"iter"
+
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/internal/request"
+	"github.com/neogan74/konsul/service/permission"
+)
+
+// Impaired returns the services with an instance that has expired or does not pass, by their names
+// in lower case. If service is not empty, it returns at most that one.
+func (v *Catalog) Impaired(service string) map[string]*registry.Health {
+	all := v.state.Impaired(service, v.NotPassing(service))
+	for name, h := range all {
+		if !v.shows(name) {
+			delete(all, name)
+			continue
+		}
+		if h.Instances == 0 || !v.reader.Identity().HidesNodes() {
+			continue
+		}
+		h.Instances = v.Count(name)
+		if h.Instances == 0 { // it would seem to be down
+			delete(all, name)
+		}
+	}
+	return all
+}
+
+// Expired returns the expired instances of a service, see registry.State.Expired. Their nodes are
+// unknown, so a token that is limited to some nodes gets none.
+func (v *Catalog) Expired(name string) iter.Seq2[string, int64] {
+	if !v.shows(name) || v.reader.Identity().HidesNodes() {
+		return func(func(string, int64) bool) {}
+	}
+	return v.state.Expired(name)
+}
+
+// Dismiss deregisters a service whose instances have all expired, so that it is no longer reported
+// as down. Unlike Deregister, it never removes an instance that has returned in the meantime. It
+// needs write access to the service. Errors: registry.ErrServiceNotFound; bad_request, if the
+// service has an instance.
+func (r *Registry) Dismiss(ctx context.Context, c *request.Caller, name string) error {
+	if err := request.Require(c, permission.OnService(name, acl.Write)); err != nil {
+		return err
+	}
+	v, err := r.store.openNewest(ctx, c, false)
+	if err != nil {
+		return err
+	}
+	registered := v.Service(name).Instances > 0
+	v.Close()
+	if registered {
+		return apierror.BadRequest("service %q has an instance again, so there is nothing to dismiss", name)
+	}
+	_, err = request.Apply(ctx, c, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: name, UpTo: max(v.Index(), 1)})
+	return err
+}

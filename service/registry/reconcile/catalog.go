@@ -1,0 +1,168 @@
+// Package reconcile keeps the records of the cluster's members up to date, and acts on the health of
+// nodes and checks: it ends sessions and deregisters instances. DESIGN.md has the details.
+//
+// This package is not meant for other modules: its API may change in any release.
+package reconcile
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/service/registry/internal/contact"
+)
+
+// Node is the part of the node that the catalog uses; *raftstore.Store implements it.
+type Node interface {
+	contact.Node
+	// Addr returns the host:port at which other nodes reach this one.
+	Addr() string
+	FSM() *fsm.FSM
+	IsLeader() bool
+	LeaderChanges() <-chan struct{}
+	// Apply replicates a command.
+	Apply(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string) (*command.Result, error)
+}
+
+// Config is how this node is registered.
+type Config struct {
+	// Name is the node's name. If another node has the same name, this node appends its id.
+	Name string
+	Meta map[string]string
+}
+
+const (
+	// lostAfter is how long a member must be silent before it counts as lost.
+	lostAfter = 10 * time.Second
+	// every is the minimum time between two reads of the state by the same reconciler.
+	every = time.Second
+	// proposalTime bounds the wait for a proposal.
+	proposalTime = 10 * time.Second
+	// maxPause bounds the pause after failures.
+	maxPause = 30 * time.Second
+)
+
+// Catalog runs the reconcilers from Start to Close.
+type Catalog struct {
+	node Node
+	cfg  Config
+	log  hclog.Logger
+
+	lostAfter, every time.Duration // equal to the constants, except in tests
+
+	ctx    context.Context // cancelled by Close
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
+}
+
+// Start registers this node as soon as it is a member of a cluster, and runs the leader's
+// reconcilers while it leads.
+func Start(node Node, cfg Config, log hclog.Logger) *Catalog {
+	c := newCatalog(node, cfg, log)
+	c.start()
+	return c
+}
+
+func newCatalog(node Node, cfg Config, log hclog.Logger) *Catalog {
+	c := &Catalog{node: node, cfg: cfg, log: log.Named("catalog"), lostAfter: lostAfter, every: every}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	return c
+}
+
+func (c *Catalog) start() {
+	c.wg.Go(func() {
+		c.awaitMembership()
+		c.runReconciler(c.ctx, reconciler{name: "registering this node", plan: c.register})
+	})
+	c.wg.Go(c.watchLeadership)
+}
+
+// awaitMembership waits until this node is a member, or until Close. It notices a new cluster at
+// its first election. The reconciler would pause for c.every, while requests to the catalog wait.
+func (c *Catalog) awaitMembership() {
+	for c.ctx.Err() == nil {
+		changed := c.node.LeaderChanges()
+		if slices.Contains(c.members(), c.node.NodeID()) {
+			return
+		}
+		select {
+		case <-changed:
+		case <-time.After(c.every):
+		case <-c.ctx.Done():
+		}
+	}
+}
+
+// Close stops the reconcilers and waits for them. Call it before the node is closed.
+func (c *Catalog) Close() {
+	c.cancel()
+	c.wg.Wait()
+}
+
+// proposal is a command for the log.
+type proposal struct {
+	t command.Type
+	m proto.Message
+}
+
+// maxProposals is how many commands may be in flight.
+const maxProposals = 16
+
+// propose replicates commands, waits for all of them, and returns the first error. A failed
+// expectation and a missing record are not errors: the state has changed, and that runs the
+// reconciler again.
+func (c *Catalog) propose(ctx context.Context, all []proposal) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(maxProposals)
+	for _, p := range all {
+		group.Go(func() error {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			return c.apply(ctx, p)
+		})
+	}
+	return group.Wait()
+}
+
+func (c *Catalog) apply(ctx context.Context, p proposal) error {
+	ctx, cancel := context.WithTimeout(ctx, proposalTime)
+	defer cancel()
+	res, err := c.node.Apply(ctx, p.t, p.m, "")
+	if err != nil {
+		return err
+	}
+	switch res.Code {
+	case command.Result_OK, command.Result_CAS_CONFLICT, command.Result_SESSION_NOT_FOUND, command.Result_SERVICE_NOT_FOUND, command.Result_NODE_NOT_FOUND:
+		return nil
+	}
+	return fmt.Errorf("refused: %v", res.Code)
+}
+
+// unlessChanged makes a proposal of a command that applies only if a record has not changed since
+// it was read.
+func unlessChanged(expect *command.Expect, part *command.Part) proposal {
+	return proposal{command.Type_TYPE_BATCH, &command.Batch{Expect: []*command.Expect{expect}, Parts: []*command.Part{part}}}
+}
+
+// setNode replaces the record of a node; have is the one that was read, nil if there is none.
+func setNode(have, want *record.Node) proposal {
+	return unlessChanged(&command.Expect{Node: want.Id, ModifyIndex: have.GetModifyIndex()}, &command.Part{NodeSet: want})
+}
+
+// registered returns the record of a node; nil if it has none.
+func (v view) registered(id string) *record.Node {
+	if n := v.Node(id); n.Registered() {
+		return n
+	}
+	return nil
+}

@@ -1,0 +1,35 @@
+package reconcile
+
+import (
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+// removeHost removes a host with its instances and checks, unless an agent claims it or renews its
+// lease first. If they are too many for one entry, it removes some and keeps the host for the next
+// run.
+func removeHost(v view, node string, lease *record.Check) proposal {
+	failed := v.Node(node).Uuid != "" // a host that leaves gives up its UUID
+	since := v.NodeCriticalSince(node)
+	var parts []*command.Part
+	for in := range v.InstancesOn(node) {
+		parts = append(parts, &command.Part{ServiceDelete: &command.ServiceDelete{Name: in.Name, Id: in.Id, Failed: failed, NodeFailure: since}})
+	}
+	for _, c := range v.NodeChecks(node) {
+		if c.Id != lease.Id {
+			parts = append(parts, &command.Part{CheckDelete: &command.CheckDelete{Node: node, Id: c.Id}})
+		}
+	}
+	last := []*command.Part{{CheckDelete: &command.CheckDelete{Node: node, Id: lease.Id}}, {NodeDelete: &command.NodeDelete{Id: node}}}
+	if capacity := command.MaxParts - len(last); len(parts) > capacity {
+		parts = parts[:capacity]
+		last = nil
+	}
+	return proposal{command.Type_TYPE_BATCH, &command.Batch{
+		Expect: []*command.Expect{
+			{Node: node, ModifyIndex: v.Node(node).ModifyIndex},
+			{Node: node, Check: lease.Id, ModifyIndex: lease.ModifyIndex},
+		},
+		Parts: append(parts, last...),
+	}}
+}

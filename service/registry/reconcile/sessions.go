@@ -1,0 +1,79 @@
+package reconcile
+
+import (
+	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// sessionReconciler returns the reconciler for endSessions. A revocation wakes no watcher, so the
+// reconciler also runs after each change of the tokens.
+func (c *Catalog) sessionReconciler() reconciler {
+	seen, _ := c.node.FSM().ACL()
+	tokensChanged := func() bool {
+		before := seen
+		seen, _ = c.node.FSM().ACL()
+		return seen != before
+	}
+	return reconciler{name: "ending sessions", plan: c.endSessions, due: tokensChanged}
+}
+
+// endSessions ends the sessions whose owners are revoked, or whose checks are critical or gone. It
+// also ends them if the check has recovered since: a service that restarts may have registered its
+// check again before the reconciler runs. The same holds for an owner with a new token.
+func (c *Catalog) endSessions(v view) (todo []proposal, next trigger, err error) {
+	members := c.members()
+	revoked, err := readRevocations(v)
+	if err != nil {
+		return nil, next, err
+	}
+	var onNodes, onServices bool
+	err = v.engine.Scan([]byte(keys.SessionPrefix), nil, func(stored, value []byte) error {
+		s := new(record.Session)
+		if err := keys.DecodeAt(stored, value, s); err != nil || s.Ending {
+			return err
+		}
+		onNodes = onNodes || len(s.NodeChecks) > 0
+		onServices = onServices || len(s.ServiceChecks) > 0
+		if check, failed := v.FailedCheck(s, s.CreateIndex, members...); failed {
+			c.log.Info("ending a session whose check was critical or removed", "session", s.Id, "name", s.Name, "node", s.Node, "check", check)
+			todo = append(todo, proposal{command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: s.Id, Author: command.AuthorCheck}})
+		} else if revoked.ends(s) {
+			c.log.Info("ending a session whose owner was revoked", "session", s.Id, "name", s.Name, "owner", s.Owner)
+			todo = append(todo, proposal{command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: s.Id, Author: command.AuthorRevocation}})
+		}
+		return nil
+	})
+	next.changes = []fsm.Filter{{Sessions: true}}
+	if onNodes {
+		next.changes = append(next.changes, fsm.Filter{Nodes: true}, fsm.Filter{NodeChecks: true})
+	}
+	if onServices {
+		next.changes = append(next.changes, fsm.Filter{Services: true})
+	}
+	return todo, next, err
+}
+
+// revocations has the index of each recent revocation, by the name or the acl.LoginPrefix.
+type revocations map[string]uint64
+
+func readRevocations(v view) (revocations, error) {
+	all := revocations{}
+	prefix := keys.RevokedKey("")
+	err := v.engine.Scan(prefix, nil, func(stored, value []byte) error {
+		var marker record.Lease
+		err := keys.DecodeAt(stored, value, &marker)
+		all[string(stored[len(prefix):])] = marker.RevokedAt
+		return err
+	})
+	return all, err
+}
+
+// ends reports whether the owner of a session, or its login rule, was revoked after the session
+// began.
+func (r revocations) ends(s *record.Session) bool {
+	rule := acl.LoginPrefix(acl.LoginRuleOf(s.Owner))
+	return s.CreateIndex < max(r[s.Owner], r[rule])
+}

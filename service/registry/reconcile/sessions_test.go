@@ -1,0 +1,112 @@
+package reconcile
+
+import (
+	"crypto/sha256"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/fsm/fsmtest"
+	"github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/raftstore/raftstoretest"
+)
+
+// own creates a token for a minute, and with it a session that holds a key. All three have the id.
+func own(t *testing.T, n *raftstoretest.Node, id, name string) {
+	t.Helper()
+	hash := sha256.Sum256([]byte(id))
+	token := &command.Acl{Step: command.Acl_CREATE_TOKEN, Id: id, Name: name, Sha256: hash[:], Ttl: int64(time.Minute)}
+	state, _ := n.Store.FSM().ACL()
+	if rule := state.LoginRules[acl.LoginRuleOf(name)]; rule != nil {
+		token.Step, token.RuleIndex = command.Acl_LOGIN, rule.ModifyIndex
+	}
+	apply(t, n, command.Type_TYPE_ACL, token)
+	state, _ = n.Store.FSM().ACL()
+	ctx := acl.NewContext(t.Context(), state.Of(state.Tokens[id]))
+	_, err := n.Store.Apply(ctx, command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: id}, "")
+	require.NoError(t, err)
+	hold(t, n, id)
+}
+
+// hold lets a session acquire the key with its id.
+func hold(t *testing.T, n *raftstoretest.Node, id string) {
+	t.Helper()
+	apply(t, n, command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{{Kind: command.Op_ACQUIRE, Key: []byte(id), Session: id}}})
+}
+
+func requireAuthor(t *testing.T, n *raftstoretest.Node, key, want string) {
+	t.Helper()
+	read(t, n, func(v registry.View) {
+		kv, err := v.KV([]byte(key))
+		require.NoError(t, err)
+		require.Equal(t, want, kv.Author)
+	})
+}
+
+func TestSessionsEndWhenTheirOwnerIsRevoked(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.New(t, 1).Leader()
+		revoke := func(id string) {
+			apply(t, n, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: id})
+		}
+		left := func(want ...string) {
+			t.Helper()
+			time.Sleep(time.Second)
+			require.ElementsMatch(t, want, sessions(t, n))
+		}
+		apply(t, n, command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "open"})
+		own(t, n, "before", "shop")
+		revoke("before")
+		own(t, n, "after", "shop")
+		run(t, n, Config{Name: "host"}) // like a new leader, which has not seen the revocation
+		left("open", "after")
+		requireAuthor(t, n, "before", command.AuthorRevocation)
+
+		own(t, n, "last", "shop")
+		revoke("after")
+		left("open", "after", "last")
+		revoke("last")
+		left("open")
+
+		apply(t, n, command.Type_TYPE_ACL, fsmtest.LoginRule("ci", "a", acl.ReadOnly))
+		own(t, n, "hand-made", "ci")
+		own(t, n, "expired", "ci/mail")
+		time.Sleep(time.Minute)
+		own(t, n, "old-rule", "ci/shop")
+		left("open", "hand-made", "expired", "old-rule")
+		apply(t, n, command.Type_TYPE_ACL, fsmtest.LoginRule("ci", "b", acl.ReadOnly))
+		own(t, n, "new-rule", "ci/shop")
+		left("open", "hand-made", "new-rule")
+		apply(t, n, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_DELETE_LOGIN_RULE, Id: "ci"})
+		left("open", "hand-made")
+	})
+}
+
+func TestARotationAndADenialEndTheSessionsOfOneName(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.New(t, 1).Leader()
+		run(t, n, Config{Name: "host"})
+		rule := fsmtest.LoginRule("ci", "a", acl.ReadOnly)
+		apply(t, n, command.Type_TYPE_ACL, rule)
+		own(t, n, "expired", "ci/mail")
+		time.Sleep(2 * time.Minute)
+		own(t, n, "denied", "ci/shop")
+		own(t, n, "other", "ci/shop-2")
+		own(t, n, "leaked", "shop")
+		own(t, n, "same-name", "shop")
+
+		apply(t, n, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_ROTATE_TOKEN, Id: "leaked", Sha256: make([]byte, sha256.Size)})
+		own(t, n, "later", "shop")
+		time.Sleep(time.Second)
+		require.ElementsMatch(t, []string{"expired", "denied", "other", "later"}, sessions(t, n))
+
+		rule.DeniedNames = []string{"ci/mail", "ci/shop"}
+		apply(t, n, command.Type_TYPE_ACL, rule)
+		time.Sleep(time.Second)
+		require.ElementsMatch(t, []string{"other", "later"}, sessions(t, n))
+	})
+}
