@@ -100,8 +100,8 @@ func advice(err error) string {
 			text = unknownOutcomeAdvice + "; " + text
 		}
 		return text
-	case e != nil && SecureAdvice(err, e.Address) != "":
-		return SecureAdvice(err, e.Address)
+	case e != nil && clientenv.TLSAdvice(err, e.Address) != "":
+		return clientenv.TLSAdvice(err, e.Address)
 	case errors.Is(err, client.ErrNotKonsul):
 		return ""
 	case hungUp(err) && client.IsUnknownOutcome(err):

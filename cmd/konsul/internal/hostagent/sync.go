@@ -15,8 +15,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/client/apicall"
+	"github.com/neogan74/konsul/client/clientenv"
 	"github.com/neogan74/konsul/client/hostapi"
-	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -178,7 +178,7 @@ func advice(err error) string {
 	case failed.Code == "host_not_allowed":
 		return "allow the name of --servers on each server; the agent's own --http-allowed-hosts does not help"
 	case errors.Is(err, apicall.ErrUnreachable), errors.Is(err, apicall.ErrNotKonsul):
-		return cmp.Or(cli.SecureAdvice(err, failed.Address), "check --servers, and that the servers listen on an address that this host reaches (http.host)")
+		return cmp.Or(clientenv.TLSAdvice(err, failed.Address), "check --servers, and that the servers listen on an address that this host reaches (http.host)")
 	}
 	return "see `konsul cluster status`"
 }
