@@ -100,7 +100,7 @@ linters:
           deny:
             - {pkg: github.com/neogan74/konsul/internal/testkit, desc: the tests of other modules import servertest}
             - {pkg: github.com/stretchr/testify, desc: the tests of other modules import servertest}
-        # The command imports raftstore for the files of a stopped node, and api/consul for the host agent.
+        # The command imports raftstore for the files of a stopped node, and consul/v1 for the host agent.
         command:
           files: ["**/cmd/konsul/*.go", "!$test"]
           deny:
@@ -172,17 +172,17 @@ linters:
             - {pkg: github.com/neogan74/konsul/cluster, desc: the client speaks HTTP only}
             - {pkg: github.com/neogan74/konsul/api, desc: the client speaks HTTP only}
         consulcopy-floor:
-          files: ["**/cmd/konsul/internal/consulcopy/*.go", "**/cmd/konsul/internal/kvsource/*.go", "!$test"]
+          files: ["**/consul/migrate/*.go", "**/cmd/konsul/internal/kvsource/*.go", "!$test"]
           deny: *above-client
         # A surface decodes, calls service and encodes.
         surfaces:
-          files: ["**/api/native/**", "**/api/consul/**", "**/api/dns/**", "**/api/forward/**", "**/api/ui/**", "**/api/internal/**", "!$test"]
+          files: ["**/api/native/**", "**/consul/v1/**", "**/api/dns/**", "**/api/forward/**", "**/api/ui/**", "**/api/internal/**", "!$test"]
           deny:
             - {pkg: github.com/neogan74/konsul/fsm/command, desc: only service builds commands}
             - {pkg: github.com/neogan74/konsul/internal/persistence/mvcc, desc: only service opens views}
             - {pkg: github.com/neogan74/konsul/raftstore, desc: only service uses the node}
             - {pkg: github.com/neogan74/konsul/api/native$, desc: no surface imports another}
-            - {pkg: github.com/neogan74/konsul/api/consul, desc: no surface imports another}
+            - {pkg: github.com/neogan74/konsul/consul/v1, desc: no surface imports another}
             - {pkg: github.com/neogan74/konsul/api/dns, desc: no surface imports another}
             - {pkg: github.com/neogan74/konsul/api/ui, desc: no surface imports another}
         admission:

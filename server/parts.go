@@ -10,11 +10,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/dns"
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/cluster"
+	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
@@ -123,7 +123,7 @@ func (s *Server) newAPI(svc *service.Service, metrics *nodeMetrics) *api.Server 
 			Gatherer:   metrics,
 		}),
 		s.console.Surface(),
-		consul.Surface(svc, consul.Config{
+		v1.Surface(svc, v1.Config{
 			Datacenter:    s.cfg.Datacenter,
 			MinSessionTTL: s.cfg.SessionTTLMin,
 			Version:       s.version,

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/consul"
+	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/service"
@@ -41,4 +41,4 @@ func (s *Member) PutAll(requests []string, header ...string) {
 }
 
 // V1 is the Surface of Consul's API, with the default configuration.
-func V1(svc *service.Service) api.Surface { return consul.Surface(svc, consul.Config{}) }
+func V1(svc *service.Service) api.Surface { return v1.Surface(svc, v1.Config{}) }

@@ -23,11 +23,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/spf13/cobra"
 
-	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/clientenv"
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
-	"github.com/neogan74/konsul/cmd/konsul/internal/hostagent"
+	"github.com/neogan74/konsul/consul/hostagent"
+	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/security/certs"
 	"github.com/neogan74/konsul/internal/security/secretfile"
@@ -225,7 +225,7 @@ func (f *hostFlags) settings() (s hostagent.Settings, err error) {
 	if err != nil {
 		return s, err
 	}
-	s.Definitions, err = consul.LoadDefinitions(f.configDir, f.scripts)
+	s.Definitions, err = v1.LoadDefinitions(f.configDir, f.scripts)
 	if err != nil {
 		return s, err
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/neogan74/konsul/cmd/konsul/internal/hostagent"
+	"github.com/neogan74/konsul/consul/hostagent"
 )
 
 func hostImportCommand() *cobra.Command {

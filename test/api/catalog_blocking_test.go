@@ -18,7 +18,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/consul"
+	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -161,7 +161,7 @@ func TestEqualBlockingQueriesShareTheirResponse(t *testing.T) {
 			})
 		}
 		s, root, web := startWithWebTokens(t, func(svc *service.Service) api.Surface {
-			test := consul.Surface(svc, consul.Config{}) // for its tokens and errors
+			test := v1.Surface(svc, v1.Config{}) // for its tokens and errors
 			test.Prefix, test.StrictQuery = "/test", true
 			test.Routes = []api.Route{{Method: http.MethodGet, Pattern: "/list", Serve: list, Permission: permission.AnyToken}}
 			return test
@@ -205,7 +205,7 @@ func TestBlockingQueriesOfDifferentStatesShareTheirResponse(t *testing.T) {
 			})
 		}
 		s, root, _ := startWithWebTokens(t, func(svc *service.Service) api.Surface {
-			test := consul.Surface(svc, consul.Config{})
+			test := v1.Surface(svc, v1.Config{})
 			test.Prefix, test.Routes = "/test", []api.Route{{Method: http.MethodGet, Pattern: "/count", Serve: count, Permission: permission.AnyToken}}
 			return test
 		})

@@ -13,9 +13,9 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/api/ui"
+	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
@@ -142,7 +142,7 @@ func txnProbes() (all []string) {
 
 func routesOf(s *apitest.Member) (routes []string) {
 	svc := service.New(service.Config{}, s.Node, new(apitest.Cluster))
-	for _, surface := range []api.Surface{native.Surface(svc, native.Config{}), consul.Surface(svc, consul.Config{}), ui.New(svc).Surface()} {
+	for _, surface := range []api.Surface{native.Surface(svc, native.Config{}), v1.Surface(svc, v1.Config{}), ui.New(svc).Surface()} {
 		for _, r := range surface.Routes {
 			// Streams have tests of their own, and responses about tokens have random secrets.
 			if !r.NoHead && r.Pattern != "/sign-out" && !strings.HasPrefix(r.Pattern, "/acl/") {

@@ -19,10 +19,10 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/dns"
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/cluster/clustertest"
+	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -48,7 +48,7 @@ func serveSurfaces(t *testing.T, cfg service.Config, node service.Node, cl admin
 		func(svc *service.Service) api.Surface { return ui.New(svc).Surface() },
 		func(svc *service.Service) api.Surface {
 			s.dns, s.strictDNS = dnsHandler(t.Context(), svc, false), dnsHandler(t.Context(), svc, true)
-			return consul.Surface(svc, consul.Config{})
+			return v1.Surface(svc, v1.Config{})
 		},
 	}}, node, cl)
 	return s

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/consul"
+	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
@@ -66,8 +66,8 @@ var queries = map[string]string{"GET /v1/kv/{key}": "?keys"}
 func TestEveryEndpointNeedsItsToken(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)
-	surface := consul.Surface(nil, consul.Config{})
-	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Surfaces: v1}, l, nil)
+	surface := v1.Surface(nil, v1.Config{})
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Surfaces: withV1}, l, nil)
 	needs := documentedNeeds(t)
 	for _, e := range surface.Routes {
 		endpoint := e.Method + " " + surface.Prefix + e.Pattern
@@ -278,7 +278,7 @@ func TestTheAuditLogNamesWhatIsChanged(t *testing.T) {
 		log := audit.Open(audit.Config{Path: file, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()})
 		_, l := startConsul(t)
 		joinMember(t, l, false)
-		s := apitest.Start(t, apitest.Config{Service: service.Config{Audit: log}, Surfaces: v1}, l, nil)
+		s := apitest.Start(t, apitest.Config{Service: service.Config{Audit: log}, Surfaces: withV1}, l, nil)
 		requests := []struct{ target, body, what string }{
 			{"/v1/event/fire/deploy", "", "deploy"},
 			{"/v1/agent/maintenance?enable=true", "", "_node_maintenance"},

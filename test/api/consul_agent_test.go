@@ -14,7 +14,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/consul"
+	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -110,7 +110,7 @@ func TestAgentInfo(t *testing.T) {
 	promauto.With(metrics).NewHistogram(prometheus.HistogramOpts{Name: "took"}).Observe(3)
 	promauto.With(metrics).NewGauge(prometheus.GaugeOpts{Name: "unknown"}).Set(math.NaN())
 	s := apitest.Start(t, apitest.Config{Surfaces: []apitest.Surface{func(s *service.Service) api.Surface {
-		return consul.Surface(s, consul.Config{Revision: "abc", DNSDomain: "consul", Gatherer: metrics})
+		return v1.Surface(s, v1.Config{Revision: "abc", DNSDomain: "consul", Gatherer: metrics})
 	}}}, l, nil)
 	joinMember(t, l, false)
 	for _, want := range [][2]string{

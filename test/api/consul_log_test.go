@@ -14,7 +14,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/consul"
+	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/service"
 )
@@ -28,7 +28,7 @@ func TestMistakesOfClientsAreNotLogged(t *testing.T) {
 	s := apitest.New(apitest.Config{
 		Service: service.Config{Logger: hclog.New(&hclog.LoggerOptions{Output: &log})},
 		Surfaces: []apitest.Surface{func(svc *service.Service) api.Surface {
-			return consul.Surface(svc, consul.Config{Datacenter: "dc1"})
+			return v1.Surface(svc, v1.Config{Datacenter: "dc1"})
 		}},
 	}, node, nil)
 	fails := func(method, target string) {

@@ -18,13 +18,13 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/forward"
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/hostapi"
 	"github.com/neogan74/konsul/cluster/clustertest"
+	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -94,7 +94,7 @@ func startAgent(t *testing.T, limits api.Config, cfg forward.Config) *apitest.Se
 	route := forward.Route(cfg)
 	return apitest.Serve(t, api.New(limits, svc,
 		api.Surface{Error: native.Surface(svc, native.Config{}).Error, Fallback: &route},
-		api.Surface{Prefix: "/v1", LoosePaths: true, Error: consul.Surface(svc, consul.Config{}).Error, Fallback: &route}))
+		api.Surface{Prefix: "/v1", LoosePaths: true, Error: v1.Surface(svc, v1.Config{}).Error, Fallback: &route}))
 }
 
 func agentOf(t *testing.T, servers ...*server) *apitest.Server {

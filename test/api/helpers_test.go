@@ -11,19 +11,19 @@ import (
 	"github.com/neogan74/konsul/service"
 )
 
-// v1 adds Consul's API to a test server.
-var v1 = []apitest.Surface{apitest.V1}
+// withV1 adds Consul's API to a test server.
+var withV1 = []apitest.Surface{apitest.V1}
 
 func startConsul(t *testing.T) (*apitest.Server, *apitest.Local) {
 	t.Helper()
 	l := apitest.NewLocal(t)
-	return apitest.Start(t, apitest.Config{Surfaces: v1}, l, nil), l
+	return apitest.Start(t, apitest.Config{Surfaces: withV1}, l, nil), l
 }
 
 func startConsulWithTokens(t *testing.T) (*apitest.Server, *apitest.Local) {
 	t.Helper()
 	l := apitest.NewLocal(t)
-	return apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Surfaces: v1}, l, nil), l
+	return apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Surfaces: withV1}, l, nil), l
 }
 
 // ask sends a request and checks the status and the complete body.

@@ -14,16 +14,16 @@ import (
 // foreignErrors has the files that must match texts, because the named source of the errors has
 // neither codes nor values.
 var foreignErrors = map[string]string{
-	"cluster/httpclient.go":                        "net/http",
-	"cmd/konsul/internal/cli/hints.go":             "cobra",
-	"cmd/konsul/internal/cli/jsonproblem.go":       "jsontext",
-	"cmd/konsul/internal/consulcopy/identify.go":   "Consul",
-	"cmd/konsul/internal/consulcopy/leftbehind.go": "Consul",
-	"internal/conffile/hcl.go":                     "hcl",
-	"internal/persistence/mvcc/space.go":           "Badger",
-	"internal/security/nodetls/explain.go":         "crypto/tls",
-	"internal/yamldoc/yamldoc.go":                  "yaml",
-	"raftstore/internal/raftlog/stable.go":         "Raft",
+	"cluster/httpclient.go":                  "net/http",
+	"cmd/konsul/internal/cli/hints.go":       "cobra",
+	"cmd/konsul/internal/cli/jsonproblem.go": "jsontext",
+	"consul/migrate/identify.go":             "Consul",
+	"consul/migrate/leftbehind.go":           "Consul",
+	"internal/conffile/hcl.go":               "hcl",
+	"internal/persistence/mvcc/space.go":     "Badger",
+	"internal/security/nodetls/explain.go":   "crypto/tls",
+	"internal/yamldoc/yamldoc.go":            "yaml",
+	"raftstore/internal/raftlog/stable.go":   "Raft",
 }
 
 var (

@@ -20,9 +20,9 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/api/ui"
+	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/internal/security/certs/certstest"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/service"
@@ -123,7 +123,7 @@ func (r route) String() string { return r.Method + " " + r.path() }
 func allRoutes(t testing.TB) (all []route) {
 	t.Helper()
 	svc := service.New(service.Config{}, apitest.NewLocal(t), &apitest.Cluster{})
-	for _, s := range []api.Surface{native.Surface(svc, native.Config{}), consul.Surface(svc, consul.Config{}), ui.New(svc).Surface()} {
+	for _, s := range []api.Surface{native.Surface(svc, native.Config{}), v1.Surface(svc, v1.Config{}), ui.New(svc).Surface()} {
 		for _, r := range s.Routes {
 			all = append(all, route{r, &s})
 		}

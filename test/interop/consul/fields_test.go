@@ -293,7 +293,7 @@ func TestEveryEndpointIsServedOrExplained(t *testing.T) {
 				path += "x"
 			}
 			if _, text := s.send(t, "GET", path, ""); strings.Contains(text, "no such endpoint") && !has(fragments, match[1]) {
-				t.Errorf("%s is missing in notOffered of api/consul", path)
+				t.Errorf("%s is missing in notOffered of consul/v1", path)
 			}
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/cmd/konsul/internal/consulcopy"
+	"github.com/neogan74/konsul/consul/migrate"
 	"github.com/neogan74/konsul/internal/security/consulrules"
 	"github.com/neogan74/konsul/internal/yamldoc"
 )
@@ -80,7 +80,7 @@ func translateRules(cmd *cobra.Command, path, text string) (client.Rules, error)
 	for _, warning := range policy.Warnings {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s\n", warning)
 	}
-	return consulcopy.ClientRules(policy.Rules), nil
+	return migrate.ClientRules(policy.Rules), nil
 }
 
 // readRules reads Consul's rules, or Konsul's in YAML, which is a superset of JSON. An unknown

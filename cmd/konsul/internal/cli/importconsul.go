@@ -16,7 +16,7 @@ import (
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/clientenv"
-	"github.com/neogan74/konsul/cmd/konsul/internal/consulcopy"
+	"github.com/neogan74/konsul/consul/migrate"
 )
 
 // The environment variables for the secret of Consul's token, as Consul's own commands have them.
@@ -59,7 +59,7 @@ func (i *consulImport) args(cmd *cobra.Command, given []string) error {
 
 // source returns the Consul to copy from, with the settings that its own commands take from the
 // environment.
-func (i *consulImport) source(cmd *cobra.Command) (*consulcopy.Source, error) {
+func (i *consulImport) source(cmd *cobra.Command) (*migrate.Source, error) {
 	settings, err := clientenv.LoadTLS(
 		clientenv.Var("CONSUL_CACERT"), clientenv.Var("CONSUL_CLIENT_CERT"), clientenv.Var("CONSUL_CLIENT_KEY"),
 		clientenv.Var("CONSUL_TLS_SERVER_NAME"),
@@ -68,7 +68,7 @@ func (i *consulImport) source(cmd *cobra.Command) (*consulcopy.Source, error) {
 		return nil, usage(cmd, "certificates of Consul: %w", err)
 	}
 	wantsHTTPS, _ := strconv.ParseBool(os.Getenv("CONSUL_HTTP_SSL"))
-	address, err := consulcopy.ParseAddress(i.address, wantsHTTPS || settings != nil)
+	address, err := migrate.ParseAddress(i.address, wantsHTTPS || settings != nil)
 	if err != nil {
 		return nil, usage(cmd, "--from-consul: %w", err)
 	}
@@ -83,14 +83,14 @@ func (i *consulImport) source(cmd *cobra.Command) (*consulcopy.Source, error) {
 	if i.withACL {
 		needed = "a management token of Consul" // reading secrets needs acl = "write"
 	}
-	return &consulcopy.Source{
-		Address: address, Token: token, HTTP: consulcopy.NewHTTP(settings), OnRetry: retryReporter(cmd.ErrOrStderr()), Name: "Consul",
+	return &migrate.Source{
+		Address: address, Token: token, HTTP: migrate.NewHTTP(settings), OnRetry: retryReporter(cmd.ErrOrStderr()), Name: "Consul",
 		Advice: "give " + needed + " in " + envConsulTokenFile + " or " + envConsulToken,
 	}, nil
 }
 
 // run copies the keys and prints what was done, also after an error or an interrupt.
-func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o consulcopy.Options) error {
+func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o migrate.Options) error {
 	from, err := i.source(cmd)
 	if err != nil {
 		return err
@@ -122,19 +122,19 @@ func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o consulcopy.Options)
 }
 
 // catalog returns the target for services.
-func (c *connection) catalog(cmd *cobra.Command) (*consulcopy.Source, error) {
+func (c *connection) catalog(cmd *cobra.Command) (*migrate.Source, error) {
 	cfg, err := c.config()
 	if err != nil {
 		return nil, err
 	}
 	cfg.OnRetry = retryReporter(cmd.ErrOrStderr())
-	return consulcopy.CatalogOf(cfg)
+	return migrate.CatalogOf(cfg)
 }
 
 // copy copies with the file of --state, if there is one.
-func (i *consulImport) copy(cmd *cobra.Command, from *consulcopy.Source, to *client.Client, o consulcopy.Options) (report consulcopy.Report, err error) {
+func (i *consulImport) copy(cmd *cobra.Command, from *migrate.Source, to *client.Client, o migrate.Options) (report migrate.Report, err error) {
 	if i.state == "" {
-		return consulcopy.Copy(cmd.Context(), from, to, o)
+		return migrate.Copy(cmd.Context(), from, to, o)
 	}
 	status, err := to.Cluster().Status(cmd.Context())
 	if err != nil {
@@ -150,14 +150,14 @@ func (i *consulImport) copy(cmd *cobra.Command, from *consulcopy.Source, to *cli
 		return report, err
 	}
 	if o.DryRun {
-		report, err = consulcopy.Copy(cmd.Context(), from, to, o)
+		report, err = migrate.Copy(cmd.Context(), from, to, o)
 		return report, i.aboutState(err)
 	}
 	var failed error
 	_, err = writeTo(cmd, i.state, true, func(w io.Writer) (int64, error) {
 		o.State = w
-		report, failed = consulcopy.Copy(cmd.Context(), from, to, o)
-		if errors.Is(failed, consulcopy.ErrState) {
+		report, failed = migrate.Copy(cmd.Context(), from, to, o)
+		if errors.Is(failed, migrate.ErrState) {
 			return 0, failed // the file stays as it is
 		}
 		return 0, nil
@@ -170,14 +170,14 @@ func (i *consulImport) copy(cmd *cobra.Command, from *consulcopy.Source, to *cli
 
 // aboutState adds the name of the file to an error about it.
 func (i *consulImport) aboutState(err error) error {
-	if errors.Is(err, consulcopy.ErrState) {
+	if errors.Is(err, migrate.ErrState) {
 		return fmt.Errorf("--state %s: %w", i.state, err)
 	}
 	return err
 }
 
 // printReport prints the report. Keys and services that cannot be read or copied are an error.
-func (i *consulImport) printReport(cmd *cobra.Command, f *kvFlags, r consulcopy.Report, dry bool) error {
+func (i *consulImport) printReport(cmd *cobra.Command, f *kvFlags, r migrate.Report, dry bool) error {
 	var err error
 	if f.json {
 		err = printJSON(cmd.OutOrStdout(), r)
@@ -196,7 +196,7 @@ func (i *consulImport) printReport(cmd *cobra.Command, f *kvFlags, r consulcopy.
 
 // describeCopy returns the report. It begins with what needs action, the most urgent first. The
 // numbers follow, and then the lists that need no action.
-func describeCopy(r consulcopy.Report, dry bool) string {
+func describeCopy(r migrate.Report, dry bool) string {
 	var text strings.Builder
 	if r.Filtered {
 		text.WriteString("the copy is incomplete: Consul's token may not read everything\n")
@@ -216,7 +216,7 @@ func describeCopy(r consulcopy.Report, dry bool) string {
 	return text.String()
 }
 
-func describeNamed(text *strings.Builder, heading string, list consulcopy.Named) {
+func describeNamed(text *strings.Builder, heading string, list migrate.Named) {
 	if list.Count == 0 {
 		return
 	}
@@ -233,7 +233,7 @@ func describeNamed(text *strings.Builder, heading string, list consulcopy.Named)
 	}
 }
 
-func describeGone(text *strings.Builder, r consulcopy.Report) {
+func describeGone(text *strings.Builder, r migrate.Report) {
 	var parts []string
 	add := func(n uint64, one, many string) {
 		if n > 0 {
@@ -250,7 +250,7 @@ func describeGone(text *strings.Builder, r consulcopy.Report) {
 	}
 }
 
-func describeCounts(text *strings.Builder, r consulcopy.Report, dry bool) {
+func describeCounts(text *strings.Builder, r migrate.Report, dry bool) {
 	would := map[bool]string{true: "would have "}[dry]
 	fmt.Fprintf(text, "%scopied %s, %s unchanged", would, plural(r.Keys, "key", "keys"), plural(r.Unchanged, "is", "are"))
 	if r.Deleted > 0 {
@@ -266,7 +266,7 @@ func describeCounts(text *strings.Builder, r consulcopy.Report, dry bool) {
 	aclWords.describe(text, would, "token", "tokens", r.Tokens)
 }
 
-// countWords are the words for the fields of consulcopy.Counts.
+// countWords are the words for the fields of migrate.Counts.
 type countWords struct{ copied, deleted string }
 
 var (
@@ -274,8 +274,8 @@ var (
 	aclWords     = countWords{"copied", "deleted"}
 )
 
-func (w countWords) describe(text *strings.Builder, would, one, many string, n consulcopy.Counts) {
-	if n == (consulcopy.Counts{}) {
+func (w countWords) describe(text *strings.Builder, would, one, many string, n migrate.Counts) {
+	if n == (migrate.Counts{}) {
 		return
 	}
 	fmt.Fprintf(text, "%s%s %s, %s unchanged", would, w.copied, plural(n.Copied, one, many), plural(n.Unchanged, "is", "are"))
@@ -286,7 +286,7 @@ func (w countWords) describe(text *strings.Builder, would, one, many string, n c
 }
 
 // describeLeftBehind writes one line for each kind, so that a thousand sidecars hide nothing else.
-func describeLeftBehind(text *strings.Builder, all map[string]consulcopy.Named) {
+func describeLeftBehind(text *strings.Builder, all map[string]migrate.Named) {
 	const maxNames = 10
 	if len(all) > 0 {
 		text.WriteString("left behind in Consul:\n")

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/cmd/konsul/internal/consulcopy"
+	"github.com/neogan74/konsul/consul/migrate"
 )
 
 // Consul's own commands send the token over HTTPS in this environment.
@@ -23,7 +23,7 @@ func TestAnImportFailsIfItsTokenReadsOnlyAPart(t *testing.T) {
 	var out strings.Builder
 	cmd := new(cobra.Command)
 	cmd.SetOut(&out)
-	err := new(consulImport).printReport(cmd, new(kvFlags), consulcopy.Report{Keys: 1, Filtered: true}, false)
+	err := new(consulImport).printReport(cmd, new(kvFlags), migrate.Report{Keys: 1, Filtered: true}, false)
 	require.ErrorContains(t, err, "the copy is incomplete")
 	require.Regexp(t, "^the copy is incomplete.*\ncopied 1 key", out.String())
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/cmd/konsul/internal/consulcopy"
+	"github.com/neogan74/konsul/consul/migrate"
 	"github.com/neogan74/konsul/internal/disk/atomicfile"
 )
 
@@ -104,7 +104,7 @@ func importCommand() *cobra.Command {
 				return usage(cmd, "--on-conflict %q: it must be overwrite, skip or fail", policy)
 			}
 			if consul.address != "" {
-				copying := consulcopy.Options{Prefix: o.Prefix, DryRun: o.DryRun}
+				copying := migrate.Options{Prefix: o.Prefix, DryRun: o.DryRun}
 				if cmd.Flags().Changed("on-conflict") {
 					copying.OnConflict = o.OnConflict
 				}

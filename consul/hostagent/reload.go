@@ -1,0 +1,83 @@
+package hostagent
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/neogan74/konsul/client/apicall"
+	v1 "github.com/neogan74/konsul/consul/v1"
+	"github.com/neogan74/konsul/internal/fair"
+)
+
+// maxReportedProblems bounds the problems of definitions in the log and in a response.
+const maxReportedProblems = 100
+
+func (a *Agent) prepareReloads(cfg Config) {
+	a.readSettings = cfg.ReadSettings
+	a.certificates = cfg.Certificates
+	a.expiry = monitorCertificates(cfg)
+	a.reloading = fair.NewPool(1)
+	a.problems = prometheus.NewGauge(prometheus.GaugeOpts{
+		Name: "konsul_host_definition_problems",
+		Help: "Services and checks in the definition files that are not served as they are written.",
+	})
+	cfg.Metrics.MustRegister(a.problems)
+}
+
+// Reload implements catalog.Agent. It logs its result, and waits briefly until the servers have the
+// changes. The certificates and the settings are independent: an error in one of them does not
+// prevent the reload of the other.
+func (a *Agent) Reload(ctx context.Context) (problems []string, err error) {
+	turn := new(fair.Claim)
+	if err := a.reloading.Wait(ctx, turn); err != nil {
+		return nil, err
+	}
+	defer a.reloading.Release(turn)
+
+	certificateErr := a.reloadCertificates()
+	settings, err := a.readSettings()
+	if err == nil {
+		err = a.apply(settings)
+	}
+	if err != nil {
+		a.log.Error("reloading failed; the previous definitions and tokens stay", "error", err)
+		return nil, fmt.Errorf("the previous definitions and tokens stay: %w", err)
+	}
+	a.log.Info("reloaded", "services", len(settings.Definitions.Instances))
+	a.syncer.flush(ctx)
+	if certificateErr != nil {
+		return nil, fmt.Errorf("the definitions and tokens are reloaded, but %w", certificateErr)
+	}
+	return firstProblems(settings.Definitions), nil
+}
+
+// apply uses new settings, and reports the parts that have no effect. After an error the old
+// settings stay.
+func (a *Agent) apply(settings Settings) error {
+	files := settings.Definitions
+	if err := a.store.define(files); err != nil {
+		return fmt.Errorf("storing the definitions: %w", err)
+	}
+	a.tokens.agent.Store(apicall.FollowFile(settings.AgentFile, settings.Tokens.Agent))
+	a.tokens.byDefault.Store(apicall.FollowFile(settings.DefaultFile, settings.Tokens.Default))
+
+	if len(files.Ignored) > 0 {
+		a.log.Warn("these keys of the definition files have no effect", "keys", strings.Join(slices.Compact(files.Ignored), ", "))
+	}
+	for _, hint := range files.Hints {
+		a.log.Warn("an ignored setting of Consul has a replacement", "hint", hint)
+	}
+	for _, problem := range firstProblems(files) {
+		a.log.Error("a definition is not served as it is written; correct it and reload", "problem", problem)
+	}
+	a.problems.Set(float64(len(files.Problems)))
+	return nil
+}
+
+func firstProblems(files *v1.Definitions) []string {
+	return files.Problems[:min(len(files.Problems), maxReportedProblems)]
+}
