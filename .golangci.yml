@@ -203,7 +203,7 @@ linters:
             - {pkg: net/http, desc: operations do not depend on a protocol}
             - {pkg: github.com/neogan74/konsul/api, desc: imports go down only}
         # The subjects share only the three packages below them. The exception is transfer, which
-        # exports and imports the records of catalog.
+        # exports and imports the records of registry.
         service-subjects:
           files: ["**/service/*/**", "!**/service/transfer/**", "!$test"]
           list-mode: lax

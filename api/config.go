@@ -15,7 +15,7 @@ type Config struct {
 	// "*.example.com" is every name in a domain, and "*" every name. The comparison ignores case.
 	AllowedHosts []string
 	// LocalProxy makes all callers count as remote, because a proxy on this machine forwards their
-	// requests. See catalog.Registry.AgentOf.
+	// requests. See registry.Registry.AgentOf.
 	LocalProxy bool
 
 	// Nodes gets the connections of nodes that look for a cluster, if requests need tokens; see

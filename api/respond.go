@@ -10,16 +10,16 @@ import (
 
 // Respond responds to a read of the registry, which may be a blocking query. encode appends the
 // JSON to r.Out and calls Push. It may run several times or not at all, and other requests may send
-// its result. So the JSON must depend only on the catalog, the URL and the caller's permissions.
+// its result. So the JSON must depend only on the registry, the URL and the caller's permissions.
 // describe, if not nil, sets headers for the index of the response.
-func (r *Request) Respond(q registry.Query, describe func(index uint64), encode func(*registry.Catalog) error) error {
+func (r *Request) Respond(q registry.Query, describe func(index uint64), encode func(*registry.View) error) error {
 	if q.Wait > 0 {
 		// url.ParseQuery would drop parameters that Query accepts, such as those with a semicolon.
 		params := slices.DeleteFunc(strings.Split(r.r.URL.RawQuery, "&"), func(p string) bool {
 			return strings.HasPrefix(p, "index=") || strings.HasPrefix(p, "wait=")
 		})
 		q.Key += r.r.URL.EscapedPath() + "?" + strings.Join(params, "&")
-		q.Encode = func(dst []byte, v *registry.Catalog, limit int) ([]byte, error) {
+		q.Encode = func(dst []byte, v *registry.View, limit int) ([]byte, error) {
 			own := r.Out[:0]
 			r.Out = dst
 			r.encodeLimit = limit
@@ -41,7 +41,7 @@ func (r *Request) Respond(q registry.Query, describe func(index uint64), encode 
 		return nil
 	}
 	r.Out = r.Out[:0]
-	if err := encode(res.Catalog); err != nil {
+	if err := encode(res.View); err != nil {
 		return err
 	}
 	res.Close()

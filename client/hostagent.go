@@ -16,7 +16,7 @@ func (a Admin) ReloadHostAgent(ctx context.Context) (problems []string, err erro
 	return result.Problems, err
 }
 
-// LeaveHostAgent makes the host agent at the client's address leave the catalog and stop. It needs
+// LeaveHostAgent makes the host agent at the client's address leave the registry and stop. It needs
 // write access to the host or to its agent.
 func (a Admin) LeaveHostAgent(ctx context.Context) error {
 	return a.client.controlHostAgent(ctx, "leave", nil)

@@ -106,7 +106,7 @@ func (l *leader) join(ctx context.Context, req JoinRequest) (JoinResponse, error
 	}
 	servers := l.store.Servers()
 	for _, s := range servers {
-		if s.ID != req.NodeID && keys.SameName(s.ID, req.NodeID) { // they would share one node of the catalog
+		if s.ID != req.NodeID && keys.SameName(s.ID, req.NodeID) { // they would share one node of the registry
 			return JoinResponse{}, &InvalidError{Field: "node_id", Why: "differs only in case from that of member " + s.ID + ": choose another one"}
 		}
 	}

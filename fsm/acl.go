@@ -288,8 +288,8 @@ func deleteToken(tx *entryTx, all *record.Acl, id string) (*command.Result, erro
 }
 
 // markRevoked records that the present sessions of an owner must end. An owner may have more
-// sessions than one entry can end, so the leader ends them afterwards (service/registry/reconcile). The index
-// in the marker spares the sessions that a later token with the same name creates.
+// sessions than one entry can end, so the leader ends them afterwards (service/registry/reconcile).
+// The index in the marker spares the sessions that a later token with the same name creates.
 func markRevoked(tx *entryTx, owner string) error {
 	marker := keys.RevokedKey(owner)
 	if err := tx.lease(marker, int64(command.RevokedFor)); err != nil {

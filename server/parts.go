@@ -28,7 +28,7 @@ import (
 
 // This file translates the options into the configuration of each part.
 
-// name returns the node's name in the catalog: the host's name, unless one is configured.
+// name returns the node's name in the registry: the host's name, unless one is configured.
 func (s *Server) name() string {
 	host, err := os.Hostname()
 	if err != nil || keys.CheckName(host) != nil {

@@ -84,22 +84,22 @@ type Server struct {
 	allowDebug bool
 
 	// The parts, in the order of their start. A part is nil until it has started.
-	listener net.Listener
-	local    *localListener // for client
-	client   *client.Client
-	audit    *audit.Log   // nil without audit.file
-	backups  *backup.Dir  // for backups that clients request
-	backupTo backup.Store // for scheduled backups
-	store    *raftstore.Store
-	schedule *backup.Schedule
-	cluster  *cluster.Manager
-	service  *service.Service
-	dns      *dns.Server // nil without DNS
-	console  *ui.Console
-	api      *api.Server
-	http     *http.Server
-	checks   *checks.Runner
-	catalog  *reconcile.Catalog
+	listener    net.Listener
+	local       *localListener // for client
+	client      *client.Client
+	audit       *audit.Log   // nil without audit.file
+	backups     *backup.Dir  // for backups that clients request
+	backupTo    backup.Store // for scheduled backups
+	store       *raftstore.Store
+	schedule    *backup.Schedule
+	cluster     *cluster.Manager
+	service     *service.Service
+	dns         *dns.Server // nil without DNS
+	console     *ui.Console
+	api         *api.Server
+	http        *http.Server
+	checks      *checks.Runner
+	reconcilers *reconcile.Runner
 
 	background     context.Context // of cluster.Run, schedule.Run, the watchers and the engines
 	stopBackground context.CancelFunc

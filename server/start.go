@@ -116,7 +116,7 @@ func (s *Server) start(clientToken string, fatal func(error)) error {
 
 	// 11. Register this node for programs written for Consul, and start reconciling the catalog
 	// with the health of nodes.
-	s.catalog = reconcile.Start(s.store, reconcile.Config{Name: s.name(), Meta: cfg.Node.MetaPairs()}, log)
+	s.reconcilers = reconcile.Start(s.store, reconcile.Config{Name: s.name(), Meta: cfg.Node.MetaPairs()}, log)
 	log.Info("serving", "api", s.scheme()+s.Addr(), "console", s.consoleURL())
 	s.writeAddressFile()
 	return nil

@@ -82,9 +82,9 @@ func (s *Server) stop(ctx context.Context) error {
 	_ = s.closeListener() // Shutdown misses it if the goroutine of serveAPI has not run yet
 	s.audit.Close()
 
-	// 5. Stop the catalog, the checks and the membership, which write through the store.
-	if s.catalog != nil {
-		s.catalog.Close()
+	// 5. Stop the reconcilers, the checks and the membership, which write through the store.
+	if s.reconcilers != nil {
+		s.reconcilers.Close()
 	}
 	if s.checks != nil {
 		s.checks.Close()

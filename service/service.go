@@ -38,8 +38,8 @@ type Config struct {
 	// up. Default 10 s.
 	ReadTimeout time.Duration
 
-	// RegistrationWait is how long after the start requests to the catalog wait for this node's
-	// record. Clients expect a node that responds to be in the catalog. 0 = they do not wait.
+	// RegistrationWait is how long after the start requests to the registry wait for this node's
+	// record. Clients expect a node that responds to be in the registry. 0 = they do not wait.
 	RegistrationWait time.Duration
 
 	Admin   admin.Config

@@ -16,7 +16,7 @@ import (
 // BenchmarkBesideChanges asks while one of 10,000 instances changes every millisecond.
 func BenchmarkBesideChanges(b *testing.B) {
 	r := start(b, dns.Config{})
-	r.catalog()
+	r.view()
 	change := func(i int) {
 		r.addService(&record.Service{Name: fmt.Sprint("s", i%1000), Id: fmt.Sprint(i % 10000), Node: "1", Port: uint32(i % 65536)})
 	}
@@ -41,7 +41,7 @@ func BenchmarkBesideChanges(b *testing.B) {
 // BenchmarkQueries sends queries over UDP on the loopback interface, the client included.
 func BenchmarkQueries(b *testing.B) {
 	r := start(b, dns.Config{})
-	r.catalog()
+	r.view()
 	for _, qtype := range []uint16{wire.TypeA, wire.TypeSRV} {
 		b.Run(wire.TypeToString[qtype], func(b *testing.B) {
 			r.benchmark(b, qtype)

@@ -127,7 +127,7 @@ func (r *resolver) want(question, rcode string, records ...string) {
 }
 
 // catalog has two nodes and instances of several kinds.
-func (r *resolver) catalog() {
+func (r *resolver) view() {
 	r.addNode(&record.Node{Id: "1", Name: "Alpha", Address: "10.0.0.1", Member: true, Meta: []*record.Pair{{Key: "rack", Value: `a\b "c"`}, {Key: "rfc1035-x", Value: "plain"}}})
 	r.addNode(&record.Node{Id: "2", Name: "beta.example.org", Address: "fd00::2"})
 	r.addNode(&record.Node{Id: "3", Name: "odd name", Address: "10.0.0.3"})
@@ -146,7 +146,7 @@ func (r *resolver) catalog() {
 
 func TestNames(t *testing.T) {
 	r := start(t, dns.Config{TTL: 5 * time.Second})
-	r.catalog()
+	r.view()
 	a := func(name, ip string) string { return name + " 5 IN A " + ip }
 
 	// Services: healthy instances, those with warnings included, and none of a lost node.
@@ -220,7 +220,7 @@ func TestNames(t *testing.T) {
 func TestChangesAreInTheAnswers(t *testing.T) {
 	r := start(t, dns.Config{OnlyPassing: true})
 	r.want("web.service.consul. A", "NXDOMAIN")
-	r.catalog()
+	r.view()
 	r.want("web.service.consul. A", "NOERROR", "web.service.consul. 0 IN A 10.0.0.1")
 	r.node.Apply0(&command.CheckSet{Node: "1", Check: checks(record.Status_WARNING)[0]}, command.Type_TYPE_CHECK_SET)
 	r.want("web.service.consul. A", "NOERROR")
@@ -321,7 +321,7 @@ func TestTheSizeDependsOnTheAddressOfTheClient(t *testing.T) {
 // The policy dns replaces the policy anonymous.
 func TestThePolicyOfDNS(t *testing.T) {
 	r := startWith(t, dns.Config{}, service.Config{ACL: true})
-	r.catalog()
+	r.view()
 	for id, rules := range map[string]string{"anonymous": `{"checks":"read"}`, "dns": `{"services":{"web":"read"}}`} {
 		r.node.Apply0(&command.Acl{Step: command.Acl_SET_POLICY, Id: id, Rules: rules}, command.Type_TYPE_ACL)
 	}
@@ -332,7 +332,7 @@ func TestThePolicyOfDNS(t *testing.T) {
 // Without the policy dns, answers have what the policy anonymous allows.
 func TestTokens(t *testing.T) {
 	r := startWith(t, dns.Config{}, service.Config{ACL: true})
-	r.catalog()
+	r.view()
 	r.want("web.service.consul. A", "NXDOMAIN")
 	r.want("alpha.node.consul. A", "NXDOMAIN")
 	allow := func(rules string) {
@@ -383,7 +383,7 @@ func recursor(t *testing.T) string {
 
 func TestRecursors(t *testing.T) {
 	r := start(t, dns.Config{Recursors: []string{"127.0.0.1:1", recursor(t)}}) // nobody listens on the first
-	r.catalog()
+	r.view()
 	r.want("db.service.consul. A", "NOERROR", "db.service.consul. 0 IN CNAME db.example.com.", "db.example.com. 9 IN A 192.0.2.1")
 	got := r.send("udp", "DB.example.com.", "A", 0)
 	if len(got.Answer) != 1 || !got.RecursionAvailable || got.Authoritative || got.IsEdns0() != nil {
@@ -414,7 +414,7 @@ func TestSilentRecursor(t *testing.T) {
 	}
 	defer silent.Close()
 	r := start(t, dns.Config{Recursors: []string{silent.LocalAddr().String()}})
-	r.catalog()
+	r.view()
 	conn, err := wire.Dial("udp", r.addr)
 	if err != nil {
 		t.Fatal(err)
@@ -545,7 +545,7 @@ func TestTaggedAddresses(t *testing.T) {
 
 func TestNamesOfOtherCatalogsDoNotExist(t *testing.T) {
 	r := start(t, dns.Config{})
-	r.catalog()
+	r.view()
 	for name := range strings.FieldsSeq(`web.service.dc2 web.service.dc2.dc web.service.dc1.peer web.service.a.ns web.service.a.ap.dc1.dc
 		web.service.a.sg web.service.a.dc1 _web._tcp.a.peer alpha.node.a.peer web.connect web.ingress web.virtual web.query`) {
 		r.want(name+".consul. A", "NXDOMAIN")

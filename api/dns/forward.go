@@ -91,7 +91,7 @@ func (f *forwarder) respond(q *query) *wire.Msg {
 	return resp
 }
 
-// lookUp implements handler.lookUp with the catalog of the servers.
+// lookUp implements handler.lookUp with the registry of the servers.
 func (f *forwarder) lookUp(req *query, q wire.Question, resp *wire.Msg) (outside string) {
 	req.endTurn()
 	got := f.forward(req, new(wire.Msg).SetQuestion(q.Name, q.Qtype))

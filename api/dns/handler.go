@@ -36,7 +36,7 @@ func newHandler(cfg Config, discovery registry.Discovery, outside recursors) *ha
 		worst = record.Status_PASSING
 	}
 	h := &handler{cfg: cfg, zone: wire.CanonicalName(cfg.Domain), discovery: discovery, worst: worst, recursors: outside}
-	h.lookUp = h.readCatalog
+	h.lookUp = h.readRegistry
 	return h
 }
 
@@ -148,8 +148,8 @@ func (h *handler) resolve(req *query, resp *wire.Msg) {
 	resp.Answer = append(resp.Answer, rest.Answer...)
 }
 
-// readCatalog is the lookUp of a server.
-func (h *handler) readCatalog(req *query, q wire.Question, resp *wire.Msg) (outside string) {
+// readRegistry is the lookUp of a server.
+func (h *handler) readRegistry(req *query, q wire.Question, resp *wire.Msg) (outside string) {
 	all, err := h.discovery.Open(req.ctx)
 	if err != nil {
 		h.cfg.logger().Debug("reading the catalog", "error", err)
@@ -157,7 +157,7 @@ func (h *handler) readCatalog(req *query, q wire.Question, resp *wire.Msg) (outs
 		return ""
 	}
 	defer all.Close()
-	r := &response{Msg: resp, h: h, q: q, catalog: all, query: req, maxRecords: req.size / minRecord}
+	r := &response{Msg: resp, h: h, q: q, view: all, query: req, maxRecords: req.size / minRecord}
 	exists := r.find()
 	if r.err != nil {
 		r.Rcode = wire.RcodeServerFailure
@@ -176,7 +176,7 @@ func (h *handler) readCatalog(req *query, q wire.Question, resp *wire.Msg) (outs
 }
 
 // replaceZoneRecords is for the response of a recursor. It replaces the records for names in the
-// domain with those of the catalog. Otherwise the target of one service's alias could put a false
+// domain with those of the registry. Otherwise the target of one service's alias could put a false
 // address for another service into the caches of clients.
 func (h *handler) replaceZoneRecords(req *query, got *wire.Msg) {
 	inDomain := func(rr wire.RR) bool { return wire.IsSubDomain(h.zone, rr.Header().Name) }

@@ -51,7 +51,7 @@ func hostOf(address string) host {
 var familyTags = map[uint16]string{wire.TypeA: registrystate.LANIPv4, wire.TypeAAAA: registrystate.LANIPv6}
 
 // addressOf returns the address of an instance for a type of query. It may be that of its node.
-func addressOf(v *registry.Catalog, in registrystate.Instance, qtype uint16) host {
+func addressOf(v *registry.View, in registrystate.Instance, qtype uint16) host {
 	if tag := familyTags[qtype]; tag != "" {
 		if address := registrystate.TaggedAddress(in.Service, tag); address != "" {
 			return hostOf(address)

@@ -28,7 +28,7 @@ type response struct {
 	*wire.Msg
 	h          *handler
 	q          wire.Question
-	catalog    *registry.Catalog
+	view       *registry.View
 	query      *query
 	maxRecords int // that fit
 	aliasDepth int // how many aliases led here
@@ -76,10 +76,10 @@ func (r *response) apex() {
 
 // servers returns the addresses of the healthy members.
 func (r *response) servers(yield func(host) bool) {
-	for n := range r.catalog.Members() {
+	for n := range r.view.Members() {
 		at := hostOf(n.Address)
-		healthy := n.Member && r.catalog.NodeStatus(n.Id) <= r.h.worst
-		if !healthy || !at.valid() || !r.catalog.ShowsNode(n.Id) {
+		healthy := n.Member && r.view.NodeStatus(n.Id) <= r.h.worst
+		if !healthy || !at.valid() || !r.view.ShowsNode(n.Id) {
 			continue
 		}
 		if !yield(at) {
@@ -103,7 +103,7 @@ func (r *response) service(at queryTarget) (exists bool) {
 			if (!has && !below) || in.Status() > r.h.worst {
 				continue
 			}
-			if to := addressOf(r.catalog, in, r.q.Qtype); to.valid() {
+			if to := addressOf(r.view, in, r.q.Qtype); to.valid() {
 				exists = true
 				if has && !yield(in, to) {
 					return
@@ -116,7 +116,7 @@ func (r *response) service(at queryTarget) (exists bool) {
 		return exists
 	}
 	// If all addresses are IPv4 and the query wants none, one instance shows that the name exists.
-	summary := r.catalog.Service(at.name)
+	summary := r.view.Service(at.name)
 	noRecords := !r.wants(wire.TypeA) && summary.IPv4 == summary.Instances && at.name != registrystate.MemberService
 	r.hosts(func(yield func(host) bool) {
 		for _, to := range selected {
@@ -131,9 +131,9 @@ func (r *response) service(at queryTarget) (exists bool) {
 // shuffled returns the instances of a service in random order.
 func (r *response) shuffled(name string) iter.Seq[registrystate.Instance] {
 	if name != registrystate.MemberService {
-		return r.catalog.Shuffled(name)
+		return r.view.Shuffled(name)
 	}
-	all := slices.AppendSeq(r.catalog.MemberInstances(), r.catalog.Instances(name))
+	all := slices.AppendSeq(r.view.MemberInstances(), r.view.Instances(name))
 	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	return slices.Values(all)
 }
@@ -145,7 +145,7 @@ func (r *response) ports(all iter.Seq2[registrystate.Instance, host]) {
 		if len(r.Answer) >= r.maxRecords {
 			return
 		}
-		target := r.target(at, r.catalog.Node(in.Node))
+		target := r.target(at, r.view.Node(in.Node))
 		r.Answer = append(r.Answer, &wire.SRV{Hdr: r.header(r.q.Name, wire.TypeSRV), Priority: 1, Weight: in.Weight(), Port: uint16(in.Port), Target: target})
 		if at.ip.IsValid() && !known[target] {
 			known[target] = true
@@ -161,7 +161,7 @@ func (r *response) target(at host, n *record.Node) string {
 	switch {
 	case at.name != "":
 		return at.name
-	case r.catalog.ShowsNode(n.Id) && at == hostOf(n.Address) && at == addressOfNode(n, at.recordType()) && labelOf(n) != "":
+	case r.view.ShowsNode(n.Id) && at == hostOf(n.Address) && at == addressOfNode(n, at.recordType()) && labelOf(n) != "":
 		return labelOf(n) + ".node" + end
 	}
 	return hex.EncodeToString(at.ip.AsSlice()) + ".addr" + end
@@ -169,9 +169,9 @@ func (r *response) target(at host, n *record.Node) string {
 
 // node adds the records of a node.
 func (r *response) node(name string) (exists bool) {
-	n := r.catalog.NodeNamed(name)
-	if n == nil || !r.catalog.ShowsNode(n.Id) || !keys.SameName(n.Name, name) { // a UUID is no name
-		return r.catalog.HasDomain(name)
+	n := r.view.NodeNamed(name)
+	if n == nil || !r.view.ShowsNode(n.Id) || !keys.SameName(n.Name, name) { // a UUID is no name
+		return r.view.HasDomain(name)
 	}
 	// ANY over UDP gets no metadata. The sender's address can be forged, and a large response would
 	// amplify an attack on that address.
@@ -250,5 +250,5 @@ func (r *response) soa() wire.RR {
 	zone := r.h.zone
 	h := r.header(zone, wire.TypeSOA)
 	h.Ttl = 0
-	return &wire.SOA{Hdr: h, Ns: "ns." + zone, Mbox: "hostmaster." + zone, Serial: uint32(r.catalog.Index()), Refresh: 3600, Retry: 600, Expire: 86400}
+	return &wire.SOA{Hdr: h, Ns: "ns." + zone, Mbox: "hostmaster." + zone, Serial: uint32(r.view.Index()), Refresh: 3600, Retry: 600, Expire: 86400}
 }

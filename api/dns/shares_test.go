@@ -31,11 +31,11 @@ func handlerConfig(recursors ...string) dns.Config {
 	return dns.Config{Domain: "consul", Datacenter: "dc1", Recursors: recursors, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()}
 }
 
-// newHandler returns a handler with the usual catalog. Its queries end with the test.
+// newHandler returns a handler with the usual registry. Its queries end with the test.
 func newHandler(t *testing.T, recursors ...string) (*resolver, wire.Handler) {
 	t.Helper()
 	r := &resolver{t: t, node: apitest.NewLocal(t)}
-	r.catalog()
+	r.view()
 	discovery := service.New(service.Config{}, r.node, &apitest.Cluster{}).Registry.Discovery()
 	return r, dns.NewHandler(t.Context(), handlerConfig(recursors...), discovery)
 }

@@ -793,7 +793,7 @@ paths:
         content: {application/json: {schema: {$ref: "#/components/schemas/HostChange"}}}
       responses:
         "200":
-          description: The catalog has the change.
+          description: The registry has the change.
           headers: *writeHeaders
           content: {application/json: {schema: {type: object}}}
         "409": {$ref: "#/components/responses/Conflict"}
@@ -2931,7 +2931,7 @@ components:
         last_log_term, last_log_index, disk_full, history_seconds, history_fetching, clock_offset_ms, unreachable]
       properties:
         id: {type: string}
-        name: {type: string, description: The name in the catalog. It is missing while it is unknown.}
+        name: {type: string, description: The name in the registry. It is missing while it is unknown.}
         address: {$ref: "#/components/schemas/RaftAddress"}
         api_address: {$ref: "#/components/schemas/ApiAddress"}
         voter: {type: boolean}
@@ -3126,7 +3126,7 @@ components:
         id: {type: string, description: The UUID of the host's node.}
         address: {type: string}
         meta: {type: object, additionalProperties: {type: string}}
-        remove_after: {type: string, description: How long the host stays in the catalog without a lease.}
+        remove_after: {type: string, description: How long the host stays in the registry without a lease.}
         version: {type: integer, format: int64, description: That of the last response. Only a renewal without it registers a host.}
         revive: {type: boolean, description: Renew a lease that has expired.}
     HostLeave:
@@ -3164,7 +3164,7 @@ components:
         id: {type: string, description: The UUID of the host's node.}
         instance: {type: object, description: A stored record in protobuf's JSON form. Its checks are passive.}
         check: {type: object, description: The same for a check of the node.}
-        keep_tags: {type: boolean, description: The instance keeps the tags that it has in the catalog.}
+        keep_tags: {type: boolean, description: The instance keeps the tags that it has in the registry.}
         remove_instance: {type: string}
         failed: {type: boolean, description: The removed instance was critical for too long. It counts as expired.}
         remove_check: {type: string}

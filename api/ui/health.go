@@ -54,25 +54,25 @@ func failingFirst[T any](failing, all iter.Seq[T], t tally, status func(T) recor
 	return seq.Concat(lists...)
 }
 
-// catalogPage makes the rows of one page about services or nodes.
-type catalogPage struct {
+// registryPage makes the rows of one page about services or nodes.
+type registryPage struct {
 	c      *call
-	v      *registry.Catalog
+	v      *registry.View
 	filter string // in lower case
 	// inherited has the reasons that nodes pass on, because many rows may have the same node.
 	inherited map[string]reasons
 }
 
-func newCatalogPage(c *call, v *registry.Catalog) *catalogPage {
-	return &catalogPage{c: c, v: v, filter: strings.ToLower(strings.TrimSpace(c.get("q"))), inherited: map[string]reasons{}}
+func newRegistryPage(c *call, v *registry.View) *registryPage {
+	return &registryPage{c: c, v: v, filter: strings.ToLower(strings.TrimSpace(c.get("q"))), inherited: map[string]reasons{}}
 }
 
 // matches reports whether one of the texts contains the filter.
-func (p *catalogPage) matches(texts ...string) bool {
+func (p *registryPage) matches(texts ...string) bool {
 	return slices.ContainsFunc(texts, func(s string) bool { return strings.Contains(strings.ToLower(s), p.filter) })
 }
 
-func (p *catalogPage) matchesPairs(pairs []*record.Pair) bool {
+func (p *registryPage) matchesPairs(pairs []*record.Pair) bool {
 	return slices.ContainsFunc(pairs, func(pair *record.Pair) bool { return p.matches(pair.Key + "=" + pair.Value) })
 }
 
@@ -92,7 +92,7 @@ type checkResult struct {
 }
 
 // result returns the result of a check of a service, or of a node if name is "".
-func (p *catalogPage) result(name string, check *record.Check) checkResult {
+func (p *registryPage) result(name string, check *record.Check) checkResult {
 	output := registry.CheckOutput(p.c.Caller(), name, check)
 	return checkResult{
 		Check: check, ShownTarget: registry.ShownTarget(check.Target), ShownOutput: output, Hidden: output != check.Output,
@@ -109,7 +109,7 @@ func checksFailingFirst(all iter.Seq[*record.Check]) (_ iter.Seq[*record.Check],
 }
 
 // checks returns a page of the checks of a service, or of a node if name is "".
-func (p *catalogPage) checks(name string, all iter.Seq[*record.Check]) part[checkResult] {
+func (p *registryPage) checks(name string, all iter.Seq[*record.Check]) part[checkResult] {
 	sorted, _ := checksFailingFirst(all)
 	return paginate(p.c, "checks", sorted, func(check *record.Check) checkResult { return p.result(name, check) })
 }
@@ -124,7 +124,7 @@ type reasons struct {
 }
 
 // reasons returns the reasons among the checks of a service, or of a node if name is "".
-func (p *catalogPage) reasons(name string, all iter.Seq[*record.Check]) (r reasons) {
+func (p *registryPage) reasons(name string, all iter.Seq[*record.Check]) (r reasons) {
 	sorted, t := checksFailingFirst(seq.Where(all, func(check *record.Check) bool { return check.Status > record.Status_PASSING }))
 	for check := range sorted {
 		r.Shown = append(r.Shown, p.result(name, check))
@@ -137,7 +137,7 @@ func (p *catalogPage) reasons(name string, all iter.Seq[*record.Check]) (r reaso
 }
 
 // nodeReasons returns the reasons among checks of a node, after the loss of a member.
-func (p *catalogPage) nodeReasons(n *record.Node, checks iter.Seq[*record.Check]) reasons {
+func (p *registryPage) nodeReasons(n *record.Node, checks iter.Seq[*record.Check]) reasons {
 	r := p.reasons("", checks)
 	if n.Member && n.Lost {
 		r.Shown = slices.Insert(r.Shown, 0, checkResult{Check: registrystate.MemberCheck(n), OfNode: true, Lost: true})
@@ -157,7 +157,7 @@ type instance struct {
 	At                      uint64 // the index for links
 }
 
-func (p *catalogPage) instance(in registrystate.Instance) instance {
+func (p *registryPage) instance(in registrystate.Instance) instance {
 	out := instance{
 		Instance: in, Endpoint: endpoint(in), NodeName: p.v.NodeName(in.Node), ShowsNode: p.v.ShowsNode(in.Node), Shared: in.Node == record.SharedNode,
 		OutOfRotation: slices.ContainsFunc(in.Checks, registrystate.IsMaintenance), Own: p.reasons(in.Name, slices.Values(in.Checks)), At: p.c.at,

@@ -140,7 +140,7 @@ func TestPagesExplainHealth(t *testing.T) {
 	}
 }
 
-func TestPagesOfTheCatalogLeaveNothingOut(t *testing.T) {
+func TestPagesOfTheRegistryLeaveNothingOut(t *testing.T) {
 	s, l, _ := serve(t, apitest.Config{})
 	for i := range pageSize + 1 {
 		id, status := fmt.Sprintf("n%03d", i), passing

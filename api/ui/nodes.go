@@ -11,7 +11,7 @@ import (
 	"github.com/neogan74/konsul/internal/seq"
 )
 
-// node is a node of the catalog together with the reasons for its status.
+// node is a node of the registry together with the reasons for its status.
 type node struct {
 	*record.Node
 	Status         record.Status
@@ -27,7 +27,7 @@ func nodesPage(c *call) error {
 		return err
 	}
 	defer v.Close()
-	p := newCatalogPage(c, v)
+	p := newRegistryPage(c, v)
 	var failing tally
 	for n := range v.FailingNodes() {
 		failing = failing.with(p.nodeStatus(n))
@@ -38,13 +38,13 @@ func nodesPage(c *call) error {
 	return c.page("nodes", "Nodes", data{"Failing": failing, "Nodes": paginate(c, "skip", found, p.node)})
 }
 
-func (p *catalogPage) matchesNode(n *record.Node) bool {
+func (p *registryPage) matchesNode(n *record.Node) bool {
 	return p.matches(n.Name, n.Id, n.Address) || p.matchesPairs(n.Meta)
 }
 
 // nodeStatus returns the worst status among all checks of a node. The shared node passes only some
 // of them on to its instances.
-func (p *catalogPage) nodeStatus(n *record.Node) record.Status {
+func (p *registryPage) nodeStatus(n *record.Node) record.Status {
 	status := p.v.NodeStatus(n.Id)
 	if n.Id == record.SharedNode {
 		for check := range p.v.FailingNodeChecks(n.Id) {
@@ -54,7 +54,7 @@ func (p *catalogPage) nodeStatus(n *record.Node) record.Status {
 	return status
 }
 
-func (p *catalogPage) storedChecks(n *record.Node) iter.Seq[*record.Check] {
+func (p *registryPage) storedChecks(n *record.Node) iter.Seq[*record.Check] {
 	return func(yield func(*record.Check) bool) {
 		for _, check := range p.v.NodeChecks(n.Id) {
 			if !yield(check) {
@@ -64,7 +64,7 @@ func (p *catalogPage) storedChecks(n *record.Node) iter.Seq[*record.Check] {
 	}
 }
 
-func (p *catalogPage) node(n *record.Node) node {
+func (p *registryPage) node(n *record.Node) node {
 	out := node{Node: n, Status: p.nodeStatus(n), Instances: p.v.CountOn(n.Id), Shared: n.Id == record.SharedNode, Former: registry.Former(n)}
 	out.HostAgent = p.v.HasHostAgent(n.Id)
 	if out.Status != record.Status_PASSING {
@@ -84,7 +84,7 @@ func nodePage(c *call) error {
 	if !n.Registered() && v.CountOn(n.Id) == 0 { // a new member has instances before its record
 		return api.Fail(http.StatusNotFound, "not_found", "the catalog has no node with this id")
 	}
-	p := newCatalogPage(c, v)
+	p := newRegistryPage(c, v)
 	shown := p.node(n)
 	checks := p.storedChecks(n)
 	if n.Member {

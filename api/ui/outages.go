@@ -32,16 +32,16 @@ func (s serviceRow) ChangesBefore() string {
 	return link("/ui/activity", "at", s.Since().Format(time.RFC3339Nano))
 }
 
-// outages has the state of the services in a catalog.
+// outages has the state of the services in a registry.
 type outages struct {
-	v        *registry.Catalog
+	v        *registry.View
 	impaired map[string]*registrystate.Health
 	// recent is the time from which an expiry counts, in microseconds since 1970.
 	recent int64
 }
 
 // outages returns the state of one service, or of all services for "".
-func (c *call) outages(v *registry.Catalog, service string) outages {
+func (c *call) outages(v *registry.View, service string) outages {
 	now := time.Now()
 	if c.at != 0 {
 		now = cmp.Or(c.ui.svc.KV.TimeOf(c.at), now)
@@ -108,7 +108,7 @@ type expiredInstance struct {
 }
 
 // expired returns a page of the expired instances of a service.
-func (p *catalogPage) expired(name string) part[expiredInstance] {
+func (p *registryPage) expired(name string) part[expiredInstance] {
 	found := func(yield func(expiredInstance) bool) {
 		for id, since := range p.v.Expired(name) {
 			if p.matches(id) && !yield(expiredInstance{id, record.WallTime(since)}) {

@@ -23,11 +23,11 @@ func servicesPage(c *call) error {
 	defer v.Close()
 	all := c.outages(v, "")
 	down, degraded := all.failing()
-	found := seq.Where(seq.Concat(slices.Values(down), slices.Values(degraded), all.passing), newCatalogPage(c, v).matchesService)
+	found := seq.Where(seq.Concat(slices.Values(down), slices.Values(degraded), all.passing), newRegistryPage(c, v).matchesService)
 	return c.page("services", "Services", data{"Services": paginate(c, "skip", found, itself)})
 }
 
-func (p *catalogPage) matchesService(s serviceRow) bool {
+func (p *registryPage) matchesService(s serviceRow) bool {
 	if s.Down() && p.matches(s.Name) { // it may have no instance
 		return true
 	}
@@ -39,7 +39,7 @@ func (p *catalogPage) matchesService(s serviceRow) bool {
 	return false
 }
 
-func (p *catalogPage) matchesInstance(in registrystate.Instance) bool {
+func (p *registryPage) matchesInstance(in registrystate.Instance) bool {
 	return p.filter == "" || p.matches(in.Name, in.Id, endpoint(in), p.v.NodeName(in.Node)) || p.matches(in.Tags...) || p.matchesPairs(in.Meta)
 }
 
@@ -50,11 +50,11 @@ func servicePage(c *call) error {
 		return err
 	}
 	defer res.Close()
-	v := res.Catalog
+	v := res.View
 	if err := v.Exists(name); errors.Is(err, registrystate.ErrServiceNotFound) {
 		return err
 	}
-	p := newCatalogPage(c, v)
+	p := newRegistryPage(c, v)
 	d := p.instances(v.NotPassing(name), v.Instances(name), v.Count(name))
 	d["Service"] = c.outages(v, name).row(keys.Fold(name))
 	d["Expired"] = p.expired(name)
@@ -64,7 +64,7 @@ func servicePage(c *call) error {
 
 // instances returns the data of the template "instances". all has total instances, and notPassing
 // has those of them that do not pass.
-func (p *catalogPage) instances(notPassing, all iter.Seq[registrystate.Instance], total int) data {
+func (p *registryPage) instances(notPassing, all iter.Seq[registrystate.Instance], total int) data {
 	t := countFailing(notPassing)
 	t.Total = total
 	found := seq.Where(failingFirst(notPassing, all, t, registrystate.Instance.Status), p.matchesInstance)
@@ -79,11 +79,11 @@ func instancePage(c *call) error {
 		return err
 	}
 	defer res.Close()
-	in := res.Catalog.Instance(name, id)
+	in := res.View.Instance(name, id)
 	if in.Service == nil {
 		return fmt.Errorf("%w: %q has no instance %q", registrystate.ErrServiceNotFound, name, id)
 	}
-	p := newCatalogPage(c, res.Catalog)
+	p := newRegistryPage(c, res.View)
 	return c.page("instance", quote(id), data{
 		"Instance": p.instance(in), "Left": c.left(in.Deadline), "Checks": p.checks(name, slices.Values(in.Checks)),
 		"Writes": c.at == 0 && c.Caller().Allows(permission.OnNamed(acl.Services, acl.Write).For([]byte(name))),

@@ -12,7 +12,7 @@ type HostRenewal struct {
 	ID      string            `json:"id"`
 	Address string            `json:"address"`
 	Meta    map[string]string `json:"meta,omitempty"`
-	// RemoveAfter is how long the host stays in the catalog without a lease; 0 = for ever.
+	// RemoveAfter is how long the host stays in the registry without a lease; 0 = for ever.
 	RemoveAfter wire.Duration `json:"remove_after,omitzero"`
 	// Version is that of the last response; 0 if the other fields have changed since. Only a
 	// renewal with 0 registers a host.
@@ -51,7 +51,7 @@ type HostChange struct {
 	Check          json.RawMessage `json:"check,omitzero"`
 	RemoveInstance string          `json:"remove_instance,omitzero"`
 	RemoveCheck    string          `json:"remove_check,omitzero"`
-	// KeepTags ignores the tags of Instance if the catalog has that instance already.
+	// KeepTags ignores the tags of Instance if the registry has that instance already.
 	KeepTags bool `json:"keep_tags,omitzero"`
 	// Failed says that RemoveInstance was critical for too long, so that it counts as expired.
 	Failed bool `json:"failed,omitzero"`

@@ -42,7 +42,7 @@ type Status struct {
 // Peer is a member of the cluster, as the responding node sees it.
 type Peer struct {
 	ID string `json:"id"`
-	// Name is the member's name in the catalog; empty while the responding node does not know it.
+	// Name is the member's name in the registry; empty while the responding node does not know it.
 	Name       string `json:"name,omitempty"`
 	Address    string `json:"address"`     // host:port of its Raft listener
 	APIAddress string `json:"api_address"` // host:port of its API, or https://host:port

@@ -1,5 +1,5 @@
 // Package hostagent runs the agent of one host. The agent owns the host's registrations, runs their
-// checks, and copies the results to the catalog of the servers. docs/reference/host-agent.md has
+// checks, and copies the results to the registry of the servers. docs/reference/host-agent.md has
 // the contract and DESIGN.md the reasons.
 package hostagent
 
@@ -43,12 +43,12 @@ import (
 
 // Config configures an agent.
 type Config struct {
-	// Name, Address and Meta describe the host's node in the catalog.
+	// Name, Address and Meta describe the host's node in the registry.
 	Name, Address string
 	Meta          map[string]string
 	// Network lets the agent notice that the machine has lost Address.
 	Network Network
-	// RemoveAfter is how long the host stays in the catalog after its lease has expired; 0 = for
+	// RemoveAfter is how long the host stays in the registry after its lease has expired; 0 = for
 	// ever.
 	RemoveAfter time.Duration
 	DataDir     string
@@ -153,7 +153,7 @@ type Agent struct {
 }
 
 // Start loads the data directory and serves. It needs no server, but waits up to two seconds for
-// one, so that the first requests find the host in the catalog.
+// one, so that the first requests find the host in the registry.
 func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 	a := &Agent{log: cfg.Logger, failed: make(chan error, 1+len(cfg.HTTP)+len(cfg.HTTPS)), saving: fair.NewPool(1)}
 	a.prepareReloads(cfg)
@@ -324,13 +324,13 @@ func (a *Agent) Close(ctx context.Context) (err error) {
 	return err
 }
 
-// NodeID implements catalog.Agent.
+// NodeID implements registry.Agent.
 func (a *Agent) NodeID() string { return a.store.node.Id }
 
-// State implements catalog.Agent.
+// State implements registry.Agent.
 func (a *Agent) State() *registry.State { return a.store.state.Load() }
 
-// Update implements catalog.Agent. It waits briefly until the servers have the changes.
+// Update implements registry.Agent. It waits briefly until the servers have the changes.
 func (a *Agent) Update(ctx context.Context, by fair.Owner, secret string, edit func(*registry.State) (registry.Changes, error)) error {
 	changed, err := a.save(ctx, by, secret, edit)
 	if len(changed) > 0 {
@@ -354,7 +354,7 @@ func (a *Agent) save(ctx context.Context, by fair.Owner, secret string, edit fun
 	return a.store.update(secret, name, edit)
 }
 
-// Report implements catalog.Agent. It waits briefly until the servers have a new status.
+// Report implements registry.Agent. It waits briefly until the servers have a new status.
 func (a *Agent) Report(ctx context.Context, u *command.CheckUpdate) error {
 	code, urgent := a.store.report(u)
 	if code == command.Result_CHECK_NOT_FOUND {

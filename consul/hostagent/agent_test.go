@@ -121,7 +121,7 @@ func TestAnIdleHostOnlyRenewsItsLease(t *testing.T) {
 	})
 }
 
-func TestANewOutputReachesTheCatalogLater(t *testing.T) {
+func TestANewOutputReachesTheRegistryLater(t *testing.T) {
 	testkit.Long(t)
 	run(t, options{}, func(t *testing.T, f *fleet) {
 		h := f.startHost("a")

@@ -164,7 +164,7 @@ func TestEventsWithTokensAndRestores(t *testing.T) {
 		events := func(query string) string {
 			return fmt.Sprint(decode[[]struct{ Name string }](t, h.get("/v1/event/list"+query, as(limited)...)))
 		}
-		h.register("web", as(f.admin)...) // waits for the catalog
+		h.register("web", as(f.admin)...) // waits for the registry
 		empty := f.get("/v1/snapshot")
 		h.Put("/v1/event/fire/deploy", "", as(limited)...).Want(403)
 		h.Put("/v1/event/fire/DEPLOY?node=^a$", "", as(limited)...).Want(200)

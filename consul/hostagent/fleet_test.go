@@ -177,7 +177,7 @@ func (f *fleet) entries(name string) []entry {
 	return decode[[]entry](f.t, f.get("/v1/health/service/"+name))
 }
 
-// registered returns the instances of a service in the catalog, each as node/id.
+// registered returns the instances of a service in the registry, each as node/id.
 func (f *fleet) registered(name string) string { f.t.Helper(); return names(f.entries(name)) }
 
 // passing is registered for the instances in discovery.
@@ -186,7 +186,7 @@ func (f *fleet) passing(name string) string {
 	return names(decode[[]entry](f.t, f.get("/v1/health/service/"+name+"?passing")))
 }
 
-// check returns a check in the catalog; it is zero if there is none.
+// check returns a check in the registry; it is zero if there is none.
 func (f *fleet) check(node, id string) check {
 	f.t.Helper()
 	for _, c := range decode[[]check](f.t, f.get("/v1/health/node/"+node)) {

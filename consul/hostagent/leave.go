@@ -38,7 +38,7 @@ func (a *Agent) startSyncer() {
 	})
 }
 
-// Leave takes the host out of discovery and the catalog, which ends its sessions. The data
+// Leave takes the host out of discovery and the registry, which ends its sessions. The data
 // directory keeps the registrations for the next start. After an error, which Leave also logs, the
 // lease expires as after a failure of the host. Further calls return the same result.
 func (a *Agent) Leave() error {

@@ -80,7 +80,7 @@ func (m *migration) pass() migrate.Report {
 func (h *host) retire() {
 	h.put("leave", "")
 	h.stop()
-	time.Sleep(2 * time.Second) // until the catalog has lost the node
+	time.Sleep(2 * time.Second) // until the registry has lost the node
 }
 
 // use starts one of the agents, and registers the instance with it.

@@ -68,7 +68,7 @@ func TestProgramsCannotUseUpTheRateOfTheirAgent(t *testing.T) {
 	}
 }
 
-func TestServicesTakeTurnsOnTheirWayToTheCatalog(t *testing.T) {
+func TestServicesTakeTurnsOnTheirWayToTheRegistry(t *testing.T) {
 	run(t, options{rate: 10}, func(t *testing.T, f *fleet) {
 		h := f.startHost("a")
 		h.register("db")

@@ -17,7 +17,7 @@ import (
 // write it all the time.
 const saveAfter = 5 * time.Second
 
-// report stores the result of a check and renews its TTL. It reports whether the catalog needs the
+// report stores the result of a check and renews its TTL. It reports whether the registry needs the
 // result at once.
 func (s *store) report(u *command.CheckUpdate) (code command.Result_Code, urgent bool) {
 	s.mu.Lock()

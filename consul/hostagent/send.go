@@ -18,13 +18,13 @@ import (
 	"github.com/neogan74/konsul/internal/registry"
 )
 
-// update makes a record of the catalog equal to the local one. A record that the servers refuse is
+// update makes a record of the registry equal to the local one. A record that the servers refuse is
 // no error, because it must not hold up the others.
 func (s *syncer) update(ctx context.Context, of ref) error {
 	if !s.isDue(of) {
 		return nil
 	}
-	_, exists := s.catalog[of]
+	_, exists := s.registered[of]
 	m := s.local[of].record
 	try := s.attemptFor(of)
 	change := s.describe(of, m)
@@ -36,21 +36,21 @@ func (s *syncer) update(ctx context.Context, of ref) error {
 		removal := s.describe(of, nil)
 		removalErr := s.send(ctx, of, removal)
 		if removalErr == nil {
-			delete(s.catalog, of)
+			delete(s.registered, of)
 			err = s.send(ctx, of, change) // the id may have belonged to another service
 		}
 	}
 	failed, _ := errors.AsType[*apicall.Error](err)
 	switch {
 	case err == nil && m == nil:
-		delete(s.catalog, of)
+		delete(s.registered, of)
 		s.warnIfUnknown(of)
 	case err == nil:
-		s.catalog[of] = copied{try.fingerprint, m, time.Now()}
+		s.registered[of] = copied{try.fingerprint, m, time.Now()}
 		sent := s.local[of]
 		sent.resetsTags = false
 		s.local[of] = sent
-	case errors.Is(err, apicall.ErrHostConflict): // the catalog has lost the host
+	case errors.Is(err, apicall.ErrHostConflict): // the registry has lost the host
 		s.renewAt = time.Time{}
 		return err
 	case failed != nil && (!unreachable(err) || rejected(err)):
@@ -65,7 +65,7 @@ func (s *syncer) update(ctx context.Context, of ref) error {
 		s.refused[of] = refusal{try, time.Now().Add(pause)}
 		return nil
 	default: // the change may have been applied
-		s.catalog[of] = copied{}
+		s.registered[of] = copied{}
 		return err
 	}
 	delete(s.refused, of)
@@ -139,7 +139,7 @@ func (s *syncer) sendWith(ctx context.Context, secret string, change hostapi.Hos
 	}
 }
 
-// describe returns the change that writes a record to the catalog, or removes it if m is nil.
+// describe returns the change that writes a record to the registry, or removes it if m is nil.
 func (s *syncer) describe(of ref, m proto.Message) hostapi.HostChange {
 	change := hostapi.HostChange{ID: s.store.node.Uuid}
 	switch m := m.(type) {
@@ -159,7 +159,7 @@ func (s *syncer) describe(of ref, m proto.Message) hostapi.HostChange {
 	return change
 }
 
-// fingerprintOf returns the fingerprint that a record has in the catalog.
+// fingerprintOf returns the fingerprint that a record has in the registry.
 func fingerprintOf(m proto.Message) string {
 	if in, ok := m.(*record.Service); ok {
 		return registry.InstanceFingerprint(withPassiveChecks(in))
@@ -175,7 +175,7 @@ func withPassiveChecks(in *record.Service) *record.Service {
 	return in
 }
 
-// passive returns a check as the catalog has it. Its target, headers and arguments stay on the
+// passive returns a check as the registry has it. Its target, headers and arguments stay on the
 // host.
 func passive(c *record.Check) *record.Check {
 	out := &record.Check{Id: c.Id, NodeScoped: true, Name: c.Name, Notes: c.Notes, Kind: record.Check_PASSIVE, Status: c.Status, Output: c.Output}

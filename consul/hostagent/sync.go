@@ -44,7 +44,7 @@ const (
 	roundTime    = 100 * time.Millisecond
 )
 
-// syncer keeps the lease of the host, and makes its records in the catalog equal to the store.
+// syncer keeps the lease of the host, and makes its records in the registry equal to the store.
 type syncer struct {
 	store   *store
 	servers *hostapi.Client
@@ -52,16 +52,16 @@ type syncer struct {
 	log     hclog.Logger
 
 	// Only run uses these fields.
-	address  *addressWatch
-	renewal  hostapi.HostRenewal
-	renewAt  time.Time
-	alive    bool
-	catalog  map[ref]copied
-	local    map[ref]local
-	queue    fair.Queue[ref] // the records that must be sent
-	removing bool            // the queue had a removal at the beginning of the round
-	refused  map[ref]refusal
-	conflict time.Time // since when the servers refuse the name
+	address    *addressWatch
+	renewal    hostapi.HostRenewal
+	renewAt    time.Time
+	alive      bool
+	registered map[ref]copied
+	local      map[ref]local
+	queue      fair.Queue[ref] // the records that must be sent
+	removing   bool            // the queue had a removal at the beginning of the round
+	refused    map[ref]refusal
+	conflict   time.Time // since when the servers refuse the name
 
 	mu sync.Mutex
 	// done is the index of the state of the last round, and err its error. The next round
@@ -76,15 +76,15 @@ type syncer struct {
 }
 
 // local is a record of the store at the beginning of the round. A removed one stays, with a nil
-// record, until it has left the catalog. The zero value stands for a record that only the catalog
+// record, until it has left the registry. The zero value stands for a record that only the registry
 // has.
 type local struct {
 	record      proto.Message
 	fingerprint string
 	owner       fair.Owner
 	registered  uint64 // see source
-	// resetsTags is set until the catalog has got the tags of a new definition with
-	// EnableTagOverride. All other changes of such an instance leave the catalog's tags alone.
+	// resetsTags is set until the registry has got the tags of a new definition with
+	// EnableTagOverride. All other changes of such an instance leave the registry's tags alone.
 	resetsTags bool
 	// failed is set if record is nil because the instance was critical for too long.
 	failed bool
@@ -190,10 +190,10 @@ func (s *syncer) status() (refused int, err error) {
 	return s.refusals, s.err
 }
 
-// flushTimeout bounds the wait of a request for the catalog.
+// flushTimeout bounds the wait of a request for the registry.
 const flushTimeout = 2 * time.Second
 
-// flush waits until the catalog has the current state of some records, or of all if none is given.
+// flush waits until the registry has the current state of some records, or of all if none is given.
 // Programs look themselves up right after their registration. It does not wait while the servers
 // fail.
 func (s *syncer) flush(ctx context.Context, records ...ref) {
@@ -218,7 +218,7 @@ func (s *syncer) flush(ctx context.Context, records ...ref) {
 	}
 }
 
-// round sends differences between the store and the catalog, for which their owners take turns. A
+// round sends differences between the store and the registry, for which their owners take turns. A
 // lease that has expired is renewed only after all of them, so outdated instances do not return
 // to discovery.
 func (s *syncer) round(ctx context.Context) error {
@@ -264,7 +264,7 @@ func (s *syncer) round(ctx context.Context) error {
 func (s *syncer) unsentFailures() (all []ref) {
 	for of := range s.queue.All() {
 		check, _ := s.local[of].record.(*record.Check)
-		if check.GetStatus() == record.Status_CRITICAL && s.catalog[of].record == nil {
+		if check.GetStatus() == record.Status_CRITICAL && s.registered[of].record == nil {
 			all = append(all, of)
 		}
 	}
@@ -285,7 +285,7 @@ func (s *syncer) readStore() {
 		}
 	}
 	isGone := func(of ref) bool {
-		_, exists := s.catalog[of]
+		_, exists := s.registered[of]
 		return want[of] == nil && !exists
 	}
 	maps.DeleteFunc(s.local, func(of ref, _ local) bool { return isGone(of) })
@@ -318,7 +318,7 @@ func (s *syncer) fillQueue() {
 		}
 	}
 	s.removing = false
-	for of := range s.catalog {
+	for of := range s.registered {
 		if s.local[of].record == nil && s.isDue(of) {
 			s.removing = true
 			push(of)
@@ -333,10 +333,10 @@ func (s *syncer) fillQueue() {
 	}
 }
 
-// differs reports whether the catalog needs a change of a record.
+// differs reports whether the registry needs a change of a record.
 func (s *syncer) differs(of ref) bool {
 	want := s.local[of]
-	have, exists := s.catalog[of]
+	have, exists := s.registered[of]
 	if want.record == nil {
 		return exists
 	}
@@ -373,7 +373,7 @@ func (s *syncer) renew(ctx context.Context, revive bool) error {
 	s.renewAt = begin // after a failure the renewal stays due
 	state, err := s.servers.WithToken(s.tokens.Load().Agent).RenewHost(ctx, s.store.node.Name, s.renewal)
 	if errors.Is(err, apicall.ErrHostConflict) && s.renewal.Version != 0 {
-		s.renewal.Version = 0 // the catalog has lost the host, so it must register again
+		s.renewal.Version = 0 // the registry has lost the host, so it must register again
 		return s.renew(ctx, false)
 	}
 	if !errors.Is(err, apicall.ErrHostConflict) {
@@ -398,22 +398,22 @@ func (s *syncer) renew(ctx context.Context, revive bool) error {
 	if state.Records == nil {
 		return nil
 	}
-	known := s.catalog
-	s.catalog = map[ref]copied{}
+	known := s.registered
+	s.registered = map[ref]copied{}
 	// The list is cut if other callers have registered many instances on this node. An instance
 	// that the agent has sent may then be missing from it, but must still be removed when it is
 	// deregistered.
 	if len(state.Records.Instances) >= registry.MaxListedInstances {
 		for of := range s.local {
 			if have, exists := known[of]; exists && !of.check {
-				s.catalog[of] = have
+				s.registered[of] = have
 			}
 		}
 	}
 	add := func(of ref, fingerprint string) {
-		s.catalog[of] = known[of]
+		s.registered[of] = known[of]
 		if known[of].fingerprint != fingerprint {
-			s.catalog[of] = copied{fingerprint: fingerprint, at: begin}
+			s.registered[of] = copied{fingerprint: fingerprint, at: begin}
 		}
 	}
 	for id, fingerprint := range state.Records.Instances {

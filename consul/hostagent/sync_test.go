@@ -151,7 +151,7 @@ func TestRepairAfterAPartition(t *testing.T) {
 	})
 }
 
-func TestRepairOfTheCatalog(t *testing.T) {
+func TestRepairOfTheRegistry(t *testing.T) {
 	run(t, options{}, func(t *testing.T, f *fleet) {
 		empty := f.get("/v1/snapshot")
 		h := f.startHost("a")

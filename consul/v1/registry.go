@@ -19,7 +19,7 @@ const apiVersion = "1.21.0"
 
 // catalogView is a view of the registry in Consul's terms.
 type catalogView struct {
-	*registry.Catalog
+	*registry.View
 	c *call
 	// members caches the results of complete, by id.
 	members map[string]*record.Node
@@ -30,8 +30,8 @@ func (c *call) registry() *registry.Registry { return c.surface.svc.Registry }
 // agent returns the id of the node that /v1/agent means for this caller.
 func (c *call) agent() string { return c.registry().AgentOf(c.Caller()) }
 
-func (c *call) catalogOf(v *registry.Catalog) *catalogView {
-	return &catalogView{Catalog: v, c: c, members: map[string]*record.Node{}}
+func (c *call) catalogOf(v *registry.View) *catalogView {
+	return &catalogView{View: v, c: c, members: map[string]*record.Node{}}
 }
 
 // catalog opens the registry for a request that does not block, and sets the headers. The caller
@@ -56,7 +56,7 @@ func (c *call) respond(scope registrystate.Scope, encode func(*catalogView) erro
 	if c.query.Get("near") == "_agent" { // all other queries of host agents can share their responses
 		q.Key += " " + c.Caller().Host()
 	}
-	return c.Respond(q, c.describe, func(v *registry.Catalog) error { return encode(c.catalogOf(v)) })
+	return c.Respond(q, c.describe, func(v *registry.View) error { return encode(c.catalogOf(v)) })
 }
 
 // respondList is respond for a list without the elements that the request's filter leaves out.

@@ -37,7 +37,7 @@ func (r *Result) check(p *problems) {
 	r.checkCluster(report)
 	r.checkRaftTuning(report)
 	r.checkBackup(report)
-	r.checkCatalog(report)
+	r.checkRegistry(report)
 	r.checkDNS(report)
 	if r.Audit.Required && r.Audit.File == "" {
 		report("audit.required", "needs audit.file")
@@ -208,7 +208,7 @@ var labelPattern = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)
 // isLabel reports whether s is 1 to maxLen of A-Z a-z 0-9 _ -.
 func isLabel(s string, maxLen int) bool { return len(s) <= maxLen && labelPattern.MatchString(s) }
 
-func (r *Result) checkCatalog(report reportFunc) {
+func (r *Result) checkRegistry(report reportFunc) {
 	if !isLabel(r.Datacenter, maxLabel) || r.Datacenter != strings.ToLower(r.Datacenter) {
 		report("datacenter", "%q must be 1 to 63 of a-z 0-9 _ -", r.Datacenter)
 	}

@@ -73,7 +73,7 @@ func (c *Cluster) newServer(id string, heartbeat time.Duration) *Server {
 
 func hostPort(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
-// ID returns the node's id, which is also its name in the catalog: node1, node2 or node3.
+// ID returns the node's id, which is also its name in the registry: node1, node2 or node3.
 func (s *Server) ID() string { return s.options.Raft.NodeID }
 
 // Addr returns the host:port of the node's HTTP API. A restart does not change it.

@@ -41,7 +41,7 @@ func (a *Admin) Peers(ctx context.Context, c *request.Caller) ([]wire.Peer, erro
 	return a.withNames(a.cluster.Peers(ctx)), nil
 }
 
-// withNames returns a copy of peers with their names in the catalog.
+// withNames returns a copy of peers with their names in the registry.
 func (a *Admin) withNames(peers []wire.Peer) []wire.Peer {
 	peers = slices.Clone(peers)
 	state := a.node.LatestRegistry()

@@ -25,7 +25,7 @@ type Agent interface {
 	// Reload reads the agent's files again, and returns the problems of definitions that did not
 	// prevent that.
 	Reload(ctx context.Context) (problems []string, err error)
-	// Leave takes the host out of the catalog, and makes the agent stop even after an error.
+	// Leave takes the host out of the registry, and makes the agent stop even after an error.
 	Leave() error
 }
 
@@ -38,7 +38,7 @@ type agentStore struct{ agent Agent }
 
 func (s agentStore) agentOf(*request.Caller) string { return s.agent.NodeID() }
 
-func (s agentStore) open(ctx context.Context, c *request.Caller, q Query, _ []fsm.Filter) (*Catalog, error) {
+func (s agentStore) open(ctx context.Context, c *request.Caller, q Query, _ []fsm.Filter) (*View, error) {
 	c.Ticket().EndTurn()
 	v, err := s.openNewest(ctx, c, q.namesOnly)
 	if err != nil {
@@ -48,10 +48,10 @@ func (s agentStore) open(ctx context.Context, c *request.Caller, q Query, _ []fs
 	return v, nil
 }
 
-func (s agentStore) openNewest(_ context.Context, reader request.Principal, namesOnly bool) (*Catalog, error) {
+func (s agentStore) openNewest(_ context.Context, reader request.Principal, namesOnly bool) (*View, error) {
 	state := s.agent.State()
 	q := Query{namesOnly: namesOnly}
-	return &Catalog{state: state, index: state.Index(), reader: reader, level: q.level()}, nil
+	return &View{state: state, index: state.Index(), reader: reader, level: q.level()}, nil
 }
 
 func (agentStore) wait(ctx context.Context, c *request.Caller, limit time.Duration, await func(context.Context) error) error {
@@ -98,7 +98,7 @@ func (s agentStore) write(c *request.Caller, save func() error) error {
 }
 
 // editOnAgent runs fn and returns its changes. It refuses the changes that a server would refuse,
-// because the agent could never copy them to the catalog.
+// because the agent could never copy them to the registry.
 func editOnAgent(c *request.Caller, state *registry.State, fn editFunc) (registry.Changes, error) {
 	e := registry.NewEdit(state, permissionsOf{c})
 	if err := fn(e); err != nil {

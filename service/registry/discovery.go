@@ -35,9 +35,9 @@ func (d Discovery) For(ctx context.Context, c *request.Caller) (_ Discovery, rec
 	return d, recurses, nil
 }
 
-// Open returns the catalog at this node's newest index. It returns an error if this node does not
-// have the cluster's state. The caller must close the catalog.
-func (d Discovery) Open(ctx context.Context) (*Catalog, error) {
+// Open returns a view at this node's newest index. It returns an error if this node does not
+// have the cluster's state. The caller must close the view.
+func (d Discovery) Open(ctx context.Context) (*View, error) {
 	if err := d.r.backend.Readable(); err != nil {
 		return nil, err
 	}

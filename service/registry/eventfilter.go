@@ -72,7 +72,7 @@ func (f eventFilter) recipients(ctx context.Context, state *registry.State) (all
 			all = append(all, registry.Recipient(agent))
 		}
 	}
-	add(state.Node(record.SharedNode), record.SharedNode) // it has callers before it is in the catalog
+	add(state.Node(record.SharedNode), record.SharedNode) // it has callers before it is in the registry
 	for n := range state.Nodes() {
 		if n.Member {
 			add(n, n.Id)

@@ -107,7 +107,7 @@ func (r *Registry) renewUnchanged(ctx context.Context, c *request.Caller, name s
 }
 
 // LeaveHost takes a host out of discovery. The leader then ends its sessions and removes it from
-// the catalog. LeaveHost does nothing if the node is gone or has another id. It needs write access
+// the registry. LeaveHost does nothing if the node is gone or has another id. It needs write access
 // to the host. Error: host_conflict, if the node has a valid lease at another address.
 func (r *Registry) LeaveHost(ctx context.Context, c *request.Caller, name string, in hostapi.HostLeave) error {
 	if err := request.Require(c, onHost(name)); err != nil {
@@ -265,7 +265,7 @@ type HostChange struct {
 	Instance                    *record.Service
 	Check                       *record.Check
 	RemoveInstance, RemoveCheck string
-	// KeepTags ignores the tags of Instance if the catalog has that instance already.
+	// KeepTags ignores the tags of Instance if the registry has that instance already.
 	KeepTags bool
 	// Failed says that RemoveInstance was critical for too long, so that it counts as expired.
 	Failed bool
@@ -364,7 +364,7 @@ func setHostInstance(c *request.Caller, e *registry.Edit, n *record.Node, in *re
 }
 
 // Hosts returns the nodes of host agents, and whether each is alive.
-func (v *Catalog) Hosts(yield func(n *record.Node, alive bool) bool) {
+func (v *View) Hosts(yield func(n *record.Node, alive bool) bool) {
 	for n := range v.Nodes() {
 		if v.state.HostLease(n.Id) != nil && !yield(n, alive(v.state, n)) {
 			return

@@ -144,13 +144,13 @@ func ListQuery(o request.ReadOptions, s Selection, namesOnly bool) Query {
 }
 
 // Select returns the selected instances of a service, ordered by id.
-func (v *Catalog) Select(name string, s Selection) iter.Seq[registry.Instance] {
+func (v *View) Select(name string, s Selection) iter.Seq[registry.Instance] {
 	return seq.Where(v.Instances(name), s.Matches)
 }
 
 // Exists returns nil if a service has an instance. Errors: registry.ErrServiceNotFound,
-// registry.ErrServiceExpired. It needs the catalog of a server.
-func (v *Catalog) Exists(name string) error {
+// registry.ErrServiceExpired. It needs the view of a server.
+func (v *View) Exists(name string) error {
 	if v.Service(name).Instances > 0 {
 		return nil
 	}

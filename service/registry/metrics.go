@@ -46,7 +46,7 @@ func (r *Registry) CollectorFor(c *request.Caller) prometheus.Collector {
 }
 
 // down returns the names of the services that are down, in lower case and in no order.
-func (v *Catalog) down() (names []string) {
+func (v *View) down() (names []string) {
 	for name, h := range v.Impaired("") {
 		if h.Down() {
 			names = append(names, name)

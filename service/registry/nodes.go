@@ -8,7 +8,7 @@ import (
 // registrationPoll is how often AwaitOwnNode reads the state.
 const registrationPoll = 20 * time.Millisecond
 
-// AwaitOwnNode returns when this node is in the catalog, when the registrationWait of NewRegistry
+// AwaitOwnNode returns when this node is in the registry, when the registrationWait of NewRegistry
 // has passed, or when ctx ends.
 func (r *Registry) AwaitOwnNode(ctx context.Context) {
 	if r.settled.Load() {

@@ -14,7 +14,7 @@ import (
 
 // Impaired returns the services with an instance that has expired or does not pass, by their names
 // in lower case. If service is not empty, it returns at most that one.
-func (v *Catalog) Impaired(service string) map[string]*registry.Health {
+func (v *View) Impaired(service string) map[string]*registry.Health {
 	all := v.state.Impaired(service, v.NotPassing(service))
 	for name, h := range all {
 		if !v.shows(name) {
@@ -34,7 +34,7 @@ func (v *Catalog) Impaired(service string) map[string]*registry.Health {
 
 // Expired returns the expired instances of a service, see registry.State.Expired. Their nodes are
 // unknown, so a token that is limited to some nodes gets none.
-func (v *Catalog) Expired(name string) iter.Seq2[string, int64] {
+func (v *View) Expired(name string) iter.Seq2[string, int64] {
 	if !v.shows(name) || v.reader.Identity().HidesNodes() {
 		return func(func(string, int64) bool) {}
 	}

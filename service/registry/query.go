@@ -22,7 +22,7 @@ type Query struct {
 	Key string
 	// Encode appends the complete response to dst. It returns ErrTooLargeToShare as soon as that
 	// exceeds limit bytes. Other requests send the result, too. Only a blocking query calls Encode.
-	Encode func(dst []byte, v *Catalog, limit int) ([]byte, error)
+	Encode func(dst []byte, v *View, limit int) ([]byte, error)
 
 	needs *permission.Permission // nil if that of the route is enough
 	// namesOnly is set if the response has only names of services, which need a lower level.
@@ -43,9 +43,9 @@ type Result struct {
 	// Index is the index for the next blocking query. It stays the same while the scope does.
 	Index uint64
 	// Body is the response if it is shared, and must not be modified. Otherwise it is nil, and the
-	// surface streams its response from Catalog.
-	Body    []byte
-	Catalog *Catalog
+	// surface streams its response from View.
+	Body []byte
+	View *View
 
 	shared *sharedResponses
 	body   *sharedBody
@@ -73,7 +73,7 @@ func (r *Registry) Query(ctx context.Context, c *request.Caller, q Query) (*Resu
 		return nil, err
 	}
 	version := v.version(q.Scope)
-	res := &Result{Index: version.Index, Catalog: v, shared: &r.shared}
+	res := &Result{Index: version.Index, View: v, shared: &r.shared}
 	done := false
 	defer func() {
 		if !done { // also after a panic of q.Encode
@@ -86,8 +86,8 @@ func (r *Registry) Query(ctx context.Context, c *request.Caller, q Query) (*Resu
 		}
 		err = r.share(ctx, c, &q, res, version)
 	}
-	if err == nil && res.Catalog != nil {
-		err = res.Catalog.respondFrom(c)
+	if err == nil && res.View != nil {
+		err = res.View.respondFrom(c)
 	}
 	if err != nil {
 		return nil, err
@@ -101,10 +101,10 @@ func (r *Registry) Await(ctx context.Context, c *request.Caller, q Query) error 
 	return r.store.wait(ctx, c, q.Wait, func(ctx context.Context) error { return r.awaitChange(ctx, c, &q) })
 }
 
-// share gives res the shared response instead of its catalog, if there is one.
+// share gives res the shared response instead of its view, if there is one.
 func (r *Registry) share(ctx context.Context, c *request.Caller, q *Query, res *Result, version registry.Version) error {
 	allowed := c.Identity().Permissions
-	response, err := r.response(ctx, q, res.Catalog.reader, stateOf(res.Catalog, version), true)
+	response, err := r.response(ctx, q, res.View.reader, stateOf(res.View, version), true)
 	if err != nil {
 		return err
 	}
@@ -125,8 +125,8 @@ func (r *Registry) share(ctx context.Context, c *request.Caller, q *Query, res *
 	position, _ := c.Position()
 	position.Index = max(position.Index, response.index)
 	request.SetPosition(c, position)
-	res.Catalog.Close()
-	res.Catalog = nil // a slow client must not keep an old state in memory
+	res.View.Close()
+	res.View = nil // a slow client must not keep an old state in memory
 	request.RespondFromShared(c, &r.shared)
 	return nil
 }
@@ -184,7 +184,7 @@ func (r *Registry) compare(ctx context.Context, q *Query, reader request.Princip
 
 // response is sharedResponses.get for the permissions of reader.
 func (r *Registry) response(ctx context.Context, q *Query, reader request.Principal, at state, withBody bool) (response, error) {
-	newest := func() (*Catalog, error) { return r.store.openNewest(ctx, reader, q.namesOnly) }
+	newest := func() (*View, error) { return r.store.openNewest(ctx, reader, q.namesOnly) }
 	return r.shared.get(ctx, q, reader.Identity().Permissions, at, withBody, newest)
 }
 
@@ -198,8 +198,8 @@ const (
 // Close releases the result. It may be called more than once.
 func (res *Result) Close() {
 	res.shared.release(res.body)
-	if res.Catalog != nil {
-		res.Catalog.Close()
+	if res.View != nil {
+		res.View.Close()
 	}
-	res.Body, res.body, res.Catalog = nil, nil, nil
+	res.Body, res.body, res.View = nil, nil, nil
 }

@@ -1,5 +1,5 @@
-// Package registry has the operations on instances, checks, nodes, sessions and user events, and the
-// queries that find them.
+// Package registry has the operations on instances, checks, nodes, sessions and user events, and
+// the queries that find them.
 //
 // This package is not meant for other modules: its API may change in any release.
 package registry

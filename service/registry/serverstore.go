@@ -34,20 +34,20 @@ func (s serverStore) agentOf(c *request.Caller) string {
 	return s.r.backend.NodeID()
 }
 
-func (s serverStore) open(ctx context.Context, c *request.Caller, q Query, filters []fsm.Filter) (*Catalog, error) {
+func (s serverStore) open(ctx context.Context, c *request.Caller, q Query, filters []fsm.Filter) (*View, error) {
 	v, _, err := request.ReadUnfiltered(ctx, c, q.ReadOptions, filters)
 	if err != nil {
 		return nil, err
 	}
-	return s.r.Catalog(ctx, c, v, q)
+	return s.r.ViewOf(ctx, c, v, q)
 }
 
-func (s serverStore) openNewest(ctx context.Context, reader request.Principal, namesOnly bool) (*Catalog, error) {
+func (s serverStore) openNewest(ctx context.Context, reader request.Principal, namesOnly bool) (*View, error) {
 	v, err := s.node.Newest()
 	if err != nil {
 		return nil, err
 	}
-	return s.r.Catalog(ctx, reader, v, Query{namesOnly: namesOnly})
+	return s.r.ViewOf(ctx, reader, v, Query{namesOnly: namesOnly})
 }
 
 func (serverStore) wait(ctx context.Context, c *request.Caller, limit time.Duration, await func(context.Context) error) error {
@@ -110,9 +110,9 @@ func (r *Registry) beginEdit(ctx context.Context, c *request.Caller) (*registry.
 	return registry.NewEdit(state, permissionsOf{c}), nil
 }
 
-// latest returns a catalog for labels and metrics, which must not wait for a restore. It returns
+// latest returns a view for labels and metrics, which must not wait for a restore. It returns
 // nil if the server has no state at the moment, and on a host agent. The result needs no Close.
-func (r *Registry) latest(reader request.Principal) *Catalog {
+func (r *Registry) latest(reader request.Principal) *View {
 	server, ok := r.store.(serverStore)
 	if !ok {
 		return nil
@@ -121,10 +121,10 @@ func (r *Registry) latest(reader request.Principal) *Catalog {
 	if state == nil {
 		return nil
 	}
-	return &Catalog{state: state, index: state.Index(), reader: reader, level: acl.Read}
+	return &View{state: state, index: state.Index(), reader: reader, level: acl.Read}
 }
 
-// NodeName is Catalog.NodeName for the newest state. It does not wait, and returns id if the name
+// NodeName is View.NodeName for the newest state. It does not wait, and returns id if the name
 // is not known.
 func (r *Registry) NodeName(c *request.Caller, id string) string {
 	if v := r.latest(c); v != nil {

@@ -66,7 +66,7 @@ type state struct {
 	version registry.Version
 }
 
-func stateOf(v *Catalog, version registry.Version) state {
+func stateOf(v *View, version registry.Version) state {
 	return state{v.state.Replaced(), v.Index(), version}
 }
 
@@ -131,9 +131,9 @@ func (s *sharedResponses) query(q *Query, allowed *acl.Permissions) *sharedQuery
 // get returns the response to a query in a state or in a later one. With withBody the caller must
 // release the body. Otherwise the body is nil.
 //
-// A new response is encoded from the catalog that newest opens, so that it serves all queries which
+// A new response is encoded from the view that newest opens, so that it serves all queries which
 // wait meanwhile. While a scope changes often, each of them has begun in another state.
-func (s *sharedResponses) get(ctx context.Context, q *Query, allowed *acl.Permissions, at state, withBody bool, newest func() (*Catalog, error)) (response, error) {
+func (s *sharedResponses) get(ctx context.Context, q *Query, allowed *acl.Permissions, at state, withBody bool, newest func() (*View, error)) (response, error) {
 	shared := s.query(q, allowed)
 	if err := take(ctx, shared.lock); err != nil {
 		return response{}, err
@@ -167,7 +167,7 @@ var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // encode returns a new response. Its body has one user. Without withBody it has a body only after a
 // change, because a query that begins to wait needs only the fingerprint.
-func (s *sharedResponses) encode(ctx context.Context, q *Query, withBody bool, newest func() (*Catalog, error)) (response, error) {
+func (s *sharedResponses) encode(ctx context.Context, q *Query, withBody bool, newest func() (*View, error)) (response, error) {
 	turn := &fair.Claim{Owner: q.owner}
 	if err := s.turns.Wait(ctx, turn); err != nil {
 		return response{}, err

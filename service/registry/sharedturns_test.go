@@ -18,7 +18,7 @@ func TestTokensTakeTurnsToEncode(t *testing.T) {
 		tokens := append(slices.Repeat([]string{"flood"}, 20), "other")
 		served := make(chan string)
 		for _, token := range tokens {
-			open := func() (*Catalog, error) {
+			open := func() (*View, error) {
 				served <- token
 				return nil, errors.New("only the turn matters")
 			}

@@ -16,12 +16,12 @@ type store interface {
 	// agentOf implements Registry.AgentOf.
 	agentOf(c *request.Caller) string
 
-	// open returns the catalog that q selects, and sets the caller's position. The catalog may have
+	// open returns the view that q selects, and sets the caller's position. The view may have
 	// only the service of q.Scope.
-	open(ctx context.Context, c *request.Caller, q Query, filters []fsm.Filter) (*Catalog, error)
-	// openNewest returns the newest catalog that this node has, without a request to the leader. It
+	open(ctx context.Context, c *request.Caller, q Query, filters []fsm.Filter) (*View, error)
+	// openNewest returns the newest view that this node has, without a request to the leader. It
 	// does not check whether the token of reader is still valid.
-	openNewest(ctx context.Context, reader request.Principal, namesOnly bool) (*Catalog, error)
+	openNewest(ctx context.Context, reader request.Principal, namesOnly bool) (*View, error)
 	// wait runs await, the wait of a blocking query, for at most limit.
 	wait(ctx context.Context, c *request.Caller, limit time.Duration, await func(context.Context) error) error
 
@@ -43,7 +43,7 @@ func (r *Registry) newest(ctx context.Context) (*registry.State, error) {
 	return unfiltered(r.store.openNewest(ctx, fixedIdentity{request.Everyone}, false))
 }
 
-func unfiltered(v *Catalog, err error) (*registry.State, error) {
+func unfiltered(v *View, err error) (*registry.State, error) {
 	if err != nil {
 		return nil, err
 	}

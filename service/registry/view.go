@@ -16,17 +16,17 @@ import (
 	"github.com/neogan74/konsul/service/internal/request"
 )
 
-// Catalog has the services, checks and nodes that a caller may read, all at one index. Its
+// View has the services, checks and nodes that a caller may read, all at one index. Its
 // methods are those of registry.State. Other readers share the records, so they must not be
 // modified.
 //
 // The permission of the route decides whether a response may describe nodes. If a token is limited
-// to some nodes, the catalog also omits the other nodes and their instances.
-type Catalog struct {
+// to some nodes, the view also omits the other nodes and their instances.
+type View struct {
 	state *registry.State
 	index uint64
-	// view is the source of state, which Close releases; nil if there is none, as on a host agent.
-	view   interface{ Close() }
+	// source holds state until Close; nil if there is none, as on a host agent.
+	source interface{ Close() }
 	reader request.Principal
 	// level is the level that a service needs: acl.List if only names are sent.
 	level     acl.Level
@@ -35,7 +35,7 @@ type Catalog struct {
 }
 
 // Open is Backend.Read for the registry. The caller must close the result.
-func (r *Registry) Open(ctx context.Context, c *request.Caller, o request.ReadOptions, filters ...fsm.Filter) (*Catalog, error) {
+func (r *Registry) Open(ctx context.Context, c *request.Caller, o request.ReadOptions, filters ...fsm.Filter) (*View, error) {
 	v, err := r.store.open(ctx, c, Query{ReadOptions: o}, filters)
 	if err != nil {
 		return nil, err
@@ -48,27 +48,27 @@ func (r *Registry) Open(ctx context.Context, c *request.Caller, o request.ReadOp
 }
 
 // respondFrom prepares c to build its response from v.
-func (v *Catalog) respondFrom(c *request.Caller) error {
+func (v *View) respondFrom(c *request.Caller) error {
 	v.responder = c
 	request.RespondFromState(c, v.state)
 	return request.TakeTurnUnlessWrite(c)
 }
 
 // Close releases the view. It may be called more than once.
-func (v *Catalog) Close() {
-	if v.view != nil {
-		v.view.Close()
+func (v *View) Close() {
+	if v.source != nil {
+		v.source.Close()
 	}
 	if v.responder != nil {
 		request.RespondFromState(v.responder, nil)
 	}
 }
 
-// Index returns the index of the catalog's state.
-func (v *Catalog) Index() uint64 { return v.index }
+// Index returns the index of the view's state.
+func (v *View) Index() uint64 { return v.index }
 
-// Catalog returns the catalog of a view. After an error it closes v.
-func (r *Registry) Catalog(ctx context.Context, a request.Principal, v request.StateView, q Query) (*Catalog, error) {
+// ViewOf returns the registry in a view of the whole state. After an error it closes v.
+func (r *Registry) ViewOf(ctx context.Context, a request.Principal, v request.StateView, q Query) (*View, error) {
 	if !q.At.IsZero() {
 		if c, ok := a.(*request.Caller); ok {
 			ctx = fair.NewContext(ctx, c.Owner())
@@ -82,58 +82,58 @@ func (r *Registry) Catalog(ctx context.Context, a request.Principal, v request.S
 		v.Close()
 		return nil, err
 	}
-	return &Catalog{state: state, index: v.Index(), view: v, reader: a, level: q.level()}, nil
+	return &View{state: state, index: v.Index(), source: v, reader: a, level: q.level()}, nil
 }
 
 // shows reports whether the caller may read a service.
-func (v *Catalog) shows(service string) bool {
+func (v *View) shows(service string) bool {
 	return v.reader.Identity().AllowsName(acl.Services, []byte(service), v.level)
 }
 
 // ShowsNode reports whether the caller may read the node with an id, and the checks of that node.
-func (v *Catalog) ShowsNode(id string) bool {
+func (v *View) ShowsNode(id string) bool {
 	who := v.reader.Identity()
 	return who.Allows(acl.Checks, acl.Read) || who.AllowsName(acl.Nodes, []byte(v.state.Node(id).Name), acl.Read)
 }
 
 // showsAnyNode reports whether ShowsNode can be true for some node.
-func (v *Catalog) showsAnyNode() bool { return v.reader.Identity().AllowsAny(acl.Nodes, nil, acl.Read) }
+func (v *View) showsAnyNode() bool { return v.reader.Identity().AllowsAny(acl.Nodes, nil, acl.Read) }
 
 // ShowAgent makes v show the instances on the caller's agent, even if it may not read that node. A
 // program must see its own registration with only the permission for its service.
-func (v *Catalog) ShowAgent(id string) { v.agent = id }
+func (v *View) ShowAgent(id string) { v.agent = id }
 
 // hides reports whether the caller finds neither the node with an id nor its instances.
-func (v *Catalog) hides(node string) bool {
+func (v *View) hides(node string) bool {
 	isAgent := v.agent != "" && keys.SameName(node, v.agent)
 	return v.reader.Identity().HidesNodes() && !isAgent && !v.ShowsNode(node)
 }
 
-func (v *Catalog) showsInstance(in registry.Instance) bool {
+func (v *View) showsInstance(in registry.Instance) bool {
 	return in.Service != nil && v.shows(in.Name) && !v.hides(in.Node)
 }
 
 // visible omits the instances that the caller may not read.
-func (v *Catalog) visible(all iter.Seq[registry.Instance]) iter.Seq[registry.Instance] {
+func (v *View) visible(all iter.Seq[registry.Instance]) iter.Seq[registry.Instance] {
 	return seq.Where(all, v.showsInstance)
 }
 
 // onVisibleNodes omits the instances on hidden nodes. The caller must have checked their service.
-func (v *Catalog) onVisibleNodes(all iter.Seq[registry.Instance]) iter.Seq[registry.Instance] {
+func (v *View) onVisibleNodes(all iter.Seq[registry.Instance]) iter.Seq[registry.Instance] {
 	if !v.reader.Identity().HidesNodes() {
 		return all
 	}
 	return v.visible(all)
 }
 
-func (v *Catalog) visibleNodes(all iter.Seq[*record.Node]) iter.Seq[*record.Node] {
+func (v *View) visibleNodes(all iter.Seq[*record.Node]) iter.Seq[*record.Node] {
 	return seq.Where(all, func(n *record.Node) bool { return !v.hides(n.Id) })
 }
 
 func none[T any](func(T) bool) {}
 
 // Instances returns the instances of a service, ordered by id.
-func (v *Catalog) Instances(name string) iter.Seq[registry.Instance] {
+func (v *View) Instances(name string) iter.Seq[registry.Instance] {
 	if !v.shows(name) {
 		return none
 	}
@@ -141,7 +141,7 @@ func (v *Catalog) Instances(name string) iter.Seq[registry.Instance] {
 }
 
 // Instance returns an instance by its id. Its field Service is nil if there is none.
-func (v *Catalog) Instance(name, id string) registry.Instance {
+func (v *View) Instance(name, id string) registry.Instance {
 	if in := v.state.Instance(name, id); v.showsInstance(in) {
 		return in
 	}
@@ -149,7 +149,7 @@ func (v *Catalog) Instance(name, id string) registry.Instance {
 }
 
 // Shuffled returns the instances of a service in random order.
-func (v *Catalog) Shuffled(name string) iter.Seq[registry.Instance] {
+func (v *View) Shuffled(name string) iter.Seq[registry.Instance] {
 	if !v.shows(name) {
 		return none
 	}
@@ -158,7 +158,7 @@ func (v *Catalog) Shuffled(name string) iter.Seq[registry.Instance] {
 
 // Service returns the summary of a service. It is zero if the service has no instance. It also
 // counts the instances on hidden nodes; Count does not.
-func (v *Catalog) Service(name string) registry.Service {
+func (v *View) Service(name string) registry.Service {
 	if !v.shows(name) {
 		return registry.Service{}
 	}
@@ -166,7 +166,7 @@ func (v *Catalog) Service(name string) registry.Service {
 }
 
 // Count returns the number of instances that Instances returns.
-func (v *Catalog) Count(name string) (n int) {
+func (v *View) Count(name string) (n int) {
 	if !v.reader.Identity().HidesNodes() {
 		return v.Service(name).Instances
 	}
@@ -178,7 +178,7 @@ func (v *Catalog) Count(name string) (n int) {
 
 // Services returns the services, ordered by their names in lower case. It skips each run of hidden
 // names at once, so a token for few services does not make the node visit all others.
-func (v *Catalog) Services() iter.Seq[registry.Service] {
+func (v *View) Services() iter.Seq[registry.Service] {
 	return func(yield func(registry.Service) bool) {
 		for from, more := "", true; more; {
 			more = false
@@ -196,7 +196,7 @@ func (v *Catalog) Services() iter.Seq[registry.Service] {
 }
 
 // All returns the instances of all services, ordered by service and id.
-func (v *Catalog) All() iter.Seq[registry.Instance] {
+func (v *View) All() iter.Seq[registry.Instance] {
 	return func(yield func(registry.Instance) bool) {
 		for s := range v.Services() {
 			for in := range v.Instances(s.Name) {
@@ -209,7 +209,7 @@ func (v *Catalog) All() iter.Seq[registry.Instance] {
 }
 
 // Tags returns the distinct tags of a service, sorted; at most registry.MaxListedTags.
-func (v *Catalog) Tags(name string) []string {
+func (v *View) Tags(name string) []string {
 	if !v.shows(name) {
 		return nil
 	}
@@ -217,7 +217,7 @@ func (v *Catalog) Tags(name string) []string {
 }
 
 // MemberInstances returns the instances of registry.MemberService, which are not stored.
-func (v *Catalog) MemberInstances() []registry.Instance {
+func (v *View) MemberInstances() []registry.Instance {
 	if !v.shows(registry.MemberService) {
 		return nil
 	}
@@ -226,21 +226,21 @@ func (v *Catalog) MemberInstances() []registry.Instance {
 
 // Failing returns the instances with a check of their own that does not pass, ordered by service
 // and id.
-func (v *Catalog) Failing() iter.Seq[registry.Instance] { return v.visible(v.state.Failing()) }
+func (v *View) Failing() iter.Seq[registry.Instance] { return v.visible(v.state.Failing()) }
 
 // NotPassing returns the instances of a service, or of all services for "", whose status is warning
 // or critical.
-func (v *Catalog) NotPassing(service string) iter.Seq[registry.Instance] {
+func (v *View) NotPassing(service string) iter.Seq[registry.Instance] {
 	return v.visible(v.state.NotPassing(service))
 }
 
 // NotPassingOn returns the instances on a node whose status is warning or critical.
-func (v *Catalog) NotPassingOn(node string) iter.Seq[registry.Instance] {
+func (v *View) NotPassingOn(node string) iter.Seq[registry.Instance] {
 	return v.visible(v.state.NotPassingOn(node))
 }
 
 // CountOn returns the number of instances on a node.
-func (v *Catalog) CountOn(node string) (n int) {
+func (v *View) CountOn(node string) (n int) {
 	if v.hides(node) {
 		return 0
 	}
@@ -256,7 +256,7 @@ func (v *Catalog) CountOn(node string) (n int) {
 }
 
 // InstancesOn returns the instances that are registered on a node, ordered by service and id.
-func (v *Catalog) InstancesOn(node string) iter.Seq[registry.Instance] {
+func (v *View) InstancesOn(node string) iter.Seq[registry.Instance] {
 	if v.hides(node) {
 		return none
 	}
@@ -278,7 +278,7 @@ func (v *Catalog) InstancesOn(node string) iter.Seq[registry.Instance] {
 const maxSorted = 1024
 
 // LocalInstances returns the instances on a node, ordered by node-local id and then by age.
-func (v *Catalog) LocalInstances(node string) iter.Seq[registry.Instance] {
+func (v *View) LocalInstances(node string) iter.Seq[registry.Instance] {
 	if v.CountOn(node) > maxSorted {
 		return v.visible(v.state.LocalInstances(node))
 	}
@@ -290,7 +290,7 @@ func (v *Catalog) LocalInstances(node string) iter.Seq[registry.Instance] {
 
 // LocalInstance returns the instance with a node-local id. Its field Service is nil if there is
 // none.
-func (v *Catalog) LocalInstance(node, id string) registry.Instance {
+func (v *View) LocalInstance(node, id string) registry.Instance {
 	if in := v.state.LocalInstance(node, id); v.showsInstance(in) {
 		return in
 	}
@@ -299,10 +299,10 @@ func (v *Catalog) LocalInstance(node, id string) registry.Instance {
 
 // Contested reports whether several checks on a node have a node-local id. It counts hidden checks,
 // so a response must not show its result.
-func (v *Catalog) Contested(node, id string) bool { return v.state.Contested(node, id) }
+func (v *View) Contested(node, id string) bool { return v.state.Contested(node, id) }
 
 // NodeChecks returns the checks of a node, or of all nodes for "", with the ids of their nodes.
-func (v *Catalog) NodeChecks(node string) iter.Seq2[string, *record.Check] {
+func (v *View) NodeChecks(node string) iter.Seq2[string, *record.Check] {
 	return func(yield func(string, *record.Check) bool) {
 		if !v.showsAnyNode() || (node != "" && !v.ShowsNode(node)) {
 			return
@@ -316,7 +316,7 @@ func (v *Catalog) NodeChecks(node string) iter.Seq2[string, *record.Check] {
 }
 
 // FailingNodeChecks returns the checks of a node that do not pass, ordered by id.
-func (v *Catalog) FailingNodeChecks(node string) iter.Seq[*record.Check] {
+func (v *View) FailingNodeChecks(node string) iter.Seq[*record.Check] {
 	if !v.ShowsNode(node) {
 		return none
 	}
@@ -324,7 +324,7 @@ func (v *Catalog) FailingNodeChecks(node string) iter.Seq[*record.Check] {
 }
 
 // InheritedChecks returns the checks of a node that count for the instances which depend on it.
-func (v *Catalog) InheritedChecks(node string) []*record.Check {
+func (v *View) InheritedChecks(node string) []*record.Check {
 	if !v.ShowsNode(node) {
 		return nil
 	}
@@ -332,11 +332,11 @@ func (v *Catalog) InheritedChecks(node string) []*record.Check {
 }
 
 // Node returns the node with an id, or a placeholder; see record.Node.Registered.
-func (v *Catalog) Node(id string) *record.Node { return v.state.Node(id) }
+func (v *View) Node(id string) *record.Node { return v.state.Node(id) }
 
 // NodeName returns the name of a node, or its id if the caller may not read the node. For a member
 // cluster: read is enough.
-func (v *Catalog) NodeName(id string) string {
+func (v *View) NodeName(id string) string {
 	n := v.Node(id)
 	if v.ShowsNode(id) || (n.Member && v.reader.Identity().Allows(acl.Cluster, acl.Read)) {
 		return n.Name
@@ -345,7 +345,7 @@ func (v *Catalog) NodeName(id string) string {
 }
 
 // NodeNamed returns the node with a name or a UUID; nil if there is none.
-func (v *Catalog) NodeNamed(name string) *record.Node {
+func (v *View) NodeNamed(name string) *record.Node {
 	if n := v.state.NodeNamed(name); n != nil && !v.hides(n.Id) {
 		return n
 	}
@@ -353,30 +353,30 @@ func (v *Catalog) NodeNamed(name string) *record.Node {
 }
 
 // HasHostAgent reports whether a host agent has registered a node.
-func (v *Catalog) HasHostAgent(id string) bool { return v.state.HostLease(id) != nil }
+func (v *View) HasHostAgent(id string) bool { return v.state.HostLease(id) != nil }
 
 // NodeStatus returns the status that a node passes on to the instances which depend on it.
-func (v *Catalog) NodeStatus(id string) record.Status { return v.state.NodeStatus(id) }
+func (v *View) NodeStatus(id string) record.Status { return v.state.NodeStatus(id) }
 
 // Nodes returns all nodes, ordered by name.
-func (v *Catalog) Nodes() iter.Seq[*record.Node] { return v.visibleNodes(v.state.Nodes()) }
+func (v *View) Nodes() iter.Seq[*record.Node] { return v.visibleNodes(v.state.Nodes()) }
 
 // Members returns the members and former members of the cluster, ordered by id.
-func (v *Catalog) Members() iter.Seq[*record.Node] { return v.visibleNodes(v.state.Members()) }
+func (v *View) Members() iter.Seq[*record.Node] { return v.visibleNodes(v.state.Members()) }
 
 // FailingNodes returns the nodes with a check that does not pass, ordered by id.
-func (v *Catalog) FailingNodes() iter.Seq[*record.Node] {
+func (v *View) FailingNodes() iter.Seq[*record.Node] {
 	return v.visibleNodes(v.state.FailingNodes())
 }
 
 // HasDomain reports whether the name of a node ends in a dot and domain.
-func (v *Catalog) HasDomain(domain string) bool {
+func (v *View) HasDomain(domain string) bool {
 	return v.showsAnyNode() && v.state.HasDomain(domain)
 }
 
 // version returns the version of a scope. Its index omits the changes of hidden services, so that a
 // response does not show that they have changed.
-func (v *Catalog) version(of registry.Scope) registry.Version {
+func (v *View) version(of registry.Scope) registry.Version {
 	if of.Service != "" && !v.shows(of.Service) {
 		return registry.Version{}
 	}

@@ -51,7 +51,7 @@ func (t *Transfer) Export(ctx context.Context, c *request.Caller, o request.Read
 	defer v.Close()
 	x := &Exporter{c: c, ctx: job, view: t.backend.Filter(v, c), prefix: prefix, allowed: c.Identity().Permissions}
 	if len(prefix) == 0 {
-		x.catalog, err = t.registry.Catalog(ctx, c, v, registry.Query{ReadOptions: o})
+		x.registry, err = t.registry.ViewOf(ctx, c, v, registry.Query{ReadOptions: o})
 		if err != nil {
 			return err
 		}
@@ -65,11 +65,11 @@ func (t *Transfer) Export(ctx context.Context, c *request.Caller, o request.Read
 
 // Exporter reads the data of one export. Its methods may be called in any order and repeatedly.
 type Exporter struct {
-	c       *request.Caller
-	ctx     context.Context
-	view    request.View
-	catalog *registry.Catalog // nil with a prefix
-	prefix  []byte
+	c        *request.Caller
+	ctx      context.Context
+	view     request.View
+	registry *registry.View // nil with a prefix
+	prefix   []byte
 	// allowed has the permissions at the start. After a change, data could be missing from a valid
 	// document.
 	allowed *acl.Permissions

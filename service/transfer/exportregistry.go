@@ -28,16 +28,16 @@ func (x *Exporter) Nodes(fn func(ExportedNode) error) error {
 	if len(x.prefix) > 0 || !x.c.Allows(permission.On(acl.Checks, acl.Read)) {
 		return nil
 	}
-	all := slices.Collect(x.catalog.Nodes())
-	for id := range x.catalog.NodeChecks("") {
-		if n := x.catalog.Node(id); !n.Registered() && (len(all) == 0 || all[len(all)-1].Id != id) {
+	all := slices.Collect(x.registry.Nodes())
+	for id := range x.registry.NodeChecks("") {
+		if n := x.registry.Node(id); !n.Registered() && (len(all) == 0 || all[len(all)-1].Id != id) {
 			all = append(all, n) // a member that has not registered itself yet
 		}
 	}
 	slices.SortFunc(all, func(a, b *record.Node) int { return cmp.Compare(a.Name, b.Name) })
 	for _, n := range all {
 		out := ExportedNode{Node: &record.Node{Name: n.Name, Member: !external(n)}}
-		for _, check := range x.catalog.NodeChecks(n.Id) {
+		for _, check := range x.registry.NodeChecks(n.Id) {
 			out.Checks = append(out.Checks, exportedCheck(proto.CloneOf(check), x.c.Allows(permission.On(acl.Checks, acl.Write))))
 		}
 		if external(n) {
@@ -59,16 +59,16 @@ func (x *Exporter) Services(fn func(n int, instances iter.Seq[*record.Service]) 
 	if len(x.prefix) > 0 {
 		return nil
 	}
-	for service := range x.catalog.Services() {
-		stored := x.catalog.Instances(service.Name)
+	for service := range x.registry.Services() {
+		stored := x.registry.Instances(service.Name)
 		all := func(yield func(*record.Service) bool) {
 			for in := range stored {
-				if !yield(x.instance(proto.CloneOf(in.Service), x.catalog.Node(in.Node))) {
+				if !yield(x.instance(proto.CloneOf(in.Service), x.registry.Node(in.Node))) {
 					return
 				}
 			}
 		}
-		n := x.catalog.Count(service.Name)
+		n := x.registry.Count(service.Name)
 		if n == 0 { // all are on hidden nodes
 			continue
 		}
@@ -76,7 +76,7 @@ func (x *Exporter) Services(fn func(n int, instances iter.Seq[*record.Service]) 
 			return err
 		}
 	}
-	// The catalog skips a service that the caller may no longer read, also if it is the last one.
+	// The registry skips a service that the caller may no longer read, also if it is the last one.
 	return x.Err()
 }
 

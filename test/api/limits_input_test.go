@@ -135,7 +135,7 @@ func TestSlowWorkDoesNotHoldTheTurnOfABlockingQuery(t *testing.T) {
 		var working atomic.Int32
 		s := greedy(t, apitest.Config{Surfaces: serving(func(_ *service.Service, r *api.Request) error {
 			q := registry.Query{ReadOptions: service.ReadOptions{Wait: 1}, Scope: registrystate.Scope{Service: "web"}}
-			return r.Respond(q, nil, func(*registry.Catalog) error {
+			return r.Respond(q, nil, func(*registry.View) error {
 				return r.Detach(func() error {
 					working.Add(1)
 					<-r.Context().Done()

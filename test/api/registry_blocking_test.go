@@ -146,7 +146,7 @@ func TestEqualBlockingQueriesShareTheirResponse(t *testing.T) {
 		list := func(r *api.Request) error {
 			after, _, _ := r.Query.Number("index")
 			q := registry.ListQuery(service.ReadOptions{After: after, Wait: time.Minute}, registry.Selection{}, false)
-			return r.Respond(q, nil, func(v *registry.Catalog) error {
+			return r.Respond(q, nil, func(v *registry.View) error {
 				encodings.Add(1)
 				for in := range v.All() {
 					r.Out = append(r.Out, in.Name+" "...)
@@ -197,7 +197,7 @@ func TestBlockingQueriesOfDifferentStatesShareTheirResponse(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		encodings, resume := 0, make(chan struct{})
 		count := func(r *api.Request) error {
-			return r.Respond(registry.InstancesQuery("web", service.ReadOptions{Wait: time.Minute}), nil, func(v *registry.Catalog) error {
+			return r.Respond(registry.InstancesQuery("web", service.ReadOptions{Wait: time.Minute}), nil, func(v *registry.View) error {
 				encodings++
 				<-resume
 				r.Out = fmt.Append(r.Out, v.Service("web").Instances)

@@ -188,7 +188,7 @@ func hiding(t *testing.T, name, rules string) (routes []string, ask func(method,
 }
 
 // Two nodes differ only in the name of their hidden data. A token asks both for the name that one
-// has, on every route. No request registers an id, removes one from the catalog, or ties a session
+// has, on every route. No request registers an id, removes one from the registry, or ties a session
 // to one: docs/reference/security.md has these exceptions.
 func TestHiddenDataLooksLikeMissingData(t *testing.T) {
 	t.Parallel()

@@ -206,7 +206,7 @@ func TestSurfacesAgreeOnHealth(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.Started(t, clustertest.Options{})
 		var members []surfaces
-		var catalogs []*reconcile.Catalog
+		var catalogs []*reconcile.Runner
 		for _, n := range c.Nodes {
 			catalogs = append(catalogs, reconcile.Start(n.Store, reconcile.Config{Name: n.ID()}, hclog.NewNullLogger()))
 			defer catalogs[len(catalogs)-1].Close()

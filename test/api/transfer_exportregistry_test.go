@@ -188,7 +188,7 @@ func TestAnImportRefusesRedactedChecks(t *testing.T) {
 	}
 }
 
-// A client that runs a check itself reads its definition from the catalog.
+// A client that runs a check itself reads its definition from the registry.
 func TestOnlyOwnersReadTheSecretsOfChecksInV1(t *testing.T) {
 	t.Parallel()
 	s := apitest.StartMember(t, service.Config{ACL: true})

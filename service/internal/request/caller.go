@@ -36,7 +36,7 @@ type Origin interface {
 	// FromThisMachine reports whether the client runs on the node's machine.
 	FromThisMachine() bool
 	// Remote reports whether the client counts as running on another machine, which decides on the
-	// node of its registrations (catalog.Registry.AgentOf).
+	// node of its registrations (registry.Registry.AgentOf).
 	// Unlike FromThisMachine it takes all addresses of the machine as local.
 	Remote() bool
 	// Address returns the IP address of a remote client's host. The error says why it is unknown.

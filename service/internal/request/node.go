@@ -74,7 +74,7 @@ type View interface {
 	// Scan and ScanVersions visit stored keys from start on; mvcc.ErrStop ends them.
 	Scan(prefix, start []byte, fn func(key, value []byte) error) error
 	ScanVersions(prefix, start []byte, fn func(key []byte, version uint64) error) error
-	// Instance, Node and NodeCheck read one record without its leases; see registry.View. A Catalog
+	// Instance, Node and NodeCheck read one record without its leases; see registry.View. A query
 	// has all other reads of the registry.
 	Instance(name, id string) (*record.Service, error)
 	Node(id string) (*record.Node, error)

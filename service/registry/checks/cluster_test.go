@@ -57,7 +57,7 @@ func runOn(t *testing.T, n *raftstoretest.Node) *Runner {
 	return r
 }
 
-// setNode stores the record of a node, as package catalog does.
+// setNode stores the record of a node, as package reconcile does.
 func setNode(t *testing.T, via *raftstoretest.Node, n *record.Node) {
 	t.Helper()
 	n.Name = n.Id

@@ -23,8 +23,8 @@ type members struct {
 	all, present, responded []string
 }
 
-func newMembers(c *Catalog) *members {
-	m := &members{log: c.log, node: c.node, watch: contact.NewWatch(c.node, c.lostAfter)}
+func newMembers(r *Runner) *members {
+	m := &members{log: r.log, node: r.node, watch: contact.NewWatch(r.node, r.lostAfter)}
 	m.due()
 	return m
 }

@@ -41,29 +41,29 @@ type trigger struct {
 var retry = trigger{after: time.Nanosecond}
 
 // runReconciler runs a reconciler until ctx ends, at most once every c.every.
-func (c *Catalog) runReconciler(ctx context.Context, d reconciler) {
+func (r *Runner) runReconciler(ctx context.Context, d reconciler) {
 	pause := time.Duration(0)
 	for ctx.Err() == nil {
-		index, next, err := c.runOnce(ctx, d)
+		index, next, err := r.runOnce(ctx, d)
 		if err == nil {
 			pause = 0
-			_ = sleep.For(ctx, c.every)
-			c.await(ctx, d, index, next)
+			_ = sleep.For(ctx, r.every)
+			r.await(ctx, d, index, next)
 			continue
 		}
-		pause = min(max(2*pause, c.every), maxPause)
+		pause = min(max(2*pause, r.every), maxPause)
 		if raftstore.NotApplied(err) { // there is no leader yet, for example
-			c.log.Debug("cannot run yet; retrying", "reconciler", d.name, "error", err)
+			r.log.Debug("cannot run yet; retrying", "reconciler", d.name, "error", err)
 		} else if ctx.Err() == nil {
-			c.log.Warn("failed; retrying", "reconciler", d.name, "error", err)
+			r.log.Warn("failed; retrying", "reconciler", d.name, "error", err)
 		}
 		_ = sleep.For(ctx, pause)
 	}
 }
 
 // runOnce runs a reconciler on the newest state of this node.
-func (c *Catalog) runOnce(ctx context.Context, d reconciler) (index uint64, next trigger, err error) {
-	v, err := c.node.FSM().Registry().Open()
+func (r *Runner) runOnce(ctx context.Context, d reconciler) (index uint64, next trigger, err error) {
+	v, err := r.node.FSM().Registry().Open()
 	if err != nil {
 		return 0, next, err
 	}
@@ -75,13 +75,13 @@ func (c *Catalog) runOnce(ctx context.Context, d reconciler) (index uint64, next
 	}
 	v.Close()
 	if err == nil {
-		err = c.propose(ctx, todo)
+		err = r.propose(ctx, todo)
 	}
 	return index, next, err
 }
 
 // await waits for the trigger of a reconciler.
-func (c *Catalog) await(ctx context.Context, d reconciler, index uint64, next trigger) {
+func (r *Runner) await(ctx context.Context, d reconciler, index uint64, next trigger) {
 	ctx, cancel := context.WithCancel(ctx)
 	var waits sync.WaitGroup
 	defer waits.Wait()
@@ -91,7 +91,7 @@ func (c *Catalog) await(ctx context.Context, d reconciler, index uint64, next tr
 		defer timer.Stop()
 	}
 	waits.Go(func() {
-		_ = c.node.FSM().WaitChange(ctx, index, next.changes...) // after an error the state is read again, too
+		_ = r.node.FSM().WaitChange(ctx, index, next.changes...) // after an error the state is read again, too
 		cancel()
 	})
 	if d.due == nil {
@@ -99,40 +99,40 @@ func (c *Catalog) await(ctx context.Context, d reconciler, index uint64, next tr
 		return
 	}
 	for !d.due() {
-		if sleep.For(ctx, c.every) != nil {
+		if sleep.For(ctx, r.every) != nil {
 			return
 		}
 	}
 }
 
 // watchLeadership runs the leader's reconcilers while this node leads.
-func (c *Catalog) watchLeadership() {
-	for c.ctx.Err() == nil {
-		changed := c.node.LeaderChanges()
-		if c.node.IsLeader() {
-			c.lead()
+func (r *Runner) watchLeadership() {
+	for r.ctx.Err() == nil {
+		changed := r.node.LeaderChanges()
+		if r.node.IsLeader() {
+			r.lead()
 			continue
 		}
 		select {
 		case <-changed:
-		case <-c.ctx.Done():
+		case <-r.ctx.Done():
 		}
 	}
 }
 
 // lead returns when this node no longer leads. A new leader inherits no in-memory state from
 // earlier ones.
-func (c *Catalog) lead() {
-	ctx, cancel := context.WithCancel(c.ctx)
+func (r *Runner) lead() {
+	ctx, cancel := context.WithCancel(r.ctx)
 	var reconcilers sync.WaitGroup
 	defer reconcilers.Wait()
 	defer cancel()
-	for _, d := range []reconciler{newMembers(c).reconciler(), c.sessionReconciler(), newOverdue(c.log).reconciler()} {
-		reconcilers.Go(func() { c.runReconciler(ctx, d) })
+	for _, d := range []reconciler{newMembers(r).reconciler(), r.sessionReconciler(), newOverdue(r.log).reconciler()} {
+		reconcilers.Go(func() { r.runReconciler(ctx, d) })
 	}
 	for ctx.Err() == nil {
-		changed := c.node.LeaderChanges()
-		if !c.node.IsLeader() {
+		changed := r.node.LeaderChanges()
+		if !r.node.IsLeader() {
 			return
 		}
 		select {

@@ -17,12 +17,12 @@ import (
 
 // register keeps the record of this node up to date. The state may lag: then the proposal does not
 // apply, and register runs again when the missing change arrives.
-func (c *Catalog) register(v view) ([]proposal, trigger, error) {
-	if !slices.Contains(c.members(), c.node.NodeID()) { // a node that was removed must not register itself again
+func (r *Runner) register(v view) ([]proposal, trigger, error) {
+	if !slices.Contains(r.members(), r.node.NodeID()) { // a node that was removed must not register itself again
 		return nil, retry, nil
 	}
-	have := v.registered(c.node.NodeID())
-	want := c.self(v, have)
+	have := v.registered(r.node.NodeID())
+	want := r.self(v, have)
 	next := trigger{changes: []fsm.Filter{{Nodes: true}}}
 	if have != nil && proto.Equal(have, want) {
 		return nil, next, nil
@@ -31,22 +31,22 @@ func (c *Catalog) register(v view) ([]proposal, trigger, error) {
 }
 
 // members returns the ids of the cluster's members.
-func (c *Catalog) members() (ids []string) {
-	for _, s := range c.node.Servers() {
+func (r *Runner) members() (ids []string) {
+	for _, s := range r.node.Servers() {
 		ids = append(ids, s.ID)
 	}
 	return ids
 }
 
 // self returns the record that this node should have. have is the one that it has, or nil.
-func (c *Catalog) self(v view, have *record.Node) *record.Node {
-	id := c.node.NodeID()
-	host, _, _ := net.SplitHostPort(c.node.Addr())
-	want := &record.Node{Id: id, Name: c.cfg.Name, Address: cmp.Or(host, "127.0.0.1"), Uuid: uuidOf(id), Member: true}
+func (r *Runner) self(v view, have *record.Node) *record.Node {
+	id := r.node.NodeID()
+	host, _, _ := net.SplitHostPort(r.node.Addr())
+	want := &record.Node{Id: id, Name: r.cfg.Name, Address: cmp.Or(host, "127.0.0.1"), Uuid: uuidOf(id), Member: true}
 	if record.NamesShared(want.Name) || taken(v, have, id, want.Name) {
 		want.Name = withSuffix(want.Name, "-"+id)
 	}
-	want.Meta = record.PairsOf(c.cfg.Meta)
+	want.Meta = record.PairsOf(r.cfg.Meta)
 	want.CreateIndex, want.ModifyIndex = have.GetCreateIndex(), have.GetModifyIndex()
 	want.Lost = have.GetMember() && have.Lost // only the leader sets Lost
 	want.LostTime = have.GetLostTime()

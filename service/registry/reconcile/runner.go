@@ -1,5 +1,5 @@
-// Package reconcile keeps the records of the cluster's members up to date, and acts on the health of
-// nodes and checks: it ends sessions and deregisters instances. DESIGN.md has the details.
+// Package reconcile keeps the records of the cluster's members up to date, and acts on the health
+// of nodes and checks: it ends sessions and deregisters instances. DESIGN.md has the details.
 //
 // This package is not meant for other modules: its API may change in any release.
 package reconcile
@@ -21,7 +21,7 @@ import (
 	"github.com/neogan74/konsul/service/registry/internal/contact"
 )
 
-// Node is the part of the node that the catalog uses; *raftstore.Store implements it.
+// Node is the part of the node that the reconcilers use; *raftstore.Store implements it.
 type Node interface {
 	contact.Node
 	// Addr returns the host:port at which other nodes reach this one.
@@ -51,8 +51,8 @@ const (
 	maxPause = 30 * time.Second
 )
 
-// Catalog runs the reconcilers from Start to Close.
-type Catalog struct {
+// Runner runs the reconcilers from Start to Close.
+type Runner struct {
 	node Node
 	cfg  Config
 	log  hclog.Logger
@@ -66,46 +66,46 @@ type Catalog struct {
 
 // Start registers this node as soon as it is a member of a cluster, and runs the leader's
 // reconcilers while it leads.
-func Start(node Node, cfg Config, log hclog.Logger) *Catalog {
-	c := newCatalog(node, cfg, log)
-	c.start()
-	return c
+func Start(node Node, cfg Config, log hclog.Logger) *Runner {
+	r := newRunner(node, cfg, log)
+	r.start()
+	return r
 }
 
-func newCatalog(node Node, cfg Config, log hclog.Logger) *Catalog {
-	c := &Catalog{node: node, cfg: cfg, log: log.Named("catalog"), lostAfter: lostAfter, every: every}
-	c.ctx, c.cancel = context.WithCancel(context.Background())
-	return c
+func newRunner(node Node, cfg Config, log hclog.Logger) *Runner {
+	r := &Runner{node: node, cfg: cfg, log: log.Named("catalog"), lostAfter: lostAfter, every: every}
+	r.ctx, r.cancel = context.WithCancel(context.Background())
+	return r
 }
 
-func (c *Catalog) start() {
-	c.wg.Go(func() {
-		c.awaitMembership()
-		c.runReconciler(c.ctx, reconciler{name: "registering this node", plan: c.register})
+func (r *Runner) start() {
+	r.wg.Go(func() {
+		r.awaitMembership()
+		r.runReconciler(r.ctx, reconciler{name: "registering this node", plan: r.register})
 	})
-	c.wg.Go(c.watchLeadership)
+	r.wg.Go(r.watchLeadership)
 }
 
 // awaitMembership waits until this node is a member, or until Close. It notices a new cluster at
-// its first election. The reconciler would pause for c.every, while requests to the catalog wait.
-func (c *Catalog) awaitMembership() {
-	for c.ctx.Err() == nil {
-		changed := c.node.LeaderChanges()
-		if slices.Contains(c.members(), c.node.NodeID()) {
+// its first election. The reconciler would pause for r.every, while requests to the registry wait.
+func (r *Runner) awaitMembership() {
+	for r.ctx.Err() == nil {
+		changed := r.node.LeaderChanges()
+		if slices.Contains(r.members(), r.node.NodeID()) {
 			return
 		}
 		select {
 		case <-changed:
-		case <-time.After(c.every):
-		case <-c.ctx.Done():
+		case <-time.After(r.every):
+		case <-r.ctx.Done():
 		}
 	}
 }
 
 // Close stops the reconcilers and waits for them. Call it before the node is closed.
-func (c *Catalog) Close() {
-	c.cancel()
-	c.wg.Wait()
+func (r *Runner) Close() {
+	r.cancel()
+	r.wg.Wait()
 }
 
 // proposal is a command for the log.
@@ -120,7 +120,7 @@ const maxProposals = 16
 // propose replicates commands, waits for all of them, and returns the first error. A failed
 // expectation and a missing record are not errors: the state has changed, and that runs the
 // reconciler again.
-func (c *Catalog) propose(ctx context.Context, all []proposal) error {
+func (r *Runner) propose(ctx context.Context, all []proposal) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxProposals)
 	for _, p := range all {
@@ -128,16 +128,16 @@ func (c *Catalog) propose(ctx context.Context, all []proposal) error {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			return c.apply(ctx, p)
+			return r.apply(ctx, p)
 		})
 	}
 	return group.Wait()
 }
 
-func (c *Catalog) apply(ctx context.Context, p proposal) error {
+func (r *Runner) apply(ctx context.Context, p proposal) error {
 	ctx, cancel := context.WithTimeout(ctx, proposalTime)
 	defer cancel()
-	res, err := c.node.Apply(ctx, p.t, p.m, "")
+	res, err := r.node.Apply(ctx, p.t, p.m, "")
 	if err != nil {
 		return err
 	}

@@ -21,10 +21,10 @@ import (
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
-// run runs the catalog on a node until the test ends or stop is called.
+// run runs the reconcilers on a node until the test ends or stop is called.
 func run(t *testing.T, n *raftstoretest.Node, cfg Config) (stop func()) {
 	t.Helper()
-	c := newCatalog(n.Store, cfg, hclog.NewNullLogger())
+	c := newRunner(n.Store, cfg, hclog.NewNullLogger())
 	c.lostAfter, c.every = time.Second, 20*time.Millisecond
 	c.start()
 	t.Cleanup(c.Close)
@@ -95,11 +95,11 @@ func sessions(t *testing.T, n *raftstoretest.Node) (ids []string) {
 func TestANewNodeRegistersAtItsFirstElection(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := raftstoretest.Start(t, raftstoretest.Config(t, "n1"))
-		c := newCatalog(n.Store, Config{Name: "host"}, hclog.NewNullLogger())
+		c := newRunner(n.Store, Config{Name: "host"}, hclog.NewNullLogger())
 		c.every = time.Hour
 		c.start()
 		t.Cleanup(c.Close)
-		synctest.Wait() // the catalog finds no cluster
+		synctest.Wait() // the runner finds no cluster
 
 		self := raftstore.Server{ID: n.ID, Address: n.Store.Addr(), Voter: true}
 		require.NoError(t, n.Store.Bootstrap(raftstoretest.ClusterID, []raftstore.Server{self}))
@@ -286,7 +286,7 @@ func TestSessionsEndAlthoughTheirChecksHaveRecovered(t *testing.T) {
 			register(name)
 			create(name, name)
 		}
-		c := newCatalog(n.Store, Config{}, hclog.NewNullLogger())
+		c := newRunner(n.Store, Config{}, hclog.NewNullLogger())
 		left := func(want ...string) {
 			t.Helper()
 			_, _, err := c.runOnce(t.Context(), reconciler{plan: c.endSessions})

@@ -10,21 +10,21 @@ import (
 
 // sessionReconciler returns the reconciler for endSessions. A revocation wakes no watcher, so the
 // reconciler also runs after each change of the tokens.
-func (c *Catalog) sessionReconciler() reconciler {
-	seen, _ := c.node.FSM().ACL()
+func (r *Runner) sessionReconciler() reconciler {
+	seen, _ := r.node.FSM().ACL()
 	tokensChanged := func() bool {
 		before := seen
-		seen, _ = c.node.FSM().ACL()
+		seen, _ = r.node.FSM().ACL()
 		return seen != before
 	}
-	return reconciler{name: "ending sessions", plan: c.endSessions, due: tokensChanged}
+	return reconciler{name: "ending sessions", plan: r.endSessions, due: tokensChanged}
 }
 
 // endSessions ends the sessions whose owners are revoked, or whose checks are critical or gone. It
 // also ends them if the check has recovered since: a service that restarts may have registered its
 // check again before the reconciler runs. The same holds for an owner with a new token.
-func (c *Catalog) endSessions(v view) (todo []proposal, next trigger, err error) {
-	members := c.members()
+func (r *Runner) endSessions(v view) (todo []proposal, next trigger, err error) {
+	members := r.members()
 	revoked, err := readRevocations(v)
 	if err != nil {
 		return nil, next, err
@@ -38,10 +38,10 @@ func (c *Catalog) endSessions(v view) (todo []proposal, next trigger, err error)
 		onNodes = onNodes || len(s.NodeChecks) > 0
 		onServices = onServices || len(s.ServiceChecks) > 0
 		if check, failed := v.FailedCheck(s, s.CreateIndex, members...); failed {
-			c.log.Info("ending a session whose check was critical or removed", "session", s.Id, "name", s.Name, "node", s.Node, "check", check)
+			r.log.Info("ending a session whose check was critical or removed", "session", s.Id, "name", s.Name, "node", s.Node, "check", check)
 			todo = append(todo, proposal{command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: s.Id, Author: command.AuthorCheck}})
 		} else if revoked.ends(s) {
-			c.log.Info("ending a session whose owner was revoked", "session", s.Id, "name", s.Name, "owner", s.Owner)
+			r.log.Info("ending a session whose owner was revoked", "session", s.Id, "name", s.Name, "owner", s.Owner)
 			todo = append(todo, proposal{command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: s.Id, Author: command.AuthorRevocation}})
 		}
 		return nil

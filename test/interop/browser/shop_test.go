@@ -15,7 +15,7 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// shopHosts are the machines of the shop. They exist only in the catalog.
+// shopHosts are the machines of the shop. They exist only in the registry.
 var shopHosts = map[string]struct {
 	address  string
 	zone     string

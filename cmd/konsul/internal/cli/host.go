@@ -67,8 +67,8 @@ func hostReload(f *kvFlags) *cobra.Command {
 func hostLeave(f *kvFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "leave",
-		Short: "Take the host out of the catalog, and stop its agent",
-		Long: "Remove the host from the catalog, end its sessions, and stop its agent. If the\n" +
+		Short: "Take the host out of the registry, and stop its agent",
+		Long: "Remove the host from the registry, end its sessions, and stop its agent. If the\n" +
 			"servers do not confirm the removal, the command fails, but the agent still\n" +
 			"stops. Its next start registers the host and its services again.",
 		Example: "  konsul host leave\n  konsul host leave --token-file /etc/konsul/host.token",

@@ -17,7 +17,7 @@ import (
 )
 
 // With these defaults every broker registers the same id, without an address, at localhost:8500.
-// It takes the names of its peers from the names of their nodes in the catalog.
+// It takes the names of its peers from the names of their nodes in the registry.
 //
 // The second line repeats a default. Without any setting of cluster_formation.consul, the plugin
 // registers the broker but never asks for its peers.
