@@ -12,42 +12,54 @@ import (
 	"github.com/neogan74/konsul/internal/spelling"
 )
 
-// commandHints maps commands of other tools, and common mistakes, to Konsul's commands. Names of
-// two words have precedence.
+// commandHints maps the common commands of consul and etcdctl to Konsul's commands. Names of two
+// words have precedence.
 var commandHints = map[string]string{
-	"get": "kv get", "put": "kv put", "set": "kv put", "list": "kv list", "ls": "kv list", "keys": "kv list", "scan": "kv list", "watch": "kv watch",
-	"delete": "kv delete", "del": "kv delete", "rm": "kv delete", "unset": "kv delete",
-	"kv set": "kv put", "kv ls": "kv list", "kv keys": "kv list", "kv del": "kv delete", "kv rm": "kv delete", "kv export": "export", "kv import": "import",
-	"status": "cluster status", "info": "cluster status", "endpoint": "cluster status", "endpoint health": "health", "endpoint status": "cluster status",
-	"peers": "cluster peers", "members": "cluster peers", "nodes": "cluster peers", "member": "cluster peers", "member list": "cluster peers", "operator raft": "cluster peers",
-	"member add": "cluster join", "member remove": "cluster leave", "move-leader": "cluster transfer",
-	"leader": "cluster leader", "join": "cluster join", "transfer": "cluster transfer",
-	"server": "agent", "start": "agent",
-	"snapshot": "backup save", "snapshot save": "backup save", "snapshot restore": "backup restore", "snapshot inspect": "backup inspect", "snapshot status": "backup inspect",
-	"cluster save": "backup save", "restore": "backup restore", "backups": "backup list", "save": "backup save", "dump": "export",
-	"services": "service list", "catalog": "service list", "catalog services": "service list", "catalog nodes": "cluster peers",
-	"register": "service register", "deregister": "service deregister", "heartbeat": "service heartbeat", "services register": "service register", "services deregister": "service deregister",
-	"kv exists": "kv get", "kv cat": "kv get", "kv changes": "kv log", "kv find": "kv list --contains TEXT",
-	"exists": "kv get", "getset": "kv put KEY VALUE --cas INDEX", "setnx": "kv put KEY VALUE --cas 0",
-	"incr": "kv add KEY 1", "decr": "kv add KEY -1", "incrby": "kv add", "kv incr": "kv add KEY 1", "kv decr": "kv add KEY -1",
-	"setex": "kv put KEY VALUE --ttl 10s", "expire": "kv put KEY VALUE --ttl 10s", "ttl": "kv get KEY --detail", "history": "kv history KEY",
-	"mset": "txn", "multi": "txn", "subscribe": "kv watch", "psubscribe": "kv watch", "ping": "health",
-	"cluster remove": "cluster leave", "cluster rm": "cluster leave", "cluster add": "cluster join", "cluster list": "cluster peers", "cluster members": "cluster peers", "cluster nodes": "cluster peers",
-	"cluster health": "health", "cluster info": "cluster status", "service ls": "service list", "service add": "service register", "service delete": "service deregister", "service remove": "service deregister",
-	"session ls": "session list", "session delete": "session destroy", "session rm": "session destroy", "backup create": "backup save", "backup ls": "backup list",
-	"force-leave": "cluster leave", "validate": "agent --print-config", "undo": "kv rollback", "rollback": "kv rollback", "kv undo": "kv rollback",
-	"log": "kv log", "changes": "kv log", "diff": "kv diff", "apply": "kv apply", "kv revert": "kv rollback",
-	"compact": "cluster compact", "compaction": "cluster compact", "defrag": "cluster compact", "bgrewriteaof": "cluster compact",
-	"auth": "acl", "auth enable": "acl bootstrap", "user": "acl token", "user add": "acl token create", "role": "acl policy", "role add": "acl policy set", "token": "acl token", "policy": "acl policy",
-	"acl init": "acl bootstrap", "acl whoami": "acl self", "acl role": "acl policy", "policy create": "acl policy set", "policy update": "acl policy set", "policy read": "acl policy get", "policy ls": "acl policy list",
-	"login": "acl login", "logout": "acl logout", "acl auth-method": "acl login-rule", "acl binding-rule": "acl login-rule",
-	"token read": "acl token get", "token ls": "acl token list", "token add": "acl token create", "token revoke": "acl token delete",
-	"sessions": "session list", "lease": "session create", "lease grant": "session create", "lease revoke": "session destroy", "lease list": "session list", "elect": "lock",
+	// consul
+	"catalog":             "service list",
+	"catalog nodes":       "cluster peers",
+	"force-leave":         "cluster leave",
+	"info":                "cluster status",
+	"join":                "cluster join",
+	"kv export":           "export",
+	"kv import":           "import",
+	"login":               "acl login",
+	"members":             "cluster peers",
+	"operator raft":       "cluster peers",
+	"policy create":       "acl policy set",
+	"policy read":         "acl policy get",
+	"policy update":       "acl policy set",
+	"services":            "service list",
+	"services deregister": "service deregister",
+	"services register":   "service register",
+	"token read":          "acl token get",
+	"validate":            "agent --print-config",
+
+	// etcdctl
+	"compaction":      "cluster compact",
+	"defrag":          "cluster compact",
+	"del":             "kv delete",
+	"endpoint":        "cluster status",
+	"endpoint health": "health",
+	"get":             "kv get",
+	"kv del":          "kv delete",
+	"lease":           "session",
+	"member":          "cluster peers",
+	"member add":      "cluster join",
+	"member remove":   "cluster leave",
+	"move-leader":     "cluster transfer",
+	"put":             "kv put",
+
+	// both
+	"snapshot":         "backup save",
+	"snapshot inspect": "backup inspect",
+	"snapshot restore": "backup restore",
+	"snapshot status":  "backup inspect",
+	"watch":            "kv watch",
 }
 
-// absent maps commands of other tools that have no equivalent here to what to do instead.
+// absent maps commands of consul that have no single equivalent here to what to do instead.
 var absent = map[string]string{
-	"stop": "send SIGTERM to the node's process", "shutdown": "send SIGTERM to the node's process",
 	"leave":  "for a host agent, use `konsul host leave`; for a server, `konsul cluster leave`",
 	"reload": "for a host agent, use `konsul host reload`; for a server, send SIGHUP to the node's process: it reads the log level again; other options need a restart",
 }

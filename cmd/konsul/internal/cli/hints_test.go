@@ -25,16 +25,14 @@ func TestOnlyTheDefaultAddressSuggestsStartingANode(t *testing.T) {
 // TestHints checks the hints for commands and flags of other tools.
 func TestHints(t *testing.T) {
 	for args, says := range map[string]string{
-		"SET k v":                    "did you mean `konsul kv put`?",
-		"ttl k":                      "did you mean `konsul kv get KEY --detail`?",
-		"setnx k v":                  "did you mean `konsul kv put KEY VALUE --cas 0`?",
+		"PUT k v":                    "did you mean `konsul kv put`?",
+		"ttl k":                      `unknown command "ttl" (see`,
 		"force-leave n4":             "did you mean `konsul cluster leave`?",
-		"acl token revoke x":         "did you mean `konsul acl token delete`?",
+		"acl token read x":           "did you mean `konsul acl token get`?",
 		"kv get k --token s3cret":    "name that with --token-file",
 		"compaction 3":               "konsul cluster compact",
 		"event x":                    `unknown command "event" (see`,
-		"cluster remove n4":          "did you mean `konsul cluster leave`?",
-		"kv cat k":                   "did you mean `konsul kv get`?",
+		"member remove n4":           "did you mean `konsul cluster leave`?",
 		"kv del --prefix app/":       "did you mean `konsul kv delete`?",
 		"kv get -detailed k":         "did you mean --detail?",
 		"kv put -cas k v":            "did you mean --cas?",
