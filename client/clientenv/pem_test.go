@@ -1,4 +1,4 @@
-package pemfile_test
+package clientenv_test
 
 import (
 	"os"
