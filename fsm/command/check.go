@@ -2,6 +2,7 @@ package command
 
 import (
 	"fmt"
+	"reflect"
 
 	"google.golang.org/protobuf/proto"
 
@@ -35,6 +36,18 @@ var messages = map[Type]proto.Message{
 	Type_TYPE_NODE_DELETE:     (*NodeDelete)(nil),
 	Type_TYPE_USER_EVENT:      (*UserEvent)(nil),
 }
+
+// types is the inverse of messages.
+var types = func() map[reflect.Type]Type {
+	types := make(map[reflect.Type]Type, len(messages))
+	for t, m := range messages {
+		types[reflect.TypeOf(m)] = t
+	}
+	return types
+}()
+
+// TypeOf returns the type of the entry whose payload is m; TYPE_UNSPECIFIED if m is not a command.
+func TypeOf(m proto.Message) Type { return types[reflect.TypeOf(m)] }
 
 // New returns an empty payload message for a type of entry; nil if the type is
 // unknown.

@@ -17,58 +17,24 @@ import (
 // proposing the message; every valid message can be applied. Errors:
 // *LimitError, *InvalidError.
 func Validate(t Type, m proto.Message) error {
+	want := TypeOf(m)
+	if want == Type_TYPE_UNSPECIFIED {
+		return &InvalidError{Field: "command", Problem: fmt.Sprintf("%T is not a command", m)}
+	}
+	if t != want {
+		return &InvalidError{Field: "command type", Problem: fmt.Sprintf("is %v but the message is for %v", t, want)}
+	}
 	var err error
 	switch m := m.(type) {
-	case *Txn:
-		err = expect(t, Type_TYPE_TXN, m.validate)
-	case *ClusterInit:
-		err = expect(t, Type_TYPE_CLUSTER_INIT, m.validate)
-	case *MemberSet:
-		err = expect(t, Type_TYPE_MEMBER_SET, m.validate)
-	case *MemberRemove:
-		err = expect(t, Type_TYPE_MEMBER_REMOVE, m.validate)
-	case *Tick:
-		err = expect(t, Type_TYPE_TICK, func() error { return nil })
+	case *Tick, *BackupMark, *HistoryDrop: // every value is valid
 	case *record.Service:
-		err = expect(t, Type_TYPE_SERVICE_SET, func() error { return validateService(m) })
-	case *ServiceDelete:
-		err = expect(t, Type_TYPE_SERVICE_DELETE, m.validate)
-	case *Heartbeat:
-		err = expect(t, Type_TYPE_HEARTBEAT, m.validate)
-	case *CheckSet:
-		err = expect(t, Type_TYPE_CHECK_SET, m.validate)
-	case *CheckDelete:
-		err = expect(t, Type_TYPE_CHECK_DELETE, m.validate)
-	case *CheckUpdate:
-		err = expect(t, Type_TYPE_CHECK_UPDATE, m.validate)
-	case *SessionCreate:
-		err = expect(t, Type_TYPE_SESSION_CREATE, m.validate)
-	case *SessionRenew:
-		err = expect(t, Type_TYPE_SESSION_RENEW, m.validate)
-	case *SessionDestroy:
-		err = expect(t, Type_TYPE_SESSION_DESTROY, m.validate)
-	case *BackupMark:
-		err = expect(t, Type_TYPE_BACKUP_MARK, func() error { return nil })
-	case *LockDelayEnd:
-		err = expect(t, Type_TYPE_LOCK_DELAY_END, m.validate)
-	case *HistoryDrop:
-		err = expect(t, Type_TYPE_HISTORY_DROP, func() error { return nil })
-	case *FormatRaise:
-		err = expect(t, Type_TYPE_FORMAT_RAISE, m.validate)
-	case *Acl:
-		err = expect(t, Type_TYPE_ACL, m.validate)
-	case *Restore:
-		err = expect(t, Type_TYPE_RESTORE, m.validate)
-	case *Batch:
-		err = expect(t, Type_TYPE_BATCH, m.validate)
+		err = validateService(m)
 	case *record.Node:
-		err = expect(t, Type_TYPE_NODE_SET, func() error { return validateNode(m) })
-	case *NodeDelete:
-		err = expect(t, Type_TYPE_NODE_DELETE, m.validate)
-	case *UserEvent:
-		err = expect(t, Type_TYPE_USER_EVENT, m.validate)
+		err = validateNode(m)
+	case interface{ validate() error }:
+		err = m.validate()
 	default:
-		err = &InvalidError{Field: "command", Problem: fmt.Sprintf("%T is not a command", m)}
+		err = &InvalidError{Field: "command", Problem: fmt.Sprintf("%T has no validation", m)}
 	}
 	if err != nil {
 		return err
@@ -77,13 +43,6 @@ func Validate(t Type, m proto.Message) error {
 		return &LimitError{What: "entry bytes", Limit: MaxEntryBytes, Got: size}
 	}
 	return nil
-}
-
-func expect(got, want Type, validate func() error) error {
-	if got != want {
-		return &InvalidError{Field: "command type", Problem: fmt.Sprintf("is %v but the message is for %v", got, want)}
-	}
-	return validate()
 }
 
 func (m *Txn) validate() error {
