@@ -49,7 +49,7 @@ func (r *reconciler) raiseFormat(ctx context.Context) error {
 	if format <= r.store.Format() {
 		return nil
 	}
-	res, err := r.store.Apply(ctx, command.Type_TYPE_FORMAT_RAISE, &command.FormatRaise{Format: format}, "")
+	res, err := r.store.Apply(ctx, raftstore.Own("log format", &command.FormatRaise{Format: format}))
 	if err != nil || !res.Succeeded { // entries have no effect while a restore is in progress
 		return errors.Join(fmt.Errorf("the format of the log was not raised to %d: %v", format, res.GetCode()), err)
 	}

@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/raftstore"
@@ -30,7 +28,7 @@ type configurationStore interface {
 // memberStore is the part of the store that a memberTable uses.
 type memberStore interface {
 	configurationStore
-	Apply(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string) (*command.Result, error)
+	Apply(ctx context.Context, p raftstore.Proposal) (*command.Result, error)
 }
 
 // has reports whether this node's configuration has the node id.
@@ -62,7 +60,7 @@ func (t *memberTable) setRecord(ctx context.Context, have *record.Member, want *
 	if sameMember(have, want) {
 		return false, nil
 	}
-	if _, err := t.store.Apply(ctx, command.Type_TYPE_MEMBER_SET, want, ""); err != nil {
+	if _, err := t.store.Apply(ctx, raftstore.Own("membership", want)); err != nil {
 		return false, fmt.Errorf("recording member %s: %w", want.Id, err)
 	}
 	return true, nil
@@ -76,7 +74,7 @@ func sameMember(have *record.Member, want *command.MemberSet) bool {
 
 // dropRecord removes a member record. Leader only.
 func (t *memberTable) dropRecord(ctx context.Context, id string) error {
-	if _, err := t.store.Apply(ctx, command.Type_TYPE_MEMBER_REMOVE, &command.MemberRemove{Id: id}, ""); err != nil {
+	if _, err := t.store.Apply(ctx, raftstore.Own("membership", &command.MemberRemove{Id: id})); err != nil {
 		return fmt.Errorf("removing record of member %s: %w", id, err)
 	}
 	return nil

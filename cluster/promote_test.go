@@ -4,8 +4,6 @@ import (
 	"context"
 	"testing"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/raftstore"
@@ -19,7 +17,7 @@ type countingStore struct {
 }
 
 func (s *countingStore) AppliedIndex() uint64 { return s.applied }
-func (s *countingStore) Apply(context.Context, command.Type, proto.Message, string) (*command.Result, error) {
+func (s *countingStore) Apply(context.Context, raftstore.Proposal) (*command.Result, error) {
 	s.applied++
 	return &command.Result{Index: s.applied}, nil
 }

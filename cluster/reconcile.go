@@ -73,7 +73,7 @@ func (r *reconciler) reconcile(ctx context.Context) (busy bool, err error) {
 	defer cancel()
 	if r.store.FSM().ClusterID() == "" {
 		init := &command.ClusterInit{ClusterId: r.store.ClusterID()}
-		if _, err := r.store.Apply(ctx, command.Type_TYPE_CLUSTER_INIT, init, ""); err != nil {
+		if _, err := r.store.Apply(ctx, raftstore.Own("new cluster", init)); err != nil {
 			return true, fmt.Errorf("recording cluster id: %w", err)
 		}
 	}

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
@@ -72,7 +70,7 @@ type (
 	}
 	// state is the replicated state.
 	state interface {
-		Apply(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string) (*command.Result, error)
+		Apply(ctx context.Context, p raftstore.Proposal) (*command.Result, error)
 		FSM() *fsm.FSM
 		DB() *mvcc.DB
 		View(ctx context.Context, o raftstore.ReadOptions) (*mvcc.View, raftstore.ReadInfo, error)

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/peer"
@@ -69,7 +68,7 @@ func TestEveryRefusalOfTheStoreCrossesNodes(t *testing.T) {
 // restoring is the store of a leader that writes a member record, and then begins a restore.
 type restoring struct{ Store }
 
-func (restoring) Apply(context.Context, command.Type, proto.Message, string) (*command.Result, error) {
+func (restoring) Apply(context.Context, raftstore.Proposal) (*command.Result, error) {
 	return &command.Result{}, nil
 }
 

@@ -25,8 +25,7 @@ type entryTx struct {
 	work   work
 	access bool   // the entry may have changed policies or tokens
 	raised uint32 // the format to which the entry has raised the log; 0 = none
-	// operator is set if the entry may use the sessions of all owners. That includes the cluster's
-	// own entries, and all entries of a node that requires no tokens.
+	// operator is set if the header lets the entry use the sessions of all owners.
 	operator bool
 	// message is that of the entry's transaction, for its label.
 	message string

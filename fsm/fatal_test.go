@@ -1,16 +1,19 @@
 package fsm_test
 
 import (
+	"crypto/sha256"
 	"errors"
 	"testing"
 
 	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
 
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/logformat"
@@ -65,8 +68,8 @@ func TestAnEntryThatCannotBeAppliedEndsTheProcess(t *testing.T) {
 		"not a tick's":   append(raw(command.Type_TYPE_TICK, &command.Tick{}), protowire.AppendVarint(protowire.AppendTag(nil, 1, protowire.VarintType), 1)...),
 	} {
 		t.Run(name, func(t *testing.T) {
-			if err := command.CheckEntry(data, logformat.Newest); err == nil {
-				t.Error("the leader would propose it")
+			if err := command.CheckEntry(data, logformat.Newest); err == nil || errors.Is(err, command.ErrNoIdentity) {
+				t.Error("the leader would propose it, if it had an identity")
 			}
 			good := MustEncode(t, Command{Type: command.Type_TYPE_TXN, Message: txn(Set("a", "b"))})
 			cause := dies(t, func(f *fsm.FSM) {
@@ -76,6 +79,37 @@ func TestAnEntryThatCannotBeAppliedEndsTheProcess(t *testing.T) {
 				t.Errorf("died of %v", cause)
 			}
 		})
+	}
+}
+
+// Such an entry is from a development version, which applied it as an operator's. So it must be
+// neither applied nor refused.
+func TestAnEntryWithoutAnIdentityIsNoOperator(t *testing.T) {
+	token := tokenOf("shop", 0)
+	version := acl.Version([sha256.Size]byte(token.Sha256), 1, 0)
+	session := &command.SessionCreate{Id: "s"}
+	lock := &command.Txn{Then: []*command.Op{acquire("k", "s")}}
+	for _, use := range []proto.Message{
+		&command.SessionRenew{Id: "s"}, &command.SessionDestroy{Id: "s"}, lock, &command.Batch{Parts: []*command.Part{{Txn: lock}}},
+	} {
+		data, err := command.Encode(nil, command.TypeOf(use), use)
+		require.NoError(t, err)
+		require.ErrorIs(t, command.CheckEntry(data, logformat.Newest), command.ErrNoIdentity)
+		logWith := func(create Command) []*raft.Log {
+			return []*raft.Log{
+				{Index: 1, Data: MustEncode(t, Command{Type: command.Type_TYPE_ACL, Message: token})},
+				{Index: 2, Data: MustEncode(t, create)},
+				{Index: 3, Data: data},
+			}
+		}
+
+		create := Command{Type: command.Type_TYPE_SESSION_CREATE, Message: session}
+		results := New(t).ApplyBatch(logWith(create))
+		require.Equal(t, command.Result_OK, results[2].(*command.Result).Code, "%T on a session without an owner", use)
+
+		create.Token, create.TokenVersion = token.Id, version
+		cause := dies(t, func(f *fsm.FSM) { f.ApplyBatch(logWith(create)) })
+		require.ErrorIs(t, cause, command.ErrNoIdentity, "%T on a session with an owner", use)
 	}
 }
 

@@ -76,8 +76,11 @@ func applyEntry(tx *entryTx, data []byte, tokens *acl.State) (*command.Result, e
 		return &command.Result{Code: command.Result_ACCESS_CHANGED, Index: tx.Index()}, err
 	}
 	tx.author = name
-	tx.operator = !entry.Header.HasIdentity() || entry.Header.GetOperator()
+	tx.operator = entry.Header.GetOperator()
 	tx.quota = entry.Header.GetRegistryQuota()
+	if !entry.Header.HasIdentity() {
+		apply = withoutIdentity(apply)
+	}
 	apply = withinQuota(apply)
 	if key := entry.Header.GetIdempotencyKey(); key != "" {
 		return applyWithKey(tx, key, entry, apply)

@@ -54,7 +54,7 @@ func (s *Store) proposeACL(m *command.Acl, force bool) bool {
 			return true
 		}
 		changed := s.LeaderChanges()
-		res, err := s.Apply(context.Background(), command.Type_TYPE_ACL, m, "")
+		res, err := s.Apply(context.Background(), Own("first token", m))
 		switch {
 		case err != nil:
 			s.log.Debug("proposing the first token or its reset failed", "step", m.Step, "error", err)

@@ -23,7 +23,7 @@ import (
 func firstToken(t *testing.T, n *raftstoretest.Node, id string) command.Result_Code {
 	t.Helper()
 	hash := sha256.Sum256([]byte(id))
-	res, err := n.Store.Apply(t.Context(), command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_BOOTSTRAP, Id: id, Sha256: hash[:]}, "")
+	res, err := n.Store.Apply(t.Context(), raftstore.Own("test", &command.Acl{Step: command.Acl_BOOTSTRAP, Id: id, Sha256: hash[:]}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -149,7 +149,7 @@ func TestRestoresAndTokens(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.Nodes[2].Store.Restore(t.Context(), src, raftstore.RestoreOptions{WithACL: true}); err != nil {
+		if _, err := c.Nodes[2].Store.Restore(t.Context(), src, raftstore.RestoreOptions{By: acl.Unrestricted("test"), WithACL: true}); err != nil {
 			t.Fatal(err)
 		}
 		for _, n := range c.Nodes {
@@ -165,19 +165,39 @@ func TestAForwardedCommandKeepsItsIdentity(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		leader, follower := c.Leader(), c.Followers()[0]
-		as := func(id, policy string, typ command.Type, m proto.Message) command.Result_Code {
+		as := func(id, policy string, m proto.Message) command.Result_Code {
 			hash := sha256.Sum256([]byte(id))
 			create := &command.Acl{Step: command.Acl_CREATE_TOKEN, Id: id, Sha256: hash[:], Policies: []string{policy}}
-			_, err := leader.Store.Apply(t.Context(), command.Type_TYPE_ACL, create, "")
+			_, err := leader.Store.Apply(t.Context(), raftstore.Own("test", create))
 			require.NoError(t, err)
 			state, _ := leader.Store.FSM().ACL()
-			res, err := follower.Store.Apply(acl.NewContext(t.Context(), state.Of(state.Tokens[id])), typ, m, "")
+			res, err := follower.Store.Apply(t.Context(), raftstore.Proposal{Command: m, By: state.Of(state.Tokens[id])})
 			require.NoError(t, err)
 			return res.Code
 		}
 		destroy := &command.SessionDestroy{Id: "s"}
-		require.Equal(t, command.Result_OK, as("shop", acl.ReadOnly, command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "s"}))
-		require.Equal(t, command.Result_NOT_OWNER, as("mail", acl.ReadOnly, command.Type_TYPE_SESSION_DESTROY, destroy))
-		require.Equal(t, command.Result_OK, as("operator", acl.Management, command.Type_TYPE_SESSION_DESTROY, destroy))
+		require.Equal(t, command.Result_OK, as("shop", acl.ReadOnly, &command.SessionCreate{Id: "s"}))
+		require.Equal(t, command.Result_NOT_OWNER, as("mail", acl.ReadOnly, destroy))
+		require.Equal(t, command.Result_OK, as("operator", acl.Management, destroy))
+	})
+}
+
+func TestAProposalWithoutAnIdentityIsRefused(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 2)
+		leader := c.Leader().Store
+		before := leader.CommitIndex()
+		for name, by := range map[string]*acl.Identity{
+			"nil":              nil,
+			"zero":             {},
+			"only permissions": {Permissions: acl.Unrestricted("test").Permissions},
+			"an empty cause":   acl.Unrestricted(""),
+		} {
+			for _, n := range c.Nodes {
+				_, err := n.Store.Apply(t.Context(), raftstore.Proposal{Command: raftstoretest.Set("k", "v"), By: by})
+				require.ErrorIs(t, err, command.ErrNoIdentity, name)
+			}
+		}
+		require.Equal(t, before, leader.CommitIndex())
 	})
 }

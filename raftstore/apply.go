@@ -21,29 +21,30 @@ import (
 // Apply proposes a command and returns its result when the leader has applied it. It works on any
 // node: a follower forwards to the leader. It waits at most Config.ElectionWait for a leader. A
 // failed condition is a result, not an error. A command that exceeds the work limit of one entry
-// takes several; the result is their sum. If ctx has an identity (acl.NewContext) that has changed
-// when the first entry is applied, the result is ACCESS_CHANGED.
+// takes several; the result is their sum.
 //
-// Errors: *command.LimitError and *command.InvalidError before anything is done; those for which
-// NotApplied holds; ErrOutcomeUnknown, after which the command may have been applied or may still
-// be; mvcc.CompactedError if the idempotency key was used before and the values of the first result
-// are no longer in the history.
-func (s *Store) Apply(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string) (*command.Result, error) {
+// Errors: command.ErrNoIdentity, *command.LimitError and *command.InvalidError before anything is
+// done; those for which NotApplied holds; ErrOutcomeUnknown, after which the command may have been
+// applied or may still be; mvcc.CompactedError if the idempotency key was used before and the
+// values of the first result are no longer in the history.
+func (s *Store) Apply(ctx context.Context, p Proposal) (*command.Result, error) {
+	m := p.Command
+	t := command.TypeOf(m)
 	if err := command.Validate(t, m); err != nil {
 		return nil, err
 	}
 	if err := command.CheckFormat(t, m, s.Format()); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
-	data, err := command.Encode(commandHeader(ctx, idempotencyKey, command.QuotaFor(t, s.cfg.RegistryQuota)), t, m)
+	data, err := p.encode(t, s.cfg.RegistryQuota)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := s.withDeadline(ctx)
 	defer cancel()
-	res, err := s.applyAnywhere(ctx, data)
+	res, err := s.applyAnywhere(ctx, &p, data)
 	if err == nil && res.More {
-		res, err = s.applyRest(ctx, t, m, res)
+		res, err = s.applyRest(ctx, &p, res)
 	}
 	s.metrics.proposed(err)
 	if err == nil && res.WithoutValues {
@@ -73,13 +74,16 @@ const maxPause = 100 * time.Millisecond
 // returns the sum of the results. It pauses as long as an entry takes, so that other entries are
 // applied in between. If it fails a part is done, and repeating the command does the rest; the end
 // of a session continues by itself.
-func (s *Store) applyRest(ctx context.Context, t command.Type, m proto.Message, first *command.Result) (*command.Result, error) {
+func (s *Store) applyRest(ctx context.Context, p *Proposal, first *command.Result) (*command.Result, error) {
+	m := p.Command
 	if all, ok := m.(*command.ServiceDelete); ok {
 		// A retry under the same idempotency key must not remove instances that were registered
 		// later.
 		m = &command.ServiceDelete{Name: all.Name, Id: all.Id, UpTo: cmp.Or(all.UpTo, first.Index)}
 	}
-	data, err := command.Encode(nil, t, m)
+	// The first entry was authorized, and a change of its token must not leave the work half done.
+	rest := Own("rest of a command", m)
+	data, err := rest.encode(command.TypeOf(m), 0)
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +93,7 @@ func (s *Store) applyRest(ctx context.Context, t command.Type, m proto.Message, 
 			return nil, Unknown(fmt.Errorf("the command was applied in part: %w", err))
 		}
 		begin := time.Now()
-		res, err := s.applyAnywhere(ctx, data)
+		res, err := s.applyAnywhere(ctx, p, data)
 		pause = min(time.Since(begin), maxPause)
 		switch {
 		case errors.Is(err, ErrOverloaded) && ctx.Err() == nil:
@@ -106,8 +110,8 @@ func (s *Store) applyRest(ctx context.Context, t command.Type, m proto.Message, 
 }
 
 // applyAnywhere tries until the outcome is known or the time is up. It repeats only attempts
-// that were certainly not applied.
-func (s *Store) applyAnywhere(ctx context.Context, data []byte) (*command.Result, error) {
+// that were certainly not applied. data is an entry of p.
+func (s *Store) applyAnywhere(ctx context.Context, p *Proposal, data []byte) (*command.Result, error) {
 	deadline := time.Now().Add(s.cfg.ElectionWait)
 	for attempt := 0; ; attempt++ {
 		if err := s.usable(); err != nil {
@@ -117,13 +121,13 @@ func (s *Store) applyAnywhere(ctx context.Context, data []byte) (*command.Result
 			return nil, err
 		}
 		changed := s.LeaderChanges()
-		res, err := s.tryApply(ctx, data)
+		res, err := s.tryApply(ctx, p, data)
 		if err == nil || !mayRetry(err) || !time.Now().Before(deadline) {
 			return res, err
 		}
 		begin := time.Now()
 		s.leadership.pause(ctx, changed, attempt)
-		timingOf(ctx).add(Timing{stageElection: time.Since(begin)})
+		p.Timing.add(Timing{stageElection: time.Since(begin)})
 		if ctx.Err() != nil {
 			return nil, err
 		}
@@ -141,12 +145,12 @@ func mayRetry(err error) bool {
 // writes.
 const maxForwardedBytes = 8 << 20
 
-func (s *Store) tryApply(ctx context.Context, data []byte) (*command.Result, error) {
+func (s *Store) tryApply(ctx context.Context, p *Proposal, data []byte) (*command.Result, error) {
 	if s.raft.State() == raft.Leader {
-		return s.propose(ctx, data)
+		return s.propose(ctx, data, p.Owner, p.Timing)
 	}
 	if len(data) > smallProposal {
-		claim := &fair.Claim{Owner: fair.FromContext(ctx), Size: int64(len(data))}
+		claim := &fair.Claim{Owner: p.Owner, Size: int64(len(data))}
 		if err := s.forwarding.Wait(ctx, claim); err != nil {
 			return nil, errWaitedTooLong(ctx)
 		}
@@ -156,19 +160,19 @@ func (s *Store) tryApply(ctx context.Context, data []byte) (*command.Result, err
 	if !ok || id == s.id.NodeID() {
 		return nil, ErrNoLeader
 	}
-	return s.forward(ctx, id, addr, data)
+	return s.forward(ctx, id, addr, p, data)
 }
 
 // forward has the leader propose a command.
-func (s *Store) forward(ctx context.Context, id, addr string, data []byte) (*command.Result, error) {
+func (s *Store) forward(ctx context.Context, id, addr string, p *Proposal, data []byte) (*command.Result, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stop := s.leadership.afterChange(addr, cancel)
 	defer stop()
 	begin := time.Now()
-	b, err := s.client.Call(ctx, id, addr, methodApply, data)
+	b, err := s.client.Call(peer.WithOrigin(ctx, p.Owner, p.RequestID), id, addr, methodApply, data)
 	stages, b := cutTiming(b, time.Since(begin))
-	timingOf(ctx).add(stages)
+	p.Timing.add(stages)
 	if err != nil {
 		return nil, s.remoteApply(addr, err)
 	}
@@ -194,14 +198,14 @@ func (s *Store) remoteApply(addr string, err error) error {
 	return Unknown(fmt.Errorf("asking %s: %w", addr, err))
 }
 
-// propose hands a command to raft, on the leader, and waits for its result.
-func (s *Store) propose(ctx context.Context, data []byte) (*command.Result, error) {
-	p := &proposal{data: data, owner: fair.FromContext(ctx), done: make(chan struct{})}
+// propose hands a command to raft, on the leader, and waits for its result. timing may be nil.
+func (s *Store) propose(ctx context.Context, data []byte, owner fair.Owner, timing *Timing) (*command.Result, error) {
+	p := &proposal{data: data, owner: owner, done: make(chan struct{})}
 	if err := s.admitProposal(p); err != nil {
 		return nil, err
 	}
 	s.queue.put(p)
-	return s.queue.wait(ctx, p)
+	return s.queue.wait(ctx, p, timing)
 }
 
 // admitProposal takes a slot of the proposal queue for p, on the leader.

@@ -43,7 +43,7 @@ func TestQueueIsBounded(t *testing.T) {
 			wg.Add(1)
 			go func() {
 				defer wg.Done()
-				_, err := leader.Store.Apply(ctx, command.Type_TYPE_TXN, raftstoretest.Set(fmt.Sprint(i), "v"), "")
+				_, err := leader.Store.Apply(ctx, raftstore.Own("test", raftstoretest.Set(fmt.Sprint(i), "v")))
 				switch {
 				case err == nil:
 					done.Add(1)
@@ -71,7 +71,7 @@ func TestCutOffLeaderDoesNotKnow(t *testing.T) {
 		old := c.Leader()
 		old.MustPut("a", "1")
 		old.Isolate()
-		_, err := old.Store.Apply(within(t, 5*time.Second), command.Type_TYPE_TXN, raftstoretest.Set("a", "2"), "")
+		_, err := old.Store.Apply(within(t, 5*time.Second), raftstore.Own("test", raftstoretest.Set("a", "2")))
 		if !errors.Is(err, raftstore.ErrOutcomeUnknown) || raftstore.NotApplied(err) {
 			t.Errorf("a write to a leader that is cut off: %v", err)
 		}

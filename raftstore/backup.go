@@ -113,7 +113,7 @@ func (s *Store) recordClusterID(ctx context.Context) error {
 	if s.fsm.ClusterID() != "" {
 		return nil
 	}
-	_, err := s.Apply(ctx, command.Type_TYPE_CLUSTER_INIT, &command.ClusterInit{ClusterId: s.ClusterID()}, "")
+	_, err := s.Apply(ctx, Own("new cluster", &command.ClusterInit{ClusterId: s.ClusterID()}))
 	if err != nil {
 		return fmt.Errorf("%w: the new cluster has not recorded its id yet (%s); try again", ErrNotReady, err.Error())
 	}
@@ -131,7 +131,7 @@ func (s *Store) BeginTimeline(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
 	defer cancel()
 	mark := &command.BackupMark{Random: rand.Uint32(), Timeline: max(rand.Uint32(), 1)}
-	_, err := s.Apply(ctx, command.Type_TYPE_BACKUP_MARK, mark, "")
+	_, err := s.Apply(ctx, Own("backup", mark))
 	if err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ func (s *Store) markBackup(ctx context.Context, m *command.BackupMark) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, markTime)
 	defer cancel()
-	if _, err := s.Apply(ctx, command.Type_TYPE_BACKUP_MARK, m, ""); err != nil {
+	if _, err := s.Apply(ctx, Own("backup", m)); err != nil {
 		s.log.Warn("cannot record a backup in the log; the backup itself is not affected", "error", err)
 	}
 }

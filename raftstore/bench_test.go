@@ -66,7 +66,7 @@ func BenchmarkThreeNodes(b *testing.B) {
 	}
 	write := func(n *raftstoretest.Node) func(int64) error {
 		return func(i int64) error {
-			_, err := n.Store.Apply(ctx, 1, raftstoretest.Set(fmt.Sprintf("k%d", i%100_000), value), "")
+			_, err := n.Store.Apply(ctx, raftstore.Own("test", raftstoretest.Set(fmt.Sprintf("k%d", i%100_000), value)))
 			return err
 		}
 	}

@@ -76,7 +76,7 @@ func TestACheckpointHasTheCountsOfItsIndex(t *testing.T) {
 		c := raftstoretest.New(t, 1)
 		n := c.Leader()
 		apply := func(ops ...*command.Op) {
-			if _, err := n.Store.Apply(t.Context(), command.Type_TYPE_TXN, &command.Txn{Then: ops}, ""); err != nil {
+			if _, err := n.Store.Apply(t.Context(), raftstore.Own("test", &command.Txn{Then: ops})); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -90,7 +90,7 @@ func TestADeposedLeaderDoesNotVouchForItsLog(t *testing.T) {
 		}
 		put := func(n *raftstore.Store, v string) uint64 {
 			t.Helper()
-			res, err := n.Apply(ctx, command.Type_TYPE_TXN, raftstoretest.Set("k", v), "")
+			res, err := n.Apply(ctx, raftstore.Own("test", raftstoretest.Set("k", v)))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -125,7 +125,7 @@ func TestADeposedLeaderDoesNotVouchForItsLog(t *testing.T) {
 			}
 		}
 		// A batch of n1's that only n4 gets.
-		data, err := command.Encode(nil, command.Type_TYPE_TXN, raftstoretest.Set("k", "never committed"))
+		data, err := command.Encode(&command.Header{Operator: true}, command.Type_TYPE_TXN, raftstoretest.Set("k", "never committed"))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -26,7 +26,7 @@ func TestADeposedLeaderWithALongTailCatchesUp(t *testing.T) {
 
 		old.Isolate()
 		const tail = 100
-		data, err := command.Encode(nil, command.Type_TYPE_TXN, raftstoretest.Set("k", "never committed"))
+		data, err := command.Encode(&command.Header{Operator: true}, command.Type_TYPE_TXN, raftstoretest.Set("k", "never committed"))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -91,7 +91,7 @@ func (s *Store) leadAlone() error {
 	if s.Format() == logformat.Newest {
 		return nil
 	}
-	_, err := s.Apply(ctx, command.Type_TYPE_FORMAT_RAISE, &command.FormatRaise{Format: logformat.Newest}, "")
+	_, err := s.Apply(ctx, Own("log format", &command.FormatRaise{Format: logformat.Newest}))
 	return err
 }
 
@@ -131,7 +131,7 @@ func (s *Store) CloseEmbedded() error {
 	}
 	if _, expires := s.fsm.NextDeadline(); expires {
 		// If the tick fails, records only expire later.
-		_, _ = s.Apply(context.Background(), command.Type_TYPE_TICK, &command.Tick{}, "")
+		_, _ = s.Apply(context.Background(), Own("expiry", &command.Tick{}))
 	}
 	longLog := filesys.Usage(s.logs.Dir) >= max(compactLogBytes, s.tableBytes()/2)
 	if longLog || s.disk.belowMinimum() {

@@ -56,7 +56,7 @@ func (l *lives) put(n *raftstoretest.Node, key string, ttl time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	defer cancel()
 	sent := time.Now()
-	_, err := n.Store.Apply(ctx, command.Type_TYPE_TXN, setTTL(key, ttl), "")
+	_, err := n.Store.Apply(ctx, raftstore.Own("test", setTTL(key, ttl)))
 	acked := time.Now()
 	if errors.Is(err, raftstore.ErrOutcomeUnknown) {
 		return
@@ -210,7 +210,7 @@ func TestTicksOnlyWhileThereIsADeadline(t *testing.T) {
 		}
 		l := newLives(t)
 		l.watch(n)
-		if _, err := n.Store.Apply(t.Context(), command.Type_TYPE_TXN, setTTL("far", time.Hour), ""); err != nil {
+		if _, err := n.Store.Apply(t.Context(), raftstore.Own("test", setTTL("far", time.Hour))); err != nil {
 			t.Fatal(err)
 		}
 		from, began := n.Store.Raft().LastIndex(), time.Now()
@@ -225,8 +225,7 @@ func TestTicksOnlyWhileThereIsADeadline(t *testing.T) {
 		}
 		l.put(n, "ttl/near", 200*time.Millisecond)
 		l.judge(600 * time.Millisecond)
-		if _, err := n.Store.Apply(t.Context(), command.Type_TYPE_TXN,
-			&command.Txn{Then: []*command.Op{{Kind: command.Op_DELETE, Key: []byte("far")}}}, ""); err != nil {
+		if _, err := n.Store.Apply(t.Context(), raftstore.Own("test", &command.Txn{Then: []*command.Op{{Kind: command.Op_DELETE, Key: []byte("far")}}})); err != nil {
 			t.Fatal(err)
 		}
 		v, _, err := n.Store.View(t.Context(), raftstore.ReadOptions{})

@@ -11,11 +11,11 @@ import (
 
 // Propose hands a command to raft on this node: no other node is tried.
 func (s *Store) Propose(ctx context.Context, t command.Type, m proto.Message) (*command.Result, error) {
-	data, err := command.Encode(nil, t, m)
+	data, err := command.Encode(&command.Header{Operator: true}, t, m)
 	if err != nil {
 		return nil, err
 	}
-	return s.propose(ctx, data)
+	return s.propose(ctx, data, fair.System, nil)
 }
 
 // Proposals is the number of proposals that are in flight or queued.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -109,7 +110,7 @@ func beginRestore(t *testing.T, leader *raftstoretest.Node) {
 	leader.MustPut("k", "restored")
 	saved := raftstoretest.Save(t, leader, 0)
 	leader.MustPut("k", "replaced")
-	_, err := leader.Store.Restore(within(t, 200*time.Millisecond), raftstoretest.Source(t, saved), raftstore.RestoreOptions{})
+	_, err := leader.Store.Restore(within(t, 200*time.Millisecond), raftstoretest.Source(t, saved), raftstore.RestoreOptions{By: acl.Unrestricted("test")})
 	require.ErrorIs(t, err, raftstore.ErrOutcomeUnknown)
 	require.NotZero(t, leader.Store.FSM().RestoreIndex())
 }

@@ -7,8 +7,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
@@ -19,29 +21,29 @@ func TestLargeCommandsAreCompleteOnReturn(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const keys = 2*command.MaxStoredBytes/command.MaxValueLen + 2
 		n := raftstoretest.New(t, 1).Nodes[0]
-		apply := func(ct command.Type, m proto.Message, idempotencyKey string) *command.Result {
+		apply := func(m proto.Message, idempotencyKey string) *command.Result {
 			t.Helper()
-			res, err := n.Store.Apply(t.Context(), ct, m, idempotencyKey)
+			res, err := n.Store.Apply(t.Context(), raftstore.Proposal{Command: m, By: acl.Unrestricted("test"), IdempotencyKey: idempotencyKey})
 			if err != nil || res.Code != command.Result_OK {
 				t.Fatal(res, err)
 			}
 			return res
 		}
-		apply(command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "s"}, "")
+		apply(&command.SessionCreate{Id: "s"}, "")
 		value := make([]byte, command.MaxValueLen)
 		for i := range keys {
-			apply(command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{{Kind: command.Op_ACQUIRE, Key: fmt.Append(nil, i), Value: value, Session: "s"}}}, "")
+			apply(&command.Txn{Then: []*command.Op{{Kind: command.Op_ACQUIRE, Key: fmt.Append(nil, i), Value: value, Session: "s"}}}, "")
 		}
 		before := n.Store.Raft().LastIndex()
-		res := apply(command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: "s"}, "once")
+		res := apply(&command.SessionDestroy{Id: "s"}, "once")
 		if entries := n.Store.Raft().LastIndex() - before; res.More || entries < 3 {
 			t.Fatalf("%v, after %d entries", res, entries)
 		}
-		apply(command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "other"}, "")
+		apply(&command.SessionCreate{Id: "other"}, "")
 		for i := range keys { // refused if it is still held
-			apply(command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{{Kind: command.Op_ACQUIRE, Key: fmt.Append(nil, i), Session: "other"}}}, "")
+			apply(&command.Txn{Then: []*command.Op{{Kind: command.Op_ACQUIRE, Key: fmt.Append(nil, i), Session: "other"}}}, "")
 		}
-		if again := apply(command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: "s"}, "once"); again.More {
+		if again := apply(&command.SessionDestroy{Id: "s"}, "once"); again.More {
 			t.Fatal(again)
 		}
 	})

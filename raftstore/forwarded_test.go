@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -30,7 +31,7 @@ func TestTheLeaderLogsNothingThatCannotBeApplied(t *testing.T) {
 		})
 		leader, follower := c.Leader(), c.Followers()[0]
 		encode := func(typ command.Type, m proto.Message) []byte {
-			b, err := command.Encode(nil, typ, m)
+			b, err := command.Encode(&command.Header{Operator: true}, typ, m)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -44,12 +45,13 @@ func TestTheLeaderLogsNothingThatCannotBeApplied(t *testing.T) {
 			"an entry that is not known":     {command.FormatV1, 99, 0},
 			"a key that is too long":         encode(command.Type_TYPE_TXN, raftstoretest.Set(string(make([]byte, command.MaxKeyLen+1)), "")),
 			"a format":                       encode(command.Type_TYPE_FORMAT_RAISE, &command.FormatRaise{Format: logformat.Newest}),
+			"no identity":                    {command.FormatV1, byte(command.Type_TYPE_TXN), 0},
 			"nothing":                        {},
 		}
 		for name, body := range refused {
 			before := leader.Store.CommitIndex()
 			id := strings.ReplaceAll(name, " ", "-")
-			_, err := follower.Store.PeerClient().Call(raftstore.WithRequestID(t.Context(), id), leader.Store.NodeID(), leader.Store.Addr(), apply, body)
+			_, err := follower.Store.PeerClient().Call(peer.WithOrigin(t.Context(), fair.System, id), leader.Store.NodeID(), leader.Store.Addr(), apply, body)
 			var remote *peer.Error
 			if !errors.As(err, &remote) || !errors.Is(status.Decode(remote), raftstore.ErrNotReady) {
 				t.Errorf("%s: %v", name, err)

@@ -17,7 +17,7 @@ import (
 func deleteAll(t *testing.T, n *raftstoretest.Node) error {
 	t.Helper()
 	ctx := testkit.Context(t)
-	_, err := n.Store.Apply(ctx, command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{{Kind: command.Op_DELETE_PREFIX}}}, "")
+	_, err := n.Store.Apply(ctx, raftstore.Own("test", &command.Txn{Then: []*command.Op{{Kind: command.Op_DELETE_PREFIX}}}))
 	return err
 }
 

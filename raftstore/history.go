@@ -85,7 +85,7 @@ func (s *Store) DropHistory(ctx context.Context) (mvcc.Maintained, error) {
 	}
 	applying, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
 	defer cancel()
-	res, err := s.Apply(applying, command.Type_TYPE_HISTORY_DROP, &command.HistoryDrop{}, "")
+	res, err := s.Apply(applying, Own("purge of the history", &command.HistoryDrop{}))
 	if err != nil {
 		return mvcc.Maintained{}, err
 	}
@@ -187,7 +187,7 @@ func (s *Store) beginLogFile(ctx context.Context) error {
 	defer cancel()
 	s.logs.EndSegment()
 	for range 3 {
-		res, err := s.Apply(ctx, command.Type_TYPE_TXN, &command.Txn{}, "")
+		res, err := s.Apply(ctx, Own("purge of the history", &command.Txn{}))
 		if err != nil {
 			return err
 		}

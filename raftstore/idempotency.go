@@ -10,50 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
-	"github.com/neogan74/konsul/internal/security/acl"
 )
-
-type (
-	clientKey  struct{}
-	requestKey struct{}
-)
-
-// ForClient names the client whose commands are applied with the context, at most
-// command.MaxClientLen bytes. The results stored under its idempotency keys count towards its
-// share. All callers without a name have one share together.
-func ForClient(ctx context.Context, client string) context.Context {
-	return context.WithValue(ctx, clientKey{}, client)
-}
-
-// ForRequest sets command.Header.Request for the commands that are applied with the context.
-func ForRequest(ctx context.Context, hash []byte) context.Context {
-	return context.WithValue(ctx, requestKey{}, hash)
-}
-
-// WithRequestID gives the commands that are applied with the context the id of a client's request.
-// The leader has it in its log lines about them.
-func WithRequestID(ctx context.Context, id string) context.Context {
-	return peer.WithRequestID(ctx, id)
-}
-
-// commandHeader returns the header of a command; nil if it needs none.
-func commandHeader(ctx context.Context, idempotencyKey string, registryQuota uint64) *command.Header {
-	who := acl.FromContext(ctx)
-	if idempotencyKey == "" && registryQuota == 0 && who == nil {
-		return nil
-	}
-	h := &command.Header{IdempotencyKey: idempotencyKey, RegistryQuota: registryQuota}
-	if who != nil {
-		h.Token, h.TokenVersion, h.Operator = who.ID(), who.Version, who.IsOperator()
-	}
-	if idempotencyKey != "" {
-		h.Client, _ = ctx.Value(clientKey{}).(string)
-		h.Request, _ = ctx.Value(requestKey{}).([]byte)
-	}
-	return h
-}
 
 // readAgain completes the result for a repeated idempotency key with the values that the first
 // result had. They are not stored with it, but they are in the history.

@@ -123,7 +123,7 @@ func TestNoMajority(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
-		_, err := leader.Store.Apply(ctx, 1, raftstoretest.Set("a", "2"), "")
+		_, err := leader.Store.Apply(ctx, raftstore.Own("test", raftstoretest.Set("a", "2")))
 		if !errors.Is(err, raftstore.ErrOutcomeUnknown) && !errors.Is(err, raftstore.ErrNoLeader) {
 			t.Fatalf("a write without a majority: %v", err)
 		}

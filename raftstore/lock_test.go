@@ -19,18 +19,18 @@ func TestLockQueueOutlivesTheLeader(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const contenders = 6
 		c, key, ctx := raftstoretest.New(t, 3), []byte("job"), testkit.Context(t)
-		apply := func(kind command.Type, m proto.Message) *command.Result {
-			res, err := c.Leader().Store.Apply(ctx, kind, m, "")
+		apply := func(m proto.Message) *command.Result {
+			res, err := c.Leader().Store.Apply(ctx, raftstore.Own("test", m))
 			if err != nil {
 				t.Fatal(err)
 			}
 			return res
 		}
 		lock := func(kind command.Op_Kind, session int) *command.Result {
-			return apply(command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{{Kind: kind, Key: key, Session: fmt.Sprint(session)}}})
+			return apply(&command.Txn{Then: []*command.Op{{Kind: kind, Key: key, Session: fmt.Sprint(session)}}})
 		}
 		for i := range contenders + 1 {
-			apply(command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: fmt.Sprint(i)})
+			apply(&command.SessionCreate{Id: fmt.Sprint(i)})
 		}
 		lock(command.Op_ACQUIRE, 0)
 		turns := make(chan int, contenders)

@@ -80,24 +80,24 @@ func TestAnIncrementFromTheHistoryRestoresDeletions(t *testing.T) {
 		c := raftstoretest.New(t, 1, noFloorDelay)
 		raftstoretest.Init(t, c, raftstoretest.ClusterID)
 		n := c.Leader()
-		apply := func(ct command.Type, m proto.Message) {
-			res, err := n.Store.Apply(t.Context(), ct, m, "")
+		apply := func(m proto.Message) {
+			res, err := n.Store.Apply(t.Context(), raftstore.Own("test", m))
 			require.NoError(t, err)
-			require.Equal(t, command.Result_OK, res.Code, ct)
+			require.Equal(t, command.Result_OK, res.Code, "%T", m)
 		}
 		for _, id := range []string{"kept", "gone"} {
 			hash := sha256.Sum256([]byte(id))
-			apply(command.Type_TYPE_SERVICE_SET, &record.Service{Name: id, Id: id, Ttl: int64(time.Hour)})
-			apply(command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: id, Ttl: int64(time.Hour)})
-			apply(command.Type_TYPE_ACL, &command.Acl{
+			apply(&record.Service{Name: id, Id: id, Ttl: int64(time.Hour)})
+			apply(&command.SessionCreate{Id: id, Ttl: int64(time.Hour)})
+			apply(&command.Acl{
 				Step: command.Acl_CREATE_TOKEN, Id: id, Sha256: hash[:], Policies: []string{"management"},
 			})
 		}
 		raftstoretest.Churn(t, c, 1, 40)
 		full := raftstoretest.Save(t, n, 0)
-		apply(command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: "gone", Id: "gone"})
-		apply(command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: "gone"})
-		apply(command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: "gone"})
+		apply(&command.ServiceDelete{Name: "gone", Id: "gone"})
+		apply(&command.SessionDestroy{Id: "gone"})
+		apply(&command.Acl{Step: command.Acl_DELETE_TOKEN, Id: "gone"})
 		raftstoretest.Churn(t, c, 2, 40)
 		raiseFloor(t, n, n.Store.AppliedIndex())
 		fromHistory := raftstoretest.Save(t, n, full.Header.Index)

@@ -24,21 +24,21 @@ func TestAPauseExpiresNothingThatIsRenewed(t *testing.T) {
 		n := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) {
 			cfg.SetClock(func() time.Time { return time.Now().Add(time.Duration(paused.Load())) })
 		}).Nodes[0]
-		apply := func(typ command.Type, m proto.Message) command.Result_Code {
+		apply := func(m proto.Message) command.Result_Code {
 			t.Helper()
-			res, err := n.Store.Apply(t.Context(), typ, m, "")
+			res, err := n.Store.Apply(t.Context(), raftstore.Own("test", m))
 			if err != nil {
 				t.Fatal(err)
 			}
 			return res.Code
 		}
 		const ttl = 10 * time.Second
-		apply(command.Type_TYPE_SERVICE_SET, &record.Service{Name: "web", Id: "web", Ttl: int64(ttl)})
+		apply(&record.Service{Name: "web", Id: "web", Ttl: int64(ttl)})
 		paused.Add(int64(time.Hour))
 		// Two ticks: the first may have been on its way.
 		before := n.Store.AppliedIndex()
 		testkit.Until(t, "two ticks", func() bool { return n.Store.AppliedIndex() >= before+2 })
-		if code := apply(command.Type_TYPE_HEARTBEAT, &command.Heartbeat{Name: "web", Id: "web"}); code != command.Result_OK {
+		if code := apply(&command.Heartbeat{Name: "web", Id: "web"}); code != command.Result_OK {
 			t.Fatalf("a heartbeat after the pause: %s", code)
 		}
 		testkit.Until(t, "the service to expire", func() bool {

@@ -21,7 +21,7 @@ func errWaitedTooLong(ctx context.Context) error {
 	return fmt.Errorf("%w: the queue of proposals is full: %w", ErrOverloaded, ctx.Err())
 }
 
-// proposal is one command on its way through raft.
+// proposal is the entry of a Proposal on its way through the leader's raft.
 type proposal struct {
 	data  []byte
 	owner fair.Owner
@@ -121,16 +121,16 @@ func (q *proposalQueue) put(p *proposal) {
 	}
 }
 
-// wait returns a proposal's result. If ctx ends before the proposal queue has taken it, it
-// never reaches raft.
-func (q *proposalQueue) wait(ctx context.Context, p *proposal) (*command.Result, error) {
+// wait returns a proposal's result, and adds its stages to timing. If ctx ends before the proposal
+// queue has taken it, it never reaches raft.
+func (q *proposalQueue) wait(ctx context.Context, p *proposal, timing *Timing) (*command.Result, error) {
 	select {
 	case <-p.done:
-		timingOf(ctx).add(p.timingAt(p.ended))
+		timing.add(p.timingAt(p.ended))
 		return p.result, p.err
 	case <-ctx.Done():
 	}
-	timingOf(ctx).add(p.timingAt(q.readClocks()))
+	timing.add(p.timingAt(q.readClocks()))
 	abandoned := p.step.CompareAndSwap(proposalWaiting, proposalAbandoned)
 	if abandoned {
 		return nil, errWaitedTooLong(ctx)

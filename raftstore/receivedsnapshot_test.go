@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/fsm/fsmtest"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -40,7 +41,7 @@ func TestAFollowerRefusesASnapshotOfNonsense(t *testing.T) {
 			}
 		}
 		for _, command := range fsmtest.Fixture() {
-			if _, err := lead.Store.Apply(t.Context(), command.Type, command.Message, command.Key); err != nil {
+			if _, err := lead.Store.Apply(t.Context(), raftstore.Proposal{Command: command.Message, By: acl.Unrestricted("test"), IdempotencyKey: command.Key}); err != nil {
 				t.Fatal(err)
 			}
 		}

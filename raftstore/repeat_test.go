@@ -11,6 +11,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -32,13 +33,13 @@ func TestARepeatReadsTheFirstValues(t *testing.T) {
 		leader.MustPut("a", "before")
 		large := strings.Repeat("x", keys.MaxValueLen)
 		txn := &command.Txn{Then: []*command.Op{get("a"), raftstoretest.Set("a", large).Then[0], get("a"), get("none")}}
-		first, err := leader.Store.Apply(ctx, command.Type_TYPE_TXN, txn, "key")
+		first, err := leader.Store.Apply(ctx, raftstore.Proposal{Command: txn, By: acl.Unrestricted("test"), IdempotencyKey: "key"})
 		if err != nil || string(first.Results[0].Value) != "before" || string(first.Results[2].Value) != large {
 			t.Fatalf("%d results, %v", len(first.GetResults()), err)
 		}
 		raiseFloor(t, leader, leader.MustPut("a", "after"))
 		for _, n := range c.Nodes {
-			again, err := n.Store.Apply(raftstore.ForClient(ctx, "elsewhere"), command.Type_TYPE_TXN, txn, "key")
+			again, err := n.Store.Apply(ctx, raftstore.Proposal{Command: txn, By: acl.Unrestricted("test"), IdempotencyKey: "key", Client: "elsewhere"})
 			if err != nil || !proto.Equal(again, first) {
 				t.Errorf("%s returns another thing: %v", n.Store.NodeID(), err)
 			}
@@ -50,7 +51,7 @@ func TestARepeatReadsTheFirstValues(t *testing.T) {
 			if err := leader.Store.Raft().Snapshot().Error(); err != nil {
 				return err
 			}
-			_, err := leader.Store.Apply(ctx, command.Type_TYPE_TXN, txn, "key")
+			_, err := leader.Store.Apply(ctx, raftstore.Proposal{Command: txn, By: acl.Unrestricted("test"), IdempotencyKey: "key"})
 			if !errors.Is(err, mvcc.ErrCompacted) || !strings.Contains(err.Error(), "is not applied again") {
 				return errors.New("the history reaches back still")
 			}

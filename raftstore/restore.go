@@ -10,7 +10,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
 	"github.com/neogan74/konsul/raftstore/restore"
@@ -21,8 +23,8 @@ func (s *Store) newRestorer() *restore.Restorer {
 	return restore.New(restore.Options{
 		NodeID: s.NodeID(), Raft: s.raft, FSM: s.fsm, DB: s.db, Snapshots: s.snaps, Server: s.server, Client: s.client,
 		Fits: s.restoreFits,
-		Apply: func(ctx context.Context, t command.Type, m proto.Message) (*command.Result, error) {
-			return s.Apply(ctx, t, m, "")
+		Apply: func(ctx context.Context, m proto.Message, by *acl.Identity, owner fair.Owner) (*command.Result, error) {
+			return s.Apply(ctx, Proposal{Command: m, By: by, Owner: owner})
 		},
 		Install: s.raft.Restore, Commit: s.commitOwn, IsLeader: s.IsLeader, Usable: s.usable, CheckFreeSpace: s.CheckFreeSpace,
 		RequestTimeout: s.cfg.RequestTimeout, Logger: s.log,

@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -28,7 +29,7 @@ func restore(t *testing.T, n *raftstoretest.Node, files ...raftstoretest.Saved) 
 		t.Fatal(err)
 	}
 	ctx := testkit.Context(t)
-	index, err := n.Store.Restore(ctx, src, raftstore.RestoreOptions{})
+	index, err := n.Store.Restore(ctx, src, raftstore.RestoreOptions{By: acl.Unrestricted("test")})
 	if err != nil {
 		t.Fatalf("restoring through %s: %v", n.ID, err)
 	}
@@ -264,7 +265,7 @@ func TestAnUnfinishedRestoreIsTidiedUp(t *testing.T) {
 		full := raftstoretest.Save(t, c.Nodes[0], 0)
 		want := raftstoretest.Contents(t, c.Nodes[0])
 		broken := &breaking{Source: raftstoretest.Source(t, full), after: 5}
-		if _, err := c.Nodes[1].Store.Restore(t.Context(), broken, raftstore.RestoreOptions{}); !errors.Is(err, errBroken) {
+		if _, err := c.Nodes[1].Store.Restore(t.Context(), broken, raftstore.RestoreOptions{By: acl.Unrestricted("test")}); !errors.Is(err, errBroken) {
 			t.Fatal(err)
 		}
 		noPieces(t, c)
@@ -273,7 +274,7 @@ func TestAnUnfinishedRestoreIsTidiedUp(t *testing.T) {
 			{Step: command.Restore_BEGIN, Id: "gone", Node: c.Nodes[2].ID},
 			{Step: command.Restore_CHUNK, Id: "gone", Data: bytes.Repeat([]byte("x"), 1000)},
 		} {
-			if _, err := c.Nodes[0].Store.Apply(t.Context(), command.Type_TYPE_RESTORE, m, ""); err != nil {
+			if _, err := c.Nodes[0].Store.Apply(t.Context(), raftstore.Own("test", m)); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/raftstore/internal/status"
 )
@@ -66,7 +67,7 @@ func (s *Store) handleApply(ctx context.Context, from string, data []byte) ([]by
 	s.responding.Add(1)
 	defer s.responding.Add(-1)
 	var timing Timing
-	res, err := s.proposeForwarded(withTiming(ctx, &timing), from, data)
+	res, err := s.proposeForwarded(ctx, from, data, &timing)
 	if took := timing.total(); took >= SlowRequest {
 		s.log.Warn("slow forwarded write", append([]any{"request_id", peer.RequestID(ctx), "from", from}, timing.Fields(took)...)...)
 	}
@@ -78,14 +79,14 @@ func (s *Store) handleApply(ctx context.Context, from string, data []byte) ([]by
 }
 
 // proposeForwarded never forwards the command again: the caller looks for the leader.
-func (s *Store) proposeForwarded(ctx context.Context, from string, data []byte) (*command.Result, error) {
+func (s *Store) proposeForwarded(ctx context.Context, from string, data []byte, timing *Timing) (*command.Result, error) {
 	if err := s.serves(ctx, from); err != nil {
 		return nil, err
 	}
 	if err := s.checkForwarded(data); err != nil {
 		return nil, err
 	}
-	return s.propose(ctx, data)
+	return s.propose(ctx, data, fair.FromContext(ctx), timing)
 }
 
 // checkForwarded fully validates a command from another node, because a command that cannot be

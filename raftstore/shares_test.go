@@ -11,22 +11,20 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
-func ownedBy(t *testing.T, token string) context.Context {
-	t.Helper()
-	return fair.NewContext(testkit.Context(t), fair.Owner{Group: token})
-}
+var flooder, app = fair.Owner{Group: "flooder"}, fair.Owner{Group: "app"}
 
 // beginPut returns when the write has ended or waits.
-func beginPut(ctx context.Context, n *raftstoretest.Node, key, value string) <-chan proposed {
+func beginPut(ctx context.Context, owner fair.Owner, n *raftstoretest.Node, key, value string) <-chan proposed {
 	done := make(chan proposed, 1)
 	go func() {
-		res, err := n.Store.Apply(ctx, command.Type_TYPE_TXN, raftstoretest.Set(key, value), "")
+		res, err := n.Store.Apply(ctx, raftstore.Proposal{Command: raftstoretest.Set(key, value), By: acl.Unrestricted("test"), Owner: owner})
 		done <- proposed{res.GetIndex(), err}
 	}()
 	bubble.Tick()
@@ -49,9 +47,9 @@ func TestAFloodOfWritesGivesWay(t *testing.T) {
 			}
 			var flood []<-chan proposed
 			for i := range depth {
-				flood = append(flood, beginPut(ownedBy(t, "flooder"), n, fmt.Sprint("flood", i), "v"))
+				flood = append(flood, beginPut(testkit.Context(t), flooder, n, fmt.Sprint("flood", i), "v"))
 			}
-			others := []<-chan proposed{beginPut(ownedBy(t, "app"), n, "app", "v"), beginPut(testkit.Context(t), n, "own", "v")}
+			others := []<-chan proposed{beginPut(testkit.Context(t), app, n, "app", "v"), beginPut(testkit.Context(t), fair.System, n, "own", "v")}
 			h.release()
 			first := <-h.all[0]
 			for _, done := range others {
@@ -79,13 +77,13 @@ func TestLargeWritesWaitAtTheFollower(t *testing.T) {
 		c := raftstoretest.New(t, 2)
 		h := hold(t, c)
 		follower := c.Followers()[0]
-		ctx, cancel := context.WithTimeout(ownedBy(t, "flooder"), 400*time.Millisecond)
+		ctx, cancel := context.WithTimeout(testkit.Context(t), 400*time.Millisecond)
 		defer cancel()
 		value := strings.Repeat("v", 500<<10)
 		for range 17 {
-			beginPut(ctx, follower, "flood", value)
+			beginPut(ctx, flooder, follower, "flood", value)
 		}
-		small := beginPut(ownedBy(t, "app"), follower, "app", "v")
+		small := beginPut(testkit.Context(t), app, follower, "app", "v")
 		require.EqualValues(t, 1+16+1, h.Store.Proposals())
 		time.Sleep(400 * time.Millisecond) // the flood expires, so the test need not apply it
 		h.release()
@@ -100,15 +98,15 @@ func TestAFloodOfContendersGivesWay(t *testing.T) {
 		leader, follower := c.Leader().Store, c.Followers()[0].Store
 		leader.LimitContenders(slots)
 		for _, id := range []string{"holder", "flooder", "app"} {
-			_, err := follower.Apply(t.Context(), command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: id}, "")
+			_, err := follower.Apply(t.Context(), raftstore.Own("test", &command.SessionCreate{Id: id}))
 			require.NoError(t, err)
 			acquire := &command.Op{Kind: command.Op_ACQUIRE, Key: []byte(id), Session: "holder"}
-			_, err = follower.Apply(t.Context(), command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{acquire}}, "")
+			_, err = follower.Apply(t.Context(), raftstore.Own("test", &command.Txn{Then: []*command.Op{acquire}}))
 			require.NoError(t, err)
 		}
 		ended := make(chan error, slots+2)
 		contend := func(name string) {
-			ctx := ownedBy(t, name)
+			ctx := fair.NewContext(testkit.Context(t), fair.Owner{Group: name})
 			go func() {
 				_, err := follower.AwaitLock(ctx, []byte(name), name)
 				ended <- err

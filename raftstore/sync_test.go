@@ -19,7 +19,7 @@ func memory(t *testing.T, free int64) *raftstoretest.Node {
 	t.Helper()
 	n := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) { cfg.InMemory, cfg.MinFreeSpace = true, free }).Nodes[0]
 	init := &command.ClusterInit{ClusterId: n.Store.ClusterID()}
-	if _, err := n.Store.Apply(t.Context(), command.Type_TYPE_CLUSTER_INIT, init, ""); err != nil {
+	if _, err := n.Store.Apply(t.Context(), raftstore.Own("test", init)); err != nil {
 		t.Fatal(err)
 	}
 	n.MustPut("k", "v")

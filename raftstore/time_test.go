@@ -13,7 +13,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -155,7 +154,7 @@ func TestTimeGoesOnAfterARestore(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		old := raftstoretest.New(t, 1).Nodes[0]
 		time.Sleep(4 * time.Second) // how far it is ahead
-		if _, err := old.Store.Apply(t.Context(), command.Type_TYPE_TXN, setTTL("late", time.Hour), ""); err != nil {
+		if _, err := old.Store.Apply(t.Context(), raftstore.Own("test", setTTL("late", time.Hour))); err != nil {
 			t.Fatal(err)
 		}
 		full := raftstoretest.Save(t, old, 0)
@@ -163,7 +162,7 @@ func TestTimeGoesOnAfterARestore(t *testing.T) {
 		for n.MustPut("b", "2") <= full.Header.Index {
 		}
 		restore(t, n, full)
-		if _, err := n.Store.Apply(t.Context(), command.Type_TYPE_TXN, setTTL("soon", 200*time.Millisecond), ""); err != nil {
+		if _, err := n.Store.Apply(t.Context(), raftstore.Own("test", setTTL("soon", 200*time.Millisecond))); err != nil {
 			t.Fatal(err)
 		}
 		begin := time.Now()
@@ -210,7 +209,7 @@ func TestTimeStandsStillDuringARestore(t *testing.T) {
 						return install(state)
 					})
 				}
-				_, err := c.Leader().Store.Apply(t.Context(), command.Type_TYPE_TXN, setTTL("lease", ttl), "")
+				_, err := c.Leader().Store.Apply(t.Context(), raftstore.Own("test", setTTL("lease", ttl)))
 				require.NoError(t, err)
 				beginRestore(t, c.Leader())
 				time.Sleep(ttl)
@@ -250,7 +249,7 @@ func TestALeaderThatHasJustStartedContinuesFromTheLastStamp(t *testing.T) {
 				n.Start()
 			}
 		}
-		res, err := c.Leader(steady).Store.Apply(t.Context(), command.Type_TYPE_TXN, setTTL("lease", 20*time.Second), "")
+		res, err := c.Leader(steady).Store.Apply(t.Context(), raftstore.Own("test", setTTL("lease", 20*time.Second)))
 		require.NoError(t, err)
 
 		steady.Rejoin()

@@ -2,13 +2,11 @@ package raftstore
 
 import (
 	"bytes"
-	"context"
 	"encoding/binary"
 	"sync/atomic"
 	"time"
 
 	"github.com/neogan74/konsul/internal/clock/mono"
-	"github.com/neogan74/konsul/internal/fair"
 )
 
 // SlowRequest is the duration from which a request is logged with its Timing.
@@ -33,24 +31,6 @@ const (
 )
 
 var stageNames = [numStages]string{"queue", "fsync", "replication", "apply", "forward", "election", "read_index"}
-
-type timingKey struct{}
-
-// WithCaller makes Apply count a command for the share of an owner, and add the time of its stages
-// to t before it returns.
-func WithCaller(ctx context.Context, owner fair.Owner, t *Timing) context.Context {
-	return withTiming(fair.NewContext(ctx, owner), t)
-}
-
-func withTiming(ctx context.Context, t *Timing) context.Context {
-	return context.WithValue(ctx, timingKey{}, t)
-}
-
-// timingOf returns nil if ctx has no Timing.
-func timingOf(ctx context.Context) *Timing {
-	t, _ := ctx.Value(timingKey{}).(*Timing)
-	return t
-}
 
 // add does nothing if t is nil.
 func (t *Timing) add(more Timing) {

@@ -11,8 +11,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -39,9 +37,11 @@ func measure(t *testing.T, request func(*raftstore.Timing)) stages {
 func timedWrite(t *testing.T, n *raftstoretest.Node, timeout time.Duration) stages {
 	t.Helper()
 	return measure(t, func(timing *raftstore.Timing) {
-		ctx, cancel := context.WithTimeout(raftstore.WithRequestID(t.Context(), "r1"), timeout)
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
-		_, err := n.Store.Apply(raftstore.WithCaller(ctx, fair.System, timing), command.Type_TYPE_TXN, raftstoretest.Set("k", "v"), "")
+		p := raftstore.Own("test", raftstoretest.Set("k", "v"))
+		p.RequestID, p.Timing = "r1", timing
+		_, err := n.Store.Apply(ctx, p)
 		assert.Equal(t, ctx.Err() != nil, err != nil, "%v", err)
 	})
 }

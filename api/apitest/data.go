@@ -4,7 +4,11 @@ import (
 	"context"
 	"io"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/restore"
@@ -17,8 +21,8 @@ func (l *Local) Backup(ctx context.Context, w io.Writer, o raftstore.BackupOptio
 
 // Restore implements api.Backuper.
 func (l *Local) Restore(ctx context.Context, src snapshot.Source, o raftstore.RestoreOptions) (uint64, error) {
-	return restore.Propose(ctx, src, o, LocalID, func(ctx context.Context, m *command.Restore) (*command.Result, error) {
-		return l.Apply(ctx, command.Type_TYPE_RESTORE, m, "")
+	return restore.Propose(ctx, src, o, LocalID, func(ctx context.Context, m proto.Message, by *acl.Identity, owner fair.Owner) (*command.Result, error) {
+		return l.Apply(ctx, raftstore.Proposal{Command: m, By: by, Owner: owner})
 	})
 }
 

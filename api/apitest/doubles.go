@@ -3,8 +3,6 @@ package apitest
 import (
 	"context"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/fsm"
@@ -18,7 +16,7 @@ import (
 // called.
 type Node struct {
 	service.Node
-	ApplyFunc     func(ctx context.Context, m proto.Message, key string) (*command.Result, error)
+	ApplyFunc     func(ctx context.Context, p raftstore.Proposal) (*command.Result, error)
 	ViewFunc      func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error)
 	ReadIndexFunc func(ctx context.Context) (uint64, error)
 	SubscribeFunc func(f fsm.Filter, from uint64) (service.Subscription, error)
@@ -29,11 +27,11 @@ type Node struct {
 }
 
 // Apply implements service.Node.
-func (n *Node) Apply(ctx context.Context, t command.Type, m proto.Message, key string) (*command.Result, error) {
+func (n *Node) Apply(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
 	if n.ApplyFunc != nil {
-		return n.ApplyFunc(ctx, m, key)
+		return n.ApplyFunc(ctx, p)
 	}
-	return n.Node.Apply(ctx, t, m, key)
+	return n.Node.Apply(ctx, p)
 }
 
 // View implements service.Node.

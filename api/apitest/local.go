@@ -21,7 +21,6 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
-	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
@@ -123,18 +122,21 @@ func (l *Local) DropHistory() uint64 {
 func (l *Local) ClusterTime() int64 { return l.now.Load() }
 
 // Apply implements service.Node: it validates as raftstore does.
-func (l *Local) Apply(ctx context.Context, t command.Type, m proto.Message, key string) (*command.Result, error) {
-	if err := command.Validate(t, m); err != nil {
+func (l *Local) Apply(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
+	t := command.TypeOf(p.Command)
+	if err := command.Validate(t, p.Command); err != nil {
 		return nil, err
+	}
+	if !p.By.MayPropose() {
+		return nil, command.ErrNoIdentity
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	entry := fsmtest.Command{Type: t, Message: m, Key: key, Quota: l.Quota.Load()}
-	if who := acl.FromContext(ctx); who != nil {
-		entry.Token, entry.TokenVersion, entry.Operator = who.ID(), who.Version, who.IsOperator()
-	}
-	res := l.do(entry)
-	if txn, ok := m.(*command.Txn); ok {
+	res := l.do(fsmtest.Command{
+		Type: t, Message: p.Command, Key: p.IdempotencyKey, Quota: l.Quota.Load(),
+		Token: p.By.ID(), TokenVersion: p.By.Version, Operator: p.By.IsOperator(),
+	})
+	if txn, ok := p.Command.(*command.Txn); ok {
 		return res, l.CountDeleted(ctx, txn, res)
 	}
 	return res, nil

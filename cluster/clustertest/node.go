@@ -125,7 +125,7 @@ func (n *Node) ID() string { return n.Store.NodeID() }
 // Put writes a key through this node and returns the index.
 func (n *Node) Put(ctx context.Context, key, value string) (uint64, error) {
 	txn := &command.Txn{Then: []*command.Op{{Kind: command.Op_SET, Key: []byte(key), Value: []byte(value)}}}
-	r, err := n.Store.Apply(ctx, command.Type_TYPE_TXN, txn, "")
+	r, err := n.Store.Apply(ctx, raftstore.Own("test", txn))
 	if err != nil {
 		return 0, err
 	}

@@ -18,7 +18,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/dns"
@@ -36,6 +35,7 @@ import (
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/certs"
 	"github.com/neogan74/konsul/internal/security/expiry"
+	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/registry/checks"
@@ -375,7 +375,7 @@ type results struct{ store *store }
 
 func (r results) NodeID() string { return r.store.node.Id }
 
-func (r results) Apply(_ context.Context, _ command.Type, m proto.Message, _ string) (*command.Result, error) {
-	code, _ := r.store.report(m.(*command.CheckUpdate))
+func (r results) Apply(_ context.Context, p raftstore.Proposal) (*command.Result, error) {
+	code, _ := r.store.report(p.Command.(*command.CheckUpdate))
 	return &command.Result{Code: code}, nil
 }

@@ -227,7 +227,7 @@ func (f *fleet) watch(target string) func() []string {
 
 func (f *fleet) changeACL(m *command.Acl) {
 	f.t.Helper()
-	res, err := f.cluster.Leader().Store.Apply(f.t.Context(), command.Type_TYPE_ACL, m, "")
+	res, err := f.cluster.Leader().Store.Apply(f.t.Context(), raftstore.Own("test", m))
 	require.NoError(f.t, err)
 	require.Equal(f.t, command.Result_OK, res.Code)
 }

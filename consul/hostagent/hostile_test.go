@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service/registry"
 )
 
@@ -145,7 +146,7 @@ func TestTheServersBoundTheChecksOfAHost(t *testing.T) {
 		for i := range registry.MaxHostRecords - 1 {
 			b.Parts = append(b.Parts, &command.Part{CheckSet: &command.CheckSet{Node: "a", Check: &record.Check{Id: fmt.Sprint(i), Kind: record.Check_PASSIVE}}})
 			if len(b.Parts) == command.MaxParts || i == registry.MaxHostRecords-2 {
-				_, err := f.cluster.Leader().Store.Apply(t.Context(), command.Type_TYPE_BATCH, b, "")
+				_, err := f.cluster.Leader().Store.Apply(t.Context(), raftstore.Own("test", b))
 				require.NoError(t, err)
 				b = new(command.Batch)
 			}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/raftstore"
 )
 
 // addresses returns the different addresses at which clients find a service.
@@ -45,7 +46,7 @@ func (f *fleet) place(service string, n int) {
 		}})
 	}
 	for parts := range slices.Chunk(all, command.MaxParts) {
-		_, err := f.cluster.Leader().Store.Apply(f.t.Context(), command.Type_TYPE_BATCH, &command.Batch{Parts: parts}, "")
+		_, err := f.cluster.Leader().Store.Apply(f.t.Context(), raftstore.Own("test", &command.Batch{Parts: parts}))
 		require.NoError(f.t, err)
 	}
 }

@@ -62,7 +62,7 @@ func New(t Type) proto.Message {
 // CheckEntry returns an error unless every replica can apply an entry, if the log has
 // the given format. The leader calls it for entries of other nodes before it proposes
 // them: an entry that cannot be applied stops every replica, at every start. Errors:
-// ErrUndecodable, *LimitError, *InvalidError, *FormatError.
+// ErrUndecodable, ErrNoIdentity, *LimitError, *InvalidError, *FormatError.
 func CheckEntry(b []byte, format uint32) error {
 	if len(b) > MaxEntryBytes {
 		return &LimitError{What: "entry bytes", Limit: MaxEntryBytes, Got: len(b)}
@@ -88,6 +88,9 @@ func CheckEntry(b []byte, format uint32) error {
 	}
 	if err := Validate(e.Type, m); err != nil {
 		return err
+	}
+	if !e.Header.HasIdentity() {
+		return ErrNoIdentity
 	}
 	return CheckFormat(e.Type, m, format)
 }

@@ -32,10 +32,13 @@ const prefixLen = 2
 // others'.
 var ErrUndecodable = errors.New("undecodable log entry")
 
+// ErrNoIdentity means that a command does not say who makes it, which is a bug of its proposer.
+var ErrNoIdentity = errors.New("the command has no identity")
+
 // Entry is one decoded log entry; see command.proto for its bytes.
 type Entry struct {
 	Type Type
-	// Header is nil if the entry has none; its getters allow that.
+	// Header is nil if the entry has none; its getters allow that. It must not be changed.
 	Header *Header
 	// Payload is the message named after Type, not yet decoded. It aliases the
 	// bytes given to Decode.
@@ -54,13 +57,23 @@ const (
 	AuthorRevocation = clusterName + "/revocation"
 )
 
-// HasIdentity reports whether the entry depends on a token, or on the policy anonymous.
-func (h *Header) HasIdentity() bool { return h.GetToken() != "" || h.GetTokenVersion() != 0 }
+// DependsOnToken reports whether the entry depends on a token, or on the policy anonymous.
+func (h *Header) DependsOnToken() bool { return h.GetToken() != "" || h.GetTokenVersion() != 0 }
 
-// MustEncode encodes an entry without a header that is the same each time. It panics if that is not
-// possible.
+// HasIdentity reports whether the entry says who makes it: it depends on a token, or it is an
+// operator's and needs none.
+func (h *Header) HasIdentity() bool { return h.DependsOnToken() || h.GetOperator() }
+
+// unrestricted is the header of most entries that need no token. Decode recognizes its bytes, so
+// that it costs a replica no more than an empty header.
+var unrestricted = &Header{Operator: true}
+
+const unrestrictedBytes = "\x38\x01"
+
+// MustEncode encodes one of the cluster's own entries that is the same each time. It panics if that
+// is not possible.
 func MustEncode(t Type, m proto.Message) []byte {
-	b, err := Encode(nil, t, m)
+	b, err := Encode(unrestricted, t, m)
 	if err != nil {
 		panic(err)
 	}
@@ -122,6 +135,10 @@ func Decode(b []byte) (Entry, error) {
 	header := rest[used : used+int(n)]
 	e.Payload = rest[used+int(n):]
 	if n == 0 {
+		return e, nil
+	}
+	if string(header) == unrestrictedBytes {
+		e.Header = unrestricted
 		return e, nil
 	}
 	e.Header = new(Header)

@@ -711,7 +711,8 @@ type Header struct {
 	// identity still has this version and has not expired. Otherwise the result is ACCESS_CHANGED.
 	Token        string `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
 	TokenVersion uint64 `protobuf:"fixed64,6,opt,name=token_version,json=tokenVersion,proto3" json:"token_version,omitempty"`
-	// operator lets that identity use and end the sessions of all owners.
+	// operator lets the entry use and end the sessions of all owners. Without token and
+	// token_version it marks a write that needs no token. One of the three must be set.
 	Operator      bool `protobuf:"varint,7,opt,name=operator,proto3" json:"operator,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

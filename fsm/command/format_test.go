@@ -118,7 +118,7 @@ func TestEveryTypeHasItsMessage(t *testing.T) {
 // This test changes process-wide state, so it is serial.
 func TestALaterFormatIsNotProposed(t *testing.T) {
 	put := &Txn{Then: []*Op{{Kind: Op_SET, Key: []byte("k"), Flags: 7}}}
-	b, err := Encode(nil, Type_TYPE_TXN, put)
+	b, err := Encode(unrestricted, Type_TYPE_TXN, put)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -139,7 +139,7 @@ func TestALaterFormatIsNotProposed(t *testing.T) {
 
 func BenchmarkCheckEntry(b *testing.B) {
 	for _, size := range []int{256, 64 << 10} {
-		entry, err := Encode(nil, Type_TYPE_TXN, &Txn{Then: []*Op{{Kind: Op_SET, Key: []byte("some/key/of/usual/length"), Value: make([]byte, size)}}})
+		entry, err := Encode(unrestricted, Type_TYPE_TXN, &Txn{Then: []*Op{{Kind: Op_SET, Key: []byte("some/key/of/usual/length"), Value: make([]byte, size)}}})
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -151,5 +151,12 @@ func BenchmarkCheckEntry(b *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+func TestTheBytesOfTheUnrestrictedHeader(t *testing.T) {
+	e, err := Decode(Empty())
+	if err != nil || e.Header != unrestricted {
+		t.Errorf("Decode did not recognize the header of %x: %v", Empty(), err)
 	}
 }

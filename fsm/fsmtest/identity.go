@@ -25,7 +25,7 @@ func LoginRule(name, audience string, policies ...string) *command.Acl {
 
 // Authorizes reports whether the identity of a command is unchanged and has not expired.
 func (m *Model) Authorizes(c Command) bool {
-	if !c.hasIdentity() {
+	if !c.dependsOnToken() {
 		return true
 	}
 	token := m.ACL.Tokens[c.Token]
@@ -34,7 +34,9 @@ func (m *Model) Authorizes(c Command) bool {
 	return !isGone && !hasExpired && c.TokenVersion == m.versionOf(token)
 }
 
-func (c Command) hasIdentity() bool { return c.Token != "" || c.TokenVersion != 0 }
+func (c Command) dependsOnToken() bool { return c.Token != "" || c.TokenVersion != 0 }
+
+func (c Command) isOperator() bool { return c.Operator || !c.dependsOnToken() }
 
 // versionOf returns the version of a token, or for nil that of callers without one.
 func (m *Model) versionOf(token *record.AclToken) uint64 {

@@ -161,7 +161,8 @@ type Command struct {
 	Quota uint64
 	// Request is command.Header.Request.
 	Request []byte
-	// Token, TokenVersion and Operator are those of command.Header.
+	// Token, TokenVersion and Operator are those of command.Header. Without the first two the
+	// command is a write that needs no token, so its header always has Operator.
 	Token        string
 	TokenVersion uint64
 	Operator     bool
@@ -187,7 +188,7 @@ func MustEncode(t testing.TB, c Command) []byte {
 	}
 	b, err := command.Encode(&command.Header{
 		IdempotencyKey: c.Key, Client: c.Client, Request: c.Request, RegistryQuota: command.QuotaFor(c.Type, c.Quota),
-		Token: c.Token, TokenVersion: c.TokenVersion, Operator: c.Operator,
+		Token: c.Token, TokenVersion: c.TokenVersion, Operator: c.isOperator(),
 	}, c.Type, c.Message)
 	if err != nil {
 		t.Fatalf("encoding %v: %v", c.Message, err)

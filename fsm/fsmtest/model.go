@@ -121,7 +121,7 @@ func (m *Model) Apply(c Command) *command.Result {
 	}
 	m.stamp, m.wall = c.Stamp, c.Wall
 	m.author = m.ACL.Tokens[c.Token].GetName()
-	m.operator = c.Operator || !c.hasIdentity()
+	m.operator = c.isOperator()
 	if c.Type == command.Type_TYPE_TICK {
 		m.author = command.AuthorExpiry
 	}

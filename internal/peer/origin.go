@@ -41,14 +41,14 @@ func (o origin) requestID() string { return string(o[bytes.LastIndexByte(o, 0)+1
 
 type requestIDKey struct{}
 
-// WithRequestID names the client's request that calls with the context are part of. The id goes to
-// the other node, for its log.
-func WithRequestID(ctx context.Context, id string) context.Context {
-	return context.WithValue(ctx, requestIDKey{}, id)
+// WithOrigin names the client's request that calls with the context are part of. The context of the
+// other node's handler then has the owner (fair.FromContext), and the id for its log.
+func WithOrigin(ctx context.Context, o fair.Owner, requestID string) context.Context {
+	return context.WithValue(fair.NewContext(ctx, o), requestIDKey{}, requestID)
 }
 
-// RequestID returns the id that WithRequestID set, on this node or on the calling node; "" if there
-// is none.
+// RequestID returns the id that WithOrigin set, on this node or on the calling node; "" if there is
+// none.
 func RequestID(ctx context.Context) string {
 	id, _ := ctx.Value(requestIDKey{}).(string)
 	return id

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"net"
 	"sync"
-
-	"github.com/neogan74/konsul/internal/fair"
 )
 
 // maxInProgress bounds the requests in progress on one connection; further requests fail with
@@ -158,8 +156,7 @@ func (ss *session) begin(ctx context.Context, f frame, m *method) {
 		return
 	}
 	if len(f.origin) > 0 {
-		ctx = WithRequestID(ctx, f.origin.requestID())
-		ctx = fair.NewContext(ctx, f.origin.owner())
+		ctx = WithOrigin(ctx, f.origin.owner(), f.origin.requestID())
 	}
 	ctx, stop := context.WithTimeout(ctx, m.time(f.leftMS))
 	ss.mu.Lock()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -23,9 +24,9 @@ func TestRequestIDsArrive(t *testing.T) {
 		return string(id)
 	}
 	ctx := testkit.Context(t)
-	require.Equal(t, "order-4711", arrives(WithRequestID(ctx, "order-4711")))
+	require.Equal(t, "order-4711", arrives(WithOrigin(ctx, fair.System, "order-4711")))
 	require.Empty(t, arrives(ctx))
-	require.Empty(t, arrives(WithRequestID(ctx, strings.Repeat("x", maxOrigin+1))))
+	require.Empty(t, arrives(WithOrigin(ctx, fair.System, strings.Repeat("x", maxOrigin+1))))
 }
 
 func TestAMethodIsRegisteredOnce(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"io"
 
 	"github.com/neogan74/konsul/internal/backup"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore"
@@ -65,6 +66,6 @@ func (e *Engine) restore(path string) error {
 		return err
 	}
 	// An embedded engine has no tokens of its own. It keeps those of the file for its next backup.
-	_, err = e.store.Restore(ctx, src, raftstore.RestoreOptions{WithACL: e.embedded, Footer: chain.Footers[0]})
+	_, err = e.store.Restore(ctx, src, raftstore.RestoreOptions{By: program, Owner: fair.System, WithACL: e.embedded, Footer: chain.Footers[0]})
 	return err
 }

@@ -16,7 +16,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -32,6 +34,9 @@ type Options struct {
 	// Keys encrypt backups; nil for none.
 	Keys *encryption.FileKeys
 }
+
+// program makes the writes of an Engine. It runs in the process of the node, and needs no token.
+var program = acl.Unrestricted("embedding program")
 
 // Engine is persistence.Exporter on a store.
 type Engine struct {
@@ -92,13 +97,13 @@ func read[T any](e *Engine, fn func(*mvcc.View) (T, error)) (T, error) {
 }
 
 // propose applies a command; any other result than OK or one of also is an error.
-func (e *Engine) propose(t command.Type, m proto.Message, also ...command.Result_Code) error {
+func (e *Engine) propose(m proto.Message, also ...command.Result_Code) error {
 	end := e.beginWrite(proto.Size(m))
 	defer end()
 	if err := e.writable(); err != nil {
 		return err
 	}
-	res, err := e.store.Apply(e.opts.Context, t, m, "")
+	res, err := e.store.Apply(e.opts.Context, raftstore.Proposal{Command: m, By: program, Owner: fair.System})
 	if err != nil {
 		return e.convert(err)
 	}

@@ -46,7 +46,7 @@ func (e *Engine) write(ops ...*command.Op) error {
 	if len(ops) == 0 && !e.isClosed() {
 		return nil
 	}
-	return e.propose(command.Type_TYPE_TXN, &command.Txn{Then: ops})
+	return e.propose(&command.Txn{Then: ops})
 }
 
 // Get implements persistence.Engine.

@@ -32,7 +32,7 @@ func (e *Engine) SetService(name string, data []byte, ttl time.Duration) error {
 	if err := keys.CheckService(name, data, ttl); err != nil {
 		return err
 	}
-	return e.propose(command.Type_TYPE_SERVICE_SET, &record.Service{Name: name, Id: name, Ttl: int64(ttl), Data: data})
+	return e.propose(&record.Service{Name: name, Id: name, Ttl: int64(ttl), Data: data})
 }
 
 // DeleteService implements persistence.Engine.
@@ -40,5 +40,5 @@ func (e *Engine) DeleteService(name string) error {
 	if err := keys.CheckName(name); err != nil {
 		return fmt.Errorf("service: %w", err)
 	}
-	return e.propose(command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: name}, command.Result_SERVICE_NOT_FOUND)
+	return e.propose(&command.ServiceDelete{Name: name}, command.Result_SERVICE_NOT_FOUND)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -24,11 +25,11 @@ func TestIndexesGrowOverRestoresAndRecoveries(t *testing.T) {
 		c := raftstoretest.New(t, 1)
 		raftstoretest.Init(t, c, raftstoretest.ClusterID)
 		n := c.Nodes[0]
-		_, err := n.Store.Apply(t.Context(), command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "s"}, "")
+		_, err := n.Store.Apply(t.Context(), raftstore.Own("test", &command.SessionCreate{Id: "s"}))
 		require.NoError(t, err)
 		token := func() uint64 {
 			op := &command.Op{Kind: command.Op_ACQUIRE, Key: []byte("job"), Session: "s"}
-			res, err := n.Store.Apply(t.Context(), command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{op}}, "")
+			res, err := n.Store.Apply(t.Context(), raftstore.Own("test", &command.Txn{Then: []*command.Op{op}}))
 			require.NoError(t, err)
 			return res.Results[0].LockIndex
 		}
@@ -52,7 +53,7 @@ func TestIndexesGrowOverRestoresAndRecoveries(t *testing.T) {
 				n.Start()
 			case "online":
 				n = raftstoretest.New(t, 1).Nodes[0]
-				_, err = n.Store.Restore(t.Context(), raftstoretest.Source(t, file), raftstore.RestoreOptions{})
+				_, err = n.Store.Restore(t.Context(), raftstoretest.Source(t, file), raftstore.RestoreOptions{By: acl.Unrestricted("test")})
 				require.NoError(t, err)
 			}
 			c.Nodes[0] = n

@@ -241,7 +241,7 @@ func (n *Node) Put(key, value string) (uint64, error) {
 	bubble.Tick()
 	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	defer cancel()
-	res, err := n.Store.Apply(ctx, command.Type_TYPE_TXN, Set(key, value), "")
+	res, err := n.Store.Apply(ctx, raftstore.Own("test", Set(key, value)))
 	if err != nil {
 		return 0, err
 	}

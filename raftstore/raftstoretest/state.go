@@ -98,7 +98,7 @@ func Init(t testing.TB, c *Cluster, id string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 	defer cancel()
-	if _, err := c.Leader().Store.Apply(ctx, command.Type_TYPE_CLUSTER_INIT, &command.ClusterInit{ClusterId: id}, ""); err != nil {
+	if _, err := c.Leader().Store.Apply(ctx, raftstore.Own("test", &command.ClusterInit{ClusterId: id})); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -115,7 +115,7 @@ func Churn(t testing.TB, c *Cluster, seed uint64, n int) {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
-		_, err := node.Store.Apply(ctx, command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{{Kind: command.Op_DELETE, Key: []byte(key)}}}, "")
+		_, err := node.Store.Apply(ctx, raftstore.Own("test", &command.Txn{Then: []*command.Op{{Kind: command.Op_DELETE, Key: []byte(key)}}}))
 		cancel()
 		if err != nil {
 			t.Fatal(err)

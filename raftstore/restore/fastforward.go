@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/disk/writeback"
 	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
 	"github.com/neogan74/konsul/raftstore/internal/status"
 )
@@ -172,7 +173,7 @@ func (r *Restorer) fastForward(ctx context.Context, index uint64) error {
 func (r *Restorer) applyEmpty(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.RequestTimeout)
 	defer cancel()
-	_, err := r.Apply(ctx, command.Type_TYPE_TXN, &command.Txn{})
+	_, err := r.Apply(ctx, &command.Txn{}, upkeep, fair.System)
 	return err
 }
 
@@ -224,7 +225,7 @@ func (r *Restorer) removeLeftovers(ctx context.Context, seen *progress, now time
 	ctx, cancel := context.WithTimeout(ctx, r.RequestTimeout)
 	defer cancel()
 	abort := &command.Restore{Step: command.Restore_ABORT, Id: rec.Id}
-	if _, err := r.Apply(ctx, command.Type_TYPE_RESTORE, abort); err == nil {
+	if _, err := r.Apply(ctx, abort, upkeep, fair.System); err == nil {
 		r.Logger.Info("removed the leftovers of an unfinished restore", "restore", rec.Id, "by", rec.Node)
 	}
 }

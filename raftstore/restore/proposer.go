@@ -12,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/fsm/statecheck"
 	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore/datadir"
@@ -20,7 +21,7 @@ import (
 
 // proposer puts a backup into the log: it takes a restore through upload and commit.
 type proposer struct {
-	apply   func(context.Context, *command.Restore) (*command.Result, error)
+	apply   Apply
 	id      string
 	node    string
 	choices Choices
@@ -37,6 +38,9 @@ type proposer struct {
 
 // Choices are the client's options for one restore.
 type Choices struct {
+	// By has authorized the restore, and is required. Its entries use the share of Owner.
+	By    *acl.Identity
+	Owner fair.Owner
 	// WithACL replaces the cluster's policies and tokens by those of the backup.
 	WithACL bool
 	// Footer has the size of the backup, so that a restore that cannot fit does not start. Without
@@ -44,7 +48,7 @@ type Choices struct {
 	Footer snapshot.Footer
 }
 
-func newProposer(id, node string, c Choices, apply func(context.Context, *command.Restore) (*command.Result, error)) *proposer {
+func newProposer(id, node string, c Choices, apply Apply) *proposer {
 	return &proposer{
 		apply: apply, id: id, node: node, choices: c, sum: sha256.New(), warn: func(string, ...any) {},
 		enter: func(state) {}, checkSpace: func(context.Context, Space) error { return nil },
@@ -53,7 +57,7 @@ func newProposer(id, node string, c Choices, apply func(context.Context, *comman
 
 // Propose restores src by proposals that apply makes, for callers without a Store. apply may
 // repeat a step. It returns the index from which on the state is src's.
-func Propose(ctx context.Context, src snapshot.Source, c Choices, node string, apply func(context.Context, *command.Restore) (*command.Result, error)) (uint64, error) {
+func Propose(ctx context.Context, src snapshot.Source, c Choices, node string, apply Apply) (uint64, error) {
 	return newProposer(datadir.NewID(), node, c, apply).run(ctx, statecheck.Backup(src))
 }
 
@@ -80,7 +84,7 @@ func (p *proposer) run(ctx context.Context, src snapshot.Source) (index uint64, 
 	p.enter(commit)
 	res, err := p.apply(ctx, &command.Restore{
 		Step: command.Restore_COMMIT, Id: p.id, Chunks: p.seq, Sha256: p.sum.Sum(nil), WithAcl: p.choices.WithACL, Index: next,
-	})
+	}, p.choices.By, p.choices.Owner)
 	if err == nil {
 		err = stepError(res)
 	}
@@ -123,7 +127,7 @@ func (p *proposer) Write(b []byte) (int, error) {
 
 func (p *proposer) step(m *command.Restore) error {
 	m.Id = p.id
-	res, err := p.apply(p.ctx, m)
+	res, err := p.apply(p.ctx, m, p.choices.By, p.choices.Owner)
 	if err == nil {
 		err = stepError(res)
 	}
@@ -136,13 +140,12 @@ func (p *proposer) step(m *command.Restore) error {
 // abort removes the pieces. If it fails, removeLeftovers does it later. It does not depend on the
 // client's token, whose deletion may be the reason for it.
 func (p *proposer) abort() {
-	ctx, cancel := context.WithTimeout(acl.NewContext(context.WithoutCancel(p.ctx), nil), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(p.ctx), 5*time.Second)
 	defer cancel()
-	_, _ = p.apply(ctx, &command.Restore{Step: command.Restore_ABORT, Id: p.id})
+	_, _ = p.apply(ctx, &command.Restore{Step: command.Restore_ABORT, Id: p.id}, upkeep, p.choices.Owner)
 }
 
-// ErrAccessChanged means that nothing was restored, because the identity in the context
-// (acl.NewContext) has changed.
+// ErrAccessChanged means that nothing was restored, because the identity in Choices.By has changed.
 var ErrAccessChanged = errors.New("the token or one of its policies has changed")
 
 // stepError makes an error of a result that is not OK.

@@ -20,8 +20,10 @@ import (
 	"github.com/neogan74/konsul/fsm/statecheck"
 	"github.com/neogan74/konsul/internal/clock/mono"
 	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
@@ -78,8 +80,11 @@ type Options struct {
 	Logger         hclog.Logger
 }
 
-// Apply proposes a step of a restore.
-type Apply func(context.Context, command.Type, proto.Message) (*command.Result, error)
+// Apply proposes a step of a restore. The arguments are fields of a raftstore.Proposal.
+type Apply func(ctx context.Context, m proto.Message, by *acl.Identity, owner fair.Owner) (*command.Result, error)
+
+// upkeep makes the entries that complete or abort a restore, whoever has begun it.
+var upkeep = acl.Unrestricted("end of a restore")
 
 // Restorer restores backups on one node. Run does the leader's part.
 type Restorer struct {
@@ -114,7 +119,7 @@ func (r *Restorer) Restore(ctx context.Context, src snapshot.Source, c Choices) 
 	if err := r.checkMembersSpace(ctx, SpaceNeeded(c.Footer)); err != nil {
 		return 0, err
 	}
-	p := newProposer(id, r.NodeID, c, r.applyStep)
+	p := newProposer(id, r.NodeID, c, r.retry)
 	p.checkSpace = r.checkMembersSpace
 	p.enter = r.enter
 	p.warn = r.Logger.Warn
@@ -123,7 +128,7 @@ func (r *Restorer) Restore(ctx context.Context, src snapshot.Source, c Choices) 
 		return 0, err
 	}
 	r.enter(fastForward)
-	if err := r.writable(ctx); err != nil {
+	if err := r.writable(ctx, c); err != nil {
 		return index, err
 	}
 	r.enter(install)
@@ -166,23 +171,19 @@ const (
 	retryPause   = 100 * time.Millisecond
 )
 
-// applyStep is Apply for a step of a restore. A step may be repeated whatever its outcome, so
-// applyStep retries.
-func (r *Restorer) applyStep(ctx context.Context, m *command.Restore) (*command.Result, error) {
-	return r.retry(ctx, command.Type_TYPE_RESTORE, m, m.Step == command.Restore_COMMIT)
-}
-
 // writable returns when the cluster accepts writes again: the log is fast-forwarded.
-func (r *Restorer) writable(ctx context.Context) error {
-	if _, err := r.retry(ctx, command.Type_TYPE_TXN, &command.Txn{}, false); err != nil {
+func (r *Restorer) writable(ctx context.Context, c Choices) error {
+	if _, err := r.retry(ctx, &command.Txn{}, c.By, c.Owner); err != nil {
 		return status.Unknown(fmt.Errorf("the backup is restored, but the cluster accepts no writes yet: %w", err))
 	}
 	return nil
 }
 
-// retry proposes a command that may be repeated until it is applied. long says that one attempt
-// may run until the deadline of ctx.
-func (r *Restorer) retry(ctx context.Context, t command.Type, m proto.Message, long bool) (*command.Result, error) {
+// retry is Apply for a command that may be repeated whatever its outcome, as each step of a restore
+// may. It proposes the command until it is applied.
+func (r *Restorer) retry(ctx context.Context, m proto.Message, by *acl.Identity, owner fair.Owner) (*command.Result, error) {
+	step, _ := m.(*command.Restore)
+	long := step.GetStep() == command.Restore_COMMIT // one attempt may run until the deadline of ctx
 	end := time.Now().Add(stallTimeout)
 	unknown := false
 	for {
@@ -191,7 +192,7 @@ func (r *Restorer) retry(ctx context.Context, t command.Type, m proto.Message, l
 			attempt, cancel = context.WithTimeout(ctx, r.RequestTimeout)
 		}
 		began := time.Now()
-		res, err := r.Apply(attempt, t, m)
+		res, err := r.Apply(attempt, m, by, owner)
 		cancel()
 		if long { // the time for applying a COMMIT does not count for the limit
 			end = end.Add(time.Since(began))

@@ -18,6 +18,7 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/backup"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -67,19 +68,19 @@ func (f *follower) Backup(ctx context.Context, w io.Writer, o raftstore.BackupOp
 	return f.Local.Backup(ctx, w, o)
 }
 
-func (f *follower) Apply(ctx context.Context, t command.Type, m proto.Message, key string) (*command.Result, error) {
-	if step, ok := m.(*command.Restore); !ok || step.Step == command.Restore_COMMIT {
+func (f *follower) Apply(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
+	if step, ok := p.Command.(*command.Restore); !ok || step.Step == command.Restore_COMMIT {
 		if before := f.beforeEntry.Swap(nil); before != nil {
 			f.lag()
 			(*before)()
 		}
 	}
-	return f.Local.Apply(ctx, t, m, key)
+	return f.Local.Apply(ctx, p)
 }
 
 func (f *follower) Restore(ctx context.Context, src snapshot.Source, o raftstore.RestoreOptions) (uint64, error) {
-	return restore.Propose(ctx, src, o, apitest.LocalID, func(ctx context.Context, m *command.Restore) (*command.Result, error) {
-		return f.Apply(ctx, command.Type_TYPE_RESTORE, m, "")
+	return restore.Propose(ctx, src, o, apitest.LocalID, func(ctx context.Context, m proto.Message, by *acl.Identity, owner fair.Owner) (*command.Result, error) {
+		return f.Apply(ctx, raftstore.Proposal{Command: m, By: by, Owner: owner})
 	})
 }
 

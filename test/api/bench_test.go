@@ -10,8 +10,6 @@ import (
 	"sync"
 	"testing"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
@@ -46,7 +44,7 @@ func stubOf(b *testing.B, cfg apitest.Config, l *apitest.Local) *api.Server {
 		ViewFunc: func(context.Context, raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
 			return view, raftstore.ReadInfo{Index: 123456, Leader: "n1"}, nil
 		},
-		ApplyFunc: func(context.Context, proto.Message, string) (*command.Result, error) { return res, nil },
+		ApplyFunc: func(context.Context, raftstore.Proposal) (*command.Result, error) { return res, nil },
 	}, &apitest.Cluster{})
 }
 

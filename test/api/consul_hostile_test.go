@@ -9,12 +9,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/raftstore"
 )
 
 // racing returns a server on which another client's requests come right before and after the first
@@ -22,10 +22,10 @@ import (
 func racing(t *testing.T, l *apitest.Local, before, after func()) *apitest.Server {
 	t.Helper()
 	before, after = sync.OnceFunc(before), sync.OnceFunc(after)
-	node := &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
+	node := &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
 		before()
 		defer after()
-		return l.Apply(ctx, command.Type_TYPE_TXN, m, key)
+		return l.Apply(ctx, p)
 	}}
 	return apitest.Start(t, apitest.Config{Surfaces: withV1}, node, nil)
 }

@@ -10,12 +10,12 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
 )
 
@@ -24,7 +24,7 @@ func TestMistakesOfClientsAreNotLogged(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
-	node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) { return nil, errors.New("a bug") }
+	node.ApplyFunc = func(context.Context, raftstore.Proposal) (*command.Result, error) { return nil, errors.New("a bug") }
 	s := apitest.New(apitest.Config{
 		Service: service.Config{Logger: hclog.New(&hclog.LoggerOptions{Output: &log})},
 		Surfaces: []apitest.Surface{func(svc *service.Service) api.Surface {

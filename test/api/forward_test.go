@@ -14,7 +14,6 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
@@ -208,7 +207,7 @@ func TestARenewalWithAnUnknownOutcomeIsRepeated(t *testing.T) {
 		upstream := startUpstream(t, service.Config{}, node, nil)
 		agent := agentOf(t, upstream)
 		session := agent.Post("/sessions", `{"ttl":"1h"}`).String("id")
-		node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) {
+		node.ApplyFunc = func(context.Context, raftstore.Proposal) (*command.Result, error) {
 			return nil, raftstore.ErrOutcomeUnknown
 		}
 		upstream.requests.Store(0)
@@ -324,7 +323,7 @@ func TestTheConsoleOfAServerWithTLS(t *testing.T) {
 func TestBulkWritesLeaveAServerThatRefusesThemAll(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := apitest.NewLocal(t)
-		full := &apitest.Node{Node: l, ApplyFunc: func(context.Context, proto.Message, string) (*command.Result, error) {
+		full := &apitest.Node{Node: l, ApplyFunc: func(context.Context, raftstore.Proposal) (*command.Result, error) {
 			return nil, raftstore.ErrDiskFull
 		}}
 		agent := agentOf(t, startUpstream(t, service.Config{}, full, nil), startUpstream(t, service.Config{}, l, nil))

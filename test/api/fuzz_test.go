@@ -10,11 +10,10 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
 )
 
@@ -158,13 +157,13 @@ func FuzzDeniedKeys(f *testing.F) {
 	put("secret")
 	secret, _ := l.Token(outside{f}, `{"keys":{"":"write","secret/":"deny","secret":"deny"},"services":{"":"write"}}`, 0)
 	denied := func(key []byte) bool { return string(key) == "secret" || strings.HasPrefix(string(key), "secret/") }
-	node := &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, m proto.Message, _ string) (*command.Result, error) {
-		for _, op := range m.(*command.Txn).Then {
+	node := &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
+		for _, op := range p.Command.(*command.Txn).Then {
 			if denied(op.Key) || (op.Kind == command.Op_DELETE_PREFIX && strings.HasPrefix("secret/", string(op.Key))) {
 				panic(fmt.Sprintf("%v of %q", op.Kind, op.Key))
 			}
 		}
-		return l.Apply(ctx, command.Type_TYPE_TXN, m, "")
+		return l.Apply(ctx, p)
 	}}
 	s := apitest.New(apitest.Config{Service: service.Config{ACL: true}}, node, &apitest.Cluster{})
 	f.Fuzz(func(t *testing.T, method uint8, path string) {

@@ -9,8 +9,6 @@ import (
 	"syscall"
 	"testing"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
@@ -56,7 +54,7 @@ func TestErrorTable(t *testing.T) {
 		{errors.New("a bug with details"), 500, "internal", false},
 	} {
 		wrapped := fmt.Errorf("doing it: %w", c.err)
-		node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) { return nil, wrapped }
+		node.ApplyFunc = func(context.Context, raftstore.Proposal) (*command.Result, error) { return nil, wrapped }
 		node.ViewFunc = func(context.Context, raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
 			return nil, raftstore.ReadInfo{}, wrapped
 		}
@@ -84,7 +82,7 @@ func TestWriteTimeout(t *testing.T) {
 	t.Parallel()
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
 	s := apitest.Start(t, apitest.Config{Service: service.Config{WriteTimeout: 1, ReadTimeout: 1}}, node, nil)
-	node.ApplyFunc = func(ctx context.Context, _ proto.Message, _ string) (*command.Result, error) {
+	node.ApplyFunc = func(ctx context.Context, _ raftstore.Proposal) (*command.Result, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
@@ -100,7 +98,7 @@ func TestPanicsGetAResponse(t *testing.T) {
 	t.Parallel()
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
 	s := apitest.Start(t, apitest.Config{}, node, nil)
-	node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) { panic("a bug") }
+	node.ApplyFunc = func(context.Context, raftstore.Proposal) (*command.Result, error) { panic("a bug") }
 	s.Put("/kv/a", "x").Want(500, "internal")
 	if m := string(s.Get("/metrics").Want(200).Body); !strings.Contains(m, `konsul_http_request_duration_seconds_count{method="PUT",route="/kv/{key}",status="500"} 1`) {
 		t.Fatal("the panic is not counted")
@@ -181,7 +179,7 @@ func TestUnknownParameters(t *testing.T) {
 func TestAFullShareOfIdempotencyResultsIsOverload(t *testing.T) {
 	t.Parallel()
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
-	node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) {
+	node.ApplyFunc = func(context.Context, raftstore.Proposal) (*command.Result, error) {
 		return &command.Result{Code: command.Result_IDEMPOTENCY_FULL, Index: 7}, nil
 	}
 	s := apitest.Start(t, apitest.Config{}, node, nil)
@@ -196,7 +194,7 @@ func TestTooManyRequests(t *testing.T) {
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
 	s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxInFlight: 1}}, node, nil)
 	entered, leave := make(chan struct{}), make(chan struct{})
-	node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) {
+	node.ApplyFunc = func(context.Context, raftstore.Proposal) (*command.Result, error) {
 		close(entered)
 		<-leave
 		return nil, raftstore.ErrNoLeader

@@ -7,10 +7,10 @@ import (
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
 )
 
@@ -39,7 +39,7 @@ func TestRequestIDsOfErrors(t *testing.T) {
 	var log strings.Builder
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
 	s := apitest.Start(t, apitest.Config{Service: service.Config{Logger: hclog.New(&hclog.LoggerOptions{Output: &log})}}, node, nil)
-	node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) { return nil, errors.New("a bug") }
+	node.ApplyFunc = func(context.Context, raftstore.Proposal) (*command.Result, error) { return nil, errors.New("a bug") }
 	a := s.Put("/kv/a", "x", "X-Request-Id", "order-4711").Want(500, "internal")
 	if a.String("request_id") != "order-4711" || !strings.Contains(log.String(), "request_id=order-4711") {
 		t.Errorf("the response is %s, and the log:\n%s", a.Body, log.String())

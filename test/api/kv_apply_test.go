@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/client/wire"
@@ -96,8 +95,8 @@ func TestADryRunFindsTheWritesOfAnInterruptedApply(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)
 	var loseResult atomic.Bool
-	s := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
-		res, err := l.Apply(ctx, command.Type_TYPE_TXN, m, key)
+	s := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
+		res, err := l.Apply(ctx, p)
 		if loseResult.Swap(false) {
 			return nil, raftstore.ErrOutcomeUnknown
 		}
@@ -144,9 +143,9 @@ func TestARefusalInTheMiddleOfAnApplyCountsTheWrittenKeys(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)
 	secret, policy := l.Token(t, `{"keys":{"p/":"write"}}`, 0)
-	node := &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
+	node := &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
 		defer l.SetPolicy(t, policy, `{"keys":{"p/":"read"}}`)
-		return l.Apply(ctx, command.Type_TYPE_TXN, m, key)
+		return l.Apply(ctx, p)
 	}}
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, node, nil)
 	a := s.Post("/apply?prefix=p/", manyItems(command.MaxOps+1, ""), "X-Konsul-Token", secret).Want(403, "forbidden")
@@ -172,9 +171,9 @@ func TestASmallApplyWritesAllOrNothing(t *testing.T) {
 					other.Put("/kv/"+key+query, "other").Want(200)
 				}
 			}
-			s := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
+			s := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
 				write(c.beforeProposal, "")
-				return l.Apply(ctx, command.Type_TYPE_TXN, m, key)
+				return l.Apply(ctx, p)
 			}}, nil)
 			other.Post("/batch/set", `{"items":{"p/host":"db","p/user":"old","p/password":"old"}}`).Want(200)
 			write(c.beforePlan, "?acquire="+other.Post("/sessions", "{}").String("id"))

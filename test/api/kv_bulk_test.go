@@ -13,7 +13,6 @@ import (
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
@@ -116,15 +115,15 @@ func TestARefusedEntryIsSplitOnlyIfItHadNoEffect(t *testing.T) {
 	} {
 		local := apitest.NewLocal(t)
 		var proposals atomic.Int32
-		node := &apitest.Node{Node: local, ApplyFunc: func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
+		node := &apitest.Node{Node: local, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
 			proposals.Add(1)
 			if errors.Is(c.err, errPanic) {
 				panic(c.err)
 			}
-			if m.(*command.Txn).Then[0].Kind == command.Op_SET {
+			if p.Command.(*command.Txn).Then[0].Kind == command.Op_SET {
 				return nil, c.err
 			}
-			return local.Apply(ctx, command.Type_TYPE_TXN, m, key)
+			return local.Apply(ctx, p)
 		}}
 		s := apitest.Start(t, apitest.Config{}, node, apitest.SomeCluster())
 		invalid := setOp("") // keeps the request from failing as a whole
@@ -145,7 +144,7 @@ func TestTheRateAndTheMetricsCountBulkOperations(t *testing.T) {
 
 func TestBulkOperationsCountAsRequestsInProgress(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		node := &apitest.Node{Node: apitest.NewLocal(t), ApplyFunc: func(ctx context.Context, _ proto.Message, _ string) (*command.Result, error) {
+		node := &apitest.Node{Node: apitest.NewLocal(t), ApplyFunc: func(ctx context.Context, _ raftstore.Proposal) (*command.Result, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}}

@@ -9,11 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/registry"
 )
@@ -104,9 +103,9 @@ func TestLosersWriteNothing(t *testing.T) {
 		for i := range ids {
 			ids[i] = session(t, s, "")
 		}
-		slow.ApplyFunc = func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
+		slow.ApplyFunc = func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
 			time.Sleep(time.Second) // so all requests find the key free
-			return l.Apply(ctx, command.Type_TYPE_TXN, m, key)
+			return l.Apply(ctx, p)
 		}
 		before := l.DB.Published()
 		var wg sync.WaitGroup

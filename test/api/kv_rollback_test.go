@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
@@ -130,12 +129,12 @@ func TestAnInterruptedRollbackKeepsItsHistory(t *testing.T) {
 		}
 		const keys = 3
 		writes := 0
-		s := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
+		s := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
 			writes++
 			if writes == 2*keys+1 { // the last chunk
 				return nil, raftstore.ErrOutcomeUnknown
 			}
-			return l.Apply(ctx, command.Type_TYPE_TXN, m, key)
+			return l.Apply(ctx, p)
 		}}, nil)
 		largest := strings.Repeat("v", command.MaxValueLen)
 		for i := range keys {
@@ -181,9 +180,9 @@ func TestRollbackKeepsAnEqualValueThatIsInUse(t *testing.T) {
 	from := l.Published()
 	s.Put("/kv/p/locked?acquire="+session, "v").Want(200)
 	s.Put("/kv/p/renewed?ttl=1h", "v").Want(200)
-	busy := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
+	busy := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
 		s.Put("/kv/p/busy", "v")
-		return l.Apply(ctx, command.Type_TYPE_TXN, m, key)
+		return l.Apply(ctx, p)
 	}}, nil)
 	require.EqualValues(t, 3, busy.Post(fmt.Sprint(rollbackTo(to), "&from=", from), "").Uint("conflicts"))
 }

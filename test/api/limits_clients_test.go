@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
@@ -39,7 +38,7 @@ func TestOneClientCannotTakeAllRequests(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s, node, token := startWithOpenKeys(t, api.Config{MaxInFlight: 4})
 		entered := make(chan struct{})
-		node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) {
+		node.ApplyFunc = func(context.Context, raftstore.Proposal) (*command.Result, error) {
 			entered <- struct{}{}
 			time.Sleep(time.Second)
 			return nil, raftstore.ErrNoLeader
@@ -124,7 +123,7 @@ func TestStrangersCannotTakeAllConnections(t *testing.T) {
 		s, node, token := startWithOpenKeys(t, api.Config{MaxConnections: 8})
 		done := make(chan struct{})
 		defer close(done)
-		node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) {
+		node.ApplyFunc = func(context.Context, raftstore.Proposal) (*command.Result, error) {
 			<-done
 			return nil, raftstore.ErrNoLeader
 		}

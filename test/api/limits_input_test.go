@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
@@ -22,6 +21,7 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/kv"
@@ -63,7 +63,7 @@ func TestDecodedBodiesShareABudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l, entered, resume := apitest.NewLocal(t), make(chan struct{}), make(chan struct{})
 		var writes atomic.Int32
-		node := &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
+		node := &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
 			if writes.Add(1) == 1 {
 				close(entered)
 				select {
@@ -71,7 +71,7 @@ func TestDecodedBodiesShareABudget(t *testing.T) {
 				case <-t.Context().Done():
 				}
 			}
-			return l.Apply(ctx, command.Type_TYPE_TXN, m, key)
+			return l.Apply(ctx, p)
 		}}
 		s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxMemory: 2 << 20}}, node, nil)
 		// The body has 8 KB, and counts for most of the budget.

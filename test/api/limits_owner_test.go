@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
@@ -21,12 +20,12 @@ type ownerRecorder struct {
 	owners chan fair.Owner
 }
 
-func (r ownerRecorder) Apply(ctx context.Context, t command.Type, m proto.Message, key string) (*command.Result, error) {
-	r.owners <- fair.FromContext(ctx)
-	return r.Local.Apply(ctx, t, m, key)
+func (r ownerRecorder) Apply(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
+	r.owners <- p.Owner
+	return r.Local.Apply(ctx, p)
 }
 
-// A write without an owner would count as the node's own.
+// A write without an owner would use the share of the callers without a token.
 func TestWritesHaveTheirOwner(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)

@@ -13,8 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
@@ -272,12 +270,12 @@ func TestImportSkipsWhatAppears(t *testing.T) {
 	node := &apitest.Node{Node: local}
 	s := apitest.Start(t, apitest.Config{}, node, nil)
 	once := true
-	node.ApplyFunc = func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
+	node.ApplyFunc = func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
 		if once {
 			once = false
 			local.Apply0(&command.Txn{Then: []*command.Op{{Kind: command.Op_SET, Key: []byte("k5"), Value: []byte("theirs")}}}, command.Type_TYPE_TXN)
 		}
-		return local.Apply(ctx, command.Type_TYPE_TXN, m, key)
+		return local.Apply(ctx, p)
 	}
 	a := s.Post("/import?on_conflict=skip", importDocument(10)).Want(200)
 	if a.Uint("kv") != 9 || a.Uint("skipped") != 1 || s.Get("/kv/k5").String("value") != "theirs" {
@@ -381,12 +379,12 @@ func TestImportPassesOutcomesOn(t *testing.T) {
 		node := &apitest.Node{Node: local}
 		s := apitest.Start(t, apitest.Config{}, node, nil)
 		calls := 0
-		node.ApplyFunc = func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
+		node.ApplyFunc = func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
 			calls++
 			if calls == 3 {
 				return nil, c.err
 			}
-			return local.Apply(ctx, command.Type_TYPE_TXN, m, key)
+			return local.Apply(ctx, p)
 		}
 		a := s.Post("/import", importDocument(5000)).Want(c.status, c.code)
 		if a.Uint("kv") != 2048 || calls != 3 {
@@ -402,12 +400,12 @@ func TestImportWaitsForALeader(t *testing.T) {
 		node := &apitest.Node{Node: local}
 		s := apitest.Start(t, apitest.Config{}, node, nil)
 		calls := 0
-		node.ApplyFunc = func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
+		node.ApplyFunc = func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
 			calls++
 			if calls < 4 {
 				return nil, []error{raftstore.ErrNoLeader, raftstore.ErrOverloaded, raftstore.ErrNotReady}[calls-1]
 			}
-			return local.Apply(ctx, command.Type_TYPE_TXN, m, key)
+			return local.Apply(ctx, p)
 		}
 		if a := s.Post("/import", importDocument(5000)).Want(200); a.Uint("kv") != 5000 {
 			t.Errorf("%s", a.Body)
@@ -420,9 +418,9 @@ func TestImportEndsWhenTheNodeStops(t *testing.T) {
 	local := apitest.NewLocal(t)
 	node := &apitest.Node{Node: local}
 	s := apitest.Start(t, apitest.Config{}, node, nil)
-	node.ApplyFunc = func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
+	node.ApplyFunc = func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
 		s.Drain()
-		return local.Apply(ctx, command.Type_TYPE_TXN, m, key)
+		return local.Apply(ctx, p)
 	}
 	if a := s.Post("/import", importDocument(50000)).Want(503, "shutting_down"); a.Uint("kv") == 0 || a.Uint("kv") == 50000 {
 		t.Errorf("%s", a.Body)

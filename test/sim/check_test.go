@@ -29,7 +29,7 @@ func newExample(t *testing.T) *example {
 	for index := uint64(1); index <= 2; index++ {
 		value, at := fmt.Sprint("v", index), time.Duration(index)*time.Second
 		txn := &command.Txn{Then: []*command.Op{{Kind: command.Op_SET, Key: []byte("k"), Value: []byte(value)}}}
-		data, err := command.Encode(nil, command.Type_TYPE_TXN, txn)
+		data, err := command.Encode(&command.Header{Operator: true}, command.Type_TYPE_TXN, txn)
 		require.NoError(t, err)
 		e.journal = append(e.journal, Applied{failpoint.Entry{Index: index, Data: data, Stamp: command.Stamp{Cluster: int64(at)}.Encode()}, "n1"})
 		put := exchange(at, index, fmt.Sprintf(`{"key":"k","create_index":1,"modify_index":%d}`, index))

@@ -128,6 +128,9 @@ func decodeEntry(applied Applied) (logEntry, error) {
 	if err != nil {
 		return logEntry{}, err
 	}
+	if !e.Header.HasIdentity() {
+		return logEntry{}, command.ErrNoIdentity
+	}
 	c := fsmtest.Command{
 		Type: e.Type, Message: command.New(e.Type),
 		Key: e.Header.GetIdempotencyKey(), Client: e.Header.GetClient(), Request: e.Header.GetRequest(),

@@ -1,7 +1,6 @@
 package acl
 
 import (
-	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
@@ -112,6 +111,8 @@ type Identity struct {
 	*Permissions
 	// Version changes with the token and with each of its policies; see [Version].
 	Version uint64
+
+	cause string // see Unrestricted
 }
 
 // Version returns the version of an identity. hash is that of its secret and modified the modify
@@ -125,18 +126,21 @@ func Version(hash [sha256.Size]byte, modified, policies uint64) uint64 {
 	return binary.BigEndian.Uint64(hash[:]) + modified*spread + policies
 }
 
-type contextKey struct{}
+var allPermissions = sync.OnceValue(func() *Permissions {
+	rules, _ := BuiltIn(Management)
+	return Combine(rules)
+})
 
-// NewContext returns a context whose commands are applied only while id is unchanged. With a nil id
-// they are applied unconditionally.
-func NewContext(ctx context.Context, id *Identity) context.Context {
-	return context.WithValue(ctx, contextKey{}, id)
+// Unrestricted returns an identity that has all permissions and depends on no token. cause says why
+// it needs none, such as "tokens are off" or "health check", and must not be empty.
+func Unrestricted(cause string) *Identity {
+	return &Identity{Permissions: allPermissions(), cause: cause}
 }
 
-// FromContext returns the identity in ctx; nil if it has none.
-func FromContext(ctx context.Context) *Identity {
-	id, _ := ctx.Value(contextKey{}).(*Identity)
-	return id
+// MayPropose reports whether a log entry can name the identity: it has a token, the version of the
+// policy Anonymous, or a cause. id may be nil.
+func (id *Identity) MayPropose() bool {
+	return id != nil && id.Permissions != nil && (id.ID() != "" || id.Version != 0 || id.cause != "")
 }
 
 // Name returns the name of the token; "" = there is none.

@@ -214,7 +214,7 @@ type access struct {
 
 var (
 	// Everyone is the identity of each request while tokens are off. It has all permissions.
-	Everyone = &acl.Identity{Permissions: allowAll()}
+	Everyone = acl.Unrestricted("tokens are off")
 	// unprivileged is the identity of a request that needs no token. It has no permission.
 	unprivileged = &acl.Identity{Permissions: new(acl.Permissions)}
 )
@@ -226,11 +226,6 @@ func DNSIdentity(b *Backend) *acl.Identity {
 	}
 	tokens, _ := b.node.ACL()
 	return tokens.ForDNS()
-}
-
-func allowAll() *acl.Permissions {
-	rules, _ := acl.BuiltIn(acl.Management)
-	return acl.Combine(rules)
 }
 
 // Require is Check for a permission that must hold until the request ends.

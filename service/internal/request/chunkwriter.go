@@ -7,7 +7,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service/apierror"
@@ -74,9 +73,9 @@ func (w *ChunkWriter) Apply(t command.Type, m proto.Message) (res *command.Resul
 	}
 	err = w.retry(func() error {
 		// w.ctx ends when the node drains, which would leave the outcome of this entry unknown.
-		ctx, cancel := context.WithTimeout(raftstore.WithRequestID(w.request, w.c.RequestID), b.cfg.WriteTimeout)
+		ctx, cancel := context.WithTimeout(w.request, b.cfg.WriteTimeout)
 		defer cancel()
-		res, err = w.c.submit(fair.NewContext(ctx, w.c.Owner()), t, m, "", nil)
+		res, err = w.c.submit(ctx, raftstore.Proposal{Command: m}, nil)
 		return err
 	})
 	if err != nil {

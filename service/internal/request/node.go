@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -32,7 +30,7 @@ type Node interface {
 
 	// Apply returns when the command is applied. raftstore.NotApplied says whether an error means
 	// that it certainly was not.
-	Apply(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string) (*command.Result, error)
+	Apply(ctx context.Context, p raftstore.Proposal) (*command.Result, error)
 
 	// Readable returns an error if this node does not have the cluster's state. View checks it.
 	Readable() error

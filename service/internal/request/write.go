@@ -38,7 +38,7 @@ func Admit(c *Caller, m proto.Message) error {
 
 // Propose is Apply for a command that is admitted.
 func Propose(ctx context.Context, c *Caller, t command.Type, m proto.Message) (*command.Result, error) {
-	return c.propose(ctx, t, m, c.mayPropose)
+	return c.propose(ctx, t, m, nil, c.mayPropose)
 }
 
 // ApplyAsOwner is ApplyDerived for a batch whose records all belong to the caller, such as those of
@@ -51,34 +51,36 @@ func ApplyAsOwner(ctx context.Context, c *Caller, b *command.Batch) (*command.Re
 	if err := c.backend.MayWrite(); err != nil {
 		return nil, err
 	}
-	return c.propose(c.derived(ctx), command.Type_TYPE_BATCH, b, nil)
+	return c.propose(ctx, command.Type_TYPE_BATCH, b, c.requestHash(), nil)
 }
 
-func (c *Caller) propose(ctx context.Context, t command.Type, m proto.Message, may func(proto.Message) error) (*command.Result, error) {
-	ctx = raftstore.WithCaller(raftstore.WithRequestID(ctx, c.RequestID), c.Owner(), &c.timing)
+// propose submits a command with the caller's idempotency key. hash is nil, or from requestHash.
+func (c *Caller) propose(ctx context.Context, t command.Type, m proto.Message, hash []byte, may func(proto.Message) error) (*command.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.backend.cfg.WriteTimeout)
-	idem := IdempotencyKey(c)
-	if idem != "" {
-		ctx = raftstore.ForClient(ctx, c.client())
-	}
 	defer cancel()
 	if err := c.auditAhead(ctx, t, m); err != nil {
 		return nil, err
 	}
-	res, err := c.submit(ctx, t, m, idem, may)
+	p := raftstore.Proposal{Command: m, IdempotencyKey: IdempotencyKey(c), RequestHash: hash, Timing: &c.timing}
+	if p.IdempotencyKey != "" {
+		p.Client = c.client()
+	}
+	res, err := c.submit(ctx, p, may)
 	if err != nil {
 		return nil, apierror.OfWrite(err)
 	}
 	return Conclude(c, m, res)
 }
 
-// submit is the only way from a request to the log. The entry has no effect if the caller's token
-// or one of its policies has changed before it. submit then authorizes the command again, also with
-// may unless that is nil, and repeats it.
-func (c *Caller) submit(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string, may func(proto.Message) error) (*command.Result, error) {
+// submit is the only way from a request to the log. It names the caller in p. The entry has no
+// effect if the caller's token or one of its policies has changed before it. submit then authorizes
+// the command again, also with may unless that is nil, and repeats it.
+func (c *Caller) submit(ctx context.Context, p raftstore.Proposal, may func(proto.Message) error) (*command.Result, error) {
 	c.ticket.EndTurn()
+	p.Owner, p.RequestID = c.Owner(), c.RequestID
 	for {
-		res, err := c.backend.node.Apply(WithIdentity(ctx, c), t, m, idempotencyKey)
+		p.By = c.proposer(p.Command)
+		res, err := c.backend.node.Apply(ctx, p)
 		if err != nil || res.Code != command.Result_ACCESS_CHANGED {
 			return res, err
 		}
@@ -87,7 +89,7 @@ func (c *Caller) submit(ctx context.Context, t command.Type, m proto.Message, id
 			return nil, err
 		}
 		if may != nil {
-			if err := may(m); err != nil {
+			if err := may(p.Command); err != nil {
 				return nil, err
 			}
 		}
@@ -101,12 +103,17 @@ func (c *Caller) submit(ctx context.Context, t command.Type, m proto.Message, id
 var ErrWriteOutdated = &apierror.Error{Code: "not_ready", RetryAfter: apierror.RetrySoon,
 	Text: "the write was not applied, because the policies of its token changed meanwhile; send it again"}
 
-// WithIdentity returns a context whose commands depend on the caller's token and its policies.
-func WithIdentity(ctx context.Context, c *Caller) context.Context {
-	if c.tokens == nil {
-		return ctx
+// tokenIssuer makes the writes by which a caller without a token gets one.
+var tokenIssuer = acl.Unrestricted("login or first token")
+
+// proposer returns the identity that the entry of a command names.
+func (c *Caller) proposer(m proto.Message) *acl.Identity {
+	change, _ := m.(*command.Acl)
+	issues := change.GetStep() == command.Acl_LOGIN || change.GetStep() == command.Acl_BOOTSTRAP
+	if issues && c.who.Token == nil {
+		return tokenIssuer
 	}
-	return acl.NewContext(ctx, c.who)
+	return c.who
 }
 
 // CatchUp renews the caller's identity after the log has refused it. It returns an error if the
@@ -139,14 +146,19 @@ func Conclude(c *Caller, m proto.Message, res *command.Result) (*command.Result,
 // ApplyDerived is Apply for a command that depends on this node or on its state. A retry derives
 // another command, so the idempotency key stands for the request instead.
 func ApplyDerived(ctx context.Context, c *Caller, t command.Type, m proto.Message) (*command.Result, error) {
-	return Apply(c.derived(ctx), c, t, m)
+	NoteNames(c, m)
+	if err := Admit(c, m); err != nil {
+		return nil, err
+	}
+	return c.propose(ctx, t, m, c.requestHash(), c.mayPropose)
 }
 
-func (c *Caller) derived(ctx context.Context) context.Context {
+// requestHash returns the hash of the request; nil if it has no idempotency key.
+func (c *Caller) requestHash() []byte {
 	if c.IdempotencyKey == "" {
-		return ctx
+		return nil
 	}
-	return raftstore.ForRequest(ctx, c.origin.Hash())
+	return c.origin.Hash()
 }
 
 // MayWrite refuses writes if the node's join addresses lead to another cluster. The clients mean

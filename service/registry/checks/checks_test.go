@@ -37,8 +37,8 @@ func (n *fakeNode) Ready(context.Context) error        { return nil }
 func (n *fakeNode) Leader() (id, addr string, ok bool) { return "", "", !n.cutOff.Load() }
 func (n *fakeNode) Servers() []raftstore.Server        { return n.servers }
 
-func (n *fakeNode) Apply(_ context.Context, _ command.Type, m proto.Message, _ string) (*command.Result, error) {
-	u := m.(*command.CheckUpdate)
+func (n *fakeNode) Apply(_ context.Context, p raftstore.Proposal) (*command.Result, error) {
+	u := p.Command.(*command.CheckUpdate)
 	n.mu.Lock()
 	n.told = append(n.told, u)
 	n.mu.Unlock()

@@ -61,7 +61,7 @@ func runOn(t *testing.T, n *raftstoretest.Node) *Runner {
 func setNode(t *testing.T, via *raftstoretest.Node, n *record.Node) {
 	t.Helper()
 	n.Name = n.Id
-	_, err := via.Store.Apply(t.Context(), command.Type_TYPE_NODE_SET, n, "")
+	_, err := via.Store.Apply(t.Context(), raftstore.Own("test", n))
 	require.NoError(t, err)
 }
 
@@ -69,8 +69,7 @@ func homeOf(n *raftstoretest.Node) home { return home{node: n.ID} }
 
 func register(t *testing.T, n *raftstoretest.Node, id string, checks ...*record.Check) *command.Result {
 	t.Helper()
-	res, err := n.Store.Apply(t.Context(), command.Type_TYPE_SERVICE_SET,
-		&record.Service{Name: "web", Id: id, Node: n.ID, Checks: checks}, "")
+	res, err := n.Store.Apply(t.Context(), raftstore.Own("test", &record.Service{Name: "web", Id: id, Node: n.ID, Checks: checks}))
 	require.NoError(t, err)
 	require.Equal(t, command.Result_OK, res.Code)
 	return res
@@ -118,8 +117,8 @@ func TestChecksOfACluster(t *testing.T) {
 			runners[n.ID] = runOn(t, n)
 		}
 		register(t, home, "late", check("http", record.Check_HTTP, "http://"+addr), check("tcp", record.Check_TCP, addr))
-		_, err := home.Store.Apply(t.Context(), command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: home.ID,
-			Check: check("own", record.Check_TCP, addr)}, "")
+		_, err := home.Store.Apply(t.Context(), raftstore.Own("test", &command.CheckSet{Node: home.ID,
+			Check: check("own", record.Check_TCP, addr)}))
 		require.NoError(t, err)
 		wait := func(id, check string, want record.Status) {
 			t.Helper()
@@ -157,9 +156,9 @@ func TestChecksOfACluster(t *testing.T) {
 		code.Store(http.StatusInternalServerError)
 		wait("early", "http", record.Status_CRITICAL)
 
-		_, err = home.Store.Apply(t.Context(), command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: "web"}, "")
+		_, err = home.Store.Apply(t.Context(), raftstore.Own("test", &command.ServiceDelete{Name: "web"}))
 		require.NoError(t, err)
-		_, err = home.Store.Apply(t.Context(), command.Type_TYPE_CHECK_DELETE, &command.CheckDelete{Node: home.ID, Id: "own"}, "")
+		_, err = home.Store.Apply(t.Context(), raftstore.Own("test", &command.CheckDelete{Node: home.ID, Id: "own"}))
 		require.NoError(t, err)
 		testkit.Until(t, "the checks to end", func() bool { return runners[home.ID].Count() == 0 })
 	})
@@ -200,7 +199,7 @@ func TestChecksMoveToTheLivingMembers(t *testing.T) {
 		}
 		for id, check := range shared {
 			s := &record.Service{Name: "web", Id: id, Node: record.SharedNode, Checks: []*record.Check{check}}
-			_, err := leader.Store.Apply(t.Context(), command.Type_TYPE_SERVICE_SET, s, "")
+			_, err := leader.Store.Apply(t.Context(), raftstore.Own("test", s))
 			require.NoError(t, err)
 		}
 		// settled returns the index of the newest change of a status.

@@ -14,7 +14,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
@@ -29,7 +28,7 @@ import (
 type Host interface {
 	NodeID() string
 	// Apply stores a *command.CheckUpdate.
-	Apply(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string) (*command.Result, error)
+	Apply(ctx context.Context, p raftstore.Proposal) (*command.Result, error)
 }
 
 // Node is the part of a member that the runner uses; *raftstore.Store implements it.
@@ -201,7 +200,7 @@ func sameCheck(a, b *record.Check) bool {
 func (r *Runner) propose(ctx context.Context, u *command.CheckUpdate) (*command.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, proposalTime)
 	defer cancel()
-	return r.host.Apply(ctx, command.Type_TYPE_CHECK_UPDATE, u, "")
+	return r.host.Apply(ctx, raftstore.Own("health check", u))
 }
 
 func jitter(within time.Duration) time.Duration {

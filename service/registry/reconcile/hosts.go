@@ -1,6 +1,8 @@
 package reconcile
 
 import (
+	"google.golang.org/protobuf/proto"
+
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
@@ -8,7 +10,7 @@ import (
 // removeHost removes a host with its instances and checks, unless an agent claims it or renews its
 // lease first. If they are too many for one entry, it removes some and keeps the host for the next
 // run.
-func removeHost(v view, node string, lease *record.Check) proposal {
+func removeHost(v view, node string, lease *record.Check) proto.Message {
 	failed := v.Node(node).Uuid != "" // a host that leaves gives up its UUID
 	since := v.NodeCriticalSince(node)
 	var parts []*command.Part
@@ -25,11 +27,11 @@ func removeHost(v view, node string, lease *record.Check) proposal {
 		parts = parts[:capacity]
 		last = nil
 	}
-	return proposal{command.Type_TYPE_BATCH, &command.Batch{
+	return &command.Batch{
 		Expect: []*command.Expect{
 			{Node: node, ModifyIndex: v.Node(node).ModifyIndex},
 			{Node: node, Check: lease.Id, ModifyIndex: lease.ModifyIndex},
 		},
 		Parts: append(parts, last...),
-	}}
+	}
 }

@@ -56,7 +56,7 @@ func (m *members) lost(n *record.Node) bool {
 	return n.Lost && !slices.Contains(m.responded, n.Id)
 }
 
-func (m *members) plan(v view) (todo []proposal, next trigger, err error) {
+func (m *members) plan(v view) (todo []proto.Message, next trigger, err error) {
 	next.changes = []fsm.Filter{{Nodes: true}}
 	if len(m.all) == 0 {
 		return nil, next, nil // not known yet

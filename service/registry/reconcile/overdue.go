@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
@@ -31,7 +32,7 @@ func (o *overdue) reconciler() reconciler {
 	return reconciler{name: "deregistering critical services", plan: o.plan}
 }
 
-func (o *overdue) plan(v view) (todo []proposal, next trigger, err error) {
+func (o *overdue) plan(v view) (todo []proto.Message, next trigger, err error) {
 	reset, err := v.engine.LastReset()
 	if err != nil {
 		return nil, next, err

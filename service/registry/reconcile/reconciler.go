@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
@@ -17,7 +19,7 @@ import (
 type reconciler struct {
 	name string
 	// plan reads the state. It returns the commands to propose, and the trigger of the next run.
-	plan func(view) ([]proposal, trigger, error)
+	plan func(view) ([]proto.Message, trigger, error)
 	// due, if not nil, is polled. If it returns true, the reconciler runs again without a change of
 	// the state.
 	due func() bool
@@ -67,7 +69,7 @@ func (r *Runner) runOnce(ctx context.Context, d reconciler) (index uint64, next 
 	if err != nil {
 		return 0, next, err
 	}
-	var todo []proposal
+	var todo []proto.Message
 	state, err := v.State(ctx, "")
 	index = v.Index()
 	if err == nil {

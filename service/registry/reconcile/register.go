@@ -17,7 +17,7 @@ import (
 
 // register keeps the record of this node up to date. The state may lag: then the proposal does not
 // apply, and register runs again when the missing change arrives.
-func (r *Runner) register(v view) ([]proposal, trigger, error) {
+func (r *Runner) register(v view) ([]proto.Message, trigger, error) {
 	if !slices.Contains(r.members(), r.node.NodeID()) { // a node that was removed must not register itself again
 		return nil, retry, nil
 	}
@@ -27,7 +27,7 @@ func (r *Runner) register(v view) ([]proposal, trigger, error) {
 	if have != nil && proto.Equal(have, want) {
 		return nil, next, nil
 	}
-	return []proposal{setNode(have, want)}, next, nil
+	return []proto.Message{setNode(have, want)}, next, nil
 }
 
 // members returns the ids of the cluster's members.

@@ -18,6 +18,7 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service/registry/internal/contact"
 )
 
@@ -30,7 +31,7 @@ type Node interface {
 	IsLeader() bool
 	LeaderChanges() <-chan struct{}
 	// Apply replicates a command.
-	Apply(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string) (*command.Result, error)
+	Apply(ctx context.Context, p raftstore.Proposal) (*command.Result, error)
 }
 
 // Config is how this node is registered.
@@ -108,36 +109,30 @@ func (r *Runner) Close() {
 	r.wg.Wait()
 }
 
-// proposal is a command for the log.
-type proposal struct {
-	t command.Type
-	m proto.Message
-}
-
 // maxProposals is how many commands may be in flight.
 const maxProposals = 16
 
 // propose replicates commands, waits for all of them, and returns the first error. A failed
 // expectation and a missing record are not errors: the state has changed, and that runs the
 // reconciler again.
-func (r *Runner) propose(ctx context.Context, all []proposal) error {
+func (r *Runner) propose(ctx context.Context, all []proto.Message) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxProposals)
-	for _, p := range all {
+	for _, m := range all {
 		group.Go(func() error {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			return r.apply(ctx, p)
+			return r.apply(ctx, m)
 		})
 	}
 	return group.Wait()
 }
 
-func (r *Runner) apply(ctx context.Context, p proposal) error {
+func (r *Runner) apply(ctx context.Context, m proto.Message) error {
 	ctx, cancel := context.WithTimeout(ctx, proposalTime)
 	defer cancel()
-	res, err := r.node.Apply(ctx, p.t, p.m, "")
+	res, err := r.node.Apply(ctx, raftstore.Own("reconciler", m))
 	if err != nil {
 		return err
 	}
@@ -148,14 +143,14 @@ func (r *Runner) apply(ctx context.Context, p proposal) error {
 	return fmt.Errorf("refused: %v", res.Code)
 }
 
-// unlessChanged makes a proposal of a command that applies only if a record has not changed since
+// unlessChanged makes a batch of a command that applies only if a record has not changed since
 // it was read.
-func unlessChanged(expect *command.Expect, part *command.Part) proposal {
-	return proposal{command.Type_TYPE_BATCH, &command.Batch{Expect: []*command.Expect{expect}, Parts: []*command.Part{part}}}
+func unlessChanged(expect *command.Expect, part *command.Part) proto.Message {
+	return &command.Batch{Expect: []*command.Expect{expect}, Parts: []*command.Part{part}}
 }
 
 // setNode replaces the record of a node; have is the one that was read, nil if there is none.
-func setNode(have, want *record.Node) proposal {
+func setNode(have, want *record.Node) proto.Message {
 	return unlessChanged(&command.Expect{Node: want.Id, ModifyIndex: have.GetModifyIndex()}, &command.Part{NodeSet: want})
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -31,9 +32,9 @@ func run(t *testing.T, n *raftstoretest.Node, cfg Config) (stop func()) {
 	return c.Close
 }
 
-func apply(t *testing.T, n *raftstoretest.Node, typ command.Type, m proto.Message) {
+func apply(t *testing.T, n *raftstoretest.Node, m proto.Message) {
 	t.Helper()
-	res, err := n.Store.Apply(t.Context(), typ, m, "")
+	res, err := n.Store.Apply(t.Context(), raftstore.Own("test", m))
 	require.NoError(t, err)
 	require.Equal(t, command.Result_OK, res.Code)
 }
@@ -134,7 +135,7 @@ func TestMembersRegisterThemselves(t *testing.T) {
 		// A record that a client changed is corrected.
 		wrong := proto.CloneOf(n)
 		wrong.Address = "10.0.0.9"
-		apply(t, leader, command.Type_TYPE_NODE_SET, wrong)
+		apply(t, leader, wrong)
 		nodes(t, leader, "the right address", func(all []*record.Node) bool { return find(all, "n2").Address == "127.0.0.1" })
 	})
 }
@@ -157,9 +158,9 @@ func TestLostAndRemovedMembers(t *testing.T) {
 			if s.Node == "" {
 				s.Node = gone.ID
 			}
-			apply(t, leader, command.Type_TYPE_SESSION_CREATE, s)
+			apply(t, leader, s)
 		}
-		apply(t, leader, command.Type_TYPE_SERVICE_SET, &record.Service{Name: "web", Id: "web", Node: gone.ID, Address: "10.0.0.1"})
+		apply(t, leader, &record.Service{Name: "web", Id: "web", Node: gone.ID, Address: "10.0.0.1"})
 
 		stop()
 		gone.Stop()
@@ -185,7 +186,7 @@ func TestLostAndRemovedMembers(t *testing.T) {
 		nodes(t, leader, "no member any more", func(all []*record.Node) bool { n := find(all, gone.ID); return n != nil && !n.Member })
 		testkit.Until(t, "the sessions of the node to end", func() bool { return len(sessions(t, leader)) == 2 })
 		require.Equal(t, []string{"native", "own"}, sessions(t, leader), "a session of the native API needs no node")
-		apply(t, leader, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: "web"})
+		apply(t, leader, &command.ServiceDelete{Name: "web"})
 		nodes(t, leader, "the record goes with the last instance", func(all []*record.Node) bool { return find(all, gone.ID) == nil })
 	})
 }
@@ -197,11 +198,11 @@ func TestSessionsEndWithTheirChecks(t *testing.T) {
 		passing := func(id string) *record.Check {
 			return &record.Check{Id: id, Kind: record.Check_PASSIVE, Status: record.Status_PASSING, NodeScoped: true}
 		}
-		apply(t, n, command.Type_TYPE_NODE_SET, &record.Node{Id: "foo", Name: "foo"})
-		apply(t, n, command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "foo", Check: passing("alive")})
-		apply(t, n, command.Type_TYPE_SERVICE_SET, &record.Service{Name: "web", Id: "web", Node: "foo", Checks: []*record.Check{passing("web:up")}})
+		apply(t, n, &record.Node{Id: "foo", Name: "foo"})
+		apply(t, n, &command.CheckSet{Node: "foo", Check: passing("alive")})
+		apply(t, n, &record.Service{Name: "web", Id: "web", Node: "foo", Checks: []*record.Check{passing("web:up")}})
 		create := func(id string, node, service []string) {
-			apply(t, n, command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: id, Node: "foo", NodeChecks: node, ServiceChecks: service})
+			apply(t, n, &command.SessionCreate{Id: id, Node: "foo", NodeChecks: node, ServiceChecks: service})
 		}
 		create("a-missing", []string{"none"}, nil) // a new leader finds it
 		create("b-node", []string{"alive"}, nil)
@@ -214,12 +215,12 @@ func TestSessionsEndWithTheirChecks(t *testing.T) {
 			testkit.Until(t, fmt.Sprint("sessions ", want), func() bool { return slices.Equal(want, sessions(t, n)) })
 		}
 		left("b-node", "c-service", "d-exists")
-		apply(t, n, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: "web", Instance: "web", Id: "web:up", Status: record.Status_CRITICAL})
+		apply(t, n, &command.CheckUpdate{Service: "web", Instance: "web", Id: "web:up", Status: record.Status_CRITICAL})
 		left("b-node", "d-exists")
-		apply(t, n, command.Type_TYPE_CHECK_DELETE, &command.CheckDelete{Node: "foo", Id: "alive"})
+		apply(t, n, &command.CheckDelete{Node: "foo", Id: "alive"})
 		left("d-exists")
 		requireAuthor(t, n, "b-node", command.AuthorCheck)
-		apply(t, n, command.Type_TYPE_NODE_DELETE, &command.NodeDelete{Id: "foo"})
+		apply(t, n, &command.NodeDelete{Id: "foo"})
 		left()
 	})
 }
@@ -230,12 +231,12 @@ func TestCriticalInstancesAreDeregistered(t *testing.T) {
 		n := c.Leader()
 		run(t, n, Config{Name: "host"})
 		for _, id := range []string{"stays", "goes"} {
-			apply(t, n, command.Type_TYPE_SERVICE_SET, &record.Service{Name: "web", Id: id, Checks: []*record.Check{
+			apply(t, n, &record.Service{Name: "web", Id: id, Checks: []*record.Check{
 				{Id: "c", Kind: record.Check_PASSIVE, Status: record.Status_PASSING, DeregisterAfter: int64(500 * time.Millisecond)},
 			}})
 		}
 		critical := time.Now()
-		apply(t, n, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: "web", Instance: "goes", Id: "c", Status: record.Status_CRITICAL})
+		apply(t, n, &command.CheckUpdate{Service: "web", Instance: "goes", Id: "c", Status: record.Status_CRITICAL})
 		left := func() (ids []string) {
 			for in := range stateOf(t, n).Instances("web") {
 				ids = append(ids, in.Id)
@@ -254,13 +255,13 @@ func TestARestoreRestartsTheTimerOfACriticalInstance(t *testing.T) {
 		const limit = 4 * time.Second
 		n := raftstoretest.New(t, 1).Leader()
 		run(t, n, Config{Name: "host"})
-		apply(t, n, command.Type_TYPE_SERVICE_SET, &record.Service{Name: "web", Id: "a", Checks: []*record.Check{
+		apply(t, n, &record.Service{Name: "web", Id: "a", Checks: []*record.Check{
 			{Id: "c", Kind: record.Check_PASSIVE, Status: record.Status_CRITICAL, DeregisterAfter: int64(limit)},
 		}})
 		saved := raftstoretest.Save(t, n, 0)
 		time.Sleep(limit / 2)
 		begin := time.Now()
-		_, err := n.Store.Restore(t.Context(), raftstoretest.Source(t, saved), raftstore.RestoreOptions{})
+		_, err := n.Store.Restore(t.Context(), raftstoretest.Source(t, saved), raftstore.RestoreOptions{By: acl.Unrestricted("test")})
 		require.NoError(t, err)
 		testkit.Until(t, "the deregistration", func() bool { return len(slices.Collect(stateOf(t, n).Instances("web"))) == 0 })
 		require.GreaterOrEqual(t, time.Since(begin), limit, "deregistered too early")
@@ -272,14 +273,14 @@ func TestSessionsEndAlthoughTheirChecksHaveRecovered(t *testing.T) {
 		n := raftstoretest.New(t, 1).Leader()
 		register := func(name string) {
 			check := &record.Check{Id: name, Kind: record.Check_PASSIVE, Status: record.Status_PASSING, NodeScoped: true}
-			apply(t, n, command.Type_TYPE_SERVICE_SET, &record.Service{Name: name, Id: name, Node: "foo", Checks: []*record.Check{check}})
+			apply(t, n, &record.Service{Name: name, Id: name, Node: "foo", Checks: []*record.Check{check}})
 		}
 		create := func(id, check string) {
-			apply(t, n, command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: id, Node: "foo", ServiceChecks: []string{check}})
+			apply(t, n, &command.SessionCreate{Id: id, Node: "foo", ServiceChecks: []string{check}})
 		}
 		flap := func(name string, through record.Status) {
 			for _, status := range []record.Status{through, record.Status_PASSING} {
-				apply(t, n, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: name, Instance: name, Id: name, Status: status})
+				apply(t, n, &command.CheckUpdate{Service: name, Instance: name, Id: name, Status: status})
 			}
 		}
 		for _, name := range []string{"failed", "restarted", "warned"} {
@@ -298,7 +299,7 @@ func TestSessionsEndAlthoughTheirChecksHaveRecovered(t *testing.T) {
 		flap("failed", record.Status_CRITICAL)
 		create("later", "failed")
 		flap("failed", record.Status_WARNING)
-		apply(t, n, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: "restarted"})
+		apply(t, n, &command.ServiceDelete{Name: "restarted"})
 		register("restarted")
 		flap("warned", record.Status_WARNING)
 		register("warned")

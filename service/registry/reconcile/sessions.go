@@ -1,6 +1,8 @@
 package reconcile
 
 import (
+	"google.golang.org/protobuf/proto"
+
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -23,7 +25,7 @@ func (r *Runner) sessionReconciler() reconciler {
 // endSessions ends the sessions whose owners are revoked, or whose checks are critical or gone. It
 // also ends them if the check has recovered since: a service that restarts may have registered its
 // check again before the reconciler runs. The same holds for an owner with a new token.
-func (r *Runner) endSessions(v view) (todo []proposal, next trigger, err error) {
+func (r *Runner) endSessions(v view) (todo []proto.Message, next trigger, err error) {
 	members := r.members()
 	revoked, err := readRevocations(v)
 	if err != nil {
@@ -39,10 +41,10 @@ func (r *Runner) endSessions(v view) (todo []proposal, next trigger, err error) 
 		onServices = onServices || len(s.ServiceChecks) > 0
 		if check, failed := v.FailedCheck(s, s.CreateIndex, members...); failed {
 			r.log.Info("ending a session whose check was critical or removed", "session", s.Id, "name", s.Name, "node", s.Node, "check", check)
-			todo = append(todo, proposal{command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: s.Id, Author: command.AuthorCheck}})
+			todo = append(todo, &command.SessionDestroy{Id: s.Id, Author: command.AuthorCheck})
 		} else if revoked.ends(s) {
 			r.log.Info("ending a session whose owner was revoked", "session", s.Id, "name", s.Name, "owner", s.Owner)
-			todo = append(todo, proposal{command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: s.Id, Author: command.AuthorRevocation}})
+			todo = append(todo, &command.SessionDestroy{Id: s.Id, Author: command.AuthorRevocation})
 		}
 		return nil
 	})

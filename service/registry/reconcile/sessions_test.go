@@ -12,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
@@ -24,10 +25,9 @@ func own(t *testing.T, n *raftstoretest.Node, id, name string) {
 	if rule := state.LoginRules[acl.LoginRuleOf(name)]; rule != nil {
 		token.Step, token.RuleIndex = command.Acl_LOGIN, rule.ModifyIndex
 	}
-	apply(t, n, command.Type_TYPE_ACL, token)
+	apply(t, n, token)
 	state, _ = n.Store.FSM().ACL()
-	ctx := acl.NewContext(t.Context(), state.Of(state.Tokens[id]))
-	_, err := n.Store.Apply(ctx, command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: id}, "")
+	_, err := n.Store.Apply(t.Context(), raftstore.Proposal{Command: &command.SessionCreate{Id: id}, By: state.Of(state.Tokens[id])})
 	require.NoError(t, err)
 	hold(t, n, id)
 }
@@ -35,7 +35,7 @@ func own(t *testing.T, n *raftstoretest.Node, id, name string) {
 // hold lets a session acquire the key with its id.
 func hold(t *testing.T, n *raftstoretest.Node, id string) {
 	t.Helper()
-	apply(t, n, command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{{Kind: command.Op_ACQUIRE, Key: []byte(id), Session: id}}})
+	apply(t, n, &command.Txn{Then: []*command.Op{{Kind: command.Op_ACQUIRE, Key: []byte(id), Session: id}}})
 }
 
 func requireAuthor(t *testing.T, n *raftstoretest.Node, key, want string) {
@@ -51,14 +51,14 @@ func TestSessionsEndWhenTheirOwnerIsRevoked(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := raftstoretest.New(t, 1).Leader()
 		revoke := func(id string) {
-			apply(t, n, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: id})
+			apply(t, n, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: id})
 		}
 		left := func(want ...string) {
 			t.Helper()
 			time.Sleep(time.Second)
 			require.ElementsMatch(t, want, sessions(t, n))
 		}
-		apply(t, n, command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "open"})
+		apply(t, n, &command.SessionCreate{Id: "open"})
 		own(t, n, "before", "shop")
 		revoke("before")
 		own(t, n, "after", "shop")
@@ -72,16 +72,16 @@ func TestSessionsEndWhenTheirOwnerIsRevoked(t *testing.T) {
 		revoke("last")
 		left("open")
 
-		apply(t, n, command.Type_TYPE_ACL, fsmtest.LoginRule("ci", "a", acl.ReadOnly))
+		apply(t, n, fsmtest.LoginRule("ci", "a", acl.ReadOnly))
 		own(t, n, "hand-made", "ci")
 		own(t, n, "expired", "ci/mail")
 		time.Sleep(time.Minute)
 		own(t, n, "old-rule", "ci/shop")
 		left("open", "hand-made", "expired", "old-rule")
-		apply(t, n, command.Type_TYPE_ACL, fsmtest.LoginRule("ci", "b", acl.ReadOnly))
+		apply(t, n, fsmtest.LoginRule("ci", "b", acl.ReadOnly))
 		own(t, n, "new-rule", "ci/shop")
 		left("open", "hand-made", "new-rule")
-		apply(t, n, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_DELETE_LOGIN_RULE, Id: "ci"})
+		apply(t, n, &command.Acl{Step: command.Acl_DELETE_LOGIN_RULE, Id: "ci"})
 		left("open", "hand-made")
 	})
 }
@@ -91,7 +91,7 @@ func TestARotationAndADenialEndTheSessionsOfOneName(t *testing.T) {
 		n := raftstoretest.New(t, 1).Leader()
 		run(t, n, Config{Name: "host"})
 		rule := fsmtest.LoginRule("ci", "a", acl.ReadOnly)
-		apply(t, n, command.Type_TYPE_ACL, rule)
+		apply(t, n, rule)
 		own(t, n, "expired", "ci/mail")
 		time.Sleep(2 * time.Minute)
 		own(t, n, "denied", "ci/shop")
@@ -99,13 +99,13 @@ func TestARotationAndADenialEndTheSessionsOfOneName(t *testing.T) {
 		own(t, n, "leaked", "shop")
 		own(t, n, "same-name", "shop")
 
-		apply(t, n, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_ROTATE_TOKEN, Id: "leaked", Sha256: make([]byte, sha256.Size)})
+		apply(t, n, &command.Acl{Step: command.Acl_ROTATE_TOKEN, Id: "leaked", Sha256: make([]byte, sha256.Size)})
 		own(t, n, "later", "shop")
 		time.Sleep(time.Second)
 		require.ElementsMatch(t, []string{"expired", "denied", "other", "later"}, sessions(t, n))
 
 		rule.DeniedNames = []string{"ci/mail", "ci/shop"}
-		apply(t, n, command.Type_TYPE_ACL, rule)
+		apply(t, n, rule)
 		time.Sleep(time.Second)
 		require.ElementsMatch(t, []string{"other", "later"}, sessions(t, n))
 	})

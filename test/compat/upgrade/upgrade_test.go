@@ -22,6 +22,7 @@ import (
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/logformat/formattest"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -44,7 +45,7 @@ func raise(format uint32) fsmtest.Command {
 
 func raiseStore(t *testing.T, s *raftstore.Store) {
 	t.Helper()
-	_, err := s.Apply(testkit.Context(t), command.Type_TYPE_FORMAT_RAISE, raise(next).Message, "")
+	_, err := s.Apply(testkit.Context(t), raftstore.Own("test", raise(next).Message))
 	require.NoError(t, err)
 }
 
@@ -144,11 +145,11 @@ func TestABackupOfTheNextFormatNeedsTheRaise(t *testing.T) {
 		}
 		n := raftstoretest.New(t, 1).Nodes[0]
 		before := n.MustPut("k", "v")
-		_, err := n.Store.Restore(ctx, read(), raftstore.RestoreOptions{})
+		_, err := n.Store.Restore(ctx, read(), raftstore.RestoreOptions{By: acl.Unrestricted("test")})
 		require.ErrorIs(t, err, snapshot.ErrTooNew)
 		require.Equal(t, before, n.Store.CommitIndex())
 		raiseStore(t, n.Store)
-		_, err = n.Store.Restore(ctx, read(), raftstore.RestoreOptions{})
+		_, err = n.Store.Restore(ctx, read(), raftstore.RestoreOptions{By: acl.Unrestricted("test")})
 		require.NoError(t, err)
 		require.Equal(t, "backup", n.MustGet("k"))
 
@@ -177,7 +178,7 @@ func TestTheFormatRisesWhenEveryMemberReadsIt(t *testing.T) {
 		}
 		c.WaitVoters(3, c.Nodes...)
 		useNextFormat := func(n *clustertest.Node) error {
-			_, err := n.Store.Apply(t.Context(), command.Type_TYPE_USER_EVENT, &command.UserEvent{Id: "e", Name: "e"}, "")
+			_, err := n.Store.Apply(t.Context(), raftstore.Own("test", &command.UserEvent{Id: "e", Name: "e"}))
 			return err
 		}
 		refused := func() error {

@@ -383,8 +383,13 @@ var mutations = []mutation{
 		faults: "transfer", message: `another name has used a session`,
 	},
 	{
-		name: "every token as an operator", file: "raftstore/idempotency.go",
-		old: "who.IsOperator()", new: "true",
+		name: "a missing identity as an operator", file: "fsm/table.go",
+		old: "tx.operator = ", new: "tx.operator = !entry.Header.HasIdentity() || ",
+		pkg: "fsm", test: "TestAnEntryWithoutAnIdentityIsNoOperator", message: `on a session with an owner`,
+	},
+	{
+		name: "every token as an operator", file: "raftstore/proposal.go",
+		old: "p.By.IsOperator()", new: "true",
 		faults: "transfer", message: `another name has used a session`,
 	},
 	{
