@@ -2,7 +2,7 @@ package service
 
 import (
 	"github.com/neogan74/konsul/raftstore"
-	"github.com/neogan74/konsul/service/internal/request"
+	"github.com/neogan74/konsul/service/request"
 )
 
 // Surfaces cannot import internal/request, because its functions propose commands and read without

@@ -13,9 +13,9 @@ import (
 	"github.com/neogan74/konsul/service/admin"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/backups"
-	"github.com/neogan74/konsul/service/internal/request"
 	"github.com/neogan74/konsul/service/kv"
 	"github.com/neogan74/konsul/service/registry"
+	"github.com/neogan74/konsul/service/request"
 	"github.com/neogan74/konsul/service/tokens"
 	"github.com/neogan74/konsul/service/watches"
 )

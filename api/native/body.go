@@ -4,7 +4,7 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/internal/jsonbody"
+	"github.com/neogan74/konsul/api/jsonbody"
 )
 
 // noBody reads the body of a request that has none. It accepts {}, which some clients send.

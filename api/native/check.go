@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/internal/jsonbody"
+	"github.com/neogan74/konsul/api/jsonbody"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/watch"
 	"github.com/neogan74/konsul/internal/security/acl"

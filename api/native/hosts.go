@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/internal/jsonbody"
+	"github.com/neogan74/konsul/api/jsonbody"
 	"github.com/neogan74/konsul/client/hostapi"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/internal/jsonbody"
+	"github.com/neogan74/konsul/api/jsonbody"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/service"

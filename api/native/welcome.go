@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/internal/jsonbody"
+	"github.com/neogan74/konsul/api/jsonbody"
 )
 
 // welcomePage is the page that a browser shows for a node's address.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/neogan74/konsul/api/internal/jsonbody"
+	"github.com/neogan74/konsul/api/jsonbody"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/security/consulrules"

@@ -16,7 +16,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/raftstore"
-	"github.com/neogan74/konsul/service/internal/request"
+	"github.com/neogan74/konsul/service/request"
 )
 
 // Config configures an Admin. Zero values mean the defaults.

@@ -13,8 +13,8 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/internal/request"
 	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/request"
 )
 
 // engineTimeout bounds the wait for a compaction, a garbage collection or a sync.

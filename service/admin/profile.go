@@ -16,7 +16,7 @@ import (
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/service/admission"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/internal/request"
+	"github.com/neogan74/konsul/service/request"
 )
 
 const (

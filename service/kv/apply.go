@@ -13,8 +13,8 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/internal/request"
 	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/request"
 )
 
 // maxPlanKeys is how many differences a dry run visits: all items, and as many removals.

@@ -8,7 +8,7 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/service/internal/request"
+	"github.com/neogan74/konsul/service/request"
 )
 
 // keySet is one side of a comparison: a state of the history, or the items of an apply.

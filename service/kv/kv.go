@@ -16,8 +16,8 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service/admission"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/internal/request"
 	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/request"
 )
 
 // KV has the operations on keys. A key is 1 to keys.MaxKeyLen arbitrary bytes. A write is durable

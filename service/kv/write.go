@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/neogan74/konsul/service/internal/request"
+	"github.com/neogan74/konsul/service/request"
 )
 
 // CAS is a condition on the modify index of a key. The zero value is no condition.

@@ -5,7 +5,7 @@ import (
 	"context"
 
 	"github.com/neogan74/konsul/internal/security/acl"
-	"github.com/neogan74/konsul/service/internal/request"
+	"github.com/neogan74/konsul/service/request"
 )
 
 // ReloadError means that a host agent cannot use its files. Its text is for the client.

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/neogan74/konsul/internal/security/acl"
-	"github.com/neogan74/konsul/service/internal/request"
 	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/request"
 )
 
 // Discovery reads the registry for a protocol without tokens, such as DNS. Its clients have the

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/internal/security/acl"
-	"github.com/neogan74/konsul/service/internal/request"
+	"github.com/neogan74/konsul/service/request"
 )
 
 // maxDownNames bounds the series of konsul_service_down, because clients choose the names.

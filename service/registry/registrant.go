@@ -6,7 +6,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
-	"github.com/neogan74/konsul/service/internal/request"
+	"github.com/neogan74/konsul/service/request"
 )
 
 // attributed returns an edit that runs fn, and then setRegistrant for each changed instance.

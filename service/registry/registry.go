@@ -15,8 +15,8 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
-	"github.com/neogan74/konsul/service/internal/request"
 	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/request"
 )
 
 // Registry has the operations on services, checks, nodes and user events. A change is committed

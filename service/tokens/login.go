@@ -18,7 +18,7 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/security/login"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/internal/request"
+	"github.com/neogan74/konsul/service/request"
 )
 
 // maxLogins bounds the logins that a node proposes at the same time. They do not see each other's

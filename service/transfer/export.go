@@ -10,9 +10,9 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/admission"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/internal/request"
 	"github.com/neogan74/konsul/service/permission"
 	"github.com/neogan74/konsul/service/registry"
+	"github.com/neogan74/konsul/service/request"
 )
 
 // ExportedKey is a key in an export or an import.

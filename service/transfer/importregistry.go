@@ -13,9 +13,9 @@ import (
 	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/internal/request"
 	"github.com/neogan74/konsul/service/permission"
 	"github.com/neogan74/konsul/service/registry"
+	"github.com/neogan74/konsul/service/request"
 )
 
 // Node imports a node and its checks. The record of a member is never changed. The checks of a

@@ -6,8 +6,8 @@
 package transfer
 
 import (
-	"github.com/neogan74/konsul/service/internal/request"
 	"github.com/neogan74/konsul/service/registry"
+	"github.com/neogan74/konsul/service/request"
 )
 
 // Transfer has the exports and imports of one node. It is safe for concurrent use.

@@ -18,8 +18,8 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/internal/request"
 	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/request"
 )
 
 // Watches starts the watches of one node. It is safe for concurrent use.

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/internal/jsonbody"
 	"github.com/neogan74/konsul/api/internal/kvjson"
+	"github.com/neogan74/konsul/api/jsonbody"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/record"

@@ -418,7 +418,7 @@ var mutations = []mutation{
 		faults: "transfer", message: `the result differs from the model|the refusal is wrong`,
 	},
 	{
-		name: "an idempotency key for each token", file: "service/internal/request/write.go",
+		name: "an idempotency key for each token", file: "service/request/write.go",
 		old: "[]byte(c.who.Name() + ", new: "[]byte(c.who.ID() + ",
 		faults: "transfer", message: `no client has sent entry`,
 	},
