@@ -18,7 +18,7 @@ import (
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/apicall"
-	"github.com/neogan74/konsul/client/hostapi"
+	"github.com/neogan74/konsul/consul/hostapi"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/jsonbody"
-	"github.com/neogan74/konsul/client/hostapi"
+	"github.com/neogan74/konsul/consul/hostapi"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/apierror"

@@ -9,8 +9,8 @@ import (
 
 	"github.com/neogan74/konsul/api/jsonbody"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/consul/aclrules"
 	"github.com/neogan74/konsul/internal/security/acl"
-	"github.com/neogan74/konsul/internal/security/consulrules"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/permission"
 	"github.com/neogan74/konsul/service/tokens"
@@ -81,7 +81,7 @@ func setPolicy(c *call) error {
 // policyOf returns the policy in the form, whose rules are Konsul's or Consul's.
 func policyOf(c *call) (wire.PolicyRequest, error) {
 	policy := wire.PolicyRequest{Description: c.get("description")}
-	if consulrules.Recognize(c.get("rules")) {
+	if aclrules.Recognize(c.get("rules")) {
 		policy.ConsulRules = c.get("rules")
 		return policy, nil
 	}

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/neogan74/konsul/client/apicall"
-	"github.com/neogan74/konsul/client/hostapi"
+	"github.com/neogan74/konsul/consul/hostapi"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/security/acl"

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/internal/security/consulrules"
+	"github.com/neogan74/konsul/consul/aclrules"
 )
 
 const (
@@ -182,7 +182,7 @@ func TestTheTokenOfAHostManagesItsNode(t *testing.T) {
 func TestConsulsRulesOnAHost(t *testing.T) {
 	run(t, options{acl: true}, func(t *testing.T, f *fleet) {
 		token := func(rules string) []string {
-			policy, err := consulrules.Translate("rules", rules)
+			policy, err := aclrules.Translate("rules", rules)
 			require.NoError(t, err)
 			text, _ := json.Marshal(policy.Rules)
 			secret, _ := f.token(string(text), 0)

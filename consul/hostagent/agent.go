@@ -21,11 +21,11 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/dns"
-	"github.com/neogan74/konsul/api/forward"
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/client/apicall"
-	"github.com/neogan74/konsul/client/hostapi"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/consul/forward"
+	"github.com/neogan74/konsul/consul/hostapi"
 	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/clock/sleep"

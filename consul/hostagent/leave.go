@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/neogan74/konsul/client/hostapi"
+	"github.com/neogan74/konsul/consul/hostapi"
 	"github.com/neogan74/konsul/service/apierror"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/clientenv"
-	"github.com/neogan74/konsul/client/hostapi"
+	"github.com/neogan74/konsul/consul/hostapi"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/record"

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/consul/aclrules"
 	"github.com/neogan74/konsul/internal/security/acl"
-	"github.com/neogan74/konsul/internal/security/consulrules"
 )
 
 // globalManagement is the id of Consul's policy that allows everything.
@@ -116,15 +116,15 @@ func policyName(name string) string {
 func (p *aclPlanner) translate(name, description, rules string) {
 	// No operator can change this policy. Its blocks only allow reading, so they limit no rule.
 	isReadOnly := name == policyName(globalReadOnly)
-	translate := consulrules.Translate
+	translate := aclrules.Translate
 	if p.agent.isCommunity() || isReadOnly {
-		translate = consulrules.TranslateCommunity
+		translate = aclrules.TranslateCommunity
 	}
 	label := policyLabel + name
 	translated, err := translate("rules", rules)
 	if err != nil {
 		reason := err.Error()
-		_, communityErr := consulrules.TranslateCommunity("rules", rules)
+		_, communityErr := aclrules.TranslateCommunity("rules", rules)
 		if p.agent.isClient() && communityErr == nil {
 			reason += " (an import from one of Consul's servers skips the blocks that its edition ignores)"
 		}

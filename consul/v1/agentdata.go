@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/neogan74/konsul/internal/conffile"
+	"github.com/neogan74/konsul/consul/internal/conffile"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
 )

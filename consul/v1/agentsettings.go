@@ -6,7 +6,7 @@ import (
 	"io/fs"
 	"strings"
 
-	"github.com/neogan74/konsul/internal/conffile"
+	"github.com/neogan74/konsul/consul/internal/conffile"
 )
 
 // A host agent takes no setting from Consul's files. This file names those settings, so that none

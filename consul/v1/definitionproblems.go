@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/neogan74/konsul/internal/conffile"
+	"github.com/neogan74/konsul/consul/internal/conffile"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/service/registry"
 )

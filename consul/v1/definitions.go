@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/neogan74/konsul/internal/conffile"
+	"github.com/neogan74/konsul/consul/internal/conffile"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/service/convert"
 	"github.com/neogan74/konsul/service/registry"

@@ -3,8 +3,8 @@ package tokens
 import (
 	"context"
 
-	"github.com/neogan74/konsul/client/hostapi"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/consul/hostapi"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/permission"

@@ -10,9 +10,9 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/consul/aclrules"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/security/acl"
-	"github.com/neogan74/konsul/internal/security/consulrules"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/request"
 )
@@ -76,7 +76,7 @@ func RulesOf(in wire.PolicyRequest) (rules wire.Rules, warnings []string, err er
 	case in.Rules != nil:
 		return rules, nil, apierror.BadRequest("send either rules or consul_rules, not both")
 	}
-	policy, err := consulrules.Translate("rules", in.ConsulRules)
+	policy, err := aclrules.Translate("rules", in.ConsulRules)
 	if err := cmp.Or(err, policy.Mistake); err != nil {
 		return rules, nil, apierror.BadRequest("%s", err)
 	}

@@ -19,7 +19,7 @@ var foreignErrors = map[string]string{
 	"cmd/konsul/internal/cli/jsonproblem.go": "jsontext",
 	"consul/migrate/identify.go":             "Consul",
 	"consul/migrate/leftbehind.go":           "Consul",
-	"internal/conffile/hcl.go":               "hcl",
+	"consul/internal/conffile/hcl.go":        "hcl",
 	"internal/persistence/mvcc/space.go":     "Badger",
 	"internal/security/nodetls/explain.go":   "crypto/tls",
 	"internal/yamldoc/yamldoc.go":            "yaml",

@@ -20,8 +20,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/client/apicall"
-	"github.com/neogan74/konsul/client/hostapi"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/consul/hostapi"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/service/registry"
 	"github.com/neogan74/konsul/test/harness"

@@ -200,7 +200,7 @@ func collectionFields(t testing.TB) []string {
 		}
 		return true
 	}
-	for _, dir := range []string{"api/native", "consul/v1", "client/wire", "client/hostapi"} {
+	for _, dir := range []string{"api/native", "consul/v1", "client/wire", "consul/hostapi"} {
 		err := filepath.WalkDir(filepath.Join(harness.Root(), dir), func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err

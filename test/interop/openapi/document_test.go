@@ -146,7 +146,7 @@ func TestOpenAPIHasTheWireFields(t *testing.T) {
 		schemas = slices.AppendSeq(append(schemas, schema), maps.Values(schema.Value.Properties))
 	}
 	var files []string
-	for _, pattern := range []string{"client/wire/*.go", "client/hostapi/bodies.go", "api/native/document/*.go"} {
+	for _, pattern := range []string{"client/wire/*.go", "consul/hostapi/bodies.go", "api/native/document/*.go"} {
 		more, err := filepath.Glob("../../../" + pattern)
 		require.NoError(t, err)
 		require.NotEmpty(t, more, pattern)

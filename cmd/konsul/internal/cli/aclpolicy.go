@@ -12,8 +12,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/consul/aclrules"
 	"github.com/neogan74/konsul/consul/migrate"
-	"github.com/neogan74/konsul/internal/security/consulrules"
 	"github.com/neogan74/konsul/internal/yamldoc"
 )
 
@@ -73,7 +73,7 @@ func translateRules(cmd *cobra.Command, path, text string) (client.Rules, error)
 	if path == "-" {
 		path = "standard input"
 	}
-	policy, err := consulrules.Translate(path, text)
+	policy, err := aclrules.Translate(path, text)
 	if err := cmp.Or(err, policy.Mistake); err != nil {
 		return client.Rules{}, err
 	}
@@ -94,7 +94,7 @@ func readRules(cmd *cobra.Command, path string) (client.Rules, error) {
 	if len(text) > maxRules { // the rest may have a "deny"
 		return rules, fmt.Errorf("the rules have more than %d bytes: divide them among several policies", maxRules)
 	}
-	if consulrules.Recognize(string(text)) {
+	if aclrules.Recognize(string(text)) {
 		return translateRules(cmd, path, string(text))
 	}
 	form := fmt.Sprintf("%s take {NAME: LEVEL}; %s take a level", strings.Join(namedResources, ", "), strings.Join(plainResources, ", "))

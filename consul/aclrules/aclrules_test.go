@@ -1,4 +1,4 @@
-package consulrules_test
+package aclrules_test
 
 import (
 	"encoding/json"
@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/consul/aclrules"
 	"github.com/neogan74/konsul/internal/security/acl"
-	"github.com/neogan74/konsul/internal/security/consulrules"
 )
 
 var examples = []struct{ text, rules, warning string }{
@@ -34,8 +34,8 @@ var examples = []struct{ text, rules, warning string }{
 
 func TestTranslate(t *testing.T) {
 	for _, example := range examples {
-		require.True(t, consulrules.Recognize(example.text), example.text)
-		p, err := consulrules.Translate("rules", example.text)
+		require.True(t, aclrules.Recognize(example.text), example.text)
+		p, err := aclrules.Translate("rules", example.text)
 		require.NoError(t, err, example.text)
 		require.NoError(t, p.Mistake)
 		rules, _ := json.Marshal(p.Rules)
@@ -47,7 +47,7 @@ func TestTranslate(t *testing.T) {
 
 func TestKonsulsRulesAreNotTakenForConsuls(t *testing.T) {
 	for _, text := range []string{"", `keys: {"a=b": read}`, "# key \"a\" {\nkeys : {a: read}", `{keys: {a: read}}`, `{"acl":"write"}`, `"keys": {a: read}`, `{"keys":`} {
-		require.False(t, consulrules.Recognize(text), text)
+		require.False(t, aclrules.Recognize(text), text)
 	}
 }
 
@@ -66,7 +66,7 @@ func TestRulesThatCouldAllowMoreAreRefused(t *testing.T) {
 		`key "a" { policy = "write" sentinel { code = "main" }}`: "Sentinel",
 		`key "a" { policy = "deny"`:                              "not closed",
 	} {
-		_, err := consulrules.Translate("rules", text)
+		_, err := aclrules.Translate("rules", text)
 		require.ErrorContains(t, err, want, text)
 	}
 }
@@ -110,7 +110,7 @@ func TestNoCombinationOfPoliciesAllowsMoreThanInConsul(t *testing.T) {
 				rules = append(rules, rule)
 				text += fmt.Sprintf("%s%s %q { policy = %q }\n", rule.kind, rule.suffix, rule.name, rule.level)
 			}
-			p, err := consulrules.Translate("rules", text)
+			p, err := aclrules.Translate("rules", text)
 			require.NoError(t, err)
 			policies = append(policies, p.Rules)
 		}
@@ -141,7 +141,7 @@ func FuzzTranslate(f *testing.F) {
 		f.Add(example.text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		p, err := consulrules.Translate("rules", text)
+		p, err := aclrules.Translate("rules", text)
 		if err != nil {
 			return
 		}

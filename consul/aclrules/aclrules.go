@@ -1,10 +1,10 @@
-// Package consulrules translates the rules of Consul's policies into those of package acl.
+// Package aclrules translates the rules of Consul's policies into those of package acl.
 // docs/reference/consul-acl.md is the contract.
 //
 // A translation never allows more than the original. That must also hold together with any other
 // policy, because the rules of all policies of a token count together. So a rule that Konsul cannot
 // express is dropped only if it restricts nothing.
-package consulrules
+package aclrules
 
 import (
 	"cmp"
@@ -15,7 +15,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/neogan74/konsul/internal/conffile"
+	"github.com/neogan74/konsul/consul/internal/conffile"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 

@@ -17,7 +17,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/apicall"
-	"github.com/neogan74/konsul/client/hostapi"
+	"github.com/neogan74/konsul/consul/hostapi"
 	"github.com/neogan74/konsul/service/admission"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/permission"
