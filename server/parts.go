@@ -160,6 +160,7 @@ func (s *Server) serviceConfig() service.Config {
 		Audit:            s.audit,
 		Logger:           s.log,
 		RegistrationWait: 10 * time.Second,
+		ConsulRules:      consulRules,
 		Admin:            about,
 		Backups:          s.backupsConfig(),
 	}

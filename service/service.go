@@ -41,6 +41,8 @@ type Config struct {
 	// RegistrationWait is how long after the start requests to the registry wait for this node's
 	// record. Clients expect a node that responds to be in the registry. 0 = they do not wait.
 	RegistrationWait time.Duration
+	// ConsulRules translates policies in Consul's language; nil = they are refused.
+	ConsulRules tokens.Language
 
 	Admin   admin.Config
 	Backups backups.Config
@@ -73,7 +75,7 @@ func New(cfg Config, node Node, cl admin.Cluster) *Service {
 		Registry: reg,
 		Sessions: registry.NewSessions(reg),
 		Watches:  watches.New(b, node),
-		Tokens:   tokens.New(b, node),
+		Tokens:   tokens.New(b, node, cfg.ConsulRules),
 		Transfer: transfer.New(b, reg),
 		Backups:  backups.New(cfg.Backups, b, node, cl),
 		Admin:    admin.New(cfg.Admin, b, node, cl),

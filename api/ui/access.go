@@ -9,11 +9,9 @@ import (
 
 	"github.com/neogan74/konsul/api/jsonbody"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/consul/aclrules"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/permission"
-	"github.com/neogan74/konsul/service/tokens"
 )
 
 func accessPage(c *call) error {
@@ -81,7 +79,7 @@ func setPolicy(c *call) error {
 // policyOf returns the policy in the form, whose rules are Konsul's or Consul's.
 func policyOf(c *call) (wire.PolicyRequest, error) {
 	policy := wire.PolicyRequest{Description: c.get("description")}
-	if aclrules.Recognize(c.get("rules")) {
+	if c.ui.svc.Tokens.IsConsulRules(c.get("rules")) {
 		policy.ConsulRules = c.get("rules")
 		return policy, nil
 	}
@@ -100,7 +98,7 @@ func replacesUnseen(c *call, name string, want wire.PolicyRequest) bool {
 	if err != nil || strconv.FormatUint(have.ModifyIndex, 10) == c.get("cas") {
 		return false
 	}
-	rules, _, _ := tokens.RulesOf(want) // invalid rules differ from the stored ones
+	rules, _, _ := c.ui.svc.Tokens.RulesOf(want) // invalid rules differ from the stored ones
 	return !reflect.DeepEqual(have.Rules, rules) || have.Description != want.Description
 }
 

@@ -131,3 +131,15 @@ type AccessDecision struct {
 	// Because names the rule that decides.
 	Because string `json:"because"`
 }
+
+// Access is the response to GET /acl/rules.
+type Access struct {
+	// Enabled is set if the node requires tokens.
+	Enabled bool `json:"enabled"`
+	// Token is the id of the request's token; "" = it has none, or the cluster needs none.
+	Token string `json:"token,omitzero"`
+	// Name is the name of that token.
+	Name string `json:"name,omitzero"`
+	// Rules are those of all policies that apply to the request.
+	Rules []Rules `json:"rules"`
+}

@@ -4,6 +4,8 @@
 // A translation never allows more than the original. That must also hold together with any other
 // policy, because the rules of all policies of a token count together. So a rule that Konsul cannot
 // express is dropped only if it restricts nothing.
+//
+// This package is not meant for other modules: its API may change in any release.
 package aclrules
 
 import (
@@ -42,6 +44,18 @@ func Translate(source, text string) (Policy, error) { return translate(Policy{},
 // ignores the blocks of Consul Enterprise.
 func TranslateCommunity(source, text string) (Policy, error) {
 	return translate(Policy{isCommunity: true}, source, text)
+}
+
+// Language implements tokens.Language, with which a server accepts Consul's rules.
+type Language struct{}
+
+// Recognize calls the function Recognize.
+func (Language) Recognize(text string) bool { return Recognize(text) }
+
+// Translate is like the function Translate, but Policy.Mistake is an error.
+func (Language) Translate(text string) (acl.Rules, []string, error) {
+	policy, err := Translate("rules", text)
+	return policy.Rules, policy.Warnings, cmp.Or(err, policy.Mistake)
 }
 
 func translate(p Policy, source, text string) (Policy, error) {

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/neogan74/konsul/client/apicall"
-	"github.com/neogan74/konsul/consul/hostapi"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -205,7 +205,7 @@ func (a *Agent) askServers(ctx context.Context, secret string, key [sha256.Size]
 // identityOf returns the permissions on a host. They count only for the routes that the agent
 // serves itself, which know no other node. So a token that may run the host gets "checks: write",
 // whatever its rules for other nodes are. A rule for the host also counts for its agent.
-func identityOf(access hostapi.Access, host string) (*acl.Identity, error) {
+func identityOf(access wire.Access, host string) (*acl.Identity, error) {
 	var rules []acl.Rules
 	text, err := json.Marshal(access.Rules)
 	if err := cmp.Or(err, json.Unmarshal(text, &rules)); err != nil {

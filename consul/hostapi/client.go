@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/apicall"
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // dnsTimeout bounds one attempt of ExchangeDNS. Resolvers wait for a few seconds in all.
@@ -41,7 +42,7 @@ func (c *Client) WithConnectionsOf(owner *Client) *Client {
 
 // Access returns the rules that apply to the client's requests, with or without a token. A cluster
 // without tokens responds with the rules of the policy management. ErrOverloaded is not retried.
-func (c *Client) Access(ctx context.Context) (access Access, err error) {
+func (c *Client) Access(ctx context.Context) (access wire.Access, err error) {
 	req := &apicall.Request{Method: http.MethodGet, Path: "/acl/rules", Read: true, NoBackoff: true}
 	err = c.Call(ctx, req, &access)
 	return access, err

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/consul/hostapi"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/permission"
@@ -85,18 +84,18 @@ func parsePermission(in wire.AccessCheck) (permission.Permission, error) {
 
 // Access returns the rules that apply to the caller, so that a host agent can authorize it. Anyone
 // may call it. Errors: unauthenticated.
-func (t *Tokens) Access(ctx context.Context, c *request.Caller) (hostapi.Access, error) {
+func (t *Tokens) Access(ctx context.Context, c *request.Caller) (wire.Access, error) {
 	if !t.backend.Config().ACL {
 		all, _ := acl.BuiltIn(acl.Management)
-		return hostapi.Access{Rules: []wire.Rules{describeRules(all)}}, nil
+		return wire.Access{Rules: []wire.Rules{describeRules(all)}}, nil
 	}
 	if err := t.backend.Readable(); err != nil {
-		return hostapi.Access{}, err
+		return wire.Access{}, err
 	}
 	if err := request.RequireToken(ctx, c, permission.Open); err != nil {
-		return hostapi.Access{}, err
+		return wire.Access{}, err
 	}
-	out := hostapi.Access{Enabled: true, Token: c.Identity().ID(), Name: c.Name(), Rules: []wire.Rules{}}
+	out := wire.Access{Enabled: true, Token: c.Identity().ID(), Name: c.Name(), Rules: []wire.Rules{}}
 	policies := []string{acl.Anonymous}
 	if c.Identity().Token != nil {
 		policies = c.Identity().Token.Policies

@@ -1,7 +1,6 @@
 package tokens
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -10,7 +9,6 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/consul/aclrules"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/apierror"
@@ -49,7 +47,7 @@ func (t *Tokens) Policy(ctx context.Context, c *request.Caller, name string) (wi
 // SetPolicy creates or replaces a policy that is not built in. Its tokens get the new rules at
 // once. It needs acl: write. Errors: limit_reached, too_large.
 func (t *Tokens) SetPolicy(ctx context.Context, c *request.Caller, name string, in wire.PolicyRequest) (wire.Policy, error) {
-	parsed, warnings, err := RulesOf(in)
+	parsed, warnings, err := t.RulesOf(in)
 	if err != nil {
 		return wire.Policy{}, err
 	}
@@ -67,7 +65,7 @@ func (t *Tokens) SetPolicy(ctx context.Context, c *request.Caller, name string, 
 
 // RulesOf returns the rules that a request would store, and the warnings of their translation from
 // Consul's language.
-func RulesOf(in wire.PolicyRequest) (rules wire.Rules, warnings []string, err error) {
+func (t *Tokens) RulesOf(in wire.PolicyRequest) (rules wire.Rules, warnings []string, err error) {
 	switch {
 	case in.Rules == nil && in.ConsulRules == "":
 		return rules, nil, apierror.BadRequest(`rules are missing, such as {"keys":{"app/":"write"}}`)
@@ -75,13 +73,27 @@ func RulesOf(in wire.PolicyRequest) (rules wire.Rules, warnings []string, err er
 		return *in.Rules, nil, nil
 	case in.Rules != nil:
 		return rules, nil, apierror.BadRequest("send either rules or consul_rules, not both")
+	case t.consul == nil:
+		return rules, nil, apierror.BadRequest("this node does not translate consul_rules: send rules")
 	}
-	policy, err := aclrules.Translate("rules", in.ConsulRules)
-	if err := cmp.Or(err, policy.Mistake); err != nil {
+	translated, warnings, err := t.consul.Translate(in.ConsulRules)
+	if err != nil {
 		return rules, nil, apierror.BadRequest("%s", err)
 	}
-	return describeRules(policy.Rules), policy.Warnings, nil
+	return describeRules(translated), warnings, nil
 }
+
+// Language is another language for the rules of a policy.
+type Language interface {
+	// Recognize reports whether a text is meant to be in this language.
+	Recognize(text string) bool
+	// Translate returns rules that allow at most what text allows. The warnings name those that
+	// allow less. The text of an error is for the client.
+	Translate(text string) (rules acl.Rules, warnings []string, err error)
+}
+
+// IsConsulRules reports whether a text belongs in wire.PolicyRequest.ConsulRules.
+func (t *Tokens) IsConsulRules(text string) bool { return t.consul != nil && t.consul.Recognize(text) }
 
 // DeletePolicy deletes a policy. It needs acl: write. Errors: policy_not_found, policy_in_use.
 func (t *Tokens) DeletePolicy(ctx context.Context, c *request.Caller, name string) error {

@@ -31,6 +31,7 @@ import (
 type Tokens struct {
 	backend *request.Backend
 	node    Node
+	consul  Language
 
 	verifier login.Verifier
 	// verifying and proposing bound the logins in these two steps.
@@ -42,10 +43,10 @@ type Node interface {
 	ClusterTime() int64
 }
 
-// New returns the operations on the tokens of a node's cluster.
-func New(b *request.Backend, node Node) *Tokens {
+// New returns the operations on the tokens of a node's cluster. consul may be nil.
+func New(b *request.Backend, node Node, consul Language) *Tokens {
 	return &Tokens{
-		backend: b, node: node, verifier: login.Verifier{Log: b.Config().Logger},
+		backend: b, node: node, consul: consul, verifier: login.Verifier{Log: b.Config().Logger},
 		verifying: fair.NewPool(1), proposing: fair.NewPool(maxLogins),
 	}
 }
