@@ -88,7 +88,7 @@ func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request) {
 	if rt.Separate && !r.forwardedByAgent() {
 		r.ticket.Separate(rt.Pattern)
 	}
-	r.caller.Init(s.service.Backend, &rt.action, (*origin)(r), r.ticket)
+	s.service.InitCaller(&r.caller, &rt.action, (*origin)(r), r.ticket)
 	r.caller.RequestID = w.Header()[requestIDHeader][0]
 	w.Header()["X-Content-Type-Options"] = noSniff
 	if rt.Pattern == KeyPattern {
@@ -157,7 +157,7 @@ func (r *Request) checkCluster() error {
 		return nil
 	}
 	own := r.s.service.ClusterID()
-	if own == "" || own == wanted { // a host agent leaves the check to the server
+	if own == "" || own == wanted {
 		return nil
 	}
 	return apierror.New("reset", "the request is for the cluster %.64q, but this address now leads to another cluster", wanted)
@@ -185,8 +185,8 @@ func (r *Request) admit() error {
 // rules of a token until its lookup gets 401. A deleted token counts as none, so any caller could
 // otherwise hide the deletion behind 429.
 func (r *Request) preferUnknownToken(overload error) error {
-	if r.route.Separate && r.route.Permission.IsOpen() {
-		return cmp.Or(r.caller.RefuseUnknownToken(r.Context()), overload)
+	if r.route.CheckToken != nil {
+		return cmp.Or(r.route.CheckToken(r.Context(), &r.caller), overload)
 	}
 	return overload
 }

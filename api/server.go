@@ -38,10 +38,22 @@ const (
 	maxFrame = 16 << 10
 )
 
+// Service has what a Server needs from the program behind its surfaces. *service.Service implements
+// it, and describes the methods.
+type Service interface {
+	Config() *service.Settings
+	InitCaller(c *service.Caller, a *service.Action, o service.Origin, t *admission.Ticket)
+	// NodeID and ClusterID say where the indexes in responses come from.
+	NodeID() string
+	ClusterID() string
+	Drain()
+	Draining() bool
+}
+
 // Server serves the surfaces of one node. It is safe for concurrent use.
 type Server struct {
 	cfg     Config
-	service *service.Service
+	service Service
 	log     hclog.Logger
 	metrics *metrics
 
@@ -60,7 +72,7 @@ type Server struct {
 var closeConnection = []string{"close"}
 
 // New returns a server for the surfaces of a service. It registers metrics and starts no goroutine.
-func New(cfg Config, svc *service.Service, surfaces ...Surface) *Server {
+func New(cfg Config, svc Service, surfaces ...Surface) *Server {
 	cfg = cfg.withDefaults()
 	s := &Server{
 		cfg: cfg, service: svc, log: svc.Config().Logger, mux: chi.NewRouter(),

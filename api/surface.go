@@ -1,9 +1,11 @@
 package api
 
 import (
+	"context"
 	"net/http"
 	"strings"
 
+	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/permission"
 )
 
@@ -44,6 +46,8 @@ type Route struct {
 	// state, and responds or returns the refusal. The audit log has the request as refused.
 	Denied func(r *Request, refusal error) error
 
+	// CheckToken, if not nil, runs for a request that is not admitted. Its error replaces the 429.
+	CheckToken func(context.Context, *service.Caller) error
 	// ReadOnly marks a PUT, POST or DELETE that changes nothing, except through Operations.
 	ReadOnly bool
 	// Downloads marks a GET that sends a backup or an export, and so has a line in the audit log.

@@ -1,10 +1,30 @@
 package server
 
 import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/consul"
 	"github.com/neogan74/konsul/consul/aclrules"
+	v1 "github.com/neogan74/konsul/consul/v1"
+	"github.com/neogan74/konsul/service"
 )
 
 // This file has all that a node takes from consul/.
 
 // consulRules translates policies in Consul's language.
 var consulRules aclrules.Language
+
+// withConsul adds /v1 to the surfaces. It also adds the routes for host agents to the first one,
+// which is the native API.
+func (s *Server) withConsul(surfaces []api.Surface, svc *service.Service, metrics prometheus.Gatherer) []api.Surface {
+	surfaces[0].Routes = append(surfaces[0].Routes, consul.HostRoutes(svc, s.cfg.Datacenter, s.cfg.DNS.Domain)...)
+	return append(surfaces, v1.Surface(svc, v1.Config{
+		Datacenter:    s.cfg.Datacenter,
+		MinSessionTTL: s.cfg.SessionTTLMin,
+		Version:       s.version,
+		Revision:      s.revision,
+		DNSDomain:     s.cfg.DNS.Domain,
+		Gatherer:      metrics,
+	}))
+}

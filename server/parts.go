@@ -14,7 +14,6 @@ import (
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/cluster"
-	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
@@ -114,23 +113,16 @@ func (s *Server) newAPI(svc *service.Service, metrics *nodeMetrics) *api.Server 
 	}
 	s.console = ui.New(svc)
 	s.console.Links = s.cfg.HTTP.Links()
-	return api.New(cfg, svc,
+	surfaces := []api.Surface{
 		native.Surface(svc, native.Config{
-			Datacenter: s.cfg.Datacenter,
-			DNSDomain:  s.cfg.DNS.Domain,
 			DNS:        dns.NewResolver(s.dnsConfig(metrics), svc.Registry.Discovery()),
 			Registerer: metrics,
 			Gatherer:   metrics,
 		}),
 		s.console.Surface(),
-		v1.Surface(svc, v1.Config{
-			Datacenter:    s.cfg.Datacenter,
-			MinSessionTTL: s.cfg.SessionTTLMin,
-			Version:       s.version,
-			Revision:      s.revision,
-			DNSDomain:     s.cfg.DNS.Domain,
-			Gatherer:      metrics,
-		}))
+	}
+	surfaces = s.withConsul(surfaces, svc, metrics)
+	return api.New(cfg, svc, surfaces...)
 }
 
 func (s *Server) serviceConfig() service.Config {

@@ -5,7 +5,7 @@ import (
 	"github.com/neogan74/konsul/service/request"
 )
 
-// Surfaces cannot import internal/request, because its functions propose commands and read without
+// Surfaces must not import package request, because its functions propose commands and read without
 // a filter. These are the names of that package that they need; it has their full descriptions.
 type (
 	// Caller is one request. Every operation takes one.
@@ -14,6 +14,12 @@ type (
 	Action = request.Action
 	// AuditEntry has the transport's part of a line in the audit log.
 	AuditEntry = request.AuditEntry
+	// Settings has the part of Config that all operations share.
+	Settings = request.Config
+	// Origin has the facts about the client of a request.
+	Origin = request.Origin
+	// Leader describes the leader as this node knows it.
+	Leader = request.Leader
 	// Position says which state a request has read or written.
 	Position = request.Position
 	// ReadOptions selects the state that a read returns.

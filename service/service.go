@@ -8,7 +8,6 @@
 package service
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -67,7 +66,8 @@ type Service struct {
 
 // New returns the operations of a node. It starts no goroutine.
 func New(cfg Config, node Node, cl admin.Cluster) *Service {
-	b := request.NewBackend(cfg.shared(), node, cl)
+	shared := request.Config{ACL: cfg.ACL, Audit: cfg.Audit, WriteTimeout: cfg.WriteTimeout, ReadTimeout: cfg.ReadTimeout, Logger: cfg.Logger}
+	b := request.NewBackend(shared, node, cl)
 	reg := registry.NewRegistry(b, node, cfg.RegistrationWait)
 	return &Service{
 		Backend:  b,
@@ -79,24 +79,5 @@ func New(cfg Config, node Node, cl admin.Cluster) *Service {
 		Transfer: transfer.New(b, reg),
 		Backups:  backups.New(cfg.Backups, b, node, cl),
 		Admin:    admin.New(cfg.Admin, b, node, cl),
-	}
-}
-
-// NewAgent returns the operations of a host agent. Its only subject is the Registry of its host,
-// see registry.NewAgentRegistry. It starts no goroutine.
-func NewAgent(agent registry.Agent, log hclog.Logger) *Service {
-	cfg := Config{Logger: log}
-	b := request.NewAgentBackend(cfg.shared(), agent)
-	return &Service{Backend: b, Registry: registry.NewAgentRegistry(b, agent)}
-}
-
-// shared returns the settings that all subjects use, with their defaults.
-func (c *Config) shared() request.Config {
-	return request.Config{
-		ACL:          c.ACL,
-		Audit:        c.Audit,
-		WriteTimeout: cmp.Or(c.WriteTimeout, 10*time.Second),
-		ReadTimeout:  cmp.Or(c.ReadTimeout, 10*time.Second),
-		Logger:       cmp.Or(c.Logger, hclog.NewNullLogger()).Named("api"),
 	}
 }

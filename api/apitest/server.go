@@ -36,6 +36,8 @@ type Config struct {
 	Native  native.Config
 	// Recursors are those of POST /dns-query.
 	Recursors []string
+	// Routes, if not nil, returns further routes of the native surface.
+	Routes func(*service.Service) []api.Route
 	// Surfaces are served beside the native one.
 	Surfaces []Surface
 }
@@ -56,6 +58,9 @@ func New(cfg Config, node service.Node, cl admin.Cluster) *api.Server {
 	svc := service.New(cfg.Service, node, cl)
 	cfg.Native.DNS = dns.NewResolver(dns.Config{Domain: "consul", Datacenter: "dc1", Recursors: cfg.Recursors, Logger: svc.Config().Logger}, svc.Registry.Discovery())
 	surfaces := []api.Surface{native.Surface(svc, cfg.Native)}
+	if cfg.Routes != nil {
+		surfaces[0].Routes = append(surfaces[0].Routes, cfg.Routes(svc)...)
+	}
 	for _, surface := range cfg.Surfaces {
 		surfaces = append(surfaces, surface(svc))
 	}

@@ -40,7 +40,7 @@ func (h checkHandlers) listOfService(r *api.Request) error {
 	if err := cmp.Or(err, r.Query.Done()); err != nil {
 		return err
 	}
-	return r.Respond(registry.InstancesQuery(name, o), nil, func(v *registry.View) error {
+	return r.Respond(h.svc.Registry.Reader, registry.InstancesQuery(name, o), nil, func(v *registry.View) error {
 		if err := v.Exists(name); err != nil {
 			return err
 		}

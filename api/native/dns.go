@@ -11,6 +11,7 @@ import (
 	"github.com/neogan74/konsul/service/admission"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/tokens"
 )
 
 // Resolver answers a DNS query of a caller; see dns.NewResolver.
@@ -23,8 +24,11 @@ var dnsMessage = api.ContentType{"application/dns-message"}
 
 // routes returns DNS over HTTP (RFC 8484). The resolver identifies the caller itself, so that it
 // needs no leader.
-func (resolve Resolver) routes() []api.Route {
-	return []api.Route{{Method: http.MethodPost, Pattern: "/dns-query", Serve: resolve.serve, Permission: permission.Open, ReadOnly: true, Separate: true}}
+func (resolve Resolver) routes(t *tokens.Tokens) []api.Route {
+	return []api.Route{{
+		Method: http.MethodPost, Pattern: "/dns-query", Serve: resolve.serve, Permission: permission.Open, ReadOnly: true,
+		Separate: true, CheckToken: t.RefuseUnknown,
+	}}
 }
 
 func (resolve Resolver) serve(r *api.Request) error {

@@ -18,10 +18,6 @@ import (
 
 // Config configures the surface. Zero values mean the defaults.
 type Config struct {
-	// Datacenter is the name that host agents show.
-	Datacenter string
-	// DNSDomain tells host agents which names the servers answer.
-	DNSDomain string
 	// Keepalive is the pause after which a watch sends a comment. Default 2 s.
 	Keepalive time.Duration
 	// DNS answers POST /dns-query; nil = the route responds with 404.
@@ -49,23 +45,23 @@ func Surface(svc *service.Service, cfg Config) api.Surface {
 		document.Routes(svc, readOptions),
 		serviceHandlers{svc.Registry}.routes(),
 		checkHandlers{svc}.routes(),
-		hostHandlers{svc.Registry, cfg.Datacenter, cfg.DNSDomain}.routes(),
 		sessionHandlers{svc}.routes(),
 		tokenHandlers{svc.Tokens}.routes(),
 		backupHandlers{svc.Backups}.routes(),
 		engineHandlers{svc.Admin}.routes(),
 		diagnosisHandlers{svc.Admin}.routes(),
 		memberHandlers{svc.Admin}.routes(),
-		cfg.DNS.routes(),
+		cfg.DNS.routes(svc.Tokens),
 		newMonitoring(svc, cfg).routes(),
 	)
-	routes = append(routes, openAPIRoutes()...)
-	return api.Surface{Routes: routes, StrictQuery: true, Error: sendError, Secret: secretOf, Stale: wantsStale}
+	surface := EmptySurface()
+	surface.Routes = append(routes, openAPIRoutes()...)
+	surface.StrictQuery = true
+	return surface
 }
 
-// HostSurface returns a surface without routes, for a host agent that forwards the requests. Its
-// errors have the form of this API.
-func HostSurface() api.Surface {
+// EmptySurface returns a surface without routes, whose tokens and errors have the form of this API.
+func EmptySurface() api.Surface {
 	return api.Surface{Error: sendError, Secret: secretOf, Stale: wantsStale}
 }
 

@@ -43,7 +43,7 @@ func (h serviceHandlers) get(r *api.Request) error {
 	if err != nil {
 		return err
 	}
-	return r.Respond(registry.InstancesQuery(name, o), nil, func(v *registry.View) error {
+	return r.Respond(h.registry.Reader, registry.InstancesQuery(name, o), nil, func(v *registry.View) error {
 		if err := v.Exists(name); err != nil {
 			return err
 		}
@@ -91,7 +91,7 @@ func (h serviceHandlers) list(r *api.Request) error {
 	if err != nil {
 		return err
 	}
-	return r.Respond(registry.ListQuery(o, selection, !detail), nil, func(v *registry.View) error {
+	return r.Respond(h.registry.Reader, registry.ListQuery(o, selection, !detail), nil, func(v *registry.View) error {
 		return jsonbody.AppendArray(r, "services", func(list *jsonbody.Array) (err error) {
 			for s := range v.Services() {
 				instances := v.Select(s.Name, selection)

@@ -25,7 +25,7 @@ func (h tokenHandlers) routes() []api.Route {
 		{Method: http.MethodGet, Pattern: "/acl/login-rules/{name}", Serve: h.getLoginRule, Permission: read},
 		{Method: http.MethodPut, Pattern: "/acl/login-rules/{name}", Serve: h.setLoginRule, Permission: write},
 		{Method: http.MethodDelete, Pattern: "/acl/login-rules/{name}", Serve: h.deleteLoginRule, Permission: write},
-		{Method: http.MethodGet, Pattern: "/acl/rules", Serve: h.access, Permission: permission.Open, Separate: true},
+		{Method: http.MethodGet, Pattern: "/acl/rules", Serve: h.access, Permission: permission.Open, Separate: true, CheckToken: h.tokens.RefuseUnknown},
 		{Method: http.MethodPost, Pattern: "/acl/check", Serve: h.check, Permission: permission.AnyToken, ReadOnly: true},
 		{Method: http.MethodGet, Pattern: "/acl/policies", Serve: h.listPolicies, Permission: read},
 		{Method: http.MethodGet, Pattern: "/acl/policies/{name}", Serve: h.getPolicy, Permission: read},

@@ -204,16 +204,6 @@ func TestPagesOfKeysAndVersionsLeaveNothingOut(t *testing.T) {
 	}
 }
 
-func TestAPolicyInConsulsLanguage(t *testing.T) {
-	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true}})
-	admin, _ := l.Token(t, `{"acl":"write"}`, 0)
-	for range 2 { // a browser may send the form again
-		saved := post(s, "/access/policy", `name=p&rules=key_prefix "a" { policy = "read" } mesh = "read"`, "Cookie", cookieFor(t, s, admin))
-		require.Contains(t, string(saved.Want(200).Body), "mesh: it has no effect")
-	}
-	require.Contains(t, string(s.Get("/acl/policies/p", "X-Konsul-Token", admin).Body), `{"keys":{"prefix:a":"read"}}`)
-}
-
 func TestChangesOfPoliciesAndTokens(t *testing.T) {
 	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true}})
 	admin, _ := l.Token(t, `{"acl":"write"}`, 0)

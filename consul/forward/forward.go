@@ -1,5 +1,5 @@
 // Package forward is the route with which a host agent passes requests on to the servers. Package
-// client chooses the server and decides about retries. See ../DESIGN.md.
+// client chooses the server and decides about retries. See ../hostagent/DESIGN.md.
 //
 // This package is not meant for other modules: its API may change in any release.
 package forward
@@ -18,6 +18,7 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/consul/hostapi"
+	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/admission"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/permission"
@@ -42,6 +43,8 @@ type Config struct {
 	DefaultToken func() *apicall.TokenFile
 	// HostID is the UUID of the agent's node, for the header X-Konsul-Host.
 	HostID string
+	// OnWatch, if not nil, is called before the events of a watch are relayed.
+	OnWatch func(*service.Caller)
 }
 
 // Route returns the route for api.Surface.Fallback. It needs no token, because the server
@@ -81,8 +84,8 @@ func (cfg Config) serve(r *api.Request) error {
 	defer resp.Body.Close()
 	// A watch is recognized only by its response.
 	isWatch := f.Read && resp.Header.Get("Content-Type") == api.Events[0]
-	if isWatch {
-		r.Caller().RelayWatch()
+	if isWatch && cfg.OnWatch != nil {
+		cfg.OnWatch(r.Caller())
 	}
 	if isWatch && !f.Waits {
 		leave, err := r.Caller().WaitElsewhere(cancel)

@@ -14,16 +14,16 @@ import (
 
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/consul/catalog"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/registry"
 )
 
 const (
 	// maxIdentities bounds the cache. Only valid tokens enter it.
-	maxIdentities = 2 * registry.MaxHostRecords
+	maxIdentities = 2 * catalog.MaxHostRecords
 	// maxLookups bounds the requests for the rules of tokens that are in progress.
 	maxLookups = 32
 	// identifyTimeout bounds a request for the rules of a token.
@@ -63,25 +63,23 @@ func (ids *identities) get(key [sha256.Size]byte) (id identity, known bool) {
 	return id, known
 }
 
-// HasDefaultToken implements registry.Agent.
-func (a *Agent) HasDefaultToken() bool { return a.tokens.Load().Default != "" }
-
-// KnownName implements registry.Agent.
+// KnownName returns the name of the token that Identify has last found for a secret; "" = none.
 func (a *Agent) KnownName(secret string) string {
 	secret = cmp.Or(secret, a.tokens.Load().Default)
 	have, _ := a.identities.get(sha256.Sum256([]byte(secret)))
 	return have.owner().Group
 }
 
-// Identify implements registry.Agent. While no server responds, a known token keeps its rules.
-// An agent that has no token and has never needed one then allows everything.
+// Identify returns the permissions for a secret, which may be empty. It asks a server unless it has
+// done so within maxAge. While no server responds, a known token keeps its rules. An agent that has
+// no token and has never needed one then allows everything.
 func (a *Agent) Identify(ctx context.Context, own string, maxAge time.Duration) (*acl.Identity, error) {
 	tokens := a.tokens.Load()
 	secret := cmp.Or(own, tokens.Default)
 	key := sha256.Sum256([]byte(secret))
 	have, known := a.identities.get(key)
 	if !have.enforced && maxAge > 0 { // no token can end, so frequent lookups are useless
-		maxAge = registry.IdentityAge
+		maxAge = identityAge
 	}
 	if known && time.Since(have.at) < maxAge {
 		return have.Identity, nil
@@ -118,7 +116,7 @@ func (id identity) outlasts(err error, maxAge time.Duration) bool {
 	if errors.Is(err, apicall.ErrOverloaded) {
 		// A token that has lost a permission can cause this by exceeding the rate of its lookups.
 		// So the error must not keep its old rules for longer than usual.
-		return id.Token == nil || (maxAge > 0 && time.Since(id.at) < registry.IdentityAge)
+		return id.Token == nil || (maxAge > 0 && time.Since(id.at) < identityAge)
 	}
 	return unreachable(err) || maxAge > 0
 }

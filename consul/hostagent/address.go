@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/neogan74/konsul/consul/catalog"
 	registrystate "github.com/neogan74/konsul/internal/registry"
-	"github.com/neogan74/konsul/service/registry"
 )
 
 // Network describes the addresses of the machine. With the zero value they never change.
@@ -25,7 +25,7 @@ type Network struct {
 
 // moveAfter is the time from the last renewal at an address until the host takes another one. The
 // servers refuse that while the lease is valid, and until then the address may return.
-const moveAfter = registry.HostTTL + time.Second
+const moveAfter = catalog.HostTTL + time.Second
 
 var errAddressLost = errors.New("the machine has lost the address of the host")
 

@@ -21,10 +21,8 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/dns"
-	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/consul/forward"
 	"github.com/neogan74/konsul/consul/hostapi"
 	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/fsm/command"
@@ -36,7 +34,6 @@ import (
 	"github.com/neogan74/konsul/internal/security/certs"
 	"github.com/neogan74/konsul/internal/security/expiry"
 	"github.com/neogan74/konsul/raftstore"
-	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/registry/checks"
 )
@@ -221,17 +218,9 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 	return a, nil
 }
 
-// serve serves /v1/agent from the store, and forwards all other requests.
+// serve serves the API on the listeners.
 func (a *Agent) serve(cfg Config) {
-	svc := service.NewAgent(a, a.log)
-	others := forward.Route(forward.Config{Client: a.servers, HostID: a.store.node.Uuid, DefaultToken: a.tokens.byDefault.Load})
-	compatible := v1.HostSurface(svc, v1.Config{Version: cfg.Version, Revision: cfg.Revision, Gatherer: cfg.Metrics},
-		func() string { return *a.store.file.datacenter.Load() })
-	root := native.HostSurface()
-	compatible.Fallback, root.Fallback = &others, &others
-	cfg.API.MaxMemory = requestMemory
-	cfg.API.Registerer = cfg.Metrics
-	a.api = api.New(cfg.API, svc, root, compatible)
+	a.api = a.newAPI(cfg)
 	a.http = a.api.HTTPServer()
 	for _, l := range cfg.HTTP {
 		a.serveOn(a.api.Limit(l))
@@ -324,13 +313,12 @@ func (a *Agent) Close(ctx context.Context) (err error) {
 	return err
 }
 
-// NodeID implements registry.Agent.
-func (a *Agent) NodeID() string { return a.store.node.Id }
-
-// State implements registry.Agent.
+// State returns the newest state of the host's records.
 func (a *Agent) State() *registry.State { return a.store.state.Load() }
 
-// Update implements registry.Agent. It waits briefly until the servers have the changes.
+// Update calls edit with the newest state and saves its changes, which are durable on return. No
+// other change happens in between. by is the owner of the request, and secret its token. Update
+// waits briefly until the servers have the changes.
 func (a *Agent) Update(ctx context.Context, by fair.Owner, secret string, edit func(*registry.State) (registry.Changes, error)) error {
 	changed, err := a.save(ctx, by, secret, edit)
 	if len(changed) > 0 {
@@ -354,7 +342,8 @@ func (a *Agent) save(ctx context.Context, by fair.Owner, secret string, edit fun
 	return a.store.update(secret, name, edit)
 }
 
-// Report implements registry.Agent. It waits briefly until the servers have a new status.
+// Report stores the result of a check and renews its TTL. It waits briefly until the servers have a
+// new status. Error: apierror.ErrCheckNotFound.
 func (a *Agent) Report(ctx context.Context, u *command.CheckUpdate) error {
 	code, urgent := a.store.report(u)
 	if code == command.Result_CHECK_NOT_FOUND {

@@ -14,12 +14,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/consul/catalog"
 	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
-	"github.com/neogan74/konsul/service"
-	"github.com/neogan74/konsul/service/registry"
 )
 
 func TestEachHostHasItsOwnRegistrations(t *testing.T) {
@@ -304,7 +303,7 @@ func TestLimits(t *testing.T) {
 	run(t, options{}, func(t *testing.T, f *fleet) {
 		h := f.newHost("a")
 		h.cut.Store(true) // the limits are the agent's own
-		h.define(services(registry.MaxHostRecords - 1)).start()
+		h.define(services(catalog.MaxHostRecords - 1)).start()
 		h.put("check/register", `{"Name":"disk","TTL":"1h"}`)
 		refused := h.Put("/v1/agent/service/register", definition("web", 80))
 		assert.Contains(t, string(refused.Body), "at most 1024", refused.Status)
@@ -314,10 +313,10 @@ func TestLimits(t *testing.T) {
 
 		// Smaller services have a reserve, of which one token cannot take all.
 		var invented strings.Builder
-		for i := range registry.MaxHostRecords / 4 {
+		for i := range catalog.MaxHostRecords / 4 {
 			fmt.Fprintf(&invented, "service { name = \"s%d\" }\n", i)
 		}
-		require.NoError(t, h.define(services(registry.MaxHostRecords-2)+invented.String()).reload())
+		require.NoError(t, h.define(services(catalog.MaxHostRecords-2)+invented.String()).reload())
 		assert.Contains(t, string(h.Put(register, definition("db", 80)).Body), "at most 1024")
 		h.register("db", as("other")...)
 
@@ -342,10 +341,9 @@ func services(n int) string {
 	return text.String()
 }
 
-// The agent has no log and no engine. A route that uses one of them panics, which gives 500.
 func TestEveryRouteWorksWithoutAServer(t *testing.T) {
 	testkit.Long(t)
-	routes := v1.HostSurface(service.NewAgent(nil, nil), v1.Config{}, nil).Routes
+	routes := v1.HostSurface(nil, nil, nil, v1.Config{}).Routes
 	require.NotEmpty(t, routes)
 	bodies := map[string]string{
 		"/agent/service/register": definition("web", 81), "/agent/check/register": `{"Name":"x","ServiceID":"web","TTL":"1h"}`,

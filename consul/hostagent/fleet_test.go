@@ -25,8 +25,8 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/cluster/clustertest"
+	"github.com/neogan74/konsul/consul"
 	"github.com/neogan74/konsul/consul/hostagent"
 	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/fsm/command"
@@ -103,7 +103,7 @@ func (f *fleet) startServers() {
 		s := apitest.Start(f.t, apitest.Config{
 			Service:  service.Config{ACL: f.acl, RegistrationWait: time.Minute, Backups: backups.Config{SpoolDir: f.t.TempDir()}},
 			HTTP:     api.Config{ClientRate: f.rate},
-			Native:   native.Config{Datacenter: "east"},
+			Routes:   func(svc *service.Service) []api.Route { return consul.HostRoutes(svc, "east", "") },
 			Surfaces: []apitest.Surface{func(svc *service.Service) api.Surface { return v1.Surface(svc, v1.Config{Datacenter: "east"}) }},
 		}, service.NodeOf(n.Store), n.Manager)
 		stop := sync.OnceFunc(func() {

@@ -10,11 +10,11 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/consul/catalog"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
-	"github.com/neogan74/konsul/service/registry"
 )
 
 const writeWeb = `{"services":{"web":"write"}}`
@@ -143,9 +143,9 @@ func TestTheServersBoundTheChecksOfAHost(t *testing.T) {
 	run(t, options{}, func(t *testing.T, f *fleet) {
 		f.startHost("a").stop()
 		b := new(command.Batch)
-		for i := range registry.MaxHostRecords - 1 {
+		for i := range catalog.MaxHostRecords - 1 {
 			b.Parts = append(b.Parts, &command.Part{CheckSet: &command.CheckSet{Node: "a", Check: &record.Check{Id: fmt.Sprint(i), Kind: record.Check_PASSIVE}}})
-			if len(b.Parts) == command.MaxParts || i == registry.MaxHostRecords-2 {
+			if len(b.Parts) == command.MaxParts || i == catalog.MaxHostRecords-2 {
 				_, err := f.cluster.Leader().Store.Apply(t.Context(), raftstore.Own("test", b))
 				require.NoError(t, err)
 				b = new(command.Batch)

@@ -5,11 +5,11 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/neogan74/konsul/consul/catalog"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/service/apierror"
-	"github.com/neogan74/konsul/service/registry"
 )
 
 const (
@@ -50,10 +50,10 @@ func usageOf(records map[ref]proto.Message, sources map[ref]source) *usage {
 
 // check returns an error if an owner has grown beyond its limit since before.
 func (u *usage) check(before *usage) error {
-	if fits(&before.records, &u.records, registry.MaxHostRecords) && fits(&before.bytes, &u.bytes, maxDefinitions) {
+	if fits(&before.records, &u.records, catalog.MaxHostRecords) && fits(&before.bytes, &u.bytes, maxDefinitions) {
 		return nil
 	}
-	return apierror.New("limit_reached", "a host has at most %d instances and checks of its node, with %d bytes: deregister some", registry.MaxHostRecords, maxDefinitions)
+	return apierror.New("limit_reached", "a host has at most %d instances and checks of its node, with %d bytes: deregister some", catalog.MaxHostRecords, maxDefinitions)
 }
 
 // fits reports whether each owner that has grown stays within the limit and its part of the

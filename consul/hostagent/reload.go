@@ -28,9 +28,10 @@ func (a *Agent) prepareReloads(cfg Config) {
 	cfg.Metrics.MustRegister(a.problems)
 }
 
-// Reload implements registry.Agent. It logs its result, and waits briefly until the servers have
-// the changes. The certificates and the settings are independent: an error in one of them does not
-// prevent the reload of the other.
+// Reload reads the agent's files again, and returns the problems of definitions that did not
+// prevent that. It logs its result, and waits briefly until the servers have the changes. The
+// certificates and the settings are independent: an error in one of them does not prevent the
+// reload of the other.
 func (a *Agent) Reload(ctx context.Context) (problems []string, err error) {
 	turn := new(fair.Claim)
 	if err := a.reloading.Wait(ctx, turn); err != nil {

@@ -7,10 +7,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/neogan74/konsul/consul/catalog"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	registrystate "github.com/neogan74/konsul/internal/registry"
-	"github.com/neogan74/konsul/service/registry"
 )
 
 // saveAfter is how long a new status may be missing in the file. A flapping check would otherwise
@@ -138,7 +138,7 @@ func (s *store) noteFailed(in *record.Service) {
 	if older := s.failed.Load(); older != nil {
 		all = append(all, *older...)
 	}
-	all = all[:min(len(all), registry.MaxHostRecords)]
+	all = all[:min(len(all), catalog.MaxHostRecords)]
 	s.failed.Store(&all)
 }
 

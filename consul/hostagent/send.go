@@ -162,9 +162,9 @@ func (s *syncer) describe(of ref, m proto.Message) hostapi.HostChange {
 // fingerprintOf returns the fingerprint that a record has in the registry.
 func fingerprintOf(m proto.Message) string {
 	if in, ok := m.(*record.Service); ok {
-		return registry.InstanceFingerprint(withPassiveChecks(in))
+		return hostapi.InstanceFingerprint(withPassiveChecks(in))
 	}
-	return registry.CheckFingerprint(passive(m.(*record.Check)))
+	return hostapi.CheckFingerprint(passive(m.(*record.Check)))
 }
 
 func withPassiveChecks(in *record.Service) *record.Service {

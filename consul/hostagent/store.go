@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/neogan74/konsul/consul/edit"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
 )
@@ -163,9 +164,9 @@ func (d *draft) apply(changes registry.Changes) {
 }
 
 // newEdit begins a change that the agent itself makes. finish applies it.
-func (d *draft) newEdit() *registry.Edit { return registry.NewEdit(d.State, registry.Unrestricted{}) }
+func (d *draft) newEdit() *edit.Edit { return edit.New(d.State, edit.Unrestricted{}) }
 
-func (d *draft) finish(e *registry.Edit) {
+func (d *draft) finish(e *edit.Edit) {
 	e.MakeCheckIDsUnique()
 	d.apply(e.Changes())
 }

@@ -16,22 +16,22 @@ import (
 
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/clientenv"
+	"github.com/neogan74/konsul/consul/catalog"
 	"github.com/neogan74/konsul/consul/hostapi"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	registrystate "github.com/neogan74/konsul/internal/registry"
-	"github.com/neogan74/konsul/service/registry"
 )
 
 const (
 	// renewEvery leaves time to try two servers that hang before the lease expires.
-	renewEvery = registry.HostTTL / 3
+	renewEvery = catalog.HostTTL / 3
 	// retryEvery is the mean pause after a failure.
 	retryEvery = time.Second
 	// conflictTimeout is how long the agent waits for the lease of another agent to expire. That
 	// may be this host before it lost its data directory or changed its address.
-	conflictTimeout = registry.HostTTL + 3*time.Second
+	conflictTimeout = catalog.HostTTL + 3*time.Second
 	// outputEvery is the least time between two writes of a record in which only outputs differ.
 	// The write waits for the next renewal.
 	outputEvery = 5*time.Minute - renewEvery
@@ -403,7 +403,7 @@ func (s *syncer) renew(ctx context.Context, revive bool) error {
 	// The list is cut if other callers have registered many instances on this node. An instance
 	// that the agent has sent may then be missing from it, but must still be removed when it is
 	// deregistered.
-	if len(state.Records.Instances) >= registry.MaxListedInstances {
+	if len(state.Records.Instances) >= catalog.MaxListedInstances {
 		for of := range s.local {
 			if have, exists := known[of]; exists && !of.check {
 				s.registered[of] = have

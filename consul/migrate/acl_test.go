@@ -17,6 +17,7 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/consul/aclrules"
 	"github.com/neogan74/konsul/consul/migrate"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -88,7 +89,7 @@ type aclMove struct {
 func withACLs(t *testing.T, test func(t *testing.T, m *aclMove)) {
 	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
-		s := apitest.StartMember(t, service.Config{ACL: true})
+		s := apitest.StartMember(t, service.Config{ACL: true, ConsulRules: aclrules.Language{}})
 		secret, _ := s.Node.Token(t, `{"acl":"write"}`, 0)
 		to, err := client.New(client.Config{Addresses: []string{s.HTTP.URL}, HTTPClient: s.HTTP.Client(), Token: secret})
 		require.NoError(t, err)

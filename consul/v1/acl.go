@@ -25,14 +25,14 @@ const hiddenSecret = "<hidden>"
 type policyLink struct{ ID, Name string }
 
 // requireACL returns the error by which clients recognize that tokens are off.
-func (c *call) requireACL() error {
-	if c.surface.svc.Config().ACL {
+func (c serverCall) requireACL() error {
+	if c.svc.Config().ACL {
 		return nil
 	}
 	return api.Fail(http.StatusUnauthorized, "bad_request", "ACL support disabled")
 }
 
-func (c *call) sendToken(t wire.Token) error {
+func (c serverCall) sendToken(t wire.Token) error {
 	out := token{AccessorID: t.ID, SecretID: t.Secret, Description: t.Description, Policies: []policyLink{}, CreateIndex: t.CreateIndex, ModifyIndex: t.ModifyIndex}
 	for _, name := range t.Policies {
 		out.Policies = append(out.Policies, policyLink{name, name})
@@ -45,15 +45,15 @@ func (c *call) sendToken(t wire.Token) error {
 }
 
 // aclSelf is GET /v1/acl/token/self.
-func (c *call) aclSelf() error {
+func (c serverCall) aclSelf() error {
 	if err := c.requireACL(); err != nil {
 		return err
 	}
-	self, err := c.surface.svc.Tokens.Self(c.Context(), c.Caller())
+	self, err := c.svc.Tokens.Self(c.Context(), c.Caller())
 	if err != nil {
 		return err
 	}
-	c.describe(c.surface.svc.Published())
+	c.describe(c.svc.Published())
 	// A host agent sends its default token in X-Konsul-Token, and relays the response to a caller
 	// that must not get the secret. Consul's clients do not use that header.
 	self.Secret = hiddenSecret
@@ -64,7 +64,7 @@ func (c *call) aclSelf() error {
 }
 
 // aclBootstrap is PUT /v1/acl/bootstrap.
-func (c *call) aclBootstrap() error {
+func (c serverCall) aclBootstrap() error {
 	if err := c.requireACL(); err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (c *call) aclBootstrap() error {
 	if in.BootstrapSecret != "" {
 		return refuse("BootstrapSecret is not supported: secrets are random; acl.bootstrap_token_file sets that of the first token")
 	}
-	t, err := c.surface.svc.Tokens.Bootstrap(c.Context(), c.Caller())
+	t, err := c.svc.Tokens.Bootstrap(c.Context(), c.Caller())
 	if err != nil {
 		return err
 	}

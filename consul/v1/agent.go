@@ -2,6 +2,7 @@ package v1
 
 import (
 	"encoding/json"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -71,20 +72,21 @@ func (c *call) agentMembers() error {
 }
 
 // agentSelf is GET /v1/agent/self. It works without a leader.
-func (c *call) agentSelf() error {
+func (c serverCall) agentSelf() error {
 	c.read.Stale = true
 	v, err := c.catalog()
 	if err != nil {
 		return err
 	}
 	defer v.Close()
-	raft, err := c.surface.svc.Admin.Raft(c.Caller())
+	raft, err := c.svc.Admin.Raft(c.Caller())
 	if err != nil {
 		return err
 	}
-	leader := c.surface.svc.Leader()
+	leader := c.svc.Leader()
 	number := func(n uint64) string { return strconv.FormatUint(n, 10) }
-	return c.reply(c.surface.describeAgent(v.node(raft.NodeID), v.node(c.agent()), object{
+	debug := object{"ACLsEnabled": c.svc.Config().ACL, "DNSDomain": strings.TrimSuffix(c.surface.cfg.DNSDomain, ".") + "."}
+	return c.reply(c.surface.describeAgent(v.node(raft.NodeID), v.node(c.agent()), debug, object{
 		"consul": object{"server": "true", "leader": strconv.FormatBool(raft.State == "leader"), "leader_addr": leader.Address},
 		"raft": object{
 			"state": raft.State, "term": number(raft.Term), "commit_index": number(raft.CommitIndex),
@@ -96,8 +98,8 @@ func (c *call) agentSelf() error {
 type object = map[string]any
 
 // describeAgent returns the response of agent/self. self is the node that responds, and agent the
-// one that the caller's registrations belong to.
-func (f *surface) describeAgent(self, agent *record.Node, stats object) object {
+// one that the caller's registrations belong to. moreDebug has further fields of DebugConfig.
+func (f *surface) describeAgent(self, agent *record.Node, moreDebug, stats object) object {
 	server := stats["raft"] != nil
 	dc := f.datacenter()
 	member := f.member(self, !self.Lost)
@@ -106,10 +108,7 @@ func (f *surface) describeAgent(self, agent *record.Node, stats object) object {
 		"Datacenter": dc, "NodeName": self.Name, "NodeID": self.Uuid, "ServerMode": server, "AdvertiseAddrLAN": self.Address,
 		"ConnectEnabled": false, "GRPCPort": -1, "GRPCTLSPort": -1, // schedulers ask whether there is a service mesh
 	}
-	if server {
-		debug["ACLsEnabled"] = f.svc.Config().ACL
-		debug["DNSDomain"] = strings.TrimSuffix(f.cfg.DNSDomain, ".") + "."
-	}
+	maps.Copy(debug, moreDebug)
 	return object{
 		"Config": object{
 			"Datacenter": dc, "PrimaryDatacenter": dc, "NodeName": agent.Name, "NodeID": agent.Uuid,

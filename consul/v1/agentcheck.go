@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 
+	"github.com/neogan74/konsul/consul/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/service/apierror"
@@ -24,7 +25,7 @@ func (c *call) checkRegister() error {
 	if err != nil {
 		return err
 	}
-	err = c.registry().RegisterLocalCheck(c.Context(), c.Caller(), b.ServiceID, check)
+	err = c.surface.agent.RegisterLocalCheck(c.Context(), c.Caller(), b.ServiceID, check)
 	if errors.Is(err, registrystate.ErrServiceNotFound) {
 		return notFound("ServiceID %q does not exist", b.ServiceID)
 	}
@@ -38,7 +39,7 @@ func (c *call) onCheck(op func(id string) error) error {
 	switch {
 	case errors.Is(err, apierror.ErrCheckNotFound):
 		return notFound("Unknown check ID %q. Ensure that the check ID is passed, not the check name.", id)
-	case errors.Is(err, registry.ErrNoTTL):
+	case errors.Is(err, catalog.ErrNoTTL):
 		return refuse500("CheckID %q does not have associated TTL", id)
 	}
 	return c.done(err)
@@ -46,7 +47,7 @@ func (c *call) onCheck(op func(id string) error) error {
 
 // checkDeregister is PUT /v1/agent/check/deregister/{check}.
 func (c *call) checkDeregister() error {
-	return c.onCheck(func(id string) error { return c.registry().DeregisterLocalCheck(c.Context(), c.Caller(), id) })
+	return c.onCheck(func(id string) error { return c.surface.agent.DeregisterLocalCheck(c.Context(), c.Caller(), id) })
 }
 
 // checkStatus is PUT /v1/agent/check/pass/{check}, and the same for warn and fail.
@@ -72,6 +73,6 @@ func (c *call) checkUpdate() error {
 
 func (c *call) updateCheck(status record.Status, output string) error {
 	return c.onCheck(func(id string) error {
-		return c.registry().UpdateLocalCheck(c.Context(), c.Caller(), id, registry.CheckResult{Status: status, Output: output})
+		return c.surface.agent.UpdateLocalCheck(c.Context(), c.Caller(), id, registry.CheckResult{Status: status, Output: output})
 	})
 }

@@ -61,7 +61,7 @@ func (c *call) agentService() error {
 			return c.Send(http.StatusOK, api.JSON, c.indented(append(body, '}')))
 		}
 		q := registry.Query{ReadOptions: service.ReadOptions{After: index, Wait: left}, Scope: registrystate.Scope{Service: in.Name}}
-		if err := c.registry().Await(c.Context(), c.Caller(), q); err != nil {
+		if err := c.surface.reader.Await(c.Context(), c.Caller(), q); err != nil {
 			return err
 		}
 	}

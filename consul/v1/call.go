@@ -110,11 +110,11 @@ func (c *call) parseWait() (err error) {
 
 // open opens the version to read a list from, and sets the headers. A blocking query first waits
 // for a change that one of the filters matches. The caller closes the view.
-func (c *call) open(filters ...fsm.Filter) (service.View, error) {
+func (c serverCall) open(filters ...fsm.Filter) (service.View, error) {
 	if err := c.checkIndex(); err != nil {
 		return nil, err
 	}
-	v, changed, err := c.surface.svc.Read(c.Context(), c.Caller(), c.read, filters...)
+	v, changed, err := c.svc.Read(c.Context(), c.Caller(), c.read, filters...)
 	if err != nil {
 		return nil, err
 	}
@@ -132,7 +132,7 @@ func (c *call) checkIndex() error {
 	if c.read.Wait == 0 {
 		return nil
 	}
-	reached, err := c.surface.svc.Reached(c.Context(), c.read.After)
+	reached, err := c.surface.node.Reached(c.Context(), c.read.After)
 	if err != nil && !c.read.Stale {
 		return err
 	}
@@ -147,7 +147,7 @@ func (c *call) checkIndex() error {
 func (c *call) describe(index uint64) {
 	h := c.Header()
 	h["X-Consul-Index"] = []string{strconv.FormatUint(max(index, 1), 10)}
-	leader := c.surface.svc.Leader()
+	leader := c.surface.node.Leader()
 	h["X-Consul-Knownleader"] = []string{strconv.FormatBool(leader.Known)}
 	h["X-Consul-Lastcontact"] = []string{strconv.FormatInt(max(leader.LastContact, 0).Milliseconds(), 10)}
 }

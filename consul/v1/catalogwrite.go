@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 
+	"github.com/neogan74/konsul/consul/catalog"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/service/registry"
@@ -39,7 +40,7 @@ type catalogCheck struct {
 }
 
 // record returns the check.
-func (b *catalogCheck) record() (check registry.Check, err error) {
+func (b *catalogCheck) record() (check catalog.Check, err error) {
 	if b == nil || b.CheckID+b.Name == "" {
 		return check, refuse("Missing check ID")
 	}
@@ -79,7 +80,7 @@ type catalogRegistration struct {
 	Checks         []*catalogCheck
 }
 
-func (b *catalogRegistration) records() (reg registry.Registration, err error) {
+func (b *catalogRegistration) records() (reg catalog.Registration, err error) {
 	switch {
 	case !b.SkipNodeUpdate:
 		if err := b.validate(); err != nil {
@@ -115,7 +116,7 @@ func (b *catalogRegistration) records() (reg registry.Registration, err error) {
 
 // catalogRegister is PUT /v1/catalog/register: a node, a service on it, and checks that a client
 // runs.
-func (c *call) catalogRegister() error {
+func (c serverCall) catalogRegister() error {
 	var b catalogRegistration
 	if err := c.decode("Registration", registry.MaxRegistrationBody, &b); err != nil {
 		return err
@@ -127,8 +128,8 @@ func (c *call) catalogRegister() error {
 	if err != nil {
 		return err
 	}
-	err = c.registry().RegisterInCatalog(c.Context(), c.Caller(), reg)
-	if unknown, ok := errors.AsType[*registry.UnknownInstanceError](err); ok {
+	err = c.ops.RegisterInCatalog(c.Context(), c.Caller(), reg)
+	if unknown, ok := errors.AsType[*catalog.UnknownInstanceError](err); ok {
 		return notFound("Unknown service ID %q for check ID %q", unknown.Instance, unknown.Check)
 	}
 	if err != nil {
@@ -139,7 +140,7 @@ func (c *call) catalogRegister() error {
 
 // catalogDeregister is PUT /v1/catalog/deregister: a service, a check, or a node with everything on
 // it. It succeeds if there is none.
-func (c *call) catalogDeregister() error {
+func (c serverCall) catalogDeregister() error {
 	var b struct {
 		tenancy
 		Datacenter, Node, ServiceID, CheckID string
@@ -153,7 +154,7 @@ func (c *call) catalogDeregister() error {
 	if b.Node == "" {
 		return refuse("Must provide node")
 	}
-	if err := c.registry().DeregisterFromCatalog(c.Context(), c.Caller(), b.Node, b.ServiceID, b.CheckID); err != nil {
+	if err := c.ops.DeregisterFromCatalog(c.Context(), c.Caller(), b.Node, b.ServiceID, b.CheckID); err != nil {
 		return err
 	}
 	return c.sendBool(true)

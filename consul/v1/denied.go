@@ -55,7 +55,7 @@ func (f *surface) denied(method, pattern string) func(*api.Request, error) error
 
 func (c *call) sendEmpty(status int, body string) error {
 	if c.read.After == emptyIndex {
-		if err := c.surface.svc.Pause(c.Context(), c.Caller(), min(c.wait, maxEmptyWait)); err != nil {
+		if err := c.surface.node.Pause(c.Context(), c.Caller(), min(c.wait, maxEmptyWait)); err != nil {
 			return err
 		}
 	}

@@ -6,8 +6,8 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/neogan74/konsul/consul/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/service/registry"
 )
 
 // userEvent is an event in responses.
@@ -25,9 +25,9 @@ func userEventOf(e *record.UserEvent) userEvent {
 }
 
 // eventFire is PUT /v1/event/fire/{event}.
-func (c *call) eventFire() error {
+func (c serverCall) eventFire() error {
 	name := c.Param("event")
-	payload, err := c.body("Payload", registry.MaxEventPayload)
+	payload, err := c.body("Payload", catalog.MaxEventPayload)
 	if err != nil {
 		return err
 	}
@@ -36,11 +36,11 @@ func (c *call) eventFire() error {
 		NodeFilter: c.query.Get("node"), ServiceFilter: c.query.Get("service"), TagFilter: c.query.Get("tag"),
 	}
 	for _, filter := range [...]string{e.NodeFilter, e.ServiceFilter, e.TagFilter} {
-		if len(filter) > registry.MaxEventFilter || spendOnRegexp(filter, maxRegexps) < 0 {
+		if len(filter) > catalog.MaxEventFilter || spendOnRegexp(filter, maxRegexps) < 0 {
 			return refuse("Invalid filter of the event: it is too long or too complex; fire several events with simpler ones")
 		}
 	}
-	if err := c.registry().FireEvent(c.Context(), c.Caller(), e); err != nil {
+	if err := c.ops.FireEvent(c.Context(), c.Caller(), e); err != nil {
 		return err
 	}
 	return c.reply(userEventOf(e))
@@ -48,14 +48,14 @@ func (c *call) eventFire() error {
 
 // eventList is GET /v1/event/list. Clients compute the index of this endpoint from the id of the
 // newest event. A blocking query waits until the computed value differs.
-func (c *call) eventList() error {
+func (c serverCall) eventList() error {
 	wait := c.read.Wait
 	last := c.read.After
 	end := time.Now().Add(wait)
 	c.read.Wait = 0
 	c.read.After = 0
 	for {
-		all, at, err := c.registry().Events(c.Context(), c.Caller(), c.read)
+		all, at, err := c.ops.Events(c.Context(), c.Caller(), c.read)
 		if err != nil {
 			return err
 		}
@@ -71,7 +71,7 @@ func (c *call) eventList() error {
 }
 
 // shownEvents returns the events that the request asks for, and the index of the newest one.
-func (c *call) shownEvents(all []*record.UserEvent) (events []userEvent, index uint64) {
+func (c serverCall) shownEvents(all []*record.UserEvent) (events []userEvent, index uint64) {
 	events = []userEvent{}
 	index = 1
 	for _, e := range all {

@@ -1,36 +1,67 @@
 package v1
 
 import (
+	"context"
 	"errors"
 	"net/http"
+	"time"
 
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/consul/catalog"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/permission"
 	"github.com/neogan74/konsul/service/registry"
 )
 
-// HostSurface returns the part of the API that a host agent serves itself. svc comes from
-// service.NewAgent. datacenter returns the name of the servers' datacenter, and replaces that in
-// cfg.
-func HostSurface(svc *service.Service, cfg Config, datacenter func() string) api.Surface {
-	f := newSurface(svc, cfg)
-	f.datacenter = datacenter
-	var all []api.Route
-	add := f.adder(&all)
-	add.forAgent(http.MethodGet, "/agent/self", acl.Read, (*call).hostSelf)
-	add.forAgent(http.MethodGet, "/agent/metrics", acl.Read, (*call).agentMetrics)
-	add(http.MethodPut, "/agent/leave", permission.OnEach(acl.Write, acl.Agents), (*call).hostLeave)
-	add(http.MethodPut, "/agent/reload", permission.OnEach(acl.Write, acl.Agents), (*call).hostReload)
-	f.addAgent(add)
-	return describeSurface(all)
+// Host has the methods of a host agent that HostSurface uses.
+type Host interface {
+	// Datacenter returns the name of the servers' datacenter. It replaces that in Config.
+	Datacenter() string
+	// Index returns the newest index of the host's records.
+	Index() uint64
+	// Pause holds a blocking query for d at most.
+	Pause(ctx context.Context, c *service.Caller, d time.Duration) error
+	// Reload reads the agent's files again, and returns the problems of definitions that did not
+	// prevent that. It needs write access to the agent. Error: ReloadError.
+	Reload(ctx context.Context, c *service.Caller) (problems []string, err error)
+	// Leave takes the host out of the registry, and stops the agent. It needs write access to it.
+	Leave(ctx context.Context, c *service.Caller) error
 }
 
-// hostReload is PUT /v1/agent/reload. Consul's response is empty, and its clients ignore a body.
-func (c *call) hostReload() error {
-	problems, err := c.registry().ReloadLocal(c.Context(), c.Caller())
-	if _, ok := errors.AsType[registry.ReloadError](err); ok {
+// ReloadError means that a host agent cannot use its files. Its text is for the client.
+type ReloadError string
+
+func (e ReloadError) Error() string { return string(e) }
+
+// HostSurface returns the part of the API that a host agent serves itself. reader and agent work on
+// the records of its host.
+func HostSurface(host Host, reader *registry.Reader, agent *catalog.Agent, cfg Config) api.Surface {
+	h := hostNode{host}
+	f := newSurface(h, reader, agent, cfg)
+	f.datacenter = func() string { return host.Datacenter() }
+	f.addForAgent("/agent/self", (*call).hostSelf)
+	f.add(http.MethodPut, "/agent/leave", permission.OnEach(acl.Write, acl.Agents), h.serveLeave)
+	f.add(http.MethodPut, "/agent/reload", permission.OnEach(acl.Write, acl.Agents), h.serveReload)
+	f.addAgent()
+	return f.describe()
+}
+
+// hostNode implements node. The records of a host depend on no leader, and always have its node.
+type hostNode struct{ Host }
+
+func (hostNode) Leader() service.Leader { return service.Leader{} }
+
+func (hostNode) AwaitOwnNode(context.Context) {}
+
+func (h hostNode) Reached(_ context.Context, index uint64) (bool, error) {
+	return index <= h.Index(), nil
+}
+
+// serveReload is PUT /v1/agent/reload. Consul's response is empty, and its clients ignore a body.
+func (h hostNode) serveReload(c *call) error {
+	problems, err := h.Reload(c.Context(), c.Caller())
+	if _, ok := errors.AsType[ReloadError](err); ok {
 		return refuse500("%v", err)
 	}
 	if err != nil {
@@ -47,10 +78,10 @@ func (c *call) hostSelf() error {
 	}
 	defer v.Close()
 	self := v.Node(c.agent())
-	return c.reply(c.surface.describeAgent(self, self, object{"consul": object{"server": "false"}}))
+	return c.reply(c.surface.describeAgent(self, self, nil, object{"consul": object{"server": "false"}}))
 }
 
-// hostLeave is PUT /v1/agent/leave on a host agent.
-func (c *call) hostLeave() error {
-	return c.done(c.registry().LeaveLocal(c.Context(), c.Caller()))
+// serveLeave is PUT /v1/agent/leave on a host agent.
+func (h hostNode) serveLeave(c *call) error {
+	return c.done(h.Leave(c.Context(), c.Caller()))
 }

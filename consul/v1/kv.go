@@ -16,7 +16,7 @@ import (
 )
 
 // kvGet is GET /v1/kv/{key}.
-func (c *call) kvGet() error {
+func (c serverCall) kvGet() error {
 	switch {
 	case c.has("keys"):
 		return c.kvKeys()
@@ -28,7 +28,7 @@ func (c *call) kvGet() error {
 	if err := c.checkIndex(); err != nil {
 		return err
 	}
-	v, err := c.surface.svc.KV.Open(c.Context(), c.Caller(), c.read, c.Key)
+	v, err := c.svc.KV.Open(c.Context(), c.Caller(), c.read, c.Key)
 	if err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func (c *call) kvGet() error {
 }
 
 // kvMissing responds to the read of a key that does not exist.
-func (c *call) kvMissing(v service.View) error {
+func (c serverCall) kvMissing(v service.View) error {
 	index, err := kv.KeyIndex(v, c.Key)
 	if err != nil {
 		return err
@@ -63,11 +63,11 @@ func (c *call) kvMissing(v service.View) error {
 
 // openPrefix opens the version to read a list of keys from, and sets the headers. The caller closes
 // the view.
-func (c *call) openPrefix(o kv.ListOptions) (service.View, error) {
+func (c serverCall) openPrefix(o kv.ListOptions) (service.View, error) {
 	if err := c.checkIndex(); err != nil {
 		return nil, err
 	}
-	v, err := c.surface.svc.KV.OpenPrefix(c.Context(), c.Caller(), c.read, o)
+	v, err := c.svc.KV.OpenPrefix(c.Context(), c.Caller(), c.read, o)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +81,7 @@ func (c *call) openPrefix(o kv.ListOptions) (service.View, error) {
 }
 
 // kvRecurse responds with all entries under a prefix.
-func (c *call) kvRecurse() error {
+func (c serverCall) kvRecurse() error {
 	prefix := c.Key
 	v, err := c.openPrefix(kv.ListOptions{Prefix: prefix, Values: true})
 	if err != nil {
@@ -104,14 +104,14 @@ func (c *call) kvRecurse() error {
 }
 
 // eachEntry calls fn for the keys under a prefix, in order. The key is valid during the call.
-func (c *call) eachEntry(v service.View, prefix []byte, fn kv.ListFunc) error {
+func (c serverCall) eachEntry(v service.View, prefix []byte, fn kv.ListFunc) error {
 	_, err := kv.Walk(c.Caller(), v, kv.ListOptions{Prefix: prefix, Values: true}, fn)
 	return err
 }
 
 // kvKeys responds with the keys under a prefix, each cut after the first separator behind the
 // prefix.
-func (c *call) kvKeys() error {
+func (c serverCall) kvKeys() error {
 	prefix := c.Key
 	separator := cmp.Or(c.query.Get("separator"), c.query.Get("seperator")) //nolint:misspell // old clients send this
 	o := kv.ListOptions{Prefix: prefix, Separator: []byte(separator)}
@@ -146,7 +146,7 @@ type keyed interface {
 
 // appendEntry appends an entry as Consul writes it, which has no form for a key that is not UTF-8.
 // With a library, a node serves a quarter fewer lists.
-func (c *call) appendEntry(dst, key []byte, rec keyed, value []byte) []byte {
+func (c serverCall) appendEntry(dst, key []byte, rec keyed, value []byte) []byte {
 	dst = jsonwire.AppendUintField(dst, `{"LockIndex":`, rec.GetLockCount())
 	dst = jsonwire.AppendString(append(dst, `,"Key":`...), key)
 	dst = jsonwire.AppendUintField(dst, `,"Flags":`, rec.GetFlags())
@@ -163,7 +163,7 @@ func (c *call) appendEntry(dst, key []byte, rec keyed, value []byte) []byte {
 }
 
 // readPut reads the parameters of PUT /v1/kv/{key}.
-func (c *call) readPut() (p kv.Put, err error) {
+func (c serverCall) readPut() (p kv.Put, err error) {
 	p = kv.Put{Kind: kv.OpSet, Key: c.Key, UnlessSame: true}
 	given := 0
 	for _, name := range [...]string{"cas", "acquire", "release"} {
@@ -195,7 +195,7 @@ func (c *call) readPut() (p kv.Put, err error) {
 	return p, err
 }
 
-func (c *call) readCAS() (kv.CAS, error) {
+func (c serverCall) readCAS() (kv.CAS, error) {
 	if !c.has("cas") {
 		return kv.CAS{}, nil
 	}
@@ -207,7 +207,7 @@ func (c *call) readCAS() (kv.CAS, error) {
 }
 
 // kvPut is PUT /v1/kv/{key}. It responds with false if the condition does not hold.
-func (c *call) kvPut() error {
+func (c serverCall) kvPut() error {
 	if len(c.Key) == 0 {
 		return refuse("Missing key name")
 	}
@@ -219,7 +219,7 @@ func (c *call) kvPut() error {
 	if err != nil {
 		return err
 	}
-	_, err = c.surface.svc.KV.Put(c.Context(), c.Caller(), p)
+	_, err = c.svc.KV.Put(c.Context(), c.Caller(), p)
 	switch c.codeOf(err) {
 	case "cas_conflict", "exists", "lock_held", "lock_delay", "not_holder":
 		return c.sendBool(false)
@@ -232,7 +232,7 @@ func (c *call) kvPut() error {
 }
 
 // kvDelete is DELETE /v1/kv/{key}. It responds with false if the key has another index than cas.
-func (c *call) kvDelete() error {
+func (c serverCall) kvDelete() error {
 	switch {
 	case c.has("recurse"):
 		return c.kvDeleteTree()
@@ -243,7 +243,7 @@ func (c *call) kvDelete() error {
 	if err != nil {
 		return err
 	}
-	existed, err := c.surface.svc.KV.Delete(c.Context(), c.Caller(), c.Key, cas)
+	existed, err := c.svc.KV.Delete(c.Context(), c.Caller(), c.Key, cas)
 	switch c.codeOf(err) {
 	case "cas_conflict", "exists":
 		return c.sendBool(!existed)
@@ -253,24 +253,24 @@ func (c *call) kvDelete() error {
 	return err
 }
 
-func (c *call) kvDeleteTree() error {
+func (c serverCall) kvDeleteTree() error {
 	if c.has("cas") {
 		return refuse("Conflicting flags: only one of cas and recurse is allowed")
 	}
-	if _, _, err := c.surface.svc.KV.DeletePrefix(c.Context(), c.Caller(), c.Key); err != nil {
+	if _, _, err := c.svc.KV.DeletePrefix(c.Context(), c.Caller(), c.Key); err != nil {
 		return err
 	}
 	return c.sendBool(true)
 }
 
 // codeOf returns the code of an error; "" for nil.
-func (c *call) codeOf(err error) string {
+func (c serverCall) codeOf(err error) string {
 	if err == nil {
 		return ""
 	}
 	return apierror.Of(c.Context(), err).Code
 }
 
-func (c *call) sendBool(done bool) error {
+func (c serverCall) sendBool(done bool) error {
 	return c.Send(http.StatusOK, api.JSON, strconv.AppendBool(c.Out[:0], done))
 }

@@ -16,8 +16,8 @@ var (
 // withKey makes a handler for which c.Key has no leading and no doubled slashes, except encoded
 // ones. Consul redirects such a path, and programs that join a prefix and a key rely on that. The
 // key depends only on the path, so a repeated request never reaches another key.
-func withKey(serve func(*call) error) func(*call) error {
-	return func(c *call) error {
+func withKey(serve func(serverCall) error) func(serverCall) error {
+	return func(c serverCall) error {
 		if path := c.HTTP().URL.Path; strings.Contains(path, "//") || strings.Contains(path, "/.") {
 			if err := c.cleanKey(); err != nil {
 				return err

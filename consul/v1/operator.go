@@ -19,8 +19,8 @@ type server struct {
 func (s *server) id() string { return cmp.Or(s.node.Uuid, s.ID) }
 
 // servers returns the members and the index of the state with their names.
-func (c *call) servers() ([]server, uint64, error) {
-	peers, err := c.surface.svc.Admin.Peers(c.Context(), c.Caller())
+func (c serverCall) servers() ([]server, uint64, error) {
+	peers, err := c.svc.Admin.Peers(c.Context(), c.Caller())
 	if err != nil {
 		return nil, 0, err
 	}
@@ -37,7 +37,7 @@ func (c *call) servers() ([]server, uint64, error) {
 }
 
 // raftConfiguration is GET /v1/operator/raft/configuration.
-func (c *call) raftConfiguration() error {
+func (c serverCall) raftConfiguration() error {
 	type raftServer struct {
 		ID, Node, Address string
 		Leader            bool
@@ -60,7 +60,7 @@ func (c *call) raftConfiguration() error {
 }
 
 // serverNamed returns the id of the member that the parameters id or address name.
-func (c *call) serverNamed() (string, error) {
+func (c serverCall) serverNamed() (string, error) {
 	id := c.query.Get("id")
 	addr := c.query.Get("address")
 	members, _, err := c.servers()
@@ -78,7 +78,7 @@ func (c *call) serverNamed() (string, error) {
 }
 
 // raftRemove is DELETE /v1/operator/raft/peer.
-func (c *call) raftRemove() error {
+func (c serverCall) raftRemove() error {
 	if (c.query.Get("id") == "") == (c.query.Get("address") == "") {
 		return refuse("Must specify either ?id or ?address of the server to remove")
 	}
@@ -86,11 +86,11 @@ func (c *call) raftRemove() error {
 	if err != nil {
 		return err
 	}
-	return c.done(c.surface.svc.Admin.Leave(c.Context(), c.Caller(), id))
+	return c.done(c.svc.Admin.Leave(c.Context(), c.Caller(), id))
 }
 
 // raftTransfer is POST /v1/operator/raft/transfer-leader.
-func (c *call) raftTransfer() (err error) {
+func (c serverCall) raftTransfer() (err error) {
 	var to string
 	if c.query.Get("id") != "" {
 		to, err = c.serverNamed()
@@ -98,7 +98,7 @@ func (c *call) raftTransfer() (err error) {
 			return err
 		}
 	}
-	if _, err := c.surface.svc.Admin.Transfer(c.Context(), c.Caller(), to); err != nil {
+	if _, err := c.svc.Admin.Transfer(c.Context(), c.Caller(), to); err != nil {
 		return err
 	}
 	return c.reply(struct{ Success bool }{true})
@@ -115,7 +115,7 @@ type serverHealth struct {
 }
 
 // autopilotHealth is GET /v1/operator/autopilot/health.
-func (c *call) autopilotHealth() error {
+func (c serverCall) autopilotHealth() error {
 	members, _, err := c.servers()
 	if err != nil {
 		return err
@@ -140,10 +140,10 @@ func (c *call) autopilotHealth() error {
 	return c.replyWith(status, report)
 }
 
-func (c *call) healthOf(m server) serverHealth {
+func (c serverCall) healthOf(m server) serverHealth {
 	h := serverHealth{
 		ID: m.id(), Name: m.node.Name, Address: m.Address, SerfStatus: "alive", Version: m.Version, Leader: m.Leader,
-		LastContact: (time.Duration(max(m.LastContactMS, 0)) * time.Millisecond).String(), LastTerm: c.surface.svc.Leader().Term, LastIndex: m.AppliedIndex,
+		LastContact: (time.Duration(max(m.LastContactMS, 0)) * time.Millisecond).String(), LastTerm: c.svc.Leader().Term, LastIndex: m.AppliedIndex,
 		Healthy: m.Healthy && !m.Behind, Voter: m.Voter,
 	}
 	if !m.Healthy {

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/neogan74/konsul/consul/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/kv"
-	"github.com/neogan74/konsul/service/registry"
 )
 
 // plan turns the operations of a /v1 transaction into a native one. It tracks what earlier
@@ -24,7 +24,7 @@ type plan struct {
 	results  []result
 	failures []failedOp
 	writes   bool
-	edit     *registry.Txn // nil if the transaction has only operations on keys
+	edit     *catalog.Txn // nil if the transaction has only operations on keys
 }
 
 // keyState is a key as the next operation sees it.
@@ -45,7 +45,7 @@ type result struct {
 	value bool // the response has the value
 	tree  bool // all entries under key
 	// shown, if not nil, is a node, a service or a check, and the other fields are not set.
-	shown *registry.OpResult
+	shown *catalog.OpResult
 }
 
 // stateOf returns the key as the operations so far leave it.

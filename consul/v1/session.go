@@ -44,7 +44,7 @@ type serviceCheck struct {
 }
 
 // sessionCreate is PUT /v1/session/create.
-func (c *call) sessionCreate() error {
+func (c serverCall) sessionCreate() error {
 	var in sessionRequest
 	if err := c.decode("Session", maxSessionBody, &in); err != nil {
 		return err
@@ -53,7 +53,7 @@ func (c *call) sessionCreate() error {
 	if err != nil {
 		return err
 	}
-	id, _, err := c.surface.svc.Sessions.Create(c.Context(), c.Caller(), spec)
+	id, _, err := c.svc.Sessions.Create(c.Context(), c.Caller(), spec)
 	switch failing, ok := errors.AsType[*registry.FailingCheckError](err); {
 	case ok:
 		return refuse500("Check '%s' is critical, or does not exist on the session's node", failing.Check)
@@ -135,9 +135,9 @@ func readLockDelay(raw json.RawMessage) (time.Duration, error) {
 }
 
 // sessionDestroy is PUT /v1/session/destroy/{session}.
-func (c *call) sessionDestroy() error {
+func (c serverCall) sessionDestroy() error {
 	id := c.Param("session")
-	_, err := c.surface.svc.Sessions.Destroy(c.Context(), c.Caller(), id)
+	_, err := c.svc.Sessions.Destroy(c.Context(), c.Caller(), id)
 	if err != nil && !errors.Is(err, registrystate.ErrSessionNotFound) {
 		return err
 	}
@@ -145,16 +145,16 @@ func (c *call) sessionDestroy() error {
 }
 
 // sessionRenew is PUT /v1/session/renew/{session}.
-func (c *call) sessionRenew() error {
+func (c serverCall) sessionRenew() error {
 	id := c.Param("session")
-	_, err := c.surface.svc.Sessions.Renew(c.Context(), c.Caller(), id)
+	_, err := c.svc.Sessions.Renew(c.Context(), c.Caller(), id)
 	if errors.Is(err, registrystate.ErrSessionNotFound) {
 		return notFound("Session id '%s' not found", id)
 	}
 	if err != nil {
 		return err
 	}
-	v, _, err := c.surface.svc.Read(c.Context(), c.Caller(), service.ReadOptions{})
+	v, _, err := c.svc.Read(c.Context(), c.Caller(), service.ReadOptions{})
 	if err != nil {
 		return err
 	}
@@ -163,7 +163,7 @@ func (c *call) sessionRenew() error {
 }
 
 // sessionInfo is GET /v1/session/info/{session}.
-func (c *call) sessionInfo() error {
+func (c serverCall) sessionInfo() error {
 	id := c.Param("session")
 	v, err := c.open(fsm.Filter{Sessions: true}, fsm.Filter{Nodes: true})
 	if err != nil {
@@ -174,7 +174,7 @@ func (c *call) sessionInfo() error {
 }
 
 // oneSession responds with a list of one session, or of none if it does not exist.
-func (c *call) oneSession(v service.View, id string) error {
+func (c serverCall) oneSession(v service.View, id string) error {
 	s, _, err := v.Session(id)
 	if errors.Is(err, registrystate.ErrSessionNotFound) {
 		return c.reply([]session{})
@@ -190,7 +190,7 @@ func (c *call) oneSession(v service.View, id string) error {
 }
 
 // sessionList is GET /v1/session/list, and /v1/session/node/{node}.
-func (c *call) sessionList() error {
+func (c serverCall) sessionList() error {
 	only, err := c.sessionNode()
 	if err != nil {
 		return err
@@ -222,7 +222,7 @@ func (c *call) sessionList() error {
 }
 
 // sessionNode returns the id of the node in the path; "" if the path has none.
-func (c *call) sessionNode() (string, error) {
+func (c serverCall) sessionNode() (string, error) {
 	name := c.Param("node")
 	if name == "" {
 		return "", nil

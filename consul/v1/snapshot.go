@@ -10,7 +10,7 @@ import (
 
 // snapshotGet is GET /v1/snapshot: a backup of the native API, which Consul's clients pass on
 // without reading it.
-func (c *call) snapshotGet() error {
+func (c serverCall) snapshotGet() error {
 	if c.HTTP().Method == http.MethodHead {
 		return c.WrongMethod(http.MethodGet, http.MethodPut)
 	}
@@ -18,14 +18,14 @@ func (c *call) snapshotGet() error {
 		c.describe(info.Index)
 		c.Begin(http.StatusOK, api.Bytes)
 	}
-	return c.surface.svc.Backups.Stream(c.Context(), c.Caller(), c.Request, backups.StreamOptions{Stale: c.read.Stale, Begin: begin})
+	return c.svc.Backups.Stream(c.Context(), c.Caller(), c.Request, backups.StreamOptions{Stale: c.read.Stale, Begin: begin})
 }
 
 // snapshotPut is PUT /v1/snapshot.
-func (c *call) snapshotPut() error {
+func (c serverCall) snapshotPut() error {
 	if err := c.CheckEncoding(); err != nil {
 		return err
 	}
-	_, err := c.surface.svc.Backups.RestoreUpload(c.Context(), c.Caller(), c.LongBody, false)
+	_, err := c.svc.Backups.RestoreUpload(c.Context(), c.Caller(), c.LongBody, false)
 	return c.done(err)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/consul/catalog"
 	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -16,7 +17,6 @@ import (
 	"github.com/neogan74/konsul/service/admission"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/kv"
-	"github.com/neogan74/konsul/service/registry"
 )
 
 const (
@@ -50,7 +50,7 @@ type kvOp struct {
 // transaction does not have. So each operation is first checked against the current state (plan).
 // If all of them may run, the native transaction compares the keys that this depended on; if one
 // has changed meanwhile, everything is done again.
-func (c *call) txn() error {
+func (c serverCall) txn() error {
 	if err := c.ReadJSON("Transaction", maxTxnBody); err != nil {
 		return err
 	}
@@ -94,15 +94,15 @@ func keysOf(ops []txnOp) (all [][]byte) {
 	return all
 }
 
-func (c *call) tryTxn(ops []txnOp) (done bool, err error) {
-	var edit *registry.Txn
+func (c serverCall) tryTxn(ops []txnOp) (done bool, err error) {
+	var edit *catalog.Txn
 	if slices.ContainsFunc(ops, func(op txnOp) bool { return op.KV == nil }) {
-		edit, err = c.registry().Begin(c.Context(), c.Caller())
+		edit, err = c.ops.Begin(c.Context(), c.Caller())
 		if err != nil {
 			return false, err
 		}
 	}
-	v, err := c.surface.svc.KV.Open(c.Context(), c.Caller(), service.ReadOptions{}, keysOf(ops)...)
+	v, err := c.svc.KV.Open(c.Context(), c.Caller(), service.ReadOptions{}, keysOf(ops)...)
 	if err != nil {
 		return false, err
 	}
@@ -130,7 +130,7 @@ func (c *call) tryTxn(ops []txnOp) (done bool, err error) {
 	case p.edit != nil && p.edit.Writes():
 		res, err = p.edit.Commit(c.Context(), &p.txn)
 	case p.writes:
-		res, err = c.surface.svc.KV.Txn(c.Context(), c.Caller(), &p.txn)
+		res, err = c.svc.KV.Txn(c.Context(), c.Caller(), &p.txn)
 	default: // the view has all results at one index
 		return true, c.txnResults(v, v, p, nil)
 	}
@@ -148,11 +148,11 @@ func (c *call) tryTxn(ops []txnOp) (done bool, err error) {
 }
 
 // txnApplied responds to a transaction that was applied.
-func (c *call) txnApplied(p *plan, res *kv.TxnResult) (err error) {
+func (c serverCall) txnApplied(p *plan, res *kv.TxnResult) (err error) {
 	var views [2]service.View // before and after the entry
 	if slices.ContainsFunc(p.results, func(r result) bool { return r.tree || r.shown != nil }) {
 		for i, at := range [...]uint64{res.Index - 1, res.Index} {
-			views[i], _, err = c.surface.svc.Read(c.Context(), c.Caller(), service.ReadOptions{At: wire.Point{Index: at}})
+			views[i], _, err = c.svc.Read(c.Context(), c.Caller(), service.ReadOptions{At: wire.Point{Index: at}})
 			if err != nil {
 				return refuse500("the transaction was applied at index %d, but reading its results failed: %v", res.Index, err)
 			}
@@ -169,7 +169,7 @@ type failedOp struct {
 	What    string
 }
 
-func (c *call) txnFailed(failures []failedOp) error {
+func (c serverCall) txnFailed(failures []failedOp) error {
 	return c.replyWith(http.StatusConflict, struct {
 		Results []struct{}
 		Errors  []failedOp
@@ -204,7 +204,7 @@ func verbOf(op *kv.Op) string {
 }
 
 // txnResults responds with the results. res is nil if the transaction only reads.
-func (c *call) txnResults(before, after service.View, p *plan, res *kv.TxnResult) (err error) {
+func (c serverCall) txnResults(before, after service.View, p *plan, res *kv.TxnResult) (err error) {
 	c.Out = append(c.Out[:0], `{"Results":[`...)
 	n := 0
 	next := func() []byte {

@@ -5,10 +5,10 @@ import (
 	"cmp"
 	"encoding/json"
 
+	"github.com/neogan74/konsul/consul/catalog"
 	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/service"
-	"github.com/neogan74/konsul/service/registry"
 )
 
 // registryOp is an operation of a transaction on a node, a service or a check.
@@ -20,7 +20,7 @@ type registryOp struct {
 }
 
 // decodeRegistryOp decodes operation i of a transaction, which is not about a key.
-func (f *surface) decodeRegistryOp(i int, op txnOp) (*registry.Op, error) {
+func (f *surface) decodeRegistryOp(i int, op txnOp) (*catalog.Op, error) {
 	raw, decode := op.Node, f.onNode
 	switch {
 	case given(op.Service):
@@ -37,7 +37,7 @@ func (f *surface) decodeRegistryOp(i int, op txnOp) (*registry.Op, error) {
 	if err := cmp.Or(body.Service.requireDefault(), body.Check.requireDefault()); err != nil {
 		return nil, err
 	}
-	decoded := &registry.Op{Verb: body.Verb}
+	decoded := &catalog.Op{Verb: body.Verb}
 	return decoded, decode(&body, decoded)
 }
 
@@ -45,7 +45,7 @@ func (f *surface) decodeRegistryOp(i int, op txnOp) (*registry.Op, error) {
 // null.
 func given(raw json.RawMessage) bool { return len(raw) > 0 && string(raw) != "null" }
 
-func (f *surface) onNode(b *registryOp, op *registry.Op) error {
+func (f *surface) onNode(b *registryOp, op *catalog.Op) error {
 	var node struct {
 		nodeBody
 		ModifyIndex uint64
@@ -67,7 +67,7 @@ func (f *surface) onNode(b *registryOp, op *registry.Op) error {
 	return nil
 }
 
-func (b *registryOp) onService(op *registry.Op) (err error) {
+func (b *registryOp) onService(op *catalog.Op) (err error) {
 	op.Node = new(record.Node)
 	op.ModifyIndex = b.Service.ModifyIndex
 	if json.Unmarshal(b.Node, &op.Node.Name) != nil {
@@ -80,20 +80,20 @@ func (b *registryOp) onService(op *registry.Op) (err error) {
 	return err
 }
 
-func (b *registryOp) onCheck(op *registry.Op) (err error) {
+func (b *registryOp) onCheck(op *catalog.Op) (err error) {
 	op.Node = &record.Node{Name: b.Check.Node}
 	op.ModifyIndex = b.Check.ModifyIndex
-	op.Check = &registry.Check{Check: &record.Check{Id: b.Check.CheckID}}
+	op.Check = &catalog.Check{Check: &record.Check{Id: b.Check.CheckID}}
 	if op.Writes() {
 		*op.Check, err = b.Check.record()
 	}
 	return err
 }
 
-var resultFields = [...]string{registry.NodeRecord: "Node", registry.InstanceRecord: "Service", registry.CheckRecord: "Check"}
+var resultFields = [...]string{catalog.NodeRecord: "Node", catalog.InstanceRecord: "Service", catalog.CheckRecord: "Check"}
 
 // appendRegistryResult appends a result from v, the state after the transaction.
-func (c *call) appendRegistryResult(dst []byte, v service.View, r *registry.OpResult) ([]byte, error) {
+func (c *call) appendRegistryResult(dst []byte, v service.View, r *catalog.OpResult) ([]byte, error) {
 	id, instance, check, err := r.Read(v)
 	if err != nil {
 		return dst, err
@@ -104,11 +104,11 @@ func (c *call) appendRegistryResult(dst []byte, v service.View, r *registry.OpRe
 	}
 	dst = append(jsonwire.AppendStringField(dst, "{", resultFields[r.Kind]), ':')
 	switch {
-	case r.Kind == registry.NodeRecord && n.Registered():
+	case r.Kind == catalog.NodeRecord && n.Registered():
 		dst = c.surface.appendNode(dst, complete(n))
-	case r.Kind == registry.InstanceRecord && instance != nil:
+	case r.Kind == catalog.InstanceRecord && instance != nil:
 		dst = c.surface.appendService(dst, n, instance, catalogDefaults)
-	case r.Kind == registry.CheckRecord && check != nil:
+	case r.Kind == catalog.CheckRecord && check != nil:
 		// In a transaction Consul has no list instead of an empty one.
 		dst = append(dst, bytes.Replace(c.appendCheck(nil, n, instance, check), []byte(`,"ServiceTags":[]`), nil, 1)...)
 	default: // a later operation has removed the record

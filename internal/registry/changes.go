@@ -7,7 +7,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// Changes is the result of an Edit. A store writes all of them or none.
+// Changes has the records that one request changes. A store writes all of them or none.
 type Changes struct {
 	Nodes      []*Change[*record.Node]
 	Instances  []*Change[*record.Service]
@@ -30,7 +30,7 @@ type Change[R proto.Message] struct {
 	// New is nil if the record is removed. It has the final statuses and outputs of its checks. The
 	// store sets its indexes.
 	New R
-	// Registered marks the instance of Edit.Register. Changes has it even if it is Unchanged,
+	// Registered marks the instance of a registration. Changes has it even if it is Unchanged,
 	// because a host agent saves the token of the latest registration.
 	Registered bool
 	// Failed marks an instance that is removed because it was critical for too long.

@@ -1,11 +1,7 @@
 package registry
 
 import (
-	"hash/fnv"
 	"net/netip"
-	"strconv"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
@@ -29,27 +25,4 @@ func AgentAddresses(address string) []*record.Pair {
 		{Key: "lan", Value: address}, {Key: "lan" + family, Value: address},
 		{Key: "wan", Value: address}, {Key: "wan" + family, Value: address},
 	}
-}
-
-// InstanceFingerprint returns a hash by which a host agent compares its instance with that in the
-// catalog. It covers the definition and the statuses, and whether each check has an output. It
-// omits tags that other clients may override.
-func InstanceFingerprint(s *record.Service) string {
-	plain := s.Definition()
-	plain.Id, plain.LocalId, plain.Node = ServiceID(s), "", ""
-	if AllowsTagOverride(s) {
-		plain.Tags = nil
-	}
-	for i, c := range s.Checks {
-		plain.Checks[i].Output = strconv.FormatBool(c.Output != "")
-	}
-	b, _ := proto.MarshalOptions{Deterministic: true}.Marshal(plain) // stored records are valid
-	h := fnv.New64a()
-	_, _ = h.Write(b)
-	return strconv.FormatUint(h.Sum64(), 36)
-}
-
-// CheckFingerprint is InstanceFingerprint for a check of a node.
-func CheckFingerprint(c *record.Check) string {
-	return InstanceFingerprint(&record.Service{Checks: []*record.Check{c}})
 }

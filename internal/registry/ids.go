@@ -54,3 +54,25 @@ func LocalCheck(s *record.Service, id string) *record.Check {
 func IsMaintenance(c *record.Check) bool {
 	return c.Id == NodeMaintenance || strings.HasPrefix(c.Id, ServiceMaintenance)
 }
+
+// KeepIndexes gives a check the indexes and the time of the stored one, which may be nil. An equal
+// check then counts as unchanged and is not written again.
+func KeepIndexes(check, stored *record.Check) {
+	check.CreateIndex = stored.GetCreateIndex()
+	check.ModifyIndex = stored.GetModifyIndex()
+	check.Time = stored.GetTime()
+}
+
+// PutCheck adds a check to an instance, or replaces the one with its node-local id.
+func PutCheck(s *record.Service, check *record.Check) {
+	if i := slices.Index(s.Checks, LocalCheck(s, check.Id)); i >= 0 {
+		s.Checks[i] = check
+	} else {
+		s.Checks = append(s.Checks, check)
+	}
+}
+
+// DeleteCheck removes the check with a node-local id from an instance.
+func DeleteCheck(s *record.Service, id string) {
+	s.Checks = slices.DeleteFunc(s.Checks, func(check *record.Check) bool { return CheckID(s, check) == id })
+}

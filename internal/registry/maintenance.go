@@ -15,41 +15,21 @@ type Maintenance struct {
 	Reason string
 }
 
-// Maintain begins or ends the maintenance of an instance, which it finds by its service and its
-// stored id. Error: ErrServiceNotFound.
-func (e *Edit) Maintain(service, storedID string, m Maintenance) error {
-	s := e.state.Instance(service, storedID).Service
-	if s == nil {
-		return ErrServiceNotFound
-	}
-	c, _ := e.storedInstance(s)
-	if c.New == nil {
-		return ErrServiceNotFound
-	}
-	e.useReserve = true
-	id := ServiceMaintenance + c.ID
+// Apply adds the check to s or removes it. s is a copy of the stored instance.
+func (m Maintenance) Apply(s, stored *record.Service) {
+	id := ServiceMaintenance + ServiceID(stored)
 	if !m.Enable {
-		deleteCheck(c.New, id)
-		return nil
+		DeleteCheck(s, id)
+		return
 	}
 	check := m.check(id, "Service Maintenance Mode", "service")
-	keepIndexes(check, CheckWithID(s, id))
-	putCheck(c.New, check)
-	return nil
+	KeepIndexes(check, CheckWithID(stored, id))
+	PutCheck(s, check)
 }
 
-// MaintainNode begins or ends the maintenance of a node. Error: *DeniedError.
-func (e *Edit) MaintainNode(node string, m Maintenance) error {
-	e.useReserve = true
-	if m.Enable {
-		return e.SetCheck(node, "", m.check(NodeMaintenance, "Node Maintenance Mode", "node"))
-	}
-	c, err := e.writableNodeCheck(node, NodeMaintenance)
-	if err != nil {
-		return err
-	}
-	c.New = nil
-	return nil
+// NodeCheck returns the check of a node in maintenance.
+func (m Maintenance) NodeCheck() *record.Check {
+	return m.check(NodeMaintenance, "Node Maintenance Mode", "node")
 }
 
 func (m Maintenance) check(id, name, subject string) *record.Check {

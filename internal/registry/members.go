@@ -46,3 +46,25 @@ func (s *State) MemberInstances() (all []Instance) {
 // Former reports whether a node was removed from the cluster. Its record stays as long as instances
 // or checks belong to it. It has no check SerfHealth, so its instances stay healthy.
 func Former(n *record.Node) bool { return !n.Member && n.Lost }
+
+// Place puts an instance on a node. An instance without an address of its own gets the node's.
+func Place(s *record.Service, n *record.Node) {
+	s.Node = n.Id
+	if s.Address == "" || s.InheritsAddress {
+		s.Address = n.Address
+		s.InheritsAddress = true
+	}
+}
+
+// OwnAddress returns the address of an instance; "" if it has that of its node n.
+//
+// An instance follows a member to a new address. On any other node it keeps the address at which it
+// was placed, until a caller that may write its service places it again. So a change of the node
+// cannot redirect it, even if that change was authorized before the instance existed.
+func OwnAddress(s *record.Service, n *record.Node) string {
+	isOrWasMember := n.GetMember() || n.GetLost()
+	if s.InheritsAddress && (isOrWasMember || n.GetAddress() == "" || n.Address == s.Address) {
+		return ""
+	}
+	return s.Address
+}

@@ -81,7 +81,7 @@ func (b *Backups) backupDir(c *request.Caller, level acl.Level) (*backup.Dir, er
 // It needs data: write. Errors: exists, compacted, disk_full, and not_found without a directory.
 func (b *Backups) Save(ctx context.Context, c *request.Caller, in wire.BackupRequest) (wire.BackupResult, error) {
 	if !in.Stale || in.Overwrite { // an outdated token may only add a stale backup
-		if err := request.RequireCurrentToken(ctx, c); err != nil {
+		if err := request.RequireCurrentToken(ctx, b.backend, c); err != nil {
 			return wire.BackupResult{}, err
 		}
 	}

@@ -40,7 +40,7 @@ func (b *Backups) Restore(ctx context.Context, c *request.Caller, in wire.Restor
 	for _, path := range in.Path {
 		c.AddSubject([]byte(path))
 	}
-	if err := mayRestore(ctx, c, in.WithACL); err != nil {
+	if err := b.mayRestore(ctx, c, in.WithACL); err != nil {
 		return wire.RestoreResult{}, err
 	}
 	dir := b.cfg.Dir
@@ -72,7 +72,7 @@ func (b *Backups) Restore(ctx context.Context, c *request.Caller, in wire.Restor
 // RestoreUpload is Restore for one complete backup in the request. It calls body once, after it has
 // authorized the request. The reader must end with the context.
 func (b *Backups) RestoreUpload(ctx context.Context, c *request.Caller, body func(context.Context) io.Reader, withACL bool) (wire.RestoreResult, error) {
-	if err := mayRestore(ctx, c, withACL); err != nil {
+	if err := b.mayRestore(ctx, c, withACL); err != nil {
 		return wire.RestoreResult{}, err
 	}
 	job, end, err := request.BeginJob(ctx, c, admission.RestoreJob)
@@ -88,7 +88,7 @@ func (b *Backups) RestoreUpload(ctx context.Context, c *request.Caller, body fun
 	if err := c.Reauthorize(ctx); err != nil {
 		return wire.RestoreResult{}, err
 	}
-	if err := mayReplaceTokens(ctx, c, withACL); err != nil {
+	if err := b.mayReplaceTokens(ctx, c, withACL); err != nil {
 		return wire.RestoreResult{}, err
 	}
 	return b.restore(ctx, job, c, []backup.File{f}, []string{"the uploaded backup"}, withACL)
@@ -108,24 +108,24 @@ func (b *Backups) spool(upload io.Reader) (*os.File, error) {
 	})
 }
 
-func mayRestore(ctx context.Context, c *request.Caller, withACL bool) error {
+func (b *Backups) mayRestore(ctx context.Context, c *request.Caller, withACL bool) error {
 	if withACL {
 		c.AddSubject([]byte("with_acl")) // it may bring back revoked tokens
 	}
 	if err := request.Require(c, permission.On(acl.Data, acl.Write)); err != nil {
 		return err
 	}
-	return mayReplaceTokens(ctx, c, withACL)
+	return b.mayReplaceTokens(ctx, c, withACL)
 }
 
 // mayReplaceTokens checks the caller's token against this node's newest state. Like the operations
 // of Tokens, a restore with tokens needs a token even while tokens are off.
-func mayReplaceTokens(ctx context.Context, c *request.Caller, withACL bool) error {
+func (b *Backups) mayReplaceTokens(ctx context.Context, c *request.Caller, withACL bool) error {
 	if err := request.Recheck(c); err != nil || !withACL {
 		return err
 	}
 	if request.Tokens(c) == nil {
-		return request.RequireToken(ctx, c, permission.On(acl.ACL, acl.Write))
+		return request.RequireToken(ctx, b.backend, c, permission.On(acl.ACL, acl.Write))
 	}
 	return request.Check(c, permission.On(acl.ACL, acl.Write))
 }
@@ -155,14 +155,14 @@ func (b *Backups) restore(ctx, job context.Context, c *request.Caller, files []b
 	if err != nil {
 		return wire.RestoreResult{}, apierror.OfFile(err)
 	}
-	if err := mayReplaceTokens(ctx, c, withACL); err != nil { // reading the files has taken a while
+	if err := b.mayReplaceTokens(ctx, c, withACL); err != nil { // reading the files has taken a while
 		return wire.RestoreResult{}, err
 	}
 	log.Warn("restoring a backup", "index", chain.Header.Index, "cluster_id", chain.Header.ClusterID, "files", len(files), "bytes", chain.Bytes)
 	counted := &backup.ACLCounter{Source: src}
 	index, err := b.node.Restore(job, counted, raftstore.RestoreOptions{By: c.Identity(), Owner: c.Owner(), WithACL: withACL, Footer: footer})
 	if errors.Is(err, raftstore.ErrAccessChanged) {
-		return wire.RestoreResult{}, cmp.Or(request.CatchUp(ctx, c), error(request.ErrWriteOutdated))
+		return wire.RestoreResult{}, cmp.Or(request.CatchUp(ctx, b.backend, c), error(request.ErrWriteOutdated))
 	}
 	if err != nil {
 		return wire.RestoreResult{}, apierror.OfWrite(apierror.OfFile(err))

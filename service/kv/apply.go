@@ -55,7 +55,7 @@ func (k *KV) Apply(ctx context.Context, c *request.Caller, o ApplyOptions, visit
 		return result, err
 	}
 	err = k.rewrite(ctx, c, o.Prefix, o.DryRun, func(w *rewriter) error {
-		from, _, err := request.ReadUnfiltered(ctx, c, request.ReadOptions{At: o.From}, nil)
+		from, _, err := request.ReadUnfiltered(ctx, k.backend, c, request.ReadOptions{At: o.From}, nil)
 		if err != nil {
 			return err
 		}

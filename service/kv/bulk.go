@@ -27,7 +27,7 @@ type Reader struct {
 // behind lists.
 func (k *KV) OpenReader(ctx context.Context, c *request.Caller, o request.ReadOptions) (*Reader, error) {
 	o.Wait = 0
-	view, _, err := request.ReadUnfiltered(ctx, c, o, nil)
+	view, _, err := request.ReadUnfiltered(ctx, k.backend, c, o, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -77,20 +77,20 @@ func (k *KV) WriteEach(ctx context.Context, c *request.Caller, writes []*Write) 
 	// watches and the history.
 	sharedKeys := make(map[string]bool, len(writes))
 	for _, w := range writes {
-		w.Err = w.admit()
+		w.Err = k.admit(w)
 		switch {
 		case w.Err != nil:
 		case w.mayShare() && !sharedKeys[string(w.Op.Key)]:
 			sharedKeys[string(w.Op.Key)] = true
 			shared = append(shared, w)
 		default:
-			running.Go(func() { w.proposeAlone(ctx) })
+			running.Go(func() { k.proposeAlone(ctx, w) })
 		}
 	}
-	decided := proposeTogether(ctx, c, shared)
+	decided := k.proposeTogether(ctx, c, shared)
 	if !decided {
 		for _, w := range shared {
-			running.Go(func() { w.proposeAlone(ctx) })
+			running.Go(func() { k.proposeAlone(ctx, w) })
 		}
 	}
 	running.Wait()
@@ -100,7 +100,7 @@ func (k *KV) WriteEach(ctx context.Context, c *request.Caller, writes []*Write) 
 }
 
 // admit returns an error if the write must not be proposed.
-func (w *Write) admit() error {
+func (k *KV) admit(w *Write) error {
 	if w.Op != nil {
 		w.Txn = &Txn{Then: []*Op{w.Op}}
 	}
@@ -111,7 +111,7 @@ func (w *Write) admit() error {
 		return apierror.BadRequest("a transaction with a get cannot share a request: send it to POST /txn")
 	}
 	request.NoteNames(w.Caller, w.Txn)
-	return request.Admit(w.Caller, w.Txn)
+	return request.Admit(k.backend, w.Caller, w.Txn)
 }
 
 func (w *Write) mayShare() bool {
@@ -121,17 +121,17 @@ func (w *Write) mayShare() bool {
 
 // propose returns a panic as an error. Otherwise it would end the process, or end the request while
 // other writes still use it and have no line in the audit log.
-func propose(ctx context.Context, c *request.Caller, txn *Txn) (res *TxnResult, err error) {
+func (k *KV) propose(ctx context.Context, c *request.Caller, txn *Txn) (res *TxnResult, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("write panicked: %v\n%s", p, debug.Stack())
 		}
 	}()
-	return request.Propose(ctx, c, command.Type_TYPE_TXN, txn)
+	return request.Propose(ctx, k.backend, c, command.Type_TYPE_TXN, txn)
 }
 
-func (w *Write) proposeAlone(ctx context.Context) {
-	res, err := propose(ctx, w.Caller, w.Txn)
+func (k *KV) proposeAlone(ctx context.Context, w *Write) {
+	res, err := k.propose(ctx, w.Caller, w.Txn)
 	switch {
 	case w.Op == nil:
 		w.TxnResult = res
@@ -145,7 +145,7 @@ func (w *Write) proposeAlone(ctx context.Context) {
 
 // proposeTogether proposes writes as one transaction, and sets their outcomes. It returns false if
 // the transaction was refused without effect, and one write may be the reason.
-func proposeTogether(ctx context.Context, c *request.Caller, writes []*Write) (decided bool) {
+func (k *KV) proposeTogether(ctx context.Context, c *request.Caller, writes []*Write) (decided bool) {
 	if len(writes) == 0 {
 		return true
 	}
@@ -153,7 +153,7 @@ func proposeTogether(ctx context.Context, c *request.Caller, writes []*Write) (d
 	for i, w := range writes {
 		txn.Then[i] = w.Op
 	}
-	res, err := propose(ctx, c, txn)
+	res, err := k.propose(ctx, c, txn)
 	if err != nil && mayConcernOneWrite(ctx, err) {
 		return false
 	}

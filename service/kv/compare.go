@@ -147,12 +147,12 @@ func SameContent(a, b *record.KV) bool {
 // is compacted if a restore lies between them.
 func (k *KV) openPair(ctx context.Context, c *request.Caller, o request.ReadOptions, earlier, later wire.Point) (a, b request.View, err error) {
 	o.At = earlier
-	a, _, err = request.ReadUnfiltered(ctx, c, o, nil)
+	a, _, err = request.ReadUnfiltered(ctx, k.backend, c, o, nil)
 	if err != nil {
 		return nil, nil, err
 	}
 	o.At = later
-	b, _, err = request.ReadUnfiltered(ctx, c, o, nil)
+	b, _, err = request.ReadUnfiltered(ctx, k.backend, c, o, nil)
 	if err != nil {
 		a.Close()
 		return nil, nil, err

@@ -71,7 +71,7 @@ func (k *KV) Open(ctx context.Context, c *request.Caller, o request.ReadOptions,
 			return nil, err
 		}
 	}
-	all, _, err := request.ReadUnfiltered(ctx, c, o, filters)
+	all, _, err := request.ReadUnfiltered(ctx, k.backend, c, o, filters)
 	if err != nil {
 		return nil, err
 	}

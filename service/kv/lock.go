@@ -41,13 +41,13 @@ func (k *KV) acquire(ctx context.Context, c *request.Caller, p *Put, txn *Txn) (
 	case p.KeepValue && (!p.Queued || len(p.Value) > 0 || p.Flags != 0 || p.TTL != 0):
 		return nil, apierror.BadRequest("keep_value needs wait, and takes no value, flags or ttl")
 	case p.CAS.Given || c.IdempotencyKey != "": // only the log has the first result of an idempotency key
-		return applyTxn(ctx, c, txn)
+		return k.applyTxn(ctx, c, txn)
 	}
 	request.NoteNames(c, txn)
 	if err := request.Require(c, permission.OnNamed(acl.Keys, acl.Write).For(p.Key)); err != nil {
 		return nil, err
 	}
-	if err := request.Admit(c, txn); err != nil {
+	if err := request.Admit(k.backend, c, txn); err != nil {
 		return nil, err
 	}
 	if err := command.Validate(command.Type_TYPE_TXN, txn); err != nil {
@@ -77,7 +77,7 @@ func (a acquisition) try(ctx context.Context) (*TxnResult, error) {
 				return nil, err
 			}
 			if refusal := state.Refusal(a.c.Identity()); refusal != nil {
-				return request.Conclude(a.c, a.txn, refusal)
+				return request.Conclude(a.kv.backend, a.c, a.txn, refusal)
 			}
 		}
 		other, busy := a.kv.attempts.LoadOrStore(key, done)
@@ -91,7 +91,7 @@ func (a acquisition) try(ctx context.Context) (*TxnResult, error) {
 		}
 	}
 	defer a.kv.attempts.Delete(key)
-	return request.Propose(ctx, a.c, command.Type_TYPE_TXN, a.txn)
+	return request.Propose(ctx, a.kv.backend, a.c, command.Type_TYPE_TXN, a.txn)
 }
 
 var errLockBusy = apierror.Overloaded("nothing was applied: other acquisitions of this key were ahead until the time limit; try again")
@@ -112,7 +112,7 @@ func (a acquisition) queue(ctx context.Context, wait time.Duration, keepValue bo
 			}
 			mayWait := time.Until(end) > 0 && !state.Forbids(a.c.Identity())
 			if refusal := state.Refusal(a.c.Identity()); refusal != nil && !mayWait {
-				return request.Conclude(a.c, a.txn, refusal)
+				return request.Conclude(a.kv.backend, a.c, a.txn, refusal)
 			}
 		}
 		turn, err := a.awaitTurn(ctx, max(time.Until(end), minTurnWait))
@@ -125,7 +125,7 @@ func (a acquisition) queue(ctx context.Context, wait time.Duration, keepValue bo
 		if !turn {
 			continue
 		}
-		res, err := request.Propose(ctx, a.c, command.Type_TYPE_TXN, a.txn)
+		res, err := request.Propose(ctx, a.kv.backend, a.c, command.Type_TYPE_TXN, a.txn)
 		if c := res.GetCode(); c != command.Result_LOCK_HELD && c != command.Result_LOCK_DELAY && c != command.Result_CAS_CONFLICT {
 			return res, err
 		}
@@ -146,7 +146,7 @@ func (a acquisition) awaitTurn(ctx context.Context, wait time.Duration) (turn bo
 	if err := request.Recheck(a.c); err != nil {
 		return false, err
 	}
-	return turn, request.Admit(a.c, a.txn)
+	return turn, request.Admit(a.kv.backend, a.c, a.txn)
 }
 
 // copyValue makes the operation write the key's current value, flags and TTL, on the condition that

@@ -97,7 +97,7 @@ func (k *KV) rewrite(ctx context.Context, c *request.Caller, prefix []byte, dryR
 		return err
 	}
 	defer end()
-	w := &rewriter{node: k.node, c: c, job: job, writer: request.NewChunkWriter(ctx, job, c), dryRun: dryRun}
+	w := &rewriter{node: k.node, c: c, job: job, writer: request.NewChunkWriter(ctx, job, k.backend, c), dryRun: dryRun}
 	err = run(w)
 	if err == nil || errors.Is(err, raftstore.ErrOutcomeUnknown) {
 		return err

@@ -73,7 +73,7 @@ func (k *KV) Txn(ctx context.Context, c *request.Caller, txn *Txn) (*TxnResult, 
 	if err := request.ExpectValues(c, txn); err != nil {
 		return nil, err
 	}
-	res, err := applyTxn(ctx, c, txn)
+	res, err := k.applyTxn(ctx, c, txn)
 	return res, withFailedOp(ctx, res, err)
 }
 
@@ -97,8 +97,8 @@ func withFailedOp(ctx context.Context, res *TxnResult, err error) error {
 }
 
 // applyTxn is request.Apply for a transaction. The node validates the limits of the command.
-func applyTxn(ctx context.Context, c *request.Caller, txn *Txn) (*TxnResult, error) {
-	res, err := request.Apply(ctx, c, command.Type_TYPE_TXN, txn)
+func (k *KV) applyTxn(ctx context.Context, c *request.Caller, txn *Txn) (*TxnResult, error) {
+	res, err := request.Apply(ctx, k.backend, c, command.Type_TYPE_TXN, txn)
 	if err == nil && len(res.Results) != len(txn.Branch(res)) {
 		return nil, fmt.Errorf("%d results for %d operations", len(res.Results), len(txn.Branch(res)))
 	}

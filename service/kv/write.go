@@ -54,7 +54,7 @@ func (k *KV) Put(ctx context.Context, c *request.Caller, p Put) (*OpResult, erro
 	if p.Kind == OpAcquire {
 		res, err = k.acquire(ctx, c, &p, txn)
 	} else {
-		res, err = applyTxn(ctx, c, txn)
+		res, err = k.applyTxn(ctx, c, txn)
 	}
 	if err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ type Addition struct {
 // result has the sum and the key's indexes. Errors: not_integer, overflow, cas_conflict, exists.
 func (k *KV) Add(ctx context.Context, c *request.Caller, a Addition) (*OpResult, error) {
 	txn := single(&Op{Kind: OpAdd, Key: a.Key, Delta: a.Delta, Ttl: int64(a.TTL)}, a.CAS)
-	res, err := applyTxn(ctx, c, txn)
+	res, err := k.applyTxn(ctx, c, txn)
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +85,7 @@ func (k *KV) Add(ctx context.Context, c *request.Caller, a Addition) (*OpResult,
 // Delete deletes a key, for which the caller needs write permission. It reports whether the key
 // existed, also if the condition fails with cas_conflict or exists.
 func (k *KV) Delete(ctx context.Context, c *request.Caller, key []byte, cas CAS) (existed bool, err error) {
-	res, err := applyTxn(ctx, c, single(&Op{Kind: OpDelete, Key: key}, cas))
+	res, err := k.applyTxn(ctx, c, single(&Op{Kind: OpDelete, Key: key}, cas))
 	if err != nil {
 		return res.GetExists(), err
 	}
@@ -96,7 +96,7 @@ func (k *KV) Delete(ctx context.Context, c *request.Caller, key []byte, cas CAS)
 // returns their number and the index of the write. The caller needs write permission for every key
 // with the prefix, whether it exists or not.
 func (k *KV) DeletePrefix(ctx context.Context, c *request.Caller, prefix []byte) (deleted, index uint64, err error) {
-	res, err := applyTxn(ctx, c, single(&Op{Kind: OpDeletePrefix, Key: prefix}, CAS{}))
+	res, err := k.applyTxn(ctx, c, single(&Op{Kind: OpDeletePrefix, Key: prefix}, CAS{}))
 	if err != nil {
 		return 0, 0, err
 	}

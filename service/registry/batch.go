@@ -8,9 +8,9 @@ import (
 	"github.com/neogan74/konsul/internal/registry"
 )
 
-// batchOf returns the commands that write changes, on the condition that their old records are
+// BatchOf returns the commands that write changes, on the condition that their old records are
 // still the stored ones.
-func batchOf(changes registry.Changes) *command.Batch {
+func BatchOf(changes registry.Changes) *command.Batch {
 	b := &command.Batch{UseReserve: changes.UseReserve}
 	for _, c := range changes.Nodes {
 		addNode(b, c)
@@ -91,3 +91,6 @@ func needsUpdate(check *record.Check, before ...*record.Check) bool {
 	}
 	return check.Output != ""
 }
+
+// EditAttempts is how often an edit is tried while other writes change its records.
+const EditAttempts = 16

@@ -52,10 +52,10 @@ func (r *Registry) RegisterNodeCheck(ctx context.Context, c *request.Caller, che
 		return 0, err
 	}
 	set := &command.CheckSet{Node: r.AgentOf(c), Check: check.Definition()}
-	if err := locateChecks(c, set.Node, set.Check); err != nil {
+	if err := LocateChecks(c, r.backend.NodeID(), set.Node, set.Check); err != nil {
 		return 0, err
 	}
-	res, err := request.ApplyDerived(ctx, c, command.Type_TYPE_CHECK_SET, set)
+	res, err := request.ApplyDerived(ctx, r.backend, c, command.Type_TYPE_CHECK_SET, set)
 	return res.GetIndex(), err
 }
 
@@ -65,7 +65,7 @@ func (r *Registry) DeregisterNodeCheck(ctx context.Context, c *request.Caller, n
 	if err := request.Require(c, permission.On(acl.Checks, acl.Write)); err != nil {
 		return 0, err
 	}
-	res, err := request.ApplyDerived(ctx, c, command.Type_TYPE_CHECK_DELETE, &command.CheckDelete{Node: node, Id: id})
+	res, err := request.ApplyDerived(ctx, r.backend, c, command.Type_TYPE_CHECK_DELETE, &command.CheckDelete{Node: node, Id: id})
 	return res.GetIndex(), err
 }
 
@@ -78,19 +78,21 @@ func (r *Registry) UpdateCheck(ctx context.Context, c *request.Caller, ref Check
 	}
 	// The kind of a check never changes, so this node's own state is recent enough. A node that has
 	// no state at the moment skips the test.
-	if state, err := r.newest(ctx); err == nil {
+	if state, err := request.NewestRegistry(ctx, r.backend); err == nil {
 		if check := ref.find(state); check != nil && check.Active() {
 			return apierror.BadRequest("check %s has kind %s: a member runs it and sets its status; report results only for ttl and passive checks", check.Id, check.Kind.Name())
 		}
 	}
-	return withInstance(r.storeResult(ctx, c, ref, result), ref.Service, ref.Instance)
+	_, err := request.ApplyDerived(ctx, r.backend, c, command.Type_TYPE_CHECK_UPDATE, ref.Update(result))
+	return withInstance(err, ref.Service, ref.Instance)
 }
 
-func (r *Registry) storeResult(ctx context.Context, c *request.Caller, ref CheckRef, result CheckResult) error {
-	return r.store.report(ctx, c, &command.CheckUpdate{
+// Update returns the command that stores a result of the check.
+func (ref CheckRef) Update(result CheckResult) *command.CheckUpdate {
+	return &command.CheckUpdate{
 		Service: ref.Service, Instance: ref.Instance, Node: ref.Node, Id: ref.ID,
 		Status: result.Status, Output: command.CutOutput(result.Output),
-	})
+	}
 }
 
 // find returns the check; nil if there is none.

@@ -7,31 +7,15 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/permission"
 	"github.com/neogan74/konsul/service/request"
 )
 
-// confined returns an edit that runs fn, and then confineChecks for each changed instance.
-func confined(c *request.Caller, fn editFunc) editFunc {
-	return func(e *registry.Edit) error {
-		if err := fn(e); err != nil {
-			return err
-		}
-		for _, change := range e.Changes().Instances {
-			if err := confineChecks(c, change.New, change.Old.GetChecks()); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-}
-
-// confineChecks authorizes the checks of s that a node runs, except those that the instance already
+// ConfineChecks authorizes the checks of s that a node runs, except those that the instance already
 // has. A caller without checks: write gets confined checks. It chooses the instance's address, so
 // that address proves nothing: such a check must be harmless wherever it goes.
-func confineChecks(c *request.Caller, s *record.Service, has []*record.Check) error {
+func ConfineChecks(c *request.Caller, s *record.Service, has []*record.Check) error {
 	if c.Allows(permission.On(acl.Checks, acl.Write)) {
 		return nil
 	}

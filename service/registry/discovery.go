@@ -25,7 +25,7 @@ func (d Discovery) For(ctx context.Context, c *request.Caller) (_ Discovery, rec
 	if err := d.r.backend.Readable(); err != nil || !d.r.backend.Config().ACL {
 		return d, true, err
 	}
-	if err := request.Identify(ctx, c, c.Origin().Secret()); err != nil {
+	if err := request.Identify(ctx, d.r.backend, c, c.Origin().Secret()); err != nil {
 		return d, false, err
 	}
 	recurses = c.Allows(permission.OnEach(acl.Write, acl.Hosts))
@@ -45,7 +45,7 @@ func (d Discovery) Open(ctx context.Context) (*View, error) {
 	if who == nil {
 		who = request.DNSIdentity(d.r.backend)
 	}
-	return d.r.store.openNewest(ctx, fixedIdentity{who}, false)
+	return d.r.source.OpenNewest(ctx, fixedIdentity{who})
 }
 
 // fixedIdentity is the principal of a read that is too short to see a change of its policies.

@@ -28,17 +28,17 @@ func (r *Registry) Register(ctx context.Context, c *request.Caller, s *record.Se
 		return 0, err
 	}
 	s.Node = record.SharedNode
-	if err := locateChecks(c, s.Node, s.Checks...); err != nil {
+	if err := LocateChecks(c, r.backend.NodeID(), s.Node, s.Checks...); err != nil {
 		return 0, err
 	}
-	if err := confineChecks(c, s, nil); err != nil {
+	if err := ConfineChecks(c, s, nil); err != nil {
 		return 0, err
 	}
-	setRegistrant(c, s, nil)
-	if state, err := r.newest(ctx); err == nil { // without a state the id may be ambiguous
+	SetRegistrant(c, s, nil)
+	if state, err := request.NewestRegistry(ctx, r.backend); err == nil { // without a state the id may be ambiguous
 		setDistinctID(state, s)
 	}
-	res, err := request.ApplyDerived(ctx, c, command.Type_TYPE_SERVICE_SET, s)
+	res, err := request.ApplyDerived(ctx, r.backend, c, command.Type_TYPE_SERVICE_SET, s)
 	return res.GetIndex(), err
 }
 
@@ -72,7 +72,7 @@ func (r *Registry) Heartbeat(ctx context.Context, c *request.Caller, name, id st
 	if err := request.Require(c, permission.OnService(name, acl.Write)); err != nil {
 		return wire.Renewed{}, err
 	}
-	res, err := request.Apply(ctx, c, command.Type_TYPE_HEARTBEAT, &command.Heartbeat{Name: name, Id: id})
+	res, err := request.Apply(ctx, r.backend, c, command.Type_TYPE_HEARTBEAT, &command.Heartbeat{Name: name, Id: id})
 	if err != nil {
 		return wire.Renewed{}, withInstance(err, name, id)
 	}
@@ -95,7 +95,7 @@ func (r *Registry) Deregister(ctx context.Context, c *request.Caller, name, id s
 	if err := request.Require(c, permission.OnService(name, acl.Write)); err != nil {
 		return 0, 0, err
 	}
-	res, err := request.Apply(ctx, c, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: name, Id: id})
+	res, err := request.Apply(ctx, r.backend, c, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: name, Id: id})
 	return res.GetCount(), res.GetIndex(), withInstance(err, name, id)
 }
 
@@ -149,7 +149,7 @@ func (v *View) Select(name string, s Selection) iter.Seq[registry.Instance] {
 }
 
 // Exists returns nil if a service has an instance. Errors: registry.ErrServiceNotFound,
-// registry.ErrServiceExpired. It needs the view of a server.
+// registry.ErrServiceExpired.
 func (v *View) Exists(name string) error {
 	if v.Service(name).Instances > 0 {
 		return nil

@@ -3,8 +3,13 @@ package registry
 import (
 	"context"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/permission"
 	"github.com/neogan74/konsul/service/request"
 )
@@ -15,26 +20,30 @@ func (r *Registry) Maintain(ctx context.Context, c *request.Caller, name, id str
 	if err := request.Require(c, permission.OnService(name, acl.Write)); err != nil {
 		return err
 	}
-	return r.store.edit(ctx, c, func(e *registry.Edit) error {
-		return withInstance(e.Maintain(name, id, m), name, id)
-	})
-}
-
-// MaintainLocal is Maintain for an instance of the caller's agent, by its node-local id.
-func (r *Registry) MaintainLocal(ctx context.Context, c *request.Caller, id string, m registry.Maintenance) error {
-	return r.store.edit(ctx, c, func(e *registry.Edit) error {
-		s, err := e.WritableInstance(r.AgentOf(c), id)
+	r.AwaitOwnNode(ctx)
+	for range EditAttempts {
+		state, err := request.LinearizableRegistry(ctx, r.backend, c)
 		if err != nil {
 			return err
 		}
-		return e.Maintain(s.Name, s.Id, m)
-	})
-}
-
-// MaintainNode begins or ends the maintenance of the caller's agent. It needs checks: write, and
-// for the shared node also cluster: write.
-func (r *Registry) MaintainNode(ctx context.Context, c *request.Caller, m registry.Maintenance) error {
-	return r.store.edit(ctx, c, func(e *registry.Edit) error {
-		return e.MaintainNode(r.AgentOf(c), m)
-	})
+		stored := state.Instance(name, id).Service
+		if stored == nil {
+			return withInstance(registry.ErrServiceNotFound, name, id)
+		}
+		change := &registry.Change[*record.Service]{Old: stored, New: proto.CloneOf(stored)}
+		m.Apply(change.New, stored)
+		if !change.Unchanged() {
+			SetRegistrant(c, change.New, stored.Checks)
+		}
+		b := &command.Batch{UseReserve: true}
+		addInstance(b, change)
+		if len(b.Parts) == 0 {
+			return nil
+		}
+		res, err := request.ApplyDerived(ctx, r.backend, c, command.Type_TYPE_BATCH, b)
+		if res.GetCode() != command.Result_CAS_CONFLICT {
+			return err
+		}
+	}
+	return apierror.ErrContended
 }

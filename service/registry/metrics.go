@@ -19,7 +19,7 @@ var (
 	downName  = prometheus.NewDesc("konsul_service_down", "1 for each of the first services without a healthy instance.", []string{"name"}, nil)
 )
 
-// Collector returns the metric with the number of services that are down. It needs a server.
+// Collector returns the metric with the number of services that are down.
 func (r *Registry) Collector() prometheus.Collector {
 	return collector{downCount, func(out chan<- prometheus.Metric) {
 		if v := r.latest(fixedIdentity{request.Everyone}); v != nil {
@@ -29,7 +29,7 @@ func (r *Registry) Collector() prometheus.Collector {
 }
 
 // CollectorFor returns the metric with the names of the services that are down and that c may read.
-// It is valid during the request of c, and needs a server.
+// It is valid during the request of c.
 func (r *Registry) CollectorFor(c *request.Caller) prometheus.Collector {
 	reader := fixedIdentity{c.Identity()} // collectors run in other goroutines
 	return collector{downName, func(out chan<- prometheus.Metric) {

@@ -3,6 +3,8 @@ package registry
 import (
 	"context"
 	"time"
+
+	"github.com/neogan74/konsul/service/request"
 )
 
 // registrationPoll is how often AwaitOwnNode reads the state.
@@ -28,6 +30,6 @@ func (r *Registry) AwaitOwnNode(ctx context.Context) {
 }
 
 func (r *Registry) hasOwnNode(ctx context.Context) bool {
-	state, err := r.newest(ctx)
+	state, err := request.NewestRegistry(ctx, r.backend)
 	return err == nil && state.Node(r.backend.NodeID()).Registered()
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/registry"
@@ -11,6 +12,31 @@ import (
 	"github.com/neogan74/konsul/service/permission"
 	"github.com/neogan74/konsul/service/request"
 )
+
+// Source has the states that a Reader reads.
+type Source interface {
+	// Open returns the view that q selects, and sets the caller's position. The view may have only
+	// the service of q.Scope.
+	Open(ctx context.Context, c *request.Caller, q Query, filters []fsm.Filter) (*View, error)
+	// OpenNewest returns the newest view that needs no request to another machine. It does not
+	// check whether the token of reader is still valid.
+	OpenNewest(ctx context.Context, reader request.Principal) (*View, error)
+	// Wait runs await, the wait of a blocking query, for at most limit.
+	Wait(ctx context.Context, c *request.Caller, limit time.Duration, await func(context.Context) error) error
+}
+
+// Reader runs the queries of a Source. It is safe for concurrent use.
+type Reader struct {
+	source Source
+	shared sharedResponses
+}
+
+// NewReader returns a reader. It starts no goroutine.
+func NewReader(source Source) *Reader {
+	r := &Reader{source: source}
+	r.shared.init()
+	return r
+}
 
 // Query is a read of the registry that may block.
 type Query struct {
@@ -54,7 +80,7 @@ type Result struct {
 // Query reads the registry and sets the caller's position. A blocking query first waits until its
 // response differs from the one at index q.After, and equal blocking queries share one encoding of
 // their response. The result omits the services that the caller may not read.
-func (r *Registry) Query(ctx context.Context, c *request.Caller, q Query) (*Result, error) {
+func (r *Reader) Query(ctx context.Context, c *request.Caller, q Query) (*Result, error) {
 	q.owner = c.Owner()
 	if q.needs != nil {
 		if err := request.Require(c, *q.needs); err != nil {
@@ -68,10 +94,11 @@ func (r *Registry) Query(ctx context.Context, c *request.Caller, q Query) (*Resu
 	}
 	immediate := q
 	immediate.Wait = 0
-	v, err := r.store.open(ctx, c, immediate, nil)
+	v, err := r.source.Open(ctx, c, immediate, nil)
 	if err != nil {
 		return nil, err
 	}
+	v.level = q.level()
 	version := v.version(q.Scope)
 	res := &Result{Index: version.Index, View: v, shared: &r.shared}
 	done := false
@@ -97,12 +124,12 @@ func (r *Registry) Query(ctx context.Context, c *request.Caller, q Query) (*Resu
 }
 
 // Await is only the wait of a blocking query. Without q.Encode, every change of the scope ends it.
-func (r *Registry) Await(ctx context.Context, c *request.Caller, q Query) error {
-	return r.store.wait(ctx, c, q.Wait, func(ctx context.Context) error { return r.awaitChange(ctx, c, &q) })
+func (r *Reader) Await(ctx context.Context, c *request.Caller, q Query) error {
+	return r.source.Wait(ctx, c, q.Wait, func(ctx context.Context) error { return r.awaitChange(ctx, c, &q) })
 }
 
 // share gives res the shared response instead of its view, if there is one.
-func (r *Registry) share(ctx context.Context, c *request.Caller, q *Query, res *Result, version registry.Version) error {
+func (r *Reader) share(ctx context.Context, c *request.Caller, q *Query, res *Result, version registry.Version) error {
 	allowed := c.Identity().Permissions
 	response, err := r.response(ctx, q, res.View.reader, stateOf(res.View, version), true)
 	if err != nil {
@@ -133,10 +160,10 @@ func (r *Registry) share(ctx context.Context, c *request.Caller, q *Query, res *
 
 // awaitChange returns nil when the response to a query has changed after q.After. It reads only
 // this node's state. It may also return early, for example if it cannot compare the responses.
-func (r *Registry) awaitChange(ctx context.Context, c *request.Caller, q *Query) error {
+func (r *Reader) awaitChange(ctx context.Context, c *request.Caller, q *Query) error {
 	var known response // the last one that equals the response at q.After
 	for {
-		v, err := r.store.openNewest(ctx, c, q.namesOnly)
+		v, err := r.openNewest(ctx, c, q)
 		if err != nil {
 			return err
 		}
@@ -166,7 +193,7 @@ func (r *Registry) awaitChange(ctx context.Context, c *request.Caller, q *Query)
 
 // compare reports whether the response in a state or in a later one differs from the one at
 // q.After, and returns it if it does not. known is its last result.
-func (r *Registry) compare(ctx context.Context, q *Query, reader request.Principal, at state, known response) (now response, changed bool, err error) {
+func (r *Reader) compare(ctx context.Context, q *Query, reader request.Principal, at state, known response) (now response, changed bool, err error) {
 	switch {
 	case at.index < q.After: // this node lags behind the one that has returned the index
 		return response{state: state{version: at.version}}, false, nil
@@ -182,9 +209,19 @@ func (r *Registry) compare(ctx context.Context, q *Query, reader request.Princip
 	return now, now.version.Index > q.After && mayDiffer, err
 }
 
+// openNewest is Source.OpenNewest with the level of a query.
+func (r *Reader) openNewest(ctx context.Context, reader request.Principal, q *Query) (*View, error) {
+	v, err := r.source.OpenNewest(ctx, reader)
+	if err != nil {
+		return nil, err
+	}
+	v.level = q.level()
+	return v, nil
+}
+
 // response is sharedResponses.get for the permissions of reader.
-func (r *Registry) response(ctx context.Context, q *Query, reader request.Principal, at state, withBody bool) (response, error) {
-	newest := func() (*View, error) { return r.store.openNewest(ctx, reader, q.namesOnly) }
+func (r *Reader) response(ctx context.Context, q *Query, reader request.Principal, at state, withBody bool) (response, error) {
+	newest := func() (*View, error) { return r.openNewest(ctx, reader, q) }
 	return r.shared.get(ctx, q, reader.Identity().Permissions, at, withBody, newest)
 }
 

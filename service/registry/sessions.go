@@ -50,7 +50,7 @@ func (s *Sessions) Create(ctx context.Context, c *request.Caller, spec SessionSp
 		return "", 0, err
 	}
 	create := &command.SessionCreate{
-		Id: newID(c, "session"), Name: spec.Name, Node: s.registry.AgentOf(c),
+		Id: NewID(c, "session"), Name: spec.Name, Node: s.registry.AgentOf(c),
 		Ttl: int64(spec.TTL + spec.Grace), Grace: int64(spec.Grace), LockDelay: int64(spec.LockDelay),
 	}
 	if spec.DeleteKeys {
@@ -64,7 +64,7 @@ func (s *Sessions) Create(ctx context.Context, c *request.Caller, spec SessionSp
 	if err != nil {
 		return "", 0, err
 	}
-	res, err := request.ApplyDerived(ctx, c, command.Type_TYPE_SESSION_CREATE, create)
+	res, err := request.ApplyDerived(ctx, s.registry.backend, c, command.Type_TYPE_SESSION_CREATE, create)
 	if err != nil {
 		return "", 0, err
 	}
@@ -81,7 +81,7 @@ func (s *Sessions) authorize(ctx context.Context, c *request.Caller, nodeOf func
 		return err
 	}
 	// A hidden session must not count as missing, because /v1 would report its end as a success.
-	v, _, err := request.ReadUnfiltered(ctx, c, request.ReadOptions{}, nil)
+	v, _, err := request.ReadUnfiltered(ctx, s.registry.backend, c, request.ReadOptions{}, nil)
 	if err != nil {
 		return err
 	}
@@ -107,9 +107,9 @@ func nodeOfSession(id string) func(request.View) (*record.Node, error) {
 	}
 }
 
-// newID returns a random id for a kind of record. With an idempotency key the id is a hash of that
+// NewID returns a random id for a kind of record. With an idempotency key the id is a hash of that
 // key, because a retry through another node must return the same id.
-func newID(c *request.Caller, kind string) string {
+func NewID(c *request.Caller, kind string) string {
 	if key := request.IdempotencyKey(c); key != "" {
 		sum := sha256.Sum256([]byte("konsul " + kind + " " + key))
 		return uuid.UUID(sum[:16]).String()
@@ -123,7 +123,7 @@ func (s *Sessions) Renew(ctx context.Context, c *request.Caller, id string) (tim
 	if err := s.authorize(ctx, c, nodeOfSession(id)); err != nil {
 		return 0, err
 	}
-	res, err := request.Apply(ctx, c, command.Type_TYPE_SESSION_RENEW, &command.SessionRenew{Id: id})
+	res, err := request.Apply(ctx, s.registry.backend, c, command.Type_TYPE_SESSION_RENEW, &command.SessionRenew{Id: id})
 	return time.Duration(res.GetTtl()), err
 }
 
@@ -133,7 +133,7 @@ func (s *Sessions) Destroy(ctx context.Context, c *request.Caller, id string) (i
 	if err := s.authorize(ctx, c, nodeOfSession(id)); err != nil {
 		return 0, err
 	}
-	res, err := request.Apply(ctx, c, command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: id})
+	res, err := request.Apply(ctx, s.registry.backend, c, command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: id})
 	return res.GetIndex(), err
 }
 
@@ -149,7 +149,7 @@ func (s *Sessions) EndLockDelays(ctx context.Context, c *request.Caller, key []b
 	if c.IdempotencyKey != "" {
 		return 0, 0, apierror.BadRequest("this request takes no Idempotency-Key: send it without one")
 	}
-	res, err := request.Apply(ctx, c, command.Type_TYPE_LOCK_DELAY_END, &command.LockDelayEnd{Key: key, Prefix: prefix})
+	res, err := request.Apply(ctx, s.registry.backend, c, command.Type_TYPE_LOCK_DELAY_END, &command.LockDelayEnd{Key: key, Prefix: prefix})
 	return res.GetCount(), res.GetIndex(), err
 }
 

@@ -25,7 +25,7 @@ import (
 type View struct {
 	state *registry.State
 	index uint64
-	// source holds state until Close; nil if there is none, as on a host agent.
+	// source holds state until Close; nil for ViewOfState.
 	source interface{ Close() }
 	reader request.Principal
 	// level is the level that a service needs: acl.List if only names are sent.
@@ -35,8 +35,8 @@ type View struct {
 }
 
 // Open is Backend.Read for the registry. The caller must close the result.
-func (r *Registry) Open(ctx context.Context, c *request.Caller, o request.ReadOptions, filters ...fsm.Filter) (*View, error) {
-	v, err := r.store.open(ctx, c, Query{ReadOptions: o}, filters)
+func (r *Reader) Open(ctx context.Context, c *request.Caller, o request.ReadOptions, filters ...fsm.Filter) (*View, error) {
+	v, err := r.source.Open(ctx, c, Query{ReadOptions: o}, filters)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +82,12 @@ func (r *Registry) ViewOf(ctx context.Context, a request.Principal, v request.St
 		v.Close()
 		return nil, err
 	}
-	return &View{state: state, index: v.Index(), source: v, reader: a, level: q.level()}, nil
+	return &View{state: state, index: v.Index(), source: v, reader: a, level: acl.Read}, nil
+}
+
+// ViewOfState returns the part of a state that reader may read.
+func ViewOfState(state *registry.State, reader request.Principal) *View {
+	return &View{state: state, index: state.Index(), reader: reader, level: acl.Read}
 }
 
 // shows reports whether the caller may read a service.
@@ -386,4 +391,14 @@ func (v *View) version(of registry.Scope) registry.Version {
 		version.Index = v.state.LastChange(version.Index, v.Services(), v.shows)
 	}
 	return version
+}
+
+// Hosts returns the nodes of host agents, and whether each is alive.
+func (v *View) Hosts(yield func(n *record.Node, alive bool) bool) {
+	for n := range v.Nodes() {
+		lease := v.state.HostLease(n.Id)
+		if lease != nil && !yield(n, lease.Status == record.Status_PASSING) {
+			return
+		}
+	}
 }

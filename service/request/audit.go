@@ -58,7 +58,7 @@ func appendName(dst, name []byte, first bool) []byte {
 
 // NoteNames adds the names in a command, before it is decided whether it may be applied.
 func NoteNames(c *Caller, m proto.Message) {
-	if c.backend.cfg.Audit != nil {
+	if c.gate.cfg.Audit != nil {
 		c.subjects.ranElse = false // a transaction of /v1 is tried again
 		eachName(m, c.AddSubject)
 		c.subjects.grant = c.subjects.grantOf(m)
@@ -166,7 +166,7 @@ func eachKey(ops []*command.Op, add func([]byte)) {
 
 // OmitsNames reports whether the names of NoteNames are too long for the caller's line. The audit
 // log then gets them only if c itself proposes the command.
-func OmitsNames(c *Caller) bool { return c.backend.cfg.Audit != nil && c.subjects.omitted > 0 }
+func OmitsNames(c *Caller) bool { return c.gate.cfg.Audit != nil && c.subjects.omitted > 0 }
 
 // auditAhead writes the names and the grant of a command in a line of their own, if they are too
 // long for the line of the request. It runs after NoteNames and before the proposal, so no write is
@@ -178,7 +178,7 @@ func (c *Caller) auditAhead(ctx context.Context, t command.Type, m proto.Message
 	if err := command.Validate(t, m); err != nil { // it bounds the line
 		return err
 	}
-	return auditFailed(c.backend.cfg.Audit.WriteLong(ctx, c.Name(), func(line []byte) []byte {
+	return auditFailed(c.gate.cfg.Audit.WriteLong(ctx, c.Name(), func(line []byte) []byte {
 		add := func(name []byte) { line = appendName(line, name, line[len(line)-1] == '[') }
 		line = c.subjects.appendGrant(c.beginLine(line, time.Now()))
 		line = append(line, `,"proposed":[`...)
@@ -195,7 +195,7 @@ func (c *Caller) auditAhead(ctx context.Context, t command.Type, m proto.Message
 
 // noteBranch leaves only the names of the branch of a transaction that has run.
 func (c *Caller) noteBranch(m proto.Message, res *command.Result) {
-	if txn, ok := m.(*command.Txn); ok && c.backend.cfg.Audit != nil && (!res.Succeeded || len(txn.Else) > 0) {
+	if txn, ok := m.(*command.Txn); ok && c.gate.cfg.Audit != nil && (!res.Succeeded || len(txn.Else) > 0) {
 		c.subjects = subjects{json: c.subjects.json[:0], ranElse: !res.Succeeded}
 		eachKey(txn.Branch(res), c.AddSubject)
 	}
@@ -215,7 +215,7 @@ func SkipAudit(c *Caller) { c.unaudited = true }
 
 // MayAudit refuses a write or a download if the audit log is required and does not take lines.
 func (c *Caller) MayAudit() error {
-	err := c.backend.cfg.Audit.Ready(c.Name())
+	err := c.gate.cfg.Audit.Ready(c.Name())
 	c.unaudited = err != nil
 	c.mustAudit = err == nil
 	return auditFailed(err)
@@ -234,7 +234,7 @@ func (c *Caller) HasSubject() bool { return len(c.subjects.json) > 0 || c.subjec
 // Audited reports whether the request needs a line: it writes, it downloads a backup or an export,
 // or it was refused for its token or for a limit.
 func (c *Caller) Audited(refused bool) bool {
-	return c.backend.cfg.Audit != nil && !c.unaudited && (refused || c.action.Writes || c.action.Downloads)
+	return c.gate.cfg.Audit != nil && !c.unaudited && (refused || c.action.Writes || c.action.Downloads)
 }
 
 // AuditEntry has the transport's part of a line in the audit log.
@@ -275,7 +275,7 @@ func (c *Caller) Audit(buf []byte, e AuditEntry) []byte {
 		number(`,"index":`, c.position.Index)
 	}
 	buf = append(buf, '}', '\n')
-	c.backend.cfg.Audit.Write(c.Name(), buf, e.Refused || !c.mustAudit)
+	c.gate.cfg.Audit.Write(c.Name(), buf, e.Refused || !c.mustAudit)
 	return buf
 }
 

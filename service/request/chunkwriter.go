@@ -22,7 +22,8 @@ const (
 // ChunkWriter proposes the entries of a job that has many: an import or a rollback. It checks no
 // permission and does not filter its views, so the operation must require all that it needs first.
 type ChunkWriter struct {
-	c *Caller
+	backend *Backend
+	c       *Caller
 	// ctx is the job's context, see BeginJob. request is the context from which it derives.
 	ctx, request context.Context
 	// index is that of the last applied entry; 0 = none.
@@ -31,8 +32,8 @@ type ChunkWriter struct {
 
 // NewChunkWriter returns a writer for the request with the context ctx. job derives from ctx; see
 // BeginJob.
-func NewChunkWriter(ctx, job context.Context, c *Caller) *ChunkWriter {
-	return &ChunkWriter{c: c, ctx: job, request: ctx}
+func NewChunkWriter(ctx, job context.Context, b *Backend, c *Caller) *ChunkWriter {
+	return &ChunkWriter{backend: b, c: c, ctx: job, request: ctx}
 }
 
 // LastIndex returns the index of the last applied entry; 0 = none.
@@ -41,9 +42,9 @@ func (w *ChunkWriter) LastIndex() uint64 { return w.index }
 // View opens the newest version. It retries while the node is not ready.
 func (w *ChunkWriter) View() (v StateView, err error) {
 	err = w.retry(func() error {
-		ctx, cancel := context.WithTimeout(w.ctx, w.c.backend.cfg.ReadTimeout)
+		ctx, cancel := context.WithTimeout(w.ctx, w.backend.cfg.ReadTimeout)
 		defer cancel()
-		v, _, err = w.c.backend.node.View(ctx, raftstore.ReadOptions{})
+		v, _, err = w.backend.node.View(ctx, raftstore.ReadOptions{})
 		return err
 	})
 	return v, err
@@ -63,7 +64,7 @@ func (w *ChunkWriter) State() (*registry.State, error) {
 // proposes the entry again only if it was certainly not applied. The caller must check the code of
 // the result.
 func (w *ChunkWriter) Apply(t command.Type, m proto.Message) (res *command.Result, err error) {
-	b := w.c.backend
+	b := w.backend
 	if err := b.MayWrite(); err != nil {
 		return nil, err
 	}
@@ -75,7 +76,7 @@ func (w *ChunkWriter) Apply(t command.Type, m proto.Message) (res *command.Resul
 		// w.ctx ends when the node drains, which would leave the outcome of this entry unknown.
 		ctx, cancel := context.WithTimeout(w.request, b.cfg.WriteTimeout)
 		defer cancel()
-		res, err = w.c.submit(ctx, raftstore.Proposal{Command: m}, nil)
+		res, err = b.submit(ctx, w.c, raftstore.Proposal{Command: m}, nil)
 		return err
 	})
 	if err != nil {

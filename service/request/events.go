@@ -21,17 +21,17 @@ func VisibleEvents(c *Caller, events []fsm.Event, want acl.Level) []fsm.Event {
 // waitVisible returns when there is a change that the request may see, so that a response does not
 // show that something else has changed. Only a filter for a prefix of keys may find hidden changes,
 // and it must be the only filter.
-func (c *Caller) waitVisible(ctx context.Context, filters []fsm.Filter, after uint64) error {
+func (b *Backend) waitVisible(ctx context.Context, c *Caller, filters []fsm.Filter, after uint64) error {
 	if len(filters) == 1 && filters[0].OfPrefix() && !c.who.AllowsBelow(acl.Keys, filters[0].Prefix, acl.List) {
-		return c.waitVisibleEvent(ctx, filters[0], after)
+		return b.waitVisibleEvent(ctx, c, filters[0], after)
 	}
-	return c.backend.node.WaitChange(ctx, after, filters...)
+	return b.node.WaitChange(ctx, after, filters...)
 }
 
 // waitVisibleEvent is waitVisible for a filter that also finds changes which the request may not
 // see.
-func (c *Caller) waitVisibleEvent(ctx context.Context, f fsm.Filter, after uint64) error {
-	sub, err := c.backend.node.Subscribe(f, after)
+func (b *Backend) waitVisibleEvent(ctx context.Context, c *Caller, f fsm.Filter, after uint64) error {
+	sub, err := b.node.Subscribe(f, after)
 	if err != nil {
 		return err
 	}

@@ -13,7 +13,7 @@ const JobTimeout = time.Hour
 
 // TakeSlot counts the request as a job until leave is called.
 func TakeSlot(c *Caller, j admission.Job) (leave func(), err error) {
-	if c.backend.Draining() {
+	if c.gate.Draining() {
 		return nil, apierror.ErrDraining
 	}
 	return c.ticket.BeginJob(j)

@@ -18,7 +18,10 @@ type Leader struct {
 
 // Leader returns the current leader without a request to another node. It needs no permission,
 // because the headers of responses have this information.
-func (b *Backend) Leader() Leader { return b.role.leader() }
+func (b *Backend) Leader() Leader {
+	id, addr, known := b.node.Leader()
+	return Leader{Known: known, ID: id, Address: addr, Term: b.node.Term(), LastContact: b.node.LastContact()}
+}
 
 // Published returns the newest index that this node can read.
 func (b *Backend) Published() uint64 { return b.node.Published() }

@@ -7,31 +7,33 @@ import (
 
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/apierror"
 )
 
 const (
-	// reviewEvery is how often long requests are reviewed although no token or policy has changed:
+	// ReviewEvery is how often long requests are reviewed although no token or policy has changed:
 	// tokens expire, and a node may lose its state.
-	reviewEvery = 500 * time.Millisecond
+	ReviewEvery = 500 * time.Millisecond
 	// contactEvery is how often a node with long requests asks the leader for a read index.
 	contactEvery = time.Second
 	// minContactTimeout is enough for the response of a distant leader.
 	minContactTimeout = 2 * time.Second
 )
 
-// longRequests ends watches, waiting reads and long streams whose tokens do not allow them any
-// more, and reads when the node stops being readable or loses the leader. Its two goroutines run
-// only while there are such requests.
-type longRequests struct {
-	backend *Backend
-	mu      sync.Mutex
-	open    map[*longRequest]struct{}
-	stop    context.CancelFunc // ends the goroutines
+// LongRequests has the watches, waiting reads and long streams of a Gate, so that its Authority can
+// end those whose tokens do not allow them any more. Authority.Supervise runs only while there are
+// such requests.
+type LongRequests struct {
+	authority Authority
+	mu        sync.Mutex
+	open      map[*LongRequest]struct{}
+	stop      context.CancelFunc // ends Authority.Supervise
 }
 
-// longRequest has its own copy of the access, because the request changes its own.
-type longRequest struct {
+// LongRequest is one of LongRequests. It has its own copy of the access, because the request
+// changes its own.
+type LongRequest struct {
 	access
 	// needsLeader is set if the request relies on current tokens, or waits for changes.
 	needsLeader bool
@@ -45,7 +47,7 @@ var errNoContact = &apierror.Error{Code: "no_leader", RetryAfter: apierror.Retry
 	Text: "this node has no contact with a leader, so it may be out of date: send the request to another node"}
 
 // enter adds a request that end ends. Call leave, once or more, before the request is done.
-func (l *longRequests) enter(c *Caller, end context.CancelCauseFunc) (leave func()) {
+func (l *LongRequests) enter(c *Caller, end context.CancelCauseFunc) (leave func()) {
 	r := newLongRequest(c, end)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -57,42 +59,68 @@ func (l *longRequests) enter(c *Caller, end context.CancelCauseFunc) (leave func
 	}
 }
 
-func newLongRequest(c *Caller, end context.CancelCauseFunc) *longRequest {
-	needsLeader := c.waitsForChange || (c.tokens != nil && !c.readsOwnState())
-	return &longRequest{access: c.access, needsLeader: needsLeader, writes: c.action.Writes, end: end}
+func newLongRequest(c *Caller, end context.CancelCauseFunc) *LongRequest {
+	needsLeader := c.waitsForChange || (c.tokens() != nil && !c.readsOwnState())
+	return &LongRequest{access: c.access, needsLeader: needsLeader, writes: c.action.Writes, end: end}
 }
 
 // The callers of add and remove hold mu.
-func (l *longRequests) add(r *longRequest) {
+func (l *LongRequests) add(r *LongRequest) {
 	if len(l.open) == 0 {
 		var ctx context.Context
 		ctx, l.stop = context.WithCancel(context.Background())
-		l.backend.role.supervise(ctx, l)
+		go l.authority.Supervise(ctx, l)
 	}
 	l.open[r] = struct{}{}
 }
 
-func (l *longRequests) remove(r *longRequest) {
+func (l *LongRequests) remove(r *LongRequest) {
 	delete(l.open, r)
 	if len(l.open) == 0 && l.stop != nil {
 		l.stop()
 	}
 }
 
-func (l *longRequests) run(ctx context.Context) {
-	tick := time.NewTicker(reviewEvery)
+// All visits the requests with their credentials. The loop must call no other method of l.
+func (l *LongRequests) All(yield func(r *LongRequest, credential any) bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for r := range l.open {
+		if !yield(r, r.credential) {
+			return
+		}
+	}
+}
+
+// Renew takes the result of a new lookup of the token of r. It ends r if the lookup has failed, or
+// if who lacks the required permission.
+func (l *LongRequests) Renew(r *LongRequest, who *acl.Identity, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err == nil {
+		r.who = who
+		err = r.required.Check(who)
+	}
+	if _, open := l.open[r]; open && err != nil {
+		r.end(err)
+	}
+}
+
+// review checks the requests against the state of a node until ctx ends.
+func (l *LongRequests) review(ctx context.Context, b *Backend) {
+	tick := time.NewTicker(ReviewEvery)
 	defer tick.Stop()
 	for ctx.Err() == nil {
-		_, changed := l.backend.node.ACL() // before the review, which may see a later state
-		if err := l.backend.node.Readable(); err != nil {
+		_, changed := b.node.ACL() // before the review, which may see a later state
+		if err := b.node.Readable(); err != nil {
 			// A response that has begun has its data.
-			reads := func(r *longRequest) bool { return !r.writes && r.response == nil }
+			reads := func(r *LongRequest) bool { return !r.writes && r.response == nil }
 			l.endIf(reads, apierror.NotReady(err))
 		}
-		if l.backend.cfg.ACL {
-			l.reviewTokens()
+		if b.cfg.ACL {
+			l.reviewTokens(b)
 		}
-		l.reviewResponses()
+		l.ReviewResponses()
 		select {
 		case <-changed:
 		case <-tick.C:
@@ -103,16 +131,16 @@ func (l *longRequests) run(ctx context.Context) {
 
 // checkContact ends the requests that need a leader once this node's state is older than
 // maxStateAge. It has its own goroutine, because a distant leader must not delay the review.
-func (l *longRequests) checkContact(ctx context.Context) {
+func (l *LongRequests) checkContact(ctx context.Context, b *Backend) {
 	for sleep.For(ctx, contactEvery) == nil {
-		err := l.backend.askLeader(ctx, max(maxStateAge-l.backend.stateAge(), minContactTimeout))
-		if err != nil && ctx.Err() == nil && l.backend.stateAge() >= maxStateAge {
-			l.endIf(func(r *longRequest) bool { return r.needsLeader }, errNoContact)
+		err := b.askLeader(ctx, max(maxStateAge-b.stateAge(), minContactTimeout))
+		if err != nil && ctx.Err() == nil && b.stateAge() >= maxStateAge {
+			l.endIf(func(r *LongRequest) bool { return r.needsLeader }, errNoContact)
 		}
 	}
 }
 
-func (l *longRequests) endIf(matches func(*longRequest) bool, cause error) {
+func (l *LongRequests) endIf(matches func(*LongRequest) bool, cause error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for r := range l.open {
@@ -122,13 +150,13 @@ func (l *longRequests) endIf(matches func(*longRequest) bool, cause error) {
 	}
 }
 
-func (l *longRequests) reviewTokens() {
-	tokens, _ := l.backend.node.ACL()
-	now := l.backend.node.ClusterTime()
+func (l *LongRequests) reviewTokens(b *Backend) {
+	tokens, _ := b.node.ACL()
+	now := b.node.ClusterTime()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for r := range l.open {
-		if r.tokens == nil { // the request needs no token
+		if r.tokens() == nil { // the request needs no token
 			continue
 		}
 		if err := r.renew(tokens, now); err != nil {
@@ -139,20 +167,20 @@ func (l *longRequests) reviewTokens() {
 
 // BeginWait prepares a watch or a blocking read. A node without a leader refuses it, and ends it
 // later, because the client would take its silence for the absence of changes.
-func BeginWait(ctx context.Context, c *Caller) error {
+func BeginWait(ctx context.Context, b *Backend, c *Caller) error {
 	c.waitsForChange = true
-	if c.backend.stateAge() < maxStateAge {
+	if b.stateAge() < maxStateAge {
 		return nil
 	}
-	return c.backend.askLeader(ctx, c.backend.cfg.ReadTimeout)
+	return b.askLeader(ctx, c.gate.cfg.ReadTimeout)
 }
 
 // LongContext returns a context for a request that waits or streams. It also ends when the node
 // drains, stops being readable or loses a leader that the request needs, when the token no longer
 // allows the request, and when the request must give way to a smaller owner.
 func LongContext(ctx context.Context, c *Caller) (context.Context, context.CancelFunc) {
-	ctx, cancel := c.backend.UntilDrained(fair.NewContext(ctx, c.Owner()))
-	leave := c.backend.long.enter(c, cancel)
+	ctx, cancel := c.gate.UntilDrained(fair.NewContext(ctx, c.Owner()))
+	leave := c.gate.long.enter(c, cancel)
 	stop := c.ticket.OnRevoke(cancel)
 	return ctx, func() { stop(); leave(); cancel(nil) }
 }
@@ -160,7 +188,7 @@ func LongContext(ctx context.Context, c *Caller) (context.Context, context.Cance
 // EnterWaiting counts the request as a watch or a blocking read, unless the node is stopping. leave
 // ends the wait.
 func EnterWaiting(c *Caller) (leave func(), err error) {
-	if c.backend.Draining() {
+	if c.gate.Draining() {
 		return nil, apierror.ErrDraining
 	}
 	return c.ticket.BeginWait()
@@ -173,7 +201,7 @@ func (c *Caller) WaitElsewhere(end context.CancelCauseFunc) (leave func(), err e
 	if err != nil {
 		return nil, err
 	}
-	stop := context.AfterFunc(c.backend.stopping, func() { end(apierror.ErrDraining) })
+	stop := context.AfterFunc(c.gate.stopping, func() { end(apierror.ErrDraining) })
 	stopRevoke := c.ticket.OnRevoke(end)
 	return func() { stopRevoke(); stop(); done() }, nil
 }

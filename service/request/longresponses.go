@@ -29,8 +29,6 @@ type source struct {
 	allowed *acl.Permissions // those for which a view was opened
 	state   *registry.State
 	shared  SharedMemory
-	// remoteWatch is set by Caller.RelayWatch.
-	remoteWatch bool
 }
 
 // SharedMemory has the responses that several requests send.
@@ -39,6 +37,10 @@ type SharedMemory interface {
 	Crowded() bool
 }
 
+// RespondWithPermissions declares that the response has what the caller may read now.
+// Caller.Sending cuts a slow response when those permissions change.
+func RespondWithPermissions(c *Caller) { c.source.allowed = c.who.Permissions }
+
 // RespondFromState declares that the response keeps a state of the registry in memory; nil = it no
 // longer does. Caller.Sending cuts a slow response when that state becomes too expensive.
 func RespondFromState(c *Caller, state *registry.State) { c.source.state = state }
@@ -46,7 +48,7 @@ func RespondFromState(c *Caller, state *registry.State) { c.source.state = state
 // RespondFromShared is RespondFromState for a shared response.
 func RespondFromShared(c *Caller, shared SharedMemory) { c.source.shared = shared }
 
-// longResponse is the part of a longRequest that is sending. longRequests.mu guards it.
+// longResponse is the part of a LongRequest that is sending. LongRequests.mu guards it.
 type longResponse struct {
 	source
 	client        Receiver
@@ -56,7 +58,7 @@ type longResponse struct {
 // Sending supervises a response until done is called. It cuts the response within a second when the
 // token no longer allows the request, or when the response keeps memory that others need.
 func (c *Caller) Sending(client Receiver) (done func()) {
-	l, response := &c.backend.long, &longResponse{source: c.source, client: client}
+	l, response := &c.gate.long, &longResponse{source: c.source, client: client}
 	unlessDone := func(d time.Duration, fn func()) *time.Timer {
 		return time.AfterFunc(d, func() {
 			l.mu.Lock()
@@ -85,8 +87,11 @@ func (c *Caller) Sending(client Receiver) (done func()) {
 	}
 }
 
-// reviewResponses cuts the responses whose source must not be used any more.
-func (l *longRequests) reviewResponses() {
+// Flowing reports whether r is sending to a client that reads. Call it inside LongRequests.All.
+func (r *LongRequest) Flowing() bool { return r.response != nil && r.response.client.Silent() == 0 }
+
+// ReviewResponses cuts the responses whose source must not be used any more.
+func (l *LongRequests) ReviewResponses() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for r := range l.open {

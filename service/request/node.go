@@ -35,6 +35,8 @@ type Node interface {
 	// Readable returns an error if this node does not have the cluster's state. View checks it.
 	Readable() error
 	View(ctx context.Context, o raftstore.ReadOptions) (StateView, raftstore.ReadInfo, error)
+	// Newest returns this node's published state, without a request to the leader.
+	Newest() (StateView, error)
 	// Published returns the newest index that this node can read.
 	Published() uint64
 	// RestoreIndex returns the index of the last restore; 0 = none.

@@ -9,6 +9,7 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/permission"
@@ -31,7 +32,7 @@ type ReadOptions struct {
 // position. A blocking read first waits for a change that matches a filter; changed is false if
 // there was none. The scans of the view end with ctx. The caller must close the view.
 func (b *Backend) Read(ctx context.Context, c *Caller, o ReadOptions, filters ...fsm.Filter) (v View, changed bool, err error) {
-	all, changed, err := ReadUnfiltered(ctx, c, o, filters)
+	all, changed, err := ReadUnfiltered(ctx, b, c, o, filters)
 	if err != nil {
 		return nil, false, err
 	}
@@ -44,7 +45,7 @@ func (b *Backend) Read(ctx context.Context, c *Caller, o ReadOptions, filters ..
 
 // ViewFor returns the part of a view that the caller may read. Its scans end with ctx.
 func ViewFor(ctx context.Context, c *Caller, all View) View {
-	return &requestView{c.backend.Filter(all, c), ctx}
+	return &requestView{c.gate.Filter(all, c), ctx}
 }
 
 // TakeTurnUnlessWrite takes no turn for a write, which reads little and must not wait for lists.
@@ -79,20 +80,20 @@ func untilDone[T any](ctx context.Context, fn func([]byte, T) error) func([]byte
 }
 
 // Filter returns the part of a view that a request may read.
-func (b *Backend) Filter(all View, reader Principal) View {
-	if !b.cfg.ACL {
+func (g *Gate) Filter(all View, reader Principal) View {
+	if !g.cfg.ACL {
 		return all
 	}
 	return &filteredView{all: all, reader: reader}
 }
 
 // ReadUnfiltered is Read without the filter for permissions.
-func ReadUnfiltered(ctx context.Context, c *Caller, o ReadOptions, filters []fsm.Filter) (v StateView, changed bool, err error) {
+func ReadUnfiltered(ctx context.Context, b *Backend, c *Caller, o ReadOptions, filters []fsm.Filter) (v StateView, changed bool, err error) {
 	c.ticket.EndTurn()
 	changed = true
 	if o.Wait > 0 {
-		await := func(ctx context.Context) error { return c.waitVisible(ctx, filters, o.After) }
-		changed, err = Wait(ctx, c, o.Wait, await)
+		await := func(ctx context.Context) error { return b.waitVisible(ctx, c, filters, o.After) }
+		changed, err = Wait(ctx, b, c, o.Wait, await)
 		if err != nil {
 			return nil, false, err
 		}
@@ -100,12 +101,12 @@ func ReadUnfiltered(ctx context.Context, c *Caller, o ReadOptions, filters []fsm
 	opts := raftstore.ReadOptions{At: o.At.Index, Timing: &c.timing}
 	// An index that this node lacks may come from another node, as for the next page of a list.
 	// The linearizable read waits for it.
-	behind := o.At.Index != 0 && o.At.Index > c.backend.Published()
+	behind := o.At.Index != 0 && o.At.Index > b.Published()
 	if o.Stale && !behind {
 		opts.Consistency, opts.MaxStale = raftstore.Stale, o.MaxStale
 	}
-	bounded, cancel := context.WithTimeout(ctx, c.backend.cfg.ReadTimeout)
-	v, info, err := c.backend.viewAt(bounded, opts, o.At)
+	bounded, cancel := context.WithTimeout(ctx, c.gate.cfg.ReadTimeout)
+	v, info, err := b.viewAt(bounded, opts, o.At)
 	cancel()
 	if err != nil {
 		return nil, false, err
@@ -119,9 +120,31 @@ func ReadUnfiltered(ctx context.Context, c *Caller, o ReadOptions, filters []fsm
 		return nil, false, err
 	}
 	c.nowKnown = !o.At.IsZero()
-	c.source.allowed = c.who.Permissions
+	RespondWithPermissions(c)
 	SetPosition(c, Position{Index: v.Index(), Leader: info.Leader, Stale: o.Stale, Staleness: info.Staleness})
 	return v, changed, nil
+}
+
+// LinearizableRegistry returns the registry after all acknowledged writes, and sets the caller's
+// position. It also has the records that the caller may not read.
+func LinearizableRegistry(ctx context.Context, b *Backend, c *Caller) (*registry.State, error) {
+	v, _, err := ReadUnfiltered(ctx, b, c, ReadOptions{}, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer v.Close()
+	return v.State(ctx, "")
+}
+
+// NewestRegistry returns this node's newest registry, unfiltered and without a request to the
+// leader.
+func NewestRegistry(ctx context.Context, b *Backend) (*registry.State, error) {
+	v, err := b.node.Newest()
+	if err != nil {
+		return nil, err
+	}
+	defer v.Close()
+	return v.State(ctx, "")
 }
 
 // viewAt opens the state that opts selects, or the state at p if that is a time.
@@ -155,13 +178,13 @@ func Resolve(v View, p wire.Point) (uint64, error) {
 
 // Wait runs the wait of a blocking read, and ends it after limit. await returns nil after a change.
 // If the changes since the index are unknown, wait also reports a change.
-func Wait(ctx context.Context, c *Caller, limit time.Duration, await func(context.Context) error) (changed bool, err error) {
-	if err := c.backend.node.Readable(); err != nil {
+func Wait(ctx context.Context, b *Backend, c *Caller, limit time.Duration, await func(context.Context) error) (changed bool, err error) {
+	if err := b.node.Readable(); err != nil {
 		return false, err
 	}
 	if !c.readsOwnState() {
 		defer func() { c.waitsForChange = false }() // the response needs no leader
-		if err := BeginWait(ctx, c); err != nil {
+		if err := BeginWait(ctx, b, c); err != nil {
 			return false, err
 		}
 	}
@@ -209,7 +232,7 @@ func Block(parent context.Context, c *Caller, limit time.Duration, await func(co
 
 // Pause holds a blocking read whose response does not depend on the state, for d at most. It needs
 // no permission.
-func (b *Backend) Pause(ctx context.Context, c *Caller, d time.Duration) error {
+func (*Gate) Pause(ctx context.Context, c *Caller, d time.Duration) error {
 	c.required = permission.Open
 	_, err := Block(ctx, c, d, func(ctx context.Context) error {
 		<-ctx.Done()
@@ -221,5 +244,11 @@ func (b *Backend) Pause(ctx context.Context, c *Caller, d time.Duration) error {
 // Reached reports whether the cluster has reached an index. If this node has not, it waits up to a
 // second for the leader's response.
 func (b *Backend) Reached(ctx context.Context, index uint64) (bool, error) {
-	return b.role.reached(ctx, index)
+	if index <= b.node.Published() {
+		return true, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	newest, err := b.node.ReadIndex(ctx)
+	return err == nil && newest >= index, err
 }

@@ -17,46 +17,46 @@ import (
 
 // Apply authorizes and proposes a command, notes its names for the audit log, and sets the caller's
 // position. If the command was applied without effect, it returns both the result and an *Error.
-func Apply(ctx context.Context, c *Caller, t command.Type, m proto.Message) (*command.Result, error) {
+func Apply(ctx context.Context, b *Backend, c *Caller, t command.Type, m proto.Message) (*command.Result, error) {
 	NoteNames(c, m)
-	if err := Admit(c, m); err != nil {
+	if err := Admit(b, c, m); err != nil {
 		return nil, err
 	}
-	return Propose(ctx, c, t, m)
+	return Propose(ctx, b, c, t, m)
 }
 
 // Admit returns an error if the caller may not propose a command now.
-func Admit(c *Caller, m proto.Message) error {
+func Admit(b *Backend, c *Caller, m proto.Message) error {
 	if err := c.ticket.Admit(); err != nil { // a request with a body that the handler does not read
 		return err
 	}
 	if err := c.mayPropose(m); err != nil {
 		return err
 	}
-	return c.backend.MayWrite()
+	return b.MayWrite()
 }
 
 // Propose is Apply for a command that is admitted.
-func Propose(ctx context.Context, c *Caller, t command.Type, m proto.Message) (*command.Result, error) {
-	return c.propose(ctx, t, m, nil, c.mayPropose)
+func Propose(ctx context.Context, b *Backend, c *Caller, t command.Type, m proto.Message) (*command.Result, error) {
+	return b.propose(ctx, c, t, m, nil, c.mayPropose)
 }
 
 // ApplyAsOwner is ApplyDerived for a batch whose records all belong to the caller, such as those of
 // its host. The permission of Require then replaces the permissions for the parts of the batch.
-func ApplyAsOwner(ctx context.Context, c *Caller, b *command.Batch) (*command.Result, error) {
-	NoteNames(c, b)
+func ApplyAsOwner(ctx context.Context, b *Backend, c *Caller, batch *command.Batch) (*command.Result, error) {
+	NoteNames(c, batch)
 	if err := c.ticket.Admit(); err != nil {
 		return nil, err
 	}
-	if err := c.backend.MayWrite(); err != nil {
+	if err := b.MayWrite(); err != nil {
 		return nil, err
 	}
-	return c.propose(ctx, command.Type_TYPE_BATCH, b, c.requestHash(), nil)
+	return b.propose(ctx, c, command.Type_TYPE_BATCH, batch, c.requestHash(), nil)
 }
 
 // propose submits a command with the caller's idempotency key. hash is nil, or from requestHash.
-func (c *Caller) propose(ctx context.Context, t command.Type, m proto.Message, hash []byte, may func(proto.Message) error) (*command.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.backend.cfg.WriteTimeout)
+func (b *Backend) propose(ctx context.Context, c *Caller, t command.Type, m proto.Message, hash []byte, may func(proto.Message) error) (*command.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.gate.cfg.WriteTimeout)
 	defer cancel()
 	if err := c.auditAhead(ctx, t, m); err != nil {
 		return nil, err
@@ -65,27 +65,27 @@ func (c *Caller) propose(ctx context.Context, t command.Type, m proto.Message, h
 	if p.IdempotencyKey != "" {
 		p.Client = c.client()
 	}
-	res, err := c.submit(ctx, p, may)
+	res, err := b.submit(ctx, c, p, may)
 	if err != nil {
 		return nil, apierror.OfWrite(err)
 	}
-	return Conclude(c, m, res)
+	return Conclude(b, c, m, res)
 }
 
 // submit is the only way from a request to the log. It names the caller in p. The entry has no
 // effect if the caller's token or one of its policies has changed before it. submit then authorizes
 // the command again, also with may unless that is nil, and repeats it.
-func (c *Caller) submit(ctx context.Context, p raftstore.Proposal, may func(proto.Message) error) (*command.Result, error) {
+func (b *Backend) submit(ctx context.Context, c *Caller, p raftstore.Proposal, may func(proto.Message) error) (*command.Result, error) {
 	c.ticket.EndTurn()
 	p.Owner, p.RequestID = c.Owner(), c.RequestID
 	for {
 		p.By = c.proposer(p.Command)
-		res, err := c.backend.node.Apply(ctx, p)
+		res, err := b.node.Apply(ctx, p)
 		if err != nil || res.Code != command.Result_ACCESS_CHANGED {
 			return res, err
 		}
 		before := c.who
-		if err := CatchUp(ctx, c); err != nil {
+		if err := CatchUp(ctx, b, c); err != nil {
 			return nil, err
 		}
 		if may != nil {
@@ -118,9 +118,9 @@ func (c *Caller) proposer(m proto.Message) *acl.Identity {
 
 // CatchUp renews the caller's identity after the log has refused it. It returns an error if the
 // token no longer allows the request.
-func CatchUp(ctx context.Context, c *Caller) error {
+func CatchUp(ctx context.Context, b *Backend, c *Caller) error {
 	refused := c.who.Version
-	if err := c.backend.askLeader(ctx, c.backend.cfg.ReadTimeout); err != nil {
+	if err := b.askLeader(ctx, c.gate.cfg.ReadTimeout); err != nil {
 		return err
 	}
 	if err := Recheck(c); err != nil {
@@ -133,8 +133,8 @@ func CatchUp(ctx context.Context, c *Caller) error {
 }
 
 // Conclude sets the caller's position, and returns an error for a refusal.
-func Conclude(c *Caller, m proto.Message, res *command.Result) (*command.Result, error) {
-	leader, _, _ := c.backend.node.Leader()
+func Conclude(b *Backend, c *Caller, m proto.Message, res *command.Result) (*command.Result, error) {
+	leader, _, _ := b.node.Leader()
 	SetPosition(c, Position{Index: res.Index, Leader: leader})
 	if res.Code != command.Result_OK {
 		return res, apierror.OfResult(m, res)
@@ -145,12 +145,12 @@ func Conclude(c *Caller, m proto.Message, res *command.Result) (*command.Result,
 
 // ApplyDerived is Apply for a command that depends on this node or on its state. A retry derives
 // another command, so the idempotency key stands for the request instead.
-func ApplyDerived(ctx context.Context, c *Caller, t command.Type, m proto.Message) (*command.Result, error) {
+func ApplyDerived(ctx context.Context, b *Backend, c *Caller, t command.Type, m proto.Message) (*command.Result, error) {
 	NoteNames(c, m)
-	if err := Admit(c, m); err != nil {
+	if err := Admit(b, c, m); err != nil {
 		return nil, err
 	}
-	return c.propose(ctx, t, m, c.requestHash(), c.mayPropose)
+	return b.propose(ctx, c, t, m, c.requestHash(), c.mayPropose)
 }
 
 // requestHash returns the hash of the request; nil if it has no idempotency key.
@@ -173,7 +173,7 @@ func (b *Backend) MayWrite() error {
 // IdempotencyKey returns the key for the log. With tokens it is a hash that includes the token's
 // name. So a new token can repeat the request of the old one, and no other caller gets the result.
 func IdempotencyKey(c *Caller) string {
-	if c.IdempotencyKey == "" || !c.backend.cfg.ACL {
+	if c.IdempotencyKey == "" || !c.gate.cfg.ACL {
 		return c.IdempotencyKey
 	}
 	sum := sha256.Sum256([]byte(c.who.Name() + "\x00" + c.IdempotencyKey))
@@ -184,7 +184,7 @@ func IdempotencyKey(c *Caller) string {
 // are required, all callers without one have one share: each address could otherwise take half of
 // the free space.
 func (c *Caller) client() string {
-	if c.who.Token == nil && !c.backend.cfg.ACL {
+	if c.who.Token == nil && !c.gate.cfg.ACL {
 		return c.origin.Client()
 	}
 	return "token:" + c.who.Name()

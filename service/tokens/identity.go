@@ -2,6 +2,7 @@ package tokens
 
 import (
 	"context"
+	"errors"
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -13,11 +14,11 @@ import (
 // Authenticate makes the token with a secret the caller's, and returns its id. Anyone may call it.
 // It needs no leader if this node has the token. Errors: unauthenticated.
 func (t *Tokens) Authenticate(ctx context.Context, c *request.Caller, secret string) (id string, err error) {
-	if request.Authenticate(c, secret) != nil {
+	if request.Authenticate(t.backend, c, secret) != nil {
 		if err := t.backend.Readable(); err != nil {
 			return "", err // the tokens are part of the missing state
 		}
-		if err := request.Identify(ctx, c, secret); err != nil {
+		if err := request.Identify(ctx, t.backend, c, secret); err != nil {
 			return "", err
 		}
 	}
@@ -29,7 +30,7 @@ func (t *Tokens) Authenticate(ctx context.Context, c *request.Caller, secret str
 
 // Self returns the caller's token and the rules of its policies. It needs any valid token.
 func (t *Tokens) Self(ctx context.Context, c *request.Caller) (wire.Self, error) {
-	if err := request.RequireToken(ctx, c, permission.AnyToken); err != nil {
+	if err := request.RequireToken(ctx, t.backend, c, permission.AnyToken); err != nil {
 		return wire.Self{}, err
 	}
 	self := wire.Self{Token: t.describe(c.Identity().Token), Rules: map[string]wire.Rules{}}
@@ -44,7 +45,7 @@ func (t *Tokens) Self(ctx context.Context, c *request.Caller) (wire.Self, error)
 // Check reports whether a token has a permission, and which rule decides. Any valid token may check
 // itself. A check of another token needs acl: read. Errors: token_not_found.
 func (t *Tokens) Check(ctx context.Context, c *request.Caller, in wire.AccessCheck) (wire.AccessDecision, error) {
-	if err := request.RequireToken(ctx, c, permission.AnyToken); err != nil {
+	if err := request.RequireToken(ctx, t.backend, c, permission.AnyToken); err != nil {
 		return wire.AccessDecision{}, err
 	}
 	p, err := parsePermission(in)
@@ -92,7 +93,7 @@ func (t *Tokens) Access(ctx context.Context, c *request.Caller) (wire.Access, er
 	if err := t.backend.Readable(); err != nil {
 		return wire.Access{}, err
 	}
-	if err := request.RequireToken(ctx, c, permission.Open); err != nil {
+	if err := request.RequireToken(ctx, t.backend, c, permission.Open); err != nil {
 		return wire.Access{}, err
 	}
 	out := wire.Access{Enabled: true, Token: c.Identity().ID(), Name: c.Name(), Rules: []wire.Rules{}}
@@ -106,4 +107,17 @@ func (t *Tokens) Access(ctx context.Context, c *request.Caller) (wire.Access, er
 		}
 	}
 	return out, request.TakeTurnUnlessWrite(c)
+}
+
+// RefuseUnknown returns an error only if the request has a secret that is certainly invalid. It is
+// for routes that need no token, on which Caller.Authorize refuses none.
+func (t *Tokens) RefuseUnknown(ctx context.Context, c *request.Caller) error {
+	if !t.backend.Config().ACL {
+		return nil
+	}
+	err := request.Identify(ctx, t.backend, c, c.Origin().Secret())
+	if errors.Is(err, apierror.ErrUnknownToken) {
+		return err
+	}
+	return nil
 }

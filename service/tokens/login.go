@@ -32,7 +32,7 @@ func (t *Tokens) Login(ctx context.Context, c *request.Caller, in wire.LoginRequ
 		return wire.Token{}, err
 	}
 	c.AddSubject([]byte(in.Rule))
-	state, err := request.NewestTokens(ctx, c)
+	state, err := request.NewestTokens(ctx, t.backend, c)
 	if err != nil {
 		return wire.Token{}, err
 	}
@@ -107,7 +107,7 @@ func (t *Tokens) createForLogin(ctx context.Context, c *request.Caller, rule *ac
 		return wire.Token{}, err
 	}
 	defer t.proposing.Release(slot)
-	state, err := request.NewestTokens(ctx, c)
+	state, err := request.NewestTokens(ctx, t.backend, c)
 	if err != nil {
 		return wire.Token{}, err
 	}
@@ -136,7 +136,7 @@ func (t *Tokens) SetLoginRule(ctx context.Context, c *request.Caller, name strin
 	if err != nil {
 		return wire.NamedLoginRule{}, fmt.Errorf("encoding the login rule: %w", err)
 	}
-	res, err := changeACL(ctx, c, "rule name", &command.Acl{
+	res, err := t.changeACL(ctx, c, "rule name", &command.Acl{
 		Step: command.Acl_SET_LOGIN_RULE, Id: name, Rules: string(text), Policies: rule.Policies, DeniedNames: rule.DeniedNames,
 	})
 	if err != nil {
@@ -149,7 +149,7 @@ func (t *Tokens) SetLoginRule(ctx context.Context, c *request.Caller, name strin
 // DeleteLoginRule deletes a login rule, and revokes its tokens. It needs acl: write. Errors:
 // login_rule_not_found.
 func (t *Tokens) DeleteLoginRule(ctx context.Context, c *request.Caller, name string) error {
-	_, err := changeACL(ctx, c, "rule name", &command.Acl{Step: command.Acl_DELETE_LOGIN_RULE, Id: name})
+	_, err := t.changeACL(ctx, c, "rule name", &command.Acl{Step: command.Acl_DELETE_LOGIN_RULE, Id: name})
 	return err
 }
 

@@ -56,7 +56,7 @@ func (t *Tokens) SetPolicy(ctx context.Context, c *request.Caller, name string, 
 		return wire.Policy{}, fmt.Errorf("encoding rules: %w", err)
 	}
 	change := &command.Acl{Step: command.Acl_SET_POLICY, Id: name, Description: in.Description, Rules: string(rules)}
-	res, err := changeACL(ctx, c, "policy name", change)
+	res, err := t.changeACL(ctx, c, "policy name", change)
 	if err != nil {
 		return wire.Policy{}, err
 	}
@@ -97,7 +97,7 @@ func (t *Tokens) IsConsulRules(text string) bool { return t.consul != nil && t.c
 
 // DeletePolicy deletes a policy. It needs acl: write. Errors: policy_not_found, policy_in_use.
 func (t *Tokens) DeletePolicy(ctx context.Context, c *request.Caller, name string) error {
-	_, err := changeACL(ctx, c, "policy name", &command.Acl{Step: command.Acl_DELETE_POLICY, Id: name})
+	_, err := t.changeACL(ctx, c, "policy name", &command.Acl{Step: command.Acl_DELETE_POLICY, Id: name})
 	return err
 }
 

@@ -67,7 +67,7 @@ func (t *Tokens) Bootstrap(ctx context.Context, c *request.Caller) (wire.Token, 
 
 // Create creates a token. It needs acl: write. Errors: exists, policy_not_found, limit_reached.
 func (t *Tokens) Create(ctx context.Context, c *request.Caller, in wire.TokenRequest) (wire.Token, error) {
-	if err := request.RequireToken(ctx, c, permission.On(acl.ACL, acl.Write)); err != nil {
+	if err := request.RequireToken(ctx, t.backend, c, permission.On(acl.ACL, acl.Write)); err != nil {
 		return wire.Token{}, err
 	}
 	id := cmp.Or(in.ID, newTokenID())
@@ -113,7 +113,7 @@ func parseLifetime(text string) (time.Duration, error) {
 }
 
 func (t *Tokens) create(ctx context.Context, c *request.Caller, change *command.Acl) (wire.Token, error) {
-	secret, index, err := applyWithSecret(ctx, c, change)
+	secret, index, err := t.applyWithSecret(ctx, c, change)
 	if err != nil {
 		return wire.Token{}, err
 	}
@@ -128,7 +128,7 @@ func (t *Tokens) create(ctx context.Context, c *request.Caller, change *command.
 }
 
 // applyWithSecret applies a change. If that has no hash yet, it makes a secret and returns it.
-func applyWithSecret(ctx context.Context, c *request.Caller, change *command.Acl) (secret string, index uint64, err error) {
+func (t *Tokens) applyWithSecret(ctx context.Context, c *request.Caller, change *command.Acl) (secret string, index uint64, err error) {
 	if c.IdempotencyKey != "" {
 		return "", 0, apierror.BadRequest("a secret is shown once, so this request has no Idempotency-Key: " +
 			"if the response is lost, delete the token and create another one")
@@ -138,7 +138,7 @@ func applyWithSecret(ctx context.Context, c *request.Caller, change *command.Acl
 		secret, hash = acl.NewSecret()
 		change.Sha256 = hash[:]
 	}
-	res, err := request.Apply(ctx, c, command.Type_TYPE_ACL, change)
+	res, err := request.Apply(ctx, t.backend, c, command.Type_TYPE_ACL, change)
 	if err != nil {
 		return "", 0, err
 	}
@@ -156,7 +156,7 @@ func (t *Tokens) Update(ctx context.Context, c *request.Caller, id string, in wi
 		return wire.Token{}, apierror.BadRequest("policies are missing; send [] to leave the token without any")
 	}
 	change := &command.Acl{Step: command.Acl_UPDATE_TOKEN, Id: id, Description: in.Description, Policies: in.Policies}
-	res, err := request.Apply(ctx, c, command.Type_TYPE_ACL, change)
+	res, err := request.Apply(ctx, t.backend, c, command.Type_TYPE_ACL, change)
 	if err != nil {
 		return wire.Token{}, err
 	}
@@ -173,7 +173,7 @@ func (t *Tokens) Rotate(ctx context.Context, c *request.Caller, id string) (wire
 	if err != nil {
 		return wire.Token{}, err
 	}
-	token.Secret, token.ModifyIndex, err = applyWithSecret(ctx, c, &command.Acl{Step: command.Acl_ROTATE_TOKEN, Id: id})
+	token.Secret, token.ModifyIndex, err = t.applyWithSecret(ctx, c, &command.Acl{Step: command.Acl_ROTATE_TOKEN, Id: id})
 	return token, err
 }
 
@@ -212,7 +212,7 @@ func (t *Tokens) List(ctx context.Context, c *request.Caller) ([]wire.Token, err
 // Delete deletes a token, and ends its watches and blocking reads. If it is the last token with its
 // name, the leader then ends the name's sessions. It needs acl: write. Errors: token_not_found.
 func (t *Tokens) Delete(ctx context.Context, c *request.Caller, id string) error {
-	_, err := changeACL(ctx, c, "token id", &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: id})
+	_, err := t.changeACL(ctx, c, "token id", &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: id})
 	return err
 }
 
@@ -220,7 +220,7 @@ func (t *Tokens) Delete(ctx context.Context, c *request.Caller, id string) error
 // whose other users can log in again. Only an operator could replace any other token. Errors:
 // forbidden.
 func (t *Tokens) DeleteSelf(ctx context.Context, c *request.Caller) (id string, err error) {
-	if err := request.RequireToken(ctx, c, permission.AnyToken); err != nil {
+	if err := request.RequireToken(ctx, t.backend, c, permission.AnyToken); err != nil {
 		return "", err
 	}
 	id = c.Token().ID
@@ -228,22 +228,22 @@ func (t *Tokens) DeleteSelf(ctx context.Context, c *request.Caller) (id string, 
 		return "", apierror.New("forbidden", "token %s is not from a login, so it cannot revoke itself: "+
 			"run `konsul acl token delete %s` with a token that has acl: write", id, id)
 	}
-	_, err = request.Apply(ctx, c, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: id})
+	_, err = request.Apply(ctx, t.backend, c, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: id})
 	return id, err
 }
 
 // changeACL authorizes and applies a change without a secret. field names its id in errors.
-func changeACL(ctx context.Context, c *request.Caller, field string, change *command.Acl) (*command.Result, error) {
-	if err := cmp.Or(request.RequireToken(ctx, c, permission.On(acl.ACL, acl.Write)), apierror.CheckName(field, change.Id)); err != nil {
+func (t *Tokens) changeACL(ctx context.Context, c *request.Caller, field string, change *command.Acl) (*command.Result, error) {
+	if err := cmp.Or(request.RequireToken(ctx, t.backend, c, permission.On(acl.ACL, acl.Write)), apierror.CheckName(field, change.Id)); err != nil {
 		return nil, err
 	}
-	return request.Apply(ctx, c, command.Type_TYPE_ACL, change)
+	return request.Apply(ctx, t.backend, c, command.Type_TYPE_ACL, change)
 }
 
 // newest requires a level on acl, and returns the tokens and policies with every acknowledged
 // change.
 func (t *Tokens) newest(ctx context.Context, c *request.Caller, level acl.Level) (*acl.State, error) {
-	if err := request.RequireToken(ctx, c, permission.On(acl.ACL, level)); err != nil {
+	if err := request.RequireToken(ctx, t.backend, c, permission.On(acl.ACL, level)); err != nil {
 		return nil, err
 	}
 	v, _, err := t.backend.Read(ctx, c, request.ReadOptions{})

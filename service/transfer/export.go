@@ -44,7 +44,7 @@ func (t *Transfer) Export(ctx context.Context, c *request.Caller, o request.Read
 		return err
 	}
 	defer end()
-	v, _, err := request.ReadUnfiltered(ctx, c, o, nil)
+	v, _, err := request.ReadUnfiltered(ctx, t.backend, c, o, nil)
 	if err != nil {
 		return err
 	}

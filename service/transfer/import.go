@@ -60,7 +60,7 @@ func (t *Transfer) Import(ctx context.Context, c *request.Caller, o ImportOption
 	defer cancel()
 	defer c.Ticket().ExtendDeadlines(0) // the response gets a deadline of its own
 
-	im := &Importer{c: c, w: request.NewChunkWriter(ctx, job, c), nodeID: t.backend.NodeID(), options: o}
+	im := &Importer{c: c, w: request.NewChunkWriter(ctx, job, t.backend, c), nodeID: t.backend.NodeID(), options: o}
 	err = read(job, im)
 	if err == nil {
 		err = im.flushKeys()

@@ -141,7 +141,7 @@ func (s *Watches) Collector() prometheus.Collector {
 // startIndex returns the index after which a watch starts. An index from the client may be ahead of
 // this node, but not of the cluster.
 func (s *Watches) startIndex(ctx context.Context, c *request.Caller, o Options) (uint64, error) {
-	if err := request.BeginWait(ctx, c); err != nil {
+	if err := request.BeginWait(ctx, s.backend, c); err != nil {
 		return 0, err
 	}
 	if o.Resume && !o.From.IsTime() && o.From.Index <= s.backend.Published() {

@@ -103,7 +103,7 @@ func TestEveryRouteNeedsItsToken(t *testing.T) {
 	cl.BootstrapFunc = func(cluster.BootstrapRequest) (cluster.BootstrapResponse, error) {
 		return cluster.BootstrapResponse{}, nil
 	}
-	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, cl)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Routes: hostRoutes}, l, cl)
 	expired, _ := l.Token(t, `{"keys":{"":"write"},"data":"write"}`, time.Second)
 	l.Sleep(2 * time.Second) // no tick has removed it
 	routes := nativeRoutes(l)

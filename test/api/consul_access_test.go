@@ -66,7 +66,7 @@ var queries = map[string]string{"GET /v1/kv/{key}": "?keys"}
 func TestEveryEndpointNeedsItsToken(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)
-	surface := v1.Surface(nil, v1.Config{})
+	surface := v1.Surface(service.New(service.Config{}, apitest.NewLocal(t), &apitest.Cluster{}), v1.Config{})
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Surfaces: withV1}, l, nil)
 	needs := documentedNeeds(t)
 	for _, e := range surface.Routes {

@@ -8,6 +8,7 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/native"
+	"github.com/neogan74/konsul/consul"
 	"github.com/neogan74/konsul/service"
 )
 
@@ -68,5 +69,7 @@ func session(t *testing.T, s *apitest.Server, body string) string {
 // nativeRoutes returns all routes of the native API.
 func nativeRoutes(node service.Node) []api.Route {
 	svc := service.New(service.Config{}, node, &apitest.Cluster{})
-	return native.Surface(svc, native.Config{}).Routes
+	return append(native.Surface(svc, native.Config{}).Routes, hostRoutes(svc)...)
 }
+
+func hostRoutes(svc *service.Service) []api.Route { return consul.HostRoutes(svc, "dc1", "consul") }

@@ -133,9 +133,9 @@ func serving(serve func(*service.Service, *api.Request) error) []apitest.Surface
 func TestSlowWorkDoesNotHoldTheTurnOfABlockingQuery(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var working atomic.Int32
-		s := greedy(t, apitest.Config{Surfaces: serving(func(_ *service.Service, r *api.Request) error {
+		s := greedy(t, apitest.Config{Surfaces: serving(func(svc *service.Service, r *api.Request) error {
 			q := registry.Query{ReadOptions: service.ReadOptions{Wait: 1}, Scope: registrystate.Scope{Service: "web"}}
-			return r.Respond(q, nil, func(*registry.View) error {
+			return r.Respond(svc.Registry.Reader, q, nil, func(*registry.View) error {
 				return r.Detach(func() error {
 					working.Add(1)
 					<-r.Context().Done()

@@ -143,10 +143,11 @@ func TestTheIndexOfTheRegistryOmitsOtherChanges(t *testing.T) {
 func TestEqualBlockingQueriesShareTheirResponse(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var encodings, padding atomic.Int64
+		var reader *registry.Reader
 		list := func(r *api.Request) error {
 			after, _, _ := r.Query.Number("index")
 			q := registry.ListQuery(service.ReadOptions{After: after, Wait: time.Minute}, registry.Selection{}, false)
-			return r.Respond(q, nil, func(v *registry.View) error {
+			return r.Respond(reader, q, nil, func(v *registry.View) error {
 				encodings.Add(1)
 				for in := range v.All() {
 					r.Out = append(r.Out, in.Name+" "...)
@@ -161,6 +162,7 @@ func TestEqualBlockingQueriesShareTheirResponse(t *testing.T) {
 			})
 		}
 		s, root, web := startWithWebTokens(t, func(svc *service.Service) api.Surface {
+			reader = svc.Registry.Reader
 			test := v1.Surface(svc, v1.Config{}) // for its tokens and errors
 			test.Prefix, test.StrictQuery = "/test", true
 			test.Routes = []api.Route{{Method: http.MethodGet, Pattern: "/list", Serve: list, Permission: permission.AnyToken}}
@@ -196,8 +198,9 @@ func TestEqualBlockingQueriesShareTheirResponse(t *testing.T) {
 func TestBlockingQueriesOfDifferentStatesShareTheirResponse(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		encodings, resume := 0, make(chan struct{})
+		var reader *registry.Reader
 		count := func(r *api.Request) error {
-			return r.Respond(registry.InstancesQuery("web", service.ReadOptions{Wait: time.Minute}), nil, func(v *registry.View) error {
+			return r.Respond(reader, registry.InstancesQuery("web", service.ReadOptions{Wait: time.Minute}), nil, func(v *registry.View) error {
 				encodings++
 				<-resume
 				r.Out = fmt.Append(r.Out, v.Service("web").Instances)
@@ -205,6 +208,7 @@ func TestBlockingQueriesOfDifferentStatesShareTheirResponse(t *testing.T) {
 			})
 		}
 		s, root, _ := startWithWebTokens(t, func(svc *service.Service) api.Surface {
+			reader = svc.Registry.Reader
 			test := v1.Surface(svc, v1.Config{})
 			test.Prefix, test.Routes = "/test", []api.Route{{Method: http.MethodGet, Pattern: "/count", Serve: count, Permission: permission.AnyToken}}
 			return test

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/neogan74/konsul/consul/catalog"
 	"github.com/neogan74/konsul/consul/hostapi"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/clock/sleep"
@@ -15,7 +16,6 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/snapshot"
-	"github.com/neogan74/konsul/service/registry"
 )
 
 // All agents want the same name, so that their requests conflict.
@@ -57,7 +57,7 @@ func (a *agent) step(c *client) {
 		a.renewal.Address = c.unique()
 		a.renewal.Version = 0
 	default: // the next renewal races with the expiry, and with the other agent
-		_ = sleep.For(c.run.ctx, registry.HostTTL)
+		_ = sleep.For(c.run.ctx, catalog.HostTTL)
 	}
 }
 

@@ -24,6 +24,7 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/cluster"
+	"github.com/neogan74/konsul/consul"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore"
@@ -174,7 +175,9 @@ func (p *process) run(dir string, join []string) error {
 		Backups: backups.Config{SpoolDir: filepath.Dir(dir)}, Logger: log,
 		ACL: n.world.RequiresTokens(), Admin: admin.Config{HealthTimeout: store.MinTimeout()},
 	}, service.NodeOf(store), manager)
-	server := api.New(api.Config{Registerer: metrics}, svc, native.Surface(svc, native.Config{Registerer: metrics, Gatherer: metrics}))
+	root := native.Surface(svc, native.Config{Registerer: metrics, Gatherer: metrics})
+	root.Routes = append(root.Routes, consul.HostRoutes(svc, "", "")...)
+	server := api.New(api.Config{Registerer: metrics}, svc, root)
 	http := server.HTTPServer()
 	go func() { _ = http.Serve(server.Limit(listener)) }()
 	ctx, leave := context.WithCancel(context.Background())

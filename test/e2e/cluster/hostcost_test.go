@@ -21,9 +21,9 @@ import (
 
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/consul/catalog"
 	"github.com/neogan74/konsul/consul/hostapi"
 	"github.com/neogan74/konsul/internal/testkit"
-	"github.com/neogan74/konsul/service/registry"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -136,7 +136,7 @@ func BenchmarkTwoThousandIdleHostsCostLittle(b *testing.B) {
 	require.Same(b, leader, c.Leader())
 
 	leader.Kill9()
-	harness.Hold(ctx, 2*registry.HostTTL)
+	harness.Hold(ctx, 2*catalog.HostTTL)
 	renewed := f.renewals.Load()
 	testkit.Until(b, "further renewals", func() bool { return f.renewals.Load() > renewed+hosts })
 	require.Zero(b, f.disturbed.Load(), "renewals that found an expired lease or other records")

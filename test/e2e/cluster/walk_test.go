@@ -22,6 +22,7 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/api/ui"
+	"github.com/neogan74/konsul/consul"
 	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/internal/security/certs/certstest"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -123,7 +124,9 @@ func (r route) String() string { return r.Method + " " + r.path() }
 func allRoutes(t testing.TB) (all []route) {
 	t.Helper()
 	svc := service.New(service.Config{}, apitest.NewLocal(t), &apitest.Cluster{})
-	for _, s := range []api.Surface{native.Surface(svc, native.Config{}), v1.Surface(svc, v1.Config{}), ui.New(svc).Surface()} {
+	root := native.Surface(svc, native.Config{})
+	root.Routes = append(root.Routes, consul.HostRoutes(svc, "", "")...)
+	for _, s := range []api.Surface{root, v1.Surface(svc, v1.Config{}), ui.New(svc).Surface()} {
 		for _, r := range s.Routes {
 			all = append(all, route{r, &s})
 		}

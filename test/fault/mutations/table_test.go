@@ -293,12 +293,12 @@ var mutations = []mutation{
 		faults: "restore", message: `the stored cost \S+ differs from that of its records`,
 	},
 	{
-		name: "a change that ignores a leave", file: "service/registry/hosts.go",
+		name: "a change that ignores a leave", file: "consul/catalog/hosts.go",
 		old: "expectHost(before, n)...", new: "expectHost(before, n)[:0]...",
 		faults: "slow-link", message: `leaves an instance without an agent|takes over a host with a valid lease`,
 	},
 	{
-		name: "a renewal that undoes a leave", file: "service/registry/hosts.go",
+		name: "a renewal that undoes a leave", file: "consul/catalog/hosts.go",
 		old: "if in.Version != 0 {", new: "if false {",
 		faults: "slow-link", message: `a host that has left is in the catalog`,
 	},

@@ -36,7 +36,8 @@ func TestOpenAPIIsComplete(t *testing.T) {
 				operations[method+" "+path] = op
 			}
 		}
-		for _, rt := range native.Surface(service.New(service.Config{}, node, &apitest.Cluster{}), native.Config{}).Routes {
+		svc := service.New(service.Config{}, node, &apitest.Cluster{})
+		for _, rt := range append(native.Surface(svc, native.Config{}).Routes, hostRoutes(svc)...) {
 			name := rt.Method + " " + rt.Pattern
 			if op := operations[name]; assert.NotNil(t, op, "openapi.yaml lacks %s", name) {
 				checkOperation(t, doc, op, rt.Permission)

@@ -15,8 +15,11 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/cluster/clustertest"
+	"github.com/neogan74/konsul/consul"
+	"github.com/neogan74/konsul/consul/aclrules"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/security/login/logintest"
@@ -64,7 +67,8 @@ func TestOpenAPIDescribesRealTraffic(t *testing.T) {
 
 func serveNode(t *testing.T, cfg service.Config, n *clustertest.Node) *apitest.Server {
 	t.Helper()
-	return apitest.Start(t, apitest.Config{Service: cfg}, service.NodeOf(n.Store), n.Manager)
+	cfg.ConsulRules = aclrules.Language{}
+	return apitest.Start(t, apitest.Config{Service: cfg, Routes: hostRoutes}, service.NodeOf(n.Store), n.Manager)
 }
 
 func callHosts(c *checkedClient) {
@@ -377,3 +381,5 @@ func callNode(c *checkedClient, n *clustertest.Node) {
 	n.Stop()
 	c.do(503, "GET /health", "")
 }
+
+func hostRoutes(svc *service.Service) []api.Route { return consul.HostRoutes(svc, "dc1", "consul") }

@@ -1,33 +1,12 @@
-package registry
+package edit
 
 import (
 	"slices"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/registry"
 )
-
-// Place puts an instance on a node. An instance without an address of its own gets the node's.
-func Place(s *record.Service, n *record.Node) {
-	s.Node = n.Id
-	if s.Address == "" || s.InheritsAddress {
-		s.Address = n.Address
-		s.InheritsAddress = true
-	}
-}
-
-// OwnAddress returns the address of an instance; "" if it has that of its node n.
-//
-// An instance follows a member to a new address. On any other node it keeps the address at which it
-// was placed, until a caller that may write its service places it again. So a change of the node
-// cannot redirect it, even if that change was authorized before the instance existed.
-func OwnAddress(s *record.Service, n *record.Node) string {
-	isOrWasMember := n.GetMember() || n.GetLost()
-	if s.InheritsAddress && (isOrWasMember || n.GetAddress() == "" || n.Address == s.Address) {
-		return ""
-	}
-	return s.Address
-}
 
 // Instance returns an instance; nil if it is missing or hidden.
 func (e *Edit) Instance(node, id string) *record.Service {
@@ -42,7 +21,7 @@ func (e *Edit) Instance(node, id string) *record.Service {
 func (e *Edit) WritableInstance(node, id string) (*record.Service, error) {
 	s := e.Instance(node, id)
 	if s == nil {
-		return nil, ErrServiceNotFound
+		return nil, registry.ErrServiceNotFound
 	}
 	return s, e.requireWrite(s.Name, "")
 }
@@ -62,7 +41,7 @@ func (e *Edit) Register(s *record.Service, keep func(*record.Check) bool) error 
 		keepState(check, oldChecks...)
 	}
 	for _, old := range oldChecks {
-		if keep(old) && CheckWithID(s, CheckID(s, old)) == nil {
+		if keep(old) && registry.CheckWithID(s, registry.CheckID(s, old)) == nil {
 			s.Checks = append(s.Checks, old)
 		}
 	}
@@ -88,11 +67,11 @@ func (e *Edit) RemoveInstance(node, id string) { e.instance(node, id).New = nil 
 
 // replacedBy returns the change of the instance that has the id of s on its node, or an error if s
 // must not replace that instance.
-func (e *Edit) replacedBy(s *record.Service) (*Change[*record.Service], error) {
+func (e *Edit) replacedBy(s *record.Service) (*registry.Change[*record.Service], error) {
 	c := e.instance(s.Node, s.Id)
 	old := c.New
-	if old == nil && s.Id == MemberService && e.state.Node(s.Node).Member {
-		old = &record.Service{Name: MemberService} // every member has it, but it is not stored
+	if old == nil && s.Id == registry.MemberService && e.state.Node(s.Node).Member {
+		old = &record.Service{Name: registry.MemberService} // every member has it, but it is not stored
 	}
 	if old == nil || keys.SameName(old.Name, s.Name) {
 		return c, nil
@@ -111,7 +90,7 @@ func (e *Edit) replacedBy(s *record.Service) (*Change[*record.Service], error) {
 }
 
 // replace makes s the new record of c, and turns its node-local id into a stored one.
-func (e *Edit) replace(c *Change[*record.Service], s *record.Service) {
+func (e *Edit) replace(c *registry.Change[*record.Service], s *record.Service) {
 	if old := c.New; old != nil && keys.SameName(old.Name, s.Name) {
 		s.Id, s.LocalId = old.Id, old.LocalId
 		s.CreateIndex, s.ModifyIndex = old.CreateIndex, old.ModifyIndex
@@ -136,22 +115,22 @@ func (e *Edit) replace(c *Change[*record.Service], s *record.Service) {
 func (e *Edit) storedIDTaken(s *record.Service, localID string) bool {
 	other := e.state.Instance(s.Name, s.Id).Service
 	for _, c := range e.instances {
-		if SameInstance(c.New, s) {
+		if registry.SameInstance(c.New, s) {
 			other = c.New
 		}
 	}
 	if other == nil {
 		return false
 	}
-	return !keys.SameName(other.Node, s.Node) || ServiceID(other) != localID
+	return !keys.SameName(other.Node, s.Node) || registry.ServiceID(other) != localID
 }
 
 // storedInstance returns the change of an instance by its service and its stored id. Unlike
 // Edit.instance it also reaches an instance whose node-local id an older one has claimed.
-func (e *Edit) storedInstance(s *record.Service) (c *Change[*record.Service], wasTracked bool) {
-	i := slices.IndexFunc(e.instances, func(c *Change[*record.Service]) bool { return SameInstance(c.Old, s) })
+func (e *Edit) storedInstance(s *record.Service) (c *registry.Change[*record.Service], wasTracked bool) {
+	i := slices.IndexFunc(e.instances, func(c *registry.Change[*record.Service]) bool { return registry.SameInstance(c.Old, s) })
 	if i >= 0 {
 		return e.instances[i], true
 	}
-	return track(&e.instances, s.Node, ServiceID(s), s), false
+	return track(&e.instances, s.Node, registry.ServiceID(s), s), false
 }

@@ -1,4 +1,8 @@
-package registry
+// Package edit has Consul's rules for changing the registry by node-local ids. It knows no
+// requests and stores nothing. See DESIGN.md.
+//
+// This package is not meant for other modules: its API may change in any release.
+package edit
 
 import (
 	"fmt"
@@ -7,6 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/registry"
 )
 
 // Edit turns requests into Changes of a State, which it only reads. Its methods are the rules for
@@ -16,28 +21,28 @@ import (
 // A parameter named node is the id of a node, and the ids of instances and checks are node-local.
 // The methods keep and modify the records that they get. An Edit is not safe for concurrent use.
 type Edit struct {
-	state  *State
+	state  *registry.State
 	caller Permissions
 
 	// These are all records that the edit has looked at, including the unchanged ones.
-	nodes      []*Change[*record.Node]
-	instances  []*Change[*record.Service]
-	nodeChecks []*Change[*record.Check]
+	nodes      []*registry.Change[*record.Node]
+	instances  []*registry.Change[*record.Service]
+	nodeChecks []*registry.Change[*record.Check]
 
 	useReserve bool
 }
 
-// NewEdit begins an edit. The state must include the records that are hidden from the caller,
+// New begins an edit. The state must include the records that are hidden from the caller,
 // because they occupy ids, too.
-func NewEdit(state *State, caller Permissions) *Edit { return &Edit{state: state, caller: caller} }
+func New(state *registry.State, caller Permissions) *Edit { return &Edit{state: state, caller: caller} }
 
 // Before returns the state on which the edit began.
-func (e *Edit) Before() *State { return e.state }
+func (e *Edit) Before() *registry.State { return e.state }
 
 // Changes returns the changes so far. They are not authorized yet: a request can change records
 // that it does not name, for example by taking the id of their check.
-func (e *Edit) Changes() Changes {
-	return Changes{
+func (e *Edit) Changes() registry.Changes {
+	return registry.Changes{
 		Nodes:      toWrite(e.nodes),
 		Instances:  toWrite(e.instances),
 		NodeChecks: toWrite(e.nodeChecks),
@@ -45,7 +50,7 @@ func (e *Edit) Changes() Changes {
 	}
 }
 
-func toWrite[R proto.Message](tracked []*Change[R]) (changes []*Change[R]) {
+func toWrite[R proto.Message](tracked []*registry.Change[R]) (changes []*registry.Change[R]) {
 	for _, c := range tracked {
 		if c.Registered || !c.Unchanged() {
 			changes = append(changes, c)
@@ -104,21 +109,21 @@ func invalid(format string, args ...any) error { return &InvalidError{fmt.Sprint
 // The functions below return the Change of a record, even of a hidden or missing one. The rules
 // then modify or replace its field New.
 
-func (e *Edit) instance(node, id string) *Change[*record.Service] {
+func (e *Edit) instance(node, id string) *registry.Change[*record.Service] {
 	if c := find(e.instances, node, id); c != nil {
 		return c
 	}
 	return track(&e.instances, node, id, e.state.LocalInstance(node, id).Service)
 }
 
-func (e *Edit) nodeCheck(node, id string) *Change[*record.Check] {
+func (e *Edit) nodeCheck(node, id string) *registry.Change[*record.Check] {
 	if c := find(e.nodeChecks, node, id); c != nil {
 		return c
 	}
 	return track(&e.nodeChecks, node, id, e.state.NodeCheck(node, id))
 }
 
-func (e *Edit) node(nameOrUUID string) *Change[*record.Node] {
+func (e *Edit) node(nameOrUUID string) *registry.Change[*record.Node] {
 	for _, c := range e.nodes {
 		hasUUID := c.New != nil && c.New.Uuid == nameOrUUID
 		if hasUUID || keys.SameName(c.ID, nameOrUUID) {
@@ -135,7 +140,7 @@ func (e *Edit) node(nameOrUUID string) *Change[*record.Node] {
 	return track(&e.nodes, "", nameOrUUID, stored)
 }
 
-func find[R proto.Message](tracked []*Change[R], node, id string) *Change[R] {
+func find[R proto.Message](tracked []*registry.Change[R], node, id string) *registry.Change[R] {
 	for _, c := range tracked {
 		if c.Node == node && c.ID == id {
 			return c
@@ -144,8 +149,8 @@ func find[R proto.Message](tracked []*Change[R], node, id string) *Change[R] {
 	return nil
 }
 
-func track[R proto.Message](tracked *[]*Change[R], node, id string, stored R) *Change[R] {
-	c := &Change[R]{Node: node, ID: id, Old: stored, New: proto.CloneOf(stored)}
+func track[R proto.Message](tracked *[]*registry.Change[R], node, id string, stored R) *registry.Change[R] {
+	c := &registry.Change[R]{Node: node, ID: id, Old: stored, New: proto.CloneOf(stored)}
 	*tracked = append(*tracked, c)
 	return c
 }

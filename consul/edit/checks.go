@@ -1,9 +1,8 @@
-package registry
+package edit
 
 import (
-	"slices"
-
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/registry"
 )
 
 // Check returns a check and its instance, which is nil for a check of the node. Both are nil if the
@@ -14,7 +13,7 @@ func (e *Edit) Check(node, id string) (check *record.Check, of *record.Service) 
 		return check, nil
 	}
 	if c := e.instanceWithCheck(node, id, nil); c != nil && e.caller.CanRead(c.New.Name) {
-		return LocalCheck(c.New, id), c.New
+		return registry.LocalCheck(c.New, id), c.New
 	}
 	return nil, nil
 }
@@ -38,7 +37,7 @@ func (e *Edit) RegisterCheck(node, instance string, check *record.Check) error {
 	}
 	e.freeCheckID(node, check, e.instance(node, instance))
 	keepState(check, s.Checks...)
-	putCheck(s, check)
+	registry.PutCheck(s, check)
 	return nil
 }
 
@@ -50,7 +49,7 @@ func (e *Edit) SetCheck(node, instance string, check *record.Check) error {
 		if err != nil {
 			return err
 		}
-		keepIndexes(check, c.Old)
+		registry.KeepIndexes(check, c.Old)
 		c.New = check
 		return nil
 	}
@@ -59,8 +58,8 @@ func (e *Edit) SetCheck(node, instance string, check *record.Check) error {
 	}
 	c := e.instance(node, instance)
 	e.freeCheckID(node, check, c)
-	keepIndexes(check, CheckWithID(c.Old, check.Id))
-	putCheck(c.New, check)
+	registry.KeepIndexes(check, registry.CheckWithID(c.Old, check.Id))
+	registry.PutCheck(c.New, check)
 	return nil
 }
 
@@ -74,7 +73,7 @@ func (e *Edit) RemoveCheck(node, id string) {
 	}
 	owner := e.instanceWithCheck(node, id, nil)
 	if owner != nil {
-		deleteCheck(owner.New, id)
+		registry.DeleteCheck(owner.New, id)
 	}
 }
 
@@ -99,10 +98,10 @@ func (e *Edit) MakeCheckIDsUnique() {
 
 // freeCheckID removes the check that has the id of check from its present owner. The id of a check
 // is unique on a node, so registering it again moves it. newOwner is nil for a check of the node.
-func (e *Edit) freeCheckID(node string, check *record.Check, newOwner *Change[*record.Service]) {
+func (e *Edit) freeCheckID(node string, check *record.Check, newOwner *registry.Change[*record.Service]) {
 	if newOwner != nil {
 		e.nodeCheck(node, check.Id).New = nil
-		if LocalCheck(newOwner.Old, check.Id) != nil && LocalCheck(newOwner.New, check.Id) != nil {
+		if registry.LocalCheck(newOwner.Old, check.Id) != nil && registry.LocalCheck(newOwner.New, check.Id) != nil {
 			return // the check stays with its instance
 		}
 	}
@@ -114,29 +113,29 @@ func (e *Edit) freeCheckID(node string, check *record.Check, newOwner *Change[*r
 	// pass for ever. So active checks on the shared node may share an id: no client needs it to
 	// report their results. If the caller cannot write the other service, the check is removed here
 	// so that the authorization of the changes refuses the request.
-	canShare := node == record.SharedNode && check.Active() && LocalCheck(owner.New, check.Id).Active()
+	canShare := node == record.SharedNode && check.Active() && registry.LocalCheck(owner.New, check.Id).Active()
 	if canShare && e.caller.CanWrite(owner.New.Name) {
 		return
 	}
-	deleteCheck(owner.New, check.Id)
+	registry.DeleteCheck(owner.New, check.Id)
 }
 
 // instanceWithCheck returns the change of an instance that has a check, even if it is hidden; nil
 // if there is none. It ignores the instance except, which may be nil.
-func (e *Edit) instanceWithCheck(node, id string, except *Change[*record.Service]) *Change[*record.Service] {
+func (e *Edit) instanceWithCheck(node, id string, except *registry.Change[*record.Service]) *registry.Change[*record.Service] {
 	for _, c := range e.instances {
-		if c != except && c.Node == node && LocalCheck(c.New, id) != nil {
+		if c != except && c.Node == node && registry.LocalCheck(c.New, id) != nil {
 			return c
 		}
 	}
 	s := e.state.InstanceWithCheck(node, id).Service
-	if s == nil || find(e.instances, node, ServiceID(s)) != nil {
+	if s == nil || find(e.instances, node, registry.ServiceID(s)) != nil {
 		return nil // the loop has seen the newer version of a tracked instance
 	}
-	return track(&e.instances, node, ServiceID(s), s)
+	return track(&e.instances, node, registry.ServiceID(s), s)
 }
 
-func (e *Edit) writableNodeCheck(node, id string) (*Change[*record.Check], error) {
+func (e *Edit) writableNodeCheck(node, id string) (*registry.Change[*record.Check], error) {
 	if err := e.requireWrite(NodesAndTheirChecks, id); err != nil {
 		return nil, err
 	}
@@ -145,28 +144,37 @@ func (e *Edit) writableNodeCheck(node, id string) (*Change[*record.Check], error
 
 // keepState gives a check the state of its Previous one, if old has that.
 func keepState(check *record.Check, old ...*record.Check) {
-	if previous := Previous(old, check); previous != nil {
+	if previous := registry.Previous(old, check); previous != nil {
 		check.CopyState(previous)
 	}
 }
 
-// keepIndexes gives a check the indexes and the time of the stored one, which may be nil. An equal
-// check then counts as unchanged and is not written again.
-func keepIndexes(check, stored *record.Check) {
-	check.CreateIndex = stored.GetCreateIndex()
-	check.ModifyIndex = stored.GetModifyIndex()
-	check.Time = stored.GetTime()
-}
-
-// putCheck adds a check to an instance, or replaces the one with its node-local id.
-func putCheck(s *record.Service, check *record.Check) {
-	if i := slices.Index(s.Checks, LocalCheck(s, check.Id)); i >= 0 {
-		s.Checks[i] = check
-	} else {
-		s.Checks = append(s.Checks, check)
+// Maintain begins or ends the maintenance of an instance, which it finds by its service and its
+// stored id. Error: ErrServiceNotFound.
+func (e *Edit) Maintain(service, storedID string, m registry.Maintenance) error {
+	s := e.state.Instance(service, storedID).Service
+	if s == nil {
+		return registry.ErrServiceNotFound
 	}
+	c, _ := e.storedInstance(s)
+	if c.New == nil {
+		return registry.ErrServiceNotFound
+	}
+	e.useReserve = true
+	m.Apply(c.New, s)
+	return nil
 }
 
-func deleteCheck(s *record.Service, id string) {
-	s.Checks = slices.DeleteFunc(s.Checks, func(check *record.Check) bool { return CheckID(s, check) == id })
+// MaintainNode begins or ends the maintenance of a node. Error: *DeniedError.
+func (e *Edit) MaintainNode(node string, m registry.Maintenance) error {
+	e.useReserve = true
+	if m.Enable {
+		return e.SetCheck(node, "", m.NodeCheck())
+	}
+	c, err := e.writableNodeCheck(node, registry.NodeMaintenance)
+	if err != nil {
+		return err
+	}
+	c.New = nil
+	return nil
 }

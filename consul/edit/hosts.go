@@ -1,4 +1,4 @@
-package registry
+package edit
 
 import (
 	"time"
@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/registry"
 )
 
 // The methods in this file act for a host agent, mostly on the servers' copy of its records. The
@@ -16,9 +17,9 @@ import (
 // after its lease has expired; 0 = for ever.
 func (e *Edit) SetHost(host *record.Node, ttl, removeAfter time.Duration) {
 	n := e.replaceNode(host)
-	n.Addresses = AgentAddresses(n.Address)
+	n.Addresses = registry.AgentAddresses(n.Address)
 	lease := &record.Check{
-		Id: SerfHealth, Name: SerfHealthName, Kind: record.Check_TTL, NodeScoped: true,
+		Id: registry.SerfHealth, Name: registry.SerfHealthName, Kind: record.Check_TTL, NodeScoped: true,
 		Ttl: int64(ttl), DeregisterAfter: int64(removeAfter), Status: record.Status_PASSING,
 	}
 	// The instances of a node that the agent takes over may have outdated statuses. They stay out
@@ -35,7 +36,7 @@ func (e *Edit) SetHost(host *record.Node, ttl, removeAfter time.Duration) {
 // so that no delayed request of its agent can revive it or add a record.
 func (e *Edit) ReleaseHost(host *record.Node) {
 	e.replaceNode(host).Uuid = ""
-	c := e.nodeCheck(host.Id, SerfHealth)
+	c := e.nodeCheck(host.Id, registry.SerfHealth)
 	c.New = proto.CloneOf(c.Old)
 	c.New.Status = record.Status_CRITICAL
 	c.New.Output = "Agent has left"
@@ -67,16 +68,16 @@ func (e *Edit) SetHostInstance(s *record.Service) (newDefinition bool, err error
 		return false, err
 	}
 	for _, check := range s.Checks {
-		if LocalCheck(c.New, check.Id) == nil {
+		if registry.LocalCheck(c.New, check.Id) == nil {
 			e.freeCheckID(c.Node, check, c)
 		}
-		keepIndexes(check, CheckWithID(c.Old, check.Id))
+		registry.KeepIndexes(check, registry.CheckWithID(c.Old, check.Id))
 	}
 	e.replace(c, s)
 
 	// The reserve is for the maintenance of a stored instance, and not for new definitions.
 	withoutMaintenance := proto.CloneOf(s)
-	deleteCheck(withoutMaintenance, ServiceMaintenance+c.ID)
+	registry.DeleteCheck(withoutMaintenance, registry.ServiceMaintenance+c.ID)
 	e.useReserve = withoutMaintenance.SameDefinition(c.Old)
 	return !s.SameDefinition(c.Old), nil
 }
@@ -84,9 +85,9 @@ func (e *Edit) SetHostInstance(s *record.Service) (newDefinition bool, err error
 // SetHostCheck writes a check of a host's node with its result.
 func (e *Edit) SetHostCheck(node string, check *record.Check) {
 	c := e.nodeCheck(node, check.Id)
-	keepIndexes(check, c.Old)
+	registry.KeepIndexes(check, c.Old)
 	c.New = check
-	e.useReserve = check.Id == NodeMaintenance
+	e.useReserve = check.Id == registry.NodeMaintenance
 }
 
 // RemoveHostInstance removes an instance of a host, if it exists. For failed see Change.Failed.

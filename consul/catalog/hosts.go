@@ -1,4 +1,4 @@
-package registry
+package catalog
 
 import (
 	"context"
@@ -7,12 +7,13 @@ import (
 	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/neogan74/konsul/consul/edit"
 	"github.com/neogan74/konsul/consul/hostapi"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/registry"
+	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/permission"
@@ -43,21 +44,21 @@ func onHost(name string) permission.Permission {
 // name unless that is a server or another host with a valid lease. It needs write access to the
 // host. A renewal with a version registers nothing, so a delayed one cannot undo LeaveHost. Error:
 // host_conflict.
-func (r *Registry) RenewHost(ctx context.Context, c *request.Caller, name string, in hostapi.HostRenewal) (hostapi.HostState, error) {
+func (s *Server) RenewHost(ctx context.Context, c *request.Caller, name string, in hostapi.HostRenewal) (hostapi.HostState, error) {
 	if err := request.Require(c, onHost(name)); err != nil {
 		return hostapi.HostState{}, err
 	}
 	c.IdempotencyKey = "" // further entries would get the result of the first one
-	if renewed, err := r.renewUnchanged(ctx, c, name, in); renewed || err != nil {
+	if renewed, err := s.renewUnchanged(ctx, c, name, in); renewed || err != nil {
 		return hostapi.HostState{Alive: true, Version: in.Version}, err
 	}
 	var removed, last []string
-	claim := func(e *registry.Edit) (err error) {
+	claim := func(e *edit.Edit) (err error) {
 		last, err = claimHost(e, name, in)
 		return err
 	}
 	for {
-		if err := r.editHost(ctx, c, name, claim, request.ApplyAsOwner); err != nil {
+		if err := s.editHost(ctx, c, name, claim, request.ApplyAsOwner); err != nil {
 			return hostapi.HostState{}, err
 		}
 		if len(last) == 0 {
@@ -66,7 +67,7 @@ func (r *Registry) RenewHost(ctx context.Context, c *request.Caller, name string
 		removed = append(removed, last...)
 		removed = removed[:min(len(removed), MaxListedInstances)]
 	}
-	state, err := r.linearizable(ctx, c)
+	state, err := s.store.Linearizable(ctx, c)
 	if err != nil {
 		return hostapi.HostState{}, err
 	}
@@ -74,9 +75,9 @@ func (r *Registry) RenewHost(ctx context.Context, c *request.Caller, name string
 	if err != nil {
 		return hostapi.HostState{}, err
 	}
-	out := hostapi.HostState{Version: state.Version(registry.Scope{NodeID: n.Id}).Index, Removed: removed}
+	out := hostapi.HostState{Version: state.Version(registrystate.Scope{NodeID: n.Id}).Index, Removed: removed}
 	if alive(state, n) || in.Revive {
-		out.Alive, err = renewLease(ctx, c, state, n)
+		out.Alive, err = s.renewLease(ctx, c, state, n)
 	}
 	out.Records = hostRecords(state, n.Id)
 	return out, err
@@ -84,22 +85,22 @@ func (r *Registry) RenewHost(ctx context.Context, c *request.Caller, name string
 
 // renewUnchanged renews the lease if this node's own state has the version that the agent knows.
 // Most renewals end here.
-func (r *Registry) renewUnchanged(ctx context.Context, c *request.Caller, name string, in hostapi.HostRenewal) (bool, error) {
+func (s *Server) renewUnchanged(ctx context.Context, c *request.Caller, name string, in hostapi.HostRenewal) (bool, error) {
 	if in.Version == 0 {
 		return false, nil
 	}
 	// Renewals arrive one by one, and a round of Raft costs far more than an entry. Those that wait
 	// for the same instant share a round. If ctx ends, the next step reports that.
 	_ = sleep.For(ctx, time.Until(time.Now().Truncate(renewalStep).Add(renewalStep)))
-	state, err := r.newest(ctx)
+	state, err := s.store.Newest(ctx)
 	if err != nil {
 		return false, nil //nolint:nilerr // the full renewal waits for the state
 	}
 	n, _ := hostNodeAt(state, name, in.ID, in.Address)
-	if n == nil || state.Version(registry.Scope{NodeID: n.Id}).Index != in.Version || !alive(state, n) {
+	if n == nil || state.Version(registrystate.Scope{NodeID: n.Id}).Index != in.Version || !alive(state, n) {
 		return false, nil
 	}
-	renewed, err := renewLease(ctx, c, state, n)
+	renewed, err := s.renewLease(ctx, c, state, n)
 	if renewed {
 		request.SkipAudit(c) // thousands of idle hosts would fill the audit log
 	}
@@ -109,7 +110,7 @@ func (r *Registry) renewUnchanged(ctx context.Context, c *request.Caller, name s
 // LeaveHost takes a host out of discovery. The leader then ends its sessions and removes it from
 // the registry. LeaveHost does nothing if the node is gone or has another id. It needs write access
 // to the host. Error: host_conflict, if the node has a valid lease at another address.
-func (r *Registry) LeaveHost(ctx context.Context, c *request.Caller, name string, in hostapi.HostLeave) error {
+func (s *Server) LeaveHost(ctx context.Context, c *request.Caller, name string, in hostapi.HostLeave) error {
 	if err := request.Require(c, onHost(name)); err != nil {
 		return err
 	}
@@ -117,7 +118,7 @@ func (r *Registry) LeaveHost(ctx context.Context, c *request.Caller, name string
 		return apierror.BadRequest("a host needs its id and its address to leave")
 	}
 	c.IdempotencyKey = "" // a retry after a conflict would get the result of the first entry
-	leave := func(e *registry.Edit) error {
+	leave := func(e *edit.Edit) error {
 		n, _ := hostNode(e.Before(), name, in.ID)
 		if n == nil {
 			return nil
@@ -128,23 +129,23 @@ func (r *Registry) LeaveHost(ctx context.Context, c *request.Caller, name string
 		e.ReleaseHost(n)
 		return nil
 	}
-	return r.editHost(ctx, c, name, leave, request.ApplyAsOwner)
+	return s.editHost(ctx, c, name, leave, request.ApplyAsOwner)
 }
 
 // editHost is proposeEdit for changes that are only right while the node and the lease of a host
 // stay as fn has seen them. Otherwise an instance could arrive after its host has left, and be
 // healthy for ever.
-func (r *Registry) editHost(ctx context.Context, c *request.Caller, name string, fn editFunc, apply applyFunc) error {
-	var before *registry.State
-	edit := func(e *registry.Edit) error {
+func (s *Server) editHost(ctx context.Context, c *request.Caller, name string, fn EditFunc, apply applyFunc) error {
+	var before *registrystate.State
+	noting := func(e *edit.Edit) error {
 		before = e.Before()
 		return fn(e)
 	}
-	return r.proposeEdit(ctx, c, edit, func(ctx context.Context, c *request.Caller, b *command.Batch) (*command.Result, error) {
+	return s.store.proposeEdit(ctx, c, noting, func(ctx context.Context, backend *request.Backend, c *request.Caller, b *command.Batch) (*command.Result, error) {
 		if n := before.NodeNamed(name); n != nil {
 			b.Expect = append(b.Expect, expectHost(before, n)...)
 		}
-		return apply(ctx, c, b)
+		return apply(ctx, backend, c, b)
 	})
 }
 
@@ -152,10 +153,10 @@ func (r *Registry) editHost(ctx context.Context, c *request.Caller, name string,
 const hostExpectations = 2
 
 // expectHost returns the conditions that a node and the status of its lease are those of state.
-func expectHost(state *registry.State, n *record.Node) []*command.Expect {
+func expectHost(state *registrystate.State, n *record.Node) []*command.Expect {
 	return []*command.Expect{
 		{Node: n.Id, ModifyIndex: n.ModifyIndex},
-		{Node: n.Id, Check: registry.SerfHealth, ModifyIndex: state.NodeCheck(n.Id, registry.SerfHealth).GetModifyIndex()},
+		{Node: n.Id, Check: registrystate.SerfHealth, ModifyIndex: state.NodeCheck(n.Id, registrystate.SerfHealth).GetModifyIndex()},
 	}
 }
 
@@ -164,7 +165,7 @@ func hostConflict(format string, args ...any) error {
 }
 
 // hostNode returns the node that the agent with an id has registered.
-func hostNode(state *registry.State, name, id string) (*record.Node, error) {
+func hostNode(state *registrystate.State, name, id string) (*record.Node, error) {
 	n := state.NodeNamed(name)
 	if n == nil || id == "" || n.Uuid != id || !keys.SameName(n.Name, name) || state.HostLease(n.Id) == nil {
 		return nil, hostConflict("host %q is not registered with the id %.40q: renew its lease without a version", name, id)
@@ -173,7 +174,7 @@ func hostNode(state *registry.State, name, id string) (*record.Node, error) {
 }
 
 // hostNodeAt is hostNode for an agent with an address.
-func hostNodeAt(state *registry.State, name, id, address string) (*record.Node, error) {
+func hostNodeAt(state *registrystate.State, name, id, address string) (*record.Node, error) {
 	n, err := hostNode(state, name, id)
 	if err == nil && n.Address != address {
 		return nil, hostConflict("host %q is not registered with the address %.100q: renew its lease without a version", name, address)
@@ -181,16 +182,16 @@ func hostNodeAt(state *registry.State, name, id, address string) (*record.Node, 
 	return n, err
 }
 
-func alive(state *registry.State, n *record.Node) bool {
+func alive(state *registrystate.State, n *record.Node) bool {
 	return state.HostLease(n.GetId()).GetStatus() == record.Status_PASSING
 }
 
 // renewLease reports false if the node or the status of its lease has changed since state.
-func renewLease(ctx context.Context, c *request.Caller, state *registry.State, n *record.Node) (bool, error) {
-	res, err := request.ApplyAsOwner(ctx, c, &command.Batch{
+func (s *Server) renewLease(ctx context.Context, c *request.Caller, state *registrystate.State, n *record.Node) (bool, error) {
+	res, err := request.ApplyAsOwner(ctx, s.backend, c, &command.Batch{
 		Expect: expectHost(state, n),
 		Parts: []*command.Part{{CheckUpdate: &command.CheckUpdate{
-			Node: n.Id, Id: registry.SerfHealth, Status: record.Status_PASSING, Output: registry.AgentAlive,
+			Node: n.Id, Id: registrystate.SerfHealth, Status: record.Status_PASSING, Output: registrystate.AgentAlive,
 		}}},
 		UseReserve: true,
 	})
@@ -205,7 +206,7 @@ func renewLease(ctx context.Context, c *request.Caller, state *registry.State, n
 // A node that passes to another agent or address first loses the instances that the caller may not
 // write. An agent that has their tokens registers them again. If claimHost has only removed some,
 // it returns their ids and must run again.
-func claimHost(e *registry.Edit, name string, in hostapi.HostRenewal) (removed []string, err error) {
+func claimHost(e *edit.Edit, name string, in hostapi.HostRenewal) (removed []string, err error) {
 	if id, err := uuid.Parse(in.ID); err != nil || id.String() != in.ID || in.Address == "" {
 		return nil, apierror.BadRequest("a host needs an address, and a UUID in lower case as its id")
 	}
@@ -237,19 +238,19 @@ func claimHost(e *registry.Edit, name string, in hostapi.HostRenewal) (removed [
 
 // hostRecords lists a bounded number of records. An agent removes those that it does not have, and
 // then gets further ones.
-func hostRecords(state *registry.State, node string) *hostapi.HostRecords {
+func hostRecords(state *registrystate.State, node string) *hostapi.HostRecords {
 	all := &hostapi.HostRecords{Instances: map[string]string{}, Checks: map[string]string{}}
 	for in := range state.InstancesOn(node) {
-		all.Instances[registry.ServiceID(in.Service)] = registry.InstanceFingerprint(in.Service)
+		all.Instances[registrystate.ServiceID(in.Service)] = hostapi.InstanceFingerprint(in.Service)
 		if len(all.Instances) == MaxListedInstances {
 			break
 		}
 	}
 	for _, check := range state.NodeChecks(node) {
-		if check.Id == registry.SerfHealth {
+		if check.Id == registrystate.SerfHealth {
 			continue
 		}
-		all.Checks[check.Id] = registry.CheckFingerprint(check)
+		all.Checks[check.Id] = hostapi.CheckFingerprint(check)
 		if len(all.Checks) > MaxHostRecords {
 			break
 		}
@@ -274,7 +275,7 @@ type HostChange struct {
 // ChangeHost applies a change of a host agent. A new definition of an instance needs write access
 // to its service. New results of its checks, and all other changes, need write access to the host.
 // So a host cannot pose as a service for which it has no token. Error: host_conflict.
-func (r *Registry) ChangeHost(ctx context.Context, c *request.Caller, name string, in HostChange) error {
+func (s *Server) ChangeHost(ctx context.Context, c *request.Caller, name string, in HostChange) error {
 	checks := in.Instance.GetChecks()
 	if in.Check != nil {
 		checks = []*record.Check{in.Check}
@@ -286,7 +287,7 @@ func (r *Registry) ChangeHost(ctx context.Context, c *request.Caller, name strin
 		check.NodeScoped = true
 		check.Output = command.CutOutput(check.Output)
 	}
-	if err := refuseBuiltInCheck(in.Check.GetId() + in.RemoveCheck); err != nil {
+	if err := RefuseBuiltInCheck(in.Check.GetId() + in.RemoveCheck); err != nil {
 		return err
 	}
 	// A token for the service is authorized part by part, like that of any other client.
@@ -298,18 +299,18 @@ func (r *Registry) ChangeHost(ctx context.Context, c *request.Caller, name strin
 	if err := request.Require(c, required); err != nil {
 		return err
 	}
-	return r.editHost(ctx, c, name, func(e *registry.Edit) error { return changeHost(c, e, name, in) }, apply)
+	return s.editHost(ctx, c, name, func(e *edit.Edit) error { return changeHost(c, e, name, in) }, apply)
 }
 
-// refuseBuiltInCheck protects the lease of a host, which is a check with such an id.
-func refuseBuiltInCheck(id string) error {
+// RefuseBuiltInCheck protects the lease of a host, which is a check with such an id.
+func RefuseBuiltInCheck(id string) error {
 	if record.BuiltInCheck(id) {
 		return apierror.BadRequest("the check id %s is reserved: choose another", id)
 	}
 	return nil
 }
 
-func changeHost(c *request.Caller, e *registry.Edit, name string, in HostChange) error {
+func changeHost(c *request.Caller, e *edit.Edit, name string, in HostChange) error {
 	n, err := hostNode(e.Before(), name, in.ID)
 	switch {
 	case err != nil:
@@ -326,7 +327,7 @@ func changeHost(c *request.Caller, e *registry.Edit, name string, in HostChange)
 	return nil
 }
 
-func setHostCheck(e *registry.Edit, n *record.Node, check *record.Check) error {
+func setHostCheck(e *edit.Edit, n *record.Node, check *record.Check) error {
 	if e.Before().NodeCheck(n.Id, check.Id) == nil {
 		others := 0
 		for range e.Before().NodeChecks(n.Id) {
@@ -340,7 +341,7 @@ func setHostCheck(e *registry.Edit, n *record.Node, check *record.Check) error {
 	return nil
 }
 
-func setHostInstance(c *request.Caller, e *registry.Edit, n *record.Node, in *record.Service, keepTags bool) error {
+func setHostInstance(c *request.Caller, e *edit.Edit, n *record.Node, in *record.Service, keepTags bool) error {
 	// The id of a host is no secret, so another agent may have taken over the node with the same
 	// id. A delayed change of the former agent must not place its instance at the new address.
 	if in.InheritsAddress && in.Address != "" && in.Address != n.Address {
@@ -355,19 +356,10 @@ func setHostInstance(c *request.Caller, e *registry.Edit, n *record.Node, in *re
 	if old := e.Before().LocalInstance(n.Id, s.Id).Service; keepTags && keys.SameName(old.GetName(), s.Name) {
 		s.Tags = old.GetTags()
 	}
-	registry.Place(s, n)
+	registrystate.Place(s, n)
 	newDefinition, err := e.SetHostInstance(s)
 	if err != nil || !newDefinition {
 		return err
 	}
 	return request.Check(c, permission.OnService(s.Name, acl.Write))
-}
-
-// Hosts returns the nodes of host agents, and whether each is alive.
-func (v *View) Hosts(yield func(n *record.Node, alive bool) bool) {
-	for n := range v.Nodes() {
-		if v.state.HostLease(n.Id) != nil && !yield(n, alive(v.state, n)) {
-			return
-		}
-	}
 }

@@ -1,4 +1,4 @@
-package registry
+package catalog
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/registry"
 	"github.com/neogan74/konsul/service/request"
 )
 
@@ -25,16 +26,16 @@ const MaxEventFilter = command.MaxDescriptionLen
 // The filters of e are regular expressions, whose size the caller must have limited. They select
 // the agents once, here. A watcher finds its position by the last event that it has seen, so it
 // would handle old events again if its list changed with later registrations.
-func (r *Registry) FireEvent(ctx context.Context, c *request.Caller, e *record.UserEvent) error {
+func (s *Server) FireEvent(ctx context.Context, c *request.Caller, e *record.UserEvent) error {
 	if err := request.Require(c, permission.OnEvent(e.Name, acl.Write)); err != nil {
 		return err
 	}
-	recipients, err := r.recipientsOf(ctx, c, e)
+	recipients, err := s.recipientsOf(ctx, c, e)
 	if err != nil {
 		return err
 	}
-	e.Id = newID(c, "event")
-	_, err = request.ApplyDerived(ctx, c, command.Type_TYPE_USER_EVENT, &command.UserEvent{
+	e.Id = registry.NewID(c, "event")
+	_, err = request.ApplyDerived(ctx, s.backend, c, command.Type_TYPE_USER_EVENT, &command.UserEvent{
 		Id: e.Id, Name: e.Name, Payload: e.Payload,
 		NodeFilter: e.NodeFilter, ServiceFilter: e.ServiceFilter, TagFilter: e.TagFilter, Recipients: recipients,
 	})
@@ -44,13 +45,13 @@ func (r *Registry) FireEvent(ctx context.Context, c *request.Caller, e *record.U
 // Events returns the user events of the caller's agent, the oldest first, and the index of the
 // read. It omits an event unless the caller may read the events with its name. The records are
 // shared, and must not be changed.
-func (r *Registry) Events(ctx context.Context, c *request.Caller, o request.ReadOptions) ([]*record.UserEvent, uint64, error) {
-	v, _, err := r.backend.Read(ctx, c, o, fsm.Filter{UserEvents: true})
+func (s *Server) Events(ctx context.Context, c *request.Caller, o request.ReadOptions) ([]*record.UserEvent, uint64, error) {
+	v, _, err := s.backend.Read(ctx, c, o, fsm.Filter{UserEvents: true})
 	if err != nil {
 		return nil, 0, err
 	}
 	defer v.Close()
-	all, err := v.UserEvents(&r.events, cmp.Or(c.Host(), r.AgentOf(c)))
+	all, err := v.UserEvents(&s.events, cmp.Or(c.Host(), s.AgentOf(c)))
 	hidden := func(e *record.UserEvent) bool { return !c.Allows(permission.OnEvent(e.Name, acl.Read)) }
 	return slices.DeleteFunc(all, hidden), v.Index(), err
 }

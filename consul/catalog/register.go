@@ -1,4 +1,4 @@
-package registry
+package catalog
 
 import (
 	"context"
@@ -7,9 +7,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/neogan74/konsul/consul/edit"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/registry"
+	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service/apierror"
@@ -40,11 +41,11 @@ const maxMoved = 32
 
 // RegisterInCatalog writes a registration as one entry. Further entries follow if a node with many
 // instances gets a new address. It needs write access to each service that it changes or moves, and
-// checks: write to change the node or its checks. Error: registry.ErrServiceNotFound for the
+// checks: write to change the node or its checks. Error: registrystate.ErrServiceNotFound for the
 // instance of a check.
-func (r *Registry) RegisterInCatalog(ctx context.Context, c *request.Caller, reg Registration) error {
+func (s *Server) RegisterInCatalog(ctx context.Context, c *request.Caller, reg Registration) error {
 	var more bool
-	err := r.store.edit(ctx, c, func(e *registry.Edit) (err error) {
+	err := s.store.Edit(ctx, c, func(e *edit.Edit) (err error) {
 		n := e.Node(reg.Node.Name)
 		if n == nil || !reg.KeepNode {
 			n, more, err = setNode(e, reg.Node, maxMoved)
@@ -55,14 +56,14 @@ func (r *Registry) RegisterInCatalog(ctx context.Context, c *request.Caller, reg
 		if reg.resumesMove(n) {
 			more = e.MoveInstances(n, maxMoved)
 		}
-		return reg.setRecords(c, e, n)
+		return reg.setRecords(c, s.store.NodeID(), e, n)
 	})
 	if err != nil {
 		return err
 	}
 	for more {
 		c.IdempotencyKey = "" // further entries would get the result of the first one
-		err = r.store.edit(ctx, c, func(e *registry.Edit) error {
+		err = s.store.Edit(ctx, c, func(e *edit.Edit) error {
 			more = false
 			if n := e.Node(reg.Node.Name); n != nil && n.Address == reg.Node.Address {
 				more = e.MoveInstances(n, maxMoved)
@@ -85,7 +86,7 @@ func (reg Registration) resumesMove(n *record.Node) bool {
 }
 
 // setNode writes a node, and moves up to limit instances with it. It reports whether more remain.
-func setNode(e *registry.Edit, node *record.Node, limit int) (n *record.Node, more bool, err error) {
+func setNode(e *edit.Edit, node *record.Node, limit int) (n *record.Node, more bool, err error) {
 	before := e.Node(node.Name).GetAddress()
 	n, err = e.SetNode(node)
 	if err != nil || n.Address == before {
@@ -95,9 +96,9 @@ func setNode(e *registry.Edit, node *record.Node, limit int) (n *record.Node, mo
 }
 
 // setRecords writes the instance and the checks.
-func (reg Registration) setRecords(c *request.Caller, e *registry.Edit, n *record.Node) error {
+func (reg Registration) setRecords(c *request.Caller, self string, e *edit.Edit, n *record.Node) error {
 	if reg.Instance != nil {
-		if err := setInstance(c, e, n, reg.Instance); err != nil {
+		if err := setInstance(c, self, e, n, reg.Instance); err != nil {
 			return err
 		}
 	}
@@ -109,22 +110,22 @@ func (reg Registration) setRecords(c *request.Caller, e *registry.Edit, n *recor
 	return nil
 }
 
-func setInstance(c *request.Caller, e *registry.Edit, n *record.Node, instance *record.Service) error {
+func setInstance(c *request.Caller, self string, e *edit.Edit, n *record.Node, instance *record.Service) error {
 	if err := request.Require(c, permission.OnService(instance.Name, acl.Write)); err != nil {
 		return err
 	}
-	s, err := locateInstance(c, e.Before(), n, instance)
+	s, err := locateInstance(c, self, e.Before(), n, instance)
 	if err != nil {
 		return err
 	}
 	return e.SetInstance(s)
 }
 
-func setCheck(e *registry.Edit, n *record.Node, in Check) error {
+func setCheck(e *edit.Edit, n *record.Node, in Check) error {
 	check := proto.CloneOf(in.Check)
 	check.Output = command.CutOutput(check.Output)
 	err := e.SetCheck(n.Id, in.Instance, check)
-	if errors.Is(err, registry.ErrServiceNotFound) {
+	if errors.Is(err, registrystate.ErrServiceNotFound) {
 		return &UnknownInstanceError{Instance: in.Instance, Check: check.Id}
 	}
 	return err
@@ -137,15 +138,15 @@ func (e *UnknownInstanceError) Error() string {
 	return fmt.Sprintf("check %q names the unknown instance %q", e.Check, e.Instance)
 }
 
-func (e *UnknownInstanceError) Unwrap() error { return registry.ErrServiceNotFound }
+func (e *UnknownInstanceError) Unwrap() error { return registrystate.ErrServiceNotFound }
 
 // DeregisterFromCatalog removes an instance from the node with a name, or else a check, by their
 // node-local ids. If both ids are empty it removes the node with its instances and checks, which
 // may take several entries. It succeeds if there is nothing to remove. It needs the permissions of
 // RegisterInCatalog.
-func (r *Registry) DeregisterFromCatalog(ctx context.Context, c *request.Caller, node, instance, check string) error {
+func (s *Server) DeregisterFromCatalog(ctx context.Context, c *request.Caller, node, instance, check string) error {
 	for more := true; more; {
-		err := r.store.edit(ctx, c, func(e *registry.Edit) (err error) {
+		err := s.store.Edit(ctx, c, func(e *edit.Edit) (err error) {
 			more, err = deregister(e, node, instance, check)
 			return err
 		})
@@ -160,7 +161,7 @@ func (r *Registry) DeregisterFromCatalog(ctx context.Context, c *request.Caller,
 // maxRemovedWithNode is how many records fit into one entry beside the removal of their node.
 const maxRemovedWithNode = command.MaxParts - 1
 
-func deregister(e *registry.Edit, node, instance, check string) (more bool, err error) {
+func deregister(e *edit.Edit, node, instance, check string) (more bool, err error) {
 	switch n := e.Node(node); {
 	case n == nil:
 	case instance != "":
@@ -175,16 +176,16 @@ func deregister(e *registry.Edit, node, instance, check string) (more bool, err 
 
 // removeInstance and removeCheck refuse the records that responses derive from a node. These are
 // not stored, so their removal would succeed without an effect.
-func removeInstance(e *registry.Edit, n *record.Node, id string) error {
-	if n.Member && id == registry.MemberService && e.Instance(n.Id, id) == nil {
+func removeInstance(e *edit.Edit, n *record.Node, id string) error {
+	if n.Member && id == registrystate.MemberService && e.Instance(n.Id, id) == nil {
 		return apierror.BadRequest("instance %s is the server %q itself: remove it with konsul cluster leave", id, n.Name)
 	}
 	e.RemoveInstance(n.Id, id)
 	return nil
 }
 
-func removeCheck(e *registry.Edit, n *record.Node, id string) error {
-	if n.IsAgent() && id == registry.SerfHealth && e.Before().NodeCheck(n.Id, id) == nil {
+func removeCheck(e *edit.Edit, n *record.Node, id string) error {
+	if n.IsAgent() && id == registrystate.SerfHealth && e.Before().NodeCheck(n.Id, id) == nil {
 		return apierror.BadRequest("check %s is built into node %q and cannot be deregistered", id, n.Name)
 	}
 	e.RemoveCheck(n.Id, id)

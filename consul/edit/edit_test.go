@@ -1,4 +1,4 @@
-package registry_test
+package edit_test
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/consul/edit"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
 )
@@ -102,33 +103,33 @@ func (o only) CanRead(service string) bool  { return service == string(o) }
 func (o only) CanWrite(service string) bool { return service == string(o) }
 
 func TestEdit(t *testing.T) {
-	type step = func(*registry.Edit) error
+	type step = func(*edit.Edit) error
 	register := func(s *record.Service) step {
-		return func(e *registry.Edit) error { return e.Register(s, registry.IsMaintenance) }
+		return func(e *edit.Edit) error { return e.Register(s, registry.IsMaintenance) }
 	}
 	registerCheck := func(instance string, c *record.Check) step {
-		return func(e *registry.Edit) error { return e.RegisterCheck("a", instance, c) }
+		return func(e *edit.Edit) error { return e.RegisterCheck("a", instance, c) }
 	}
 	setCheck := func(instance string, c *record.Check) step {
-		return func(e *registry.Edit) error { return e.SetCheck("a", instance, c) }
+		return func(e *edit.Edit) error { return e.SetCheck("a", instance, c) }
 	}
 	setNode := func(name string) step {
-		return func(e *registry.Edit) error {
+		return func(e *edit.Edit) error {
 			_, err := e.SetNode(&record.Node{Name: name, Address: "new"})
 			return err
 		}
 	}
 	removeNode := func(name string, limit int) step {
-		return func(e *registry.Edit) error { _, err := e.RemoveNode(name, limit); return err }
+		return func(e *edit.Edit) error { _, err := e.RemoveNode(name, limit); return err }
 	}
 	setHost := func(name string) step {
-		return func(e *registry.Edit) error { e.SetHost(&record.Node{Name: name}, time.Second, 0); return nil }
+		return func(e *edit.Edit) error { e.SetHost(&record.Node{Name: name}, time.Second, 0); return nil }
 	}
 	maintain := func(enable bool) step {
-		return func(e *registry.Edit) error { return e.Maintain("web", "w", registry.Maintenance{Enable: enable}) }
+		return func(e *edit.Edit) error { return e.Maintain("web", "w", registry.Maintenance{Enable: enable}) }
 	}
-	makeUnique := func(e *registry.Edit) error { e.MakeCheckIDsUnique(); return nil }
-	removeOthers := func(e *registry.Edit) error {
+	makeUnique := func(e *edit.Edit) error { e.MakeCheckIDsUnique(); return nil }
+	removeOthers := func(e *edit.Edit) error {
 		e.RemoveCheck("a", "disk")
 		e.RemoveCheck("a", "alive")
 		e.RemoveInstance(shared, "s")
@@ -137,7 +138,7 @@ func TestEdit(t *testing.T) {
 	const web, db, disk, denied = "web/w port=passing", "db/d alive=passing", "a disk=passing", "write access"
 
 	for name, tt := range map[string]struct {
-		caller registry.Permissions // nil = unrestricted
+		caller edit.Permissions // nil = unrestricted
 		steps  []step
 		// removed and added are lines of describe. err is a part of the last step's error.
 		removed, added, err string
@@ -155,7 +156,7 @@ func TestEdit(t *testing.T) {
 		},
 		"maintenance ends": {steps: []step{maintain(true), maintain(false)}},
 		"SetInstance keeps all checks": {
-			steps: []step{func(e *registry.Edit) error { return e.SetInstance(instanceOn("a", "web", "w")) }},
+			steps: []step{func(e *edit.Edit) error { return e.SetInstance(instanceOn("a", "web", "w")) }},
 		},
 		"the id of another node gets a suffix": {
 			steps: []step{register(instanceOn("host", "web", "w"))}, added: "web/w@host",
@@ -225,9 +226,9 @@ func TestEdit(t *testing.T) {
 			state := editedState()
 			before := describe(state)
 			if tt.caller == nil {
-				tt.caller = registry.Unrestricted{}
+				tt.caller = edit.Unrestricted{}
 			}
-			e := registry.NewEdit(state, tt.caller)
+			e := edit.New(state, tt.caller)
 			var err error
 			for _, step := range tt.steps {
 				require.NoError(t, err)

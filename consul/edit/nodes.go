@@ -1,4 +1,4 @@
-package registry
+package edit
 
 import (
 	"slices"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/registry"
 )
 
 // Node returns the node with a name or a UUID; nil if there is none.
@@ -67,7 +68,7 @@ func redirects(old, n *record.Node) bool {
 // It skips the instances that the caller may not write.
 func (e *Edit) MoveInstances(n *record.Node, limit int) (more bool) {
 	moves := func(s *record.Service) bool {
-		return s.GetInheritsAddress() && OwnAddress(s, n) != "" && e.caller.CanWrite(s.Name)
+		return s.GetInheritsAddress() && registry.OwnAddress(s, n) != "" && e.caller.CanWrite(s.Name)
 	}
 	for in := range e.state.InstancesOn(n.Id) {
 		if !moves(in.Service) {
@@ -82,7 +83,7 @@ func (e *Edit) MoveInstances(n *record.Node, limit int) (more bool) {
 	}
 	for _, c := range e.instances {
 		if keys.SameName(c.Node, n.Id) && moves(c.New) {
-			Place(c.New, n)
+			registry.Place(c.New, n)
 		}
 	}
 	return more

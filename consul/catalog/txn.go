@@ -1,16 +1,18 @@
-package registry
+package catalog
 
 import (
 	"context"
 	"errors"
 	"fmt"
 
+	"github.com/neogan74/konsul/consul/edit"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/registry"
+	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/registry"
 	"github.com/neogan74/konsul/service/request"
 )
 
@@ -56,7 +58,7 @@ type OpResult struct {
 func (r *OpResult) Read(v request.View) (node string, instance *record.Service, check *record.Check, err error) {
 	if r.instance != nil {
 		instance, err = v.Instance(r.instance.Name, r.instance.Id)
-		return r.node, instance, registry.LocalCheck(instance, r.check), err
+		return r.node, instance, registrystate.LocalCheck(instance, r.check), err
 	}
 	if r.Kind == CheckRecord {
 		check, err = v.NodeCheck(r.node, r.check)
@@ -66,21 +68,22 @@ func (r *OpResult) Read(v request.View) (node string, instance *record.Service, 
 
 // Txn is the registry's part of a transaction.
 type Txn struct {
-	caller *request.Caller
-	edit   *registry.Edit
+	backend *request.Backend
+	caller  *request.Caller
+	edit    *edit.Edit
 }
 
 // Begin starts a transaction on the current state.
-func (r *Registry) Begin(ctx context.Context, c *request.Caller) (*Txn, error) {
-	e, err := r.beginEdit(ctx, c)
+func (s *Server) Begin(ctx context.Context, c *request.Caller) (*Txn, error) {
+	state, err := s.store.stateForEdit(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	return &Txn{caller: c, edit: e}, nil
+	return &Txn{backend: s.backend, caller: c, edit: edit.New(state, permissionsOf{c})}, nil
 }
 
 // Writes reports whether the operations so far change a record.
-func (t *Txn) Writes() bool { return len(batchOf(t.edit.Changes()).Parts) > 0 }
+func (t *Txn) Writes() bool { return len(registry.BatchOf(t.edit.Changes()).Parts) > 0 }
 
 // Commit is KV.Txn for an entry that also has the changes of the registry. keys has no Else and may
 // be empty. If a record has changed since Begin, or a Compare does not hold, nothing is applied and
@@ -89,11 +92,11 @@ func (t *Txn) Commit(ctx context.Context, keys *command.Txn) (*command.Result, e
 	if err := request.ExpectValues(t.caller, keys); err != nil {
 		return nil, err
 	}
-	b := batchOf(t.edit.Changes())
+	b := registry.BatchOf(t.edit.Changes())
 	if len(keys.Compare)+len(keys.Then) > 0 {
 		b.Parts = append(b.Parts, &command.Part{Txn: keys})
 	}
-	res, err := request.Apply(ctx, t.caller, command.Type_TYPE_BATCH, b)
+	res, err := request.Apply(ctx, t.backend, t.caller, command.Type_TYPE_BATCH, b)
 	last := new(command.Result)
 	if n := len(res.GetParts()); n > 0 {
 		last = res.Parts[n-1]
@@ -192,7 +195,7 @@ func (t *Txn) doOnInstance(op *Op, n *record.Node) (*OpResult, string, error) {
 	case op.deletes():
 		return nil, "", removeInstance(t.edit, n, op.Instance.Id)
 	case op.Writes():
-		if err := setInstance(t.caller, t.edit, n, op.Instance); err != nil {
+		if err := setInstance(t.caller, t.backend.NodeID(), t.edit, n, op.Instance); err != nil {
 			return nil, "", err
 		}
 	}

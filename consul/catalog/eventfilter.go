@@ -1,4 +1,4 @@
-package registry
+package catalog
 
 import (
 	"cmp"
@@ -9,7 +9,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/registry"
+	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/request"
 )
@@ -19,7 +19,7 @@ const eventFilterTimeout = 2 * time.Second
 
 // recipientsOf returns the agents that the filters of an event select. As in Consul, the filters
 // also match services that the caller may not read.
-func (r *Registry) recipientsOf(ctx context.Context, c *request.Caller, e *record.UserEvent) ([]uint64, error) {
+func (s *Server) recipientsOf(ctx context.Context, c *request.Caller, e *record.UserEvent) ([]uint64, error) {
 	if e.TagFilter != "" && e.ServiceFilter == "" {
 		return nil, apierror.BadRequest("a tag filter needs a service filter")
 	}
@@ -30,16 +30,16 @@ func (r *Registry) recipientsOf(ctx context.Context, c *request.Caller, e *recor
 	// holds no state yet.
 	c.Ticket().EndTurn()
 	turn := &fair.Claim{Owner: c.Owner()}
-	if err := r.eventFilters.Wait(ctx, turn); err != nil {
+	if err := s.eventFilters.Wait(ctx, turn); err != nil {
 		return nil, apierror.ErrClientGone
 	}
-	defer r.eventFilters.Release(turn)
+	defer s.eventFilters.Release(turn)
 
 	filter, err := compileEventFilter(e)
 	if err != nil {
 		return nil, err
 	}
-	state, err := r.linearizable(ctx, c)
+	state, err := s.store.Linearizable(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -66,10 +66,10 @@ func compileEventFilter(e *record.UserEvent) (eventFilter, error) {
 }
 
 // recipients returns the selected agents, sorted. The result is incomplete if ctx ends.
-func (f eventFilter) recipients(ctx context.Context, state *registry.State) (all []uint64) {
+func (f eventFilter) recipients(ctx context.Context, state *registrystate.State) (all []uint64) {
 	add := func(n *record.Node, agent string) {
 		if ctx.Err() == nil && f.node.MatchString(n.Name) && f.matchesInstanceOn(ctx, state, n.Id) {
-			all = append(all, registry.Recipient(agent))
+			all = append(all, registrystate.Recipient(agent))
 		}
 	}
 	add(state.Node(record.SharedNode), record.SharedNode) // it has callers before it is in the registry
@@ -84,7 +84,7 @@ func (f eventFilter) recipients(ctx context.Context, state *registry.State) (all
 	return all
 }
 
-func (f eventFilter) matchesInstanceOn(ctx context.Context, state *registry.State, node string) bool {
+func (f eventFilter) matchesInstanceOn(ctx context.Context, state *registrystate.State, node string) bool {
 	if f.service.String() == "" {
 		return true
 	}
@@ -94,7 +94,7 @@ func (f eventFilter) matchesInstanceOn(ctx context.Context, state *registry.Stat
 			break
 		}
 		// Consul documents that the filter is for the name, and applies it to the id.
-		named := f.service.MatchString(in.Name) || f.service.MatchString(registry.ServiceID(in.Service))
+		named := f.service.MatchString(in.Name) || f.service.MatchString(registrystate.ServiceID(in.Service))
 		if named && (f.tag.String() == "" || slices.ContainsFunc(in.Tags, matchesTag)) {
 			return true
 		}

@@ -1,0 +1,252 @@
+package request
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/permission"
+)
+
+// replicatedTokens is the Authority of a node. It decides on the node's copy of the tokens, which
+// can be out of date. A caller's credential is the *acl.State from which its identity comes.
+type replicatedTokens struct{ backend *Backend }
+
+func (a *access) tokens() *acl.State {
+	tokens, _ := a.credential.(*acl.State)
+	return tokens
+}
+
+func (t replicatedTokens) Authorize(ctx context.Context, c *Caller, name []byte) error {
+	b := t.backend
+	p := c.action.Permission
+	switch {
+	case !b.cfg.ACL && !p.ManagesTokens(), b.isLocalSetup(c):
+		c.who = Everyone
+		return nil
+	case p.IsOpen():
+		c.who = Unprivileged
+		c.ticket.SetName(t.KnownName(c))
+		return nil
+	}
+	if err := b.confirmTokens(ctx, c); err != nil {
+		return err
+	}
+	if err := b.node.Readable(); err != nil && !b.mayMonitor(c) {
+		return err // the tokens are part of the missing state, so a refusal could be wrong
+	}
+	if err := Identify(ctx, b, c, c.origin.Secret()); err != nil {
+		return err
+	}
+	return Require(c, p.For(name))
+}
+
+func (t replicatedTokens) Reauthorize(ctx context.Context, c *Caller) error {
+	if c.tokens() != nil {
+		if err := t.backend.confirmTokens(ctx, c); err != nil {
+			return err
+		}
+	}
+	return t.Recheck(c)
+}
+
+func (t replicatedTokens) Recheck(c *Caller) error {
+	if c.tokens() == nil { // the request needs no token
+		return nil
+	}
+	tokens, _ := t.backend.node.ACL()
+	return c.renew(tokens, t.backend.node.ClusterTime())
+}
+
+func (t replicatedTokens) KnownName(c *Caller) string {
+	if !t.backend.cfg.ACL {
+		return ""
+	}
+	secret := c.origin.Secret()
+	if secret == "" {
+		return ""
+	}
+	tokens, _ := t.backend.node.ACL()
+	who, err := tokens.Authenticate(secret, t.backend.node.ClusterTime())
+	if err != nil {
+		return ""
+	}
+	return who.Name()
+}
+
+// Supervise also ends reads when the node stops being readable or loses the leader.
+func (t replicatedTokens) Supervise(ctx context.Context, l *LongRequests) {
+	go l.checkContact(ctx, t.backend)
+	l.review(ctx, t.backend)
+}
+
+// renew checks the required permission again if tokens or policies have changed, or if the token
+// can expire.
+func (a *access) renew(tokens *acl.State, now int64) error {
+	if a.tokens() == tokens && (a.who.Token == nil || a.who.Token.Expires == 0) {
+		return nil
+	}
+	who, err := tokens.Renew(a.who, now)
+	if err != nil {
+		return apierror.ErrUnknownToken
+	}
+	a.credential, a.who = tokens, who
+	return a.required.Check(who)
+}
+
+// Tokens returns the tokens and policies from which the caller's identity comes; nil if the request
+// needs no token.
+func Tokens(c *Caller) *acl.State { return c.tokens() }
+
+// NewestTokens returns the tokens with every acknowledged change, for an operation whose caller has
+// no token yet. It ends the request's turn, so the operation may then wait for other machines.
+func NewestTokens(ctx context.Context, b *Backend, c *Caller) (*acl.State, error) {
+	c.ticket.EndTurn()
+	if err := b.askLeader(ctx, b.cfg.ReadTimeout); err != nil {
+		return nil, err
+	}
+	tokens, _ := b.node.ACL()
+	return tokens, nil
+}
+
+// DNSIdentity returns the identity of a server's DNS clients, which cannot send a token.
+func DNSIdentity(b *Backend) *acl.Identity {
+	if !b.cfg.ACL {
+		return Everyone
+	}
+	tokens, _ := b.node.ACL()
+	return tokens.ForDNS()
+}
+
+// isLocalSetup reports whether the request manages a node that is in no cluster, and comes from the
+// node's machine. Such a node has no tokens yet: they come with the cluster's state.
+func (b *Backend) isLocalSetup(c *Caller) bool {
+	manages := c.action.Permission.AboutProcesses() || (c.action.Local && !c.action.Writes)
+	return manages && b.node.Term() == 0 && c.origin.FromThisMachine()
+}
+
+// mayMonitor reports whether the request reads this node's status, health, metrics or list of
+// backups, or needs Diagnosis, and this node's own tokens allow that. These responses show why a
+// node serves no data.
+func (b *Backend) mayMonitor(c *Caller) bool {
+	p := &c.action.Permission
+	own := p.AboutProcesses() || c.action.Local
+	diagnoses := p.AboutProcesses() && c.action.Local
+	return ((own && p.Level() == acl.Read) || diagnoses) && Authenticate(b, c, c.origin.Secret()) == nil && p.MetBy(c.who)
+}
+
+// Identify finds the token with a secret. A token that this node does not have may be new, so the
+// node catches up with the leader before it refuses the secret.
+func Identify(ctx context.Context, b *Backend, c *Caller, secret string) error {
+	if Authenticate(b, c, secret) == nil {
+		return nil
+	}
+	if err := b.askLeader(ctx, askTimeout); err != nil {
+		return err
+	}
+	return Authenticate(b, c, secret)
+}
+
+// Authenticate finds the token in this node's state.
+func Authenticate(b *Backend, c *Caller, secret string) (err error) {
+	tokens, _ := b.node.ACL()
+	c.credential = tokens
+	c.who, err = tokens.Authenticate(secret, b.node.ClusterTime())
+	if err != nil {
+		return apierror.ErrUnknownToken
+	}
+	return nil
+}
+
+const (
+	// maxStateAge bounds the age of the state that authorizes requests and serves waiting reads.
+	maxStateAge = 10 * time.Second
+	// askTimeout bounds the wait for the leader if a request can continue without its response.
+	askTimeout = 500 * time.Millisecond
+)
+
+// confirmTokens makes sure that this node's tokens and policies are not older than maxStateAge.
+// Without a leader only the requests of readsOwnState are served.
+//
+// A change of the cluster or of this node's files is no command, so the log cannot refuse it. For
+// such a request the node always asks the leader.
+func (b *Backend) confirmTokens(ctx context.Context, c *Caller) error {
+	a := c.action
+	administers := a.Writes && (a.Local || a.Permission.AboutProcesses())
+	if !administers && b.stateAge() < maxStateAge {
+		return nil
+	}
+	if !c.readsOwnState() {
+		return b.askLeader(ctx, b.cfg.ReadTimeout)
+	}
+	if _, _, known := b.node.Leader(); known {
+		_ = b.askLeader(ctx, askTimeout) // without a response, this node's own state decides
+	}
+	return nil
+}
+
+// RequireToken is Require for a permission that needs a token even while tokens are off. It
+// identifies the caller if the route has not.
+func RequireToken(ctx context.Context, b *Backend, c *Caller, p permission.Permission) error {
+	if c.tokens() == nil {
+		if err := b.confirmTokens(ctx, c); err != nil {
+			return err
+		}
+		if err := Identify(ctx, b, c, c.origin.Secret()); err != nil {
+			return err
+		}
+	}
+	return Require(c, p)
+}
+
+// RequireCurrentToken is for a request to a local route that must not rely on old tokens.
+func RequireCurrentToken(ctx context.Context, b *Backend, c *Caller) error {
+	if c.tokens() != nil && b.stateAge() >= maxStateAge {
+		if err := b.askLeader(ctx, b.cfg.ReadTimeout); err != nil {
+			return err
+		}
+	}
+	return Recheck(c)
+}
+
+// readsOwnState reports whether the request is a stale read, or concerns only this node's status or
+// files.
+func (c *Caller) readsOwnState() bool {
+	a := c.action
+	if a.Local {
+		return true
+	}
+	return a.Permission.Level() <= acl.Read && !a.Writes && (a.Permission.AboutProcesses() || c.origin.Stale())
+}
+
+// stateAge returns for how long the leader has not confirmed this node's state.
+func (b *Backend) stateAge() time.Duration {
+	if age, ok := b.confirmed.Since(); ok {
+		return age
+	}
+	return maxStateAge
+}
+
+// askLeader waits until this node has every write that was acknowledged before the call.
+func (b *Backend) askLeader(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	begin := time.Now()
+	v, _, err := b.node.View(ctx, raftstore.ReadOptions{})
+	if errors.Is(err, raftstore.ErrRemoved) {
+		return err // with ErrNoLeader, clients would wait for an election
+	}
+	if err != nil {
+		if !errors.Is(err, raftstore.ErrNoLeader) {
+			err = fmt.Errorf("%w: %w", raftstore.ErrNoLeader, err)
+		}
+		return fmt.Errorf("this node's state may be out of date: %w", err)
+	}
+	v.Close()
+	b.confirmed.Set(begin)
+	return nil
+}
