@@ -33,7 +33,6 @@ import (
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/certs"
 	"github.com/neogan74/konsul/internal/security/expiry"
-	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/registry/checks"
 )
@@ -364,7 +363,12 @@ type results struct{ store *store }
 
 func (r results) NodeID() string { return r.store.node.Id }
 
-func (r results) Apply(_ context.Context, p raftstore.Proposal) (*command.Result, error) {
-	code, _ := r.store.report(p.Command.(*command.CheckUpdate))
+// Connected is always true, because the store takes results without a server.
+func (results) Connected() bool { return true }
+
+func (results) SameMachine(string) bool { return false }
+
+func (r results) Report(_ context.Context, u *command.CheckUpdate) (*command.Result, error) {
+	code, _ := r.store.report(u)
 	return &command.Result{Code: code}, nil
 }

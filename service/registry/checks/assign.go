@@ -1,13 +1,16 @@
 package checks
 
 import (
+	"context"
 	"hash/fnv"
 	"net"
 	"slices"
 
+	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
+	"github.com/neogan74/konsul/raftstore"
 )
 
 // members has the folded ids of the living members. All members derive it from the replicated
@@ -60,7 +63,7 @@ func score(member string, o owner) uint64 {
 // that machine's loopback interface. An instance that sends heartbeats is alive and keeps its
 // status.
 func (t *task) unreachable() (res result, ok bool) {
-	if keys.SameName(t.home.node, t.r.host.NodeID()) || !t.check.OnLoopback() || t.r.sameMachine(t.home.node) {
+	if keys.SameName(t.home.node, t.r.host.NodeID()) || !t.check.OnLoopback() || t.r.host.SameMachine(t.home.node) {
 		return result{}, false
 	}
 	res.output = notChecked + "only node " + t.home.node + " can run this check, and the leader does not reach it"
@@ -70,14 +73,28 @@ func (t *task) unreachable() (res result, ok bool) {
 	return res, true
 }
 
-// sameMachine reports whether a node has the same loopback interface as this one, judging by
+// replica is the Host of a member.
+type replica struct{ Node }
+
+func (r replica) Report(ctx context.Context, u *command.CheckUpdate) (*command.Result, error) {
+	return r.Apply(ctx, raftstore.Own("health check", u))
+}
+
+// Connected reports whether this node has a leader. A node that is cut off from the cluster may
+// also be cut off from healthy targets, and cannot know that its checks have moved.
+func (r replica) Connected() bool {
+	_, _, ok := r.Leader()
+	return ok
+}
+
+// SameMachine reports whether a node has the same loopback interface as this one, judging by
 // their addresses.
-func (r *Runner) sameMachine(node string) bool {
+func (r replica) SameMachine(node string) bool {
 	var mine, other string
-	for _, s := range r.node.Servers() {
+	for _, s := range r.Servers() {
 		host, _, _ := net.SplitHostPort(s.Address)
 		switch keys.Fold(s.ID) {
-		case keys.Fold(r.node.NodeID()):
+		case keys.Fold(r.NodeID()):
 			mine = host
 		case keys.Fold(node):
 			other = host

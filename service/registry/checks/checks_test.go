@@ -72,7 +72,7 @@ func httpCheck(id string, status record.Status) *record.Check {
 
 func newTestRunner(t *testing.T, n *fakeNode, probe func(context.Context, *record.Check) result) *Runner {
 	t.Helper()
-	r := newRunner(n, hclog.NewNullLogger(), 0, probe)
+	r := newRunner(replica{n}, hclog.NewNullLogger(), 0, probe)
 	t.Cleanup(r.Close)
 	return r
 }
@@ -234,7 +234,7 @@ func TestAtMostSoManyAtOnce(t *testing.T) {
 // The bubble fails the test if a goroutine is left.
 func TestCloseLeavesNothingBehind(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		r := newRunner(&fakeNode{}, hclog.NewNullLogger(), 0, func(ctx context.Context, _ *record.Check) result {
+		r := newRunner(replica{&fakeNode{}}, hclog.NewNullLogger(), 0, func(ctx context.Context, _ *record.Check) result {
 			<-ctx.Done() // a service that does not respond
 			return critical("")
 		})

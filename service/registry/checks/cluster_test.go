@@ -51,8 +51,8 @@ func bubbleProbe() func(context.Context, *record.Check) result {
 // runOn runs checks on a node of a cluster until the test ends; they stop before the node does.
 func runOn(t *testing.T, n *raftstoretest.Node) *Runner {
 	t.Helper()
-	r := newRunner(n.Store, hclog.NewNullLogger(), 0, bubbleProbe())
-	r.start()
+	r := newRunner(replica{n.Store}, hclog.NewNullLogger(), 0, bubbleProbe())
+	r.start(n.Store)
 	t.Cleanup(r.Close)
 	return r
 }

@@ -30,10 +30,16 @@ const (
 // shorter.
 const maxSpread = time.Minute
 
+// follower gives a runner the checks in the state of a member.
+type follower struct {
+	*Runner
+	node Node
+}
+
 // follow keeps the tasks in sync with the state until Close. The changes come from a subscription.
 // All checks are assigned again when the living members change, when the state was replaced, or
 // when this runner was too slow for the history.
-func (r *Runner) follow() {
+func (r follower) follow() {
 	for r.node.Ready(r.ctx) != nil {
 		// Before that the node's state may be outdated and contain checks of removed instances.
 		if sleep.For(r.ctx, followPause) != nil {
@@ -64,7 +70,7 @@ var errMembersChanged = errors.New("the living members have changed")
 
 // followOnce assigns all checks, and then follows the changes until an error. Each kind of record
 // has its own goroutine; when one ends, the others are cancelled.
-func (r *Runner) followOnce() error {
+func (r follower) followOnce() error {
 	ctx, cancel := context.WithCancelCause(r.ctx)
 	defer cancel(nil)
 	state, index, err := r.newest()
@@ -83,7 +89,7 @@ func (r *Runner) followOnce() error {
 }
 
 // newest returns this node's newest registry and its index.
-func (r *Runner) newest() (*registry.State, uint64, error) {
+func (r follower) newest() (*registry.State, uint64, error) {
 	v, err := r.node.FSM().Registry().Open()
 	if err != nil {
 		return nil, 0, err
@@ -94,7 +100,7 @@ func (r *Runner) newest() (*registry.State, uint64, error) {
 }
 
 // watchMembers returns errMembersChanged when the living members differ from m.
-func (r *Runner) watchMembers(ctx context.Context, m members, index uint64) error {
+func (r follower) watchMembers(ctx context.Context, m members, index uint64) error {
 	for {
 		if err := r.node.FSM().WaitChange(ctx, index, fsm.Filter{Nodes: true}); err != nil {
 			return err
@@ -112,7 +118,7 @@ func (r *Runner) watchMembers(ctx context.Context, m members, index uint64) erro
 
 // subscribe updates the tasks of each instance or node check that changes. The events only name
 // them: tasks share their records with the registry.
-func (r *Runner) subscribe(ctx context.Context, filter fsm.Filter, index uint64) error {
+func (r follower) subscribe(ctx context.Context, filter fsm.Filter, index uint64) error {
 	sub, err := r.node.FSM().Subscribe(filter, index)
 	if err != nil {
 		return err

@@ -27,13 +27,18 @@ import (
 // Host is the owner of the checks that a runner runs.
 type Host interface {
 	NodeID() string
-	// Apply stores a *command.CheckUpdate.
-	Apply(ctx context.Context, p raftstore.Proposal) (*command.Result, error)
+	// Report stores a result.
+	Report(ctx context.Context, u *command.CheckUpdate) (*command.Result, error)
+	// Connected reports whether results count at the moment. The runner skips its runs otherwise.
+	Connected() bool
+	// SameMachine reports whether another node has the loopback interface of this one.
+	SameMachine(node string) bool
 }
 
 // Node is the part of a member that the runner uses; *raftstore.Store implements it.
 type Node interface {
-	Host
+	NodeID() string
+	Apply(ctx context.Context, p raftstore.Proposal) (*command.Result, error)
 	FSM() *fsm.FSM
 	// Ready returns nil when the node has applied everything that was committed at the time of
 	// the call.
@@ -55,7 +60,6 @@ const (
 // Runner runs checks from Start to Close.
 type Runner struct {
 	host  Host
-	node  Node // nil on a host agent
 	log   hclog.Logger
 	probe func(ctx context.Context, c *record.Check) result
 
@@ -91,9 +95,9 @@ type home struct {
 // each of the three lanes, and is clamped to the range from 64 to 512. Metrics are registered with
 // reg if it is not nil.
 func Start(node Node, log hclog.Logger, slots int, reg prometheus.Registerer) *Runner {
-	r := newRunner(node, log, slots, newProber().run)
+	r := newRunner(replica{node}, log, slots, newProber().run)
 	r.metrics = newMetrics(r, reg)
-	r.start()
+	r.start(node)
 	return r
 }
 
@@ -107,7 +111,7 @@ func StartOnHost(host Host, log hclog.Logger, reg prometheus.Registerer) *Runner
 // Assign makes a runner of StartOnHost run all active checks of a state.
 func (r *Runner) Assign(state *registry.State) { r.assignAll(state, r.members, soon) }
 
-func (r *Runner) start() { r.wg.Go(r.follow) }
+func (r *Runner) start(node Node) { r.wg.Go(follower{r, node}.follow) }
 
 func newRunner(host Host, log hclog.Logger, slots int, probe func(context.Context, *record.Check) result) *Runner {
 	slots = min(max(slots, minSlots), maxSlots)
@@ -122,7 +126,6 @@ func newRunner(host Host, log hclog.Logger, slots int, probe func(context.Contex
 		tasks:   make(map[owner]map[string]*task),
 		members: members{keys.Fold(host.NodeID())},
 	}
-	r.node, _ = host.(Node)
 	r.metrics = newMetrics(r, nil)
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
@@ -200,7 +203,7 @@ func sameCheck(a, b *record.Check) bool {
 func (r *Runner) propose(ctx context.Context, u *command.CheckUpdate) (*command.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, proposalTime)
 	defer cancel()
-	return r.host.Apply(ctx, raftstore.Own("health check", u))
+	return r.host.Report(ctx, u)
 }
 
 func jitter(within time.Duration) time.Duration {

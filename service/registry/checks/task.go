@@ -153,7 +153,7 @@ func (t *task) leaveQuickLane(ctx context.Context) {
 
 // probe runs the check. It returns false if the run was ended early or this node has no leader.
 func (t *task) probe(ctx context.Context) (result, bool) {
-	if !t.r.connected() {
+	if !t.r.host.Connected() {
 		return result{}, false
 	}
 	began := time.Now()
@@ -166,7 +166,7 @@ func (t *task) probe(ctx context.Context) (result, bool) {
 	if !ok {
 		res = t.runWithRetry(ctx)
 	}
-	if ctx.Err() != nil || !t.r.connected() {
+	if ctx.Err() != nil || !t.r.host.Connected() {
 		return result{}, false
 	}
 	t.r.metrics.ran(res.status)
@@ -174,16 +174,6 @@ func (t *task) probe(ctx context.Context) (result, bool) {
 	defer t.r.mu.Unlock()
 	t.slow = time.Since(began) >= min(slowRun, timeout)
 	return res, true
-}
-
-// connected reports whether this node has a leader. A node that is cut off from the cluster may
-// also be cut off from healthy targets, and cannot know that its checks have moved.
-func (r *Runner) connected() bool {
-	if r.node == nil {
-		return true
-	}
-	_, _, ok := r.node.Leader()
-	return ok
 }
 
 // tries is the maximum number of attempts of a run if this process is paused.
