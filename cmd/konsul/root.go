@@ -45,7 +45,8 @@ func rootCommand(p program, notify func()) *cobra.Command {
 		"    --host 0.0.0.0 --http-advertise-addr node1:8500 --raft-bind-addr 0.0.0.0:7000 --raft-advertise-addr node1:7000 \\\n" +
 		"    --tls-cluster-key-file cluster.key\n" +
 		"  KONSUL_LOG_FORMAT=json konsul agent"
-	root.AddCommand(agent, hostAgentCommand(p, notify), healthCommand())
+	root.AddCommand(agent, healthCommand())
+	root.AddCommand(hostAgentCommand(p, notify))
 	root.AddCommand(cli.Commands(version)...)
 	offlineCommands(root, localNode{p.env})
 	root.AddCommand(cli.ACLCommand(func(dataDir string) error { return offline.ResetACL(raftstore.Config{DataDir: dataDir}) }))

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -12,8 +11,6 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/consul/aclrules"
-	"github.com/neogan74/konsul/consul/migrate"
 	"github.com/neogan74/konsul/internal/yamldoc"
 )
 
@@ -68,21 +65,6 @@ func policySet(f *kvFlags) *cobra.Command {
 // maxRules bounds the file that is read; the cluster stores less.
 const maxRules = 1 << 20
 
-// translateRules reads rules in Consul's language, and prints the warnings of their translation.
-func translateRules(cmd *cobra.Command, path, text string) (client.Rules, error) {
-	if path == "-" {
-		path = "standard input"
-	}
-	policy, err := aclrules.Translate(path, text)
-	if err := cmp.Or(err, policy.Mistake); err != nil {
-		return client.Rules{}, err
-	}
-	for _, warning := range policy.Warnings {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s\n", warning)
-	}
-	return migrate.ClientRules(policy.Rules), nil
-}
-
 // readRules reads Consul's rules, or Konsul's in YAML, which is a superset of JSON. An unknown
 // field is an error.
 func readRules(cmd *cobra.Command, path string) (client.Rules, error) {
@@ -94,7 +76,7 @@ func readRules(cmd *cobra.Command, path string) (client.Rules, error) {
 	if len(text) > maxRules { // the rest may have a "deny"
 		return rules, fmt.Errorf("the rules have more than %d bytes: divide them among several policies", maxRules)
 	}
-	if aclrules.Recognize(string(text)) {
+	if isConsulRules(string(text)) {
 		return translateRules(cmd, path, string(text))
 	}
 	form := fmt.Sprintf("%s take {NAME: LEVEL}; %s take a level", strings.Join(namedResources, ", "), strings.Join(plainResources, ", "))

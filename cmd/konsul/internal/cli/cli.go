@@ -37,8 +37,9 @@ var lookupHost = net.DefaultResolver.LookupHost
 func Commands(version string) []*cobra.Command {
 	return []*cobra.Command{
 		kvCommand(), txnCommand(), serviceCommand(), sessionCommand(), lockCommand(), exportCommand(), importCommand(),
-		clusterCommand(), hostCommand(), debugCommand(), benchCommand(),
+		clusterCommand(), debugCommand(), benchCommand(),
 		keygenCommand(), tlsCommand(), versionCommand(version), completionCommand(),
+		hostCommand(),
 	}
 }
 

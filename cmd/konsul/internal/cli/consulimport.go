@@ -31,6 +31,50 @@ type consulImport struct {
 	delete, withACL bool
 }
 
+// addConsulImport lets `konsul import` copy from a running Consul. o has the command's options.
+func addConsulImport(cmd *cobra.Command, f *kvFlags, o *client.ImportOptions) {
+	cmd.Use += " | --from-consul URL"
+	cmd.Short += ", or from a running Consul"
+	cmd.Long += "\n\n" +
+		"With --from-consul, copy the keys, nodes, services and checks of a running\n" +
+		"Consul. See docs/guides/migration.md. The connection to Consul uses these\n" +
+		"variables:\n\n" +
+		"  CONSUL_HTTP_TOKEN_FILE, CONSUL_HTTP_TOKEN, CONSUL_HTTP_SSL, CONSUL_CACERT,\n" +
+		"  CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY, CONSUL_TLS_SERVER_NAME\n\n" +
+		"The report begins with what needs action. It lists the data that is not\n" +
+		"copied, such as locks, sessions, intentions and prepared queries.\n\n" +
+		"If an entry cannot be copied, the import names it, continues, and exits with\n" +
+		"status 1. Examples are a value above 512 KiB, a key that is not UTF-8, and a\n" +
+		"service with a slash in its name. An earlier copy stays, even with --delete. A\n" +
+		"dry run does not find the services and nodes that Konsul would refuse. The\n" +
+		"status is also 1 if Consul's token may read only a part of the data, which\n" +
+		"Consul reports from version 1.11 on.\n\n" +
+		"With --state, later imports keep the keys that you have changed in Konsul. If\n" +
+		"a key has changed on both sides, an explicit --on-conflict decides. Services\n" +
+		"always get Consul's version. A state file belongs to one Consul and one\n" +
+		"cluster, and needs the permission `cluster: read`.\n\n" +
+		"Nodes that have a host agent are not copied, and finding them needs `checks:\n" +
+		"read`. --delete replaces such a node if its lease has expired and its Consul\n" +
+		"agent is alive. It never deletes services on the cluster's servers."
+	cmd.Example += "\n" +
+		"  konsul import --from-consul http://consul:8500 --with-acl --dry-run\n" +
+		"  konsul import --from-consul http://consul:8500 --state copied.json"
+	i := &consulImport{}
+	i.register(cmd)
+	cmd.Args = i.args
+	fromFile := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if i.address == "" {
+			return fromFile(cmd, args)
+		}
+		copying := migrate.Options{Prefix: o.Prefix, DryRun: o.DryRun}
+		if cmd.Flags().Changed("on-conflict") {
+			copying.OnConflict = o.OnConflict
+		}
+		return i.run(cmd, f, copying)
+	}
+}
+
 func (i *consulImport) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&i.address, "from-consul", "", "copy from the Consul that has its API at this address, in place of a FILE")
 	cmd.Flags().StringVar(&i.state, "state", "", "with --from-consul: state file that records the copied keys, so that "+

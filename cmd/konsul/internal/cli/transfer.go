@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/consul/migrate"
 	"github.com/neogan74/konsul/internal/disk/atomicfile"
 )
 
@@ -65,51 +64,24 @@ func importCommand() *cobra.Command {
 	f := &kvFlags{}
 	var o client.ImportOptions
 	var policy string
-	consul := &consulImport{}
 	cmd := &cobra.Command{
-		Use:   "import FILE|- | --from-consul URL",
-		Short: "Read keys and services from JSON, or from a running Consul",
+		Use:   "import FILE|-",
+		Short: "Read keys and services from JSON",
 		Long: "Import a file that `konsul export` or `consul kv export` has written. The\n" +
-			"import is not atomic. If it fails, you can safely repeat it.\n\n" +
-			"With --from-consul, copy the keys, nodes, services and checks of a running\n" +
-			"Consul. See docs/guides/migration.md. The connection to Consul uses these\n" +
-			"variables:\n\n" +
-			"  CONSUL_HTTP_TOKEN_FILE, CONSUL_HTTP_TOKEN, CONSUL_HTTP_SSL, CONSUL_CACERT,\n" +
-			"  CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY, CONSUL_TLS_SERVER_NAME\n\n" +
-			"The report begins with what needs action. It lists the data that is not\n" +
-			"copied, such as locks, sessions, intentions and prepared queries.\n\n" +
-			"If an entry cannot be copied, the import names it, continues, and exits with\n" +
-			"status 1. Examples are a value above 512 KiB, a key that is not UTF-8, and a\n" +
-			"service with a slash in its name. An earlier copy stays, even with --delete. A\n" +
-			"dry run does not find the services and nodes that Konsul would refuse. The\n" +
-			"status is also 1 if Consul's token may read only a part of the data, which\n" +
-			"Consul reports from version 1.11 on.\n\n" +
-			"With --state, later imports keep the keys that you have changed in Konsul. If\n" +
-			"a key has changed on both sides, an explicit --on-conflict decides. Services\n" +
-			"always get Consul's version. A state file belongs to one Consul and one\n" +
-			"cluster, and needs the permission `cluster: read`.\n\n" +
-			"Nodes that have a host agent are not copied, and finding them needs `checks:\n" +
-			"read`. --delete replaces such a node if its lease has expired and its Consul\n" +
-			"agent is alive. It never deletes services on the cluster's servers.",
+			"import is not atomic. If it fails, you can safely repeat it.",
 		Example: "  konsul import data.json\n  konsul import --dry-run --on-conflict fail data.json\n" +
-			"  konsul export --http-addr old:8500 | konsul import -\n  consul kv export | konsul import -\n" +
-			"  konsul import --from-consul http://consul:8500 --with-acl --dry-run\n" +
-			"  konsul import --from-consul http://consul:8500 --state copied.json",
-		Args: consul.args,
-		RunE: func(cmd *cobra.Command, args []string) error {
+			"  konsul export --http-addr old:8500 | konsul import -\n  consul kv export | konsul import -",
+		Args: args(1, 1),
+		PreRunE: func(cmd *cobra.Command, _ []string) error {
 			o.OnConflict = client.Conflict(policy)
 			switch o.OnConflict {
 			case client.Overwrite, client.Skip, client.FailOnConflict:
 			default:
 				return usage(cmd, "--on-conflict %q: it must be overwrite, skip or fail", policy)
 			}
-			if consul.address != "" {
-				copying := migrate.Options{Prefix: o.Prefix, DryRun: o.DryRun}
-				if cmd.Flags().Changed("on-conflict") {
-					copying.OnConflict = o.OnConflict
-				}
-				return consul.run(cmd, f, copying)
-			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
 			in, total, err := openInput(cmd, args[0])
 			if err != nil {
 				return explain("import "+args[0], err)
@@ -134,7 +106,7 @@ func importCommand() *cobra.Command {
 		},
 	}
 	f.register(cmd, adminTimeout)
-	consul.register(cmd)
+	addConsulImport(cmd, f, &o)
 	cmd.Flags().BoolVar(&f.json, "json", false, "print JSON")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false,
 		"change nothing, and check everything except the registry's quota")

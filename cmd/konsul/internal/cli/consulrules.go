@@ -1,0 +1,30 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/consul/aclrules"
+	"github.com/neogan74/konsul/consul/migrate"
+)
+
+// isConsulRules reports whether rules are meant to be in Consul's language.
+func isConsulRules(text string) bool { return aclrules.Recognize(text) }
+
+// translateRules reads rules in Consul's language, and prints the warnings of their translation.
+func translateRules(cmd *cobra.Command, path, text string) (client.Rules, error) {
+	if path == "-" {
+		path = "standard input"
+	}
+	policy, err := aclrules.Translate(path, text)
+	if err := cmp.Or(err, policy.Mistake); err != nil {
+		return client.Rules{}, err
+	}
+	for _, warning := range policy.Warnings {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s\n", warning)
+	}
+	return migrate.ClientRules(policy.Rules), nil
+}
