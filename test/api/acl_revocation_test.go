@@ -274,7 +274,7 @@ func TestNothingIsLeftOfLongRequests(t *testing.T) {
 		reviews := func() (n int) {
 			all := make([]byte, 4<<20)
 			for stack := range strings.SplitSeq(string(all[:runtime.Stack(all, true)]), "\n\n") {
-				if strings.Contains(stack, "synctest bubble") && strings.Contains(stack, "(*longRequests).run(") {
+				if strings.Contains(stack, "synctest bubble") && strings.Contains(stack, "(*LongRequests).review(") {
 					n++
 				}
 			}
