@@ -14,7 +14,7 @@
 //   - edit has the rules for changing records by node-local ids.
 //   - aclrules translates the rules of Consul's policies.
 //   - forward passes requests from a host agent on to the servers.
-//   - hostapi has the requests of a host agent itself. This package has the servers' routes for them.
+//   - hostapi has the requests of a host agent itself; [HostRoutes] serves them.
 //
 // This package is not meant for other modules: its API may change in any release.
 package consul

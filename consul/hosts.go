@@ -26,8 +26,8 @@ type hostHandlers struct {
 	dnsDomain  string
 }
 
-// HostRoutes returns the routes below /hosts, which a server adds to its native API for host agents.
-// They tell each agent the datacenter and the DNS domain.
+// HostRoutes returns the routes below /hosts, which a server adds to its native API for host
+// agents. They tell each agent the datacenter and the DNS domain.
 func HostRoutes(svc *service.Service, datacenter, dnsDomain string) []api.Route {
 	h := hostHandlers{catalog.NewServer(svc), datacenter, dnsDomain}
 	return []api.Route{

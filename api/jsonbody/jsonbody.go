@@ -3,6 +3,8 @@
 // Requests are strict, because a misspelt or empty cas must not become an unconditional write.
 // Names are case-sensitive. Unknown and repeated names, null, invalid UTF-8 and lone surrogates are
 // errors.
+//
+// This package is not meant for other modules: its API may change in any release.
 package jsonbody
 
 import (

@@ -36,9 +36,9 @@ type Store interface {
 	Report(ctx context.Context, c *request.Caller, u *command.CheckUpdate) error
 }
 
-// Agent has the operations of /v1/agent. They work on the instances and checks of AgentOf, by their node-local
-// ids. They need write access to each service that they change, and checks: write for a check of
-// the node and for a check that cannot be confined.
+// Agent has the operations of /v1/agent. They work on the instances and checks of AgentOf, by their
+// node-local ids. They need write access to each service that they change, and checks: write for a
+// check of the node and for a check that cannot be confined.
 type Agent struct {
 	store Store
 	log   hclog.Logger

@@ -38,7 +38,7 @@ func (p permissionsOf) CanRead(service string) bool {
 
 func (p permissionsOf) CanWrite(service string) bool { return registry.OwnsChecks(p.c, service) }
 
-// editError turns an error of a edit.Edit into the one for the client. It returns all other
+// editError turns an error of an edit.Edit into the one for the client. It returns all other
 // errors, and nil, unchanged.
 func editError(c *request.Caller, err error) error {
 	if invalid, ok := errors.AsType[*edit.InvalidError](err); ok {

@@ -87,8 +87,8 @@ func (h hostRecords) write(c *request.Caller, save func() error) error {
 	return err
 }
 
-// checkedChanges runs fn and returns its changes. It refuses the changes that a server would refuse,
-// because the agent could never copy them to the servers.
+// checkedChanges runs fn and returns its changes. It refuses the changes that a server would
+// refuse, because the agent could never copy them to the servers.
 func checkedChanges(c *request.Caller, state *registrystate.State, fn catalog.EditFunc) (registrystate.Changes, error) {
 	e, err := catalog.RunEdit(c, state, fn)
 	if err != nil {

@@ -1,7 +1,7 @@
 // Package registry reads services, checks, nodes and sessions as clients see them. A State has the
-// first three in memory, a Follower keeps it up to date, and an Edit has the rules for changing
-// them; see DESIGN.md. The package has the only definition of health (health.go). A record expires
-// when a tick removes it. Until then every view has it, regardless of the time.
+// first three in memory, and a Follower keeps it up to date; see DESIGN.md. The package has the
+// only definition of health (health.go). A record expires when a tick removes it. Until then every
+// view has it, regardless of the time.
 package registry
 
 import (

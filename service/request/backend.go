@@ -1,6 +1,7 @@
 // Package request has the steps that all operations share: it authorizes a caller, proposes its
-// commands, opens its views, supervises its waits, and writes its line of the audit log. A step that
-// uses the log or the engine takes a [Backend]. The others need only the [Gate] of their caller.
+// commands, opens its views, supervises its waits, and writes its line of the audit log. A step
+// that uses the log or the engine takes a [Backend]. The others need only the [Gate] of their
+// caller.
 //
 // Surfaces must not import this package, but they hold a [Caller] and a Backend, and can call their
 // methods. So each step that needs trust is a function: a surface cannot propose a command, change

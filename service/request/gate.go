@@ -47,8 +47,8 @@ type Gate struct {
 	drain    context.CancelFunc
 }
 
-// NewGate returns a gate. clock returns the time in which TTLs count, in nanoseconds. NewGate starts
-// no goroutine.
+// NewGate returns a gate. clock returns the time in which TTLs count, in nanoseconds. NewGate
+// starts no goroutine.
 func NewGate(cfg Config, authority Authority, clock func() int64) *Gate {
 	cfg.WriteTimeout = cmp.Or(cfg.WriteTimeout, 10*time.Second)
 	cfg.ReadTimeout = cmp.Or(cfg.ReadTimeout, 10*time.Second)
