@@ -5,24 +5,22 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/neogan74/konsul/api"
-	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/service"
 )
 
-// Member is a member with the native API and /v1.
+// Member is the API of a member, and its node.
 type Member struct {
 	*Server
 	Node *Local
 }
 
-// StartMember serves a Local that has the record of a member.
-func StartMember(t *testing.T, cfg service.Config) *Member {
+// StartMember serves a Local that has the record of a member, with surfaces beside the native one.
+func StartMember(t *testing.T, cfg service.Config, surfaces ...Surface) *Member {
 	t.Helper()
 	s := &Member{Node: NewLocal(t)}
-	s.Server = Start(t, Config{Service: cfg, Surfaces: []Surface{V1}}, s.Node, nil)
+	s.Server = Start(t, Config{Service: cfg, Surfaces: surfaces}, s.Node, nil)
 	s.SetLost(false)
 	return s
 }
@@ -39,6 +37,3 @@ func (s *Member) PutAll(requests []string, header ...string) {
 		s.Do(http.MethodPut, target, body, header...).Want(200)
 	}
 }
-
-// V1 is the Surface of Consul's API, with the default configuration.
-func V1(svc *service.Service) api.Surface { return v1.Surface(svc, v1.Config{}) }

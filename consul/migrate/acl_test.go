@@ -15,10 +15,12 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/consul/aclrules"
 	"github.com/neogan74/konsul/consul/migrate"
+	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
@@ -89,7 +91,8 @@ type aclMove struct {
 func withACLs(t *testing.T, test func(t *testing.T, m *aclMove)) {
 	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
-		s := apitest.StartMember(t, service.Config{ACL: true, ConsulRules: aclrules.Language{}})
+		surface := func(svc *service.Service) api.Surface { return v1.Surface(svc, v1.Config{}) }
+		s := apitest.StartMember(t, service.Config{ACL: true, ConsulRules: aclrules.Language{}}, surface)
 		secret, _ := s.Node.Token(t, `{"acl":"write"}`, 0)
 		to, err := client.New(client.Config{Addresses: []string{s.HTTP.URL}, HTTPClient: s.HTTP.Client(), Token: secret})
 		require.NoError(t, err)

@@ -12,20 +12,21 @@ import (
 	"github.com/neogan74/konsul/internal/security/login/logintest"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/test/api/surfacetest"
 )
 
 func TestADeniedNameIsShutOutAlone(t *testing.T) {
 	t.Parallel()
-	s, issuer := startManaged(t, service.Config{}), logintest.New()
+	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
 	deny := func(names ...string) *apitest.Response {
 		rule := issuer.Rule("app")
 		rule.DeniedNames = names
-		return s.setRule("ci", rule)
+		return setRule(s, "ci", rule)
 	}
 	deny().Want(200)
 	stolen := issuer.JWT("shop", nil)
-	thief := headerOfToken(s.login("ci", stolen))
-	other := headerOfToken(s.login("ci", issuer.JWT("shop-2", nil)))
+	thief := surfacetest.HeaderOfToken(logIn(s, "ci", stolen))
+	other := surfacetest.HeaderOfToken(logIn(s, "ci", issuer.JWT("shop-2", nil)))
 
 	for _, name := range []string{"shop", "cd/shop", "ci/", "ci/shop ", ""} {
 		deny(name).Want(400, "bad_request")
@@ -41,23 +42,23 @@ func TestADeniedNameIsShutOutAlone(t *testing.T) {
 	index := deny("ci/shop", "ci/mail").Want(200).Uint("modify_index")
 	require.Equal(t, index, deny("ci/mail", "ci/shop").Want(200).Uint("modify_index"), "another order is no change")
 	s.Put("/kv/a", "1", thief...).Want(401)
-	require.Contains(t, s.login("ci", stolen).Want(401, "unauthenticated").String("error"), "denied_names")
-	s.login("ci", issuer.JWT("shop-2", nil)).Want(201)
+	require.Contains(t, logIn(s, "ci", stolen).Want(401, "unauthenticated").String("error"), "denied_names")
+	logIn(s, "ci", issuer.JWT("shop-2", nil)).Want(201)
 
 	deny().Want(200)
-	s.login("ci", stolen).Want(201)
+	logIn(s, "ci", stolen).Want(201)
 	s.Put("/kv/a", "1", thief...).Want(401)
 	s.Put("/kv/a", "1", other...).Want(200)
 }
 
 func TestOnlyAnOperatorEndsLockDelays(t *testing.T) {
 	t.Parallel()
-	s := startManaged(t, service.Config{})
+	s := surfacetest.StartManaged(t, service.Config{})
 	as := func(rules string) []string {
 		secret, _ := s.Node.Token(t, rules, 0)
 		return []string{"X-Konsul-Token", secret}
 	}
-	shop, operator := s.token("shop"), as(`{"sessions":"write","cluster":"write"}`)
+	shop, operator := s.Token("shop"), as(`{"sessions":"write","cluster":"write"}`)
 	lost := s.Post("/sessions", `{"lock_delay":"1h"}`, shop...).Want(201).String("id")
 	next := s.Post("/sessions", "{}", shop...).Want(201).String("id")
 	for _, key := range []string{"a", "a/1", "a/2", "b"} {

@@ -17,69 +17,47 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/login/logintest"
 	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/test/api/surfacetest"
 )
 
-// managed is a node that requires tokens, with the policy "app" and the header of its first token.
-type managed struct {
-	*apitest.Member
-	root []string
-}
-
-func startManaged(t *testing.T, cfg service.Config) managed {
-	t.Helper()
-	cfg.ACL = true
-	s := apitest.StartMember(t, cfg)
-	s.Node.SetPolicy(t, "app", `{"keys":{"":"write"},"sessions":"write"}`)
-	return managed{s, headerOfToken(s.Post("/acl/bootstrap", ""))}
-}
-
-func headerOfToken(created *apitest.Response) []string {
-	return []string{"X-Konsul-Token", created.Want(201).String("secret")}
-}
-
-// token creates a token with the policy "app", and returns its header.
-func (s managed) token(name string) []string {
-	return headerOfToken(s.Post("/acl/tokens", `{"name":"`+name+`","policies":["app"]}`, s.root...))
-}
-
-func (s managed) setRule(name string, rule wire.LoginRule) *apitest.Response {
+func setRule(s surfacetest.Managed, name string, rule wire.LoginRule) *apitest.Response {
 	body, _ := json.Marshal(rule)
-	return s.PutJSON("/acl/login-rules/"+name, string(body), s.root...)
+	return s.PutJSON("/acl/login-rules/"+name, string(body), s.Root...)
 }
 
-func (s managed) login(rule, jwt string) *apitest.Response {
+func logIn(s surfacetest.Managed, rule, jwt string) *apitest.Response {
 	body, _ := json.Marshal(wire.LoginRequest{Rule: rule, JWT: jwt})
 	return s.Post("/acl/login", string(body))
 }
 
 func TestALoginGivesAnOrdinaryTokenThatExpires(t *testing.T) {
 	t.Parallel()
-	s, issuer := startManaged(t, service.Config{}), logintest.New()
-	s.setRule("ci", issuer.Rule("app")).Want(200)
-	token := headerOfToken(s.login("ci", issuer.JWT("acme/config", nil)+"\n"))
+	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
+	setRule(s, "ci", issuer.Rule("app")).Want(200)
+	token := surfacetest.HeaderOfToken(logIn(s, "ci", issuer.JWT("acme/config", nil)+"\n"))
 	s.Put("/kv/a", "1", token...).Want(200)
 	s.Get("/acl/tokens", token...).Want(403)
 	s.Node.Advance(time.Hour)
 	s.Get("/kv/a", token...).Want(401)
-	require.Equal(t, "ci/acme/config", s.Get("/kv/a", s.root...).String("author"))
+	require.Equal(t, "ci/acme/config", s.Get("/kv/a", s.Root...).String("author"))
 }
 
 func TestTheAuditLineOfALoginIdentifiesThePodOrTheRun(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "audit.log")
-	log := openAudit(path, true)
+	log := surfacetest.OpenAudit(path, true)
 	t.Cleanup(log.Close)
-	s, issuer := startManaged(t, service.Config{Audit: log}), logintest.New()
-	s.setRule("ci", issuer.Rule("app")).Want(200)
+	s, issuer := surfacetest.StartManaged(t, service.Config{Audit: log}), logintest.New()
+	setRule(s, "ci", issuer.Rule("app")).Want(200)
 	long := strings.Repeat("j", 5000) // this grant needs a line of its own
 	for _, claims := range []map[string]any{
 		{"kubernetes.io": map[string]any{"pod": map[string]any{"name": "shop-0", "uid": "u1"}}},
 		{"run_id": 9007199254740993, "run_attempt": "2", "phone_number": "private"},
 		{"jti": long},
 	} {
-		s.login("ci", issuer.JWT("shop", claims)).Want(201)
+		logIn(s, "ci", issuer.JWT("shop", claims)).Want(201)
 	}
-	_, text := auditLines(t, path, 6)
+	_, text := surfacetest.AuditLines(t, path, 6)
 	require.Contains(t, text, `"grant":{"claims":{"/kubernetes.io/pod/name":"shop-0","/kubernetes.io/pod/uid":"u1","exp":"`)
 	require.Contains(t, text, `"run_attempt":"2","run_id":"9007199254740993"`)
 	require.Contains(t, text, `"jti":"`+long)
@@ -88,8 +66,8 @@ func TestTheAuditLineOfALoginIdentifiesThePodOrTheRun(t *testing.T) {
 
 func TestForgedExpiredAndForeignJWTsAreRefused(t *testing.T) {
 	t.Parallel()
-	s, issuer := startManaged(t, service.Config{}), logintest.New()
-	s.setRule("ci", issuer.Rule("app")).Want(200)
+	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
+	setRule(s, "ci", issuer.Rule("app")).Want(200)
 	with := func(claim string, value any) string { return issuer.JWT("a", map[string]any{claim: value}) }
 	encode := func(text string) string { return base64.RawURLEncoding.EncodeToString([]byte(text)) }
 	valid := strings.Split(issuer.JWT("a", nil), ".")
@@ -124,31 +102,31 @@ func TestForgedExpiredAndForeignJWTsAreRefused(t *testing.T) {
 		{"a line break in the name", with("sub", "a\nb"), "printable"},
 		{"a long name", with("sub", strings.Repeat("a", 254)), "256"},
 	} {
-		require.Contains(t, s.login("ci", c.jwt).Want(401, "unauthenticated").String("error"), c.reason, c.name)
+		require.Contains(t, logIn(s, "ci", c.jwt).Want(401, "unauthenticated").String("error"), c.reason, c.name)
 	}
-	s.login("other", issuer.JWT("a", nil)).Want(401, "unauthenticated")
-	s.login("ci", with("filler", strings.Repeat("a", 16<<10))).Want(413, "too_large")
+	logIn(s, "other", issuer.JWT("a", nil)).Want(401, "unauthenticated")
+	logIn(s, "ci", with("filler", strings.Repeat("a", 16<<10))).Want(413, "too_large")
 	require.Equal(t, before, s.Node.Published(), "a refused JWT has reached the log")
-	s.login("ci", strings.Join(valid, ".")).Want(201)
-	s.login("ci", with("filler", strings.Repeat("a", 11<<10))).Want(201)
+	logIn(s, "ci", strings.Join(valid, ".")).Want(201)
+	logIn(s, "ci", with("filler", strings.Repeat("a", 11<<10))).Want(201)
 }
 
 func TestOnlyATokenFromALoginRevokesItself(t *testing.T) {
 	t.Parallel()
-	s, issuer := startManaged(t, service.Config{}), logintest.New()
-	for _, token := range [][]string{s.token("fleet"), s.root} {
+	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
+	for _, token := range [][]string{s.Token("fleet"), s.Root} {
 		s.Delete("/acl/self", token...).Want(403, "forbidden")
 		s.Get("/acl/self", token...).Want(200)
 	}
-	s.setRule("ci", issuer.Rule("app")).Want(200)
-	token := headerOfToken(s.login("ci", issuer.JWT("a", nil)))
+	setRule(s, "ci", issuer.Rule("app")).Want(200)
+	token := surfacetest.HeaderOfToken(logIn(s, "ci", issuer.JWT("a", nil)))
 	s.Delete("/acl/self", token...).Want(200)
 	s.Get("/acl/self", token...).Want(401)
 }
 
 func TestUnsafeLoginRulesAreRefused(t *testing.T) {
 	t.Parallel()
-	s, issuer := startManaged(t, service.Config{}), logintest.New()
+	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
 	for reason, change := range map[string]func(*wire.LoginRule){
 		"issuer is missing":    func(r *wire.LoginRule) { r.Issuer = "" },
 		"audience is missing":  func(r *wire.LoginRule) { r.Audience = "" },
@@ -164,92 +142,92 @@ func TestUnsafeLoginRulesAreRefused(t *testing.T) {
 	} {
 		rule := issuer.Rule("app")
 		change(&rule)
-		require.Contains(t, s.setRule("ci", rule).Want(400, "bad_request").String("error"), reason)
+		require.Contains(t, setRule(s, "ci", rule).Want(400, "bad_request").String("error"), reason)
 	}
-	s.setRule("ci", issuer.Rule("missing")).Want(404, "policy_not_found")
-	require.JSONEq(t, `{"rules":[]}`, string(s.Get("/acl/login-rules", s.root...).Body))
+	setRule(s, "ci", issuer.Rule("missing")).Want(404, "policy_not_found")
+	require.JSONEq(t, `{"rules":[]}`, string(s.Get("/acl/login-rules", s.Root...).Body))
 }
 
 func TestALoginCannotGetTheNameOfAnotherCaller(t *testing.T) {
 	t.Parallel()
-	s, issuer := startManaged(t, service.Config{}), logintest.New()
-	s.setRule("a", issuer.Rule("app")).Want(200)
-	s.setRule("b", issuer.Rule("app")).Want(200)
-	for _, owner := range [][]string{s.token("shop"), headerOfToken(s.login("a", issuer.JWT("shop", nil)))} {
+	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
+	setRule(s, "a", issuer.Rule("app")).Want(200)
+	setRule(s, "b", issuer.Rule("app")).Want(200)
+	for _, owner := range [][]string{s.Token("shop"), surfacetest.HeaderOfToken(logIn(s, "a", issuer.JWT("shop", nil)))} {
 		session := s.Post("/sessions", "", owner...).Want(201).String("id")
 		for _, subject := range []string{"shop", "a/shop", "../a/shop"} {
-			s.Delete("/sessions/"+session, headerOfToken(s.login("b", issuer.JWT(subject, nil)))...).Want(403)
+			s.Delete("/sessions/"+session, surfacetest.HeaderOfToken(logIn(s, "b", issuer.JWT(subject, nil)))...).Want(403)
 		}
 	}
-	s.setRule("konsul", issuer.Rule("app")).Want(400)
+	setRule(s, "konsul", issuer.Rule("app")).Want(400)
 	for _, name := range []string{"a/shop", "konsul/expiry", "shop ", `a\u202eb`} {
-		s.Post("/acl/tokens", `{"name":"`+name+`"}`, s.root...).Want(400)
+		s.Post("/acl/tokens", `{"name":"`+name+`"}`, s.Root...).Want(400)
 	}
 }
 
 func TestAChangeOfALoginRuleRevokesItsTokens(t *testing.T) {
 	t.Parallel()
-	s, issuer := startManaged(t, service.Config{}), logintest.New()
-	index := s.setRule("ci", issuer.Rule("app", "read-only")).Want(200).Uint("modify_index")
-	s.setRule("ci2", issuer.Rule("app")).Want(200)
-	require.Contains(t, s.Delete("/acl/policies/app", s.root...).Want(409, "policy_in_use").String("error"), "login rule ci")
+	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
+	index := setRule(s, "ci", issuer.Rule("app", "read-only")).Want(200).Uint("modify_index")
+	setRule(s, "ci2", issuer.Rule("app")).Want(200)
+	require.Contains(t, s.Delete("/acl/policies/app", s.Root...).Want(409, "policy_in_use").String("error"), "login rule ci")
 	jwt := issuer.JWT("a", nil)
-	token, other := headerOfToken(s.login("ci", jwt)), headerOfToken(s.login("ci2", jwt))
-	require.Equal(t, index, s.setRule("ci", issuer.Rule("read-only", "app")).Uint("modify_index"))
+	token, other := surfacetest.HeaderOfToken(logIn(s, "ci", jwt)), surfacetest.HeaderOfToken(logIn(s, "ci2", jwt))
+	require.Equal(t, index, setRule(s, "ci", issuer.Rule("read-only", "app")).Uint("modify_index"))
 	s.Get("/acl/self", token...).Want(200)
 
-	s.setRule("ci", issuer.Rule("app")).Want(200)
+	setRule(s, "ci", issuer.Rule("app")).Want(200)
 	s.Get("/acl/self", token...).Want(401)
-	token = headerOfToken(s.login("ci", jwt))
-	s.Delete("/acl/login-rules/ci", s.root...).Want(200)
+	token = surfacetest.HeaderOfToken(logIn(s, "ci", jwt))
+	s.Delete("/acl/login-rules/ci", s.Root...).Want(200)
 	s.Get("/acl/self", token...).Want(401)
-	s.login("ci", jwt).Want(401)
-	s.Delete("/acl/login-rules/ci", s.root...).Want(404, "login_rule_not_found")
+	logIn(s, "ci", jwt).Want(401)
+	s.Delete("/acl/login-rules/ci", s.Root...).Want(404, "login_rule_not_found")
 	s.Get("/acl/self", other...).Want(200)
 }
 
 func TestAPodInARestartLoopHarmsNoOtherPod(t *testing.T) {
 	t.Parallel()
-	s, issuer := startManaged(t, service.Config{}), logintest.New()
-	s.setRule("pods", issuer.Rule("app")).Want(200)
-	healthy := headerOfToken(s.login("pods", issuer.JWT("shop", nil)))
+	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
+	setRule(s, "pods", issuer.Rule("app")).Want(200)
+	healthy := surfacetest.HeaderOfToken(logIn(s, "pods", issuer.JWT("shop", nil)))
 	looping := issuer.JWT("shop", nil)
 	for range 50 {
-		s.Get("/acl/self", headerOfToken(s.login("pods", looping))...).Want(200)
+		s.Get("/acl/self", surfacetest.HeaderOfToken(logIn(s, "pods", looping))...).Want(200)
 	}
 	s.Get("/acl/self", healthy...).Want(200)
-	require.Len(t, s.Get("/acl/tokens", s.root...).Object()["tokens"], 2+32)
+	require.Len(t, s.Get("/acl/tokens", s.Root...).Object()["tokens"], 2+32)
 }
 
 // The tests with discovery are not parallel, because a fetch has a timeout in real time.
 func TestAnUnreachableIssuerEndsNoToken(t *testing.T) {
-	s, issuer := startManaged(t, service.Config{}), logintest.Start(t)
-	s.setRule("ci", issuer.Rule("app")).Want(200)
-	token := headerOfToken(s.login("ci", issuer.JWT("a", nil)))
+	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.Start(t)
+	setRule(s, "ci", issuer.Rule("app")).Want(200)
+	token := surfacetest.HeaderOfToken(logIn(s, "ci", issuer.JWT("a", nil)))
 	issuer.Down.Store(true)
-	s.login("ci", issuer.JWT("a", nil)).Want(201)
+	logIn(s, "ci", issuer.JWT("a", nil)).Want(201)
 	issuer.Rotate()
-	refusal := s.login("ci", issuer.JWT("a", nil)).Want(503, "issuer_unavailable")
+	refusal := logIn(s, "ci", issuer.JWT("a", nil)).Want(503, "issuer_unavailable")
 	require.Contains(t, refusal.String("error"), "openid-configuration: status 503")
 	s.Put("/kv/a", "1", token...).Want(200)
 	issuer.Down.Store(false)
-	s.login("ci", issuer.JWT("a", nil)).Want(201)
+	logIn(s, "ci", issuer.JWT("a", nil)).Want(201)
 }
 
 func TestAnIssuerThatHangsHoldsUpNoOtherRule(t *testing.T) {
-	s, issuer := startManaged(t, service.Config{}), logintest.New()
+	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer silent.Close()
 	rule := issuer.Rule("app")
-	s.setRule("other", rule).Want(200)
+	setRule(s, "other", rule).Want(200)
 	rule.Issuer, rule.Keys = "https://"+silent.Addr().String(), ""
-	s.setRule("hangs", rule).Want(200)
+	setRule(s, "hangs", rule).Want(200)
 	waiting := make(chan *apitest.Response, 1)
-	go func() { waiting <- s.login("hangs", issuer.JWT("a", nil)) }()
+	go func() { waiting <- logIn(s, "hangs", issuer.JWT("a", nil)) }()
 	fetch, err := silent.Accept()
 	require.NoError(t, err)
-	s.login("other", issuer.JWT("a", nil)).Want(201)
+	logIn(s, "other", issuer.JWT("a", nil)).Want(201)
 	fetch.Close()
 	require.NotContains(t, (<-waiting).Want(503).String("error"), "deadline")
 }
@@ -258,12 +236,12 @@ func TestAnIssuerThatHangsHoldsUpNoOtherRule(t *testing.T) {
 func BenchmarkLogin(b *testing.B) {
 	l, issuer := apitest.NewLocal(b), logintest.New()
 	server := apitest.Start(b, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
-	s := managed{&apitest.Member{Server: server}, headerOfToken(server.Post("/acl/bootstrap", ""))}
-	s.setRule("pods", issuer.Rule("read-only")).Want(200)
+	s := surfacetest.Managed{Member: &apitest.Member{Server: server}, Root: surfacetest.HeaderOfToken(server.Post("/acl/bootstrap", ""))}
+	setRule(s, "pods", issuer.Rule("read-only")).Want(200)
 	for pod := range 5000 {
-		s.login("pods", issuer.JWT("shop", map[string]any{"pod": pod})).Want(201)
+		logIn(s, "pods", issuer.JWT("shop", map[string]any{"pod": pod})).Want(201)
 	}
 	for pod := 0; b.Loop(); pod++ {
-		s.login("pods", issuer.JWT("shop", map[string]any{"pod": pod})).Want(201)
+		logIn(s, "pods", issuer.JWT("shop", map[string]any{"pod": pod})).Want(201)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/admin"
+	"github.com/neogan74/konsul/test/api/surfacetest"
 )
 
 // routeCase calls a route and says what it needs, apart from the table in routes.go.
@@ -65,8 +66,6 @@ var routeCases = map[string]routeCase{
 	"POST /hosts/{name}/changes": {"hosts", "write", "", `{"id":"a","remove_check":"a"}`},
 	"POST /hosts/{name}/leave":   {"hosts", "write", "", `{}`},
 }
-
-var lower = map[string]string{"list": "deny", "read": "list", "write": "read"}
 
 // rules returns the rules for what the route needs, with the others at another level.
 func (rc routeCase) rules(level, others string) string {
@@ -135,7 +134,7 @@ func TestEveryRouteNeedsItsToken(t *testing.T) {
 			t.Fatalf("%s: something was written without a token", route)
 		}
 		if rc.resource != "" {
-			weak, _ := l.Token(t, rc.rules(lower[rc.level], "write"), 0)
+			weak, _ := l.Token(t, rc.rules(surfacetest.LevelBelow[rc.level], "write"), 0)
 			before := l.Published()
 			a := call(weak).Want(403, "forbidden")
 			if text := a.String("error"); !strings.Contains(text, rc.resource) || l.Published() != before {
@@ -194,7 +193,7 @@ func TestEveryRouteNeedsItsTokenOnAFollower(t *testing.T) {
 			for _, secret := range []string{"", "unknown", expired} {
 				call(secret).Want(401, "unauthenticated")
 			}
-			call(token(rc.rules(lower[rc.level], "write"), "1h")).Want(403, "forbidden")
+			call(token(rc.rules(surfacetest.LevelBelow[rc.level], "write"), "1h")).Want(403, "forbidden")
 			if rc.resource == "cluster" && rc.level == "write" {
 				continue // these would change the members or the leader
 			}

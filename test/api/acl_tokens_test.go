@@ -53,8 +53,6 @@ func TestPoliciesAndTokensOfAManager(t *testing.T) {
 	both := create(`["management","read-only"]`).Want(201).String("secret")
 	s.Get("/acl/tokens", as(both)...).Want(200)
 	s.Put("/kv/a", "1", as(both)...).Want(200)
-	s.Get("/v1/kv/a", as(both)...).Want(200)
-	s.Get("/v1/kv/a", "X-Consul-Token", both).Want(200)
 	s.Get("/kv/a", "X-Consul-Token", both).Want(401, "unauthenticated")
 	create(`["Management"]`).Want(404, "policy_not_found")
 

@@ -1,17 +1,12 @@
 package api_test
 
 import (
-	"bytes"
-	"encoding/json"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 
-	"github.com/hashicorp/go-hclog"
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api"
@@ -20,52 +15,15 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/admin"
-	"github.com/neogan74/konsul/service/audit"
+	"github.com/neogan74/konsul/test/api/surfacetest"
 )
-
-func openAudit(path string, required bool) *audit.Log {
-	return audit.Open(audit.Config{Path: path, Required: required, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()})
-}
-
-type auditLine struct {
-	Time, Token, Name, Client, Method, Route, Reason string
-	Grant                                            json.RawMessage
-	RequestID                                        string `json:"request_id"`
-	What, Proposed, Else                             []string
-	Branch                                           string
-	Omitted, Status                                  int
-	Index                                            uint64
-}
-
-// auditLines returns the last line of each request by its id, once the file has n lines.
-func auditLines(t *testing.T, path string, n int) (lines map[string]auditLine, text string) {
-	t.Helper()
-	testkit.Until(t, "all lines of the audit log", func() bool {
-		b, _ := os.ReadFile(path)
-		text = string(b)
-		return strings.Count(text, "\n") >= n
-	})
-	lines = map[string]auditLine{}
-	for line := range strings.Lines(text) {
-		var l auditLine
-		d := json.NewDecoder(strings.NewReader(line))
-		d.DisallowUnknownFields()
-		if err := d.Decode(&l); err != nil || (len(line) > audit.MaxLine && l.Status != 0) {
-			t.Fatalf("a line of %d bytes: %v\n%s", len(line), err, line)
-		}
-		if l.Status != 0 {
-			lines[l.RequestID] = l
-		}
-	}
-	return lines, text
-}
 
 // A real node with tokens: each write and each refusal is a line, reads are none, and no line has a
 // value or a secret.
 func TestAudit(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "audit.log")
-		log := openAudit(path, true)
+		log := surfacetest.OpenAudit(path, true)
 		_, servers := apitest.StartClusterWith(t, 1, apitest.Config{Service: service.Config{ACL: true, Audit: log}})
 		t.Cleanup(log.Close)
 		s := servers[0]
@@ -94,7 +52,7 @@ func TestAudit(t *testing.T) {
 		s.Get("/services/web", "X-Request-Id", "unknown", "X-Konsul-Token", value).Want(401)
 		s.Get("/kv?prefix=app/", "X-Request-Id", "none").Want(401)
 
-		lines, text := auditLines(t, path, 17)
+		lines, text := surfacetest.AuditLines(t, path, 17)
 		for _, hidden := range []string{value, secret, made} {
 			if strings.Contains(text, hidden) {
 				t.Errorf("the audit log has %q:\n%s", hidden, text)
@@ -104,7 +62,7 @@ func TestAudit(t *testing.T) {
 			t.Errorf("%d lines:\n%s", len(lines), text)
 		}
 		management := first.String("id")
-		for id, want := range map[string]auditLine{
+		for id, want := range map[string]surfacetest.AuditLine{
 			"bootstrap": {Method: "POST", Route: "/acl/bootstrap", What: []string{management}, Status: 201},
 			"put":       {Method: "PUT", Route: "/kv/{key}", What: []string{"app/x"}, Status: 200, Token: management, Index: put.Uint("modify_index")},
 			"txn":       {Method: "POST", Route: "/txn", What: []string{"app/\x00"}, Status: 200, Token: management},
@@ -139,7 +97,7 @@ func TestWritesNeedARequiredAuditLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, required := range []bool{true, false} {
-		log := openAudit(path, required)
+		log := surfacetest.OpenAudit(path, required)
 		t.Cleanup(log.Close)
 		s := apitest.Start(t, apitest.Config{Service: service.Config{Audit: log, Admin: admin.Config{Trouble: log.Trouble}}}, apitest.NewLocal(t), nil)
 		s.Put("/kv/a", "x")
@@ -158,66 +116,24 @@ func TestWritesNeedARequiredAuditLog(t *testing.T) {
 	}
 }
 
-func TestARefusedCheckOfTheNodeIsAuditedWithItsID(t *testing.T) {
-	t.Parallel()
-	path := filepath.Join(t.TempDir(), "audit.log")
-	log := openAudit(path, false)
-	t.Cleanup(log.Close)
-	s := apitest.StartMember(t, service.Config{ACL: true, Audit: log})
-	secret, _ := s.Node.Token(t, `{"services":{"web":"write"}}`, 0)
-	s.Put("/v1/agent/check/register", `{"Name":"disk","TTL":"1m"}`, "X-Consul-Token", secret)
-	if _, text := auditLines(t, path, 1); !strings.Contains(text, `"what":["disk"],"status":403`) {
-		t.Error(text)
-	}
-}
-
 func TestPaddingKeepsNoChangeOutOfTheAuditLog(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		path := filepath.Join(t.TempDir(), "audit.log")
-		log := openAudit(path, true)
-		s := apitest.StartMember(t, service.Config{Audit: log})
-		pad := strings.Repeat("p", 1020)
-		requests := []struct{ method, target, body, want string }{
-			{"POST", "/txn", `{"compare":[{"key":"a","target":"exists","op":"=","value":true}],"then":[{"op":"delete","key":"PAD"}],"else":[{"op":"set","key":"goal","value":""}]}`,
-				`"what":\["goal"\],"branch":"else"`},
-			{"POST", "/txn", `{"then":[{"op":"delete","key":"PAD"},{"op":"set","key":"goal","value":""}]}`, `"proposed":\["p+","goal"\]`},
-			{"POST", "/batch/delete", `{"keys":["PAD","goal"]}`, `"goal"`},
-			{"POST", "/bulk", `{"ops":[{"op":"delete","key":"a"},{"op":"delete","key":"PADPADgoal"}]}`, `pgoal"`},
-			{"PUT", "/kv/PADPADgoal", "", `pgoal"`},
-			{"PUT", "/v1/txn", `[{"KV":{"Verb":"delete","Key":"PAD"}},{"KV":{"Verb":"set","Key":"goal"}}]`, `"goal"`},
-			{"PUT", "/v1/txn", `[{"Check":{"Verb":"set","Check":{"Node":"one","CheckID":"` + strings.Repeat(`\"`, 512) + `"}}}]`, `\\""\]`},
-			{"POST", "/import", `{"kv":{"PAD":"","goal":""}}`, `"goal"`},
-			{"POST", "/rollback?to=1&all=true", "", `"goal"`},
-			{"POST", "/apply?prefix=a/", `{"items":{"a/PAD":"","a/z":""}}`, `"a/z"`},
-		}
-		for i, r := range requests {
-			s.Do(r.method, strings.ReplaceAll(r.target, "PAD", pad), strings.ReplaceAll(r.body, "PAD", pad), "X-Request-Id", fmt.Sprint(i)).Want(200)
-		}
-		s.HTTP.Close()
-		log.Close()
-		_, text := auditLines(t, path, len(requests))
-		for i, r := range requests {
-			require.Regexp(t, fmt.Sprintf(`"request_id":"%d".*%s`, i, r.want), text, r.target)
-		}
-	})
-}
-
-func TestAnEmptyListOfV1IsAuditedAsRefused(t *testing.T) {
-	t.Parallel()
-	path := filepath.Join(t.TempDir(), "audit.log")
-	log := openAudit(path, false)
-	t.Cleanup(log.Close)
-	apitest.StartMember(t, service.Config{ACL: true, Audit: log}).Get("/v1/catalog/services").Want(200)
-	testkit.Until(t, "the line in the audit log", func() bool {
-		text, _ := os.ReadFile(path)
-		return bytes.Contains(text, []byte(`"route":"/v1/catalog/services"`))
+	surfacetest.PaddingKeepsNoChangeOutOfTheAuditLog(t, []surfacetest.Padded{
+		{Method: "POST", Target: "/txn", Body: `{"compare":[{"key":"a","target":"exists","op":"=","value":true}],"then":[{"op":"delete","key":"PAD"}],"else":[{"op":"set","key":"goal","value":""}]}`,
+			Want: `"what":\["goal"\],"branch":"else"`},
+		{Method: "POST", Target: "/txn", Body: `{"then":[{"op":"delete","key":"PAD"},{"op":"set","key":"goal","value":""}]}`, Want: `"proposed":\["p+","goal"\]`},
+		{Method: "POST", Target: "/batch/delete", Body: `{"keys":["PAD","goal"]}`, Want: `"goal"`},
+		{Method: "POST", Target: "/bulk", Body: `{"ops":[{"op":"delete","key":"a"},{"op":"delete","key":"PADPADgoal"}]}`, Want: `pgoal"`},
+		{Method: "PUT", Target: "/kv/PADPADgoal", Want: `pgoal"`},
+		{Method: "POST", Target: "/import", Body: `{"kv":{"PAD":"","goal":""}}`, Want: `"goal"`},
+		{Method: "POST", Target: "/rollback?to=1&all=true", Want: `"goal"`},
+		{Method: "POST", Target: "/apply?prefix=a/", Body: `{"items":{"a/PAD":"","a/z":""}}`, Want: `"a/z"`},
 	})
 }
 
 func TestARevokedWatchIsAuditedAsRefused(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "audit.log")
-		log := openAudit(path, false)
+		log := surfacetest.OpenAudit(path, false)
 		t.Cleanup(log.Close)
 		l := apitest.NewLocal(t)
 		large, largeID := l.Token(t, `{"keys":{"":"read"}}`, 0)
@@ -227,7 +143,7 @@ func TestARevokedWatchIsAuditedAsRefused(t *testing.T) {
 		s.Watch("/watch?key=a", "X-Konsul-Token", large, "X-Request-Id", "newest")
 		s.Watch("/watch?key=a", "X-Konsul-Token", small)
 
-		lines, _ := auditLines(t, path, 1)
+		lines, _ := surfacetest.AuditLines(t, path, 1)
 		require.Equal(t, 429, lines["newest"].Status)
 		require.Equal(t, largeID, lines["newest"].Token)
 	})
@@ -236,14 +152,14 @@ func TestARevokedWatchIsAuditedAsRefused(t *testing.T) {
 func TestEachBulkOperationHasTheLineOfItsRoute(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "audit.log")
-	log := openAudit(path, true)
+	log := surfacetest.OpenAudit(path, true)
 	t.Cleanup(log.Close)
 	s := apitest.StartMember(t, service.Config{ACL: true, Audit: log})
 	secret, id := s.Node.Token(t, `{"keys":{"a":"write","b":"write"}}`, 0)
 	s.Post("/bulk", `{"ops":[{"op":"get","key":"a"},{"op":"get","key":"c"}]}`, "X-Konsul-Token", secret).Want(200)
 	s.Post("/bulk", `{"ops":[{"op":"set","key":"a","value":""},{"op":"delete","key":"b"},{"op":"add","key":"c","delta":1}]}`, "X-Konsul-Token", secret).Want(200)
 	s.Post("/bulk", bulkOf(txnOp(setOp("a")+","+setOp("b"))), "X-Konsul-Token", secret).Want(200)
-	_, text := auditLines(t, path, 5)
+	_, text := surfacetest.AuditLines(t, path, 5)
 	require.Equal(t, 5, strings.Count(text, `"token":"`+id), text)
 	require.Contains(t, text, `"POST","route":"/txn","what":["a","b"],"status":200,"index":`)
 	require.Contains(t, text, `"GET","route":"/kv/{key}","what":["c"],"status":403`)

@@ -3,49 +3,23 @@ package api_test
 import (
 	"context"
 	"net/http"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/ui"
-	"github.com/neogan74/konsul/cluster/clustertest"
-	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
-	"github.com/neogan74/konsul/service/backups"
+	"github.com/neogan74/konsul/test/api/surfacetest"
 )
 
 func TestAnEmptyNodeServesNoReads(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		n := clustertest.New(t, clustertest.Options{}).Nodes[0]
-		n.Start()
-		dir, err := backup.New(t.TempDir())
-		require.NoError(t, err)
-		for _, tokens := range []bool{false, true} {
-			surfaces := []apitest.Surface{
-				apitest.V1,
-				func(s *service.Service) api.Surface { return ui.New(s).Surface() },
-			}
-			s := apitest.Serve(t, apitest.New(apitest.Config{Service: service.Config{ACL: tokens, Backups: backups.Config{Dir: dir}}, Surfaces: surfaces}, service.NodeOf(n.Store), n.Manager))
-			for _, target := range []string{
-				"/kv/k?consistency=stale", "/kv/k?consistency=stale&index=1", "/services?consistency=stale",
-				"/export?consistency=stale", "/snapshot?consistency=stale", "/watch?prefix=&from=0", "/cluster/digest",
-				"/v1/kv/?recurse&stale", "/v1/health/service/web?stale", "/ui/", "/ui/keys", "/ui/services",
-			} {
-				want := 503
-				if strings.HasPrefix(target, "/v1/") {
-					want = 500 // clients of Consul retry only this status
-				}
-				require.Equal(t, want, s.Get(target).Status, "%s, tokens: %v", target, tokens)
-				require.Equal(t, want, s.Get(target, "X-Konsul-Token", "secret").Status, "%s, tokens: %v", target, tokens)
-			}
-			s.Do(http.MethodPost, "/backup", `{"stale":true}`).Want(503, "not_ready")
-		}
-	})
+	surfacetest.EmptyNodeServesNoReads(t, 503, []string{
+		"/kv/k?consistency=stale", "/kv/k?consistency=stale&index=1", "/services?consistency=stale",
+		"/export?consistency=stale", "/snapshot?consistency=stale", "/watch?prefix=&from=0", "/cluster/digest",
+		"/ui/", "/ui/keys", "/ui/services",
+	}, surfacetest.Console)
 }
 
 func TestARemovedNodeEndsWatchesAndShowsItsMetrics(t *testing.T) {

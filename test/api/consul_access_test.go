@@ -22,6 +22,7 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/audit"
+	"github.com/neogan74/konsul/test/api/surfacetest"
 )
 
 // documentedNeeds returns what docs/reference/consul.md says that the token of a request to each
@@ -98,7 +99,7 @@ func TestEveryEndpointNeedsItsToken(t *testing.T) {
 		refused("an unknown token", "unknown", true)
 		resource, level, named := strings.Cut(need, ": ")
 		if named {
-			weak, _ := l.Token(t, consulRules(resource, lower[level], "write"), 0)
+			weak, _ := l.Token(t, consulRules(resource, surfacetest.LevelBelow[level], "write"), 0)
 			refused("a weak token", weak, true)
 		}
 		right, _ := l.Token(t, consulRules(resource, level, "deny"), 0)
@@ -128,7 +129,7 @@ func TestTransactionsRevealNothing(t *testing.T) {
 // A write that the token may not make fails, whether or not the token may read its target.
 func TestARefusedWriteReportsNoSuccess(t *testing.T) {
 	t.Parallel()
-	s := apitest.StartMember(t, service.Config{ACL: true})
+	s := startMember(t, service.Config{ACL: true})
 	const check = `/v1/catalog/register {"Node":"one","SkipNodeUpdate":true,"Check":{"CheckID":"c","ServiceID":"db"}}`
 	s.PutAll([]string{
 		`/v1/agent/service/register {"Name":"private","ID":"db","Check":{"CheckID":"up","TTL":"1h"}}`,

@@ -45,7 +45,7 @@ type server struct {
 func startUpstream(t *testing.T, cfg service.Config, node service.Node, cl admin.Cluster, recursors ...string) *server {
 	t.Helper()
 	s := &server{api: apitest.New(apitest.Config{Service: cfg, Recursors: recursors, Surfaces: []apitest.Surface{
-		apitest.V1,
+		surfaceV1,
 		func(svc *service.Service) api.Surface { return ui.New(svc).Surface() },
 	}}, node, cl)}
 	s.Server = bubble.NewServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

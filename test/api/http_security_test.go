@@ -7,36 +7,21 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/backups"
+	"github.com/neogan74/konsul/test/api/surfacetest"
 )
 
-// A stored page must not run in the origin of the console, and other origins must not read it.
 func TestNoResponseRunsAsAPage(t *testing.T) {
 	t.Parallel()
-	s := apitest.Start(t, apitest.Config{Surfaces: []apitest.Surface{
-		apitest.V1,
-		func(svc *service.Service) api.Surface { return ui.New(svc).Surface() },
-	}}, apitest.NewLocal(t), nil)
-	s.Put("/kv/x", "<script>alert(1)</script>").Want(200)
-	for target, policy := range map[string]string{
-		"/kv/x?raw": "sandbox", "/v1/kv/x?raw": "sandbox", "/v1/nowhere": "sandbox", "/snapshot": "sandbox",
+	surfacetest.NoResponseRunsAsAPage(t, map[string]string{
+		"/kv/x?raw": "sandbox", "/snapshot": "sandbox",
 		"/": "default-src 'none'", "/ui/": "default-src 'none'", "/ui/nowhere": "default-src 'none'",
 		"/kv/x": "", "/kv/none": "", "/export": "", "/nowhere": "", "/metrics": "",
-	} {
-		h := s.Get(target, "Accept", "text/html", "Origin", "https://elsewhere.example").Header
-		require.Equal(t, "nosniff", h.Get("X-Content-Type-Options"), target)
-		require.Contains(t, h.Get("Content-Security-Policy"), policy, target)
-		require.Empty(t, h.Get("Access-Control-Allow-Origin"), target)
-		if policy == "" {
-			require.Regexp(t, "^(application/json|text/plain)", h.Get("Content-Type"), target)
-		}
-	}
+	}, surfacetest.Console)
 }
 
 // With the policy of docs/guides/tokens.md for the change to tokens, only the routes for tokens

@@ -119,7 +119,9 @@ func TestSignsOfLifeAddNothingToTheHistory(t *testing.T) {
 		s := serveNode(t, n)
 		size := func() int64 {
 			require.NoError(t, n.Store.TakeSnapshot(t.Context())) // writes the buffered changes
-			return decode[wire.Health](t, s, "/health").Persistence.History.Bytes
+			var health wire.Health
+			apitest.Parse(t, s.Get("/health").Want(200).Body, &health)
+			return health.Persistence.History.Bytes
 		}
 		s.PutJSON("/services/web", `{"address":"h","port":1,"ttl":"10s","checks":[{"ttl":"10s"}]}`).Want(200)
 		s.PutJSON("/checks/disk", `{"ttl":"10s"}`).Want(200)

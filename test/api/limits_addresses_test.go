@@ -30,7 +30,7 @@ func TestOneAddressYieldsConnectionsToAnother(t *testing.T) {
 			defer stop()
 			var served atomic.Int32
 			hog := func() {
-				tr := &http.Transport{DialContext: bubble.Network{From: "10.0.0.66"}.DialContext, TLSClientConfig: s.ca.Trust(), ForceAttemptHTTP2: http2}
+				tr := &http.Transport{DialContext: bubble.Network{From: "10.0.0.66"}.DialContext, TLSClientConfig: s.CA.Trust(), ForceAttemptHTTP2: http2}
 				defer tr.CloseIdleConnections()
 				for ctx.Err() == nil {
 					if got, _ := s.do(&http.Client{Transport: tr}, http.MethodGet, "/health/live", nil); got == http.StatusOK {
@@ -45,9 +45,9 @@ func TestOneAddressYieldsConnectionsToAnother(t *testing.T) {
 			}
 			require.GreaterOrEqual(t, int(served.Load()), limit, "one address may use all free connections")
 
-			s.want(s.http, http.MethodGet, "/health/ready", "")
-			s.want(s.http, http.MethodPut, "/kv/a", "x")
-			s.want(s.http2, http.MethodPut, "/kv/a", "x")
+			s.want(s.HTTP1, http.MethodGet, "/health/ready", "")
+			s.want(s.HTTP1, http.MethodPut, "/kv/a", "x")
+			s.want(s.HTTP2, http.MethodPut, "/kv/a", "x")
 		})
 	}
 }
@@ -56,14 +56,14 @@ func TestOneAddressYieldsConnectionsToAnother(t *testing.T) {
 func TestASlowHandshakeOutlastsTheLargestAddress(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := secure(t, apitest.Config{HTTP: api.Config{MaxConnections: 8}})
-		distant, err := bubble.Network{From: "10.0.0.1"}.DialContext(t.Context(), "tcp", s.addr)
+		distant, err := bubble.Network{From: "10.0.0.1"}.DialContext(t.Context(), "tcp", s.Addr)
 		require.NoError(t, err)
 		defer distant.Close()
 		for range 30 {
 			time.Sleep(50 * time.Millisecond)
-			apitest.RawTo(t, s.addr, "")
+			apitest.RawTo(t, s.Addr, "")
 		}
-		trust := s.ca.Trust()
+		trust := s.CA.Trust()
 		trust.ServerName = "127.0.0.1"
 		conn := tls.Client(distant, trust)
 		_, err = io.WriteString(conn, "GET /health/ready HTTP/1.1\r\nHost: localhost\r\n\r\n")

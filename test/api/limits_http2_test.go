@@ -23,7 +23,7 @@ import (
 // dial returns a connection from an address that offers the protocols.
 func (s *secureServer) dial(from string, protocols ...string) *tls.Conn {
 	s.t.Helper()
-	socket, err := bubble.Network{From: from}.DialContext(s.t.Context(), "tcp", s.addr)
+	socket, err := bubble.Network{From: from}.DialContext(s.t.Context(), "tcp", s.Addr)
 	require.NoError(s.t, err)
 	s.t.Cleanup(func() { _ = socket.Close() })
 	conn := tls.Client(socket, &tls.Config{InsecureSkipVerify: true, NextProtos: protocols, CurvePreferences: []tls.CurveID{tls.X25519}})

@@ -3,7 +3,6 @@ package api_test
 import (
 	"bytes"
 	"context"
-	"crypto/tls"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,20 +12,17 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/internal/security/certs/certstest"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/test/api/surfacetest"
 )
 
 // The limits of connections and memory hold with TLS and for the streams of HTTP/2 as well.
 
 // secureServer is an API behind TLS.
 type secureServer struct {
-	t    *testing.T
-	addr string
-	ca   *certstest.Authority
-	// http and http2 are clients that speak only that.
-	http, http2 *http.Client
+	*surfacetest.TLSServer
+	t *testing.T
 }
 
 func secure(t *testing.T, cfg apitest.Config) *secureServer {
@@ -36,38 +32,13 @@ func secure(t *testing.T, cfg apitest.Config) *secureServer {
 
 func secureNode(t *testing.T, cfg apitest.Config, local *apitest.Local) *secureServer {
 	t.Helper()
-	ca := certstest.New(t)
-	node := ca.Node("node")
-	pair, err := tls.LoadX509KeyPair(node.Cert, node.Key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := apitest.New(cfg, local, &apitest.Cluster{})
-	server := s.HTTPServer()
-	server.TLSConfig = api.LimitTLS(&tls.Config{Certificates: []tls.Certificate{pair}})
-	l := bubble.Listen(t)
-	served := make(chan struct{})
-	go func() {
-		defer close(served)
-		_ = server.ServeTLS(s.Limit(l), "", "")
-	}()
-	client := func(http2 bool) *http.Client {
-		tr := &http.Transport{DialContext: bubble.Network{}.DialContext, TLSClientConfig: ca.Trust(), ForceAttemptHTTP2: http2}
-		t.Cleanup(tr.CloseIdleConnections)
-		return &http.Client{Transport: tr, Timeout: testkit.Timeout}
-	}
-	t.Cleanup(func() {
-		s.Drain()
-		_ = server.Close()
-		<-served
-	})
-	return &secureServer{t, l.Addr().String(), ca, client(false), client(true)}
+	return &secureServer{surfacetest.StartTLS(t, cfg, local), t}
 }
 
 // do returns the status and the body; 0 and the error if there is no response.
 func (s *secureServer) do(c *http.Client, method, target string, body io.Reader) (int, string) {
 	s.t.Helper()
-	req, err := http.NewRequest(method, "https://"+s.addr+target, body)
+	req, err := http.NewRequest(method, "https://"+s.Addr+target, body)
 	if err != nil {
 		panic(err) // also on other goroutines than the test's
 	}
@@ -95,7 +66,7 @@ func (s *secureServer) want(c *http.Client, method, target, body string) string 
 // metric reads a value without labels.
 func (s *secureServer) metric(name string) (value float64) {
 	s.t.Helper()
-	_, rest, found := strings.Cut(s.want(s.http, http.MethodGet, "/metrics", ""), "\n"+name+" ")
+	_, rest, found := strings.Cut(s.want(s.HTTP1, http.MethodGet, "/metrics", ""), "\n"+name+" ")
 	if _, err := fmt.Sscan(rest, &value); !found || err != nil {
 		s.t.Fatalf("metric %s: %v", name, err)
 	}
@@ -106,7 +77,7 @@ func TestBothVersionsOfHTTPOverTLS(t *testing.T) {
 	t.Parallel()
 	s := secure(t, apitest.Config{})
 	large := strings.Repeat("v", 400<<10)
-	for version, c := range map[int]*http.Client{1: s.http, 2: s.http2} {
+	for version, c := range map[int]*http.Client{1: s.HTTP1, 2: s.HTTP2} {
 		s.want(c, http.MethodPut, "/kv/a//../b", large)
 		if got := s.want(c, http.MethodGet, "/kv/a//../b?raw", ""); got != large {
 			t.Errorf("HTTP/%d: %d bytes", version, len(got))
@@ -114,7 +85,7 @@ func TestBothVersionsOfHTTPOverTLS(t *testing.T) {
 		if status, text := s.do(c, http.MethodPut, "/kv/a", strings.NewReader(strings.Repeat("v", 4<<20))); status != 413 {
 			t.Errorf("HTTP/%d: a value too large: status %d, %s", version, status, text)
 		}
-		resp, err := c.Get("https://" + s.addr + "/watch?prefix=")
+		resp, err := c.Get("https://" + s.Addr + "/watch?prefix=")
 		if err != nil || resp.ProtoMajor != version {
 			t.Fatalf("%+v, %v, want HTTP/%d", resp, err, version)
 		}
@@ -131,7 +102,7 @@ func TestBothVersionsOfHTTPOverTLS(t *testing.T) {
 		_ = resp.Body.Close()
 	}
 	testkit.Until(t, "the end of all watches", func() bool { return s.metric("konsul_watchers") == 0 })
-	if got := readStatus(apitest.RawTo(t, s.addr, "GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")); got != 400 {
+	if got := readStatus(apitest.RawTo(t, s.Addr, "GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")); got != 400 {
 		t.Errorf("plain HTTP: status %d", got)
 	}
 }
@@ -140,9 +111,9 @@ func TestUnfinishedHandshakesGiveWay(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := secure(t, apitest.Config{HTTP: api.Config{MaxConnections: 20}})
 		for i := range 100 {
-			apitest.RawTo(t, s.addr, []string{"", "\x16\x03\x01\x02\x00\x01"}[i%2]) // nothing, or the beginning of a handshake
+			apitest.RawTo(t, s.Addr, []string{"", "\x16\x03\x01\x02\x00\x01"}[i%2]) // nothing, or the beginning of a handshake
 		}
-		for _, c := range []*http.Client{s.http, s.http2} {
+		for _, c := range []*http.Client{s.HTTP1, s.HTTP2} {
 			s.want(c, http.MethodGet, "/health/live", "")
 			s.want(c, http.MethodPut, "/kv/a", "x")
 		}
@@ -174,19 +145,19 @@ func TestStreamsWithUnfinishedBodiesShareABudget(t *testing.T) {
 		responses := make(chan int, 30)
 		for range cap(responses) {
 			go func() {
-				status, _ := s.do(s.http2, http.MethodPut, "/kv/large", slowBody(t, large))
+				status, _ := s.do(s.HTTP2, http.MethodPut, "/kv/large", slowBody(t, large))
 				responses <- status
 			}()
 			bubble.Tick() // their ages decide which one gives way
 		}
 		testkit.Until(t, "the use of the budget", func() bool { return s.metric("konsul_http_memory_bytes") > budget/2 })
 		for range 10 {
-			s.want(s.http2, http.MethodPut, "/kv/small", "x")
+			s.want(s.HTTP2, http.MethodPut, "/kv/small", "x")
 			if used := s.metric("konsul_http_memory_bytes"); used > budget+64<<10 {
 				t.Fatalf("%v bytes are in use", used)
 			}
 		}
-		s.want(s.http2, http.MethodPut, "/kv/other", large)
+		s.want(s.HTTP2, http.MethodPut, "/kv/other", large)
 		if got := <-responses; got != 429 {
 			t.Errorf("the slowest request got status %d, want 429", got)
 		}
@@ -199,23 +170,23 @@ func TestStreamsThatAreNotReadShareABudget(t *testing.T) {
 		const budget = 2 << 20
 		s := secure(t, apitest.Config{HTTP: api.Config{MaxMemory: budget}})
 		large := strings.Repeat("v", 500<<10)
-		s.want(s.http2, http.MethodPut, "/kv/large", large)
+		s.want(s.HTTP2, http.MethodPut, "/kv/large", large)
 		// Its window of 4 MiB for each stream takes 8 of these values.
 		target := "/batch/get"
 		keys := `{"keys":["large"` + strings.Repeat(`,"large"`, 11) + `]}`
 		for range 10 {
-			resp, err := s.http2.Post("https://"+s.addr+target, "application/json", strings.NewReader(keys))
+			resp, err := s.HTTP2.Post("https://"+s.Addr+target, "application/json", strings.NewReader(keys))
 			if err != nil {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { _ = resp.Body.Close() })
 		}
 		for range 3 {
-			if got := s.want(s.http2, http.MethodGet, "/kv/large?raw", ""); got != large {
+			if got := s.want(s.HTTP2, http.MethodGet, "/kv/large?raw", ""); got != large {
 				t.Errorf("%d bytes", len(got))
 			}
 		}
-		s.want(s.http, http.MethodPut, "/kv/other", large)
+		s.want(s.HTTP1, http.MethodPut, "/kv/other", large)
 	})
 }
 
@@ -224,15 +195,15 @@ func TestConnectionsOfUnfinishedStreamsGiveWay(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := secure(t, apitest.Config{HTTP: api.Config{MaxConnections: 10}})
 		for range 10 {
-			tr := &http.Transport{DialContext: bubble.Network{}.DialContext, TLSClientConfig: s.ca.Trust(), ForceAttemptHTTP2: true}
+			tr := &http.Transport{DialContext: bubble.Network{}.DialContext, TLSClientConfig: s.CA.Trust(), ForceAttemptHTTP2: true}
 			t.Cleanup(tr.CloseIdleConnections)
 			for range 3 {
 				go s.do(&http.Client{Transport: tr}, http.MethodPut, "/kv/a", slowBody(t, "x"))
 			}
 		}
 		synctest.Wait()
-		s.want(s.http, http.MethodGet, "/health/live", "")
-		s.want(s.http, http.MethodPut, "/kv/b", "x")
-		s.want(s.http2, http.MethodPut, "/kv/b", "x")
+		s.want(s.HTTP1, http.MethodGet, "/health/live", "")
+		s.want(s.HTTP1, http.MethodPut, "/kv/b", "x")
+		s.want(s.HTTP2, http.MethodPut, "/kv/b", "x")
 	})
 }

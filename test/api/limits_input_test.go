@@ -14,7 +14,6 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	registrystate "github.com/neogan74/konsul/internal/registry"
@@ -27,13 +26,13 @@ import (
 	"github.com/neogan74/konsul/service/kv"
 	"github.com/neogan74/konsul/service/permission"
 	"github.com/neogan74/konsul/service/registry"
+	"github.com/neogan74/konsul/test/api/surfacetest"
 )
 
 func TestInputIsBoundedBeforeItIsDecoded(t *testing.T) {
 	t.Parallel()
 	const smallBody = 16 << 10 // the limit of a route that needs no token
-	console := func(svc *service.Service) api.Surface { return ui.New(svc).Surface() }
-	s := apitest.Start(t, apitest.Config{Surfaces: []apitest.Surface{console, apitest.V1}}, apitest.NewLocal(t), nil)
+	s := apitest.Start(t, apitest.Config{Surfaces: []apitest.Surface{surfacetest.Console}}, apitest.NewLocal(t), nil)
 	deep, wide := strings.Repeat("[", 17), "["+strings.Repeat("0,", 64<<10)+"0]"
 	for _, c := range []struct {
 		method, target, body string
@@ -41,14 +40,9 @@ func TestInputIsBoundedBeforeItIsDecoded(t *testing.T) {
 		want                 string
 	}{
 		{"POST", "/txn", deep, 400, "levels deep"},
-		{"PUT", "/v1/txn", deep, 400, "levels deep"},
-		{"PUT", "/v1/session/create", deep, 400, "levels deep"},
-		{"PUT", "/v1/txn", wide, 413, "names and values"},
-		{"PUT", "/v1/catalog/register", wide, 413, "names and values"},
 		{"POST", "/import", `{"nodes":{"n":` + wide + "}}", 413, "names and values"},
 		{"POST", "/batch/set", `{"items":{"\\":"\"` + deep + `"}}`, 200, "keys set"},
 		{"POST", "/ui/keys/save", strings.Repeat("a&", 128), 413, "fields in the form"},
-		{"GET", "/v1/status/leader?" + strings.Repeat("a&", 128), "", 400, "parameters"},
 		{"POST", "/acl/bootstrap", strings.Repeat(" ", smallBody) + "{}", 413, "too large"},
 		{"POST", "/ui/sign-in", strings.Repeat("a", smallBody+1), 413, "too large"},
 	} {

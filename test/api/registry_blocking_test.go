@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,15 +15,12 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
-	"github.com/neogan74/konsul/service/permission"
-	"github.com/neogan74/konsul/service/registry"
+	"github.com/neogan74/konsul/test/api/surfacetest"
 )
 
 // indexOf returns the index for the next blocking query.
@@ -38,30 +34,11 @@ func indexOf(t *testing.T, a *apitest.Response) uint64 {
 	return a.Index()
 }
 
-// startWithWebTokens starts a node with tokens. It returns the headers of a management token, and
-// of two tokens with one policy that reads the service web and the nodes.
-func startWithWebTokens(t *testing.T, surfaces ...apitest.Surface) (s *apitest.Server, root []string, web [2][]string) {
-	t.Helper()
-	if l := apitest.NewLocal(t); len(surfaces) > 0 {
-		s = apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Surfaces: surfaces}, l, nil)
-	} else {
-		s = serveSurfaces(t, service.Config{ACL: true}, l, nil).Server
-	}
-	bearer := func(a *apitest.Response) []string {
-		return []string{"Authorization", "Bearer " + a.Want(201).String("secret")}
-	}
-	root = bearer(s.Post("/acl/bootstrap", ""))
-	s.PutJSON("/acl/policies/web", `{"rules":{"services":{"web":"read"},"checks":"read"}}`, root...).Want(200)
-	for i := range web {
-		web[i] = bearer(s.Post("/acl/tokens", `{"policies":["web"]}`, root...))
-	}
-	return s, root, web
-}
-
 // A blocking query of the registry returns after a change if and only if its response differs.
 func TestBlockingQueriesReturnOnlyForAnotherResponse(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s, root, web := startWithWebTokens(t)
+		s := serveSurfaces(t, service.Config{ACL: true}, apitest.NewLocal(t), nil)
+		root, web := surfacetest.WebTokens(s.Server)
 		const uuid = "11111111-2222-3333-4444-555555555555"
 		targets := []string{
 			"/services?", "/services?detail&", "/services?healthy&", "/services/web?", "/services/web?tag=b&", "/services/web/checks?",
@@ -118,7 +95,8 @@ func TestBlockingQueriesReturnOnlyForAnotherResponse(t *testing.T) {
 // The index of a response shows no change of another service, nor of a hidden one.
 func TestTheIndexOfTheRegistryOmitsOtherChanges(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s, root, web := startWithWebTokens(t)
+		s := serveSurfaces(t, service.Config{ACL: true}, apitest.NewLocal(t), nil)
+		root, web := surfacetest.WebTokens(s.Server)
 		register := func(name string) { s.Put("/v1/agent/service/register", `{"Name":"`+name+`"}`, root...).Want(200) }
 		register("web")
 		reads := func() []uint64 {
@@ -136,96 +114,6 @@ func TestTheIndexOfTheRegistryOmitsOtherChanges(t *testing.T) {
 		for i, index := range reads() {
 			require.Equal(t, i != 1, index > before[i], "read %d", i)
 		}
-	})
-}
-
-// Blocking queries with the same permissions share one encoding, and no others do.
-func TestEqualBlockingQueriesShareTheirResponse(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		var encodings, padding atomic.Int64
-		var reader *registry.Reader
-		list := func(r *api.Request) error {
-			after, _, _ := r.Query.Number("index")
-			q := registry.ListQuery(service.ReadOptions{After: after, Wait: time.Minute}, registry.Selection{}, false)
-			return r.Respond(reader, q, nil, func(v *registry.View) error {
-				encodings.Add(1)
-				for in := range v.All() {
-					r.Out = append(r.Out, in.Name+" "...)
-				}
-				for range padding.Load() >> 20 {
-					r.Out = append(r.Out, make([]byte, 1<<20)...)
-					if err := r.Push(); err != nil {
-						return err
-					}
-				}
-				return nil
-			})
-		}
-		s, root, web := startWithWebTokens(t, func(svc *service.Service) api.Surface {
-			reader = svc.Registry.Reader
-			test := v1.Surface(svc, v1.Config{}) // for its tokens and errors
-			test.Prefix, test.StrictQuery = "/test", true
-			test.Routes = []api.Route{{Method: http.MethodGet, Pattern: "/list", Serve: list, Permission: permission.AnyToken}}
-			return test
-		})
-		herd := func(size int, id, forRoot, forWeb string) int64 {
-			index := s.Get("/services", root...).Index()
-			var queries sync.WaitGroup
-			for i := range size {
-				header, want := root, forRoot
-				if i%3 > 0 {
-					header, want = web[i%3-1], forWeb
-				}
-				queries.Go(func() {
-					body := s.Get(fmt.Sprint("/test/list?index=", index), header...).Body
-					assert.Equal(t, want, string(bytes.TrimRight(body, "\x00\n")))
-				})
-			}
-			synctest.Wait()
-			encodings.Store(0)
-			s.PutJSON("/services/web", `{"address":"h","port":1,"id":"`+id+`"}`, root...).Want(200)
-			queries.Wait()
-			return encodings.Load()
-		}
-		s.PutJSON("/services/db", `{"address":"h","port":1}`, root...).Want(200)
-		require.EqualValues(t, 2, herd(60, "1", "db web ", "web "))
-		padding.Store(16 << 20)
-		require.EqualValues(t, 2+3, herd(3, "2", "db web web ", "web web "), "each query streams a response that is too large to share")
-	})
-}
-
-// While a service changes all the time, each query begins in another state.
-func TestBlockingQueriesOfDifferentStatesShareTheirResponse(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		encodings, resume := 0, make(chan struct{})
-		var reader *registry.Reader
-		count := func(r *api.Request) error {
-			return r.Respond(reader, registry.InstancesQuery("web", service.ReadOptions{Wait: time.Minute}), nil, func(v *registry.View) error {
-				encodings++
-				<-resume
-				r.Out = fmt.Append(r.Out, v.Service("web").Instances)
-				return nil
-			})
-		}
-		s, root, _ := startWithWebTokens(t, func(svc *service.Service) api.Surface {
-			reader = svc.Registry.Reader
-			test := v1.Surface(svc, v1.Config{})
-			test.Prefix, test.Routes = "/test", []api.Route{{Method: http.MethodGet, Pattern: "/count", Serve: count, Permission: permission.AnyToken}}
-			return test
-		})
-		var queries sync.WaitGroup
-		for i := range 10 {
-			s.PutJSON("/services/web", fmt.Sprintf(`{"address":"h","port":1,"id":"%d"}`, i), root...).Want(200)
-			want := "10\n"
-			if i == 0 {
-				want = "1\n"
-			}
-			queries.Go(func() { assert.Equal(t, want, string(s.Get("/test/count", root...).Body)) })
-			synctest.Wait()
-		}
-		close(resume)
-		queries.Wait()
-		require.Equal(t, 2, encodings)
 	})
 }
 

@@ -35,7 +35,7 @@ const (
 
 func TestAnInstanceDoesNotShadowACheckOfTheNode(t *testing.T) {
 	t.Parallel()
-	s := apitest.StartMember(t, service.Config{ACL: true})
+	s := startMember(t, service.Config{ACL: true})
 	web, root := tokenHeader(t, s, webRules), tokenHeader(t, s, allRules)
 	const instance = `{"Name":"web","Check":{"CheckID":"disk","TTL":"1h"}}`
 	s.Put("/v1/agent/service/register", instance, web...).Want(200)
@@ -53,7 +53,7 @@ func TestAnInstanceDoesNotShadowACheckOfTheNode(t *testing.T) {
 // A check keeps its age when its id changes, and the oldest claim of an id counts.
 func TestANativeInstanceTakesNoIDOfACheck(t *testing.T) {
 	t.Parallel()
-	s := apitest.StartMember(t, service.Config{ACL: true})
+	s := startMember(t, service.Config{ACL: true})
 	web, root := tokenHeader(t, s, webRules, forwarded...), tokenHeader(t, s, allRules, forwarded...)
 	register := func(check string) {
 		s.PutJSON("/services/web", `{"id":"host","address":"h","port":1,"checks":[{"id":"`+check+`","tcp":"h:1"}]}`, web...).Want(200)
@@ -71,7 +71,7 @@ func TestANativeInstanceTakesNoIDOfACheck(t *testing.T) {
 
 func TestStoredFieldsHaveTheTypesOfConsulsClient(t *testing.T) {
 	t.Parallel()
-	s := apitest.StartMember(t, service.Config{})
+	s := startMember(t, service.Config{})
 	doors := func(field string) []*apitest.Response {
 		instance := `{"Service":"web",` + field + `}`
 		return []*apitest.Response{

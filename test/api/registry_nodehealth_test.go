@@ -52,7 +52,7 @@ func TestNodeChecksCountOnlyForDependentInstances(t *testing.T) {
 		{`/v1/agent/maintenance?enable=true`, "passing", "critical"},
 	} {
 		for register, want := range map[string]string{native: c.native, agent: c.agent} {
-			s := apitest.StartMember(t, service.Config{ACL: true})
+			s := startMember(t, service.Config{ACL: true})
 			admin, _ := s.Node.Token(t, `{"services":{"":"write"},"checks":"write"}`, 0)
 			s.PutAll([]string{register, c.change}, "Authorization", "Bearer "+admin)
 			for _, policy := range []string{`{"services":{"":"read"},"checks":"read"}`, `{"services":{"":"read"}}`} {
@@ -70,7 +70,7 @@ func TestNodeChecksCountOnlyForDependentInstances(t *testing.T) {
 func TestBlockingReadsWakeWhenTheMemberIsLost(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		for _, target := range []string{"/services/web?healthy", "/services?healthy", "/v1/health/service/web?passing"} {
-			s := apitest.StartMember(t, service.Config{})
+			s := startMember(t, service.Config{})
 			s.Put("/v1/agent/service/register", `{"Name":"web"}`).Want(200)
 			blocking := fmt.Sprintf("%s&index=%d&wait=1m", target, s.Node.Published())
 			begin := time.Now()
@@ -83,7 +83,7 @@ func TestBlockingReadsWakeWhenTheMemberIsLost(t *testing.T) {
 
 func TestTheReasonOfAMaintenanceMayBeInvalidUTF8(t *testing.T) {
 	t.Parallel()
-	s := apitest.StartMember(t, service.Config{})
+	s := startMember(t, service.Config{})
 	s.PutAll([]string{"/v1/agent/maintenance?enable=true&reason=caf%e9"})
 	require.True(t, responseHas(t, s, "/v1/agent/checks", "caf\uFFFD"))
 }

@@ -99,7 +99,7 @@ func ownAddress(t *testing.T) (address string) {
 
 func TestTheAgentOfRemoteCallers(t *testing.T) {
 	t.Parallel()
-	s := apitest.StartMember(t, service.Config{})
+	s := startMember(t, service.Config{})
 	get := func(target string) string { return string(s.Get(target, forwarded...).Want(200).Body) }
 	require.NotContains(t, get("/v1/catalog/nodes"), record.SharedNode)
 	require.Contains(t, get("/v1/agent/self"), `"NodeName":"konsul-cluster"`)
@@ -124,7 +124,7 @@ func TestTheAgentOfRemoteCallers(t *testing.T) {
 		s.Put(target, body, forwarded...).Want(400)
 	}
 
-	to := apitest.StartMember(t, service.Config{})
+	to := startMember(t, service.Config{})
 	to.Post("/import", get("/export")).Want(200)
 	require.Equal(t, get("/export"), string(to.Get("/export").Body))
 	require.True(t, responseHas(t, to, "/v1/health/node/konsul-cluster", `"disk"`) && responseHas(t, to, "/v1/health/node/konsul-cluster", `"web"`))
@@ -132,7 +132,7 @@ func TestTheAgentOfRemoteCallers(t *testing.T) {
 
 func TestPermissionsOnTheSharedNode(t *testing.T) {
 	t.Parallel()
-	s := apitest.StartMember(t, service.Config{ACL: true})
+	s := startMember(t, service.Config{ACL: true})
 	as := func(rules string) []string {
 		secret, _ := s.Node.Token(t, rules, 0)
 		return append([]string{"Authorization", "Bearer " + secret}, forwarded...)
@@ -158,7 +158,7 @@ func TestPermissionsOnTheSharedNode(t *testing.T) {
 // The shared node has one set of ids, but the native API has one for each service.
 func TestIDsOfOtherServicesOnTheSharedNode(t *testing.T) {
 	t.Parallel()
-	s := apitest.StartMember(t, service.Config{})
+	s := startMember(t, service.Config{})
 	for _, name := range []string{"web", "db", "db"} {
 		s.PutJSON("/services/"+name, `{"id":"host1","address":"h","port":1}`).Want(200)
 	}
@@ -177,7 +177,7 @@ func TestIDsOfOtherServicesOnTheSharedNode(t *testing.T) {
 // An instance that lost its check to another host would pass for ever.
 func TestHostsWithTheSameIDOfACheck(t *testing.T) {
 	t.Parallel()
-	s := apitest.StartMember(t, service.Config{})
+	s := startMember(t, service.Config{})
 	s.PutAll([]string{
 		`/v1/agent/service/register {"Address":"h","Name":"web","ID":"a","Check":{"CheckID":"http","TCP":"a:1","Interval":"1s"}}`,
 		`/v1/agent/service/register {"Address":"h","Name":"web","ID":"b","Check":{"CheckID":"http","TCP":"b:1","Interval":"1s"}}`,
@@ -187,7 +187,7 @@ func TestHostsWithTheSameIDOfACheck(t *testing.T) {
 
 func TestATokenTakesNoChecksOfOthers(t *testing.T) {
 	t.Parallel()
-	s := apitest.StartMember(t, service.Config{ACL: true})
+	s := startMember(t, service.Config{ACL: true})
 	as := func(rules string) []string {
 		secret, _ := s.Node.Token(t, rules, 0)
 		return append([]string{"Authorization", "Bearer " + secret}, forwarded...)

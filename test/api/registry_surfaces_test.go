@@ -20,7 +20,6 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/dns"
-	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	v1 "github.com/neogan74/konsul/consul/v1"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -29,6 +28,7 @@ import (
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/admin"
 	"github.com/neogan74/konsul/service/registry/reconcile"
+	"github.com/neogan74/konsul/test/api/surfacetest"
 )
 
 // surfaces has the four surfaces of one node.
@@ -45,7 +45,7 @@ func serveSurfaces(t *testing.T, cfg service.Config, node service.Node, cl admin
 	t.Helper()
 	s := surfaces{t: t}
 	s.Server = apitest.Start(t, apitest.Config{Service: cfg, Surfaces: []apitest.Surface{
-		func(svc *service.Service) api.Surface { return ui.New(svc).Surface() },
+		surfacetest.Console,
 		func(svc *service.Service) api.Surface {
 			s.dns, s.strictDNS = dnsHandler(t.Context(), svc, false), dnsHandler(t.Context(), svc, true)
 			return v1.Surface(svc, v1.Config{})
