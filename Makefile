@@ -35,7 +35,7 @@ test: ## the short tests, with three real nodes in one process; needs only Go
 	go test -short ./...
 
 # Without atexit_sleep_ms=0, each of the test binaries sleeps for a second before it exits.
-# test/api takes two minutes on one processor, so it starts first.
+# test/api takes over a minute on one processor, so it starts first.
 test-race: ## the short and the long tests under the race detector; needs a C compiler
 	GORACE="atexit_sleep_ms=0 $$GORACE" CGO_ENABLED=1 go test -race -timeout 30m ./test/api ./...
 

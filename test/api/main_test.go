@@ -1,6 +1,6 @@
-// Package api_test has the black-box tests of the native API, of Consul's API and of a host agent's
-// forwarding. They share one package because each test binary would link the whole server again.
-// The first word of a file's name is its subject. Tests of a package's own rules stay beside it.
+// Package api_test has the black-box tests of the native API. They share one package because each
+// test binary would link the whole server again. The first word of a file's name is its subject.
+// Tests of a package's own rules stay beside it, and those that need /v1 are in consul/v1.
 //
 // Most tests use apitest.Local, a real state machine without Raft. A cluster of several nodes runs
 // in a bubble, so that the load of other tests causes no election.
