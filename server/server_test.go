@@ -1,6 +1,7 @@
 package server
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -104,7 +105,11 @@ func TestANodeServesDuringTheDrainDelay(t *testing.T) {
 		return status == http.StatusServiceUnavailable
 	})
 	n.put("a", "b")
-	require.Equal(t, "b", n.body("/v1/kv/a?raw&index=1000000&wait=10ms"), "a blocking read")
+	var key struct {
+		ModifyIndex uint64 `json:"modify_index"`
+	}
+	require.NoError(t, json.Unmarshal([]byte(n.body("/kv/a")), &key))
+	require.Equal(t, "b", n.body(fmt.Sprint("/kv/a?raw&wait=10ms&index=", key.ModifyIndex)), "a blocking read")
 	n.fail(io.ErrUnexpectedEOF)
 	<-n.Failed()
 	require.Equal(t, errors.Join(io.ErrUnexpectedEOF), <-closed, "a failed part ends the delay, and the stop succeeds")

@@ -15,15 +15,7 @@ import (
 // A script may ignore the response, so the node must report that it has made no backup.
 func TestARefusedBackupIsLoggedAndCounted(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	n := start(t, quickElection, "--data-dir="+filepath.Join(dir, "data"), "--persistence-backup-dir="+filepath.Join(dir, "backups"))
-	const message = "backup request failed"
-	refusals := 0
-	for _, tc := range []struct {
-		method, route, host, body string
-		status                    int
-		reason                    string
-	}{
+	checkReportsOfBackups(t, []backupRequest{
 		{"POST", "/backup", "", `{"path":"a.snap"}`, 200, ""},
 		{"POST", "/backup", "", `{"path":"a.snap"}`, 409, "overwrite"},
 		{"POST", "/backup", "", `{"path":"/backups/konsul/a.db"}`, 400, "persistence.backup_dir"},
@@ -31,10 +23,26 @@ func TestARefusedBackupIsLoggedAndCounted(t *testing.T) {
 		// As with a wrong token, these requests do not reach their handlers.
 		{"POST", "/backup", "other.example", "", 403, "host_not_allowed"},
 		{"GET", "/snapshot", "other.example", "", 403, "host_not_allowed"},
-		{"GET", "/v1/snapshot", "other.example", "", 403, "host_not_allowed"},
 		{"POST", "/ui/backups/take", "other.example", "", 403, "host_not_allowed"},
 		{"GET", "/ui/backups/download", "other.example", "", 403, "host_not_allowed"},
-	} {
+	})
+}
+
+// backupRequest is a request for a backup, with the expected status and reason in the log.
+type backupRequest struct {
+	method, route, host, body string
+	status                    int
+	reason                    string
+}
+
+// checkReportsOfBackups sends the requests to a new node, which must log and count each refusal.
+func checkReportsOfBackups(t *testing.T, requests []backupRequest) {
+	t.Helper()
+	dir := t.TempDir()
+	n := start(t, quickElection, "--data-dir="+filepath.Join(dir, "data"), "--persistence-backup-dir="+filepath.Join(dir, "backups"))
+	const message = "backup request failed"
+	refusals := 0
+	for _, tc := range requests {
 		req, err := http.NewRequestWithContext(t.Context(), tc.method, n.url+tc.route, strings.NewReader(tc.body))
 		require.NoError(t, err)
 		req.Host = tc.host

@@ -66,7 +66,7 @@ func TestDebugAndLogLevel(t *testing.T) {
 		nodes = append(nodes, n)
 	}
 	for _, n := range nodes {
-		for path, body := range map[string]string{"/kv/" + key: value, "/v1/agent/service/register": fmt.Sprintf(`{"Name":%q,"Meta":{"a":%q}}`, name, value)} {
+		for path, body := range map[string]string{"/kv/" + key: value, "/services/" + name: fmt.Sprintf(`{"address":"h","port":1,"meta":{"a":%q}}`, value)} {
 			testkit.Until(t, "a write", func() bool { status, _ := n.send("PUT", path, token, body); return status == http.StatusOK })
 		}
 	}

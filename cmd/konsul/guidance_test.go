@@ -17,7 +17,7 @@ func TestHelpHasGroups(t *testing.T) {
 }
 
 func TestATypoSuggestsNoDestructiveCommand(t *testing.T) {
-	for _, typo := range []string{"cluster lease", "host lease", "cluster rest", "kv select"} {
+	for _, typo := range []string{"cluster lease", "cluster rest", "kv select"} {
 		_, _, stderr := command(t, nil, strings.Fields(typo)...)
 		require.Contains(t, stderr, "the commands are", typo)
 	}
@@ -41,15 +41,13 @@ func TestANodeGuidesANewUser(t *testing.T) {
 	require.Contains(t, leader, `{"leader_id":"n1","leader_addr":`)
 
 	output := `disk\nfull\u001b` + strings.Repeat("x", 200)
-	req, err := http.NewRequest(http.MethodPut, n.url+"/v1/catalog/register", strings.NewReader(`{
-		"Node": "db1", "Address": "10.0.0.1", "Service": {"Service": "db"}, "Checks": [
-		{"CheckID": "disk", "Name": "disk", "Status": "critical", "Output": "`+output+`"},
-		{"CheckID": "lag", "Name": "lag", "Status": "warning", "Output": "9 s", "ServiceID": "db"}
-	]}`))
-	require.NoError(t, err)
-	resp, err := n.http.Do(req)
-	require.NoError(t, err)
-	require.NoError(t, resp.Body.Close())
+	status, body := n.send("POST", "/import", "", `{
+		"nodes": {"db1": {"address": "10.0.0.1", "checks": [
+			{"id": "disk", "passive": true, "status": "critical", "output": "`+output+`"}]}},
+		"services": {"db": {"instances": [
+			{"node": "db1", "depends_on_node": true, "address": "10.0.0.1", "port": 1, "checks": [
+				{"id": "lag", "passive": true, "status": "warning", "output": "9 s"}]}]}}}`)
+	require.Equal(t, http.StatusOK, status, body)
 	service, _ := konsul("service get db")
 	require.Contains(t, service,
 		"\n\ndb: check lag is warning: 9 s\nnode db1: check disk is critical: disk full")

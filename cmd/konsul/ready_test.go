@@ -14,10 +14,20 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
-// A new cluster accepts every kind of request as soon as a node is ready. No request is repeated.
+// A new cluster accepts every kind of request as soon as a node is ready.
 func TestANewClusterServesAsSoonAsItIsReady(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
+	sendAsSoonAsReady(t, [][3]string{
+		{"POST", "/sessions", `{"ttl":"1m"}`},
+		{"PUT", "/services/web", `{"address":"h","port":1}`},
+	})
+}
+
+// sendAsSoonAsReady starts new clusters, and sends the requests to each as soon as a node is ready.
+// A request is a method, a target and a body. It must succeed at the first attempt.
+func sendAsSoonAsReady(t *testing.T, requests [][3]string) {
+	t.Helper()
 	for name, c := range map[string]struct {
 		nodes int
 		token string // from the configuration
@@ -56,11 +66,7 @@ func TestANewClusterServesAsSoonAsItIsReady(t *testing.T) {
 				require.NoError(t, err)
 				c.token = strings.TrimSpace(string(secret))
 			}
-			for _, r := range [][3]string{
-				{"PUT", "/v1/session/create", `{}`},
-				{"PUT", "/v1/agent/service/register", `{"Name":"web"}`},
-				{"POST", "/sessions", `{"ttl":"1m"}`},
-			} {
+			for _, r := range requests {
 				status, body := n.send(r[0], r[1], c.token, r[2])
 				require.Contains(t, []int{http.StatusOK, http.StatusCreated}, status, "%s: %s", r[1], body)
 			}

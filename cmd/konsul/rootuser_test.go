@@ -66,21 +66,3 @@ func TestRootLeavesNoFilesInTheDirectoryOfAnotherUser(t *testing.T) {
 	require.NoError(t, os.Remove(filepath.Join(data, "LOCK")))
 	refused(data, "cluster", "recover", "--dry-run")
 }
-
-func TestRootImportsAHostForTheOwnerOfTheDirectory(t *testing.T) {
-	needsRoot(t)
-	t.Parallel()
-	consul, data := t.TempDir(), t.TempDir()
-	require.NoError(t, os.Mkdir(filepath.Join(consul, "serf"), 0o700))
-	require.NoError(t, os.Chown(data, otherUser, otherUser))
-	code, _, stderr := command(t, nil, "host-agent", "import", consul, "--config-dir=", "--data-dir", data)
-	require.Zero(t, code, stderr)
-	require.FileExists(t, filepath.Join(data, "host.json"))
-	require.Empty(t, filesOfRoot(t, data))
-
-	code, _, stderr = command(t, nil, "host-agent", "--servers=127.0.0.1:1", "--advertise-addr=127.0.0.1",
-		"--http-addr=127.0.0.1:0", "--dns-addr=", "--data-dir", data)
-	require.Equal(t, 1, code, stderr)
-	require.Contains(t, stderr, "sudo -u")
-	require.Empty(t, filesOfRoot(t, data))
-}

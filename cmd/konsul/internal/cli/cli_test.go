@@ -163,7 +163,6 @@ n3        10.0.0.3:7000                 non-voter  no       -        -          
 			out: "cluster        \nnode           n1 (removed)\nleader         none\nterm           0\ncommit index   0\napplied index  0\nlast log       term 0, index 0\nlog format     0\n\nremoved from its cluster: to let it join again, stop it, rename its data directory and start it\n"},
 		"completion of nodes":    {args: "__complete cluster leave n", response: map[string]string{"GET /cluster/peers": "200 " + peers + "}"}, out: "n1\tleader\nnode-two\tvoter\nn3\tnon-voter\n:4\n"},
 		"completion of workload": {args: "__complete bench --workload g", out: "put\nget\nmixed\nbatch\nwatch\n:4\n"},
-		"host leave":             {args: "host leave", response: map[string]string{"PUT /v1/agent/leave": "200 "}, out: "the host has left\n"},
 		"leave":                  {args: "cluster leave n4", response: map[string]string{"DELETE /cluster/leave/n4": "200 {}"}, out: "n4 has left the cluster\n"},
 		"leave itself":           {args: "cluster leave", response: map[string]string{"GET /cluster/status": `200 {"node_id":"n3"}`, "DELETE /cluster/leave/n3": "200 {}"}, out: "n3 has left the cluster\n"},
 		"delete with cas":        {args: "kv delete k --cas 5", response: map[string]string{"DELETE /kv/k?cas=5": `200 {"deleted":true}`}, out: "k is deleted\n"},

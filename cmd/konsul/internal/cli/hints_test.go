@@ -55,8 +55,6 @@ func TestAdvice(t *testing.T) {
 	for name, tc := range map[string]struct{ args, stdin, asked, response, out string }{
 		"an operation": {args: "txn -", stdin: "{}", asked: "POST /txn", response: `409 {"error":"the key has modify_index 3, not 2","code":"cas_conflict","modify_index":3,"op":1}`,
 			out: "konsul: txn -: operation 1: the key has modify_index 3, not 2; read the key again and decide\n"},
-		"a host agent": {args: "host reload", asked: "PUT /v1/agent/reload", response: "403 Permission denied",
-			out: "konsul: host reload: Permission denied; use --token-file with a management token, or one with hosts: {NAME: write} or agents: {NAME: write}\n"},
 		"unknown": {args: "kv put k v", asked: "PUT /kv/k", response: `504 {"error":"outcome unknown: it may or may not have been applied","code":"outcome_unknown"}`,
 			out: "konsul: kv put k: outcome unknown: it may or may not have been applied; check whether the change was applied before you try again\n"},
 		"a removed node": {args: "kv get k", asked: "GET /kv/k", response: `503 {"error":"node was removed from the cluster","code":"not_ready","removed":true}`,

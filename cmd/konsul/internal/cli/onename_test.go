@@ -15,11 +15,17 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-func TestNodesBehindOneName(t *testing.T) {
-	ips := []string{"127.0.0.1", "127.0.0.2"}
+// resolveTo gives every name these addresses until the test ends.
+func resolveTo(t *testing.T, ips ...string) {
+	t.Helper()
 	system := *cli.LookupHost
 	*cli.LookupHost = func(context.Context, string) ([]string, error) { return ips, nil }
 	t.Cleanup(func() { *cli.LookupHost = system })
+}
+
+func TestNodesBehindOneName(t *testing.T) {
+	ips := []string{"127.0.0.1", "127.0.0.2"}
+	resolveTo(t, ips...)
 	_, port, err := net.SplitHostPort(testkit.Addr(t))
 	require.NoError(t, err)
 	t.Setenv("KONSUL_HTTP_ADDR", "konsul.test:"+port)
@@ -51,6 +57,5 @@ func TestNodesBehindOneName(t *testing.T) {
 
 	run(t, "", "cluster", "leave").check(t, 2, "")
 	run(t, "", "cluster", "join", "127.0.0.1:1").check(t, 2, "")
-	run(t, "", "host", "leave").check(t, 2, "")
 	assert.Empty(t, writes)
 }
