@@ -18,7 +18,6 @@ import (
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/apicall"
-	"github.com/neogan74/konsul/consul/hostapi"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -131,12 +130,13 @@ func TestCallsFailOverWithinAName(t *testing.T) {
 }
 
 func TestCallsOfAHostAgentFailOverWithinAName(t *testing.T) {
-	for name, call := range map[string]func(context.Context, *hostapi.Client) error{
-		"a DNS query": func(ctx context.Context, c *hostapi.Client) error {
-			_, err := c.ExchangeDNS(ctx, []byte("query"), 0)
+	for name, call := range map[string]func(context.Context, *apicall.Caller) error{
+		"a DNS query": func(ctx context.Context, c *apicall.Caller) error {
+			query := &apicall.Request{Method: "POST", Path: "/dns-query", Body: []byte("query"), Read: true}
+			_, err := c.DoBriefly(ctx, query, time.Second, 512)
 			return err
 		},
-		"a forwarded read": func(ctx context.Context, c *hostapi.Client) error {
+		"a forwarded read": func(ctx context.Context, c *apicall.Caller) error {
 			resp, err := c.Forward(ctx, apicall.Forwarded{Method: "GET", URL: &url.URL{Path: "/{", RawPath: "/{"}, Header: http.Header{}, Read: true})
 			if err != nil {
 				return err
@@ -146,7 +146,7 @@ func TestCallsOfAHostAgentFailOverWithinAName(t *testing.T) {
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			z := newZone(t, threeIPs, firstFails(hangs, says(200, `{}`)))
-			c, err := hostapi.New(apicall.Config{Addresses: []string{"konsul.test"}, LookupHost: z.lookup, HTTPClient: z.httpClient()}, apicall.Limits{})
+			c, err := apicall.NewLimited(apicall.Config{Addresses: []string{"konsul.test"}, LookupHost: z.lookup, HTTPClient: z.httpClient()}, apicall.Limits{})
 			require.NoError(t, err)
 			defer c.CloseIdleConnections()
 			for _, limit := range []time.Duration{5 * time.Second, 0} {

@@ -142,7 +142,7 @@ func txnProbes() (all []string) {
 
 func routesOf(s *apitest.Member) (routes []string) {
 	svc := service.New(service.Config{}, s.Node, new(apitest.Cluster))
-	for _, surface := range []api.Surface{native.Surface(svc, native.Config{}), v1.Surface(svc, v1.Config{}), ui.New(svc).Surface()} {
+	for _, surface := range []api.Surface{native.Surface(svc, native.Config{}), {Routes: hostRoutes(svc)}, v1.Surface(svc, v1.Config{}), ui.New(svc).Surface()} {
 		for _, r := range surface.Routes {
 			// Streams have tests of their own, and responses about tokens have random secrets.
 			if !r.NoHead && r.Pattern != "/sign-out" && !strings.HasPrefix(r.Pattern, "/acl/") {

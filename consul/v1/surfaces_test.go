@@ -44,7 +44,7 @@ type surfaces struct {
 func serveSurfaces(t *testing.T, cfg service.Config, node service.Node, cl admin.Cluster) surfaces {
 	t.Helper()
 	s := surfaces{t: t}
-	s.Server = apitest.Start(t, apitest.Config{Service: cfg, Surfaces: []apitest.Surface{
+	s.Server = apitest.Start(t, apitest.Config{Service: cfg, Routes: hostRoutes, Surfaces: []apitest.Surface{
 		surfacetest.Console,
 		func(svc *service.Service) api.Surface {
 			s.dns, s.strictDNS = dnsHandler(t.Context(), svc, false), dnsHandler(t.Context(), svc, true)

@@ -5,6 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/consul/aclrules"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/test/api/surfacetest"
@@ -76,4 +78,17 @@ func TestBothHeadersCarryAToken(t *testing.T) {
 	s.Get("/v1/kv/a", "X-Konsul-Token", secret).Want(200)
 	s.Get("/v1/kv/a", "X-Consul-Token", secret).Want(200)
 	s.Get("/kv/a", "X-Consul-Token", secret).Want(401, "unauthenticated")
+}
+
+func TestAPolicyInConsulsLanguage(t *testing.T) {
+	t.Parallel()
+	l := apitest.NewLocal(t)
+	s := serveSurfaces(t, service.Config{ACL: true, ConsulRules: aclrules.Language{}}, l, nil)
+	admin, _ := l.Token(t, `{"acl":"write"}`, 0)
+	for range 2 { // a browser may send the form again
+		header := append(s.as(admin).header, "X-Konsul-Form", "page")
+		saved := s.Do("POST", "/ui/access/policy", `name=p&rules=key_prefix "a" { policy = "read" } mesh = "read"`, header...)
+		require.Contains(t, string(saved.Want(200).Body), "mesh: it has no effect")
+	}
+	require.Contains(t, string(s.Get("/acl/policies/p", "X-Konsul-Token", admin).Body), `{"keys":{"prefix:a":"read"}}`)
 }

@@ -1,30 +1,17 @@
 package api_test
 
 import (
-	"crypto/rand"
-	"fmt"
 	"maps"
-	"slices"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/internal/testkit"
-	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/admin"
 	"github.com/neogan74/konsul/test/api/surfacetest"
 )
 
-// routeCase calls a route and says what it needs, apart from the table in routes.go.
-type routeCase struct {
-	resource, level string // "" = nothing
-	target, body    string // target: default the pattern with names filled in
-}
-
-var routeCases = map[string]routeCase{
+var routeCases = map[string]surfacetest.RouteCase{
 	"GET /kv/{key}": {"keys", "read", "", ""}, "PUT /kv/{key}": {"keys", "write", "", "x"}, "POST /kv/{key}": {"keys", "write", "", "x"}, "DELETE /kv/{key}": {"keys", "write", "", ""},
 	"GET /kv": {"keys", "list", "/kv?prefix=app/", ""}, "DELETE /kv": {"keys", "write", "/kv?prefix=app/x", ""}, "POST /rollback": {"keys", "write", "/rollback?prefix=app/x&to=1", ""},
 	"GET /diff": {"keys", "read", "/diff?prefix=app/&from=1", ""}, "POST /apply": {"keys", "read", "/apply?prefix=app/x/&dry_run", `{"items":{"app/x/k":""}}`},
@@ -62,146 +49,19 @@ var routeCases = map[string]routeCase{
 	"GET /acl/tokens/{id}": {"acl", "read", "", ""}, "DELETE /acl/tokens/{id}": {"acl", "write", "", ""}, "POST /acl/tokens/{id}/rotate": {"acl", "write", "", ""},
 	"GET /health": {"cluster", "read", "", ""}, "GET /metrics": {"cluster", "read", "", ""},
 	"GET /": {}, "GET /openapi.json": {}, "GET /health/live": {}, "GET /health/ready": {}, "POST /acl/bootstrap": {}, "POST /dns-query": {},
-	"GET /acl/rules": {}, "PUT /hosts/{name}": {"hosts", "write", "", `{}`},
-	"POST /hosts/{name}/changes": {"hosts", "write", "", `{"id":"a","remove_check":"a"}`},
-	"POST /hosts/{name}/leave":   {"hosts", "write", "", `{}`},
+	"GET /acl/rules": {},
 }
 
-// rules returns the rules for what the route needs, with the others at another level.
-func (rc routeCase) rules(level, others string) string {
-	var all []string
-	for _, r := range []string{"keys", "services", "hosts", "sessions", "checks", "cluster", "data", "acl"} {
-		l := others
-		if r == rc.resource {
-			l = level
-		}
-		if r == "keys" || r == "services" || r == "hosts" {
-			all = append(all, fmt.Sprintf(`%q:{"":%q}`, r, l))
-		} else {
-			all = append(all, fmt.Sprintf(`%q:%q`, r, l))
-		}
-	}
-	return "{" + strings.Join(all, ",") + "}"
-}
-
-func (rc routeCase) request(route string) (method, target string) {
-	method, pattern, _ := strings.Cut(route, " ")
-	if rc.target != "" {
-		return method, rc.target
-	}
-	return method, strings.NewReplacer("{key}", "app/x", "{name}", "web", "{check}", "ttl", "{session}", "s", "{id}", "nobody").Replace(pattern)
-}
-
-// TestEveryRouteNeedsItsToken calls all routes of the router without a token, and with unknown,
-// expired, too weak and sufficient ones.
 func TestEveryRouteNeedsItsToken(t *testing.T) {
 	t.Parallel()
-	l := apitest.NewLocal(t)
-	cl := apitest.SomeCluster()
-	cl.JoinFunc = func(cluster.JoinRequest) (cluster.JoinResponse, error) { return cluster.JoinResponse{}, nil }
-	cl.BootstrapFunc = func(cluster.BootstrapRequest) (cluster.BootstrapResponse, error) {
-		return cluster.BootstrapResponse{}, nil
-	}
-	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Routes: hostRoutes}, l, cl)
-	expired, _ := l.Token(t, `{"keys":{"":"write"},"data":"write"}`, time.Second)
-	l.Sleep(2 * time.Second) // no tick has removed it
-	routes := nativeRoutes(l)
-	if len(routes) != len(routeCases) {
-		t.Errorf("%d routes, and %d cases", len(routes), len(routeCases))
-	}
-	for _, r := range routes {
-		route := r.Method + " " + r.Pattern
-		rc, ok := routeCases[route]
-		if !ok {
-			t.Errorf("%s: add it to routeCases with what it needs", route)
-			continue
-		}
-		method, target := rc.request(route)
-		call := func(secret string) *apitest.Response {
-			return s.Do(method, target, rc.body, "X-Konsul-Token", secret, "Content-Type", "application/json")
-		}
-		if rc == (routeCase{}) {
-			if a := call(""); a.Status == 401 || a.Status == 403 {
-				t.Errorf("%s: %d %s", route, a.Status, a.Body)
-			}
-			continue
-		}
-		before := l.Published()
-		call("").Want(401, "unauthenticated")
-		call("unknown").Want(401, "unauthenticated")
-		call(expired).Want(401, "unauthenticated")
-		if now := l.Published(); now != before {
-			t.Fatalf("%s: something was written without a token", route)
-		}
-		if rc.resource != "" {
-			weak, _ := l.Token(t, rc.rules(surfacetest.LevelBelow[rc.level], "write"), 0)
-			before := l.Published()
-			a := call(weak).Want(403, "forbidden")
-			if text := a.String("error"); !strings.Contains(text, rc.resource) || l.Published() != before {
-				t.Errorf("%s: %s", route, text)
-			}
-		}
-		if route == "DELETE /acl/self" {
-			continue // see TestOnlyATokenFromALoginRevokesItself
-		}
-		right, _ := l.Token(t, rc.rules(rc.level, "deny"), 0)
-		if a := call(right); a.Status == 401 || a.Status == 403 {
-			t.Errorf("%s: %d %s", route, a.Status, a.Body)
-		}
-	}
+	surfacetest.EveryRouteNeedsItsToken(t, apitest.Config{}, nativeRoutes(apitest.NewLocal(t)), routeCases)
 }
 
-// TestEveryRouteNeedsItsTokenOnAFollower: tokens are created through the leader, and checked by a
-// follower.
 func TestEveryRouteNeedsItsTokenOnAFollower(t *testing.T) {
 	testkit.Long(t)
-	bubble.Test(t, func(t *testing.T) {
-		c, servers := apitest.StartClusterWith(t, 3, apitest.Config{Service: service.Config{ACL: true}})
-		i := slices.Index(c.Nodes, c.Leader())
-		leader, follower := servers[i], servers[(i+1)%3]
-		var first *apitest.Response
-		testkit.Until(t, "the first token", func() bool { first = leader.Post("/acl/bootstrap", ""); return first.Status == 201 })
-		manage := func(method, target, body string) (a *apitest.Response) {
-			testkit.Until(t, target, func() bool {
-				a = leader.Do(method, target, body, "X-Konsul-Token", first.String("secret"))
-				return a.Status < 300
-			})
-			return a
-		}
-		token := func(rules, ttl string) string {
-			name := strings.ToLower(rand.Text())
-			manage("PUT", "/acl/policies/"+name, `{"rules":`+rules+`}`)
-			return manage("POST", "/acl/tokens", fmt.Sprintf(`{"policies":[%q],"expires_in":%q}`, name, ttl)).String("secret")
-		}
-		expired := token(routeCase{}.rules("", "write"), "1s")
-		testkit.Until(t, "the token to expire", func() bool { return follower.Get("/kv/a", "X-Konsul-Token", expired).Status == 401 })
-
-		cases := maps.Clone(routeCases)
-		cases["GET /kv/{key}?index=1&wait=1ms"] = routeCase{resource: "keys", level: "read"}
-		for route, rc := range cases {
-			if rc.resource == "" {
-				continue
-			}
-			method, target := rc.request(route)
-			call := func(secret string) (a *apitest.Response) {
-				testkit.Until(t, "a leader for "+route, func() bool {
-					a = follower.Do(method, target, rc.body, "X-Konsul-Token", secret, "Content-Type", "application/json")
-					return a.Status != 503
-				})
-				return a
-			}
-			for _, secret := range []string{"", "unknown", expired} {
-				call(secret).Want(401, "unauthenticated")
-			}
-			call(token(rc.rules(surfacetest.LevelBelow[rc.level], "write"), "1h")).Want(403, "forbidden")
-			if rc.resource == "cluster" && rc.level == "write" {
-				continue // these would change the members or the leader
-			}
-			if a := call(token(rc.rules(rc.level, "deny"), "1h")); a.Status == 401 || a.Status == 403 || a.Status == 500 {
-				t.Errorf("%s: %d %s", route, a.Status, a.Body)
-			}
-		}
-	})
+	cases := maps.Clone(routeCases)
+	cases["GET /kv/{key}?index=1&wait=1ms"] = surfacetest.RouteCase{Resource: "keys", Level: "read"}
+	surfacetest.EveryRouteNeedsItsTokenOnAFollower(t, apitest.Config{}, cases)
 }
 
 func TestTokensAreSentInTwoWays(t *testing.T) {

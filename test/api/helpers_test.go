@@ -6,7 +6,6 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/native"
-	"github.com/neogan74/konsul/consul"
 	"github.com/neogan74/konsul/service"
 )
 
@@ -19,7 +18,5 @@ func session(t *testing.T, s *apitest.Server, body string) string {
 // nativeRoutes returns all routes of the native API.
 func nativeRoutes(node service.Node) []api.Route {
 	svc := service.New(service.Config{}, node, &apitest.Cluster{})
-	return append(native.Surface(svc, native.Config{}).Routes, hostRoutes(svc)...)
+	return native.Surface(svc, native.Config{}).Routes
 }
-
-func hostRoutes(svc *service.Service) []api.Route { return consul.HostRoutes(svc, "dc1", "consul") }

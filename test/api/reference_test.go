@@ -14,54 +14,29 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/test/api/surfacetest"
 )
 
-var (
-	// routeMention matches a route in code font, and captures it without its query.
-	routeMention = regexp.MustCompile("`([A-Z]+ /[^`? ]*)")
-	// permissionRow captures the routes and their permission.
-	permissionRow = regexp.MustCompile("(?m)^\\| (`[A-Z]+ /.*) \\| (.*) \\|$")
-	// errorRow captures the status and the code.
-	errorRow = regexp.MustCompile(`(?m)^\| (\d{3}) \| ([^|]*) \|`)
-)
+// errorRow captures the status and the code.
+var errorRow = regexp.MustCompile(`(?m)^\| (\d{3}) \| ([^|]*) \|`)
 
-// The reference describes every route, and names no other.
+func notForHosts(route string) bool { return !surfacetest.ForHosts(route) }
+
 func TestTheReferenceHasExactlyTheRoutes(t *testing.T) {
 	t.Parallel()
-	text := reference(t)
-	routes := routePermissions(t)
-	for _, mention := range routeMention.FindAllStringSubmatch(text, -1) {
-		require.Contains(t, routes, mention[1], "a documented route does not exist")
-	}
-
-	// A row in the table of permissions is not a description.
-	text = strings.Replace(text, section(t, text, "Permissions"), "", 1)
-	for _, mention := range routeMention.FindAllStringSubmatch(text, -1) {
-		delete(routes, mention[1])
-	}
-	require.Empty(t, routes, "routes without a description")
+	surfacetest.ReferenceHasExactlyTheRoutes(t, nativeRoutes(apitest.NewLocal(t)), notForHosts)
 }
 
-// The table of permissions has every route once, with the permission that the server requires.
 func TestTheReferenceHasExactlyThePermissions(t *testing.T) {
 	t.Parallel()
-	table := section(t, reference(t), "Permissions")
-	documented := map[string]string{}
-	for _, row := range permissionRow.FindAllStringSubmatch(table, -1) {
-		for route := range strings.SplitSeq(row[1], ", ") {
-			route = strings.Trim(route, "`")
-			require.NotContains(t, documented, route)
-			documented[route] = row[2]
-		}
-	}
-	require.Equal(t, routePermissions(t), documented)
+	surfacetest.ReferenceHasExactlyThePermissions(t, nativeRoutes(apitest.NewLocal(t)), notForHosts)
 }
 
 // The tables of errors have every code with its status, and no other code.
 func TestTheReferenceHasExactlyTheErrorCodes(t *testing.T) {
 	t.Parallel()
 	missing := maps.Clone(api.Statuses)
-	for _, row := range errorRow.FindAllStringSubmatch(reference(t), -1) {
+	for _, row := range errorRow.FindAllStringSubmatch(surfacetest.Reference(t), -1) {
 		code := strings.Trim(row[2], "`")
 		require.Contains(t, api.Statuses, code, "a documented code does not exist")
 		require.Equal(t, strconv.Itoa(api.Statuses[code]), row[1], code)
@@ -89,38 +64,4 @@ func TestEveryCodeHasAStatus(t *testing.T) {
 		}
 	}
 	require.Greater(t, codes, 40)
-}
-
-// reference returns the text of docs/reference/http-api.md and of the pages of its subjects.
-func reference(t *testing.T) string {
-	t.Helper()
-	paths, err := filepath.Glob("../../docs/reference/http-*.md")
-	require.NoError(t, err)
-	var text strings.Builder
-	for _, path := range paths {
-		page, err := os.ReadFile(path)
-		require.NoError(t, err)
-		text.Write(page)
-	}
-	return text.String()
-}
-
-// routePermissions returns the permission of each route, both as the reference spells them.
-func routePermissions(t *testing.T) map[string]string {
-	t.Helper()
-	permissions := map[string]string{}
-	for _, route := range nativeRoutes(apitest.NewLocal(t)) {
-		name := route.Method + " " + strings.ReplaceAll(route.Pattern, "{session}", "{id}")
-		permissions[name] = apitest.DescribePermission(route.Permission)
-	}
-	return permissions
-}
-
-// section returns the text below a heading.
-func section(t *testing.T, text, heading string) string {
-	t.Helper()
-	_, text, found := strings.Cut(text, "\n## "+heading+"\n")
-	require.True(t, found, heading)
-	text, _, _ = strings.Cut(text, "\n## ")
-	return text
 }
