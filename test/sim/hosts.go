@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/neogan74/konsul/consul/catalog"
-	"github.com/neogan74/konsul/consul/hostapi"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -25,9 +23,22 @@ const (
 	hostLease = hostName + "/" + registrystate.SerfHealth
 )
 
+// hostTTL is the duration of a host's lease.
+const hostTTL = 12 * time.Second
+
+// hostBody has the fields that agents use in the requests and responses of /hosts. The workload has
+// its own type, so that it compiles without consul/.
+type hostBody struct {
+	ID       string          `json:"id"`
+	Address  string          `json:"address,omitzero"`
+	Version  uint64          `json:"version,omitzero"`
+	Revive   bool            `json:"revive,omitzero"`
+	Instance json.RawMessage `json:"instance,omitzero"`
+}
+
 // agent sends the requests of a host agent. It takes a new id after each leave.
 type agent struct {
-	renewal hostapi.HostRenewal
+	renewal hostBody
 	// mayRegister is set if a first renewal has an unknown outcome, and so may still arrive.
 	mayRegister bool
 }
@@ -57,7 +68,7 @@ func (a *agent) step(c *client) {
 		a.renewal.Address = c.unique()
 		a.renewal.Version = 0
 	default: // the next renewal races with the expiry, and with the other agent
-		_ = sleep.For(c.run.ctx, catalog.HostTTL)
+		_ = sleep.For(c.run.ctx, hostTTL)
 	}
 }
 
@@ -69,7 +80,7 @@ func (a *agent) renewalRequest() request {
 
 func (a *agent) instanceRequest(c *client) request {
 	instance := fmt.Appendf(nil, `{"name":"hosted","id":"hosted%d","address":%q}`, c.rand.IntN(4), c.unique())
-	return post(hostPath+"/changes", hostapi.HostChange{ID: a.renewal.ID, Instance: instance})
+	return post(hostPath+"/changes", hostBody{ID: a.renewal.ID, Instance: instance})
 }
 
 func (a *agent) renew(c *client) {
@@ -77,7 +88,7 @@ func (a *agent) renew(c *client) {
 	response := c.run.send(c.anyNode(), a.renewalRequest())
 	switch {
 	case response.status == http.StatusOK:
-		var state hostapi.HostState
+		var state hostBody
 		_ = json.Unmarshal(response.body, &state) // without a version the agent registers again
 		a.renewal.Version = state.Version
 	case response.status == http.StatusConflict:
@@ -97,7 +108,7 @@ func (a *agent) leave(c *client) {
 			}
 		})
 	}
-	response := c.run.send(c.anyNode(), post(hostPath+"/leave", hostapi.HostLeave{ID: a.renewal.ID, Address: a.renewal.Address}))
+	response := c.run.send(c.anyNode(), post(hostPath+"/leave", hostBody{ID: a.renewal.ID, Address: a.renewal.Address}))
 	if response.status != http.StatusOK {
 		return
 	}

@@ -14,17 +14,20 @@ import (
 	"runtime/pprof"
 	"sync"
 	"sync/atomic"
+	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/consul"
+	"github.com/neogan74/konsul/consul/catalog"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore"
@@ -288,4 +291,9 @@ func copySparse(from, to string) error {
 			return err
 		}
 	}
+}
+
+// An agent falls silent for hostTTL, so that its next renewal races with the expiry.
+func TestAgentsKnowTheLeaseOfAHost(t *testing.T) {
+	require.Equal(t, catalog.HostTTL, hostTTL)
 }
