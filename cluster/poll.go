@@ -52,7 +52,7 @@ func (p *poller) ownInfo() nodeInfo {
 		DiskFull:      p.store.CheckFreeSpace() != nil,
 		Clock:         p.cfg.Clock().UnixMilli(), //nolint:forbidigo // a date
 	}
-	history := p.store.DB().CachedHistory()
+	history := p.store.DB().History().CachedReport()
 	i.HistorySeconds = int64(history.Age().Seconds())
 	i.HistoryFetching = history.Fetching
 	if p.cfg.Backup != nil {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -104,7 +105,7 @@ func (a *aclState) load() error {
 
 // update reads the policies and tokens that a batch has changed. Only the applying goroutine calls
 // it.
-func (a *aclState) update(changes []mvcc.Change) error {
+func (a *aclState) update(changes []history.Change) error {
 	if a.behind == 0 {
 		return nil
 	}
@@ -136,7 +137,7 @@ func (a *aclState) update(changes []mvcc.Change) error {
 	return nil
 }
 
-func isACLChange(c mvcc.Change) bool { return bytes.HasPrefix(c.Key, keys.ACLKey()) }
+func isACLChange(c history.Change) bool { return bytes.HasPrefix(c.Key, keys.ACLKey()) }
 
 // aclRecords are the parts of the next acl.State. Policies and tokens are never changed, so states
 // share them.

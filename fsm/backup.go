@@ -8,6 +8,7 @@ import (
 	"io"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -101,7 +102,7 @@ func (f *FSM) LastChange() uint64 {
 
 // noteChanges advances LastChange if changes has more than the cluster time and marks of backups.
 // f.mu is held.
-func (f *FSM) noteChanges(changes []mvcc.Change) {
+func (f *FSM) noteChanges(changes []history.Change) {
 	for _, c := range changes {
 		if !bytes.Equal(c.Key, keys.TimeKey()) && !bytes.Equal(c.Key, keys.BackupsKey()) && !bytes.Equal(c.Key, keys.LabelKey()) {
 			f.changed = max(f.changed, f.applied)

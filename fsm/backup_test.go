@@ -22,7 +22,7 @@ type replica struct {
 
 // disturb may raise the floor, compact the tables, or restart the replica. A floor above since
 // makes the next increment read the history.
-func (r *replica) disturb(t *testing.T, random *rand.Rand, h history, since, applied int) {
+func (r *replica) disturb(t *testing.T, random *rand.Rand, h modelLog, since, applied int) {
 	t.Helper()
 	switch p := random.IntN(10); p {
 	case 0, 1, 2:
@@ -50,7 +50,7 @@ func TestAChainOfIncrementsIsTheState(t *testing.T) {
 	t.Parallel()
 	for seed := range testkit.Size[uint64](1, 3) {
 		const step = 30
-		h, random := newHistory(t, seed, step*testkit.Size(10, 50)), rand.New(rand.NewPCG(seed, 2))
+		h, random := newModelLog(t, seed, step*testkit.Size(10, 50)), rand.New(rand.NewPCG(seed, 2))
 		var replicas []*replica
 		for _, rangeAfter := range []int{1, 2, 1 << 30} {
 			o := mvcc.Options{Dir: t.TempDir(), RangeAfter: rangeAfter, History: mvcc.History{NoFloorDelay: true}}

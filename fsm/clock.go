@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
 // clock is this node's view of cluster time. Applying an entry never reads it: only the entry's
@@ -125,7 +125,7 @@ func (d *deadlines) restart(swept int64) {
 
 // note updates the earliest deadline from the changes of a batch, which are in
 // order.
-func (d *deadlines) note(q keys.DueQueue, changes []mvcc.Change) {
+func (d *deadlines) note(q keys.DueQueue, changes []history.Change) {
 	locked := false
 	for i := range changes {
 		c := &changes[i]
@@ -167,7 +167,7 @@ func (f *FSM) NextDeadline() (next int64, found bool) {
 }
 
 // noteDeadlines updates the earliest deadlines from the changes of a batch.
-func (f *FSM) noteDeadlines(changes []mvcc.Change) {
+func (f *FSM) noteDeadlines(changes []history.Change) {
 	for q := range keys.DueQueues {
 		f.deadlines[q].note(q, changes)
 	}

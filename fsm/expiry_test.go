@@ -238,7 +238,7 @@ func TestNeverEarlyAndNothingLeft(t *testing.T) {
 	for seed := range testkit.Size[uint64](3, 6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			const n = 1200
-			h := newHistory(t, 50+seed, n)
+			h := newModelLog(t, 50+seed, n)
 			m := New(t)
 			m.ApplyIn(h.logs, h.sizes(seed, 9))
 			m.Log = h.logs
@@ -251,7 +251,7 @@ func TestNeverEarlyAndNothingLeft(t *testing.T) {
 }
 
 // checkNeverEarly uses only stamps, answers and the expiries that watchers see.
-func (h history) checkNeverEarly(t *testing.T, m *Machine) {
+func (h modelLog) checkNeverEarly(t *testing.T, m *Machine) {
 	t.Helper()
 	type life struct{ begun, ttl int64 }
 	services, newest, expired := map[string]life{}, int64(0), 0
@@ -311,7 +311,7 @@ func (h history) checkNeverEarly(t *testing.T, m *Machine) {
 	}
 }
 
-func (h history) lastServiceChange() (last uint64) {
+func (h modelLog) lastServiceChange() (last uint64) {
 	for _, c := range h.model.Changes {
 		if c.Service != "" {
 			last = c.Index
@@ -321,7 +321,7 @@ func (h history) lastServiceChange() (last uint64) {
 }
 
 // checkNextDeadline compares the next deadline with the complete index.
-func (h history) checkNextDeadline(t *testing.T, m *Machine) {
+func (h modelLog) checkNextDeadline(t *testing.T, m *Machine) {
 	t.Helper()
 	want, found := int64(0), false
 	for _, line := range Dump(t, m.DB, m.DB.Published()) {
@@ -336,7 +336,7 @@ func (h history) checkNextDeadline(t *testing.T, m *Machine) {
 }
 
 // removeEverything deletes all there is, and lets the markers' time pass.
-func removeEverything(m *Machine, h history) {
+func removeEverything(m *Machine, h modelLog) {
 	m.Txn(DeletePrefix(""))
 	for _, s := range h.model.Registry.Services {
 		m.Do(Command{Type: command.Type_TYPE_SERVICE_DELETE, Message: &command.ServiceDelete{Name: s.Name, Id: s.Id}})
@@ -367,7 +367,7 @@ func removeEverything(m *Machine, h history) {
 // At every index NextDeadline returns the earliest deadline, or a time before it.
 func TestNextDeadlineIsNeverLate(t *testing.T) {
 	const n = 800
-	h := newHistory(t, 71, n)
+	h := newModelLog(t, 71, n)
 	m := New(t)
 	for _, l := range h.logs {
 		m.ApplyBatch([]*raft.Log{l})

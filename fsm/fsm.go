@@ -18,6 +18,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/fsm/watch"
 	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/registry"
@@ -199,7 +200,7 @@ func (f *FSM) applyPart(logs []*raft.Log, results []any, start time.Time) {
 type run struct {
 	entries  int // entries that were applied
 	commands int // commands among these entries
-	changes  []mvcc.Change
+	changes  []history.Change
 }
 
 // applySome applies entries and commits them: all, or as many as fit into one commit. It fills in

@@ -106,7 +106,7 @@ func fuzzed(typ command.Type, b []byte, key string) (Command, bool) {
 
 func checkAgainstModel(t *testing.T, commands []Command) {
 	t.Helper()
-	m, h := New(t), history{model: NewModel()}
+	m, h := New(t), modelLog{model: NewModel()}
 	for _, c := range commands {
 		h.logs = append(h.logs, m.Entry(c))
 		h.want = append(h.want, h.model.Apply(c))

@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -36,7 +37,7 @@ func compacted(t *testing.T, ring int) *Machine {
 }
 
 // shortHistory keeps only the changes above the newest snapshot.
-var shortHistory = mvcc.History{Retention: time.Millisecond, NoFloorDelay: true}
+var shortHistory = mvcc.History{NoFloorDelay: true, Limits: history.Limits{Retention: time.Millisecond}}
 
 func writeUpTo(m *Machine, index int) {
 	for len(m.Log) < index {
@@ -151,7 +152,7 @@ func TestRandomDropsOfTheHistory(t *testing.T) {
 	const n = 200
 	g := NewGenerator(5, 24)
 	g.Drops = true
-	h := generateHistory(t, g, n)
+	h := generateModelLog(t, g, n)
 	dropped := h.model.Dropped
 	require.NotZero(t, dropped)
 	batched, single, restored := New(t), New(t), New(t)
@@ -161,7 +162,7 @@ func TestRandomDropsOfTheHistory(t *testing.T) {
 	for _, m := range []*Machine{batched, single, restored} {
 		h.checkState(t, m, n)
 		require.Equal(t, single.MustDigest(n), m.MustDigest(n))
-		require.Equal(t, dropped, m.DB.HistoryStart())
+		require.Equal(t, dropped, m.DB.History().Start())
 		_, err := m.DB.ViewAt(dropped - 1)
 		require.ErrorIs(t, err, mvcc.ErrCompacted)
 	}
@@ -172,7 +173,7 @@ func TestRandomDropsOfTheHistory(t *testing.T) {
 // or a repeated event.
 func TestWatchingAcrossARestart(t *testing.T) {
 	const n, stopped, durable = 900, 700, 300
-	h := newHistory(t, 31, n)
+	h := newModelLog(t, 31, n)
 	o := mvcc.Options{Dir: t.TempDir()}
 	m := Open(t, o)
 	m.ApplyIn(h.logs[:stopped], h.sizes(1, 16))
@@ -203,7 +204,7 @@ func TestWatchingAcrossARestart(t *testing.T) {
 // Counts are exact, whichever index the replay begins at.
 func TestCountsAfterARestart(t *testing.T) {
 	const n, durable = 600, 400
-	h := newHistory(t, 37, n)
+	h := newModelLog(t, 37, n)
 	o := mvcc.Options{Dir: t.TempDir()}
 	m := Open(t, o)
 	m.ApplyIn(h.logs, h.sizes(1, 16))
@@ -246,7 +247,7 @@ func TestAdvance(t *testing.T) {
 // While the log is replayed, a backup has the engine's newer state, and the counts of that state.
 func TestABackupDuringAReplayHasTheCountsOfItsIndex(t *testing.T) {
 	const durable = 200
-	h := newHistory(t, 37, durable)
+	h := newModelLog(t, 37, durable)
 	o := mvcc.Options{Dir: t.TempDir()}
 	m := Open(t, o)
 	m.ApplyIn(h.logs, h.sizes(1, 16))

@@ -21,22 +21,22 @@ import (
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
-// history is a random log with the results of the model.
-type history struct {
+// modelLog is a random log with the results of the model.
+type modelLog struct {
 	logs  []*raft.Log
 	want  []*command.Result // nil for a configuration
 	model *fsmtest.Model
 }
 
-// newHistory makes n entries; now and then one is a configuration.
-func newHistory(t *testing.T, seed uint64, n int) history {
+// newModelLog makes n entries; now and then one is a configuration.
+func newModelLog(t *testing.T, seed uint64, n int) modelLog {
 	t.Helper()
-	return generateHistory(t, fsmtest.NewGenerator(seed, 24), n)
+	return generateModelLog(t, fsmtest.NewGenerator(seed, 24), n)
 }
 
-func generateHistory(t *testing.T, g *fsmtest.Generator, n int) history {
+func generateModelLog(t *testing.T, g *fsmtest.Generator, n int) modelLog {
 	t.Helper()
-	h := history{model: fsmtest.NewModel()}
+	h := modelLog{model: fsmtest.NewModel()}
 	for i := 1; i <= n; i++ {
 		l := &raft.Log{Index: uint64(i), Term: 1}
 		if g.Rand.IntN(30) == 0 {
@@ -54,12 +54,12 @@ func generateHistory(t *testing.T, g *fsmtest.Generator, n int) history {
 }
 
 // sizes gives batch sizes from 1 to most.
-func (h history) sizes(seed uint64, most int) func() int {
+func (h modelLog) sizes(seed uint64, most int) func() int {
 	g := fsmtest.NewGenerator(seed, 1)
 	return func() int { return 1 + g.Rand.IntN(most) }
 }
 
-func (h history) checkResults(t *testing.T, from int, got []*command.Result) {
+func (h modelLog) checkResults(t *testing.T, from int, got []*command.Result) {
 	t.Helper()
 	for i, res := range got {
 		want := h.want[from+i]
@@ -73,7 +73,7 @@ func (h history) checkResults(t *testing.T, from int, got []*command.Result) {
 }
 
 // checkState compares the keys at an index with the model's.
-func (h history) checkState(t *testing.T, m *fsmtest.Machine, index uint64) {
+func (h modelLog) checkState(t *testing.T, m *fsmtest.Machine, index uint64) {
 	t.Helper()
 	view, err := m.DB.ViewAt(index)
 	if err != nil {
@@ -154,7 +154,7 @@ func TestModel(t *testing.T) {
 	var ended uint64
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			h := newHistory(t, seed, n)
+			h := newModelLog(t, seed, n)
 			for _, res := range h.want {
 				met[res.GetCode()]++
 				ended += res.GetCount()
@@ -195,7 +195,7 @@ func TestModel(t *testing.T) {
 }
 
 // checkDeleted checks the counts of keys that deletions by prefix have removed.
-func (h history) checkDeleted(t *testing.T, m *fsmtest.Machine) {
+func (h modelLog) checkDeleted(t *testing.T, m *fsmtest.Machine) {
 	t.Helper()
 	for i, l := range h.logs {
 		want := h.model.Deleted[l.Index]
@@ -229,7 +229,7 @@ func (h history) checkDeleted(t *testing.T, m *fsmtest.Machine) {
 	}
 }
 
-func (h history) checkMembers(t *testing.T, m *fsmtest.Machine) {
+func (h modelLog) checkMembers(t *testing.T, m *fsmtest.Machine) {
 	t.Helper()
 	view, err := m.DB.View()
 	if err != nil {
@@ -255,7 +255,7 @@ func (h history) checkMembers(t *testing.T, m *fsmtest.Machine) {
 // Answers and all versions are the same, however the log is divided into batches.
 func TestBatchBoundariesDoNotMatter(t *testing.T) {
 	const n = 900
-	h := newHistory(t, 7, n)
+	h := newModelLog(t, 7, n)
 	one := fsmtest.New(t)
 	h.checkResults(t, 0, one.ApplyIn(h.logs, func() int { return 1 }))
 	want := digests(one, 0, n, 10)
@@ -269,7 +269,7 @@ func TestBatchBoundariesDoNotMatter(t *testing.T) {
 // Whether a replica writes a range tombstone depends on its engine. The state does not.
 func TestReplicasMayDeletePrefixesInDifferentWays(t *testing.T) {
 	const n = 900
-	h := newHistory(t, 19, n)
+	h := newModelLog(t, 19, n)
 	never := fsmtest.Open(t, mvcc.Options{InMemory: true, RangeAfter: 1 << 30})
 	h.checkResults(t, 0, never.ApplyIn(h.logs, h.sizes(1, 16)))
 	always := fsmtest.Open(t, mvcc.Options{InMemory: true, RangeAfter: 1})
@@ -280,7 +280,7 @@ func TestReplicasMayDeletePrefixesInDifferentWays(t *testing.T) {
 // A restarted node replays entries onto an engine that has them, and more.
 func TestReplayOntoAnEngineThatIsAhead(t *testing.T) {
 	const n, from = 900, 400
-	h := newHistory(t, 11, n)
+	h := newModelLog(t, 11, n)
 	m := fsmtest.New(t)
 	m.ApplyIn(h.logs, h.sizes(1, 16))
 	want := digests(m, 0, n, 25)
@@ -292,7 +292,7 @@ func TestReplayOntoAnEngineThatIsAhead(t *testing.T) {
 
 func TestReplayAfterReopening(t *testing.T) {
 	const n, durable, older = 900, 300, 220 // the newest snapshot may be older than what is durable
-	h := newHistory(t, 13, n)
+	h := newModelLog(t, 13, n)
 	o := mvcc.Options{Dir: t.TempDir()}
 	m := fsmtest.Open(t, o)
 	m.ApplyIn(h.logs, h.sizes(1, 16))
@@ -346,7 +346,7 @@ func restorable(t *testing.T, sink *fsmtest.Sink) {
 
 func TestSnapshotAndRestoreInTheMiddle(t *testing.T) {
 	const n, middle = 900, 450
-	h := newHistory(t, 5, n) // with this seed the middle has every kind of record
+	h := newModelLog(t, 5, n) // with this seed the middle has every kind of record
 	m := fsmtest.New(t)
 	m.ApplyIn(h.logs[:middle], h.sizes(1, 16))
 	snap, err := m.Snapshot()
@@ -364,7 +364,7 @@ func TestSnapshotAndRestoreInTheMiddle(t *testing.T) {
 	restorable(t, sink)
 
 	other := fsmtest.New(t)
-	other.ApplyIn(newHistory(t, 99, 200).logs, h.sizes(3, 16)) // to be forgotten
+	other.ApplyIn(newModelLog(t, 99, 200).logs, h.sizes(3, 16)) // to be forgotten
 	if err := other.Restore(sink.Reader()); err != nil {
 		t.Fatal(err)
 	}

@@ -5,8 +5,8 @@ import (
 	"math"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -66,7 +66,7 @@ func lost(res *command.Result) *command.Result {
 
 // withoutPieces removes the changes of a restore's pieces, which cannot be watched. It
 // reuses changes.
-func withoutPieces(changes []mvcc.Change) []mvcc.Change {
+func withoutPieces(changes []history.Change) []history.Change {
 	kept := changes[:0]
 	for _, c := range changes {
 		if !keys.OfRestore(c.Key) {

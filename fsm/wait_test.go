@@ -19,7 +19,7 @@ func TestWaitersMissNothing(t *testing.T) {
 	const n = 1200
 	for _, ring := range []int{3, 100_000} {
 		t.Run(fmt.Sprint(ring), func(t *testing.T) {
-			h := newHistory(t, uint64(ring)+100, n)
+			h := newModelLog(t, uint64(ring)+100, n)
 			m := fsmtest.New(t)
 			m.SetRing(ring, 1<<20)
 			m.ApplyIn(h.logs[:n/4], h.sizes(1, 8))
@@ -43,7 +43,7 @@ func TestWaitersMissNothing(t *testing.T) {
 
 // waitForAll acts like a client of blocking reads: it waits for a change above its index, reads,
 // and continues with the index of the read.
-func (h history) waitForAll(ctx context.Context, m *fsmtest.Machine, f fsm.Filter, index uint64) error {
+func (h modelLog) waitForAll(ctx context.Context, m *fsmtest.Machine, f fsm.Filter, index uint64) error {
 	for {
 		want := h.wanted(f, index)
 		if len(want) == 0 {
@@ -62,7 +62,7 @@ func (h history) waitForAll(ctx context.Context, m *fsmtest.Machine, f fsm.Filte
 
 // deletedPrefix reports whether an entry between two indexes deleted a prefix. That also wakes
 // blocking reads of keys that did not exist.
-func (h history) deletedPrefix(after, upTo uint64) bool {
+func (h modelLog) deletedPrefix(after, upTo uint64) bool {
 	for i := after + 1; i <= upTo; i++ {
 		if len(h.model.Deleted[i]) > 0 {
 			return true

@@ -35,7 +35,7 @@ func filterMatches(f fsm.Filter, c fsmtest.Change) bool {
 }
 
 // wanted returns the changes that a watcher of f must receive after an index.
-func (h history) wanted(f fsm.Filter, after uint64) []fsmtest.Change {
+func (h modelLog) wanted(f fsm.Filter, after uint64) []fsmtest.Change {
 	var want []fsmtest.Change
 	for _, c := range h.model.Changes {
 		if c.Index > after && filterMatches(f, c) {
@@ -57,7 +57,7 @@ func toChange(ev fsm.Event) fsmtest.Change {
 
 // follower consumes a subscription and checks it against the model as it goes.
 type follower struct {
-	h      history
+	h      modelLog
 	m      *fsmtest.Machine
 	filter fsm.Filter
 	rand   *rand.Rand
@@ -65,7 +65,7 @@ type follower struct {
 	want   []fsmtest.Change
 }
 
-func (h history) follow(m *fsmtest.Machine, f fsm.Filter, from, seed uint64) *follower {
+func (h modelLog) follow(m *fsmtest.Machine, f fsm.Filter, from, seed uint64) *follower {
 	return &follower{h: h, m: m, filter: f, rand: rand.New(rand.NewPCG(seed, 2)), cursor: from, want: h.wanted(f, from)}
 }
 
@@ -144,7 +144,7 @@ func TestWatchersMissNothing(t *testing.T) {
 	n := testkit.Size(1200, 3000)
 	for i, ring := range []int{3, 50, 50, 400, 100_000} {
 		t.Run(fmt.Sprint(ring), func(t *testing.T) {
-			h := newHistory(t, uint64(20+i), n)
+			h := newModelLog(t, uint64(20+i), n)
 			m := fsmtest.New(t)
 			m.SetRing(ring, 1<<20)
 			m.ApplyIn(h.logs[:n/4], h.sizes(1, 8))

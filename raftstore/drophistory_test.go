@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -38,7 +39,7 @@ func TestDropHistoryFreesTablesLogAndSnapshots(t *testing.T) {
 		}
 		history := func() int64 {
 			time.Sleep(2 * time.Second) // the recorder writes once a second
-			return filesys.Usage(filepath.Join(dir, mvcc.EngineDir, mvcc.HistoryDir))
+			return filesys.Usage(filepath.Join(dir, mvcc.EngineDir, history.Dir))
 		}
 		require.NoError(t, n.Store.TakeSnapshot(t.Context()))
 		require.NoError(t, deleteAll(t, n))

@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/logformat"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
@@ -31,7 +32,7 @@ func OpenEmbedded(dir string, syncWrites bool, log hclog.Logger) (*Store, error)
 		SyncWrites:    syncWrites,
 		Logger:        log,
 		// No caller reads the past, and no follower needs old entries.
-		History:             mvcc.History{Off: true},
+		History:             mvcc.History{Limits: history.Limits{Off: true}},
 		TrailingLogs:        1,
 		SnapshotRetention:   1,
 		MaintenanceInterval: 5 * time.Minute,

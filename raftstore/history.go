@@ -37,7 +37,7 @@ func (s *Store) fillHistory() {
 		return
 	}
 	if s.disk.spare() < fetchSpace {
-		s.db.FillHistory(nil) // so that the status does not show a copy in progress
+		s.db.History().Fill(nil) // so that the status does not show a copy in progress
 		return
 	}
 	leader, _, _ := s.Leader()
@@ -56,7 +56,7 @@ func (s *Store) fillHistory() {
 			members = slices.Insert(members, 0, fetch)
 		}
 	}
-	s.db.FillHistory(members)
+	s.db.History().Fill(members)
 }
 
 // handleHistory serves fillHistory of another member, unless this node's data may be wrong.
@@ -67,7 +67,7 @@ func (s *Store) handleHistory(ctx context.Context, from string, request []byte) 
 	if !s.isMember(from) || cmp.Or(s.usable(), s.Readable(), s.comparison.Mismatch()) != nil {
 		return nil, status.Encode(ErrNotReady)
 	}
-	return s.db.ServeHistory(ctx, request)
+	return s.db.History().Serve(ctx, request)
 }
 
 // DropHistory removes all earlier versions from every member, for example after a secret has
@@ -100,7 +100,7 @@ func (s *Store) DropHistory(ctx context.Context) (mvcc.Maintained, error) {
 // purgeDue returns the index of a drop that this node can purge now; 0 if there is none. Another
 // member may have proposed it, or the purge may have been interrupted.
 func (s *Store) purgeDue() uint64 {
-	dropped := s.db.HistoryStart()
+	dropped := s.db.History().Start()
 	if dropped <= max(s.purged.Load(), s.fsm.RestoreIndex()) || dropped > s.db.Published() {
 		return 0
 	}

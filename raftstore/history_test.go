@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -189,7 +190,7 @@ func TestARestoreBeginsANewHistory(t *testing.T) {
 		const undone = "ZQXJVKWPYG" // nothing repeats, so the compression keeps it
 		old := c.Leader().MustPut("k", undone)
 		oldFiles := func(n *raftstoretest.Node) []string {
-			return clearFiles(t, filepath.Join(n.Config.DataDir, mvcc.EngineDir, mvcc.HistoryDir), undone)
+			return clearFiles(t, filepath.Join(n.Config.DataDir, mvcc.EngineDir, history.Dir), undone)
 		}
 		for _, n := range c.Nodes {
 			raiseFloor(t, n, old)

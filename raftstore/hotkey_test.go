@@ -37,7 +37,7 @@ func TestTheVersionsOfOneKeyAreBounded(t *testing.T) {
 			}
 		}
 
-		history, err := db.History()
+		history, err := db.History().Report()
 		require.NoError(t, err)
 		require.Zero(t, history.Oldest, "a hot key does not shorten the history")
 

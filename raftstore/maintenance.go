@@ -74,7 +74,7 @@ func (s *Store) watchSnapshotSpace() {
 
 // removeOlderSnapshots keeps only the newest snapshot, unless that is damaged or space is ample.
 func (s *Store) removeOlderSnapshots() {
-	if !s.disk.isAmple(s.db.CachedHistory().Bytes) && s.repair.Degraded() == nil {
+	if !s.disk.isAmple(s.db.History().CachedReport().Bytes) && s.repair.Degraded() == nil {
 		s.snaps.RemoveUnusable(math.MaxUint64)
 	}
 }

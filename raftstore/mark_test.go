@@ -31,7 +31,7 @@ func TestEveryNodeTakesAnIncrementFromItsHistory(t *testing.T) {
 		for _, n := range c.Nodes {
 			raiseFloor(t, n, last)
 			raftstoretest.Chain(t, full, raftstoretest.Save(t, n, full.Header.Index))
-			history, err := n.Store.DB().History()
+			history, err := n.Store.DB().History().Report()
 			require.NoError(t, err)
 			require.Equal(t, full.Header.Index, history.FullBackup)
 		}

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -26,7 +27,7 @@ func TestARepeatReadsTheFirstValues(t *testing.T) {
 	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) {
-			cfg.History = mvcc.History{Retention: 10 * time.Second, NoFloorDelay: true}
+			cfg.History = mvcc.History{NoFloorDelay: true, Limits: history.Limits{Retention: 10 * time.Second}}
 		})
 		leader := c.Leader()
 		ctx := testkit.Context(t)

@@ -15,6 +15,7 @@ import (
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/security/encryption"
@@ -50,7 +51,7 @@ func (s *Server) storeConfig(keys *encryption.Keys, metrics prometheus.Registere
 		SyncWrites:          data.SyncWrites,
 		Encryption:          keys,
 		Badger:              data.Badger.EngineOptions(),
-		History:             mvcc.History{Retention: data.HistoryRetention, DiskShare: data.HistoryShare},
+		History:             mvcc.History{Limits: history.Limits{Retention: data.HistoryRetention, DiskShare: data.HistoryShare}},
 		MaintenanceInterval: data.Maintenance,
 		SnapshotThreshold:   raft.SnapshotThreshold,
 		SnapshotInterval:    raft.SnapshotInterval,

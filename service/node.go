@@ -3,9 +3,9 @@ package service
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -48,8 +48,7 @@ type Engine interface {
 	Digest(ctx context.Context, index uint64) (sum [32]byte, records uint64, err error)
 	Usage() (mvcc.Usage, error)
 	Counts() mvcc.Counts
-	History() (mvcc.HistoryReport, error)
-	KeepHistory(index uint64, d time.Duration)
+	History() *history.History
 	CollectGarbage(ctx context.Context) (mvcc.Maintained, error)
 }
 

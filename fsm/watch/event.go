@@ -3,8 +3,8 @@ package watch
 import (
 	"fmt"
 
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -34,7 +34,7 @@ type Event struct {
 }
 
 // newEvent makes the event of a stored change.
-func newEvent(c *mvcc.Change) (*Event, error) {
+func newEvent(c *history.Change) (*Event, error) {
 	ev := &Event{Index: c.Index, Deleted: c.Deleted}
 	if key, ok := keys.UserKey(c.Key); ok {
 		ev.Key = key
@@ -63,7 +63,7 @@ func newEvent(c *mvcc.Change) (*Event, error) {
 }
 
 // changeError adds the key and the index of a change to err, which may be nil.
-func changeError(c *mvcc.Change, err error) error {
+func changeError(c *history.Change, err error) error {
 	if err != nil {
 		return fmt.Errorf("change of %q at %d: %w", c.Key, c.Index, err)
 	}

@@ -3,8 +3,8 @@ package watch
 import (
 	"bytes"
 
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
 // Filter selects the records to watch: one key, every key with a prefix, the instances of one
@@ -73,7 +73,7 @@ func (t target) matches(stored []byte) bool {
 }
 
 // affectedBy reports whether a change may affect the target.
-func (t target) affectedBy(c *mvcc.Change) bool {
+func (t target) affectedBy(c *history.Change) bool {
 	if !c.Prefix {
 		return t.matches(c.Key)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
@@ -59,7 +60,7 @@ func (h *Hub) LimitRing(events, bytes int) {
 
 // Publish appends the changes of a batch that ends at index last, and wakes their watchers. The
 // engine must have published last already. Publish returns the number of new events.
-func (h *Hub) Publish(changes []mvcc.Change, last uint64) int {
+func (h *Hub) Publish(changes []history.Change, last uint64) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	added := h.ring.append(changes, last)
@@ -160,10 +161,10 @@ func (h *Hub) checkHistory(t target, from uint64) error {
 		return h.closed
 	case h.suspended:
 		return nil // the history may be of either state, so Resume decides
-	case from >= max(h.ring.base, h.db.HistoryStart()):
+	case from >= max(h.ring.base, h.db.History().Start()):
 		return nil
 	}
-	switch oldest := h.db.Oldest(t.stored); {
+	switch oldest := h.db.History().Oldest(t.stored); {
 	case from >= oldest:
 		return nil
 	case from < h.replaced && from >= h.restored && time.Since(h.replacedAt) < gapTime:

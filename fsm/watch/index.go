@@ -3,7 +3,7 @@ package watch
 import (
 	"slices"
 
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/history"
 )
 
 // watchIndex finds the watchers of a key: one map lookup for the key
@@ -98,7 +98,7 @@ func (x *watchIndex) notify(stored []byte, index uint64) {
 }
 
 // notifyPrefix wakes the watchers that a deletion by prefix may affect.
-func (x *watchIndex) notifyPrefix(c *mvcc.Change) {
+func (x *watchIndex) notifyPrefix(c *history.Change) {
 	for _, m := range []map[string]*bucket{x.exact, x.prefixes} {
 		for _, b := range m {
 			if len(b.watchers) > 0 && b.watchers[0].affectedBy(c) {

@@ -5,8 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
 // indexOf returns an index with one watcher for each of a few keys and prefixes, by name.
@@ -45,7 +45,7 @@ func TestAChangeWakesOnlyItsWatchers(t *testing.T) {
 
 func TestTheDeletionOfAPrefixWakesWatchersAboveAndBelowIt(t *testing.T) {
 	index, watchers := indexOf()
-	index.notifyPrefix(&mvcc.Change{Key: keys.KVKey([]byte("a/12")), Prefix: true, Index: 7})
+	index.notifyPrefix(&history.Change{Key: keys.KVKey([]byte("a/12")), Prefix: true, Index: 7})
 	require.ElementsMatch(t, []string{"key a/12", "prefix a/", "prefix a/ 2", "all keys"}, woken(watchers))
 }
 

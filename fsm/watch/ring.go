@@ -4,7 +4,7 @@ import (
 	"sort"
 	"sync/atomic"
 
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/history"
 )
 
 // Bounds of the ring. A watcher that needs older changes reads the engine's
@@ -22,7 +22,7 @@ const (
 // while applying, and then shared. Each watcher decodes its own event of the registry, which takes
 // many times the memory that the ring counts for it.
 type slot struct {
-	change mvcc.Change
+	change history.Change
 	event  atomic.Pointer[Event]
 }
 
@@ -64,7 +64,7 @@ func newRing(at uint64) ring {
 // last. Changes of entries that were applied again are at or below last and are
 // left out. It returns the slots added. The caller calls evict when it has used
 // them.
-func (r *ring) append(changes []mvcc.Change, last uint64) []*slot {
+func (r *ring) append(changes []history.Change, last uint64) []*slot {
 	from := len(r.slots)
 	block := make([]slot, r.count(changes))
 	for i := range changes {
@@ -87,9 +87,9 @@ func (r *ring) append(changes []mvcc.Change, last uint64) []*slot {
 }
 
 // accepts reports whether a change is a new event.
-func (r *ring) accepts(c *mvcc.Change) bool { return c.Index > r.last && watched(c.Key) }
+func (r *ring) accepts(c *history.Change) bool { return c.Index > r.last && watched(c.Key) }
 
-func (r *ring) count(changes []mvcc.Change) (n int) {
+func (r *ring) count(changes []history.Change) (n int) {
 	for i := range changes {
 		if r.accepts(&changes[i]) {
 			n++

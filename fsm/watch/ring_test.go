@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
@@ -15,11 +16,11 @@ func TestTheRingGrowsOnlyWhileAWatcherLags(t *testing.T) {
 	defer db.Close()
 	for size, kept := range map[int]int{0: ringKeptEvents, ringKeptBytes / 16: 16} {
 		h := NewHub(db, 0)
-		change := mvcc.Change{Key: keys.KVKey([]byte("k")), Value: make([]byte, size)}
+		change := history.Change{Key: keys.KVKey([]byte("k")), Value: make([]byte, size)}
 		publish := func(n int) (length int) {
 			for range n {
 				change.Index++
-				h.Publish([]mvcc.Change{change}, change.Index)
+				h.Publish([]history.Change{change}, change.Index)
 			}
 			return int(change.Index - h.RingBase())
 		}

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/neogan74/konsul/internal/fair"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/history"
 )
 
 var (
@@ -39,7 +39,7 @@ type Subscription struct {
 	hub *Hub
 	w   *watcher
 	// backlog reads the changes that the ring no longer has; nil before the first read.
-	backlog *mvcc.Backlog
+	backlog *history.Backlog
 	// read is the read of the history whose result Next has not returned yet, or nil.
 	read    *pageRead
 	reading sync.WaitGroup

@@ -8,6 +8,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
@@ -75,9 +76,9 @@ func (f *Follower) load() error {
 
 // Apply makes the next state from the changes of a batch. Call it before the engine publishes them,
 // and Notify afterwards. It ignores changes that were published before.
-func (f *Follower) Apply(changes []mvcc.Change) error {
+func (f *Follower) Apply(changes []history.Change) error {
 	published := f.db.Published()
-	isNew := func(c mvcc.Change) bool { return c.Index > published && concerns(c.Key) }
+	isNew := func(c history.Change) bool { return c.Index > published && concerns(c.Key) }
 	first := slices.IndexFunc(changes, isNew)
 	if first < 0 {
 		return nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -42,7 +43,7 @@ func TestAStateIsOutdatedByLaterChanges(t *testing.T) {
 	require.NoError(t, err)
 	for i := range uint64(maxRetained >> 20) {
 		require.False(t, first.Outdated())
-		require.NoError(t, f.Apply([]mvcc.Change{{Index: i + 1, Key: keys.ServiceKey("s", ""), Value: value}}))
+		require.NoError(t, f.Apply([]history.Change{{Index: i + 1, Key: keys.ServiceKey("s", ""), Value: value}}))
 	}
 	require.True(t, first.Outdated())
 	last := f.states.Load().newest

@@ -207,7 +207,7 @@ func TestADeclinedRecoveryKeepsTheHistory(t *testing.T) {
 		})
 		require.ErrorIs(t, err, declined)
 		n.Start()
-		history, err := n.Store.DB().History()
+		history, err := n.Store.DB().History().Report()
 		require.NoError(t, err)
 		require.Zero(t, history.Oldest)
 	})

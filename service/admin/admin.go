@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/raftstore"
@@ -63,7 +64,7 @@ type Engine interface {
 	Usage() (mvcc.Usage, error)
 	CheckFreeSpace() error
 	DiskSpace() raftstore.DiskSpace
-	History() (mvcc.HistoryReport, error)
+	History() *history.History
 	CollectGarbage(ctx context.Context) (mvcc.Maintained, error)
 	Compact(ctx context.Context, dropHistory bool) (mvcc.Maintained, error)
 	// Sync writes the state of a node in memory to a data directory.

@@ -16,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
@@ -64,7 +65,7 @@ func (a *Admin) OwnHealth(ctx context.Context, c *request.Caller) (wire.Health, 
 }
 
 func (a *Admin) ownHealth(ctx context.Context) wire.Health {
-	history, historyErr := a.node.History()
+	history, historyErr := a.node.History().Report()
 	h := wire.Health{Persistence: a.persistenceHealth(history, historyErr), Raft: a.raftHealth()}
 	if a.cfg.Warnings != nil {
 		h.Warnings = a.cfg.Warnings()
@@ -102,7 +103,7 @@ func (a *Admin) diagnose(h wire.Health, ready error) (status, reason string) {
 	return wire.NodeHealthy, ""
 }
 
-func (a *Admin) persistenceHealth(history mvcc.HistoryReport, historyErr error) wire.PersistenceHealth {
+func (a *Admin) persistenceHealth(history history.Report, historyErr error) wire.PersistenceHealth {
 	node, kind := a.node, a.cfg.PersistenceType
 	usage, usageErr := node.Usage()
 	disk, counts := withEngine(a.directories(), usage), node.Counts()

@@ -80,7 +80,7 @@ func (k *KV) History(ctx context.Context, c *request.Caller, o request.ReadOptio
 	if err != nil && !reachedOldest {
 		return h, err
 	}
-	past, err := k.node.History()
+	past, err := k.node.History().Report()
 	h.Oldest = past.Oldest
 	return h, err
 }
@@ -131,6 +131,6 @@ func (k *KV) TimeOf(index uint64) time.Time {
 // HistoryStart returns the oldest index of this node's history, and the oldest time, which is zero
 // before the first write. It needs no permission and no leader.
 func (k *KV) HistoryStart() (index uint64, at time.Time, err error) {
-	history, err := k.node.History()
+	history, err := k.node.History().Report()
 	return max(history.Oldest, 1), history.OldestTime, err
 }

@@ -8,9 +8,9 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
@@ -35,9 +35,7 @@ type Node interface {
 	View(ctx context.Context, o raftstore.ReadOptions) (request.StateView, raftstore.ReadInfo, error)
 	// ViewAt returns a past version of this node's data, without a request to the leader.
 	ViewAt(index uint64) (request.View, error)
-	History() (mvcc.HistoryReport, error)
-	// KeepHistory keeps the history since index for d, also beyond its limits.
-	KeepHistory(index uint64, d time.Duration)
+	History() *history.History
 	ClusterTime() int64
 	// ReadLock returns the state of a lock, so that a contender can lose without a log entry.
 	ReadLock(ctx context.Context, c raftstore.Consistency, key []byte, session string) (fsm.LockState, error)

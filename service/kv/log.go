@@ -11,6 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -84,17 +85,17 @@ func LogCursor(index uint64, key []byte) string {
 	return cursor + "." + base64.RawURLEncoding.EncodeToString(key)
 }
 
-func parseLogCursor(cursor string) (mvcc.LogPosition, error) {
+func parseLogCursor(cursor string) (history.LogPosition, error) {
 	if cursor == "" {
-		return mvcc.LogPosition{}, nil
+		return history.LogPosition{}, nil
 	}
 	number, encoded, _ := strings.Cut(cursor, ".")
 	index, indexErr := strconv.ParseUint(number, 10, 64)
 	key, keyErr := base64.RawURLEncoding.DecodeString(encoded)
 	if indexErr != nil || keyErr != nil || index == 0 || len(key) > keys.MaxKeyLen {
-		return mvcc.LogPosition{}, apierror.BadRequest("after must be an index, or the value of next in the previous page")
+		return history.LogPosition{}, apierror.BadRequest("after must be an index, or the value of next in the previous page")
 	}
-	return mvcc.LogPosition{Index: index, Key: key}, nil
+	return history.LogPosition{Index: index, Key: key}, nil
 }
 
 // Log returns the newest changes of the keys that the caller may read, up to the state that read
@@ -125,7 +126,7 @@ func (k *KV) Log(ctx context.Context, c *request.Caller, read request.ReadOption
 		return Log{}, err
 	}
 	limit := min(cmp.Or(o.Limit, DefaultLogLimit), MaxLogLimit)
-	page, err := k.scanLog(ctx, c, v, mvcc.LogOptions{
+	page, err := k.scanLog(ctx, c, v, history.LogOptions{
 		Prefix: o.Prefix, Since: since, After: after,
 		Limit: limit, PerIndex: o.PerIndex, SkipRoutine: o.SkipRoutine,
 	})
@@ -152,7 +153,7 @@ func resolveSince(v request.View, p wire.Point) (uint64, time.Time, error) {
 }
 
 // scanLog reads a page without the request's turn, so that long scans do not delay other reads.
-func (k *KV) scanLog(ctx context.Context, c *request.Caller, v request.View, o mvcc.LogOptions) (mvcc.LogPage, error) {
+func (k *KV) scanLog(ctx context.Context, c *request.Caller, v request.View, o history.LogOptions) (history.LogPage, error) {
 	c.Ticket().EndTurn()
 	ctx, cancel := context.WithTimeout(fair.NewContext(ctx, c.Owner()), k.backend.Config().ReadTimeout)
 	defer cancel()
@@ -173,9 +174,9 @@ func (k *KV) scanLog(ctx context.Context, c *request.Caller, v request.View, o m
 
 // logOf converts a page. If since is not zero, the log ends before the first change that is not
 // later.
-func logOf(page mvcc.LogPage, since time.Time) Log {
+func logOf(page history.LogPage, since time.Time) Log {
 	log := Log{Oldest: page.Oldest, OldestTime: record.WallTime(page.OldestTime)}
-	tooOld := func(e mvcc.LogEntry) bool { return !since.IsZero() && !record.WallTime(e.Time).After(since) }
+	tooOld := func(e history.LogEntry) bool { return !since.IsZero() && !record.WallTime(e.Time).After(since) }
 	for _, e := range page.Entries {
 		if tooOld(e) {
 			return log
@@ -196,7 +197,7 @@ func logOf(page mvcc.LogPage, since time.Time) Log {
 	return log
 }
 
-func logKind(e mvcc.LogEntry) string {
+func logKind(e history.LogEntry) string {
 	switch {
 	case e.Deleted:
 		return wire.KeyDeleted

@@ -177,7 +177,7 @@ func (w *rewriter) flush() error {
 			}
 		}
 		if w.target > 0 {
-			w.node.KeepHistory(w.target, historyGrace)
+			w.node.History().Keep(w.target, historyGrace)
 		}
 		txn := &command.Txn{Then: ops, Message: w.message}
 		res, err := w.writer.Apply(command.Type_TYPE_TXN, txn)

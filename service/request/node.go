@@ -6,8 +6,8 @@ import (
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -66,7 +66,7 @@ type View interface {
 	// IndexAt returns the index that a time selects; see mvcc.View.IndexAt.
 	IndexAt(t time.Time) (uint64, error)
 	// Log returns the newest changes of keys; see mvcc.View.Log. o.Allowed must be nil.
-	Log(ctx context.Context, o mvcc.LogOptions) (mvcc.LogPage, error)
+	Log(ctx context.Context, o history.LogOptions) (history.LogPage, error)
 	// Deletions visits the ranges in which keys were deleted, also before the history.
 	Deletions(fn func(keys.Deletion)) error
 	// LastReset returns the last restore; an empty record if there was none.

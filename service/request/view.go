@@ -7,6 +7,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -70,7 +71,7 @@ func (v *filteredView) Label(index uint64) (*record.Label, error) { return v.all
 
 func (v *filteredView) IndexAt(t time.Time) (uint64, error) { return v.all.IndexAt(t) }
 
-func (v *filteredView) Log(ctx context.Context, o mvcc.LogOptions) (mvcc.LogPage, error) {
+func (v *filteredView) Log(ctx context.Context, o history.LogOptions) (history.LogPage, error) {
 	o.Allowed = func(key []byte) (bool, []byte) { return v.allows(key, acl.Read) }
 	return v.all.Log(ctx, o)
 }

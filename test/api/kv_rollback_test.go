@@ -12,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/fsm/fsmtest"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -121,7 +122,7 @@ func TestRollbackNeedsTheWholePrefix(t *testing.T) {
 // The target of the rollback expires before the rollback is repeated.
 func TestAnInterruptedRollbackKeepsItsHistory(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		l := &apitest.Local{Machine: fsmtest.Open(t, mvcc.Options{InMemory: true, History: mvcc.History{Retention: time.Minute, NoFloorDelay: true}})}
+		l := &apitest.Local{Machine: fsmtest.Open(t, mvcc.Options{InMemory: true, History: mvcc.History{NoFloorDelay: true, Limits: history.Limits{Retention: time.Minute}}})}
 		l.Engine = l.DB
 		trimAfter := func(d time.Duration) {
 			l.RaiseFloor(t)
@@ -149,7 +150,7 @@ func TestAnInterruptedRollbackKeepsItsHistory(t *testing.T) {
 
 		// A drop of the history has precedence.
 		to = l.Published()
-		l.DB.KeepHistory(to, time.Hour)
+		l.DB.History().Keep(to, time.Hour)
 		l.DropHistory()
 		s.Put("/kv/q", "v").Want(200)
 		s.Post(rollbackTo(to), "").Want(410, "compacted")

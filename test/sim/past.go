@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/fsm/command"
+	enginehistory "github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
@@ -65,7 +66,7 @@ func (c *client) watchBetween(m *member, prefix string, from, until uint64) (rea
 // damageHistory removes a file of a node's history, cuts it or flips a bit. It spares the first
 // node, so that the others can usually repair the damage.
 func (r *run) damageHistory(m *member) {
-	files, _ := filepath.Glob(filepath.Join(m.DataPath(), mvcc.EngineDir, mvcc.HistoryDir, "*", "*"))
+	files, _ := filepath.Glob(filepath.Join(m.DataPath(), mvcc.EngineDir, enginehistory.Dir, "*", "*"))
 	if len(files) == 0 || m == r.members[0] {
 		return
 	}

@@ -6,6 +6,8 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 // recordFormat is the first byte of every stored value; the protobuf message follows. A change that
@@ -74,4 +76,14 @@ func EmptyRecord() []byte { return []byte{recordFormat} }
 
 func badWire(n int) error {
 	return fmt.Errorf("decoding record: %w: %w", errRecord, protowire.ParseError(n))
+}
+
+// ReadLabel returns the label of a state; nil if it has none.
+func ReadLabel(state Getter) (*record.Label, error) {
+	label := new(record.Label)
+	found, err := Read(state, LabelKey(), label)
+	if err != nil || !found {
+		return nil, err
+	}
+	return label, nil
 }

@@ -217,7 +217,7 @@ func BenchmarkCatchUp(b *testing.B) {
 	db := benchDB(b, 200_000)
 	b.ResetTimer()
 	for range b.N {
-		backlog, read := db.Backlog(allKeys, false), 0
+		backlog, read := db.history.Backlog(allKeys, false), 0
 		for after := uint64(0); after < db.Published(); {
 			page, complete, err := backlog.Next(context.Background(), after, db.Published(), 4096)
 			if err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -142,7 +143,7 @@ func TestABusyEngineDropsOldBlobs(t *testing.T) {
 		t.Skip("too much data for the race detector")
 	}
 	bubble.Test(t, func(t *testing.T) {
-		db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: History{Off: true}})
+		db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: History{Limits: history.Limits{Off: true}}})
 		bounded := func(what string) {
 			stored, _ := db.engine.Load().stored()
 			t.Logf("%s: %d MiB", what, stored>>20)

@@ -83,7 +83,7 @@ func (db *DB) maintain(ctx context.Context, op string, work func(context.Context
 		return m, err
 	}
 	begin := time.Now()
-	m.KeptDropped = eng.floor.Load() < db.history.start.Load()
+	m.KeptDropped = eng.floor.Load() < db.history.Start()
 	m.Before, err = db.usage(eng)
 	if err != nil {
 		eng.release()

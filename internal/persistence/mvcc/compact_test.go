@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
@@ -48,7 +49,7 @@ func overwrittenDB(t *testing.T, o Options, keys, rounds, size int) (*DB, uint64
 	return db, index
 }
 
-var noHistoryAtAll = History{NoFloorDelay: true, Off: true}
+var noHistoryAtAll = History{NoFloorDelay: true, Limits: history.Limits{Off: true}}
 
 // A compaction continues when its caller stops waiting, even if it has only just begun.
 func TestCompactGoesOnByItself(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -207,7 +208,7 @@ func TestDamageIsNeverShown(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		inHistory := strings.Contains(name, HistoryDir)
+		inHistory := strings.Contains(name, history.Dir)
 		rounds := 1
 		if ext := filepath.Ext(name); ext == ".sst" || ext == ".mem" {
 			rounds = testkit.Size(2, 6)

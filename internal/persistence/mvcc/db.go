@@ -17,8 +17,8 @@ import (
 
 	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/failpoint"
-	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
+	"github.com/neogan74/konsul/internal/persistence/history"
 )
 
 // DB stores versions. Any goroutine may read. Only one at a time, the state machine, may use an
@@ -49,16 +49,13 @@ type DB struct {
 	replayFrom uint64
 	written    written
 
-	history  history
-	recorder recorder
+	history *history.History
 
 	// compacting has a token while a compaction or a garbage collection runs.
 	compacting chan struct{}
 	// others is how many versions the last compaction left that are neither keys nor
 	// services nor above the floor.
 	others atomic.Int64
-	// logScans bounds how many calls of View.Log run at a time.
-	logScans *fair.Pool
 	// sweep has a token when there may be a range tombstone to sweep.
 	sweep chan struct{}
 	// unverified is the result of Unverified. After Open only the scrubber changes it.
@@ -66,7 +63,7 @@ type DB struct {
 
 	space        space
 	closing      context.Context // ends with Close
-	startClosing context.CancelFunc
+	startClosing context.CancelCauseFunc
 	closed       atomic.Bool
 	wg           sync.WaitGroup
 }
@@ -89,17 +86,18 @@ func Open(o Options, log hclog.Logger) (*DB, error) {
 	}
 	o.Badger, o.History = o.Badger.withDefaults(), o.History.withDefaults()
 	db := &DB{
-		opts: o, log: log, metrics: newMetrics(o.Registerer), logScans: fair.NewPool(maxLogScans),
+		opts: o, log: log, metrics: newMetrics(o.Registerer),
 		compacting: make(chan struct{}, 1), sweep: make(chan struct{}, 1),
 	}
-	db.closing, db.startClosing = context.WithCancel(context.Background())
+	db.closing, db.startClosing = context.WithCancelCause(context.Background())
 	db.waiters.init()
-	db.recorder.init(db)
 	if err := db.open(); err != nil {
 		return nil, fmt.Errorf("opening engine: %w", err)
 	}
+	if err := db.metrics.register(db); err != nil {
+		return nil, errors.Join(fmt.Errorf("opening engine: %w", err), db.Close())
+	}
 	db.recent = db.sample()
-	db.wg.Go(db.recorder.run)
 	db.wg.Go(db.janitor)
 	db.wg.Go(db.maintenance)
 	if !o.withoutSweeper {
@@ -138,11 +136,7 @@ func (db *DB) open() (err error) {
 		return err
 	}
 	db.engine.Store(eng)
-	err = db.openHistory(eng)
-	if err == nil {
-		err = db.metrics.register(db)
-	}
-	if err != nil {
+	if err := db.openHistory(eng); err != nil {
 		eng.shut()
 		return err
 	}
@@ -153,18 +147,14 @@ func (db *DB) open() (err error) {
 // Close ends the background work and all waiting calls (ErrClosed), waits up to closeTimeout for
 // open views, and closes the files. It makes nothing durable. Later calls return nil.
 func (db *DB) Close() error {
+	db.startClosing(ErrClosed) // first, or the history could take ErrClosed for a failure of its own
 	if db.closed.Swap(true) {
 		return nil
 	}
-	db.startClosing()
 	db.waiters.close()
 	db.wg.Wait()
 	db.metrics.unregister()
-	for _, l := range db.history.logs() {
-		if err := l.Close(); err != nil {
-			db.log.Warn("cannot close a file of the history; the next start completes it", "error", err)
-		}
-	}
+	db.history.Close()
 	eng := db.engine.Load()
 	eng.release()
 	err := db.awaitClosed(eng)

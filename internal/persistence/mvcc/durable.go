@@ -24,7 +24,7 @@ func (db *DB) MakeDurable(ctx context.Context, index uint64) (err error) {
 	if newest := eng.published.Load(); index > newest {
 		return fmt.Errorf("making %d durable: %w", index, &FutureIndexError{Newest: newest})
 	}
-	if err := db.syncHistory(ctx, index); err != nil {
+	if err := db.history.Sync(ctx, index); err != nil {
 		return fmt.Errorf("making %d durable: %w", index, err)
 	}
 	eng.tombstoneMu.Lock()
@@ -59,18 +59,4 @@ func (db *DB) MakeDurable(ctx context.Context, index uint64) (err error) {
 // syncFiles makes everything durable that was written to Badger before the call.
 func (eng *engineDir) syncFiles(ctx context.Context) error {
 	return eng.logs.Sync(ctx)
-}
-
-// syncHistory makes the history up to index durable, because no replay will write it again. A
-// failure of the history's files must not stop the node, so the errors are ctx's and ErrClosed.
-func (db *DB) syncHistory(ctx context.Context, index uint64) error {
-	if err := db.recorder.wait(ctx, index); err != nil {
-		return err
-	}
-	for _, l := range db.history.logs() {
-		if err := l.Sync(); err != nil {
-			db.log.Warn("cannot sync the history, so a crash would leave a gap in it", "error", err)
-		}
-	}
-	return nil
 }

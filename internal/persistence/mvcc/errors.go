@@ -3,12 +3,13 @@ package mvcc
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
+	"github.com/neogan74/konsul/internal/persistence/history"
 )
 
 // The texts of the first group are part of the API. Code should still compare with errors.Is.
+// Errors of the packages below are listed too, so that a caller need not know which part failed.
 var (
 	// ErrKeyNotFound: the key is absent.
 	ErrKeyNotFound = errors.New("key not found")
@@ -16,7 +17,7 @@ var (
 	ErrClosed = errors.New("engine is closed")
 
 	// ErrCompacted: the requested index is older than the history. See CompactedError.
-	ErrCompacted = errors.New("index is older than the history")
+	ErrCompacted = history.ErrCompacted
 	// ErrFutureIndex: the requested index does not exist yet. See FutureIndexError.
 	ErrFutureIndex = errors.New("index is newer than the newest")
 	// ErrNoSpace: the disk is too full to continue safely.
@@ -35,18 +36,7 @@ var (
 )
 
 // CompactedError has the oldest index that can still be read.
-type CompactedError struct {
-	Oldest uint64
-	// OldestTime is the time of that index. Only View.IndexAt sets it, if it is known.
-	OldestTime time.Time
-}
-
-func (e *CompactedError) Error() string {
-	return fmt.Sprintf("%v: the oldest is %d", ErrCompacted, e.Oldest)
-}
-
-// Is makes errors.Is(err, ErrCompacted) hold.
-func (e *CompactedError) Is(target error) bool { return target == ErrCompacted }
+type CompactedError = history.CompactedError
 
 // FutureIndexError has the newest index that can be read.
 type FutureIndexError struct{ Newest uint64 }

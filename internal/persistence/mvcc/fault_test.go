@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
-	"github.com/stretchr/testify/require"
-
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -256,7 +256,7 @@ func TestADiskThatAnotherProgramFills(t *testing.T) {
 // The history has a disk of its own here, because the engine stops writing before its disk is full.
 func TestAFullDiskLeavesAGapInTheHistory(t *testing.T) {
 	dir := t.TempDir()
-	mount := filepath.Join(dir, EngineDir, HistoryDir)
+	mount := filepath.Join(dir, EngineDir, history.Dir)
 	closeDB(t, openTest(t, Options{Dir: dir, Badger: small}))
 	run(t, "mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", mount)
 	t.Cleanup(func() { run(t, "umount", mount) })

@@ -139,7 +139,7 @@ func (db *DB) delayedIndex() uint64 {
 	case age >= longest, age >= minFloorDelay && now.bytes-db.recent.bytes >= delayBytes:
 		db.released, db.recent = db.recent, now
 	}
-	return max(db.released.index, db.history.start.Load(), db.NeededFloor())
+	return max(db.released.index, db.history.Start(), db.NeededFloor())
 }
 
 // skipFloorDelay lets the floor rise to the published index. The caller holds floorMu.

@@ -79,7 +79,7 @@ func TestAHotKeyEndsTheDelayOfTheFloor(t *testing.T) {
 	reader.Close()
 	advanceFloor(t, db)
 	require.Nil(t, db.HotKeys())
-	require.Zero(t, db.Oldest(allKeys), "the history was cut")
+	require.Zero(t, db.history.Oldest(allKeys), "the history was cut")
 }
 
 func TestOpenReadersHoldTheFloor(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -49,7 +50,7 @@ func openTest(tb testing.TB, o Options) *DB {
 
 // put applies one entry that writes pairs of stored key and value; an empty value
 // deletes.
-func put(tb testing.TB, db *DB, index uint64, pairs ...string) []Change {
+func put(tb testing.TB, db *DB, index uint64, pairs ...string) []history.Change {
 	tb.Helper()
 	u := db.NewUpdate(index)
 	tx := u.At(index)
@@ -110,8 +111,8 @@ var allKeys = []byte(keys.KVPrefix)
 
 // changesPage returns the first page of the changes after index after; more reports whether there
 // are others up to upTo.
-func changesPage(ctx context.Context, db *DB, prefix []byte, after, upTo uint64, limit int) (changes []Change, more bool, err error) {
-	changes, complete, err := db.Backlog(prefix, false).Next(ctx, after, upTo, limit)
+func changesPage(ctx context.Context, db *DB, prefix []byte, after, upTo uint64, limit int) (changes []history.Change, more bool, err error) {
+	changes, complete, err := db.history.Backlog(prefix, false).Next(ctx, after, upTo, limit)
 	return changes, complete < min(upTo, db.Published()), err
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -19,7 +20,7 @@ import (
 
 // historyFiles returns the paths of the history's files in a data directory.
 func historyFiles(dir string) []string {
-	paths, _ := filepath.Glob(filepath.Join(dir, EngineDir, HistoryDir, "*", "*")) // the pattern is valid
+	paths, _ := filepath.Glob(filepath.Join(dir, EngineDir, history.Dir, "*", "*")) // the pattern is valid
 	return paths
 }
 
@@ -70,7 +71,7 @@ func requireCompactedAt(t *testing.T, db *DB, key string, index uint64) {
 func applyLimits(t *testing.T, db *DB) {
 	t.Helper()
 	advanceFloor(t, db)
-	time.Sleep(2 * recordEvery)
+	time.Sleep(2 * time.Second) // the history is trimmed once a second
 }
 
 // churn adds about so many KB to the history of a key.
@@ -88,17 +89,17 @@ func TestHeartbeatsAddNothingToTheHistory(t *testing.T) {
 		db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: noDelay})
 		putLabeled(t, db, "kv:a", "first")
 		applyLimits(t, db)
-		size := db.history.size()
+		size := db.history.Size()
 		require.Positive(t, size)
 		churn(t, db, keys.LeasePrefix+"a", 20)
-		require.Equal(t, size, db.history.size())
+		require.Equal(t, size, db.history.Size())
 		putLabeled(t, db, "kv:a", "second")
 		advanceFloor(t, db)
 		requireValueAt(t, db, "kv:a", 10, "first")
 	})
 }
 
-var smallHistory = History{NoFloorDelay: true, MinBytes: 64 << 10}
+var smallHistory = History{NoFloorDelay: true, Limits: history.Limits{MinBytes: 64 << 10}}
 
 func TestAFlappingRegistryLeavesTheHistoryOfKeysAlone(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
@@ -108,7 +109,7 @@ func TestAFlappingRegistryLeavesTheHistoryOfKeysAlone(t *testing.T) {
 		churn(t, db, "svc:web/1", 200)
 		requireValueAt(t, db, "kv:a", 1, "first")
 		requireCompactedAt(t, db, "svc:web/1", 3)
-		require.Less(t, db.history.size(), smallHistory.MinBytes)
+		require.Less(t, db.history.Size(), smallHistory.MinBytes)
 	})
 }
 
@@ -122,8 +123,8 @@ func TestKeepHistory(t *testing.T) {
 		bubble.Run(t, name, func(t *testing.T) {
 			db := openTest(t, Options{InMemory: true, Badger: small, History: smallHistory})
 			putLabeled(t, db, "kv:a", "first")
-			db.KeepHistory(1, keep)
-			db.KeepHistory(90, keep) // another caller needs less
+			db.history.Keep(1, keep)
+			db.history.Keep(90, keep) // another caller needs less
 			churn(t, db, "kv:a", 100)
 			requireValueAt(t, db, "kv:a", 1, "first")
 			open, err := db.ViewAt(1)
@@ -165,7 +166,7 @@ func TestTheHistoryReachesBackThirtyDays(t *testing.T) {
 		}
 		_, err := v.IndexAt(ago(32))
 		require.ErrorIs(t, err, ErrCompacted)
-		report, err := db.History()
+		report, err := db.history.Report()
 		require.NoError(t, err)
 		require.EqualValues(t, 2, report.Oldest)
 		require.WithinDuration(t, ago(31), report.OldestTime, time.Second)
@@ -222,7 +223,7 @@ func TestADroppedHistoryIsGone(t *testing.T) {
 			o.History = noDelay
 			db = openTest(t, o)
 			advanceFloor(t, db)
-			require.EqualValues(t, 3, db.HistoryStart())
+			require.EqualValues(t, 3, db.history.Start())
 			requireValueAt(t, db, "kv:a", 3, "second")
 		})
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
-	"github.com/neogan74/konsul/internal/persistence/changelog"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
@@ -19,7 +18,7 @@ import (
 
 // OldestSince returns the lowest index that an increment can start from.
 func (db *DB) OldestSince() uint64 {
-	return min(db.Oldest([]byte(keys.KVPrefix)), max(db.Floor(), db.history.start.Load()))
+	return min(db.history.Oldest([]byte(keys.KVPrefix)), max(db.Floor(), db.history.Start()))
 }
 
 // pinChanges reports whether Badger has every change after since as a version, and then keeps these
@@ -67,8 +66,11 @@ func (v *View) writeFromHistory(ctx context.Context, since uint64, out *snapshot
 	if err != nil {
 		return err
 	}
-	if err := v.writeChangedKeys(ctx, since, out); err != nil {
-		return v.db.asCompacted(&v.db.history.keys, err)
+	err = v.past().ChangedKeys(ctx, since, func(key []byte, before func() ([]byte, error)) error {
+		return cmp.Or(v.db.interrupted(ctx), v.writeIfChanged(key, before, since, out))
+	})
+	if err != nil {
+		return err
 	}
 	if err := v.scan(nil, keys.PrefixEnd(users), true, writeOthers); err != nil {
 		return err
@@ -78,37 +80,20 @@ func (v *View) writeFromHistory(ctx context.Context, since uint64, out *snapshot
 	})
 }
 
-func (v *View) writeChangedKeys(ctx context.Context, since uint64, out *snapshot.Writer) error {
-	if err := v.db.recorder.wait(ctx, v.index); err != nil {
-		return err
-	}
-	changes, err := v.db.history.keys.between(since, v.index)
-	if err != nil {
-		return err
-	}
-	changed, err := changes.Keys(prefixFilter([]byte(keys.KVPrefix), nil))
-	for ; err == nil && changed.Key() != nil; err = changed.Next() {
-		if err := cmp.Or(v.db.interrupted(ctx), v.writeIfChanged(changed, since, out)); err != nil {
-			return err
-		}
-	}
-	return err
-}
-
-// writeIfChanged writes the current key of changed, unless it is the same as at since.
-func (v *View) writeIfChanged(changed *changelog.Keys, since uint64, out *snapshot.Writer) error {
-	item, found, err := v.engine.get(v.disk(), changed.Key())
+// writeIfChanged writes a key, unless it is the same as at since. before reads its old record.
+func (v *View) writeIfChanged(key []byte, before func() ([]byte, error), since uint64, out *snapshot.Writer) error {
+	item, found, err := v.engine.get(v.disk(), key)
 	if err != nil || (found && item.Version <= since) {
 		return err
 	}
 	if found {
-		return out.Write(snapshot.Record{Key: changed.Key(), Value: item.Value, Version: item.Version})
+		return out.Write(snapshot.Record{Key: key, Value: item.Value, Version: item.Version})
 	}
-	before, err := changed.Before()
-	if err != nil || before == nil {
+	old, err := before()
+	if err != nil || old == nil {
 		return err
 	}
-	return out.Write(snapshot.Record{Key: changed.Key(), Version: v.index, Deleted: true})
+	return out.Write(snapshot.Record{Key: key, Version: v.index, Deleted: true})
 }
 
 // verifyRead verifies the tables that a scan has read; VerifyTables says why.

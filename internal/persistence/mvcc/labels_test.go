@@ -71,7 +71,7 @@ func TestATimeSelectsTheNewestIndexThatIsNotLater(t *testing.T) {
 		require.NoError(t, db.MakeDurable(t.Context(), v.Index()))
 		db.AdvanceFloor(entries[85].index)
 		for _, oldest := range []uint64{0, entries[40].index, entries[70].index - 1} {
-			db.history.start.Store(oldest)
+			db.history.Drop(oldest)
 			for _, e := range entries {
 				micros := e.micros - int64(e.index%2)
 				want := linearIndexAt(entries, micros)
@@ -122,7 +122,7 @@ func TestATimeBeforeTheHistoryNamesItsStart(t *testing.T) {
 	_, err := v.IndexAt(time.UnixMicro(9))
 	require.Equal(t, &CompactedError{Oldest: 3, OldestTime: record.WallTime(10)}, err)
 
-	db.history.start.Store(4)
+	db.history.Drop(4)
 	_, err = v.IndexAt(time.UnixMicro(19))
 	require.Equal(t, &CompactedError{Oldest: 4, OldestTime: record.WallTime(20)}, err)
 	label, err := v.Label(3)

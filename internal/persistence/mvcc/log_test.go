@@ -7,35 +7,30 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
-	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
-	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/testkit"
-	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // log returns all entries that View.Log has at index, without PerIndex.
-func (m *model) log(index, oldest uint64, o LogOptions) (all []LogEntry) {
+func (m *model) log(index, oldest uint64, o history.LogOptions) (all []history.LogEntry) {
 	atOldest := m.at(oldest)
 	for _, c := range m.between(keys.KVPrefix+string(o.Prefix), o.Since, index) {
 		key, _ := keys.UserKey(c.Key)
 		allowed, _ := o.Allowed(key)
 		if allowed && (c.Index > oldest || atOldest[string(c.Key)].Index == c.Index) {
-			all = append(all, LogEntry{LogPosition: LogPosition{c.Index, key}, Deleted: c.Deleted})
+			all = append(all, history.LogEntry{LogPosition: history.LogPosition{Index: c.Index, Key: key}, Deleted: c.Deleted})
 		}
 	}
-	slices.SortStableFunc(all, func(a, b LogEntry) int { return cmp.Compare(b.Index, a.Index) })
+	slices.SortStableFunc(all, func(a, b history.LogEntry) int { return cmp.Compare(b.Index, a.Index) })
 	return all
 }
 
 // logPageOf returns the first page of entries, and the entries after it.
-func logPageOf(entries []LogEntry, o LogOptions) (page, rest []LogEntry) {
+func logPageOf(entries []history.LogEntry, o history.LogOptions) (page, rest []history.LogEntry) {
 	counts := map[uint64]int{}
 	for i, e := range entries {
 		counts[e.Index]++
@@ -59,7 +54,7 @@ func (m *machine) checkLog(index uint64) {
 	require.NoError(m.t, err)
 	defer v.Close()
 	hidden := []byte([]string{"none", "a/1", "a/b/", "b"}[m.r.IntN(4)])
-	o := LogOptions{
+	o := history.LogOptions{
 		Prefix:   []byte([]string{"", "", "a/", "a/1"}[m.r.IntN(4)]),
 		Since:    m.r.Uint64N(index+1) * m.r.Uint64N(2),
 		Limit:    1 + m.r.IntN(30),
@@ -68,7 +63,7 @@ func (m *machine) checkLog(index uint64) {
 	}
 	rest := m.model.log(index, m.oldest, o)
 	for {
-		var want []LogEntry
+		var want []history.LogEntry
 		want, rest = logPageOf(rest, o)
 		got, err := v.Log(m.t.Context(), o)
 		require.NoError(m.t, err)
@@ -95,18 +90,18 @@ func TestLogExaminesFewKeysOfALargeIndex(t *testing.T) {
 	put(t, db, 1, pairs...)
 	commitRangeDeletion(t, db, 2, "")
 	examined := 0
-	o := LogOptions{Limit: 10, After: LogPosition{2, []byte("500")}, Allowed: func([]byte) (bool, []byte) {
+	o := history.LogOptions{Limit: 10, After: history.LogPosition{Index: 2, Key: []byte("500")}, Allowed: func([]byte) (bool, []byte) {
 		examined++
 		return true, nil
 	}}
 	page, err := db.mustView(t).Log(t.Context(), o)
 	require.NoError(t, err)
-	require.Equal(t, LogEntry{LogPosition: LogPosition{2, []byte("501")}, Deleted: true}, page.Entries[0])
+	require.Equal(t, history.LogEntry{LogPosition: history.LogPosition{Index: 2, Key: []byte("501")}, Deleted: true}, page.Entries[0])
 	require.Less(t, examined, 30)
 
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	_, err = db.mustView(t).Log(ctx, LogOptions{Limit: 1000, Allowed: func([]byte) (bool, []byte) {
+	_, err = db.mustView(t).Log(ctx, history.LogOptions{Limit: 1000, Allowed: func([]byte) (bool, []byte) {
 		cancel()
 		return true, nil
 	}})
@@ -139,7 +134,7 @@ func BenchmarkLog(b *testing.B) {
 			require.NoError(b, err)
 		}
 	}
-	measure := func(name string, o LogOptions) {
+	measure := func(name string, o history.LogOptions) {
 		b.Run(name, func(b *testing.B) {
 			v, err := db.View()
 			require.NoError(b, err)
@@ -156,62 +151,15 @@ func BenchmarkLog(b *testing.B) {
 	}
 	write("small/", 1000)
 	write("large/", count)
-	measure("busy", LogOptions{})
+	measure("busy", history.LogOptions{})
 	write("other/", 100_000)
-	measure("quiet small prefix", LogOptions{Prefix: []byte("small/")})
-	measure("quiet large prefix", LogOptions{Prefix: []byte("large/")})
+	measure("quiet small prefix", history.LogOptions{Prefix: []byte("small/")})
+	measure("quiet large prefix", history.LogOptions{Prefix: []byte("large/")})
 	deleted := index + 1
 	commitRangeDeletion(b, db, deleted, "large/")
 	index++
 	write("other/", 500)
-	measure("deletion is older than the page", LogOptions{})
-	measure("deletion is counted", LogOptions{After: LogPosition{Index: deleted + 1}, PerIndex: 10})
-	measure("inside the deletion", LogOptions{After: LogPosition{deleted, []byte("large/05")}})
-}
-
-func TestOwnersTakeTurnsToReadTheLog(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		db := filled(t, Options{InMemory: true, Badger: small}, 1)
-		all := &fair.Claim{Size: maxLogScans}
-		require.NoError(t, db.logScans.Take(t.Context(), all))
-		var readers sync.WaitGroup
-		var order []string
-		for _, group := range []string{"flooder", "flooder", "flooder", "other"} {
-			v := db.mustView(t)
-			readers.Go(func() {
-				o := LogOptions{Limit: 1, Allowed: func([]byte) (bool, []byte) {
-					order = append(order, group)
-					return false, nil
-				}}
-				if _, err := v.Log(fair.NewContext(t.Context(), fair.Owner{Group: group}), o); err != nil {
-					t.Error(err)
-				}
-			})
-			synctest.Wait()
-		}
-		_, _, err := changesPage(t.Context(), db, allKeys, 0, 1, 1)
-		require.NoError(t, err, "a watch needs no slot")
-		db.logScans.Shrink(all, maxLogScans-1)
-		readers.Wait()
-		require.Contains(t, order[:2], "other")
-	})
-}
-
-func TestLargeValuesEndAPageOfTheLog(t *testing.T) {
-	testkit.Long(t)
-	t.Parallel()
-	db := openTest(t, Options{InMemory: true})
-	value, err := keys.EncodeRecord(&record.KV{Value: make([]byte, keys.MaxValueLen)})
-	require.NoError(t, err)
-	const fit = maxLogRecords / keys.MaxValueLen
-	for i := range uint64(fit + 1) {
-		put(t, db, i+1, "kv:k", string(value))
-	}
-	v, err := db.View()
-	require.NoError(t, err)
-	defer v.Close()
-	page, err := v.Log(t.Context(), LogOptions{Limit: 2 * fit})
-	require.NoError(t, err)
-	require.Len(t, page.Entries, fit)
-	require.EqualValues(t, 1, page.Following.Index)
+	measure("deletion is older than the page", history.LogOptions{})
+	measure("deletion is counted", history.LogOptions{After: history.LogPosition{Index: deleted + 1}, PerIndex: 10})
+	measure("inside the deletion", history.LogOptions{After: history.LogPosition{Index: deleted, Key: []byte("large/05")}})
 }

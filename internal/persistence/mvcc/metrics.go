@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/neogan74/konsul/internal/persistence/history"
 )
 
 // The operations that are counted and timed.
@@ -53,14 +55,14 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	return m
 }
 
-// register registers the metrics of an open engine, if there is a registerer.
+// register registers the metrics of an open engine, if there is a registerer. After an error
+// the caller must still call unregister.
 func (m *metrics) register(db *DB) error {
 	if m.reg == nil {
 		return nil
 	}
 	for _, c := range append(gauges(db), m.vectors...) {
 		if err := m.reg.Register(c); err != nil {
-			m.unregister()
 			return fmt.Errorf("registering metrics: %w", err)
 		}
 		m.registered = append(m.registered, c)
@@ -91,7 +93,7 @@ func gauges(db *DB) []prometheus.Collector {
 		size("mem", func(u Usage) int64 { return u.Mem }),
 		size("history", func(u Usage) int64 { return u.History }),
 		gauge("konsul_persistence_history_seconds", "How far back the history of the keys reaches.", nil, func() float64 {
-			report, _ := db.History() // empty after an error
+			report, _ := db.history.Report() // empty after an error
 			return report.Age().Seconds()
 		}),
 		gauge("konsul_persistence_published_index", "Newest index that readers see.", nil, func() float64 { return float64(db.Published()) }),
@@ -126,7 +128,7 @@ func (m *metrics) observe(op string, begin time.Time, err error) {
 
 // committed counts a commit and its changes. A set takes as long as the commit that it shares with
 // others, which is measured once for all of them.
-func (m *metrics) committed(begin time.Time, changes []Change) {
+func (m *metrics) committed(begin time.Time, changes []history.Change) {
 	deletes := 0
 	for _, c := range changes {
 		if c.Deleted {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
@@ -17,15 +18,15 @@ import (
 // model is what the engine must behave like: a map from key to its versions.
 type model struct {
 	last     uint64
-	versions map[string][]Change
-	changes  []Change // in order of index, then key
+	versions map[string][]history.Change
+	changes  []history.Change // in order of index, then key
 }
 
-func newModel() *model { return &model{versions: map[string][]Change{}} }
+func newModel() *model { return &model{versions: map[string][]history.Change{}} }
 
 // at returns the state at index.
-func (m *model) at(index uint64) map[string]Change {
-	state := map[string]Change{}
+func (m *model) at(index uint64) map[string]history.Change {
+	state := map[string]history.Change{}
 	for key, versions := range m.versions {
 		for _, v := range slices.Backward(versions) {
 			if v.Index <= index {
@@ -70,8 +71,8 @@ func (m *model) counts(index uint64) (c Counts) {
 }
 
 // between lists the changes under prefix with after < index <= upTo.
-func (m *model) between(prefix string, after, upTo uint64) []Change {
-	var found []Change
+func (m *model) between(prefix string, after, upTo uint64) []history.Change {
+	var found []history.Change
 	for _, c := range m.changes {
 		if c.Index > after && c.Index <= upTo && bytes.HasPrefix(c.Key, []byte(prefix)) {
 			found = append(found, c)
@@ -81,10 +82,10 @@ func (m *model) between(prefix string, after, upTo uint64) []Change {
 }
 
 // apply applies one entry to the model and returns its changes.
-func (m *model) apply(index uint64, e entry) []Change {
-	tx := &modelTx{index: index, before: m.at(index - 1), next: map[string]Change{}}
+func (m *model) apply(index uint64, e entry) []history.Change {
+	tx := &modelTx{index: index, before: m.at(index - 1), next: map[string]history.Change{}}
 	e.run(tx)
-	var changes []Change
+	var changes []history.Change
 	for _, key := range slices.Sorted(maps.Keys(tx.next)) {
 		c := tx.next[key]
 		if _, was := tx.before[key]; c.Deleted && !was {
@@ -121,7 +122,7 @@ func asKV(value []byte) []byte {
 
 type modelTx struct {
 	index        uint64
-	before, next map[string]Change
+	before, next map[string]history.Change
 }
 
 func (t *modelTx) Index() uint64 { return t.index }
@@ -137,8 +138,8 @@ func (t *modelTx) Get(key []byte) ([]byte, bool, error) {
 	return c.Value, true, nil
 }
 
-func (t *modelTx) Set(key, value []byte) { t.next[string(key)] = Change{Value: value} }
-func (t *modelTx) Delete(key []byte)     { t.next[string(key)] = Change{Deleted: true} }
+func (t *modelTx) Set(key, value []byte) { t.next[string(key)] = history.Change{Value: value} }
+func (t *modelTx) Delete(key []byte)     { t.next[string(key)] = history.Change{Deleted: true} }
 func (t *modelTx) Rollback()             { clear(t.next) }
 
 func (t *modelTx) DeleteRange(prefix []byte) error {

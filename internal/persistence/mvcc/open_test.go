@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -153,7 +154,7 @@ func TestOpenTakesEmptyLogs(t *testing.T) {
 func TestFilesArePrivate(t *testing.T) {
 	t.Parallel()
 	dir, _ := closedEngine(t, 5)
-	for _, name := range []string{"", "1", HistoryDir, HistoryDir + "/keys"} {
+	for _, name := range []string{"", "1", history.Dir, history.Dir + "/keys"} {
 		info, err := os.Stat(filepath.Join(dir, EngineDir, name))
 		if err != nil || info.Mode().Perm() != 0o700 {
 			t.Errorf("%q: %v, %v", name, info.Mode(), err)

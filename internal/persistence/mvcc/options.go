@@ -3,6 +3,7 @@ package mvcc
 import (
 	"cmp"
 	"fmt"
+	"runtime/debug"
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
@@ -11,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
@@ -173,3 +175,21 @@ const (
 	encryptedIndexCache    = 128 << 20
 	minEncryptedBlockCache = 32 << 20
 )
+
+// History bounds how much of the past stays: in the history, and as versions above the floor. A
+// zero field means its default.
+type History struct {
+	history.Limits
+
+	// KeyMemory is the memory that a compaction may need for the versions of one key, in bytes; see
+	// hotkeys.go. The default is an eighth of Go's memory limit, from 64 to 512 MiB.
+	KeyMemory int64
+	// NoFloorDelay makes the floor follow each checkpoint at once, so that tests read the files.
+	NoFloorDelay bool
+}
+
+func (h History) withDefaults() History {
+	h.Limits = h.WithDefaults()
+	h.KeyMemory = cmp.Or(h.KeyMemory, min(max(debug.SetMemoryLimit(-1)/8, 64<<20), 512<<20))
+	return h
+}

@@ -1,17 +1,16 @@
 package mvcc
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"errors"
+	"time"
 
-	"github.com/neogan74/konsul/internal/persistence/changelog"
-	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/history"
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 // Badger has no states below the floor. A view of such an index reads Badger at a recent index, its
-// base, and undoes the changes in between. Package changelog has an example.
+// base, and package history undoes the changes in between.
 
 // ViewAt opens the state at index. The error is a CompactedError if the history of the keys does
 // not reach back so far, and a FutureIndexError if the index is not published yet.
@@ -24,8 +23,8 @@ func (db *DB) ViewAt(index uint64) (*View, error) {
 		return nil, err
 	}
 	defer newest.Close()
-	if index < db.history.start.Load() && index < newest.index {
-		return nil, &CompactedError{Oldest: newest.oldest()}
+	if index < db.history.Start() && index < newest.index {
+		return nil, &CompactedError{Oldest: newest.past().Oldest()}
 	}
 	return newest.at(index)
 }
@@ -38,107 +37,36 @@ func (v *View) at(index uint64) (*View, error) {
 	base := index
 	err := v.engine.pinAt(index)
 	if errors.Is(err, ErrCompacted) {
-		base = v.engine.pinNear(v.db.recorder.position)
+		base = v.engine.pinNear(v.db.history.Recorded)
 	} else if err != nil {
 		return nil, err
 	}
 	v.engine.retain()
 	other := &View{db: v.db, engine: v.engine, index: index, base: base}
-	if _, err := v.db.history.keys.between(index, base); err != nil {
+	if err := other.past().Check(); err != nil {
 		other.Close()
-		return nil, v.db.asCompacted(&v.db.history.keys, err)
+		return nil, err
 	}
 	return other, nil
 }
 
 func (v *View) isPast() bool { return v.index < v.base }
 
-// oldest returns the index after which the history has all changes of keys up to the view's.
-func (v *View) oldest() uint64 { return min(v.db.oldest(&v.db.history.keys, v.base), v.index) }
+func (v *View) past() history.Reader { return v.db.history.Reader(historyState{v}) }
 
-// sinceOldest calls read with the start of the history, and again if that has moved meanwhile.
-// Otherwise a search of the whole history would fail whenever a segment expires.
-func (v *View) sinceOldest(read func(oldest uint64) error) error {
-	for {
-		oldest := v.oldest()
-		err := v.db.asCompacted(&v.db.history.keys, read(oldest))
-		if !errors.Is(err, ErrCompacted) || v.oldest() <= oldest {
-			return err
-		}
-	}
-}
-
-// getPast reads a key that is absent at the base, or was written after the view's index.
-func (v *View) getPast(key []byte) (record []byte, found bool, err error) {
-	l := v.db.history.logOf(key)
-	if l == nil {
-		return nil, false, nil
-	}
-	later, err := l.between(v.index, v.base)
-	if err != nil {
-		return nil, false, v.db.asCompacted(l, err)
-	}
-	first, err := later.First(key)
-	return bytes.Clone(first.Before), first.Before != nil, v.db.asCompacted(l, err)
-}
-
-// scanPast merges the records of the base that are old enough with those that later changes have
-// replaced.
-func (v *View) scanPast(prefix, start []byte, values bool, fn scanFunc) (err error) {
-	l := v.db.history.logOf(prefix)
-	var later changelog.Range
-	if l != nil {
-		defer func() { err = v.db.asCompacted(l, err) }()
-		later, err = l.between(v.index, v.base)
-		if err != nil {
-			return err
-		}
-	}
-	changed, err := later.Keys(prefixFilter(prefix, start))
+// scanPast scans a state below the floor.
+func (v *View) scanPast(prefix, start []byte, values bool, fn scanFunc) error {
+	merge, err := v.past().Merge(prefix, start)
 	if err != nil {
 		return err
 	}
 	err = v.scanBase(prefix, start, values, func(key, value []byte, version uint64) error {
-		if err := visitReplaced(changed, key, fn); err != nil {
-			return err
-		}
-		if version > v.index {
-			return nil // it is among the changed keys, so the next step visits its old record
-		}
-		if bytes.Equal(changed.Key(), key) { // it has changed only outside the range
-			if err := changed.Next(); err != nil {
-				return err
-			}
-		}
-		return fn(key, value, version)
+		return merge.Visit(key, value, version, fn)
 	})
 	if err != nil {
 		return err
 	}
-	return visitReplaced(changed, nil, fn)
-}
-
-// visitReplaced calls fn with the old records of the changed keys below end, or of all for nil.
-func visitReplaced(changed *changelog.Keys, end []byte, fn scanFunc) error {
-	for changed.Key() != nil && (end == nil || bytes.Compare(changed.Key(), end) < 0) {
-		record, err := changed.Before()
-		if err == nil && record != nil {
-			err = fn(changed.Key(), record, modifyIndex(changed.Key(), record))
-		}
-		if err := cmp.Or(err, changed.Next()); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// modifyIndex returns the version of the record of a user's key; 0 for other records.
-func modifyIndex(stored, record []byte) uint64 {
-	if _, isKey := keys.UserKey(stored); !isKey {
-		return 0
-	}
-	kv, _ := keys.DecodeKV(record) // the reader of the value gets the error
-	return kv.GetModifyIndex()
+	return merge.Finish(fn)
 }
 
 // DeletedAt returns the index at which a user's key was deleted; 0 if it exists, or if the history
@@ -147,19 +75,38 @@ func (v *View) DeletedAt(ctx context.Context, key []byte) (index uint64, err err
 	if v.engine == nil {
 		return 0, ErrClosed
 	}
-	if err := v.db.recorder.wait(ctx, v.index); err != nil {
-		return 0, err
+	return v.past().DeletedAt(ctx, key)
+}
+
+// Log returns the newest changes of users' keys up to the view's index; see [history.Reader.Log].
+func (v *View) Log(ctx context.Context, o history.LogOptions) (history.LogPage, error) {
+	if v.engine == nil {
+		return history.LogPage{}, ErrClosed
 	}
-	err = v.sinceOldest(func(oldest uint64) error {
-		earlier, err := v.db.history.keys.between(oldest, v.index)
-		if err != nil {
-			return err
+	return v.past().Log(ctx, o)
+}
+
+// Label returns the time, author and message of an index; see [history.Reader.Label].
+func (v *View) Label(index uint64) (*record.Label, error) { return v.past().Label(index) }
+
+// IndexAt returns the index of a time; see [history.Reader.IndexAt].
+func (v *View) IndexAt(t time.Time) (uint64, error) { return v.past().IndexAt(t) }
+
+// ChangedSince reports whether the keys of a history.Backlog have changed after an index.
+// Deletions count. The error is a CompactedError if the history does not reach back to the index.
+// An exact key that exists needs no history: its version is enough.
+func (db *DB) ChangedSince(ctx context.Context, prefix []byte, exact bool, after uint64) (changed bool, err error) {
+	defer db.metrics.time(opChanges)(&err)
+	v, err := db.View()
+	if err != nil {
+		return false, err
+	}
+	defer v.Close()
+	if exact {
+		state, _, err := v.read(prefix)
+		if err != nil || state.found {
+			return state.since > after, err
 		}
-		last, err := earlier.Last(keys.KVKey(key))
-		if last.After == nil {
-			index = last.Index
-		}
-		return err
-	})
-	return index, err
+	}
+	return db.history.Backlog(prefix, exact).Any(ctx, after, v.index)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
@@ -26,7 +27,7 @@ func (m *machine) checkPast() {
 		m.checkHistory(recent)
 		m.checkHistory(m.oldest + m.r.Uint64N(floor-m.oldest+1))
 	}
-	require.Equal(m.t, m.oldest, m.db.Oldest(allKeys))
+	require.Equal(m.t, m.oldest, m.db.history.Oldest(allKeys))
 	if m.oldest > 0 {
 		_, err := m.db.ViewAt(m.oldest - 1)
 		require.Equal(m.t, &CompactedError{Oldest: m.oldest}, err)
@@ -80,7 +81,7 @@ func (m *machine) checkDeletedAt(v *View, stored string) {
 	if !isKey {
 		return
 	}
-	var last Change
+	var last history.Change
 	for _, c := range m.model.versions[stored] {
 		if m.oldest < c.Index && c.Index <= v.Index() {
 			last = c
@@ -131,8 +132,8 @@ func (m *machine) checkPages(index uint64) {
 	prefix := modelPrefixes[m.r.IntN(len(modelPrefixes))]
 	exact := prefix == "kv:a/1" && m.r.IntN(2) == 0
 	limit := 1 + m.r.IntN(30)
-	b := m.db.Backlog([]byte(prefix), exact)
-	var got []Change
+	b := m.db.history.Backlog([]byte(prefix), exact)
+	var got []history.Change
 	for after := index; after < m.applied; {
 		upTo := m.applied
 		if m.r.IntN(3) == 0 {
@@ -148,7 +149,7 @@ func (m *machine) checkPages(index uint64) {
 		}
 		got, after = append(got, page...), complete
 	}
-	want := slices.DeleteFunc(m.model.between(prefix, index, m.applied), func(c Change) bool { return exact && string(c.Key) != prefix })
+	want := slices.DeleteFunc(m.model.between(prefix, index, m.applied), func(c history.Change) bool { return exact && string(c.Key) != prefix })
 	checkChanges(m.t, "Backlog", got, want)
 }
 
@@ -162,7 +163,7 @@ func (m *machine) checkChangedSince(index uint64) {
 	for _, key := range m.someKeys() {
 		got, err := m.db.ChangedSince(m.t.Context(), []byte(key), true, index)
 		require.NoError(m.t, err)
-		want := slices.ContainsFunc(m.model.versions[key], func(c Change) bool { return index < c.Index && c.Index <= m.applied })
+		want := slices.ContainsFunc(m.model.versions[key], func(c history.Change) bool { return index < c.Index && c.Index <= m.applied })
 		require.Equal(m.t, want, got, "exactly %q since %d", key, index)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"math"
 	"sync"
 	"sync/atomic"
+
+	"github.com/neogan74/konsul/internal/persistence/history"
 )
 
 // Published returns the newest index that readers may see.
@@ -16,7 +18,7 @@ func (db *DB) Published() uint64 { return db.engine.Load().published.Load() }
 func (db *DB) Publish(index uint64) {
 	eng := db.engine.Load()
 	if index > eng.published.Load() {
-		db.recorder.add(commit{}, index)
+		db.history.Add(history.Commit{}, index)
 		eng.published.Store(index)
 		db.waiters.wake(index)
 	}

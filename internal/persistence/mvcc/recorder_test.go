@@ -8,20 +8,32 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/persistence/changelog"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// logged returns the whole content of both logs.
+// logged returns the whole content of both logs, as another member would copy it.
 func (m *machine) logged() (all []changelog.Change) {
 	m.t.Helper()
 	m.snapshot()
-	for _, l := range m.db.history.logs() {
-		changes, err := l.between(0, m.applied)
+	ample := func(int64) changelog.Limits {
+		return changelog.Limits{Retention: time.Hour, Bytes: 1 << 30, Space: 1 << 30}
+	}
+	for number := range byte(2) {
+		l, err := changelog.Open(changelog.Options{Logger: hclog.NewNullLogger(), Limits: ample})
+		require.NoError(m.t, err)
+		for from, to, found := l.Gap(m.applied); found; from, to, found = l.Gap(m.applied) {
+			require.NoError(m.t, l.Fill(from, to, func(request []byte) ([]byte, error) {
+				return m.db.history.Serve(m.t.Context(), append([]byte{number}, request...))
+			}))
+		}
+		changes, err := l.Range(changelog.After(0), changelog.After(m.applied))
 		require.NoError(m.t, err)
 		for c, err := range changes.Forward(m.t.Context(), changelog.Filter{}) {
 			require.NoError(m.t, err)
@@ -61,9 +73,9 @@ func TestAllNodesLogTheSameChanges(t *testing.T) {
 		require.Len(t, want, len(single.model.changes)-len(single.model.between(noHistoryPrefix, 0, single.applied)))
 
 		// Its small limit makes segments end inside indexes.
-		batched := newMachine(t, 2, Options{Dir: t.TempDir(), Badger: small, RangeAfter: 1, History: History{NoFloorDelay: true, MinBytes: 2 << 20}})
+		batched := newMachine(t, 2, Options{Dir: t.TempDir(), Badger: small, RangeAfter: 1, History: History{NoFloorDelay: true, Limits: history.Limits{MinBytes: 2 << 20}}})
 		defer batched.close()
-		batched.db.KeepHistory(0, time.Hour)
+		batched.db.history.Keep(0, time.Hour)
 		batched.model, batched.log = single.model, single.log
 		batched.applyTo(single.applied)
 
@@ -73,7 +85,7 @@ func TestAllNodesLogTheSameChanges(t *testing.T) {
 		late.applyTo(5)
 		late.applied = single.applied
 		late.replace(0)
-		late.db.FillHistory([]changelog.Fetch{func(request []byte) ([]byte, error) { return batched.db.ServeHistory(t.Context(), request) }})
+		late.db.history.Fill([]changelog.Fetch{func(request []byte) ([]byte, error) { return batched.db.history.Serve(t.Context(), request) }})
 
 		for _, m := range []*machine{batched, late} {
 			got := m.logged()
@@ -101,7 +113,7 @@ func (m *machine) checkRemainingPast() {
 			require.ErrorIs(m.t, err, ErrCompacted)
 		}
 	}
-	m.oldest = m.db.Oldest(allKeys)
+	m.oldest = m.db.history.Oldest(allKeys)
 }
 
 // checkHistoryResumes checks that new entries get a history that survives a restart.
@@ -128,7 +140,7 @@ func TestAFailureOfTheHistoryLeavesOnlyAGap(t *testing.T) {
 				m.grow(30, 3000)
 				m.snapshot()
 			}
-			dir := filepath.Join(m.o.Dir, EngineDir, HistoryDir)
+			dir := filepath.Join(m.o.Dir, EngineDir, history.Dir)
 			require.NoError(t, os.RemoveAll(dir))
 			if unwritable { // permissions would not stop root
 				require.NoError(t, os.WriteFile(dir, nil, 0o600))
@@ -153,11 +165,11 @@ func TestAShortFailureOfTheHistoryLeavesNoGap(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := newMachine(t, 1, Options{Dir: t.TempDir(), Badger: small, History: noDelay})
 		defer m.close()
-		dir := filepath.Join(m.o.Dir, EngineDir, HistoryDir, "registry")
+		dir := filepath.Join(m.o.Dir, EngineDir, history.Dir, "registry")
 		require.NoError(t, errors.Join(os.Remove(dir), os.WriteFile(dir, nil, 0o600)))
 		m.grow(50, 300)
-		time.Sleep(recordAttempts / 2 * recordEvery)
-		require.Zero(t, m.db.recorder.position())
+		time.Sleep(5 * time.Second) // half of the recorder's attempts
+		require.Zero(t, m.db.history.Recorded())
 		require.NoError(t, os.Remove(dir))
 		m.snapshot()
 		m.checkPast()

@@ -213,8 +213,7 @@ func (db *DB) switchTo(eng *engineDir) error {
 		db.space.reserve(eng, db.opts.Badger)
 	}
 	index := eng.published.Load()
-	db.continueHistory(start, index)
-	db.history.fetching.Store(db.Oldest([]byte(keys.KVPrefix)) > start)
+	db.history.Replaced(start, index)
 	old := db.engine.Swap(eng)
 	db.replayFrom = 0 // it belongs to the old engine
 	db.skipFloorDelay()
@@ -259,7 +258,7 @@ func (db *DB) replaceFrom(ctx context.Context, src snapshot.Source) error {
 	if h.Since != 0 {
 		return fmt.Errorf("replacing engine: the snapshot is an increment since %d", h.Since)
 	}
-	if err := db.syncHistory(ctx, db.Published()); err != nil {
+	if err := db.history.Sync(ctx, db.Published()); err != nil {
 		return fmt.Errorf("replacing engine: %w", err)
 	}
 	db.floorMu.Lock() // the floor does not move meanwhile

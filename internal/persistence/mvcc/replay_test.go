@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/testkit"
 )
@@ -115,17 +116,17 @@ func (m *machine) swept() {
 }
 
 // withoutRanges leaves out the deletions of prefixes, and the model's single deletions for them.
-func withoutRanges(got, want []Change) ([]Change, []Change) {
-	ranges := slices.DeleteFunc(slices.Clone(got), func(c Change) bool { return !c.Prefix })
-	return slices.DeleteFunc(got, func(c Change) bool { return c.Prefix }), slices.DeleteFunc(want, func(w Change) bool {
-		return w.Deleted && slices.ContainsFunc(ranges, func(c Change) bool {
+func withoutRanges(got, want []history.Change) ([]history.Change, []history.Change) {
+	ranges := slices.DeleteFunc(slices.Clone(got), func(c history.Change) bool { return !c.Prefix })
+	return slices.DeleteFunc(got, func(c history.Change) bool { return c.Prefix }), slices.DeleteFunc(want, func(w history.Change) bool {
+		return w.Deleted && slices.ContainsFunc(ranges, func(c history.Change) bool {
 			key, ok := keys.Owner(w.Key)
 			return ok && c.Index == w.Index && bytes.HasPrefix(keys.KVKey(key), c.Key)
 		})
 	})
 }
 
-func checkChanges(t *testing.T, what string, got, want []Change) {
+func checkChanges(t *testing.T, what string, got, want []history.Change) {
 	t.Helper()
 	if len(got) != len(want) {
 		t.Fatalf("%s: %d changes, want %d", what, len(got), len(want))
@@ -180,7 +181,7 @@ func (m *machine) reopen() {
 // crash is reopen with the files of the history as a kill leaves them.
 func (m *machine) crash() {
 	m.t.Helper()
-	live, saved := filepath.Join(m.o.Dir, EngineDir, HistoryDir), filepath.Join(m.o.Dir, "saved")
+	live, saved := filepath.Join(m.o.Dir, EngineDir, history.Dir), filepath.Join(m.o.Dir, "saved")
 	testkit.Eventually(m.t, "a consistent copy of the history", func() error {
 		before := historyFiles(m.o.Dir)
 		err := errors.Join(os.RemoveAll(saved), os.CopyFS(saved, os.DirFS(live)))

@@ -261,7 +261,7 @@ func (db *DB) usage(eng *engineDir) (u Usage, err error) {
 	if eng.dir == "" {
 		return u, nil
 	}
-	u.History = db.history.size()
+	u.History = db.history.Size()
 	u.Usage, err = badgerfiles.UsageOf(eng.dir)
 	return u, err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -16,7 +17,7 @@ import (
 func TestWritesFillNoMemtableDuringACompactionOnATightDisk(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
-	noSpare := History{Off: true, Spare: func(int64) int64 { return 0 }}
+	noSpare := History{Limits: history.Limits{Off: true, Spare: func(int64) int64 { return 0 }}}
 	db := openTest(t, Options{Dir: t.TempDir(), History: noSpare})
 	eng := db.engine.Load()
 	value := string(randomBytes(1, 500<<10))

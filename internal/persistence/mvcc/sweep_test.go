@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -87,7 +88,7 @@ func TestTheSweeperCountsTheKeysOfAnUnfinishedCommit(t *testing.T) {
 	defer resume()
 	committed := make(chan error, 1)
 	go func() {
-		_, err := u.CommitWith(4, func([]Change) error { return db.sweepAll() })
+		_, err := u.CommitWith(4, func([]history.Change) error { return db.sweepAll() })
 		committed <- err
 	}()
 	testkit.Until(t, "a commit that waits for the gaps", func() bool { return hasWriter(gapsMu) })

@@ -113,7 +113,7 @@ func (u *Update) recordWrite(index uint64, c *cell) {
 	// The old record decides whether a deletion is a change, whether a count changes, and whether
 	// there is a blob to delete. None of that matters for writing an entry of an index, unless the
 	// history needs it.
-	writesIndexEntry := c.exists && keys.IsIndexEntry(c.key) && u.db.history.logOf(c.key) == nil
+	writesIndexEntry := c.exists && keys.IsIndexEntry(c.key) && !u.db.history.Covers(c.key)
 	if !c.known && !writesIndexEntry {
 		if _, err := u.load(c); err != nil {
 			return

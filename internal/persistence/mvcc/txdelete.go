@@ -212,13 +212,7 @@ func (t *Tx) listIfFew(prefix []byte) (few []keyRefs, all bool, err error) {
 
 // hides reports whether a range tombstone of this entry deletes the earlier record of a stored key.
 func (t *Tx) hides(stored []byte) bool {
-	return len(t.ranges) > 0 && ownedByAny(stored, t.ranges)
-}
-
-// ownedByAny reports whether a stored key belongs to a user's key with one of the prefixes.
-func ownedByAny(stored []byte, prefixes [][]byte) bool {
-	key, ok := keys.Owner(stored)
-	return ok && slices.ContainsFunc(prefixes, func(prefix []byte) bool { return bytes.HasPrefix(key, prefix) })
+	return len(t.ranges) > 0 && keys.OwnedByAny(stored, t.ranges)
 }
 
 // applyRanges makes the entry's writes count as if no key had existed under its range tombstones:

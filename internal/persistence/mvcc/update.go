@@ -11,27 +11,10 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
-
-// Change is one key's change at one index: the stored key, and the stored value
-// unless it was deleted.
-type Change struct {
-	Index      uint64
-	Key, Value []byte
-	Deleted    bool
-	// Large: Value is missing, because the entries of one Commit wrote more than is kept in
-	// memory. The engine's history has it.
-	Large bool
-	// Prefix: every key with the prefix Key was deleted, except those that another change of the
-	// same index writes. Backlog lists them one by one. It comes before the other changes of its
-	// index.
-	Prefix bool
-	// Label has the time and the author of a deletion, which has no record for them. It is shared
-	// between changes, and may be nil.
-	Label *record.Label
-}
 
 // Update applies a run of entries. Each entry reads the state at its index minus one: the engine's
 // at first-1, and the writes of earlier entries of the run. The state at first-1 never changes,
@@ -236,13 +219,13 @@ func (u *Update) load(c *cell) (record []byte, err error) {
 // index. It returns the changes in order of index, then key. Nothing is durable yet; the Raft log
 // is. After an error the engine may have any part of the run, so the process must end; the next
 // start applies the entries again.
-func (u *Update) Commit(last uint64) ([]Change, error) {
-	return u.CommitWith(last, func([]Change) error { return nil })
+func (u *Update) Commit(last uint64) ([]history.Change, error) {
+	return u.CommitWith(last, func([]history.Change) error { return nil })
 }
 
 // CommitWith is Commit, and calls derive with the changes before it publishes them. So data that is
 // derived from the changes is never older than a view.
-func (u *Update) CommitWith(last uint64, derive func([]Change) error) ([]Change, error) {
+func (u *Update) CommitWith(last uint64, derive func([]history.Change) error) ([]history.Change, error) {
 	begin := time.Now()
 	u.tx.finish()
 	if u.engine == nil {
@@ -287,16 +270,14 @@ func (u *Update) CommitWith(last uint64, derive func([]Change) error) ([]Change,
 	if err := derive(changes); err != nil {
 		return nil, fmt.Errorf("committing entries up to %d: %w", last, err)
 	}
-	if dropped := u.label.GetDroppedAt(); dropped > u.db.history.start.Load() {
-		u.db.history.start.Store(dropped)
-	}
-	queueFull := u.db.recorder.add(u.forHistory(), last)
+	u.db.history.Drop(u.label.GetDroppedAt())
+	queueFull := u.db.history.Add(u.forHistory(), last)
 	u.db.Publish(last)
 	if u.rangeAt > 0 {
 		u.db.wakeSweeper()
 	}
 	if queueFull {
-		_ = u.db.recorder.wait(context.Background(), last) // after Close the next Update fails
+		_ = u.db.history.Wait(context.Background(), last) // after Close the next Update fails
 	}
 	return changes, nil
 }
@@ -369,11 +350,11 @@ func (u *Update) writeSome(writes []write, kept *int) error {
 	return batch.Flush()
 }
 
-func (u *Update) changes() []Change {
-	changes := make([]Change, len(u.writes), len(u.writes)+len(u.ranges))
+func (u *Update) changes() []history.Change {
+	changes := make([]history.Change, len(u.writes), len(u.writes)+len(u.ranges))
 	first := len(u.writes) // of the entry that has left range tombstones
 	for i, w := range u.writes {
-		changes[i] = Change{Index: w.index, Key: w.key, Deleted: w.del, Large: w.omitted > 0, Label: w.label}
+		changes[i] = history.Change{Index: w.index, Key: w.key, Deleted: w.del, Large: w.omitted > 0, Label: w.label}
 		if w.omitted == 0 {
 			changes[i].Value = w.value
 		}
@@ -382,7 +363,7 @@ func (u *Update) changes() []Change {
 		}
 	}
 	for _, prefix := range u.ranges {
-		changes = slices.Insert(changes, first, Change{Index: u.rangeAt, Key: keys.KVKey(prefix), Deleted: true, Prefix: true})
+		changes = slices.Insert(changes, first, history.Change{Index: u.rangeAt, Key: keys.KVKey(prefix), Deleted: true, Prefix: true})
 	}
 	return changes
 }

@@ -89,7 +89,7 @@ func (v *View) Get(storedKey []byte) (value []byte, found bool, err error) {
 	defer v.db.metrics.time(opGet)(&err)
 	state, value, err := v.read(storedKey)
 	if err == nil && v.isPast() && (!state.found || state.since > v.index) {
-		return v.getPast(storedKey)
+		return v.past().Get(storedKey)
 	}
 	return value, state.found, err
 }

@@ -116,28 +116,28 @@ var mutations = []mutation{
 		faults: "transfer", message: `a rewrite counts \d+ keys as unchanged.*`,
 	},
 	{
-		name: "a history without the keys of a deleted prefix", file: "internal/persistence/mvcc/recorder.go",
+		name: "a history without the keys of a deleted prefix", file: "internal/persistence/mvcc/history.go",
 		old: "if u.rangeAt > published {", new: "if false {",
 		faults: "transfer", message: `(a watch|a read|a list of changes|a state of WatchPrefix) differs from the model.*`,
 	},
 	{
-		name: "a history that undoes no change", file: "internal/persistence/mvcc/recorder.go",
-		old: "c.Index = w.index", new: "c.Index = w.index; if isKey { c.Before = after }",
+		name: "a history that undoes no change", file: "internal/persistence/history/commit.go",
+		old: "c.Index = w.Index", new: "c.Index = w.Index; if isKey { c.Before = after }",
 		faults: "snapshot", message: `(a read|a list of changes) differs from the model.*|of a rewrite is wrong.*`,
 	},
 	{
 		name: "a history that no checkpoint syncs", file: "internal/persistence/mvcc/durable.go",
-		old: "db.syncHistory(ctx, index)", new: "db.recorder.wait(ctx, index)",
+		old: "db.history.Sync(ctx, index)", new: "db.history.Wait(ctx, index)",
 		faults: "crash-all,snapshot", message: `has lost the history of index \d+|must reach back to index \d+`,
 	},
 	{
 		name: "a history whose gaps stay", file: "raftstore/history.go",
-		old: "s.db.FillHistory(members)", new: "s.db.FillHistory(members[:0])",
+		old: "s.db.History().Fill(members)", new: "s.db.History().Fill(members[:0])",
 		faults: "damage-history,crash", message: `must reach back to index \d+`,
 	},
 	{
 		name: "a history that outlives a drop", file: "internal/persistence/mvcc/update.go",
-		old: "u.db.history.start.Store(dropped)", new: "",
+		old: "u.db.history.Drop(u.label.GetDroppedAt())", new: "",
 		faults: "drop-history", message: `a read returns a state before the restore or the drop.*`,
 	},
 	{
@@ -146,7 +146,7 @@ var mutations = []mutation{
 		pkg: "test/fault", tag: "e2e", test: "TestASnapshotCostsNoHistory", message: `lowers the limit of the history`,
 	},
 	{
-		name: "a history that ignores the free space", file: "internal/persistence/mvcc/history.go",
+		name: "a history that ignores the free space", file: "internal/persistence/history/limits.go",
 		old: "(size+spare)/2", new: "total+spare",
 		pkg: "test/fault", tag: "e2e", test: "TestALargeDeletionDoesNotFillTheDisk",
 		message: `disk_full|the history takes all free space`,

@@ -1,4 +1,4 @@
-package mvcc
+package history
 
 import (
 	"bytes"
@@ -6,6 +6,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/changelog"
@@ -60,7 +61,7 @@ type LogEntry struct {
 	LastOmitted []byte
 }
 
-// LogPage is the result of View.Log.
+// LogPage is the result of Reader.Log.
 type LogPage struct {
 	Entries []LogEntry
 	// Following is the first entry after the page; nil if there is none. Its Omitted is not set.
@@ -71,24 +72,21 @@ type LogPage struct {
 	OldestTime int64
 }
 
-// Log returns the newest changes of users' keys up to the view's index. Before the history it has
+// Log returns the newest changes of users' keys up to the state's index. Before the history it has
 // only the last write of each key that existed at its start. It waits for one of a few slots, and
 // may read all keys with the prefix, so ctx should have a deadline and a fair.Owner.
-func (v *View) Log(ctx context.Context, o LogOptions) (page LogPage, err error) {
-	if v.engine == nil {
-		return page, ErrClosed
-	}
-	defer v.db.metrics.time(opChanges)(&err)
-	if err := v.db.recorder.wait(ctx, v.index); err != nil {
+func (r Reader) Log(ctx context.Context, o LogOptions) (page LogPage, err error) {
+	defer r.h.observe(time.Now(), &err)
+	if err := r.h.Wait(ctx, r.index); err != nil {
 		return page, err
 	}
 	slot := &fair.Claim{Owner: fair.FromContext(ctx)}
-	if err := v.db.logScans.Wait(ctx, slot); err != nil {
+	if err := r.h.logScans.Wait(ctx, slot); err != nil {
 		return page, err
 	}
-	defer v.db.logScans.Release(slot)
-	err = v.sinceOldest(func(oldest uint64) error {
-		s := logScan{LogOptions: o, view: v, oldest: oldest, low: o.Since, counts: map[uint64]indexCount{}}
+	defer r.h.logScans.Release(slot)
+	err = r.sinceOldest(func(oldest uint64) error {
+		s := logScan{LogOptions: o, Reader: r, oldest: oldest, low: o.Since, counts: map[uint64]indexCount{}}
 		if err := s.find(ctx); err != nil {
 			return err
 		}
@@ -98,10 +96,10 @@ func (v *View) Log(ctx context.Context, o LogOptions) (page LogPage, err error) 
 	return page, err
 }
 
-// logScan is the state of one View.Log.
+// logScan is the state of one Reader.Log.
 type logScan struct {
 	LogOptions
-	view   *View
+	Reader
 	oldest uint64 // the start of the history
 	// Only changes above low count. It rises when the page is full.
 	low uint64
@@ -120,7 +118,7 @@ type indexCount struct {
 // find adds the changes of one index after the other, the newest first, until the page is full.
 func (s *logScan) find(ctx context.Context) error {
 	defer s.trim()
-	high := s.view.index
+	high := s.index
 	if index := s.After.Index; index > 0 && index <= high {
 		high = index - 1
 		if len(s.After.Key) > 0 && index > s.oldest {
@@ -129,7 +127,7 @@ func (s *logScan) find(ctx context.Context) error {
 			}
 		}
 	}
-	changes, err := s.view.db.history.keys.between(min(max(s.Since, s.oldest), high), high)
+	changes, err := s.h.keys.between(min(max(s.Since, s.oldest), high), high)
 	if err != nil || s.isFull() {
 		return err
 	}
@@ -172,7 +170,7 @@ func (s *logScan) allowed(stored []byte) (ok bool, next []byte) {
 
 // addIndex adds the changes of one index, from a stored key on.
 func (s *logScan) addIndex(ctx context.Context, index uint64, from []byte) error {
-	changes, err := s.view.db.history.keys.between(index-1, index)
+	changes, err := s.h.keys.between(index-1, index)
 	if err != nil {
 		return err
 	}
@@ -187,7 +185,7 @@ func (s *logScan) addIndex(ctx context.Context, index uint64, from []byte) error
 
 // addBeforeHistory adds the last write of each key that existed at the start of the history.
 func (s *logScan) addBeforeHistory(ctx context.Context) error {
-	state, err := s.view.at(s.oldest)
+	state, err := s.state.At(s.oldest)
 	if err != nil {
 		return err
 	}
@@ -196,17 +194,18 @@ func (s *logScan) addBeforeHistory(ctx context.Context) error {
 	for next := prefix; next != nil && err == nil; {
 		from := next
 		next = nil
-		err = state.scan(prefix, from, s.SkipRoutine, func(stored, record []byte, version uint64) error {
+		err = state.Each(prefix, from, s.SkipRoutine, func(stored, record []byte, version uint64) bool {
 			ok, nextAllowed := s.allowed(stored)
 			if !ok {
 				next = nextAllowed
-				return ErrStop
+				return false
 			}
 			if !s.SkipRoutine || !keys.IsRoutine(nil, record) {
 				s.add(version, stored, false)
 			}
-			return ctx.Err()
+			return ctx.Err() == nil
 		})
+		err = cmp.Or(err, ctx.Err())
 	}
 	return err
 }
@@ -262,14 +261,14 @@ func (s *logScan) trim() {
 
 // page completes the entries that were found.
 func (s *logScan) page(ctx context.Context) (LogPage, error) {
-	label, err := s.view.labelAt(s.oldest)
+	label, err := s.labelAt(s.oldest)
 	if err != nil {
 		return LogPage{}, err
 	}
 	page := LogPage{Entries: s.found, Oldest: s.oldest, OldestTime: label.GetTime()}
 	read := 0
 	for i := range s.found {
-		if err := s.view.db.interrupted(ctx); err != nil {
+		if err := cmp.Or(context.Cause(s.h.closing), ctx.Err()); err != nil {
 			return LogPage{}, err
 		}
 		e := &s.found[i]
@@ -294,13 +293,13 @@ func (s *logScan) page(ctx context.Context) (LogPage, error) {
 // describe sets the time, the author and the message of an entry. It returns the size of its value
 // in bytes.
 func (s *logScan) describe(e *LogEntry) (size int, err error) {
-	state, err := s.view.at(max(e.Index, s.oldest))
+	state, err := s.state.At(max(e.Index, s.oldest))
 	if err != nil {
 		return 0, err
 	}
 	defer state.Close()
 	if e.Index >= s.oldest {
-		label, err := readLabel(state)
+		label, err := keys.ReadLabel(state)
 		e.Time, e.Author, e.Message = label.GetTime(), label.GetAuthor(), label.GetMessage()
 		if err != nil || e.Deleted {
 			return 0, err

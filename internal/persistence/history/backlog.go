@@ -1,12 +1,14 @@
-package mvcc
+package history
 
 import (
 	"bytes"
 	"context"
+	"time"
 
 	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/persistence/changelog"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 const (
@@ -17,6 +19,24 @@ const (
 	pieceBytes   = 4 << 20
 )
 
+// Change is one key's change at one index: the stored key, and the stored value
+// unless it was deleted.
+type Change struct {
+	Index      uint64
+	Key, Value []byte
+	Deleted    bool
+	// Large: Value is missing, because the entries of one commit wrote more than is kept in
+	// memory. A Backlog has it.
+	Large bool
+	// Prefix: every key with the prefix Key was deleted, except those that another change of the
+	// same index writes. Backlog lists them one by one. It comes before the other changes of its
+	// index.
+	Prefix bool
+	// Label has the time and the author of a deletion, which has no record for them. It is shared
+	// between changes, and may be nil.
+	Label *record.Label
+}
+
 // Backlog reads the history for a watch, a page at a time. One goroutine at a time may use it. It
 // keeps only its position between calls.
 type Backlog struct {
@@ -24,8 +44,8 @@ type Backlog struct {
 	// that memory; Next returns its error.
 	Reserve func(ctx context.Context) error
 
-	db     *DB
-	log    *historyLog
+	h      *History
+	log    *namedLog
 	filter changelog.Filter
 	// rest is where the next piece of an index begins.
 	rest changelog.Position
@@ -33,9 +53,9 @@ type Backlog struct {
 
 // Backlog returns a Backlog of the stored keys with prefix or, if exact, of that one key. They must
 // be of one kind that has a history. It reads nothing yet.
-func (db *DB) Backlog(prefix []byte, exact bool) *Backlog {
+func (h *History) Backlog(prefix []byte, exact bool) *Backlog {
 	prefix = bytes.Clone(prefix)
-	b := &Backlog{db: db, log: db.history.logOf(prefix), filter: prefixFilter(prefix, nil)}
+	b := &Backlog{h: h, log: h.logOf(prefix), filter: prefixFilter(prefix, nil)}
 	if exact {
 		b.filter = changelog.Key(prefix)
 	}
@@ -50,8 +70,8 @@ func (db *DB) Backlog(prefix []byte, exact bool) *Backlog {
 //
 // The error is a CompactedError if the history does not reach back to after.
 func (b *Backlog) Next(ctx context.Context, after, upTo uint64, limit int) (page []Change, complete uint64, err error) {
-	defer b.db.metrics.time(opChanges)(&err)
-	upTo = max(after, min(upTo, b.db.Published()))
+	defer b.h.observe(time.Now(), &err)
+	upTo = max(after, min(upTo, b.h.engine.Published()))
 	changes, err := b.changes(ctx, after, upTo)
 	if err == nil && b.Reserve != nil {
 		err = b.Reserve(ctx)
@@ -60,10 +80,10 @@ func (b *Backlog) Next(ctx context.Context, after, upTo uint64, limit int) (page
 		page, complete, err = b.readPage(ctx, changes, after, upTo, limit)
 	}
 	if err == nil {
-		err = b.db.labelDeletions(page)
+		err = b.h.labelDeletions(page)
 	}
 	if err != nil {
-		return nil, after, b.db.asCompacted(b.log, err)
+		return nil, after, b.h.asCompacted(b.log, err)
 	}
 	return page, complete, nil
 }
@@ -73,10 +93,10 @@ func (b *Backlog) changes(ctx context.Context, after, upTo uint64) (changelog.Ra
 	if upTo <= after {
 		return changelog.Range{}, nil
 	}
-	if err := b.db.recorder.wait(ctx, upTo); err != nil {
+	if err := b.h.Wait(ctx, upTo); err != nil {
 		return changelog.Range{}, err
 	}
-	if after < b.db.history.start.Load() { // the recorder may not have removed the files yet
+	if after < b.h.start.Load() { // the recorder may not have removed the files yet
 		return changelog.Range{}, changelog.ErrMissing
 	}
 	from := changelog.After(after)
@@ -117,12 +137,12 @@ func (b *Backlog) readPage(ctx context.Context, changes changelog.Range, after, 
 }
 
 // labelDeletions sets the labels of the deleted users' keys among changes.
-func (db *DB) labelDeletions(changes []Change) error {
-	v, err := db.View()
+func (h *History) labelDeletions(changes []Change) error {
+	newest, err := h.engine.Newest()
 	if err != nil {
 		return err
 	}
-	defer v.Close()
+	defer newest.Close()
 	last := new(Change)
 	for i := range changes {
 		c := &changes[i]
@@ -131,7 +151,7 @@ func (db *DB) labelDeletions(changes []Change) error {
 		}
 		c.Label = last.Label
 		if c.Index != last.Index {
-			c.Label, err = v.labelAt(c.Index)
+			c.Label, err = h.Reader(newest).labelAt(c.Index)
 		}
 		if err != nil {
 			return err
@@ -141,29 +161,15 @@ func (db *DB) labelDeletions(changes []Change) error {
 	return nil
 }
 
-// ChangedSince reports whether the keys of Backlog(prefix, exact) have changed after an index.
-// Deletions count. The error is a CompactedError if the history does not reach back to the index.
-// An exact key that exists needs no history: its version is enough.
-func (db *DB) ChangedSince(ctx context.Context, prefix []byte, exact bool, after uint64) (changed bool, err error) {
-	defer db.metrics.time(opChanges)(&err)
-	v, err := db.View()
+// Any reports whether there is a change after index after and up to upTo, which is published. The
+// error is a CompactedError if the history does not reach back to after.
+func (b *Backlog) Any(ctx context.Context, after, upTo uint64) (bool, error) {
+	changes, err := b.changes(ctx, after, upTo)
 	if err != nil {
-		return false, err
-	}
-	defer v.Close()
-	if exact {
-		state, _, err := v.read(prefix)
-		if err != nil || state.found {
-			return state.since > after, err
-		}
-	}
-	b := db.Backlog(prefix, exact)
-	changes, err := b.changes(ctx, after, v.index)
-	if err != nil {
-		return false, db.asCompacted(b.log, err)
+		return false, b.h.asCompacted(b.log, err)
 	}
 	for _, err := range changes.Forward(ctx, b.filter) {
-		return err == nil, db.asCompacted(b.log, err)
+		return err == nil, b.h.asCompacted(b.log, err)
 	}
 	return false, nil
 }

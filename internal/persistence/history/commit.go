@@ -1,0 +1,157 @@
+package history
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/neogan74/konsul/internal/persistence/changelog"
+	"github.com/neogan74/konsul/internal/persistence/keys"
+)
+
+// Commit has the changes of a run of entries.
+type Commit struct {
+	// Writes are in order of index, then key.
+	Writes []Write
+	// Ranges are prefixes of users' keys that the entry at RangeAt, the last one, has deleted.
+	// The history reads their keys from the engine.
+	Ranges  [][]byte
+	RangeAt uint64
+}
+
+// Write is the net effect of one entry on one stored key.
+type Write struct {
+	Index         uint64
+	Key           []byte
+	Before, After Record
+}
+
+// Record is a stored record. The zero value means that the key is absent.
+type Record struct {
+	Value []byte
+	// Omitted is the number of bytes that Value lacks. Such a record is read from the engine.
+	Omitted int
+}
+
+func (r Record) size() int { return len(r.Value) + r.Omitted }
+
+// queuedBytes returns how much c counts toward the bounds of the queue.
+func (c Commit) queuedBytes() (size int64) {
+	for i := range c.Writes {
+		w := &c.Writes[i]
+		size += int64(len(w.Key) + w.Before.size() + w.After.size() + queuedWriteBytes)
+	}
+	if c.RangeAt > 0 {
+		size += wakeBytes
+	}
+	return size
+}
+
+// errStop ends a changeSource whose log takes no more changes.
+var errStop = errors.New("stop")
+
+// changeSource turns commits into the changes of one log. There is one change for each index and
+// key, in that order, whether or not this node has used a range tombstone. So the positions of
+// changes are equal on all nodes.
+type changeSource struct {
+	h      *History
+	log    *namedLog
+	after  uint64 // changes up to this index are left out
+	yield  func(changelog.Change, error) bool
+	writes []Write // the rest of the current commit
+}
+
+func (s *changeSource) addCommits(commits []Commit) error {
+	for _, c := range commits {
+		s.writes = c.Writes
+		if c.RangeAt > s.after && s.log == &s.h.keys {
+			if err := s.addRanges(c); err != nil {
+				return err
+			}
+		}
+		if err := s.addWritesBefore(math.MaxUint64, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addRanges adds the deletions of the keys with a commit's prefixes, and of the holds on them.
+func (s *changeSource) addRanges(c Commit) error {
+	var prefixes [][]byte
+	for _, prefix := range c.Ranges {
+		prefixes = append(prefixes, keys.KVKey(prefix))
+	}
+	slices.SortFunc(prefixes, bytes.Compare)
+	deleted := func(key []byte) bool { return keys.OwnedByAny(key, c.Ranges) }
+	for _, prefix := range append(prefixes, []byte(keys.HeldPrefix)) {
+		err := s.h.engine.Records(c.RangeAt-1, prefix, deleted, func(key, record []byte) error {
+			return s.addDeleted(c.RangeAt, key, record)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addDeleted adds the change of a record that a range tombstone hides. The same entry may have
+// written the key again.
+func (s *changeSource) addDeleted(index uint64, key, record []byte) error {
+	if err := s.addWritesBefore(index, key); err != nil {
+		return err
+	}
+	w := Write{Index: index, Key: key}
+	if len(s.writes) > 0 && bytes.Equal(s.writes[0].Key, key) {
+		w = s.writes[0]
+		s.writes = s.writes[1:]
+	}
+	w.Before = Record{Value: record}
+	return s.add(&w)
+}
+
+// addWritesBefore adds the writes that precede a key of an index.
+func (s *changeSource) addWritesBefore(index uint64, key []byte) error {
+	for ; len(s.writes) > 0; s.writes = s.writes[1:] {
+		w := &s.writes[0]
+		if w.Index == index && bytes.Compare(w.Key, key) >= 0 {
+			break
+		}
+		if err := s.add(w); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *changeSource) add(w *Write) error {
+	if s.h.closing.Err() != nil {
+		return context.Cause(s.h.closing)
+	}
+	if w.Index <= s.after || s.h.logOf(w.Key) != s.log {
+		return nil
+	}
+	before, beforeErr := s.complete(w.Key, w.Before, w.Index-1)
+	after, afterErr := s.complete(w.Key, w.After, w.Index)
+	if err := cmp.Or(beforeErr, afterErr); err != nil {
+		return err
+	}
+	_, isKey := keys.UserKey(w.Key)
+	c := changelog.Change{Key: w.Key, Before: before, After: after, Routine: !isKey || keys.IsRoutine(before, after)}
+	c.Index = w.Index
+	if !s.yield(c, nil) {
+		return errStop
+	}
+	return nil
+}
+
+// complete returns the record of a key at an index. It reads the engine if known has only a part.
+func (s *changeSource) complete(key []byte, known Record, index uint64) ([]byte, error) {
+	if known.Omitted == 0 {
+		return known.Value, nil
+	}
+	return s.h.engine.Record(index, key)
+}

@@ -1,0 +1,98 @@
+package history
+
+import (
+	"cmp"
+	"math"
+	"time"
+
+	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/persistence/changelog"
+)
+
+// Limits bounds how much of the past stays readable. A zero field means its default.
+type Limits struct {
+	// Retention is how long a change stays in the history; the default is 30 days.
+	Retention time.Duration
+	// DiskShare is how many percent of the disk the history may use.
+	DiskShare int
+	// MinBytes is what it may use if that share is smaller, or in memory; the default is 64 MiB.
+	MinBytes int64
+	// Spare returns how many of the disk's free bytes the node can give up without refusing writes;
+	// nil = all. The history takes at most half of them, so it shrinks before writes are refused.
+	Spare func(free int64) int64
+	// Off records no changes, for an engine whose callers neither watch nor read the past.
+	Off bool
+}
+
+// WithDefaults returns l with the defaults in its zero fields.
+func (l Limits) WithDefaults() Limits {
+	l.Retention = cmp.Or(l.Retention, 30*24*time.Hour)
+	l.MinBytes = cmp.Or(l.MinBytes, 64<<20)
+	if l.Spare == nil {
+		l.Spare = func(free int64) int64 { return free }
+	}
+	return l
+}
+
+// minSpace remains on a full disk, so that watches continue. It is in bytes.
+const minSpace = 4 << 20
+
+// limits returns the limits of a log that has size bytes, and gets some eighths of the space.
+func (h *History) limits(size, eighths int64) changelog.Limits {
+	// Open views and watches that are slightly behind need the changes above the floor.
+	l := changelog.Limits{Retention: h.opts.Retention, Bytes: h.opts.MinBytes, Keep: h.engine.Floor(), Space: 4 * h.opts.MinBytes}
+	if k := h.kept.Load(); k != nil && time.Now().Before(k.until) {
+		l.Keep = min(l.Keep, k.index)
+	}
+	if h.opts.Root != "" {
+		total, spare, err := h.measureDisk(size * 8 / eighths)
+		l.Bytes = max(h.opts.MinBytes, total/100*int64(h.opts.DiskShare))
+		l.Space = max(minSpace, (size+spare)/2)
+		if err != nil { // a removal cannot be undone, so it must not rest on a guess
+			l.Bytes, l.Space = math.MaxInt64, math.MaxInt64
+		}
+	}
+	l.Bytes = l.Bytes / 8 * eighths
+	l.Space = l.Space / 8 * eighths
+	return l
+}
+
+// measureDisk returns the size of the disk and the result of Limits.Spare. Tables that are on
+// the disk twice for a while must not cost history, so their space counts as spare as long as the
+// node accepts writes. Finding them reads the directory, which is unnecessary if the spare space is
+// ample for a history of size bytes.
+func (h *History) measureDisk(size int64) (total, spare int64, err error) {
+	total, free, _, err := filesys.Space(h.opts.Root)
+	if err != nil {
+		return 0, 0, err
+	}
+	spare = h.opts.Spare(free)
+	if spare <= 0 || spare > 2*size {
+		return total, spare, nil
+	}
+	temporary := h.engine.TemporaryBytes()
+	_, later, _, err := filesys.Space(h.opts.Root) // a compaction may have ended meanwhile
+	return total, max(spare, h.opts.Spare(later)) + temporary, err
+}
+
+// keptIndex is the result of the calls of Keep.
+type keptIndex struct {
+	index uint64
+	until time.Time
+}
+
+// Keep keeps the history since index for d, beyond its retention and its share of the disk.
+// It has no effect while an earlier call keeps more, so repeat it as long as the history is needed.
+// A lack of free space has precedence, and so has dropping the history.
+func (h *History) Keep(index uint64, d time.Duration) {
+	for {
+		k := h.kept.Load()
+		if k != nil && k.index < index && time.Now().Before(k.until) {
+			return
+		}
+		stored := h.kept.CompareAndSwap(k, &keptIndex{index, time.Now().Add(d)})
+		if stored {
+			return
+		}
+	}
+}
