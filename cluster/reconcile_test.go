@@ -9,8 +9,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -21,7 +21,7 @@ import (
 func TestACalmLeaderDoesNothing(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		store, err := raftstore.Open(raftstore.Config{
-			NodeID: "a", DataDir: t.TempDir(), BindAddr: "127.0.0.1:0", InMemory: true, Badger: mvcc.DefaultBadgerOptions(),
+			NodeID: "a", DataDir: t.TempDir(), BindAddr: "127.0.0.1:0", InMemory: true, Badger: store.DefaultBadgerOptions(),
 			Network: bubble.Network{}, Registerer: prometheus.NewRegistry(), Fatal: func(err error) { panic(err) },
 		})
 		if err != nil {

@@ -291,7 +291,7 @@ func measureEntry(t *testing.T, m *Machine, ct command.Type, message proto.Messa
 // reads an increment, because the history lacks most internal records.
 func writtenAt(t *testing.T, m *Machine, index uint64) (records, size int) {
 	t.Helper()
-	require.NoError(t, m.DB.WaitSwept(t.Context()))
+	require.NoError(t, m.DB.Store().WaitSwept(t.Context()))
 	view, err := m.DB.Snapshot(index)
 	require.NoError(t, err)
 	defer view.Close()

@@ -3,7 +3,7 @@ package fsm
 import (
 	"fmt"
 
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
 // The engine counts keys and services by adding up the net effect of the committed entries. That is
@@ -21,13 +21,13 @@ func (f *FSM) recount(index uint64) {
 		f.log.Warn("counting keys", "index", index, "error", err)
 		return
 	}
-	f.db.SetCounts(counts)
+	f.db.Store().SetCounts(counts)
 }
 
-func (f *FSM) countAt(index uint64) (mvcc.Counts, error) {
+func (f *FSM) countAt(index uint64) (store.Counts, error) {
 	view, err := f.db.RecentViewAt(index)
 	if err != nil {
-		return mvcc.Counts{}, fmt.Errorf("viewing index %d: %w", index, err)
+		return store.Counts{}, fmt.Errorf("viewing index %d: %w", index, err)
 	}
 	defer view.Close()
 	return view.CountAt()

@@ -121,7 +121,7 @@ func New(db *mvcc.DB, log hclog.Logger, reg prometheus.Registerer, opts ...Optio
 	}
 	f.applied = db.Published()
 	// Right after a restore, the newest snapshot may still have the counts of the replaced state.
-	countsValid := db.Counted() && f.applied != f.restoreIndex.Load()
+	countsValid := db.Store().Counted() && f.applied != f.restoreIndex.Load()
 	if f.applied > 0 && !countsValid {
 		f.recount(f.applied)
 	}

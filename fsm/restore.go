@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/internal/failpoint"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
@@ -60,7 +60,7 @@ func (f *FSM) replace(rc io.ReadCloser) (snapshot.Header, error) {
 	if err != nil {
 		return header, err
 	}
-	f.db.SetCounts(mvcc.Counts{Keys: header.Keys, Services: header.Services})
+	f.db.Store().SetCounts(store.Counts{Keys: header.Keys, Services: header.Services})
 	f.applied = header.Index
 	at := header.Index
 	if index, ok := snapshotIndex(rc); ok && index > at {

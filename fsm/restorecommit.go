@@ -18,6 +18,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
@@ -138,7 +139,7 @@ func (f *FSM) tryCommit(l *raft.Log) (*command.Result, error) {
 			return res, nil
 		}
 		// A committed entry cannot be refused, so wait for space.
-		if !mvcc.IsNoSpace(err) || f.ctx.Err() != nil {
+		if !store.IsNoSpace(err) || f.ctx.Err() != nil {
 			return nil, err
 		}
 		f.log.Error("the disk is full: the restore waits for free space", "entry", l.Index, "error", err)

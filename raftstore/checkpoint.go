@@ -134,7 +134,7 @@ func (c *checkpoints) takeContext(ctx context.Context) error {
 	}
 	// conf or the counts do not match the engine's index yet. A start would keep wrong counts, and
 	// a restore refuses a backup that has them.
-	if c.engineIndex > 0 || c.db.CountsPending() {
+	if c.engineIndex > 0 || c.db.Store().CountsPending() {
 		c.mu.Unlock()
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/security/nodetls"
 	"github.com/neogan74/konsul/raftstore/datadir"
@@ -67,7 +68,7 @@ type Config struct {
 	// SnapshotRetention is how many snapshots are kept (2).
 	SnapshotRetention int
 
-	Badger  mvcc.BadgerOptions
+	Badger  store.BadgerOptions
 	History mvcc.History
 	// MaintenanceInterval is how often the engine's garbage is collected and, if it is
 	// worth it, its tables compacted. 0 = only on request.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/disk/filesys"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
 // The free space is measured every diskInterval, and after each diskBytes of log entries and
@@ -198,7 +198,7 @@ func (d *diskWatch) findFault(inodes int64) error {
 	switch {
 	case err == nil:
 		return nil
-	case mvcc.IsNoSpace(err):
+	case store.IsNoSpace(err):
 		return fmt.Errorf("%w: %w: free disk space on this node", ErrDiskFull, err)
 	}
 	return fmt.Errorf("%w: it cannot write to its data directory: %w", ErrNotReady, err)

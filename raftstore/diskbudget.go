@@ -79,8 +79,8 @@ func (d *diskWatch) spare() int64 {
 	return d.state().free - d.minFree
 }
 
-// spareForHistory is history.Limits.Spare. A snapshot needs its space only until it has replaced the
-// previous one, but removed changes are lost. So the history counts that space as free.
+// spareForHistory is history.Limits.Spare. A snapshot needs its space only until it has replaced
+// the previous one, but removed changes are lost. So the history counts that space as free.
 func (d *diskWatch) spareForHistory(free int64) int64 {
 	return free + d.loan.outstanding(free) - d.minFree
 }

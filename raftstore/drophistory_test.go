@@ -17,6 +17,7 @@ import (
 	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -39,7 +40,7 @@ func TestDropHistoryFreesTablesLogAndSnapshots(t *testing.T) {
 		}
 		history := func() int64 {
 			time.Sleep(2 * time.Second) // the recorder writes once a second
-			return filesys.Usage(filepath.Join(dir, mvcc.EngineDir, history.Dir))
+			return filesys.Usage(filepath.Join(dir, store.EngineDir, history.Dir))
 		}
 		require.NoError(t, n.Store.TakeSnapshot(t.Context()))
 		require.NoError(t, deleteAll(t, n))

@@ -22,7 +22,7 @@ import (
 // It is the only member of its cluster and has no port. It returns when the store leads and has
 // applied its whole log. Where a node would end the process, this store halts; see haltErr.
 //
-// Errors: those of Open, and those for which mvcc.IsNoSpace holds.
+// Errors: those of Open, and those for which store.IsNoSpace holds.
 func OpenEmbedded(dir string, syncWrites bool, log hclog.Logger) (*Store, error) {
 	cfg := Config{
 		embedded:      true,
@@ -106,7 +106,7 @@ func (s *Store) awaitReplay() error {
 		if err := s.haltErr(); err != nil || leads {
 			return err
 		}
-		if err := s.db.Waits(); err != nil {
+		if err := s.db.Store().Waits(); err != nil {
 			return fmt.Errorf("applying the log: %w", err)
 		}
 		if _, _, elected := s.Leader(); !elected && time.Now().After(deadline) {

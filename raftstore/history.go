@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/persistence/changelog"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/raftstore/internal/status"
 )
 
@@ -166,7 +167,7 @@ type purgedState struct {
 }
 
 func (s *Store) purgedFile() string {
-	return filepath.Join(s.cfg.DataDir, mvcc.EngineDir, "purged.json")
+	return filepath.Join(s.cfg.DataDir, store.EngineDir, "purged.json")
 }
 
 // loadPurged sets s.purged. If the file cannot be read, the last purge is repeated.

@@ -12,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -190,7 +191,7 @@ func TestARestoreBeginsANewHistory(t *testing.T) {
 		const undone = "ZQXJVKWPYG" // nothing repeats, so the compression keeps it
 		old := c.Leader().MustPut("k", undone)
 		oldFiles := func(n *raftstoretest.Node) []string {
-			return clearFiles(t, filepath.Join(n.Config.DataDir, mvcc.EngineDir, history.Dir), undone)
+			return clearFiles(t, filepath.Join(n.Config.DataDir, store.EngineDir, history.Dir), undone)
 		}
 		for _, n := range c.Nodes {
 			raiseFloor(t, n, old)

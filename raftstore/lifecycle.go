@@ -118,8 +118,8 @@ func (s *Store) shutdown(ctx context.Context) error {
 	s.handOver(ctx)  // 2. so that the others need not wait for an election
 	s.drain(ctx)     // 3. raft drops queued futures when it stops
 	errs := []error{s.syncAtStop()}
-	s.fsm.StopSnapshots() // 4. raft would wait for a snapshot that is being written
-	s.db.StopWaiting()    // and for an entry that needs disk space
+	s.fsm.StopSnapshots()      // 4. raft would wait for a snapshot that is being written
+	s.db.Store().StopWaiting() // and for an entry that needs disk space
 	// 5. Raft panics if it stops during a fast-forward. Closing the transport ends the leadership,
 	// and with it the fast-forward.
 	errs = append(errs, s.disconnect())

@@ -12,6 +12,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/disk/ioerr"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
 // TakeSnapshot takes a snapshot now. It returns nil if nothing is new since the last one.
@@ -62,7 +63,7 @@ func (s *Store) watchSnapshotSpace() {
 	}
 	var warned time.Time
 	s.every(time.Second, func() {
-		s.disk.data.Store(s.db.DataBytes())
+		s.disk.data.Store(s.db.Store().DataBytes())
 		s.removeOlderSnapshots()
 		warning := s.DiskSpace().Warning()
 		if warning != "" && time.Since(warned) > lowSpaceWarnEvery {
@@ -96,9 +97,9 @@ func (s *Store) reclaimSpace() {
 	var (
 		// compacted has the counts at the last successful attempt since the disk became full; nil =
 		// none. Deletions and writes change them, renewals do not.
-		compacted *mvcc.Counts
-		seen      mvcc.Counts // at the last check
-		due       time.Time   // of the next attempt; zero = there is nothing to gain
+		compacted *store.Counts
+		seen      store.Counts // at the last check
+		due       time.Time    // of the next attempt; zero = there is nothing to gain
 	)
 	pause := reclaimPause
 	s.every(reclaimEvery, func() {
@@ -131,7 +132,7 @@ func (s *Store) reclaimSpace() {
 
 // compactAhead compacts the engine before Badger begins a compaction that the disk cannot hold.
 func (s *Store) compactAhead() {
-	if s.db.Maintaining() || !s.db.NeedsCompaction() {
+	if s.db.Maintaining() || !s.db.Store().NeedsCompaction() {
 		return
 	}
 	acquired := s.compacting.TryAcquire(1)
@@ -186,7 +187,7 @@ func (s *Store) compact(ctx context.Context) (mvcc.Maintained, error) {
 		return mvcc.Maintained{}, err
 	}
 	m, err := s.db.Compact(ctx)
-	s.disk.data.Store(s.db.DataBytes())
+	s.disk.data.Store(s.db.Store().DataBytes())
 	if err != nil || !postponed {
 		return m, err
 	}
@@ -204,7 +205,7 @@ func (s *Store) compact(ctx context.Context) (mvcc.Maintained, error) {
 // because it does not fit, a checkpoint.
 func (s *Store) releaseOldVersions(ctx context.Context) (postponed bool, err error) {
 	// The deletion of a prefix holds the floor until it is swept.
-	if err := s.db.WaitSwept(ctx); err != nil {
+	if err := s.db.Store().WaitSwept(ctx); err != nil {
 		return false, fmt.Errorf("%w: waiting for the deletion of a prefix: %w", ErrNotReady, err)
 	}
 	err = s.snapshot(ctx)

@@ -79,9 +79,9 @@ func (s *Store) open() error {
 	s.logs = files.Log
 	s.snaps = files.Snapshots
 	s.db = files.DB
-	s.disk.engineWaits = s.db.Waits
-	s.disk.writesLeft = s.db.WritesLeft
-	s.disk.data.Store(s.db.DataBytes())
+	s.disk.engineWaits = s.db.Store().Waits
+	s.disk.writesLeft = s.db.Store().WritesLeft
+	s.disk.data.Store(s.db.Store().DataBytes())
 	s.disk.check()
 	s.fsm, err = fsm.New(s.db, s.log, s.cfg.Registerer, fsm.WithFatal(s.cannotApply))
 	if err != nil {

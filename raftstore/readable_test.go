@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -84,7 +84,7 @@ func TestStaleReadsAfterACrashWithoutALeader(t *testing.T) {
 
 		// A rebuilt engine has only the snapshot, also after another restart.
 		n.Stop()
-		require.NoError(t, mvcc.Reset(crashed))
+		require.NoError(t, store.Reset(crashed))
 		for range 2 {
 			n.Start()
 			wantStale(t, n, "", raftstore.ErrNotReady)

@@ -86,7 +86,7 @@ func (c *repair) scrub() {
 // enough.
 func (c *repair) afterTables() bool {
 	for sleep.For(c.stopping, snapRetry) == nil {
-		if c.db.Unverified() == 0 {
+		if c.db.Store().Unverified() == 0 {
 			return true
 		}
 	}

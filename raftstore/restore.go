@@ -11,7 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/fair"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
@@ -125,7 +125,7 @@ func (s *Store) checkReceived(req *raft.InstallSnapshotRequest, r io.Reader) err
 // readReceived checks the records of a leader's snapshot, and the space for its file and its
 // engine. The file's size is known at once, and the engine is at least as large.
 func (s *Store) readReceived(req *raft.InstallSnapshotRequest, r io.Reader) error {
-	engineBytes := mvcc.ReplaceBytes
+	engineBytes := store.ReplaceBytes
 	if req.LastLogIndex == s.fsm.RestoreIndex() { // a fast-forward to the state that this node has
 		engineBytes = func(_, _ uint64) int64 { return 0 }
 	}

@@ -43,7 +43,7 @@ type snapshotGate struct {
 func newSnapshotGate(n *node) *snapshotGate {
 	return &snapshotGate{
 		disk: n.disk, log: n.disk.log, compacting: n.db.Maintaining,
-		maxBytes: func() int64 { return n.db.DataBytes() + n.cfg.Badger.Headroom() }, // the headroom covers the memtables
+		maxBytes: func() int64 { return n.db.Store().DataBytes() + n.cfg.Badger.Headroom() }, // the headroom covers the memtables
 		write: func(w io.Writer) error {
 			_, _, err := n.fsm.Backup(n.stopping, w, 0, nil)
 			return err

@@ -7,6 +7,7 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	registrystate "github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
@@ -47,7 +48,7 @@ type Engine interface {
 	WaitPublished(ctx context.Context, index uint64) error
 	Digest(ctx context.Context, index uint64) (sum [32]byte, records uint64, err error)
 	Usage() (mvcc.Usage, error)
-	Counts() mvcc.Counts
+	Counts() store.Counts
 	History() *history.History
 	CollectGarbage(ctx context.Context) (mvcc.Maintained, error)
 }

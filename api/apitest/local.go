@@ -104,7 +104,7 @@ func (l *Local) Sleep(d time.Duration) { l.now.Add(int64(d)) }
 func (l *Local) RaiseFloor(t testing.TB) {
 	t.Helper()
 	index := l.Published()
-	if err := errors.Join(l.DB.WaitSwept(t.Context()), l.DB.MakeDurable(t.Context(), index)); err != nil {
+	if err := errors.Join(l.DB.Store().WaitSwept(t.Context()), l.DB.MakeDurable(t.Context(), index)); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Until(t, "the views of earlier requests to close", func() bool {

@@ -133,7 +133,7 @@ func (m *Machine) Txn(ops ...*command.Op) *command.Result {
 // SweptKeys waits until the engine has swept all deleted prefixes and returns its count of keys.
 func (m *Machine) SweptKeys() uint64 {
 	m.t.Helper()
-	if err := m.DB.WaitSwept(m.t.Context()); err != nil {
+	if err := m.DB.Store().WaitSwept(m.t.Context()); err != nil {
 		m.t.Fatal(err)
 	}
 	return m.DB.Counts().Keys

@@ -7,6 +7,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -44,7 +45,7 @@ func convertFileError(err error) error {
 		return fmt.Errorf("%w: %w", mvcc.ErrLocked, err)
 	case errors.Is(err, raftstore.ErrDamaged), errors.Is(err, mvcc.ErrCorrupt):
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
-	case mvcc.IsNoSpace(err):
+	case store.IsNoSpace(err):
 		return fmt.Errorf("%w: %w", raftstore.ErrDiskFull, err)
 	}
 	return err

@@ -16,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore"
@@ -126,7 +127,7 @@ func makeDataDir(ctx context.Context, cfg raftstore.Config, src snapshot.Source)
 // checkSpaceToStart returns raftstore.ErrDiskFull unless the first start can build its engine and
 // then accept writes. The snapshot is compressed, so the engine can be many times larger.
 func checkSpaceToStart(cfg raftstore.Config, state snapshot.Footer) error {
-	engine := mvcc.ReplaceBytes(state.Records, state.Bytes) + cfg.Badger.LogSpace()
+	engine := store.ReplaceBytes(state.Records, state.Bytes) + cfg.Badger.LogSpace()
 	if free, ok := datadir.HasSpace(cfg.DataDir, engine, cfg.MinFreeSpace); !ok {
 		need := engine + cfg.MinFreeSpace
 		return fmt.Errorf("%w: %d MiB are free, but the node needs %d MiB to start (%d for its engine, and %d for persistence.min_free_space): "+

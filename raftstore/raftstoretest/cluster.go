@@ -20,6 +20,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -65,7 +66,7 @@ func Config(t testing.TB, id string) raftstore.Config {
 		Network: bubble.Network{}, BindAddr: "127.0.0.1:0",
 		Heartbeat: timeout, Election: timeout, LeaderLease: timeout,
 		SegmentSize: 1 << 20,
-		Badger:      mvcc.BadgerOptions{ValueLogFileSize: 1 << 20},
+		Badger:      store.BadgerOptions{ValueLogFileSize: 1 << 20},
 		Logger:      out,
 		Fatal:       func(err error) { panic(fmt.Sprintf("node %s: %v", id, err)) },
 	}

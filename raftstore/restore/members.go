@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/internal/peer"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/status"
@@ -59,7 +59,7 @@ func SpaceNeeded(f snapshot.Footer) Space {
 // spaceAfterUpload returns the space for the new engine, and for the snapshot of the fast-forward,
 // which a leader has twice for a moment.
 func spaceAfterUpload(f snapshot.Footer) Space {
-	return Space{BeforeSwitch: mvcc.ReplaceBytes(f.Records, f.Bytes), AfterSwitch: 2 * f.Size}
+	return Space{BeforeSwitch: store.ReplaceBytes(f.Records, f.Bytes), AfterSwitch: 2 * f.Size}
 }
 
 // eachOther calls do for every other member at the same time and waits for all.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
 // Config has all options of a node. No field contains a secret: such options name a file, so a
@@ -226,7 +226,7 @@ const BackupByLeader = "leader"
 // Default returns the configuration without any settings: a durable single node on the loopback
 // interface. [Load] and [Config.Check] adjust the defaults that depend on other options.
 func Default() Config {
-	engine := mvcc.DefaultBadgerOptions()
+	engine := store.DefaultBadgerOptions()
 	return Config{
 		HTTP: HTTP{Host: "127.0.0.1", Port: 8500},
 		Persistence: Persistence{
@@ -286,8 +286,8 @@ func (c *Config) InMemory() bool {
 }
 
 // EngineOptions converts the options for the engine.
-func (b Badger) EngineOptions() mvcc.BadgerOptions {
-	return mvcc.BadgerOptions{
+func (b Badger) EngineOptions() store.BadgerOptions {
+	return store.BadgerOptions{
 		MemTableSize: int64(b.MemTableSize), NumMemtables: b.NumMemtables, NumLevelZeroTables: b.L0Tables,
 		ValueLogFileSize: int64(b.VlogSize), BlockCacheSize: int64(b.BlockCache), PrefetchSize: b.PrefetchCount,
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/registry"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service/request"
@@ -69,7 +70,7 @@ type Engine interface {
 	Compact(ctx context.Context, dropHistory bool) (mvcc.Maintained, error)
 	// Sync writes the state of a node in memory to a data directory.
 	Sync(ctx context.Context, dir string) (raftstore.Synced, error)
-	Counts() mvcc.Counts
+	Counts() store.Counts
 	// LatestRegistry is registry.Follower.Latest.
 	LatestRegistry() *registry.State
 	// RegistryUsage returns the cost of the registry and its quota, in bytes; quota 0 = none.

@@ -31,6 +31,7 @@ import (
 	"github.com/neogan74/konsul/internal/backup"
 	enginehistory "github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/admin"
@@ -159,7 +160,7 @@ func (p *process) run(dir string, join []string) error {
 		Heartbeat: n.Timeout, Election: n.Timeout, LeaderLease: n.Timeout,
 		SnapshotInterval: n.SnapshotInterval, SnapshotThreshold: n.SnapshotThreshold,
 		TrailingLogs: n.TrailingLogs, MaxAppendEntries: n.MaxAppendEntries, QueueDepth: n.world.queueDepth(),
-		SegmentSize: 1 << 20, Badger: mvcc.BadgerOptions{ValueLogFileSize: 1 << 20}, Logger: log, Registerer: metrics,
+		SegmentSize: 1 << 20, Badger: store.BadgerOptions{ValueLogFileSize: 1 << 20}, Logger: log, Registerer: metrics,
 		History:        mvcc.History{NoFloorDelay: n.NoFloorDelay, Limits: enginehistory.Limits{Retention: n.Limits.Retention, MinBytes: n.Limits.Bytes}},
 		WallClock:      func() time.Time { return time.Now().Add(n.clockError) },
 		BootstrapToken: sha256.Sum256([]byte(ManagementSecret)),

@@ -14,8 +14,8 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	enginehistory "github.com/neogan74/konsul/internal/persistence/history"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
 const (
@@ -66,7 +66,7 @@ func (c *client) watchBetween(m *member, prefix string, from, until uint64) (rea
 // damageHistory removes a file of a node's history, cuts it or flips a bit. It spares the first
 // node, so that the others can usually repair the damage.
 func (r *run) damageHistory(m *member) {
-	files, _ := filepath.Glob(filepath.Join(m.DataPath(), mvcc.EngineDir, enginehistory.Dir, "*", "*"))
+	files, _ := filepath.Glob(filepath.Join(m.DataPath(), store.EngineDir, enginehistory.Dir, "*", "*"))
 	if len(files) == 0 || m == r.members[0] {
 		return
 	}

@@ -20,7 +20,7 @@ var foreignErrors = map[string]string{
 	"consul/migrate/identify.go":             "Consul",
 	"consul/migrate/leftbehind.go":           "Consul",
 	"consul/internal/conffile/hcl.go":        "hcl",
-	"internal/persistence/mvcc/space.go":     "Badger",
+	"internal/persistence/store/errors.go":   "Badger",
 	"internal/security/nodetls/explain.go":   "crypto/tls",
 	"internal/yamldoc/yamldoc.go":            "yaml",
 	"raftstore/internal/raftlog/stable.go":   "Raft",

@@ -33,9 +33,9 @@ func (r Reader) labelAt(index uint64) (*record.Label, error) {
 }
 
 // IndexAt returns the newest index up to the state's whose label has a time up to t. So a time
-// after the last write gives the state's index. If a leader's clock stepped back, so that t occurred
-// twice, the result belongs to the second occurrence. The error is a CompactedError if the history
-// has no such index.
+// after the last write gives the state's index. If a leader's clock stepped back, so that t
+// occurred twice, the result belongs to the second occurrence. The error is a CompactedError if the
+// history has no such index.
 func (r Reader) IndexAt(t time.Time) (index uint64, err error) {
 	err = r.sinceOldest(func(oldest uint64) error {
 		index, err = r.indexAt(oldest, record.WallMicros(t))

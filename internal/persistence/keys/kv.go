@@ -99,3 +99,31 @@ func IsCanonical(b []byte, kv *record.KV) bool {
 
 // ErrNoHead means that the value of a record.KV is not where EncodeRecord puts it.
 var ErrNoHead = fmt.Errorf("decoding record: %w: the value is not its first field", errRecord)
+
+// Refs is a user's key, with its deadline and its session, which have stored keys of their own.
+type Refs struct {
+	Stored   []byte
+	deadline int64
+	session  string
+}
+
+// RefsOf decodes the record of a stored key.
+func RefsOf(stored, value []byte) (Refs, error) {
+	kv, err := DecodeKV(value)
+	if err != nil {
+		return Refs{}, fmt.Errorf("record %q: %w", stored, err)
+	}
+	return Refs{stored, kv.Deadline, kv.Session}, nil
+}
+
+// Others returns the stored keys of the deadline and the session.
+func (refs Refs) Others() (stored [][]byte) {
+	if refs.deadline != 0 {
+		stored = append(stored, DueKey(refs.deadline, refs.Stored))
+	}
+	if refs.session != "" {
+		key, _ := UserKey(refs.Stored)
+		stored = append(stored, HeldKey(refs.session, key))
+	}
+	return stored
+}

@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
 )
@@ -86,7 +87,12 @@ func peakHeap() float64 {
 // benchDB holds n keys of 256 bytes.
 func benchDB(b *testing.B, n uint64) *DB {
 	b.Helper()
-	db := openTest(b, Options{Dir: b.TempDir()})
+	return benchDBWith(b, n, store.BadgerOptions{})
+}
+
+func benchDBWith(b *testing.B, n uint64, o store.BadgerOptions) *DB {
+	b.Helper()
+	db := openTest(b, Options{Dir: b.TempDir(), Badger: o})
 	for i := uint64(1); i <= n; {
 		u := db.NewUpdate(i)
 		for end := min(i+256, n+1); i < end; i++ {
@@ -119,8 +125,7 @@ func BenchmarkViewGet(b *testing.B) {
 func BenchmarkScan1000(b *testing.B) {
 	for _, prefetch := range []int{0, 100} {
 		b.Run(fmt.Sprintf("prefetch=%d", prefetch), func(b *testing.B) {
-			db := benchDB(b, 100_000)
-			db.opts.Badger.PrefetchSize = prefetch
+			db := benchDBWith(b, 100_000, store.BadgerOptions{PrefetchSize: prefetch})
 			b.ReportAllocs()
 			b.ResetTimer()
 			defer reportCPU(b)()
@@ -196,7 +201,7 @@ func BenchmarkDigest(b *testing.B) {
 
 func BenchmarkVerifyTables(b *testing.B) {
 	db := benchDB(b, 200_000)
-	if err := db.engine.Load().bdb.Flatten(1); err != nil {
+	if err := db.engine.Load().Badger().Flatten(1); err != nil {
 		b.Fatal(err)
 	}
 	u, err := db.Usage()
@@ -206,7 +211,7 @@ func BenchmarkVerifyTables(b *testing.B) {
 	b.SetBytes(u.SST)
 	b.ResetTimer()
 	for range b.N {
-		if err := badgerfiles.VerifyTables(context.Background(), db.engine.Load().dir, nil, true, nil); err != nil {
+		if err := badgerfiles.VerifyTables(context.Background(), db.engine.Load().path(), nil, true, nil); err != nil {
 			b.Fatal(err)
 		}
 	}

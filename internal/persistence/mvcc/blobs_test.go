@@ -3,6 +3,7 @@ package mvcc
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -16,20 +17,24 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// blobsAt lists the keys of the blobs that exist at index.
+// blobsAt lists the blobs that exist at index, by the key and the version of their records.
 func blobsAt(t *testing.T, db *DB, index uint64) (list []string) {
 	t.Helper()
 	eng := db.engine.Load()
-	view := eng.bdb.NewTransactionAt(index, false)
+	view := eng.Badger().NewTransactionAt(index, false)
 	defer view.Discard()
-	it := eng.guard.Iterate(view, badger.IteratorOptions{Prefix: []byte(keys.BlobPrefix)})
+	it := view.NewIterator(badger.IteratorOptions{Prefix: []byte(keys.BlobPrefix)})
 	defer it.Close()
 	for it.Seek(nil); it.Valid(); it.Next() {
-		list = append(list, string(it.Item().Key()))
+		key := it.Item().Key()
+		list = append(list, fmt.Sprintf("%s@%d", key[len(keys.BlobPrefix):len(key)-8], it.Item().Version()))
 	}
-	require.NoError(t, it.Err())
+	slices.Sort(list)
 	return list
 }
+
+// maxInline is the size of the largest record that the store writes without a blob.
+const maxInline = 4 << 10
 
 func largeRecord(seed uint64) string { return string(asKV(randomBytes(seed, 3*maxInline))) }
 
@@ -79,18 +84,6 @@ func TestSnapshotsAndIncrementsHaveWholeRecords(t *testing.T) {
 		require.Equal(t, largeRecord(4), string(first.Value))
 	}
 	require.Equal(t, mustDigest(t, source, 2), mustDigest(t, replica, 2))
-	require.ErrorIs(t, keys.CheckSize(snapshot.Record{Key: blobKey([]byte("kv:a"), 2)}), snapshot.ErrCorrupt)
-}
-
-func TestAMissingBlobIsDamage(t *testing.T) {
-	t.Parallel()
-	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
-	put(t, db, 1, "kv:a", largeRecord(1))
-	require.NoError(t, db.engine.Load().writeDeletions([][]byte{blobKey([]byte("kv:a"), 1)}, 1))
-	_, _, err := db.mustView(t).Get([]byte("kv:a"))
-	require.ErrorIs(t, err, ErrCorrupt)
-	_, err = db.View()
-	require.ErrorIs(t, err, ErrCorrupt)
 }
 
 // overwriteLarge writes so many MB to a key, 5 MB a second, and lets the floor follow.
@@ -120,17 +113,17 @@ func TestAQuietEngineDropsOldBlobs(t *testing.T) {
 		overwriteLarge(t, db, "kv:hot", 80)
 		time.Sleep(2 * quietTime)
 		eng := db.engine.Load()
-		for _, table := range eng.bdb.Tables() {
+		for _, table := range eng.Badger().Tables() {
 			if table.Level > 0 {
-				require.Less(t, int(table.UncompressedSize), 2*tableSize, "a compaction has a whole table in memory")
+				require.Less(t, int(table.UncompressedSize), 2*int(eng.Badger().Opts().BaseTableSize), "a compaction has a whole table in memory")
 			}
 		}
-		require.False(t, db.worthCompacting(eng))
+		require.False(t, db.compactor.isDue(eng))
 
 		reader.Close()
 		advanceFloor(t, db)
 		before := mustDigest(t, db, db.Published())
-		db.maintainOnce(t.Context())
+		db.compactor.maintainOnce(t.Context())
 		stored, _ := eng.stored()
 		require.Less(t, stored, int64(2<<20))
 		require.Equal(t, before, mustDigest(t, db, db.Published()))
@@ -154,7 +147,7 @@ func TestABusyEngineDropsOldBlobs(t *testing.T) {
 
 		overwriteLarge(t, db, "kv:b", 200)
 		overwriteLarge(t, db, "kv:c", 200)
-		db.maintainOnce(t.Context())
+		db.compactor.maintainOnce(t.Context())
 		overwriteLarge(t, db, "kv:c", 150)
 		bounded("keys that are no longer written")
 	})

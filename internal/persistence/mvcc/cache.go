@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/dgraph-io/badger/v4"
+	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
 const (
@@ -183,19 +183,16 @@ func (c *recordCache) remove(hash uint64) {
 
 // fetch reads a key from Badger and offers it to the cache. state lacks a large value; record is
 // complete.
-func (eng *engineDir) fetch(view *badger.Txn, key []byte) (state cached, record []byte, err error) {
-	item, found, err := eng.get(view, key)
+func (eng *engineDir) fetch(disk *store.Reader, key []byte) (state cached, record []byte, err error) {
+	item, found, err := disk.Get(key)
 	if err != nil {
 		return cached{}, nil, err
 	}
-	state.since = view.ReadTs()
+	state.since = disk.Index()
 	if found {
-		stored := content{value: item.Value}
-		if item.UserMeta == stubMeta {
-			stored.blob = item.Version
-		}
+		stored := content{value: item.Value, blob: item.Blob}
 		state = cached{content: stored.withoutLargeValue(key), found: true, since: item.Version}
 	}
-	eng.cache.fill(key, state, view.ReadTs())
+	eng.cache.fill(key, state, disk.Index())
 	return state, item.Value, nil
 }

@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"hash/crc32"
 	"math/rand/v2"
@@ -12,8 +13,9 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/dgraph-io/badger/v4"
 	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
 // compareGet reads a key with and without the cache.
@@ -22,7 +24,7 @@ func compareGet(v *View, key []byte) error {
 	if err != nil {
 		return err
 	}
-	want, exists, err := v.engine.get(v.disk(), key)
+	want, exists, err := v.disk.Get(key)
 	if err == nil && (found != exists || !bytes.Equal(got, want.Value)) {
 		err = fmt.Errorf("the cache differs from the engine: %q at %d", key, v.Index())
 	}
@@ -45,11 +47,12 @@ func compareScan(v *View, prefix, start string, limit int) error {
 	if err != nil {
 		return err
 	}
-	err = endScan(v.engine.scan(v.disk(), []byte(prefix), func(item *badger.Item) error {
+	err = endScan(v.disk.Walk([]byte(prefix), func(item store.Item) error {
 		if string(item.Key()) < start {
 			return nil
 		}
-		return v.engine.withRecord(item, func(value []byte) error { return add(&want, item.Key(), value, item.Version()) })
+		version, err := v.disk.VersionOf(item.Key())
+		return cmp.Or(err, item.Record(func(value []byte) error { return add(&want, item.Key(), value, version) }))
 	}))
 	if err == nil && !slices.Equal(got, want) {
 		err = fmt.Errorf("the cache differs from the engine at %d: %q, want %q", v.Index(), got, want)
@@ -135,7 +138,7 @@ func TestAHitSharesItsBytesAndDoesNotUseBadger(t *testing.T) {
 		v := db.mustView(t)
 		value, _, err := v.Get([]byte("kv:a"))
 		require.NoError(t, err)
-		return &value[0], v.txn == nil
+		return &value[0], v.disk == v.engine.Read(v.index) // a Reader changes with its first read
 	}
 	put(t, db, 1, "kv:a", "value")
 	first, hit := get()

@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/persistence/history"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
@@ -21,7 +21,7 @@ func overwrittenDB(t *testing.T, o Options, keys, rounds, size int) (*DB, uint64
 	t.Helper()
 	o.Badger = small
 	db := openTest(t, o)
-	db.SetCounts(Counts{})
+	db.store.SetCounts(store.Counts{})
 	index := uint64(0)
 	for r := range rounds {
 		for k := 0; k < keys; k += 50 {
@@ -37,9 +37,9 @@ func overwrittenDB(t *testing.T, o Options, keys, rounds, size int) (*DB, uint64
 	eng := db.engine.Load()
 	testkit.Until(t, "the flush of full memtables", func() bool {
 		_, versions := eng.stored()
-		return (keys*rounds-int(versions))*size < minMemTableSize*9/10
+		return (keys*rounds-int(versions))*size < int(small.MemTableSize)*9/10
 	})
-	if err := eng.bdb.Flatten(1); err != nil {
+	if err := eng.Badger().Flatten(1); err != nil {
 		t.Fatal(err)
 	}
 	if err := db.MakeDurable(context.Background(), index); err != nil {
@@ -68,7 +68,7 @@ func TestCompactGoesOnByItself(t *testing.T) {
 	}
 	testkit.Until(t, "the end of the compaction", func() bool {
 		_, versions := db.engine.Load().stored()
-		return len(db.compacting) == 0 && versions <= keys+200
+		return !db.Maintaining() && versions <= keys+200
 	})
 	if mustDigest(t, db, index) != before {
 		t.Fatal("the state is another one")
@@ -220,57 +220,17 @@ func TestCompactBesideEverything(t *testing.T) {
 	}
 }
 
-// A memtable that is nearly empty is flushed as well.
-func TestCompactFlushesAYoungMemtable(t *testing.T) {
-	testkit.Long(t)
-	t.Parallel()
-	db := openTest(t, Options{Dir: t.TempDir(), Badger: BadgerOptions{MemTableSize: minMemTableSize},
-		History: noDelay})
-	for i := range uint64(20) {
-		put(t, db, i+1, "kv:a", fmt.Sprint(i))
-	}
-	if err := db.MakeDurable(t.Context(), 20); err != nil {
-		t.Fatal(err)
-	}
-	db.AdvanceFloor(20)
-	before := db.Floor()
-	if _, err := db.Compact(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	logs, err := badgerfiles.LogFiles(db.engine.Load().dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, there := logs[1]; there || before == 0 {
-		t.Errorf("the first memtable's log is still there among %v; floor %d", logs, before)
-	}
-}
-
-// The deletions that force a flush do not make a table of the size of a memtable.
-func TestAForcedFlushWritesASmallTable(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
-		put(t, db, 1, "kv:a", "v")
-		eng := db.engine.Load()
-		flushed, err := db.rewriteTables(t.Context(), eng, 1)
-		require.NoError(t, err)
-		require.True(t, flushed)
-		_, versions := eng.stored()
-		require.Less(t, versions, int64(2*rewriteBatch))
-	})
-}
-
 func TestOneCompactionAtATime(t *testing.T) {
 	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
-	db.compacting <- struct{}{}
+	db.compactor.running.Store(true)
 	if _, err := db.Compact(context.Background()); !errors.Is(err, ErrMaintaining) {
 		t.Errorf("%v", err)
 	}
 	if _, err := db.CollectGarbage(context.Background()); !errors.Is(err, ErrMaintaining) {
 		t.Errorf("%v", err)
 	}
-	<-db.compacting
+	db.compactor.running.Store(false)
 	if _, err := db.CollectGarbage(context.Background()); err != nil {
 		t.Errorf("%v", err)
 	}
@@ -283,55 +243,22 @@ func TestScheduledCompaction(t *testing.T) {
 	db, _ := overwrittenDB(t, Options{Dir: t.TempDir(), History: noHistoryAtAll}, 10000, testkit.Size(5, 12), 1000)
 	eng := db.engine.Load()
 	db.written.quietFor.Store(0) // on a busy machine the last write may be older than quietTime
-	if db.worthCompacting(eng) {
+	if db.compactor.isDue(eng) {
 		t.Fatal("it is not quiet yet")
 	}
-	testkit.Until(t, "a janitor that has seen the last write", func() bool { return db.quietFor() > 0 })
+	testkit.Until(t, "a janitor that has seen the last write", func() bool { return db.written.isQuietFor(janitorEvery) })
 	db.written.quietFor.Store(int64(quietTime))
 	stored, versions := eng.stored()
-	worth := db.worthCompacting(eng)
+	worth := db.compactor.isDue(eng)
 	garbage := stored / max(versions, 1) * (versions - 10000)
-	if worth != (garbage > garbageBytes && versions > 12500) {
+	if worth != (garbage > 32<<20 && versions > 12500) {
 		t.Fatalf("worth it: %v, with %d versions and %d bytes of garbage", worth, versions, garbage)
 	}
-	db.maintainOnce(context.Background())
+	db.compactor.maintainOnce(context.Background())
 	if _, err := db.Compact(context.Background()); err != nil {
 		t.Fatal(err)
 	}
-	if db.worthCompacting(eng) {
+	if db.compactor.isDue(eng) {
 		t.Fatal("it was just compacted")
-	}
-}
-
-// The deletions that a compaction writes have an old version. If MakeDurable recorded as durable
-// those written after its fsync, their absence after a power cut would count as damage.
-func TestCompactionWritesNothingWhileTheStateIsMadeDurable(t *testing.T) {
-	t.Parallel()
-	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
-	put(t, db, 1, "kv:a", "v")
-	eng := db.engine.Load()
-	log := func() int64 {
-		st, err := eng.logs.Mark(1)
-		if err != nil || len(st.Logs) != 1 {
-			t.Fatalf("marks %v, %v", st.Logs, err)
-		}
-		return st.Logs[badgerfiles.LogName(1)]
-	}
-	eng.tombstoneMu.Lock() // as MakeDurable does
-	synced, done := log(), make(chan error, 1)
-	go func() {
-		w := tableRewriter{db: db, eng: eng, floor: 1, firstKeys: eng.firstKeys()}
-		done <- w.write(t.Context(), 10, nil)
-	}()
-	time.Sleep(20 * time.Millisecond) // a write that does not wait happens now
-	if marked := log(); marked != synced {
-		t.Errorf("%d bytes were synced, %d are marked", synced, marked)
-	}
-	eng.tombstoneMu.Unlock()
-	if err := <-done; err != nil {
-		t.Fatal(err)
-	}
-	if log() <= synced {
-		t.Error("the deletions are not counted to what is durable: the test shows nothing")
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4/table"
 	"github.com/hashicorp/go-hclog"
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/testkit"
 )
@@ -22,14 +23,14 @@ func TestALostTableIsNoticed(t *testing.T) {
 	db, index := overwrittenDB(t, Options{Dir: dir, History: noHistoryAtAll, Damaged: told.note}, 10000, 2, 1000)
 	eng := db.engine.Load()
 	obstacle := filepath.Join(dir, "obstacle")
-	writeText(t, dir, "obstacle", "in the way")
+	require.NoError(t, os.WriteFile(obstacle, []byte("in the way"), 0o600))
 	var newest uint64
-	for _, tab := range eng.bdb.Tables() {
+	for _, tab := range eng.Badger().Tables() {
 		newest = max(newest, tab.ID)
 	}
 	for id := newest + 2; id < newest+60; id += 2 { // a name that is taken simulates a file that cannot be created
 		// A compaction may have created the table meanwhile, so the file must not be overwritten.
-		if err := os.Link(obstacle, table.NewFilename(id, eng.dir)); err != nil && !errors.Is(err, os.ErrExist) {
+		if err := os.Link(obstacle, table.NewFilename(id, eng.path())); err != nil && !errors.Is(err, os.ErrExist) {
 			t.Fatal(err)
 		}
 	}

@@ -5,10 +5,9 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/stretchr/testify/require"
-
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
 // benchKeys is the number of keys of BenchmarkCompression. They take 22 MiB without compression.
@@ -16,14 +15,14 @@ const benchKeys = 100_000
 
 // BenchmarkCompression compares plain tables with Snappy, which needs a block cache. The data fits
 // only into the larger cache. Run each case in its own process with -benchtime 1x, because peak-MiB
-// is the peak of the process. DESIGN.md summarizes the results.
+// is the peak of the process. ../store/DESIGN.md summarizes the results.
 func BenchmarkCompression(b *testing.B) {
 	values := map[string]func(uint64) []byte{"random": func(n uint64) []byte { return randomBytes(n, 256) }, "json": jsonValue}
 	for name, value := range values {
 		for _, cacheMiB := range []int64{0, 8, 64} {
 			b.Run(fmt.Sprintf("%s/cache=%d", name, cacheMiB), func(b *testing.B) {
 				for b.Loop() {
-					db := openTest(b, Options{Dir: b.TempDir(), Badger: BadgerOptions{BlockCacheSize: cacheMiB << 20}})
+					db := openTest(b, Options{Dir: b.TempDir(), Badger: store.BadgerOptions{BlockCacheSize: cacheMiB << 20}})
 					measurePuts(b, db, value)
 					getRandom(b, db) // fills the cache
 					b.ReportMetric(getRandom(b, db), "cpu-ns/get")
@@ -92,22 +91,4 @@ func getRandom(b *testing.B, db *DB) float64 {
 		v.Close()
 	}
 	return float64(cpuTime(b)-before) / gets
-}
-
-func TestTheBlockCacheWaitsForCompressedTables(t *testing.T) {
-	const wanted = 8 << 20
-	dir := t.TempDir()
-	db := openTest(t, Options{Dir: dir, Badger: DefaultBadgerOptions()})
-	put(t, db, 1, "kv:key", "value")
-	replaceByItself(t, db) // writes a plain table
-	require.NoError(t, db.Close())
-
-	compressed := Options{Dir: dir, Badger: BadgerOptions{BlockCacheSize: wanted}}
-	db = openTest(t, compressed)
-	require.EqualValues(t, 1, db.engine.Load().bdb.Opts().BlockCacheSize)
-	replaceByItself(t, db)
-	require.NoError(t, db.Close())
-
-	db = openTest(t, compressed)
-	require.EqualValues(t, wanted, db.engine.Load().bdb.Opts().BlockCacheSize)
 }

@@ -45,7 +45,7 @@ func (u *Update) complete(key []byte, s content) ([]byte, error) {
 	if s.omitted == 0 {
 		return s.value, nil
 	}
-	stored, found, err := u.engine.get(u.view, key)
+	stored, found, err := u.disk.Get(key)
 	if err == nil && !found {
 		err = fmt.Errorf("reading %q: %w: its value is missing", key, ErrCorrupt)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/persistence/history"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -83,7 +84,7 @@ func behindEngine(t *testing.T) string {
 func copyEngine(t *testing.T, from, to string) {
 	t.Helper()
 	files := func() []string {
-		names, _ := fs.Glob(os.DirFS(from), EngineDir+"/*/*") // the pattern is valid
+		names, _ := fs.Glob(os.DirFS(from), store.EngineDir+"/*/*") // the pattern is valid
 		return append(names, historyFiles(from)...)
 	}
 	testkit.Eventually(t, "a consistent copy of the engine", func() error {
@@ -193,13 +194,13 @@ func TestDamageIsNeverShown(t *testing.T) {
 	whole := behindEngine(t)
 	var files []string
 	for _, pattern := range []string{"*.sst", "*.mem", "*.vlog", "MANIFEST", "state.json", "KEYREGISTRY", "DISCARD"} {
-		found, err := filepath.Glob(filepath.Join(whole, EngineDir, "1", pattern))
+		found, err := filepath.Glob(filepath.Join(whole, store.EngineDir, "1", pattern))
 		if err != nil {
 			t.Fatal(err)
 		}
 		files = append(files, found...)
 	}
-	files = append(files, filepath.Join(whole, EngineDir, "CURRENT"))
+	files = append(files, filepath.Join(whole, store.EngineDir, "CURRENT"))
 	files = append(files, historyFiles(whole)...)
 	r := rand.New(rand.NewPCG(4, 4))
 	refused, failed, shortened, unharmed := 0, 0, 0, 0
@@ -279,23 +280,4 @@ func flipBit(t *testing.T, path string, r *rand.Rand) (what string) {
 		t.Fatal(err)
 	}
 	return fmt.Sprintf("%s: byte %d of %d", filepath.Base(path), at, used)
-}
-
-// A compaction loses a table when files or inodes run out. The engine cannot write its state then.
-func TestDamageThatCannotBeRecordedIsNotForgotten(t *testing.T) {
-	dir := t.TempDir()
-	db := openTest(t, Options{Dir: dir, Badger: small})
-	put(t, db, 1, "kv:a", "x")
-	eng := db.engine.Load()
-	obstacle := filepath.Join(eng.dir, stateFile+".tmp")
-	require.NoError(t, os.Mkdir(obstacle, 0o700))
-	_ = eng.guard.Report(fmt.Errorf("%w: a table is lost", ErrCorrupt))
-	closeDB(t, db)
-	require.NoError(t, os.Remove(obstacle))
-
-	db, err := Open(Options{Dir: dir, Badger: small}, nil)
-	if err == nil {
-		closeDB(t, db)
-	}
-	require.ErrorIs(t, err, ErrCorrupt)
 }

@@ -1,194 +1,112 @@
-// Package mvcc is the engine's store of versions, on top of Badger in managed mode. The version of
-// everything that an entry of the Raft log writes is the entry's index. DESIGN.md explains the
-// consequences.
+// Package mvcc applies entries of the Raft log to the engine (Update), and reads its states (View).
+// The version of everything that an entry writes is the entry's index; DESIGN.md explains the
+// consequences. Package store has the recent versions, and package history the earlier ones.
 package mvcc
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/neogan74/konsul/internal/disk/filesys"
-	"github.com/neogan74/konsul/internal/failpoint"
-	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/persistence/history"
+	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
 // DB stores versions. Any goroutine may read. Only one at a time, the state machine, may use an
 // Update, Publish and Replace.
 type DB struct {
-	opts Options
-	log  hclog.Logger
-	root string // Dir/engine; empty in memory
-	lock *os.File
+	opts    Options
+	log     hclog.Logger
+	store   *store.Store
+	history *history.History
 
 	engine  atomic.Pointer[engineDir]
 	waiters waiters
 	metrics *metrics
-
 	// update is the one Update in use, kept to reuse its memory.
-	update Update
+	update    Update
+	written   written
+	floor     floorLimits
+	compactor compactor
 
-	// floorMu is held while the floor and Badger's discard version move.
-	floorMu failpoint.Mutex
-	// replaced has the done channel of each superseded engine directory that may still have views.
-	// floorMu guards it.
-	replaced []chan struct{}
-	// released and recent are the last two samples of the writes; see delayedIndex. atFloor is the
-	// last one that the floor has reached. floorMu guards them.
-	released, recent, atFloor sample
-	// replayFrom is the newest index that AdvanceFloor was called with. The janitor uses it to
-	// advance the floor between checkpoints. floorMu guards it.
-	replayFrom uint64
-	written    written
-
-	history *history.History
-
-	// compacting has a token while a compaction or a garbage collection runs.
-	compacting chan struct{}
-	// others is how many versions the last compaction left that are neither keys nor
-	// services nor above the floor.
-	others atomic.Int64
-	// sweep has a token when there may be a range tombstone to sweep.
-	sweep chan struct{}
-	// unverified is the result of Unverified. After Open only the scrubber changes it.
-	unverified atomic.Int64
-
-	space        space
 	closing      context.Context // ends with Close
 	startClosing context.CancelCauseFunc
 	closed       atomic.Bool
 	wg           sync.WaitGroup
 }
 
-// closeTimeout is how long Close waits for open views.
-const closeTimeout = 10 * time.Second
+// engineDir is a directory of the store, with what this package knows about its keys. Replace
+// exchanges them together.
+type engineDir struct {
+	*store.Dir
+	cache recordCache
+	hot   hotKeys
+}
 
-// Open opens the engine directory that Dir/engine/CURRENT names, creates an empty one if there is
-// none, and removes the leftovers of an interrupted Replace. A damaged engine is ErrCorrupt, a
-// directory in use ErrLocked.
-func Open(o Options, log hclog.Logger) (*DB, error) {
+func newEngineDir(dir *store.Dir, h History) *engineDir {
+	eng := &engineDir{Dir: dir}
+	eng.cache.init(max(dir.MaxVersion(), dir.Published()))
+	eng.hot.init(h.KeyMemory)
+	return eng
+}
+
+// Open opens the store and the history in Dir, and creates them if necessary. A damaged engine is
+// ErrCorrupt, a directory in use ErrLocked.
+func Open(o Options, log hclog.Logger) (_ *DB, err error) {
 	if log == nil {
 		log = hclog.NewNullLogger()
 	}
-	if err := badgerfiles.CheckFields(); err != nil {
-		return nil, fmt.Errorf("opening engine: %w", err)
-	}
-	if err := o.Badger.Validate(); err != nil {
-		return nil, fmt.Errorf("opening engine: %w", err)
-	}
-	o.Badger, o.History = o.Badger.withDefaults(), o.History.withDefaults()
-	db := &DB{
-		opts: o, log: log, metrics: newMetrics(o.Registerer),
-		compacting: make(chan struct{}, 1), sweep: make(chan struct{}, 1),
-	}
+	o.History = o.History.withDefaults()
+	db := &DB{opts: o, log: log, metrics: newMetrics(o.Registerer)}
+	db.compactor.db = db
 	db.closing, db.startClosing = context.WithCancelCause(context.Background())
 	db.waiters.init()
-	if err := db.open(); err != nil {
+	db.store, err = store.Open(store.Options{
+		Dir: o.Dir, InMemory: o.InMemory, EncryptionKey: o.EncryptionKey, Badger: o.Badger,
+		VerifyInBackground: o.VerifyInBackground, VerifyRate: o.VerifyRate, Damaged: o.Damaged,
+		Spare: o.History.Spare, NoSweeper: o.withoutSweeper,
+		Idle: func() bool { return db.written.isQuietFor(rateEvery) },
+	}, log)
+	if err != nil {
 		return nil, fmt.Errorf("opening engine: %w", err)
 	}
+	eng := newEngineDir(db.store.Live(), o.History)
+	db.engine.Store(eng)
+	if err := db.openHistory(eng); err != nil {
+		return nil, fmt.Errorf("opening engine: %w", errors.Join(err, db.store.Close()))
+	}
 	if err := db.metrics.register(db); err != nil {
-		return nil, errors.Join(fmt.Errorf("opening engine: %w", err), db.Close())
+		return nil, fmt.Errorf("opening engine: %w", errors.Join(err, db.Close()))
 	}
-	db.recent = db.sample()
+	db.store.Start()
+	db.floor.recent = db.sample()
 	db.wg.Go(db.janitor)
-	db.wg.Go(db.maintenance)
-	if !o.withoutSweeper {
-		db.wg.Go(db.sweeper)
-	}
-	db.startScrubber()
+	db.wg.Go(db.compactor.schedule)
 	return db, nil
 }
 
-func (db *DB) open() (err error) {
-	name := ""
-	if !db.opts.InMemory {
-		db.root = filepath.Join(db.opts.Dir, EngineDir)
-		if err := os.MkdirAll(db.root, 0o700); err != nil {
-			return err
-		}
-		db.lock, err = lockDir(db.root)
-		if err != nil {
-			return err
-		}
-		defer func() {
-			if err != nil {
-				err = errors.Join(err, db.lock.Close())
-			}
-		}()
-		name, err = currentOrNew(db.root)
-		if err != nil {
-			return err
-		}
-		if err := removeUnusedDirs(db.root, name, db.log); err != nil {
-			return err
-		}
-	}
-	eng, err := db.openEngineDir(name, db.opts.VerifyInBackground)
-	if err != nil {
-		return err
-	}
-	db.engine.Store(eng)
-	if err := db.openHistory(eng); err != nil {
-		eng.shut()
-		return err
-	}
-	db.space.reserve(eng, db.opts.Badger)
-	return nil
-}
-
-// Close ends the background work and all waiting calls (ErrClosed), waits up to closeTimeout for
+// Close ends the background work and all waiting calls (ErrClosed), waits up to ten seconds for
 // open views, and closes the files. It makes nothing durable. Later calls return nil.
 func (db *DB) Close() error {
 	db.startClosing(ErrClosed) // first, or the history could take ErrClosed for a failure of its own
 	if db.closed.Swap(true) {
 		return nil
 	}
+	db.store.Stop()
 	db.waiters.close()
 	db.wg.Wait()
 	db.metrics.unregister()
 	db.history.Close()
-	eng := db.engine.Load()
-	eng.release()
-	err := db.awaitClosed(eng)
-	if db.lock != nil {
-		err = errors.Join(err, db.lock.Close())
-	}
-	return err
+	return db.store.Close()
 }
 
-// awaitClosed waits up to closeTimeout until the live engine directory and the superseded ones are
-// closed. Each closes with its last view.
-func (db *DB) awaitClosed(live *engineDir) error {
-	db.floorMu.Lock()
-	all := append([]chan struct{}{live.done}, db.replaced...)
-	db.floorMu.Unlock()
-	timeout := time.After(closeTimeout)
-	for _, done := range all {
-		select {
-		case <-done:
-		case <-timeout:
-			return fmt.Errorf("closing engine: views are still open after %v", closeTimeout)
-		}
-	}
-	return live.closeErr
-}
-
-func isDone(done chan struct{}) bool {
-	select {
-	case <-done:
-		return true
-	default:
-		return false
-	}
-}
+// Store returns the engine's store, which knows the state of the disk and of the background work.
+// Only the DB writes to it, replaces it and closes it.
+func (db *DB) Store() *store.Store { return db.store }
 
 // acquire takes a reference on the live engine directory; release it.
 func (db *DB) acquire() (*engineDir, error) {
@@ -197,27 +115,10 @@ func (db *DB) acquire() (*engineDir, error) {
 			return nil, ErrClosed
 		}
 		// An engine directory that Replace has just replaced cannot be retained: load the new one.
-		if eng := db.engine.Load(); eng.retain() {
+		if eng := db.engine.Load(); eng.Retain() {
 			return eng, nil
 		}
 	}
-}
-
-// MaxVersion returns the newest version in the engine, published or not. Lower versions may be
-// missing after a power cut.
-func (db *DB) MaxVersion() uint64 {
-	eng, err := db.acquire()
-	if err != nil {
-		return 0
-	}
-	defer eng.release()
-	// Badger's MaxVersion would race with the writes of the sweeper.
-	return max(eng.versionAtOpen, eng.newestWrite.Load())
-}
-
-// IsNoSpace reports whether err means that the disk has no space, inodes or quota left.
-func IsNoSpace(err error) bool {
-	return filesys.IsFull(err) || errors.Is(err, ErrNoSpace)
 }
 
 func (db *DB) interrupted(ctx context.Context) error {
@@ -225,4 +126,39 @@ func (db *DB) interrupted(ctx context.Context) error {
 		return ErrClosed
 	}
 	return ctx.Err()
+}
+
+// MaxVersion returns the newest version in the engine, published or not. Lower versions may be
+// missing after a power cut.
+func (db *DB) MaxVersion() uint64 {
+	if db.closed.Load() {
+		return 0
+	}
+	return db.engine.Load().MaxVersion()
+}
+
+// DurableIndex returns the index up to which everything survives a power cut,
+// according to state.json.
+func (db *DB) DurableIndex() uint64 { return db.engine.Load().DurableIndex() }
+
+// MakeDurable makes everything at or below index survive a power cut, and then writes index to
+// state.json. index must be published. A Raft snapshot may only be finished after it, because the
+// log is truncated after a snapshot. The durable index never decreases.
+func (db *DB) MakeDurable(ctx context.Context, index uint64) (err error) {
+	defer db.metrics.time(opMakeDurable)(&err)
+	eng, err := db.acquire()
+	if err != nil {
+		return err
+	}
+	defer eng.Release()
+	if newest := eng.Published(); index > newest {
+		return fmt.Errorf("making %d durable: %w", index, &FutureIndexError{Newest: newest})
+	}
+	if err := db.history.Sync(ctx, index); err != nil {
+		return fmt.Errorf("making %d durable: %w", index, err)
+	}
+	if err := eng.MakeDurable(ctx, index); err != nil {
+		return fmt.Errorf("making %d durable: %w", index, err)
+	}
+	return nil
 }

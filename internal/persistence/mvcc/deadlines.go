@@ -3,8 +3,6 @@ package mvcc
 import (
 	"bytes"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
@@ -22,14 +20,14 @@ func (v *View) NextDue(q keys.DueQueue, from []byte, budget int) (found, resume 
 		return nil, nil, ErrClosed
 	}
 	defer v.db.metrics.time(opScan)(&err)
-	err = endScan(v.engine.queue(v.disk(), q, from, func(item *badger.Item, alive bool) error {
+	err = endScan(v.disk.Queue(q, from, func(key []byte, alive bool) error {
 		if alive {
-			found = item.KeyCopy(nil)
+			found = bytes.Clone(key)
 			return ErrStop
 		}
 		budget--
 		if budget <= 0 {
-			resume = append(item.KeyCopy(nil), 0) // the next possible key
+			resume = append(bytes.Clone(key), 0) // the next possible key
 			return ErrStop
 		}
 		return nil
@@ -79,42 +77,21 @@ func (t *Tx) Due(q keys.DueQueue, from, to int64, limit int) ([]Due, error) {
 		}
 		return false, nil
 	}
-	err := t.u.engine.queue(t.u.view, q, q.From(from), func(item *badger.Item, alive bool) error {
-		if deadline, _, ok := keys.DueAt(item.Key()); !ok || deadline > to || len(due) == limit {
+	err := t.u.disk.Queue(q, q.From(from), func(key []byte, alive bool) error {
+		if deadline, _, ok := keys.DueAt(key); !ok || deadline > to || len(due) == limit {
 			return ErrStop
 		}
-		shown, err := own(item.Key())
-		if err != nil || shown || !alive || t.hides(item.Key()) {
+		shown, err := own(key)
+		if err != nil || shown || !alive || t.hides(key) {
 			return err
 		}
-		return add(item.Key())
+		return add(key)
 	})
 	if err := endScan(err); err != nil {
 		return nil, err
 	}
-	_, err = own(nil) // this run's writes after the view's last entry
+	_, err = own(nil) // this run's writes after the store's last entry
 	return due, endScan(err)
-}
-
-// queue calls fn for the newest version of each entry of a queue of deadlines from a stored key
-// on. alive reports whether it exists.
-func (eng *engineDir) queue(view *badger.Txn, q keys.DueQueue, from []byte, fn func(item *badger.Item, alive bool) error) error {
-	ranges := eng.ranges.Load() // load before the read; sweep.go says why
-	it := eng.iterate(view, badger.IteratorOptions{Prefix: []byte(keys.DuePrefix), AllVersions: true})
-	defer it.Close()
-	var last []byte
-	for it.Seek(from); it.Valid() && q.Has(it.Item().Key()); it.Next() {
-		item := it.Item()
-		if last != nil && bytes.Equal(last, item.Key()) {
-			continue // an older version
-		}
-		last = append(last[:0], item.Key()...)
-		alive := !item.IsDeletedOrExpired() && !ranges.hides(last, item.Version(), view.ReadTs())
-		if err := fn(item, alive); err != nil {
-			return err
-		}
-	}
-	return it.Err()
 }
 
 // SetDue adds a subject to the index of deadlines.

@@ -10,11 +10,11 @@ import (
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
-
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -26,7 +26,7 @@ func TestEncryptedEngine(t *testing.T) {
 	dir := t.TempDir()
 	key := bytes.Repeat([]byte{7}, 32)
 	open := func(key []byte) (*DB, error) {
-		return Open(Options{Dir: dir, EncryptionKey: key, Badger: BadgerOptions{MemTableSize: minMemTableSize}}, hclog.NewNullLogger())
+		return Open(Options{Dir: dir, EncryptionKey: key, Badger: store.BadgerOptions{MemTableSize: small.MemTableSize}}, hclog.NewNullLogger())
 	}
 	db, err := open(key)
 	if err != nil {
@@ -91,7 +91,7 @@ func TestEncryptedEngine(t *testing.T) {
 	changes, _, err := changesPage(t.Context(), db, allKeys, 0, n, 1)
 	require.NoError(t, err, "a start with a wrong key must not cost the history")
 	require.Equal(t, value, changes[0].Value)
-	live := db.engine.Load().dir
+	live := db.engine.Load().path()
 	closeDB(t, db)
 
 	sst, err := filepath.Glob(filepath.Join(live, "*.sst"))

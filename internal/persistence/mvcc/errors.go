@@ -4,35 +4,33 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/persistence/history"
+	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
-// The texts of the first group are part of the API. Code should still compare with errors.Is.
-// Errors of the packages below are listed too, so that a caller need not know which part failed.
+// The texts of ErrKeyNotFound and ErrClosed are part of the API. Code should still compare with
+// errors.Is.
 var (
 	// ErrKeyNotFound: the key is absent.
 	ErrKeyNotFound = errors.New("key not found")
-	// ErrClosed: the engine is closed or closing.
-	ErrClosed = errors.New("engine is closed")
-
-	// ErrCompacted: the requested index is older than the history. See CompactedError.
-	ErrCompacted = history.ErrCompacted
 	// ErrFutureIndex: the requested index does not exist yet. See FutureIndexError.
 	ErrFutureIndex = errors.New("index is newer than the newest")
-	// ErrNoSpace: the disk is too full to continue safely.
-	ErrNoSpace = errors.New("no space left for the engine")
-	// ErrCorrupt: the engine's files are damaged. It is wrapped with the path; a
-	// replicated node rebuilds with Reset and its snapshot.
-	ErrCorrupt = badgerfiles.ErrCorrupt
-	// ErrLocked: another process has the directory open. It is wrapped with the path.
-	ErrLocked = errors.New("failed to open BadgerDB: Cannot acquire directory lock")
 	// ErrStop, returned by the function given to a scan, ends it without an error.
 	ErrStop = errors.New("stop")
 	// ErrMaintaining: a compaction or a garbage collection is running already.
 	ErrMaintaining = errors.New("a compaction or garbage collection is running already")
-	// ErrBadConfig: options, or a configuration, that the engine does not support.
-	ErrBadConfig = errors.New("bad persistence configuration")
+)
+
+// These errors are described where they are defined. They are listed here so that a caller need not
+// know which part of the engine has failed.
+var (
+	ErrCompacted  = history.ErrCompacted
+	ErrClosed     = store.ErrClosed
+	ErrNoSpace    = store.ErrNoSpace
+	ErrCorrupt    = store.ErrCorrupt
+	ErrLocked     = store.ErrLocked
+	ErrBadConfig  = store.ErrBadConfig
+	ErrSuperseded = store.ErrSuperseded
 )
 
 // CompactedError has the oldest index that can still be read.

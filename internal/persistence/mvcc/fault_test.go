@@ -18,6 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/neogan74/konsul/internal/persistence/history"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -165,7 +166,7 @@ func TestDiskFull(t *testing.T) {
 		done <- nil
 	}()
 	waits := func() bool {
-		return db.Waits() != nil
+		return db.store.Waits() != nil
 	}
 	testkit.Until(t, "a write to wait for space", waits)
 	at := db.Published()
@@ -224,39 +225,10 @@ func TestReplaceOnAFullDisk(t *testing.T) {
 	}
 }
 
-// TestADiskThatAnotherProgramFills: the budget for writes was given before, and is withdrawn when
-// the space is gone. Otherwise the next flush would fault.
-func TestADiskThatAnotherProgramFills(t *testing.T) {
-	mount := t.TempDir()
-	run(t, "mount", "-t", "tmpfs", "-o", "size=300m", "tmpfs", mount)
-	t.Cleanup(func() { run(t, "umount", mount) })
-	db := openTest(t, Options{Dir: mount, Badger: small})
-	put(t, db, 1, "kv:a", "1")
-	ballast := filepath.Join(mount, "ballast")
-	free, err := freeBytes(mount)
-	if err != nil {
-		t.Fatal(err)
-	}
-	run(t, "fallocate", "-l", fmt.Sprint(free), ballast)
-	testkit.Until(t, "an empty budget", func() bool {
-		db.space.mu.Lock()
-		defer db.space.mu.Unlock()
-		return db.space.budget == 0
-	})
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		put(t, db, 2, "kv:a", "2")
-	}()
-	testkit.Until(t, "a write to wait for space", func() bool { return errors.Is(db.Waits(), ErrNoSpace) })
-	run(t, "rm", ballast)
-	<-done
-}
-
 // The history has a disk of its own here, because the engine stops writing before its disk is full.
 func TestAFullDiskLeavesAGapInTheHistory(t *testing.T) {
 	dir := t.TempDir()
-	mount := filepath.Join(dir, EngineDir, history.Dir)
+	mount := filepath.Join(dir, store.EngineDir, history.Dir)
 	closeDB(t, openTest(t, Options{Dir: dir, Badger: small}))
 	run(t, "mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", mount)
 	t.Cleanup(func() { run(t, "umount", mount) })

@@ -104,7 +104,7 @@ func TestOpenReadersHoldTheFloor(t *testing.T) {
 	}{{func() {}, 30}, {view.Close, 30}, {view.Close, 30}, {second.Close, 60}, {snap.Close, 90}} {
 		step.close()
 		db.AdvanceFloor(90)
-		if err := db.engine.Load().bdb.Flatten(1); err != nil {
+		if err := db.engine.Load().Badger().Flatten(1); err != nil {
 			t.Fatal(err)
 		}
 		if got := db.Floor(); got != step.want {

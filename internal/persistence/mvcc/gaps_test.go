@@ -10,76 +10,11 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
 func queueKey(i int) string { return fmt.Sprintf("%squeue/%06d", keys.KVPrefix, i) }
-
-// stepsTo returns how many versions a scan of a prefix reads up to the first key.
-func stepsTo(t *testing.T, db *DB, prefix string) (first string, steps int) {
-	t.Helper()
-	v, err := db.View()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer v.Close()
-	it := v.engine.iterate(v.disk(), badger.IteratorOptions{Prefix: []byte(prefix)})
-	defer it.Close()
-	const most = 1 << 30
-	it.live.budget = most
-	it.Seek([]byte(prefix))
-	if it.Valid() {
-		first = string(it.Item().Key())
-	}
-	return first, most - it.live.budget
-}
-
-// The number of steps to the first key of a queue does not grow with how many were taken
-// before it.
-func TestAQueuesHeadIsNear(t *testing.T) {
-	const names = 20_000
-	db := openTest(t, Options{InMemory: true})
-	index := uint64(0)
-	apply := func(fn func(tx *Tx)) {
-		index++
-		u := db.NewUpdate(index)
-		fn(u.At(index))
-		if _, err := u.Commit(index); err != nil {
-			t.Fatal(err)
-		}
-	}
-	apply(func(tx *Tx) {
-		for i := range names {
-			tx.Set([]byte(queueKey(i)), []byte("v"))
-		}
-	})
-	for taken := 0; taken < names-1; {
-		for range 50 {
-			taken++
-			apply(func(tx *Tx) { tx.Delete([]byte(queueKey(taken - 1))) })
-		}
-		first, steps := stepsTo(t, db, keys.KVPrefix+"queue/")
-		if first != queueKey(taken) {
-			t.Fatalf("%d taken: the first is %q", taken, first)
-		}
-		if steps > 4*minGapKeys {
-			t.Fatalf("%d taken: the first key was found after %d steps", taken, steps)
-		}
-		if taken == names/2 { // one is written again, and deleted
-			apply(func(tx *Tx) { tx.Set([]byte(queueKey(7)), []byte("v")) })
-			if first, _ := stepsTo(t, db, keys.KVPrefix+"queue/"); first != queueKey(7) {
-				t.Fatalf("the first is %q, not the one that was put again", first)
-			}
-			apply(func(tx *Tx) { tx.Delete([]byte(queueKey(7))) })
-		}
-		if taken+50 >= names {
-			break
-		}
-	}
-}
 
 // Readers at any index see every key that exists, whatever gaps other scans have added: a
 // scan returns what the files have.
@@ -147,7 +82,7 @@ func scanIsWhole(db *DB) error {
 	var scanned, whole []string
 	err = errors.Join(
 		v.ScanKeys([]byte(keys.KVPrefix), nil, func(key []byte) error { scanned = append(scanned, string(key)); return nil }),
-		v.each(context.Background(), func(key, _ []byte, _ uint64) error {
+		v.disk.Each(context.Background(), func(key, _ []byte, _ uint64) error {
 			if bytes.HasPrefix(key, []byte(keys.KVPrefix)) {
 				whole = append(whole, string(key))
 			}
@@ -184,7 +119,7 @@ func TestReplayOfADeletedPrefixHidesNoLaterKey(t *testing.T) {
 	}
 	deletePrefix()
 	put(t, db, 3, queueKey(5), string(asKV([]byte("later"))))
-	if err := errors.Join(db.WaitSwept(t.Context()), db.MakeDurable(t.Context(), 3), db.Close()); err != nil {
+	if err := errors.Join(db.store.WaitSwept(t.Context()), db.MakeDurable(t.Context(), 3), db.Close()); err != nil {
 		t.Fatal(err)
 	}
 	db = openTest(t, o)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
 )
@@ -29,8 +30,8 @@ func TestMain(m *testing.M) { testkit.Main(m, knownLeaks...) }
 const smallValueLog = 1 << 20
 
 // small makes flushes and compactions happen early.
-var small = BadgerOptions{
-	MemTableSize: minMemTableSize, NumMemtables: 2, NumLevelZeroTables: 2, BlockCacheSize: 8 << 20, ValueLogFileSize: smallValueLog,
+var small = store.BadgerOptions{
+	MemTableSize: 8 << 20, NumMemtables: 2, NumLevelZeroTables: 2, BlockCacheSize: 8 << 20, ValueLogFileSize: smallValueLog,
 }
 
 // openTest opens an engine and closes it at the end of the test.
@@ -130,5 +131,17 @@ func (db *DB) mustView(t *testing.T) *View {
 // awaitTable waits until a memtable has been flushed.
 func awaitTable(t *testing.T, db *DB) {
 	t.Helper()
-	testkit.Until(t, "a table", func() bool { return len(db.engine.Load().bdb.Tables()) > 0 })
+	testkit.Until(t, "a table", func() bool { return len(db.engine.Load().Badger().Tables()) > 0 })
+}
+
+// path returns the directory with Badger's files.
+func (eng *engineDir) path() string { return eng.Badger().Opts().Dir }
+
+// stored returns how many bytes and versions the tables have, uncompressed.
+func (eng *engineDir) stored() (bytes, versions int64) {
+	for _, t := range eng.Badger().Tables() {
+		bytes += int64(t.UncompressedSize)
+		versions += int64(t.KeyCount)
+	}
+	return bytes, versions
 }

@@ -5,10 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
 // This file connects a DB to package history.
@@ -23,7 +22,7 @@ func (db *DB) openHistory(eng *engineDir) error {
 		return err
 	}
 	db.history, err = history.Open(db.closing, historyEngine{db}, history.Options{
-		Limits: db.opts.History.Limits, Root: db.root, EncryptionKey: db.opts.EncryptionKey, Start: start, Logger: db.log,
+		Limits: db.opts.History.Limits, Root: db.store.Root(), EncryptionKey: db.opts.EncryptionKey, Start: start, Logger: db.log,
 		Observe: func(begin time.Time, err error) { db.metrics.observe(opChanges, begin, err) },
 	})
 	return err
@@ -31,8 +30,8 @@ func (db *DB) openHistory(eng *engineDir) error {
 
 // historyStart reads the index before which no node may keep a history.
 func (db *DB) historyStart(eng *engineDir) (uint64, error) {
-	eng.retain()
-	v := db.newView(eng, eng.pin())
+	eng.Retain()
+	v := db.newView(eng, eng.Pin())
 	defer v.Close()
 	reset, resetErr := v.LastReset()
 	label, labelErr := keys.ReadLabel(v)
@@ -45,7 +44,7 @@ func (u *Update) forHistory() (c history.Commit) {
 	if u.db.opts.History.Off {
 		return c
 	}
-	published := u.engine.published.Load()
+	published := u.engine.Published()
 	for i, w := range u.writes {
 		if w.index > published && u.db.history.Covers(w.key) {
 			c.Writes = append(slices.Grow(c.Writes, len(u.writes)-i), history.Write{
@@ -65,7 +64,7 @@ func (u *Update) forHistory() (c history.Commit) {
 type historyEngine struct{ *DB }
 
 // TemporaryBytes implements history.Engine.
-func (e historyEngine) TemporaryBytes() int64 { return e.temporaryBytes() }
+func (e historyEngine) TemporaryBytes() int64 { return e.store.TemporaryBytes() }
 
 // Newest implements history.Engine.
 func (e historyEngine) Newest() (history.State, error) {
@@ -79,11 +78,14 @@ func (e historyEngine) Record(index uint64, key []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer eng.release()
-	txn := eng.bdb.NewTransactionAt(index, false)
-	defer eng.guard.Discard(txn)
-	item, err := eng.read(txn, key)
-	return item.Value, err
+	defer eng.Release()
+	disk := eng.Read(index)
+	defer disk.Close()
+	record, found, err := disk.Get(key)
+	if err == nil && !found {
+		err = ErrKeyNotFound
+	}
+	return record.Value, err
 }
 
 // Records implements history.Engine.
@@ -92,14 +94,14 @@ func (e historyEngine) Records(index uint64, prefix []byte, wanted func([]byte) 
 	if err != nil {
 		return err
 	}
-	defer eng.release()
-	txn := eng.bdb.NewTransactionAt(index, false)
-	defer eng.guard.Discard(txn)
-	return eng.scan(txn, prefix, func(item *badger.Item) error {
+	defer eng.Release()
+	disk := eng.Read(index)
+	defer disk.Close()
+	return disk.Walk(prefix, func(item store.Item) error {
 		if !wanted(item.Key()) {
 			return nil
 		}
-		return eng.withRecord(item, func(record []byte) error { return fn(item.Key(), record) })
+		return item.Record(func(record []byte) error { return fn(item.Key(), record) })
 	})
 }
 
@@ -107,7 +109,7 @@ func (e historyEngine) Records(index uint64, prefix []byte, wanted func([]byte) 
 type historyState struct{ *View }
 
 // Base implements history.State.
-func (s historyState) Base() uint64 { return s.base }
+func (s historyState) Base() uint64 { return s.disk.Index() }
 
 // At implements history.State.
 func (s historyState) At(index uint64) (history.State, error) {

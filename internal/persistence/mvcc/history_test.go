@@ -14,13 +14,14 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // historyFiles returns the paths of the history's files in a data directory.
 func historyFiles(dir string) []string {
-	paths, _ := filepath.Glob(filepath.Join(dir, EngineDir, history.Dir, "*", "*")) // the pattern is valid
+	paths, _ := filepath.Glob(filepath.Join(dir, store.EngineDir, history.Dir, "*", "*")) // the pattern is valid
 	return paths
 }
 

@@ -73,7 +73,7 @@ const perVersion = 16
 // its next step; 0 if it has. Any goroutine may call it.
 func (db *DB) NeededFloor() uint64 {
 	eng := db.engine.Load()
-	if due := eng.hot.due.Load(); due > eng.floor.Load() {
+	if due := eng.hot.due.Load(); due > eng.Floor() {
 		return due
 	}
 	return 0
@@ -84,7 +84,7 @@ func (db *DB) NeededFloor() uint64 {
 // floor has moved. Any goroutine may call both functions.
 func (db *DB) HotKeys() func(key []byte) bool {
 	eng := db.engine.Load()
-	floor := eng.floor.Load()
+	floor := eng.Floor()
 	if eng.hot.overdue.Load() <= floor {
 		return nil
 	}

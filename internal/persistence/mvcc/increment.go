@@ -4,11 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"slices"
 
-	"github.com/dgraph-io/badger/v4"
-
-	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
@@ -22,33 +18,9 @@ func (db *DB) OldestSince() uint64 {
 }
 
 // pinChanges reports whether Badger has every change after since as a version, and then keeps these
-// until unpin. The keys of a deleted prefix get their tombstones late.
+// until Unpin. The keys of a deleted prefix get their tombstones late.
 func (v *View) pinChanges(since uint64) bool {
-	return !v.engine.ranges.Load().anyBetween(since, v.index) && v.engine.pinAt(since) == nil
-}
-
-// writeNewVersions writes the newest version of every key that has one above since. It reads only
-// the memtables and the tables with such versions.
-func (v *View) writeNewVersions(ctx context.Context, since uint64, out *snapshot.Writer) error {
-	it := v.engine.iterate(v.disk(), badger.IteratorOptions{AllVersions: true, SinceTs: since})
-	defer it.Close()
-	var key []byte
-	for it.Rewind(); it.Valid(); it.skipKey(key) {
-		item := it.Item()
-		key = item.KeyCopy(key)
-		err := v.engine.withRecord(item, func(value []byte) error {
-			return out.Write(snapshot.Record{Key: key, Value: value, Version: item.Version(), Deleted: item.IsDeletedOrExpired()})
-		})
-		if err := cmp.Or(err, v.db.interrupted(ctx)); err != nil {
-			return err
-		}
-	}
-	if err := it.Err(); err != nil {
-		return err
-	}
-	// Badger also opens a table whose newest version equals since, and damage there can end the
-	// scan of a complete level.
-	return v.verifyRead(ctx, func(t badger.TableInfo) bool { return t.MaxVersion >= since })
+	return !v.engine.HasRanges(since, v.index) && v.engine.pinAt(since) == nil
 }
 
 // writeFromHistory writes the users' keys that have changed after since, and all other records.
@@ -75,14 +47,12 @@ func (v *View) writeFromHistory(ctx context.Context, since uint64, out *snapshot
 	if err := v.scan(nil, keys.PrefixEnd(users), true, writeOthers); err != nil {
 		return err
 	}
-	return v.verifyRead(ctx, func(t badger.TableInfo) bool {
-		return !bytes.HasPrefix(t.Left, users) || !bytes.HasPrefix(t.Right, users)
-	})
+	return v.engine.VerifyOutside(ctx, users)
 }
 
 // writeIfChanged writes a key, unless it is the same as at since. before reads its old record.
 func (v *View) writeIfChanged(key []byte, before func() ([]byte, error), since uint64, out *snapshot.Writer) error {
-	item, found, err := v.engine.get(v.disk(), key)
+	item, found, err := v.disk.Get(key)
 	if err != nil || (found && item.Version <= since) {
 		return err
 	}
@@ -94,12 +64,4 @@ func (v *View) writeIfChanged(key []byte, before func() ([]byte, error), since u
 		return err
 	}
 	return out.Write(snapshot.Record{Key: key, Version: v.index, Deleted: true})
-}
-
-// verifyRead verifies the tables that a scan has read; VerifyTables says why.
-func (v *View) verifyRead(ctx context.Context, wasRead func(badger.TableInfo) bool) error {
-	return v.verify(func(dir string, key []byte) error {
-		others := slices.DeleteFunc(v.engine.bdb.Tables(), func(t badger.TableInfo) bool { return wasRead(t) && !hasOnlyBlobs(t) })
-		return badgerfiles.VerifyTablesExcept(ctx, dir, key, others)
-	})
 }

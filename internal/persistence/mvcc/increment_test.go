@@ -110,7 +110,7 @@ func TestAnIncrementVerifiesOnlyTheTablesThatItReads(t *testing.T) {
 			t.Fatal(err)
 		}
 		db.AdvanceFloor(c.floor)
-		damageBlock(t, db.engine.Load().dir, []byte(c.damaged+"3"))
+		damageBlock(t, db.engine.Load().path(), []byte(c.damaged+"3"))
 		if _, err := incrementOf(t, db, c.since); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}

@@ -82,7 +82,7 @@ func TestChildApplies(t *testing.T) {
 				t.Fatal(err)
 			}
 			if o.withoutSweeper {
-				if err := db.sweepAll(); err != nil {
+				if err := db.store.Sweep(); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -151,7 +151,7 @@ func judge(t *testing.T, dir string, durable uint64) {
 	m.check(got)
 	m.applied = got
 	m.checkPast()
-	m.db.SetCounts(m.model.counts(got))
+	m.db.store.SetCounts(m.model.counts(got))
 	m.counted = true
 	m.applyTo(end)
 	m.check(end)

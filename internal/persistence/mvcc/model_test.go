@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
 // model is what the engine must behave like: a map from key to its versions.
@@ -58,7 +59,7 @@ func (m *model) digest(index uint64) (sum [32]byte) {
 	return sum
 }
 
-func (m *model) counts(index uint64) (c Counts) {
+func (m *model) counts(index uint64) (c store.Counts) {
 	for key := range m.at(index) {
 		switch {
 		case strings.HasPrefix(key, keys.KVPrefix):

@@ -2,39 +2,26 @@ package mvcc
 
 import (
 	"cmp"
-	"fmt"
 	"runtime/debug"
 	"time"
 
-	"github.com/dgraph-io/badger/v4"
-	"github.com/dgraph-io/badger/v4/options"
-	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/persistence/history"
-	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
 // Options configures Open.
 type Options struct {
-	// Dir is the data directory; the engine lives in Dir/engine.
-	Dir string
-	// InMemory keeps everything in memory and ignores Dir.
-	InMemory bool
-	// EncryptionKey, of encryption.KeySize bytes, encrypts the engine's files; nil for none.
-	// The key of an engine cannot change.
-	EncryptionKey []byte
-	// VerifyInBackground opens the engine without reading all of its tables. They are read
-	// afterwards, VerifyRate bytes a second (0 = a default). Reads never return damaged
-	// data either way. Damaged, which may be nil, is called once, from a goroutine of
-	// its own, when damage is found in an open engine: all reads and writes fail with
-	// ErrCorrupt from then on, and so does the next Open.
+	// These fields are described in store.Options.
+	Dir                string
+	InMemory           bool
+	EncryptionKey      []byte
 	VerifyInBackground bool
 	VerifyRate         int64
 	Damaged            func(error)
-	// Badger tunes the engine; the zero value of a field means its default.
-	Badger BadgerOptions
+	Badger             store.BadgerOptions
+
 	// History bounds how much of the past is kept; zero fields mean the defaults.
 	History History
 	// MaintenanceInterval is how often garbage is collected and, if it is worth it, the
@@ -49,132 +36,7 @@ type Options struct {
 
 	// withoutSweeper keeps range tombstones, for tests.
 	withoutSweeper bool
-	// withMerges lets Badger merge tables of level zero, as a late janitor would, for tests.
-	withMerges bool
 }
-
-// BadgerOptions are the engine's sizes, in bytes, and counts.
-type BadgerOptions struct {
-	// MemTableSize bounds a table in memory, and its log file. At least 8 MiB: Badger
-	// takes a batch of at most 15 % of it, and a value of valueThreshold must fit.
-	MemTableSize int64
-	// ValueLogFileSize bounds a value log file. The engine's are empty, see keys.MaxRecordLen.
-	ValueLogFileSize int64
-	// BlockCacheSize is the size of a cache of decompressed blocks, and makes tables compressed.
-	// With 0, the default, they are not, and are read from the kernel's page cache.
-	BlockCacheSize int64
-	// NumMemtables is how many full memtables may wait for their flush.
-	NumMemtables int
-	// NumLevelZeroTables is how many flushed tables start a compaction.
-	NumLevelZeroTables int
-	// PrefetchSize is how many values a scan fetches ahead, each in a goroutine of
-	// its own. 0 reads them in place, which is faster while they live in tables.
-	PrefetchSize int
-}
-
-// DefaultBadgerOptions are chosen for a small or medium store on a small machine. Under load most
-// memory is used by Badger's table builders: twice a table each, a dozen at a time, and as much
-// again with compression. So memtables are as small as the largest entry allows, tables are small
-// (tableSize), and not compressed; blocks then need no cache besides the kernel's. An import of ten
-// million keys stays below 300 MB.
-func DefaultBadgerOptions() BadgerOptions {
-	return BadgerOptions{
-		MemTableSize:       8 << 20,
-		ValueLogFileSize:   64 << 20,
-		NumMemtables:       4,
-		NumLevelZeroTables: 5,
-	}
-}
-
-const (
-	minMemTableSize = 8 << 20
-	maxMemTableSize = 1 << 30
-)
-
-// withDefaults fills zero fields.
-func (o BadgerOptions) withDefaults() BadgerOptions {
-	d := DefaultBadgerOptions()
-	o.MemTableSize = cmp.Or(o.MemTableSize, d.MemTableSize)
-	o.ValueLogFileSize = cmp.Or(o.ValueLogFileSize, d.ValueLogFileSize)
-	o.NumMemtables = cmp.Or(o.NumMemtables, d.NumMemtables)
-	o.NumLevelZeroTables = cmp.Or(o.NumLevelZeroTables, d.NumLevelZeroTables)
-	return o
-}
-
-// Validate returns an error for the first field that is not supported.
-func (o BadgerOptions) Validate() error {
-	o = o.withDefaults()
-	switch {
-	case o.MemTableSize < minMemTableSize || o.MemTableSize > maxMemTableSize:
-		return fmt.Errorf("%w: memtable size %d must be 8 MiB to 1 GiB", ErrBadConfig, o.MemTableSize)
-	case o.ValueLogFileSize < 1<<20 || o.ValueLogFileSize > 1<<30:
-		return fmt.Errorf("%w: value log size %d must be 1 MiB to 1 GiB", ErrBadConfig, o.ValueLogFileSize)
-	case o.NumMemtables < 1 || o.NumMemtables > 64:
-		return fmt.Errorf("%w: %d memtables, must be 1 to 64", ErrBadConfig, o.NumMemtables)
-	case o.NumLevelZeroTables < 1 || o.NumLevelZeroTables > 64:
-		return fmt.Errorf("%w: %d level-zero tables, must be 1 to 64", ErrBadConfig, o.NumLevelZeroTables)
-	case o.BlockCacheSize < 0:
-		return fmt.Errorf("%w: block cache of %d bytes", ErrBadConfig, o.BlockCacheSize)
-	case o.PrefetchSize < 0 || o.PrefetchSize > 10000:
-		return fmt.Errorf("%w: prefetch size %d, must be 0 to 10000", ErrBadConfig, o.PrefetchSize)
-	}
-	return nil
-}
-
-// badgerOptions translates to Badger's own, for the engine in dir.
-func (o Options) badgerOptions(dir string, log hclog.Logger) badger.Options {
-	t := o.Badger
-	b := badger.DefaultOptions(dir).
-		WithInMemory(o.InMemory).
-		WithSyncWrites(false).      // the Raft log is the write-ahead log
-		WithDetectConflicts(false). // one writer; and in managed mode the list would never shrink
-		WithNumVersionsToKeep(1).   // of the versions at or below the discard version
-		WithMemTableSize(t.MemTableSize).
-		WithNumMemtables(t.NumMemtables).
-		WithNumLevelZeroTables(t.NumLevelZeroTables).
-		WithNumLevelZeroTablesStall(3 * t.NumLevelZeroTables).
-		WithNumCompactors(2). // the minimum that Badger accepts
-		WithNumGoroutines(2).
-		WithBlockCacheSize(t.BlockCacheSize).
-		WithCompression(options.None).
-		WithCompactL0OnClose(false).
-		WithValueThreshold(keys.ValueThreshold).
-		WithValueLogFileSize(t.ValueLogFileSize).
-		// Badger verifies each block when it reads it. badgerfiles.Guard returns the errors,
-		// which Badger discards.
-		WithChecksumVerificationMode(options.OnBlockRead).
-		WithVerifyValueChecksum(true).
-		WithMetricsEnabled(false). // process-wide expvars; ours are in metrics.go
-		WithLogger(badgerfiles.Logger{Log: log})
-	if o.InMemory {
-		b = b.WithDir("").WithValueDir("")
-	}
-	if t.BlockCacheSize > 0 {
-		b = b.WithCompression(options.Snappy)
-	}
-	if o.EncryptionKey != nil && !o.InMemory {
-		// Without a cache Badger would decrypt a table's index at every access, and it
-		// refuses to decrypt blocks without one.
-		b = b.WithEncryptionKey(o.EncryptionKey).
-			WithIndexCacheSize(encryptedIndexCache).
-			WithBlockCacheSize(max(b.BlockCacheSize, minEncryptedBlockCache))
-	}
-	// A compaction builds up to a dozen tables at a time, each in twice its size of memory, which
-	// Badger keeps for the next. By default Badger doubles the size of tables from level to level.
-	b = b.WithBaseTableSize(tableSize)
-	b.TableSizeMultiplier = 1
-	b.BaseLevelSize = max(b.BaseLevelSize, 2*t.MemTableSize)
-	return b
-}
-
-// tableSize is the size of a table below level zero, in bytes: 250 of them for a GB.
-const tableSize = 4 << 20
-
-// The caches of an encrypted engine, in bytes.
-const (
-	encryptedIndexCache    = 128 << 20
-	minEncryptedBlockCache = 32 << 20
-)
 
 // History bounds how much of the past stays: in the history, and as versions above the floor. A
 // zero field means its default.

@@ -37,12 +37,12 @@ func (v *View) at(index uint64) (*View, error) {
 	base := index
 	err := v.engine.pinAt(index)
 	if errors.Is(err, ErrCompacted) {
-		base = v.engine.pinNear(v.db.history.Recorded)
+		base = v.engine.PinNear(v.db.history.Recorded)
 	} else if err != nil {
 		return nil, err
 	}
-	v.engine.retain()
-	other := &View{db: v.db, engine: v.engine, index: index, base: base}
+	v.engine.Retain()
+	other := &View{db: v.db, engine: v.engine, index: index, disk: v.engine.Read(base)}
 	if err := other.past().Check(); err != nil {
 		other.Close()
 		return nil, err
@@ -50,7 +50,7 @@ func (v *View) at(index uint64) (*View, error) {
 	return other, nil
 }
 
-func (v *View) isPast() bool { return v.index < v.base }
+func (v *View) isPast() bool { return v.index < v.disk.Index() }
 
 func (v *View) past() history.Reader { return v.db.history.Reader(historyState{v}) }
 
@@ -60,7 +60,7 @@ func (v *View) scanPast(prefix, start []byte, values bool, fn scanFunc) error {
 	if err != nil {
 		return err
 	}
-	err = v.scanBase(prefix, start, values, func(key, value []byte, version uint64) error {
+	err = v.disk.Scan(prefix, start, values, func(key, value []byte, version uint64) error {
 		return merge.Visit(key, value, version, fn)
 	})
 	if err != nil {

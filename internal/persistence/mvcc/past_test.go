@@ -18,8 +18,8 @@ import (
 // checkPast compares a few indexes on both sides of the floor, and the changes after them.
 func (m *machine) checkPast() {
 	m.t.Helper()
-	m.db.floorMu.Lock() // the janitor raises the floor when a sweep has ended
-	defer m.db.floorMu.Unlock()
+	m.db.floor.mu.Lock() // the janitor raises the floor when a sweep has ended
+	defer m.db.floor.mu.Unlock()
 	floor := m.db.Floor()
 	for range 2 {
 		recent := m.indexFrom(floor)

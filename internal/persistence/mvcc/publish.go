@@ -11,15 +11,15 @@ import (
 )
 
 // Published returns the newest index that readers may see.
-func (db *DB) Published() uint64 { return db.engine.Load().published.Load() }
+func (db *DB) Published() uint64 { return db.engine.Load().Published() }
 
 // Publish lets readers see up to index. The state machine calls it for entries that write nothing,
 // and at the start; Commit calls it by itself. An index that is not newer changes nothing.
 func (db *DB) Publish(index uint64) {
 	eng := db.engine.Load()
-	if index > eng.published.Load() {
+	if index > eng.Published() {
 		db.history.Add(history.Commit{}, index)
-		eng.published.Store(index)
+		eng.Publish(index)
 		db.waiters.wake(index)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/changelog"
 	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
@@ -140,7 +141,7 @@ func TestAFailureOfTheHistoryLeavesOnlyAGap(t *testing.T) {
 				m.grow(30, 3000)
 				m.snapshot()
 			}
-			dir := filepath.Join(m.o.Dir, EngineDir, history.Dir)
+			dir := filepath.Join(m.o.Dir, store.EngineDir, history.Dir)
 			require.NoError(t, os.RemoveAll(dir))
 			if unwritable { // permissions would not stop root
 				require.NoError(t, os.WriteFile(dir, nil, 0o600))
@@ -165,7 +166,7 @@ func TestAShortFailureOfTheHistoryLeavesNoGap(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := newMachine(t, 1, Options{Dir: t.TempDir(), Badger: small, History: noDelay})
 		defer m.close()
-		dir := filepath.Join(m.o.Dir, EngineDir, history.Dir, "registry")
+		dir := filepath.Join(m.o.Dir, store.EngineDir, history.Dir, "registry")
 		require.NoError(t, errors.Join(os.Remove(dir), os.WriteFile(dir, nil, 0o600)))
 		m.grow(50, 300)
 		time.Sleep(5 * time.Second) // half of the recorder's attempts

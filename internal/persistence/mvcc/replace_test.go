@@ -13,15 +13,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/snapshot"
-	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // engineFiles lists the files in the engine's root.
 func engineFiles(t *testing.T, dir string) []string {
 	t.Helper()
-	entries, err := os.ReadDir(filepath.Join(dir, EngineDir))
+	entries, err := os.ReadDir(filepath.Join(dir, store.EngineDir))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +51,7 @@ func TestReplace(t *testing.T) {
 			if err != nil || h.Index != 250 || h.ClusterID != "c1" {
 				t.Fatal(h, err)
 			}
-			if db.Published() != 250 || db.Floor() != 250 || db.DurableIndex() != 250 || db.Counts() != (Counts{11, 12}) {
+			if db.Published() != 250 || db.Floor() != 250 || db.DurableIndex() != 250 || db.Counts() != (store.Counts{Keys: 11, Services: 12}) {
 				t.Fatal(db.Published(), db.Floor(), db.DurableIndex(), db.Counts())
 			}
 			if mustDigest(t, db, 250) != source.model.digest(250) {
@@ -186,37 +186,6 @@ func TestSnapshotWhileWriting(t *testing.T) {
 	}
 }
 
-// A wait for disk space releases an engine that was replaced: its files may be what takes the
-// space.
-func TestWaitingForSpaceEndsWithTheEngine(t *testing.T) {
-	t.Parallel()
-	db := filled(t, Options{Dir: t.TempDir(), Badger: small}, 50)
-	file := takeSnapshot(t, db, 50, testSnapshotHeader)
-	eng, err := db.acquire()
-	if err != nil {
-		t.Fatal(err)
-	}
-	done := make(chan error, 1)
-	go func() {
-		defer eng.release()
-		done <- db.space.wait(db, eng, 1<<60)
-	}()
-	testkit.Until(t, "a write to wait for space", func() bool {
-		return db.Waits() != nil
-	})
-	if _, err := db.Replace(t.Context(), bytes.NewReader(file)); err != nil {
-		t.Fatal(err)
-	}
-	testkit.Until(t, "the end of the write", func() bool { return len(done) > 0 })
-	if err := <-done; !errors.Is(err, ErrSuperseded) {
-		t.Fatal(err)
-	}
-	if db.Waits() != nil {
-		t.Error("the disk counts as full for ever")
-	}
-	testkit.Until(t, "the removal of the old engine", func() bool { _, err := os.Stat(eng.dir); return errors.Is(err, os.ErrNotExist) })
-}
-
 // Close unlocks the directory, so no engine in it may still be open then.
 func TestCloseWaitsForAViewOfAReplacedEngine(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
@@ -229,6 +198,6 @@ func TestCloseWaitsForAViewOfAReplacedEngine(t *testing.T) {
 		require.NoError(t, err)
 		time.AfterFunc(time.Second, view.Close)
 		require.NoError(t, db.Close())
-		require.True(t, isDone(old.done), "Close has returned while the replaced engine is open")
+		require.True(t, old.Badger().IsClosed(), "Close has returned while the replaced engine is open")
 	})
 }

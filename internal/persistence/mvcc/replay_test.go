@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -102,7 +104,7 @@ func (m *machine) applyTo(index uint64) {
 	if m.r.IntN(3) == 0 && !m.o.withoutSweeper {
 		m.swept()
 	}
-	if m.counted && m.db.engine.Load().ranges.Load() == nil && m.db.Counts() != m.model.counts(index) {
+	if m.counted && !m.db.engine.Load().HasRanges(0, math.MaxUint64) && m.db.Counts() != m.model.counts(index) {
 		m.t.Fatalf("counts at %d: %+v, want %+v", index, m.db.Counts(), m.model.counts(index))
 	}
 }
@@ -110,7 +112,7 @@ func (m *machine) applyTo(index uint64) {
 // swept waits for the tombstones of all range tombstones.
 func (m *machine) swept() {
 	m.t.Helper()
-	if err := m.db.WaitSwept(m.t.Context()); err != nil {
+	if err := m.db.store.WaitSwept(m.t.Context()); err != nil {
 		m.t.Fatal(err)
 	}
 }
@@ -145,7 +147,7 @@ func (m *machine) replay(from uint64) {
 	m.t.Helper()
 	end := m.applied
 	m.applied = from
-	m.db.SetCounts(m.model.counts(from))
+	m.db.store.SetCounts(m.model.counts(from))
 	m.counted = true
 	m.db.AdvanceFloor(0) // the janitor may do this at any time
 	m.applyTo(end)
@@ -156,9 +158,9 @@ func (m *machine) replay(from uint64) {
 // therefore holds the floor with a view.
 func (m *machine) replayRecent() {
 	m.t.Helper()
-	m.db.floorMu.Lock()
+	m.db.floor.mu.Lock()
 	view, err := m.db.ViewAt(m.indexFrom(m.db.Floor()))
-	m.db.floorMu.Unlock()
+	m.db.floor.mu.Unlock()
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -181,7 +183,7 @@ func (m *machine) reopen() {
 // crash is reopen with the files of the history as a kill leaves them.
 func (m *machine) crash() {
 	m.t.Helper()
-	live, saved := filepath.Join(m.o.Dir, EngineDir, history.Dir), filepath.Join(m.o.Dir, "saved")
+	live, saved := filepath.Join(m.o.Dir, store.EngineDir, history.Dir), filepath.Join(m.o.Dir, "saved")
 	testkit.Eventually(m.t, "a consistent copy of the history", func() error {
 		before := historyFiles(m.o.Dir)
 		err := errors.Join(os.RemoveAll(saved), os.CopyFS(saved, os.DirFS(live)))
@@ -204,7 +206,7 @@ func (m *machine) replace(skipped int) {
 	_, err := m.db.Replace(m.t.Context(), bytes.NewReader(m.fullBackup(m.applied)))
 	require.NoError(m.t, err)
 	m.loaded = m.applied
-	m.db.SetCounts(m.model.counts(m.applied))
+	m.db.store.SetCounts(m.model.counts(m.applied))
 }
 
 func (m *machine) reopenAfter(whileClosed func()) {
@@ -228,7 +230,7 @@ func (m *machine) reopenAfter(whileClosed func()) {
 
 func (m *machine) flatten() {
 	m.t.Helper()
-	if err := m.db.engine.Load().bdb.Flatten(1); err != nil {
+	if err := m.db.engine.Load().Badger().Flatten(1); err != nil {
 		m.t.Fatal(err)
 	}
 }
@@ -260,13 +262,13 @@ func (m *machine) check(index uint64) {
 // would never be deleted.
 func (m *machine) checkBlobs(index uint64) {
 	m.t.Helper()
-	if m.db.engine.Load().ranges.Load() != nil {
+	if m.db.engine.Load().HasRanges(0, math.MaxUint64) {
 		return // the sweeper has yet to delete some
 	}
 	var want []string
 	for _, c := range m.model.at(index) {
 		if len(c.Value) > maxInline && c.Index > m.loaded {
-			want = append(want, string(blobKey(c.Key, c.Index)))
+			want = append(want, fmt.Sprintf("%s@%d", c.Key, c.Index))
 		}
 	}
 	slices.Sort(want)

@@ -8,10 +8,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"github.com/neogan74/konsul/internal/failpoint"
-	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
@@ -30,7 +27,7 @@ func (db *DB) Snapshot(index uint64) (*SnapshotView, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &SnapshotView{v, db.CountsPending()}, nil
+	return &SnapshotView{v, db.store.CountsPending()}, nil
 }
 
 // Index returns the pinned index.
@@ -64,8 +61,8 @@ func (s *SnapshotView) WriteTo(ctx context.Context, w io.Writer, h snapshot.Head
 	case h.Since > h.Index:
 		return f, &FutureIndexError{Newest: h.Index}
 	case s.v.pinChanges(h.Since):
-		defer s.v.engine.unpin(h.Since)
-		write = s.v.writeNewVersions
+		defer s.v.engine.Unpin(h.Since)
+		write = s.v.disk.WriteSince
 	default:
 		h.Scope = keys.KVPrefix
 		write = s.v.writeFromHistory
@@ -81,64 +78,22 @@ func (s *SnapshotView) WriteTo(ctx context.Context, w io.Writer, h snapshot.Head
 }
 
 func (v *View) writeAll(ctx context.Context, _ uint64, out *snapshot.Writer) error {
-	return v.each(ctx, func(key, value []byte, version uint64) error {
+	return v.disk.Each(ctx, func(key, value []byte, version uint64) error {
 		return out.Write(snapshot.Record{Key: key, Value: value, Version: version})
 	})
 }
 
-// each reads the complete state, in key order, and then verifies the tables that it was read from.
-// The slices are valid during the call. It uses an iterator and not Badger's Stream, which logs
-// unreadable records and continues.
-func (v *View) each(ctx context.Context, fn func(key, value []byte, version uint64) error) error {
-	if v.engine == nil {
-		return ErrClosed
-	}
-	defer v.engine.throttle.Scanning()()
-	defer v.engine.guard.ReleaseAllPages()
-	n := 0
-	err := v.engine.scan(v.disk(), nil, func(item *badger.Item) error {
-		if n%scanCheckEvery == 0 {
-			if err := v.db.interrupted(ctx); err != nil {
-				return err
-			}
-		}
-		n++
-		return v.engine.withRecord(item, func(value []byte) error { return fn(item.Key(), value, item.Version()) })
-	})
-	if err != nil {
-		return err
-	}
-	return v.VerifyTables(ctx, nil)
-}
-
-// VerifyTables verifies the blocks of the engine's tables that can have stored keys with prefix. It
-// is called after a long scan: an iterator verifies a block when it enters it, and the block may
-// change on disk before the iterator leaves it. Without a prefix it takes about a second for each
-// GB of the engine. With one it reads only those blocks, and the indexes of all tables, which are
-// about 2 % of the engine. Tables of blobs are left out: a read copies a blob right after verifying
-// it, and many of them may be old versions.
+// VerifyTables finds damage that a long scan of a stored prefix may have missed; see
+// [store.Dir.VerifyTables].
 func (v *View) VerifyTables(ctx context.Context, prefix []byte) error {
-	return v.verify(func(dir string, key []byte) error {
-		if len(prefix) == 0 {
-			return badgerfiles.VerifyTablesExcept(ctx, dir, key, v.engine.blobTables())
-		}
-		return badgerfiles.VerifyTables(ctx, dir, key, true, prefix)
-	})
-}
-
-// verify runs a check of the engine's files, and marks the engine corrupt if it finds damage.
-func (v *View) verify(check func(dir string, key []byte) error) error {
 	if v.engine == nil {
 		return ErrClosed
 	}
-	if v.engine.dir == "" {
-		return nil
-	}
-	if err := v.engine.damageErr(); err != nil {
-		return err
-	}
-	return v.engine.guard.Report(check(v.engine.dir, v.db.opts.EncryptionKey))
+	return v.engine.VerifyTables(ctx, prefix)
 }
+
+// Unverified is [store.Store.Unverified]. A Digest that can wait should wait until it is 0.
+func (db *DB) Unverified() int64 { return db.store.Unverified() }
 
 // Digest is SHA-256 over the state at index: for each record, in key order,
 //
@@ -159,7 +114,7 @@ func (db *DB) Digest(ctx context.Context, index uint64) (sum [32]byte, records u
 	failpoint.Hit("digest.scan")
 	h := sha256.New()
 	var buf []byte
-	err = v.each(ctx, func(key, value []byte, version uint64) error {
+	err = v.disk.Each(ctx, func(key, value []byte, version uint64) error {
 		buf = binary.BigEndian.AppendUint32(buf[:0], uint32(len(key)))
 		buf = append(buf, key...)
 		buf = binary.BigEndian.AppendUint64(buf, version)

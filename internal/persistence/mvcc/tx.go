@@ -5,9 +5,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
 // Tx is one entry of an Update. One goroutine may use it, until the next At, or Commit.
@@ -129,7 +128,7 @@ func (u *Update) recordWrite(index uint64, c *cell) {
 		*count--
 	}
 	before := c.content
-	if needsBlob(c.key, c.next.size()) {
+	if store.NeedsBlob(c.key, c.next.size()) {
 		c.next.blob = index
 	}
 	c.setState(c.next, c.exists)
@@ -164,18 +163,18 @@ func (t *Tx) Scan(prefix []byte, fn func(key, value []byte) error) error {
 			return err
 		}
 		return fn(c.key, value)
-	}, func(item *badger.Item) error {
-		return t.u.engine.withRecord(item, func(v []byte) error { return fn(item.Key(), v) })
+	}, func(item store.Item) error {
+		return item.Record(func(v []byte) error { return fn(item.Key(), v) })
 	})
 }
 
 // ScanKeys is Scan without the values.
 func (t *Tx) ScanKeys(prefix []byte, fn func(key []byte) error) error {
-	return t.scan(prefix, func(c shownCell) error { return fn(c.key) }, func(item *badger.Item) error { return fn(item.Key()) })
+	return t.scan(prefix, func(c shownCell) error { return fn(c.key) }, func(item store.Item) error { return fn(item.Key()) })
 }
 
 // scan calls own for each key that this run wrote, and seen for each other one.
-func (t *Tx) scan(prefix []byte, own func(shownCell) error, seen func(*badger.Item) error) error {
+func (t *Tx) scan(prefix []byte, own func(shownCell) error, seen func(store.Item) error) error {
 	if t.u.err != nil {
 		return t.u.err
 	}
@@ -188,7 +187,7 @@ func (t *Tx) scan(prefix []byte, own func(shownCell) error, seen func(*badger.It
 		}
 		return own(c)
 	}
-	err := t.u.engine.scan(t.u.view, prefix, func(item *badger.Item) error {
+	err := t.u.disk.Walk(prefix, func(item store.Item) error {
 		key := item.Key()
 		for len(overlay) > 0 && bytes.Compare(overlay[0].key, key) < 0 {
 			if err := show(); err != nil {
@@ -209,7 +208,7 @@ func (t *Tx) scan(prefix []byte, own func(shownCell) error, seen func(*badger.It
 	return endScan(err)
 }
 
-// shownCell is a key whose state differs from the view's.
+// shownCell is a key whose state differs from the store's.
 type shownCell struct {
 	key []byte
 	content
@@ -217,7 +216,7 @@ type shownCell struct {
 }
 
 // changedInRun reports whether this entry or an earlier one of its run wrote the key of c, which
-// may be nil. The view then has an outdated record.
+// may be nil. The store then has an outdated record.
 func (t *Tx) changedInRun(c *cell) bool {
 	return c != nil && (c.written || c.tx == t.number)
 }

@@ -3,13 +3,11 @@ package mvcc
 import (
 	"bytes"
 	"cmp"
-	"fmt"
 	"slices"
 	"sort"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
 // prefixes are the prefixes that an entry has deleted, so that an entry of many such operations
@@ -110,49 +108,22 @@ func (t *Tx) DeleteRange(prefix []byte) error {
 	return nil
 }
 
-// keyRefs is a user's key, with its deadline and its session, which have stored keys of their own.
-type keyRefs struct {
-	stored   []byte
-	deadline int64
-	session  string
-}
-
-func refsOf(stored, value []byte) (keyRefs, error) {
-	kv, err := keys.DecodeKV(value)
-	if err != nil {
-		return keyRefs{}, fmt.Errorf("record %q: %w", stored, err)
-	}
-	return keyRefs{stored, kv.Deadline, kv.Session}, nil
-}
-
-// others returns the stored keys of the deadline and the session.
-func (refs keyRefs) others() (stored [][]byte) {
-	if refs.deadline != 0 {
-		stored = append(stored, keys.DueKey(refs.deadline, refs.stored))
-	}
-	if refs.session != "" {
-		key, _ := keys.UserKey(refs.stored)
-		stored = append(stored, keys.HeldKey(refs.session, key))
-	}
-	return stored
-}
-
-func (t *Tx) remove(list []keyRefs) {
+func (t *Tx) remove(list []keys.Refs) {
 	for _, refs := range list {
-		t.Delete(refs.stored)
-		for _, stored := range refs.others() {
+		t.Delete(refs.Stored)
+		for _, stored := range refs.Others() {
 			t.Delete(stored)
 		}
 	}
 }
 
 // writtenUnder lists the entry's own writes under a stored prefix.
-func (t *Tx) writtenUnder(prefix []byte) (own []keyRefs, err error) {
+func (t *Tx) writtenUnder(prefix []byte) (own []keys.Refs, err error) {
 	for _, c := range t.prefixes.set {
 		if c.tx != t.number || !c.exists || !bytes.HasPrefix(c.key, prefix) {
 			continue
 		}
-		refs, err := refsOf(c.key, c.next.value)
+		refs, err := keys.RefsOf(c.key, c.next.value)
 		if err != nil {
 			t.u.Fail(err)
 			return nil, err
@@ -164,44 +135,31 @@ func (t *Tx) writtenUnder(prefix []byte) (own []keyRefs, err error) {
 
 // listIfFew lists the keys under a stored prefix that existed before the entry and still exist, if
 // that takes little work; all reports whether the list is complete.
-func (t *Tx) listIfFew(prefix []byte) (few []keyRefs, all bool, err error) {
+func (t *Tx) listIfFew(prefix []byte) (few []keys.Refs, all bool, err error) {
 	defer func() {
 		if err != nil {
 			t.u.Fail(err)
 		}
 	}()
-	it := t.u.engine.iterate(t.u.view, badger.IteratorOptions{Prefix: prefix})
-	defer it.Close()
 	most := cmp.Or(t.u.db.opts.RangeAfter, defaultRangeAfter)
-	it.live.budget = most
-	steps, size := 0, int64(0)
-	for it.Seek(prefix); it.Valid(); it.Next() {
-		item := it.Item()
-		steps++
-		size += recordSize(item)
-		if steps > most || size > rangeAfterBytes {
-			return nil, false, nil
-		}
+	all, err = t.u.disk.WalkFew(prefix, most, rangeAfterBytes, func(item store.Item) error {
 		if t.changedInRun(t.u.cell(item.Key())) || t.hides(item.Key()) {
-			continue
+			return nil
 		}
-		err := t.u.engine.withRecord(item, func(value []byte) error {
-			refs, err := refsOf(item.KeyCopy(nil), value)
+		return item.Record(func(value []byte) error {
+			refs, err := keys.RefsOf(bytes.Clone(item.Key()), value)
 			few = append(few, refs)
 			return err
 		})
-		if err != nil {
-			return nil, false, err
-		}
-	}
-	if it.Err() != nil || it.live.spent {
-		return nil, false, it.Err()
+	})
+	if err != nil || !all {
+		return nil, false, err
 	}
 	for _, c := range t.earlier(prefix) {
 		if !c.found || c.tx == t.number || t.hides(c.key) {
 			continue
 		}
-		refs, err := refsOf(c.key, c.value)
+		refs, err := keys.RefsOf(c.key, c.value)
 		if err != nil {
 			return nil, false, err
 		}

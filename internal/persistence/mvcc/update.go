@@ -3,17 +3,14 @@ package mvcc
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
-	"github.com/dgraph-io/badger/v4"
-
-	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
 // Update applies a run of entries. Each entry reads the state at its index minus one: the engine's
@@ -25,7 +22,7 @@ import (
 type Update struct {
 	db     *DB
 	engine *engineDir
-	view   *badger.Txn
+	disk   store.Reader
 	first  uint64
 	tx     Tx
 	cells  map[string]*cell
@@ -38,6 +35,7 @@ type Update struct {
 	keys    int64
 	svcs    int64
 	bytes   int64
+	kept    int // bytes; see keptBytes
 	err     error
 	// label is the newest label, once an entry of the run has read it.
 	label *record.Label
@@ -49,7 +47,7 @@ type cell struct {
 	// content and found are those after the last finished entry, if known.
 	content
 	known, found bool
-	// written: an entry of this run wrote the key, so the view's value is old.
+	// written: an entry of this run wrote the key, so the store's value is old.
 	written bool
 	// tx is the number of the entry that last wrote the key. next and exists are its pending write,
 	// which a rollback discards.
@@ -87,15 +85,6 @@ func (w *write) inlineSize() int64 {
 	return w.size()
 }
 
-// logSize returns the most that w adds to the log of a memtable, in bytes.
-func (w *write) logSize() int64 {
-	size := w.size() + perWrite
-	if w.blob != 0 || w.before.blob != 0 {
-		size += 2 * (int64(len(w.key)) + perWrite) // the keys of the two blobs
-	}
-	return size
-}
-
 // maxReusedCells bounds the cells that a large Update leaves allocated for the next one.
 const maxReusedCells = 4096
 
@@ -113,15 +102,15 @@ func (db *DB) NewUpdate(first uint64) *Update {
 		return u
 	}
 	u.engine = eng
-	if err := eng.damageErr(); err != nil {
+	if err := eng.Damage(); err != nil {
 		u.Fail(err)
 	}
 	base := first - min(first, 1)
-	if floor := eng.floor.Load(); base < floor {
+	if floor := eng.Floor(); base < floor {
 		// Some versions that these entries read were dropped, so applying them would diverge.
 		u.Fail(fmt.Errorf("applying entry %d: %w", first, &CompactedError{Oldest: floor}))
 	}
-	u.view = eng.bdb.NewTransactionAt(base, false)
+	u.disk = eng.Read(base)
 	return u
 }
 
@@ -141,8 +130,8 @@ func (u *Update) reset() {
 	u.writes = u.writes[:0]
 	u.tx.prefixes.reset()
 	u.tx = Tx{u: u, touched: u.tx.touched[:0], prefixes: u.tx.prefixes}
-	u.engine, u.view, u.err = nil, nil, nil
-	u.keys, u.svcs, u.bytes = 0, 0, 0
+	u.engine, u.disk, u.err = nil, store.Reader{}, nil
+	u.keys, u.svcs, u.bytes, u.kept = 0, 0, 0, 0
 	u.ranges, u.rangeAt = nil, 0
 	u.label = nil
 }
@@ -167,7 +156,7 @@ func (u *Update) At(index uint64) *Tx {
 // The state does not depend on how entries are divided into runs.
 func (u *Update) Full() bool {
 	u.tx.finish()
-	return u.bytes >= writeBytes || u.rangeAt > 0
+	return u.bytes >= store.BatchBytes || u.rangeAt > 0
 }
 
 // Fail makes Commit write nothing and return err, unless there was an error before.
@@ -194,7 +183,7 @@ func (u *Update) newCell(key []byte) *cell {
 	return c
 }
 
-// load reads a cell, from the view if necessary. If it has just read the complete record it returns
+// load reads a cell, from the store if necessary. If it has just read the complete record it returns
 // it.
 func (u *Update) load(c *cell) (record []byte, err error) {
 	if c.known {
@@ -203,9 +192,9 @@ func (u *Update) load(c *cell) (record []byte, err error) {
 	if u.err != nil {
 		return nil, u.err
 	}
-	state, hit := u.engine.cache.get(c.key, u.view.ReadTs())
+	state, hit := u.engine.cache.get(c.key, u.disk.Index())
 	if !hit {
-		state, record, err = u.engine.fetch(u.view, c.key)
+		state, record, err = u.engine.fetch(&u.disk, c.key)
 	}
 	if err != nil {
 		u.Fail(err)
@@ -231,20 +220,17 @@ func (u *Update) CommitWith(last uint64, derive func([]history.Change) error) ([
 	if u.engine == nil {
 		return nil, u.err
 	}
-	defer u.engine.release()
-	defer u.engine.guard.Discard(u.view)
+	defer u.engine.Release()
+	defer u.disk.Close()
 	if last < u.tx.index {
 		u.Fail(fmt.Errorf("committing up to %d after entry %d", last, u.tx.index))
 	}
 	if u.err != nil {
 		return nil, fmt.Errorf("applying entries: %w", u.err)
 	}
-	if len(u.writes) > 0 {
-		u.engine.newestWrite.Store(max(u.engine.newestWrite.Load(), u.writes[len(u.writes)-1].index))
-		if err := u.write(); err != nil {
-			u.engine.cache.reset(last) // any part of the run may have been written
-			return nil, fmt.Errorf("committing entries up to %d: %w", last, err)
-		}
+	if err := u.engine.Write(storeWrites{u}); err != nil {
+		u.engine.cache.reset(last) // any part of the run may have been written
+		return nil, fmt.Errorf("committing entries up to %d: %w", last, err)
 	}
 	u.db.written.bytes.Add(u.bytes)
 	u.db.written.versions.Add(int64(len(u.writes)))
@@ -252,19 +238,12 @@ func (u *Update) CommitWith(last uint64, derive func([]history.Change) error) ([
 		w := &u.writes[i]
 		u.engine.hot.add(w.key, w.index, w.inlineSize())
 	}
-	u.engine.keys.Add(u.keys)
-	u.engine.services.Add(u.svcs)
 	if u.rangeAt > 0 {
 		u.engine.cache.reset(last) // the cache may have keys with the prefixes
 	} else {
 		u.engine.cache.commit(u.writes, u.first, last)
 	}
-	u.engine.gaps.wrote(u.writes, u.rangeAt, u.ranges)
-	if u.rangeAt > 0 {
-		// A sweeper that is awake may count the deleted keys before the run is published. The gaps
-		// must be up to date by then, or it misses the keys that the run wrote into them.
-		u.engine.addRanges(u.rangeAt, u.ranges)
-	}
+	u.engine.Finish(storeWrites{u}, store.Effects{Keys: u.keys, Services: u.svcs, Ranges: u.ranges, RangeAt: u.rangeAt})
 	changes := u.changes()
 	u.db.metrics.committed(begin, changes)
 	if err := derive(changes); err != nil {
@@ -274,7 +253,7 @@ func (u *Update) CommitWith(last uint64, derive func([]history.Change) error) ([
 	queueFull := u.db.history.Add(u.forHistory(), last)
 	u.db.Publish(last)
 	if u.rangeAt > 0 {
-		u.db.wakeSweeper()
+		u.db.store.WakeSweeper()
 	}
 	if queueFull {
 		_ = u.db.history.Wait(context.Background(), last) // after Close the next Update fails
@@ -282,72 +261,31 @@ func (u *Update) CommitWith(last uint64, derive func([]history.Change) error) ([
 	return changes, nil
 }
 
-const (
-	// writeBytes is how much is given to Badger at once, in bytes.
-	writeBytes = 8 << 20
-	// keptBytes bounds the values of large records that Commit returns, in bytes.
-	keptBytes = 16 << 20
-)
+// keptBytes bounds the values of large records that Commit returns, in bytes.
+const keptBytes = 16 << 20
 
-// write puts all writes into Badger.
-func (u *Update) write() error {
-	kept := 0
-	for writes := u.writes; len(writes) > 0; {
-		n, size := 0, int64(0)
-		for ; n < len(writes) && size < writeBytes; n++ {
-			size += writes[n].logSize()
-		}
-		if err := u.db.space.wait(u.db, u.engine, size); err != nil {
-			return err
-		}
-		if err := u.writeSome(writes[:n], &kept); err != nil {
-			return err
-		}
-		writes = writes[n:]
-	}
-	return nil
+// storeWrites is an Update as store.Writes.
+type storeWrites struct{ u *Update }
+
+// Len implements store.Writes.
+func (s storeWrites) Len() int { return len(s.u.writes) }
+
+// At implements store.Writes.
+func (s storeWrites) At(i int) store.Write {
+	w := &s.u.writes[i]
+	return store.Write{Index: w.index, Key: w.key, Size: w.content.size(), Deleted: w.del, OldBlob: w.before.blob}
 }
 
-// writeSome writes a part. Large records are completed here, and kept for watches while kept, their
-// total size, is within keptBytes.
-func (u *Update) writeSome(writes []write, kept *int) error {
-	batch := u.engine.bdb.NewManagedWriteBatch()
-	defer batch.Cancel()
-	entries := make([]badger.Entry, len(writes))
-	for i := range writes {
-		w, e := &writes[i], &entries[i]
-		if w.before.blob != 0 {
-			if err := batch.DeleteAt(blobKey(w.key, w.before.blob), w.index); err != nil {
-				return err
-			}
-		}
-		// Badger copies key and value into its log and memtable before Flush returns.
-		if w.del {
-			if err := batch.DeleteAt(w.key, w.index); err != nil {
-				return err
-			}
-			continue
-		}
-		value, err := u.complete(w.key, w.content)
-		if err != nil {
-			return err
-		}
-		if w.omitted > 0 && *kept+len(value) <= keptBytes {
-			*kept += len(value)
-			w.value, w.omitted = value, 0
-		}
-		e.Key, e.Value = w.key, value
-		if w.blob != 0 {
-			if err := batch.SetEntryAt(badger.NewEntry(blobKey(w.key, w.blob), value), w.index); err != nil {
-				return err
-			}
-			e = newStub(w.key, value)
-		}
-		if err := batch.SetEntryAt(e, w.index); err != nil {
-			return err
-		}
+// Record implements store.Writes. It completes a large record, and keeps it for watches if it is
+// within keptBytes.
+func (s storeWrites) Record(i int) ([]byte, error) {
+	w := &s.u.writes[i]
+	value, err := s.u.complete(w.key, w.content)
+	if err == nil && w.omitted > 0 && s.u.kept+len(value) <= keptBytes {
+		s.u.kept += len(value)
+		w.value, w.omitted = value, 0
 	}
-	return batch.Flush()
+	return value, err
 }
 
 func (u *Update) changes() []history.Change {
@@ -366,18 +304,6 @@ func (u *Update) changes() []history.Change {
 		changes = slices.Insert(changes, first, history.Change{Index: u.rangeAt, Key: keys.KVKey(prefix), Deleted: true, Prefix: true})
 	}
 	return changes
-}
-
-// get reads one key of a Badger view. The caller may keep the value.
-func (eng *engineDir) get(view *badger.Txn, key []byte) (badgerfiles.Item, bool, error) {
-	item, err := eng.read(view, key)
-	if errors.Is(err, badger.ErrKeyNotFound) {
-		return item, false, nil
-	}
-	if err != nil {
-		return item, false, fmt.Errorf("reading %q: %w", key, err)
-	}
-	return item, true, nil
 }
 
 func sortCells(cells []*cell) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -156,7 +157,7 @@ func TestScanStartsAndStops(t *testing.T) {
 		}
 	}
 	counts, err := view.CountAt()
-	if err != nil || counts != (Counts{3, 1}) {
+	if err != nil || counts != (store.Counts{Keys: 3, Services: 1}) {
 		t.Fatal(counts, err)
 	}
 }

@@ -84,7 +84,7 @@ func TestDamageWithinAPrefix(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer v.Close()
-	damageBlock(t, db.engine.Load().dir, []byte("kv:b/"))
+	damageBlock(t, db.engine.Load().path(), []byte("kv:b/"))
 	for _, prefix := range []string{"kv:a/", "kv:c/", "kv:none", "svc:"} {
 		if err := v.VerifyTables(t.Context(), []byte(prefix)); err != nil {
 			t.Fatalf("%s: %v", prefix, err)
@@ -115,7 +115,7 @@ func TestASnapshotFindsDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	damageBlock(t, db.engine.Load().dir, []byte("kv:01"))
+	damageBlock(t, db.engine.Load().path(), []byte("kv:01"))
 	if _, err := s.WriteTo(t.Context(), new(memFile), snapshot.Header{}); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("a snapshot of a damaged table: %v", err)
 	}

@@ -1,14 +1,12 @@
 package mvcc
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
 // View is the state at one index. It holds the floor and the engine's files until Close, so keep it
@@ -16,10 +14,9 @@ import (
 type View struct {
 	db     *DB
 	engine *engineDir
-	txn    *badger.Txn // nil until disk is called
 	index  uint64
-	// base is the index that is pinned and read in Badger. It is above index only in past.go.
-	base uint64
+	// disk reads the index that is pinned, the base. That is above index only in past.go.
+	disk store.Reader
 }
 
 // View opens the published state.
@@ -28,11 +25,11 @@ func (db *DB) View() (*View, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := eng.damageErr(); err != nil {
-		eng.release()
+	if err := eng.Damage(); err != nil {
+		eng.Release()
 		return nil, err
 	}
-	return db.newView(eng, eng.pin()), nil
+	return db.newView(eng, eng.Pin()), nil
 }
 
 // RecentViewAt is ViewAt for callers that need every record, such as snapshots. It reads only
@@ -42,27 +39,31 @@ func (db *DB) RecentViewAt(index uint64) (*View, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := eng.damageErr(); err != nil {
-		eng.release()
+	if err := eng.Damage(); err != nil {
+		eng.Release()
 		return nil, err
 	}
 	if err := eng.pinAt(index); err != nil {
-		eng.release()
+		eng.Release()
 		return nil, err
 	}
 	return db.newView(eng, index), nil
 }
 
-func (db *DB) newView(eng *engineDir, index uint64) *View {
-	return &View{db: db, engine: eng, index: index, base: index}
+// pinAt is PinAt with the reason as an error.
+func (eng *engineDir) pinAt(index uint64) error {
+	nearest, pinned := eng.PinAt(index)
+	switch {
+	case pinned:
+		return nil
+	case index < nearest:
+		return &CompactedError{Oldest: nearest}
+	}
+	return &FutureIndexError{Newest: nearest}
 }
 
-// disk returns the view's transaction in Badger.
-func (v *View) disk() *badger.Txn {
-	if v.txn == nil {
-		v.txn = v.engine.bdb.NewTransactionAt(v.base, false)
-	}
-	return v.txn
+func (db *DB) newView(eng *engineDir, index uint64) *View {
+	return &View{db: db, engine: eng, index: index, disk: eng.Read(index)}
 }
 
 // Index returns the index whose state this is.
@@ -73,11 +74,9 @@ func (v *View) Close() {
 	if v.engine == nil {
 		return
 	}
-	if v.txn != nil {
-		v.engine.guard.Discard(v.txn)
-	}
-	v.engine.unpin(v.base)
-	v.engine.release()
+	v.disk.Close()
+	v.engine.Unpin(v.disk.Index())
+	v.engine.Release()
 	v.engine = nil
 }
 
@@ -96,11 +95,11 @@ func (v *View) Get(storedKey []byte) (value []byte, found bool, err error) {
 
 // read returns the state and the complete record of a stored key, from the cache if possible.
 func (v *View) read(key []byte) (state cached, record []byte, err error) {
-	state, hit := v.engine.cache.get(key, v.base)
-	if hit && state.omitted == 0 && v.engine.damageErr() == nil {
+	state, hit := v.engine.cache.get(key, v.disk.Index())
+	if hit && state.omitted == 0 && v.engine.Damage() == nil {
 		return state, state.value, nil
 	}
-	return v.engine.fetch(v.disk(), key)
+	return v.engine.fetch(&v.disk, key)
 }
 
 // KV reads a user's key; ErrKeyNotFound if it is absent. The bytes of the value are shared, so the
@@ -150,47 +149,7 @@ func (v *View) scan(prefix, start []byte, values bool, fn scanFunc) (err error) 
 	if v.isPast() {
 		return endScan(v.scanPast(prefix, start, values, fn))
 	}
-	return endScan(v.scanBase(prefix, start, values, fn))
-}
-
-// scanBase scans Badger.
-func (v *View) scanBase(prefix, start []byte, values bool, fn scanFunc) (err error) {
-	prefetch := v.db.opts.Badger.PrefetchSize
-	it := v.engine.iterate(v.disk(), badger.IteratorOptions{Prefix: prefix, PrefetchValues: values && prefetch > 0, PrefetchSize: prefetch})
-	defer it.Close()
-	if bytes.Compare(start, prefix) < 0 {
-		start = prefix
-	}
-	for it.Seek(start); it.Valid(); it.Next() {
-		item := it.Item()
-		switch {
-		case v.db.closed.Load():
-			err = ErrClosed
-		case values:
-			err = v.engine.withRecord(item, func(record []byte) error { return fn(item.Key(), record, item.Version()) })
-		default:
-			err = fn(item.Key(), nil, item.Version())
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return it.Err()
-}
-
-// scanCheckEvery is how many keys a scan reads between two checks whether to end early.
-const scanCheckEvery = 256
-
-// scan walks a Badger view, without the cache.
-func (eng *engineDir) scan(view *badger.Txn, prefix []byte, fn func(*badger.Item) error) error {
-	it := eng.iterate(view, badger.IteratorOptions{Prefix: prefix})
-	defer it.Close()
-	for it.Rewind(); it.Valid(); it.Next() {
-		if err := fn(it.Item()); err != nil {
-			return err
-		}
-	}
-	return it.Err()
+	return endScan(v.disk.Scan(prefix, start, values, fn))
 }
 
 func endScan(err error) error {
@@ -205,11 +164,7 @@ func (v *View) VersionOf(storedKey []byte) (uint64, error) {
 	if v.engine == nil {
 		return 0, ErrClosed
 	}
-	item, err := v.engine.guard.Get(v.disk(), storedKey)
-	if err != nil {
-		return 0, fmt.Errorf("reading the version of %q: %w", storedKey, err)
-	}
-	return item.Version, nil
+	return v.disk.VersionOf(storedKey)
 }
 
 // Deletions calls fn for each range in which users' keys were deleted, also before the history.
@@ -237,4 +192,21 @@ func (v *View) Backups() (*record.Backups, error) {
 	rec := new(record.Backups)
 	_, err := keys.Read(v, keys.BackupsKey(), rec)
 	return rec, err
+}
+
+// Counts returns the counts at the published index. Commit maintains them. They are exact if
+// every start applies the log again from the index of the counts given to SetCounts. Keys that
+// a range tombstone hides count until the sweeper has subtracted them, after a second for some
+// millions.
+func (db *DB) Counts() store.Counts { return db.engine.Load().Counts() }
+
+// CountAt counts by reading, for a start without a snapshot that has the counts.
+func (v *View) CountAt() (store.Counts, error) {
+	var c store.Counts
+	err := v.ScanKeys([]byte(keys.KVPrefix), nil, func([]byte) error { c.Keys++; return nil })
+	if err != nil {
+		return store.Counts{}, err
+	}
+	err = v.ScanKeys([]byte(keys.ServicePrefix), nil, func([]byte) error { c.Services++; return nil })
+	return c, err
 }

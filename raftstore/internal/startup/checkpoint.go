@@ -10,7 +10,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/disk/statefile"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
 const (
@@ -62,8 +62,8 @@ func (c *Checkpoint) usable(durable, first, last uint64, termOf func(uint64) uin
 	return c.Index <= durable && first <= c.Index && c.Index <= last && termOf(c.Index) == c.Term
 }
 
-func (c *Checkpoint) counts() mvcc.Counts {
-	return mvcc.Counts{Keys: c.Keys, Services: c.Services}
+func (c *Checkpoint) counts() store.Counts {
+	return store.Counts{Keys: c.Keys, Services: c.Services}
 }
 
 // dropCheckpoint removes the checkpoint. Durable on return.

@@ -16,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/raftlog"
@@ -29,7 +30,7 @@ type Options struct {
 	SyncWrites          bool
 	SegmentSize         int // 0 = by the size of the disk
 	SnapshotRetention   int
-	Badger              mvcc.BadgerOptions
+	Badger              store.BadgerOptions
 	History             mvcc.History
 	MaintenanceInterval time.Duration
 	Encryption          *encryption.Keys
@@ -196,7 +197,7 @@ func openKeys(o Options) (*encryption.Directory, error) {
 
 // isFresh reports whether dir has neither log nor snapshots nor engine yet.
 func isFresh(dir string) (bool, error) {
-	for _, name := range []string{datadir.LogName, datadir.SnapshotName, mvcc.EngineDir} {
+	for _, name := range []string{datadir.LogName, datadir.SnapshotName, store.EngineDir} {
 		switch _, err := os.Lstat(filepath.Join(dir, name)); {
 		case err == nil:
 			return false, nil

@@ -12,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore/datadir"
@@ -152,7 +153,7 @@ func (d *decision) trustEngine(out *Origin, found snapshots, cp *Checkpoint) (bo
 	case hasCheckpoint && cp.Index >= found.intactIndex() && Linked(d.first, found.intactIndex()):
 		out.Base = cp.meta()
 		out.clusterID = cp.ClusterID
-		d.db.SetCounts(cp.counts())
+		d.db.Store().SetCounts(cp.counts())
 	case found.meta == nil || found.intactIndex() > durable || logEndsBeforeCorrupt:
 		// A snapshot on disk does not prove that the engine has its state: raft stores a
 		// received one before it is restored. Only the engine's record counts.
@@ -160,7 +161,7 @@ func (d *decision) trustEngine(out *Origin, found snapshots, cp *Checkpoint) (bo
 	default:
 		out.Base = found.meta
 		out.clusterID = found.header.ClusterID
-		d.db.SetCounts(mvcc.Counts{Keys: found.header.Keys, Services: found.header.Services})
+		d.db.Store().SetCounts(store.Counts{Keys: found.header.Keys, Services: found.header.Services})
 	}
 	if d.last > 0 && d.first > out.Base.Index+1 {
 		return false, nil // the log does not continue from there
@@ -256,7 +257,7 @@ func (d *decision) reset(db *mvcc.DB, why string, snapIndex uint64) (*mvcc.DB, e
 		}
 	}
 	failpoint.Hit("engine.before-reset")
-	if err := mvcc.Reset(d.DataDir); err != nil {
+	if err := store.Reset(d.DataDir); err != nil {
 		return nil, fmt.Errorf("making a new engine: %w", err)
 	}
 	failpoint.Hit("engine.after-reset")

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
@@ -19,7 +19,7 @@ func created(t *testing.T) Options {
 	t.Helper()
 	o := Options{
 		DataDir: filepath.Join(t.TempDir(), "data"), NodeID: "n1", SyncWrites: true, SegmentSize: MinSegmentSize, SnapshotRetention: 1,
-		Badger: mvcc.BadgerOptions{MemTableSize: 8 << 20}, Logger: hclog.NewNullLogger(), Fatal: func(err error) { t.Error(err) },
+		Badger: store.BadgerOptions{MemTableSize: 8 << 20}, Logger: hclog.NewNullLogger(), Fatal: func(err error) { t.Error(err) },
 	}
 	if err := datadir.Make(o.DataDir); err != nil {
 		t.Fatal(err)

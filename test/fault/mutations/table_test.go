@@ -37,8 +37,8 @@ var mutations = []mutation{
 		message: `lost \S+, acknowledged at index \d+|log entry \d+ differs from that of node`,
 	},
 	{
-		name: "no fsync of the engine", file: "internal/persistence/mvcc/durable.go",
-		old: "eng.logs.Sync(ctx)", new: "ctx.Err()",
+		name: "no fsync of the engine", file: "internal/persistence/store/durable.go",
+		old: "d.logs.Sync(ctx)", new: "ctx.Err()",
 		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestPowerCut",
 		message: `engine is corrupt: .* that were durable.*`,
 	},
@@ -126,7 +126,7 @@ var mutations = []mutation{
 		faults: "snapshot", message: `(a read|a list of changes) differs from the model.*|of a rewrite is wrong.*`,
 	},
 	{
-		name: "a history that no checkpoint syncs", file: "internal/persistence/mvcc/durable.go",
+		name: "a history that no checkpoint syncs", file: "internal/persistence/mvcc/db.go",
 		old: "db.history.Sync(ctx, index)", new: "db.history.Wait(ctx, index)",
 		faults: "crash-all,snapshot", message: `has lost the history of index \d+|must reach back to index \d+`,
 	},
@@ -184,7 +184,7 @@ var mutations = []mutation{
 		message: `\S+ was applied twice.*`,
 	},
 	{
-		name: "large versions under one key", file: "internal/persistence/mvcc/blobs.go",
+		name: "large versions under one key", file: "internal/persistence/store/blobs.go",
 		old: "return size > maxInline &&", new: "return size > keys.MaxRecordLen &&",
 		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestALargeHotRecordIsNotRefused",
 		message: `the delay of the floor was cut`,
@@ -196,8 +196,8 @@ var mutations = []mutation{
 		message: `the cache differs from the engine`,
 	},
 	{
-		name: "the sweeper leaves blobs", file: "internal/persistence/mvcc/sweep.go",
-		old: "s.delete(blobKey(refs.stored, item.Version()))", new: "_ = item",
+		name: "the sweeper leaves blobs", file: "internal/persistence/store/sweep.go",
+		old: "s.delete(blobKey(refs.Stored, item.Version()))", new: "_ = item",
 		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestEngineBehavesLikeAMap",
 		message: `the blobs at \d+ are not those of the large records`,
 	},

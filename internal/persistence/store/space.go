@@ -1,9 +1,7 @@
-package mvcc
+package store
 
 import (
-	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,7 +15,7 @@ import (
 // only if the logs that it can reach are allocated; otherwise it waits for space.
 type space struct {
 	mu     sync.Mutex
-	engine *engineDir
+	dir    *Dir
 	budget int64 // bytes that may be written before the next check of the disk
 	// short is why wait blocks; nil if it does not.
 	short atomic.Pointer[error]
@@ -27,8 +25,8 @@ type space struct {
 
 // Waits returns why applying waits: ErrNoSpace, or another error of the disk; nil if it does not. A
 // node should not accept proposals meanwhile: they would wait too.
-func (db *DB) Waits() error {
-	if why := db.space.short.Load(); why != nil {
+func (s *Store) Waits() error {
+	if why := s.space.short.Load(); why != nil {
 		return *why
 	}
 	return nil
@@ -36,7 +34,7 @@ func (db *DB) Waits() error {
 
 // StopWaiting makes writes fail with ErrClosed where they would wait for the disk. A node that
 // stops calls it, because Raft waits for the entry that is being applied.
-func (db *DB) StopWaiting() { db.space.stopped.Store(true) }
+func (s *Store) StopWaiting() { s.space.stopped.Store(true) }
 
 const (
 	// perWrite is the most that Badger adds to a write, in bytes: skip list node, log header,
@@ -106,39 +104,35 @@ func checkSpaceToOpen(dir string, o BadgerOptions) error {
 	return nil
 }
 
-// ErrSuperseded ends work on an engine that a snapshot has replaced: its files cannot be removed
-// before, and the new one may need their space.
-var ErrSuperseded = errors.New("a snapshot replaced the engine during the operation")
-
 // wait blocks until n more bytes may be written: an entry of the Raft log cannot be refused, but it
 // can wait.
-func (s *space) wait(db *DB, eng *engineDir, n int64) error {
+func (s *space) wait(d *Dir, n int64) error {
 	for {
-		err := eng.admitWrite(n)
+		err := d.admitWrite(n)
 		if err == nil {
-			return s.waitForDisk(db, eng, n)
+			return s.waitForDisk(d, n)
 		}
 		s.waited(err)
-		if err := s.pause(db, eng, err); err != nil {
+		if err := s.pause(d, err); err != nil {
 			return err
 		}
 	}
 }
 
 // waitForDisk blocks until there is disk space for n more bytes.
-func (s *space) waitForDisk(db *DB, eng *engineDir, n int64) error {
-	if eng.dir == "" {
+func (s *space) waitForDisk(d *Dir, n int64) error {
+	if d.path == "" {
 		return nil
 	}
 	for {
 		s.mu.Lock()
-		if s.engine == eng && s.budget >= n {
+		if s.dir == d && s.budget >= n {
 			s.budget -= n
 			s.waited(nil)
 			s.mu.Unlock()
 			return nil
 		}
-		err := s.refill(eng, db.opts.Badger, n)
+		err := s.refill(d, n)
 		warn := err != nil && s.short.Load() == nil
 		s.waited(err)
 		s.mu.Unlock()
@@ -146,9 +140,9 @@ func (s *space) waitForDisk(db *DB, eng *engineDir, n int64) error {
 			continue
 		}
 		if warn {
-			db.log.Error("applying entries is blocked by the disk", "error", err)
+			d.store.log.Error("applying entries is blocked by the disk", "error", err)
 		}
-		if err := s.pause(db, eng, err); err != nil {
+		if err := s.pause(d, err); err != nil {
 			return err
 		}
 	}
@@ -156,12 +150,12 @@ func (s *space) waitForDisk(db *DB, eng *engineDir, n int64) error {
 
 // pause sleeps between two checks of a batch that waits because of cause. It returns an error if
 // the batch must give up.
-func (s *space) pause(db *DB, eng *engineDir, cause error) error {
+func (s *space) pause(d *Dir, cause error) error {
 	time.Sleep(spacePoll)
-	if s.stopped.Load() || db.closed.Load() {
+	if s.stopped.Load() || d.store.closed.Load() {
 		return fmt.Errorf("%w: %w", ErrClosed, cause)
 	}
-	if eng.superseded.Load() {
+	if d.superseded.Load() {
 		s.waited(nil) // a wait on the new engine sets it again
 		return fmt.Errorf("%w: %w", ErrSuperseded, cause)
 	}
@@ -179,122 +173,87 @@ func (s *space) waited(err error) {
 
 // reserve calls refill in advance, for the janitor and at the start. It ignores errors, which wait
 // reports later.
-func (s *space) reserve(eng *engineDir, o BadgerOptions) {
-	if eng.dir == "" {
+func (s *space) reserve(d *Dir) {
+	if d.path == "" {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_ = s.refill(eng, o, 0)
+	_ = s.refill(d, 0)
 }
 
 // low reports whether refill has something to do: the budget is low, or the free space has fallen
 // below the minimum since the last refill.
-func (s *space) low(eng *engineDir, o BadgerOptions) bool {
+func (s *space) low(d *Dir) bool {
+	o := d.store.opts.Badger
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.engine != eng || s.budget < o.MemTableSize*3/4 {
+	if s.dir != d || s.budget < o.MemTableSize*3/4 {
 		return true
 	}
-	free, err := freeBytes(eng.dir)
+	free, err := freeBytes(d.path)
 	return err != nil || free < o.spaceFloor(compactionMemtables*o.MemTableSize)
 }
 
 // refill allocates the logs and sets a new budget: the log after the active one is allocated, and
 // must be full before another is needed. n is the size of a batch larger than the usual budget.
-func (s *space) refill(eng *engineDir, o BadgerOptions, n int64) error {
+func (s *space) refill(d *Dir, n int64) error {
+	o := d.store.opts.Badger
 	s.budget = 0
-	free, err := freeBytes(eng.dir)
+	free, err := freeBytes(d.path)
 	if err != nil {
 		return err
 	}
-	used, err := badgerfiles.UsageOf(eng.dir)
+	used, err := badgerfiles.UsageOf(d.path)
 	if err != nil {
 		return err
 	}
 	if free < o.spaceFloor(used.SST)+n {
-		return fmt.Errorf("%w: %s has %d bytes left", ErrNoSpace, eng.dir, free)
+		return fmt.Errorf("%w: %s has %d bytes left", ErrNoSpace, d.path, free)
 	}
 	ahead := 1 + int(n/o.MemTableSize)
-	if err := badgerfiles.AllocateLogs(eng.dir, ahead, logBytes(o)); err != nil {
+	if err := badgerfiles.AllocateLogs(d.path, ahead, logBytes(o)); err != nil {
 		if IsNoSpace(err) {
 			err = fmt.Errorf("%w: %w", ErrNoSpace, err)
 		}
-		return ioerr.Explain(fmt.Errorf("allocating the engine's log in %s: %w", eng.dir, err))
+		return ioerr.Explain(fmt.Errorf("allocating the engine's log in %s: %w", d.path, err))
 	}
-	s.engine, s.budget = eng, max(o.MemTableSize, n)
+	s.dir, s.budget = d, max(o.MemTableSize, n)
 	return nil
 }
 
-// classifyOpen translates an error that Badger returned when it was opened.
-func classifyOpen(dir string, err error) error {
-	switch {
-	case ioerr.Fixable(err):
-		return ioerr.Explain(fmt.Errorf("%s: %w", dir, err))
-	case strings.Contains(err.Error(), "Cannot acquire directory lock"):
-		return fmt.Errorf("%w on %q: another instance of Konsul is running on this data directory: %w", ErrLocked, dir, err)
-	}
-	return fmt.Errorf("%w: %s: %w", ErrCorrupt, dir, err)
-}
-
-// Usage is the disk usage of the engine's files.
-type Usage struct {
-	badgerfiles.Usage
-	// History is the size of the change logs.
-	History int64
-}
-
-// Total returns the size of all files.
-func (u Usage) Total() int64 { return u.Usage.Total() + u.History }
-
-// Usage adds up the files; all zero in memory.
-func (db *DB) Usage() (Usage, error) {
-	eng, err := db.acquire()
-	if err != nil {
-		return Usage{}, err
-	}
-	defer eng.release()
-	return db.usage(eng)
-}
-
-func (db *DB) usage(eng *engineDir) (u Usage, err error) {
-	if eng.dir == "" {
-		return u, nil
-	}
-	u.History = db.history.Size()
-	u.Usage, err = badgerfiles.UsageOf(eng.dir)
-	return u, err
-}
+// Usage adds up the files. The Dir must not be in memory.
+func (d *Dir) Usage() (badgerfiles.Usage, error) { return badgerfiles.UsageOf(d.path) }
 
 // DataBytes returns the uncompressed size of the tables, including old versions; 0 after Close.
-func (db *DB) DataBytes() int64 {
-	eng, err := db.acquire()
+func (s *Store) DataBytes() int64 {
+	d, err := s.acquire()
 	if err != nil {
 		return 0
 	}
-	defer eng.release()
-	bytes, _ := eng.stored()
+	defer d.Release()
+	bytes, _ := d.stored()
 	return bytes
 }
 
-// temporaryBytes returns the size of the table files that are not part of the engine: the output of
+// TemporaryBytes returns the size of the table files that are not part of the engine: the output of
 // running compactions, and replaced tables that a reader still uses. It is 0 if that is unknown.
-func (db *DB) temporaryBytes() int64 {
-	eng, err := db.acquire()
+func (s *Store) TemporaryBytes() int64 {
+	d, err := s.acquire()
 	if err != nil {
 		return 0
 	}
-	defer eng.release()
-	files, err := badgerfiles.UsageOf(eng.dir)
+	defer d.Release()
+	files, err := badgerfiles.UsageOf(d.path)
 	if err != nil {
 		return 0
 	}
-	return max(files.SST-eng.tableBytes(), 0)
+	return max(files.SST-d.tableBytes(), 0)
 }
 
 // tableBytes returns the size on disk of the tables that are part of the engine.
-func (eng *engineDir) tableBytes() (size int64) {
-	for _, level := range eng.bdb.Levels() {
+func (d *Dir) tableBytes() (size int64) {
+	for _, level := range d.bdb.Levels() {
 		size += level.Size
 	}
 	return size

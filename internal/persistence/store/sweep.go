@@ -1,4 +1,4 @@
-package mvcc
+package store
 
 import (
 	"cmp"
@@ -30,61 +30,63 @@ const (
 	sweepRetryPause = time.Second
 )
 
-func (db *DB) wakeSweeper() {
+// WakeSweeper makes the sweeper look for new range tombstones. It does not wait.
+func (s *Store) WakeSweeper() {
 	select {
-	case db.sweep <- struct{}{}:
+	case s.sweep <- struct{}{}:
 	default:
 	}
 }
 
 // sweeper sweeps range tombstones until Close.
-func (db *DB) sweeper() {
-	db.wakeSweeper() // for those in state.json
+func (s *Store) sweeper() {
+	s.WakeSweeper() // for those in state.json
 	for {
 		select {
-		case <-db.closing.Done():
+		case <-s.closing.Done():
 			return
-		case <-db.sweep:
+		case <-s.sweep:
 		}
 		failpoint.Hit("sweep.before-start")
-		err := db.sweepAll()
-		if err == nil || db.closed.Load() || errors.Is(err, ErrSuperseded) {
+		err := s.Sweep()
+		if err == nil || s.closed.Load() || errors.Is(err, ErrSuperseded) {
 			continue
 		}
-		db.log.Warn("sweeping keys deleted by prefix failed; retrying", "error", err)
+		s.log.Warn("sweeping keys deleted by prefix failed; retrying", "error", err)
 		select {
-		case <-db.closing.Done():
+		case <-s.closing.Done():
 			return
 		case <-time.After(sweepRetryPause):
-			db.wakeSweeper()
+			s.WakeSweeper()
 		}
 	}
 }
 
-func (db *DB) sweepAll() error {
-	eng, err := db.acquire()
+// Sweep sweeps all range tombstones. Only the sweeper calls it, unless Options.NoSweeper is set.
+func (s *Store) Sweep() error {
+	d, err := s.acquire()
 	if err != nil {
 		return err
 	}
-	defer eng.release()
+	defer d.Release()
 	for {
-		ranges := eng.ranges.Load()
+		ranges := d.ranges.Load()
 		if ranges == nil {
 			return nil
 		}
 		if i := slices.IndexFunc(ranges.list, func(x rangeTombstone) bool { return x.uncounted }); i >= 0 {
-			if err := db.countHidden(eng, ranges.list[i]); err != nil {
+			if err := d.countHidden(ranges.list[i]); err != nil {
 				return err
 			}
 			continue
 		}
 		oldest := slices.MinFunc(ranges.list, func(a, b rangeTombstone) int { return cmp.Compare(a.Index, b.Index) })
 		if !oldest.swept {
-			if err := db.sweepRange(eng, oldest); err != nil {
+			if err := d.sweepRange(oldest); err != nil {
 				return err
 			}
 		}
-		if err := eng.endRange(oldest); err != nil {
+		if err := d.endRange(oldest); err != nil {
 			return err
 		}
 	}
@@ -92,33 +94,33 @@ func (db *DB) sweepAll() error {
 
 // sweepRange writes the tombstones for one range tombstone. While there are other writes it pauses
 // after each step for as long as the step took.
-func (db *DB) sweepRange(eng *engineDir, c rangeTombstone) error {
+func (d *Dir) sweepRange(c rangeTombstone) error {
 	begin := time.Now()
 	s := sweepStep{of: c, from: keys.KVKey(c.Prefix)}
 	for count := 0; s.from != nil; {
-		if db.closed.Load() {
+		if d.store.closed.Load() {
 			return ErrClosed
 		}
-		if eng.superseded.Load() {
+		if d.superseded.Load() {
 			return ErrSuperseded
 		}
 		step := time.Now()
-		if err := s.read(eng); err != nil {
+		if err := s.read(d); err != nil {
 			return err
 		}
-		if err := db.writeTombstones(eng, &s); err != nil {
+		if err := d.writeTombstones(&s); err != nil {
 			return err
 		}
 		failpoint.Hit("sweep.after-step")
 		count += s.alive
 		if s.from == nil {
-			db.log.Debug("swept keys deleted by prefix", "index", c.Index, "keys", count, "took", time.Since(begin))
+			d.store.log.Debug("swept keys deleted by prefix", "index", c.Index, "keys", count, "took", time.Since(begin))
 			break
 		}
-		if eng.throttle.Writing() {
+		if d.throttle.Writing() {
 			select {
 			case <-time.After(time.Since(step)):
-			case <-db.closing.Done():
+			case <-d.store.closing.Done():
 			}
 		}
 	}
@@ -140,11 +142,11 @@ type sweepStep struct {
 // read finds the keys for the next tombstones. It reads the state before the entry, even for a key
 // that has its tombstone already: the tombstones of its blob, its deadline and its session's hold
 // may be missing after a crash.
-func (s *sweepStep) read(eng *engineDir) error {
-	view := eng.bdb.NewTransactionAt(s.of.Index, false)
-	defer eng.guard.Discard(view)
-	ranges := eng.ranges.Load()
-	it := eng.iterate(view, badger.IteratorOptions{Prefix: keys.KVKey(s.of.Prefix), AllVersions: true})
+func (s *sweepStep) read(d *Dir) error {
+	view := d.bdb.NewTransactionAt(s.of.Index, false)
+	defer d.guard.Discard(view)
+	ranges := d.ranges.Load()
+	it := d.iterate(view, badger.IteratorOptions{Prefix: keys.KVKey(s.of.Prefix), AllVersions: true})
 	defer it.Close()
 	s.dead = s.dead[:0]
 	s.bytes = 0
@@ -166,7 +168,7 @@ func (s *sweepStep) read(eng *engineDir) error {
 		if !it.isAt(key) || it.Item().IsDeletedOrExpired() || ranges.hides(key, it.Item().Version(), s.of.Index-1) {
 			continue
 		}
-		if err := s.add(eng, view, it.Item(), rewritten); err != nil {
+		if err := s.add(d, view, it.Item(), rewritten); err != nil {
 			return err
 		}
 	}
@@ -176,10 +178,10 @@ func (s *sweepStep) read(eng *engineDir) error {
 
 // add adds the tombstones of a key that the entry deleted. rewritten means that the entry then
 // wrote a new record of it.
-func (s *sweepStep) add(eng *engineDir, view *badger.Txn, item *badger.Item, rewritten bool) error {
-	var refs keyRefs
-	err := eng.withRecord(item, func(value []byte) (err error) {
-		refs, err = refsOf(item.KeyCopy(nil), value)
+func (s *sweepStep) add(d *Dir, view *badger.Txn, item *badger.Item, rewritten bool) error {
+	var refs keys.Refs
+	err := d.withRecord(item, func(value []byte) (err error) {
+		refs, err = keys.RefsOf(item.KeyCopy(nil), value)
 		return err
 	})
 	if err != nil {
@@ -187,13 +189,13 @@ func (s *sweepStep) add(eng *engineDir, view *badger.Txn, item *badger.Item, rew
 	}
 	s.alive++
 	if !rewritten {
-		s.delete(refs.stored)
+		s.delete(refs.Stored)
 	}
 	if isStub(item) {
-		s.delete(blobKey(refs.stored, item.Version()))
+		s.delete(blobKey(refs.Stored, item.Version()))
 	}
-	for _, stored := range refs.others() {
-		version, exists, err := eng.newestVersion(view, stored)
+	for _, stored := range refs.Others() {
+		version, exists, err := d.newestVersion(view, stored)
 		if err != nil {
 			return err
 		}
@@ -210,8 +212,8 @@ func (s *sweepStep) add(eng *engineDir, view *badger.Txn, item *badger.Item, rew
 
 // newestVersion returns the newest version of a key, and whether it is a record; 0 if there is
 // none.
-func (eng *engineDir) newestVersion(view *badger.Txn, key []byte) (version uint64, exists bool, err error) {
-	it := eng.iterateKey(view, key, badger.IteratorOptions{AllVersions: true})
+func (d *Dir) newestVersion(view *badger.Txn, key []byte) (version uint64, exists bool, err error) {
+	it := d.iterateKey(view, key, badger.IteratorOptions{AllVersions: true})
 	defer it.Close()
 	it.Rewind()
 	if it.Valid() {
@@ -225,43 +227,30 @@ func (s *sweepStep) delete(stored []byte) {
 	s.bytes += int64(len(stored))
 }
 
-func (db *DB) writeTombstones(eng *engineDir, s *sweepStep) error {
+func (d *Dir) writeTombstones(s *sweepStep) error {
 	if len(s.dead) > 0 {
-		if err := db.awaitRelease(eng); err != nil {
+		if err := d.awaitRelease(); err != nil {
 			return err
 		}
-		if err := db.space.waitForDisk(db, eng, s.bytes+int64(len(s.dead))*perWrite); err != nil {
+		if err := d.store.space.waitForDisk(d, s.bytes+int64(len(s.dead))*perWrite); err != nil {
 			return err
 		}
-		if err := eng.writeDeletions(s.dead, s.of.Index); err != nil {
+		if err := d.writeDeletions(s.dead, s.of.Index); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (eng *engineDir) writeDeletions(keys [][]byte, index uint64) error {
-	eng.tombstoneMu.Lock()
-	defer eng.tombstoneMu.Unlock()
-	batch := eng.bdb.NewManagedWriteBatch()
-	defer batch.Cancel()
-	for _, key := range keys {
-		if err := batch.DeleteAt(key, index); err != nil {
-			return err
-		}
-	}
-	return batch.Flush()
-}
-
 // countHidden subtracts the keys that a range tombstone hides from Counts. It runs before the
 // sweep, which takes many times as long.
-func (db *DB) countHidden(eng *engineDir, x rangeTombstone) error {
-	view := eng.bdb.NewTransactionAt(x.Index-1, false)
-	defer eng.guard.Discard(view)
+func (d *Dir) countHidden(x rangeTombstone) error {
+	before := d.Read(x.Index - 1)
+	defer before.Close()
 	count := int64(0)
-	err := eng.scan(view, keys.KVKey(x.Prefix), func(*badger.Item) error {
+	err := before.Walk(keys.KVKey(x.Prefix), func(Item) error {
 		count++
-		if count%scanCheckEvery == 0 && db.closed.Load() {
+		if count%scanCheckEvery == 0 && d.store.closed.Load() {
 			return ErrClosed
 		}
 		return nil
@@ -269,11 +258,11 @@ func (db *DB) countHidden(eng *engineDir, x rangeTombstone) error {
 	if err != nil {
 		return err
 	}
-	eng.changeRanges(func(list []rangeTombstone) []rangeTombstone {
+	d.changeRanges(func(list []rangeTombstone) []rangeTombstone {
 		for i := range list {
 			if list[i].id == x.id && list[i].uncounted {
 				list[i].uncounted = false
-				eng.keys.Add(-count)
+				d.keys.Add(-count)
 			}
 		}
 		return list
@@ -285,39 +274,39 @@ func (db *DB) countHidden(eng *engineDir, x rangeTombstone) error {
 // tombstones are fsynced first, then it is removed there, and only then may the versions before it
 // be dropped. The marks of the logs are renewed with it: a start must find the tombstones, or see
 // that the keys that they delete are in no log that Badger reads again (badgerfiles.Logs).
-func (eng *engineDir) endRange(c rangeTombstone) error {
-	eng.tombstoneMu.Lock()
-	defer eng.tombstoneMu.Unlock()
-	eng.stateMu.Lock()
-	defer eng.stateMu.Unlock()
-	if eng.dir != "" && c.Index <= eng.durable.Load() {
-		if err := eng.syncFiles(context.Background()); err != nil {
+func (d *Dir) endRange(c rangeTombstone) error {
+	d.tombstoneMu.Lock()
+	defer d.tombstoneMu.Unlock()
+	d.stateMu.Lock()
+	defer d.stateMu.Unlock()
+	if d.path != "" && c.Index <= d.durable.Load() {
+		if err := d.syncFiles(context.Background()); err != nil {
 			return err
 		}
 		failpoint.Hit("sweep.after-sync")
-		logs, err := eng.logs.Mark(eng.durable.Load())
+		logs, err := d.logs.Mark(d.durable.Load())
 		if err != nil {
 			return err
 		}
-		logsBefore := eng.logs.LogState
-		eng.logs.LogState = logs
-		eng.changeRanges(func(list []rangeTombstone) []rangeTombstone {
+		logsBefore := d.logs.LogState
+		d.logs.LogState = logs
+		d.changeRanges(func(list []rangeTombstone) []rangeTombstone {
 			for i := range list {
 				list[i].swept = list[i].swept || list[i].id == c.id
 			}
 			return list
 		})
-		if err := eng.writeState(); err != nil {
-			eng.logs.KeepBoth(logsBefore) // state.json may have the old content or the new
+		if err := d.writeState(); err != nil {
+			d.logs.KeepBoth(logsBefore) // state.json may have the old content or the new
 			return err
 		}
 		failpoint.Hit("sweep.after-state")
 	}
-	eng.newestAtSweep.Store(eng.newestWrite.Load())
-	eng.changeRanges(func(list []rangeTombstone) []rangeTombstone {
+	d.newestAtSweep.Store(d.newestWrite.Load())
+	d.changeRanges(func(list []rangeTombstone) []rangeTombstone {
 		kept := slices.DeleteFunc(list, func(x rangeTombstone) bool { return x.id == c.id })
 		if len(kept) < len(list) {
-			eng.unpin(c.Index - 1)
+			d.Unpin(c.Index - 1)
 		}
 		return kept
 	})

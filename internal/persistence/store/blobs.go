@@ -1,4 +1,4 @@
-package mvcc
+package store
 
 import (
 	"bytes"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
@@ -47,8 +48,8 @@ func blobKey(key []byte, version uint64) []byte {
 	return binary.BigEndian.AppendUint64(b, version*scatter)
 }
 
-// needsBlob reports whether a record of size bytes is written as a blob.
-func needsBlob(key []byte, size int) bool {
+// NeedsBlob reports whether a record of size bytes is written as a blob.
+func NeedsBlob(key []byte, size int) bool {
 	return size > maxInline && !keys.IsIndexEntry(key)
 }
 
@@ -64,23 +65,23 @@ func hasOnlyBlobs(t badger.TableInfo) bool { return bytes.HasPrefix(t.Right, []b
 
 // readBlob returns a copy of the record that a stub stands for. The stub must be visible at an
 // index at or above the floor.
-func (eng *engineDir) readBlob(key []byte, version uint64) ([]byte, error) {
-	view := eng.bdb.NewTransactionAt(version, false)
-	defer eng.guard.Discard(view)
-	blob, err := eng.guard.Get(view, blobKey(key, version))
+func (d *Dir) readBlob(key []byte, version uint64) ([]byte, error) {
+	view := d.bdb.NewTransactionAt(version, false)
+	defer d.guard.Discard(view)
+	blob, err := d.guard.Get(view, blobKey(key, version))
 	if errors.Is(err, badger.ErrKeyNotFound) {
-		return nil, eng.guard.Report(fmt.Errorf("%w: %s: a large record of index %d is missing", ErrCorrupt, eng.dir, version))
+		return nil, d.guard.Report(fmt.Errorf("%w: %s: a large record of index %d is missing", ErrCorrupt, d.path, version))
 	}
 	return blob.Value, err
 }
 
 // withRecord calls fn with the record of an item, which is valid during the call. Use it instead of
 // item.Value, which may return a stub.
-func (eng *engineDir) withRecord(item *badger.Item, fn func(record []byte) error) error {
+func (d *Dir) withRecord(item *badger.Item, fn func(record []byte) error) error {
 	if !isStub(item) {
 		return item.Value(fn)
 	}
-	record, err := eng.readBlob(item.Key(), item.Version())
+	record, err := d.readBlob(item.Key(), item.Version())
 	if err != nil {
 		return err
 	}
@@ -101,21 +102,21 @@ func recordSize(item *badger.Item) int64 {
 }
 
 // blobTables returns the tables that have only blobs.
-func (eng *engineDir) blobTables() []badger.TableInfo {
-	return slices.DeleteFunc(eng.bdb.Tables(), func(t badger.TableInfo) bool { return !hasOnlyBlobs(t) })
+func (d *Dir) blobTables() []badger.TableInfo {
+	return slices.DeleteFunc(d.bdb.Tables(), func(t badger.TableInfo) bool { return !hasOnlyBlobs(t) })
 }
 
 // neededBlobBytes returns the size of the blobs of the states since the floor. It reads all
 // versions of all keys, but no blob.
-func (db *DB) neededBlobBytes(ctx context.Context, eng *engineDir) (size int64, err error) {
-	floor := eng.floor.Load()
-	view := eng.bdb.NewTransactionAt(eng.published.Load(), false)
-	defer eng.guard.Discard(view)
-	it := eng.iterate(view, badger.IteratorOptions{AllVersions: true})
+func (d *Dir) neededBlobBytes(ctx context.Context) (size int64, err error) {
+	floor := d.floor.Load()
+	view := d.bdb.NewTransactionAt(d.published.Load(), false)
+	defer d.guard.Discard(view)
+	it := d.iterate(view, badger.IteratorOptions{AllVersions: true})
 	defer it.Close()
 	var finished []byte // the key whose remaining versions are garbage
 	for it.Rewind(); it.Valid(); it.Next() {
-		if err := db.interrupted(ctx); err != nil {
+		if err := d.store.interrupted(ctx); err != nil {
 			return 0, err
 		}
 		item := it.Item()
@@ -130,4 +131,47 @@ func (db *DB) neededBlobBytes(ctx context.Context, eng *engineDir) (size int64, 
 		}
 	}
 	return size, it.Err()
+}
+
+// hasBlobGarbage reports whether old blobs alone are worth a compaction. They are counted in bytes,
+// because a thousand of them can be larger than a million other versions.
+func (d *Dir) hasBlobGarbage() bool {
+	stored, _ := d.stored()
+	blobs, _ := sumTables(d.blobTables())
+	worth := func(garbage int64) bool { return garbage > (stored-garbage)/4 && garbage > garbageBytes }
+	if !worth(blobs) {
+		return false // saves the scan
+	}
+	// An error means that the engine is closing, or has damage that the guard has reported.
+	needed, err := d.neededBlobBytes(d.store.closing)
+	return err == nil && worth(blobs-needed)
+}
+
+// DropOldBlobs is for an engine that is too busy for Compact. Its compactions do not reach the
+// blobs of a record that is no longer written, which may be larger than all other data. So it
+// writes a deletion above each table of blobs. Later writes push the deletions down through the
+// levels, and Badger rewrites the tables on their way. It does nothing if old blobs are few.
+func (d *Dir) DropOldBlobs(ctx context.Context) error {
+	if !d.hasBlobGarbage() {
+		return nil
+	}
+	tables := d.blobTables()
+	if d.path != "" {
+		free, err := freeBytes(d.path)
+		if err != nil {
+			return err
+		}
+		size, _ := sumTables(tables) // one compaction may rewrite all of them
+		if need := d.store.opts.Badger.Headroom() + size; free < need {
+			return fmt.Errorf("%w: %s has %d bytes left, a compaction needs %d", ErrNoSpace, d.path, free, need)
+		}
+	}
+	w := tableRewriter{dir: d, floor: d.floor.Load()}
+	if w.floor == 0 {
+		return nil // nothing may be dropped yet
+	}
+	for _, t := range tables {
+		w.firstKeys = append(w.firstKeys, badgerfiles.TableKey(t.Left))
+	}
+	return w.write(ctx, len(w.firstKeys), nil)
 }

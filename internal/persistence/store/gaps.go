@@ -1,4 +1,4 @@
-package mvcc
+package store
 
 import (
 	"bytes"
@@ -104,16 +104,16 @@ func (gs *gaps) add(g gap) {
 
 // wrote adds deleted prefixes, and removes the keys that were written, in order of index, before
 // they are published.
-func (gs *gaps) wrote(writes []write, index uint64, deleted [][]byte) {
+func (gs *gaps) wrote(writes Writes, index uint64, deleted [][]byte) {
 	gs.mu.Lock()
 	defer gs.mu.Unlock()
 	for _, prefix := range deleted {
 		stored := keys.KVKey(prefix)
 		gs.addChecked(stored, keys.PrefixEnd(stored), index)
 	}
-	for i := range writes {
-		if !writes[i].del {
-			gs.put(writes[i].key, writes[i].index)
+	for i := range writes.Len() {
+		if w := writes.At(i); !w.Deleted {
+			gs.put(w.Key, w.Index)
 		}
 	}
 }

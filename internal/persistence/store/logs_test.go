@@ -1,4 +1,4 @@
-package mvcc
+package store
 
 import (
 	"context"
@@ -29,16 +29,16 @@ func killedEngine(t *testing.T, key []byte) (dir string, durable uint64) {
 	live := t.TempDir()
 	quiet := small // no compaction while the files are copied
 	quiet.NumLevelZeroTables = 20
-	db := openTest(t, Options{Dir: live, Badger: quiet, EncryptionKey: key})
+	s := openTest(t, Options{Dir: live, Badger: quiet, EncryptionKey: key})
 	for durable = 1; durable <= testkit.Size[uint64](160, 300); durable++ {
-		put(t, db, durable, fmt.Sprintf("kv:%d", durable%70), string(randomBytes(durable, 60_000)))
+		put(t, s, durable, fmt.Sprintf("kv:%d", durable%70), string(randomBytes(durable, 60_000)))
 	}
 	durable--
 	testkit.Until(t, "the flush of full memtables", func() bool { return len(logNames(t, live)) == 1 })
-	if err := db.MakeDurable(context.Background(), durable); err != nil {
+	if err := s.Live().MakeDurable(context.Background(), durable); err != nil {
 		t.Fatal(err)
 	}
-	put(t, db, durable+1, "kv:after", "1")
+	put(t, s, durable+1, "kv:after", "1")
 	dir = t.TempDir()
 	copyEngine(t, live, dir)
 	return dir, durable
@@ -80,10 +80,10 @@ func TestALostLogIsFound(t *testing.T) {
 				removeFile(t, filepath.Join(copied, EngineDir, "1"), name)
 			}
 			for range 2 { // the second time is the same
-				db, err := Open(Options{Dir: copied, Badger: small, EncryptionKey: key, VerifyInBackground: true}, nil)
+				s, err := start(Options{Dir: copied, Badger: small, EncryptionKey: key, VerifyInBackground: true}, nil)
 				if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), filepath.Join(copied, EngineDir)) {
 					if err == nil {
-						closeDB(t, db)
+						closeStore(t, s)
 					}
 					t.Errorf("%s: %v, want ErrCorrupt with the path", what, err)
 				}
@@ -100,8 +100,8 @@ func TestALostLogIsFound(t *testing.T) {
 		if !marked {
 			t.Error("no log held what was durable: the test proves nothing")
 		}
-		db := openTest(t, Options{Dir: dir, Badger: small, EncryptionKey: key})
-		if got := db.MaxVersion(); got != durable+1 {
+		s := openTest(t, Options{Dir: dir, Badger: small, EncryptionKey: key})
+		if got := s.Live().MaxVersion(); got != durable+1 {
 			t.Errorf("the whole engine has entries up to %d, want %d", got, durable+1)
 		}
 	}
@@ -112,31 +112,31 @@ func TestALostLogIsFound(t *testing.T) {
 func TestALogsNameIsUsedAgain(t *testing.T) {
 	t.Parallel()
 	dir, killed := t.TempDir(), t.TempDir()
-	db := openTest(t, Options{Dir: dir, Badger: small})
+	s := openTest(t, Options{Dir: dir, Badger: small})
 	for i := uint64(1); i <= 40; i++ {
-		put(t, db, i, fmt.Sprintf("kv:%d", i), string(randomBytes(i, 10_000)))
+		put(t, s, i, fmt.Sprintf("kv:%d", i), string(randomBytes(i, 10_000)))
 	}
-	if err := db.MakeDurable(context.Background(), 40); err != nil {
+	if err := s.Live().MakeDurable(context.Background(), 40); err != nil {
 		t.Fatal(err)
 	}
 	before := logNames(t, dir)
-	closeDB(t, db)
+	closeStore(t, s)
 	if left := logNames(t, dir); len(left) > 0 {
 		t.Fatal("a clean stop left logs: ", left)
 	}
-	db = openTest(t, Options{Dir: dir, Badger: small})
-	db.Publish(40)
-	put(t, db, 41, "kv:41", "1")
+	s = openTest(t, Options{Dir: dir, Badger: small})
+	s.Live().Publish(40)
+	put(t, s, 41, "kv:41", "1")
 	if again := logNames(t, dir); !slices.Equal(before, again) {
 		t.Fatalf("logs %v, before %v: the test proves nothing", again, before)
 	}
 	copyEngine(t, dir, killed)
 	again := openTest(t, Options{Dir: killed, Badger: small})
-	if again.MaxVersion() != 41 || again.DurableIndex() != 40 {
-		t.Fatal(again.MaxVersion(), again.DurableIndex())
+	if again.Live().MaxVersion() != 41 || again.Live().DurableIndex() != 40 {
+		t.Fatal(again.Live().MaxVersion(), again.Live().DurableIndex())
 	}
 	// From there on durable records are checked as before.
-	if err := db.MakeDurable(context.Background(), 41); err != nil {
+	if err := s.Live().MakeDurable(context.Background(), 41); err != nil {
 		t.Fatal(err)
 	}
 	killed = t.TempDir()
@@ -145,8 +145,8 @@ func TestALogsNameIsUsedAgain(t *testing.T) {
 	if err != nil || len(st.Logs) != 1 || st.Logs[before[0]] < logHeaderLen+20 {
 		t.Fatal(st, err)
 	}
-	if again := openTest(t, Options{Dir: killed, Badger: small}); again.DurableIndex() != 41 {
-		t.Fatal(again.DurableIndex())
+	if again := openTest(t, Options{Dir: killed, Badger: small}); again.Live().DurableIndex() != 41 {
+		t.Fatal(again.Live().DurableIndex())
 	}
 }
 
@@ -184,14 +184,14 @@ func TestTheEndOfALogIsNoDamage(t *testing.T) {
 				writeText(t, engine, file, text)
 			}
 			for range 2 {
-				db, err := Open(Options{Dir: dir, Badger: small}, nil)
+				s, err := start(Options{Dir: dir, Badger: small}, nil)
 				if err != nil {
 					t.Fatal(err)
 				}
-				if mustDigest(t, db, 50) != sum {
+				if mustDigest(t, s, 50) != sum {
 					t.Error("another state")
 				}
-				closeDB(t, db)
+				closeStore(t, s)
 			}
 			if held, err := badgerfiles.RetainedLogs(engine); err != nil || (len(held) > 0 && slices.Contains(slices.Collect(maps.Keys(held)), log)) {
 				t.Error("left behind: ", held, err)
@@ -204,28 +204,28 @@ func TestTheEndOfALogIsNoDamage(t *testing.T) {
 func TestSecondNamesGo(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
-	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
+	s := openTest(t, Options{Dir: t.TempDir(), Badger: small})
 	for i := uint64(1); i <= testkit.Size[uint64](700, 1500); i++ {
-		put(t, db, i, fmt.Sprintf("kv:%d", i%50), string(make([]byte, 60_000)))
+		put(t, s, i, fmt.Sprintf("kv:%d", i%50), string(make([]byte, 60_000)))
 		if i%100 == 0 {
-			if err := db.MakeDurable(context.Background(), i); err != nil {
+			if err := s.Live().MakeDurable(context.Background(), i); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	testkit.Until(t, "the end of the flushes", func() bool {
 		// A second name stays while a mark names its log, and only a new index replaces the marks.
-		put(t, db, db.Published()+1, "kv:last", "")
-		if err := db.MakeDurable(context.Background(), db.Published()); err != nil {
+		put(t, s, s.Live().Published()+1, "kv:last", "")
+		if err := s.Live().MakeDurable(context.Background(), s.Live().Published()); err != nil {
 			t.Fatal(err)
 		}
-		db.reserveAhead()
-		held, err := badgerfiles.RetainedLogs(db.engine.Load().dir)
+		s.reserveAhead()
+		held, err := badgerfiles.RetainedLogs(s.Live().path)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for name := range held {
-			if _, err := os.Stat(filepath.Join(db.engine.Load().dir, name)); err != nil {
+			if _, err := os.Stat(filepath.Join(s.Live().path, name)); err != nil {
 				return false
 			}
 		}
@@ -240,8 +240,8 @@ func TestAFlushedLogIsNotReplayed(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
 	live := t.TempDir()
-	db, eng, ids := twoHeldLogs(t, live)
-	second := filepath.Join(eng.dir, badgerfiles.LogName(ids[1]))
+	s, d, ids := twoHeldLogs(t, live)
+	second := filepath.Join(d.path, badgerfiles.LogName(ids[1]))
 	if err := errors.Join(os.Truncate(second, 0), os.Remove(second)); err != nil { // as Badger does
 		t.Fatal(err)
 	}
@@ -249,7 +249,7 @@ func TestAFlushedLogIsNotReplayed(t *testing.T) {
 		t.Helper()
 		o := Options{Dir: t.TempDir(), Badger: BadgerOptions{MemTableSize: minMemTableSize}}
 		manifest := func() string {
-			b, err := os.ReadFile(filepath.Join(eng.dir, badger.ManifestFilename))
+			b, err := os.ReadFile(filepath.Join(d.path, badger.ManifestFilename))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -260,17 +260,17 @@ func TestAFlushedLogIsNotReplayed(t *testing.T) {
 			copyEngine(t, live, o.Dir)
 			return manifest() == before
 		})
-		closeDB(t, openTest(t, o))
+		closeStore(t, openTest(t, o))
 		copied := openTest(t, o) // nor does a second start report the copy as damaged
-		index := db.Published()
-		copied.Publish(index)
-		if mustDigest(t, copied, index) != mustDigest(t, db, index) {
+		index := s.Live().Published()
+		copied.Live().Publish(index)
+		if mustDigest(t, copied, index) != mustDigest(t, s, index) {
 			t.Errorf("%s: another state after the start", when)
 		}
 	}
 	crash("at once")
-	put(t, db, db.Published()+1, "kv:again", "value")
-	if err := db.MakeDurable(t.Context(), db.Published()); err != nil {
+	put(t, s, s.Live().Published()+1, "kv:again", "value")
+	if err := s.Live().MakeDurable(t.Context(), s.Live().Published()); err != nil {
 		t.Fatal(err)
 	}
 	crash("after a write of state.json")
@@ -278,30 +278,29 @@ func TestAFlushedLogIsNotReplayed(t *testing.T) {
 
 // twoHeldLogs creates an engine in dir with two logs, ids, of flushed memtables; the first
 // has a value, the second its deletion, and a compaction has dropped both.
-func twoHeldLogs(t *testing.T, dir string) (db *DB, eng *engineDir, ids []uint64) {
+func twoHeldLogs(t *testing.T, dir string) (s *Store, d *Dir, ids []uint64) {
 	t.Helper()
 	o := Options{Dir: dir, Badger: BadgerOptions{MemTableSize: minMemTableSize, NumLevelZeroTables: 3, ValueLogFileSize: smallValueLog}}
-	o.History = noDelay
 	index := uint64(0)
 	write := func(key, value string) {
 		index++
-		put(t, db, index, key, value)
+		put(t, s, index, key, value)
 	}
 	fill := func() { // more than a memtable
 		for i := range 9 {
 			write(fmt.Sprint("kv:fill", i), string(randomBytes(index, 1_000_000)))
 		}
 	}
-	db = openTest(t, o)
+	s = openTest(t, o)
 	for range 3 {
 		fill()
 	}
-	closeDB(t, db) // what is left of these logs is a number
-	db = openTest(t, o)
-	db.Publish(index)
-	eng = db.engine.Load()
+	closeStore(t, s) // what is left of these logs is a number
+	s = openTest(t, o)
+	s.Live().Publish(index)
+	d = s.Live()
 	hold := func() { // an iterator keeps the log of the current memtable
-		reader := eng.bdb.NewTransactionAt(index, false)
+		reader := d.bdb.NewTransactionAt(index, false)
 		t.Cleanup(reader.Discard)
 		t.Cleanup(reader.NewIterator(badger.IteratorOptions{}).Close)
 	}
@@ -310,20 +309,20 @@ func twoHeldLogs(t *testing.T, dir string) (db *DB, eng *engineDir, ids []uint64
 	fill() // the second memtable is the current one
 	write("kv:key", "")
 	hold()
-	db.mustView(t) // holds the floor
+	d.Pin() // holds the floor
 	fill()
 	write("kv:more", "value")
-	if err := db.MakeDurable(t.Context(), index); err != nil {
+	if err := s.Live().MakeDurable(t.Context(), index); err != nil {
 		t.Fatal(err)
 	}
-	db.AdvanceFloor(index)
-	if _, err := db.Compact(t.Context()); err != nil {
+	s.Live().AdvanceFloor(index)
+	if err := s.Live().Compact(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	fill()
 	fill()
 	hasVersion := func() bool {
-		all := eng.bdb.NewTransactionAt(index, false)
+		all := d.bdb.NewTransactionAt(index, false)
 		defer all.Discard()
 		it := all.NewIterator(badger.IteratorOptions{AllVersions: true, Prefix: []byte("kv:key")})
 		defer it.Close()
@@ -337,11 +336,11 @@ func twoHeldLogs(t *testing.T, dir string) (db *DB, eng *engineDir, ids []uint64
 			t.Fatal("no compaction drops the deletion")
 		}
 		t.Log("compacting again")
-		if _, err := db.Compact(t.Context()); err != nil {
+		if err := s.Live().Compact(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	logs, err := badgerfiles.LogFiles(eng.dir)
+	logs, err := badgerfiles.LogFiles(d.path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -350,5 +349,5 @@ func twoHeldLogs(t *testing.T, dir string) (db *DB, eng *engineDir, ids []uint64
 	if len(ids) < 3 || ids[1] != ids[0]+1 {
 		t.Fatalf("logs %v: the reader does not hold two", ids)
 	}
-	return db, eng, ids
+	return s, d, ids
 }

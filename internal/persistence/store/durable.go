@@ -1,11 +1,13 @@
-package mvcc
+package store
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
 
 	"github.com/neogan74/konsul/internal/disk/statefile"
+	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 )
 
@@ -47,16 +49,16 @@ func readState(dir string) (st state, known bool, err error) {
 }
 
 // writeState writes state.json. The caller holds stateMu, except while the engine is opened.
-func (eng *engineDir) writeState() error {
-	if eng.dir == "" {
+func (d *Dir) writeState() error {
+	if d.path == "" {
 		return nil
 	}
-	st := state{Durable: eng.durable.Load(), Floor: eng.floor.Load(), LogState: eng.logs.LogState, MemTableSize: eng.memTableSize}
-	st.Ranges = eng.storedRanges(st.Durable)
-	if err := eng.damageErr(); err != nil {
+	st := state{Durable: d.durable.Load(), Floor: d.floor.Load(), LogState: d.logs.LogState, MemTableSize: d.memTableSize}
+	st.Ranges = d.storedRanges(st.Durable)
+	if err := d.Damage(); err != nil {
 		st.Damaged = err.Error()
 	}
-	return st.write(eng.dir)
+	return st.write(d.path)
 }
 
 func (st *state) write(dir string) error {
@@ -64,4 +66,41 @@ func (st *state) write(dir string) error {
 		return fmt.Errorf("writing engine state: %w", err)
 	}
 	return nil
+}
+
+// MakeDurable makes everything at or below index survive a power cut, and then writes index to
+// state.json. index must be published. The durable index never decreases.
+func (d *Dir) MakeDurable(ctx context.Context, index uint64) error {
+	d.tombstoneMu.Lock()
+	defer d.tombstoneMu.Unlock()
+	d.stateMu.Lock()
+	defer d.stateMu.Unlock()
+	if index <= d.durable.Load() {
+		return nil
+	}
+	if err := d.syncFiles(ctx); err != nil {
+		return err
+	}
+	failpoint.Hit("durable.after-sync")
+	logs, err := d.logs.Mark(index)
+	if err != nil {
+		return err
+	}
+	failpoint.Hit("durable.after-marks")
+	before, logsBefore := d.durable.Load(), d.logs.LogState
+	d.durable.Store(index)
+	d.logs.LogState = logs
+	if err := d.writeState(); err != nil {
+		d.durable.Store(before)
+		d.logs.KeepBoth(logsBefore) // state.json may have the old content or the new
+		return err
+	}
+	failpoint.Hit("durable.after-state")
+	_ = d.logs.RemoveRetained() // retried the next time, or at the next start
+	return nil
+}
+
+// syncFiles makes everything durable that was written to Badger before the call.
+func (d *Dir) syncFiles(ctx context.Context) error {
+	return d.logs.Sync(ctx)
 }

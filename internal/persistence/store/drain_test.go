@@ -1,4 +1,4 @@
-package mvcc
+package store
 
 import (
 	"errors"
@@ -20,14 +20,14 @@ func TestLogsOfLargerMemtables(t *testing.T) {
 	t.Parallel()
 	const entries, each = 90, 1000
 	live := t.TempDir()
-	db := openTest(t, Options{Dir: live, Badger: BadgerOptions{MemTableSize: 16 << 20, ValueLogFileSize: smallValueLog}})
+	s := openTest(t, Options{Dir: live, Badger: BadgerOptions{MemTableSize: 16 << 20, ValueLogFileSize: smallValueLog}})
 	key := func(i, k int) string { return fmt.Sprintf("k%02d-%04d", i, k) }
 	for i := 1; i <= entries; i++ { // 12 MiB, in small records, which take more of a memtable than of its log
 		pairs := make([]string, 0, 2*each)
 		for k := range each {
 			pairs = append(pairs, key(i, k), fmt.Sprintf("%0100d", i*k))
 		}
-		put(t, db, uint64(i), pairs...)
+		put(t, s, uint64(i), pairs...)
 	}
 	dir := t.TempDir()
 	copyEngine(t, live, dir)
@@ -35,26 +35,21 @@ func TestLogsOfLargerMemtables(t *testing.T) {
 		t.Fatalf("logs %v, %v: the test proves nothing", logs, err)
 	}
 	for _, size := range []int64{8 << 20, 32 << 20} {
-		db := openTest(t, Options{Dir: dir, Badger: BadgerOptions{MemTableSize: size}, VerifyInBackground: true})
-		if got := db.MaxVersion(); got != entries {
+		s := openTest(t, Options{Dir: dir, Badger: BadgerOptions{MemTableSize: size}, VerifyInBackground: true})
+		if got := s.Live().MaxVersion(); got != entries {
 			t.Fatalf("entries up to %d, want %d", got, entries)
 		}
 		st, _, err := readState(filepath.Join(dir, EngineDir, "1"))
 		if err != nil || st.MemTableSize != size {
 			t.Fatalf("noted %d, %v, want %d", st.MemTableSize, err, size)
 		}
-		db.Publish(entries)
-		v, err := db.View()
-		if err != nil {
-			t.Fatal(err)
-		}
+		s.Live().Publish(entries)
 		n := 0
-		err = v.Scan([]byte("k"), nil, func(_, _ []byte) error { n++; return nil })
-		v.Close()
+		err = readNewest(t, s).Walk([]byte("k"), func(Item) error { n++; return nil })
 		if err != nil || n != entries*each {
 			t.Fatalf("%d keys, %v", n, err)
 		}
-		closeDB(t, db)
+		closeStore(t, s)
 	}
 }
 
@@ -63,30 +58,30 @@ func TestLogsOfLargerMemtables(t *testing.T) {
 func TestDamageFoundInADrainStays(t *testing.T) {
 	t.Parallel()
 	live, dir := t.TempDir(), t.TempDir()
-	db := openTest(t, Options{Dir: live, Badger: BadgerOptions{MemTableSize: 16 << 20, ValueLogFileSize: smallValueLog}})
+	s := openTest(t, Options{Dir: live, Badger: BadgerOptions{MemTableSize: 16 << 20, ValueLogFileSize: smallValueLog}})
 	for i := uint64(1); i <= 20; i++ {
-		put(t, db, i, fmt.Sprintf("kv:%d", i), "v")
+		put(t, s, i, fmt.Sprintf("kv:%d", i), "v")
 	}
 	copyEngine(t, live, dir)
 	o := Options{Dir: dir, Badger: BadgerOptions{MemTableSize: 8 << 20}.withDefaults()}
-	other := &DB{opts: o, log: hclog.NewNullLogger(), closing: t.Context()}
-	eng := &engineDir{name: "1", dir: filepath.Join(dir, EngineDir, "1")}
-	eng.done = make(chan struct{})
-	st, known, err := readState(eng.dir)
+	other := &Store{opts: o, log: hclog.NewNullLogger(), closing: t.Context()}
+	d := &Dir{store: other, name: "1", path: filepath.Join(dir, EngineDir, "1")}
+	d.done = make(chan struct{})
+	st, known, err := readState(d.path)
 	if err != nil || !known {
 		t.Fatal(known, err)
 	}
-	eng.logs = badgerfiles.NewLogs(eng.dir, nil, st.LogState)
-	if err := eng.prepareLogs(&st); err != nil {
+	d.logs = badgerfiles.NewLogs(d.path, nil, st.LogState)
+	if err := d.prepareLogs(&st); err != nil {
 		t.Fatal(err)
 	}
-	eng.guard = other.newGuard(eng)
-	eng.guard.Report(fmt.Errorf("%w: found by a compaction", ErrCorrupt))
-	if _, _, err := readState(eng.dir); !errors.Is(err, ErrCorrupt) {
+	d.guard = d.newGuard()
+	d.guard.Report(fmt.Errorf("%w: found by a compaction", ErrCorrupt))
+	if _, _, err := readState(d.path); !errors.Is(err, ErrCorrupt) {
 		t.Fatalf("not noted: %v", err)
 	}
-	err = eng.drainLogs(other, &st, known, true)
-	if _, _, serr := readState(eng.dir); err == nil || !errors.Is(serr, ErrCorrupt) {
+	err = d.drainLogs(&st, known, true)
+	if _, _, serr := readState(d.path); err == nil || !errors.Is(serr, ErrCorrupt) {
 		t.Errorf("drained: %v; noted: %v", err, serr)
 	}
 }

@@ -1,8 +1,10 @@
-package mvcc
+package store
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -22,6 +24,20 @@ func TestAFailedLoadLeaksNothing(t *testing.T) {
 	_, err = w.Close()
 	require.NoError(t, err)
 	file.Truncate(file.Len() - 1)
-	_, err = openTest(t, Options{Dir: t.TempDir(), Badger: small}).Replace(t.Context(), &file)
+	src, err := snapshot.NewReader(&file)
+	require.NoError(t, err)
+	err = openTest(t, Options{Dir: t.TempDir(), Badger: small}).Replace(t.Context(), src, accept)
 	require.ErrorIs(t, err, snapshot.ErrCorrupt)
+}
+
+func TestARefusedDirIsRemoved(t *testing.T) {
+	t.Parallel()
+	s := openTest(t, Options{Dir: t.TempDir(), Badger: small})
+	put(t, s, 1, "kv:a", "v")
+	old := s.Live()
+	refused := errors.New("refused")
+	err := s.Replace(t.Context(), snapshotOf(t, s), func(*Dir) (func(), error) { return nil, refused })
+	require.ErrorIs(t, err, refused)
+	require.Same(t, old, s.Live())
+	require.NoDirExists(t, filepath.Join(s.Root(), "2"))
 }

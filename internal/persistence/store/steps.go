@@ -1,4 +1,4 @@
-package mvcc
+package store
 
 import (
 	"context"
@@ -32,7 +32,7 @@ const (
 // others, but checks that only after each 5,000 keys. So pad writes enough deletions at the
 // beginning of each table. Their keys cannot exist at the floor, because they have 128 random bits.
 func (w *tableRewriter) pad(ctx context.Context) error {
-	if w.eng.dir == "" || len(w.firstKeys) <= stepTables {
+	if w.dir.path == "" || len(w.firstKeys) <= stepTables {
 		return nil
 	}
 	random := []byte(rand.Text())
@@ -54,24 +54,24 @@ var errWritesHeld = fmt.Errorf("%w: writes wait for the end of a compaction, bec
 // holdWrites limits the writes to a part of one memtable until release is called, if the disk
 // cannot hold the tables twice. Flatten would move each new table down at once, and those have no
 // padding.
-func (db *DB) holdWrites(eng *engineDir) (release func()) {
-	if _, tight := db.stepLimit(eng); !tight {
+func (d *Dir) holdWrites() (release func()) {
+	if _, tight := d.stepLimit(); !tight {
 		return func() {}
 	}
-	eng.allowedWrites.Store(db.opts.Badger.MemTableSize * 3 / 4)
-	eng.holdsWrites.Store(true)
+	d.allowedWrites.Store(d.store.opts.Badger.MemTableSize * 3 / 4)
+	d.holdsWrites.Store(true)
 	return func() {
-		eng.holdsWrites.Store(false)
-		db.space.waited(nil) // a write that waits for another reason sets it again
+		d.holdsWrites.Store(false)
+		d.store.space.waited(nil) // a write that waits for another reason sets it again
 	}
 }
 
 // admitWrite counts a write of n bytes, or returns errWritesHeld if it must wait.
-func (eng *engineDir) admitWrite(n int64) error {
-	if !eng.holdsWrites.Load() {
+func (d *Dir) admitWrite(n int64) error {
+	if !d.holdsWrites.Load() {
 		return nil
 	}
-	left := eng.allowedWrites.Add(-n)
+	left := d.allowedWrites.Add(-n)
 	if left < 0 {
 		return errWritesHeld
 	}
@@ -80,9 +80,9 @@ func (eng *engineDir) admitWrite(n int64) error {
 
 // awaitRelease waits until writes are no longer held. It is for the sweeper, whose work can wait,
 // and would use up the writes that remain for clients.
-func (db *DB) awaitRelease(eng *engineDir) error {
-	for eng.holdsWrites.Load() {
-		if err := db.space.pause(db, eng, errWritesHeld); err != nil {
+func (d *Dir) awaitRelease() error {
+	for d.holdsWrites.Load() {
+		if err := d.store.space.pause(d, errWritesHeld); err != nil {
 			return err
 		}
 	}
@@ -91,54 +91,54 @@ func (db *DB) awaitRelease(eng *engineDir) error {
 
 // WritesLeft returns how many bytes may be written before writes wait for the end of a compaction;
 // math.MaxInt64 if there is no such limit. A node should keep the last of them for renewals.
-func (db *DB) WritesLeft() int64 {
-	eng := db.engine.Load()
-	if !eng.holdsWrites.Load() {
+func (s *Store) WritesLeft() int64 {
+	d := s.Live()
+	if !d.holdsWrites.Load() {
 		return math.MaxInt64
 	}
-	return eng.allowedWrites.Load()
+	return d.allowedWrites.Load()
 }
 
 // compactionMustWait reports whether the disk has no space for another table. While a scan reads
 // the old tables, even small steps free nothing. A compaction then waits for its end much earlier,
 // so that the tables in progress still fit and the node still accepts deletions.
-func (db *DB) compactionMustWait(eng *engineDir) bool {
-	need := db.opts.Badger.spaceFloor(0)
-	if eng.throttle.Scans() > 0 {
-		need = db.opts.Badger.Reserve() + stepTables*tableSize
+func (d *Dir) compactionMustWait() bool {
+	need := d.store.opts.Badger.spaceFloor(0)
+	if d.throttle.Scans() > 0 {
+		need = d.store.opts.Badger.Reserve() + stepTables*tableSize
 	}
-	_, free, _, err := filesys.Space(eng.dir)
+	_, free, _, err := filesys.Space(d.path)
 	return err == nil && free < need
 }
 
 // stepLimit returns how many bytes a step may rewrite, and whether the tables have more than that.
-func (db *DB) stepLimit(eng *engineDir) (limit int64, tight bool) {
-	if eng.dir == "" {
+func (d *Dir) stepLimit() (limit int64, tight bool) {
+	if d.path == "" {
 		return 0, false
 	}
-	free, err := freeBytes(eng.dir)
+	free, err := freeBytes(d.path)
 	if err != nil {
 		return 0, false // writes wait anyway
 	}
-	limit = max(db.opts.History.Spare(free), db.opts.Badger.Headroom())
-	return limit, eng.tableBytes() > limit
+	limit = max(d.store.opts.Spare(free), d.store.opts.Badger.Headroom())
+	return limit, d.tableBytes() > limit
 }
 
 // NeedsCompaction reports whether Badger may soon begin a step that does not fit on the disk. The
 // caller should run Compact first, which does that work in small steps.
-func (db *DB) NeedsCompaction() bool {
-	eng, err := db.acquire()
+func (s *Store) NeedsCompaction() bool {
+	d, err := s.acquire()
 	if err != nil {
 		return false
 	}
-	defer eng.release()
-	limit, tight := db.stepLimit(eng)
+	defer d.Release()
+	limit, tight := d.stepLimit()
 	if !tight {
 		return false
 	}
-	levels := eng.bdb.Levels()
+	levels := d.bdb.Levels()
 	tables := make([][]badger.TableInfo, len(levels))
-	for _, t := range eng.bdb.Tables() {
+	for _, t := range d.bdb.Tables() {
 		tables[t.Level] = append(tables[t.Level], t)
 	}
 	// Badger moves tables down when their level has reached its target size.

@@ -1,4 +1,4 @@
-package mvcc
+package store
 
 import (
 	"bytes"
@@ -16,29 +16,29 @@ import (
 // Unless it reads all versions, it returns the newest version of each key that exists. It respects
 // range tombstones and skips gaps.
 type cursor struct {
-	it     *badgerfiles.Iterator
-	engine *engineDir
-	opts   badger.IteratorOptions
-	live   *live // nil: all versions
+	it   *badgerfiles.Iterator
+	dir  *Dir
+	opts badger.IteratorOptions
+	live *live // nil: all versions
 }
 
-// iterate opens a cursor in a view of eng.
-func (eng *engineDir) iterate(view *badger.Txn, o badger.IteratorOptions) *cursor {
-	c := &cursor{engine: eng, opts: o}
+// iterate opens a cursor in a view of d.
+func (d *Dir) iterate(view *badger.Txn, o badger.IteratorOptions) *cursor {
+	c := &cursor{dir: d, opts: o}
 	if !o.AllVersions {
 		// Load the range tombstones before opening the iterator; sweep.go says why.
-		c.live = &live{ranges: eng.ranges.Load(), at: view.ReadTs()}
+		c.live = &live{ranges: d.ranges.Load(), at: view.ReadTs()}
 		o.AllVersions = true
 	}
-	c.it = eng.guard.Iterate(view, o)
+	c.it = d.guard.Iterate(view, o)
 	return c
 }
 
 // iterateKey opens a cursor over the versions of one key.
-func (eng *engineDir) iterateKey(view *badger.Txn, key []byte, o badger.IteratorOptions) *cursor {
-	it := eng.guard.IterateKey(view, key, o)
+func (d *Dir) iterateKey(view *badger.Txn, key []byte, o badger.IteratorOptions) *cursor {
+	it := d.guard.IterateKey(view, key, o)
 	o.Prefix = key
-	return &cursor{it: it, engine: eng, opts: o}
+	return &cursor{it: it, dir: d, opts: o}
 }
 
 // Rewind goes to the first key.
@@ -176,13 +176,13 @@ func (c *cursor) skipDeleted(key []byte) {
 	// A lookup costs more than a step, so it happens only after 1, 2, 4, 8, ... deleted keys.
 	isPowerOfTwo := l.dead&(l.dead-1) == 0
 	if isPowerOfTwo {
-		if to := c.engine.gaps.at(key, l.at); to != nil {
+		if to := c.dir.gaps.at(key, l.at); to != nil {
 			c.it.Seek(to)
 			return
 		}
 	}
 	if l.dead%noteGapsEvery == 0 {
-		c.engine.gaps.note(l.from, key, l.at)
+		c.dir.gaps.note(l.from, key, l.at)
 	}
 	c.pass()
 }
@@ -203,7 +203,7 @@ func (c *cursor) pass() {
 // endRow ends a row of deleted keys before to, and records it as a gap if it is long enough.
 func (c *cursor) endRow(to []byte) {
 	if c.live.dead >= minGapKeys && to != nil {
-		c.engine.gaps.note(c.live.from, to, c.live.at)
+		c.dir.gaps.note(c.live.from, to, c.live.at)
 	}
 	c.live.dead = 0
 }

@@ -1,10 +1,9 @@
-package mvcc
+package store
 
 import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"fmt"
 	"slices"
 	"time"
 
@@ -24,12 +23,12 @@ const rewriteKeyLen = keys.MaxStoredKeyLen + 16
 // reader sees them, and the compaction drops them. (To write existing records again would be wrong:
 // one that is deleted meanwhile could exist again.) flushed reports that everything written before
 // is in tables.
-func (db *DB) rewriteTables(ctx context.Context, eng *engineDir, floor uint64) (flushed bool, err error) {
-	mark, err := eng.nextRewriteMark()
+func (d *Dir) rewriteTables(ctx context.Context, floor uint64) (flushed bool, err error) {
+	mark, err := d.nextRewriteMark()
 	if err != nil {
 		return false, err
 	}
-	w := tableRewriter{db: db, eng: eng, floor: floor, firstKeys: eng.firstKeys()}
+	w := tableRewriter{dir: d, floor: floor, firstKeys: d.firstKeys()}
 	if err := w.pad(ctx); err != nil {
 		return false, err
 	}
@@ -41,7 +40,7 @@ func (db *DB) rewriteTables(ctx context.Context, eng *engineDir, floor uint64) (
 	if err := w.fillMemtable(ctx); err != nil {
 		return false, err
 	}
-	return eng.awaitFlush(ctx, db, mark)
+	return d.awaitFlush(ctx, mark)
 }
 
 // fillMemtable writes deletions until Badger begins the next memtable, and so flushes this one. On
@@ -50,17 +49,17 @@ func (w *tableRewriter) fillMemtable(ctx context.Context) error {
 	// The last deletions are in the next memtable. They must not make Badger rewrite many tables
 	// again.
 	w.firstKeys = [][]byte{slices.MaxFunc(w.firstKeys, bytes.Compare)}
-	filled, err := badgerfiles.ActiveLog(w.eng.dir)
+	filled, err := badgerfiles.ActiveLog(w.dir.path)
 	if err != nil {
 		return err
 	}
 	// Badger checks whether a memtable is full before it writes, so one more batch is needed.
-	batches := w.db.opts.Badger.MemTableSize/(rewriteBatch*rewriteKeyLen) + 2
+	batches := w.dir.store.opts.Badger.MemTableSize/(rewriteBatch*rewriteKeyLen) + 2
 	for range batches {
 		if err := w.write(ctx, rewriteBatch, nil); err != nil {
 			return err
 		}
-		active, err := badgerfiles.ActiveLog(w.eng.dir)
+		active, err := badgerfiles.ActiveLog(w.dir.path)
 		if err != nil || active != filled {
 			return err
 		}
@@ -68,36 +67,10 @@ func (w *tableRewriter) fillMemtable(ctx context.Context) error {
 	return nil
 }
 
-// rewriteBlobTables is for an engine that is too busy for Compact. Its compactions do not reach the
-// blobs of a record that is no longer written, which may be larger than all other data. So it
-// writes a deletion above each table of blobs. Later writes push the deletions down through the
-// levels, and Badger rewrites the tables on their way.
-func (db *DB) rewriteBlobTables(ctx context.Context, eng *engineDir) error {
-	tables := eng.blobTables()
-	if eng.dir != "" {
-		free, err := freeBytes(eng.dir)
-		if err != nil {
-			return err
-		}
-		size, _ := sumTables(tables) // one compaction may rewrite all of them
-		if need := db.opts.Badger.Headroom() + size; free < need {
-			return fmt.Errorf("%w: %s has %d bytes left, a compaction needs %d", ErrNoSpace, eng.dir, free, need)
-		}
-	}
-	w := tableRewriter{db: db, eng: eng, floor: eng.floor.Load()}
-	if w.floor == 0 {
-		return nil // nothing may be dropped yet
-	}
-	for _, t := range tables {
-		w.firstKeys = append(w.firstKeys, badgerfiles.TableKey(t.Left))
-	}
-	return w.write(ctx, len(w.firstKeys), nil)
-}
-
 // firstKeys returns keys at which writes overlap with every table: the first of each table below
 // level zero.
-func (eng *engineDir) firstKeys() (firstKeys [][]byte) {
-	for _, t := range eng.bdb.Tables() {
+func (d *Dir) firstKeys() (firstKeys [][]byte) {
+	for _, t := range d.bdb.Tables() {
 		if left := badgerfiles.TableKey(t.Left); t.Level > 0 && len(left) > 0 && !bytes.HasPrefix(left, []byte(keys.BadgerPrefix)) {
 			firstKeys = append(firstKeys, left)
 		}
@@ -110,8 +83,7 @@ func (eng *engineDir) firstKeys() (firstKeys [][]byte) {
 
 // tableRewriter writes deletions at the keys of firstKeys, in a cycle.
 type tableRewriter struct {
-	db        *DB
-	eng       *engineDir
+	dir       *Dir
 	floor     uint64
 	firstKeys [][]byte
 	n         int
@@ -124,7 +96,7 @@ const rewriteBatch = 32
 // on disk the batches repeat their keys: they fill the log, and the table stays small.
 func (w *tableRewriter) next() []byte {
 	number := w.n
-	if w.eng.dir != "" {
+	if w.dir.path != "" {
 		number %= rewriteBatch
 	}
 	key := make([]byte, rewriteKeyLen)
@@ -154,14 +126,14 @@ func (w *tableRewriter) write(ctx context.Context, count int, last []byte) error
 
 // delete writes the deletions of some keys of equal length, when the disk has space for them.
 func (w *tableRewriter) delete(ctx context.Context, keys [][]byte) error {
-	if err := w.db.interrupted(ctx); err != nil {
+	if err := w.dir.store.interrupted(ctx); err != nil {
 		return err
 	}
 	size := len(keys) * (len(keys[0]) + perWrite)
-	if err := w.db.space.waitForDisk(w.db, w.eng, int64(size)); err != nil {
+	if err := w.dir.store.space.waitForDisk(w.dir, int64(size)); err != nil {
 		return err
 	}
-	return w.eng.writeDeletions(keys, w.floor)
+	return w.dir.writeDeletions(keys, w.floor)
 }
 
 // A rewrite mark is a deleted key like the others that sorts after all keys of the engine:
@@ -170,8 +142,8 @@ func (w *tableRewriter) delete(ctx context.Context, keys [][]byte) error {
 const rewriteMarkPrefix = "\xff\xff\xff\xff"
 
 // nextRewriteMark returns a mark above those of earlier compactions that still exist.
-func (eng *engineDir) nextRewriteMark() ([]byte, error) {
-	newest, err := eng.newestRewriteMark()
+func (d *Dir) nextRewriteMark() ([]byte, error) {
+	newest, err := d.newestRewriteMark()
 	if err != nil {
 		return nil, err
 	}
@@ -186,10 +158,10 @@ func (eng *engineDir) nextRewriteMark() ([]byte, error) {
 
 // newestRewriteMark returns the highest mark in the engine, memtables included; nil if there is
 // none.
-func (eng *engineDir) newestRewriteMark() (mark []byte, err error) {
-	view := eng.bdb.NewTransactionAt(eng.floor.Load(), false)
-	defer eng.guard.Discard(view)
-	it := eng.iterate(view, badger.IteratorOptions{Prefix: []byte(rewriteMarkPrefix), AllVersions: true})
+func (d *Dir) newestRewriteMark() (mark []byte, err error) {
+	view := d.bdb.NewTransactionAt(d.floor.Load(), false)
+	defer d.guard.Discard(view)
+	it := d.iterate(view, badger.IteratorOptions{Prefix: []byte(rewriteMarkPrefix), AllVersions: true})
 	defer it.Close()
 	for it.Rewind(); it.Valid(); it.Next() {
 		mark = it.Item().KeyCopy(mark)
@@ -199,15 +171,15 @@ func (eng *engineDir) newestRewriteMark() (mark []byte, err error) {
 
 // flushed reports whether the memtable with mark, the highest, is a table by now. Badger has no
 // call for that. If it is, the mark is in a table, or a compaction has dropped it already.
-func (eng *engineDir) flushed(mark []byte) (bool, error) {
-	newest, err := eng.newestRewriteMark()
+func (d *Dir) flushed(mark []byte) (bool, error) {
+	newest, err := d.newestRewriteMark()
 	if err != nil {
 		return false, err
 	}
 	if !bytes.Equal(newest, mark) {
 		return true, nil
 	}
-	for _, t := range eng.bdb.Tables() {
+	for _, t := range d.bdb.Tables() {
 		if bytes.Equal(badgerfiles.TableKey(t.Right), mark) {
 			return true, nil
 		}
@@ -222,15 +194,15 @@ const (
 )
 
 // awaitFlush waits until the memtable with mark is flushed, or until the timeout.
-func (eng *engineDir) awaitFlush(ctx context.Context, db *DB, mark []byte) (bool, error) {
+func (d *Dir) awaitFlush(ctx context.Context, mark []byte) (bool, error) {
 	for deadline := time.Now().Add(flushTimeout); ; {
-		done, err := eng.flushed(mark)
+		done, err := d.flushed(mark)
 		if done || err != nil || time.Now().After(deadline) {
 			return done, err
 		}
 		select {
 		case <-time.After(flushPoll):
-		case <-db.closing.Done():
+		case <-d.store.closing.Done():
 			return false, ErrClosed
 		case <-ctx.Done():
 			return false, ctx.Err()

@@ -1,4 +1,4 @@
-package mvcc
+package store
 
 import (
 	"bytes"
@@ -80,20 +80,23 @@ func (r *ranges) anyBetween(after, upTo uint64) bool {
 	return r != nil && slices.ContainsFunc(r.list, func(x rangeTombstone) bool { return after < x.Index && x.Index <= upTo })
 }
 
+// HasRanges reports whether a range tombstone above one index and up to another is not swept yet.
+func (d *Dir) HasRanges(after, upTo uint64) bool { return d.ranges.Load().anyBetween(after, upTo) }
+
 // changeRanges replaces the list of range tombstones.
-func (eng *engineDir) changeRanges(change func(list []rangeTombstone) []rangeTombstone) {
-	eng.rangeMu.Lock()
-	defer eng.rangeMu.Unlock()
-	old := eng.ranges.Load()
+func (d *Dir) changeRanges(change func(list []rangeTombstone) []rangeTombstone) {
+	d.rangeMu.Lock()
+	defer d.rangeMu.Unlock()
+	old := d.ranges.Load()
 	var list []rangeTombstone
 	if old != nil {
 		list = slices.Clone(old.list)
 	}
 	list = change(list)
 	if len(list) > 0 {
-		eng.ranges.Store(newRanges(list))
+		d.ranges.Store(newRanges(list))
 	} else {
-		eng.ranges.Store(nil)
+		d.ranges.Store(nil)
 	}
 	if old != nil {
 		close(old.replaced)
@@ -102,46 +105,39 @@ func (eng *engineDir) changeRanges(change func(list []rangeTombstone) []rangeTom
 
 // addRanges adds the range tombstones of an entry. The caller has written the entry's other
 // changes and updated the gaps, and publishes the entry afterwards.
-func (eng *engineDir) addRanges(index uint64, prefixes [][]byte) {
-	eng.changeRanges(func(list []rangeTombstone) []rangeTombstone {
+func (d *Dir) addRanges(index uint64, prefixes [][]byte) {
+	d.changeRanges(func(list []rangeTombstone) []rangeTombstone {
 		for _, prefix := range prefixes {
 			// After a replay the sweep and the count start again.
 			same := func(x rangeTombstone) bool { return x.Index == index && bytes.Equal(x.Prefix, prefix) }
 			if slices.ContainsFunc(list, same) {
 				list = slices.DeleteFunc(list, same)
 			} else {
-				eng.pinUnpublished(index - 1)
+				d.pinUnpublished(index - 1)
 			}
-			eng.rangeID++
-			list = append(list, rangeTombstone{id: eng.rangeID, Index: index, Prefix: bytes.Clone(prefix), uncounted: true})
+			d.rangeID++
+			list = append(list, rangeTombstone{id: d.rangeID, Index: index, Prefix: bytes.Clone(prefix), uncounted: true})
 		}
 		return list
 	})
 }
 
-// pinUnpublished holds the floor at an index, which may not be published yet, until unpin.
-func (eng *engineDir) pinUnpublished(index uint64) {
-	eng.pinMu.Lock()
-	defer eng.pinMu.Unlock()
-	eng.pins[index]++
-}
-
 // loadRanges adds the range tombstones of state.json.
-func (eng *engineDir) loadRanges(list []rangeTombstone) {
+func (d *Dir) loadRanges(list []rangeTombstone) {
 	if len(list) == 0 {
 		return
 	}
 	for i := range list {
-		eng.rangeID++
-		list[i].id = eng.rangeID
-		eng.pinUnpublished(list[i].Index - 1)
+		d.rangeID++
+		list[i].id = d.rangeID
+		d.pinUnpublished(list[i].Index - 1)
 	}
-	eng.ranges.Store(newRanges(list))
+	d.ranges.Store(newRanges(list))
 }
 
 // storedRanges returns the range tombstones that state.json needs with a durable index.
-func (eng *engineDir) storedRanges(durable uint64) []rangeTombstone {
-	r := eng.ranges.Load()
+func (d *Dir) storedRanges(durable uint64) []rangeTombstone {
+	r := d.ranges.Load()
 	if r == nil {
 		return nil
 	}
@@ -150,26 +146,26 @@ func (eng *engineDir) storedRanges(durable uint64) []rangeTombstone {
 
 // WaitSwept waits until the published range tombstones are swept, and Counts excludes their keys.
 // Errors: ctx's, ErrClosed, ErrSuperseded.
-func (db *DB) WaitSwept(ctx context.Context) error {
-	eng, err := db.acquire()
+func (s *Store) WaitSwept(ctx context.Context) error {
+	d, err := s.acquire()
 	if err != nil {
 		return err
 	}
-	defer eng.release()
-	upTo := eng.published.Load()
+	defer d.Release()
+	upTo := d.published.Load()
 	for {
-		r := eng.ranges.Load()
+		r := d.ranges.Load()
 		if !r.anyBetween(0, upTo) {
 			return nil
 		}
-		if eng.superseded.Load() {
+		if d.superseded.Load() {
 			return ErrSuperseded
 		}
 		select {
 		case <-r.replaced:
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-db.closing.Done():
+		case <-s.closing.Done():
 			return ErrClosed
 		}
 	}

@@ -1,0 +1,256 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+
+	"github.com/dgraph-io/badger/v4"
+
+	"github.com/neogan74/konsul/internal/disk/statefile"
+	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
+)
+
+// Dir is one open Badger directory. Replace may supersede it while there are readers. So whoever
+// reads or writes its files needs a reference (Retain), and the release of the last one closes and
+// removes a superseded Dir.
+type Dir struct {
+	store *Store
+	bdb   *badger.DB
+	name  string
+	path  string // empty in memory
+	// versionAtOpen is the newest version that existed when the engine was opened.
+	versionAtOpen uint64
+	// published is the newest index that readers may see.
+	published atomic.Uint64
+	gaps      gaps
+
+	refs       atomic.Int64 // one reference of the Store, and one of each reader
+	superseded atomic.Bool
+	done       chan struct{} // closed when Badger is closed
+	closeErr   error
+
+	// pinMu guards pins (open readers by index) and every change of floor, so that no reader is
+	// admitted below a floor that is about to move.
+	pinMu sync.Mutex
+	pins  map[uint64]int
+	// floor is the oldest index whose state Badger has.
+	floor atomic.Uint64
+
+	// tombstoneMu is held while tombstones with old versions are written, and by MakeDurable: all
+	// that a log has up to an index must be on disk when that index is recorded. It is taken before
+	// stateMu, which must not wait for Badger's writes.
+	tombstoneMu failpoint.Mutex
+	// stateMu guards durable, logs, and the writing of state.json.
+	stateMu failpoint.Mutex
+	durable atomic.Uint64
+	logs    *badgerfiles.Logs
+	// memTableSize is the one in state.json; see drainLogs.
+	memTableSize int64
+
+	// savedFloor is the floor in state.json, and discardVersion the one that Badger was given. The
+	// Store's discardMu guards them.
+	savedFloor, discardVersion uint64
+	// newestWrite is the newest version that is or was being written since Badger was opened.
+	// newestAtSweep is its value when the sweeper last finished writing tombstones with old
+	// versions; see updateDiscardVersion.
+	newestWrite, newestAtSweep atomic.Uint64
+
+	// guard reads from Badger, and knows the damage that was found. damageNoted records it once.
+	guard       *badgerfiles.Guard
+	damageNoted sync.Once
+	// compactions and throttle are nil in memory.
+	compactions *badgerfiles.Compactions
+	throttle    *badgerfiles.Throttle
+
+	rangeMu sync.Mutex             // held while ranges changes
+	rangeID uint64                 // the last id that was assigned
+	ranges  atomic.Pointer[ranges] // the range tombstones
+
+	// keys and services count users' keys and services.
+	keys, services atomic.Int64
+	counted        atomic.Bool // SetCounts was called
+
+	// While holdsWrites is set, only allowedWrites more bytes may be written; see holdWrites.
+	holdsWrites   atomic.Bool
+	allowedWrites atomic.Int64
+}
+
+// openDir opens engine directory name and reads its state.json. With inBackground its tables
+// may be verified later.
+func (s *Store) openDir(name string, inBackground bool) (*Dir, error) {
+	d := &Dir{store: s, name: name, done: make(chan struct{}), pins: map[uint64]int{}}
+	d.refs.Store(1)
+	if !s.opts.InMemory {
+		d.path = filepath.Join(s.root, name)
+	}
+	d.guard = d.newGuard()
+	var st state
+	known := false
+	d.logs = badgerfiles.NewLogs("", nil, st.LogState)
+	if !s.opts.InMemory {
+		var err error
+		st, known, err = readState(d.path)
+		if err != nil {
+			return nil, err
+		}
+		if err := statefile.Sweep(d.path); err != nil {
+			return nil, err
+		}
+		other := ""
+		if known {
+			other = stateFile // state.json is written after the MANIFEST
+		}
+		if err := badgerfiles.CheckManifest(d.path, other); err != nil {
+			return nil, err
+		}
+		d.logs = badgerfiles.NewLogs(d.path, s.opts.EncryptionKey, st.LogState)
+		if err := d.prepareLogs(&st); err != nil {
+			return nil, err
+		}
+		if err := d.verifyAtOpen(inBackground); err != nil {
+			return nil, err
+		}
+		err = checkSpaceToOpen(d.path, s.opts.Badger)
+		if err == nil {
+			err = d.drainLogs(&st, known, inBackground)
+		}
+		if err != nil {
+			d.unwatch()
+			return nil, err
+		}
+	}
+	if err := d.openBadger(s.opts.Badger.MemTableSize); err != nil {
+		return nil, err
+	}
+	failpoint.Hit("engine.after-open")
+	d.versionAtOpen = d.bdb.MaxVersion()
+	if !known && d.versionAtOpen > 0 {
+		d.shut()
+		return nil, fmt.Errorf("%w: %s: state.json is missing", ErrCorrupt, d.path)
+	}
+	d.durable.Store(st.Durable)
+	d.floor.Store(st.Floor)
+	d.published.Store(max(st.Durable, st.Floor))
+	d.savedFloor = st.Floor // passed to Badger after the replay
+	d.gaps.known = d.published.Load()
+	d.loadRanges(st.Ranges)
+	d.compactions.CheckOrder(d.bdb.Tables())
+	if !known {
+		if err := d.writeState(); err != nil {
+			d.shut()
+			return nil, err
+		}
+	}
+	return d, nil
+}
+
+// prepareLogs prepares the logs for Badger, and records in state.json which remain.
+func (d *Dir) prepareLogs(st *state) error {
+	return d.logs.Prepare(func(logs badgerfiles.LogState) error {
+		st.LogState = logs
+		return st.write(d.path)
+	})
+}
+
+// openBadger opens Badger. Whatever Badger does with damaged files, panics included, becomes
+// ErrCorrupt.
+func (d *Dir) openBadger(memTableSize int64) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = classifyOpen(d.path, fmt.Errorf("%v", p))
+		}
+		if err != nil {
+			d.unwatch()
+		}
+	}()
+	opts := d.store.opts.badgerOptions(d.path, d.store.log.Named("badger")).WithMemTableSize(memTableSize)
+	if d.store.opts.InMemory {
+		d.bdb, err = badger.OpenManaged(opts)
+		if err != nil {
+			return err
+		}
+		return d.guard.Opened(d.bdb)
+	}
+	opts.BlockCacheSize, err = badgerfiles.SafeBlockCache(d.path, opts.BlockCacheSize)
+	if err != nil {
+		return err
+	}
+	d.compactions = badgerfiles.NewCompactions(d.path, func(err error) { _ = d.guard.Report(err) })
+	if err := d.compactions.Open(); err != nil {
+		return err
+	}
+	d.throttle = badgerfiles.NewThrottle(&d.published, d.store.closing.Done(), opts.NumLevelZeroTables)
+	d.throttle.DiskFull = func() bool { return d.compactionMustWait() }
+	opts.Logger = badgerfiles.Watcher{Logger: opts.Logger, Compactions: d.compactions, Throttle: d.throttle, Guard: d.guard}
+	d.bdb, err = badger.OpenManaged(opts)
+	if err != nil {
+		return classifyOpen(d.path, err)
+	}
+	d.throttle.Opened(d.bdb)
+	if err := errors.Join(d.guard.Opened(d.bdb), d.compactions.Open()); err != nil {
+		return errors.Join(err, d.bdb.Close())
+	}
+	d.guard.PreventMerges() // the tables of the last run are old enough already
+	return nil
+}
+
+// unwatch closes the file of compactions. It may be called again.
+func (d *Dir) unwatch() {
+	if d.compactions != nil {
+		d.compactions.Close()
+	}
+}
+
+// Retain takes a reference; false if there is none left.
+func (d *Dir) Retain() bool {
+	for {
+		n := d.refs.Load()
+		if n <= 0 {
+			return false
+		}
+		if d.refs.CompareAndSwap(n, n+1) {
+			return true
+		}
+	}
+}
+
+// Release returns a reference; the last one closes the files.
+func (d *Dir) Release() {
+	if d.refs.Add(-1) == 0 {
+		d.shut()
+	}
+}
+
+func (d *Dir) shut() {
+	if d.path != "" {
+		_ = badgerfiles.FreeUnusedLogs(d.path) // Badger must close in any case
+	}
+	d.closeErr = d.bdb.Close()
+	d.unwatch()
+	if d.superseded.Load() && d.path != "" {
+		// Files that cannot be removed now are swept at the next Open.
+		_ = os.RemoveAll(d.path)
+	}
+	close(d.done)
+}
+
+// Published returns the newest index that readers may see.
+func (d *Dir) Published() uint64 { return d.published.Load() }
+
+// Publish sets Published to a higher index.
+func (d *Dir) Publish(index uint64) { d.published.Store(index) }
+
+// DurableIndex returns the index up to which everything survives a power cut.
+func (d *Dir) DurableIndex() uint64 { return d.durable.Load() }
+
+// MaxVersion returns the newest version, published or not. Badger's own would race with the writes
+// of the sweeper.
+func (d *Dir) MaxVersion() uint64 { return max(d.versionAtOpen, d.newestWrite.Load()) }
+
+// Badger is only for tests, which look at tables or force a compaction.
+func (d *Dir) Badger() *badger.DB { return d.bdb }
