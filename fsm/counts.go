@@ -9,7 +9,7 @@ import (
 // The engine counts keys and services by adding up the net effect of the committed entries. That is
 // exact only if every entry is added once, in order. At a start it is not: the log is replayed from
 // a checkpoint or snapshot onto an engine that has later entries already. So a start takes the
-// counts from the snapshot's header (DB.SetCounts), which takes the same time for any number of
+// counts from the snapshot's header (SetCounts), which takes the same time for any number of
 // keys. The state machine counts by a scan only if the header's counts were not set, or if the
 // replay starts before the snapshot's index.
 

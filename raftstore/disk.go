@@ -50,7 +50,7 @@ type diskWatch struct {
 	// engineWaits, if set, returns why the engine cannot write, if it cannot: it may need more
 	// space than the reserve, or the disk fails in another way.
 	engineWaits func() error
-	// writesLeft is mvcc.DB.WritesLeft.
+	// writesLeft is store.Store.WritesLeft.
 	writesLeft func() int64
 
 	// checking orders the measurements. unchecked counts the bytes written since the last one.

@@ -87,7 +87,7 @@ const (
 // BadgerPrefix is the prefix of Badger's own keys.
 const BadgerPrefix = "!badger!"
 
-// BlobPrefix is the prefix under which package mvcc stores large records. It sorts before all
+// BlobPrefix is the prefix under which package store keeps large records. It sorts before all
 // stored keys. No reader of the engine sees such a key.
 const BlobPrefix = "\x00"
 

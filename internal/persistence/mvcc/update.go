@@ -183,8 +183,8 @@ func (u *Update) newCell(key []byte) *cell {
 	return c
 }
 
-// load reads a cell, from the store if necessary. If it has just read the complete record it returns
-// it.
+// load reads a cell, from the store if necessary. If it has just read the complete record it
+// returns it.
 func (u *Update) load(c *cell) (record []byte, err error) {
 	if c.known {
 		return nil, nil

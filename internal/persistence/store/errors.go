@@ -10,6 +10,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 )
 
+// The errors of a Store. Most are wrapped, so compare with errors.Is.
 var (
 	// ErrClosed: the engine is closed or closing.
 	ErrClosed = errors.New("engine is closed")
