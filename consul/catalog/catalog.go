@@ -61,7 +61,7 @@ func (s replica) Edit(ctx context.Context, c *request.Caller, fn EditFunc) error
 }
 
 func (s replica) Report(ctx context.Context, c *request.Caller, u *command.CheckUpdate) error {
-	_, err := request.ApplyDerived(ctx, s.backend, c, command.Type_TYPE_CHECK_UPDATE, u)
+	_, err := request.ApplyDerived(ctx, s.backend, c, u)
 	return err
 }
 
@@ -69,7 +69,7 @@ func (s replica) Report(ctx context.Context, c *request.Caller, u *command.Check
 type applyFunc func(context.Context, *request.Backend, *request.Caller, *command.Batch) (*command.Result, error)
 
 func applyBatch(ctx context.Context, backend *request.Backend, c *request.Caller, b *command.Batch) (*command.Result, error) {
-	return request.ApplyDerived(ctx, backend, c, command.Type_TYPE_BATCH, b)
+	return request.ApplyDerived(ctx, backend, c, b)
 }
 
 // proposeEdit runs fn and applies its changes as one log entry. If another write has changed one of

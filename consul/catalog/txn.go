@@ -96,7 +96,7 @@ func (t *Txn) Commit(ctx context.Context, keys *command.Txn) (*command.Result, e
 	if len(keys.Compare)+len(keys.Then) > 0 {
 		b.Parts = append(b.Parts, &command.Part{Txn: keys})
 	}
-	res, err := request.Apply(ctx, t.backend, t.caller, command.Type_TYPE_BATCH, b)
+	res, err := request.Apply(ctx, t.backend, t.caller, b)
 	last := new(command.Result)
 	if n := len(res.GetParts()); n > 0 {
 		last = res.Parts[n-1]

@@ -35,7 +35,7 @@ func (s *Server) FireEvent(ctx context.Context, c *request.Caller, e *record.Use
 		return err
 	}
 	e.Id = registry.NewID(c, "event")
-	_, err = request.ApplyDerived(ctx, s.backend, c, command.Type_TYPE_USER_EVENT, &command.UserEvent{
+	_, err = request.ApplyDerived(ctx, s.backend, c, &command.UserEvent{
 		Id: e.Id, Name: e.Name, Payload: e.Payload,
 		NodeFilter: e.NodeFilter, ServiceFilter: e.ServiceFilter, TagFilter: e.TagFilter, Recipients: recipients,
 	})

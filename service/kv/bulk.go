@@ -8,7 +8,6 @@ import (
 	"sync"
 
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
@@ -127,7 +126,7 @@ func (k *KV) propose(ctx context.Context, c *request.Caller, txn *Txn) (res *Txn
 			err = fmt.Errorf("write panicked: %v\n%s", p, debug.Stack())
 		}
 	}()
-	return request.Propose(ctx, k.backend, c, command.Type_TYPE_TXN, txn)
+	return request.Propose(ctx, k.backend, c, txn)
 }
 
 func (k *KV) proposeAlone(ctx context.Context, w *Write) {

@@ -91,7 +91,7 @@ func (a acquisition) try(ctx context.Context) (*TxnResult, error) {
 		}
 	}
 	defer a.kv.attempts.Delete(key)
-	return request.Propose(ctx, a.kv.backend, a.c, command.Type_TYPE_TXN, a.txn)
+	return request.Propose(ctx, a.kv.backend, a.c, a.txn)
 }
 
 var errLockBusy = apierror.Overloaded("nothing was applied: other acquisitions of this key were ahead until the time limit; try again")
@@ -125,7 +125,7 @@ func (a acquisition) queue(ctx context.Context, wait time.Duration, keepValue bo
 		if !turn {
 			continue
 		}
-		res, err := request.Propose(ctx, a.kv.backend, a.c, command.Type_TYPE_TXN, a.txn)
+		res, err := request.Propose(ctx, a.kv.backend, a.c, a.txn)
 		if c := res.GetCode(); c != command.Result_LOCK_HELD && c != command.Result_LOCK_DELAY && c != command.Result_CAS_CONFLICT {
 			return res, err
 		}

@@ -180,7 +180,7 @@ func (w *rewriter) flush() error {
 			w.node.History().Keep(w.target, historyGrace)
 		}
 		txn := &command.Txn{Then: ops, Message: w.message}
-		res, err := w.writer.Apply(command.Type_TYPE_TXN, txn)
+		res, err := w.writer.Apply(txn)
 		switch {
 		case err != nil:
 			return err

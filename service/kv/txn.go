@@ -98,7 +98,7 @@ func withFailedOp(ctx context.Context, res *TxnResult, err error) error {
 
 // applyTxn is request.Apply for a transaction. The node validates the limits of the command.
 func (k *KV) applyTxn(ctx context.Context, c *request.Caller, txn *Txn) (*TxnResult, error) {
-	res, err := request.Apply(ctx, k.backend, c, command.Type_TYPE_TXN, txn)
+	res, err := request.Apply(ctx, k.backend, c, txn)
 	if err == nil && len(res.Results) != len(txn.Branch(res)) {
 		return nil, fmt.Errorf("%d results for %d operations", len(res.Results), len(txn.Branch(res)))
 	}

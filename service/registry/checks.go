@@ -55,7 +55,7 @@ func (r *Registry) RegisterNodeCheck(ctx context.Context, c *request.Caller, che
 	if err := LocateChecks(c, r.backend.NodeID(), set.Node, set.Check); err != nil {
 		return 0, err
 	}
-	res, err := request.ApplyDerived(ctx, r.backend, c, command.Type_TYPE_CHECK_SET, set)
+	res, err := request.ApplyDerived(ctx, r.backend, c, set)
 	return res.GetIndex(), err
 }
 
@@ -65,7 +65,7 @@ func (r *Registry) DeregisterNodeCheck(ctx context.Context, c *request.Caller, n
 	if err := request.Require(c, permission.On(acl.Checks, acl.Write)); err != nil {
 		return 0, err
 	}
-	res, err := request.ApplyDerived(ctx, r.backend, c, command.Type_TYPE_CHECK_DELETE, &command.CheckDelete{Node: node, Id: id})
+	res, err := request.ApplyDerived(ctx, r.backend, c, &command.CheckDelete{Node: node, Id: id})
 	return res.GetIndex(), err
 }
 
@@ -83,7 +83,7 @@ func (r *Registry) UpdateCheck(ctx context.Context, c *request.Caller, ref Check
 			return apierror.BadRequest("check %s has kind %s: a member runs it and sets its status; report results only for ttl and passive checks", check.Id, check.Kind.Name())
 		}
 	}
-	_, err := request.ApplyDerived(ctx, r.backend, c, command.Type_TYPE_CHECK_UPDATE, ref.Update(result))
+	_, err := request.ApplyDerived(ctx, r.backend, c, ref.Update(result))
 	return withInstance(err, ref.Service, ref.Instance)
 }
 

@@ -38,7 +38,7 @@ func (r *Registry) Register(ctx context.Context, c *request.Caller, s *record.Se
 	if state, err := request.NewestRegistry(ctx, r.backend); err == nil { // without a state the id may be ambiguous
 		setDistinctID(state, s)
 	}
-	res, err := request.ApplyDerived(ctx, r.backend, c, command.Type_TYPE_SERVICE_SET, s)
+	res, err := request.ApplyDerived(ctx, r.backend, c, s)
 	return res.GetIndex(), err
 }
 
@@ -72,7 +72,7 @@ func (r *Registry) Heartbeat(ctx context.Context, c *request.Caller, name, id st
 	if err := request.Require(c, permission.OnService(name, acl.Write)); err != nil {
 		return wire.Renewed{}, err
 	}
-	res, err := request.Apply(ctx, r.backend, c, command.Type_TYPE_HEARTBEAT, &command.Heartbeat{Name: name, Id: id})
+	res, err := request.Apply(ctx, r.backend, c, &command.Heartbeat{Name: name, Id: id})
 	if err != nil {
 		return wire.Renewed{}, withInstance(err, name, id)
 	}
@@ -95,7 +95,7 @@ func (r *Registry) Deregister(ctx context.Context, c *request.Caller, name, id s
 	if err := request.Require(c, permission.OnService(name, acl.Write)); err != nil {
 		return 0, 0, err
 	}
-	res, err := request.Apply(ctx, r.backend, c, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: name, Id: id})
+	res, err := request.Apply(ctx, r.backend, c, &command.ServiceDelete{Name: name, Id: id})
 	return res.GetCount(), res.GetIndex(), withInstance(err, name, id)
 }
 

@@ -40,7 +40,7 @@ func (r *Registry) Maintain(ctx context.Context, c *request.Caller, name, id str
 		if len(b.Parts) == 0 {
 			return nil
 		}
-		res, err := request.ApplyDerived(ctx, r.backend, c, command.Type_TYPE_BATCH, b)
+		res, err := request.ApplyDerived(ctx, r.backend, c, b)
 		if res.GetCode() != command.Result_CAS_CONFLICT {
 			return err
 		}

@@ -58,6 +58,6 @@ func (r *Registry) Dismiss(ctx context.Context, c *request.Caller, name string) 
 	if registered {
 		return apierror.BadRequest("service %q has an instance again, so there is nothing to dismiss", name)
 	}
-	_, err = request.Apply(ctx, r.backend, c, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: name, UpTo: max(v.Index(), 1)})
+	_, err = request.Apply(ctx, r.backend, c, &command.ServiceDelete{Name: name, UpTo: max(v.Index(), 1)})
 	return err
 }

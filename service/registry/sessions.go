@@ -64,7 +64,7 @@ func (s *Sessions) Create(ctx context.Context, c *request.Caller, spec SessionSp
 	if err != nil {
 		return "", 0, err
 	}
-	res, err := request.ApplyDerived(ctx, s.registry.backend, c, command.Type_TYPE_SESSION_CREATE, create)
+	res, err := request.ApplyDerived(ctx, s.registry.backend, c, create)
 	if err != nil {
 		return "", 0, err
 	}
@@ -123,7 +123,7 @@ func (s *Sessions) Renew(ctx context.Context, c *request.Caller, id string) (tim
 	if err := s.authorize(ctx, c, nodeOfSession(id)); err != nil {
 		return 0, err
 	}
-	res, err := request.Apply(ctx, s.registry.backend, c, command.Type_TYPE_SESSION_RENEW, &command.SessionRenew{Id: id})
+	res, err := request.Apply(ctx, s.registry.backend, c, &command.SessionRenew{Id: id})
 	return time.Duration(res.GetTtl()), err
 }
 
@@ -133,7 +133,7 @@ func (s *Sessions) Destroy(ctx context.Context, c *request.Caller, id string) (i
 	if err := s.authorize(ctx, c, nodeOfSession(id)); err != nil {
 		return 0, err
 	}
-	res, err := request.Apply(ctx, s.registry.backend, c, command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: id})
+	res, err := request.Apply(ctx, s.registry.backend, c, &command.SessionDestroy{Id: id})
 	return res.GetIndex(), err
 }
 
@@ -149,7 +149,7 @@ func (s *Sessions) EndLockDelays(ctx context.Context, c *request.Caller, key []b
 	if c.IdempotencyKey != "" {
 		return 0, 0, apierror.BadRequest("this request takes no Idempotency-Key: send it without one")
 	}
-	res, err := request.Apply(ctx, s.registry.backend, c, command.Type_TYPE_LOCK_DELAY_END, &command.LockDelayEnd{Key: key, Prefix: prefix})
+	res, err := request.Apply(ctx, s.registry.backend, c, &command.LockDelayEnd{Key: key, Prefix: prefix})
 	return res.GetCount(), res.GetIndex(), err
 }
 

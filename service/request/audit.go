@@ -171,11 +171,11 @@ func OmitsNames(c *Caller) bool { return c.gate.cfg.Audit != nil && c.subjects.o
 // auditAhead writes the names and the grant of a command in a line of their own, if they are too
 // long for the line of the request. It runs after NoteNames and before the proposal, so no write is
 // applied without them.
-func (c *Caller) auditAhead(ctx context.Context, t command.Type, m proto.Message) error {
+func (c *Caller) auditAhead(ctx context.Context, m proto.Message) error {
 	if !OmitsNames(c) && !c.subjects.omitsGrant() {
 		return nil
 	}
-	if err := command.Validate(t, m); err != nil { // it bounds the line
+	if err := command.Validate(command.TypeOf(m), m); err != nil { // it bounds the line
 		return err
 	}
 	return auditFailed(c.gate.cfg.Audit.WriteLong(ctx, c.Name(), func(line []byte) []byte {

@@ -63,13 +63,13 @@ func (w *ChunkWriter) State() (*registry.State, error) {
 // Apply proposes one entry, notes its names for the audit log, and sets the caller's position. It
 // proposes the entry again only if it was certainly not applied. The caller must check the code of
 // the result.
-func (w *ChunkWriter) Apply(t command.Type, m proto.Message) (res *command.Result, err error) {
+func (w *ChunkWriter) Apply(m proto.Message) (res *command.Result, err error) {
 	b := w.backend
 	if err := b.MayWrite(); err != nil {
 		return nil, err
 	}
 	NoteNames(w.c, m)
-	if err := w.c.auditAhead(w.ctx, t, m); err != nil {
+	if err := w.c.auditAhead(w.ctx, m); err != nil {
 		return nil, err
 	}
 	err = w.retry(func() error {

@@ -17,12 +17,12 @@ import (
 
 // Apply authorizes and proposes a command, notes its names for the audit log, and sets the caller's
 // position. If the command was applied without effect, it returns both the result and an *Error.
-func Apply(ctx context.Context, b *Backend, c *Caller, t command.Type, m proto.Message) (*command.Result, error) {
+func Apply(ctx context.Context, b *Backend, c *Caller, m proto.Message) (*command.Result, error) {
 	NoteNames(c, m)
 	if err := Admit(b, c, m); err != nil {
 		return nil, err
 	}
-	return Propose(ctx, b, c, t, m)
+	return Propose(ctx, b, c, m)
 }
 
 // Admit returns an error if the caller may not propose a command now.
@@ -37,8 +37,8 @@ func Admit(b *Backend, c *Caller, m proto.Message) error {
 }
 
 // Propose is Apply for a command that is admitted.
-func Propose(ctx context.Context, b *Backend, c *Caller, t command.Type, m proto.Message) (*command.Result, error) {
-	return b.propose(ctx, c, t, m, nil, c.mayPropose)
+func Propose(ctx context.Context, b *Backend, c *Caller, m proto.Message) (*command.Result, error) {
+	return b.propose(ctx, c, m, nil, c.mayPropose)
 }
 
 // ApplyAsOwner is ApplyDerived for a batch whose records all belong to the caller, such as those of
@@ -51,14 +51,14 @@ func ApplyAsOwner(ctx context.Context, b *Backend, c *Caller, batch *command.Bat
 	if err := b.MayWrite(); err != nil {
 		return nil, err
 	}
-	return b.propose(ctx, c, command.Type_TYPE_BATCH, batch, c.requestHash(), nil)
+	return b.propose(ctx, c, batch, c.requestHash(), nil)
 }
 
 // propose submits a command with the caller's idempotency key. hash is nil, or from requestHash.
-func (b *Backend) propose(ctx context.Context, c *Caller, t command.Type, m proto.Message, hash []byte, may func(proto.Message) error) (*command.Result, error) {
+func (b *Backend) propose(ctx context.Context, c *Caller, m proto.Message, hash []byte, may func(proto.Message) error) (*command.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.gate.cfg.WriteTimeout)
 	defer cancel()
-	if err := c.auditAhead(ctx, t, m); err != nil {
+	if err := c.auditAhead(ctx, m); err != nil {
 		return nil, err
 	}
 	p := raftstore.Proposal{Command: m, IdempotencyKey: IdempotencyKey(c), RequestHash: hash, Timing: &c.timing}
@@ -145,12 +145,12 @@ func Conclude(b *Backend, c *Caller, m proto.Message, res *command.Result) (*com
 
 // ApplyDerived is Apply for a command that depends on this node or on its state. A retry derives
 // another command, so the idempotency key stands for the request instead.
-func ApplyDerived(ctx context.Context, b *Backend, c *Caller, t command.Type, m proto.Message) (*command.Result, error) {
+func ApplyDerived(ctx context.Context, b *Backend, c *Caller, m proto.Message) (*command.Result, error) {
 	NoteNames(c, m)
 	if err := Admit(b, c, m); err != nil {
 		return nil, err
 	}
-	return b.propose(ctx, c, t, m, c.requestHash(), c.mayPropose)
+	return b.propose(ctx, c, m, c.requestHash(), c.mayPropose)
 }
 
 // requestHash returns the hash of the request; nil if it has no idempotency key.

@@ -138,7 +138,7 @@ func (t *Tokens) applyWithSecret(ctx context.Context, c *request.Caller, change 
 		secret, hash = acl.NewSecret()
 		change.Sha256 = hash[:]
 	}
-	res, err := request.Apply(ctx, t.backend, c, command.Type_TYPE_ACL, change)
+	res, err := request.Apply(ctx, t.backend, c, change)
 	if err != nil {
 		return "", 0, err
 	}
@@ -156,7 +156,7 @@ func (t *Tokens) Update(ctx context.Context, c *request.Caller, id string, in wi
 		return wire.Token{}, apierror.BadRequest("policies are missing; send [] to leave the token without any")
 	}
 	change := &command.Acl{Step: command.Acl_UPDATE_TOKEN, Id: id, Description: in.Description, Policies: in.Policies}
-	res, err := request.Apply(ctx, t.backend, c, command.Type_TYPE_ACL, change)
+	res, err := request.Apply(ctx, t.backend, c, change)
 	if err != nil {
 		return wire.Token{}, err
 	}
@@ -228,7 +228,7 @@ func (t *Tokens) DeleteSelf(ctx context.Context, c *request.Caller) (id string, 
 		return "", apierror.New("forbidden", "token %s is not from a login, so it cannot revoke itself: "+
 			"run `konsul acl token delete %s` with a token that has acl: write", id, id)
 	}
-	_, err = request.Apply(ctx, t.backend, c, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: id})
+	_, err = request.Apply(ctx, t.backend, c, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: id})
 	return id, err
 }
 
@@ -237,7 +237,7 @@ func (t *Tokens) changeACL(ctx context.Context, c *request.Caller, field string,
 	if err := cmp.Or(request.RequireToken(ctx, t.backend, c, permission.On(acl.ACL, acl.Write)), apierror.CheckName(field, change.Id)); err != nil {
 		return nil, err
 	}
-	return request.Apply(ctx, t.backend, c, command.Type_TYPE_ACL, change)
+	return request.Apply(ctx, t.backend, c, change)
 }
 
 // newest requires a level on acl, and returns the tokens and policies with every acknowledged

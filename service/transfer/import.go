@@ -92,11 +92,11 @@ type Importer struct {
 }
 
 // apply proposes a command, unless this is a dry run. A refused command is an error.
-func (im *Importer) apply(t command.Type, m proto.Message) (*command.Result, error) {
+func (im *Importer) apply(m proto.Message) (*command.Result, error) {
 	if im.options.DryRun {
 		return nil, nil
 	}
-	res, err := im.w.Apply(t, m)
+	res, err := im.w.Apply(m)
 	if err == nil && res.Code != command.Result_OK {
 		err = apierror.OfResult(m, res)
 	}

@@ -82,7 +82,7 @@ func (im *Importer) applyKeys(ops []*command.Op) (*command.Result, error) {
 	if len(ops) == 0 {
 		return nil, nil
 	}
-	res, err := im.apply(command.Type_TYPE_TXN, &command.Txn{Then: ops})
+	res, err := im.apply(&command.Txn{Then: ops})
 	if err == nil {
 		im.result.Keys += uint64(len(ops))
 	}

@@ -67,7 +67,7 @@ func (im *Importer) Node(n ExportedNode) error {
 
 func (im *Importer) applyNode(n ExportedNode, setsRecord bool) error {
 	if setsRecord {
-		if _, err := im.apply(command.Type_TYPE_NODE_SET, n.Node); err != nil {
+		if _, err := im.apply(n.Node); err != nil {
 			return err
 		}
 		if !im.options.DryRun { // nothing else would bound the memory of a dry run
@@ -190,7 +190,7 @@ func (im *Importer) register(set *command.Part, owner *command.CheckUpdate, chec
 			b.Parts = append(b.Parts, &command.Part{CheckUpdate: update})
 		}
 	}
-	_, err := im.apply(command.Type_TYPE_BATCH, b)
+	_, err := im.apply(b)
 	return err
 }
 
