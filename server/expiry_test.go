@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/certs/certstest"
 	"github.com/neogan74/konsul/internal/security/login/logintest"
@@ -56,7 +57,7 @@ func TestANodeReportsTheExpiryOfEveryCertificate(t *testing.T) {
 	for name, age := range map[string]time.Duration{"a": 30 * day, "b": 2 * day} {
 		issuer, err := ca.Client("issuer", age)
 		require.NoError(t, err)
-		rule := logintest.New().Rule("read-only")
+		rule := apitest.LoginRule(logintest.New(), "read-only")
 		rule.Keys, rule.CA = "", string(issuer.Cert)
 		testkit.Eventually(t, "a login rule", func() error {
 			_, err := admin.ACL().SetLoginRule(t.Context(), name, rule)

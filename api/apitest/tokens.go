@@ -5,8 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/internal/security/login/logintest"
 )
 
 // Token makes a token with these rules, in JSON, which lives for ttl (0 = no expiry). It returns
@@ -35,4 +37,10 @@ func (l *Local) ChangeACL(t testing.TB, m *command.Acl) {
 	if res := l.Apply0(m, command.Type_TYPE_ACL); res.Code != command.Result_OK {
 		t.Fatalf("%v: %v", m.Step, res)
 	}
+}
+
+// LoginRule returns the rule of an issuer as the API takes it.
+func LoginRule(issuer *logintest.Issuer, policies ...string) wire.LoginRule {
+	r := issuer.Rule()
+	return wire.LoginRule{Issuer: r.Issuer, Keys: r.Keys, CA: r.CA, Audience: r.Audience, Claims: r.Claims, Policies: policies}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/security/login/logintest"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -27,7 +28,7 @@ func TestLoginCommands(t *testing.T) {
 	}
 	issuer := logintest.New()
 	rule := func(policy string) string {
-		text, err := json.Marshal(issuer.Rule(policy))
+		text, err := json.Marshal(apitest.LoginRule(issuer, policy))
 		require.NoError(t, err)
 		return tempFile(t, string(text))
 	}

@@ -19,7 +19,7 @@ func TestADeniedNameIsShutOutAlone(t *testing.T) {
 	t.Parallel()
 	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
 	deny := func(names ...string) *apitest.Response {
-		rule := issuer.Rule("app")
+		rule := apitest.LoginRule(issuer, "app")
 		rule.DeniedNames = names
 		return setRule(s, "ci", rule)
 	}

@@ -33,7 +33,7 @@ func logIn(s surfacetest.Managed, rule, jwt string) *apitest.Response {
 func TestALoginGivesAnOrdinaryTokenThatExpires(t *testing.T) {
 	t.Parallel()
 	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
-	setRule(s, "ci", issuer.Rule("app")).Want(200)
+	setRule(s, "ci", apitest.LoginRule(issuer, "app")).Want(200)
 	token := surfacetest.HeaderOfToken(logIn(s, "ci", issuer.JWT("acme/config", nil)+"\n"))
 	s.Put("/kv/a", "1", token...).Want(200)
 	s.Get("/acl/tokens", token...).Want(403)
@@ -48,7 +48,7 @@ func TestTheAuditLineOfALoginIdentifiesThePodOrTheRun(t *testing.T) {
 	log := surfacetest.OpenAudit(path, true)
 	t.Cleanup(log.Close)
 	s, issuer := surfacetest.StartManaged(t, service.Config{Audit: log}), logintest.New()
-	setRule(s, "ci", issuer.Rule("app")).Want(200)
+	setRule(s, "ci", apitest.LoginRule(issuer, "app")).Want(200)
 	long := strings.Repeat("j", 5000) // this grant needs a line of its own
 	for _, claims := range []map[string]any{
 		{"kubernetes.io": map[string]any{"pod": map[string]any{"name": "shop-0", "uid": "u1"}}},
@@ -67,7 +67,7 @@ func TestTheAuditLineOfALoginIdentifiesThePodOrTheRun(t *testing.T) {
 func TestForgedExpiredAndForeignJWTsAreRefused(t *testing.T) {
 	t.Parallel()
 	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
-	setRule(s, "ci", issuer.Rule("app")).Want(200)
+	setRule(s, "ci", apitest.LoginRule(issuer, "app")).Want(200)
 	with := func(claim string, value any) string { return issuer.JWT("a", map[string]any{claim: value}) }
 	encode := func(text string) string { return base64.RawURLEncoding.EncodeToString([]byte(text)) }
 	valid := strings.Split(issuer.JWT("a", nil), ".")
@@ -118,7 +118,7 @@ func TestOnlyATokenFromALoginRevokesItself(t *testing.T) {
 		s.Delete("/acl/self", token...).Want(403, "forbidden")
 		s.Get("/acl/self", token...).Want(200)
 	}
-	setRule(s, "ci", issuer.Rule("app")).Want(200)
+	setRule(s, "ci", apitest.LoginRule(issuer, "app")).Want(200)
 	token := surfacetest.HeaderOfToken(logIn(s, "ci", issuer.JWT("a", nil)))
 	s.Delete("/acl/self", token...).Want(200)
 	s.Get("/acl/self", token...).Want(401)
@@ -140,26 +140,26 @@ func TestUnsafeLoginRulesAreRefused(t *testing.T) {
 		"HTTPS":                func(r *wire.LoginRule) { r.Issuer, r.Keys = "http://issuer.example", "" },
 		"certificates in PEM":  func(r *wire.LoginRule) { r.CA, r.Keys = "ca.pem", "" },
 	} {
-		rule := issuer.Rule("app")
+		rule := apitest.LoginRule(issuer, "app")
 		change(&rule)
 		require.Contains(t, setRule(s, "ci", rule).Want(400, "bad_request").String("error"), reason)
 	}
-	setRule(s, "ci", issuer.Rule("missing")).Want(404, "policy_not_found")
+	setRule(s, "ci", apitest.LoginRule(issuer, "missing")).Want(404, "policy_not_found")
 	require.JSONEq(t, `{"rules":[]}`, string(s.Get("/acl/login-rules", s.Root...).Body))
 }
 
 func TestALoginCannotGetTheNameOfAnotherCaller(t *testing.T) {
 	t.Parallel()
 	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
-	setRule(s, "a", issuer.Rule("app")).Want(200)
-	setRule(s, "b", issuer.Rule("app")).Want(200)
+	setRule(s, "a", apitest.LoginRule(issuer, "app")).Want(200)
+	setRule(s, "b", apitest.LoginRule(issuer, "app")).Want(200)
 	for _, owner := range [][]string{s.Token("shop"), surfacetest.HeaderOfToken(logIn(s, "a", issuer.JWT("shop", nil)))} {
 		session := s.Post("/sessions", "", owner...).Want(201).String("id")
 		for _, subject := range []string{"shop", "a/shop", "../a/shop"} {
 			s.Delete("/sessions/"+session, surfacetest.HeaderOfToken(logIn(s, "b", issuer.JWT(subject, nil)))...).Want(403)
 		}
 	}
-	setRule(s, "konsul", issuer.Rule("app")).Want(400)
+	setRule(s, "konsul", apitest.LoginRule(issuer, "app")).Want(400)
 	for _, name := range []string{"a/shop", "konsul/expiry", "shop ", `a\u202eb`} {
 		s.Post("/acl/tokens", `{"name":"`+name+`"}`, s.Root...).Want(400)
 	}
@@ -168,15 +168,15 @@ func TestALoginCannotGetTheNameOfAnotherCaller(t *testing.T) {
 func TestAChangeOfALoginRuleRevokesItsTokens(t *testing.T) {
 	t.Parallel()
 	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
-	index := setRule(s, "ci", issuer.Rule("app", "read-only")).Want(200).Uint("modify_index")
-	setRule(s, "ci2", issuer.Rule("app")).Want(200)
+	index := setRule(s, "ci", apitest.LoginRule(issuer, "app", "read-only")).Want(200).Uint("modify_index")
+	setRule(s, "ci2", apitest.LoginRule(issuer, "app")).Want(200)
 	require.Contains(t, s.Delete("/acl/policies/app", s.Root...).Want(409, "policy_in_use").String("error"), "login rule ci")
 	jwt := issuer.JWT("a", nil)
 	token, other := surfacetest.HeaderOfToken(logIn(s, "ci", jwt)), surfacetest.HeaderOfToken(logIn(s, "ci2", jwt))
-	require.Equal(t, index, setRule(s, "ci", issuer.Rule("read-only", "app")).Uint("modify_index"))
+	require.Equal(t, index, setRule(s, "ci", apitest.LoginRule(issuer, "read-only", "app")).Uint("modify_index"))
 	s.Get("/acl/self", token...).Want(200)
 
-	setRule(s, "ci", issuer.Rule("app")).Want(200)
+	setRule(s, "ci", apitest.LoginRule(issuer, "app")).Want(200)
 	s.Get("/acl/self", token...).Want(401)
 	token = surfacetest.HeaderOfToken(logIn(s, "ci", jwt))
 	s.Delete("/acl/login-rules/ci", s.Root...).Want(200)
@@ -189,7 +189,7 @@ func TestAChangeOfALoginRuleRevokesItsTokens(t *testing.T) {
 func TestAPodInARestartLoopHarmsNoOtherPod(t *testing.T) {
 	t.Parallel()
 	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
-	setRule(s, "pods", issuer.Rule("app")).Want(200)
+	setRule(s, "pods", apitest.LoginRule(issuer, "app")).Want(200)
 	healthy := surfacetest.HeaderOfToken(logIn(s, "pods", issuer.JWT("shop", nil)))
 	looping := issuer.JWT("shop", nil)
 	for range 50 {
@@ -202,7 +202,7 @@ func TestAPodInARestartLoopHarmsNoOtherPod(t *testing.T) {
 // The tests with discovery are not parallel, because a fetch has a timeout in real time.
 func TestAnUnreachableIssuerEndsNoToken(t *testing.T) {
 	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.Start(t)
-	setRule(s, "ci", issuer.Rule("app")).Want(200)
+	setRule(s, "ci", apitest.LoginRule(issuer, "app")).Want(200)
 	token := surfacetest.HeaderOfToken(logIn(s, "ci", issuer.JWT("a", nil)))
 	issuer.Down.Store(true)
 	logIn(s, "ci", issuer.JWT("a", nil)).Want(201)
@@ -219,7 +219,7 @@ func TestAnIssuerThatHangsHoldsUpNoOtherRule(t *testing.T) {
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer silent.Close()
-	rule := issuer.Rule("app")
+	rule := apitest.LoginRule(issuer, "app")
 	setRule(s, "other", rule).Want(200)
 	rule.Issuer, rule.Keys = "https://"+silent.Addr().String(), ""
 	setRule(s, "hangs", rule).Want(200)
@@ -237,7 +237,7 @@ func BenchmarkLogin(b *testing.B) {
 	l, issuer := apitest.NewLocal(b), logintest.New()
 	server := apitest.Start(b, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	s := surfacetest.Managed{Member: &apitest.Member{Server: server}, Root: surfacetest.HeaderOfToken(server.Post("/acl/bootstrap", ""))}
-	setRule(s, "pods", issuer.Rule("read-only")).Want(200)
+	setRule(s, "pods", apitest.LoginRule(issuer, "read-only")).Want(200)
 	for pod := range 5000 {
 		logIn(s, "pods", issuer.JWT("shop", map[string]any{"pod": pod})).Want(201)
 	}

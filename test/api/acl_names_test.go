@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/internal/security/login/logintest"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/test/api/surfacetest"
@@ -62,7 +63,7 @@ func TestTheAuditLogHasGrantsLoginsAndDownloads(t *testing.T) {
 	s.PutJSON("/acl/policies/long", long, s.Root...).Want(200)
 	shop := surfacetest.HeaderOfToken(s.Post("/acl/tokens", `{"id":"t1","name":"shop","policies":["app"]}`, s.Root...))
 	s.PutJSON("/acl/tokens/t1", `{"policies":["management"]}`, s.Root...).Want(200)
-	setRule(s, "ci", issuer.Rule("app")).Want(200)
+	setRule(s, "ci", apitest.LoginRule(issuer, "app")).Want(200)
 	jwt := issuer.JWT("deploy", nil)
 	loggedIn := surfacetest.HeaderOfToken(logIn(s, "ci", jwt))
 	logIn(s, "ci", logintest.New().JWT("deploy", nil)).Want(401)

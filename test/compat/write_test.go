@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/internal/security/login/logintest"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
@@ -58,7 +59,7 @@ func (f fixture) write(t *testing.T) {
 	konsul("service", "register", "web", "--address", "192.0.2.1", "--port", "8080", "--tag", "primary", "--meta", "zone=a", "--check-ttl", "24h")
 	put(n.Client, "/acl/policies/app", `{"rules":{"keys":{"app/":"read"}}}`)
 	konsul("acl", "token", "create", "--id", "app", "--policy", "app", "--expires-in", "720h", "--out", f.path("app.token"))
-	rule, err := json.Marshal(logintest.New().Rule("app"))
+	rule, err := json.Marshal(apitest.LoginRule(logintest.New(), "app"))
 	require.NoError(t, err)
 	put(n.Client, "/acl/login-rules/ci", string(rule))
 	konsul("acl", "token", "create", "--id", "revoked", "--policy", "app")

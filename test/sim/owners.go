@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/login/logintest"
 )
@@ -169,7 +170,7 @@ func (c *client) changeLoginRule(issuer *logintest.Issuer) {
 // setLoginRule sets one of two rules, so half of the calls change at most the denied names. The
 // tokens of one rule expire before their sessions.
 func (c *client) setLoginRule(issuer *logintest.Issuer) {
-	rule := issuer.Rule(tenantPolicy)
+	rule := apitest.LoginRule(issuer, tenantPolicy)
 	rule.Lifetime = wire.Duration(pick(c.rand, 2*time.Second, time.Minute))
 	rule.DeniedNames = pick(c.rand, nil, nil, []string{loginRule + "/shop"}, []string{loginRule + "/mail"})
 	c.sendAs(ManagementSecret, putJSON("/acl/login-rules/"+loginRule, rule))

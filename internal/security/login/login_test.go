@@ -28,11 +28,6 @@ import (
 
 // test/api has the table of refused JWTs, because it also checks that they change nothing.
 
-func ruleOf(i *logintest.Issuer) *acl.LoginRule {
-	r := i.Rule()
-	return &acl.LoginRule{Name: "r", Issuer: r.Issuer, Keys: r.Keys, CA: r.CA, Audience: r.Audience, Claims: r.Claims, NameClaim: "sub"}
-}
-
 func run(fetch func()) error {
 	fetch()
 	return nil
@@ -48,7 +43,7 @@ func publicPEM(t *testing.T, key any) string {
 func TestStaticKeys(t *testing.T) {
 	rsaKey, _ := rsa.GenerateKey(rand.Reader, 2048)
 	ecKey, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	rule := ruleOf(logintest.New())
+	rule := logintest.New().Rule()
 	rule.Keys = publicPEM(t, rsaKey.Public()) + publicPEM(t, ecKey.Public())
 	all := map[string]any{"iss": rule.Issuer, "aud": []string{"other", "konsul"}, "sub": "a", "team": "shop", "exp": time.Now().Unix() + 3600}
 	for algorithm, key := range map[jose.SignatureAlgorithm]any{jose.RS256: rsaKey, jose.PS384: rsaKey, jose.ES256: ecKey} {
@@ -76,7 +71,7 @@ func TestStaticKeys(t *testing.T) {
 
 func TestNestedClaimsAndNumbersMatchExactly(t *testing.T) {
 	i := logintest.New()
-	rule := ruleOf(i)
+	rule := i.Rule()
 	rule.Claims = map[string]string{"/k8s.io/a~1b/id": "9007199254740993", "https://example.com/ok": "true"}
 	rule.NameClaim = "/k8s.io/name"
 	verify := func(id int64) (*Grant, error) {
@@ -95,7 +90,7 @@ func TestNestedClaimsAndNumbersMatchExactly(t *testing.T) {
 
 func TestAListMatchesIfItContainsTheValue(t *testing.T) {
 	i := logintest.New()
-	rule := ruleOf(i)
+	rule := i.Rule()
 	verify := func(want string) error {
 		rule.Claims = map[string]string{"groups": want}
 		groups := []any{"dev", "ops", 42, nil, []string{"nested"}}
@@ -118,9 +113,9 @@ func TestARuleThatUsesEmailRefusesAnUnverifiedAddress(t *testing.T) {
 		_, err := new(Verifier).Verify(t.Context(), rule, signed, run)
 		return err
 	}
-	require.NoError(t, verify(ruleOf(i), false))
+	require.NoError(t, verify(i.Rule(), false))
 	for _, claim := range []string{"email", "/email"} {
-		requires, names := ruleOf(i), ruleOf(i)
+		requires, names := i.Rule(), i.Rule()
 		requires.Claims[claim] = "a@example.com"
 		names.NameClaim = claim
 		for _, rule := range []*acl.LoginRule{requires, names} {

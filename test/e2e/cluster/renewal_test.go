@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/login/logintest"
@@ -46,7 +47,7 @@ func TestALockAndAWatchOutliveTheirTokens(t *testing.T) {
 	host := c.StartHostAgent("app", "--token-file", write("token", management))
 	admin := connect(c.Addresses(), client.Config{Token: management})
 	issuer := logintest.Start(t)
-	rule := issuer.Rule("app")
+	rule := apitest.LoginRule(issuer, "app")
 	rule.Lifetime = wire.Duration(lifetime)
 	_, err := admin.ACL().SetPolicy(ctx, "app", "", client.Rules{Keys: map[string]client.Level{"app/": client.LevelWrite}, Sessions: client.LevelWrite})
 	require.NoError(t, err)

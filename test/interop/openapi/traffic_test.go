@@ -111,7 +111,7 @@ func callTokens(c *checkedClient) {
 
 func callLogin(c *checkedClient) {
 	issuer := logintest.New()
-	pods := issuer.Rule("read-only")
+	pods := apitest.LoginRule(issuer, "read-only")
 	pods.DeniedNames = []string{"pods/stolen"}
 	rule, err := json.Marshal(pods)
 	require.NoError(c.t, err)

@@ -16,7 +16,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	"github.com/go-jose/go-jose/v4/jwt"
 
-	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // Issuer signs JWTs. It is safe for concurrent use.
@@ -72,8 +72,8 @@ func (i *Issuer) Keys() string {
 }
 
 // Rule returns a rule that accepts the issuer's JWTs. It requires the claim "team".
-func (i *Issuer) Rule(policies ...string) wire.LoginRule {
-	rule := wire.LoginRule{Issuer: i.url, CA: i.ca, Audience: "konsul", Claims: map[string]string{"team": "shop"}, Policies: policies}
+func (i *Issuer) Rule() *acl.LoginRule {
+	rule := &acl.LoginRule{Name: "r", Issuer: i.url, CA: i.ca, Audience: "konsul", Claims: map[string]string{"team": "shop"}, NameClaim: "sub"}
 	if i.ca == "" {
 		rule.Keys = i.Keys()
 	}
