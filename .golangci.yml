@@ -51,27 +51,14 @@ linters:
           msg: the wall clock measures no durations; use internal/clock/mono, or say that this is a date
     thelper:
       tb: {name: false} # t, whatever it is
-    # Imports go down only, and each library is used in one place.
-    #   cmd/konsul -> server -> surfaces -> api -> service -> cluster -> raftstore -> fsm -> internal/persistence -> internal/snapshot
-    # Beside them: client and cmd/konsul/internal/cli use only HTTP.
+    # tools/style/layers.go has the order of the packages. These rules say what an order cannot: who
+    # may use a library, and who must not skip a layer.
     depguard:
       rules:
         badger:
-          files: ["!**/internal/persistence/**/*.go", "!**/internal/persistence/*.go"]
+          files: ["!**/persistence/store/*.go", "!**/persistence/badgerfiles/*.go", "!**/persistence/mvcc/*_test.go"]
           deny:
-            - {pkg: github.com/dgraph-io/badger, desc: only internal/persistence knows the engine}
-        engine-files:
-          files: ["!**/internal/persistence/mvcc/*.go", "!**/internal/persistence/badgerfiles/*.go"]
-          deny:
-            - {pkg: github.com/neogan74/konsul/internal/persistence/badgerfiles, desc: only mvcc knows the files of the engine}
-        engine-keys:
-          files: ["**/internal/persistence/keys/*.go"]
-          deny:
-            - {pkg: github.com/neogan74/konsul/internal/persistence/mvcc, desc: imports go down only}
-        engine-badgerfiles:
-          files: ["**/internal/persistence/badgerfiles/*.go"]
-          deny:
-            - {pkg: github.com/neogan74/konsul/internal/persistence/mvcc, desc: imports go down only}
+            - {pkg: github.com/dgraph-io/badger, desc: only store and badgerfiles know Badger}
         raftlog:
           files: ["!**/raftstore/internal/raftlog/*.go"]
           deny:
@@ -85,10 +72,6 @@ linters:
           files: ["!**/api/*.go", "!$test"]
           deny:
             - {pkg: github.com/go-chi/chi, desc: only api knows the router}
-        below-server:
-          files: ["!**/cmd/konsul/*.go", "!${base-path}/server/*.go", "!${base-path}/server/*/*_test.go", "!${base-path}/server/servertest/*.go", "!${base-path}/test/**"]
-          deny:
-            - {pkg: github.com/neogan74/konsul/server, desc: imports go down only}
         server:
           files: ["${base-path}/server/**"]
           deny:
@@ -100,119 +83,29 @@ linters:
           deny:
             - {pkg: github.com/neogan74/konsul/internal/testkit, desc: the tests of other modules import servertest}
             - {pkg: github.com/stretchr/testify, desc: the tests of other modules import servertest}
-        # The command imports raftstore for the files of a stopped node, and consul/v1 for the host agent.
-        command:
-          files: ["**/cmd/konsul/*.go", "!$test"]
+        cli:
+          files: ["**/cmd/konsul/internal/**", "**/consul/migrate/**", "!$test"]
           deny:
-            - {pkg: github.com/neogan74/konsul/cluster, desc: only server assembles a node}
-            - {pkg: github.com/neogan74/konsul/api$, desc: only server assembles a node}
-            - {pkg: github.com/neogan74/konsul/service, desc: only server assembles a node}
-            - {pkg: github.com/neogan74/konsul/api/native, desc: only server assembles a node}
-            - {pkg: github.com/neogan74/konsul/api/dns, desc: only server assembles a node}
-            - {pkg: github.com/neogan74/konsul/api/ui, desc: only server assembles a node}
-        snapshot-floor:
-          files: ["**/internal/snapshot/*.go"]
-          deny: &above-snapshot
-            - {pkg: github.com/neogan74/konsul/fsm, desc: imports go down only}
-            - {pkg: github.com/neogan74/konsul/raftstore, desc: imports go down only}
-            - {pkg: github.com/neogan74/konsul/cluster, desc: imports go down only}
-            - {pkg: github.com/neogan74/konsul/api, desc: imports go down only}
-        persistence-floor:
-          files: ["**/internal/persistence/**/*.go", "**/internal/persistence/*.go"]
-          deny: &above-persistence
-            - {pkg: github.com/neogan74/konsul/fsm, desc: imports go down only}
-            - {pkg: github.com/neogan74/konsul/raftstore, desc: imports go down only}
-            - {pkg: github.com/neogan74/konsul/cluster, desc: imports go down only}
-            - {pkg: github.com/neogan74/konsul/api, desc: imports go down only}
-        fsm-floor:
-          files: ["**/fsm/*.go", "**/fsm/**/*.go"]
-          deny:
-            - {pkg: github.com/neogan74/konsul/raftstore, desc: imports go down only}
-            - {pkg: github.com/neogan74/konsul/cluster, desc: imports go down only}
-            - {pkg: github.com/neogan74/konsul/api, desc: imports go down only}
-            - {pkg: github.com/neogan74/konsul/internal/peer, desc: the state machine sends no requests}
-        raftstore-parts-floor:
-          files: ["**/raftstore/datadir/*.go", "**/raftstore/restore/*.go", "**/raftstore/internal/**/*.go"]
-          deny:
-            - {pkg: github.com/neogan74/konsul/raftstore$, desc: imports go down only}
-        raftstore-transport:
-          files: ["**/raftstore/internal/transport/*.go"]
-          deny:
-            - {pkg: github.com/neogan74/konsul/fsm$, desc: messages are independent of the state machine}
-            - {pkg: github.com/neogan74/konsul/internal/persistence, desc: messages are independent of the engine}
-        raftstore-snapstore:
-          files: ["**/raftstore/internal/snapstore/*.go"]
-          deny:
-            - {pkg: github.com/neogan74/konsul/raftstore/internal/transport, desc: snapshots are independent of messages}
-            - {pkg: github.com/neogan74/konsul/raftstore/restore, desc: imports go down only}
-        raftstore-floor:
-          files: ["**/raftstore/*.go", "**/raftstore/**/*.go"]
-          deny:
-            - {pkg: github.com/neogan74/konsul/cluster, desc: imports go down only}
-            - {pkg: github.com/neogan74/konsul/api, desc: imports go down only}
-        cluster-floor:
-          files: ["**/cluster/*.go", "${base-path}/cluster/**", "!**/test/e2e/cluster/*.go"]
-          deny:
-            - {pkg: github.com/neogan74/konsul/api, desc: imports go down only}
-        acl-floor:
-          files: ["**/internal/security/acl/*.go"]
-          list-mode: lax
-          allow: [github.com/neogan74/konsul/internal/persistence/keys] # for Fold
-          deny:
-            - {pkg: github.com/neogan74/konsul, desc: decisions depend on rules only}
-        peer-floor:
-          files: ["**/internal/peer/*.go"]
-          deny: *above-persistence
-        client-floor:
-          files: ["**/client/*.go", "**/cmd/konsul/internal/cli/*.go", "**/cmd/konsul/internal/cli/**/*.go"]
-          deny: &above-client
-            - {pkg: github.com/neogan74/konsul/internal/persistence, desc: the client speaks HTTP only}
-            - {pkg: github.com/neogan74/konsul/fsm, desc: the client speaks HTTP only}
-            - {pkg: github.com/neogan74/konsul/raftstore, desc: the client speaks HTTP only}
-            - {pkg: github.com/neogan74/konsul/cluster, desc: the client speaks HTTP only}
-            - {pkg: github.com/neogan74/konsul/api, desc: the client speaks HTTP only}
-        consulcopy-floor:
-          files: ["**/consul/migrate/*.go", "**/cmd/konsul/internal/kvsource/*.go", "!$test"]
-          deny: *above-client
-        # A surface decodes, calls service and encodes.
+            - {pkg: github.com/neogan74/konsul/api, desc: a client speaks HTTP only}
+            - {pkg: github.com/neogan74/konsul/service, desc: a client speaks HTTP only}
+            - {pkg: github.com/neogan74/konsul/cluster, desc: a client speaks HTTP only}
+            - {pkg: github.com/neogan74/konsul/raftstore, desc: a client speaks HTTP only}
+            - {pkg: github.com/neogan74/konsul/fsm, desc: a client speaks HTTP only}
+            - {pkg: github.com/neogan74/konsul/internal/persistence, desc: a client speaks HTTP only}
         surfaces:
-          files: ["**/api/native/**", "**/consul/v1/**", "**/api/dns/**", "**/api/forward/**", "**/api/ui/**", "**/api/internal/**", "!$test"]
+          files: ["${base-path}/api/*/**", "${base-path}/consul/v1/**", "!**/apitest/**", "!$test"]
           deny:
             - {pkg: github.com/neogan74/konsul/fsm/command, desc: only service builds commands}
             - {pkg: github.com/neogan74/konsul/internal/persistence/mvcc, desc: only service opens views}
             - {pkg: github.com/neogan74/konsul/raftstore, desc: only service uses the node}
-            - {pkg: github.com/neogan74/konsul/api/native$, desc: no surface imports another}
-            - {pkg: github.com/neogan74/konsul/consul/v1, desc: no surface imports another}
-            - {pkg: github.com/neogan74/konsul/api/dns, desc: no surface imports another}
-            - {pkg: github.com/neogan74/konsul/api/ui, desc: no surface imports another}
-        admission:
-          files: ["**/service/admission/*.go"]
-          list-mode: lax
-          allow: [github.com/neogan74/konsul/service/apierror]
+        request:
+          files: ["!${base-path}/service/**", "!${base-path}/consul/catalog/**", "!${base-path}/consul/hostagent/**"]
           deny:
-            - {pkg: github.com/neogan74/konsul/api, desc: the server and the operations both use admission}
-        native-parts:
-          files: ["!**/api/native/**"]
-          deny:
-            - {pkg: github.com/neogan74/konsul/api/native/, desc: no surface imports another}
+            - {pkg: github.com/neogan74/konsul/service/request, desc: only operations propose commands and open views}
         service:
-          files: ["**/service/**", "!$test"]
-          list-mode: lax
-          allow: [github.com/neogan74/konsul/service/, github.com/neogan74/konsul/service/audit, github.com/neogan74/konsul/api/internal/]
+          files: ["${base-path}/service/**", "${base-path}/consul/catalog/**", "!**/service/admission/**", "!**/service/registry/checks/**", "!$test"]
           deny:
             - {pkg: net/http, desc: operations do not depend on a protocol}
-            - {pkg: github.com/neogan74/konsul/api, desc: imports go down only}
-        # The subjects share only the three packages below them. The exception is transfer, which
-        # exports and imports the records of registry.
-        service-subjects:
-          files: ["**/service/*/**", "!**/service/transfer/**", "!$test"]
-          list-mode: lax
-          allow:
-            - github.com/neogan74/konsul/service/apierror
-            - github.com/neogan74/konsul/service/permission
-            - github.com/neogan74/konsul/service/internal/request
-          deny:
-            - {pkg: github.com/neogan74/konsul/service, desc: no subject imports another}
         client:
           files: ["${base-path}/client/**", "**/internal/jsonscan/*.go", "**/internal/clock/sleep/*.go", "**/internal/security/pemfile/*.go", "!$test"]
           list-mode: strict
@@ -224,12 +117,6 @@ linters:
             - github.com/neogan74/konsul/internal/clock/sleep
             - github.com/neogan74/konsul/internal/jsonscan
             - github.com/neogan74/konsul/internal/security/pemfile
-        internal:
-          files: ["${base-path}/internal/**", "!$test", "!**/logintest/*.go"] # only tests use logintest
-          list-mode: lax
-          allow: [github.com/neogan74/konsul/internal]
-          deny:
-            - {pkg: github.com/neogan74/konsul, desc: internal imports nothing above it}
         logging:
           files: ["$all"]
           deny:

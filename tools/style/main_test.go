@@ -32,3 +32,27 @@ func TestEachRuleReportsItsProblem(t *testing.T) {
 		}
 	}
 }
+
+func TestImportsGoDown(t *testing.T) {
+	for _, tc := range []struct{ file, imported, want string }{
+		{"server/a.go", "consul/v1", ""},
+		{"fsm/a.go", "fsm/watch", ""},
+		{"test/sim/a.go", "server", ""},
+		{"consul/v1/a_test.go", "test/api/surfacetest", ""},
+		{"consul/v1/a.go", "test/api/surfacetest", "not below consul"},
+		{"api/apitest/a.go", "consul/v1", "not below api"},
+		{"api/ui/a.go", "api/native/document", "not below api/ui"},
+		{"internal/persistence/store/a_test.go", "internal/persistence/mvcc", "not below"},
+		{"internal/persistence/history/a.go", "internal/persistence/store", "not below"},
+		{"internal/peer/a.go", "client", "nothing above"},
+		{"internal/fair/a_test.go", "test/harness", "nothing above"},
+		{"services/a.go", "fsm", "no layer"},
+	} {
+		source := `package p; import "` + module + tc.imported + `"`
+		problems, err := check(fstest.MapFS{tc.file: {Data: []byte(source)}})
+		got := strings.Join(problems, "\n")
+		if err != nil || (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
+			t.Errorf("%s imports %s: got %q and %v, want %q", tc.file, tc.imported, got, err, tc.want)
+		}
+	}
+}

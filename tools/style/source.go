@@ -43,6 +43,8 @@ func (c *checker) checkSource(file, text string) error {
 	var goroutine token.Pos
 	for node := range ast.Preorder(syntax) {
 		switch n := node.(type) {
+		case *ast.ImportSpec:
+			c.checkImport(file, n)
 		case *ast.IfStmt:
 			c.checkHeader(n.Init)
 		case *ast.SwitchStmt:
