@@ -3,6 +3,8 @@
 //
 // A copy can be repeated, and interrupted at any time. With a state file, the next pass copies only
 // the keys that have changed in Consul since, and keeps keys that programs have changed in Konsul.
+//
+// This package is not meant for other modules: its API may change in any release.
 package migrate
 
 import (

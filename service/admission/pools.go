@@ -3,6 +3,8 @@
 //
 // A server has one [Pools]. Each request has one [Ticket], through which it takes resources from
 // the pools, and which returns them when the request ends. See DESIGN.md.
+//
+// This package is not meant for other modules: its API may change in any release.
 package admission
 
 import (

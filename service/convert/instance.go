@@ -1,5 +1,7 @@
 // Package convert translates between the registry's records and the types of package wire. The two
 // directions of a type are in one file, so that a new field is added in one place.
+//
+// This package is not meant for other modules: its API may change in any release.
 package convert
 
 import (
