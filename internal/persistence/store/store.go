@@ -16,7 +16,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 )
@@ -184,12 +183,19 @@ func (s *Store) interrupted(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// janitorEvery is the time between two rounds of the janitor.
+// janitorEvery is how often reserveAhead runs. A slow round must not add to the next pause.
 const janitorEvery = 500 * time.Millisecond
 
 func (s *Store) janitor() {
-	for sleep.For(s.closing, janitorEvery) == nil {
-		s.reserveAhead()
+	tick := time.NewTicker(janitorEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-s.closing.Done():
+			return
+		case <-tick.C:
+			s.reserveAhead()
+		}
 	}
 }
 
