@@ -80,7 +80,7 @@ func (f *floorLimits) delayedIndex(now sample, h History) uint64 {
 	age := now.at.Sub(f.recent.at)
 	switch {
 	case h.NoFloorDelay || failpoint.On("floor.no-delay"):
-		f.released, f.recent = now, now
+		f.skipDelay(now)
 	case age >= longest, age >= minFloorDelay && now.bytes-f.recent.bytes >= delayBytes:
 		f.released, f.recent = f.recent, now
 	}

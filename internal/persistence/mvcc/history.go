@@ -10,8 +10,6 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
-// This file connects a DB to package history.
-
 // History returns the engine's history: its reach, its changes, and copies between members. Only
 // the DB adds to it and closes it.
 func (db *DB) History() *history.History { return db.history }

@@ -55,7 +55,7 @@ func (v *View) isPast() bool { return v.index < v.disk.Index() }
 func (v *View) past() history.Reader { return v.db.history.Reader(historyState{v}) }
 
 // scanPast scans a state below the floor.
-func (v *View) scanPast(prefix, start []byte, values bool, fn scanFunc) error {
+func (v *View) scanPast(prefix, start []byte, values bool, fn history.ScanFunc) error {
 	merge, err := v.past().Merge(prefix, start)
 	if err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/store"
@@ -138,10 +139,7 @@ func (v *View) ScanVersions(prefix, start []byte, fn func(key []byte, version ui
 	return v.scan(prefix, start, false, func(key, _ []byte, version uint64) error { return fn(key, version) })
 }
 
-// scanFunc gets a record. The slices are valid during the call.
-type scanFunc func(key, value []byte, version uint64) error
-
-func (v *View) scan(prefix, start []byte, values bool, fn scanFunc) (err error) {
+func (v *View) scan(prefix, start []byte, values bool, fn history.ScanFunc) (err error) {
 	if v.engine == nil {
 		return ErrClosed
 	}

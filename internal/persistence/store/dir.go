@@ -185,7 +185,7 @@ func (d *Dir) openBadger(memTableSize int64) (err error) {
 		return err
 	}
 	d.throttle = badgerfiles.NewThrottle(&d.published, d.store.closing.Done(), opts.NumLevelZeroTables)
-	d.throttle.DiskFull = func() bool { return d.compactionMustWait() }
+	d.throttle.DiskFull = d.compactionMustWait
 	opts.Logger = badgerfiles.Watcher{Logger: opts.Logger, Compactions: d.compactions, Throttle: d.throttle, Guard: d.guard}
 	d.bdb, err = badger.OpenManaged(opts)
 	if err != nil {

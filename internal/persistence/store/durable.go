@@ -78,7 +78,7 @@ func (d *Dir) MakeDurable(ctx context.Context, index uint64) error {
 	if index <= d.durable.Load() {
 		return nil
 	}
-	if err := d.syncFiles(ctx); err != nil {
+	if err := d.logs.Sync(ctx); err != nil {
 		return err
 	}
 	failpoint.Hit("durable.after-sync")
@@ -98,9 +98,4 @@ func (d *Dir) MakeDurable(ctx context.Context, index uint64) error {
 	failpoint.Hit("durable.after-state")
 	_ = d.logs.RemoveRetained() // retried the next time, or at the next start
 	return nil
-}
-
-// syncFiles makes everything durable that was written to Badger before the call.
-func (d *Dir) syncFiles(ctx context.Context) error {
-	return d.logs.Sync(ctx)
 }

@@ -68,7 +68,7 @@ func (s *Store) build(ctx context.Context, sr snapshot.Source) (*Dir, error) {
 	seed.logs = badgerfiles.NewLogs(dir, nil, badgerfiles.LogState{})
 	seed.durable.Store(index)
 	seed.floor.Store(index)
-	if err := errors.Join(seed.syncFiles(ctx), seed.writeState(), filesys.Sync(s.root)); err != nil {
+	if err := errors.Join(seed.logs.Sync(ctx), seed.writeState(), filesys.Sync(s.root)); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
 	failpoint.Hit("replace.after-sync")

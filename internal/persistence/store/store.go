@@ -93,11 +93,8 @@ func (s *Store) open() (err error) {
 		}
 	}
 	d, err := s.openDir(name, s.opts.VerifyInBackground)
-	if err != nil {
-		return err
-	}
 	s.live.Store(d)
-	return nil
+	return err
 }
 
 // Start allocates the logs of the memtables, which may take the rest of the disk, and starts the

@@ -280,7 +280,7 @@ func (d *Dir) endRange(c rangeTombstone) error {
 	d.stateMu.Lock()
 	defer d.stateMu.Unlock()
 	if d.path != "" && c.Index <= d.durable.Load() {
-		if err := d.syncFiles(context.Background()); err != nil {
+		if err := d.logs.Sync(context.Background()); err != nil {
 			return err
 		}
 		failpoint.Hit("sweep.after-sync")
