@@ -24,7 +24,7 @@ const (
 	methodMember    uint16 = 3  // nothing -> memberResponse in JSON, or ErrNotMember; any node
 	methodDisk      uint16 = 6  // nothing -> diskReport; any node
 	methodAwaitLock uint16 = 13 // a session, a zero byte and a key -> nothing, at its turn; leader
-	methodHistory   uint16 = 14 // see mvcc.DB.History().Serve; any node
+	methodHistory   uint16 = 14 // see history.History.Serve; any node
 
 	// A version that changes the digest of a state must use another id.
 	methodCompare uint16 = 12 // divergence.Report -> divergence.Round, in JSON; leader

@@ -29,7 +29,7 @@ import (
 //	acl-reset        the next start proposes a reset of the first token; the reset's id
 //	raft/            the log (package raftlog)
 //	snapshots/       Raft snapshots (package raftstore)
-//	engine/          the engine (package mvcc)
+//	engine/          the engine (packages store and history)
 const (
 	lockFile        = "LOCK"
 	unusedFile      = "UNUSED"

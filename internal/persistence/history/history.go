@@ -47,7 +47,7 @@ type Options struct {
 	Root string
 	// EncryptionKey is the engine's; nil for none.
 	EncryptionKey []byte
-	// Start is the first result of History.Start.
+	// Start is the index of the last restore or drop; see History.Start.
 	Start uint64
 	// Logger must not be nil.
 	Logger hclog.Logger
@@ -153,7 +153,7 @@ func (h *History) continueAfter(start, index uint64) {
 }
 
 // Drop raises Start to index, so that earlier states cannot be read any more. Call it before Add
-// of that index, which removes their files in the background.
+// of that index; the recorder then removes their files.
 func (h *History) Drop(index uint64) {
 	if index > h.start.Load() {
 		h.start.Store(index)

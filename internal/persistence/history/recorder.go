@@ -121,7 +121,7 @@ func (r *recorder) wakeUp() {
 	}
 }
 
-// run writes the queue and trims the logs, until Close.
+// run writes the queue and trims the logs, until the context of Open ends.
 func (r *recorder) run() {
 	tick := time.NewTicker(recordEvery)
 	defer tick.Stop()

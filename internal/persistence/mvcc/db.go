@@ -92,7 +92,7 @@ func Open(o Options, log hclog.Logger) (_ *DB, err error) {
 // Close ends the background work and all waiting calls (ErrClosed), waits up to ten seconds for
 // open views, and closes the files. It makes nothing durable. Later calls return nil.
 func (db *DB) Close() error {
-	db.startClosing(ErrClosed) // first, or the history could take ErrClosed for a failure of its own
+	db.startClosing(ErrClosed) // before reads fail, or the recorder could give up and leave a gap
 	if db.closed.Swap(true) {
 		return nil
 	}

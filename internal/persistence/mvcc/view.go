@@ -16,7 +16,7 @@ type View struct {
 	db     *DB
 	engine *engineDir
 	index  uint64
-	// disk reads the index that is pinned, the base. That is above index only in past.go.
+	// disk reads the index that is pinned, the base. It is above index in a view below the floor.
 	disk store.Reader
 }
 

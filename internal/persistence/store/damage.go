@@ -138,7 +138,7 @@ func (d *Dir) VerifyTables(ctx context.Context, prefix []byte) error {
 	})
 }
 
-// VerifyOutside is VerifyTables for the tables that can have keys without a prefix.
+// VerifyOutside is VerifyTables for the tables that can have keys that lack prefix.
 func (d *Dir) VerifyOutside(ctx context.Context, prefix []byte) error {
 	return d.verifyRead(ctx, func(t badger.TableInfo) bool {
 		return !bytes.HasPrefix(t.Left, prefix) || !bytes.HasPrefix(t.Right, prefix)

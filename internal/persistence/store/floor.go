@@ -90,7 +90,7 @@ func (d *Dir) Pin() uint64 {
 }
 
 // PinAt is Pin for an index from the floor to the published one. For any other it pins nothing, and
-// returns the nearer of these two.
+// returns the bound that index exceeds.
 func (d *Dir) PinAt(index uint64) (nearest uint64, pinned bool) {
 	d.pinMu.Lock()
 	defer d.pinMu.Unlock()

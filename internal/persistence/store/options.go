@@ -46,7 +46,7 @@ type Options struct {
 // BadgerOptions are the engine's sizes, in bytes, and counts.
 type BadgerOptions struct {
 	// MemTableSize bounds a table in memory, and its log file. At least 8 MiB: Badger
-	// takes a batch of at most 15 % of it, and a value of valueThreshold must fit.
+	// takes a batch of at most 15 % of it, and a value of keys.ValueThreshold must fit.
 	MemTableSize int64
 	// ValueLogFileSize bounds a value log file. The engine's are empty, see keys.MaxRecordLen.
 	ValueLogFileSize int64

@@ -45,7 +45,7 @@ func (r *Reader) open() *badger.Txn {
 // Record is the result of Get. The caller may keep its value.
 type Record struct {
 	Value []byte
-	// Version is the index that wrote the record. So is Blob if it is stored as one; otherwise 0.
+	// Version is the index that wrote the record. Blob equals it for a blob; otherwise it is 0.
 	Version, Blob uint64
 }
 

@@ -26,8 +26,8 @@ import (
 // index, floor and durable index are the index of src, and its counts those of the header. After an
 // error the old Dir stays live.
 //
-// prepare may read the new Dir, and refuse it. Its result is called once the change is durable,
-// just before the old Dir is superseded.
+// prepare may read the new Dir, and refuse it. switched is called once the change is durable, while
+// Live still returns the old Dir. Neither may call AdvanceFloor or Compact, which wait for Replace.
 func (s *Store) Replace(ctx context.Context, src snapshot.Source, prepare func(*Dir) (switched func(), err error)) error {
 	s.discardMu.Lock()
 	defer s.discardMu.Unlock()
