@@ -16,7 +16,7 @@ import (
 
 // newAPI returns a server that serves /v1/agent from the store, and forwards all other requests.
 func (a *Agent) newAPI(cfg Config) *api.Server {
-	now := func() int64 { return time.Now().UnixNano() }
+	now := func() int64 { return time.Now().UnixNano() } //nolint:forbidigo // a date: a host has no cluster time
 	gate := request.NewGate(request.Config{Logger: a.log}, authority{a}, now)
 	ops := catalog.NewAgent(hostRecords{a}, gate.Config().Logger)
 	self := process{gate, a, ops}
