@@ -1,5 +1,6 @@
-// Package raftstore implements a node of the cluster: reads, writes and membership on top of a
-// Raft log. See DESIGN.md.
+// Package raftstore replicates writes through the Raft log (Store.Apply), and serves consistent
+// reads (Store.View). A follower forwards its writes to the leader. Package fsm applies the log,
+// and package cluster decides who is a member. See DESIGN.md.
 //
 // This package is not meant for other modules: its API may change in any release.
 package raftstore

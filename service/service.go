@@ -1,4 +1,5 @@
-// Package service has the operations of a node, with their authorization and their audit.
+// Package service assembles the operations that clients can call, with their authorization and
+// their audit. Those on keys are in service/kv, and service discovery is in service/registry.
 //
 // The native API, Consul's API, DNS and the console are surfaces: they decode a request, call an
 // operation with a [Caller], and encode the result. No surface decides about permissions or health,

@@ -1,5 +1,8 @@
 // Konsul is a clustered key-value store. Without arguments this program runs a node; its other
 // commands are clients. See docs/reference/cli.md.
+//
+// Package server assembles the node. A write passes through api, service, raftstore, fsm and
+// internal/persistence, in this order; docs/architecture.md follows it.
 package main
 
 import (

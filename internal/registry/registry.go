@@ -1,7 +1,10 @@
-// Package registry reads services, checks, nodes and sessions as clients see them. A State has the
-// first three in memory, and a Follower keeps it up to date; see DESIGN.md. The package has the
-// only definition of health (health.go). A record expires when a tick removes it. Until then every
-// view has it, regardless of the time.
+// Package registry is the state of the registry: services, checks, nodes and sessions. The
+// operations on it are in service/registry; a file that needs both imports this package as
+// registrystate.
+//
+// A State has the services, checks and nodes in memory, and a Follower keeps it up to date; see
+// DESIGN.md. The package has the only definition of health (health.go). A record expires when a
+// tick removes it. Until then every view has it, regardless of the time.
 package registry
 
 import (

@@ -1,5 +1,7 @@
-// Package engine implements the Engine of server/persistence, which documents the contract. Every
-// form of it runs on a raftstore.Store: reads are linearizable, and a write is one log entry. New
+// Package engine serves programs that embed Konsul. It implements the Engine of server/persistence,
+// which documents the contract; the storage engine itself is in internal/persistence.
+//
+// Every Engine runs on a raftstore.Store: reads are linearizable, and a write is one log entry. New
 // uses the store of a node, and Open creates a store without ports. See "Embedded engines" in
 // DESIGN.md of package raftstore.
 //

@@ -1,4 +1,5 @@
-// Package persistence has the [Engine] and the [Transaction] of the users' guide.
+// Package persistence lets a Go program use Konsul as a database in its own process, through an
+// [Engine] and its [Transaction].
 //
 // The method Engine of server.Server returns a replicated engine. [NewEngine], [NewBadgerEngine]
 // and [NewMemoryEngine] return embedded engines, which run the same state machine without ports

@@ -1,5 +1,6 @@
-// Package changelog stores the past: the changes of keys in the order of their indexes, in files
-// that are never rewritten. DESIGN.md explains how a read of an earlier state uses them.
+// Package changelog has the files of package history: the changes of keys in the order of their
+// indexes, in files that are never rewritten. DESIGN.md explains how a read of an earlier state
+// uses them.
 package changelog
 
 import (

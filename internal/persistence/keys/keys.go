@@ -1,4 +1,5 @@
-// Package keys has every stored key, every stored record, and every limit of the data.
+// Package keys defines the bytes of every stored key and value, and every limit of the data.
+// Package record has the messages that the values contain.
 package keys
 
 import (

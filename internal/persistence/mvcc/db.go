@@ -1,6 +1,7 @@
-// Package mvcc applies entries of the Raft log to the engine (Update), and reads its states (View).
-// The version of everything that an entry writes is the entry's index; DESIGN.md explains the
-// consequences. Package store has the recent versions, and package history the earlier ones.
+// Package mvcc is the storage engine: the state machine writes the effects of log entries with an
+// Update, and readers open a View of one version. The version of everything that an entry writes is
+// the entry's index; DESIGN.md explains the consequences. Package store has the recent versions,
+// and package history the earlier ones.
 package mvcc
 
 import (

@@ -1,5 +1,5 @@
 // Package acl decides what a token may do. It has the rules of policies and the decision; fsm
-// stores policies and tokens, and api checks each request.
+// stores policies and tokens, and service/request checks each request.
 package acl
 
 import (
