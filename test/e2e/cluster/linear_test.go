@@ -78,8 +78,11 @@ func TestAResumedLeaderServesNothingStale(t *testing.T) {
 		harness.Hold(t.Context(), time.Duration(800+rand.IntN(testkit.Size(2000, 4200)))*time.Millisecond)
 		index := writeElsewhere(t, c, old, key)
 		written := time.Now()
-		old.Resume()
+		// These wait in the buffers too. Sent after Resume, they would often arrive after the old
+		// leader has stepped down.
 		late := readers(old, key, 8)
+		harness.Hold(t.Context(), 100*time.Millisecond)
+		old.Resume()
 		if n := judge(t, early, written, index) + judge(t, late, written, index); n == 0 {
 			t.Errorf("round %d: no read was answered", round)
 		}
@@ -147,7 +150,7 @@ func judge(t *testing.T, answers chan answer, written time.Time, index uint64) (
 // ones.
 func warm(t *testing.T, n *harness.Node, key string) {
 	t.Helper()
-	for a := range oneReadEach(n, key, 8) {
+	for a := range oneReadEach(n, key, 16) {
 		if a.err != nil {
 			t.Fatal(a.err)
 		}
