@@ -75,9 +75,9 @@ func readAfterPause(t *testing.T) (string, error) {
 		got <- response{v, err}
 	}()
 	// The read has begun once a verification is waiting for a vote; only then the
-	// old acknowledgements arrive.
+	// old acknowledgements arrive. A read that skips the verification has already returned.
 	testkit.Eventually(t, "the read to begin", func() error {
-		if old.Store.RoundsBegun() == before {
+		if old.Store.RoundsBegun() == before && len(got) == 0 {
 			return errors.New("the read has not begun")
 		}
 		return nil

@@ -45,8 +45,8 @@ var mutations = []mutation{
 	{
 		name: "a read without the leadership check", file: "raftstore/readindex.go",
 		old: "r.confirmLeadership(ctx, term); err", new: "ctx.Err(); err",
-		pkg: "test/e2e/cluster", tag: "e2e", test: "TestAResumedLeaderServesNothingStale",
-		message: `after the new value was acknowledged at \d+, the old leader said "old"`,
+		pkg: "raftstore", test: "TestOldAcknowledgementsDoNotConfirmARead",
+		message: `a deposed leader answered a linearizable read with "old"`,
 	},
 	{
 		name: "a read that trusts VerifyLeader", file: "raftstore/readindex.go",
