@@ -90,7 +90,7 @@ func growStore(t *testing.T, n *harness.Node, i int) (written bool) {
 	return written
 }
 
-// Deleting a quarter of the data frees its space although no snapshot fits. The old snapshot and
+// Deleting a third of the data frees its space although no snapshot fits. The old snapshot and
 // the log since then still rebuild a lost engine.
 func TestACompactionNeedsNoSnapshot(t *testing.T) {
 	harness.Parallel(t)
@@ -105,7 +105,10 @@ func TestACompactionNeedsNoSnapshot(t *testing.T) {
 	must(t, err)
 	testkit.Eventually(t, "a full disk", func() error { return saysDiskFull(n) })
 
+	// Writes resume at 250 MiB. The drop begins a log segment of 32 MiB, so the 100 MiB of cache/
+	// alone would leave a margin of less than one memtable.
 	deleteKeys(t, n, "cache/")
+	deleteKeys(t, n, "app/001")
 	out, err := exec.Command(n.Binary(), "cluster", "compact", "--drop-history", "--yes", "--http-addr", n.Addr).CombinedOutput()
 	require.Error(t, err)
 	require.Contains(t, string(out), "the old values are still on its disk")
