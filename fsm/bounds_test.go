@@ -71,6 +71,8 @@ var (
 		records: ofTxn.records + command.MaxParts*ofService.records, writes: ofTxn.writes + command.MaxParts*ofService.writes,
 		memory: 2 * ofTxn.memory, result: ofTxn.result + 256*command.MaxParts,
 	}
+	// ofDrop is for the list of dropped prefixes, and the records of deletions.
+	ofDrop = bounds{records: ofOne.records, writes: (command.MaxDroppedPrefixes + 16) * command.MaxKeyLen, memory: 16 << 20, result: ofOne.result}
 	// ofUserEvent is for an event with its recipients, which take 8 bytes each.
 	ofUserEvent = bounds{records: ofOne.records, writes: ofOne.writes + 8*command.MaxEventRecipients, memory: ofOne.memory, result: ofOne.result}
 	// ofACL is for changes of policies, tokens and login rules. They may read all tokens, and the
@@ -106,7 +108,7 @@ var allBounds = map[command.Type]bounds{
 	command.Type_TYPE_NODE_SET:        ofNode,
 	command.Type_TYPE_NODE_DELETE:     ofOne,
 	command.Type_TYPE_USER_EVENT:      ofUserEvent,
-	command.Type_TYPE_HISTORY_DROP:    ofOne,
+	command.Type_TYPE_HISTORY_DROP:    ofDrop,
 	command.Type_TYPE_LOCK_DELAY_END:  ofMany,
 }
 
@@ -194,7 +196,7 @@ var heavy = map[command.Type][]struct {
 	command.Type_TYPE_MEMBER_REMOVE: {{m: &command.MemberRemove{Id: "n"}}},
 	command.Type_TYPE_FORMAT_RAISE:  {{m: &command.FormatRaise{Format: logformat.Newest}}},
 	command.Type_TYPE_BACKUP_MARK:   {{func(m *Machine) { m.Txn(Set("k", "v")) }, &command.BackupMark{Full: 1}}},
-	command.Type_TYPE_HISTORY_DROP:  {{func(m *Machine) { m.Txn(Set("k", "v")) }, &command.HistoryDrop{}}},
+	command.Type_TYPE_HISTORY_DROP:  {{dropMostPrefixes, &command.HistoryDrop{Prefix: []byte("k")}}},
 	command.Type_TYPE_ACL: {
 		{m: largestPolicy("p")},
 		{func(m *Machine) { // all tokens are read

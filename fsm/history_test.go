@@ -4,6 +4,9 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -15,7 +18,9 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/persistence/history"
+	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -155,6 +160,7 @@ func TestRandomDropsOfTheHistory(t *testing.T) {
 	h := generateModelLog(t, g, n)
 	dropped := h.model.Dropped
 	require.NotZero(t, dropped)
+	require.NotEmpty(t, h.model.DroppedPrefixes)
 	batched, single, restored := New(t), New(t), New(t)
 	h.checkResults(t, 0, batched.ApplyIn(h.logs, h.sizes(1, 64)))
 	single.ApplyIn(h.logs, h.sizes(1, 1))
@@ -163,10 +169,11 @@ func TestRandomDropsOfTheHistory(t *testing.T) {
 		h.checkState(t, m, n)
 		require.Equal(t, single.MustDigest(n), m.MustDigest(n))
 		require.Equal(t, dropped, m.DB.History().Start())
+		require.Equal(t, h.model.DroppedPrefixes, droppedPrefixes(t, m))
 		_, err := m.DB.ViewAt(dropped - 1)
 		require.ErrorIs(t, err, mvcc.ErrCompacted)
 	}
-	h.checkState(t, batched, dropped)
+	h.checkState(t, batched, slices.Max(slices.Collect(maps.Values(h.model.DroppedPrefixes))))
 }
 
 // After a restart the log is replayed from an index before the clients'. They resume without a gap
@@ -264,4 +271,38 @@ func TestABackupDuringAReplayHasTheCountsOfItsIndex(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, h.model.Keys(), int(header.Keys), "the header's count after the replay of entry %d", entry.Index)
 	}
+}
+
+func droppedPrefixes(t *testing.T, m *Machine) map[string]uint64 {
+	t.Helper()
+	v, err := m.DB.View()
+	require.NoError(t, err)
+	defer v.Close()
+	var dropped record.Dropped
+	_, err = keys.Read(v, keys.DroppedKey(), &dropped)
+	require.NoError(t, err)
+	indexes := map[string]uint64{}
+	for _, d := range dropped.Prefixes {
+		indexes[string(d.Prefix)] = d.Index
+	}
+	return indexes
+}
+
+// dropMostPrefixes drops long prefixes that begin with "0", until the list has space for one more.
+func dropMostPrefixes(m *Machine) {
+	for i := range command.MaxDroppedPrefixes - 1 {
+		m.Do(DropHistory(fmt.Sprintf("%0*d", command.MaxKeyLen, i)))
+	}
+}
+
+func TestTheListOfDroppedPrefixesIsBounded(t *testing.T) {
+	m := New(t)
+	dropMostPrefixes(m)
+	m.Do(DropHistory("a/"))
+	refusedWith(t, m.Do(DropHistory("b/")), command.Result_LIMIT)
+	again := m.Do(DropHistory("a/")).Index
+	shorter := m.Do(DropHistory("0")).Index
+	require.Equal(t, map[string]uint64{"a/": again, "0": shorter}, droppedPrefixes(t, m))
+	m.Do(DropHistory(""))
+	require.Empty(t, droppedPrefixes(t, m))
 }

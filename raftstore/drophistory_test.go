@@ -46,7 +46,7 @@ func TestDropHistoryFreesTablesLogAndSnapshots(t *testing.T) {
 		require.NoError(t, deleteAll(t, n))
 		require.InEpsilon(t, 2*size, history(), 0.05)
 
-		m, err := n.Store.DropHistory(t.Context())
+		m, err := n.Store.DropHistory(t.Context(), nil)
 		require.NoError(t, err)
 		require.Less(t, history(), int64(size/100))
 		require.Less(t, m.After.SST, int64(size/4))
@@ -87,7 +87,7 @@ func TestADropRemovesASecretFromAllNodes(t *testing.T) {
 			through, down := c.Followers()[0], c.Followers()[1]
 			through.MustGet("password")
 			down.Stop()
-			_, err := through.Store.DropHistory(t.Context())
+			_, err := through.Store.DropHistory(t.Context(), nil)
 			require.NoError(t, err)
 			time.Sleep(10 * time.Second)
 			down.Start()

@@ -71,11 +71,17 @@ func (s *Store) handleHistory(ctx context.Context, from string, request []byte) 
 	return s.db.History().Serve(ctx, request)
 }
 
-// DropHistory removes all earlier versions from every member, for example after a secret has
-// leaked. It returns when this node has removed them, unless an open view or a lack of space
-// postpones that (Maintained.KeptDropped, KeptLog). The other members do so when they apply the
-// entry. Errors: those of Apply and Compact.
-func (s *Store) DropHistory(ctx context.Context) (mvcc.Maintained, error) {
+// ErrTooManyDrops means that the state cannot list another prefix whose history was dropped.
+var ErrTooManyDrops = fmt.Errorf("nothing was dropped: the history of %d prefixes was dropped before, which is the limit; "+
+	"drop a shorter prefix that covers some of them, or the whole history", command.MaxDroppedPrefixes)
+
+// DropHistory removes the earlier versions of the keys with a prefix from every member, for example
+// after a secret has leaked. With an empty prefix it removes those of all records.
+//
+// It returns when this node has removed them, unless an open view or a lack of space postpones that
+// (Maintained.KeptDropped, KeptLog). The other members do so when they apply the entry. Errors:
+// ErrTooManyDrops, and those of Apply and Compact.
+func (s *Store) DropHistory(ctx context.Context, prefix []byte) (mvcc.Maintained, error) {
 	if err := s.purging.Acquire(ctx, 1); err != nil {
 		return mvcc.Maintained{}, fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
@@ -86,9 +92,12 @@ func (s *Store) DropHistory(ctx context.Context) (mvcc.Maintained, error) {
 	}
 	applying, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
 	defer cancel()
-	res, err := s.Apply(applying, Own("purge of the history", &command.HistoryDrop{}))
+	res, err := s.Apply(applying, Own("purge of the history", &command.HistoryDrop{Prefix: prefix}))
 	if err != nil {
 		return mvcc.Maintained{}, err
+	}
+	if res.Code == command.Result_LIMIT {
+		return mvcc.Maintained{}, ErrTooManyDrops
 	}
 	if err := s.waitApplied(applying, res.Index); err != nil {
 		return mvcc.Maintained{}, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
@@ -98,12 +99,12 @@ func (n storeNode) RestoreIndex() uint64 { return n.FSM().RestoreIndex() }
 
 // Compact returns a distinct error if the compaction has not begun, because then none continues in
 // the background.
-func (n storeNode) Compact(ctx context.Context, dropHistory bool) (mvcc.Maintained, error) {
-	compact := n.Store.Compact
-	if dropHistory {
-		compact = n.Store.DropHistory
+func (n storeNode) Compact(ctx context.Context, in wire.CompactRequest) (m mvcc.Maintained, err error) {
+	if in.DropHistory {
+		m, err = n.DropHistory(ctx, []byte(in.Prefix))
+	} else {
+		m, err = n.Store.Compact(ctx)
 	}
-	m, err := compact(ctx)
 	if errors.Is(err, raftstore.ErrNotReady) && errors.Is(err, context.DeadlineExceeded) {
 		err = errNotCompacted
 	}

@@ -214,9 +214,12 @@ func (l *Local) Subscribe(f fsm.Filter, from uint64) (service.Subscription, erro
 }
 
 // Compact implements service.Node.
-func (l *Local) Compact(ctx context.Context, dropHistory bool) (mvcc.Maintained, error) {
-	if dropHistory {
-		l.DropHistory()
+func (l *Local) Compact(ctx context.Context, in wire.CompactRequest) (mvcc.Maintained, error) {
+	if in.DropHistory {
+		res := l.Apply0(&command.HistoryDrop{Prefix: []byte(in.Prefix)}, command.Type_TYPE_HISTORY_DROP)
+		if res.Code == command.Result_LIMIT {
+			return mvcc.Maintained{}, raftstore.ErrTooManyDrops
+		}
 	}
 	return l.DB.Compact(ctx)
 }

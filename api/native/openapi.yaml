@@ -3341,6 +3341,7 @@ components:
       additionalProperties: false
       properties:
         drop_history: {type: boolean, description: Also drop the history of every member.}
+        prefix: {type: string, description: Drop only the history of the keys with this prefix. It needs `drop_history`.}
     Maintenance:
       type: object
       additionalProperties: false

@@ -6,6 +6,8 @@ type CompactRequest struct {
 	// member. It needs a leader. Reads, watches, rollbacks and incremental backups that need an
 	// earlier index then fail with the code compacted.
 	DropHistory bool `json:"drop_history"`
+	// Prefix limits DropHistory to the keys with this prefix. The other keys keep their history.
+	Prefix string `json:"prefix,omitzero"`
 }
 
 // CompactResult is the response to POST /admin/compact and POST /admin/gc.

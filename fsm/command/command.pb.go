@@ -563,7 +563,7 @@ const (
 	Result_CHECK_NOT_FOUND   Result_Code = 11
 	// EXISTS: there is a session with the id of a SessionCreate.
 	Result_EXISTS Result_Code = 12
-	// LIMIT: the session holds as many keys as it may: Result.limit.
+	// LIMIT: a list in the state is full, such as the keys of a session: Result.limit.
 	Result_LIMIT Result_Code = 13
 	// IDEMPOTENCY_FULL: the client's share of the idempotency results is full; nothing was changed or
 	// stored.
@@ -2273,7 +2273,10 @@ func (x *UserEvent) GetRecipients() []uint64 {
 
 // HistoryDrop makes every member remove its history before this entry.
 type HistoryDrop struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// prefix, if not empty, limits that to the changes of the users' keys with this prefix. The result
+	// is LIMIT if the state cannot list another prefix.
+	Prefix        []byte `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2306,6 +2309,13 @@ func (x *HistoryDrop) ProtoReflect() protoreflect.Message {
 // Deprecated: Use HistoryDrop.ProtoReflect.Descriptor instead.
 func (*HistoryDrop) Descriptor() ([]byte, []int) {
 	return file_fsm_command_command_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *HistoryDrop) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
 }
 
 // BackupMark records the beginning of a backup, or the end of a full one.
@@ -3208,8 +3218,9 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"tag_filter\x18\x06 \x01(\tR\ttagFilter\x12\x1e\n" +
 	"\n" +
 	"recipients\x18\a \x03(\x06R\n" +
-	"recipients\"\r\n" +
-	"\vHistoryDrop\"T\n" +
+	"recipients\"%\n" +
+	"\vHistoryDrop\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\fR\x06prefix\"T\n" +
 	"\n" +
 	"BackupMark\x12\x12\n" +
 	"\x04full\x18\x01 \x01(\x04R\x04full\x12\x16\n" +

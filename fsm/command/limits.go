@@ -33,6 +33,9 @@ const (
 	// stays below keys.MaxRecordLen, so that every result can be stored. The bound depends on the
 	// state, so it is checked when applying: RESULT_TOO_LARGE.
 	MaxResultBytes = 768 << 10
+	// MaxDroppedPrefixes bounds the prefixes whose history was dropped. It depends on the state, so
+	// it is checked when applying: LIMIT.
+	MaxDroppedPrefixes = 128
 )
 
 // Limits of the registry. Names and ids are 1 to MaxNameLen bytes of printable text. The ids of

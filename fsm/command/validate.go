@@ -26,7 +26,7 @@ func Validate(t Type, m proto.Message) error {
 	}
 	var err error
 	switch m := m.(type) {
-	case *Tick, *BackupMark, *HistoryDrop: // every value is valid
+	case *Tick, *BackupMark: // every value is valid
 	case *record.Service:
 		err = validateService(m)
 	case *record.Node:
@@ -41,6 +41,13 @@ func Validate(t Type, m proto.Message) error {
 	}
 	if size := proto.Size(m); size > MaxEntryBytes {
 		return &LimitError{What: "entry bytes", Limit: MaxEntryBytes, Got: size}
+	}
+	return nil
+}
+
+func (m *HistoryDrop) validate() error {
+	if len(m.Prefix) > MaxKeyLen {
+		return &LimitError{What: "prefix", Limit: MaxKeyLen, Got: len(m.Prefix)}
 	}
 	return nil
 }

@@ -64,8 +64,9 @@ func (g *Generator) Next(model *Model) Command {
 
 func (g *Generator) next(model *Model) Command {
 	r := g.Rand
-	if g.Drops && r.IntN(50) == 0 {
-		return Command{Type: command.Type_TYPE_HISTORY_DROP, Message: &command.HistoryDrop{}}
+	if g.Drops && r.IntN(12) == 0 {
+		key := g.Key()
+		return DropHistory(key[:r.IntN(len(key)+1)])
 	}
 	if model.Index > 0 && r.IntN(50) == 0 {
 		index, done := 1+r.Uint64N(model.Index+1), r.IntN(2) == 0

@@ -241,3 +241,8 @@ func CAS(op *command.Op, index uint64) *command.Op {
 	op.Cas = proto.Uint64(index)
 	return op
 }
+
+// DropHistory returns the command that drops the history of a prefix, or with "" all of it.
+func DropHistory(prefix string) Command {
+	return Command{Type: command.Type_TYPE_HISTORY_DROP, Message: &command.HistoryDrop{Prefix: []byte(prefix)}}
+}

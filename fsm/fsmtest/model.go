@@ -67,8 +67,10 @@ type Model struct {
 	// unheld is how many keys of a session were deleted by prefix and are still counted in its
 	// record.
 	unheld map[string]uint64
-	// Dropped is the index of the last entry that dropped the history; 0 = there was none.
+	// Dropped is the index of the last entry that dropped the whole history; 0 = there was none.
 	Dropped uint64
+	// DroppedPrefixes has the index of each later drop of a prefix, unless a newer one covers it.
+	DroppedPrefixes map[string]uint64
 	// restored is the index of the last restore; 0 = there was none.
 	restored uint64
 }
@@ -88,6 +90,8 @@ func NewModel() *Model {
 		Dumps:    map[uint64][]string{},
 		Deleted:  map[uint64][]uint64{},
 		unheld:   map[string]uint64{},
+
+		DroppedPrefixes: map[string]uint64{},
 	}
 }
 
@@ -164,7 +168,7 @@ func (m *Model) apply(c Command) *command.Result {
 	case *command.BackupMark:
 		m.markBackup(msg)
 	case *command.HistoryDrop:
-		m.Dropped = m.Index
+		return m.dropHistory(string(msg.Prefix))
 	case *command.MemberSet:
 		m.Members[msg.Id] = msg
 	case *command.MemberRemove:
@@ -174,6 +178,19 @@ func (m *Model) apply(c Command) *command.Result {
 		return m.registry(c)
 	}
 	return res
+}
+
+func (m *Model) dropHistory(prefix string) *command.Result {
+	maps.DeleteFunc(m.DroppedPrefixes, func(p string, _ uint64) bool { return strings.HasPrefix(p, prefix) })
+	switch {
+	case prefix == "":
+		m.Dropped = m.Index
+	case len(m.DroppedPrefixes) == command.MaxDroppedPrefixes:
+		return &command.Result{Code: command.Result_LIMIT, Index: m.Index, Limit: command.MaxDroppedPrefixes}
+	default:
+		m.DroppedPrefixes[prefix] = m.Index
+	}
+	return &command.Result{Index: m.Index, Succeeded: true}
 }
 
 func (m *Model) txn(txn *command.Txn) *command.Result {

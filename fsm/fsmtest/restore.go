@@ -65,6 +65,7 @@ func (m *Model) Restore(backup *Backup, index uint64, stamp int64) {
 	}
 	delays := m.delaysAfterRestore(b, now)
 	m.Index, m.restored = index, index
+	clear(m.DroppedPrefixes)
 	m.States = append(m.States, b.keys)
 	m.Registry, m.results, m.resultQueue, m.unheld = b.registry, b.results, b.resultQueue, b.unheld
 	for subject, delay := range delays {

@@ -86,6 +86,7 @@ var checks = [keys.KindEnd]check{
 	keys.KindDelay:             checkDelay,
 	keys.KindHeld:              checkHeld,
 	keys.KindLabel:             checkLabel,
+	keys.KindDropped:           checkDropped,
 	keys.KindDeletions:         checkDeletions,
 	keys.KindRestore:           checkRestore,
 	keys.KindRestoreChunk:      checkRestoreChunk,

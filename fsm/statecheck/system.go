@@ -142,6 +142,22 @@ func checkLabel(_ *checker, r snapshot.Record, _ []byte, m proto.Message) error 
 	return nil
 }
 
+func checkDropped(_ *checker, r snapshot.Record, _ []byte, m proto.Message) error {
+	list := m.(*record.Dropped).Prefixes
+	if len(list) > command.MaxDroppedPrefixes {
+		return fmt.Errorf("%d prefixes, at most %d", len(list), command.MaxDroppedPrefixes)
+	}
+	for _, d := range list {
+		if len(d.Prefix) == 0 || len(d.Prefix) > command.MaxKeyLen {
+			return fmt.Errorf("a prefix of %d bytes, must be 1 to %d", len(d.Prefix), command.MaxKeyLen)
+		}
+		if d.Index > r.Version {
+			return fmt.Errorf("a prefix was dropped at %d, and it was written at %d", d.Index, r.Version)
+		}
+	}
+	return nil
+}
+
 func checkReset(_ *checker, r snapshot.Record, _ []byte, m proto.Message) error {
 	rec := m.(*record.Reset)
 	if rec.Index > r.Version || rec.Entry > rec.Index {

@@ -67,7 +67,7 @@ type Engine interface {
 	DiskSpace() raftstore.DiskSpace
 	History() *history.History
 	CollectGarbage(ctx context.Context) (mvcc.Maintained, error)
-	Compact(ctx context.Context, dropHistory bool) (mvcc.Maintained, error)
+	Compact(ctx context.Context, in wire.CompactRequest) (mvcc.Maintained, error)
 	// Sync writes the state of a node in memory to a data directory.
 	Sync(ctx context.Context, dir string) (raftstore.Synced, error)
 	Counts() store.Counts

@@ -40,19 +40,26 @@ func (a *Admin) CollectGarbage(ctx context.Context, c *request.Caller) (wire.Com
 }
 
 // Compact compacts this node's engine. After ten minutes it returns a result without After, and the
-// work continues in the background. It needs cluster: write. Errors: already_running, disk_full.
+// work continues in the background. It needs cluster: write. Errors: already_running, disk_full,
+// wrong_state if too many prefixes were dropped.
 func (a *Admin) Compact(ctx context.Context, c *request.Caller, in wire.CompactRequest) (wire.CompactResult, error) {
 	if in.DropHistory {
 		c.AddSubject([]byte("drop_history"))
 	}
+	if in.Prefix != "" {
+		c.AddSubject([]byte(in.Prefix))
+	}
 	if err := request.Require(c, permission.On(acl.Cluster, acl.Write)); err != nil {
 		return wire.CompactResult{}, err
+	}
+	if in.Prefix != "" && !in.DropHistory {
+		return wire.CompactResult{}, apierror.BadRequest("prefix selects the history to drop: also set drop_history, or omit prefix")
 	}
 	ctx, cancel := engineContext(ctx, c)
 	defer cancel()
 	var done mvcc.Maintained
 	res, err := a.reclaim(ctx, "compacted", func(ctx context.Context) (mvcc.Maintained, error) {
-		m, err := a.node.Compact(ctx, in.DropHistory)
+		m, err := a.node.Compact(ctx, in)
 		done = m
 		return m, err
 	})

@@ -110,6 +110,7 @@ var sentinels = []struct {
 	{raftstore.ErrWrongCluster, "wrong_cluster", 0},
 	{raftstore.ErrBadConfig, "wrong_state", 0},
 	{raftstore.ErrLocked, "wrong_state", 0},
+	{raftstore.ErrTooManyDrops, "wrong_state", 0},
 	{snapshot.ErrClock, "wrong_state", 0},
 	{raftstore.ErrOverloaded, "overloaded", RetrySoon},
 	{raftstore.ErrDiskFull, "disk_full", 5},

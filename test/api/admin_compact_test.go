@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -28,7 +29,9 @@ type maintaining struct {
 	err error
 }
 
-func (n *maintaining) Compact(context.Context, bool) (mvcc.Maintained, error) { return n.m, n.err }
+func (n *maintaining) Compact(context.Context, wire.CompactRequest) (mvcc.Maintained, error) {
+	return n.m, n.err
+}
 func (n *maintaining) CollectGarbage(context.Context) (mvcc.Maintained, error) {
 	return n.m, n.err
 }

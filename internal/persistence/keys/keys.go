@@ -39,6 +39,7 @@ import (
 //	sys:held:<session>/<key>       a user's key that a session holds: nothing
 //	sys:deletions:<level, 1 B>     where and when users' keys were deleted: a list of Deletion
 //	sys:label                      the time and the message of the last change record.Label
+//	sys:dropped                    the prefixes whose history was dropped record.Dropped
 //	sys:restore                    the restore in progress record.Restore
 //	sys:restore-chunk:<seq, 8 B BE> a chunk of its backup
 //	sys:reset                      the last restore   record.Reset
@@ -68,6 +69,7 @@ const (
 	formatKey         = SysPrefix + "format"
 	backupsKey        = SysPrefix + "backups"
 	labelKey          = SysPrefix + "label"
+	droppedKey        = SysPrefix + "dropped"
 	memberPrefix      = SysPrefix + "member:"
 	idempotencyPrefix = SysPrefix + "idem:"
 	idemQueuePrefix   = SysPrefix + "idem-queue:"
@@ -120,6 +122,9 @@ func FormatKey() []byte { return []byte(formatKey) }
 
 // LabelKey returns the stored key of the label of the last change.
 func LabelKey() []byte { return []byte(labelKey) }
+
+// DroppedKey returns the stored key of the prefixes whose history was dropped.
+func DroppedKey() []byte { return []byte(droppedKey) }
 
 // BackupsKey returns the stored key of the marks of backups.
 func BackupsKey() []byte { return []byte(backupsKey) }

@@ -44,6 +44,7 @@ const (
 	KindHeld
 	KindDeletions
 	KindLabel
+	KindDropped
 	KindRestore
 	KindRestoreChunk
 	KindReset
@@ -86,6 +87,7 @@ var kinds = [KindEnd]struct {
 	KindHeld:              {HeldPrefix, nil},
 	KindDeletions:         {deletionsPrefix, nil},
 	KindLabel:             {labelKey, func() proto.Message { return new(record.Label) }},
+	KindDropped:           {droppedKey, func() proto.Message { return new(record.Dropped) }},
 	KindRestore:           {restoreKey, func() proto.Message { return new(record.Restore) }},
 	KindRestoreChunk:      {restoreChunkPrefix, nil},
 	KindReset:             {resetKey, func() proto.Message { return new(record.Reset) }},

@@ -135,7 +135,7 @@ func (x Check_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Check_Kind.Descriptor instead.
 func (Check_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{5, 0}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{7, 0}
 }
 
 // KV is the value under "kv:" + key.
@@ -291,7 +291,7 @@ type Label struct {
 	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
 	// cluster_time is that of the entry, in nanoseconds. Reads of the past derive TTLs from it.
 	ClusterTime int64 `protobuf:"varint,5,opt,name=cluster_time,json=clusterTime,proto3" json:"cluster_time,omitempty"`
-	// dropped_at is the index of the last entry that dropped the history; 0 = none.
+	// dropped_at is the index of the last entry that dropped the whole history; 0 = none.
 	DroppedAt     uint64 `protobuf:"varint,6,opt,name=dropped_at,json=droppedAt,proto3" json:"dropped_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -369,6 +369,105 @@ func (x *Label) GetDroppedAt() uint64 {
 	return 0
 }
 
+// Dropped is the value under "sys:dropped". It lists the prefixes whose history was dropped since the
+// whole history began, the oldest drop first.
+type Dropped struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Prefixes      []*DroppedPrefix       `protobuf:"bytes,1,rep,name=prefixes,proto3" json:"prefixes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Dropped) Reset() {
+	*x = Dropped{}
+	mi := &file_internal_persistence_record_record_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Dropped) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Dropped) ProtoMessage() {}
+
+func (x *Dropped) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_persistence_record_record_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Dropped.ProtoReflect.Descriptor instead.
+func (*Dropped) Descriptor() ([]byte, []int) {
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Dropped) GetPrefixes() []*DroppedPrefix {
+	if x != nil {
+		return x.Prefixes
+	}
+	return nil
+}
+
+// DroppedPrefix says that no member may keep a change up to index of a user's key with the prefix.
+type DroppedPrefix struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Prefix        []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DroppedPrefix) Reset() {
+	*x = DroppedPrefix{}
+	mi := &file_internal_persistence_record_record_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DroppedPrefix) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DroppedPrefix) ProtoMessage() {}
+
+func (x *DroppedPrefix) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_persistence_record_record_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DroppedPrefix.ProtoReflect.Descriptor instead.
+func (*DroppedPrefix) Descriptor() ([]byte, []int) {
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *DroppedPrefix) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *DroppedPrefix) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 // Service is the value under "svc:" + name + "/" + id: one instance of a service. Its deadline is in
 // its Lease, so that a heartbeat does not change it. It is also the command that registers the
 // instance; apply then sets the indexes.
@@ -408,7 +507,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[2]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -420,7 +519,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[2]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -433,7 +532,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{2}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Service) GetData() []byte {
@@ -566,7 +665,7 @@ type Weights struct {
 
 func (x *Weights) Reset() {
 	*x = Weights{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[3]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -578,7 +677,7 @@ func (x *Weights) String() string {
 func (*Weights) ProtoMessage() {}
 
 func (x *Weights) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[3]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -591,7 +690,7 @@ func (x *Weights) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Weights.ProtoReflect.Descriptor instead.
 func (*Weights) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{3}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Weights) GetPassing() uint32 {
@@ -620,7 +719,7 @@ type Pair struct {
 
 func (x *Pair) Reset() {
 	*x = Pair{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[4]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -632,7 +731,7 @@ func (x *Pair) String() string {
 func (*Pair) ProtoMessage() {}
 
 func (x *Pair) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[4]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -645,7 +744,7 @@ func (x *Pair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pair.ProtoReflect.Descriptor instead.
 func (*Pair) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{4}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Pair) GetKey() string {
@@ -732,7 +831,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[5]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -744,7 +843,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[5]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -757,7 +856,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{5}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Check) GetId() string {
@@ -981,7 +1080,7 @@ type Header struct {
 
 func (x *Header) Reset() {
 	*x = Header{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[6]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -993,7 +1092,7 @@ func (x *Header) String() string {
 func (*Header) ProtoMessage() {}
 
 func (x *Header) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[6]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1006,7 +1105,7 @@ func (x *Header) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Header.ProtoReflect.Descriptor instead.
 func (*Header) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{6}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Header) GetName() string {
@@ -1053,7 +1152,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[7]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1065,7 +1164,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[7]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1078,7 +1177,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{7}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Session) GetId() string {
@@ -1207,7 +1306,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[8]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1219,7 +1318,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[8]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1232,7 +1331,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{8}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Node) GetId() string {
@@ -1339,7 +1438,7 @@ type UserEvent struct {
 
 func (x *UserEvent) Reset() {
 	*x = UserEvent{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[9]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1351,7 +1450,7 @@ func (x *UserEvent) String() string {
 func (*UserEvent) ProtoMessage() {}
 
 func (x *UserEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[9]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1364,7 +1463,7 @@ func (x *UserEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserEvent.ProtoReflect.Descriptor instead.
 func (*UserEvent) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{9}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *UserEvent) GetId() string {
@@ -1467,7 +1566,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[10]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1479,7 +1578,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[10]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1492,7 +1591,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{10}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Lease) GetDeadline() int64 {
@@ -1546,7 +1645,7 @@ type Time struct {
 
 func (x *Time) Reset() {
 	*x = Time{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[11]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1558,7 +1657,7 @@ func (x *Time) String() string {
 func (*Time) ProtoMessage() {}
 
 func (x *Time) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[11]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1571,7 +1670,7 @@ func (x *Time) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Time.ProtoReflect.Descriptor instead.
 func (*Time) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{11}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Time) GetNow() int64 {
@@ -1606,7 +1705,7 @@ type Registry struct {
 
 func (x *Registry) Reset() {
 	*x = Registry{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[12]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1618,7 +1717,7 @@ func (x *Registry) String() string {
 func (*Registry) ProtoMessage() {}
 
 func (x *Registry) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[12]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1631,7 +1730,7 @@ func (x *Registry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Registry.ProtoReflect.Descriptor instead.
 func (*Registry) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{12}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Registry) GetBytes() int64 {
@@ -1661,7 +1760,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[13]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1673,7 +1772,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[13]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1686,7 +1785,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{13}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Member) GetId() string {
@@ -1742,7 +1841,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[14]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1754,7 +1853,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[14]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1767,7 +1866,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{14}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Cluster) GetId() string {
@@ -1794,7 +1893,7 @@ type Format struct {
 
 func (x *Format) Reset() {
 	*x = Format{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[15]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1806,7 +1905,7 @@ func (x *Format) String() string {
 func (*Format) ProtoMessage() {}
 
 func (x *Format) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[15]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1819,7 +1918,7 @@ func (x *Format) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Format.ProtoReflect.Descriptor instead.
 func (*Format) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{15}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Format) GetFormat() uint32 {
@@ -1845,7 +1944,7 @@ type Backups struct {
 
 func (x *Backups) Reset() {
 	*x = Backups{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[16]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1857,7 +1956,7 @@ func (x *Backups) String() string {
 func (*Backups) ProtoMessage() {}
 
 func (x *Backups) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[16]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1870,7 +1969,7 @@ func (x *Backups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backups.ProtoReflect.Descriptor instead.
 func (*Backups) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{16}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Backups) GetFull() uint64 {
@@ -1909,7 +2008,7 @@ type Idempotency struct {
 
 func (x *Idempotency) Reset() {
 	*x = Idempotency{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[17]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1921,7 +2020,7 @@ func (x *Idempotency) String() string {
 func (*Idempotency) ProtoMessage() {}
 
 func (x *Idempotency) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[17]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1934,7 +2033,7 @@ func (x *Idempotency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Idempotency.ProtoReflect.Descriptor instead.
 func (*Idempotency) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{17}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Idempotency) GetRequestHash() []byte {
@@ -1975,7 +2074,7 @@ type IdempotencyQueue struct {
 
 func (x *IdempotencyQueue) Reset() {
 	*x = IdempotencyQueue{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[18]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1987,7 +2086,7 @@ func (x *IdempotencyQueue) String() string {
 func (*IdempotencyQueue) ProtoMessage() {}
 
 func (x *IdempotencyQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[18]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2000,7 +2099,7 @@ func (x *IdempotencyQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdempotencyQueue.ProtoReflect.Descriptor instead.
 func (*IdempotencyQueue) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{18}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *IdempotencyQueue) GetKey() string {
@@ -2047,7 +2146,7 @@ type IdempotencyWindow struct {
 
 func (x *IdempotencyWindow) Reset() {
 	*x = IdempotencyWindow{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[19]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2059,7 +2158,7 @@ func (x *IdempotencyWindow) String() string {
 func (*IdempotencyWindow) ProtoMessage() {}
 
 func (x *IdempotencyWindow) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[19]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2072,7 +2171,7 @@ func (x *IdempotencyWindow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdempotencyWindow.ProtoReflect.Descriptor instead.
 func (*IdempotencyWindow) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{19}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *IdempotencyWindow) GetCount() uint64 {
@@ -2114,7 +2213,7 @@ type IdempotencyShare struct {
 
 func (x *IdempotencyShare) Reset() {
 	*x = IdempotencyShare{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[20]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2126,7 +2225,7 @@ func (x *IdempotencyShare) String() string {
 func (*IdempotencyShare) ProtoMessage() {}
 
 func (x *IdempotencyShare) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[20]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2139,7 +2238,7 @@ func (x *IdempotencyShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdempotencyShare.ProtoReflect.Descriptor instead.
 func (*IdempotencyShare) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{20}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *IdempotencyShare) GetBytes() uint64 {
@@ -2163,7 +2262,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[21]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2175,7 +2274,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[21]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2188,7 +2287,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{21}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Restore) GetId() string {
@@ -2234,7 +2333,7 @@ type Reset struct {
 
 func (x *Reset) Reset() {
 	*x = Reset{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[22]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2246,7 +2345,7 @@ func (x *Reset) String() string {
 func (*Reset) ProtoMessage() {}
 
 func (x *Reset) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[22]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2259,7 +2358,7 @@ func (x *Reset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reset.ProtoReflect.Descriptor instead.
 func (*Reset) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{22}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Reset) GetIndex() uint64 {
@@ -2321,7 +2420,7 @@ type Acl struct {
 
 func (x *Acl) Reset() {
 	*x = Acl{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[23]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2333,7 +2432,7 @@ func (x *Acl) String() string {
 func (*Acl) ProtoMessage() {}
 
 func (x *Acl) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[23]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2346,7 +2445,7 @@ func (x *Acl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acl.ProtoReflect.Descriptor instead.
 func (*Acl) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{23}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Acl) GetBootstrapped() bool {
@@ -2398,7 +2497,7 @@ type AclPolicy struct {
 
 func (x *AclPolicy) Reset() {
 	*x = AclPolicy{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[24]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2410,7 +2509,7 @@ func (x *AclPolicy) String() string {
 func (*AclPolicy) ProtoMessage() {}
 
 func (x *AclPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[24]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2423,7 +2522,7 @@ func (x *AclPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclPolicy.ProtoReflect.Descriptor instead.
 func (*AclPolicy) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{24}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AclPolicy) GetDescription() string {
@@ -2475,7 +2574,7 @@ type AclToken struct {
 
 func (x *AclToken) Reset() {
 	*x = AclToken{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[25]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2487,7 +2586,7 @@ func (x *AclToken) String() string {
 func (*AclToken) ProtoMessage() {}
 
 func (x *AclToken) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[25]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2500,7 +2599,7 @@ func (x *AclToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclToken.ProtoReflect.Descriptor instead.
 func (*AclToken) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{25}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AclToken) GetDescription() string {
@@ -2581,7 +2680,7 @@ type AclLoginRule struct {
 
 func (x *AclLoginRule) Reset() {
 	*x = AclLoginRule{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[26]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2593,7 +2692,7 @@ func (x *AclLoginRule) String() string {
 func (*AclLoginRule) ProtoMessage() {}
 
 func (x *AclLoginRule) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[26]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2606,7 +2705,7 @@ func (x *AclLoginRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclLoginRule.ProtoReflect.Descriptor instead.
 func (*AclLoginRule) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{26}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AclLoginRule) GetRule() string {
@@ -2665,7 +2764,12 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12!\n" +
 	"\fcluster_time\x18\x05 \x01(\x03R\vclusterTime\x12\x1d\n" +
 	"\n" +
-	"dropped_at\x18\x06 \x01(\x04R\tdroppedAt\"\x85\x04\n" +
+	"dropped_at\x18\x06 \x01(\x04R\tdroppedAt\"F\n" +
+	"\aDropped\x12;\n" +
+	"\bprefixes\x18\x01 \x03(\v2\x1f.konsul.record.v1.DroppedPrefixR\bprefixes\"=\n" +
+	"\rDroppedPrefix\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\x85\x04\n" +
 	"\aService\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12!\n" +
 	"\fcreate_index\x18\x02 \x01(\x04R\vcreateIndex\x12!\n" +
@@ -2894,52 +2998,55 @@ func file_internal_persistence_record_record_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_persistence_record_record_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_persistence_record_record_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_internal_persistence_record_record_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_internal_persistence_record_record_proto_goTypes = []any{
 	(Status)(0),               // 0: konsul.record.v1.Status
 	(Check_Kind)(0),           // 1: konsul.record.v1.Check.Kind
 	(*KV)(nil),                // 2: konsul.record.v1.KV
 	(*Label)(nil),             // 3: konsul.record.v1.Label
-	(*Service)(nil),           // 4: konsul.record.v1.Service
-	(*Weights)(nil),           // 5: konsul.record.v1.Weights
-	(*Pair)(nil),              // 6: konsul.record.v1.Pair
-	(*Check)(nil),             // 7: konsul.record.v1.Check
-	(*Header)(nil),            // 8: konsul.record.v1.Header
-	(*Session)(nil),           // 9: konsul.record.v1.Session
-	(*Node)(nil),              // 10: konsul.record.v1.Node
-	(*UserEvent)(nil),         // 11: konsul.record.v1.UserEvent
-	(*Lease)(nil),             // 12: konsul.record.v1.Lease
-	(*Time)(nil),              // 13: konsul.record.v1.Time
-	(*Registry)(nil),          // 14: konsul.record.v1.Registry
-	(*Member)(nil),            // 15: konsul.record.v1.Member
-	(*Cluster)(nil),           // 16: konsul.record.v1.Cluster
-	(*Format)(nil),            // 17: konsul.record.v1.Format
-	(*Backups)(nil),           // 18: konsul.record.v1.Backups
-	(*Idempotency)(nil),       // 19: konsul.record.v1.Idempotency
-	(*IdempotencyQueue)(nil),  // 20: konsul.record.v1.IdempotencyQueue
-	(*IdempotencyWindow)(nil), // 21: konsul.record.v1.IdempotencyWindow
-	(*IdempotencyShare)(nil),  // 22: konsul.record.v1.IdempotencyShare
-	(*Restore)(nil),           // 23: konsul.record.v1.Restore
-	(*Reset)(nil),             // 24: konsul.record.v1.Reset
-	(*Acl)(nil),               // 25: konsul.record.v1.Acl
-	(*AclPolicy)(nil),         // 26: konsul.record.v1.AclPolicy
-	(*AclToken)(nil),          // 27: konsul.record.v1.AclToken
-	(*AclLoginRule)(nil),      // 28: konsul.record.v1.AclLoginRule
+	(*Dropped)(nil),           // 4: konsul.record.v1.Dropped
+	(*DroppedPrefix)(nil),     // 5: konsul.record.v1.DroppedPrefix
+	(*Service)(nil),           // 6: konsul.record.v1.Service
+	(*Weights)(nil),           // 7: konsul.record.v1.Weights
+	(*Pair)(nil),              // 8: konsul.record.v1.Pair
+	(*Check)(nil),             // 9: konsul.record.v1.Check
+	(*Header)(nil),            // 10: konsul.record.v1.Header
+	(*Session)(nil),           // 11: konsul.record.v1.Session
+	(*Node)(nil),              // 12: konsul.record.v1.Node
+	(*UserEvent)(nil),         // 13: konsul.record.v1.UserEvent
+	(*Lease)(nil),             // 14: konsul.record.v1.Lease
+	(*Time)(nil),              // 15: konsul.record.v1.Time
+	(*Registry)(nil),          // 16: konsul.record.v1.Registry
+	(*Member)(nil),            // 17: konsul.record.v1.Member
+	(*Cluster)(nil),           // 18: konsul.record.v1.Cluster
+	(*Format)(nil),            // 19: konsul.record.v1.Format
+	(*Backups)(nil),           // 20: konsul.record.v1.Backups
+	(*Idempotency)(nil),       // 21: konsul.record.v1.Idempotency
+	(*IdempotencyQueue)(nil),  // 22: konsul.record.v1.IdempotencyQueue
+	(*IdempotencyWindow)(nil), // 23: konsul.record.v1.IdempotencyWindow
+	(*IdempotencyShare)(nil),  // 24: konsul.record.v1.IdempotencyShare
+	(*Restore)(nil),           // 25: konsul.record.v1.Restore
+	(*Reset)(nil),             // 26: konsul.record.v1.Reset
+	(*Acl)(nil),               // 27: konsul.record.v1.Acl
+	(*AclPolicy)(nil),         // 28: konsul.record.v1.AclPolicy
+	(*AclToken)(nil),          // 29: konsul.record.v1.AclToken
+	(*AclLoginRule)(nil),      // 30: konsul.record.v1.AclLoginRule
 }
 var file_internal_persistence_record_record_proto_depIdxs = []int32{
-	6, // 0: konsul.record.v1.Service.meta:type_name -> konsul.record.v1.Pair
-	7, // 1: konsul.record.v1.Service.checks:type_name -> konsul.record.v1.Check
-	5, // 2: konsul.record.v1.Service.weights:type_name -> konsul.record.v1.Weights
-	1, // 3: konsul.record.v1.Check.kind:type_name -> konsul.record.v1.Check.Kind
-	0, // 4: konsul.record.v1.Check.status:type_name -> konsul.record.v1.Status
-	8, // 5: konsul.record.v1.Check.headers:type_name -> konsul.record.v1.Header
-	6, // 6: konsul.record.v1.Node.addresses:type_name -> konsul.record.v1.Pair
-	6, // 7: konsul.record.v1.Node.meta:type_name -> konsul.record.v1.Pair
-	8, // [8:8] is the sub-list for method output_type
-	8, // [8:8] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	5,  // 0: konsul.record.v1.Dropped.prefixes:type_name -> konsul.record.v1.DroppedPrefix
+	8,  // 1: konsul.record.v1.Service.meta:type_name -> konsul.record.v1.Pair
+	9,  // 2: konsul.record.v1.Service.checks:type_name -> konsul.record.v1.Check
+	7,  // 3: konsul.record.v1.Service.weights:type_name -> konsul.record.v1.Weights
+	1,  // 4: konsul.record.v1.Check.kind:type_name -> konsul.record.v1.Check.Kind
+	0,  // 5: konsul.record.v1.Check.status:type_name -> konsul.record.v1.Status
+	10, // 6: konsul.record.v1.Check.headers:type_name -> konsul.record.v1.Header
+	8,  // 7: konsul.record.v1.Node.addresses:type_name -> konsul.record.v1.Pair
+	8,  // 8: konsul.record.v1.Node.meta:type_name -> konsul.record.v1.Pair
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_internal_persistence_record_record_proto_init() }
@@ -2947,14 +3054,14 @@ func file_internal_persistence_record_record_proto_init() {
 	if File_internal_persistence_record_record_proto != nil {
 		return
 	}
-	file_internal_persistence_record_record_proto_msgTypes[10].OneofWrappers = []any{}
+	file_internal_persistence_record_record_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_persistence_record_record_proto_rawDesc), len(file_internal_persistence_record_record_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   27,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -17,6 +17,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/consul"
 	"github.com/neogan74/konsul/consul/aclrules"
@@ -309,7 +310,7 @@ func callBackups(c *checkedClient, dir string) {
 // slowNode is a node whose maintenance takes longer than a request may wait.
 type slowNode struct{ service.Node }
 
-func (slowNode) Compact(context.Context, bool) (mvcc.Maintained, error) {
+func (slowNode) Compact(context.Context, wire.CompactRequest) (mvcc.Maintained, error) {
 	return mvcc.Maintained{}, context.DeadlineExceeded
 }
 

@@ -21,13 +21,21 @@ func clusterCompact(f *kvFlags) *cobra.Command {
 		Long: "Free disk space on one member, or on all members in turn, while they keep\n" +
 			"serving. Old values stay in the history unless you pass --drop-history.\n\n" +
 			"Dropping the history needs a leader, and applies to all members even if you name\n" +
-			"one. Earlier changes cannot be undone afterwards.\n\n" +
+			"one. Earlier changes cannot be undone afterwards. To remove a leaked value, first\n" +
+			"overwrite or delete its key, and then drop only the history of its --prefix.\n\n" +
 			"The command reaches each member at its advertised address or through\n" +
 			"--http-addr. If a member fails, it continues with the others and exits with 1.",
-		Example:           "  konsul cluster compact\n  konsul cluster compact --drop-history",
+		Example:           "  konsul cluster compact\n  konsul cluster compact --drop-history\n  konsul cluster compact --drop-history --prefix shop/db/",
 		Args:              args(0, 1),
 		ValidArgsFunction: completeNodes(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			// An unset variable in a script must not drop the history of all keys.
+			if cmd.Flags().Changed("prefix") && o.Prefix == "" {
+				return usage(cmd, "--prefix is empty: omit it to drop the whole history")
+			}
+			if o.Prefix != "" && !o.DropHistory {
+				return usage(cmd, "--prefix needs --drop-history")
+			}
 			return f.stream(cmd, "cluster compact", func(c *client.Client) error {
 				status, err := c.Cluster().Status(cmd.Context())
 				if err != nil {
@@ -38,11 +46,7 @@ func clusterCompact(f *kvFlags) *cobra.Command {
 					return fmt.Errorf("member %w; see `konsul cluster status`", client.ErrNotFound)
 				}
 				if o.DropHistory && !yes {
-					if interactive(cmd) {
-						fmt.Fprintf(cmd.ErrOrStderr(), "This drops the history on all members of cluster %s. Earlier changes cannot be undone afterwards.\n",
-							status.ClusterID)
-					}
-					if err := Confirm(cmd, cmd.ErrOrStderr()); err != nil {
+					if err := confirmDrop(cmd, status.ClusterID, o.Prefix); err != nil {
 						return err
 					}
 				}
@@ -51,8 +55,20 @@ func clusterCompact(f *kvFlags) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&o.DropHistory, "drop-history", false, "also drop the history, the Raft log and old snapshots on all members")
+	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "drop only the history of the keys with this prefix")
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return cmd
+}
+
+func confirmDrop(cmd *cobra.Command, clusterID, prefix string) error {
+	what := "the history"
+	if prefix != "" {
+		what += fmt.Sprintf(" of the keys with the prefix %q", prefix)
+	}
+	if interactive(cmd) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "This drops %s on all members of cluster %s. Earlier changes cannot be undone afterwards.\n", what, clusterID)
+	}
+	return Confirm(cmd, cmd.ErrOrStderr())
 }
 
 // compactMembers prints a line for each member. A member that fails does not stop the others.
@@ -71,7 +87,7 @@ func (f *kvFlags) compactMembers(cmd *cobra.Command, c *client.Client, s client.
 			continue
 		}
 		if o.DropHistory { // one drop applies to all members, and another would take newer changes
-			o.DropHistory = false
+			o = client.CompactOptions{}
 			advice = "the history is dropped, and such a member removes its copy by itself when it has caught up and has the space"
 		}
 		if dropping && result.SnapshotPostponed { // the old values may be a leaked secret
