@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"sync"
 	"time"
 
@@ -33,7 +32,7 @@ type syncer struct {
 
 	mu      sync.Mutex // one Sync at a time; guards the fields below
 	dir     string     // the directory that Sync has written; "" before the first
-	dirLock *os.File
+	dirLock io.Closer
 	index   uint64 // where dir continues
 }
 

@@ -28,11 +28,11 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
-// The test runs again in a new process, where no other test has started a node.
+// The test runs again in a new process, where no other test has started a node. It is serial,
+// because until its exec the child would keep the ports that another test has just released.
 func TestANodeLeavesItsProcessUnchanged(t *testing.T) {
 	env := []string{"KONSUL_TEST_HOST=1", "GOMAXPROCS=3", "TMPDIR=" + os.TempDir(), "GOCOVERDIR=" + os.TempDir()}
 	if os.Getenv("KONSUL_TEST_HOST") == "" {
-		t.Parallel()
 		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 		child.Env = env
 		output, err := child.CombinedOutput()

@@ -60,6 +60,6 @@ func (im Import) Run() (*v1.Definitions, error) {
 	}
 	err = s.file.save(records, d.sources)
 	// Root runs the import to read Consul's files, but the agent must be able to open the result.
-	ownerErr := filesys.InheritOwner(im.DataDir, s.file.lock.Name(), path)
+	ownerErr := filesys.InheritOwner(im.DataDir, filepath.Join(im.DataDir, lockName), path)
 	return all, errors.Join(cmp.Or(err, ownerErr), s.file.lock.Close())
 }

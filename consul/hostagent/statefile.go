@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"sync/atomic"
@@ -21,6 +22,7 @@ import (
 
 const (
 	fileName   = "host.json"
+	lockName   = "host.lock"
 	fileFormat = 1
 	// maxDowntime is the longest stop after which the saved statuses still count. After a longer
 	// one, such as a reboot, the services may be gone.
@@ -50,7 +52,7 @@ type savedRecord struct {
 // at which the agent ran.
 type stateFile struct {
 	path        string
-	lock        *os.File
+	lock        io.Closer
 	found       bool // the file existed at the start
 	seed        uuid.UUID
 	datacenter  atomic.Pointer[string]
@@ -70,7 +72,7 @@ func openStore(dir string, node *record.Node) (_ *store, err error) {
 	if err := filesys.CheckUser(f.path); err != nil {
 		return nil, err
 	}
-	f.lock, err = filesys.Lock(filepath.Join(dir, "host.lock"))
+	f.lock, err = filesys.Lock(filepath.Join(dir, lockName))
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 
@@ -61,8 +62,8 @@ func Make(dir string) error {
 }
 
 // Lock keeps other processes, and other nodes of this one, out of the data directory dir until
-// the file is closed. Errors: ErrLocked, logformat.ErrTooOld, and that of CheckUser.
-func Lock(dir string) (*os.File, error) {
+// the result is closed. Errors: ErrLocked, logformat.ErrTooOld, and that of CheckUser.
+func Lock(dir string) (io.Closer, error) {
 	if err := cmp.Or(CheckUser(dir), CheckFormat(dir)); err != nil {
 		return nil, err
 	}

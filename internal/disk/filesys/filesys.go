@@ -4,6 +4,7 @@ package filesys
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -15,10 +16,17 @@ import (
 // ErrLocked means that another process, or another part of this one, holds the lock.
 var ErrLocked = errors.New("already locked")
 
-// Lock locks the file at path, and creates it if necessary. Closing the file or the end of the
+// Lock locks the file at path, and creates it if necessary. Closing the result or the end of the
 // process releases the lock. It returns ErrLocked if the file is locked.
-func Lock(path string) (*os.File, error) {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|syscall.O_NOFOLLOW, 0o600)
+func Lock(path string) (io.Closer, error) {
+	return openLocked(path, os.O_CREATE|os.O_RDWR|syscall.O_NOFOLLOW)
+}
+
+// LockDir is Lock for an existing directory.
+func LockDir(path string) (io.Closer, error) { return openLocked(path, os.O_RDONLY) }
+
+func openLocked(path string, flags int) (io.Closer, error) {
+	f, err := os.OpenFile(path, flags, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -28,7 +36,16 @@ func Lock(path string) (*os.File, error) {
 		}
 		return nil, errors.Join(&fs.PathError{Op: "lock", Path: path, Err: err}, f.Close())
 	}
-	return f, nil
+	return lockedFile{f}, nil
+}
+
+type lockedFile struct{ file *os.File }
+
+// Close unlocks the file and closes it. Closing alone would not be enough: a child process shares
+// all open files between its fork and its exec, and would keep the lock meanwhile.
+func (l lockedFile) Close() error {
+	err := syscall.Flock(int(l.file.Fd()), syscall.LOCK_UN)
+	return errors.Join(os.NewSyscallError("flock", err), l.file.Close())
 }
 
 // Sync makes a file durable, or the names in a directory.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -29,6 +30,22 @@ func TestLock(t *testing.T) {
 	if err := again.Close(); err != nil {
 		t.Error(err)
 	}
+}
+
+// Every child shares the file between its fork and its exec. This one keeps it for longer.
+func TestAChildProcessDoesNotKeepAReleasedLock(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "LOCK")
+	lock, err := Lock(path)
+	require.NoError(t, err)
+	child := exec.CommandContext(t.Context(), "sleep", "600")
+	child.ExtraFiles = []*os.File{lock.(lockedFile).file}
+	require.NoError(t, child.Start())
+	t.Cleanup(func() { _ = child.Wait() })
+	require.NoError(t, lock.Close())
+
+	again, err := Lock(path)
+	require.NoError(t, err)
+	require.NoError(t, again.Close())
 }
 
 func TestReadWrittenKeepsDataBehindAHole(t *testing.T) {

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/disk/ioerr"
 	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/failpoint"
 )
@@ -29,13 +31,27 @@ const (
 	lockFile    = "LOCK"
 )
 
-// lockDir excludes other processes from dir until the file is closed.
-func lockDir(dir string) (*os.File, error) {
+// lockDir excludes other processes from dir until the result is closed.
+func lockDir(dir string) (io.Closer, error) {
 	f, err := filesys.Lock(filepath.Join(dir, lockFile))
 	if errors.Is(err, filesys.ErrLocked) {
 		return nil, fmt.Errorf("%w on %q: another instance of Konsul is running on this data directory", ErrLocked, dir)
 	}
 	return f, err
+}
+
+// lockBadger takes Badger's lock on dir in its place, which keeps out other programs that use
+// Badger. Badger would only close the file to release it. The process of a script check that starts
+// at that moment would keep the lock, and the directory could not be opened again at once.
+func lockBadger(dir string) (io.Closer, error) {
+	lock, err := filesys.LockDir(dir)
+	if errors.Is(err, filesys.ErrLocked) {
+		return nil, fmt.Errorf("%w on %q: stop the other program that has it open", ErrLocked, dir)
+	}
+	if err != nil {
+		return nil, ioerr.Explain(err)
+	}
+	return lock, nil
 }
 
 // currentOrNew returns the name of the live engine directory, and creates the first one if the

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"sync"
@@ -63,7 +64,8 @@ type Dir struct {
 	// guard reads from Badger, and knows the damage that was found. damageNoted records it once.
 	guard       *badgerfiles.Guard
 	damageNoted sync.Once
-	// compactions and throttle are nil in memory.
+	// lock, compactions and throttle are nil in memory.
+	lock        io.Closer
 	compactions *badgerfiles.Compactions
 	throttle    *badgerfiles.Throttle
 
@@ -120,7 +122,7 @@ func (s *Store) openDir(name string, inBackground bool) (*Dir, error) {
 			err = d.drainLogs(&st, known, inBackground)
 		}
 		if err != nil {
-			d.unwatch()
+			d.closeOwnFiles()
 			return nil, err
 		}
 	}
@@ -165,7 +167,7 @@ func (d *Dir) openBadger(memTableSize int64) (err error) {
 			err = classifyOpen(d.path, fmt.Errorf("%v", p))
 		}
 		if err != nil {
-			d.unwatch()
+			d.closeOwnFiles()
 		}
 	}()
 	opts := d.store.opts.badgerOptions(d.path, d.store.log.Named("badger")).WithMemTableSize(memTableSize)
@@ -175,6 +177,10 @@ func (d *Dir) openBadger(memTableSize int64) (err error) {
 			return err
 		}
 		return d.guard.Opened(d.bdb)
+	}
+	d.lock, err = lockBadger(d.path)
+	if err != nil {
+		return err
 	}
 	opts.BlockCacheSize, err = badgerfiles.SafeBlockCache(d.path, opts.BlockCacheSize)
 	if err != nil {
@@ -199,10 +205,14 @@ func (d *Dir) openBadger(memTableSize int64) (err error) {
 	return nil
 }
 
-// unwatch closes the file of compactions. It may be called again.
-func (d *Dir) unwatch() {
+// closeOwnFiles closes the files that openBadger opens beside Badger's. It may be called again.
+func (d *Dir) closeOwnFiles() {
 	if d.compactions != nil {
 		d.compactions.Close()
+	}
+	if d.lock != nil {
+		_ = d.lock.Close() // nothing was written
+		d.lock = nil
 	}
 }
 
@@ -231,7 +241,7 @@ func (d *Dir) shut() {
 		_ = badgerfiles.FreeUnusedLogs(d.path) // Badger must close in any case
 	}
 	d.closeErr = d.bdb.Close()
-	d.unwatch()
+	d.closeOwnFiles()
 	if d.superseded.Load() && d.path != "" {
 		// Files that cannot be removed now are swept at the next Open.
 		_ = os.RemoveAll(d.path)

@@ -22,7 +22,7 @@ func (d *Dir) drainLogs(st *state, known, inBackground bool) error {
 			return err
 		}
 		err := d.bdb.Close()
-		d.unwatch()
+		d.closeOwnFiles()
 		d.guard.Closed()
 		if err != nil {
 			return fmt.Errorf("flushing the logs in %s to tables: %w", d.path, err)

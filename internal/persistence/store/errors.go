@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/disk/ioerr"
@@ -35,11 +34,8 @@ func IsNoSpace(err error) bool {
 
 // classifyOpen translates an error that Badger returned when it was opened.
 func classifyOpen(dir string, err error) error {
-	switch {
-	case ioerr.Fixable(err):
+	if ioerr.Fixable(err) {
 		return ioerr.Explain(fmt.Errorf("%s: %w", dir, err))
-	case strings.Contains(err.Error(), "Cannot acquire directory lock"):
-		return fmt.Errorf("%w on %q: another instance of Konsul is running on this data directory: %w", ErrLocked, dir, err)
 	}
 	return fmt.Errorf("%w: %s: %w", ErrCorrupt, dir, err)
 }

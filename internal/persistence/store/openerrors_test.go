@@ -9,24 +9,29 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Badger's errors do not wrap their causes, so classifyOpen reads their text. An unknown text means
-// ErrCorrupt, and the node then discards its engine. These tests provoke the real errors.
-
-func TestBadgersLockErrorIsNotDamage(t *testing.T) {
+func TestTheEngineAndOtherUsersOfBadgerExcludeEachOther(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	o := Options{Badger: small.withDefaults()}.badgerOptions(dir, hclog.NewNullLogger())
-	other, err := badger.OpenManaged(o) // another program takes Badger's lock, but not the engine's
+	s := &Store{opts: Options{Badger: small.withDefaults()}, log: hclog.NewNullLogger(), closing: t.Context()}
+	d := &Dir{store: s, path: t.TempDir()}
+	d.guard = d.newGuard()
+	o := s.opts.badgerOptions(d.path, s.log).WithBypassLockGuard(false)
+	require.NoError(t, d.openBadger(o.MemTableSize))
+	_, err := badger.OpenManaged(o)
+	require.ErrorContains(t, err, "Cannot acquire directory lock")
+	require.NoError(t, d.bdb.Close())
+	d.closeOwnFiles()
+
+	other, err := badger.OpenManaged(o)
 	require.NoError(t, err)
 	defer other.Close()
-	_, err = badger.OpenManaged(o)
-	require.Error(t, err)
-
-	err = classifyOpen(dir, err)
+	err = d.openBadger(o.MemTableSize)
 	require.ErrorIs(t, err, ErrLocked)
 	require.NotErrorIs(t, err, ErrCorrupt)
 }
 
+// Badger's errors do not wrap their causes, so classifyOpen reads their text. An unknown text means
+// ErrCorrupt, and the node then discards its engine.
+//
 // The limit applies to the whole process, so this test is not parallel.
 func TestBadgersErrorForTooManyFilesIsNotDamage(t *testing.T) {
 	dir := t.TempDir()

@@ -119,6 +119,7 @@ func (o Options) badgerOptions(dir string, log hclog.Logger) badger.Options {
 		WithSyncWrites(false).      // the Raft log is the write-ahead log
 		WithDetectConflicts(false). // one writer; and in managed mode the list would never shrink
 		WithNumVersionsToKeep(1).   // of the versions at or below the discard version
+		WithBypassLockGuard(true).  // see lockBadger
 		WithMemTableSize(t.MemTableSize).
 		WithNumMemtables(t.NumMemtables).
 		WithNumLevelZeroTables(t.NumLevelZeroTables).

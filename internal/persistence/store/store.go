@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"sync"
@@ -26,7 +27,7 @@ type Store struct {
 	opts Options
 	log  hclog.Logger
 	root string // see Root
-	lock *os.File
+	lock io.Closer
 
 	live  atomic.Pointer[Dir]
 	space space

@@ -5,6 +5,7 @@ package startup
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"time"
@@ -50,7 +51,7 @@ type Files struct {
 	DB        *mvcc.DB
 
 	dir  string
-	lock *os.File
+	lock io.Closer
 	// opened is set when Open has succeeded, and so has repaired the effects of a power cut.
 	opened bool
 }
