@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/neogan74/konsul/raftstore"
@@ -14,7 +15,7 @@ import (
 // data directory is cleared.
 //
 // Errors: ErrUnknownMember; ErrLastVoter; ErrWouldLoseQuorum; ErrTransferFailed;
-// and those of raftstore.Store.Apply.
+// raftstore.ErrNotReady if the history would be lost; and those of raftstore.Store.Apply.
 func (m *Manager) Leave(ctx context.Context, id string) error {
 	if id == "" {
 		return &InvalidError{Field: "id", Why: "is empty"}
@@ -116,8 +117,7 @@ func (l *leader) notifyRemoved(ctx context.Context, s raftstore.Server) {
 }
 
 // checkQuorum returns an error if the cluster would have no majority without a member: no voter
-// would remain, or too few of them are available. It also refuses while none of them has the
-// history yet, so that a script which replaces all nodes does not lose it.
+// would remain, or too few of them are available. It also returns the error of checkHistory.
 func (l *leader) checkQuorum(ctx context.Context, leaving raftstore.Server, servers []raftstore.Server) error {
 	var rest []raftstore.Server
 	for _, s := range servers {
@@ -132,11 +132,8 @@ func (l *leader) checkQuorum(ctx context.Context, leaving raftstore.Server, serv
 		return ErrLastVoter
 	}
 	var remedies []string // one for each voter that is not available
-	fetching := 0
-	for i, info := range l.poller.askServers(ctx, rest) {
-		if info != nil && info.HistoryFetching {
-			fetching++
-		}
+	infos := l.poller.askServers(ctx, rest)
+	for i, info := range infos {
 		id := rest[i].ID
 		switch {
 		case id != l.cfg.NodeID && (info == nil || info.Removed || info.Diverged):
@@ -149,9 +146,34 @@ func (l *leader) checkQuorum(ctx context.Context, leaving raftstore.Server, serv
 	if available <= len(rest)/2 {
 		return fmt.Errorf("without the vote of node %s, %w: first %s", leaving.ID, ErrWouldLoseQuorum, strings.Join(remedies, "; "))
 	}
-	if fetching == len(rest) {
-		return fmt.Errorf("%w: all other voters are still copying the history, and node %s may have the only copy: "+
-			"try again when `konsul cluster status` no longer shows that they are fetching", raftstore.ErrNotReady, leaving.ID)
+	return l.checkHistory(ctx, leaving, infos)
+}
+
+// checkHistory returns ErrNotReady if a voter may have the only copy of older changes, so that a
+// script which replaces all nodes does not lose them. rest has the responses of the other voters.
+//
+// One voter that has finished its copy is enough, however far its history reaches: nodes thin at
+// different times, and it would not copy more.
+func (l *leader) checkHistory(ctx context.Context, leaving raftstore.Server, rest []*nodeInfo) error {
+	anyVoter := func(has func(*nodeInfo) bool) bool {
+		return slices.ContainsFunc(rest, func(i *nodeInfo) bool { return i != nil && !i.Removed && !i.Diverged && has(i) })
 	}
-	return nil
+	if anyVoter(func(i *nodeInfo) bool { return !i.CopyUnfinished }) {
+		return nil
+	}
+	refusal := fmt.Errorf("%w: no other voter has finished copying the history, and node %s may have the only copy", raftstore.ErrNotReady, leaving.ID)
+	source := l.poller.askServers(ctx, []raftstore.Server{leaving})[0]
+	switch {
+	case source == nil && l.checkReplaced(ctx, leaving) == nil: // its disk is lost already
+		return nil
+	case source == nil:
+		return fmt.Errorf("%w: start it, and try again when the others have the history; "+
+			"if its disk is lost, first start a node with an empty data directory at %s", refusal, leaving.Address)
+	case source.Removed || source.Diverged: // it serves no history
+		return nil
+	// The reach of a node that is fetching may be from before its snapshot.
+	case anyVoter(func(i *nodeInfo) bool { return !i.HistoryFetching && i.QuietOldest <= source.QuietOldest }):
+		return nil
+	}
+	return fmt.Errorf("%w: try again when `konsul cluster status` shows that they have it; the copy needs free disk space", refusal)
 }

@@ -149,12 +149,32 @@ func TestLeaderKeepsAMajorityOfAvailableVoters(t *testing.T) {
 		{"one is down", 3, fakePeers{"b": {}}, ErrWouldLoseQuorum},
 		{"one has diverged", 3, fakePeers{"b": {}, "c": {Diverged: true}}, ErrWouldLoseQuorum},
 		{"one is far behind", 3, fakePeers{"b": {Applied: 9}, "c": {Stale: true}}, ErrWouldLoseQuorum},
-		{"one copies the history", 3, fakePeers{"b": {}, "c": {HistoryFetching: true}}, nil},
-		{"both copy it", 3, fakePeers{"b": {HistoryFetching: true}, "c": {HistoryFetching: true}}, raftstore.ErrNotReady},
 		{"there is no other", 1, nil, ErrLastVoter},
 	} {
 		e := testEnv(Config{})
 		l := &leader{env: e, poller: &poller{env: e, peers: c.peers}}
 		require.ErrorIs(t, l.checkQuorum(t.Context(), servers[0], servers[:c.voters]), c.want, c.name)
+	}
+}
+
+func TestLeaderKeepsTheLastCopyOfTheHistory(t *testing.T) {
+	servers := []raftstore.Server{{ID: "old", Address: "old", Voter: true}, {ID: "b", Address: "b", Voter: true}, {ID: "c", Address: "c", Voter: true}}
+	fetching := nodeInfo{CopyUnfinished: true, HistoryFetching: true}
+	stalled := nodeInfo{CopyUnfinished: true, QuietOldest: 50}
+	for _, c := range []struct {
+		name  string
+		peers fakePeers
+		want  error
+	}{
+		{"one has it", fakePeers{"b": {}, "c": fetching}, nil},
+		{"both have thinned more", fakePeers{"old": {QuietOldest: 10}, "b": {QuietOldest: 50}, "c": {QuietOldest: 60}}, nil},
+		{"both copy it", fakePeers{"old": {}, "b": fetching, "c": fetching}, raftstore.ErrNotReady},
+		{"it has older quiet changes", fakePeers{"old": {QuietOldest: 49}, "b": stalled, "c": stalled}, raftstore.ErrNotReady},
+		{"it has only more busy changes", fakePeers{"old": {QuietOldest: 50, HistorySeconds: 9}, "b": stalled, "c": stalled}, nil},
+		{"it has diverged", fakePeers{"old": {Diverged: true}, "b": stalled, "c": stalled}, nil},
+	} {
+		e := testEnv(Config{})
+		l := &leader{env: e, poller: &poller{env: e, peers: c.peers}}
+		require.ErrorIs(t, l.checkQuorum(t.Context(), servers[0], servers), c.want, c.name)
 	}
 }

@@ -55,6 +55,8 @@ func (p *poller) ownInfo() nodeInfo {
 	history := p.store.DB().History().CachedReport()
 	i.HistorySeconds = int64(history.Age().Seconds())
 	i.HistoryFetching = history.Fetching
+	i.CopyUnfinished = p.store.DB().History().CopyUnfinished()
+	i.QuietOldest = history.Oldest
 	if p.cfg.Backup != nil {
 		i.Backup = p.cfg.Backup()
 	}

@@ -94,6 +94,10 @@ type nodeInfo struct {
 	HistorySeconds  int64 `json:"history_seconds,omitempty"`
 	HistoryFetching bool  `json:"history_fetching,omitempty"`
 
+	// CopyUnfinished and QuietOldest are those of package history; see leader.checkHistory.
+	CopyUnfinished bool   `json:"copy_unfinished,omitempty"`
+	QuietOldest    uint64 `json:"quiet_oldest,omitempty"`
+
 	Backup *wire.BackupStatus `json:"backup,omitempty"` // the result of Config.Backup
 
 	// offset is Clock minus this node's clock in the middle of the call; the caller sets it.

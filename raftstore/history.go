@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/disk/statefile"
@@ -37,17 +39,15 @@ func (s *Store) fillHistory() {
 	if s.Readable() != nil {
 		return
 	}
-	if s.disk.spare() < fetchSpace {
-		s.db.History().Fill(nil) // so that the status does not show a copy in progress
-		return
-	}
+	lacksSpace := s.disk.spare() < fetchSpace
 	leader, _, _ := s.Leader()
 	var members []changelog.Fetch
 	for _, member := range s.servers() {
 		fetch := func(request []byte) ([]byte, error) {
-			ctx, cancel := context.WithTimeout(s.stopping, fetchTimeout)
-			defer cancel()
-			return s.client.Call(ctx, string(member.ID), string(member.Address), methodHistory, request)
+			if lacksSpace {
+				return nil, ErrDiskFull
+			}
+			return s.fetchHistory(member, request)
 		}
 		switch string(member.ID) {
 		case s.NodeID():
@@ -58,6 +58,36 @@ func (s *Store) fillHistory() {
 		}
 	}
 	s.db.History().Fill(members)
+	if !s.id.LacksHistory() || s.db.History().CopyUnfinished() {
+		return
+	}
+	if err := s.id.SetHistoryCopied(); err != nil {
+		s.log.Debug("cannot record that this node has copied the history; retrying", "error", err)
+	}
+}
+
+// fetchHistory requests one page. A non-voter that does not respond counts as having nothing: it
+// may have been added and never started, and would keep the copy unfinished forever.
+func (s *Store) fetchHistory(member raft.Server, request []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(s.stopping, fetchTimeout)
+	defer cancel()
+	page, err := s.client.Call(ctx, string(member.ID), string(member.Address), methodHistory, request)
+	if err != nil && member.Suffrage != raft.Voter {
+		return nil, fmt.Errorf("%w: %w", changelog.ErrMissing, err)
+	}
+	return page, err
+}
+
+// HistoryReady returns ErrNotReady while a node that joined with an empty disk copies the history,
+// so that automation does not replace the next node yet. A copy that stalls is no error.
+//
+// It is separate from Ready, because the node does all its other work meanwhile. Call it after
+// Ready: a node that has not caught up does not know what it lacks.
+func (s *Store) HistoryReady() error {
+	if s.id.LacksHistory() && s.db.History().CachedReport().Fetching {
+		return fmt.Errorf("%w: it is new and still copies the history: wait before you replace another node", ErrNotReady)
+	}
+	return nil
 }
 
 // handleHistory serves fillHistory of another member, unless this node's data may be wrong.

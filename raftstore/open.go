@@ -79,6 +79,9 @@ func (s *Store) open() error {
 	s.logs = files.Log
 	s.snaps = files.Snapshots
 	s.db = files.DB
+	if s.id.LacksHistory() {
+		s.db.History().ExpectCopy()
+	}
 	s.disk.engineWaits = s.db.Store().Waits
 	s.disk.writesLeft = s.db.Store().WritesLeft
 	s.disk.data.Store(s.db.Store().DataBytes())

@@ -159,8 +159,9 @@ func Start(cfg Config) (*Server, error) {
 const readyInterval = 10 * time.Millisecond
 
 // WaitReady waits until the node is in a cluster with a leader and has all committed writes, as GET
-// /health/ready reports. It returns an error if the node fails or stops. If ctx ends first, the
-// error wraps that of ctx and says why the node is not ready.
+// /health/ready reports. A new node also copies the history first. It returns an error if the node
+// fails or stops. If ctx ends first, the error wraps that of ctx and says why the node is not
+// ready.
 func (s *Server) WaitReady(ctx context.Context) error {
 	for {
 		reason := s.service.Admin.Ready(ctx)

@@ -263,5 +263,8 @@ func (l *Local) LastContact() time.Duration { return 0 }
 // Ready implements service.Node.
 func (l *Local) Ready(context.Context) error { return nil }
 
+// HistoryReady implements service.Node.
+func (l *Local) HistoryReady() error { return nil }
+
 // Degraded implements service.Node.
 func (l *Local) Degraded() error { return nil }

@@ -1695,7 +1695,9 @@ paths:
       operationId: getReadiness
       tags: [node]
       summary: Find out whether the node should get requests
-      description: This is for load balancers. A node that is not ready responds with 503 and the reason.
+      description: >-
+        This is for load balancers, and for automation that replaces nodes. A node that is not ready responds with 503 and the reason.
+        A node that joined with an empty disk is not ready while its copy of the history advances.
       x-permission: nothing
       security: []
       responses:

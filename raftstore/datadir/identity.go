@@ -21,6 +21,8 @@ type clusterRecord struct {
 	Removed bool `json:"removed,omitempty"`
 	// Joined: this node entered a cluster that existed before it.
 	Joined bool `json:"joined,omitempty"`
+	// LacksHistory is set from the join until this node has copied the history of its cluster.
+	LacksHistory bool `json:"lacks_history,omitempty"`
 	// CaughtUp is the index at which this node first had the state of its cluster; 0 = never.
 	CaughtUp uint64 `json:"caught_up,omitempty"`
 	// Diverged is the evidence that this node's data differs from the majority's; "" = none.
@@ -136,6 +138,7 @@ func (id *Identity) enter(clusterID string, joins bool) error {
 	rec := id.rec
 	if rec.ClusterID == "" {
 		rec.ClusterID, rec.Joined = clusterID, joins
+		rec.LacksHistory = joins
 	}
 	return id.storeLocked(rec)
 }
@@ -151,6 +154,14 @@ func (id *Identity) CaughtUp() uint64 { return id.record().CaughtUp }
 // SetCaughtUp records that index, unless one is recorded. Durable on return.
 func (id *Identity) SetCaughtUp(index uint64) error {
 	return id.update(func(rec *clusterRecord) { rec.CaughtUp = cmp.Or(rec.CaughtUp, index) })
+}
+
+// LacksHistory reports whether this node has joined a cluster, and has not copied its history yet.
+func (id *Identity) LacksHistory() bool { return id.record().LacksHistory }
+
+// SetHistoryCopied ends LacksHistory. Durable on return.
+func (id *Identity) SetHistoryCopied() error {
+	return id.update(func(rec *clusterRecord) { rec.LacksHistory = false })
 }
 
 // Diverged returns the evidence that SetDiverged has recorded.

@@ -87,6 +87,8 @@ type Raft interface {
 	Degraded() error
 	// Ready is nil if a leader is known and this node is caught up.
 	Ready(ctx context.Context) error
+	// HistoryReady returns an error while a new node copies the history.
+	HistoryReady() error
 }
 
 // Cluster manages the membership; *cluster.Manager implements it.

@@ -180,7 +180,10 @@ func (a *Admin) ready(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.cfg.HealthTimeout)
 	defer cancel()
-	return a.node.Ready(ctx)
+	if err := a.node.Ready(ctx); err != nil {
+		return err
+	}
+	return a.node.HistoryReady()
 }
 
 // Collectors returns the metrics of this node's version and of the directories outside its engine.

@@ -184,6 +184,20 @@ func TestAnUnreachableVoterDegradesHealthButNotReadiness(t *testing.T) {
 	s.Get("/health/ready").Want(200)
 }
 
+// copyingNode is a new node that still copies the history.
+type copyingNode struct{ service.Node }
+
+func (copyingNode) HistoryReady() error { return raftstore.ErrNotReady }
+
+func TestANodeThatCopiesTheHistoryServesButIsNotReady(t *testing.T) {
+	t.Parallel()
+	s := apitest.Start(t, apitest.Config{}, copyingNode{apitest.NewLocal(t)}, apitest.SomeCluster())
+	s.Get("/health/ready").Want(503, "not_ready")
+	s.Get("/health/live").Want(200)
+	s.Put("/kv/a", "x").Want(200)
+	s.Get("/kv/a").Want(200)
+}
+
 func TestHealth(t *testing.T) {
 	t.Parallel()
 	node := &apitest.Node{Node: apitest.NewLocal(t)}

@@ -73,6 +73,7 @@ type History struct {
 	kept  atomic.Pointer[keptIndex] // see Keep
 	// fetching is Report.Fetching.
 	fetching atomic.Bool
+	copy     copyState
 	// report is the last result of Report.
 	report atomic.Pointer[Report]
 }
@@ -82,9 +83,7 @@ type namedLog struct {
 	*changelog.Log
 	name    string
 	eighths int64 // its part of the limits in bytes
-	// Fill has last asked for the gap that ends at askedFor, at the time askedAt.
-	askedFor changelog.Position
-	askedAt  time.Time
+	asked   attempts
 }
 
 // Open opens the logs, and continues after the engine's published index. The logs may be ahead of
@@ -142,7 +141,7 @@ func (h *History) Sync(ctx context.Context, index uint64) error {
 // Start. The skipped indexes are a gap; see Fill. The caller has called Sync after its last Add.
 func (h *History) Replaced(start, index uint64) {
 	h.continueAfter(start, index)
-	h.fetching.Store(h.Oldest([]byte(keys.KVPrefix)) > start)
+	h.ExpectCopy()
 }
 
 // continueAfter continues after index, at a start or after a snapshot. The recorder is idle.

@@ -388,7 +388,8 @@ func clusterLeave(f *kvFlags) *cobra.Command {
 		Short: "Remove a node from the cluster",
 		Long: "Remove the node with this id, or the node at --http-addr, from the cluster. A\n" +
 			"leader transfers its leadership first. The cluster refuses if the remaining\n" +
-			"voters would have no majority.",
+			"voters would have no majority, or if the node may have the only copy of the\n" +
+			"history.",
 		Example:           "  konsul cluster leave n4\n  konsul cluster leave --http-addr 10.0.0.4:8500",
 		Args:              args(0, 1),
 		ValidArgsFunction: completeNodes(f),

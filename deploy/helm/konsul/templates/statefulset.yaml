@@ -94,6 +94,7 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           # An election is shorter than three periods, so it does not empty the Service.
+          # A pod with a new volume is not ready while it copies the history.
           readinessProbe:
             httpGet: {path: /health/ready, port: api, scheme: {{ $scheme }}}
             periodSeconds: 2

@@ -1,0 +1,42 @@
+package history
+
+import (
+	"io"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/persistence/changelog"
+)
+
+func TestANodeIsFetchingOnlyWhileTheCopyAdvances(t *testing.T) {
+	lacks := func([]byte) ([]byte, error) { return nil, nil }
+	down := func([]byte) ([]byte, error) { return nil, io.EOF }
+	breaksOff := func([]byte) ([]byte, error) { return []byte("a damaged page"), nil }
+	synctest.Test(t, func(t *testing.T) {
+		e := openTest(t, Options{Root: t.TempDir()})
+		e.Replaced(0, 3)
+		for _, step := range []struct {
+			name                 string
+			member               changelog.Fetch
+			times                int
+			fetching, unfinished bool
+		}{
+			{"the time before the first attempt is no stall", down, 1, true, true},
+			{"a member stays down", down, 1, false, true},
+			{"a page arrives, but no whole segment", breaksOff, maxBrokenCopies, true, true},
+			{"the same segment fails again and again", breaksOff, 1, false, true},
+			{"no member has more", lacks, 1, false, false},
+			{"a member stops after the copy", down, 1, false, false},
+		} {
+			for range step.times {
+				time.Sleep(2 * stallAfter)
+				e.Fill([]changelog.Fetch{step.member, lacks})
+			}
+			require.Equal(t, step.fetching, e.CachedReport().Fetching, step.name)
+			require.Equal(t, step.unfinished, e.CopyUnfinished(), step.name)
+		}
+	})
+}
