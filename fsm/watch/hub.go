@@ -164,7 +164,7 @@ func (h *Hub) checkHistory(t target, from uint64) error {
 	case from >= max(h.ring.base, h.db.History().Start()):
 		return nil
 	}
-	switch oldest := h.db.History().Oldest(t.stored); {
+	switch oldest := h.db.History().Backlog(t.stored, t.exact).Oldest(); {
 	case from >= oldest:
 		return nil
 	case from < h.replaced && from >= h.restored && time.Since(h.replacedAt) < gapTime:

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -107,6 +108,38 @@ func (c comparison) read(key []byte) (Difference, error) {
 	before, errBefore := c.before.get(key)
 	after, errAfter := c.after.get(key)
 	return Difference{Key: key, Before: before, After: after}, cmp.Or(errBefore, errAfter)
+}
+
+// span has the keys with a prefix in two states of the history.
+type span struct {
+	earlier, later request.View
+	prefix         []byte
+	// partial accepts an entry of which the history has only some changes.
+	partial bool
+}
+
+func (s span) states() comparison {
+	return comparison{storedKeys{s.earlier, s.prefix}, storedKeys{s.later, s.prefix}}
+}
+
+// each is comparison.each. The thinned history cannot list a prefix with a busy key. But if only one
+// entry lies between the states, its changes are enough. The untouched keys are then left out.
+func (s span) each(ctx context.Context, start []byte, visit func(key []byte, untouched bool) error) error {
+	var visitErr error
+	err := s.states().each(ctx, start, func(key []byte, untouched bool) error {
+		start = key
+		visitErr = visit(key, untouched)
+		return visitErr
+	})
+	if visitErr != nil || !errors.Is(err, ErrCompacted) || s.later.Index() != s.earlier.Index()+1 {
+		return err
+	}
+	return s.later.Changed(ctx, s.prefix, s.partial, func(key []byte) error {
+		if bytes.Compare(key, start) <= 0 {
+			return nil
+		}
+		return visit(key, false)
+	})
 }
 
 // Difference is a key in two states.

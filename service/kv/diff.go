@@ -71,9 +71,10 @@ func (o *DiffOptions) check() error {
 // walk visits the differences of one page, and returns the last key that it has examined if there
 // are more.
 func (o *DiffOptions) walk(ctx context.Context, from, to request.View, visit func(Difference) error) (last []byte, err error) {
-	states := comparison{storedKeys{from, o.Prefix}, storedKeys{to, o.Prefix}}
+	both := span{earlier: from, later: to, prefix: o.Prefix}
+	states := both.states()
 	var examined, found, size int
-	err = states.each(ctx, o.After, func(key []byte, untouched bool) error {
+	err = both.each(ctx, o.After, func(key []byte, untouched bool) error {
 		if examined == maxDiffKeys || found == o.Limit || size >= maxPage {
 			return ErrStop
 		}

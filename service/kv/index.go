@@ -2,10 +2,8 @@ package kv
 
 import (
 	"context"
-	"errors"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service/request"
 )
@@ -90,11 +88,7 @@ func (k *KV) skipHistory(ctx context.Context, c *request.Caller, o request.ReadO
 	return o, err
 }
 
-// inHistory reports whether this node has all changes after an index.
-func (k *KV) inHistory(index uint64) bool {
-	v, err := k.node.ViewAt(index)
-	if err == nil {
-		v.Close()
-	}
-	return !errors.Is(err, mvcc.ErrCompacted)
+// inHistory reports whether this node has all changes of the keys with a prefix after an index.
+func (k *KV) inHistory(prefix []byte, index uint64) bool {
+	return index >= k.node.History().Oldest(keys.KVKey(prefix))
 }

@@ -77,7 +77,7 @@ func (k *KV) List(ctx context.Context, c *request.Caller, read request.ReadOptio
 		return nil, err
 	}
 	// The history is the first choice, because prefixChanged reads all keys and not one page.
-	if read.Wait > 0 && !k.inHistory(read.After) {
+	if read.Wait > 0 && !k.inHistory(o.Prefix, read.After) {
 		read, err = k.skipHistory(ctx, c, read, func(v request.View) (bool, error) { return prefixChanged(v, o.Prefix, nil, read.After) })
 		if err != nil {
 			return nil, err

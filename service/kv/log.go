@@ -54,6 +54,8 @@ type LogEntry struct {
 	// Kind is wire.KeyCreated, wire.KeyUpdated or wire.KeyDeleted.
 	Kind string
 	Key  []byte
+	// BeforeHistory is set if only the record is known that the change wrote. It has no undo.
+	BeforeHistory bool
 	// Omitted counts the changes of the same index after this one that LogOptions.PerIndex has left
 	// out. It counts only keys that the caller may read. Log.Next skips them too.
 	Omitted int
@@ -66,9 +68,8 @@ type Log struct {
 	Changes []LogEntry
 	// Next is the LogOptions.After of the next page; empty = this page is the last.
 	Next string
-	// Oldest is the oldest index in this node's history, and OldestTime its time, if that is known.
-	// Up to Oldest the log has only the last write of each key that existed then, and the previous
-	// values cannot be read.
+	// Oldest is the index after which this node has all changes with the prefix, and OldestTime its
+	// time, if that is known. Up to Oldest the log may lack changes, above all those of busy keys.
 	Oldest     uint64
 	OldestTime time.Time
 	// Incomplete reports that the page reaches back to Oldest, so that it may lack changes.
@@ -183,7 +184,7 @@ func logOf(page history.LogPage, since time.Time) Log {
 		}
 		log.Changes = append(log.Changes, LogEntry{
 			Index: e.Index, Time: record.WallTime(e.Time), Author: e.Author, Kind: logKind(e), Key: e.Key,
-			Message: e.Message, Omitted: e.Omitted, LastOmitted: e.LastOmitted,
+			Message: e.Message, Omitted: e.Omitted, LastOmitted: e.LastOmitted, BeforeHistory: e.BeforeHistory,
 		})
 	}
 	if page.Following == nil || tooOld(*page.Following) {

@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	// historyGrace is how long the target of a rollback stays in the history after a write. Its
+	// historyGrace is how long the target of a large rollback stays in the history after a write. Its
 	// own writes may exceed the history's limit, and it may be repeated or undone.
 	historyGrace = 10 * time.Minute
 	// maxChunkBytes bounds the encoded operations of one entry. The rest is for the message, and
@@ -52,6 +52,8 @@ type rewriter struct {
 	// allOrNothing withholds all writes if a key is a conflict or locked. Otherwise an application
 	// could get a new user with the old password. It is cleared if the writes need a second chunk.
 	allOrNothing bool
+	// chunked is set if the writes need a second chunk.
+	chunked bool
 
 	ops  []*command.Op // the next chunk
 	size int
@@ -147,6 +149,7 @@ func (w *rewriter) add(d Difference) error {
 	size := proto.Size(op) + opFraming
 	if len(w.ops) == command.MaxOps || w.size+size > maxChunkBytes {
 		w.allOrNothing = false
+		w.chunked = true
 		if err := w.flush(); err != nil {
 			return err
 		}
@@ -176,7 +179,7 @@ func (w *rewriter) flush() error {
 				return err
 			}
 		}
-		if w.target > 0 {
+		if w.target > 0 && w.chunked {
 			w.node.History().Keep(w.target, historyGrace)
 		}
 		txn := &command.Txn{Then: ops, Message: w.message}

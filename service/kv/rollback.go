@@ -22,7 +22,8 @@ type RollbackOptions struct {
 	// To is the state that the keys get. From is the state that is replaced; zero = the newest.
 	// Writes after From are kept, so the indexes N-1 and N undo exactly the entry N.
 	To, From wire.Point
-	// Partial lets the undo of one entry write the other keys if some are conflicts or locked.
+	// Partial lets the undo of one entry write the other keys if some are conflicts, locked, or no
+	// longer in the history.
 	Partial bool
 	// DryRun only counts the keys, including the conflicts so far.
 	DryRun bool
@@ -44,8 +45,8 @@ func (k *KV) Rollback(ctx context.Context, c *request.Caller, o RollbackOptions)
 	return k.runRollback(ctx, c, o, rollBack)
 }
 
-// rollbackFunc adds the writes that lead from one state to an earlier one.
-type rollbackFunc func(w *rewriter, prefix []byte, from, to request.View) error
+// rollbackFunc adds the writes that lead from the later state of a span to the earlier one.
+type rollbackFunc func(w *rewriter, s span) error
 
 // runRollback opens the two states, and applies the writes of add.
 func (k *KV) runRollback(ctx context.Context, c *request.Caller, o RollbackOptions, add rollbackFunc) (result wire.RolledBack, err error) {
@@ -63,7 +64,7 @@ func (k *KV) runRollback(ctx context.Context, c *request.Caller, o RollbackOptio
 		w.message = o.Message
 		w.allOrNothing = !o.Partial && from.Index() == to.Index()+1
 		w.target = to.Index()
-		if err := add(w, o.Prefix, from, to); err != nil {
+		if err := add(w, span{earlier: to, later: from, prefix: o.Prefix, partial: o.Partial}); err != nil {
 			return err
 		}
 		if err := w.flush(); err != nil {
@@ -88,14 +89,13 @@ func (o *RollbackOptions) check() error {
 }
 
 // rollBack is the rollbackFunc for all keys with the prefix.
-func rollBack(w *rewriter, prefix []byte, from, to request.View) error {
-	states := comparison{storedKeys{from, prefix}, storedKeys{to, prefix}}
-	return states.each(w.job, nil, func(key []byte, untouched bool) error {
+func rollBack(w *rewriter, s span) error {
+	return s.each(w.job, nil, func(key []byte, untouched bool) error {
 		if untouched {
 			w.unchanged++
 			return nil
 		}
-		return rollBackKey(w, key, from, to)
+		return rollBackKey(w, key, s.later, s.earlier)
 	})
 }
 
@@ -118,13 +118,13 @@ func rollBackKey(w *rewriter, key []byte, from, to request.View) error {
 }
 
 // isEphemeral reports whether a record of v was to end with its session. Without the session it
-// would stay forever.
+// would stay forever, so that is also assumed if the history no longer has the session.
 func isEphemeral(v request.View, old *record.KV) (bool, error) {
 	if old.GetSession() == "" {
 		return false, nil
 	}
 	s, _, err := v.Session(old.Session)
-	if errors.Is(err, registry.ErrSessionNotFound) {
+	if errors.Is(err, registry.ErrSessionNotFound) || errors.Is(err, ErrCompacted) {
 		return true, nil
 	}
 	return s.GetBehavior() == uint32(command.SessionCreate_DELETE), err

@@ -31,11 +31,10 @@ func (k *KV) Undo(
 
 // undoVisible is rollBack for the keys that the caller may read. Only their names come from
 // filtered views. Otherwise a key would seem deleted if a policy hid it between two reads.
-func undoVisible(w *rewriter, prefix []byte, from, to request.View) error {
-	visible := comparison{
-		storedKeys{request.ViewFor(w.job, w.c, from), prefix},
-		storedKeys{request.ViewFor(w.job, w.c, to), prefix},
-	}
+func undoVisible(w *rewriter, s span) error {
+	visible := s
+	visible.earlier = request.ViewFor(w.job, w.c, s.earlier)
+	visible.later = request.ViewFor(w.job, w.c, s.later)
 	eachChanged := func(visit func(key []byte) error) error {
 		return visible.each(w.job, nil, func(key []byte, untouched bool) error {
 			if untouched || !w.c.Allows(permission.OnNamed(acl.Keys, acl.Read).For(key)) {
@@ -47,5 +46,5 @@ func undoVisible(w *rewriter, prefix []byte, from, to request.View) error {
 	if err := eachChanged(w.mayWrite); err != nil {
 		return err
 	}
-	return eachChanged(func(key []byte) error { return rollBackKey(w, key, from, to) })
+	return eachChanged(func(key []byte) error { return rollBackKey(w, key, s.later, s.earlier) })
 }

@@ -20,7 +20,7 @@ import (
 // and the offset, so an intact block in the wrong place counts as damaged.
 const (
 	blockHeader = 9
-	blockFormat = 1
+	blockFormat = 2
 	// maxBlock bounds the memory that a damaged length can allocate, in bytes.
 	maxBlock = 8 << 20
 )

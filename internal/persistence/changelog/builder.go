@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
 	"slices"
 	"time"
@@ -30,11 +31,18 @@ type builder struct {
 	blocks  []changeBlock
 	pending []byte
 	// keys has the place in uses of each key's newest use.
-	keys   btree.Map[string, int32]
-	uses   []keyUse
-	memory int       // estimates blocks, keys and uses, in bytes
-	since  time.Time // of the first change
-	buf    []byte
+	keys btree.Map[string, int32]
+	uses []keyUse
+	// usage has the bytes of the changes. lastGroup and lastIndex belong to the last one that is not
+	// a label.
+	usage     usage
+	lastGroup group
+	lastIndex uint64
+	// load estimates the memory of the fields above, in bytes. It also has a part of the changes'
+	// bytes, which bounds the time of a rewrite even if they compress very well.
+	load  int
+	since time.Time // of the first change
+	buf   []byte
 }
 
 // keyUse says that a change block has a key. The uses of a key form a list, the newest first. They
@@ -43,14 +51,20 @@ type keyUse struct {
 	block    uint32
 	previous int32 // the place in builder.uses; -1 for the key's first use
 	created  bool  // the key is absent before the block
+	routine  bool  // all changes of the key so far are routine
 }
 
 // The memory of a key in a builder, besides its bytes, and that of a keyUse.
 const keyBytes, useBytes = 48, 12
 
+// bytesPerLoad is how many bytes of changes add one to builder.load.
+const bytesPerLoad = 64
+
+func newBuilder() *builder { return &builder{usage: usage{}} }
+
 // createSegment returns an empty, open segment.
-func (l *Log) createSegment(from Position) (s *segment, err error) {
-	s = &segment{log: l, id: l.ids.Add(1), from: from, to: from, time: time.Now(), open: new(builder)}
+func (l *Log) createSegment(from Position, rewrites int) (s *segment, err error) {
+	s = &segment{log: l, id: l.ids.Add(1), from: from, to: from, rewrites: rewrites, time: time.Now(), open: newBuilder()}
 	if l.opts.Dir == "" {
 		return s, nil
 	}
@@ -64,7 +78,7 @@ func (l *Log) createSegment(from Position) (s *segment, err error) {
 
 // reopen reads the keys of a segment that a crash has left open.
 func (s *segment) reopen() (err error) {
-	s.open = new(builder)
+	s.open = newBuilder()
 	for offset := int64(0); offset < s.size; {
 		block, next, err := s.readBlock(offset)
 		if err != nil {
@@ -75,7 +89,8 @@ func (s *segment) reopen() (err error) {
 			return err
 		}
 		for _, c := range changes {
-			s.open.index(c, offset)
+			s.open.index(&c, offset)
+			s.count(&c)
 		}
 		offset = next
 	}
@@ -84,7 +99,7 @@ func (s *segment) reopen() (err error) {
 }
 
 // add appends a change.
-func (s *segment) add(c Change) error {
+func (s *segment) add(c *Change) error {
 	if len(s.open.pending) >= changeBlockBytes {
 		if err := s.flush(); err != nil {
 			return err
@@ -93,39 +108,63 @@ func (s *segment) add(c Change) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.open.index(c, s.size)
+	s.count(c)
 	s.open.pending = appendChange(s.open.pending, c)
 	s.to = Position{c.Index, c.Seq + 1}
 	return nil
 }
 
+// count adds a change to the usage of its group. A label counts for the change that keeps it, or
+// long messages would be free.
+func (s *segment) count(c *Change) {
+	b := s.open
+	g := b.lastGroup
+	switch {
+	case !c.Kind.isLabel():
+		g = groupOf(c)
+		b.lastGroup, b.lastIndex = g, c.Index
+	case b.lastIndex == 0, c.Index != b.lastIndex && !s.losses.thinned:
+		g = group{kind: Label}
+	}
+	size := len(c.Key) + len(c.Before) + len(c.After)
+	groups := len(b.usage)
+	b.usage[g] += int64(size)
+	b.load += size / bytesPerLoad
+	if len(b.usage) > groups {
+		b.load += len(g.path) + keyBytes
+	}
+}
+
 // index records that a change is in the block at an offset.
-func (b *builder) index(c Change, offset int64) {
+func (b *builder) index(c *Change, offset int64) {
 	if len(b.blocks) == 0 {
 		b.since = time.Now()
 	}
 	if len(b.blocks) == 0 || b.blocks[len(b.blocks)-1].offset != offset {
 		b.blocks = append(b.blocks, changeBlock{first: c.Position, offset: offset, routine: true})
-		b.memory += itemBytes
+		b.load += itemBytes
 	}
 	last := len(b.blocks) - 1
 	b.blocks[last].routine = b.blocks[last].routine && c.Routine
 
 	previous, found := b.keys.Set(string(c.Key), int32(len(b.uses)))
+	routine := c.Routine && (!found || b.uses[previous].routine)
 	switch {
 	case !found:
 		previous = -1
-		b.memory += len(c.Key) + keyBytes
+		b.load += len(c.Key) + keyBytes
 	case b.uses[previous].block == uint32(last):
 		b.keys.Set(string(c.Key), previous) // one use for each block is enough
+		b.uses[previous].routine = routine
 		return
 	}
-	b.uses = append(b.uses, keyUse{block: uint32(last), previous: previous, created: len(c.Before) == 0})
-	b.memory += useBytes
+	b.uses = append(b.uses, keyUse{block: uint32(last), previous: previous, created: len(c.Before) == 0, routine: routine})
+	b.load += useBytes
 }
 
 // entry returns a key with its uses, in the form of a key block.
 func (b *builder) entry(key string, newest int32) keyEntry {
-	e := keyEntry{key: []byte(key)}
+	e := keyEntry{key: []byte(key), routine: b.uses[newest].routine}
 	var blocks []uint32
 	for at := newest; at >= 0; at = b.uses[at].previous {
 		blocks = append(blocks, b.uses[at].block)
@@ -137,8 +176,14 @@ func (b *builder) entry(key string, newest int32) keyEntry {
 	return e
 }
 
-func (b *builder) keysFrom(from []byte) (entries []keyEntry) {
-	b.keys.Ascend(string(from), func(key string, newest int32) bool {
+func (b *builder) keysFrom(f Filter) (entries []keyEntry) {
+	b.keys.Ascend(string(f.From), func(key string, newest int32) bool {
+		if f.To != nil && key >= string(f.To) {
+			return false
+		}
+		if f.SkipRoutine && b.uses[newest].routine {
+			return true
+		}
 		entries = append(entries, b.entry(key, newest))
 		return len(entries) < minBlockKeys
 	})
@@ -185,6 +230,9 @@ func (s *segment) seal() error {
 	if err := s.flush(); err != nil {
 		return err
 	}
+	s.open.usage.mergeSmall()
+	s.usage = maps.Collect(maps.All(s.open.usage)) // a map does not shrink
+	s.load = s.open.load
 	file := s.open.file
 	err := s.write(s.encodeIndex(), func() { s.open = nil })
 	if err != nil || file == nil {
@@ -215,6 +263,7 @@ func (s *segment) encodeIndex() (out []byte) {
 
 	var entries, keyBlocks []byte
 	count := 0
+	routine := true
 	b.keys.Scan(func(key string, newest int32) bool {
 		e := b.entry(key, newest)
 		if len(entries) == 0 {
@@ -224,10 +273,14 @@ func (s *segment) encodeIndex() (out []byte) {
 		entries = appendBytes(entries, e.key)
 		entries = appendBytes(entries, e.blocks)
 		entries = appendBool(entries, e.created)
+		entries = appendBool(entries, e.routine)
+		routine = routine && e.routine
 		count++
 		if count == b.keys.Len() || (count%minBlockKeys == 0 && len(entries) >= keyBlockBytes) {
 			addBlock(entries, offset())
+			keyBlocks = appendBool(keyBlocks, routine)
 			entries = entries[:0]
+			routine = true
 		}
 		return true
 	})
@@ -243,6 +296,8 @@ func (s *segment) encodeIndex() (out []byte) {
 	addBlock(changeBlocks, changeDirectory)
 	trailer = binary.BigEndian.AppendUint64(trailer, uint64(offset()))
 	addBlock(keyBlocks, keyDirectory)
+	trailer = binary.BigEndian.AppendUint64(trailer, uint64(offset()))
+	addBlock(appendSummary(nil, s.summary), summaryBlock)
 	return append(out, trailer...)
 }
 
@@ -287,7 +342,7 @@ func (s *segment) close() {
 	}
 }
 
-// remove deletes the file. Readers get ErrMissing for the blocks that are not in memory.
+// remove deletes the file. Readers get errSegmentLost for the blocks that are not in memory.
 func (s *segment) remove() error {
 	s.lost.Store(true)
 	s.close()

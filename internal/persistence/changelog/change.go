@@ -12,6 +12,14 @@ type Position struct{ Index, Seq uint64 }
 // After returns the position that follows all changes up to index.
 func After(index uint64) Position { return Position{Index: index + 1} }
 
+// previousIndex returns the highest index that can have a change before p.
+func (p Position) previousIndex() uint64 {
+	if p.Seq > 0 {
+		return p.Index
+	}
+	return p.Index - 1
+}
+
 func (p Position) compare(q Position) int {
 	return cmp.Or(cmp.Compare(p.Index, q.Index), cmp.Compare(p.Seq, q.Seq))
 }
@@ -41,6 +49,11 @@ type Change struct {
 	Before, After []byte
 	// Routine marks a change that Filter.SkipRoutine leaves out.
 	Routine bool
+	// Since is the index that wrote Before; 0 = unknown.
+	Since uint64
+	// Last marks the last change of a user's key in its index; see Log.IsWhole.
+	Last bool
+	Class
 }
 
 // All blocks consist of unsigned varints, and of byte strings that begin with their length.
@@ -60,12 +73,17 @@ func appendPosition(b []byte, p Position) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(b, p.Index), p.Seq)
 }
 
-func appendChange(b []byte, c Change) []byte {
+func appendChange(b []byte, c *Change) []byte {
 	b = appendPosition(b, c.Position)
 	b = appendBytes(b, c.Key)
 	b = appendBytes(b, c.Before)
 	b = appendBytes(b, c.After)
-	return appendBool(b, c.Routine)
+	b = binary.AppendUvarint(b, c.Since)
+	b = appendBool(b, c.Routine)
+	b = appendBool(b, c.Last)
+	b = append(b, byte(c.Kind), c.Level)
+	b = appendBytes(b, []byte(c.Author))
+	return binary.AppendUvarint(b, uint64(c.Folder))
 }
 
 // decoder reads the fields of a block. After an error it returns zero values.
@@ -103,10 +121,15 @@ func (d *decoder) bytes() []byte {
 	return field
 }
 
+func (d *decoder) bool() bool { return d.number() != 0 }
+
 func (d *decoder) position() Position { return Position{d.number(), d.number()} }
 
 func (d *decoder) change() Change {
-	return Change{Position: d.position(), Key: d.bytes(), Before: d.bytes(), After: d.bytes(), Routine: d.number() != 0}
+	return Change{
+		Position: d.position(), Key: d.bytes(), Before: d.bytes(), After: d.bytes(), Since: d.number(), Routine: d.bool(), Last: d.bool(),
+		Class: Class{Kind: Kind(d.number()), Level: uint8(d.number()), Author: string(d.bytes()), Folder: int(d.number())},
+	}
 }
 
 // decodeList decodes a block that is a sequence of items.

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
 // A request has the two positions of a gap. The response is one block with a page of the last
-// segment in the gap: the two positions of the page, the age of the segment in seconds, and the
-// changes. It is empty if the node does not have the end of the gap.
+// segment in the gap: the two positions of the page, the age of the segment in seconds, its losses,
+// and the changes. It is empty if the node does not have the end of the gap.
 
 // pageBytes is the size at which a page ends. Other calls between the nodes wait behind a page.
 const pageBytes = 256 << 10
@@ -43,34 +45,41 @@ func (l *Log) Fill(from, to Position, fetch Fetch) error {
 	if err != nil {
 		return err
 	}
-	s, err := l.createSegment(first.from)
+	lastDrop := l.LastDrop()
+	l.mu.Lock()
+	w, err := l.newRewriter(first.from, 0)
+	l.mu.Unlock()
 	if err != nil {
 		return err
 	}
-	err = s.receive(first, to, fetch)
+	err = w.receive(first, to, fetch)
 	if err == nil {
-		err = l.install(s)
+		err = l.install(w.out, lastDrop)
 	}
 	if err != nil {
-		return errors.Join(err, s.remove())
+		return errors.Join(err, w.out.remove())
 	}
 	return l.Trim()
 }
 
-// receive adds a page and the following ones up to a position, and seals the segment.
-func (s *segment) receive(p page, to Position, fetch Fetch) (err error) {
+// receive adds a page and the following ones up to a position, and seals the segment. The other node
+// may thin its segment meanwhile, so the losses of every page count.
+func (w *rewriter) receive(p page, to Position, fetch Fetch) (err error) {
+	s := w.out
 	for {
-		if p.from != s.to || s.size > 2*maxSegmentBytes || s.open.memory > 2*maxKeyMemory {
+		if p.from != s.to || s.size > 2*maxSegmentBytes || s.open.load > 2*maxLoad {
 			return errors.New("the segments of the other node have changed during the copy")
 		}
+		w.inherit(p.losses)
+		s.losses.omissions = keys.MergeDeletions(s.losses.omissions, w.omissionBytes) // pages repeat them
 		for _, c := range p.changes {
-			if err := s.add(c); err != nil {
+			if err := w.add(&c); err != nil {
 				return err
 			}
 		}
 		s.setEnd(p.to, time.Now().Add(-p.age))
 		if p.to == to {
-			return s.seal()
+			return w.seal()
 		}
 		p, err = fetchPage(p.to, to, fetch)
 		if err != nil {
@@ -80,15 +89,16 @@ func (s *segment) receive(p page, to Position, fetch Fetch) (err error) {
 }
 
 // install adds a received segment, unless the history was dropped or has changed during the copy.
-func (l *Log) install(s *segment) error {
+// lastDrop is the result of LastDrop before the copy.
+func (l *Log) install(s *segment, lastDrop uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	// A damaged file of the same range may have the same name.
-	if err := l.trim(); err != nil {
+	if _, err := l.trim(); err != nil {
 		return err
 	}
 	from, to, _ := l.gapBefore(s.to)
-	if s.from.less(from) || s.to != to {
+	if s.from.less(from) || s.to != to || l.LastDrop() != lastDrop {
 		return ErrMissing
 	}
 	if err := s.sync(); err != nil {
@@ -102,6 +112,7 @@ func (l *Log) install(s *segment) error {
 type page struct {
 	from, to Position
 	age      time.Duration
+	losses   losses
 	changes  []Change
 }
 
@@ -119,7 +130,7 @@ func fetchPage(from, to Position, fetch Fetch) (page, error) {
 		return page{}, err
 	}
 	d := decoder{rest: block}
-	p := page{from: d.position(), to: d.position(), age: time.Duration(d.number()) * time.Second}
+	p := page{from: d.position(), to: d.position(), age: time.Duration(d.number()) * time.Second, losses: d.losses()}
 	if d.err != nil || p.from.less(from) || !p.from.less(p.to) || to.less(p.to) {
 		return page{}, fmt.Errorf("%w: the response is not for the requested range", errDamaged)
 	}
@@ -132,21 +143,36 @@ func fetchPage(from, to Position, fetch Fetch) (page, error) {
 func (l *Log) Serve(ctx context.Context, request []byte, upTo uint64) ([]byte, error) {
 	d := decoder{rest: request}
 	from, to := d.position(), d.position()
-	parts, _ := l.cover(from, to)
-	if d.err != nil || len(parts) == 0 || After(upTo).less(to) {
+	parts, reached := l.cover(from, to)
+	if d.err != nil || reached == to || After(upTo).less(to) {
 		return nil, d.err
 	}
 	last := parts[len(parts)-1]
+	dropped := l.droppedSince(last.from)
 	var changes []byte
-	for c, err := range (Range{[]part{last}}).Forward(ctx, Filter{}) {
-		if err != nil {
-			return nil, err
-		}
-		if len(changes) >= pageBytes {
+	hidden := false
+	_, err := last.walk(ctx, Filter{uncached: true}, false, func(c *Change) bool {
+		switch {
+		case len(changes) >= pageBytes:
 			to = c.Position
-			break
+			return false
+		case dropped.cover(c.Key, c.Index):
+			hidden = true
+		default:
+			changes = appendChange(changes, c)
 		}
-		changes = appendChange(changes, c)
+		return true
+	})
+	if errors.Is(err, errSegmentLost) {
+		return l.Serve(ctx, request, upTo)
+	}
+	if err != nil {
+		return nil, err
+	}
+	losses := last.losses()
+	losses.omissions = dropped.conceal(losses.omissions)
+	if hidden {
+		losses.omissions = append(losses.omissions, dropped.omissions()...)
 	}
 	last.segment.mu.RLock()
 	age := max(time.Since(last.segment.time), 0)
@@ -154,5 +180,6 @@ func (l *Log) Serve(ctx context.Context, request []byte, upTo uint64) ([]byte, e
 
 	block := appendPosition(appendPosition(nil, last.from), to)
 	block = binary.AppendUvarint(block, uint64(age/time.Second))
+	block = appendLosses(block, losses)
 	return encodeBlock(nil, append(block, changes...), request, nil), nil
 }

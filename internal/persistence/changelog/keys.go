@@ -3,13 +3,14 @@ package changelog
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"slices"
 )
 
 // keyCursor reads the matching keys of one segment in order.
 type keyCursor struct {
 	segment *segment
-	part    int // the number of the segment in its Range
+	part    int // the number of the segment in Keys.parts
 	filter  Filter
 	entry   keyEntry
 	done    bool
@@ -20,7 +21,7 @@ type keyCursor struct {
 func (c *keyCursor) next() (err error) {
 	for {
 		if len(c.ahead) == 0 {
-			c.ahead, err = c.segment.keysFrom(c.filter.From)
+			c.ahead, err = c.segment.keysFrom(c.filter)
 		}
 		if err != nil || len(c.ahead) == 0 || c.filter.endsBefore(c.ahead[0].key) {
 			c.done = true
@@ -30,6 +31,9 @@ func (c *keyCursor) next() (err error) {
 		c.ahead = c.ahead[1:]
 		if len(c.ahead) == 0 {
 			c.filter.From = successor(c.entry.key)
+		}
+		if c.filter.SkipRoutine && c.entry.routine {
+			continue
 		}
 		ok, next := c.filter.allows(c.entry.key)
 		if ok || next == nil {
@@ -45,7 +49,9 @@ func (c *keyCursor) next() (err error) {
 // changes to do so. Therefore it also lists keys that changed only outside the range, in its first
 // or last segment.
 type Keys struct {
-	of Range
+	of     Range
+	filter Filter
+	parts  []part
 	// cursors has one cursor for each segment with further keys, sorted by key and then by age. The
 	// current one is last.
 	cursors []*keyCursor
@@ -53,13 +59,22 @@ type Keys struct {
 
 // Keys returns a list that is at its first matching key.
 func (r Range) Keys(f Filter) (*Keys, error) {
-	k := &Keys{of: r}
-	for i, p := range r.parts {
-		if err := k.advance(&keyCursor{segment: p.segment, part: i, filter: f}); err != nil {
-			return nil, err
-		}
+	k := &Keys{of: r, filter: f}
+	return k, k.seek(f.From)
+}
+
+// seek begins at a key, with the segments that the log has now.
+func (k *Keys) seek(key []byte) (err error) {
+	k.filter.From = key
+	k.cursors = nil
+	k.parts, err = k.of.parts(k.filter)
+	for i := 0; err == nil && i < len(k.parts); i++ {
+		err = k.advance(&keyCursor{segment: k.parts[i].segment, part: i, filter: k.filter})
 	}
-	return k, nil
+	if errors.Is(err, errSegmentLost) {
+		return k.seek(key)
+	}
+	return err
 }
 
 // advance moves a cursor to its next key, and adds it to k.cursors.
@@ -89,7 +104,11 @@ func (k *Keys) Next() error {
 	for key := k.Key(); key != nil && bytes.Equal(k.Key(), key); {
 		c := k.current()
 		k.cursors = k.cursors[:len(k.cursors)-1]
-		if err := k.advance(c); err != nil {
+		err := k.advance(c)
+		if errors.Is(err, errSegmentLost) {
+			return k.seek(successor(key))
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -100,10 +119,11 @@ func (k *Keys) Next() error {
 // that change has created the key, or if the range has no change of it.
 func (k *Keys) Before() ([]byte, error) {
 	c := k.current()
-	parts := k.of.parts[c.part:]
-	if c.entry.created && parts[0].from == c.segment.from {
+	rest := k.of
+	rest.from = k.parts[c.part].from
+	if c.entry.created && rest.from == c.segment.from {
 		return nil, nil // so the short-lived keys of a queue cost no reads
 	}
-	first, err := Range{parts}.First(c.entry.key)
+	first, err := rest.First(c.entry.key)
 	return first.Before, err
 }

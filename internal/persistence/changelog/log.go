@@ -1,6 +1,6 @@
 // Package changelog has the files of package history: the changes of keys in the order of their
-// indexes, in files that are never rewritten. DESIGN.md explains how a read of an earlier state
-// uses them.
+// indexes. At its limit a log rewrites its oldest files without the changes of busy keys. DESIGN.md
+// explains that, and how a read of an earlier state uses the files.
 package changelog
 
 import (
@@ -34,7 +34,14 @@ type Options struct {
 	Sealer *encryption.Sealer
 	// Limits returns the current limits of a log that has size bytes.
 	Limits func(size int64) Limits
-	Logger hclog.Logger
+	// Hindsight returns the class of a change by what is known about its key now. atRisk says that
+	// the change is omitted unless its class changes. No two calls run at the same time, nor does a
+	// call run at the same time as the sequence of an Append. If it is nil, the log is not thinned.
+	Hindsight func(c *Change, atRisk bool) Class
+	// ShortLived has prefixes of users' keys whose changes stay only while Limits.Keep protects them,
+	// and for up to shortLivedEvery longer.
+	ShortLived []string
+	Logger     hclog.Logger
 }
 
 // Log is a log of changes. Any goroutine may call its methods. Reads do not wait for writes.
@@ -42,26 +49,33 @@ type Log struct {
 	opts  Options
 	cache cache
 	ids   atomic.Uint64
-	// list has the segments in order. They do not overlap. The slice is never modified.
-	list atomic.Pointer[[]*segment]
+	// list has the segments in order. They overlap only while one replaces others. The slice is
+	// never modified.
+	list    atomic.Pointer[[]*segment]
+	dropped atomic.Pointer[drops]
 
 	// mu serializes all changes of the segments, and guards the fields below.
 	mu failpoint.Mutex
 	// active is the segment that Append continues; nil if it has to begin one.
 	active *segment
 	limits Limits
+	closed bool
 	// unchecked counts the bytes of the changes since add has read the limits.
 	unchecked int
 	// Fill adds nothing before start, which DropUpTo sets, or before trimmed, which is the end of
 	// the last segment that Trim removed. limitAtTrim is the limit in bytes at that time.
 	start, trimmed Position
 	limitAtTrim    int64
+	// The changes of Options.ShortLived go up to an index, which was set at shortLivedAt.
+	shortLivedUpTo uint64
+	shortLivedAt   time.Time
 }
 
 // Open opens or creates a log. Damage is no error: it only shortens the log.
 func Open(o Options) (*Log, error) {
 	l := &Log{opts: o, start: After(0)}
 	l.list.Store(new([]*segment))
+	l.DropPrefixes(nil)
 	if o.Dir != "" {
 		err := l.load()
 		if isDamage(err) {
@@ -89,7 +103,7 @@ func (l *Log) load() error {
 		s, ext := l.parseName(file.Name())
 		switch ext {
 		case extSealed:
-			err = s.checkSize()
+			err = cmp.Or(s.checkSize(), s.readSummary())
 		case extOpen:
 			err = s.recover()
 		case extTemporary:
@@ -106,11 +120,12 @@ func (l *Log) load() error {
 	}
 	l.setSegments(slices.Collect(maps.Values(found)))
 	l.resolveOverlaps()
-	return cmp.Or(l.removeIf(func(*segment) bool { return false }), filesys.Sync(filepath.Dir(l.opts.Dir)))
+	return cmp.Or(l.removeLost(), filesys.Sync(filepath.Dir(l.opts.Dir)))
 }
 
 // resolveOverlaps ends each segment where the next begins. Files are renamed as they grow, so a
-// directory that was copied twice, as with rsync, has some of them in two lengths.
+// directory that was copied twice, as with rsync, has some of them in two lengths. A crash during a
+// rewrite leaves the new file beside some of the old ones.
 func (l *Log) resolveOverlaps() {
 	end := Position{Index: math.MaxUint64}
 	for _, s := range slices.Backward(l.segments()) {
@@ -153,15 +168,19 @@ func (s *segment) finish() error {
 func (l *Log) segments() []*segment { return *l.list.Load() }
 
 func (l *Log) setSegments(list []*segment) {
-	slices.SortFunc(list, func(a, b *segment) int { return cmp.Or(a.from.compare(b.from), a.to.compare(b.to)) })
+	slices.SortFunc(list, func(a, b *segment) int {
+		return cmp.Or(a.from.compare(b.from), a.to.compare(b.to), cmp.Compare(a.rewrites, b.rewrites))
+	})
 	l.list.Store(&list)
 }
 
 func (l *Log) insert(s *segment) { l.setSegments(append(slices.Clone(l.segments()), s)) }
 
 // Size returns the size of the files in bytes.
-func (l *Log) Size() (size int64) {
-	for _, s := range l.segments() {
+func (l *Log) Size() int64 { return sizeOf(l.segments()) }
+
+func sizeOf(segments []*segment) (size int64) {
+	for _, s := range segments {
 		s.mu.RLock()
 		size += s.size
 		s.mu.RUnlock()
@@ -191,7 +210,7 @@ func (l *Log) Append(after, upTo uint64, changes iter.Seq2[Change, error]) error
 		}
 		c.Position = next
 		next.Seq++
-		if err := l.add(c); err != nil {
+		if err := l.add(&c); err != nil {
 			return err
 		}
 	}
@@ -199,7 +218,7 @@ func (l *Log) Append(after, upTo uint64, changes iter.Seq2[Change, error]) error
 	return nil
 }
 
-func (l *Log) add(c Change) error {
+func (l *Log) add(c *Change) error {
 	// Trim cannot run during an Append, and the rest of the segment may no longer fit on the disk.
 	l.unchecked += len(c.Key) + len(c.Before) + len(c.After)
 	if l.unchecked > maxUnchecked {
@@ -209,7 +228,7 @@ func (l *Log) add(c Change) error {
 	if l.isFull(l.active) {
 		l.active.setEnd(c.Position, time.Now())
 		// The limits apply here too, because the deletion of one prefix could fill the disk.
-		if err := l.trim(); err != nil {
+		if _, err := l.trim(l.thin, l.merge); err != nil {
 			return err
 		}
 		if err := l.beginAt(c.Position); err != nil {
@@ -234,7 +253,7 @@ func (l *Log) beginAt(from Position) error {
 			return err
 		}
 	}
-	s, err := l.createSegment(from)
+	s, err := l.createSegment(from, 0)
 	if err != nil {
 		return err
 	}
@@ -268,6 +287,7 @@ func (l *Log) Sync() error {
 func (l *Log) Close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.closed = true
 	if l.active != nil {
 		defer l.active.close()
 	}

@@ -140,14 +140,11 @@ func (n *node) fill(fetch Fetch) error {
 	}
 }
 
-func equalChanges(a, b Change) bool { return bytes.Equal(appendChange(nil, a), appendChange(nil, b)) }
+func equalChanges(a, b Change) bool { return bytes.Equal(appendChange(nil, &a), appendChange(nil, &b)) }
 
 // compare reads a range in every way. A wrong result fails the test, and an error is returned.
 func (n *node) compare(after, upTo uint64, f Filter) error {
-	r, err := n.Range(After(after), After(upTo))
-	if err != nil {
-		return err
-	}
+	r := n.Range(After(after), After(upTo))
 	var want []Change
 	before := map[string][]byte{}
 	for _, c := range n.model.between(after, upTo) {
@@ -173,6 +170,7 @@ func (n *node) compare(after, upTo uint64, f Filter) error {
 		require.True(n.t, slices.EqualFunc(want, got, equalChanges), "%d to %d: %d changes, want %d", after, upTo, len(got), len(want))
 		slices.Reverse(want)
 	}
+	f.SkipRoutine = false
 	return n.compareKeys(r, f, before)
 }
 
@@ -285,7 +283,7 @@ func TestDamageNeverGivesAWrongResult(t *testing.T) {
 		require.NoError(t, damage())
 		n.crash()
 		require.ErrorIs(t, n.compare(0, m.last, Filter{}), ErrMissing)
-		require.NoError(t, n.compare(n.Oldest(m.last), m.last, Filter{}))
+		require.NoError(t, n.compare(n.Oldest(m.last, Filter{}), m.last, Filter{}))
 	}
 	for path, data := range intact {
 		try(func() error { return os.Remove(path) })
@@ -321,7 +319,7 @@ func TestADamagedDirectoryDoesNotPreventAStart(t *testing.T) {
 	require.Error(t, n.Append(0, 5, sequence(nil, nil)))
 	require.NoError(t, os.Remove(dir))
 	n.apply(5, 10)
-	require.EqualValues(t, 5, n.Oldest(10))
+	require.EqualValues(t, 5, n.Oldest(10, Filter{}))
 }
 
 func TestAKeyEncryptsTheFiles(t *testing.T) {
@@ -345,7 +343,7 @@ func TestIndexesWithoutChangesTakeNoSpace(t *testing.T) {
 	}
 	require.Zero(t, n.Size())
 	n.crash()
-	require.Zero(t, n.Oldest(5))
+	require.Zero(t, n.Oldest(5, Filter{}))
 }
 
 func TestAStartAndASearchReadLittle(t *testing.T) {
@@ -370,7 +368,7 @@ func TestChangesExpireWithinADayOfTheRetention(t *testing.T) {
 			require.NoError(t, n.Trim())
 			n.apply(index, index+1)
 		}
-		require.InDelta(t, 31*perDay, m.last-n.Oldest(m.last), perDay)
+		require.InDelta(t, 31*perDay, m.last-n.Oldest(m.last, Filter{}), perDay)
 
 		// A copy does not make the changes younger.
 		other := newNode(t, m, 1<<20, Options{})
@@ -378,7 +376,7 @@ func TestChangesExpireWithinADayOfTheRetention(t *testing.T) {
 		require.ErrorIs(t, other.fill(n.fetcher()), ErrMissing)
 		time.Sleep(10 * day)
 		require.NoError(t, other.Trim())
-		require.InDelta(t, 21*perDay, m.last-other.Oldest(m.last), perDay)
+		require.InDelta(t, 21*perDay, m.last-other.Oldest(m.last, Filter{}), perDay)
 	})
 }
 
@@ -391,8 +389,8 @@ func TestLimitsInBytes(t *testing.T) {
 	trim := func() uint64 {
 		require.NoError(t, n.Trim())
 		require.NoError(t, n.fill(peer.fetcher()))
-		require.NoError(t, n.compare(n.Oldest(m.last), m.last, Filter{}))
-		return n.Oldest(m.last)
+		require.NoError(t, n.compare(n.Oldest(m.last, Filter{}), m.last, Filter{}))
+		return n.Oldest(m.last, Filter{})
 	}
 	n.bounds.Keep = 60
 	require.InDelta(t, 55, trim(), 5, "Keep has precedence over Bytes")
@@ -409,7 +407,7 @@ func TestOneLargeIndexStaysWithinTheSpace(t *testing.T) {
 	n.bounds.Space = 8000
 	n.apply(0, 25)
 	require.Less(t, n.Size(), int64(10_000))
-	require.EqualValues(t, 25, n.Oldest(25))
+	require.EqualValues(t, 25, n.Oldest(25, Filter{}))
 	require.ErrorIs(t, n.compare(24, 25, Filter{}), ErrMissing)
 }
 
@@ -437,7 +435,7 @@ func TestFillJoinsSegmentsWithOtherBoundaries(t *testing.T) {
 	require.NoError(t, n.Sync())
 	require.NoError(t, os.Remove(n.segments()[1].path)) // inside index 25
 	n.crash()
-	require.EqualValues(t, 77, n.Oldest(m.last))
+	require.EqualValues(t, 77, n.Oldest(m.last, Filter{}))
 
 	files, pages := n.files(), 0
 	require.Error(t, n.fill(func(request []byte) ([]byte, error) {
@@ -466,6 +464,6 @@ func TestFillBringsNoDroppedChangesBack(t *testing.T) {
 	require.Empty(t, n.files())
 
 	require.NoError(t, n.fill(peer.fetcher()))
-	require.EqualValues(t, 20, n.Oldest(m.last))
+	require.EqualValues(t, 20, n.Oldest(m.last, Filter{}))
 	require.Regexp(t, `^21\.0-41\.0-`, filepath.Base(n.files()[0]))
 }

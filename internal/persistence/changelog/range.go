@@ -4,14 +4,21 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"iter"
 	"slices"
 	"sort"
 )
 
 // Range has the changes between two positions. It holds no resources, and does not keep the log
-// from removing them: a read may then fail with ErrMissing.
-type Range struct{ parts []part }
+// from removing them. A read fails with ErrMissing if a change of its keys may be missing. The zero
+// value has no changes.
+type Range struct {
+	log      *Log
+	from, to Position
+	// incomplete allows changes to be missing.
+	incomplete bool
+}
 
 // part is the share of one segment in a Range.
 type part struct {
@@ -19,42 +26,25 @@ type part struct {
 	from, to Position
 }
 
-// Range returns the changes from one position up to, but not including, another. The error is
-// ErrMissing if the log does not have all of them.
-func (l *Log) Range(from, to Position) (Range, error) {
-	parts, reached := l.cover(from, to)
-	if from.less(reached) {
-		return Range{}, ErrMissing
-	}
-	return Range{parts}, nil
+// Range returns the changes from one position up to, but not including, another.
+func (l *Log) Range(from, to Position) Range { return Range{log: l, from: from, to: to} }
+
+// Remaining returns a range whose reads skip the missing changes instead of failing.
+func (r Range) Remaining() Range {
+	r.incomplete = true
+	return r
 }
 
-// Oldest returns the lowest index after which the log has all changes up to index upTo.
-func (l *Log) Oldest(upTo uint64) uint64 {
-	_, reached := l.cover(Position{}, After(upTo))
-	if reached.Seq > 0 {
-		return reached.Index // the first changes of this index are gone
+// parts returns the segments for a read, the oldest first.
+func (r Range) parts(f Filter) ([]part, error) {
+	if !r.from.less(r.to) {
+		return nil, nil
 	}
-	return reached.Index - 1
-}
-
-// cover goes back from the position to, until it reaches from or a gap. It returns the parts that
-// it has passed, the oldest first.
-func (l *Log) cover(from, to Position) (parts []part, reached Position) {
-	reached = to
-	for _, s := range slices.Backward(l.segments()) {
-		if !s.from.less(reached) || s.lost.Load() {
-			continue
-		}
-		if !from.less(reached) || s.end().less(reached) {
-			break
-		}
-		p := part{s, later(s.from, from), reached}
-		parts = append(parts, p)
-		reached = p.from
+	parts, reached := r.log.cover(r.from, r.to)
+	if !r.incomplete && r.lastMissing(parts, reached, f) > 0 {
+		return nil, ErrMissing
 	}
-	slices.Reverse(parts)
-	return parts, reached
+	return parts, nil
 }
 
 // Filter selects changes. The zero value selects all.
@@ -64,8 +54,11 @@ type Filter struct {
 	// Allowed, if not nil, hides keys. For a hidden key it also returns the next key that may be
 	// allowed; nil if there is none.
 	Allowed func(key []byte) (ok bool, next []byte)
-	// SkipRoutine leaves out the changes that are marked as routine. Range.Keys ignores it.
+	// SkipRoutine leaves out the changes that are marked as routine. Range.Keys then ignores a key
+	// in the segments that have no other change of it.
 	SkipRoutine bool
+	// uncached is for a copy of all changes, which would push the useful blocks out of the cache.
+	uncached bool
 }
 
 // Key returns the filter for one key.
@@ -119,20 +112,47 @@ func (r Range) Last(key []byte) (Change, error) {
 
 func (r Range) walk(ctx context.Context, f Filter, backward bool) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
-		for _, p := range inOrder(r.parts, backward) {
-			more, err := p.walk(ctx, f, backward, yield)
-			if err != nil {
-				yield(Change{}, err)
-			}
-			if !more {
-				return
-			}
+		rest := r
+		err := rest.consume(ctx, f, backward, yield)
+		for errors.Is(err, errSegmentLost) { // a rewrite may have kept the changes
+			err = rest.consume(ctx, f, backward, yield)
+		}
+		if err != nil {
+			yield(Change{}, err)
 		}
 	}
 }
 
-// walk yields the changes of a part, and reports whether the next part should follow.
-func (p *part) walk(ctx context.Context, f Filter, backward bool, yield func(Change, error) bool) (more bool, err error) {
+// consume yields changes, and shortens r to those that have not been read.
+func (r *Range) consume(ctx context.Context, f Filter, backward bool, yield func(Change, error) bool) error {
+	if !r.from.less(r.to) {
+		return nil
+	}
+	dropped := r.log.droppedSince(r.from) // first, so that parts refuses whatever this hides
+	parts, err := r.parts(f)
+	if err != nil {
+		return err
+	}
+	visit := func(c *Change) bool {
+		if backward {
+			r.to = c.Position
+		} else {
+			r.from = Position{c.Index, c.Seq + 1}
+		}
+		return dropped.cover(c.Key, c.Index) || yield(*c, nil)
+	}
+	for _, p := range inOrder(parts, backward) {
+		more, err := p.walk(ctx, f, backward, visit)
+		if !more {
+			return err
+		}
+	}
+	return nil
+}
+
+// walk yields the changes of a part, including dropped ones. It reports whether the next part should
+// follow.
+func (p *part) walk(ctx context.Context, f Filter, backward bool, yield func(*Change) bool) (more bool, err error) {
 	blocks, wanted, err := p.blocks(f)
 	if err != nil {
 		return false, err
@@ -144,7 +164,7 @@ func (p *part) walk(ctx context.Context, f Filter, backward bool, yield func(Cha
 		if err := ctx.Err(); err != nil {
 			return false, err
 		}
-		changes, err := p.segment.changes(*b)
+		changes, err := p.segment.changes(*b, f.uncached)
 		if err != nil {
 			return false, err
 		}
@@ -152,7 +172,7 @@ func (p *part) walk(ctx context.Context, f Filter, backward bool, yield func(Cha
 			if c.less(p.from) || !c.less(p.to) || !f.matches(c) {
 				continue
 			}
-			if !yield(*c, nil) {
+			if !yield(c) {
 				return false, nil
 			}
 		}
@@ -184,6 +204,7 @@ const (
 // matching key.
 func (p *part) blocks(f Filter) (blocks []changeBlock, wanted []bool, err error) {
 	keys := keyCursor{segment: p.segment, filter: f}
+	keys.filter.SkipRoutine = false // finding the first other key can take long
 	if err := keys.next(); err != nil || keys.done {
 		return nil, nil, err
 	}
@@ -193,11 +214,21 @@ func (p *part) blocks(f Filter) (blocks []changeBlock, wanted []bool, err error)
 	}
 	low := max(sort.Search(len(all), func(i int) bool { return p.from.less(all[i].first) })-1, 0)
 	high := sort.Search(len(all), func(i int) bool { return !all[i].first.less(p.to) })
-	blocks = all[low:high]
+	blocks = all[low:max(low, high)]
+	toRead := 0
+	for _, b := range blocks {
+		if !f.SkipRoutine || !b.routine {
+			toRead++
+		}
+	}
+	if toRead <= fewBlocks || f.uncached {
+		return blocks, nil, nil
+	}
 
+	keys.filter.SkipRoutine = f.SkipRoutine
 	wanted = make([]bool, len(blocks))
 	for count := 0; !keys.done; count++ {
-		if len(blocks) <= fewBlocks || count == manyKeys {
+		if count == manyKeys {
 			return blocks, nil, nil
 		}
 		for rest := keys.entry.blocks; len(rest) >= 4; rest = rest[4:] {

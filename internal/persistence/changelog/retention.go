@@ -1,6 +1,8 @@
 package changelog
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"io/fs"
 	"time"
@@ -16,20 +18,27 @@ type Limits struct {
 	Bytes     int64
 	// The changes above the index Keep stay in spite of these two.
 	Keep uint64
-	// Space is the size in bytes that the free disk space allows. It has precedence over Keep.
+	// Grace is how long an index that fills a whole segment stays in spite of Bytes, in a log that is
+	// thinned.
+	Grace time.Duration
+	// Space is the size in bytes that the free disk space allows. It overrides Keep and Grace.
 	Space int64
 }
 
 // Size returns the size in bytes to which the log is usually trimmed.
 func (l Limits) Size() int64 { return min(l.Bytes, l.Space) }
 
-// Only whole segments are removed, so each is a small part of both limits.
+func (l Limits) segmentSize() int64 { return min(l.Size()/segmentsPerSize, maxSegmentBytes) }
+
+func (l Limits) keeps(s *segment) bool { return After(l.Keep).less(s.to) }
+
+// Segments are thinned and removed as a whole, so each is a small part of both limits.
 const (
 	segmentsPerSize      = 16
 	segmentsPerRetention = 30
 	maxSegmentBytes      = 64 << 20
-	// maxKeyMemory bounds the memory of an open segment, in bytes.
-	maxKeyMemory = 8 << 20
+	// maxLoad bounds builder.load.
+	maxLoad = 8 << 20
 )
 
 // maxUnchecked is how many bytes Append adds before it reads the limits again.
@@ -38,7 +47,7 @@ const maxUnchecked = 1 << 20
 // isFull reports whether an open segment should get no more changes.
 func (l *Log) isFull(s *segment) bool {
 	size := s.size + int64(len(s.open.pending))
-	return size > min(l.limits.Size()/segmentsPerSize, maxSegmentBytes) || s.open.memory > maxKeyMemory
+	return size > l.limits.segmentSize() || s.open.load > maxLoad
 }
 
 // isOld reports whether an open segment must be sealed for its first change to expire in time.
@@ -46,14 +55,81 @@ func (l *Log) isOld(s *segment) bool {
 	return len(s.open.blocks) > 0 && time.Since(s.open.since) > l.limits.Retention/segmentsPerRetention
 }
 
-// Trim applies the limits, and removes damaged files. Call it about once a second.
+// A step changes one or two segments. It returns its work in bytes; 0 if there was nothing to do.
+type step func() (work int64, err error)
+
+const (
+	// maxWork ends a Trim, because Append waits meanwhile. It is enough to free more than one segment.
+	maxWork = 3 * maxSegmentBytes
+	// minWork stands for the syncs of a step.
+	minWork = 1 << 20
+	// searchesPerRewrite estimates how much cheaper it is to search a segment than to rewrite it.
+	searchesPerRewrite = 8
+)
+
+// work estimates the work of rewriting a segment.
+func (s *segment) work() int64 { return max(s.size, int64(s.load)*(maxSegmentBytes/maxLoad), minWork) }
+
+// Trim applies the limits, and removes damaged files and dropped changes. Call it about once a
+// second: if there is much to rewrite, it does only a part.
 func (l *Log) Trim() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.trim()
+	_, err := l.trim(l.thin, l.removeDropped, l.merge)
+	return err
 }
 
-func (l *Log) trim() error {
+// Purge is Trim until nothing is left to do, and without the delay for Options.ShortLived. The
+// result is durable on return.
+func (l *Log) Purge(ctx context.Context) error {
+	l.mu.Lock()
+	l.shortLivedAt = time.Time{}
+	l.mu.Unlock()
+	for {
+		l.mu.Lock()
+		done, err := l.trim(l.thin, l.removeDropped, l.merge)
+		l.mu.Unlock()
+		if err := cmp.Or(err, ctx.Err()); err != nil || done {
+			return err
+		}
+	}
+}
+
+// trim removes the expired segments, and then repeats each step until it has nothing to do. It
+// reports whether maxWork was enough for that.
+func (l *Log) trim(steps ...step) (done bool, err error) {
+	if l.closed {
+		return false, fs.ErrClosed
+	}
+	if err := l.expire(); err != nil {
+		return false, err
+	}
+	var sealErr error
+	if s := l.active; s != nil && (s.open == nil || l.isFull(s) || l.isOld(s)) {
+		sealErr = l.finishActive() // on a full disk the steps must run nevertheless
+	}
+	for total := int64(0); len(steps) > 0 && total < maxWork; {
+		work, err := steps[0]()
+		if errors.Is(err, errSegmentLost) {
+			work, err = minWork, l.removeLost()
+		}
+		if err != nil {
+			return false, err
+		}
+		if work == 0 {
+			steps = steps[1:]
+		}
+		total += work
+	}
+	if sealErr != nil {
+		err = l.finishActive()
+	}
+	return len(steps) == 0, err
+}
+
+// expire reads the limits, and removes the segments that are older than the retention. In a log that
+// is not thinned, it also removes the oldest ones until the rest fits.
+func (l *Log) expire() error {
 	size := l.Size()
 	l.limits = l.opts.Limits(size)
 	if l.limits.Size()/2 > l.limitAtTrim {
@@ -61,24 +137,31 @@ func (l *Log) trim() error {
 	}
 	end := l.start
 	for _, s := range l.segments() {
-		expired := time.Since(s.time) > l.limits.Retention || size > l.limits.Bytes
-		kept := After(l.limits.Keep).less(s.to)
-		if size <= l.limits.Space && (kept || !expired) {
+		kept := l.limits.keeps(s)
+		expired := !kept && time.Since(s.time) > l.limits.Retention
+		tooLarge := size > l.limits.Space || (!kept && size > l.limits.Bytes)
+		if !expired && (!tooLarge || l.opts.Hindsight != nil) {
 			break
 		}
 		size -= s.size
 		end = later(end, s.to)
-		l.trimmed = later(l.trimmed, s.to)
-		l.limitAtTrim = l.limits.Size()
+		l.stopFillAfter(s)
 	}
-	if err := l.removeIf(func(s *segment) bool { return s.from.less(end) }); err != nil {
-		return err
-	}
-	if s := l.active; s != nil && (s.open == nil || l.isFull(s) || l.isOld(s)) {
-		return l.finishActive()
-	}
-	return nil
+	return l.removeIf(func(s *segment) bool { return s.from.less(end) })
 }
+
+// giveUp removes a segment for which there is no space.
+func (l *Log) giveUp(s *segment) error {
+	l.stopFillAfter(s)
+	return l.removeIf(func(other *segment) bool { return other == s })
+}
+
+func (l *Log) stopFillAfter(s *segment) {
+	l.trimmed = later(l.trimmed, s.to)
+	l.limitAtTrim = l.limits.Size()
+}
+
+func (l *Log) removeLost() error { return l.removeIf(func(*segment) bool { return false }) }
 
 // DropUpTo durably removes every segment that has changes up to index, and keeps Fill from adding
 // such changes. After an error they cannot be read, and Trim tries again to remove their files.

@@ -17,12 +17,17 @@ import (
 	"time"
 )
 
-// segment has all changes from one position up to, but not including, another. One goroutine at a
+// segment has the changes from one position up to, but not including, another. One goroutine at a
 // time writes it (builder.go), and any number read it.
 type segment struct {
 	log  *Log
 	id   uint64 // for the cache
 	from Position
+	// rewrites tells the file from the earlier ones of the same range.
+	rewrites int
+	summary
+	// checked says which drops the file is free of. Log.mu guards it.
+	checked dropCheck
 	// lost is set when the segment is damaged or removed.
 	lost atomic.Bool
 
@@ -43,20 +48,20 @@ const (
 	extTemporary = "part"
 )
 
-// nameFormat has the positions from and to, the time in seconds since 1970, the size in bytes and
-// the extension, as in "101.0-2501.0-1798675200-65536.seg".
-const nameFormat = "%d.%d-%d.%d-%d-%d.%s"
+// nameFormat has the positions from and to, the time in seconds since 1970, the size in bytes, the
+// number of rewrites and the extension, as in "101.0-2501.0-1798675200-65536-0.seg".
+const nameFormat = "%d.%d-%d.%d-%d-%d-%d.%s"
 
 func (s *segment) pathWith(ext string) string {
 	seconds := max(s.time.Unix(), 0) //nolint:forbidigo // a date
-	return filepath.Join(s.log.opts.Dir, fmt.Sprintf(nameFormat, s.from.Index, s.from.Seq, s.to.Index, s.to.Seq, seconds, s.size, ext))
+	return filepath.Join(s.log.opts.Dir, fmt.Sprintf(nameFormat, s.from.Index, s.from.Seq, s.to.Index, s.to.Seq, seconds, s.size, s.rewrites, ext))
 }
 
 // parseName returns the segment of a file, and its extension; that is empty for an unknown name.
 func (l *Log) parseName(name string) (s *segment, ext string) {
 	s = &segment{log: l, id: l.ids.Add(1), path: filepath.Join(l.opts.Dir, name)}
 	var seconds int64
-	_, err := fmt.Sscanf(name, nameFormat, &s.from.Index, &s.from.Seq, &s.to.Index, &s.to.Seq, &seconds, &s.size, &ext)
+	_, err := fmt.Sscanf(name, nameFormat, &s.from.Index, &s.from.Seq, &s.to.Index, &s.to.Seq, &seconds, &s.size, &s.rewrites, &ext)
 	if err != nil {
 		return nil, ""
 	}
@@ -75,6 +80,7 @@ func (s *segment) end() Position {
 // place identifies the block at an offset among those of all logs of a node.
 func (s *segment) place(offset int64) []byte {
 	place := appendPosition([]byte(filepath.Base(s.log.opts.Dir)), s.from)
+	place = binary.AppendUvarint(place, uint64(s.rewrites))
 	return binary.AppendUvarint(place, uint64(offset))
 }
 
@@ -86,16 +92,17 @@ type changeBlock struct {
 }
 
 func (d *decoder) changeBlock() changeBlock {
-	return changeBlock{d.position(), int64(d.number()), d.number() != 0}
+	return changeBlock{d.position(), int64(d.number()), d.bool()}
 }
 
 // keyBlock is an item of the directory of key blocks.
 type keyBlock struct {
-	first  []byte
-	offset int64
+	first   []byte
+	offset  int64
+	routine bool // all changes of its keys are routine
 }
 
-func (d *decoder) keyBlock() keyBlock { return keyBlock{d.bytes(), int64(d.number())} }
+func (d *decoder) keyBlock() keyBlock { return keyBlock{d.bytes(), int64(d.number()), d.bool()} }
 
 // keyEntry is an item of a key block.
 type keyEntry struct {
@@ -104,15 +111,18 @@ type keyEntry struct {
 	blocks []byte
 	// created is set if the key is absent at the start of the segment.
 	created bool
+	// routine is set if all changes of the key are.
+	routine bool
 }
 
-func (d *decoder) keyEntry() keyEntry { return keyEntry{d.bytes(), d.bytes(), d.number() != 0} }
+func (d *decoder) keyEntry() keyEntry { return keyEntry{d.bytes(), d.bytes(), d.bool(), d.bool()} }
 
-// The trailer has the offsets of the two directories, 8 bytes each. These constants are their
-// distances from the end of the file, and stand for these offsets in readList.
+// The trailer has the offsets of the two directories and the summary, 8 bytes each. These constants
+// are their distances from the end of the file, and stand for these offsets in readBlock.
 const (
-	changeDirectory = -16
-	keyDirectory    = -8
+	changeDirectory = -24
+	keyDirectory    = -16
+	summaryBlock    = -8
 )
 
 // changeBlocks returns the directory of the change blocks.
@@ -125,34 +135,45 @@ func (s *segment) changeBlocks() ([]changeBlock, error) {
 	return readList(s, changeDirectory, (*decoder).changeBlock)
 }
 
-// changes returns the changes of a block.
-func (s *segment) changes(b changeBlock) ([]Change, error) {
+// changes returns the changes of a block. If they are uncached, the caller may modify the list.
+func (s *segment) changes(b changeBlock, uncached bool) ([]Change, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if s.open != nil && b.offset == s.size {
 		return decodeList(bytes.Clone(s.open.pending), (*decoder).change)
 	}
+	if uncached {
+		list, _, err := readUncached(s, b.offset, (*decoder).change)
+		return list, err
+	}
 	return readList(s, b.offset, (*decoder).change)
 }
 
-// keysFrom returns some of the next keys in order, beginning at from; none if there are no more.
-func (s *segment) keysFrom(from []byte) ([]keyEntry, error) {
+// keysFrom returns some of the next keys in order, beginning at f.From; none if there are no more.
+// It may leave out keys that the filter does not match.
+func (s *segment) keysFrom(f Filter) ([]keyEntry, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if s.open != nil {
-		return s.open.keysFrom(from), nil
+		return s.open.keysFrom(f), nil
 	}
 	blocks, err := readList(s, keyDirectory, (*decoder).keyBlock)
 	if err != nil {
 		return nil, err
 	}
-	above := sort.Search(len(blocks), func(i int) bool { return bytes.Compare(blocks[i].first, from) > 0 })
+	above := sort.Search(len(blocks), func(i int) bool { return bytes.Compare(blocks[i].first, f.From) > 0 })
 	for _, b := range blocks[max(above-1, 0):] {
+		if f.endsBefore(b.first) {
+			break
+		}
+		if f.SkipRoutine && b.routine {
+			continue
+		}
 		entries, err := readList(s, b.offset, (*decoder).keyEntry)
 		if err != nil {
 			return nil, err
 		}
-		first := sort.Search(len(entries), func(i int) bool { return bytes.Compare(entries[i].key, from) >= 0 })
+		first := sort.Search(len(entries), func(i int) bool { return bytes.Compare(entries[i].key, f.From) >= 0 })
 		if first < len(entries) {
 			return entries[first:], nil
 		}
@@ -166,16 +187,23 @@ func readList[T any](s *segment, offset int64, item func(*decoder) T) ([]T, erro
 	if list, ok := s.log.cache.get(id).([]T); ok {
 		return list, nil
 	}
+	list, memory, err := readUncached(s, offset, item)
+	if err == nil {
+		s.log.cache.put(id, cachedBlock{list, memory})
+	}
+	return list, err
+}
+
+// readUncached is readList without the cache. It also estimates the list's memory, in bytes.
+func readUncached[T any](s *segment, offset int64, item func(*decoder) T) (list []T, memory int, err error) {
 	block, _, err := s.readBlock(offset)
-	if err != nil {
-		return nil, s.readFailed(err)
+	if err == nil {
+		list, err = decodeList(block, item)
 	}
-	list, err := decodeList(block, item)
 	if err != nil {
-		return nil, s.readFailed(err)
+		return nil, 0, s.readFailed(err)
 	}
-	s.log.cache.put(id, cachedBlock{list, len(block) + itemBytes*(len(list)+1)})
-	return list, nil
+	return list, len(block) + itemBytes*(len(list)+1), nil
 }
 
 // readBlock returns the content of the block at an offset, and the offset of the next one. It opens
@@ -226,20 +254,23 @@ func isDamage(err error) bool {
 	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
+// errSegmentLost means that a segment was damaged, removed or rewritten during a read.
+var errSegmentLost = errors.New("a file of the history has gone")
+
 // readFailed returns the error of a read. Damage turns the segment into a gap.
 func (s *segment) readFailed(err error) error {
 	if !isDamage(err) {
 		return fmt.Errorf("reading the history: %w", err)
 	}
 	s.lose(err)
-	return ErrMissing
+	return errSegmentLost
 }
 
 // lose turns the segment into a gap. The next Trim removes its file.
 func (s *segment) lose(cause error) {
 	known := s.lost.Swap(true)
 	if !known {
-		s.log.opts.Logger.Error("a file of the history is damaged or missing; the history begins after it, unless another member has these changes: check the disk",
+		s.log.opts.Logger.Error("a file of the history is damaged or missing; its changes are lost, unless another member has them: check the disk",
 			"file", s.path, "first_index", s.from.Index, "error", cause)
 	}
 }

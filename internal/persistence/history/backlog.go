@@ -62,6 +62,9 @@ func (h *History) Backlog(prefix []byte, exact bool) *Backlog {
 	return b
 }
 
+// Oldest returns the index after which the history has every change of the backlog's keys.
+func (b *Backlog) Oldest() uint64 { return b.h.oldest(b.log, b.filter) }
+
 // Next returns the changes after index after and up to upTo (or the published index, if that is
 // lower), in order of index, then key. The page ends with the index that reaches limit changes.
 // complete is the index up to which no change is missing; continue after it. It may grow without a
@@ -83,7 +86,7 @@ func (b *Backlog) Next(ctx context.Context, after, upTo uint64, limit int) (page
 		err = b.h.labelDeletions(page)
 	}
 	if err != nil {
-		return nil, after, b.h.asCompacted(b.log, err)
+		return nil, after, b.h.asCompacted(b.log, b.filter, err)
 	}
 	return page, complete, nil
 }
@@ -103,7 +106,7 @@ func (b *Backlog) changes(ctx context.Context, after, upTo uint64) (changelog.Ra
 	if from.Index == b.rest.Index {
 		from = b.rest
 	}
-	return b.log.Range(from, changelog.After(upTo))
+	return b.log.Range(from, changelog.After(upTo)), nil
 }
 
 func (b *Backlog) readPage(ctx context.Context, changes changelog.Range, after, upTo uint64, limit int) (page []Change, complete uint64, err error) {
@@ -166,10 +169,10 @@ func (h *History) labelDeletions(changes []Change) error {
 func (b *Backlog) Any(ctx context.Context, after, upTo uint64) (bool, error) {
 	changes, err := b.changes(ctx, after, upTo)
 	if err != nil {
-		return false, b.h.asCompacted(b.log, err)
+		return false, b.h.asCompacted(b.log, b.filter, err)
 	}
 	for _, err := range changes.Forward(ctx, b.filter) {
-		return err == nil, b.h.asCompacted(b.log, err)
+		return err == nil, b.h.asCompacted(b.log, b.filter, err)
 	}
 	return false, nil
 }

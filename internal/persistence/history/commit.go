@@ -5,11 +5,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 
 	"github.com/neogan74/konsul/internal/persistence/changelog"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 // Commit has the changes of a run of entries.
@@ -20,6 +22,8 @@ type Commit struct {
 	// The history reads their keys from the engine.
 	Ranges  [][]byte
 	RangeAt uint64
+	// RangeLabel is the label of that entry.
+	RangeLabel *record.Label
 }
 
 // Write is the net effect of one entry on one stored key.
@@ -27,6 +31,10 @@ type Write struct {
 	Index         uint64
 	Key           []byte
 	Before, After Record
+	// Label is that of the entry, for a deletion.
+	Label *record.Label
+	// DeletedPrefix is the length of the stored prefix of Key that the entry has deleted; 0 = none.
+	DeletedPrefix int
 }
 
 // Record is a stored record. The zero value means that the key is absent.
@@ -62,6 +70,11 @@ type changeSource struct {
 	after  uint64 // changes up to this index are left out
 	yield  func(changelog.Change, error) bool
 	writes []Write // the rest of the current commit
+	// held is the newest change, unless its Key is nil. Only the next one shows whether it is the last
+	// of its index.
+	held changelog.Change
+	// lastLabel is the index of the newest label; 0 = not read yet.
+	lastLabel uint64
 }
 
 func (s *changeSource) addCommits(commits []Commit) error {
@@ -76,7 +89,7 @@ func (s *changeSource) addCommits(commits []Commit) error {
 			return err
 		}
 	}
-	return nil
+	return s.hold(changelog.Change{})
 }
 
 // addRanges adds the deletions of the keys with a commit's prefixes, and of the holds on them.
@@ -88,8 +101,11 @@ func (s *changeSource) addRanges(c Commit) error {
 	slices.SortFunc(prefixes, bytes.Compare)
 	deleted := func(key []byte) bool { return keys.OwnedByAny(key, c.Ranges) }
 	for _, prefix := range append(prefixes, []byte(keys.HeldPrefix)) {
-		err := s.h.engine.Records(c.RangeAt-1, prefix, deleted, func(key, record []byte) error {
-			return s.addDeleted(c.RangeAt, key, record)
+		err := s.h.engine.Records(c.RangeAt-1, prefix, deleted, func(key, old []byte) error {
+			return s.addDeleted(Write{
+				Index: c.RangeAt, Key: bytes.Clone(key), Before: Record{Value: bytes.Clone(old)},
+				Label: c.RangeLabel, DeletedPrefix: len(prefix),
+			})
 		})
 		if err != nil {
 			return err
@@ -100,16 +116,14 @@ func (s *changeSource) addRanges(c Commit) error {
 
 // addDeleted adds the change of a record that a range tombstone hides. The same entry may have
 // written the key again.
-func (s *changeSource) addDeleted(index uint64, key, record []byte) error {
-	if err := s.addWritesBefore(index, key); err != nil {
+func (s *changeSource) addDeleted(w Write) error {
+	if err := s.addWritesBefore(w.Index, w.Key); err != nil {
 		return err
 	}
-	w := Write{Index: index, Key: key}
-	if len(s.writes) > 0 && bytes.Equal(s.writes[0].Key, key) {
-		w = s.writes[0]
+	if len(s.writes) > 0 && bytes.Equal(s.writes[0].Key, w.Key) {
+		w.After = s.writes[0].After
 		s.writes = s.writes[1:]
 	}
-	w.Before = Record{Value: record}
 	return s.add(&w)
 }
 
@@ -139,13 +153,45 @@ func (s *changeSource) add(w *Write) error {
 	if err := cmp.Or(beforeErr, afterErr); err != nil {
 		return err
 	}
-	_, isKey := keys.UserKey(w.Key)
-	c := changelog.Change{Key: w.Key, Before: before, After: after, Routine: !isKey || keys.IsRoutine(before, after)}
+	c := changelog.Change{Key: w.Key, Before: before, After: after}
 	c.Index = w.Index
-	if !s.yield(c, nil) {
+	if isUsers(c.Key) {
+		s.h.classifyKey(&c, w)
+	} else {
+		classifyOther(&c)
+	}
+	if c.Kind == changelog.Label || c.Kind == changelog.ClockLabel {
+		if err := s.linkLabel(&c); err != nil {
+			return err
+		}
+	}
+	return s.hold(c)
+}
+
+// linkLabel sets Since in the change of a label. Unlike a key, a label does not contain its index.
+func (s *changeSource) linkLabel(c *changelog.Change) (err error) {
+	c.Since = s.lastLabel
+	if c.Since == 0 && c.Before != nil {
+		_, c.Since, err = s.h.engine.Record(c.Index-1, c.Key)
+	}
+	s.lastLabel = c.Index
+	return err
+}
+
+// hold yields the held change, and holds the next one. Users' keys sort before all other records.
+func (s *changeSource) hold(next changelog.Change) error {
+	c := s.held
+	s.held = next
+	c.Last = isUsers(c.Key) && (next.Index != c.Index || !isUsers(next.Key))
+	if c.Key != nil && !s.yield(c, nil) {
 		return errStop
 	}
 	return nil
+}
+
+func isUsers(stored []byte) bool {
+	_, is := keys.UserKey(stored)
+	return is
 }
 
 // complete returns the record of a key at an index. It reads the engine if known has only a part.
@@ -153,5 +199,9 @@ func (s *changeSource) complete(key []byte, known Record, index uint64) ([]byte,
 	if known.Omitted == 0 {
 		return known.Value, nil
 	}
-	return s.h.engine.Record(index, key)
+	stored, _, err := s.h.engine.Record(index, key)
+	if err == nil && stored == nil {
+		err = fmt.Errorf("the engine lacks a record of index %d", index)
+	}
+	return stored, err
 }

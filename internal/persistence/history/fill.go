@@ -144,7 +144,7 @@ func (h *History) fillFrom(l *namedLog, fetch changelog.Fetch) error {
 		switch {
 		case err == nil:
 			l.asked.broken = 0
-			h.log.Info("copied a part of the history from a member", "log", l.name, "oldest_index", h.oldest(l, h.Recorded()))
+			h.log.Info("copied a part of the history from a member", "log", l.name, "oldest_index", l.OldestQuiet(h.Recorded()))
 		case begun:
 			l.asked.broken++
 			return err

@@ -108,8 +108,9 @@ func (e *testEngine) Floor() uint64          { return e.floor.Load() }
 func (e *testEngine) TemporaryBytes() int64  { return 0 }
 func (e *testEngine) Newest() (State, error) { return e.state(e.Published()), nil }
 
-func (e *testEngine) Record(index uint64, key []byte) ([]byte, error) {
-	return e.lastWrite(index, string(key)).After.Value, nil
+func (e *testEngine) Record(index uint64, key []byte) ([]byte, uint64, error) {
+	w := e.lastWrite(index, string(key))
+	return w.After.Value, w.Index, nil
 }
 
 func (e *testEngine) Records(index uint64, prefix []byte, wanted func([]byte) bool, fn func(key, record []byte) error) error {

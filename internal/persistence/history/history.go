@@ -8,6 +8,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"hash/maphash"
 	"path/filepath"
 	"sync/atomic"
 	"time"
@@ -34,8 +35,9 @@ type Engine interface {
 	TemporaryBytes() int64
 	// Newest opens the published state.
 	Newest() (State, error)
-	// Record reads a stored key that exists at an index. The index need not be published yet.
-	Record(index uint64, key []byte) ([]byte, error)
+	// Record reads a stored key at an index, which need not be published yet. It returns nil if the
+	// key is absent.
+	Record(index uint64, key []byte) (record []byte, version uint64, err error)
 	// Records is Record for the wanted keys with a prefix, in order. It stops at an error of fn.
 	Records(index uint64, prefix []byte, wanted func(key []byte) bool, fn func(key, record []byte) error) error
 }
@@ -56,7 +58,7 @@ type Options struct {
 }
 
 // History has the past of an Engine. Any goroutine may read it. Only the one that writes to the
-// engine may call Add, Drop and Replaced.
+// engine may call Add, Drop, DropPrefixes and Replaced.
 type History struct {
 	opts    Options
 	log     hclog.Logger
@@ -66,6 +68,7 @@ type History struct {
 	// The registry has its own log, so that flapping checks do not push out the changes of keys.
 	keys, registry namedLog
 	recorder       recorder
+	streaks        streaks
 	// logScans bounds how many calls of Reader.Log run at a time.
 	logScans *fair.Pool
 
@@ -94,6 +97,7 @@ type namedLog struct {
 func Open(closing context.Context, engine Engine, o Options) (_ *History, err error) {
 	o.Limits = o.WithDefaults()
 	h := &History{opts: o, log: o.Logger, engine: engine, closing: closing, logScans: fair.NewPool(maxLogScans)}
+	h.streaks.seed = maphash.MakeSeed()
 	h.keys = namedLog{name: "keys", eighths: 7}
 	h.registry = namedLog{name: "registry", eighths: 1}
 	for _, l := range h.logs() {
@@ -101,6 +105,10 @@ func Open(closing context.Context, engine Engine, o Options) (_ *History, err er
 		if o.Root != "" && !o.Off {
 			files.Dir = filepath.Join(o.Root, Dir, l.name)
 			files.Sealer = encryption.DeriveSealer(o.EncryptionKey, "history")
+		}
+		if l == &h.keys {
+			files.Hindsight = h.hindsight
+			files.ShortLived = o.ShortLived
 		}
 		l.Log, err = changelog.Open(files)
 		if err != nil {
@@ -159,6 +167,30 @@ func (h *History) Drop(index uint64) {
 	}
 }
 
+// DroppedPrefix says that the users' keys with a prefix have no history up to an index.
+type DroppedPrefix = changelog.DroppedPrefix
+
+// DropPrefixes sets the list of all dropped prefixes, and keeps its slices. Their changes cannot be
+// read on return. The recorder removes them from the files; Purge waits for that.
+func (h *History) DropPrefixes(all []DroppedPrefix) { h.keys.DropPrefixes(all) }
+
+// LastDrop returns Start, or the index of the last dropped prefix if that is higher.
+func (h *History) LastDrop() uint64 { return max(h.Start(), h.keys.LastDrop()) }
+
+// Purge returns when the history is within its limits, and its files have no dropped change. That
+// includes the changes of Limits.ShortLived up to the floor.
+func (h *History) Purge(ctx context.Context) error {
+	if err := h.Wait(ctx, h.engine.Published()); err != nil {
+		return err
+	}
+	for _, l := range h.logs() {
+		if err := l.Purge(ctx); err != nil {
+			return fmt.Errorf("rewriting the history: %w", err)
+		}
+	}
+	return nil
+}
+
 func (h *History) dropLogsUpTo(index uint64) {
 	for _, l := range h.logs() {
 		if err := l.DropUpTo(index); err != nil {
@@ -174,13 +206,13 @@ func (h *History) Start() uint64 { return h.start.Load() }
 // Oldest returns the index after which the history has every change of the records with a stored
 // prefix, which must belong to one kind that has a history. It falls when a gap is filled.
 func (h *History) Oldest(prefix []byte) uint64 {
-	return h.oldest(h.logOf(prefix), h.Recorded())
+	return h.oldest(h.logOf(prefix), prefixFilter(prefix, nil))
 }
 
-// oldest returns the index after which a log has every change up to index upTo, or will have them
-// when the recorder has caught up.
-func (h *History) oldest(l *namedLog, upTo uint64) uint64 {
-	return max(l.Oldest(min(upTo, h.Recorded())), h.start.Load())
+// oldest returns the index after which a log has every change that matches, or will have them when
+// the recorder has caught up.
+func (h *History) oldest(l *namedLog, f changelog.Filter) uint64 {
+	return max(l.Oldest(h.Recorded(), f), h.start.Load())
 }
 
 // Size returns the size of the files, in bytes.
@@ -205,9 +237,12 @@ func (h *History) logOf(stored []byte) *namedLog {
 }
 
 // between returns the changes above one index and up to another, which the recorder has written.
-func (l *namedLog) between(after, upTo uint64) (changelog.Range, error) {
+func (l *namedLog) between(after, upTo uint64) changelog.Range {
 	return l.Range(changelog.After(after), changelog.After(upTo))
 }
+
+// usersKeys selects the keys of all users.
+var usersKeys = prefixFilter([]byte(keys.KVPrefix), nil)
 
 // prefixFilter selects the stored keys with a prefix, from start on.
 func prefixFilter(prefix, start []byte) changelog.Filter {

@@ -2,7 +2,6 @@ package history
 
 import (
 	"cmp"
-	"errors"
 	"math"
 	"time"
 
@@ -23,6 +22,11 @@ type Limits struct {
 	// Spare returns how many of the disk's free bytes the node can give up without refusing writes;
 	// nil = all. The history takes at most half of them, so it shrinks before writes are refused.
 	Spare func(free int64) int64
+	// Grace is how long a very large entry, such as the deletion of a prefix, stays in addition to
+	// the share of the disk; the default is a day.
+	Grace time.Duration
+	// ShortLived has prefixes of users' keys whose changes go soon after the floor has passed them.
+	ShortLived []string
 	// Off records no changes, for an engine whose callers neither watch nor read the past.
 	Off bool
 }
@@ -31,6 +35,7 @@ type Limits struct {
 func (l Limits) WithDefaults() Limits {
 	l.Retention = cmp.Or(l.Retention, 30*24*time.Hour)
 	l.MinBytes = cmp.Or(l.MinBytes, 64<<20)
+	l.Grace = cmp.Or(l.Grace, 24*time.Hour)
 	if l.Spare == nil {
 		l.Spare = func(free int64) int64 { return free }
 	}
@@ -43,7 +48,7 @@ const minSpace = 4 << 20
 // limits returns the limits of a log that has size bytes, and gets some eighths of the space.
 func (h *History) limits(size, eighths int64) changelog.Limits {
 	// Open views and watches that are slightly behind need the changes above the floor.
-	l := changelog.Limits{Retention: h.opts.Retention, Bytes: h.opts.MinBytes, Keep: h.engine.Floor(), Space: 4 * h.opts.MinBytes}
+	l := changelog.Limits{Retention: h.opts.Retention, Bytes: h.opts.MinBytes, Keep: h.engine.Floor(), Grace: h.opts.Grace, Space: 4 * h.opts.MinBytes}
 	if k := h.kept.Load(); k != nil && time.Now().Before(k.until) {
 		l.Keep = min(l.Keep, k.index)
 	}
@@ -102,10 +107,22 @@ func (h *History) Keep(index uint64, d time.Duration) {
 
 // Report describes how far back the history of the keys reaches, and its limits.
 type Report struct {
-	// Oldest is the oldest index that can be read, and OldestTime the earliest time that selects a
-	// state. That is zero before the first write.
+	// Oldest is the oldest index whose whole state can be read, and OldestTime a time that selects it.
+	// All times are zero before the first write.
 	Oldest     uint64
 	OldestTime time.Time
+	// QuietOldest is the index after which no change of a rarely written key is missing, apart from
+	// dropped prefixes. It is at most Oldest.
+	QuietOldest     uint64
+	QuietOldestTime time.Time
+	// Shortened is set if such changes were lost within the retention, and not by a restore or a drop.
+	// It is never set while Fetching is.
+	Shortened bool
+	// First is the oldest index at which some keys can be read. It is at most QuietOldest.
+	First     uint64
+	FirstTime time.Time
+	// UndoRoom is the size of the largest deletion whose undo the node would keep now, in bytes.
+	UndoRoom int64
 	// Bytes is the size of the files, including those of the registry. Limit is the most that is
 	// kept now.
 	Bytes, Limit int64
@@ -117,12 +134,17 @@ type Report struct {
 	FullBackup uint64
 }
 
-// Age returns how far back the history reaches.
-func (r Report) Age() time.Duration {
-	if r.OldestTime.IsZero() {
+// Age returns how far back the history has all changes.
+func (r Report) Age() time.Duration { return ageOf(r.OldestTime) }
+
+// QuietAge returns how far back the history has the changes of rarely written keys.
+func (r Report) QuietAge() time.Duration { return ageOf(r.QuietOldestTime) }
+
+func ageOf(t time.Time) time.Duration {
+	if t.IsZero() {
 		return 0
 	}
-	return max(time.Since(r.OldestTime), 0)
+	return max(time.Since(t), 0)
 }
 
 // Report reports on the history. It may read the disk.
@@ -135,12 +157,17 @@ func (h *History) Report() (Report, error) {
 	past := h.Reader(newest)
 	r := Report{Bytes: h.Size(), Retention: h.opts.Retention, Fetching: h.fetching.Load()}
 	r.Limit = h.limits(r.Bytes, 8).Size()
-	// A search for a time that is too early finds the first one. Another error only hides the time.
-	_, err = past.IndexAt(time.Unix(0, 0))
-	if tooEarly, ok := errors.AsType[*CompactedError](err); ok {
-		r.OldestTime = tooEarly.OldestTime
-	}
+	r.UndoRoom = h.keys.Room()
 	r.Oldest = past.Oldest()
+	r.QuietOldest = min(past.oldestQuiet(), r.Oldest)
+	r.First = min(past.first(), r.QuietOldest)
+	r.OldestTime = past.earliestTime(r.Oldest)
+	r.QuietOldestTime = past.earliestTime(r.QuietOldest)
+	r.FirstTime = past.earliestTime(r.First)
+	// The margin allows for the difference between this node's clock and the leader's, and for the
+	// labels that thinning has removed.
+	young := !r.QuietOldestTime.IsZero() && r.QuietAge() < r.Retention-r.Retention/15
+	r.Shortened = young && r.QuietOldest > h.Start() && !r.Fetching
 	var backups record.Backups
 	_, err = keys.Read(newest, keys.BackupsKey(), &backups)
 	r.FullBackup = backups.Full

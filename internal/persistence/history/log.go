@@ -50,6 +50,8 @@ type LogOptions struct {
 type LogEntry struct {
 	LogPosition
 	Created, Deleted bool
+	// BeforeHistory is set if only the record is known that the change wrote. It has no undo.
+	BeforeHistory bool
 	// Time and Author are as in record.KV.
 	Time   int64
 	Author string
@@ -66,15 +68,16 @@ type LogPage struct {
 	Entries []LogEntry
 	// Following is the first entry after the page; nil if there is none. Its Omitted is not set.
 	Following *LogEntry
-	// Oldest is the index after which no change is missing. OldestTime is its time in microseconds
-	// since 1970; 0 = unknown.
+	// Oldest is the index after which no change with the prefix is missing. OldestTime is its time in
+	// microseconds since 1970; 0 = unknown.
 	Oldest     uint64
 	OldestTime int64
 }
 
-// Log returns the newest changes of users' keys up to the state's index. Before the history it has
-// only the last write of each key that existed at its start. It waits for one of a few slots, and
-// may read all keys with the prefix, so ctx should have a deadline and a fair.Owner.
+// Log returns the newest changes of users' keys up to the state's index. In the thinned history it
+// lacks those of busy keys. Before the history it has only the last write of each key that existed
+// at its start. It waits for one of a few slots, and may read all present keys with the prefix, so
+// ctx should have a deadline and a fair.Owner.
 func (r Reader) Log(ctx context.Context, o LogOptions) (page LogPage, err error) {
 	defer r.h.observe(time.Now(), &err)
 	if err := r.h.Wait(ctx, r.index); err != nil {
@@ -85,8 +88,9 @@ func (r Reader) Log(ctx context.Context, o LogOptions) (page LogPage, err error)
 		return page, err
 	}
 	defer r.h.logScans.Release(slot)
-	err = r.sinceOldest(func(oldest uint64) error {
-		s := logScan{LogOptions: o, Reader: r, oldest: oldest, low: o.Since, counts: map[uint64]indexCount{}}
+	err = r.retrying(func(first uint64) error {
+		s := logScan{LogOptions: o, Reader: r, start: first, low: o.Since, counts: map[uint64]indexCount{}}
+		s.oldest = max(first, r.h.oldest(&r.h.keys, s.filter(nil)))
 		if err := s.find(ctx); err != nil {
 			return err
 		}
@@ -100,7 +104,9 @@ func (r Reader) Log(ctx context.Context, o LogOptions) (page LogPage, err error)
 type logScan struct {
 	LogOptions
 	Reader
-	oldest uint64 // the start of the history
+	start uint64 // of the history
+	// oldest is LogPage.Oldest before the search. Fill may lower it meanwhile, and thinning raise it.
+	oldest uint64
 	// Only changes above low count. It rises when the page is full.
 	low uint64
 	// found has the candidates for the page and for the entry that follows it.
@@ -121,16 +127,16 @@ func (s *logScan) find(ctx context.Context) error {
 	high := s.index
 	if index := s.After.Index; index > 0 && index <= high {
 		high = index - 1
-		if len(s.After.Key) > 0 && index > s.oldest {
+		if len(s.After.Key) > 0 && index > s.start {
 			if err := s.addIndex(ctx, index, keys.KVKey(s.After.Key)); err != nil {
 				return err
 			}
 		}
 	}
-	changes, err := s.h.keys.between(min(max(s.Since, s.oldest), high), high)
-	if err != nil || s.isFull() {
-		return err
+	if s.isFull() {
+		return nil
 	}
+	changes := s.h.keys.between(max(s.Since, s.start), high).Remaining()
 	for c, err := range changes.Backward(ctx, s.filter(nil)) {
 		if err == nil && c.Index <= high {
 			high = c.Index - 1
@@ -140,7 +146,7 @@ func (s *logScan) find(ctx context.Context) error {
 			return err
 		}
 	}
-	if s.Since >= s.oldest {
+	if s.Since >= s.start {
 		return nil
 	}
 	return s.addBeforeHistory(ctx)
@@ -170,10 +176,7 @@ func (s *logScan) allowed(stored []byte) (ok bool, next []byte) {
 
 // addIndex adds the changes of one index, from a stored key on.
 func (s *logScan) addIndex(ctx context.Context, index uint64, from []byte) error {
-	changes, err := s.h.keys.between(index-1, index)
-	if err != nil {
-		return err
-	}
+	changes := s.h.keys.between(index-1, index).Remaining()
 	for c, err := range changes.Forward(ctx, s.filter(from)) {
 		if err != nil || index <= s.low {
 			return err
@@ -183,31 +186,43 @@ func (s *logScan) addIndex(ctx context.Context, index uint64, from []byte) error
 	return nil
 }
 
-// addBeforeHistory adds the last write of each key that existed at the start of the history.
+// addBeforeHistory adds the last write of each key that existed at the start of the history, as far
+// as it is known. With SkipRoutine, the keys that have come and gone with a TTL cost nothing.
 func (s *logScan) addBeforeHistory(ctx context.Context) error {
-	state, err := s.state.At(s.oldest)
+	base, err := s.state.At(s.base)
 	if err != nil {
 		return err
 	}
-	defer state.Close()
+	defer base.Close()
+	merge, err := s.h.newMerge(&s.h.keys, s.start, s.h.keys.between(s.start, s.base).Remaining(), s.filter(nil))
+	if err != nil {
+		return err
+	}
+	add := func(stored, record []byte, version uint64) error {
+		if version <= s.start && (!s.SkipRoutine || !keys.IsRoutine(nil, record)) {
+			s.add(version, stored, false)
+		}
+		return ctx.Err()
+	}
 	prefix := keys.KVKey(s.Prefix)
-	for next := prefix; next != nil && err == nil; {
+	for next := prefix; next != nil; {
 		from := next
 		next = nil
-		err = state.Each(prefix, from, s.SkipRoutine, func(stored, record []byte, version uint64) bool {
+		var visitErr error
+		err := base.Each(prefix, from, s.SkipRoutine, func(stored, record []byte, version uint64) bool {
 			ok, nextAllowed := s.allowed(stored)
 			if !ok {
 				next = nextAllowed
 				return false
 			}
-			if !s.SkipRoutine || !keys.IsRoutine(nil, record) {
-				s.add(version, stored, false)
-			}
-			return ctx.Err() == nil
+			visitErr = merge.Visit(stored, record, version, add)
+			return visitErr == nil && ctx.Err() == nil
 		})
-		err = cmp.Or(err, ctx.Err())
+		if err := cmp.Or(err, visitErr, ctx.Err()); err != nil {
+			return err
+		}
 	}
-	return err
+	return merge.Finish(add)
 }
 
 // precedes reports whether the change of a user's key at an index comes after p.
@@ -236,7 +251,7 @@ func (s *logScan) add(index uint64, stored []byte, deleted bool) {
 		}
 	}
 	key := bytes.Clone(stored[len(keys.KVPrefix):])
-	s.found = append(s.found, LogEntry{LogPosition: LogPosition{index, key}, Deleted: deleted})
+	s.found = append(s.found, LogEntry{LogPosition: LogPosition{index, key}, Deleted: deleted, BeforeHistory: index <= s.start})
 	if len(s.found) > 2*s.Limit {
 		s.trim()
 	}
@@ -261,11 +276,12 @@ func (s *logScan) trim() {
 
 // page completes the entries that were found.
 func (s *logScan) page(ctx context.Context) (LogPage, error) {
-	label, err := s.labelAt(s.oldest)
+	oldest := min(max(s.oldest, s.h.oldest(&s.h.keys, s.filter(nil))), s.index)
+	label, _, err := s.nearestLabelAt(oldest)
 	if err != nil {
 		return LogPage{}, err
 	}
-	page := LogPage{Entries: s.found, Oldest: s.oldest, OldestTime: label.GetTime()}
+	page := LogPage{Entries: s.found, Oldest: oldest, OldestTime: label.GetTime()}
 	read := 0
 	for i := range s.found {
 		if err := cmp.Or(context.Cause(s.h.closing), ctx.Err()); err != nil {
@@ -293,13 +309,13 @@ func (s *logScan) page(ctx context.Context) (LogPage, error) {
 // describe sets the time, the author and the message of an entry. It returns the size of its value
 // in bytes.
 func (s *logScan) describe(e *LogEntry) (size int, err error) {
-	state, err := s.state.At(max(e.Index, s.oldest))
+	state, err := s.state.At(max(e.Index, s.start))
 	if err != nil {
 		return 0, err
 	}
 	defer state.Close()
-	if e.Index >= s.oldest {
-		label, err := keys.ReadLabel(state)
+	if e.Index >= s.start {
+		label, err := s.Label(e.Index)
 		e.Time, e.Author, e.Message = label.GetTime(), label.GetAuthor(), label.GetMessage()
 		if err != nil || e.Deleted {
 			return 0, err

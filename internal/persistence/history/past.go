@@ -47,26 +47,40 @@ func (h *History) Reader(state State) Reader {
 	return Reader{h: h, state: state, index: state.Index(), base: state.Base()}
 }
 
-// Check returns a CompactedError unless the history has the changes of keys that lead from the
-// state to its base.
+// Check returns a CompactedError if the state is older than all changes of keys in the history.
 func (r Reader) Check() error {
-	_, err := r.h.keys.between(r.index, r.base)
-	return r.h.asCompacted(&r.h.keys, err)
+	if r.index < r.base && r.index < r.h.keys.Beginning(r.base) {
+		return r.h.asCompacted(&r.h.keys, usersKeys, changelog.ErrMissing)
+	}
+	return nil
 }
 
 // Oldest returns the index after which the history has all changes of keys up to the state's.
-func (r Reader) Oldest() uint64 { return min(r.h.oldest(&r.h.keys, r.base), r.index) }
+func (r Reader) Oldest() uint64 { return min(r.h.oldest(&r.h.keys, usersKeys), r.index) }
 
-// sinceOldest calls read with the start of the history, and again if that has moved meanwhile.
-// Otherwise a search of the whole history would fail whenever a segment expires.
-func (r Reader) sinceOldest(read func(oldest uint64) error) error {
-	for {
-		oldest := r.Oldest()
-		err := r.h.asCompacted(&r.h.keys, read(oldest))
-		if !errors.Is(err, ErrCompacted) || r.Oldest() <= oldest {
-			return err
+// oldestQuiet is Oldest for the changes of rarely written keys.
+func (r Reader) oldestQuiet() uint64 {
+	return min(max(r.h.keys.OldestQuiet(r.h.Recorded()), r.h.Start()), r.index)
+}
+
+// first returns the index after which the history has any changes of keys up to the state's.
+func (r Reader) first() uint64 {
+	return min(max(r.h.keys.Beginning(r.h.Recorded()), r.h.Start()), r.index)
+}
+
+// maxAttempts is how often a search of the whole history begins.
+const maxAttempts = 5
+
+// retrying calls read with the start of the history, and again if it lacks changes. Otherwise a
+// search of the whole history would fail whenever a segment expires or is thinned meanwhile.
+func (r Reader) retrying(read func(first uint64) error) (err error) {
+	for range maxAttempts {
+		err = r.h.asCompacted(&r.h.keys, usersKeys, read(r.first()))
+		if !errors.Is(err, ErrCompacted) {
+			break
 		}
 	}
+	return err
 }
 
 // Get reads a stored key that is absent at the base, or was written after the state's index.
@@ -75,12 +89,43 @@ func (r Reader) Get(key []byte) (record []byte, found bool, err error) {
 	if l == nil {
 		return nil, false, nil
 	}
-	later, err := l.between(r.index, r.base)
-	if err != nil {
-		return nil, false, r.h.asCompacted(l, err)
+	if err := r.checkRegistry(l); err != nil {
+		return nil, false, err
 	}
-	first, err := later.First(key)
-	return bytes.Clone(first.Before), first.Before != nil, r.h.asCompacted(l, err)
+	next, err := l.between(r.index, r.base).First(key)
+	record = next.Before
+	if errors.Is(err, changelog.ErrMissing) {
+		record, err = r.prove(l, key)
+	}
+	return bytes.Clone(record), record != nil, r.h.asCompacted(l, changelog.Key(key), err)
+}
+
+// checkRegistry refuses to read the registry's log at an index after which labels are missing.
+// Thinning keeps only those of keys, so a time may have selected the wrong state of the registry.
+func (r Reader) checkRegistry(l *namedLog) error {
+	if l != &r.h.registry {
+		return nil
+	}
+	oldest := r.h.keys.between(r.index, r.base).LastMissing(changelog.Key(keys.LabelKey()))
+	if oldest == 0 {
+		return nil
+	}
+	return &CompactedError{Oldest: max(oldest, r.h.oldest(l, changelog.Filter{}))}
+}
+
+// prove is Get for a key that may lack changes. It fails unless a remaining one proves the record.
+func (r Reader) prove(l *namedLog, key []byte) ([]byte, error) {
+	c, err := l.between(max(r.index, 1)-1, r.base).Remaining().First(key)
+	switch {
+	case err != nil || c.Index == 0:
+		return nil, cmp.Or(err, changelog.ErrMissing)
+	case c.Index == r.index:
+		return c.After, nil
+	case c.Index == r.index+1, c.Since > 0 && c.Since <= r.index:
+		return c.Before, nil
+	}
+	c, err = l.between(r.index, c.Index).First(key) // the missing changes may all be later
+	return c.Before, err
 }
 
 // ScanFunc gets a record. The slices are valid during the call.
@@ -92,21 +137,28 @@ type Merge struct {
 	h       *History
 	log     *namedLog // nil for records without a history
 	index   uint64
+	filter  changelog.Filter
 	changed *changelog.Keys
 }
 
 // Merge begins a scan of the stored keys with a prefix, from start on. The caller scans the same
 // keys of the base, calls Visit for each, and then Finish.
-func (r Reader) Merge(prefix, start []byte) (m Merge, err error) {
-	m = Merge{h: r.h, log: r.h.logOf(prefix), index: r.index}
+func (r Reader) Merge(prefix, start []byte) (Merge, error) {
+	l := r.h.logOf(prefix)
+	if err := r.checkRegistry(l); err != nil {
+		return Merge{}, err
+	}
 	var later changelog.Range
-	if m.log != nil {
-		later, err = m.log.between(r.index, r.base)
+	if l != nil {
+		later = l.between(r.index, r.base)
 	}
-	if err == nil {
-		m.changed, err = later.Keys(prefixFilter(prefix, start))
-	}
-	return m, r.h.asCompacted(m.log, err)
+	return r.h.newMerge(l, r.index, later, prefixFilter(prefix, start))
+}
+
+// newMerge returns a Merge for the state at an index, with the changes from there to the base.
+func (h *History) newMerge(l *namedLog, index uint64, later changelog.Range, f changelog.Filter) (Merge, error) {
+	changed, err := later.Keys(f)
+	return Merge{h: h, log: l, index: index, filter: f, changed: changed}, h.asCompacted(l, f, err)
 }
 
 // Visit takes the next record of the base, and calls fn for the state's records up to it.
@@ -119,7 +171,7 @@ func (m Merge) Visit(key, value []byte, version uint64, fn ScanFunc) error {
 	}
 	if bytes.Equal(m.changed.Key(), key) { // it has changed only outside the range
 		if err := m.changed.Next(); err != nil {
-			return m.h.asCompacted(m.log, err)
+			return m.h.asCompacted(m.log, m.filter, err)
 		}
 	}
 	return fn(key, value, version)
@@ -136,7 +188,7 @@ func (m Merge) visitReplaced(end []byte, fn ScanFunc) error {
 			err = fn(m.changed.Key(), record, modifyIndex(m.changed.Key(), record))
 		}
 		if err := cmp.Or(err, m.changed.Next()); err != nil {
-			return m.h.asCompacted(m.log, err)
+			return m.h.asCompacted(m.log, m.filter, err)
 		}
 	}
 	return nil
@@ -151,38 +203,76 @@ func modifyIndex(stored, record []byte) uint64 {
 	return kv.GetModifyIndex()
 }
 
-// DeletedAt returns the index at which a user's key was deleted; 0 if it exists, or if the history
-// has no deletion. It waits for the recorder.
+// DeletedAt returns the index of the last change of a user's key that the history has, if that is a
+// deletion; otherwise 0. A later change can only be missing if it was busy, or if the key then lived
+// for a short time. It waits for the recorder.
 func (r Reader) DeletedAt(ctx context.Context, key []byte) (index uint64, err error) {
 	if err := r.h.Wait(ctx, r.index); err != nil {
 		return 0, err
 	}
-	err = r.sinceOldest(func(oldest uint64) error {
-		earlier, err := r.h.keys.between(oldest, r.index)
+	stored := keys.KVKey(key)
+	oldest := min(r.oldestQuiet(), r.h.oldest(&r.h.keys, changelog.Key(stored)))
+	last, err := r.h.keys.between(oldest, r.index).Remaining().Last(stored)
+	if last.After != nil {
+		return 0, err
+	}
+	return last.Index, err
+}
+
+// Changed calls fn, in order, for the users' keys with a prefix that the entry at the state's index
+// has changed. fn may keep the key, and can read it in this state and the previous one. It needs no
+// other changes, so it also works beside busy keys in the thinned history.
+//
+// The error is a CompactedError if changes of the entry are missing. With partial it is enough that
+// one remains.
+func (r Reader) Changed(ctx context.Context, prefix []byte, partial bool, fn func(key []byte) error) error {
+	if err := r.h.Wait(ctx, r.index); err != nil {
+		return err
+	}
+	f := prefixFilter(keys.KVKey(prefix), nil)
+	if err := r.checkEntry(ctx, f, partial); err != nil {
+		return err
+	}
+	for c, err := range r.h.keys.between(r.index-1, r.index).Remaining().Forward(ctx, f) {
+		if err == nil {
+			err = fn(bytes.Clone(c.Key[len(keys.KVPrefix):]))
+		}
 		if err != nil {
 			return err
 		}
-		last, err := earlier.Last(keys.KVKey(key))
-		if last.After == nil {
-			index = last.Index
-		}
+	}
+	return r.checkEntry(ctx, f, partial) // the entry may have been thinned meanwhile
+}
+
+// checkEntry returns the error of Changed.
+func (r Reader) checkEntry(ctx context.Context, f changelog.Filter, partial bool) error {
+	entry := r.h.keys.between(r.index-1, r.index)
+	if entry.LastMissing(f) == 0 {
+		return nil
+	}
+	whole, err := r.h.keys.IsWhole(ctx, r.index)
+	if err != nil || whole {
 		return err
-	})
-	return index, err
+	}
+	refusal := &CompactedError{Oldest: r.h.oldest(&r.h.keys, f)}
+	for _, err := range entry.Remaining().Forward(ctx, f) {
+		if err != nil || partial {
+			return err
+		}
+		refusal.Partial = true
+		break
+	}
+	return refusal
 }
 
 // ChangedKeys calls fn, in order, for the stored keys of users that may have changed after since.
 // before reads the record that the key's first such change has replaced; nil if there is none.
 func (r Reader) ChangedKeys(ctx context.Context, since uint64, fn func(key []byte, before func() ([]byte, error)) error) (err error) {
-	defer func() { err = r.h.asCompacted(&r.h.keys, err) }()
+	defer func() { err = r.h.asCompacted(&r.h.keys, usersKeys, err) }()
 	if err := r.h.Wait(ctx, r.index); err != nil {
 		return err
 	}
-	changes, err := r.h.keys.between(since, r.index)
-	if err != nil {
-		return err
-	}
-	changed, err := changes.Keys(prefixFilter([]byte(keys.KVPrefix), nil))
+	changed, err := r.h.keys.between(since, r.index).Keys(usersKeys)
 	before := changed.Before
 	for ; err == nil && changed.Key() != nil; err = changed.Next() {
 		if err := fn(changed.Key(), before); err != nil {
@@ -195,24 +285,29 @@ func (r Reader) ChangedKeys(ctx context.Context, since uint64, fn func(key []byt
 // ErrCompacted means that the requested index is older than the history. See CompactedError.
 var ErrCompacted = errors.New("index is older than the history")
 
-// CompactedError has the oldest index that can still be read.
+// CompactedError has the oldest index from which the requested keys can be read.
 type CompactedError struct {
 	Oldest uint64
 	// OldestTime is the time of that index. Only Reader.IndexAt sets it, if it is known.
 	OldestTime time.Time
+	// Partial is set if Reader.Changed has found only some changes of an entry.
+	Partial bool
 }
 
 func (e *CompactedError) Error() string {
+	if e.Partial {
+		return fmt.Sprintf("the history has only a part of this change, which a partial undo can revert: it has all changes of these keys after index %d", e.Oldest)
+	}
 	return fmt.Sprintf("%v: the oldest is %d", ErrCompacted, e.Oldest)
 }
 
 // Is makes errors.Is(err, ErrCompacted) hold.
 func (e *CompactedError) Is(target error) bool { return target == ErrCompacted }
 
-// asCompacted turns the error for missing changes of a log into a CompactedError.
-func (h *History) asCompacted(l *namedLog, err error) error {
+// asCompacted turns the error for missing changes of the keys in f into a CompactedError.
+func (h *History) asCompacted(l *namedLog, f changelog.Filter, err error) error {
 	if errors.Is(err, changelog.ErrMissing) {
-		return &CompactedError{Oldest: h.oldest(l, h.Recorded())}
+		return &CompactedError{Oldest: h.oldest(l, f)}
 	}
 	return err
 }

@@ -1,9 +1,12 @@
 package history
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"time"
 
+	"github.com/neogan74/konsul/internal/persistence/changelog"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
@@ -11,7 +14,7 @@ import (
 // The label of index N is the record of the label in the state at N. See "Times" in DESIGN.md.
 
 // Label returns the label of the newest entry up to index that has one. It returns nil if there is
-// none, or if index is before the history or after the state.
+// none, if the history no longer has it, or if index is after the state.
 func (r Reader) Label(index uint64) (*record.Label, error) {
 	if index > r.index || index < min(r.h.start.Load(), r.index) {
 		return nil, nil
@@ -32,34 +35,90 @@ func (r Reader) labelAt(index uint64) (*record.Label, error) {
 	return keys.ReadLabel(state)
 }
 
+// NearestLabel returns the state's label or, if thinning has removed it, the next one that is known.
+// Only its times are useful then, as upper bounds. from is the first index, at or after the
+// state's, that has this label.
+func (r Reader) NearestLabel() (label *record.Label, from uint64, err error) {
+	label, err = keys.ReadLabel(r.state)
+	if !errors.Is(err, ErrCompacted) {
+		return label, r.index, err
+	}
+	next, err := r.h.keys.between(r.index, r.base).Remaining().First(keys.LabelKey())
+	stored, from := next.Before, next.Since
+	if err == nil && next.Index == 0 {
+		stored, from, err = r.h.engine.Record(r.base, keys.LabelKey())
+	}
+	if err != nil || stored == nil {
+		return nil, r.index, err
+	}
+	label = new(record.Label)
+	return label, from, keys.DecodeRecord(stored, label)
+}
+
+func (r Reader) nearestLabelAt(index uint64) (label *record.Label, from uint64, err error) {
+	state, err := r.state.At(index)
+	if err != nil {
+		return nil, 0, err
+	}
+	defer state.Close()
+	return r.h.Reader(state).NearestLabel()
+}
+
+// earliestTime returns the earliest time that selects an index from oldest on; zero if it is unknown.
+func (r Reader) earliestTime(oldest uint64) time.Time {
+	_, err := r.indexAt(oldest, 0) // a search for a time that is too early finds the first one
+	if tooEarly, ok := errors.AsType[*CompactedError](err); ok {
+		return tooEarly.OldestTime
+	}
+	return time.Time{}
+}
+
 // IndexAt returns the newest index up to the state's whose label has a time up to t. So a time
 // after the last write gives the state's index. If a leader's clock stepped back, so that t
 // occurred twice, the result belongs to the second occurrence. The error is a CompactedError if the
 // history has no such index.
+//
+// In the thinned history the result may be lower. Whatever can be read there is the same as at t.
 func (r Reader) IndexAt(t time.Time) (index uint64, err error) {
-	err = r.sinceOldest(func(oldest uint64) error {
-		index, err = r.indexAt(oldest, record.WallMicros(t))
+	err = r.retrying(func(first uint64) error {
+		index, err = r.indexAt(first, record.WallMicros(t))
+		if err == nil && index < r.index {
+			err = r.checkEstimate(index)
+		}
 		return err
 	})
 	return index, err
+}
+
+// checkEstimate returns an error if the labels after an index are unknown, and a change remains at
+// that index or among them. It would prove a state that may belong to another time.
+func (r Reader) checkEstimate(index uint64) error {
+	_, known, err := r.nearestLabelAt(index + 1)
+	if err != nil || known <= index+1 {
+		return err
+	}
+	for _, err := range r.h.keys.between(index-1, known-1).Remaining().Forward(context.Background(), usersKeys) {
+		return cmp.Or(err, changelog.ErrMissing)
+	}
+	return nil
 }
 
 func (r Reader) indexAt(oldest uint64, micros int64) (uint64, error) {
 	tooOld := &CompactedError{Oldest: oldest}
 	// Each round takes a range of indexes with sorted times, the newest range first.
 	for end := r.index; ; {
-		last, err := r.labelAt(end)
+		last, known, err := r.nearestLabelAt(end)
 		if err != nil {
 			return 0, err
 		}
-		if last == nil {
+		if last == nil || (known > end && last.SortedFrom > end) { // or the range ends in a gap
 			return 0, tooOld
 		}
 		if last.Time <= micros {
 			return end, nil
 		}
 		start := max(min(last.SortedFrom, end), oldest)
-		first, err := r.labelAt(start)
+		first, _, err := r.nearestLabelAt(start)
 		if err != nil {
 			return 0, err
 		}
@@ -79,7 +138,7 @@ func (r Reader) indexAt(oldest uint64, micros int64) (uint64, error) {
 func (r Reader) searchTime(low, high uint64, micros int64) (uint64, error) {
 	for high-low > 1 {
 		middle := low + (high-low)/2
-		label, err := r.labelAt(middle)
+		label, _, err := r.nearestLabelAt(middle)
 		if err != nil {
 			return 0, err
 		}

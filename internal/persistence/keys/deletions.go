@@ -48,7 +48,8 @@ func (d Deletion) Overlaps(from, to []byte) bool {
 	return bytes.Compare(from, d.To) < 0 && bytes.Compare(d.From, to) < 0
 }
 
-func (d Deletion) end() []byte {
+// End returns the lowest key above the range.
+func (d Deletion) End() []byte {
 	if len(d.To) == 0 {
 		return append(slices.Clip(d.From), 0)
 	}
@@ -136,10 +137,21 @@ func shrinkDeletions(value []byte, limit int) ([]byte, error) {
 	if err := DecodeDeletions(value, func(d Deletion) { list = append(list, d) }); err != nil {
 		return nil, err
 	}
+	return encodeFitting(list, limit), nil
+}
+
+// MergeDeletions returns deletions of about limit bytes at most that cover those of list, and share
+// no memory with them. It modifies list.
+func MergeDeletions(list []Deletion, limit int) (merged []Deletion) {
+	_ = DecodeDeletions(encodeFitting(list, limit), func(d Deletion) { merged = append(merged, d) }) // never fails
+	return merged
+}
+
+func encodeFitting(list []Deletion, limit int) []byte {
 	byRange := func(a, b Deletion) int { return cmp.Or(bytes.Compare(a.From, b.From), bytes.Compare(a.To, b.To)) }
 	slices.SortFunc(list, func(a, b Deletion) int { return cmp.Or(byRange(a, b), cmp.Compare(b.Index, a.Index)) })
 	list = slices.CompactFunc(list, func(a, b Deletion) bool { return byRange(a, b) == 0 })
-	return appendFitting(EmptyRecord(), list, limit-1), nil
+	return appendFitting(EmptyRecord(), list, limit-1)
 }
 
 // appendFitting appends a sorted list in at most budget bytes, or as one range. The branches of the
@@ -159,7 +171,7 @@ func appendFitting(b []byte, list []Deletion, budget int) []byte {
 	}
 	all := Deletion{From: list[0].From}
 	for _, d := range list {
-		if end := d.end(); bytes.Compare(end, all.To) > 0 {
+		if end := d.End(); bytes.Compare(end, all.To) > 0 {
 			all.To = end
 		}
 		all.Index = max(all.Index, d.Index)
@@ -185,4 +197,20 @@ func commonPrefix(a, b []byte) (n int) {
 		n++
 	}
 	return n
+}
+
+// ConcealDeletions returns deletions that cover those of list, and name no key with a stored prefix.
+func ConcealDeletions(list []Deletion, prefix []byte) []Deletion {
+	list = slices.Clone(list)
+	whole := NewDeletion(prefix, true, 0)
+	for i := range list {
+		d := &list[i]
+		if end := d.End(); len(end) > len(whole.From) && bytes.HasPrefix(end, whole.From) {
+			d.To = whole.To
+		}
+		if bytes.HasPrefix(d.From, whole.From) {
+			d.From = whole.From
+		}
+	}
+	return list
 }

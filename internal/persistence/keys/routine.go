@@ -8,7 +8,7 @@ import "github.com/neogan74/konsul/internal/persistence/record"
 // before and after are the stored record.KV on both sides of the change; nil = the key is absent.
 // A change with an invalid record is not routine.
 func IsRoutine(before, after []byte) bool {
-	old, now := new(record.KV), new(record.KV)
+	var old, now *record.KV
 	var oldErr, nowErr error
 	if before != nil {
 		old, oldErr = DecodeKV(before)
@@ -16,21 +16,23 @@ func IsRoutine(before, after []byte) bool {
 	if after != nil {
 		now, nowErr = DecodeKV(after)
 	}
-	if oldErr != nil || nowErr != nil {
-		return false
-	}
+	return oldErr == nil && nowErr == nil && IsRoutineKV(old, now)
+}
+
+// IsRoutineKV is IsRoutine for decoded records.
+func IsRoutineKV(old, now *record.KV) bool {
 	// The lock index stays after a release, and many programs release a lock and then delete it.
-	wasPlain := before != nil && !old.Counter && old.Deadline == 0 && old.LockIndex == 0
+	wasPlain := old != nil && !old.Counter && old.Deadline == 0 && old.LockIndex == 0
 	switch {
-	case after == nil:
+	case now == nil:
 		return !wasPlain
 	case wasPlain && now.Deadline != 0:
 		return false // the expiry will be routine, so only this change explains the key's loss
 	case now.Counter || now.Deadline != 0:
 		return true
-	case now.LockIndex > old.LockIndex || old.Session != now.Session:
+	case now.LockIndex > old.GetLockIndex() || old.GetSession() != now.Session:
 		return true // an acquisition or a release
 	}
 	// A put keeps the holder, so only the author tells it from the holder's next acquisition.
-	return now.Session != "" && old.Author == now.Author
+	return now.Session != "" && old.GetAuthor() == now.Author
 }

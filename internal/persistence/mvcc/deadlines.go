@@ -128,7 +128,7 @@ func (t *Tx) SetTime(r *record.Time) error {
 // Records with an earlier deadline have expired, and a later tick removes them.
 func (v *View) Time() (int64, error) {
 	if v.isPast() { // the record of the time has no history
-		label, err := keys.ReadLabel(v)
+		label, _, err := v.past().NearestLabel()
 		return label.GetClusterTime(), err
 	}
 	t, err := v.time()

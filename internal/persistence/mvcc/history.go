@@ -46,14 +46,14 @@ func (u *Update) forHistory() (c history.Commit) {
 	for i, w := range u.writes {
 		if w.index > published && u.db.history.Covers(w.key) {
 			c.Writes = append(slices.Grow(c.Writes, len(u.writes)-i), history.Write{
-				Index: w.index, Key: w.key,
+				Index: w.index, Key: w.key, Label: w.label, DeletedPrefix: w.deletedPrefix,
 				Before: history.Record{Value: w.before.value, Omitted: w.before.omitted},
 				After:  history.Record{Value: w.value, Omitted: w.omitted},
 			})
 		}
 	}
 	if u.rangeAt > published {
-		c.Ranges, c.RangeAt = u.ranges, u.rangeAt
+		c.Ranges, c.RangeAt, c.RangeLabel = u.ranges, u.rangeAt, u.label
 	}
 	return c
 }
@@ -71,19 +71,19 @@ func (e historyEngine) Newest() (history.State, error) {
 }
 
 // Record implements history.Engine.
-func (e historyEngine) Record(index uint64, key []byte) ([]byte, error) {
+func (e historyEngine) Record(index uint64, key []byte) ([]byte, uint64, error) {
 	eng, err := e.acquire()
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	defer eng.Release()
 	disk := eng.Read(index)
 	defer disk.Close()
 	record, found, err := disk.Get(key)
-	if err == nil && !found {
-		err = ErrKeyNotFound
+	if err != nil || !found {
+		return nil, 0, err
 	}
-	return record.Value, err
+	return record.Value, record.Version, nil
 }
 
 // Records implements history.Engine.

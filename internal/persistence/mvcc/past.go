@@ -16,7 +16,8 @@ import (
 // not reach back so far, and a FutureIndexError if the index is not published yet.
 //
 // Below the floor the view lacks the records that have changed since and have no history, such as
-// leases. It does not keep the history either, so each of its reads can fail with a CompactedError.
+// leases. The history may lack the changes of some keys, or lose them later, so each of its reads
+// can fail with a CompactedError.
 func (db *DB) ViewAt(index uint64) (*View, error) {
 	newest, err := db.View()
 	if err != nil {
@@ -34,11 +35,8 @@ func (v *View) at(index uint64) (*View, error) {
 	if v.engine == nil {
 		return nil, ErrClosed
 	}
-	base := index
-	err := v.engine.pinAt(index)
-	if errors.Is(err, ErrCompacted) {
-		base = v.engine.PinNear(v.db.history.Recorded)
-	} else if err != nil {
+	base, err := v.pinBase(index)
+	if err != nil {
 		return nil, err
 	}
 	v.engine.Retain()
@@ -48,6 +46,24 @@ func (v *View) at(index uint64) (*View, error) {
 		return nil, err
 	}
 	return other, nil
+}
+
+// pinBase pins the index at which a view of the given index reads Badger.
+func (v *View) pinBase(index uint64) (uint64, error) {
+	h := v.db.history
+	dropped := h.LastDrop()
+	if h.Start() <= index && index < dropped && dropped <= v.engine.Published() {
+		// Badger may still have the versions of a dropped prefix, but the history hides them.
+		if err := h.Wait(context.Background(), dropped); err != nil {
+			return 0, err
+		}
+		return v.engine.PinNear(h.Recorded), nil
+	}
+	err := v.engine.pinAt(index)
+	if errors.Is(err, ErrCompacted) {
+		return v.engine.PinNear(h.Recorded), nil
+	}
+	return index, err
 }
 
 func (v *View) isPast() bool { return v.index < v.disk.Index() }
@@ -76,6 +92,14 @@ func (v *View) DeletedAt(ctx context.Context, key []byte) (index uint64, err err
 		return 0, ErrClosed
 	}
 	return v.past().DeletedAt(ctx, key)
+}
+
+// Changed visits the users' keys that the view's entry has changed; see [history.Reader.Changed].
+func (v *View) Changed(ctx context.Context, prefix []byte, partial bool, fn func(key []byte) error) error {
+	if v.engine == nil {
+		return ErrClosed
+	}
+	return v.past().Changed(ctx, prefix, partial, fn)
 }
 
 // Log returns the newest changes of users' keys up to the view's index; see [history.Reader.Log].

@@ -34,8 +34,7 @@ func (m *machine) logged() (all []changelog.Change) {
 				return m.db.history.Serve(m.t.Context(), append([]byte{number}, request...))
 			}))
 		}
-		changes, err := l.Range(changelog.After(0), changelog.After(m.applied))
-		require.NoError(m.t, err)
+		changes := l.Range(changelog.After(0), changelog.After(m.applied))
 		for c, err := range changes.Forward(m.t.Context(), changelog.Filter{}) {
 			require.NoError(m.t, err)
 			all = append(all, c)

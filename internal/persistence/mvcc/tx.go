@@ -135,6 +135,7 @@ func (u *Update) recordWrite(index uint64, c *cell) {
 	c.written = true
 	c.next = content{}
 	w := write{index: index, key: c.key, content: c.content, del: !c.found, before: before}
+	w.deletedPrefix = len(u.tx.prefixes.covering(c.key))
 	if w.del {
 		w.label = u.label
 	}

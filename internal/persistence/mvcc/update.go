@@ -73,6 +73,8 @@ type write struct {
 	before content
 	// label is that of the entry, for a deletion.
 	label *record.Label
+	// deletedPrefix is history.Write.DeletedPrefix.
+	deletedPrefix int
 }
 
 func (w *write) size() int64 { return int64(len(w.key) + w.content.size()) }

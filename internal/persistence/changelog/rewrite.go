@@ -1,0 +1,153 @@
+package changelog
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/internal/persistence/keys"
+)
+
+// The omissions of a segment may take a small part of the log's limit, within these bounds in bytes.
+const (
+	omissionsPerSize = 512
+	minOmissionBytes = 1 << 10
+	maxOmissionBytes = 32 << 10
+)
+
+// rewrite replaces sealed, adjacent segments by one without the dropped changes. Unless sh is nil,
+// it also omits the groups that exceed their share. The caller holds mu.
+func (l *Log) rewrite(sh *shares, old ...*segment) error {
+	rewrites := 0
+	for _, s := range old {
+		rewrites = max(rewrites, s.rewrites+1)
+	}
+	w, err := l.newRewriter(old[0].from, rewrites)
+	if err != nil {
+		return err
+	}
+	w.shares = sh
+	w.out.losses.thinned = sh != nil
+	if err := w.copyAll(old); err != nil {
+		return errors.Join(err, w.out.remove())
+	}
+	failpoint.Hit("history.rewrite-renamed")
+	l.insert(w.out)
+	return l.removeIf(func(s *segment) bool { return slices.Contains(old, s) })
+}
+
+// rewriter copies changes into a new segment, and records those that it omits.
+type rewriter struct {
+	out      *segment
+	unwanted drops
+	shares   *shares // nil if all groups stay
+	// omitted has the index of the last omitted change of each key.
+	omitted       map[string]uint64
+	omissionBytes int
+	// lastKept is the index of the last change that stays, besides labels. needsLabel is set until a
+	// later label has stayed too.
+	lastKept   uint64
+	needsLabel bool
+}
+
+// newRewriter begins a temporary segment. The caller holds mu.
+func (l *Log) newRewriter(from Position, rewrites int) (*rewriter, error) {
+	out, err := l.createSegment(from, rewrites)
+	return &rewriter{
+		out:           out,
+		unwanted:      l.unwantedSince(from),
+		omitted:       map[string]uint64{},
+		omissionBytes: int(min(max(l.limits.Size()/omissionsPerSize, minOmissionBytes), maxOmissionBytes)),
+		// The previous segment may end with a change that needs a label of this one.
+		lastKept:   from.previousIndex(),
+		needsLabel: true,
+	}, err
+}
+
+// copyAll copies segments, and makes the result durable.
+func (w *rewriter) copyAll(old []*segment) error {
+	for _, s := range old {
+		if err := w.copy(s); err != nil {
+			return err
+		}
+	}
+	if err := w.seal(); err != nil {
+		return err
+	}
+	failpoint.Hit("history.rewrite-written")
+	return w.out.sync()
+}
+
+func (w *rewriter) copy(s *segment) (err error) {
+	p := part{s, s.from, s.to}
+	w.inherit(p.losses())
+	_, readErr := p.walk(context.Background(), Filter{uncached: true}, false, func(c *Change) bool {
+		if w.shares != nil && !c.Kind.isLabel() && !w.fitsShare(s, c) {
+			w.omit(c)
+			return true
+		}
+		err = w.add(c)
+		return err == nil
+	})
+	w.out.setEnd(s.to, s.time)
+	return errors.Join(readErr, err)
+}
+
+// inherit records what the source of the changes lacks already.
+func (w *rewriter) inherit(source losses) {
+	own := &w.out.losses
+	own.thinned = own.thinned || source.thinned
+	own.lastQuiet = max(own.lastQuiet, source.lastQuiet)
+	own.omissions = append(own.omissions, source.omissions...)
+}
+
+// fitsShare corrects the class of a change in s, and reports whether the change may stay.
+func (w *rewriter) fitsShare(s *segment, c *Change) bool {
+	exceeds := w.shares.exceeds(s, groupOf(c))
+	class := s.log.opts.Hindsight(c, exceeds)
+	if class != c.Class {
+		c.Class = class
+		// A quiet change goes only after it was counted as one.
+		return class.Kind.isQuiet() || !w.shares.excess[w.shares.usage.find(groupOf(c))]
+	}
+	if exceeds && (c.Kind == Settled || c.Kind == Lasting) {
+		w.out.losses.lastQuiet = max(w.out.losses.lastQuiet, c.Index)
+	}
+	return !exceeds
+}
+
+// add copies a change, unless it is dropped or a label that nothing needs.
+func (w *rewriter) add(c *Change) error {
+	unneeded := c.Kind == Label && w.out.losses.thinned && !w.needsLabel
+	if unneeded || w.unwanted.cover(c.Key, c.Index) {
+		w.omit(c)
+		return nil
+	}
+	if !c.Kind.isLabel() {
+		w.lastKept = c.Index
+	}
+	w.needsLabel = c.Index == w.lastKept
+	return w.out.add(c)
+}
+
+func (w *rewriter) omit(c *Change) {
+	key := c.Key
+	if _, isUsers := keys.UserKey(key); !isUsers {
+		key = key[:c.Folder] // one range for all sessions is enough, and a hold has a key's name
+	}
+	w.omitted[string(key)] = c.Index
+}
+
+// seal completes the omissions, and seals the segment.
+func (w *rewriter) seal() error {
+	list := w.out.losses.omissions
+	for key, index := range w.omitted {
+		stored := []byte(key)
+		_, isUsers := keys.UserKey(stored)
+		list = append(list, keys.NewDeletion(stored, !isUsers, index))
+	}
+	list = keys.MergeDeletions(w.unwanted.conceal(list), w.omissionBytes)
+	w.out.losses.omissions = joinOverlapping(list)
+	return w.out.seal()
+}

@@ -1,0 +1,213 @@
+package changelog
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Class decides with which other changes a change stays or goes when the log is thinned. See "Which
+// changes stay" in DESIGN.md.
+type Class struct {
+	Kind Kind
+	// Level separates keys that write little from those that write much. It is below 128.
+	Level uint8
+	// Author is the name of the token that the change counts for.
+	Author string
+	// Folder is the length of the key's folder, in bytes.
+	Folder int
+}
+
+// Kind says how a key is used. The numbers are stored.
+type Kind uint8
+
+// The kinds of changes. DESIGN.md has a table of them.
+const (
+	Transient Kind = iota
+	Busy
+	Fresh
+	Lasting
+	Settled
+	PrefixDeleted
+	// A Label stays as long as another change needs it.
+	Label
+	// A ClockLabel begins a range of sorted times. It always stays.
+	ClockLabel
+)
+
+func (k Kind) isBusy() bool  { return k == Transient || k == Busy || k == Fresh }
+func (k Kind) isQuiet() bool { return k == Lasting || k == Settled || k == PrefixDeleted }
+func (k Kind) isLabel() bool { return k == Label || k == ClockLabel }
+
+const (
+	// maxGroups bounds a summary, and the work of planning a rewrite.
+	maxGroups = 256
+	// maxPath is the length at which the path of a group is cut, in bytes.
+	maxPath = 256
+)
+
+// group is a set of changes that stay or go together.
+type group struct {
+	// path is the author, a slash and the folder.
+	path  string
+	kind  Kind
+	level uint8
+	// merged is set if the group stands for the small groups below its path.
+	merged bool
+}
+
+func groupOf(c *Change) group {
+	author := strings.ReplaceAll(c.Author, "/", "\x00") // a name is one level of the tree
+	path := author + "/" + string(c.Key[:min(c.Folder, len(c.Key), maxPath)])
+	return group{path: path, kind: c.Kind, level: c.Level}
+}
+
+// parent returns the group that g joins if it is small. The last one has an empty path.
+func (g group) parent() group {
+	end := strings.LastIndexByte(strings.TrimSuffix(g.path, "/"), '/')
+	g.path = g.path[:end+1]
+	g.merged = true
+	return g
+}
+
+func (g group) compare(h group) int {
+	order := cmp.Or(strings.Compare(g.path, h.path), cmp.Compare(g.kind, h.kind), cmp.Compare(g.level, h.level))
+	switch {
+	case order != 0 || g.merged == h.merged:
+		return order
+	case g.merged:
+		return 1
+	}
+	return -1
+}
+
+// usage has the bytes of groups.
+type usage map[group]int64
+
+func (u usage) total() (bytes int64) {
+	for _, n := range u {
+		bytes += n
+	}
+	return bytes
+}
+
+// mergeSmall reduces u to about maxGroups. The longest paths come first, so many small groups in
+// one folder become a large one, which then stays apart from the rest.
+func (u usage) mergeSmall() {
+	if len(u) <= maxGroups {
+		return
+	}
+	small := u.total() / maxGroups
+	byLength := map[int][]group{}
+	longest := 0
+	for g := range u {
+		byLength[len(g.path)] = append(byLength[len(g.path)], g)
+		longest = max(longest, len(g.path))
+	}
+	for length := longest; length > 0; length-- {
+		for _, g := range byLength[length] {
+			if u[g] > small {
+				continue
+			}
+			parent := g.parent()
+			if _, exists := u[parent]; !exists {
+				byLength[len(parent.path)] = append(byLength[len(parent.path)], parent)
+			}
+			u[parent] += u[g]
+			delete(u, g)
+		}
+	}
+}
+
+// find returns the group of u in which mergeSmall has counted g.
+func (u usage) find(g group) group {
+	for {
+		_, exists := u[g]
+		if exists || g.path == "" {
+			return g
+		}
+		g = g.parent()
+	}
+}
+
+// largest descends from the root into the branch with the most bytes, and returns the place of the
+// group at its end. The groups are sorted.
+func (u usage) largest(groups []group) int {
+	low, high := 0, len(groups)
+	for depth := 0; high-low > 1; {
+		var best struct {
+			low, high int
+			bytes     int64
+		}
+		best.bytes = -1
+		for start, end := low, low; start < high; start = end {
+			folder := groups[start].folderAfter(depth)
+			bytes := u[groups[start]]
+			for end = start + 1; folder != "" && end < high && strings.HasPrefix(groups[end].path, folder); end++ {
+				bytes += u[groups[end]]
+			}
+			if bytes > best.bytes {
+				best.low, best.high, best.bytes = start, end, bytes
+			}
+		}
+		low, high = best.low, best.high
+		depth = len(groups[low].folderAfter(depth))
+	}
+	return low
+}
+
+// folderAfter returns the path up to the first slash after so many bytes; empty if it has none.
+func (g group) folderAfter(length int) string {
+	slash := strings.IndexByte(g.path[length:], '/')
+	if slash < 0 {
+		return ""
+	}
+	return g.path[:length+slash+1]
+}
+
+// shares says which groups exceed their share of the log.
+type shares struct {
+	usage  usage
+	excess map[group]bool
+}
+
+// divide shares a space in bytes among the changes of some kinds in sealed segments.
+func (sh shares) divide(space int64, segments []*segment, counts func(Kind) bool) {
+	sum := usage{}
+	for _, s := range segments {
+		// A summary counts the changes before compression, and without the rest of the file.
+		scale := float64(s.size) / float64(s.usage.total())
+		for g, bytes := range s.usage {
+			if counts(g.kind) {
+				sum[g] += int64(scale * float64(bytes))
+			}
+		}
+	}
+	sum.mergeSmall()
+	maps.Copy(sh.usage, sum)
+
+	groups := slices.SortedFunc(maps.Keys(sum), group.compare)
+	for rest := sum.total(); rest > space; {
+		i := sum.largest(groups)
+		sh.excess[groups[i]] = true
+		rest -= sum[groups[i]]
+		groups = slices.Delete(groups, i, i+1)
+	}
+}
+
+// exceeds reports whether a group of a segment exceeds its share.
+func (sh shares) exceeds(s *segment, g group) bool {
+	return sh.excess[sh.usage.find(s.usage.find(g))]
+}
+
+// excessPart returns which part of a segment, from 0 to 1, belongs to groups above their share.
+func (sh shares) excessPart(s *segment) float64 {
+	var excess int64
+	for g, bytes := range s.usage {
+		if sh.exceeds(s, g) {
+			excess += bytes
+		}
+	}
+	return float64(excess) / float64(max(s.usage.total(), 1))
+}

@@ -1,0 +1,124 @@
+package changelog
+
+import (
+	"bytes"
+	"encoding/binary"
+	"maps"
+	"slices"
+	"sort"
+
+	"github.com/neogan74/konsul/internal/persistence/keys"
+)
+
+// summary describes a segment, so that the log can plan a rewrite and refuse a read without reading
+// any changes.
+type summary struct {
+	// losses does not change once the segment is in the log's list.
+	losses losses
+	// usage and load, the last value of builder.load, are set when the segment is sealed.
+	usage usage
+	load  int
+}
+
+// losses says which changes a segment lacks.
+type losses struct {
+	// thinned is set if the segment has only the labels that its changes need.
+	thinned bool
+	// lastQuiet is the index of the last omitted change that was Settled or Lasting; 0 = none.
+	lastQuiet uint64
+	// omissions cover the keys of all omitted changes. They are sorted, and do not overlap.
+	omissions []omission
+}
+
+// omission is a range of keys that may lack changes up to an index. The state machine has the same
+// need for a bounded list that may cover too much.
+type omission = keys.Deletion
+
+// lastOmitted returns the highest index of the omissions from f.From to f.To; 0 if there are none.
+func (l *losses) lastOmitted(f Filter) (index uint64) {
+	first := sort.Search(len(l.omissions), func(i int) bool { return bytes.Compare(l.omissions[i].End(), f.From) > 0 })
+	for _, o := range l.omissions[first:] {
+		if f.endsBefore(o.From) {
+			break
+		}
+		index = max(index, o.Index)
+	}
+	return index
+}
+
+// losses returns those of the segment that affect the part.
+func (p *part) losses() losses {
+	all := p.segment.losses
+	own := losses{thinned: all.thinned, lastQuiet: p.clamp(all.lastQuiet)}
+	for _, o := range all.omissions {
+		o.Index = p.clamp(o.Index)
+		if o.Index > 0 {
+			own.omissions = append(own.omissions, o)
+		}
+	}
+	return own
+}
+
+// joinOverlapping sorts omissions, and joins those that overlap.
+func joinOverlapping(list []omission) (joined []omission) {
+	slices.SortFunc(list, func(a, b omission) int { return bytes.Compare(a.From, b.From) })
+	for _, o := range list {
+		if len(joined) == 0 || bytes.Compare(joined[len(joined)-1].End(), o.From) <= 0 {
+			joined = append(joined, o)
+			continue
+		}
+		last := &joined[len(joined)-1]
+		last.Index = max(last.Index, o.Index)
+		if bytes.Compare(o.End(), last.End()) > 0 {
+			last.To = o.End()
+		}
+	}
+	return joined
+}
+
+func appendLosses(b []byte, l losses) []byte {
+	b = appendBool(b, l.thinned)
+	b = binary.AppendUvarint(b, l.lastQuiet)
+	b = binary.AppendUvarint(b, uint64(len(l.omissions)))
+	for _, o := range l.omissions {
+		b = appendBytes(b, o.From)
+		b = appendBytes(b, o.To)
+		b = binary.AppendUvarint(b, o.Index)
+	}
+	return b
+}
+
+func (d *decoder) losses() losses {
+	l := losses{thinned: d.bool(), lastQuiet: d.number()}
+	for n := d.number(); n > 0 && d.err == nil; n-- {
+		l.omissions = append(l.omissions, omission{From: d.bytes(), To: d.bytes(), Index: d.number()})
+	}
+	return l
+}
+
+func appendSummary(b []byte, s summary) []byte {
+	b = appendLosses(b, s.losses)
+	b = binary.AppendUvarint(b, uint64(s.load))
+	for _, g := range slices.SortedFunc(maps.Keys(s.usage), group.compare) {
+		b = appendBytes(b, []byte(g.path))
+		b = append(b, byte(g.kind), g.level)
+		b = appendBool(b, g.merged)
+		b = binary.AppendUvarint(b, uint64(s.usage[g]))
+	}
+	return b
+}
+
+// readSummary sets the summary of a sealed segment from its file.
+func (s *segment) readSummary() error {
+	block, _, err := s.readBlock(summaryBlock)
+	if err != nil {
+		return err
+	}
+	d := decoder{rest: block}
+	s.summary = summary{losses: d.losses(), load: int(d.number()), usage: usage{}}
+	for len(d.rest) > 0 {
+		g := group{path: string(d.bytes()), kind: Kind(d.number()), level: uint8(d.number()), merged: d.bool()}
+		s.usage[g] = int64(d.number())
+	}
+	return d.err
+}

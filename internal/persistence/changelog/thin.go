@@ -1,0 +1,153 @@
+package changelog
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/neogan74/konsul/internal/disk/filesys"
+)
+
+// The parts of the log's limit. They add up to 1, so a log above its limit has a segment of which
+// at least minExcessPart can go.
+const (
+	quietPart     = 2.0 / 3
+	busyPart      = 1.0 / 8
+	newestPart    = 1.0 / 8 // is not thinned, so that watches can resume
+	minExcessPart = 1.0 / 12
+)
+
+func (l *Log) partOfLimit(part float64) int64 { return int64(part * float64(l.limits.Size())) }
+
+// thin is a step that rewrites or removes a segment if the log exceeds its limit.
+func (l *Log) thin() (work int64, err error) {
+	counted, candidates := l.thinnable()
+	if len(candidates) == 0 {
+		return 0, nil
+	}
+	sh := shares{usage{}, map[group]bool{}}
+	// The newest changes help to tell who is busy. But they must not push out quiet changes while
+	// they cannot go themselves.
+	sh.divide(l.partOfLimit(busyPart), counted, Kind.isBusy)
+	sh.divide(l.partOfLimit(quietPart), candidates, Kind.isQuiet)
+
+	s := l.nextToThin(sh, candidates)
+	if s == nil {
+		if sizeOf(candidates) <= l.limits.Size() {
+			return 0, nil // the protected segments exceed the limit
+		}
+		return minWork, l.giveUp(candidates[0])
+	}
+	err = l.rewrite(&sh, s)
+	if filesys.IsFull(err) {
+		byExcess := func(a, b *segment) int { return cmp.Compare(sh.excessPart(a), sh.excessPart(b)) }
+		err = l.giveUp(slices.MaxFunc(candidates, byExcess))
+	}
+	return s.work(), err
+}
+
+// thinnable returns the sealed segments that count toward the limit, and those of them that may be
+// thinned. It returns none if the log is within its limit.
+func (l *Log) thinnable() (counted, candidates []*segment) {
+	size := l.Size()
+	if size <= l.limits.Size() || l.opts.Hindsight == nil {
+		return nil, nil
+	}
+	counted = slices.DeleteFunc(slices.Clone(l.segments()), func(s *segment) bool { return s == l.active })
+	if size > l.limits.Space {
+		return counted, counted
+	}
+	exempt := l.exempt(l.limits)
+	size -= sizeOf(exempt)
+	if size <= l.limits.Bytes {
+		return nil, nil
+	}
+	counted = slices.DeleteFunc(counted, func(s *segment) bool { return slices.Contains(exempt, s) })
+	for _, s := range counted {
+		if size <= l.partOfLimit(newestPart) || l.limits.keeps(s) {
+			break
+		}
+		candidates = append(candidates, s)
+		size -= s.size
+	}
+	return counted, candidates
+}
+
+// nextToThin returns the oldest segment that is worth a rewrite; nil if there is none. A large
+// index for which the disk has no space comes first, so that it takes nothing else with it.
+func (l *Log) nextToThin(sh shares, candidates []*segment) *segment {
+	for _, s := range slices.Backward(candidates) {
+		if s.isInLargeIndex(l.limits.Grace) && sh.excessPart(s) >= minExcessPart {
+			return s
+		}
+	}
+	for _, s := range candidates {
+		if !s.losses.thinned || sh.excessPart(s) >= minExcessPart {
+			return s
+		}
+	}
+	return nil
+}
+
+// isInLargeIndex reports whether one index, which is younger than grace, fills the segment.
+func (s *segment) isInLargeIndex(grace time.Duration) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.open == nil && s.from.Index == s.to.Index && !s.losses.thinned && time.Since(s.time) < grace
+}
+
+// exempt returns the segments that have a part of a recent, large index. It does not need mu.
+func (l *Log) exempt(limits Limits) (found []*segment) {
+	large := map[uint64]bool{}
+	for _, s := range l.segments() {
+		if s.isInLargeIndex(limits.Grace) {
+			large[s.from.Index] = true
+		}
+	}
+	for _, s := range l.segments() {
+		if large[s.from.Index] || large[s.end().previousIndex()] {
+			found = append(found, s)
+		}
+	}
+	return found
+}
+
+// Room returns the size of the largest index that the log would keep now, in bytes. Such an index
+// fits either beside the full log, or into a share of it.
+func (l *Log) Room() int64 {
+	limits := l.opts.Limits(l.Size())
+	neighbors := 2 * limits.segmentSize() // the first and the last segment also have other indexes
+	return max(limits.Space-limits.Bytes-neighbors-sizeOf(l.exempt(limits)), limits.Size()/4)
+}
+
+// merge is a step that joins two small segments that earlier rewrites have left.
+func (l *Log) merge() (work int64, err error) {
+	list := l.segments()
+	for i := len(list) - 1; i > 0; i-- {
+		a, b := list[i-1], list[i]
+		if !l.shouldMerge(a, b) {
+			continue
+		}
+		err := l.rewrite(nil, a, b)
+		if filesys.IsFull(err) {
+			return 0, nil // it can wait
+		}
+		return a.work() + b.work(), err
+	}
+	return 0, nil
+}
+
+func (l *Log) shouldMerge(a, b *segment) bool {
+	period := l.limits.Retention / segmentsPerRetention
+	switch {
+	case a.to != b.from || a.losses.thinned != b.losses.thinned:
+		return false
+	case !a.losses.thinned && (a.rewrites == 0 || b.rewrites == 0):
+		return false
+	case !a.time.Truncate(period).Equal(b.time.Truncate(period)): // a would expire too late
+		return false
+	case a.size > 4*b.size+changeBlockBytes: // a would be copied again for each small neighbor
+		return false
+	}
+	return a.size+b.size <= l.limits.segmentSize() && a.load+b.load <= maxLoad
+}
