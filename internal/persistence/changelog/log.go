@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -123,18 +122,23 @@ func (l *Log) load() error {
 	return cmp.Or(l.removeLost(), filesys.Sync(filepath.Dir(l.opts.Dir)))
 }
 
-// resolveOverlaps ends each segment where the next begins. Files are renamed as they grow, so a
-// directory that was copied twice, as with rsync, has some of them in two lengths. A crash during a
-// rewrite leaves the new file beside some of the old ones.
+// resolveOverlaps gives up the segments that lie within another, and ends the rest where the next
+// begins. A crash during a rewrite leaves the new file beside some of the old ones. And files are
+// renamed as they grow, so a directory that was copied twice, as with rsync, has some in two lengths.
 func (l *Log) resolveOverlaps() {
-	end := Position{Index: math.MaxUint64}
-	for _, s := range slices.Backward(l.segments()) {
-		s.to = earlier(s.to, end)
-		if s.lost.Load() || !s.from.less(s.to) {
+	previous := new(segment)
+	for _, s := range l.segments() {
+		switch {
+		case s.lost.Load():
+		case !s.from.less(s.to), previous.from.less(s.from) && !previous.to.less(s.to):
 			s.lost.Store(true)
-			continue
+		case previous.from == s.from: // s is longer or newer
+			previous.lost.Store(true)
+			previous = s
+		default:
+			previous.to = earlier(previous.to, s.from)
+			previous = s
 		}
-		end = s.from
 	}
 }
 

@@ -55,7 +55,7 @@ func newModel(seed, entries uint64, keys int) *model {
 	return m
 }
 
-func keyOf(n int) []byte { return fmt.Appendf(nil, "key/%05d", n) }
+func keyOf(n int) []byte { return fmt.Appendf(nil, "kv:/%05d", n) }
 
 func (m *model) between(after, upTo uint64) (found []Change) {
 	for _, c := range m.changes {
@@ -353,7 +353,7 @@ func TestAStartAndASearchReadLittle(t *testing.T) {
 	require.NoError(t, n.Close())
 	n.open(n.opts)
 	require.Empty(t, n.cache.young)
-	require.NoError(t, n.compare(0, m.last, Key([]byte("key/01500/absent"))))
+	require.NoError(t, n.compare(0, m.last, Key([]byte("kv:/01500/absent"))))
 	require.LessOrEqual(t, len(n.cache.young), 2*len(n.segments()), "a directory and a key block for each segment")
 }
 

@@ -1,0 +1,223 @@
+package changelog
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+)
+
+// The first quietKeys of a thinned model are quiet.
+const quietKeys = 3
+
+var quiet = Filter{From: keyOf(0), To: keyOf(quietKeys)}
+
+// newThinnedNode returns a log of several times its limit, which Keep still protects.
+func newThinnedNode(t *testing.T) *node {
+	t.Helper()
+	m := newModel(1, 400, 40)
+	for i := range m.changes {
+		if c := &m.changes[i]; quiet.matches(c) {
+			c.Kind = Settled
+		}
+	}
+	n := newNode(t, m, 3000, Options{Dir: t.TempDir(), Hindsight: func(c *Change, _ bool) Class { return c.Class }})
+	n.apply(0, m.last)
+	require.NoError(t, n.Sync())
+	return n
+}
+
+func (n *node) purge() {
+	n.bounds.Keep = n.model.last
+	require.NoError(n.t, n.Purge(n.t.Context()))
+}
+
+func (n *node) requireThinned() {
+	n.t.Helper()
+	last := n.model.last
+	require.NoError(n.t, n.compare(0, last, quiet))
+	require.Zero(n.t, n.OldestQuiet(last))
+	oldest := n.Oldest(last, Filter{})
+	require.NoError(n.t, n.compare(oldest, last, Filter{}))
+	require.ErrorIs(n.t, n.compare(oldest-1, last, Filter{}), ErrMissing)
+}
+
+func TestAStartTakesTheOldFilesOrTheNewOnes(t *testing.T) {
+	t.Parallel()
+	for remaining := range 8 {
+		n := newThinnedNode(t)
+		old := map[string][]byte{}
+		for i, path := range n.files() {
+			if remaining&(1<<(i%3)) != 0 { // each subset of three neighbors
+				old[path], _ = os.ReadFile(path)
+			}
+		}
+		n.purge()
+		for path, data := range old {
+			require.NoError(t, os.WriteFile(path, data, 0o600))
+		}
+		n.crash()
+		require.NoError(t, n.compare(0, n.model.last, quiet))
+		require.NoError(t, n.compare(n.Oldest(n.model.last, Filter{}), n.model.last, Filter{}))
+		n.purge()
+		n.requireThinned()
+		require.LessOrEqual(t, n.Size(), n.bounds.Bytes)
+	}
+}
+
+func TestAReadContinuesInARewrittenSegment(t *testing.T) {
+	t.Parallel()
+	for _, f := range []Filter{quiet, {}} {
+		n := newThinnedNode(t)
+		examined := 0
+		f.Allowed = func([]byte) (bool, []byte) {
+			examined++
+			if examined == len(n.model.changes)+5 { // compare first examines the model
+				n.purge()
+			}
+			return true, nil
+		}
+		err := n.compare(0, n.model.last, f)
+		if f.To == nil {
+			require.ErrorIs(t, err, ErrMissing)
+		} else {
+			require.NoError(t, err)
+		}
+		n.requireThinned()
+	}
+}
+
+func TestACopyNoticesThatItsSourceWasThinned(t *testing.T) {
+	t.Parallel()
+	m := newModel(1, 80, 3000)
+	peer := newNode(t, m, 2<<20, Options{Hindsight: func(c *Change, _ bool) Class { return c.Class }})
+	peer.apply(0, m.last)
+	n := newNode(t, m, 2<<20, Options{})
+	require.NoError(t, n.fill(func(request []byte) ([]byte, error) {
+		defer peer.purge()
+		peer.bounds.Bytes = 50_000
+		return peer.fetcher()(request)
+	}))
+	require.ErrorIs(t, n.compare(0, m.last, Filter{}), ErrMissing)
+}
+
+func TestSharesFavorTheSmallerBranch(t *testing.T) {
+	s := &segment{summary: summary{usage: usage{{path: "ann/config/"}: 2000, {path: "app/config/"}: 3000}}}
+	for i := range 1000 { // each is smaller than a quiet folder
+		s.usage[group{path: fmt.Sprintf("app/jobs/%d/", i)}] = 100
+		s.usage[group{path: fmt.Sprintf("eve/%d/", i)}] = 100
+	}
+	s.size = s.usage.total()
+	sh := shares{usage{}, map[group]bool{}}
+	sh.divide(10_000, []*segment{s}, Kind.isBusy)
+	require.Equal(t, map[group]bool{{path: "app/jobs/", merged: true}: true, {path: "eve/", merged: true}: true}, sh.excess)
+	require.True(t, sh.exceeds(s, group{path: "eve/7/"}))
+}
+
+// content returns all blocks of the log's files, decompressed.
+func (n *node) content() (all []byte) {
+	require.NoError(n.t, n.finishActive())
+	require.Len(n.t, n.files(), len(n.segments()))
+	for _, s := range n.segments() {
+		for _, offset := range []int64{0, keyDirectory, summaryBlock} {
+			for block, next, err := s.readBlock(offset); err == nil; block, next, err = s.readBlock(next) {
+				all = append(all, block...)
+			}
+		}
+	}
+	return all
+}
+
+// secretModel has a secret and its lock, a busy secret, and another key.
+func secretModel() *model {
+	m := newModel(1, 0, 0)
+	for m.last < 300 {
+		m.last++
+		stored := [][]byte{[]byte("kv:secret/leak/busy")}
+		class := Class{Folder: len("kv:secret/leak/")}
+		if m.last%50 == 1 {
+			stored = [][]byte{[]byte("kv:other"), []byte("kv:secret/leak"), keys.HeldKey("s", []byte("secret/leak"))}
+			class = Class{Kind: Settled, Folder: len("kv:")}
+		}
+		for seq, key := range stored {
+			value := fmt.Appendf(nil, "%s %x", key, m.r.Perm(50))
+			m.changes = append(m.changes, Change{Position: Position{m.last, uint64(seq)}, Key: key, After: value, Class: class})
+		}
+	}
+	return m
+}
+
+func TestADroppedPrefixLeavesNoNameOrValue(t *testing.T) {
+	t.Parallel()
+	m := secretModel()
+	dropped := []DroppedPrefix{{[]byte("secret/"), m.last}}
+	open := func() *node {
+		return newNode(t, m, 1500, Options{Dir: t.TempDir(), Hindsight: func(c *Change, _ bool) Class { return c.Class }})
+	}
+	requireHidden := func(n *node) {
+		require.NoError(t, n.compare(0, m.last, Key([]byte("kv:other"))))
+		require.ErrorIs(t, n.compare(0, m.last, Key([]byte("kv:secret/leak"))), ErrMissing)
+		for c, err := range n.Range(After(0), After(m.last)).Remaining().Forward(t.Context(), Filter{}) {
+			require.NoError(t, err)
+			require.Equal(t, "kv:other", string(c.Key))
+		}
+	}
+	n := open()
+	n.apply(0, m.last)
+	n.purge()
+	require.NotZero(t, n.Oldest(m.last, Filter{}))
+	require.Contains(t, string(n.content()), "leak")
+
+	ahead := open()
+	ahead.DropPrefixes(dropped)
+	require.NoError(t, ahead.fill(n.fetcher()))
+
+	n.DropPrefixes(dropped)
+	requireHidden(n)
+	behind := open()
+	require.NoError(t, behind.fill(n.fetcher()))
+	n.purge()
+	for _, n := range []*node{n, ahead, behind} {
+		require.False(t, bytes.Contains(n.content(), []byte("leak")))
+		n.crash()
+		requireHidden(n)
+	}
+}
+
+func TestAShortLivedPrefixGoesSoonAfterKeep(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		m := secretModel()
+		n := newNode(t, m, 1<<20, Options{ShortLived: []string{"secret/"}})
+		n.apply(0, m.last)
+		for _, keep := range []uint64{0, 100, 200} {
+			n.bounds.Keep = keep
+			time.Sleep(shortLivedEvery)
+			require.NoError(t, n.Trim())
+			require.Equal(t, keep, n.Oldest(m.last, Filter{}))
+			require.NoError(t, n.compare(keep, m.last, Filter{}))
+			require.NoError(t, n.compare(0, m.last, Key([]byte("kv:other"))))
+		}
+	})
+}
+
+func TestAListSkipsTheBlocksOfRoutineKeys(t *testing.T) {
+	m := &model{last: 1}
+	for i := range 20_000 {
+		m.changes = append(m.changes, Change{Position: Position{Index: 1}, Key: keyOf(i), Routine: i != 10_000})
+	}
+	n := newNode(t, m, maxSegmentBytes, Options{})
+	n.apply(0, 1)
+	require.NoError(t, n.Close())
+	list, err := n.Range(After(0), After(1)).Keys(Filter{SkipRoutine: true})
+	require.NoError(t, err)
+	require.Equal(t, keyOf(10_000), list.Key())
+	require.NoError(t, list.Next())
+	require.Nil(t, list.Key())
+	require.Len(t, n.cache.young, 2, "the directory and one key block")
+}
