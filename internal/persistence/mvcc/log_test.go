@@ -22,7 +22,7 @@ func (m *model) log(index, oldest uint64, o history.LogOptions) (all []history.L
 		key, _ := keys.UserKey(c.Key)
 		allowed, _ := o.Allowed(key)
 		if allowed && (c.Index > oldest || atOldest[string(c.Key)].Index == c.Index) {
-			all = append(all, history.LogEntry{LogPosition: history.LogPosition{Index: c.Index, Key: key}, Deleted: c.Deleted})
+			all = append(all, history.LogEntry{LogPosition: history.LogPosition{Index: c.Index, Key: key}, Deleted: c.Deleted, BeforeHistory: c.Index <= oldest})
 		}
 	}
 	slices.SortStableFunc(all, func(a, b history.LogEntry) int { return cmp.Compare(b.Index, a.Index) })
@@ -60,6 +60,9 @@ func (m *machine) checkLog(index uint64) {
 		Limit:    1 + m.r.IntN(30),
 		PerIndex: m.r.IntN(4),
 		Allowed:  func(key []byte) (bool, []byte) { return !bytes.HasPrefix(key, hidden), keys.PrefixEnd(hidden) },
+	}
+	if report(m.t, m.db).First < m.oldest { // the model does not know what is left before the gap
+		o.Since = max(o.Since, m.oldest)
 	}
 	rest := m.model.log(index, m.oldest, o)
 	for {

@@ -29,7 +29,7 @@ func (m *machine) checkPast() {
 	}
 	require.Equal(m.t, m.oldest, m.db.history.Oldest(allKeys))
 	if m.oldest > 0 {
-		_, err := m.db.ViewAt(m.oldest - 1)
+		_, err := listAt(m.db, "", m.oldest-1)
 		require.Equal(m.t, &CompactedError{Oldest: m.oldest}, err)
 		_, _, err = changesPage(m.t.Context(), m.db, allKeys, m.oldest-1, m.applied, 10)
 		require.Equal(m.t, &CompactedError{Oldest: m.oldest}, err)

@@ -73,7 +73,7 @@ func TestReplace(t *testing.T) {
 			target.check(300)
 			target.check(250)
 			target.check(277)
-			if _, err := db.ViewAt(249); !errors.Is(err, ErrCompacted) {
+			if _, err := listAt(db, "", 249); !errors.Is(err, ErrCompacted) {
 				t.Fatal(err)
 			}
 			if !memory {
