@@ -56,7 +56,7 @@ func (p *poller) ownInfo() nodeInfo {
 	i.HistorySeconds = int64(history.Age().Seconds())
 	i.HistoryFetching = history.Fetching
 	i.CopyUnfinished = p.store.DB().History().CopyUnfinished()
-	i.QuietOldest = history.Oldest
+	i.QuietOldest = history.QuietOldest
 	if p.cfg.Backup != nil {
 		i.Backup = p.cfg.Backup()
 	}
