@@ -1,9 +1,12 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"sync"
 	"testing"
 	"time"
@@ -121,4 +124,31 @@ func TestTablesAreVerifiedWhileTheyGo(t *testing.T) {
 	}
 	close(stop)
 	wg.Wait()
+}
+
+// A compaction derives the keys of its own deletions from the first key of each table.
+func TestACompactionLeavesNoNameOfADeletedKey(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const name = "kv:a-secret-name"
+		s := openTest(t, Options{Dir: t.TempDir(), Badger: small})
+		d := s.Live()
+		compact := func(index uint64) {
+			require.NoError(t, d.MakeDurable(t.Context(), index))
+			d.AdvanceFloor(index)
+			require.NoError(t, d.Compact(t.Context()))
+		}
+		put(t, s, 1, name, "v", "kv:b", "v")
+		compact(1)
+		require.NoError(t, d.writeDeletions([][]byte{[]byte(name)}, 2))
+		put(t, s, 2, "kv:b", "w")
+		compact(2)
+		time.Sleep(time.Second) // files are removed in the background
+		files, err := filepath.Glob(filepath.Join(d.path, "*.*"))
+		require.NoError(t, err)
+		for _, path := range files {
+			content, err := os.ReadFile(path)
+			require.NoError(t, err)
+			require.False(t, bytes.Contains(content, []byte(name)), path)
+		}
+	})
 }

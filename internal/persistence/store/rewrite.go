@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"slices"
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
@@ -47,8 +46,8 @@ func (d *Dir) rewriteTables(ctx context.Context, floor uint64) (flushed bool, er
 // disk the next one is then almost empty, which holdWrites relies on.
 func (w *tableRewriter) fillMemtable(ctx context.Context) error {
 	// The last deletions are in the next memtable. They must not make Badger rewrite many tables
-	// again.
-	w.firstKeys = [][]byte{slices.MaxFunc(w.firstKeys, bytes.Compare)}
+	// again, nor keep the name of a deleted key on the disk.
+	w.firstKeys = [][]byte{[]byte(keys.SysPrefix)}
 	filled, err := badgerfiles.ActiveLog(w.dir.path)
 	if err != nil {
 		return err
