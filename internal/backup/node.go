@@ -39,6 +39,8 @@ type Position struct {
 	Changed uint64
 	// Oldest is the lowest index that an increment can start from.
 	Oldest uint64
+	// Dropped is the index of the last restore or drop of a history; 0 = none.
+	Dropped uint64
 }
 
 func (p Position) origin() origin { return origin{p.Cluster, p.Timeline} }

@@ -46,6 +46,7 @@ func writeModel(w io.Writer, h snapshot.Header) error {
 // model is a Node with the history of writeModel. Unlike a real node, it needs no entry for a mark.
 type model struct {
 	index, oldest atomic.Uint64
+	dropped       atomic.Uint64
 	timeline      atomic.Uint32
 	noLeader      atomic.Bool
 	held          atomic.Uint64 // the index of the open Hold; 0 = none
@@ -90,7 +91,10 @@ func (m *model) BackupPosition(ctx context.Context, stale bool) (Position, error
 		return Position{}, sleep.For(ctx, time.Hour)
 	}
 	index := m.index.Load()
-	return Position{Cluster: "c", Timeline: m.timeline.Load(), Mark: m.markAt(index), Index: index, Changed: index, Oldest: m.oldest.Load()}, nil
+	return Position{
+		Cluster: "c", Timeline: m.timeline.Load(), Mark: m.markAt(index), Index: index, Changed: index,
+		Oldest: max(m.oldest.Load(), m.dropped.Load()), Dropped: m.dropped.Load(),
+	}, nil
 }
 
 func (m *model) Backup(_ context.Context, w io.Writer, o Options) (snapshot.Header, snapshot.Footer, error) {
@@ -399,6 +403,19 @@ func TestExtraFullBackupsAreLimitedAndRemoveNothing(t *testing.T) {
 		}
 		require.Len(t, s.catalog(), extraBurst)
 		require.ErrorContains(t, schedule.Status().Err, "once an hour")
+	})
+}
+
+func TestBackupsContinueAfterManyDrops(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		schedule, _ := s.lead(time.Hour)
+		for range 2 * extraBurst {
+			s.dropped.Store(s.index.Load() + 1)
+			s.write(1)
+		}
+		require.NoError(t, schedule.Status().Err)
+		require.Equal(t, s.index.Load(), s.catalog().Last().Header.Index)
 	})
 }
 

@@ -46,6 +46,8 @@ type turn struct {
 	// Schedule.mu guards these.
 	full Info // the newest full backup
 	tip  Info // the backup that the next increment continues; zero if a new chain must begin
+	// dropped is set if an operator has ended the chain, so that the next one is no extra backup.
+	dropped bool
 }
 
 func newTurn(s *Schedule, end func()) *turn {
@@ -225,13 +227,15 @@ func (t *turn) saveFull(ctx context.Context) error {
 	full, tip := t.newest()
 	age := time.Since(full.Time())
 	due := full.Name != "" && (age >= t.Every || age < -maxSkew)
+	var extra bool
+	t.locked(func() { extra = !due && !t.dropped })
 	switch {
 	case due && tip.Name != "" && t.Increment > 0:
 		return t.saveFullInChain(ctx)
 	case due: // it begins a chain, and the limit on extra backups does not apply
 	case tip.Name != "":
 		return nil
-	case t.extra.Tokens() < 1:
+	case extra && t.extra.Tokens() < 1:
 		return errors.New("the chain breaks repeatedly, so a new one begins only once an hour: check the free space, persistence.history_share, and that the destination keeps its files")
 	}
 	if err := t.awaitIncrement(ctx); err != nil {
@@ -241,13 +245,14 @@ func (t *turn) saveFull(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !due {
+	if extra {
 		t.extra.Allow() // only a backup that was saved counts towards the limit
 	}
 	t.locked(func() {
 		t.full = saved
 		t.tip = saved
 		t.broken = nil
+		t.dropped = false
 		t.status.RecoveryPoint = saved.Time()
 	})
 	t.fullSaved(saved)
@@ -322,7 +327,10 @@ func (t *turn) saveIncrement(ctx context.Context, always bool) (Info, error) {
 		return Info{}, nil
 	case tip.Header.Index < at.Oldest:
 		t.Log.Info("the history does not reach back to the newest backup: a new chain begins", "oldest_index", at.Oldest)
-		t.locked(func() { t.tip = Info{} })
+		t.locked(func() {
+			t.tip = Info{}
+			t.dropped = tip.Header.Index < at.Dropped
+		})
 		t.trigger(fullTask)
 		return Info{}, nil
 	case always || tip.Header.Index < at.Changed:
