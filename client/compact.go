@@ -2,8 +2,10 @@ package client
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"time"
+	"unicode/utf8"
 
 	"github.com/neogan74/konsul/client/wire"
 )
@@ -24,6 +26,9 @@ type (
 // Compact frees unused disk space on one node; use Cluster.Node to choose it. It needs the
 // permission cluster: write.
 func (a Admin) Compact(ctx context.Context, o CompactOptions) (CompactResult, error) {
+	if !utf8.ValidString(o.Prefix) { // JSON would turn it into another prefix
+		return CompactResult{}, errors.New("the prefix is not UTF-8: drop the history of a shorter prefix")
+	}
 	req := &request{Method: http.MethodPost, Path: "/admin/compact", Document: o, Extra: compactWait}
 	return fetch[CompactResult](ctx, a.client, req)
 }

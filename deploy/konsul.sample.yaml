@@ -47,6 +47,9 @@ persistence:
   # Percent of the disk that the history may use, and at least 64 MB. It shrinks when the disk
   # fills up.                                                           [KONSUL_HISTORY_SHARE]
   history_share: 5
+  # Prefixes of keys whose old values stay only as long as watches need them, e.g. [ "secrets/" ].
+  # Their changes cannot be undone later. Give all nodes the same list.
+  history_exclude: []                # [KONSUL_HISTORY_EXCLUDE] comma separated
   # The storage engine. At most about 200 MB of memory with these, under heavy load.
   badger:
     memtable_size: 8MB               # [BADGER_MEMTABLE_SIZE] at least 8MB

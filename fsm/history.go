@@ -24,7 +24,10 @@ func applyHistoryDrop(tx *entryTx, m *command.HistoryDrop) (*command.Result, err
 	default:
 		list = append(list, &record.DroppedPrefix{Prefix: m.Prefix, Index: tx.Index()})
 	}
-	if err := setRecord(tx, keys.DroppedKey(), &record.Dropped{Prefixes: list}); err != nil {
+	if err := tx.SetDropped(&record.Dropped{Prefixes: list}); err != nil {
+		return nil, err
+	}
+	if err := keys.ForgetDeletedNames(tx, tx.Set, keys.KVKey(m.Prefix)); err != nil {
 		return nil, err
 	}
 	return resultOf(tx, command.Result_OK), nil

@@ -161,6 +161,7 @@ func TestRandomDropsOfTheHistory(t *testing.T) {
 	dropped := h.model.Dropped
 	require.NotZero(t, dropped)
 	require.NotEmpty(t, h.model.DroppedPrefixes)
+	last := slices.Max(slices.Collect(maps.Values(h.model.DroppedPrefixes)))
 	batched, single, restored := New(t), New(t), New(t)
 	h.checkResults(t, 0, batched.ApplyIn(h.logs, h.sizes(1, 64)))
 	single.ApplyIn(h.logs, h.sizes(1, 1))
@@ -169,11 +170,12 @@ func TestRandomDropsOfTheHistory(t *testing.T) {
 		h.checkState(t, m, n)
 		require.Equal(t, single.MustDigest(n), m.MustDigest(n))
 		require.Equal(t, dropped, m.DB.History().Start())
+		require.Equal(t, last, m.DB.History().LastDrop())
 		require.Equal(t, h.model.DroppedPrefixes, droppedPrefixes(t, m))
 		_, err := m.DB.ViewAt(dropped - 1)
 		require.ErrorIs(t, err, mvcc.ErrCompacted)
 	}
-	h.checkState(t, batched, slices.Max(slices.Collect(maps.Values(h.model.DroppedPrefixes))))
+	h.checkState(t, batched, last)
 }
 
 // After a restart the log is replayed from an index before the clients'. They resume without a gap
@@ -305,4 +307,36 @@ func TestTheListOfDroppedPrefixesIsBounded(t *testing.T) {
 	require.Equal(t, map[string]uint64{"a/": again, "0": shorter}, droppedPrefixes(t, m))
 	m.Do(DropHistory(""))
 	require.Empty(t, droppedPrefixes(t, m))
+}
+
+func TestADropOfAPrefixRefusesOnlyItsWatches(t *testing.T) {
+	m := New(t)
+	from := m.Txn(Set("first", "v")).Index
+	m.Txn(Set("db/password", "leaked"), Set("db", "v"), Set("shop/price", "10"))
+	dropped := m.Do(DropHistory("db/")).Index
+	for _, filter := range []fsm.Filter{{}, {Prefix: []byte("db/")}, {Key: []byte("db/password")}} {
+		_, err := m.Subscribe(filter, from)
+		wantCompacted(t, err)
+		subscribe(t, m, filter, dropped)
+	}
+	for _, filter := range []fsm.Filter{{Prefix: []byte("shop/")}, {Key: []byte("db")}} {
+		events, _ := next(t, subscribe(t, m, filter, from))
+		require.Len(t, events, 1)
+	}
+}
+
+func TestADropKeepsTheIndexOfADeletionWithoutItsName(t *testing.T) {
+	m := New(t)
+	m.Txn(Set("db/name", "v"), Set("shop/price", "10"))
+	index := m.Txn(Delete("db/name"), Delete("shop/price")).Index
+	m.Do(DropHistory("db/"))
+	v, err := m.DB.View()
+	require.NoError(t, err)
+	defer v.Close()
+	var got []string
+	require.NoError(t, v.Deletions(func(d keys.Deletion) {
+		require.Equal(t, index, d.Index)
+		got = append(got, fmt.Sprintf("%s..%s", d.From, d.To))
+	}))
+	require.ElementsMatch(t, []string{"kv:db/..kv:db0", "kv:shop/price.."}, got)
 }

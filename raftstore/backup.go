@@ -84,7 +84,7 @@ func (s *Store) BackupPosition(ctx context.Context, stale bool) (backup.Position
 	}
 	return backup.Position{
 		Cluster: s.fsm.ClusterID(), Timeline: marks.Timeline, Mark: snapshot.Mark(marks.Mark),
-		Changed: changed, Oldest: s.db.OldestSince(), Index: view.Index(),
+		Changed: changed, Oldest: s.db.OldestSince(), Dropped: s.db.History().LastDrop(), Index: view.Index(),
 	}, nil
 }
 

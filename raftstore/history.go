@@ -140,7 +140,7 @@ func (s *Store) DropHistory(ctx context.Context, prefix []byte) (mvcc.Maintained
 // purgeDue returns the index of a drop that this node can purge now; 0 if there is none. Another
 // member may have proposed it, or the purge may have been interrupted.
 func (s *Store) purgeDue() uint64 {
-	dropped := s.db.History().Start()
+	dropped := s.db.History().LastDrop()
 	if dropped <= max(s.purged.Load(), s.fsm.RestoreIndex()) || dropped > s.db.Published() {
 		return 0
 	}
@@ -181,7 +181,7 @@ func (s *Store) purgeInBackground() {
 }
 
 // purge removes the versions before an index from the engine's tables, the Raft log and the
-// snapshots. The engine removes the files of the history by itself. The caller holds s.purging.
+// snapshots, and the dropped changes from the history. The caller holds s.purging.
 func (s *Store) purge(ctx context.Context, index uint64) (mvcc.Maintained, error) {
 	if err := s.beginLogFile(ctx); err != nil {
 		return mvcc.Maintained{}, err

@@ -188,12 +188,19 @@ func TestADeletionAsksAndCanBeUndoneUntilTheHistoryIsDropped(t *testing.T) {
 	require.Contains(t, script(2, "cluster compact --drop-history"), "--yes")
 	script(0, "kv put twice 1")
 	script(0, "kv put twice 2")
+	require.Contains(t, script(2, "cluster compact --prefix a/"), "needs --drop-history")
+	require.Contains(t, script(2, "cluster compact --drop-history --yes --prefix="), "is empty")
+	require.Contains(t, script(1, "cluster compact --drop-history --yes --prefix \xff"), "not UTF-8")
+	_, out = responding(t, "yes", words("cluster compact --drop-history --prefix a/2")...)
+	require.Contains(t, out, `the keys with the prefix "a/2"`)
+	script(1, "kv get a/2 --at "+index)
+	require.Contains(t, script(0, "kv get a/1 --at "+index), "one")
 	require.Contains(t, script(0, "cluster compact --drop-history --yes"), " after")
 	require.Contains(t, script(0, "kv history twice"), "older versions are not in the history")
 	require.Regexp(t, `begins at index \d+.*backup restore SOURCE --until`, script(1, undo))
 	testkit.Until(t, "the line in the audit log", func() bool {
 		lines, _ := os.ReadFile(audit)
-		return strings.Contains(string(lines), `"what":["drop_history"]`)
+		return strings.Contains(string(lines), `"what":["drop_history"]`) && strings.Contains(string(lines), `"what":["drop_history","a/2"]`)
 	})
 }
 

@@ -161,9 +161,10 @@ func (h *Hub) checkHistory(t target, from uint64) error {
 		return h.closed
 	case h.suspended:
 		return nil // the history may be of either state, so Resume decides
-	case from >= max(h.ring.base, h.db.History().Start()):
+	case from >= max(h.ring.base, h.db.History().LastDrop(), h.db.Floor()):
 		return nil
 	}
+	// The ring may still have changes of dropped and short-lived prefixes, so the history decides.
 	switch oldest := h.db.History().Backlog(t.stored, t.exact).Oldest(); {
 	case from >= oldest:
 		return nil

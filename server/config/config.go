@@ -107,6 +107,7 @@ type Persistence struct {
 	MinFreeSpace     Size          `key:"min_free_space" env:"KONSUL_MIN_FREE_SPACE" doc:"with less free disk than this, the node refuses new data, but not deletions, and transfers leadership; 0 turns it off"`
 	HistoryRetention time.Duration `key:"history_retention" env:"KONSUL_HISTORY_RETENTION" doc:"how long changes stay in the history, so that they can be read and undone"`
 	HistoryShare     int           `key:"history_share" env:"KONSUL_HISTORY_SHARE" doc:"percent of the disk that the history may use; less when free space is low"`
+	HistoryExclude   []string      `key:"history_exclude" env:"KONSUL_HISTORY_EXCLUDE" doc:"prefixes of keys whose old values stay only as long as watches need them, comma separated"`
 	Badger           Badger        `key:"badger"`
 	Encryption       Encryption    `key:"encryption"`
 }

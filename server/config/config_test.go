@@ -204,6 +204,7 @@ func TestContractNames(t *testing.T) {
 		"KONSUL_MAINTENANCE_INTERVAL":      "persistence.maintenance_interval",
 		"KONSUL_MIN_FREE_SPACE":            "persistence.min_free_space",
 		"KONSUL_HISTORY_RETENTION":         "persistence.history_retention",
+		"KONSUL_HISTORY_EXCLUDE":           "persistence.history_exclude",
 		"KONSUL_HISTORY_SHARE":             "persistence.history_share",
 		"BADGER_MEMTABLE_SIZE":             "persistence.badger.memtable_size",
 		"BADGER_NUM_MEMTABLES":             "persistence.badger.num_memtables",

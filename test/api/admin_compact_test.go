@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cluster/clustertest"
+	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -163,4 +164,18 @@ func TestMoveToDiskResponses(t *testing.T) {
 	disk, _ := apitest.StartLocal(t)
 	disk.Post("/admin/config", `{"persistence":{"enabled":true}}`).Want(200)
 	disk.Post("/admin/sync", "").Want(200)
+}
+
+func TestRefusedDropsOfAPrefix(t *testing.T) {
+	t.Parallel()
+	node := apitest.NewLocal(t)
+	s := apitest.Start(t, apitest.Config{}, node, nil)
+	s.Post("/admin/compact", `{"prefix":"a/"}`).Want(400)
+	for i := range command.MaxDroppedPrefixes {
+		node.Apply0(&command.HistoryDrop{Prefix: fmt.Appendf(nil, "%d/", i)}, command.Type_TYPE_HISTORY_DROP)
+	}
+	refusal := s.Post("/admin/compact", `{"drop_history":true,"prefix":"a/"}`).Want(409)
+	if !strings.Contains(string(refusal.Body), "drop a shorter prefix") {
+		t.Errorf("no advice: %s", refusal.Body)
+	}
 }

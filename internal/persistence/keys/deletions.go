@@ -131,6 +131,25 @@ func AddDeletions(from Getter, set func(stored, value []byte), list []Deletion) 
 	return nil
 }
 
+// ForgetDeletedNames removes the names below a stored prefix from the deletions of a state. The
+// wider ranges still cover these keys, so the index of a prefix does not fall.
+func ForgetDeletedNames(from Getter, set func(stored, value []byte), prefix []byte) error {
+	var list []Deletion
+	if err := ReadDeletions(from, func(d Deletion) { list = append(list, d) }); err != nil {
+		return err
+	}
+	all, err := shrinkDeletions(appendDeletions(EmptyRecord(), ConcealDeletions(list, prefix)), MaxDeletionsLen)
+	if err != nil {
+		return err
+	}
+	last := len(deletionLevels) - 1
+	for level := range last {
+		set(deletionsKey(level), EmptyRecord())
+	}
+	set(deletionsKey(last), all)
+	return nil
+}
+
 // shrinkDeletions returns a record of at most limit bytes that covers the deletions of value.
 func shrinkDeletions(value []byte, limit int) ([]byte, error) {
 	var list []Deletion

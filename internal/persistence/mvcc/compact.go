@@ -60,6 +60,7 @@ func (db *DB) CollectGarbage(ctx context.Context) (Maintained, error) {
 // floor. Reads and writes continue. It reads and writes the complete engine once, in steps that
 // need BadgerOptions.Reserve of free disk. Under heavy writes it does not finish until they pause;
 // on a disk that cannot hold the tables twice, such writes wait for it instead (Store.Waits).
+// Then it waits until the history has no dropped changes; see [history.History.Purge].
 // When ctx ends, it continues in the background and Compact returns ctx's error. Any goroutine may
 // call it. Errors: ErrMaintaining, ErrNoSpace, ErrSuperseded, ErrClosed.
 func (db *DB) Compact(ctx context.Context) (Maintained, error) {
@@ -94,7 +95,7 @@ func (c *compactor) run(ctx context.Context, op string, work func(context.Contex
 		return m, err
 	}
 	begin := time.Now()
-	m.KeptDropped = eng.Floor() < c.db.history.Start()
+	m.KeptDropped = eng.Floor() < c.db.history.LastDrop()
 	m.Before, err = c.db.usage(eng)
 	if err != nil {
 		eng.Release()
@@ -130,6 +131,9 @@ func (c *compactor) compact(ctx context.Context, eng *engineDir) error {
 	versions := eng.Versions()
 	kept := c.knownVersions() + c.db.written.versions.Load() - before
 	c.others.Store(max(versions-kept, 0))
+	if err := c.db.history.Purge(ctx); err != nil {
+		return fmt.Errorf("removing dropped changes from the history: %w", err)
+	}
 	return nil
 }
 

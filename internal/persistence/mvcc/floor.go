@@ -38,7 +38,7 @@ func (db *DB) AdvanceFloor(replayFrom uint64) {
 	defer eng.Release()
 	f := &db.floor
 	f.replayFrom = max(replayFrom, f.replayFrom)
-	wanted := max(f.delayedIndex(db.sample(), db.opts.History), db.history.Start(), db.NeededFloor())
+	wanted := max(f.delayedIndex(db.sample(), db.opts.History), db.history.LastDrop(), db.NeededFloor())
 	eng.AdvanceFloor(min(f.replayFrom, wanted))
 	if eng.Floor() >= f.released.index {
 		f.reached = f.released

@@ -2,11 +2,13 @@ package mvcc
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
@@ -15,7 +17,7 @@ import (
 func (db *DB) History() *history.History { return db.history }
 
 func (db *DB) openHistory(eng *engineDir) error {
-	start, err := db.historyStart(eng)
+	start, dropped, err := db.historyStart(eng)
 	if err != nil {
 		return err
 	}
@@ -23,17 +25,45 @@ func (db *DB) openHistory(eng *engineDir) error {
 		Limits: db.opts.History.Limits, Root: db.store.Root(), EncryptionKey: db.opts.EncryptionKey, Start: start, Logger: db.log,
 		Observe: func(begin time.Time, err error) { db.metrics.observe(opChanges, begin, err) },
 	})
-	return err
+	if err != nil {
+		return err
+	}
+	db.history.DropPrefixes(dropped)
+	return nil
 }
 
-// historyStart reads the index before which no node may keep a history.
-func (db *DB) historyStart(eng *engineDir) (uint64, error) {
+// historyStart reads the index before which no node may keep a history, and the prefixes whose
+// history begins later.
+func (db *DB) historyStart(eng *engineDir) (uint64, []history.DroppedPrefix, error) {
 	eng.Retain()
 	v := db.newView(eng, eng.Pin())
 	defer v.Close()
 	reset, resetErr := v.LastReset()
 	label, labelErr := keys.ReadLabel(v)
-	return max(reset.GetIndex(), label.GetDroppedAt()), cmp.Or(resetErr, labelErr)
+	var dropped record.Dropped
+	_, droppedErr := keys.Read(v, keys.DroppedKey(), &dropped)
+	return max(reset.GetIndex(), label.GetDroppedAt()), droppedPrefixes(&dropped), cmp.Or(resetErr, labelErr, droppedErr)
+}
+
+func droppedPrefixes(dropped *record.Dropped) (all []history.DroppedPrefix) {
+	for _, d := range dropped.Prefixes {
+		all = append(all, history.DroppedPrefix{Prefix: d.Prefix, Index: d.Index})
+	}
+	return all
+}
+
+// SetDropped replaces the list of the prefixes whose history was dropped, so that the commit hides
+// their changes. The caller must neither change the list nor roll the entry back afterwards.
+func (t *Tx) SetDropped(dropped *record.Dropped) error {
+	value, err := keys.EncodeRecord(dropped)
+	if err != nil {
+		return fmt.Errorf("encoding the dropped prefixes: %w", err)
+	}
+	t.Set(keys.DroppedKey(), value)
+	if t.index > t.u.engine.Published() { // a replay must not bring back an older list
+		t.u.dropped = dropped
+	}
+	return nil
 }
 
 // forHistory returns the changes of an Update that have a history and are new. A replay repeats the

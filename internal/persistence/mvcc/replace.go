@@ -49,9 +49,10 @@ func (db *DB) replaceFrom(ctx context.Context, src snapshot.Source) error {
 // prepareSwitch returns the function that shows a new directory to readers.
 func (db *DB) prepareSwitch(dir *store.Dir) (switched func(), err error) {
 	eng := newEngineDir(dir, db.opts.History)
-	start, err := db.historyStart(eng)
+	start, dropped, err := db.historyStart(eng)
 	return func() {
 		db.history.Replaced(start, eng.Published())
+		db.history.DropPrefixes(dropped)
 		db.engine.Store(eng)
 		db.floor.replayFrom = 0 // it belongs to the old directory
 		db.floor.skipDelay(db.sample())

@@ -39,6 +39,8 @@ type Update struct {
 	err     error
 	// label is the newest label, once an entry of the run has read it.
 	label *record.Label
+	// dropped is the newest argument of SetDropped; nil if the list is unchanged.
+	dropped *record.Dropped
 }
 
 // cell is an Update's cached state of one key.
@@ -252,6 +254,9 @@ func (u *Update) CommitWith(last uint64, derive func([]history.Change) error) ([
 		return nil, fmt.Errorf("committing entries up to %d: %w", last, err)
 	}
 	u.db.history.Drop(u.label.GetDroppedAt())
+	if u.dropped != nil {
+		u.db.history.DropPrefixes(droppedPrefixes(u.dropped))
+	}
 	queueFull := u.db.history.Add(u.forHistory(), last)
 	u.db.Publish(last)
 	if u.rangeAt > 0 {
