@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"crypto/sha256"
-	"fmt"
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -34,20 +33,6 @@ func authorized(h *command.Header, state keys.Getter, decoded *acl.State, now fu
 	}
 	at, err := now()
 	return who.Name, at < who.Expires, err
-}
-
-// withoutIdentity wraps the handler of an entry that has no identity. No leader proposes one, but
-// development versions did, and applied it as an operator's. If that made a difference, the entry
-// cannot be applied: a refusal would replay their log to another state.
-func withoutIdentity(apply handler) handler {
-	return func(tx *entryTx, payload []byte) (*command.Result, error) {
-		res, err := apply(tx, payload)
-		if err == nil && res.Code == command.Result_NOT_OWNER {
-			return nil, fmt.Errorf("%w, and uses a session that has an owner; run `konsul cluster snapshot` "+
-				"with the development version that wrote it, then start this version", command.ErrNoIdentity)
-		}
-		return res, err
-	}
 }
 
 // readSummary is acl.State.SummaryOf for stored records.

@@ -78,9 +78,6 @@ func applyEntry(tx *entryTx, data []byte, tokens *acl.State) (*command.Result, e
 	tx.author = name
 	tx.operator = entry.Header.GetOperator()
 	tx.quota = entry.Header.GetRegistryQuota()
-	if !entry.Header.HasIdentity() {
-		apply = withoutIdentity(apply)
-	}
 	apply = withinQuota(apply)
 	if key := entry.Header.GetIdempotencyKey(); key != "" {
 		return applyWithKey(tx, key, entry, apply)
