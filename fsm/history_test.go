@@ -312,11 +312,17 @@ func TestTheListOfDroppedPrefixesIsBounded(t *testing.T) {
 func TestADropOfAPrefixRefusesOnlyItsWatches(t *testing.T) {
 	m := New(t)
 	from := m.Txn(Set("first", "v")).Index
-	m.Txn(Set("db/password", "leaked"), Set("db", "v"), Set("shop/price", "10"))
+	leaked := m.Txn(Set("db/password", "leaked"), Set("db", "v"), Set("shop/price", "10")).Index
+	m.Txn(Delete("db/password"))
 	dropped := m.Do(DropHistory("db/")).Index
+	v, err := m.DB.ViewAt(leaked)
+	require.NoError(t, err)
+	defer v.Close()
+	_, _, err = v.Get(keys.KVKey([]byte("db/password")))
+	require.ErrorIs(t, err, mvcc.ErrCompacted, "although Badger still has the state")
 	for _, filter := range []fsm.Filter{{}, {Prefix: []byte("db/")}, {Key: []byte("db/password")}} {
 		_, err := m.Subscribe(filter, from)
-		wantCompacted(t, err)
+		require.Equal(t, &mvcc.CompactedError{Oldest: dropped}, err)
 		subscribe(t, m, filter, dropped)
 	}
 	for _, filter := range []fsm.Filter{{Prefix: []byte("shop/")}, {Key: []byte("db")}} {

@@ -161,7 +161,7 @@ func (h *Hub) checkHistory(t target, from uint64) error {
 		return h.closed
 	case h.suspended:
 		return nil // the history may be of either state, so Resume decides
-	case from >= max(h.ring.base, h.db.History().LastDrop(), h.db.Floor()):
+	case from >= max(h.ring.base, h.db.History().LastUnwanted()):
 		return nil
 	}
 	// The ring may still have changes of dropped and short-lived prefixes, so the history decides.

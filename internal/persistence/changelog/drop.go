@@ -25,6 +25,9 @@ func (l *Log) DropPrefixes(all []DroppedPrefix) { l.dropped.Store(new(drops(all)
 // LastDrop returns the highest index of a dropped prefix; 0 = none.
 func (l *Log) LastDrop() uint64 { return l.dropped.Load().last() }
 
+// LastDropOf is LastDrop for the prefixes that have keys from f.From to f.To.
+func (l *Log) LastDropOf(f Filter) uint64 { return l.dropped.Load().lastOverlapping(f) }
+
 // droppedSince returns the drops that affect the changes from a position on.
 func (l *Log) droppedSince(from Position) (found drops) {
 	for _, d := range *l.dropped.Load() {

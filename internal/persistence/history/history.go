@@ -177,6 +177,15 @@ func (h *History) DropPrefixes(all []DroppedPrefix) { h.keys.DropPrefixes(all) }
 // LastDrop returns Start, or the index of the last dropped prefix if that is higher.
 func (h *History) LastDrop() uint64 { return max(h.Start(), h.keys.LastDrop()) }
 
+// LastUnwanted returns an index after which no change is removed on purpose. Whoever has a copy of
+// an earlier change may serve it only if the history still has it.
+func (h *History) LastUnwanted() uint64 {
+	if len(h.opts.ShortLived) > 0 {
+		return max(h.LastDrop(), h.engine.Floor())
+	}
+	return h.LastDrop()
+}
+
 // Purge returns when the history is within its limits, and its files have no dropped change. That
 // includes the changes of Limits.ShortLived up to the floor.
 func (h *History) Purge(ctx context.Context) error {
@@ -212,7 +221,7 @@ func (h *History) Oldest(prefix []byte) uint64 {
 // oldest returns the index after which a log has every change that matches, or will have them when
 // the recorder has caught up.
 func (h *History) oldest(l *namedLog, f changelog.Filter) uint64 {
-	return max(l.Oldest(h.Recorded(), f), h.start.Load())
+	return max(l.Oldest(h.Recorded(), f), l.LastDropOf(f), h.start.Load())
 }
 
 // Size returns the size of the files, in bytes.
