@@ -123,7 +123,7 @@ func (s *segment) count(c *Change) {
 	case !c.Kind.isLabel():
 		g = groupOf(c)
 		b.lastGroup, b.lastIndex = g, c.Index
-	case b.lastIndex == 0, c.Index != b.lastIndex && !s.losses.thinned:
+	case b.lastIndex == 0, c.Index != b.lastIndex && !s.losses.thinned():
 		g = group{kind: Label}
 	}
 	size := len(c.Key) + len(c.Before) + len(c.After)

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -29,13 +30,20 @@ func (l *Log) Gap(upTo uint64) (from, to Position, found bool) {
 
 func (l *Log) gapBefore(end Position) (from, to Position, found bool) {
 	from = later(l.start, l.trimmed)
-	_, to = l.cover(from, end)
-	for _, s := range l.segments() {
+	sufficient := slices.DeleteFunc(slices.Clone(l.segments()), func(s *segment) bool { return l.isTooThin(s.losses) })
+	_, to = coverWith(sufficient, from, end)
+	for _, s := range sufficient {
 		if s.from.less(to) && !s.lost.Load() {
 			from = later(from, s.to)
 		}
 	}
 	return from, to, from.less(to)
+}
+
+// isTooThin reports whether a segment was thinned for a much lower limit, usually while the disk was
+// full. It then counts as a gap, because another node may have more.
+func (l *Log) isTooThin(segment losses) bool {
+	return segment.thinned() && segment.limit < l.limits.Size()/2
 }
 
 // Fill copies one segment at the end of a Gap from another node. It is durable on return. The error
@@ -46,13 +54,11 @@ func (l *Log) Fill(from, to Position, fetch Fetch) error {
 		return err
 	}
 	lastDrop := l.LastDrop()
-	l.mu.Lock()
-	w, err := l.newRewriter(first.from, 0)
-	l.mu.Unlock()
+	w, limit, err := l.beginCopy(first, to)
 	if err != nil {
 		return err
 	}
-	err = w.receive(first, to, fetch)
+	err = w.receive(first, to, limit, fetch)
 	if err == nil {
 		err = l.install(w.out, lastDrop)
 	}
@@ -62,13 +68,28 @@ func (l *Log) Fill(from, to Position, fetch Fetch) error {
 	return l.Trim()
 }
 
+// beginCopy returns a rewriter for a segment of another node, and this log's limit in bytes.
+func (l *Log) beginCopy(first page, to Position) (w *rewriter, limit int64, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	_, reached := l.cover(first.from, to)
+	if reached != to && l.isTooThin(first.losses) {
+		return nil, 0, ErrMissing // it is no better than the one that it would replace
+	}
+	w, err = l.newRewriter(first.from, 0)
+	return w, l.limits.Size(), err
+}
+
 // receive adds a page and the following ones up to a position, and seals the segment. The other node
 // may thin its segment meanwhile, so the losses of every page count.
-func (w *rewriter) receive(p page, to Position, fetch Fetch) (err error) {
+func (w *rewriter) receive(p page, to Position, limit int64, fetch Fetch) (err error) {
 	s := w.out
 	for {
 		if p.from != s.to || s.size > 2*maxSegmentBytes || s.open.load > 2*maxLoad {
 			return errors.New("the segments of the other node have changed during the copy")
+		}
+		if p.losses.thinned() {
+			p.losses.limit = limit // or the copy could count as a gap again, and hide the older ones
 		}
 		w.inherit(p.losses)
 		s.losses.omissions = keys.MergeDeletions(s.losses.omissions, w.omissionBytes) // pages repeat them
@@ -105,6 +126,14 @@ func (l *Log) install(s *segment, lastDrop uint64) error {
 		return err
 	}
 	l.insert(s)
+	// The copy may replace segments that were too thin. If that fails, Trim or a start completes it.
+	for _, old := range l.segments() {
+		if old.from.less(s.from) && s.from.less(old.to) {
+			old.setEnd(s.from, old.time)
+			_ = old.sync()
+		}
+	}
+	_ = l.removeIf(func(old *segment) bool { return old != s && !old.from.less(s.from) && old.from.less(s.to) })
 	return nil
 }
 

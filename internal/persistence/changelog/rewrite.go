@@ -27,8 +27,10 @@ func (l *Log) rewrite(sh *shares, old ...*segment) error {
 	if err != nil {
 		return err
 	}
-	w.shares = sh
-	w.out.losses.thinned = sh != nil
+	if sh != nil {
+		w.shares = sh
+		w.out.losses.limit = l.limits.Size()
+	}
 	if err := w.copyAll(old); err != nil {
 		return errors.Join(err, w.out.remove())
 	}
@@ -97,7 +99,9 @@ func (w *rewriter) copy(s *segment) (err error) {
 // inherit records what the source of the changes lacks already.
 func (w *rewriter) inherit(source losses) {
 	own := &w.out.losses
-	own.thinned = own.thinned || source.thinned
+	if source.thinned() && (!own.thinned() || source.limit < own.limit) {
+		own.limit = source.limit
+	}
 	own.lastQuiet = max(own.lastQuiet, source.lastQuiet)
 	own.omissions = append(own.omissions, source.omissions...)
 }
@@ -119,7 +123,7 @@ func (w *rewriter) fitsShare(s *segment, c *Change) bool {
 
 // add copies a change, unless it is dropped or a label that nothing needs.
 func (w *rewriter) add(c *Change) error {
-	unneeded := c.Kind == Label && w.out.losses.thinned && !w.needsLabel
+	unneeded := c.Kind == Label && w.out.losses.thinned() && !w.needsLabel
 	if unneeded || w.unwanted.cover(c.Key, c.Index) {
 		w.omit(c)
 		return nil

@@ -107,6 +107,25 @@ func TestACopyNoticesThatItsSourceWasThinned(t *testing.T) {
 	require.ErrorIs(t, n.compare(0, m.last, Filter{}), ErrMissing)
 }
 
+func TestFillBringsBackWhatAFullDiskHasCost(t *testing.T) {
+	t.Parallel()
+	n, alsoFull, peer := newThinnedNode(t), newThinnedNode(t), newThinnedNode(t)
+	peer.purge()
+	for _, n := range []*node{n, alsoFull} {
+		n.bounds.Space = 6000
+		n.purge()
+		require.NoError(t, n.fill(peer.fetcher()))
+		require.NotZero(t, n.OldestQuiet(n.model.last))
+	}
+	n.bounds.Space = peer.bounds.Space
+	n.crash()
+	require.ErrorIs(t, n.fill(alsoFull.fetcher()), ErrMissing)
+	require.NoError(t, n.fill(peer.fetcher()))
+	n.requireThinned()
+	n.crash()
+	n.requireThinned()
+}
+
 func TestSharesFavorTheSmallerBranch(t *testing.T) {
 	s := &segment{summary: summary{usage: usage{{path: "ann/config/"}: 2000, {path: "app/config/"}: 3000}}}
 	for i := range 1000 { // each is smaller than a quiet folder

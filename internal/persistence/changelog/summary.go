@@ -22,13 +22,16 @@ type summary struct {
 
 // losses says which changes a segment lacks.
 type losses struct {
-	// thinned is set if the segment has only the labels that its changes need.
-	thinned bool
+	// limit is the lowest limit of the log for which the segment was thinned, in bytes; 0 = never.
+	limit int64
 	// lastQuiet is the index of the last omitted change that was Settled or Lasting; 0 = none.
 	lastQuiet uint64
 	// omissions cover the keys of all omitted changes. They are sorted, and do not overlap.
 	omissions []omission
 }
+
+// thinned reports whether the segment has only the labels that its changes need.
+func (l *losses) thinned() bool { return l.limit > 0 }
 
 // omission is a range of keys that may lack changes up to an index. The state machine has the same
 // need for a bounded list that may cover too much.
@@ -49,7 +52,7 @@ func (l *losses) lastOmitted(f Filter) (index uint64) {
 // losses returns those of the segment that affect the part.
 func (p *part) losses() losses {
 	all := p.segment.losses
-	own := losses{thinned: all.thinned, lastQuiet: p.clamp(all.lastQuiet)}
+	own := losses{limit: all.limit, lastQuiet: p.clamp(all.lastQuiet)}
 	for _, o := range all.omissions {
 		o.Index = p.clamp(o.Index)
 		if o.Index > 0 {
@@ -77,7 +80,7 @@ func joinOverlapping(list []omission) (joined []omission) {
 }
 
 func appendLosses(b []byte, l losses) []byte {
-	b = appendBool(b, l.thinned)
+	b = binary.AppendUvarint(b, uint64(l.limit))
 	b = binary.AppendUvarint(b, l.lastQuiet)
 	b = binary.AppendUvarint(b, uint64(len(l.omissions)))
 	for _, o := range l.omissions {
@@ -89,7 +92,7 @@ func appendLosses(b []byte, l losses) []byte {
 }
 
 func (d *decoder) losses() losses {
-	l := losses{thinned: d.bool(), lastQuiet: d.number()}
+	l := losses{limit: int64(d.number()), lastQuiet: d.number()}
 	for n := d.number(); n > 0 && d.err == nil; n-- {
 		l.omissions = append(l.omissions, omission{From: d.bytes(), To: d.bytes(), Index: d.number()})
 	}

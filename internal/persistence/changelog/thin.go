@@ -82,7 +82,7 @@ func (l *Log) nextToThin(sh shares, candidates []*segment) *segment {
 		}
 	}
 	for _, s := range candidates {
-		if !s.losses.thinned || sh.excessPart(s) >= minExcessPart {
+		if !s.losses.thinned() || sh.excessPart(s) >= minExcessPart {
 			return s
 		}
 	}
@@ -93,7 +93,7 @@ func (l *Log) nextToThin(sh shares, candidates []*segment) *segment {
 func (s *segment) isInLargeIndex(grace time.Duration) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.open == nil && s.from.Index == s.to.Index && !s.losses.thinned && time.Since(s.time) < grace
+	return s.open == nil && s.from.Index == s.to.Index && !s.losses.thinned() && time.Since(s.time) < grace
 }
 
 // exempt returns the segments that have a part of a recent, large index. It does not need mu.
@@ -140,9 +140,11 @@ func (l *Log) merge() (work int64, err error) {
 func (l *Log) shouldMerge(a, b *segment) bool {
 	period := l.limits.Retention / segmentsPerRetention
 	switch {
-	case a.to != b.from || a.losses.thinned != b.losses.thinned:
+	case a.to != b.from || a.losses.thinned() != b.losses.thinned():
 		return false
-	case !a.losses.thinned && (a.rewrites == 0 || b.rewrites == 0):
+	case l.isTooThin(a.losses) != l.isTooThin(b.losses): // Fill would replace both
+		return false
+	case !a.losses.thinned() && (a.rewrites == 0 || b.rewrites == 0):
 		return false
 	case !a.time.Truncate(period).Equal(b.time.Truncate(period)): // a would expire too late
 		return false
