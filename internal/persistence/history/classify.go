@@ -17,10 +17,10 @@ import (
 const (
 	// A streak ends when its key is not written for restTime.
 	restTime = time.Hour
-	// A streak is busy after busyChanges, or after busyLargeChanges with more than busyBytes.
-	busyChanges      = 64
-	busyLargeChanges = 8
-	busyBytes        = 1 << 20
+	// A streak is busy after busyChanges, or after fewChanges with more than busyBytes.
+	busyChanges = 64
+	fewChanges  = 8
+	busyBytes   = 1 << 20
 	// maxStreaks bounds one of the two generations of streaks.
 	maxStreaks = 200_000
 )
@@ -34,7 +34,7 @@ type streak struct {
 }
 
 func (s streak) isBusy() bool {
-	return s.changes >= busyChanges || (s.changes >= busyLargeChanges && s.bytes >= busyBytes)
+	return s.changes >= busyChanges || (s.changes >= fewChanges && s.bytes >= busyBytes)
 }
 
 // level is 0 below 1 KiB, and grows by one for each factor of 4.
@@ -150,15 +150,19 @@ func classifyOther(c *changelog.Change) {
 // a new setting all look the same when they are written.
 func (h *History) hindsight(c *changelog.Change, atRisk bool) changelog.Class {
 	class := c.Class
-	if c.Kind != changelog.Fresh && c.Kind != changelog.Busy && (c.Kind != changelog.Lasting || !atRisk) {
-		return class
-	}
-	s := h.streaks.get(h.streaks.id(c))
-	switch {
-	case s.isBusy():
-		class.Kind, class.Level = changelog.Busy, s.level()
-	case atRisk && c.Kind == changelog.Fresh && h.stillExists(c):
-		class.Kind = changelog.Lasting
+	switch c.Kind {
+	case changelog.Fresh, changelog.Busy:
+		s := h.streaks.get(h.streaks.id(c))
+		if s.isBusy() {
+			class.Kind, class.Level = changelog.Busy, s.level()
+		} else if c.Kind == changelog.Fresh && h.stillExists(c) {
+			class.Kind = changelog.Lasting
+		}
+	case changelog.Lasting:
+		// If a key is written this often, the loss of its change is no reason for a warning.
+		if atRisk && h.streaks.get(h.streaks.id(c)).changes >= fewChanges {
+			class.Kind = changelog.Busy
+		}
 	}
 	return class
 }

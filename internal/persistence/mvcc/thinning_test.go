@@ -358,6 +358,7 @@ func TestTheDeletionOfAPrefixWithABusyKeyStaysWhole(t *testing.T) {
 }
 
 func TestALargeDeletionTakesNoEarlierChangeWithIt(t *testing.T) {
+	testkit.Long(t)
 	for name, fits := range map[string]bool{"with space": true, "without space": false} {
 		bubble.Run(t, name, func(t *testing.T) {
 			limits := history.Limits{Grace: 5 * time.Second}
