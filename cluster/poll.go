@@ -54,6 +54,8 @@ func (p *poller) ownInfo() nodeInfo {
 	}
 	history := p.store.DB().History().CachedReport()
 	i.HistorySeconds = int64(history.Age().Seconds())
+	i.HistoryQuietSeconds = int64(history.QuietAge().Seconds())
+	i.HistoryShortened = history.Shortened
 	i.HistoryFetching = history.Fetching
 	i.CopyUnfinished = p.store.DB().History().CopyUnfinished()
 	i.QuietOldest = history.QuietOldest

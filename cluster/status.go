@@ -115,6 +115,8 @@ func (m *Manager) askPeers(ctx context.Context) ([]Peer, []*nodeInfo) {
 			p.DiskFreeBytes = info.DiskFree
 			p.DiskWantedBytes = info.DiskWanted
 			p.HistorySeconds = info.HistorySeconds
+			p.HistoryQuietSeconds = info.HistoryQuietSeconds
+			p.HistoryShortened = info.HistoryShortened
 			p.HistoryFetching = info.HistoryFetching
 			p.Behind = info.behind
 			p.Healthy = !info.Removed && !info.Diverged && (info.Leader || inTouch)

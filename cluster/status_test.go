@@ -63,6 +63,7 @@ func TestStatusShowsTheHistoryOfEachMember(t *testing.T) {
 		for _, p := range peers {
 			require.GreaterOrEqual(t, p.HistorySeconds, int64(3), p.ID)
 			require.Less(t, p.HistorySeconds, int64(600), p.ID)
+			require.GreaterOrEqual(t, p.HistoryQuietSeconds, p.HistorySeconds, p.ID)
 			require.False(t, p.HistoryFetching, p.ID)
 		}
 	})

@@ -91,8 +91,10 @@ type nodeInfo struct {
 	DiskWanted    int64  `json:"disk_wanted,omitempty"`
 	Clock         int64  `json:"clock,omitempty"` // the wall clock, in milliseconds since 1970
 
-	HistorySeconds  int64 `json:"history_seconds,omitempty"`
-	HistoryFetching bool  `json:"history_fetching,omitempty"`
+	HistorySeconds      int64 `json:"history_seconds,omitempty"`
+	HistoryQuietSeconds int64 `json:"history_quiet_seconds,omitempty"`
+	HistoryShortened    bool  `json:"history_shortened,omitempty"`
+	HistoryFetching     bool  `json:"history_fetching,omitempty"`
 
 	// CopyUnfinished and QuietOldest are those of package history; see leader.checkHistory.
 	CopyUnfinished bool   `json:"copy_unfinished,omitempty"`

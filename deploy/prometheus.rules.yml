@@ -88,6 +88,15 @@ groups:
           summary: "The registry takes {{ $value | humanizePercentage }} of its quota; above 100% only small services may grow."
           runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulregistryalmostfull
 
+      - alert: KonsulHistoryShortened
+        # The reach alone is also short in a young cluster, and after a restore.
+        expr: konsul_persistence_history_quiet_seconds and konsul_persistence_history_shortened == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} can undo quiet changes for only {{ $value | humanizeDuration }}, which is less than the retention."
+          runbook_url: https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulhistoryshortened
+
       - alert: KonsulServicesDown
         # The leader's count, because a node that is cut off has an old one. Without a leader the
         # lowest count, so that an election does not end the alert.

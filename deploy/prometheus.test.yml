@@ -231,6 +231,21 @@ tests:
           summary: 'The registry takes 90% of its quota; above 100% only small services may grow.',
           runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulregistryalmostfull'}}]
 
+  - name: one node of a young cluster loses quiet changes
+    interval: 1m
+    input_series:
+      - {series: 'konsul_persistence_history_quiet_seconds{job="konsul", instance="n1"}', values: '7200x10 3600x10'}
+      - {series: 'konsul_persistence_history_shortened{job="konsul", instance="n1"}', values: '0x10 1x10'}
+      - {series: 'konsul_persistence_history_quiet_seconds{job="konsul", instance="n2"}', values: '7200x21'}
+      - {series: 'konsul_persistence_history_shortened{job="konsul", instance="n2"}', values: '0x21'}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: KonsulHistoryShortened}
+      - eval_time: 20m
+        alertname: KonsulHistoryShortened
+        exp_alerts: [{exp_labels: {severity: warning, job: konsul, instance: n1}, exp_annotations: {
+          summary: 'n1 can undo quiet changes for only 1h 0m 0s, which is less than the retention.',
+          runbook_url: 'https://github.com/neogan74/konsul/blob/main/docs/guides/alerts.md#konsulhistoryshortened'}}]
+
   - name: services fail and recover, with an election, while a follower has an old count
     interval: 1m
     input_series:

@@ -46,7 +46,7 @@ func (s *Store) loops(ticks *clustertime.Ticker) []loop {
 		{"compaction on a full disk", s.reclaimSpace},
 		{"compaction in small steps", func() { s.every(reclaimEvery, s.compactAhead) }},
 		{"gaps of the history", func() { s.every(historyPoll, s.fillHistory) }},
-		{"report on the history", func() { s.every(time.Second, func() { _, _ = s.db.History().Report() }) }},
+		{"report on the history", s.reportHistory},
 		{"dropped history", func() { s.every(historyPoll, s.purgeInBackground) }},
 		{"first token", s.prepareACL},
 		{"stalled appends", func() { s.every(diskInterval, s.checkStall) }},

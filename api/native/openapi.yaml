@@ -2930,7 +2930,8 @@ components:
       additionalProperties: false
       required: [
         id, address, api_address, voter, leader, last_contact_ms, applied_index, healthy, behind, version, format, diverged,
-        last_log_term, last_log_index, disk_full, history_seconds, history_fetching, clock_offset_ms, unreachable]
+        last_log_term, last_log_index, disk_full, history_seconds, history_quiet_seconds, history_shortened,
+        history_fetching, clock_offset_ms, unreachable]
       properties:
         id: {type: string}
         name: {type: string, description: The name in the registry. It is missing while it is unknown.}
@@ -2953,7 +2954,9 @@ components:
         disk_full: {type: boolean}
         disk_free_bytes: {type: integer, format: int64, description: Missing if the member does not measure it.}
         disk_wanted_bytes: {type: integer, format: int64, description: The free space that the member should have for its next snapshot. It warns below that.}
-        history_seconds: {type: integer, format: int64, description: How far back the member's history of the keys reaches.}
+        history_seconds: {type: integer, format: int64, description: How far back the member has all changes of keys.}
+        history_quiet_seconds: {type: integer, format: int64, description: How far back it has the changes of rarely written keys.}
+        history_shortened: {type: boolean, description: It has lost quiet changes that are younger than the retention.}
         history_fetching: {type: boolean, description: The member is copying older changes from the others.}
         clock_offset_ms: {type: integer, format: int64, description: How far the member's clock is ahead of this node's.}
         unreachable: {type: boolean, description: The member did not respond within a second.}
@@ -3423,10 +3426,14 @@ components:
       type: object
       description: The past that watches, reads with `at` and increments can reach.
       additionalProperties: false
-      required: [oldest_index, seconds, bytes, limit_bytes, retention_seconds, fetching, full_backup_index, increment_possible]
+      required: [oldest_index, seconds, quiet_oldest_index, quiet_seconds, shortened, bytes, limit_bytes, retention_seconds,
+        fetching, full_backup_index, increment_possible]
       properties:
         oldest_index: {$ref: "#/components/schemas/Index"}
-        seconds: {type: integer, format: int64}
+        seconds: {type: integer, format: int64, description: How far back the node has all changes of keys.}
+        quiet_oldest_index: {$ref: "#/components/schemas/Index"}
+        quiet_seconds: {type: integer, format: int64, description: How far back it has the changes of rarely written keys.}
+        shortened: {type: boolean, description: Whether it has lost quiet changes that are younger than the retention.}
         bytes: {type: integer, format: int64}
         limit_bytes: {type: integer, format: int64}
         retention_seconds: {type: integer, format: int64, description: The option `persistence.history_retention`.}

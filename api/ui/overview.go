@@ -18,9 +18,14 @@ type member struct {
 	DownSince time.Time
 }
 
-// HistoryStart returns the time back to which the member's history reaches.
+// HistoryStart returns the time back to which the member has all changes.
 func (m member) HistoryStart() time.Time {
 	return time.Now().Add(-time.Duration(m.HistorySeconds) * time.Second)
+}
+
+// QuietStart returns the time back to which the member has the changes of rarely written keys.
+func (m member) QuietStart() time.Time {
+	return time.Now().Add(-time.Duration(m.HistoryQuietSeconds) * time.Second)
 }
 
 // problem is something that is wrong, and a command that helps.

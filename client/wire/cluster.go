@@ -71,8 +71,11 @@ type Peer struct {
 	DiskFreeBytes int64 `json:"disk_free_bytes,omitempty"`
 	// DiskWantedBytes is the free space that the member should have for its next snapshot.
 	DiskWantedBytes int64 `json:"disk_wanted_bytes,omitempty"`
-	// HistorySeconds is how far back the member's history of the keys reaches.
+	// HistorySeconds is how far back the member has all changes of keys.
 	HistorySeconds int64 `json:"history_seconds"`
+	// HistoryQuietSeconds and HistoryShortened are as in HistoryHealth.
+	HistoryQuietSeconds int64 `json:"history_quiet_seconds"`
+	HistoryShortened    bool  `json:"history_shortened"`
 	// HistoryFetching is set while the member copies older changes from the others.
 	HistoryFetching bool `json:"history_fetching"`
 	// ClockOffsetMS is how far the member's clock is ahead of the responding node's, in

@@ -17,8 +17,8 @@ type Health struct {
 	Status string `json:"status"`
 	// Reason says why the node is not healthy, and what to do.
 	Reason string `json:"reason,omitempty"`
-	// Warnings describe an unsafe or ineffective configuration, a certificate that expires, or a
-	// disk or registry that is almost full.
+	// Warnings describe an unsafe or ineffective configuration, a certificate that expires, a disk
+	// or registry that is almost full, or a history that has lost quiet changes.
 	Warnings    []string          `json:"warnings,omitempty"`
 	Persistence PersistenceHealth `json:"persistence"`
 	Raft        RaftHealth        `json:"raft"`
@@ -57,9 +57,14 @@ func (u DiskUsage) Total() int64 { return u.SST + u.VLog + u.Mem + u.History + u
 
 // HistoryHealth describes a node's history and its bounds.
 type HistoryHealth struct {
+	// OldestIndex and Seconds are how far back the node has all changes of keys.
 	OldestIndex uint64 `json:"oldest_index"`
-	// Seconds is how far back the history of the keys reaches.
-	Seconds    int64 `json:"seconds"`
+	Seconds     int64  `json:"seconds"`
+	// QuietOldestIndex and QuietSeconds are how far back it has those of rarely written keys.
+	QuietOldestIndex uint64 `json:"quiet_oldest_index"`
+	QuietSeconds     int64  `json:"quiet_seconds"`
+	// Shortened is set if it has lost quiet changes that are younger than the retention.
+	Shortened  bool  `json:"shortened"`
 	Bytes      int64 `json:"bytes"`
 	LimitBytes int64 `json:"limit_bytes"`
 	// RetentionSeconds is the option persistence.history_retention.

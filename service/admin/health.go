@@ -76,6 +76,9 @@ func (a *Admin) ownHealth(ctx context.Context) wire.Health {
 	if warning := a.node.DiskSpace().Warning(); warning != "" {
 		h.Warnings = append(slices.Clip(h.Warnings), warning)
 	}
+	if history.Shortened {
+		h.Warnings = append(slices.Clip(h.Warnings), raftstore.HistoryShortened)
+	}
 	h.Status, h.Reason = a.diagnose(h, a.ready(ctx))
 	return h
 }
@@ -114,6 +117,7 @@ func (a *Admin) persistenceHealth(history history.Report, historyErr error) wire
 		RegistryBytes: used, RegistryQuotaBytes: quota,
 		History: wire.HistoryHealth{
 			OldestIndex: history.Oldest, Seconds: int64(history.Age().Seconds()), Bytes: history.Bytes, LimitBytes: history.Limit,
+			QuietOldestIndex: history.QuietOldest, QuietSeconds: int64(history.QuietAge().Seconds()), Shortened: history.Shortened,
 			RetentionSeconds: int64(history.Retention.Seconds()), Fetching: history.Fetching,
 			FullBackupIndex: history.FullBackup, IncrementPossible: history.FullBackup > 0 && history.FullBackup >= history.Oldest,
 		},

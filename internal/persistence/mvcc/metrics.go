@@ -92,9 +92,20 @@ func gauges(db *DB) []prometheus.Collector {
 		size("vlog", func(u Usage) int64 { return u.VLog }),
 		size("mem", func(u Usage) int64 { return u.Mem }),
 		size("history", func(u Usage) int64 { return u.History }),
-		gauge("konsul_persistence_history_seconds", "How far back the history of the keys reaches.", nil, func() float64 {
+		gauge("konsul_persistence_history_seconds", "How far back the history has all changes of keys.", nil, func() float64 {
 			report, _ := db.history.Report() // empty after an error
 			return report.Age().Seconds()
+		}),
+		gauge("konsul_persistence_history_quiet_seconds", "How far back the history has the changes of rarely written keys.", nil, func() float64 {
+			report, _ := db.history.Report()
+			return report.QuietAge().Seconds()
+		}),
+		gauge("konsul_persistence_history_shortened", "1 if the history has lost quiet changes that are younger than the retention.", nil, func() float64 {
+			report, _ := db.history.Report()
+			if report.Shortened {
+				return 1
+			}
+			return 0
 		}),
 		gauge("konsul_persistence_published_index", "Newest index that readers see.", nil, func() float64 { return float64(db.Published()) }),
 		gauge("konsul_persistence_durable_index", "Everything up to this index survives a power cut without the log.", nil, func() float64 { return float64(db.DurableIndex()) }),

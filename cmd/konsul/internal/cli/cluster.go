@@ -34,8 +34,10 @@ func clusterStatus(f *kvFlags) *cobra.Command {
 		Long: "Show the leader, the members and the failure tolerance as one node sees them.\n" +
 			"The output names problems such as unreachable members, full disks and clocks\n" +
 			"that differ by more than 3 s.\n\n" +
-			"HISTORY is how far back a member can read and undo changes. It is marked as\n" +
-			"fetching while the member copies older changes from the others.\n\n" +
+			"HISTORY is how far back a member can read and undo all changes. If it has the\n" +
+			"changes of rarely written keys for longer, that reach follows as quiet. It is\n" +
+			"marked as shortened if such changes were lost before the end of the retention,\n" +
+			"and as fetching while the member copies older changes from the others.\n\n" +
 			"Without a majority, the command names the node to recover from (`recover_from`\n" +
 			"with --json). List all nodes in --http-addr for that.\n\n" +
 			"With scheduled backups, it shows the recovery point. The exit status is 1 if\n" +
@@ -286,26 +288,36 @@ func healthy(p client.Peer) string {
 	return yesNo(p.Healthy)
 }
 
-// historyReach returns a member's cell in the column HISTORY. It rounds down, so the member can
-// read the state of that age.
-func historyReach(p client.Peer) (cell string) {
-	const day = 24 * time.Hour
-	switch age := time.Duration(p.HistorySeconds) * time.Second; {
-	case p.Unreachable:
+// historyReach returns a member's cell in the column HISTORY.
+func historyReach(p client.Peer) string {
+	if p.Unreachable {
 		return "-"
-	case age >= 2*day:
-		cell = fmt.Sprintf("%dd", age/day)
-	case age >= 2*time.Hour:
-		cell = fmt.Sprintf("%dh", age/time.Hour)
-	case age >= 2*time.Minute:
-		cell = fmt.Sprintf("%dm", age/time.Minute)
-	default:
-		cell = fmt.Sprintf("%ds", p.HistorySeconds)
+	}
+	cell := roundedAge(p.HistorySeconds)
+	if quiet := roundedAge(max(p.HistoryQuietSeconds, p.HistorySeconds)); quiet != cell {
+		cell += ", quiet " + quiet
+	}
+	if p.HistoryShortened {
+		cell += " (shortened)"
 	}
 	if p.HistoryFetching {
 		cell += " (fetching)"
 	}
 	return cell
+}
+
+// roundedAge rounds down, so that a member can read the state of that age.
+func roundedAge(seconds int64) string {
+	const day = 24 * time.Hour
+	switch age := time.Duration(seconds) * time.Second; {
+	case age >= 2*day:
+		return fmt.Sprintf("%dd", age/day)
+	case age >= 2*time.Hour:
+		return fmt.Sprintf("%dh", age/time.Hour)
+	case age >= 2*time.Minute:
+		return fmt.Sprintf("%dm", age/time.Minute)
+	}
+	return fmt.Sprintf("%ds", seconds)
 }
 
 func role(p client.Peer) string {
