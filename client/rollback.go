@@ -110,6 +110,16 @@ func (c Changes) Rollback(ctx context.Context, o RollbackOptions) (RollbackResul
 	}, errors.Join(skippedErr, conflictsErr)
 }
 
+// CanUndoDeletion reports whether a node's history has room for the keys with a prefix, so that a
+// Rollback could undo [Client.DeletePrefix]. It needs the same permission, and transfers no keys.
+func (c Changes) CanUndoDeletion(ctx context.Context, prefix string) (bool, error) {
+	req := &request{Method: http.MethodDelete, Path: "/kv", Read: true, Extra: time.Minute}
+	req.set("prefix", prefix)
+	req.set("dry_run", "true")
+	plan, err := fetch[wire.DeletionPlan](ctx, c.client, req)
+	return plan.Undoable, err
+}
+
 // resolve returns the index that p selects now. A retry with an age or with the newest state would
 // select another one. If it asks a node, it sets cluster to the id of that node's cluster.
 func (c Changes) resolve(ctx context.Context, prefix string, p Point, cluster *string) (uint64, error) {

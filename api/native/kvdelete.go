@@ -29,9 +29,14 @@ func (h kvHandlers) delete(r *api.Request) error {
 
 // deletePrefix handles DELETE /kv.
 func (h kvHandlers) deletePrefix(r *api.Request) error {
+	dryRun, dryRunErr := r.Query.Flag("dry_run")
 	prefix, err := readPrefix(r)
-	if err != nil {
+	if err := cmp.Or(dryRunErr, err); err != nil {
 		return err
+	}
+	if dryRun {
+		plan, err := h.keys.PlanDeletion(r.Context(), r.Caller(), prefix)
+		return respond(r, plan, err)
 	}
 	deleted, index, err := h.keys.DeletePrefix(r.Context(), r.Caller(), prefix)
 	return respond(r, wire.PrefixDeleted{Deleted: deleted, Index: index}, err)

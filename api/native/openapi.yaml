@@ -214,12 +214,18 @@ paths:
       parameters:
         - $ref: "#/components/parameters/Prefix"
         - $ref: "#/components/parameters/All"
+        - {name: dry_run, in: query, schema: {type: boolean}, description: "Delete nothing, and report whether the deletion could be undone."}
         - $ref: "#/components/parameters/IdempotencyKey"
       responses:
         "200":
-          description: The keys were deleted.
+          description: The keys were deleted, unless it is a dry run.
           headers: *writeHeaders
-          content: {application/json: {schema: {$ref: "#/components/schemas/PrefixDeleted"}}}
+          content:
+            application/json:
+              schema:
+                oneOf:
+                  - $ref: "#/components/schemas/PrefixDeleted"
+                  - $ref: "#/components/schemas/DeletionPlan"
         default: {$ref: "#/components/responses/Failure"}
 
   /add:
@@ -2155,6 +2161,12 @@ components:
       properties:
         deleted: {$ref: "#/components/schemas/Count"}
         index: {$ref: "#/components/schemas/Index"}
+    DeletionPlan:
+      type: object
+      additionalProperties: false
+      required: [undoable]
+      properties:
+        undoable: {type: boolean, description: Whether the node's history has room for the keys.}
     RollbackResult:
       type: object
       description: Numbers of keys. The lists have the first ten skipped keys and conflicts.

@@ -112,10 +112,24 @@ func deleteFolder(c *call) error {
 	if !strings.HasSuffix(prefix, "/") || unquote(c.get("confirm")) != prefix {
 		return apierror.BadRequest("to delete the folder, type its name: %s", quote(prefix))
 	}
+	wantsUndo := c.get("without_undo") == ""
+	if wantsUndo {
+		undoable, err := c.ui.svc.KV.CanUndoDeletion(c.Context(), c.Caller(), []byte(prefix))
+		if err != nil {
+			return err
+		}
+		if !undoable {
+			c.addSubjects()
+			return c.render(http.StatusConflict, "no-undo", data{})
+		}
+	}
 	res, err := c.commit(&kv.Op{Kind: kv.OpDeletePrefix, Key: []byte(prefix)})
 	if err != nil {
 		return err
 	}
-	how := wire.UndoCommand(prefix, res.Index, res.Index)
-	return c.done(nil, folderLink(prefix[:len(prefix)-1]), "The folder is deleted. To undo this:\n"+how)
+	notice := "The folder is deleted."
+	if wantsUndo {
+		notice += " To undo this:\n" + wire.UndoCommand(prefix, res.Index, res.Index)
+	}
+	return c.done(nil, folderLink(prefix[:len(prefix)-1]), notice)
 }

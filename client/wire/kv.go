@@ -8,6 +8,12 @@ type PrefixDeleted struct {
 	Index   uint64 `json:"index"`
 }
 
+// DeletionPlan is the response to DELETE /kv with dry_run.
+type DeletionPlan struct {
+	// Undoable is set if the node's history has room for the keys.
+	Undoable bool `json:"undoable"`
+}
+
 // BatchItems is the body of POST /batch/set. An Item is a string or an EncodedValue. Names in JSON
 // are text, so all keys are in base64 if one is not UTF-8.
 type BatchItems[Item any] struct {

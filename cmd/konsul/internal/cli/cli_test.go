@@ -128,7 +128,7 @@ n3        10.0.0.3:7000                 non-voter  no       -        -          
 		"delete":        {args: "kv delete k", response: map[string]string{"DELETE /kv/k": `200 {"deleted":true}`}, out: "k is deleted\n"},
 		"delete none":   {args: "kv delete k", response: map[string]string{"DELETE /kv/k": `200 {"deleted":false}`}, out: "k did not exist\n"},
 		"delete json":   {args: "kv delete k --json", response: map[string]string{"DELETE /kv/k": `200 {"deleted":true}`}, out: `{"key":"k","deleted":true}` + "\n"},
-		"delete prefix": {args: "kv delete a/ --prefix", response: map[string]string{"DELETE /kv?prefix=a%2F": `200 {"deleted":12}`}, out: "12 keys are deleted\n"},
+		"delete prefix": {args: "kv delete a/ --prefix", response: map[string]string{"DELETE /kv?dry_run=true&prefix=a%2F": `200 {"undoable":true}`, "DELETE /kv?prefix=a%2F": `200 {"deleted":12}`}, out: "12 keys are deleted\n"},
 		"list": {args: "kv list", response: map[string]string{"GET /kv?limit=1000": `200 {"keys":["a","b\nc"],"next":"b\nc"}`, "GET /kv?after=b%0Ac&at=0&limit=1000": `200 {"keys":["d"],"next":null}`},
 			out: "a\n\"b\\nc\"\nd\n"},
 		"list json":        {args: "kv list a --json", response: map[string]string{"GET /kv?limit=1000&prefix=a": `200 {"keys":["YQ==","Yf8="],"keys_encoding":"base64","next":null}`}, out: "[\n  \"a\",\n  {\"key\":\"Yf8=\",\"key_encoding\":\"base64\"}\n]\n"},

@@ -241,7 +241,8 @@ func kvDelete(f *kvFlags) *cobra.Command {
 		Long: "Delete a key. A missing key is not an error.\n\n" +
 			"With --prefix, delete all keys that start with KEY in one write. On a terminal\n" +
 			"the command asks for confirmation. It prints an undo command to standard\n" +
-			"error, or as the field `undo` with --json.",
+			"error, or as the field `undo` with --json. If the keys are too large for the\n" +
+			"history, it warns before it deletes them, and prints no undo command.",
 		Example: "  konsul kv delete app/config\n  konsul kv delete app/ --prefix\n" +
 			"  konsul kv delete app/config --cas 1042     # only if it is unchanged since index 1042",
 		Args:              args(1, 1),
@@ -307,6 +308,10 @@ func deletePrefix(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix strin
 	if prefix == "" {
 		return usage(cmd, "an empty prefix would delete every key")
 	}
+	undoable, err := checkUndo(cmd, f, c, prefix)
+	if err != nil {
+		return err
+	}
 	if !yes && interactive(cmd) {
 		if err := confirmDeletion(cmd, c, prefix); err != nil {
 			return err
@@ -324,10 +329,21 @@ func deletePrefix(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix strin
 		hintPattern(cmd, prefix)
 	}
 	doc := map[string]any{"deleted": n, "index": meta.Index}
-	if n > 0 && meta.Index > 0 {
+	if undoable && n > 0 && meta.Index > 0 {
 		doc["undo"] = undoCommand(cmd, prefix, meta.Index, meta.Index)
 	}
 	return f.doneWithUndo(cmd, doc, plural(n, "key is", "keys are")+" deleted")
+}
+
+// checkUndo reports whether the deletion of a prefix could be undone, and warns if not.
+func checkUndo(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix string) (bool, error) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), f.timeout)
+	defer cancel()
+	undoable, err := c.Changes().CanUndoDeletion(ctx, prefix)
+	if err == nil && !undoable {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: this deletion cannot be undone, because the keys are too large for the history")
+	}
+	return undoable, err
 }
 
 func commitDeletePrefix(cmd *cobra.Command, c *client.Client, prefix string, guarded bool, options ...client.WriteOption) (int, error) {

@@ -1,0 +1,68 @@
+package kv
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service/apierror"
+	"github.com/neogan74/konsul/service/permission"
+	"github.com/neogan74/konsul/service/request"
+)
+
+const (
+	// changeOverhead estimates the bytes of a change in the history without its key and value.
+	changeOverhead = 100
+	// keysPerTurn is how many keys CanUndoDeletion reads before it lets other reads run.
+	keysPerTurn = 10_000
+)
+
+// PlanDeletion is the dry run of DeletePrefix. It is audited only if it fails.
+func (k *KV) PlanDeletion(ctx context.Context, c *request.Caller, prefix []byte) (wire.DeletionPlan, error) {
+	undoable, err := k.CanUndoDeletion(ctx, c, prefix)
+	if err != nil {
+		c.AddSubject(prefix)
+		return wire.DeletionPlan{}, err
+	}
+	request.SkipAudit(c)
+	return wire.DeletionPlan{Undoable: undoable}, nil
+}
+
+// CanUndoDeletion reports whether this node's history has room for the keys with a prefix, so that
+// DeletePrefix could be undone. It needs the same permission.
+func (k *KV) CanUndoDeletion(ctx context.Context, c *request.Caller, prefix []byte) (bool, error) {
+	needed := permission.OnAll(acl.Keys, acl.Write).For(prefix)
+	if err := cmp.Or(apierror.CheckPrefix("prefix", prefix), request.Require(c, needed)); err != nil {
+		return false, err
+	}
+	v, _, err := k.backend.Read(ctx, c, request.ReadOptions{})
+	if err != nil {
+		return false, err
+	}
+	defer v.Close()
+	report, err := k.node.History().Report()
+	if err != nil {
+		return false, err
+	}
+	room := report.UndoRoom
+	subtract := func(key []byte, kv *record.KV) error {
+		room -= int64(len(key) + len(kv.Value) + changeOverhead)
+		return nil
+	}
+	o := ListOptions{Prefix: prefix, Values: true, Limit: keysPerTurn}
+	for {
+		if err := c.Ticket().TakeTurn(); err != nil {
+			return false, err
+		}
+		o.After, err = Walk(c, v, o, subtract)
+		c.Ticket().EndTurn()
+		if err != nil {
+			return false, err
+		}
+		if room < 0 || o.After == nil {
+			return room >= 0, nil
+		}
+	}
+}
