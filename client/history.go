@@ -22,7 +22,7 @@ type Version struct {
 // History is a page of the versions of a key, the newest first.
 type History struct {
 	Versions []Version `json:"versions"`
-	// OldestIndex is how far back the node's history goes.
+	// OldestIndex is the index after which the node has all changes of the key.
 	OldestIndex uint64 `json:"oldest_index"`
 	// Next is the index for At that reads the next page; 0 = this is the last one.
 	Next uint64 `json:"next,omitempty"`

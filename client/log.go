@@ -32,6 +32,8 @@ type LogEntry struct {
 	// Kind is "created", "updated" or "deleted".
 	Kind string `json:"kind"`
 	Key  string `json:"-"`
+	// BeforeHistory marks a key's last write before the history, which cannot be undone.
+	BeforeHistory bool `json:"before_history,omitempty"`
 }
 
 // logFields is a LogEntry without its methods.
@@ -63,11 +65,12 @@ func (e *LogEntry) UnmarshalJSON(b []byte) error {
 // Log is a page of changes: the newest index first, and the keys of one index in byte order.
 type Log struct {
 	Changes []LogEntry `json:"changes"`
-	// OldestIndex is how far back the node's history goes. OldestTime is its time; zero = unknown.
+	// OldestIndex is the index after which the node has all changes with the prefix. OldestTime is
+	// its time; zero = unknown.
 	OldestIndex uint64    `json:"oldest_index"`
 	OldestTime  time.Time `json:"oldest_time,omitzero"`
-	// Incomplete reports that the page reaches back to OldestIndex. Up to that index the log has
-	// only the last write of each key that existed then.
+	// Incomplete reports that the page reaches back to OldestIndex. Up to that index the log may
+	// lack changes, above all those of busy keys.
 	Incomplete bool `json:"incomplete,omitempty"`
 	// Next is the LogOptions.After of the next page; empty = this is the last one.
 	Next string `json:"next,omitempty"`

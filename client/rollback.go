@@ -66,7 +66,8 @@ type RollbackResult struct {
 // they are not errors.
 //
 // After an error keys may be written, the result has only From and To, and the call may be repeated
-// with them. ErrCompacted means that the history does not reach back to To.
+// with them. ErrCompacted means that the history lacks changes of the prefix after To. If it has
+// only a part of one index, Partial undoes that part.
 func (c Changes) Rollback(ctx context.Context, o RollbackOptions) (RollbackResult, error) {
 	if o.To.IsZero() {
 		return RollbackResult{}, apicall.BadRequest("the target of the rollback is missing")

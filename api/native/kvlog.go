@@ -56,10 +56,12 @@ type logEntry struct {
 	Message string `json:"message,omitzero"`
 	Kind    string `json:"kind"`
 	wire.EncodedKey
+	BeforeHistory bool `json:"before_history,omitzero"`
 }
 
 func newLogEntry(e kv.LogEntry) *logEntry {
 	out := &logEntry{Index: e.Index, Author: e.Author, Message: e.Message, Kind: e.Kind, EncodedKey: wire.KeyOf(e.Key)}
+	out.BeforeHistory = e.BeforeHistory
 	if !e.Time.IsZero() {
 		out.Time = wire.FormatTime(e.Time)
 	}

@@ -2072,13 +2072,14 @@ components:
         oldest_time: {$ref: "#/components/schemas/ChangeTime"}
         incomplete:
           type: boolean
-          description: The page reaches back to `oldest_index`. Up to there it has only the last write of each key that existed then.
+          description: The page reaches back to `oldest_index`. Up to there it may lack changes, above all those of busy keys.
         next: {type: string, description: The parameter `after` of the next page. The last page has none.}
     LogEntry:
       type: object
       additionalProperties: false
       required: [index, kind, key]
       properties:
+        before_history: {type: boolean, description: "It is the key's last write before the history, and cannot be undone."}
         index: {$ref: "#/components/schemas/Index"}
         time: {$ref: "#/components/schemas/ChangeTime"}
         author: {$ref: "#/components/schemas/Author"}

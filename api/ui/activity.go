@@ -28,7 +28,7 @@ type change struct {
 	More int
 	// Prefix is the longest prefix of all keys, and so the scope of the rollback that undoes them.
 	Prefix string
-	// InHistory is set if this node has the state before the change.
+	// InHistory is set if this node has the values before the change.
 	InHistory bool
 	// Undoable is set if the viewer can undo the change, as far as Keys shows.
 	Undoable bool
@@ -53,7 +53,7 @@ func changesOf(c *call, log kv.Log) (all []change) {
 		if i == 0 || e.Index != log.Changes[i-1].Index {
 			all = append(all, change{
 				Index: e.Index, Time: e.Time, By: author(e.Author), Message: e.Message,
-				Prefix: key, InHistory: e.Index > log.Oldest,
+				Prefix: key, InHistory: !e.BeforeHistory,
 			})
 		}
 		ch := &all[len(all)-1]
@@ -112,6 +112,10 @@ func activityPage(c *call) error {
 		position, _ := c.Caller().Position()
 		d["Shown"] = position.Index
 	}
+	if list.completeAfter > 0 {
+		d["CompleteAfter"] = list.completeAfter
+		d["CompleteTime"] = c.ui.svc.KV.TimeOf(list.completeAfter)
+	}
 	d["Changes"] = changes
 	return c.page("activity", "Activity", d)
 }
@@ -126,6 +130,8 @@ type activity struct {
 	next string
 	// omits is set if changes were folded, or were later than call.until.
 	omits bool
+	// completeAfter is the index up to which the page may lack changes; 0 = it lacks none.
+	completeAfter uint64
 }
 
 // readActivity makes a page from up to limit entries of the log.
@@ -133,11 +139,7 @@ func readActivity(c *call, prefix string, limit int) (activity, error) {
 	o := kv.LogOptions{Prefix: []byte(prefix), After: c.get("after"), Limit: limit, PerIndex: keysPerChange}
 	o.SkipRoutine = c.hidesRoutine()
 	if o.After == "" && !c.until.IsZero() {
-		oldest, _, err := c.ui.svc.KV.HistoryStart()
-		if err != nil {
-			return activity{}, err
-		}
-		o.After = kv.LogCursor(oldest, nil) // the history has only later changes
+		o.After = kv.LogCursor(c.afterUntil, nil)
 	}
 	log, err := c.ui.svc.KV.Log(c.Context(), c.Caller(), c.readOptions(), o)
 	if err != nil {
@@ -152,6 +154,9 @@ func readActivity(c *call, prefix string, limit int) (activity, error) {
 	list := activity{changes: changes, omits: len(changes) < used}
 	if used < len(all) || log.Next != "" {
 		list.next = kv.LogCursor(all[used-1].Index, nil)
+	}
+	if log.Incomplete && (list.next == "" || all[used-1].Index <= log.Oldest) {
+		list.completeAfter = log.Oldest
 	}
 	return list, nil
 }

@@ -26,11 +26,12 @@ const (
 // call is one request to the console.
 type call struct {
 	*api.Request
-	ui     *Console
-	params url.Values // of the query and the form
-	at     uint64     // the index to show; 0 = the newest
-	until  time.Time  // replaces at in Activity, if the time is before the history
-	stale  bool
+	ui         *Console
+	params     url.Values // of the query and the form
+	at         uint64     // the index to show; 0 = the newest
+	until      time.Time  // replaces at in Activity, if the history has no state for the time
+	afterUntil uint64     // an index whose time is later than until
+	stale      bool
 }
 
 func (u *Console) with(serve func(*call) error) func(*api.Request) error {

@@ -138,11 +138,20 @@ func historyPage(c *call) error {
 	var before []byte
 	for i, v := range slices.Backward(h.Versions) {
 		all[i] = version{v, author(v.Author), diff(before, v.KV.GetValue()), max(v.Index, h.Oldest)}
+		// Where changes are missing, only the last index of a version is certain to be readable.
+		if i > 0 {
+			all[i].At = min(all[i].At, h.Versions[i-1].Index-1)
+		} else if c.at != 0 {
+			all[i].At = min(all[i].At, c.at)
+		}
 		before = v.KV.GetValue()
 	}
 	if last := len(all) - 1; h.Next != 0 { // the last one was only read for the diff
 		d["Next"] = link("/ui/keys/history", "key", key, "at", all[last].At)
 		all = all[:last]
+	}
+	if n := len(all); h.Next == 0 && (n == 0 || all[n-1].KV.GetCreateIndex() != all[n-1].Index) {
+		d["CompleteAfter"] = h.Oldest
 	}
 	d["Versions"] = all
 	return c.page("history", quote(key), d)

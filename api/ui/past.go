@@ -57,7 +57,8 @@ func (c *call) selectState() error {
 	}
 	v, _, err := c.ui.svc.Read(c.Context(), c.Caller(), service.ReadOptions{Stale: c.stale, At: point})
 	// The log reaches further back than the history: it has the last write of each key.
-	if errors.Is(err, kv.ErrCompacted) && c.HTTP().URL.Path == "/ui/activity" {
+	if compacted, ok := errors.AsType[*kv.CompactedError](err); ok && c.HTTP().URL.Path == "/ui/activity" {
+		c.afterUntil = max(compacted.Oldest, 1)
 		c.until = point.TimeAt(time.Now())
 		return nil
 	}
@@ -70,17 +71,19 @@ func (c *call) selectState() error {
 	return nil
 }
 
-// explainCompacted replaces the error for a state before the history by one that names the start of
-// the history. It returns other errors unchanged.
+// explainCompacted replaces the error for a state that the history lacks by one that names the
+// oldest index that works, with its time. It returns other errors unchanged.
 func (c *call) explainCompacted(err error) error {
-	if !errors.Is(err, kv.ErrCompacted) {
+	compacted, ok := errors.AsType[*kv.CompactedError](err)
+	if !ok {
 		return err
 	}
-	index, at, startErr := c.ui.svc.KV.HistoryStart()
-	if startErr != nil {
-		return err
+	index := max(compacted.Oldest, 1)
+	at := compacted.OldestTime
+	if at.IsZero() {
+		at = c.ui.svc.KV.TimeOf(index)
 	}
-	text := fmt.Sprint("this node's history does not go back that far. It begins at index ", index)
+	text := fmt.Sprint("this node's history does not go back that far. For this request it begins at index ", index)
 	if !at.IsZero() {
 		text += fmt.Sprintf(", %s (%s)", formatTime(at), ago(at))
 	}

@@ -63,9 +63,13 @@ func (c *call) page(name, title string, d data) error {
 	if c.at != 0 {
 		d["AtTime"] = c.ui.svc.KV.TimeOf(c.at)
 	}
-	if oldest, at, err := c.ui.svc.KV.HistoryStart(); err == nil {
-		d["Oldest"] = oldest
-		d["OldestTime"] = at
+	if history, err := c.ui.svc.KV.HistoryReport(); err == nil {
+		d["Oldest"] = max(history.Oldest, 1)
+		d["OldestTime"] = history.OldestTime
+		if history.QuietOldest < history.Oldest {
+			d["QuietOldest"] = max(history.QuietOldest, 1)
+			d["QuietTime"] = history.QuietOldestTime
+		}
 		d["Newest"] = c.ui.svc.Published()
 	}
 	return c.render(http.StatusOK, name, d)

@@ -92,7 +92,7 @@ func TestApplyDiffAndUndo(t *testing.T) {
 	require.Contains(t, kv(1, "later: 2", apply+"--from "+start), "changed meanwhile, and are kept: app/later")
 	require.Contains(t, kv(0, "", "rollback --prefix app/ --to "+start), "rolled back to index")
 	require.Contains(t, kv(0, "", "diff --from "+start), "0 keys differ")
-	require.Regexp(t, `begins at index \d+ \(\S+\.\d{6}Z\)`, kv(1, "", "rollback --prefix app/ --to 24h"))
+	require.Regexp(t, `oldest index that works is \d+ \(\S+\.\d{6}Z\)`, kv(1, "", "rollback --prefix app/ --to 24h"))
 
 	var large strings.Builder
 	for i := range 1025 {

@@ -197,7 +197,7 @@ func TestADeletionAsksAndCanBeUndoneUntilTheHistoryIsDropped(t *testing.T) {
 	require.Contains(t, script(0, "kv get a/1 --at "+index), "one")
 	require.Contains(t, script(0, "cluster compact --drop-history --yes"), " after")
 	require.Contains(t, script(0, "kv history twice"), "older versions are not in the history")
-	require.Regexp(t, `begins at index \d+.*backup restore SOURCE --until`, script(1, undo))
+	require.Regexp(t, `oldest index that works is \d+`, script(1, undo))
 	testkit.Until(t, "the line in the audit log", func() bool {
 		lines, _ := os.ReadFile(audit)
 		return strings.Contains(string(lines), `"what":["drop_history"]`) && strings.Contains(string(lines), `"what":["drop_history","a/2"]`)

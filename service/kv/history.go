@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/service/admission"
@@ -25,6 +26,9 @@ const (
 
 // ErrCompacted means that an index or a time is before the history.
 var ErrCompacted = mvcc.ErrCompacted
+
+// CompactedError is an ErrCompacted with the oldest index that works.
+type CompactedError = mvcc.CompactedError
 
 // Version is one change of a key.
 type Version struct {
@@ -128,9 +132,6 @@ func (k *KV) TimeOf(index uint64) time.Time {
 	return record.WallTime(label.GetTime())
 }
 
-// HistoryStart returns the oldest index of this node's history, and the oldest time, which is zero
-// before the first write. It needs no permission and no leader.
-func (k *KV) HistoryStart() (index uint64, at time.Time, err error) {
-	history, err := k.node.History().Report()
-	return max(history.Oldest, 1), history.OldestTime, err
-}
+// HistoryReport returns how far back this node's history reaches. It needs no permission and no
+// leader.
+func (k *KV) HistoryReport() (history.Report, error) { return k.node.History().Report() }

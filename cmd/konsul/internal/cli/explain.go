@@ -123,9 +123,9 @@ func advice(err error) string {
 	case e != nil && registryAdvice[e.Code] != "":
 		return registryAdvice[e.Code]
 	case e != nil && !e.OldestTime.IsZero():
-		return "another node or a backup may have older states"
+		return "another node may have older states"
 	case client.IsCompacted(err):
-		return fmt.Sprintf("the history of this node begins at index %d: try another node, or start again from the current state", e.OldestIndex)
+		return fmt.Sprintf("the oldest index that works on this node is %d: try another node, or start again from the current state", e.OldestIndex)
 	case client.IsReset(err):
 		return "read everything again, then continue from there"
 	case errors.Is(err, apicall.ErrRemoved):

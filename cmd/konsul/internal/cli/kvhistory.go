@@ -29,7 +29,7 @@ func kvHistory(f *kvFlags) *cobra.Command {
 				case err != nil:
 					return err
 				case len(h.Versions) == 0:
-					text := fmt.Sprintf("%s: key not found in the history, which goes back to index %d; `konsul kv log` takes a prefix", what, max(h.OldestIndex, 1))
+					text := fmt.Sprintf("%s: key not found in the history, which is complete after index %d; `konsul kv log` takes a prefix", what, max(h.OldestIndex, 1))
 					return &ExitError{Code: exitNotFound, Err: &explained{text: text, cause: &client.Error{Code: "key_not_found", Op: -1}}}
 				case f.json:
 					return printJSON(cmd.OutOrStdout(), historyJSON{h, read.meta.Index})
@@ -78,7 +78,7 @@ func printHistory(cmd *cobra.Command, h client.History) error {
 	case h.Next != 0:
 		fmt.Fprintf(cmd.ErrOrStderr(), "there are older versions: continue with --at %d\n", h.Next)
 	case oldest.Entry.CreateIndex != oldest.Index:
-		fmt.Fprintf(cmd.ErrOrStderr(), "older versions are not in the history, which begins at index %d\n", h.OldestIndex)
+		fmt.Fprintf(cmd.ErrOrStderr(), "older versions are not in the history, which is complete after index %d; `konsul kv log` may have single ones\n", h.OldestIndex)
 	}
 	return nil
 }

@@ -22,8 +22,9 @@ func kvLog(f *kvFlags) *cobra.Command {
 		Short: "List the newest changes of keys",
 		Long: "List the changes of keys with their times and authors, the newest first.\n" +
 			"Changes that were made with --message show it.\n\n" +
-			"For the time before the node's history begins, it shows only the last write of\n" +
-			"each key that existed then.",
+			"Busy keys lose their past first, so the command says up to which index changes\n" +
+			"may be missing. For the time before the node's history begins, it shows at most\n" +
+			"the last write of each key.",
 		Example:           "  konsul kv log\n  konsul kv log app/ --since 1h --diff\n  konsul kv log app/ --limit 1000 --json",
 		Args:              args(0, 1),
 		ValidArgsFunction: completeKeys(f),
@@ -111,27 +112,42 @@ func printLogDiffs(cmd *cobra.Command, c *client.Client, log client.Log) error {
 	return nil
 }
 
-// logDiff reads a key before and after a change, and returns the difference. oldest is the oldest
-// index in the history.
+// logDiff reads a key before and after a change, and returns the difference. oldest is
+// Log.OldestIndex.
 func logDiff(ctx context.Context, c *client.Client, e client.LogEntry, oldest uint64) (diff string, err error) {
+	if e.BeforeHistory {
+		return diffBeforeHistory(ctx, c, e, oldest)
+	}
 	var before, after *client.Entry
 	if e.Kind != wire.KeyCreated {
-		if e.Index <= oldest {
-			return "", client.ErrCompacted
-		}
 		before, err = entryAt(ctx, c, e.Key, e.Index-1)
 		if err != nil {
 			return "", err
 		}
 	}
 	if e.Kind != wire.KeyDeleted {
-		// A write from before the history is still the key's value at the oldest index.
-		after, err = entryAt(ctx, c, e.Key, max(e.Index, oldest))
+		after, err = entryAt(ctx, c, e.Key, e.Index)
 		if err != nil {
 			return "", err
 		}
 	}
 	return entryDiff(before, after), nil
+}
+
+// diffBeforeHistory is logDiff for a write whose previous value is gone. It works only for a new
+// key that was still unchanged at the index oldest.
+func diffBeforeHistory(ctx context.Context, c *client.Client, e client.LogEntry, oldest uint64) (string, error) {
+	if e.Kind != wire.KeyCreated {
+		return "", client.ErrCompacted
+	}
+	after, err := entryAt(ctx, c, e.Key, oldest)
+	if err != nil && !client.IsNotFound(err) {
+		return "", err
+	}
+	if after.ModifyIndex != e.Index {
+		return "", client.ErrCompacted
+	}
+	return entryDiff(nil, after), nil
 }
 
 // entryAt reads a key at an index. That needs no leader, because the past does not change.
@@ -147,7 +163,7 @@ func printLogNotes(w io.Writer, log client.Log) {
 	}
 	if log.Incomplete {
 		start := indexAndTime(log.OldestIndex, log.OldestTime)
-		fmt.Fprintf(w, "the history is complete after index %s; up to there only the last write of each key is known, and no deletion\n", start)
+		fmt.Fprintf(w, "the history is complete after index %s; up to there it lacks changes of busy keys, or changes before its start\n", start)
 	}
 	if log.Next == "" || len(log.Changes) == 0 {
 		return

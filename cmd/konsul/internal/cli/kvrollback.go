@@ -64,7 +64,7 @@ func kvRollback(f *kvFlags) *cobra.Command {
 	cmd.Flags().BoolVar(&o.All, "all", false, "all keys, instead of --prefix")
 	cmd.Flags().Var(pointFlag{&o.To}, "to", "the state to roll back to, before the first unwanted change")
 	cmd.Flags().Var(pointFlag{&o.From}, "from", "undo the writes up to this state, and keep later ones (default: the newest)")
-	cmd.Flags().BoolVar(&o.Partial, "partial", false, partialHelp)
+	cmd.Flags().BoolVar(&o.Partial, "partial", false, partialHelp+", or have left the history")
 	registerMessage(cmd, &o.Message)
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "count the keys, change nothing; kv diff shows their names and values")
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
@@ -91,14 +91,24 @@ func rollback(cmd *cobra.Command, c *client.Client, o client.RollbackOptions) (c
 	result, err := c.Changes().Rollback(cmd.Context(), o)
 	switch failed, ok := errors.AsType[*client.Error](err); {
 	case ok && client.IsCompacted(err) && !mayHaveWritten(err):
-		oldest := indexAndTime(failed.OldestIndex, failed.OldestTime)
-		text := fmt.Sprintf("kv rollback: the history of %s begins at index %s, after --to %s; another node may have more of it, "+
-			"and `konsul backup restore SOURCE --until TIME` restores all data from backups", failed.Address, oldest, o.To)
-		return result, &ExitError{Code: exitFailed, Err: &explained{text: text, cause: err}}
+		return result, &ExitError{Code: exitFailed, Err: &explained{text: describeCompacted(o, result, failed), cause: err}}
 	case !o.DryRun && result.From > 0 && mayHaveWritten(err):
 		return result, unfinished("kv rollback", err, fmt.Sprintf("--to %d --from %d", result.To, result.From))
 	}
 	return result, err
+}
+
+// describeCompacted explains a rollback that needs changes which the node has lost.
+func describeCompacted(o client.RollbackOptions, r client.RollbackResult, failed *client.Error) string {
+	text := fmt.Sprintf("kv rollback: the history of %s lacks changes after --to %s, and the oldest index that works is %s; "+
+		"another node may have more", failed.Address, o.To, indexAndTime(failed.OldestIndex, failed.OldestTime))
+	switch {
+	case r.From != r.To+1:
+		text += "; if `konsul kv log` shows an older change N, undo it with `--to N-1 --from N`, or use a prefix without busy keys"
+	case !o.Partial:
+		text += fmt.Sprintf("; if `konsul kv log` still shows some keys of index %d, --partial undoes these", r.From)
+	}
+	return text
 }
 
 // mayHaveWritten reports whether a rollback or an apply was interrupted, and not refused.
