@@ -18,6 +18,7 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/fsm/fsmtest"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/registry"
@@ -52,7 +53,13 @@ type Local struct {
 // NewLocal makes a Local, closed at the end of the test.
 func NewLocal(t testing.TB) *Local {
 	t.Helper()
-	o := mvcc.Options{InMemory: true, History: mvcc.History{NoFloorDelay: true}}
+	return NewLocalWithHistory(t, history.Limits{})
+}
+
+// NewLocalWithHistory is NewLocal with other limits of the history.
+func NewLocalWithHistory(t testing.TB, limits history.Limits) *Local {
+	t.Helper()
+	o := mvcc.Options{InMemory: true, History: mvcc.History{NoFloorDelay: true, Limits: limits}}
 	l := &Local{Machine: fsmtest.Open(t, o)}
 	l.Engine = l.DB
 	l.Queue = fsm.NewLockQueue(l.FSM, l.ClusterTime)

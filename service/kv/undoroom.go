@@ -56,6 +56,7 @@ func (k *KV) CanUndoDeletion(ctx context.Context, c *request.Caller, prefix []by
 		if err := c.Ticket().TakeTurn(); err != nil {
 			return false, err
 		}
+		c.Ticket().ExtendDeadlines(0) // a large prefix may take longer than a usual request
 		o.After, err = Walk(c, v, o, subtract)
 		c.Ticket().EndTurn()
 		if err != nil {

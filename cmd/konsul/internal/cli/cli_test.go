@@ -146,7 +146,7 @@ n3        10.0.0.3:7000                 non-voter  no       -        -          
 			out: "cluster        c-1\nnode           n1 (leader)\nleader         n1 (10.0.0.1:7000)\nterm           3\ncommit index   121\napplied index  120\nlast log       term 3, index 122\nlog format     1 (2 when every member reads it)\n\n" + peersTable +
 				"\nfailure tolerance: 1 (how many more voters may fail)\n"},
 		"status with troubles": {args: "cluster status", response: map[string]string{"GET /health/ready": "200 {}", "GET /cluster/status": `200 {"cluster_id":"c-1","node_id":"n1","state":"leader","has_state":true,"leader_id":"n1","leader_addr":"a:1",
-			"peers":[{"id":"n1","voter":true,"unreachable":true,"clock_offset_ms":-3400},{"id":"n2","disk_full":true,"history_seconds":179,"clock_offset_ms":3600},{"id":"n3","healthy":true,"behind":true,"disk_free_bytes":1073741824,"disk_wanted_bytes":3221225472,"clock_offset_ms":-3600000}]}`},
+			"peers":[{"id":"n1","voter":true,"unreachable":true,"clock_offset_ms":-3400},{"id":"n2","disk_full":true,"history_seconds":179,"history_quiet_seconds":900000,"history_shortened":true,"clock_offset_ms":3600},{"id":"n3","healthy":true,"behind":true,"disk_free_bytes":1073741824,"disk_wanted_bytes":3221225472,"clock_offset_ms":-3600000}]}`},
 			out: "cluster        c-1\nnode           n1 (leader)\nleader         n1 (a:1)\nterm           0\ncommit index   0\napplied index  0\nlast log       term 0, index 0\nlog format     0\n\n" +
 				"NODE  RAFT ADDRESS  API ADDRESS  ROLE       HEALTHY  APPLIED  HISTORY  LAST CONTACT  VERSION  FORMAT\n" +
 				"n1                               voter      no       -        -        0 ms          -        -\n" +
