@@ -59,6 +59,11 @@ func changePage(c *call) error {
 	}
 	d := data{"Change": ch, "Values": values, "After": o.After}
 	if isFirstPage {
+		lost, err := c.ui.svc.KV.HasLostKeys(c.Context(), c.Caller(), c.readAt(index))
+		if err != nil {
+			return err
+		}
+		d["Lost"] = lost
 		d["Command"] = ch.undoCommand(c)
 		d["HasEffect"] = ch.More > 0 || slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return k.Undo.Writes })
 	}
@@ -150,6 +155,13 @@ func undoChange(c *call) error {
 	}
 	prefix, message := []byte(c.get("prefix")), c.get("message")
 	partial := c.get("partial") != ""
+	lost, err := c.ui.svc.KV.HasLostKeys(c.Context(), c.Caller(), c.readAt(index))
+	if err != nil {
+		return err
+	}
+	if lost && !partial {
+		return api.Fail(http.StatusConflict, "compacted", "the history has lost some keys of this index: reload the page, and allow a partial undo")
+	}
 	result, err := c.ui.svc.KV.Undo(c.Context(), c.Caller(), prefix, index, partial, message)
 	if err != nil {
 		return err
@@ -158,5 +170,9 @@ func undoChange(c *call) error {
 	if result.Conflicts+result.Skipped > 0 {
 		return c.render(http.StatusOK, "kept", data{"Undone": undone, "Result": result})
 	}
-	return c.done(nil, "/ui/activity", fmt.Sprintf("The change at index %d is undone. Keys changed back: %d.", index, undone))
+	outcome := "undone"
+	if lost {
+		outcome = "partly undone"
+	}
+	return c.done(nil, "/ui/activity", fmt.Sprintf("The change at index %d is %s. Keys changed back: %d.", index, outcome, undone))
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"html"
 	"net/http"
+	"net/url"
 	"regexp"
 	"strings"
 	"testing"
@@ -27,7 +28,7 @@ type smallHistory struct {
 	*apitest.Server
 	t     *testing.T
 	local *apitest.Local
-	// header has the token, and what the console's forms need.
+	// header has the token for the API and for the console.
 	header []string
 	// now is the time of the next writes.
 	now time.Time
@@ -47,7 +48,9 @@ func startSmallHistory(t *testing.T) *smallHistory {
 func (n *smallHistory) useToken(rules string) {
 	secret, _ := n.local.Token(n.t, rules, 0)
 	n.t.Setenv("KONSUL_TOKEN", secret)
-	n.header = []string{"X-Konsul-Token", secret, "X-Konsul-Form", "page"}
+	signIn := n.Post("/ui/sign-in", "secret="+url.QueryEscape(secret), "X-Konsul-Form", "page").Want(200)
+	cookie, _, _ := strings.Cut(signIn.Header.Get("Set-Cookie"), ";")
+	n.header = []string{"X-Konsul-Token", secret, "Cookie", cookie}
 }
 
 // set gives keys one value, two hours after the previous write, and returns the index.
@@ -87,13 +90,13 @@ func newKey(i int) string { return fmt.Sprint("app/data/", i) }
 // read returns the body of a GET request whose target is the concatenation of parts.
 func (n *smallHistory) read(status int, parts ...any) string {
 	n.t.Helper()
-	return n.text(status, n.Get(fmt.Sprint(parts...), n.header[:2]...))
+	return n.text(status, n.Get(fmt.Sprint(parts...), n.header...))
 }
 
 // submit is like read for a form of the console.
 func (n *smallHistory) submit(status int, form string, parts ...any) string {
 	n.t.Helper()
-	return n.text(status, n.Do(http.MethodPost, fmt.Sprint(parts...), form, n.header...))
+	return n.text(status, n.Do(http.MethodPost, fmt.Sprint(parts...), form, append([]string{"X-Konsul-Form", "page"}, n.header...)...))
 }
 
 func (n *smallHistory) text(status int, r *apitest.Response) string {
@@ -203,7 +206,7 @@ func TestAChangeThatHasLostAKeyOffersAPartialUndo(t *testing.T) {
 	page := n.read(200, "/ui/activity/change?index=", b)
 	require.Contains(t, page, "Allow a partial undo")
 	form := regexp.MustCompile(`/ui/activity/undo[^"]*`).FindString(page)
-	require.Contains(t, n.submit(410, "", form), "allow a partial undo")
+	require.Contains(t, n.submit(409, "", form), "allow a partial undo")
 	exits(t, "kv get app/conf/b", 0, "bad")
 	n.submit(200, "partial=on", form)
 	exits(t, "kv get app/conf/b", 0, "good")

@@ -7,6 +7,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/history"
+	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/service/admission"
@@ -45,7 +46,7 @@ type Version struct {
 // History is a page of the versions of a key, the newest first.
 type History struct {
 	Versions []Version
-	// Oldest is the oldest index in this node's history.
+	// Oldest is the index after which this node has all changes of the key.
 	Oldest uint64
 	// Next is the ReadOptions.At of the next page; 0 = this page is the last.
 	Next uint64
@@ -84,9 +85,8 @@ func (k *KV) History(ctx context.Context, c *request.Caller, o request.ReadOptio
 	if err != nil && !reachedOldest {
 		return h, err
 	}
-	past, err := k.node.History().Report()
-	h.Oldest = past.Oldest
-	return h, err
+	h.Oldest = k.node.History().Oldest(keys.KVKey(key))
+	return h, nil
 }
 
 // newestVersion returns the last change of a key up to v; its index is 0 if there is none.

@@ -3,6 +3,7 @@ package kv
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -27,6 +28,24 @@ func (k *KV) Undo(
 		return wire.RolledBack{}, err
 	}
 	return k.runRollback(ctx, c, o, undoVisible)
+}
+
+// HasLostKeys reports whether the history has only some of the changes of the index that read
+// selects. Undo does not notice that if the lost keys are outside its prefix.
+func (k *KV) HasLostKeys(ctx context.Context, c *request.Caller, read request.ReadOptions) (bool, error) {
+	v, _, err := k.backend.Read(ctx, c, read)
+	if err != nil {
+		return false, err
+	}
+	defer v.Close()
+	err = v.Changed(ctx, nil, false, func([]byte) error { return ErrStop })
+	if compacted, ok := errors.AsType[*CompactedError](err); ok {
+		return compacted.Partial, nil
+	}
+	if errors.Is(err, ErrStop) {
+		return false, nil
+	}
+	return false, err
 }
 
 // undoVisible is rollBack for the keys that the caller may read. Only their names come from

@@ -148,10 +148,10 @@ n3        10.0.0.3:7000                 non-voter  no       -        -          
 		"status with troubles": {args: "cluster status", response: map[string]string{"GET /health/ready": "200 {}", "GET /cluster/status": `200 {"cluster_id":"c-1","node_id":"n1","state":"leader","has_state":true,"leader_id":"n1","leader_addr":"a:1",
 			"peers":[{"id":"n1","voter":true,"unreachable":true,"clock_offset_ms":-3400},{"id":"n2","disk_full":true,"history_seconds":179,"history_quiet_seconds":900000,"history_shortened":true,"clock_offset_ms":3600},{"id":"n3","healthy":true,"behind":true,"disk_free_bytes":1073741824,"disk_wanted_bytes":3221225472,"clock_offset_ms":-3600000}]}`},
 			out: "cluster        c-1\nnode           n1 (leader)\nleader         n1 (a:1)\nterm           0\ncommit index   0\napplied index  0\nlast log       term 0, index 0\nlog format     0\n\n" +
-				"NODE  RAFT ADDRESS  API ADDRESS  ROLE       HEALTHY  APPLIED  HISTORY  LAST CONTACT  VERSION  FORMAT\n" +
-				"n1                               voter      no       -        -        0 ms          -        -\n" +
-				"n2                               non-voter  no       0        2m       0 ms          -        -\n" +
-				"n3                               non-voter  behind   0        0s       0 ms          -        -\n" +
+				"NODE  RAFT ADDRESS  API ADDRESS  ROLE       HEALTHY  APPLIED  HISTORY                    LAST CONTACT  VERSION  FORMAT\n" +
+				"n1                               voter      no       -        -                          0 ms          -        -\n" +
+				"n2                               non-voter  no       0        2m, quiet 10d (shortened)  0 ms          -        -\n" +
+				"n3                               non-voter  behind   0        0s                         0 ms          -        -\n" +
 				"\nfailure tolerance: 0 (how many more voters may fail)\n" +
 				"\nn1: unreachable; start it, or, if its data is lost, remove it with `konsul cluster leave n1`\nn2: the disk is full or cannot be written; the node accepts no new data, and its /health names the cause\nn2: the clock is 4s ahead of that of n1; synchronise the clocks (NTP)\nn3: far behind the leader; wait until it has caught up, or check its network and disk\nn3: the disk has 1.0 GiB free, and should have 3.0 GiB for the next snapshot; enlarge it, or delete keys and run `konsul cluster compact`\nn3: the clock is 1h0m0s behind that of n1; synchronise the clocks (NTP)\n"},
 		"join": {args: "cluster join h:8500", response: map[string]string{"POST /cluster/join": `200 {"cluster_id":"c-1","node_id":"n4","leader_id":"n1","voter":false}`}, body: `{"join":["h:8500"]}`, out: "n4 has joined the cluster c-1\n"},
