@@ -118,8 +118,9 @@ func undoOf(index uint64) string {
 func TestTheCommandsShowAndUndoQuietChangesBesideABusyKey(t *testing.T) {
 	n := startSmallHistory(t)
 	good := n.set("good", "app/db", "app/gone")
+	n.now = n.now.Add(2 * time.Hour)
 	n.flood(100, busyKey)
-	bad := n.set("bad", "app/db")
+	bad := n.commit("make-it-bad", `{"op":"set","key":"app/db","value":"bad"}`)
 	n.Delete("/kv/app/gone", n.header...).Want(200)
 	n.flood(300, busyKey)
 
