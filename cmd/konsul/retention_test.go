@@ -42,6 +42,10 @@ func startSmallHistory(t *testing.T) *smallHistory {
 	l.Wall = func() time.Time { return n.now }
 	t.Setenv("KONSUL_HTTP_ADDR", n.URL)
 	n.useToken(`{"keys":{"app/":"write"}}`)
+	// The history must begin after the step of the clock.
+	n.set("", "app/first")
+	n.Delete("/kv/app/first", n.header...).Want(200)
+	l.DropHistory()
 	return n
 }
 

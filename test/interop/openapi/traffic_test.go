@@ -158,6 +158,7 @@ func callKeys(c *checkedClient) {
 	assert.NotContains(c.t, ended, "event: error")
 	c.do(200, "GET /kv/app/dir/a?history=true&limit=2", "")
 
+	c.do(200, "DELETE /kv?prefix=app/dir/&dry_run=true", "")
 	last := c.do(200, "DELETE /kv?prefix=app/dir/", "").Index()
 	c.do(200, "GET /changes?prefix=app/&limit=2&since=1h", "")
 	c.do(200, fmt.Sprintf("POST /rollback?prefix=app/&to=%d&from=%d&dry_run=true", first, last), "")
