@@ -7,6 +7,7 @@ import (
 	"errors"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/service/request"
@@ -134,7 +135,7 @@ func (s span) each(ctx context.Context, start []byte, visit func(key []byte, unt
 	if visitErr != nil || !errors.Is(err, ErrCompacted) || s.later.Index() != s.earlier.Index()+1 {
 		return err
 	}
-	return s.later.Changed(ctx, s.prefix, s.partial, func(key []byte) error {
+	return s.later.Changed(ctx, history.EntryOptions{Prefix: s.prefix, Partial: s.partial}, func(key []byte) error {
 		if bytes.Compare(key, start) <= 0 {
 			return nil
 		}

@@ -67,8 +67,9 @@ type View interface {
 	IndexAt(t time.Time) (uint64, error)
 	// Log returns the newest changes of keys; see mvcc.View.Log. o.Allowed must be nil.
 	Log(ctx context.Context, o history.LogOptions) (history.LogPage, error)
-	// Changed visits the keys that the entry at Index has changed; see mvcc.View.Changed.
-	Changed(ctx context.Context, prefix []byte, partial bool, fn func(key []byte) error) error
+	// Changed visits the keys that the entry at Index has changed; see mvcc.View.Changed. o.Allowed
+	// must be nil.
+	Changed(ctx context.Context, o history.EntryOptions, fn func(key []byte) error) error
 	// Deletions visits the ranges in which keys were deleted, also before the history.
 	Deletions(fn func(keys.Deletion)) error
 	// LastReset returns the last restore; an empty record if there was none.

@@ -76,13 +76,9 @@ func (v *filteredView) Log(ctx context.Context, o history.LogOptions) (history.L
 	return v.all.Log(ctx, o)
 }
 
-func (v *filteredView) Changed(ctx context.Context, prefix []byte, partial bool, fn func(key []byte) error) error {
-	return v.all.Changed(ctx, prefix, partial, func(key []byte) error {
-		if !v.reader.Identity().AllowsName(acl.Keys, key, acl.Read) {
-			return nil
-		}
-		return fn(key)
-	})
+func (v *filteredView) Changed(ctx context.Context, o history.EntryOptions, fn func(key []byte) error) error {
+	o.Allowed = func(key []byte) (bool, []byte) { return v.allows(key, acl.Read) }
+	return v.all.Changed(ctx, o, fn)
 }
 
 // allows reports whether the reader has a level on a key. If not, next is the next key on which it

@@ -119,11 +119,13 @@ func (s *segment) add(c *Change) error {
 func (s *segment) count(c *Change) {
 	b := s.open
 	g := b.lastGroup
+	// In a thinned segment, each label after the first has stayed for the change before it.
+	forLast := c.Index == b.lastIndex || (b.lastIndex > 0 && s.losses.thinned())
 	switch {
 	case !c.Kind.isLabel():
 		g = groupOf(c)
 		b.lastGroup, b.lastIndex = g, c.Index
-	case b.lastIndex == 0, c.Index != b.lastIndex && !s.losses.thinned():
+	case !forLast:
 		g = group{kind: Label}
 	}
 	size := len(c.Key) + len(c.Before) + len(c.After)

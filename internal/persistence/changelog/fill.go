@@ -18,6 +18,9 @@ import (
 // pageBytes is the size at which a page ends. Other calls between the nodes wait behind a page.
 const pageBytes = 256 << 10
 
+// ErrTooThin means that another node has thinned a segment far more than this one would.
+var ErrTooThin = fmt.Errorf("%w: the other node had less space", ErrMissing)
+
 // Fetch sends a request to Serve on another node, and returns its response.
 type Fetch func(request []byte) ([]byte, error)
 
@@ -47,20 +50,20 @@ func (l *Log) isTooThin(segment losses) bool {
 }
 
 // Fill copies one segment at the end of a Gap from another node. It is durable on return. The error
-// is ErrMissing if that node does not have it.
-func (l *Log) Fill(from, to Position, fetch Fetch) error {
+// is ErrMissing if that node does not have it. Unless lastResort is set it can be ErrTooThin, so
+// that the caller asks the other nodes first.
+func (l *Log) Fill(from, to Position, fetch Fetch, lastResort bool) error {
 	first, err := fetchPage(from, to, fetch)
 	if err != nil {
 		return err
 	}
-	lastDrop := l.LastDrop()
-	w, limit, err := l.beginCopy(first, to)
+	w, limit, err := l.beginCopy(first, to, lastResort)
 	if err != nil {
 		return err
 	}
 	err = w.receive(first, to, limit, fetch)
 	if err == nil {
-		err = l.install(w.out, lastDrop)
+		err = l.install(w.out, w.lastDrop)
 	}
 	if err != nil {
 		return errors.Join(err, w.out.remove())
@@ -69,12 +72,18 @@ func (l *Log) Fill(from, to Position, fetch Fetch) error {
 }
 
 // beginCopy returns a rewriter for a segment of another node, and this log's limit in bytes.
-func (l *Log) beginCopy(first page, to Position) (w *rewriter, limit int64, err error) {
+func (l *Log) beginCopy(first page, to Position, lastResort bool) (w *rewriter, limit int64, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	_, reached := l.cover(first.from, to)
-	if reached != to && l.isTooThin(first.losses) {
-		return nil, 0, ErrMissing // it is no better than the one that it would replace
+	own, reached := l.cover(first.from, to)
+	replaces := reached != to
+	ownLoss := slices.ContainsFunc(own, func(p part) bool { return p.segment.losses.lastQuiet > 0 })
+	losesMore := first.losses.lastQuiet > 0 && !ownLoss
+	switch tooThin := l.isTooThin(first.losses); {
+	case replaces && (tooThin || losesMore):
+		return nil, 0, ErrMissing
+	case tooThin && !lastResort:
+		return nil, 0, ErrTooThin
 	}
 	w, err = l.newRewriter(first.from, 0)
 	return w, l.limits.Size(), err
@@ -87,6 +96,9 @@ func (w *rewriter) receive(p page, to Position, limit int64, fetch Fetch) (err e
 	for {
 		if p.from != s.to || s.size > 2*maxSegmentBytes || s.open.load > 2*maxLoad {
 			return errors.New("the segments of the other node have changed during the copy")
+		}
+		if s.log.LastDrop() != w.lastDrop {
+			return errors.New("a prefix was dropped during the copy")
 		}
 		if p.losses.thinned() {
 			p.losses.limit = limit // or the copy could count as a gap again, and hide the older ones
@@ -120,7 +132,7 @@ func (l *Log) install(s *segment, lastDrop uint64) error {
 	}
 	from, to, _ := l.gapBefore(s.to)
 	if s.from.less(from) || s.to != to || l.LastDrop() != lastDrop {
-		return ErrMissing
+		return errors.New("the history has changed during the copy")
 	}
 	if err := s.sync(); err != nil {
 		return err

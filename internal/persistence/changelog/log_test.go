@@ -134,7 +134,7 @@ func (n *node) fill(fetch Fetch) error {
 		if !found {
 			return nil
 		}
-		if err := n.Fill(from, to, fetch); err != nil {
+		if err := n.Fill(from, to, fetch, true); err != nil {
 			return err
 		}
 	}
@@ -457,10 +457,10 @@ func TestFillBringsNoDroppedChangesBack(t *testing.T) {
 	peer.apply(0, m.last)
 	n := newNode(t, m, 1<<20, Options{Dir: t.TempDir()})
 	n.apply(0, 5)
-	require.ErrorIs(t, n.fill(func(request []byte) ([]byte, error) {
+	require.ErrorContains(t, n.fill(func(request []byte) ([]byte, error) {
 		require.NoError(t, n.DropUpTo(20))
 		return peer.fetcher()(request)
-	}), ErrMissing)
+	}), "changed during the copy")
 	require.Empty(t, n.files())
 
 	require.NoError(t, n.fill(peer.fetcher()))

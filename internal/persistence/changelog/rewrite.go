@@ -43,6 +43,8 @@ func (l *Log) rewrite(sh *shares, old ...*segment) error {
 type rewriter struct {
 	out      *segment
 	unwanted drops
+	// lastDrop is the log's LastDrop before unwanted was read.
+	lastDrop uint64
 	shares   *shares // nil if all groups stay
 	// omitted has the index of the last omitted change of each key.
 	omitted       map[string]uint64
@@ -58,6 +60,7 @@ func (l *Log) newRewriter(from Position, rewrites int) (*rewriter, error) {
 	out, err := l.createSegment(from, rewrites)
 	return &rewriter{
 		out:           out,
+		lastDrop:      l.LastDrop(),
 		unwanted:      l.unwantedSince(from),
 		omitted:       map[string]uint64{},
 		omissionBytes: int(min(max(l.limits.Size()/omissionsPerSize, minOmissionBytes), maxOmissionBytes)),
@@ -86,7 +89,7 @@ func (w *rewriter) copy(s *segment) (err error) {
 	w.inherit(p.losses())
 	_, readErr := p.walk(context.Background(), Filter{uncached: true}, false, func(c *Change) bool {
 		if w.shares != nil && !c.Kind.isLabel() && !w.fitsShare(s, c) {
-			w.omit(c)
+			w.thinOut(c)
 			return true
 		}
 		err = w.add(c)
@@ -110,15 +113,24 @@ func (w *rewriter) inherit(source losses) {
 func (w *rewriter) fitsShare(s *segment, c *Change) bool {
 	exceeds := w.shares.exceeds(s, groupOf(c))
 	class := s.log.opts.Hindsight(c, exceeds)
-	if class != c.Class {
-		c.Class = class
-		// A quiet change goes only after it was counted as one.
-		return class.Kind.isQuiet() || !w.shares.excess[w.shares.usage.find(groupOf(c))]
+	if class == c.Class {
+		return !exceeds
 	}
-	if exceeds && (c.Kind == Settled || c.Kind == Lasting) {
+	c.Class = class
+	if class.Kind.isQuiet() {
+		return true // it can go when the next division has counted it as quiet
+	}
+	// The segment's summary does not have the change in its new group.
+	return !w.shares.excess[w.shares.usage.find(groupOf(c))]
+}
+
+// thinOut omits a change that exceeds its share. A deleted prefix does not count as a quiet loss:
+// it is either very large, or one of many, as when a program cleans up after each job.
+func (w *rewriter) thinOut(c *Change) {
+	w.omit(c)
+	if c.Kind == Settled || c.Kind == Lasting {
 		w.out.losses.lastQuiet = max(w.out.losses.lastQuiet, c.Index)
 	}
-	return !exceeds
 }
 
 // add copies a change, unless it is dropped or a label that nothing needs.

@@ -139,6 +139,19 @@ func TestSharesFavorTheSmallerBranch(t *testing.T) {
 	require.True(t, sh.exceeds(s, group{path: "eve/7/"}))
 }
 
+func TestManySmallAuthorsDoNotTakeASmallerOneAlong(t *testing.T) {
+	ann := group{path: "ann/config/"}
+	s := &segment{summary: summary{usage: usage{ann: 10}}}
+	for i := range 1000 {
+		s.usage[group{path: fmt.Sprintf("host%d/status/", i)}] = 100
+	}
+	s.size = s.usage.total()
+	sh := shares{usage{}, map[group]bool{}}
+	sh.divide(s.size/2, []*segment{s}, Kind.isBusy)
+	require.InDelta(t, 0.5, sh.excessPart(s), 0.01)
+	require.False(t, sh.exceeds(s, ann))
+}
+
 // content returns all blocks of the log's files, decompressed.
 func (n *node) content() (all []byte) {
 	require.NoError(n.t, n.finishActive())

@@ -43,6 +43,8 @@ func (k Kind) isLabel() bool { return k == Label || k == ClockLabel }
 const (
 	// maxGroups bounds a summary, and the work of planning a rewrite.
 	maxGroups = 256
+	// maxAuthorGroups is the higher bound up to which the groups of different authors stay apart.
+	maxAuthorGroups = 2048
 	// maxPath is the length at which the path of a group is cut, in bytes.
 	maxPath = 256
 )
@@ -92,12 +94,19 @@ func (u usage) total() (bytes int64) {
 	return bytes
 }
 
-// mergeSmall reduces u to about maxGroups. The longest paths come first, so many small groups in
-// one folder become a large one, which then stays apart from the rest.
+// mergeSmall bounds the number of groups.
 func (u usage) mergeSmall() {
-	if len(u) <= maxGroups {
-		return
+	if len(u) > maxGroups {
+		u.mergeUpward(false)
 	}
+	if len(u) > maxAuthorGroups {
+		u.mergeUpward(true)
+	}
+}
+
+// mergeUpward adds the small groups to their parents. The longest paths come first, so many small
+// groups in one folder become a large one, which then stays apart from the rest.
+func (u usage) mergeUpward(acrossAuthors bool) {
 	small := u.total() / maxGroups
 	byLength := map[int][]group{}
 	longest := 0
@@ -107,10 +116,10 @@ func (u usage) mergeSmall() {
 	}
 	for length := longest; length > 0; length-- {
 		for _, g := range byLength[length] {
-			if u[g] > small {
+			parent := g.parent()
+			if u[g] > small || (parent.path == "" && !acrossAuthors) {
 				continue
 			}
-			parent := g.parent()
 			if _, exists := u[parent]; !exists {
 				byLength[len(parent.path)] = append(byLength[len(parent.path)], parent)
 			}

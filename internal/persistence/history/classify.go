@@ -67,6 +67,10 @@ func (t *streaks) extend(c *changelog.Change, rested bool) streak {
 	}
 	s.changes = min(s.changes+1, busyChanges)
 	s.bytes = min(s.bytes+uint32(len(c.Key)+len(c.Before)+len(c.After)), busyBytes)
+	if c.Before == nil { // the name may have belonged to a busy key
+		delete(t.young, id)
+		delete(t.old, id)
+	}
 	if c.Before == nil || c.After == nil {
 		return s // the items of a queue would push out the streaks of all other keys
 	}
@@ -167,7 +171,7 @@ func (h *History) hindsight(c *changelog.Change, atRisk bool) changelog.Class {
 	return class
 }
 
-// stillExists reports whether the key of a change has not been deleted since. In doubt it has not.
+// stillExists reports whether the key of a change has existed ever since, or cannot be read.
 func (h *History) stillExists(c *changelog.Change) bool {
 	if c.After == nil {
 		return false

@@ -119,13 +119,8 @@ func (h *History) fillLog(l *namedLog, number byte, members []changelog.Fetch) (
 		return !l.asked.failed
 	}
 	l.asked.failed = false
-	for _, fetch := range members {
-		err := h.fillFrom(l, func(request []byte) ([]byte, error) { return fetch(append([]byte{number}, request...)) })
-		if err != nil {
-			h.log.Debug("cannot copy a part of the history from a member", "log", l.name, "error", err)
-			l.asked.failed = true
-		}
-	}
+	tooThin := h.askEach(l, number, members, false)
+	h.askEach(l, number, tooThin, true)
 	l.asked.end = end
 	l.asked.at = time.Now()
 	// If the end has moved, the first members were not asked for the new one.
@@ -133,18 +128,37 @@ func (h *History) fillLog(l *namedLog, number byte, members []changelog.Fetch) (
 	return !found || (end == l.asked.end && !l.asked.failed)
 }
 
+// askEach copies from one member after the other. It returns those whose segments are too thin to
+// take while another member may have more; see changelog.Log.Fill.
+func (h *History) askEach(l *namedLog, number byte, members []changelog.Fetch, lastResort bool) (tooThin []changelog.Fetch) {
+	for _, member := range members {
+		fetch := func(request []byte) ([]byte, error) { return member(append([]byte{number}, request...)) }
+		err := h.fillFrom(l, fetch, lastResort)
+		if errors.Is(err, changelog.ErrTooThin) {
+			tooThin = append(tooThin, member)
+		} else if err != nil {
+			h.log.Debug("cannot copy a part of the history from a member", "log", l.name, "error", err)
+			l.asked.failed = true
+		}
+	}
+	return tooThin
+}
+
 // fillFrom copies segments from one member until it has no more.
-func (h *History) fillFrom(l *namedLog, fetch changelog.Fetch) error {
+func (h *History) fillFrom(l *namedLog, fetch changelog.Fetch, lastResort bool) error {
 	for {
 		from, to, found := l.Gap(h.Recorded())
 		if !found {
 			return nil
 		}
-		begun, err := h.copySegment(l, from, to, fetch)
+		begun, err := h.copySegment(l, from, to, fetch, lastResort)
 		switch {
 		case err == nil:
+			h.noteProgress()
 			l.asked.broken = 0
 			h.log.Info("copied a part of the history from a member", "log", l.name, "oldest_index", l.OldestQuiet(h.Recorded()))
+		case errors.Is(err, changelog.ErrTooThin):
+			return err
 		case begun:
 			l.asked.broken++
 			return err
@@ -156,20 +170,18 @@ func (h *History) fillFrom(l *namedLog, fetch changelog.Fetch) error {
 	}
 }
 
-// copySegment copies the last segment of a gap, and reports whether a page has arrived. Each page
-// is progress, because a segment can take minutes on a slow link.
-func (h *History) copySegment(l *namedLog, from, to changelog.Position, fetch changelog.Fetch) (begun bool, err error) {
+// copySegment copies the last segment of a gap, and reports whether the log has accepted a page.
+// Each page is progress, because a segment can take minutes on a slow link.
+func (h *History) copySegment(l *namedLog, from, to changelog.Position, fetch changelog.Fetch, lastResort bool) (begun bool, err error) {
+	requests := 0
 	err = l.Fill(from, to, func(request []byte) ([]byte, error) {
-		page, err := fetch(request)
-		if err != nil || len(page) == 0 {
-			return nil, err
-		}
-		begun = true
-		if l.asked.broken < maxBrokenCopies {
+		requests++
+		begun = requests > 1
+		if begun && l.asked.broken < maxBrokenCopies {
 			h.noteProgress()
 		}
-		return page, nil
-	})
+		return fetch(request)
+	}, lastResort)
 	return begun, err
 }
 

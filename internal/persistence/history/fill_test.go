@@ -1,6 +1,7 @@
 package history
 
 import (
+	"bytes"
 	"io"
 	"testing"
 	"testing/synctest"
@@ -14,8 +15,17 @@ import (
 func TestANodeIsFetchingOnlyWhileTheCopyAdvances(t *testing.T) {
 	lacks := func([]byte) ([]byte, error) { return nil, nil }
 	down := func([]byte) ([]byte, error) { return nil, io.EOF }
-	breaksOff := func([]byte) ([]byte, error) { return []byte("a damaged page"), nil }
 	synctest.Test(t, func(t *testing.T) {
+		peer := openTest(t, Options{})
+		put(t, peer, 3, "kv:a", string(make([]byte, 300<<10)), "kv:b", "on the second page")
+		var first []byte
+		breaksOff := func(request []byte) ([]byte, error) {
+			if first != nil && !bytes.Equal(request, first) {
+				return nil, io.EOF
+			}
+			first = request
+			return peer.Serve(t.Context(), request)
+		}
 		e := openTest(t, Options{Root: t.TempDir()})
 		e.Replaced(0, 3)
 		for _, step := range []struct {

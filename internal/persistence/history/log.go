@@ -163,11 +163,11 @@ func (s *logScan) filter(from []byte) changelog.Filter {
 }
 
 // allowed is LogOptions.Allowed for stored keys.
-func (s *logScan) allowed(stored []byte) (ok bool, next []byte) {
-	if s.Allowed == nil {
+func (o *LogOptions) allowed(stored []byte) (ok bool, next []byte) {
+	if o.Allowed == nil {
 		return true, nil
 	}
-	ok, next = s.Allowed(stored[len(keys.KVPrefix):])
+	ok, next = o.Allowed(stored[len(keys.KVPrefix):])
 	if next != nil {
 		next = keys.KVKey(next)
 	}

@@ -219,18 +219,27 @@ func (r Reader) DeletedAt(ctx context.Context, key []byte) (index uint64, err er
 	return last.Index, err
 }
 
+// EntryOptions selects changes of one entry.
+type EntryOptions struct {
+	// Prefix and Allowed are as in LogOptions.
+	Prefix  []byte
+	Allowed func(key []byte) (ok bool, next []byte)
+	// Partial accepts an entry that has lost changes, if a selected one remains.
+	Partial bool
+}
+
 // Changed calls fn, in order, for the users' keys with a prefix that the entry at the state's index
 // has changed. fn may keep the key, and can read it in this state and the previous one. It needs no
 // other changes, so it also works beside busy keys in the thinned history.
 //
-// The error is a CompactedError if changes of the entry are missing. With partial it is enough that
-// one remains.
-func (r Reader) Changed(ctx context.Context, prefix []byte, partial bool, fn func(key []byte) error) error {
+// The error is a CompactedError if changes of the entry are missing.
+func (r Reader) Changed(ctx context.Context, o EntryOptions, fn func(key []byte) error) error {
 	if err := r.h.Wait(ctx, r.index); err != nil {
 		return err
 	}
-	f := prefixFilter(keys.KVKey(prefix), nil)
-	if err := r.checkEntry(ctx, f, partial); err != nil {
+	f := prefixFilter(keys.KVKey(o.Prefix), nil)
+	f.Allowed = (&LogOptions{Allowed: o.Allowed}).allowed
+	if err := r.checkEntry(ctx, f, o.Partial); err != nil {
 		return err
 	}
 	for c, err := range r.h.keys.between(r.index-1, r.index).Remaining().Forward(ctx, f) {
@@ -241,7 +250,7 @@ func (r Reader) Changed(ctx context.Context, prefix []byte, partial bool, fn fun
 			return err
 		}
 	}
-	return r.checkEntry(ctx, f, partial) // the entry may have been thinned meanwhile
+	return r.checkEntry(ctx, f, o.Partial) // the entry may have been thinned meanwhile
 }
 
 // checkEntry returns the error of Changed.

@@ -15,9 +15,9 @@ import (
 // ViewAt opens the state at index. The error is a CompactedError if the history of the keys does
 // not reach back so far, and a FutureIndexError if the index is not published yet.
 //
-// Below the floor the view lacks the records that have changed since and have no history, such as
-// leases. The history may lack the changes of some keys, or lose them later, so each of its reads
-// can fail with a CompactedError.
+// Below the floor, or before the drop of a prefix, the view lacks the records that have changed
+// since and have no history, such as leases. The history may lack the changes of some keys, or lose
+// them later, so each of its reads can fail with a CompactedError.
 func (db *DB) ViewAt(index uint64) (*View, error) {
 	newest, err := db.View()
 	if err != nil {
@@ -95,11 +95,11 @@ func (v *View) DeletedAt(ctx context.Context, key []byte) (index uint64, err err
 }
 
 // Changed visits the users' keys that the view's entry has changed; see [history.Reader.Changed].
-func (v *View) Changed(ctx context.Context, prefix []byte, partial bool, fn func(key []byte) error) error {
+func (v *View) Changed(ctx context.Context, o history.EntryOptions, fn func(key []byte) error) error {
 	if v.engine == nil {
 		return ErrClosed
 	}
-	return v.past().Changed(ctx, prefix, partial, fn)
+	return v.past().Changed(ctx, o, fn)
 }
 
 // Log returns the newest changes of users' keys up to the view's index; see [history.Reader.Log].

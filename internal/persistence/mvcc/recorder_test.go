@@ -32,7 +32,7 @@ func (m *machine) logged() (all []changelog.Change) {
 		for from, to, found := l.Gap(m.applied); found; from, to, found = l.Gap(m.applied) {
 			require.NoError(m.t, l.Fill(from, to, func(request []byte) ([]byte, error) {
 				return m.db.history.Serve(m.t.Context(), append([]byte{number}, request...))
-			}))
+			}, true))
 		}
 		changes := l.Range(changelog.After(0), changelog.After(m.applied))
 		for c, err := range changes.Forward(m.t.Context(), changelog.Filter{}) {

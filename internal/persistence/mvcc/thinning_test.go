@@ -167,7 +167,7 @@ func (w *writer) changed(index uint64, partial bool) (changed []string, err erro
 	v, err := w.db.ViewAt(index)
 	require.NoError(w.t, err)
 	defer v.Close()
-	err = v.Changed(w.t.Context(), nil, partial, func(key []byte) error {
+	err = v.Changed(w.t.Context(), history.EntryOptions{Partial: partial}, func(key []byte) error {
 		changed = append(changed, string(key))
 		return nil
 	})
@@ -238,13 +238,30 @@ func (w *writer) requireListRightOrRefused(prefix string, index uint64) {
 	require.True(w.t, maps.Equal(w.state(prefix, index), got), "%q at %d", prefix, index)
 }
 
-// moveToNewNode continues on a node that gets a snapshot, and copies the history.
-func (w *writer) moveToNewNode() {
-	old := w.db
-	w.db = openTest(w.t, Options{Dir: w.t.TempDir(), Badger: small, History: old.opts.History})
-	_, err := w.db.Replace(w.t.Context(), bytes.NewReader(takeSnapshot(w.t, old, old.Published(), snapshot.Header{})))
+// newNode returns a node that gets a snapshot, and copies the history from others.
+func (w *writer) newNode(limit int64, others ...*DB) *DB {
+	db := openTest(w.t, Options{Dir: w.t.TempDir(), Badger: small, History: History{Limits: history.Limits{MinBytes: limit}}})
+	_, err := db.Replace(w.t.Context(), bytes.NewReader(takeSnapshot(w.t, w.db, w.db.Published(), snapshot.Header{})))
 	require.NoError(w.t, err)
-	w.db.history.Fill([]changelog.Fetch{func(request []byte) ([]byte, error) { return old.history.Serve(w.t.Context(), request) }})
+	var members []changelog.Fetch
+	for _, other := range others {
+		members = append(members, func(request []byte) ([]byte, error) { return other.history.Serve(w.t.Context(), request) })
+	}
+	db.history.Fill(members)
+	return db
+}
+
+func TestANewNodePrefersTheMemberWithMoreHistory(t *testing.T) {
+	t.Parallel()
+	w := newWriter(t, history.Limits{})
+	for i := range 100 {
+		w.set("", fmt.Sprint("config/", i), w.random(1000))
+	}
+	w.flood("status")
+	tight := w.newNode(thinnedLimit/4, w.db)
+	require.True(t, report(t, tight).Shortened)
+	require.Zero(t, report(t, w.newNode(thinnedLimit, tight, w.db)).QuietOldest)
+	require.Zero(t, report(t, w.newNode(thinnedLimit, tight)).First, "a thin history is better than none")
 }
 
 func TestQuietChangesOutliveBusyOnes(t *testing.T) {
@@ -303,7 +320,7 @@ func TestQuietChangesOutliveBusyOnes(t *testing.T) {
 			}
 			w.thin()
 			check()
-			w.moveToNewNode()
+			w.db = w.newNode(thinnedLimit, w.db)
 			check()
 		})
 	}
