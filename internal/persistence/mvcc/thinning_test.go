@@ -446,3 +446,21 @@ func TestALogWithoutRoutineChangesDoesNotExamineExpiredKeys(t *testing.T) {
 	require.Len(t, page.Entries, 2)
 	require.Less(t, examined, 100)
 }
+
+func TestADropInASnapshotReplacesAnEarlierOne(t *testing.T) {
+	t.Parallel()
+	drop := func(db *DB, index uint64) {
+		u := db.NewUpdate(index)
+		require.NoError(t, u.At(index).SetDropped(&record.Dropped{Prefixes: []*record.DroppedPrefix{{Prefix: []byte("a"), Index: index}}}))
+		_, err := u.Commit(index)
+		require.NoError(t, err)
+	}
+	leader := openTest(t, Options{InMemory: true, Badger: small})
+	follower := openTest(t, Options{InMemory: true, Badger: small})
+	drop(follower, 1)
+	drop(leader, 5)
+	_, err := follower.Replace(t.Context(), bytes.NewReader(takeSnapshot(t, leader, 5, snapshot.Header{})))
+	require.NoError(t, err)
+	put(t, follower, 6, "kv:b", "1")
+	require.EqualValues(t, 5, follower.history.LastDrop())
+}

@@ -137,7 +137,7 @@ func (u *Update) reset() {
 	u.engine, u.disk, u.err = nil, store.Reader{}, nil
 	u.keys, u.svcs, u.bytes, u.kept = 0, 0, 0, 0
 	u.ranges, u.rangeAt = nil, 0
-	u.label = nil
+	u.label, u.dropped = nil, nil
 }
 
 // At begins the next entry. Indexes must not decrease. The Tx of the entry before must not be used
