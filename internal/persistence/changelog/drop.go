@@ -9,8 +9,9 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
-// shortLivedEvery is how often the changes of Options.ShortLived are removed.
-const shortLivedEvery = 10 * time.Minute
+// shortLivedEvery is how often the changes of Options.ShortLived are removed. They stay for at
+// least that long, or each removal would end the chain of a continuous backup.
+const shortLivedEvery = 5 * time.Minute
 
 // DroppedPrefix says that the users' keys with a prefix have no history up to an index.
 type DroppedPrefix struct {
@@ -123,7 +124,8 @@ type dropCheck struct{ lastDrop, shortLivedUpTo uint64 }
 // removeDropped is a step that searches a segment for dropped changes, and rewrites it if necessary.
 func (l *Log) removeDropped() (work int64, err error) {
 	if time.Since(l.shortLivedAt) >= shortLivedEvery {
-		l.shortLivedUpTo = l.limits.Keep
+		l.shortLivedUpTo = max(l.shortLivedUpTo, l.shortLivedNext)
+		l.shortLivedNext = l.limits.Keep
 		l.shortLivedAt = time.Now()
 	}
 	lastDrop := l.LastDrop()

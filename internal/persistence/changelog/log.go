@@ -38,7 +38,7 @@ type Options struct {
 	// call run at the same time as the sequence of an Append. If it is nil, the log is not thinned.
 	Hindsight func(c *Change, atRisk bool) Class
 	// ShortLived has prefixes of users' keys whose changes stay only while Limits.Keep protects them,
-	// and for up to shortLivedEvery longer.
+	// and for up to twice shortLivedEvery longer.
 	ShortLived []string
 	Logger     hclog.Logger
 }
@@ -65,9 +65,10 @@ type Log struct {
 	// the last segment that Trim removed. limitAtTrim is the limit in bytes at that time.
 	start, trimmed Position
 	limitAtTrim    int64
-	// The changes of Options.ShortLived go up to an index, which was set at shortLivedAt.
-	shortLivedUpTo uint64
-	shortLivedAt   time.Time
+	// The changes of Options.ShortLived go up to an index, which was set at shortLivedAt. The next
+	// one is Limits.Keep of that time.
+	shortLivedUpTo, shortLivedNext uint64
+	shortLivedAt                   time.Time
 }
 
 // Open opens or creates a log. Damage is no error: it only shortens the log.

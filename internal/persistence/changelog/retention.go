@@ -83,7 +83,7 @@ func (l *Log) Trim() error {
 // result is durable on return.
 func (l *Log) Purge(ctx context.Context) error {
 	l.mu.Lock()
-	l.shortLivedAt = time.Time{}
+	l.shortLivedUpTo = max(l.shortLivedUpTo, l.opts.Limits(l.Size()).Keep)
 	l.mu.Unlock()
 	for {
 		l.mu.Lock()

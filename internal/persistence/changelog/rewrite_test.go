@@ -228,7 +228,7 @@ func TestAShortLivedPrefixGoesSoonAfterKeep(t *testing.T) {
 		n := newNode(t, m, 1<<20, Options{ShortLived: []string{"secret/"}})
 		n.apply(0, m.last)
 		for _, keep := range []uint64{0, 100, 200} {
-			n.bounds.Keep = keep
+			n.bounds.Keep = keep + 100 // it takes effect one period later
 			time.Sleep(shortLivedEvery)
 			require.NoError(t, n.Trim())
 			require.Equal(t, keep, n.Oldest(m.last, Filter{}))

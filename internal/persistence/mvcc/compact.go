@@ -64,11 +64,20 @@ func (db *DB) CollectGarbage(ctx context.Context) (Maintained, error) {
 // When ctx ends, it continues in the background and Compact returns ctx's error. Any goroutine may
 // call it. Errors: ErrMaintaining, ErrNoSpace, ErrSuperseded, ErrClosed.
 func (db *DB) Compact(ctx context.Context) (Maintained, error) {
+	db.raiseFloorNow()
+	return db.compactor.run(ctx, opCompact, func(ctx context.Context, eng *engineDir) error {
+		if err := db.compactor.compact(ctx, eng); err != nil {
+			return err
+		}
+		return db.history.Purge(ctx)
+	})
+}
+
+func (db *DB) raiseFloorNow() {
 	db.floor.mu.Lock()
 	db.floor.skipDelay(db.sample())
 	db.floor.mu.Unlock()
 	db.AdvanceFloor(0)
-	return db.compactor.run(ctx, opCompact, db.compactor.compact)
 }
 
 // Maintaining reports whether Compact or CollectGarbage is running.
@@ -131,9 +140,6 @@ func (c *compactor) compact(ctx context.Context, eng *engineDir) error {
 	versions := eng.Versions()
 	kept := c.knownVersions() + c.db.written.versions.Load() - before
 	c.others.Store(max(versions-kept, 0))
-	if err := c.db.history.Purge(ctx); err != nil {
-		return fmt.Errorf("removing dropped changes from the history: %w", err)
-	}
 	return nil
 }
 
@@ -193,7 +199,9 @@ func (c *compactor) maintainOnce(ctx context.Context) {
 	if !worth {
 		return
 	}
-	m, err := c.db.Compact(ctx)
+	// Without the purge, which would take the last changes of short-lived prefixes from backups.
+	c.db.raiseFloorNow()
+	m, err := c.run(ctx, opCompact, c.compact)
 	switch {
 	case ctx.Err() != nil, errors.Is(err, ErrMaintaining):
 	case err != nil:
