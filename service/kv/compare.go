@@ -123,8 +123,8 @@ func (s span) states() comparison {
 	return comparison{storedKeys{s.earlier, s.prefix}, storedKeys{s.later, s.prefix}}
 }
 
-// each is comparison.each. The thinned history cannot list a prefix with a busy key. But if only one
-// entry lies between the states, its changes are enough. The untouched keys are then left out.
+// each is comparison.each. The thinned history cannot list a prefix with a busy key. But if only
+// one entry lies between the states, its changes are enough. The untouched keys are then left out.
 func (s span) each(ctx context.Context, start []byte, visit func(key []byte, untouched bool) error) error {
 	var visitErr error
 	err := s.states().each(ctx, start, func(key []byte, untouched bool) error {

@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	// historyGrace is how long the target of a large rollback stays in the history after a write. Its
-	// own writes may exceed the history's limit, and it may be repeated or undone.
+	// historyGrace is how long the target of a large rollback stays in the history after a write.
+	// Its own writes may exceed the history's limit, and it may be repeated or undone.
 	historyGrace = 10 * time.Minute
 	// maxChunkBytes bounds the encoded operations of one entry. The rest is for the message, and
 	// for the header, which has no idempotency key.

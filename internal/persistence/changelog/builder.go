@@ -33,8 +33,8 @@ type builder struct {
 	// keys has the place in uses of each key's newest use.
 	keys btree.Map[string, int32]
 	uses []keyUse
-	// usage has the bytes of the changes. lastGroup and lastIndex belong to the last one that is not
-	// a label.
+	// usage has the bytes of the changes. lastGroup and lastIndex belong to the last one that is
+	// not a label.
 	usage     usage
 	lastGroup group
 	lastIndex uint64

@@ -121,7 +121,8 @@ func (list drops) occurIn(s *segment) (found bool, err error) {
 // dropCheck identifies the drops for which a segment was searched.
 type dropCheck struct{ lastDrop, shortLivedUpTo uint64 }
 
-// removeDropped is a step that searches a segment for dropped changes, and rewrites it if necessary.
+// removeDropped is a step that searches a segment for dropped changes, and rewrites it if
+// necessary.
 func (l *Log) removeDropped() (work int64, err error) {
 	if time.Since(l.shortLivedAt) >= shortLivedEvery {
 		l.shortLivedUpTo = max(l.shortLivedUpTo, l.shortLivedNext)

@@ -43,8 +43,8 @@ func (l *Log) gapBefore(end Position) (from, to Position, found bool) {
 	return from, to, from.less(to)
 }
 
-// isTooThin reports whether a segment was thinned for a much lower limit, usually while the disk was
-// full. It then counts as a gap, because another node may have more.
+// isTooThin reports whether a segment was thinned for a much lower limit, usually while the disk
+// was full. It then counts as a gap, because another node may have more.
 func (l *Log) isTooThin(segment losses) bool {
 	return segment.thinned() && segment.limit < l.limits.Size()/2
 }
@@ -89,8 +89,8 @@ func (l *Log) beginCopy(first page, to Position, lastResort bool) (w *rewriter, 
 	return w, l.limits.Size(), err
 }
 
-// receive adds a page and the following ones up to a position, and seals the segment. The other node
-// may thin its segment meanwhile, so the losses of every page count.
+// receive adds a page and the following ones up to a position, and seals the segment. The other
+// node may thin its segment meanwhile, so the losses of every page count.
 func (w *rewriter) receive(p page, to Position, limit int64, fetch Fetch) (err error) {
 	s := w.out
 	for {
@@ -138,7 +138,8 @@ func (l *Log) install(s *segment, lastDrop uint64) error {
 		return err
 	}
 	l.insert(s)
-	// The copy may replace segments that were too thin. If that fails, Trim or a start completes it.
+	// The copy may replace segments that were too thin. If that fails, Trim or a start completes
+	// it.
 	for _, old := range l.segments() {
 		if old.from.less(s.from) && s.from.less(old.to) {
 			old.setEnd(s.from, old.time)

@@ -37,8 +37,8 @@ type Options struct {
 	// the change is omitted unless its class changes. No two calls run at the same time, nor does a
 	// call run at the same time as the sequence of an Append. If it is nil, the log is not thinned.
 	Hindsight func(c *Change, atRisk bool) Class
-	// ShortLived has prefixes of users' keys whose changes stay only while Limits.Keep protects them,
-	// and for up to twice shortLivedEvery longer.
+	// ShortLived has prefixes of users' keys whose changes stay only while Limits.Keep protects
+	// them, and for up to twice shortLivedEvery longer.
 	ShortLived []string
 	Logger     hclog.Logger
 }
@@ -125,7 +125,8 @@ func (l *Log) load() error {
 
 // resolveOverlaps gives up the segments that lie within another, and ends the rest where the next
 // begins. A crash during a rewrite leaves the new file beside some of the old ones. And files are
-// renamed as they grow, so a directory that was copied twice, as with rsync, has some in two lengths.
+// renamed as they grow, so a directory that was copied twice, as with rsync, has some in two
+// lengths.
 func (l *Log) resolveOverlaps() {
 	previous := new(segment)
 	for _, s := range l.segments() {

@@ -150,8 +150,8 @@ func (r *Range) consume(ctx context.Context, f Filter, backward bool, yield func
 	return nil
 }
 
-// walk yields the changes of a part, including dropped ones. It reports whether the next part should
-// follow.
+// walk yields the changes of a part, including dropped ones. It reports whether the next part
+// should follow.
 func (p *part) walk(ctx context.Context, f Filter, backward bool, yield func(*Change) bool) (more bool, err error) {
 	blocks, wanted, err := p.blocks(f)
 	if err != nil {

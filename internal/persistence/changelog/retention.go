@@ -18,8 +18,8 @@ type Limits struct {
 	Bytes     int64
 	// The changes above the index Keep stay in spite of these two.
 	Keep uint64
-	// Grace is how long an index that fills a whole segment stays in spite of Bytes, in a log that is
-	// thinned.
+	// Grace is how long an index that fills a whole segment stays in spite of Bytes, in a log that
+	// is thinned.
 	Grace time.Duration
 	// Space is the size in bytes that the free disk space allows. It overrides Keep and Grace.
 	Space int64
@@ -59,7 +59,8 @@ func (l *Log) isOld(s *segment) bool {
 type step func() (work int64, err error)
 
 const (
-	// maxWork ends a Trim, because Append waits meanwhile. It is enough to free more than one segment.
+	// maxWork ends a Trim, because Append waits meanwhile. It is enough to free more than one
+	// segment.
 	maxWork = 3 * maxSegmentBytes
 	// minWork stands for the syncs of a step.
 	minWork = 1 << 20
@@ -127,8 +128,8 @@ func (l *Log) trim(steps ...step) (done bool, err error) {
 	return len(steps) == 0, err
 }
 
-// expire reads the limits, and removes the segments that are older than the retention. In a log that
-// is not thinned, it also removes the oldest ones until the rest fits.
+// expire reads the limits, and removes the segments that are older than the retention. In a log
+// that is not thinned, it also removes the oldest ones until the rest fits.
 func (l *Log) expire() error {
 	size := l.Size()
 	l.limits = l.opts.Limits(size)

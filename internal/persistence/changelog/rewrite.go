@@ -9,7 +9,8 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
-// The omissions of a segment may take a small part of the log's limit, within these bounds in bytes.
+// The omissions of a segment may take a small part of the log's limit, within these bounds in
+// bytes.
 const (
 	omissionsPerSize = 512
 	minOmissionBytes = 1 << 10
@@ -49,8 +50,8 @@ type rewriter struct {
 	// omitted has the index of the last omitted change of each key.
 	omitted       map[string]uint64
 	omissionBytes int
-	// lastKept is the index of the last change that stays, besides labels. needsLabel is set until a
-	// later label has stayed too.
+	// lastKept is the index of the last change that stays, besides labels. needsLabel is set until
+	// a later label has stayed too.
 	lastKept   uint64
 	needsLabel bool
 }

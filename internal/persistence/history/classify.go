@@ -40,8 +40,8 @@ func (s streak) isBusy() bool {
 // level is 0 below 1 KiB, and grows by one for each factor of 4.
 func (s streak) level() uint8 { return uint8(bits.Len32(s.bytes>>10)+1) / 2 }
 
-// streaks has the recent streaks. When the young generation is full it replaces the old one. The log
-// of the keys serializes all uses; see changelog.Options.Hindsight.
+// streaks has the recent streaks. When the young generation is full it replaces the old one. The
+// log of the keys serializes all uses; see changelog.Options.Hindsight.
 type streaks struct {
 	seed       maphash.Seed
 	young, old map[uint64]streak
@@ -150,8 +150,8 @@ func classifyOther(c *changelog.Change) {
 	}
 }
 
-// hindsight is changelog.Options.Hindsight. The first changes of a busy key, the item of a queue and
-// a new setting all look the same when they are written.
+// hindsight is changelog.Options.Hindsight. The first changes of a busy key, the item of a queue
+// and a new setting all look the same when they are written.
 func (h *History) hindsight(c *changelog.Change, atRisk bool) changelog.Class {
 	class := c.Class
 	switch c.Kind {

@@ -70,8 +70,8 @@ type changeSource struct {
 	after  uint64 // changes up to this index are left out
 	yield  func(changelog.Change, error) bool
 	writes []Write // the rest of the current commit
-	// held is the newest change, unless its Key is nil. Only the next one shows whether it is the last
-	// of its index.
+	// held is the newest change, unless its Key is nil. Only the next one shows whether it is the
+	// last of its index.
 	held changelog.Change
 	// lastLabel is the index of the newest label; 0 = not read yet.
 	lastLabel uint64

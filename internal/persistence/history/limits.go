@@ -107,16 +107,16 @@ func (h *History) Keep(index uint64, d time.Duration) {
 
 // Report describes how far back the history of the keys reaches, and its limits.
 type Report struct {
-	// Oldest is the oldest index whose whole state can be read, and OldestTime a time that selects it.
-	// All times are zero before the first write.
+	// Oldest is the oldest index whose whole state can be read, and OldestTime a time that selects
+	// it. All times are zero before the first write.
 	Oldest     uint64
 	OldestTime time.Time
 	// QuietOldest is the index after which no change of a rarely written key is missing, apart from
 	// dropped prefixes. It is at most Oldest.
 	QuietOldest     uint64
 	QuietOldestTime time.Time
-	// Shortened is set if such changes were lost within the retention, and not by a restore or a drop.
-	// It is never set while Fetching is.
+	// Shortened is set if such changes were lost within the retention, and not by a restore or a
+	// drop. It is never set while Fetching is.
 	Shortened bool
 	// First is the oldest index at which some keys can be read. It is at most QuietOldest.
 	First     uint64

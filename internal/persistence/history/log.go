@@ -68,8 +68,8 @@ type LogPage struct {
 	Entries []LogEntry
 	// Following is the first entry after the page; nil if there is none. Its Omitted is not set.
 	Following *LogEntry
-	// Oldest is the index after which no change with the prefix is missing. OldestTime is its time in
-	// microseconds since 1970; 0 = unknown.
+	// Oldest is the index after which no change with the prefix is missing. OldestTime is its time
+	// in microseconds since 1970; 0 = unknown.
 	Oldest     uint64
 	OldestTime int64
 }
@@ -105,7 +105,8 @@ type logScan struct {
 	LogOptions
 	Reader
 	start uint64 // of the history
-	// oldest is LogPage.Oldest before the search. Fill may lower it meanwhile, and thinning raise it.
+	// oldest is LogPage.Oldest before the search. Fill may lower it meanwhile, and thinning raise
+	// it.
 	oldest uint64
 	// Only changes above low count. It rises when the page is full.
 	low uint64

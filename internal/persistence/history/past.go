@@ -204,8 +204,8 @@ func modifyIndex(stored, record []byte) uint64 {
 }
 
 // DeletedAt returns the index of the last change of a user's key that the history has, if that is a
-// deletion; otherwise 0. A later change can only be missing if it was busy, or if the key then lived
-// for a short time. It waits for the recorder.
+// deletion; otherwise 0. A later change can only be missing if it was busy, or if the key then
+// lived for a short time. It waits for the recorder.
 func (r Reader) DeletedAt(ctx context.Context, key []byte) (index uint64, err error) {
 	if err := r.h.Wait(ctx, r.index); err != nil {
 		return 0, err

@@ -20,8 +20,8 @@ const (
 	maxQueuedBytes = 64 << 20
 	// queuedWriteBytes estimates the memory of a queued write, besides its key and records.
 	queuedWriteBytes = 192
-	// recordAttempts is how often a write is tried, once in recordEvery. A single node cannot fill a
-	// gap, so a moment without file descriptors should not cause one.
+	// recordAttempts is how often a write is tried, once in recordEvery. A single node cannot fill
+	// a gap, so a moment without file descriptors should not cause one.
 	recordAttempts = 10
 )
 

@@ -35,8 +35,8 @@ func (r Reader) labelAt(index uint64) (*record.Label, error) {
 	return keys.ReadLabel(state)
 }
 
-// NearestLabel returns the state's label or, if thinning has removed it, the next one that is known.
-// Only its times are useful then, as upper bounds. from is the first index, at or after the
+// NearestLabel returns the state's label or, if thinning has removed it, the next one that is
+// known. Only its times are useful then, as upper bounds. from is the first index, at or after the
 // state's, that has this label.
 func (r Reader) NearestLabel() (label *record.Label, from uint64, err error) {
 	label, err = keys.ReadLabel(r.state)
@@ -64,7 +64,8 @@ func (r Reader) nearestLabelAt(index uint64) (label *record.Label, from uint64, 
 	return r.h.Reader(state).NearestLabel()
 }
 
-// earliestTime returns the earliest time that selects an index from oldest on; zero if it is unknown.
+// earliestTime returns the earliest time that selects an index from oldest on; zero if it is
+// unknown.
 func (r Reader) earliestTime(oldest uint64) time.Time {
 	_, err := r.indexAt(oldest, 0) // a search for a time that is too early finds the first one
 	if tooEarly, ok := errors.AsType[*CompactedError](err); ok {

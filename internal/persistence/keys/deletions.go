@@ -218,7 +218,8 @@ func commonPrefix(a, b []byte) (n int) {
 	return n
 }
 
-// ConcealDeletions returns deletions that cover those of list, and name no key with a stored prefix.
+// ConcealDeletions returns deletions that cover those of list, and name no key with a stored
+// prefix.
 func ConcealDeletions(list []Deletion, prefix []byte) []Deletion {
 	list = slices.Clone(list)
 	whole := NewDeletion(prefix, true, 0)
