@@ -5,11 +5,13 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -35,7 +37,7 @@ func (n historyNode) argv(string) []string {
 }
 
 func (n historyNode) env(dir string) []string {
-	return append(n.konsulNode.env(dir), "KONSUL_HISTORY_SHARE=50")
+	return append(n.konsulNode.env(dir), largestHistory)
 }
 
 // historyRun measures requests for the past of a few keys among many changes of other keys.
@@ -50,17 +52,30 @@ type historyRun struct {
 }
 
 func runHistory(ctx context.Context, args []string) (err error) {
-	h := historyRun{cfg: config{keys: otherKeys, valueSize: defaultValueSize}}
+	h := historyRun{cfg: config{keys: otherKeys, valueSize: defaultValueSize, clients: []int{256}}}
 	f := flag.NewFlagSet("bench history", flag.ContinueOnError)
 	f.StringVar(&h.cfg.binary, "konsul", "bin/konsul", "the Konsul binary")
 	f.StringVar(&h.cfg.dir, "dir", ".", "directory for temporary data, on the disk to measure")
-	f.IntVar(&h.changes, "changes", 10_000_000, "changes of other keys, a multiple of 1000")
-	f.BoolVar(&h.starter.cold, "cold", false, "empty the system's page cache before each start (needs root)")
+	parts := f.String("parts", "long,thinning,puts", "the measurements to run")
+	f.IntVar(&h.changes, "changes", 10_000_000, "long: changes of other keys, a multiple of 1000")
+	f.BoolVar(&h.starter.cold, "cold", false, "long: empty the system's page cache before each start (needs root)")
+	known := strings.Join(slices.Sorted(maps.Keys(floods)), ",")
+	selected := f.String("workloads", known, "thinning: the workloads to run")
+	times := f.Int("times", 20, "thinning: how many times each workload writes the limit of the history")
+	f.DurationVar(&h.cfg.duration, "duration", 5*time.Second, "puts: duration of one measurement")
+	f.IntVar(&h.cfg.repetitions, "repetitions", 5, "puts: measurements of each cluster")
+	f.IntVar(&h.cfg.members, "members", members, "puts: nodes of each cluster")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
 	if h.changes < 0 || h.changes%quietUpdates != 0 {
 		return errors.New("changes must be a multiple of 1000")
+	}
+	names := strings.Split(*selected, ",")
+	for _, name := range names {
+		if _, ok := floods[name]; !ok {
+			return fmt.Errorf("unknown workload %q: use one of %s", name, known)
+		}
 	}
 	h.cfg.binary, err = filepath.Abs(h.cfg.binary)
 	if err != nil {
@@ -70,7 +85,22 @@ func runHistory(ctx context.Context, args []string) (err error) {
 	if err != nil {
 		return err
 	}
-	return h.cfg.isolated(func() error { return h.run(ctx) })
+	cfg := h.cfg // isolated replaces the directory
+	var errs []error
+	for part := range strings.SplitSeq(*parts, ",") {
+		switch part {
+		case "long":
+			err = h.cfg.isolated(func() error { return h.run(ctx) })
+		case "thinning":
+			err = measureThinning(ctx, cfg, names, *times)
+		case "puts":
+			err = measureFullHistory(ctx, cfg)
+		default:
+			err = fmt.Errorf("unknown part %q: use long, thinning or puts", part)
+		}
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
 }
 
 func (h *historyRun) run(ctx context.Context) error {

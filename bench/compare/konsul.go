@@ -47,6 +47,7 @@ var konsuls = map[string]struct {
 	withNonVoters:        {number: 14},
 	withIncrements:       {number: 20},
 	afterBackup:          {number: 21},
+	fullHistory:          {number: 24},
 }
 
 // startKonsul starts the nodes. secure: with HTTPS, tokens, and TLS between them. extra
@@ -62,7 +63,10 @@ func startKonsul(ctx context.Context, cfg *config, dir, kind string, secure bool
 	}
 	k := &konsul{about: output(binary, "version"), kind: kind}
 	hosts := hostsOf(cfg.network, konsuls[kind].number, cfg.size(), secure)
-	env := []string{"KONSUL_JOIN=" + strings.Join(hosts, ":8500,") + ":8500", fmt.Sprint("KONSUL_BOOTSTRAP_EXPECT=", len(hosts)), "KONSUL_SYNC_WRITES=true"}
+	env := []string{fmt.Sprint("KONSUL_BOOTSTRAP_EXPECT=", len(hosts)), "KONSUL_SYNC_WRITES=true"}
+	if len(hosts) > 1 {
+		env = append(env, "KONSUL_JOIN="+strings.Join(hosts, ":8500,")+":8500")
+	}
 	env = append(env, extra...)
 	if secure {
 		settings, err := k.secure(dir, hosts)
