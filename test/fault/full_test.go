@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
@@ -140,11 +141,13 @@ func TestDeletionsMakeRoom(t *testing.T) {
 	c.SameDigest()
 }
 
-// Another program takes most of the free space. The node removes its oldest changes before it has
-// to refuse a write, and keeps the newest.
+// Another program takes most of the free space. The node removes the oldest changes of a busy key
+// before it has to refuse a write. It keeps the newest, and the quiet ones.
 func TestTheHistoryGivesWayToWrites(t *testing.T) {
 	harness.Parallel(t)
 	d, n := startOnSmallDisk(t, 1000)
+	past := newPast(t, n)
+	past.writeQuiet()
 	first := putRandom(t, n, "busy")
 	for range 200 {
 		putRandom(t, n, "busy")
@@ -165,10 +168,11 @@ func TestTheHistoryGivesWayToWrites(t *testing.T) {
 	n.WaitReady(testkit.Timeout)
 	require.ErrorContains(t, firstEvent(t, n, first), "compacted")
 	require.NoError(t, firstEvent(t, n, last-3))
+	require.Empty(t, past.undoQuiet(), "quiet changes have lost their undo")
 }
 
 // The old values of a deleted prefix need more than the free space. The node keeps only a part of
-// them, and refuses no write.
+// them, and refuses no write. The earlier changes keep their undo.
 func TestALargeDeletionDoesNotFillTheDisk(t *testing.T) {
 	harness.Parallel(t)
 	// On a slow machine, these puts also cause several snapshots. The disk is filled afterwards.
@@ -178,10 +182,12 @@ func TestALargeDeletionDoesNotFillTheDisk(t *testing.T) {
 	}
 	// Otherwise the node could make room by removing older changes or its log.
 	dropHistory(t, n)
+	past := newPast(t, n)
+	past.writeQuiet()
 	before := putRandom(t, n, "other")
 	const spare = 80 << 20
 	must(t, d.settle())
-	_, err := d.leave(smallDiskReserve + spare)
+	ballast, err := d.leave(smallDiskReserve + spare)
 	must(t, err)
 
 	response, err := n.Do(testkit.Context(t), "DELETE", "/kv?prefix=large/", nil)
@@ -200,6 +206,12 @@ func TestALargeDeletionDoesNotFillTheDisk(t *testing.T) {
 	}
 	must(t, <-recorded)
 	require.ErrorContains(t, firstEvent(t, n, before), "compacted", "a watch must not get a part of the deletion")
+
+	must(t, os.Remove(ballast))
+	past.leaveOnlyFiles()
+	require.ErrorIs(t, past.undo(response.Index()), client.ErrCompacted, "an undo must not restore a part of the keys")
+	past.checkReads()
+	require.Empty(t, past.undoQuiet(), "the deletion has taken earlier changes with it")
 }
 
 // smallDiskReserve is min_free_space of startOnSmallDisk, in bytes.
