@@ -116,7 +116,7 @@ func (s streak) kind() changelog.Kind {
 		return changelog.Busy
 	case s.settled && s.changes == 1:
 		return changelog.Settled
-	case s.settled:
+	case s.settled && s.changes < fewChanges:
 		return changelog.Lasting
 	}
 	return changelog.Fresh

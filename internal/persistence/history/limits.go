@@ -163,6 +163,9 @@ func (h *History) Report() (Report, error) {
 	r.First = min(past.first(), r.QuietOldest)
 	r.OldestTime = past.earliestTime(r.Oldest)
 	r.QuietOldestTime = past.earliestTime(r.QuietOldest)
+	if r.QuietOldestTime.After(r.OldestTime) { // a leader's clock has stepped back
+		r.QuietOldestTime = r.OldestTime
+	}
 	r.FirstTime = past.earliestTime(r.First)
 	// The margin allows for the difference between this node's clock and the leader's, and for the
 	// labels that thinning has removed.
