@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/permission"
 	"github.com/neogan74/konsul/service/request"
@@ -38,7 +39,7 @@ func (k *KV) HasLostKeys(ctx context.Context, c *request.Caller, read request.Re
 		return false, err
 	}
 	defer v.Close()
-	err = v.Changed(ctx, nil, false, func([]byte) error { return ErrStop })
+	err = v.Changed(ctx, history.EntryOptions{}, func([]byte) error { return ErrStop })
 	if compacted, ok := errors.AsType[*CompactedError](err); ok {
 		return compacted.Partial, nil
 	}
