@@ -217,6 +217,8 @@ var (
 		{}, {}, {chance: 1, longest: 200 * time.Millisecond, lasts: true}, {chance: 1, shortest: 2 * time.Second, longest: 4 * time.Second, lasts: true},
 		{chance: 0.5, longest: 15 * time.Second},
 	}
+	// A rewrite of the history must sleep often enough for a kill to meet it.
+	rewriteSteps = []slowness{{}, {chance: 0.5, longest: 100 * time.Millisecond}, {chance: 0.05, longest: 3 * time.Second}}
 	// A sweep takes no simulated time, so only a late start lets requests meet a range tombstone.
 	sweepStarts = []slowness{{}, {chance: 1, longest: time.Second}, {chance: 1, longest: time.Second}, {chance: 1, longest: 4 * time.Second}}
 	otherSteps  = []slowness{
@@ -230,6 +232,8 @@ var (
 func (w *bubbleWorld) delay(name string) time.Duration {
 	choices := otherSteps
 	switch {
+	case strings.HasPrefix(name, "history.rewrite-"):
+		choices = rewriteSteps
 	case name == "apply.before-batch" || name == "raftlog.before-append" || strings.HasPrefix(name, "history."):
 		choices = frequentSteps
 	case name == "sweep.before-start":

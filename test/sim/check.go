@@ -14,6 +14,8 @@ import (
 // checker compares a history with the model's states and results.
 type checker struct {
 	*truth
+	history  *history
+	appliers appliers
 	// seen has each response that was the first to show a newer version, in order of time.
 	seen     []sighting
 	problems []problem
@@ -42,7 +44,7 @@ func check(journal []Applied, h *history) []problem {
 	if err != nil {
 		return []problem{{text: err.Error()}}
 	}
-	c := &checker{truth: truth, acknowledged: map[*command.Result]*write{}}
+	c := &checker{truth: truth, history: h, appliers: appliersOf(journal), acknowledged: map[*command.Result]*write{}}
 	c.collectSightings(h)
 	for _, call := range h.calls {
 		c.checkStatus(call)
@@ -58,7 +60,7 @@ func check(journal []Applied, h *history) []problem {
 	}
 	c.checkRestores()
 	c.checkRestoreClocks(journal)
-	c.checkPast(journal, h)
+	c.checkPast(h)
 	for _, r := range h.reads {
 		c.checkRead(r)
 	}

@@ -46,6 +46,11 @@ func (c *checker) checkRead(r *read) {
 	if r.backup {
 		c.checkRegistry(r.call)
 	}
+	if r.isPast() {
+		for _, e := range got {
+			c.checkNotDropped(r.call, r.index, e.Key, e.ModifyIndex)
+		}
+	}
 	want := c.at(r.index).list(r.key)
 	if !r.list && !r.backup {
 		want = slices.DeleteFunc(want, func(e entry) bool { return e.Key != r.key })

@@ -53,6 +53,7 @@ type plan struct {
 	begin uint64
 	// allOrNothing ignores the size, because all rewrites of the workload fit into one transaction.
 	allOrNothing bool
+	lost         losses
 }
 
 // wanted returns the content that the request asks for. An apply keeps the flags of stored. Its
@@ -103,7 +104,7 @@ func (p *plan) decisions(end uint64) map[string][]decision {
 	}
 	for _, v := range append([]version{{keys: p.old}, *p.at(p.to)}, states...) {
 		for key := range v.keys {
-			if strings.HasPrefix(key, configPrefix) {
+			if strings.HasPrefix(key, p.prefix) {
 				all[key] = nil
 			}
 		}
@@ -121,10 +122,28 @@ func (p *plan) decisions(end uint64) map[string][]decision {
 		if needsWrite && p.wanted(key, old).expires {
 			possible = append(possible, keySkipped) // the node only estimates cluster time
 		}
+		if needsWrite && p.at(p.to).keys[key].Session != "" && p.to < p.lost.upTo(need{}) {
+			possible = append(possible, keySkipped) // the history may lack the session
+		}
+		if p.mayOverlook(key) {
+			possible = append(possible, keyIgnored)
+		}
 		slices.Sort(possible)
 		all[key] = slices.Compact(possible)
 	}
 	return all
+}
+
+// mayOverlook reports whether the undo of one entry may not know a key. Where the node cannot list
+// the prefix, it knows only the changes of that entry, and with partial only those that remain.
+func (p *plan) mayOverlook(key string) bool {
+	if p.items != nil || cmp.Or(p.from, p.response.From) != p.to+1 {
+		return false
+	}
+	if p.old[key].Modify == p.at(p.to).keys[key].Modify {
+		return p.to < p.lost.upTo(needOfPrefix(p.prefix))
+	}
+	return p.partial && p.to < p.lost.upTo(needOfChange(key))
 }
 
 // checkRewrites checks the responses to applies and rollbacks, and that a request permits each of
@@ -134,7 +153,7 @@ func (c *checker) checkRewrites(h *history) {
 	for _, r := range h.rewrites {
 		seen := c.seenBefore(r.sent).index
 		from := cmp.Or(r.from, max(r.response.From, seen))
-		p := &plan{rewrite: r, truth: c.truth, old: c.at(from).keys, begin: max(from, seen)}
+		p := &plan{rewrite: r, truth: c.truth, old: c.at(from).keys, begin: max(from, seen), lost: c.lossesOf(r.call)}
 		p.allOrNothing = !r.partial && (r.items != nil || from == r.to+1)
 		plans = append(plans, p)
 		switch {
@@ -148,7 +167,7 @@ func (c *checker) checkRewrites(h *history) {
 	for _, e := range c.log {
 		txn, _ := e.Message.(*command.Txn)
 		ops := txn.GetThen()
-		if len(ops) == 0 || ops[0].Cas == nil || !strings.HasPrefix(string(ops[0].Key), configPrefix) {
+		if len(ops) == 0 || ops[0].Cas == nil || !isRewritten(string(ops[0].Key)) {
 			continue
 		}
 		identity := identityOf(txn, e.Key, e.author)
@@ -203,6 +222,9 @@ func (p *plan) permits(index uint64, ops []*command.Op) error {
 	}
 	for _, op := range ops {
 		key := string(op.Key)
+		if !strings.HasPrefix(key, p.prefix) {
+			return fmt.Errorf("it writes %s, which is outside its prefix", key)
+		}
 		if contentOf(p.at(index).keys[key]) != p.wanted(key, p.old[key]) {
 			return fmt.Errorf("it gives %s a wrong content", key)
 		}

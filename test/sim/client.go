@@ -74,6 +74,7 @@ func (r *run) startClients() {
 	if r.world.RequiresTokens() {
 		r.startTenants(pause)
 	}
+	r.startQuietAndBusyClients()
 	r.startFollowers()
 	r.startCrowd(4*pause, (*client).writeInCrowd)
 	r.startCrowd(4*pause, (*client).getInCrowd)

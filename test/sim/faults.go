@@ -29,6 +29,7 @@ var faultKinds = []faultKind{
 	{name: "vote", cause: (*run).changeVote},
 	{name: "snapshot", cause: (*run).snapshot},
 	{name: "drop-history", cause: (*run).dropHistory},
+	{name: "drop-prefix", cause: (*run).dropPrefix},
 	{name: "damage-history", cause: (*run).damageHistory},
 	{name: "restore", cause: (*run).backupOrRestore},
 	{name: "bucket", cause: (*run).disturbBucket},

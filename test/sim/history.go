@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/url"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -21,6 +22,8 @@ type history struct {
 	streams  []*stream
 	leaves   []leave
 	rewrites []*rewrite
+	diffs    []*diff
+	quiet    []quietChange
 	sessions []ownedSession
 	// states has the results of each call of WatchPrefix, and keyStates those of WatchKey.
 	states    []*prefixStates
@@ -28,6 +31,8 @@ type history struct {
 	// limits and damaged, the ids of the nodes with a damaged file, explain a loss of the past.
 	limits  HistoryLimits
 	damaged []string
+	// thinned counts the indexes in the thinned histories of all members.
+	thinned atomic.Uint64
 }
 
 func (h *history) addCall(c *call)     { add(h, &h.calls, c) }
@@ -72,8 +77,9 @@ func (h *history) summary() string {
 			rewrites++
 		}
 	}
-	return fmt.Sprintf("%d requests, %d writes with a result, %d with an unknown outcome, %d reads served (%d of the past), %d events, %d states, %d rewrites",
-		len(h.calls), acknowledged, unknown, served, past, events, states, rewrites)
+	return fmt.Sprintf("%d requests, %d writes with a result, %d with an unknown outcome, "+
+		"%d reads served (%d of the past), %d events, %d states, %d rewrites, %d indexes thinned",
+		len(h.calls), acknowledged, unknown, served, past, events, states, rewrites, h.thinned.Load())
 }
 
 // write is a change that a client has requested. It has several attempts only with an idempotency

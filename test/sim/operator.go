@@ -29,6 +29,7 @@ const (
 // member is a node of the run. It need not be in Raft's configuration; see roles.isMember.
 type member struct {
 	Node
+	settings Settings
 	// disturbed is set while the node is killed, stopped or paused.
 	disturbed bool
 	// requested has the roles that the node may get at any later time: that of its own join, and
@@ -48,7 +49,7 @@ func (r *run) addMember() *member {
 		Limits:            r.Limits,
 	}
 	r.logf("new node %+v", s)
-	m := &member{Node: r.world.NewNode(s, r.Nodes), requested: []*role{new(voter)}}
+	m := &member{Node: r.world.NewNode(s, r.Nodes), settings: s, requested: []*role{new(voter)}}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.members = append(r.members, m)
@@ -193,7 +194,12 @@ func (r *run) snapshot(m *member) {
 }
 
 func (r *run) dropHistory(m *member) {
-	r.operate(m, "drop the history", post("/admin/compact", map[string]bool{"drop_history": true}), nil)
+	r.operate(m, "drop the history", post("/admin/compact", wire.CompactRequest{DropHistory: true}), nil)
+}
+
+func (r *run) dropPrefix(m *member) {
+	prefix := pick(r.rand, "a/", "a/1", "b/", "locks/", configPrefix, "cfg/1", busyKey, busyFolder, quietFolder+settingName+"0")
+	r.operate(m, "drop the history of "+prefix, post("/admin/compact", wire.CompactRequest{DropHistory: true, Prefix: prefix}), nil)
 }
 
 // backupOrRestore takes a backup, or restores one of the earlier backups.

@@ -25,6 +25,8 @@ const (
 	retentionSlack = 5 * time.Second
 )
 
+var pastPrefixes = []string{"", "", "a/", "b/", "locks/", configPrefix, quietFolder, busyFolder}
+
 // pastIndex returns an index near that of an earlier response, from any part of the run.
 func (c *client) pastIndex() uint64 {
 	count := len(c.indexes)
@@ -36,15 +38,35 @@ func (c *client) pastIndex() uint64 {
 func (c *client) usePast() {
 	c.indexes = append(c.indexes, c.run.newest.Load())
 	r := c.pastRead(max(1, c.pastIndex()))
-	switch c.rand.IntN(5) {
+	switch c.rand.IntN(6) {
 	case 0:
-		c.watchBetween(c.anyNode(), pick(c.rand, somePrefixes...), r.at, r.at+30)
+		c.watchBetween(c.anyNode(), pick(c.rand, pastPrefixes...), r.at, r.at+30)
 		return
 	case 1:
 		r.at = 0
 		r.atTime = time.Now().Add(-upTo(c.rand, c.run.now()))
+	case 2:
+		from := r.at - min(r.at-1, pick[uint64](c.rand, 1, 1, 100))
+		c.diff(pick(c.rand, pastPrefixes...), from, r.at)
+		return
 	}
-	c.read(c.anyNode(), r)
+	c.readPast(r)
+}
+
+// readPast reads from a random node. After a refusal it tries the oldest index in the error, where
+// a missing change is most likely.
+func (c *client) readPast(r *read) {
+	m := c.anyNode()
+	oldest := c.read(m, r).failure.OldestIndex
+	if oldest != nil {
+		c.read(m, &read{key: r.key, list: r.list, changes: r.changes, at: *oldest})
+	}
+}
+
+// read sends a read that is not cancelled, and keeps it for the checker.
+func (r *run) read(m *member, req *read) {
+	req.call = r.send(m, req.request())
+	r.history.addRead(req)
 }
 
 // pastRead returns a read of a key, a list or the changes at an index.
@@ -52,7 +74,7 @@ func (c *client) pastRead(index uint64) *read {
 	if c.rand.IntN(4) == 0 {
 		return &read{key: pick(c.rand, someKeys...), at: index}
 	}
-	return &read{key: pick(c.rand, "", "", "a/", configPrefix), list: true, changes: c.rand.IntN(4) == 0, at: index}
+	return &read{key: pick(c.rand, pastPrefixes...), list: true, changes: c.rand.IntN(4) == 0, at: index}
 }
 
 // watchBetween watches a prefix after one index, and reports whether it has reached another.
@@ -102,6 +124,10 @@ type pastBounds struct {
 	start uint64
 	// Every index from required on must be readable.
 	required uint64
+	// Every change of a setting after quiet must be there, unless its prefix is in drops.
+	quiet uint64
+	// drops has those after start.
+	drops prefixDrops
 }
 
 func (r *run) pastBounds(members []*member) (pastBounds, error) {
@@ -120,21 +146,26 @@ func (r *run) pastBounds(members []*member) (pastBounds, error) {
 	b := pastBounds{start: t.historyStart(math.MaxUint64)}
 	// A removed node or a damaged file may have had the only copy of some changes.
 	if len(members) < len(r.members) || len(r.history.damaged) > 0 {
-		b.required = math.MaxUint64
+		b.quiet = math.MaxUint64
 		applied := appliersOf(journal)
 		for _, m := range members {
 			if !slices.Contains(r.history.damaged, m.ID()) {
-				b.required = min(b.required, applied.unbrokenFrom(m.ID(), 0))
+				b.quiet = min(b.quiet, applied.unbrokenFrom(m.ID(), 0))
 			}
 		}
 	}
-	b.required = max(b.required, b.start, r.mayBeTrimmed(journal))
+	b.quiet = max(b.quiet, b.start, r.mayBeTrimmed(journal))
+	b.drops = t.drops.between(b.start, math.MaxUint64)
+	b.required = max(b.quiet, b.drops.last(""))
+	if r.Limits.Bytes > 0 {
+		b.required = math.MaxUint64
+	}
 	return b, nil
 }
 
-// mayBeTrimmed returns the index up to which the limits may have removed the changes.
+// mayBeTrimmed returns the index up to which the limits may have removed quiet changes.
 func (r *run) mayBeTrimmed(journal []Applied) uint64 {
-	if !r.Limits.canTrim() {
+	if !r.Limits.canLoseSettings() {
 		return 0
 	}
 	first := uint64(math.MaxUint64)
@@ -159,7 +190,12 @@ func (r *run) readWholePast(members []*member) error {
 	for i, m := range members {
 		c := r.newClient()
 		wg.Go(func() {
-			errs[i] = r.await(func() error { return c.hasWholePast(m, members) })
+			for _, check := range []func(*member, []*member) error{c.hasThinned, c.hasWholePast, c.hasQuietPast} {
+				errs[i] = r.await(func() error { return check(m, members) })
+				if errs[i] != nil {
+					return
+				}
+			}
 		})
 	}
 	wg.Wait()
@@ -185,31 +221,44 @@ func (c *client) hasWholePast(m *member, members []*member) error {
 		time.Sleep(2 * time.Second) // each attempt reads much
 		return fmt.Errorf("the history of %s must reach back to index %d, but lacks changes up to %d", m.ID(), b.required, lacking)
 	}
-	return c.refusesBefore(m, b.start)
+	for _, d := range b.drops {
+		if err := c.refusesBefore(m, d.prefix, d.index); err != nil {
+			return err
+		}
+	}
+	return c.refusesBefore(m, "", b.start)
+}
+
+// reachOf returns the indexes between which a node claims to have all changes with a prefix.
+func (r *run) reachOf(m *member, prefix string) (oldest, newest uint64, err error) {
+	var page struct {
+		Oldest uint64 `json:"oldest_index"`
+	}
+	log := &read{key: prefix, list: true, changes: true}
+	r.read(m, log)
+	if log.status != http.StatusOK || json.Unmarshal(log.body, &page) != nil {
+		return 0, 0, fmt.Errorf("%s lists no changes: %v", m.ID(), log.call)
+	}
+	return page.Oldest, log.index, nil
 }
 
 // readPastOf reads all changes that a node has, and its state at many indexes. It returns the index
 // up to which changes were missing.
 func (c *client) readPastOf(m *member) (lacking uint64, err error) {
-	var page struct {
-		Oldest uint64 `json:"oldest_index"`
+	lacking, newest, err := c.run.reachOf(m, "")
+	if err != nil {
+		return 0, err
 	}
-	newest := c.run.send(m, (&read{changes: true}).request())
-	if newest.status != http.StatusOK || json.Unmarshal(newest.body, &page) != nil {
-		return 0, fmt.Errorf("%s lists no changes: %v", m.ID(), newest)
-	}
-	lacking = page.Oldest
-	first := max(page.Oldest, 1)
-	reached, ending := c.watchBetween(m, "", first, newest.index)
+	first := max(lacking, 1)
+	reached, ending := c.watchBetween(m, "", first, newest)
 	if ending == "compacted" {
-		lacking = newest.index
+		lacking = newest
 	} else if !reached {
-		return 0, fmt.Errorf("a watch of %s from index %d does not reach %d (error: %q)", m.ID(), first, newest.index, ending)
+		return 0, fmt.Errorf("a watch of %s from index %d does not reach %d (error: %q)", m.ID(), first, newest, ending)
 	}
 	for i := range uint64(pastReads) {
-		r := c.pastRead(first + (newest.index-first)*i/pastReads)
-		r.call = c.run.send(m, r.request())
-		c.run.history.addRead(r)
+		r := c.pastRead(first + (newest-first)*i/pastReads)
+		c.run.read(m, r)
 		if r.failure.Code == "compacted" {
 			lacking = max(lacking, r.at+1)
 		} else if !r.isServed() {
@@ -219,13 +268,13 @@ func (c *client) readPastOf(m *member) (lacking uint64, err error) {
 	return lacking, nil
 }
 
-// refusesBefore returns an error if a node reads or watches the index before start.
-func (c *client) refusesBefore(m *member, start uint64) error {
+// refusesBefore returns an error if a node reads or watches a prefix at the index before start.
+func (c *client) refusesBefore(m *member, prefix string, start uint64) error {
 	if start == 0 {
 		return nil
 	}
-	list := c.run.send(m, (&read{list: true, at: start - 1}).request())
-	_, ending := c.watchBetween(m, "", start-1, start)
+	list := c.run.send(m, (&read{key: prefix, list: true, at: start - 1}).request())
+	_, ending := c.watchBetween(m, prefix, start-1, start)
 	if list.failure.Code != "compacted" || (ending != "compacted" && ending != "reset") {
 		return fmt.Errorf("%s has a history before its start at index %d: a watch ends with %q, and %v", m.ID(), start, ending, list)
 	}

@@ -70,8 +70,9 @@ type truth struct {
 	outcomes map[string][]outcome
 	// deletesKeys is true for the id of a session whose end deletes its keys.
 	deletesKeys map[string]bool
-	// starts has the indexes of the restores, and of the entries that drop the history.
+	// starts has the indexes of the restores, and of the entries that drop the whole history.
 	starts []uint64
+	drops  prefixDrops
 	// revokedAt has the index of the first revocation in the life of a session, by its id.
 	revokedAt map[string]uint64
 	// deniedLogins has the indexes at which a denied name has got a token.
@@ -222,7 +223,11 @@ func (r *replayer) apply(e logEntry) {
 	case *command.Restore:
 		r.restoreStep(e, m)
 	case *command.HistoryDrop:
-		r.starts = append(r.starts, e.index)
+		if len(m.Prefix) == 0 {
+			r.starts = append(r.starts, e.index)
+		} else { // a run has too few prefixes to reach their limit
+			r.drops = append(r.drops, prefixDrop{string(m.Prefix), e.index})
+		}
 	case *command.Batch:
 		if concernsHost(m) {
 			r.applyToModel(e)

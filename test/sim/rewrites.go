@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
@@ -14,17 +15,22 @@ import (
 )
 
 const (
-	// configPrefix is the prefix of all rewrites. No other write below it may use compare-and-set,
-	// because the checker recognizes the entries of rewrites by that.
 	configPrefix = "cfg/"
 	configLock   = configPrefix + "lock"
 )
+
+// isRewritten reports whether rewrites may write a key. No other write of it may use
+// compare-and-set, because the checker recognizes the entries of rewrites by that.
+func isRewritten(key string) bool {
+	return strings.HasPrefix(key, configPrefix) || isSetting(key) || key == busyKey
+}
 
 var configKeys = []string{"cfg/1", "cfg/2", "cfg/3", configLock}
 
 // rewrite is one request for an apply or a rollback.
 type rewrite struct {
 	*call
+	prefix string
 	// items is nil for a rollback, and to is 0 for an apply.
 	items map[string]string
 	// Only a dry run omits from. After a lost response the checker would not know it.
@@ -40,7 +46,7 @@ type rewriteResponse struct {
 }
 
 func (r *rewrite) request() request {
-	query := url.Values{"prefix": {configPrefix}}
+	query := url.Values{"prefix": {r.prefix}}
 	for name, isSet := range map[string]bool{"prune": r.prune, "partial": r.partial, "dry_run": r.dryRun} {
 		if isSet {
 			query.Set(name, "true")
@@ -73,15 +79,20 @@ func (c *client) rewrite(r rewrite) (attempt *rewrite) {
 	for range 3 {
 		_ = sleep.For(c.run.ctx, upTo(c.rand, 300*time.Millisecond)) // the request then fails
 		ch.request.timeout = c.timeout()
-		attempt = new(r)
-		attempt.call = c.run.send(c.anyNode(), ch.request)
-		_ = json.Unmarshal(attempt.body, &attempt.response) // the checker reports a missing from
-		add(&c.run.history, &c.run.history.rewrites, attempt)
+		attempt = c.run.sendRewrite(c.anyNode(), r, ch.request)
 		if attempt.status == http.StatusOK && c.rand.IntN(8) > 0 {
 			break
 		}
 	}
 	return attempt
+}
+
+// sendRewrite sends one attempt, and keeps it for the checker.
+func (r *run) sendRewrite(m *member, attempt rewrite, req request) *rewrite {
+	attempt.call = r.send(m, req)
+	_ = json.Unmarshal(attempt.body, &attempt.response) // the checker reports a missing from
+	add(&r.history, &r.history.rewrites, &attempt)
+	return &attempt
 }
 
 // configValue returns one of two values, so that keys are often as wanted or change back.
@@ -105,7 +116,7 @@ func (c *client) useRewrites() {
 	if edit.status != http.StatusOK {
 		return
 	}
-	r := rewrite{from: edit.index, partial: c.rand.IntN(4) == 0}
+	r := rewrite{prefix: configPrefix, from: edit.index, partial: c.rand.IntN(4) == 0}
 	switch c.rand.IntN(3) {
 	case 0:
 		r.to = r.from - 1
@@ -146,7 +157,7 @@ func (c *client) useLargePrefix() {
 	for i, r := range reads {
 		c.read(c.anyNode(), r)
 		if i == undoAt {
-			c.rewrite(rewrite{from: deletion.index, to: before, partial: c.rand.IntN(2) == 0})
+			c.rewrite(rewrite{prefix: configPrefix, from: deletion.index, to: before, partial: c.rand.IntN(2) == 0})
 		}
 	}
 	// The model copies all keys for each write, so the large prefix must not stay.

@@ -38,12 +38,14 @@ var (
 // failpoints are global, and so that a panic or a hang also has a seed and a timeline.
 func TestSimulation(t *testing.T) {
 	end := time.Now().Add(*runFor)
-	var passed, failed atomic.Int64
+	var passed, failed, thinned atomic.Int64
 	var wg sync.WaitGroup
 	for range *workers {
 		wg.Go(func() {
 			for time.Now().Before(end) && failed.Load() < int64(*failures) {
-				if runProcess(t) {
+				timeline, ok := runProcess(t)
+				thinned.Add(int64(strings.Count(timeline, thinnedLine)))
+				if ok {
 					passed.Add(1)
 				} else {
 					failed.Add(1)
@@ -52,10 +54,10 @@ func TestSimulation(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	t.Logf("%d runs have passed, and %d have failed", passed.Load(), failed.Load())
+	t.Logf("%d runs have passed, and %d have failed; %d nodes have thinned their history", passed.Load(), failed.Load(), thinned.Load())
 }
 
-func runProcess(t *testing.T) (passed bool) {
+func runProcess(t *testing.T) (timeline string, passed bool) {
 	t.Helper()
 	seed := *seed
 	if seed == 0 {
@@ -64,7 +66,7 @@ func runProcess(t *testing.T) (passed bool) {
 	scratch, err := os.MkdirTemp(scratchRoot(), "konsul-sim-")
 	if err != nil {
 		t.Error(err)
-		return false
+		return "", false
 	}
 	defer os.RemoveAll(scratch)
 	log := filepath.Join(scratch, "log")
@@ -73,7 +75,7 @@ func runProcess(t *testing.T) (passed bool) {
 	cmd.Env = append(os.Environ(), "TMPDIR="+scratch, "GOTMPDIR="+scratch, "GOMAXPROCS=1", "GODEBUG=tracebacklabels=1")
 	output, err := cmd.CombinedOutput()
 	if err == nil {
-		return true
+		return string(output), true
 	}
 	details, _ := os.ReadFile(log)
 	kept := filepath.Join(*keep, fmt.Sprintf("konsul-sim-%d.log", seed))
@@ -82,7 +84,7 @@ func runProcess(t *testing.T) (passed bool) {
 	}
 	t.Errorf("seed %d has failed (%v). Its timeline:\n%.60000s\nAll requests and the logs of the nodes are in %s.\nTo try the seed again: make simulate SEED=%[1]d FAULTS=%[5]s",
 		seed, err, output, kept, *faults)
-	return false
+	return string(output), false
 }
 
 // scratchRoot prefers a file system in memory, because nodes sync their files all the time. A
@@ -96,11 +98,12 @@ func scratchRoot() string {
 	return os.TempDir()
 }
 
-// someLimits has the limits of the history. A short retention gives many files, and few bytes also
-// split an index across files.
+// someLimits has the limits of the history. A short retention gives many files. Few bytes make the
+// nodes thin them, and also split an index across files.
 var someLimits = []HistoryLimits{
 	{}, {}, {Retention: 10 * time.Minute}, {Retention: 10 * time.Minute},
-	{Retention: 15 * time.Second}, {Retention: time.Minute}, {Bytes: 32 << 10}, {Bytes: 256 << 10},
+	{Retention: 15 * time.Second}, {Retention: time.Minute},
+	{Bytes: 32 << 10}, {Bytes: roomForSettings}, {Bytes: roomForSettings}, {Bytes: roomForSettings}, {Bytes: 192 << 10},
 }
 
 // TestOneRun is the process of one run. It prints the timeline as it goes.

@@ -3,6 +3,7 @@ package sim
 import (
 	"cmp"
 	"encoding/json"
+	"iter"
 	"slices"
 	"time"
 
@@ -29,8 +30,9 @@ func (w wallTime) MarshalJSON() ([]byte, error) { return json.Marshal(time.UnixM
 func (c *checker) checkTime(r *read) {
 	limit := record.WallMicros(r.atTime)
 	seen := c.seenBefore(r.sent).index
+	lost := c.lossesOf(r.call)
 	for _, v := range c.versions[c.after(r.index):c.after(max(seen, r.index))] {
-		if v.changesData() && v.wall <= limit {
+		if v.changesData() && v.wall <= limit && !r.mayMiss(&v, lost) {
 			c.report(r.call, "a time selects index %d, and misses the earlier change at index %d", r.index, v.index)
 			return
 		}
@@ -50,6 +52,20 @@ func (c *checker) checkTime(r *read) {
 	}
 }
 
+// mayMiss reports whether a time may select an index before a version of that time. That happens
+// where labels are missing, and must not change what the read returns.
+func (r *read) mayMiss(v *version, lost losses) bool {
+	if v.restored || v.index > max(lost.all, lost.busy) {
+		return false
+	}
+	return !slices.ContainsFunc(v.events(r.key), func(e event) bool {
+		if r.changes {
+			return v.index > lost.upTo(needOfChange(e.entry.Key))
+		}
+		return r.list || e.entry.Key == r.key
+	})
+}
+
 func (v *version) changesData() bool { return len(v.changes) > 0 || v.restored }
 
 // loggedChange is a change in the response to GET /changes.
@@ -65,7 +81,8 @@ type loggedChange struct {
 // changesLimit is the size of a page of changes.
 const changesLimit = 30
 
-// checkChanges checks the first page of the changes of a prefix.
+// checkChanges checks the first page of the changes of a prefix. Up to its oldest index, the page
+// may lack the changes for whose loss the node has a cause.
 func (c *checker) checkChanges(r *read) {
 	var got struct {
 		Changes []loggedChange
@@ -75,25 +92,59 @@ func (c *checker) checkChanges(r *read) {
 		c.report(r.call, "decoding the response: %v", err)
 		return
 	}
-	// Before the node's history, the list has the last write of each key.
+	lost := c.lossesOf(r.call)
+	start := c.historyStart(r.index)
+	if got.Oldest < start || got.Oldest > lost.upTo(needOfPrefix(r.key)) {
+		c.report(r.call, "a list of changes has the oldest index %d without a cause", got.Oldest)
+	}
 	var want []loggedChange
-	for _, e := range c.at(got.Oldest).list(r.key) {
-		want = append(want, logged(e, false))
-	}
-	for _, v := range c.versions[c.after(got.Oldest):c.after(r.index)] {
-		for _, e := range v.events(r.key) {
-			want = append(want, logged(e.entry, e.deleted))
+	for change := range c.changesUpTo(r.index, r.key) {
+		var next loggedChange
+		if len(want) < len(got.Changes) {
+			next = got.Changes[len(want)]
 		}
-	}
-	slices.SortStableFunc(want, func(a, b loggedChange) int { return cmp.Compare(b.Index, a.Index) })
-	want = want[:min(len(want), changesLimit)]
-	for i, change := range want {
-		if change.Index >= got.Oldest { // a message lasts as long as the history
-			want[i].Message = c.at(change.Index).message
+		isShown := next.Index == change.Index && next.Key == change.Key
+		// A write from before the start is known only from the key's next change.
+		mayBeLost := max(change.Index, start+1) <= lost.upTo(needOfChange(change.Key))
+		switch {
+		case change.Index > got.Oldest:
+			want = append(want, change)
+		case isShown || !mayBeLost:
+			want = append(want, lost.expected(change, next))
+		}
+		if isShown && !r.stale {
+			c.checkNotDropped(r.call, r.index, change.Key, change.Index)
+		}
+		if len(want) == changesLimit {
+			break
 		}
 	}
 	if !slices.Equal(got.Changes, want) {
 		c.report(r.call, "a list of changes differs from the model at index %d: %s", r.index, firstDifference(got.Changes, want))
+	}
+}
+
+// changesUpTo yields the log of a node that has lost nothing, the newest change first. Before the
+// start of the history, it has the last write of each key.
+func (t *truth) changesUpTo(index uint64, prefix string) iter.Seq[loggedChange] {
+	return func(yield func(loggedChange) bool) {
+		versions := t.between(t.historyStart(index), index)
+		for _, v := range slices.Backward(versions[1:]) {
+			for _, e := range v.events(prefix) {
+				change := logged(e.entry, e.deleted)
+				change.Message = v.message
+				if !yield(change) {
+					return
+				}
+			}
+		}
+		entries := versions[0].list(prefix)
+		slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(b.ModifyIndex, a.ModifyIndex) })
+		for _, e := range entries {
+			if !yield(logged(e, false)) {
+				return
+			}
+		}
 	}
 }
 

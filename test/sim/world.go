@@ -83,14 +83,23 @@ type Settings struct {
 	Limits       HistoryLimits
 }
 
+// raisesFloorSoon reports whether the node's floor certainly follows the writes within seconds.
+// After a node has received a snapshot, its floor stays until it takes one itself.
+func (s Settings) raisesFloorSoon() bool {
+	return s.NoFloorDelay && s.SnapshotThreshold <= 200 && s.SnapshotInterval <= 3*time.Second
+}
+
 // HistoryLimits bound the history of a node. At most one field is set; 0 = the default.
 type HistoryLimits struct {
 	Retention time.Duration
 	Bytes     int64
 }
 
-// canTrim reports whether a run can reach the limits. A longer retention only makes the files
-// smaller.
-func (l HistoryLimits) canTrim() bool {
-	return l.Bytes > 0 || (l.Retention > 0 && l.Retention < 10*time.Minute)
+// roomForSettings is a limit in bytes at which the settings stay within their share.
+const roomForSettings = 128 << 10
+
+// canLoseSettings reports whether the limits can remove quiet changes during a run. A longer
+// retention only makes the files smaller.
+func (l HistoryLimits) canLoseSettings() bool {
+	return (l.Bytes > 0 && l.Bytes < roomForSettings) || (l.Retention > 0 && l.Retention < 10*time.Minute)
 }

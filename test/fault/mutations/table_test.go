@@ -141,6 +141,26 @@ var mutations = []mutation{
 		faults: "drop-history", message: `a read returns a state before the restore or the drop.*`,
 	},
 	{
+		name: "a rewrite that forgets earlier omissions", file: "internal/persistence/changelog/rewrite.go",
+		old: "w.inherit(p.losses())", new: "w.inherit(losses{limit: s.losses.limit})",
+		faults: "snapshot", message: `(a read|a diff|a watch|a list of changes) differs from the model.*`,
+	},
+	{
+		name: "a copy of the history without its omissions", file: "internal/persistence/changelog/fill.go",
+		old: "w.inherit(p.losses)", new: "",
+		faults: "join,snapshot,damage-history", message: `(a read|a diff|a watch|a list of changes) differs from the model.*`,
+	},
+	{
+		name: "thinning that takes a setting for the item of a queue", file: "internal/persistence/history/classify.go",
+		old: "class.Kind = changelog.Lasting", new: "",
+		faults: "snapshot", message: `has lost the (history|quiet change) of .*`,
+	},
+	{
+		name: "a dropped prefix that the engine still serves", file: "internal/persistence/mvcc/past.go",
+		old: "dropped := h.LastDrop()", new: "dropped := h.Start()",
+		faults: "drop-prefix", message: `a read shows the change of .* has dropped`,
+	},
+	{
 		name: "a snapshot that costs history", file: "raftstore/diskbudget.go",
 		old: "free + d.loan.outstanding(free)", new: "free",
 		pkg: "test/fault", tag: "e2e", test: "TestASnapshotCostsNoHistory", message: `lowers the limit of the history`,
