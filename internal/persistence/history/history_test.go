@@ -64,6 +64,17 @@ func TestAGapIsFilledFromAMember(t *testing.T) {
 	require.False(t, e.CachedReport().Fetching)
 }
 
+func TestADeletionBeforeAGapKeepsItsIndex(t *testing.T) {
+	e := withThreeEntries(t, Options{Root: t.TempDir()})
+	e.Replaced(0, 5)
+	put(t, e, 6, "kv:a", "6")
+	e.checkpoint(t)
+	require.EqualValues(t, 5, e.Oldest([]byte("kv:")))
+	deleted, err := e.reader(3).DeletedAt(t.Context(), []byte("d"))
+	require.NoError(t, err)
+	require.EqualValues(t, 3, deleted)
+}
+
 func TestADropCannotBeTakenBack(t *testing.T) {
 	e := withThreeEntries(t, Options{Root: t.TempDir()})
 	e.Drop(4)

@@ -211,8 +211,9 @@ func (r Reader) DeletedAt(ctx context.Context, key []byte) (index uint64, err er
 		return 0, err
 	}
 	stored := keys.KVKey(key)
-	oldest := min(r.oldestQuiet(), r.h.oldest(&r.h.keys, changelog.Key(stored)))
-	last, err := r.h.keys.between(oldest, r.index).Remaining().Last(stored)
+	// Losses after the state do not matter, and no loss can hide a change after one at its index.
+	oldest := min(r.h.keys.OldestQuiet(r.index), r.h.keys.Oldest(r.index, changelog.Key(stored)), max(r.index, 1)-1)
+	last, err := r.h.keys.between(max(oldest, r.h.Start()), r.index).Remaining().Last(stored)
 	if last.After != nil {
 		return 0, err
 	}
