@@ -3355,11 +3355,12 @@ components:
       properties:
         level: {type: string, enum: [trace, debug, info, warn, error]}
     CompactRequest:
+      description: "`prefix` needs `drop_history`."
       type: object
       additionalProperties: false
       properties:
         drop_history: {type: boolean, description: Also drop the history of every member.}
-        prefix: {type: string, description: Drop only the history of the keys with this prefix. It needs `drop_history`.}
+        prefix: {type: string, description: Drop only the history of the keys with this prefix.}
     Maintenance:
       type: object
       additionalProperties: false
