@@ -22,6 +22,7 @@ type longHistory struct {
 
 // startLongHistory starts three nodes. Those that start later have a slow link.
 func startLongHistory(t *testing.T) *longHistory {
+	t.Helper()
 	slow := false
 	c := clustertest.Started(t, clustertest.Options{Store: func(cfg *raftstore.Config) {
 		cfg.TrailingLogs = 1

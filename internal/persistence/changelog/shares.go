@@ -145,25 +145,30 @@ func (u usage) find(g group) group {
 func (u usage) largest(groups []group) int {
 	low, high := 0, len(groups)
 	for depth := 0; high-low > 1; {
-		var best struct {
-			low, high int
-			bytes     int64
-		}
-		best.bytes = -1
-		for start, end := low, low; start < high; start = end {
-			folder := groups[start].folderAfter(depth)
-			bytes := u[groups[start]]
-			for end = start + 1; folder != "" && end < high && strings.HasPrefix(groups[end].path, folder); end++ {
-				bytes += u[groups[end]]
-			}
-			if bytes > best.bytes {
-				best.low, best.high, best.bytes = start, end, bytes
-			}
-		}
-		low, high = best.low, best.high
+		start, end := u.largestBranch(groups[low:high], depth)
+		low, high = low+start, low+end
 		depth = len(groups[low].folderAfter(depth))
 	}
 	return low
+}
+
+// largestBranch returns the bounds of the largest folder or single group, among sorted groups whose
+// paths are equal up to depth.
+func (u usage) largestBranch(groups []group, depth int) (low, high int) {
+	most := int64(-1)
+	for start := 0; start < len(groups); {
+		folder := groups[start].folderAfter(depth)
+		bytes := u[groups[start]]
+		end := start + 1
+		for ; folder != "" && end < len(groups) && strings.HasPrefix(groups[end].path, folder); end++ {
+			bytes += u[groups[end]]
+		}
+		if bytes > most {
+			low, high, most = start, end, bytes
+		}
+		start = end
+	}
+	return low, high
 }
 
 // folderAfter returns the path up to the first slash after so many bytes; empty if it has none.
