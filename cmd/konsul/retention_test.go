@@ -35,7 +35,8 @@ type smallHistory struct {
 }
 
 func startSmallHistory(t *testing.T) *smallHistory {
-	l := apitest.NewLocalWithHistory(t, history.Limits{MinBytes: 1 << 20})
+	t.Helper()
+	l := apitest.NewLocalWithHistory(t, history.Limits{MinBytes: 1 << 20, ShortLived: []string{"app/vault/secret/"}})
 	console := func(s *service.Service) api.Surface { return ui.New(s).Surface() }
 	cfg := apitest.Config{Service: service.Config{ACL: true}, Surfaces: []apitest.Surface{console}}
 	n := &smallHistory{Server: apitest.Start(t, cfg, l, nil), t: t, local: l, now: time.Now().Add(-100 * time.Hour)}
@@ -131,7 +132,7 @@ func TestTheCommandsShowAndUndoQuietChangesBesideABusyKey(t *testing.T) {
 	changes := n.read(200, "/changes?prefix=app/&limit=1000")
 	require.Regexp(t, `make-it-bad.*make-it-good.*"incomplete":true`, changes)
 	require.NotContains(t, changes, "before_history")
-	log := exits(t, fmt.Sprint("kv log app/ --diff --limit 1000 --at ", bad+1), 0, "lacks changes of busy keys")
+	log := exits(t, fmt.Sprint("kv log app/ --diff --limit 1000 --at ", bad+1), 0, "such as those of busy keys")
 	require.Contains(t, log, "app/db  make-it-bad\n  -good\n  +bad\n")
 	require.Contains(t, log, "deleted  app/gone\n  -good\n")
 	require.NotContains(t, log, "no longer has")
@@ -170,7 +171,7 @@ func TestTheConsoleShowsAndUndoesQuietChangesBesideABusyKey(t *testing.T) {
 	for _, query := range []string{"", fmt.Sprint("?at=", bad), "?at=" + then} {
 		page := n.read(200, "/ui/activity", query)
 		require.Contains(t, page, fmt.Sprintf(`index=%d">Undo`, bad), query)
-		require.Regexp(t, "(?s)make-it-bad.*lacks changes of busy keys.*rarely written keys go back", page)
+		require.Regexp(t, "(?s)make-it-bad.*such as those of busy keys.*rarely written keys go back", page)
 		require.Equal(t, query == "", strings.Contains(page, "make-it-new"), query)
 	}
 	require.Contains(t, n.read(200, "/ui/keys/key?key=app/db&at=", then), "bad</textarea>")
@@ -228,6 +229,9 @@ func TestTheHealthWarnsWhenQuietChangesAreLost(t *testing.T) {
 
 func TestADeletionHasAWorkingUndoOrAWarning(t *testing.T) {
 	n := startSmallHistory(t)
+	n.set("", "app/vault/secret/a")
+	require.NotContains(t, exits(t, "kv delete app/vault/ --prefix --yes", 0, "cannot be undone"), "rollback")
+
 	n.flood(150, newKey) // more than the limit
 	n.Delete("/kv?prefix=ap&dry_run=true", n.header...).Want(403)
 	_, undo, _ := strings.Cut(exits(t, "kv delete app/data/ --prefix --yes", 0, "undo: "), "undo: konsul ")

@@ -30,7 +30,7 @@ func (k *KV) PlanDeletion(ctx context.Context, c *request.Caller, prefix []byte)
 	return wire.DeletionPlan{Undoable: undoable}, nil
 }
 
-// CanUndoDeletion reports whether this node's history has room for the keys with a prefix, so that
+// CanUndoDeletion reports whether this node's history would keep the keys with a prefix, so that
 // DeletePrefix could be undone. It needs the same permission.
 func (k *KV) CanUndoDeletion(ctx context.Context, c *request.Caller, prefix []byte) (bool, error) {
 	needed := permission.OnAll(acl.Keys, acl.Write).For(prefix)
@@ -47,8 +47,10 @@ func (k *KV) CanUndoDeletion(ctx context.Context, c *request.Caller, prefix []by
 		return false, err
 	}
 	room := report.UndoRoom
+	excluded := false
 	subtract := func(key []byte, kv *record.KV) error {
 		room -= int64(len(key) + len(kv.Value) + changeOverhead)
+		excluded = excluded || k.node.History().IsShortLived(key)
 		return nil
 	}
 	o := ListOptions{Prefix: prefix, Values: true, Limit: keysPerTurn}
@@ -62,8 +64,9 @@ func (k *KV) CanUndoDeletion(ctx context.Context, c *request.Caller, prefix []by
 		if err != nil {
 			return false, err
 		}
-		if room < 0 || o.After == nil {
-			return room >= 0, nil
+		undoable := room >= 0 && !excluded
+		if !undoable || o.After == nil {
+			return undoable, nil
 		}
 	}
 }

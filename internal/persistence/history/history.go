@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -184,6 +185,11 @@ func (h *History) LastUnwanted() uint64 {
 		return max(h.LastDrop(), h.engine.Floor())
 	}
 	return h.LastDrop()
+}
+
+// IsShortLived reports whether a user's key has a prefix of Limits.ShortLived.
+func (h *History) IsShortLived(key []byte) bool {
+	return slices.ContainsFunc(h.opts.ShortLived, func(prefix string) bool { return bytes.HasPrefix(key, []byte(prefix)) })
 }
 
 // Purge returns when the history is within its limits, and its files have no dropped change. That

@@ -292,8 +292,8 @@ func (r Reader) ChangedKeys(ctx context.Context, since uint64, fn func(key []byt
 	return err
 }
 
-// ErrCompacted means that the requested index is older than the history. See CompactedError.
-var ErrCompacted = errors.New("index is older than the history")
+// ErrCompacted means that the history lacks changes that a read needs. See CompactedError.
+var ErrCompacted = errors.New("the history lacks changes after this index")
 
 // CompactedError has the oldest index from which the requested keys can be read.
 type CompactedError struct {
@@ -308,7 +308,7 @@ func (e *CompactedError) Error() string {
 	if e.Partial {
 		return fmt.Sprintf("the history has only a part of this change, which a partial undo can revert: it has all changes of these keys after index %d", e.Oldest)
 	}
-	return fmt.Sprintf("%v: the oldest is %d", ErrCompacted, e.Oldest)
+	return fmt.Sprintf("%v: the oldest index that works is %d", ErrCompacted, e.Oldest)
 }
 
 // Is makes errors.Is(err, ErrCompacted) hold.

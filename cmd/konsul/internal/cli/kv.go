@@ -341,7 +341,7 @@ func checkUndo(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix string) 
 	defer cancel()
 	undoable, err := c.Changes().CanUndoDeletion(ctx, prefix)
 	if err == nil && !undoable {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning: this deletion cannot be undone, because the keys are too large for the history")
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: this deletion cannot be undone, because the keys are too large for the history, or excluded from it")
 	}
 	return undoable, err
 }

@@ -78,7 +78,7 @@ func printHistory(cmd *cobra.Command, h client.History) error {
 	case h.Next != 0:
 		fmt.Fprintf(cmd.ErrOrStderr(), "there are older versions: continue with --at %d\n", h.Next)
 	case oldest.Entry.CreateIndex != oldest.Index:
-		fmt.Fprintf(cmd.ErrOrStderr(), "older versions are not in the history, which is complete after index %d; `konsul kv log` may have single ones\n", h.OldestIndex)
+		fmt.Fprintf(cmd.ErrOrStderr(), "older versions are not in the history, which is complete after index %d; if the key was busy, `konsul kv log` may have some\n", h.OldestIndex)
 	}
 	return nil
 }

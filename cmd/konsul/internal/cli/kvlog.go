@@ -163,7 +163,7 @@ func printLogNotes(w io.Writer, log client.Log) {
 	}
 	if log.Incomplete {
 		start := indexAndTime(log.OldestIndex, log.OldestTime)
-		fmt.Fprintf(w, "the history is complete after index %s; up to there it lacks changes of busy keys, or changes before its start\n", start)
+		fmt.Fprintf(w, "the history is complete after index %s; up to there it may lack changes, such as those of busy keys\n", start)
 	}
 	if log.Next == "" || len(log.Changes) == 0 {
 		return
