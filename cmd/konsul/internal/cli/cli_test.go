@@ -202,7 +202,7 @@ func TestFailures(t *testing.T) {
 		"a URL without a port":  {args: "kv get k --http-addr http://255.255.255.255", code: 1, says: []string{"port 80", "255.255.255.255:8500"}}, // no connection is possible
 		"nobody there":          {args: "kv get k --http-addr " + refused, code: 1, says: []string{"kv get k: cannot connect to " + refused + ": connection refused", "check that the nodes are running", "--http-addr"}},
 		"conflict":              {args: "kv put k v --cas 5", response: map[string]string{"PUT /kv/k?cas=5": `409 {"error":"the key has modify_index 12, not 5","code":"cas_conflict","modify_index":12}`}, code: 1, says: []string{"kv put k: the key has modify_index 12, not 5; read the key again"}},
-		"compacted":             {args: "kv get k --at 2", response: map[string]string{"GET /kv/k?at=2": `410 {"error":"index 2 is compacted","code":"compacted","oldest_index":30}`}, code: 1, says: []string{"works on this node is 30"}},
+		"compacted":             {args: "kv get k --at 2", response: map[string]string{"GET /kv/k?at=2": `410 {"error":"index 2 is compacted","code":"compacted","oldest_index":30}`}, code: 1, says: []string{"use index 30"}},
 		"a partial rollback":    {args: "kv rollback --prefix p --to 1 --from 2", response: map[string]string{"POST /rollback?all=false&dry_run=false&from=2&prefix=p&to=1": `410 {"error":"gone","code":"compacted","kv":5}`}, code: 1, says: []string{"may be written"}},
 		"unknown":               {args: "kv put k v", response: map[string]string{"PUT /kv/k": `504 {"error":"no answer in time","code":"outcome_unknown"}`}, code: 1, says: []string{"check whether the change was applied"}},
 		"token missing":         {args: "kv get k", response: map[string]string{"GET /kv/k": `401 {"error":"no token","code":"unauthenticated"}`}, code: 1, says: []string{"KONSUL_TOKEN"}},
@@ -394,7 +394,7 @@ func TestWatch(t *testing.T) {
 		}
 		o := run(t, "", args...)
 		o.check(t, 1, want)
-		if !strings.Contains(o.stderr, "resuming\n") || !strings.Contains(o.stderr, "works on this node is 9") {
+		if !strings.Contains(o.stderr, "resuming\n") || !strings.Contains(o.stderr, "use index 9") {
 			t.Errorf("said %q", o.stderr)
 		}
 	}

@@ -125,7 +125,7 @@ func advice(err error) string {
 	case e != nil && !e.OldestTime.IsZero():
 		return "another node may have older states"
 	case client.IsCompacted(err):
-		return "use that index, fewer keys or another node, or start again from the current state"
+		return fmt.Sprintf("use index %d, fewer keys or another node, or start again from the current state", e.OldestIndex)
 	case client.IsReset(err):
 		return "read everything again, then continue from there"
 	case errors.Is(err, apicall.ErrRemoved):
