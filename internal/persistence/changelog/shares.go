@@ -11,7 +11,7 @@ import (
 // changes stay" in DESIGN.md.
 type Class struct {
 	Kind Kind
-	// Level separates keys that write little from those that write much. It is below 128.
+	// Level separates unlike keys, such as those that write little and much. It is below 128.
 	Level uint8
 	// Author is the name of the token that the change counts for.
 	Author string

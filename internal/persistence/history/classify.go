@@ -40,6 +40,19 @@ func (s streak) isBusy() bool {
 // level is 0 below 1 KiB, and grows by one for each factor of 4.
 func (s streak) level() uint8 { return uint8(bits.Len32(s.bytes>>10)+1) / 2 }
 
+// nameLevel separates generated names, which have many digits, from those that people choose.
+// Nothing else tells the item of a queue from a setting that is deleted soon after its creation.
+func nameLevel(name []byte) uint8 {
+	const streakLevels = 8
+	digits := 0
+	for _, b := range name {
+		if '0' <= b && b <= '9' {
+			digits++
+		}
+	}
+	return streakLevels * uint8(min(digits/3, 3))
+}
+
 // streaks has the recent streaks. When the young generation is full it replaces the old one. The
 // log of the keys serializes all uses; see changelog.Options.Hindsight.
 type streaks struct {
@@ -98,6 +111,7 @@ func (h *History) classifyKey(c *changelog.Change, w *Write) {
 	switch {
 	case w.DeletedPrefix > 0: // one group, so that its undo stays whole
 		c.Kind, c.Folder = changelog.PrefixDeleted, w.DeletedPrefix
+		c.Level = nameLevel(c.Key[:w.DeletedPrefix])
 	case c.Routine && c.After == nil: // usually an expiry, which counts for the key's writer
 		c.Kind, c.Author = changelog.Transient, old.GetAuthor()
 	case c.Routine:
@@ -105,7 +119,7 @@ func (h *History) classifyKey(c *changelog.Change, w *Write) {
 	default:
 		rested := old != nil && at-old.Time >= restTime.Microseconds()
 		s := h.streaks.extend(c, rested)
-		c.Kind, c.Level = s.kind(), s.level()
+		c.Kind, c.Level = s.kind(), s.level()+nameLevel(c.Key)
 	}
 }
 
@@ -158,7 +172,7 @@ func (h *History) hindsight(c *changelog.Change, atRisk bool) changelog.Class {
 	case changelog.Fresh, changelog.Busy:
 		s := h.streaks.get(h.streaks.id(c))
 		if s.isBusy() {
-			class.Kind, class.Level = changelog.Busy, s.level()
+			class.Kind, class.Level = changelog.Busy, s.level()+nameLevel(c.Key)
 		} else if c.Kind == changelog.Fresh && h.stillExists(c) {
 			class.Kind = changelog.Lasting
 		}

@@ -274,11 +274,11 @@ func TestQuietChangesOutliveBusyOnes(t *testing.T) {
 		"a busy key in the folder":  {write: func(w *writer, _ int) { w.set("ann", "app/status", w.random(1000)) }},
 		"a busy key in each folder": {write: func(w *writer, i int) { w.set("ann", fmt.Sprintf("app/%d/status", i%3), w.random(1000)) }},
 		"keys with a TTL in the folder": {write: func(w *writer, i int) {
-			w.apply(edit{author: "ann", ttl: true, values: map[string]string{fmt.Sprint("app/", i): w.random(900)}})
+			w.apply(edit{author: "ann", ttl: true, values: map[string]string{fmt.Sprintf("app/%04d", i): w.random(900)}})
 		}},
 		"a queue in the folder": {write: func(w *writer, i int) {
-			w.set("ann", fmt.Sprint("app/", i), w.random(900))
-			w.set("ann", fmt.Sprint("app/", i), "")
+			w.set("ann", fmt.Sprintf("app/%04d", i), w.random(900))
+			w.set("ann", fmt.Sprintf("app/%04d", i), "")
 		}},
 		"long messages": {write: func(w *writer, i int) {
 			w.apply(edit{author: "eve", message: fmt.Sprintf("%x", w.random(500)), values: map[string]string{"app/x": fmt.Sprint(i)}})
@@ -291,7 +291,7 @@ func TestQuietChangesOutliveBusyOnes(t *testing.T) {
 			w := newWriter(t, history.Limits{})
 			w.set("ann", "app/old", "1")
 			w.now = w.now.Add(2 * time.Hour)
-			quiet := []uint64{w.set("ann", "app/old", "2"), w.set("ann", "app/old", "")}
+			quiet := []uint64{w.set("ann", "app/old", "2"), w.set("ann", "app/old", ""), w.set("ann", "app/new", "1"), w.set("ann", "app/new", "")}
 			for i := range testkit.Size(4, 20) * thinnedLimit / 1000 {
 				test.write(w, i)
 				if i%100 == 0 {
@@ -313,10 +313,10 @@ func TestQuietChangesOutliveBusyOnes(t *testing.T) {
 						w.requireRightOrRefused(near, "app/db")
 					}
 				}
-				w.requireListRightOrRefused("app/", quiet[3])
-				config, err := listAt(w.db, "config/", quiet[3])
+				w.requireListRightOrRefused("app/", quiet[5])
+				config, err := listAt(w.db, "config/", quiet[5])
 				require.NoError(t, err)
-				require.Equal(t, w.state("config/", quiet[3]), config)
+				require.Equal(t, w.state("config/", quiet[5]), config)
 			}
 			w.thin()
 			check()
