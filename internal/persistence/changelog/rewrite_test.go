@@ -48,6 +48,19 @@ func (n *node) requireThinned() {
 	require.ErrorIs(n.t, n.compare(oldest-1, last, Filter{}), ErrMissing)
 }
 
+// When the floor jumps, the summaries of the thinned segments alone can exceed the limit.
+func TestManyThinnedSegmentsAreMergedInsteadOfRemoved(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		m := newModel(1, 3000, 40)
+		m.changes[0].Kind = Settled
+		n := newNode(t, m, 2000, Options{Hindsight: func(c *Change, _ bool) Class { return c.Class }})
+		n.apply(0, m.last)
+		n.purge()
+		require.Zero(t, n.OldestQuiet(m.last))
+		require.LessOrEqual(t, n.Size(), n.bounds.Bytes)
+	})
+}
+
 func TestAStartTakesTheOldFilesOrTheNewOnes(t *testing.T) {
 	t.Parallel()
 	for remaining := range 8 {

@@ -36,6 +36,11 @@ func (l *Log) thin() (work int64, err error) {
 		if sizeOf(candidates) <= l.limits.Size() {
 			return 0, nil // the protected segments exceed the limit
 		}
+		// Each file has a summary, so many small ones can exceed the limit without any excess.
+		work, err = l.merge()
+		if work > 0 || err != nil {
+			return work, err
+		}
 		return minWork, l.giveUp(candidates[0])
 	}
 	err = l.rewrite(&sh, s)
