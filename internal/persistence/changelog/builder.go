@@ -128,7 +128,7 @@ func (s *segment) count(c *Change) {
 	case !forLast:
 		g = group{kind: Label}
 	}
-	size := len(c.Key) + len(c.Before) + len(c.After)
+	size := c.size()
 	groups := len(b.usage)
 	b.usage[g] += int64(size)
 	b.load += size / bytesPerLoad

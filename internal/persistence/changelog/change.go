@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
+	"slices"
 )
 
 // Position is a place in the order of all changes: the change number Seq, from 0, of an index.
@@ -55,6 +56,8 @@ type Change struct {
 	Last bool
 	Class
 }
+
+func (c *Change) size() int { return len(c.Key) + len(c.Before) + len(c.After) }
 
 // All blocks consist of unsigned varints, and of byte strings that begin with their length.
 
@@ -134,10 +137,14 @@ func (d *decoder) change() Change {
 
 // decodeList decodes a block that is a sequence of items.
 func decodeList[T any](block []byte, item func(*decoder) T) ([]T, error) {
+	const sampleItems, maxEstimate = 4, 256
 	var list []T
 	d := decoder{rest: block}
 	for len(d.rest) > 0 {
 		list = append(list, item(&d))
+		if len(list) == sampleItems { // growing step by step would allocate twice as much
+			list = slices.Grow(list, min(sampleItems*len(d.rest)/(len(block)-len(d.rest)), maxEstimate))
+		}
 	}
 	return list, d.err
 }

@@ -226,7 +226,7 @@ func (l *Log) Append(after, upTo uint64, changes iter.Seq2[Change, error]) error
 
 func (l *Log) add(c *Change) error {
 	// Trim cannot run during an Append, and the rest of the segment may no longer fit on the disk.
-	l.unchecked += len(c.Key) + len(c.Before) + len(c.After)
+	l.unchecked += c.size()
 	if l.unchecked > maxUnchecked {
 		l.limits = l.opts.Limits(l.Size())
 		l.unchecked = 0

@@ -17,9 +17,9 @@ const (
 	maxOmissionBytes = 32 << 10
 )
 
-// rewrite replaces sealed, adjacent segments by one without the dropped changes. Unless sh is nil,
-// it also omits the groups that exceed their share. The caller holds mu.
-func (l *Log) rewrite(sh *shares, old ...*segment) error {
+// rewrite replaces sealed, adjacent segments by one without the dropped changes. Unless sel is nil,
+// it keeps only the selected ones. The caller holds mu.
+func (l *Log) rewrite(sel *selection, old ...*segment) error {
 	rewrites := 0
 	for _, s := range old {
 		rewrites = max(rewrites, s.rewrites+1)
@@ -28,8 +28,8 @@ func (l *Log) rewrite(sh *shares, old ...*segment) error {
 	if err != nil {
 		return err
 	}
-	if sh != nil {
-		w.shares = sh
+	if sel != nil {
+		w.selection = sel
 		w.out.losses.limit = l.limits.Size()
 	}
 	if err := w.copyAll(old); err != nil {
@@ -45,8 +45,8 @@ type rewriter struct {
 	out      *segment
 	unwanted drops
 	// lastDrop is the log's LastDrop before unwanted was read.
-	lastDrop uint64
-	shares   *shares // nil if all groups stay
+	lastDrop  uint64
+	selection *selection // nil if all groups stay
 	// omitted has the index of the last omitted change of each key.
 	omitted       map[string]uint64
 	omissionBytes int
@@ -89,7 +89,7 @@ func (w *rewriter) copy(s *segment) (err error) {
 	p := part{s, s.from, s.to}
 	w.inherit(p.losses())
 	_, readErr := p.walk(context.Background(), Filter{uncached: true}, false, func(c *Change) bool {
-		if w.shares != nil && !c.Kind.isLabel() && !w.fitsShare(s, c) {
+		if w.selection != nil && !c.Kind.isLabel() && !w.selection.keeps(c) {
 			w.thinOut(c)
 			return true
 		}
@@ -108,21 +108,6 @@ func (w *rewriter) inherit(source losses) {
 	}
 	own.lastQuiet = max(own.lastQuiet, source.lastQuiet)
 	own.omissions = append(own.omissions, source.omissions...)
-}
-
-// fitsShare corrects the class of a change in s, and reports whether the change may stay.
-func (w *rewriter) fitsShare(s *segment, c *Change) bool {
-	exceeds := w.shares.exceeds(s, groupOf(c))
-	class := s.log.opts.Hindsight(c, exceeds)
-	if class == c.Class {
-		return !exceeds
-	}
-	c.Class = class
-	if class.Kind.isQuiet() {
-		return true // it can go when the next division has counted it as quiet
-	}
-	// The segment's summary does not have the change in its new group.
-	return !w.shares.excess[w.shares.usage.find(groupOf(c))]
 }
 
 // thinOut omits a change that exceeds its share. A deleted prefix does not count as a quiet loss:

@@ -146,7 +146,7 @@ func TestSharesFavorTheSmallerBranch(t *testing.T) {
 		s.usage[group{path: fmt.Sprintf("eve/%d/", i)}] = 100
 	}
 	s.size = s.usage.total()
-	sh := shares{usage{}, map[group]bool{}}
+	sh := newShares()
 	sh.divide(10_000, []*segment{s}, Kind.isBusy)
 	require.Equal(t, map[group]bool{{path: "app/jobs/", merged: true}: true, {path: "eve/", merged: true}: true}, sh.excess)
 	require.True(t, sh.exceeds(s, group{path: "eve/7/"}))
@@ -159,7 +159,7 @@ func TestManySmallAuthorsDoNotTakeASmallerOneAlong(t *testing.T) {
 		s.usage[group{path: fmt.Sprintf("host%d/status/", i)}] = 100
 	}
 	s.size = s.usage.total()
-	sh := shares{usage{}, map[group]bool{}}
+	sh := newShares()
 	sh.divide(s.size/2, []*segment{s}, Kind.isBusy)
 	require.InDelta(t, 0.5, sh.excessPart(s), 0.01)
 	require.False(t, sh.exceeds(s, ann))

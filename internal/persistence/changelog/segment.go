@@ -203,7 +203,7 @@ func readUncached[T any](s *segment, offset int64, item func(*decoder) T) (list 
 	if err != nil {
 		return nil, 0, s.readFailed(err)
 	}
-	return list, len(block) + itemBytes*(len(list)+1), nil
+	return list, len(block) + itemBytes*(cap(list)+1), nil
 }
 
 // readBlock returns the content of the block at an offset, and the offset of the next one. It opens

@@ -36,9 +36,10 @@ const (
 	ClockLabel
 )
 
-func (k Kind) isBusy() bool  { return k == Transient || k == Busy || k == Fresh }
-func (k Kind) isQuiet() bool { return k == Lasting || k == Settled || k == PrefixDeleted }
-func (k Kind) isLabel() bool { return k == Label || k == ClockLabel }
+func (k Kind) isBusy() bool     { return k == Transient || k == Busy || k == Fresh }
+func (k Kind) isQuiet() bool    { return k == Lasting || k == Settled || k == PrefixDeleted }
+func (k Kind) mayBeQuiet() bool { return k.isQuiet() || k == Fresh }
+func (k Kind) isLabel() bool    { return k == Label || k == ClockLabel }
 
 const (
 	// maxGroups bounds a summary, and the work of planning a rewrite.
@@ -184,6 +185,17 @@ func (g group) folderAfter(length int) string {
 type shares struct {
 	usage  usage
 	excess map[group]bool
+	// freshAsLasting counts the Fresh changes as if all of them became Lasting.
+	freshAsLasting bool
+}
+
+func newShares() shares { return shares{usage: usage{}, excess: map[group]bool{}} }
+
+func (sh shares) countedAs(g group) group {
+	if sh.freshAsLasting && g.kind == Fresh {
+		g.kind = Lasting
+	}
+	return g
 }
 
 // divide shares a space in bytes among the changes of some kinds in sealed segments.
@@ -194,7 +206,7 @@ func (sh shares) divide(space int64, segments []*segment, counts func(Kind) bool
 		scale := float64(s.size) / float64(s.usage.total())
 		for g, bytes := range s.usage {
 			if counts(g.kind) {
-				sum[g] += int64(scale * float64(bytes))
+				sum[sh.countedAs(g)] += int64(scale * float64(bytes))
 			}
 		}
 	}
@@ -212,7 +224,7 @@ func (sh shares) divide(space int64, segments []*segment, counts func(Kind) bool
 
 // exceeds reports whether a group of a segment exceeds its share.
 func (sh shares) exceeds(s *segment, g group) bool {
-	return sh.excess[sh.usage.find(s.usage.find(g))]
+	return sh.excess[sh.usage.find(sh.countedAs(s.usage.find(g)))]
 }
 
 // excessPart returns which part of a segment, from 0 to 1, belongs to groups above their share.

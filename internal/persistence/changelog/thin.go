@@ -25,7 +25,7 @@ func (l *Log) thin() (work int64, err error) {
 	if len(candidates) == 0 {
 		return 0, nil
 	}
-	sh := shares{usage{}, map[group]bool{}}
+	sh := newShares()
 	// The newest changes help to tell who is busy. But they must not push out quiet changes while
 	// they cannot go themselves.
 	sh.divide(l.partOfLimit(busyPart), counted, Kind.isBusy)
@@ -43,7 +43,10 @@ func (l *Log) thin() (work int64, err error) {
 		}
 		return minWork, l.giveUp(candidates[0])
 	}
-	err = l.rewrite(&sh, s)
+	forecast := newShares()
+	forecast.freshAsLasting = true
+	forecast.divide(l.partOfLimit(quietPart), counted, Kind.mayBeQuiet)
+	err = l.rewrite(&selection{source: s, shares: sh, forecast: forecast, groups: map[group]*verdict{}}, s)
 	if filesys.IsFull(err) {
 		byExcess := func(a, b *segment) int { return cmp.Compare(sh.excessPart(a), sh.excessPart(b)) }
 		err = l.giveUp(slices.MaxFunc(candidates, byExcess))
@@ -86,9 +89,11 @@ func (l *Log) nextToThin(sh shares, candidates []*segment) *segment {
 			return s
 		}
 	}
-	for _, s := range candidates {
-		if !s.losses.thinned() || sh.excessPart(s) >= minExcessPart {
-			return s
+	for _, part := range []float64{0.5, minExcessPart} { // the more goes, the less is copied
+		for _, s := range candidates {
+			if !s.losses.thinned() || sh.excessPart(s) >= part {
+				return s
+			}
 		}
 	}
 	return nil
