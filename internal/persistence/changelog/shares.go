@@ -185,15 +185,16 @@ func (g group) folderAfter(length int) string {
 type shares struct {
 	usage  usage
 	excess map[group]bool
-	// freshAsLasting counts the Fresh changes as if all of them became Lasting.
+	// freshAsLasting counts the Fresh changes as if all of them became Lasting. It ignores their
+	// levels, through which a flood of overwrites moves.
 	freshAsLasting bool
 }
 
 func newShares() shares { return shares{usage: usage{}, excess: map[group]bool{}} }
 
 func (sh shares) countedAs(g group) group {
-	if sh.freshAsLasting && g.kind == Fresh {
-		g.kind = Lasting
+	if sh.freshAsLasting && (g.kind == Fresh || g.kind == Lasting) {
+		g.kind, g.level = Lasting, 0
 	}
 	return g
 }

@@ -107,6 +107,12 @@ func (e historyEngine) Record(index uint64, key []byte) ([]byte, uint64, error) 
 		return nil, 0, err
 	}
 	defer eng.Release()
+	if index == eng.Published() {
+		state, hit := eng.cache.get(key, index)
+		if hit && state.found && state.omitted == 0 {
+			return state.value, state.since, nil
+		}
+	}
 	disk := eng.Read(index)
 	defer disk.Close()
 	record, found, err := disk.Get(key)
