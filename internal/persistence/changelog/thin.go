@@ -158,7 +158,7 @@ func (l *Log) shouldMerge(a, b *segment) bool {
 		return false
 	case !a.time.Truncate(period).Equal(b.time.Truncate(period)): // a would expire too late
 		return false
-	case a.size > 4*b.size+changeBlockBytes: // a would be copied again for each small neighbor
+	case a.size > 2*b.size+changeBlockBytes: // a would be copied again for each small neighbor
 		return false
 	}
 	return a.size+b.size <= l.limits.segmentSize() && a.load+b.load <= maxLoad
