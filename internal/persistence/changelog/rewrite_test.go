@@ -13,21 +13,28 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// The first quietKeys of a thinned model are quiet.
+// The first quietKeys of newQuietModel are quiet.
 const quietKeys = 3
 
 var quiet = Filter{From: keyOf(0), To: keyOf(quietKeys)}
 
-// newThinnedNode returns a log of several times its limit, which Keep still protects.
-func newThinnedNode(t *testing.T) *node {
-	t.Helper()
-	m := newModel(1, 400, 40)
+func newQuietModel(entries uint64, keys int) *model {
+	m := newModel(1, entries, keys)
 	for i := range m.changes {
 		if c := &m.changes[i]; quiet.matches(c) {
 			c.Kind = Settled
 		}
 	}
-	n := newNode(t, m, 3000, Options{Dir: t.TempDir(), Hindsight: func(c *Change, _ bool) Class { return c.Class }})
+	return m
+}
+
+func sameClass(c *Change, _ bool) Class { return c.Class }
+
+// newThinnedNode returns a log of several times its limit, which Keep still protects.
+func newThinnedNode(t *testing.T) *node {
+	t.Helper()
+	m := newQuietModel(400, 40)
+	n := newNode(t, m, 3000, Options{Dir: t.TempDir(), Hindsight: sameClass})
 	n.apply(0, m.last)
 	require.NoError(t, n.Sync())
 	return n
@@ -53,7 +60,7 @@ func TestManyThinnedSegmentsAreMergedInsteadOfRemoved(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := newModel(1, 3000, 40)
 		m.changes[0].Kind = Settled
-		n := newNode(t, m, 2000, Options{Hindsight: func(c *Change, _ bool) Class { return c.Class }})
+		n := newNode(t, m, 2000, Options{Hindsight: sameClass})
 		n.apply(0, m.last)
 		n.purge()
 		require.Zero(t, n.OldestQuiet(m.last))
@@ -109,7 +116,7 @@ func TestAReadContinuesInARewrittenSegment(t *testing.T) {
 func TestACopyNoticesThatItsSourceWasThinned(t *testing.T) {
 	t.Parallel()
 	m := newModel(1, 80, 3000)
-	peer := newNode(t, m, 2<<20, Options{Hindsight: func(c *Change, _ bool) Class { return c.Class }})
+	peer := newNode(t, m, 2<<20, Options{Hindsight: sameClass})
 	peer.apply(0, m.last)
 	n := newNode(t, m, 2<<20, Options{})
 	require.NoError(t, n.fill(func(request []byte) ([]byte, error) {
@@ -137,6 +144,42 @@ func TestFillBringsBackWhatAFullDiskHasCost(t *testing.T) {
 	n.requireThinned()
 	n.crash()
 	n.requireThinned()
+}
+
+func TestThinnedChangesStayForTheRetention(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const perDay = 48
+		m := newQuietModel(40*perDay, 200)
+		n := newNode(t, m, 8000, Options{Hindsight: sameClass})
+		n.bounds.Keep = m.last
+		for index := uint64(0); index < m.last; index += 4 {
+			time.Sleep(4 * day / perDay)
+			n.apply(index, index+4)
+			require.NoError(t, n.Trim())
+		}
+		require.Less(t, m.last-n.Oldest(m.last, Filter{}), uint64(10*perDay))
+		require.InDelta(t, 31*perDay, m.last-n.Beginning(m.last), perDay)
+		require.NoError(t, n.compare(m.last-30*perDay, m.last, quiet))
+		require.Less(t, len(n.segments()), 60)
+	})
+}
+
+func TestAFloodOfNewKeysIsNotLookedUp(t *testing.T) {
+	m := newModel(1, 1000, 2000)
+	for i := range m.changes {
+		m.changes[i].Kind = Fresh
+	}
+	lookups := 0
+	n := newNode(t, m, 150_000, Options{Hindsight: func(c *Change, _ bool) Class {
+		if c.Kind == Fresh {
+			lookups++
+		}
+		return Class{Kind: Lasting}
+	}})
+	n.apply(0, m.last)
+	n.purge()
+	require.Less(t, lookups, len(m.changes)/5)
+	require.Greater(t, n.OldestQuiet(m.last), m.last/2, "the loss counts")
 }
 
 func TestSharesFavorTheSmallerBranch(t *testing.T) {
@@ -203,7 +246,7 @@ func TestADroppedPrefixLeavesNoNameOrValue(t *testing.T) {
 	m := secretModel()
 	dropped := []DroppedPrefix{{[]byte("secret/"), m.last}}
 	open := func() *node {
-		return newNode(t, m, 1500, Options{Dir: t.TempDir(), Hindsight: func(c *Change, _ bool) Class { return c.Class }})
+		return newNode(t, m, 1500, Options{Dir: t.TempDir(), Hindsight: sameClass})
 	}
 	requireHidden := func(n *node) {
 		require.NoError(t, n.compare(0, m.last, Key([]byte("kv:other"))))
