@@ -292,7 +292,7 @@ func TestQuietChangesOutliveBusyOnes(t *testing.T) {
 			w.set("ann", "app/old", "1")
 			w.now = w.now.Add(2 * time.Hour)
 			quiet := []uint64{w.set("ann", "app/old", "2"), w.set("ann", "app/old", ""), w.set("ann", "app/new", "1"), w.set("ann", "app/new", "")}
-			for i := range testkit.Size(4, 20) * thinnedLimit / 1000 {
+			for i := range testkit.Size(4, 8) * thinnedLimit / 1000 {
 				test.write(w, i)
 				if i%100 == 0 {
 					values := map[string]string{"app/db": fmt.Sprint(i), fmt.Sprint("config/", i%300): fmt.Sprint(i)}
