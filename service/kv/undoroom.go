@@ -42,11 +42,7 @@ func (k *KV) CanUndoDeletion(ctx context.Context, c *request.Caller, prefix []by
 		return false, err
 	}
 	defer v.Close()
-	report, err := k.node.History().Report()
-	if err != nil {
-		return false, err
-	}
-	room := report.UndoRoom
+	room := k.node.History().UndoRoom()
 	excluded := false
 	subtract := func(key []byte, kv *record.KV) error {
 		room -= int64(len(key) + len(kv.Value) + changeOverhead)

@@ -122,7 +122,7 @@ func (s *segment) count(c *Change) {
 	// In a thinned segment, each label after the first has stayed for the change before it.
 	forLast := c.Index == b.lastIndex || (b.lastIndex > 0 && s.losses.thinned())
 	switch {
-	case !c.Kind.isLabel():
+	case !c.Kind.IsLabel():
 		g = groupOf(c)
 		b.lastGroup, b.lastIndex = g, c.Index
 	case !forLast:

@@ -89,7 +89,7 @@ func (w *rewriter) copy(s *segment) (err error) {
 	p := part{s, s.from, s.to}
 	w.inherit(p.losses())
 	_, readErr := p.walk(context.Background(), Filter{uncached: true}, false, func(c *Change) bool {
-		if w.selection != nil && !c.Kind.isLabel() && !w.selection.keeps(c) {
+		if w.selection != nil && !c.Kind.IsLabel() && !w.selection.keeps(c) {
 			w.thinOut(c)
 			return true
 		}
@@ -126,7 +126,7 @@ func (w *rewriter) add(c *Change) error {
 		w.omit(c)
 		return nil
 	}
-	if !c.Kind.isLabel() {
+	if !c.Kind.IsLabel() {
 		w.lastKept = c.Index
 	}
 	w.needsLabel = c.Index == w.lastKept

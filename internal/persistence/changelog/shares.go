@@ -39,7 +39,9 @@ const (
 func (k Kind) isBusy() bool     { return k == Transient || k == Busy || k == Fresh }
 func (k Kind) isQuiet() bool    { return k == Lasting || k == Settled || k == PrefixDeleted }
 func (k Kind) mayBeQuiet() bool { return k.isQuiet() || k == Fresh }
-func (k Kind) isLabel() bool    { return k == Label || k == ClockLabel }
+
+// IsLabel reports whether k is Label or ClockLabel.
+func (k Kind) IsLabel() bool { return k == Label || k == ClockLabel }
 
 const (
 	// maxGroups bounds a summary, and the work of planning a rewrite.

@@ -160,7 +160,7 @@ func (s *changeSource) add(w *Write) error {
 	} else {
 		classifyOther(&c)
 	}
-	if c.Kind == changelog.Label || c.Kind == changelog.ClockLabel {
+	if c.Kind.IsLabel() {
 		if err := s.linkLabel(&c); err != nil {
 			return err
 		}

@@ -105,6 +105,9 @@ func (h *History) Keep(index uint64, d time.Duration) {
 	}
 }
 
+// UndoRoom returns the size of the largest deletion whose undo the node would keep now, in bytes.
+func (h *History) UndoRoom() int64 { return h.keys.Room() }
+
 // Report describes how far back the history of the keys reaches, and its limits.
 type Report struct {
 	// Oldest is the oldest index whose whole state can be read, and OldestTime a time that selects
@@ -119,10 +122,7 @@ type Report struct {
 	// drop. It is never set while Fetching is.
 	Shortened bool
 	// First is the oldest index at which some keys can be read. It is at most QuietOldest.
-	First     uint64
-	FirstTime time.Time
-	// UndoRoom is the size of the largest deletion whose undo the node would keep now, in bytes.
-	UndoRoom int64
+	First uint64
 	// Bytes is the size of the files, including those of the registry. Limit is the most that is
 	// kept now.
 	Bytes, Limit int64
@@ -157,7 +157,6 @@ func (h *History) Report() (Report, error) {
 	past := h.Reader(newest)
 	r := Report{Bytes: h.Size(), Retention: h.opts.Retention, Fetching: h.fetching.Load()}
 	r.Limit = h.limits(r.Bytes, 8).Size()
-	r.UndoRoom = h.keys.Room()
 	r.Oldest = past.Oldest()
 	r.QuietOldest = min(past.oldestQuiet(), r.Oldest)
 	r.First = min(past.first(), r.QuietOldest)
@@ -166,7 +165,6 @@ func (h *History) Report() (Report, error) {
 	if r.QuietOldestTime.After(r.OldestTime) { // a leader's clock has stepped back
 		r.QuietOldestTime = r.OldestTime
 	}
-	r.FirstTime = past.earliestTime(r.First)
 	// The margin allows for the difference between this node's clock and the leader's, and for the
 	// labels that thinning has removed.
 	young := !r.QuietOldestTime.IsZero() && r.QuietAge() < r.Retention-r.Retention/15

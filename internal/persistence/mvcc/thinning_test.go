@@ -389,7 +389,7 @@ func TestALargeDeletionTakesNoEarlierChangeWithIt(t *testing.T) {
 				w.set("", fmt.Sprint("data/", i), w.random(size/320))
 			}
 			w.thin()
-			require.Equal(t, fits, report(t, w.db).UndoRoom > size)
+			require.Equal(t, fits, w.db.history.UndoRoom() > size)
 			index := w.apply(edit{author: "ann", deletePrefix: "data/"})
 			w.flood("status")
 			if fits {
