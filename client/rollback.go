@@ -111,7 +111,7 @@ func (c Changes) Rollback(ctx context.Context, o RollbackOptions) (RollbackResul
 	}, errors.Join(skippedErr, conflictsErr)
 }
 
-// CanUndoDeletion reports whether a node's history has room for the keys with a prefix, so that a
+// CanUndoDeletion reports whether a node's history would keep the keys with a prefix, so that a
 // Rollback could undo [Client.DeletePrefix]. It needs the same permission, and transfers no keys.
 func (c Changes) CanUndoDeletion(ctx context.Context, prefix string) (bool, error) {
 	req := &request{Method: http.MethodDelete, Path: "/kv", Read: true, Extra: time.Minute}

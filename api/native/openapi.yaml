@@ -2167,7 +2167,7 @@ components:
       additionalProperties: false
       required: [undoable]
       properties:
-        undoable: {type: boolean, description: Whether the node's history has room for the keys.}
+        undoable: {type: boolean, description: Whether the node's history would keep the keys.}
     RollbackResult:
       type: object
       description: Numbers of keys. The lists have the first ten skipped keys and conflicts.

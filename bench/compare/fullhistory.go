@@ -17,7 +17,7 @@ import (
 const fullHistory = "konsul-full"
 
 // measureFullHistory compares the puts of a cluster that thins its history with those of a cluster
-// that has room.
+// that keeps all changes.
 func measureFullHistory(ctx context.Context, cfg config) error {
 	cfg.workloads = []string{"put"}
 	cfg.warmup = 500 * time.Millisecond

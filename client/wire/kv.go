@@ -10,7 +10,7 @@ type PrefixDeleted struct {
 
 // DeletionPlan is the response to DELETE /kv with dry_run.
 type DeletionPlan struct {
-	// Undoable is set if the node's history has room for the keys.
+	// Undoable is set if the node's history would keep the keys.
 	Undoable bool `json:"undoable"`
 }
 
