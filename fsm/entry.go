@@ -27,8 +27,9 @@ type entryTx struct {
 	raised uint32 // the format to which the entry has raised the log; 0 = none
 	// operator is set if the header lets the entry use the sessions of all owners.
 	operator bool
-	// message is that of the entry's transaction, for its label.
+	// message and undoes are those of the entry's transaction, for its label.
 	message string
+	undoes  uint64
 	// droppedAt is the index of the entry if it drops the history, for its label.
 	droppedAt uint64
 	// deleted are the keys and prefixes that the entry has deleted so far.
@@ -74,11 +75,15 @@ func (tx *entryTx) Rollback() {
 	tx.Tx.Rollback()
 	tx.time, tx.deleted = nil, nil
 	tx.message = ""
+	tx.undoes = 0
 }
 
 // end stores the entry's deletions, all in one write, and its label.
 func (tx *entryTx) end() error {
-	label := &record.Label{Time: tx.stamp.Wall, ClusterTime: tx.stamp.Cluster, Message: tx.message, DroppedAt: tx.droppedAt}
+	label := &record.Label{
+		Time: tx.stamp.Wall, ClusterTime: tx.stamp.Cluster,
+		Message: tx.message, Undoes: tx.undoes, DroppedAt: tx.droppedAt,
+	}
 	if len(tx.deleted) == 0 {
 		// Without an author, the writes of different tokens can share a label.
 		return tx.Label(label)

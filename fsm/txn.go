@@ -21,6 +21,7 @@ func applyTxn(tx *entryTx, txn *command.Txn) (*command.Result, error) {
 		return refuseTooLarge(tx, 0, holds), nil
 	}
 	tx.message = cmp.Or(tx.message, txn.Message)
+	tx.undoes = cmp.Or(tx.undoes, txn.Undoes)
 	ops := txn.Then
 	if !holds {
 		ops = txn.Else

@@ -1019,7 +1019,10 @@ type Txn struct {
 	Else    []*Op                  `protobuf:"bytes,3,rep,name=else,proto3" json:"else,omitempty"`
 	// message says why the keys change. It is stored in the entry's label, so a Batch keeps only the
 	// first message of its parts.
-	Message       string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	// undoes is the index of the change that the transaction reverts; 0 = none. It is stored like
+	// message.
+	Undoes        uint64 `protobuf:"varint,5,opt,name=undoes,proto3" json:"undoes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1080,6 +1083,13 @@ func (x *Txn) GetMessage() string {
 		return x.Message
 	}
 	return ""
+}
+
+func (x *Txn) GetUndoes() uint64 {
+	if x != nil {
+		return x.Undoes
+	}
+	return 0
 }
 
 type ClusterInit struct {
@@ -3115,12 +3125,13 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x05EQUAL\x10\x01\x12\r\n" +
 	"\tNOT_EQUAL\x10\x02\x12\b\n" +
 	"\x04LESS\x10\x03\x12\v\n" +
-	"\aGREATER\x10\x04\"\xab\x01\n" +
+	"\aGREATER\x10\x04\"\xc3\x01\n" +
 	"\x03Txn\x124\n" +
 	"\acompare\x18\x01 \x03(\v2\x1a.konsul.command.v1.CompareR\acompare\x12)\n" +
 	"\x04then\x18\x02 \x03(\v2\x15.konsul.command.v1.OpR\x04then\x12)\n" +
 	"\x04else\x18\x03 \x03(\v2\x15.konsul.command.v1.OpR\x04else\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\",\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\x12\x16\n" +
+	"\x06undoes\x18\x05 \x01(\x04R\x06undoes\",\n" +
 	"\vClusterInit\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\"\xa0\x01\n" +

@@ -39,6 +39,8 @@ type Version struct {
 	Author string
 	// Message is that of the change's transaction; empty before the history. Only History sets it.
 	Message string
+	// Undoes is the index of the change that this one reverts; 0 = none. It is set like Message.
+	Undoes uint64
 	// KV is the record without its deadline; nil for a deletion.
 	KV *record.KV
 }
@@ -78,6 +80,7 @@ func (k *KV) History(ctx context.Context, c *request.Caller, o request.ReadOptio
 			return h, err
 		}
 		one.Message = label.GetMessage()
+		one.Undoes = label.GetUndoes()
 		h.Versions = append(h.Versions, one)
 		size += len(one.KV.GetValue()) + len(one.Message)
 	}

@@ -31,7 +31,8 @@ func (t *Tx) Label(label *record.Label) (err error) {
 		return last == nil || !bytes.HasPrefix(c.key, []byte(keys.SysPrefix))
 	})
 	// The leader gives one time to all entries that it appends together, so they share a label.
-	shared := last != nil && last.Time == label.Time && last.Author == label.Author && last.Message == label.Message
+	shared := last != nil && last.Time == label.Time && last.Author == label.Author &&
+		last.Message == label.Message && last.Undoes == label.Undoes
 	if label.DroppedAt == 0 && (!visible || shared) {
 		return nil
 	}

@@ -292,7 +292,9 @@ type Label struct {
 	// cluster_time is that of the entry, in nanoseconds. Reads of the past derive TTLs from it.
 	ClusterTime int64 `protobuf:"varint,5,opt,name=cluster_time,json=clusterTime,proto3" json:"cluster_time,omitempty"`
 	// dropped_at is the index of the last entry that dropped the whole history; 0 = none.
-	DroppedAt     uint64 `protobuf:"varint,6,opt,name=dropped_at,json=droppedAt,proto3" json:"dropped_at,omitempty"`
+	DroppedAt uint64 `protobuf:"varint,6,opt,name=dropped_at,json=droppedAt,proto3" json:"dropped_at,omitempty"`
+	// undoes is the index of the change that the entry reverts; 0 = none.
+	Undoes        uint64 `protobuf:"varint,7,opt,name=undoes,proto3" json:"undoes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -365,6 +367,13 @@ func (x *Label) GetClusterTime() int64 {
 func (x *Label) GetDroppedAt() uint64 {
 	if x != nil {
 		return x.DroppedAt
+	}
+	return 0
+}
+
+func (x *Label) GetUndoes() uint64 {
+	if x != nil {
+		return x.Undoes
 	}
 	return 0
 }
@@ -2755,7 +2764,7 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\x04time\x18\t \x01(\x03R\x04time\x12\x16\n" +
 	"\x06author\x18\n" +
 	" \x01(\tR\x06author\x12\x18\n" +
-	"\acounter\x18\v \x01(\bR\acounter\"\xb0\x01\n" +
+	"\acounter\x18\v \x01(\bR\acounter\"\xc8\x01\n" +
 	"\x05Label\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x16\n" +
 	"\x06author\x18\x02 \x01(\tR\x06author\x12\x1f\n" +
@@ -2764,7 +2773,8 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12!\n" +
 	"\fcluster_time\x18\x05 \x01(\x03R\vclusterTime\x12\x1d\n" +
 	"\n" +
-	"dropped_at\x18\x06 \x01(\x04R\tdroppedAt\"F\n" +
+	"dropped_at\x18\x06 \x01(\x04R\tdroppedAt\x12\x16\n" +
+	"\x06undoes\x18\a \x01(\x04R\x06undoes\"F\n" +
 	"\aDropped\x12;\n" +
 	"\bprefixes\x18\x01 \x03(\v2\x1f.konsul.record.v1.DroppedPrefixR\bprefixes\"=\n" +
 	"\rDroppedPrefix\x12\x16\n" +
