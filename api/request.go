@@ -135,6 +135,9 @@ func (r *Request) serve() error {
 	if err := r.checkCluster(); err != nil {
 		return err
 	}
+	if err := r.caller.StateName(r.r.Header[wire.AuthorHeader]); err != nil {
+		return err
+	}
 	if r.route.action.Writes {
 		if err := cmp.Or(r.caller.MayAudit(), r.readIdempotencyKey()); err != nil {
 			return err

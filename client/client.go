@@ -35,6 +35,10 @@ type Config struct {
 	// LoginRule and JWTFile make the client log in with the JWT in that file, instead of using
 	// Token or TokenFile. See "Tokens" in the documentation of the package.
 	LoginRule, JWTFile string
+	// Author is the name that the client states, in at most 128 bytes of printable text. On a
+	// cluster without tokens, its changes then have the author "NAME (unverified)". A cluster that
+	// requires tokens ignores it. Default: none.
+	Author string
 	// TLS has the settings for https: the certificate authorities to trust, a client certificate,
 	// the expected name in the server's certificate. If it is not nil, an address without a scheme
 	// means https. Default: the system's authorities.

@@ -13,14 +13,15 @@ func NewFromEnv() (*Client, error) {
 	return New(cfg)
 }
 
-// ConfigFromEnv returns a configuration whose addresses, token and TLS come from the environment
-// variables of the konsul command, by the same rules:
+// ConfigFromEnv returns a configuration whose addresses, token, author and TLS come from the
+// environment variables of the konsul command, by the same rules:
 //
 //	KONSUL_HTTP_ADDR        addresses, separated by commas; default: 127.0.0.1:8500
 //	KONSUL_TOKEN_FILE       file with the secret of a token
 //	KONSUL_TOKEN            the secret itself; KONSUL_TOKEN_FILE overrides it
 //	KONSUL_LOGIN_RULE       login rule; both variables for a token override it
 //	KONSUL_JWT_FILE         file with the JWT for that rule
+//	KONSUL_AUTHOR           name to state; default: none, while the command states the user's
 //	KONSUL_CACERT           PEM file with the authorities to trust; default: the system's
 //	KONSUL_CLIENT_CERT      PEM file with a client certificate
 //	KONSUL_CLIENT_KEY       PEM file with its private key
@@ -40,12 +41,16 @@ func ConfigFromEnv() (Config, error) {
 	if err != nil {
 		return Config{}, err
 	}
+	author, err := clientenv.Author()
+	if err != nil {
+		return Config{}, err
+	}
 	secure, err := clientenv.TLS(clientenv.TLSFlags{})
 	if err != nil {
 		return Config{}, err
 	}
 	return Config{
-		Addresses: addresses, TLS: secure, CAFile: clientenv.CAFile(noFlag),
+		Addresses: addresses, Author: author, TLS: secure, CAFile: clientenv.CAFile(noFlag),
 		Token: token.Token, TokenFile: token.TokenFile, LoginRule: token.LoginRule, JWTFile: token.JWTFile,
 	}, nil
 }

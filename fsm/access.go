@@ -35,6 +35,16 @@ func authorized(h *command.Header, state keys.Getter, decoded *acl.State, now fu
 	return who.Name, at < who.Expires, err
 }
 
+// authorOf returns the author of an entry's changes. A node that requires tokens makes each write
+// of a client depend on one, or on the policy anonymous. So the header alone decides whether a
+// stated name counts, and replicas with different options agree.
+func authorOf(h *command.Header, tokenName string) string {
+	if h.DependsOnToken() {
+		return tokenName
+	}
+	return record.StatedAuthor(h.GetStatedName())
+}
+
 // readSummary is acl.State.SummaryOf for stored records.
 func readSummary(state keys.Getter, id string) (who acl.Summary, found bool, err error) {
 	t := &record.AclToken{Policies: []string{acl.Anonymous}}

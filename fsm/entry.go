@@ -25,6 +25,8 @@ type entryTx struct {
 	work   work
 	access bool   // the entry may have changed policies or tokens
 	raised uint32 // the format to which the entry has raised the log; 0 = none
+	// tokenName decides which sessions the entry owns. Unlike author, no client can choose it.
+	tokenName string
 	// operator is set if the header lets the entry use the sessions of all owners.
 	operator bool
 	// message and undoes are those of the entry's transaction, for its label.

@@ -17,7 +17,7 @@ func readSession(tx *entryTx, id string) (*record.Session, bool, error) {
 
 // mayUse reports whether the entry may renew or end a session, or acquire and release keys with it.
 func (tx *entryTx) mayUse(ses *record.Session) bool {
-	return tx.operator || acl.Owns(tx.author, ses.Owner)
+	return tx.operator || acl.Owns(tx.tokenName, ses.Owner)
 }
 
 // applySessionCreate creates a session. The proposer chooses a random id; an id
@@ -43,7 +43,7 @@ func applySessionCreate(tx *entryTx, m *command.SessionCreate) (*command.Result,
 	return res, setRecord(tx, keys.SessionKey(m.Id), &record.Session{
 		Id:            m.Id,
 		Name:          m.Name,
-		Owner:         tx.author,
+		Owner:         tx.tokenName,
 		Node:          m.Node,
 		Ttl:           m.Ttl,
 		Behavior:      uint32(m.Behavior),

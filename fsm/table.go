@@ -75,7 +75,8 @@ func applyEntry(tx *entryTx, data []byte, tokens *acl.State) (*command.Result, e
 	if err != nil || !ok {
 		return &command.Result{Code: command.Result_ACCESS_CHANGED, Index: tx.Index()}, err
 	}
-	tx.author = name
+	tx.tokenName = name
+	tx.author = authorOf(entry.Header, name)
 	tx.operator = entry.Header.GetOperator()
 	tx.quota = entry.Header.GetRegistryQuota()
 	apply = withinQuota(apply)

@@ -16,6 +16,8 @@ type Proposal struct {
 	// is applied, the result is ACCESS_CHANGED. A write that needs no token has an identity from
 	// acl.Unrestricted.
 	By *acl.Identity
+	// StatedName is the name that the client has stated; see command.Header.StatedName.
+	StatedName string
 	// Owner says whose share of the queues the command uses while it waits.
 	Owner fair.Owner
 
@@ -46,7 +48,7 @@ func (p *Proposal) encode(t command.Type, registryQuota uint64) ([]byte, error) 
 	}
 	h := &command.Header{
 		Token: p.By.ID(), TokenVersion: p.By.Version, Operator: p.By.IsOperator(),
-		RegistryQuota: command.QuotaFor(t, registryQuota),
+		StatedName: p.StatedName, RegistryQuota: command.QuotaFor(t, registryQuota),
 	}
 	if p.IdempotencyKey != "" {
 		h.IdempotencyKey, h.Client, h.Request = p.IdempotencyKey, p.Client, p.RequestHash

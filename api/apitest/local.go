@@ -141,7 +141,7 @@ func (l *Local) Apply(ctx context.Context, p raftstore.Proposal) (*command.Resul
 	defer l.mu.Unlock()
 	res := l.do(fsmtest.Command{
 		Type: t, Message: p.Command, Key: p.IdempotencyKey, Quota: l.Quota.Load(),
-		Token: p.By.ID(), TokenVersion: p.By.Version, Operator: p.By.IsOperator(),
+		Token: p.By.ID(), TokenVersion: p.By.Version, Operator: p.By.IsOperator(), StatedName: p.StatedName,
 	})
 	if txn, ok := p.Command.(*command.Txn); ok {
 		return res, l.CountDeleted(ctx, txn, res)

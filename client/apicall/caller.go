@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/pemfile"
 )
 
@@ -35,6 +36,7 @@ type Config struct {
 	TokenFile       string
 	LoginRule       string
 	JWTFile         string
+	Author          string
 	TLS             *tls.Config
 	CAFile          string
 	HTTPClient      *http.Client
@@ -77,6 +79,7 @@ type Caller struct {
 	authorities     *pemfile.File           // nil if they never change
 	maxResponse     int64
 	tokens          tokenSource
+	author          string
 	timeout         time.Duration
 	retryTimeout    time.Duration
 	failFast        bool
@@ -96,6 +99,9 @@ func NewLimited(cfg Config, limits Limits) (*Caller, error) {
 	if cfg.TLS != nil && cfg.HTTPClient != nil {
 		return nil, errors.New("Config.TLS has no effect together with Config.HTTPClient: set the TLS settings in its transport")
 	}
+	if err := wire.CheckAuthor(cfg.Author); err != nil {
+		return nil, fmt.Errorf("Config.Author %w", err)
+	}
 	cfg, authorities, err := openAuthorities(cfg)
 	if err != nil {
 		return nil, err
@@ -105,6 +111,7 @@ func NewLimited(cfg Config, limits Limits) (*Caller, error) {
 		probes:          new(probes),
 		http:            cfg.HTTPClient,
 		maxResponse:     limits.MaxResponseSize,
+		author:          cfg.Author,
 		timeout:         orDefault(cfg.Timeout, DefaultTimeout),
 		retryTimeout:    orDefault(cfg.RetryTimeout, DefaultRetryTimeout),
 		failFast:        cfg.FailFast,

@@ -294,6 +294,9 @@ func (c *Caller) build(ctx context.Context, address *endpoint, req *Request) (*h
 	if req.Cluster != "" {
 		httpReq.Header.Set(wire.ClusterHeader, req.Cluster)
 	}
+	if c.author != "" {
+		httpReq.Header.Set(wire.AuthorHeader, c.author)
+	}
 	if req.token.secret != "" {
 		httpReq.Header.Set("Authorization", "Bearer "+req.token.secret)
 	}

@@ -1,6 +1,6 @@
-// Package clientenv reads the addresses, the token and the TLS settings of a client from the
-// environment. The command line and client.ConfigFromEnv both use it, so they follow the same
-// rules: a flag overrides its variable, and an empty value counts as none.
+// Package clientenv reads the addresses, the token, the author and the TLS settings of a client
+// from the environment. The command line and client.ConfigFromEnv both use it, so they follow the
+// same rules: a flag overrides its variable, and an empty value counts as none.
 //
 // Programs import it through package client, so it must not depend on other modules.
 //
@@ -17,6 +17,7 @@ import (
 	"strings"
 
 	"github.com/neogan74/konsul/client/apicall"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/pemfile"
 )
 
@@ -27,6 +28,7 @@ const (
 	TokenFileVar  = "KONSUL_TOKEN_FILE"
 	LoginRuleVar  = "KONSUL_LOGIN_RULE"
 	JWTFileVar    = "KONSUL_JWT_FILE"
+	AuthorVar     = "KONSUL_AUTHOR"
 	CACertVar     = "KONSUL_CACERT"
 	ClientCertVar = "KONSUL_CLIENT_CERT"
 	ClientKeyVar  = "KONSUL_CLIENT_KEY"
@@ -139,6 +141,15 @@ func ReadSecret(file Setting) (string, error) {
 		return "", fmt.Errorf("%s: %s has more than one line", file.name, file.value)
 	}
 	return secret, nil
+}
+
+// Author returns the name in AuthorVar; "" if there is none.
+func Author() (string, error) {
+	name := strings.TrimSpace(os.Getenv(AuthorVar))
+	if err := wire.CheckAuthor(name); err != nil {
+		return "", fmt.Errorf("%s %w", AuthorVar, err)
+	}
+	return name, nil
 }
 
 // TLSFlags has the values of the flags for HTTPS.

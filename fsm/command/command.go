@@ -18,6 +18,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // FormatV1 is the first byte of every entry: how it is encoded. It is not the format of the log.
@@ -203,6 +205,9 @@ func checkHeader(h *Header) error {
 	}
 	if n := len(h.Token); n > MaxIDLen {
 		return &LimitError{What: "token id", Limit: MaxIDLen, Got: n}
+	}
+	if err := wire.CheckAuthor(h.StatedName); err != nil {
+		return &InvalidError{Field: "stated name", Problem: err.Error()}
 	}
 	return checkIdempotencyKey(h.IdempotencyKey)
 }

@@ -713,7 +713,10 @@ type Header struct {
 	TokenVersion uint64 `protobuf:"fixed64,6,opt,name=token_version,json=tokenVersion,proto3" json:"token_version,omitempty"`
 	// operator lets the entry use and end the sessions of all owners. Without token and
 	// token_version it marks a write that needs no token. One of the three must be set.
-	Operator      bool `protobuf:"varint,7,opt,name=operator,proto3" json:"operator,omitempty"`
+	Operator bool `protobuf:"varint,7,opt,name=operator,proto3" json:"operator,omitempty"`
+	// stated_name is the name that the client has stated. It becomes the unverified author of the
+	// entry's changes, and has no other effect. It is ignored if token or token_version is set.
+	StatedName    string `protobuf:"bytes,8,opt,name=stated_name,json=statedName,proto3" json:"stated_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -795,6 +798,13 @@ func (x *Header) GetOperator() bool {
 		return x.Operator
 	}
 	return false
+}
+
+func (x *Header) GetStatedName() string {
+	if x != nil {
+		return x.StatedName
+	}
+	return ""
 }
 
 // Op is one operation on a key.
@@ -3070,7 +3080,7 @@ var File_fsm_command_command_proto protoreflect.FileDescriptor
 
 const file_fsm_command_command_proto_rawDesc = "" +
 	"\n" +
-	"\x19fsm/command/command.proto\x12\x11konsul.command.v1\x1a(internal/persistence/record/record.proto\"\xe1\x01\n" +
+	"\x19fsm/command/command.proto\x12\x11konsul.command.v1\x1a(internal/persistence/record/record.proto\"\x82\x02\n" +
 	"\x06Header\x12'\n" +
 	"\x0fidempotency_key\x18\x01 \x01(\tR\x0eidempotencyKey\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\x12\x18\n" +
@@ -3078,7 +3088,9 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x0eregistry_quota\x18\x04 \x01(\x04R\rregistryQuota\x12\x14\n" +
 	"\x05token\x18\x05 \x01(\tR\x05token\x12#\n" +
 	"\rtoken_version\x18\x06 \x01(\x06R\ftokenVersion\x12\x1a\n" +
-	"\boperator\x18\a \x01(\bR\boperator\"\x83\x03\n" +
+	"\boperator\x18\a \x01(\bR\boperator\x12\x1f\n" +
+	"\vstated_name\x18\b \x01(\tR\n" +
+	"statedName\"\x83\x03\n" +
 	"\x02Op\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.konsul.command.v1.Op.KindR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +

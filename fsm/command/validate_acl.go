@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
@@ -109,6 +110,9 @@ func CheckTokenName(name string) error {
 	}
 	if name != strings.TrimSpace(name) { // it would look like another name
 		return &InvalidError{Field: "name", Problem: "may not begin or end with a space"}
+	}
+	if strings.HasSuffix(name, record.UnverifiedSuffix) {
+		return &InvalidError{Field: "name", Problem: fmt.Sprintf("may not end with %q, which marks authors without a token", record.UnverifiedSuffix)}
 	}
 	return checkID("name", name)
 }

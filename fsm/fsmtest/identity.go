@@ -34,6 +34,14 @@ func (m *Model) Authorizes(c Command) bool {
 	return !isGone && !hasExpired && c.TokenVersion == m.versionOf(token)
 }
 
+// AuthorOf returns the author of a client's command; "" if it has none, or if its token is gone.
+func (m *Model) AuthorOf(c Command) string {
+	if c.StatedName != "" && !c.dependsOnToken() {
+		return c.StatedName + " (unverified)"
+	}
+	return m.ACL.Tokens[c.Token].GetName()
+}
+
 func (c Command) dependsOnToken() bool { return c.Token != "" || c.TokenVersion != 0 }
 
 func (c Command) isOperator() bool { return c.Operator || !c.dependsOnToken() }
@@ -55,7 +63,7 @@ func (m *Model) useSession(id string) command.Result_Code {
 	switch s := m.Registry.Sessions[id]; {
 	case s == nil:
 		return command.Result_SESSION_NOT_FOUND
-	case s.Owner != "" && s.Owner != m.author && !m.operator:
+	case s.Owner != "" && s.Owner != m.tokenName && !m.operator:
 		return command.Result_NOT_OWNER
 	}
 	return command.Result_OK
@@ -129,9 +137,11 @@ func (m *Model) login(c *command.Acl, res *command.Result) {
 	}
 }
 
-// sign gives half of the commands an identity. A few of them have an outdated one.
+// sign gives half of the commands an identity. A few of them have an outdated one. Commands with
+// and without an identity state names, also one that a token can have.
 func (g *Generator) sign(model *Model, c *Command) {
 	r := g.Rand
+	c.StatedName = []string{"", "", "ci/shop", "Zoë Li"}[g.variants.IntN(4)]
 	if c.Type == command.Type_TYPE_TICK || r.IntN(2) == 0 {
 		return
 	}

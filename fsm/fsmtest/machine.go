@@ -166,6 +166,8 @@ type Command struct {
 	Token        string
 	TokenVersion uint64
 	Operator     bool
+	// StatedName is command.Header.StatedName.
+	StatedName string
 	// Stamp is the entry's cluster time; 0 = it has none.
 	Stamp int64
 	// Wall is the entry's wall-clock time, in microseconds since 1970.
@@ -188,7 +190,7 @@ func MustEncode(t testing.TB, c Command) []byte {
 	}
 	b, err := command.Encode(&command.Header{
 		IdempotencyKey: c.Key, Client: c.Client, Request: c.Request, RegistryQuota: command.QuotaFor(c.Type, c.Quota),
-		Token: c.Token, TokenVersion: c.TokenVersion, Operator: c.isOperator(),
+		Token: c.Token, TokenVersion: c.TokenVersion, Operator: c.isOperator(), StatedName: c.StatedName,
 	}, c.Type, c.Message)
 	if err != nil {
 		t.Fatalf("encoding %v: %v", c.Message, err)

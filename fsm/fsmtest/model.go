@@ -58,9 +58,10 @@ type Model struct {
 	Times []int64
 	// Dumps are those after entries whose index is a multiple of DumpEvery.
 	Dumps map[uint64][]string
-	// stamp, wall, author and operator are those of the entry being applied.
+	// stamp, wall, author, tokenName and operator are those of the entry being applied.
 	stamp, wall int64
 	author      string
+	tokenName   string
 	operator    bool
 	// Deleted has the counts of deleted keys that the proposer has to compute, by index.
 	Deleted map[uint64][]uint64
@@ -124,7 +125,8 @@ func (m *Model) Apply(c Command) *command.Result {
 		return &command.Result{Code: command.Result_ACCESS_CHANGED, Index: m.Index}
 	}
 	m.stamp, m.wall = c.Stamp, c.Wall
-	m.author = m.ACL.Tokens[c.Token].GetName()
+	m.tokenName = m.ACL.Tokens[c.Token].GetName()
+	m.author = m.AuthorOf(c)
 	m.operator = c.isOperator()
 	if c.Type == command.Type_TYPE_TICK {
 		m.author = command.AuthorExpiry

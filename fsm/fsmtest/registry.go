@@ -117,7 +117,7 @@ func (m *Model) registry(c Command) *command.Result {
 			code = command.Result_EXISTS
 			break
 		}
-		m.Registry.Sessions[msg.Id] = &record.Session{Id: msg.Id, Name: msg.Name, Owner: m.author, Node: msg.Node, Ttl: msg.Ttl,
+		m.Registry.Sessions[msg.Id] = &record.Session{Id: msg.Id, Name: msg.Name, Owner: m.tokenName, Node: msg.Node, Ttl: msg.Ttl,
 			Behavior: uint32(msg.Behavior), LockDelay: msg.LockDelay, CreateIndex: m.Index, ModifyIndex: m.Index}
 		if msg.Ttl > 0 {
 			m.lease("ses:"+msg.Id, msg.Ttl)

@@ -14,6 +14,7 @@ var otherEnv = map[string]bool{
 	"KONSUL_TOKEN_FILE":      true,
 	"KONSUL_LOGIN_RULE":      true,
 	"KONSUL_JWT_FILE":        true,
+	"KONSUL_AUTHOR":          true,
 	"KONSUL_CACERT":          true,
 	"KONSUL_CLIENT_CERT":     true,
 	"KONSUL_CLIENT_KEY":      true,

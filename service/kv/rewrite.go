@@ -285,7 +285,7 @@ func (w *rewriter) countDone(v request.View, op *command.Op) error {
 	if err != nil {
 		return err
 	}
-	if write.Index > w.from.Index() && write.Author == w.c.Name() {
+	if write.Index > w.from.Index() && write.Author == w.c.Author() {
 		w.done[write.Index] = append(w.done[write.Index], op)
 	}
 	w.unchanged++

@@ -4,10 +4,13 @@ import (
 	"context"
 	"time"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service/admission"
+	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/permission"
 )
 
@@ -60,6 +63,7 @@ type Caller struct {
 	origin Origin
 	ticket *admission.Ticket
 	access
+	statedName string // see StateName
 
 	position   Position
 	positioned bool
@@ -87,6 +91,7 @@ func (c *Caller) Inherit(parent *Caller, a *Action) {
 	parent.gate.InitCaller(c, a, parent.origin, parent.ticket)
 	c.RequestID = parent.RequestID
 	c.access = parent.access
+	c.statedName = parent.statedName
 }
 
 // AdoptIfLater gives c the position and the timing of other, if other has written at a later index.
@@ -166,6 +171,31 @@ func (c *Caller) Name() string {
 		return t.Name
 	}
 	return ""
+}
+
+// StateName takes the values of wire.AuthorHeader, of which there must be at most one. A node that
+// requires tokens ignores them, even if they are invalid.
+func (c *Caller) StateName(values []string) error {
+	if len(values) == 0 || c.gate.cfg.ACL {
+		return nil
+	}
+	if len(values) > 1 {
+		return apierror.BadRequest("%s must have one value", wire.AuthorHeader)
+	}
+	if err := wire.CheckAuthor(values[0]); err != nil {
+		return apierror.BadRequest("%s %v", wire.AuthorHeader, err)
+	}
+	c.statedName = values[0]
+	return nil
+}
+
+// Author returns the author that the caller's writes get: the name of its token, its stated name
+// with wire.UnverifiedSuffix, or "". Permissions and shares must depend on Name instead.
+func (c *Caller) Author() string {
+	if c.who == Everyone {
+		return record.StatedAuthor(c.statedName)
+	}
+	return c.Name()
 }
 
 // Allows reports whether the caller has a permission. Surfaces use it only to shape a response.

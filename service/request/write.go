@@ -78,6 +78,7 @@ func (b *Backend) propose(ctx context.Context, c *Caller, m proto.Message, hash 
 func (b *Backend) submit(ctx context.Context, c *Caller, p raftstore.Proposal, may func(proto.Message) error) (*command.Result, error) {
 	c.ticket.EndTurn()
 	p.Owner, p.RequestID = c.Owner(), c.RequestID
+	p.StatedName = c.statedName
 	for {
 		p.By = c.proposer(p.Command)
 		res, err := b.node.Apply(ctx, p)

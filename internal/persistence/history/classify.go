@@ -102,10 +102,10 @@ func (h *History) classifyKey(c *changelog.Change, w *Write) {
 	c.Since = old.GetModifyIndex()
 	c.Folder = bytes.LastIndexByte(c.Key, '/') + 1
 
-	c.Author = now.GetAuthor()
+	c.Author = record.VerifiedAuthor(now.GetAuthor())
 	at := now.GetTime()
 	if c.After == nil {
-		c.Author = w.Label.GetAuthor()
+		c.Author = record.VerifiedAuthor(w.Label.GetAuthor())
 		at = w.Label.GetTime()
 	}
 	switch {
@@ -113,7 +113,7 @@ func (h *History) classifyKey(c *changelog.Change, w *Write) {
 		c.Kind, c.Folder = changelog.PrefixDeleted, w.DeletedPrefix
 		c.Level = nameLevel(c.Key[:w.DeletedPrefix])
 	case c.Routine && c.After == nil: // usually an expiry, which counts for the key's writer
-		c.Kind, c.Author = changelog.Transient, old.GetAuthor()
+		c.Kind, c.Author = changelog.Transient, record.VerifiedAuthor(old.GetAuthor())
 	case c.Routine:
 		c.Kind = changelog.Transient
 	default:

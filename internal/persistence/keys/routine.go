@@ -33,6 +33,6 @@ func IsRoutineKV(old, now *record.KV) bool {
 	case now.LockIndex > old.GetLockIndex() || old.GetSession() != now.Session:
 		return true // an acquisition or a release
 	}
-	// A put keeps the holder, so only the author tells it from the holder's next acquisition.
-	return now.Session != "" && old.GetAuthor() == now.Author
+	// A put keeps the holder, so only the token tells it from the holder's next acquisition.
+	return now.Session != "" && record.VerifiedAuthor(old.GetAuthor()) == record.VerifiedAuthor(now.Author)
 }

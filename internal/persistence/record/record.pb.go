@@ -161,7 +161,8 @@ type KV struct {
 	// time is when the leader logged the entry at modify_index, in microseconds since 1970 by its
 	// wall clock; 0 = unknown.
 	Time int64 `protobuf:"varint,9,opt,name=time,proto3" json:"time,omitempty"`
-	// author is the name of the token of that entry; empty for an entry without a token.
+	// author is the name of the token of that entry. Without a token it is empty, or the name that
+	// the client has stated, followed by UnverifiedSuffix.
 	Author string `protobuf:"bytes,10,opt,name=author,proto3" json:"author,omitempty"`
 	// counter is set if the value is the result of an addition.
 	Counter       bool `protobuf:"varint,11,opt,name=counter,proto3" json:"counter,omitempty"`

@@ -399,7 +399,7 @@ var mutations = []mutation{
 	},
 	{
 		name: "a session without an owner check", file: "fsm/session.go",
-		old: "tx.operator || acl.Owns(tx.author, ses.Owner)", new: "true || acl.Owns(tx.author, ses.Owner)",
+		old: "tx.operator || acl.Owns(tx.tokenName, ses.Owner)", new: "true || acl.Owns(tx.tokenName, ses.Owner)",
 		faults: "transfer", message: `another name has used a session`,
 	},
 	{
