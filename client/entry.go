@@ -35,8 +35,9 @@ type Entry struct {
 	// Time is when the key was last changed, in UTC by the leader's clock. Clocks can step back, so
 	// order changes by ModifyIndex.
 	Time time.Time
-	// Author is the name of the token that made the change; "" without a token. The cluster's own
-	// changes have "konsul/expiry", "konsul/check" or "konsul/revocation".
+	// Author is the name of the token that made the change. Without a token it is "", or the
+	// writer's Config.Author followed by " (unverified)". The cluster's own changes have
+	// "konsul/expiry", "konsul/check" or "konsul/revocation".
 	Author string
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -131,6 +132,23 @@ func TestRestoreOfLoginRulesAndRevocations(t *testing.T) {
 		m.Tick(time.Minute + command.RevokedFor)
 		require.Zero(t, revokedAt(t, m, "backup/"))
 	}
+}
+
+func TestAStatedNameCountsOnlyInAnEntryThatNeedsNoToken(t *testing.T) {
+	m := New(t)
+	access(m, 1, LoginRule("ci", "a", acl.Management))
+	access(m, 1, loginOf(m, "signer", "ci/shop"))
+	longest := strings.Repeat("n", wire.MaxAuthorLen)
+	txn := &command.Txn{Then: []*command.Op{Set("k", "v")}}
+
+	withToken := signed(m, "signer", command.Type_TYPE_TXN, txn)
+	withToken.StatedName = longest
+	m.Do(withToken)
+	require.Equal(t, "ci/shop", m.Txn(Get("k")).Results[0].Author, "a stated name hides a token")
+
+	m.Do(Command{Type: command.Type_TYPE_TXN, Message: txn, StatedName: longest})
+	require.Equal(t, longest+wire.UnverifiedSuffix, m.Txn(Get("k")).Results[0].Author)
+	mustBeSound(t, backupOf(t, m))
 }
 
 func TestARevocationIsInSnapshotsAndIncrements(t *testing.T) {

@@ -26,6 +26,8 @@ info:
     - `x-permission` of an operation is the permission that its token needs if the node has `acl.enabled`.
       Operations on tokens, policies and login rules always need a token.
     - A request may have the header `X-Request-Id`. The response and the node's log then use this id.
+    - A request may state a name in the header `X-Konsul-Author`, in at most 128 bytes of printable UTF-8. Its changes
+      then have the author `NAME (unverified)`. A node with `acl.enabled` ignores the header.
     - `HEAD` works wherever `GET` does, except on `/watch`, `/export` and `/snapshot`.
 externalDocs:
   url: https://github.com/neogan74/konsul/blob/main/docs/reference/http-api.md
@@ -2027,7 +2029,8 @@ components:
     Author:
       type: string
       description: |
-        The name of the token that changed a key. A change without a token has none. The cluster's own changes have
+        The name of the token that changed a key. A change without a token has none, or the name in the header
+        `X-Konsul-Author` followed by ` (unverified)`. The cluster's own changes have
         `konsul/expiry`, `konsul/check` or `konsul/revocation`.
     ChangeMessage:
       type: string

@@ -64,6 +64,7 @@ func TestProgramsAndCommandsReadTheSameEnvironment(t *testing.T) {
 		"no token":                    {env{"TOKEN_FILE": ""}, "token"},
 		"the file overrides a login":  {env{"LOGIN_RULE": "ci", "JWT_FILE": secretFile}, ""},
 		"a JWT instead of a path":     {env{"TOKEN_FILE": "", "LOGIN_RULE": "ci", "JWT_FILE": secret}, "reading the JWT file"},
+		"an invalid author":           {env{"AUTHOR": "a\nb"}, "KONSUL_AUTHOR may"},
 		"no authority":                {env{"CACERT": ""}, "not trusted"},
 		"another server name":         {env{"TLS_SERVER_NAME": "other"}, "not other"},
 		"a certificate without a key": {env{"CLIENT_KEY": ""}, "KONSUL_CLIENT_CERT and KONSUL_CLIENT_KEY must"},

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
@@ -33,6 +34,8 @@ func TestNamesAndLoginRules(t *testing.T) {
 	for name, m := range map[string]*command.Acl{
 		"a token with the name of a login": token("ci/shop"),
 		"a name that ends with a space":    token("shop "),
+		"a token like a stated name":       token("shop (unverified)"),
+		"a login like a stated name":       login("ci/shop (unverified)"),
 		"a name of two lines":              login("ci/a\nb"),
 		"a name too long":                  login(longest + "n"),
 		"a login with a hand-made name":    login("shop"),
@@ -47,4 +50,11 @@ func TestNamesAndLoginRules(t *testing.T) {
 		assert.Error(t, command.Validate(command.Type_TYPE_ACL, m), name)
 	}
 	assert.Error(t, command.Validate(command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: "s", Author: "alice"}))
+}
+
+func TestTheLeaderRefusesAnInvalidStatedName(t *testing.T) {
+	entry, err := command.Encode(&command.Header{Operator: true, StatedName: "a b"}, command.Type_TYPE_TXN, &command.Txn{})
+	assert.NoError(t, err)
+	forged := strings.Replace(string(entry), "a b", "a\nb", 1)
+	assert.ErrorContains(t, command.CheckEntry([]byte(forged), logformat.Newest), "stated name")
 }

@@ -51,6 +51,7 @@ func clearSettings() {
 			_ = os.Unsetenv(name)
 		}
 	}
+	_ = os.Setenv("KONSUL_AUTHOR", "") // commands would otherwise state the name of the user
 }
 
 func findLeaks(timeout time.Duration, ignore ...goleak.Option) error {

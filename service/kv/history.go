@@ -34,7 +34,7 @@ type CompactedError = mvcc.CompactedError
 // Version is one change of a key.
 type Version struct {
 	Index uint64
-	// Time is when the leader logged the change, and Author is the name of its token, if any.
+	// Time is when the leader logged the change, and Author is as in record.KV.
 	Time   time.Time
 	Author string
 	// Message is that of the change's transaction; empty before the history. Only History sets it.

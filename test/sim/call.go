@@ -30,6 +30,7 @@ type request struct {
 	body           []byte
 	idempotencyKey string
 	secret         string // of the token; "" = ManagementSecret
+	statedName     string
 	// timeout is how long the client waits; 0 = defaultTimeout.
 	timeout time.Duration
 }
@@ -151,6 +152,7 @@ func (r *run) open(ctx context.Context, m *member, req request) (*call, io.ReadC
 		hr.Header["idempotency-key"] = []string{req.idempotencyKey}
 	}
 	hr.Header.Set("X-Konsul-Token", cmp.Or(req.secret, ManagementSecret))
+	hr.Header.Set("X-Konsul-Author", req.statedName)
 	resp, err := r.http.Do(hr)
 	if err != nil {
 		c.err = errors.Unwrap(err) // without the URL

@@ -25,9 +25,10 @@ const crowdSize = 10
 type crowd struct {
 	clients []*client
 	// The next fields change only between two bursts.
-	api    *konsul.Client
-	author string
-	keyed  bool // the writes have idempotency keys
+	api        *konsul.Client
+	statedName string // of api
+	author     string
+	keyed      bool // the writes have idempotency keys
 	// batches counts the requests to /bulk that a node has served.
 	batches atomic.Int64
 	http.RoundTripper
@@ -72,7 +73,9 @@ func (g *crowd) burst(guide *client, step func(*client)) {
 func (g *crowd) connect(guide *client) {
 	first, _ := guide.nextNode().Addrs()
 	second, _ := guide.anyNode().Addrs()
+	g.statedName = pick(guide.rand, statedNames...)
 	api, err := konsul.New(konsul.Config{
+		Author:       g.statedName,
 		Addresses:    []string{first, second},
 		HTTPClient:   &http.Client{Transport: g},
 		RetryTimeout: pick(guide.rand, -1, 300*time.Millisecond),

@@ -96,7 +96,7 @@ func (t *truth) after(index uint64) int {
 type logEntry struct {
 	fsmtest.Command
 	index uint64
-	// author is the name of the token; "" if the token is gone.
+	// author is the name of the token, or the stated name with its suffix; "" if the token is gone.
 	author string
 }
 
@@ -135,7 +135,7 @@ func decodeEntry(applied Applied) (logEntry, error) {
 	c := fsmtest.Command{
 		Type: e.Type, Message: command.New(e.Type),
 		Key: e.Header.GetIdempotencyKey(), Client: e.Header.GetClient(), Request: e.Header.GetRequest(),
-		Token: e.Header.GetToken(), TokenVersion: e.Header.GetTokenVersion(),
+		Token: e.Header.GetToken(), TokenVersion: e.Header.GetTokenVersion(), StatedName: e.Header.GetStatedName(),
 	}
 	times, err := command.DecodeStamp(applied.Stamp)
 	if err != nil {
@@ -184,7 +184,7 @@ func replay(journal []Applied) (*truth, error) {
 	}
 	for i := range log {
 		e := &log[i]
-		e.author = r.model.ACL.Tokens[e.Token].GetName()
+		e.author = r.model.AuthorOf(e.Command)
 		e.Operator = !slices.Contains(tenants, e.author) // the flag in the header could be wrong
 		if e.index > r.model.Index {                     // entries up to the index of a restore have no effect
 			r.saveBackups(e.index)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
@@ -20,6 +21,9 @@ const ManagementSecret = "management"
 
 // authors are the names of the operators as which most clients write, if the world requires tokens.
 var authors = []string{"alice", "bob"}
+
+// statedNames are the names that clients state. A world that requires tokens must ignore them.
+var statedNames = []string{"", "alice", "Zoë Li"}
 
 // changingAuthor is the name of a token that changes while a crowd writes with it.
 const changingAuthor = "carol"
@@ -64,12 +68,16 @@ func (r *run) createAuthors() error {
 	return nil
 }
 
-// sign gives a change the token of a random author, if the world requires tokens. It returns the
-// identity that the log entry must have.
+// sign gives a change a stated name, and the token of a random author if the world requires tokens.
+// It returns the identity that the log entry must have.
 func (c *client) sign(ch *change) string {
+	ch.request.statedName = pick(c.rand, statedNames...)
+	if c.crowd != nil {
+		ch.request.statedName = c.crowd.statedName
+	}
 	key := ch.request.idempotencyKey
 	if !c.run.world.RequiresTokens() {
-		return identityOf(ch.command, key, "")
+		return identityOf(ch.command, key, record.StatedAuthor(ch.request.statedName))
 	}
 	author := pick(c.rand, authors...)
 	if c.crowd != nil && c.rand.IntN(8) > 0 { // the few other tokens must stay out of the batch

@@ -19,6 +19,9 @@ func TestIsRoutine(t *testing.T) {
 	expiring := stored(&record.KV{Deadline: 1})
 	held := stored(&record.KV{LockIndex: 1, Session: "s", Author: "app"})
 	overwritten := stored(&record.KV{LockIndex: 1, Session: "s", Author: "ann"})
+	heldAs := func(name string) []byte {
+		return stored(&record.KV{LockIndex: 1, Session: "s", Author: record.StatedAuthor(name)})
+	}
 	released := stored(&record.KV{LockIndex: 1})
 	for name, c := range map[string]struct {
 		before, after []byte
@@ -37,6 +40,7 @@ func TestIsRoutine(t *testing.T) {
 		"remove a TTL":          {expiring, plain, false},
 		"acquire":               {nil, held, true},
 		"acquire again":         {held, held, true},
+		"state another name":    {heldAs("app"), heldAs("ann"), true},
 		"release":               {held, released, true},
 		"overwrite a held lock": {held, overwritten, false},
 		"overwrite a free lock": {released, released, false},

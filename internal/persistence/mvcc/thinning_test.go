@@ -342,6 +342,45 @@ func TestAQuietChangeOfAKeyThatAnotherAuthorFloods(t *testing.T) {
 	}
 }
 
+// Each flood runs without a name, and with a new stated name in each of its thousands of writes.
+func TestStatedNamesDisplaceNoMoreThanOneAnonymousWriter(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		victim string
+		key    func(i int) string
+	}{
+		"one key":         {record.StatedAuthor("ann"), func(int) string { return "app/status" }},
+		"new top folders": {"token", func(i int) string { return fmt.Sprint(i, "/x") }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			for _, states := range []bool{false, true} {
+				w := newWriter(t, history.Limits{})
+				var quiet []uint64
+				for letter := 'a'; letter <= 'z'; letter++ {
+					quiet = append(quiet, w.set(test.victim, "app/"+string(letter), w.random(800)))
+				}
+				for i := range 3000 {
+					author := ""
+					if states {
+						author = record.StatedAuthor(fmt.Sprint("name ", i))
+					}
+					w.set(author, test.key(i), w.random(300))
+					if i%300 == 299 {
+						w.thin()
+					}
+				}
+				require.Greater(t, report(t, w.db).Oldest, slices.Max(quiet), "the history must be full")
+				_, err := keyAt(w.db, "app/a", quiet[0]-1)
+				require.NoError(t, err, "a flood has displaced a quiet change; stated names: %v", states)
+				for _, index := range quiet {
+					w.requireUndo(index)
+				}
+			}
+		})
+	}
+}
+
 func TestAnEntryThatLostChangesIsPartial(t *testing.T) {
 	t.Parallel()
 	w := newWriter(t, history.Limits{})

@@ -71,6 +71,35 @@ var mutations = []mutation{
 		faults: "crash", message: `a (watch|list of changes) differs from the model.*`,
 	},
 	{
+		name: "a batch without its stated name", file: "service/request/caller.go",
+		old: "c.statedName = parent.statedName", new: "",
+		pkg: "test/api", test: "TestEveryWriteHasTheStatedName",
+		message: `does not contain .*unverified.*`,
+	},
+	{
+		name: "a stated name that looks verified", file: "fsm/access.go",
+		old: "record.StatedAuthor(h.GetStatedName())", new: "h.GetStatedName()",
+		faults: "transfer", message: `differs from the model.*`,
+	},
+	{
+		name: "a stated name that hides a token", file: "fsm/access.go",
+		old: "if h.DependsOnToken() {", new: `if h.GetStatedName() == "" {`,
+		pkg: "fsm", test: "TestAStatedNameCountsOnlyInAnEntryThatNeedsNoToken",
+		message: `a stated name hides a token`,
+	},
+	{
+		name: "a stated name that owns a session", file: "fsm/session.go",
+		old: " tx.tokenName,", new: " tx.author,",
+		pkg: "test/api", test: "TestAStatedNameHasNoSessionsOrIdempotencyKeysOfItsOwn",
+		message: `a stated name owns a session`,
+	},
+	{
+		name: "a stated name with a share of the history", file: "internal/persistence/history/classify.go",
+		old: "record.VerifiedAuthor(now.GetAuthor())", new: "now.GetAuthor()",
+		pkg: "internal/persistence/mvcc", test: "TestStatedNamesDisplaceNoMoreThanOneAnonymousWriter",
+		message: `a flood has displaced a quiet change; stated names: true`,
+	},
+	{
 		name: "a search that takes all times as sorted", file: "internal/persistence/mvcc/labels.go",
 		old: " && last.Time <= label.Time", new: "",
 		faults: "transfer", message: `a time selects index.*`,

@@ -173,8 +173,9 @@ func (f *benchFlags) target(cmd *cobra.Command) (*loadgen.HTTPTarget, error) {
 		target.Timeout = f.timeout
 	}
 	if !f.single {
-		// Other commands add idempotency keys, which applications do not have by default.
+		// Other commands add idempotency keys and a name, which applications lack by default.
 		cfg.AutoIdempotency = false
+		cfg.Author = ""
 		target.Client, err = client.New(cfg)
 		if err != nil {
 			return nil, err

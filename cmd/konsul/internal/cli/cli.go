@@ -87,6 +87,10 @@ func (c *connection) config() (cfg client.Config, err error) {
 	if err != nil {
 		return cfg, err
 	}
+	cfg.Author, err = statedName()
+	if err != nil {
+		return cfg, err
+	}
 	if !c.noToken && c.token.Token == "" {
 		c.token, err = clientenv.Token(c.tokenFlags)
 		if err != nil {
