@@ -28,6 +28,21 @@ func TestApplyOfOurOwnExportChangesNothing(t *testing.T) {
 	require.Equal(t, "0 keys created, 0 updated, 0 deleted, 3 unchanged\n", out+errs)
 }
 
+func TestApplyRefusesFilesThatDoNotParse(t *testing.T) {
+	t.Setenv("KONSUL_HTTP_ADDR", servertest.New(t).Addr())
+	dir := t.TempDir()
+	for name, text := range map[string]string{"a.json": "{\n,", "b.yml": "a: 1\n\nb: ]", "good.yaml": "a: !b c\n---\na: d"} {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+	}
+	apply := "kv apply --prefix app " + dir
+	for _, flag := range []string{" --yes", " --dry-run"} {
+		out := exits(t, apply+flag, 2, "--no-verify")
+		require.Regexp(t, `"app/a.json".*line 2.*\n.*"app/b.yml".*line 3.*\n.*nothing is written`, out)
+	}
+	exitsWithInput(t, "c.json: '{'", "kv apply --prefix app -", 2, "app/c.json")
+	exits(t, apply+" --no-verify", 0, "3 keys created")
+}
+
 func TestALockedKeyPreventsAnApplyAndAnUndo(t *testing.T) {
 	t.Parallel()
 	node := servertest.New(t)

@@ -22,6 +22,7 @@ var foreignErrors = map[string]string{
 	"consul/internal/conffile/hcl.go":        "hcl",
 	"internal/persistence/store/errors.go":   "Badger",
 	"internal/security/nodetls/explain.go":   "crypto/tls",
+	"internal/syntax/yaml.go":                "yaml",
 	"internal/yamldoc/yamldoc.go":            "yaml",
 	"raftstore/internal/raftlog/stable.go":   "Raft",
 }

@@ -1,8 +1,12 @@
 package cli
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -10,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cmd/konsul/internal/kvsource"
+	"github.com/neogan74/konsul/internal/syntax"
 )
 
 // applyCommand is one run of `konsul kv apply`.
@@ -17,6 +22,7 @@ type applyCommand struct {
 	*kvFlags
 	options                                  client.ApplyOptions
 	yes, keysOnly, showStored, numberedLists bool
+	noVerify                                 bool
 	// omitted has the keys that the source names without a value.
 	omitted []string
 }
@@ -45,6 +51,8 @@ func kvApply(f *kvFlags) *cobra.Command {
 			"documents in one file are errors. A source must have 1 to 10,000 keys, and at\n" +
 			"most 8 MiB as JSON. If it is invalid, nothing is written and the exit status\n" +
 			"is 2.\n\n" +
+			"A source is also invalid if the value of a key named *.json, *.yaml or *.yml\n" +
+			"does not parse. --no-verify skips this check.\n\n" +
 			"A file from `konsul export` or `consul kv export` keeps the names of its keys,\n" +
 			"which must all be below PREFIX. It must not have flags, TTLs, services, nodes\n" +
 			"or keys that are not UTF-8.\n\n" +
@@ -80,6 +88,7 @@ func kvApply(f *kvFlags) *cobra.Command {
 	cmd.Flags().BoolVar(&a.keysOnly, "keys-only", false, "print no values")
 	cmd.Flags().BoolVar(&a.showStored, "show-stored", false, "print the stored values even if the output is not a terminal")
 	cmd.Flags().BoolVar(&a.numberedLists, "numbered-lists", false, "give each element of a list its own key, as Traefik expects")
+	cmd.Flags().BoolVar(&a.noVerify, "no-verify", false, "accept *.json, *.yaml and *.yml keys that do not parse")
 	cmd.Flags().BoolVar(&a.yes, "yes", false, "skip the confirmation prompt")
 	return cmd
 }
@@ -87,12 +96,36 @@ func kvApply(f *kvFlags) *cobra.Command {
 // readSource sets the items and the omitted keys.
 func (a *applyCommand) readSource(cmd *cobra.Command, path string) error {
 	keys, err := kvsource.Read(path, cmd.InOrStdin(), kvsource.Options{Prefix: a.options.Prefix, NumberedLists: a.numberedLists})
+	if err == nil && !a.noVerify {
+		err = checkSyntax(cmd.Context(), keys.Items)
+	}
 	if err != nil {
 		return &ExitError{Code: exitUsage, Err: &explained{text: "kv apply: " + escapeControls(err.Error()), cause: err}}
 	}
 	a.options.Items = keys.Items
 	a.omitted = keys.Omitted
 	return nil
+}
+
+// checkSyntax returns an error with a line for each of the first keys that do not parse.
+func checkSyntax(ctx context.Context, items map[string][]byte) error {
+	const maxNamed = 100
+	var lines []string
+	for _, key := range slices.Sorted(maps.Keys(items)) {
+		if len(lines) == maxNamed {
+			lines = append(lines, "the remaining keys are not checked")
+			break
+		}
+		problem := syntax.Of(key).Check(ctx, items[key])
+		if problem != nil {
+			lines = append(lines, fmt.Sprintf("%q %s", key, problem))
+		}
+	}
+	if len(lines) == 0 {
+		return nil
+	}
+	lines = append(lines, "nothing is written; correct the source, or add --no-verify to accept it as it is")
+	return errors.New(strings.Join(lines, "\n"))
 }
 
 func (a *applyCommand) execute(cmd *cobra.Command, c *client.Client) error {
