@@ -302,7 +302,7 @@ func TestFormsCarryAMessage(t *testing.T) {
 		return index
 	}
 	saved := send("save", "/keys/save?key=a/k&value=v&format=text")
-	for _, page := range []string{"/ui/keys/key?key=a/k", "/ui/keys?prefix=a/", changeURL(saved)} {
+	for _, page := range []string{"/ui/keys/key?key=a/k", "/ui/keys/edit?key=a/k", "/ui/keys/new", "/ui/keys/delete-folder?prefix=a/", changeURL(saved)} {
 		require.Contains(t, source(s, page), `name="message"`, page)
 	}
 	deleted := send("delete", "/keys/delete?key=a/k&cas=", saved)

@@ -10,16 +10,25 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/kv"
 )
 
 func saveKey(c *call) error {
-	value, err := decode(c.get("value"), c.get("format"))
+	d, err := readEditor(c)
 	if err != nil {
 		return err
 	}
-	return put(c, cmp.Or(c.get("key"), unquote(c.get("name"))), value, "The key is saved.")
+	return put(c, d, "The key is saved.")
+}
+
+func readEditor(c *call) (draft, error) {
+	value, err := decode(c.get("value"), c.get("format"))
+	if err != nil {
+		return draft{}, err
+	}
+	return readDraft(c, cmp.Or(c.get("key"), unquote(c.get("name"))), value)
 }
 
 // revertKey writes the value that a key had at an index.
@@ -32,7 +41,11 @@ func revertKey(c *call) error {
 	case old.KV.ModifyIndex == 0:
 		return kv.ErrKeyNotFound
 	}
-	return put(c, key, old.KV.Value, fmt.Sprintf("The value of index %d is back.", old.KV.ModifyIndex))
+	d, err := readDraft(c, key, old.KV.Value)
+	if err != nil {
+		return err
+	}
+	return put(c, d, fmt.Sprintf("The value of index %d is back.", old.KV.ModifyIndex))
 }
 
 // number returns a parameter that is a whole number; 0 if it is empty.
@@ -54,38 +67,49 @@ func readCAS(c *call) (kv.CAS, error) {
 	return kv.CAS{Index: index, Given: true}, err
 }
 
-func put(c *call, key string, value []byte, notice string) (err error) {
-	p := kv.Put{Kind: kv.OpSet, Key: []byte(key), Value: value, Message: c.get("message")}
-	p.CAS, err = readCAS(c)
-	if err != nil {
-		return err
+// readDraft returns the write of a value with the other fields of the form.
+func readDraft(c *call, key string, value []byte) (d draft, err error) {
+	d.Put = kv.Put{Kind: kv.OpSet, Key: []byte(key), Value: value, Message: c.get("message")}
+	if err := apierror.CheckKey("key", d.Key); err != nil {
+		return d, err
 	}
-	p.Flags, err = c.number("flags")
-	if err != nil {
-		return err
+	if len(value) > keys.MaxValueLen {
+		return d, apierror.TooLarge("the value is", keys.MaxValueLen)
 	}
-	p.TTL, err = time.ParseDuration(cmp.Or(c.get("ttl"), "0"))
+	d.CAS, err = readCAS(c)
 	if err != nil {
-		return api.BadDuration("the TTL", "10m")
+		return d, err
 	}
-	_, err = c.ui.svc.KV.Put(c.Context(), c.writer(), p)
+	d.Flags, err = c.number("flags")
+	if err != nil {
+		return d, err
+	}
+	d.TTL, err = time.ParseDuration(cmp.Or(c.get("ttl"), "0"))
+	if err != nil {
+		return d, api.BadDuration("the TTL", "10m")
+	}
+	d.Problem, err = checkSyntax(c, key, value)
+	return d, err
+}
+
+// put writes a draft, or responds with a review if the user must see or confirm something first.
+func put(c *call, d draft, notice string) error {
+	if d.Problem != nil && c.get("no_verify") == "" {
+		return review(c, http.StatusBadRequest, d)
+	}
+	// The user may have typed while the review was on its way.
+	if c.params.Has("reviewed") && c.get("reviewed") != d.Digest() {
+		return review(c, http.StatusConflict, d)
+	}
+	_, err := c.ui.svc.KV.Put(c.Context(), c.writer(), d.Put)
 	if isConflict(c, err) {
-		return conflict(c, key, value)
+		return review(c, http.StatusConflict, d)
 	}
-	return c.done(err, link("/ui/keys/key", "key", key), notice)
+	return c.done(err, link("/ui/keys/key", "key", string(d.Key)), notice)
 }
 
 func isConflict(c *call, err error) bool {
 	return err != nil && c.FailureOf(err).Status == http.StatusConflict
-}
-
-// conflict shows the version that a write would replace.
-func conflict(c *call, key string, value []byte) error {
-	now, err := readEntry(c, key, 0)
-	if err != nil {
-		return err
-	}
-	return c.render(http.StatusConflict, "conflict", data{"Now": now, "Diff": diff(now.KV.Value, value)})
 }
 
 // commit applies an operation with the message of the form.
@@ -102,7 +126,7 @@ func deleteKey(c *call) error {
 	}
 	_, err = c.commit(&kv.Op{Kind: kv.OpDelete, Key: []byte(key), Cas: &cas.Index})
 	if isConflict(c, err) {
-		return conflict(c, key, nil)
+		return review(c, http.StatusConflict, draft{Put: kv.Put{Kind: kv.OpDelete, Key: []byte(key)}})
 	}
 	return c.done(err, link("/ui/keys/history", "key", key), "The key is deleted.")
 }

@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 	"strings"
@@ -36,23 +37,20 @@ func crumbs(key string) (all []crumb) {
 func keysPage(c *call) error {
 	prefix := unquote(c.get("prefix"))
 	part := unquote(strings.TrimSpace(c.get("q")))
-	var names []string
 	o := kv.ListOptions{Prefix: []byte(prefix), After: []byte(c.get("after")), Contains: []byte(part), Limit: pageSize}
 	if part == "" {
 		o.Separator = []byte("/")
 	}
-	next, err := c.ui.svc.KV.List(c.Context(), c.Caller(), c.readOptions(), o, func(name []byte, _ *record.KV) error {
-		names = append(names, string(name))
-		return nil
-	})
+	listed, next, err := c.ui.svc.KV.ListLastChanges(c.Context(), c.Caller(), c.readOptions(), o)
 	if err != nil {
 		return err
 	}
-	d := data{"Key": prefix, "Folder": folderOf(prefix), "Keys": names, "Search": part}
+	d := data{"Key": prefix, "Folder": folderOf(prefix), "Keys": listed, "Search": part, "Flat": part != ""}
+	d["Deletes"] = c.Caller().Allows(permission.OnAll(acl.Keys, acl.Write).For(o.Prefix))
 	rest := link("/ui/keys", "prefix", quote(prefix), "q", quote(part), "after", string(next), "at", c.at)
 	switch {
 	case next == nil:
-	case part != "" && len(names) < pageSize:
+	case part != "" && len(listed) < pageSize:
 		d["Continue"], d["StoppedAt"] = rest, string(next)
 	default:
 		d["Next"] = rest
@@ -60,10 +58,26 @@ func keysPage(c *call) error {
 	return c.page("keys", "Keys", d)
 }
 
-// entry is a key as the editor shows it; KV.ModifyIndex is 0 if it does not exist.
+// questionKeys is the number of keys that the question before deleting a folder names.
+const questionKeys = 20
+
+// deleteFolderPage names the first keys of a folder and its subfolders, and asks for confirmation.
+func deleteFolderPage(c *call) error {
+	prefix := c.get("prefix")
+	o := kv.ListOptions{Prefix: []byte(prefix), Limit: questionKeys}
+	listed, next, err := c.ui.svc.KV.ListLastChanges(c.Context(), c.Caller(), c.readAt(0), o)
+	if err != nil {
+		return err
+	}
+	d := data{"Key": prefix, "Folder": "", "Keys": listed, "Flat": true, "More": next != nil}
+	return c.page("delete-folder", "Delete this folder?", d)
+}
+
+// entry is a key as pages show it; KV.ModifyIndex is 0 if it does not exist.
 type entry struct {
-	KV  *record.KV
-	TTL string // the remaining time
+	KV   *record.KV
+	TTL  string // the remaining time
+	Last kv.LastChange
 }
 
 func readEntry(c *call, key string, at uint64) (entry, error) {
@@ -74,9 +88,12 @@ func readEntry(c *call, key string, at uint64) (entry, error) {
 	defer v.Close()
 	rec, err := v.KV([]byte(key))
 	if errors.Is(err, kv.ErrKeyNotFound) {
-		return entry{KV: new(record.KV)}, nil
+		rec = new(record.KV)
+	} else if err != nil {
+		return entry{}, err
 	}
-	return entry{rec, c.left(rec.GetDeadline())}, err
+	last := c.ui.svc.KV.LastChange(c.Context(), v, []byte(key))
+	return entry{rec, c.left(rec.Deadline), last}, nil
 }
 
 // left returns the time until a deadline; "" if there is none.
@@ -92,26 +109,36 @@ func mayWrite(c *call, key string) bool {
 }
 
 func newKeyPage(c *call) error {
-	return c.page("key", "New key", data{"Key": c.get("key"), "New": true, "Writes": true, "Format": "text", "Text": "", "KV": new(record.KV)})
+	return c.page("editor", "New key", data{"Key": c.get("key"), "New": true, "Format": "text", "Text": "", "KV": new(record.KV)})
 }
 
 func keyPage(c *call) error {
+	// Mixed line endings need hex only in the editor.
+	return valuePage(c, "key", func(value []byte) string {
+		return formatOf(bytes.ReplaceAll(value, []byte("\r\n"), []byte("\n")))
+	})
+}
+
+func editPage(c *call) error { return valuePage(c, "editor", formatOf) }
+
+// valuePage responds with a page that has the whole value of a key.
+func valuePage(c *call, name string, chooseFormat func(value []byte) string) error {
 	key := c.get("key")
-	if err := c.Ticket().Take(admission.Planned, maxForm); err != nil { // the page has the form with the value
+	if err := c.Ticket().Take(admission.Planned, maxForm); err != nil {
 		return err
 	}
 	e, err := readEntry(c, key, c.at)
 	if err != nil {
 		return err
 	}
-	format := formatOf(e.KV.Value)
+	format := chooseFormat(e.KV.Value)
 	if c.get("format") == "hex" {
 		format = "hex"
 	}
-	return c.page("key", quote(key), data{
-		"Key": key, "KV": e.KV, "TTL": e.TTL, "Format": format, "Text": encode(e.KV.Value, format), "Size": int64(len(e.KV.Value)),
-		"Writes":  c.at == 0 && mayWrite(c, key),
-		"Changed": record.WallTime(e.KV.Time), "By": author(e.KV.Author),
+	return c.page(name, quote(key), data{
+		"Key": key, "KV": e.KV, "TTL": e.TTL, "Last": e.Last,
+		"Format": format, "Text": encode(e.KV.Value, format), "Size": int64(len(e.KV.Value)),
+		"Writes": c.at == 0 && mayWrite(c, key),
 	})
 }
 

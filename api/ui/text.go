@@ -3,7 +3,6 @@ package ui
 import (
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -88,10 +87,6 @@ func decode(text, format string) ([]byte, error) {
 		return b, nil
 	case "crlf":
 		text = strings.ReplaceAll(text, "\n", "\r\n")
-	case "json":
-		if bad, ok := errors.AsType[*json.SyntaxError](json.Unmarshal([]byte(text), new(json.RawMessage))); ok {
-			return nil, apierror.BadRequest("the text is not JSON: line %d: %v", 1+strings.Count(text[:bad.Offset], "\n"), bad)
-		}
 	}
 	return []byte(text), nil
 }

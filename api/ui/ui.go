@@ -24,11 +24,14 @@ type Console struct {
 	logins  logins
 	samples samples
 	stop    func()
+	// yamlSlot allows one check of YAML at a time. A hostile value takes more memory than the API's
+	// whole budget.
+	yamlSlot chan struct{}
 }
 
 // New returns the console of a node.
 func New(svc *service.Service) *Console {
-	return &Console{svc: svc, pages: parsePages()}
+	return &Console{svc: svc, pages: parsePages(), yamlSlot: make(chan struct{}, 1)}
 }
 
 // Surface returns the console for api.New.
@@ -57,6 +60,9 @@ func (u *Console) endpoints() []api.Route {
 		{Method: get, Pattern: "/keys/new", Serve: u.with(newKeyPage), Permission: writeKeys},
 		{Method: get, Pattern: "/keys/key", Serve: u.with(keyPage), Permission: readKeys},
 		{Method: get, Pattern: "/keys/history", Serve: u.with(historyPage), Permission: readKeys},
+		{Method: get, Pattern: "/keys/edit", Serve: u.with(editPage), Permission: writeKeys},
+		{Method: get, Pattern: "/keys/delete-folder", Serve: u.with(deleteFolderPage), Permission: writeKeys},
+		{Method: post, Pattern: "/keys/review", Serve: u.with(reviewKey), Permission: writeKeys, ReadOnly: true},
 		{Method: post, Pattern: "/keys/save", Serve: u.with(saveKey), Permission: writeKeys},
 		{Method: post, Pattern: "/keys/revert", Serve: u.with(revertKey), Permission: writeKeys},
 		{Method: post, Pattern: "/keys/delete", Serve: u.with(deleteKey), Permission: writeKeys},

@@ -226,6 +226,7 @@ func TestAPageDoesNotWaitForMemoryThatItHolds(t *testing.T) {
 	s, _, _ := serve(t, apitest.Config{HTTP: api.Config{MaxMemory: maxForm}})
 	s.Put("/kv/k", "v").Want(200)
 	s.Get("/ui/keys/key?key=k").Want(200)
+	post(s, "/keys/review?key=k", "value="+strings.Repeat("v", 100_000)).Want(200)
 }
 
 func TestSigningOutEndsTheContextOfDownloads(t *testing.T) {
@@ -291,6 +292,7 @@ func TestALongValueIsShownInPieces(t *testing.T) {
 	value := strings.Repeat("<€", admission.SmallSize)
 	require.Greater(t, len(pieces(value)), 1)
 	s.Put("/kv/k", value).Want(200)
-	require.Contains(t, string(s.Get("/ui/keys/key?key=k").Want(200).Body), ">\n"+html.EscapeString(value)+"</textarea>")
+	require.Contains(t, string(s.Get("/ui/keys/key?key=k").Want(200).Body), ">\n"+html.EscapeString(value)+"</pre>")
+	require.Contains(t, string(s.Get("/ui/keys/edit?key=k").Want(200).Body), ">\n"+html.EscapeString(value)+"</textarea>")
 	require.Contains(t, string(s.Get("/ui/keys/new").Want(200).Body), ">\n</textarea>")
 }

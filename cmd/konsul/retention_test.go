@@ -174,7 +174,8 @@ func TestTheConsoleShowsAndUndoesQuietChangesBesideABusyKey(t *testing.T) {
 		require.Regexp(t, "(?s)make-it-bad.*such as those of busy keys.*rarely written keys go back", page)
 		require.Equal(t, query == "", strings.Contains(page, "make-it-new"), query)
 	}
-	require.Contains(t, n.read(200, "/ui/keys/key?key=app/db&at=", then), "bad</textarea>")
+	require.Contains(t, n.read(200, "/ui/keys/key?key=app/db&at=", then), "bad</pre>")
+	require.Regexp(t, fmt.Sprintf(`(?s)make-it-bad.*change\?index=%d&`, bad), n.read(200, "/ui/keys?prefix=app/db"))
 	require.Contains(t, n.read(410, "/ui/keys?prefix=app/&at=", bad), "For this request it begins at index")
 
 	// The token may not write the common prefix of the keys.

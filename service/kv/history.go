@@ -37,7 +37,7 @@ type Version struct {
 	// Time is when the leader logged the change, and Author is as in record.KV.
 	Time   time.Time
 	Author string
-	// Message is that of the change's transaction; empty before the history. Only History sets it.
+	// Message is that of the change's transaction; empty before the history.
 	Message string
 	// Undoes is the index of the change that this one reverts; 0 = none. It is set like Message.
 	Undoes uint64

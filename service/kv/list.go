@@ -49,7 +49,7 @@ type ListOptions struct {
 }
 
 // level returns the level that the list needs.
-func (o ListOptions) level() acl.Level {
+func (o *ListOptions) level() acl.Level {
 	if o.Values {
 		return acl.Read
 	}
@@ -64,6 +64,16 @@ type ListFunc func(name []byte, kv *record.KV) error
 // values, on at least one name with the prefix. A blocking read waits for a change below the
 // prefix.
 func (k *KV) List(ctx context.Context, c *request.Caller, read request.ReadOptions, o ListOptions, visit ListFunc) (next []byte, err error) {
+	v, err := k.openList(ctx, c, read, o)
+	if err != nil {
+		return nil, err
+	}
+	defer v.Close()
+	return Walk(c, v, o, visit)
+}
+
+// openList checks the options and the permission of a list, and opens its view.
+func (k *KV) openList(ctx context.Context, c *request.Caller, read request.ReadOptions, o ListOptions) (v request.View, err error) {
 	if err := cmp.Or(apierror.CheckPrefix("prefix", o.Prefix), apierror.CheckPrefix("after", o.After), apierror.CheckPrefix("separator", o.Separator)); err != nil {
 		return nil, err
 	}
@@ -83,13 +93,12 @@ func (k *KV) List(ctx context.Context, c *request.Caller, read request.ReadOptio
 			return nil, err
 		}
 	}
-	v, _, err := k.backend.Read(ctx, c, read, fsm.Filter{Prefix: o.Prefix})
+	v, _, err = k.backend.Read(ctx, c, read, fsm.Filter{Prefix: o.Prefix})
 	if err != nil {
 		return nil, err
 	}
-	defer v.Close()
 	request.ReportPermissions(c)
-	return Walk(c, v, o, visit)
+	return v, nil
 }
 
 // Walk visits the keys and folders of a view in byte order. next is the After of the next page; nil
@@ -237,13 +246,13 @@ func (l *lister) take(name, stored, value []byte) error {
 }
 
 // folderOf returns the folder of a key; nil if it is in none.
-func (l *lister) folderOf(key []byte) []byte {
-	if len(l.Separator) == 0 || !bytes.HasPrefix(key, l.Prefix) {
+func (o *ListOptions) folderOf(key []byte) []byte {
+	if len(o.Separator) == 0 || !bytes.HasPrefix(key, o.Prefix) {
 		return nil
 	}
-	i := bytes.Index(key[len(l.Prefix):], l.Separator)
+	i := bytes.Index(key[len(o.Prefix):], o.Separator)
 	if i < 0 {
 		return nil
 	}
-	return key[:len(l.Prefix)+i+len(l.Separator)]
+	return key[:len(o.Prefix)+i+len(o.Separator)]
 }

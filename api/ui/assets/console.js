@@ -10,20 +10,44 @@ const parse = html => new DOMParser().parseFromString(html, 'text/html').body;
 
 const element = (tag, properties) => Object.assign(document.createElement(tag), properties);
 
+// show puts a response into its form. A review stays when an error follows, because the next
+// attempt must be the same request.
 function show(form, ...nodes) {
   form.ariaBusy = null;
-  const consent = form.querySelector('.result label:has(:checked)');
   form.querySelector('.result')?.remove();
+  const review = nodes.find(node => node.classList?.contains('review'));
+  if (review) {
+    form.querySelector('.review')?.remove();
+    form.insertBefore(review, form.querySelector('.send'));
+    review.focus();
+    return;
+  }
   const result = form.appendChild(element('div', {className: 'result', role: 'alert', tabIndex: -1}));
   result.append(...nodes);
-  if (consent && !result.querySelector('input')) result.append(consent); // the next attempt must be the same request
   result.focus();
 }
+
+const needsReview = form => form.dataset.review && !form.querySelector('.review');
+
+// backToEditor drops the review with its consents. It puts the cursor on the line of a mistake.
+function backToEditor({target: {form}}) {
+  if (form.ariaBusy) return;
+  const line = Number(form.querySelector('.review').dataset.line);
+  for (const response of form.querySelectorAll('.review, .result')) response.remove();
+  const text = form.querySelector('textarea');
+  if (line) {
+    const end = text.value.split('\n', line).join('\n').length;
+    text.setSelectionRange(end, end);
+  }
+  text.focus();
+}
+
+document.getElementById('back')?.addEventListener('click', backToEditor);
 
 async function send(form) {
   const slow = form.action.includes('/ui/backups/');
   const body = new URLSearchParams(new FormData(form));
-  const url = new URL(form.action);
+  const url = new URL(needsReview(form) ? form.dataset.review : form.action, location.href);
   // A node does not read the body of a refused form, so the audit log takes the name from the URL.
   const subject = body.get('name') ?? url.searchParams.get('path') ?? url.searchParams.get('id');
   if (subject && !url.searchParams.has('name')) url.searchParams.set('subject', subject.slice(0, 1024));
@@ -53,9 +77,10 @@ addEventListener('submit', async event => {
   try {
     await send(form);
   } catch {
+    const outcome = needsReview(form) ? 'Nothing was saved' : 'The change may or may not have been applied';
     show(form, element('p', {
       className: 'notice bad',
-      textContent: 'The node did not answer. The change may or may not have been applied. Your input is still here: send it again when the node is back.',
+      textContent: `The node did not answer. ${outcome}. Your input is still here: send it again when the node is back.`,
     }));
   }
 });

@@ -14,6 +14,55 @@ import (
 	"github.com/neogan74/konsul/client"
 )
 
+// edit opens a key, and then its editor.
+func (c *console) edit(key string) {
+	c.Helper()
+	c.open("keys/key?key="+url.QueryEscape(key), "Changed at")
+	c.submit("Edit", "Review the change")
+}
+
+// save reviews and saves the text of the editor, and waits for a text.
+func (c *console) save(text string) {
+	c.Helper()
+	c.submit("Review the change", "Your change")
+	c.submit("Save", text)
+}
+
+// brokenFile insists on a mistake at the end of a long file, and finds that change in the list.
+func brokenFile(c *console) {
+	const key = "files/hosts.yaml"
+	good := "\nhosts:\n" + strings.Repeat("  - name: db\n    port: 5432\n", 90)
+	bad := good + "   zone: b\n\n"
+	c.put("files/more/a", "")
+	c.put("files/port", "80")
+	c.put(key, good)
+	c.edit(key)
+	c.look("editor")
+	for _, height := range []int64{1400, 760} {
+		c.ok(run(c, chromedp.EmulateViewport(1200, height)))
+		c.js(`if ($('html').scrollHeight != a || $('textarea').offsetHeight < a - 380) throw 'the editor does not fit the window'`, fmt.Sprint(height))
+	}
+	c.fill("textarea", bad)
+	c.js(`$('textarea').scrollTop = 0`)
+	c.submit("Review the change", key+" does not parse as YAML: line 183")
+	c.look("review")
+	c.press("Save")
+	c.has(key, good)
+	c.press("Back to the editor")
+	c.js(`if ($('textarea').selectionStart != a || !$('textarea').scrollTop) throw 'the mistake is not in view'`, fmt.Sprint(len(bad)-2))
+
+	c.submit("Review the change", "zone: b")
+	c.js(`$('[name=no_verify]').click(); $('[name=message]').focus()`)
+	c.keys("Move to zone b\r")
+	c.see("The key is saved")
+	c.has(key, bad)
+	require.Equal(c, bad, c.js(`return $('#value').textContent`))
+	c.look("key")
+	c.open("keys?prefix=files/", "Move to zone b")
+	c.look("last-changes")
+	c.follow(".tree small a", "zone: b")
+}
+
 func editing(c *console) {
 	config := func(pool int) string { return fmt.Sprintf("{\n  \"host\": \"db.internal\",\n  \"pool\": %d\n}", pool) }
 	c.put("shop/flags/checkout", "on")
@@ -22,17 +71,21 @@ func editing(c *console) {
 	c.fill("[name=name]", "shop/database")
 	c.fill("select", "json")
 	c.fill("textarea", "{\n,")
-	c.submit("Save", "not JSON: line 2")
+	c.submit("Review the change", "does not parse as JSON: line 2")
+	c.press("Back to the editor")
 	c.fill("textarea", config(10))
-	c.submit("Save", "The key is saved")
+	c.save("The key is saved")
 	first := c.has("shop/database", config(10)).ModifyIndex
 
-	c.open("keys/key?key=shop/database", "Flags")
-	c.put("shop/database", config(20))
+	c.edit("shop/database")
 	c.fill("textarea", config(50))
-	c.submit("Save", "another client has written")
+	c.submit("Review the change", "Your change updates")
+	c.put("shop/database", config(20))
+	c.submit("Save", "This key was written by")
 	c.has("shop/database", config(20))
 	c.look("conflict")
+	c.press("Back to the editor")
+	c.submit("Review the change", "This key was written by")
 	c.js(`$('[name=replace]').click()`)
 	c.submit("Save", "The key is saved")
 	c.has("shop/database", config(50))
@@ -51,7 +104,8 @@ func deleting(c *console, before uint64) {
 	c.submit("Delete the key", "The key is deleted")
 	c.lacks("shop/database")
 	c.open("keys?prefix=shop/", "flags/")
-	c.press("Delete this folder")
+	c.submit("Delete this folder…", "shop/flags/checkout")
+	c.look("delete-folder")
 	c.fill("[name=confirm]", "sho")
 	c.submit("Delete the folder", "type its name")
 	c.has("shop/flags/checkout", "on")
@@ -64,7 +118,7 @@ func deleting(c *console, before uint64) {
 	c.submit("Search", "database")
 	c.look("past")
 	c.submit("database", "Flags")
-	require.Contains(c, c.js(`return $('textarea[readonly]').value`), `"pool": 10`)
+	require.Contains(c, c.js(`return $('#value').textContent`), `"pool": 10`)
 }
 
 const markup = "<img src=x onerror=window.hacked=1>"
@@ -86,7 +140,9 @@ func hostile(c *console) {
 		c.open("keys?prefix=odd/", k.shown)
 		c.submit(k.shown, "Flags")
 		c.ranNothing()
-		c.submit("Save", "The key is saved")
+		c.submit("Edit", "Review the change")
+		c.ranNothing()
+		c.save("The key is saved")
 		e := c.has(key, k.value)
 		require.Greater(c, e.ModifyIndex, index)
 		require.Equal(c, uint64(math.MaxUint64), e.Flags)
@@ -144,8 +200,9 @@ func activity(c *console) {
 func killedLeader(c *console) {
 	c.put("edit", "old")
 	c.node = c.cluster.Leader()
-	c.open("keys/key?key=edit", "Flags")
+	c.edit("edit")
 	c.fill("textarea", "first")
+	c.submit("Review the change", "Your change")
 	c.node.Kill9()
 	c.submit("Save", "The node did not answer")
 	c.has("edit", "old")
@@ -155,10 +212,10 @@ func killedLeader(c *console) {
 
 	leader := c.cluster.Leader()
 	c.node = c.cluster.Other(leader)
-	c.open("keys/key?key=edit", "Flags")
+	c.edit("edit")
 	c.fill("textarea", "second")
 	leader.Kill9()
-	c.submit("Save", "The key is saved")
+	c.save("The key is saved")
 	c.has("edit", "second")
 	c.open("", "host-"+leader.Name+" is unreachable. Restart it")
 	c.see("The failure tolerance is 0")
