@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net/http"
 	"strconv"
-	"time"
 
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
@@ -48,8 +47,12 @@ type ApplyResult struct {
 	// Extra keys are not among the items, and stay without Prune. Skipped keys differ, but are
 	// locked. Conflicts are keys that another client has changed after From.
 	Extra, Skipped, Conflicts uint64
-	// ExtraKeys, SkippedKeys and ConflictKeys have the first ten of each.
-	ExtraKeys, SkippedKeys, ConflictKeys []string
+	// ExtraKeys and SkippedKeys have the first ten of each.
+	ExtraKeys, SkippedKeys []string
+	// Keys and ConflictKeys are as in [RollbackResult].
+	Keys, ConflictKeys []Difference
+	// Author is that of the call's own writes. A key with another one was changed by someone else.
+	Author string
 	// Withheld is the number of other keys that are not written because of skipped keys or
 	// conflicts. It is 0 with Partial, or with more than one transaction.
 	Withheld uint64
@@ -74,22 +77,19 @@ func (c Changes) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error)
 	if err != nil {
 		return ApplyResult{}, err
 	}
-	req := &request{Method: http.MethodPost, Path: "/apply", Document: doc, Read: o.DryRun, Harmless: true, Extra: time.Hour}
-	req.Cluster = o.Cluster
-	req.Meta = new(apicall.Meta)
+	req := &request{Method: http.MethodPost, Path: "/apply", Document: doc}
+	req.asRewrite(o.Cluster, o.Message, o.DryRun)
 	req.set("prefix", o.Prefix)
 	req.set("prune", strconv.FormatBool(o.Prune))
-	req.set("dry_run", strconv.FormatBool(o.DryRun))
 	if o.Partial {
 		req.set("partial", "true")
-	}
-	if o.Message != "" {
-		req.set("message", o.Message)
 	}
 	req.setUint("from", from)
 	var resp struct {
 		wire.Applied
-		Differences []Difference `json:"differences"`
+		Differences  []Difference `json:"differences"`
+		Keys         []Difference `json:"keys"`
+		ConflictKeys []Difference `json:"conflict_keys"`
 	}
 	if err := c.client.call(ctx, req, &resp); err != nil {
 		if !o.DryRun {
@@ -102,14 +102,14 @@ func (c Changes) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error)
 	}
 	extra, extraErr := decodeKeyObjects(resp.ExtraKeys)
 	skipped, skippedErr := decodeKeyObjects(resp.SkippedKeys)
-	conflicts, conflictsErr := decodeKeyObjects(resp.ConflictKeys)
 	return ApplyResult{
 		Cluster: req.Meta.Cluster,
 		From:    resp.From, FirstIndex: resp.FirstIndex, LastIndex: resp.LastIndex, Transactions: resp.Transactions,
 		Created: resp.Created, Updated: resp.Updated, Deleted: resp.Deleted, Unchanged: resp.Unchanged,
 		Extra: resp.Extra, Skipped: resp.Skipped, Conflicts: resp.Conflicts, Withheld: resp.Withheld,
-		ExtraKeys: extra, SkippedKeys: skipped, ConflictKeys: conflicts, Differences: resp.Differences,
-	}, errors.Join(extraErr, skippedErr, conflictsErr)
+		ExtraKeys: extra, SkippedKeys: skipped, ConflictKeys: resp.ConflictKeys,
+		Keys: resp.Keys, Author: resp.Author, Differences: resp.Differences,
+	}, errors.Join(extraErr, skippedErr)
 }
 
 // entryAfter returns the entry that a key would get, which the node does not send back.

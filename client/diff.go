@@ -18,27 +18,33 @@ type Difference struct {
 	Key string
 	// Kind is "created", "updated" or "deleted".
 	Kind string
-	// Index, Time and Author describe the key's last change. They are zero in an ApplyResult.
+	// Index, Time and Author describe the key's last change. They are zero if it is unknown, and in
+	// ApplyResult.Differences.
 	Index  uint64
 	Time   time.Time
 	Author string
+	// Message and Undoes are those of that change, as in [LogEntry]. Diff does not set them.
+	Message string
+	Undoes  uint64
 	// Before and After are nil if the key does not exist in that state, or without values.
 	Before, After *Entry
 }
 
 type differenceJSON struct {
 	wire.EncodedKey
-	Kind   string    `json:"kind"`
-	Index  uint64    `json:"index,omitzero"`
-	Time   time.Time `json:"time,omitzero"`
-	Author string    `json:"author,omitempty"`
-	Before *Entry    `json:"before,omitempty"`
-	After  *Entry    `json:"after,omitempty"`
+	Kind    string    `json:"kind"`
+	Index   uint64    `json:"index,omitzero"`
+	Time    time.Time `json:"time,omitzero"`
+	Author  string    `json:"author,omitempty"`
+	Message string    `json:"message,omitempty"`
+	Undoes  uint64    `json:"undoes,omitzero"`
+	Before  *Entry    `json:"before,omitempty"`
+	After   *Entry    `json:"after,omitempty"`
 }
 
 // MarshalJSON encodes the difference as the HTTP API does.
 func (d Difference) MarshalJSON() ([]byte, error) {
-	return marshalPlain(differenceJSON{wire.KeyOf([]byte(d.Key)), d.Kind, d.Index, d.Time, d.Author, d.Before, d.After})
+	return marshalPlain(differenceJSON{wire.KeyOf([]byte(d.Key)), d.Kind, d.Index, d.Time, d.Author, d.Message, d.Undoes, d.Before, d.After})
 }
 
 // UnmarshalJSON reads what MarshalJSON writes.
@@ -51,7 +57,7 @@ func (d *Difference) UnmarshalJSON(b []byte) error {
 	if err != nil {
 		return fmt.Errorf("decoding the key: %w", err)
 	}
-	*d = Difference{string(key), j.Kind, j.Index, j.Time, j.Author, j.Before, j.After}
+	*d = Difference{string(key), j.Kind, j.Index, j.Time, j.Author, j.Message, j.Undoes, j.Before, j.After}
 	return nil
 }
 

@@ -1,8 +1,8 @@
 package client
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -14,29 +14,25 @@ import (
 
 // RollbackOptions select the keys and the target of a rollback.
 type RollbackOptions struct {
-	// Prefix of the keys. It is empty if and only if All is set.
+	// Exactly one of Prefix, Key and All selects the keys.
 	Prefix string
+	Key    string
 	All    bool
 	// To is the state that the keys get.
 	To Point
 	// From is the state that is replaced; zero = the newest. Later writes are kept. With the
-	// From of a dry run, a rollback makes only the changes that the dry run has counted. The
-	// indexes N-1 as To and N as From undo the writes with the index N. Concurrent writes of one
-	// client can share an index.
+	// From of a dry run, a rollback makes only the changes that the dry run has counted.
 	From Point
 	// Cluster, if not empty, makes the call fail with ErrReset in any other cluster. Copy it from a
 	// dry run together with From.
 	Cluster string
-	// Partial lets the undo of one index write the other keys if some are conflicts or locked.
-	// Other rollbacks always do that.
-	Partial bool
-	// DryRun counts the keys and changes nothing.
+	// DryRun counts and names the keys and changes nothing.
 	DryRun bool
 	// Message is as in [Txn.Message]. Each transaction carries it.
 	Message string
 }
 
-// RollbackResult has the numbers of keys of a rollback.
+// RollbackResult describes the changes of a rollback or an undo.
 type RollbackResult struct {
 	// From is the index whose state was replaced, and To the index whose state the keys got.
 	From, To uint64
@@ -46,73 +42,105 @@ type RollbackResult struct {
 	// to FirstIndex-1 undoes them. They include earlier attempts with the same From and token, also
 	// in a dry run.
 	FirstIndex, LastIndex uint64
+	// CommonPrefix is the longest prefix of the written keys, if they have more than one index.
+	CommonPrefix string
 	// Restored keys were missing, Reverted keys differed, and Deleted keys did not exist at To.
 	Restored, Reverted, Deleted, Unchanged uint64
 	// Skipped keys are held by a session, were to end with one, or have expired. Conflicts are keys
 	// that another client has changed after From. The rollback writes neither.
 	Skipped, Conflicts uint64
-	// SkippedKeys and ConflictKeys have the first ten of each.
-	SkippedKeys, ConflictKeys []string
-	// Withheld is the number of other keys that the undo of one index has not written because of
-	// locked keys or conflicts.
+	// SkippedKeys and ConflictKeys have the first ten of each. A conflict has its last change.
+	SkippedKeys  []string
+	ConflictKeys []Difference
+	// Withheld is the number of other keys that an undo has not written because of locked keys or
+	// conflicts.
 	Withheld uint64
+	// Keys are the keys that are written, or that a dry run or a withheld undo would write. Each has
+	// the change that it replaces, and no values. The list has up to 100 keys for each author of
+	// those changes, and 1,000 in all.
+	Keys []Difference
+	// Incomplete reports that a partial undo has omitted keys that the token may not read, or that
+	// the history has lost.
+	Incomplete bool
 }
 
 // Rollback gives keys the values and flags that they had in an earlier state, with new, durable
-// writes. It needs write permission for the whole prefix, and may take up to an hour.
+// writes. It replaces all writes since then; to revert one change, use [Changes.Undo]. It needs
+// write permission for the whole prefix, and may take up to an hour.
 //
-// The undo of one index writes all keys or none, if they fit into one transaction (1,024 keys in
-// about 1 MiB). Other rollbacks are not atomic. Check Skipped and Conflicts in the result, because
-// they are not errors.
+// A rollback is not atomic. Check Skipped and Conflicts in the result, because they are not errors.
 //
 // After an error keys may be written, the result has only From and To, and the call may be repeated
-// with them. ErrCompacted means that the history lacks changes of the prefix after To. If it has
-// only a part of one index, Partial undoes that part.
+// with them. ErrCompacted means that the history lacks changes of the keys after To.
 func (c Changes) Rollback(ctx context.Context, o RollbackOptions) (RollbackResult, error) {
 	if o.To.IsZero() {
 		return RollbackResult{}, apicall.BadRequest("the target of the rollback is missing")
 	}
-	to, err := c.resolve(ctx, o.Prefix, o.To, &o.Cluster)
+	prefix := cmp.Or(o.Key, o.Prefix)
+	to, err := c.resolve(ctx, prefix, o.To, &o.Cluster)
 	if err != nil {
 		return RollbackResult{}, err
 	}
-	from, err := c.resolve(ctx, o.Prefix, o.From, &o.Cluster)
+	from, err := c.resolve(ctx, prefix, o.From, &o.Cluster)
 	if err != nil {
 		return RollbackResult{}, err
 	}
-	req := &request{Method: http.MethodPost, Path: "/rollback", Read: o.DryRun, Harmless: true, Extra: time.Hour}
-	req.Cluster = o.Cluster
-	req.Meta = new(apicall.Meta)
-	req.set("prefix", o.Prefix)
+	req := &request{Method: http.MethodPost, Path: "/rollback"}
+	req.asRewrite(o.Cluster, o.Message, o.DryRun)
 	req.set("all", strconv.FormatBool(o.All))
-	req.set("dry_run", strconv.FormatBool(o.DryRun))
-	if o.Partial {
-		req.set("partial", "true")
+	if o.Prefix != "" {
+		req.set("prefix", o.Prefix)
 	}
-	if o.Message != "" {
-		req.set("message", o.Message)
+	if o.Key != "" {
+		req.set("key", o.Key)
 	}
 	req.setUint("from", from)
 	req.setUint("to", to)
-	var resp wire.RolledBack
-	if err := c.client.call(ctx, req, &resp); err != nil {
-		if !o.DryRun {
-			apicall.MarkPartlyApplied(err)
-		}
-		return RollbackResult{From: from, To: to}, err
-	}
-	skipped, skippedErr := decodeKeyObjects(resp.SkippedKeys)
-	conflicts, conflictsErr := decodeKeyObjects(resp.ConflictKeys)
-	return RollbackResult{
-		Cluster: req.Meta.Cluster, From: from, To: to, FirstIndex: resp.FirstIndex, LastIndex: resp.LastIndex,
-		Restored: resp.Restored, Reverted: resp.Reverted, Deleted: resp.Deleted, Unchanged: resp.Unchanged,
-		Skipped: resp.Skipped, Conflicts: resp.Conflicts, Withheld: resp.Withheld,
-		SkippedKeys: skipped, ConflictKeys: conflicts,
-	}, errors.Join(skippedErr, conflictsErr)
+	result, err := c.sendRollback(ctx, req)
+	result.From, result.To = from, to
+	return result, err
 }
 
-// CanUndoDeletion reports whether a node's history would keep the keys with a prefix, so that a
-// Rollback could undo [Client.DeletePrefix]. It needs the same permission, and transfers no keys.
+// asRewrite sets what an undo, a rollback and an apply have in common. All may be repeated.
+func (r *request) asRewrite(cluster, message string, dryRun bool) {
+	r.Read = dryRun
+	r.Harmless = true
+	r.Extra = time.Hour
+	r.Cluster = cluster
+	r.Meta = new(apicall.Meta)
+	r.set("dry_run", strconv.FormatBool(dryRun))
+	if message != "" {
+		r.set("message", message)
+	}
+}
+
+// sendRollback sends the request for a rollback or an undo.
+func (c Changes) sendRollback(ctx context.Context, req *request) (RollbackResult, error) {
+	var resp struct {
+		wire.RolledBack
+		Keys         []Difference    `json:"keys"`
+		ConflictKeys []Difference    `json:"conflict_keys"`
+		CommonPrefix wire.EncodedKey `json:"common_prefix"`
+	}
+	if err := c.client.call(ctx, req, &resp); err != nil {
+		if !req.Read {
+			apicall.MarkPartlyApplied(err)
+		}
+		return RollbackResult{}, err
+	}
+	skipped, skippedErr := decodeKeyObjects(resp.SkippedKeys)
+	prefix, prefixErr := resp.CommonPrefix.DecodeKey()
+	return RollbackResult{
+		Cluster: req.Meta.Cluster, From: resp.From, To: resp.To,
+		FirstIndex: resp.FirstIndex, LastIndex: resp.LastIndex, CommonPrefix: string(prefix),
+		Restored: resp.Restored, Reverted: resp.Reverted, Deleted: resp.Deleted, Unchanged: resp.Unchanged,
+		Skipped: resp.Skipped, Conflicts: resp.Conflicts, Withheld: resp.Withheld,
+		Keys: resp.Keys, SkippedKeys: skipped, ConflictKeys: resp.ConflictKeys, Incomplete: resp.Incomplete,
+	}, cmp.Or(skippedErr, prefixErr)
+}
+
+// CanUndoDeletion reports whether a node's history would keep the keys with a prefix, so that
+// Undo could revert [Client.DeletePrefix]. It needs the same permission, and transfers no keys.
 func (c Changes) CanUndoDeletion(ctx context.Context, prefix string) (bool, error) {
 	req := &request{Method: http.MethodDelete, Path: "/kv", Read: true, Extra: time.Minute}
 	req.set("prefix", prefix)

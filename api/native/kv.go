@@ -33,6 +33,7 @@ func (h kvHandlers) routes() []api.Route {
 		{Method: http.MethodGet, Pattern: "/changes", Serve: h.changes, Permission: read},
 		{Method: http.MethodDelete, Pattern: "/kv", Serve: h.deletePrefix, Permission: write},
 		{Method: http.MethodPost, Pattern: "/add", Serve: h.add, Permission: write},
+		{Method: http.MethodPost, Pattern: "/undo", Serve: h.undo, Permission: write},
 		{Method: http.MethodPost, Pattern: "/rollback", Serve: h.rollback, Permission: write},
 		{Method: http.MethodPost, Pattern: "/apply", Serve: h.apply, Permission: read}, // enough for a dry run
 		{Method: http.MethodGet, Pattern: "/diff", Serve: h.diff, Permission: read},

@@ -294,18 +294,45 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Log"}}}
         "410": {$ref: "#/components/responses/Gone"}
         default: {$ref: "#/components/responses/Failure"}
+  /undo:
+    post:
+      operationId: undo
+      tags: [keys]
+      summary: Revert one change, and keep all later writes
+      description: |
+        An undo writes all keys or none, if they fit into one transaction. After an error it is safe to repeat the request.
+        With `partial` it also accepts a change with keys that the token may not read, or that the history has lost.
+      x-permission: "keys: write for each name"
+      parameters:
+        - {name: index, in: query, required: true, schema: {type: integer, format: int64, minimum: 2}, description: The index of the change.}
+        - $ref: "#/components/parameters/Partial"
+        - $ref: "#/components/parameters/WithMessage"
+        - $ref: "#/components/parameters/DryRun"
+      requestBody:
+        description: Revert only these keys of the change.
+        content: {application/json: {schema: {$ref: "#/components/schemas/BatchKeys"}}}
+      responses:
+        "200":
+          description: The keys are written, except for skipped keys, conflicts and withheld keys.
+          headers: *writeHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/RollbackResult"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+
   /rollback:
     post:
       operationId: rollback
       tags: [keys]
       summary: Return the keys with a prefix to their state at an earlier index or time
       description: |
-        The undo of one index writes all keys or none, if they fit into one transaction. Other rollbacks are not atomic.
-        After an error it is safe to repeat the request with the same indexes.
+        The request has exactly one of `key`, `prefix` and `all`.
+        A rollback is not atomic. After an error it is safe to repeat the request with the same indexes.
       x-permission: "keys: write for each name"
       parameters:
         - $ref: "#/components/parameters/Prefix"
-        - $ref: "#/components/parameters/All"
+        - {name: all, in: query, schema: {type: boolean}, description: Select all keys.}
+        - {name: key, in: query, schema: {type: string}, description: Select only this key.}
         - name: to
           in: query
           required: true
@@ -315,12 +342,11 @@ paths:
           in: query
           description: Writes after this state are kept. The default is the newest state.
           schema: {$ref: "#/components/schemas/Point"}
-        - $ref: "#/components/parameters/Partial"
         - $ref: "#/components/parameters/WithMessage"
         - $ref: "#/components/parameters/DryRun"
       responses:
         "200":
-          description: The keys are written, except for skipped keys, conflicts and withheld keys.
+          description: The keys are written, except for skipped keys and conflicts.
           headers: *writeHeaders
           content: {application/json: {schema: {$ref: "#/components/schemas/RollbackResult"}}}
         "410": {$ref: "#/components/responses/Gone"}
@@ -2175,7 +2201,7 @@ components:
       type: object
       description: Numbers of keys. The lists have the first ten skipped keys and conflicts.
       additionalProperties: false
-      required: [from, to, restored, reverted, deleted, unchanged, skipped, conflicts, skipped_keys, conflict_keys]
+      required: [from, to, restored, reverted, deleted, unchanged, skipped, conflicts, skipped_keys, conflict_keys, keys]
       properties:
         from: {$ref: "#/components/schemas/Index"}
         to: {$ref: "#/components/schemas/Index"}
@@ -2189,7 +2215,29 @@ components:
         conflicts: {$ref: "#/components/schemas/Count"}
         withheld: {$ref: "#/components/schemas/Count"}
         skipped_keys: {type: array, items: {$ref: "#/components/schemas/KeyName"}}
-        conflict_keys: {type: array, items: {$ref: "#/components/schemas/KeyName"}}
+        conflict_keys: {type: array, items: {$ref: "#/components/schemas/KeyChange"}}
+        keys: {$ref: "#/components/schemas/WrittenKeys"}
+        common_prefix: {$ref: "#/components/schemas/KeyName"}
+        incomplete: {type: boolean, description: "A partial undo has omitted keys that the token may not read, or that the history has lost."}
+    WrittenKeys:
+      type: array
+      description: The keys that are written, or would be. It has up to 100 for each author of the replaced writes.
+      maxItems: 1000
+      items: {$ref: "#/components/schemas/KeyChange"}
+    KeyChange:
+      type: object
+      description: The fields from `index` on describe the key's last change before the request, if that is known.
+      additionalProperties: false
+      required: [key, kind]
+      properties:
+        key: {type: string}
+        key_encoding: {$ref: "#/components/schemas/Encoding"}
+        kind: {type: string, enum: [created, updated, deleted]}
+        index: {$ref: "#/components/schemas/Index"}
+        time: {$ref: "#/components/schemas/ChangeTime"}
+        author: {$ref: "#/components/schemas/Author"}
+        message: {$ref: "#/components/schemas/ChangeMessage"}
+        undoes: {$ref: "#/components/schemas/Index"}
     Difference:
       type: object
       description: A key that differs between two states. In a diff, `index`, `time` and `author` describe its last change.
@@ -2228,7 +2276,7 @@ components:
       type: object
       description: Numbers of keys. The lists of names have the first ten. Only a dry run lists `differences`.
       additionalProperties: false
-      required: [differences, from, transactions, created, updated, deleted, unchanged, extra, skipped, conflicts, extra_keys, skipped_keys, conflict_keys]
+      required: [differences, from, transactions, created, updated, deleted, unchanged, extra, skipped, conflicts, extra_keys, skipped_keys, conflict_keys, keys]
       properties:
         differences: {type: array, items: {$ref: "#/components/schemas/Difference"}}
         from: {$ref: "#/components/schemas/Index"}
@@ -2245,7 +2293,9 @@ components:
         withheld: {$ref: "#/components/schemas/Count"}
         extra_keys: {type: array, items: {$ref: "#/components/schemas/KeyName"}}
         skipped_keys: {type: array, items: {$ref: "#/components/schemas/KeyName"}}
-        conflict_keys: {type: array, items: {$ref: "#/components/schemas/KeyName"}}
+        conflict_keys: {type: array, items: {$ref: "#/components/schemas/KeyChange"}}
+        keys: {$ref: "#/components/schemas/WrittenKeys"}
+        author: {$ref: "#/components/schemas/Author"}
     KeyName:
       type: object
       additionalProperties: false

@@ -109,7 +109,7 @@ func TestUndoKeepsLaterChangesAndCanBeRepeated(t *testing.T) {
 	setKeys(s, secret, "good", "app/a", "app/b", "app/other")
 	index := setKeys(s, secret, "bad", "app/a", "app/b", "app/new")
 	page := source(s, changeURL(index), "Cookie", cookie)
-	require.Contains(t, page, fmt.Sprintf("konsul kv rollback --prefix app/ --to %d --from %d", index-1, index))
+	require.Contains(t, page, fmt.Sprint("konsul kv undo ", index))
 	setKeys(s, secret, "later", "app/b", "app/other")
 	require.Contains(t, source(s, changeURL(index), "Cookie", cookie), "It has changed since")
 
@@ -131,14 +131,13 @@ func TestUndoKeepsLaterChangesAndCanBeRepeated(t *testing.T) {
 	log.Close()
 	lines, err := os.ReadFile(file)
 	require.NoError(t, err)
-	require.Regexp(t, `"token":"`+id+`".*"route":"/ui/activity/undo","what":\["app/".*"status":200`, string(lines))
+	require.Regexp(t, `"token":"`+id+`".*"route":"/ui/activity/undo","what":\["app/a".*"status":200`, string(lines))
 }
 
 func TestUndoOfABinaryKey(t *testing.T) {
 	s, _, _ := serve(t, apitest.Config{})
 	s.Put("/kv/%ff%00", "good").Want(200)
 	page := source(s, changeURL(s.Put("/kv/%ff%00", "bad").Want(200).Index()))
-	require.Contains(t, page, "POST /rollback?")
 	post(s, undoTarget(page), "").Want(200)
 	require.Equal(t, "good", s.Get("/kv/%ff%00").String("value"))
 }
@@ -159,7 +158,7 @@ func TestActivityShowsAndOffersOnlyWhatTheTokenAllows(t *testing.T) {
 	}
 	require.Equal(t, 2, strings.Count(source(s, "/ui/keys/history?key=private", "Cookie", cookieFor(t, s, admin)), ">deploy<"))
 	require.Equal(t, 404, s.Get(changeURL(index+1), "Cookie", reader).Status)
-	require.Equal(t, 403, post(s, fmt.Sprint("/activity/undo?prefix=app/&index=", index), "", "Cookie", reader).Status)
+	require.Equal(t, 403, post(s, fmt.Sprint("/activity/undo?index=", index), "", "Cookie", reader).Status)
 }
 
 func TestAnExpiryAndAChangeBeforeTheHistoryHaveNoUndo(t *testing.T) {
@@ -255,9 +254,10 @@ func TestUndoNeedsPermissionOnlyForTheKeysThatItShows(t *testing.T) {
 	} {
 		index := setKeys(s, admin, "v", slices.Concat(test.undone, test.kept)...)
 		page := source(s, changeURL(index), "Cookie", cookie)
-		require.NotContains(t, page, "konsul kv rollback", "the token may not run it")
-		result := post(s, undoTarget(page), "", "Cookie", cookie).Want(200)
-		require.Contains(t, string(result.Body), fmt.Sprint("is undone. Keys changed back: ", len(test.undone)))
+		require.Contains(t, page, fmt.Sprint("konsul kv undo ", index, " --partial"))
+		require.Equal(t, 403, post(s, undoTarget(page), "", "Cookie", cookie).Status)
+		result := post(s, undoTarget(page), "partial=on", "Cookie", cookie).Want(200)
+		require.Contains(t, string(result.Body), fmt.Sprint("is partly undone. Keys changed back: ", len(test.undone)))
 		for _, key := range test.undone {
 			s.Get("/kv/"+key, "X-Konsul-Token", admin).Want(404)
 		}

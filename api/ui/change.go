@@ -9,12 +9,10 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/admission"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/kv"
-	"github.com/neogan74/konsul/service/permission"
 )
 
 // changeKeys is the number of keys on the page of a change. Each can have a diff.
@@ -43,7 +41,7 @@ func changePage(c *call) error {
 	o := kv.LogOptions{Since: wire.Point{Index: index - 1}, After: c.get("after"), Limit: changeKeys}
 	isFirstPage := o.After == ""
 	if isFirstPage {
-		o.PerIndex = changeKeys // the undo needs the number and the prefix of all keys
+		o.PerIndex = changeKeys // the undo needs the number of all keys
 	}
 	log, err := c.ui.svc.KV.Log(c.Context(), c.Caller(), c.readAt(index), o)
 	if err != nil {
@@ -59,12 +57,12 @@ func changePage(c *call) error {
 	}
 	d := data{"Change": ch, "Values": values, "After": o.After}
 	if isFirstPage {
-		lost, err := c.ui.svc.KV.HasLostKeys(c.Context(), c.Caller(), c.readAt(index))
+		incomplete, err := c.ui.svc.KV.NeedsPartialUndo(c.Context(), c.Caller(), c.readAt(index))
 		if err != nil {
 			return err
 		}
-		d["Lost"] = lost
-		d["Command"] = ch.undoCommand(c)
+		d["Incomplete"] = incomplete
+		d["Command"] = wire.UndoCommand("", index, index)
 		d["HasEffect"] = ch.More > 0 || slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return k.Undo.Writes })
 	}
 	if ch.More > 0 || log.Next != "" {
@@ -113,7 +111,7 @@ func diffVersions(before, after *record.KV) []line {
 	return lines
 }
 
-// undoEffect predicts what an undo does to a key. The rollback decides again when it writes.
+// undoEffect predicts what an undo does to a key. KV.Undo decides again when it writes.
 type undoEffect struct {
 	Text string
 	// Writes is set if the undo changes the key, and Kept if it leaves a key that differs.
@@ -126,7 +124,7 @@ func undoEffectOf(before, after, now *record.KV) undoEffect {
 	case kv.SameContent(before, now):
 		return undoEffect{Text: "It is as before this change."}
 	case now.GetModifyIndex() != after.GetModifyIndex() && !kv.ChangedBack(kv.Difference{Before: after, After: now}):
-		return undoEffect{Text: "It has changed since. An undo keeps it as it is.", Kept: true}
+		return undoEffect{Text: "It has changed since" + changedBy(now) + ". An undo keeps it as it is.", Kept: true}
 	case now.GetSession() != "":
 		return undoEffect{Text: "A session holds it. An undo keeps it as it is.", Kept: true}
 	case before == nil:
@@ -137,32 +135,23 @@ func undoEffectOf(before, after, now *record.KV) undoEffect {
 	return undoEffect{Text: "An undo restores the previous value.", Writes: true}
 }
 
-// undoCommand returns the command line that is equivalent to undoChange; "" if the token may not
-// roll back the whole prefix.
-func (ch change) undoCommand(c *call) string {
-	if !c.Caller().Allows(permission.OnAll(acl.Keys, acl.Write).For([]byte(ch.Prefix))) {
+// changedBy names the author of a key's last change, if its record has one.
+func changedBy(now *record.KV) string {
+	if now.GetAuthor() == "" {
 		return ""
 	}
-	return wire.UndoCommand(ch.Prefix, ch.Index, ch.Index)
+	return ", last by " + now.Author
 }
 
-// undoChange rolls back one index. It needs no idempotency key: it writes only keys that are as
+// undoChange reverts one change. It needs no idempotency key: it writes only keys that are as
 // that index left them, so a second attempt only writes the keys that the first did not reach.
 func undoChange(c *call) error {
 	index, err := c.changeIndex()
 	if err != nil {
 		return err
 	}
-	prefix, message := []byte(c.get("prefix")), c.get("message")
-	partial := c.get("partial") != ""
-	lost, err := c.ui.svc.KV.HasLostKeys(c.Context(), c.Caller(), c.readAt(index))
-	if err != nil {
-		return err
-	}
-	if lost && !partial {
-		return api.Fail(http.StatusConflict, "compacted", "the history has lost some keys of this index: reload the page, and allow a partial undo")
-	}
-	result, err := c.ui.svc.KV.Undo(c.Context(), c.Caller(), prefix, index, partial, message)
+	o := kv.UndoOptions{Index: index, Partial: c.get("partial") != "", Message: c.get("message")}
+	result, err := c.ui.svc.KV.Undo(c.Context(), c.Caller(), o)
 	if err != nil {
 		return err
 	}
@@ -171,7 +160,7 @@ func undoChange(c *call) error {
 		return c.render(http.StatusOK, "kept", data{"Undone": undone, "Result": result})
 	}
 	outcome := "undone"
-	if lost {
+	if result.Incomplete {
 		outcome = "partly undone"
 	}
 	return c.done(nil, "/ui/activity", fmt.Sprintf("The change at index %d is %s. Keys changed back: %d.", index, outcome, undone))

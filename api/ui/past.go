@@ -75,7 +75,7 @@ func (c *call) selectState() error {
 // oldest index that works, with its time. It returns other errors unchanged.
 func (c *call) explainCompacted(err error) error {
 	compacted, ok := errors.AsType[*kv.CompactedError](err)
-	if !ok {
+	if !ok || compacted.Partial {
 		return err
 	}
 	index := max(compacted.Oldest, 1)

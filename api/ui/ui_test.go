@@ -243,7 +243,7 @@ func TestDeletingAFolderShowsTheUndoCommand(t *testing.T) {
 	s, _, _ := serve(t, apitest.Config{})
 	before := s.Put("/kv/a%20b/k", "v").Want(200).Index()
 	text := string(post(s, "/keys/delete-folder", "prefix=a+b/&confirm=a+b/").Want(200).Body)
-	require.Contains(t, text, fmt.Sprint("konsul kv rollback --prefix 'a b/' --to ", before, " --from ", before+1))
+	require.Contains(t, text, fmt.Sprint("konsul kv undo ", before+1))
 }
 
 func TestAnOldValueIsBroughtBack(t *testing.T) {

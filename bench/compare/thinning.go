@@ -211,9 +211,9 @@ func (r *thinningRun) oldChanges(ctx context.Context) ([]quietChange, error) {
 // undoAll returns the time of each undo that the node does not refuse.
 func (r *thinningRun) undoAll(ctx context.Context, changes []quietChange) (times []time.Duration, err error) {
 	for _, c := range changes {
-		undo := client.RollbackOptions{All: true, From: client.Point{Index: c.index}, To: client.Point{Index: c.index - 1}}
+		undo := client.UndoOptions{Index: c.index}
 		begin := time.Now()
-		_, err := r.quiet.Changes().Rollback(ctx, undo)
+		_, err := r.quiet.Changes().Undo(ctx, undo)
 		if client.IsCompacted(err) {
 			continue
 		}

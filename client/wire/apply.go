@@ -23,5 +23,7 @@ type Applied struct {
 	Withheld     uint64       `json:"withheld,omitzero"`
 	ExtraKeys    []EncodedKey `json:"extra_keys"`
 	SkippedKeys  []EncodedKey `json:"skipped_keys"`
-	ConflictKeys []EncodedKey `json:"conflict_keys"`
+	ConflictKeys []KeyChange  `json:"conflict_keys"`
+	Keys         []KeyChange  `json:"keys"`
+	Author       string       `json:"author,omitzero"`
 }

@@ -94,7 +94,20 @@ const (
 	KeyDeleted = "deleted"
 )
 
-// RolledBack is the response to POST /rollback. client.RollbackResult describes the fields.
+// KeyChange is a key in the response to POST /undo, POST /rollback or POST /apply. The fields after
+// Kind describe the key's last change before the request.
+type KeyChange struct {
+	EncodedKey
+	Kind    string `json:"kind"`
+	Index   uint64 `json:"index,omitzero"`
+	Time    string `json:"time,omitzero"`
+	Author  string `json:"author,omitzero"`
+	Message string `json:"message,omitzero"`
+	Undoes  uint64 `json:"undoes,omitzero"`
+}
+
+// RolledBack is the response to POST /undo and POST /rollback. client.RollbackResult describes the
+// fields.
 type RolledBack struct {
 	From         uint64       `json:"from"`
 	To           uint64       `json:"to"`
@@ -108,5 +121,8 @@ type RolledBack struct {
 	Conflicts    uint64       `json:"conflicts"`
 	Withheld     uint64       `json:"withheld,omitzero"`
 	SkippedKeys  []EncodedKey `json:"skipped_keys"`
-	ConflictKeys []EncodedKey `json:"conflict_keys"`
+	ConflictKeys []KeyChange  `json:"conflict_keys"`
+	Keys         []KeyChange  `json:"keys"`
+	CommonPrefix *EncodedKey  `json:"common_prefix,omitzero"`
+	Incomplete   bool         `json:"incomplete,omitzero"`
 }

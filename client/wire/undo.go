@@ -9,30 +9,34 @@ import (
 	"unicode/utf8"
 )
 
-// UndoCommand returns a shell command that reverts the writes with the indexes first to last below
-// a prefix, and keeps later writes. The prefix "" is all keys, and more are further arguments. The
-// command line and the console show it with the change that it undoes.
+// UndoCommand returns a shell command that reverts the writes with the indexes first to last, and
+// keeps later writes. more are further arguments. The command line and the console show it with the
+// change that it undoes.
 //
-// A shell would cut a prefix at a zero byte, so the result is then an HTTP request.
+// Several indexes need a rollback of the writes' prefix, where "" is all keys. A shell would cut a
+// prefix at a zero byte, so the result is then an HTTP request.
 func UndoCommand(prefix string, first, last uint64, more ...string) string {
-	if strings.Contains(prefix, "\x00") {
+	var text string
+	switch {
+	case first == last:
+		text = fmt.Sprint("konsul kv undo ", first)
+	case strings.Contains(prefix, "\x00"):
 		return fmt.Sprintf("POST /rollback?prefix=%s&to=%d&from=%d", url.QueryEscape(prefix), first-1, last)
+	case prefix == "":
+		text = fmt.Sprintf("konsul kv rollback --all --to %d --keep-after %d", first-1, last)
+	default:
+		text = fmt.Sprintf("konsul kv rollback --prefix %s --to %d --keep-after %d", ShellQuote(prefix), first-1, last)
 	}
-	keys := "--all"
-	if prefix != "" {
-		keys = "--prefix " + shellQuote(prefix)
-	}
-	text := fmt.Sprintf("konsul kv rollback %s --to %d --from %d", keys, first-1, last)
 	for _, arg := range more {
-		text += " " + shellQuote(arg)
+		text += " " + ShellQuote(arg)
 	}
 	return text
 }
 
 var plainWord = regexp.MustCompile(`^[\w./:,@+-]+$`)
 
-// shellQuote returns s as one printable word of a POSIX shell.
-func shellQuote(s string) string {
+// ShellQuote returns s as one printable word of a POSIX shell.
+func ShellQuote(s string) string {
 	if plainWord.MatchString(s) {
 		return s
 	}

@@ -62,7 +62,7 @@ func TestALockedKeyPreventsAnApplyAndAnUndo(t *testing.T) {
 	require.Regexp(t, "^nothing is written.*\n.*locked.*app/held", kv(1, "apply", "--prefix=app", file))
 	kv(1, "apply", "--prefix=app", file, "--partial", "--numbered-lists")
 	require.Equal(t, "app/held\napp/ports/0\n", kv(0, "list"))
-	undone := kv(1, "rollback", "--prefix=app/", fmt.Sprint("--to=", held.ModifyIndex-1), fmt.Sprint("--from=", held.ModifyIndex))
+	undone := kv(1, "undo", fmt.Sprint(held.ModifyIndex))
 	require.Contains(t, undone, "the change is not undone")
 }
 
@@ -104,7 +104,7 @@ func TestApplyDiffAndUndo(t *testing.T) {
 	require.Equal(t, "app/a\napp/b\napp/gone\napp/later\napple/x\n", kv(0, "", "list"))
 	undo(undone)
 	require.Equal(t, "app/a\napp/b\napp/c\napp/later\napple/x\n", kv(0, "", "list"))
-	require.Contains(t, kv(1, "later: 2", apply+"--from "+start), "changed meanwhile, and are kept: app/later")
+	require.Contains(t, kv(1, "later: 2", apply+"--keep-after "+start), "changed later, and are kept:\n  app/later")
 	require.Contains(t, kv(0, "", "rollback --prefix app/ --to "+start), "rolled back to index")
 	require.Contains(t, kv(0, "", "diff --from "+start), "0 keys differ")
 	require.Regexp(t, `oldest index that works is \d+ \(\S+\.\d{6}Z\)`, kv(1, "", "rollback --prefix app/ --to 24h"))

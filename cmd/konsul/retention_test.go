@@ -117,7 +117,7 @@ func (n *smallHistory) health() (h wire.Health) {
 }
 
 func undoOf(index uint64) string {
-	return fmt.Sprintf("kv rollback --prefix app/ --to %d --from %d", index-1, index)
+	return fmt.Sprint("kv undo ", index)
 }
 
 func TestTheCommandsShowAndUndoQuietChangesBesideABusyKey(t *testing.T) {
@@ -181,7 +181,7 @@ func TestTheConsoleShowsAndUndoesQuietChangesBesideABusyKey(t *testing.T) {
 	// The token may not write the common prefix of the keys.
 	n.useToken(`{"keys":{"app/a":"write","app/db":"write","app/busy":"read"}}`)
 	require.Regexp(t, "(?s)good.*Undo this change", n.read(200, "/ui/activity/change?values=shown&index=", bad))
-	require.Contains(t, n.submit(200, "", "/ui/activity/undo?prefix=app/&index=", bad), "Keys changed back: 2")
+	require.Contains(t, n.submit(200, "", "/ui/activity/undo?index=", bad), "Keys changed back: 2")
 	exits(t, "kv get app/db", 0, "good")
 }
 
@@ -208,12 +208,12 @@ func TestAChangeThatHasLostAKeyOffersAPartialUndo(t *testing.T) {
 	n.flood(300, busyKey)
 
 	exits(t, undoOf(a), 1, "--partial undoes these")
-	exits(t, undoOf(a)+" --partial", 0, "1 reverted")
+	exits(t, undoOf(a)+" --partial", 0, "partly undone: 0 keys restored, 1 reverted")
 
 	page := n.read(200, "/ui/activity/change?index=", b)
 	require.Contains(t, page, "Allow a partial undo")
 	form := regexp.MustCompile(`/ui/activity/undo[^"]*`).FindString(page)
-	require.Contains(t, n.submit(409, "", form), "allow a partial undo")
+	require.Contains(t, n.submit(410, "", form), "partial undo")
 	exits(t, "kv get app/conf/b", 0, "bad")
 	n.submit(200, "partial=on", form)
 	exits(t, "kv get app/conf/b", 0, "good")
@@ -231,7 +231,7 @@ func TestTheHealthWarnsWhenQuietChangesAreLost(t *testing.T) {
 func TestADeletionHasAWorkingUndoOrAWarning(t *testing.T) {
 	n := startSmallHistory(t)
 	n.set("", "app/vault/secret/a")
-	require.NotContains(t, exits(t, "kv delete app/vault/ --prefix --yes", 0, "cannot be undone"), "rollback")
+	require.NotContains(t, exits(t, "kv delete app/vault/ --prefix --yes", 0, "cannot be undone"), "undo: ")
 
 	n.flood(150, newKey) // more than the limit
 	n.Delete("/kv?prefix=ap&dry_run=true", n.header...).Want(403)
@@ -244,7 +244,7 @@ func TestADeletionHasAWorkingUndoOrAWarning(t *testing.T) {
 	require.Contains(t, n.submit(409, "confirm=app/data/", form), "cannot be undone")
 	out := exits(t, "kv delete app/data/ --prefix --yes", 0, "cannot be undone")
 	require.Contains(t, out, "500 keys are deleted")
-	require.NotContains(t, out, "rollback")
+	require.NotContains(t, out, "undo: ")
 
 	n.flood(500, newKey)
 	require.Equal(t, "The folder is deleted.", n.submit(200, "confirm=app/data/&without_undo=on", form))

@@ -288,6 +288,23 @@ func TestAPlanIsNotWrittenToAnotherCluster(t *testing.T) {
 	}
 }
 
+func TestTheQuestionsNameTheKeysAndTheirAuthors(t *testing.T) {
+	m := newTeam(t)
+	_, index := m.apply("pool: 0")
+	for _, line := range []string{"kv undo " + index, "kv rollback --all --to 1", "kv delete --prefix db/"} {
+		code, out := responding(t, "no", strings.Fields(line)...)
+		require.Equal(t, exitFailed, code, out)
+		question, _, asked := strings.Cut(out, "Continue?")
+		require.True(t, asked, out)
+		require.Contains(t, question, "db/pool")
+		require.Contains(t, question, "by pipeline")
+	}
+	require.Equal(t, "db/pool\n", m.kv("alice", 0, "list"))
+	code, out := responding(t, "yes", "kv", "undo", index)
+	require.Zero(t, code, out)
+	m.kv("alice", 3, "get db/pool")
+}
+
 func TestARotationAsksBeforeItEndsSessions(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()

@@ -115,6 +115,7 @@ var probes = map[string][]string{
 	"GET /changes":       {"?prefix=probe"},
 	"DELETE /kv":         {"?prefix=probe"},
 	"POST /add":          {"?key=probe-count&delta=1"},
+	"POST /undo":         {"?index=2"},
 	"POST /rollback":     {"?prefix=probe&to=1"},
 	"GET /diff":          {"?prefix=probe&from=1&values"},
 	"POST /batch/get":    {`{"keys":["probe"]}`},

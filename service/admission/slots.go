@@ -16,7 +16,7 @@ type Job int
 const (
 	BackupJob    Job = iota // a backup or a download
 	RestoreJob              // a restore
-	TransferJob             // an export, an import, an apply or a rollback
+	TransferJob             // an export, an import, an apply, an undo or a rollback
 	RecordingJob            // a CPU profile or a trace
 	ProfileJob              // any other profile
 )
@@ -27,7 +27,7 @@ func jobSlots(timeout time.Duration) map[Job]*slots {
 	return map[Job]*slots{
 		BackupJob:    newSlots(4, timeout, "too many backups at the same time on this node"),
 		RestoreJob:   newSlots(1, timeout, "another restore is in progress on this node"),
-		TransferJob:  newSlots(4, timeout, "too many exports, imports, applies and rollbacks at the same time"),
+		TransferJob:  newSlots(4, timeout, "too many exports, imports, applies, undos and rollbacks at the same time"),
 		RecordingJob: newSlots(1, timeout, "another CPU profile or trace is in progress on this node"),
 		ProfileJob:   newSlots(2, timeout, "too many profiles at the same time on this node"),
 	}

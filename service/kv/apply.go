@@ -72,7 +72,8 @@ func (k *KV) Apply(ctx context.Context, c *request.Caller, o ApplyOptions, visit
 			Created: w.created, Updated: w.updated, Deleted: w.deleted, Unchanged: w.unchanged, Withheld: w.withheld,
 			Extra: a.extra.count, ExtraKeys: a.extra.names,
 			Skipped: w.skipped.count, SkippedKeys: w.skipped.names,
-			Conflicts: w.conflicts.count, ConflictKeys: w.conflicts.names,
+			Conflicts: w.conflicts, ConflictKeys: w.namedConflicts.list,
+			Keys: w.named.list, Author: c.Author(),
 		}
 		return nil
 	})
@@ -203,7 +204,6 @@ func (a *applier) findLateChanges() error {
 		if then.Before != nil {
 			a.w.unchanged--
 		}
-		a.w.conflicts.add(key)
-		return nil
+		return a.w.addConflict(v, Difference{Key: key, Before: then.Before, After: now.Before})
 	})
 }

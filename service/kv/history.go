@@ -99,15 +99,20 @@ func newestVersion(ctx context.Context, v request.View, key []byte) (Version, er
 		return Version{}, err
 	}
 	if kv == nil {
-		index, err := v.DeletedAt(ctx, key)
-		if err != nil || index == 0 {
-			return Version{}, err
-		}
-		label, err := v.Label(index)
-		return Version{Index: index, Time: record.WallTime(label.GetTime()), Author: label.GetAuthor()}, err
+		return lastDeletion(ctx, v, key)
 	}
 	kv.Deadline = 0 // a version that was replaced does not expire
 	return Version{Index: kv.ModifyIndex, Time: record.WallTime(kv.Time), Author: kv.Author, KV: kv}, nil
+}
+
+// lastDeletion is newestVersion for a key that v does not have.
+func lastDeletion(ctx context.Context, v request.View, key []byte) (Version, error) {
+	index, err := v.DeletedAt(ctx, key)
+	if err != nil || index == 0 {
+		return Version{}, err
+	}
+	label, err := v.Label(index)
+	return Version{Index: index, Time: record.WallTime(label.GetTime()), Author: label.GetAuthor()}, err
 }
 
 // versionBefore returns the last change of a key before an index.

@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -31,11 +32,11 @@ const (
 	maxChunkBytes = command.MaxEntryBytes - 1024
 	// opFraming is the most bytes that the tag and the length of an operation take.
 	opFraming = 4
-	// maxLeftKeys is how many keys a leftKeys names.
+	// maxLeftKeys is how many keys a result names of each kind that is not written.
 	maxLeftKeys = 10
 )
 
-// rewriter writes the differences of a rollback or an apply, in as few transactions as possible.
+// rewriter writes the differences of an undo, a rollback or an apply, in few transactions.
 // Each write has the condition that its key is unchanged since the state that was compared.
 type rewriter struct {
 	node   Node
@@ -43,8 +44,9 @@ type rewriter struct {
 	job    context.Context
 	writer *request.ChunkWriter
 	dryRun bool
-	// message goes into each transaction.
+	// message and undoes go into each transaction.
 	message string
+	undoes  uint64
 	// from is the state that was compared. It must be set before the first add.
 	from request.View
 	// target is the index of the state that a rollback returns to; 0 for an apply.
@@ -57,12 +59,18 @@ type rewriter struct {
 
 	ops  []*command.Op // the next chunk
 	size int
+	// replaced has the write that each operation of the chunk replaces.
+	replaced map[*command.Op]Version
 	// done has the operations of the chunk whose results the caller's token has written already, by
 	// the index of that write.
 	done map[uint64][]*command.Op
 
-	chunks, created, updated, deleted, unchanged, withheld uint64
-	skipped, conflicts                                     leftKeys
+	chunks, created, updated, deleted, unchanged, withheld, conflicts uint64
+	skipped                                                           leftKeys
+	// named has keys that are written, or would be without dryRun and allOrNothing.
+	named, namedConflicts namedKeys
+	// commonPrefix is the longest prefix of all written keys.
+	commonPrefix []byte
 	// locked is set if a skipped key is held by a session. The other skipped keys withhold nothing,
 	// because their old values were only meant to last as long as a TTL or a session.
 	locked bool
@@ -156,7 +164,13 @@ func (w *rewriter) add(d Difference) error {
 	}
 	if len(w.ops) == 0 {
 		w.chunks++
+		w.replaced = map[*command.Op]Version{}
 	}
+	replaced, err := w.replacedWrite(d)
+	if err != nil {
+		return err
+	}
+	w.replaced[op] = replaced
 	w.ops = append(w.ops, op)
 	w.size += size
 	return nil
@@ -182,7 +196,7 @@ func (w *rewriter) flush() error {
 		if w.target > 0 && w.chunked {
 			w.node.History().Keep(w.target, historyGrace)
 		}
-		txn := &command.Txn{Then: ops, Message: w.message}
+		txn := &command.Txn{Then: ops, Message: w.message, Undoes: w.undoes}
 		res, err := w.writer.Apply(txn)
 		switch {
 		case err != nil:
@@ -205,7 +219,7 @@ func (w *rewriter) flush() error {
 
 // withholds reports whether a key that cannot be written prevents the other writes.
 func (w *rewriter) withholds() bool {
-	return w.allOrNothing && (w.locked || w.conflicts.count > 0)
+	return w.allOrNothing && (w.locked || w.conflicts > 0)
 }
 
 // countUnwritten counts the operations of a dry run or of a withheld chunk.
@@ -216,6 +230,7 @@ func (w *rewriter) countUnwritten(ops []*command.Op) error {
 		w.countEarlierAttempt()
 	case w.withholds():
 		w.withheld = uint64(len(rest))
+		w.name(rest)
 	default:
 		w.count(rest...)
 	}
@@ -255,11 +270,12 @@ func (w *rewriter) withoutChanged(ops []*command.Op) (rest []*command.Op, err er
 			op.Cas = new(current.GetModifyIndex())
 			rest = append(rest, op)
 		case !hasResult(current, op):
-			w.conflicts.add(op.Key)
+			err = w.addConflict(v, since)
 		default:
-			if err := w.countDone(v, op); err != nil {
-				return nil, err
-			}
+			err = w.countDone(v, op)
+		}
+		if err != nil {
+			return nil, err
 		}
 	}
 	return rest, nil
@@ -308,17 +324,42 @@ func (w *rewriter) countEarlierAttempt() {
 	w.wroteAt(index)
 }
 
+// count adds written keys to the result.
 func (w *rewriter) count(ops ...*command.Op) {
+	w.name(ops)
 	for _, op := range ops {
-		switch {
-		case op.Kind == command.Op_DELETE:
+		if w.commonPrefix == nil {
+			w.commonPrefix = op.Key
+		}
+		for !bytes.HasPrefix(op.Key, w.commonPrefix) {
+			w.commonPrefix = w.commonPrefix[:len(w.commonPrefix)-1]
+		}
+		switch kindOf(op) {
+		case wire.KeyDeleted:
 			w.deleted++
-		case op.GetCas() == 0:
+		case wire.KeyCreated:
 			w.created++
 		default:
 			w.updated++
 		}
 	}
+}
+
+func (w *rewriter) name(ops []*command.Op) {
+	for _, op := range ops {
+		w.named.add(w.from, op.Key, kindOf(op), w.replaced[op])
+	}
+}
+
+// kindOf is Difference.Kind for an operation of a rewrite.
+func kindOf(op *command.Op) string {
+	switch {
+	case op.Kind == command.Op_DELETE:
+		return wire.KeyDeleted
+	case op.GetCas() == 0:
+		return wire.KeyCreated
+	}
+	return wire.KeyUpdated
 }
 
 func (w *rewriter) wroteAt(index uint64) {

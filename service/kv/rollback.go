@@ -19,37 +19,27 @@ import (
 type RollbackOptions struct {
 	// Prefix selects the keys; empty = all keys.
 	Prefix []byte
+	// Key, if not nil, selects exactly this key instead.
+	Key []byte
 	// To is the state that the keys get. From is the state that is replaced; zero = the newest.
-	// Writes after From are kept, so the indexes N-1 and N undo exactly the entry N.
+	// Writes after From are kept.
 	To, From wire.Point
-	// Partial lets the undo of one entry write the other keys if some are conflicts, locked, or no
-	// longer in the history.
-	Partial bool
-	// DryRun only counts the keys, including the conflicts so far.
+	// DryRun only counts and names the keys, including the conflicts so far.
 	DryRun bool
 	// Message says why the keys change. Each transaction carries it.
 	Message string
 }
 
-// Rollback gives the keys with a prefix the values that they had in an earlier state. It runs as a
-// job. The undo of one entry writes all keys or none, if they fit into one transaction. Otherwise a
-// part may be written after an error. The call may be repeated with the same indexes. The error is
+// Rollback gives keys the values that they had in an earlier state. It runs as a job. A part may be
+// written after an error, and the call may be repeated with the same indexes. The error is
 // compacted if the history does not reach back to To.
 //
 // The caller needs write permission for every key with the prefix. With hidden keys the result
 // would be a state that never existed.
-func (k *KV) Rollback(ctx context.Context, c *request.Caller, o RollbackOptions) (wire.RolledBack, error) {
-	if err := cmp.Or(o.check(), request.Require(c, permission.OnAll(acl.Keys, acl.Write).For(o.Prefix))); err != nil {
-		return wire.RolledBack{}, err
+func (k *KV) Rollback(ctx context.Context, c *request.Caller, o RollbackOptions) (result wire.RolledBack, err error) {
+	if err := cmp.Or(o.check(), request.Require(c, o.permission())); err != nil {
+		return result, err
 	}
-	return k.runRollback(ctx, c, o, rollBack)
-}
-
-// rollbackFunc adds the writes that lead from the later state of a span to the earlier one.
-type rollbackFunc func(w *rewriter, s span) error
-
-// runRollback opens the two states, and applies the writes of add.
-func (k *KV) runRollback(ctx context.Context, c *request.Caller, o RollbackOptions, add rollbackFunc) (result wire.RolledBack, err error) {
 	err = k.rewrite(ctx, c, o.Prefix, o.DryRun, func(w *rewriter) error {
 		to, from, err := k.openPair(ctx, c, request.ReadOptions{}, o.To, o.From)
 		if err != nil {
@@ -61,22 +51,18 @@ func (k *KV) runRollback(ctx context.Context, c *request.Caller, o RollbackOptio
 			return apierror.BadRequest("cannot roll back from index %d to the later index %d", from.Index(), to.Index())
 		}
 		w.from = from
-		w.message = o.Message
-		w.allOrNothing = !o.Partial && from.Index() == to.Index()+1
 		w.target = to.Index()
-		if err := add(w, span{earlier: to, later: from, prefix: o.Prefix, partial: o.Partial}); err != nil {
+		w.message = o.Message
+		if o.Key != nil {
+			err = w.rollBackKey(o.Key, to)
+		} else {
+			err = w.rollBackPrefix(o.Prefix, to)
+		}
+		if err != nil {
 			return err
 		}
-		if err := w.flush(); err != nil {
-			return err
-		}
-		result = wire.RolledBack{
-			From: from.Index(), To: to.Index(), FirstIndex: w.first, LastIndex: w.last,
-			Restored: w.created, Reverted: w.updated, Deleted: w.deleted, Unchanged: w.unchanged, Withheld: w.withheld,
-			Skipped: w.skipped.count, SkippedKeys: w.skipped.names,
-			Conflicts: w.conflicts.count, ConflictKeys: w.conflicts.names,
-		}
-		return nil
+		result, err = w.finishRollback()
+		return err
 	})
 	return result, err
 }
@@ -85,23 +71,55 @@ func (o *RollbackOptions) check() error {
 	if o.To.IsZero() {
 		return apierror.BadRequest("to is required: an index, a time or an age")
 	}
-	return cmp.Or(apierror.CheckPrefix("prefix", o.Prefix), command.CheckMessage(o.Message))
+	keysErr := apierror.CheckPrefix("prefix", o.Prefix)
+	if o.Key != nil {
+		keysErr = apierror.CheckKey("key", o.Key)
+	}
+	return cmp.Or(keysErr, command.CheckMessage(o.Message))
 }
 
-// rollBack is the rollbackFunc for all keys with the prefix.
-func rollBack(w *rewriter, s span) error {
-	return s.each(w.job, nil, func(key []byte, untouched bool) error {
+func (o *RollbackOptions) permission() permission.Permission {
+	if o.Key != nil {
+		return permission.OnNamed(acl.Keys, acl.Write).For(o.Key)
+	}
+	return permission.OnAll(acl.Keys, acl.Write).For(o.Prefix)
+}
+
+// finishRollback applies the last chunk of a rollback or an undo, and returns the result.
+func (w *rewriter) finishRollback() (wire.RolledBack, error) {
+	if err := w.flush(); err != nil {
+		return wire.RolledBack{}, err
+	}
+	result := wire.RolledBack{
+		From: w.from.Index(), To: w.target, FirstIndex: w.first, LastIndex: w.last,
+		Restored: w.created, Reverted: w.updated, Deleted: w.deleted, Unchanged: w.unchanged, Withheld: w.withheld,
+		Skipped: w.skipped.count, SkippedKeys: w.skipped.names,
+		Conflicts: w.conflicts, ConflictKeys: w.namedConflicts.list, Keys: w.named.list,
+	}
+	if w.first != w.last {
+		result.CommonPrefix = new(wire.KeyOf(w.commonPrefix))
+	}
+	return result, nil
+}
+
+// rollBackPrefix is rollBackKey for all keys with a prefix.
+func (w *rewriter) rollBackPrefix(prefix []byte, to request.View) error {
+	both := span{earlier: to, later: w.from, prefix: prefix}
+	return both.each(w.job, nil, func(key []byte, untouched bool) error {
 		if untouched {
 			w.unchanged++
 			return nil
 		}
-		return rollBackKey(w, key, s.later, s.earlier)
+		return w.rollBackKey(key, to)
 	})
 }
 
-// rollBackKey adds the write for one key, or counts why it has none.
-func rollBackKey(w *rewriter, key []byte, from, to request.View) error {
-	d, err := comparison{storedKeys{view: from}, storedKeys{view: to}}.read(key)
+// rollBackKey adds the write that returns a key to an earlier state, or counts why it has none.
+func (w *rewriter) rollBackKey(key []byte, to request.View) error {
+	d, err := comparison{storedKeys{view: w.from}, storedKeys{view: to}}.read(key)
+	if d.Before == nil && d.After == nil {
+		return err
+	}
 	if err != nil || !w.needsWrite(d) {
 		return err
 	}

@@ -1,70 +1,213 @@
 package kv
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/permission"
 	"github.com/neogan74/konsul/service/request"
 )
 
-// Undo is a Rollback of the changes that Log shows the caller for one index and a prefix. It needs
-// write permission only for those keys, and changes nothing if that is missing for one of them.
-// Keys that the caller may not read are neither changed nor counted. For partial and message, see
-// RollbackOptions.
-func (k *KV) Undo(
-	ctx context.Context, c *request.Caller, prefix []byte, index uint64,
-	partial bool, message string,
-) (wire.RolledBack, error) {
-	o := RollbackOptions{Prefix: prefix, To: wire.Point{Index: index - 1}, From: wire.Point{Index: index}, Partial: partial}
-	o.Message = message
-	if c.Allows(permission.OnAll(acl.Keys, acl.Write).For(prefix)) {
-		return k.Rollback(ctx, c, o)
-	}
-	if err := cmp.Or(o.check(), request.Require(c, permission.OnEach(acl.Write, acl.Keys).For(prefix))); err != nil {
-		return wire.RolledBack{}, err
-	}
-	return k.runRollback(ctx, c, o, undoVisible)
+// UndoOptions selects a change, or some of its keys.
+type UndoOptions struct {
+	// Index is that of the change.
+	Index uint64
+	// Keys are exact names, all of which the change must have written; none = all its keys.
+	Keys [][]byte
+	// Partial writes the other keys if some are conflicts, locked, hidden from the caller, or no
+	// longer in the history.
+	Partial bool
+	// DryRun and Message are as in RollbackOptions.
+	DryRun  bool
+	Message string
 }
 
-// HasLostKeys reports whether the history has only some of the changes of the index that read
-// selects. Undo does not notice that if the lost keys are outside its prefix.
-func (k *KV) HasLostKeys(ctx context.Context, c *request.Caller, read request.ReadOptions) (bool, error) {
-	v, _, err := k.backend.Read(ctx, c, read)
+// Undo gives the keys of one change the values that they had before it, and keeps all later writes.
+// It runs as a job. It writes all keys or none, if they fit into one transaction. Otherwise a part
+// may be written after an error. The call may be repeated.
+//
+// The caller needs write permission only for these keys. The error is not_found if the index has
+// changed no key that the caller may read, and compacted if the history lacks the change.
+func (k *KV) Undo(ctx context.Context, c *request.Caller, o UndoOptions) (result wire.RolledBack, err error) {
+	if err := cmp.Or(o.check(), request.Require(c, permission.OnEach(acl.Write, acl.Keys))); err != nil {
+		return result, err
+	}
+	err = k.rewrite(ctx, c, nil, o.DryRun, func(w *rewriter) error {
+		after, _, err := request.ReadUnfiltered(ctx, k.backend, c, request.ReadOptions{At: wire.Point{Index: o.Index}}, nil)
+		if err != nil {
+			return err
+		}
+		defer after.Close()
+		before, err := k.node.ViewAt(o.Index - 1) // fails if a restore has replaced the data since
+		if err != nil {
+			return err
+		}
+		defer before.Close()
+		w.from = after
+		w.target = before.Index()
+		w.message = o.Message
+		w.undoes = o.Index
+		w.allOrNothing = !o.Partial
+		u := undoer{UndoOptions: o, w: w, before: before, after: after}
+		result, err = u.run()
+		return err
+	})
+	return result, err
+}
+
+func (o *UndoOptions) check() error {
+	if o.Index < 2 { // the first entry of a cluster is its configuration
+		return apierror.BadRequest("index must be that of a change in the log")
+	}
+	for _, key := range o.Keys {
+		if err := apierror.CheckKey("key", key); err != nil {
+			return err
+		}
+	}
+	return command.CheckMessage(o.Message)
+}
+
+// undoer is the state of one Undo. Its views are not filtered, because a key would seem deleted if
+// a policy hid it between two reads.
+type undoer struct {
+	UndoOptions
+	w             *rewriter
+	before, after request.View
+	// incomplete is set if the undo omits keys that are hidden or lost.
+	incomplete bool
+}
+
+func (u *undoer) run() (wire.RolledBack, error) {
+	add := u.addAllKeys
+	if len(u.Keys) > 0 {
+		add = u.addNamedKeys
+	}
+	if err := add(); err != nil {
+		return wire.RolledBack{}, err
+	}
+	result, err := u.w.finishRollback()
+	result.Incomplete = u.incomplete
+	return result, err
+}
+
+// addNamedKeys checks all names before it adds the first write, so that a typo changes nothing.
+func (u *undoer) addNamedKeys() error {
+	names := slices.SortedFunc(slices.Values(u.Keys), bytes.Compare)
+	names = slices.CompactFunc(names, bytes.Equal)
+	for _, key := range names {
+		if err := u.w.mayWrite(key); err != nil {
+			return err
+		}
+		d, err := comparison{storedKeys{view: u.before}, storedKeys{view: u.after}}.read(key)
+		if err != nil {
+			return err
+		}
+		if d.Before.GetModifyIndex() == d.After.GetModifyIndex() {
+			return apierror.New("not_found", "index %d has not changed the key %.200q: name its keys in full", u.Index, key)
+		}
+	}
+	for _, key := range names {
+		if err := u.w.rollBackKey(key, u.before); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addAllKeys checks the permissions before it adds the first write, because a large undo writes its
+// first transaction before it has seen the last key.
+func (u *undoer) addAllKeys() error {
+	c := u.w.c
+	found, err := surveyChange(u.w.job, c, u.after)
+	switch {
+	case err != nil:
+		return err
+	case found.lost != nil && (!u.Partial || !found.readable):
+		return found.lost
+	case !found.readable:
+		return apierror.New("not_found", "index %d has changed no key that you may read: choose a change from the log", u.Index)
+	case found.readOnly != nil:
+		return u.w.mayWrite(found.readOnly)
+	case found.hidden && !u.Partial:
+		refusal := permission.Refuse(c.Identity(), fmt.Sprint("keys: write for each key of index ", u.Index))
+		refusal.Text += "; to undo only the keys that you may read, name them or allow a partial undo"
+		return refusal
+	}
+	u.incomplete = found.isIncomplete()
+	return u.after.Changed(u.w.job, history.EntryOptions{Partial: u.Partial}, func(key []byte) error {
+		if found.hidden && !allows(c, acl.Read, key) {
+			return nil
+		}
+		if err := u.w.mayWrite(key); err != nil { // the policies may have changed since the survey
+			return err
+		}
+		return u.w.rollBackKey(key, u.before)
+	})
+}
+
+// changeSurvey says which kinds of keys a change has, from the view of one caller.
+type changeSurvey struct {
+	// readable is set if the caller may read at least one key, and hidden if it may not read one.
+	readable, hidden bool
+	// readOnly is a key that the caller may read but not write; nil if there is none.
+	readOnly []byte
+	// lost is a CompactedError if the history has only some of the keys.
+	lost error
+}
+
+func (s changeSurvey) isIncomplete() bool { return s.hidden || s.lost != nil }
+
+// surveyChange examines the change at the index of an unfiltered view.
+func surveyChange(ctx context.Context, c *request.Caller, v request.View) (s changeSurvey, err error) {
+	writesAll := c.Allows(permission.OnAll(acl.Keys, acl.Write))
+	visit := func(key []byte) error {
+		if !allows(c, acl.Read, key) {
+			s.hidden = true
+			return nil
+		}
+		s.readable = true
+		if writesAll {
+			return ErrStop
+		}
+		if !allows(c, acl.Write, key) {
+			s.readOnly = key
+		}
+		return nil
+	}
+	err = v.Changed(ctx, history.EntryOptions{}, visit)
+	if compacted, ok := errors.AsType[*CompactedError](err); ok && compacted.Partial {
+		s.lost = err
+		err = v.Changed(ctx, history.EntryOptions{Partial: true}, visit)
+	}
+	if errors.Is(err, ErrStop) {
+		return s, nil
+	}
+	return s, err
+}
+
+func allows(c *request.Caller, level acl.Level, key []byte) bool {
+	return c.Allows(permission.OnNamed(acl.Keys, level).For(key))
+}
+
+// NeedsPartialUndo reports whether the change that read selects has more keys than Log shows the
+// caller, because they are hidden or have left the history. Hidden keys count only if the caller
+// may write the shown ones, so a mere reader learns nothing about them.
+func (k *KV) NeedsPartialUndo(ctx context.Context, c *request.Caller, read request.ReadOptions) (bool, error) {
+	v, _, err := request.ReadUnfiltered(ctx, k.backend, c, read, nil)
 	if err != nil {
 		return false, err
 	}
 	defer v.Close()
-	err = v.Changed(ctx, history.EntryOptions{}, func([]byte) error { return ErrStop })
-	if compacted, ok := errors.AsType[*CompactedError](err); ok {
-		return compacted.Partial, nil
-	}
-	if errors.Is(err, ErrStop) {
-		return false, nil
-	}
-	return false, err
-}
-
-// undoVisible is rollBack for the keys that the caller may read. Only their names come from
-// filtered views. Otherwise a key would seem deleted if a policy hid it between two reads.
-func undoVisible(w *rewriter, s span) error {
-	visible := s
-	visible.earlier = request.ViewFor(w.job, w.c, s.earlier)
-	visible.later = request.ViewFor(w.job, w.c, s.later)
-	eachChanged := func(visit func(key []byte) error) error {
-		return visible.each(w.job, nil, func(key []byte, untouched bool) error {
-			if untouched || !w.c.Allows(permission.OnNamed(acl.Keys, acl.Read).For(key)) {
-				return nil
-			}
-			return visit(key)
-		})
-	}
-	if err := eachChanged(w.mayWrite); err != nil {
-		return err
-	}
-	return eachChanged(func(key []byte) error { return rollBackKey(w, key, s.later, s.earlier) })
+	found, err := surveyChange(ctx, c, v)
+	mayUndo := found.readable && found.readOnly == nil
+	return found.lost != nil || (found.hidden && mayUndo), err
 }

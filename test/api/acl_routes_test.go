@@ -14,7 +14,8 @@ import (
 var routeCases = map[string]surfacetest.RouteCase{
 	"GET /kv/{key}": {"keys", "read", "", ""}, "PUT /kv/{key}": {"keys", "write", "", "x"}, "POST /kv/{key}": {"keys", "write", "", "x"}, "DELETE /kv/{key}": {"keys", "write", "", ""},
 	"GET /kv": {"keys", "list", "/kv?prefix=app/", ""}, "DELETE /kv": {"keys", "write", "/kv?prefix=app/x", ""}, "POST /rollback": {"keys", "write", "/rollback?prefix=app/x&to=1", ""},
-	"GET /diff": {"keys", "read", "/diff?prefix=app/&from=1", ""}, "POST /apply": {"keys", "read", "/apply?prefix=app/x/&dry_run", `{"items":{"app/x/k":""}}`},
+	"POST /undo": {"keys", "write", "/undo?index=2", `{"keys":["app/x"]}`},
+	"GET /diff":  {"keys", "read", "/diff?prefix=app/&from=1", ""}, "POST /apply": {"keys", "read", "/apply?prefix=app/x/&dry_run", `{"items":{"app/x/k":""}}`},
 	"POST /batch/set": {"keys", "write", "", `{"items":{"app/x":"1"}}`}, "POST /batch/get": {"keys", "read", "", `{"keys":["app/x"]}`},
 	"POST /add":          {"keys", "write", "/add?key=app/n&delta=1", ""},
 	"POST /bulk":         {"keys", "read", "", `{"ops":[{"op":"get","key":"app/x"}]}`},

@@ -26,6 +26,9 @@ func manyItems(n int, value string) string {
 }
 
 func undoOf(a *apitest.Response) string {
+	if a.Uint("first_index") == a.Uint("last_index") {
+		return undoIndex(a.Uint("last_index"))
+	}
 	return fmt.Sprint(rollbackTo(a.Uint("first_index")-1), "&from=", a.Uint("last_index"))
 }
 

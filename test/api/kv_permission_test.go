@@ -32,7 +32,7 @@ func TestOperationsOnKeysCheckTheirOwnPermission(t *testing.T) {
 			"Diff":         apitest.ErrorOf(s.KV.Diff(ctx, c, read, kv.DiffOptions{From: wire.Point{Index: 1}, Limit: 1}, nil)),
 			"Apply":        apitest.ErrorOf(s.KV.Apply(ctx, c, kv.ApplyOptions{Prefix: []byte("p/"), Items: map[string][]byte{"p/k": nil}}, nil)),
 			"Rollback":     apitest.ErrorOf(s.KV.Rollback(ctx, c, kv.RollbackOptions{To: wire.Point{Index: 1}})),
-			"Undo":         apitest.ErrorOf(s.KV.Undo(ctx, c, nil, 2, false, "")),
+			"Undo":         apitest.ErrorOf(s.KV.Undo(ctx, c, kv.UndoOptions{Index: 2})),
 			"Watch":        apitest.ErrorOf(s.Watches.Start(ctx, c, watches.Options{Subject: watches.Prefix})),
 		}
 	})

@@ -41,12 +41,12 @@ func TestRollbackRestoresRevertsAndDeletes(t *testing.T) {
 	}
 	after, from := state(), l.Published()
 
-	want := fmt.Sprintf(`{"from":%d,"to":%d,"restored":1025,"reverted":3,"deleted":1,"unchanged":1,"skipped":0,"conflicts":0,
-		"skipped_keys":[],"conflict_keys":[]`, from, to)
-	require.JSONEq(t, want+"}", string(s.Post(rollbackTo(to)+"&dry_run", "").Body))
+	const counts = `"restored":1025,"reverted":3,"deleted":1,"unchanged":1,"skipped":0,"conflicts":0,"skipped_keys":[],"conflict_keys":[]`
+	states := fmt.Sprintf(`{"from":%d,"to":%d,`, from, to)
+	require.Contains(t, string(s.Post(rollbackTo(to)+"&dry_run", "").Body), states+counts)
 	require.Equal(t, from, l.Published())
-	want += fmt.Sprintf(`,"first_index":%d,"last_index":%d}`, from+1, from+2)
-	require.JSONEq(t, want, string(s.Post(rollbackTo(to), "").Body))
+	writes := fmt.Sprintf(`"first_index":%d,"last_index":%d,`, from+1, from+2)
+	require.Contains(t, string(s.Post(rollbackTo(to), "").Body), states+writes+counts)
 	require.Equal(t, before, state())
 	require.Equal(t, same, s.Get("/kv/p/same").Uint("modify_index"))
 	s.Get("/kv/q").Want(200)
@@ -212,7 +212,7 @@ func TestTheUndoOfOneChangeWritesAllOrNothing(t *testing.T) {
 		s.Put("/kv/p/"+key, "old").Want(200)
 	}
 	index := s.Delete("/kv?prefix=p/").Index()
-	undo := fmt.Sprint(rollbackTo(index-1), "&from=", index)
+	undo := undoIndex(index)
 	l.Advance(time.Hour)
 	require.EqualValues(t, 2, s.Post(undo+"&dry_run", "").Uint("restored"), "an expired key withholds nothing")
 
@@ -230,7 +230,7 @@ func TestARepairByHandIsNoPartOfARollback(t *testing.T) {
 	index := s.Delete("/kv?prefix=p/").Index()
 	s.Put("/kv/p/0", "v").Want(200)
 	s.Put("/kv/p/later", "v").Want(200)
-	undo := fmt.Sprint(rollbackTo(index-1), "&from=", index)
+	undo := undoIndex(index)
 	first := s.Post(undo, "").Want(200)
 	require.JSONEq(t, string(first.Body), string(s.Post(undo, "").Body), "a retry has the same result")
 	s.Post(undoOf(first), "").Want(200)

@@ -128,8 +128,7 @@ func (p *past) read(key string, options ...client.ReadOption) (uint32, error) {
 }
 
 func (p *past) undo(index uint64) error {
-	o := client.RollbackOptions{All: true, From: client.Point{Index: index}, To: client.Point{Index: index - 1}}
-	_, err := p.api.Changes().Rollback(testkit.Context(p.t), o)
+	_, err := p.api.Changes().Undo(testkit.Context(p.t), client.UndoOptions{Index: index})
 	return err
 }
 

@@ -78,7 +78,7 @@ func TestTimesAndAuthorsSurviveARestartAndARestore(t *testing.T) {
 	for _, n := range []*harness.Node{follower, host} {
 		index := send(n, "POST", "/apply?prefix=p/", `{"items":{"p/k":"v"}}`).Index()
 		require.Contains(t, string(send(n, "GET", fmt.Sprint("/diff?from=", index-1), "").Body), `"author":"deploy"`)
-		send(n, "POST", fmt.Sprintf("/rollback?prefix=p/&to=%d&from=%d", index-1, index), "")
+		send(n, "POST", fmt.Sprint("/undo?index=", index), "")
 		var log client.Log
 		require.NoError(t, send(n, "GET", "/changes?prefix=p/", "").JSON(&log))
 		require.Equal(t, "deleted by deploy", log.Changes[0].Kind+" by "+log.Changes[0].Author)

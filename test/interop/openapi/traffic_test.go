@@ -167,6 +167,9 @@ func callKeys(c *checkedClient) {
 	c.do(200, fmt.Sprint("POST /apply?prefix=applied/&prune=true&dry_run=true&from=", applied), `{"items":{"applied/a":"2"}}`)
 	c.do(200, fmt.Sprintf("GET /diff?prefix=app&after=a&limit=100&values=true&from=%d&to=%d", first, applied), "")
 	c.do(200, "DELETE /kv?all=true", "")
+	undo := fmt.Sprint("POST /undo?message=why&index=", c.do(200, "PUT /kv/app/undone", `{"value":"v"}`).Index())
+	c.do(404, undo, `{"keys":["app/other"]}`)
+	c.do(200, fmt.Sprint("POST /undo?index=", c.do(200, undo, "").Index()), "")
 	c.do(200, fmt.Sprint("POST /rollback?all=true&message=why&to=", first), "")
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/neogan74/konsul/internal/spelling"
 )
 
-// commandHints maps the common commands of consul and etcdctl to Konsul's commands. Names of two
-// words have precedence.
+// commandHints maps the common commands of other tools to Konsul's commands. Names of two words
+// have precedence.
 var commandHints = map[string]string{
 	// consul
 	"catalog":             "service list",
@@ -50,7 +50,11 @@ var commandHints = map[string]string{
 	"move-leader":     "cluster transfer",
 	"put":             "kv put",
 
-	// both
+	// git
+	"kv revert": "kv undo",
+	"undo":      "kv undo",
+
+	// consul and etcdctl
 	"snapshot":         "backup save",
 	"snapshot inspect": "backup inspect",
 	"snapshot restore": "backup restore",
@@ -68,7 +72,7 @@ var absent = map[string]string{
 // is too little evidence to suggest one of them.
 var destructive = []string{
 	"apply", "compact", "delete", "deregister", "destroy", "end-delay", "import", "leave", "logout", "recover",
-	"reset", "restore", "rollback", "rotate",
+	"reset", "restore", "rollback", "rotate", "undo",
 }
 
 // nearestCommand returns the subcommand of cmd that was probably meant, or "". Short words must be
@@ -103,7 +107,8 @@ func commandHint(words ...string) string {
 var pointHints = map[string]string{
 	"log from": "since", "log to": "at", "log until": "at",
 	"diff since": "from", "diff at": "to", "diff until": "to",
-	"watch since": "from", "rollback at": "to",
+	"watch since": "from", "rollback at": "to", "apply from": "keep-after",
+	"rollback from": "keep-after, or `konsul kv undo INDEX` for one change",
 }
 
 // flagHint returns a hint for a flag of another tool, or "". name has no dashes.

@@ -81,10 +81,10 @@ func kvApply(f *kvFlags) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "the prefix of the keys; a missing slash at its end is added")
 	cmd.Flags().BoolVar(&o.Prune, "prune", false, "delete the keys that SOURCE does not have")
-	cmd.Flags().BoolVar(&o.Partial, "partial", false, partialHelp)
+	cmd.Flags().BoolVar(&o.Partial, "partial", false, "write the other keys if some are locked or were changed meanwhile")
 	registerMessage(cmd, &o.Message)
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "change nothing, and exit with 4 if there are differences")
-	cmd.Flags().Var(pointFlag{&o.From}, "from", "compare with this state, and keep later writes (default: the newest)")
+	cmd.Flags().Var(pointFlag{&o.From}, "keep-after", keepAfterHelp)
 	cmd.Flags().BoolVar(&a.keysOnly, "keys-only", false, "print no values")
 	cmd.Flags().BoolVar(&a.showStored, "show-stored", false, "print the stored values even if the output is not a terminal")
 	cmd.Flags().BoolVar(&a.numberedLists, "numbered-lists", false, "give each element of a list its own key, as Traefik expects")
@@ -200,7 +200,7 @@ func (a *applyCommand) write(cmd *cobra.Command, c *client.Client, plan client.A
 	o.Cluster = plan.Cluster
 	result, err := c.Changes().Apply(cmd.Context(), o)
 	if mayHaveWritten(err) {
-		return result, unfinished("kv apply", err, "--from "+number(plan.From))
+		return result, unfinished("kv apply", err, "--keep-after "+number(plan.From))
 	}
 	return result, err
 }
@@ -211,8 +211,8 @@ func (a *applyCommand) report(cmd *cobra.Command, r client.ApplyResult) error {
 		"from": r.From, "transactions": r.Transactions, "differences": r.Differences,
 		"created": r.Created, "updated": r.Updated, "deleted": r.Deleted, "unchanged": r.Unchanged,
 		"extra": r.Extra, "skipped": r.Skipped, "conflicts": r.Conflicts, "withheld": r.Withheld,
-		"extra_keys": keyObjects(r.ExtraKeys), "skipped_keys": keyObjects(r.SkippedKeys), "conflict_keys": keyObjects(r.ConflictKeys),
-		"omitted_keys": keyObjects(a.omitted),
+		"extra_keys": keyObjects(r.ExtraKeys), "skipped_keys": keyObjects(r.SkippedKeys), "conflict_keys": r.ConflictKeys,
+		"omitted_keys": keyObjects(a.omitted), "keys": r.Keys, "author": r.Author,
 	}
 	addUndo(cmd, doc, a.options.Prefix, r.FirstIndex, r.LastIndex)
 	kept := r.Skipped + r.Conflicts + r.Withheld
@@ -223,7 +223,7 @@ func (a *applyCommand) report(cmd *cobra.Command, r client.ApplyResult) error {
 	case a.options.DryRun && r.Transactions+kept > 0:
 		return &ExitError{Code: exitDiffers}
 	case r.Conflicts > 0:
-		return fmt.Errorf("%s from the source; a new apply (one without --from) overwrites the later changes", differ)
+		return fmt.Errorf("%s from the source; a new apply (one without --keep-after) overwrites the later changes", differ)
 	case r.Skipped > 0:
 		return fmt.Errorf("%s from the source; start a new apply when the locks are released", differ)
 	}
@@ -248,13 +248,33 @@ func (a *applyCommand) describe(r client.ApplyResult, isPlan bool) string {
 	if r.Withheld > 0 {
 		text = describeWithheld(r.Withheld)
 	}
+	text += replacedLines(r)
 	if r.Transactions > 1 {
 		text += fmt.Sprintf("\nnot atomic: the changes take %d transactions, and readers can see the states between them", r.Transactions)
 	}
 	text += undoWarning(r.FirstIndex, r.LastIndex, r.Transactions)
 	text += keysLine("keys that are locked, and are kept", r.SkippedKeys, r.Skipped)
-	text += keysLine("keys that were changed meanwhile, and are kept", r.ConflictKeys, r.Conflicts)
+	text += conflictLines(r.ConflictKeys, r.Conflicts)
 	text += keysLine("keys that are not in the source, and stay without --prune", r.ExtraKeys, r.Extra)
 	const named = 10 // as in the other lists; --json has all
 	return text + keysLine("names that are omitted, because they have no value", a.omitted[:min(len(a.omitted), named)], uint64(len(a.omitted)))
+}
+
+// replacedLines returns further lines about the keys that someone has changed past the source, for
+// example to repair them during an incident. It returns "" if there are none.
+func replacedLines(r client.ApplyResult) string {
+	var others []client.Difference
+	for _, d := range r.Keys {
+		if d.Index > 0 && (d.Author != r.Author || d.Undoes > 0) {
+			others = append(others, d)
+		}
+	}
+	if len(others) == 0 {
+		return ""
+	}
+	heading := "\nwarning: the source replaces an undo or a write of another author"
+	if uint64(len(r.Keys)) < r.Created+r.Updated+r.Deleted+r.Withheld {
+		heading += ", at least in these keys"
+	}
+	return heading + ":" + keyLines(others, 0, keyAndLastChange)
 }

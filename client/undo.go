@@ -1,0 +1,47 @@
+package client
+
+import (
+	"context"
+	"net/http"
+)
+
+// UndoOptions select a change, or some of its keys.
+type UndoOptions struct {
+	// Index is that of the change. Concurrent writes of one client can share an index.
+	Index uint64
+	// Keys are up to 1,024 exact names, which the change must have written; none = all its keys.
+	Keys []string
+	// Cluster, DryRun and Message are as in [RollbackOptions].
+	Cluster string
+	DryRun  bool
+	Message string
+	// Partial writes the other keys if some are conflicts, locked, hidden from the token, or no
+	// longer in the history.
+	Partial bool
+}
+
+// Undo gives the keys of one change the values and flags that they had before it, with new, durable
+// writes. It keeps all later writes, and needs write permission only for these keys.
+//
+// It writes all keys or none, if they fit into one transaction (1,024 keys in about 1 MiB). Check
+// Skipped and Conflicts in the result, because they are not errors.
+//
+// ErrNotFound means that the index has not changed a named key, or none that the token may read.
+// ErrCompacted means that the history lacks the change, or a part of it. After another error keys
+// may be written, and the call may be repeated.
+func (c Changes) Undo(ctx context.Context, o UndoOptions) (RollbackResult, error) {
+	req := &request{Method: http.MethodPost, Path: "/undo"}
+	if len(o.Keys) > 0 {
+		var err error
+		req, err = keysRequest(req.Path, o.Keys)
+		if err != nil {
+			return RollbackResult{}, err
+		}
+	}
+	req.asRewrite(o.Cluster, o.Message, o.DryRun)
+	req.setUint("index", o.Index)
+	if o.Partial {
+		req.set("partial", "true")
+	}
+	return c.sendRollback(ctx, req)
+}

@@ -1,0 +1,178 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire"
+)
+
+// This file has what kv undo, kv rollback and kv apply have in common: their previews and results.
+
+const keepAfterHelp = "keep the writes after this point, as when you repeat an interrupted command"
+
+// mayHaveWritten reports whether a command was interrupted, and not refused.
+func mayHaveWritten(err error) bool {
+	failed, ok := errors.AsType[*client.Error](err)
+	return ok && (failed.Written > 0 || failed.Status == 0 || failed.Status >= http.StatusTooManyRequests)
+}
+
+// unfinished returns the error of an interrupted command. It has no undo command, because only the
+// node can find the indexes of the writes. flags, if any, fix the states that were compared.
+func unfinished(what string, err error, flags string) error {
+	if flags != "" {
+		flags = " with `" + flags + "`"
+	}
+	text := fmt.Sprintf("%s: %s; some keys may be written: repeat the command%s to finish it, "+
+		"and add --dry-run to only print the undo command", what, Reason(err), flags)
+	return &ExitError{Code: exitFailed, Err: &explained{text: text, cause: err}}
+}
+
+func changesKeys(r client.RollbackResult) bool { return r.Restored+r.Reverted+r.Deleted > 0 }
+
+// rollbackJSON is the result of an undo or a rollback for --json.
+func rollbackJSON(cmd *cobra.Command, r client.RollbackResult) map[string]any {
+	doc := map[string]any{
+		"from": r.From, "to": r.To, "restored": r.Restored, "reverted": r.Reverted, "deleted": r.Deleted,
+		"unchanged": r.Unchanged, "skipped": r.Skipped, "conflicts": r.Conflicts, "withheld": r.Withheld,
+		"keys": r.Keys, "skipped_keys": keyObjects(r.SkippedKeys), "conflict_keys": r.ConflictKeys, "incomplete": r.Incomplete,
+	}
+	addUndo(cmd, doc, r.CommonPrefix, r.FirstIndex, r.LastIndex)
+	return doc
+}
+
+// rollbackNotes returns the lines that follow the written keys of an undo or a rollback.
+func rollbackNotes(r client.RollbackResult, isPlan bool) string {
+	text := conflictLines(r.ConflictKeys, r.Conflicts)
+	text += keysLine("keys that are locked, ephemeral or expired, and are skipped", r.SkippedKeys, r.Skipped)
+	if isPlan && r.LastIndex > 0 {
+		text += fmt.Sprintf("\nthis includes keys that you have already written back, at index %d", r.LastIndex)
+	}
+	return text + undoWarning(r.FirstIndex, r.LastIndex, 2) // the first and the last
+}
+
+// rollbackVerbs says what an undo or a rollback does for each kind of difference.
+var rollbackVerbs = map[string]string{wire.KeyCreated: "restore", wire.KeyUpdated: "revert", wire.KeyDeleted: "delete"}
+
+// keyLines returns a further line for each of the named keys, and one that counts the rest of
+// total. columns returns the cells of a line.
+func keyLines(named []client.Difference, total uint64, columns func(client.Difference) []string) string {
+	var rows [][]string
+	for _, d := range named {
+		rows = append(rows, columns(d))
+	}
+	var aligned, out strings.Builder
+	_ = table(&aligned, rows) // a Builder never fails
+	for line := range strings.Lines(aligned.String()) {
+		out.WriteString("\n  " + strings.TrimSpace(line))
+	}
+	if shown := uint64(len(named)); shown < total {
+		fmt.Fprintf(&out, "\n  ... and %d more", total-shown)
+	}
+	return out.String()
+}
+
+func verbAndKey(d client.Difference) []string {
+	return []string{rollbackVerbs[d.Kind], readable([]byte(d.Key))}
+}
+
+func keyAndLastChange(d client.Difference) []string {
+	return []string{readable([]byte(d.Key)), describeLastChange(d)}
+}
+
+// describeLastChange returns the index, the author and the message of a key's last change.
+func describeLastChange(d client.Difference) string {
+	if d.Index == 0 {
+		return "an unknown change"
+	}
+	text := "change " + number(d.Index)
+	if d.Author != "" {
+		text += " by " + readable([]byte(d.Author))
+	}
+	if d.Undoes > 0 {
+		text += ", the undo of " + number(d.Undoes)
+	}
+	if d.Message != "" {
+		text += ": " + readable([]byte(d.Message))
+	}
+	return text
+}
+
+// conflictLines returns further lines about total conflicts, or "" if there are none.
+func conflictLines(first []client.Difference, total uint64) string {
+	if total == 0 {
+		return ""
+	}
+	return "\nkeys that were changed later, and are kept:" + keyLines(first, total, keyAndLastChange)
+}
+
+// describeWithheld is the summary of an apply or an undo that writes nothing instead of a part.
+func describeWithheld(n uint64) string {
+	return "nothing is written, because some keys are locked or have changed; --partial writes the other " + plural(n, "key", "keys")
+}
+
+// undoWarning returns a further line if the indexes first to last may include writes of others. own
+// is how many of them certainly belong to the command.
+func undoWarning(first, last, own uint64) string {
+	if first == 0 || last-first < own {
+		return ""
+	}
+	return fmt.Sprintf("\nthe undo also reverts other writes to the prefix between the indexes %d and %d, if there are any", first, last)
+}
+
+// keysLine returns a further line about total keys, or "" if there are none.
+func keysLine(what string, first []string, total uint64) string {
+	if total == 0 {
+		return ""
+	}
+	return fmt.Sprintf("\n%s: %s", what, someKeys(first, total))
+}
+
+// someKeys lists the first of total keys.
+func someKeys(first []string, total uint64) string {
+	var names []string
+	for _, key := range first {
+		names = append(names, readable([]byte(key)))
+	}
+	if total > uint64(len(first)) {
+		names = append(names, fmt.Sprintf("... (%d in all)", total))
+	}
+	return strings.Join(names, ", ")
+}
+
+// undoCommand is wire.UndoCommand with the connection flags of cmd, so that the undo reaches the
+// same cluster.
+func undoCommand(cmd *cobra.Command, prefix string, first, last uint64) string {
+	var flags []string
+	cmd.InheritedFlags().VisitAll(func(f *pflag.Flag) {
+		if f.Changed && f.Name != "json" {
+			flags = append(flags, "--"+f.Name, f.Value.String())
+		}
+	})
+	return wire.UndoCommand(prefix, first, last, flags...)
+}
+
+// addUndo adds the indexes of a command's writes to doc, and the command that undoes only these
+// indexes. first is 0 if there was no write.
+func addUndo(cmd *cobra.Command, doc map[string]any, prefix string, first, last uint64) {
+	if first > 0 {
+		doc["first_index"] = first
+		doc["last_index"] = last
+		doc["undo"] = undoCommand(cmd, prefix, first, last)
+	}
+}
+
+// doneWithUndo is like done. Without --json it prints the field "undo" of doc to standard error.
+func (f *kvFlags) doneWithUndo(cmd *cobra.Command, doc map[string]any, text string) error {
+	err := f.done(cmd, doc, text)
+	if command, ok := doc["undo"]; ok && !f.json {
+		fmt.Fprintln(cmd.ErrOrStderr(), "undo:", command)
+	}
+	return err
+}

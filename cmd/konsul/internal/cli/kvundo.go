@@ -1,0 +1,145 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire"
+)
+
+func kvUndo(f *kvFlags) *cobra.Command {
+	var o client.UndoOptions
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "undo INDEX [KEY...]",
+		Short: "Revert one change, and keep all later ones",
+		Long: "Revert the change with this index in `konsul kv log`, or only the named keys of\n" +
+			"it. On a terminal the command shows the keys and asks for confirmation. It needs\n" +
+			"write permission only for these keys. See docs/guides/undo.md.\n\n" +
+			"An undo never replaces a later write. If one of the keys has changed since or\n" +
+			"is locked, the command names it, writes nothing and exits with 1. With\n" +
+			"--partial, or if it needs several transactions, it writes the other keys.\n\n" +
+			"The undo is a new change, which can be undone too. The command waits up to an\n" +
+			"hour longer than --timeout.",
+		Example: "  konsul kv undo 281 -m 'the pool was too small'\n  konsul kv undo 281 db/pool    # only this key\n" +
+			"  konsul kv undo 281 --dry-run",
+		Args: args(1, math.MaxInt),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			o.Index, err = changeIndex(cmd, args[0])
+			if err != nil {
+				return err
+			}
+			o.Keys = args[1:]
+			return f.stream(cmd, "kv undo", func(c *client.Client) error { return f.runUndo(cmd, c, o, yes) })
+		},
+	}
+	cmd.Flags().BoolVar(&o.Partial, "partial", false, "write the other keys if some are locked, changed, hidden from the token, or not in the history")
+	registerMessage(cmd, &o.Message)
+	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "list the keys, and change nothing; kv show prints their values")
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
+	return cmd
+}
+
+func (f *kvFlags) runUndo(cmd *cobra.Command, c *client.Client, o client.UndoOptions, yes bool) error {
+	if !o.DryRun && !yes && interactive(cmd) {
+		preview := o
+		preview.DryRun = true
+		plan, err := undo(cmd, c, preview)
+		if err != nil {
+			return err
+		}
+		if !changesKeys(plan) {
+			return f.reportUndo(cmd, o, plan)
+		}
+		fmt.Fprintln(cmd.ErrOrStderr(), describeUndo(preview, plan))
+		if err := Confirm(cmd, cmd.ErrOrStderr()); err != nil {
+			return err
+		}
+		o.Cluster = plan.Cluster
+	}
+	result, err := undo(cmd, c, o)
+	if err != nil {
+		return err
+	}
+	return f.reportUndo(cmd, o, result)
+}
+
+// undo calls the node. Its errors say how to continue, even after an interrupt.
+func undo(cmd *cobra.Command, c *client.Client, o client.UndoOptions) (client.RollbackResult, error) {
+	defer interruptible(cmd)()
+	line := newProgressLine(cmd.ErrOrStderr())
+	line.show("working on change %d ...", o.Index)
+	defer line.clear()
+	result, err := c.Changes().Undo(cmd.Context(), o)
+	switch failed, ok := errors.AsType[*client.Error](err); {
+	case !o.DryRun && mayHaveWritten(err):
+		return result, unfinished("kv undo", err, "")
+	case ok && client.IsCompacted(err):
+		text := fmt.Sprintf("kv undo: the history of %s lacks old values of change %d; another node may have more", failed.Address, o.Index)
+		if !o.Partial && len(o.Keys) == 0 {
+			text += fmt.Sprintf("; if `konsul kv show %d` still has some of its keys, --partial undoes these", o.Index)
+		}
+		return result, &ExitError{Code: exitFailed, Err: &explained{text: text, cause: err}}
+	}
+	return result, err
+}
+
+// reportUndo prints the result, and returns an error if keys are not as before the change.
+func (f *kvFlags) reportUndo(cmd *cobra.Command, o client.UndoOptions, r client.RollbackResult) error {
+	err := f.doneWithUndo(cmd, rollbackJSON(cmd, r), describeUndo(o, r))
+	switch {
+	case err != nil, o.DryRun:
+		return err
+	case r.Conflicts > 0:
+		key := wire.ShellQuote(r.ConflictKeys[0].Key)
+		return fmt.Errorf("%s not reverted; to replace a later write too, use `konsul kv rollback --key %s --to %d`",
+			plural(r.Conflicts+r.Skipped+r.Withheld, "key is", "keys are"), key, r.To)
+	case r.Skipped > 0 && !changesKeys(r):
+		return errors.New("the change is not undone; `konsul kv log --key KEY` shows what has happened to the skipped keys")
+	}
+	return nil
+}
+
+func describeUndo(o client.UndoOptions, r client.RollbackResult) string {
+	text := summarizeUndo(o, r) + keyLines(r.Keys, r.Restored+r.Reverted+r.Deleted+r.Withheld, verbAndKey)
+	if r.Incomplete {
+		text += "\nthe change has more keys, which stay as they are: you may not read them, or the history has lost them"
+	}
+	return text + rollbackNotes(r, o.DryRun)
+}
+
+func summarizeUndo(o client.UndoOptions, r client.RollbackResult) string {
+	restored := plural(r.Restored, "key", "keys")
+	switch {
+	case r.Withheld > 0:
+		return describeWithheld(r.Withheld)
+	case !changesKeys(r) && r.Skipped+r.Conflicts > 0:
+		return "nothing is written"
+	case !changesKeys(r):
+		return fmt.Sprintf("nothing to undo: the keys are as they were before change %d", o.Index)
+	case o.DryRun:
+		change := describeLastChange(r.Keys[0])
+		return fmt.Sprintf("%s\nits undo would restore %s, revert %d and delete %d", change, restored, r.Reverted, r.Deleted)
+	}
+	outcome := fmt.Sprintf("change %d is undone", o.Index)
+	if r.Incomplete || r.Skipped+r.Conflicts > 0 {
+		outcome = fmt.Sprintf("change %d is partly undone", o.Index)
+	} else if len(o.Keys) > 0 {
+		outcome += " for the named keys"
+	}
+	return fmt.Sprintf("%s: %s restored, %d reverted, %d deleted", outcome, restored, r.Reverted, r.Deleted)
+}
+
+// changeIndex parses the argument that names a change.
+func changeIndex(cmd *cobra.Command, arg string) (uint64, error) {
+	index, err := strconv.ParseUint(arg, 10, 64)
+	if err != nil || index < 2 {
+		return 0, usage(cmd, "%q is not the index of a change: `konsul kv log` shows the indexes", arg)
+	}
+	return index, nil
+}

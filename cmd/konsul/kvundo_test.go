@@ -1,0 +1,97 @@
+package main
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/server/servertest"
+)
+
+// team runs the commands of several authors on one node.
+type team struct{ t *testing.T }
+
+func newTeam(t *testing.T) team {
+	t.Helper()
+	t.Setenv("KONSUL_HTTP_ADDR", servertest.New(t).Addr())
+	return team{t}
+}
+
+func (m team) kv(author string, code int, line string) string {
+	m.t.Helper()
+	m.t.Setenv("KONSUL_AUTHOR", author)
+	return exits(m.t, "kv "+line, code, "")
+}
+
+// apply returns the output of a pipeline, and the index of its change.
+func (m team) apply(source string) (output, index string) {
+	m.t.Helper()
+	m.t.Setenv("KONSUL_AUTHOR", "pipeline")
+	output = exitsWithInput(m.t, source, "kv apply --prefix db/ - --keys-only -m release", 0, "")
+	_, index, _ = strings.Cut(strings.TrimSpace(output), "undo: konsul kv undo ")
+	return output, index
+}
+
+func TestAnUndoKeepsAndNamesTheLaterWritesOfAColleague(t *testing.T) {
+	m := newTeam(t)
+	m.apply("{pool: 10, user: a}")
+	_, bad := m.apply("{pool: 0, user: b}")
+	m.kv("bob", 0, "put db/pool_max 50")
+	require.Regexp(t, `by pipeline \(unverified\): release\n.*\n  revert  db/pool\n  revert  db/user\n$`, m.kv("alice", 0, "undo --dry-run "+bad))
+
+	m.kv("bob", 0, "put db/pool 5")
+	refusal := m.kv("alice", 1, "undo "+bad)
+	require.Regexp(t, `(?s)^nothing is written.*db/user.*db/pool  change \d+ by bob`, refusal)
+	require.Equal(t, "b", m.kv("alice", 0, "get db/user"))
+
+	require.Contains(t, m.kv("alice", 0, "undo "+bad+" db/user"), "revert  db/user")
+	advice := regexp.MustCompile("`konsul kv (rollback .*)`").FindStringSubmatch(refusal)
+	require.Regexp(t, `revert  db/pool  replaces change \d+ by bob`, m.kv("alice", 0, advice[1]))
+	require.Equal(t, strings.Fields("db/pool 10 db/pool_max 50 db/user a"), strings.Fields(m.kv("alice", 0, "list --values")))
+	require.Contains(t, m.kv("bob", 0, "undo "+bad), "nothing to undo")
+}
+
+func TestARollbackToTheBadChangeShowsWhatItCosts(t *testing.T) {
+	m := newTeam(t)
+	_, bad := m.apply("pool: 0")
+	m.kv("bob", 0, "put db/pool_max 50")
+	for _, flag := range []string{" --dry-run", " --yes"} {
+		out := m.kv("alice", 0, "rollback --prefix db/ --to "+bad+flag)
+		require.Regexp(t, `delete  db/pool_max  replaces change \d+ by bob`, out)
+		require.Contains(t, out, "`konsul kv undo "+bad+"`")
+	}
+	require.Contains(t, m.kv("alice", 2, "rollback --all --to 2 --from 3"), "konsul kv undo")
+}
+
+func TestAnApplySaysWhoseRepairItReplaces(t *testing.T) {
+	m := newTeam(t)
+	m.apply("pool: 10")
+	out, bad := m.apply("{pool: 0, added: 1}")
+	require.NotContains(t, out, "warning")
+	for _, author := range []string{"oncall", "pipeline"} {
+		m.kv(author, 0, "undo -m outage "+bad)
+		repair := ` +change \d+ by ` + author + ` \(unverified\), the undo of ` + bad + ": outage\n"
+		out, bad = m.apply("{pool: 0, added: 1}")
+		require.Regexp(t, "warning: .*\n  db/added"+repair+"  db/pool"+repair, out)
+	}
+}
+
+func TestAnUndoOfSeveralTransactionsCanBeUndone(t *testing.T) {
+	m := newTeam(t)
+	var source strings.Builder
+	for i := range 1025 {
+		fmt.Fprintf(&source, "%d: v\n", i)
+	}
+	m.apply(source.String())
+	out := m.kv("alice", 0, "delete --prefix db/")
+	for _, want := range []string{`(?s)1025 keys restored.*and 925 more.*rollback --prefix db/ `, "1025 deleted"} {
+		m.kv("bob", 0, "put db/later v")
+		_, undo, _ := strings.Cut(out, "undo: konsul kv ")
+		out = m.kv("alice", 0, undo)
+		require.Regexp(t, want, out)
+	}
+	require.Equal(t, "db/later\n", m.kv("alice", 0, "list"))
+}
