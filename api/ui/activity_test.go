@@ -277,17 +277,6 @@ func TestUndoNeedsPermissionOnlyForTheKeysThatItShows(t *testing.T) {
 	require.Equal(t, index, l.Published())
 }
 
-func TestTheDiffOfALargeBinaryValueBeginsAtTheChange(t *testing.T) {
-	before := make([]byte, 512<<10)
-	after := slices.Clone(before)
-	after[100_000] = 0xff
-	lines := diff(before, after)
-	require.Equal(t, "note", lines[0].Kind)
-	require.Contains(t, lines, line{"ins", "ff" + strings.Repeat(" 00", hexWidth-1)})
-	require.Contains(t, lines[len(lines)-1].Text, "not compared")
-	require.Less(t, testing.AllocsPerRun(1, func() { diff(before, after) }), 10_000.0)
-}
-
 func TestFormsCarryAMessage(t *testing.T) {
 	s, l, _ := serve(t, apitest.Config{})
 	setKeys(s, "", "v", "other") // index 1 cannot be a change

@@ -96,19 +96,10 @@ func (ch change) compare(c *call, values bool) error {
 		before, after, now := versions[0], versions[1], versions[2]
 		key.Undo = undoEffectOf(before, after, now)
 		if values {
-			key.Diff = diffVersions(before, after)
+			key.Diff = diffVersions(before, after, len(ch.Keys), diffLink(key.Name, ch.Index-1, ch.Index))
 		}
 	}
 	return nil
-}
-
-// diffVersions is diff for two versions of a key, with a note on their flags. One may be nil.
-func diffVersions(before, after *record.KV) []line {
-	lines := diff(before.GetValue(), after.GetValue())
-	if after != nil && before.GetFlags() != after.Flags {
-		lines = append(lines, line{"note", fmt.Sprintf("The flags changed from %d to %d.", before.GetFlags(), after.Flags)})
-	}
-	return lines
 }
 
 // undoEffect predicts what an undo does to a key. KV.Undo decides again when it writes.

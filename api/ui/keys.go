@@ -3,7 +3,6 @@ package ui
 import (
 	"bytes"
 	"errors"
-	"slices"
 	"strings"
 	"time"
 
@@ -150,6 +149,18 @@ type version struct {
 	At   uint64 // an index in the history at which the key has this version
 }
 
+// compare sets Diff, as one of n on a page. older has the versions before v, the newest first.
+func (v *version) compare(key string, older []kv.Version, n int) {
+	switch {
+	case v.KV.GetCreateIndex() == v.Index && len(older) == 0:
+		v.Diff = diffVersions(nil, v.KV, n, diffLink(key, 0, v.At))
+	case len(older) == 0:
+		v.Diff = []line{note("The difference is unknown, because the previous version has left the history.")}
+	default:
+		v.Diff = diffVersions(older[0].KV, v.KV, n, diffLink(key, v.Index-1, v.At))
+	}
+}
+
 func historyPage(c *call) error {
 	key := c.get("key")
 	h, err := c.ui.svc.KV.History(c.Context(), c.Caller(), c.readOptions(), []byte(key), 11)
@@ -162,16 +173,15 @@ func historyPage(c *call) error {
 	}
 	d := data{"Key": key, "Now": now, "Writes": mayWrite(c, key)}
 	all := make([]version, len(h.Versions))
-	var before []byte
-	for i, v := range slices.Backward(h.Versions) {
-		all[i] = version{v, author(v.Author), diff(before, v.KV.GetValue()), max(v.Index, h.Oldest)}
+	for i, v := range h.Versions {
+		all[i] = version{v, author(v.Author), nil, max(v.Index, h.Oldest)}
 		// Where changes are missing, only the last index of a version is certain to be readable.
 		if i > 0 {
 			all[i].At = min(all[i].At, h.Versions[i-1].Index-1)
 		} else if c.at != 0 {
 			all[i].At = min(all[i].At, c.at)
 		}
-		before = v.KV.GetValue()
+		all[i].compare(key, h.Versions[i+1:], len(all))
 	}
 	if last := len(all) - 1; h.Next != 0 { // the last one was only read for the diff
 		d["Next"] = link("/ui/keys/history", "key", key, "at", all[last].At)

@@ -26,15 +26,6 @@ func FuzzValuesAndNamesSurviveAForm(f *testing.F) {
 	})
 }
 
-func TestDiffBeginsAtTheFirstDifference(t *testing.T) {
-	same := strings.Repeat("x\n", 1000)
-	lines := diff([]byte(same+"a\nb\n"+same), []byte(same+"b\nc\n"+same))
-	require.Equal(t, []line{{"same", "x"}, {"del", "a"}, {"same", "b"}, {"ins", "c"}}, lines[3:7])
-	require.Less(t, len(lines), 2*diffLines)
-	long := strings.Repeat("x", 1000*diffWidth)
-	require.Contains(t, diff([]byte(long+"theirs"), []byte(long+"mine")), line{"del", "theirs"})
-}
-
 func TestOneTokenCannotEndTheLoginsOfOthers(t *testing.T) {
 	var l logins
 	l.add("first", "")

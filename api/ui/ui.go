@@ -63,6 +63,7 @@ func (u *Console) endpoints() []api.Route {
 		{Method: get, Pattern: "/keys/edit", Serve: u.with(editPage), Permission: writeKeys},
 		{Method: get, Pattern: "/keys/delete-folder", Serve: u.with(deleteFolderPage), Permission: writeKeys},
 		{Method: post, Pattern: "/keys/review", Serve: u.with(reviewKey), Permission: writeKeys, ReadOnly: true},
+		{Method: get, Pattern: "/keys/diff", Serve: u.with(diffPage), Permission: readKeys},
 		{Method: post, Pattern: "/keys/save", Serve: u.with(saveKey), Permission: writeKeys},
 		{Method: post, Pattern: "/keys/revert", Serve: u.with(revertKey), Permission: writeKeys},
 		{Method: post, Pattern: "/keys/delete", Serve: u.with(deleteKey), Permission: writeKeys},
