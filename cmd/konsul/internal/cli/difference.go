@@ -4,16 +4,18 @@ import (
 	"bytes"
 	"fmt"
 	"strings"
-	"unicode/utf8"
-
-	"github.com/aymanbagabas/go-udiff"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/textdiff"
 )
 
 // entryDiff returns indented lines that show how the flags, the TTL and the value of a key differ.
 // An entry is nil if the key does not exist. The lines have no control characters except tabs.
-func entryDiff(before, after *client.Entry) string {
+func entryDiff(before, after *client.Entry) string { return entryDiffHiding(before, after, false) }
+
+// entryDiffHiding is entryDiff. With hidesStored it only counts the removed lines, so that each
+// line that it shows is in the new value.
+func entryDiffHiding(before, after *client.Entry, hidesStored bool) string {
 	var a, b client.Entry
 	if before != nil {
 		a = *before
@@ -28,37 +30,36 @@ func entryDiff(before, after *client.Entry) string {
 	if after != nil && (a.ExpiresIn == 0) != (b.ExpiresIn == 0) {
 		fmt.Fprintf(&out, "  expires: %s -> %s\n", yesNo(a.ExpiresIn != 0), yesNo(b.ExpiresIn != 0))
 	}
-	for line := range strings.Lines(valueDiff(a.Value, b.Value)) {
+	for line := range strings.Lines(valueDiff(a.Value, b.Value, hidesStored)) {
 		out.WriteString("  " + escapeControls(line))
 	}
 	return out.String()
 }
 
 // valueDiff returns the hunks of a unified diff, or the sizes of binary values.
-func valueDiff(before, after []byte) string {
+func valueDiff(before, after []byte, hidesStored bool) string {
 	switch {
 	case bytes.Equal(before, after):
 		return ""
-	case isBinary(before) || isBinary(after):
+	case textdiff.IsBinary(after), textdiff.IsBinary(before) && !hidesStored:
 		return fmt.Sprintf("binary value: %d -> %d bytes\n", len(before), len(after))
 	}
-	a, b := string(before), string(after)
-	// Most values do not end with a newline, so the diff mentions that only where it has changed.
-	if !strings.HasSuffix(a, "\n") && !strings.HasSuffix(b, "\n") {
-		a, b = endLine(a), endLine(b)
+	var out strings.Builder
+	hidden := 0
+	for line := range textdiff.Lines(string(before), string(after)) {
+		if hidesStored && line.Kind == textdiff.Removed {
+			hidden++
+			continue
+		}
+		out.WriteString(hiddenLines(hidden) + string(line.Kind) + line.Text + "\n")
+		hidden = 0
 	}
-	hunks := strings.TrimPrefix(udiff.Unified("a", "b", a, b), "--- a\n+++ b\n")
-	if strings.Count(a, "\n") <= 1 && strings.Count(b, "\n") <= 1 {
-		_, hunks, _ = strings.Cut(hunks, "\n") // a single line needs no line numbers
-	}
-	return hunks
+	return out.String() + hiddenLines(hidden)
 }
 
-func isBinary(value []byte) bool { return !utf8.Valid(value) || bytes.IndexByte(value, 0) >= 0 }
-
-func endLine(s string) string {
-	if s == "" {
+func hiddenLines(n int) string {
+	if n == 0 {
 		return ""
 	}
-	return s + "\n"
+	return "-(" + plural(n, "stored line is", "stored lines are") + " hidden)\n"
 }

@@ -138,7 +138,7 @@ func flagHint(cmd *cobra.Command, name string) string {
 		return "keys that start with a prefix are listed by `konsul kv list PREFIX --values`"
 	case "delete":
 		return "keys that start with a prefix are deleted by `konsul kv delete PREFIX --prefix`"
-	case "list", "watch", "log":
+	case "list", "watch", "log", "diff":
 		return fmt.Sprintf("the prefix is an argument: `%s PREFIX`", cmd.CommandPath())
 	}
 	return ""

@@ -57,7 +57,8 @@ func kvApply(f *kvFlags) *cobra.Command {
 			"which must all be below PREFIX. It must not have flags, TTLs, services, nodes\n" +
 			"or keys that are not UTF-8.\n\n" +
 			"The stored values may be secrets that SOURCE does not have, so the difference\n" +
-			"shows them only on a terminal or with --show-stored.\n\n" +
+			"shows removed lines only on a terminal or with --show-stored. Otherwise it\n" +
+			"counts them, and shows only lines of SOURCE.\n\n" +
 			"Written keys keep their flags and lose their TTL. If a key is locked or\n" +
 			"another client changes it meanwhile, the command writes nothing and exits with\n" +
 			"1. With --partial, or if the differences need several transactions, it writes\n" +
@@ -139,9 +140,9 @@ func (a *applyCommand) execute(cmd *cobra.Command, c *client.Client) error {
 	writes := !a.options.DryRun && plan.Transactions > 0
 	asks := writes && !a.yes && interactive(cmd)
 	if !a.json {
-		err = printPlan(cmd.OutOrStdout(), plan)
+		err = printPlan(cmd.OutOrStdout(), plan, a.hidesStored(cmd))
 	} else if asks {
-		err = printPlan(cmd.ErrOrStderr(), plan)
+		err = printPlan(cmd.ErrOrStderr(), plan, a.hidesStored(cmd))
 	}
 	if err != nil {
 		return err
@@ -165,26 +166,27 @@ func (a *applyCommand) execute(cmd *cobra.Command, c *client.Client) error {
 	return a.report(cmd, result)
 }
 
-// plan makes a dry run, and removes the values that the command must not print.
+// plan makes a dry run, and removes the values for --keys-only.
 func (a *applyCommand) plan(cmd *cobra.Command, c *client.Client) (client.ApplyResult, error) {
 	o := a.options
 	o.DryRun = true
 	plan, err := c.Changes().Apply(cmd.Context(), o)
-	showsStored := a.showStored || isTerminal(cmd.OutOrStdout())
 	for i := range plan.Differences {
 		d := &plan.Differences[i]
-		if a.keysOnly || !showsStored {
-			d.Before = nil
-		}
 		if a.keysOnly {
-			d.After = nil
+			d.Before, d.After = nil, nil
 		}
 	}
 	return plan, err
 }
 
-func printPlan(w io.Writer, plan client.ApplyResult) error {
-	err := printDifferences(w, plan.Differences)
+// hidesStored reports whether the output must omit stored values, because it may go to a log.
+func (a *applyCommand) hidesStored(cmd *cobra.Command) bool {
+	return !a.showStored && !isTerminal(cmd.OutOrStdout())
+}
+
+func printPlan(w io.Writer, plan client.ApplyResult, hidesStored bool) error {
+	err := printDifferences(w, plan.Differences, hidesStored)
 	all := plan.Created + plan.Updated + plan.Deleted
 	if shown := uint64(len(plan.Differences)); err == nil && shown < all {
 		_, err = fmt.Fprintf(w, "... and %d more keys\n", all-shown)
@@ -207,6 +209,11 @@ func (a *applyCommand) write(cmd *cobra.Command, c *client.Client, plan client.A
 
 // report prints the result, and returns an error unless the keys are equal to the source.
 func (a *applyCommand) report(cmd *cobra.Command, r client.ApplyResult) error {
+	if a.hidesStored(cmd) {
+		for i := range r.Differences {
+			r.Differences[i].Before = nil
+		}
+	}
 	doc := map[string]any{
 		"from": r.From, "transactions": r.Transactions, "differences": r.Differences,
 		"created": r.Created, "updated": r.Updated, "deleted": r.Deleted, "unchanged": r.Unchanged,

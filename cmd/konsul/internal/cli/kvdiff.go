@@ -15,20 +15,32 @@ func kvDiff(f *kvFlags) *cobra.Command {
 	var keysOnly bool
 	var read readFlags
 	cmd := &cobra.Command{
-		Use:   "diff [PREFIX] --from POINT",
-		Short: "Print the difference between two states of the keys",
-		Long: "Print the keys that were created, updated or deleted between two points in the\n" +
+		Use:   "diff {[PREFIX] --from POINT | PREFIX OTHER}",
+		Short: "Compare two states of the keys, or two prefixes",
+		Long: "Print the keys that were created, updated or deleted after a point in the\n" +
 			"history, with a unified diff of each value. With --json, each page of the\n" +
-			"result is one line. Differences do not change the exit status.",
-		Example:           "  konsul kv diff app/ --from 10m\n  konsul kv diff --from 2026-03-01T09:30:00Z --to 1042 --keys-only",
-		Args:              args(0, 1),
-		ValidArgsFunction: completeKeys(f),
+			"result is one line. Differences do not change the exit status.\n\n" +
+			"With two prefixes, compare their keys at one index: the newest, or --to. Lines\n" +
+			"with `-` are from PREFIX, and lines with `+` from OTHER. A missing slash at\n" +
+			"the end of each is added. If one prefix contains the other, the shorter omits\n" +
+			"the keys of the longer. It is an error if neither has a key. A key that the\n" +
+			"token may not read counts as missing. With --json, a key is `deleted` if only\n" +
+			"PREFIX has it, and `created` if only OTHER has it.",
+		Example: "  konsul kv diff app/ --from 10m\n  konsul kv diff --from 2026-03-01T09:30:00Z --to 1042 --keys-only\n" +
+			"  konsul kv diff staging/ prod/",
+		Args: args(0, 2),
+		ValidArgsFunction: func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
+			return completeKeys(f)(cmd, nil, typed) // both arguments are prefixes
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
+			case len(args) == 2 && !o.From.IsZero():
+				return usage(cmd, "--from and a second prefix exclude each other; --to compares two prefixes in an earlier state")
+			case len(args) == 2:
+				read.at = o.To
+				return f.diffPrefixes(cmd, args[0], args[1], keysOnly, read)
 			case o.From.IsZero():
-				return usage(cmd, "--from is required: an index, a time, or an age such as 10m; `konsul kv log` shows the newest changes")
-			case len(args) > 0 && o.Prefix != "":
-				return usage(cmd, "PREFIX and --prefix exclude each other")
+				return usage(cmd, "a second prefix or --from is required: an index, a time, or an age such as 10m; `konsul kv log` shows the newest changes")
 			case len(args) > 0:
 				o.Prefix = args[0]
 			}
@@ -38,9 +50,8 @@ func kvDiff(f *kvFlags) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "the same as PREFIX")
-	cmd.Flags().Var(pointFlag{&o.From}, "from", "the earlier state")
-	cmd.Flags().Var(pointFlag{&o.To}, "to", "the later state (default: the newest)")
+	cmd.Flags().Var(pointFlag{&o.From}, "from", fromHelp)
+	cmd.Flags().Var(pointFlag{&o.To}, "to", "ignore the changes after this point")
 	cmd.Flags().BoolVar(&keysOnly, "keys-only", false, "print no values")
 	registerStale(cmd, &read.stale)
 	return cmd
@@ -57,7 +68,7 @@ func (f *kvFlags) printDiff(
 			return printJSON(cmd.OutOrStdout(), page)
 		}
 		from, to = page.From, page.To
-		return printDifferences(cmd.OutOrStdout(), page.Differences)
+		return printDifferences(cmd.OutOrStdout(), page.Differences, false)
 	}, options...)
 	if err == nil && count == 0 {
 		hintPattern(cmd, o.Prefix)
@@ -68,7 +79,7 @@ func (f *kvFlags) printDiff(
 	return err
 }
 
-func printDifferences(w io.Writer, all []client.Difference) error {
+func printDifferences(w io.Writer, all []client.Difference, hidesStored bool) error {
 	for _, d := range all {
 		title := d.Kind + " " + readable([]byte(d.Key))
 		if d.Index > 0 {
@@ -80,10 +91,7 @@ func printDifferences(w io.Writer, all []client.Difference) error {
 		if d.Author != "" {
 			title += "  by " + readable([]byte(d.Author))
 		}
-		details := entryDiff(d.Before, d.After)
-		if d.Kind == wire.KeyUpdated && d.Before == nil && d.After != nil {
-			details = "  (the stored value is hidden)\n" + entryDiff(nil, &client.Entry{Value: d.After.Value})
-		}
+		details := entryDiffHiding(d.Before, d.After, hidesStored)
 		if _, err := io.WriteString(w, title+"\n"+details); err != nil {
 			return err
 		}

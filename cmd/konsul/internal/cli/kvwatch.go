@@ -73,7 +73,7 @@ func (f fromFlag) Set(text string) error {
 }
 
 func registerFrom(cmd *cobra.Command, from *client.Point) {
-	cmd.Flags().Var(fromFlag{pointFlag{from}}, "from", "start with the changes after "+pointHelp+"; default: from now on")
+	cmd.Flags().Var(fromFlag{pointFlag{from}}, "from", fromHelp+"; default: from now on")
 }
 
 // followKey prints the current value of a key and every later change. The watch starts at the index

@@ -9,6 +9,9 @@ import (
 // pointHelp ends the help text of a pointFlag.
 const pointHelp = "this index, time (2026-03-01T09:30:00Z) or age (10m)"
 
+// fromHelp is the help text of --from, which has the same meaning in each command.
+const fromHelp = "print the changes after " + pointHelp
+
 // pointFlag is the value of a flag that selects a state of the history, by an index or a time.
 type pointFlag struct{ *wire.Point }
 
