@@ -2,12 +2,15 @@ package main
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/server/servertest"
 )
 
 func TestAPipelinesPreviewShowsOnlyChangedLinesOfTheSource(t *testing.T) {
@@ -77,4 +80,45 @@ func TestDiffOfTwoPrefixes(t *testing.T) {
 	kv(2, "diff prod prod/")
 	kv(2, "diff staging prod --from 1")
 	require.Contains(t, kv(2, "diff --prefix prod"), "the prefix is an argument")
+}
+
+// hookedOutput calls hook before each write.
+type hookedOutput struct {
+	text []byte
+	hook func()
+}
+
+func (o *hookedOutput) Write(b []byte) (int, error) {
+	o.hook()
+	o.text = append(o.text, b...)
+	return len(b), nil
+}
+
+func TestDiffOfTwoPrefixesReadsAllPagesAtOneIndex(t *testing.T) {
+	n := start(t, nil, "--data-dir="+t.TempDir())
+	t.Setenv("KONSUL_HTTP_ADDR", n.url)
+	var source strings.Builder
+	for i := range 500 {
+		fmt.Fprintf(&source, "k%03d: v\n", i)
+	}
+	exitsWithInput(t, source.String(), "kv apply --prefix a -", 0, "")
+	exitsWithInput(t, source.String()+"first: v\nlast: v", "kv apply --prefix b -", 0, "")
+	out := hookedOutput{hook: func() { n.put("a/k499", "later") }}
+	args := strings.Fields("kv diff a b --keys-only")
+	require.Zero(t, run(t.Context(), args, program{stdout: &out, stderr: io.Discard}, func() {}))
+	require.Equal(t, "only in b/: first\nonly in b/: last\n", string(out.text))
+}
+
+func TestDiffOfTwoPrefixesNeedsToReadBoth(t *testing.T) {
+	node := servertest.New(t, servertest.WithTokens())
+	t.Setenv("KONSUL_HTTP_ADDR", node.Addr())
+	t.Setenv("KONSUL_TOKEN", node.Token())
+	exitsWithInput(t, "{dev: {k: 1}, test: {k: 1}, prod: {k: 1}}", "kv apply --prefix app -", 0, "")
+	exitsWithInput(t, "keys: {app/: read, app/test/k: deny, app/prod/: list}", "acl policy set --yes dev -", 0, "")
+	_, secret, _ := command(t, nil, "acl", "token", "create", "--policy=dev")
+	t.Setenv("KONSUL_TOKEN", strings.TrimSpace(secret))
+	for _, line := range []string{"kv diff app/dev app/prod", "kv diff app/prod app/dev --keys-only"} {
+		require.NotContains(t, exitsWithInput(t, "", line, 1, "app/prod/"), "only in")
+	}
+	exitsWithInput(t, "", "kv diff app/dev app/test", 0, "may not read counts as missing")
 }

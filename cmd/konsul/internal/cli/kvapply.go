@@ -186,12 +186,11 @@ func (a *applyCommand) hidesStored(cmd *cobra.Command) bool {
 }
 
 func printPlan(w io.Writer, plan client.ApplyResult, hidesStored bool) error {
-	err := printDifferences(w, plan.Differences, hidesStored)
 	all := plan.Created + plan.Updated + plan.Deleted
-	if shown := uint64(len(plan.Differences)); err == nil && shown < all {
-		_, err = fmt.Fprintf(w, "... and %d more keys\n", all-shown)
+	if shown := uint64(len(plan.Differences)); shown < all {
+		fmt.Fprintf(w, "the difference is too large: only %d of its %d keys are shown\n", shown, all)
 	}
-	return err
+	return printDifferences(w, plan.Differences, hidesStored)
 }
 
 // write applies a plan. Its errors say how to continue, even after an interrupt.
