@@ -30,7 +30,7 @@ func parsePages() *template.Template {
 		"link": link, "name": quote, "size": size, "ago": ago, "round": round, "json": indented,
 		"fields": strings.Fields, "hasSuffix": strings.HasSuffix, "trimPrefix": strings.TrimPrefix, "crumbs": crumbs, "base": path.Base,
 		"expiry": expiry, "excerpt": excerpt, "pieces": pieces, "formatTime": formatTime, "splitAfter": strings.SplitAfter,
-		"author": func(name string) author { return author(name) },
+		"author":  func(name string) author { return author(name) },
 		"visible": visible,
 	}).ParseFS(files, "pages/*.html"))
 }

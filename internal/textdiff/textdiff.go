@@ -160,9 +160,10 @@ func (p *printer) unchanged(fromA, fromB, n int) {
 }
 
 func (p *printer) content(l Line, content string) {
-	l.Text = strings.TrimSuffix(content, "\n")
+	trimmed, ended := strings.CutSuffix(content, "\n")
+	l.Text = trimmed
 	p.print(l)
-	if l.Text == content {
+	if !ended {
 		p.print(Line{Kind: Note, Text: noNewline})
 	}
 }
