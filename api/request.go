@@ -139,7 +139,7 @@ func (r *Request) serve() error {
 		return err
 	}
 	if r.route.action.Writes {
-		if err := cmp.Or(r.caller.MayAudit(), r.readIdempotencyKey()); err != nil {
+		if err := cmp.Or(r.caller.MayAudit(), r.readIdempotencyKey(), r.readMessage()); err != nil {
 			return err
 		}
 	}
@@ -236,6 +236,20 @@ func setIdempotencyKey(c *service.Caller, name, key string) error {
 	}
 	c.IdempotencyKey = key
 	return nil
+}
+
+// readMessage gives the caller the first line of the parameter message. On a route that takes no
+// message the parameter stays unread, so the handler refuses it.
+func (r *Request) readMessage() error {
+	if !r.route.TakesMessage {
+		return nil
+	}
+	text, given := r.Query.Text("message")
+	if !given {
+		return nil
+	}
+	r.caller.Message = wire.FirstLine(text)
+	return command.CheckMessage(r.caller.Message)
 }
 
 var errPanic = errors.New("handler panicked")

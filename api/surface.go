@@ -50,6 +50,9 @@ type Route struct {
 	CheckToken func(context.Context, *service.Caller) error
 	// ReadOnly marks a PUT, POST or DELETE that changes nothing, except through Operations.
 	ReadOnly bool
+	// TakesMessage marks a route that writes keys. Its parameter message becomes the caller's
+	// Message. It needs a surface with StrictQuery.
+	TakesMessage bool
 	// Downloads marks a GET that sends a backup or an export, and so has a line in the audit log.
 	Downloads bool
 	// Backup marks a route that makes a backup. The node logs each of its errors, also a refusal,

@@ -28,7 +28,7 @@ type ApplyOptions struct {
 	Partial bool
 	// DryRun returns the differences and changes nothing. It needs only read permission.
 	DryRun bool
-	// Message is as in [Txn.Message]. Each transaction carries it.
+	// Message is as in [Message]. Each transaction carries it.
 	Message string
 }
 

@@ -13,7 +13,8 @@ import (
 )
 
 // BatchSet writes all items atomically and returns the index of the write. It takes 1 to 1,024
-// items and at most 1 MiB. Options: IdempotencyKey, WithMeta. For a CAS or a TTL, use [Client.Txn].
+// items and at most 1 MiB. Options: Message, IdempotencyKey, WithMeta. For a CAS or a TTL, use
+// [Client.Txn].
 func (c *Client) BatchSet(ctx context.Context, items map[string][]byte, options ...WriteOption) (uint64, error) {
 	doc, err := batchItems(items)
 	if err != nil {

@@ -13,7 +13,7 @@ type Version struct {
 	Time    time.Time `json:"time,omitzero"`
 	Author  string    `json:"author,omitempty"`
 	Deleted bool      `json:"deleted,omitempty"`
-	// Message is from [Txn.Message], an apply or a rollback; empty before the history.
+	// Message says why the key changed, see [Message]; empty before the history.
 	Message string `json:"message,omitempty"`
 	// Entry is the written entry, without ExpiresIn; zero for a deletion.
 	Entry Entry `json:"entry,omitzero"`

@@ -34,7 +34,7 @@ func (c *Client) Get(ctx context.Context, key string, options ...ReadOption) (En
 	return entry, nil
 }
 
-// Put writes a key. Options: CAS, Flags, TTL, IdempotencyKey, WithMeta.
+// Put writes a key. Options: CAS, Flags, TTL, Message, IdempotencyKey, WithMeta.
 func (c *Client) Put(ctx context.Context, key string, value []byte, options ...WriteOption) (PutResult, error) {
 	if value == nil {
 		value = []byte{}
@@ -44,7 +44,8 @@ func (c *Client) Put(ctx context.Context, key string, value []byte, options ...W
 
 // Add atomically adds delta, which may be negative, to the decimal integer in a key, and returns
 // the sum. A missing key counts as 0. The key keeps its flags, its lock and its TTL. The errors
-// ErrNotInteger and ErrOverflow change nothing. Options: TTL, CAS, IdempotencyKey, WithMeta.
+// ErrNotInteger and ErrOverflow change nothing. Options: TTL, CAS, Message, IdempotencyKey,
+// WithMeta.
 //
 // The option TTL applies only if the key has none, so this counts the requests of one minute:
 //
@@ -111,7 +112,8 @@ func (c *Client) put(ctx context.Context, key string, value []byte, options []Wr
 	return fetch[PutResult](ctx, c, req)
 }
 
-// Delete removes a key and reports whether it existed. Options: CAS, IdempotencyKey, WithMeta.
+// Delete removes a key and reports whether it existed. Options: CAS, Message, IdempotencyKey,
+// WithMeta.
 func (c *Client) Delete(ctx context.Context, key string, options ...WriteOption) (bool, error) {
 	if err := checkKey(key); err != nil {
 		return false, err

@@ -27,7 +27,7 @@ type LogEntry struct {
 	// Time and Author are as in Entry.
 	Time   time.Time `json:"time,omitzero"`
 	Author string    `json:"author,omitempty"`
-	// Message is from [Txn.Message], an apply or a rollback; empty before the history.
+	// Message says why the key changed, see [Message]; empty before the history.
 	Message string `json:"message,omitempty"`
 	// Kind is "created", "updated" or "deleted".
 	Kind string `json:"kind"`

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/apicall"
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // Meta has the information in the headers of a response.
@@ -30,7 +31,8 @@ type Meta struct {
 // InCluster, WithMeta.
 type ReadOption interface{ read(*request) }
 
-// WriteOption changes how something is written; see CAS, Flags, TTL, IdempotencyKey, WithMeta.
+// WriteOption changes how something is written; see CAS, Flags, TTL, Message, IdempotencyKey,
+// WithMeta.
 type WriteOption interface{ write(*request) }
 
 // Option can be used for reads and writes.
@@ -121,6 +123,16 @@ func TTL(d time.Duration) WriteOption {
 	return writeOption(func(r *request) { r.set("ttl", d.String()) })
 }
 
+// Message says why keys change. The log of changes shows it to everyone who may read one of the
+// keys. Only the first line of text is kept, so it can be the whole message of a commit. A blank
+// text is no message.
+//
+// The error is ErrBadRequest unless that line is at most 256 bytes of printable UTF-8, and for a
+// write of a service, a check or a session. A write with a message is never batched with others.
+func Message(text string) WriteOption {
+	return writeOption(func(r *request) { r.setMessage(text) })
+}
+
 // IdempotencyKey identifies the write: another write with the same key within 10 minutes has no
 // effect and returns the first result. Use a new key for each write.
 func IdempotencyKey(key string) WriteOption {
@@ -149,6 +161,13 @@ func (r *request) setUint(name string, value uint64) {
 func (r *request) setPoint(name string, p Point) {
 	if !p.IsZero() {
 		r.set(name, p.String())
+	}
+}
+
+// setMessage sends only the line that the node keeps, because the length of a URL is limited.
+func (r *request) setMessage(text string) {
+	if line := wire.FirstLine(text); line != "" {
+		r.set("message", line)
 	}
 }
 

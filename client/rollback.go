@@ -28,7 +28,7 @@ type RollbackOptions struct {
 	Cluster string
 	// DryRun counts and names the keys and changes nothing.
 	DryRun bool
-	// Message is as in [Txn.Message]. Each transaction carries it.
+	// Message is as in [Message]. Each transaction carries it.
 	Message string
 }
 
@@ -109,9 +109,7 @@ func (r *request) asRewrite(cluster, message string, dryRun bool) {
 	r.Cluster = cluster
 	r.Meta = new(apicall.Meta)
 	r.set("dry_run", strconv.FormatBool(dryRun))
-	if message != "" {
-		r.set("message", message)
-	}
+	r.setMessage(message)
 }
 
 // sendRollback sends the request for a rollback or an undo.

@@ -35,6 +35,8 @@ type ImportOptions struct {
 	OnConflict Conflict
 	// DryRun checks everything and changes nothing.
 	DryRun bool
+	// Message is as in [Message]. Each change of keys carries it.
+	Message string
 }
 
 // ImportResult is the result of an import, or the expected result of a dry run.
@@ -67,6 +69,7 @@ func (b Backups) Import(ctx context.Context, r io.Reader, o ImportOptions) (Impo
 			req.set(name, value)
 		}
 	}
+	req.setMessage(o.Message)
 	if o.DryRun {
 		req.set("dry_run", "true")
 		req.Read = true // it changes nothing

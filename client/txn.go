@@ -24,7 +24,6 @@ type Txn struct {
 	compare []Compare
 	then    []Op
 	els     []Op
-	message string
 }
 
 // Txn starts a transaction.
@@ -45,13 +44,6 @@ func (t *Txn) Then(ops ...Op) *Txn {
 // Else adds operations that run if a condition does not hold.
 func (t *Txn) Else(ops ...Op) *Txn {
 	t.els = append(t.els, ops...)
-	return t
-}
-
-// Message says why the keys change, in at most 256 bytes of printable UTF-8. The log of changes and
-// the history of a key show it to everyone who may read one of the changed keys.
-func (t *Txn) Message(text string) *Txn {
-	t.message = text
 	return t
 }
 
@@ -175,7 +167,7 @@ type TxnResult struct {
 }
 
 // Commit runs the transaction. A condition that does not hold is not an error: check
-// TxnResult.Succeeded. Options: IdempotencyKey, WithMeta.
+// TxnResult.Succeeded. Options: Message, IdempotencyKey, WithMeta.
 func (t *Txn) Commit(ctx context.Context, options ...WriteOption) (TxnResult, error) {
 	doc, err := t.document()
 	if err != nil {
@@ -200,14 +192,15 @@ func (t *Txn) Commit(ctx context.Context, options ...WriteOption) (TxnResult, er
 	return result, nil
 }
 
-// CommitJSON runs a transaction given as a JSON document of the HTTP API.
+// CommitJSON runs a transaction given as a JSON document of the HTTP API. The option Message
+// replaces the message in the document.
 func (c *Client) CommitJSON(ctx context.Context, doc []byte, options ...WriteOption) (TxnResult, error) {
 	req := &request{Method: "POST", Path: "/txn", Body: doc, ContentType: "application/json"}
 	return fetch[TxnResult](ctx, c, req.applyWrite(options))
 }
 
 func (t *Txn) document() (*wire.Txn, error) {
-	doc := &wire.Txn{Message: t.message}
+	doc := &wire.Txn{}
 	for _, cmp := range t.compare {
 		if err := checkKey(cmp.key); err != nil {
 			return nil, err

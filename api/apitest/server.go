@@ -234,3 +234,19 @@ func (a *Response) Index() uint64 {
 	}
 	return v
 }
+
+// LastMessage returns the message of the newest change of keys.
+func (s *Server) LastMessage() string {
+	s.t.Helper()
+	var log struct {
+		Changes []struct {
+			Message string `json:"message"`
+		} `json:"changes"`
+	}
+	body := s.Get("/changes?limit=1").Want(http.StatusOK).Body
+	err := json.Unmarshal(body, &log)
+	if err != nil || len(log.Changes) == 0 {
+		s.t.Fatalf("no change in %s: %v", body, err)
+	}
+	return log.Changes[0].Message
+}

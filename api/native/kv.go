@@ -26,23 +26,23 @@ func (h kvHandlers) routes() []api.Route {
 	read, write := permission.OnEach(acl.Read, acl.Keys), permission.OnEach(acl.Write, acl.Keys)
 	return []api.Route{
 		{Method: http.MethodGet, Pattern: api.KeyPattern, Serve: h.get, Permission: readKey},
-		{Method: http.MethodPut, Pattern: api.KeyPattern, Serve: h.put, Permission: writeKey},
-		{Method: http.MethodPost, Pattern: api.KeyPattern, Serve: h.put, Permission: writeKey},
-		{Method: http.MethodDelete, Pattern: api.KeyPattern, Serve: h.delete, Permission: writeKey},
+		{Method: http.MethodPut, Pattern: api.KeyPattern, Serve: h.put, Permission: writeKey, TakesMessage: true},
+		{Method: http.MethodPost, Pattern: api.KeyPattern, Serve: h.put, Permission: writeKey, TakesMessage: true},
+		{Method: http.MethodDelete, Pattern: api.KeyPattern, Serve: h.delete, Permission: writeKey, TakesMessage: true},
 		{Method: http.MethodGet, Pattern: "/kv", Serve: h.list, Permission: permission.OnEach(acl.List, acl.Keys)},
 		{Method: http.MethodGet, Pattern: "/changes", Serve: h.changes, Permission: read},
-		{Method: http.MethodDelete, Pattern: "/kv", Serve: h.deletePrefix, Permission: write},
-		{Method: http.MethodPost, Pattern: "/add", Serve: h.add, Permission: write},
-		{Method: http.MethodPost, Pattern: "/undo", Serve: h.undo, Permission: write},
-		{Method: http.MethodPost, Pattern: "/rollback", Serve: h.rollback, Permission: write},
-		{Method: http.MethodPost, Pattern: "/apply", Serve: h.apply, Permission: read}, // enough for a dry run
+		{Method: http.MethodDelete, Pattern: "/kv", Serve: h.deletePrefix, Permission: write, TakesMessage: true},
+		{Method: http.MethodPost, Pattern: "/add", Serve: h.add, Permission: write, TakesMessage: true},
+		{Method: http.MethodPost, Pattern: "/undo", Serve: h.undo, Permission: write, TakesMessage: true},
+		{Method: http.MethodPost, Pattern: "/rollback", Serve: h.rollback, Permission: write, TakesMessage: true},
+		{Method: http.MethodPost, Pattern: "/apply", Serve: h.apply, Permission: read, TakesMessage: true}, // enough for a dry run
 		{Method: http.MethodGet, Pattern: "/diff", Serve: h.diff, Permission: read},
-		{Method: http.MethodPost, Pattern: "/batch/set", Serve: h.batchSet, Permission: write},
+		{Method: http.MethodPost, Pattern: "/batch/set", Serve: h.batchSet, Permission: write, TakesMessage: true},
 		{Method: http.MethodPost, Pattern: "/batch/get", Serve: h.batchGet, Permission: read, ReadOnly: true},
-		{Method: http.MethodPost, Pattern: "/batch/delete", Serve: h.batchDelete, Permission: write},
+		{Method: http.MethodPost, Pattern: "/batch/delete", Serve: h.batchDelete, Permission: write, TakesMessage: true},
 		// ReadOnly, because each write is authorized and audited as a request to its own route.
 		{Method: http.MethodPost, Pattern: "/bulk", Serve: h.bulk, Permission: read, ReadOnly: true},
-		{Method: http.MethodPost, Pattern: "/txn", Serve: h.txn, Permission: read},
+		{Method: http.MethodPost, Pattern: "/txn", Serve: h.txn, Permission: read, TakesMessage: true},
 	}
 }
 

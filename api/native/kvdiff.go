@@ -69,7 +69,6 @@ func readApply(r *api.Request) (kv.ApplyOptions, error) {
 	partial, errPartial := r.Query.Flag("partial")
 	dryRun, errDryRun := r.Query.Flag("dry_run")
 	o := kv.ApplyOptions{Prefix: []byte(prefix), Items: map[string][]byte{}, From: from, Prune: prune, Partial: partial, DryRun: dryRun}
-	o.Message, _ = r.Query.Text("message")
 	if err := cmp.Or(errFrom, errPrune, errPartial, errDryRun); err != nil {
 		return o, err
 	}

@@ -14,7 +14,6 @@ func (h kvHandlers) undo(r *api.Request) error {
 	partial, errPartial := r.Query.Flag("partial")
 	dryRun, errDryRun := r.Query.Flag("dry_run")
 	o := kv.UndoOptions{Index: index, Partial: partial, DryRun: dryRun}
-	o.Message, _ = r.Query.Text("message")
 	if err := cmp.Or(errIndex, errPartial, errDryRun); err != nil {
 		return err
 	}
@@ -33,7 +32,6 @@ func (h kvHandlers) undo(r *api.Request) error {
 // rollback handles POST /rollback.
 func (h kvHandlers) rollback(r *api.Request) (err error) {
 	var o kv.RollbackOptions
-	o.Message, _ = r.Query.Text("message")
 	o.DryRun, err = r.Query.Flag("dry_run")
 	if err != nil {
 		return err

@@ -56,7 +56,7 @@ func (h kvHandlers) txn(r *api.Request) error {
 }
 
 func decodeTxn(in *wire.Txn) (txn *kv.Txn, err error) {
-	txn = &kv.Txn{Message: in.Message}
+	txn = &kv.Txn{Message: wire.FirstLine(in.Message)}
 	txn.Compare, err = decodeEach("compare", in.Compare, decodeCompare)
 	if err != nil {
 		return nil, err

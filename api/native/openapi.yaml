@@ -122,6 +122,7 @@ paths:
             The session that releases the key. `release` excludes `acquire` and `ttl`.
             `release` with `flags` needs `body`.
           schema: {type: string}
+        - $ref: "#/components/parameters/WithMessage"
         - $ref: "#/components/parameters/IdempotencyKey"
       requestBody: {$ref: "#/components/requestBodies/PutBody"}
       responses: &putResponses
@@ -152,6 +153,7 @@ paths:
       x-permission: "keys: write for the name"
       parameters:
         - $ref: "#/components/parameters/Cas"
+        - $ref: "#/components/parameters/WithMessage"
         - $ref: "#/components/parameters/IdempotencyKey"
       responses:
         "200":
@@ -217,6 +219,7 @@ paths:
         - $ref: "#/components/parameters/Prefix"
         - $ref: "#/components/parameters/All"
         - {name: dry_run, in: query, schema: {type: boolean}, description: "Delete nothing, and report whether the deletion could be undone."}
+        - $ref: "#/components/parameters/WithMessage"
         - $ref: "#/components/parameters/IdempotencyKey"
       responses:
         "200":
@@ -254,6 +257,7 @@ paths:
           in: query
           description: Add only if the key has this `modify_index`; with 0, only if it does not exist.
           schema: {$ref: "#/components/schemas/Index"}
+        - $ref: "#/components/parameters/WithMessage"
         - $ref: "#/components/parameters/IdempotencyKey"
       responses:
         "200":
@@ -413,6 +417,7 @@ paths:
       summary: Write several keys atomically
       x-permission: "keys: write for each name"
       parameters:
+        - $ref: "#/components/parameters/WithMessage"
         - $ref: "#/components/parameters/IdempotencyKey"
       requestBody:
         required: true
@@ -475,6 +480,7 @@ paths:
       summary: Delete several keys atomically
       x-permission: "keys: write for each name"
       parameters:
+        - $ref: "#/components/parameters/WithMessage"
         - $ref: "#/components/parameters/IdempotencyKey"
       requestBody:
         required: true
@@ -491,9 +497,10 @@ paths:
       operationId: transaction
       tags: [keys]
       summary: Run a transaction
-      description: "An operation that writes needs `keys: write` for its key, in either branch."
+      description: "An operation that writes needs `keys: write` for its key, in either branch. The parameter `message` replaces the field `message`."
       x-permission: "keys: read for each name"
       parameters:
+        - $ref: "#/components/parameters/WithMessage"
         - $ref: "#/components/parameters/IdempotencyKey"
       requestBody:
         required: true
@@ -1090,6 +1097,7 @@ paths:
       x-permission: "data: write"
       parameters:
         - $ref: "#/components/parameters/Prefix"
+        - $ref: "#/components/parameters/WithMessage"
         - $ref: "#/components/parameters/DryRun"
         - name: on_conflict
           in: query
@@ -1820,7 +1828,7 @@ components:
     All: {name: all, in: query, schema: {type: boolean}, description: Select all keys. The request has exactly one of `prefix` and `all`.}
     DryRun: {name: dry_run, in: query, schema: {type: boolean}, description: "Check and count, but change nothing."}
     Partial: {name: partial, in: query, schema: {type: boolean}, description: "Write the other keys if some are conflicts or locked, instead of counting them in `withheld`."}
-    WithMessage: {name: message, in: query, schema: {$ref: "#/components/schemas/ChangeMessage"}, description: The message of each transaction.}
+    WithMessage: {name: message, in: query, schema: {$ref: "#/components/schemas/ChangeMessage"}, description: The message of each change that the request makes.}
     Healthy: {name: healthy, in: query, schema: {type: boolean}, description: Select the healthy instances.}
     # A request has at most 16 parameters, so 10 are left for tags and pairs.
     WithTag:
@@ -2060,8 +2068,9 @@ components:
         `konsul/expiry`, `konsul/check` or `konsul/revocation`.
     ChangeMessage:
       type: string
-      maxLength: 256
-      description: Why keys were changed, in at most 256 bytes of printable UTF-8. Other text fails with `bad_request`. It lasts as long as the history.
+      description: >-
+        Why keys were changed. The node keeps the first line that is not blank, for as long as the history has the change.
+        The request fails with `bad_request` unless that line is at most 256 bytes of printable UTF-8.
     LockIndex:
       type: integer
       format: int64

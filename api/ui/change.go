@@ -141,7 +141,8 @@ func undoChange(c *call) error {
 	if err != nil {
 		return err
 	}
-	o := kv.UndoOptions{Index: index, Partial: c.get("partial") != "", Message: c.get("message")}
+	o := kv.UndoOptions{Index: index, Partial: c.get("partial") != ""}
+	c.Caller().Message = c.get("message")
 	result, err := c.ui.svc.KV.Undo(c.Context(), c.Caller(), o)
 	if err != nil {
 		return err

@@ -179,7 +179,7 @@ func (r *thinningRun) write(ctx context.Context, c *quietChange) error {
 	if c.after == nil {
 		op = client.OpDelete(c.key)
 	}
-	result, err := r.quiet.Txn().Then(op).Message(c.message()).Commit(ctx)
+	result, err := r.quiet.Txn().Then(op).Commit(ctx, client.Message(c.message()))
 	c.index = result.Index
 	return err
 }

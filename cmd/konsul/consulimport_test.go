@@ -55,7 +55,9 @@ func TestMovingOver(t *testing.T) {
 	require.Regexp(t, `^left behind in Consul:\n  sessions: unnamed on .*\n`+
 		`1 locked in Consul \(locks are not copied\):\n  app/leader\nwould have copied 4 keys, 0 are unchanged\n$`, copying(0, "--dry-run", "--state", state))
 	require.NoFileExists(t, state)
-	require.Contains(t, copying(0, "--state", state), "copied 4 keys, 0 are unchanged\n")
+	require.Contains(t, copying(0, "--state", state, "-m", "the move"), "copied 4 keys, 0 are unchanged\n")
+	_, log, _ := command(t, nil, "kv", "log", "--http-addr", to.url)
+	require.Contains(t, log, "the move")
 	require.Contains(t, to.consul("GET", "kv/app/a", ""), `"Flags":42,"Value":"MQ=="`)
 	require.NotContains(t, to.consul("GET", "kv/app/leader", ""), "Session")
 	info, err := os.Stat(state)

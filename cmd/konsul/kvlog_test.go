@@ -50,7 +50,6 @@ func TestCommandsCarryAMessage(t *testing.T) {
 	const txn = `{"then":[{"op":"set","key":"a/k","value":"1"}],"message":"in-file"}`
 	exitsWithInput(t, txn, "txn -", 0, "")
 	exitsWithInput(t, txn, "txn - --guard -m guarded", 0, "")
-	exitsWithInput(t, txn, "txn - -m \x1b", 2, "printable UTF-8")
 	exitsWithInput(t, "k: 2", "kv apply --prefix a/ - --message deploy", 0, "")
 	exits(t, fmt.Sprint("kv rollback --prefix a/ -m revert --to ", l.Published()-1), 0, "")
 	for _, line := range []string{"kv log", "kv log --diff", "kv log --json", "kv history a/k"} {

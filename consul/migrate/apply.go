@@ -180,7 +180,7 @@ func (c *copier) commit(ctx context.Context, items []*item, ops []client.Op) err
 		for _, it := range items {
 			it.tried = true
 		}
-		result, err := c.to.Txn().Then(ops...).Commit(ctx)
+		result, err := c.to.Txn().Then(ops...).Commit(ctx, client.Message(c.o.Message))
 		if errors.Is(err, client.ErrBadRequest) || errors.Is(err, client.ErrTooLarge) {
 			if half := len(ops) / 2; half > 0 {
 				return errors.Join(c.commit(ctx, items[:half], ops[:half]), c.commit(ctx, items[half:], ops[half:]))

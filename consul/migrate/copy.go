@@ -39,6 +39,8 @@ type Options struct {
 	WithACL bool
 	// DryRun changes nothing.
 	DryRun bool
+	// Message is that of each change of keys.
+	Message string
 	// Last reads the state file of the previous pass; nil = there was none.
 	Last io.Reader
 	// State receives the new state file; nil = none is written.

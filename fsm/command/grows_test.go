@@ -24,6 +24,7 @@ func TestGrows(t *testing.T) {
 		{"release with a value", Type_TYPE_TXN, &Txn{Then: []*Op{{Kind: Op_RELEASE, HasValue: true}}}, true},
 		{"release", Type_TYPE_TXN, &Txn{Then: []*Op{{Kind: Op_RELEASE}}}, false},
 		{"deletions", Type_TYPE_TXN, &Txn{Then: []*Op{get, del, all}, Else: []*Op{del}}, false},
+		{"a deletion with a message", Type_TYPE_TXN, &Txn{Then: []*Op{del}, Message: "make room"}, false},
 		{"nothing", Type_TYPE_TXN, &Txn{}, false},
 		{"tick", Type_TYPE_TICK, &Tick{}, false},
 		{"a backup begins", Type_TYPE_BACKUP_MARK, &BackupMark{}, false},

@@ -35,8 +35,6 @@ type ApplyOptions struct {
 	Partial bool
 	// DryRun changes nothing.
 	DryRun bool
-	// Message says why the keys change. Each transaction carries it.
-	Message string
 }
 
 // Apply gives the keys with a prefix the values of the items. It keeps their flags, removes their
@@ -61,7 +59,6 @@ func (k *KV) Apply(ctx context.Context, c *request.Caller, o ApplyOptions, visit
 		}
 		defer from.Close()
 		w.from = from
-		w.message = o.Message
 		w.allOrNothing = !o.Partial
 		a := applier{ApplyOptions: o, w: w, visit: visit, states: comparison{storedKeys{from, o.Prefix}, itemSet(o.Items)}}
 		if err := a.run(); err != nil {
@@ -87,9 +84,6 @@ func (o *ApplyOptions) check() error {
 	}
 	if len(o.Items) == 0 {
 		return apierror.BadRequest("items is missing or empty")
-	}
-	if err := command.CheckMessage(o.Message); err != nil {
-		return err
 	}
 	for key, value := range o.Items {
 		switch err := apierror.CheckKey("key", []byte(key)); {

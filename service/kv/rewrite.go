@@ -44,9 +44,8 @@ type rewriter struct {
 	job    context.Context
 	writer *request.ChunkWriter
 	dryRun bool
-	// message and undoes go into each transaction.
-	message string
-	undoes  uint64
+	// undoes goes into each transaction.
+	undoes uint64
 	// from is the state that was compared. It must be set before the first add.
 	from request.View
 	// target is the index of the state that a rollback returns to; 0 for an apply.
@@ -196,7 +195,7 @@ func (w *rewriter) flush() error {
 		if w.target > 0 && w.chunked {
 			w.node.History().Keep(w.target, historyGrace)
 		}
-		txn := &command.Txn{Then: ops, Message: w.message, Undoes: w.undoes}
+		txn := &command.Txn{Then: ops, Undoes: w.undoes}
 		res, err := w.writer.Apply(txn)
 		switch {
 		case err != nil:

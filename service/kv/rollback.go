@@ -26,8 +26,6 @@ type RollbackOptions struct {
 	To, From wire.Point
 	// DryRun only counts and names the keys, including the conflicts so far.
 	DryRun bool
-	// Message says why the keys change. Each transaction carries it.
-	Message string
 }
 
 // Rollback gives keys the values that they had in an earlier state. It runs as a job. A part may be
@@ -52,7 +50,6 @@ func (k *KV) Rollback(ctx context.Context, c *request.Caller, o RollbackOptions)
 		}
 		w.from = from
 		w.target = to.Index()
-		w.message = o.Message
 		if o.Key != nil {
 			err = w.rollBackKey(o.Key, to)
 		} else {
@@ -71,11 +68,10 @@ func (o *RollbackOptions) check() error {
 	if o.To.IsZero() {
 		return apierror.BadRequest("to is required: an index, a time or an age")
 	}
-	keysErr := apierror.CheckPrefix("prefix", o.Prefix)
 	if o.Key != nil {
-		keysErr = apierror.CheckKey("key", o.Key)
+		return apierror.CheckKey("key", o.Key)
 	}
-	return cmp.Or(keysErr, command.CheckMessage(o.Message))
+	return apierror.CheckPrefix("prefix", o.Prefix)
 }
 
 func (o *RollbackOptions) permission() permission.Permission {

@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/apierror"
@@ -26,9 +25,8 @@ type UndoOptions struct {
 	// Partial writes the other keys if some are conflicts, locked, hidden from the caller, or no
 	// longer in the history.
 	Partial bool
-	// DryRun and Message are as in RollbackOptions.
-	DryRun  bool
-	Message string
+	// DryRun is as in RollbackOptions.
+	DryRun bool
 }
 
 // Undo gives the keys of one change the values that they had before it, and keeps all later writes.
@@ -54,7 +52,6 @@ func (k *KV) Undo(ctx context.Context, c *request.Caller, o UndoOptions) (result
 		defer before.Close()
 		w.from = after
 		w.target = before.Index()
-		w.message = o.Message
 		w.undoes = o.Index
 		w.allOrNothing = !o.Partial
 		u := undoer{UndoOptions: o, w: w, before: before, after: after}
@@ -73,7 +70,7 @@ func (o *UndoOptions) check() error {
 			return err
 		}
 	}
-	return command.CheckMessage(o.Message)
+	return nil
 }
 
 // undoer is the state of one Undo. Its views are not filtered, because a key would seem deleted if

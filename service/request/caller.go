@@ -57,6 +57,8 @@ type Caller struct {
 	RequestID string
 	// IdempotencyKey, if not empty, makes a repeated write return its first result.
 	IdempotencyKey string
+	// Message, if not empty, becomes the message of each transaction that the request proposes.
+	Message string
 
 	gate   *Gate
 	action *Action

@@ -79,6 +79,7 @@ func (b *Backend) submit(ctx context.Context, c *Caller, p raftstore.Proposal, m
 	c.ticket.EndTurn()
 	p.Owner, p.RequestID = c.Owner(), c.RequestID
 	p.StatedName = c.statedName
+	c.attachMessage(p.Command)
 	for {
 		p.By = c.proposer(p.Command)
 		res, err := b.node.Apply(ctx, p)
@@ -97,6 +98,13 @@ func (b *Backend) submit(ctx context.Context, c *Caller, p raftstore.Proposal, m
 		if !c.who.KeepsLevels(before.Permissions) { // the operation may have relied on the lost level
 			return nil, ErrWriteOutdated
 		}
+	}
+}
+
+// attachMessage gives a transaction the message of the request. Other commands have no message.
+func (c *Caller) attachMessage(m proto.Message) {
+	if txn, ok := m.(*command.Txn); ok && c.Message != "" {
+		txn.Message = c.Message
 	}
 }
 

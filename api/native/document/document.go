@@ -39,6 +39,6 @@ func Routes(svc *service.Service, readOptions func(*api.Request) (service.ReadOp
 	h := handlers{svc, readOptions}
 	return []api.Route{
 		{Method: http.MethodGet, Pattern: "/export", Serve: h.exportData, Permission: permission.OnEach(acl.Read, acl.Keys, acl.Services), Downloads: true, NoHead: true},
-		{Method: http.MethodPost, Pattern: "/import", Serve: h.importData, Permission: permission.On(acl.Data, acl.Write)},
+		{Method: http.MethodPost, Pattern: "/import", Serve: h.importData, Permission: permission.On(acl.Data, acl.Write), TakesMessage: true},
 	}
 }

@@ -67,7 +67,7 @@ func addConsulImport(cmd *cobra.Command, f *kvFlags, o *client.ImportOptions) {
 		if i.address == "" {
 			return fromFile(cmd, args)
 		}
-		copying := migrate.Options{Prefix: o.Prefix, DryRun: o.DryRun}
+		copying := migrate.Options{Prefix: o.Prefix, DryRun: o.DryRun, Message: o.Message}
 		if cmd.Flags().Changed("on-conflict") {
 			copying.OnConflict = o.OnConflict
 		}

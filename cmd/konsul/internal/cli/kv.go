@@ -130,7 +130,7 @@ func printEntry(out io.Writer, e client.Entry) error {
 func kvPut(f *kvFlags) *cobra.Command {
 	var cas, flags uint64
 	var ttl time.Duration
-	var acquire, release string
+	var acquire, release, message string
 	var guarded bool
 	cmd := &cobra.Command{
 		Use:   "put KEY VALUE|-|@FILE",
@@ -139,6 +139,7 @@ func kvPut(f *kvFlags) *cobra.Command {
 			"for the contents of a file. Put `--` before a value that starts with a dash.\n" +
 			"Use standard input for a value that starts with `@`.",
 		Example: "  konsul kv put app/config on\n  konsul kv put app/logo @logo.png\n" +
+			"  konsul kv put db/pool 20 -m 'more connections for the sale'\n" +
 			"  date | konsul kv put app/started -\n" +
 			"  konsul kv put app/offset -- -5\n" +
 			"  konsul kv put app/config off --cas 1042    # only if it is unchanged since index 1042\n" +
@@ -155,7 +156,7 @@ func kvPut(f *kvFlags) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			var options []client.WriteOption
+			options := []client.WriteOption{client.Message(message)}
 			if cmd.Flags().Changed("cas") {
 				options = append(options, client.CAS(cas))
 			}
@@ -179,7 +180,7 @@ func kvPut(f *kvFlags) *cobra.Command {
 				case guarded:
 					op := withCAS(cmd, client.OpSet(args[0], value).WithFlags(flags).WithTTL(ttl), cas)
 					put = func() (client.PutResult, error) {
-						result, err := commitOp(cmd, c, op, guarded)
+						result, err := commitOp(cmd, c, op, guarded, client.Message(message))
 						e := result.Entry
 						return client.PutResult{ModifyIndex: e.ModifyIndex, CreateIndex: e.CreateIndex, LockIndex: e.LockIndex}, err
 					}
@@ -213,6 +214,7 @@ func kvPut(f *kvFlags) *cobra.Command {
 	cmd.Flags().StringVar(&release, "release", "", "write only if this session holds the key, and release it")
 	cmd.Flags().Uint64Var(&flags, "flags", 0, "a number kept with the entry, for your own use")
 	cmd.Flags().BoolVar(&guarded, "guard", false, guardHelp)
+	registerMessage(cmd, &message)
 	return cmd
 }
 
@@ -235,6 +237,7 @@ func readValue(cmd *cobra.Command, arg string) ([]byte, error) {
 func kvDelete(f *kvFlags) *cobra.Command {
 	var prefix, yes, guarded bool
 	var cas uint64
+	var message string
 	cmd := &cobra.Command{
 		Use:   "delete KEY",
 		Short: "Remove a key, or all keys with a prefix",
@@ -248,7 +251,7 @@ func kvDelete(f *kvFlags) *cobra.Command {
 		Args:              args(1, 1),
 		ValidArgsFunction: completeKeys(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var options []client.WriteOption
+			options := []client.WriteOption{client.Message(message)}
 			if cmd.Flags().Changed("cas") {
 				if prefix {
 					return usage(cmd, "--cas and --prefix exclude each other")
@@ -257,11 +260,11 @@ func kvDelete(f *kvFlags) *cobra.Command {
 			}
 			what := "kv delete " + readable([]byte(args[0]))
 			if prefix {
-				return f.stream(cmd, what, func(c *client.Client) error { return deletePrefix(cmd, f, c, args[0], yes, guarded) })
+				return f.stream(cmd, what, func(c *client.Client) error { return deletePrefix(cmd, f, c, args[0], message, yes, guarded) })
 			}
 			return f.run(cmd, what, func(c *client.Client) error {
 				if guarded {
-					result, err := commitOp(cmd, c, withCAS(cmd, client.OpDelete(args[0]), cas), guarded)
+					result, err := commitOp(cmd, c, withCAS(cmd, client.OpDelete(args[0]), cas), guarded, client.Message(message))
 					if err != nil {
 						return err
 					}
@@ -275,6 +278,7 @@ func kvDelete(f *kvFlags) *cobra.Command {
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "remove the key only if its modify_index is this")
 	cmd.Flags().BoolVar(&guarded, "guard", false, guardHelp)
+	registerMessage(cmd, &message)
 	return cmd
 }
 
@@ -304,7 +308,7 @@ func printDeleted(cmd *cobra.Command, f *kvFlags, key string, deleted bool) erro
 	return err
 }
 
-func deletePrefix(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix string, yes, guarded bool) error {
+func deletePrefix(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix, message string, yes, guarded bool) error {
 	if prefix == "" {
 		return usage(cmd, "an empty prefix would delete every key")
 	}
@@ -321,7 +325,7 @@ func deletePrefix(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix strin
 	defer cancel()
 	cmd.SetContext(ctx)
 	var meta client.Meta
-	n, err := commitDeletePrefix(cmd, c, prefix, guarded, client.WithMeta(&meta))
+	n, err := commitDeletePrefix(cmd, c, prefix, guarded, client.Message(message), client.WithMeta(&meta))
 	if err != nil {
 		return err
 	}
@@ -395,7 +399,7 @@ func (c *connection) run(cmd *cobra.Command, what string, fn func(*client.Client
 	})
 }
 
-// stream is like run, but has no overall timeout. It is, for long transfers and watches.
+// stream is like run, but has no overall timeout. It is for long transfers and watches.
 func (c *connection) stream(cmd *cobra.Command, what string, fn func(*client.Client) error) error {
 	made, err := c.client(cmd)
 	if err != nil {

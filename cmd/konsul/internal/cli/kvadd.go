@@ -15,6 +15,7 @@ func kvAdd(f *kvFlags) *cobra.Command {
 	var cas uint64
 	var ttl time.Duration
 	var guarded bool
+	var message string
 	cmd := &cobra.Command{
 		Use:   "add KEY AMOUNT",
 		Short: "Add to the integer in a key",
@@ -31,7 +32,7 @@ func kvAdd(f *kvFlags) *cobra.Command {
 			}
 			op := withCAS(cmd, client.OpAdd(key, amount).WithTTL(ttl), cas)
 			return f.run(cmd, "kv add "+readable([]byte(key)), func(c *client.Client) error {
-				result, err := commitOp(cmd, c, op, guarded)
+				result, err := commitOp(cmd, c, op, guarded, client.Message(message))
 				if err != nil {
 					return err
 				}
@@ -43,6 +44,7 @@ func kvAdd(f *kvFlags) *cobra.Command {
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "add only if the key's modify_index is this; 0 = only if it does not exist")
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "how long the key lives, unless it has a TTL already")
 	cmd.Flags().BoolVar(&guarded, "guard", false, guardHelp)
+	registerMessage(cmd, &message)
 	return cmd
 }
 

@@ -38,9 +38,9 @@ func (l envLock) lost() error {
 
 // commitDocument runs a transaction in JSON. If guarded is set, it runs only while the lock in the
 // environment is held. The guard is the last comparison, so that the others keep their numbers.
-func commitDocument(cmd *cobra.Command, c *client.Client, doc []byte, guarded bool) (client.TxnResult, error) {
+func commitDocument(cmd *cobra.Command, c *client.Client, doc []byte, guarded bool, options ...client.WriteOption) (client.TxnResult, error) {
 	if !guarded {
-		return c.CommitJSON(cmd.Context(), doc)
+		return c.CommitJSON(cmd.Context(), doc, options...)
 	}
 	lock, err := lockFromEnv(cmd)
 	if err != nil {
@@ -75,7 +75,7 @@ func commitDocument(cmd *cobra.Command, c *client.Client, doc []byte, guarded bo
 	if err != nil {
 		return client.TxnResult{}, err
 	}
-	result, err := c.CommitJSON(cmd.Context(), doc)
+	result, err := c.CommitJSON(cmd.Context(), doc, options...)
 	if err == nil && !result.Succeeded && result.FailedCompare == position {
 		return result, lock.lost()
 	}

@@ -2,32 +2,47 @@ package cli
 
 import (
 	"slices"
+	"strings"
+	"unicode"
 
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
+// registerMessage adds the flag -m to a command that writes keys.
 func registerMessage(cmd *cobra.Command, message *string) {
-	const help = "the reason for the change, which 'kv log' shows; up to 256 bytes"
-	cmd.Flags().StringVarP(message, "message", "m", "", help)
+	const help = "the reason for the change; 'kv log' shows its first line, up to 256 bytes"
+	cmd.Flags().VarP((*messageFlag)(message), "message", "m", help)
 }
 
-// withMessage replaces the message of a transaction in JSON, unless message is empty.
-func withMessage(cmd *cobra.Command, doc []byte, message string) ([]byte, error) {
-	if message == "" {
-		return doc, nil
+// messageFlag turns any text into a valid message, so that the wording of a commit cannot fail the
+// pipeline that deploys it.
+type messageFlag string
+
+// Set implements pflag.Value.
+func (f *messageFlag) Set(text string) error {
+	line := strings.Map(dropUnprintable, wire.FirstLine(text))
+	if len(line) > wire.MaxMessageLen {
+		const ellipsis = "..."
+		start := line[:wire.MaxMessageLen-len(ellipsis)]
+		line = strings.ToValidUTF8(start, "") + ellipsis // the cut may have split a character
 	}
-	var txn map[string]jsontext.Value
-	if err := json.Unmarshal(doc, &txn); err != nil || txn == nil {
-		return nil, usage(cmd, "the transaction must be an object")
+	*f = messageFlag(line)
+	return nil
+}
+
+// String implements pflag.Value.
+func (f *messageFlag) String() string { return string(*f) }
+
+// Type implements pflag.Value.
+func (*messageFlag) Type() string { return "string" }
+
+func dropUnprintable(r rune) rune {
+	if !unicode.IsGraphic(r) {
+		return -1
 	}
-	quoted, err := json.Marshal(message)
-	if err != nil {
-		return nil, usage(cmd, "--message must be UTF-8")
-	}
-	txn["message"] = quoted
-	return json.Marshal(txn)
+	return r
 }
 
 // trimMessages removes the last column of a table with a header if no change has a message.

@@ -112,6 +112,7 @@ func importCommand() *cobra.Command {
 		"change nothing, and check everything except the registry's quota")
 	cmd.Flags().StringVar(&policy, "on-conflict", string(client.Overwrite), "what to do with keys, services and nodes that exist: overwrite, skip or fail")
 	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "only keys with this prefix, and no services")
+	registerMessage(cmd, &o.Message)
 	CompleteValues(cmd, "on-conflict", "overwrite", "skip", "fail")
 	return cmd
 }

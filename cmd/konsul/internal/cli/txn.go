@@ -33,12 +33,8 @@ func txnCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			doc, err = withMessage(cmd, doc, message)
-			if err != nil {
-				return err
-			}
 			return f.run(cmd, "txn "+args[0], func(c *client.Client) error {
-				result, err := commitDocument(cmd, c, doc, guarded)
+				result, err := commitDocument(cmd, c, doc, guarded, client.Message(message))
 				if err != nil {
 					return err
 				}
