@@ -53,6 +53,21 @@ func deletePrefix(prefix string) change {
 	return change{&command.Txn{Then: []*command.Op{op}}, request{method: http.MethodDelete, target: "/kv?prefix=" + prefix}}
 }
 
+// withMessage adds the parameter message to a write of keys, unless message is empty.
+func (ch change) withMessage(message string) change {
+	txn, writesKeys := ch.command.(*command.Txn)
+	if !writesKeys || message == "" {
+		return ch
+	}
+	txn.Message = message
+	separator := "?"
+	if strings.Contains(ch.request.target, "?") {
+		separator = "&"
+	}
+	ch.request.target += separator + "message=" + url.QueryEscape(message)
+	return ch
+}
+
 // transaction returns the change that uses POST /txn.
 func transaction(txn *command.Txn) change {
 	body := wire.Txn{Then: encodeOps(txn.Then), Else: encodeOps(txn.Else), Message: txn.Message}

@@ -39,8 +39,8 @@ func (c *checker) checkWrites(writes []*write) {
 func (c *checker) splitSharedEntry(e logEntry, txn *command.Txn) {
 	identity := identityOf(txn, e.Key, e.author)
 	for _, o := range c.outcomes[identity] {
-		if !o.hadEffect() || len(txn.Compare) > 0 {
-			return // writes share no entry that can fail, so checkEffects reports it
+		if !o.hadEffect() || len(txn.Compare) > 0 || txn.Message != "" {
+			return // writes share no entry that can fail or has a message, so checkEffects reports it
 		}
 		written := map[string]bool{}
 		for i, op := range txn.Then {
@@ -202,7 +202,7 @@ func (c *checker) checkResult(txn *command.Txn, o outcome, attempt *call) {
 		Results   []entry
 	}{true, make([]entry, 1)}
 	var into any = &got
-	if attempt.request.target != "/txn" {
+	if !strings.HasPrefix(attempt.request.target, "/txn") {
 		into = &got.Results[0]
 	}
 	err := json.Unmarshal(attempt.body, into)

@@ -198,7 +198,7 @@ func (c *client) writeKeys() {
 		c.write(c.anyNode(), transaction(c.manyKeys("a/")), false)
 		ch = deletePrefix("a/")
 	}
-	c.write(c.anyNode(), ch, c.rand.IntN(3) == 0)
+	c.write(c.anyNode(), ch.withMessage(c.message()), c.rand.IntN(3) == 0)
 }
 
 func (c *client) put(key string, cas *uint64, ttl time.Duration) change {
@@ -211,12 +211,18 @@ func (c *client) randomTxn() *command.Txn {
 	if c.rand.IntN(2) == 0 {
 		compare = &command.Compare{Key: []byte(key), Target: command.Compare_MODIFY_INDEX, Operator: command.Compare_GREATER, Number: c.modified[key]}
 	}
-	txn := &command.Txn{
-		Compare: []*command.Compare{compare}, Then: c.randomOps(), Else: c.randomOps(),
+	return &command.Txn{
+		Compare: []*command.Compare{compare}, Then: c.randomOps(), Else: c.randomOps(), Message: c.message(),
 	}
-	// Messages repeat, because entries with the same time and message can share a label.
-	txn.Message = [...]string{"", "deploy", "repair"}[c.count%3]
-	return txn
+}
+
+// message returns a message for one write in four, and "" for the others. Messages repeat, because
+// entries with the same time and message can share a label.
+func (c *client) message() string {
+	if c.rand.IntN(4) > 0 {
+		return ""
+	}
+	return pick(c.rand, "deploy", "repair")
 }
 
 // randomOps returns the operations of a branch. One of them writes a unique value.
@@ -299,7 +305,7 @@ func (c *client) useLock(name string) {
 		c.session = ""
 		return
 	}
-	if c.write(c.anyNode(), ch, retry).failure.Code == "session_not_found" {
+	if c.write(c.anyNode(), ch.withMessage(c.message()), retry).failure.Code == "session_not_found" {
 		c.session = ""
 	}
 }
@@ -350,7 +356,7 @@ func (c *client) useCounters() {
 	if c.rand.IntN(2) == 0 {
 		ch = transaction(&command.Txn{Then: []*command.Op{c.addition(), fsmtest.Get("a/count"), c.addition()}})
 	}
-	c.write(c.anyNode(), ch, c.rand.IntN(2) == 0)
+	c.write(c.anyNode(), ch.withMessage(c.message()), c.rand.IntN(2) == 0)
 }
 
 func (c *client) createSession() {

@@ -129,6 +129,7 @@ func (c *client) writeInCrowd() {
 	default:
 		ch = c.put(key, cas, c.ttl())
 	}
+	ch = ch.withMessage(c.message())
 	var written entry
 	_ = json.Unmarshal(c.write(c.anyNode(), ch, c.crowd.keyed).body, &written) // an error leaves 0
 	c.modified[key] = written.ModifyIndex
@@ -183,7 +184,8 @@ func goTxn(txn *command.Txn, idempotencyKey string) goCall {
 	set := func(ops []*command.Op) konsul.Op { return konsul.OpSet(string(ops[0].Key), ops[0].Value) }
 	changed := konsul.CompareModifyIndex(string(txn.Compare[0].Key), ">", txn.Compare[0].Number)
 	return func(ctx context.Context, api *konsul.Client, meta konsul.Option) (any, error) {
-		return api.Txn().If(changed).Then(set(txn.Then)).Else(set(txn.Else)).Commit(ctx, meta, konsul.IdempotencyKey(idempotencyKey))
+		either := api.Txn().If(changed).Then(set(txn.Then)).Else(set(txn.Else))
+		return either.Commit(ctx, meta, konsul.Message(txn.Message), konsul.IdempotencyKey(idempotencyKey))
 	}
 }
 
@@ -193,7 +195,7 @@ func goWrite(txn *command.Txn, idempotencyKey string) goCall {
 	}
 	op := txn.Then[0]
 	return func(ctx context.Context, api *konsul.Client, meta konsul.Option) (any, error) {
-		options := []konsul.WriteOption{meta, konsul.IdempotencyKey(idempotencyKey)}
+		options := []konsul.WriteOption{meta, konsul.Message(txn.Message), konsul.IdempotencyKey(idempotencyKey)}
 		if op.Cas != nil {
 			options = append(options, konsul.CAS(*op.Cas))
 		}
