@@ -33,12 +33,12 @@ func TestIncident(t *testing.T) {
 	shop := map[string]client.Level{"shop/": "write"}
 	pipeline := c.token("deploy", "CI pipeline of the shop", client.Rules{Keys: shop})
 	onCall := c.token("maria", "on call", client.Rules{Keys: shop, Services: map[string]client.Level{"": "write"}, Cluster: "read", ACL: "read"})
-	c.apply(pipeline, goodConfig)
+	c.apply(pipeline, goodConfig, "Configure the checkout")
 	c.startCheckout()
 	c.waitForCheckout(true)
 	c.ok(c.api.WithToken(onCall).Put(c.Context(), "shop/banner", []byte("Winter sale")))
 
-	c.apply(pipeline, badConfig)
+	c.apply(pipeline, badConfig, "Tune the database settings")
 	c.waitForCheckout(false)
 	c.ok(c.api.WithToken(onCall).Put(c.Context(), "shop/checkout/log-level", []byte("debug")))
 
@@ -94,11 +94,11 @@ func (c *console) konsul(secret string, args ...string) {
 }
 
 // apply makes a YAML document the configuration of the service checkout.
-func (c *console) apply(secret, config string) {
+func (c *console) apply(secret, config, message string) {
 	c.Helper()
 	file := filepath.Join(c.TempDir(), "checkout.yaml")
 	require.NoError(c, os.WriteFile(file, []byte(config), 0o600))
-	c.konsul(secret, "kv", "apply", "--prefix", "shop/checkout/", "--prune", "--yes", file)
+	c.konsul(secret, "kv", "apply", "--prefix", "shop/checkout/", "--prune", "--yes", "-m", message, file)
 }
 
 // startCheckout runs a service that is healthy only while its configuration has the right database.

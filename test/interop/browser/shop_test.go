@@ -88,9 +88,9 @@ func startShop(t *testing.T) *shop {
 	})
 
 	for key, value := range shopSettings {
-		s.putAs(s.deploy, key, value)
+		s.putAs(s.deploy, key, value, "Set up the shop")
 	}
-	s.apply(s.deploy, goodConfig)
+	s.apply(s.deploy, goodConfig, "Configure the checkout")
 	for name, host := range shopHosts {
 		for _, service := range host.services {
 			s.report(name, service, "passing", "200 OK")
@@ -99,9 +99,9 @@ func startShop(t *testing.T) *shop {
 	return s
 }
 
-func (s *shop) putAs(secret, key, value string) {
+func (s *shop) putAs(secret, key, value, message string) {
 	s.Helper()
-	s.ok(s.api.WithToken(secret).Put(s.Context(), key, []byte(value)))
+	s.ok(s.api.WithToken(secret).Put(s.Context(), key, []byte(value), client.Message(message)))
 }
 
 // report registers the instance of a service on a host, with the result of its check.
@@ -143,15 +143,15 @@ func (s *shop) editConfiguration(period time.Duration) {
   "express": %.2f,
   "free_above": %d
 }`
-	edits := []struct{ secret, key, value string }{
-		{s.deploy, "shop/shipping/rates.json", fmt.Sprintf(rates, 9.90, 50)},
-		{s.jonas, "shop/shipping/rates.json", fmt.Sprintf(rates, 9.90, 30)},
-		{s.jonas, "shop/storefront/banner", "Free shipping above 30 euros"},
-		{s.deploy, "shop/features/gift-cards", "on"},
-		{s.maria, "shop/shipping/rates.json", fmt.Sprintf(rates, 12.50, 30)},
+	edits := []struct{ secret, key, value, message string }{
+		{s.deploy, "shop/shipping/rates.json", fmt.Sprintf(rates, 9.90, 50), "Add the shipping rates"},
+		{s.jonas, "shop/shipping/rates.json", fmt.Sprintf(rates, 9.90, 30), "Lower the limit for free shipping"},
+		{s.jonas, "shop/storefront/banner", "Free shipping above 30 euros", "Announce free shipping"},
+		{s.deploy, "shop/features/gift-cards", "on", "Launch gift cards"},
+		{s.maria, "shop/shipping/rates.json", fmt.Sprintf(rates, 12.50, 30), "Follow the carrier's new price"},
 	}
 	for _, edit := range edits {
-		s.putAs(edit.secret, edit.key, edit.value)
+		s.putAs(edit.secret, edit.key, edit.value, edit.message)
 		harness.Hold(s.Context(), period/time.Duration(len(edits)))
 	}
 }
