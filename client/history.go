@@ -15,6 +15,8 @@ type Version struct {
 	Deleted bool      `json:"deleted,omitempty"`
 	// Message says why the key changed, see [Message]; empty before the history.
 	Message string `json:"message,omitempty"`
+	// Undoes is the index of the change that this one reverts; 0 = it is no undo.
+	Undoes uint64 `json:"undoes,omitempty"`
 	// Entry is the written entry, without ExpiresIn; zero for a deletion.
 	Entry Entry `json:"entry,omitzero"`
 }

@@ -13,12 +13,20 @@ import (
 type LogOptions struct {
 	// Prefix of the keys; empty = all keys.
 	Prefix string
+	// Key selects exactly one key. It excludes Prefix.
+	Key string
+	// Author selects the changes by this name, whether it is verified or not; empty = all.
+	Author string
 	// Since omits the changes up to this point, which may be before the history; zero = none.
 	Since Point
 	// After is the Next of the previous page. An index in decimal continues after all its changes.
 	After string
 	// Limit is the most changes on the page; 0 = the server's default (100), at most 1,000.
 	Limit int
+	// Group makes Limit count indexes, and returns only the first five keys of each.
+	Group bool
+	// Condense hides counters, locks and keys with a TTL, and folds busy keys. It implies Group.
+	Condense bool
 }
 
 // LogEntry is one change of a key, without its value.
@@ -29,11 +37,17 @@ type LogEntry struct {
 	Author string    `json:"author,omitempty"`
 	// Message says why the key changed, see [Message]; empty before the history.
 	Message string `json:"message,omitempty"`
+	// Undoes is the index of the change that this one reverts; 0 = it is no undo.
+	Undoes uint64 `json:"undoes,omitempty"`
 	// Kind is "created", "updated" or "deleted".
 	Kind string `json:"kind"`
 	Key  string `json:"-"`
 	// BeforeHistory marks a key's last write before the history, which cannot be undone.
 	BeforeHistory bool `json:"before_history,omitempty"`
+	// Omitted counts the other keys of the index that LogOptions.Group has left out, and Folded the
+	// similar, earlier indexes that Condense has left out. They are in its last entry.
+	Omitted int `json:"omitted,omitempty"`
+	Folded  int `json:"folded,omitempty"`
 }
 
 // logFields is a LogEntry without its methods.
@@ -72,7 +86,8 @@ type Log struct {
 	// Incomplete reports that the page reaches back to OldestIndex. Up to that index the log may
 	// lack changes, above all those of busy keys.
 	Incomplete bool `json:"incomplete,omitempty"`
-	// Next is the LogOptions.After of the next page; empty = this is the last one.
+	// Next is the LogOptions.After of the next page; empty = this is the last one. Other pages may
+	// be short or empty.
 	Next string `json:"next,omitempty"`
 }
 
@@ -82,6 +97,18 @@ func (c Changes) Log(ctx context.Context, o LogOptions, options ...ReadOption) (
 	req := getRequest("/changes").applyRead(options)
 	if o.Prefix != "" {
 		req.set("prefix", o.Prefix)
+	}
+	if o.Key != "" {
+		req.set("key", o.Key)
+	}
+	if o.Author != "" {
+		req.set("author", o.Author)
+	}
+	if o.Group {
+		req.set("group", "true")
+	}
+	if o.Condense {
+		req.set("condense", "true")
 	}
 	req.setPoint("since", o.Since)
 	if o.After != "" {

@@ -114,6 +114,9 @@ func pushVersion(r *api.Request, v kv.Version) error {
 	if v.Message != "" {
 		r.Out = jsonwire.AppendStringField(r.Out, `,"message":`, v.Message)
 	}
+	if v.Undoes != 0 {
+		r.Out = jsonwire.AppendUintField(r.Out, `,"undoes":`, v.Undoes)
+	}
 	if v.KV == nil {
 		r.Out = append(r.Out, `,"deleted":true}`...)
 		return nil

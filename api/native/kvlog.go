@@ -6,6 +6,7 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/jsonwire"
+	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/kv"
 )
 
@@ -15,14 +16,11 @@ func (h kvHandlers) changes(r *api.Request) error {
 	if err != nil {
 		return err
 	}
-	prefix, _ := r.Query.Text("prefix")
-	after, _ := r.Query.Text("after")
-	since, sinceErr := r.Query.Point("since")
-	limit, limitErr := readLimit(r, kv.DefaultLogLimit, kv.MaxLogLimit)
-	if err := cmp.Or(sinceErr, limitErr, r.Query.Done()); err != nil {
+	o, err := logOptions(r)
+	if err != nil {
 		return err
 	}
-	log, err := h.keys.Log(r.Context(), r.Caller(), read, kv.LogOptions{Prefix: []byte(prefix), Since: since, After: after, Limit: limit})
+	log, err := h.keys.Log(r.Context(), r.Caller(), read, o)
 	if err != nil {
 		return err
 	}
@@ -48,20 +46,47 @@ func (h kvHandlers) changes(r *api.Request) error {
 	return r.End()
 }
 
+func logOptions(r *api.Request) (kv.LogOptions, error) {
+	prefix, hasPrefix := r.Query.Text("prefix")
+	key, hasKey := r.Query.Text("key")
+	author, _ := r.Query.Text("author")
+	after, _ := r.Query.Text("after")
+	since, sinceErr := r.Query.Point("since")
+	group, groupErr := r.Query.Flag("group")
+	condense, condenseErr := r.Query.Flag("condense")
+	limit, limitErr := readLimit(r, kv.DefaultLogLimit, kv.MaxLogLimit)
+	if hasKey && hasPrefix {
+		return kv.LogOptions{}, apierror.BadRequest("key and prefix exclude each other")
+	}
+	o := kv.LogOptions{
+		Prefix: []byte(cmp.Or(key, prefix)), Exact: hasKey, Author: author,
+		Since: since, After: after, Limit: limit, SkipRoutine: condense, Fold: condense,
+	}
+	if group || condense {
+		o.PerIndex = kv.KeysPerChange
+	}
+	return o, cmp.Or(sinceErr, groupErr, condenseErr, limitErr, r.Query.Done())
+}
+
 // logEntry is an element of the response to GET /changes.
 type logEntry struct {
 	Index   uint64 `json:"index"`
 	Time    string `json:"time,omitzero"`
 	Author  string `json:"author,omitzero"`
 	Message string `json:"message,omitzero"`
+	Undoes  uint64 `json:"undoes,omitzero"`
 	Kind    string `json:"kind"`
 	wire.EncodedKey
 	BeforeHistory bool `json:"before_history,omitzero"`
+	Omitted       int  `json:"omitted,omitzero"`
+	Folded        int  `json:"folded,omitzero"`
 }
 
 func newLogEntry(e kv.LogEntry) *logEntry {
-	out := &logEntry{Index: e.Index, Author: e.Author, Message: e.Message, Kind: e.Kind, EncodedKey: wire.KeyOf(e.Key)}
-	out.BeforeHistory = e.BeforeHistory
+	out := &logEntry{
+		Index: e.Index, Author: e.Author, Message: e.Message, Undoes: e.Undoes, Kind: e.Kind, EncodedKey: wire.KeyOf(e.Key),
+		BeforeHistory: e.BeforeHistory, Omitted: e.Omitted, Folded: e.Folded,
+	}
 	if !e.Time.IsZero() {
 		out.Time = wire.FormatTime(e.Time)
 	}

@@ -272,16 +272,27 @@ paths:
       operationId: listChanges
       tags: [keys]
       summary: List the newest changes of keys
+      description: "`key` excludes `prefix`."
       x-permission: "keys: read for each name"
       parameters:
         - $ref: "#/components/parameters/Prefix"
+        - {name: key, in: query, schema: {type: string, minLength: 1}, description: Only this key.}
+        - {name: author, in: query, schema: {type: string}, description: "Only changes by this name, whether it is verified or not."}
+        - name: group
+          in: query
+          description: List only the first five keys of each index, and count indexes for the limit.
+          schema: {type: boolean}
+        - name: condense
+          in: query
+          description: Group the list, hide counters, locks and keys with a TTL, and fold busy keys.
+          schema: {type: boolean}
         - name: since
           in: query
           description: Only changes after this point, which may be before the history.
           schema: {$ref: "#/components/schemas/Point"}
         - name: limit
           in: query
-          description: The most changes on one page. A page also ends when its changes have written 32 MiB.
+          description: The most changes on one page. After a long search, a page can be short or empty.
           schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
         - name: after
           in: query
@@ -2098,6 +2109,7 @@ components:
         time: {$ref: "#/components/schemas/ChangeTime"}
         author: {$ref: "#/components/schemas/Author"}
         message: {$ref: "#/components/schemas/ChangeMessage"}
+        undoes: {$ref: "#/components/schemas/Undoes"}
         entry: {$ref: "#/components/schemas/Entry"}
         deleted: {type: boolean}
     Log:
@@ -2112,6 +2124,10 @@ components:
           type: boolean
           description: The page reaches back to `oldest_index`. Up to there it may lack changes, above all those of busy keys.
         next: {type: string, description: The parameter `after` of the next page. The last page has none.}
+    Undoes:
+      type: integer
+      format: int64
+      description: The index of the change that this one reverts.
     LogEntry:
       type: object
       additionalProperties: false
@@ -2122,6 +2138,9 @@ components:
         time: {$ref: "#/components/schemas/ChangeTime"}
         author: {$ref: "#/components/schemas/Author"}
         message: {$ref: "#/components/schemas/ChangeMessage"}
+        undoes: {$ref: "#/components/schemas/Undoes"}
+        omitted: {type: integer, description: The number of further keys of this index that a grouped list leaves out.}
+        folded: {type: integer, description: "The number of similar, earlier indexes that a condensed page leaves out."}
         kind: {type: string, enum: [created, updated, deleted]}
         key: {type: string}
         key_encoding: {$ref: "#/components/schemas/Encoding"}

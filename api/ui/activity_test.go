@@ -21,6 +21,7 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/audit"
+	"github.com/neogan74/konsul/service/kv"
 )
 
 // setKeys gives keys one value in a transaction, and returns its index. secret may be empty.
@@ -61,12 +62,12 @@ func TestValuesAreSentOnlyOnRequest(t *testing.T) {
 
 func TestPagesOfActivityHaveEachChangeOnceAndWhole(t *testing.T) {
 	s, _, _ := serve(t, apitest.Config{})
-	const changes = 40
+	const changes = activityChanges + 1
 	for range changes {
 		setKeys(s, "", "v", "app/a", "app/b", "app/c", "other")
 	}
 	var all string
-	for next := "/ui/activity?prefix=app/"; next != ""; {
+	for next := "/ui/activity?prefix=app/&all=true"; next != ""; {
 		page := source(s, next)
 		all += page
 		next = submatch(`href="([^"]+)">Older changes`, page)
@@ -84,7 +85,7 @@ func TestALargeChangeIsOneItemAndIsUndoneAsAWhole(t *testing.T) {
 	setKeys(s, "", "v", keys...)
 	index := s.Delete("/kv?prefix=app/").Want(200).Index()
 	activity := source(s, "/ui/activity")
-	require.Equal(t, keysPerChange, strings.Count(activity, ">deleted<"))
+	require.Equal(t, kv.KeysPerChange, strings.Count(activity, ">deleted<"))
 	require.Contains(t, activity, "and 36 more")
 
 	listed := 0
@@ -167,7 +168,7 @@ func TestAnExpiryAndAChangeBeforeTheHistoryHaveNoUndo(t *testing.T) {
 	index := s.Put("/kv/k?ttl=1m", "v").Want(200).Index()
 	l.DropHistory()
 	l.Advance(time.Hour)
-	page := source(s, "/ui/activity?routine=shown")
+	page := source(s, "/ui/activity?all=true")
 	require.Regexp(t, "(?s)by the expiry of a TTL.*by a client without a token.*Before the history", page)
 	require.NotContains(t, page, "Undo")
 	require.Equal(t, 410, s.Get(changeURL(index)).Status)
@@ -216,7 +217,7 @@ func TestActivityAsOfATimeBeforeTheHistoryHasTheLastWrites(t *testing.T) {
 	l.Wall = func() time.Time { return time.Now().Add(-3 * time.Hour) }
 	setKeys(s, "", "v", "the-cause")
 	l.Wall = time.Now
-	for i := range activityKeys + 2 {
+	for i := range activityChanges + 2 {
 		setKeys(s, "", "v", fmt.Sprint("afterwards", i))
 	}
 	l.DropHistory()
@@ -227,20 +228,42 @@ func TestActivityAsOfATimeBeforeTheHistoryHasTheLastWrites(t *testing.T) {
 	}
 }
 
+func TestActivityFiltersByAuthor(t *testing.T) {
+	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true}})
+	secret, name := l.Token(t, `{"keys":{"":"write"}}`, 0)
+	other, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)
+	setKeys(s, secret, "v", "mine")
+	setKeys(s, other, "v", "theirs")
+	page := source(s, "/ui/activity?author="+name, "Cookie", cookieFor(t, s, secret))
+	require.Contains(t, page, "key=mine")
+	require.NotContains(t, page, "key=theirs")
+	require.Contains(t, submatch(`href="([^"]+)">Show them`, page), "author="+name)
+}
+
+func TestAnUndoLinksToTheChangeThatItReverts(t *testing.T) {
+	s, l, _ := serve(t, apitest.Config{})
+	setKeys(s, "", "good", "k")
+	bad := setKeys(s, "", "bad", "k")
+	post(s, undoTarget(source(s, changeURL(bad))), "").Want(200)
+	for _, page := range []string{"/ui/activity", changeURL(l.Published()), "/ui/keys/history?key=k"} {
+		require.Contains(t, source(s, page), fmt.Sprintf(`href="%s">change %d<`, changeURL(bad), bad), page)
+	}
+}
+
 func TestABusyKeyDoesNotDisplaceOtherChanges(t *testing.T) {
 	s, _, _ := serve(t, apitest.Config{})
-	for i := range activityKeys {
-		setKeys(s, "", "v", fmt.Sprint("quiet", i))
+	for i := range activityChanges {
+		setKeys(s, "", "v", "quiet"+strings.Repeat("x", i))
 	}
-	for range activityKeys + changesPerKey {
+	for range activityChanges + 1 {
 		setKeys(s, "", "v", "busy")
 	}
 	page := source(s, "/ui/activity")
-	require.Equal(t, changesPerKey, strings.Count(page, "<bdi>busy"))
+	require.Equal(t, 1, strings.Count(page, "<bdi>busy"))
 	older := source(s, submatch(`href="([^"]+)">Older changes`, page))
-	require.Equal(t, activityKeys, strings.Count(page+older, "<bdi>quiet"))
-	folded := source(s, submatch(`href="([^"]+)">and 50 earlier`, page))
-	require.Equal(t, activityKeys, strings.Count(folded, "<bdi>busy"))
+	require.Equal(t, activityChanges, strings.Count(page+older, "<bdi>quiet"))
+	folded := source(s, submatch(`href="([^"]+)">and 50 similar`, page))
+	require.Equal(t, activityChanges, strings.Count(folded, "<bdi>busy"))
 }
 
 func TestUndoNeedsPermissionOnlyForTheKeysThatItShows(t *testing.T) {
@@ -309,7 +332,7 @@ func TestActivityHidesRoutineChangesUnlessAsked(t *testing.T) {
 		s.Put("/kv/alive?ttl=1m", "v").Want(200)
 	}
 	l.Advance(time.Hour)
-	for i := range activityKeys {
+	for i := range activityChanges {
 		s.Post(fmt.Sprint("/add?delta=1&key=count/", i), "").Want(200)
 	}
 	s.Put("/kv/count/0", "0").Want(200)

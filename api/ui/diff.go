@@ -182,3 +182,11 @@ func visible(text string) string {
 	}
 	return out.String()
 }
+
+func commonPrefix(a, b string) string {
+	n := 0
+	for n < min(len(a), len(b)) && a[n] == b[n] {
+		n++
+	}
+	return a[:n]
+}

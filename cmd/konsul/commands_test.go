@@ -49,10 +49,8 @@ func TestCommandsWithANode(t *testing.T) {
 		0, `"then" ran`, "t is set", "t = 1")
 	has(konsul(`{"then":[{"op":"fly","key":"t"}]}`, "txn", "-"), 2, "then[0]: op must be")
 	has(konsul("", "kv", "put", "t", "second"), 0)
-	has(konsul("", "kv", "history", "t", "--limit", "1"), 0, "INDEX", "second", "continue with --at")
-	has(konsul("", "kv", "history", "t", "--json"), 0, `"value":"second"`, `"value":"1"`)
-	has(konsul("", "kv", "history", "a/bin"), 0, "... (100003 bytes)")
-	has(konsul("", "kv", "history", "none"), 3, "key not found")
+	has(konsul("", "kv", "log", "--key", "t", "--limit", "1", "--diff"), 0, "+second", "continue with --at")
+	has(konsul("", "kv", "history", "t"), 2, "kv log --key KEY")
 	has(konsul("", "cluster", "status"), 0, "(leader)", raftAddress)
 	// The members of a new cluster announce their names and API addresses shortly after it serves.
 	testkit.Eventually(t, "the node's name and API address among the peers", func() error {

@@ -133,12 +133,15 @@ func TestTheCommandsShowAndUndoQuietChangesBesideABusyKey(t *testing.T) {
 	require.Regexp(t, `make-it-bad.*make-it-good.*"incomplete":true`, changes)
 	require.NotContains(t, changes, "before_history")
 	log := exits(t, fmt.Sprint("kv log app/ --diff --limit 1000 --at ", bad+1), 0, "such as those of busy keys")
-	require.Contains(t, log, "app/db  make-it-bad\n  -good\n  +bad\n")
-	require.Contains(t, log, "deleted  app/gone\n  -good\n")
+	require.Contains(t, log, "make-it-bad\nupdated app/db\n  -good\n  +bad\n")
+	require.Contains(t, log, "deleted app/gone\n  -good\n")
 	require.NotContains(t, log, "no longer has")
-	require.Regexp(t, `(?s)make-it-bad.*make-it-good\n$`, exits(t, "kv history app/db", 0, ""))
-	require.Regexp(t, `(?s)deleted.*make-it-good`, exits(t, "kv history app/gone", 0, ""))
-	exits(t, "kv history app/busy --limit 1000", 0, "older versions are not in the history")
+	require.Regexp(t, `(?s)make-it-bad.*make-it-good`, exits(t, "kv log --key app/db", 0, ""))
+	require.Regexp(t, `(?s)deleted.*make-it-good`, exits(t, "kv log --key app/gone", 0, ""))
+	exits(t, "kv log --key app/busy --limit 1000", 0, "may lack changes")
+	require.Regexp(t, `(?s)make-it-bad.*-good.*\+bad`, exits(t, fmt.Sprint("kv show ", bad), 0, "revert this change"))
+	require.Contains(t, exits(t, fmt.Sprint("kv show ", bad+1), 0, "revert this change"), "-good")
+	exits(t, fmt.Sprint("kv show ", bad+5), 1, "no longer has")
 
 	oldest := n.Get(fmt.Sprint("/kv?prefix=app/&at=", good), n.header...).Want(410).Object()["oldest_index"]
 	for _, line := range []string{"kv rollback --prefix app/ --dry-run --to ", "kv list app/ --at ", "kv diff app/ --from "} {
@@ -206,6 +209,7 @@ func TestAChangeThatHasLostAKeyOffersAPartialUndo(t *testing.T) {
 	a := n.commit("", `{"op":"set","key":"app/conf/a","value":"bad"}`, busy)
 	b := n.commit("", `{"op":"set","key":"app/conf/b","value":"bad"}`, busy)
 	n.flood(300, busyKey)
+	require.Contains(t, exits(t, fmt.Sprint("kv show ", a), 0, "has lost the other keys"), "+bad")
 
 	exits(t, undoOf(a), 1, "--partial undoes these")
 	exits(t, undoOf(a)+" --partial", 0, "partly undone: 0 keys restored, 1 reverted")

@@ -196,7 +196,7 @@ func TestADeletionAsksAndCanBeUndoneUntilTheHistoryIsDropped(t *testing.T) {
 	script(1, "kv get a/2 --at "+index)
 	require.Contains(t, script(0, "kv get a/1 --at "+index), "one")
 	require.Contains(t, script(0, "cluster compact --drop-history --yes"), " after")
-	require.Contains(t, script(0, "kv history twice"), "older versions are not in the history")
+	require.Contains(t, script(0, "kv log --key twice"), "before the history")
 	require.Regexp(t, `oldest index that works is \d+`, script(1, undo))
 	testkit.Until(t, "the line in the audit log", func() bool {
 		lines, _ := os.ReadFile(audit)

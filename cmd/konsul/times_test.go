@@ -20,7 +20,7 @@ func TestCommandsReadAtATime(t *testing.T) {
 	require.NoError(t, first.UnmarshalJSON([]byte(execute(t, "", "kv", "get", "k", "--json").stdout)))
 	require.Zero(t, execute(t, "", "kv", "put", "k", "second").code)
 
-	for _, command := range []string{"kv get k", "kv list --values", "kv history k", "export"} {
+	for _, command := range []string{"kv get k", "kv list --values", "kv log --key k --diff", "export"} {
 		at := func(point string) outcome { return execute(t, "", strings.Fields(command+" --at "+point)...) }
 		past := at(wire.FormatTime(first.Time))
 		require.Contains(t, past.stdout, "first", command)
@@ -40,7 +40,7 @@ func TestPrintedTimesCanBeCopied(t *testing.T) {
 	require.Zero(t, kv("put k bad").code)
 
 	oldest := timeIn(kv("rollback --all --to 2d").stderr)
-	for _, command := range []string{"log --since 2d", "history k", "diff --from " + oldest} {
+	for _, command := range []string{"log --since 2d", "log --key k", "diff --from " + oldest} {
 		printed := kv(command).stdout
 		require.Contains(t, printed, "created", command)
 		require.Equal(t, "bad", kv("get k --at "+timeIn(printed)).stdout, command)

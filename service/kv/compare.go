@@ -135,12 +135,26 @@ func (s span) each(ctx context.Context, start []byte, visit func(key []byte, unt
 	if visitErr != nil || !errors.Is(err, ErrCompacted) || s.later.Index() != s.earlier.Index()+1 {
 		return err
 	}
-	return s.later.Changed(ctx, history.EntryOptions{Prefix: s.prefix, Partial: s.partial}, func(key []byte) error {
-		if bytes.Compare(key, start) <= 0 {
-			return nil
-		}
+	return s.later.Changed(ctx, history.EntryOptions{Prefix: s.prefix, After: start, Partial: s.partial}, func(key []byte) error {
 		return visit(key, false)
 	})
+}
+
+// eachChanged is like each, but may leave out the untouched keys. So the cost for one entry does
+// not depend on the number of keys with the prefix.
+func (s span) eachChanged(ctx context.Context, start []byte, visit func(key []byte, untouched bool) error) error {
+	if s.later.Index() != s.earlier.Index()+1 {
+		return s.each(ctx, start, visit)
+	}
+	visited := false
+	err := s.later.Changed(ctx, history.EntryOptions{Prefix: s.prefix, After: start}, func(key []byte) error {
+		visited = true
+		return visit(key, false)
+	})
+	if !visited && errors.Is(err, ErrCompacted) { // the engine may still have both states
+		return s.each(ctx, start, visit)
+	}
+	return err
 }
 
 // Difference is a key in two states.

@@ -74,7 +74,7 @@ func (o *DiffOptions) walk(ctx context.Context, from, to request.View, visit fun
 	both := span{earlier: from, later: to, prefix: o.Prefix}
 	states := both.states()
 	var examined, found, size int
-	err = both.each(ctx, o.After, func(key []byte, untouched bool) error {
+	err = both.eachChanged(ctx, o.After, func(key []byte, untouched bool) error {
 		if examined == maxDiffKeys || found == o.Limit || size >= maxPage {
 			return ErrStop
 		}

@@ -28,18 +28,29 @@ const (
 	MaxLogLimit     = 1000
 )
 
+// KeysPerChange is the LogOptions.PerIndex of the logs that people read.
+const KeysPerChange = 5
+
 // LogOptions selects changes of keys.
 type LogOptions struct {
 	Prefix []byte
+	// Exact selects only the key that equals Prefix.
+	Exact bool
+	// Author selects the changes by this name, whether it is verified or not; empty = all.
+	Author string
+	// Until omits the changes after this time; zero = none.
+	Until time.Time
 	// Since omits the changes up to this point, which may be before the history; zero = none.
 	Since wire.Point
 	// After is Log.Next of the previous page, or a LogCursor; empty = start at the newest change.
 	After string
-	// Limit is the most changes on the page, up to MaxLogLimit; 0 = DefaultLogLimit. A page ends
-	// earlier if its changes have written very large values.
+	// Limit is the most entries on the page, up to MaxLogLimit; 0 = DefaultLogLimit.
 	Limit int
-	// PerIndex is the most changes of one index on the page; 0 = no limit. See LogEntry.Omitted.
+	// PerIndex, unless it is 0, groups the log: Limit counts indexes, and the page has at most this
+	// many entries of each. See LogEntry.Omitted.
 	PerIndex int
+	// Fold keeps only the newest change of a busy series; see LogEntry.Folded. It needs PerIndex.
+	Fold bool
 	// SkipRoutine omits the normal use of counters, locks and keys with a TTL; see keys.IsRoutine.
 	SkipRoutine bool
 }
@@ -47,10 +58,11 @@ type LogOptions struct {
 // LogEntry is one change of a key.
 type LogEntry struct {
 	Index uint64
-	// Time, Author and Message are as in Version.
+	// Time, Author, Message and Undoes are as in Version.
 	Time    time.Time
 	Author  string
 	Message string
+	Undoes  uint64
 	// Kind is wire.KeyCreated, wire.KeyUpdated or wire.KeyDeleted.
 	Kind string
 	Key  []byte
@@ -59,14 +71,16 @@ type LogEntry struct {
 	// Omitted counts the changes of the same index after this one that LogOptions.PerIndex has left
 	// out. It counts only keys that the caller may read. Log.Next skips them too.
 	Omitted int
-	// LastOmitted is the highest key of those changes.
-	LastOmitted []byte
+	// Folded counts the similar, earlier indexes that LogOptions.Fold has left out of the page.
+	// Only the last entry of an index has it.
+	Folded int
 }
 
 // Log is a page of changes: the newest index first, and the keys of one index in byte order.
 type Log struct {
 	Changes []LogEntry
-	// Next is the LogOptions.After of the next page; empty = this page is the last.
+	// Next is the LogOptions.After of the next page; empty = this page is the last. Other pages
+	// may be short or empty.
 	Next string
 	// Oldest is the index after which this node has all changes with the prefix, and OldestTime its
 	// time, if that is known. Up to Oldest the log may lack changes, above all those of busy keys.
@@ -101,16 +115,20 @@ func parseLogCursor(cursor string) (history.LogPosition, error) {
 
 // Log returns the newest changes of the keys that the caller may read, up to the state that read
 // selects; it never blocks. The caller needs read permission on at least one name with the prefix.
-// The search fails if it takes longer than the read timeout.
+// A long search ends the page early. It fails if it makes no progress within the read timeout.
 func (k *KV) Log(ctx context.Context, c *request.Caller, read request.ReadOptions, o LogOptions) (Log, error) {
 	after, err := parseLogCursor(o.After)
-	if err := cmp.Or(err, apierror.CheckPrefix("prefix", o.Prefix)); err != nil {
+	if err := cmp.Or(err, o.check()); err != nil {
 		return Log{}, err
 	}
 	if read.Wait > 0 {
 		return Log{}, apierror.BadRequest("a list of changes cannot wait for a change: omit the index, or use a watch")
 	}
-	if err := request.Require(c, permission.OnEach(acl.Read, acl.Keys).For(o.Prefix)); err != nil {
+	need := permission.OnEach(acl.Read, acl.Keys)
+	if o.Exact {
+		need = permission.OnNamed(acl.Keys, acl.Read)
+	}
+	if err := request.Require(c, need.For(o.Prefix)); err != nil {
 		return Log{}, err
 	}
 	// The previous page may come from a node that is ahead. A stale read would then skip changes.
@@ -126,18 +144,27 @@ func (k *KV) Log(ctx context.Context, c *request.Caller, read request.ReadOption
 	if err != nil {
 		return Log{}, err
 	}
-	limit := min(cmp.Or(o.Limit, DefaultLogLimit), MaxLogLimit)
-	page, err := k.scanLog(ctx, c, v, history.LogOptions{
-		Prefix: o.Prefix, Since: since, After: after,
-		Limit: limit, PerIndex: o.PerIndex, SkipRoutine: o.SkipRoutine,
-	})
+	page := newLogPage(o, sinceTime)
+	scan := history.LogOptions{Prefix: o.Prefix, Exact: o.Exact, Since: since, After: after, SkipRoutine: o.SkipRoutine}
+	result, err := k.scanLog(ctx, c, v, scan, page.add)
 	if err != nil {
 		return Log{}, err
 	}
-	log := logOf(page, sinceTime)
-	reachesOldest := log.Next == "" || log.Changes[len(log.Changes)-1].Index <= log.Oldest
-	log.Incomplete = since < log.Oldest && reachesOldest
-	return log, nil
+	next := page.finish(result.PausedAt)
+	log := Log{Changes: page.entries, Oldest: result.Oldest, OldestTime: record.WallTime(result.OldestTime)}
+	log.Incomplete = since < log.Oldest && next.Index <= log.Oldest
+	if next.Index > 0 {
+		log.Next = LogCursor(next.Index, next.Key)
+	}
+	_ = c.Ticket().Take(admission.Source, page.size) // never fails
+	return log, request.TakeTurnUnlessWrite(c)
+}
+
+func (o *LogOptions) check() error {
+	if o.Exact {
+		return apierror.CheckKey("key", o.Prefix)
+	}
+	return apierror.CheckPrefix("prefix", o.Prefix)
 }
 
 // resolveSince returns the index of a point, or its time if that is before the history.
@@ -153,57 +180,19 @@ func resolveSince(v request.View, p wire.Point) (uint64, time.Time, error) {
 	return index, time.Time{}, err
 }
 
-// scanLog reads a page without the request's turn, so that long scans do not delay other reads.
-func (k *KV) scanLog(ctx context.Context, c *request.Caller, v request.View, o history.LogOptions) (history.LogPage, error) {
+// scanLog ends the request's turn before it reads, so that long scans do not delay other reads.
+func (k *KV) scanLog(
+	ctx context.Context, c *request.Caller, v request.View,
+	o history.LogOptions, visit func(history.LogEntry) bool,
+) (history.LogResult, error) {
 	c.Ticket().EndTurn()
-	ctx, cancel := context.WithTimeout(fair.NewContext(ctx, c.Owner()), k.backend.Config().ReadTimeout)
+	timeout := k.backend.Config().ReadTimeout
+	ctx, cancel := context.WithTimeout(fair.NewContext(ctx, c.Owner()), timeout)
 	defer cancel()
-	page, err := v.Log(ctx, o)
+	o.PauseAfter = timeout / 3
+	result, err := v.Log(ctx, o, visit)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return page, apierror.Overloaded("the search for changes took too long: use a longer prefix, or a recent time for since")
+		return result, apierror.Overloaded("the search for changes took too long: use a longer prefix, or a recent time for since")
 	}
-	if err != nil {
-		return page, err
-	}
-	size := 0
-	for _, e := range page.Entries {
-		size += entrySize + len(e.Key) + len(e.Author) + len(e.Message)
-	}
-	_ = c.Ticket().Take(admission.Source, size) // never fails
-	return page, request.TakeTurnUnlessWrite(c)
-}
-
-// logOf converts a page. If since is not zero, the log ends before the first change that is not
-// later.
-func logOf(page history.LogPage, since time.Time) Log {
-	log := Log{Oldest: page.Oldest, OldestTime: record.WallTime(page.OldestTime)}
-	tooOld := func(e history.LogEntry) bool { return !since.IsZero() && !record.WallTime(e.Time).After(since) }
-	for _, e := range page.Entries {
-		if tooOld(e) {
-			return log
-		}
-		log.Changes = append(log.Changes, LogEntry{
-			Index: e.Index, Time: record.WallTime(e.Time), Author: e.Author, Kind: logKind(e), Key: e.Key,
-			Message: e.Message, Omitted: e.Omitted, LastOmitted: e.LastOmitted, BeforeHistory: e.BeforeHistory,
-		})
-	}
-	if page.Following == nil || tooOld(*page.Following) {
-		return log
-	}
-	last := page.Entries[len(page.Entries)-1]
-	if page.Following.Index != last.Index {
-		last.Key = nil // the next page need not scan this index again
-	}
-	log.Next = LogCursor(last.Index, last.Key)
-	return log
-}
-
-func logKind(e history.LogEntry) string {
-	switch {
-	case e.Deleted:
-		return wire.KeyDeleted
-	case e.Created:
-		return wire.KeyCreated
-	}
-	return wire.KeyUpdated
+	return result, err
 }

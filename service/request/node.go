@@ -65,8 +65,8 @@ type View interface {
 	Label(index uint64) (*record.Label, error)
 	// IndexAt returns the index that a time selects; see mvcc.View.IndexAt.
 	IndexAt(t time.Time) (uint64, error)
-	// Log returns the newest changes of keys; see mvcc.View.Log. o.Allowed must be nil.
-	Log(ctx context.Context, o history.LogOptions) (history.LogPage, error)
+	// Log visits the newest changes of keys; see mvcc.View.Log. o.Allowed must be nil.
+	Log(ctx context.Context, o history.LogOptions, visit func(history.LogEntry) bool) (history.LogResult, error)
 	// Changed visits the keys that the entry at Index has changed; see mvcc.View.Changed. o.Allowed
 	// must be nil.
 	Changed(ctx context.Context, o history.EntryOptions, fn func(key []byte) error) error

@@ -71,9 +71,9 @@ func (v *filteredView) Label(index uint64) (*record.Label, error) { return v.all
 
 func (v *filteredView) IndexAt(t time.Time) (uint64, error) { return v.all.IndexAt(t) }
 
-func (v *filteredView) Log(ctx context.Context, o history.LogOptions) (history.LogPage, error) {
+func (v *filteredView) Log(ctx context.Context, o history.LogOptions, visit func(history.LogEntry) bool) (history.LogResult, error) {
 	o.Allowed = func(key []byte) (bool, []byte) { return v.allows(key, acl.Read) }
-	return v.all.Log(ctx, o)
+	return v.all.Log(ctx, o, visit)
 }
 
 func (v *filteredView) Changed(ctx context.Context, o history.EntryOptions, fn func(key []byte) error) error {

@@ -76,9 +76,21 @@ func TestLogInAndBeforeTheHistory(t *testing.T) {
 	on(9, "PUT", "/kv/c")
 	want("created c, updated a", true, since(2))
 
-	for _, query := range []string{"after=x", "after=0", "after=1.!", "limit=1001", "since=soon", "index=1"} {
+	for _, query := range []string{"after=x", "after=0", "after=1.!", "limit=1001", "since=soon", "index=1", "key=", "key=a&prefix=a", "group=x"} {
 		s.Get("/changes?"+query).Want(400, "bad_request")
 	}
+}
+
+func TestLogBeforeTheHistoryTakesSeveralScans(t *testing.T) {
+	t.Parallel()
+	s, l := apitest.StartLocal(t)
+	const count = 600
+	for i := range count {
+		s.Put(fmt.Sprintf("/kv/%04000d", i), "").Want(200)
+	}
+	l.DropHistory()
+	got, _ := readLog(t, clientOf(t, s, "", nil), client.LogOptions{Limit: 1000})
+	require.Equal(t, count, strings.Count(got, "created"))
 }
 
 func TestLogHasOnlyReadableKeys(t *testing.T) {
@@ -96,6 +108,9 @@ func TestLogHasOnlyReadableKeys(t *testing.T) {
 		require.Equal(t, "deleted b, deleted d, created d, created b", got)
 		require.Equal(t, author, last.Changes[0].Author)
 	}
+	got, _ := readLog(t, clientOf(t, s, reader, nil), client.LogOptions{Key: "b", Author: author})
+	require.Equal(t, "deleted b, created b", got)
+	s.Get("/changes?key=a", "X-Konsul-Token", reader).Want(403)
 	s.Get("/changes?prefix=a", "X-Konsul-Token", reader).Want(403)
 }
 

@@ -58,7 +58,7 @@ func (c Commit) queuedBytes() (size int64) {
 	return size
 }
 
-// errStop ends a changeSource whose log takes no more changes.
+// errStop ends a changeSource or a logScan whose receiver takes no more changes.
 var errStop = errors.New("stop")
 
 // changeSource turns commits into the changes of one log. There is one change for each index and

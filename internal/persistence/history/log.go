@@ -4,20 +4,26 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"maps"
+	"errors"
 	"slices"
 	"time"
 
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/changelog"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 const (
 	// maxLogScans bounds the calls of Log that run at the same time.
 	maxLogScans = 2
-	// maxLogRecords ends a page early, in bytes of the records that are read for time and author.
-	maxLogRecords = 32 << 20
+	// An index with more changes or bytes is read again forward, instead of reversed in memory.
+	maxReversedChanges = 256
+	maxReversedBytes   = 4 << 20
+	// lastWritesBytes is how much one scan of the keys collects for the time before the history.
+	lastWritesBytes = 2 << 20
+	// positionBytes is the memory of a LogPosition besides its key.
+	positionBytes = 32
 )
 
 // LogPosition is a position in the order of a log: by falling index, then by rising key. Without a
@@ -31,14 +37,14 @@ type LogPosition struct {
 // LogOptions selects changes of users' keys.
 type LogOptions struct {
 	Prefix []byte
+	// Exact selects only the key that equals Prefix.
+	Exact bool
 	// Since omits the changes up to this index.
 	Since uint64
-	// After starts the page after this position.
+	// After starts the log after this position.
 	After LogPosition
-	// Limit is the most changes on the page. It must be positive.
-	Limit int
-	// PerIndex is the most changes of one index on the page; 0 = no limit.
-	PerIndex int
+	// PauseAfter ends the log between two indexes, this long after its first index; 0 = never.
+	PauseAfter time.Duration
 	// SkipRoutine omits the changes for which keys.IsRoutine holds.
 	SkipRoutine bool
 	// Allowed, if not nil, hides keys. For a hidden key it also returns the next key that may be
@@ -55,109 +61,206 @@ type LogEntry struct {
 	// Time and Author are as in record.KV.
 	Time   int64
 	Author string
-	// Message is as in record.Label; empty before the history.
+	// Message and Undoes are as in record.Label; zero before the history.
 	Message string
-	// Omitted counts the changes of the same index after this one that PerIndex has left out.
-	Omitted int
-	// LastOmitted is the highest key of those changes.
-	LastOmitted []byte
+	Undoes  uint64
 }
 
-// LogPage is the result of Reader.Log.
-type LogPage struct {
-	Entries []LogEntry
-	// Following is the first entry after the page; nil if there is none. Its Omitted is not set.
-	Following *LogEntry
+// LogResult is the result of Reader.Log.
+type LogResult struct {
+	// PausedAt is the last visited index if LogOptions.PauseAfter has ended the log; otherwise 0.
+	PausedAt uint64
 	// Oldest is the index after which no change with the prefix is missing. OldestTime is its time
 	// in microseconds since 1970; 0 = unknown.
 	Oldest     uint64
 	OldestTime int64
 }
 
-// Log returns the newest changes of users' keys up to the state's index. In the thinned history it
-// lacks those of busy keys. Before the history it has only the last write of each key that existed
-// at its start. It waits for one of a few slots, and may read all present keys with the prefix, so
-// ctx should have a deadline and a fair.Owner.
-func (r Reader) Log(ctx context.Context, o LogOptions) (page LogPage, err error) {
+// Log visits the changes of users' keys up to the state's index, in the order of LogPosition, until
+// visit returns false. visit may keep the entry, and must not block.
+//
+// In the thinned history the log lacks the changes of busy keys. Before the history it has only the
+// last write of each key that existed at its start. Log waits for one of a few slots, and may read
+// all present keys with the prefix, so ctx should have a deadline and a fair.Owner.
+func (r Reader) Log(ctx context.Context, o LogOptions, visit func(LogEntry) bool) (result LogResult, err error) {
 	defer r.h.observe(time.Now(), &err)
 	if err := r.h.Wait(ctx, r.index); err != nil {
-		return page, err
+		return result, err
 	}
 	slot := &fair.Claim{Owner: fair.FromContext(ctx)}
 	if err := r.h.logScans.Wait(ctx, slot); err != nil {
-		return page, err
+		return result, err
 	}
 	defer r.h.logScans.Release(slot)
+	search, pause := context.WithCancel(ctx)
+	defer pause()
+	s := logScan{LogOptions: o, Reader: r, visit: visit, pause: pause, labels: newLabelCursor(r)}
+	defer s.close()
 	err = r.retrying(func(first uint64) error {
-		s := logScan{LogOptions: o, Reader: r, start: first, low: o.Since, counts: map[uint64]indexCount{}}
-		s.oldest = max(first, r.h.oldest(&r.h.keys, s.filter(nil)))
-		if err := s.find(ctx); err != nil {
-			return err
-		}
-		page, err = s.page(ctx)
+		s.start = first
+		result, err = s.run(ctx, search)
 		return err
 	})
-	return page, err
+	return result, err
 }
 
-// logScan is the state of one Reader.Log.
+// logScan is the state of one Reader.Log. After follows the visited entries, so that a second
+// attempt repeats none.
+//
+// Its methods take up to two contexts. search also ends at the pause, so it is only used between
+// two indexes.
 type logScan struct {
 	LogOptions
 	Reader
-	start uint64 // of the history
-	// oldest is LogPage.Oldest before the search. Fill may lower it meanwhile, and thinning raise
-	// it.
-	oldest uint64
-	// Only changes above low count. It rises when the page is full.
-	low uint64
-	// found has the candidates for the page and for the entry that follows it.
-	found []LogEntry
-	// counts has the number of changes of each index in found, if PerIndex is set.
-	counts map[uint64]indexCount
+	visit  func(LogEntry) bool
+	labels labelCursor
+	start  uint64 // of the history
+	// stopped is set when visit has returned false.
+	stopped bool
+	// timer calls pause. It is nil until the first index is complete.
+	timer *time.Timer
+	pause context.CancelFunc
 }
 
-// indexCount has the number of changes of an index, and the last key that PerIndex has left out.
-type indexCount struct {
-	changes     int
-	lastOmitted []byte
-}
-
-// find adds the changes of one index after the other, the newest first, until the page is full.
-func (s *logScan) find(ctx context.Context) error {
-	defer s.trim()
-	high := s.index
-	if index := s.After.Index; index > 0 && index <= high {
-		high = index - 1
-		if len(s.After.Key) > 0 && index > s.start {
-			if err := s.addIndex(ctx, index, keys.KVKey(s.After.Key)); err != nil {
-				return err
-			}
-		}
+func (s *logScan) close() {
+	s.labels.close()
+	if s.timer != nil {
+		s.timer.Stop()
 	}
-	if s.isFull() {
+}
+
+// run is one attempt of Reader.Log.
+func (s *logScan) run(ctx, search context.Context) (result LogResult, err error) {
+	// Fill may lower the oldest index during the search, and thinning may raise it.
+	oldest := max(s.start, s.h.oldest(&s.h.keys, s.filter(nil)))
+	if !s.stopped {
+		err = s.visitAll(ctx, search)
+	}
+	switch {
+	case errors.Is(err, context.Canceled) && search.Err() != nil && ctx.Err() == nil && len(s.After.Key) == 0:
+		result.PausedAt = s.After.Index
+	case err != nil && !s.stopped:
+		return result, err
+	}
+	result.Oldest = min(max(oldest, s.h.oldest(&s.h.keys, s.filter(nil))), s.index)
+	label, _, err := s.nearestLabelAt(result.Oldest)
+	result.OldestTime = label.GetTime()
+	return result, err
+}
+
+func (s *logScan) visitAll(ctx, search context.Context) (err error) {
+	if s.Since >= s.index {
 		return nil
 	}
-	changes := s.h.keys.between(max(s.Since, s.start), high).Remaining()
-	for c, err := range changes.Backward(ctx, s.filter(nil)) {
-		if err == nil && c.Index <= high {
-			high = c.Index - 1
-			err = s.addIndex(ctx, c.Index, nil) // its keys must be in rising order
+	if s.After.Index == 0 || s.After.Index > s.index {
+		s.After = LogPosition{Index: s.index + 1}
+	}
+	if len(s.After.Key) > 0 && s.After.Index > max(s.Since, s.start) {
+		err = s.visitForward(ctx, s.After.Index, append(keys.KVKey(s.After.Key), 0))
+	}
+	for more := true; more && err == nil; {
+		more, err = s.visitBackward(ctx, search)
+	}
+	for more := s.Since < s.start; more && err == nil; {
+		more, err = s.visitBeforeHistory(search)
+	}
+	return err
+}
+
+// visitBackward visits the indexes below After. It returns true after a large one, so that the next
+// call skips the rest of its blocks.
+func (s *logScan) visitBackward(ctx, search context.Context) (more bool, err error) {
+	var held []changelog.Change // of one index
+	size := 0
+	changes := s.h.keys.between(max(s.Since, s.start), s.After.Index-1).Remaining()
+	for c, err := range changes.Backward(search, s.filter(nil)) {
+		if err == nil && len(held) > 0 && c.Index != held[0].Index {
+			err = s.visitReversed(ctx, held)
+			held, size = held[:0], 0
 		}
-		if err != nil || s.isFull() {
+		if err != nil {
+			return false, err
+		}
+		held = append(held, c)
+		size += len(c.Before) + len(c.After)
+		if len(held) > maxReversedChanges || size > maxReversedBytes {
+			return true, s.visitForward(ctx, c.Index, nil)
+		}
+	}
+	if len(held) == 0 {
+		return false, nil
+	}
+	return false, s.visitReversed(ctx, held)
+}
+
+// visitReversed visits all changes of one index, which are in falling order.
+func (s *logScan) visitReversed(ctx context.Context, changes []changelog.Change) error {
+	for _, c := range slices.Backward(changes) {
+		if err := s.visitChange(ctx, c); err != nil {
 			return err
 		}
 	}
-	if s.Since >= s.start {
-		return nil
-	}
-	return s.addBeforeHistory(ctx)
+	s.endIndex(changes[0].Index)
+	return nil
 }
 
-func (s *logScan) isFull() bool { return len(s.found) > s.Limit }
+// visitForward visits the changes of one index, from a stored key on.
+func (s *logScan) visitForward(ctx context.Context, index uint64, from []byte) error {
+	for c, err := range s.h.keys.between(index-1, index).Remaining().Forward(ctx, s.filter(from)) {
+		if err == nil {
+			err = s.visitChange(ctx, c)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	s.endIndex(index)
+	return nil
+}
 
-// filter selects the changes of the page's keys, from a stored key on.
+func (s *logScan) endIndex(index uint64) {
+	s.After = LogPosition{Index: index}
+	if s.timer == nil && s.PauseAfter > 0 {
+		s.timer = time.AfterFunc(s.PauseAfter, s.pause)
+	}
+}
+
+func (s *logScan) visitChange(ctx context.Context, c changelog.Change) error {
+	label, err := s.labels.at(ctx, c.Index)
+	var kv *record.KV
+	if err == nil && c.After != nil {
+		kv, err = keys.DecodeKV(c.After)
+	}
+	if err := cmp.Or(err, ctx.Err()); err != nil {
+		return err
+	}
+	return s.emit(LogPosition{c.Index, bytes.Clone(c.Key[len(keys.KVPrefix):])}, kv, label)
+}
+
+// emit calls visit. kv is nil for a deletion, and label is nil if it is unknown.
+func (s *logScan) emit(p LogPosition, kv *record.KV, label *record.Label) error {
+	e := LogEntry{
+		LogPosition: p, Deleted: kv == nil, BeforeHistory: p.Index <= s.start,
+		Time: label.GetTime(), Author: label.GetAuthor(), Message: label.GetMessage(), Undoes: label.GetUndoes(),
+	}
+	if kv != nil {
+		e.Time, e.Author = kv.Time, kv.Author
+		e.Created = kv.CreateIndex == p.Index
+	}
+	s.After = p
+	s.stopped = !s.visit(e)
+	if s.stopped {
+		return errStop
+	}
+	return context.Cause(s.h.closing)
+}
+
+// filter selects the changes of the log's keys, from a stored key on.
 func (s *logScan) filter(from []byte) changelog.Filter {
 	f := prefixFilter(keys.KVKey(s.Prefix), from)
+	if s.Exact {
+		f.To = changelog.Key(keys.KVKey(s.Prefix)).To
+	}
 	f.Allowed = s.allowed
 	f.SkipRoutine = s.SkipRoutine
 	return f
@@ -165,6 +268,9 @@ func (s *logScan) filter(from []byte) changelog.Filter {
 
 // allowed is LogOptions.Allowed for stored keys.
 func (o *LogOptions) allowed(stored []byte) (ok bool, next []byte) {
+	if o.Exact && len(stored) > len(keys.KVPrefix)+len(o.Prefix) {
+		return false, nil
+	}
 	if o.Allowed == nil {
 		return true, nil
 	}
@@ -175,21 +281,38 @@ func (o *LogOptions) allowed(stored []byte) (ok bool, next []byte) {
 	return ok, next
 }
 
-// addIndex adds the changes of one index, from a stored key on.
-func (s *logScan) addIndex(ctx context.Context, index uint64, from []byte) error {
-	changes := s.h.keys.between(index-1, index).Remaining()
-	for c, err := range changes.Forward(ctx, s.filter(from)) {
-		if err != nil || index <= s.low {
-			return err
-		}
-		s.add(index, c.Key, c.After == nil)
+// visitBeforeHistory visits the next batch of writes that are older than the history, and reports
+// whether there are more.
+func (s *logScan) visitBeforeHistory(search context.Context) (more bool, err error) {
+	writes := lastWrites{after: s.After, low: s.Since}
+	if err := s.findLastWrites(search, &writes); err != nil {
+		return false, err
 	}
-	return nil
+	writes.trim()
+	state, err := s.state.At(s.start)
+	if err != nil {
+		return false, err
+	}
+	defer state.Close()
+	for i, p := range writes.found {
+		kv, err := state.KV(p.Key)
+		if err == nil {
+			err = s.emit(p, kv, nil)
+		}
+		if err == nil && (i+1 == len(writes.found) || writes.found[i+1].Index != p.Index) {
+			s.endIndex(p.Index)
+			err = search.Err()
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+	return writes.low > s.Since, nil
 }
 
-// addBeforeHistory adds the last write of each key that existed at the start of the history, as far
+// findLastWrites adds the last write of each key that existed at the start of the history, as far
 // as it is known. With SkipRoutine, the keys that have come and gone with a TTL cost nothing.
-func (s *logScan) addBeforeHistory(ctx context.Context) error {
+func (s *logScan) findLastWrites(ctx context.Context, writes *lastWrites) error {
 	base, err := s.state.At(s.base)
 	if err != nil {
 		return err
@@ -201,7 +324,7 @@ func (s *logScan) addBeforeHistory(ctx context.Context) error {
 	}
 	add := func(stored, record []byte, version uint64) error {
 		if version <= s.start && (!s.SkipRoutine || !keys.IsRoutine(nil, record)) {
-			s.add(version, stored, false)
+			writes.add(version, stored[len(keys.KVPrefix):])
 		}
 		return ctx.Err()
 	}
@@ -231,102 +354,42 @@ func (p LogPosition) precedes(index uint64, key []byte) bool {
 	if index == p.Index {
 		return len(p.Key) > 0 && bytes.Compare(key, p.Key) > 0
 	}
-	return p.Index == 0 || index < p.Index
+	return index < p.Index
 }
 
-// add makes a change a candidate, if it can be on the page. The keys of an index come in order.
-func (s *logScan) add(index uint64, stored []byte, deleted bool) {
-	if index <= s.low || !s.After.precedes(index, stored[len(keys.KVPrefix):]) {
+// lastWrites collects the newest writes after a position. It keeps or drops whole indexes.
+type lastWrites struct {
+	after LogPosition
+	// Only writes above low count. It rises when found is full.
+	low   uint64
+	found []LogPosition
+	added int // bytes since the last trim
+}
+
+func (w *lastWrites) add(index uint64, key []byte) {
+	if index <= w.low || !w.after.precedes(index, key) {
 		return
 	}
-	if s.PerIndex > 0 {
-		count := s.counts[index]
-		count.changes++
-		omit := count.changes > s.PerIndex
-		if omit {
-			count.lastOmitted = append(count.lastOmitted[:0], stored[len(keys.KVPrefix):]...)
-		}
-		s.counts[index] = count
-		if omit {
+	w.found = append(w.found, LogPosition{index, bytes.Clone(key)})
+	w.added += positionBytes + len(key)
+	if w.added > lastWritesBytes {
+		w.trim()
+	}
+}
+
+// trim sorts the writes, and drops the indexes that begin after lastWritesBytes.
+func (w *lastWrites) trim() {
+	slices.SortFunc(w.found, func(a, b LogPosition) int {
+		return cmp.Or(cmp.Compare(b.Index, a.Index), bytes.Compare(a.Key, b.Key))
+	})
+	w.added = 0
+	size := 0
+	for i, p := range w.found {
+		if size > lastWritesBytes && p.Index != w.found[i-1].Index {
+			w.low = p.Index
+			w.found = slices.Delete(w.found, i, len(w.found))
 			return
 		}
+		size += positionBytes + len(p.Key)
 	}
-	key := bytes.Clone(stored[len(keys.KVPrefix):])
-	s.found = append(s.found, LogEntry{LogPosition: LogPosition{index, key}, Deleted: deleted, BeforeHistory: index <= s.start})
-	if len(s.found) > 2*s.Limit {
-		s.trim()
-	}
-}
-
-// trim sorts the candidates, and keeps one more than the page needs.
-func (s *logScan) trim() {
-	slices.SortFunc(s.found, func(a, b LogEntry) int {
-		if a.Index != b.Index {
-			return cmp.Compare(b.Index, a.Index)
-		}
-		return bytes.Compare(a.Key, b.Key)
-	})
-	if len(s.found) <= s.Limit {
-		return
-	}
-	s.found = slices.Delete(s.found, s.Limit+1, len(s.found))
-	// Keys are scanned in rising order, so only a higher index can displace the last candidate.
-	s.low = s.found[s.Limit].Index
-	maps.DeleteFunc(s.counts, func(index uint64, _ indexCount) bool { return index < s.low })
-}
-
-// page completes the entries that were found.
-func (s *logScan) page(ctx context.Context) (LogPage, error) {
-	oldest := min(max(s.oldest, s.h.oldest(&s.h.keys, s.filter(nil))), s.index)
-	label, _, err := s.nearestLabelAt(oldest)
-	if err != nil {
-		return LogPage{}, err
-	}
-	page := LogPage{Entries: s.found, Oldest: oldest, OldestTime: label.GetTime()}
-	read := 0
-	for i := range s.found {
-		if err := cmp.Or(context.Cause(s.h.closing), ctx.Err()); err != nil {
-			return LogPage{}, err
-		}
-		e := &s.found[i]
-		size, err := s.describe(e)
-		if err != nil {
-			return LogPage{}, err
-		}
-		if i == s.Limit || read >= maxLogRecords {
-			page.Entries, page.Following = s.found[:i], e
-			break
-		}
-		read += size
-		lastOfIndex := i+1 == len(s.found) || s.found[i+1].Index != e.Index
-		if lastOfIndex {
-			e.Omitted = max(0, s.counts[e.Index].changes-s.PerIndex)
-			e.LastOmitted = s.counts[e.Index].lastOmitted
-		}
-	}
-	return page, nil
-}
-
-// describe sets the time, the author and the message of an entry. It returns the size of its value
-// in bytes.
-func (s *logScan) describe(e *LogEntry) (size int, err error) {
-	state, err := s.state.At(max(e.Index, s.start))
-	if err != nil {
-		return 0, err
-	}
-	defer state.Close()
-	if e.Index >= s.start {
-		label, err := s.Label(e.Index)
-		e.Time, e.Author, e.Message = label.GetTime(), label.GetAuthor(), label.GetMessage()
-		if err != nil || e.Deleted {
-			return 0, err
-		}
-	}
-	kv, err := state.KV(e.Key)
-	if err != nil {
-		return 0, err
-	}
-	e.Time, e.Author = kv.Time, kv.Author
-	e.Created = kv.CreateIndex == e.Index
-	return len(kv.Value), nil
 }

@@ -4,13 +4,13 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -25,11 +25,11 @@ func TestOwnersTakeTurnsToReadTheLog(t *testing.T) {
 		for _, group := range []string{"flooder", "flooder", "flooder", "other"} {
 			v := e.reader(e.Published())
 			readers.Go(func() {
-				o := LogOptions{Limit: 1, Allowed: func([]byte) (bool, []byte) {
+				o := LogOptions{Allowed: func([]byte) (bool, []byte) {
 					order = append(order, group)
 					return false, nil
 				}}
-				if _, err := v.Log(fair.NewContext(t.Context(), fair.Owner{Group: group}), o); err != nil {
+				if _, err := v.Log(fair.NewContext(t.Context(), fair.Owner{Group: group}), o, nil); err != nil {
 					t.Error(err)
 				}
 			})
@@ -43,19 +43,31 @@ func TestOwnersTakeTurnsToReadTheLog(t *testing.T) {
 	})
 }
 
-func TestLargeValuesEndAPageOfTheLog(t *testing.T) {
-	testkit.Long(t)
-	t.Parallel()
-	e := openTest(t, Options{})
-	value, err := keys.EncodeRecord(&record.KV{Value: make([]byte, keys.MaxValueLen)})
-	require.NoError(t, err)
-	const fit = maxLogRecords / keys.MaxValueLen
-	for i := range uint64(fit + 1) {
-		put(t, e, i+1, "kv:k", string(value))
-	}
-	v := e.reader(e.Published())
-	page, err := v.Log(t.Context(), LogOptions{Limit: 2 * fit})
-	require.NoError(t, err)
-	require.Len(t, page.Entries, fit)
-	require.EqualValues(t, 1, page.Following.Index)
+func TestALongLogPausesBetweenTwoIndexes(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		e := openTest(t, Options{})
+		value, err := keys.EncodeRecord(&record.KV{Value: make([]byte, 100<<10)}) // a block each
+		require.NoError(t, err)
+		const indexes = 8
+		for i := range uint64(indexes) {
+			put(t, e, i+1, "kv:a", string(value), "kv:b", string(value))
+		}
+		o := LogOptions{PauseAfter: time.Second}
+		visited, pauses := 0, 0
+		for ; ; pauses++ {
+			result, err := e.reader(indexes).Log(t.Context(), o, func(entry LogEntry) bool {
+				require.EqualValues(t, indexes-visited/2, entry.Index)
+				visited++
+				time.Sleep(time.Minute)
+				return true
+			})
+			require.NoError(t, err)
+			if result.PausedAt == 0 {
+				break
+			}
+			o.After.Index = result.PausedAt
+		}
+		require.Equal(t, 2*indexes, visited)
+		require.Positive(t, pauses)
+	})
 }

@@ -225,6 +225,8 @@ type EntryOptions struct {
 	// Prefix and Allowed are as in LogOptions.
 	Prefix  []byte
 	Allowed func(key []byte) (ok bool, next []byte)
+	// After omits the keys up to this one.
+	After []byte
 	// Partial accepts an entry that has lost changes, if a selected one remains.
 	Partial bool
 }
@@ -243,7 +245,9 @@ func (r Reader) Changed(ctx context.Context, o EntryOptions, fn func(key []byte)
 	if err := r.checkEntry(ctx, f, o.Partial); err != nil {
 		return err
 	}
-	for c, err := range r.h.keys.between(r.index-1, r.index).Remaining().Forward(ctx, f) {
+	rest := prefixFilter(f.From, append(keys.KVKey(o.After), 0))
+	rest.Allowed = f.Allowed
+	for c, err := range r.h.keys.between(r.index-1, r.index).Remaining().Forward(ctx, rest) {
 		if err == nil {
 			err = fn(bytes.Clone(c.Key[len(keys.KVPrefix):]))
 		}

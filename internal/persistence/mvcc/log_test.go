@@ -15,12 +15,13 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
-// log returns all entries that View.Log has at index, without PerIndex.
+// log returns all entries that View.Log has at index.
 func (m *model) log(index, oldest uint64, o history.LogOptions) (all []history.LogEntry) {
 	atOldest := m.at(oldest)
 	for _, c := range m.between(keys.KVPrefix+string(o.Prefix), o.Since, index) {
 		key, _ := keys.UserKey(c.Key)
 		allowed, _ := o.Allowed(key)
+		allowed = allowed && (!o.Exact || bytes.Equal(key, o.Prefix))
 		if allowed && (c.Index > oldest || atOldest[string(c.Key)].Index == c.Index) {
 			all = append(all, history.LogEntry{LogPosition: history.LogPosition{Index: c.Index, Key: key}, Deleted: c.Deleted, BeforeHistory: c.Index <= oldest})
 		}
@@ -29,22 +30,15 @@ func (m *model) log(index, oldest uint64, o history.LogOptions) (all []history.L
 	return all
 }
 
-// logPageOf returns the first page of entries, and the entries after it.
-func logPageOf(entries []history.LogEntry, o history.LogOptions) (page, rest []history.LogEntry) {
-	counts := map[uint64]int{}
-	for i, e := range entries {
-		counts[e.Index]++
-		switch {
-		case o.PerIndex > 0 && counts[e.Index] > o.PerIndex:
-			page[len(page)-1].Omitted++
-			page[len(page)-1].LastOmitted = e.Key
-		case len(page) == o.Limit:
-			return page, entries[i:]
-		default:
-			page = append(page, e)
-		}
-	}
-	return page, nil
+// readLog returns the first entries of a log.
+func readLog(tb testing.TB, v *View, o history.LogOptions, limit int) (page []history.LogEntry) {
+	tb.Helper()
+	_, err := v.Log(tb.Context(), o, func(e history.LogEntry) bool {
+		page = append(page, e)
+		return len(page) < limit
+	})
+	require.NoError(tb, err)
+	return page
 }
 
 // checkLog reads the log at index page by page, with random options.
@@ -55,27 +49,23 @@ func (m *machine) checkLog(index uint64) {
 	defer v.Close()
 	hidden := []byte([]string{"none", "a/1", "a/b/", "b"}[m.r.IntN(4)])
 	o := history.LogOptions{
-		Prefix:   []byte([]string{"", "", "a/", "a/1"}[m.r.IntN(4)]),
-		Since:    m.r.Uint64N(index+1) * m.r.Uint64N(2),
-		Limit:    1 + m.r.IntN(30),
-		PerIndex: m.r.IntN(4),
-		Allowed:  func(key []byte) (bool, []byte) { return !bytes.HasPrefix(key, hidden), keys.PrefixEnd(hidden) },
+		Prefix:  []byte([]string{"", "", "a/", "a/1"}[m.r.IntN(4)]),
+		Since:   m.r.Uint64N(index+1) * m.r.Uint64N(2),
+		Exact:   m.r.IntN(5) == 0,
+		Allowed: func(key []byte) (bool, []byte) { return !bytes.HasPrefix(key, hidden), keys.PrefixEnd(hidden) },
 	}
 	if report(m.t, m.db).First < m.oldest { // the model does not know what is left before the gap
 		o.Since = max(o.Since, m.oldest)
 	}
 	rest := m.model.log(index, m.oldest, o)
+	limit := 1 + m.r.IntN(30)
 	for {
-		var want []history.LogEntry
-		want, rest = logPageOf(rest, o)
-		got, err := v.Log(m.t.Context(), o)
-		require.NoError(m.t, err)
-		require.Equal(m.t, want, got.Entries, "at %d with a history since %d: %+v", index, got.Oldest, o)
-		if rest == nil {
-			require.Nil(m.t, got.Following)
+		want := rest[:min(limit, len(rest))]
+		rest = rest[len(want):]
+		require.Equal(m.t, want, readLog(m.t, v, o, limit), "at %d with a history since %d: %+v", index, m.oldest, o)
+		if len(rest) == 0 {
 			return
 		}
-		require.Equal(m.t, &rest[0], got.Following)
 		o.After = want[len(want)-1].LogPosition
 		if rest[0].Index != o.After.Index {
 			o.After.Key = nil
@@ -93,21 +83,21 @@ func TestLogExaminesFewKeysOfALargeIndex(t *testing.T) {
 	put(t, db, 1, pairs...)
 	commitRangeDeletion(t, db, 2, "")
 	examined := 0
-	o := history.LogOptions{Limit: 10, After: history.LogPosition{Index: 2, Key: []byte("500")}, Allowed: func([]byte) (bool, []byte) {
+	o := history.LogOptions{After: history.LogPosition{Index: 2, Key: []byte("500")}, Allowed: func([]byte) (bool, []byte) {
 		examined++
 		return true, nil
 	}}
-	page, err := db.mustView(t).Log(t.Context(), o)
-	require.NoError(t, err)
-	require.Equal(t, history.LogEntry{LogPosition: history.LogPosition{Index: 2, Key: []byte("501")}, Deleted: true}, page.Entries[0])
+	page := readLog(t, db.mustView(t), o, 10)
+	require.Equal(t, history.LogEntry{LogPosition: history.LogPosition{Index: 2, Key: []byte("501")}, Deleted: true}, page[0])
 	require.Less(t, examined, 30)
+	require.Len(t, readLog(t, db.mustView(t), history.LogOptions{}, 3000), 2000)
 
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	_, err = db.mustView(t).Log(ctx, history.LogOptions{Limit: 1000, Allowed: func([]byte) (bool, []byte) {
+	_, err := db.mustView(t).Log(ctx, history.LogOptions{}, func(history.LogEntry) bool {
 		cancel()
-		return true, nil
-	}})
+		return true
+	})
 	require.ErrorIs(t, err, context.Canceled)
 }
 
@@ -142,12 +132,9 @@ func BenchmarkLog(b *testing.B) {
 			v, err := db.View()
 			require.NoError(b, err)
 			defer v.Close()
-			o.Limit = 100
 			before := cpuTime(b)
 			for b.Loop() {
-				page, err := v.Log(b.Context(), o)
-				require.NoError(b, err)
-				require.Len(b, page.Entries, o.Limit)
+				require.Len(b, readLog(b, v, o, 100), 100)
 			}
 			b.ReportMetric((cpuTime(b)-before).Seconds()*1000/float64(b.N), "cpu-ms/op")
 		})
@@ -163,6 +150,6 @@ func BenchmarkLog(b *testing.B) {
 	index++
 	write("other/", 500)
 	measure("deletion is older than the page", history.LogOptions{})
-	measure("deletion is counted", history.LogOptions{After: history.LogPosition{Index: deleted + 1}, PerIndex: 10})
+	measure("start of the deletion", history.LogOptions{After: history.LogPosition{Index: deleted + 1}})
 	measure("inside the deletion", history.LogOptions{After: history.LogPosition{Index: deleted, Key: []byte("large/05")}})
 }

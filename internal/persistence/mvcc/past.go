@@ -102,12 +102,12 @@ func (v *View) Changed(ctx context.Context, o history.EntryOptions, fn func(key 
 	return v.past().Changed(ctx, o, fn)
 }
 
-// Log returns the newest changes of users' keys up to the view's index; see [history.Reader.Log].
-func (v *View) Log(ctx context.Context, o history.LogOptions) (history.LogPage, error) {
+// Log visits the newest changes of users' keys up to the view's index; see [history.Reader.Log].
+func (v *View) Log(ctx context.Context, o history.LogOptions, visit func(history.LogEntry) bool) (history.LogResult, error) {
 	if v.engine == nil {
-		return history.LogPage{}, ErrClosed
+		return history.LogResult{}, ErrClosed
 	}
-	return v.past().Log(ctx, o)
+	return v.past().Log(ctx, o, visit)
 }
 
 // Label returns the time, author and message of an index; see [history.Reader.Label].

@@ -190,9 +190,7 @@ func (w *writer) requireUndo(index uint64) {
 	}
 	v := w.db.mustView(w.t)
 	defer v.Close()
-	page, err := v.Log(w.t.Context(), history.LogOptions{After: history.LogPosition{Index: index + 1}, Limit: 1})
-	require.NoError(w.t, err)
-	got := page.Entries[0]
+	got := readLog(w.t, v, history.LogOptions{After: history.LogPosition{Index: index + 1}}, 1)[0]
 	require.Equal(w.t, []any{index, e.author, e.message, record.WallMicros(e.time)}, []any{got.Index, got.Author, got.Message, got.Time})
 }
 
@@ -477,12 +475,11 @@ func TestALogWithoutRoutineChangesDoesNotExamineExpiredKeys(t *testing.T) {
 	}
 	w.thin()
 	examined := 0
-	page, err := w.db.mustView(t).Log(t.Context(), history.LogOptions{Limit: 10, SkipRoutine: true, Allowed: func([]byte) (bool, []byte) {
+	o := history.LogOptions{SkipRoutine: true, Allowed: func([]byte) (bool, []byte) {
 		examined++
 		return true, nil
-	}})
-	require.NoError(t, err)
-	require.Len(t, page.Entries, 2)
+	}}
+	require.Len(t, readLog(t, w.db.mustView(t), o, 10), 2)
 	require.Less(t, examined, 100)
 }
 

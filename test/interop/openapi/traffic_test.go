@@ -191,6 +191,8 @@ func callBatches(c *checkedClient) {
 	c.do(200, "POST /txn", `{"then":[{"op":"set","key":"noted/a","value":"1"}],"message":"why"}`)
 	c.do(200, "POST /apply?prefix=noted/&message=why", `{"items":{"noted/a":"2"}}`)
 	c.do(200, "GET /changes?prefix=noted/", "")
+	c.do(200, "GET /changes?condense=true", "")
+	c.do(200, "GET /changes?key=noted/a&author=alice&group=true", "")
 	c.do(200, "GET /kv/noted/a?history=true", "")
 	c.do(409, "POST /txn", `{"then":[{"op":"set","key":"app/PUT","value":"v","cas":0}]}`)
 	c.do(200, "POST /bulk", `{"ops":[{"op":"txn","txn":{"then":[{"op":"delete","key":"none"}]}}]}`)

@@ -60,6 +60,11 @@ var commandHints = map[string]string{
 	"snapshot restore": "backup restore",
 	"snapshot status":  "backup inspect",
 	"watch":            "kv watch",
+
+	// other tools
+	"kv history": "kv log --key KEY",
+	"log":        "kv log",
+	"show":       "kv show",
 }
 
 // absent maps commands of consul that have no single equivalent here to what to do instead.
@@ -105,7 +110,7 @@ func commandHint(words ...string) string {
 
 // pointHints maps a command and a flag that it lacks to its own flag for that point in the history.
 var pointHints = map[string]string{
-	"log from": "since", "log to": "at", "log until": "at",
+	"log from": "since", "log to": "at", "log until": "at", "log after": "since", "log before": "at",
 	"diff since": "from", "diff at": "to", "diff until": "to",
 	"watch since": "from", "rollback at": "to", "apply from": "keep-after",
 	"rollback from": "keep-after, or `konsul kv undo INDEX` for one change",

@@ -22,7 +22,7 @@ func kvCommand() *cobra.Command {
 	f := &kvFlags{}
 	cmd := group("kv", "Read, write, list and watch keys",
 		"Read, write, list and watch keys. A key is any bytes; \"/\" has no meaning of its own.",
-		kvGet(f), kvPut(f), kvAdd(f), kvDelete(f), kvApply(f), kvUndo(f), kvRollback(f), kvDiff(f), kvList(f), kvHistory(f), kvLog(f), kvWatch(f))
+		kvGet(f), kvPut(f), kvAdd(f), kvDelete(f), kvApply(f), kvUndo(f), kvRollback(f), kvDiff(f), kvList(f), kvLog(f), kvShow(f), kvWatch(f))
 	f.register(cmd, defaultTimeout)
 	cmd.PersistentFlags().BoolVar(&f.json, "json", false, "print JSON")
 	return cmd

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
+	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -13,163 +13,198 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 )
 
-func kvLog(f *kvFlags) *cobra.Command {
-	var o client.LogOptions
-	var read readFlags
-	var diff bool
+// logFlags are the flags of kv log.
+type logFlags struct {
+	*kvFlags
+	options   client.LogOptions
+	read      readFlags
+	all, diff bool
+}
+
+func kvLog(kv *kvFlags) *cobra.Command {
+	f := &logFlags{kvFlags: kv}
 	cmd := &cobra.Command{
 		Use:   "log [PREFIX]",
-		Short: "List the newest changes of keys",
-		Long: "List the changes of keys with their times and authors, the newest first.\n" +
-			"Changes that were made with --message show it.\n\n" +
+		Short: "List what has changed, when, by whom and why",
+		Long: "List the newest changes, each with its index, time, author, message and first\n" +
+			"keys. 'kv show INDEX' prints the differences, and 'kv undo INDEX' reverts them.\n\n" +
+			"Like the console, the log hides counters, locks and keys with a TTL, and folds\n" +
+			"the repeated changes of busy keys. With --all or --key it hides nothing.\n\n" +
 			"Busy keys lose their past first, so the command says up to which index changes\n" +
 			"may be missing. For the time before the node's history begins, it shows at most\n" +
 			"the last write of each key.",
-		Example:           "  konsul kv log\n  konsul kv log app/ --since 1h --diff\n  konsul kv log app/ --limit 1000 --json",
+		Example:           "  konsul kv log\n  konsul kv log app/ --author alice --since 1h\n  konsul kv log --key app/config --diff",
 		Args:              args(0, 1),
-		ValidArgsFunction: completeKeys(f),
+		ValidArgsFunction: completeKeys(kv),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if diff && f.json {
-				return usage(cmd, "--diff and --json exclude each other")
-			}
-			if o.Limit < 1 {
-				return usage(cmd, "--limit must be at least 1")
-			}
-			if len(args) == 1 {
-				o.Prefix = args[0]
-			}
-			what := strings.TrimSpace("kv log " + readable([]byte(o.Prefix)))
-			return f.stream(cmd, what, func(c *client.Client) error {
-				log, err := c.Changes().Log(cmd.Context(), o, read.options()...)
-				read.report(cmd)
-				if err == nil && len(log.Changes) == 0 {
-					hintPattern(cmd, o.Prefix)
-				}
-				switch {
-				case err != nil:
-					return err
-				case f.json:
-					return printJSON(cmd.OutOrStdout(), logJSON{log, read.meta.Index})
-				case diff:
-					err = printLogDiffs(cmd, c, log)
-				default:
-					err = printLog(cmd.OutOrStdout(), log)
-				}
-				if err == nil {
-					printLogNotes(cmd.ErrOrStderr(), log)
-				}
+			if err := f.complete(cmd, args); err != nil {
 				return err
-			})
+			}
+			return f.stream(cmd, "kv log", func(c *client.Client) error { return f.printLog(cmd, c) })
 		},
 	}
-	cmd.Flags().IntVar(&o.Limit, "limit", 20, "print at most this many changes, up to 1000")
-	cmd.Flags().Var(pointFlag{&o.Since}, "since", "print the changes after "+pointHelp)
-	cmd.Flags().Var(pointFlag{&read.at}, "at", "print the changes up to "+pointHelp)
-	cmd.Flags().StringVar(&o.After, "after", "", "continue with older changes, from the `position` that the previous page has printed")
-	cmd.Flags().BoolVar(&diff, "diff", false, "print how each change has altered the value")
-	registerStale(cmd, &read.stale)
+	cmd.Flags().StringVar(&f.options.Author, "author", "", "print only the changes by this `name`")
+	cmd.Flags().StringVar(&f.options.Key, "key", "", "print all changes of exactly this `key`")
+	cmd.Flags().BoolVar(&f.all, "all", false, "hide and fold no changes")
+	cmd.Flags().IntVarP(&f.options.Limit, "limit", "n", 20, "print at most this many changes, up to 1000")
+	cmd.Flags().Var(pointFlag{&f.options.Since}, "since", "print the changes after "+pointHelp)
+	cmd.Flags().Var(pointFlag{&f.read.at}, "at", "print the changes up to "+pointHelp)
+	cmd.Flags().BoolVarP(&f.diff, "diff", "p", false, "print how the values have changed")
+	registerStale(cmd, &f.read.stale)
 	return cmd
+}
+
+// complete checks the flags, and sets the remaining options.
+func (f *logFlags) complete(cmd *cobra.Command, args []string) error {
+	o := &f.options
+	switch {
+	case f.diff && f.json:
+		return usage(cmd, "--diff and --json exclude each other; `konsul kv show INDEX --json` has the values")
+	case o.Limit < 1:
+		return usage(cmd, "--limit must be at least 1")
+	case len(args) > 0 && o.Key != "":
+		return usage(cmd, "PREFIX and --key exclude each other")
+	case len(args) > 0:
+		o.Prefix = args[0]
+	}
+	o.Group = true
+	o.Condense = !f.all && o.Key == ""
+	if index := f.read.at.Index; index > 0 { // unlike a state, a cursor may be before the history
+		o.After = number(index + 1)
+		f.read.at = client.Point{}
+	}
+	return notEmpty(cmd, "key", "author")
 }
 
 // logJSON is a page of changes with the index of the state that was read.
 type logJSON struct {
 	client.Log
 	Index uint64 `json:"index"`
+	// Next is the value of --at for the next page. It replaces the cursor in Log.
+	Next uint64 `json:"next,omitempty"`
 }
 
-func printLog(w io.Writer, log client.Log) error {
+// nextAt returns the value of --at that continues a grouped log; 0 on its last page.
+func nextAt(log client.Log) uint64 {
+	index, _ := strconv.ParseUint(log.Next, 10, 64) // 0 if it is empty
+	return max(index, 1) - 1
+}
+
+func (f *logFlags) printLog(cmd *cobra.Command, c *client.Client) error {
+	log, err := c.Changes().Log(cmd.Context(), f.options, f.read.options()...)
+	f.read.report(cmd)
+	if err != nil {
+		return err
+	}
 	if len(log.Changes) == 0 {
-		return nil
+		hintPattern(cmd, f.options.Prefix)
 	}
-	rows := [][]string{{"INDEX", "TIME", "AUTHOR", "CHANGE", "KEY", "MESSAGE"}}
-	for _, e := range log.Changes {
-		rows = append(rows, append(logRow(e), readable([]byte(e.Message))))
+	if f.json {
+		return printJSON(cmd.OutOrStdout(), logJSON{log, f.read.meta.Index, nextAt(log)})
 	}
-	return table(w, trimMessages(rows))
-}
-
-func logRow(e client.LogEntry) []string {
-	author := dash(readable([]byte(e.Author)))
-	return []string{number(e.Index), timeCell(e.Time), author, e.Kind, readable([]byte(e.Key))}
-}
-
-func printLogDiffs(cmd *cobra.Command, c *client.Client, log client.Log) error {
-	for _, e := range log.Changes {
-		diff, err := logDiff(cmd.Context(), c, e, log.OldestIndex)
-		if errors.Is(err, client.ErrCompacted) {
-			diff = "  the history no longer has the values to compare\n"
-		} else if err != nil {
+	for i, e := range log.Changes {
+		text, err := f.entryText(cmd.Context(), c, e, log.OldestIndex)
+		switch {
+		case err != nil:
 			return err
+		case i == 0:
+			text = changeHeader(e) + text
+		case e.Index != log.Changes[i-1].Index:
+			text = "\n" + changeHeader(e) + text
 		}
-		title := strings.Join(logRow(e), "  ")
-		if e.Message != "" {
-			title += "  " + readable([]byte(e.Message))
-		}
-		if _, err := fmt.Fprintf(cmd.OutOrStdout(), "%s\n%s", title, diff); err != nil {
+		if _, err := io.WriteString(cmd.OutOrStdout(), text); err != nil {
 			return err
 		}
 	}
+	f.printNotes(cmd.ErrOrStderr(), log)
 	return nil
 }
 
-// logDiff reads a key before and after a change, and returns the difference. oldest is
-// Log.OldestIndex.
-func logDiff(ctx context.Context, c *client.Client, e client.LogEntry, oldest uint64) (diff string, err error) {
+// changeHeader returns the lines that begin a change. The message has its own line, so that it
+// cannot pass for an author or for the mark of an undo.
+func changeHeader(e client.LogEntry) string {
+	header := "change " + number(e.Index) + "  " + timeCell(e.Time)
+	if e.Author != "" {
+		header += "  by " + readable([]byte(e.Author))
+	}
+	if e.Undoes != 0 {
+		header += "  undo of " + number(e.Undoes)
+	}
+	if e.BeforeHistory {
+		header += "  (before the history)"
+	}
+	if e.Message != "" {
+		header += "\n    " + readable([]byte(e.Message))
+	}
+	return header + "\n"
+}
+
+// entryText returns the lines for one key of a change. oldest is Log.OldestIndex.
+func (f *logFlags) entryText(ctx context.Context, c *client.Client, e client.LogEntry, oldest uint64) (string, error) {
+	text := e.Kind + " " + readable([]byte(e.Key)) + "\n"
+	if f.diff {
+		diff, err := logDiff(ctx, c, e, oldest)
+		if errors.Is(err, client.ErrCompacted) {
+			diff = "  the history no longer has the values to compare\n"
+		} else if err != nil {
+			return "", err
+		}
+		text += diff
+	}
+	if e.Omitted > 0 {
+		text += "and " + plural(e.Omitted, "more key", "more keys") + "\n"
+	}
+	if e.Folded > 0 {
+		text += "and " + plural(e.Folded, "similar change", "similar changes") + " before it\n"
+	}
+	return text, nil
+}
+
+func logDiff(ctx context.Context, c *client.Client, e client.LogEntry, oldest uint64) (string, error) {
 	if e.BeforeHistory {
 		return diffBeforeHistory(ctx, c, e, oldest)
 	}
-	var before, after *client.Entry
-	if e.Kind != wire.KeyCreated {
-		before, err = entryAt(ctx, c, e.Key, e.Index-1)
-		if err != nil {
-			return "", err
-		}
-	}
-	if e.Kind != wire.KeyDeleted {
-		after, err = entryAt(ctx, c, e.Key, e.Index)
-		if err != nil {
-			return "", err
-		}
-	}
-	return entryDiff(before, after), nil
-}
-
-// diffBeforeHistory is logDiff for a write whose previous value is gone. It works only for a new
-// key that was still unchanged at the index oldest.
-func diffBeforeHistory(ctx context.Context, c *client.Client, e client.LogEntry, oldest uint64) (string, error) {
-	if e.Kind != wire.KeyCreated {
-		return "", client.ErrCompacted
-	}
-	after, err := entryAt(ctx, c, e.Key, oldest)
-	if err != nil && !client.IsNotFound(err) {
+	d, err := readDifference(ctx, c, e)
+	if err != nil {
 		return "", err
 	}
-	if after.ModifyIndex != e.Index {
+	return entryDiff(d.Before, d.After), nil
+}
+
+// diffBeforeHistory is logDiff for a write whose previous value is gone. It works only for a key
+// that was still unchanged at the index oldest.
+func diffBeforeHistory(ctx context.Context, c *client.Client, e client.LogEntry, oldest uint64) (string, error) {
+	after, err := entryAt(ctx, c, e.Key, oldest)
+	switch {
+	case err != nil && !client.IsNotFound(err):
+		return "", err
+	case after.ModifyIndex != e.Index:
 		return "", client.ErrCompacted
+	case e.Kind == wire.KeyUpdated:
+		return "  the history no longer has the previous value\n" + entryDiff(nil, after), nil
 	}
 	return entryDiff(nil, after), nil
 }
 
-// entryAt reads a key at an index. That needs no leader, because the past does not change.
-func entryAt(ctx context.Context, c *client.Client, key string, index uint64) (*client.Entry, error) {
-	entry, err := c.Get(ctx, key, client.At(index), client.Stale())
-	return &entry, err
-}
-
-// printLogNotes says which changes a page lacks.
-func printLogNotes(w io.Writer, log client.Log) {
-	if len(log.Changes) == 0 {
-		fmt.Fprintln(w, "no changes found")
+// printNotes says which changes a page lacks.
+func (f *logFlags) printNotes(w io.Writer, log client.Log) {
+	var notes []string
+	if f.options.Condense {
+		notes = append(notes, "counters, locks, keys with a TTL and repeated changes are hidden: --all shows them")
 	}
 	if log.Incomplete {
 		start := indexAndTime(log.OldestIndex, log.OldestTime)
-		fmt.Fprintf(w, "the history is complete after index %s; up to there it may lack changes, such as those of busy keys\n", start)
+		notes = append(notes, "the history is complete after index "+start+"; up to there it may lack changes, such as those of busy keys")
 	}
-	if log.Next == "" || len(log.Changes) == 0 {
-		return
+	if at := nextAt(log); at > 0 {
+		notes = append(notes, "for older changes, continue with --at "+number(at))
 	}
-	fmt.Fprintf(w, "there are more changes: continue with --after %s\n", readable([]byte(log.Next)))
-	if last := number(log.Changes[len(log.Changes)-1].Index); last != log.Next {
-		fmt.Fprintf(w, "index %s has changed more keys: skip them with --after %s\n", last, last)
+	if len(log.Changes) == 0 {
+		fmt.Fprintln(w, "no changes found")
+	} else if len(notes) > 0 {
+		fmt.Fprintln(w)
+	}
+	for _, note := range notes {
+		fmt.Fprintln(w, note)
 	}
 }

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"slices"
 	"strings"
 	"unicode"
 
@@ -43,16 +42,4 @@ func dropUnprintable(r rune) rune {
 		return -1
 	}
 	return r
-}
-
-// trimMessages removes the last column of a table with a header if no change has a message.
-func trimMessages(rows [][]string) [][]string {
-	last := len(rows[0]) - 1
-	if slices.ContainsFunc(rows[1:], func(row []string) bool { return row[last] != "" }) {
-		return rows
-	}
-	for i := range rows {
-		rows[i] = rows[i][:last]
-	}
-	return rows
 }

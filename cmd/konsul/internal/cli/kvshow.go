@@ -1,0 +1,227 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire"
+)
+
+func kvShow(f *kvFlags) *cobra.Command {
+	var read readFlags
+	cmd := &cobra.Command{
+		Use:   "show INDEX [KEY...]",
+		Short: "Print the differences of one change",
+		Long: "Print the time, the author and the message of a change from 'kv log', and the\n" +
+			"differences of all its keys that the token may read, or of the named ones.\n" +
+			"With --json, each key is one line.",
+		Example:           "  konsul kv show 281\n  konsul kv show 281 app/config --json",
+		Args:              args(1, math.MaxInt),
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			index, err := changeIndex(cmd, args[0])
+			if err != nil {
+				return err
+			}
+			if slices.Contains(args, "") {
+				return usage(cmd, "a key is empty")
+			}
+			read.at = client.Point{Index: index}
+			return f.stream(cmd, "kv show "+number(index), func(c *client.Client) error {
+				p := changePrinter{cmd: cmd, client: c, index: index, read: read, json: f.json}
+				return p.run(args[1:])
+			})
+		},
+	}
+	registerStale(cmd, &read.stale)
+	return cmd
+}
+
+// changePrinter is the state of kv show.
+type changePrinter struct {
+	cmd    *cobra.Command
+	client *client.Client
+	index  uint64
+	read   readFlags
+	json   bool
+	// head is any entry of the change.
+	head    client.LogEntry
+	printed int // keys
+	// lost is set if the history lacks some keys of the change.
+	lost bool
+}
+
+// run prints the differences of some keys, or of all if there are none.
+func (p *changePrinter) run(keys []string) error {
+	var named []client.LogEntry
+	for _, key := range keys {
+		e, err := p.find(key)
+		if err != nil {
+			return err
+		}
+		named = append(named, e)
+	}
+	err := p.printHeader()
+	switch {
+	case err != nil:
+	case len(named) > 0:
+		err = p.printEntries(named)
+	default:
+		err = p.printAll()
+	}
+	if err == nil && !p.json {
+		p.printNotes(keys)
+	}
+	return err
+}
+
+// log reads a page of the change's entries.
+func (p *changePrinter) log(o client.LogOptions) (client.Log, error) {
+	o.Since = client.Point{Index: p.index - 1}
+	return p.client.Changes().Log(p.cmd.Context(), o, p.read.options()...)
+}
+
+// find returns the change's entry for a key, or its first entry if key is empty.
+func (p *changePrinter) find(key string) (client.LogEntry, error) {
+	log, err := p.log(client.LogOptions{Key: key, Limit: 1})
+	if err != nil && !errors.Is(err, client.ErrCompacted) {
+		return client.LogEntry{}, err
+	}
+	if len(log.Changes) > 0 && !log.Changes[0].BeforeHistory {
+		return log.Changes[0], nil
+	}
+	subject := "any key that you may read"
+	if key != "" {
+		subject = readable([]byte(key))
+	}
+	exit, code, reason := exitNotFound, "not_found", "this index has not changed "+subject
+	if err != nil || log.Incomplete {
+		exit, code, reason = exitFailed, "compacted", "this node's history no longer has a change of "+subject+" at this index"
+	}
+	text := fmt.Sprintf("kv show %d: %s; `konsul kv log` lists the changes", p.index, reason)
+	return client.LogEntry{}, &ExitError{Code: exit, Err: &explained{text: text, cause: &client.Error{Code: code, Op: -1}}}
+}
+
+func (p *changePrinter) printHeader() (err error) {
+	p.head, err = p.find("")
+	if err == nil && !p.json {
+		_, err = io.WriteString(p.cmd.OutOrStdout(), changeHeader(p.head))
+	}
+	return err
+}
+
+// printAll reads a diff, which has many keys in each response. But a diff fails if the change has
+// lost keys, and is empty if it has written the same values again. The log then has the keys.
+func (p *changePrinter) printAll() error {
+	var options []client.ReadOption
+	if p.read.stale {
+		options = append(options, client.Stale())
+	}
+	o := client.DiffOptions{From: client.Point{Index: p.index - 1}, To: p.read.at, Values: true}
+	printPage := func(page client.DiffPage) error { return p.print(page.Differences...) }
+	err := p.client.Changes().Diff(p.cmd.Context(), o, printPage, options...)
+	p.lost = errors.Is(err, client.ErrCompacted)
+	if p.printed > 0 || (err != nil && !p.lost) {
+		return err
+	}
+	for after := ""; ; {
+		log, err := p.log(client.LogOptions{After: after})
+		if err == nil {
+			err = p.printEntries(log.Changes)
+		}
+		if err != nil || log.Next == "" {
+			return err
+		}
+		after = log.Next
+	}
+}
+
+func (p *changePrinter) printEntries(entries []client.LogEntry) error {
+	for _, e := range entries {
+		d, err := readDifference(p.cmd.Context(), p.client, e)
+		if err == nil {
+			err = p.print(d)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// shownKeyJSON is a line of kv show --json.
+type shownKeyJSON struct {
+	Index   uint64    `json:"index"`
+	Time    time.Time `json:"time,omitzero"`
+	Author  string    `json:"author,omitempty"`
+	Message string    `json:"message,omitempty"`
+	Undoes  uint64    `json:"undoes,omitempty"`
+	// Incomplete is set if the history lacks other keys of the change.
+	Incomplete bool   `json:"incomplete,omitempty"`
+	Kind       string `json:"kind"`
+	wire.EncodedKey
+	Before *client.Entry `json:"before,omitempty"`
+	After  *client.Entry `json:"after,omitempty"`
+}
+
+func (p *changePrinter) print(differences ...client.Difference) (err error) {
+	w := p.cmd.OutOrStdout()
+	for _, d := range differences {
+		if p.json {
+			err = printJSON(w, shownKeyJSON{
+				Index: p.index, Time: p.head.Time, Author: p.head.Author, Message: p.head.Message, Undoes: p.head.Undoes,
+				Incomplete: p.lost, Kind: d.Kind, EncodedKey: wire.KeyOf([]byte(d.Key)), Before: d.Before, After: d.After,
+			})
+		} else {
+			diff := entryDiff(d.Before, d.After)
+			if diff == "" && d.Kind == wire.KeyUpdated {
+				diff = "  the value is the same as before\n"
+			}
+			_, err = fmt.Fprintf(w, "%s %s\n%s", d.Kind, readable([]byte(d.Key)), diff)
+		}
+		if err != nil {
+			return err
+		}
+		p.printed++
+	}
+	return nil
+}
+
+func (p *changePrinter) printNotes(keys []string) {
+	w := p.cmd.ErrOrStderr()
+	command := undoCommand(p.cmd, "", p.index, p.index)
+	switch {
+	case p.lost:
+		fmt.Fprintf(w, "\nthe history has lost the other keys of this change\nto revert the keys above: %s --partial\n", command)
+	case len(keys) > 0:
+		fmt.Fprintf(w, "\nto revert only some keys: %s KEY...\n", command)
+	default:
+		fmt.Fprintf(w, "\nto revert this change: %s\n", command)
+	}
+}
+
+// readDifference reads a key before and after a change.
+func readDifference(ctx context.Context, c *client.Client, e client.LogEntry) (d client.Difference, err error) {
+	d = client.Difference{Key: e.Key, Kind: e.Kind}
+	if e.Kind != wire.KeyCreated {
+		d.Before, err = entryAt(ctx, c, e.Key, e.Index-1)
+	}
+	if err == nil && e.Kind != wire.KeyDeleted {
+		d.After, err = entryAt(ctx, c, e.Key, e.Index)
+	}
+	return d, err
+}
+
+// entryAt reads a key at an index. That needs no leader, because the past does not change.
+func entryAt(ctx context.Context, c *client.Client, key string, index uint64) (*client.Entry, error) {
+	entry, err := c.Get(ctx, key, client.At(index), client.Stale())
+	return &entry, err
+}
