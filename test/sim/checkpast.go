@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"cmp"
 	"maps"
 	"math"
 	"net/http"
@@ -81,7 +80,7 @@ type need struct {
 func needOfPrefix(prefix string) need { return need{prefix, prefix == quietFolder} }
 func needOfChange(key string) need    { return need{key, isSetting(key)} }
 
-// needOfSpan returns the need of a diff or a rollback. That of one entry needs only its changes.
+// needOfSpan returns the need of a diff. That of one entry needs only its changes.
 func (t *truth) needOfSpan(prefix string, earlier, later uint64) need {
 	v := t.at(later)
 	if later == earlier+1 && v.index == later && len(v.changes) == 1 && isSetting(v.changes[0].Key) {
@@ -142,15 +141,18 @@ func (l losses) upTo(n need) uint64 {
 // expected returns the change that a response must show. Beside a gap it may lack what only the
 // label has. Thinning and dropped prefixes are no cause for that.
 func (l losses) expected(want, got loggedChange) loggedChange {
-	bare := want
-	bare.Message = ""
-	if want.Kind == "deleted" {
-		bare.Time, bare.Author = 0, ""
-	}
-	if want.Index <= l.all && got == bare {
-		return bare
+	if want.Index <= l.all && got == want.withoutLabel() {
+		return got
 	}
 	return want
+}
+
+func (c loggedChange) withoutLabel() loggedChange {
+	c.Message, c.Undoes = "", 0
+	if c.Kind == "deleted" {
+		c.Time, c.Author = 0, ""
+	}
+	return c
 }
 
 // checkPast checks that a node refuses the past before a restore or a drop, and that it has a cause
@@ -158,10 +160,6 @@ func (l losses) expected(want, got loggedChange) loggedChange {
 func (c *checker) checkPast(h *history) {
 	for _, s := range h.streams {
 		c.checkRefusal(s.call, s.from, needOfPrefix(s.prefix))
-	}
-	for _, r := range h.rewrites {
-		oldest := cmp.Or(r.to, r.from)
-		c.checkRefusal(r.call, oldest, c.needOfSpan(r.prefix, oldest, r.from))
 	}
 	for _, d := range h.diffs {
 		c.checkDiff(d)
@@ -183,14 +181,20 @@ func (c *checker) checkRefusal(call *call, index uint64, n need) {
 		return
 	}
 	lost := c.lossesOf(call)
-	oldest := call.failure.OldestIndex
 	// Before the whole history, the error has the oldest index that works for all keys.
 	highest := lost.upTo(needOfPrefix(n.prefix))
 	if index < lost.all {
 		highest = lost.upTo(need{})
 	}
+	c.checkOldest(call, index, lost.upTo(n), highest)
+}
+
+// checkOldest checks the refusal of an index. The needed changes may be missing up to lost, and the
+// error may name an oldest index up to highest.
+func (c *checker) checkOldest(call *call, index, lost, highest uint64) {
+	oldest := call.failure.OldestIndex
 	switch {
-	case oldest == nil || index >= lost.upTo(n):
+	case oldest == nil || index >= lost:
 		c.report(call, "a node has lost the history of index %d without a cause", index)
 	case *oldest <= index || *oldest > highest:
 		c.report(call, "a refusal names the oldest index %d, which must be above %d and at most %d", *oldest, index, highest)

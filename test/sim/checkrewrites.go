@@ -56,6 +56,22 @@ type plan struct {
 	lost         losses
 }
 
+// selects reports whether the request concerns a key.
+func (p *plan) selects(key string) bool {
+	switch {
+	case p.keys != nil:
+		return slices.Contains(p.keys, key)
+	case p.isUndo:
+		return !p.isUntouched(key)
+	}
+	return strings.HasPrefix(key, p.prefix)
+}
+
+// isUntouched reports whether a key has the same version at to and at from.
+func (p *plan) isUntouched(key string) bool {
+	return p.old[key].Modify == p.at(p.to).keys[key].Modify
+}
+
 // wanted returns the content that the request asks for. An apply keeps the flags of stored. Its
 // other keys are missing, because to is 0.
 func (p *plan) wanted(key string, stored fsmtest.KV) content {
@@ -104,7 +120,7 @@ func (p *plan) decisions(end uint64) map[string][]decision {
 	}
 	for _, v := range append([]version{{keys: p.old}, *p.at(p.to)}, states...) {
 		for key := range v.keys {
-			if strings.HasPrefix(key, p.prefix) {
+			if p.selects(key) {
 				all[key] = nil
 			}
 		}
@@ -134,46 +150,56 @@ func (p *plan) decisions(end uint64) map[string][]decision {
 	return all
 }
 
-// mayOverlook reports whether the undo of one entry may not know a key. Where the node cannot list
-// the prefix, it knows only the changes of that entry, and with partial only those that remain.
+// mayOverlook reports whether the node may not know a key. A partial undo knows only the changes
+// that remain. Where the rollback of one entry cannot list its prefix, it knows only changed keys.
 func (p *plan) mayOverlook(key string) bool {
-	if p.items != nil || cmp.Or(p.from, p.response.From) != p.to+1 {
+	if p.items != nil || p.keys != nil {
 		return false
 	}
-	if p.old[key].Modify == p.at(p.to).keys[key].Modify {
-		return p.to < p.lost.upTo(needOfPrefix(p.prefix))
+	if p.isUndo {
+		claimsAll := p.status == http.StatusOK && !p.response.Incomplete
+		return p.partial && !claimsAll && p.to < p.lost.upTo(needOfChange(key))
 	}
-	return p.partial && p.to < p.lost.upTo(needOfChange(key))
+	isOneEntry := cmp.Or(p.from, p.response.From) == p.to+1
+	return isOneEntry && p.isUntouched(key) && p.to < p.lost.upTo(needOfPrefix(p.prefix))
 }
 
-// checkRewrites checks the responses to applies and rollbacks, and that a request permits each of
-// their entries. It removes the outcomes of these entries, which checkWrites cannot match.
+// checkRewrites checks the responses to rewrites, and that a request permits each of their entries.
+// It removes the outcomes of these entries, which checkWrites cannot match.
 func (c *checker) checkRewrites(h *history) {
 	var plans []*plan
 	for _, r := range h.rewrites {
 		seen := c.seenBefore(r.sent).index
 		from := cmp.Or(r.from, max(r.response.From, seen))
 		p := &plan{rewrite: r, truth: c.truth, old: c.at(from).keys, begin: max(from, seen), lost: c.lossesOf(r.call)}
-		p.allOrNothing = !r.partial && (r.items != nil || from == r.to+1)
+		p.allOrNothing = !r.partial && (r.items != nil || r.isUndo)
 		plans = append(plans, p)
+		if r.isUndo {
+			c.checkUndo(p)
+		} else {
+			c.checkRefusal(r.call, cmp.Or(r.to, r.from), needOfPrefix(r.prefix))
+		}
 		switch {
 		case r.status != http.StatusOK:
 		case r.response.From != from:
 			c.report(r.call, "a rewrite has compared index %d instead of %d", r.response.From, from)
 		default:
-			c.checkCounts(p, h.lastIndexDuring(r.call))
+			fields := p.fields(h.lastIndexDuring(r.call))
+			c.checkCounts(p, fields)
+			c.checkNamedKeys(p, fields)
 		}
 	}
 	for _, e := range c.log {
 		txn, _ := e.Message.(*command.Txn)
 		ops := txn.GetThen()
-		if len(ops) == 0 || ops[0].Cas == nil || !isRewritten(string(ops[0].Key)) {
+		isRewrite := len(ops) > 0 && ops[0].Cas != nil && isRewritten(string(ops[0].Key))
+		if !isRewrite && txn.GetUndoes() == 0 {
 			continue
 		}
 		identity := identityOf(txn, e.Key, e.author)
 		for _, o := range c.outcomes[identity] {
 			if o.hadEffect() {
-				c.checkRewriteEntry(plans, o.entry, ops)
+				c.checkRewriteEntry(plans, o.entry, txn)
 			}
 		}
 		delete(c.outcomes, identity)
@@ -194,10 +220,10 @@ func (h *history) lastIndexDuring(c *call) uint64 {
 
 // checkRewriteEntry checks that a request permits an entry: the one that was acknowledged with it,
 // or else one that has failed. After any error, a rewrite may still write at any later time.
-func (c *checker) checkRewriteEntry(plans []*plan, index uint64, ops []*command.Op) {
+func (c *checker) checkRewriteEntry(plans []*plan, index uint64, txn *command.Txn) {
 	i := slices.IndexFunc(plans, func(p *plan) bool { return p.entry() == index })
 	if i >= 0 {
-		err := plans[i].permits(index, ops)
+		err := plans[i].permits(index, txn)
 		if err != nil {
 			c.report(plans[i].call, "entry %d of a rewrite is wrong: %v", index, err)
 		}
@@ -205,25 +231,31 @@ func (c *checker) checkRewriteEntry(plans []*plan, index uint64, ops []*command.
 	}
 	for _, p := range slices.Backward(plans) {
 		mayHaveWritten := p.status != http.StatusOK && !errors.Is(p.err, errNotSent)
-		if mayHaveWritten && p.permits(index, ops) == nil {
+		if mayHaveWritten && p.permits(index, txn) == nil {
 			return
 		}
 	}
-	c.problems = append(c.problems, problem{text: fmt.Sprintf("no rewrite permits entry %d: %.300s", index, fmt.Sprint(ops))})
+	c.problems = append(c.problems, problem{text: fmt.Sprintf("no rewrite permits entry %d: %.300s", index, fmt.Sprint(txn))})
 }
 
-// permits returns an error unless the request may write exactly ops at an index.
-func (p *plan) permits(index uint64, ops []*command.Op) error {
+// permits returns an error unless the request may write exactly txn at an index.
+func (p *plan) permits(index uint64, txn *command.Txn) error {
 	if p.dryRun {
 		return errors.New("a dry run has written it")
 	}
 	if index <= p.begin {
 		return errors.New("it is older than the request")
 	}
-	for _, op := range ops {
+	if txn.Undoes != p.undoes() {
+		return fmt.Errorf("it is marked as the undo of index %d instead of %d", txn.Undoes, p.undoes())
+	}
+	if p.isUndo && !p.hasChange() {
+		return errors.New("it undoes a change that does not exist")
+	}
+	for _, op := range txn.Then {
 		key := string(op.Key)
-		if !strings.HasPrefix(key, p.prefix) {
-			return fmt.Errorf("it writes %s, which is outside its prefix", key)
+		if !p.selects(key) {
+			return fmt.Errorf("it writes %s, which the request does not select", key)
 		}
 		if contentOf(p.at(index).keys[key]) != p.wanted(key, p.old[key]) {
 			return fmt.Errorf("it gives %s a wrong content", key)
@@ -233,7 +265,7 @@ func (p *plan) permits(index uint64, ops []*command.Op) error {
 		}
 	}
 	others := p.decisions(index - 1)
-	for _, op := range ops {
+	for _, op := range txn.Then {
 		delete(others, string(op.Key))
 	}
 	mayOmit := func(d decision) bool {
@@ -250,16 +282,10 @@ func (p *plan) permits(index uint64, ops []*command.Op) error {
 
 // checkCounts checks that each count of a response is between the number of keys that must be in
 // it, and the number that may be. These differ only by concurrent writes, repetitions and TTLs.
-func (c *checker) checkCounts(p *plan, end uint64) {
+func (c *checker) checkCounts(p *plan, all keyFields) {
 	r := p.response
-	decisions := p.decisions(end)
-	hasObstacle := r.Conflicts > 0
-	for _, possible := range decisions {
-		hasObstacle = hasObstacle || slices.Contains(possible, keyLocked)
-	}
 	least, most := map[decision]uint64{}, map[decision]uint64{}
-	for key, possible := range decisions {
-		fields := p.fieldsFor(key, possible, p.allOrNothing && hasObstacle)
+	for _, fields := range all {
 		for field := range fields {
 			most[field]++
 			if len(fields) == 1 {
@@ -271,7 +297,7 @@ func (c *checker) checkCounts(p *plan, end uint64) {
 		keyCreated: r.Created + r.Restored, keyUpdated: r.Updated + r.Reverted, keyDeleted: r.Deleted,
 		keyUnchanged: r.Unchanged, keyExtra: r.Extra, keySkipped: r.Skipped, keyConflict: r.Conflicts, keyWithheld: r.Withheld,
 	}
-	ignored := uint64(len(decisions))
+	ignored := uint64(len(all))
 	for _, n := range counts {
 		ignored -= n
 	}
@@ -283,17 +309,39 @@ func (c *checker) checkCounts(p *plan, end uint64) {
 	}
 }
 
+// keyFields has, for each selected key, the fields of the response that may count it.
+type keyFields map[string]map[decision]bool
+
+// fields returns the keyFields of a node that has read states up to the index end.
+func (p *plan) fields(end uint64) keyFields {
+	decisions := p.decisions(end)
+	hasObstacle := p.response.Conflicts > 0
+	for _, possible := range decisions {
+		hasObstacle = hasObstacle || slices.Contains(possible, keyLocked)
+	}
+	all := keyFields{}
+	for key, possible := range decisions {
+		all[key] = p.fieldsFor(key, possible, p.allOrNothing && hasObstacle)
+	}
+	return all
+}
+
+// kindOfWrite returns the field that counts a key if the rewrite writes it.
+func (p *plan) kindOfWrite(key string) decision {
+	switch {
+	case !p.wanted(key, p.old[key]).exists:
+		return keyDeleted
+	case p.old[key].Modify == 0:
+		return keyCreated
+	}
+	return keyUpdated
+}
+
 // fieldsFor returns the fields of the response that may count a key.
 func (p *plan) fieldsFor(key string, possible []decision, withholds bool) map[decision]bool {
 	first, last := p.response.FirstIndex, p.response.LastIndex
 	wanted := p.wanted(key, p.old[key])
-	written := keyUpdated
-	switch {
-	case !wanted.exists:
-		written = keyDeleted
-	case p.old[key].Modify == 0:
-		written = keyCreated
-	}
+	written := p.kindOfWrite(key)
 	if p.entry() != 0 && p.at(last).keys[key] != p.at(last - 1).keys[key] {
 		return map[decision]bool{written: true}
 	}
@@ -310,7 +358,7 @@ func (p *plan) fieldsFor(key string, possible []decision, withholds bool) map[de
 			fields[keyUnchanged] = true
 			// The node takes a write with the same token for an earlier attempt.
 			isAsWanted := func(v version) bool { return contentOf(v.keys[key]) == wanted }
-			if last != 0 && slices.ContainsFunc(p.between(first, last), isAsWanted) {
+			if last != 0 && p.entry() == 0 && slices.ContainsFunc(p.between(first, last), isAsWanted) {
 				fields[written] = true
 			}
 		case d != keyWritable:

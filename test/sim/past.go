@@ -38,7 +38,7 @@ func (c *client) pastIndex() uint64 {
 func (c *client) usePast() {
 	c.indexes = append(c.indexes, c.run.newest.Load())
 	r := c.pastRead(max(1, c.pastIndex()))
-	switch c.rand.IntN(6) {
+	switch c.rand.IntN(7) {
 	case 0:
 		c.watchBetween(c.anyNode(), pick(c.rand, pastPrefixes...), r.at, r.at+30)
 		return
@@ -48,6 +48,12 @@ func (c *client) usePast() {
 	case 2:
 		from := r.at - min(r.at-1, pick[uint64](c.rand, 1, 1, 100))
 		c.diff(pick(c.rand, pastPrefixes...), from, r.at)
+		return
+	case 3:
+		undo := undoOf(max(2, r.at)) // any kind of entry, also one without keys
+		undo.partial = c.rand.IntN(2) == 0
+		undo.dryRun = true
+		c.run.sendRewrite(c.anyNode(), undo, undo.request())
 		return
 	}
 	c.readPast(r)

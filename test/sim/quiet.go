@@ -101,8 +101,10 @@ func (c *client) useQuietPast() {
 	case 3:
 		c.diff(q.folder, q.index-1, q.index)
 	default:
-		dryRun := q.created || c.rand.IntN(2) == 0
-		c.rewrite(rewrite{prefix: q.folder, from: q.index, to: q.index - 1, partial: c.rand.IntN(2) == 0, dryRun: dryRun})
+		undo := pick(c.rand, undoOf(q.index), undoOf(q.index, q.key))
+		undo.partial = c.rand.IntN(2) == 0
+		undo.dryRun = q.created || c.rand.IntN(2) == 0
+		c.rewrite(undo)
 	}
 }
 
@@ -138,10 +140,14 @@ func (c *client) tryQuietChange(m *member, q quietChange) *call {
 	if !bytes.Contains(log.body, fmt.Appendf(nil, `"message":%q`, q.message)) {
 		return log.call
 	}
-	undo := rewrite{prefix: q.folder, from: q.index, to: q.index - 1, partial: q.mixed, dryRun: true}
-	attempt := c.run.sendRewrite(m, undo, undo.request())
-	if attempt.status != http.StatusOK {
-		return attempt.call
+	whole := undoOf(q.index)
+	whole.partial = q.mixed
+	for _, undo := range []rewrite{whole, undoOf(q.index, q.key)} {
+		undo.dryRun = true
+		attempt := c.run.sendRewrite(m, undo, undo.request())
+		if attempt.status != http.StatusOK {
+			return attempt.call
+		}
 	}
 	return nil
 }

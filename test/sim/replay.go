@@ -25,8 +25,9 @@ type version struct {
 	stamp time.Duration
 	// wall is the leader's wall-clock time of the entry, in microseconds.
 	wall int64
-	// message is that of the entry's transaction.
+	// message and undoes are those of the entry's transaction.
 	message string
+	undoes  uint64
 	// now is the cluster time in the state, in nanoseconds.
 	now    int64
 	keys   map[string]fsmtest.KV
@@ -298,8 +299,8 @@ func (r *replayer) addVersion(e logEntry) *version {
 	r.versions = append(r.versions, version{
 		index: m.Index, stamp: time.Duration(e.Stamp), wall: e.Wall, now: m.Registry.Now, keys: m.Keys(), changes: m.Changes,
 		leases: maps.Clone(m.Registry.Leases), services: maps.Clone(m.Registry.Services),
-		host:     hostFrom(m.Registry.Nodes[hostName], m.Registry.Checks[hostLease]),
-		message:  txn.GetMessage(),
+		host:    hostFrom(m.Registry.Nodes[hostName], m.Registry.Checks[hostLease]),
+		message: txn.GetMessage(), undoes: txn.GetUndoes(),
 		sessions: maps.Clone(m.Registry.Sessions), revoked: r.versions[len(r.versions)-1].revoked,
 	})
 	return &r.versions[len(r.versions)-1]

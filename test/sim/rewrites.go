@@ -25,13 +25,17 @@ func isRewritten(key string) bool {
 	return strings.HasPrefix(key, configPrefix) || isSetting(key) || key == busyKey
 }
 
-var configKeys = []string{"cfg/1", "cfg/2", "cfg/3", configLock}
+// configKeys has a key that begins with another, so that an exact name differs from a prefix.
+var configKeys = []string{"cfg/1", "cfg/2", "cfg/20", configLock}
 
-// rewrite is one request for an apply or a rollback.
+// rewrite is one request for an apply, a rollback or an undo.
 type rewrite struct {
 	*call
+	isUndo bool
 	prefix string
-	// items is nil for a rollback, and to is 0 for an apply.
+	// keys has the named keys of an undo, or the key that a rollback has instead of a prefix.
+	keys []string
+	// Only an apply has items, and its to is 0.
 	items map[string]string
 	// Only a dry run omits from. After a lost response the checker would not know it.
 	from, to               uint64
@@ -39,18 +43,37 @@ type rewrite struct {
 	response               rewriteResponse
 }
 
-// rewriteResponse has the fields of both responses.
+// undoOf returns the undo of the change at an index. Without keys, it undoes the whole change.
+func undoOf(index uint64, keys ...string) rewrite {
+	return rewrite{isUndo: true, from: index, to: index - 1, keys: keys}
+}
+
+// rewriteResponse has the fields of all three responses.
 type rewriteResponse struct {
 	wire.Applied
 	Restored, Reverted uint64
+	Incomplete         bool
+	Keys               []loggedChange `json:"keys"`
 }
 
 func (r *rewrite) request() request {
-	query := url.Values{"prefix": {r.prefix}}
+	query := url.Values{}
 	for name, isSet := range map[string]bool{"prune": r.prune, "partial": r.partial, "dry_run": r.dryRun} {
 		if isSet {
 			query.Set(name, "true")
 		}
+	}
+	if r.isUndo {
+		query.Set("index", fmt.Sprint(r.from))
+		if r.keys != nil {
+			return post(withQuery("/undo", query), wire.BatchKeys{Keys: r.keys})
+		}
+		return request{method: http.MethodPost, target: withQuery("/undo", query)}
+	}
+	if r.keys != nil {
+		query.Set("key", r.keys[0])
+	} else {
+		query.Set("prefix", r.prefix)
 	}
 	if r.from != 0 {
 		query.Set("from", fmt.Sprint(r.from))
@@ -110,32 +133,56 @@ func (c *client) configEdit() change {
 	return transaction(&command.Txn{Then: []*command.Op{set, other}})
 }
 
-// useRewrites changes some keys, and then undoes that, rolls back further, or applies new values.
+// useRewrites changes some keys, and then undoes that, rolls back, or applies new values. Sometimes
+// it undoes that rewrite, too.
 func (c *client) useRewrites() {
 	edit := c.write(c.anyNode(), c.configEdit(), false)
 	if edit.status != http.StatusOK {
 		return
 	}
-	r := rewrite{prefix: configPrefix, from: edit.index, partial: c.rand.IntN(4) == 0}
-	switch c.rand.IntN(3) {
-	case 0:
-		r.to = r.from - 1
-	case 1:
-		r.to = r.from - min(c.rand.Uint64N(pick[uint64](c.rand, 100, 2000)), r.from-1)
-	default:
-		r.items = map[string]string{}
-		r.prune = c.rand.IntN(2) == 0
-		for range 3 {
-			r.items[pick(c.rand, configKeys...)] = c.configValue()
-		}
-	}
+	newRewrite := pick(c.rand, c.configUndo, c.configRollback, c.configApply)
+	r := newRewrite(edit.index)
 	if c.rand.IntN(3) == 0 {
 		plan := r
 		plan.dryRun = true
-		plan.from = pick(c.rand, 0, r.from)
+		if !r.isUndo {
+			plan.from = pick(c.rand, 0, r.from)
+		}
 		r.from = max(r.from, c.rewrite(plan).response.From)
 	}
-	c.rewrite(r)
+	index := c.rewrite(r).entry()
+	if index != 0 && c.rand.IntN(3) == 0 {
+		c.rewrite(c.configUndo(index))
+	}
+}
+
+// configUndo may name a key twice, or one that the change has not written.
+func (c *client) configUndo(index uint64) rewrite {
+	r := undoOf(index)
+	r.partial = c.rand.IntN(4) == 0
+	for range pick(c.rand, 0, 0, 0, 1, 1, 2) {
+		r.keys = append(r.keys, pick(c.rand, configKeys...))
+	}
+	return r
+}
+
+func (c *client) configRollback(from uint64) rewrite {
+	distance := c.rand.Uint64N(pick[uint64](c.rand, 3, 100, 100, 2000))
+	r := rewrite{prefix: configPrefix, from: from, to: from - min(distance, from-1)}
+	if c.rand.IntN(3) == 0 {
+		r.keys = []string{pick(c.rand, configKeys...)}
+	}
+	return r
+}
+
+func (c *client) configApply(from uint64) rewrite {
+	r := rewrite{prefix: configPrefix, from: from, items: map[string]string{}}
+	r.partial = c.rand.IntN(4) == 0
+	r.prune = c.rand.IntN(2) == 0
+	for range 3 {
+		r.items[pick(c.rand, configKeys...)] = c.configValue()
+	}
+	return r
 }
 
 // useLargePrefix deletes configPrefix with a range tombstone. It then reads the states before and
@@ -153,11 +200,13 @@ func (c *client) useLargePrefix() {
 		{key: configPrefix, list: true}, {key: configPrefix, list: true, at: before},
 		{key: configPrefix, list: true, changes: true}, {backup: true},
 	})
+	undo := pick(c.rand, undoOf(deletion.index), undoOf(deletion.index), undoOf(deletion.index, key))
+	undo.partial = c.rand.IntN(2) == 0
 	undoAt := c.rand.IntN(len(reads))
 	for i, r := range reads {
 		c.read(c.anyNode(), r)
 		if i == undoAt {
-			c.rewrite(rewrite{prefix: configPrefix, from: deletion.index, to: before, partial: c.rand.IntN(2) == 0})
+			c.rewrite(undo)
 		}
 	}
 	// The model copies all keys for each write, so the large prefix must not stay.

@@ -76,6 +76,7 @@ type loggedChange struct {
 	Time    wallTime
 	Author  string
 	Message string
+	Undoes  uint64
 }
 
 // changesLimit is the size of a page of changes.
@@ -133,6 +134,7 @@ func (t *truth) changesUpTo(index uint64, prefix string) iter.Seq[loggedChange] 
 			for _, e := range v.events(prefix) {
 				change := logged(e.entry, e.deleted)
 				change.Message = v.message
+				change.Undoes = v.undoes
 				if !yield(change) {
 					return
 				}

@@ -140,6 +140,16 @@ var mutations = []mutation{
 		faults: "transfer", message: `of a rewrite is wrong: it writes only a part.*`,
 	},
 	{
+		name: "an undo that is always partial", file: "service/kv/undo.go",
+		old: "w.allOrNothing = !o.Partial", new: "",
+		faults: "transfer", message: `of a rewrite is wrong: it writes only a part.*`,
+	},
+	{
+		name: "an undo without its mark", file: "service/kv/undo.go",
+		old: "w.undoes = o.Index", new: "",
+		faults: "transfer", message: `of a rewrite is wrong: it is marked as the undo of index 0.*`,
+	},
+	{
 		name: "a conflict that also counts as unchanged", file: "service/kv/apply.go",
 		old: "a.w.unchanged--", new: "",
 		faults: "transfer", message: `a rewrite counts \d+ keys as unchanged.*`,

@@ -1,0 +1,49 @@
+package sim
+
+// namedPerAuthor is how many keys the response to a rewrite names for each replaced author.
+const namedPerAuthor = 100
+
+// checkNamedKeys checks that the response to a rewrite names its written or withheld keys.
+func (c *checker) checkNamedKeys(p *plan, fields keyFields) {
+	r := p.response
+	named := map[string]bool{}
+	for _, got := range r.Keys {
+		kind := p.kindOfWrite(got.Key)
+		isCounted := fields[got.Key][kind] || fields[got.Key][keyWithheld]
+		if !isCounted || named[got.Key] || got.Kind != string(kind) {
+			c.report(p.call, "a rewrite wrongly names %s as %s", got.Key, got.Kind)
+			return
+		}
+		named[got.Key] = true
+		c.checkReplaced(p, got)
+	}
+	counted := int(r.Created + r.Restored + r.Updated + r.Reverted + r.Deleted + r.Withheld)
+	if len(named) > counted || len(named) < min(counted, namedPerAuthor) {
+		c.report(p.call, "a rewrite names %d of its %d keys", len(named), counted)
+	}
+}
+
+// checkReplaced checks that a named key has its last change in the compared state.
+func (c *checker) checkReplaced(p *plan, got loggedChange) {
+	c.checkNotDropped(p.call, p.response.From, got.Key, got.Index)
+	want := c.lastChange(p.response.From, got.Key)
+	got.Kind = want.Kind // the response has the kind of the new write
+	mayBeLost := want.Index <= p.lost.upTo(needOfChange(got.Key))
+	lacksDeletion := want.Kind == "deleted" && got.Index < want.Index
+	if mayBeLost && (lacksDeletion || got == want.withoutLabel()) {
+		return
+	}
+	if got != want {
+		c.report(p.call, "a rewrite names the replaced write %+v, and the model %+v", got, want)
+	}
+}
+
+// lastChange returns the last change of a key up to an index. Its index is 0 if there is none.
+func (t *truth) lastChange(index uint64, key string) loggedChange {
+	for change := range t.changesUpTo(index, key) {
+		if change.Key == key {
+			return change
+		}
+	}
+	return loggedChange{Key: key}
+}
