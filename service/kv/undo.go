@@ -140,7 +140,8 @@ func (u *undoer) addAllKeys() error {
 		return refusal
 	}
 	u.incomplete = found.isIncomplete()
-	return u.after.Changed(u.w.job, history.EntryOptions{Partial: u.Partial}, func(key []byte) error {
+	// A first loss after the survey must fail the undo, or its result would claim to be complete.
+	return u.after.Changed(u.w.job, history.EntryOptions{Partial: found.lost != nil}, func(key []byte) error {
 		if found.hidden && !allows(c, acl.Read, key) {
 			return nil
 		}
