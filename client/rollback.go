@@ -55,9 +55,9 @@ type RollbackResult struct {
 	// Withheld is the number of other keys that an undo has not written because of locked keys or
 	// conflicts.
 	Withheld uint64
-	// Keys are the keys that are written, or that a dry run or a withheld undo would write. Each has
-	// the change that it replaces, and no values. The list has up to 100 keys for each author of
-	// those changes, and 1,000 in all.
+	// Keys are the keys that are written, or that a dry run or a withheld undo would write. Each
+	// has the change that it replaces, and no values. The list has up to 100 keys for each author
+	// of those changes, and 1,000 in all.
 	Keys []Difference
 	// Incomplete reports that a partial undo has omitted keys that the token may not read, or that
 	// the history has lost.

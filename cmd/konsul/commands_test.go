@@ -90,7 +90,7 @@ func TestCommandsWithANode(t *testing.T) {
 	has(konsul("", "bench", "--workload", "watch", "--clients", "8", "--writers", "2", "--requests", "100", "--warmup", "0s", "--keys", "2000"),
 		0, "watch, 8 watchers, 2 writers, 2000 keys, values of 256 bytes: 100 writes in ", "; 800 events, ", "\nput       ", "\ndelivery  ",
 		"events: 0 missing, 0 duplicates, 0 out of order\n")
-	konsul("", "kv", "delete", "bench/", "--prefix").check(t, 0, "2000 keys are deleted\n")
+	require.Regexp(t, "(?s)^2000 keys are deleted\n.*and 1980 more\n$", konsul("", "kv", "delete", "bench/", "--prefix").stdout)
 	konsul("", "kv", "delete", "t").check(t, 0, "t is deleted\n")
 	konsul("", "kv", "delete", "t").check(t, 0, "t did not exist\n")
 }

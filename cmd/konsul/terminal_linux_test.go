@@ -159,7 +159,8 @@ func TestADeletionAsksAndCanBeUndoneUntilTheHistoryIsDropped(t *testing.T) {
 	_, out := responding(t, "no", words("kv delete a/ --prefix")...)
 	require.Contains(t, out, "This deletes 2 keys")
 	_, out = responding(t, "yes", words("kv delete a/ --prefix")...)
-	_, undo, found := strings.Cut(out, "2 keys are deleted\nundo: konsul ")
+	require.Regexp(t, `2 keys are deleted(\n  .* change \d+){2}\nundo`, out)
+	_, undo, found := strings.Cut(out, "undo: konsul ")
 	require.True(t, found, out)
 	require.Contains(t, undo, "--http-addr "+n.url)
 	index := strings.Fields(undo)[5]

@@ -2,6 +2,10 @@
 //
 // A difference has as few changed lines as possible, unless finding them takes too long. It then
 // says so, and is still complete: its hunks always turn the old text into the new one.
+//
+// The package has its own search, because a node compares values that any writer can choose. Of
+// the libraries, go-udiff shows unchanged lines as changed once there are many changes, and
+// sergi/go-diff takes quadratic time on repeated lines, whatever its timeout.
 package textdiff
 
 import (

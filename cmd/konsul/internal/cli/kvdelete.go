@@ -112,7 +112,26 @@ func deletePrefix(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix, mess
 	if undoable && n > 0 && meta.Index > 0 {
 		doc["undo"] = undoCommand(cmd, prefix, meta.Index, meta.Index)
 	}
-	return f.doneWithUndo(cmd, doc, plural(n, "key is", "keys are")+" deleted")
+	text := plural(n, "key is", "keys are") + " deleted"
+	if n > 0 && meta.Index > 1 && !f.json {
+		text += firstKeyLines(ctx, c, prefix, n, client.At(meta.Index-1))
+	}
+	return f.doneWithUndo(cmd, doc, text)
+}
+
+// firstKeyLines returns further lines that name the first of total keys with a prefix, and their
+// last changes. It returns "" if it cannot read them, because a deletion must not fail for that.
+func firstKeyLines(ctx context.Context, c *client.Client, prefix string, total int, options ...client.ReadOption) string {
+	const named = 20
+	page, err := c.ListEntries(ctx, client.ListOptions{Prefix: prefix, PageSize: named}, options...)
+	if err != nil {
+		return ""
+	}
+	var first []client.Difference
+	for _, e := range page.Entries {
+		first = append(first, client.Difference{Key: e.Key, Index: e.ModifyIndex, Author: e.Author})
+	}
+	return keyLines(first, uint64(total), keyAndLastChange)
 }
 
 // checkUndo reports whether the deletion of a prefix could be undone, and warns if not.
@@ -134,7 +153,7 @@ func commitDeletePrefix(cmd *cobra.Command, c *client.Client, prefix string, gua
 	return result.Deleted, err
 }
 
-// confirmDeletion counts the keys with a prefix, and asks for confirmation if there are any.
+// confirmDeletion shows the keys with a prefix, and asks for confirmation if there are any.
 func confirmDeletion(cmd *cobra.Command, c *client.Client, prefix string) error {
 	n := 0
 	for _, err := range c.Keys(cmd.Context(), client.ListOptions{Prefix: prefix, PageSize: countPage}) {
@@ -146,6 +165,7 @@ func confirmDeletion(cmd *cobra.Command, c *client.Client, prefix string) error 
 	if n == 0 {
 		return nil
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "This deletes %s with %s\n", plural(n, "key that starts", "keys that start"), readable([]byte(prefix)))
+	text := fmt.Sprintf("This deletes %s with %s", plural(n, "key that starts", "keys that start"), readable([]byte(prefix)))
+	fmt.Fprintln(cmd.ErrOrStderr(), text+firstKeyLines(cmd.Context(), c, prefix, n))
 	return Confirm(cmd, cmd.ErrOrStderr())
 }
