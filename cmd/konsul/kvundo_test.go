@@ -95,3 +95,12 @@ func TestAnUndoOfSeveralTransactionsCanBeUndone(t *testing.T) {
 	}
 	require.Equal(t, "db/later\n", m.kv("alice", 0, "list"))
 }
+
+func TestTheLogShowsEachCommitOfABusyPipeline(t *testing.T) {
+	m := newTeam(t)
+	const commits = 30
+	for i := range commits {
+		m.kv("pipeline", 0, fmt.Sprintf("put db/pool %d -m %07x", i, i))
+	}
+	require.Equal(t, commits, strings.Count(m.kv("alice", 0, "log --limit 100"), "by pipeline"))
+}

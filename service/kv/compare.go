@@ -115,8 +115,6 @@ func (c comparison) read(key []byte) (Difference, error) {
 type span struct {
 	earlier, later request.View
 	prefix         []byte
-	// partial accepts an entry of which the history has only some changes.
-	partial bool
 }
 
 func (s span) states() comparison {
@@ -135,7 +133,7 @@ func (s span) each(ctx context.Context, start []byte, visit func(key []byte, unt
 	if visitErr != nil || !errors.Is(err, ErrCompacted) || s.later.Index() != s.earlier.Index()+1 {
 		return err
 	}
-	return s.later.Changed(ctx, history.EntryOptions{Prefix: s.prefix, After: start, Partial: s.partial}, func(key []byte) error {
+	return s.later.Changed(ctx, history.EntryOptions{Prefix: s.prefix, After: start}, func(key []byte) error {
 		return visit(key, false)
 	})
 }

@@ -22,6 +22,8 @@ import (
 const (
 	busySeries = 10 // changes
 	busyFamily = 20 // changes, and also series
+	// busyFamilyWithMessage is higher, because a pipeline's messages are often the ids of commits.
+	busyFamilyWithMessage = 200
 	// maxBusyKeys is the most keys of a change that can be folded.
 	maxBusyKeys = 1024
 	// maxRest is the longest time between two changes of a series or family.
@@ -58,6 +60,7 @@ func (s *streak) excludes(t time.Time) bool { return s.time.Sub(t) > maxRest }
 type family struct {
 	streak
 	members int // short series
+	busyAt  int // busyFamily or busyFamilyWithMessage
 }
 
 type series struct {
@@ -69,7 +72,7 @@ type series struct {
 func (s *series) isLong() bool { return s.changes >= busySeries }
 
 func (s *series) isRare() bool {
-	return !s.isLong() && min(s.family.members, s.family.changes) < busyFamily
+	return !s.isLong() && min(s.family.members, s.family.changes) < s.family.busyAt
 }
 
 // isDecided reports whether the changes up to a time have no effect on the folding of c.
@@ -128,7 +131,10 @@ func (b *busyFinder) joinFamily(e LogEntry, like likeness) *family {
 	id := maphash.Comparable(b.seed, like)
 	f := b.families[id]
 	if f == nil || f.excludes(e.Time) {
-		f = &family{streak: streak{row: noRow}}
+		f = &family{streak: streak{row: noRow}, busyAt: busyFamily}
+		if e.Message != "" {
+			f.busyAt = busyFamilyWithMessage
+		}
 		b.families[id] = f
 	}
 	f.members++
