@@ -69,7 +69,7 @@ func TestApplyKeepsLaterWritesAndSoDoesItsUndo(t *testing.T) {
 	target := fmt.Sprint("/apply?prefix=p/&partial&prune&from=", from)
 	const body = `{"items":{"p/both":"2","p/equal":"2","p/agreed":"2","p/quiet":"2"}}`
 	first := post(mine, target, body)
-	require.Contains(t, string(first.Body), `"conflict_keys":[{"key":"p/equal"},{"key":"p/new"},{"key":"p/both"}]`)
+	require.Regexp(t, `"conflict_keys":\[{"key":"p/equal"[^}]*},{"key":"p/new"[^}]*},{"key":"p/both"[^}]*}]`, string(first.Body))
 
 	post(theirs, "/batch/set", `{"items":{"p/new":"4"}}`)
 	require.JSONEq(t, string(first.Body), string(post(mine, target, body).Body), "a retry has the same result")

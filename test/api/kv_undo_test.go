@@ -101,7 +101,7 @@ func TestAResultNamesAColleaguesKeysAmongThousands(t *testing.T) {
 		require.Len(t, keys, 102)
 		for i, want := range []string{"p/y created", "p/z deleted"} {
 			k := keys[100+i]
-			require.Equal(t, fmt.Sprintln(want, index, "bob (unverified) why"), fmt.Sprintln(k.Key, k.Kind, k.Index, k.Author, k.Message))
+			require.Equal(t, fmt.Sprintln(want, index, "bob (unverified) why"), fmt.Sprintln(string(k.Key), k.Kind, k.Index, k.Author, k.Message))
 		}
 	}
 }
