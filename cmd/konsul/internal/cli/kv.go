@@ -21,7 +21,11 @@ type kvFlags struct {
 func kvCommand() *cobra.Command {
 	f := &kvFlags{}
 	cmd := group("kv", "Read, write, list and watch keys",
-		"Read, write, list and watch keys. A key is any bytes; \"/\" has no meaning of its own.",
+		"Read, write, list and watch keys. A key is any bytes; \"/\" has no meaning of its own.\n\n"+
+			"To find a bad change and revert it:\n\n"+
+			"  konsul kv log [PREFIX]    the newest changes, with index, author and message\n"+
+			"  konsul kv show 281        the differences of the change with index 281\n"+
+			"  konsul kv undo 281        revert it, and keep all later changes",
 		kvGet(f), kvPut(f), kvAdd(f), kvDelete(f), kvApply(f), kvUndo(f), kvRollback(f), kvDiff(f), kvList(f), kvLog(f), kvShow(f), kvWatch(f))
 	f.register(cmd, defaultTimeout)
 	cmd.PersistentFlags().BoolVar(&f.json, "json", false, "print JSON")
