@@ -32,6 +32,7 @@ import (
 // because until its exec the child would keep the ports that another test has just released.
 func TestANodeLeavesItsProcessUnchanged(t *testing.T) {
 	env := []string{"KONSUL_TEST_HOST=1", "GOMAXPROCS=3", "TMPDIR=" + os.TempDir(), "GOCOVERDIR=" + os.TempDir()}
+	env = append(env, "KONSUL_AUTHOR=") // testkit sets it
 	if os.Getenv("KONSUL_TEST_HOST") == "" {
 		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 		child.Env = env
