@@ -2,6 +2,7 @@ package kvsource
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/neogan74/konsul/internal/syntax"
 	"github.com/neogan74/konsul/internal/yamldoc"
 )
 
@@ -22,15 +24,24 @@ func parse(name string, text []byte) (*yaml.Node, error) {
 	if strings.EqualFold(filepath.Ext(name), ".json") || json.Valid(text) {
 		return parseJSON(text)
 	}
-	return yamldoc.Parse(text)
+	root, err := yamldoc.Parse(text)
+	if err == nil || errors.Is(err, yamldoc.ErrSecondDocument) {
+		return root, err
+	}
+	// The parser's error often names the start of the enclosing block instead of the mistake.
+	problem := syntax.YAML.Check(context.Background(), text)
+	if problem != nil && problem.Line > 0 {
+		return nil, fmt.Errorf("line %d: %.200s", problem.Line, problem.Reason)
+	}
+	return nil, err
 }
 
 // parseJSON returns the nodes of the equivalent YAML.
 func parseJSON(text []byte) (*yaml.Node, error) {
 	p := jsonParser{decoder: jsontext.NewDecoder(bytes.NewReader(text)), text: text, line: 1}
 	root, err := p.value()
-	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
-		return nil, fmt.Errorf("line %d: %w", p.lineAt(syntax.ByteOffset), syntax.Err)
+	if bad, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+		return nil, fmt.Errorf("line %d: %w", p.lineAt(bad.ByteOffset), bad.Err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("line %d: reading JSON: %w", p.line, err)
