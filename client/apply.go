@@ -73,7 +73,7 @@ func (c Changes) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error)
 	if err != nil {
 		return ApplyResult{}, err
 	}
-	from, err := c.resolve(ctx, o.Prefix, o.From, &o.Cluster)
+	from, err := c.resolve(ctx, o.Prefix, "", o.From, &o.Cluster)
 	if err != nil {
 		return ApplyResult{}, err
 	}

@@ -128,6 +128,6 @@
 //   - [Client.ACL] manages tokens and policies.
 //   - [Client.Cluster] lists, adds and removes members, and transfers leadership.
 //   - [Client.Backups] saves, restores, exports and imports data.
-//   - [Client.Changes] lists, compares, applies and rolls back changes of keys.
+//   - [Client.Changes] lists, compares, applies, undoes and rolls back changes of keys.
 //   - [Client.Admin] has the health, profiles, log level and compaction of one node.
 package client

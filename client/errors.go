@@ -100,7 +100,7 @@ var (
 //	OldestIndex uint64         compacted: the oldest index that can be read
 //	OldestTime  time.Time      compacted, for a request with a time: the oldest time
 //	NewestIndex uint64         bad_request about a future index: the cluster's newest index
-//	Written     uint64         the keys that an import, an apply or a rollback has reported
+//	Written     uint64         the keys that an import, an apply, an undo or a rollback has reported
 //	Session     string         lock_held, not_holder: the holder of the key; "" = none
 //	Wait        time.Duration  lock_delay: the rest of the lock delay
 type Error = apicall.Error

@@ -39,8 +39,8 @@ type RollbackResult struct {
 	// Cluster is the id of the cluster to which the indexes belong.
 	Cluster string
 	// FirstIndex and LastIndex are the indexes of the writes; 0 = none. A rollback from LastIndex
-	// to FirstIndex-1 undoes them. They include earlier attempts with the same From and token, also
-	// in a dry run.
+	// to FirstIndex-1 undoes them. They include earlier attempts with the same From and author,
+	// also in a dry run.
 	FirstIndex, LastIndex uint64
 	// CommonPrefix is the longest prefix of the written keys, if they have more than one index.
 	CommonPrefix string
@@ -62,6 +62,9 @@ type RollbackResult struct {
 	// Incomplete reports that a partial undo has omitted keys that the token may not read, or that
 	// the history has lost.
 	Incomplete bool
+	// Repeated reports that an undo had nothing left to write. The result then describes the
+	// earlier attempt of the same author.
+	Repeated bool
 }
 
 // Rollback gives keys the values and flags that they had in an earlier state, with new, durable
@@ -76,12 +79,11 @@ func (c Changes) Rollback(ctx context.Context, o RollbackOptions) (RollbackResul
 	if o.To.IsZero() {
 		return RollbackResult{}, apicall.BadRequest("the target of the rollback is missing")
 	}
-	prefix := cmp.Or(o.Key, o.Prefix)
-	to, err := c.resolve(ctx, prefix, o.To, &o.Cluster)
+	to, err := c.resolve(ctx, o.Prefix, o.Key, o.To, &o.Cluster)
 	if err != nil {
 		return RollbackResult{}, err
 	}
-	from, err := c.resolve(ctx, prefix, o.From, &o.Cluster)
+	from, err := c.resolve(ctx, o.Prefix, o.Key, o.From, &o.Cluster)
 	if err != nil {
 		return RollbackResult{}, err
 	}
@@ -133,7 +135,8 @@ func (c Changes) sendRollback(ctx context.Context, req *request) (RollbackResult
 		FirstIndex: resp.FirstIndex, LastIndex: resp.LastIndex, CommonPrefix: string(prefix),
 		Restored: resp.Restored, Reverted: resp.Reverted, Deleted: resp.Deleted, Unchanged: resp.Unchanged,
 		Skipped: resp.Skipped, Conflicts: resp.Conflicts, Withheld: resp.Withheld,
-		Keys: resp.Keys, SkippedKeys: skipped, ConflictKeys: resp.ConflictKeys, Incomplete: resp.Incomplete,
+		Keys: resp.Keys, SkippedKeys: skipped, ConflictKeys: resp.ConflictKeys,
+		Incomplete: resp.Incomplete, Repeated: resp.Repeated,
 	}, cmp.Or(skippedErr, prefixErr)
 }
 
@@ -148,16 +151,24 @@ func (c Changes) CanUndoDeletion(ctx context.Context, prefix string) (bool, erro
 }
 
 // resolve returns the index that p selects now. A retry with an age or with the newest state would
-// select another one. If it asks a node, it sets cluster to the id of that node's cluster.
-func (c Changes) resolve(ctx context.Context, prefix string, p Point, cluster *string) (uint64, error) {
+// select another one. If it asks a node, it sets cluster to the id of that node's cluster. It
+// reads key if there is one, and otherwise prefix, because the reach of the history depends on it.
+func (c Changes) resolve(ctx context.Context, prefix, key string, p Point, cluster *string) (uint64, error) {
 	if p.Index != 0 {
 		return p.Index, nil
 	}
 	req := &request{Method: http.MethodGet, Path: "/kv", Read: true, Cluster: *cluster, Meta: new(apicall.Meta)}
-	req.set("prefix", prefix)
-	req.setUint("limit", 1)
+	if key != "" {
+		req.Path = keyPath(key)
+	} else {
+		req.set("prefix", prefix)
+		req.setUint("limit", 1)
+	}
 	req.setPoint("at", p)
 	err := c.client.call(ctx, req, &struct{}{})
+	if IsNotFound(err) && req.Meta.Index > 0 {
+		err = nil
+	}
 	*cluster = req.Meta.Cluster
 	return req.Meta.Index, err
 }

@@ -2247,6 +2247,7 @@ components:
         keys: {$ref: "#/components/schemas/WrittenKeys"}
         common_prefix: {$ref: "#/components/schemas/KeyName"}
         incomplete: {type: boolean, description: "A partial undo has omitted keys that the token may not read, or that the history has lost."}
+        repeated: {type: boolean, description: "An undo had nothing left to write, and describes the earlier attempt of the same author."}
     WrittenKeys:
       type: array
       description: The keys that are written, or would be. It has up to 100 for each author of the replaced writes.
@@ -2254,7 +2255,7 @@ components:
       items: {$ref: "#/components/schemas/KeyChange"}
     KeyChange:
       type: object
-      description: The fields from `index` on describe the key's last change before the request, if that is known.
+      description: The fields from `index` on describe the change that the request replaces, or that it keeps in a conflict.
       additionalProperties: false
       required: [key, kind]
       properties:

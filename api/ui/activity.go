@@ -57,7 +57,7 @@ func changesOf(c *call, log kv.Log) (all []change) {
 	}
 	for i, ch := range all {
 		refused := slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return !mayWrite(c, k.Name) })
-		// A rollback does not bring back a key whose TTL has ended.
+		// An undo does not bring back a key whose TTL has ended.
 		all[i].Undoable = !refused && ch.InHistory && !ch.By.Expiry()
 	}
 	return all

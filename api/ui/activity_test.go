@@ -262,7 +262,7 @@ func TestABusyKeyDoesNotDisplaceOtherChanges(t *testing.T) {
 	require.Equal(t, 1, strings.Count(page, "<bdi>busy"))
 	older := source(s, submatch(`href="([^"]+)">Older changes`, page))
 	require.Equal(t, activityChanges, strings.Count(page+older, "<bdi>quiet"))
-	folded := source(s, submatch(`href="([^"]+)">and 50 similar`, page))
+	folded := source(s, submatch(`href="([^"]+)">and 50 earlier`, page))
 	require.Equal(t, activityChanges, strings.Count(folded, "<bdi>busy"))
 }
 

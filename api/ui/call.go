@@ -70,6 +70,7 @@ func (c *call) readForm() error {
 	}
 	form, err := c.ReadForm(maxForm)
 	maps.Copy(c.params, form)
+	c.Caller().Message = c.get("message")
 	return err
 }
 

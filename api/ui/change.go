@@ -62,7 +62,7 @@ func changePage(c *call) error {
 			return err
 		}
 		d["Incomplete"] = incomplete
-		d["Command"] = wire.UndoCommand("", index, index)
+		d["Command"] = wire.UndoCommand("", index, index, "")
 		d["HasEffect"] = ch.More > 0 || slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return k.Undo.Writes })
 	}
 	if ch.More > 0 || log.Next != "" {
@@ -142,7 +142,6 @@ func undoChange(c *call) error {
 		return err
 	}
 	o := kv.UndoOptions{Index: index, Partial: c.get("partial") != ""}
-	c.Caller().Message = c.get("message")
 	result, err := c.ui.svc.KV.Undo(c.Context(), c.Caller(), o)
 	if err != nil {
 		return err

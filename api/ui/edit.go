@@ -11,8 +11,10 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/kv"
+	"github.com/neogan74/konsul/service/permission"
 )
 
 func saveKey(c *call) error {
@@ -69,8 +71,13 @@ func readCAS(c *call) (kv.CAS, error) {
 
 // readDraft returns the write of a value with the other fields of the form.
 func readDraft(c *call, key string, value []byte) (d draft, err error) {
-	d.Put = kv.Put{Kind: kv.OpSet, Key: []byte(key), Value: value, Message: c.get("message")}
+	d.Put = kv.Put{Kind: kv.OpSet, Key: []byte(key), Value: value}
 	if err := apierror.CheckKey("key", d.Key); err != nil {
+		return d, err
+	}
+	// The write checks this too, but the check of the syntax comes first, and is expensive.
+	needed := permission.OnNamed(acl.Keys, acl.Write).For(d.Key)
+	if err := needed.Check(c.Caller().Identity()); err != nil {
 		return d, err
 	}
 	if len(value) > keys.MaxValueLen {
@@ -112,9 +119,9 @@ func isConflict(c *call, err error) bool {
 	return err != nil && c.FailureOf(err).Status == http.StatusConflict
 }
 
-// commit applies an operation with the message of the form.
+// commit applies one operation.
 func (c *call) commit(op *kv.Op) (*kv.TxnResult, error) {
-	txn := &kv.Txn{Then: []*kv.Op{op}, Message: c.get("message")}
+	txn := &kv.Txn{Then: []*kv.Op{op}}
 	return c.ui.svc.KV.Txn(c.Context(), c.writer(), txn)
 }
 
@@ -153,7 +160,7 @@ func deleteFolder(c *call) error {
 	}
 	notice := "The folder is deleted."
 	if wantsUndo {
-		notice += " To undo this:\n" + wire.UndoCommand(prefix, res.Index, res.Index)
+		notice += " To undo this:\n" + wire.UndoCommand(prefix, res.Index, res.Index, "")
 	}
 	return c.done(nil, folderLink(prefix[:len(prefix)-1]), notice)
 }

@@ -98,8 +98,8 @@ func presentLink(r *http.Request) string {
 	return link(path, "key", q.Get("key"), "prefix", q.Get("prefix"), "name", q.Get("name"), "id", q.Get("id"), "q", q.Get("q"))
 }
 
-// author is the name of the token that made a change, or the cluster's cause; empty if the client
-// had no token.
+// author is the name of the token that made a change, a stated name, or the cluster's cause. It is
+// empty if there is none.
 type author string
 
 // Cause explains a change that the cluster has made itself; empty for that of a client.

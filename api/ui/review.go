@@ -5,11 +5,15 @@ import (
 	"encoding/hex"
 	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/neogan74/konsul/internal/syntax"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/kv"
 )
+
+// yamlWait bounds the wait for Console.yamlSlot. It is longer than one check.
+const yamlWait = 15 * time.Second
 
 // draft is a write that a form asks for. Its Problem is nil if the value parses.
 type draft struct {
@@ -35,6 +39,8 @@ func checkSyntax(c *call, key string, value []byte) (*syntax.Problem, error) {
 		select {
 		case c.ui.yamlSlot <- struct{}{}:
 			defer func() { <-c.ui.yamlSlot }()
+		case <-time.After(yamlWait):
+			return nil, apierror.Overloaded("the node is checking the YAML of other users: try again")
 		case <-c.Context().Done():
 			return nil, apierror.ErrClientGone
 		}

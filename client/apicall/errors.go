@@ -128,7 +128,7 @@ type Error struct {
 	OldestTime time.Time
 	// NewestIndex is the cluster's newest index, for the bad_request about an index above it.
 	NewestIndex uint64
-	// Written is how many keys an import, an apply or a rollback has reported before it failed.
+	// Written is how many keys an import, an apply, an undo or a rollback wrote before it failed.
 	Written uint64
 	// Session is the session that holds the key, for lock_held and not_holder; "" = none.
 	Session string

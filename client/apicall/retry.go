@@ -70,8 +70,8 @@ type attempts struct {
 }
 
 // tryWithToken makes an attempt, and repeats it if the node refuses the token and there is a newer
-// one. A refused write has changed nothing. Only an apply or a rollback may have written a part,
-// and these may be repeated.
+// one. A refused write has changed nothing. Only an apply, an undo or a rollback may have written
+// a part, and these may be repeated.
 func (a *attempts) tryWithToken(ctx context.Context, try func(*endpoint) *Error) (failed *Error) {
 	refused := ""
 	for refusals := 0; refusals < maxRefusals; {

@@ -25,7 +25,7 @@ type Error struct {
 	Line   *uint64 `json:"line,omitzero"`
 	Offset *uint64 `json:"offset,omitzero"`
 	// KV, Services and Skipped count the records that an import has processed before the error.
-	// An apply or a rollback sets KV if it has written keys.
+	// An apply, an undo or a rollback sets KV if it has written keys.
 	KV       *uint64 `json:"kv,omitzero"`
 	Services *uint64 `json:"services,omitzero"`
 	Skipped  *uint64 `json:"skipped,omitzero"`

@@ -95,7 +95,7 @@ const (
 )
 
 // KeyChange is a key in the response to POST /undo, POST /rollback or POST /apply. The fields after
-// Kind describe the key's last change before the request.
+// Kind describe the change that the request replaces, or that it keeps in a conflict.
 type KeyChange struct {
 	EncodedKey
 	Kind    string `json:"kind"`
@@ -125,4 +125,5 @@ type RolledBack struct {
 	Keys         []KeyChange  `json:"keys"`
 	CommonPrefix *EncodedKey  `json:"common_prefix,omitzero"`
 	Incomplete   bool         `json:"incomplete,omitzero"`
+	Repeated     bool         `json:"repeated,omitzero"`
 }

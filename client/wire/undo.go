@@ -10,27 +10,21 @@ import (
 )
 
 // UndoCommand returns a shell command that reverts the writes with the indexes first to last, and
-// keeps later writes. more are further arguments. The command line and the console show it with the
-// change that it undoes.
+// keeps later writes. flags is appended as it is. The command line and the console show the result
+// with the change that it undoes.
 //
 // Several indexes need a rollback of the writes' prefix, where "" is all keys. A shell would cut a
 // prefix at a zero byte, so the result is then an HTTP request.
-func UndoCommand(prefix string, first, last uint64, more ...string) string {
-	var text string
+func UndoCommand(prefix string, first, last uint64, flags string) string {
 	switch {
 	case first == last:
-		text = fmt.Sprint("konsul kv undo ", first)
+		return fmt.Sprintf("konsul kv undo %d%s", first, flags)
 	case strings.Contains(prefix, "\x00"):
 		return fmt.Sprintf("POST /rollback?prefix=%s&to=%d&from=%d", url.QueryEscape(prefix), first-1, last)
 	case prefix == "":
-		text = fmt.Sprintf("konsul kv rollback --all --to %d --keep-after %d", first-1, last)
-	default:
-		text = fmt.Sprintf("konsul kv rollback --prefix %s --to %d --keep-after %d", ShellQuote(prefix), first-1, last)
+		return fmt.Sprintf("konsul kv rollback --all --to %d --keep-after %d%s", first-1, last, flags)
 	}
-	for _, arg := range more {
-		text += " " + ShellQuote(arg)
-	}
-	return text
+	return fmt.Sprintf("konsul kv rollback --prefix %s --to %d --keep-after %d%s", ShellQuote(prefix), first-1, last, flags)
 }
 
 var plainWord = regexp.MustCompile(`^[\w./:,@+-]+$`)

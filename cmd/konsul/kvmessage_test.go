@@ -50,7 +50,7 @@ func TestEveryWriteTakesTheMessageOfACommit(t *testing.T) {
 	logsMessage(t, s, "", undo, "revert\n\nThe body.", "revert")
 }
 
-func TestNoMessageFailsACommand(t *testing.T) {
+func TestAnyMessageIsAccepted(t *testing.T) {
 	s, _ := apitest.StartLocal(t)
 	t.Setenv("KONSUL_HTTP_ADDR", s.URL)
 	longest := strings.Repeat("é", wire.MaxMessageLen/2)

@@ -43,11 +43,13 @@ func TestAnUndoKeepsAndNamesTheLaterWritesOfAColleague(t *testing.T) {
 	require.Regexp(t, `by pipeline \(unverified\): release\n.*\n  revert  db/pool\n  revert  db/user\n$`, m.kv("alice", 0, "undo --dry-run "+bad))
 
 	m.kv("bob", 0, "put db/pool 5")
-	refusal := m.kv("alice", 1, "undo "+bad)
+	refusal := m.kv("alice", 1, "undo --timeout 1m "+bad)
+	require.Contains(t, refusal, " --timeout 1m0s`", "the advice has the flags of the connection")
 	require.Regexp(t, `(?s)^nothing is written.*db/user.*db/pool  change \d+ by bob`, refusal)
 	require.Equal(t, "b", m.kv("alice", 0, "get db/user"))
 
 	require.Contains(t, m.kv("alice", 0, "undo "+bad+" db/user"), "revert  db/user")
+	require.Contains(t, m.kv("alice", 0, "undo --partial "+bad), "nothing more to undo")
 	advice := regexp.MustCompile("`konsul kv (rollback .*)`").FindStringSubmatch(refusal)
 	require.Regexp(t, `revert  db/pool  replaces change \d+ by bob`, m.kv("alice", 0, advice[1]))
 	require.Equal(t, strings.Fields("db/pool 10 db/pool_max 50 db/user a"), strings.Fields(m.kv("alice", 0, "list --values")))
@@ -72,7 +74,7 @@ func TestAnApplySaysWhoseRepairItReplaces(t *testing.T) {
 	out, bad := m.apply("{pool: 0, added: 1}")
 	require.NotContains(t, out, "warning")
 	for _, author := range []string{"oncall", "pipeline"} {
-		m.kv(author, 0, "undo -m outage "+bad)
+		m.kv(author, 0, "undo -m outage -m details "+bad)
 		repair := ` +change \d+ by ` + author + ` \(unverified\), the undo of ` + bad + ": outage\n"
 		out, bad = m.apply("{pool: 0, added: 1}")
 		require.Regexp(t, "warning: .*\n  db/added"+repair+"  db/pool"+repair, out)
@@ -103,4 +105,29 @@ func TestTheLogShowsEachCommitOfABusyPipeline(t *testing.T) {
 		m.kv("pipeline", 0, fmt.Sprintf("put db/pool %d -m %07x", i, i))
 	}
 	require.Equal(t, commits, strings.Count(m.kv("alice", 0, "log --limit 100"), "by pipeline"))
+}
+
+func TestTheErrorOfASourceNamesTheLineOfTheMistake(t *testing.T) {
+	exitsWithInput(t, "db:\n  a: 1\n  b: 2\n c: 3\n", "kv apply --prefix app/ -", 2, "line 4")
+}
+
+func TestAnUndoNamesALaterWriteWithTheSameResult(t *testing.T) {
+	m := newTeam(t)
+	_, bad := m.apply("pool: 0")
+	m.kv("bob", 0, "put db/pool 0 -m deliberate")
+	out := m.kv("alice", 0, "undo "+bad)
+	require.Regexp(t, `delete  db/pool  also replaces change \d+ by bob .*deliberate`, out)
+
+	m.kv("bob", 0, "put db/pool 1")
+	m.kv("bob", 0, "delete db/pool -m revoked")
+	_, redo, _ := strings.Cut(out, "undo: konsul kv ")
+	require.Regexp(t, `restore  db/pool  also replaces .* by bob .*revoked`, m.kv("alice", 0, redo))
+}
+
+func TestAnUndoDoesNotClaimAnotherWriteOfItsAuthor(t *testing.T) {
+	m := newTeam(t)
+	m.apply("pool: 10")
+	_, bad := m.apply("pool: 0")
+	m.apply("{pool: 10, other: 1}")
+	require.Regexp(t, "^nothing to undo.*\n$", m.kv("pipeline", 0, "undo "+bad))
 }

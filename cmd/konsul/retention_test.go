@@ -162,6 +162,16 @@ func TestTheCommandsShowAndUndoQuietChangesBesideABusyKey(t *testing.T) {
 	require.Empty(t, health.Warnings)
 }
 
+func TestARollbackOfOneKeyIgnoresABusyKeyWithALongerName(t *testing.T) {
+	n := startSmallHistory(t)
+	n.set("good", "app/bus")
+	then := n.now.Add(time.Minute).UTC().Format(time.RFC3339)
+	n.now = n.now.Add(2 * time.Hour)
+	n.flood(300, busyKey)
+	n.Delete("/kv/app/bus", n.header...).Want(200)
+	exits(t, "kv rollback --key app/bus --to "+then, 0, "1 key restored")
+}
+
 func TestTheConsoleShowsAndUndoesQuietChangesBesideABusyKey(t *testing.T) {
 	n := startSmallHistory(t)
 	n.set("good", "app/a", "app/db")

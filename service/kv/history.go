@@ -102,7 +102,14 @@ func newestVersion(ctx context.Context, v request.View, key []byte) (Version, er
 		return lastDeletion(ctx, v, key)
 	}
 	kv.Deadline = 0 // a version that was replaced does not expire
-	return Version{Index: kv.ModifyIndex, Time: record.WallTime(kv.Time), Author: kv.Author, KV: kv}, nil
+	version := versionOf(kv)
+	version.KV = kv
+	return version, nil
+}
+
+// versionOf returns the change that has written a record, without the record.
+func versionOf(kv *record.KV) Version {
+	return Version{Index: kv.ModifyIndex, Time: record.WallTime(kv.Time), Author: kv.Author}
 }
 
 // lastDeletion is newestVersion for a key that v does not have.

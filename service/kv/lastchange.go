@@ -55,8 +55,7 @@ func (k *KV) ListLastChanges(ctx context.Context, c *request.Caller, read reques
 			return nil, nil, err
 		}
 		size += len(kv.Value)
-		written := Version{Index: kv.ModifyIndex, Time: record.WallTime(kv.Time), Author: kv.Author}
-		page[i].Last = k.describeChange(v, key, written)
+		page[i].Last = k.describeChange(v, key, versionOf(kv))
 	}
 	return page, next, nil
 }

@@ -34,11 +34,11 @@ const (
 	minIDLength = 7
 )
 
-// noRow marks a streak that is not on the page.
+// noRow marks a run that is not on the page.
 const noRow = -1
 
-// streak is the common part of a series and a family: changes without a rest.
-type streak struct {
+// run is the common part of a series and a family: changes without a rest.
+type run struct {
 	changes int
 	// index and time belong to the oldest change so far.
 	index uint64
@@ -47,24 +47,24 @@ type streak struct {
 	row int
 }
 
-func (s *streak) add(e LogEntry) {
+func (s *run) add(e LogEntry) {
 	if e.Index != s.index {
 		s.changes++
 	}
 	s.index, s.time = e.Index, e.Time
 }
 
-// excludes reports whether a change at a time is too old to join the streak.
-func (s *streak) excludes(t time.Time) bool { return s.time.Sub(t) > maxRest }
+// excludes reports whether a change at a time is too old to join the run.
+func (s *run) excludes(t time.Time) bool { return s.time.Sub(t) > maxRest }
 
 type family struct {
-	streak
+	run
 	members int // short series
 	busyAt  int // busyFamily or busyFamilyWithMessage
 }
 
 type series struct {
-	streak
+	run
 	id     uint64
 	family *family
 }
@@ -110,7 +110,7 @@ func (b *busyFinder) join(entries []LogEntry) []*series {
 		id := maphash.Comparable(b.seed, like)
 		s := b.series[id]
 		if s == nil || s.excludes(e.Time) {
-			s = &series{streak{row: noRow}, id, b.joinFamily(e, like)}
+			s = &series{run{row: noRow}, id, b.joinFamily(e, like)}
 			b.series[id] = s
 		}
 		s.add(e)
@@ -131,7 +131,7 @@ func (b *busyFinder) joinFamily(e LogEntry, like likeness) *family {
 	id := maphash.Comparable(b.seed, like)
 	f := b.families[id]
 	if f == nil || f.excludes(e.Time) {
-		f = &family{streak: streak{row: noRow}, busyAt: busyFamily}
+		f = &family{run: run{row: noRow}, busyAt: busyFamily}
 		if e.Message != "" {
 			f.busyAt = busyFamilyWithMessage
 		}

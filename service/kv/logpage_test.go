@@ -17,7 +17,8 @@ func foldedPage(newest uint64, describe func(*history.LogEntry)) (*logPage, uint
 	for index := newest; index > 0; index-- {
 		e := history.LogEntry{LogPosition: history.LogPosition{Index: index, Key: []byte("k")}}
 		describe(&e)
-		if !p.add(e) {
+		more := p.add(e)
+		if !more {
 			break
 		}
 	}

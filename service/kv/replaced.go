@@ -2,7 +2,6 @@ package kv
 
 import (
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/service/request"
 )
 
@@ -10,10 +9,12 @@ import (
 // a colleague's work among them.
 
 const (
-	// maxNamedKeys bounds the keys that a result names. Each author of replaced writes has its own
-	// share, so that one key of a colleague appears among thousands of a pipeline.
+	// maxNamedKeys bounds the keys that a result names. Each author of replaced writes gets only
+	// some of them, so that one key of a colleague appears among thousands of a pipeline.
 	maxNamedKeys      = 1000
 	maxNamedPerAuthor = 100
+	// reservedForAuthors are the last of these keys. Only the first key of an author can have one.
+	reservedForAuthors = 200
 	// maxDeletionSearches bounds the missing keys for which a rewrite searches the history to learn
 	// who has deleted them.
 	maxDeletionSearches = wire.MaxApplyKeys
@@ -26,22 +27,40 @@ type namedKeys struct {
 	searches  int
 }
 
-// replacedWrite returns the last change of a key in the compared state, without its record. The
-// index is 0 if it is unknown.
+// replacedWrite returns the change that the write for d replaces, without its record. The index is
+// 0 if it is unknown. That is usually the key's last change in the compared state. It is a later
+// one if someone has written the same content since, which is no conflict.
 func (w *rewriter) replacedWrite(d Difference) (Version, error) {
-	if d.Before != nil {
-		return Version{Index: d.Before.ModifyIndex, Time: record.WallTime(d.Before.Time), Author: d.Before.Author}, nil
+	if w.newest == nil {
+		newest, err := w.writer.View()
+		if err != nil {
+			return Version{}, err
+		}
+		w.newest = newest
+	}
+	state := w.newest
+	stored, err := request.OptionalKV(state, d.Key)
+	if err != nil {
+		return Version{}, err
+	}
+	if !SameContent(stored, d.Before) { // a conflict, or the write of an earlier attempt
+		state, stored = w.from, d.Before
+	}
+	if stored != nil {
+		return versionOf(stored), nil
 	}
 	if w.named.searches == maxDeletionSearches {
 		return Version{}, nil
 	}
 	w.named.searches++
-	return lastDeletion(w.job, w.from, d.Key)
+	return lastDeletion(w.job, state, d.Key)
 }
 
-// add names a key, unless a bound is reached. last is the key's last change in v.
+// add names a key, unless a bound is reached. last is a change of the key up to v.
 func (n *namedKeys) add(v request.View, key []byte, kind string, last Version) {
-	if len(n.list) == maxNamedKeys || n.perAuthor[last.Author] == maxNamedPerAuthor {
+	own := n.perAuthor[last.Author]
+	free := maxNamedKeys - len(n.list)
+	if free == 0 || own == maxNamedPerAuthor || (own > 0 && free <= reservedForAuthors) {
 		return
 	}
 	if n.perAuthor == nil {

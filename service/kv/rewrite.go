@@ -48,6 +48,8 @@ type rewriter struct {
 	undoes uint64
 	// from is the state that was compared. It must be set before the first add.
 	from request.View
+	// newest is the state at the first add, from which the replaced writes are named.
+	newest request.View
 	// target is the index of the state that a rollback returns to; 0 for an apply.
 	target uint64
 	// allOrNothing withholds all writes if a key is a conflict or locked. Otherwise an application
@@ -60,7 +62,7 @@ type rewriter struct {
 	size int
 	// replaced has the write that each operation of the chunk replaces.
 	replaced map[*command.Op]Version
-	// done has the operations of the chunk whose results the caller's token has written already, by
+	// done has the operations of the chunk whose results the same author has written already, by
 	// the index of that write.
 	done map[uint64][]*command.Op
 
@@ -73,6 +75,8 @@ type rewriter struct {
 	// locked is set if a skipped key is held by a session. The other skipped keys withhold nothing,
 	// because their old values were only meant to last as long as a TTL or a session.
 	locked bool
+	// earlier counts those of the written keys that an earlier attempt has written.
+	earlier uint64
 	// first and last are the indexes of the writes, including those of earlier attempts; 0 = none.
 	first, last uint64
 }
@@ -93,7 +97,7 @@ func (l *leftKeys) add(key []byte) {
 // rewrite calls run as a job. The caller must have required a permission for the prefix.
 func (k *KV) rewrite(ctx context.Context, c *request.Caller, prefix []byte, dryRun bool, run func(*rewriter) error) error {
 	if c.IdempotencyKey != "" {
-		return apierror.BadRequest("this request has no Idempotency-Key, because it can be many writes; it may be repeated with the same from")
+		return apierror.BadRequest("this request has no Idempotency-Key, because it can be many writes; it may be repeated with the same indexes")
 	}
 	if len(prefix) > 0 {
 		c.AddSubject(prefix)
@@ -108,6 +112,9 @@ func (k *KV) rewrite(ctx context.Context, c *request.Caller, prefix []byte, dryR
 	defer end()
 	w := &rewriter{node: k.node, c: c, job: job, writer: request.NewChunkWriter(ctx, job, k.backend, c), dryRun: dryRun}
 	err = run(w)
+	if w.newest != nil {
+		w.newest.Close()
+	}
 	if err == nil || errors.Is(err, raftstore.ErrOutcomeUnknown) {
 		return err
 	}
@@ -300,7 +307,11 @@ func (w *rewriter) countDone(v request.View, op *command.Op) error {
 	if err != nil {
 		return err
 	}
-	if write.Index > w.from.Index() && write.Author == w.c.Author() {
+	label, err := v.Label(write.Index)
+	if err != nil {
+		return err
+	}
+	if write.Index > w.from.Index() && write.Author == w.c.Author() && label.GetUndoes() == w.undoes {
 		w.done[write.Index] = append(w.done[write.Index], op)
 	}
 	w.unchanged++
@@ -319,6 +330,7 @@ func (w *rewriter) countEarlierAttempt() {
 	}
 	index := slices.Max(slices.Collect(maps.Keys(w.done)))
 	w.unchanged -= uint64(len(w.done[index]))
+	w.earlier += uint64(len(w.done[index]))
 	w.count(w.done[index]...)
 	w.wroteAt(index)
 }
@@ -346,7 +358,7 @@ func (w *rewriter) count(ops ...*command.Op) {
 
 func (w *rewriter) name(ops []*command.Op) {
 	for _, op := range ops {
-		w.named.add(w.from, op.Key, kindOf(op), w.replaced[op])
+		w.named.add(w.newest, op.Key, kindOf(op), w.replaced[op])
 	}
 }
 

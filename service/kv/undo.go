@@ -93,6 +93,7 @@ func (u *undoer) run() (wire.RolledBack, error) {
 	}
 	result, err := u.w.finishRollback()
 	result.Incomplete = u.incomplete
+	result.Repeated = u.w.earlier > 0 && u.w.earlier == result.Restored+result.Reverted+result.Deleted
 	return result, err
 }
 
@@ -109,7 +110,7 @@ func (u *undoer) addNamedKeys() error {
 			return err
 		}
 		if d.Before.GetModifyIndex() == d.After.GetModifyIndex() {
-			return apierror.New("not_found", "index %d has not changed the key %.200q: name its keys in full", u.Index, key)
+			return apierror.New("not_found", "index %d has not changed the key %.200q: an undo takes one index, and the full names of its keys", u.Index, key)
 		}
 	}
 	for _, key := range names {

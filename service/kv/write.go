@@ -33,8 +33,6 @@ type Put struct {
 	KeepValue bool
 	// UnlessSame keeps the modify index if a set or an acquisition would change nothing.
 	UnlessSame bool
-	// Message says why the key changes.
-	Message string
 }
 
 // Put writes a key, for which the caller needs write permission. The result has the key's indexes
@@ -43,7 +41,6 @@ type Put struct {
 func (k *KV) Put(ctx context.Context, c *request.Caller, p Put) (*OpResult, error) {
 	op := &Op{Kind: p.Kind, Key: p.Key, Value: p.Value, Flags: p.Flags, Ttl: int64(p.TTL), Session: p.Session}
 	txn := single(op, p.CAS)
-	txn.Message = p.Message
 	if p.Kind == OpRelease {
 		op.HasValue = !p.KeepValue
 	} else {

@@ -71,8 +71,9 @@ func TestApplyKeepsLaterWritesAndSoDoesItsUndo(t *testing.T) {
 	first := post(mine, target, body)
 	require.Regexp(t, `"conflict_keys":\[{"key":"p/equal"[^}]*},{"key":"p/new"[^}]*},{"key":"p/both"[^}]*}]`, string(first.Body))
 
-	post(theirs, "/batch/set", `{"items":{"p/new":"4"}}`)
 	require.JSONEq(t, string(first.Body), string(post(mine, target, body).Body), "a retry has the same result")
+	post(theirs, "/batch/set", `{"items":{"p/new":"4"}}`)
+	require.Equal(t, undoOf(first), undoOf(post(mine, target, body)), "also after a later write")
 	undone := post(mine, undoOf(first), "")
 	state := func() string { return string(s.Get("/export", "X-Konsul-Token", mine).Body) }
 	const kept = `{"services":{},"kv":{"p/both":"3","p/equal":"3","p/agreed":"2","p/new":"4",`

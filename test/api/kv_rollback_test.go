@@ -232,7 +232,9 @@ func TestARepairByHandIsNoPartOfARollback(t *testing.T) {
 	s.Put("/kv/p/later", "v").Want(200)
 	undo := undoIndex(index)
 	first := s.Post(undo, "").Want(200)
-	require.JSONEq(t, string(first.Body), string(s.Post(undo, "").Body), "a retry has the same result")
+	want := rolledBack(t, first.Body)
+	want.Repeated = true
+	require.Equal(t, want, rolledBack(t, s.Post(undo, "").Body), "a retry has the same result")
 	s.Post(undoOf(first), "").Want(200)
 	require.JSONEq(t, `{"kv":{"p/0":"v","p/later":"v"},"services":{}}`, string(s.Get("/export").Body))
 }

@@ -106,6 +106,16 @@ func TestAResultNamesAColleaguesKeysAmongThousands(t *testing.T) {
 	}
 }
 
+func TestAResultNamesEachOfManyAuthors(t *testing.T) {
+	t.Parallel()
+	s, _ := apitest.StartLocal(t)
+	for author := range strings.SplitSeq("abcdefghijkl", "") {
+		items := strings.ReplaceAll(manyItems(100, "v"), "p/", "p/"+author)
+		s.Post("/batch/set", items, "X-Konsul-Author", author).Want(200)
+	}
+	require.Contains(t, string(s.Post(rollbackTo(1), "").Body), `"author":"l (unverified)"`)
+}
+
 func TestUndoDoesNotCrossARestore(t *testing.T) {
 	t.Parallel()
 	s, l := apitest.StartLocal(t)

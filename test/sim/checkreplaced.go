@@ -4,7 +4,7 @@ package sim
 const namedPerAuthor = 100
 
 // checkNamedKeys checks that the response to a rewrite names its written or withheld keys.
-func (c *checker) checkNamedKeys(p *plan, fields keyFields) {
+func (c *checker) checkNamedKeys(p *plan, fields keyFields, end uint64) {
 	r := p.response
 	named := map[string]bool{}
 	for _, got := range r.Keys {
@@ -15,7 +15,7 @@ func (c *checker) checkNamedKeys(p *plan, fields keyFields) {
 			return
 		}
 		named[got.Key] = true
-		c.checkReplaced(p, got)
+		c.checkReplaced(p, got, end)
 	}
 	counted := int(r.Created + r.Restored + r.Updated + r.Reverted + r.Deleted + r.Withheld)
 	if len(named) > counted || len(named) < min(counted, namedPerAuthor) {
@@ -23,19 +23,25 @@ func (c *checker) checkNamedKeys(p *plan, fields keyFields) {
 	}
 }
 
-// checkReplaced checks that a named key has its last change in the compared state.
-func (c *checker) checkReplaced(p *plan, got loggedChange) {
-	c.checkNotDropped(p.call, p.response.From, got.Key, got.Index)
-	want := c.lastChange(p.response.From, got.Key)
-	got.Kind = want.Kind // the response has the kind of the new write
-	mayBeLost := want.Index <= p.lost.upTo(needOfChange(got.Key))
-	lacksDeletion := want.Kind == "deleted" && got.Index < want.Index
-	if mayBeLost && (lacksDeletion || got == want.withoutLabel()) {
-		return
+// checkReplaced checks that a named key has its last change in a state that the node can have read,
+// up to the index end. Where the key has got another content, the compared state counts instead.
+func (c *checker) checkReplaced(p *plan, got loggedChange, end uint64) {
+	c.checkNotDropped(p.call, max(p.response.From, got.Index), got.Key, got.Index)
+	var want loggedChange
+	for _, v := range c.between(p.begin, end) {
+		state := v.index
+		if contentOf(v.keys[got.Key]) != contentOf(p.old[got.Key]) {
+			state = p.response.From
+		}
+		want = c.lastChange(state, got.Key)
+		got.Kind = want.Kind // the response has the kind of the new write
+		mayBeLost := want.Index <= p.lost.upTo(needOfChange(got.Key))
+		lacksDeletion := want.Kind == "deleted" && got.Index < want.Index
+		if got == want || (mayBeLost && (lacksDeletion || got == want.withoutLabel())) {
+			return
+		}
 	}
-	if got != want {
-		c.report(p.call, "a rewrite names the replaced write %+v, and the model %+v", got, want)
-	}
+	c.report(p.call, "a rewrite names the replaced write %+v, and the model %+v", got, want)
 }
 
 // lastChange returns the last change of a key up to an index. Its index is 0 if there is none.

@@ -184,9 +184,10 @@ func (c *checker) checkRewrites(h *history) {
 		case r.response.From != from:
 			c.report(r.call, "a rewrite has compared index %d instead of %d", r.response.From, from)
 		default:
-			fields := p.fields(h.lastIndexDuring(r.call))
+			end := h.lastIndexDuring(r.call)
+			fields := p.fields(end)
 			c.checkCounts(p, fields)
-			c.checkNamedKeys(p, fields)
+			c.checkNamedKeys(p, fields, end)
 		}
 	}
 	for _, e := range c.log {

@@ -305,7 +305,8 @@ func (c *client) useLock(name string) {
 		c.session = ""
 		return
 	}
-	if c.write(c.anyNode(), ch.withMessage(c.message()), retry).failure.Code == "session_not_found" {
+	got := c.write(c.anyNode(), ch.withMessage(c.message()), retry)
+	if got.failure.Code == "session_not_found" {
 		c.session = ""
 	}
 }

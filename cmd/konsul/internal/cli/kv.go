@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -79,7 +78,7 @@ func orBelow(ctx context.Context, c *client.Client, key string, err error, optio
 	if !client.IsNotFound(err) {
 		return err
 	}
-	below := strings.TrimSuffix(key, "/") + "/"
+	below := withSlash(key)
 	page, listed := c.ListKeys(ctx, client.ListOptions{Prefix: below, PageSize: 1}, options...)
 	if listed != nil || len(page.Keys) == 0 {
 		return err

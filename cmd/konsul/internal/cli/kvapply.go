@@ -51,7 +51,7 @@ func kvApply(f *kvFlags) *cobra.Command {
 			"documents in one file are errors. A source must have 1 to 10,000 keys, and at\n" +
 			"most 8 MiB as JSON. If it is invalid, nothing is written and the exit status\n" +
 			"is 2.\n\n" +
-			"A source is also invalid if the value of a key named *.json, *.yaml or *.yml\n" +
+			"A source is also invalid if the value of a .json, .yaml or .yml key\n" +
 			"does not parse. --no-verify skips this check.\n\n" +
 			"A file from `konsul export` or `consul kv export` keeps the names of its keys,\n" +
 			"which must all be below PREFIX. It must not have flags, TTLs, services, nodes\n" +
@@ -72,7 +72,7 @@ func kvApply(f *kvFlags) *cobra.Command {
 			if a.keysOnly && a.showStored {
 				return usage(cmd, "--keys-only and --show-stored exclude each other")
 			}
-			o.Prefix = strings.TrimSuffix(o.Prefix, "/") + "/"
+			o.Prefix = withSlash(o.Prefix)
 			err := a.readSource(cmd, args[0])
 			if err != nil {
 				return err
@@ -89,7 +89,7 @@ func kvApply(f *kvFlags) *cobra.Command {
 	cmd.Flags().BoolVar(&a.keysOnly, "keys-only", false, "print no values")
 	cmd.Flags().BoolVar(&a.showStored, "show-stored", false, "print the stored values even if the output is not a terminal")
 	cmd.Flags().BoolVar(&a.numberedLists, "numbered-lists", false, "give each element of a list its own key, as Traefik expects")
-	cmd.Flags().BoolVar(&a.noVerify, "no-verify", false, "accept *.json, *.yaml and *.yml keys that do not parse")
+	cmd.Flags().BoolVar(&a.noVerify, "no-verify", false, "accept .json, .yaml and .yml keys that do not parse")
 	cmd.Flags().BoolVar(&a.yes, "yes", false, "skip the confirmation prompt")
 	return cmd
 }
@@ -252,7 +252,7 @@ func (a *applyCommand) describe(r client.ApplyResult, isPlan bool) string {
 			r.From, created, r.Updated, r.Deleted, r.Unchanged)
 	}
 	if r.Withheld > 0 {
-		text = describeWithheld(r.Withheld)
+		text = "nothing is written, because some keys are locked or have changed; --partial writes the other " + plural(r.Withheld, "key", "keys")
 	}
 	text += replacedLines(r)
 	if r.Transactions > 1 {
@@ -266,7 +266,7 @@ func (a *applyCommand) describe(r client.ApplyResult, isPlan bool) string {
 	return text + keysLine("names that are omitted, because they have no value", a.omitted[:min(len(a.omitted), named)], uint64(len(a.omitted)))
 }
 
-// replacedLines returns further lines about the keys that someone has changed past the source, for
+// replacedLines returns further lines about the keys that someone has changed by hand, for
 // example to repair them during an incident. It returns "" if there are none.
 func replacedLines(r client.ApplyResult) string {
 	var others []client.Difference

@@ -84,7 +84,7 @@ func (p *prefixDiff) merge(w io.Writer) error {
 	err := cmp.Or(a.advance(b), b.advance(a))
 	if err == nil && a.entry == nil && b.entry == nil {
 		// "0 keys differ" would mislead a user who has named two keys.
-		return fmt.Errorf("no key starts with %s or %s; `konsul kv list` shows the keys", a, b)
+		return fmt.Errorf("no key starts with %s or %s; `konsul kv list` shows the keys, and --from and --to compare two indexes", a, b)
 	}
 	for err == nil && (a.entry != nil || b.entry != nil) {
 		var d client.Difference

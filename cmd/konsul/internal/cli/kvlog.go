@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -29,7 +30,7 @@ func kvLog(kv *kvFlags) *cobra.Command {
 		Long: "List the newest changes, each with its index, time, author, message and first\n" +
 			"keys. 'kv show INDEX' prints the differences, and 'kv undo INDEX' reverts them.\n\n" +
 			"Like the console, the log hides counters, locks and keys with a TTL, and folds\n" +
-			"the repeated changes of busy keys. With --all or --key it hides nothing.\n\n" +
+			"the repeated changes of busy keys. With --all or --key it hides no change.\n\n" +
 			"Busy keys lose their past first, so the command says up to which index changes\n" +
 			"may be missing. For the time before the node's history begins, it shows at most\n" +
 			"the last write of each key.",
@@ -90,8 +91,21 @@ func nextAt(log client.Log) uint64 {
 	return max(index, 1) - 1
 }
 
+// firstPage skips empty pages for up to --timeout. A node ends a long search with such a page.
+func (f *logFlags) firstPage(ctx context.Context, c *client.Client) (client.Log, error) {
+	deadline := time.Now().Add(f.timeout)
+	o := f.options
+	for {
+		log, err := c.Changes().Log(ctx, o, f.read.options()...)
+		if err != nil || len(log.Changes) > 0 || log.Next == "" || time.Now().After(deadline) {
+			return log, err
+		}
+		o.After = log.Next
+	}
+}
+
 func (f *logFlags) printLog(cmd *cobra.Command, c *client.Client) error {
-	log, err := c.Changes().Log(cmd.Context(), f.options, f.read.options()...)
+	log, err := f.firstPage(cmd.Context(), c)
 	f.read.report(cmd)
 	if err != nil {
 		return err
@@ -155,7 +169,7 @@ func (f *logFlags) entryText(ctx context.Context, c *client.Client, e client.Log
 		text += "and " + plural(e.Omitted, "more key", "more keys") + "\n"
 	}
 	if e.Folded > 0 {
-		text += "and " + plural(e.Folded, "similar change", "similar changes") + " before it\n"
+		text += "and " + plural(e.Folded, "earlier change", "earlier changes") + " of this or other busy keys\n"
 	}
 	return text, nil
 }

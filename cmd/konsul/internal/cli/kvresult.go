@@ -41,7 +41,8 @@ func rollbackJSON(cmd *cobra.Command, r client.RollbackResult) map[string]any {
 	doc := map[string]any{
 		"from": r.From, "to": r.To, "restored": r.Restored, "reverted": r.Reverted, "deleted": r.Deleted,
 		"unchanged": r.Unchanged, "skipped": r.Skipped, "conflicts": r.Conflicts, "withheld": r.Withheld,
-		"keys": r.Keys, "skipped_keys": keyObjects(r.SkippedKeys), "conflict_keys": r.ConflictKeys, "incomplete": r.Incomplete,
+		"keys": r.Keys, "skipped_keys": keyObjects(r.SkippedKeys), "conflict_keys": r.ConflictKeys,
+		"incomplete": r.Incomplete, "repeated": r.Repeated,
 	}
 	addUndo(cmd, doc, r.CommonPrefix, r.FirstIndex, r.LastIndex)
 	return doc
@@ -51,7 +52,7 @@ func rollbackJSON(cmd *cobra.Command, r client.RollbackResult) map[string]any {
 func rollbackNotes(r client.RollbackResult, isPlan bool) string {
 	text := conflictLines(r.ConflictKeys, r.Conflicts)
 	text += keysLine("keys that are locked, ephemeral or expired, and are skipped", r.SkippedKeys, r.Skipped)
-	if isPlan && r.LastIndex > 0 {
+	if isPlan && r.LastIndex > 0 && !r.Repeated {
 		text += fmt.Sprintf("\nthis includes keys that you have already written back, at index %d", r.LastIndex)
 	}
 	return text + undoWarning(r.FirstIndex, r.LastIndex, 2) // the first and the last
@@ -112,11 +113,6 @@ func conflictLines(first []client.Difference, total uint64) string {
 	return "\nkeys that were changed later, and are kept:" + keyLines(first, total, keyAndLastChange)
 }
 
-// describeWithheld is the summary of an apply or an undo that writes nothing instead of a part.
-func describeWithheld(n uint64) string {
-	return "nothing is written, because some keys are locked or have changed; --partial writes the other " + plural(n, "key", "keys")
-}
-
 // undoWarning returns a further line if the indexes first to last may include writes of others. own
 // is how many of them certainly belong to the command.
 func undoWarning(first, last, own uint64) string {
@@ -146,16 +142,20 @@ func someKeys(first []string, total uint64) string {
 	return strings.Join(names, ", ")
 }
 
-// undoCommand is wire.UndoCommand with the connection flags of cmd, so that the undo reaches the
-// same cluster.
-func undoCommand(cmd *cobra.Command, prefix string, first, last uint64) string {
-	var flags []string
+// connectionFlags returns the flags that a suggested command needs to reach the same cluster. Each
+// has a space before it.
+func connectionFlags(cmd *cobra.Command) (flags string) {
 	cmd.InheritedFlags().VisitAll(func(f *pflag.Flag) {
 		if f.Changed && f.Name != "json" {
-			flags = append(flags, "--"+f.Name, f.Value.String())
+			flags += " --" + f.Name + " " + wire.ShellQuote(f.Value.String())
 		}
 	})
-	return wire.UndoCommand(prefix, first, last, flags...)
+	return flags
+}
+
+// undoCommand is wire.UndoCommand for the cluster of cmd.
+func undoCommand(cmd *cobra.Command, prefix string, first, last uint64) string {
+	return wire.UndoCommand(prefix, first, last, connectionFlags(cmd))
 }
 
 // addUndo adds the indexes of a command's writes to doc, and the command that undoes only these

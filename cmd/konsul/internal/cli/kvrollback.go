@@ -58,7 +58,7 @@ func (f *kvFlags) runRollback(cmd *cobra.Command, c *client.Client, o client.Rol
 		if !changesKeys(plan) {
 			return f.reportRollback(cmd, o, plan)
 		}
-		fmt.Fprintln(cmd.ErrOrStderr(), describeRollback(preview, plan))
+		fmt.Fprintln(cmd.ErrOrStderr(), describeRollback(cmd, preview, plan))
 		if err := Confirm(cmd, cmd.ErrOrStderr()); err != nil {
 			return err
 		}
@@ -100,7 +100,7 @@ func (f *kvFlags) reportRollback(cmd *cobra.Command, o client.RollbackOptions, r
 	if !changesKeys(r) && r.Unchanged+r.Skipped+r.Conflicts == 0 {
 		hintPattern(cmd, o.Prefix+o.Key)
 	}
-	err := f.doneWithUndo(cmd, rollbackJSON(cmd, r), describeRollback(o, r))
+	err := f.doneWithUndo(cmd, rollbackJSON(cmd, r), describeRollback(cmd, o, r))
 	switch {
 	case err != nil, o.DryRun:
 		return err
@@ -113,7 +113,7 @@ func (f *kvFlags) reportRollback(cmd *cobra.Command, o client.RollbackOptions, r
 	return nil
 }
 
-func describeRollback(o client.RollbackOptions, r client.RollbackResult) string {
+func describeRollback(cmd *cobra.Command, o client.RollbackOptions, r client.RollbackResult) string {
 	format := "rolled back to index %d: %s restored, %d reverted, %d deleted, %d unchanged"
 	if o.DryRun {
 		format = "a rollback to index %d would restore %s, revert %d, delete %d and leave %d unchanged"
@@ -124,10 +124,12 @@ func describeRollback(o client.RollbackOptions, r client.RollbackResult) string 
 	})
 	// Users often copy the index or the time of the unwanted change itself into --to.
 	switch {
+	case !changesKeys(r) && r.Skipped+r.Conflicts+r.Unchanged == 0 && o.Key != "":
+		text += "\nnothing to undo: the key exists in neither state"
 	case !changesKeys(r) && r.Skipped+r.Conflicts == 0:
 		text += "\nnothing to undo: --to must be before the unwanted change; `konsul kv undo INDEX` reverts one change"
 	case o.To.Index > 0 && o.From.IsZero() && o.Key == "":
-		text += fmt.Sprintf("\nindex %d itself stays; if it is the unwanted change, use `konsul kv undo %d` instead", r.To, r.To)
+		text += fmt.Sprintf("\nindex %d itself stays; if it is the unwanted change, use `%s` instead", r.To, undoCommand(cmd, "", r.To, r.To))
 	}
 	return text + rollbackNotes(r, o.DryRun)
 }

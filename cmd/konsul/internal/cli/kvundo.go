@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -21,7 +22,7 @@ func kvUndo(f *kvFlags) *cobra.Command {
 		Long: "Revert the change with this index in `konsul kv log`, or only the named keys of\n" +
 			"it. On a terminal the command shows the keys and asks for confirmation. It needs\n" +
 			"write permission only for these keys. See docs/guides/undo.md.\n\n" +
-			"An undo never replaces a later write. If one of the keys has changed since or\n" +
+			"An undo never discards a later value. If one of the keys has changed since or\n" +
 			"is locked, the command names it, writes nothing and exits with 1. With\n" +
 			"--partial, or if it needs several transactions, it writes the other keys.\n\n" +
 			"The undo is a new change, which can be undone too. The command waits up to an\n" +
@@ -53,7 +54,7 @@ func (f *kvFlags) runUndo(cmd *cobra.Command, c *client.Client, o client.UndoOpt
 		if err != nil {
 			return err
 		}
-		if !changesKeys(plan) {
+		if !changesKeys(plan) || plan.Repeated {
 			return f.reportUndo(cmd, o, plan)
 		}
 		fmt.Fprintln(cmd.ErrOrStderr(), describeUndo(preview, plan))
@@ -80,7 +81,7 @@ func undo(cmd *cobra.Command, c *client.Client, o client.UndoOptions) (client.Ro
 	case !o.DryRun && mayHaveWritten(err):
 		return result, unfinished("kv undo", err, "")
 	case ok && client.IsCompacted(err):
-		text := fmt.Sprintf("kv undo: the history of %s lacks old values of change %d; another node may have more", failed.Address, o.Index)
+		text := fmt.Sprintf("kv undo: the history of %s lacks old values of change %d; unless a restore or a drop has removed them, another node may have them", failed.Address, o.Index)
 		if !o.Partial && len(o.Keys) == 0 {
 			text += fmt.Sprintf("; if `konsul kv show %d` still has some of its keys, --partial undoes these", o.Index)
 		}
@@ -89,24 +90,42 @@ func undo(cmd *cobra.Command, c *client.Client, o client.UndoOptions) (client.Ro
 	return result, err
 }
 
-// reportUndo prints the result, and returns an error if keys are not as before the change.
+// reportUndo prints the result. It returns an error if a key is not reverted, unless the user has
+// accepted that with --partial and another key is.
 func (f *kvFlags) reportUndo(cmd *cobra.Command, o client.UndoOptions, r client.RollbackResult) error {
 	err := f.doneWithUndo(cmd, rollbackJSON(cmd, r), describeUndo(o, r))
 	switch {
-	case err != nil, o.DryRun:
+	case err != nil, o.DryRun, r.Conflicts+r.Skipped == 0:
 		return err
-	case r.Conflicts > 0:
-		key := wire.ShellQuote(r.ConflictKeys[0].Key)
-		return fmt.Errorf("%s not reverted; to replace a later write too, use `konsul kv rollback --key %s --to %d`",
-			plural(r.Conflicts+r.Skipped+r.Withheld, "key is", "keys are"), key, r.To)
-	case r.Skipped > 0 && !changesKeys(r):
-		return errors.New("the change is not undone; `konsul kv log --key KEY` shows what has happened to the skipped keys")
+	case changesKeys(r) && o.Partial:
+		return nil
 	}
-	return nil
+	text := "the change is not undone"
+	if changesKeys(r) {
+		text = "the change is only partly undone"
+	}
+	if r.Withheld > 0 {
+		text += "\nto undo only the other keys, repeat the command with --partial"
+	}
+	if r.Conflicts > 0 {
+		key := wire.ShellQuote(r.ConflictKeys[0].Key)
+		text += fmt.Sprintf("\nto discard the later writes of a key: `konsul kv rollback --key %s --to %d%s`", key, r.To, connectionFlags(cmd))
+	} else {
+		text += "\n`konsul kv log --key KEY --diff` shows the old values of a skipped key"
+	}
+	return errors.New(text)
 }
 
 func describeUndo(o client.UndoOptions, r client.RollbackResult) string {
-	text := summarizeUndo(o, r) + keyLines(r.Keys, r.Restored+r.Reverted+r.Deleted+r.Withheld, verbAndKey)
+	text := summarizeUndo(o, r)
+	if !r.Repeated {
+		text += keyLines(r.Keys, r.Restored+r.Reverted+r.Deleted+r.Withheld, func(d client.Difference) []string {
+			if d.Index <= o.Index {
+				return verbAndKey(d)
+			}
+			return append(verbAndKey(d), "also replaces "+describeLastChange(d))
+		})
+	}
 	if r.Incomplete {
 		text += "\nthe change has more keys, which stay as they are: you may not read them, or the history has lost them"
 	}
@@ -117,13 +136,19 @@ func summarizeUndo(o client.UndoOptions, r client.RollbackResult) string {
 	restored := plural(r.Restored, "key", "keys")
 	switch {
 	case r.Withheld > 0:
-		return describeWithheld(r.Withheld)
+		return "nothing is written, because the undo would be incomplete; with --partial it would:"
+	case r.Repeated:
+		return fmt.Sprintf("nothing more to undo: you have already written the keys back, at index %d", r.LastIndex)
 	case !changesKeys(r) && r.Skipped+r.Conflicts > 0:
 		return "nothing is written"
 	case !changesKeys(r):
-		return fmt.Sprintf("nothing to undo: the keys are as they were before change %d", o.Index)
+		return fmt.Sprintf("nothing to undo: the keys have the values from before change %d; an undo ignores locks and the length of a TTL", o.Index)
 	case o.DryRun:
-		change := describeLastChange(r.Keys[0])
+		change := "change " + number(o.Index)
+		own := slices.IndexFunc(r.Keys, func(d client.Difference) bool { return d.Index == o.Index })
+		if own >= 0 {
+			change = describeLastChange(r.Keys[own])
+		}
 		return fmt.Sprintf("%s\nits undo would restore %s, revert %d and delete %d", change, restored, r.Reverted, r.Deleted)
 	}
 	outcome := fmt.Sprintf("change %d is undone", o.Index)

@@ -19,8 +19,11 @@ func registerMessage(cmd *cobra.Command, message *string) {
 // pipeline that deploys it.
 type messageFlag string
 
-// Set implements pflag.Value.
+// Set implements pflag.Value. As in git, a second -m adds a paragraph, so the first one counts.
 func (f *messageFlag) Set(text string) error {
+	if *f != "" {
+		return nil
+	}
 	line := strings.Map(dropUnprintable, wire.FirstLine(text))
 	if len(line) > wire.MaxMessageLen {
 		const ellipsis = "..."
