@@ -135,6 +135,15 @@ func TestUndoKeepsLaterChangesAndCanBeRepeated(t *testing.T) {
 	require.Regexp(t, `"token":"`+id+`".*"route":"/ui/activity/undo","what":\["app/a".*"status":200`, string(lines))
 }
 
+func TestUndoNamesItsKeysAndALaterWriter(t *testing.T) {
+	s, _, _ := serve(t, apitest.Config{})
+	index := setKeys(s, "", "v", "app/a", "app/b")
+	s.Put("/kv/app/a", "v", "X-Konsul-Author", "bob").Want(200)
+	page := source(s, changeURL(index))
+	require.Contains(t, page, "with the same value, last by bob (unverified)")
+	require.Contains(t, string(post(s, undoTarget(page), "").Want(200).Body), "app/a, app/b")
+}
+
 func TestUndoOfABinaryKey(t *testing.T) {
 	s, _, _ := serve(t, apitest.Config{})
 	s.Put("/kv/%ff%00", "good").Want(200)

@@ -95,6 +95,9 @@ func (ch change) compare(c *call, values bool) error {
 		}
 		before, after, now := versions[0], versions[1], versions[2]
 		key.Undo = undoEffectOf(before, after, now)
+		if key.Undo.Writes && now.GetModifyIndex() != after.GetModifyIndex() {
+			key.Undo.Text += " It was written again with the same value" + changedBy(now) + "."
+		}
 		if values {
 			key.Diff = diffVersions(before, after, len(ch.Keys), diffLink(key.Name, ch.Index-1, ch.Index))
 		}
@@ -154,5 +157,20 @@ func undoChange(c *call) error {
 	if result.Incomplete {
 		outcome = "partly undone"
 	}
-	return c.done(nil, "/ui/activity", fmt.Sprintf("The change at index %d is %s. Keys changed back: %d.", index, outcome, undone))
+	notice := fmt.Sprintf("The change at index %d is %s. Keys changed back: %d.", index, outcome, undone)
+	return c.done(nil, "/ui/activity", notice+firstNames(result.Keys))
+}
+
+// firstNames returns a further line with the first keys of a result; "" if it has none.
+func firstNames(keys []wire.KeyChange) (text string) {
+	separator := "\n"
+	for i, k := range keys {
+		if i == kv.KeysPerChange {
+			return text + ", …"
+		}
+		name, _ := k.DecodeKey() // this node has encoded it
+		text += separator + quote(excerpt(string(name)))
+		separator = ", "
+	}
+	return text
 }

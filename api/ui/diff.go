@@ -107,7 +107,7 @@ func diffPart(before, after []byte, first uint64, n int) (lines []line, next uin
 		lines = append(lines, note("The value is binary. A line has %d bytes in hex.", hexWidth))
 	}
 	var total, shown uint64
-	room := diffBytes / n
+	bytesLeft := diffBytes / n
 	numbered := false // a single line has no header, and needs no number
 	for l := range textdiff.Lines(encode(before, format), encode(after, format)) {
 		total++
@@ -117,12 +117,12 @@ func diffPart(before, after []byte, first uint64, n int) (lines []line, next uin
 		}
 		switch {
 		case total < first || next > 0:
-		case len(lines) >= diffLines/n || len(l.Text) > room:
+		case len(lines) >= diffLines/n || len(l.Text) > bytesLeft:
 			next = total
 		default:
 			// Without the copy, each difference on a page would keep its whole values.
 			lines = append(lines, line{Kind: lineKinds[l.Kind], Old: l.Old, New: l.New, Text: strings.Clone(l.Text)})
-			room -= len(l.Text)
+			bytesLeft -= len(l.Text)
 			shown++
 		}
 	}

@@ -80,7 +80,7 @@ addEventListener('submit', async event => {
     const outcome = needsReview(form) ? 'Nothing was saved' : 'The change may or may not have been applied';
     show(form, element('p', {
       className: 'notice bad',
-      textContent: `The node did not answer. ${outcome}. Your input is still here: send it again when the node is back.`,
+      textContent: `The node did not respond. ${outcome}. Your input is still here: send it again when the node is back.`,
     }));
   }
 });

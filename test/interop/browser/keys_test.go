@@ -204,7 +204,7 @@ func killedLeader(c *console) {
 	c.fill("textarea", "first")
 	c.submit("Review the change", "Your change")
 	c.node.Kill9()
-	c.submit("Save", "The node did not answer")
+	c.submit("Save", "The node did not respond")
 	c.has("edit", "old")
 	c.node.Start()
 	c.see("The key is saved")
