@@ -44,13 +44,13 @@ type rewriter struct {
 	job    context.Context
 	writer *request.ChunkWriter
 	dryRun bool
-	// undoes goes into each transaction.
+	// undoes is the index of the change that an undo reverts. It goes into each transaction.
 	undoes uint64
 	// from is the state that was compared. It must be set before the first add.
 	from request.View
 	// newest is the state at the first add, from which the replaced writes are named.
 	newest request.View
-	// target is the index of the state that a rollback returns to; 0 for an apply.
+	// target is the index of the state that a rollback or an undo returns to; 0 for an apply.
 	target uint64
 	// allOrNothing withholds all writes if a key is a conflict or locked. Otherwise an application
 	// could get a new user with the old password. It is cleared if the writes need a second chunk.
@@ -111,14 +111,18 @@ func (k *KV) rewrite(ctx context.Context, c *request.Caller, prefix []byte, dryR
 	}
 	defer end()
 	w := &rewriter{node: k.node, c: c, job: job, writer: request.NewChunkWriter(ctx, job, k.backend, c), dryRun: dryRun}
+	defer w.close()
 	err = run(w)
-	if w.newest != nil {
-		w.newest.Close()
-	}
 	if err == nil || errors.Is(err, raftstore.ErrOutcomeUnknown) {
 		return err
 	}
 	return w.withProgress(ctx, cmp.Or(apierror.Ended(job), err))
+}
+
+func (w *rewriter) close() {
+	if w.newest != nil {
+		w.newest.Close()
+	}
 }
 
 // withProgress adds the number of written keys to an error, because a code such as forbidden
