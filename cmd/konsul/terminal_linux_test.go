@@ -163,7 +163,10 @@ func TestADeletionAsksAndCanBeUndoneUntilTheHistoryIsDropped(t *testing.T) {
 	_, undo, found := strings.Cut(out, "undo: konsul ")
 	require.True(t, found, out)
 	require.Contains(t, undo, "--http-addr "+n.url)
-	index := strings.Fields(undo)[5]
+	var deletion uint64
+	_, err := fmt.Sscanf(undo, "kv undo %d", &deletion)
+	require.NoError(t, err)
+	index := fmt.Sprint(deletion - 1)
 	require.Equal(t, "a/1\na/2\n", script(0, "kv list --at "+index))
 	require.Contains(t, script(0, "export --at "+index), `"a/2":"two"`)
 	_, out = responding(t, "no", strings.Fields(undo)...)
@@ -183,7 +186,7 @@ func TestADeletionAsksAndCanBeUndoneUntilTheHistoryIsDropped(t *testing.T) {
 	require.Contains(t, screen.String(), "the change is not undone")
 	require.Equal(t, "a/2  new\n", script(0, "kv list --values"))
 	n.put("a/3", "later")
-	require.Contains(t, script(1, undo+" --partial"), "1 key restored, 0 reverted, 0 deleted, 0 unchanged\nundo: ")
+	require.Contains(t, script(0, undo+" --partial"), "partly undone: 1 key restored")
 	require.Equal(t, "a/1  one\na/2  new\na/3  later\n", script(0, "kv list --values"))
 
 	require.Contains(t, script(2, "cluster compact --drop-history"), "--yes")
@@ -198,7 +201,7 @@ func TestADeletionAsksAndCanBeUndoneUntilTheHistoryIsDropped(t *testing.T) {
 	require.Contains(t, script(0, "kv get a/1 --at "+index), "one")
 	require.Contains(t, script(0, "cluster compact --drop-history --yes"), " after")
 	require.Contains(t, script(0, "kv log --key twice"), "before the history")
-	require.Regexp(t, `oldest index that works is \d+`, script(1, undo))
+	require.Contains(t, script(1, undo), "lacks old values")
 	testkit.Until(t, "the line in the audit log", func() bool {
 		lines, _ := os.ReadFile(audit)
 		return strings.Contains(string(lines), `"what":["drop_history"]`) && strings.Contains(string(lines), `"what":["drop_history","a/2"]`)
