@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -205,6 +206,8 @@ func TestASnapshotCostsNoHistory(t *testing.T) {
 	}
 	must(t, <-done)
 	testkit.Until(t, "the removal of the older snapshot", func() bool { return healthOf(t, n).Persistence.Disk.Snapshots < 200<<20 })
+	// After its first minute the node scrubs that snapshot, whose space returns only at the close.
+	testkit.Until(t, "the node to close it", func() bool { return !hasRemovedSnapshotOpen(n) })
 
 	leave(120 << 20)
 	putRandom(t, n, "between")
@@ -216,6 +219,14 @@ func TestASnapshotCostsNoHistory(t *testing.T) {
 	require.Equal(t, oldest, h.Persistence.History.OldestIndex)
 	require.Contains(t, diskWarning(h), "the Raft log grows")
 	require.Less(t, n.MustMetric("konsul_raft_disk_free_bytes"), n.MustMetric("konsul_raft_disk_wanted_bytes"))
+}
+
+func hasRemovedSnapshotOpen(n *harness.Node) bool {
+	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", n.PID())) // the pattern is valid
+	return slices.ContainsFunc(files, func(file string) bool {
+		target, _ := os.Readlink(file) // it may be closed meanwhile
+		return strings.HasSuffix(target, "state.bin (deleted)")
+	})
 }
 
 // The new state would fit on the smallest disk, but not together with the upload.
