@@ -15,7 +15,7 @@ const (
 	maxNamedPerAuthor = 100
 	// reservedForAuthors are the last of these keys. Only the first key of an author can have one.
 	reservedForAuthors = 200
-	// maxDeletionSearches bounds the missing keys for which a rewrite searches the history to learn
+	// maxDeletionSearches bounds the missing keys for which a rewrite searches the history to find
 	// who has deleted them.
 	maxDeletionSearches = wire.MaxApplyKeys
 )

@@ -311,14 +311,17 @@ func (w *rewriter) countDone(v request.View, op *command.Op) error {
 	if err != nil {
 		return err
 	}
+	w.unchanged++
+	if write.Index <= w.from.Index() || write.Author != w.c.Author() {
+		return nil
+	}
 	label, err := v.Label(write.Index)
 	if err != nil {
 		return err
 	}
-	if write.Index > w.from.Index() && write.Author == w.c.Author() && label.GetUndoes() == w.undoes {
+	if label.GetUndoes() == w.undoes {
 		w.done[write.Index] = append(w.done[write.Index], op)
 	}
-	w.unchanged++
 	return nil
 }
 

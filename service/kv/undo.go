@@ -199,7 +199,7 @@ func allows(c *request.Caller, level acl.Level, key []byte) bool {
 
 // NeedsPartialUndo reports whether the change that read selects has more keys than Log shows the
 // caller, because they are hidden or have left the history. Hidden keys count only if the caller
-// may write the shown ones, so a mere reader learns nothing about them.
+// may write the shown ones, so the result does not reveal them to a reader.
 func (k *KV) NeedsPartialUndo(ctx context.Context, c *request.Caller, read request.ReadOptions) (bool, error) {
 	v, _, err := request.ReadUnfiltered(ctx, k.backend, c, read, nil)
 	if err != nil {
