@@ -7,11 +7,15 @@ import (
 	"math"
 	"net"
 	"net/http"
+	"strconv"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m) }
@@ -87,6 +91,63 @@ func TestAFloodDoesNotDisplaceARequestThatHasArrived(t *testing.T) {
 	if !l.extra.Has(good) || l.extra.Has(silent) {
 		t.Error("the new connection has not displaced the silent one")
 	}
+}
+
+// arrive adds a connection whose request has arrived, and returns it and the displaced one. It
+// needs no socket, so it works in a bubble.
+func arrive(l *listener) (c, displaced *conn) {
+	nc, _ := net.Pipe()
+	c = newConn(l, nc)
+	c.unexamined.Set(time.Now())
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return c, l.add(c)
+}
+
+// On an overloaded machine, a request can wait for a processor for more than a second.
+func TestAFloodDoesNotDisplaceARequestThatWaitsForAProcessor(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l := newListener(nil, 0, newBudget(1<<20))
+		good, _ := arrive(l)
+		for range l.maxExtra - 1 {
+			flood, _ := arrive(l)
+			flood.examined(*flood.owner.Load())
+		}
+		time.AfterFunc(3*time.Second, func() { good.examined(fair.Owner{Group: "token"}) })
+
+		_, displaced := arrive(l)
+		require.NotNil(t, displaced)
+		require.NotSame(t, good, displaced)
+	})
+}
+
+// A connection is examined only after Accept has returned it, so that wait would always time out.
+func TestAcceptDoesNotWaitForItsOwnConnection(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const delay = 10 * time.Millisecond
+		l := newListener(nil, 0, newBudget(1<<20))
+		for i := range l.maxExtra {
+			earlier, _ := arrive(l)
+			time.AfterFunc(delay, func() { earlier.examined(fair.Owner{Group: strconv.Itoa(i)}) })
+		}
+
+		begin := time.Now()
+		c, displaced := arrive(l)
+		require.Less(t, time.Since(begin), 2*delay)
+		require.NotSame(t, c, displaced)
+	})
+}
+
+func TestAcceptWaitsForAnExaminationOnlyUntilItsTimeout(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l := newListener(nil, 0, newBudget(1<<20))
+		begin := time.Now()
+		for range l.maxExtra + 1 {
+			arrive(l)
+		}
+		require.Equal(t, examineTimeout, time.Since(begin))
+		require.Equal(t, l.maxExtra, l.count())
+	})
 }
 
 // Beside a flood from many addresses, a few new connections make their address the largest owner.

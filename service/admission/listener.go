@@ -22,8 +22,10 @@ const (
 	// minorGrace replaces both for a minor owner; see isMinor. Otherwise the largest owner could
 	// end every handshake and every download over a slow network.
 	minorGrace = 5 * time.Second
-	// examineTimeout bounds how long a new connection is protected; see conn.protected.
-	examineTimeout = 500 * time.Millisecond
+	// examineTimeout bounds how long a new connection is protected; see conn.protected. It only
+	// keeps Accept from hanging, so it is far above the wait for a processor, which reaches a
+	// second on an overloaded machine.
+	examineTimeout = 5 * time.Second
 	// searchInterval is the interval between searches for a silent client.
 	searchInterval = 10 * time.Millisecond
 )
@@ -105,15 +107,17 @@ func (l *listener) add(c *conn) (displaced *conn) {
 		l.open.Add(c, *c.owner.Load(), 1)
 		return displaced
 	}
+	// c is examined only after Accept has returned, so freeExtra must not see it and wait for it.
+	displaced = l.freeExtra()
 	c.extra.Store(true)
 	l.extra.Add(c, *c.owner.Load(), 1)
-	return l.trimExtra()
+	return displaced
 }
 
-// trimExtra removes and returns the oldest extra connection of the largest owner, if there are too
-// many. It releases mu while that connection is protected.
-func (l *listener) trimExtra() *conn {
-	for l.extra.Len() > l.maxExtra {
+// freeExtra removes and returns the oldest extra connection of the largest owner, if their limit is
+// reached. It releases mu while that connection is protected.
+func (l *listener) freeExtra() *conn {
+	for l.extra.Len() >= l.maxExtra {
 		oldest := l.extra.Oldest(l.extra.Largest())
 		if !oldest.protected() {
 			l.extra.Remove(oldest)
