@@ -29,6 +29,8 @@ func kvLog(kv *kvFlags) *cobra.Command {
 		Short: "List what has changed, when, by whom and why",
 		Long: "List the newest changes, each with its index, time, author, message and first\n" +
 			"keys. 'kv show INDEX' prints the differences, and 'kv undo INDEX' reverts them.\n\n" +
+			"The author is the name of the writer's token. On a cluster without tokens it is\n" +
+			"the writer's KONSUL_AUTHOR or user name, marked as unverified.\n\n" +
 			"Like the console, the log hides counters, locks and keys with a TTL, and folds\n" +
 			"the repeated changes of busy keys. With --all or --key it hides no change.\n\n" +
 			"Busy keys lose their past first, so the command says up to which index changes\n" +

@@ -24,9 +24,13 @@ func kvUndo(f *kvFlags) *cobra.Command {
 			"write permission only for these keys. See docs/guides/undo.md.\n\n" +
 			"An undo never discards a later value. If one of the keys has changed since or\n" +
 			"is locked, the command names it, writes nothing and exits with 1. With\n" +
-			"--partial, or if it needs several transactions, it writes the other keys.\n\n" +
-			"The undo is a new change, which can be undone too. The command waits up to an\n" +
-			"hour longer than --timeout.",
+			"--partial it writes the other keys. So does an undo of more than 1,024 keys or\n" +
+			"about 1 MiB, which needs several transactions. --dry-run names such keys too,\n" +
+			"but exits with 0.\n\n" +
+			"The result counts a key as restored if the change had deleted it, and as\n" +
+			"reverted if the change had updated it. The undo is a new change, and the last\n" +
+			"line has the command that would undo it in turn.\n\n" +
+			"The command waits up to an hour longer than --timeout.",
 		Example: "  konsul kv undo 281 -m 'the pool was too small'\n  konsul kv undo 281 db/pool    # only this key\n" +
 			"  konsul kv undo 281 --dry-run",
 		Args: args(1, math.MaxInt),
