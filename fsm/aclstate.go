@@ -32,7 +32,8 @@ type aclState struct {
 func (a *aclState) init(db *mvcc.DB) { a.db, a.settled = db, sync.NewCond(a.mu.RLocker()) }
 
 // ACL returns all policies and tokens as of the newest published index, and a channel that is
-// closed when they change. It is cheap.
+// closed when they change. It is cheap, but waits while a published change is being loaded, which
+// can take seconds after a restore.
 func (f *FSM) ACL() (*acl.State, <-chan struct{}) {
 	a := &f.acl
 	a.mu.RLock()
@@ -41,6 +42,14 @@ func (f *FSM) ACL() (*acl.State, <-chan struct{}) {
 		a.settled.Wait()
 	}
 	return a.state, a.changed
+}
+
+// StaleACL is ACL for a caller that must not wait. The result can still have a deleted token, so it
+// must not decide about a permission.
+func (f *FSM) StaleACL() *acl.State {
+	f.acl.mu.RLock()
+	defer f.acl.mu.RUnlock()
+	return f.acl.state
 }
 
 // before returns the policies and tokens that the entry at an index sees; nil if the entry is

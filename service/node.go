@@ -95,6 +95,8 @@ func (n storeNode) Subscribe(f fsm.Filter, from uint64) (request.Subscription, e
 
 func (n storeNode) ACL() (*acl.State, <-chan struct{}) { return n.FSM().ACL() }
 
+func (n storeNode) StaleACL() *acl.State { return n.FSM().StaleACL() }
+
 func (n storeNode) RestoreIndex() uint64 { return n.FSM().RestoreIndex() }
 
 // Compact returns a distinct error if the compaction has not begun, because then none continues in

@@ -121,7 +121,8 @@ func TestAFloodDoesNotDisplaceARequestThatWaitsForAProcessor(t *testing.T) {
 	})
 }
 
-// A connection is examined only after Accept has returned it, so that wait would always time out.
+// A connection is examined only after Accept has returned it, so waiting for it in Accept would
+// always time out.
 func TestAcceptDoesNotWaitForItsOwnConnection(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const delay = 10 * time.Millisecond
@@ -134,6 +135,7 @@ func TestAcceptDoesNotWaitForItsOwnConnection(t *testing.T) {
 		begin := time.Now()
 		c, displaced := arrive(l)
 		require.Less(t, time.Since(begin), 2*delay)
+		require.NotNil(t, displaced)
 		require.NotSame(t, c, displaced)
 	})
 }

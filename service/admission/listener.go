@@ -23,7 +23,7 @@ const (
 	// end every handshake and every download over a slow network.
 	minorGrace = 5 * time.Second
 	// examineTimeout bounds how long a new connection is protected; see conn.protected. It only
-	// keeps Accept from hanging, so it is far above the wait for a processor, which reaches a
+	// keeps Accept from hanging, so it is far above the wait for a processor, which can exceed a
 	// second on an overloaded machine.
 	examineTimeout = 5 * time.Second
 	// searchInterval is the interval between searches for a silent client.
@@ -82,8 +82,9 @@ type sharingListener struct {
 
 func (s sharingListener) Accept() (net.Conn, error) { return s.limits.acceptFrom(s.Listener) }
 
-// acceptFrom accepts and counts a connection. It never waits for a slot: the connections of one
-// address would then fill the kernel's queue before all others.
+// acceptFrom accepts and counts a connection. It never waits for a client to free a slot: the
+// connections of one address would then fill the kernel's queue before all others. It can wait up
+// to examineTimeout for a protected connection.
 func (l *listener) acceptFrom(source net.Listener) (net.Conn, error) {
 	nc, err := source.Accept()
 	if err != nil {
@@ -99,8 +100,8 @@ func (l *listener) acceptFrom(source net.Listener) (net.Conn, error) {
 	return c, nil
 }
 
-// add counts a connection, as an extra one if it gets no slot. The caller holds mu, and closes the
-// displaced connection unless that is nil.
+// add counts a connection, as an extra one if it gets no slot. The caller holds mu, which add may
+// release while it waits, and closes the displaced connection unless that is nil.
 func (l *listener) add(c *conn) (displaced *conn) {
 	displaced = l.freeSilent()
 	if l.open.Len() < l.max {
@@ -114,8 +115,8 @@ func (l *listener) add(c *conn) (displaced *conn) {
 	return displaced
 }
 
-// freeExtra removes and returns the oldest extra connection of the largest owner, if their limit is
-// reached. It releases mu while that connection is protected.
+// freeExtra removes and returns the oldest extra connection of the largest owner, if no extra slot
+// is free. It releases mu while that connection is protected.
 func (l *listener) freeExtra() *conn {
 	for l.extra.Len() >= l.maxExtra {
 		oldest := l.extra.Oldest(l.extra.Largest())

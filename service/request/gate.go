@@ -28,8 +28,9 @@ type Authority interface {
 	// Reauthorize implements Caller.Reauthorize, and Recheck the function Recheck.
 	Reauthorize(ctx context.Context, c *Caller) error
 	Recheck(c *Caller) error
-	// KnownName returns the name of the request's token without asking another machine; "" if it is
-	// not known. The token may be out of date, so it decides only whose share the request uses.
+	// KnownName returns the name of the request's token without waiting for a disk or another
+	// machine; "" if it is not known. The token may be out of date, so it decides only whose share
+	// the request uses.
 	KnownName(c *Caller) string
 	// Supervise reviews long requests, at least once in ReviewEvery, and returns when ctx ends.
 	Supervise(ctx context.Context, l *LongRequests)

@@ -27,6 +27,9 @@ type Node interface {
 	// ACL returns the tokens and policies at the newest published index, and a channel that is
 	// closed when they change.
 	ACL() (*acl.State, <-chan struct{})
+	// StaleACL is ACL without the wait for a change that is being loaded. It must not decide about
+	// a permission.
+	StaleACL() *acl.State
 
 	// Apply returns when the command is applied. raftstore.NotApplied says whether an error means
 	// that it certainly was not.

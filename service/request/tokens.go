@@ -70,7 +70,7 @@ func (t replicatedTokens) KnownName(c *Caller) string {
 	if secret == "" {
 		return ""
 	}
-	tokens, _ := t.backend.node.ACL()
+	tokens := t.backend.node.StaleACL()
 	who, err := tokens.Authenticate(secret, t.backend.node.ClusterTime())
 	if err != nil {
 		return ""

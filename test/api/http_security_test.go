@@ -10,6 +10,7 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/backups"
 	"github.com/neogan74/konsul/test/api/surfacetest"
@@ -40,6 +41,30 @@ func TestTheAnonymousPolicyOfTheGuide(t *testing.T) {
 	want, _ := acl.BuiltIn(acl.Management)
 	want.ACL = nil
 	require.True(t, anonymous.Equal(acl.Combine(want)))
+}
+
+// loadingTokens is a node at the end of a restore: its current tokens are not available yet.
+type loadingTokens struct {
+	*apitest.Local
+	loaded <-chan struct{}
+}
+
+func (n loadingTokens) ACL() (*acl.State, <-chan struct{}) {
+	<-n.loaded
+	return n.Local.ACL()
+}
+
+// A full listener accepts no connection until it knows the owner of an earlier one. A health check
+// needs its token for nothing else, so it shows whether finding the owner waits.
+func TestTheOwnerOfARequestIsFoundWhileTheTokensAreLoaded(t *testing.T) {
+	t.Parallel()
+	l := apitest.NewLocal(t)
+	secret, _ := l.Token(t, surfacetest.Everything, 0)
+	loading := testkit.Context(t)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, loadingTokens{l, loading.Done()}, nil)
+
+	s.Get("/health/live", "Authorization", "Bearer "+secret).Want(200)
+	require.NoError(t, loading.Err(), "the request has waited for the tokens")
 }
 
 func TestOnlyItsMachineManagesANodeWithoutACluster(t *testing.T) {
