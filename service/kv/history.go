@@ -43,6 +43,26 @@ type Version struct {
 	Undoes uint64
 	// KV is the record without its deadline; nil for a deletion.
 	KV *record.KV
+
+	// labelRead is set once Message and Undoes have been looked up.
+	labelRead bool
+}
+
+// readLabel sets Message and Undoes from a view that includes the change. It keeps those that a
+// deletion has got with its author: the history can have lost the label since, as in a restore.
+func (change *Version) readLabel(v request.View) error {
+	if change.labelRead || change.Index == 0 {
+		return nil
+	}
+	label, err := v.Label(change.Index)
+	change.setLabel(label)
+	return err
+}
+
+func (change *Version) setLabel(label *record.Label) {
+	change.Message = label.GetMessage()
+	change.Undoes = label.GetUndoes()
+	change.labelRead = true
 }
 
 // History is a page of the versions of a key, the newest first.
@@ -75,12 +95,10 @@ func (k *KV) History(ctx context.Context, c *request.Caller, o request.ReadOptio
 			h.Next = h.Versions[len(h.Versions)-1].Index - 1
 			break
 		}
-		label, err := v.Label(one.Index)
+		err := one.readLabel(v)
 		if err != nil {
 			return h, err
 		}
-		one.Message = label.GetMessage()
-		one.Undoes = label.GetUndoes()
 		h.Versions = append(h.Versions, one)
 		size += len(one.KV.GetValue()) + len(one.Message)
 	}
@@ -119,7 +137,9 @@ func lastDeletion(ctx context.Context, v request.View, key []byte) (Version, err
 		return Version{}, err
 	}
 	label, err := v.Label(index)
-	return Version{Index: index, Time: record.WallTime(label.GetTime()), Author: label.GetAuthor()}, err
+	deletion := Version{Index: index, Time: record.WallTime(label.GetTime()), Author: label.GetAuthor()}
+	deletion.setLabel(label)
+	return deletion, err
 }
 
 // versionBefore returns the last change of a key before an index.

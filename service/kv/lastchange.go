@@ -77,8 +77,7 @@ func (k *KV) describeChange(v request.View, key []byte, version Version) LastCha
 	if err != nil || label == nil {
 		return LastChange{Version: version}
 	}
-	version.Message = label.Message
-	version.Undoes = label.Undoes
+	version.setLabel(label)
 	oldest := k.node.History().Oldest(keys.KVKey(key))
 	return LastChange{Version: version, InHistory: version.Index > oldest}
 }

@@ -71,11 +71,9 @@ func (n *namedKeys) add(v request.View, key []byte, kind string, last Version) {
 	if !last.Time.IsZero() {
 		change.Time = wire.FormatTime(last.Time)
 	}
-	if last.Index > 0 {
-		label, _ := v.Label(last.Index) // a missing message must not fail a write that has succeeded
-		change.Message = label.GetMessage()
-		change.Undoes = label.GetUndoes()
-	}
+	_ = last.readLabel(v) // a missing message must not fail a write that has succeeded
+	change.Message = last.Message
+	change.Undoes = last.Undoes
 	n.list = append(n.list, change)
 }
 

@@ -315,11 +315,11 @@ func (w *rewriter) countDone(v request.View, op *command.Op) error {
 	if write.Index <= w.from.Index() || write.Author != w.c.Author() {
 		return nil
 	}
-	label, err := v.Label(write.Index)
+	err = write.readLabel(v)
 	if err != nil {
 		return err
 	}
-	if label.GetUndoes() == w.undoes {
+	if write.Undoes == w.undoes {
 		w.done[write.Index] = append(w.done[write.Index], op)
 	}
 	return nil

@@ -1,5 +1,7 @@
 package sim
 
+import "slices"
+
 // namedPerAuthor is how many keys the response to a rewrite names for each replaced author.
 const namedPerAuthor = 100
 
@@ -27,13 +29,14 @@ func (c *checker) checkNamedKeys(p *plan, fields keyFields, end uint64) {
 // up to the index end. Where the key has got another content, the compared state counts instead.
 func (c *checker) checkReplaced(p *plan, got loggedChange, end uint64) {
 	c.checkNotDropped(p.call, max(p.response.From, got.Index), got.Key, got.Index)
-	var want loggedChange
+	var possible []loggedChange
 	for _, v := range c.between(p.begin, end) {
 		state := v.index
 		if contentOf(v.keys[got.Key]) != contentOf(p.old[got.Key]) {
 			state = p.response.From
 		}
-		want = c.lastChange(state, got.Key)
+		want := c.lastChange(state, got.Key)
+		possible = append(possible, want)
 		got.Kind = want.Kind // the response has the kind of the new write
 		mayBeLost := want.Index <= p.lost.upTo(needOfChange(got.Key))
 		lacksDeletion := want.Kind == "deleted" && got.Index < want.Index
@@ -41,7 +44,7 @@ func (c *checker) checkReplaced(p *plan, got loggedChange, end uint64) {
 			return
 		}
 	}
-	c.report(p.call, "a rewrite names the replaced write %+v, and the model %+v", got, want)
+	c.report(p.call, "a rewrite names the replaced write %+v, and the model one of %+v", got, slices.Compact(possible))
 }
 
 // lastChange returns the last change of a key up to an index. Its index is 0 if there is none.
