@@ -25,8 +25,8 @@ func kvUndo(f *kvFlags) *cobra.Command {
 			"An undo never discards a later value. If one of the keys has changed since or\n" +
 			"is locked, the command names it, writes nothing and exits with 1. With\n" +
 			"--partial it writes the other keys. So does an undo of more than 1,024 keys or\n" +
-			"about 1 MiB, which needs several transactions. --dry-run names such keys too,\n" +
-			"but exits with 0.\n\n" +
+			"about 1 MiB, which needs several transactions. With --dry-run, a changed or\n" +
+			"locked key is named, but the command exits with 0.\n\n" +
 			"The result counts a key as restored if the change had deleted it, and as\n" +
 			"reverted if the change had updated it. The undo is a new change, and the last\n" +
 			"line has the command that would undo it in turn.\n\n" +
