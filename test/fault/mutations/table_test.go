@@ -161,7 +161,7 @@ var mutations = []mutation{
 	},
 	{
 		name: "a history that undoes no change", file: "internal/persistence/history/commit.go",
-		old: "c.Index = w.Index", new: "c.Index = w.Index; if isKey { c.Before = after }",
+		old: "c.Index = w.Index", new: "c.Index = w.Index; if isUsers(c.Key) { c.Before = after }",
 		faults: "snapshot", message: `(a read|a list of changes) differs from the model.*|of a rewrite is wrong.*`,
 	},
 	{
@@ -283,7 +283,8 @@ var mutations = []mutation{
 	{
 		name: "a late fast-forward", file: "raftstore/restore/fastforward.go",
 		old: "s.check(); err != nil", new: "s.check(); false",
-		faults: "restore,transfer", message: `a read differs from the model.*|an acknowledged write is not in the log.*`,
+		pkg: "raftstore", test: "TestALateFastForwardKeepsAcknowledgedWrites",
+		message: `has lost an acknowledged write`,
 	},
 	{
 		name: "a restore that shifts no deadline", file: "fsm/restoredeadlines.go",
@@ -303,7 +304,8 @@ var mutations = []mutation{
 	{
 		name: "a keepalive that cancels the scan", file: "fsm/watch/catchup.go",
 		old: "case <-ctx.Done():", new: "case <-ctx.Done(): s.w.cancelRead(); <-read.done; s.read = nil;",
-		faults: "crash", message: `the watch of \S+ is at index \d+, and does not reach`,
+		pkg: "fsm/watch", test: "TestAReadOfTheHistoryOutlastsTheKeepalive",
+		message: `the keepalive has cancelled the read`,
 	},
 	{
 		name: "a reset without a restore", file: "fsm/restore.go",
