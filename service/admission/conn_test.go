@@ -152,6 +152,35 @@ func TestAcceptWaitsForAnExaminationOnlyUntilItsTimeout(t *testing.T) {
 	})
 }
 
+// A host agent can send a write on an idle connection at any moment. If the node closes the
+// connection just then, the outcome of the write is unknown.
+func TestAFloodDoesNotCloseAnIdleConnectionOfAMinorOwner(t *testing.T) {
+	for name, tt := range map[string]struct {
+		busyOwners int
+		kept       bool
+	}{
+		"one owner has most connections": {1, true},
+		"several owners share them":      {3, false},
+	} {
+		bubble.Run(t, name, func(t *testing.T) {
+			l := newListener(nil, 16, newBudget(1<<20))
+			idle, _ := arrive(l)
+			idle.active()
+			idle.examined(fair.Owner{Group: "app"})
+			idle.idle()
+			for i := range l.max - 1 {
+				busy, _ := arrive(l)
+				busy.active()
+				busy.examined(fair.Owner{Group: strconv.Itoa(i % tt.busyOwners)})
+			}
+			time.Sleep(2 * minorGrace)
+
+			arrive(l)
+			require.Equal(t, tt.kept, l.open.Has(idle))
+		})
+	}
+}
+
 // Beside a flood from many addresses, a few new connections make their address the largest owner.
 func TestAPromotionDoesNotDisplaceARequestThatHasArrived(t *testing.T) {
 	l := listen(t)

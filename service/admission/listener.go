@@ -234,7 +234,7 @@ func (l *listener) search() []candidate {
 	var found []candidate
 	for c := range l.open.All() {
 		silent, _ := c.silent.Since()
-		if silent <= firstRequestGrace || c.protected() {
+		if silent <= firstRequestGrace || c.protected() || l.isBesideFlood(c) {
 			continue
 		}
 		enough := silenceGrace
@@ -250,6 +250,15 @@ func (l *listener) search() []candidate {
 	}
 	slices.SortFunc(found, func(a, b candidate) int { return cmp.Compare(b.silent, a.silent) })
 	return found[:min(len(found), 16+l.max/64)]
+}
+
+// isBesideFlood reports whether c has a minor owner while another owner has most of the slots. Only
+// that one should give way then. Closing an idle connection is not harmless: a write that its
+// client sends at that moment has an unknown outcome.
+func (l *listener) isBesideFlood(c *conn) bool {
+	owner := *c.owner.Load()
+	_, largest := l.open.Compare(owner, l.open.Largest())
+	return largest > int64(l.max/2) && isMinor(&l.open, owner)
 }
 
 // ConnState is for http.Server.ConnState. Between requests the node waits for the client.
