@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -82,7 +83,10 @@ func TestOutOfInodesOnOneNode(t *testing.T) {
 	}
 	testkit.Eventually(t, "the full node to say disk_full", func() error { return saysDiskFull(victim) })
 	require.ErrorContains(t, post(t, victim, "/admin/compact"), "free inodes")
-	require.Contains(t, healthOf(t, victim).Reason, "free inodes")
+	// A full leader steps down, and its reason is "no leader" until it knows the next one.
+	testkit.Until(t, "the health of the full node to name the inodes", func() bool {
+		return strings.Contains(healthOf(t, victim).Reason, "free inodes")
+	})
 	harness.Hold(t.Context(), testkit.Size(3*time.Second, 10*time.Second))
 	must(t, os.RemoveAll(dir))
 	testkit.Eventually(t, "the node to take writes again", func() error {
