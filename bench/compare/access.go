@@ -72,15 +72,24 @@ func (a *access) suffix() string {
 
 // request sends a JSON body to a member and decodes the response into result, unless that is nil.
 func (a *access) request(ctx context.Context, method, url string, body, result any) error {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
 	b, err := json.Marshal(body)
 	if err != nil {
 		return err
 	}
-	req, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(b))
-	if err != nil {
+	b, err = a.send(ctx, method, url, b)
+	if err != nil || result == nil {
 		return err
+	}
+	return json.Unmarshal(b, result)
+}
+
+// send returns the body of a member's successful response.
+func (a *access) send(ctx context.Context, method, url string, body []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
 	}
 	req.Header.Set("Content-Type", "application/json")
 	if a.token != "" {
@@ -89,18 +98,15 @@ func (a *access) request(ctx context.Context, method, url string, body, result a
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: a.tls, DisableKeepAlives: true}}
 	resp, err := client.Do(req)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer resp.Body.Close()
-	b, err = io.ReadAll(resp.Body)
+	b, err := io.ReadAll(resp.Body)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if resp.StatusCode >= 300 {
-		return fmt.Errorf("%s %s: %s: %.200s", method, url, resp.Status, b)
+		return nil, fmt.Errorf("%s %s: %s: %.200s", method, url, resp.Status, b)
 	}
-	if result == nil {
-		return nil
-	}
-	return json.Unmarshal(b, result)
+	return b, nil
 }

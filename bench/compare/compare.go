@@ -40,17 +40,39 @@ type config struct {
 	leaderOnly                                            bool
 	// network selects the loopback addresses, so that several runs can share a machine.
 	network int
+	// longDuration and longRepetitions replace duration and repetitions in a long workload.
+	longDuration    time.Duration
+	longRepetitions int
+	// firstTurn is the member that a client begins with in the first repetition; 0 is the leader.
+	firstTurn int
+	// etcdSettings are added to etcd's command line.
+	etcdSettings []string
+}
+
+// of returns the options for a workload.
+func (c *config) of(w workload) *config {
+	if !w.long {
+		return c
+	}
+	long := *c
+	long.duration = c.longDuration
+	long.repetitions = c.longRepetitions
+	// A single repetition uses a follower, as most repetitions of the other workloads do.
+	long.firstTurn = 1
+	// Konsul frees the space of old versions by default, and etcd only with these settings.
+	long.etcdSettings = []string{"--auto-compaction-mode", "periodic", "--auto-compaction-retention", "10s"}
+	return &long
 }
 
 // size returns the number of nodes of a cluster.
 func (c *config) size() int { return cmp.Or(c.members, members) }
 
 func parse(args []string) (*config, error) {
-	c := &config{}
+	c := &config{longDuration: 40 * time.Second, longRepetitions: 1}
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	clients := "1,64,256"
 	listClients := "16"
-	names := "put,get,list,list-versions,txn,put-large,get-large,put-watched,put-idempotent"
+	names := "put,get,list,list-versions,txn,put-large,put-long,get-large,put-watched,put-idempotent"
 	known := strings.Join(slices.Sorted(maps.Keys(workloads)), ", ")
 	systems := "konsul,konsul-http,etcd"
 	f.StringVar(&c.binary, "konsul", "bin/konsul", "the Konsul binary")
@@ -66,15 +88,23 @@ func parse(args []string) (*config, error) {
 	f.StringVar(&listClients, "list-clients", listClients, "numbers of concurrent callers for the lists")
 	f.StringVar(&names, "workloads", names, "workloads to run, of "+known)
 	f.StringVar(&systems, "systems", systems, "systems to compare; also konsul-before, konsul-before-http and konsul-v1 (Consul's API); the suffix -secure adds TLS and authentication")
-	f.DurationVar(&c.duration, "duration", 3*time.Second, "duration of one measurement")
+	f.DurationVar(&c.duration, "duration", 3*time.Second, "duration of one measurement; the default for put-long is 40s")
 	f.DurationVar(&c.warmup, "warmup", 500*time.Millisecond, "duration of the load before each measurement")
-	f.IntVar(&c.repetitions, "repetitions", members, "measurements of each kind; the medians are printed")
+	f.IntVar(&c.repetitions, "repetitions", members, "measurements of each kind; the medians are printed; the default for put-long is 1")
 	f.IntVar(&c.members, "members", members, "nodes of each cluster")
 	f.Uint64Var(&c.keys, "keys", defaultKeys, "number of different keys")
 	f.IntVar(&c.valueSize, "value-size", defaultValueSize, "size of a value in bytes")
 	if err := f.Parse(args); err != nil {
 		return nil, err
 	}
+	f.Visit(func(given *flag.Flag) {
+		switch given.Name {
+		case "duration":
+			c.longDuration = c.duration
+		case "repetitions":
+			c.longRepetitions = c.repetitions
+		}
+	})
 	var err error
 	c.clients, err = numbers(clients)
 	if err != nil {
@@ -180,12 +210,12 @@ func runLoad(ctx context.Context, args []string, etcd EtcdClient) error {
 		w := workloads[name]
 		if i == 0 || w.alone || workloads[cfg.workloads[i-1]].alone {
 			stopAll(systems)
-			systems, err = startFor(ctx, cfg, w)
+			systems, err = startFor(ctx, cfg.of(w), w)
 			if err != nil {
 				return err
 			}
 		}
-		results, err := measureWorkload(ctx, cfg, systems, name)
+		results, err := measureWorkload(ctx, cfg.of(w), systems, name)
 		if err != nil {
 			return err
 		}

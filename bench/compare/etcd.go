@@ -52,6 +52,7 @@ func startEtcd(ctx context.Context, cfg *config, dir string, secure bool) (syste
 		settings = []string{"--cert-file", e.cert, "--key-file", e.key, "--peer-cert-file", e.cert, "--peer-key-file", e.key,
 			"--peer-trusted-ca-file", e.ca, "--peer-client-cert-auth"}
 	}
+	settings = append(settings, cfg.etcdSettings...)
 	var initial []string
 	for i, host := range hosts {
 		e.addresses = append(e.addresses, host+":2379")
@@ -59,8 +60,8 @@ func startEtcd(ctx context.Context, cfg *config, dir string, secure bool) (syste
 	}
 	for i, host := range hosts {
 		client, peer := e.scheme()+host+":2379", e.scheme()+host+":2380"
-		// All settings except the addresses and certificates are etcd's defaults (it fsyncs before
-		// it acknowledges), with a larger quota for the history of a long run.
+		// The other settings are etcd's defaults (it fsyncs before it acknowledges), with a larger
+		// quota for the history of a long run.
 		err := e.add(filepath.Join(dir, fmt.Sprint(i+1)), nil, append([]string{"etcd", "--name", fmt.Sprintf("m%d", i+1),
 			"--data-dir", filepath.Join(dir, fmt.Sprint(i+1), "data"), "--listen-client-urls", client, "--advertise-client-urls", client,
 			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(initial, ","),

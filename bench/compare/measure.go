@@ -41,6 +41,8 @@ type measurement struct {
 	Written float64 `json:"written_bytes_per_op,omitzero"`
 	// Members has the figures of each process, in the order of their start.
 	Members []member `json:"members"`
+	// Maintenance is nil unless the workload is long.
+	Maintenance *maintenance `json:"maintenance,omitempty"`
 }
 
 // member is the share of one server in a measurement.
@@ -98,7 +100,7 @@ func (c *config) addressesOf(s system, repetition int) []string {
 	if c.leaderOnly {
 		return s.members(0)[:1]
 	}
-	return s.members(repetition)
+	return s.members(c.firstTurn + repetition)
 }
 
 // turned returns the members with the leader first, rotated by n.
@@ -169,7 +171,7 @@ func (t trial) run(ctx context.Context, load loadgen.Config) (measurement, error
 	written, _ := bytesWritten(s) // 0 where the kernel does not count them
 	own := ownCPU()
 	begin := time.Now()
-	r, err := loadgen.Run(ctx, load)
+	r, maintained, err := t.generate(ctx, load)
 	if err := cmp.Or(err, ctx.Err(), s.running()); err != nil {
 		return measurement{}, err
 	}
@@ -184,6 +186,7 @@ func (t trial) run(ctx context.Context, load loadgen.Config) (measurement, error
 		IdleServers: 100 * (cpuOfOthers(s, t.all) - others).Seconds() / time.Since(begin).Seconds(),
 		AtLeader:    t.addresses[0] == s.members(0)[0],
 		Memory:      largestMemory(s),
+		Maintenance: maintained,
 	}
 	used := cpuOfEach(s)
 	if load.Workload != loadgen.WorkloadGet {
@@ -197,6 +200,19 @@ func (t trial) run(ctx context.Context, load loadgen.Config) (measurement, error
 		m.Members = append(m.Members, member{cpu, memoryOf(s.pids()[i])})
 	}
 	return m, nil
+}
+
+// generate runs the load. For a long workload it also returns the system's maintenance.
+func (t trial) generate(ctx context.Context, load loadgen.Config) (r *loadgen.Result, m *maintenance, err error) {
+	if !workloads[t.workload].long {
+		r, err = loadgen.Run(ctx, load)
+		return r, nil, err
+	}
+	m, err = observeMaintenance(ctx, t.system, load.Duration, func() (err error) {
+		r, err = loadgen.Run(ctx, load)
+		return err
+	})
+	return r, m, err
 }
 
 // A cluster is quiet if its members together use less than quietCPU in a second.

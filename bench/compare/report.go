@@ -110,6 +110,7 @@ func report(cfg *config, systems []system, all []measurement) error {
 		}
 	}
 	medianTable(&b, cfg, systems, all)
+	maintenanceTable(&b, cfg, all)
 	if cfg.idle > 0 {
 		idleTable(&b, cfg, systems)
 	}

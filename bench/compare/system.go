@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/bench/loadgen"
+	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
@@ -36,6 +37,9 @@ type system interface {
 	members(turn int) []string
 	// connect returns a new client of these members.
 	connect(addresses []string, options clientOptions) (Target, error)
+	// completed reads from the metrics what the members have done since their start.
+	completed(ctx context.Context) (completed, error)
+	diskUse() int64
 	pids() []int
 	running() error
 	stop()
@@ -75,6 +79,14 @@ func (p *processes) pids() (pids []int) {
 		pids = append(pids, m.PID())
 	}
 	return pids
+}
+
+// diskUse returns the bytes that are allocated to the files of the largest member.
+func (p *processes) diskUse() (largest int64) {
+	for _, log := range p.logs {
+		largest = max(largest, filesys.Usage(filepath.Dir(log)))
+	}
+	return largest
 }
 
 func (p *processes) stop() {

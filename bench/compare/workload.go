@@ -25,6 +25,8 @@ type workload struct {
 	txn bool
 	// watched opens a watch of each key.
 	watched bool
+	// long makes a measurement last long enough for snapshots and garbage collection.
+	long bool
 }
 
 // clientOptions are the differences from a client's default settings.
@@ -49,6 +51,8 @@ var workloads = map[string]workload{
 		own: dataset{keys: 1024, valueSize: 2 << 10}},
 	"put-large": {kind: loadgen.WorkloadPut, callers: 64, alone: true,
 		own: dataset{keys: 2000, valueSize: 16 << 10, versions: 1}},
+	"put-long": {kind: loadgen.WorkloadPut, callers: 64, alone: true, long: true,
+		own: dataset{keys: 16_000, valueSize: 16 << 10, versions: 1}},
 	"get-large": {kind: loadgen.WorkloadGet, callers: 64, alone: true,
 		own: dataset{keys: 2000, valueSize: 16 << 10, versions: 1}},
 	"put-watched": {kind: loadgen.WorkloadPut, callers: 64, alone: true, watched: true,
@@ -57,10 +61,11 @@ var workloads = map[string]workload{
 		clientOptions: clientOptions{idempotent: true}},
 }
 
-// runsOn reports whether the system's client can send the workload.
+// runsOn reports whether the system gets the workload. Single requests cannot send some workloads,
+// and omit a long one to save time.
 func (w workload) runsOn(s system) bool {
 	k, ok := s.(*konsul)
-	needsClient := w.txn || w.watched || w.idempotent
+	needsClient := w.txn || w.watched || w.idempotent || w.long
 	return !ok || !needsClient || !konsuls[k.kind].single
 }
 

@@ -1,0 +1,123 @@
+package compare
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/neogan74/konsul/internal/clock/sleep"
+)
+
+// The disk use is sampled every diskInterval, and reported for diskPeriods equal periods.
+const (
+	diskInterval = 500 * time.Millisecond
+	diskPeriods  = 10
+)
+
+// maintenance is what a system did during a long load to bound its disk use.
+type maintenance struct {
+	completed
+	// Disk has the most bytes that a member had allocated in each period.
+	Disk [diskPeriods]int64 `json:"peak_disk_bytes"`
+}
+
+// completed counts the background work of all members. etcd's collections are its compactions.
+type completed struct {
+	Snapshots   float64 `json:"snapshots"`
+	Collections float64 `json:"collections"`
+}
+
+func (k *konsul) completed(ctx context.Context) (completed, error) {
+	admin := k.access
+	admin.token = k.management
+	return admin.readCompleted(ctx, k.addresses,
+		"konsul_fsm_snapshot_duration_seconds_count", `konsul_persistence_operations_total{operation="gc",status="success"}`)
+}
+
+func (e *etcd) completed(ctx context.Context) (completed, error) {
+	var urls []string
+	for _, address := range e.addresses {
+		urls = append(urls, e.scheme()+address)
+	}
+	return e.readCompleted(ctx, urls,
+		"etcd_snap_fsync_duration_seconds_count", "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count")
+}
+
+// readCompleted adds up two series of the members' metrics.
+func (a *access) readCompleted(ctx context.Context, urls []string, snapshots, collections string) (c completed, err error) {
+	for _, url := range urls {
+		metrics, err := a.send(ctx, http.MethodGet, url+"/metrics", nil)
+		if err != nil {
+			return c, err
+		}
+		for series, sum := range map[string]*float64{snapshots: &c.Snapshots, collections: &c.Collections} {
+			_, rest, _ := strings.Cut(string(metrics), "\n"+series+" ")
+			var n float64
+			if _, err := fmt.Sscan(rest, &n); err != nil {
+				return c, fmt.Errorf("reading the metric %s of %s: %w", series, url, err)
+			}
+			*sum += n
+		}
+	}
+	return c, nil
+}
+
+// observeMaintenance calls load, which lasts for d, and returns what the system did meanwhile.
+func observeMaintenance(ctx context.Context, s system, d time.Duration, load func() error) (*maintenance, error) {
+	before, err := s.completed(ctx)
+	if err != nil {
+		return nil, err
+	}
+	m := new(maintenance)
+	loading, stop := context.WithCancel(ctx)
+	var sampler sync.WaitGroup
+	sampler.Go(func() { m.Disk = sampleDisk(loading, d, s.diskUse) })
+	err = load()
+	stop()
+	sampler.Wait()
+	if err != nil {
+		return nil, err
+	}
+	after, err := s.completed(ctx)
+	m.Snapshots = after.Snapshots - before.Snapshots
+	m.Collections = after.Collections - before.Collections
+	return m, err
+}
+
+// sampleDisk returns the highest result of use in each period of d. It ends early with ctx.
+func sampleDisk(ctx context.Context, d time.Duration, use func() int64) (peaks [diskPeriods]int64) {
+	begin := time.Now()
+	for elapsed := time.Duration(0); elapsed < d; elapsed = time.Since(begin) {
+		period := elapsed * diskPeriods / d
+		peaks[period] = max(peaks[period], use())
+		if err := sleep.For(ctx, min(diskInterval, d/diskPeriods/2)); err != nil {
+			break
+		}
+	}
+	return peaks
+}
+
+// maintenanceTable prints the maintenance during each long measurement, if there is one.
+func maintenanceTable(w io.Writer, cfg *config, all []measurement) {
+	long := slices.DeleteFunc(slices.Clone(all), func(m measurement) bool { return m.Maintenance == nil })
+	if len(long) == 0 {
+		return
+	}
+	fmt.Fprintf(w, "\nDuring the %s of each measurement of `%s`:\n\n", cfg.longDuration, long[0].Workload)
+	fmt.Fprintf(w, "| system | a node's snapshots | a node's collections | most MB on a node's disk, in periods of %s |\n", cfg.longDuration/diskPeriods)
+	fmt.Fprintln(w, "|---|--:|--:|---|")
+	nodes := float64(cfg.size())
+	for _, m := range long {
+		var peaks []string
+		for _, bytes := range m.Maintenance.Disk {
+			peaks = append(peaks, fmt.Sprint(bytes/1e6))
+		}
+		fmt.Fprintf(w, "| %s | %.1f | %.1f | %s |\n",
+			m.System, m.Maintenance.Snapshots/nodes, m.Maintenance.Collections/nodes, strings.Join(peaks, ", "))
+	}
+}
