@@ -62,6 +62,7 @@ lint: ## formatting, vet, the rules for imports and for style
 generate: ## the .pb.go files and docs/reference/cli.md; needs protoc
 	go build -o bin/ google.golang.org/protobuf/cmd/protoc-gen-go
 	protoc --plugin=bin/protoc-gen-go --go_out=paths=source_relative:. $$(find fsm internal -name '*.proto')
+	protoc --plugin=bin/protoc-gen-go --go_out='paths=source_relative,Mkv.proto=./kvpb:test/api/kvpb' -I client/wire/kvproto kv.proto
 	go test -run '^TestTheCommandReferenceIsCurrent$$' ./cmd/konsul -update
 
 bench: build bin/etcd ## compare with a current etcd, which it builds; ARGS has options

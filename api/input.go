@@ -62,6 +62,19 @@ func (r *Request) ReadJSON(subject string, limit int) error {
 	return r.ticket.Take(admission.Decoded, admission.DecodedSize(r.Body, elements))
 }
 
+// ReadProtobuf is ReadJSON for protobuf. count returns the number of fields in the body, each of
+// which counts as a name and a value.
+func (r *Request) ReadProtobuf(subject string, limit int, count func([]byte) int) error {
+	if err := r.ReadBody(subject, limit); err != nil {
+		return err
+	}
+	elements := 2 * count(r.Body)
+	if elements > maxElements {
+		return apierror.TooLarge("number of fields in the protobuf", maxElements/2)
+	}
+	return r.ticket.Take(admission.Decoded, admission.DecodedSize(r.Body, elements))
+}
+
 // ReadForm is ReadBody for a form, and returns its fields.
 func (r *Request) ReadForm(limit int) (url.Values, error) {
 	if err := r.ReadBody("the form", limit); err != nil {

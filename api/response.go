@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/client/wire/kvproto"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/admission"
@@ -24,11 +25,12 @@ type ContentType []string
 
 // The content types.
 var (
-	JSON   = ContentType{"application/json"}
-	Bytes  = ContentType{"application/octet-stream"}
-	Events = ContentType{"text/event-stream"}
-	Text   = ContentType{"text/plain; charset=utf-8"}
-	HTML   = ContentType{"text/html; charset=utf-8"}
+	JSON     = ContentType{"application/json"}
+	Protobuf = ContentType{kvproto.ContentType}
+	Bytes    = ContentType{"application/octet-stream"}
+	Events   = ContentType{"text/event-stream"}
+	Text     = ContentType{"text/plain; charset=utf-8"}
+	HTML     = ContentType{"text/html; charset=utf-8"}
 )
 
 // ChunkSize is how many bytes of a streamed response are buffered before they are sent.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/jsonscan"
+	"github.com/neogan74/konsul/client/wire/kvproto"
 )
 
 // MaxKeyLen is the length of the longest key, in bytes.
@@ -74,70 +74,54 @@ func marshalPlain(v any) ([]byte, error) {
 }
 
 // UnmarshalJSON reads what MarshalJSON writes.
-func (e *Entry) UnmarshalJSON(b []byte) error { return jsonscan.Scan(b, e.scan) }
-
-// scan reads an entryJSON.
-func (e *Entry) scan(s *jsonscan.Scanner) {
-	*e = Entry{}
-	var key wire.EncodedKey
-	var value wire.EncodedValue
-	s.Object(func(name []byte) {
-		switch string(name) {
-		case "key":
-			key.Key = s.Text()
-		case "key_encoding":
-			key.KeyEncoding = string(s.Text())
-		case "value":
-			value.Value = s.Text()
-		case "encoding":
-			value.Encoding = string(s.Text())
-		default:
-			e.scanMetadata(s, name)
-		}
-	})
-	s.Fail(e.decodeContent(key, value))
-}
-
-func (e *Entry) scanMetadata(s *jsonscan.Scanner, name []byte) {
-	switch string(name) {
-	case "create_index":
-		e.CreateIndex = s.Uint()
-	case "modify_index":
-		e.ModifyIndex = s.Uint()
-	case "flags":
-		e.Flags = s.Uint()
-	case "lock_index":
-		e.LockIndex = s.Uint()
-	case "session":
-		e.Session = string(s.Text())
-	case "expires_in":
-		s.Fail((*wire.Duration)(&e.ExpiresIn).UnmarshalText(s.Text()))
-	case "time":
-		s.Fail(e.Time.UnmarshalJSON(s.Skip()))
-	case "author":
-		e.Author = string(s.Text())
-	default:
-		s.Skip()
+func (e *Entry) UnmarshalJSON(b []byte) error {
+	var j entryJSON
+	if err := json.Unmarshal(b, &j); err != nil {
+		return err
 	}
+	return e.fromJSON(&j)
 }
 
-// decodeContent sets the key and the value. It copies them, so that one entry does not keep a whole
-// response in memory.
-func (e *Entry) decodeContent(k wire.EncodedKey, v wire.EncodedValue) error {
-	key, err := k.DecodeKey()
+func (e *Entry) fromJSON(j *entryJSON) error {
+	key, err := j.DecodeKey()
 	if err != nil {
 		return fmt.Errorf("decoding the key: %w", err)
 	}
-	e.Key = string(key)
-	value, err := v.DecodeValue()
+	value, err := j.Value.Decode(j.Encoding)
 	if err != nil {
-		return fmt.Errorf("decoding the value of %q: %w", e.Key, err)
+		return fmt.Errorf("decoding the value of %q: %w", key, err)
 	}
-	e.Value = value
-	if v.Encoding != wire.Base64 { // decoding has made no copy
-		e.Value = append([]byte{}, value...)
+	if value == nil {
+		value = []byte{}
+	}
+	*e = Entry{
+		Key: string(key), Value: value, CreateIndex: j.CreateIndex, ModifyIndex: j.ModifyIndex, Flags: j.Flags,
+		LockIndex: j.LockIndex, Session: j.Session, ExpiresIn: time.Duration(j.ExpiresIn), Time: j.Time, Author: j.Author,
 	}
 	return nil
+}
+
+func (e *Entry) fromProtobuf(message []byte) error {
+	p, err := kvproto.DecodeEntry(message)
+	if err != nil {
+		return err
+	}
+	*e = Entry{
+		Key: string(p.Key), Value: p.Value, CreateIndex: p.CreateIndex, ModifyIndex: p.ModifyIndex, Flags: p.Flags,
+		LockIndex: p.LockIndex, Session: p.Session, ExpiresIn: p.ExpiresIn, Time: p.Time, Author: p.Author,
+	}
+	return nil
+}
+
+// getResponse is the response to GET /kv/{key}.
+type getResponse struct{ Entry }
+
+// DecodeProtobuf implements apicall.ProtobufDecoder.
+func (g *getResponse) DecodeProtobuf(resp *kvproto.Response) error {
+	if len(resp.Messages) != 1 {
+		return fmt.Errorf("%d entries for one key", len(resp.Messages))
+	}
+	return g.fromProtobuf(resp.Messages[0])
 }
 
 // textValue is a value inside a map: a string, or {"encoding":"base64","value":...}.

@@ -25,13 +25,12 @@ func (c *Client) Get(ctx context.Context, key string, options ...ReadOption) (En
 		return Entry{}, err
 	}
 	req := &request{Method: http.MethodGet, Path: keyPath(key), BulkOp: "get", Key: key}
-	req.applyRead(options)
-	var entry Entry
-	if err := c.call(ctx, req, entry.scan); err != nil {
+	found, err := fetch[getResponse](ctx, c, req.applyRead(options))
+	if err != nil {
 		return Entry{}, err
 	}
-	entry.Key = key
-	return entry, nil
+	found.Key = key
+	return found.Entry, nil
 }
 
 // Put writes a key. Options: CAS, Flags, TTL, Message, IdempotencyKey, WithMeta.

@@ -8,7 +8,7 @@ import (
 	"strconv"
 
 	"github.com/neogan74/konsul/client/apicall"
-	"github.com/neogan74/konsul/internal/jsonscan"
+	"github.com/neogan74/konsul/client/wire/kvproto"
 )
 
 // ListOptions select the keys of a list.
@@ -134,37 +134,45 @@ func (c *Client) page(ctx context.Context, o ListOptions, values bool, options [
 	req.applyRead(options)
 	asked := (*Meta)(req.Meta)
 	req.Meta = (*apicall.Meta)(&page.Meta)
-	if err := c.call(ctx, req, page.scan); err != nil {
+	body := pageBody{values: values}
+	if err := c.call(ctx, req, &body); err != nil {
 		return Page{}, err
 	}
+	if err := decodeKeys(body.Keys, body.KeysEncoding); err != nil {
+		return Page{}, err
+	}
+	page.Keys = body.Keys
+	page.Entries = body.Entries
+	page.Next = body.Next
+	page.More = body.Next != ""
 	if asked != nil {
 		*asked = page.Meta
 	}
 	return page, nil
 }
 
-// scan reads the response to GET /kv.
-func (p *Page) scan(s *jsonscan.Scanner) {
-	var keysEncoding string
-	s.Object(func(name []byte) {
-		switch string(name) {
-		case "keys":
-			p.Keys = []string{}
-			s.Array(func() { p.Keys = append(p.Keys, string(s.Text())) })
-		case "keys_encoding":
-			keysEncoding = string(s.Text())
-		case "entries":
-			p.Entries = []Entry{}
-			s.Array(func() {
-				p.Entries = append(p.Entries, Entry{})
-				p.Entries[len(p.Entries)-1].scan(s)
-			})
-		case "next":
-			p.Next = string(s.Text())
-		default:
-			s.Skip()
+// pageBody is the response to GET /kv.
+type pageBody struct {
+	Keys         []string `json:"keys"`
+	KeysEncoding string   `json:"keys_encoding"`
+	Entries      []Entry  `json:"entries"`
+	Next         string   `json:"next"`
+
+	values bool // the request asks for entries
+}
+
+// DecodeProtobuf implements apicall.ProtobufDecoder. As with JSON, an empty list is not nil.
+func (p *pageBody) DecodeProtobuf(resp *kvproto.Response) error {
+	p.Next = resp.Next
+	if !p.values {
+		p.Keys = append([]string{}, resp.Keys...)
+		return nil
+	}
+	p.Entries = make([]Entry, len(resp.Messages))
+	for i, message := range resp.Messages {
+		if err := p.Entries[i].fromProtobuf(message); err != nil {
+			return err
 		}
-	})
-	p.More = p.Next != ""
-	s.Fail(decodeKeys(p.Keys, keysEncoding))
+	}
+	return nil
 }

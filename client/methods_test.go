@@ -130,13 +130,12 @@ func TestRequestsAndResponses(t *testing.T) {
 				return []any{r.Succeeded, r.Index, r.Results[1].Found, r.Results[1].Entry, r.Results[2].Deleted, r.Results[3].Deleted}, err
 			},
 			sent: "POST /txn",
-			body: `{"compare":[{"key":"k","target":"modify_index","op":"=","value":9},
-				{"key":"v","target":"value","op":"<","value":"/w==","encoding":"base64"},
-				{"key":"eP8=","key_encoding":"base64","target":"exists","op":"=","value":false},
-				{"key":"k","target":"create_index","op":">","value":1}],
-				"then":[{"op":"set","key":"k","value":"/w==","encoding":"base64","cas":9,"flags":2},{"op":"get","key":"k"},
-				{"op":"set","key":"e","value":""}],
-				"else":[{"op":"delete","key":"k"},{"op":"delete_prefix","key":"p/"}]}`,
+			body: `compare {key:"k" target:"modify_index" op:"=" index:9}
+				compare {key:"v" target:"value" op:"<" value:"\xff"}
+				compare {key:"x\xff" target:"exists" op:"=" exists:false}
+				compare {key:"k" target:"create_index" op:">" index:1}
+				then {op:"set" key:"k" value:"\xff" cas:9 flags:2} then {op:"get" key:"k"} then {op:"set" key:"e" value:""}
+				else {op:"delete" key:"k"} else {op:"delete_prefix" key:"p/"}`,
 			respond: `{"succeeded":true,"index":12,"results":[{"op":"set","key":"k","modify_index":12,"create_index":3},
 				{"op":"get","key":"k","found":true,"value":"v","create_index":3,"modify_index":9,"flags":4,"lock_index":2,"session":"s"},
 				{"op":"delete","key":"k","deleted":true},{"op":"delete_prefix","key":"p/","deleted":5}]}`,
@@ -255,10 +254,7 @@ func TestRequestsAndResponses(t *testing.T) {
 					t.Errorf("sent %q as %s", sent[0].Body, sent[0].Header.Get("Content-Type"))
 				}
 			case tc.body != "":
-				sameJSON(t, sent[0].Body, tc.body)
-				if sent[0].Header.Get("Content-Type") != "application/json" {
-					t.Errorf("content type %s", sent[0].Header.Get("Content-Type"))
-				}
+				sameBody(t, sent[0].Header, sent[0].Body, tc.body)
 			case sent[0].Body != "":
 				t.Errorf("sent a body: %q", sent[0].Body)
 			}

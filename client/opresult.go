@@ -31,15 +31,15 @@ func (r OpResult) MarshalJSON() ([]byte, error) {
 // UnmarshalJSON decodes one element of "results".
 func (r *OpResult) UnmarshalJSON(b []byte) error {
 	var j struct {
+		entryJSON
 		Found   *bool           `json:"found"`
-		Value   *string         `json:"value"`
 		Sum     *int64          `json:"sum"`
 		Deleted json.RawMessage `json:"deleted"`
 	}
 	if err := json.Unmarshal(b, &j); err != nil {
 		return err
 	}
-	if err := json.Unmarshal(b, &r.Entry); err != nil {
+	if err := r.Entry.fromJSON(&j.entryJSON); err != nil {
 		return err
 	}
 	r.raw = bytes.Clone(b)

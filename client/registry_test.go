@@ -175,8 +175,8 @@ func TestRegistryRequests(t *testing.T) {
 					client.OpSet("m", []byte("v")).WithTTL(time.Minute)).Commit(ctx)
 				return err
 			}),
-			sent: "POST /txn", body: `{"then":[{"op":"acquire","key":"k","value":"","session":"s-1"},{"op":"release","key":"l","session":"s-1"},
-				{"op":"set","key":"m","value":"v","ttl":"1m0s"}]}`,
+			sent: "POST /txn", body: `then {op:"acquire" key:"k" value:"" session:"s-1"} then {op:"release" key:"l" session:"s-1"}
+				then {op:"set" key:"m" value:"v" ttl_nanos:60000000000}`,
 		},
 		"status": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Cluster().Status(ctx) },
@@ -205,7 +205,7 @@ func TestRegistryRequests(t *testing.T) {
 					t.Errorf("sent %q", sent.Body)
 				}
 			case tc.body != "":
-				sameJSON(t, sent.Body, tc.body)
+				sameBody(t, sent.Header, sent.Body, tc.body)
 			case sent.Body != "" || sent.Header.Get("Content-Type") != "":
 				t.Errorf("sent a body: %q", sent.Body)
 			}

@@ -2,11 +2,11 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/client/wire/kvproto"
 )
 
 // Txn builds a transaction: one log entry, all or nothing. If every Compare holds, the operations
@@ -51,16 +51,14 @@ func (t *Txn) Else(ops ...Op) *Txn {
 // CompareCreateIndex, CompareExists, CompareSession, CompareLockIndex and [Lock.Guard].
 type Compare struct {
 	key, target, op string
-	value           any
-	encoding        string
+	value           any   // a []byte, a uint64 or a bool
 	guarded         *Lock // ends if the condition fails; nil for other conditions than a guard
 }
 
 // CompareValue compares the key's value; op is =, !=, < or > in byte order. An absent
 // key has no value: only != holds.
 func CompareValue(key, op string, value []byte) Compare {
-	text, encoding := wire.Encode(value)
-	return Compare{key: key, target: "value", op: op, value: text, encoding: encoding}
+	return Compare{key: key, target: "value", op: op, value: value}
 }
 
 // CompareModifyIndex compares the key's modify index; an absent key has 0.
@@ -81,7 +79,7 @@ func CompareExists(key string, exists bool) Compare {
 // CompareSession compares the id of the session that holds the key; op is = or !=, and "" means no
 // holder. A session can lose a lock and acquire it again, so guard writes with CompareLockIndex.
 func CompareSession(key, op, session string) Compare {
-	return Compare{key: key, target: "session", op: op, value: session}
+	return Compare{key: key, target: "session", op: op, value: []byte(session)}
 }
 
 // CompareLockIndex compares the fencing token of the key's holder. A key without a holder has 0.
@@ -169,11 +167,11 @@ type TxnResult struct {
 // Commit runs the transaction. A condition that does not hold is not an error: check
 // TxnResult.Succeeded. Options: Message, IdempotencyKey, WithMeta.
 func (t *Txn) Commit(ctx context.Context, options ...WriteOption) (TxnResult, error) {
-	doc, err := t.document()
+	body, err := t.encode()
 	if err != nil {
 		return TxnResult{}, err
 	}
-	req := &request{Method: "POST", Path: "/txn", Document: doc}
+	req := &request{Method: "POST", Path: "/txn", Body: body, ContentType: kvproto.ContentType}
 	// A batch cannot return values, and its other calls must not wait for a large deletion.
 	goesAlone := func(op Op) bool { return op.kind == "get" || op.kind == "delete_prefix" }
 	if !slices.ContainsFunc(t.then, goesAlone) && !slices.ContainsFunc(t.els, goesAlone) {
@@ -199,39 +197,31 @@ func (c *Client) CommitJSON(ctx context.Context, doc []byte, options ...WriteOpt
 	return fetch[TxnResult](ctx, c, req.applyWrite(options))
 }
 
-func (t *Txn) document() (*wire.Txn, error) {
-	doc := &wire.Txn{}
+// encode returns the message Txn.
+func (t *Txn) encode() ([]byte, error) {
+	body := make([]byte, 0, 128)
 	for _, cmp := range t.compare {
 		if err := checkKey(cmp.key); err != nil {
 			return nil, err
 		}
-		value, err := json.Marshal(cmp.value)
-		if err != nil {
-			return nil, err
-		}
-		doc.Compare = append(doc.Compare, wire.Compare{
-			EncodedKey: wire.KeyOf([]byte(cmp.key)), Target: cmp.target, Op: cmp.op, Value: value, Encoding: cmp.encoding,
-		})
+		body = kvproto.AppendCompare(body, cmp.key, cmp.target, cmp.op, cmp.value)
 	}
-	var err error
-	doc.Then, err = opsJSON(t.then)
+	body, err := appendOps(body, t.then, kvproto.AppendThen)
 	if err != nil {
 		return nil, err
 	}
-	doc.Else, err = opsJSON(t.els)
-	return doc, err
+	return appendOps(body, t.els, kvproto.AppendElse)
 }
 
-func opsJSON(ops []Op) ([]wire.Op, error) {
-	var out []wire.Op
+func appendOps(dst []byte, ops []Op, appendOp func([]byte, *wire.Op) []byte) ([]byte, error) {
 	for _, op := range ops {
 		if err := checkKey(op.key); err != nil {
 			return nil, err
 		}
-		out = append(out, wire.Op{
-			Op: op.kind, EncodedKey: wire.KeyOf([]byte(op.key)), EncodedValue: wire.ValueOf(op.value),
+		dst = appendOp(dst, &wire.Op{
+			Op: op.kind, EncodedKey: wire.EncodedKey{Key: []byte(op.key)}, EncodedValue: wire.EncodedValue{Value: op.value},
 			CAS: op.cas, Flags: op.flags, TTL: wire.Duration(op.ttl), Session: op.session, Delta: op.delta,
 		})
 	}
-	return out, nil
+	return dst, nil
 }

@@ -338,7 +338,7 @@ func decodeEvent(fr *frame) (Event, error) {
 	var previous struct {
 		Prev *Entry `json:"prev"`
 	}
-	if err := json.Unmarshal(fr.data, &event.Entry); err != nil {
+	if err := event.Entry.UnmarshalJSON(fr.data); err != nil {
 		return event, err
 	}
 	event.Key = event.Entry.Key

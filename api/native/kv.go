@@ -9,6 +9,7 @@ import (
 	"github.com/neogan74/konsul/api/internal/kvjson"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/jsonwire"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/apierror"
@@ -77,6 +78,17 @@ func (h kvHandlers) get(r *api.Request) error {
 	}
 	if raw {
 		return r.Send(http.StatusOK, api.Bytes, entry.Value)
+	}
+	return sendEntry(r, entry)
+}
+
+func sendEntry(r *api.Request, entry *record.KV) error {
+	protobuf := r.Negotiate()
+	if protobuf {
+		if err := pushProtobufEntry(r, r.Key, entry); err != nil {
+			return err
+		}
+		return endProtobuf(r)
 	}
 	if err := kvjson.Entry(r, r.Key, entry, r.Push); err != nil {
 		return err

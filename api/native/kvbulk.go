@@ -5,9 +5,8 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/internal/kvjson"
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/jsonwire"
+	"github.com/neogan74/konsul/client/wire/kvproto"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/apierror"
@@ -36,20 +35,19 @@ func (h kvHandlers) bulk(r *api.Request) error {
 	if err := r.Ticket().AdmitOperations(len(ops)); err != nil {
 		return err
 	}
-	r.Out = append(r.Out, `{"results":[`...)
+	out := beginResults(r)
 	switch {
 	case ops[0].Op.Op == "get":
-		err = h.getEach(r, o, ops)
+		err = h.getEach(r, o, ops, out)
 	case !r.Query.Empty(): // a host agent treats a request with consistency as a read
 		err = apierror.BadRequest("parameters consistency and max_stale are only for gets")
 	default:
-		err = h.writeEach(r, ops)
+		err = h.writeEach(r, ops, out)
 	}
 	if err != nil {
 		return err
 	}
-	r.Out = append(r.Out, `]}`...)
-	return r.End()
+	return out.end()
 }
 
 // readBulk returns at least one operation. They are all gets, or all writes.
@@ -58,7 +56,7 @@ func readBulk(r *api.Request) ([]wire.BulkOp, error) {
 		return nil, apierror.BadRequest("this request takes no Idempotency-Key: give each write an idempotency_key")
 	}
 	var in wire.Bulk
-	if err := readBody(r, txnLimits, &in); err != nil {
+	if err := readOperations(r, &in, kvproto.CountBulk, kvproto.DecodeBulk); err != nil {
 		return nil, err
 	}
 	if len(in.Ops) == 0 {
@@ -81,7 +79,7 @@ func readBulk(r *api.Request) ([]wire.BulkOp, error) {
 }
 
 // getEach reads the keys at one index, and pushes their results.
-func (h kvHandlers) getEach(r *api.Request, o service.ReadOptions, ops []wire.BulkOp) error {
+func (h kvHandlers) getEach(r *api.Request, o service.ReadOptions, ops []wire.BulkOp, out *bulkResults) error {
 	reader, err := h.keys.OpenReader(r.Context(), r.Caller(), o)
 	if err != nil {
 		return err
@@ -101,8 +99,7 @@ func (h kvHandlers) getEach(r *api.Request, o service.ReadOptions, ops []wire.Bu
 			entry, err = reader.Get(key)
 		}
 		outcome := r.EndOperation(&operation, key, err)
-		err = pushResult(r, i, r.Caller(), outcome, func() error { return kvjson.Entry(r, key, entry, r.Push) })
-		if err != nil {
+		if err := out.pushGet(outcome, key, entry); err != nil {
 			return err
 		}
 	}
@@ -142,7 +139,7 @@ func (w *bulkWrite) decode(in *wire.BulkOp) (err error) {
 }
 
 // writeEach applies the writes, and pushes their results.
-func (h kvHandlers) writeEach(r *api.Request, ops []wire.BulkOp) error {
+func (h kvHandlers) writeEach(r *api.Request, ops []wire.BulkOp, out *bulkResults) error {
 	all := make([]bulkWrite, len(ops))
 	admitted := make([]*kv.Write, 0, len(ops))
 	for i := range all {
@@ -166,9 +163,9 @@ func (h kvHandlers) writeEach(r *api.Request, ops []wire.BulkOp) error {
 	}
 	for i := range all {
 		w := &all[i]
-		err := pushResult(r, i, w.Caller, w.outcome, func() error {
+		err := out.push(w.Caller, w.outcome, func(push func() error) error {
 			if w.Op == nil {
-				return pushTxnResult(r, ops[i].Txn, w.Txn, w.TxnResult)
+				return pushTxnResult(r, ops[i].Txn, w.Txn, w.TxnResult, push)
 			}
 			appendWriteResponse(r, w.Op.Kind, w.Op.Key, w.Result)
 			return nil
@@ -191,24 +188,4 @@ func nodeFailure(all []bulkWrite) error {
 		}
 	}
 	return all[0].Err
-}
-
-// pushResult appends element i of the results. It calls body only if the operation has succeeded.
-func pushResult(r *api.Request, i int, c *service.Caller, outcome api.Failure, body func() error) error {
-	r.Out = append(r.Out, jsonwire.Comma(i)...)
-	r.Out = jsonwire.AppendUintField(r.Out, `{"status":`, uint64(outcome.Status))
-	if position, ok := c.Position(); ok {
-		r.Out = jsonwire.AppendUintField(r.Out, `,"index":`, position.Index)
-	}
-	if outcome.Error != nil && outcome.RetryAfter > 0 {
-		r.Out = jsonwire.AppendUintField(r.Out, `,"retry_after":`, uint64(outcome.RetryAfter))
-	}
-	r.Out = append(r.Out, `,"body":`...)
-	if outcome.Error != nil {
-		appendError(r, outcome)
-	} else if err := body(); err != nil {
-		return err
-	}
-	r.Out = append(r.Out, '}')
-	return r.Push()
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/kvjson"
+	"github.com/neogan74/konsul/client/wire/kvproto"
 	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/service"
@@ -35,10 +36,30 @@ func (h kvHandlers) list(r *api.Request) error {
 	if err := cmp.Or(err, r.Query.Done()); err != nil {
 		return err
 	}
-	if o.Values {
+	protobuf := r.Negotiate()
+	switch {
+	case protobuf:
+		return h.listProtobuf(r, read, o)
+	case o.Values:
 		return h.listEntries(r, read, o)
 	}
 	return h.listKeys(r, read, o)
+}
+
+// listProtobuf streams keys or entries.
+func (h kvHandlers) listProtobuf(r *api.Request, read service.ReadOptions, o kv.ListOptions) error {
+	next, err := h.keys.List(r.Context(), r.Caller(), read, o, func(key []byte, entry *record.KV) error {
+		if o.Values {
+			return pushProtobufEntry(r, key, entry)
+		}
+		r.Out = kvproto.AppendKey(r.Out, key)
+		return pushProtobuf(r)
+	})
+	if err != nil {
+		return err
+	}
+	r.Out = kvproto.AppendNext(r.Out, toCursor(next))
+	return endProtobuf(r)
 }
 
 // listKeys reads all keys of the page before it sends them, because they are all sent as text or

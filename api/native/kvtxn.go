@@ -5,12 +5,13 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/kvjson"
 	"github.com/neogan74/konsul/api/jsonbody"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/client/wire/kvproto"
 	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/service/apierror"
@@ -38,7 +39,7 @@ var txnLimits = jsonbody.Limits{Subject: "request", Bytes: 8 << 20, Elements: ke
 // txn handles POST /txn.
 func (h kvHandlers) txn(r *api.Request) error {
 	var in wire.Txn
-	if err := readBody(r, txnLimits, &in); err != nil {
+	if err := readOperations(r, &in, kvproto.CountTxn, kvproto.DecodeTxn); err != nil {
 		return err
 	}
 	txn, err := decodeTxn(&in)
@@ -49,7 +50,7 @@ func (h kvHandlers) txn(r *api.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := pushTxnResult(r, &in, txn, res); err != nil {
+	if err := pushTxnResult(r, &in, txn, res, r.Push); err != nil {
 		return err
 	}
 	return r.End()
@@ -69,8 +70,9 @@ func decodeTxn(in *wire.Txn) (txn *kv.Txn, err error) {
 	return txn, err
 }
 
-// pushTxnResult appends the response to txn, which was decoded from in.
-func pushTxnResult(r *api.Request, in *wire.Txn, txn *kv.Txn, res *kv.TxnResult) error {
+// pushTxnResult appends the response to txn, which was decoded from in. It calls push after each
+// operation.
+func pushTxnResult(r *api.Request, in *wire.Txn, txn *kv.Txn, res *kv.TxnResult, push func() error) error {
 	ran := in.Then
 	if !res.Succeeded {
 		ran = in.Else
@@ -82,7 +84,7 @@ func pushTxnResult(r *api.Request, in *wire.Txn, txn *kv.Txn, res *kv.TxnResult)
 	r.Out = append(jsonwire.AppendUintField(r.Out, `,"index":`, res.Index), `,"results":[`...)
 	for i, op := range txn.Branch(res) {
 		r.Out = append(r.Out, jsonwire.Comma(i)...)
-		if err := pushOpResult(r, ran[i].Op, op, res.Results[i]); err != nil {
+		if err := pushOpResult(r, ran[i].Op, op, res.Results[i], push); err != nil {
 			return err
 		}
 	}
@@ -92,12 +94,12 @@ func pushTxnResult(r *api.Request, in *wire.Txn, txn *kv.Txn, res *kv.TxnResult)
 
 // pushOpResult appends the name and the key of an operation, and the fields that its own endpoint
 // returns.
-func pushOpResult(r *api.Request, name string, op *kv.Op, res *kv.OpResult) error {
+func pushOpResult(r *api.Request, name string, op *kv.Op, res *kv.OpResult, push func() error) error {
 	if op.Kind != kv.OpGet {
 		out := newWriteResult(op.Kind, op.Key, res)
 		out.Op = name
 		r.Out = jsonwire.Append(r.Out, out)
-		return r.Push()
+		return push()
 	}
 	r.Out = kvjson.AppendKey(append(r.Out, `{"op":"get",`...), op.Key)
 	r.Out = jsonwire.AppendBoolField(r.Out, `,"found":`, res.GetFound())
@@ -107,7 +109,7 @@ func pushOpResult(r *api.Request, name string, op *kv.Op, res *kv.OpResult) erro
 		}
 	}
 	r.Out = append(r.Out, '}')
-	return r.Push()
+	return push()
 }
 
 // decodeEach decodes the elements of a field. An error names the element.
@@ -167,11 +169,7 @@ func decodeCompare(in *wire.Compare) (c *kv.Compare, err error) {
 		return nil, err
 	}
 	// A number and a boolean may also be given as a string.
-	var text wire.Text
-	isString := json.Unmarshal(in.Value, &text) == nil
-	if !isString {
-		text = wire.Text(in.Value)
-	}
+	text, isString := operandOf(in)
 	switch target {
 	case kv.CompareValue, kv.CompareSession:
 		if !isString {
@@ -190,4 +188,16 @@ func decodeCompare(in *wire.Compare) (c *kv.Compare, err error) {
 		}
 	}
 	return c, err
+}
+
+// operandOf returns the value of a condition: the content of a string, or any other JSON as it is.
+func operandOf(in *wire.Compare) (text wire.Text, isString bool) {
+	if in.Bytes != nil {
+		return in.Bytes, true
+	}
+	if jsontext.Value(in.Value).Kind() != '"' {
+		return wire.Text(in.Value), false
+	}
+	text, _ = jsontext.AppendUnquote([]byte{}, in.Value) // the decoder has validated it
+	return text, true
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/client/wire/kvproto"
 )
 
 // A request costs much more than the operation in it, so concurrent calls share requests. A call
@@ -72,8 +73,8 @@ type batch struct {
 
 type batchedCall struct {
 	req    *Request
-	op     []byte // JSON; a copy, because the caller may reuse its value after a cancellation
-	result bulkResult
+	op     []byte // a copy, because the caller may reuse its value after a cancellation
+	result kvproto.Result
 }
 
 // attemptBatched is attempt for a call that may share its request. A batch reads a large value only
@@ -89,7 +90,7 @@ func (c *Caller) attemptBatched(ctx context.Context, address *endpoint, req *Req
 	resp, failed := attempt(ctx, address, req)
 	switch {
 	case failed == nil:
-		c.batcher.largeValues.Store(len(resp.Body) > wire.MaxBulkValue)
+		c.batcher.largeValues.Store(resp.size() > wire.MaxBulkValue)
 	case failed.Status == http.StatusNotFound:
 		c.batcher.largeValues.Store(false)
 	}

@@ -1,18 +1,20 @@
 package apicall
 
 import (
+	"bytes"
 	"context"
-	"encoding/base64"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/jsonscan"
+	"github.com/neogan74/konsul/client/wire/kvproto"
 )
 
 // This file translates between single requests and the operations of POST /bulk.
@@ -38,63 +40,38 @@ func (r *Request) batchable() bool {
 		}
 	}
 	// A header loses the spaces around its value, so a retry could have another idempotency key.
-	return isPlain(r.IdempotencyKey) && strings.TrimSpace(r.IdempotencyKey) == r.IdempotencyKey
+	return !strings.ContainsFunc(r.IdempotencyKey, unprintable) && strings.TrimSpace(r.IdempotencyKey) == r.IdempotencyKey
 }
 
-// encodeOp returns a batchable request as the JSON of a wire.BulkOp. With encoding/json, the
-// benchmark loses about a tenth of its gets.
+func unprintable(r rune) bool { return r < ' ' || r > '~' }
+
+// encodeOp returns a batchable request as an element of the message Bulk. Package client has
+// formatted the parameters, so they are valid.
 func encodeOp(r *Request) []byte {
-	op := make([]byte, 0, 48+len(r.Key)+len(r.Body))
-	op = appendPlain(op, `{"op":`, r.BulkOp)
-	if r.Key != "" {
-		op = appendBytes(op, `,"key":`, `,"key_encoding":`, r.Key)
+	op := wire.Op{Op: r.BulkOp}
+	op.Key = []byte(r.Key)
+	var txn []byte
+	if r.BulkOp == "txn" {
+		txn = r.Body
+	} else {
+		op.Value = r.Body
 	}
-	switch {
-	case r.BulkOp == "txn":
-		op = append(op, `,"txn":`...)
-		op = append(op, r.Body...)
-	case r.Body != nil:
-		op = appendBytes(op, `,"value":`, `,"encoding":`, r.Body)
-	}
-	for _, name := range [...]string{"cas", "flags", "delta"} {
-		if r.Query.Has(name) {
-			op = fmt.Appendf(op, `,"%s":%s`, name, r.Query.Get(name))
+	for name, values := range r.Query {
+		switch name {
+		case "cas":
+			cas, _ := strconv.ParseUint(values[0], 10, 64)
+			op.CAS = &cas
+		case "flags":
+			op.Flags, _ = strconv.ParseUint(values[0], 10, 64)
+		case "delta":
+			delta, _ := strconv.ParseInt(values[0], 10, 64)
+			op.Delta = &delta
+		case "ttl":
+			ttl, _ := time.ParseDuration(values[0])
+			op.TTL = wire.Duration(ttl)
 		}
 	}
-	if r.Query.Has("ttl") {
-		op = appendPlain(op, `,"ttl":`, r.Query.Get("ttl"))
-	}
-	if r.IdempotencyKey != "" {
-		op = appendPlain(op, `,"idempotency_key":`, r.IdempotencyKey)
-	}
-	return append(op, '}')
-}
-
-// appendBytes appends a field with any bytes. base64 is cheaper than escapes for both sides.
-func appendBytes[T string | []byte](dst []byte, field, encodingField string, b T) []byte {
-	if isPlain(b) {
-		return appendPlain(dst, field, b)
-	}
-	dst = appendPlain(dst, field, base64.StdEncoding.AppendEncode(nil, []byte(b)))
-	return appendPlain(dst, encodingField, wire.Base64)
-}
-
-// appendPlain appends a field whose text needs no escapes.
-func appendPlain[T string | []byte](dst []byte, field string, text T) []byte {
-	dst = append(dst, field...)
-	dst = append(dst, '"')
-	dst = append(dst, text...)
-	return append(dst, '"')
-}
-
-// isPlain reports whether b is printable ASCII that needs no escapes in JSON.
-func isPlain[T string | []byte](b T) bool {
-	for i := range len(b) {
-		if c := b[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {
-			return false
-		}
-	}
-	return true
+	return kvproto.AppendBulkOp(make([]byte, 0, 48+len(r.Key)), &op, txn, r.IdempotencyKey)
 }
 
 // send makes the request of a batch, and stores the result of each call.
@@ -105,7 +82,7 @@ func (b *batch) send(ctx context.Context) *Error {
 		return failed
 	}
 	b.header = resp.header
-	if err := jsonscan.Scan(resp.Body, b.scanResults); err != nil {
+	if err := b.decodeResults(resp.protobuf); err != nil {
 		return resp.malformed(req, err)
 	}
 	return nil
@@ -116,16 +93,12 @@ func (b *batch) send(ctx context.Context) *Error {
 var replayable = http.Header{"Idempotency-Key": nil}
 
 func (b *batch) request() *Request {
-	const begin, end = `{"ops":[`, `]}`
-	body := make([]byte, 0, len(begin)+b.bytes+len(b.calls)+len(end))
-	body = append(body, begin...)
+	ops := make([][]byte, len(b.calls))
 	for i, call := range b.calls {
-		if i > 0 {
-			body = append(body, ',')
-		}
-		body = append(body, call.op...)
+		ops[i] = call.op
 	}
-	req := &Request{Method: http.MethodPost, Path: "/bulk", ContentType: "application/json", Body: append(body, end...)}
+	req := &Request{Method: http.MethodPost, Path: "/bulk", ContentType: kvproto.ContentType, Body: bytes.Join(ops, nil)}
+	req.wantsProtobuf = true
 	req.token = b.queue.key.token
 	req.Read = b.queue.key.read
 	req.Harmless = b.queue.key.repeatable
@@ -137,65 +110,35 @@ func (b *batch) request() *Request {
 	return req
 }
 
-func (b *batch) scanResults(s *jsonscan.Scanner) {
-	n := 0
-	s.Object(func(name []byte) {
-		if string(name) != "results" {
-			s.Skip()
-			return
-		}
-		s.Array(func() {
-			result := scanResult(s)
-			if n < len(b.calls) {
-				b.calls[n].result = result
-			}
-			n++
-		})
-	})
-	if n != len(b.calls) {
-		s.Fail(fmt.Errorf("%d results for %d operations", n, len(b.calls)))
+func (b *batch) decodeResults(resp *kvproto.Response) (err error) {
+	if resp == nil {
+		return errors.New("it is not protobuf")
 	}
-}
-
-// bulkResult is the response to one operation.
-type bulkResult struct {
-	status     int
-	index      uint64
-	retryAfter time.Duration
-	body       []byte
-}
-
-func scanResult(s *jsonscan.Scanner) (r bulkResult) {
-	s.Object(func(name []byte) {
-		switch string(name) {
-		case "status":
-			r.status = int(s.Uint())
-		case "index":
-			r.index = s.Uint()
-		case "retry_after":
-			r.retryAfter = time.Duration(s.Uint()) * time.Second
-		case "body":
-			r.body = s.Skip()
-		default:
-			s.Skip()
-		}
-	})
-	if r.status < http.StatusOK {
-		s.Fail(fmt.Errorf("a result has the status %d", r.status))
+	if len(resp.Messages) != len(b.calls) {
+		return fmt.Errorf("%d results for %d operations", len(resp.Messages), len(b.calls))
 	}
-	return r
+	for i, call := range b.calls {
+		call.result, err = kvproto.DecodeResult(resp.Messages[i])
+		if err != nil {
+			return err
+		}
+		if call.result.Status < http.StatusOK {
+			return fmt.Errorf("a result has the status %d", call.result.Status)
+		}
+	}
+	return nil
 }
 
 // needsOwnRequest reports whether a call was refused without effect, and may have another result
 // alone. A value can be too large for a batch, another call can make the request invalid, and a
-// proxy may not pass on the route.
+// proxy may not pass on the route or its content type.
 func (b *batch) needsOwnRequest(call *batchedCall) bool {
 	if b.failed == nil {
-		return call.req.Read && call.result.status == http.StatusRequestEntityTooLarge
+		return call.req.Read && call.result.Status == http.StatusRequestEntityTooLarge
 	}
 	switch b.failed.Status {
 	case http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound,
-		http.StatusMethodNotAllowed, http.StatusRequestEntityTooLarge:
+		http.StatusMethodNotAllowed, http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType:
 		return true
 	}
 	return false
@@ -209,9 +152,12 @@ func (b *batch) responseTo(call *batchedCall) (*Response, *Error) {
 	}
 	address := b.queue.key.address
 	result := call.result
-	resp := &Response{Status: result.status, Body: result.body, Address: address.Host, from: address, header: b.header, index: result.index}
+	resp := &Response{Status: result.Status, Body: result.JSON, Address: address.Host, from: address, header: b.header, index: result.Index}
+	if result.Entry != nil {
+		resp.protobuf = &kvproto.Response{Messages: [][]byte{result.Entry}}
+	}
 	if failed := resp.conclude(call.req); failed != nil {
-		failed.RetryAfter = result.retryAfter
+		failed.RetryAfter = time.Duration(result.RetryAfter) * time.Second
 		return nil, failed
 	}
 	return resp, nil

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
-	"github.com/neogan74/konsul/internal/jsonscan"
+	"github.com/neogan74/konsul/client/wire/kvproto"
 )
 
 // Request is one call of the API, before it has an address.
@@ -56,9 +56,11 @@ type Request struct {
 	// Meta receives the response's headers, if not nil.
 	Meta *Meta
 	// BulkOp, if not empty, is the operation of POST /bulk that does the same to Key, or runs the
-	// transaction in Document. Concurrent calls may then share a request; see batch.go.
+	// transaction in Body. Concurrent calls may then share a request; see batch.go.
 	BulkOp, Key string
 
+	// wantsProtobuf asks for a response in protobuf.
+	wantsProtobuf bool
 	// spent is set when a body that cannot be sent again has begun.
 	spent atomic.Bool
 	// retried is set after the first attempt.
@@ -106,6 +108,25 @@ type Response struct {
 	from    *endpoint
 	header  http.Header
 	index   uint64 // of an operation in a batch, which shares its header with others; else 0
+	// protobuf replaces Body if the response is in protobuf.
+	protobuf *kvproto.Response
+}
+
+// size returns the bytes of the JSON, or of the messages in protobuf.
+func (r *Response) size() int {
+	n := len(r.Body)
+	if r.protobuf != nil {
+		for _, message := range r.protobuf.Messages {
+			n += len(message)
+		}
+	}
+	return n
+}
+
+// ProtobufDecoder is a result for which Caller.Call asks for protobuf. It must also be a target for
+// encoding/json, because a proxy may drop the header Accept.
+type ProtobufDecoder interface {
+	DecodeProtobuf(resp *kvproto.Response) error
 }
 
 // conclude sets req.Meta, and returns the error in the response, if there is one.
@@ -123,11 +144,10 @@ func (r *Response) conclude(req *Request) (failed *Error) {
 	return failed
 }
 
-// Decode reads the JSON of the response. into is a pointer for encoding/json, or a function for
-// jsonscan.Scan.
+// Decode reads the response. into is a pointer for encoding/json, and may be a ProtobufDecoder.
 func (r *Response) Decode(req *Request, into any) (err error) {
-	if read, ok := into.(func(*jsonscan.Scanner)); ok {
-		err = jsonscan.Scan(r.Body, read)
+	if decoder, ok := into.(ProtobufDecoder); ok && r.protobuf != nil {
+		err = decoder.DecodeProtobuf(r.protobuf)
 	} else {
 		err = json.Unmarshal(r.Body, into)
 	}
@@ -137,13 +157,13 @@ func (r *Response) Decode(req *Request, into any) (err error) {
 	return nil
 }
 
-// malformed returns the error for invalid JSON. The outcome of a write then counts as unknown.
+// malformed returns the error for an invalid body. The outcome of a write then counts as unknown.
 func (r *Response) malformed(req *Request, err error) *Error {
 	code := CodeConnectionLost
 	if !req.Read {
 		code = CodeOutcomeUnknown
 	}
-	return &Error{Status: r.Status, Code: code, Message: "the response is not the expected JSON",
+	return &Error{Status: r.Status, Code: code, Message: "the response is not in the expected format",
 		Address: r.Address, cause: err, write: !req.Read, foreign: true, Op: -1}
 }
 
@@ -156,6 +176,7 @@ func (c *Caller) Call(ctx context.Context, req *Request, out any) (err error) {
 			return BadRequest("encoding the request: %v", err)
 		}
 	}
+	_, req.wantsProtobuf = out.(ProtobufDecoder)
 	resp, err := c.Do(ctx, req)
 	if err != nil {
 		return err
@@ -291,6 +312,9 @@ func (c *Caller) build(ctx context.Context, address *endpoint, req *Request) (*h
 	if req.IdempotencyKey != "" {
 		httpReq.Header.Set("Idempotency-Key", req.IdempotencyKey)
 	}
+	if req.wantsProtobuf {
+		httpReq.Header.Set("Accept", kvproto.ContentType)
+	}
 	if req.Cluster != "" {
 		httpReq.Header.Set(wire.ClusterHeader, req.Cluster)
 	}
@@ -305,15 +329,28 @@ func (c *Caller) build(ctx context.Context, address *endpoint, req *Request) (*h
 
 // readResponse reads the body. An incomplete body counts as no response.
 func (c *Caller) readResponse(ctx context.Context, resp *http.Response, address *endpoint, req *Request) (*Response, *Error) {
-	body, err := c.readBody(resp.Body)
+	complete := &Response{Status: resp.StatusCode, Address: address.Host, from: address, header: resp.Header}
+	var err error
+	if req.wantsProtobuf && strings.HasPrefix(resp.Header.Get("Content-Type"), kvproto.ContentType) {
+		complete.protobuf, err = kvproto.ReadResponse(c.limit(resp.Body))
+	} else {
+		complete.Body, err = c.readBody(resp.Body)
+	}
 	if req.accepts(resp.StatusCode) && err != nil {
 		return nil, transportError(ctx, address, req, true, fmt.Errorf("reading the response: %w", err))
 	}
-	complete := &Response{Status: resp.StatusCode, Body: body, Address: address.Host, from: address, header: resp.Header}
 	if failed := complete.conclude(req); failed != nil {
 		return nil, failed
 	}
 	return complete, nil
+}
+
+// limit cuts a body off after maxResponse bytes.
+func (c *Caller) limit(body io.Reader) io.Reader {
+	if c.maxResponse <= 0 {
+		return body
+	}
+	return io.LimitReader(body, c.maxResponse)
 }
 
 func (c *Caller) readBody(r io.Reader) ([]byte, error) {

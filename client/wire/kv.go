@@ -57,6 +57,8 @@ type Compare struct {
 	// Value is a string, a number or a boolean, depending on Target.
 	Value    json.RawMessage `json:"value"`
 	Encoding string          `json:"encoding,omitempty"`
+	// Bytes, if not nil, replaces a string in Value. Only protobuf sets it.
+	Bytes Text `json:"-"`
 }
 
 // Op is an operation of a transaction.

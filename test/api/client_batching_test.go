@@ -71,6 +71,13 @@ func says(status int, body string) http.HandlerFunc {
 	}
 }
 
+func saysProtobuf(body string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/protobuf")
+		fmt.Fprint(w, body)
+	}
+}
+
 func hangUp(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 
 // occupy keeps two reads and two writes in flight until release.
@@ -129,6 +136,7 @@ func (b *batching) holdResponses() (resume func()) {
 		response := httptest.NewRecorder()
 		b.member.ServeHTTP(response, r)
 		<-resumed
+		w.Header()["Content-Type"] = response.Header()["Content-Type"]
 		says(response.Code, response.Body.String())(w, r)
 	}
 	return func() { close(resumed) }
@@ -316,14 +324,17 @@ func TestBatchesAreBounded(t *testing.T) {
 
 func TestAFailedBatchIsOneAttemptOfEachCall(t *testing.T) {
 	t.Parallel()
+	const result, complete = "\x0a\x07\x08\xc8\x01\x2a\x02{}", "\x78\x01" // the result is 200 {}
 	for name, c := range map[string]struct {
 		respond http.HandlerFunc
 		want    error
 	}{
-		"no leader":             {says(503, `{"code":"no_leader"}`), nil},
-		"proxy without a route": {says(404, "<html>"), nil},
-		"lost response":         {hangUp, client.ErrOutcomeUnknown},
-		"missing result":        {says(200, `{"results":[{"status":200,"body":{}}]}`), client.ErrOutcomeUnknown},
+		"no leader":              {says(503, `{"code":"no_leader"}`), nil},
+		"proxy without a route":  {says(404, "<html>"), nil},
+		"lost response":          {hangUp, client.ErrOutcomeUnknown},
+		"proxy without protobuf": {says(415, "<html>"), nil},
+		"missing result":         {saysProtobuf(result + complete), client.ErrOutcomeUnknown},
+		"cut off":                {saysProtobuf(result + result), client.ErrOutcomeUnknown},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			b := newBatching(t, client.Config{}, service.Config{})

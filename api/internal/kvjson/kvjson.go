@@ -88,7 +88,6 @@ func Entry(r *api.Request, key []byte, rec *record.KV, push func() error) error 
 
 // entry takes the pieces of a large value from shared, unless that is nil.
 func entry(r *api.Request, key []byte, rec *record.KV, shared *Pieces, push func() error) (err error) {
-	c := r.Caller()
 	r.Out = AppendKey(append(r.Out, '{'), key)
 	if len(rec.GetValue()) <= piece {
 		r.Out = appendRecord(r.Out, rec)
@@ -105,15 +104,22 @@ func entry(r *api.Request, key []byte, rec *record.KV, shared *Pieces, push func
 		}
 		r.Out = appendAfterValue(r.Out, rec, coded)
 	}
-	// A deadline is in cluster time, which is no wall clock, so the response has the remaining
-	// time.
-	if deadline := rec.GetDeadline(); deadline != 0 {
-		left := max(time.Duration(deadline-c.Now()), 0) // 0: the next tick deletes the key
-		r.Out = jsonwire.AppendStringField(r.Out, `,"expires_in":`, left.Truncate(time.Millisecond).String())
+	if left, expires := ExpiresIn(r, rec); expires {
+		r.Out = jsonwire.AppendStringField(r.Out, `,"expires_in":`, left.String())
 	}
 	r.Out = AppendLabel(r.Out, record.WallTime(rec.GetTime()), rec.GetAuthor())
 	r.Out = append(r.Out, '}')
 	return nil
+}
+
+// ExpiresIn returns the rest of a key's TTL, if it has one. A response cannot have the deadline,
+// because cluster time is no wall clock.
+func ExpiresIn(r *api.Request, rec *record.KV) (left time.Duration, expires bool) {
+	if rec.GetDeadline() == 0 {
+		return 0, false
+	}
+	left = max(time.Duration(rec.Deadline-r.Caller().Now()), 0) // 0: the next tick deletes the key
+	return left.Truncate(time.Millisecond), true
 }
 
 // Item appends a value of a batch to r.Out: a string, or an object if it is in base64.
