@@ -63,6 +63,7 @@ type FSM struct {
 	// snapshotIndex is the newest snapshot known to be durable.
 	snapshotIndex atomic.Uint64
 	snapshotTime  atomic.Int64 // unix nanoseconds; 0 = unknown
+	stateBytes    atomic.Int64 // see StateBytes
 
 	// ctx ends with StopSnapshots or Close. It stops all snapshots and backups.
 	ctx    context.Context
@@ -95,6 +96,7 @@ func New(db *mvcc.DB, log hclog.Logger, reg prometheus.Registerer, opts ...Optio
 	}
 	f.changed = db.Published()
 	f.startIndex = db.Published()
+	f.stateBytes.Store(db.Store().DataBytes())
 	f.acl.init(db)
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	for _, opt := range opts {

@@ -82,6 +82,7 @@ func (f *FSM) replaceEngine(index uint64, replace func() error) error {
 	f.acl.expect(index)
 	err := f.registry.Replace(replace)
 	f.changed = f.db.Published()
+	f.stateBytes.Store(f.db.Store().DataBytes())
 	return errors.Join(err, f.acl.load())
 }
 

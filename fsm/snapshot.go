@@ -90,9 +90,11 @@ func (p *pinned) Persist(sink raft.SnapshotSink) error {
 func (p *pinned) write(sink io.Writer) (size int64, err error) {
 	failpoint.Hit("snapshot.before-persist")
 	w := &countingWriter{w: sink}
-	if _, err := p.view.WriteTo(p.fsm.ctx, w, p.header); err != nil {
+	footer, err := p.view.WriteTo(p.fsm.ctx, w, p.header)
+	if err != nil {
 		return 0, fmt.Errorf("streaming: %w", err)
 	}
+	p.fsm.stateBytes.Store(int64(footer.Bytes))
 	failpoint.Hit("snapshot.after-stream")
 	if err := p.fsm.ctx.Err(); err != nil {
 		return 0, fmt.Errorf("shutting down: %w", err)
@@ -141,6 +143,12 @@ func (c *countingWriter) Write(b []byte) (int, error) {
 	}
 	return n, err
 }
+
+// StateBytes estimates the uncompressed size of the live keys and values. The engine's size
+// includes garbage, so this is the size that the last snapshot has counted, unless the engine is
+// smaller by now. Until the first snapshot after a start or a restore, it is the engine's size at
+// that time.
+func (f *FSM) StateBytes() int64 { return min(f.stateBytes.Load(), f.db.Store().DataBytes()) }
 
 // SnapshotIndex is the newest durable snapshot's index, 0 if none is known.
 func (f *FSM) SnapshotIndex() uint64 { return f.snapshotIndex.Load() }

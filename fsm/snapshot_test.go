@@ -8,9 +8,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
 )
@@ -193,4 +196,16 @@ func TestRestoreAtAHigherIndex(t *testing.T) {
 		t.Errorf("waiting from before: %v", err)
 	}
 	subscribe(t, m, fsm.Filter{}, 9)
+}
+
+func TestStateBytesOmitOldVersions(t *testing.T) {
+	const size = 256 << 10
+	m := Open(t, mvcc.Options{Dir: t.TempDir()})
+	value := strings.Repeat("v", size)
+	for range 80 { // more than a memtable
+		m.Txn(Set("a", value))
+	}
+	testkit.Until(t, "old versions in the engine's files", func() bool { return m.DB.Store().DataBytes() > 10*size })
+	persist(t, m)
+	require.InEpsilon(t, size, m.StateBytes(), 0.01)
 }

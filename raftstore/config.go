@@ -108,7 +108,7 @@ type Config struct {
 
 	// Only tests set the remaining fields.
 
-	// largeEngine is the size of the tables from which only bytes, not entries, trigger snapshots;
+	// largeEngine is the size of the state from which only bytes, not entries, trigger snapshots;
 	// 0 = the default of snapstore.
 	largeEngine int64
 	// now is the clock from which the leader counts cluster time, usually time.Now.

@@ -57,15 +57,25 @@ func (n *node) DiskSpace() DiskSpace {
 	return DiskSpace{Free: s.free, Wanted: max(n.disk.wanted()-s.borrowed, n.disk.minFree), SnapshotPostponed: n.snapshotGate.postponed.Load()}
 }
 
-// wanted returns the free space with which the next snapshot still fits. That snapshot is due when
-// a quarter of the data has been written. These writes take a quarter each in the log, the tables
-// and the history, and the snapshot then takes five quarters: twice the data in all. The second
-// minimum leaves time to react if there is little data.
+// wanted returns the free space with which the next snapshot still fits. With so little space, that
+// snapshot is due when a quarter of the data has been written (needsShortLog). These writes take a
+// quarter each in the log, the engine and the history, and the snapshot then takes five quarters:
+// twice the data in all. The second minimum leaves time to react if there is little data.
 func (d *diskWatch) wanted() int64 { return 2*d.data.Load() + 2*d.minFree }
 
-// isAmple reports whether the disk has the wanted space, and does not limit a history of this size.
+// ample returns the free space that is wanted and does not limit a history of this size.
+func (d *diskWatch) ample(history int64) int64 { return d.wanted() + 2*history }
+
+// isAmple reports whether the disk has ample space.
 func (d *diskWatch) isAmple(history int64) bool {
-	return !d.isMeasured() || d.state().free >= d.wanted()+2*history
+	return !d.isMeasured() || d.state().free >= d.ample(history)
+}
+
+// needsShortLog reports whether snapshots must come early, because a longer log would soon cause
+// the warning or shorten the history.
+func (n *node) needsShortLog() bool {
+	margin := n.disk.data.Load() / 4 // for the writes until the snapshot is complete
+	return n.disk.isMeasured() && n.disk.state().free < n.disk.ample(n.db.History().CachedReport().Bytes)+margin
 }
 
 // spare returns the free bytes above the minimum; no limit if they are not measured.

@@ -11,7 +11,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 )
 
-// SetLargeEngine sets the size of the tables from which an engine is large.
+// SetLargeEngine sets the size of the state from which an engine is large.
 func (c *Config) SetLargeEngine(bytes int64) { c.largeEngine = bytes }
 
 // BeforeApply calls fn before each batch is applied.

@@ -409,8 +409,8 @@ func TestALargeEngineIsNotWrittenForFewBytes(t *testing.T) {
 		}
 		big(80) // 20 MiB: two memtables
 		testkit.Eventually(t, "a large engine", func() error {
-			if u, err := n.Store.DB().Usage(); err != nil || u.SST < 8<<20 {
-				return fmt.Errorf("tables of %d bytes, %w", u.SST, err)
+			if size := n.Store.DB().Store().DataBytes(); size < 8<<20 {
+				return fmt.Errorf("it has %d bytes", size)
 			}
 			return nil
 		})
@@ -426,13 +426,14 @@ func TestALargeEngineIsNotWrittenForFewBytes(t *testing.T) {
 		if now := n.Store.SnapshotIndex(); now != before {
 			t.Errorf("a snapshot at %d after the one at %d", now, before)
 		}
-		big(48) // 12 MiB
+		big(32) // 8 MiB
 		if now := n.Store.SnapshotIndex(); now != before {
-			t.Logf("a snapshot at %d already: less is shown", now)
+			t.Errorf("a snapshot at %d, although the log is smaller than the state", now)
 		}
 		if err := restart(t, n, func(string) {}); err != nil {
 			t.Fatal(err)
 		}
+		big(96) // with the entries before the restart, that is more than the engine had then
 		testkit.Eventually(t, "a snapshot", func() error {
 			if now := n.Store.SnapshotIndex(); now <= before+200 {
 				return fmt.Errorf("the newest snapshot is still at %d", now)

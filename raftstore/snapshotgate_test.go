@@ -107,3 +107,16 @@ func TestTheLastWritesDuringACompactionAreForRenewals(t *testing.T) {
 		}, "%d bytes are left", left)
 	}
 }
+
+func TestSnapshotsComeEarlyBeforeTheDiskCausesAWarning(t *testing.T) {
+	const data = 1 << 30
+	db, err := mvcc.Open(mvcc.Options{InMemory: true}, nil)
+	require.NoError(t, err)
+	defer db.Close()
+	n := &node{db: db, disk: newDiskWatch(t.TempDir(), 1, 1, hclog.NewNullLogger())}
+	n.disk.data.Store(data)
+	for aboveWarning, want := range map[int64]bool{data / 2: false, data / 8: true, -data: true} {
+		n.disk.measured.Store(&diskState{free: n.disk.wanted() + aboveWarning})
+		require.Equal(t, want, n.needsShortLog(), aboveWarning)
+	}
+}

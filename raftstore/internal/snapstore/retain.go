@@ -9,10 +9,10 @@ import (
 )
 
 // retainedTimes: the log is retained for followers until it is this many times as large as the
-// engine's tables. A follower whose link is faster than the writes misses less than the size of a
-// snapshot while it receives one. The rest allows for the installation, and for the compression of
-// the tables.
-const retainedTimes = 2
+// state. The log may be as large as the state when a follower begins to receive a snapshot. If its
+// link is faster than the writes, it misses less than that again until the end. The rest allows for
+// the installation.
+const retainedTimes = 3
 
 // Keep implements raftlog.Hooks.Keep: it retains the entries that followers need to catch up. If
 // the log is too large for that, it gives up the followers that are furthest behind.
@@ -38,7 +38,7 @@ func (s *Schedule) Keep(first, wanted uint64) uint64 {
 
 // retainedLimit is the size on disk up to which the log is retained for followers.
 func (s *Schedule) retainedLimit() int64 {
-	return min(max(retainedTimes*s.TableBytes(), s.LargeEngine), s.SpareBytes())
+	return min(max(retainedTimes*s.StateBytes(), s.LargeEngine), s.SpareBytes())
 }
 
 // furthestBehind returns the follower that needs the oldest entry below wanted, and that entry;

@@ -17,8 +17,8 @@ func TestTheRetainedLogIsBoundedInBytes(t *testing.T) {
 	log := &raftlog.Log{Dir: t.TempDir()}
 	require.NoError(t, os.WriteFile(filepath.Join(log.Dir, "segment"), make([]byte, logBytes), 0o600))
 	for name, c := range map[string]struct {
-		tables, spare int64
-		first, want   uint64
+		state, spare int64
+		first, want  uint64
 	}{
 		"within the limits":          {logBytes, plenty, 1, 20},
 		"larger than the state":      {logBytes / 4, plenty, 1, 30},
@@ -28,7 +28,7 @@ func TestTheRetainedLogIsBoundedInBytes(t *testing.T) {
 	} {
 		s := NewSchedule(ScheduleOptions{
 			Log: log, LargeEngine: 1, Logger: hclog.NewNullLogger(),
-			TableBytes: func() int64 { return c.tables },
+			StateBytes: func() int64 { return c.state },
 			SpareBytes: func() int64 { return c.spare },
 			Followers:  func() map[raft.ServerID]uint64 { return map[raft.ServerID]uint64{"n2": 20, "n3": 30, "n4": 200} },
 		})
@@ -42,7 +42,7 @@ func TestAFullDiskEndsTheRetentionForFollowersAtTheSameEntry(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(log.Dir, "segment"), make([]byte, 1<<10), 0o600))
 	s := NewSchedule(ScheduleOptions{
 		Log: log, LargeEngine: 1, Logger: hclog.NewNullLogger(),
-		TableBytes: func() int64 { return 0 },
+		StateBytes: func() int64 { return 0 },
 		SpareBytes: func() int64 { return 0 },
 		Followers:  func() map[raft.ServerID]uint64 { return map[raft.ServerID]uint64{"n2": 20, "n3": 20, "n4": 21} },
 	})

@@ -17,34 +17,30 @@ import (
 )
 
 // Disk use depends on bytes: until the next snapshot the log keeps all entries. So a snapshot is
-// due when the entries since the last one reach a share of the engine's size. This bounds the log,
-// and the cost of snapshots relative to writes. A number of entries makes a snapshot due, too, but
-// not in a large engine: a snapshot is as large as the state, and 8,192 entries are a second's
-// writes.
+// due when the entries since the last one are as large as the state. This bounds the log, and each
+// written byte causes about one more in snapshots. A number of entries makes a snapshot due, too,
+// but not in a large engine: 8,192 entries are a second's writes.
 const (
 	lookEvery = time.Second
-	// Entries worth a 1/dueShare of the engine's tables, and at least dueBytes, make a snapshot
-	// due.
-	dueShare = 4
+	// dueBytes is the least size of the entries that make a snapshot due on a busy node.
 	dueBytes = 64 << 20
+	// On a tight disk, entries worth a 1/tightShare of the state make a snapshot due.
+	tightShare = 4
 	// minPause is the minimum time between two of these snapshots.
 	minPause = 10 * time.Second
 	// minTrailing entries below a snapshot are kept, however large they are, and more of them
-	// up to a 1/trailingShare of the tables or trailingBytes.
+	// up to a 1/trailingShare of the state or trailingBytes.
 	minTrailing   = 64
 	trailingShare = 16
 	trailingBytes = 16 << 20
-	// quietBytes since the last snapshot, or a 1/quietShare of the tables, make a snapshot due when
+	// quietBytes since the last snapshot, or a 1/quietShare of the state, make a snapshot due when
 	// nothing was applied for quietTime, so that a burst's entries are not kept until the next
 	// burst.
 	quietBytes = 8 << 20
 	quietShare = 16
 	quietTime  = 20 * time.Second
-	// largeEngine is the size of the tables from which an engine is large.
-	largeEngine = dueShare * dueBytes
-	// logShare: the log of a large engine makes a snapshot due when it takes a 1/logShare of the
-	// tables on disk, and at least largeEngine.
-	logShare = 2
+	// largeEngine is the size of the state from which an engine is large.
+	largeEngine = 256 << 20
 )
 
 // ScheduleOptions configure a Schedule.
@@ -55,8 +51,10 @@ type ScheduleOptions struct {
 	Newest func() uint64
 	// Restoring reports whether a restore is being uploaded. Snapshots that are due then wait.
 	Restoring func() bool
-	// TableBytes is the size of the engine's tables on disk; 0 = unknown.
-	TableBytes func() int64
+	// StateBytes is about the size of the live keys and values.
+	StateBytes func() int64
+	// Tight reports whether the disk has too little space for a longer log.
+	Tight func() bool
 	// SpareBytes is the free space of the disk above its minimum.
 	SpareBytes func() int64
 	// Followers returns the followers that catch up, each with the oldest entry that it needs.
@@ -66,8 +64,8 @@ type ScheduleOptions struct {
 	Threshold uint64
 	Interval  time.Duration
 	Trailing  uint64
-	// LargeEngine is the table size from which only bytes, not entries, trigger snapshots; 0 = 256
-	// MiB.
+	// LargeEngine is the size of the state from which only bytes, not entries, trigger snapshots;
+	// 0 = 256 MiB.
 	LargeEngine int64
 	Logger      hclog.Logger
 }
@@ -194,15 +192,15 @@ func (s *Schedule) dueByBytes(r *raft.Raft) bool {
 	if s.Newest() != s.newest {
 		s.restart()
 	}
-	tables := s.TableBytes()
-	s.keepTrailing(r, tables)
+	state := s.StateBytes()
+	s.keepTrailing(r, state)
 	total := s.applied.total.Load()
 	if total != s.seen {
 		s.seen = total
 		s.changed = time.Now()
 	}
-	quiet := total-s.since >= share(tables, quietShare, quietBytes) && time.Since(s.changed) >= quietTime
-	large := total-s.since >= share(tables, dueShare, dueBytes)
+	quiet := total-s.since >= max(state/quietShare, quietBytes) && time.Since(s.changed) >= quietTime
+	large := total-s.since >= max(s.logLimit(state), dueBytes)
 	due := time.Since(s.last) >= minPause && (quiet || large)
 	if due {
 		s.last = time.Now()
@@ -210,11 +208,19 @@ func (s *Schedule) dueByBytes(r *raft.Raft) bool {
 	return due
 }
 
+// logLimit returns the size of the log at which a state of this size needs a snapshot.
+func (s *Schedule) logLimit(state int64) int64 {
+	if s.Tight() {
+		return state / tightShare
+	}
+	return state
+}
+
 // keepTrailing bounds the entries that the log keeps below a snapshot in bytes: 10,240 entries can
 // be ten gigabytes.
-func (s *Schedule) keepTrailing(r *raft.Raft, tables int64) {
+func (s *Schedule) keepTrailing(r *raft.Raft, state int64) {
 	want := s.Trailing
-	if entries, known := s.applied.within(share(tables, trailingShare, trailingBytes)); known {
+	if entries, known := s.applied.within(max(state/trailingShare, trailingBytes)); known {
 		want = min(want, max(entries, minTrailing))
 	}
 	c := r.ReloadableConfig()
@@ -235,13 +241,10 @@ func (s *Schedule) dueByEntries(last uint64) bool {
 	if newest := s.Newest(); last-min(newest, last) < s.Threshold {
 		return false
 	}
-	tables := s.TableBytes()
-	if tables < s.LargeEngine {
+	state := s.StateBytes()
+	if state < s.LargeEngine {
 		return true
 	}
 	// Another snapshot does not shorten a log that is retained for a follower.
-	return !s.Log.Retains() && filesys.Usage(s.Log.Dir) >= share(tables, logShare, s.LargeEngine)
+	return !s.Log.Retains() && filesys.Usage(s.Log.Dir) >= max(s.logLimit(state), s.LargeEngine)
 }
-
-// share is a 1/part of tables, but not less than least.
-func share(tables, part, least int64) int64 { return max(least, tables/part) }

@@ -93,25 +93,29 @@ func TestHowFarBytesGoBack(t *testing.T) {
 
 // Entries make a snapshot due, but not in a large engine, unless its log is large, too.
 func TestEntriesMakeASnapshotDue(t *testing.T) {
-	tables := int64(0)
+	state, tight := int64(0), false
 	s := NewSchedule(ScheduleOptions{
-		Log: &raftlog.Log{Dir: t.TempDir()}, Newest: func() uint64 { return 10 }, TableBytes: func() int64 { return tables },
-		Threshold: 100, LargeEngine: 1 << 20,
+		Log: &raftlog.Log{Dir: t.TempDir()}, Newest: func() uint64 { return 10 }, StateBytes: func() int64 { return state },
+		Threshold: 100, LargeEngine: 1 << 20, Tight: func() bool { return tight },
 	})
 	due := func(last uint64, want bool) {
 		t.Helper()
 		if got := s.dueByEntries(last); got != want {
-			t.Errorf("log up to %d, %d bytes of tables: due %v", last, tables, got)
+			t.Errorf("log up to %d, %d bytes of state: due %v", last, state, got)
 		}
 	}
 	due(5, false) // the log ends before the snapshot
 	due(109, false)
 	due(110, true)
-	tables = 1 << 20
+	state = 1 << 20
 	due(110, false)
 	if err := os.WriteFile(filepath.Join(s.Log.Dir, "segment"), make([]byte, 2<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	due(110, true)
+	state = 3 << 20
+	due(110, false)
+	tight = true
 	due(110, true)
 }
 
@@ -125,6 +129,50 @@ func (m *slowMachine) Snapshot() (raft.FSMSnapshot, error) {
 	time.Sleep(time.Minute)
 	m.snapshots.Add(1)
 	return m.MockFSM.Snapshot()
+}
+
+// startLeader starts a cluster of one member, and applies an entry.
+func startLeader(t *testing.T, schedule *Schedule, machine raft.FSM) *raft.Raft {
+	t.Helper()
+	config := raft.DefaultConfig()
+	config.LocalID = "here"
+	config.Logger = schedule.Logger
+	schedule.Configure(config)
+	_, trans := raft.NewInmemTransport("here")
+	memory := raft.NewInmemStore()
+	r, err := raft.NewRaft(config, machine, memory, memory, schedule.Snapshots, trans)
+	require.NoError(t, err)
+	members := raft.Configuration{Servers: []raft.Server{{ID: "here", Address: "here"}}}
+	require.NoError(t, r.BootstrapCluster(members).Error())
+	<-r.LeaderCh()
+	require.NoError(t, r.Apply(nil, 0).Error())
+	return r
+}
+
+func TestASnapshotIsDueWhenTheLogIsAsLargeAsTheState(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		for tight, wantMiB := range map[bool]uint64{false: 1024, true: 256} {
+			logger := hclog.NewNullLogger()
+			store, err := Open(Options{Logger: logger})
+			require.NoError(t, err)
+			log, err := raftlog.Open(raftlog.Options{Logger: logger})
+			require.NoError(t, err)
+			defer log.Close()
+			schedule := NewSchedule(ScheduleOptions{
+				Snapshots: store, Log: log, Logger: logger,
+				Newest:     func() uint64 { return 0 },
+				StateBytes: func() int64 { return 1 << 30 },
+				Tight:      func() bool { return tight },
+			})
+			r := startLeader(t, schedule, new(raft.MockFSM))
+			defer r.Shutdown()
+			data := make([]byte, 1<<20)
+			for index := uint64(1); index <= wantMiB; index++ {
+				schedule.Applied([]*raft.Log{{Index: index, Data: data}})
+				require.Equal(t, index == wantMiB, schedule.dueByBytes(r), "%d MiB, tight: %v", index, tight)
+			}
+		}
+	})
 }
 
 func TestTheScheduleWaitsForASnapshotOrARestoreInProgress(t *testing.T) {
@@ -141,22 +189,12 @@ func TestTheScheduleWaitsForASnapshotOrARestoreInProgress(t *testing.T) {
 			Snapshots: store, Log: log, Logger: logger,
 			Interval: time.Second, Threshold: 1, // a snapshot is due until there is one
 			Newest:     func() uint64 { return 100 * machine.snapshots.Load() },
-			TableBytes: func() int64 { return 0 },
+			StateBytes: func() int64 { return 0 },
+			Tight:      func() bool { return false },
 			Restoring:  restoring.Load,
 		})
-		config := raft.DefaultConfig()
-		config.LocalID = "here"
-		config.Logger = logger
-		schedule.Configure(config)
-		_, trans := raft.NewInmemTransport("here")
-		memory := raft.NewInmemStore()
-		r, err := raft.NewRaft(config, machine, memory, memory, store, trans)
-		require.NoError(t, err)
+		r := startLeader(t, schedule, machine)
 		defer r.Shutdown()
-		members := raft.Configuration{Servers: []raft.Server{{ID: "here", Address: "here"}}}
-		require.NoError(t, r.BootstrapCluster(members).Error())
-		<-r.LeaderCh()
-		require.NoError(t, r.Apply(nil, 0).Error())
 
 		go schedule.Run(t.Context(), r)
 		require.NoError(t, <-store.Take(r))
