@@ -15,13 +15,15 @@ const (
 
 // logCache keeps the newest entries in memory, for replication and for the
 // state machine. Unlike raft.LogCache it is bounded in bytes too: 8192 values
-// of 512 KiB would be 4 GiB.
+// of 512 KiB would be 4 GiB. Beyond that bound it keeps entries without their data,
+// so that asking for a term or a type does not read a large entry from the disk.
 type logCache struct {
-	mu    sync.RWMutex
-	ring  [cacheEntries]raft.Log // copies: raft's own are embedded in futures, with their responses
-	low   uint64                 // lowest cached index; low > high means empty
-	high  uint64
-	bytes int
+	mu      sync.RWMutex
+	ring    [cacheEntries]raft.Log // copies: raft's own are embedded in futures, with their responses
+	low     uint64                 // lowest cached index; low > high means empty
+	high    uint64
+	dropped uint64 // entries up to this index have no data
+	bytes   int
 }
 
 func newLogCache() *logCache { return &logCache{low: 1} }
@@ -29,21 +31,22 @@ func newLogCache() *logCache { return &logCache{low: 1} }
 func (c *logCache) get(index uint64, into *raft.Log) bool {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	if index < c.low || index > c.high {
+	if index < c.low || index <= c.dropped || index > c.high {
 		return false
 	}
 	*into = c.ring[index%cacheEntries]
 	return true
 }
 
-// kind is the type of an entry, without copying it.
-func (c *logCache) kind(index uint64) (raft.LogType, bool) {
+// head returns the term and the type of an entry.
+func (c *logCache) head(index uint64) (term uint64, kind raft.LogType, ok bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	if index < c.low || index > c.high {
-		return 0, false
+		return 0, 0, false
 	}
-	return c.ring[index%cacheEntries].Type, true
+	l := &c.ring[index%cacheEntries]
+	return l.Term, l.Type, true
 }
 
 // add appends entries that are in the store. Their indexes are consecutive.
@@ -61,9 +64,18 @@ func (c *logCache) add(logs []*raft.Log) {
 		c.high = l.Index
 		c.ring[l.Index%cacheEntries] = *l
 		c.bytes += Cost(l)
-		for c.bytes > cacheBytes && c.low < c.high {
-			c.dropLocked()
-		}
+		c.trimLocked()
+	}
+}
+
+// trimLocked drops the data of the oldest entries, down to cacheBytes or the newest entry.
+func (c *logCache) trimLocked() {
+	c.dropped = min(max(c.dropped, c.low-1), c.high-1) // either end may have been removed
+	for c.bytes > cacheBytes && c.dropped+1 < c.high {
+		c.dropped++
+		slot := &c.ring[c.dropped%cacheEntries]
+		c.bytes -= len(slot.Data)
+		slot.Data = nil
 	}
 }
 

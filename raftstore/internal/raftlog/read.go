@@ -130,6 +130,9 @@ func isDamage(err error) bool {
 
 // TermOf returns the term of an entry, 0 if the log does not have it.
 func (s *Log) TermOf(index uint64) uint64 {
+	if term, _, ok := s.Cache.head(index); ok {
+		return term
+	}
 	var l raft.Log
 	if index == 0 || s.GetLog(index, &l) != nil {
 		return 0
@@ -142,7 +145,7 @@ func (s *Log) TermOf(index uint64) uint64 {
 // commit must be final. published returns the state machine's published index.
 func (s *Log) LastApplicable(commit uint64, published func() uint64) (uint64, error) {
 	for i := commit; i > 0; i-- {
-		kind, ok := s.Cache.kind(i)
+		_, kind, ok := s.Cache.head(i)
 		if !ok {
 			var l raft.Log
 			err := s.Stored(i, &l)
