@@ -23,7 +23,7 @@ const (
 	// MaxRecordLen is the largest stored value. It is below ValueThreshold.
 	MaxRecordLen = ValueThreshold - 1
 	// ValueThreshold is the size from which Badger puts values into its value log. Stored values
-	// are smaller, so the value log stays empty, and its garbage collection has nothing to do.
+	// are smaller, so the value log stays empty; "The value log" in badgerfiles/DESIGN.md says why.
 	ValueThreshold = 1 << 20
 	// MaxStoredKeyLen is MaxKeyLen plus the longest prefix, that of a held key, which has a
 	// session's id.
