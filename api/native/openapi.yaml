@@ -1578,7 +1578,7 @@ paths:
     post:
       operationId: collectGarbage
       tags: [maintenance]
-      summary: Remove garbage from the engine's value log
+      summary: Remove old versions from the engine, if they take much space
       x-permission: "cluster: write"
       responses: &maintenanceResponses
         "200":

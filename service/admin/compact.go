@@ -28,8 +28,8 @@ func engineContext(ctx context.Context, c *request.Caller) (context.Context, con
 	return ctx, func() { cancel(); done() }
 }
 
-// CollectGarbage collects the garbage of this node's value log. Permission, result and errors are
-// those of Compact.
+// CollectGarbage removes old versions from this node's engine, if they take much space.
+// Permission, result and errors are those of Compact.
 func (a *Admin) CollectGarbage(ctx context.Context, c *request.Caller) (wire.CompactResult, error) {
 	if err := request.Require(c, permission.On(acl.Cluster, acl.Write)); err != nil {
 		return wire.CompactResult{}, err

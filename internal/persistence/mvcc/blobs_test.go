@@ -99,7 +99,7 @@ func overwriteLarge(t *testing.T, db *DB, key string, megabytes int) {
 	}
 }
 
-// The schedule must notice a few old blobs among many small keys, and only below the floor.
+// A collection must notice a few old blobs among many small keys, and only below the floor.
 func TestAQuietEngineDropsOldBlobs(t *testing.T) {
 	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
@@ -123,7 +123,8 @@ func TestAQuietEngineDropsOldBlobs(t *testing.T) {
 		reader.Close()
 		advanceFloor(t, db)
 		before := mustDigest(t, db, db.Published())
-		db.compactor.maintainOnce(t.Context())
+		_, err := db.CollectGarbage(t.Context())
+		require.NoError(t, err)
 		stored, _ := eng.stored()
 		require.Less(t, stored, int64(2<<20))
 		require.Equal(t, before, mustDigest(t, db, db.Published()))

@@ -50,10 +50,13 @@ type Maintained struct {
 	KeptLog bool
 }
 
-// CollectGarbage runs [store.Dir.CollectGarbage]. When ctx ends, it continues in the background and
-// CollectGarbage returns ctx's error. Any goroutine may call it. Errors: ErrMaintaining, ErrClosed.
+// CollectGarbage does at once what the engine does at each MaintenanceInterval, and includes the
+// recent versions that the floor's delay would keep. Unlike Compact it rewrites nothing unless
+// there is much garbage. When ctx ends, it continues in the background and CollectGarbage returns
+// ctx's error. Any goroutine may call it. Its errors are those of Compact.
 func (db *DB) CollectGarbage(ctx context.Context) (Maintained, error) {
-	return db.compactor.run(ctx, opGC, func(ctx context.Context, eng *engineDir) error { return eng.CollectGarbage(ctx) })
+	db.raiseFloorNow()
+	return db.compactor.run(ctx, opGC, db.compactor.collect)
 }
 
 // Compact rewrites the engine's tables into one level, without the old versions that are below the
@@ -163,7 +166,7 @@ func (c *compactor) isDue(eng *engineDir) bool {
 	return c.db.written.isQuietFor(quietTime) && eng.HasGarbage(c.knownVersions()+c.others.Load())
 }
 
-// schedule collects garbage and compacts at each MaintenanceInterval, until Close.
+// schedule collects garbage at each MaintenanceInterval, until Close.
 func (c *compactor) schedule() {
 	every := c.db.opts.MaintenanceInterval
 	if every <= 0 {
@@ -182,31 +185,27 @@ func (c *compactor) schedule() {
 }
 
 func (c *compactor) maintainOnce(ctx context.Context) {
-	if _, err := c.db.CollectGarbage(ctx); err != nil && !errors.Is(err, ErrMaintaining) && ctx.Err() == nil {
+	_, err := c.run(ctx, opGC, c.collect)
+	if err != nil && !errors.Is(err, ErrMaintaining) && ctx.Err() == nil {
 		c.db.log.Warn("collecting garbage", "error", err)
 	}
-	eng, err := c.db.acquire()
-	if err != nil {
-		return
-	}
-	worth := c.isDue(eng)
+}
+
+// collect compacts a quiet engine that has enough garbage. A busy engine compacts by itself, and
+// needs help only with old blobs. The history is not purged, which would take the last changes of
+// short-lived prefixes from backups.
+func (c *compactor) collect(ctx context.Context, eng *engineDir) error {
 	if !c.db.written.isQuietFor(quietTime) {
-		if err := eng.DropOldBlobs(ctx); err != nil && ctx.Err() == nil {
-			c.db.log.Warn("removing old versions of large records", "error", err)
-		}
+		return eng.DropOldBlobs(ctx)
 	}
-	eng.Release()
-	if !worth {
-		return
+	if !c.isDue(eng) {
+		return nil
 	}
-	// Without the purge, which would take the last changes of short-lived prefixes from backups.
 	c.db.raiseFloorNow()
-	m, err := c.run(ctx, opCompact, c.compact)
-	switch {
-	case ctx.Err() != nil, errors.Is(err, ErrMaintaining):
-	case err != nil:
-		c.db.log.Warn("compacting", "error", err)
-	default:
-		c.db.log.Info("compacted", "before", m.Before.SST, "after", m.After.SST, "took", m.Took.Round(time.Millisecond))
+	begin, before := time.Now(), c.db.Store().DataBytes()
+	if err := c.compact(ctx, eng); err != nil {
+		return err
 	}
+	c.db.log.Info("compacted", "before", before, "after", c.db.Store().DataBytes(), "took", time.Since(begin).Round(time.Millisecond))
+	return nil
 }

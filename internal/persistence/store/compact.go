@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -11,33 +10,8 @@ import (
 	"github.com/neogan74/konsul/internal/failpoint"
 )
 
-// gcRatio is the minimum share of garbage for which a value log file is rewritten.
-const gcRatio = 0.5
-
-// CollectGarbage rewrites value log files that are mostly garbage. The engine's are empty (see
-// keys.ValueThreshold), so it has work only in an engine that another program wrote.
-func (d *Dir) CollectGarbage(ctx context.Context) error {
-	if d.path == "" {
-		return nil
-	}
-	for {
-		failpoint.Hit("gc.before-file")
-		err := d.bdb.RunValueLogGC(gcRatio)
-		failpoint.Hit("gc.after-file")
-		if errors.Is(err, badger.ErrNoRewrite) {
-			return nil
-		}
-		if err == nil {
-			err = d.store.interrupted(ctx)
-		}
-		if err != nil {
-			return err
-		}
-	}
-}
-
 // Compact rewrites the tables into one level, without the old versions below the floor. Only one
-// Compact or CollectGarbage may run at a time.
+// Compact or DropOldBlobs may run at a time.
 func (d *Dir) Compact(ctx context.Context) error {
 	if err := d.checkSpaceToCompact(); err != nil {
 		return err

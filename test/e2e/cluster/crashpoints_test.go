@@ -56,7 +56,6 @@ func TestACrashAtAnyPointOfUpkeep(t *testing.T) {
 				compact(t, n)
 			}},
 		{name: "history", do: snapshot, short: 1, points: []string{"history.after-sync", "history.after-rename", "history.before-write"}},
-		{name: "garbage", do: asked("/admin/gc"), points: []string{"gc.before-file", "gc.after-file"}},
 		{name: "checkpoint", short: 2, points: []string{
 			"durable.after-state", "write.data/checkpoint.json", "checkpoint.before-durable", "durable.after-sync", "durable.after-marks", "write.1/state.json",
 			"wrote.1/state.json", "checkpoint.after-durable", "wrote.data/checkpoint.json", "checkpoint.after-write",
