@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -36,8 +38,14 @@ func overwrittenDB(t *testing.T, o Options, keys, rounds, size int) (*DB, uint64
 	// The tests measure the tables before Compact, so the tables must be at rest.
 	eng := db.engine.Load()
 	testkit.Until(t, "the flush of full memtables", func() bool {
-		_, versions := eng.stored()
-		return (keys*rounds-int(versions))*size < int(small.MemTableSize)*9/10
+		if o.InMemory {
+			_, versions := eng.stored()
+			return (keys*rounds-int(versions))*size < int(small.MemTableSize)*9/10
+		}
+		logs, err := badgerfiles.LogFiles(eng.Badger().Opts().Dir)
+		require.NoError(t, err)
+		maps.DeleteFunc(logs, func(_ uint64, length int64) bool { return length == 0 })
+		return len(logs) == 1
 	})
 	if err := eng.Badger().Flatten(1); err != nil {
 		t.Fatal(err)
