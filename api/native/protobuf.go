@@ -63,6 +63,9 @@ func pushContent(r *api.Request, content []byte) error {
 	if len(content) == 0 {
 		return pushProtobuf(r)
 	}
+	if len(r.Out) > api.ChunkSize/4 && cap(r.Out) < api.ChunkSize { // append would take many steps
+		r.Out = slices.Grow(r.Out, api.ChunkSize)
+	}
 	for piece := range slices.Chunk(content, api.ChunkSize) {
 		r.Out = append(r.Out, piece...)
 		if err := pushProtobuf(r); err != nil {

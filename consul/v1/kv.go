@@ -103,7 +103,7 @@ func (c serverCall) kvRecurse() error {
 	return l.end()
 }
 
-// eachEntry calls fn for the keys under a prefix, in order. The key is valid during the call.
+// eachEntry calls fn for the keys under a prefix, in order.
 func (c serverCall) eachEntry(v service.View, prefix []byte, fn kv.ListFunc) error {
 	_, err := kv.Walk(c.Caller(), v, kv.ListOptions{Prefix: prefix, Values: true}, fn)
 	return err

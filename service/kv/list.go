@@ -5,7 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
+	"sync"
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -56,8 +56,8 @@ func (o *ListOptions) level() acl.Level {
 	return acl.List
 }
 
-// ListFunc gets a key or a folder, whose name is valid only during the call. kv is nil for a folder
-// and without ListOptions.Values. An error ends the list.
+// ListFunc gets a key or a folder. name, kv and its value are valid only during the call. kv is nil
+// for a folder and without ListOptions.Values. An error ends the list.
 type ListFunc func(name []byte, kv *record.KV) error
 
 // List is Walk on a view of Backend.Read. The caller needs list permission, or read permission for
@@ -121,10 +121,7 @@ type lister struct {
 	ticket *admission.Ticket
 	search search
 
-	// batch has the names of the last scan, and batched their memory in bytes.
-	batch   []listed
-	batched int
-	names   []byte
+	batch *listBatch
 
 	count, size int
 	last        []byte // the name that was taken last, or that a search has passed
@@ -132,12 +129,39 @@ type lister struct {
 	newest      uint64 // the highest modify index among the keys that were read without values
 }
 
+// listBatch has the result of one scan.
+type listBatch struct {
+	data    []byte // each name, followed by its stored record
+	entries []listed
+}
+
+// listed has the sizes of a name and its record in a listBatch.
 type listed struct {
-	name []byte
-	kv   *record.KV
+	name, record int
+	hasRecord    bool
+}
+
+// listBatches saves a list from allocating memory for each key.
+var listBatches = sync.Pool{New: func() any { return new(listBatch) }}
+
+// size estimates the memory in bytes.
+func (b *listBatch) size() int { return len(b.data) + entrySize*len(b.entries) }
+
+func (b *listBatch) reset() {
+	b.data = b.data[:0]
+	b.entries = b.entries[:0]
+}
+
+func (b *listBatch) release() {
+	if cap(b.data) <= 2*batchSize { // the next list would not count the memory of a large value
+		b.reset()
+		listBatches.Put(b)
+	}
 }
 
 func (l *lister) walk(v request.View) (err error) {
+	l.batch = listBatches.Get().(*listBatch)
+	defer l.batch.release()
 	for start := l.first(); start != nil && err == nil; {
 		start, err = l.scan(v, start)
 		if err == nil && l.visit != nil {
@@ -148,16 +172,25 @@ func (l *lister) walk(v request.View) (err error) {
 }
 
 func (l *lister) visitBatch() error {
-	_ = l.ticket.Take(admission.Source, l.batched) // never fails
-	for _, e := range l.batch {
-		if err := l.visit(e.name, e.kv); err != nil {
+	_ = l.ticket.Take(admission.Source, l.batch.size()) // never fails
+	decoded := new(record.KV)
+	rest := l.batch.data
+	for _, e := range l.batch.entries {
+		name := rest[:e.name:e.name]
+		stored := rest[e.name : e.name+e.record]
+		rest = rest[e.name+e.record:]
+		var kv *record.KV
+		if e.hasRecord {
+			kv = decoded
+			if err := keys.DecodeKVInto(stored, kv); err != nil {
+				return fmt.Errorf("record %q: %w", keys.KVKey(name), err)
+			}
+		}
+		if err := l.visit(name, kv); err != nil {
 			return err
 		}
 	}
-	clear(l.batch)
-	l.batch = l.batch[:0]
-	l.batched = 0
-	l.names = l.names[:0]
+	l.batch.reset()
 	return nil
 }
 
@@ -181,7 +214,7 @@ func (l *lister) first() []byte {
 func (l *lister) scan(v request.View, start []byte) (next []byte, err error) {
 	skipped := 0
 	each := func(stored, value []byte) error {
-		if l.batched >= batchSize {
+		if l.batch.size() >= batchSize {
 			next = bytes.Clone(stored)
 			return mvcc.ErrStop
 		}
@@ -227,20 +260,12 @@ func (l *lister) take(name, stored, value []byte) error {
 		l.more = true
 		return mvcc.ErrStop
 	}
-	var kv *record.KV
-	if l.Values && stored != nil {
-		var err error
-		kv, err = keys.DecodeKV(bytes.Clone(value))
-		if err != nil {
-			return fmt.Errorf("record %q: %w", stored, err)
-		}
-	}
 	l.count++
 	l.last = append(l.last[:0], name...)
 	if l.visit != nil {
-		l.names = append(l.names, name...)
-		l.batch = append(l.batch, listed{slices.Clip(l.names[len(l.names)-len(name):]), kv})
-		l.batched += entrySize + len(name) + len(value)
+		l.batch.data = append(l.batch.data, name...)
+		l.batch.data = append(l.batch.data, value...)
+		l.batch.entries = append(l.batch.entries, listed{len(name), len(value), l.Values && stored != nil})
 	}
 	return nil
 }

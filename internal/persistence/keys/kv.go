@@ -50,8 +50,17 @@ func valueLen(n int) int {
 
 // DecodeKV reads a stored record.KV. Its value is not copied, and shares memory with b.
 func DecodeKV(b []byte) (*record.KV, error) {
+	kv := new(record.KV)
+	if err := DecodeKVInto(b, kv); err != nil {
+		return nil, err
+	}
+	return kv, nil
+}
+
+// DecodeKVInto is DecodeKV that overwrites kv.
+func DecodeKVInto(b []byte, kv *record.KV) error {
 	if len(b) == 0 || b[0] != recordFormat {
-		return nil, DecodeRecord(b, new(record.KV))
+		return DecodeRecord(b, kv)
 	}
 	b = b[1:]
 	var value []byte
@@ -59,19 +68,18 @@ func DecodeKV(b []byte) (*record.KV, error) {
 		var n int
 		value, n = protowire.ConsumeBytes(b[1:])
 		if n < 0 {
-			return nil, badWire(n)
+			return badWire(n)
 		}
 		b = b[1+n:]
 	}
-	kv := new(record.KV)
 	if err := proto.Unmarshal(b, kv); err != nil {
-		return nil, fmt.Errorf("decoding record: %w: %w", errRecord, err)
+		return fmt.Errorf("decoding record: %w: %w", errRecord, err)
 	}
 	if kv.Value != nil {
-		return nil, ErrNoHead
+		return ErrNoHead
 	}
 	kv.Value = slices.Clip(value)
-	return kv, nil
+	return nil
 }
 
 // DecodeHead reads the head of a record.KV, or a complete one. It returns the record without its
