@@ -74,7 +74,9 @@ func (r *Request) CheckEncoding() error {
 func (r *Request) receive(subject string, limit int) error {
 	defer r.countTransfer(time.Now())
 	most := limit + 1 // the extra byte lets Read report the end, or a body that is too long
+	growth := 2
 	if r.r.ContentLength >= 0 {
+		growth = 8 // saves copies, and the last step ends at the announced length
 		most = int(r.r.ContentLength) + 1
 	}
 	if r.r.ProtoMajor > 1 { // the connection limit bounds concurrent small bodies, except on HTTP/2 streams
@@ -95,7 +97,7 @@ func (r *Request) receive(subject string, limit int) error {
 			return r.bodyError(err)
 		}
 		if len(r.Body) == cap(r.Body) {
-			more := min(most, max(2*cap(r.Body), 16*admission.SmallSize)) - cap(r.Body)
+			more := min(most, max(growth*cap(r.Body), 16*admission.SmallSize)) - cap(r.Body)
 			if err := r.ticket.Take(admission.Body, more); err != nil {
 				return err
 			}
