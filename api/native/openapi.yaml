@@ -18,6 +18,8 @@ info:
       client should accept both.
     - Indexes need 64 bits. They can exceed 2^32 at once, because a restore continues at the time in microseconds.
     - Keys and values are bytes. In JSON, bytes that are not UTF-8 are in base64, and a field beside them says so.
+    - Gets, lists, bulk requests and transactions also support `application/protobuf`, with the messages of
+      `client/wire/kvproto/kv.proto` in Konsul's source. That type is not listed, because generated code expects JSON.
     - To follow changes, repeat a blocking read: send the header `X-Konsul-Index` of each response as the next `index`.
       An empty list and a 404 also have this header. Set the client's timeout to 10 s more than `wait`.
     - Some parameters need or exclude others, as their descriptions say. A flag that is false counts as absent.
@@ -61,6 +63,7 @@ paths:
       description: |
         A value that is not UTF-8 is in base64, and the entry then has `encoding`. Clients such as curl can get only
         the value's bytes with `?raw=true`. That parameter is not listed, because generated code expects JSON.
+        In protobuf, the entry is in the message `GetResponse` of `kv.proto`.
       x-permission: "keys: read for the name"
       parameters:
         - {name: history, in: query, schema: {type: boolean}, description: "Return the versions, the newest first."}
@@ -168,6 +171,7 @@ paths:
       operationId: listKeys
       tags: [keys]
       summary: List keys or entries in byte order
+      description: In protobuf, the response is the message `Page` of `kv.proto`.
       x-permission: "keys: list for each name"
       parameters:
         - $ref: "#/components/parameters/Prefix"
@@ -469,7 +473,7 @@ paths:
       summary: Send independent gets, or independent writes, in one request
       description: >-
         Each operation succeeds or fails by itself, and they run in any order. A write needs `keys: write` for its key.
-        The parameters are only for gets.
+        The parameters are only for gets. In protobuf, the messages are `Bulk` and `BulkResults` of `kv.proto`.
       x-permission: "keys: read for each name"
       parameters:
         - $ref: "#/components/parameters/Consistency"

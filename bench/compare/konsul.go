@@ -25,7 +25,7 @@ type konsul struct {
 	kind      string // a key of konsuls
 	// management is the token for profiles.
 	management string
-	// unbatched is set for an old build without POST /bulk.
+	// unbatched is set for an old build whose POST /bulk is missing, or takes only JSON.
 	unbatched bool
 }
 
@@ -92,8 +92,9 @@ func startKonsul(ctx context.Context, cfg *config, dir, kind string, secure bool
 		return nil, fmt.Errorf("starting %s: %w", k.name(), err)
 	}
 	if konsuls[kind].before {
-		err := k.request(ctx, http.MethodPost, k.leader+"/bulk", struct{}{}, nil)
-		k.unbatched = err != nil && strings.Contains(err.Error(), "404 Not Found")
+		var document struct{ Info struct{ Description string } }
+		err := k.request(ctx, http.MethodGet, k.leader+"/openapi.json", nil, &document)
+		k.unbatched = err != nil || !strings.Contains(document.Info.Description, "application/protobuf")
 	}
 	return k, nil
 }

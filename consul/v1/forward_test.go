@@ -332,6 +332,18 @@ func TestBulkWritesLeaveAServerThatRefusesThemAll(t *testing.T) {
 	})
 }
 
+func TestAnAgentPassesProtobufOn(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		agent := agentOf(t, startUpstream(t, service.Config{}, apitest.NewLocal(t), nil))
+		const set = "\x0a\x0b" + "\x0a\x03set" + "\x12\x01a" + "\x1a\x01\xff"
+		agent.Post("/bulk", set, "Content-Type", "application/protobuf").Want(200)
+		page := agent.Get("/kv?values", "Accept", "application/protobuf").Want(200)
+		assert.Equal(t, "application/protobuf", page.Header.Get("Content-Type"))
+		assert.Equal(t, "Accept", page.Header.Get("Vary"))
+		assert.Contains(t, string(page.Body), "\x5a\x01\xff") // the field value
+	})
+}
+
 // otherCluster is a node of a cluster that was set up anew.
 type otherCluster struct{ service.Node }
 
