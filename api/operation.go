@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 	"time"
 
@@ -26,11 +27,20 @@ type operations struct {
 	writes bool // one of them may have changed something
 }
 
+// SetIdempotencyKey gives the request a key from its body, or returns bad_request.
+func (r *Request) SetIdempotencyKey(key string) error {
+	return setIdempotencyKey(&r.caller, "idempotency_key", key)
+}
+
 // BeginOperation prepares op, and returns an error if it must not run. In both cases the handler
 // calls EndOperation. Before the first one it calls Ticket().AdmitOperations.
 func (r *Request) BeginOperation(op *Operation, e Endpoint, idempotencyKey *string) error {
 	op.route = r.route.surface.routes[e]
 	op.Caller.Inherit(&r.caller, &op.route.action)
+	var invalidKey error
+	if idempotencyKey != nil { // also for a refused write, because it decides how the others are grouped
+		invalidKey = setIdempotencyKey(&op.Caller, "idempotency_key", *idempotencyKey)
+	}
 	r.operations.begun++
 	if r.operations.begun > 1 { // the request itself has counted for the first
 		if err := r.ticket.CountRate(); err != nil {
@@ -41,13 +51,7 @@ func (r *Request) BeginOperation(op *Operation, e Endpoint, idempotencyKey *stri
 		return nil
 	}
 	r.operations.writes = true
-	if err := op.Caller.MayAudit(); err != nil {
-		return err
-	}
-	if idempotencyKey == nil {
-		return nil
-	}
-	return setIdempotencyKey(&op.Caller, "idempotency_key", *idempotencyKey)
+	return cmp.Or(op.Caller.MayAudit(), invalidKey)
 }
 
 // EndOperation records the outcome of an operation on a key, and returns it as the client gets it.

@@ -105,6 +105,7 @@ var allBounds = map[command.Type]bounds{
 	command.Type_TYPE_ACL:             ofACL,
 	command.Type_TYPE_RESTORE:         ofRestore,
 	command.Type_TYPE_BATCH:           ofBatch,
+	command.Type_TYPE_BULK:            ofTxn,
 	command.Type_TYPE_NODE_SET:        ofNode,
 	command.Type_TYPE_NODE_DELETE:     ofOne,
 	command.Type_TYPE_USER_EVENT:      ofUserEvent,
@@ -165,6 +166,17 @@ var heavy = map[command.Type][]struct {
 				}
 				return ops
 			}()}},
+	},
+	command.Type_TYPE_BULK: {
+		{m: &command.Bulk{Parts: func() (parts []*command.Txn) { // the most parts
+			for i := range command.MaxOps {
+				op := Set(fmt.Sprint("k", i), "v")
+				op.Ttl = int64(time.Minute)
+				parts = append(parts, txnOf(op))
+			}
+			return parts
+		}()}},
+		{setLargest, &command.Bulk{Parts: comparesOfLargest(command.MaxOps)}},
 	},
 	command.Type_TYPE_TICK: {
 		{func(m *Machine) { manyServices(m) }, &command.Tick{}},

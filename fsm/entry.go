@@ -36,6 +36,8 @@ type entryTx struct {
 	droppedAt uint64
 	// deleted are the keys and prefixes that the entry has deleted so far.
 	deleted []keys.Deletion
+	// savedDeletions is the length of deleted at the savepoint; 0 if there is none.
+	savedDeletions int
 
 	// quota is that of the entry's header, and the entry may exceed it by reserve. outputs is the
 	// size of the long outputs of checks in the entry so far.
@@ -72,10 +74,23 @@ func (tx *entryTx) begin(t *mvcc.Tx, stamp command.Stamp) {
 	*tx = entryTx{Tx: t, stamp: stamp}
 }
 
-// Rollback undoes the entry's writes.
+// Savepoint makes Rollback keep the entry's writes so far. The entry must have no message.
+func (tx *entryTx) Savepoint() {
+	tx.Tx.Savepoint()
+	tx.savedDeletions = len(tx.deleted)
+}
+
+// ReleaseSavepoint makes Rollback undo the whole entry again.
+func (tx *entryTx) ReleaseSavepoint() {
+	tx.Tx.ReleaseSavepoint()
+	tx.savedDeletions = 0
+}
+
+// Rollback undoes the entry's writes, or those since the savepoint.
 func (tx *entryTx) Rollback() {
 	tx.Tx.Rollback()
-	tx.time, tx.deleted = nil, nil
+	tx.time = nil
+	tx.deleted = tx.deleted[:tx.savedDeletions]
 	tx.message = ""
 	tx.undoes = 0
 }

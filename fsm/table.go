@@ -51,6 +51,7 @@ var handlers = map[command.Type]handler{
 	command.Type_TYPE_ACL:             decoded(applyACL),
 	command.Type_TYPE_RESTORE:         decoded(applyRestore),
 	command.Type_TYPE_BATCH:           decoded(applyBatch),
+	command.Type_TYPE_BULK:            decoded(applyBulk),
 	command.Type_TYPE_NODE_SET:        decoded(applyNodeSet),
 	command.Type_TYPE_NODE_DELETE:     decoded(applyNodeDelete),
 	command.Type_TYPE_USER_EVENT:      decoded(applyUserEvent),

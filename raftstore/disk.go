@@ -116,7 +116,7 @@ func (d *diskWatch) admitDuringCompaction(entry []byte) error {
 	if err != nil {
 		return err
 	}
-	changesKeys := e.Type == command.Type_TYPE_TXN
+	changesKeys := e.Type == command.Type_TYPE_TXN || e.Type == command.Type_TYPE_BULK
 	if command.Grows(entry) || (changesKeys && left < leftForRenewals) {
 		return errCompacting
 	}

@@ -140,7 +140,7 @@ func (l *Local) Apply(ctx context.Context, p raftstore.Proposal) (*command.Resul
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	res := l.do(fsmtest.Command{
-		Type: t, Message: p.Command, Key: p.IdempotencyKey, Quota: l.Quota.Load(),
+		Type: t, Message: p.Command, Key: p.IdempotencyKey, Request: p.RequestHash, Quota: l.Quota.Load(),
 		Token: p.By.ID(), TokenVersion: p.By.Version, Operator: p.By.IsOperator(), StatedName: p.StatedName,
 	})
 	if txn, ok := p.Command.(*command.Txn); ok {

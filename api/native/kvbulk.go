@@ -52,8 +52,10 @@ func (h kvHandlers) bulk(r *api.Request) error {
 
 // readBulk returns at least one operation. They are all gets, or all writes.
 func readBulk(r *api.Request) ([]wire.BulkOp, error) {
+	// With the header, net/http and host agents repeat a request by themselves. The client would
+	// then trust the refusal of a write that the first attempt has applied.
 	if r.HTTP().Header["Idempotency-Key"] != nil {
-		return nil, apierror.BadRequest("this request takes no Idempotency-Key: give each write an idempotency_key")
+		return nil, apierror.BadRequest("this request takes no Idempotency-Key: put idempotency_key into its body")
 	}
 	var in wire.Bulk
 	if err := readOperations(r, &in, kvproto.CountBulk, kvproto.DecodeBulk); err != nil {
@@ -75,7 +77,13 @@ func readBulk(r *api.Request) ([]wire.BulkOp, error) {
 			return nil, apierror.BadRequest("ops[%d]: gets and writes cannot share a request: send one for each, or use POST /txn", i)
 		}
 	}
-	return in.Ops, nil
+	switch {
+	case in.IdempotencyKey == nil:
+		return in.Ops, nil
+	case reads:
+		return nil, apierror.BadRequest("idempotency_key is only for writes")
+	}
+	return in.Ops, r.SetIdempotencyKey(*in.IdempotencyKey)
 }
 
 // getEach reads the keys at one index, and pushes their results.
@@ -141,18 +149,18 @@ func (w *bulkWrite) decode(in *wire.BulkOp) (err error) {
 // writeEach applies the writes, and pushes their results.
 func (h kvHandlers) writeEach(r *api.Request, ops []wire.BulkOp, out *bulkResults) error {
 	all := make([]bulkWrite, len(ops))
-	admitted := make([]*kv.Write, 0, len(ops))
+	decoded := make([]*kv.Write, 0, len(ops))
 	for i := range all {
 		w, in := &all[i], &ops[i]
 		refused := r.BeginOperation(&w.operation, bulkEndpoints[in.Op.Op], in.IdempotencyKey)
 		w.Caller = &w.operation.Caller
 		invalid := w.decode(in)
 		w.Err = cmp.Or(refused, invalid)
-		if w.Err == nil {
-			admitted = append(admitted, &w.Write)
+		if invalid == nil {
+			decoded = append(decoded, &w.Write)
 		}
 	}
-	h.keys.WriteEach(r.Context(), r.Caller(), admitted)
+	h.keys.WriteEach(r.Context(), r.Caller(), decoded)
 	// The audit log gets every write before anything is sent, because sending can fail.
 	for i := range all {
 		w := &all[i]

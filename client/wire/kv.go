@@ -76,6 +76,8 @@ type Op struct {
 // Bulk is the body of POST /bulk.
 type Bulk struct {
 	Ops []BulkOp `json:"ops"`
+	// IdempotencyKey covers the writes that have none of their own.
+	IdempotencyKey *string `json:"idempotency_key,omitempty"`
 }
 
 // BulkOp is an independent get, set, delete, add or txn.

@@ -32,6 +32,7 @@ var messages = map[Type]proto.Message{
 	Type_TYPE_ACL:             (*Acl)(nil),
 	Type_TYPE_RESTORE:         (*Restore)(nil),
 	Type_TYPE_BATCH:           (*Batch)(nil),
+	Type_TYPE_BULK:            (*Bulk)(nil),
 	Type_TYPE_NODE_SET:        (*record.Node)(nil),
 	Type_TYPE_NODE_DELETE:     (*NodeDelete)(nil),
 	Type_TYPE_USER_EVENT:      (*UserEvent)(nil),

@@ -61,6 +61,7 @@ const (
 	Type_TYPE_USER_EVENT      Type = 22 // UserEvent
 	Type_TYPE_HISTORY_DROP    Type = 23 // HistoryDrop
 	Type_TYPE_LOCK_DELAY_END  Type = 24 // LockDelayEnd
+	Type_TYPE_BULK            Type = 25 // Bulk
 )
 
 // Enum value maps for Type.
@@ -91,6 +92,7 @@ var (
 		22: "TYPE_USER_EVENT",
 		23: "TYPE_HISTORY_DROP",
 		24: "TYPE_LOCK_DELAY_END",
+		25: "TYPE_BULK",
 	}
 	Type_value = map[string]int32{
 		"TYPE_UNSPECIFIED":     0,
@@ -118,6 +120,7 @@ var (
 		"TYPE_USER_EVENT":      22,
 		"TYPE_HISTORY_DROP":    23,
 		"TYPE_LOCK_DELAY_END":  24,
+		"TYPE_BULK":            25,
 	}
 )
 
@@ -379,7 +382,7 @@ func (x SessionCreate_Behavior) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SessionCreate_Behavior.Descriptor instead.
 func (SessionCreate_Behavior) EnumDescriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{13, 0}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{14, 0}
 }
 
 type Acl_Step int32
@@ -474,7 +477,7 @@ func (x Acl_Step) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Acl_Step.Descriptor instead.
 func (Acl_Step) EnumDescriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{24, 0}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{25, 0}
 }
 
 type Restore_Step int32
@@ -533,7 +536,7 @@ func (x Restore_Step) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Restore_Step.Descriptor instead.
 func (Restore_Step) EnumDescriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{26, 0}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{27, 0}
 }
 
 type Result_Code int32
@@ -595,6 +598,9 @@ const (
 	Result_NOT_OWNER Result_Code = 27
 	// ACL_IN_RULE: the login rule Result.name has the policy.
 	Result_ACL_IN_RULE Result_Code = 28
+	// SKIPPED: the part of a Bulk was empty, or the entry had reached command.MaxStoredBytes. The
+	// part has changed nothing.
+	Result_SKIPPED Result_Code = 29
 )
 
 // Enum value maps for Result_Code.
@@ -629,6 +635,7 @@ var (
 		26: "OVERFLOW",
 		27: "NOT_OWNER",
 		28: "ACL_IN_RULE",
+		29: "SKIPPED",
 	}
 	Result_Code_value = map[string]int32{
 		"OK":                0,
@@ -660,6 +667,7 @@ var (
 		"OVERFLOW":          26,
 		"NOT_OWNER":         27,
 		"ACL_IN_RULE":       28,
+		"SKIPPED":           29,
 	}
 )
 
@@ -687,7 +695,7 @@ func (x Result_Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Result_Code.Descriptor instead.
 func (Result_Code) EnumDescriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{27, 0}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{28, 0}
 }
 
 // Header has the fields that all types of entries share.
@@ -1102,6 +1110,53 @@ func (x *Txn) GetUndoes() uint64 {
 	return 0
 }
 
+// Bulk has independent transactions, each of which succeeds or fails by itself. Together they have
+// the limits of one Txn.
+type Bulk struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// An empty part keeps the position of a transaction that the proposer has left out.
+	Parts         []*Txn `protobuf:"bytes,1,rep,name=parts,proto3" json:"parts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Bulk) Reset() {
+	*x = Bulk{}
+	mi := &file_fsm_command_command_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Bulk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Bulk) ProtoMessage() {}
+
+func (x *Bulk) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_command_command_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Bulk.ProtoReflect.Descriptor instead.
+func (*Bulk) Descriptor() ([]byte, []int) {
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Bulk) GetParts() []*Txn {
+	if x != nil {
+		return x.Parts
+	}
+	return nil
+}
+
 type ClusterInit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -1111,7 +1166,7 @@ type ClusterInit struct {
 
 func (x *ClusterInit) Reset() {
 	*x = ClusterInit{}
-	mi := &file_fsm_command_command_proto_msgTypes[4]
+	mi := &file_fsm_command_command_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1123,7 +1178,7 @@ func (x *ClusterInit) String() string {
 func (*ClusterInit) ProtoMessage() {}
 
 func (x *ClusterInit) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[4]
+	mi := &file_fsm_command_command_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1136,7 +1191,7 @@ func (x *ClusterInit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInit.ProtoReflect.Descriptor instead.
 func (*ClusterInit) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{4}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ClusterInit) GetClusterId() string {
@@ -1160,7 +1215,7 @@ type MemberSet struct {
 
 func (x *MemberSet) Reset() {
 	*x = MemberSet{}
-	mi := &file_fsm_command_command_proto_msgTypes[5]
+	mi := &file_fsm_command_command_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1172,7 +1227,7 @@ func (x *MemberSet) String() string {
 func (*MemberSet) ProtoMessage() {}
 
 func (x *MemberSet) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[5]
+	mi := &file_fsm_command_command_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1185,7 +1240,7 @@ func (x *MemberSet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberSet.ProtoReflect.Descriptor instead.
 func (*MemberSet) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{5}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MemberSet) GetId() string {
@@ -1232,7 +1287,7 @@ type MemberRemove struct {
 
 func (x *MemberRemove) Reset() {
 	*x = MemberRemove{}
-	mi := &file_fsm_command_command_proto_msgTypes[6]
+	mi := &file_fsm_command_command_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1244,7 +1299,7 @@ func (x *MemberRemove) String() string {
 func (*MemberRemove) ProtoMessage() {}
 
 func (x *MemberRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[6]
+	mi := &file_fsm_command_command_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1257,7 +1312,7 @@ func (x *MemberRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRemove.ProtoReflect.Descriptor instead.
 func (*MemberRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{6}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MemberRemove) GetId() string {
@@ -1277,7 +1332,7 @@ type Tick struct {
 
 func (x *Tick) Reset() {
 	*x = Tick{}
-	mi := &file_fsm_command_command_proto_msgTypes[7]
+	mi := &file_fsm_command_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1289,7 +1344,7 @@ func (x *Tick) String() string {
 func (*Tick) ProtoMessage() {}
 
 func (x *Tick) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[7]
+	mi := &file_fsm_command_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1302,7 +1357,7 @@ func (x *Tick) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tick.ProtoReflect.Descriptor instead.
 func (*Tick) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{7}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{8}
 }
 
 type ServiceDelete struct {
@@ -1325,7 +1380,7 @@ type ServiceDelete struct {
 
 func (x *ServiceDelete) Reset() {
 	*x = ServiceDelete{}
-	mi := &file_fsm_command_command_proto_msgTypes[8]
+	mi := &file_fsm_command_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1337,7 +1392,7 @@ func (x *ServiceDelete) String() string {
 func (*ServiceDelete) ProtoMessage() {}
 
 func (x *ServiceDelete) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[8]
+	mi := &file_fsm_command_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1350,7 +1405,7 @@ func (x *ServiceDelete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceDelete.ProtoReflect.Descriptor instead.
 func (*ServiceDelete) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{8}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ServiceDelete) GetName() string {
@@ -1399,7 +1454,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_fsm_command_command_proto_msgTypes[9]
+	mi := &file_fsm_command_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1411,7 +1466,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[9]
+	mi := &file_fsm_command_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1424,7 +1479,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{9}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Heartbeat) GetName() string {
@@ -1452,7 +1507,7 @@ type CheckSet struct {
 
 func (x *CheckSet) Reset() {
 	*x = CheckSet{}
-	mi := &file_fsm_command_command_proto_msgTypes[10]
+	mi := &file_fsm_command_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1464,7 +1519,7 @@ func (x *CheckSet) String() string {
 func (*CheckSet) ProtoMessage() {}
 
 func (x *CheckSet) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[10]
+	mi := &file_fsm_command_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1477,7 +1532,7 @@ func (x *CheckSet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckSet.ProtoReflect.Descriptor instead.
 func (*CheckSet) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{10}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CheckSet) GetNode() string {
@@ -1504,7 +1559,7 @@ type CheckDelete struct {
 
 func (x *CheckDelete) Reset() {
 	*x = CheckDelete{}
-	mi := &file_fsm_command_command_proto_msgTypes[11]
+	mi := &file_fsm_command_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1516,7 +1571,7 @@ func (x *CheckDelete) String() string {
 func (*CheckDelete) ProtoMessage() {}
 
 func (x *CheckDelete) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[11]
+	mi := &file_fsm_command_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1529,7 +1584,7 @@ func (x *CheckDelete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckDelete.ProtoReflect.Descriptor instead.
 func (*CheckDelete) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{11}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CheckDelete) GetNode() string {
@@ -1565,7 +1620,7 @@ type CheckUpdate struct {
 
 func (x *CheckUpdate) Reset() {
 	*x = CheckUpdate{}
-	mi := &file_fsm_command_command_proto_msgTypes[12]
+	mi := &file_fsm_command_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1577,7 +1632,7 @@ func (x *CheckUpdate) String() string {
 func (*CheckUpdate) ProtoMessage() {}
 
 func (x *CheckUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[12]
+	mi := &file_fsm_command_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1590,7 +1645,7 @@ func (x *CheckUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckUpdate.ProtoReflect.Descriptor instead.
 func (*CheckUpdate) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{12}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CheckUpdate) GetService() string {
@@ -1664,7 +1719,7 @@ type SessionCreate struct {
 
 func (x *SessionCreate) Reset() {
 	*x = SessionCreate{}
-	mi := &file_fsm_command_command_proto_msgTypes[13]
+	mi := &file_fsm_command_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1676,7 +1731,7 @@ func (x *SessionCreate) String() string {
 func (*SessionCreate) ProtoMessage() {}
 
 func (x *SessionCreate) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[13]
+	mi := &file_fsm_command_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1689,7 +1744,7 @@ func (x *SessionCreate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionCreate.ProtoReflect.Descriptor instead.
 func (*SessionCreate) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{13}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SessionCreate) GetId() string {
@@ -1764,7 +1819,7 @@ type SessionRenew struct {
 
 func (x *SessionRenew) Reset() {
 	*x = SessionRenew{}
-	mi := &file_fsm_command_command_proto_msgTypes[14]
+	mi := &file_fsm_command_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1776,7 +1831,7 @@ func (x *SessionRenew) String() string {
 func (*SessionRenew) ProtoMessage() {}
 
 func (x *SessionRenew) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[14]
+	mi := &file_fsm_command_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1789,7 +1844,7 @@ func (x *SessionRenew) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRenew.ProtoReflect.Descriptor instead.
 func (*SessionRenew) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{14}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SessionRenew) GetId() string {
@@ -1810,7 +1865,7 @@ type SessionDestroy struct {
 
 func (x *SessionDestroy) Reset() {
 	*x = SessionDestroy{}
-	mi := &file_fsm_command_command_proto_msgTypes[15]
+	mi := &file_fsm_command_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1822,7 +1877,7 @@ func (x *SessionDestroy) String() string {
 func (*SessionDestroy) ProtoMessage() {}
 
 func (x *SessionDestroy) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[15]
+	mi := &file_fsm_command_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1835,7 +1890,7 @@ func (x *SessionDestroy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionDestroy.ProtoReflect.Descriptor instead.
 func (*SessionDestroy) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{15}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SessionDestroy) GetId() string {
@@ -1864,7 +1919,7 @@ type LockDelayEnd struct {
 
 func (x *LockDelayEnd) Reset() {
 	*x = LockDelayEnd{}
-	mi := &file_fsm_command_command_proto_msgTypes[16]
+	mi := &file_fsm_command_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1876,7 +1931,7 @@ func (x *LockDelayEnd) String() string {
 func (*LockDelayEnd) ProtoMessage() {}
 
 func (x *LockDelayEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[16]
+	mi := &file_fsm_command_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1889,7 +1944,7 @@ func (x *LockDelayEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockDelayEnd.ProtoReflect.Descriptor instead.
 func (*LockDelayEnd) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{16}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LockDelayEnd) GetKey() []byte {
@@ -1921,7 +1976,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_fsm_command_command_proto_msgTypes[17]
+	mi := &file_fsm_command_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1933,7 +1988,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[17]
+	mi := &file_fsm_command_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1946,7 +2001,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{17}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Batch) GetExpect() []*Expect {
@@ -1987,7 +2042,7 @@ type Expect struct {
 
 func (x *Expect) Reset() {
 	*x = Expect{}
-	mi := &file_fsm_command_command_proto_msgTypes[18]
+	mi := &file_fsm_command_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1999,7 +2054,7 @@ func (x *Expect) String() string {
 func (*Expect) ProtoMessage() {}
 
 func (x *Expect) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[18]
+	mi := &file_fsm_command_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2012,7 +2067,7 @@ func (x *Expect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expect.ProtoReflect.Descriptor instead.
 func (*Expect) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{18}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Expect) GetService() string {
@@ -2067,7 +2122,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_fsm_command_command_proto_msgTypes[19]
+	mi := &file_fsm_command_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2079,7 +2134,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[19]
+	mi := &file_fsm_command_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2092,7 +2147,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{19}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Part) GetTxn() *Txn {
@@ -2161,7 +2216,7 @@ type NodeDelete struct {
 
 func (x *NodeDelete) Reset() {
 	*x = NodeDelete{}
-	mi := &file_fsm_command_command_proto_msgTypes[20]
+	mi := &file_fsm_command_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2173,7 +2228,7 @@ func (x *NodeDelete) String() string {
 func (*NodeDelete) ProtoMessage() {}
 
 func (x *NodeDelete) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[20]
+	mi := &file_fsm_command_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2186,7 +2241,7 @@ func (x *NodeDelete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeDelete.ProtoReflect.Descriptor instead.
 func (*NodeDelete) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{20}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *NodeDelete) GetId() string {
@@ -2214,7 +2269,7 @@ type UserEvent struct {
 
 func (x *UserEvent) Reset() {
 	*x = UserEvent{}
-	mi := &file_fsm_command_command_proto_msgTypes[21]
+	mi := &file_fsm_command_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2226,7 +2281,7 @@ func (x *UserEvent) String() string {
 func (*UserEvent) ProtoMessage() {}
 
 func (x *UserEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[21]
+	mi := &file_fsm_command_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2239,7 +2294,7 @@ func (x *UserEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserEvent.ProtoReflect.Descriptor instead.
 func (*UserEvent) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{21}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *UserEvent) GetId() string {
@@ -2303,7 +2358,7 @@ type HistoryDrop struct {
 
 func (x *HistoryDrop) Reset() {
 	*x = HistoryDrop{}
-	mi := &file_fsm_command_command_proto_msgTypes[22]
+	mi := &file_fsm_command_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2315,7 +2370,7 @@ func (x *HistoryDrop) String() string {
 func (*HistoryDrop) ProtoMessage() {}
 
 func (x *HistoryDrop) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[22]
+	mi := &file_fsm_command_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2328,7 +2383,7 @@ func (x *HistoryDrop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryDrop.ProtoReflect.Descriptor instead.
 func (*HistoryDrop) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{22}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *HistoryDrop) GetPrefix() []byte {
@@ -2354,7 +2409,7 @@ type BackupMark struct {
 
 func (x *BackupMark) Reset() {
 	*x = BackupMark{}
-	mi := &file_fsm_command_command_proto_msgTypes[23]
+	mi := &file_fsm_command_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2366,7 +2421,7 @@ func (x *BackupMark) String() string {
 func (*BackupMark) ProtoMessage() {}
 
 func (x *BackupMark) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[23]
+	mi := &file_fsm_command_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2379,7 +2434,7 @@ func (x *BackupMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupMark.ProtoReflect.Descriptor instead.
 func (*BackupMark) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{23}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *BackupMark) GetFull() uint64 {
@@ -2436,7 +2491,7 @@ type Acl struct {
 
 func (x *Acl) Reset() {
 	*x = Acl{}
-	mi := &file_fsm_command_command_proto_msgTypes[24]
+	mi := &file_fsm_command_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2448,7 +2503,7 @@ func (x *Acl) String() string {
 func (*Acl) ProtoMessage() {}
 
 func (x *Acl) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[24]
+	mi := &file_fsm_command_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2461,7 +2516,7 @@ func (x *Acl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acl.ProtoReflect.Descriptor instead.
 func (*Acl) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{24}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Acl) GetStep() Acl_Step {
@@ -2573,7 +2628,7 @@ type FormatRaise struct {
 
 func (x *FormatRaise) Reset() {
 	*x = FormatRaise{}
-	mi := &file_fsm_command_command_proto_msgTypes[25]
+	mi := &file_fsm_command_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2585,7 +2640,7 @@ func (x *FormatRaise) String() string {
 func (*FormatRaise) ProtoMessage() {}
 
 func (x *FormatRaise) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[25]
+	mi := &file_fsm_command_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2598,7 +2653,7 @@ func (x *FormatRaise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormatRaise.ProtoReflect.Descriptor instead.
 func (*FormatRaise) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{25}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *FormatRaise) GetFormat() uint32 {
@@ -2635,7 +2690,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_fsm_command_command_proto_msgTypes[26]
+	mi := &file_fsm_command_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2647,7 +2702,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[26]
+	mi := &file_fsm_command_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2660,7 +2715,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{26}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Restore) GetStep() Restore_Step {
@@ -2764,6 +2819,7 @@ type Result struct {
 	Name string `protobuf:"bytes,16,opt,name=name,proto3" json:"name,omitempty"`
 	// parts are the results of the parts of a Batch. If a part was refused, its result is the last.
 	// If an expectation failed, parts is empty and failed_op is the position of that expectation.
+	// A Bulk has a result for each part. These have no index, which keeps an idempotency result small.
 	Parts []*Result `protobuf:"bytes,17,rep,name=parts,proto3" json:"parts,omitempty"`
 	// failed_compare is the position of the first compare that did not hold, counted from 0. It is
 	// set if `else` was applied.
@@ -2774,7 +2830,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_fsm_command_command_proto_msgTypes[27]
+	mi := &file_fsm_command_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2786,7 +2842,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[27]
+	mi := &file_fsm_command_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2799,7 +2855,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{27}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Result) GetCode() Result_Code {
@@ -2957,7 +3013,7 @@ type OpResult struct {
 
 func (x *OpResult) Reset() {
 	*x = OpResult{}
-	mi := &file_fsm_command_command_proto_msgTypes[28]
+	mi := &file_fsm_command_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2969,7 +3025,7 @@ func (x *OpResult) String() string {
 func (*OpResult) ProtoMessage() {}
 
 func (x *OpResult) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[28]
+	mi := &file_fsm_command_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2982,7 +3038,7 @@ func (x *OpResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpResult.ProtoReflect.Descriptor instead.
 func (*OpResult) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{28}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *OpResult) GetFound() bool {
@@ -3143,7 +3199,9 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x04then\x18\x02 \x03(\v2\x15.konsul.command.v1.OpR\x04then\x12)\n" +
 	"\x04else\x18\x03 \x03(\v2\x15.konsul.command.v1.OpR\x04else\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x16\n" +
-	"\x06undoes\x18\x05 \x01(\x04R\x06undoes\",\n" +
+	"\x06undoes\x18\x05 \x01(\x04R\x06undoes\"4\n" +
+	"\x04Bulk\x12,\n" +
+	"\x05parts\x18\x01 \x03(\v2\x16.konsul.command.v1.TxnR\x05parts\",\n" +
 	"\vClusterInit\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\"\xa0\x01\n" +
@@ -3300,7 +3358,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x05CHUNK\x10\x02\x12\n" +
 	"\n" +
 	"\x06COMMIT\x10\x03\x12\t\n" +
-	"\x05ABORT\x10\x04\"\xbe\b\n" +
+	"\x05ABORT\x10\x04\"\xcb\b\n" +
 	"\x06Result\x122\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x1e.konsul.command.v1.Result.CodeR\x04code\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1c\n" +
@@ -3320,7 +3378,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x0ewithout_values\x18\x0f \x01(\bR\rwithoutValues\x12\x12\n" +
 	"\x04name\x18\x10 \x01(\tR\x04name\x12/\n" +
 	"\x05parts\x18\x11 \x03(\v2\x19.konsul.command.v1.ResultR\x05parts\x12%\n" +
-	"\x0efailed_compare\x18\x12 \x01(\rR\rfailedCompare\"\x86\x04\n" +
+	"\x0efailed_compare\x18\x12 \x01(\rR\rfailedCompare\"\x93\x04\n" +
 	"\x04Code\x12\x06\n" +
 	"\x02OK\x10\x00\x12\x10\n" +
 	"\fCAS_CONFLICT\x10\x01\x12\x0e\n" +
@@ -3357,7 +3415,8 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\vNOT_INTEGER\x10\x19\x12\f\n" +
 	"\bOVERFLOW\x10\x1a\x12\r\n" +
 	"\tNOT_OWNER\x10\x1b\x12\x0f\n" +
-	"\vACL_IN_RULE\x10\x1c\"\xe0\x02\n" +
+	"\vACL_IN_RULE\x10\x1c\x12\v\n" +
+	"\aSKIPPED\x10\x1d\"\xe0\x02\n" +
 	"\bOpResult\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x14\n" +
@@ -3374,7 +3433,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\tuncounted\x18\t \x01(\bR\tuncounted\x12\x10\n" +
 	"\x03sum\x18\v \x01(\x12R\x03sum\x12\x12\n" +
 	"\x04time\x18\f \x01(\x03R\x04time\x12\x16\n" +
-	"\x06author\x18\r \x01(\tR\x06author*\x98\x04\n" +
+	"\x06author\x18\r \x01(\tR\x06author*\xa7\x04\n" +
 	"\x04Type\x12\x14\n" +
 	"\x10TYPE_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bTYPE_TXN\x10\x01\x12\x15\n" +
@@ -3402,7 +3461,8 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x10TYPE_NODE_DELETE\x10\x15\x12\x13\n" +
 	"\x0fTYPE_USER_EVENT\x10\x16\x12\x15\n" +
 	"\x11TYPE_HISTORY_DROP\x10\x17\x12\x17\n" +
-	"\x13TYPE_LOCK_DELAY_END\x10\x18B(Z&github.com/neogan74/konsul/fsm/commandb\x06proto3"
+	"\x13TYPE_LOCK_DELAY_END\x10\x18\x12\r\n" +
+	"\tTYPE_BULK\x10\x19B(Z&github.com/neogan74/konsul/fsm/commandb\x06proto3"
 
 var (
 	file_fsm_command_command_proto_rawDescOnce sync.Once
@@ -3417,7 +3477,7 @@ func file_fsm_command_command_proto_rawDescGZIP() []byte {
 }
 
 var file_fsm_command_command_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_fsm_command_command_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_fsm_command_command_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_fsm_command_command_proto_goTypes = []any{
 	(Type)(0),                   // 0: konsul.command.v1.Type
 	(Op_Kind)(0),                // 1: konsul.command.v1.Op.Kind
@@ -3431,35 +3491,36 @@ var file_fsm_command_command_proto_goTypes = []any{
 	(*Op)(nil),                  // 9: konsul.command.v1.Op
 	(*Compare)(nil),             // 10: konsul.command.v1.Compare
 	(*Txn)(nil),                 // 11: konsul.command.v1.Txn
-	(*ClusterInit)(nil),         // 12: konsul.command.v1.ClusterInit
-	(*MemberSet)(nil),           // 13: konsul.command.v1.MemberSet
-	(*MemberRemove)(nil),        // 14: konsul.command.v1.MemberRemove
-	(*Tick)(nil),                // 15: konsul.command.v1.Tick
-	(*ServiceDelete)(nil),       // 16: konsul.command.v1.ServiceDelete
-	(*Heartbeat)(nil),           // 17: konsul.command.v1.Heartbeat
-	(*CheckSet)(nil),            // 18: konsul.command.v1.CheckSet
-	(*CheckDelete)(nil),         // 19: konsul.command.v1.CheckDelete
-	(*CheckUpdate)(nil),         // 20: konsul.command.v1.CheckUpdate
-	(*SessionCreate)(nil),       // 21: konsul.command.v1.SessionCreate
-	(*SessionRenew)(nil),        // 22: konsul.command.v1.SessionRenew
-	(*SessionDestroy)(nil),      // 23: konsul.command.v1.SessionDestroy
-	(*LockDelayEnd)(nil),        // 24: konsul.command.v1.LockDelayEnd
-	(*Batch)(nil),               // 25: konsul.command.v1.Batch
-	(*Expect)(nil),              // 26: konsul.command.v1.Expect
-	(*Part)(nil),                // 27: konsul.command.v1.Part
-	(*NodeDelete)(nil),          // 28: konsul.command.v1.NodeDelete
-	(*UserEvent)(nil),           // 29: konsul.command.v1.UserEvent
-	(*HistoryDrop)(nil),         // 30: konsul.command.v1.HistoryDrop
-	(*BackupMark)(nil),          // 31: konsul.command.v1.BackupMark
-	(*Acl)(nil),                 // 32: konsul.command.v1.Acl
-	(*FormatRaise)(nil),         // 33: konsul.command.v1.FormatRaise
-	(*Restore)(nil),             // 34: konsul.command.v1.Restore
-	(*Result)(nil),              // 35: konsul.command.v1.Result
-	(*OpResult)(nil),            // 36: konsul.command.v1.OpResult
-	(*record.Check)(nil),        // 37: konsul.record.v1.Check
-	(record.Status)(0),          // 38: konsul.record.v1.Status
-	(*record.Service)(nil),      // 39: konsul.record.v1.Service
-	(*record.Node)(nil),         // 40: konsul.record.v1.Node
+	(*Bulk)(nil),                // 12: konsul.command.v1.Bulk
+	(*ClusterInit)(nil),         // 13: konsul.command.v1.ClusterInit
+	(*MemberSet)(nil),           // 14: konsul.command.v1.MemberSet
+	(*MemberRemove)(nil),        // 15: konsul.command.v1.MemberRemove
+	(*Tick)(nil),                // 16: konsul.command.v1.Tick
+	(*ServiceDelete)(nil),       // 17: konsul.command.v1.ServiceDelete
+	(*Heartbeat)(nil),           // 18: konsul.command.v1.Heartbeat
+	(*CheckSet)(nil),            // 19: konsul.command.v1.CheckSet
+	(*CheckDelete)(nil),         // 20: konsul.command.v1.CheckDelete
+	(*CheckUpdate)(nil),         // 21: konsul.command.v1.CheckUpdate
+	(*SessionCreate)(nil),       // 22: konsul.command.v1.SessionCreate
+	(*SessionRenew)(nil),        // 23: konsul.command.v1.SessionRenew
+	(*SessionDestroy)(nil),      // 24: konsul.command.v1.SessionDestroy
+	(*LockDelayEnd)(nil),        // 25: konsul.command.v1.LockDelayEnd
+	(*Batch)(nil),               // 26: konsul.command.v1.Batch
+	(*Expect)(nil),              // 27: konsul.command.v1.Expect
+	(*Part)(nil),                // 28: konsul.command.v1.Part
+	(*NodeDelete)(nil),          // 29: konsul.command.v1.NodeDelete
+	(*UserEvent)(nil),           // 30: konsul.command.v1.UserEvent
+	(*HistoryDrop)(nil),         // 31: konsul.command.v1.HistoryDrop
+	(*BackupMark)(nil),          // 32: konsul.command.v1.BackupMark
+	(*Acl)(nil),                 // 33: konsul.command.v1.Acl
+	(*FormatRaise)(nil),         // 34: konsul.command.v1.FormatRaise
+	(*Restore)(nil),             // 35: konsul.command.v1.Restore
+	(*Result)(nil),              // 36: konsul.command.v1.Result
+	(*OpResult)(nil),            // 37: konsul.command.v1.OpResult
+	(*record.Check)(nil),        // 38: konsul.record.v1.Check
+	(record.Status)(0),          // 39: konsul.record.v1.Status
+	(*record.Service)(nil),      // 40: konsul.record.v1.Service
+	(*record.Node)(nil),         // 41: konsul.record.v1.Node
 }
 var file_fsm_command_command_proto_depIdxs = []int32{
 	1,  // 0: konsul.command.v1.Op.kind:type_name -> konsul.command.v1.Op.Kind
@@ -3468,29 +3529,30 @@ var file_fsm_command_command_proto_depIdxs = []int32{
 	10, // 3: konsul.command.v1.Txn.compare:type_name -> konsul.command.v1.Compare
 	9,  // 4: konsul.command.v1.Txn.then:type_name -> konsul.command.v1.Op
 	9,  // 5: konsul.command.v1.Txn.else:type_name -> konsul.command.v1.Op
-	37, // 6: konsul.command.v1.CheckSet.check:type_name -> konsul.record.v1.Check
-	38, // 7: konsul.command.v1.CheckUpdate.status:type_name -> konsul.record.v1.Status
-	4,  // 8: konsul.command.v1.SessionCreate.behavior:type_name -> konsul.command.v1.SessionCreate.Behavior
-	26, // 9: konsul.command.v1.Batch.expect:type_name -> konsul.command.v1.Expect
-	27, // 10: konsul.command.v1.Batch.parts:type_name -> konsul.command.v1.Part
-	11, // 11: konsul.command.v1.Part.txn:type_name -> konsul.command.v1.Txn
-	39, // 12: konsul.command.v1.Part.service_set:type_name -> konsul.record.v1.Service
-	16, // 13: konsul.command.v1.Part.service_delete:type_name -> konsul.command.v1.ServiceDelete
-	18, // 14: konsul.command.v1.Part.check_set:type_name -> konsul.command.v1.CheckSet
-	19, // 15: konsul.command.v1.Part.check_delete:type_name -> konsul.command.v1.CheckDelete
-	20, // 16: konsul.command.v1.Part.check_update:type_name -> konsul.command.v1.CheckUpdate
-	40, // 17: konsul.command.v1.Part.node_set:type_name -> konsul.record.v1.Node
-	28, // 18: konsul.command.v1.Part.node_delete:type_name -> konsul.command.v1.NodeDelete
-	5,  // 19: konsul.command.v1.Acl.step:type_name -> konsul.command.v1.Acl.Step
-	6,  // 20: konsul.command.v1.Restore.step:type_name -> konsul.command.v1.Restore.Step
-	7,  // 21: konsul.command.v1.Result.code:type_name -> konsul.command.v1.Result.Code
-	36, // 22: konsul.command.v1.Result.results:type_name -> konsul.command.v1.OpResult
-	35, // 23: konsul.command.v1.Result.parts:type_name -> konsul.command.v1.Result
-	24, // [24:24] is the sub-list for method output_type
-	24, // [24:24] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	11, // 6: konsul.command.v1.Bulk.parts:type_name -> konsul.command.v1.Txn
+	38, // 7: konsul.command.v1.CheckSet.check:type_name -> konsul.record.v1.Check
+	39, // 8: konsul.command.v1.CheckUpdate.status:type_name -> konsul.record.v1.Status
+	4,  // 9: konsul.command.v1.SessionCreate.behavior:type_name -> konsul.command.v1.SessionCreate.Behavior
+	27, // 10: konsul.command.v1.Batch.expect:type_name -> konsul.command.v1.Expect
+	28, // 11: konsul.command.v1.Batch.parts:type_name -> konsul.command.v1.Part
+	11, // 12: konsul.command.v1.Part.txn:type_name -> konsul.command.v1.Txn
+	40, // 13: konsul.command.v1.Part.service_set:type_name -> konsul.record.v1.Service
+	17, // 14: konsul.command.v1.Part.service_delete:type_name -> konsul.command.v1.ServiceDelete
+	19, // 15: konsul.command.v1.Part.check_set:type_name -> konsul.command.v1.CheckSet
+	20, // 16: konsul.command.v1.Part.check_delete:type_name -> konsul.command.v1.CheckDelete
+	21, // 17: konsul.command.v1.Part.check_update:type_name -> konsul.command.v1.CheckUpdate
+	41, // 18: konsul.command.v1.Part.node_set:type_name -> konsul.record.v1.Node
+	29, // 19: konsul.command.v1.Part.node_delete:type_name -> konsul.command.v1.NodeDelete
+	5,  // 20: konsul.command.v1.Acl.step:type_name -> konsul.command.v1.Acl.Step
+	6,  // 21: konsul.command.v1.Restore.step:type_name -> konsul.command.v1.Restore.Step
+	7,  // 22: konsul.command.v1.Result.code:type_name -> konsul.command.v1.Result.Code
+	37, // 23: konsul.command.v1.Result.results:type_name -> konsul.command.v1.OpResult
+	36, // 24: konsul.command.v1.Result.parts:type_name -> konsul.command.v1.Result
+	25, // [25:25] is the sub-list for method output_type
+	25, // [25:25] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_fsm_command_command_proto_init() }
@@ -3505,7 +3567,7 @@ func file_fsm_command_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_command_command_proto_rawDesc), len(file_fsm_command_command_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   29,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -30,10 +30,10 @@ func Grows(entry []byte) bool {
 		return Unmarshal(e.Payload, &r) != nil || r.Step != Restore_ABORT
 	case Type_TYPE_TXN:
 		var t Txn
-		if Unmarshal(e.Payload, &t) != nil {
-			return true
-		}
-		return grow(t.Then) || grow(t.Else)
+		return Unmarshal(e.Payload, &t) != nil || t.Grows()
+	case Type_TYPE_BULK:
+		var b Bulk
+		return Unmarshal(e.Payload, &b) != nil || slices.ContainsFunc(b.Parts, (*Txn).Grows)
 	}
 	return true
 }
@@ -45,10 +45,13 @@ func growPart(p *Part) bool {
 	if p.ServiceSet != nil || p.CheckSet != nil || setsClientNode {
 		return true
 	}
-	return grow(p.GetTxn().GetThen()) || grow(p.GetTxn().GetElse())
+	return p.Txn.Grows()
 }
 
-func grow(ops []*Op) bool { return slices.ContainsFunc(ops, growOp) }
+// Grows reports whether a branch of t may add data to the state. t may be nil.
+func (t *Txn) Grows() bool {
+	return slices.ContainsFunc(t.GetThen(), growOp) || slices.ContainsFunc(t.GetElse(), growOp)
+}
 
 func growOp(op *Op) bool {
 	switch op.Kind {

@@ -26,6 +26,8 @@ func overwrites(m proto.Message, match func(stored []byte) bool) bool {
 		return slices.ContainsFunc(slices.Concat(m.Then, m.Else), func(op *Op) bool {
 			return growOp(op) && match(keys.KVKey(op.Key))
 		})
+	case *Bulk:
+		return slices.ContainsFunc(m.Parts, func(part *Txn) bool { return overwrites(part, match) })
 	case *Batch:
 		return slices.ContainsFunc(m.Parts, func(p *Part) bool {
 			_, part := p.Command()

@@ -110,6 +110,8 @@ func (g *Generator) next(model *Model) Command {
 	c := Command{Type: command.Type_TYPE_TXN, Message: g.txn(model)}
 	if r.IntN(2) == 0 {
 		c = g.registry(model)
+	} else if r.IntN(8) == 0 {
+		c = g.bulk(model)
 	}
 	if r.IntN(8) == 0 {
 		c.Key = fmt.Sprintf("idem-%d", r.Uint64())

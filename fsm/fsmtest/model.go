@@ -154,6 +154,8 @@ func (m *Model) apply(c Command) *command.Result {
 	switch msg := c.Message.(type) {
 	case *command.Txn:
 		return m.txn(msg)
+	case *command.Bulk:
+		return m.bulk(msg)
 	case *command.Batch:
 		return m.batch(msg)
 	case *command.ClusterInit:

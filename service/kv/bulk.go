@@ -1,13 +1,17 @@
 package kv
 
 import (
+	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"slices"
 	"sync"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
@@ -59,40 +63,41 @@ type Write struct {
 	Op *Op
 	// Txn is the command of the write's own route. WriteEach sets it for an Op.
 	Txn *Txn
-	// WriteEach sets either Err, or Result for an Op, or TxnResult.
+	// WriteEach sets either Err, or Result for an Op, or TxnResult. If Err is set before, this
+	// attempt does not apply the write. It may still get the result of an earlier attempt.
 	Result    *OpResult
 	TxnResult *TxnResult
 	Err       error
 }
 
 // WriteEach applies independent writes in any order. Each has the permission check, the result and
-// the errors of Put, Delete, Add or Txn. Writes that cannot fail in the state machine share one log
-// entry. Each other write has its own entry, so its condition and its idempotency key work as they
-// do alone. The position of c becomes that of the last entry.
+// the errors of Put, Delete, Add or Txn. Writes of different keys share a log entry. The position
+// of c becomes that of the last entry.
+//
+// The idempotency key of c covers each write that has none of its own. A retry must pass the same
+// writes in the same order, including those that it has refused.
 func (k *KV) WriteEach(ctx context.Context, c *request.Caller, writes []*Write) {
-	var running sync.WaitGroup
-	shared := make([]*Write, 0, len(writes))
-	// An entry stores one version of a key, so a second write in it would hide the first from
-	// watches and the history.
-	sharedKeys := make(map[string]bool, len(writes))
+	split := newSplitter(len(writes))
 	for _, w := range writes {
-		w.Err = k.admit(w)
-		switch {
-		case w.Err != nil:
-		case w.mayShare() && !sharedKeys[string(w.Op.Key)]:
-			sharedKeys[string(w.Op.Key)] = true
-			shared = append(shared, w)
-		default:
-			running.Go(func() { k.proposeAlone(ctx, w) })
+		if w.Op != nil {
+			w.Txn = &Txn{Then: []*Op{w.Op}}
 		}
-	}
-	decided := k.proposeTogether(ctx, c, shared)
-	if !decided {
-		for _, w := range shared {
-			running.Go(func() { k.proposeAlone(ctx, w) })
+		if w.Err == nil {
+			w.Err = k.admit(w)
 		}
+		split.add(w)
 	}
-	running.Wait()
+	b := &bulk{backend: k.backend, caller: c}
+	key := ""
+	if c.IdempotencyKey != "" {
+		b.hash = c.Origin().Hash()
+		sum := sha256.Sum256([]byte(c.IdempotencyKey)) // the longest key has no room for a suffix
+		key = fmt.Sprintf("%x", sum[:16])
+	}
+	for i, g := range split.groups {
+		b.start(g.writes, func() { b.writeGroup(ctx, g.writes, subkey(key, i)) })
+	}
+	b.running.Wait()
 	for _, w := range writes {
 		request.AdoptIfLater(c, w.Caller)
 	}
@@ -100,9 +105,6 @@ func (k *KV) WriteEach(ctx context.Context, c *request.Caller, writes []*Write) 
 
 // admit returns an error if the write must not be proposed.
 func (k *KV) admit(w *Write) error {
-	if w.Op != nil {
-		w.Txn = &Txn{Then: []*Op{w.Op}}
-	}
 	if err := checkNotEmpty(w.Txn); err != nil {
 		return err
 	}
@@ -113,62 +115,124 @@ func (k *KV) admit(w *Write) error {
 	return request.Admit(k.backend, w.Caller, w.Txn)
 }
 
-func (w *Write) mayShare() bool {
-	unconditional := w.Op != nil && w.Op.Cas == nil && w.Op.Kind != OpAdd && w.Caller.IdempotencyKey == ""
-	return unconditional && len(w.Op.Value) <= wire.MaxBulkValue && !request.OmitsNames(w.Caller)
+// subkey derives the idempotency key of a group or a write from its position. It keeps "".
+func subkey(key string, position int) string {
+	if key == "" {
+		return ""
+	}
+	return fmt.Sprintf("%s/%d", key, position)
 }
 
-// propose returns a panic as an error. Otherwise it would end the process, or end the request while
-// other writes still use it and have no line in the audit log.
-func (k *KV) propose(ctx context.Context, c *request.Caller, txn *Txn) (res *TxnResult, err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("write panicked: %v\n%s", p, debug.Stack())
+// bulk is the state of one WriteEach.
+type bulk struct {
+	backend *request.Backend
+	caller  *request.Caller
+	hash    []byte // of the request; nil if it has no idempotency key
+	running sync.WaitGroup
+}
+
+// start runs propose in a goroutine. A panic becomes the error of the writes, because it would end
+// the process otherwise.
+func (b *bulk) start(writes []*Write, propose func()) {
+	b.running.Go(func() {
+		defer func() {
+			if p := recover(); p != nil {
+				fail(writes, fmt.Errorf("write panicked: %v\n%s", p, debug.Stack()))
+			}
+		}()
+		propose()
+	})
+}
+
+// writeGroup sets the outcomes of writes that may share an entry. A write goes alone only if that
+// entry has skipped it. All attempts with one key get the result of the same entry, so they agree.
+func (b *bulk) writeGroup(ctx context.Context, writes []*Write, key string) {
+	if len(writes) == 1 {
+		b.writeAlone(ctx, writes[0], key)
+		return
+	}
+	if !slices.ContainsFunc(writes, (*Write).admitted) {
+		return
+	}
+	c := request.Fork(b.caller)
+	c.IdempotencyKey = key
+	res, err := request.ProposeBulk(ctx, b.backend, c, entryOf(writes), b.hash)
+	if err != nil && maySucceedAlone(ctx, writes, err) {
+		res, err = b.skipAll(ctx, c, len(writes))
+	}
+	if err != nil {
+		fail(writes, err)
+		return
+	}
+	for i, w := range writes {
+		part := res.Parts[i]
+		if part.Code == command.Result_SKIPPED {
+			b.start(writes[i:i+1], func() { b.writeAlone(ctx, w, subkey(key, i)) })
+			continue
 		}
-	}()
-	return request.Propose(ctx, k.backend, c, txn)
+		part.Index = res.Index
+		request.AdoptIfLater(w.Caller, c)
+		_, refusal := request.Conclude(b.backend, w.Caller, w.Txn, part)
+		w.setOutcome(ctx, part, refusal)
+	}
 }
 
-func (k *KV) proposeAlone(ctx context.Context, w *Write) {
-	res, err := k.propose(ctx, w.Caller, w.Txn)
+// entryOf returns the shared entry of a group. It leaves out the writes that are refused, and those
+// whose names the audit log gets only from their own proposal.
+func entryOf(writes []*Write) *command.Bulk {
+	parts := make([]*Txn, len(writes))
+	for i, w := range writes {
+		parts[i] = w.Txn
+		if !w.admitted() || request.OmitsNames(w.Caller) {
+			parts[i] = new(Txn)
+		}
+	}
+	return &command.Bulk{Parts: parts}
+}
+
+// skipAll replaces a refused entry of n parts by one that skips them. With an idempotency key it
+// must go to the log: it finds the result of an earlier attempt, or prevents that of a delayed one.
+func (b *bulk) skipAll(ctx context.Context, c *request.Caller, n int) (*TxnResult, error) {
+	if c.IdempotencyKey == "" {
+		return &TxnResult{Parts: slices.Repeat([]*TxnResult{{Code: command.Result_SKIPPED}}, n)}, nil
+	}
+	empty := &command.Bulk{Parts: slices.Repeat([]*Txn{{}}, n)}
+	return request.ProposeBulk(ctx, b.backend, c, empty, b.hash)
+}
+
+// writeAlone proposes the command of the write's own route, unless the write is refused.
+func (b *bulk) writeAlone(ctx context.Context, w *Write, key string) {
+	if !w.admitted() {
+		return
+	}
+	w.Caller.IdempotencyKey = cmp.Or(w.Caller.IdempotencyKey, key)
+	res, err := request.Propose(ctx, b.backend, w.Caller, w.Txn)
+	w.setOutcome(ctx, res, err)
+}
+
+func (w *Write) admitted() bool { return w.Err == nil }
+
+func (w *Write) setOutcome(ctx context.Context, res *TxnResult, err error) {
+	w.Err = err
 	switch {
 	case w.Op == nil:
 		w.TxnResult = res
 		w.Err = withFailedOp(ctx, res, err)
-	case err != nil:
-		w.Err = err
-	default:
+	case err == nil:
 		w.Result = res.Results[0]
 	}
 }
 
-// proposeTogether proposes writes as one transaction, and sets their outcomes. It returns false if
-// the transaction was refused without effect, and one write may be the reason.
-func (k *KV) proposeTogether(ctx context.Context, c *request.Caller, writes []*Write) (decided bool) {
-	if len(writes) == 0 {
-		return true
+// fail gives err to the writes that have no error yet.
+func fail(writes []*Write, err error) {
+	for _, w := range writes {
+		w.Err = cmp.Or(w.Err, err)
 	}
-	txn := &Txn{Then: make([]*Op, len(writes))}
-	for i, w := range writes {
-		txn.Then[i] = w.Op
-	}
-	res, err := k.propose(ctx, c, txn)
-	if err != nil && mayConcernOneWrite(ctx, err) {
-		return false
-	}
-	for i, w := range writes {
-		w.Err = err
-		if err == nil {
-			w.Result = res.Results[i]
-			request.AdoptIfLater(w.Caller, c)
-		}
-	}
-	return true
 }
 
-// mayConcernOneWrite reports whether other writes of a refused transaction may succeed alone. For
-// example, a full disk still allows deletes, and a key with too many versions is overloaded.
-func mayConcernOneWrite(ctx context.Context, err error) bool {
+// maySucceedAlone reports whether a shared entry was refused without effect, and only some of its
+// writes may be the reason. For example, a key with too many versions is overloaded.
+func maySucceedAlone(ctx context.Context, writes []*Write, err error) bool {
 	if errors.Is(err, raftstore.ErrOutcomeUnknown) {
 		return false
 	}
@@ -177,8 +241,10 @@ func mayConcernOneWrite(ctx context.Context, err error) bool {
 		return false
 	}
 	switch apierror.Of(ctx, err).Code {
-	case "bad_request", "too_large", "unauthenticated", "forbidden", "overloaded", "disk_full":
+	case "unauthenticated", "forbidden", "overloaded":
 		return true
+	case "disk_full": // the space that is left is for deletions
+		return slices.ContainsFunc(writes, func(w *Write) bool { return w.admitted() && !w.Txn.Grows() })
 	}
 	return false
 }

@@ -78,7 +78,7 @@ func (k *KV) Txn(ctx context.Context, c *request.Caller, txn *Txn) (*TxnResult, 
 }
 
 func checkNotEmpty(txn *Txn) error {
-	if len(txn.Compare)+len(txn.Then)+len(txn.Else) == 0 {
+	if txn.Len() == 0 {
 		return apierror.BadRequest("the transaction is empty")
 	}
 	return nil

@@ -28,6 +28,12 @@ func (c *Caller) mayPropose(m proto.Message) error {
 			}
 		}
 		return cmp.Or(c.mayDo(m.Then), c.mayDo(m.Else))
+	case *command.Bulk:
+		for _, part := range m.Parts {
+			if err := c.mayPropose(part); err != nil {
+				return err
+			}
+		}
 	case *command.CheckSet:
 		return c.mayWriteNodeCheck(m.Node, m.Check.GetId())
 	case *command.CheckDelete:

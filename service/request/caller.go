@@ -96,6 +96,13 @@ func (c *Caller) Inherit(parent *Caller, a *Action) {
 	c.statedName = parent.statedName
 }
 
+// Fork returns a caller that has inherited from c, for an entry that several operations share.
+func Fork(c *Caller) *Caller {
+	forked := new(Caller)
+	forked.Inherit(c, c.action)
+	return forked
+}
+
 // AdoptIfLater gives c the position and the timing of other, if other has written at a later index.
 func AdoptIfLater(c, other *Caller) {
 	if other.position.Index > c.position.Index {

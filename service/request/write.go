@@ -41,6 +41,12 @@ func Propose(ctx context.Context, b *Backend, c *Caller, m proto.Message) (*comm
 	return b.propose(ctx, c, m, nil, c.mayPropose)
 }
 
+// ProposeBulk is Propose for writes that are admitted. A retry may admit others, so the idempotency
+// key stands for the request, of which hash is the Origin.Hash.
+func ProposeBulk(ctx context.Context, b *Backend, c *Caller, bulk *command.Bulk, hash []byte) (*command.Result, error) {
+	return b.propose(ctx, c, bulk, hash, c.mayPropose)
+}
+
 // ApplyAsOwner is ApplyDerived for a batch whose records all belong to the caller, such as those of
 // its host. The permission of Require then replaces the permissions for the parts of the batch.
 func ApplyAsOwner(ctx context.Context, b *Backend, c *Caller, batch *command.Batch) (*command.Result, error) {

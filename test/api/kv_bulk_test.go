@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -33,6 +34,19 @@ func bulkOf(ops ...string) string { return `{"ops":[` + strings.Join(ops, ",") +
 func setOp(key string) string     { return fmt.Sprintf(`{"op":"set","key":%q,"value":"v"}`, key) }
 func getOp(key string) string     { return fmt.Sprintf(`{"op":"get","key":%q}`, key) }
 func txnOp(then string) string    { return `{"op":"txn","txn":{"then":[` + then + `]}}` }
+
+func addOp(key string) string { return fmt.Sprintf(`{"op":"add","key":%q,"delta":1}`, key) }
+
+func keyedBulkOf(key string, ops ...string) string {
+	return fmt.Sprintf(`{"idempotency_key":%q,"ops":[%s]}`, key, strings.Join(ops, ","))
+}
+
+func entryOf(p raftstore.Proposal) []byte {
+	return command.MustEncode(command.TypeOf(p.Command), p.Command)
+}
+
+// grows reports whether a full disk refuses a proposal.
+func grows(p raftstore.Proposal) bool { return command.Grows(entryOf(p)) }
 
 func wantStatuses(t *testing.T, r *apitest.Response, want ...int) []bulkResult {
 	t.Helper()
@@ -65,6 +79,126 @@ func TestBulkWritesShareAnEntryUnlessTheyConflict(t *testing.T) {
 	require.JSONEq(t, string(s.Get("/kv/c").Body), string(res[1].Body))
 }
 
+func TestWhichWritesOfABulkShareAnIndex(t *testing.T) {
+	t.Parallel()
+	s, _ := apitest.StartLocal(t)
+	unless := func(key, op string) string {
+		return `{"op":"txn","txn":{"compare":[{"key":"` + key + `","target":"modify_index","op":"!=","value":999}],"then":[` + op + `]}}`
+	}
+	shared := []string{setOp("a"), addOp("n"), `{"op":"delete","key":"b","cas":0}`, unless("guard", setOp("c")), unless("guard", setOp("d"))}
+	others := []string{
+		setOp("guard"), unless("a", setOp("e")), txnOp(`{"op":"delete_prefix","key":"p/"}`),
+		`{"op":"set","key":"f","value":"","idempotency_key":"own"}`, `{"op":"txn","txn":{"message":"why","then":[` + setOp("g") + `]}}`,
+	}
+	request := keyedBulkOf(strings.Repeat("k", command.MaxIdempotencyKeyLen), slices.Concat(shared, others)...)
+	allOK := slices.Repeat([]int{200}, len(shared)+len(others))
+	s.Put("/kv/first", "").Want(200)
+	res := wantStatuses(t, s.Post("/bulk", request), allOK...)
+	for i := range res {
+		require.Equal(t, i < len(shared), res[i].Index == res[0].Index, i)
+	}
+	require.Equal(t, res, wantStatuses(t, s.Post("/bulk", request), allOK...))
+}
+
+func TestAnUndoSelectsAmongTransactionsWithOneIndex(t *testing.T) {
+	t.Parallel()
+	s, _ := apitest.StartLocal(t)
+	s.Put("/kv/text", "x").Want(200)
+	res := wantStatuses(t, s.Post("/bulk", bulkOf(txnOp(setOp("a")), txnOp(setOp("undone")+","+addOp("text")), txnOp(setOp("b")))), 200, 409, 200)
+	require.NotContains(t, string(s.Get("/changes").Want(200).Body), "undone")
+	s.Post(undoIndex(res[0].Index), `{"keys":["a"]}`).Want(200)
+	s.Get("/kv/a").Want(404)
+	s.Get("/kv/b").Want(200)
+}
+
+func TestABulkBeyondTheLimitsOfOneEntrySucceeds(t *testing.T) {
+	t.Parallel()
+	s, _ := apitest.StartLocal(t)
+	s.Put("/kv/large", strings.Repeat("x", command.MaxValueLen)).Want(200)
+	for name, op := range map[string]string{
+		"bytes":      `{"op":"set","key":"KEY","value":"` + strings.Repeat("x", 64<<10) + `"}`,
+		"operations": txnOp(strings.Repeat(addOp("KEY")+",", 100) + addOp("KEY")),
+		"compared":   `{"op":"txn","txn":{"compare":[{"key":"large","target":"value","op":">","value":""}],"then":[` + addOp("KEY") + `]}}`,
+	} {
+		var ops []string
+		for i := range 20 {
+			ops = append(ops, strings.ReplaceAll(op, "KEY", fmt.Sprint(name, i)))
+		}
+		allOK := slices.Repeat([]int{200}, len(ops))
+		first := wantStatuses(t, s.Post("/bulk", keyedBulkOf(name, ops...)), allOK...)
+		require.Equal(t, first, wantStatuses(t, s.Post("/bulk", keyedBulkOf(name, ops...)), allOK...), name)
+	}
+}
+
+// Each attempt goes to a node that admits other writes.
+func TestARepeatedBulkAppliesEachWriteOnce(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		local := apitest.NewLocal(t)
+		refusing := func(err error, refuses func(raftstore.Proposal) bool) service.Node {
+			return &apitest.Node{Node: local, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
+				if refuses(p) {
+					return nil, err
+				}
+				return local.Apply(ctx, p)
+			}}
+		}
+		writesHot := func(p raftstore.Proposal) bool {
+			return command.Overwrites(entryOf(p), func(key []byte) bool { return strings.HasSuffix(string(key), "hot") })
+		}
+		healthy := apitest.Start(t, apitest.Config{}, local, apitest.SomeCluster())
+		for name, c := range map[string]struct {
+			node   service.Node
+			config api.Config
+			want   []int
+		}{
+			"rate": {local, api.Config{ClientRate: 2}, []int{200, 200, 429}},
+			"disk": {refusing(raftstore.ErrDiskFull, grows), api.Config{}, []int{503, 200, 503}},
+			"key":  {refusing(raftstore.ErrOverloaded, writesHot), api.Config{}, []int{200, 200, 429}},
+		} {
+			limited := apitest.Start(t, apitest.Config{HTTP: c.config}, c.node, apitest.SomeCluster())
+			ops := []string{addOp(name), `{"op":"delete","key":"old"}`, addOp(name + "/hot")}
+
+			request := keyedBulkOf(name+" first", ops...)
+			wantStatuses(t, limited.Post("/bulk", request), c.want...)
+			wantStatuses(t, healthy.Post("/bulk", request), 200, 200, 200)
+			wantStatuses(t, healthy.Post("/bulk", request), 200, 200, 200)
+
+			time.Sleep(time.Second)
+			request = keyedBulkOf(name+" last", ops...)
+			first := wantStatuses(t, healthy.Post("/bulk", request), 200, 200, 200)
+			require.Equal(t, first, wantStatuses(t, limited.Post("/bulk", request), 200, 200, 200))
+
+			wantStatuses(t, healthy.Post("/bulk", keyedBulkOf(name+" last", ops[1:]...)), 400, 400)
+			wantStatuses(t, healthy.Post("/bulk", keyedBulkOf(name+" last", ops[2:]...)), 400)
+			require.Equal(t, "2", string(healthy.Get("/kv/"+name+"?raw=true").Body), name)
+			require.Equal(t, "2", string(healthy.Get("/kv/"+name+"/hot?raw=true").Body), name)
+		}
+	})
+}
+
+func TestARefusedWriteWithItsOwnKeyDoesNotChangeTheGroups(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		healthy, local := apitest.StartLocal(t)
+		limited := apitest.Start(t, apitest.Config{HTTP: api.Config{ClientRate: 1}}, local, apitest.SomeCluster())
+		request := keyedBulkOf("k", addOp("a"), `{"op":"delete","key":"b","idempotency_key":"own"}`)
+		first := wantStatuses(t, limited.Post("/bulk", request), 200, 429)
+		require.Equal(t, first[0], wantStatuses(t, healthy.Post("/bulk", request), 200, 200)[0])
+	})
+}
+
+func TestARepeatedBulkSurvivesAChangeOfPermissions(t *testing.T) {
+	t.Parallel()
+	local := apitest.NewLocal(t)
+	secret, policy := local.Token(t, `{"keys":{"a":"write","b":"write"}}`, 0)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, local, apitest.SomeCluster())
+	request := keyedBulkOf("k", addOp("a"), addOp("b"), addOp("c"))
+	first := wantStatuses(t, s.Post("/bulk", request, "X-Konsul-Token", secret), 200, 200, 403)
+	local.SetPolicy(t, policy, `{"keys":{"b":"write","c":"write"}}`)
+	second := wantStatuses(t, s.Post("/bulk", request, "X-Konsul-Token", secret), 200, 200, 200)
+	require.Equal(t, first[:2], second[:2])
+	require.Equal(t, second, wantStatuses(t, s.Post("/bulk", request, "X-Konsul-Token", secret), 200, 200, 200))
+}
+
 func TestAMalformedBulkChangesNothing(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
@@ -73,6 +207,8 @@ func TestAMalformedBulkChangesNothing(t *testing.T) {
 		s.Post("/bulk", bulkOf(setOp("a"), second)).Want(400, "bad_request")
 	}
 	s.Post("/bulk", bulkOf()).Want(400)
+	s.Post("/bulk", keyedBulkOf("", setOp("a"))).Want(400)
+	s.Post("/bulk", keyedBulkOf("k", getOp("a"))).Want(400)
 	s.Post("/bulk", bulkOf(setOp("a")), "Idempotency-Key", "k").Want(400)
 	s.Post("/bulk?consistency=linearizable", bulkOf(setOp("a"))).Want(400)
 	s.Post("/bulk", bulkOf(slices.Repeat([]string{setOp("a")}, 1025)...)).Want(413, "too_large")
@@ -120,7 +256,7 @@ func TestARefusedEntryIsSplitOnlyIfItHadNoEffect(t *testing.T) {
 			if errors.Is(c.err, errPanic) {
 				panic(c.err)
 			}
-			if p.Command.(*command.Txn).Then[0].Kind == command.Op_SET {
+			if grows(p) {
 				return nil, c.err
 			}
 			return local.Apply(ctx, p)

@@ -19,6 +19,8 @@ type Tx struct {
 	prefixes prefixes
 	// ranges are the prefixes of users' keys for which the entry leaves a range tombstone.
 	ranges [][]byte
+
+	saved savepoint
 }
 
 // Index returns the entry's index, which is the version of all it writes.
@@ -76,21 +78,13 @@ func (t *Tx) put(key []byte, next content, exists bool) {
 	if c.tx != t.number {
 		c.tx = t.number
 		t.touched = append(t.touched, c)
+	} else {
+		t.saved.remember(c)
 	}
 	if exists {
 		t.prefixes.set = append(t.prefixes.set, c)
 	}
 	c.next, c.exists = next, exists
-}
-
-// Rollback drops this entry's writes so far.
-func (t *Tx) Rollback() {
-	for _, c := range t.touched {
-		c.tx, c.next = 0, content{}
-	}
-	t.touched = t.touched[:0]
-	t.prefixes.reset()
-	t.ranges = nil
 }
 
 // finish reduces the entry's writes to their net effect, one write for each key, in byte order of
