@@ -59,7 +59,8 @@ type Config struct {
 	// FailFast makes a call return an error as soon as no address accepts a connection.
 	FailFast bool
 	// AutoIdempotency gives every write that has no idempotency key a random one, so that a write
-	// with an unknown outcome can be repeated. The cluster has to store the result of each.
+	// with an unknown outcome can be repeated. The cluster stores a result for each key.
+	// Concurrent writes that share a request also share its key.
 	AutoIdempotency bool
 	// DisableBatching gives each call its own request, and each write its own index. Set it if the
 	// transport of HTTPClient needs the values in the context of each call. See "Batching" in the

@@ -76,11 +76,14 @@
 // the other waiting calls. Blocking reads, reads of the past, Acquire, Release, transactions with
 // OpGet or OpDeletePrefix, and values or transactions above 32 KiB always have their own request.
 //
-// Each call keeps its own result, error, retries, idempotency key and cancellation, and a read
-// still sees every write that was acknowledged before it. Two things differ:
+// Each call keeps its own result, error and cancellation, and a read still sees every write that
+// was acknowledged before it. Three things differ:
 //
-//   - Concurrent writes of different keys may get the same ModifyIndex. A watch then yields them as
-//     one change. Two writes of the same key never share an index.
+//   - Concurrent writes and transactions on different keys may get the same ModifyIndex, unless
+//     they have a Message or an IdempotencyKey. A watch then yields them as one change. Two writes
+//     of the same key never share an index.
+//   - With Config.AutoIdempotency, a request with an unknown outcome is repeated as a whole. That
+//     can apply a cancelled write, which has returned ErrOutcomeUnknown.
 //   - A shared request does not have the values in the contexts of its calls, such as a trace.
 //
 // Config.DisableBatching turns it off.

@@ -176,7 +176,7 @@ var heavy = map[command.Type][]struct {
 			}
 			return parts
 		}()}},
-		{setLargest, &command.Bulk{Parts: comparesOfLargest(command.MaxOps)}},
+		{setLargest, &command.Bulk{Parts: append([]*command.Txn{txnOf(Set("k", "v"))}, comparesOfLargest(command.MaxOps-1)...)}},
 	},
 	command.Type_TYPE_TICK: {
 		{func(m *Machine) { manyServices(m) }, &command.Tick{}},

@@ -1,12 +1,14 @@
 package fsm_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
@@ -47,6 +49,23 @@ func TestThePartsOfABulkShareTheBoundOnStoredValues(t *testing.T) {
 	res := m.Do(Bulk(comparesOfLargest(fit + 1)...))
 	require.True(t, res.Parts[fit-1].Succeeded)
 	require.Equal(t, command.Result_SKIPPED, res.Parts[fit].Code)
+}
+
+// docs/reference/http-api.md states this rate.
+func TestOneResultForManyPutsRaisesTheRateOfAClient(t *testing.T) {
+	t.Parallel()
+	m := New(t)
+	var puts []*command.Txn
+	for i := range 32 {
+		puts = append(puts, txnOf(Set(fmt.Sprint(i), "v")))
+	}
+	entry := m.Entry(Bulk(puts...))
+	entry.Index = 1 << 53 // as long as an index after a restore
+	res := m.Apply(entry).(*command.Result)
+	const keyLen, clientLen = 64, 16 // with tokens
+	size := 2*keyLen + clientLen + proto.Size(res) + command.IdempotencyOverhead
+	results := command.MaxIdempotencyBytes / 2 / size
+	require.Greater(t, float64(results*len(puts))/command.IdempotencyTTL.Seconds(), 6000.0)
 }
 
 func TestABulkHasOnlyPartsThatCanShareAnEntry(t *testing.T) {

@@ -157,6 +157,9 @@ func TestModel(t *testing.T) {
 			h := newModelLog(t, seed, n)
 			for _, res := range h.want {
 				met[res.GetCode()]++
+				for _, part := range res.GetParts() {
+					met[part.Code]++
+				}
 				ended += res.GetCount()
 			}
 			m := fsmtest.New(t)
@@ -346,7 +349,7 @@ func restorable(t *testing.T, sink *fsmtest.Sink) {
 
 func TestSnapshotAndRestoreInTheMiddle(t *testing.T) {
 	const n, middle = 900, 450
-	h := newModelLog(t, 5, n) // with this seed the middle has every kind of record
+	h := newModelLog(t, 4, n) // with this seed the middle has every kind of record
 	m := fsmtest.New(t)
 	m.ApplyIn(h.logs[:middle], h.sizes(1, 16))
 	snap, err := m.Snapshot()

@@ -105,6 +105,8 @@ func TestTheLastWritesDuringACompactionAreForRenewals(t *testing.T) {
 			admits(command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{{Kind: command.Op_DELETE, Key: []byte("a")}}}),
 			admits(command.Type_TYPE_SESSION_RENEW, &command.SessionRenew{Id: "s"}),
 		}, "%d bytes are left", left)
+		deletion := &command.Txn{Then: []*command.Op{{Kind: command.Op_DELETE, Key: []byte("a")}}}
+		require.Equal(t, want[1], admits(command.Type_TYPE_BULK, &command.Bulk{Parts: []*command.Txn{deletion}}))
 	}
 }
 

@@ -2397,6 +2397,11 @@ components:
       required: [ops]
       properties:
         ops: {type: array, minItems: 1, maxItems: 1024, items: {$ref: "#/components/schemas/BulkOperation"}}
+        idempotency_key:
+          type: string
+          minLength: 1
+          maxLength: 256
+          description: Covers the writes that have no key of their own. A retry must have exactly the same body.
     BulkOperation:
       type: object
       description: |

@@ -18,6 +18,7 @@ import (
 // that was sent, so a read sees every write that was acknowledged before the call.
 //
 // A batch is one attempt of each of its calls. Each call then retries and fails over by itself.
+// batchkey.go has the exception.
 const (
 	maxInFlight = 2
 	// slowAfter is the time after which a request no longer counts as in flight. So a large value
@@ -41,6 +42,7 @@ type queueKey struct {
 	address          *endpoint
 	token            token
 	read, repeatable bool
+	sharesKey        bool   // see Request.mayShareKey
 	consistency      string // the query of a read
 }
 
@@ -56,6 +58,8 @@ type batch struct {
 	queue  *queue
 	calls  []*batchedCall
 	bytes  int
+	// idempotencyKey is set when the batch is sent, if its calls share one.
+	idempotencyKey string
 	// atCurrent is set if the queue's node was the client's current one when the batch began.
 	atCurrent bool
 	// waiting counts the calls that have not returned.
@@ -72,6 +76,10 @@ type batch struct {
 }
 
 type batchedCall struct {
+	// repeated is nil unless the call must wait for the retries of its batch. It then gets the
+	// attempt that has the call's outcome.
+	repeated chan repeatedCall
+
 	req    *Request
 	op     []byte // a copy, because the caller may reuse its value after a cancellation
 	result kvproto.Result
@@ -99,7 +107,7 @@ func (c *Caller) attemptBatched(ctx context.Context, address *endpoint, req *Req
 
 // attemptInQueue sends a call at once if its queue has a free slot, and otherwise in a batch.
 func (c *Caller) attemptInQueue(ctx context.Context, address *endpoint, req *Request) (*Response, *Error) {
-	key := queueKey{address: address, token: req.token, read: req.Read, repeatable: req.repeatable()}
+	key := queueKey{address: address, token: req.token, read: req.Read, repeatable: req.repeatable(), sharesKey: req.mayShareKey}
 	if req.Read {
 		key.consistency = req.Query.Encode()
 	}
@@ -111,6 +119,10 @@ func (c *Caller) attemptInQueue(ctx context.Context, address *endpoint, req *Req
 	}
 	select {
 	case <-joined.done:
+		if call.repeated != nil {
+			defer c.batcher.leave(joined, call)
+			return call.awaitRetries(ctx, address)
+		}
 		c.batcher.leave(joined, call)
 	case <-ctx.Done():
 		sent := c.batcher.leave(joined, call)
@@ -213,13 +225,21 @@ func (b *batcher) sendNext(q *queue) {
 		cancel()
 		release()
 	}
-	go func() {
-		defer close(next.done)
-		// A stopping node closes its port when its clients have left. A write that arrives at that
-		// moment has an unknown outcome.
-		next.moved = next.atCurrent && next.caller.current.Load() != q.key.address
-		if !next.moved {
-			next.failed = next.send(ctx)
-		}
-	}()
+	go next.run(ctx)
+}
+
+// run sends a batch, and closes done after the first attempt.
+func (b *batch) run(ctx context.Context) {
+	// A stopping node closes its port when its clients have left. A write that arrives at that
+	// moment has an unknown outcome.
+	b.moved = b.atCurrent && b.caller.current.Load() != b.queue.key.address
+	switch {
+	case b.moved:
+		close(b.done)
+	case b.queue.key.sharesKey:
+		b.runWithKey(ctx)
+	default:
+		b.failed = b.send(ctx)
+		close(b.done)
+	}
 }

@@ -71,7 +71,11 @@ func encodeOp(r *Request) []byte {
 			op.TTL = wire.Duration(ttl)
 		}
 	}
-	return kvproto.AppendBulkOp(make([]byte, 0, 48+len(r.Key)), &op, txn, r.IdempotencyKey)
+	ownKey := r.IdempotencyKey
+	if r.mayShareKey {
+		ownKey = ""
+	}
+	return kvproto.AppendBulkOp(make([]byte, 0, 48+len(r.Key)), &op, txn, ownKey)
 }
 
 // send makes the request of a batch, and stores the result of each call.
@@ -93,11 +97,12 @@ func (b *batch) send(ctx context.Context) *Error {
 var replayable = http.Header{"Idempotency-Key": nil}
 
 func (b *batch) request() *Request {
-	ops := make([][]byte, len(b.calls))
-	for i, call := range b.calls {
-		ops[i] = call.op
+	fields := make([][]byte, 0, len(b.calls)+1)
+	for _, call := range b.calls {
+		fields = append(fields, call.op)
 	}
-	req := &Request{Method: http.MethodPost, Path: "/bulk", ContentType: kvproto.ContentType, Body: bytes.Join(ops, nil)}
+	fields = append(fields, kvproto.AppendBulkKey(nil, b.idempotencyKey))
+	req := &Request{Method: http.MethodPost, Path: "/bulk", ContentType: kvproto.ContentType, Body: bytes.Join(fields, nil)}
 	req.wantsProtobuf = true
 	req.token = b.queue.key.token
 	req.Read = b.queue.key.read

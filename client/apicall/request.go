@@ -65,6 +65,9 @@ type Request struct {
 	spent atomic.Bool
 	// retried is set after the first attempt.
 	retried bool
+	// mayShareKey is set while the key of a batch may replace IdempotencyKey: the client has chosen
+	// it, and no attempt can have been applied under it.
+	mayShareKey bool
 	// token is that of the current attempt.
 	token token
 }

@@ -25,35 +25,13 @@ const (
 func (c *Caller) retry(ctx context.Context, req *Request, try func(*endpoint) *Error) error {
 	if req.Keyable && req.IdempotencyKey == "" && c.autoIdempotency {
 		req.IdempotencyKey = cryptorand.Text()
+		req.mayShareKey = true
 	}
 	run := &attempts{caller: c, req: req, at: c.first(ctx)}
-	for {
-		if ctx.Err() != nil {
-			return run.result(&Error{Code: CodeUnreachable, Message: "nothing was sent", cause: contextError(ctx), Op: -1})
-		}
-		run.at = c.listed(run.at)
-		failed := run.tryWithToken(ctx, try)
-		if failed == nil {
-			return nil
-		}
-		if failed.ofLogin { // it has had its own retries
-			return run.result(failed)
-		}
-		req.retried = true
-		c.nameProxy(failed, run.at)
-		run.unknown = run.unknown || errors.Is(failed, ErrOutcomeUnknown)
-		wait, again := run.next(ctx, failed)
-		if !again {
-			return run.result(failed)
-		}
-		if wait > 0 && c.onRetry != nil {
-			c.onRetry(failed)
-		}
-		if err := sleep.For(ctx, wait); err != nil {
-			failed.cause = errors.Join(failed.cause, contextError(ctx))
-			return run.result(failed)
-		}
+	if failed := run.repeat(ctx, try); failed != nil {
+		return run.result(failed)
 	}
+	return nil
 }
 
 // attempts is the state of one call.
@@ -67,6 +45,44 @@ type attempts struct {
 	refused      int // of those, how many accepted no connection or belong to removed nodes
 	rounds       int
 	unknown      bool // an earlier attempt may have been applied
+}
+
+// repeat makes attempts until one succeeds, or returns the error of the last one.
+func (a *attempts) repeat(ctx context.Context, try func(*endpoint) *Error) *Error {
+	for ctx.Err() == nil {
+		a.at = a.caller.listed(a.at)
+		failed := a.tryWithToken(ctx, try)
+		if failed == nil || failed.ofLogin { // a login has had its own retries
+			return failed
+		}
+		again := a.prepareRetry(ctx, failed)
+		if !again {
+			return failed
+		}
+	}
+	return &Error{Code: CodeUnreachable, Message: "nothing was sent", cause: contextError(ctx), Op: -1}
+}
+
+// prepareRetry records a failed attempt, and waits for the next one if there is one.
+func (a *attempts) prepareRetry(ctx context.Context, failed *Error) (again bool) {
+	a.req.retried = true
+	a.caller.nameProxy(failed, a.at)
+	if errors.Is(failed, ErrOutcomeUnknown) {
+		a.unknown = true
+		a.req.mayShareKey = false
+	}
+	wait, again := a.next(ctx, failed)
+	if !again {
+		return false
+	}
+	if wait > 0 && a.caller.onRetry != nil {
+		a.caller.onRetry(failed)
+	}
+	if err := sleep.For(ctx, wait); err != nil {
+		failed.cause = errors.Join(failed.cause, contextError(ctx))
+		return false
+	}
+	return true
 }
 
 // tryWithToken makes an attempt, and repeats it if the node refuses the token and there is a newer
@@ -193,7 +209,7 @@ func (a *attempts) withinBudget(ctx context.Context, wait time.Duration) bool {
 
 // result returns the error for the caller. If an earlier attempt may have been applied, the outcome
 // is unknown, unless the last attempt has a result of the write itself.
-func (a *attempts) result(failed *Error) error {
+func (a *attempts) result(failed *Error) *Error {
 	if a.unknown && !errors.Is(failed, ErrOutcomeUnknown) && !failed.isResult {
 		return &Error{Code: CodeOutcomeUnknown, Message: "an earlier attempt had no response",
 			Address: failed.Address, cause: failed.withoutKind(), write: true, Op: -1}

@@ -80,12 +80,13 @@ func saysProtobuf(body string) http.HandlerFunc {
 
 func hangUp(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 
-// occupy keeps two reads and two writes in flight until release.
+// occupy keeps two calls of each kind in flight until release.
 func (b *batching) occupy() (release func()) {
 	ctx, cancel := context.WithCancel(b.t.Context())
 	for range 2 {
 		go b.Get(ctx, "hang")
 		go b.Delete(ctx, "hang")
+		go b.Delete(ctx, "hang", client.IdempotencyKey("hang"))
 	}
 	synctest.Wait()
 	return cancel
@@ -204,7 +205,7 @@ func TestBatchedTransactionsKeepTheirOwnResults(t *testing.T) {
 			func() {
 				otherwise, _ = b.Txn().If(exists, client.CompareExists("none", true)).Else(set("b")).Commit(ctx)
 			},
-			func() { _, refused = b.Txn().Then(set("c"), set("old").WithCAS(0)).Commit(ctx) },
+			func() { _, refused = b.Txn().Then(set("c"), set("e").WithCAS(9)).Commit(ctx) },
 			func() { read, _ = b.Txn().Then(client.OpGet("old")).Commit(ctx) },
 			func() { _, _ = b.Txn().Then(client.OpDeletePrefix("none/")).Commit(ctx) },
 			b.puts("d", "1", nil))
@@ -212,7 +213,7 @@ func TestBatchedTransactionsKeepTheirOwnResults(t *testing.T) {
 		require.True(t, then.Succeeded)
 		require.EqualValues(t, 2, then.Results[1].Sum)
 		require.Equal(t, 1, otherwise.FailedCompare)
-		require.NotEqual(t, then.Index, otherwise.Index)
+		require.Equal(t, then.Index, otherwise.Index)
 		require.True(t, read.Results[0].Found)
 		var conflict *client.Error
 		require.ErrorAs(t, refused, &conflict)
@@ -352,10 +353,10 @@ func TestAnIdempotencyKeyHoldsAcrossRoutes(t *testing.T) {
 			b.member.ServeHTTP(httptest.NewRecorder(), r)
 			hangUp(w, r)
 		}
-		b.together(b.puts("a", "", nil, client.CAS(0)), func() { b.Add(t.Context(), "n", 1) })
+		b.together(b.puts("a", "", nil, client.CAS(0), client.IdempotencyKey("a")), func() { b.Add(t.Context(), "n", 1, client.IdempotencyKey("b")) })
 		b.wantRequests(1, 2)
 		b.together(func() {
-			_, err := b.Txn().Then(client.OpAdd("n", 10)).Commit(t.Context())
+			_, err := b.Txn().Then(client.OpAdd("n", 10)).Commit(t.Context(), client.IdempotencyKey("c"))
 			assert.NoError(t, err)
 		})
 		b.wantRequests(1, 1)

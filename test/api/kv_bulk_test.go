@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -197,6 +198,19 @@ func TestARepeatedBulkSurvivesAChangeOfPermissions(t *testing.T) {
 	second := wantStatuses(t, s.Post("/bulk", request, "X-Konsul-Token", secret), 200, 200, 200)
 	require.Equal(t, first[:2], second[:2])
 	require.Equal(t, second, wantStatuses(t, s.Post("/bulk", request, "X-Konsul-Token", secret), 200, 200, 200))
+}
+
+func TestAPermissionThatEndsBeforeTheEntryRefusesOnlyItsWrite(t *testing.T) {
+	t.Parallel()
+	local := apitest.NewLocal(t)
+	secret, policy := local.Token(t, `{"keys":{"a":"write","b":"write"}}`, 0)
+	revoke := sync.OnceFunc(func() { local.SetPolicy(t, policy, `{"keys":{"b":"write"}}`) })
+	node := &apitest.Node{Node: local, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
+		revoke()
+		return local.Apply(ctx, p)
+	}}
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, node, apitest.SomeCluster())
+	wantStatuses(t, s.Post("/bulk", keyedBulkOf("k", addOp("a"), addOp("b")), "X-Konsul-Token", secret), 403, 200)
 }
 
 func TestAMalformedBulkChangesNothing(t *testing.T) {

@@ -66,6 +66,8 @@ type call struct {
 	stalenessMS int64
 	// failure is the body of a response with an error status.
 	failure wire.Error
+	// automaticKey is set for a call of a Go client with AutoIdempotency.
+	automaticKey bool
 }
 
 // errNotSent wraps the error of a connection that was never opened.
@@ -97,9 +99,10 @@ func (c *call) refused() bool {
 // mayHideAttempts reports whether the Go client may have repeated a write that was applied. A
 // restore can drop the first result, so the write may then be applied again, or fail its condition.
 func (c *call) mayHideAttempts() bool {
-	mayHaveResult := !c.refused() || c.status == http.StatusConflict
-	return c.node == goClient && c.request.idempotencyKey != "" && mayHaveResult
+	return c.node == goClient && c.request.idempotencyKey != "" && c.mayHaveResult()
 }
+
+func (c *call) mayHaveResult() bool { return !c.refused() || c.status == http.StatusConflict }
 
 // result is the response in one line.
 func (c *call) result() string {

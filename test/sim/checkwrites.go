@@ -19,9 +19,13 @@ func (c *checker) checkWrites(writes []*write) {
 		byIdentity[w.identity] = append(byIdentity[w.identity], w)
 	}
 	for _, e := range c.log {
-		txn, _ := e.Message.(*command.Txn)
-		if len(txn.GetThen()) > 1 && e.Key == "" && byIdentity[identityOf(txn, e.Key, e.author)] == nil {
-			c.splitSharedEntry(e, txn)
+		switch m := e.Message.(type) {
+		case *command.Bulk:
+			c.checkIndependent(e.index, m)
+		case *command.Txn:
+			if e.Key != "" && byIdentity[identityOf(m, e.Key, e.author)] == nil {
+				c.dropAutomaticKey(e)
+			}
 		}
 	}
 	for _, w := range writes {
@@ -34,25 +38,45 @@ func (c *checker) checkWrites(writes []*write) {
 	}
 }
 
-// splitSharedEntry replaces the outcomes of a transaction that a node has made of independent
-// writes by one for each write. The other checks then treat each write as if it were alone.
-func (c *checker) splitSharedEntry(e logEntry, txn *command.Txn) {
-	identity := identityOf(txn, e.Key, e.author)
-	for _, o := range c.outcomes[identity] {
-		if !o.hadEffect() || len(txn.Compare) > 0 || txn.Message != "" {
-			return // writes share no entry that can fail or has a message, so checkEffects reports it
-		}
-		written := map[string]bool{}
-		for i, op := range txn.Then {
-			if written[string(op.Key)] {
-				c.problems = append(c.problems, problem{text: fmt.Sprintf("two writes of %s share index %d", op.Key, o.entry)})
-			}
-			written[string(op.Key)] = true
-			result := &command.Result{Index: o.entry, Succeeded: true, Results: o.result.Results[i : i+1]}
-			c.addOutcome(identityOf(single(op).command, e.Key, e.author), outcome{entry: o.entry, result: result})
+// checkIndependent checks that no part of a shared entry writes a key that another part uses.
+func (c *checker) checkIndependent(index uint64, bulk *command.Bulk) {
+	writers := map[string]*command.Txn{}
+	check := func(key []byte, part *command.Txn) {
+		if writer := writers[string(key)]; writer != nil && writer != part {
+			c.problems = append(c.problems, problem{text: fmt.Sprintf("two writes of %s share index %d", key, index)})
 		}
 	}
-	delete(c.outcomes, identity)
+	for _, part := range bulk.Parts {
+		for _, op := range slices.Concat(part.Then, part.Else) {
+			check(op.Key, part)
+			writers[string(op.Key)] = part
+		}
+	}
+	for _, part := range bulk.Parts {
+		for _, compare := range part.Compare {
+			check(compare.Key, part)
+		}
+	}
+}
+
+// dropAutomaticKey treats an entry with a key from AutoIdempotency as one without a key. So
+// checkEffects finds a call that was applied under two keys.
+func (c *checker) dropAutomaticKey(e logEntry) {
+	keyed := identityOf(e.Message, e.Key, e.author)
+	for _, o := range c.outcomes[keyed] {
+		c.addOutcome(identityOf(e.Message, "", e.author), o)
+	}
+	delete(c.outcomes, keyed)
+}
+
+// restoresAfter counts the restores above an index.
+func (c *checker) restoresAfter(index uint64) (n int) {
+	for _, start := range c.starts {
+		if start > index && c.at(start).index == start && c.at(start).restored {
+			n++
+		}
+	}
+	return n
 }
 
 // checkEffects compares how often a command has had an effect with the requests for it. An attempt
@@ -77,6 +101,9 @@ func (c *checker) checkEffects(identity string, outcomes []outcome, writes []*wr
 				allowed += len(entries)
 			case !attempt.refused():
 				allowed++
+			}
+			if attempt.automaticKey && attempt.mayHaveResult() && len(entries) > 0 {
+				allowed += c.restoresAfter(slices.Min(entries)) // each may have dropped the result
 			}
 		}
 	}

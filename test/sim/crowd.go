@@ -25,10 +25,11 @@ const crowdSize = 10
 type crowd struct {
 	clients []*client
 	// The next fields change only between two bursts.
-	api        *konsul.Client
-	statedName string // of api
-	author     string
-	keyed      bool // the writes have idempotency keys
+	api           *konsul.Client
+	statedName    string // of api
+	automaticKeys bool   // api has AutoIdempotency
+	author        string
+	keyed         bool // the writes have idempotency keys
 	// batches counts the requests to /bulk that a node has served.
 	batches atomic.Int64
 	http.RoundTripper
@@ -74,11 +75,13 @@ func (g *crowd) connect(guide *client) {
 	first, _ := guide.nextNode().Addrs()
 	second, _ := guide.anyNode().Addrs()
 	g.statedName = pick(guide.rand, statedNames...)
+	g.automaticKeys = guide.rand.IntN(2) == 0
 	api, err := konsul.New(konsul.Config{
-		Author:       g.statedName,
-		Addresses:    []string{first, second},
-		HTTPClient:   &http.Client{Transport: g},
-		RetryTimeout: pick(guide.rand, -1, 300*time.Millisecond),
+		AutoIdempotency: g.automaticKeys,
+		Author:          g.statedName,
+		Addresses:       []string{first, second},
+		HTTPClient:      &http.Client{Transport: g},
+		RetryTimeout:    pick(guide.rand, -1, 300*time.Millisecond),
 	})
 	if err != nil {
 		panic(err) // the addresses are valid
@@ -86,13 +89,19 @@ func (g *crowd) connect(guide *client) {
 	g.api = api
 }
 
-// RoundTrip implements http.RoundTripper.
+// RoundTrip implements http.RoundTripper. It loses the responses to some batches, because the
+// faults seldom hit one that is applied.
 func (g *crowd) RoundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := g.RoundTripper.RoundTrip(req)
-	if err == nil && resp.StatusCode == http.StatusOK && req.URL.Path == "/bulk" {
-		g.batches.Add(1)
+	if err != nil || resp.StatusCode != http.StatusOK || req.URL.Path != "/bulk" {
+		return resp, err
 	}
-	return resp, err
+	served := g.batches.Add(1)
+	if served%4 == 0 {
+		resp.Body.Close()
+		return nil, errors.New("the response was lost")
+	}
+	return resp, nil
 }
 
 // crowdsHaveBatched returns an error if the run has not yet tested a batch of each crowd.
@@ -151,7 +160,7 @@ type goCall func(context.Context, *konsul.Client, konsul.Option) (any, error)
 func (c *client) callGo(req request, do goCall) *call {
 	ctx, cancel := context.WithTimeout(c.run.ctx, cmp.Or(req.timeout, defaultTimeout))
 	defer cancel()
-	got := &call{request: req, node: goClient, sent: c.run.now()}
+	got := &call{request: req, node: goClient, sent: c.run.now(), automaticKey: c.crowd.automaticKeys}
 	defer c.run.finish(got)
 	var meta konsul.Meta
 	result, err := do(ctx, c.crowd.api.WithToken(cmp.Or(req.secret, ManagementSecret)), konsul.WithMeta(&meta))

@@ -229,6 +229,8 @@ func (r *replayer) apply(e logEntry) {
 		} else { // a run has too few prefixes to reach their limit
 			r.drops = append(r.drops, prefixDrop{string(m.Prefix), e.index})
 		}
+	case *command.Bulk:
+		r.applyBulk(e, m)
 	case *command.Batch:
 		if concernsHost(m) {
 			r.applyToModel(e)
@@ -243,6 +245,20 @@ func (r *replayer) apply(e logEntry) {
 		}
 	}
 	// The other commands concern members and backups, and change no key, session or instance.
+}
+
+// applyBulk gives each part its own outcome, so the checks treat it as if it were alone. It omits
+// the idempotency key, which is not that of any write.
+func (r *replayer) applyBulk(e logEntry, bulk *command.Bulk) {
+	result := r.applyToModel(e)
+	for i, part := range result.Parts {
+		if part.Code == command.Result_SKIPPED || result.Index != e.index {
+			continue
+		}
+		part = proto.CloneOf(part)
+		part.Index = e.index
+		r.addOutcome(identityOf(bulk.Parts[i], "", e.author), outcome{entry: e.index, result: part})
+	}
 }
 
 func (r *replayer) applyToModel(e logEntry) *command.Result {

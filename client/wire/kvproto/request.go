@@ -13,6 +13,7 @@ import (
 // The fields that contain messages.
 const (
 	bulkOps    = 1
+	bulkKey    = 2
 	opTxn      = 9
 	txnCompare = 1
 	txnThen    = 2
@@ -24,6 +25,9 @@ const (
 func AppendBulkOp(dst []byte, op *wire.Op, txn []byte, idempotencyKey string) []byte {
 	return appendOp(dst, bulkOps, op, txn, idempotencyKey)
 }
+
+// AppendBulkKey appends the idempotency key of a Bulk, unless it is empty.
+func AppendBulkKey(dst []byte, key string) []byte { return appendNonEmpty(dst, bulkKey, key) }
 
 // AppendThen appends an operation to the branch then of a Txn.
 func AppendThen(dst []byte, op *wire.Op) []byte { return appendOp(dst, txnThen, op, nil, "") }
@@ -130,6 +134,9 @@ func DecodeBulk(b []byte, limit int, bulk *wire.Bulk) error {
 		switch r.field {
 		case bulkOps:
 			bulk.Ops = appendDecoded(&r, "ops", bulk.Ops, limit, decode)
+		case bulkKey:
+			r.once(r.field)
+			bulk.IdempotencyKey = new(r.string())
 		default:
 			r.refuse("is unknown")
 		}

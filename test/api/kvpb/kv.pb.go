@@ -283,10 +283,11 @@ func (x *Page) GetComplete() bool {
 
 // Bulk is the body of POST /bulk.
 type Bulk struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Ops           []*Op                  `protobuf:"bytes,1,rep,name=ops,proto3" json:"ops,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Ops            []*Op                  `protobuf:"bytes,1,rep,name=ops,proto3" json:"ops,omitempty"`
+	IdempotencyKey *string                `protobuf:"bytes,2,opt,name=idempotency_key,json=idempotencyKey,proto3,oneof" json:"idempotency_key,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Bulk) Reset() {
@@ -324,6 +325,13 @@ func (x *Bulk) GetOps() []*Op {
 		return x.Ops
 	}
 	return nil
+}
+
+func (x *Bulk) GetIdempotencyKey() string {
+	if x != nil && x.IdempotencyKey != nil {
+		return *x.IdempotencyKey
+	}
+	return ""
 }
 
 // Op is an operation of a bulk request or of a transaction.
@@ -832,9 +840,11 @@ const file_kv_proto_rawDesc = "" +
 	"\aentries\x18\x01 \x03(\v2\x13.konsul.kv.v1.EntryR\aentries\x12\x12\n" +
 	"\x04keys\x18\x02 \x03(\fR\x04keys\x12\x12\n" +
 	"\x04next\x18\x03 \x01(\tR\x04next\x12\x1a\n" +
-	"\bcomplete\x18\x0f \x01(\bR\bcomplete\"*\n" +
+	"\bcomplete\x18\x0f \x01(\bR\bcomplete\"l\n" +
 	"\x04Bulk\x12\"\n" +
-	"\x03ops\x18\x01 \x03(\v2\x10.konsul.kv.v1.OpR\x03ops\"\xd0\x02\n" +
+	"\x03ops\x18\x01 \x03(\v2\x10.konsul.kv.v1.OpR\x03ops\x12,\n" +
+	"\x0fidempotency_key\x18\x02 \x01(\tH\x00R\x0eidempotencyKey\x88\x01\x01B\x12\n" +
+	"\x10_idempotency_key\"\xd0\x02\n" +
 	"\x02Op\x12\x0e\n" +
 	"\x02op\x18\x01 \x01(\tR\x02op\x12\x15\n" +
 	"\x03key\x18\x02 \x01(\fH\x00R\x03key\x88\x01\x01\x12\x19\n" +
@@ -925,6 +935,7 @@ func file_kv_proto_init() {
 		return
 	}
 	file_kv_proto_msgTypes[0].OneofWrappers = []any{}
+	file_kv_proto_msgTypes[3].OneofWrappers = []any{}
 	file_kv_proto_msgTypes[4].OneofWrappers = []any{}
 	file_kv_proto_msgTypes[6].OneofWrappers = []any{
 		(*Compare_Value)(nil),

@@ -222,14 +222,19 @@ var mutations = []mutation{
 		faults: "crash", message: `the result differs from the model, which has CAS_CONFLICT`,
 	},
 	{
-		name: "two writes of a key in one entry", file: "service/kv/bulk.go",
-		old: " && !sharedKeys[string(w.Op.Key)]", new: "",
+		name: "two writes of a key in one entry", file: "service/kv/bulksplit.go",
+		old: "writeFrom: i + 1}", new: "writeFrom: i}",
 		faults: "transfer", message: `two writes of \S+ share index \d+`,
 	},
 	{
 		name: "a repeated shared entry", file: "service/kv/bulk.go",
 		old: "raftstore.ErrOutcomeUnknown) {\n\t\treturn false", new: "raftstore.ErrOutcomeUnknown) {\n\t\treturn true",
 		faults: "isolate,one-way", message: `a write (is applied more often|that was refused is applied).*`,
+	},
+	{
+		name: "a new key for a repeated batch", file: "client/apicall/batchkey.go",
+		old: "key}, idempotencyKey: b.idempotencyKey}", new: "key}, idempotencyKey: rand.Text()}",
+		faults: "transfer", message: `a write (is applied more often|that was refused is applied).*`,
 	},
 	{
 		name: "a cancelled call as not applied", file: "client/apicall/batch.go",
