@@ -72,6 +72,7 @@ func newSamples(c *checkedClient, n *clustertest.Node, operation string) samples
 		"registerInstance checks":       raw(`[{"ttl":"1h"}]`),
 		"batchSet items":                raw(`{"text":"v"}`),
 		"bulk ops":                      raw(`[{"op":"get","key":"text"}]`),
+		"bulk idempotency_key":          nil, // only for writes, and the parameters are only for gets
 		"undo index":                    index,
 		"diffKeys to":                   index,
 		"applyKeys prefix":              "a/",

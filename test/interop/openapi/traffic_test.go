@@ -197,7 +197,7 @@ func callBatches(c *checkedClient) {
 	c.do(409, "POST /txn", `{"then":[{"op":"set","key":"app/PUT","value":"v","cas":0}]}`)
 	c.do(200, "POST /bulk", `{"ops":[{"op":"txn","txn":{"then":[{"op":"delete","key":"none"}]}}]}`)
 	c.do(200, "POST /bulk", `{"ops":[{"op":"get","key":"b/1"},{"op":"get","key":"none"}]}`)
-	c.do(200, "POST /bulk", `{"ops":[{"op":"set","key":"bulk/a","value":"1"},{"op":"add","key":"bulk/n","delta":1},{"op":"delete","key":"none"}]}`)
+	c.do(200, "POST /bulk", `{"idempotency_key":"bulk","ops":[{"op":"set","key":"bulk/a","value":"1"},{"op":"add","key":"bulk/n","delta":1},{"op":"delete","key":"none"}]}`)
 	c.do(200, "POST /batch/delete", `{"keys":["b/1"]}`)
 	c.do(200, "POST /add?key=%FE&delta=-2&ttl=1h&cas=0", "")
 	c.do(409, "POST /add?key=app/PUT&delta=1", "")
