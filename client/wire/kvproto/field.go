@@ -1,8 +1,8 @@
 // Package kvproto encodes and decodes the messages of kv.proto, for the server and the client.
 //
-// It is written by hand, because the client depends on no other module. Generated code would also
-// copy each value, need a whole response in memory, and allocate before any limit is checked. The
-// tests in test/api compare it with generated code.
+// It is written by hand, because the client must import no other module (see .golangci.yml).
+// Generated code would also copy each value, need a whole response in memory, and allocate before
+// any limit is checked. The tests in test/api compare it with generated code.
 //
 // Decoded bytes share the memory of their input.
 //

@@ -10,7 +10,7 @@ import (
 // A request is decoded into the types of its JSON, so both encodings pass the same validation. Keys
 // and values are never in base64.
 
-// The fields that contain messages.
+// The numbers of the fields of Bulk, and of other fields that contain messages.
 const (
 	bulkOps    = 1
 	bulkKey    = 2
@@ -103,7 +103,7 @@ var (
 	bulkShape = shape{bulkOps: {opTxn: txnShape}}
 )
 
-// count stops at an error, as decoding does.
+// count stops at the first error, so a hostile body cannot make it format millions of errors.
 func count(b []byte, s shape) (n int, err error) {
 	r := reader{rest: b}
 	for r.next() {
