@@ -37,8 +37,9 @@ func (r *Request) SetIdempotencyKey(key string) error {
 func (r *Request) BeginOperation(op *Operation, e Endpoint, idempotencyKey *string) error {
 	op.route = r.route.surface.routes[e]
 	op.Caller.Inherit(&r.caller, &op.route.action)
+	// A refused write gets its key, too, because the key decides how the other writes are grouped.
 	var invalidKey error
-	if idempotencyKey != nil { // also for a refused write, because it decides how the others are grouped
+	if idempotencyKey != nil {
 		invalidKey = setIdempotencyKey(&op.Caller, "idempotency_key", *idempotencyKey)
 	}
 	r.operations.begun++

@@ -43,7 +43,7 @@ func (out *bulkResults) pushGet(outcome api.Failure, key []byte, rec *record.KV)
 		return out.push(r.Caller(), outcome, func(push func() error) error { return kvjson.Entry(r, key, rec, push) })
 	}
 	entry := protobufEntry(r, key, rec)
-	r.Out = kvproto.BeginEntryResult(r.Out, protobufOutcome(r.Caller(), outcome), &entry)
+	r.Out = kvproto.BeginEntryResult(r.Out, outcomeOf(r.Caller(), outcome), &entry)
 	return pushContent(r, entry.Value)
 }
 
@@ -56,20 +56,20 @@ func (out *bulkResults) push(c *service.Caller, outcome api.Failure, body bodyFu
 		}
 	}
 	if out.protobuf {
-		return out.pushAsProtobuf(c, outcome, body)
+		return out.pushAsProtobuf(outcomeOf(c, outcome), body)
 	}
-	return out.pushAsJSON(c, outcome, body)
+	return out.pushAsJSON(outcomeOf(c, outcome), body)
 }
 
-func (out *bulkResults) pushAsJSON(c *service.Caller, outcome api.Failure, body bodyFunc) error {
+func (out *bulkResults) pushAsJSON(outcome kvproto.Outcome, body bodyFunc) error {
 	r := out.r
 	r.Out = append(r.Out, jsonwire.Comma(out.count)...)
 	out.count++
 	r.Out = jsonwire.AppendUintField(r.Out, `{"status":`, uint64(outcome.Status))
-	if position, ok := c.Position(); ok {
-		r.Out = jsonwire.AppendUintField(r.Out, `,"index":`, position.Index)
+	if outcome.Index > 0 {
+		r.Out = jsonwire.AppendUintField(r.Out, `,"index":`, outcome.Index)
 	}
-	if outcome.Error != nil && outcome.RetryAfter > 0 {
+	if outcome.RetryAfter > 0 {
 		r.Out = jsonwire.AppendUintField(r.Out, `,"retry_after":`, uint64(outcome.RetryAfter))
 	}
 	r.Out = append(r.Out, `,"body":`...)
@@ -81,7 +81,7 @@ func (out *bulkResults) pushAsJSON(c *service.Caller, outcome api.Failure, body 
 }
 
 // pushAsProtobuf collects the body, because its length precedes it. The body has no stored values.
-func (out *bulkResults) pushAsProtobuf(c *service.Caller, outcome api.Failure, body bodyFunc) error {
+func (out *bulkResults) pushAsProtobuf(outcome kvproto.Outcome, body bodyFunc) error {
 	r := out.r
 	unsent := r.Out
 	r.Out = out.body[:0]
@@ -89,11 +89,12 @@ func (out *bulkResults) pushAsProtobuf(c *service.Caller, outcome api.Failure, b
 		return err
 	}
 	out.body = r.Out
-	r.Out = kvproto.BeginJSONResult(unsent, protobufOutcome(c, outcome), len(out.body))
+	r.Out = kvproto.BeginJSONResult(unsent, outcome, len(out.body))
 	return pushContent(r, out.body)
 }
 
-func protobufOutcome(c *service.Caller, outcome api.Failure) kvproto.Outcome {
+// outcomeOf returns the fields that precede the body of a result, in both encodings.
+func outcomeOf(c *service.Caller, outcome api.Failure) kvproto.Outcome {
 	o := kvproto.Outcome{Status: outcome.Status}
 	if position, ok := c.Position(); ok {
 		o.Index = position.Index
