@@ -110,6 +110,9 @@ func TestCallsThatWentAloneKeepTheirKeysInABatch(t *testing.T) {
 		}))
 		slow := bubble.NewServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			time.Sleep(time.Millisecond) // so the third retry finds no free slot
+			if r.URL.Path == "/bulk" {
+				b.bulks.Add(1)
+			}
 			b.member.ServeHTTP(w, r)
 		}))
 		b.Client = newClient(t, client.Config{AutoIdempotency: true, Addresses: []string{lossy.URL, slow.URL}})
@@ -120,6 +123,7 @@ func TestCallsThatWentAloneKeepTheirKeysInABatch(t *testing.T) {
 		close(lose)
 		time.Sleep(time.Second)
 		synctest.Wait()
+		require.EqualValues(t, 1, b.bulks.Load())
 		b.gets("n", "3", nil)()
 	})
 }
