@@ -108,9 +108,9 @@ type Config struct {
 
 	// Only tests set the remaining fields.
 
-	// largeEngine is the size of the state from which only bytes, not entries, trigger snapshots;
+	// largeState is the size of the state from which only bytes, not entries, trigger snapshots;
 	// 0 = the default of snapstore.
-	largeEngine int64
+	largeState int64
 	// now is the clock from which the leader counts cluster time, usually time.Now.
 	now func() time.Time
 	// beforeApply is called before each batch is applied.

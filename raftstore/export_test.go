@@ -11,8 +11,8 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 )
 
-// SetLargeEngine sets the size of the state from which an engine is large.
-func (c *Config) SetLargeEngine(bytes int64) { c.largeEngine = bytes }
+// SetLargeState sets the size from which a state is large.
+func (c *Config) SetLargeState(bytes int64) { c.largeState = bytes }
 
 // BeforeApply calls fn before each batch is applied.
 func (c *Config) BeforeApply(fn func()) { c.beforeApply = fn }

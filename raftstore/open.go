@@ -131,7 +131,7 @@ func (s *Store) continueFrom(from startup.Origin) {
 	s.schedule = snapstore.NewSchedule(snapstore.ScheduleOptions{
 		Snapshots: s.snaps, Log: s.logs, Newest: s.fsm.SnapshotIndex, Restoring: s.isRestoring,
 		StateBytes: s.fsm.StateBytes, Tight: s.needsShortLog, SpareBytes: s.disk.spare, Followers: s.followerNeeds,
-		Threshold: s.cfg.SnapshotThreshold, Interval: s.cfg.SnapshotInterval, Trailing: s.cfg.TrailingLogs, LargeEngine: s.cfg.largeEngine, Logger: s.log,
+		Threshold: s.cfg.SnapshotThreshold, Interval: s.cfg.SnapshotInterval, Trailing: s.cfg.TrailingLogs, LargeState: s.cfg.largeState, Logger: s.log,
 	})
 	s.logs.Keep = s.schedule.Keep
 	s.machine.FSM = s.fsm

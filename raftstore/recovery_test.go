@@ -393,13 +393,13 @@ func glob(t *testing.T, dir, pattern string) []string {
 // A snapshot of a large engine is due when many bytes were written, not many entries: it
 // takes as long as the engine is large. The log of a node that is restarted often, and
 // counts anew each time, is cut as well.
-func TestALargeEngineIsNotWrittenForFewBytes(t *testing.T) {
+func TestALargeStateIsNotWrittenForFewBytes(t *testing.T) {
 	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		const value = 256 << 10
 		c := raftstoretest.New(t, 1, tiny, func(_ int, c *raftstore.Config) {
 			c.SegmentSize = 1 << 20
-			c.SetLargeEngine(8 << 20)
+			c.SetLargeState(8 << 20)
 		})
 		n := c.Nodes[0]
 		big := func(count int) {

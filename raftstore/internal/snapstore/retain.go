@@ -38,7 +38,7 @@ func (s *Schedule) Keep(first, wanted uint64) uint64 {
 
 // retainedLimit is the size on disk up to which the log is retained for followers.
 func (s *Schedule) retainedLimit() int64 {
-	return min(max(retainedTimes*s.StateBytes(), s.LargeEngine), s.SpareBytes())
+	return min(max(retainedTimes*s.StateBytes(), s.LargeState), s.SpareBytes())
 }
 
 // furthestBehind returns the follower that needs the oldest entry below wanted, and that entry;

@@ -19,7 +19,7 @@ import (
 // Disk use depends on bytes: until the next snapshot the log keeps all entries. So a snapshot is
 // due when the entries since the last one are as large as the state. This bounds the log, and each
 // written byte causes about one more in snapshots. A number of entries makes a snapshot due, too,
-// but not in a large engine: 8,192 entries are a second's writes.
+// but not for a large state: 8,192 entries are a second's writes.
 const (
 	lookEvery = time.Second
 	// dueBytes is the least size of the entries that make a snapshot due on a busy node.
@@ -39,8 +39,8 @@ const (
 	quietBytes = 8 << 20
 	quietShare = 16
 	quietTime  = 20 * time.Second
-	// largeEngine is the size of the state from which an engine is large.
-	largeEngine = 256 << 20
+	// largeState is the size from which a state is large.
+	largeState = 256 << 20
 )
 
 // ScheduleOptions configure a Schedule.
@@ -64,10 +64,10 @@ type ScheduleOptions struct {
 	Threshold uint64
 	Interval  time.Duration
 	Trailing  uint64
-	// LargeEngine is the size of the state from which only bytes, not entries, trigger snapshots;
+	// LargeState is the size of the state from which only bytes, not entries, trigger snapshots;
 	// 0 = 256 MiB.
-	LargeEngine int64
-	Logger      hclog.Logger
+	LargeState int64
+	Logger     hclog.Logger
 }
 
 // Schedule triggers raft's snapshots, and decides how much of the log stays below them.
@@ -86,8 +86,8 @@ type Schedule struct {
 
 // NewSchedule returns a schedule. Run it when raft runs.
 func NewSchedule(o ScheduleOptions) *Schedule {
-	if o.LargeEngine == 0 {
-		o.LargeEngine = largeEngine
+	if o.LargeState == 0 {
+		o.LargeState = largeState
 	}
 	return &Schedule{ScheduleOptions: o}
 }
@@ -242,9 +242,9 @@ func (s *Schedule) dueByEntries(last uint64) bool {
 		return false
 	}
 	state := s.StateBytes()
-	if state < s.LargeEngine {
+	if state < s.LargeState {
 		return true
 	}
 	// Another snapshot does not shorten a log that is retained for a follower.
-	return !s.Log.Retains() && filesys.Usage(s.Log.Dir) >= max(s.logLimit(state), s.LargeEngine)
+	return !s.Log.Retains() && filesys.Usage(s.Log.Dir) >= max(s.logLimit(state), s.LargeState)
 }

@@ -91,12 +91,12 @@ func TestHowFarBytesGoBack(t *testing.T) {
 	}
 }
 
-// Entries make a snapshot due, but not in a large engine, unless its log is large, too.
+// Entries make a snapshot due, but not for a large state, unless its log is large, too.
 func TestEntriesMakeASnapshotDue(t *testing.T) {
 	state, tight := int64(0), false
 	s := NewSchedule(ScheduleOptions{
 		Log: &raftlog.Log{Dir: t.TempDir()}, Newest: func() uint64 { return 10 }, StateBytes: func() int64 { return state },
-		Threshold: 100, LargeEngine: 1 << 20, Tight: func() bool { return tight },
+		Threshold: 100, LargeState: 1 << 20, Tight: func() bool { return tight },
 	})
 	due := func(last uint64, want bool) {
 		t.Helper()
