@@ -38,7 +38,7 @@ func TestValueLogCollectionLosesADurableValueInAPowerCut(t *testing.T) {
 		db := openValueLog(t, mountImage(t, image))
 		db.prepareCollection()
 
-		// An open iterator keeps the old file, so that a caller could sync before Badger removes it.
+		// An open iterator keeps the old file, so a caller could sync before Badger removes it.
 		it := db.NewTransactionAt(2, false).NewIterator(badger.IteratorOptions{})
 		if collects {
 			require.NoError(t, db.RunValueLogGC(0.5))
