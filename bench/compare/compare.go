@@ -45,8 +45,8 @@ type config struct {
 	longRepetitions int
 	// firstTurn is the member that a client begins with in the first repetition; 0 is the leader.
 	firstTurn int
-	// etcdSettings are added to etcd's command line.
-	etcdSettings []string
+	// etcdSettings are added to etcd's command line, and konsulSettings to Konsul's environment.
+	etcdSettings, konsulSettings []string
 }
 
 // of returns the options for a workload.
@@ -59,7 +59,8 @@ func (c *config) of(w workload) *config {
 	long.repetitions = c.longRepetitions
 	// A single repetition uses a follower, as most repetitions of the other workloads do.
 	long.firstTurn = 1
-	// Konsul frees the space of old versions by default, and etcd only with these settings.
+	// By default Konsul collects garbage every five minutes, and etcd never.
+	long.konsulSettings = []string{"KONSUL_MAINTENANCE_INTERVAL=10s"}
 	long.etcdSettings = []string{"--auto-compaction-mode", "periodic", "--auto-compaction-retention", "10s"}
 	return &long
 }

@@ -142,7 +142,7 @@ func startAll(ctx context.Context, cfg *config) (all []system, err error) {
 		kind, secure := strings.CutSuffix(name, secureSuffix)
 		switch kind {
 		case "konsul", "konsul-http", "konsul-v1", "konsul-before", "konsul-before-http":
-			s, err = startKonsul(ctx, cfg, filepath.Join(dir, name), kind, secure)
+			s, err = startKonsul(ctx, cfg, filepath.Join(dir, name), kind, secure, cfg.konsulSettings...)
 		case "etcd":
 			if cfg.etcdClient == nil {
 				fmt.Fprintf(os.Stderr, "skipping %s: this command has no etcd client; use `make bench`\n", name)
