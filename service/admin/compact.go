@@ -36,7 +36,11 @@ func (a *Admin) CollectGarbage(ctx context.Context, c *request.Caller) (wire.Com
 	}
 	ctx, cancel := engineContext(ctx, c)
 	defer cancel()
-	return a.reclaim(ctx, "garbage collected", a.node.CollectGarbage)
+	res, err := a.reclaim(ctx, "garbage collected", a.node.CollectGarbage)
+	if res.After != nil && res.After.SST >= res.Before.SST {
+		res.Hint = "the tables have little garbage, or the node is busy with writes: repeat the request later, or use POST /admin/compact"
+	}
+	return res, err
 }
 
 // Compact compacts this node's engine. After ten minutes it returns a result without After, and the

@@ -65,6 +65,10 @@ func TestMaintenanceResponses(t *testing.T) {
 		s.Post(target, `{"ratio":1}`).Want(400, "bad_request")
 		s.Get(target).Want(405, "method_not_allowed")
 	}
+	node.m.After = node.m.Before
+	if a := s.Post("/admin/gc", "").Want(200); a.Object()["hint"] == nil {
+		t.Errorf("a collection that frees nothing does not say why: %s", a.Body)
+	}
 }
 
 // The report has the size of every part of a real node's data, and a compaction frees overwritten
