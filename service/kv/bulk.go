@@ -75,7 +75,8 @@ type Write struct {
 // of c becomes that of the last entry.
 //
 // The idempotency key of c covers each write that has none of its own. A retry must pass the same
-// writes in the same order, including those that it has refused.
+// writes in the same order, including those that it has refused. With a key that another request
+// has used, all writes fail.
 func (k *KV) WriteEach(ctx context.Context, c *request.Caller, writes []*Write) {
 	split := newSplitter(len(writes))
 	for _, w := range writes {
@@ -94,8 +95,11 @@ func (k *KV) WriteEach(ctx context.Context, c *request.Caller, writes []*Write) 
 		sum := sha256.Sum256([]byte(c.IdempotencyKey)) // the longest key has no room for a suffix
 		key = fmt.Sprintf("%x", sum[:16])
 	}
-	for i, g := range split.groups {
-		b.start(g.writes, func() { b.writeGroup(ctx, g.writes, subkey(key, i)) })
+	sharesOneEntry := len(split.groups) == 1 && len(writes) > 1
+	if sharesOneEntry {
+		b.writeGroup(ctx, writes, key)
+	} else {
+		b.writeGroups(ctx, writes, split.groups, key)
 	}
 	b.running.Wait()
 	for _, w := range writes {
@@ -144,6 +148,24 @@ func (b *bulk) start(writes []*Write, propose func()) {
 	})
 }
 
+// writeGroups writes the groups of writes concurrently, with keys that are derived from key. An
+// empty entry first binds key to this request. Otherwise a different request with that key could
+// have a write at an unused position, and apply it again.
+func (b *bulk) writeGroups(ctx context.Context, writes []*Write, groups []group, key string) {
+	if key != "" && slices.ContainsFunc(writes, (*Write).admitted) {
+		c := request.Fork(b.caller)
+		c.IdempotencyKey = key
+		_, err := b.skipAll(ctx, c, 1)
+		if err != nil {
+			fail(writes, err)
+			return
+		}
+	}
+	for i, g := range groups {
+		b.start(g.writes, func() { b.writeGroup(ctx, g.writes, subkey(key, i)) })
+	}
+}
+
 // writeGroup sets the outcomes of writes that may share an entry. A write goes alone only if that
 // entry has skipped it. All attempts with one key get the result of the same entry, so they agree.
 func (b *bulk) writeGroup(ctx context.Context, writes []*Write, key string) {
@@ -190,7 +212,7 @@ func entryOf(writes []*Write) *command.Bulk {
 	return &command.Bulk{Parts: parts}
 }
 
-// skipAll replaces a refused entry of n parts by one that skips them. With an idempotency key it
+// skipAll returns the result of an entry that skips all of its n parts. With an idempotency key it
 // must go to the log: it finds the result of an earlier attempt, or prevents that of a delayed one.
 func (b *bulk) skipAll(ctx context.Context, c *request.Caller, n int) (*TxnResult, error) {
 	if c.IdempotencyKey == "" {

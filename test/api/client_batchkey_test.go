@@ -84,9 +84,9 @@ func TestARefusedCallStaysInABatchThatIsRepeated(t *testing.T) {
 		var proposals atomic.Int32
 		node := &apitest.Node{Node: b.member.Node, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
 			switch proposals.Add(1) {
-			case 1:
+			case 2: // the first entry binds the key to the batch
 				return nil, raftstore.ErrOverloaded
-			case 2:
+			case 3:
 				_, _ = b.member.Node.Apply(ctx, p)
 				return nil, raftstore.ErrOutcomeUnknown
 			}

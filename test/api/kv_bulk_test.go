@@ -177,6 +177,21 @@ func TestARepeatedBulkAppliesEachWriteOnce(t *testing.T) {
 	})
 }
 
+func TestAnotherBulkWithAUsedKeyChangesNothing(t *testing.T) {
+	t.Parallel()
+	s, _ := apitest.StartLocal(t)
+	a, b := addOp("a"), addOp("b")
+	requests := [][]string{{a}, {a, a}, {a, b}, {b, a}, {a, b, a, b}}
+	for i, first := range requests {
+		key := fmt.Sprint(i)
+		wantStatuses(t, s.Post("/bulk", keyedBulkOf(key, first...)), slices.Repeat([]int{200}, len(first))...)
+		for _, other := range slices.Concat(requests[:i], requests[i+1:]) {
+			wantStatuses(t, s.Post("/bulk", keyedBulkOf(key, other...)), slices.Repeat([]int{400}, len(other))...)
+		}
+	}
+	require.Equal(t, "7", string(s.Get("/kv/a?raw=true").Body))
+}
+
 func TestARefusedWriteWithItsOwnKeyDoesNotChangeTheGroups(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		healthy, local := apitest.StartLocal(t)
