@@ -106,7 +106,14 @@ func (c *client) changeAuthor() {
 // checked it. Other entries have no effect.
 func (r *replayer) authorizes(e logEntry) bool {
 	isReadOnly := slices.Contains(r.model.ACL.Tokens[e.Token].GetPolicies(), acl.ReadOnly)
-	return r.model.Authorizes(e.Command) && !isReadOnly
+	return r.model.Authorizes(e.Command) && (!isReadOnly || skipsAllParts(e))
+}
+
+// skipsAllParts reports whether e is a bulk without writes, which needs no permission. It replaces
+// the entry of a request whose token has just lost one.
+func skipsAllParts(e logEntry) bool {
+	bulk, ok := e.Message.(*command.Bulk)
+	return ok && !slices.ContainsFunc(bulk.Parts, func(part *command.Txn) bool { return part.Len() > 0 })
 }
 
 // useTokens creates a token with a given secret, takes its permission away, and deletes it. After
