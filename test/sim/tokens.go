@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
