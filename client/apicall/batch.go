@@ -115,7 +115,7 @@ func (c *Caller) attemptInQueue(ctx context.Context, address *endpoint, req *Req
 	joined, release := c.batcher.enter(c, key, call)
 	if joined == nil {
 		defer release()
-		return c.attempt(ctx, address, req)
+		return c.attemptAlone(ctx, address, req)
 	}
 	select {
 	case <-joined.done:
@@ -132,9 +132,16 @@ func (c *Caller) attemptInQueue(ctx context.Context, address *endpoint, req *Req
 		return c.attemptInQueue(ctx, c.current.Load(), req)
 	}
 	if joined.needsOwnRequest(call) {
-		return c.attempt(ctx, address, req)
+		return c.attemptAlone(ctx, address, req)
 	}
 	return joined.responseTo(call)
+}
+
+// attemptAlone sends a call with its own idempotency key, which the call then keeps. Even a refusal
+// does not free the key: a proxy may have repeated the request after another node had applied it.
+func (c *Caller) attemptAlone(ctx context.Context, address *endpoint, req *Request) (*Response, *Error) {
+	req.mayShareKey = false
+	return c.attempt(ctx, address, req)
 }
 
 // enter either takes a slot for the call's own request, or adds the call to the next batch.

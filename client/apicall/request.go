@@ -66,7 +66,7 @@ type Request struct {
 	// retried is set after the first attempt.
 	retried bool
 	// mayShareKey is set while the key of a batch may replace IdempotencyKey: the client has chosen
-	// it, and no attempt can have been applied under it.
+	// it, and has not sent it yet.
 	mayShareKey bool
 	// token is that of the current attempt.
 	token token

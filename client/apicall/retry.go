@@ -69,7 +69,6 @@ func (a *attempts) prepareRetry(ctx context.Context, failed *Error) (again bool)
 	a.caller.nameProxy(failed, a.at)
 	if errors.Is(failed, ErrOutcomeUnknown) {
 		a.unknown = true
-		a.req.mayShareKey = false
 	}
 	wait, again := a.next(ctx, failed)
 	if !again {

@@ -101,29 +101,36 @@ func TestARefusedCallStaysInABatchThatIsRepeated(t *testing.T) {
 }
 
 func TestCallsThatWentAloneKeepTheirKeysInABatch(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		b := newBatching(t, client.Config{AutoIdempotency: true}, service.Config{})
-		lose := make(chan struct{})
-		lossy := bubble.NewServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			<-lose
-			b.loseResponse(w, r)
-		}))
-		slow := bubble.NewServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			time.Sleep(time.Millisecond) // so the third retry finds no free slot
-			if r.URL.Path == "/bulk" {
-				b.bulks.Add(1)
+	t.Parallel()
+	for name, respond := range map[string]http.HandlerFunc{
+		"lost response": hangUp,
+		"a proxy repeats the write at another node": says(503, `{"code":"no_leader"}`),
+	} {
+		bubble.Run(t, name, func(t *testing.T) {
+			b := newBatching(t, client.Config{AutoIdempotency: true}, service.Config{})
+			lose := make(chan struct{})
+			lossy := bubble.NewServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				<-lose
+				b.member.ServeHTTP(httptest.NewRecorder(), r)
+				respond(w, r)
+			}))
+			slow := bubble.NewServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				time.Sleep(time.Millisecond) // so the third retry finds no free slot
+				if r.URL.Path == "/bulk" {
+					b.bulks.Add(1)
+				}
+				b.member.ServeHTTP(w, r)
+			}))
+			b.Client = newClient(t, client.Config{AutoIdempotency: true, Addresses: []string{lossy.URL, slow.URL}})
+			for range 3 {
+				go b.adds(t.Context(), "n", nil)()
+				time.Sleep(60 * time.Millisecond) // its slot is free again
 			}
-			b.member.ServeHTTP(w, r)
-		}))
-		b.Client = newClient(t, client.Config{AutoIdempotency: true, Addresses: []string{lossy.URL, slow.URL}})
-		for range 3 {
-			go b.adds(t.Context(), "n", nil)()
-			time.Sleep(60 * time.Millisecond) // its slot is free again
-		}
-		close(lose)
-		time.Sleep(time.Second)
-		synctest.Wait()
-		require.EqualValues(t, 1, b.bulks.Load())
-		b.gets("n", "3", nil)()
-	})
+			close(lose)
+			time.Sleep(time.Second)
+			synctest.Wait()
+			require.EqualValues(t, 1, b.bulks.Load())
+			b.gets("n", "3", nil)()
+		})
+	}
 }
