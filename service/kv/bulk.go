@@ -97,7 +97,7 @@ func (k *KV) WriteEach(ctx context.Context, c *request.Caller, writes []*Write) 
 	}
 	sharesOneEntry := len(split.groups) == 1 && len(writes) > 1
 	if sharesOneEntry {
-		b.writeGroup(ctx, writes, key)
+		b.start(writes, func() { b.writeGroup(ctx, writes, key) })
 	} else {
 		b.writeGroups(ctx, writes, split.groups, key)
 	}
