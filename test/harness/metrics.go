@@ -13,7 +13,12 @@ import (
 
 // Metric returns the sum of all samples of one metric on /metrics.
 func (c *Client) Metric(ctx context.Context, name string) (float64, error) {
-	a, err := c.Get(ctx, "/metrics")
+	return c.MetricAt(ctx, "/metrics", name)
+}
+
+// MetricAt is Metric for another path and query, such as those of a host agent's own metrics.
+func (c *Client) MetricAt(ctx context.Context, target, name string) (float64, error) {
+	a, err := c.Get(ctx, target)
 	if err != nil {
 		return 0, err
 	}

@@ -38,6 +38,12 @@ const (
 // shorter, so only a query that has waited in the agent's queue takes this long.
 const forwardTimeout = 3 * time.Second
 
+// The memory for the bodies and responses of all requests, in bytes.
+const (
+	serverMemory = 64 << 20
+	agentMemory  = 16 << 20
+)
+
 // attacker runs one attack until its test ends, and counts the outcomes.
 type attacker struct {
 	t       *testing.T
@@ -114,12 +120,28 @@ func dnsSlotsAreTaken(a *attacker) error {
 	return saw(dnsRefused)(a)
 }
 
-// buffersAreFull proves an attack whose requests wait for memory instead of failing.
+// writesAreLimited proves an attack with large writes. A server refuses the writes that its queue
+// cannot hold. An agent has memory for fewer bodies than that, and lets the others wait. It refuses
+// one only after a long wait, which never happens on a fast machine.
+func writesAreLimited(a *attacker) error {
+	if a.target == a.cluster.agent {
+		agent := a.cluster.agent.As(a.cluster.admin.Token)
+		return a.requestsUseNearly(agentMemory, agent, "/v1/agent/metrics?format=prometheus")
+	}
+	return saw(`^429`)(a)
+}
+
+// buffersAreFull proves an attack whose requests wait for the server's memory instead of failing.
 func buffersAreFull(a *attacker) error {
-	const nearlyAll = 60 << 20
-	used, err := a.cluster.admin.Metric(testkit.Context(a.t), "konsul_http_memory_bytes")
-	if err == nil && used < nearlyAll {
-		return fmt.Errorf("requests use only %.0f bytes", used)
+	return a.requestsUseNearly(serverMemory, a.cluster.admin, "/metrics")
+}
+
+// requestsUseNearly returns nil if the metrics of a process show that its requests use nearly all
+// of a budget.
+func (a *attacker) requestsUseNearly(budget float64, api *harness.Client, metrics string) error {
+	used, err := api.MetricAt(testkit.Context(a.t), metrics, "konsul_http_memory_bytes")
+	if err == nil && used < budget*15/16 {
+		return fmt.Errorf("requests use only %.0f of %.0f bytes", used, budget)
 	}
 	return err
 }

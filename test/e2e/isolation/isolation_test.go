@@ -61,7 +61,7 @@ var neighbours = []neighbour{
 		{"large filters", largeFilters, saw(noMemory)},
 		{"unread responses", unreadResponses, buffersAreFull},
 		{"slow bodies", slowBodies, saw(noMemory)},
-		{"large writes", largeWrites, saw(`^429`)},
+		{"large writes", largeWrites, writesAreLimited},
 		{"instances", fillWithInstances, saw(`^409`)},
 	}},
 	{name: "a host's token", rules: fleetRules, attacks: []attack{
