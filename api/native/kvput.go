@@ -94,8 +94,8 @@ func (p *put) readQuery(r *api.Request) (err error) {
 }
 
 // readBody reads the value itself, or the envelope {"value":...}. curl -d sends both with the
-// content type of a form. The users' guide sends an envelope that way with POST. With PUT it is
-// refused, because storing it would ignore its cas.
+// content type of a form. POST accepts an envelope with that type. PUT refuses it, because storing
+// it as the value would ignore its cas.
 func (p *put) readBody(r *api.Request) error {
 	contentType := r.HTTP().Header.Get("Content-Type")
 	isJSON := jsonbody.IsJSON(contentType)

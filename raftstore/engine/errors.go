@@ -15,7 +15,7 @@ var (
 	// ErrUnavailable wraps the reasons for which the store has not applied a valid call.
 	ErrUnavailable = errors.New("store is unavailable")
 	// ErrCorrupt means that files in the data directory are damaged.
-	ErrCorrupt = errors.New("Corruption detected") //nolint:staticcheck // the text of the API reference
+	ErrCorrupt = errors.New("Corruption detected") //nolint:staticcheck // programs compare this text
 	// ErrTxDone means that the transaction was committed or rolled back.
 	ErrTxDone = errors.New("transaction is already committed or rolled back")
 	// ErrBadData means that the data for ImportData is not in the shape of ExportData.

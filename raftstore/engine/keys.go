@@ -155,7 +155,7 @@ func (t *transaction) Commit() error {
 		return ErrTxDone
 	}
 	t.done = true
-	if t.err != nil { // the users' guide does not check the errors of Set and Delete
+	if t.err != nil { // the caller may have ignored an error of Set or Delete
 		return fmt.Errorf("nothing was committed: %w", t.err)
 	}
 	return t.engine.write(t.ops...)

@@ -75,7 +75,7 @@ type Transaction = interface {
 	Rollback() error
 }
 
-// Exporter is an Engine that converts its data to and from the form of the guide's JSON. All
+// Exporter is an Engine that converts its data to and from maps that can be stored as JSON. All
 // engines of Konsul implement it. The data must fit into memory.
 type Exporter interface {
 	Engine

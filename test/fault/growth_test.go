@@ -354,7 +354,8 @@ func konsul(t testing.TB, c *harness.Cluster, args ...string) string {
 	return string(out)
 }
 
-// deleteKeys follows the guide, and repeats a deletion that must wait for a compaction.
+// deleteKeys follows docs/guides/full-disk.md, and repeats a deletion that must wait for a
+// compaction.
 func deleteKeys(t *testing.T, n *harness.Node, prefix string) {
 	t.Helper()
 	testkit.Eventually(t, "the deletion of "+prefix, func() error {

@@ -16,8 +16,9 @@ import (
 // root is the directory of the repository. All paths in this package are relative to it.
 const root = "../../.."
 
-// usersGuide has the commands of the guide whose interface Konsul follows.
-const usersGuide = "test/e2e/docs/testdata/guide.md"
+// persistenceGuide has the commands of "BadgerDB Persistence", an external document that
+// docs/reference/guide-differences.md introduces.
+const persistenceGuide = "test/e2e/docs/testdata/guide.md"
 
 // page is a Markdown file.
 type page struct {
@@ -106,11 +107,11 @@ func read(t *testing.T, path string) string {
 	return string(text)
 }
 
-// userPages returns the README, the pages of docs/ and the users' guide.
+// userPages returns the README, the pages of docs/ and persistenceGuide.
 func userPages(t *testing.T) []page {
 	t.Helper()
 	var pages []page
-	for _, path := range append(files(t, `^(README|docs/.*)\.md$`), usersGuide) {
+	for _, path := range append(files(t, `^(README|docs/.*)\.md$`), persistenceGuide) {
 		pages = append(pages, parsePage(path, read(t, path)))
 	}
 	return pages

@@ -76,9 +76,9 @@ var fillGoCaches = sync.OnceValue(func() error {
 		CGO_ENABLED=0 go -C examples build -trimpath ./...`, root)
 })
 
-func TestTheUsersGuide(t *testing.T) {
+func TestThePersistenceGuide(t *testing.T) {
 	t.Parallel()
-	startShell(t, true).mustFollow(parsePage(usersGuide, read(t, usersGuide)))
+	startShell(t, true).mustFollow(parsePage(persistenceGuide, read(t, usersGuide)))
 }
 
 func TestAWrongPageFails(t *testing.T) {

@@ -1,4 +1,5 @@
-// Reference uses each type, function and error text of the API reference, as its examples do.
+// Reference uses each type, function and error text of the API reference of "BadgerDB
+// Persistence", an external document that docs/reference/guide-differences.md introduces.
 package main
 
 import (
