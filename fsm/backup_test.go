@@ -20,8 +20,8 @@ type replica struct {
 	checkpoint int
 }
 
-// disturb may raise the floor, compact the tables, or restart the replica. A floor above since
-// makes the next increment read the history.
+// disturb may raise the GC watermark, compact the tables, or restart the replica. A watermark above
+// since makes the next increment read the history.
 func (r *replica) disturb(t *testing.T, random *rand.Rand, h modelLog, since, applied int) {
 	t.Helper()
 	switch p := random.IntN(10); p {
@@ -30,7 +30,7 @@ func (r *replica) disturb(t *testing.T, random *rand.Rand, h modelLog, since, ap
 		if err := r.DB.MakeDurable(t.Context(), uint64(r.checkpoint)); err != nil {
 			t.Fatal(err)
 		}
-		r.DB.AdvanceFloor(uint64(r.checkpoint))
+		r.DB.AdvanceWatermark(uint64(r.checkpoint))
 		if p == 0 && testkit.Size(false, true) { // a compaction takes half a second
 			if _, err := r.DB.Compact(t.Context()); err != nil {
 				t.Fatal(err)
@@ -53,7 +53,7 @@ func TestAChainOfIncrementsIsTheState(t *testing.T) {
 		h, random := newModelLog(t, seed, step*testkit.Size(10, 50)), rand.New(rand.NewPCG(seed, 2))
 		var replicas []*replica
 		for _, rangeAfter := range []int{1, 2, 1 << 30} {
-			o := mvcc.Options{Dir: t.TempDir(), RangeAfter: rangeAfter, History: mvcc.History{NoFloorDelay: true}}
+			o := mvcc.Options{Dir: t.TempDir(), RangeAfter: rangeAfter, History: mvcc.History{NoWatermarkDelay: true}}
 			replicas = append(replicas, &replica{Machine: fsmtest.Open(t, o), options: o})
 		}
 		restored := fsmtest.New(t)

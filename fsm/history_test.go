@@ -42,7 +42,7 @@ func compacted(t *testing.T, ring int) *Machine {
 }
 
 // shortHistory keeps only the changes above the newest snapshot.
-var shortHistory = mvcc.History{NoFloorDelay: true, Limits: history.Limits{Retention: time.Millisecond}}
+var shortHistory = mvcc.History{NoWatermarkDelay: true, Limits: history.Limits{Retention: time.Millisecond}}
 
 func writeUpTo(m *Machine, index int) {
 	for len(m.Log) < index {

@@ -170,5 +170,5 @@ func (f *FSM) SetSnapshotIndex(index uint64, at time.Time) {
 	if !at.IsZero() {
 		f.snapshotTime.Store(at.UnixNano()) //nolint:forbidigo // a date
 	}
-	f.db.AdvanceFloor(index)
+	f.db.AdvanceWatermark(index)
 }

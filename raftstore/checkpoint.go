@@ -110,7 +110,7 @@ func (c *checkpoints) due() bool {
 	entries := c.db.Published() - min(c.last, c.db.Published())
 	longReplay := entries >= checkpointEntries || c.bytes >= checkpointBytes
 	oldWrites := entries > 0 && time.Since(c.at) >= checkpointAge
-	hotKey := c.db.NeededFloor() > c.last
+	hotKey := c.db.NeededWatermark() > c.last
 	return longReplay || oldWrites || hotKey
 }
 
@@ -174,7 +174,7 @@ func (c *checkpoints) takeContext(ctx context.Context) error {
 	c.mu.Unlock()
 	first, err := c.logs.FirstIndex()
 	if err == nil && startup.Linked(first, c.fsm.SnapshotIndex()) { // else a start ignores it
-		c.db.AdvanceFloor(index)
+		c.db.AdvanceWatermark(index)
 	}
 	return err
 }

@@ -77,7 +77,7 @@ func TestADropRemovesASecretFromAllNodes(t *testing.T) {
 	for name, padding := range map[string]string{"small": "", "blob": strings.Repeat("x", 64<<10)} {
 		bubble.Run(t, name, func(t *testing.T) {
 			word := rand.Text()
-			c := raftstoretest.New(t, 3, noFloorDelay)
+			c := raftstoretest.New(t, 3, noWatermarkDelay)
 			leaked := c.Leader().MustPut("password", word+padding)
 			snapshotAll(t, c, 0)
 			c.Leader().MustPut("password", "new")

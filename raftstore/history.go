@@ -144,7 +144,7 @@ func (s *Store) purgeDue() uint64 {
 	if dropped <= max(s.purged.Load(), s.fsm.RestoreIndex()) || dropped > s.db.Published() {
 		return 0
 	}
-	heldByView := s.fsm.SnapshotIndex() >= dropped && s.db.Floor() < dropped
+	heldByView := s.fsm.SnapshotIndex() >= dropped && s.db.Watermark() < dropped
 	_, _, hasLeader := s.Leader()
 	if heldByView || !hasLeader || s.disk.belowReserve() || s.Readable() != nil {
 		return 0

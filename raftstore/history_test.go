@@ -19,14 +19,14 @@ import (
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
-func noFloorDelay(_ int, cfg *raftstore.Config) { cfg.History.NoFloorDelay = true }
+func noWatermarkDelay(_ int, cfg *raftstore.Config) { cfg.History.NoWatermarkDelay = true }
 
-// raiseFloor makes a node with noFloorDelay read the states before index from its history.
-func raiseFloor(t *testing.T, n *raftstoretest.Node, index uint64) {
+// raiseWatermark makes a node with noWatermarkDelay read the states before index from its history.
+func raiseWatermark(t *testing.T, n *raftstoretest.Node, index uint64) {
 	t.Helper()
-	testkit.Until(t, "the floor of "+n.ID, func() bool {
+	testkit.Until(t, "the watermark of "+n.ID, func() bool {
 		require.NoError(t, n.Store.Checkpoint())
-		return n.Store.DB().Floor() >= index
+		return n.Store.DB().Watermark() >= index
 	})
 }
 
@@ -75,20 +75,21 @@ func (v *versions) await(t *testing.T, n *raftstoretest.Node) {
 	require.Equal(t, *v, seen)
 }
 
-// The floor is above the newest snapshot, so only the checkpoint lets a start keep the engine.
+// The GC watermark is above the newest snapshot, so only the checkpoint lets a start keep the
+// engine.
 func TestARestartKeepsTheEngineAndTheHistory(t *testing.T) {
 	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
-		c := raftstoretest.New(t, 1, noFloorDelay)
+		c := raftstoretest.New(t, 1, noWatermarkDelay)
 		n := c.Leader()
 		var v versions
 		for range 2 { // without a snapshot, and with an older one
 			last := v.add(n)
-			raiseFloor(t, n, last)
+			raiseWatermark(t, n, last)
 			n.Stop()
 			n.Start()
 			require.GreaterOrEqual(t, n.Store.StartedFrom(), last)
-			require.GreaterOrEqual(t, n.Store.DB().Floor(), last)
+			require.GreaterOrEqual(t, n.Store.DB().Watermark(), last)
 			v.await(t, c.Leader())
 			require.NoError(t, n.Store.CutLog(t.Context()))
 		}
@@ -98,7 +99,7 @@ func TestARestartKeepsTheEngineAndTheHistory(t *testing.T) {
 		require.NoError(t, restart(t, n, func(dir string) {
 			write(t, filepath.Join(dir, "engine", "CURRENT"), "nonsense\n")
 		}))
-		raiseFloor(t, n, v.add(c.Leader()))
+		raiseWatermark(t, n, v.add(c.Leader()))
 		v.await(t, n)
 	})
 }
@@ -106,7 +107,7 @@ func TestARestartKeepsTheEngineAndTheHistory(t *testing.T) {
 func TestTheHistorySurvivesACatchUpOfEachNode(t *testing.T) {
 	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
-		c := raftstoretest.New(t, 3, noFloorDelay)
+		c := raftstoretest.New(t, 3, noWatermarkDelay)
 		var v versions
 		for _, behind := range c.Nodes {
 			v.add(c.Leader())
@@ -135,7 +136,7 @@ func TestTheHistorySurvivesTheReplacementOfAllNodes(t *testing.T) {
 			last := v.add(c.Leader())
 			require.NoError(t, c.Leader().Store.CutLog(t.Context()))
 			added := addVoter(t, c, "new-"+old.ID)
-			require.GreaterOrEqual(t, added.Store.DB().Floor(), last)
+			require.GreaterOrEqual(t, added.Store.DB().Watermark(), last)
 			c.MoveTo(added)
 			require.NoError(t, added.Store.RemoveServer(t.Context(), old.ID))
 			old.Stop()
@@ -162,11 +163,11 @@ func TestALostFileOfTheHistoryIsFetchedAgain(t *testing.T) {
 		},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
-			c := raftstoretest.New(t, 3, noFloorDelay)
+			c := raftstoretest.New(t, 3, noWatermarkDelay)
 			n := c.Followers()[0]
 			var v versions
 			for _, running := range []bool{false, true} {
-				raiseFloor(t, n, v.add(c.Leader()))
+				raiseWatermark(t, n, v.add(c.Leader()))
 				n.Stop() // empties the cache
 				if running {
 					n.Start()
@@ -185,7 +186,7 @@ func TestALostFileOfTheHistoryIsFetchedAgain(t *testing.T) {
 func TestARestoreBeginsANewHistory(t *testing.T) {
 	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
-		c := raftstoretest.New(t, 3, noFloorDelay)
+		c := raftstoretest.New(t, 3, noWatermarkDelay)
 		raftstoretest.Init(t, c, raftstoretest.ClusterID)
 		full := raftstoretest.Save(t, c.Leader(), 0)
 		const undone = "ZQXJVKWPYG" // nothing repeats, so the compression keeps it
@@ -194,7 +195,7 @@ func TestARestoreBeginsANewHistory(t *testing.T) {
 			return clearFiles(t, filepath.Join(n.Config.DataDir, store.EngineDir, history.Dir), undone)
 		}
 		for _, n := range c.Nodes {
-			raiseFloor(t, n, old)
+			raiseWatermark(t, n, old)
 			require.NotEmpty(t, oldFiles(n))
 		}
 		down := c.Followers()[0]

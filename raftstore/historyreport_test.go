@@ -20,7 +20,7 @@ func TestTheLossOfQuietChangesIsLoggedOnceAndMeasured(t *testing.T) {
 		log := &testkit.Log{}
 		n := raftstoretest.New(t, 1, func(_ int, c *raftstore.Config) {
 			c.Logger = hclog.New(&hclog.LoggerOptions{Output: log})
-			c.History.NoFloorDelay = true
+			c.History.NoWatermarkDelay = true
 			c.History.MinBytes = 1 << 20
 		}).Leader()
 		// flood writes 150 values to the keys, and returns the gauges afterwards.
@@ -32,7 +32,7 @@ func TestTheLossOfQuietChangesIsLoggedOnceAndMeasured(t *testing.T) {
 				last = n.MustPut(key(i), string(value))
 				time.Sleep(100 * time.Millisecond)
 			}
-			raiseFloor(t, n, last)
+			raiseWatermark(t, n, last)
 			require.NoError(t, n.Store.DB().History().Purge(t.Context()))
 			time.Sleep(5 * time.Second)
 			families, err := n.Reg.Gather()

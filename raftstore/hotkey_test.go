@@ -26,14 +26,14 @@ func TestTheVersionsOfOneKeyAreBounded(t *testing.T) {
 		for i := range 3 * versions {
 			n.MustPut(strings.Repeat("k", i+1), value)
 		}
-		require.Less(t, db.NeededFloor(), db.Published()-versions)
+		require.Less(t, db.NeededWatermark(), db.Published()-versions)
 
 		// A steady writer is not refused, and Badger keeps between half of the bound and all.
 		for i := range 3 * versions {
 			last := n.MustPut("hot", value)
 			time.Sleep(time.Second)
 			if i > 2*versions {
-				require.InDelta(t, versions*3/4, last-db.Floor(), versions/2)
+				require.InDelta(t, versions*3/4, last-db.Watermark(), versions/2)
 			}
 		}
 

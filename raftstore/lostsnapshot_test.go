@@ -17,13 +17,13 @@ import (
 
 // The engine drops old versions up to the newest snapshot. If that snapshot is lost, and no
 // checkpoint has followed it, the replay starts at a state that the engine no longer has.
-func TestAStartDoesNotReplayBelowTheFloor(t *testing.T) {
+func TestAStartDoesNotReplayBelowTheWatermark(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
 	for name, snapshots := range map[string]int{"from the first entry": 1, "from an older snapshot": 2} {
 		bubble.Run(t, name, func(t *testing.T) {
 			n := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) {
-				cfg.History = mvcc.History{NoFloorDelay: true}
+				cfg.History = mvcc.History{NoWatermarkDelay: true}
 				cfg.SnapshotRetention = 2
 			}).Nodes[0]
 			var newest uint64

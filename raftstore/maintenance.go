@@ -204,7 +204,7 @@ func (s *Store) compact(ctx context.Context) (mvcc.Maintained, error) {
 // while a start would replay their entries, so this takes a snapshot or, if that is postponed
 // because it does not fit, a checkpoint.
 func (s *Store) releaseOldVersions(ctx context.Context) (postponed bool, err error) {
-	// The deletion of a prefix holds the floor until it is swept.
+	// The deletion of a prefix holds the GC watermark until it is swept.
 	if err := s.db.Store().WaitSwept(ctx); err != nil {
 		return false, fmt.Errorf("%w: waiting for the deletion of a prefix: %w", ErrNotReady, err)
 	}

@@ -21,15 +21,15 @@ import (
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
-// A backup does not hold the floor. Every node takes increments since it from its history.
+// A backup does not hold the GC watermark. Every node takes increments since it from its history.
 func TestEveryNodeTakesAnIncrementFromItsHistory(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := raftstoretest.New(t, 3, noFloorDelay)
+		c := raftstoretest.New(t, 3, noWatermarkDelay)
 		c.Leader().MustPut("a", "1")
 		full := raftstoretest.Save(t, c.Followers()[0], 0)
 		last := c.Leader().MustPut("a", "2")
 		for _, n := range c.Nodes {
-			raiseFloor(t, n, last)
+			raiseWatermark(t, n, last)
 			raftstoretest.Chain(t, full, raftstoretest.Save(t, n, full.Header.Index))
 			history, err := n.Store.DB().History().Report()
 			require.NoError(t, err)
@@ -41,7 +41,7 @@ func TestEveryNodeTakesAnIncrementFromItsHistory(t *testing.T) {
 func TestHoldKeepsTheStateOfABackup(t *testing.T) {
 	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
-		n := raftstoretest.New(t, 1, noFloorDelay).Leader()
+		n := raftstoretest.New(t, 1, noWatermarkDelay).Leader()
 		release, err := n.Store.Hold()
 		require.NoError(t, err)
 		h := raftstoretest.Save(t, n, 0).Header
@@ -49,7 +49,7 @@ func TestHoldKeepsTheStateOfABackup(t *testing.T) {
 		require.NoError(t, n.Store.Checkpoint())
 		require.NoError(t, n.Store.BackupAt(t.Context(), io.Discard, h))
 		release()
-		raiseFloor(t, n, n.MustPut("a", "2"))
+		raiseWatermark(t, n, n.MustPut("a", "2"))
 		require.ErrorIs(t, n.Store.BackupAt(t.Context(), io.Discard, h), mvcc.ErrCompacted)
 	})
 }
@@ -77,7 +77,7 @@ func TestAnIncrementOfACopyIsRefused(t *testing.T) {
 func TestAnIncrementFromTheHistoryRestoresDeletions(t *testing.T) {
 	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
-		c := raftstoretest.New(t, 1, noFloorDelay)
+		c := raftstoretest.New(t, 1, noWatermarkDelay)
 		raftstoretest.Init(t, c, raftstoretest.ClusterID)
 		n := c.Leader()
 		apply := func(m proto.Message) {
@@ -99,7 +99,7 @@ func TestAnIncrementFromTheHistoryRestoresDeletions(t *testing.T) {
 		apply(&command.SessionDestroy{Id: "gone"})
 		apply(&command.Acl{Step: command.Acl_DELETE_TOKEN, Id: "gone"})
 		raftstoretest.Churn(t, c, 2, 40)
-		raiseFloor(t, n, n.Store.AppliedIndex())
+		raiseWatermark(t, n, n.Store.AppliedIndex())
 		fromHistory := raftstoretest.Save(t, n, full.Header.Index)
 		raftstoretest.Churn(t, c, 3, 10)
 		fromBadger := raftstoretest.Save(t, n, fromHistory.Header.Index)

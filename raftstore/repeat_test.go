@@ -27,7 +27,7 @@ func TestARepeatReadsTheFirstValues(t *testing.T) {
 	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) {
-			cfg.History = mvcc.History{NoFloorDelay: true, Limits: history.Limits{Retention: 10 * time.Second}}
+			cfg.History = mvcc.History{NoWatermarkDelay: true, Limits: history.Limits{Retention: 10 * time.Second}}
 		})
 		leader := c.Leader()
 		ctx := testkit.Context(t)
@@ -38,7 +38,7 @@ func TestARepeatReadsTheFirstValues(t *testing.T) {
 		if err != nil || string(first.Results[0].Value) != "before" || string(first.Results[2].Value) != large {
 			t.Fatalf("%d results, %v", len(first.GetResults()), err)
 		}
-		raiseFloor(t, leader, leader.MustPut("a", "after"))
+		raiseWatermark(t, leader, leader.MustPut("a", "after"))
 		for _, n := range c.Nodes {
 			again, err := n.Store.Apply(ctx, raftstore.Proposal{Command: txn, By: acl.Unrestricted("test"), IdempotencyKey: "key", Client: "elsewhere"})
 			if err != nil || !proto.Equal(again, first) {

@@ -59,7 +59,7 @@ func NewLocal(t testing.TB) *Local {
 // NewLocalWithHistory is NewLocal with other limits of the history.
 func NewLocalWithHistory(t testing.TB, limits history.Limits) *Local {
 	t.Helper()
-	o := mvcc.Options{InMemory: true, History: mvcc.History{NoFloorDelay: true, Limits: limits}}
+	o := mvcc.Options{InMemory: true, History: mvcc.History{NoWatermarkDelay: true, Limits: limits}}
 	l := &Local{Machine: fsmtest.Open(t, o)}
 	l.Engine = l.DB
 	l.Queue = fsm.NewLockQueue(l.FSM, l.ClusterTime)
@@ -107,16 +107,17 @@ func (l *Local) Advance(d time.Duration) {
 // Sleep advances cluster time without a log entry.
 func (l *Local) Sleep(d time.Duration) { l.now.Add(int64(d)) }
 
-// RaiseFloor makes the newest index the floor, so that reads of earlier states use the history.
-func (l *Local) RaiseFloor(t testing.TB) {
+// RaiseWatermark makes the newest index the GC watermark, so that reads of earlier states use the
+// history.
+func (l *Local) RaiseWatermark(t testing.TB) {
 	t.Helper()
 	index := l.Published()
 	if err := errors.Join(l.DB.Store().WaitSwept(t.Context()), l.DB.MakeDurable(t.Context(), index)); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Until(t, "the views of earlier requests to close", func() bool {
-		l.DB.AdvanceFloor(index)
-		return l.DB.Floor() == index
+		l.DB.AdvanceWatermark(index)
+		return l.DB.Watermark() == index
 	})
 }
 

@@ -357,7 +357,7 @@ func TestActivityHidesRoutineChangesUnlessAsked(t *testing.T) {
 	require.Contains(t, page, "key=alive")
 }
 
-func TestPagesOfThePastAreTheSameBelowTheFloor(t *testing.T) {
+func TestPagesOfThePastAreTheSameBelowTheWatermark(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s, l, _ := serve(t, apitest.Config{})
 		setMinute(l, 1)
@@ -383,7 +383,7 @@ func TestPagesOfThePastAreTheSameBelowTheFloor(t *testing.T) {
 		for _, target := range []string{"/ui/activity", changeURL(deleted) + "&values=shown"} {
 			pages[target] = source(s, target)
 		}
-		l.RaiseFloor(t)
+		l.RaiseWatermark(t)
 		for target, want := range pages {
 			require.Equal(t, want, source(s, target), target)
 		}

@@ -81,10 +81,10 @@ func (n *smallHistory) flood(count int, key func(i int) string) {
 		rand.Read(value)
 		n.Put("/kv/"+key(i), string(value), n.header...).Want(200)
 		if i%20 == 0 {
-			n.local.RaiseFloor(n.t)
+			n.local.RaiseWatermark(n.t)
 		}
 	}
-	n.local.RaiseFloor(n.t)
+	n.local.RaiseWatermark(n.t)
 	require.NoError(n.t, n.local.DB.History().Purge(n.t.Context()))
 }
 

@@ -114,7 +114,7 @@ func (m *model) Hold() (release func(), err error) {
 
 func (m *model) BackupAt(_ context.Context, w io.Writer, h snapshot.Header) error {
 	if held := m.held.Load(); h.Index < m.index.Load() && (held == 0 || h.Index < held) {
-		return errors.New("the floor has passed the state")
+		return errors.New("the watermark has passed the state")
 	}
 	return writeModel(w, h)
 }

@@ -2,7 +2,7 @@
 // wait, or skip a step. In an ordinary build every call is an empty function.
 //
 // `-tags failpoints` compiles them in, and the environment variable KONSUL_FAILPOINTS selects the
-// actions, as in "persist.after-stream=kill;floor.no-delay=on;*=random(0.1,50ms)":
+// actions, as in "persist.after-stream=kill;watermark.no-delay=on;*=random(0.1,50ms)":
 //
 //	NAME=kill         end the process as kill -9 does
 //	NAME=sleep(D)     wait for the duration D

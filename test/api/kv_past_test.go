@@ -50,8 +50,8 @@ func writePast(t *testing.T, s *apitest.Server) (points []string) {
 	return points
 }
 
-// remaining matches the rest of a TTL. Leases and ticks have no history, so below the floor it is
-// exact only for a key at the index of a change. A watch counts it from the present.
+// remaining matches the rest of a TTL. Leases and ticks have no history, so below the GC watermark
+// it is exact only for a key at the index of a change. A watch counts it from the present.
 var remaining = regexp.MustCompile(`,"expires_in":"[^"]+"|"flags":7,"ttl":"[^"]+"`)
 
 // readPast returns the responses about each point, by request.
@@ -87,7 +87,7 @@ func readPast(t *testing.T, s *apitest.Server, points []string) map[string]strin
 }
 
 // The first responses come from Badger and from memory, and the second ones from the files.
-func TestThePastIsTheSameBelowTheFloor(t *testing.T) {
+func TestThePastIsTheSameBelowTheWatermark(t *testing.T) {
 	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.Started(t, clustertest.Options{Nodes: 1})
@@ -95,14 +95,14 @@ func TestThePastIsTheSameBelowTheFloor(t *testing.T) {
 		s := serveNode(t, n)
 		points := writePast(t, s)
 		want := readPast(t, s, points)
-		require.Zero(t, n.Store.DB().Floor())
+		require.Zero(t, n.Store.DB().Watermark())
 
 		last := n.Store.DB().Published()
 		s.Post("/admin/compact", "").Want(200)
 		n.Stop()
 		n.Start()
 		c.WaitLeader(n)
-		require.GreaterOrEqual(t, n.Store.DB().Floor(), last)
+		require.GreaterOrEqual(t, n.Store.DB().Watermark(), last)
 		got := readPast(t, serveNode(t, n), points)
 		for target := range want {
 			if got[target] != want[target] {

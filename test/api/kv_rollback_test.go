@@ -70,11 +70,11 @@ func TestRollbackOfALongPrefix(t *testing.T) {
 
 func TestRollbackRespectsLocksAndDeadlines(t *testing.T) {
 	t.Parallel()
-	t.Run("above the floor", func(t *testing.T) { rollBackLocksAndDeadlines(t, false) })
-	t.Run("below the floor", func(t *testing.T) { rollBackLocksAndDeadlines(t, true) })
+	t.Run("above the watermark", func(t *testing.T) { rollBackLocksAndDeadlines(t, false) })
+	t.Run("below the watermark", func(t *testing.T) { rollBackLocksAndDeadlines(t, true) })
 }
 
-func rollBackLocksAndDeadlines(t *testing.T, belowFloor bool) {
+func rollBackLocksAndDeadlines(t *testing.T, belowWatermark bool) {
 	t.Helper()
 	s, l := apitest.StartLocal(t)
 	releases := s.Post("/sessions", "{}").String("id")
@@ -86,9 +86,9 @@ func rollBackLocksAndDeadlines(t *testing.T, belowFloor bool) {
 	s.Put("/kv/p/held?acquire="+releases, "new").Want(200)
 	s.Put("/kv/p/later?acquire="+releases, "new").Want(200)
 	l.Advance(10 * time.Minute)
-	if belowFloor {
+	if belowWatermark {
 		s.Delete("/sessions/" + deletes).Want(200)
-		l.RaiseFloor(t)
+		l.RaiseWatermark(t)
 	}
 	require.Contains(t, string(s.Post(rollbackTo(to), "").Body), `"skipped_keys":[{"key":"p/ephemeral"},{"key":"p/expired"},{"key":"p/held"},{"key":"p/later"}]`)
 	require.JSONEq(t, `{"kv":{"p/alive":{"value":"old","ttl":"50m0s"},"p/held":"new","p/later":"new","p/released":"old"},"services":{}}`, string(s.Get("/export").Body))
@@ -122,10 +122,10 @@ func TestRollbackNeedsTheWholePrefix(t *testing.T) {
 // The target of the rollback expires before the rollback is repeated.
 func TestAnInterruptedRollbackKeepsItsHistory(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		l := &apitest.Local{Machine: fsmtest.Open(t, mvcc.Options{InMemory: true, History: mvcc.History{NoFloorDelay: true, Limits: history.Limits{Retention: time.Minute}}})}
+		l := &apitest.Local{Machine: fsmtest.Open(t, mvcc.Options{InMemory: true, History: mvcc.History{NoWatermarkDelay: true, Limits: history.Limits{Retention: time.Minute}}})}
 		l.Engine = l.DB
 		trimAfter := func(d time.Duration) {
-			l.RaiseFloor(t)
+			l.RaiseWatermark(t)
 			time.Sleep(d)
 		}
 		const keys = 3

@@ -16,8 +16,8 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// eagerFloor lets a node thin its history after each checkpoint.
-const eagerFloor = "floor.no-delay=on"
+// eagerWatermark lets a node thin its history after each checkpoint.
+const eagerWatermark = "watermark.no-delay=on"
 
 // The power fails after each step of a rewrite. The node is alone, so no copy can hide a loss.
 func TestPowerCutDuringARewrite(t *testing.T) {
@@ -26,7 +26,7 @@ func TestPowerCutDuringARewrite(t *testing.T) {
 	for _, kind := range testkit.Size([]string{"ext4"}, []string{"xfs", "ext4"}) {
 		t.Run(kind, func(t *testing.T) {
 			harness.Parallel(t)
-			env := map[string]string{"KONSUL_HISTORY_SHARE": "0", "KONSUL_FAILPOINTS": eagerFloor}
+			env := map[string]string{"KONSUL_HISTORY_SHARE": "0", "KONSUL_FAILPOINTS": eagerWatermark}
 			p := newPowered(t, 1, kind, harness.Options{Variant: harness.Failpoints, Env: env})
 			n := p.Nodes[0]
 			past := newPast(t, n)
@@ -60,14 +60,14 @@ func TestPowerCutDuringARewrite(t *testing.T) {
 func writeUntil(t *testing.T, n *harness.Node, point string) {
 	t.Helper()
 	n.Stop()
-	n.SetEnv("KONSUL_FAILPOINTS", eagerFloor+";"+point+"=kill")
+	n.SetEnv("KONSUL_FAILPOINTS", eagerWatermark+";"+point+"=kill")
 	n.Start()
 	testkit.Until(t, "the node to reach "+point, func() bool {
 		_, _ = n.Put(testkit.Context(t), busyKey, randomValue(), "") // it may be starting or dead
 		return !n.Running()
 	})
 	n.MarkEnded()
-	n.SetEnv("KONSUL_FAILPOINTS", eagerFloor)
+	n.SetEnv("KONSUL_FAILPOINTS", eagerWatermark)
 }
 
 // Another program takes so much space that the node refuses all writes. The history shrinks to its

@@ -127,7 +127,8 @@ func (c *Cluster) SameDigest() Digest {
 
 // TrySameDigest is SameDigest for a caller that handles the error.
 func (c *Cluster) TrySameDigest() (Digest, error) {
-	// A digest needs a recent index. Under load, a node's floor can pass it while others are asked.
+	// A digest needs a recent index. Under load, a node's GC watermark can pass it while others are
+	// asked.
 	for attempt := 1; ; attempt++ {
 		d, err := c.compareDigests()
 		refusal, ok := errors.AsType[*APIError](err)

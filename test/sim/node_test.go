@@ -161,7 +161,7 @@ func (p *process) run(dir string, join []string) error {
 		SnapshotInterval: n.SnapshotInterval, SnapshotThreshold: n.SnapshotThreshold,
 		TrailingLogs: n.TrailingLogs, MaxAppendEntries: n.MaxAppendEntries, QueueDepth: n.world.queueDepth(),
 		SegmentSize: 1 << 20, Badger: store.BadgerOptions{ValueLogFileSize: 1 << 20}, Logger: log, Registerer: metrics,
-		History:        mvcc.History{NoFloorDelay: n.NoFloorDelay, Limits: enginehistory.Limits{Retention: n.Limits.Retention, MinBytes: n.Limits.Bytes}},
+		History:        mvcc.History{NoWatermarkDelay: n.NoWatermarkDelay, Limits: enginehistory.Limits{Retention: n.Limits.Retention, MinBytes: n.Limits.Bytes}},
 		WallClock:      func() time.Time { return time.Now().Add(n.clockError) },
 		BootstrapToken: sha256.Sum256([]byte(ManagementSecret)),
 		Fatal:          func(err error) { panic(fmt.Sprintf("%s cannot continue: %v", p.name, err)) },

@@ -45,7 +45,7 @@ func (r *run) addMember() *member {
 		SnapshotThreshold: pick[uint64](r.rand, 20, 200, 8192),
 		TrailingLogs:      pick[uint64](r.rand, 1, 10, 100, 10240),
 		MaxAppendEntries:  pick(r.rand, 4, 32, 512),
-		NoFloorDelay:      r.rand.IntN(5) > 0,
+		NoWatermarkDelay:  r.rand.IntN(5) > 0,
 		Limits:            r.Limits,
 	}
 	r.logf("new node %+v", s)

@@ -61,8 +61,8 @@ func (w *processWorld) NewNode(s Settings, founding int) Node {
 		w.cluster.AddNode()
 	}
 	n := &processNode{Node: w.cluster.Nodes[w.nodes], world: w, id: s.ID, number: w.nodes, failpoints: processSleeps}
-	if s.NoFloorDelay {
-		n.failpoints += ";floor.no-delay=on"
+	if s.NoWatermarkDelay {
+		n.failpoints += ";watermark.no-delay=on"
 	}
 	w.nodes++
 	for name, value := range map[string]any{

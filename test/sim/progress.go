@@ -264,7 +264,8 @@ func (r *run) readWholeState(m *member) error {
 
 func (r *run) sameDigests(members []*member) error {
 	target := fmt.Sprint("/cluster/digest?at=", r.newest.Load())
-	// All are asked at once, because a digest can take seconds, and needs an index above the floor.
+	// All are asked at once, because a digest can take seconds, and needs an index above the GC
+	// watermark.
 	calls := make([]*call, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {

@@ -177,7 +177,7 @@ func (c *client) hasThinned(m *member, members []*member) error {
 	case busy > max(quiet, b.drops.last(busyFolder)):
 		c.run.logf("%s %s %d to %d, of %d", m.ID(), thinnedLine, quiet, busy, newest)
 		c.run.history.thinned.Add(busy - quiet)
-	case m.settings.raisesFloorSoon(): // nothing above the floor is thinned
+	case m.settings.raisesWatermarkSoon(): // nothing above the GC watermark is thinned
 		time.Sleep(2 * time.Second) // pastBounds is expensive
 		return fmt.Errorf("%s does not thin its history: it has %s after index %d, and %s after %d", m.ID(), quietFolder, quiet, busyFolder, busy)
 	}

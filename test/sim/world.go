@@ -78,15 +78,15 @@ type Settings struct {
 	SnapshotThreshold uint64
 	TrailingLogs      uint64
 	MaxAppendEntries  int
-	// NoFloorDelay makes the node read everything before its last checkpoint from the history.
-	NoFloorDelay bool
-	Limits       HistoryLimits
+	// NoWatermarkDelay makes the node read everything before its last checkpoint from the history.
+	NoWatermarkDelay bool
+	Limits           HistoryLimits
 }
 
-// raisesFloorSoon reports whether the node's floor certainly follows the writes within seconds.
-// After a node has received a snapshot, its floor stays until it takes one itself.
-func (s Settings) raisesFloorSoon() bool {
-	return s.NoFloorDelay && s.SnapshotThreshold <= 200 && s.SnapshotInterval <= 3*time.Second
+// raisesWatermarkSoon reports whether the node's GC watermark certainly follows the writes within
+// seconds. After a node has received a snapshot, its watermark stays until it takes one itself.
+func (s Settings) raisesWatermarkSoon() bool {
+	return s.NoWatermarkDelay && s.SnapshotThreshold <= 200 && s.SnapshotInterval <= 3*time.Second
 }
 
 // HistoryLimits bound the history of a node. At most one field is set; 0 = the default.

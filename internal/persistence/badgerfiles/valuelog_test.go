@@ -66,8 +66,8 @@ func (db *valueLogDB) read(key string) ([]byte, error) {
 }
 
 // compact merges all tables, and drops the garbage up to a version.
-func (db *valueLogDB) compact(floor uint64) {
-	db.SetDiscardTs(floor)
+func (db *valueLogDB) compact(watermark uint64) {
+	db.SetDiscardTs(watermark)
 	require.NoError(db.t, db.Flatten(1))
 }
 

@@ -55,7 +55,7 @@ func (n *node) requireThinned() {
 	require.ErrorIs(n.t, n.compare(oldest-1, last, Filter{}), ErrMissing)
 }
 
-// When the floor jumps, the summaries of the thinned segments alone can exceed the limit.
+// When the GC watermark jumps, the summaries of the thinned segments alone can exceed the limit.
 func TestManyThinnedSegmentsAreMergedInsteadOfRemoved(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := newModel(1, 3000, 40)

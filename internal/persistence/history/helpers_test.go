@@ -27,8 +27,8 @@ var allKeys = []byte(keys.KVPrefix)
 // testEngine is a History, and an Engine for it that has all versions in memory.
 type testEngine struct {
 	*History
-	stop             func()
-	published, floor atomic.Uint64
+	stop                 func()
+	published, watermark atomic.Uint64
 
 	mu       sync.Mutex
 	versions map[string][]Write // by key, the oldest first
@@ -82,11 +82,11 @@ func (e *testEngine) commit(c Commit, index uint64) {
 	e.published.Store(index)
 }
 
-// checkpoint makes the history durable, and raises the floor.
+// checkpoint makes the history durable, and raises the GC watermark.
 func (e *testEngine) checkpoint(t *testing.T) {
 	t.Helper()
 	require.NoError(t, e.Sync(t.Context(), e.Published()))
-	e.floor.Store(e.Published())
+	e.watermark.Store(e.Published())
 }
 
 func (e *testEngine) lastWrite(index uint64, key string) Write {
@@ -100,11 +100,13 @@ func (e *testEngine) lastWrite(index uint64, key string) Write {
 	return Write{}
 }
 
-func (e *testEngine) state(index uint64) testState { return testState{e, index, max(index, e.Floor())} }
-func (e *testEngine) reader(index uint64) Reader   { return e.Reader(e.state(index)) }
+func (e *testEngine) state(index uint64) testState {
+	return testState{e, index, max(index, e.Watermark())}
+}
+func (e *testEngine) reader(index uint64) Reader { return e.Reader(e.state(index)) }
 
 func (e *testEngine) Published() uint64      { return e.published.Load() }
-func (e *testEngine) Floor() uint64          { return e.floor.Load() }
+func (e *testEngine) Watermark() uint64      { return e.watermark.Load() }
 func (e *testEngine) TemporaryBytes() int64  { return 0 }
 func (e *testEngine) Newest() (State, error) { return e.state(e.Published()), nil }
 

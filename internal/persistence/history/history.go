@@ -25,13 +25,13 @@ import (
 // Dir is the name of the directory with the change logs, inside Options.Root.
 const Dir = "history"
 
-// Engine has the recent states, from its floor on. Any goroutine may call its methods.
+// Engine has the recent states, from its GC watermark on. Any goroutine may call its methods.
 type Engine interface {
 	// Published returns the newest index that readers may see.
 	Published() uint64
-	// Floor returns the oldest index whose state the engine has. It never passes the index of the
-	// last Sync.
-	Floor() uint64
+	// Watermark returns the GC watermark: the oldest index whose state the engine has. It never
+	// passes the index of the last Sync.
+	Watermark() uint64
 	// TemporaryBytes returns how much disk the engine uses only for a while; 0 if that is unknown.
 	TemporaryBytes() int64
 	// Newest opens the published state.
@@ -182,7 +182,7 @@ func (h *History) LastDrop() uint64 { return max(h.Start(), h.keys.LastDrop()) }
 // an earlier change may serve it only if the history still has it.
 func (h *History) LastUnwanted() uint64 {
 	if len(h.opts.ShortLived) > 0 {
-		return max(h.LastDrop(), h.engine.Floor())
+		return max(h.LastDrop(), h.engine.Watermark())
 	}
 	return h.LastDrop()
 }
@@ -193,7 +193,7 @@ func (h *History) IsShortLived(key []byte) bool {
 }
 
 // Purge returns when the history is within its limits, and its files have no dropped change. That
-// includes the changes of Limits.ShortLived up to the floor.
+// includes the changes of Limits.ShortLived up to the watermark.
 func (h *History) Purge(ctx context.Context) error {
 	if err := h.Wait(ctx, h.engine.Published()); err != nil {
 		return err

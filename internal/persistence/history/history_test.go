@@ -13,7 +13,7 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// withThreeEntries returns an engine whose floor is at 3.
+// withThreeEntries returns an engine whose GC watermark is at 3.
 func withThreeEntries(t *testing.T, o Options) *testEngine {
 	t.Helper()
 	e := openTest(t, o)

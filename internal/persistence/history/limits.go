@@ -25,7 +25,8 @@ type Limits struct {
 	// Grace is how long a very large entry, such as the deletion of a prefix, stays in addition to
 	// the share of the disk; the default is a day.
 	Grace time.Duration
-	// ShortLived has prefixes of users' keys whose changes go soon after the floor has passed them.
+	// ShortLived has prefixes of users' keys whose changes go soon after the GC watermark has
+	// passed them.
 	ShortLived []string
 	// Off records no changes, for an engine whose callers neither watch nor read the past.
 	Off bool
@@ -47,8 +48,8 @@ const minSpace = 4 << 20
 
 // limits returns the limits of a log that has size bytes, and gets some eighths of the space.
 func (h *History) limits(size, eighths int64) changelog.Limits {
-	// Open views and watches that are slightly behind need the changes above the floor.
-	l := changelog.Limits{Retention: h.opts.Retention, Bytes: h.opts.MinBytes, Keep: h.engine.Floor(), Grace: h.opts.Grace, Space: 4 * h.opts.MinBytes}
+	// Open views and watches that are slightly behind need the changes above the watermark.
+	l := changelog.Limits{Retention: h.opts.Retention, Bytes: h.opts.MinBytes, Keep: h.engine.Watermark(), Grace: h.opts.Grace, Space: 4 * h.opts.MinBytes}
 	if k := h.kept.Load(); k != nil && time.Now().Before(k.until) {
 		l.Keep = min(l.Keep, k.index)
 	}

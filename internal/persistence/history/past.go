@@ -13,8 +13,8 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// The engine has no states below its floor. A State of such an index reads the engine at a recent
-// index, its base, and undoes the changes in between. Package changelog has an example.
+// The engine has no states below its GC watermark. A State of such an index reads the engine at a
+// recent index, its base, and undoes the changes in between. Package changelog has an example.
 
 // State is an open state of the engine. One goroutine at a time may use it.
 type State interface {

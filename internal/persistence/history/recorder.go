@@ -28,7 +28,7 @@ const (
 // recorder writes the changes of commits to the history. It follows the state machine in its own
 // goroutine, because listing the keys of a deleted prefix can take seconds.
 //
-// It needs no view to read the engine: Sync waits for it, so the floor never passes it.
+// It needs no view to read the engine: Sync waits for it, so the GC watermark never passes it.
 type recorder struct {
 	h       *History
 	wake    chan struct{}

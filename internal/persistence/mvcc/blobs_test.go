@@ -38,11 +38,11 @@ const maxInline = 4 << 10
 
 func largeRecord(seed uint64) string { return string(asKV(randomBytes(seed, 3*maxInline))) }
 
-// advanceFloor does what a Raft snapshot at the published index does.
-func advanceFloor(t *testing.T, db *DB) {
+// advanceWatermark does what a Raft snapshot at the published index does.
+func advanceWatermark(t *testing.T, db *DB) {
 	t.Helper()
 	require.NoError(t, db.MakeDurable(t.Context(), db.Published()))
-	db.AdvanceFloor(db.Published())
+	db.AdvanceWatermark(db.Published())
 }
 
 func TestALargeHotRecordIsNotRefused(t *testing.T) {
@@ -53,8 +53,8 @@ func TestALargeHotRecordIsNotRefused(t *testing.T) {
 		put(t, db, index, "kv:hot", largeRecord(index), "svc:hot/1", largeRecord(index))
 	}
 	refuses := db.HotKeys() != nil
-	advanceFloor(t, db)
-	require.Zero(t, db.Floor(), "the delay of the floor was cut")
+	advanceWatermark(t, db)
+	require.Zero(t, db.Watermark(), "the delay of the watermark was cut")
 	require.False(t, refuses)
 	changes, _, err := changesPage(t.Context(), db, allKeys, 0, writes, 1000)
 	require.NoError(t, err)
@@ -86,7 +86,7 @@ func TestSnapshotsAndIncrementsHaveWholeRecords(t *testing.T) {
 	require.Equal(t, mustDigest(t, source, 2), mustDigest(t, replica, 2))
 }
 
-// overwriteLarge writes so many MB to a key, 5 MB a second, and lets the floor follow.
+// overwriteLarge writes so many MB to a key, 5 MB a second, and lets the GC watermark follow.
 func overwriteLarge(t *testing.T, db *DB, key string, megabytes int) {
 	t.Helper()
 	value := string(asKV(randomBytes(1, 500_000)))
@@ -94,12 +94,12 @@ func overwriteLarge(t *testing.T, db *DB, key string, megabytes int) {
 		put(t, db, db.Published()+1, key, value, "sys:time", "now")
 		time.Sleep(100 * time.Millisecond)
 		if i%20 == 0 {
-			advanceFloor(t, db)
+			advanceWatermark(t, db)
 		}
 	}
 }
 
-// A collection must notice a few old blobs among many small keys, and only below the floor.
+// A collection must notice a few old blobs among many small keys, and only below the watermark.
 func TestAQuietEngineDropsOldBlobs(t *testing.T) {
 	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
@@ -121,7 +121,7 @@ func TestAQuietEngineDropsOldBlobs(t *testing.T) {
 		require.False(t, db.compactor.isDue(eng))
 
 		reader.Close()
-		advanceFloor(t, db)
+		advanceWatermark(t, db)
 		before := mustDigest(t, db, db.Published())
 		_, err := db.CollectGarbage(t.Context())
 		require.NoError(t, err)

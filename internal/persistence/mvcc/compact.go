@@ -43,7 +43,8 @@ func (db *DB) usage(eng *engineDir) (u Usage, err error) {
 type Maintained struct {
 	Before, After Usage
 	Took          time.Duration
-	// KeptDropped is set if the floor was too low to remove the versions of a dropped history.
+	// KeptDropped is set if the GC watermark was too low to remove the versions of a dropped
+	// history.
 	KeptDropped bool
 	// KeptLog is set by a node whose Raft log and snapshot still have the removed data, because a
 	// new snapshot does not fit on the disk.
@@ -51,23 +52,23 @@ type Maintained struct {
 }
 
 // CollectGarbage does at once what the engine does at each MaintenanceInterval, and includes the
-// recent versions that the floor's delay would keep. Unlike Compact it rewrites nothing unless
+// recent versions that the watermark's delay would keep. Unlike Compact it rewrites nothing unless
 // there is much garbage. When ctx ends, it continues in the background and CollectGarbage returns
 // ctx's error. Any goroutine may call it. Its errors are those of Compact.
 func (db *DB) CollectGarbage(ctx context.Context) (Maintained, error) {
-	db.raiseFloorNow()
+	db.raiseWatermarkNow()
 	return db.compactor.run(ctx, opGC, db.compactor.collect)
 }
 
 // Compact rewrites the engine's tables into one level, without the old versions that are below the
-// floor. Reads and writes continue. It reads and writes the complete engine once, in steps that
+// watermark. Reads and writes continue. It reads and writes the complete engine once, in steps that
 // need BadgerOptions.Reserve of free disk. Under heavy writes it does not finish until they pause;
 // on a disk that cannot hold the tables twice, such writes wait for it instead (Store.Waits).
 // Then it waits until the history has no dropped changes; see [history.History.Purge].
 // When ctx ends, it continues in the background and Compact returns ctx's error. Any goroutine may
 // call it. Errors: ErrMaintaining, ErrNoSpace, ErrSuperseded, ErrClosed.
 func (db *DB) Compact(ctx context.Context) (Maintained, error) {
-	db.raiseFloorNow()
+	db.raiseWatermarkNow()
 	return db.compactor.run(ctx, opCompact, func(ctx context.Context, eng *engineDir) error {
 		if err := db.compactor.compact(ctx, eng); err != nil {
 			return err
@@ -76,11 +77,11 @@ func (db *DB) Compact(ctx context.Context) (Maintained, error) {
 	})
 }
 
-func (db *DB) raiseFloorNow() {
-	db.floor.mu.Lock()
-	db.floor.skipDelay(db.sample())
-	db.floor.mu.Unlock()
-	db.AdvanceFloor(0)
+func (db *DB) raiseWatermarkNow() {
+	db.watermark.mu.Lock()
+	db.watermark.skipDelay(db.sample())
+	db.watermark.mu.Unlock()
+	db.AdvanceWatermark(0)
 }
 
 // Maintaining reports whether Compact or CollectGarbage is running.
@@ -107,7 +108,7 @@ func (c *compactor) run(ctx context.Context, op string, work func(context.Contex
 		return m, err
 	}
 	begin := time.Now()
-	m.KeptDropped = eng.Floor() < c.db.history.LastDrop()
+	m.KeptDropped = eng.Watermark() < c.db.history.LastDrop()
 	m.Before, err = c.db.usage(eng)
 	if err != nil {
 		eng.Release()
@@ -146,12 +147,12 @@ func (c *compactor) compact(ctx context.Context, eng *engineDir) error {
 	return nil
 }
 
-// knownVersions returns about how many versions are keys, services, or above the floor.
+// knownVersions returns about how many versions are keys, services, or above the watermark.
 func (c *compactor) knownVersions() int64 {
 	counts := c.db.Counts()
-	c.db.floor.mu.Lock()
-	defer c.db.floor.mu.Unlock()
-	return int64(counts.Keys+counts.Services) + c.db.written.versions.Load() - c.db.floor.reached.versions
+	c.db.watermark.mu.Lock()
+	defer c.db.watermark.mu.Unlock()
+	return int64(counts.Keys+counts.Services) + c.db.written.versions.Load() - c.db.watermark.reached.versions
 }
 
 // A scheduled compaction runs only if less than quietRate bytes a second were written for
@@ -201,7 +202,7 @@ func (c *compactor) collect(ctx context.Context, eng *engineDir) error {
 	if !c.isDue(eng) {
 		return nil
 	}
-	c.db.raiseFloorNow()
+	c.db.raiseWatermarkNow()
 	begin, before := time.Now(), c.db.Store().DataBytes()
 	if err := c.compact(ctx, eng); err != nil {
 		return err

@@ -53,11 +53,11 @@ func overwrittenDB(t *testing.T, o Options, keys, rounds, size int) (*DB, uint64
 	if err := db.MakeDurable(context.Background(), index); err != nil {
 		t.Fatal(err)
 	}
-	db.AdvanceFloor(index)
+	db.AdvanceWatermark(index)
 	return db, index
 }
 
-var noHistoryAtAll = History{NoFloorDelay: true, Limits: history.Limits{Off: true}}
+var noHistoryAtAll = History{NoWatermarkDelay: true, Limits: history.Limits{Off: true}}
 
 // A compaction continues when its caller stops waiting, even if it has only just begun.
 func TestCompactGoesOnByItself(t *testing.T) {
@@ -135,7 +135,7 @@ func TestCompactAfterACompactionInTheBackground(t *testing.T) {
 					continue
 				}
 				require.NoError(t, db.MakeDurable(t.Context(), index))
-				db.AdvanceFloor(index)
+				db.AdvanceWatermark(index)
 				_, err := db.Compact(t.Context())
 				require.NoError(t, err)
 				_, versions := db.engine.Load().stored()
@@ -165,7 +165,7 @@ func TestCompactForgetsWhatWasDeleted(t *testing.T) {
 	if err := db.MakeDurable(context.Background(), index); err != nil {
 		t.Fatal(err)
 	}
-	db.AdvanceFloor(index)
+	db.AdvanceWatermark(index)
 	m, err := db.Compact(context.Background())
 	if err != nil || m.After.SST > 64<<10 {
 		t.Fatalf("%d bytes are left, %v", m.After.SST, err)
@@ -213,12 +213,12 @@ func TestCompactBesideEverything(t *testing.T) {
 		if err := m.db.MakeDurable(context.Background(), index); err != nil {
 			t.Fatal(err)
 		}
-		m.db.AdvanceFloor(index - min(index, 200))
+		m.db.AdvanceWatermark(index - min(index, 200))
 		if mustDigest(t, m.db, index) != m.model.digest(index) {
 			t.Fatalf("at %d the state is not the model's", index)
 		}
-		if past := m.db.Floor(); past > 0 && mustDigest(t, m.db, past) != m.model.digest(past) {
-			t.Fatalf("at %d, the floor, the state is not the model's", past)
+		if past := m.db.Watermark(); past > 0 && mustDigest(t, m.db, past) != m.model.digest(past) {
+			t.Fatalf("at %d, the watermark, the state is not the model's", past)
 		}
 		m.checkReads(m.indexFrom(0))
 	}

@@ -31,7 +31,7 @@ type DB struct {
 	// update is the one Update in use, kept to reuse its memory.
 	update    Update
 	written   written
-	floor     floorLimits
+	watermark watermarkLimits
 	compactor compactor
 
 	closing      context.Context // ends with Close
@@ -84,7 +84,7 @@ func Open(o Options, log hclog.Logger) (_ *DB, err error) {
 		return nil, fmt.Errorf("opening engine: %w", errors.Join(err, db.Close()))
 	}
 	db.store.Start()
-	db.floor.recent = db.sample()
+	db.watermark.recent = db.sample()
 	db.wg.Go(db.janitor)
 	db.wg.Go(db.compactor.schedule)
 	return db, nil

@@ -51,7 +51,7 @@ func TestMakeDurableWhileFilesComeAndGo(t *testing.T) {
 			if err := db.MakeDurable(context.Background(), index); err != nil {
 				t.Error(err)
 			}
-			db.AdvanceFloor(index)
+			db.AdvanceWatermark(index)
 		}
 	})
 	for i := uint64(1); i <= testkit.Size[uint64](450, 1500); i++ {

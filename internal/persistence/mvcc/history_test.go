@@ -68,10 +68,10 @@ func requireCompactedAt(t *testing.T, db *DB, key string, index uint64) {
 	require.ErrorIs(t, err, ErrCompacted)
 }
 
-// applyLimits raises the floor and waits until the logs are trimmed. It needs a bubble.
+// applyLimits raises the GC watermark and waits until the logs are trimmed. It needs a bubble.
 func applyLimits(t *testing.T, db *DB) {
 	t.Helper()
-	advanceFloor(t, db)
+	advanceWatermark(t, db)
 	time.Sleep(2 * time.Second) // the history is trimmed once a second
 }
 
@@ -95,12 +95,12 @@ func TestHeartbeatsAddNothingToTheHistory(t *testing.T) {
 		churn(t, db, keys.LeasePrefix+"a", 20)
 		require.Equal(t, size, db.history.Size())
 		putLabeled(t, db, "kv:a", "second")
-		advanceFloor(t, db)
+		advanceWatermark(t, db)
 		requireValueAt(t, db, "kv:a", 10, "first")
 	})
 }
 
-var smallHistory = History{NoFloorDelay: true, Limits: history.Limits{MinBytes: 64 << 10}}
+var smallHistory = History{NoWatermarkDelay: true, Limits: history.Limits{MinBytes: 64 << 10}}
 
 func TestAFlappingRegistryLeavesTheHistoryOfKeysAlone(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
@@ -182,7 +182,7 @@ func TestADroppedHistoryIsGone(t *testing.T) {
 		db := openTest(t, o)
 		putLabeled(t, db, "kv:a", secret)
 		putLabeled(t, db, "kv:a", "second")
-		advanceFloor(t, db)
+		advanceWatermark(t, db)
 		return db
 	}
 	install := func(t *testing.T, db *DB, change func(leader *DB)) {
@@ -217,13 +217,13 @@ func TestADroppedHistoryIsGone(t *testing.T) {
 			require.ErrorIs(t, err, ErrCompacted)
 
 			putLabeled(t, db, "kv:a", "third")
-			advanceFloor(t, db)
-			require.EqualValues(t, 3, db.Floor(), "the delay must not keep dropped versions")
+			advanceWatermark(t, db)
+			require.EqualValues(t, 3, db.Watermark(), "the delay must not keep dropped versions")
 			require.False(t, slices.ContainsFunc(historyFiles(o.Dir), hasSecret))
 			closeDB(t, db)
 			o.History = noDelay
 			db = openTest(t, o)
-			advanceFloor(t, db)
+			advanceWatermark(t, db)
 			require.EqualValues(t, 3, db.history.Start())
 			requireValueAt(t, db, "kv:a", 3, "second")
 		})

@@ -6,8 +6,8 @@ import (
 )
 
 // Badger puts all versions of a key into one table, and builds a table in memory. While a slow
-// reader holds the floor, the versions of one key therefore need a bound, History.KeyMemory. A
-// large record counts only with its key, because it is stored as a blob. See "Hot keys" in
+// reader holds the GC watermark, the versions of one key therefore need a bound, History.KeyMemory.
+// A large record counts only with its key, because it is stored as a blob. See "Hot keys" in
 // DESIGN.md.
 
 const (
@@ -69,11 +69,11 @@ func (h *hotKeys) add(key []byte, index uint64, size int64) {
 // perVersion is the approximate overhead of a version in a table builder, in bytes.
 const perVersion = 16
 
-// NeededFloor returns the index that the floor should reach, so that no hot key is refused after
-// its next step; 0 if it has. Any goroutine may call it.
-func (db *DB) NeededFloor() uint64 {
+// NeededWatermark returns the index that the watermark should reach, so that no hot key is refused
+// after its next step; 0 if it has. Any goroutine may call it.
+func (db *DB) NeededWatermark() uint64 {
 	eng := db.engine.Load()
-	if due := eng.hot.due.Load(); due > eng.Floor() {
+	if due := eng.hot.due.Load(); due > eng.Watermark() {
 		return due
 	}
 	return 0
@@ -81,15 +81,15 @@ func (db *DB) NeededFloor() uint64 {
 
 // HotKeys returns a function that reports whether the versions of a stored key have reached
 // History.KeyMemory, or nil if no key's have. Writes of such a key should be refused until the
-// floor has moved. Any goroutine may call both functions.
+// watermark has moved. Any goroutine may call both functions.
 func (db *DB) HotKeys() func(key []byte) bool {
 	eng := db.engine.Load()
-	floor := eng.Floor()
-	if eng.hot.overdue.Load() <= floor {
+	watermark := eng.Watermark()
+	if eng.hot.overdue.Load() <= watermark {
 		return nil
 	}
 	return func(key []byte) bool {
 		b, hash := eng.hot.bucket(key)
-		return b.overdue.Load() > floor && b.hot.Load() == hash
+		return b.overdue.Load() > watermark && b.hot.Load() == hash
 	}
 }

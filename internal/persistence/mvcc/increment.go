@@ -14,7 +14,7 @@ import (
 
 // OldestSince returns the lowest index that an increment can start from.
 func (db *DB) OldestSince() uint64 {
-	return min(db.history.Oldest([]byte(keys.KVPrefix)), max(db.Floor(), db.history.LastDrop()))
+	return min(db.history.Oldest([]byte(keys.KVPrefix)), max(db.Watermark(), db.history.LastDrop()))
 }
 
 // pinChanges reports whether Badger has every change after since as a version, and then keeps these

@@ -86,14 +86,14 @@ func TestAnIncrementVerifiesOnlyTheTablesThatItReads(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
-		since, floor uint64
-		damaged      string
-		want         error
+		since, watermark uint64
+		damaged          string
+		want             error
 	}{
-		"an older table":                  {3, 2, "kv:old/", nil},
-		"a table with that index":         {2, 2, "kv:old/", ErrCorrupt},
-		"below the floor, unchanged keys": {3, 4, "kv:old/", nil},
-		"below the floor, other records":  {3, 4, "svc:old/", ErrCorrupt},
+		"an older table":                      {3, 2, "kv:old/", nil},
+		"a table with that index":             {2, 2, "kv:old/", ErrCorrupt},
+		"below the watermark, unchanged keys": {3, 4, "kv:old/", nil},
+		"below the watermark, other records":  {3, 4, "svc:old/", ErrCorrupt},
 	} {
 		source := openTest(t, Options{InMemory: true, Badger: small})
 		var pairs []string
@@ -109,7 +109,7 @@ func TestAnIncrementVerifiesOnlyTheTablesThatItReads(t *testing.T) {
 		if err := db.MakeDurable(t.Context(), 4); err != nil {
 			t.Fatal(err)
 		}
-		db.AdvanceFloor(c.floor)
+		db.AdvanceWatermark(c.watermark)
 		damageBlock(t, db.engine.Load().path(), []byte(c.damaged+"3"))
 		if _, err := incrementOf(t, db, c.since); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)

@@ -63,11 +63,11 @@ func TestChildApplies(t *testing.T) {
 	o.withoutSweeper = point == "sweep.after-sync=kill" || point == "sweep.after-state=kill"
 	db := openTest(t, o)
 	next := fixedEntries()
-	floor := db.Floor() // an earlier child may have raised it, and no node replays entries below it
-	for range floor {
+	watermark := db.Watermark() // an earlier child may have raised it, and no node replays entries below it
+	for range watermark {
 		next()
 	}
-	for first := floor + 1; first <= killLogLen; first++ {
+	for first := watermark + 1; first <= killLogLen; first++ {
 		u := db.NewUpdate(first)
 		last := first
 		for next().run(u.At(last)); last%killBatch != 0 && !u.Full(); next().run(u.At(last)) {
@@ -86,7 +86,7 @@ func TestChildApplies(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			db.AdvanceFloor(last - min(last, 500))
+			db.AdvanceWatermark(last - min(last, 500))
 			fmt.Printf("durable %d\n", last)
 		}
 	}

@@ -69,7 +69,7 @@ func TestATimeSelectsTheNewestIndexThatIsNotLater(t *testing.T) {
 		applyLabeled(t, db, entries, 7)
 		v := db.mustView(t)
 		require.NoError(t, db.MakeDurable(t.Context(), v.Index()))
-		db.AdvanceFloor(entries[85].index)
+		db.AdvanceWatermark(entries[85].index)
 		for _, oldest := range []uint64{0, entries[40].index, entries[70].index - 1} {
 			db.history.Drop(oldest)
 			for _, e := range entries {

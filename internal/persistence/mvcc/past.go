@@ -9,13 +9,13 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// Badger has no states below the floor. A view of such an index reads Badger at a recent index, its
-// base, and package history undoes the changes in between.
+// Badger has no states below the GC watermark. A view of such an index reads Badger at a recent
+// index, its base, and package history undoes the changes in between.
 
 // ViewAt opens the state at index. The error is a CompactedError if the history of the keys does
 // not reach back so far, and a FutureIndexError if the index is not published yet.
 //
-// Below the floor, or before the drop of a prefix, the view lacks the records that have changed
+// Below the watermark, or before the drop of a prefix, the view lacks the records that have changed
 // since and have no history, such as leases. The history may lack the changes of some keys, or lose
 // them later, so each of its reads can fail with a CompactedError.
 func (db *DB) ViewAt(index uint64) (*View, error) {
@@ -70,7 +70,7 @@ func (v *View) isPast() bool { return v.index < v.disk.Index() }
 
 func (v *View) past() history.Reader { return v.db.history.Reader(historyState{v}) }
 
-// scanPast scans a state below the floor.
+// scanPast scans a state below the watermark.
 func (v *View) scanPast(prefix, start []byte, values bool, fn history.ScanFunc) error {
 	merge, err := v.past().Merge(prefix, start)
 	if err != nil {

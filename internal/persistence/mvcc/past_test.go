@@ -15,17 +15,17 @@ import (
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
-// checkPast compares a few indexes on both sides of the floor, and the changes after them.
+// checkPast compares a few indexes on both sides of the GC watermark, and the changes after them.
 func (m *machine) checkPast() {
 	m.t.Helper()
-	m.db.floor.mu.Lock() // the janitor raises the floor when a sweep has ended
-	defer m.db.floor.mu.Unlock()
-	floor := m.db.Floor()
+	m.db.watermark.mu.Lock() // the janitor raises the watermark when a sweep has ended
+	defer m.db.watermark.mu.Unlock()
+	watermark := m.db.Watermark()
 	for range 2 {
-		recent := m.indexFrom(floor)
+		recent := m.indexFrom(watermark)
 		m.check(recent)
 		m.checkHistory(recent)
-		m.checkHistory(m.oldest + m.r.Uint64N(floor-m.oldest+1))
+		m.checkHistory(m.oldest + m.r.Uint64N(watermark-m.oldest+1))
 	}
 	require.Equal(m.t, m.oldest, m.db.history.Oldest(allKeys))
 	if m.oldest > 0 {
@@ -185,7 +185,7 @@ func (m *machine) fullBackup(index uint64) []byte {
 }
 
 // checkIncrements checks that the state at since and two increments give the newest state. The
-// floor must not move.
+// watermark must not move.
 func (m *machine) checkIncrements(since uint64) {
 	m.t.Helper()
 	if since == 0 {
@@ -196,7 +196,7 @@ func (m *machine) checkIncrements(since uint64) {
 		require.NoError(m.t, err)
 		return r
 	}
-	middle := m.indexFrom(max(since, m.db.Floor()))
+	middle := m.indexFrom(max(since, m.db.Watermark()))
 	increments := snapshot.NewMerge([]snapshot.Source{
 		open(takeSnapshot(m.t, m.db, middle, snapshot.Header{Since: since})),
 		open(takeSnapshot(m.t, m.db, m.applied, snapshot.Header{Since: middle})),

@@ -38,8 +38,8 @@ func (db *DB) replaceFrom(ctx context.Context, src snapshot.Source) error {
 	if err := db.history.Sync(ctx, db.Published()); err != nil {
 		return fmt.Errorf("replacing engine: %w", err)
 	}
-	db.floor.mu.Lock() // the floor does not move meanwhile
-	defer db.floor.mu.Unlock()
+	db.watermark.mu.Lock() // the GC watermark does not move meanwhile
+	defer db.watermark.mu.Unlock()
 	if err := db.store.Replace(ctx, src, db.prepareSwitch); err != nil {
 		return fmt.Errorf("replacing engine: %w", err)
 	}
@@ -54,8 +54,8 @@ func (db *DB) prepareSwitch(dir *store.Dir) (switched func(), err error) {
 		db.history.Replaced(start, eng.Published())
 		db.history.DropPrefixes(dropped)
 		db.engine.Store(eng)
-		db.floor.replayFrom = 0 // it belongs to the old directory
-		db.floor.skipDelay(db.sample())
+		db.watermark.replayFrom = 0 // it belongs to the old directory
+		db.watermark.skipDelay(db.sample())
 		db.waiters.wake(eng.Published())
 	}, err
 }

@@ -141,7 +141,7 @@ func checkChanges(t *testing.T, what string, got, want []history.Change) {
 	}
 }
 
-// replay applies the log again from an index that is not below the floor, as a
+// replay applies the log again from an index that is not below the GC watermark, as a
 // start does from its snapshot, to an engine that has later versions.
 func (m *machine) replay(from uint64) {
 	m.t.Helper()
@@ -149,18 +149,18 @@ func (m *machine) replay(from uint64) {
 	m.applied = from
 	m.db.store.SetCounts(m.model.counts(from))
 	m.counted = true
-	m.db.AdvanceFloor(0) // the janitor may do this at any time
+	m.db.AdvanceWatermark(0) // the janitor may do this at any time
 	m.applyTo(end)
 }
 
-// replayRecent replays from a random index above the floor. A node never replays from below its
-// newest snapshot, so the janitor may raise the floor up to there. This replay may start lower, and
-// therefore holds the floor with a view.
+// replayRecent replays from a random index above the watermark. A node never replays from below its
+// newest snapshot, so the janitor may raise the watermark up to there. This replay may start lower,
+// and therefore holds the watermark with a view.
 func (m *machine) replayRecent() {
 	m.t.Helper()
-	m.db.floor.mu.Lock()
-	view, err := m.db.ViewAt(m.indexFrom(m.db.Floor()))
-	m.db.floor.mu.Unlock()
+	m.db.watermark.mu.Lock()
+	view, err := m.db.ViewAt(m.indexFrom(m.db.Watermark()))
+	m.db.watermark.mu.Unlock()
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -218,7 +218,7 @@ func (m *machine) reopenAfter(whileClosed func()) {
 	if got := m.db.DurableIndex(); got != durable {
 		m.t.Fatalf("durable index is %d after reopening, was %d", got, durable)
 	}
-	if got := m.db.Published(); got != max(durable, m.db.Floor()) {
+	if got := m.db.Published(); got != max(durable, m.db.Watermark()) {
 		m.t.Fatalf("published is %d after reopening, durable %d", got, durable)
 	}
 	if durable > 0 {
@@ -235,14 +235,14 @@ func (m *machine) flatten() {
 	}
 }
 
-// snapshot does what a Raft snapshot does: it makes the state durable, and then the floor may
+// snapshot does what a Raft snapshot does: it makes the state durable, and then the watermark may
 // rise.
 func (m *machine) snapshot() {
 	m.t.Helper()
 	if err := m.db.MakeDurable(context.Background(), m.applied); err != nil {
 		m.t.Fatal(err)
 	}
-	m.db.AdvanceFloor(m.applied)
+	m.db.AdvanceWatermark(m.applied)
 }
 
 // check compares the engine at index with the model, record by record.
@@ -295,15 +295,15 @@ func (m *machine) diff(index uint64) {
 	for key := range want {
 		m.t.Errorf("at %d: %q is missing", index, key)
 	}
-	m.t.Fatalf("the engine differs from the model at %d (applied %d, floor %d)", index, m.applied, m.db.Floor())
+	m.t.Fatalf("the engine differs from the model at %d (applied %d, watermark %d)", index, m.applied, m.db.Watermark())
 }
 
 var modelSeeds = flag.Uint64("seeds", 0, "run TestEngineBehavesLikeAMap with the seeds from 1 to this number")
 
 // TestEngineBehavesLikeAMap runs random operations on an engine: new entries,
 // replays onto later versions, reopening, losing the effects of the last entries,
-// compacting, raising the floor and installing snapshots. It compares the engine with the model at
-// random indexes on both sides of the floor.
+// compacting, raising the watermark and installing snapshots. It compares the engine with the model
+// at random indexes on both sides of the watermark.
 func TestEngineBehavesLikeAMap(t *testing.T) {
 	t.Parallel()
 	seeds := testkit.Size([]uint64{1, 3}, []uint64{1, 2, 3, 4})
@@ -351,7 +351,7 @@ func (m *machine) turn() {
 		[]func(){m.reopen, m.crash}[m.r.IntN(2)]()
 	case n == 7:
 		require.NoError(m.t, m.db.MakeDurable(m.t.Context(), m.applied))
-		m.db.AdvanceFloor(m.indexFrom(m.db.Floor()))
+		m.db.AdvanceWatermark(m.indexFrom(m.db.Watermark()))
 	case n == 8:
 		m.flatten()
 	default:
@@ -359,7 +359,7 @@ func (m *machine) turn() {
 	}
 }
 
-// The floor may lag behind the newest snapshot and catch up at any time, but not pass a view.
+// The watermark may lag behind the newest snapshot and catch up at any time, but not pass a view.
 func TestAViewProtectsAReplayFromBelowTheSnapshot(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t, 1, Options{InMemory: true, Badger: small, History: noDelay})
@@ -373,9 +373,9 @@ func TestAViewProtectsAReplayFromBelowTheSnapshot(t *testing.T) {
 
 	m.replayRecent()
 	m.check(100)
-	m.db.AdvanceFloor(0)
-	if floor := m.db.Floor(); floor != 100 {
-		t.Errorf("after the replay the floor is %d, want 100", floor)
+	m.db.AdvanceWatermark(0)
+	if watermark := m.db.Watermark(); watermark != 100 {
+		t.Errorf("after the replay the watermark is %d, want 100", watermark)
 	}
 	m.close()
 }

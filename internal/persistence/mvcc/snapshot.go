@@ -100,7 +100,7 @@ func (db *DB) Unverified() int64 { return db.store.Unverified() }
 //	key length (4, BE) | key | version (8, BE) | value length (4, BE) | value
 //
 // Two nodes with the same state at index have the same digest, whatever their
-// history, tables or options. The index must not be below the floor.
+// history, tables or options. The index must not be below the GC watermark.
 func (db *DB) Digest(ctx context.Context, index uint64) (sum [32]byte, records uint64, err error) {
 	defer db.metrics.time(opDigest)(&err)
 	v, err := db.RecentViewAt(index)

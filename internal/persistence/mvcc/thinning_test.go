@@ -44,7 +44,7 @@ type edit struct {
 func newWriter(t *testing.T, limits history.Limits) *writer {
 	t.Helper()
 	limits.MinBytes = thinnedLimit
-	db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: History{NoFloorDelay: true, Limits: limits}})
+	db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: History{NoWatermarkDelay: true, Limits: limits}})
 	w := &writer{t: t, db: db, now: time.Now().Truncate(time.Second), edits: []edit{{}}, present: map[string]*record.KV{}}
 	w.set("", "first", "1")
 	return w
@@ -99,7 +99,7 @@ func (w *writer) apply(e edit) uint64 {
 }
 
 func (w *writer) thin() {
-	advanceFloor(w.t, w.db)
+	advanceWatermark(w.t, w.db)
 	require.NoError(w.t, w.db.history.Purge(w.t.Context()))
 }
 

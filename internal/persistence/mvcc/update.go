@@ -93,9 +93,9 @@ func (w *write) inlineSize() int64 {
 const maxReusedCells = 4096
 
 // NewUpdate begins applying entries from index first on. They read the state at first-1, and fail
-// with a CompactedError if that is below the floor. An Update does not hold the floor, which may
-// rise to the index of AdvanceFloor at any time. So first must be above that, unless the caller
-// keeps a View of first-1 open.
+// with a CompactedError if that is below the GC watermark. An Update does not hold the watermark,
+// which may rise to the index of AdvanceWatermark at any time. So first must be above that, unless
+// the caller keeps a View of first-1 open.
 func (db *DB) NewUpdate(first uint64) *Update {
 	u := &db.update
 	u.reset()
@@ -110,9 +110,9 @@ func (db *DB) NewUpdate(first uint64) *Update {
 		u.Fail(err)
 	}
 	base := first - min(first, 1)
-	if floor := eng.Floor(); base < floor {
+	if watermark := eng.Watermark(); base < watermark {
 		// Some versions that these entries read were dropped, so applying them would diverge.
-		u.Fail(fmt.Errorf("applying entry %d: %w", first, &CompactedError{Oldest: floor}))
+		u.Fail(fmt.Errorf("applying entry %d: %w", first, &CompactedError{Oldest: watermark}))
 	}
 	u.disk = eng.Read(base)
 	return u

@@ -10,13 +10,14 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
-// View is the state at one index. It holds the floor and the engine's files until Close, so keep it
-// short. One goroutine at a time may use it.
+// View is the state at one index. It holds the GC watermark and the engine's files until Close, so
+// keep it short. One goroutine at a time may use it.
 type View struct {
 	db     *DB
 	engine *engineDir
 	index  uint64
-	// disk reads the index that is pinned, the base. It is above index in a view below the floor.
+	// disk reads the index that is pinned, the base. It is above index in a view below the
+	// watermark.
 	disk store.Reader
 }
 
@@ -34,7 +35,7 @@ func (db *DB) View() (*View, error) {
 }
 
 // RecentViewAt is ViewAt for callers that need every record, such as snapshots. It reads only
-// Badger, so the error is a CompactedError for any index below the floor.
+// Badger, so the error is a CompactedError for any index below the watermark.
 func (db *DB) RecentViewAt(index uint64) (*View, error) {
 	eng, err := db.acquire()
 	if err != nil {
@@ -133,8 +134,8 @@ func (v *View) ScanKeys(prefix, start []byte, fn func(key []byte) error) error {
 	return v.scan(prefix, start, false, func(key, _ []byte, _ uint64) error { return fn(key) })
 }
 
-// ScanVersions is ScanKeys with the index at which each key was written. Below the floor that may
-// be 0, except for users' keys.
+// ScanVersions is ScanKeys with the index at which each key was written. Below the watermark that
+// may be 0, except for users' keys.
 func (v *View) ScanVersions(prefix, start []byte, fn func(key []byte, version uint64) error) error {
 	return v.scan(prefix, start, false, func(key, _ []byte, version uint64) error { return fn(key, version) })
 }
@@ -157,7 +158,7 @@ func endScan(err error) error {
 	return err
 }
 
-// VersionOf returns the version of an existing key. The view must not be below the floor.
+// VersionOf returns the version of an existing key. The view must not be below the watermark.
 func (v *View) VersionOf(storedKey []byte) (uint64, error) {
 	if v.engine == nil {
 		return 0, ErrClosed

@@ -64,7 +64,7 @@ func isStub(item *badger.Item) bool { return item.UserMeta() == stubMeta }
 func hasOnlyBlobs(t badger.TableInfo) bool { return bytes.HasPrefix(t.Right, []byte(keys.BlobPrefix)) }
 
 // readBlob returns a copy of the record that a stub stands for. The stub must be visible at an
-// index at or above the floor.
+// index at or above the GC watermark.
 func (d *Dir) readBlob(key []byte, version uint64) ([]byte, error) {
 	view := d.bdb.NewTransactionAt(version, false)
 	defer d.guard.Discard(view)
@@ -106,10 +106,10 @@ func (d *Dir) blobTables() []badger.TableInfo {
 	return slices.DeleteFunc(d.bdb.Tables(), func(t badger.TableInfo) bool { return !hasOnlyBlobs(t) })
 }
 
-// neededBlobBytes returns the size of the blobs of the states since the floor. It reads all
+// neededBlobBytes returns the size of the blobs of the states since the watermark. It reads all
 // versions of all keys, but no blob.
 func (d *Dir) neededBlobBytes(ctx context.Context) (size int64, err error) {
-	floor := d.floor.Load()
+	watermark := d.watermark.Load()
 	view := d.bdb.NewTransactionAt(d.published.Load(), false)
 	defer d.guard.Discard(view)
 	it := d.iterate(view, badger.IteratorOptions{AllVersions: true})
@@ -126,7 +126,7 @@ func (d *Dir) neededBlobBytes(ctx context.Context) (size int64, err error) {
 		if isStub(item) {
 			size += recordSize(item) + item.KeySize() // the blob and its tombstone
 		}
-		if item.Version() <= floor {
+		if item.Version() <= watermark {
 			finished = item.KeyCopy(finished)
 		}
 	}
@@ -166,8 +166,8 @@ func (d *Dir) DropOldBlobs(ctx context.Context) error {
 			return fmt.Errorf("%w: %s has %d bytes left, a compaction needs %d", ErrNoSpace, d.path, free, need)
 		}
 	}
-	w := tableRewriter{dir: d, floor: d.floor.Load()}
-	if w.floor == 0 {
+	w := tableRewriter{dir: d, watermark: d.watermark.Load()}
+	if w.watermark == 0 {
 		return nil // nothing may be dropped yet
 	}
 	for _, t := range tables {

@@ -10,13 +10,13 @@ import (
 	"github.com/neogan74/konsul/internal/failpoint"
 )
 
-// Compact rewrites the tables into one level, without the old versions below the floor. Only one
-// Compact or DropOldBlobs may run at a time.
+// Compact rewrites the tables into one level, without the old versions below the GC watermark. Only
+// one Compact or DropOldBlobs may run at a time.
 func (d *Dir) Compact(ctx context.Context) error {
 	if err := d.checkSpaceToCompact(); err != nil {
 		return err
 	}
-	failpoint.Hit("compact.after-floor")
+	failpoint.Hit("compact.after-watermark")
 	// In a new engine the first pass only moves all tables below level zero; see
 	// updateDiscardVersion. Another pass may only raise the discard version; see flatten. Flatten
 	// ignores an engine with only a few tables on level zero. Each pass adds one, and such a pass
@@ -30,7 +30,7 @@ func (d *Dir) Compact(ctx context.Context) error {
 			break
 		}
 		lower := slices.ContainsFunc(d.bdb.Levels()[1:], func(l badger.LevelInfo) bool { return l.NumTables > 0 })
-		if !lower && extra > 0 && d.floor.Load() > 0 && d.checkSpaceToCompact() == nil {
+		if !lower && extra > 0 && d.watermark.Load() > 0 && d.checkSpaceToCompact() == nil {
 			passes++
 			extra--
 		}
@@ -43,18 +43,18 @@ func (d *Dir) Compact(ctx context.Context) error {
 func (d *Dir) flatten(ctx context.Context) (all bool, err error) {
 	release := d.holdWrites()
 	defer release()
-	floor, flushed := d.floor.Load(), uint64(0)
+	watermark, flushed := d.watermark.Load(), uint64(0)
 	d.store.discardMu.Lock()
-	discarding := d.discardVersion >= floor
+	discarding := d.discardVersion >= watermark
 	d.store.discardMu.Unlock()
 	lower := d.lowerTables()
-	if floor > 0 {
-		done, err := d.rewriteTables(ctx, floor)
+	if watermark > 0 {
+		done, err := d.rewriteTables(ctx, watermark)
 		if err != nil {
 			return false, err
 		}
 		if done {
-			flushed = floor
+			flushed = watermark
 		}
 	}
 	failpoint.Hit("compact.after-touch")

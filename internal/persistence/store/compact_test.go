@@ -49,7 +49,7 @@ func TestCompactionWritesNothingWhileTheStateIsMadeDurable(t *testing.T) {
 	d.tombstoneMu.Lock() // as MakeDurable does
 	synced, done := log(), make(chan error, 1)
 	go func() {
-		w := tableRewriter{dir: d, floor: 1, firstKeys: d.firstKeys()}
+		w := tableRewriter{dir: d, watermark: 1, firstKeys: d.firstKeys()}
 		done <- w.write(t.Context(), 10, nil)
 	}()
 	time.Sleep(20 * time.Millisecond) // a write that does not wait happens now
@@ -76,8 +76,8 @@ func TestCompactFlushesAYoungMemtable(t *testing.T) {
 	if err := s.Live().MakeDurable(t.Context(), 20); err != nil {
 		t.Fatal(err)
 	}
-	s.Live().AdvanceFloor(20)
-	before := s.Live().Floor()
+	s.Live().AdvanceWatermark(20)
+	before := s.Live().Watermark()
 	if err := s.Live().Compact(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +86,7 @@ func TestCompactFlushesAYoungMemtable(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, there := logs[1]; there || before == 0 {
-		t.Errorf("the first memtable's log is still there among %v; floor %d", logs, before)
+		t.Errorf("the first memtable's log is still there among %v; watermark %d", logs, before)
 	}
 }
 
@@ -119,7 +119,7 @@ func TestTablesAreVerifiedWhileTheyGo(t *testing.T) {
 			if err := errors.Join(s.Live().MakeDurable(context.Background(), i), s.Live().bdb.Flatten(1)); err != nil {
 				t.Error(err)
 			}
-			s.Live().AdvanceFloor(i)
+			s.Live().AdvanceWatermark(i)
 		}
 	}
 	close(stop)
@@ -134,7 +134,7 @@ func TestACompactionLeavesNoNameOfADeletedKey(t *testing.T) {
 		d := s.Live()
 		compact := func(index uint64) {
 			require.NoError(t, d.MakeDurable(t.Context(), index))
-			d.AdvanceFloor(index)
+			d.AdvanceWatermark(index)
 			require.NoError(t, d.Compact(t.Context()))
 		}
 		put(t, s, 1, name, "v", "kv:b", "v")

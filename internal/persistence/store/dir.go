@@ -35,12 +35,12 @@ type Dir struct {
 	done       chan struct{} // closed when Badger is closed
 	closeErr   error
 
-	// pinMu guards pins (open readers by index) and every change of floor, so that no reader is
-	// admitted below a floor that is about to move.
+	// pinMu guards pins (open readers by index) and every change of watermark, so that no reader is
+	// admitted below a GC watermark that is about to move.
 	pinMu sync.Mutex
 	pins  map[uint64]int
-	// floor is the oldest index whose state Badger has.
-	floor atomic.Uint64
+	// watermark is the oldest index whose state Badger has.
+	watermark atomic.Uint64
 
 	// tombstoneMu is held while tombstones with old versions are written, and by MakeDurable: all
 	// that a log has up to an index must be on disk when that index is recorded. It is taken before
@@ -53,9 +53,9 @@ type Dir struct {
 	// memTableSize is the one in state.json; see drainLogs.
 	memTableSize int64
 
-	// savedFloor is the floor in state.json, and discardVersion the one that Badger was given. The
-	// Store's discardMu guards them.
-	savedFloor, discardVersion uint64
+	// savedWatermark is the watermark in state.json, and discardVersion the one that Badger was
+	// given. The Store's discardMu guards them.
+	savedWatermark, discardVersion uint64
 	// newestWrite is the newest version that is or was being written since Badger was opened.
 	// newestAtSweep is its value when the sweeper last finished writing tombstones with old
 	// versions; see updateDiscardVersion.
@@ -136,9 +136,9 @@ func (s *Store) openDir(name string, inBackground bool) (*Dir, error) {
 		return nil, fmt.Errorf("%w: %s: state.json is missing", ErrCorrupt, d.path)
 	}
 	d.durable.Store(st.Durable)
-	d.floor.Store(st.Floor)
-	d.published.Store(max(st.Durable, st.Floor))
-	d.savedFloor = st.Floor // passed to Badger after the replay
+	d.watermark.Store(st.Watermark)
+	d.published.Store(max(st.Durable, st.Watermark))
+	d.savedWatermark = st.Watermark // passed to Badger after the replay
 	d.gaps.known = d.published.Load()
 	d.loadRanges(st.Ranges)
 	d.compactions.CheckOrder(d.bdb.Tables())

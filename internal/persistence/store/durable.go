@@ -21,9 +21,9 @@ const (
 type state struct {
 	// Durable: everything at or below this index survives a power cut.
 	Durable uint64 `json:"durable_index"`
-	// Floor is the oldest index that Badger has. It is written before Badger may drop older
+	// Watermark is the oldest index that Badger has. It is written before Badger may drop older
 	// versions, so that no start offers versions that were dropped.
-	Floor uint64 `json:"floor"`
+	Watermark uint64 `json:"floor"`
 	// LogState describes the logs of the memtables and their durable records.
 	badgerfiles.LogState
 	// MemTableSize is the largest size that a memtable with a log here may have. See drainLogs.
@@ -53,7 +53,7 @@ func (d *Dir) writeState() error {
 	if d.path == "" {
 		return nil
 	}
-	st := state{Durable: d.durable.Load(), Floor: d.floor.Load(), LogState: d.logs.LogState, MemTableSize: d.memTableSize}
+	st := state{Durable: d.durable.Load(), Watermark: d.watermark.Load(), LogState: d.logs.LogState, MemTableSize: d.memTableSize}
 	st.Ranges = d.storedRanges(st.Durable)
 	if err := d.Damage(); err != nil {
 		st.Damaged = err.Error()

@@ -48,7 +48,7 @@ func deletionOutlivesMerge(t *testing.T, low bool) {
 		if err := s.Live().MakeDurable(t.Context(), index); err != nil {
 			t.Fatal(err)
 		}
-		s.Live().AdvanceFloor(index)
+		s.Live().AdvanceWatermark(index)
 		d := s.Live()
 		testkit.Until(t, "a merge of level zero", func() bool { // Badger merges tables that are 10 s old
 			return hasTable(d, func(t badger.TableInfo) bool { return t.Level == 0 && t.OnDiskSize > 3*minMemTableSize })
@@ -170,8 +170,8 @@ func hasTable(d *Dir, is func(badger.TableInfo) bool) bool {
 	return false
 }
 
-// Badger's discard version is withdrawn even while the floor cannot be written.
-func TestTheFloorIsTakenBackWhenItCannotBeWritten(t *testing.T) {
+// Badger's discard version is withdrawn even while the GC watermark cannot be written.
+func TestTheWatermarkIsTakenBackWhenItCannotBeWritten(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
 	s, err := start(Options{Dir: t.TempDir(), Badger: BadgerOptions{MemTableSize: minMemTableSize}}, hclog.NewNullLogger())
@@ -193,7 +193,7 @@ func TestTheFloorIsTakenBackWhenItCannotBeWritten(t *testing.T) {
 		if err := s.Live().MakeDurable(t.Context(), index); err != nil {
 			t.Fatal(err)
 		}
-		s.Live().AdvanceFloor(index)
+		s.Live().AdvanceWatermark(index)
 		return d.discardVersion > 0
 	})
 	testkit.Eventually(t, "a moment without a write of the state", func() error {
@@ -205,9 +205,9 @@ func TestTheFloorIsTakenBackWhenItCannotBeWritten(t *testing.T) {
 	}
 	d.durable.Store(index)
 	d.compactions.CheckOrder([]badger.TableInfo{{ID: 1, MaxVersion: 2}, {ID: 2, MaxVersion: 1}}) // in the wrong order
-	s.Live().AdvanceFloor(index)
-	if d.savedFloor == d.floor.Load() {
-		t.Fatal("the floor was written")
+	s.Live().AdvanceWatermark(index)
+	if d.savedWatermark == d.watermark.Load() {
+		t.Fatal("the watermark was written")
 	}
 	if d.discardVersion > 0 {
 		t.Errorf("Badger may drop what is below %d", d.discardVersion)

@@ -309,13 +309,13 @@ func twoHeldLogs(t *testing.T, dir string) (s *Store, d *Dir, ids []uint64) {
 	fill() // the second memtable is the current one
 	write("kv:key", "")
 	hold()
-	d.Pin() // holds the floor
+	d.Pin() // holds the GC watermark
 	fill()
 	write("kv:more", "value")
 	if err := s.Live().MakeDurable(t.Context(), index); err != nil {
 		t.Fatal(err)
 	}
-	s.Live().AdvanceFloor(index)
+	s.Live().AdvanceWatermark(index)
 	if err := s.Live().Compact(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -80,7 +80,7 @@ func TestOpenFindsDamage(t *testing.T) {
 				t.Fatal(err)
 			}
 			s = openTest(t, Options{Dir: dir, Badger: small})
-			if s.Live().MaxVersion() != 0 || s.Live().DurableIndex() != 0 || s.Live().Floor() != 0 {
+			if s.Live().MaxVersion() != 0 || s.Live().DurableIndex() != 0 || s.Live().Watermark() != 0 {
 				t.Fatal("a reset engine is not empty")
 			}
 			put(t, s, 1, "kv:a", "1")

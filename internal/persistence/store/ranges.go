@@ -17,7 +17,7 @@ import (
 //
 // Range tombstones are local to the node and not in the key space. One is in memory before its
 // index is published, and in state.json once its index is durable there; until then a restart
-// applies the entry again. It holds the floor at the index before it, which has the keys.
+// applies the entry again. It holds the GC watermark at the index before it, which has the keys.
 type rangeTombstone struct {
 	Index uint64 `json:"index"`
 	// Prefix is a prefix of users' keys, without KVPrefix.

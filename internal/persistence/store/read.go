@@ -13,9 +13,9 @@ import (
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
-// Reader reads the state at one index, which must stay at or above the floor. Each read has the
-// right result or an error, and a scan ends with the first error of its function. One goroutine at
-// a time may use a Reader.
+// Reader reads the state at one index, which must stay at or above the GC watermark. Each read has
+// the right result or an error, and a scan ends with the first error of its function. One goroutine
+// at a time may use a Reader.
 type Reader struct {
 	dir   *Dir
 	index uint64

@@ -23,11 +23,12 @@ import (
 
 // Replace builds a new Dir from a complete state, verifies it and makes it durable, and only then
 // changes CURRENT: a crash anywhere leaves the old Dir or the new one, complete. Its published
-// index, floor and durable index are the index of src, and its counts those of the header. After an
-// error the old Dir stays live.
+// index, watermark and durable index are the index of src, and its counts those of the header.
+// After an error the old Dir stays live.
 //
 // prepare may read the new Dir, and refuse it. switched is called once the change is durable, while
-// Live still returns the old Dir. Neither may call AdvanceFloor or Compact, which wait for Replace.
+// Live still returns the old Dir. Neither may call AdvanceWatermark or Compact, which wait for
+// Replace.
 func (s *Store) Replace(ctx context.Context, src snapshot.Source, prepare func(*Dir) (switched func(), err error)) error {
 	s.discardMu.Lock()
 	defer s.discardMu.Unlock()
@@ -67,7 +68,7 @@ func (s *Store) build(ctx context.Context, sr snapshot.Source) (*Dir, error) {
 	seed.guard = seed.newGuard()
 	seed.logs = badgerfiles.NewLogs(dir, nil, badgerfiles.LogState{})
 	seed.durable.Store(index)
-	seed.floor.Store(index)
+	seed.watermark.Store(index)
 	if err := errors.Join(seed.logs.Sync(ctx), seed.writeState(), filesys.Sync(s.root)); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
@@ -104,10 +105,10 @@ func (s *Store) buildInMemory(ctx context.Context, sr snapshot.Source) (*Dir, er
 	d.newestWrite.Store(d.bdb.MaxVersion())
 	index := sr.Header().Index
 	d.durable.Store(index)
-	d.floor.Store(index)
+	d.watermark.Store(index)
 	d.published.Store(index)
 	d.gaps.known = index
-	d.savedFloor = index
+	d.savedWatermark = index
 	d.updateDiscardVersion(index) // all data is in tables
 	return d, nil
 }

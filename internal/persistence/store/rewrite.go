@@ -18,16 +18,16 @@ const rewriteKeyLen = keys.MaxStoredKeyLen + 16
 
 // rewriteTables makes Badger rewrite tables that it would not rewrite by itself: a compaction reads
 // a table only if something from a level above overlaps with it. So it writes above every table,
-// and has the memtable flushed. It writes deletions of keys that cannot exist, at the floor: no
-// reader sees them, and the compaction drops them. (To write existing records again would be wrong:
-// one that is deleted meanwhile could exist again.) flushed reports that everything written before
-// is in tables.
-func (d *Dir) rewriteTables(ctx context.Context, floor uint64) (flushed bool, err error) {
+// and has the memtable flushed. It writes deletions of keys that cannot exist, at the GC watermark:
+// no reader sees them, and the compaction drops them. (To write existing records again would be
+// wrong: one that is deleted meanwhile could exist again.) flushed reports that everything written
+// before is in tables.
+func (d *Dir) rewriteTables(ctx context.Context, watermark uint64) (flushed bool, err error) {
 	mark, err := d.nextRewriteMark()
 	if err != nil {
 		return false, err
 	}
-	w := tableRewriter{dir: d, floor: floor, firstKeys: d.firstKeys()}
+	w := tableRewriter{dir: d, watermark: watermark, firstKeys: d.firstKeys()}
 	if err := w.pad(ctx); err != nil {
 		return false, err
 	}
@@ -83,7 +83,7 @@ func (d *Dir) firstKeys() (firstKeys [][]byte) {
 // tableRewriter writes deletions at the keys of firstKeys, in a cycle.
 type tableRewriter struct {
 	dir       *Dir
-	floor     uint64
+	watermark uint64
 	firstKeys [][]byte
 	n         int
 }
@@ -132,7 +132,7 @@ func (w *tableRewriter) delete(ctx context.Context, keys [][]byte) error {
 	if err := w.dir.store.space.waitForDisk(w.dir, int64(size)); err != nil {
 		return err
 	}
-	return w.dir.writeDeletions(keys, w.floor)
+	return w.dir.writeDeletions(keys, w.watermark)
 }
 
 // A rewrite mark is a deleted key like the others that sorts after all keys of the engine:
@@ -158,7 +158,7 @@ func (d *Dir) nextRewriteMark() ([]byte, error) {
 // newestRewriteMark returns the highest mark in the engine, memtables included; nil if there is
 // none.
 func (d *Dir) newestRewriteMark() (mark []byte, err error) {
-	view := d.bdb.NewTransactionAt(d.floor.Load(), false)
+	view := d.bdb.NewTransactionAt(d.watermark.Load(), false)
 	defer d.guard.Discard(view)
 	it := d.iterate(view, badger.IteratorOptions{Prefix: []byte(rewriteMarkPrefix), AllVersions: true})
 	defer it.Close()

@@ -30,7 +30,8 @@ const (
 
 // pad divides the next compaction into small steps. Badger ends a new table that is above ten
 // others, but checks that only after each 5,000 keys. So pad writes enough deletions at the
-// beginning of each table. Their keys cannot exist at the floor, because they have 128 random bits.
+// beginning of each table. Their keys cannot exist at the GC watermark, because they have 128
+// random bits.
 func (w *tableRewriter) pad(ctx context.Context) error {
 	if w.dir.path == "" || len(w.firstKeys) <= stepTables {
 		return nil

@@ -32,8 +32,8 @@ type Store struct {
 	live  atomic.Pointer[Dir]
 	space space
 
-	// discardMu is held while the floor and Badger's discard version move, and by Replace. It is
-	// taken before the locks of a Dir.
+	// discardMu is held while the GC watermark and Badger's discard version move, and by Replace.
+	// It is taken before the locks of a Dir.
 	discardMu failpoint.Mutex
 	// replaced has the done channel of each superseded Dir that may still have readers. discardMu
 	// guards it.

@@ -63,7 +63,7 @@ func (r Round) difference(digest string) string {
 // Engine is the part of mvcc.DB that a Comparison reads.
 type Engine interface {
 	Digest(ctx context.Context, index uint64) (sum [32]byte, records uint64, err error)
-	Floor() uint64
+	Watermark() uint64
 	Published() uint64
 	Unverified() int64
 }
@@ -129,7 +129,7 @@ func (c *Comparison) scanDue(index uint64) bool {
 	if index == c.own.Index && (c.own.Digest != "" || time.Now().Before(c.pauseEnd)) {
 		return false
 	}
-	inEngine := index > 0 && c.Engine.Floor() <= index && index <= c.Engine.Published()
+	inEngine := index > 0 && c.Engine.Watermark() <= index && index <= c.Engine.Published()
 	return inEngine && c.mayScan()
 }
 
@@ -180,7 +180,7 @@ func (c *Comparison) decide(ctx context.Context, round Round) {
 func (c *Comparison) confirm(ctx context.Context, index uint64) bool {
 	previous := c.outvoted
 	c.outvoted = index
-	if c.Engine.Floor() > index {
+	if c.Engine.Watermark() > index {
 		return c.agreed < previous && previous < index
 	}
 	own := c.own.Digest

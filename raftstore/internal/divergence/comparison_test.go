@@ -51,7 +51,7 @@ func (e *engine) Digest(context.Context, uint64) ([32]byte, uint64, error) {
 	return sum, 0, nil
 }
 
-func (*engine) Floor() uint64     { return 1 }
+func (*engine) Watermark() uint64 { return 1 }
 func (*engine) Published() uint64 { return 7 }
 func (*engine) Unverified() int64 { return 0 }
 
@@ -102,20 +102,20 @@ func TestWhichMemberDiverges(t *testing.T) {
 	}
 }
 
-// busyEngine is an engine whose floor passes the index of each scan.
+// busyEngine is an engine whose GC watermark passes the index of each scan.
 type busyEngine struct {
 	engine
-	floor uint64
+	watermark uint64
 }
 
 func (e *busyEngine) Digest(ctx context.Context, index uint64) ([32]byte, uint64, error) {
-	e.floor = index + 1
+	e.watermark = index + 1
 	return e.engine.Digest(ctx, index)
 }
 
-func (e *busyEngine) Floor() uint64 { return e.floor }
+func (e *busyEngine) Watermark() uint64 { return e.watermark }
 
-func TestTheNextRoundConfirmsADifferenceBelowTheFloor(t *testing.T) {
+func TestTheNextRoundConfirmsADifferenceBelowTheWatermark(t *testing.T) {
 	sum := [32]byte{'x'}
 	majority := hex.EncodeToString(sum[:])
 	for scans, diverges := range map[string]bool{"y": false, "yy": true, "yxy": false, "yxyy": true} {

@@ -127,9 +127,9 @@ func (d *decision) run() (Origin, error) {
 // The engine drops old versions up to the newest checkpoint or snapshot, so this is false only if
 // that is lost or corrupt.
 func (d *decision) canReplayAfter(index uint64) bool {
-	floor := d.db.Floor()
+	watermark := d.db.Watermark()
 	// A replay skips the entries up to the last restore.
-	return index >= floor || lastReset(d.db).GetIndex() >= floor
+	return index >= watermark || lastReset(d.db).GetIndex() >= watermark
 }
 
 // checkEnd refuses a log that has lost acknowledged entries at its end: this node could help to

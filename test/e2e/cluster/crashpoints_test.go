@@ -48,8 +48,8 @@ func TestACrashAtAnyPointOfUpkeep(t *testing.T) {
 	snapshot, compact := asked("/cluster/snapshot"), asked("/admin/compact")
 	r := newCrashRig(t)
 	for _, c := range []crash{
-		{name: "floor", do: snapshot, short: 1, points: []string{"floor.after-state", "floor.after-raise", "floor.after-discard"}},
-		{name: "compaction", short: 1, points: []string{"compact.after-read", "compact.after-flatten", "compact.after-floor", "compact.after-touch"},
+		{name: "watermark", do: snapshot, short: 1, points: []string{"watermark.after-state", "watermark.after-raise", "watermark.after-discard"}},
+		{name: "compaction", short: 1, points: []string{"compact.after-read", "compact.after-flatten", "compact.after-watermark", "compact.after-touch"},
 			do: func(t *testing.T, n *harness.Node) {
 				t.Helper()
 				snapshotNow(t, n) // the versions below it are garbage
@@ -138,7 +138,7 @@ func (r *crashRig) crash(t *testing.T, point string, do func(*testing.T, *harnes
 	if strings.HasPrefix(point, "history.") {
 		r.n.Stop() // after a kill, the start itself would reach the point
 	}
-	if !r.launch(t, point+"=kill;floor.no-delay=on") {
+	if !r.launch(t, point+"=kill;watermark.no-delay=on") {
 		return
 	}
 	r.n.MarkDown()

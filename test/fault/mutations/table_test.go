@@ -251,7 +251,7 @@ var mutations = []mutation{
 		name: "large versions under one key", file: "internal/persistence/store/blobs.go",
 		old: "return size > maxInline &&", new: "return size > keys.MaxRecordLen &&",
 		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestALargeHotRecordIsNotRefused",
-		message: `the delay of the floor was cut`,
+		message: `the delay of the watermark was cut`,
 	},
 	{
 		name: "an old view fills the cache", file: "internal/persistence/mvcc/cache.go",

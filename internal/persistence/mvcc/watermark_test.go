@@ -14,8 +14,8 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// noDelay makes the floor follow each checkpoint.
-var noDelay = History{NoFloorDelay: true}
+// noDelay makes the GC watermark follow each checkpoint.
+var noDelay = History{NoWatermarkDelay: true}
 
 // filled has entries 1 to n, durable; entry i writes kv:k<i mod 10>.
 func filled(t *testing.T, o Options, n uint64) *DB {
@@ -30,59 +30,59 @@ func filled(t *testing.T, o Options, n uint64) *DB {
 	return db
 }
 
-func TestFloorFollowsTheCheckpoint(t *testing.T) {
+func TestWatermarkFollowsTheCheckpoint(t *testing.T) {
 	t.Parallel()
 	db := filled(t, Options{InMemory: true, Badger: small, History: noDelay}, 100)
 	put(t, db, 101, "kv:a", "not durable")
 	for _, step := range []struct{ checkpoint, want uint64 }{{0, 0}, {40, 40}, {20, 40}, {1000, 100}} {
-		db.AdvanceFloor(step.checkpoint)
-		require.Equal(t, step.want, db.Floor(), "after checkpoint %d", step.checkpoint)
+		db.AdvanceWatermark(step.checkpoint)
+		require.Equal(t, step.want, db.Watermark(), "after checkpoint %d", step.checkpoint)
 	}
 }
 
-func TestTheFloorIsOneToTwoPeriodsBehind(t *testing.T) {
+func TestTheWatermarkIsOneToTwoPeriodsBehind(t *testing.T) {
 	testkit.Long(t)
 	bubble.Run(t, "few writes", func(t *testing.T) {
 		db := openTest(t, Options{InMemory: true, Badger: small})
-		time.Sleep(maxFloorDelay - rateEvery)
+		time.Sleep(maxWatermarkDelay - rateEvery)
 		put(t, db, 1, "kv:a", "v")
-		advanceFloor(t, db)
-		time.Sleep(maxFloorDelay)
-		require.Zero(t, db.Floor())
+		advanceWatermark(t, db)
+		time.Sleep(maxWatermarkDelay)
+		require.Zero(t, db.Watermark())
 		time.Sleep(3 * rateEvery)
-		require.EqualValues(t, 1, db.Floor(), "the floor needs no further checkpoint")
+		require.EqualValues(t, 1, db.Watermark(), "the watermark needs no further checkpoint")
 	})
 	bubble.Run(t, "many writes", func(t *testing.T) {
 		db := openTest(t, Options{InMemory: true, Badger: small})
 		const perPeriod = 25 // half of them have delayBytes
 		value := strings.Repeat("v", 2*delayBytes/perPeriod)
 		for index := uint64(1); index <= 3*perPeriod; index++ {
-			time.Sleep(minFloorDelay / perPeriod)
+			time.Sleep(minWatermarkDelay / perPeriod)
 			put(t, db, index, "kv:a", value)
-			advanceFloor(t, db)
-			require.GreaterOrEqual(t, index-db.Floor(), min(index, perPeriod-1))
-			require.LessOrEqual(t, index-db.Floor(), uint64(2*perPeriod+1))
+			advanceWatermark(t, db)
+			require.GreaterOrEqual(t, index-db.Watermark(), min(index, perPeriod-1))
+			require.LessOrEqual(t, index-db.Watermark(), uint64(2*perPeriod+1))
 		}
 	})
 }
 
-func TestAHotKeyEndsTheDelayOfTheFloor(t *testing.T) {
+func TestAHotKeyEndsTheDelayOfTheWatermark(t *testing.T) {
 	t.Parallel()
 	db := openTest(t, Options{InMemory: true, Badger: small, History: History{KeyMemory: 8 << 10}})
 	reader := db.mustView(t)
 	for index := uint64(1); index <= 20; index++ {
 		put(t, db, index, "kv:hot", strings.Repeat("v", 1000))
 	}
-	advanceFloor(t, db)
+	advanceWatermark(t, db)
 	require.True(t, db.HotKeys()([]byte("kv:hot")))
 	require.False(t, db.HotKeys()([]byte("kv:other")))
 	reader.Close()
-	advanceFloor(t, db)
+	advanceWatermark(t, db)
 	require.Nil(t, db.HotKeys())
 	require.Zero(t, db.history.Oldest(allKeys), "the history was cut")
 }
 
-func TestOpenReadersHoldTheFloor(t *testing.T) {
+func TestOpenReadersHoldTheWatermark(t *testing.T) {
 	t.Parallel()
 	db := filled(t, Options{Dir: t.TempDir(), Badger: small, History: noDelay}, 100)
 	old := mustDigest(t, db, 30)
@@ -103,12 +103,12 @@ func TestOpenReadersHoldTheFloor(t *testing.T) {
 		want  uint64
 	}{{func() {}, 30}, {view.Close, 30}, {view.Close, 30}, {second.Close, 60}, {snap.Close, 90}} {
 		step.close()
-		db.AdvanceFloor(90)
+		db.AdvanceWatermark(90)
 		if err := db.engine.Load().Badger().Flatten(1); err != nil {
 			t.Fatal(err)
 		}
-		if got := db.Floor(); got != step.want {
-			t.Fatalf("floor %d, want %d", got, step.want)
+		if got := db.Watermark(); got != step.want {
+			t.Fatalf("watermark %d, want %d", got, step.want)
 		}
 		if step.want == 30 && mustDigest(t, db, 30) != old {
 			t.Fatal("a held state changed")
@@ -126,18 +126,18 @@ func TestOpenReadersHoldTheFloor(t *testing.T) {
 	}
 }
 
-func TestFloorSurvivesReopening(t *testing.T) {
+func TestWatermarkSurvivesReopening(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	db := filled(t, Options{Dir: dir, Badger: small, History: noDelay}, 100)
 	put(t, db, 101, "kv:a", "1")
-	db.AdvanceFloor(91)
+	db.AdvanceWatermark(91)
 	if err := db.Close(); err != nil {
 		t.Fatal(err)
 	}
 	db = openTest(t, Options{Dir: dir, Badger: small, History: noDelay})
-	if db.Floor() != 91 || db.DurableIndex() != 100 || db.Published() != 100 || db.MaxVersion() != 101 {
-		t.Fatal(db.Floor(), db.DurableIndex(), db.Published(), db.MaxVersion())
+	if db.Watermark() != 91 || db.DurableIndex() != 100 || db.Published() != 100 || db.MaxVersion() != 101 {
+		t.Fatal(db.Watermark(), db.DurableIndex(), db.Published(), db.MaxVersion())
 	}
 	// What these entries read may be gone: an error, or the replicas would diverge.
 	u := db.NewUpdate(91)
@@ -156,7 +156,7 @@ func TestChangedSinceBeforeTheHistory(t *testing.T) {
 	for i := uint64(121); i <= 130; i++ {
 		put(t, db, i, "kv:other", "x")
 	}
-	advanceFloor(t, db)
+	advanceWatermark(t, db)
 	for _, c := range []struct {
 		key   string
 		exact bool

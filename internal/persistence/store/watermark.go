@@ -2,43 +2,43 @@ package store
 
 import "github.com/neogan74/konsul/internal/failpoint"
 
-// Floor returns the oldest index whose state Badger has.
-func (d *Dir) Floor() uint64 { return d.floor.Load() }
+// Watermark returns the GC watermark: the oldest index whose state Badger has.
+func (d *Dir) Watermark() uint64 { return d.watermark.Load() }
 
-// AdvanceFloor raises the floor to target, but not above the durable index or a pinned one. The
-// floor is durable before Badger may drop anything. Call it regularly, also with an old target:
-// what Badger may drop depends on its tables, too.
-func (d *Dir) AdvanceFloor(target uint64) {
+// AdvanceWatermark raises the GC watermark to target, but not above the durable index or a pinned
+// one. The watermark is durable before Badger may drop anything. Call it regularly, also with an
+// old target: what Badger may drop depends on its tables, too.
+func (d *Dir) AdvanceWatermark(target uint64) {
 	d.store.discardMu.Lock()
 	defer d.store.discardMu.Unlock()
 	// After a power cut, versions above the durable index may be missing. The replay writes them
 	// again, and reads the state that it starts from.
-	raised := d.raiseFloor(min(target, d.durable.Load()))
-	unsaved := d.floor.Load() > d.savedFloor // also after an earlier call has failed
+	raised := d.raiseWatermark(min(target, d.durable.Load()))
+	unsaved := d.watermark.Load() > d.savedWatermark // also after an earlier call has failed
 	if raised || unsaved {
-		failpoint.Hit("floor.after-raise")
+		failpoint.Hit("watermark.after-raise")
 		d.stateMu.Lock()
 		err := d.writeState()
 		d.stateMu.Unlock()
 		if err != nil {
-			// The new floor applies to readers already. Badger keeps more than it must,
+			// The new watermark applies to readers already. Badger keeps more than it must,
 			// and the next call tries again.
 			d.store.log.Error("cannot drop old versions; retrying", "error", err)
 		} else {
-			d.savedFloor = d.floor.Load()
-			failpoint.Hit("floor.after-state")
+			d.savedWatermark = d.watermark.Load()
+			failpoint.Hit("watermark.after-state")
 		}
 	}
 	d.updateDiscardVersion(0)
-	failpoint.Hit("floor.after-discard")
+	failpoint.Hit("watermark.after-discard")
 }
 
-// updateDiscardVersion lets Badger drop the versions below the durable floor, as far as that is
+// updateDiscardVersion lets Badger drop the versions below the durable watermark, as far as that is
 // safe now (badgerfiles.MayDropDeletions), and reports whether that covers all of them. Everything
 // up to version flushed is known to be in tables; with 0 it finds that version itself. The caller
 // holds discardMu, or has exclusive use of the engine.
 func (d *Dir) updateDiscardVersion(flushed uint64) (all bool) {
-	if d.savedFloor == 0 {
+	if d.savedWatermark == 0 {
 		return true
 	}
 	tables := d.bdb.Tables()
@@ -58,29 +58,29 @@ func (d *Dir) updateDiscardVersion(flushed uint64) (all bool) {
 			flushed = max(flushed, t.MaxVersion-1)
 		}
 	}
-	if to := min(d.savedFloor, flushed); to > d.discardVersion {
+	if to := min(d.savedWatermark, flushed); to > d.discardVersion {
 		d.discardVersion = to
 		d.bdb.SetDiscardTs(to)
 	}
-	return d.discardVersion == d.savedFloor
+	return d.discardVersion == d.savedWatermark
 }
 
-// raiseFloor raises the floor to target, or to the oldest reader if that is lower.
-func (d *Dir) raiseFloor(target uint64) (moved bool) {
+// raiseWatermark raises the watermark to target, or to the oldest reader if that is lower.
+func (d *Dir) raiseWatermark(target uint64) (moved bool) {
 	d.pinMu.Lock()
 	defer d.pinMu.Unlock()
 	target = min(target, d.published.Load())
 	for index := range d.pins {
 		target = min(target, index)
 	}
-	if target <= d.floor.Load() {
+	if target <= d.watermark.Load() {
 		return false
 	}
-	d.floor.Store(target)
+	d.watermark.Store(target)
 	return true
 }
 
-// Pin holds the floor at the published index until Unpin, and returns that index.
+// Pin holds the watermark at the published index until Unpin, and returns that index.
 func (d *Dir) Pin() uint64 {
 	d.pinMu.Lock()
 	defer d.pinMu.Unlock()
@@ -89,12 +89,12 @@ func (d *Dir) Pin() uint64 {
 	return index
 }
 
-// PinAt is Pin for an index from the floor to the published one. For any other it pins nothing, and
-// returns the bound that index exceeds.
+// PinAt is Pin for an index from the watermark to the published one. For any other it pins nothing,
+// and returns the bound that index exceeds.
 func (d *Dir) PinAt(index uint64) (nearest uint64, pinned bool) {
 	d.pinMu.Lock()
 	defer d.pinMu.Unlock()
-	nearest = min(max(index, d.Floor()), d.Published())
+	nearest = min(max(index, d.Watermark()), d.Published())
 	if nearest != index {
 		return nearest, false
 	}
@@ -102,12 +102,12 @@ func (d *Dir) PinAt(index uint64) (nearest uint64, pinned bool) {
 	return index, true
 }
 
-// PinNear pins and returns the result of wanted, or the closest index that Badger has. The floor
-// does not move during the call.
+// PinNear pins and returns the result of wanted, or the closest index that Badger has. The
+// watermark does not move during the call.
 func (d *Dir) PinNear(wanted func() uint64) uint64 {
 	d.pinMu.Lock()
 	defer d.pinMu.Unlock()
-	index := min(max(wanted(), d.floor.Load()), d.published.Load())
+	index := min(max(wanted(), d.watermark.Load()), d.published.Load())
 	d.pins[index]++
 	return index
 }
@@ -122,7 +122,7 @@ func (d *Dir) Unpin(index uint64) {
 	}
 }
 
-// pinUnpublished holds the floor at an index, which may not be published yet, until Unpin.
+// pinUnpublished holds the watermark at an index, which may not be published yet, until Unpin.
 func (d *Dir) pinUnpublished(index uint64) {
 	d.pinMu.Lock()
 	defer d.pinMu.Unlock()
