@@ -78,7 +78,7 @@ var fillGoCaches = sync.OnceValue(func() error {
 
 func TestThePersistenceGuide(t *testing.T) {
 	t.Parallel()
-	startShell(t, true).mustFollow(parsePage(persistenceGuide, read(t, usersGuide)))
+	startShell(t, true).mustFollow(parsePage(persistenceGuide, read(t, persistenceGuide)))
 }
 
 func TestAWrongPageFails(t *testing.T) {
