@@ -38,6 +38,9 @@ func authorized(h *command.Header, state keys.Getter, decoded *acl.State, now fu
 // authorOf returns the author of an entry's changes. A node that requires tokens makes each write
 // of a client depend on one, or on the policy anonymous. So the header alone decides whether a
 // stated name counts, and replicas with different options agree.
+//
+// A stated name grants nothing. It is stored with record.UnverifiedSuffix, in which no token's name
+// may end, so it cannot pass for a token.
 func authorOf(h *command.Header, tokenName string) string {
 	if h.DependsOnToken() {
 		return tokenName

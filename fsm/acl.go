@@ -123,7 +123,7 @@ func findToken(tx *entryTx, part []byte, is func(*record.AclToken) bool) (string
 	return ids[0], nil
 }
 
-// findTokens returns the ids of up to limit tokens for which the function is returns true. It
+// findTokens returns the ids of up to limit tokens that satisfy the predicate is. It
 // decodes only records that contain the bytes of part.
 func findTokens(tx *entryTx, part []byte, limit int, is func(*record.AclToken) bool) (ids []string, err error) {
 	prefix := keys.ACLTokenKey("")
@@ -232,6 +232,7 @@ func addToken(tx *entryTx, all *record.Acl, id string, t *record.AclToken) (*com
 	return res, setRecord(tx, keys.ACLTokenKey(id), t)
 }
 
+// updateToken keeps the secret, so it cannot undo a concurrent rotation.
 func updateToken(tx *entryTx, m *command.Acl) (*command.Result, error) {
 	if res, err := missingPolicy(tx, m); res != nil || err != nil {
 		return res, err
@@ -243,7 +244,8 @@ func updateToken(tx *entryTx, m *command.Acl) (*command.Result, error) {
 }
 
 // rotateToken replaces a secret that may have leaked. That secret could use every session of its
-// name, so they all end, even if the name has other tokens.
+// name, so they all end, even if the name has other tokens. It changes no other field, so it cannot
+// undo a concurrent update.
 func rotateToken(tx *entryTx, m *command.Acl) (*command.Result, error) {
 	var name string
 	res, err := changeToken(tx, m.Id, func(t *record.AclToken) {

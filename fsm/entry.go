@@ -48,7 +48,7 @@ type entryTx struct {
 type work struct {
 	records int // records that this entry has ended
 	bytes   int // bytes of stored records that were read for their value or rewritten
-	// unfinished: the entry has reached its bound, and later entries must
+	// unfinished is set if the entry has reached its bound, and later entries must
 	// continue.
 	unfinished bool
 }
@@ -58,15 +58,15 @@ func (w *work) add(records, bytes int) {
 	w.bytes += bytes
 }
 
-// spent reports whether an entry that ends records has reached its bound and leaves
+// atWorkLimit reports whether an entry that ends records has reached its bound and leaves
 // the rest to the next entry.
-func (tx *entryTx) spent() bool {
+func (tx *entryTx) atWorkLimit() bool {
 	return tx.work.records >= command.MaxExpiriesPerTick || tx.work.bytes >= command.MaxStoredBytes
 }
 
-// excessive reports whether a transaction has compared or rewritten more bytes
+// overByteLimit reports whether a transaction has compared or rewritten more bytes
 // than it may.
-func (tx *entryTx) excessive() bool {
+func (tx *entryTx) overByteLimit() bool {
 	return tx.work.bytes > command.MaxStoredBytes
 }
 

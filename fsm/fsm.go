@@ -1,6 +1,19 @@
-// Package fsm is the state machine: it turns the entries of the Raft log into
-// versions of the engine, notifies watchers of changes, and writes and restores
-// snapshots. DESIGN.md has the rules that every change here must keep.
+// Package fsm is the state machine. It applies the entries of the Raft log to the storage engine
+// (package mvcc), notifies watchers of changes, and writes and restores snapshots.
+//
+// Applying does not wait for the disk, because the Raft log is durable already. From time to time a
+// checkpoint or a snapshot makes the engine durable up to some index. After a crash the engine has
+// an unknown part of the later writes, and Raft replays all entries after that index. Three rules
+// make this replay safe:
+//
+//   - An entry is deterministic. Its effect depends only on the entry and on the state before it.
+//     The time and random ids are put into the entry before it is logged.
+//   - Entry N reads the state at index N-1 and writes versions with the number N. So it sees
+//     neither later entries nor the writes of its own first application.
+//   - The engine keeps the old versions that a replay may read; see [mvcc.Update].
+//
+// A replayed entry therefore writes the same bytes at the same version. That restores a lost write
+// and leaves a surviving one unchanged. DESIGN.md has the other rules.
 //
 // This package is not meant for other modules: its API may change in any release.
 package fsm
@@ -38,8 +51,8 @@ type FSM struct {
 	// mu serializes writes to the engine and the ring. Raft calls from one
 	// goroutine, but others call Advance.
 	mu failpoint.Mutex
-	// applied is the newest index that was applied by this process; the counts
-	// depend on it.
+	// applied is the index of the last entry that was applied. An entry at or below it is a replay,
+	// which must not count its keys twice; see counts.go.
 	applied uint64
 	// startIndex is the index that the engine had published at the start.
 	startIndex uint64
@@ -49,7 +62,8 @@ type FSM struct {
 	changed uint64
 
 	// restoreIndex is the index of the state that the last restore installed. Entries
-	// up to it have no effect. gapEnd is the same index if it is above that of the COMMIT, else 0.
+	// up to it have no effect. gapEnd is the same index if the log had to be fast-forwarded to it,
+	// and otherwise 0.
 	restoreIndex, gapEnd atomic.Uint64
 	// committed is the newest index that is known to be a committed entry; see LogCommitted.
 	committed atomic.Uint64
@@ -86,8 +100,9 @@ func WithFatal(fn func(error)) Option {
 	return func(f *FSM) { f.fatal = fn }
 }
 
-// New returns the state machine of an open engine. Readers and watchers start
-// at the engine's published index; entries up to it may be applied again. reg may be nil.
+// New returns the state machine of an open engine. Readers and watchers start at the engine's
+// published index, which is the newest one that readers see. Entries up to it may be applied again.
+// reg may be nil.
 func New(db *mvcc.DB, log hclog.Logger, reg prometheus.Registerer, opts ...Option) (*FSM, error) {
 	f := &FSM{
 		db:    db,
@@ -150,12 +165,13 @@ func (f *FSM) Apply(l *raft.Log) any {
 	return f.ApplyBatch([]*raft.Log{l})[0]
 }
 
-// ApplyBatch applies entries in order: all of them in one write to the engine, each at its own
-// version. When it returns, readers see them. The results are *command.Result for commands and nil
-// for configurations.
+// ApplyBatch applies committed entries in order, each at its own version, and usually all in one
+// write to the engine. When it returns, readers see them. The results are *command.Result for
+// commands and nil for configurations.
 //
-// Entries may have been applied before, even to an engine that has much later ones: this changes
-// nothing, and watchers that have seen them are not notified again.
+// It does not skip an entry whose writes seem to be in the engine, because a crash may have lost
+// some of them. It applies the entry again, with the same result. Watchers that have seen the entry
+// are not notified again.
 func (f *FSM) ApplyBatch(logs []*raft.Log) []any {
 	results := make([]any, len(logs))
 	if len(logs) == 0 {
@@ -173,8 +189,8 @@ func (f *FSM) ApplyBatch(logs []*raft.Log) []any {
 	return results
 }
 
-// applyPart applies a run of entries that has no COMMIT of a restore in it, in as many
-// writes as their size needs.
+// applyPart applies consecutive entries, in as many writes as their size needs. None of them is the
+// COMMIT of a restore, which replaces the engine; split handles that.
 func (f *FSM) applyPart(logs []*raft.Log, results []any, start time.Time) {
 	if first := logs[0].Index; first <= f.applied {
 		f.recount(first - 1)

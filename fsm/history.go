@@ -10,7 +10,11 @@ import (
 )
 
 // applyHistoryDrop begins a new history at this entry, for one prefix or for everything. Its index
-// stays in the state, so a member that catches up from a snapshot drops its history too.
+// stays in the state, so a member that catches up from a snapshot drops its history too. A prefix
+// never expires from the list, because the state does not know how old a member's files are.
+//
+// The entry also removes the names of deleted keys. A running lock delay keeps its key's name,
+// because a former holder relies on it.
 func applyHistoryDrop(tx *entryTx, m *command.HistoryDrop) (*command.Result, error) {
 	list, err := droppedOutside(tx, m.Prefix)
 	if err != nil {

@@ -36,7 +36,9 @@ func applyWithKey(tx *entryTx, key string, e command.Entry, h handler) (*command
 	return applyWithinShare(tx, e, hash[:], h)
 }
 
-// requestHash identifies a request by the hash in its header, or else by its type and payload.
+// requestHash identifies a request by the hash in its header, or else by its type and payload. The
+// header has a hash if the proposer derives the command from its own state, because a retry can
+// then have another payload.
 func requestHash(e command.Entry) (sum [sha256.Size]byte) {
 	if copy(sum[:], e.Header.GetRequest()) > 0 {
 		return sum

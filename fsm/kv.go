@@ -9,8 +9,17 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// The operations on keys. Each is a step of applyTxn: it reads the writes of earlier steps of the
-// same entry.
+// This file has the operations on keys. Each is a step of applyTxn. It reads the state before its
+// entry, plus the writes of earlier steps. It takes the index and the time from the entry, and
+// nothing from this node.
+//
+// So a condition has the same outcome on every replica and in every replay. Suppose that entry 12
+// sets a key if its modify index is 7. In a replay the engine may have version 12 of the key
+// already. But the entry reads at index 11, finds 7 again, and writes the same version 12.
+//
+// An operation returns a Result only if it is refused, and applyTxn then rolls the transaction
+// back. An error means that this replica cannot continue. A "stored" key is a key of the engine:
+// for a user's key, it has the prefix "kv:".
 
 // readHead returns the record under a stored key without its value, and the length of the
 // value; nil if there is none. Most operations do not need the value, which may be large.
@@ -159,12 +168,12 @@ func kvDelete(tx *entryTx, op *command.Op, out *command.OpResult) (*command.Resu
 func kvRemove(tx *entryTx, stored []byte, kv *record.KV) error {
 	tx.Delete(stored)
 	tx.deleted = append(tx.deleted, keys.NewDeletion(stored, false, tx.Index()))
-	return kvForget(tx, stored, kv.Deadline, kv.Session)
+	return kvDropIndexEntries(tx, stored, kv.Deadline, kv.Session)
 }
 
-// kvForget removes the other records of a deleted key: its entry in the index of
-// deadlines, and that of the session that holds it.
-func kvForget(tx *entryTx, stored []byte, deadline int64, session string) error {
+// kvDropIndexEntries removes a deleted key from the index of deadlines, and from the keys that its
+// session holds.
+func kvDropIndexEntries(tx *entryTx, stored []byte, deadline int64, session string) error {
 	if deadline != 0 {
 		tx.DropDue(deadline, stored)
 	}
@@ -175,8 +184,9 @@ func kvForget(tx *entryTx, stored []byte, deadline int64, session string) error 
 	return unhold(tx, session, key)
 }
 
-// kvDeletePrefix removes every key that starts with the operation's key. There may be any
-// number, so it neither counts them nor updates the counts of their sessions (see recountHeld).
+// kvDeletePrefix removes every key that starts with the operation's key. There may be more keys
+// than one entry can read, so it neither counts them nor updates the counts of their sessions (see
+// recountHeld).
 func kvDeletePrefix(tx *entryTx, op *command.Op, out *command.OpResult) error {
 	if err := tx.DeleteRange(op.Key); err != nil {
 		return fmt.Errorf("deleting %q: %w", op.Key, err)

@@ -102,8 +102,8 @@ func checkDelay(tx *entryTx, key []byte, reset *record.Reset) (*command.Result, 
 	return &command.Result{Code: command.Result_LOCK_DELAY, Wait: until - now}, nil
 }
 
-// startDelay starts a lock delay of d nanoseconds. It keeps a longer one, which a restore has set
-// for another holder.
+// startDelay starts a lock delay of d nanoseconds, in a separate record that outlives the key. It
+// keeps a longer delay, which a restore has set for another holder.
 func startDelay(tx *entryTx, key []byte, d int64) error {
 	marker := keys.DelayKey(key)
 	running, _, err := tx.Lease(marker)
@@ -126,7 +126,7 @@ func applyLockDelayEnd(tx *entryTx, m *command.LockDelayEnd) (*command.Result, e
 	}
 	res := resultOf(tx, command.Result_OK)
 	for _, marker := range markers {
-		if tx.spent() {
+		if tx.atWorkLimit() {
 			res.More = true
 			break
 		}
@@ -200,6 +200,10 @@ func liveHolder(tx *entryTx, kv *record.KV) (string, error) {
 
 // validToken returns the fencing token that allows guarded writes under a key's lock, or 0. The
 // record's lock index is not enough, because it stays after a release. kv may be nil.
+//
+// A restored lock keeps its token. Its holder notices no loss and renews the session, so an invalid
+// token would block the key forever. The restore has undone the writes of any later holder, so the
+// token is invalid only during that holder's lock delay.
 func validToken(tx *entryTx, key []byte, kv *record.KV) (uint64, error) {
 	holder, err := liveHolder(tx, kv)
 	if err != nil || holder == "" {

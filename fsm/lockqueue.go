@@ -102,12 +102,12 @@ type LockQueue struct {
 	now func() int64
 
 	mu    sync.Mutex
-	lines map[string]*lockLine
+	lists map[string]*waitList
 }
 
-// lockLine has the contenders for one key, ordered by ticket. It exists, and has a goroutine, while
+// waitList has the contenders for one key, ordered by ticket. It exists, and has a goroutine, while
 // it is not empty.
-type lockLine struct {
+type waitList struct {
 	key        []byte
 	contenders []*contender
 	stop       context.CancelFunc
@@ -121,20 +121,20 @@ type contender struct {
 
 // NewLockQueue returns an empty queue. now returns the cluster time.
 func NewLockQueue(f *FSM, now func() int64) *LockQueue {
-	return &LockQueue{fsm: f, now: now, lines: make(map[string]*lockLine)}
+	return &LockQueue{fsm: f, now: now, lists: make(map[string]*waitList)}
 }
 
 // Await returns nil when the session should try to acquire the key: the key is free and the session
-// is the first in line, or the session holds the key or has ended. The order depends only on the
-// replicated state, so a session has the same place in each call and on each leader.
+// is the first in the queue, or the session holds the key or has ended. The order depends only on
+// the replicated state, so a session has the same place in each call and on each leader.
 func (q *LockQueue) Await(ctx context.Context, key []byte, session string) error {
 	s, err := q.read(key, session)
 	if err != nil || s.needsNoTurn() {
 		return err
 	}
 	c := &contender{session: session, ticket: s.ticket, turn: make(chan error, 1)}
-	line := q.enter(key, c)
-	// An earlier request of the session may have acquired the key before c was in the line.
+	list := q.enter(key, c)
+	// An earlier request of the session may have acquired the key before c was in the list.
 	s, err = q.read(key, session)
 	if err == nil && !s.needsNoTurn() {
 		select {
@@ -144,7 +144,7 @@ func (q *LockQueue) Await(ctx context.Context, key []byte, session string) error
 			err = ctx.Err()
 		}
 	}
-	q.remove(line, nil, func(o *contender) bool { return o == c })
+	q.remove(list, nil, func(o *contender) bool { return o == c })
 	return err
 }
 
@@ -158,8 +158,8 @@ func (s LockState) needsNoTurn() bool {
 func (q *LockQueue) Waiting(key []byte) int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if line := q.lines[string(key)]; line != nil {
-		return len(line.contenders)
+	if list := q.lists[string(key)]; list != nil {
+		return len(list.contenders)
 	}
 	return 0
 }
@@ -173,35 +173,35 @@ func (q *LockQueue) read(key []byte, session string) (LockState, error) {
 	return ReadLock(v, key, session, q.now())
 }
 
-func (q *LockQueue) enter(key []byte, c *contender) *lockLine {
+func (q *LockQueue) enter(key []byte, c *contender) *waitList {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	line := q.lines[string(key)]
-	if line == nil {
+	list := q.lists[string(key)]
+	if list == nil {
 		ctx, stop := context.WithCancel(context.Background())
-		line = &lockLine{key: slices.Clone(key), stop: stop}
-		q.lines[string(key)] = line
-		go q.serve(ctx, line)
+		list = &waitList{key: slices.Clone(key), stop: stop}
+		q.lists[string(key)] = list
+		go q.serve(ctx, list)
 	}
-	at := sort.Search(len(line.contenders), func(i int) bool { return line.contenders[i].ticket > c.ticket })
-	line.contenders = slices.Insert(line.contenders, at, c)
-	return line
+	at := sort.Search(len(list.contenders), func(i int) bool { return list.contenders[i].ticket > c.ticket })
+	list.contenders = slices.Insert(list.contenders, at, c)
+	return list
 }
 
-// remove takes the matching contenders out of a line, and ends their wait with err.
-func (q *LockQueue) remove(line *lockLine, err error, match func(*contender) bool) {
+// remove takes the matching contenders out of a list, and ends their wait with err.
+func (q *LockQueue) remove(list *waitList, err error, match func(*contender) bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	line.contenders = slices.DeleteFunc(line.contenders, func(c *contender) bool {
+	list.contenders = slices.DeleteFunc(list.contenders, func(c *contender) bool {
 		matches := match(c)
 		if matches {
 			c.wake(err)
 		}
 		return matches
 	})
-	if len(line.contenders) == 0 && q.lines[string(line.key)] == line {
-		delete(q.lines, string(line.key))
-		line.stop()
+	if len(list.contenders) == 0 && q.lists[string(list.key)] == list {
+		delete(q.lists, string(list.key))
+		list.stop()
 	}
 }
 
@@ -212,42 +212,42 @@ func (c *contender) wake(err error) {
 	}
 }
 
-func (q *LockQueue) first(line *lockLine) *contender {
+func (q *LockQueue) first(list *waitList) *contender {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(line.contenders) == 0 {
+	if len(list.contenders) == 0 {
 		return nil
 	}
-	return line.contenders[0]
+	return list.contenders[0]
 }
 
-// serve runs until the line is empty. It is the only watcher of the key.
-func (q *LockQueue) serve(ctx context.Context, line *lockLine) {
-	for c := q.first(line); c != nil; c = q.first(line) {
-		if err := q.advance(ctx, line, c); err != nil {
-			q.remove(line, err, func(*contender) bool { return true })
+// serve runs until the list is empty. It is the only watcher of the key.
+func (q *LockQueue) serve(ctx context.Context, list *waitList) {
+	for c := q.first(list); c != nil; c = q.first(list) {
+		if err := q.advance(ctx, list, c); err != nil {
+			q.remove(list, err, func(*contender) bool { return true })
 		}
 	}
 }
 
 // advance gives the first contender its turn, or waits for a change that may allow that.
-func (q *LockQueue) advance(ctx context.Context, line *lockLine, first *contender) error {
-	s, err := q.read(line.key, first.session)
+func (q *LockQueue) advance(ctx context.Context, list *waitList, first *contender) error {
+	s, err := q.read(list.key, first.session)
 	switch holder := s.KV.GetSession(); {
 	case err != nil:
 		return err
 	case s.ticket == 0:
 	case s.delay > 0:
-		return q.waitChange(ctx, line.key, s.Index, min(s.delay, delayPoll))
+		return q.waitChange(ctx, list.key, s.Index, min(s.delay, delayPoll))
 	case holder != "":
-		q.remove(line, nil, func(c *contender) bool { return c.session == holder })
-		return q.waitChange(ctx, line.key, s.Index, time.Hour)
+		q.remove(list, nil, func(c *contender) bool { return c.session == holder })
+		return q.waitChange(ctx, list.key, s.Index, time.Hour)
 	default:
-		// The contender stays in the line during its turn, so that later ones wait for it.
+		// The contender stays in the list during its turn, so that later ones wait for it.
 		first.wake(nil)
-		err = q.waitChange(ctx, line.key, s.Index, turnTime)
+		err = q.waitChange(ctx, list.key, s.Index, turnTime)
 	}
-	q.remove(line, nil, func(c *contender) bool { return c == first })
+	q.remove(list, nil, func(c *contender) bool { return c == first })
 	return err
 }
 

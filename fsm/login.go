@@ -95,7 +95,11 @@ func revokeDenied(tx *entryTx, all *record.Acl, m *command.Acl, before []string)
 	return removeTokens(tx, all, ids)
 }
 
-// login creates the token for a JWT that the proposer has verified.
+// login creates the token for a JWT that the proposer has verified. The denial of a name also
+// raises the rule's modify index, so a login that was verified just before it is refused.
+//
+// The token's name begins with "<rule>/", so it cannot own the sessions of another rule or of a
+// hand-made token.
 func login(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result, error) {
 	name, rule := acl.LoginRuleOf(m.Name), new(record.AclLoginRule)
 	found, err := tx.read(keys.ACLLoginRuleKey(name), rule)

@@ -184,7 +184,7 @@ func (c *restoreCommit) check() (*command.Result, *snapshot.Header, error) {
 		return nil, nil, err
 	}
 	if current == nil || current.Id != c.Id || current.Chunks != c.Chunks {
-		return lost(res), nil, nil
+		return restoreLost(res), nil, nil
 	}
 	sum := sha256.New()
 	file := io.TeeReader(&pieces{view: c.view, n: c.Chunks}, sum)
@@ -314,8 +314,8 @@ func (c *restoreCommit) newState(h snapshot.Header) (snapshot.Source, error) {
 }
 
 // ownRecords returns the records that belong to the cluster, not to its data: its id, the format of
-// its log, the marks of its backups and its members; with acl also its policies and tokens, and the
-// tokens' entries in the index of deadlines.
+// its log, the marks of its backups and its members; with withACL also its policies and tokens, and
+// the tokens' entries in the index of deadlines.
 func ownRecords(view *mvcc.View, withACL bool) ([]snapshot.Record, error) {
 	var own []snapshot.Record
 	keep := func(key, value []byte) error {

@@ -33,7 +33,7 @@ func applyRestore(tx *entryTx, m *command.Restore) (*command.Result, error) {
 	case command.Restore_CHUNK:
 		switch {
 		case current.Id != m.Id || m.Seq > current.Chunks:
-			return lost(res), nil
+			return restoreLost(res), nil
 		case m.Seq < current.Chunks:
 			return res, nil // the step was applied before
 		}
@@ -59,7 +59,7 @@ func forgetPieces(tx *entryTx) error {
 	return err
 }
 
-func lost(res *command.Result) *command.Result {
+func restoreLost(res *command.Result) *command.Result {
 	res.Code, res.Succeeded = command.Result_RESTORE_LOST, false
 	return res
 }

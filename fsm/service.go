@@ -138,7 +138,7 @@ func applyServiceDelete(tx *entryTx, m *command.ServiceDelete) (*command.Result,
 // stay, because the last instance may have stopped for the same reason as they.
 func forgetOldExpiries(tx *entryTx, name string) error {
 	limit := command.MaxExpiriesPerTick/2 - tx.work.records // the rest is for other parts of a batch
-	if limit <= 0 || tx.spent() {
+	if limit <= 0 || tx.atWorkLimit() {
 		return nil
 	}
 	gone, err := keysUnder(tx, keys.GoneInstances(name), 1)
@@ -161,7 +161,7 @@ func forgetOldExpiries(tx *entryTx, name string) error {
 // bound of one entry.
 func dropMarkers(tx *entryTx, gone [][]byte, dueBy int64) (count uint64, err error) {
 	for _, stored := range gone {
-		if tx.spent() {
+		if tx.atWorkLimit() {
 			tx.work.unfinished = true
 			return count, nil
 		}
@@ -188,7 +188,7 @@ func deregisterFailed(tx *entryTx, m *command.ServiceDelete) (*command.Result, e
 	if err != nil {
 		return nil, err
 	}
-	if !found || tx.spent() { // the bound of one entry, as in deregisterAll
+	if !found || tx.atWorkLimit() { // the bound of one entry, as in deregisterAll
 		return resultOf(tx, command.Result_SERVICE_NOT_FOUND), nil
 	}
 	tx.work.add(1, 0)
@@ -201,7 +201,7 @@ func deregisterFailed(tx *entryTx, m *command.ServiceDelete) (*command.Result, e
 // entry.
 func deregisterAll(tx *entryTx, live [][]byte, upTo uint64) (count uint64, err error) {
 	for _, stored := range live {
-		if tx.spent() {
+		if tx.atWorkLimit() {
 			tx.work.unfinished = true
 			return count, nil
 		}

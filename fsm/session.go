@@ -109,9 +109,9 @@ func endSession(tx *entryTx, ses *record.Session) error {
 	}
 	stored := keys.SessionKey(ses.Id)
 	for i, key := range names {
-		if tx.spent() {
+		if tx.atWorkLimit() {
 			ses.Held -= uint64(i)
-			return leaveSession(tx, stored, ses)
+			return deferSessionEnd(tx, stored, ses)
 		}
 		if err := endHold(tx, ses, key); err != nil {
 			return err
@@ -121,9 +121,9 @@ func endSession(tx *entryTx, ses *record.Session) error {
 	return tx.DropLease(stored)
 }
 
-// leaveSession leaves the rest of a session's end to a later entry: the proposer's next one,
+// deferSessionEnd leaves the rest of a session's end to a later entry: the proposer's next one,
 // or the next tick.
-func leaveSession(tx *entryTx, stored []byte, ses *record.Session) error {
+func deferSessionEnd(tx *entryTx, stored []byte, ses *record.Session) error {
 	tx.work.unfinished = true
 	ses.Ending = true
 	if err := setRecord(tx, stored, ses); err != nil {

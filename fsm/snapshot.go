@@ -65,8 +65,8 @@ type pinned struct {
 
 // Persist streams the pinned state into sink. Raft truncates its log once
 // sink.Close has returned, and then only the engine and this snapshot have the
-// effect of these entries. So the engine is made durable up to the index
-// before.
+// effect of these entries. So Persist makes the engine durable up to the index before it closes the
+// sink.
 func (p *pinned) Persist(sink raft.SnapshotSink) error {
 	start := time.Now()
 	size, err := p.write(sink)
@@ -105,9 +105,9 @@ func (p *pinned) write(sink io.Writer) (size int64, err error) {
 	return w.n, nil
 }
 
-// WriteAs writes a snapshot of the state to w that continues at index, which must be later than
-// any entry (mvcc.WriteContinued). It does not make the engine durable, so the next start restores
-// the snapshot.
+// WriteAs writes a snapshot of the state to w, and gives it an index that must be above that of
+// every entry (mvcc.WriteContinued). It does not make the engine durable, so the next start
+// restores the snapshot.
 func (f *FSM) WriteAs(ctx context.Context, w io.Writer, index uint64) error {
 	var backup sync.WaitGroup
 	defer backup.Wait()

@@ -55,7 +55,7 @@ func (t *tick) sweep(q keys.DueQueue, after int64) (swept int64, err error) {
 		return 0, fmt.Errorf("reading due deadlines: %w", err)
 	}
 	for _, due := range all {
-		if t.left <= 0 || t.tx.spent() {
+		if t.left <= 0 || t.tx.atWorkLimit() {
 			t.result.More = true
 			return due.Deadline - 1, nil
 		}

@@ -17,7 +17,7 @@ func applyTxn(tx *entryTx, txn *command.Txn) (*command.Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	if tx.excessive() {
+	if tx.overByteLimit() {
 		return refuseTooLarge(tx, 0, holds), nil
 	}
 	tx.message = cmp.Or(tx.message, txn.Message)
@@ -45,7 +45,7 @@ func applyTxn(tx *entryTx, txn *command.Txn) (*command.Result, error) {
 			tx.Rollback()
 			return &command.Result{Code: command.Result_RESULT_TOO_LARGE, Index: tx.Index(), Succeeded: holds, FailedOp: uint32(i)}, nil
 		}
-		if tx.excessive() {
+		if tx.overByteLimit() {
 			return refuseTooLarge(tx, i, holds), nil
 		}
 	}
@@ -156,7 +156,7 @@ func compare(tx *entryTx, c *command.Compare) (bool, error) {
 			return c.Operator == command.Compare_NOT_EQUAL, checkOperator(c.Operator)
 		}
 		tx.work.add(0, length)
-		if tx.excessive() {
+		if tx.overByteLimit() {
 			return false, nil // the transaction is refused
 		}
 		kv, err = readKV(tx, keys.KVKey(c.Key))

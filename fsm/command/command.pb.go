@@ -231,7 +231,7 @@ const (
 	// SESSION is the id of the key's holder; empty = none. It is only equal or not equal.
 	Compare_SESSION Compare_Target = 5
 	// LOCK_INDEX is the fencing token of the key's holder. It is 0 if there is no holder, or if the
-	// token is from before the last restore.
+	// lock is from before the last restore and the key is under a lock delay.
 	Compare_LOCK_INDEX Compare_Target = 6
 )
 

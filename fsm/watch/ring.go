@@ -142,7 +142,7 @@ func (r *ring) removeOldest() {
 }
 
 // after returns the slots with an index above the cursor, which must not be
-// below base. They are valid while the owner's lock is held.
+// below base. They are valid while the hub's lock is held.
 func (r *ring) after(cursor uint64) []*slot {
 	live := r.slots[r.head:]
 	i := sort.Search(len(live), func(i int) bool { return live[i].change.Index > cursor })

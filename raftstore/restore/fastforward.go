@@ -151,7 +151,8 @@ func (r *Restorer) fastForward(ctx context.Context, index uint64) error {
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	// guardedState decides. This check only spares the entries that raft.Restore would abort.
+	// Safety depends on the check in guardedState. This earlier one avoids a needless call of
+	// raft.Restore, which aborts the entries in progress.
 	if err := r.mayFastForward(index); err != nil {
 		return err
 	}

@@ -153,7 +153,7 @@ func (r *Restorer) handleApplied(ctx context.Context, _ string, body []byte) ([]
 	if err := r.Usable(); err != nil {
 		return nil, status.Encode(err)
 	}
-	// Less than the caller's time, so that the response arrives in time.
+	// Give up before the caller does, so that the response arrives in time.
 	wait, cancel := context.WithTimeout(ctx, r.RequestTimeout/2)
 	defer cancel()
 	if r.DB.WaitPublished(wait, binary.BigEndian.Uint64(body)) != nil {

@@ -72,8 +72,8 @@ type Options struct {
 	// IsLeader reports whether this node leads and has applied all entries that earlier leaders
 	// committed.
 	IsLeader func() bool
-	// Usable returns why this node accepts no requests, CheckFreeSpace why its disk accepts no new
-	// data.
+	// Usable returns an error if this node accepts no requests. CheckFreeSpace returns one if its
+	// disk accepts no new data.
 	Usable, CheckFreeSpace func() error
 	// RequestTimeout bounds one step.
 	RequestTimeout time.Duration

@@ -25,7 +25,7 @@ import (
 //	sys:backups                    the backup mark, and the newest full backup record.Backups
 //	sys:member:<node id>           a member           record.Member
 //	sys:idem:<idempotency key>     an idempotency result record.Idempotency
-//	sys:idem-queue:<index, 8 B BE> the results by age: the idempotency key
+//	sys:idem-queue:<seq, 8 B BE>   the results by age: the idempotency key
 //	sys:idem-window                the bounds of that queue record.IdempotencyWindow
 //	sys:idem-share:<client>        the size of a client's results record.IdempotencyShare
 //	sys:time                       cluster time record.Time
@@ -138,10 +138,10 @@ func MemberKey(id string) []byte { return join(memberPrefix, []byte(id)) }
 // IdempotencyKey returns the stored key of the idempotency result for k.
 func IdempotencyKey(k string) []byte { return join(idempotencyPrefix, []byte(k)) }
 
-// IdempotencyQueueKey returns the stored key of the queue entry for the idempotency result stored
-// at index.
-func IdempotencyQueueKey(index uint64) []byte {
-	return binary.BigEndian.AppendUint64([]byte(idemQueuePrefix), index)
+// IdempotencyQueueKey returns the stored key of the idempotency queue's entry with a sequence
+// number.
+func IdempotencyQueueKey(seq uint64) []byte {
+	return binary.BigEndian.AppendUint64([]byte(idemQueuePrefix), seq)
 }
 
 // IdempotencyShareKey returns the stored key of the size of a client's idempotency results.

@@ -56,7 +56,8 @@ var (
 	ErrValueTooLarge = errors.New("value is too large")
 	ErrTooManyOps    = errors.New("too many operations")
 	ErrEntryTooLarge = errors.New("batch is too large")
-	// ErrBadName and ErrBadTTL: of a service; nothing was changed.
+	// ErrBadName and ErrBadTTL: the name or the TTL of a service is invalid, and nothing was
+	// changed.
 	ErrBadName = errors.New("bad name")
 	ErrBadTTL  = errors.New("bad ttl")
 )

@@ -53,8 +53,8 @@ type Maintained struct {
 
 // CollectGarbage does at once what the engine does at each MaintenanceInterval, and includes the
 // recent versions that the watermark's delay would keep. Unlike Compact it rewrites nothing unless
-// there is much garbage. When ctx ends, it continues in the background and CollectGarbage returns
-// ctx's error. Any goroutine may call it. Its errors are those of Compact.
+// there is much garbage. When ctx ends, the work continues in the background and CollectGarbage
+// returns ctx's error. Any goroutine may call it. Its errors are those of Compact.
 func (db *DB) CollectGarbage(ctx context.Context) (Maintained, error) {
 	db.raiseWatermarkNow()
 	return db.compactor.run(ctx, opGC, db.compactor.collect)
@@ -65,8 +65,8 @@ func (db *DB) CollectGarbage(ctx context.Context) (Maintained, error) {
 // need BadgerOptions.Reserve of free disk. Under heavy writes it does not finish until they pause;
 // on a disk that cannot hold the tables twice, such writes wait for it instead (Store.Waits).
 // Then it waits until the history has no dropped changes; see [history.History.Purge].
-// When ctx ends, it continues in the background and Compact returns ctx's error. Any goroutine may
-// call it. Errors: ErrMaintaining, ErrNoSpace, ErrSuperseded, ErrClosed.
+// When ctx ends, the work continues in the background and Compact returns ctx's error. Any
+// goroutine may call it. Errors: ErrMaintaining, ErrNoSpace, ErrSuperseded, ErrClosed.
 func (db *DB) Compact(ctx context.Context) (Maintained, error) {
 	db.raiseWatermarkNow()
 	return db.compactor.run(ctx, opCompact, func(ctx context.Context, eng *engineDir) error {

@@ -10,7 +10,7 @@ import (
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
-// WriteContinued writes the complete state from to w as a snapshot at a later index, which the
+// WriteContinued copies a complete state to w as a snapshot at a later index, which the
 // state records as its last reset. The history of an engine that loads it begins at that index.
 // It returns the footer that it has written.
 func WriteContinued(w io.Writer, from snapshot.Source, index uint64) (snapshot.Footer, error) {

@@ -125,7 +125,7 @@ func (t *Tx) SetTime(r *record.Time) error {
 }
 
 // Time returns the newest cluster time that an entry used, in nanoseconds since the cluster began.
-// Records with an earlier deadline have expired, and a later tick removes them.
+// Records with an earlier deadline are due, and a later tick removes them.
 func (v *View) Time() (int64, error) {
 	if v.isPast() { // the record of the time has no history
 		label, _, err := v.past().NearestLabel()

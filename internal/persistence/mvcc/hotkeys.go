@@ -6,9 +6,9 @@ import (
 )
 
 // Badger puts all versions of a key into one table, and builds a table in memory. While a slow
-// reader holds the GC watermark, the versions of one key therefore need a bound, History.KeyMemory.
-// A large record counts only with its key, because it is stored as a blob. See "Hot keys" in
-// DESIGN.md.
+// reader holds the GC watermark back, the versions of one key therefore need a bound,
+// History.KeyMemory. A large record counts only with its key, because it is stored as a blob. See
+// "Hot keys" in DESIGN.md.
 
 const (
 	// hotBuckets is the number of counters. Keys that share one are counted together.
@@ -70,7 +70,7 @@ func (h *hotKeys) add(key []byte, index uint64, size int64) {
 const perVersion = 16
 
 // NeededWatermark returns the index that the watermark should reach, so that no hot key is refused
-// after its next step; 0 if it has. Any goroutine may call it.
+// after its next step; 0 if the watermark is high enough. Any goroutine may call it.
 func (db *DB) NeededWatermark() uint64 {
 	eng := db.engine.Load()
 	if due := eng.hot.due.Load(); due > eng.Watermark() {

@@ -9,15 +9,30 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// Badger has no states below the GC watermark. A view of such an index reads Badger at a recent
-// index, its base, and package history undoes the changes in between.
+// This file reads earlier states. Badger has every state from the GC watermark on, which is usually
+// at most some minutes old. A view of such an index reads Badger's versions directly.
+//
+// Older states come from the history: a log of changes in separate files, in which each change has
+// the record before and after it. A view of an old index reads Badger at a recent index, its base,
+// and corrects the keys that have changed in between. Take a view of index 500 with the base 900:
+//
+//   - A key with version 300 at the base has not changed since, so the view returns that record.
+//   - A key has version 800, or is absent. The view finds the key's first change after 500, say at
+//     620, and returns the record that this change replaced. If the change created the key, or if
+//     an absent key has no change, the key did not exist at 500.
+//
+// A scan merges both sources in key order. The history knows which changes it has removed, so a
+// read that needs one fails with a CompactedError instead of returning a wrong record.
+//
+// Reading the past changes nothing. An undo reads the old values through such a view, and proposes
+// them as a new transaction.
 
 // ViewAt opens the state at index. The error is a CompactedError if the history of the keys does
 // not reach back so far, and a FutureIndexError if the index is not published yet.
 //
-// Below the watermark, or before the drop of a prefix, the view lacks the records that have changed
-// since and have no history, such as leases. The history may lack the changes of some keys, or lose
-// them later, so each of its reads can fail with a CompactedError.
+// A view that uses the history has two limits. It lacks internal records without a history, such as
+// leases, if they have changed since. And each of its reads can fail with a CompactedError, because
+// the history removes the changes of busy keys early, even while the view is open.
 func (db *DB) ViewAt(index uint64) (*View, error) {
 	newest, err := db.View()
 	if err != nil {
@@ -48,12 +63,15 @@ func (v *View) at(index uint64) (*View, error) {
 	return other, nil
 }
 
-// pinBase pins the index at which a view of the given index reads Badger.
+// pinBase chooses the base for a view of index, and keeps the watermark from passing it. The base
+// is index itself if Badger has that state. Otherwise it is the newest index that the history has
+// recorded, so that no change up to the base is still waiting to be written.
 func (v *View) pinBase(index uint64) (uint64, error) {
 	h := v.db.history
 	dropped := h.LastDrop()
 	if h.Start() <= index && index < dropped && dropped <= v.engine.Published() {
-		// Badger may still have the versions of a dropped prefix, but the history hides them.
+		// An operator has dropped the history of a prefix after index. Badger may still have these
+		// versions, so the view must read through the history, which hides them.
 		if err := h.Wait(context.Background(), dropped); err != nil {
 			return 0, err
 		}
@@ -66,11 +84,13 @@ func (v *View) pinBase(index uint64) (uint64, error) {
 	return index, err
 }
 
+// isPast reports whether the view is older than its base, and so needs the history.
 func (v *View) isPast() bool { return v.index < v.disk.Index() }
 
 func (v *View) past() history.Reader { return v.db.history.Reader(historyState{v}) }
 
-// scanPast scans a state below the watermark.
+// scanPast scans the base, and substitutes the old records of the keys that have changed since the
+// view's index.
 func (v *View) scanPast(prefix, start []byte, values bool, fn history.ScanFunc) error {
 	merge, err := v.past().Merge(prefix, start)
 	if err != nil {
@@ -86,7 +106,7 @@ func (v *View) scanPast(prefix, start []byte, values bool, fn history.ScanFunc) 
 }
 
 // DeletedAt returns the index at which a user's key was deleted; 0 if it exists, or if the history
-// has no deletion. It waits for the recorder.
+// has no deletion. It waits until the history has recorded the view's index.
 func (v *View) DeletedAt(ctx context.Context, key []byte) (index uint64, err error) {
 	if v.engine == nil {
 		return 0, ErrClosed
@@ -116,9 +136,9 @@ func (v *View) Label(index uint64) (*record.Label, error) { return v.past().Labe
 // IndexAt returns the index of a time; see [history.Reader.IndexAt].
 func (v *View) IndexAt(t time.Time) (uint64, error) { return v.past().IndexAt(t) }
 
-// ChangedSince reports whether the keys of a history.Backlog have changed after an index.
-// Deletions count. The error is a CompactedError if the history does not reach back to the index.
-// An exact key that exists needs no history: its version is enough.
+// ChangedSince reports whether a stored key with a prefix has changed after an index. With exact,
+// the prefix is the whole key. Deletions count. The error is a CompactedError if the history does
+// not reach back to the index. An exact key that exists needs no history: its version is enough.
 func (db *DB) ChangedSince(ctx context.Context, prefix []byte, exact bool, after uint64) (changed bool, err error) {
 	defer db.metrics.time(opChanges)(&err)
 	v, err := db.View()

@@ -11,8 +11,8 @@ import (
 )
 
 // prefixes are the prefixes that an entry has deleted, so that an entry of many such operations
-// reads each key of the state before it once. The cost of an entry is then bounded by the state and
-// by its own size, not by their product. Every node pays it whenever it applies the entry.
+// reads each key of the state before it once. Otherwise the cost of an entry would be the number of
+// its operations times the number of keys.
 type prefixes struct {
 	// gone are the prefixes deleted, in byte order; none is a prefix of another.
 	gone [][]byte

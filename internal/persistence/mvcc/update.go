@@ -13,10 +13,20 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
-// Update applies a run of entries. Each entry reads the state at its index minus one: the engine's
-// at first-1, and the writes of earlier entries of the run. The state at first-1 never changes,
-// even if the engine has later versions already. So applying an entry again reads and writes
-// exactly the same.
+// Update collects the writes of consecutive log entries, called a run, and commits them together.
+// Entry N reads the state at N-1, which has the newest version below N of each key, and writes at
+// version N. It finds the writes of earlier entries of the run in the Update, and everything else
+// in the engine at index first-1.
+//
+// A commit is neither synced nor atomic on disk. A replay from the last checkpoint repairs whatever
+// a crash has lost. For example, a is 1 at checkpoint 10. Entry 11 sets b if a is 1, and entry 12
+// sets a to 2. A power cut loses b but keeps the 2. The replay of entry 11 reads a at index 10,
+// finds 1, and writes b again. Readers start at the last durable index and see a later index only
+// when the replay has published it, so they never see the 2 without b.
+//
+// This requires that Badger still has the old version of a. Badger may drop a version only when a
+// newer one is at or below the GC watermark, and the watermark never passes the last checkpoint or
+// snapshot; see [DB.AdvanceWatermark].
 //
 // Only one Update may be open. Commit ends it.
 type Update struct {
@@ -49,7 +59,7 @@ type cell struct {
 	// content and found are those after the last finished entry, if known.
 	content
 	known, found bool
-	// written: an entry of this run wrote the key, so the store's value is old.
+	// written is set if an entry of this run wrote the key, so the store's value is old.
 	written bool
 	// tx is the number of the entry that last wrote the key. next and exists are its pending write,
 	// which a rollback discards.
@@ -92,10 +102,11 @@ func (w *write) inlineSize() int64 {
 // maxReusedCells bounds the cells that a large Update leaves allocated for the next one.
 const maxReusedCells = 4096
 
-// NewUpdate begins applying entries from index first on. They read the state at first-1, and fail
-// with a CompactedError if that is below the GC watermark. An Update does not hold the watermark,
-// which may rise to the index of AdvanceWatermark at any time. So first must be above that, unless
-// the caller keeps a View of first-1 open.
+// NewUpdate begins a run with the entry at index first. The run fails with a CompactedError if the
+// state at first-1 is below the GC watermark.
+//
+// An Update does not hold the watermark back. So first must be above every index that was passed to
+// AdvanceWatermark, unless the caller keeps a View of first-1 open.
 func (db *DB) NewUpdate(first uint64) *Update {
 	u := &db.update
 	u.reset()
@@ -156,8 +167,8 @@ func (u *Update) At(index uint64) *Tx {
 }
 
 // Full reports whether the entries so far must be committed before another is applied: they have
-// written much, or the last has left a range tombstone, which later ones must find in the engine.
-// The state does not depend on how entries are divided into runs.
+// filled a batch, or the last has deleted a prefix with a range tombstone, which later entries must
+// find in the engine. The state does not depend on how entries are divided into runs.
 func (u *Update) Full() bool {
 	u.tx.finish()
 	return u.bytes >= store.BatchBytes || u.rangeAt > 0
@@ -208,10 +219,12 @@ func (u *Update) load(c *cell) (record []byte, err error) {
 	return record, nil
 }
 
-// Commit writes the entries' changes and publishes last, which must not be below the last entry's
-// index. It returns the changes in order of index, then key. Nothing is durable yet; the Raft log
-// is. After an error the engine may have any part of the run, so the process must end; the next
-// start applies the entries again.
+// Commit writes the entries' changes, passes them to the history, and then publishes the index
+// last: new views read at that index, so none sees a part of an entry. last must not be below the
+// last entry's index. Commit returns the changes in order of index, then key.
+//
+// The changes are not durable until MakeDurable. After an error the engine may have any part of the
+// run, so the process must end; the next start replays the entries from the Raft log.
 func (u *Update) Commit(last uint64) ([]history.Change, error) {
 	return u.CommitWith(last, func([]history.Change) error { return nil })
 }
@@ -257,6 +270,8 @@ func (u *Update) CommitWith(last uint64, derive func([]history.Change) error) ([
 	if u.dropped != nil {
 		u.db.history.DropPrefixes(droppedPrefixes(u.dropped))
 	}
+	// The history gets each change with the record that it replaced, from which past.go reads
+	// earlier states. It does not record a replayed change twice.
 	queueFull := u.db.history.Add(u.forHistory(), last)
 	u.db.Publish(last)
 	if u.rangeAt > 0 {

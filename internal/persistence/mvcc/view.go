@@ -10,8 +10,8 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/store"
 )
 
-// View is the state at one index. It holds the GC watermark and the engine's files until Close, so
-// keep it short. One goroutine at a time may use it.
+// View is the state at one index. It holds the GC watermark back and keeps the engine's files open,
+// so close it soon. One goroutine at a time may use it.
 type View struct {
 	db     *DB
 	engine *engineDir
@@ -195,8 +195,7 @@ func (v *View) Backups() (*record.Backups, error) {
 
 // Counts returns the counts at the published index. Commit maintains them. They are exact if
 // every start applies the log again from the index of the counts given to SetCounts. Keys that
-// a range tombstone hides count until the sweeper has subtracted them, after a second for some
-// millions.
+// a range tombstone hides count until the sweeper has subtracted them.
 func (db *DB) Counts() store.Counts { return db.engine.Load().Counts() }
 
 // CountAt counts by reading, for a start without a snapshot that has the counts.
