@@ -29,12 +29,15 @@ func documents(t *testing.T) map[string]string {
 	return texts
 }
 
-// The files that the architecture document names must exist.
+// The files that the pages for maintainers name must exist.
 func TestTheArchitectureNamesFilesThatExist(t *testing.T) {
-	names := regexp.MustCompile("`([a-z/]+/[a-z]+\\.go)`").FindAllStringSubmatch(documents(t)["../../docs/architecture.md"], -1)
-	require.NotEmpty(t, names)
-	for _, name := range names {
-		require.FileExists(t, filepath.Join("../..", name[1]))
+	goFile := regexp.MustCompile("`([a-z0-9/]+/[a-z_]+\\.go)`")
+	for _, page := range []string{"architecture.md", "source-map.md"} {
+		names := goFile.FindAllStringSubmatch(documents(t)["../../docs/"+page], -1)
+		require.NotEmpty(t, names)
+		for _, name := range names {
+			require.FileExists(t, filepath.Join("../..", name[1]))
+		}
 	}
 }
 
