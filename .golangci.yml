@@ -92,7 +92,7 @@ linters:
             - {pkg: github.com/neogan74/konsul/raftstore, desc: a client speaks HTTP only}
             - {pkg: github.com/neogan74/konsul/fsm, desc: a client speaks HTTP only}
             - {pkg: github.com/neogan74/konsul/internal/persistence, desc: a client speaks HTTP only}
-        surfaces:
+        frontends:
           files: ["${base-path}/api/*/**", "${base-path}/consul/v1/**", "!**/apitest/**", "!$test"]
           deny:
             - {pkg: github.com/neogan74/konsul/fsm/command, desc: only service builds commands}

@@ -53,7 +53,7 @@ func (r *Request) ReadStart(limit int) (complete bool, err error) {
 	return r.arrived, r.ticket.Admit()
 }
 
-// awaitBody receives the body. Meanwhile the client counts as silent, and the request does not
+// awaitBody receives the body. Meanwhile the client counts as stalled, and the request does not
 // count as in progress.
 func (r *Request) awaitBody(subject string, limit int) error {
 	r.ticket.Leave() // a GET is admitted before its body
@@ -136,7 +136,7 @@ func (r *Request) LongBody(ctx context.Context) io.Reader {
 }
 
 // longBody fills the buffer in each Read, so that a client that sends single bytes counts as
-// silent.
+// stalled.
 type longBody struct {
 	ctx context.Context
 	r   *Request

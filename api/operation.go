@@ -8,7 +8,7 @@ import (
 	"github.com/neogan74/konsul/service"
 )
 
-// Endpoint identifies a Route of a surface.
+// Endpoint identifies a Route of a frontend.
 type Endpoint struct{ Method, Pattern string }
 
 // Operation is one of several independent operations in a request. It counts as a request to its
@@ -35,7 +35,7 @@ func (r *Request) SetIdempotencyKey(key string) error {
 // BeginOperation prepares op, and returns an error if it must not run. In both cases the handler
 // calls EndOperation. Before the first one it calls Ticket().AdmitOperations.
 func (r *Request) BeginOperation(op *Operation, e Endpoint, idempotencyKey *string) error {
-	op.route = r.route.surface.routes[e]
+	op.route = r.route.frontend.routes[e]
 	op.Caller.Inherit(&r.caller, &op.route.action)
 	// A refused write gets its key, too, because the key decides how the other writes are grouped.
 	var invalidKey error

@@ -12,10 +12,10 @@ import (
 // origin is a Request as package service uses it. It implements request.Origin.
 type origin Request
 
-func (o *origin) Secret() string { return o.route.surface.Secret(o.r) }
+func (o *origin) Secret() string { return o.route.frontend.Secret(o.r) }
 
 func (o *origin) Stale() bool {
-	return o.route.surface.Stale != nil && o.route.surface.Stale((*Request)(o))
+	return o.route.frontend.Stale != nil && o.route.frontend.Stale((*Request)(o))
 }
 
 func (o *origin) FromThisMachine() bool { return !o.s.cfg.LocalProxy && fromThisMachine(o.r) }

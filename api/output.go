@@ -22,11 +22,11 @@ type output struct {
 // never waits behind large ones.
 func (r *Request) runHandler() error {
 	err := r.route.Serve(r)
-	if !r.ticket.DraftRefused() {
+	if !r.ticket.RepeatableRefused() {
 		return err
 	}
 	r.Out = nil
-	if err := r.ticket.AwaitDraft(); err != nil {
+	if err := r.ticket.AwaitRepeatable(); err != nil {
 		return err
 	}
 	r.Query.markUnread()
@@ -36,7 +36,7 @@ func (r *Request) runHandler() error {
 // WaitTime returns how long a blocking read waits if its client asks for d. A handler that runs
 // again has waited already.
 func (r *Request) WaitTime(d time.Duration) time.Duration {
-	if r.ticket.DraftRefused() {
+	if r.ticket.RepeatableRefused() {
 		return 1 // 0 would not be a blocking read
 	}
 	return d
@@ -46,7 +46,7 @@ func (r *Request) WaitTime(d time.Duration) time.Duration {
 func (r *Request) takeResponse(n int) error {
 	n += len(r.Out) // r.Out stands for the data from which it was encoded
 	if r.repeatable() {
-		return r.ticket.Take(admission.Draft, n)
+		return r.ticket.Take(admission.Repeatable, n)
 	}
 	err := r.ticket.Take(admission.Response, n)
 	if err != nil {
@@ -63,14 +63,14 @@ func (r *Request) repeatable() bool {
 		return false
 	}
 	nothingSent := r.status == 0
-	firstRun := !r.ticket.DraftRefused()
+	firstRun := !r.ticket.RepeatableRefused()
 	return nothingSent && firstRun
 }
 
 // write sends b. It has its own deadline: a client that reads slowly is served, and one that does
 // not read is disconnected. The service cuts the response when its token ends.
 func (r *Request) write(b []byte) (int, error) {
-	r.ticket.EndTurn()
+	r.ticket.ReleaseWorker()
 	r.ticket.Leave()
 	if r.broken {
 		return 0, apierror.ErrClientGone

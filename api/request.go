@@ -25,7 +25,7 @@ import (
 type Request struct {
 	// Key is the key in the path of KeyPattern, percent-decoded once.
 	Key []byte
-	// Query has the parameters if the surface has StrictQuery.
+	// Query has the parameters if the frontend has StrictQuery.
 	Query Query
 	// Body is set by ReadBody.
 	Body []byte
@@ -92,7 +92,7 @@ func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request) {
 	r.caller.RequestID = w.Header()[requestIDHeader][0]
 	w.Header()["X-Content-Type-Options"] = noSniff
 	if rt.Pattern == KeyPattern {
-		r.Key = []byte(hr.URL.Path[len(rt.surface.keyPrefix):])
+		r.Key = []byte(hr.URL.Path[len(rt.frontend.keyPrefix):])
 	}
 	defer r.finish()
 	refused := cmp.Or(r.checkHeader(), s.checkHost(hr), checkOrigin(hr))
@@ -116,7 +116,7 @@ func (r *Request) serve() error {
 		return r.handOver()
 	}
 	var malformed error
-	if r.route.surface.StrictQuery {
+	if r.route.frontend.StrictQuery {
 		malformed = r.Query.parse(r.r.URL.RawQuery)
 	}
 	var refusal error
@@ -172,8 +172,8 @@ func (r *Request) writes() bool { return r.route.action.Writes || r.operations.w
 // forwardedByAgent reports whether a host agent has forwarded the request.
 func (r *Request) forwardedByAgent() bool { return (*origin)(r).Host() != "" }
 
-// admit counts the request for its owner. A request with a body counts as in progress only when the
-// body has arrived. Otherwise clients that send slowly could fill the limit.
+// admit counts the request for its tenant. A request with a body counts as in progress only when
+// the body has arrived. Otherwise clients that send slowly could fill the limit.
 func (r *Request) admit() error {
 	if err := r.ticket.Accept(); err != nil {
 		return err
@@ -257,7 +257,7 @@ var errPanic = errors.New("handler panicked")
 // finish is deferred. It recovers from a panic, and records the request.
 func (r *Request) finish() {
 	p := recover()
-	r.ticket.EndTurn()
+	r.ticket.ReleaseWorker()
 	if p != nil && p != http.ErrAbortHandler { //nolint:errorlint // a panic value, compared as net/http does
 		r.log().Error("request panicked", "panic", p, "stack", string(debug.Stack()))
 		if r.status == 0 && !r.broken {
@@ -340,7 +340,7 @@ func (r *Request) addSubjects(refused bool) {
 			r.caller.AddSubject([]byte(name))
 		}
 	}
-	if refused && !r.route.surface.StrictQuery {
+	if refused && !r.route.frontend.StrictQuery {
 		_ = r.Query.parse(r.r.URL.RawQuery) // it keeps the parameters before a malformed one
 	}
 	for _, param := range [...]string{"key", "prefix", "service", "name", "subject"} {

@@ -49,11 +49,12 @@ func (r *Request) Respond(from *registry.Reader, q registry.Query, describe func
 }
 
 // Detach runs slow work inside the function encode of Respond, so that no other request waits for
-// it. The request gives up its turn meanwhile. If other requests would share the response, Detach
-// returns an error instead: encode must return it, and then runs again for this request alone.
+// it. The request releases its worker slot meanwhile. If other requests would share the response,
+// Detach returns an error instead: encode must return it, and then runs again for this request
+// alone.
 func (r *Request) Detach(work func() error) error {
 	if r.encodeLimit > 0 {
 		return registry.ErrTooLargeToShare
 	}
-	return r.ticket.WithoutTurn(work)
+	return r.ticket.WithoutWorker(work)
 }

@@ -61,7 +61,7 @@ func (r *Request) send(status int, t ContentType, body []byte) {
 		r.Header()["Content-Length"] = []string{strconv.Itoa(len(body))}
 	}
 	r.Begin(status, t)
-	r.ticket.EndTurn()
+	r.ticket.ReleaseWorker()
 	r.ticket.Leave() // even a small write blocks if the client has not read earlier responses
 	if len(body) <= admission.SmallSize {
 		_, _ = r.w.Write(body)
@@ -84,13 +84,13 @@ func (r *Request) SendJSON(status int) error {
 // client, because the budget does not know its memory.
 func (r *Request) Delegate(h http.Handler) error {
 	w := &collector{r: r, status: http.StatusOK}
-	turn := &fair.Claim{Owner: r.ticket.Owner()}
-	if err := r.s.delegating.Wait(r.Context(), turn); err != nil {
+	slot := &fair.Reservation{Tenant: r.ticket.Tenant()}
+	if err := r.s.delegating.Wait(r.Context(), slot); err != nil {
 		return apierror.ErrClientGone
 	}
-	defer r.s.delegating.Release(turn) // in case h panics; a second Release does nothing
+	defer r.s.delegating.Release(slot) // in case h panics; a second Release does nothing
 	h.ServeHTTP(w, r.r)
-	r.s.delegating.Release(turn)
+	r.s.delegating.Release(slot)
 	err := r.Send(w.status, r.Header()["Content-Type"], r.Out)
 	if err != nil {
 		r.Header().Del("Content-Encoding")
@@ -194,7 +194,7 @@ func (r *Request) PushAs(status int, t ContentType) error {
 		}
 		r.Begin(status, t)
 	}
-	return r.ticket.WithoutTurn(r.WriteOut)
+	return r.ticket.WithoutWorker(r.WriteOut)
 }
 
 // End sends the rest of the JSON after Push.
@@ -251,7 +251,7 @@ func (r *Request) fail(err error) {
 		r.Header().Set("Www-Authenticate", "Bearer")
 	}
 	r.Out = nil
-	status, contentType := r.route.surface.Error(r, f)
+	status, contentType := r.route.frontend.Error(r, f)
 	if err := r.ticket.Take(admission.ErrorText, len(r.Out)); err != nil { // an error may quote the request
 		r.status = status
 		panic(http.ErrAbortHandler)

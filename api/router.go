@@ -16,14 +16,14 @@ import (
 // route is a Route that is mounted in the server.
 type route struct {
 	Route
-	surface *mounted
-	path    string // the prefix and the pattern
-	action  service.Action
+	frontend *mounted
+	path     string // the prefix and the pattern
+	action   service.Action
 }
 
-// mounted is a Surface with its router.
+// mounted is a Frontend with its router.
 type mounted struct {
-	Surface
+	Frontend
 	mux    *chi.Mux
 	routes map[Endpoint]*route
 	// keyPrefix is the path before a key.
@@ -32,23 +32,23 @@ type mounted struct {
 	wrongMethod http.Handler
 }
 
-// mount adds a surface to the server's router.
-func (s *Server) mount(sf Surface) {
-	m := &mounted{Surface: sf, mux: chi.NewRouter(), routes: map[Endpoint]*route{}, keyPrefix: sf.Prefix + "/kv/"}
-	s.surfaces = append(s.surfaces, m)
-	s.mux.Mount(cmp.Or(sf.Prefix, "/"), m.mux)
+// mount adds a frontend to the server's router.
+func (s *Server) mount(fe Frontend) {
+	m := &mounted{Frontend: fe, mux: chi.NewRouter(), routes: map[Endpoint]*route{}, keyPrefix: fe.Prefix + "/kv/"}
+	s.frontends = append(s.frontends, m)
+	s.mux.Mount(cmp.Or(fe.Prefix, "/"), m.mux)
 	m.wrongMethod = s.handler(m, refusal("method not allowed", m.refuseMethod))
 	m.mux.MethodNotAllowed(m.wrongMethod.ServeHTTP)
 	other := refusal("not found", func(*Request) error { return errNoRoute })
-	if sf.Fallback != nil {
-		other = *sf.Fallback
+	if fe.Fallback != nil {
+		other = *fe.Fallback
 		other.Method = anyMethod
 	}
 	m.mux.NotFound(s.handler(m, other).ServeHTTP)
-	if sf.Prefix == "" {
+	if fe.Prefix == "" {
 		s.mux.NotFound(m.mux.NotFoundHandler()) // for the target "*", which is below no prefix
 	}
-	for _, rt := range sf.Routes {
+	for _, rt := range fe.Routes {
 		h := s.handler(m, rt)
 		methods := []string{rt.Method}
 		if rt.Method == http.MethodGet && !rt.NoHead {
@@ -59,13 +59,13 @@ func (s *Server) mount(sf Surface) {
 			case KeyPattern:
 				m.mux.Method(method, "/kv/*", h)
 			case "":
-				s.mux.Method(method, sf.Prefix, h)
+				s.mux.Method(method, fe.Prefix, h)
 			default:
 				m.mux.Method(method, rt.Pattern, h)
 			}
 		}
-		if before, _, ok := strings.Cut(rt.Pattern, "{"); ok && sf.Prefix != "" {
-			s.beforeParams = append(s.beforeParams, sf.Prefix+before)
+		if before, _, ok := strings.Cut(rt.Pattern, "{"); ok && fe.Prefix != "" {
+			s.beforeParams = append(s.beforeParams, fe.Prefix+before)
 		}
 	}
 }
@@ -73,12 +73,12 @@ func (s *Server) mount(sf Surface) {
 // unknownMethod serves a method that chi does not know. chi passes it to no mounted router.
 func (s *Server) unknownMethod(w http.ResponseWriter, r *http.Request) {
 	var owner *mounted
-	for _, m := range s.surfaces {
+	for _, m := range s.frontends {
 		if strings.HasPrefix(r.URL.Path, m.Prefix+"/") && (owner == nil || m.Prefix != "") {
 			owner = m
 		}
 	}
-	cmp.Or(owner, s.surfaces[0]).wrongMethod.ServeHTTP(w, r)
+	cmp.Or(owner, s.frontends[0]).wrongMethod.ServeHTTP(w, r)
 }
 
 // anyMethod is the method of a refusal or a fallback in the metrics.
@@ -91,7 +91,7 @@ func refusal(name string, serve func(*Request) error) Route {
 
 // handler returns the handler of a route.
 func (s *Server) handler(m *mounted, r Route) http.Handler {
-	rt := &route{Route: r, surface: m, path: m.Prefix + r.Pattern}
+	rt := &route{Route: r, frontend: m, path: m.Prefix + r.Pattern}
 	if r.Method == anyMethod {
 		rt.path = r.Pattern
 	}
@@ -106,7 +106,7 @@ func (s *Server) handler(m *mounted, r Route) http.Handler {
 
 // ServeHTTP finds the route and serves the request.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	for _, m := range s.surfaces {
+	for _, m := range s.frontends {
 		if m.LoosePaths {
 			r = s.normalizePath(m, r)
 		}
@@ -118,7 +118,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 const maxDoubled = 4
 
 // normalizePath returns the request with the exact path if it has a loose path of m, see
-// Surface.LoosePaths. Parameters keep their slashes.
+// Frontend.LoosePaths. Parameters keep their slashes.
 func (s *Server) normalizePath(m *mounted, r *http.Request) *http.Request {
 	allKeys := m.keyPrefix[:len(m.keyPrefix)-1]
 	if r.URL.Path != allKeys && !strings.Contains(r.URL.Path, "//") {

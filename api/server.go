@@ -38,8 +38,8 @@ const (
 	maxFrame = 16 << 10
 )
 
-// Service has what a Server needs from the program behind its surfaces. *service.Service implements
-// it, and describes the methods.
+// Service has what a Server needs from the program behind its frontends. *service.Service
+// implements it, and describes the methods.
 type Service interface {
 	Config() *service.Settings
 	InitCaller(c *service.Caller, a *service.Action, o service.Origin, t *admission.Ticket)
@@ -50,15 +50,15 @@ type Service interface {
 	Draining() bool
 }
 
-// Server serves the surfaces of one node. It is safe for concurrent use.
+// Server serves the frontends of one node. It is safe for concurrent use.
 type Server struct {
 	cfg     Config
 	service Service
 	log     hclog.Logger
 	metrics *metrics
 
-	mux      *chi.Mux
-	surfaces []*mounted
+	mux       *chi.Mux
+	frontends []*mounted
 	// beforeParams has the paths that precede a parameter with slashes, see escapeRest.
 	beforeParams []string
 
@@ -71,8 +71,9 @@ type Server struct {
 
 var closeConnection = []string{"close"}
 
-// New returns a server for the surfaces of a service. It registers metrics and starts no goroutine.
-func New(cfg Config, svc Service, surfaces ...Surface) *Server {
+// New returns a server for the frontends of a service. It registers metrics and starts no
+// goroutine.
+func New(cfg Config, svc Service, frontends ...Frontend) *Server {
 	cfg = cfg.withDefaults()
 	s := &Server{
 		cfg: cfg, service: svc, log: svc.Config().Logger, mux: chi.NewRouter(),
@@ -91,7 +92,7 @@ func New(cfg Config, svc Service, surfaces ...Surface) *Server {
 	}
 	s.metrics = newMetrics(cfg, s)
 	s.mux.MethodNotAllowed(s.unknownMethod)
-	for _, sf := range surfaces {
+	for _, sf := range frontends {
 		s.mount(sf)
 	}
 	return s

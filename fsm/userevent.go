@@ -53,7 +53,7 @@ const minEventShare = 32
 func eventToDrop(owners [][]byte) int {
 	var events fair.Set[int]
 	for i, owner := range owners {
-		events.Add(i, fair.Owner{Group: string(owner)}, 1)
+		events.Add(i, fair.Tenant{Group: string(owner)}, 1)
 	}
 	largest := events.Largest()
 	if held, _ := events.Held(largest); held <= minEventShare {

@@ -147,14 +147,14 @@ const maxForwardedBytes = 8 << 20
 
 func (s *Store) tryApply(ctx context.Context, p *Proposal, data []byte) (*command.Result, error) {
 	if s.raft.State() == raft.Leader {
-		return s.propose(ctx, data, p.Owner, p.Timing)
+		return s.propose(ctx, data, p.Tenant, p.Timing)
 	}
 	if len(data) > smallProposal {
-		claim := &fair.Claim{Owner: p.Owner, Size: int64(len(data))}
-		if err := s.forwarding.Wait(ctx, claim); err != nil {
+		reservation := &fair.Reservation{Tenant: p.Tenant, Size: int64(len(data))}
+		if err := s.forwarding.Wait(ctx, reservation); err != nil {
 			return nil, errWaitedTooLong(ctx)
 		}
-		defer s.forwarding.Release(claim)
+		defer s.forwarding.Release(reservation)
 	}
 	id, addr, ok := s.Leader()
 	if !ok || id == s.id.NodeID() {
@@ -170,7 +170,7 @@ func (s *Store) forward(ctx context.Context, id, addr string, p *Proposal, data 
 	stop := s.leadership.afterChange(addr, cancel)
 	defer stop()
 	begin := time.Now()
-	b, err := s.client.Call(peer.WithOrigin(ctx, p.Owner, p.RequestID), id, addr, methodApply, data)
+	b, err := s.client.Call(peer.WithOrigin(ctx, p.Tenant, p.RequestID), id, addr, methodApply, data)
 	stages, b := cutTiming(b, time.Since(begin))
 	p.Timing.add(stages)
 	if err != nil {
@@ -199,8 +199,8 @@ func (s *Store) remoteApply(addr string, err error) error {
 }
 
 // propose hands a command to raft, on the leader, and waits for its result. timing may be nil.
-func (s *Store) propose(ctx context.Context, data []byte, owner fair.Owner, timing *Timing) (*command.Result, error) {
-	p := &proposal{data: data, owner: owner, done: make(chan struct{})}
+func (s *Store) propose(ctx context.Context, data []byte, tenant fair.Tenant, timing *Timing) (*command.Result, error) {
+	p := &proposal{data: data, tenant: tenant, done: make(chan struct{})}
 	if err := s.admitProposal(p); err != nil {
 		return nil, err
 	}

@@ -20,20 +20,20 @@ const (
 )
 
 // backlog has the proposals that wait for a batch. Usually they all fit into the next one, and keep
-// their order of arrival. Otherwise their owners share each batch equally, and only the proposals
-// of one owner keep their order. It is not safe for concurrent use.
+// their order of arrival. Otherwise their tenants share each batch equally, and only the proposals
+// of one tenant keep their order. It is not safe for concurrent use.
 type backlog struct {
 	// limit bounds the proposals of the next batch. It is at most maxLimit.
 	limit, maxLimit int
 
-	// arrived has the newest proposals, and arrivedBytes their size. They move to byOwner only if
+	// arrived has the newest proposals, and arrivedBytes their size. They move to byTenant only if
 	// there is something to share, so that the usual write does not pay for the accounting.
 	arrived      []*proposal
 	arrivedBytes int
-	byOwner      fair.Queue[*proposal]
+	byTenant     fair.Queue[*proposal]
 }
 
-func (b *backlog) len() int { return len(b.arrived) + b.byOwner.Len() }
+func (b *backlog) len() int { return len(b.arrived) + b.byTenant.Len() }
 
 func (b *backlog) add(p *proposal) {
 	b.arrived = append(b.arrived, p)
@@ -42,34 +42,34 @@ func (b *backlog) add(p *proposal) {
 
 // takeBatch removes and returns the proposals of the next batch.
 func (b *backlog) takeBatch() []*proposal {
-	if b.byOwner.Len() == 0 && len(b.arrived) <= b.limit && b.arrivedBytes <= maxBatchBytes {
+	if b.byTenant.Len() == 0 && len(b.arrived) <= b.limit && b.arrivedBytes <= maxBatchBytes {
 		batch := slices.Clone(b.arrived)
 		b.clearArrived()
 		return batch
 	}
-	b.sortByOwner()
+	b.sortByTenant()
 	var batch []*proposal
 	var shares fair.Set[*proposal]
 	bytes := 0
-	for b.byOwner.Len() > 0 && len(batch) < b.limit && bytes < maxBatchBytes {
-		p := b.byOwner.Next(&shares)
-		b.byOwner.Served(p)
-		shares.Add(p, p.owner, p.weight())
+	for b.byTenant.Len() > 0 && len(batch) < b.limit && bytes < maxBatchBytes {
+		p := b.byTenant.Next(&shares)
+		b.byTenant.Served(p)
+		shares.Add(p, p.tenant, p.weight())
 		batch = append(batch, p)
 		bytes += len(p.data)
 	}
 	return batch
 }
 
-// takeVictim removes and returns the proposal that gives way to p. It returns nil if the owner of p
+// takeVictim removes and returns the proposal to evict for p. It returns nil if the tenant of p
 // has reached its share.
 func (b *backlog) takeVictim(p *proposal) *proposal {
-	b.sortByOwner()
-	victim, ok := b.byOwner.Victim(p.owner, p.weight())
+	b.sortByTenant()
+	victim, ok := b.byTenant.Victim(p.tenant, p.weight())
 	if !ok {
 		return nil
 	}
-	b.byOwner.Remove(victim)
+	b.byTenant.Remove(victim)
 	return victim
 }
 
@@ -85,9 +85,9 @@ func (b *backlog) applied(size int, took time.Duration) {
 	b.limit = min(b.limit, b.maxLimit)
 }
 
-func (b *backlog) sortByOwner() {
+func (b *backlog) sortByTenant() {
 	for _, p := range b.arrived {
-		b.byOwner.Push(p, p.owner, p.weight())
+		b.byTenant.Push(p, p.tenant, p.weight())
 	}
 	b.clearArrived()
 }
@@ -98,6 +98,6 @@ func (b *backlog) clearArrived() {
 	b.arrivedBytes = 0
 }
 
-// weight is how much a proposal counts for its owner's share. Small ones count equally, because
+// weight is how much a proposal counts for its tenant's share. Small ones count equally, because
 // their number is what fills the queue.
 func (p *proposal) weight() int64 { return int64(max(len(p.data), smallProposal)) }

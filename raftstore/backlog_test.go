@@ -9,14 +9,14 @@ import (
 	"github.com/neogan74/konsul/internal/fair"
 )
 
-func TestOwnersShareTheBytesOfABatch(t *testing.T) {
+func TestTenantsShareTheBytesOfABatch(t *testing.T) {
 	b := backlog{limit: 500, maxLimit: 500}
 	large := make([]byte, 512<<10)
 	for range 20 {
-		b.add(&proposal{data: large, owner: fair.Owner{Group: "flooder"}})
+		b.add(&proposal{data: large, tenant: fair.Tenant{Group: "flooder"}})
 	}
 	for range 100 {
-		b.add(&proposal{data: large[:50], owner: fair.Owner{Group: "fleet"}})
+		b.add(&proposal{data: large[:50], tenant: fair.Tenant{Group: "fleet"}})
 	}
 	require.Len(t, b.takeBatch(), 100+2)
 	require.Len(t, b.takeBatch(), 2)

@@ -23,7 +23,7 @@ const (
 
 var errContenderShare = fmt.Errorf("%w: this caller has used its share of the leader's queue for locks: wait for fewer locks at a time", ErrOverloaded)
 
-// lockWaiters admits more than maxContenderBytes, so that the request of a small owner reaches the
+// lockWaiters admits more than maxContenderBytes, so that the request of a small tenant reaches the
 // handler while the queue is full.
 var lockWaiters = peer.Bounds{Request: command.MaxKeyLen + 1024, Response: 1, InFlight: maxContenderBytes * 3 / 2, Time: longestCall}
 
@@ -86,11 +86,11 @@ func (s *Store) handleAwaitLock(ctx context.Context, from string, body []byte) (
 	}
 	wait, revoke := context.WithCancel(ctx)
 	defer revoke()
-	claim := &fair.Claim{Owner: fair.FromContext(ctx), Size: int64(contenderBytes + len(body)), Revoke: revoke}
-	if err := s.contenders.Take(ctx, claim); err != nil {
+	reservation := &fair.Reservation{Tenant: fair.FromContext(ctx), Size: int64(contenderBytes + len(body)), Revoke: revoke}
+	if err := s.contenders.Take(ctx, reservation); err != nil {
 		return nil, status.Encode(errContenderShare)
 	}
-	defer s.contenders.Release(claim)
+	defer s.contenders.Release(reservation)
 	session, key, _ := bytes.Cut(body, []byte{0})
 	err := s.locks.Await(wait, key, string(session))
 	if errors.Is(err, context.Canceled) && ctx.Err() == nil {

@@ -18,8 +18,8 @@ type Proposal struct {
 	By *acl.Identity
 	// StatedName is the name that the client has stated; see command.Header.StatedName.
 	StatedName string
-	// Owner says whose share of the queues the command uses while it waits.
-	Owner fair.Owner
+	// Tenant says whose share of the queues the command uses while it waits.
+	Tenant fair.Tenant
 
 	// IdempotencyKey, if not empty, makes a repeated command return its first result.
 	IdempotencyKey string
@@ -38,7 +38,7 @@ type Proposal struct {
 // Own returns the proposal for a write that a node makes for itself, for a cause such as
 // "membership". It has an operator's rights, and uses no client's share.
 func Own(cause string, m proto.Message) Proposal {
-	return Proposal{Command: m, By: acl.Unrestricted(cause), Owner: fair.System}
+	return Proposal{Command: m, By: acl.Unrestricted(cause), Tenant: fair.System}
 }
 
 // encode returns the log entry of a proposal whose command is valid and has type t.

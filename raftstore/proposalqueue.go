@@ -23,8 +23,8 @@ func errWaitedTooLong(ctx context.Context) error {
 
 // proposal is the entry of a Proposal on its way through the leader's raft.
 type proposal struct {
-	data  []byte
-	owner fair.Owner
+	data   []byte
+	tenant fair.Tenant
 	// step leaves proposalWaiting once: either the proposal queue takes the proposal, or its caller
 	// abandons it and it never reaches raft.
 	step   atomic.Int32
@@ -86,8 +86,8 @@ func newProposalQueue(n *node) *proposalQueue {
 	return q
 }
 
-// reserve takes a slot for p. If there is none, it refuses waiting proposals of larger owners. It
-// returns false if the owner of p has reached its share.
+// reserve takes a slot for p. If there is none, it refuses waiting proposals of larger tenants. It
+// returns false if the tenant of p has reached its share.
 func (q *proposalQueue) reserve(p *proposal) bool {
 	size := int64(len(p.data))
 	reserved := q.slots.reserve(size)

@@ -23,8 +23,8 @@ func (s *Store) newRestorer() *restore.Restorer {
 	return restore.New(restore.Options{
 		NodeID: s.NodeID(), Raft: s.raft, FSM: s.fsm, DB: s.db, Snapshots: s.snaps, Server: s.server, Client: s.client,
 		Fits: s.restoreFits,
-		Apply: func(ctx context.Context, m proto.Message, by *acl.Identity, owner fair.Owner) (*command.Result, error) {
-			return s.Apply(ctx, Proposal{Command: m, By: by, Owner: owner})
+		Apply: func(ctx context.Context, m proto.Message, by *acl.Identity, tenant fair.Tenant) (*command.Result, error) {
+			return s.Apply(ctx, Proposal{Command: m, By: by, Tenant: tenant})
 		},
 		Install: s.raft.Restore, Commit: s.commitOwn, IsLeader: s.IsLeader, Usable: s.usable, CheckFreeSpace: s.CheckFreeSpace,
 		RequestTimeout: s.cfg.RequestTimeout, Logger: s.log,

@@ -38,7 +38,7 @@ const longestCall = time.Minute
 var manyCallers = peer.Bounds{Request: 256, Response: 256, InFlight: 64 << 20, Time: longestCall, Unguarded: true}
 
 // forwardedCommands allows more than the proposal queue holds. So under overload it is the queue
-// that refuses commands, and it refuses those of the largest owner.
+// that refuses commands, and it refuses those of the largest tenant.
 var forwardedCommands = peer.Bounds{
 	Request: command.MaxEntryBytes, Response: peer.MaxBody, InFlight: 2 * maxInflightBytes, Time: longestCall, Unguarded: true,
 }

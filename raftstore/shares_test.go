@@ -18,13 +18,13 @@ import (
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
-var flooder, app = fair.Owner{Group: "flooder"}, fair.Owner{Group: "app"}
+var flooder, app = fair.Tenant{Group: "flooder"}, fair.Tenant{Group: "app"}
 
 // beginPut returns when the write has ended or waits.
-func beginPut(ctx context.Context, owner fair.Owner, n *raftstoretest.Node, key, value string) <-chan proposed {
+func beginPut(ctx context.Context, tenant fair.Tenant, n *raftstoretest.Node, key, value string) <-chan proposed {
 	done := make(chan proposed, 1)
 	go func() {
-		res, err := n.Store.Apply(ctx, raftstore.Proposal{Command: raftstoretest.Set(key, value), By: acl.Unrestricted("test"), Owner: owner})
+		res, err := n.Store.Apply(ctx, raftstore.Proposal{Command: raftstoretest.Set(key, value), By: acl.Unrestricted("test"), Tenant: tenant})
 		done <- proposed{res.GetIndex(), err}
 	}()
 	bubble.Tick()
@@ -32,7 +32,7 @@ func beginPut(ctx context.Context, owner fair.Owner, n *raftstoretest.Node, key,
 }
 
 // Another token's write and the node's own enter a full queue, and are in the next batch.
-func TestAFloodOfWritesGivesWay(t *testing.T) {
+func TestAFloodOfWritesIsPreempted(t *testing.T) {
 	for _, through := range []string{"leader", "follower"} {
 		bubble.Run(t, through, func(t *testing.T) {
 			const depth, batch = 12, 3
@@ -91,7 +91,7 @@ func TestLargeWritesWaitAtTheFollower(t *testing.T) {
 	})
 }
 
-func TestAFloodOfContendersGivesWay(t *testing.T) {
+func TestAFloodOfContendersIsPreempted(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const slots = 3
 		c := raftstoretest.New(t, 2)
@@ -106,7 +106,7 @@ func TestAFloodOfContendersGivesWay(t *testing.T) {
 		}
 		ended := make(chan error, slots+2)
 		contend := func(name string) {
-			ctx := fair.NewContext(testkit.Context(t), fair.Owner{Group: name})
+			ctx := fair.NewContext(testkit.Context(t), fair.Tenant{Group: name})
 			go func() {
 				_, err := follower.AwaitLock(ctx, []byte(name), name)
 				ended <- err

@@ -15,11 +15,11 @@ import (
 // consulRules translates policies in Consul's language.
 var consulRules aclrules.Language
 
-// withConsul adds /v1 to the surfaces. It also adds the routes for host agents to the first one,
+// withConsul adds /v1 to the frontends. It also adds the routes for host agents to the first one,
 // which is the native API.
-func (s *Server) withConsul(surfaces []api.Surface, svc *service.Service, metrics prometheus.Gatherer) []api.Surface {
-	surfaces[0].Routes = append(surfaces[0].Routes, consul.HostRoutes(svc, s.cfg.Datacenter, s.cfg.DNS.Domain)...)
-	return append(surfaces, v1.Surface(svc, v1.Config{
+func (s *Server) withConsul(frontends []api.Frontend, svc *service.Service, metrics prometheus.Gatherer) []api.Frontend {
+	frontends[0].Routes = append(frontends[0].Routes, consul.HostRoutes(svc, s.cfg.Datacenter, s.cfg.DNS.Domain)...)
+	return append(frontends, v1.Frontend(svc, v1.Config{
 		Datacenter:    s.cfg.Datacenter,
 		MinSessionTTL: s.cfg.SessionTTLMin,
 		Version:       s.version,

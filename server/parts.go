@@ -116,16 +116,16 @@ func (s *Server) newAPI(svc *service.Service, metrics *nodeMetrics) *api.Server 
 	}
 	s.console = ui.New(svc)
 	s.console.Links = s.cfg.HTTP.Links()
-	surfaces := []api.Surface{
-		native.Surface(svc, native.Config{
+	frontends := []api.Frontend{
+		native.Frontend(svc, native.Config{
 			DNS:        dns.NewResolver(s.dnsConfig(metrics), svc.Registry.Discovery()),
 			Registerer: metrics,
 			Gatherer:   metrics,
 		}),
-		s.console.Surface(),
+		s.console.Frontend(),
 	}
-	surfaces = s.withConsul(surfaces, svc, metrics)
-	return api.New(cfg, svc, surfaces...)
+	frontends = s.withConsul(frontends, svc, metrics)
+	return api.New(cfg, svc, frontends...)
 }
 
 func (s *Server) serviceConfig() service.Config {

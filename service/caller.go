@@ -5,8 +5,9 @@ import (
 	"github.com/neogan74/konsul/service/request"
 )
 
-// Surfaces must not import package request, because its functions propose commands and read without
-// a filter. These are the names of that package that they need; it has their full descriptions.
+// Frontends must not import package request, because its functions propose commands and read
+// without a filter. These are the names of that package that they need; it has their full
+// descriptions.
 type (
 	// Caller is one request. Every operation takes one.
 	Caller = request.Caller

@@ -1,9 +1,9 @@
 // Package service assembles the operations that clients can call, with their authorization and
 // their audit. Those on keys are in service/kv, and service discovery is in service/registry.
 //
-// The native API, Consul's API, DNS and the console are surfaces: they decode a request, call an
-// operation with a [Caller], and encode the result. No surface decides about permissions or health,
-// and no operation knows HTTP. Each subject has a package below this one. See DESIGN.md.
+// The native API, Consul's API, DNS and the console are frontends: they decode a request, call an
+// operation with a [Caller], and encode the result. No frontend decides about permissions or
+// health, and no operation knows HTTP. Each subject has a package below this one. See DESIGN.md.
 //
 // This package is not meant for other modules: its API may change in any release.
 package service

@@ -21,8 +21,8 @@ func (l *Local) Backup(ctx context.Context, w io.Writer, o raftstore.BackupOptio
 
 // Restore implements api.Backuper.
 func (l *Local) Restore(ctx context.Context, src snapshot.Source, o raftstore.RestoreOptions) (uint64, error) {
-	return restore.Propose(ctx, src, o, LocalID, func(ctx context.Context, m proto.Message, by *acl.Identity, owner fair.Owner) (*command.Result, error) {
-		return l.Apply(ctx, raftstore.Proposal{Command: m, By: by, Owner: owner})
+	return restore.Propose(ctx, src, o, LocalID, func(ctx context.Context, m proto.Message, by *acl.Identity, tenant fair.Tenant) (*command.Result, error) {
+		return l.Apply(ctx, raftstore.Proposal{Command: m, By: by, Tenant: tenant})
 	})
 }
 

@@ -16,11 +16,11 @@ type Member struct {
 	Node *Local
 }
 
-// StartMember serves a Local that has the record of a member, with surfaces beside the native one.
-func StartMember(t *testing.T, cfg service.Config, surfaces ...Surface) *Member {
+// StartMember serves a Local that has the record of a member, with frontends beside the native one.
+func StartMember(t *testing.T, cfg service.Config, frontends ...Frontend) *Member {
 	t.Helper()
 	s := &Member{Node: NewLocal(t)}
-	s.Server = Start(t, Config{Service: cfg, Surfaces: surfaces}, s.Node, nil)
+	s.Server = Start(t, Config{Service: cfg, Frontends: frontends}, s.Node, nil)
 	s.SetLost(false)
 	return s
 }

@@ -16,18 +16,18 @@ import (
 // RefusedOnAnOpenRoute calls operations without a token, on a route that checks no permission.
 func RefusedOnAnOpenRoute(t *testing.T, cfg service.Config, call func(context.Context, *service.Service, *service.Caller) map[string]error) {
 	t.Helper()
-	open := func(svc *service.Service) api.Surface {
-		surface := native.Surface(svc, native.Config{})
-		surface.Prefix = "/open"
-		surface.Routes = []api.Route{{Method: http.MethodPost, Pattern: "/all", Permission: permission.Open, Serve: func(r *api.Request) error {
+	open := func(svc *service.Service) api.Frontend {
+		frontend := native.Frontend(svc, native.Config{})
+		frontend.Prefix = "/open"
+		frontend.Routes = []api.Route{{Method: http.MethodPost, Pattern: "/all", Permission: permission.Open, Serve: func(r *api.Request) error {
 			for name, err := range call(r.Context(), svc, r.Caller()) {
 				assert.ErrorContains(t, err, "the request has no token", name)
 			}
 			return r.Send(http.StatusOK, api.Text, nil)
 		}}}
-		return surface
+		return frontend
 	}
-	s := Start(t, Config{Service: cfg, Surfaces: []Surface{open}}, NewLocal(t), SomeCluster())
+	s := Start(t, Config{Service: cfg, Frontends: []Frontend{open}}, NewLocal(t), SomeCluster())
 	s.Post("/open/all", "").Want(200)
 }
 

@@ -36,16 +36,16 @@ type Config struct {
 	Native  native.Config
 	// Recursors are those of POST /dns-query.
 	Recursors []string
-	// Routes, if not nil, returns further routes of the native surface.
+	// Routes, if not nil, returns further routes of the native frontend.
 	Routes func(*service.Service) []api.Route
-	// Surfaces are served beside the native one.
-	Surfaces []Surface
+	// Frontends are served beside the native one.
+	Frontends []Frontend
 }
 
-// Surface makes a surface for a service.
-type Surface func(*service.Service) api.Surface
+// Frontend makes a frontend for a service.
+type Frontend func(*service.Service) api.Frontend
 
-// New returns the API of a node with the native surface. cl may be nil.
+// New returns the API of a node with the native frontend. cl may be nil.
 func New(cfg Config, node service.Node, cl admin.Cluster) *api.Server {
 	if cl == nil {
 		cl = &Cluster{}
@@ -57,14 +57,14 @@ func New(cfg Config, node service.Node, cl admin.Cluster) *api.Server {
 	cfg.HTTP.Registerer = cfg.Native.Registerer
 	svc := service.New(cfg.Service, node, cl)
 	cfg.Native.DNS = dns.NewResolver(dns.Config{Domain: "consul", Datacenter: "dc1", Recursors: cfg.Recursors, Logger: svc.Config().Logger}, svc.Registry.Discovery())
-	surfaces := []api.Surface{native.Surface(svc, cfg.Native)}
+	frontends := []api.Frontend{native.Frontend(svc, cfg.Native)}
 	if cfg.Routes != nil {
-		surfaces[0].Routes = append(surfaces[0].Routes, cfg.Routes(svc)...)
+		frontends[0].Routes = append(frontends[0].Routes, cfg.Routes(svc)...)
 	}
-	for _, surface := range cfg.Surfaces {
-		surfaces = append(surfaces, surface(svc))
+	for _, frontend := range cfg.Frontends {
+		frontends = append(frontends, frontend(svc))
 	}
-	return api.New(cfg.HTTP, svc, surfaces...)
+	return api.New(cfg.HTTP, svc, frontends...)
 }
 
 // Start serves the API of a node on a free port until the test ends. It also works inside a

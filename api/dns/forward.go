@@ -34,11 +34,11 @@ func NewResolver(cfg Config, discovery registry.Discovery) func(ctx context.Cont
 			return nil, apierror.BadRequest("the body is not a DNS query: %v", err)
 		}
 		h := newHandler(cfg, view, recursors{})
-		caller := c.Owner()
-		q := &query{Msg: req, udp: udpSize != 0, size: cmp.Or(udpSize, wire.MaxMsgSize), owner: caller}
+		caller := c.Tenant()
+		q := &query{Msg: req, udp: udpSize != 0, size: cmp.Or(udpSize, wire.MaxMsgSize), tenant: caller}
 		if recurses { // a host agent asks for all programs of its host
 			h.recursors = shared
-			q.owner = ownerOf(req, h.zone, caller.Member)
+			q.tenant = tenantOf(req, h.zone, caller.Member)
 		}
 		c.Ticket().Leave() // the query may wait, and counts for the pools of DNS instead
 		resp := q.failure()
@@ -93,7 +93,7 @@ func (f *forwarder) respond(q *query) *wire.Msg {
 
 // lookUp implements handler.lookUp with the registry of the servers.
 func (f *forwarder) lookUp(req *query, q wire.Question, resp *wire.Msg) (outside string) {
-	req.endTurn()
+	req.releaseWorker()
 	got := f.forward(req, new(wire.Msg).SetQuestion(q.Name, q.Qtype))
 	resp.Rcode = got.Rcode
 	resp.Authoritative = got.Authoritative
@@ -126,12 +126,12 @@ func (f *forwarder) forward(q *query, m *wire.Msg) *wire.Msg {
 	return resp
 }
 
-// ask waits for a slot and asks the servers. It returns fair.ErrShare if a smaller owner has taken
+// ask waits for a slot and asks the servers. It returns fair.ErrShare if a smaller tenant has taken
 // the slot meanwhile.
 func (f *forwarder) ask(ctx context.Context, q *query, m *wire.Msg) (*wire.Msg, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	slot := &fair.Claim{Owner: q.owner, Revoke: func() { cancel(fair.ErrShare) }}
+	slot := &fair.Reservation{Tenant: q.tenant, Revoke: func() { cancel(fair.ErrShare) }}
 	if err := f.slots.Wait(ctx, slot); err != nil {
 		return nil, context.Cause(ctx)
 	}

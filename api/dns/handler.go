@@ -70,7 +70,7 @@ func newFront(ctx context.Context, cfg Config, r responder) *front {
 func (h *front) ServeDNS(w wire.ResponseWriter, req *wire.Msg) {
 	begin := time.Now()
 	client := fair.Address(w.RemoteAddr().String())
-	q := &query{Msg: req, size: wire.MaxMsgSize, owner: ownerOf(req, h.domain(), client)}
+	q := &query{Msg: req, size: wire.MaxMsgSize, tenant: tenantOf(req, h.domain(), client)}
 	if from, ok := w.RemoteAddr().(*net.UDPAddr); ok {
 		q.udp = true
 		q.size = h.packetSize(req.IsEdns0(), from.AddrPort().Addr())
@@ -92,7 +92,7 @@ func (h *front) ServeDNS(w wire.ResponseWriter, req *wire.Msg) {
 func (h *handler) domain() string { return h.zone }
 
 func (h *handler) respond(req *query) *wire.Msg {
-	defer req.endTurn()
+	defer req.releaseWorker()
 	if len(req.Question) != 1 {
 		return new(wire.Msg).SetRcodeFormatError(req.Msg)
 	}

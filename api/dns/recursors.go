@@ -76,7 +76,7 @@ func (r *recursors) records(req *query, name string, qtype uint16) []wire.RR {
 func (r *recursors) ask(req *query, q wire.Question, unchecked, do, udp bool) (*wire.Msg, error) {
 	ctx, cancel := context.WithCancel(req.ctx)
 	defer cancel()
-	slot := &fair.Claim{Owner: req.owner, Revoke: cancel}
+	slot := &fair.Reservation{Tenant: req.tenant, Revoke: cancel}
 	if err := r.slots.Take(ctx, slot); err != nil {
 		return nil, err
 	}
@@ -108,7 +108,7 @@ func (r *recursors) ask(req *query, q wire.Question, unchecked, do, udp bool) (*
 
 // askOne sends m to one recursor, on behalf of req.
 func askOne(ctx context.Context, req *query, m *wire.Msg, network, addr string) (*wire.Msg, error) {
-	req.endTurn()
+	req.releaseWorker()
 	packed, err := roundTrip(ctx, m, network, addr)
 	if err != nil {
 		return nil, err

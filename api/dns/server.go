@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// maxQueries bounds the queries in progress. Over UDP, those beyond their owner's share are
+	// maxQueries bounds the queries in progress. Over UDP, those beyond their tenant's share are
 	// dropped, and the client asks again.
 	maxQueries = 1024
 	// maxConnections bounds the TCP connections of one address. Each has one query in progress.

@@ -116,9 +116,9 @@ func TestCostlyQueriesDoNotDelayOthers(t *testing.T) {
 	r.addService(&record.Service{Name: "huge", Id: "1", Node: "1", Tags: append(tags, "last")})
 	require.Len(t, addresses(h, "last.huge.service.consul."), 1)
 
-	queries, turns := dns.PoolsOf(h)
-	require.NoError(t, turns.Wait(testkit.Context(t), &fair.Claim{Size: math.MaxInt}))
-	testkit.Eventually(t, "queries that wait for a turn", func() error {
+	queries, workers := dns.PoolsOf(h)
+	require.NoError(t, workers.Wait(testkit.Context(t), &fair.Reservation{Size: math.MaxInt}))
+	testkit.Eventually(t, "queries that wait for a worker", func() error {
 		free := 1024 - int(queries.Used())
 		if free == 0 {
 			return nil
@@ -171,7 +171,7 @@ func TestAForwarderServesOtherServicesDuringAFlood(t *testing.T) {
 	}
 }
 
-func TestAForwarderRepeatsAQueryThatGaveWay(t *testing.T) {
+func TestAForwarderRepeatsAQueryThatWasPreempted(t *testing.T) {
 	bubble.Serial(t, func(t *testing.T) {
 		h := dns.NewForwarder(t.Context(), handlerConfig(), slowServers("consul."))
 		var wg sync.WaitGroup

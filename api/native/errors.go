@@ -7,7 +7,7 @@ import (
 	"github.com/neogan74/konsul/api/jsonbody"
 )
 
-// sendError implements api.Surface.Error.
+// sendError implements api.Frontend.Error.
 func sendError(r *api.Request, f api.Failure) (int, api.ContentType) {
 	appendError(r, f)
 	r.Out = append(r.Out, '\n')

@@ -16,7 +16,7 @@ import (
 	"github.com/neogan74/konsul/service"
 )
 
-// Config configures the surface. Zero values mean the defaults.
+// Config configures the frontend. Zero values mean the defaults.
 type Config struct {
 	// Keepalive is the pause after which a watch sends a comment. Default 2 s.
 	Keepalive time.Duration
@@ -36,8 +36,8 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Surface returns the API for api.New.
-func Surface(svc *service.Service, cfg Config) api.Surface {
+// Frontend returns the API for api.New.
+func Frontend(svc *service.Service, cfg Config) api.Frontend {
 	cfg = cfg.withDefaults()
 	routes := slices.Concat(
 		kvHandlers{svc.KV}.routes(),
@@ -54,15 +54,16 @@ func Surface(svc *service.Service, cfg Config) api.Surface {
 		cfg.DNS.routes(svc.Tokens),
 		newMonitoring(svc, cfg).routes(),
 	)
-	surface := EmptySurface()
-	surface.Routes = append(routes, openAPIRoutes()...)
-	surface.StrictQuery = true
-	return surface
+	frontend := EmptyFrontend()
+	frontend.Routes = append(routes, openAPIRoutes()...)
+	frontend.StrictQuery = true
+	return frontend
 }
 
-// EmptySurface returns a surface without routes, whose tokens and errors have the form of this API.
-func EmptySurface() api.Surface {
-	return api.Surface{Error: sendError, Secret: secretOf, Stale: wantsStale}
+// EmptyFrontend returns a frontend without routes, whose tokens and errors have the form of this
+// API.
+func EmptyFrontend() api.Frontend {
+	return api.Frontend{Error: sendError, Secret: secretOf, Stale: wantsStale}
 }
 
 func secretOf(r *http.Request) string { return api.HeaderSecret(r.Header) }

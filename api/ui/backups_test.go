@@ -37,7 +37,7 @@ func TestTheBackupsPageWithTokensAndWithoutALeader(t *testing.T) {
 		require.NoError(t, err)
 		n := leaderless{apitest.NewLocal(t)}
 		secret, _ := n.Token(t, `{"data":"write"}`, 0)
-		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, Backups: backups.Config{Dir: dir}}, Surfaces: []apitest.Surface{func(s *service.Service) api.Surface { return New(s).Surface() }}}, n, nil)
+		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, Backups: backups.Config{Dir: dir}}, Frontends: []apitest.Frontend{func(s *service.Service) api.Frontend { return New(s).Frontend() }}}, n, nil)
 		time.Sleep(time.Minute) // the node's tokens are outdated
 		s.Do(http.MethodPost, "/backup", `{"path":"monday.snap","stale":true}`, "X-Konsul-Token", secret).Want(200)
 		require.Equal(t, 401, s.Get("/ui/backups").Status)

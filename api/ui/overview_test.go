@@ -30,8 +30,8 @@ func TestTheOverviewShowsTheHistoryOfEachMember(t *testing.T) {
 			{ID: "n3", HistorySeconds: 600, HistoryQuietSeconds: 9 * 24 * 3600, HistoryShortened: true},
 		}}
 	}
-	console := func(s *service.Service) api.Surface { return New(s).Surface() }
-	s := apitest.Start(t, apitest.Config{Surfaces: []apitest.Surface{console}}, apitest.NewLocal(t), members)
+	console := func(s *service.Service) api.Frontend { return New(s).Frontend() }
+	s := apitest.Start(t, apitest.Config{Frontends: []apitest.Frontend{console}}, apitest.NewLocal(t), members)
 	text := tag.ReplaceAllString(string(s.Get("/ui/").Want(200).Body), "")
 	assert.Regexp(t, `(?s)n1.*30 days ago\s+0 ms.*n2.*5 min ago fetching`, text)
 	assert.Contains(t, text, "10 min ago, quiet changes 9 days ago shortened")

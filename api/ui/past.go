@@ -66,7 +66,7 @@ func (c *call) selectState() error {
 		return err
 	}
 	defer v.Close()
-	c.Ticket().EndTurn() // the handler may wait for memory
+	c.Ticket().ReleaseWorker() // the handler may wait for memory
 	c.at = v.Index()
 	return nil
 }

@@ -35,7 +35,7 @@ func checkSyntax(c *call, key string, value []byte) (*syntax.Problem, error) {
 		language = syntax.JSON
 	}
 	if language == syntax.YAML {
-		c.Ticket().EndTurn()
+		c.Ticket().ReleaseWorker()
 		select {
 		case c.ui.yamlSlot <- struct{}{}:
 			defer func() { <-c.ui.yamlSlot }()
@@ -71,7 +71,7 @@ func review(c *call, status int, d draft) error {
 	if err != nil {
 		return err
 	}
-	if err := c.Ticket().TakeTurn(); err != nil { // bounds the memory of all differences
+	if err := c.Ticket().AcquireWorker(); err != nil { // bounds the memory of all differences
 		return err
 	}
 	return c.render(status, "review", data{

@@ -34,9 +34,9 @@ func New(svc *service.Service) *Console {
 	return &Console{svc: svc, pages: parsePages(), yamlSlot: make(chan struct{}, 1)}
 }
 
-// Surface returns the console for api.New.
-func (u *Console) Surface() api.Surface {
-	return api.Surface{Prefix: "/ui", Routes: u.endpoints(), Error: u.sendError, Secret: u.secret, Stale: func(r *api.Request) bool { return u.stale(r.HTTP()) }}
+// Frontend returns the console for api.New.
+func (u *Console) Frontend() api.Frontend {
+	return api.Frontend{Prefix: "/ui", Routes: u.endpoints(), Error: u.sendError, Secret: u.secret, Stale: func(r *api.Request) bool { return u.stale(r.HTTP()) }}
 }
 
 // endpoints returns the routes. The operations that they call check their own permissions too.

@@ -35,9 +35,9 @@ func serve(t *testing.T, cfg apitest.Config) (*apitest.Server, *apitest.Local, *
 	t.Helper()
 	l := apitest.NewLocal(t)
 	var u *Console
-	cfg.Surfaces = []apitest.Surface{func(s *service.Service) api.Surface {
+	cfg.Frontends = []apitest.Frontend{func(s *service.Service) api.Frontend {
 		u = New(s)
-		return u.Surface()
+		return u.Frontend()
 	}}
 	s := apitest.Start(t, cfg, l, nil)
 	return s, l, u

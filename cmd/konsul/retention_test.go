@@ -37,8 +37,8 @@ type smallHistory struct {
 func startSmallHistory(t *testing.T) *smallHistory {
 	t.Helper()
 	l := apitest.NewLocalWithHistory(t, history.Limits{MinBytes: 1 << 20, ShortLived: []string{"app/vault/secret/"}})
-	console := func(s *service.Service) api.Surface { return ui.New(s).Surface() }
-	cfg := apitest.Config{Service: service.Config{ACL: true}, Surfaces: []apitest.Surface{console}}
+	console := func(s *service.Service) api.Frontend { return ui.New(s).Frontend() }
+	cfg := apitest.Config{Service: service.Config{ACL: true}, Frontends: []apitest.Frontend{console}}
 	n := &smallHistory{Server: apitest.Start(t, cfg, l, nil), t: t, local: l, now: time.Now().Add(-100 * time.Hour)}
 	l.Wall = func() time.Time { return n.now }
 	t.Setenv("KONSUL_HTTP_ADDR", n.URL)

@@ -25,7 +25,7 @@ type Server struct {
 	backend *request.Backend
 	store   replica
 	events  registrystate.EventCache
-	// eventFilters has the one turn for recipientsOf.
+	// eventFilters has the one slot for recipientsOf.
 	eventFilters *fair.Pool
 }
 

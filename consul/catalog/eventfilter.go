@@ -28,12 +28,12 @@ func (s *Server) recipientsOf(ctx context.Context, c *request.Caller, e *record.
 	}
 	// The search can visit every instance, so only one runs at a time. A request that waits for it
 	// holds no state yet.
-	c.Ticket().EndTurn()
-	turn := &fair.Claim{Owner: c.Owner()}
-	if err := s.eventFilters.Wait(ctx, turn); err != nil {
+	c.Ticket().ReleaseWorker()
+	slot := &fair.Reservation{Tenant: c.Tenant()}
+	if err := s.eventFilters.Wait(ctx, slot); err != nil {
 		return nil, apierror.ErrClientGone
 	}
-	defer s.eventFilters.Release(turn)
+	defer s.eventFilters.Release(slot)
 
 	filter, err := compileEventFilter(e)
 	if err != nil {

@@ -30,7 +30,7 @@ const (
 	// MaxHostRecords bounds the instances of a host agent, and the checks of its node.
 	MaxHostRecords = 1024
 	// MaxListedInstances bounds the instances in the response to a renewal. It is above the number
-	// that an agent can have with its reserve for small owners.
+	// that an agent can have with its reserve for small tenants.
 	MaxListedInstances = 2 * MaxHostRecords
 	// renewalStep is the interval at which a server proposes the renewals of idle hosts.
 	renewalStep = 50 * time.Millisecond

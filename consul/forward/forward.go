@@ -47,7 +47,7 @@ type Config struct {
 	OnWatch func(*service.Caller)
 }
 
-// Route returns the route for api.Surface.Fallback. It needs no token, because the server
+// Route returns the route for api.Frontend.Fallback. It needs no token, because the server
 // authorizes the request. Its own errors are no_leader if no server responds, and outcome_unknown
 // if a write may have been applied.
 func Route(cfg Config) api.Route {

@@ -45,15 +45,15 @@ type identity struct {
 	enforced bool
 }
 
-// owner returns for whom a lookup counts. All unknown secrets are one owner.
-func (id identity) owner() fair.Owner {
+// tenant returns for whom a lookup counts. All unknown secrets are one tenant.
+func (id identity) tenant() fair.Tenant {
 	switch {
 	case id.Identity == nil:
-		return fair.Owner{Member: "unknown"}
+		return fair.Tenant{Member: "unknown"}
 	case id.Token == nil:
-		return fair.Owner{}
+		return fair.Tenant{}
 	}
-	return fair.Owner{Group: id.Token.Name}
+	return fair.Tenant{Group: id.Token.Name}
 }
 
 func (ids *identities) get(key [sha256.Size]byte) (id identity, known bool) {
@@ -67,7 +67,7 @@ func (ids *identities) get(key [sha256.Size]byte) (id identity, known bool) {
 func (a *Agent) KnownName(secret string) string {
 	secret = cmp.Or(secret, a.tokens.Load().Default)
 	have, _ := a.identities.get(sha256.Sum256([]byte(secret)))
-	return have.owner().Group
+	return have.tenant().Group
 }
 
 // Identify returns the permissions for a secret, which may be empty. It asks a server unless it has
@@ -88,7 +88,7 @@ func (a *Agent) Identify(ctx context.Context, own string, maxAge time.Duration) 
 	_, err := a.syncer.status()
 	if !unreachable(err) {
 		var who *acl.Identity
-		who, err = a.lookUp(ctx, have.owner(), secret, key)
+		who, err = a.lookUp(ctx, have.tenant(), secret, key)
 		if err == nil {
 			return who, nil
 		}
@@ -123,9 +123,9 @@ func (id identity) outlasts(err error, maxAge time.Duration) bool {
 
 // lookUp waits for the rules of a secret. While the servers are overloaded it repeats the request,
 // and holds no slot in between.
-func (a *Agent) lookUp(ctx context.Context, owner fair.Owner, secret string, key [sha256.Size]byte) (*acl.Identity, error) {
+func (a *Agent) lookUp(ctx context.Context, tenant fair.Tenant, secret string, key [sha256.Size]byte) (*acl.Identity, error) {
 	for begin := time.Now(); ; {
-		who, err := a.lookUpOnce(ctx, owner, secret, key)
+		who, err := a.lookUpOnce(ctx, tenant, secret, key)
 		if !errors.Is(err, apicall.ErrOverloaded) || time.Since(begin) >= serverTimeout {
 			return who, err
 		}
@@ -137,9 +137,9 @@ func (a *Agent) lookUp(ctx context.Context, owner fair.Owner, secret string, key
 }
 
 // lookUpOnce makes or joins one request. That continues after ctx has ended, to update the cache.
-func (a *Agent) lookUpOnce(ctx context.Context, owner fair.Owner, secret string, key [sha256.Size]byte) (*acl.Identity, error) {
+func (a *Agent) lookUpOnce(ctx context.Context, tenant fair.Tenant, secret string, key [sha256.Size]byte) (*acl.Identity, error) {
 	ids := &a.identities
-	slot := &fair.Claim{Owner: owner}
+	slot := &fair.Reservation{Tenant: tenant}
 	if err := ids.lookups.Wait(ctx, slot); err != nil {
 		return nil, err
 	}

@@ -130,7 +130,7 @@ type Agent struct {
 	identities identities
 	syncer     *syncer
 	leaving    leaving
-	// saving has one turn, which the requests that write the file share.
+	// saving has one slot, which the requests that write the file share.
 	saving *fair.Pool
 	runner *checks.Runner
 	api    *api.Server
@@ -141,7 +141,7 @@ type Agent struct {
 	readSettings func() (Settings, error)
 	certificates *certs.Files
 	expiry       expiry.Monitor
-	reloading    *fair.Pool // has one turn, so that older files never replace newer ones
+	reloading    *fair.Pool // has one slot, so that older files never replace newer ones
 	problems     prometheus.Gauge
 
 	failed  chan error
@@ -318,9 +318,9 @@ func (a *Agent) Close(ctx context.Context) (err error) {
 func (a *Agent) State() *registry.State { return a.store.state.Load() }
 
 // Update calls edit with the newest state and saves its changes, which are durable on return. No
-// other change happens in between. by is the owner of the request, and secret its token. Update
+// other change happens in between. by is the tenant of the request, and secret its token. Update
 // waits briefly until the servers have the changes.
-func (a *Agent) Update(ctx context.Context, by fair.Owner, secret string, edit func(*registry.State) (registry.Changes, error)) error {
+func (a *Agent) Update(ctx context.Context, by fair.Tenant, secret string, edit func(*registry.State) (registry.Changes, error)) error {
 	changed, err := a.save(ctx, by, secret, edit)
 	if len(changed) > 0 {
 		a.syncer.flush(ctx, changed...)
@@ -328,14 +328,14 @@ func (a *Agent) Update(ctx context.Context, by fair.Owner, secret string, edit f
 	return err
 }
 
-// save updates the store in the owner's turn. Each update syncs the file, so a long queue at the
-// store's lock would hold up other programs and the results of checks.
-func (a *Agent) save(ctx context.Context, by fair.Owner, secret string, edit func(*registry.State) (registry.Changes, error)) ([]ref, error) {
-	turn := &fair.Claim{Owner: by}
-	if err := a.saving.Wait(ctx, turn); err != nil {
+// save updates the store once the tenant has the slot in a.saving. Each update syncs the file, so a
+// long queue at the store's lock would hold up other programs and the results of checks.
+func (a *Agent) save(ctx context.Context, by fair.Tenant, secret string, edit func(*registry.State) (registry.Changes, error)) ([]ref, error) {
+	slot := &fair.Reservation{Tenant: by}
+	if err := a.saving.Wait(ctx, slot); err != nil {
 		return nil, apierror.ErrClientGone
 	}
-	defer a.saving.Release(turn)
+	defer a.saving.Release(slot)
 	name := ""
 	if secret != "" { // requests and definition files without a token have one share
 		name = a.KnownName(secret)

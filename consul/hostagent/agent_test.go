@@ -343,7 +343,7 @@ func services(n int) string {
 
 func TestEveryRouteWorksWithoutAServer(t *testing.T) {
 	testkit.Long(t)
-	routes := v1.HostSurface(nil, nil, nil, v1.Config{}).Routes
+	routes := v1.HostFrontend(nil, nil, nil, v1.Config{}).Routes
 	require.NotEmpty(t, routes)
 	bodies := map[string]string{
 		"/agent/service/register": definition("web", 81), "/agent/check/register": `{"Name":"x","ServiceID":"web","TTL":"1h"}`,

@@ -101,10 +101,10 @@ func (f *fleet) startServers() {
 		}
 		reconcilers := reconcile.Start(n.Store, reconcile.Config{Name: fmt.Sprint("server", i)}, hclog.NewNullLogger())
 		s := apitest.Start(f.t, apitest.Config{
-			Service:  service.Config{ACL: f.acl, RegistrationWait: time.Minute, Backups: backups.Config{SpoolDir: f.t.TempDir()}},
-			HTTP:     api.Config{ClientRate: f.rate},
-			Routes:   func(svc *service.Service) []api.Route { return consul.HostRoutes(svc, "east", "") },
-			Surfaces: []apitest.Surface{func(svc *service.Service) api.Surface { return v1.Surface(svc, v1.Config{Datacenter: "east"}) }},
+			Service:   service.Config{ACL: f.acl, RegistrationWait: time.Minute, Backups: backups.Config{SpoolDir: f.t.TempDir()}},
+			HTTP:      api.Config{ClientRate: f.rate},
+			Routes:    func(svc *service.Service) []api.Route { return consul.HostRoutes(svc, "east", "") },
+			Frontends: []apitest.Frontend{func(svc *service.Service) api.Frontend { return v1.Frontend(svc, v1.Config{Datacenter: "east"}) }},
 		}, service.NodeOf(n.Store), n.Manager)
 		stop := sync.OnceFunc(func() {
 			_ = s.HTTP.Config.Close()

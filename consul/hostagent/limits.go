@@ -20,16 +20,16 @@ const (
 	outputCost = 1 << 10
 )
 
-// ownerOf returns for whom a record counts: the name of the token that has registered it, or else
+// tenantOf returns for whom a record counts: the name of the token that has registered it, or else
 // that token, and then its service.
-func ownerOf(m proto.Message, from source) fair.Owner {
+func tenantOf(m proto.Message, from source) fair.Tenant {
 	if in, ok := m.(*record.Service); ok {
-		return fair.Owner{Group: "token " + cmp.Or(from.Name, from.Token), Member: keys.Fold(in.Name)}
+		return fair.Tenant{Group: "token " + cmp.Or(from.Name, from.Token), Member: keys.Fold(in.Name)}
 	}
-	return fair.Owner{Group: "node"}
+	return fair.Tenant{Group: "node"}
 }
 
-// usage says how much of the host's limits each owner has.
+// usage says how much of the host's limits each tenant has.
 type usage struct{ records, bytes fair.Set[ref] }
 
 func usageOf(records map[ref]proto.Message, sources map[ref]source) *usage {
@@ -41,14 +41,14 @@ func usageOf(records map[ref]proto.Message, sources map[ref]source) *usage {
 		} else {
 			size += proto.Size(m.(*record.Check).Definition())
 		}
-		owner := ownerOf(m, sources[of])
-		u.records.Add(of, owner, 1)
-		u.bytes.Add(of, owner, int64(size))
+		tenant := tenantOf(m, sources[of])
+		u.records.Add(of, tenant, 1)
+		u.bytes.Add(of, tenant, int64(size))
 	}
 	return u
 }
 
-// check returns an error if an owner has grown beyond its limit since before.
+// check returns an error if a tenant has grown beyond its limit since before.
 func (u *usage) check(before *usage) error {
 	if fits(&before.records, &u.records, catalog.MaxHostRecords) && fits(&before.bytes, &u.bytes, maxDefinitions) {
 		return nil
@@ -56,31 +56,31 @@ func (u *usage) check(before *usage) error {
 	return apierror.New("limit_reached", "a host has at most %d instances and checks of its node, with %d bytes: deregister some", catalog.MaxHostRecords, maxDefinitions)
 }
 
-// fits reports whether each owner that has grown stays within the limit and its part of the
+// fits reports whether each tenant that has grown stays within the limit and its part of the
 // reserve. A change that does not increase the total always fits.
 func fits(before, after *fair.Set[ref], limit int64) bool {
 	if after.Size() <= max(limit, before.Size()) {
 		return true
 	}
 	for of := range after.All() {
-		owner := after.OwnerOf(of)
-		had, _ := before.Held(owner)
-		has, _ := after.Held(owner)
-		if has > had && after.Size() > limit+reserveFor(after, owner, limit) {
+		tenant := after.TenantOf(of)
+		had, _ := before.Held(tenant)
+		has, _ := after.Held(tenant)
+		if has > had && after.Size() > limit+reserveFor(after, tenant, limit) {
 			return false
 		}
 	}
 	return true
 }
 
-// reserveFor returns by how much an owner may exceed the limit of the host. A registration cannot
-// be revoked, so smaller owners get a reserve instead of the largest one's records. The smaller
+// reserveFor returns by how much a tenant may exceed the limit of the host. A registration cannot
+// be revoked, so smaller tenants get a reserve instead of the largest one's records. The smaller
 // services of the largest token get only half of it, because that token may invent services.
-func reserveFor(held *fair.Set[ref], owner fair.Owner, limit int64) int64 {
-	switch larger, ok := held.Victim(owner, 0); {
+func reserveFor(held *fair.Set[ref], tenant fair.Tenant, limit int64) int64 {
+	switch larger, ok := held.Victim(tenant, 0); {
 	case !ok:
 		return 0
-	case larger.Group == owner.Group:
+	case larger.Group == tenant.Group:
 		return limit / 4
 	}
 	return limit / 2

@@ -42,7 +42,7 @@ func (h hostRecords) Open(_ context.Context, c *request.Caller, q registry.Query
 
 // read returns the newest state, and sets the caller's position.
 func (h hostRecords) read(c *request.Caller, stale bool) *registrystate.State {
-	c.Ticket().EndTurn()
+	c.Ticket().ReleaseWorker()
 	state := h.agent.State()
 	request.SetPosition(c, request.Position{Index: state.Index(), Stale: stale})
 	return state
@@ -67,7 +67,7 @@ func (h hostRecords) Edit(ctx context.Context, c *request.Caller, fn catalog.Edi
 		fn = catalog.Confined(c, fn)
 	}
 	return h.write(c, func() error {
-		return h.agent.Update(ctx, c.Owner(), c.Origin().Secret(), func(state *registrystate.State) (registrystate.Changes, error) {
+		return h.agent.Update(ctx, c.Tenant(), c.Origin().Secret(), func(state *registrystate.State) (registrystate.Changes, error) {
 			return checkedChanges(c, state, catalog.Attributed(c, fn))
 		})
 	})

@@ -33,11 +33,11 @@ func (a *Agent) prepareReloads(cfg Config) {
 // certificates and the settings are independent: an error in one of them does not prevent the
 // reload of the other.
 func (a *Agent) Reload(ctx context.Context) (problems []string, err error) {
-	turn := new(fair.Claim)
-	if err := a.reloading.Wait(ctx, turn); err != nil {
+	slot := new(fair.Reservation)
+	if err := a.reloading.Wait(ctx, slot); err != nil {
 		return nil, err
 	}
-	defer a.reloading.Release(turn)
+	defer a.reloading.Release(slot)
 
 	certificateErr := a.reloadCertificates()
 	settings, err := a.readSettings()

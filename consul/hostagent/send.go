@@ -126,8 +126,8 @@ func (s *syncer) send(ctx context.Context, of ref, change hostapi.HostChange) er
 }
 
 // sendWith sends a change with one token. If the agent's own token is refused as overloaded, it
-// repeats the change for up to retryEvery: all owners share that token's rate, so the next change
-// would fail, too. With any other token it returns at once, so that other owners do not wait.
+// repeats the change for up to retryEvery: all tenants share that token's rate, so the next change
+// would fail, too. With any other token it returns at once, so that other tenants do not wait.
 func (s *syncer) sendWith(ctx context.Context, secret string, change hostapi.HostChange) error {
 	shared := secret == s.tokens.Load().Agent
 	for begin := time.Now(); ; {

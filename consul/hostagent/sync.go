@@ -81,7 +81,7 @@ type syncer struct {
 type local struct {
 	record      proto.Message
 	fingerprint string
-	owner       fair.Owner
+	tenant      fair.Tenant
 	registered  uint64 // see source
 	// resetsTags is set until the registry has got the tags of a new definition with
 	// EnableTagOverride. All other changes of such an instance leave the registry's tags alone.
@@ -218,7 +218,7 @@ func (s *syncer) flush(ctx context.Context, records ...ref) {
 	}
 }
 
-// round sends differences between the store and the registry, for which their owners take turns. A
+// round sends differences between the store and the registry, for which their tenants take turns. A
 // lease that has expired is renewed only after all of them, so outdated instances do not return
 // to discovery.
 func (s *syncer) round(ctx context.Context) error {
@@ -281,7 +281,7 @@ func (s *syncer) readStore() {
 	}
 	for of, l := range s.local {
 		if want[of] == nil {
-			s.local[of] = local{owner: l.owner, failed: l.failed || s.store.hasFailed(l.record)}
+			s.local[of] = local{tenant: l.tenant, failed: l.failed || s.store.hasFailed(l.record)}
 		}
 	}
 	isGone := func(of ref) bool {
@@ -300,7 +300,7 @@ func (s *syncer) readStore() {
 // nextLocal returns the entry of s.local for a record that has changed in the store.
 func (s *syncer) nextLocal(of ref, m proto.Message) local {
 	from := (*s.store.sources.Load())[of]
-	next := local{record: m, fingerprint: fingerprintOf(m), owner: ownerOf(m, from), registered: from.registered}
+	next := local{record: m, fingerprint: fingerprintOf(m), tenant: tenantOf(m, from), registered: from.registered}
 	if in, ok := m.(*record.Service); ok && registrystate.AllowsTagOverride(in) {
 		last, known := s.local[of]
 		old, _ := last.record.(*record.Service)
@@ -314,7 +314,7 @@ func (s *syncer) nextLocal(of ref, m proto.Message) local {
 func (s *syncer) fillQueue() {
 	push := func(of ref) {
 		if !s.queue.Has(of) {
-			s.queue.Push(of, s.local[of].owner, 1)
+			s.queue.Push(of, s.local[of].tenant, 1)
 		}
 	}
 	s.removing = false

@@ -54,7 +54,7 @@ func TestANewTokenGetsNoNewShareOfTheHost(t *testing.T) {
 		token := func(name string) []string {
 			return as(f.do("POST", "/acl/tokens", fmt.Sprintf(`{"name":%q,"policies":["management"]}`, name)).Want(201).String("secret"))
 		}
-		// Twenty owners fill the host, each with about twelve of the instances below.
+		// Twenty tenants fill the host, each with about twelve of the instances below.
 		others := h.define(services(20)).settings.Definitions.Instances
 		for i := range others {
 			others[i].Token = fmt.Sprint(i, strings.Repeat("x", 200<<10))

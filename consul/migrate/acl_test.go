@@ -91,8 +91,8 @@ type aclMove struct {
 func withACLs(t *testing.T, test func(t *testing.T, m *aclMove)) {
 	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
-		surface := func(svc *service.Service) api.Surface { return v1.Surface(svc, v1.Config{}) }
-		s := apitest.StartMember(t, service.Config{ACL: true, ConsulRules: aclrules.Language{}}, surface)
+		frontend := func(svc *service.Service) api.Frontend { return v1.Frontend(svc, v1.Config{}) }
+		s := apitest.StartMember(t, service.Config{ACL: true, ConsulRules: aclrules.Language{}}, frontend)
 		secret, _ := s.Node.Token(t, `{"acl":"write"}`, 0)
 		to, err := client.New(client.Config{Addresses: []string{s.HTTP.URL}, HTTPClient: s.HTTP.Client(), Token: secret})
 		require.NoError(t, err)

@@ -32,8 +32,8 @@ const webInstance = `[{
 func withCatalog(t *testing.T, test func(t *testing.T, m *move, konsul *apitest.Server)) {
 	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
-		surface := func(svc *service.Service) api.Surface { return v1.Surface(svc, v1.Config{Datacenter: "dc1"}) }
-		s := apitest.Start(t, apitest.Config{Surfaces: []apitest.Surface{surface}}, apitest.NewLocal(t), nil)
+		frontend := func(svc *service.Service) api.Frontend { return v1.Frontend(svc, v1.Config{Datacenter: "dc1"}) }
+		s := apitest.Start(t, apitest.Config{Frontends: []apitest.Frontend{frontend}}, apitest.NewLocal(t), nil)
 		cfg := client.Config{Addresses: []string{s.HTTP.URL}, HTTPClient: s.HTTP.Client()}
 		to, err := client.New(cfg)
 		require.NoError(t, err)

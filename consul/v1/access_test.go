@@ -22,7 +22,7 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/audit"
-	"github.com/neogan74/konsul/test/api/surfacetest"
+	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
 // documentedNeeds returns what docs/reference/consul.md says that the token of a request to each
@@ -67,18 +67,18 @@ var queries = map[string]string{"GET /v1/kv/{key}": "?keys"}
 func TestEveryEndpointNeedsItsToken(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)
-	surface := v1.Surface(service.New(service.Config{}, apitest.NewLocal(t), &apitest.Cluster{}), v1.Config{})
-	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Surfaces: withV1}, l, nil)
+	frontend := v1.Frontend(service.New(service.Config{}, apitest.NewLocal(t), &apitest.Cluster{}), v1.Config{})
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Frontends: withV1}, l, nil)
 	needs := documentedNeeds(t)
-	for _, e := range surface.Routes {
-		endpoint := e.Method + " " + surface.Prefix + e.Pattern
+	for _, e := range frontend.Routes {
+		endpoint := e.Method + " " + frontend.Prefix + e.Pattern
 		need, ok := needs[endpoint]
 		if !ok {
 			t.Errorf("%s is not in the table of docs/reference/consul.md, with what it needs", endpoint)
 			continue
 		}
 		delete(needs, endpoint)
-		target := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(surface.Prefix+e.Pattern, "x") + queries[endpoint]
+		target := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(frontend.Prefix+e.Pattern, "x") + queries[endpoint]
 		refused := func(who, secret string, want bool) {
 			t.Helper()
 			before := l.Published()
@@ -99,7 +99,7 @@ func TestEveryEndpointNeedsItsToken(t *testing.T) {
 		refused("an unknown token", "unknown", true)
 		resource, level, named := strings.Cut(need, ": ")
 		if named {
-			weak, _ := l.Token(t, consulRules(resource, surfacetest.LevelBelow[level], "write"), 0)
+			weak, _ := l.Token(t, consulRules(resource, frontendtest.LevelBelow[level], "write"), 0)
 			refused("a weak token", weak, true)
 		}
 		right, _ := l.Token(t, consulRules(resource, level, "deny"), 0)
@@ -279,7 +279,7 @@ func TestTheAuditLogNamesWhatIsChanged(t *testing.T) {
 		log := audit.Open(audit.Config{Path: file, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()})
 		_, l := startConsul(t)
 		joinMember(t, l, false)
-		s := apitest.Start(t, apitest.Config{Service: service.Config{Audit: log}, Surfaces: withV1}, l, nil)
+		s := apitest.Start(t, apitest.Config{Service: service.Config{Audit: log}, Frontends: withV1}, l, nil)
 		requests := []struct{ target, body, what string }{
 			{"/v1/event/fire/deploy", "", "deploy"},
 			{"/v1/agent/maintenance?enable=true", "", "_node_maintenance"},

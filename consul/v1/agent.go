@@ -28,7 +28,7 @@ const (
 	memberFailed = 4
 )
 
-func (f *surface) member(n *record.Node, alive bool) member {
+func (f *frontend) member(n *record.Node, alive bool) member {
 	m := member{
 		Name: n.Name, Addr: n.Address, Port: registry.MemberPort, Status: memberAlive,
 		ProtocolMin: 1, ProtocolMax: 5, ProtocolCur: 2, DelegateMin: 2, DelegateMax: 5, DelegateCur: 4,
@@ -48,7 +48,7 @@ func (f *surface) member(n *record.Node, alive bool) member {
 func (c *call) agentMembers() error {
 	return c.respondList(registry.Scope{}, func(v *catalogView, l *list) error {
 		add := func(n *record.Node, alive bool) error {
-			element, _ := json.Marshal(c.surface.member(n, alive)) // it has only strings and numbers
+			element, _ := json.Marshal(c.frontend.member(n, alive)) // it has only strings and numbers
 			return l.add(element)
 		}
 		for _, n := range slices.SortedFunc(v.Members(), byName) {
@@ -85,8 +85,8 @@ func (c serverCall) agentSelf() error {
 	}
 	leader := c.svc.Leader()
 	number := func(n uint64) string { return strconv.FormatUint(n, 10) }
-	debug := object{"ACLsEnabled": c.svc.Config().ACL, "DNSDomain": strings.TrimSuffix(c.surface.cfg.DNSDomain, ".") + "."}
-	return c.reply(c.surface.describeAgent(v.node(raft.NodeID), v.node(c.agent()), debug, object{
+	debug := object{"ACLsEnabled": c.svc.Config().ACL, "DNSDomain": strings.TrimSuffix(c.frontend.cfg.DNSDomain, ".") + "."}
+	return c.reply(c.frontend.describeAgent(v.node(raft.NodeID), v.node(c.agent()), debug, object{
 		"consul": object{"server": "true", "leader": strconv.FormatBool(raft.State == "leader"), "leader_addr": leader.Address},
 		"raft": object{
 			"state": raft.State, "term": number(raft.Term), "commit_index": number(raft.CommitIndex),
@@ -99,7 +99,7 @@ type object = map[string]any
 
 // describeAgent returns the response of agent/self. self is the node that responds, and agent the
 // one that the caller's registrations belong to. moreDebug has further fields of DebugConfig.
-func (f *surface) describeAgent(self, agent *record.Node, moreDebug, stats object) object {
+func (f *frontend) describeAgent(self, agent *record.Node, moreDebug, stats object) object {
 	server := stats["raft"] != nil
 	dc := f.datacenter()
 	member := f.member(self, !self.Lost)

@@ -109,8 +109,8 @@ func TestAgentInfo(t *testing.T) {
 	promauto.With(metrics).NewCounterVec(prometheus.CounterOpts{Name: "runs"}, []string{"of"}).WithLabelValues("a").Add(2)
 	promauto.With(metrics).NewHistogram(prometheus.HistogramOpts{Name: "took"}).Observe(3)
 	promauto.With(metrics).NewGauge(prometheus.GaugeOpts{Name: "unknown"}).Set(math.NaN())
-	s := apitest.Start(t, apitest.Config{Surfaces: []apitest.Surface{func(s *service.Service) api.Surface {
-		return v1.Surface(s, v1.Config{Revision: "abc", DNSDomain: "consul", Gatherer: metrics})
+	s := apitest.Start(t, apitest.Config{Frontends: []apitest.Frontend{func(s *service.Service) api.Frontend {
+		return v1.Frontend(s, v1.Config{Revision: "abc", DNSDomain: "consul", Gatherer: metrics})
 	}}}, l, nil)
 	joinMember(t, l, false)
 	for _, want := range [][2]string{

@@ -25,7 +25,7 @@ func (c *call) checkRegister() error {
 	if err != nil {
 		return err
 	}
-	err = c.surface.agent.RegisterLocalCheck(c.Context(), c.Caller(), b.ServiceID, check)
+	err = c.frontend.agent.RegisterLocalCheck(c.Context(), c.Caller(), b.ServiceID, check)
 	if errors.Is(err, registrystate.ErrServiceNotFound) {
 		return notFound("ServiceID %q does not exist", b.ServiceID)
 	}
@@ -47,7 +47,7 @@ func (c *call) onCheck(op func(id string) error) error {
 
 // checkDeregister is PUT /v1/agent/check/deregister/{check}.
 func (c *call) checkDeregister() error {
-	return c.onCheck(func(id string) error { return c.surface.agent.DeregisterLocalCheck(c.Context(), c.Caller(), id) })
+	return c.onCheck(func(id string) error { return c.frontend.agent.DeregisterLocalCheck(c.Context(), c.Caller(), id) })
 }
 
 // checkStatus is PUT /v1/agent/check/pass/{check}, and the same for warn and fail.
@@ -73,6 +73,6 @@ func (c *call) checkUpdate() error {
 
 func (c *call) updateCheck(status record.Status, output string) error {
 	return c.onCheck(func(id string) error {
-		return c.surface.agent.UpdateLocalCheck(c.Context(), c.Caller(), id, registry.CheckResult{Status: status, Output: output})
+		return c.frontend.agent.UpdateLocalCheck(c.Context(), c.Caller(), id, registry.CheckResult{Status: status, Output: output})
 	})
 }

@@ -21,7 +21,7 @@ type gauge struct {
 // agentMetrics is GET /v1/agent/metrics, with the names of /metrics.
 func (c *call) agentMetrics() error {
 	if c.query.Get("format") == "prometheus" {
-		return c.Delegate(promhttp.HandlerFor(c.surface.cfg.Gatherer, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}))
+		return c.Delegate(promhttp.HandlerFor(c.frontend.cfg.Gatherer, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}))
 	}
 	return c.Delegate(http.HandlerFunc(c.metricsAsJSON))
 }
@@ -29,7 +29,7 @@ func (c *call) agentMetrics() error {
 // metricsAsJSON reports all metrics as gauges. Konsul has totals, while Consul's counters and
 // samples cover an interval.
 func (c *call) metricsAsJSON(w http.ResponseWriter, _ *http.Request) {
-	families, err := c.surface.cfg.Gatherer.Gather()
+	families, err := c.frontend.cfg.Gatherer.Gather()
 	if err != nil && len(families) == 0 { // one failed collector must not hide the others
 		http.Error(w, "gathering the metrics: "+err.Error(), http.StatusInternalServerError)
 		return

@@ -30,8 +30,8 @@ func (c *call) agentServices() error {
 
 // appendAgentService appends an instance as the agent shows it.
 func (c *call) appendAgentService(dst []byte, s *record.Service) []byte {
-	dst = c.surface.appendRegistration(dst, nil, s, agentDefaults)
-	return append(jsonwire.AppendStringField(dst, `,"Datacenter":`, c.surface.datacenter()), '}')
+	dst = c.frontend.appendRegistration(dst, nil, s, agentDefaults)
+	return append(jsonwire.AppendStringField(dst, `,"Datacenter":`, c.frontend.datacenter()), '}')
 }
 
 // agentService is GET /v1/agent/service/{service}. With the parameter hash it waits until the
@@ -61,7 +61,7 @@ func (c *call) agentService() error {
 			return c.Send(http.StatusOK, api.JSON, c.indented(append(body, '}')))
 		}
 		q := registry.Query{ReadOptions: service.ReadOptions{After: index, Wait: left}, Scope: registrystate.Scope{Service: in.Name}}
-		if err := c.surface.reader.Await(c.Context(), c.Caller(), q); err != nil {
+		if err := c.frontend.reader.Await(c.Context(), c.Caller(), q); err != nil {
 			return err
 		}
 	}

@@ -27,7 +27,7 @@ func (c *call) serviceRegister() error {
 	if err != nil {
 		return err
 	}
-	return c.done(c.surface.agent.RegisterLocal(c.Context(), c.Caller(), s, replace))
+	return c.done(c.frontend.agent.RegisterLocal(c.Context(), c.Caller(), s, replace))
 }
 
 // done responds to a request that has no result.
@@ -50,7 +50,7 @@ func (c *call) onInstance(op func(id string) error) error {
 
 // serviceDeregister is PUT /v1/agent/service/deregister/{service}.
 func (c *call) serviceDeregister() error {
-	return c.onInstance(func(id string) error { return c.surface.agent.DeregisterLocal(c.Context(), c.Caller(), id) })
+	return c.onInstance(func(id string) error { return c.frontend.agent.DeregisterLocal(c.Context(), c.Caller(), id) })
 }
 
 // maintenance reads the parameters enable and reason.
@@ -68,7 +68,7 @@ func (c *call) serviceMaintenance() error {
 	if err != nil {
 		return err
 	}
-	return c.onInstance(func(id string) error { return c.surface.agent.MaintainLocal(c.Context(), c.Caller(), id, m) })
+	return c.onInstance(func(id string) error { return c.frontend.agent.MaintainLocal(c.Context(), c.Caller(), id, m) })
 }
 
 // nodeMaintenance is PUT /v1/agent/maintenance.
@@ -77,5 +77,5 @@ func (c *call) nodeMaintenance() error {
 	if err != nil {
 		return err
 	}
-	return c.done(c.surface.agent.MaintainNode(c.Context(), c.Caller(), m))
+	return c.done(c.frontend.agent.MaintainNode(c.Context(), c.Caller(), m))
 }

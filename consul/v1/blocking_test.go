@@ -20,7 +20,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
-	"github.com/neogan74/konsul/test/api/surfacetest"
+	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
 // indexOf returns the index for the next blocking query.
@@ -37,8 +37,8 @@ func indexOf(t *testing.T, a *apitest.Response) uint64 {
 // A blocking query of the registry returns after a change if and only if its response differs.
 func TestBlockingQueriesReturnOnlyForAnotherResponse(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := serveSurfaces(t, service.Config{ACL: true}, apitest.NewLocal(t), nil)
-		root, web := surfacetest.WebTokens(s.Server)
+		s := serveFrontends(t, service.Config{ACL: true}, apitest.NewLocal(t), nil)
+		root, web := frontendtest.WebTokens(s.Server)
 		const uuid = "11111111-2222-3333-4444-555555555555"
 		targets := []string{
 			"/services?", "/services?detail&", "/services?healthy&", "/services/web?", "/services/web?tag=b&", "/services/web/checks?",
@@ -95,8 +95,8 @@ func TestBlockingQueriesReturnOnlyForAnotherResponse(t *testing.T) {
 // The index of a response shows no change of another service, nor of a hidden one.
 func TestTheIndexOfTheRegistryOmitsOtherChanges(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := serveSurfaces(t, service.Config{ACL: true}, apitest.NewLocal(t), nil)
-		root, web := surfacetest.WebTokens(s.Server)
+		s := serveFrontends(t, service.Config{ACL: true}, apitest.NewLocal(t), nil)
+		root, web := frontendtest.WebTokens(s.Server)
 		register := func(name string) { s.Put("/v1/agent/service/register", `{"Name":"`+name+`"}`, root...).Want(200) }
 		register("web")
 		reads := func() []uint64 {
@@ -123,7 +123,7 @@ func TestALaggingNodeReturnsNoIndexThatItHasNotReached(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := apitest.NewLocal(t)
 		leader := func(context.Context) (uint64, error) { return 100, nil }
-		s := serveSurfaces(t, service.Config{}, &apitest.Node{Node: l, ReadIndexFunc: leader}, nil)
+		s := serveFrontends(t, service.Config{}, &apitest.Node{Node: l, ReadIndexFunc: leader}, nil)
 		for _, target := range []string{"/v1/health/service/web", "/v1/session/list", "/v1/kv/key"} {
 			assert.LessOrEqual(t, indexOf(t, s.Get(target+"?stale&index=100&wait=1s")), l.Published(), target)
 		}
@@ -134,7 +134,7 @@ func TestALaggingNodeReturnsNoIndexThatItHasNotReached(t *testing.T) {
 func TestTheServicesOfALargeNode(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)
-	s := serveSurfaces(t, service.Config{ACL: true}, l, nil)
+	s := serveFrontends(t, service.Config{ACL: true}, l, nil)
 	l.Apply0(&record.Node{Id: "host", Name: "host", Address: "10.0.0.1"}, command.Type_TYPE_NODE_SET)
 	want := map[string][]string{}
 	for i := 0; i < 1100; {
@@ -160,7 +160,7 @@ func TestTheServicesOfALargeNode(t *testing.T) {
 // Allocations stand for the work of a request, because they do not depend on the machine's load.
 func TestSmallResponsesCostTheSameInALargeRegistry(t *testing.T) {
 	l := apitest.NewLocal(t)
-	s := serveSurfaces(t, service.Config{}, l, nil)
+	s := serveFrontends(t, service.Config{}, l, nil)
 	s.registerConsul("web", `,"Check":{"TTL":"1h"}`)
 	size := 0
 	grow := func(to int) {

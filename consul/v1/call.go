@@ -28,16 +28,16 @@ const (
 // call is one request to /v1.
 type call struct {
 	*api.Request
-	surface *surface
-	query   url.Values
-	read    service.ReadOptions // the consistency; Wait and After are set for a blocking query
-	wait    time.Duration       // how long a blocking query may take
+	frontend *frontend
+	query    url.Values
+	read     service.ReadOptions // the consistency; Wait and After are set for a blocking query
+	wait     time.Duration       // how long a blocking query may take
 }
 
 // with makes a handler that has read the parameters that all requests share.
-func (f *surface) with(serve func(*call) error) func(*api.Request) error {
+func (f *frontend) with(serve func(*call) error) func(*api.Request) error {
 	return func(r *api.Request) error {
-		c := &call{Request: r, surface: f}
+		c := &call{Request: r, frontend: f}
 		if err := c.parse(); err != nil {
 			return err
 		}
@@ -132,7 +132,7 @@ func (c *call) checkIndex() error {
 	if c.read.Wait == 0 {
 		return nil
 	}
-	reached, err := c.surface.node.Reached(c.Context(), c.read.After)
+	reached, err := c.frontend.node.Reached(c.Context(), c.read.After)
 	if err != nil && !c.read.Stale {
 		return err
 	}
@@ -147,7 +147,7 @@ func (c *call) checkIndex() error {
 func (c *call) describe(index uint64) {
 	h := c.Header()
 	h["X-Consul-Index"] = []string{strconv.FormatUint(max(index, 1), 10)}
-	leader := c.surface.node.Leader()
+	leader := c.frontend.node.Leader()
 	h["X-Consul-Knownleader"] = []string{strconv.FormatBool(leader.Known)}
 	h["X-Consul-Lastcontact"] = []string{strconv.FormatInt(max(leader.LastContact, 0).Milliseconds(), 10)}
 }

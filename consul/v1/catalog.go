@@ -68,7 +68,7 @@ func idOfNode(n *record.Node) string                  { return n.Id }
 func nodeOfInstance(in registrystate.Instance) string { return in.Node }
 
 // catalogDatacenters is GET /v1/catalog/datacenters.
-func (c *call) catalogDatacenters() error { return c.reply([]string{c.surface.datacenter()}) }
+func (c *call) catalogDatacenters() error { return c.reply([]string{c.frontend.datacenter()}) }
 
 // catalogNodes is GET /v1/catalog/nodes.
 func (c *call) catalogNodes() error {
@@ -79,7 +79,7 @@ func (c *call) catalogNodes() error {
 			if !wanted.takesNode(n) {
 				continue
 			}
-			l.element = c.surface.appendNode(l.element[:0], n)
+			l.element = c.frontend.appendNode(l.element[:0], n)
 			if err := l.add(l.element); err != nil {
 				return err
 			}
@@ -136,7 +136,7 @@ func (v *catalogView) selectedTags(name string, wanted *selection, f *filter) (t
 		n := v.node(in.Node)
 		takes := wanted.takes(in, n)
 		if takes && f != nil {
-			takes, err = f.takes(v.c.surface.appendCatalogService(nil, n, in.Service))
+			takes, err = f.takes(v.c.frontend.appendCatalogService(nil, n, in.Service))
 			if err != nil {
 				return nil, false, err
 			}
@@ -175,7 +175,7 @@ func (c *call) respondInstances(add func(*catalogView, *list, *record.Node, regi
 // catalogService is GET /v1/catalog/service/{name}: the instances of a service.
 func (c *call) catalogService() error {
 	return c.respondInstances(func(_ *catalogView, l *list, n *record.Node, in registrystate.Instance) error {
-		l.element = c.surface.appendCatalogService(l.element[:0], n, in.Service)
+		l.element = c.frontend.appendCatalogService(l.element[:0], n, in.Service)
 		return l.add(l.element)
 	})
 }
@@ -202,13 +202,13 @@ func (c *call) servicesOfNode(missing string, byID bool) error {
 			c.Out = append(c.Out, missing...)
 			return nil
 		}
-		c.Out = append(c.surface.appendNode(append(c.Out, `{"Node":`...), complete(n)), `,"Services":[`...)
+		c.Out = append(c.frontend.appendNode(append(c.Out, `{"Node":`...), complete(n)), `,"Services":[`...)
 		l := &list{c: c, closer: ']', filter: filter}
 		if byID {
 			l.asObject()
 		}
 		err := l.addInstances(v.on(n), func(dst []byte, s *record.Service) []byte {
-			return c.surface.appendService(dst, n, s, catalogDefaults)
+			return c.frontend.appendService(dst, n, s, catalogDefaults)
 		})
 		l.close()
 		c.Out = append(c.Out, '}')

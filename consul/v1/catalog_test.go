@@ -203,7 +203,7 @@ func TestBlockingOnServices(t *testing.T) {
 
 func BenchmarkConsulHealthService(b *testing.B) {
 	l := apitest.NewLocal(b)
-	h := apitest.New(apitest.Config{Surfaces: withV1}, l, &apitest.Cluster{}).HTTPServer().Handler
+	h := apitest.New(apitest.Config{Frontends: withV1}, l, &apitest.Cluster{}).HTTPServer().Handler
 	for i := range 3 {
 		id := fmt.Sprint("node", i)
 		l.Apply0(&record.Node{Id: id, Name: id, Address: "10.0.0.1", Member: true}, command.Type_TYPE_NODE_SET)

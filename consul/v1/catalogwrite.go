@@ -121,7 +121,7 @@ func (c serverCall) catalogRegister() error {
 	if err := c.decode("Registration", registry.MaxRegistrationBody, &b); err != nil {
 		return err
 	}
-	if err := cmp.Or(c.surface.requireOwnDatacenter(b.Datacenter), b.requireDefault()); err != nil {
+	if err := cmp.Or(c.frontend.requireOwnDatacenter(b.Datacenter), b.requireDefault()); err != nil {
 		return err
 	}
 	reg, err := b.records()
@@ -148,7 +148,7 @@ func (c serverCall) catalogDeregister() error {
 	if err := c.decode("Deregistration", registry.MaxRegistrationBody, &b); err != nil {
 		return err
 	}
-	if err := cmp.Or(c.surface.requireOwnDatacenter(b.Datacenter), b.requireDefault()); err != nil {
+	if err := cmp.Or(c.frontend.requireOwnDatacenter(b.Datacenter), b.requireDefault()); err != nil {
 		return err
 	}
 	if b.Node == "" {

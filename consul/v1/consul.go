@@ -24,7 +24,7 @@ import (
 	"github.com/neogan74/konsul/service/registry"
 )
 
-// Config configures the surface.
+// Config configures the frontend.
 type Config struct {
 	// Datacenter is the name that clients may ask for. Default dc1.
 	Datacenter string
@@ -47,8 +47,8 @@ type node interface {
 	AwaitOwnNode(ctx context.Context)
 }
 
-// surface has the parts that all endpoints share.
-type surface struct {
+// frontend has the parts that all endpoints share.
+type frontend struct {
 	node   node
 	reader *registry.Reader
 	agent  *catalog.Agent
@@ -56,15 +56,15 @@ type surface struct {
 	cfg    Config
 	// datacenter replaces cfg.Datacenter.
 	datacenter func() string
-	// The turns for the first and the second attempts of filters; see filter.go.
+	// The worker slots for the first and the second attempts of filters; see filter.go.
 	usualFilters, costlyFilters *fair.Pool
 }
 
-func (f *surface) describe() api.Surface {
-	return api.Surface{Prefix: "/v1", Routes: f.routes, Fallback: &unknownEndpoint, Error: sendError, Secret: secretOf, Stale: wantsStale, LoosePaths: true}
+func (f *frontend) describe() api.Frontend {
+	return api.Frontend{Prefix: "/v1", Routes: f.routes, Fallback: &unknownEndpoint, Error: sendError, Secret: secretOf, Stale: wantsStale, LoosePaths: true}
 }
 
-func newSurface(n node, reader *registry.Reader, agent *catalog.Agent, cfg Config) *surface {
+func newFrontend(n node, reader *registry.Reader, agent *catalog.Agent, cfg Config) *frontend {
 	if cfg.Datacenter == "" {
 		cfg.Datacenter = "dc1"
 	}
@@ -74,20 +74,20 @@ func newSurface(n node, reader *registry.Reader, agent *catalog.Agent, cfg Confi
 	if cfg.Gatherer == nil {
 		cfg.Gatherer = prometheus.Gatherers{}
 	}
-	return &surface{
+	return &frontend{
 		node: n, reader: reader, agent: agent, cfg: cfg, datacenter: func() string { return cfg.Datacenter },
 		usualFilters: fair.NewPool(int64(runtime.GOMAXPROCS(0))), costlyFilters: fair.NewPool(1),
 	}
 }
 
 // add adds an endpoint. The result is valid until the next call.
-func (f *surface) add(method, pattern string, p permission.Permission, serve func(*call) error) *api.Route {
+func (f *frontend) add(method, pattern string, p permission.Permission, serve func(*call) error) *api.Route {
 	f.routes = append(f.routes, api.Route{Method: method, Pattern: pattern, Permission: p, Serve: f.with(serve), Denied: f.denied(method, pattern)})
 	return &f.routes[len(f.routes)-1]
 }
 
 // addForAgent adds a GET that needs read access to the server or host agent that serves it.
-func (f *surface) addForAgent(pattern string, serve func(*call) error) {
+func (f *frontend) addForAgent(pattern string, serve func(*call) error) {
 	f.add(http.MethodGet, pattern, permission.OnEach(acl.Read, acl.Agents), func(c *call) error {
 		if err := f.agent.RequireAgent(c.Context(), c.Caller(), acl.Read); err != nil {
 			return err
@@ -98,7 +98,7 @@ func (f *surface) addForAgent(pattern string, serve func(*call) error) {
 
 // addAgent adds the endpoints for the services and checks of this node. Their names are in bodies
 // and in the state, so the operations check the permissions for them.
-func (f *surface) addAgent() {
+func (f *frontend) addAgent() {
 	readCheck, writeCheck := permission.OnEach(acl.Read, acl.Services, acl.Nodes), permission.OnEach(acl.Write, acl.Services, acl.Nodes)
 	write, checks := permission.OnEach(acl.Write, acl.Services), permission.On(acl.Checks, acl.Write)
 	read := permission.OnEach(acl.Read, acl.Services)

@@ -31,7 +31,7 @@ const (
 )
 
 // denied returns api.Route.Denied for an endpoint; nil if the endpoint refuses such callers.
-func (f *surface) denied(method, pattern string) func(*api.Request, error) error {
+func (f *frontend) denied(method, pattern string) func(*api.Request, error) error {
 	body, ok := emptyLists[pattern]
 	if !ok || method != http.MethodGet {
 		return nil
@@ -55,7 +55,7 @@ func (f *surface) denied(method, pattern string) func(*api.Request, error) error
 
 func (c *call) sendEmpty(status int, body string) error {
 	if c.read.After == emptyIndex {
-		if err := c.surface.node.Pause(c.Context(), c.Caller(), min(c.wait, maxEmptyWait)); err != nil {
+		if err := c.frontend.node.Pause(c.Context(), c.Caller(), min(c.wait, maxEmptyWait)); err != nil {
 			return err
 		}
 	}

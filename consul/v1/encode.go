@@ -32,7 +32,7 @@ func appendIndexes(dst []byte, created, modified uint64) []byte {
 }
 
 // appendNode appends a node.
-func (f *surface) appendNode(dst []byte, n *record.Node) []byte {
+func (f *frontend) appendNode(dst []byte, n *record.Node) []byte {
 	dst = jsonwire.AppendStringField(dst, `{"ID":`, n.Uuid)
 	dst = jsonwire.AppendStringField(dst, `,"Node":`, n.Name)
 	dst = jsonwire.AppendStringField(dst, `,"Address":`, n.Address)

@@ -33,7 +33,7 @@ func withStatus(err error) error {
 	return err
 }
 
-// sendError implements api.Surface.Error.
+// sendError implements api.Frontend.Error.
 func sendError(r *api.Request, f api.Failure) (int, api.ContentType) {
 	status, text := fail(f)
 	r.Header().Set(wire.ErrorCodeHeader, f.Code)

@@ -57,7 +57,7 @@ type filter struct {
 	steps      int  // that are left for the current attempt
 	keys       int  // of the current element
 	longest    int  // the length of the longest list or map in the current evaluation
-	tested     int  // bytes since the request last gave up its turn
+	tested     int  // bytes since the request last gave up its worker slot
 	costly     bool // an element has needed a second attempt
 }
 
@@ -75,10 +75,10 @@ func (c *call) filter() (*filter, error) {
 	f := &filter{c: c, steps: usualSteps}
 	err := errComplexFilter
 	if len(text) <= usualFilterLen {
-		err = c.inTurn(c.surface.usualFilters, func() error { return f.parse(text, usualParse, usualRegexps) })
+		err = c.withWorker(c.frontend.usualFilters, func() error { return f.parse(text, usualParse, usualRegexps) })
 	}
 	if err != nil {
-		err = c.inTurn(c.surface.costlyFilters, func() error { return f.parse(text, maxParse, maxRegexps) })
+		err = c.withWorker(c.frontend.costlyFilters, func() error { return f.parse(text, maxParse, maxRegexps) })
 	}
 	if err != nil {
 		return nil, err
@@ -86,13 +86,13 @@ func (c *call) filter() (*filter, error) {
 	return f, c.Ticket().Take(admission.Retained, textMemory*len(text)+regexpMemory*f.regexps)
 }
 
-// inTurn runs work when the caller gets one of turns, unless the client leaves first.
-func (c *call) inTurn(turns *fair.Pool, work func() error) (err error) {
-	turn := &fair.Claim{Owner: c.Caller().Owner()}
-	if err := turns.Wait(c.Context(), turn); err != nil {
+// withWorker runs work when the caller gets a slot of workers, unless the client leaves first.
+func (c *call) withWorker(workers *fair.Pool, work func() error) (err error) {
+	worker := &fair.Reservation{Tenant: c.Caller().Tenant()}
+	if err := workers.Wait(c.Context(), worker); err != nil {
 		return err
 	}
-	defer turns.Release(turn)
+	defer workers.Release(worker)
 	// The goroutine of a connection would keep the large stack of the parser.
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -217,7 +217,7 @@ func (f *filter) takes(element []byte) (takes bool, err error) {
 	if !errors.Is(err, errComplexFilter) {
 		return takes, err
 	}
-	// The second attempt waits behind those of other requests, so it must not hold a turn.
+	// The second attempt waits behind those of other requests, so it must not hold a worker slot.
 	err = f.c.Detach(func() error {
 		if !f.costly {
 			if err := f.c.Ticket().Take(admission.Retained, queueMemory+len(element)); err != nil {
@@ -226,7 +226,7 @@ func (f *filter) takes(element []byte) (takes bool, err error) {
 		}
 		f.costly = true
 		f.steps = maxSteps
-		return f.c.inTurn(f.c.surface.costlyFilters, func() (err error) {
+		return f.c.withWorker(f.c.frontend.costlyFilters, func() (err error) {
 			takes, err = f.test(element)
 			return err
 		})
@@ -238,20 +238,21 @@ func (f *filter) takes(element []byte) (takes bool, err error) {
 	return takes, err
 }
 
-// bytesPerTurn is the size of the elements that a filter tests before other requests get a turn.
-const bytesPerTurn = 256 << 10
+// bytesPerYield is the size of the elements that a filter tests before other requests get a worker
+// slot.
+const bytesPerYield = 256 << 10
 
-// yield counts n bytes that are about to be tested, and gives up the request's turn after each
-// bytesPerTurn. A request also does that when it sends, but a filter that matches nothing would
-// keep the turn for the whole registry.
+// yield counts n bytes that are about to be tested, and releases the request's worker slot after
+// each bytesPerYield. A request also does that when it sends, but a filter that matches nothing
+// would keep the worker slot for the whole registry.
 func (f *filter) yield(n int) error {
 	ctx := f.c.Context()
 	f.tested += n
-	if f.tested < bytesPerTurn {
+	if f.tested < bytesPerYield {
 		return ctx.Err()
 	}
 	f.tested = 0
-	return f.c.Ticket().WithoutTurn(ctx.Err)
+	return f.c.Ticket().WithoutWorker(ctx.Err)
 }
 
 // test is one attempt of takes. It returns errComplexFilter if it needs more than f.steps.

@@ -44,9 +44,9 @@ type server struct {
 
 func startUpstream(t *testing.T, cfg service.Config, node service.Node, cl admin.Cluster, recursors ...string) *server {
 	t.Helper()
-	s := &server{api: apitest.New(apitest.Config{Service: cfg, Recursors: recursors, Surfaces: []apitest.Surface{
-		surfaceV1,
-		func(svc *service.Service) api.Surface { return ui.New(svc).Surface() },
+	s := &server{api: apitest.New(apitest.Config{Service: cfg, Recursors: recursors, Frontends: []apitest.Frontend{
+		frontendV1,
+		func(svc *service.Service) api.Frontend { return ui.New(svc).Frontend() },
 	}}, node, cl)}
 	s.Server = bubble.NewServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/health/live" {
@@ -92,8 +92,8 @@ func startAgent(t *testing.T, limits api.Config, cfg forward.Config) *apitest.Se
 	svc := service.New(service.Config{}, apitest.NewLocal(t), &apitest.Cluster{})
 	route := forward.Route(cfg)
 	return apitest.Serve(t, api.New(limits, svc,
-		api.Surface{Error: native.Surface(svc, native.Config{}).Error, Fallback: &route},
-		api.Surface{Prefix: "/v1", LoosePaths: true, Error: v1.Surface(svc, v1.Config{}).Error, Fallback: &route}))
+		api.Frontend{Error: native.Frontend(svc, native.Config{}).Error, Fallback: &route},
+		api.Frontend{Prefix: "/v1", LoosePaths: true, Error: v1.Frontend(svc, v1.Config{}).Error, Fallback: &route}))
 }
 
 func agentOf(t *testing.T, servers ...*server) *apitest.Server {
@@ -359,9 +359,9 @@ func TestABlockingReadDoesNotContinueInAnotherCluster(t *testing.T) {
 
 		target := fmt.Sprint("/kv/a?raw&wait=5m&index=", written.Index())
 		agentOf(t, old, anew).Get(target, "X-Konsul-Cluster", written.Header.Get("X-Konsul-Cluster")).Want(410, "reset")
-		for _, surface := range []string{"", "/v1"} {
+		for _, frontend := range []string{"", "/v1"} {
 			begin := time.Now()
-			assert.Equal(t, "new", string(agentOf(t, old, anew).Get(surface+target).Body))
+			assert.Equal(t, "new", string(agentOf(t, old, anew).Get(frontend+target).Body))
 			assert.Less(t, time.Since(begin), time.Minute)
 		}
 		agentOf(t, old, anew).Get(fmt.Sprint("/ui/activity/change?index=", written.Index())).Want(200)

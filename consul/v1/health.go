@@ -95,8 +95,8 @@ func (c *call) healthService() error {
 		if passing && in.Status() != record.Status_PASSING {
 			return nil
 		}
-		element := c.surface.appendNode(append(l.element[:0], `{"Node":`...), n)
-		element = c.surface.appendService(append(element, `,"Service":`...), n, in.Service, catalogDefaults)
+		element := c.frontend.appendNode(append(l.element[:0], `{"Node":`...), n)
+		element = c.frontend.appendService(append(element, `,"Service":`...), n, in.Service, catalogDefaults)
 		l.element = c.appendChecks(element, n, in, v.inheritedChecks(n, in))
 		return l.add(l.element)
 	})

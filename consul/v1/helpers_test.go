@@ -11,28 +11,28 @@ import (
 	"github.com/neogan74/konsul/service"
 )
 
-// surfaceV1 is Consul's API with the default configuration.
-func surfaceV1(svc *service.Service) api.Surface { return v1.Surface(svc, v1.Config{}) }
+// frontendV1 is Consul's API with the default configuration.
+func frontendV1(svc *service.Service) api.Frontend { return v1.Frontend(svc, v1.Config{}) }
 
 // withV1 adds Consul's API to a test server.
-var withV1 = []apitest.Surface{surfaceV1}
+var withV1 = []apitest.Frontend{frontendV1}
 
 func startConsul(t *testing.T) (*apitest.Server, *apitest.Local) {
 	t.Helper()
 	l := apitest.NewLocal(t)
-	return apitest.Start(t, apitest.Config{Surfaces: withV1}, l, nil), l
+	return apitest.Start(t, apitest.Config{Frontends: withV1}, l, nil), l
 }
 
 func startConsulWithTokens(t *testing.T) (*apitest.Server, *apitest.Local) {
 	t.Helper()
 	l := apitest.NewLocal(t)
-	return apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Surfaces: withV1}, l, nil), l
+	return apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Frontends: withV1}, l, nil), l
 }
 
 // startMember serves a member with the native API and /v1.
 func startMember(t *testing.T, cfg service.Config) *apitest.Member {
 	t.Helper()
-	return apitest.StartMember(t, cfg, surfaceV1)
+	return apitest.StartMember(t, cfg, frontendV1)
 }
 
 // ask sends a request and checks the status and the complete body.

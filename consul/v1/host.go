@@ -14,7 +14,7 @@ import (
 	"github.com/neogan74/konsul/service/registry"
 )
 
-// Host has the methods of a host agent that HostSurface uses.
+// Host has the methods of a host agent that HostFrontend uses.
 type Host interface {
 	// Datacenter returns the name of the servers' datacenter. It replaces that in Config.
 	Datacenter() string
@@ -34,11 +34,11 @@ type ReloadError string
 
 func (e ReloadError) Error() string { return string(e) }
 
-// HostSurface returns the part of the API that a host agent serves itself. reader and agent work on
-// the records of its host.
-func HostSurface(host Host, reader *registry.Reader, agent *catalog.Agent, cfg Config) api.Surface {
+// HostFrontend returns the part of the API that a host agent serves itself. reader and agent work
+// on the records of its host.
+func HostFrontend(host Host, reader *registry.Reader, agent *catalog.Agent, cfg Config) api.Frontend {
 	h := hostNode{host}
-	f := newSurface(h, reader, agent, cfg)
+	f := newFrontend(h, reader, agent, cfg)
 	f.datacenter = func() string { return host.Datacenter() }
 	f.addForAgent("/agent/self", (*call).hostSelf)
 	f.add(http.MethodPut, "/agent/leave", permission.OnEach(acl.Write, acl.Agents), h.serveLeave)
@@ -78,7 +78,7 @@ func (c *call) hostSelf() error {
 	}
 	defer v.Close()
 	self := v.Node(c.agent())
-	return c.reply(c.surface.describeAgent(self, self, nil, object{"consul": object{"server": "false"}}))
+	return c.reply(c.frontend.describeAgent(self, self, nil, object{"consul": object{"server": "false"}}))
 }
 
 // serveLeave is PUT /v1/agent/leave on a host agent.

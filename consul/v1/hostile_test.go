@@ -27,7 +27,7 @@ func racing(t *testing.T, l *apitest.Local, before, after func()) *apitest.Serve
 		defer after()
 		return l.Apply(ctx, p)
 	}}
-	return apitest.Start(t, apitest.Config{Surfaces: withV1}, node, nil)
+	return apitest.Start(t, apitest.Config{Frontends: withV1}, node, nil)
 }
 
 func TestConditionsHoldWhenATransactionIsApplied(t *testing.T) {
@@ -175,7 +175,7 @@ func TestWaitingFiltersShareABudget(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)
 	joinMember(t, l, false)
-	s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxMemory: 1 << 20}, Surfaces: withV1}, l, nil)
+	s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxMemory: 1 << 20}, Frontends: withV1}, l, nil)
 	large := "/v1/catalog/service/web?filter=" + url.QueryEscape(`Node matches "a{1000}b{1000}c{1000}"`)
 	blocking := fmt.Sprint(large, "&index=", s.Put("/kv/k", "").Want(200).Index())
 	statuses := make(chan int, 2)

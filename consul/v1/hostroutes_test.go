@@ -8,7 +8,7 @@ import (
 	"github.com/neogan74/konsul/consul"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/service"
-	"github.com/neogan74/konsul/test/api/surfacetest"
+	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
 func hostRoutes(svc *service.Service) []api.Route { return consul.HostRoutes(svc, "dc1", "consul") }
@@ -18,7 +18,7 @@ func listHostRoutes(t *testing.T) []api.Route {
 	return hostRoutes(service.New(service.Config{}, apitest.NewLocal(t), &apitest.Cluster{}))
 }
 
-var hostRouteCases = map[string]surfacetest.RouteCase{
+var hostRouteCases = map[string]frontendtest.RouteCase{
 	"PUT /hosts/{name}":          {"hosts", "write", "", `{}`},
 	"POST /hosts/{name}/changes": {"hosts", "write", "", `{"id":"a","remove_check":"a"}`},
 	"POST /hosts/{name}/leave":   {"hosts", "write", "", `{}`},
@@ -26,20 +26,20 @@ var hostRouteCases = map[string]surfacetest.RouteCase{
 
 func TestEveryRouteForHostsNeedsItsToken(t *testing.T) {
 	t.Parallel()
-	surfacetest.EveryRouteNeedsItsToken(t, apitest.Config{Routes: hostRoutes}, listHostRoutes(t), hostRouteCases)
+	frontendtest.EveryRouteNeedsItsToken(t, apitest.Config{Routes: hostRoutes}, listHostRoutes(t), hostRouteCases)
 }
 
 func TestEveryRouteForHostsNeedsItsTokenOnAFollower(t *testing.T) {
 	testkit.Long(t)
-	surfacetest.EveryRouteNeedsItsTokenOnAFollower(t, apitest.Config{Routes: hostRoutes}, hostRouteCases)
+	frontendtest.EveryRouteNeedsItsTokenOnAFollower(t, apitest.Config{Routes: hostRoutes}, hostRouteCases)
 }
 
 func TestTheReferenceHasExactlyTheRoutesForHosts(t *testing.T) {
 	t.Parallel()
-	surfacetest.ReferenceHasExactlyTheRoutes(t, listHostRoutes(t), surfacetest.ForHosts)
+	frontendtest.ReferenceHasExactlyTheRoutes(t, listHostRoutes(t), frontendtest.ForHosts)
 }
 
 func TestTheReferenceHasExactlyThePermissionsForHosts(t *testing.T) {
 	t.Parallel()
-	surfacetest.ReferenceHasExactlyThePermissions(t, listHostRoutes(t), surfacetest.ForHosts)
+	frontendtest.ReferenceHasExactlyThePermissions(t, listHostRoutes(t), frontendtest.ForHosts)
 }

@@ -143,11 +143,11 @@ func txnProbes() (all []string) {
 
 func routesOf(s *apitest.Member) (routes []string) {
 	svc := service.New(service.Config{}, s.Node, new(apitest.Cluster))
-	for _, surface := range []api.Surface{native.Surface(svc, native.Config{}), {Routes: hostRoutes(svc)}, v1.Surface(svc, v1.Config{}), ui.New(svc).Surface()} {
-		for _, r := range surface.Routes {
+	for _, frontend := range []api.Frontend{native.Frontend(svc, native.Config{}), {Routes: hostRoutes(svc)}, v1.Frontend(svc, v1.Config{}), ui.New(svc).Frontend()} {
+		for _, r := range frontend.Routes {
 			// Streams have tests of their own, and responses about tokens have random secrets.
 			if !r.NoHead && r.Pattern != "/sign-out" && !strings.HasPrefix(r.Pattern, "/acl/") {
-				routes = append(routes, r.Method+" "+surface.Prefix+r.Pattern)
+				routes = append(routes, r.Method+" "+frontend.Prefix+r.Pattern)
 			}
 		}
 	}
@@ -161,7 +161,7 @@ func routesOf(s *apitest.Member) (routes []string) {
 func hiding(t *testing.T, name, rules string) (routes []string, ask func(method, target, body string) string) {
 	t.Helper()
 	s := &apitest.Member{Node: apitest.NewLocal(t)}
-	all := serveSurfaces(t, service.Config{ACL: true}, s.Node, nil)
+	all := serveFrontends(t, service.Config{ACL: true}, s.Node, nil)
 	s.Server = all.Server
 	s.SetLost(false)
 	root := tokenHeader(t, s, allRules)
@@ -215,7 +215,7 @@ func TestNoReadShowsAHiddenNode(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
 	s := &apitest.Member{Node: apitest.NewLocal(t)}
-	all := serveSurfaces(t, service.Config{ACL: true}, s.Node, nil)
+	all := serveFrontends(t, service.Config{ACL: true}, s.Node, nil)
 	s.Server = all.Server
 	s.SetLost(false)
 	const registration = `/v1/catalog/register {"Node":%q,"Address":%q,"Service":{"Service":"probe"},

@@ -93,7 +93,7 @@ func TestTheIndexOfKeysChangesOnlyWithThem(t *testing.T) {
 func TestAHiddenKeyDoesNotChangeAnIndex(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)
-	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Surfaces: withV1}, l, nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Frontends: withV1}, l, nil)
 	secret, _ := l.Token(t, `{"keys":{"p/":"read","p/hidden":"deny"}}`, 0)
 	put := l.Apply0(&command.Txn{Then: []*command.Op{fsmtest.Set("p/a", "1")}}, command.Type_TYPE_TXN).Index
 	for _, op := range []*command.Op{fsmtest.Set("p/hidden", "1"), fsmtest.Delete("p/hidden")} {

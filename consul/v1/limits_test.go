@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/testkit"
-	"github.com/neogan74/konsul/test/api/surfacetest"
+	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
 func TestInputIsBoundedBeforeItIsDecodedInV1(t *testing.T) {
@@ -33,19 +33,19 @@ func TestAMistakeWithStatus500CountsAs400(t *testing.T) {
 
 func TestUnreadResponsesStayInTheBudgetInV1(t *testing.T) {
 	testkit.Long(t)
-	surfacetest.UnreadResponsesStayInTheBudget(t, "/v1/kv/?keys", []surfacetest.Request{
+	frontendtest.UnreadResponsesStayInTheBudget(t, "/v1/kv/?keys", []frontendtest.Request{
 		{"GET", "/v1/kv/k/?recurse"},
 		{"GET", "/v1/kv/k/0"},
 		{"PUT", "/v1/txn", `[{"KV":{"Verb":"get-tree","Key":"k/"}}]`},
 		{"GET", "/v1/agent/health/service/name/s"},
 		{"GET", "/v1/catalog/services?pretty"},
-	}, surfaceV1)
+	}, frontendV1)
 }
 
 func TestARepeatedReadWaitsOnceInV1(t *testing.T) {
-	surfacetest.RepeatedReadWaitsOnce(t, "/v1/kv/k/0", surfaceV1)
+	frontendtest.RepeatedReadWaitsOnce(t, "/v1/kv/k/0", frontendV1)
 }
 
 func TestResponsesEndWithTheirTokenInV1(t *testing.T) {
-	surfacetest.ResponsesEndWithTheirToken(t, []string{"/v1/kv/k/?recurse", "/v1/health/service/s?index=1"}, surfaceV1)
+	frontendtest.ResponsesEndWithTheirToken(t, []string{"/v1/kv/k/?recurse", "/v1/health/service/s?index=1"}, frontendV1)
 }

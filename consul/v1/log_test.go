@@ -27,8 +27,8 @@ func TestMistakesOfClientsAreNotLogged(t *testing.T) {
 	node.ApplyFunc = func(context.Context, raftstore.Proposal) (*command.Result, error) { return nil, errors.New("a bug") }
 	s := apitest.New(apitest.Config{
 		Service: service.Config{Logger: hclog.New(&hclog.LoggerOptions{Output: &log})},
-		Surfaces: []apitest.Surface{func(svc *service.Service) api.Surface {
-			return v1.Surface(svc, v1.Config{Datacenter: "dc1"})
+		Frontends: []apitest.Frontend{func(svc *service.Service) api.Frontend {
+			return v1.Frontend(svc, v1.Config{Datacenter: "dc1"})
 		}},
 	}, node, nil)
 	fails := func(method, target string) {

@@ -40,7 +40,7 @@ func threeNodes() (cl *apitest.Cluster, calls *[]string) {
 func startConsulOf(t *testing.T, cl admin.Cluster) *apitest.Server {
 	t.Helper()
 	l := apitest.NewLocal(t)
-	return apitest.Start(t, apitest.Config{Surfaces: withV1}, l, cl)
+	return apitest.Start(t, apitest.Config{Frontends: withV1}, l, cl)
 }
 
 func TestConsulStatus(t *testing.T) {
@@ -52,7 +52,7 @@ func TestConsulStatus(t *testing.T) {
 	ask(t, s, "GET", "/v1/status/leader?dc=moon", "", 500, "No path to datacenter")
 	alone, l := startConsul(t)
 	ask(t, alone, "GET", "/v1/status/peers", "", 200, `[]`)
-	cut := apitest.Start(t, apitest.Config{Surfaces: withV1}, leaderless{l}, nil)
+	cut := apitest.Start(t, apitest.Config{Frontends: withV1}, leaderless{l}, nil)
 	ask(t, cut, "GET", "/v1/status/leader", "", 200, `""`)
 }
 
@@ -152,7 +152,7 @@ func TestConsulSnapshots(t *testing.T) {
 func TestTokensOfConsulsClients(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)
-	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Surfaces: withV1}, l, nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Frontends: withV1}, l, nil)
 	if a := s.Put("/v1/acl/bootstrap", `{"BootstrapSecret":"mine"}`); a.Status != 400 {
 		t.Errorf("%d %s", a.Status, a.Body)
 	}
@@ -180,7 +180,7 @@ func TestTokensOfConsulsClients(t *testing.T) {
 			t.Errorf("%s: %d %s", target, a.Status, a.Body)
 		}
 	}
-	off := apitest.Start(t, apitest.Config{Surfaces: withV1}, l, nil)
+	off := apitest.Start(t, apitest.Config{Frontends: withV1}, l, nil)
 	ask(t, off, "GET", "/v1/acl/token/self", "", 401, "ACL support disabled")
 	ask(t, off, "PUT", "/v1/acl/bootstrap", "", 401, "ACL support disabled")
 }

@@ -26,7 +26,7 @@ type catalogView struct {
 }
 
 // agent returns the id of the node that /v1/agent means for this caller.
-func (c *call) agent() string { return c.surface.agent.AgentOf(c.Caller()) }
+func (c *call) agent() string { return c.frontend.agent.AgentOf(c.Caller()) }
 
 func (c *call) catalogOf(v *registry.View) *catalogView {
 	return &catalogView{View: v, c: c, members: map[string]*record.Node{}}
@@ -35,8 +35,8 @@ func (c *call) catalogOf(v *registry.View) *catalogView {
 // catalog opens the registry for a request that does not block, and sets the headers. The caller
 // closes it.
 func (c *call) catalog() (*catalogView, error) {
-	c.surface.node.AwaitOwnNode(c.Context())
-	v, err := c.surface.reader.Open(c.Context(), c.Caller(), service.ReadOptions{Stale: c.read.Stale, MaxStale: c.read.MaxStale})
+	c.frontend.node.AwaitOwnNode(c.Context())
+	v, err := c.frontend.reader.Open(c.Context(), c.Caller(), service.ReadOptions{Stale: c.read.Stale, MaxStale: c.read.MaxStale})
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func (c *call) catalog() (*catalogView, error) {
 
 // respond responds to a read of a scope, which may be a blocking query; see api.Request.Respond.
 func (c *call) respond(scope registrystate.Scope, encode func(*catalogView) error) error {
-	c.surface.node.AwaitOwnNode(c.Context())
+	c.frontend.node.AwaitOwnNode(c.Context())
 	if err := c.checkIndex(); err != nil {
 		return err
 	}
@@ -54,7 +54,7 @@ func (c *call) respond(scope registrystate.Scope, encode func(*catalogView) erro
 	if c.query.Get("near") == "_agent" { // all other queries of host agents can share their responses
 		q.Key += " " + c.Caller().Host()
 	}
-	return c.Respond(c.surface.reader, q, c.describe, func(v *registry.View) error { return encode(c.catalogOf(v)) })
+	return c.Respond(c.frontend.reader, q, c.describe, func(v *registry.View) error { return encode(c.catalogOf(v)) })
 }
 
 // respondList is respond for a list without the elements that the request's filter leaves out.

@@ -18,7 +18,7 @@ import (
 
 // serveConsul returns the native API and /v1 of a node, without a listener.
 func serveConsul(cfg apitest.Config, l service.Node) *api.Server {
-	cfg.Surfaces = []apitest.Surface{surfaceV1}
+	cfg.Frontends = []apitest.Frontend{frontendV1}
 	return apitest.New(cfg, l, nil)
 }
 

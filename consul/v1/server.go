@@ -11,10 +11,10 @@ import (
 	"github.com/neogan74/konsul/service/permission"
 )
 
-// Surface returns the API of a server for api.New.
-func Surface(svc *service.Service, cfg Config) api.Surface {
+// Frontend returns the API of a server for api.New.
+func Frontend(svc *service.Service, cfg Config) api.Frontend {
 	ops := catalog.NewServer(svc)
-	f := newSurface(serverNode{svc}, svc.Registry.Reader, ops.Agent, cfg)
+	f := newFrontend(serverNode{svc}, svc.Registry.Reader, ops.Agent, cfg)
 	f.addAgent()
 	add := func(method, pattern string, p permission.Permission, serve func(serverCall) error) *api.Route {
 		return f.add(method, pattern, p, func(c *call) error { return serve(serverCall{c, svc, ops}) })
@@ -38,7 +38,7 @@ type serverCall struct {
 	ops *catalog.Server
 }
 
-// addRoute is surface.add for such an endpoint.
+// addRoute is frontend.add for such an endpoint.
 type addRoute func(method, pattern string, p permission.Permission, serve func(serverCall) error) *api.Route
 
 // addStore adds the endpoints for keys, the cluster and tokens.

@@ -56,14 +56,14 @@ func appendExtra(dst []byte, prefix string, s *record.Service, defaults fieldDef
 }
 
 // appendService appends an instance as most responses have it.
-func (f *surface) appendService(dst []byte, n *record.Node, s *record.Service, defaults fieldDefaults) []byte {
+func (f *frontend) appendService(dst []byte, n *record.Node, s *record.Service, defaults fieldDefaults) []byte {
 	dst = f.appendRegistration(dst, n, s, defaults)
 	return appendIndexes(dst, s.CreateIndex, s.ModifyIndex)
 }
 
 // appendRegistration appends the registered fields of an instance, without the closing brace. n is
 // its node, and may be nil for that of an agent.
-func (f *surface) appendRegistration(dst []byte, n *record.Node, s *record.Service, defaults fieldDefaults) []byte {
+func (f *frontend) appendRegistration(dst []byte, n *record.Node, s *record.Service, defaults fieldDefaults) []byte {
 	dst = jsonwire.AppendStringField(dst, `{"ID":`, registry.ServiceID(s))
 	dst = jsonwire.AppendStringField(dst, `,"Service":`, s.Name)
 	dst = appendStrings(dst, `,"Tags":`, s.Tags)
@@ -74,7 +74,7 @@ func (f *surface) appendRegistration(dst []byte, n *record.Node, s *record.Servi
 }
 
 // appendCatalogService appends an instance together with its node, as /v1/catalog/service has it.
-func (f *surface) appendCatalogService(dst []byte, n *record.Node, s *record.Service) []byte {
+func (f *frontend) appendCatalogService(dst []byte, n *record.Node, s *record.Service) []byte {
 	dst = jsonwire.AppendStringField(dst, `{"ID":`, n.Uuid)
 	dst = jsonwire.AppendStringField(dst, `,"Node":`, n.Name)
 	dst = jsonwire.AppendStringField(dst, `,"Address":`, n.Address)

@@ -49,7 +49,7 @@ func (c serverCall) sessionCreate() error {
 	if err := c.decode("Session", maxSessionBody, &in); err != nil {
 		return err
 	}
-	spec, err := in.spec(c.surface.cfg.MinSessionTTL)
+	spec, err := in.spec(c.frontend.cfg.MinSessionTTL)
 	if err != nil {
 		return err
 	}

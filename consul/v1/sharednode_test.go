@@ -21,14 +21,14 @@ import (
 // forwarded makes a request over loopback that of a remote caller.
 var forwarded = []string{"X-Forwarded-For", "10.7.7.7"}
 
-// remote returns the surfaces for a client on another machine.
-func (s surfaces) remote() surfaces {
+// remote returns the frontends for a client on another machine.
+func (s frontends) remote() frontends {
 	s.header = slices.Concat(s.header, forwarded)
 	return s
 }
 
 // nodesOf returns the field Node of each element of a list.
-func (s surfaces) nodesOf(target string) (nodes []string) {
+func (s frontends) nodesOf(target string) (nodes []string) {
 	var all []struct{ Node string }
 	apitest.Parse(s.t, s.Get(target).Want(200).Body, &all)
 	for _, element := range all {
@@ -39,7 +39,7 @@ func (s surfaces) nodesOf(target string) (nodes []string) {
 
 // retryOn repeats writes with their idempotency keys on another member, after a later write has
 // undone them.
-func (s surfaces) retryOn(other surfaces) {
+func (s frontends) retryOn(other frontends) {
 	for i, w := range []struct{ target, body, undo, list string }{
 		{"/checks/again", `{"tcp":"h:1"}`, "/v1/agent/check/deregister/again", "/checks"},
 		{"/v1/agent/service/register", `{"Address":"h","Name":"again"}`, "/v1/agent/service/deregister/again", "/services"},

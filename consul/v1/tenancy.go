@@ -47,7 +47,7 @@ func (c *call) requireOwnCatalog() error {
 	parameter := func(d division, name string) error { return d.check("query parameter", name, c.query.Get(name)) }
 	header := func(d division, name string) error { return d.check("header", name, c.HTTP().Header.Get(name)) }
 	return cmp.Or(
-		c.surface.requireOwnDatacenter(cmp.Or(c.query.Get("dc"), c.query.Get("datacenter"))),
+		c.frontend.requireOwnDatacenter(cmp.Or(c.query.Get("dc"), c.query.Get("datacenter"))),
 		parameter(namespaces, "ns"),
 		header(namespaces, "X-Consul-Namespace"),
 		parameter(partitions, "partition"),
@@ -60,7 +60,7 @@ func (c *call) requireOwnCatalog() error {
 }
 
 // requireOwnDatacenter returns Consul's error for an unknown datacenter. "" means the local one.
-func (f *surface) requireOwnDatacenter(name string) error {
+func (f *frontend) requireOwnDatacenter(name string) error {
 	if name != "" && name != f.datacenter() {
 		return refuse500("No path to datacenter")
 	}

@@ -9,14 +9,14 @@ import (
 	"github.com/neogan74/konsul/consul/aclrules"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
-	"github.com/neogan74/konsul/test/api/surfacetest"
+	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
 func TestNoWriteIsAppliedAfterItsTokenInV1(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		f, s, sessions := surfacetest.StartFollower(t, surfaceV1)
+		f, s, sessions := frontendtest.StartFollower(t, frontendV1)
 		s.Put("/v1/agent/service/register", `{"Name":"web"}`).Want(200)
-		surfacetest.NoWriteIsAppliedAfterItsToken(t, f, s, []surfacetest.Request{
+		frontendtest.NoWriteIsAppliedAfterItsToken(t, f, s, []frontendtest.Request{
 			{"PUT", "/v1/kv/a", "y"},
 			{"PUT", "/v1/session/renew/" + sessions[0], ""},
 			{"PUT", "/v1/session/destroy/" + sessions[0], ""},
@@ -29,8 +29,8 @@ func TestNoWriteIsAppliedAfterItsTokenInV1(t *testing.T) {
 
 func TestALaggingNodeRefusesADeletedTokenInV1(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		f, s, _ := surfacetest.StartFollower(t, surfaceV1)
-		surfacetest.LaggingNodeRefusesADeletedToken(t, f, s, []surfacetest.Request{
+		f, s, _ := frontendtest.StartFollower(t, frontendV1)
+		frontendtest.LaggingNodeRefusesADeletedToken(t, f, s, []frontendtest.Request{
 			{"GET", "/v1/catalog/services"},
 			{"DELETE", "/v1/operator/raft/peer?id=n"},
 		})
@@ -39,19 +39,19 @@ func TestALaggingNodeRefusesADeletedTokenInV1(t *testing.T) {
 
 func TestOnlyTheOwnerAndOperatorsUseASessionInV1(t *testing.T) {
 	t.Parallel()
-	surfacetest.OnlyTheOwnerAndOperatorsUseASession(t, []string{
+	frontendtest.OnlyTheOwnerAndOperatorsUseASession(t, []string{
 		`PUT /v1/session/renew/ID `,
 		`PUT /v1/session/destroy/ID `,
 		`PUT /v1/kv/ID-free?acquire=ID `,
 		`PUT /v1/kv/ID?release=ID `,
 		`PUT /v1/txn [{"KV":{"Verb":"lock","Key":"ID-free","Session":"ID"}}]`,
 		`PUT /v1/txn [{"KV":{"Verb":"unlock","Key":"ID","Session":"ID"}}]`,
-	}, surfaceV1)
+	}, frontendV1)
 }
 
 func TestRulesForTheSessionsOfOneNode(t *testing.T) {
 	t.Parallel()
-	s := surfacetest.StartManaged(t, service.Config{}, surfaceV1)
+	s := frontendtest.StartManaged(t, service.Config{}, frontendV1)
 	s.Node.SetPolicy(t, "anonymous", `{"sessions":"write"}`)
 	unowned := map[string]string{} // only the rules for nodes protect these sessions
 	for _, node := range []string{"own", "visible", "hidden"} {
@@ -72,7 +72,7 @@ func TestRulesForTheSessionsOfOneNode(t *testing.T) {
 
 func TestBothHeadersCarryAToken(t *testing.T) {
 	t.Parallel()
-	s := surfacetest.StartManaged(t, service.Config{}, surfaceV1)
+	s := frontendtest.StartManaged(t, service.Config{}, frontendV1)
 	secret := s.Post("/acl/tokens", `{"policies":["management","read-only"]}`, s.Root...).Want(201).String("secret")
 	s.Put("/kv/a", "1", s.Root...).Want(200)
 	s.Get("/v1/kv/a", "X-Konsul-Token", secret).Want(200)
@@ -83,7 +83,7 @@ func TestBothHeadersCarryAToken(t *testing.T) {
 func TestAPolicyInConsulsLanguage(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)
-	s := serveSurfaces(t, service.Config{ACL: true, ConsulRules: aclrules.Language{}}, l, nil)
+	s := serveFrontends(t, service.Config{ACL: true, ConsulRules: aclrules.Language{}}, l, nil)
 	admin, _ := l.Token(t, `{"acl":"write"}`, 0)
 	for range 2 { // a browser may send the form again
 		header := append(s.as(admin).header, "X-Konsul-Form", "page")

@@ -112,7 +112,7 @@ func (c serverCall) tryTxn(ops []txnOp) (done bool, err error) {
 		if op.KV != nil {
 			err = p.add(i, op.KV)
 		} else {
-			err = p.addRegistry(c.surface, i, op)
+			err = p.addRegistry(c.frontend, i, op)
 		}
 		if err != nil {
 			return false, err

@@ -20,7 +20,7 @@ type registryOp struct {
 }
 
 // decodeRegistryOp decodes operation i of a transaction, which is not about a key.
-func (f *surface) decodeRegistryOp(i int, op txnOp) (*catalog.Op, error) {
+func (f *frontend) decodeRegistryOp(i int, op txnOp) (*catalog.Op, error) {
 	raw, decode := op.Node, f.onNode
 	switch {
 	case given(op.Service):
@@ -45,7 +45,7 @@ func (f *surface) decodeRegistryOp(i int, op txnOp) (*catalog.Op, error) {
 // null.
 func given(raw json.RawMessage) bool { return len(raw) > 0 && string(raw) != "null" }
 
-func (f *surface) onNode(b *registryOp, op *catalog.Op) error {
+func (f *frontend) onNode(b *registryOp, op *catalog.Op) error {
 	var node struct {
 		nodeBody
 		ModifyIndex uint64
@@ -105,9 +105,9 @@ func (c *call) appendRegistryResult(dst []byte, v service.View, r *catalog.OpRes
 	dst = append(jsonwire.AppendStringField(dst, "{", resultFields[r.Kind]), ':')
 	switch {
 	case r.Kind == catalog.NodeRecord && n.Registered():
-		dst = c.surface.appendNode(dst, complete(n))
+		dst = c.frontend.appendNode(dst, complete(n))
 	case r.Kind == catalog.InstanceRecord && instance != nil:
-		dst = c.surface.appendService(dst, n, instance, catalogDefaults)
+		dst = c.frontend.appendService(dst, n, instance, catalogDefaults)
 	case r.Kind == catalog.CheckRecord && check != nil:
 		// In a transaction Consul has no list instead of an empty one.
 		dst = append(dst, bytes.Replace(c.appendCheck(nil, n, instance, check), []byte(`,"ServiceTags":[]`), nil, 1)...)
@@ -118,7 +118,7 @@ func (c *call) appendRegistryResult(dst []byte, v service.View, r *catalog.OpRes
 }
 
 // addRegistry checks an operation on the registry against the state and adds its changes.
-func (p *plan) addRegistry(f *surface, i int, op txnOp) error {
+func (p *plan) addRegistry(f *frontend, i int, op txnOp) error {
 	decoded, err := f.decodeRegistryOp(i, op)
 	if err != nil {
 		return err

@@ -15,7 +15,7 @@ const (
 	maxPagesBytes = 96 << 20
 	// pageBytes is reserved for one read of the history, until its size is known.
 	pageBytes = 12 << 20
-	// stallTime is how long a consumer may keep a page while a smaller owner waits for memory.
+	// stallTime is how long a consumer may keep a page while a smaller tenant waits for memory.
 	stallTime = time.Second
 	// EventOverhead is the memory of an event besides its key and value, in bytes.
 	EventOverhead = 256
@@ -34,12 +34,12 @@ type pageRead struct {
 
 // startRead starts to read the next events from the engine, up to index upTo. The read ends early
 // only if the watcher fails. The caller holds the hub's lock and has checked the watcher's error.
-func (s *Subscription) startRead(owner fair.Owner, upTo uint64) {
+func (s *Subscription) startRead(tenant fair.Tenant, upTo uint64) {
 	if s.backlog == nil {
 		s.backlog = s.hub.db.History().Backlog(s.w.stored, s.w.exact)
 		s.backlog.Reserve = s.reservePage
 	}
-	ctx, cancel := context.WithCancel(fair.NewContext(context.Background(), owner))
+	ctx, cancel := context.WithCancel(fair.NewContext(context.Background(), tenant))
 	read := &pageRead{done: make(chan struct{})}
 	s.read, s.w.cancelRead = read, cancel
 	after := s.w.cursor
@@ -101,7 +101,7 @@ func (s *Subscription) awaitRead(ctx context.Context) ([]Event, uint64, error) {
 }
 
 func (s *Subscription) reservePage(ctx context.Context) error {
-	page := &fair.Claim{Owner: fair.FromContext(ctx), Size: pageBytes}
+	page := &fair.Reservation{Tenant: fair.FromContext(ctx), Size: pageBytes}
 	s.page.Store(page)
 	return s.hub.pages.Wait(ctx, page)
 }
@@ -127,6 +127,6 @@ func (s *Subscription) releasePage() {
 }
 
 // OnStall sets a function that makes the consumer drop its events and close the subscription. It is
-// called if the consumer keeps a page of the history for long while a smaller owner needs the
+// called if the consumer keeps a page of the history for long while a smaller tenant needs the
 // memory, and must not block. A consumer that can wait for a client calls OnStall before Next.
 func (s *Subscription) OnStall(disconnect func()) { s.onStall = disconnect }

@@ -17,7 +17,7 @@ import (
 
 // waitingForMemory returns a subscription whose read of the history has outlasted a call of Next.
 // The test holds all memory for pages. The history has one change, at index 1.
-func waitingForMemory(t *testing.T) (*Hub, *Subscription, *fair.Claim) {
+func waitingForMemory(t *testing.T) (*Hub, *Subscription, *fair.Reservation) {
 	t.Helper()
 	db, err := mvcc.Open(mvcc.Options{InMemory: true}, nil)
 	require.NoError(t, err)
@@ -30,7 +30,7 @@ func waitingForMemory(t *testing.T) (*Hub, *Subscription, *fair.Claim) {
 	require.NoError(t, err)
 
 	h := NewHub(db, 0)
-	all := &fair.Claim{Size: maxPagesBytes}
+	all := &fair.Reservation{Size: maxPagesBytes}
 	require.NoError(t, h.pages.Take(t.Context(), all))
 	sub, err := h.Subscribe(Filter{}, 0)
 	require.NoError(t, err)
@@ -53,7 +53,7 @@ func TestAReadOfTheHistoryOutlastsTheKeepalive(t *testing.T) {
 		h, sub, all := waitingForMemory(t)
 		h.pages.Shrink(all, maxPagesBytes-pageBytes)
 		synctest.Wait()
-		require.NoError(t, h.pages.Take(t.Context(), &fair.Claim{Size: pageBytes / 2})) // too little is left for a new read
+		require.NoError(t, h.pages.Take(t.Context(), &fair.Reservation{Size: pageBytes / 2})) // too little is left for a new read
 		events, err := nextWithKeepalive(sub)
 		require.NoError(t, err, "the keepalive has cancelled the read")
 		require.Len(t, events, 1)
@@ -89,13 +89,13 @@ func TestAReadOfTheHistoryIsDroppedWhenTheStateIsReplaced(t *testing.T) {
 	})
 }
 
-func TestStalledConsumersGiveWay(t *testing.T) {
+func TestStalledConsumersAreEvicted(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		h, first, all := waitingForMemory(t)
 		first.Close()
-		flooder := fair.Owner{Group: "flooder"}
+		flooder := fair.Tenant{Group: "flooder"}
 		h.pages.Release(all)
-		require.NoError(t, h.pages.Take(t.Context(), &fair.Claim{Owner: flooder, Size: maxPagesBytes - pageBytes}))
+		require.NoError(t, h.pages.Take(t.Context(), &fair.Reservation{Tenant: flooder, Size: maxPagesBytes - pageBytes}))
 		stalled := make(chan struct{}, 10)
 		for range cap(stalled) { // the first one keeps its page, and the others wait
 			sub, err := h.Subscribe(Filter{}, 0)
@@ -105,7 +105,7 @@ func TestStalledConsumersGiveWay(t *testing.T) {
 			go func() { _, _, _ = sub.Next(fair.NewContext(t.Context(), flooder)) }()
 		}
 		time.Sleep(2 * stallTime)
-		require.Empty(t, stalled, "no other owner needs the memory")
+		require.Empty(t, stalled, "no other tenant needs the memory")
 
 		sub, err := h.Subscribe(Filter{}, 0)
 		require.NoError(t, err)

@@ -44,7 +44,7 @@ type Subscription struct {
 	read    *pageRead
 	reading sync.WaitGroup
 	// page is the memory of the last read of the history, or nil.
-	page    atomic.Pointer[fair.Claim]
+	page    atomic.Pointer[fair.Reservation]
 	onStall func()
 	// unfinished is an index of which Next has returned only a part, or 0.
 	unfinished uint64
@@ -69,7 +69,7 @@ func (h *Hub) Subscribe(filter Filter, from uint64) (*Subscription, error) {
 // That last result may have no events.
 //
 // To report progress in between, call Next with a deadline and Progress when it has passed: no
-// event is lost, and a read of the history continues meanwhile. It counts for the owner of ctx.
+// event is lost, and a read of the history continues meanwhile. It counts for the tenant of ctx.
 //
 // The error is that of ctx, ErrReset, ErrGap, ErrUnsubscribed, a *mvcc.CompactedError, or the error
 // passed to Hub.Close.

@@ -2,21 +2,21 @@ package fair
 
 import "context"
 
-// System is the owner of the work that a node does for itself, such as storing the results of
+// System is the tenant of the work that a node does for itself, such as storing the results of
 // checks. Its group cannot be the name of a token.
-var System = Owner{Group: "/system"}
+var System = Tenant{Group: "/system"}
 
-type ownerKey struct{}
+type tenantKey struct{}
 
-// NewContext returns a context whose work counts for an owner.
-func NewContext(ctx context.Context, o Owner) context.Context {
-	return context.WithValue(ctx, ownerKey{}, o)
+// NewContext returns a context whose work counts for a tenant.
+func NewContext(ctx context.Context, t Tenant) context.Context {
+	return context.WithValue(ctx, tenantKey{}, t)
 }
 
-// FromContext returns the owner of ctx, or System if it has none.
-func FromContext(ctx context.Context) Owner {
-	if o, ok := ctx.Value(ownerKey{}).(Owner); ok {
-		return o
+// FromContext returns the tenant of ctx, or System if it has none.
+func FromContext(ctx context.Context) Tenant {
+	if t, ok := ctx.Value(tenantKey{}).(Tenant); ok {
+		return t
 	}
 	return System
 }

@@ -1,6 +1,6 @@
-// Package fair shares a bounded resource among owners, so that none of them can lock the others
-// out. It has one rule: an owner may use all free capacity, and when there is none, the owner that
-// has the most gives way to one that has less.
+// Package fair shares a bounded resource among tenants, so that none of them can lock the others
+// out. It has one rule: a tenant may use all free capacity, and when there is none, capacity passes
+// from the tenant that has the most to one that has less. This is max-min fairness.
 //
 // Most users need only a [Pool]. A resource with further rules builds on the parts of a pool, [Set]
 // and [Queue]. See DESIGN.md.
@@ -11,16 +11,16 @@ import (
 	"strings"
 )
 
-// Owner says for whom capacity counts. Groups share a pool, and the members of a group share its
+// Tenant says for whom capacity counts. Groups share a pool, and the members of a group share its
 // part. So a group gains nothing from having many members.
-type Owner struct {
+type Tenant struct {
 	Group, Member string
 }
 
-// Client returns the owner of a request from host:port. Its group is the id of its verified token.
-// All callers without a token are the group "", because addresses are easy to get.
-func Client(tokenID, remote string) Owner {
-	return Owner{Group: tokenID, Member: Address(remote)}
+// Client returns the tenant of a request from host:port. Its group is the name of its verified
+// token. All callers without a token are the group "", because addresses are easy to get.
+func Client(tokenName, remote string) Tenant {
+	return Tenant{Group: tokenName, Member: Address(remote)}
 }
 
 // Address returns the client at host:port: its IPv4 address, or the /64 network of its IPv6

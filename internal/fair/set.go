@@ -6,14 +6,14 @@ import (
 	"maps"
 )
 
-// Set records which owner holds which items, and finds the owner that must give way. Its results
+// Set records which tenant holds which items, and finds the tenant to preempt. Its results
 // depend only on the order of the calls, and each call takes logarithmic time. The zero value is
 // empty. It is not safe for concurrent use.
 type Set[T comparable] struct {
 	items   map[T]*entry[T]
 	all     account[T] // its parts are the groups
 	groups  map[string]*account[T]
-	members map[Owner]*account[T]
+	members map[Tenant]*account[T]
 	added   uint64
 }
 
@@ -35,7 +35,7 @@ type account[T comparable] struct {
 	parts  largestFirst[T] // empty for a member
 
 	// Only a member has these.
-	owner          Owner
+	tenant         Tenant
 	oldest, newest *entry[T]
 }
 
@@ -51,10 +51,10 @@ func (s *Set[T]) Has(item T) bool { return s.items[item] != nil }
 // All returns the items in no particular order.
 func (s *Set[T]) All() iter.Seq[T] { return maps.Keys(s.items) }
 
-// Of returns the items of an owner, the oldest first. The owner must have an item.
-func (s *Set[T]) Of(o Owner) iter.Seq[T] {
+// Of returns the items of a tenant, the oldest first. The tenant must have an item.
+func (s *Set[T]) Of(t Tenant) iter.Seq[T] {
 	return func(yield func(T) bool) {
-		for e := s.members[o].oldest; e != nil; e = e.newer {
+		for e := s.members[t].oldest; e != nil; e = e.newer {
 			if !yield(e.item) {
 				return
 			}
@@ -62,29 +62,29 @@ func (s *Set[T]) Of(o Owner) iter.Seq[T] {
 	}
 }
 
-// OwnerOf returns the owner of an item, which must be in the set.
-func (s *Set[T]) OwnerOf(item T) Owner { return s.items[item].member.owner }
+// TenantOf returns the tenant of an item, which must be in the set.
+func (s *Set[T]) TenantOf(item T) Tenant { return s.items[item].member.tenant }
 
-// Held returns how much an owner holds, and how much its whole group holds.
-func (s *Set[T]) Held(o Owner) (member, group int64) {
-	return s.members[o].total(), s.groups[o.Group].total()
+// Held returns how much a tenant holds, and how much its whole group holds.
+func (s *Set[T]) Held(t Tenant) (member, group int64) {
+	return s.members[t].total(), s.groups[t.Group].total()
 }
 
-// Compare returns the amounts that decide which of two owners is larger: those of their groups, or
+// Compare returns the amounts that decide which of two tenants is larger: those of their groups, or
 // their own if they are in one group.
-func (s *Set[T]) Compare(a, b Owner) (ofA, ofB int64) {
+func (s *Set[T]) Compare(a, b Tenant) (ofA, ofB int64) {
 	if a.Group != b.Group {
 		return s.groups[a.Group].total(), s.groups[b.Group].total()
 	}
 	return s.members[a].total(), s.members[b].total()
 }
 
-// Add adds an item of an owner. If the set has the item already, its size grows by size, and it
-// keeps its owner and its age.
-func (s *Set[T]) Add(item T, o Owner, size int64) {
+// Add adds an item of a tenant. If the set has the item already, its size grows by size, and it
+// keeps its tenant and its age.
+func (s *Set[T]) Add(item T, t Tenant, size int64) {
 	e := s.items[item]
 	if e == nil {
-		member := s.open(o)
+		member := s.open(t)
 		s.added++
 		e = &entry[T]{item: item, order: s.added, member: member}
 		member.link(e)
@@ -106,8 +106,8 @@ func (s *Set[T]) Remove(item T) bool {
 	return true
 }
 
-// Move makes an item the newest one of another owner. It does nothing if the set lacks the item.
-func (s *Set[T]) Move(item T, to Owner) {
+// Move makes an item the newest one of another tenant. It does nothing if the set lacks the item.
+func (s *Set[T]) Move(item T, to Tenant) {
 	if e := s.items[item]; e != nil {
 		size := e.size
 		s.Remove(item)
@@ -117,37 +117,37 @@ func (s *Set[T]) Move(item T, to Owner) {
 
 // Largest returns the largest member of the largest group. Among equals it chooses the one with the
 // oldest item. The set must not be empty.
-func (s *Set[T]) Largest() Owner { return s.all.largestMember().owner }
+func (s *Set[T]) Largest() Tenant { return s.all.largestMember().tenant }
 
-// Victim returns the owner that must give way so that o can take size more. ok is false if there is
-// none, which means that o has reached its share.
+// Victim returns the tenant to preempt so that t can take size more. ok is false if there is
+// none, which means that t has reached its share.
 //
-// A victim holds more than o will hold afterwards, or the two would displace each other forever. It
-// is the largest member of such a group, or else such a member of o's own group.
-func (s *Set[T]) Victim(o Owner, size int64) (victim Owner, ok bool) {
+// A victim holds more than t will hold afterwards, or the two would displace each other forever. It
+// is the largest member of such a group, or else such a member of t's own group.
+func (s *Set[T]) Victim(t Tenant, size int64) (victim Tenant, ok bool) {
 	if s.Len() == 0 {
-		return Owner{}, false
+		return Tenant{}, false
 	}
-	group := s.groups[o.Group]
+	group := s.groups[t.Group]
 	if s.all.parts[0].size > group.total()+size {
 		return s.Largest(), true
 	}
-	if group != nil && group.parts[0].size > s.members[o].total()+size {
-		return group.parts[0].owner, true
+	if group != nil && group.parts[0].size > s.members[t].total()+size {
+		return group.parts[0].tenant, true
 	}
-	return Owner{}, false
+	return Tenant{}, false
 }
 
-// Oldest returns the item that an owner has held for longest. The owner must have an item.
-func (s *Set[T]) Oldest(o Owner) T { return s.members[o].oldest.item }
+// Oldest returns the item that a tenant has held for longest. The tenant must have an item.
+func (s *Set[T]) Oldest(t Tenant) T { return s.members[t].oldest.item }
 
-// Newest returns the item that an owner has added last. The owner must have an item.
-func (s *Set[T]) Newest(o Owner) T { return s.members[o].newest.item }
+// Newest returns the item that a tenant has added last. The tenant must have an item.
+func (s *Set[T]) Newest(t Tenant) T { return s.members[t].newest.item }
 
 // Displace adds an item of size 1, for a resource that never refuses a newcomer. If the set then
-// has more than limit items, it removes and returns the oldest item of the largest owner.
-func (s *Set[T]) Displace(item T, o Owner, limit int) (displaced T, ok bool) {
-	s.Add(item, o, 1)
+// has more than limit items, it removes and returns the oldest item of the largest tenant.
+func (s *Set[T]) Displace(item T, t Tenant, limit int) (displaced T, ok bool) {
+	s.Add(item, t, 1)
 	if s.Len() <= limit {
 		return displaced, false
 	}
@@ -157,23 +157,23 @@ func (s *Set[T]) Displace(item T, o Owner, limit int) (displaced T, ok bool) {
 }
 
 // open returns the account of a member. A new account is out of order until it grows.
-func (s *Set[T]) open(o Owner) *account[T] {
+func (s *Set[T]) open(t Tenant) *account[T] {
 	if s.items == nil {
 		s.items = make(map[T]*entry[T])
 		s.groups = make(map[string]*account[T])
-		s.members = make(map[Owner]*account[T])
+		s.members = make(map[Tenant]*account[T])
 	}
-	if member := s.members[o]; member != nil {
+	if member := s.members[t]; member != nil {
 		return member
 	}
-	group := s.groups[o.Group]
+	group := s.groups[t.Group]
 	if group == nil {
 		group = s.addPart(&s.all)
-		s.groups[o.Group] = group
+		s.groups[t.Group] = group
 	}
 	member := s.addPart(group)
-	member.owner = o
-	s.members[o] = member
+	member.tenant = t
+	s.members[t] = member
 	return member
 }
 
@@ -183,13 +183,13 @@ func (s *Set[T]) closeEmpty(member *account[T]) *account[T] {
 	if member.oldest != nil {
 		return member
 	}
-	owner, group := member.owner, member.parent
-	delete(s.members, owner)
+	tenant, group := member.tenant, member.parent
+	delete(s.members, tenant)
 	heap.Remove(&group.parts, member.index)
 	if len(group.parts) > 0 {
 		return group
 	}
-	delete(s.groups, owner.Group)
+	delete(s.groups, tenant.Group)
 	heap.Remove(&s.all.parts, group.index)
 	return &s.all
 }

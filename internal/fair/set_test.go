@@ -23,32 +23,32 @@ func TestAnIPv6NetworkIsOneAddress(t *testing.T) {
 
 // The model is a list of the items by age, from which each step computes all totals again.
 func TestSetAgreesWithAList(t *testing.T) {
-	var set Set[*Claim]
-	var model []*Claim
+	var set Set[*Reservation]
+	var model []*Reservation
 	random := rand.New(rand.NewPCG(1, 2))
-	anyOwner := func() Owner { return Owner{strconv.Itoa(random.IntN(4)), strconv.Itoa(random.IntN(4))} }
+	anyTenant := func() Tenant { return Tenant{strconv.Itoa(random.IntN(4)), strconv.Itoa(random.IntN(4))} }
 	for range 3000 {
 		size := 1 + random.Int64N(3)
 		i := random.IntN(30)
 		switch {
 		case i >= len(model) || len(model) == 1:
-			c := &Claim{Owner: anyOwner(), Size: size}
+			c := &Reservation{Tenant: anyTenant(), Size: size}
 			model = append(model, c)
-			set.Add(c, c.Owner, size)
+			set.Add(c, c.Tenant, size)
 		case random.IntN(4) == 0:
 			model[i].Size += size
-			set.Add(model[i], anyOwner(), size)
+			set.Add(model[i], anyTenant(), size)
 		default:
 			require.True(t, set.Remove(model[i]))
 			require.False(t, set.Remove(model[i]))
 			model = slices.Delete(model, i, i+1)
 		}
 
-		members, groups, largestMember := map[Owner]int64{}, map[string]int64{}, map[string]int64{}
-		newest := map[Owner]*Claim{}
+		members, groups, largestMember := map[Tenant]int64{}, map[string]int64{}, map[string]int64{}
+		newest := map[Tenant]*Reservation{}
 		var total, largestGroup int64
 		for _, c := range model {
-			o := c.Owner
+			o := c.Tenant
 			total += c.Size
 			members[o] += c.Size
 			groups[o.Group] += c.Size
@@ -56,18 +56,18 @@ func TestSetAgreesWithAList(t *testing.T) {
 			largestGroup = max(largestGroup, groups[o.Group])
 			newest[o] = c
 		}
-		first := model[slices.IndexFunc(model, func(c *Claim) bool {
-			return groups[c.Owner.Group] == largestGroup && members[c.Owner] == largestMember[c.Owner.Group]
+		first := model[slices.IndexFunc(model, func(c *Reservation) bool {
+			return groups[c.Tenant.Group] == largestGroup && members[c.Tenant] == largestMember[c.Tenant.Group]
 		})]
 		require.Equal(t, total, set.Size())
 		require.Same(t, first, set.Oldest(set.Largest()))
-		require.Same(t, newest[first.Owner], set.Newest(first.Owner))
+		require.Same(t, newest[first.Tenant], set.Newest(first.Tenant))
 
-		o := anyOwner()
+		o := anyTenant()
 		victim, ok := set.Victim(o, size)
 		switch {
 		case largestGroup > groups[o.Group]+size:
-			require.Equal(t, first.Owner, victim)
+			require.Equal(t, first.Tenant, victim)
 		case largestMember[o.Group] > members[o]+size:
 			require.Equal(t, o.Group, victim.Group)
 			require.Equal(t, largestMember[o.Group], members[victim])

@@ -94,13 +94,13 @@ func (c *clientConn) call(ctx context.Context, method uint16, body []byte) ([]by
 	c.mu.Unlock()
 	left := leftMS(ctx)
 	requestID := RequestID(ctx)
-	owner := fair.FromContext(ctx)
-	c.w.put(item{size: 2*(lenSize+frameHeader) + originSize(owner, requestID) + requestHead + len(body), encode: func(b []byte) []byte {
+	tenant := fair.FromContext(ctx)
+	c.w.put(item{size: 2*(lenSize+frameHeader) + originSize(tenant, requestID) + requestHead + len(body), encode: func(b []byte) []byte {
 		if !cl.state.CompareAndSwap(callQueued, callSent) {
 			return b
 		}
-		if requestID != "" || owner != fair.System {
-			b = appendOrigin(b, id, owner, requestID)
+		if requestID != "" || tenant != fair.System {
+			b = appendOrigin(b, id, tenant, requestID)
 		}
 		return appendRequest(b, id, method, left, body)
 	}})

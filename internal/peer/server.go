@@ -156,7 +156,7 @@ func (ss *session) begin(ctx context.Context, f frame, m *method) {
 		return
 	}
 	if len(f.origin) > 0 {
-		ctx = WithOrigin(ctx, f.origin.owner(), f.origin.requestID())
+		ctx = WithOrigin(ctx, f.origin.tenant(), f.origin.requestID())
 	}
 	ctx, stop := context.WithTimeout(ctx, m.time(f.leftMS))
 	ss.mu.Lock()

@@ -21,8 +21,8 @@ type Follower struct {
 	states atomic.Pointer[states]
 	// replacing is held while the engine is replaced and its state is loaded.
 	replacing failpoint.Mutex
-	// loading has a claim while a reader has a large State of the past, which may take as much
-	// memory as the present one.
+	// loading has a reservation while a reader has a large State of the past, which may take as
+	// much memory as the present one.
 	loading *fair.Pool
 	waiting atomic.Int32 // the readers that wait for loading
 	// written estimates the memory that all changes have allocated, in bytes.
@@ -164,8 +164,8 @@ type StateView struct {
 	View
 	f     *Follower
 	state *State // nil: it must be loaded
-	// loaded is the view's claim of Follower.loading; nil = none.
-	loaded *fair.Claim
+	// loaded is the view's reservation of Follower.loading; nil = none.
+	loaded *fair.Reservation
 }
 
 // At returns v together with its State. Closing the result closes v.
@@ -212,7 +212,7 @@ const smallPast = 64 << 10
 
 // State returns the state at the view's index. For the present that costs nothing. The past is
 // loaded from the engine: only one service if service is not empty (see Load). A large state of the
-// past first waits until no other view has one, or until ctx ends. The owners of the contexts that
+// past first waits until no other view has one, or until ctx ends. The tenants of the contexts that
 // wait take turns.
 func (s *StateView) State(ctx context.Context, service string) (*State, error) {
 	if s.state != nil {
@@ -225,11 +225,11 @@ func (s *StateView) State(ctx context.Context, service string) (*State, error) {
 		if size > smallPast && s.loaded == nil {
 			s.f.waiting.Add(1)
 			defer s.f.waiting.Add(-1)
-			claim := &fair.Claim{Owner: fair.FromContext(ctx)}
-			if err := s.f.loading.Wait(ctx, claim); err != nil {
+			reservation := &fair.Reservation{Tenant: fair.FromContext(ctx)}
+			if err := s.f.loading.Wait(ctx, reservation); err != nil {
 				return fmt.Errorf("waiting for another large read of the past: %w", err)
 			}
-			s.loaded = claim
+			s.loaded = reservation
 			w.follower = s.f
 			w.past = true
 		}

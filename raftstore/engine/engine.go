@@ -105,7 +105,7 @@ func (e *Engine) propose(m proto.Message, also ...command.Result_Code) error {
 	if err := e.writable(); err != nil {
 		return err
 	}
-	res, err := e.store.Apply(e.opts.Context, raftstore.Proposal{Command: m, By: program, Owner: fair.System})
+	res, err := e.store.Apply(e.opts.Context, raftstore.Proposal{Command: m, By: program, Tenant: fair.System})
 	if err != nil {
 		return e.convert(err)
 	}

@@ -72,7 +72,7 @@ func TestAnUnknownOutcomeStaysUnknown(t *testing.T) {
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			attempts := 0
-			apply := func(context.Context, proto.Message, *acl.Identity, fair.Owner) (*command.Result, error) {
+			apply := func(context.Context, proto.Message, *acl.Identity, fair.Tenant) (*command.Result, error) {
 				attempts++
 				if attempts == 1 {
 					return nil, status.ErrOutcomeUnknown

@@ -84,11 +84,11 @@ func (a *Admin) Digest(ctx context.Context, c *request.Caller, at *uint64) (wire
 			return wire.Digest{}, err
 		}
 	}
-	turn := &fair.Claim{Owner: c.Owner()}
-	if err := a.digests.Wait(ctx, turn); err != nil {
+	slot := &fair.Reservation{Tenant: c.Tenant()}
+	if err := a.digests.Wait(ctx, slot); err != nil {
 		return wire.Digest{}, err
 	}
-	defer a.digests.Release(turn)
+	defer a.digests.Release(slot)
 	index := *cmp.Or(at, new(a.backend.Published()))
 	sum, records, err := node.Digest(ctx, index)
 	return wire.Digest{Index: index, Digest: hex.EncodeToString(sum[:]), Records: records}, err

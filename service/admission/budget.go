@@ -10,162 +10,164 @@ import (
 )
 
 // budget is an amount of memory, in bytes, that requests share. When it is exhausted, it revokes
-// the claims of silent clients, and then those of the largest owner. It is no fair.Pool, because
-// its claims can grow, and together can exceed its size. It is safe for concurrent use.
+// the reservations of stalled clients, and then those of the largest tenant. It is not a fair.Pool,
+// because its reservations can grow, and together can exceed its size. It is safe for concurrent
+// use.
 type budget struct {
 	size int64
 
 	mu   sync.Mutex
-	held fair.Set[*claim] // more than size after overdraw and force
-	// These have the claims that wait, by priority.
-	queue, lowQueue fair.Queue[*claim]
-	// toCut has the clients of revoked claims, until unlock.
+	held fair.Set[*reservation] // more than size after overdraw and force
+	// These have the reservations that wait, by priority.
+	queue, lowQueue fair.Queue[*reservation]
+	// toCut has the clients of revoked reservations, until unlock.
 	toCut []Client
 }
 
-// claim is the part of a budget that one request uses. Only one goroutine may take; any may
+// reservation is the part of a budget that one request uses. Only one goroutine may take; any may
 // release.
-type claim struct {
+type reservation struct {
 	budget *budget
 	client Client
-	owner  fair.Owner
-	waits  *interrupter // nil if the claim belongs to a connection
-	// lowPriority makes the claim wait behind others; see budget.passes.
+	tenant fair.Tenant
+	waits  *interrupter // nil if the reservation belongs to a connection
+	// lowPriority makes the reservation wait behind others; see budget.passes.
 	lowPriority bool
-	// lost means that the claim was revoked, and its request is being ended.
+	// lost means that the reservation was revoked, and its request is being ended.
 	lost  atomic.Bool
 	bytes atomic.Int64 // changed under budget.mu
 
 	// These are guarded by budget.mu.
 	since  time.Time     // when it took its first bytes
-	forced bool          // it has taken bytes by force, so it is revoked only for silence
+	forced bool          // it has taken bytes by force, so it is revoked only if its client stalls
 	wanted int64         // the bytes for which it waits
 	ready  chan struct{} // closed when it has these bytes or is lost
 }
 
-// policy says under which condition claim.take succeeds.
+// policy says under which condition reservation.take succeeds.
 type policy int
 
 const (
-	// inOrder needs free memory. An empty claim also must not pass those that wait.
+	// inOrder needs free memory. An empty reservation also must not pass those that wait.
 	inOrder policy = iota
 	// atOnce only needs free memory. It is for a request that fails without it.
 	atOnce
-	// overdraw is like atOnce, but all claims together may have twice the budget.
+	// overdraw is like atOnce, but all reservations together may have twice the budget.
 	overdraw
 	// force always succeeds.
 	force
 )
 
-// holdGrace is how long the largest owner keeps a claim while a smaller one can wait. Most requests
-// end sooner, so a client that is merely busy loses none.
+// holdGrace is how long the largest tenant keeps a reservation while a smaller one can wait. Most
+// requests end sooner, so a client that is merely busy loses none.
 const holdGrace = time.Second
 
 func newBudget(size int64) *budget { return &budget{size: size} }
 
-// used returns the bytes of all claims.
+// used returns the bytes of all reservations.
 func (b *budget) used() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.held.Size()
 }
 
-// init prepares a new claim for a request of client.
-func (c *claim) init(b *budget, client Client, owner fair.Owner) {
-	c.budget = b
-	c.client = client
-	c.owner = owner
+// init prepares a new reservation for a request of client.
+func (r *reservation) init(b *budget, client Client, tenant fair.Tenant) {
+	r.budget = b
+	r.client = client
+	r.tenant = tenant
 }
 
-// setOwner makes the claim count for another owner.
-func (c *claim) setOwner(o fair.Owner) {
-	c.owner = o
-	if c.bytes.Load() == 0 {
+// setTenant makes the reservation count for another tenant.
+func (r *reservation) setTenant(t fair.Tenant) {
+	r.tenant = t
+	if r.bytes.Load() == 0 {
 		return
 	}
-	c.budget.mu.Lock()
-	defer c.budget.mu.Unlock()
-	c.budget.held.Move(c, o)
+	r.budget.mu.Lock()
+	defer r.budget.mu.Unlock()
+	r.budget.held.Move(r, t)
 }
 
-// take adds n bytes to the claim if the policy allows that. It does not wait.
-func (c *claim) take(n int64, p policy) bool {
-	b := c.budget
+// take adds n bytes to the reservation if the policy allows that. It does not wait.
+func (r *reservation) take(n int64, p policy) bool {
+	b := r.budget
 	b.mu.Lock()
 	defer b.unlock()
 	switch p {
 	case inOrder:
-		if c.bytes.Load() == 0 && !b.isFirst(c) {
+		if r.bytes.Load() == 0 && !b.isFirst(r) {
 			return false
 		}
-		return b.takeWithin(b.size, c, n, true)
+		return b.takeWithin(b.size, r, n, true)
 	case atOnce:
-		return b.takeWithin(b.size, c, n, false)
+		return b.takeWithin(b.size, r, n, false)
 	case overdraw:
-		return b.takeWithin(2*b.size, c, n, false)
+		return b.takeWithin(2*b.size, r, n, false)
 	default: // force
-		b.revokeSilent(c, n)
-		b.add(c, n)
-		c.forced = true
+		b.revokeStalled(r, n)
+		b.add(r, n)
+		r.forced = true
 		return true
 	}
 }
 
-// wait adds n bytes to the claim when others have released enough. It returns false if ctx ends
-// first, or if the claim is revoked. That happens to the longest silent client if all claims wait.
-func (c *claim) wait(ctx context.Context, n int64) bool {
-	b := c.budget
+// wait adds n bytes to the reservation when others have released enough. It returns false if ctx
+// ends first, or if the reservation is revoked. That happens to the longest stalled client if all
+// reservations wait.
+func (r *reservation) wait(ctx context.Context, n int64) bool {
+	b := r.budget
 	b.mu.Lock()
-	if c.lost.Load() {
+	if r.lost.Load() {
 		b.unlock()
 		return false
 	}
-	c.wanted = n
-	c.ready = make(chan struct{})
-	b.queueOf(c).Push(c, c.owner, n)
+	r.wanted = n
+	r.ready = make(chan struct{})
+	b.queueOf(r).Push(r, r.tenant, n)
 	b.grant()
 	b.unlock()
 
 	// No event says that a grace period has ended, so the waiter polls.
-	ticker := time.NewTicker(silenceGrace / 4)
+	ticker := time.NewTicker(stallGrace / 4)
 	defer ticker.Stop()
 	for {
 		select {
-		case <-c.ready:
-			return !c.lost.Load()
+		case <-r.ready:
+			return !r.lost.Load()
 		case <-ticker.C:
 			b.mu.Lock()
 			b.grant()
 			b.unlock()
 		case <-ctx.Done():
-			return c.giveUp()
+			return r.giveUp()
 		}
 	}
 }
 
 // giveUp ends a wait early. It reports whether the memory was granted at the last moment.
-func (c *claim) giveUp() bool {
-	c.budget.mu.Lock()
-	defer c.budget.mu.Unlock()
-	stillWaiting := c.budget.dequeue(c)
-	return !stillWaiting && !c.lost.Load()
+func (r *reservation) giveUp() bool {
+	r.budget.mu.Lock()
+	defer r.budget.mu.Unlock()
+	stillWaiting := r.budget.dequeue(r)
+	return !stillWaiting && !r.lost.Load()
 }
 
-// release returns all bytes of the claim to the budget.
-func (c *claim) release() {
-	if c.bytes.Load() == 0 {
+// release returns all bytes of the reservation to the budget.
+func (r *reservation) release() {
+	if r.bytes.Load() == 0 {
 		return
 	}
-	b := c.budget
+	b := r.budget
 	b.mu.Lock()
 	defer b.unlock()
-	b.drop(c)
+	b.drop(r)
 	b.grant()
 }
 
 // The callers of the methods below hold mu.
 
-// unlock releases mu, and then cuts off the clients of revoked claims, which can block.
+// unlock releases mu, and then cuts off the clients of revoked reservations, which can block.
 func (b *budget) unlock() {
 	clients := b.toCut
 	b.toCut = nil
@@ -175,30 +177,30 @@ func (b *budget) unlock() {
 	}
 }
 
-func (b *budget) queueOf(c *claim) *fair.Queue[*claim] {
-	if c.lowPriority {
+func (b *budget) queueOf(r *reservation) *fair.Queue[*reservation] {
+	if r.lowPriority {
 		return &b.lowQueue
 	}
 	return &b.queue
 }
 
-// dequeue removes a claim from its queue, and reports whether it was waiting.
-func (b *budget) dequeue(c *claim) bool { return b.queue.Remove(c) || b.lowQueue.Remove(c) }
+// dequeue removes a reservation from its queue, and reports whether it was waiting.
+func (b *budget) dequeue(r *reservation) bool { return b.queue.Remove(r) || b.lowQueue.Remove(r) }
 
-// grant gives memory to the claims that wait, as far as the budget allows.
+// grant gives memory to the reservations that wait, as far as the budget allows.
 func (b *budget) grant() {
-	for c := b.next(); c != nil; c = b.next() {
-		taken := b.takeWithin(b.size, c, c.wanted, true)
+	for r := b.next(); r != nil; r = b.next() {
+		taken := b.takeWithin(b.size, r, r.wanted, true)
 		if !taken {
 			return
 		}
-		b.queueOf(c).Served(c)
-		close(c.ready)
+		b.queueOf(r).Served(r)
+		close(r.ready)
 	}
 }
 
-// next returns the waiting claim that goes first; nil if none waits.
-func (b *budget) next() (first *claim) {
+// next returns the waiting reservation that goes first; nil if none waits.
+func (b *budget) next() (first *reservation) {
 	if b.queue.Len() > 0 {
 		first = b.queue.Next(&b.held)
 	}
@@ -211,75 +213,78 @@ func (b *budget) next() (first *claim) {
 	return first
 }
 
-// isFirst reports whether a new claim would go before all that wait.
-func (b *budget) isFirst(c *claim) bool {
+// isFirst reports whether a new reservation would go before all that wait.
+func (b *budget) isFirst(r *reservation) bool {
 	if b.queue.Len() > 0 {
 		return false
 	}
 	low := b.next()
-	return low == nil || (!c.lowPriority && b.passes(c, low))
+	return low == nil || (!r.lowPriority && b.passes(r, low))
 }
 
-// passes reports whether c goes before a waiting claim of low priority. It does, unless its owner
-// has more than twice as much. Otherwise a flood of small requests would block all large ones.
-func (b *budget) passes(c, low *claim) bool {
-	own, other := b.held.Compare(c.owner, low.owner)
+// passes reports whether r goes before a waiting reservation of low priority. It does, unless its
+// tenant has more than twice as much. Otherwise a flood of small requests would block all large
+// ones.
+func (b *budget) passes(r, low *reservation) bool {
+	own, other := b.held.Compare(r.tenant, low.tenant)
 	return own <= 2*(other+low.wanted)
 }
 
-// takeWithin adds n bytes to c if all claims then have at most limit. To that end it revokes the
-// claims of silent clients, and then those of larger owners; see victim.
-func (b *budget) takeWithin(limit int64, c *claim, n int64, canWait bool) bool {
-	if c.lost.Load() {
+// takeWithin adds n bytes to r if all reservations then have at most limit. To that end it revokes
+// the reservations of stalled clients, and then those of larger tenants; see victim.
+func (b *budget) takeWithin(limit int64, r *reservation, n int64, canWait bool) bool {
+	if r.lost.Load() {
 		return false
 	}
 	n = min(n, b.size) // otherwise a request that is larger than the budget could never run
-	b.revokeSilent(c, n)
+	b.revokeStalled(r, n)
 	for b.held.Size()+n > limit {
-		victim := b.victim(c.owner, n, canWait)
+		victim := b.victim(r.tenant, n, canWait)
 		if victim == nil {
 			return false
 		}
 		b.revoke(victim)
 	}
-	b.add(c, n)
+	b.add(r, n)
 	return true
 }
 
-// victim returns the oldest claim of the owner that must give way to o; nil if there is none. If o
-// can wait, it waits for young claims and for writes in progress. Otherwise such a write is the
-// last choice: cutting it off wastes its work, and leaves its outcome unknown.
-func (b *budget) victim(o fair.Owner, n int64, canWait bool) *claim {
-	larger, ok := b.held.Victim(o, n)
+// victim returns the oldest reservation of the tenant to preempt for t; nil if there is none. If t
+// can wait, it waits for young reservations and for writes in progress. Otherwise such a write is
+// the last choice: cutting it off wastes its work, and leaves its outcome unknown.
+func (b *budget) victim(t fair.Tenant, n int64, canWait bool) *reservation {
+	larger, ok := b.held.Victim(t, n)
 	if !ok {
 		return nil
 	}
-	var write *claim
-	for c := range b.held.Of(larger) {
-		if c.forced || (canWait && time.Since(c.since) < holdGrace) {
+	var write *reservation
+	for r := range b.held.Of(larger) {
+		if r.forced || (canWait && time.Since(r.since) < holdGrace) {
 			continue
 		}
-		if !c.inWrite() {
-			return c
+		if !r.inWrite() {
+			return r
 		}
 		if !canWait {
-			write = c
+			write = r
 		}
 	}
 	return write
 }
 
-// inWrite reports whether the claim belongs to a write that waits only for the node.
-func (c *claim) inWrite() bool { return c.waits != nil && c.waits.inWrite() && !c.client.awaited() }
+// inWrite reports whether the reservation belongs to a write that waits only for the node.
+func (r *reservation) inWrite() bool {
+	return r.waits != nil && r.waits.inWrite() && !r.client.awaited()
+}
 
-// revokeSilent revokes the claims of silent clients until n bytes are free or none is left.
-func (b *budget) revokeSilent(except *claim, n int64) {
+// revokeStalled revokes the reservations of stalled clients until n bytes are free or none is left.
+func (b *budget) revokeStalled(except *reservation, n int64) {
 	for b.held.Size()+n > b.size {
-		longest, ok := longestSilent(&b.held, 0, func(c *claim) time.Duration {
-			if c == except {
+		longest, ok := longestStalled(&b.held, 0, func(r *reservation) time.Duration {
+			if r == except {
 				return 0
 			}
-			return c.client.Silent()
+			return r.client.Stalled()
 		})
 		if !ok {
 			return
@@ -288,34 +293,33 @@ func (b *budget) revokeSilent(except *claim, n int64) {
 	}
 }
 
-func (b *budget) revoke(c *claim) {
-	c.lost.Store(true)
+func (b *budget) revoke(r *reservation) {
+	r.lost.Store(true)
 	cut := true
-	if c.waits != nil {
-		cut = c.waits.evict(c.client, errNoMemory)
+	if r.waits != nil {
+		cut = r.waits.evict(r.client, errNoMemory)
 	}
-	wasWaiting := b.dequeue(c)
+	wasWaiting := b.dequeue(r)
 	if wasWaiting {
 		// The request responds with an error now. A cut would come later, and hit that response.
-		close(c.ready)
+		close(r.ready)
 	} else if cut {
-		b.toCut = append(b.toCut, c.client)
+		b.toCut = append(b.toCut, r.client)
 	}
-	b.drop(c)
+	b.drop(r)
 }
 
-func (b *budget) add(c *claim, n int64) {
-	if c.bytes.Load() == 0 {
-		c.since = time.Now()
-		c.forced = false
+func (b *budget) add(r *reservation, n int64) {
+	if r.bytes.Load() == 0 {
+		r.since = time.Now()
+		r.forced = false
 	}
-	c.bytes.Add(n)
-	b.held.Add(c, c.owner, n)
+	r.bytes.Add(n)
+	b.held.Add(r, r.tenant, n)
 }
 
-// drop returns the bytes of a claim. The caller must not use the claim afterwards: once it has no
-// bytes, its ticket can reset it for another request without taking mu.
-func (b *budget) drop(c *claim) {
-	b.held.Remove(c)
-	c.bytes.Store(0)
+// drop returns the bytes of a reservation.
+func (b *budget) drop(r *reservation) {
+	b.held.Remove(r)
+	r.bytes.Store(0)
 }

@@ -11,13 +11,13 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// A client that is not silent keeps its memory. A request that stops waiting leaves the queue.
+// A client that is not stalled keeps its memory. A request that stops waiting leaves the queue.
 func TestAWaitForMemoryEndsWithItsContext(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := newBudget(10)
-		var holder, waiter claim
-		holder.init(m, new(conn), fair.Owner{})
-		waiter.init(m, new(conn), fair.Owner{})
+		var holder, waiter reservation
+		holder.init(m, new(conn), fair.Tenant{})
+		waiter.init(m, new(conn), fair.Tenant{})
 		require.True(t, holder.take(10, inOrder))
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
@@ -28,19 +28,19 @@ func TestAWaitForMemoryEndsWithItsContext(t *testing.T) {
 	})
 }
 
-func TestASilentClientLosesItsMemory(t *testing.T) {
+func TestAStalledClientLosesItsMemory(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m, stream := newBudget(10), newStream(new(conn), nil)
-		var silent, waiter claim
-		silent.init(m, stream, fair.Owner{})
-		waiter.init(m, new(conn), fair.Owner{})
-		require.True(t, silent.take(10, inOrder))
+		var stalled, waiter reservation
+		stalled.init(m, stream, fair.Tenant{})
+		waiter.init(m, new(conn), fair.Tenant{})
+		require.True(t, stalled.take(10, inOrder))
 		stream.AwaitBody()
 		begin := time.Now()
 		require.True(t, waiter.wait(t.Context(), 1))
-		require.Equal(t, silenceGrace+silenceGrace/4, time.Since(begin))
-		require.True(t, silent.lost.Load())
-		require.False(t, silent.take(1, inOrder))
+		require.Equal(t, stallGrace+stallGrace/4, time.Since(begin))
+		require.True(t, stalled.lost.Load())
+		require.False(t, stalled.take(1, inOrder))
 	})
 }
 
@@ -52,16 +52,16 @@ type uncutClient struct {
 
 func (c uncutClient) Cut() { c.t.Error("the client is cut off, so it may not get its response") }
 
-func TestAClaimThatIsRevokedWhileItWaitsGetsNoMemoryButKeepsItsClient(t *testing.T) {
+func TestAReservationThatIsRevokedWhileItWaitsGetsNoMemoryButKeepsItsClient(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := newBudget(10)
 		stream := uncutClient{newStream(new(conn), nil), t}
-		var body, other claim
-		body.init(m, stream, fair.Owner{})
-		other.init(m, new(conn), fair.Owner{})
+		var body, other reservation
+		body.init(m, stream, fair.Tenant{})
+		other.init(m, new(conn), fair.Tenant{})
 		require.True(t, body.take(10, inOrder))
 		stream.AwaitBody()
-		time.AfterFunc(2*silenceGrace, func() { other.take(1, atOnce) })
+		time.AfterFunc(2*stallGrace, func() { other.take(1, atOnce) })
 		require.False(t, body.wait(t.Context(), 1))
 		require.EqualValues(t, 1, m.used())
 	})
@@ -69,8 +69,8 @@ func TestAClaimThatIsRevokedWhileItWaitsGetsNoMemoryButKeepsItsClient(t *testing
 
 func TestAnOverdraftEndsAtTwiceTheBudget(t *testing.T) {
 	m := newBudget(100)
-	var c claim
-	c.init(m, (*conn)(nil), fair.Owner{})
+	var c reservation
+	c.init(m, (*conn)(nil), fair.Tenant{})
 	if !c.take(100, overdraw) || !c.take(60, overdraw) || !c.take(40, overdraw) || c.take(1, overdraw) {
 		t.Errorf("%d bytes are taken, want 200", m.used())
 	}

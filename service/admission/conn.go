@@ -33,26 +33,26 @@ const (
 	lingerTimeout = 100 * time.Millisecond
 )
 
-// conn is a connection that tracks for how long its client has been silent.
+// conn is a connection that tracks for how long its client has been stalled.
 type conn struct {
 	net.Conn
 	raw syscall.RawConn // nil if the connection has none
 	l   *listener
 	// source is Conn, with a limit while a client sends its certificates.
 	source io.Reader
-	// owner is that of the last request, and has no token before the first. It is changed under
+	// tenant is that of the last request, and has no token before the first. It is changed under
 	// listener.mu.
-	owner atomic.Pointer[fair.Owner]
+	tenant atomic.Pointer[fair.Tenant]
 
-	// silent is when the node began to wait for the client to send or to read; unset while it does
+	// stalled is when the node began to wait for the client to send or to read; unset while it does
 	// not wait.
-	silent mono.Instant
-	served atomic.Bool // has sent a request
-	extra  atomic.Bool // accepted beyond the limit; guarded by listener.mu
-	inBody atomic.Bool // the node waits for a request's body
-	closed atomic.Bool
-	secure bool // TLS is on top; set before the connection is served
-	http2  bool // counts for listener.http2; set in the handshake, under listener.mu
+	stalled mono.Instant
+	served  atomic.Bool // has sent a request
+	extra   atomic.Bool // accepted beyond the limit; guarded by listener.mu
+	inBody  atomic.Bool // the node waits for a request's body
+	closed  atomic.Bool
+	secure  bool // TLS is on top; set before the connection is served
+	http2   bool // counts for listener.http2; set in the handshake, under listener.mu
 
 	// unexamined is when the connection was accepted. It is unset once the node has looked at the
 	// token, has responded, or has had to wait for the client. Accept may wait for that, so until
@@ -62,9 +62,9 @@ type conn struct {
 
 	// The state of an incomplete header. One goroutine reads from the connection; under HTTP/2 the
 	// server begins and ends headers on another one.
-	inHeader atomic.Bool
-	header   atomic.Int64
-	claim    claim
+	inHeader    atomic.Bool
+	header      atomic.Int64
+	reservation reservation
 	// longHeader means that the connection counts for maxHeaders.
 	longHeader atomic.Bool
 
@@ -84,16 +84,16 @@ type conn struct {
 func newConn(l *listener, nc net.Conn) *conn {
 	nc = socket.Wrap(nc)
 	c := &conn{Conn: nc, source: nc, l: l}
-	owner := fair.Client("", nc.RemoteAddr().String())
-	c.owner.Store(&owner)
+	tenant := fair.Client("", nc.RemoteAddr().String())
+	c.tenant.Store(&tenant)
 	if sc, ok := nc.(syscall.Conn); ok {
 		c.raw, _ = sc.SyscallConn()
 		c.unexamined.Set(time.Now())
 	}
 	c.send = c.sendSome
-	c.claim.init(l.memory, c, owner)
+	c.reservation.init(l.memory, c, tenant)
 	c.inHeader.Store(true)
-	c.silent.Set(time.Now())
+	c.stalled.Set(time.Now())
 	return c
 }
 
@@ -103,7 +103,7 @@ type contextKey struct{}
 func ConnContext(ctx context.Context, nc net.Conn) context.Context {
 	if c := unwrap(nc); c != nil {
 		_, c.secure = nc.(*tls.Conn)
-		if c.secure { // the handshake is expensive, and does not show the owner
+		if c.secure { // the handshake is expensive, and does not show the tenant
 			c.unexamined.Clear()
 		}
 		return context.WithValue(ctx, contextKey{}, c)
@@ -121,24 +121,25 @@ func unwrap(nc net.Conn) *conn {
 }
 
 // Client is the sender of a request: a connection, or under HTTP/2 one of the streams of a
-// connection. A client is silent while the node waits for it to send or to read.
+// connection. A client is stalled while the node waits for it to send or to read. That includes an
+// idle connection between two requests.
 type Client interface {
 	// AwaitBody marks that the node waits for the request's body, until EndWait.
 	AwaitBody()
 	// EndWait marks that the node no longer waits for the client.
 	EndWait()
-	// Silent returns how long the node has waited for the client; 0 if that is too short to
+	// Stalled returns how long the node has waited for the client; 0 if that is too short to
 	// disconnect it.
-	Silent() time.Duration
+	Stalled() time.Duration
 	// Cut ends the wait for a client whose memory is given to others. While a body arrives only its
 	// reading ends, so that the client gets a response.
 	Cut()
 
 	// awaited reports whether the node waits for the client now, however briefly.
 	awaited() bool
-	// awaitSlot counts the connection for an owner. It reports whether the connection is within the
+	// awaitSlot counts the connection for a tenant. It reports whether the connection is within the
 	// limit, or gets a slot soon.
-	awaitSlot(ctx context.Context, owner fair.Owner) bool
+	awaitSlot(ctx context.Context, tenant fair.Tenant) bool
 	// endRequest marks that the response is complete, and its writer must not be used any more.
 	endRequest()
 }
@@ -157,39 +158,39 @@ func clientOf(w http.ResponseWriter, r *http.Request) (Client, http.ResponseWrit
 func (c *conn) idle() {
 	c.header.Store(0)
 	c.inHeader.Store(true)
-	c.silent.Set(time.Now())
+	c.stalled.Set(time.Now())
 }
 
 func (c *conn) active() {
 	c.inHeader.Store(false)
 	c.endHeader()
 	c.served.Store(true)
-	c.silent.Clear()
+	c.stalled.Clear()
 }
 
 // AwaitBody implements Client.
 func (c *conn) AwaitBody() {
 	if c != nil {
 		c.inBody.Store(true)
-		c.silent.Set(time.Now())
+		c.stalled.Set(time.Now())
 	}
 }
 
 // EndWait implements Client.
 func (c *conn) EndWait() {
 	if c != nil {
-		c.silent.Clear()
+		c.stalled.Clear()
 		c.inBody.Store(false)
 	}
 }
 
-// Silent implements Client.
-func (c *conn) Silent() time.Duration {
+// Stalled implements Client.
+func (c *conn) Stalled() time.Duration {
 	if c == nil {
 		return 0
 	}
-	if silent, _ := c.silent.Since(); silent > silenceGrace {
-		return silent
+	if stalled, _ := c.stalled.Since(); stalled > stallGrace {
+		return stalled
 	}
 	return 0
 }
@@ -199,7 +200,7 @@ func (c *conn) awaited() bool {
 	if c == nil {
 		return false
 	}
-	_, waits := c.silent.Since()
+	_, waits := c.stalled.Since()
 	return waits
 }
 
@@ -278,7 +279,7 @@ func (c *conn) countHeader(part []byte) bool {
 	if c.secure {
 		excess *= secureGrowth
 	}
-	return c.claim.take(excess, atOnce)
+	return c.reservation.take(excess, atOnce)
 }
 
 var errLargeHeader = errors.New("no memory for the request's header")
@@ -292,15 +293,15 @@ func (c *conn) Write(p []byte) (int, error) {
 	}
 	c.writing.Lock()
 	defer c.writing.Unlock()
-	_, wasSilent := c.silent.Since()
+	_, wasStalled := c.stalled.Since()
 	c.rest = p
 	c.err = nil
 	c.blocked = false
 	err := c.raw.Write(c.send)
 	n := len(p) - len(c.rest)
 	c.rest = nil
-	if c.blocked && !wasSilent { // the silence that this write began is over
-		c.silent.Clear()
+	if c.blocked && !wasStalled { // the stall that this write began is over
+		c.stalled.Clear()
 	}
 	if err == nil {
 		err = c.err
@@ -320,7 +321,7 @@ func (c *conn) sendSome(fd uintptr) bool {
 			c.err = nil
 			if !c.blocked { // keep the first time, because a client could read single bytes
 				c.blocked = true
-				c.silent.Set(time.Now())
+				c.stalled.Set(time.Now())
 			}
 			return false
 		case errors.Is(c.err, syscall.EINTR):
@@ -332,12 +333,12 @@ func (c *conn) sendSome(fd uintptr) bool {
 
 func (c *conn) sendPiece(fd int, p []byte) (int, error) {
 	if len(p) >= largeWrite {
-		turn := &fair.Claim{Owner: *c.owner.Load()}
-		_ = c.l.sending.Wait(context.Background(), turn) // the holders do not block
+		slot := &fair.Reservation{Tenant: *c.tenant.Load()}
+		_ = c.l.sending.Wait(context.Background(), slot) // the holders do not block
 		defer func() {
 			// Yield first; otherwise the next writer would run before all other goroutines.
 			runtime.Gosched()
-			c.l.sending.Release(turn)
+			c.l.sending.Release(slot)
 		}()
 	}
 	return socket.Write(fd, p)

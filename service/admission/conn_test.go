@@ -74,22 +74,22 @@ func TestAFloodDoesNotDisplaceARequestThatHasArrived(t *testing.T) {
 	good, client := pair(t, l)
 	wantDone(t, "the request", write(client, 1))
 	testkit.Until(t, "the request to arrive", good.hasInput)
-	silent, _ := pair(t, l)
-	for _, c := range []*conn{good, silent} {
+	stalled, _ := pair(t, l)
+	for _, c := range []*conn{good, stalled} {
 		c.unexamined.Set(time.Now().Add(time.Hour)) // examineTimeout never passes
 		_ = c.SetReadDeadline(time.Now().Add(time.Millisecond))
 		_, _ = c.Read(buffer)
 	}
-	if silent.protected() {
-		t.Fatal("a silent client can delay Accept")
+	if stalled.protected() {
+		t.Fatal("a stalled client can delay Accept")
 	}
 
-	time.AfterFunc(20*time.Millisecond, func() { good.setOwner(&fair.Owner{Group: "token"}) })
+	time.AfterFunc(20*time.Millisecond, func() { good.setTenant(&fair.Tenant{Group: "token"}) })
 	pair(t, l)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.extra.Has(good) || l.extra.Has(silent) {
-		t.Error("the new connection has not displaced the silent one")
+	if !l.extra.Has(good) || l.extra.Has(stalled) {
+		t.Error("the new connection has not displaced the stalled one")
 	}
 }
 
@@ -111,9 +111,9 @@ func TestAFloodDoesNotDisplaceARequestThatWaitsForAProcessor(t *testing.T) {
 		good, _ := arrive(l)
 		for range l.maxExtra - 1 {
 			flood, _ := arrive(l)
-			flood.examined(*flood.owner.Load())
+			flood.examined(*flood.tenant.Load())
 		}
-		time.AfterFunc(3*time.Second, func() { good.examined(fair.Owner{Group: "token"}) })
+		time.AfterFunc(3*time.Second, func() { good.examined(fair.Tenant{Group: "token"}) })
 
 		_, displaced := arrive(l)
 		require.NotNil(t, displaced)
@@ -129,7 +129,7 @@ func TestAcceptDoesNotWaitForItsOwnConnection(t *testing.T) {
 		l := newListener(nil, 0, newBudget(1<<20))
 		for i := range l.maxExtra {
 			earlier, _ := arrive(l)
-			time.AfterFunc(delay, func() { earlier.examined(fair.Owner{Group: strconv.Itoa(i)}) })
+			time.AfterFunc(delay, func() { earlier.examined(fair.Tenant{Group: strconv.Itoa(i)}) })
 		}
 
 		begin := time.Now()
@@ -154,26 +154,26 @@ func TestAcceptWaitsForAnExaminationOnlyUntilItsTimeout(t *testing.T) {
 
 // A host agent can send a write on an idle connection at any moment. If the node closes the
 // connection just then, the outcome of the write is unknown.
-func TestAFloodDoesNotCloseAnIdleConnectionOfAMinorOwner(t *testing.T) {
+func TestAFloodDoesNotCloseAnIdleConnectionOfALightTenant(t *testing.T) {
 	for name, tt := range map[string]struct {
-		busyOwners int
-		kept       bool
+		busyTenants int
+		kept        bool
 	}{
-		"one owner has most connections": {1, true},
-		"several owners share them":      {3, false},
+		"one tenant has most connections": {1, true},
+		"several tenants share them":      {3, false},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			l := newListener(nil, 16, newBudget(1<<20))
 			idle, _ := arrive(l)
 			idle.active()
-			idle.examined(fair.Owner{Group: "app"})
+			idle.examined(fair.Tenant{Group: "app"})
 			idle.idle()
 			for i := range l.max - 1 {
 				busy, _ := arrive(l)
 				busy.active()
-				busy.examined(fair.Owner{Group: strconv.Itoa(i % tt.busyOwners)})
+				busy.examined(fair.Tenant{Group: strconv.Itoa(i % tt.busyTenants)})
 			}
-			time.Sleep(2 * minorGrace)
+			time.Sleep(2 * lightGrace)
 
 			arrive(l)
 			require.Equal(t, tt.kept, l.open.Has(idle))
@@ -181,7 +181,7 @@ func TestAFloodDoesNotCloseAnIdleConnectionOfAMinorOwner(t *testing.T) {
 	}
 }
 
-// Beside a flood from many addresses, a few new connections make their address the largest owner.
+// Beside a flood from many addresses, a few new connections make their address the largest tenant.
 func TestAPromotionDoesNotDisplaceARequestThatHasArrived(t *testing.T) {
 	l := listen(t)
 	l.max = 2
@@ -192,11 +192,11 @@ func TestAPromotionDoesNotDisplaceARequestThatHasArrived(t *testing.T) {
 		arrived = append(arrived, c)
 	}
 	stranger, _ := pair(t, l)
-	stranger.examined(fair.Owner{Member: "another address"})
+	stranger.examined(fair.Tenant{Member: "another address"})
 	if l.promote(stranger) {
 		t.Fatal("a connection was displaced before its token was known")
 	}
-	arrived[0].examined(*arrived[0].owner.Load())
+	arrived[0].examined(*arrived[0].tenant.Load())
 	if !l.promote(stranger) {
 		t.Error("a connection without a token has kept more than its share")
 	}
@@ -221,7 +221,7 @@ func TestAHandshakeDoesNotDelayAccept(t *testing.T) {
 	}
 }
 
-// Large writes need a turn. Small ones do not, and a client that does not read does not keep one.
+// Large writes need a slot. Small ones do not, and a client that does not read does not keep one.
 func TestLargeWritesTakeTurns(t *testing.T) {
 	testkit.Long(t)
 	l := listen(t)
@@ -230,7 +230,7 @@ func TestLargeWritesTakeTurns(t *testing.T) {
 	stuck, _ := pair(t, l)
 	go func() { _, _ = io.Copy(io.Discard, reader) }()
 
-	all := &fair.Claim{Size: math.MaxInt64}
+	all := &fair.Reservation{Size: math.MaxInt64}
 	if err := l.sending.Take(t.Context(), all); err != nil {
 		t.Fatal(err)
 	}
@@ -245,7 +245,7 @@ func TestLargeWritesTakeTurns(t *testing.T) {
 	wantDone(t, "a large write", sent)
 
 	blocked := write(stuck, 64<<20)
-	testkit.Until(t, "the silence of a client that does not read", func() bool { return stuck.Silent() > 0 })
+	testkit.Until(t, "the stall of a client that does not read", func() bool { return stuck.Stalled() > 0 })
 	wantDone(t, "a large write beside a client that does not read", write(large, 8<<20))
 	stuck.Cut()
 	if err := <-blocked; err == nil {

@@ -11,7 +11,7 @@ import (
 )
 
 // eventBudget bounds the memory of the events that watches are sending. Watches share records, so
-// each record counts once. Beyond the limit the watches whose clients have been silent for longest
+// each record counts once. Beyond the limit the watches whose clients have been stalled for longest
 // end; their clients can resume from the last event on a new connection. That also frees the memory
 // for which other watches wait in fsm.Subscription.Next.
 type eventBudget struct {
@@ -37,7 +37,7 @@ func newEventBudget(limit int64, small int) *eventBudget {
 
 // take counts the events that a watch is about to send to client, until release is called. large
 // is false if they are too small to count.
-func (h *eventBudget) take(client Client, owner fair.Owner, events []fsm.Event) (release func(), large bool) {
+func (h *eventBudget) take(client Client, tenant fair.Tenant, events []fsm.Event) (release func(), large bool) {
 	size := 0
 	for i := range events {
 		_, shared := recordOf(&events[i])
@@ -48,7 +48,7 @@ func (h *eventBudget) take(client Client, owner fair.Owner, events []fsm.Event) 
 	}
 	c := &holder{client, events}
 	h.mu.Lock()
-	h.by.Add(c, owner, int64(size))
+	h.by.Add(c, tenant, int64(size))
 	h.count(events, 1)
 	h.mu.Unlock()
 	h.trim()
@@ -59,12 +59,12 @@ func (h *eventBudget) take(client Client, owner fair.Owner, events []fsm.Event) 
 	}, true
 }
 
-// trim ends watches of silent clients while the events take more than the limit.
+// trim ends watches of stalled clients while the events take more than the limit.
 func (h *eventBudget) trim() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for h.bytes > h.limit {
-		longest, ok := longestSilent(&h.by, 0, func(c *holder) time.Duration { return c.client.Silent() })
+		longest, ok := longestStalled(&h.by, 0, func(c *holder) time.Duration { return c.client.Stalled() })
 		if !ok {
 			return
 		}

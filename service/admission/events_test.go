@@ -14,8 +14,8 @@ func TestARecordCountsOnceForAllWatches(t *testing.T) {
 	large := make([]byte, 60_000)
 	events := []fsm.Event{{Record: &record.KV{Value: large}}, {Service: &record.Service{Data: large}}, {Key: []byte("k"), Deleted: true}}
 	h := newEventBudget(1<<30, 0)
-	first, _ := h.take(nil, fair.Owner{}, events)
-	second, _ := h.take(nil, fair.Owner{}, events)
+	first, _ := h.take(nil, fair.Tenant{}, events)
+	second, _ := h.take(nil, fair.Tenant{}, events)
 	require.InDelta(t, 2*len(large), h.bytes, 2000)
 	first()
 	second()

@@ -14,26 +14,26 @@ import (
 )
 
 const (
-	// silenceGrace is how long a client must be silent before it can be disconnected for others.
+	// stallGrace is how long a client must be stalled before it can be disconnected for others.
 	// Shorter pauses are normal.
-	silenceGrace = time.Second
-	// firstRequestGrace replaces silenceGrace for a client that has not sent a request yet.
+	stallGrace = time.Second
+	// firstRequestGrace replaces stallGrace for a client that has not sent a request yet.
 	firstRequestGrace = 100 * time.Millisecond
-	// minorGrace replaces both for a minor owner; see isMinor. Otherwise the largest owner could
+	// lightGrace replaces both for a light tenant; see isLight. Otherwise the largest tenant could
 	// end every handshake and every download over a slow network.
-	minorGrace = 5 * time.Second
+	lightGrace = 5 * time.Second
 	// examineTimeout bounds how long a new connection is protected; see conn.protected. It only
 	// keeps Accept from hanging, so it is far above the wait for a processor, which can exceed a
 	// second on an overloaded machine.
 	examineTimeout = 5 * time.Second
-	// searchInterval is the interval between searches for a silent client.
+	// searchInterval is the interval between searches for a stalled client.
 	searchInterval = 10 * time.Millisecond
 )
 
 // listener limits the number of open connections. When the limit is reached, the connection that
-// has been silent for longest is closed. If none is silent, a few extra connections are accepted:
+// has been stalled for longest is closed. If none is stalled, a few extra connections are accepted:
 // health checks on them are served at once, other requests when they get a slot. Package fair
-// shares both kinds among owners. Any goroutine may use a listener.
+// shares both kinds among tenants. Any goroutine may use a listener.
 type listener struct {
 	net.Listener
 	max, maxExtra int
@@ -44,15 +44,15 @@ type listener struct {
 	open, extra fair.Set[*conn] // with a slot, and without
 	headers     fair.Set[*conn] // see maxHeaders
 	http2       int             // the number of connections that may use HTTP/2
-	// silent has connections to close, the longest silent first. When it is empty, it is filled by
-	// a new search.
-	silent     []candidate
+	// stalled has connections to close, the longest stalled first. When it is empty, it is filled
+	// by a new search.
+	stalled    []candidate
 	nextSearch time.Time // after a search that has found none
 }
 
 type candidate struct {
-	conn   *conn
-	silent time.Duration
+	conn    *conn
+	stalled time.Duration
 }
 
 // newListener returns a listener on l with at most max open connections, and a few more for health
@@ -103,19 +103,19 @@ func (l *listener) acceptFrom(source net.Listener) (net.Conn, error) {
 // add counts a connection, as an extra one if it gets no slot. The caller holds mu, which add may
 // release while it waits, and closes the displaced connection unless that is nil.
 func (l *listener) add(c *conn) (displaced *conn) {
-	displaced = l.freeSilent()
+	displaced = l.freeStalled()
 	if l.open.Len() < l.max {
-		l.open.Add(c, *c.owner.Load(), 1)
+		l.open.Add(c, *c.tenant.Load(), 1)
 		return displaced
 	}
 	// c is examined only after Accept has returned, so freeExtra must not see it and wait for it.
 	displaced = l.freeExtra()
 	c.extra.Store(true)
-	l.extra.Add(c, *c.owner.Load(), 1)
+	l.extra.Add(c, *c.tenant.Load(), 1)
 	return displaced
 }
 
-// freeExtra removes and returns the oldest extra connection of the largest owner, if no extra slot
+// freeExtra removes and returns the oldest extra connection of the largest tenant, if no extra slot
 // is free. It releases mu while that connection is protected.
 func (l *listener) freeExtra() *conn {
 	for l.extra.Len() >= l.maxExtra {
@@ -132,15 +132,15 @@ func (l *listener) freeExtra() *conn {
 }
 
 // promote tries to give a slot to an extra connection. It takes the slot of a busy connection only
-// from an owner that keeps at least as many as that of c. It takes none from a protected
-// connection, whose owner is not known yet.
+// from a tenant that keeps at least as many as that of c. It takes none from a protected
+// connection, whose tenant is not known yet.
 func (l *listener) promote(c *conn) bool {
 	var displaced *conn
 	l.mu.Lock()
 	if l.extra.Has(c) {
-		displaced = l.freeSilent()
+		displaced = l.freeStalled()
 		if l.open.Len() == l.max {
-			victim, found := l.open.Victim(*c.owner.Load(), 1)
+			victim, found := l.open.Victim(*c.tenant.Load(), 1)
 			if found && !l.open.Oldest(victim).protected() {
 				displaced = l.open.Oldest(victim)
 				l.open.Remove(displaced)
@@ -148,7 +148,7 @@ func (l *listener) promote(c *conn) bool {
 		}
 		if l.open.Len() < l.max {
 			l.extra.Remove(c)
-			l.open.Add(c, *c.owner.Load(), 1)
+			l.open.Add(c, *c.tenant.Load(), 1)
 			c.extra.Store(false)
 		}
 	}
@@ -159,19 +159,19 @@ func (l *listener) promote(c *conn) bool {
 	return !c.extra.Load()
 }
 
-// awaitSlot implements Client. On an extra connection it waits for a free slot, until silent
+// awaitSlot implements Client. On an extra connection it waits for a free slot, until stalled
 // clients can be disconnected.
-func (c *conn) awaitSlot(ctx context.Context, owner fair.Owner) bool {
+func (c *conn) awaitSlot(ctx context.Context, tenant fair.Tenant) bool {
 	if c == nil {
 		return true
 	}
-	c.examined(owner)
+	c.examined(tenant)
 	if !c.extra.Load() {
 		return true
 	}
 	ticker := time.NewTicker(searchInterval)
 	defer ticker.Stop()
-	end := time.Now().Add(2 * silenceGrace)
+	end := time.Now().Add(2 * stallGrace)
 	for {
 		if c.l.promote(c) {
 			return true
@@ -187,78 +187,78 @@ func (c *conn) awaitSlot(ctx context.Context, owner fair.Owner) bool {
 	}
 }
 
-// examined counts the connection for an owner, and ends its protection.
-func (c *conn) examined(owner fair.Owner) {
-	if *c.owner.Load() != owner {
-		c.setOwner(new(owner))
+// examined counts the connection for a tenant, and ends its protection.
+func (c *conn) examined(tenant fair.Tenant) {
+	if *c.tenant.Load() != tenant {
+		c.setTenant(new(tenant))
 	}
 	c.unexamined.Clear()
 }
 
-func (c *conn) setOwner(o *fair.Owner) {
+func (c *conn) setTenant(tenant *fair.Tenant) {
 	c.l.mu.Lock()
 	defer c.l.mu.Unlock()
-	c.owner.Store(o)
-	c.l.open.Move(c, *o)
-	c.l.extra.Move(c, *o)
+	c.tenant.Store(tenant)
+	c.l.open.Move(c, *tenant)
+	c.l.extra.Move(c, *tenant)
 }
 
-// freeSilent frees a slot if none is free. It removes and returns the connection that has been
-// silent for longest; nil if a slot was free or none is silent. The caller holds mu.
-func (l *listener) freeSilent() *conn {
+// freeStalled frees a slot if none is free. It removes and returns the connection that has been
+// stalled for longest; nil if a slot was free or none is stalled. The caller holds mu.
+func (l *listener) freeStalled() *conn {
 	for l.open.Len() == l.max {
-		if len(l.silent) == 0 {
+		if len(l.stalled) == 0 {
 			if time.Now().Before(l.nextSearch) {
 				return nil
 			}
-			l.silent = l.search()
-			if len(l.silent) == 0 {
+			l.stalled = l.search()
+			if len(l.stalled) == 0 {
 				l.nextSearch = time.Now().Add(searchInterval)
 				return nil
 			}
 		}
-		first := l.silent[0]
-		l.silent = l.silent[1:]
+		first := l.stalled[0]
+		l.stalled = l.stalled[1:]
 		// Since the search, the client may have sent something or closed the connection.
-		stillSilent := first.conn.silent.Longer(first.silent - 1)
-		if stillSilent && l.open.Remove(first.conn) {
+		stillStalled := first.conn.stalled.Longer(first.stalled - 1)
+		if stillStalled && l.open.Remove(first.conn) {
 			return first.conn
 		}
 	}
 	return nil
 }
 
-// search returns the connections that have been silent for longest. It finds several at a time, so
+// search returns the connections that have been stalled for longest. It finds several at a time, so
 // that many new connections do not each cost a search of all.
 func (l *listener) search() []candidate {
 	var found []candidate
 	for c := range l.open.All() {
-		silent, _ := c.silent.Since()
-		if silent <= firstRequestGrace || c.protected() || l.isBesideFlood(c) {
+		stalled, _ := c.stalled.Since()
+		if stalled <= firstRequestGrace || c.protected() || l.isBesideFlood(c) {
 			continue
 		}
-		enough := silenceGrace
+		enough := stallGrace
 		switch {
-		case isMinor(&l.open, *c.owner.Load()):
-			enough = minorGrace
+		case isLight(&l.open, *c.tenant.Load()):
+			enough = lightGrace
 		case !c.served.Load():
 			enough = firstRequestGrace
 		}
-		if silent > enough {
-			found = append(found, candidate{c, silent})
+		if stalled > enough {
+			found = append(found, candidate{c, stalled})
 		}
 	}
-	slices.SortFunc(found, func(a, b candidate) int { return cmp.Compare(b.silent, a.silent) })
+	slices.SortFunc(found, func(a, b candidate) int { return cmp.Compare(b.stalled, a.stalled) })
 	return found[:min(len(found), 16+l.max/64)]
 }
 
-// isBesideFlood reports whether c has a minor owner while another owner has most of the slots. Only
-// that one should give way then. Closing an idle connection is not harmless: a write that its
-// client sends at that moment has an unknown outcome.
+// isBesideFlood reports whether c has a light tenant while another tenant has most of the slots.
+// Only that one should lose connections then. Closing an idle connection is not harmless: a write
+// that its client sends at that moment has an unknown outcome.
 func (l *listener) isBesideFlood(c *conn) bool {
-	owner := *c.owner.Load()
-	_, largest := l.open.Compare(owner, l.open.Largest())
-	return largest > int64(l.max/2) && isMinor(&l.open, owner)
+	tenant := *c.tenant.Load()
+	_, largest := l.open.Compare(tenant, l.open.Largest())
+	return largest > int64(l.max/2) && isLight(&l.open, tenant)
 }
 
 // ConnState is for http.Server.ConnState. Between requests the node waits for the client.

@@ -30,11 +30,12 @@ const (
 	// add up. Take fails at once, because blocking reads hold this memory for minutes.
 	Retained Use = iota
 	// Source is data that the request keeps while it sends, such as a value that it encodes in
-	// pieces. The largest amount counts. It is added to the next Draft or Response, so Take never
-	// fails. Data that is about as large as the response's buffer need not be stated.
+	// pieces. The largest amount counts. It is added to the next Repeatable or Response, so Take
+	// never fails. Data that is about as large as the response's buffer need not be stated.
 	Source
 	// Planned is a response that does not exist yet. State it before work that cannot be repeated,
-	// such as a write with large results. The largest amount counts. Take ends the turn and waits.
+	// such as a write with large results. The largest amount counts. Take releases the worker slot
+	// and waits.
 	Planned
 
 	// Package api states the remaining uses, for all handlers.
@@ -45,8 +46,9 @@ const (
 	Body
 	// Decoded is the result of decoding the body; see DecodedSize. Take waits.
 	Decoded
-	// Draft is a response that the handler can build again. Take fails at once; see AwaitDraft.
-	Draft
+	// Repeatable is a response that the handler can build again. Take fails at once; see
+	// AwaitRepeatable.
+	Repeatable
 	// Response is a response that has begun or cannot be built again. The largest amount counts.
 	// The memory is allocated already, so Take does not wait: it exceeds the budget, and fails only
 	// at twice its size.
@@ -61,7 +63,7 @@ type sizes struct {
 	retained int // with the header
 	source   int
 	response int // the part of Ticket.buffers that is for the response
-	refused  int // of the Draft that found no memory; 0 = none
+	refused  int // of the Repeatable response that found no memory; 0 = none
 }
 
 // Take takes n bytes of memory for a use, until Close. A wait ends after Config.MemoryTimeout, or
@@ -82,7 +84,7 @@ func (t *Ticket) Take(use Use, n int) error {
 		return t.takeOrWait(&t.buffers, n)
 	case Decoded:
 		return t.takeDecoded(n)
-	case Draft, Response:
+	case Repeatable, Response:
 		return t.takeResponse(use, n)
 	case ErrorText:
 		if n <= smallResponse || t.buffers.take(int64(n), overdraw) {
@@ -109,7 +111,7 @@ func (t *Ticket) takePlanned(n int) error {
 	if n <= t.sizes.response {
 		return nil
 	}
-	t.EndTurn()
+	t.ReleaseWorker()
 	if err := t.takeOrWait(&t.buffers, n-t.sizes.response); err != nil {
 		return err
 	}
@@ -140,7 +142,7 @@ func (t *Ticket) takeResponse(use Use, n int) error {
 	switch {
 	case t.slot != nil: // there are few jobs, and they are expensive to repeat
 		t.buffers.take(missing, force)
-	case use == Draft:
+	case use == Repeatable:
 		if !t.buffers.take(missing, inOrder) {
 			t.sizes.refused = total
 			return errNoMemory
@@ -154,18 +156,18 @@ func (t *Ticket) takeResponse(use Use, n int) error {
 	return nil
 }
 
-func (t *Ticket) takeOrWait(c *claim, n int) error {
-	if c.take(int64(n), inOrder) { // the usual case allocates no context
+func (t *Ticket) takeOrWait(r *reservation, n int) error {
+	if r.take(int64(n), inOrder) { // the usual case allocates no context
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(t.request.Context(), t.pools.cfg.MemoryTimeout)
 	defer cancel()
 	// The request may lose its memory in another budget meanwhile.
 	stop := t.OnRevoke(func(error) { cancel() })
-	granted := c.wait(ctx, int64(n))
+	granted := r.wait(ctx, int64(n))
 	stop()
 	switch {
-	case c.lost.Load():
+	case r.lost.Load():
 		return ErrSlowBody
 	case !granted || t.MemoryLost() || t.decoded.lost.Load():
 		return errNoMemory
@@ -173,12 +175,14 @@ func (t *Ticket) takeOrWait(c *claim, n int) error {
 	return nil
 }
 
-// DraftRefused reports whether a Draft has found no memory. It stays true after AwaitDraft.
-func (t *Ticket) DraftRefused() bool { return t.sizes.refused > 0 }
+// RepeatableRefused reports whether a Repeatable response has found no memory. It stays true after
+// AwaitRepeatable.
+func (t *Ticket) RepeatableRefused() bool { return t.sizes.refused > 0 }
 
-// AwaitDraft waits for the memory of the Draft that was refused. The caller drops the draft first,
-// and afterwards runs the handler again, which states its Source and Retained data anew.
-func (t *Ticket) AwaitDraft() error {
+// AwaitRepeatable waits for the memory of the Repeatable response that was refused. The caller
+// drops the response first, and afterwards runs the handler again, which states its Source and
+// Retained data anew.
+func (t *Ticket) AwaitRepeatable() error {
 	t.sizes.source = 0
 	t.sizes.retained = t.sizes.header
 	// One change can wake thousands of blocking reads. Other requests must not wait behind them.
@@ -225,9 +229,9 @@ func (t *Ticket) FlushIfLarge() bool {
 // It needs the events instead of their size, because a record counts once for all watches. large is
 // false if they are too small to count.
 func (t *Ticket) TakeEvents(events []fsm.Event) (release func(), large bool) {
-	return t.pools.events.take(t.client, t.owner, events)
+	return t.pools.events.take(t.client, t.tenant, events)
 }
 
-// TrimEvents ends the watches of silent clients while the events of all watches exceed their
+// TrimEvents ends the watches of stalled clients while the events of all watches exceed their
 // budget.
 func (t *Ticket) TrimEvents() { t.pools.events.trim() }

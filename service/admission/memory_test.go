@@ -25,10 +25,10 @@ func TestWhatEachUseTakes(t *testing.T) {
 		"parts of a body add up":        {[]Use{Body, Body}, usedBytes{buffers: 2 * n}},
 		"decoding has its own budget":   {[]Use{Body, Decoded}, usedBytes{buffers: n, decoded: n}},
 		"a filter adds to the header":   {[]Use{Header, Retained}, usedBytes{retained: 2 * n}},
-		"a response counts once":        {[]Use{Planned, Planned, Draft, Response}, usedBytes{buffers: n}},
+		"a response counts once":        {[]Use{Planned, Planned, Repeatable, Response}, usedBytes{buffers: n}},
 		"a response adds to the body":   {[]Use{Body, Response}, usedBytes{buffers: 2 * n}},
 		"a source alone takes nothing":  {[]Use{Source}, usedBytes{}},
-		"a source adds to the response": {[]Use{Source, Source, Draft}, usedBytes{buffers: 2 * n}},
+		"a source adds to the response": {[]Use{Source, Source, Repeatable}, usedBytes{buffers: 2 * n}},
 		"an error has no source":        {[]Use{Source, ErrorText}, usedBytes{buffers: n}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -69,13 +69,13 @@ func TestTakeWithoutFreeMemory(t *testing.T) {
 		"small document":      {use: Decoded, n: SmallSize},
 		"large document":      {use: Decoded, n: SmallSize + 1, want: errNoMemory, waits: memoryTimeout},
 		"planned":             {use: Planned, n: 1, want: errNoMemory, waits: memoryTimeout},
-		"small draft":         {use: Draft, n: smallResponse},
-		"large draft":         {use: Draft, n: smallResponse + 1, want: errNoMemory},
+		"small repeatable":    {use: Repeatable, n: smallResponse},
+		"large repeatable":    {use: Repeatable, n: smallResponse + 1, want: errNoMemory},
 		"response":            {use: Response, n: maxMemory},
 		"error":               {use: ErrorText, n: maxMemory},
 		"response, overdrawn": {use: Response, n: smallResponse + 1, overdrawn: true, want: errNoMemory},
 		"error, overdrawn":    {use: ErrorText, n: smallResponse + 1, overdrawn: true, want: errNoMemory},
-		"job, overdrawn":      {use: Draft, n: maxMemory, overdrawn: true, job: true},
+		"job, overdrawn":      {use: Repeatable, n: maxMemory, overdrawn: true, job: true},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			p := smallPools()
@@ -95,17 +95,17 @@ func TestTakeWithoutFreeMemory(t *testing.T) {
 	}
 }
 
-func TestALargeDraftWaitsBehindOtherRequests(t *testing.T) {
+func TestALargeResponseWaitsBehindOtherRequests(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := smallPools()
 		other := exhaust(t, p)
 		read, write := open(t.Context(), p, "1"), open(t.Context(), p, "2")
 		require.NoError(t, read.Take(Retained, smallRetained))
-		require.Error(t, read.Take(Draft, maxMemory))
-		require.True(t, read.DraftRefused())
+		require.Error(t, read.Take(Repeatable, maxMemory))
+		require.True(t, read.RepeatableRefused())
 
 		readDone, writeDone := make(chan error), make(chan error)
-		go func() { readDone <- read.AwaitDraft() }()
+		go func() { readDone <- read.AwaitRepeatable() }()
 		synctest.Wait()
 		go func() { writeDone <- write.Take(Body, 1) }()
 		synctest.Wait()

@@ -1,5 +1,5 @@
 // Package admission decides which requests a node serves, and bounds the resources that they use:
-// connections, memory, turns to build a response, and slots for long jobs.
+// connections, memory, worker slots to build a response, and slots for long jobs.
 //
 // A server has one [Pools]. Each request has one [Ticket], through which it takes resources from
 // the pools, and which returns them when the request ends. See DESIGN.md.
@@ -25,15 +25,16 @@ type Config struct {
 
 	// MemoryTimeout bounds one wait for memory.
 	MemoryTimeout time.Duration
-	// StallTimeout is how long the client of a job may be silent before another job can replace it.
+	// StallTimeout is how long the client of a job may be stalled before another job can replace
+	// it.
 	StallTimeout time.Duration
 	// WriteTimeout is the time that Ticket.ExtendDeadlines adds for sending the response.
 	WriteTimeout time.Duration
 }
 
-// turns returns how many requests may build a response at the same time. A node with few processors
-// has more turns than processors, because some requests wait for the disk.
-func turns() int { return max(8, runtime.GOMAXPROCS(0)) }
+// workers returns how many requests may build a response at the same time. A node with few
+// processors has more worker slots than processors, because some requests wait for the disk.
+func workers() int { return max(8, runtime.GOMAXPROCS(0)) }
 
 // Pools has the resources that the requests of one server share. It is safe for concurrent use.
 type Pools struct {
@@ -42,7 +43,7 @@ type Pools struct {
 	rates    *rates
 	inFlight *fair.Pool
 	waiting  *fair.Pool
-	turns    *fair.Pool // see Ticket.TakeTurn
+	workers  *fair.Pool // see Ticket.AcquireWorker
 	slots    map[Job]*slots
 
 	// The memory budgets are separate, because a request holds memory of one while it waits for
@@ -60,7 +61,7 @@ func New(cfg Config) *Pools {
 		rates:    newRates(cfg.ClientRate),
 		inFlight: fair.NewPool(int64(cfg.MaxInFlight)),
 		waiting:  fair.NewPool(int64(cfg.MaxWaiting)),
-		turns:    fair.NewPool(int64(turns())),
+		workers:  fair.NewPool(int64(workers())),
 		slots:    jobSlots(cfg.StallTimeout),
 		buffers:  newBudget(cfg.MaxMemory),
 		decoded:  newBudget(cfg.MaxMemory / 2),

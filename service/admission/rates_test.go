@@ -11,14 +11,14 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// Owners that are gone take no memory, however many there were.
-func TestIdleOwnersAreForgotten(t *testing.T) {
+// Tenants that are gone take no memory, however many there were.
+func TestIdleTenantsAreForgotten(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRates(10)
-		for i := range 10 * fewOwners {
-			require.True(t, r.allow(fair.Owner{Member: strconv.Itoa(i)}))
+		for i := range 10 * fewTenants {
+			require.True(t, r.allow(fair.Tenant{Member: strconv.Itoa(i)}))
 			time.Sleep(time.Millisecond)
 		}
-		require.LessOrEqual(t, len(r.by), fewOwners)
+		require.LessOrEqual(t, len(r.by), fewTenants)
 	})
 }

@@ -9,30 +9,30 @@ import (
 	"github.com/neogan74/konsul/internal/fair"
 )
 
-// isMinor reports whether an owner has at most a quarter of what the largest one has. Such an owner
+// isLight reports whether a tenant has at most a quarter of what the largest one has. Such a tenant
 // is not the reason why a pool is full. The set must not be empty.
-func isMinor[T comparable](held *fair.Set[T], o fair.Owner) bool {
-	own, largest := held.Compare(o, held.Largest())
+func isLight[T comparable](held *fair.Set[T], t fair.Tenant) bool {
+	own, largest := held.Compare(t, held.Largest())
 	return own <= largest/4
 }
 
-// longestSilent returns the item whose client has been silent for longest, if that exceeds grace.
-// The silence of a minor owner counts only after minorGrace.
-func longestSilent[T comparable](held *fair.Set[T], grace time.Duration, silence func(T) time.Duration) (longest T, ok bool) {
+// longestStalled returns the item whose client has been stalled for longest, if that exceeds grace.
+// The stall of a light tenant counts only after lightGrace.
+func longestStalled[T comparable](held *fair.Set[T], grace time.Duration, stall func(T) time.Duration) (longest T, ok bool) {
 	most := grace
 	for item := range held.All() {
-		silent := silence(item)
-		if silent > most && isMinor(held, held.OwnerOf(item)) {
-			silent -= minorGrace
+		stalled := stall(item)
+		if stalled > most && isLight(held, held.TenantOf(item)) {
+			stalled -= lightGrace
 		}
-		if silent > most {
-			longest, most = item, silent
+		if stalled > most {
+			longest, most = item, stalled
 		}
 	}
 	return longest, most > grace
 }
 
-// interrupter lets a pool end the wait of a request that must give way to a smaller owner, so that
+// interrupter lets a pool end the wait of a request that is preempted by a smaller tenant, so that
 // its client gets a response. It is safe for concurrent use.
 //
 // A pool calls interrupt under its own lock, before it forgets the request.

@@ -94,7 +94,7 @@ func (c *conn) awaitHeader() {
 	var displaced *conn
 	c.l.mu.Lock()
 	if !c.closed.Load() {
-		displaced, _ = c.l.headers.Displace(c, *c.owner.Load(), maxHeaders)
+		displaced, _ = c.l.headers.Displace(c, *c.tenant.Load(), maxHeaders)
 	}
 	c.l.mu.Unlock()
 	if displaced != nil {
@@ -104,7 +104,7 @@ func (c *conn) awaitHeader() {
 
 // endHeader releases what an unfinished header has taken.
 func (c *conn) endHeader() {
-	c.claim.release()
+	c.reservation.release()
 	if c.longHeader.Swap(false) {
 		c.l.mu.Lock()
 		defer c.l.mu.Unlock()

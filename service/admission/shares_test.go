@@ -22,8 +22,8 @@ func withToken(t *testing.T, p *Pools) *Ticket {
 	return ticket
 }
 
-// Strangers fill a pool from many addresses with requests that never end and are never silent.
-func TestAFullPoolServesASmallerOwner(t *testing.T) {
+// Strangers fill a pool from many addresses with requests that never end and are never stalled.
+func TestAFullPoolServesASmallerTenant(t *testing.T) {
 	memory := func(use Use) func(*Ticket) error {
 		return func(ticket *Ticket) error { return ticket.Take(use, maxMemory/16) }
 	}
@@ -59,17 +59,17 @@ func TestAFullPoolServesASmallerOwner(t *testing.T) {
 	}
 }
 
-func TestASmallerOwnerGetsTheNextTurn(t *testing.T) {
+func TestASmallerTenantGetsTheNextWorkerSlot(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := smallPools()
 		first := open(t.Context(), p, "0")
-		require.NoError(t, first.TakeTurn())
-		for i := range 2 * turns() {
-			go func() { _ = open(t.Context(), p, strconv.Itoa(i)).TakeTurn() }()
+		require.NoError(t, first.AcquireWorker())
+		for i := range 2 * workers() {
+			go func() { _ = open(t.Context(), p, strconv.Itoa(i)).AcquireWorker() }()
 		}
 		synctest.Wait()
-		time.AfterFunc(time.Second, first.EndTurn)
-		require.NoError(t, withToken(t, p).TakeTurn())
+		time.AfterFunc(time.Second, first.ReleaseWorker)
+		require.NoError(t, withToken(t, p).AcquireWorker())
 	})
 }
 
@@ -86,7 +86,7 @@ func TestARevocationEndsTheNextWait(t *testing.T) {
 	require.ErrorIs(t, context.Cause(ctx), errTooManyWaiting)
 }
 
-func TestSmallRequestsOfOneOwnerDoNotBlockALargeDraftOfAnother(t *testing.T) {
+func TestSmallRequestsOfOneTenantDoNotBlockALargeResponseOfAnother(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := smallPools()
 		for range 32 {
@@ -104,20 +104,20 @@ func TestSmallRequestsOfOneOwnerDoNotBlockALargeDraftOfAnother(t *testing.T) {
 		}
 		synctest.Wait()
 		read := withToken(t, p)
-		require.Error(t, read.Take(Draft, largeSize))
-		require.NoError(t, read.AwaitDraft())
+		require.Error(t, read.Take(Repeatable, largeSize))
+		require.NoError(t, read.AwaitRepeatable())
 	})
 }
 
-func TestTheLargestOwnerDoesNotEndASlowUploadOfAMinorOne(t *testing.T) {
+func TestTheLargestTenantDoesNotEndASlowUploadOfALightOne(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := smallPools()
 		slow, stranger := withToken(t, p), open(t.Context(), p, "0")
 		require.NoError(t, slow.Take(Body, maxMemory/16))
 		require.NoError(t, stranger.Take(Body, maxMemory/16*15))
 		slow.Client().AwaitBody()
-		time.Sleep(minorGrace)
-		require.Error(t, stranger.Take(Draft, maxMemory/16))
+		time.Sleep(lightGrace)
+		require.Error(t, stranger.Take(Repeatable, maxMemory/16))
 		require.False(t, slow.MemoryLost())
 	})
 }
@@ -132,11 +132,11 @@ func TestALateStopDoesNotAffectTheNextRequest(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	ticket.OnRevoke(cancel)
 	stop()
-	ticket.waiting.claim.Revoke()
+	ticket.waiting.reservation.Revoke()
 	require.ErrorIs(t, context.Cause(ctx), errTooManyWaiting)
 }
 
-func TestASmallerOwnerWaitsForAWriteInProgress(t *testing.T) {
+func TestASmallerTenantWaitsForAWriteInProgress(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := smallPools()
 		write := openWith(t.Context(), p, "0", http.MethodPut)
@@ -150,7 +150,7 @@ func TestASmallerOwnerWaitsForAWriteInProgress(t *testing.T) {
 	})
 }
 
-func TestAWriteThatWaitsForMemoryGivesWayWithAnError(t *testing.T) {
+func TestAWriteThatWaitsForMemoryIsPreemptedWithAnError(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := smallPools()
 		require.NoError(t, open(t.Context(), p, "0").Take(Decoded, maxMemory))

@@ -34,8 +34,8 @@ func jobSlots(timeout time.Duration) map[Job]*slots {
 }
 
 // slots limits the requests of one kind that can take up to an hour. When all slots are taken, a
-// new request replaces the one whose client has been silent for longest, if that exceeds a timeout.
-// Otherwise it replaces the newest one of a larger owner.
+// new request replaces the one whose client has been stalled for longest, if that exceeds a
+// timeout. Otherwise it replaces the newest one of a larger tenant.
 type slots struct {
 	max     int
 	timeout time.Duration
@@ -65,26 +65,26 @@ func (s *slots) take(t *Ticket) (*slot, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.taken.Len() == s.max {
-		s.freeFor(t.owner)
+		s.freeFor(t.tenant)
 	}
 	if s.taken.Len() == s.max {
 		return nil, s.busy
 	}
 	one := &slot{of: s, client: t.client, waits: &t.waits}
-	s.taken.Add(one, t.owner, 1)
+	s.taken.Add(one, t.tenant, 1)
 	return one, nil
 }
 
-// freeFor ends a job that must give way to an owner, if there is one. The caller holds mu.
-func (s *slots) freeFor(o fair.Owner) {
-	silent, ok := longestSilent(&s.taken, s.timeout, func(one *slot) time.Duration { return one.client.Silent() })
+// freeFor ends a job that tenant may preempt, if there is one. The caller holds mu.
+func (s *slots) freeFor(tenant fair.Tenant) {
+	stalled, ok := longestStalled(&s.taken, s.timeout, func(one *slot) time.Duration { return one.client.Stalled() })
 	if ok {
-		silent.lost.Store(true)
-		s.taken.Remove(silent)
-		silent.client.Cut()
+		stalled.lost.Store(true)
+		s.taken.Remove(stalled)
+		stalled.client.Cut()
 		return
 	}
-	larger, ok := s.taken.Victim(o, 1)
+	larger, ok := s.taken.Victim(tenant, 1)
 	if !ok {
 		return
 	}

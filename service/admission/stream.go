@@ -11,15 +11,15 @@ import (
 	"github.com/neogan74/konsul/internal/fair"
 )
 
-// stream is one request on an HTTP/2 connection. A client may be silent on one stream and busy on
-// others, so each stream has its own timer. The connection counts as silent when the node waits for
-// the client in all of them. It is also the writer of the response, because HTTP/2's flow control
-// stops a write that the connection itself would accept.
+// stream is one request on an HTTP/2 connection. A client may be stalled on one stream and busy on
+// others, so each stream has its own timer. The connection counts as stalled when the node waits
+// for the client in all of them. It is also the writer of the response, because HTTP/2's flow
+// control stops a write that the connection itself would accept.
 type stream struct {
 	http.ResponseWriter
-	conn   *conn
-	silent mono.Instant
-	inBody atomic.Bool
+	conn    *conn
+	stalled mono.Instant
+	inBody  atomic.Bool
 
 	mu   sync.Mutex
 	done bool
@@ -36,20 +36,20 @@ func (c *conn) work(by int) {
 	defer c.counted.Unlock()
 	c.working += by
 	if c.working > 0 {
-		c.silent.Clear()
+		c.stalled.Clear()
 	} else {
-		c.silent.Set(time.Now())
+		c.stalled.Set(time.Now())
 	}
 }
 
 // awaitSlot implements Client.
-func (s *stream) awaitSlot(ctx context.Context, owner fair.Owner) bool {
-	return s.conn.awaitSlot(ctx, owner)
+func (s *stream) awaitSlot(ctx context.Context, tenant fair.Tenant) bool {
+	return s.conn.awaitSlot(ctx, tenant)
 }
 
 // awaited implements Client.
 func (s *stream) awaited() bool {
-	_, waits := s.silent.Since()
+	_, waits := s.stalled.Since()
 	return waits
 }
 
@@ -61,13 +61,13 @@ func (s *stream) AwaitBody() {
 
 // EndWait implements Client.
 func (s *stream) EndWait() {
-	s.silent.Clear()
+	s.stalled.Clear()
 	s.inBody.Store(false)
 	s.conn.work(1)
 }
 
 func (s *stream) wait() {
-	s.silent.Set(time.Now())
+	s.stalled.Set(time.Now())
 	s.conn.work(-1)
 }
 
@@ -88,10 +88,10 @@ func (s *stream) FlushError() error {
 // Unwrap is for http.ResponseController.
 func (s *stream) Unwrap() http.ResponseWriter { return s.ResponseWriter }
 
-// Silent implements Client.
-func (s *stream) Silent() time.Duration {
-	if silent, _ := s.silent.Since(); silent > silenceGrace {
-		return silent
+// Stalled implements Client.
+func (s *stream) Stalled() time.Duration {
+	if stalled, _ := s.stalled.Since(); stalled > stallGrace {
+		return stalled
 	}
 	return 0
 }
@@ -106,7 +106,7 @@ func (s *stream) Cut() {
 	case s.done: // the writer must not be used any more
 	case s.inBody.Load():
 		_ = rc.SetReadDeadline(time.Unix(1, 0))
-	case s.conn.Silent() > 0:
+	case s.conn.Stalled() > 0:
 		_ = s.conn.Conn.Close()
 	default:
 		_ = rc.SetWriteDeadline(time.Unix(1, 0))

@@ -42,11 +42,11 @@ func TestAWaitingRequestIsNotInProgress(t *testing.T) {
 		ticket := open(t.Context(), p, "1")
 		require.NoError(t, ticket.Admit())
 		for range 2 { // a blocking read may wait several times, and counts once
-			require.NoError(t, ticket.TakeTurn())
+			require.NoError(t, ticket.AcquireWorker())
 			end, err := ticket.BeginWait()
 			require.NoError(t, err)
 			require.Zero(t, p.InFlight())
-			require.Zero(t, p.turns.Used())
+			require.Zero(t, p.workers.Used())
 			time.Sleep(time.Minute)
 			end()
 		}
@@ -55,28 +55,28 @@ func TestAWaitingRequestIsNotInProgress(t *testing.T) {
 	})
 }
 
-func TestTurns(t *testing.T) {
+func TestWorkerSlots(t *testing.T) {
 	p := smallPools()
 	var last *Ticket
-	for range turns() {
+	for range workers() {
 		last = open(t.Context(), p, "1")
-		require.NoError(t, last.TakeTurn())
+		require.NoError(t, last.AcquireWorker())
 	}
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
 	late := open(gone, p, "1")
-	require.ErrorIs(t, late.TakeTurn(), apierror.ErrClientGone)
+	require.ErrorIs(t, late.AcquireWorker(), apierror.ErrClientGone)
 	late.exempt = true
-	require.NoError(t, late.TakeTurn())
+	require.NoError(t, late.AcquireWorker())
 
-	require.NoError(t, last.WithoutTurn(func() error {
-		require.EqualValues(t, turns()-1, p.turns.Used())
+	require.NoError(t, last.WithoutWorker(func() error {
+		require.EqualValues(t, workers()-1, p.workers.Used())
 		return nil
 	}))
-	require.EqualValues(t, turns(), p.turns.Used())
+	require.EqualValues(t, workers(), p.workers.Used())
 }
 
-func TestAJobReplacesOneWithASilentClient(t *testing.T) {
+func TestAJobReplacesOneWithAStalledClient(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := smallPools()
 		first, second := open(t.Context(), p, "1"), open(t.Context(), p, "2")

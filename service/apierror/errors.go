@@ -1,5 +1,5 @@
 // Package apierror has the errors that clients get, and maps the errors of the packages below to
-// them. A client decides by the code whether it may repeat a write, so all surfaces share this one
+// them. A client decides by the code whether it may repeat a write, so all frontends share this one
 // mapping. docs/reference/http-*.md lists the codes.
 //
 // This package is not meant for other modules: its API may change in any release.

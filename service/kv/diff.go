@@ -51,7 +51,7 @@ func (k *KV) Diff(ctx context.Context, c *request.Caller, read request.ReadOptio
 	if page.From > page.To {
 		return page, apierror.BadRequest("from (index %d) is later than to (index %d): exchange them", page.From, page.To)
 	}
-	if err := c.Ticket().TakeTurn(); err != nil {
+	if err := c.Ticket().AcquireWorker(); err != nil {
 		return page, err
 	}
 	page.Next, err = o.walk(ctx, request.ViewFor(ctx, c, from), request.ViewFor(ctx, c, to), func(d Difference) error {

@@ -72,7 +72,7 @@ func (k *KV) skipHistory(ctx context.Context, c *request.Caller, o request.ReadO
 	if o.Wait == 0 {
 		return o, nil
 	}
-	if err := request.TakeTurnUnlessWrite(c); err != nil {
+	if err := request.AcquireWorkerUnlessWrite(c); err != nil {
 		return o, err
 	}
 	v, _, err := k.node.View(ctx, raftstore.ReadOptions{Consistency: raftstore.Stale})

@@ -74,23 +74,23 @@ func (k *KV) Open(ctx context.Context, c *request.Caller, o request.ReadOptions,
 	if err != nil {
 		return nil, err
 	}
-	if err := takeTurn(c, o, len(names)); err != nil {
+	if err := acquireWorker(c, o, len(names)); err != nil {
 		all.Close()
 		return nil, err
 	}
 	return request.ViewFor(ctx, c, all), nil
 }
 
-// takeTurn waits until a request for n keys may build its response.
-func takeTurn(c *request.Caller, o request.ReadOptions, n int) error {
+// acquireWorker waits until a request for n keys may build its response.
+func acquireWorker(c *request.Caller, o request.ReadOptions, n int) error {
 	switch {
 	case n == 1 && o.Wait == 0:
 		return nil // the usual get is cheap, and must not wait behind lists
 	case n > 1:
-		return c.Ticket().TakeTurn() // the values can be large, also in the response to a write
+		return c.Ticket().AcquireWorker() // the values can be large, also in the response to a write
 	}
-	// A blocking get needs a turn, because one change wakes thousands of them.
-	return request.TakeTurnUnlessWrite(c)
+	// A blocking get needs a worker slot, because one change wakes thousands of them.
+	return request.AcquireWorkerUnlessWrite(c)
 }
 
 // OpenPrefix is Backend.Read for a Walk. It requires the level on at least one key. Unlike List it

@@ -157,7 +157,7 @@ func (k *KV) Log(ctx context.Context, c *request.Caller, read request.ReadOption
 		log.Next = LogCursor(next.Index, next.Key)
 	}
 	_ = c.Ticket().Take(admission.Source, page.size) // never fails
-	return log, request.TakeTurnUnlessWrite(c)
+	return log, request.AcquireWorkerUnlessWrite(c)
 }
 
 func (o *LogOptions) check() error {
@@ -180,14 +180,15 @@ func resolveSince(v request.View, p wire.Point) (uint64, time.Time, error) {
 	return index, time.Time{}, err
 }
 
-// scanLog ends the request's turn before it reads, so that long scans do not delay other reads.
+// scanLog releases the request's worker slot before it reads, so that long scans do not delay other
+// reads.
 func (k *KV) scanLog(
 	ctx context.Context, c *request.Caller, v request.View,
 	o history.LogOptions, visit func(history.LogEntry) bool,
 ) (history.LogResult, error) {
-	c.Ticket().EndTurn()
+	c.Ticket().ReleaseWorker()
 	timeout := k.backend.Config().ReadTimeout
-	ctx, cancel := context.WithTimeout(fair.NewContext(ctx, c.Owner()), timeout)
+	ctx, cancel := context.WithTimeout(fair.NewContext(ctx, c.Tenant()), timeout)
 	defer cancel()
 	o.PauseAfter = timeout / 3
 	result, err := v.Log(ctx, o, visit)

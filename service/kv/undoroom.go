@@ -15,8 +15,8 @@ import (
 const (
 	// changeOverhead estimates the bytes of a change in the history without its key and value.
 	changeOverhead = 100
-	// keysPerTurn is how many keys CanUndoDeletion reads before it lets other reads run.
-	keysPerTurn = 10_000
+	// keysPerYield is how many keys CanUndoDeletion reads before it lets other reads run.
+	keysPerYield = 10_000
 )
 
 // PlanDeletion is the dry run of DeletePrefix. It is audited only if it fails.
@@ -49,14 +49,14 @@ func (k *KV) CanUndoDeletion(ctx context.Context, c *request.Caller, prefix []by
 		excluded = excluded || k.node.History().IsShortLived(key)
 		return nil
 	}
-	o := ListOptions{Prefix: prefix, Values: true, Limit: keysPerTurn}
+	o := ListOptions{Prefix: prefix, Values: true, Limit: keysPerYield}
 	for {
-		if err := c.Ticket().TakeTurn(); err != nil {
+		if err := c.Ticket().AcquireWorker(); err != nil {
 			return false, err
 		}
 		c.Ticket().ExtendDeadlines(0) // a large prefix may take longer than a usual request
 		o.After, err = Walk(c, v, o, subtract)
-		c.Ticket().EndTurn()
+		c.Ticket().ReleaseWorker()
 		if err != nil {
 			return false, err
 		}

@@ -53,7 +53,7 @@ type Query struct {
 	needs *permission.Permission // nil if that of the route is enough
 	// namesOnly is set if the response has only names of services, which need a lower level.
 	namesOnly bool
-	owner     fair.Owner // of the turns in which Encode runs
+	tenant    fair.Tenant // for whom Encode takes a worker slot
 }
 
 // level returns the level that the services in the response need.
@@ -69,7 +69,7 @@ type Result struct {
 	// Index is the index for the next blocking query. It stays the same while the scope does.
 	Index uint64
 	// Body is the response if it is shared, and must not be modified. Otherwise it is nil, and the
-	// surface streams its response from View.
+	// frontend streams its response from View.
 	Body []byte
 	View *View
 
@@ -81,7 +81,7 @@ type Result struct {
 // response differs from the one at index q.After, and equal blocking queries share one encoding of
 // their response. The result omits the services that the caller may not read.
 func (r *Reader) Query(ctx context.Context, c *request.Caller, q Query) (*Result, error) {
-	q.owner = c.Owner()
+	q.tenant = c.Tenant()
 	if q.needs != nil {
 		if err := request.Require(c, *q.needs); err != nil {
 			return nil, err

@@ -17,7 +17,7 @@ import (
 
 // Sessions has the operations on sessions. Each needs write access to the sessions of the node.
 // Only the owner of a session and operators may renew or destroy it; other callers get forbidden. A
-// change is committed when its operation returns. Surfaces read sessions through [Backend.Read].
+// change is committed when its operation returns. Frontends read sessions through [Backend.Read].
 type Sessions struct{ registry *Registry }
 
 // NewSessions returns the operations on sessions, which may depend on the nodes and checks of r.
@@ -156,7 +156,7 @@ func (s *Sessions) EndLockDelays(ctx context.Context, c *request.Caller, key []b
 // DeletesKeys reports whether the end of a session deletes its keys.
 func DeletesKeys(s *record.Session) bool { return s.Behavior == uint32(command.SessionCreate_DELETE) }
 
-// MayEndSession reports whether Destroy would accept the caller, so that a surface can offer it.
+// MayEndSession reports whether Destroy would accept the caller, so that a frontend can offer it.
 func MayEndSession(c *request.Caller, s *record.Session, nodeName string) bool {
 	who := c.Identity()
 	onNode := who.AllowsName(acl.NodeSessions, []byte(nodeName), acl.Write)

@@ -34,11 +34,11 @@ var ErrTooLargeToShare = errors.New("the response is too large to share")
 // sharedResponses has the last response to each distinct blocking query. One change of a service
 // wakes all of its queries at once. The first one encodes the response, and the others wait for it.
 type sharedResponses struct {
-	// turns has a claim for each shared response that is being encoded. Without this bound,
+	// workers has a reservation for each shared response that is being encoded. Without this bound,
 	// thousands of runnable goroutines would delay Raft's heartbeats.
-	turns *fair.Pool
-	seed  maphash.Seed
-	bytes atomic.Int64 // of all bodies that are in use
+	workers *fair.Pool
+	seed    maphash.Seed
+	bytes   atomic.Int64 // of all bodies that are in use
 
 	mu      sync.Mutex
 	queries map[queryKey]*sharedQuery
@@ -96,7 +96,7 @@ type sharedBody struct {
 }
 
 func (s *sharedResponses) init() {
-	s.turns = fair.NewPool(int64(runtime.GOMAXPROCS(0)))
+	s.workers = fair.NewPool(int64(runtime.GOMAXPROCS(0)))
 	s.seed = maphash.MakeSeed()
 	s.queries = map[queryKey]*sharedQuery{}
 }
@@ -168,11 +168,11 @@ var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 // encode returns a new response. Its body has one user. Without withBody it has a body only after a
 // change, because a query that begins to wait needs only the fingerprint.
 func (s *sharedResponses) encode(ctx context.Context, q *Query, withBody bool, newest func() (*View, error)) (response, error) {
-	turn := &fair.Claim{Owner: q.owner}
-	if err := s.turns.Wait(ctx, turn); err != nil {
+	worker := &fair.Reservation{Tenant: q.tenant}
+	if err := s.workers.Wait(ctx, worker); err != nil {
 		return response{}, err
 	}
-	defer s.turns.Release(turn)
+	defer s.workers.Release(worker)
 	v, err := newest()
 	if err != nil {
 		return response{}, err

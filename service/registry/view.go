@@ -51,7 +51,7 @@ func (r *Reader) Open(ctx context.Context, c *request.Caller, o request.ReadOpti
 func (v *View) respondFrom(c *request.Caller) error {
 	v.responder = c
 	request.RespondFromState(c, v.state)
-	return request.TakeTurnUnlessWrite(c)
+	return request.AcquireWorkerUnlessWrite(c)
 }
 
 // Close releases the view. It may be called more than once.
@@ -71,7 +71,7 @@ func (v *View) Index() uint64 { return v.index }
 func (r *Registry) ViewOf(ctx context.Context, a request.Principal, v request.StateView, q Query) (*View, error) {
 	if !q.At.IsZero() {
 		if c, ok := a.(*request.Caller); ok {
-			ctx = fair.NewContext(ctx, c.Owner())
+			ctx = fair.NewContext(ctx, c.Tenant())
 		}
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, r.backend.Config().ReadTimeout)

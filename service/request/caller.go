@@ -86,8 +86,8 @@ type Caller struct {
 
 // Inherit makes c the caller of one operation in the request of parent. It has the identity of
 // parent, and its own idempotency key, position and line of the audit log. Such callers may propose
-// concurrently while the request is admitted and has no turn, because they then only read its
-// ticket.
+// concurrently while the request is admitted and has no worker slot, because they then only read
+// its ticket.
 func (c *Caller) Inherit(parent *Caller, a *Action) {
 	*c = Caller{} // it may have served the previous operation
 	parent.gate.InitCaller(c, a, parent.origin, parent.ticket)
@@ -156,11 +156,11 @@ func (c *Caller) Permission() permission.Permission { return c.action.Permission
 // Origin returns the facts about the client.
 func (c *Caller) Origin() Origin { return c.origin }
 
-// Ticket returns the ticket through which the request takes memory and turns.
+// Ticket returns the ticket through which the request takes memory and worker slots.
 func (c *Caller) Ticket() *admission.Ticket { return c.ticket }
 
-// Owner returns for whom the request counts in shared pools.
-func (c *Caller) Owner() fair.Owner { return c.ticket.Owner() }
+// Tenant returns for whom the request counts in shared pools.
+func (c *Caller) Tenant() fair.Tenant { return c.ticket.Tenant() }
 
 // Identity returns the caller's token and permissions, which must not be changed. The result is
 // replaced when a request that has waited checks its token again.
@@ -207,7 +207,7 @@ func (c *Caller) Author() string {
 	return c.Name()
 }
 
-// Allows reports whether the caller has a permission. Surfaces use it only to shape a response.
+// Allows reports whether the caller has a permission. Frontends use it only to shape a response.
 func (c *Caller) Allows(p permission.Permission) bool { return p.MetBy(c.who) }
 
 // LacksPermission reports whether Authorize has failed only because of the route's permission: the

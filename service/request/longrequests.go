@@ -177,9 +177,9 @@ func BeginWait(ctx context.Context, b *Backend, c *Caller) error {
 
 // LongContext returns a context for a request that waits or streams. It also ends when the node
 // drains, stops being readable or loses a leader that the request needs, when the token no longer
-// allows the request, and when the request must give way to a smaller owner.
+// allows the request, and when the request is preempted by a smaller tenant.
 func LongContext(ctx context.Context, c *Caller) (context.Context, context.CancelFunc) {
-	ctx, cancel := c.gate.UntilDrained(fair.NewContext(ctx, c.Owner()))
+	ctx, cancel := c.gate.UntilDrained(fair.NewContext(ctx, c.Tenant()))
 	leave := c.gate.long.enter(c, cancel)
 	stop := c.ticket.OnRevoke(cancel)
 	return ctx, func() { stop(); leave(); cancel(nil) }

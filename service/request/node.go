@@ -99,7 +99,7 @@ type View interface {
 	Close()
 }
 
-// StateView is an unfiltered View with the registry at its index. Surfaces never get one.
+// StateView is an unfiltered View with the registry at its index. Frontends never get one.
 type StateView interface {
 	View
 	// State is registry.StateView.State.

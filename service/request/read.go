@@ -36,7 +36,7 @@ func (b *Backend) Read(ctx context.Context, c *Caller, o ReadOptions, filters ..
 	if err != nil {
 		return nil, false, err
 	}
-	if err := TakeTurnUnlessWrite(c); err != nil {
+	if err := AcquireWorkerUnlessWrite(c); err != nil {
 		all.Close()
 		return nil, false, err
 	}
@@ -48,12 +48,13 @@ func ViewFor(ctx context.Context, c *Caller, all View) View {
 	return &requestView{c.gate.Filter(all, c), ctx}
 }
 
-// TakeTurnUnlessWrite takes no turn for a write, which reads little and must not wait for lists.
-func TakeTurnUnlessWrite(c *Caller) error {
+// AcquireWorkerUnlessWrite takes no worker slot for a write, which reads little and must not wait
+// for lists.
+func AcquireWorkerUnlessWrite(c *Caller) error {
 	if c.action.Writes {
 		return nil
 	}
-	return c.ticket.TakeTurn()
+	return c.ticket.AcquireWorker()
 }
 
 // requestView is a view whose scans end when the client has left.
@@ -89,7 +90,7 @@ func (g *Gate) Filter(all View, reader Principal) View {
 
 // ReadUnfiltered is Read without the filter for permissions.
 func ReadUnfiltered(ctx context.Context, b *Backend, c *Caller, o ReadOptions, filters []fsm.Filter) (v StateView, changed bool, err error) {
-	c.ticket.EndTurn()
+	c.ticket.ReleaseWorker()
 	changed = true
 	if o.Wait > 0 {
 		await := func(ctx context.Context) error { return b.waitVisible(ctx, c, filters, o.After) }

@@ -103,9 +103,10 @@ func (a *access) renew(tokens *acl.State, now int64) error {
 func Tokens(c *Caller) *acl.State { return c.tokens() }
 
 // NewestTokens returns the tokens with every acknowledged change, for an operation whose caller has
-// no token yet. It ends the request's turn, so the operation may then wait for other machines.
+// no token yet. It releases the request's worker slot, so the operation may then wait for other
+// machines.
 func NewestTokens(ctx context.Context, b *Backend, c *Caller) (*acl.State, error) {
-	c.ticket.EndTurn()
+	c.ticket.ReleaseWorker()
 	if err := b.askLeader(ctx, b.cfg.ReadTimeout); err != nil {
 		return nil, err
 	}

@@ -82,8 +82,8 @@ func (b *Backend) propose(ctx context.Context, c *Caller, m proto.Message, hash 
 // effect if the caller's token or one of its policies has changed before it. submit then authorizes
 // the command again, also with may unless that is nil, and repeats it.
 func (b *Backend) submit(ctx context.Context, c *Caller, p raftstore.Proposal, may func(proto.Message) error) (*command.Result, error) {
-	c.ticket.EndTurn()
-	p.Owner, p.RequestID = c.Owner(), c.RequestID
+	c.ticket.ReleaseWorker()
+	p.Tenant, p.RequestID = c.Tenant(), c.RequestID
 	p.StatedName = c.statedName
 	c.attachMessage(p.Command)
 	for {

@@ -106,7 +106,7 @@ func (t *Tokens) Access(ctx context.Context, c *request.Caller) (wire.Access, er
 			out.Rules = append(out.Rules, describeRules(p.Rules))
 		}
 	}
-	return out, request.TakeTurnUnlessWrite(c)
+	return out, request.AcquireWorkerUnlessWrite(c)
 }
 
 // RefuseUnknown returns an error only if the request has a secret that is certainly invalid. It is

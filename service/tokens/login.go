@@ -55,7 +55,7 @@ func (t *Tokens) Login(ctx context.Context, c *request.Caller, in wire.LoginRequ
 // verify checks one JWT at a time. Otherwise a flood of forged JWTs would take all processors from
 // Raft, and the leader would step down. The wait for an issuer holds up no other JWT.
 func (t *Tokens) verify(ctx context.Context, c *request.Caller, rule *acl.LoginRule, jwt string) (*acl.Token, error) {
-	slot, err := t.await(ctx, t.verifying, c.Owner())
+	slot, err := t.await(ctx, t.verifying, c.Tenant())
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +63,7 @@ func (t *Tokens) verify(ctx context.Context, c *request.Caller, rule *acl.LoginR
 	grant, err := t.verifier.Verify(ctx, rule, jwt, func(fetch func()) (err error) {
 		t.verifying.Release(slot)
 		fetch()
-		slot, err = t.await(ctx, t.verifying, c.Owner())
+		slot, err = t.await(ctx, t.verifying, c.Tenant())
 		return err
 	})
 	if err == nil {
@@ -91,10 +91,10 @@ func (t *Tokens) verify(ctx context.Context, c *request.Caller, rule *acl.LoginR
 var errLoginsAhead = apierror.Overloaded("other logins were ahead until the time limit; try again")
 
 // await waits for a slot in a pool. The caller may release the result even after an error.
-func (t *Tokens) await(ctx context.Context, pool *fair.Pool, owner fair.Owner) (*fair.Claim, error) {
+func (t *Tokens) await(ctx context.Context, pool *fair.Pool, tenant fair.Tenant) (*fair.Reservation, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.backend.Config().WriteTimeout)
 	defer cancel()
-	slot := &fair.Claim{Owner: owner}
+	slot := &fair.Reservation{Tenant: tenant}
 	if err := pool.Wait(ctx, slot); err != nil {
 		return slot, errLoginsAhead
 	}
@@ -102,7 +102,7 @@ func (t *Tokens) await(ctx context.Context, pool *fair.Pool, owner fair.Owner) (
 }
 
 func (t *Tokens) createForLogin(ctx context.Context, c *request.Caller, rule *acl.LoginRule, token *acl.Token) (wire.Token, error) {
-	slot, err := t.await(ctx, t.proposing, fair.Owner{Group: token.Name, Member: strconv.FormatUint(token.JWTHash, 36)})
+	slot, err := t.await(ctx, t.proposing, fair.Tenant{Group: token.Name, Member: strconv.FormatUint(token.JWTHash, 36)})
 	if err != nil {
 		return wire.Token{}, err
 	}

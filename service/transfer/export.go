@@ -29,7 +29,7 @@ var errPoliciesChanged = &apierror.Error{Code: "not_ready", RetryAfter: apierror
 // Export calls write with the data that the caller may read, at one index. With a prefix the export
 // has only the keys with that prefix. It runs as a job.
 //
-// The data was complete only if Export returns nil. So the surface must not finish its document
+// The data was complete only if Export returns nil. So the frontend must not finish its document
 // earlier.
 func (t *Transfer) Export(ctx context.Context, c *request.Caller, o request.ReadOptions, prefix []byte, write func(*Exporter) error) error {
 	needed, read := permission.OnEach(acl.Read, acl.Keys, acl.Services), []byte(nil)

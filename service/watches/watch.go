@@ -232,7 +232,7 @@ func (w *Watch) AtStartOfBacklog() bool {
 // Permissions returns the digest of the caller's permissions. Next and Recheck update it.
 func (w *Watch) Permissions() string { return w.c.Identity().Digest() }
 
-// Recheck returns an error if the token no longer allows the watch. A surface calls it while it
+// Recheck returns an error if the token no longer allows the watch. A frontend calls it while it
 // sends many events to a slow client.
 func (w *Watch) Recheck() error {
 	if err := request.Recheck(w.c); err != nil || !w.ofServices {

@@ -10,17 +10,17 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
-	"github.com/neogan74/konsul/test/api/surfacetest"
+	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
 func TestNoWriteIsAppliedAfterItsToken(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		f, s, sessions := surfacetest.StartFollower(t)
+		f, s, sessions := frontendtest.StartFollower(t)
 		var file bytes.Buffer
 		if _, _, err := f.Backup(t.Context(), &file, raftstore.BackupOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		surfacetest.NoWriteIsAppliedAfterItsToken(t, f, s, []surfacetest.Request{
+		frontendtest.NoWriteIsAppliedAfterItsToken(t, f, s, []frontendtest.Request{
 			{"PUT", "/kv/a", "y"},
 			{"DELETE", "/kv?prefix=a", ""},
 			{"POST", "/txn", `{"then":[{"op":"get","key":"a"}]}`},
@@ -40,7 +40,7 @@ func TestNoWriteIsAppliedAfterItsToken(t *testing.T) {
 // authorized the write.
 func TestAWriteIsAuthorizedAgain(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		f, s, _ := surfacetest.StartFollower(t)
+		f, s, _ := frontendtest.StartFollower(t)
 		for i, c := range []struct {
 			rules  string // "" = the token expires
 			status int
@@ -75,7 +75,7 @@ func TestAWriteIsAuthorizedAgain(t *testing.T) {
 // node makes the follower catch up, so the second instance renews the identity.
 func TestAnImportAuthorizesAWaitingInstanceAgain(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		f, s, _ := surfacetest.StartFollower(t)
+		f, s, _ := frontendtest.StartFollower(t)
 		secret, id := f.Token(t, `{"data":"write","checks":"write"}`, 0)
 		f.Lag()
 		f.SetPolicy(t, id, `{"data":"write"}`)
@@ -87,8 +87,8 @@ func TestAnImportAuthorizesAWaitingInstanceAgain(t *testing.T) {
 
 func TestALaggingNodeRefusesADeletedToken(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		f, s, sessions := surfacetest.StartFollower(t)
-		surfacetest.LaggingNodeRefusesADeletedToken(t, f, s, []surfacetest.Request{
+		f, s, sessions := frontendtest.StartFollower(t)
+		frontendtest.LaggingNodeRefusesADeletedToken(t, f, s, []frontendtest.Request{
 			{"GET", "/kv/a"},
 			{"GET", "/export"},
 			{"GET", "/snapshot"},
@@ -100,7 +100,7 @@ func TestALaggingNodeRefusesADeletedToken(t *testing.T) {
 			{"DELETE", "/cluster/leave/n"},
 		})
 		f.Lag()
-		secret, _ := f.Token(t, surfacetest.Everything, 0)
+		secret, _ := f.Token(t, frontendtest.Everything, 0)
 		s.Put("/kv/a", "a new token works at once", "Authorization", "Bearer "+secret).Want(200)
 	})
 }

@@ -12,12 +12,12 @@ import (
 	"github.com/neogan74/konsul/internal/security/login/logintest"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
-	"github.com/neogan74/konsul/test/api/surfacetest"
+	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
 func TestADeniedNameIsShutOutAlone(t *testing.T) {
 	t.Parallel()
-	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
+	s, issuer := frontendtest.StartManaged(t, service.Config{}), logintest.New()
 	deny := func(names ...string) *apitest.Response {
 		rule := apitest.LoginRule(issuer, "app")
 		rule.DeniedNames = names
@@ -25,8 +25,8 @@ func TestADeniedNameIsShutOutAlone(t *testing.T) {
 	}
 	deny().Want(200)
 	stolen := issuer.JWT("shop", nil)
-	thief := surfacetest.HeaderOfToken(logIn(s, "ci", stolen))
-	other := surfacetest.HeaderOfToken(logIn(s, "ci", issuer.JWT("shop-2", nil)))
+	thief := frontendtest.HeaderOfToken(logIn(s, "ci", stolen))
+	other := frontendtest.HeaderOfToken(logIn(s, "ci", issuer.JWT("shop-2", nil)))
 
 	for _, name := range []string{"shop", "cd/shop", "ci/", "ci/shop ", ""} {
 		deny(name).Want(400, "bad_request")
@@ -53,7 +53,7 @@ func TestADeniedNameIsShutOutAlone(t *testing.T) {
 
 func TestOnlyAnOperatorEndsLockDelays(t *testing.T) {
 	t.Parallel()
-	s := surfacetest.StartManaged(t, service.Config{})
+	s := frontendtest.StartManaged(t, service.Config{})
 	as := func(rules string) []string {
 		secret, _ := s.Node.Token(t, rules, 0)
 		return []string{"X-Konsul-Token", secret}

@@ -17,24 +17,24 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/login/logintest"
 	"github.com/neogan74/konsul/service"
-	"github.com/neogan74/konsul/test/api/surfacetest"
+	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
-func setRule(s surfacetest.Managed, name string, rule wire.LoginRule) *apitest.Response {
+func setRule(s frontendtest.Managed, name string, rule wire.LoginRule) *apitest.Response {
 	body, _ := json.Marshal(rule)
 	return s.PutJSON("/acl/login-rules/"+name, string(body), s.Root...)
 }
 
-func logIn(s surfacetest.Managed, rule, jwt string) *apitest.Response {
+func logIn(s frontendtest.Managed, rule, jwt string) *apitest.Response {
 	body, _ := json.Marshal(wire.LoginRequest{Rule: rule, JWT: jwt})
 	return s.Post("/acl/login", string(body))
 }
 
 func TestALoginGivesAnOrdinaryTokenThatExpires(t *testing.T) {
 	t.Parallel()
-	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
+	s, issuer := frontendtest.StartManaged(t, service.Config{}), logintest.New()
 	setRule(s, "ci", apitest.LoginRule(issuer, "app")).Want(200)
-	token := surfacetest.HeaderOfToken(logIn(s, "ci", issuer.JWT("acme/config", nil)+"\n"))
+	token := frontendtest.HeaderOfToken(logIn(s, "ci", issuer.JWT("acme/config", nil)+"\n"))
 	s.Put("/kv/a", "1", token...).Want(200)
 	s.Get("/acl/tokens", token...).Want(403)
 	s.Node.Advance(time.Hour)
@@ -45,9 +45,9 @@ func TestALoginGivesAnOrdinaryTokenThatExpires(t *testing.T) {
 func TestTheAuditLineOfALoginIdentifiesThePodOrTheRun(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "audit.log")
-	log := surfacetest.OpenAudit(path, true)
+	log := frontendtest.OpenAudit(path, true)
 	t.Cleanup(log.Close)
-	s, issuer := surfacetest.StartManaged(t, service.Config{Audit: log}), logintest.New()
+	s, issuer := frontendtest.StartManaged(t, service.Config{Audit: log}), logintest.New()
 	setRule(s, "ci", apitest.LoginRule(issuer, "app")).Want(200)
 	long := strings.Repeat("j", 5000) // this grant needs a line of its own
 	for _, claims := range []map[string]any{
@@ -57,7 +57,7 @@ func TestTheAuditLineOfALoginIdentifiesThePodOrTheRun(t *testing.T) {
 	} {
 		logIn(s, "ci", issuer.JWT("shop", claims)).Want(201)
 	}
-	_, text := surfacetest.AuditLines(t, path, 6)
+	_, text := frontendtest.AuditLines(t, path, 6)
 	require.Contains(t, text, `"grant":{"claims":{"/kubernetes.io/pod/name":"shop-0","/kubernetes.io/pod/uid":"u1","exp":"`)
 	require.Contains(t, text, `"run_attempt":"2","run_id":"9007199254740993"`)
 	require.Contains(t, text, `"jti":"`+long)
@@ -66,7 +66,7 @@ func TestTheAuditLineOfALoginIdentifiesThePodOrTheRun(t *testing.T) {
 
 func TestForgedExpiredAndForeignJWTsAreRefused(t *testing.T) {
 	t.Parallel()
-	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
+	s, issuer := frontendtest.StartManaged(t, service.Config{}), logintest.New()
 	setRule(s, "ci", apitest.LoginRule(issuer, "app")).Want(200)
 	with := func(claim string, value any) string { return issuer.JWT("a", map[string]any{claim: value}) }
 	encode := func(text string) string { return base64.RawURLEncoding.EncodeToString([]byte(text)) }
@@ -113,20 +113,20 @@ func TestForgedExpiredAndForeignJWTsAreRefused(t *testing.T) {
 
 func TestOnlyATokenFromALoginRevokesItself(t *testing.T) {
 	t.Parallel()
-	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
+	s, issuer := frontendtest.StartManaged(t, service.Config{}), logintest.New()
 	for _, token := range [][]string{s.Token("fleet"), s.Root} {
 		s.Delete("/acl/self", token...).Want(403, "forbidden")
 		s.Get("/acl/self", token...).Want(200)
 	}
 	setRule(s, "ci", apitest.LoginRule(issuer, "app")).Want(200)
-	token := surfacetest.HeaderOfToken(logIn(s, "ci", issuer.JWT("a", nil)))
+	token := frontendtest.HeaderOfToken(logIn(s, "ci", issuer.JWT("a", nil)))
 	s.Delete("/acl/self", token...).Want(200)
 	s.Get("/acl/self", token...).Want(401)
 }
 
 func TestUnsafeLoginRulesAreRefused(t *testing.T) {
 	t.Parallel()
-	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
+	s, issuer := frontendtest.StartManaged(t, service.Config{}), logintest.New()
 	for reason, change := range map[string]func(*wire.LoginRule){
 		"issuer is missing":    func(r *wire.LoginRule) { r.Issuer = "" },
 		"audience is missing":  func(r *wire.LoginRule) { r.Audience = "" },
@@ -150,13 +150,13 @@ func TestUnsafeLoginRulesAreRefused(t *testing.T) {
 
 func TestALoginCannotGetTheNameOfAnotherCaller(t *testing.T) {
 	t.Parallel()
-	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
+	s, issuer := frontendtest.StartManaged(t, service.Config{}), logintest.New()
 	setRule(s, "a", apitest.LoginRule(issuer, "app")).Want(200)
 	setRule(s, "b", apitest.LoginRule(issuer, "app")).Want(200)
-	for _, owner := range [][]string{s.Token("shop"), surfacetest.HeaderOfToken(logIn(s, "a", issuer.JWT("shop", nil)))} {
+	for _, owner := range [][]string{s.Token("shop"), frontendtest.HeaderOfToken(logIn(s, "a", issuer.JWT("shop", nil)))} {
 		session := s.Post("/sessions", "", owner...).Want(201).String("id")
 		for _, subject := range []string{"shop", "a/shop", "../a/shop"} {
-			s.Delete("/sessions/"+session, surfacetest.HeaderOfToken(logIn(s, "b", issuer.JWT(subject, nil)))...).Want(403)
+			s.Delete("/sessions/"+session, frontendtest.HeaderOfToken(logIn(s, "b", issuer.JWT(subject, nil)))...).Want(403)
 		}
 	}
 	setRule(s, "konsul", apitest.LoginRule(issuer, "app")).Want(400)
@@ -167,18 +167,18 @@ func TestALoginCannotGetTheNameOfAnotherCaller(t *testing.T) {
 
 func TestAChangeOfALoginRuleRevokesItsTokens(t *testing.T) {
 	t.Parallel()
-	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
+	s, issuer := frontendtest.StartManaged(t, service.Config{}), logintest.New()
 	index := setRule(s, "ci", apitest.LoginRule(issuer, "app", "read-only")).Want(200).Uint("modify_index")
 	setRule(s, "ci2", apitest.LoginRule(issuer, "app")).Want(200)
 	require.Contains(t, s.Delete("/acl/policies/app", s.Root...).Want(409, "policy_in_use").String("error"), "login rule ci")
 	jwt := issuer.JWT("a", nil)
-	token, other := surfacetest.HeaderOfToken(logIn(s, "ci", jwt)), surfacetest.HeaderOfToken(logIn(s, "ci2", jwt))
+	token, other := frontendtest.HeaderOfToken(logIn(s, "ci", jwt)), frontendtest.HeaderOfToken(logIn(s, "ci2", jwt))
 	require.Equal(t, index, setRule(s, "ci", apitest.LoginRule(issuer, "read-only", "app")).Uint("modify_index"))
 	s.Get("/acl/self", token...).Want(200)
 
 	setRule(s, "ci", apitest.LoginRule(issuer, "app")).Want(200)
 	s.Get("/acl/self", token...).Want(401)
-	token = surfacetest.HeaderOfToken(logIn(s, "ci", jwt))
+	token = frontendtest.HeaderOfToken(logIn(s, "ci", jwt))
 	s.Delete("/acl/login-rules/ci", s.Root...).Want(200)
 	s.Get("/acl/self", token...).Want(401)
 	logIn(s, "ci", jwt).Want(401)
@@ -188,12 +188,12 @@ func TestAChangeOfALoginRuleRevokesItsTokens(t *testing.T) {
 
 func TestAPodInARestartLoopHarmsNoOtherPod(t *testing.T) {
 	t.Parallel()
-	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
+	s, issuer := frontendtest.StartManaged(t, service.Config{}), logintest.New()
 	setRule(s, "pods", apitest.LoginRule(issuer, "app")).Want(200)
-	healthy := surfacetest.HeaderOfToken(logIn(s, "pods", issuer.JWT("shop", nil)))
+	healthy := frontendtest.HeaderOfToken(logIn(s, "pods", issuer.JWT("shop", nil)))
 	looping := issuer.JWT("shop", nil)
 	for range 50 {
-		s.Get("/acl/self", surfacetest.HeaderOfToken(logIn(s, "pods", looping))...).Want(200)
+		s.Get("/acl/self", frontendtest.HeaderOfToken(logIn(s, "pods", looping))...).Want(200)
 	}
 	s.Get("/acl/self", healthy...).Want(200)
 	require.Len(t, s.Get("/acl/tokens", s.Root...).Object()["tokens"], 2+32)
@@ -201,9 +201,9 @@ func TestAPodInARestartLoopHarmsNoOtherPod(t *testing.T) {
 
 // The tests with discovery are not parallel, because a fetch has a timeout in real time.
 func TestAnUnreachableIssuerEndsNoToken(t *testing.T) {
-	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.Start(t)
+	s, issuer := frontendtest.StartManaged(t, service.Config{}), logintest.Start(t)
 	setRule(s, "ci", apitest.LoginRule(issuer, "app")).Want(200)
-	token := surfacetest.HeaderOfToken(logIn(s, "ci", issuer.JWT("a", nil)))
+	token := frontendtest.HeaderOfToken(logIn(s, "ci", issuer.JWT("a", nil)))
 	issuer.Down.Store(true)
 	logIn(s, "ci", issuer.JWT("a", nil)).Want(201)
 	issuer.Rotate()
@@ -215,7 +215,7 @@ func TestAnUnreachableIssuerEndsNoToken(t *testing.T) {
 }
 
 func TestAnIssuerThatHangsHoldsUpNoOtherRule(t *testing.T) {
-	s, issuer := surfacetest.StartManaged(t, service.Config{}), logintest.New()
+	s, issuer := frontendtest.StartManaged(t, service.Config{}), logintest.New()
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer silent.Close()
@@ -236,7 +236,7 @@ func TestAnIssuerThatHangsHoldsUpNoOtherRule(t *testing.T) {
 func BenchmarkLogin(b *testing.B) {
 	l, issuer := apitest.NewLocal(b), logintest.New()
 	server := apitest.Start(b, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
-	s := surfacetest.Managed{Member: &apitest.Member{Server: server}, Root: surfacetest.HeaderOfToken(server.Post("/acl/bootstrap", ""))}
+	s := frontendtest.Managed{Member: &apitest.Member{Server: server}, Root: frontendtest.HeaderOfToken(server.Post("/acl/bootstrap", ""))}
 	setRule(s, "pods", apitest.LoginRule(issuer, "read-only")).Want(200)
 	for pod := range 5000 {
 		logIn(s, "pods", issuer.JWT("shop", map[string]any{"pod": pod})).Want(201)

@@ -11,12 +11,12 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/internal/security/login/logintest"
 	"github.com/neogan74/konsul/service"
-	"github.com/neogan74/konsul/test/api/surfacetest"
+	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
 func TestOnlyTheOwnerAndOperatorsUseASession(t *testing.T) {
 	t.Parallel()
-	surfacetest.OnlyTheOwnerAndOperatorsUseASession(t, []string{
+	frontendtest.OnlyTheOwnerAndOperatorsUseASession(t, []string{
 		`PUT /sessions/ID/renew `,
 		`DELETE /sessions/ID `,
 		`PUT /kv/ID-free?acquire=ID `,
@@ -30,7 +30,7 @@ func TestOnlyTheOwnerAndOperatorsUseASession(t *testing.T) {
 // An old session is first in the queue, and its turn would keep the key from all others.
 func TestTheLockQueueRefusesTheSessionOfAnotherOwner(t *testing.T) {
 	t.Parallel()
-	s := surfacetest.StartManaged(t, service.Config{})
+	s := frontendtest.StartManaged(t, service.Config{})
 	old := s.Post("/sessions", "", s.Token("pay")...).String("id")
 	s.Put("/kv/k?acquire="+s.Post("/sessions", "", s.Root...).String("id"), "", s.Root...).Want(200)
 	for _, wait := range []string{"", "&wait=5m"} {
@@ -40,7 +40,7 @@ func TestTheLockQueueRefusesTheSessionOfAnotherOwner(t *testing.T) {
 
 func TestANewTokenContinuesTheWorkOfTheOldOne(t *testing.T) {
 	t.Parallel()
-	s := surfacetest.StartManaged(t, service.Config{})
+	s := frontendtest.StartManaged(t, service.Config{})
 	add := func(token []string) uint64 {
 		return s.Post("/add?key=n&delta=1", "", append(token, "Idempotency-Key", "once")...).Want(200).Index()
 	}
@@ -56,16 +56,16 @@ func TestANewTokenContinuesTheWorkOfTheOldOne(t *testing.T) {
 func TestTheAuditLogHasGrantsLoginsAndDownloads(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "audit.log")
-	log := surfacetest.OpenAudit(path, true)
+	log := frontendtest.OpenAudit(path, true)
 	t.Cleanup(log.Close)
-	s, issuer := surfacetest.StartManaged(t, service.Config{Audit: log}), logintest.New()
+	s, issuer := frontendtest.StartManaged(t, service.Config{Audit: log}), logintest.New()
 	long := fmt.Sprintf(`{"rules":{"keys":{%q:"write"}}}`, strings.Repeat("k", 3000))
 	s.PutJSON("/acl/policies/long", long, s.Root...).Want(200)
-	shop := surfacetest.HeaderOfToken(s.Post("/acl/tokens", `{"id":"t1","name":"shop","policies":["app"]}`, s.Root...))
+	shop := frontendtest.HeaderOfToken(s.Post("/acl/tokens", `{"id":"t1","name":"shop","policies":["app"]}`, s.Root...))
 	s.PutJSON("/acl/tokens/t1", `{"policies":["management"]}`, s.Root...).Want(200)
 	setRule(s, "ci", apitest.LoginRule(issuer, "app")).Want(200)
 	jwt := issuer.JWT("deploy", nil)
-	loggedIn := surfacetest.HeaderOfToken(logIn(s, "ci", jwt))
+	loggedIn := frontendtest.HeaderOfToken(logIn(s, "ci", jwt))
 	logIn(s, "ci", logintest.New().JWT("deploy", nil)).Want(401)
 	want := []string{
 		`"grant":` + long + `,"proposed":["long"]`,
@@ -82,7 +82,7 @@ func TestTheAuditLogHasGrantsLoginsAndDownloads(t *testing.T) {
 	}
 	s.Put("/snapshot?with_acl=true", "no backup", shop...)
 	want = append(want, `"what":["with_acl"]`)
-	_, text := surfacetest.AuditLines(t, path, 13)
+	_, text := frontendtest.AuditLines(t, path, 13)
 	for _, part := range want {
 		require.Contains(t, text, part)
 	}

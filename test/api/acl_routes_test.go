@@ -8,10 +8,10 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/admin"
-	"github.com/neogan74/konsul/test/api/surfacetest"
+	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
-var routeCases = map[string]surfacetest.RouteCase{
+var routeCases = map[string]frontendtest.RouteCase{
 	"GET /kv/{key}": {"keys", "read", "", ""}, "PUT /kv/{key}": {"keys", "write", "", "x"}, "POST /kv/{key}": {"keys", "write", "", "x"}, "DELETE /kv/{key}": {"keys", "write", "", ""},
 	"GET /kv": {"keys", "list", "/kv?prefix=app/", ""}, "DELETE /kv": {"keys", "write", "/kv?prefix=app/x", ""}, "POST /rollback": {"keys", "write", "/rollback?prefix=app/x&to=1", ""},
 	"POST /undo": {"keys", "write", "/undo?index=2", `{"keys":["app/x"]}`},
@@ -55,14 +55,14 @@ var routeCases = map[string]surfacetest.RouteCase{
 
 func TestEveryRouteNeedsItsToken(t *testing.T) {
 	t.Parallel()
-	surfacetest.EveryRouteNeedsItsToken(t, apitest.Config{}, nativeRoutes(apitest.NewLocal(t)), routeCases)
+	frontendtest.EveryRouteNeedsItsToken(t, apitest.Config{}, nativeRoutes(apitest.NewLocal(t)), routeCases)
 }
 
 func TestEveryRouteNeedsItsTokenOnAFollower(t *testing.T) {
 	testkit.Long(t)
 	cases := maps.Clone(routeCases)
-	cases["GET /kv/{key}?index=1&wait=1ms"] = surfacetest.RouteCase{Resource: "keys", Level: "read"}
-	surfacetest.EveryRouteNeedsItsTokenOnAFollower(t, apitest.Config{}, cases)
+	cases["GET /kv/{key}?index=1&wait=1ms"] = frontendtest.RouteCase{Resource: "keys", Level: "read"}
+	frontendtest.EveryRouteNeedsItsTokenOnAFollower(t, apitest.Config{}, cases)
 }
 
 func TestTokensAreSentInTwoWays(t *testing.T) {

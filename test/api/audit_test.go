@@ -15,7 +15,7 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/admin"
-	"github.com/neogan74/konsul/test/api/surfacetest"
+	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
 // A real node with tokens: each write and each refusal is a line, reads are none, and no line has a
@@ -23,7 +23,7 @@ import (
 func TestAudit(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "audit.log")
-		log := surfacetest.OpenAudit(path, true)
+		log := frontendtest.OpenAudit(path, true)
 		_, servers := apitest.StartClusterWith(t, 1, apitest.Config{Service: service.Config{ACL: true, Audit: log}})
 		t.Cleanup(log.Close)
 		s := servers[0]
@@ -52,7 +52,7 @@ func TestAudit(t *testing.T) {
 		s.Get("/services/web", "X-Request-Id", "unknown", "X-Konsul-Token", value).Want(401)
 		s.Get("/kv?prefix=app/", "X-Request-Id", "none").Want(401)
 
-		lines, text := surfacetest.AuditLines(t, path, 17)
+		lines, text := frontendtest.AuditLines(t, path, 17)
 		for _, hidden := range []string{value, secret, made} {
 			if strings.Contains(text, hidden) {
 				t.Errorf("the audit log has %q:\n%s", hidden, text)
@@ -62,7 +62,7 @@ func TestAudit(t *testing.T) {
 			t.Errorf("%d lines:\n%s", len(lines), text)
 		}
 		management := first.String("id")
-		for id, want := range map[string]surfacetest.AuditLine{
+		for id, want := range map[string]frontendtest.AuditLine{
 			"bootstrap": {Method: "POST", Route: "/acl/bootstrap", What: []string{management}, Status: 201},
 			"put":       {Method: "PUT", Route: "/kv/{key}", What: []string{"app/x"}, Status: 200, Token: management, Index: put.Uint("modify_index")},
 			"txn":       {Method: "POST", Route: "/txn", What: []string{"app/\x00"}, Status: 200, Token: management},
@@ -97,7 +97,7 @@ func TestWritesNeedARequiredAuditLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, required := range []bool{true, false} {
-		log := surfacetest.OpenAudit(path, required)
+		log := frontendtest.OpenAudit(path, required)
 		t.Cleanup(log.Close)
 		s := apitest.Start(t, apitest.Config{Service: service.Config{Audit: log, Admin: admin.Config{Trouble: log.Trouble}}}, apitest.NewLocal(t), nil)
 		s.Put("/kv/a", "x")
@@ -117,7 +117,7 @@ func TestWritesNeedARequiredAuditLog(t *testing.T) {
 }
 
 func TestPaddingKeepsNoChangeOutOfTheAuditLog(t *testing.T) {
-	surfacetest.PaddingKeepsNoChangeOutOfTheAuditLog(t, []surfacetest.Padded{
+	frontendtest.PaddingKeepsNoChangeOutOfTheAuditLog(t, []frontendtest.Padded{
 		{Method: "POST", Target: "/txn", Body: `{"compare":[{"key":"a","target":"exists","op":"=","value":true}],"then":[{"op":"delete","key":"PAD"}],"else":[{"op":"set","key":"goal","value":""}]}`,
 			Want: `"what":\["goal"\],"branch":"else"`},
 		{Method: "POST", Target: "/txn", Body: `{"then":[{"op":"delete","key":"PAD"},{"op":"set","key":"goal","value":""}]}`, Want: `"proposed":\["p+","goal"\]`},
@@ -133,7 +133,7 @@ func TestPaddingKeepsNoChangeOutOfTheAuditLog(t *testing.T) {
 func TestARevokedWatchIsAuditedAsRefused(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "audit.log")
-		log := surfacetest.OpenAudit(path, false)
+		log := frontendtest.OpenAudit(path, false)
 		t.Cleanup(log.Close)
 		l := apitest.NewLocal(t)
 		large, largeID := l.Token(t, `{"keys":{"":"read"}}`, 0)
@@ -143,7 +143,7 @@ func TestARevokedWatchIsAuditedAsRefused(t *testing.T) {
 		s.Watch("/watch?key=a", "X-Konsul-Token", large, "X-Request-Id", "newest")
 		s.Watch("/watch?key=a", "X-Konsul-Token", small)
 
-		lines, _ := surfacetest.AuditLines(t, path, 1)
+		lines, _ := frontendtest.AuditLines(t, path, 1)
 		require.Equal(t, 429, lines["newest"].Status)
 		require.Equal(t, largeID, lines["newest"].Token)
 	})
@@ -152,14 +152,14 @@ func TestARevokedWatchIsAuditedAsRefused(t *testing.T) {
 func TestEachBulkOperationHasTheLineOfItsRoute(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "audit.log")
-	log := surfacetest.OpenAudit(path, true)
+	log := frontendtest.OpenAudit(path, true)
 	t.Cleanup(log.Close)
 	s := apitest.StartMember(t, service.Config{ACL: true, Audit: log})
 	secret, id := s.Node.Token(t, `{"keys":{"a":"write","b":"write"}}`, 0)
 	s.Post("/bulk", `{"ops":[{"op":"get","key":"a"},{"op":"get","key":"c"}]}`, "X-Konsul-Token", secret).Want(200)
 	s.Post("/bulk", `{"ops":[{"op":"set","key":"a","value":""},{"op":"delete","key":"b"},{"op":"add","key":"c","delta":1}]}`, "X-Konsul-Token", secret).Want(200)
 	s.Post("/bulk", bulkOf(txnOp(setOp("a")+","+setOp("b"))), "X-Konsul-Token", secret).Want(200)
-	_, text := surfacetest.AuditLines(t, path, 5)
+	_, text := frontendtest.AuditLines(t, path, 5)
 	require.Equal(t, 5, strings.Count(text, `"token":"`+id), text)
 	require.Contains(t, text, `"POST","route":"/txn","what":["a","b"],"status":200,"index":`)
 	require.Contains(t, text, `"GET","route":"/kv/{key}","what":["c"],"status":403`)

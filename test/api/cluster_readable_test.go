@@ -11,15 +11,15 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
-	"github.com/neogan74/konsul/test/api/surfacetest"
+	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
 func TestAnEmptyNodeServesNoReads(t *testing.T) {
-	surfacetest.EmptyNodeServesNoReads(t, 503, []string{
+	frontendtest.EmptyNodeServesNoReads(t, 503, []string{
 		"/kv/k?consistency=stale", "/kv/k?consistency=stale&index=1", "/services?consistency=stale",
 		"/export?consistency=stale", "/snapshot?consistency=stale", "/watch?prefix=&from=0", "/cluster/digest",
 		"/ui/", "/ui/keys", "/ui/services",
-	}, surfacetest.Console)
+	}, frontendtest.Console)
 }
 
 func TestARemovedNodeEndsWatchesAndShowsItsMetrics(t *testing.T) {

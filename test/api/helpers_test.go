@@ -18,5 +18,5 @@ func session(t *testing.T, s *apitest.Server, body string) string {
 // nativeRoutes returns all routes of the native API.
 func nativeRoutes(node service.Node) []api.Route {
 	svc := service.New(service.Config{}, node, &apitest.Cluster{})
-	return native.Surface(svc, native.Config{}).Routes
+	return native.Frontend(svc, native.Config{}).Routes
 }

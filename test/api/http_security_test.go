@@ -13,16 +13,16 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/backups"
-	"github.com/neogan74/konsul/test/api/surfacetest"
+	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
 func TestNoResponseRunsAsAPage(t *testing.T) {
 	t.Parallel()
-	surfacetest.NoResponseRunsAsAPage(t, map[string]string{
+	frontendtest.NoResponseRunsAsAPage(t, map[string]string{
 		"/kv/x?raw": "sandbox", "/snapshot": "sandbox",
 		"/": "default-src 'none'", "/ui/": "default-src 'none'", "/ui/nowhere": "default-src 'none'",
 		"/kv/x": "", "/kv/none": "", "/export": "", "/nowhere": "", "/metrics": "",
-	}, surfacetest.Console)
+	}, frontendtest.Console)
 }
 
 // With the policy of docs/guides/tokens.md for the change to tokens, only the routes for tokens
@@ -59,7 +59,7 @@ func (n loadingTokens) ACL() (*acl.State, <-chan struct{}) {
 func TestTheOwnerOfARequestIsFoundWhileTheTokensAreLoaded(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)
-	secret, _ := l.Token(t, surfacetest.Everything, 0)
+	secret, _ := l.Token(t, frontendtest.Everything, 0)
 	loading := testkit.Context(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, loadingTokens{l, loading.Done()}, nil)
 

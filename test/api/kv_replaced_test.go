@@ -8,14 +8,14 @@ import (
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
-	"github.com/neogan74/konsul/test/api/surfacetest"
+	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
 // The time and the message of a deletion are one record. A result with only the time would say that
 // the deletion had no message.
 func TestARewriteNamesAWholeDeletionIfTheHistoryEndsMeanwhile(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		f, s, _ := surfacetest.StartFollower(t)
+		f, s, _ := frontendtest.StartFollower(t)
 		s.Put("/kv/app/k", "old").Want(200)
 		s.Do("DELETE", "/kv/app/k?message=unused", "").Want(200)
 		s.Put("/kv/other", "x").Want(200) // only the history has the deletion's message now

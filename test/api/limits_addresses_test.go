@@ -36,7 +36,7 @@ func TestOneAddressYieldsConnectionsToAnother(t *testing.T) {
 					if got, _ := s.do(&http.Client{Transport: tr}, http.MethodGet, "/health/live", nil); got == http.StatusOK {
 						served.Add(1)
 					}
-					time.Sleep(900 * time.Millisecond) // not long enough to count as silent
+					time.Sleep(900 * time.Millisecond) // not long enough to count as stalled
 				}
 			}
 			for range limit + 6 { // more than the extra connections, too

@@ -58,16 +58,16 @@ func rawPut(path string, length int, body string) string {
 	return fmt.Sprintf("PUT %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n%s", path, length, body)
 }
 
-func TestSilentConnectionsGiveWay(t *testing.T) {
+func TestStalledConnectionsAreEvicted(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := greedy(t, apitest.Config{HTTP: api.Config{MaxConnections: 20}})
-		var silent []net.Conn
+		var stalled []net.Conn
 		for range 100 {
-			silent = append(silent, apitest.Raw(t, s, ""))
+			stalled = append(stalled, apitest.Raw(t, s, ""))
 		}
 		wantProbes(t, s)
 		s.Put("/kv/a", "x").Want(200)
-		if _, err := silent[0].Read(make([]byte, 1)); err == nil || strings.Contains(err.Error(), "timeout") {
+		if _, err := stalled[0].Read(make([]byte, 1)); err == nil || strings.Contains(err.Error(), "timeout") {
 			t.Errorf("the oldest connection is still open: %v", err)
 		}
 		if got := readStatus(apitest.Raw(t, s, "GET /kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n")); got != 200 {
@@ -197,7 +197,7 @@ func TestSlowReadersShareABudget(t *testing.T) {
 	large := strings.Repeat("v", 512<<10)
 	s.Put("/kv/large", large).Want(200)
 	// Each reader gets its memory before the next request begins. A reader that still waited could
-	// take the memory of the last put, whose client counts as silent until its body is read.
+	// take the memory of the last put, whose client counts as stalled until its body is read.
 	for i := range 6 { // twice as many as the budget serves
 		conn := dialNarrow(t, s)
 		fmt.Fprintf(conn, "GET /kv/large?raw=%t HTTP/1.1\r\nHost: localhost\r\n\r\n", i%2 == 0)
@@ -228,7 +228,7 @@ func TestBlockingReadsShareABudget(t *testing.T) {
 		if used := apitest.Metric(t, s, "konsul_http_memory_bytes"); used > budget+64<<10 { // a response of a few KiB is not refused
 			t.Fatalf("%v bytes are in use", used)
 		}
-		// Ten silent clients stay. The budget serves six of them at a time, for a second.
+		// Ten stalled clients stay. The budget serves six of them at a time, for a second.
 		if i%10 != 9 {
 			_ = conn.Close()
 		}
@@ -332,8 +332,8 @@ func TestWatchesOfEmptyValuesShareTheBudget(t *testing.T) {
 	testkit.Until(t, "the end of a watch that does not read", func() bool { return apitest.Metric(t, s, "konsul_watchers") < stuck+1 })
 }
 
-// An import or restore whose client is silent is replaced by the next one.
-func TestStalledTransfersGiveWay(t *testing.T) {
+// An import or restore whose client is stalled is replaced by the next one.
+func TestStalledTransfersAreEvicted(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := greedy(t, apitest.Config{HTTP: api.Config{SendTimeout: 4 * time.Second}})
 		var stalled []net.Conn
@@ -351,13 +351,13 @@ func TestStalledTransfersGiveWay(t *testing.T) {
 			go func() { responses <- readStatus(conn) }()
 		}
 		if got := <-responses; got != 429 {
-			t.Errorf("the import that gave way got status %d, want 429", got)
+			t.Errorf("the evicted import got status %d, want 429", got)
 		}
 	})
 }
 
 // A response that waited for the body would hold its memory, and its client would not count as
-// silent.
+// stalled.
 func TestAResponseDoesNotWaitForAnUnreadBody(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := greedy(t, apitest.Config{})

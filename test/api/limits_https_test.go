@@ -14,14 +14,14 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
-	"github.com/neogan74/konsul/test/api/surfacetest"
+	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
 // The limits of connections and memory hold with TLS and for the streams of HTTP/2 as well.
 
 // secureServer is an API behind TLS.
 type secureServer struct {
-	*surfacetest.TLSServer
+	*frontendtest.TLSServer
 	t *testing.T
 }
 
@@ -32,7 +32,7 @@ func secure(t *testing.T, cfg apitest.Config) *secureServer {
 
 func secureNode(t *testing.T, cfg apitest.Config, local *apitest.Local) *secureServer {
 	t.Helper()
-	return &secureServer{surfacetest.StartTLS(t, cfg, local), t}
+	return &secureServer{frontendtest.StartTLS(t, cfg, local), t}
 }
 
 // do returns the status and the body; 0 and the error if there is no response.
@@ -107,7 +107,7 @@ func TestBothVersionsOfHTTPOverTLS(t *testing.T) {
 	}
 }
 
-func TestUnfinishedHandshakesGiveWay(t *testing.T) {
+func TestUnfinishedHandshakesAreEvicted(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := secure(t, apitest.Config{HTTP: api.Config{MaxConnections: 20}})
 		for i := range 100 {
@@ -135,8 +135,8 @@ type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
-// Streams with unfinished bodies share the budget for memory, and the slowest gives way, though its
-// connection is used for other requests all the time.
+// Streams with unfinished bodies share the budget for memory, and the slowest is evicted, though
+// its connection is used for other requests all the time.
 func TestStreamsWithUnfinishedBodiesShareABudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const budget = 2 << 20
@@ -148,7 +148,7 @@ func TestStreamsWithUnfinishedBodiesShareABudget(t *testing.T) {
 				status, _ := s.do(s.HTTP2, http.MethodPut, "/kv/large", slowBody(t, large))
 				responses <- status
 			}()
-			bubble.Tick() // their ages decide which one gives way
+			bubble.Tick() // their ages decide which one is evicted
 		}
 		testkit.Until(t, "the use of the budget", func() bool { return s.metric("konsul_http_memory_bytes") > budget/2 })
 		for range 10 {
@@ -190,8 +190,8 @@ func TestStreamsThatAreNotReadShareABudget(t *testing.T) {
 	})
 }
 
-// Connections on which the node only waits for bodies give way like silent ones.
-func TestConnectionsOfUnfinishedStreamsGiveWay(t *testing.T) {
+// Connections on which the node only waits for bodies are evicted like stalled ones.
+func TestConnectionsOfUnfinishedStreamsAreEvicted(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := secure(t, apitest.Config{HTTP: api.Config{MaxConnections: 10}})
 		for range 10 {

@@ -26,13 +26,13 @@ import (
 	"github.com/neogan74/konsul/service/kv"
 	"github.com/neogan74/konsul/service/permission"
 	"github.com/neogan74/konsul/service/registry"
-	"github.com/neogan74/konsul/test/api/surfacetest"
+	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
 func TestInputIsBoundedBeforeItIsDecoded(t *testing.T) {
 	t.Parallel()
 	const smallBody = 16 << 10 // the limit of a route that needs no token
-	s := apitest.Start(t, apitest.Config{Surfaces: []apitest.Surface{surfacetest.Console}}, apitest.NewLocal(t), nil)
+	s := apitest.Start(t, apitest.Config{Frontends: []apitest.Frontend{frontendtest.Console}}, apitest.NewLocal(t), nil)
 	deep, wide := strings.Repeat("[", 17), "["+strings.Repeat("0,", 64<<10)+"0]"
 	for _, c := range []struct {
 		method, target, body string
@@ -108,13 +108,13 @@ func TestTheFieldsOfAnUnfinishedHeaderCount(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := greedy(t, apitest.Config{})
 		apitest.Raw(t, s, "GET / HTTP/1.1\r\n"+headerFields(1000))
-		testkit.Until(t, "the claim", func() bool { return apitest.Metric(t, s, "konsul_http_memory_bytes") > 64<<10 })
+		testkit.Until(t, "the reservation", func() bool { return apitest.Metric(t, s, "konsul_http_memory_bytes") > 64<<10 })
 	})
 }
 
-// serving returns a surface with the one route GET /test/it.
-func serving(serve func(*service.Service, *api.Request) error) []apitest.Surface {
-	return []apitest.Surface{func(svc *service.Service) api.Surface {
+// serving returns a frontend with the one route GET /test/it.
+func serving(serve func(*service.Service, *api.Request) error) []apitest.Frontend {
+	return []apitest.Frontend{func(svc *service.Service) api.Frontend {
 		sf := echo(svc)
 		sf.Prefix, sf.Routes = "/test", []api.Route{{
 			Method: http.MethodGet, Pattern: "/it", Permission: permission.OnEach(acl.Read, acl.Keys),
@@ -124,10 +124,10 @@ func serving(serve func(*service.Service, *api.Request) error) []apitest.Surface
 	}}
 }
 
-func TestSlowWorkDoesNotHoldTheTurnOfABlockingQuery(t *testing.T) {
+func TestSlowWorkDoesNotHoldTheWorkerSlotOfABlockingQuery(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var working atomic.Int32
-		s := greedy(t, apitest.Config{Surfaces: serving(func(svc *service.Service, r *api.Request) error {
+		s := greedy(t, apitest.Config{Frontends: serving(func(svc *service.Service, r *api.Request) error {
 			q := registry.Query{ReadOptions: service.ReadOptions{Wait: 1}, Scope: registrystate.Scope{Service: "web"}}
 			return r.Respond(svc.Registry.Reader, q, nil, func(*registry.View) error {
 				return r.Detach(func() error {
@@ -137,7 +137,7 @@ func TestSlowWorkDoesNotHoldTheTurnOfABlockingQuery(t *testing.T) {
 				})
 			})
 		})})
-		queries := runtime.GOMAXPROCS(0) + 1 // more than there are turns
+		queries := runtime.GOMAXPROCS(0) + 1 // more than there are worker slots
 		for range queries {
 			apitest.Raw(t, s, "GET /test/it HTTP/1.1\r\nHost: localhost\r\n\r\n")
 		}
@@ -148,7 +148,7 @@ func TestSlowWorkDoesNotHoldTheTurnOfABlockingQuery(t *testing.T) {
 func TestAScanEndsWhenItsClientHasLeft(t *testing.T) {
 	t.Parallel()
 	visited := make(chan int, 1)
-	s := greedy(t, apitest.Config{Surfaces: serving(func(svc *service.Service, r *api.Request) error {
+	s := greedy(t, apitest.Config{Frontends: serving(func(svc *service.Service, r *api.Request) error {
 		ctx, leave := context.WithCancel(r.Context())
 		defer leave()
 		n := 0

@@ -13,12 +13,12 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/service"
-	"github.com/neogan74/konsul/test/api/surfacetest"
+	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
 func TestUnreadResponsesStayInTheBudget(t *testing.T) {
 	testkit.Long(t)
-	surfacetest.UnreadResponsesStayInTheBudget(t, "/kv", []surfacetest.Request{
+	frontendtest.UnreadResponsesStayInTheBudget(t, "/kv", []frontendtest.Request{
 		{"GET", "/kv?prefix=k/&values=true"},
 		{"GET", "/kv/k/0?index=1"},
 		{"POST", "/txn", `{"then":[{"op":"get","key":"k/0"}]}`},
@@ -26,11 +26,11 @@ func TestUnreadResponsesStayInTheBudget(t *testing.T) {
 }
 
 func TestARepeatedReadWaitsOnce(t *testing.T) {
-	surfacetest.RepeatedReadWaitsOnce(t, "/kv/k/0")
+	frontendtest.RepeatedReadWaitsOnce(t, "/kv/k/0")
 }
 
 func TestResponsesEndWithTheirToken(t *testing.T) {
-	surfacetest.ResponsesEndWithTheirToken(t, []string{"/kv/k/0?raw", "/kv?values=true", "/services/s", "/export"})
+	frontendtest.ResponsesEndWithTheirToken(t, []string{"/kv/k/0?raw", "/kv?values=true", "/services/s", "/export"})
 }
 
 // A slow client loses a large state of the past when another read needs its place.
@@ -39,10 +39,10 @@ func TestSlowClientsReleaseOldStates(t *testing.T) {
 		l := apitest.NewLocal(t)
 		s := secureNode(t, apitest.Config{Service: service.Config{ReadTimeout: 5 * time.Second}}, l)
 		s.HTTP2.Transport.(*http.Transport).HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}
-		surfacetest.SetLargeInstances(t, l, 6, 0)
+		frontendtest.SetLargeInstances(t, l, 6, 0)
 		past := fmt.Sprint("/services/s?at=", l.Published())
-		surfacetest.SetLargeInstances(t, l, 8, 0)
-		slow := surfacetest.Unread(t, s.HTTP2, "https://"+s.Addr+past, "")
+		frontendtest.SetLargeInstances(t, l, 8, 0)
+		slow := frontendtest.Unread(t, s.HTTP2, "https://"+s.Addr+past, "")
 		s.want(s.HTTP1, http.MethodGet, past, "")
 		_, err := io.Copy(io.Discard, slow)
 		require.Error(t, err)

@@ -14,29 +14,29 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/test/api/surfacetest"
+	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
 // errorRow captures the status and the code.
 var errorRow = regexp.MustCompile(`(?m)^\| (\d{3}) \| ([^|]*) \|`)
 
-func notForHosts(route string) bool { return !surfacetest.ForHosts(route) }
+func notForHosts(route string) bool { return !frontendtest.ForHosts(route) }
 
 func TestTheReferenceHasExactlyTheRoutes(t *testing.T) {
 	t.Parallel()
-	surfacetest.ReferenceHasExactlyTheRoutes(t, nativeRoutes(apitest.NewLocal(t)), notForHosts)
+	frontendtest.ReferenceHasExactlyTheRoutes(t, nativeRoutes(apitest.NewLocal(t)), notForHosts)
 }
 
 func TestTheReferenceHasExactlyThePermissions(t *testing.T) {
 	t.Parallel()
-	surfacetest.ReferenceHasExactlyThePermissions(t, nativeRoutes(apitest.NewLocal(t)), notForHosts)
+	frontendtest.ReferenceHasExactlyThePermissions(t, nativeRoutes(apitest.NewLocal(t)), notForHosts)
 }
 
 // The tables of errors have every code with its status, and no other code.
 func TestTheReferenceHasExactlyTheErrorCodes(t *testing.T) {
 	t.Parallel()
 	missing := maps.Clone(api.Statuses)
-	for _, row := range errorRow.FindAllStringSubmatch(surfacetest.Reference(t), -1) {
+	for _, row := range errorRow.FindAllStringSubmatch(frontendtest.Reference(t), -1) {
 		code := strings.Trim(row[2], "`")
 		require.Contains(t, api.Statuses, code, "a documented code does not exist")
 		require.Equal(t, strconv.Itoa(api.Statuses[code]), row[1], code)

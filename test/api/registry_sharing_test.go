@@ -20,15 +20,15 @@ import (
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/permission"
 	"github.com/neogan74/konsul/service/registry"
-	"github.com/neogan74/konsul/test/api/surfacetest"
+	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
-// startWithWebTokens serves a surface on a node with the tokens of surfacetest.WebTokens.
-func startWithWebTokens(t *testing.T, surface apitest.Surface) (s *apitest.Server, root []string, web [2][]string) {
+// startWithWebTokens serves a frontend on a node with the tokens of frontendtest.WebTokens.
+func startWithWebTokens(t *testing.T, frontend apitest.Frontend) (s *apitest.Server, root []string, web [2][]string) {
 	t.Helper()
-	cfg := apitest.Config{Service: service.Config{ACL: true}, Surfaces: []apitest.Surface{surface}}
+	cfg := apitest.Config{Service: service.Config{ACL: true}, Frontends: []apitest.Frontend{frontend}}
 	s = apitest.Start(t, cfg, apitest.NewLocal(t), nil)
-	root, web = surfacetest.WebTokens(s)
+	root, web = frontendtest.WebTokens(s)
 	return s, root, web
 }
 
@@ -54,9 +54,9 @@ func TestEqualBlockingQueriesShareTheirResponse(t *testing.T) {
 				return nil
 			})
 		}
-		s, root, web := startWithWebTokens(t, func(svc *service.Service) api.Surface {
+		s, root, web := startWithWebTokens(t, func(svc *service.Service) api.Frontend {
 			reader = svc.Registry.Reader
-			test := native.Surface(svc, native.Config{}) // for its tokens and errors
+			test := native.Frontend(svc, native.Config{}) // for its tokens and errors
 			test.Prefix, test.StrictQuery = "/test", true
 			test.Routes = []api.Route{{Method: http.MethodGet, Pattern: "/list", Serve: list, Permission: permission.AnyToken}}
 			return test
@@ -100,9 +100,9 @@ func TestBlockingQueriesOfDifferentStatesShareTheirResponse(t *testing.T) {
 				return nil
 			})
 		}
-		s, root, _ := startWithWebTokens(t, func(svc *service.Service) api.Surface {
+		s, root, _ := startWithWebTokens(t, func(svc *service.Service) api.Frontend {
 			reader = svc.Registry.Reader
-			test := native.Surface(svc, native.Config{})
+			test := native.Frontend(svc, native.Config{})
 			test.Prefix, test.Routes = "/test", []api.Route{{Method: http.MethodGet, Pattern: "/count", Serve: count, Permission: permission.AnyToken}}
 			return test
 		})

@@ -147,7 +147,7 @@ func TestDeletionsMakeRoom(t *testing.T) {
 
 // Another program takes most of the free space. The node removes the oldest changes of a busy key
 // before it has to refuse a write. It keeps the newest, and the quiet ones.
-func TestTheHistoryGivesWayToWrites(t *testing.T) {
+func TestTheHistoryShrinksForWrites(t *testing.T) {
 	harness.Parallel(t)
 	d, n := startOnSmallDisk(t, 1000)
 	past := newPast(t, n)

@@ -180,7 +180,7 @@ func (p *process) run(dir string, join []string) error {
 		Backups: backups.Config{SpoolDir: filepath.Dir(dir)}, Logger: log,
 		ACL: n.world.RequiresTokens(), Admin: admin.Config{HealthTimeout: store.MinTimeout()},
 	}, service.NodeOf(store), manager)
-	root := native.Surface(svc, native.Config{Registerer: metrics, Gatherer: metrics})
+	root := native.Frontend(svc, native.Config{Registerer: metrics, Gatherer: metrics})
 	root.Routes = append(root.Routes, consul.HostRoutes(svc, "", "")...)
 	server := api.New(api.Config{Registerer: metrics}, svc, root)
 	http := server.HTTPServer()

@@ -74,7 +74,7 @@ func (c *checker) checkImport(file string, spec *ast.ImportSpec) {
 		c.reportAt(spec.Pos(), "the package has no layer: add its folder to tools/style/layers.go")
 	case within(from, "internal") && !within(to, "internal"):
 		c.reportAt(spec.Pos(), "internal imports nothing above it")
-	case path.Dir(file) == "api/apitest" && within(to, "api"): // it starts the surfaces for their tests
+	case path.Dir(file) == "api/apitest" && within(to, "api"): // it starts the frontends for their tests
 	case strings.HasSuffix(file, "_test.go") && within(imported, "test"): // shared test code
 	case from != to && toIndex <= fromIndex:
 		c.reportAt(spec.Pos(), fmt.Sprintf("%s is not below %s: see tools/style/layers.go", imported, from))

@@ -28,7 +28,7 @@ import (
 // endCheckInterval is how often a stream checks whether it can end, once Options.End has passed.
 const endCheckInterval = 100 * time.Millisecond
 
-// Sender sends the watches of one surface. It is safe for concurrent use.
+// Sender sends the watches of one frontend. It is safe for concurrent use.
 type Sender struct {
 	// Keepalive is the pause after which a watch sends a comment. Default 2 s.
 	Keepalive time.Duration

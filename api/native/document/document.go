@@ -33,7 +33,7 @@ type handlers struct {
 	readOptions func(*api.Request) (service.ReadOptions, error)
 }
 
-// Routes returns the routes for the native surface. readOptions parses the parameters that all of
+// Routes returns the routes for the native frontend. readOptions parses the parameters that all of
 // its reads share.
 func Routes(svc *service.Service, readOptions func(*api.Request) (service.ReadOptions, error)) []api.Route {
 	h := handlers{svc, readOptions}

@@ -81,13 +81,13 @@ type LogResult struct {
 //
 // In the thinned history the log lacks the changes of busy keys. Before the history it has only the
 // last write of each key that existed at its start. Log waits for one of a few slots, and may read
-// all present keys with the prefix, so ctx should have a deadline and a fair.Owner.
+// all present keys with the prefix, so ctx should have a deadline and a fair.Tenant.
 func (r Reader) Log(ctx context.Context, o LogOptions, visit func(LogEntry) bool) (result LogResult, err error) {
 	defer r.h.observe(time.Now(), &err)
 	if err := r.h.Wait(ctx, r.index); err != nil {
 		return result, err
 	}
-	slot := &fair.Claim{Owner: fair.FromContext(ctx)}
+	slot := &fair.Reservation{Tenant: fair.FromContext(ctx)}
 	if err := r.h.logScans.Wait(ctx, slot); err != nil {
 		return result, err
 	}

@@ -14,11 +14,11 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-func TestOwnersTakeTurnsToReadTheLog(t *testing.T) {
+func TestTenantsTakeTurnsToReadTheLog(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		e := openTest(t, Options{})
 		put(t, e, 1, "kv:a", "v")
-		all := &fair.Claim{Size: maxLogScans}
+		all := &fair.Reservation{Size: maxLogScans}
 		require.NoError(t, e.logScans.Take(t.Context(), all))
 		var readers sync.WaitGroup
 		var order []string
@@ -29,7 +29,7 @@ func TestOwnersTakeTurnsToReadTheLog(t *testing.T) {
 					order = append(order, group)
 					return false, nil
 				}}
-				if _, err := v.Log(fair.NewContext(t.Context(), fair.Owner{Group: group}), o, nil); err != nil {
+				if _, err := v.Log(fair.NewContext(t.Context(), fair.Tenant{Group: group}), o, nil); err != nil {
 					t.Error(err)
 				}
 			})

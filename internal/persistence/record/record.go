@@ -1,5 +1,5 @@
 // Package record has the messages that the engine stores. Service, Check and Node are the model of
-// the registry: commands, the state and all surfaces use the same types.
+// the registry: commands, the state and all frontends use the same types.
 package record
 
 import (

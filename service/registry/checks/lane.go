@@ -15,12 +15,12 @@ const (
 	slowRun = time.Second
 )
 
-// lane is a set of slots that owners share by the rule of package fair. Unlike with a fair.Pool, a
+// lane is a set of slots that tenants share by the rule of package fair. Unlike with a fair.Pool, a
 // task that waits has no goroutine, because there can be 400,000. The runner's lock guards it.
 type lane struct {
 	slots int64
-	// revokes says whether a run of a larger owner is ended to free its slots. If not, the smaller
-	// owner gets the next slot that is released.
+	// revokes says whether a run of a larger tenant is ended to free its slots. If not, the smaller
+	// tenant gets the next slot that is released.
 	revokes bool
 	running fair.Set[*task]
 	waiting fair.Queue[*task]
@@ -53,7 +53,7 @@ func (l *lane) serve() {
 	}
 }
 
-// admit is take for a run from another lane. It passes the tasks that wait only if its owner has
+// admit is take for a run from another lane. It passes the tasks that wait only if its tenant has
 // less than its share.
 func (l *lane) admit(t *task, slots int64) bool {
 	_, belowShare := l.running.Victim(t.share, slots)
@@ -78,10 +78,10 @@ func (l *lane) take(t *task, slots int64) bool {
 	return true
 }
 
-// newest returns the run to revoke: the newest one of o, or of another owner in its group that
-// holds as much. Among equal owners, Victim chooses the one with the oldest run. If each service
+// newest returns the run to revoke: the newest one of o, or of another tenant in its group that
+// holds as much. Among equal tenants, Victim chooses the one with the oldest run. If each service
 // has one run, revoking that would keep all of them from reaching their timeouts.
-func (l *lane) newest(o fair.Owner) *task {
+func (l *lane) newest(o fair.Tenant) *task {
 	newest := l.running.Newest(o)
 	for t := range l.running.All() {
 		if t.share.Group != o.Group || !t.started.After(newest.started) {

@@ -16,7 +16,7 @@ type task struct {
 	r     *Runner
 	owner owner
 	home  home
-	share fair.Owner // for whom its slots and proposals count
+	share fair.Tenant // for whom its slots and proposals count
 	check *record.Check
 
 	// The runner's lock guards the other fields.
@@ -35,7 +35,7 @@ type task struct {
 // newTask makes a task and starts its timer; the lock is held.
 func (r *Runner) newTask(o owner, h home, c *record.Check, spread time.Duration) *task {
 	t := &task{r: r, owner: o, home: h, check: c, stored: c, lane: &r.quick, slots: 1}
-	t.share = fair.Owner{Group: strconv.FormatUint(c.Registrant, 36), Member: o.service}
+	t.share = fair.Tenant{Group: strconv.FormatUint(c.Registrant, 36), Member: o.service}
 	t.timer = time.AfterFunc(jitter(min(spread, time.Duration(c.Interval))), t.due)
 	return t
 }
@@ -237,11 +237,11 @@ func (t *task) report(ctx context.Context, res result) bool {
 	if !t.shouldReport(&res) {
 		return true
 	}
-	claim := &fair.Claim{Owner: t.share}
-	if err := t.r.send.Wait(ctx, claim); err != nil {
+	reservation := &fair.Reservation{Tenant: t.share}
+	if err := t.r.send.Wait(ctx, reservation); err != nil {
 		return false
 	}
-	defer t.r.send.Release(claim)
+	defer t.r.send.Release(reservation)
 	applied, err := t.r.propose(ctx, t.update(res))
 	switch {
 	case ctx.Err() != nil:

@@ -32,7 +32,7 @@ import (
 
 // A node with 1 GiB survives hostile requests to every route, and serves another client meanwhile.
 //
-// The test has no list of routes. It takes them from the surfaces, probes each one for the bodies
+// The test has no list of routes. It takes them from the frontends, probes each one for the bodies
 // that it reads and for its largest response (walkprobe_test.go), and sends these from hundreds of
 // connections (walkflood_test.go). The short form floods all routes together, the long form each
 // route by itself. The test is serial, because the floods keep all processors busy and would cause
@@ -111,22 +111,22 @@ func (v *victim) floodAgent(t testing.TB, weak http.Header, plans []plan) {
 	t.Logf("the agent had at most %d MiB resident", agent.StatusBytes("VmHWM")>>20)
 }
 
-// route is a route of a surface.
+// route is a route of a frontend.
 type route struct {
 	api.Route
-	surface *api.Surface
+	frontend *api.Frontend
 }
 
-func (r route) path() string   { return r.surface.Prefix + r.Pattern }
+func (r route) path() string   { return r.frontend.Prefix + r.Pattern }
 func (r route) String() string { return r.Method + " " + r.path() }
 
 // allRoutes returns the tables that the router mounts.
 func allRoutes(t testing.TB) (all []route) {
 	t.Helper()
 	svc := service.New(service.Config{}, apitest.NewLocal(t), &apitest.Cluster{})
-	root := native.Surface(svc, native.Config{})
+	root := native.Frontend(svc, native.Config{})
 	root.Routes = append(root.Routes, consul.HostRoutes(svc, "", "")...)
-	for _, s := range []api.Surface{root, v1.Surface(svc, v1.Config{}), ui.New(svc).Surface()} {
+	for _, s := range []api.Frontend{root, v1.Frontend(svc, v1.Config{}), ui.New(svc).Frontend()} {
 		for _, r := range s.Routes {
 			all = append(all, route{r, &s})
 		}
@@ -269,7 +269,7 @@ func (v *victim) seed(t testing.TB) {
 	v.names = []string{"seed", "any", session.ID} // "any" is a state of checks
 }
 
-// weakToken returns the headers for all surfaces of the strongest token that must be harmless. It
+// weakToken returns the headers for all frontends of the strongest token that must be harmless. It
 // reads everything, and writes one prefix and one service.
 func (v *victim) weakToken(t testing.TB) http.Header {
 	t.Helper()
@@ -302,13 +302,13 @@ func (v *victim) checkProbes(t testing.TB, plans []plan) {
 			continue
 		}
 		t.Logf("%s: reads %d bytes %v; %s has %d bytes", p, p.limit, p.fields, p.largest.target, p.size)
-		c := counts[p.surface.Prefix]
+		c := counts[p.frontend.Prefix]
 		c.reads += one[p.Method == http.MethodGet]
 		c.found += one[p.Method == http.MethodGet && p.size >= 0]
 		c.large += one[p.size >= largeResponse]
 		c.bodies += one[p.limit > 0]
 		c.fields += len(p.fields)
-		counts[p.surface.Prefix] = c
+		counts[p.frontend.Prefix] = c
 	}
 	for prefix, c := range counts {
 		// The console has forms instead of JSON.

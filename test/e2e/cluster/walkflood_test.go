@@ -105,7 +105,7 @@ func (p plan) bodySize() int {
 // GET has no body that matters, so it gets the filter as well.
 func (p plan) withValues(filter string, values ...string) (all []walkRequest) {
 	query := ""
-	if p.Method == http.MethodGet && !p.surface.StrictQuery {
+	if p.Method == http.MethodGet && !p.frontend.StrictQuery {
 		query = "filter=" + url.QueryEscape(filter)
 	}
 	for _, value := range values {

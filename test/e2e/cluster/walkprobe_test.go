@@ -109,7 +109,7 @@ func (p plan) candidates(names []string) (all []walkRequest) {
 		return all
 	}
 	queries := []string{"recurse&pretty&prefix=seed&from=1&key=seed&name=seed&id=seed&node=seed", "prefix=seed/many/&name=seed", ""}
-	if p.surface.StrictQuery { // it refuses parameters that the route does not have
+	if p.frontend.StrictQuery { // it refuses parameters that the route does not have
 		queries = []string{"prefix=seed&from=1", "values=true&limit=10000", "history=true&limit=1000", "detail=true", ""}
 	}
 	for _, query := range queries {
@@ -171,7 +171,7 @@ func (v *victim) fieldsOf(t testing.TB, p plan, names []string) (known []string)
 	return known
 }
 
-// collectionFields returns the JSON names of all fields in the source of the surfaces that can
+// collectionFields returns the JSON names of all fields in the source of the frontends that can
 // hold an array or an object. /v1 has no schema to take them from.
 func collectionFields(t testing.TB) []string {
 	t.Helper()

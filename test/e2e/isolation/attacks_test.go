@@ -105,7 +105,7 @@ func hangingDNSQueries(a *attacker) {
 }
 
 // silentDNSConnections needs other addresses than that of the services, and fewer than DNS has
-// connections. A query has no token, so only the address distinguishes its owner.
+// connections. A query has no token, so only the address distinguishes its tenant.
 func silentDNSConnections(a *attacker) {
 	a.connect(a.target.DNS, 300, func(_ int, conn net.Conn) { a.exchange(conn, nil) })
 }

@@ -110,7 +110,7 @@ func (n neighbour) run(t *testing.T, target string) {
 	if n.rules != "" {
 		token = c.token(t, "evil", n.rules)
 	}
-	// The short form outlasts the second for which a client may be silent. The long form outlasts
+	// The short form outlasts the second for which a client may stall. The long form outlasts
 	// the lease of a host.
 	duration := testkit.Size(1200*time.Millisecond, 15*time.Second)
 

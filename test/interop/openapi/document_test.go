@@ -37,7 +37,7 @@ func TestOpenAPIIsComplete(t *testing.T) {
 			}
 		}
 		svc := service.New(service.Config{}, node, &apitest.Cluster{})
-		for _, rt := range append(native.Surface(svc, native.Config{}).Routes, hostRoutes(svc)...) {
+		for _, rt := range append(native.Frontend(svc, native.Config{}).Routes, hostRoutes(svc)...) {
 			name := rt.Method + " " + rt.Pattern
 			if op := operations[name]; assert.NotNil(t, op, "openapi.yaml lacks %s", name) {
 				checkOperation(t, doc, op, rt.Permission)

@@ -14,8 +14,8 @@ import (
 	"github.com/neogan74/konsul/service/permission"
 )
 
-// echo is a surface that responds with what it gets.
-func echo(svc *service.Service) api.Surface {
+// echo is a frontend that responds with what it gets.
+func echo(svc *service.Service) api.Frontend {
 	get := func(r *api.Request) error {
 		if string(r.Key) == "teapot" {
 			return api.Fail(http.StatusTeapot, "teapot", "short and stout")
@@ -39,7 +39,7 @@ func echo(svc *service.Service) api.Surface {
 		}
 		return r.Send(http.StatusOK, api.Text, kv.Value)
 	}
-	return api.Surface{
+	return api.Frontend{
 		Prefix: "/echo",
 		Routes: []api.Route{
 			{Method: http.MethodGet, Pattern: "/kv/{key}", Serve: get, Permission: permission.OnEach(acl.Read, acl.Keys)},
@@ -61,10 +61,10 @@ func echo(svc *service.Service) api.Surface {
 	}
 }
 
-func TestASurfaceHasItsOwnForm(t *testing.T) {
+func TestAFrontendHasItsOwnForm(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)
-	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Surfaces: []apitest.Surface{echo}}, l, nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Frontends: []apitest.Frontend{echo}}, l, nil)
 	secret, _ := l.Token(t, `{"keys":{"a/":"write"},"sessions":"write"}`, 0)
 	s.Put("/kv/a/b%2Fc", "v", "X-Konsul-Token", secret).Want(200)
 	for _, c := range []struct {

@@ -15,28 +15,28 @@ import (
 	"github.com/neogan74/konsul/service"
 )
 
-type ownerRecorder struct {
+type tenantRecorder struct {
 	*apitest.Local
-	owners chan fair.Owner
+	tenants chan fair.Tenant
 }
 
-func (r ownerRecorder) Apply(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
-	r.owners <- p.Owner
+func (r tenantRecorder) Apply(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
+	r.tenants <- p.Tenant
 	return r.Local.Apply(ctx, p)
 }
 
-// A write without an owner would use the share of the callers without a token.
-func TestWritesHaveTheirOwner(t *testing.T) {
+// A write without a tenant would use the share of the callers without a token.
+func TestWritesHaveTheirTenant(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)
 	secret, id := l.Token(t, `{"keys":{"":"write"},"data":"write"}`, 0)
-	owners := make(chan fair.Owner, 10)
-	node := ownerRecorder{l, owners}
+	tenants := make(chan fair.Tenant, 10)
+	node := tenantRecorder{l, tenants}
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, node, nil)
 	s.Put("/kv/a", "v", "X-Konsul-Token", secret).Want(200)
 	s.Post("/import", `{"kv":{"b":"v"}}`, "X-Konsul-Token", secret).Want(200)
 	for range 2 {
-		require.Equal(t, fair.Owner{Group: id, Member: "127.0.0.1"}, <-owners)
+		require.Equal(t, fair.Tenant{Group: id, Member: "127.0.0.1"}, <-tenants)
 	}
 }
 

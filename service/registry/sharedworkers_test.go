@@ -14,15 +14,15 @@ import (
 
 func TestTokensTakeTurnsToEncode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := sharedResponses{turns: fair.NewPool(1)}
+		s := sharedResponses{workers: fair.NewPool(1)}
 		tokens := append(slices.Repeat([]string{"flood"}, 20), "other")
 		served := make(chan string)
 		for _, token := range tokens {
 			open := func() (*View, error) {
 				served <- token
-				return nil, errors.New("only the turn matters")
+				return nil, errors.New("only the worker matters")
 			}
-			go func() { _, _ = s.encode(t.Context(), &Query{owner: fair.Owner{Group: token}}, false, open) }()
+			go func() { _, _ = s.encode(t.Context(), &Query{tenant: fair.Tenant{Group: token}}, false, open) }()
 			synctest.Wait()
 		}
 		var order []string

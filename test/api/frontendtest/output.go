@@ -1,4 +1,4 @@
-package surfacetest
+package frontendtest
 
 import (
 	"fmt"
@@ -80,12 +80,12 @@ func Unread(t *testing.T, c *http.Client, url, secret string) io.Reader {
 // UnreadResponsesStayInTheBudget checks that clients that do not read take no more than the budget,
 // and that a GET of smallTarget passes them. When they read, all get their complete response. The
 // node has the large keys k/0 and k/1, and the large service s. It runs in a serial bubble.
-func UnreadResponsesStayInTheBudget(t *testing.T, smallTarget string, large []Request, surfaces ...apitest.Surface) {
+func UnreadResponsesStayInTheBudget(t *testing.T, smallTarget string, large []Request, frontends ...apitest.Frontend) {
 	t.Helper()
 	bubble.Serial(t, func(t *testing.T) {
 		const budget = 2 << 20
 		l := apitest.NewLocal(t)
-		s := apitest.New(apitest.Config{HTTP: api.Config{MaxMemory: budget}, Surfaces: surfaces}, l, nil)
+		s := apitest.New(apitest.Config{HTTP: api.Config{MaxMemory: budget}, Frontends: frontends}, l, nil)
 		setLargeValues(l, 2)
 		SetLargeInstances(t, l, 16, 2)
 		for _, c := range large {
@@ -116,11 +116,11 @@ func UnreadResponsesStayInTheBudget(t *testing.T, smallTarget string, large []Re
 
 // RepeatedReadWaitsOnce checks that a blocking read that has to wait for memory after its time is
 // up does not block again. path reads the key k/0. It runs in a bubble.
-func RepeatedReadWaitsOnce(t *testing.T, path string, surfaces ...apitest.Surface) {
+func RepeatedReadWaitsOnce(t *testing.T, path string, frontends ...apitest.Frontend) {
 	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
 		l := apitest.NewLocal(t)
-		cfg := apitest.Config{HTTP: api.Config{MaxMemory: 600 << 10}, Service: service.Config{ReadTimeout: time.Hour}, Surfaces: surfaces}
+		cfg := apitest.Config{HTTP: api.Config{MaxMemory: 600 << 10}, Service: service.Config{ReadTimeout: time.Hour}, Frontends: frontends}
 		s := apitest.New(cfg, l, nil)
 		setLargeValues(l, 1)
 		reads := make(chan struct{})
@@ -136,12 +136,12 @@ func RepeatedReadWaitsOnce(t *testing.T, path string, surfaces ...apitest.Surfac
 // ResponsesEndWithTheirToken checks that an unread response is cut off when its token is deleted,
 // expires or loses a right. Each target reads the large key k/0 or the large service s. It runs in
 // a bubble.
-func ResponsesEndWithTheirToken(t *testing.T, targets []string, surfaces ...apitest.Surface) {
+func ResponsesEndWithTheirToken(t *testing.T, targets []string, frontends ...apitest.Frontend) {
 	t.Helper()
 	const rules = `{"keys":{"":"read"},"services":{"":"read"}}`
 	bubble.Test(t, func(t *testing.T) {
 		l := apitest.NewLocal(t)
-		s := StartTLS(t, apitest.Config{Service: service.Config{ACL: true}, Surfaces: surfaces}, l)
+		s := StartTLS(t, apitest.Config{Service: service.Config{ACL: true}, Frontends: frontends}, l)
 		s.HTTP2.Transport.(*http.Transport).HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}
 		setLargeValues(l, 1)
 		SetLargeInstances(t, l, 10, 0)

@@ -1,4 +1,4 @@
-package surfacetest
+package frontendtest
 
 import (
 	"context"
@@ -81,8 +81,8 @@ func (f *Follower) Apply(ctx context.Context, p raftstore.Proposal) (*command.Re
 
 // Restore implements service.Node.
 func (f *Follower) Restore(ctx context.Context, src snapshot.Source, o raftstore.RestoreOptions) (uint64, error) {
-	return restore.Propose(ctx, src, o, apitest.LocalID, func(ctx context.Context, m proto.Message, by *acl.Identity, owner fair.Owner) (*command.Result, error) {
-		return f.Apply(ctx, raftstore.Proposal{Command: m, By: by, Owner: owner})
+	return restore.Propose(ctx, src, o, apitest.LocalID, func(ctx context.Context, m proto.Message, by *acl.Identity, tenant fair.Tenant) (*command.Result, error) {
+		return f.Apply(ctx, raftstore.Proposal{Command: m, By: by, Tenant: tenant})
 	})
 }
 
@@ -91,7 +91,7 @@ const Everything = `{"keys":{"":"write"},"services":{"":"write"},"events":{"":"w
 
 // StartFollower serves a Follower with the key "a", and the key "held", which the first session
 // holds. Anonymous callers may do everything.
-func StartFollower(t *testing.T, surfaces ...apitest.Surface) (f *Follower, s *apitest.Server, sessions [2]string) {
+func StartFollower(t *testing.T, frontends ...apitest.Frontend) (f *Follower, s *apitest.Server, sessions [2]string) {
 	t.Helper()
 	dir, err := backup.New(t.TempDir())
 	if err != nil {
@@ -99,8 +99,8 @@ func StartFollower(t *testing.T, surfaces ...apitest.Surface) (f *Follower, s *a
 	}
 	f = &Follower{Local: apitest.NewLocal(t)}
 	s = apitest.Start(t, apitest.Config{
-		Service:  service.Config{ACL: true, Backups: backups.Config{Dir: dir}},
-		Surfaces: surfaces,
+		Service:   service.Config{ACL: true, Backups: backups.Config{Dir: dir}},
+		Frontends: frontends,
 	}, f, nil)
 	f.SetPolicy(t, acl.Anonymous, Everything)
 	for i := range sessions {

@@ -1,4 +1,4 @@
-package surfacetest
+package frontendtest
 
 import (
 	"strings"
@@ -17,10 +17,10 @@ type Managed struct {
 }
 
 // StartManaged serves a Managed until the test ends.
-func StartManaged(t *testing.T, cfg service.Config, surfaces ...apitest.Surface) Managed {
+func StartManaged(t *testing.T, cfg service.Config, frontends ...apitest.Frontend) Managed {
 	t.Helper()
 	cfg.ACL = true
-	s := apitest.StartMember(t, cfg, surfaces...)
+	s := apitest.StartMember(t, cfg, frontends...)
 	s.Node.SetPolicy(t, "app", `{"keys":{"":"write"},"sessions":"write"}`)
 	return Managed{s, HeaderOfToken(s.Post("/acl/bootstrap", ""))}
 }
@@ -38,9 +38,9 @@ func HeaderOfToken(created *apitest.Response) []string {
 // OnlyTheOwnerAndOperatorsUseASession checks that each request is refused to another owner. A
 // request is a method, a target and a body, separated by spaces. "ID" stands for the id of a
 // session, and for a key that this session holds.
-func OnlyTheOwnerAndOperatorsUseASession(t *testing.T, requests []string, surfaces ...apitest.Surface) {
+func OnlyTheOwnerAndOperatorsUseASession(t *testing.T, requests []string, frontends ...apitest.Frontend) {
 	t.Helper()
-	s := StartManaged(t, service.Config{}, surfaces...)
+	s := StartManaged(t, service.Config{}, frontends...)
 	pay, nextPay, shop := s.Token("pay"), s.Token("pay"), s.Token("shop")
 	for _, request := range requests {
 		for _, allowed := range [][]string{nextPay, s.Root} {

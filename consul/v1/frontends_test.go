@@ -28,11 +28,11 @@ import (
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/admin"
 	"github.com/neogan74/konsul/service/registry/reconcile"
-	"github.com/neogan74/konsul/test/api/surfacetest"
+	"github.com/neogan74/konsul/test/api/frontendtest"
 )
 
-// surfaces has the four surfaces of one node.
-type surfaces struct {
+// frontends has the four frontends of one node.
+type frontends struct {
 	*apitest.Server
 	t *testing.T
 	// dns omits critical instances, and strictDNS also those with a warning.
@@ -41,14 +41,14 @@ type surfaces struct {
 	header []string
 }
 
-func serveSurfaces(t *testing.T, cfg service.Config, node service.Node, cl admin.Cluster) surfaces {
+func serveFrontends(t *testing.T, cfg service.Config, node service.Node, cl admin.Cluster) frontends {
 	t.Helper()
-	s := surfaces{t: t}
-	s.Server = apitest.Start(t, apitest.Config{Service: cfg, Routes: hostRoutes, Surfaces: []apitest.Surface{
-		surfacetest.Console,
-		func(svc *service.Service) api.Surface {
+	s := frontends{t: t}
+	s.Server = apitest.Start(t, apitest.Config{Service: cfg, Routes: hostRoutes, Frontends: []apitest.Frontend{
+		frontendtest.Console,
+		func(svc *service.Service) api.Frontend {
 			s.dns, s.strictDNS = dnsHandler(t.Context(), svc, false), dnsHandler(t.Context(), svc, true)
-			return v1.Surface(svc, v1.Config{})
+			return v1.Frontend(svc, v1.Config{})
 		},
 	}}, node, cl)
 	return s
@@ -77,7 +77,7 @@ func resolves(h dnswire.Handler, name string) bool {
 }
 
 // shows reports whether a GET succeeds and its response contains text.
-func (s surfaces) shows(target, text string) bool {
+func (s frontends) shows(target, text string) bool {
 	s.t.Helper()
 	a := s.Get(target, s.header...)
 	require.Contains(s.t, []int{200, 401, 403, 404, 410}, a.Status, "%s: %s", target, a.Body)
@@ -85,7 +85,7 @@ func (s surfaces) shows(target, text string) bool {
 }
 
 // consulChecksPass derives the health from the list of checks, as many of Consul's clients do.
-func (s surfaces) consulChecksPass(name string) bool {
+func (s frontends) consulChecksPass(name string) bool {
 	s.t.Helper()
 	a := s.Get("/v1/health/service/"+name, s.header...)
 	var entries []struct{ Checks []struct{ Status string } }
@@ -113,9 +113,9 @@ const (
 
 const instanceAddress = "10.1.2.3"
 
-// expect asks every surface about a service. Each question has the worst health for which its
+// expect asks every frontend about a service. Each question has the worst health for which its
 // response is yes.
-func (s surfaces) expect(name string, want health) {
+func (s frontends) expect(name string, want health) {
 	s.t.Helper()
 	page := "/ui/services/service?name=" + name
 	for _, q := range []struct {
@@ -147,31 +147,31 @@ func (s surfaces) expect(name string, want health) {
 
 // registerNative and registerConsul register a service with one instance. fields is a part of the
 // JSON that begins with a comma.
-func (s surfaces) registerNative(name, fields string) {
+func (s frontends) registerNative(name, fields string) {
 	s.t.Helper()
 	s.PutJSON("/services/"+name, fmt.Sprintf(`{"address":%q,"port":80%s}`, instanceAddress, fields), s.header...).Want(200)
 }
 
-func (s surfaces) registerConsul(name, fields string) {
+func (s frontends) registerConsul(name, fields string) {
 	s.t.Helper()
 	s.PutJSON("/v1/agent/service/register", fmt.Sprintf(`{"Name":%q,"Address":%q,"Port":80%s}`, name, instanceAddress, fields), s.header...).Want(200)
 }
 
-func (s surfaces) form(target string) *apitest.Response {
+func (s frontends) form(target string) *apitest.Response {
 	s.t.Helper()
 	return s.Do(http.MethodPost, "/ui"+target, "", append([]string{"X-Konsul-Form", time.Now().String()}, s.header...)...)
 }
 
-func TestSurfacesAgreeOnHealth(t *testing.T) {
+func TestFrontendsAgreeOnHealth(t *testing.T) {
 	testkit.Long(t)
 	// The members: one has no fault, one has a critical check, and one stops.
 	const sound, failing, stopping = 0, 1, 2
-	native, v1 := surfaces.registerNative, surfaces.registerConsul
-	remote := func(s surfaces, name, fields string) { s.remote().registerConsul(name, fields) }
+	native, v1 := frontends.registerNative, frontends.registerConsul
+	remote := func(s frontends, name, fields string) { s.remote().registerConsul(name, fields) }
 	cases := []struct {
 		name     string
 		member   int
-		register func(s surfaces, name, fields string)
+		register func(s frontends, name, fields string)
 		fields   string
 		// want holds while all members run, and down after one has stopped.
 		want, down health
@@ -205,12 +205,12 @@ func TestSurfacesAgreeOnHealth(t *testing.T) {
 	}
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.Started(t, clustertest.Options{})
-		var members []surfaces
+		var members []frontends
 		var catalogs []*reconcile.Runner
 		for _, n := range c.Nodes {
 			catalogs = append(catalogs, reconcile.Start(n.Store, reconcile.Config{Name: n.ID()}, hclog.NewNullLogger()))
 			defer catalogs[len(catalogs)-1].Close()
-			members = append(members, serveSurfaces(t, service.Config{RegistrationWait: time.Minute}, service.NodeOf(n.Store), n.Manager))
+			members = append(members, serveFrontends(t, service.Config{RegistrationWait: time.Minute}, service.NodeOf(n.Store), n.Manager))
 		}
 		for _, tc := range cases {
 			tc.register(members[tc.member], tc.name, tc.fields)
@@ -260,8 +260,8 @@ func TestSurfacesAgreeOnHealth(t *testing.T) {
 	})
 }
 
-// as returns the surfaces for a client with a token.
-func (s surfaces) as(secret string) surfaces {
+// as returns the frontends for a client with a token.
+func (s frontends) as(secret string) frontends {
 	s.t.Helper()
 	cookie, err := http.ParseSetCookie(s.form("/sign-in?secret=" + url.QueryEscape(secret)).Want(200).Header.Get("Set-Cookie"))
 	require.NoError(s.t, err)
@@ -269,7 +269,7 @@ func (s surfaces) as(secret string) surfaces {
 	return s
 }
 
-// webWrites has the writes of all surfaces to the service web, with the health after each.
+// webWrites has the writes of all frontends to the service web, with the health after each.
 var webWrites = []struct {
 	name                 string
 	method, target, body string
@@ -287,7 +287,7 @@ var webWrites = []struct {
 	{"console: deregister", "POST", "/ui/services/deregister?name=web&id=web", "", absent},
 }
 
-func TestSurfacesAgreeOnPermissions(t *testing.T) {
+func TestFrontendsAgreeOnPermissions(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		name, rules   string
@@ -303,7 +303,7 @@ func TestSurfacesAgreeOnPermissions(t *testing.T) {
 		for variant, withToken := range map[string]bool{"with a token": true, "without a token": false} {
 			bubble.Run(t, tc.name+" "+variant, func(t *testing.T) {
 				l := apitest.NewLocal(t)
-				client := serveSurfaces(t, service.Config{ACL: true}, l, nil)
+				client := serveFrontends(t, service.Config{ACL: true}, l, nil)
 				secret, _ := l.Token(t, `{"services":{"":"write"}}`, 0)
 				owner := client.as(secret)
 				l.SetPolicy(t, "anonymous", tc.rules)

@@ -1,4 +1,4 @@
-package surfacetest
+package frontendtest
 
 import (
 	"encoding/json"
@@ -67,12 +67,12 @@ type Padded struct {
 
 // PaddingKeepsNoChangeOutOfTheAuditLog checks that long names do not hide what a request changes.
 // It runs in a bubble.
-func PaddingKeepsNoChangeOutOfTheAuditLog(t *testing.T, requests []Padded, surfaces ...apitest.Surface) {
+func PaddingKeepsNoChangeOutOfTheAuditLog(t *testing.T, requests []Padded, frontends ...apitest.Frontend) {
 	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "audit.log")
 		log := OpenAudit(path, true)
-		s := apitest.StartMember(t, service.Config{Audit: log}, surfaces...)
+		s := apitest.StartMember(t, service.Config{Audit: log}, frontends...)
 		pad := strings.Repeat("p", 1020)
 		for i, r := range requests {
 			s.Do(r.Method, strings.ReplaceAll(r.Target, "PAD", pad), strings.ReplaceAll(r.Body, "PAD", pad), "X-Request-Id", fmt.Sprint(i)).Want(200)

@@ -1,4 +1,4 @@
-package surfacetest
+package frontendtest
 
 import (
 	"crypto/rand"

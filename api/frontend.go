@@ -9,10 +9,10 @@ import (
 	"github.com/neogan74/konsul/service/permission"
 )
 
-// Surface is one API on the server's address. It decodes requests, calls package service, and
+// Frontend is one API on the server's address. It decodes requests, calls package service, and
 // encodes responses and errors.
-type Surface struct {
-	// Prefix begins its paths, for example "/v1". The surface with the prefix "" gets all other
+type Frontend struct {
+	// Prefix begins its paths, for example "/v1". The frontend with the prefix "" gets all other
 	// paths.
 	Prefix string
 	Routes []Route
@@ -32,7 +32,7 @@ type Surface struct {
 	Stale func(r *Request) bool
 }
 
-// Route is one endpoint of a Surface.
+// Route is one endpoint of a Frontend.
 type Route struct {
 	Method string
 	// Pattern is the path after the prefix, with parameters such as {name}. Below a prefix, a
@@ -51,7 +51,7 @@ type Route struct {
 	// ReadOnly marks a PUT, POST or DELETE that changes nothing, except through Operations.
 	ReadOnly bool
 	// TakesMessage marks a route that writes keys. Its parameter message becomes the caller's
-	// Message. It needs a surface with StrictQuery.
+	// Message. It needs a frontend with StrictQuery.
 	TakesMessage bool
 	// Downloads marks a GET that sends a backup or an export, and so has a line in the audit log.
 	Downloads bool

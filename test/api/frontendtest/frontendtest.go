@@ -1,12 +1,12 @@
-// Package surfacetest checks the rules that every surface of the HTTP API must keep, for example
+// Package frontendtest checks the rules that every frontend of the HTTP API must keep, for example
 // that no write is applied after its token is deleted. Each rule is a function that takes the
 // requests to try. test/api calls it for the native API and the console, and consul/v1 for its own
 // routes. The package also has the nodes and tokens that these tests share.
 //
-// A function that takes surfaces serves them beside the native API.
+// A function that takes frontends serves them beside the native API.
 //
 // This package is not meant for other modules: its API may change in any release.
-package surfacetest
+package frontendtest
 
 import (
 	"net/http"
@@ -27,12 +27,12 @@ import (
 // Request is a method, a target and an optional body.
 type Request [3]string
 
-// Console is the surface of the console.
-func Console(svc *service.Service) api.Surface { return ui.New(svc).Surface() }
+// Console is the frontend of the console.
+func Console(svc *service.Service) api.Frontend { return ui.New(svc).Frontend() }
 
 // EmptyNodeServesNoReads checks that a node without a cluster answers a GET of each target with the
 // status, and takes no backup. It runs in a bubble.
-func EmptyNodeServesNoReads(t *testing.T, status int, targets []string, surfaces ...apitest.Surface) {
+func EmptyNodeServesNoReads(t *testing.T, status int, targets []string, frontends ...apitest.Frontend) {
 	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
 		n := clustertest.New(t, clustertest.Options{}).Nodes[0]
@@ -40,7 +40,7 @@ func EmptyNodeServesNoReads(t *testing.T, status int, targets []string, surfaces
 		dir, err := backup.New(t.TempDir())
 		require.NoError(t, err)
 		for _, tokens := range []bool{false, true} {
-			s := apitest.Serve(t, apitest.New(apitest.Config{Service: service.Config{ACL: tokens, Backups: backups.Config{Dir: dir}}, Surfaces: surfaces}, service.NodeOf(n.Store), n.Manager))
+			s := apitest.Serve(t, apitest.New(apitest.Config{Service: service.Config{ACL: tokens, Backups: backups.Config{Dir: dir}}, Frontends: frontends}, service.NodeOf(n.Store), n.Manager))
 			for _, target := range targets {
 				require.Equal(t, status, s.Get(target).Status, "%s, tokens: %v", target, tokens)
 				require.Equal(t, status, s.Get(target, "X-Konsul-Token", "secret").Status, "%s, tokens: %v", target, tokens)
@@ -53,9 +53,9 @@ func EmptyNodeServesNoReads(t *testing.T, status int, targets []string, surfaces
 // NoResponseRunsAsAPage checks that a stored page, the key "x", does not run in the origin of the
 // console, and that other origins cannot read it. policies maps each target to a part of its
 // Content-Security-Policy, or to "" if its response is JSON or plain text.
-func NoResponseRunsAsAPage(t *testing.T, policies map[string]string, surfaces ...apitest.Surface) {
+func NoResponseRunsAsAPage(t *testing.T, policies map[string]string, frontends ...apitest.Frontend) {
 	t.Helper()
-	s := apitest.Start(t, apitest.Config{Surfaces: surfaces}, apitest.NewLocal(t), nil)
+	s := apitest.Start(t, apitest.Config{Frontends: frontends}, apitest.NewLocal(t), nil)
 	s.Put("/kv/x", "<script>alert(1)</script>").Want(200)
 	for target, policy := range policies {
 		h := s.Get(target, "Accept", "text/html", "Origin", "https://elsewhere.example").Header
