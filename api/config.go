@@ -40,7 +40,7 @@ type Config struct {
 	MaxConnections int
 	// MaxMemory bounds the memory of requests and responses of more than a few KiB, in bytes.
 	// Responses that have begun may take as much again. Other budgets derive from it; see
-	// internal/admission/DESIGN.md. Default 64 MiB.
+	// service/admission/pools.go. Default 64 MiB.
 	MaxMemory int64
 
 	// Registerer gets the metrics of this package; nil = none.

@@ -65,7 +65,7 @@ func (r *Request) Context() context.Context { return r.r.Context() }
 // Caller returns the authorized caller for the operations of package service.
 func (r *Request) Caller() *service.Caller { return &r.caller }
 
-// Ticket returns the request's ticket. A handler uses it to state memory besides Body and Out.
+// Ticket returns the request's ticket. A handler uses it to reserve memory besides Body and Out.
 func (r *Request) Ticket() *admission.Ticket { return r.ticket }
 
 // Param returns a parameter of the path, percent-decoded.

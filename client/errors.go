@@ -13,8 +13,8 @@ var (
 	ErrNotFound = apicall.ErrNotFound
 	// ErrServiceNotFound: no such service, or no such instance of it. It is ErrNotFound, too.
 	ErrServiceNotFound = apicall.ErrServiceNotFound
-	// ErrServiceExpired: its TTL has passed, or it was critical for too long: register again. It is
-	// ErrNotFound, too.
+	// ErrServiceExpired: the instance's TTL has passed, or it was critical for too long: register
+	// again. It is ErrNotFound, too.
 	ErrServiceExpired = apicall.ErrServiceExpired
 	// ErrSessionNotFound: no such session, because it was destroyed or its TTL has passed. It is
 	// ErrNotFound, too.

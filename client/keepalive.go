@@ -148,7 +148,8 @@ func (r *Registration) run(sent time.Time) {
 }
 
 // beat sends one heartbeat, or registers the instance again if it is lost. Its timeout leaves time
-// for another node if one hangs.
+// for another node if one hangs. Registering every time would be simpler, but would overwrite a
+// successor with the same id.
 func (r *Registration) beat(within time.Duration) (again *RegisterResult, err error) {
 	r.beating.Lock()
 	defer r.beating.Unlock()

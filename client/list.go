@@ -30,9 +30,9 @@ type ListOptions struct {
 
 // Page is a part of a list, at one consistent version.
 type Page struct {
-	// Keys, in byte order; only of ListKeys.
+	// Keys, in byte order; set only by ListKeys.
 	Keys []string
-	// Entries, in byte order of their keys; only of ListEntries.
+	// Entries, in byte order of their keys; set only by ListEntries.
 	Entries []Entry
 	// Next is the After of the next page: the last key if it is UTF-8, else an encoded form. More
 	// says whether there is a next page.

@@ -106,7 +106,7 @@ func (w *lockWait) waitToRetry(ctx context.Context, err error) bool {
 		w.failures = 0
 		return true
 	case errors.Is(err, ErrNotApplied), errors.Is(err, ErrOutcomeUnknown), resumable(err):
-		// It may be repeated: the holder can acquire again.
+		// The request may be repeated: the holder can acquire again.
 		w.options.OnTrouble(err)
 	default:
 		return false

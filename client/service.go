@@ -16,7 +16,7 @@ import (
 
 // Service is the registration of an instance of a service.
 type Service struct {
-	// Name of the service: 1 to 128 bytes of printable text without a slash
+	// Name of the service: 1 to 128 bytes of printable text without a slash.
 	Name string
 	// ID identifies the instance within the service; "" = the name, or for KeepAlive the address
 	// and the port. An instance replaces any other with the same name and id.

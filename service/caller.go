@@ -6,7 +6,7 @@ import (
 )
 
 // Frontends must not import package request, because its functions propose commands and read
-// without a filter. These are the names of that package that they need; it has their full
+// without a filter. These aliases give them the types that they need. Package request has the full
 // descriptions.
 type (
 	// Caller is one request. Every operation takes one.

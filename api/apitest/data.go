@@ -14,12 +14,12 @@ import (
 	"github.com/neogan74/konsul/raftstore/restore"
 )
 
-// Backup implements api.Backuper.
+// Backup implements backups.Node.
 func (l *Local) Backup(ctx context.Context, w io.Writer, o raftstore.BackupOptions) (snapshot.Header, snapshot.Footer, error) {
 	return l.FSM.Backup(ctx, w, o.Since, o.Begin)
 }
 
-// Restore implements api.Backuper.
+// Restore implements backups.Node.
 func (l *Local) Restore(ctx context.Context, src snapshot.Source, o raftstore.RestoreOptions) (uint64, error) {
 	return restore.Propose(ctx, src, o, LocalID, func(ctx context.Context, m proto.Message, by *acl.Identity, tenant fair.Tenant) (*command.Result, error) {
 		return l.Apply(ctx, raftstore.Proposal{Command: m, By: by, Tenant: tenant})

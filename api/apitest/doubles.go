@@ -90,7 +90,7 @@ func (n *Node) Ready(ctx context.Context) error {
 	return n.Node.Ready(ctx)
 }
 
-// Cluster is a admin.Cluster with function fields; for a nil field the result is zero.
+// Cluster is an admin.Cluster with function fields; for a nil field the result is zero.
 type Cluster struct {
 	StatusFunc    func() cluster.Status
 	PeersFunc     func() []cluster.Peer

@@ -244,7 +244,7 @@ func (l *Local) RegistryUsage() (used, quota uint64) {
 	return uint64(bytes), l.Quota.Load()
 }
 
-// NodeID and the methods below implement service.Raft with the results of a healthy leader.
+// NodeID and the methods below implement admin.Raft with the results of a healthy leader.
 func (l *Local) NodeID() string { return LocalID }
 
 // ClusterID implements service.Node.

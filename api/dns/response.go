@@ -187,8 +187,8 @@ func (r *response) node(name string) (exists bool) {
 	return true
 }
 
-// hosts adds addresses, each once. A name can be an alias of one other name only, and has no other
-// records then. So a host name is the response only if there is no address.
+// hosts adds addresses without duplicates. A name can be an alias of one other name only, and has
+// no other records then. So a host name is the response only if there is no address.
 func (r *response) hosts(all iter.Seq[host]) {
 	known := map[netip.Addr]bool{}
 	alias := ""

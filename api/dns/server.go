@@ -27,7 +27,7 @@ const (
 	// maxConnections bounds the TCP connections of one address. Each has one query in progress.
 	maxConnections = 128
 	// ioTimeout bounds reading one query from a TCP connection and writing one response;
-	// idleTimeout the time between.
+	// idleTimeout bounds the time between two queries.
 	ioTimeout, idleTimeout = 2 * time.Second, 8 * time.Second
 )
 

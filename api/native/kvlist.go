@@ -139,7 +139,8 @@ func appendNext(dst, next []byte) []byte {
 }
 
 // toCursor returns a key as text for the parameter after. That is the key itself, or
-// jsonwire.Base64Mark and the key in URL-safe base64 without padding.
+// jsonwire.Base64Mark and the key in URL-safe base64 without padding. A key that itself begins with
+// the mark is encoded, too, so a cursor is never ambiguous.
 func toCursor(key []byte) []byte {
 	if !needsMark(key) {
 		return key

@@ -167,7 +167,7 @@ func asset(c *call) error {
 }
 
 // link returns a URL with parameters, given as names and values in turn. It leaves out
-// "" and index 0.
+// "" and index 0. Keys must be parameters, because browsers clean paths.
 func link(to string, params ...any) string {
 	q := url.Values{}
 	for p := range slices.Chunk(params, 2) {

@@ -68,7 +68,7 @@ func (u *Console) Start(traffic api.Traffic, fsyncs prometheus.Histogram) {
 	})
 }
 
-// Close ends what Start has begun.
+// Close stops taking samples.
 func (u *Console) Close() { u.stop() }
 
 func totals(h prometheus.Histogram) *dto.Histogram {

@@ -45,7 +45,8 @@ func excerpt(s string) string {
 	return s
 }
 
-// formatOf returns the format in which a value passes through a textarea unchanged.
+// formatOf returns the format in which a value passes through a textarea unchanged. A textarea
+// changes CR, NUL and invalid UTF-8.
 func formatOf(value []byte) string {
 	s := string(value)
 	lf := strings.ReplaceAll(s, "\r\n", "\n")

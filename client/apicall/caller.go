@@ -140,7 +140,7 @@ func NewLimited(cfg Config, limits Limits) (*Caller, error) {
 	if c.http == nil {
 		c.http = &http.Client{Transport: newTransport(cfg.TLS)}
 	}
-	// A copy, because the caller's client may follow redirects, which could send a write twice.
+	// Use a copy, because the caller's client may follow redirects, which could send a write twice.
 	own := *c.http
 	own.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	c.transport, _ = own.Transport.(*http.Transport)

@@ -86,7 +86,7 @@ func (r *Request) queryOfAttempt(query string) string {
 	return strings.Join(slices.DeleteFunc(strings.Split(query, "&"), isIndex), "&")
 }
 
-// repeatable reports whether it may be repeated although it may have been applied.
+// repeatable reports whether the request may be repeated although it may have been applied.
 func (r *Request) repeatable() bool { return r.Read || r.Harmless || r.IdempotencyKey != "" }
 
 // waits reports whether the node may hold the request for the time in Extra.

@@ -42,7 +42,7 @@ func (c *Caller) Download(ctx context.Context, req *Request, w io.Writer) (n int
 		if out.err == nil && attempt.Err() != nil {
 			err = contextError(attempt)
 		}
-		// A separate code, so that it is not retried.
+		// This error has its own code, so that the download is not retried.
 		failed = &Error{Code: "broken_off", Message: fmt.Sprintf("the response from %s was cut off after %d bytes", address.Host, n), Address: address.Host, cause: err, Op: -1}
 		if out.err != nil {
 			failed.Code = "cannot_write"

@@ -57,7 +57,7 @@ type filter struct {
 	steps      int  // that are left for the current attempt
 	keys       int  // of the current element
 	longest    int  // the length of the longest list or map in the current evaluation
-	tested     int  // bytes since the request last gave up its worker slot
+	tested     int  // bytes since the request last released its worker slot
 	costly     bool // an element has needed a second attempt
 }
 

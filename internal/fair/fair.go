@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// Tenant says for whom capacity counts. Groups share a pool, and the members of a group share its
-// part. So a group gains nothing from having many members.
+// Tenant is a user of a pool, such as a token at one address. Groups share a pool, and the members
+// of a group share its part. So a group gains nothing from having many members.
 type Tenant struct {
 	Group, Member string
 }

@@ -33,7 +33,7 @@ type Config struct {
 	// MetricsPublic opens the metrics and the health report to callers without a token.
 	MetricsPublic bool
 
-	// Version is the program's.
+	// Version is the version of the program.
 	Version string
 	// Options is the node's configuration as YAML, for Admin.Options. It must have no secret.
 	Options string
@@ -116,7 +116,7 @@ type Admin struct {
 	node    Node
 	cluster Cluster
 
-	// digests has a claim while a digest is computed.
+	// digests allows one digest at a time.
 	digests *fair.Pool
 	// moving is set when Configure has allowed Sync.
 	moving atomic.Bool

@@ -191,13 +191,13 @@ func TestAPromotionDoesNotDisplaceARequestThatHasArrived(t *testing.T) {
 		c.unexamined.Set(time.Now().Add(time.Hour)) // examineTimeout never passes
 		arrived = append(arrived, c)
 	}
-	stranger, _ := pair(t, l)
-	stranger.examined(fair.Tenant{Member: "another address"})
-	if l.promote(stranger) {
+	attacker, _ := pair(t, l)
+	attacker.examined(fair.Tenant{Member: "another address"})
+	if l.promote(attacker) {
 		t.Fatal("a connection was displaced before its token was known")
 	}
 	arrived[0].examined(*arrived[0].tenant.Load())
-	if !l.promote(stranger) {
+	if !l.promote(attacker) {
 		t.Error("a connection without a token has kept more than its share")
 	}
 }

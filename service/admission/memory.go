@@ -24,21 +24,21 @@ const (
 // when that budget is exhausted.
 type Use int
 
-// The uses that handlers and operations state.
+// The uses that handlers and operations pass to Take.
 const (
 	// Retained is data that the request keeps until it ends, such as a compiled filter. The amounts
 	// add up. Take fails at once, because blocking reads hold this memory for minutes.
 	Retained Use = iota
 	// Source is data that the request keeps while it sends, such as a value that it encodes in
 	// pieces. The largest amount counts. It is added to the next Repeatable or Response, so Take
-	// never fails. Data that is about as large as the response's buffer need not be stated.
+	// never fails. Data that is about as large as the response's buffer need not be reserved.
 	Source
-	// Planned is a response that does not exist yet. State it before work that cannot be repeated,
-	// such as a write with large results. The largest amount counts. Take releases the worker slot
-	// and waits.
+	// Planned is a response that does not exist yet. Reserve it before work that cannot be
+	// repeated, such as a write with large results. The largest amount counts. Take releases the
+	// worker slot and waits.
 	Planned
 
-	// Package api states the remaining uses, for all handlers.
+	// Package api reserves the remaining uses, for all handlers.
 
 	// Header is the target and the header of the request; see HeaderSize. It counts as Retained.
 	Header
@@ -57,7 +57,7 @@ const (
 	ErrorText
 )
 
-// sizes has the amounts that a request has stated with Take, in bytes.
+// sizes has the amounts that a request has reserved with Take, in bytes.
 type sizes struct {
 	header   int
 	retained int // with the header
@@ -180,7 +180,7 @@ func (t *Ticket) takeOrWait(r *reservation, n int) error {
 func (t *Ticket) RepeatableRefused() bool { return t.sizes.refused > 0 }
 
 // AwaitRepeatable waits for the memory of the Repeatable response that was refused. The caller
-// drops the response first, and afterwards runs the handler again, which states its Source and
+// drops the response first, and afterwards runs the handler again, which reserves its Source and
 // Retained data anew.
 func (t *Ticket) AwaitRepeatable() error {
 	t.sizes.source = 0

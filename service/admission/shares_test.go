@@ -14,7 +14,7 @@ import (
 )
 
 // withToken returns the ticket of a request that has a token, from the address of the first
-// stranger.
+// attacker.
 func withToken(t *testing.T, p *Pools) *Ticket {
 	t.Helper()
 	ticket := open(t.Context(), p, "0")
@@ -22,7 +22,7 @@ func withToken(t *testing.T, p *Pools) *Ticket {
 	return ticket
 }
 
-// Strangers fill a pool from many addresses with requests that never end and are never stalled.
+// Attackers fill a pool from many addresses with requests that never end and are never stalled.
 func TestAFullPoolServesASmallerTenant(t *testing.T) {
 	memory := func(use Use) func(*Ticket) error {
 		return func(ticket *Ticket) error { return ticket.Take(use, maxMemory/16) }
@@ -43,9 +43,9 @@ func TestAFullPoolServesASmallerTenant(t *testing.T) {
 			p := smallPools()
 			var causes []error
 			for i := range tt.slots {
-				stranger := open(t.Context(), p, strconv.Itoa(i))
-				stranger.OnRevoke(func(cause error) { causes = append(causes, cause) })
-				require.NoError(t, tt.take(stranger))
+				attacker := open(t.Context(), p, strconv.Itoa(i))
+				attacker.OnRevoke(func(cause error) { causes = append(causes, cause) })
+				require.NoError(t, tt.take(attacker))
 			}
 
 			begin := time.Now()
@@ -53,7 +53,7 @@ func TestAFullPoolServesASmallerTenant(t *testing.T) {
 			require.Equal(t, tt.waits, time.Since(begin))
 
 			refusal := tt.take(open(t.Context(), p, "200"))
-			require.Error(t, refusal, "a new address does not enlarge the share of strangers")
+			require.Error(t, refusal, "a new address does not enlarge the share of attackers")
 			require.Equal(t, []error{refusal}, causes)
 		})
 	}
@@ -92,13 +92,13 @@ func TestSmallRequestsOfOneTenantDoNotBlockALargeResponseOfAnother(t *testing.T)
 		for range 32 {
 			go func() {
 				for t.Context().Err() == nil {
-					stranger := open(t.Context(), p, "0")
-					_ = stranger.Take(Body, maxMemory/16)
+					attacker := open(t.Context(), p, "0")
+					_ = attacker.Take(Body, maxMemory/16)
 					select {
 					case <-time.After(holdGrace / 10):
 					case <-t.Context().Done():
 					}
-					stranger.Close()
+					attacker.Close()
 				}
 			}()
 		}
@@ -112,12 +112,12 @@ func TestSmallRequestsOfOneTenantDoNotBlockALargeResponseOfAnother(t *testing.T)
 func TestTheLargestTenantDoesNotEndASlowUploadOfALightOne(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := smallPools()
-		slow, stranger := withToken(t, p), open(t.Context(), p, "0")
+		slow, attacker := withToken(t, p), open(t.Context(), p, "0")
 		require.NoError(t, slow.Take(Body, maxMemory/16))
-		require.NoError(t, stranger.Take(Body, maxMemory/16*15))
+		require.NoError(t, attacker.Take(Body, maxMemory/16*15))
 		slow.Client().AwaitBody()
 		time.Sleep(lightGrace)
-		require.Error(t, stranger.Take(Repeatable, maxMemory/16))
+		require.Error(t, attacker.Take(Repeatable, maxMemory/16))
 		require.False(t, slow.MemoryLost())
 	})
 }

@@ -26,7 +26,7 @@ type Ticket struct {
 	inFlight, waiting, worker  poolSlot
 
 	waits  interrupter
-	slot   *slot // nil if the request is no job
+	slot   *slot // nil if the request is not a job
 	waited time.Duration
 	sizes  sizes
 }
@@ -108,7 +108,7 @@ func (t *Ticket) Tenant() fair.Tenant { return t.tenant }
 // Client returns the sender of the request. Unlike the ticket, other goroutines may use it.
 func (t *Ticket) Client() Client { return t.client }
 
-// Examine counts a connection that has no token yet for the one whose name knownName returns. Call
+// Examine assigns a connection without a token to the token whose name knownName returns. Call
 // it before the request waits for anything, because the listener may accept no other connection
 // until then. knownName must not wait either.
 func (t *Ticket) Examine(knownName func() string) {

@@ -14,8 +14,8 @@ import (
 	"github.com/neogan74/konsul/service/permission"
 )
 
-// mayPropose checks what the body of a request names, everything before anything is written. The
-// permission of the route covers all other commands.
+// mayPropose checks the caller's permission for every name in a command, before anything is
+// written. For commands without such names, the permission of the route decides.
 func (c *Caller) mayPropose(m proto.Message) error {
 	if c.who == Everyone {
 		return nil

@@ -46,7 +46,8 @@ type LongRequest struct {
 var errNoContact = &apierror.Error{Code: "no_leader", RetryAfter: apierror.RetrySoon,
 	Text: "this node has no contact with a leader, so it may be out of date: send the request to another node"}
 
-// enter adds a request that end ends. Call leave, once or more, before the request is done.
+// enter adds a request, which the supervisor ends by calling end. Call leave, once or more, before
+// the request is done.
 func (l *LongRequests) enter(c *Caller, end context.CancelCauseFunc) (leave func()) {
 	r := newLongRequest(c, end)
 	l.mu.Lock()

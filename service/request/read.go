@@ -48,8 +48,8 @@ func ViewFor(ctx context.Context, c *Caller, all View) View {
 	return &requestView{c.gate.Filter(all, c), ctx}
 }
 
-// AcquireWorkerUnlessWrite takes no worker slot for a write, which reads little and must not wait
-// for lists.
+// AcquireWorkerUnlessWrite waits for a worker slot if the request is a read. A write reads little,
+// and must not wait for lists.
 func AcquireWorkerUnlessWrite(c *Caller) error {
 	if c.action.Writes {
 		return nil
@@ -178,7 +178,7 @@ func Resolve(v View, p wire.Point) (uint64, error) {
 }
 
 // Wait runs the wait of a blocking read, and ends it after limit. await returns nil after a change.
-// If the changes since the index are unknown, wait also reports a change.
+// If the changes since the index are unknown, Wait also reports a change.
 func Wait(ctx context.Context, b *Backend, c *Caller, limit time.Duration, await func(context.Context) error) (changed bool, err error) {
 	if err := b.node.Readable(); err != nil {
 		return false, err

@@ -173,8 +173,9 @@ const (
 // confirmTokens makes sure that this node's tokens and policies are not older than maxStateAge.
 // Without a leader only the requests of readsOwnState are served.
 //
-// A change of the cluster or of this node's files is no command, so the log cannot refuse it. For
-// such a request the node always asks the leader.
+// A change of the cluster or of this node's files is not a command, so the log cannot refuse it.
+// For such a request the node asks the leader however recent its tokens are. Work on the node's
+// files continues if no leader responds.
 func (b *Backend) confirmTokens(ctx context.Context, c *Caller) error {
 	a := c.action
 	administers := a.Writes && (a.Local || a.Permission.AboutProcesses())

@@ -23,7 +23,7 @@ type Principal interface {
 
 // filteredView is a View without what a request may not read. Handlers get no other one from
 // Backend.Read, so a response cannot have too much. It embeds nothing, so that a new method of View
-// is not allowed by itself.
+// cannot bypass the filter.
 type filteredView struct {
 	all    View
 	reader Principal
@@ -116,8 +116,8 @@ func (v *filteredView) ScanVersions(prefix, start []byte, fn func(key []byte, ve
 	})
 }
 
-// scan begins a new part after each key that is not allowed, at the next one that may be: a token
-// for few keys must not make the node read all others.
+// scan skips from each denied key to the next one that may be allowed, because a token for a few
+// keys must not make the node read all others.
 func (v *filteredView) scan(start []byte, want acl.Level, part func(start []byte, allowed func(stored []byte) bool) error) error {
 	for {
 		var next []byte

@@ -79,8 +79,8 @@ func (b *Backend) propose(ctx context.Context, c *Caller, m proto.Message, hash 
 }
 
 // submit is the only way from a request to the log. It names the caller in p. The entry has no
-// effect if the caller's token or one of its policies has changed before it. submit then authorizes
-// the command again, also with may unless that is nil, and repeats it.
+// effect if the caller's token or one of its policies has changed before it. submit then checks the
+// token again, calls may unless it is nil, and repeats the proposal.
 func (b *Backend) submit(ctx context.Context, c *Caller, p raftstore.Proposal, may func(proto.Message) error) (*command.Result, error) {
 	c.ticket.ReleaseWorker()
 	p.Tenant, p.RequestID = c.Tenant(), c.RequestID

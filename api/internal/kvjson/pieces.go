@@ -74,7 +74,7 @@ func (s *Pieces) text(r *api.Request, b []byte) (coded bool, err error) {
 	}
 }
 
-// first returns the first piece of a value, which says whether the value must be coded.
+// first returns the first piece of a value, which says whether the value needs base64.
 func (s *Pieces) first(value []byte) *sharedPiece {
 	return s.get(value, func() bool { return !utf8.Valid(value) })
 }
