@@ -167,7 +167,7 @@ func (r *probe) verify(s tls.ConnectionState) error {
 // intermediates returns the first certificates of a chain. Only one of them may repeat a subject,
 // as a cross-signed authority does. With more, a target could make each run verify 100 signatures.
 func intermediates(chain []*x509.Certificate) *x509.CertPool {
-	pool := x509.NewCertPool()
+	certs := x509.NewCertPool()
 	subjects := make(map[string]bool)
 	repeated := false
 	for _, c := range chain[:min(len(chain), maxIntermediates)] {
@@ -178,7 +178,7 @@ func intermediates(chain []*x509.Certificate) *x509.CertPool {
 			repeated = true
 		}
 		subjects[string(c.RawSubject)] = true
-		pool.AddCert(c)
+		certs.AddCert(c)
 	}
-	return pool
+	return certs
 }

@@ -46,8 +46,8 @@ func isLocalFailure(err error) bool {
 
 // haveRoots reports whether this machine has any root certificates.
 func haveRoots() bool {
-	pool, err := x509.SystemCertPool()
-	return err == nil && !pool.Equal(x509.NewCertPool())
+	roots, err := x509.SystemCertPool()
+	return err == nil && !roots.Equal(x509.NewCertPool())
 }
 
 // watchPauses watches whether this process is running, until the returned function is called.

@@ -74,9 +74,9 @@ type Runner struct {
 	tasks   map[owner]map[string]*task // by check id
 	members members
 	warned  time.Time // when this node last logged that it cannot run checks
-	// A check waits in the quick lane unless its last run was slow. Then it waits in the failed
-	// lane if it is critical, and otherwise in the slow one.
-	quick, slow, failed lane
+	// A check waits in the quick pool unless its last run was slow. Then it waits in the failed
+	// pool if it is critical, and otherwise in the slow one.
+	quick, slow, failed pool
 }
 
 // owner identifies the service instance or the node that checks belong to. node and service
@@ -92,7 +92,7 @@ type home struct {
 }
 
 // Start waits until the node is ready, follows the state and runs its checks. slots is the size of
-// each of the three lanes, and is clamped to the range from 64 to 512. Metrics are registered with
+// each of the three pools, and is clamped to the range from 64 to 512. Metrics are registered with
 // reg if it is not nil.
 func Start(node Node, log hclog.Logger, slots int, reg prometheus.Registerer) *Runner {
 	r := newRunner(replica{node}, log, slots, newProber().run)
@@ -119,9 +119,9 @@ func newRunner(host Host, log hclog.Logger, slots int, probe func(context.Contex
 		host:    host,
 		log:     log.Named("checks"),
 		probe:   probe,
-		quick:   lane{slots: int64(slots)},
-		slow:    lane{slots: int64(slots), revokes: true},
-		failed:  lane{slots: int64(slots), revokes: true},
+		quick:   pool{slots: int64(slots)},
+		slow:    pool{slots: int64(slots), preempts: true},
+		failed:  pool{slots: int64(slots), preempts: true},
 		send:    fair.NewPool(proposals),
 		tasks:   make(map[owner]map[string]*task),
 		members: members{keys.Fold(host.NodeID())},
@@ -135,8 +135,8 @@ func newRunner(host Host, log hclog.Logger, slots int, probe func(context.Contex
 func (r *Runner) Close() {
 	r.mu.Lock()
 	r.closed = true
-	for _, l := range []*lane{&r.quick, &r.slow, &r.failed} {
-		l.waiting = fair.Queue[*task]{} // no further run starts
+	for _, p := range []*pool{&r.quick, &r.slow, &r.failed} {
+		p.waiting = fair.Queue[*task]{} // no further run starts
 	}
 	for _, tasks := range r.tasks {
 		for _, t := range tasks {

@@ -11,7 +11,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// task is one periodic check. It waits for its timer, then in a lane, and then it runs.
+// task is one periodic check. It waits for its timer, then in a pool, and then it runs.
 type task struct {
 	r     *Runner
 	owner owner
@@ -25,7 +25,7 @@ type task struct {
 	timer   *time.Timer
 	ended   bool
 	slow    bool  // whether the last run was slow
-	lane    *lane // where it waits or runs, or did so last
+	pool    *pool // where it waits or runs, or did so last
 	slots   int64 // how many the run holds, or the next one starts with
 	needs   int64 // how many slots the run has needed so far
 	started time.Time
@@ -34,7 +34,7 @@ type task struct {
 
 // newTask makes a task and starts its timer; the lock is held.
 func (r *Runner) newTask(o owner, h home, c *record.Check, spread time.Duration) *task {
-	t := &task{r: r, owner: o, home: h, check: c, stored: c, lane: &r.quick, slots: 1}
+	t := &task{r: r, owner: o, home: h, check: c, stored: c, pool: &r.quick, slots: 1}
 	t.share = fair.Tenant{Group: strconv.FormatUint(c.Registrant, 36), Member: o.service}
 	t.timer = time.AfterFunc(jitter(min(spread, time.Duration(c.Interval))), t.due)
 	return t
@@ -47,7 +47,7 @@ func (t *task) end() {
 	if t.cancel != nil {
 		t.cancel()
 	} else {
-		t.lane.remove(t)
+		t.pool.remove(t)
 	}
 }
 
@@ -56,12 +56,12 @@ func (t *task) due() {
 	t.r.mu.Lock()
 	defer t.r.mu.Unlock()
 	if !t.ended {
-		t.nextLane().enqueue(t)
+		t.nextPool().enqueue(t)
 	}
 }
 
-// nextLane returns the lane in which the task belongs; the lock is held.
-func (t *task) nextLane() *lane {
+// nextPool returns the pool in which the task belongs; the lock is held.
+func (t *task) nextPool() *pool {
 	switch {
 	case !t.slow:
 		return &t.r.quick
@@ -94,7 +94,7 @@ func (t *task) finish(complete bool) {
 	defer t.r.mu.Unlock()
 	t.cancel()
 	t.cancel = nil
-	t.lane.remove(t)
+	t.pool.remove(t)
 	if t.ended {
 		return
 	}
@@ -116,38 +116,38 @@ func (t *task) reserve(ctx context.Context, memory int64) bool {
 	if ctx.Err() != nil {
 		return false
 	}
-	t.needs = max(t.needs, min((memory+slotMemory-1)/slotMemory, t.lane.slots))
+	t.needs = max(t.needs, min((memory+slotMemory-1)/slotMemory, t.pool.slots))
 	if t.needs <= t.slots {
 		return true
 	}
-	taken := t.lane.take(t, t.needs-t.slots)
+	taken := t.pool.take(t, t.needs-t.slots)
 	if taken {
 		t.slots = t.needs
 		return true
 	}
-	t.slots = min(2*t.needs, t.lane.slots)
-	t.slow = time.Since(t.started) >= slowRun // a target that has recovered leaves the failed lane
+	t.slots = min(2*t.needs, t.pool.slots)
+	t.slow = time.Since(t.started) >= slowRun // a target that has recovered leaves the failed pool
 	t.cancel()
 	return false
 }
 
-// leaveQuickLane moves the run of ctx to the lane of a slow check. If that is full, it ends the
+// leaveQuickPool moves the run of ctx to the pool of a slow check. If that is full, it ends the
 // run, and the next one waits there.
-func (t *task) leaveQuickLane(ctx context.Context) {
+func (t *task) leaveQuickPool(ctx context.Context) {
 	t.r.mu.Lock()
 	defer t.r.mu.Unlock()
-	if ctx.Err() != nil || t.lane != &t.r.quick {
+	if ctx.Err() != nil || t.pool != &t.r.quick {
 		return
 	}
 	t.slow = true
 	t.slots = t.needs
-	next := t.nextLane()
+	next := t.nextPool()
 	admitted := next.admit(t, t.slots)
 	if !admitted {
 		t.cancel()
 		return
 	}
-	t.lane = next
+	t.pool = next
 	t.r.quick.remove(t)
 }
 
@@ -159,7 +159,7 @@ func (t *task) probe(ctx context.Context) (result, bool) {
 	began := time.Now()
 	timeout := time.Duration(t.check.Timeout)
 	if timeout > slowRun {
-		timer := time.AfterFunc(slowRun, func() { t.leaveQuickLane(ctx) })
+		timer := time.AfterFunc(slowRun, func() { t.leaveQuickPool(ctx) })
 		defer timer.Stop()
 	}
 	res, ok := t.unreachable()

@@ -17,10 +17,10 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-func used(r *Runner, l *lane) int64 {
+func used(r *Runner, p *pool) int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return l.running.Size()
+	return p.running.Size()
 }
 
 func everySecond(id string, status record.Status, timeout time.Duration, registrant uint64) []*record.Check {
@@ -92,7 +92,7 @@ func TestAFailureIsNoticedBesideACrowd(t *testing.T) {
 	}
 }
 
-// Another token's slow checks revoke runs all the time.
+// Another token's slow checks preempt runs all the time.
 func TestServicesThatHangBecomeCritical(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const timeout = 10 * time.Second
@@ -100,7 +100,7 @@ func TestServicesThatHangBecomeCritical(t *testing.T) {
 		began := time.Now()
 		var told sync.Map
 		node := &fakeNode{respond: func(u *command.CheckUpdate) (*command.Result, error) {
-			assert.GreaterOrEqual(t, time.Since(began), timeout, "a revoked run has counted")
+			assert.GreaterOrEqual(t, time.Since(began), timeout, "a preempted run has counted")
 			told.Store(u.Service, true)
 			r.set(owner{service: u.Service, instance: u.Instance}, here, everySecond(u.Id, u.Status, timeout, 0), 0)
 			return &command.Result{}, nil
