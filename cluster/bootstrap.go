@@ -29,7 +29,7 @@ type bootstrapper struct {
 	formMu failpoint.Mutex
 
 	// Only the goroutine of Manager.Run proposes, so these need no lock.
-	turnSince    time.Time // since when there are enough nodes to propose; zero if there are not
+	readySince   time.Time // since when there are enough nodes to propose; zero if there are not
 	highestRound uint64    // the highest round for which a node has refused this one's ballot
 }
 
@@ -64,26 +64,26 @@ func (b *bootstrapper) candidates(v discovery) electorate {
 	return e
 }
 
-// proposeInTurn proposes a cluster when there are enough nodes: the node with the smallest id
+// proposeWhenDue proposes a cluster when there are enough nodes: the node with the smallest id
 // proposes at once, and each further node after a longer delay, in case the earlier ones fail.
 // Several proposers at once are safe (see votes), only slower.
-func (b *bootstrapper) proposeInTurn(ctx context.Context, v discovery) error {
+func (b *bootstrapper) proposeWhenDue(ctx context.Context, v discovery) error {
 	e := b.candidates(v)
 	if 1+len(e.candidates) < max(b.cfg.BootstrapExpect, e.majority) {
-		b.loseTurn()
+		b.resetDelay()
 		b.logWaiting(e)
 		return nil
 	}
 	// A majority of empty nodes does not prove that there is no cluster. If three of five nodes
 	// lose their disks, only the other two know of it.
-	if len(v.silent) > 0 {
-		b.loseTurn()
+	if len(v.unreachable) > 0 {
+		b.resetDelay()
 		b.notices.log(hclog.Info, "bootstrap", "waiting for all join addresses, because a node there may have a cluster: "+
-			"start these nodes, or remove them from raft.join if they have no data", "addresses", v.silent)
+			"start these nodes, or remove them from raft.join if they have no data", "addresses", v.unreachable)
 		return nil
 	}
-	if b.turnSince.IsZero() {
-		b.turnSince = time.Now()
+	if b.readySince.IsZero() {
+		b.readySince = time.Now()
 	}
 	rank := 0
 	for _, c := range e.candidates {
@@ -91,15 +91,15 @@ func (b *bootstrapper) proposeInTurn(ctx context.Context, v discovery) error {
 			rank++
 		}
 	}
-	if time.Since(b.turnSince) < time.Duration(rank)*b.time.turn {
+	if time.Since(b.readySince) < time.Duration(rank)*b.time.stagger {
 		b.notices.log(hclog.Info, "bootstrap", "there are enough nodes; waiting for "+e.candidates[0].status.NodeID+" to form the cluster")
 		return nil
 	}
 	return b.propose(ctx, e)
 }
 
-// loseTurn restarts the delay before this node proposes a cluster.
-func (b *bootstrapper) loseTurn() { b.turnSince = time.Time{} }
+// resetDelay restarts the delay before this node proposes a cluster.
+func (b *bootstrapper) resetDelay() { b.readySince = time.Time{} }
 
 func (b *bootstrapper) logWaiting(e electorate) {
 	names := []string{b.cfg.NodeID + " (this node)"}

@@ -135,7 +135,7 @@ func TestACertificateIsNotMembership(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, ca := certified(t, 1, new(events))
 		n := c.Leader()
-		client := peer.NewClient(&peer.Dialer{Network: bubble.Network{}, Identity: outsider{n.Store.ClusterID()}, TLS: ca.Peer("removed")})
+		client := peer.NewClient(&peer.Dialer{Network: bubble.Network{}, Identity: nonMember{n.Store.ClusterID()}, TLS: ca.Peer("removed")})
 		defer client.Close()
 		const self = `{"node_id":"removed","address":"127.0.0.1:1","format":1000`
 		for _, c := range []struct{ request, join, enter string }{
@@ -176,7 +176,7 @@ func TestAStrangerAtAJoinAddressRemovesNoMember(t *testing.T) {
 		server.Handle(101, peer.Small(testkit.Timeout), removed)
 		server.HandleForming(107, peer.Small(testkit.Timeout), removed)
 		raft, err := peer.Listen(peer.Options{
-			Network: bubble.Network{}, BindAddr: bubble.Addr(t), Identity: outsider{status.ClusterID}, TLS: ca.Peer("removed"), Logger: hclog.NewNullLogger(),
+			Network: bubble.Network{}, BindAddr: bubble.Addr(t), Identity: nonMember{status.ClusterID}, TLS: ca.Peer("removed"), Logger: hclog.NewNullLogger(),
 		}, server)
 		require.NoError(t, err)
 		defer raft.Close()

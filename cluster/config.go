@@ -98,7 +98,7 @@ type timing struct {
 	ask            time.Duration // one request to a member over internal/peer
 	retryMin       time.Duration // first pause between attempts to find a cluster
 	retryMax       time.Duration // longest pause
-	turn           time.Duration // delay between the proposals of one node and the next
+	stagger        time.Duration // delay between the proposals of one node and the next
 	reconcile      time.Duration // interval of reconcile while there is work
 	announce       time.Duration // interval between checks of this node's own record until it is up to date
 	idle           time.Duration // interval of both checks when there is nothing to do
@@ -106,7 +106,7 @@ type timing struct {
 	forward        time.Duration // how long a forwarded operation waits for a leader
 	repeat         time.Duration // minimum interval between equal log lines
 	alarm          time.Duration // the same for problems that need an operator
-	silent         time.Duration // the same for an address that does not respond; the first line comes after a fifth of this interval
+	unreachable    time.Duration // the same for an address that does not respond; the first line comes after a fifth of this interval
 	joinCheck      time.Duration // interval between checks whether the join addresses lead to this node's cluster
 	unhealthyAfter time.Duration // a node is unhealthy if its last contact with the leader is older
 	behindAfter    time.Duration // a node is far behind if it has not kept up with the leader for this long
@@ -114,7 +114,7 @@ type timing struct {
 
 // allow raises the limits that depend on the speed of the network to at least least.
 func (t *timing) allow(least time.Duration) {
-	for _, d := range []*time.Duration{&t.probe, &t.ask, &t.turn, &t.lost, &t.unhealthyAfter, &t.behindAfter} {
+	for _, d := range []*time.Duration{&t.probe, &t.ask, &t.stagger, &t.lost, &t.unhealthyAfter, &t.behindAfter} {
 		*d = max(*d, least)
 	}
 }
@@ -123,9 +123,9 @@ func defaultTiming() timing {
 	return timing{
 		probe: 2 * time.Second, joinCall: 12 * time.Second, ask: time.Second,
 		retryMin: 100 * time.Millisecond, retryMax: 2 * time.Second,
-		turn: 2 * time.Second, reconcile: 100 * time.Millisecond,
+		stagger: 2 * time.Second, reconcile: 100 * time.Millisecond,
 		announce: 250 * time.Millisecond, idle: time.Second, lost: 3 * time.Second, forward: 10 * time.Second,
-		repeat: time.Minute, alarm: 30 * time.Second, silent: 10 * time.Second, joinCheck: 5 * time.Second,
+		repeat: time.Minute, alarm: 30 * time.Second, unreachable: 10 * time.Second, joinCheck: 5 * time.Second,
 		unhealthyAfter: 3 * time.Second, behindAfter: 5 * time.Second,
 	}
 }

@@ -45,14 +45,14 @@ type foundNode struct {
 // discovery is the result of querying the join addresses.
 type discovery struct {
 	nodes []foundNode // distinct nodes, without this one
-	// silent has the addresses at which another node may be that did not respond.
-	silent []string
+	// unreachable has the addresses that did not respond, although a node may be there.
+	unreachable []string
 }
 
 // discover asks all addresses in parallel. A node with several addresses is listed once; this node
 // recognises itself by its id.
 func (f *finder) discover(ctx context.Context, addrs []string) discovery {
-	return f.discoverWith(ctx, addrs, f.logSilent)
+	return f.discoverWith(ctx, addrs, f.logUnreachable)
 }
 
 // discoverQuietly is discover without a warning for addresses that do not respond.
@@ -60,7 +60,7 @@ func (f *finder) discoverQuietly(ctx context.Context, addrs []string) discovery 
 	return f.discoverWith(ctx, addrs, func(string, error) {})
 }
 
-func (f *finder) discoverWith(ctx context.Context, addrs []string, silent func(addr string, err error)) discovery {
+func (f *finder) discoverWith(ctx context.Context, addrs []string, unreachable func(addr string, err error)) discovery {
 	ctx, cancel := context.WithTimeout(ctx, f.time.probe)
 	defer cancel()
 	probes := make([]probed, len(addrs))
@@ -73,11 +73,11 @@ func (f *finder) discoverWith(ctx context.Context, addrs []string, silent func(a
 	ids := map[string]bool{keys.Fold(f.cfg.NodeID): true}
 	for i, p := range probes {
 		if p.err != nil && !errors.Is(ctx.Err(), context.Canceled) {
-			silent(addrs[i], p.err)
+			unreachable(addrs[i], p.err)
 		}
 		// Behind NAT a node may not reach its own address.
 		if p.err != nil && !f.advertises(addrs[i]) {
-			v.silent = append(v.silent, addrs[i])
+			v.unreachable = append(v.unreachable, addrs[i])
 		}
 		for _, s := range p.nodes {
 			if !ids[keys.Fold(s.status.NodeID)] {
@@ -178,10 +178,10 @@ func (f *finder) askStatus(ctx context.Context, e endpoint) (*foundNode, error) 
 	return s, nil
 }
 
-// logSilent logs that no node responds at an address. It logs nothing during the first seconds,
-// because other nodes may still be starting.
-func (f *finder) logSilent(addr string, err error) {
-	if time.Since(f.started) < f.time.silent/5 {
+// logUnreachable logs that no node responds at an address. It logs nothing during the first
+// seconds, because other nodes may still be starting.
+func (f *finder) logUnreachable(addr string, err error) {
+	if time.Since(f.started) < f.time.unreachable/5 {
 		return
 	}
 	text := "no konsul node responds at this address"
@@ -191,7 +191,7 @@ func (f *finder) logSilent(addr string, err error) {
 	if advice := explainTLS(err); advice != "" {
 		text = "cannot connect to the node at this address: " + advice
 	}
-	f.notices.logEvery(f.time.silent, hclog.Warn, "probe "+addr, text, "address", addr, "error", err)
+	f.notices.logEvery(f.time.unreachable, hclog.Warn, "probe "+addr, text, "address", addr, "error", err)
 }
 
 // over returns a function that sends one request over a connection that an API has upgraded.

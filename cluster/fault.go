@@ -85,12 +85,12 @@ func (f *faults) checkJoinAddresses(ctx context.Context) {
 		if foundOwn {
 			wrong = nil
 		}
-		if wrong != nil || len(v.silent) == 0 || foundOwn { // an address that does not respond proves nothing
+		if wrong != nil || len(v.unreachable) == 0 || foundOwn { // an address that does not respond proves nothing
 			f.mu.Lock()
 			f.wrongCluster = wrong
 			f.mu.Unlock()
 		}
-		onlySelf := len(v.nodes) == 0 && len(v.silent) == 0
+		onlySelf := len(v.nodes) == 0 && len(v.unreachable) == 0
 		if foundOwn || onlySelf {
 			return
 		}

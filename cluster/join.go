@@ -40,10 +40,10 @@ func (m *Manager) attempt(ctx context.Context) error {
 	v := m.finder.discover(ctx, m.cfg.Join)
 	var err error
 	if old := formed(v); len(old) > 0 {
-		m.bootstrapper.loseTurn()
+		m.bootstrapper.resetDelay()
 		err = m.joinAny(ctx, old)
 	} else if m.cfg.BootstrapExpect > 0 && m.store.ClusterID() == "" {
-		err = m.bootstrapper.proposeInTurn(ctx, v)
+		err = m.bootstrapper.proposeWhenDue(ctx, v)
 	} else {
 		m.notices.log(hclog.Info, "join", "waiting for a cluster", "join", m.cfg.Join)
 	}

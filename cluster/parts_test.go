@@ -48,9 +48,9 @@ func TestFinderListsEachOtherNodeOnce(t *testing.T) {
 	apis := fakeAPIs{"self": {NodeID: "a"}, "b1": {NodeID: "b"}, "b2": {NodeID: "b"}}
 	f := newFinder(testEnv(Config{APIAddr: "nat", HTTP: apis}), nil)
 	for _, c := range []struct {
-		name          string
-		addrs         []string
-		nodes, silent int
+		name               string
+		addrs              []string
+		nodes, unreachable int
 	}{
 		{"two addresses of one node", []string{"b1", "b2"}, 1, 0},
 		{"this node", []string{"self", "b1"}, 1, 0},
@@ -59,7 +59,7 @@ func TestFinderListsEachOtherNodeOnce(t *testing.T) {
 	} {
 		got := f.discover(t.Context(), c.addrs)
 		require.Len(t, got.nodes, c.nodes, c.name)
-		require.Len(t, got.silent, c.silent, c.name)
+		require.Len(t, got.unreachable, c.unreachable, c.name)
 	}
 }
 

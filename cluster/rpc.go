@@ -55,7 +55,7 @@ func (m *Manager) register(s *peer.Server) {
 	s.Handle(methodInfo, peer.Small(longestCall), handler(func(context.Context, none) (nodeInfo, error) { return m.poller.ownInfo(), nil }))
 	checked := peer.Small(longestCall)
 	checked.Unguarded = true // ofMembers checks the caller
-	s.Handle(methodJoin, checked, m.ofMembers(handler(leading(m, m.leader.join)), m.joinOfOutsider))
+	s.Handle(methodJoin, checked, m.ofMembers(handler(leading(m, m.leader.join)), m.joinOfNonMember))
 	s.Handle(methodLeave, checked, m.ofMembers(handler(leading(m, m.leader.leave)), m.refuse))
 	s.Handle(methodTransfer, checked, m.ofMembers(handler(leading(m, m.leader.transfer)), m.refuse))
 	s.Handle(methodSnapshot, checked, m.ofMembers(handler(leading(m, m.leader.snapshot)), m.refuse))
@@ -87,10 +87,10 @@ func (m *Manager) refuse(ctx context.Context, from string, _ []byte) ([]byte, er
 	return json.Marshal(envelope{Error: toWire(err)})
 }
 
-// joinOfOutsider lets a node that is not a member join for itself. It refuses the request of an
+// joinOfNonMember lets a node that is not a member join for itself. It refuses the request of an
 // operator, which names another node or has no directory id. A removed node forwards such requests
 // until it notices its removal.
-func (m *Manager) joinOfOutsider(ctx context.Context, from string, body []byte) ([]byte, error) {
+func (m *Manager) joinOfNonMember(ctx context.Context, from string, body []byte) ([]byte, error) {
 	var req JoinRequest
 	err := json.Unmarshal(body, &req)
 	if err == nil && (req.NodeID != from || req.Incarnation == "") {

@@ -53,12 +53,12 @@ func (s *Server) RenewHost(ctx context.Context, c *request.Caller, name string, 
 		return hostapi.HostState{Alive: true, Version: in.Version}, err
 	}
 	var removed, last []string
-	claim := func(e *edit.Edit) (err error) {
-		last, err = claimHost(e, name, in)
+	register := func(e *edit.Edit) (err error) {
+		last, err = registerHost(e, name, in)
 		return err
 	}
 	for {
-		if err := s.editHost(ctx, c, name, claim, request.ApplyAsOwner); err != nil {
+		if err := s.editHost(ctx, c, name, register, request.ApplyAsOwner); err != nil {
 			return hostapi.HostState{}, err
 		}
 		if len(last) == 0 {
@@ -201,12 +201,12 @@ func (s *Server) renewLease(ctx context.Context, c *request.Caller, state *regis
 	return err == nil, err
 }
 
-// claimHost writes the record of a host and the definition of its lease.
+// registerHost writes the record of a host and the definition of its lease.
 //
 // A node that passes to another agent or address first loses the instances that the caller may not
-// write. An agent that has their tokens registers them again. If claimHost has only removed some,
-// it returns their ids and must run again.
-func claimHost(e *edit.Edit, name string, in hostapi.HostRenewal) (removed []string, err error) {
+// write. An agent that has their tokens registers them again. If registerHost has only removed
+// some, it returns their ids and must run again.
+func registerHost(e *edit.Edit, name string, in hostapi.HostRenewal) (removed []string, err error) {
 	if id, err := uuid.Parse(in.ID); err != nil || id.String() != in.ID || in.Address == "" {
 		return nil, apierror.BadRequest("a host needs an address, and a UUID in lower case as its id")
 	}

@@ -164,24 +164,24 @@ func attachBody(ctx context.Context, r *api.Request, f *apicall.Forwarded) (stop
 	if complete || err != nil {
 		return func() {}, err
 	}
-	rest := &upload{ctx: ctx, body: r.LongBody(ctx), turn: make(chan struct{}, 1)}
+	rest := &upload{ctx: ctx, body: r.LongBody(ctx), lock: make(chan struct{}, 1)}
 	f.Rest = rest
 	f.Length = r.HTTP().ContentLength
-	return func() { rest.turn <- struct{}{} }, r.Ticket().Take(admission.Planned, 2*api.ChunkSize)
+	return func() { rest.lock <- struct{}{} }, r.Ticket().Take(admission.Planned, 2*api.ChunkSize)
 }
 
-// upload is the rest of a long body. After attachBody's stop has taken the turn, Read waits,
+// upload is the rest of a long body. After attachBody's stop has taken the lock, Read waits,
 // because an error would close the connection that carries the response.
 type upload struct {
 	ctx  context.Context
 	body io.Reader
-	turn chan struct{}
+	lock chan struct{}
 }
 
 func (u *upload) Read(p []byte) (int, error) {
 	select {
-	case u.turn <- struct{}{}:
-		defer func() { <-u.turn }()
+	case u.lock <- struct{}{}:
+		defer func() { <-u.lock }()
 		return u.body.Read(p)
 	case <-u.ctx.Done():
 		return 0, u.ctx.Err()

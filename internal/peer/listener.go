@@ -57,9 +57,9 @@ type Listener struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	mu     sync.Mutex
-	conns  map[net.Conn]struct{}
-	silent fair.Set[net.Conn] // handshakes in progress
+	mu         sync.Mutex
+	conns      map[net.Conn]struct{}
+	handshakes fair.Set[net.Conn] // those in progress
 	// asked has the pending probes of SameNodeAt; true = this listener received the probe itself.
 	asked map[string]bool
 }
@@ -122,7 +122,7 @@ func (l *Listener) Close() error {
 	l.cancel()
 	err := l.ln.Close()
 	l.mu.Lock()
-	for conn := range l.silent.All() {
+	for conn := range l.handshakes.All() {
 		_ = conn.Close()
 	}
 	l.mu.Unlock()
@@ -159,8 +159,8 @@ func (l *Listener) accept() {
 			continue
 		}
 		l.wg.Add(1)
-		l.expect(conn)
-		go l.welcome(conn, false)
+		l.beginHandshake(conn)
+		go l.serveConn(conn, false)
 	}
 }
 
@@ -177,38 +177,38 @@ func (l *Listener) Take(conn net.Conn) {
 		_ = conn.Close()
 		return
 	}
-	l.expect(conn)
-	go l.welcome(conn, true)
+	l.beginHandshake(conn)
+	go l.serveConn(conn, true)
 }
 
-// expect registers a connection whose handshake starts, and closes another one if there are too
-// many.
-func (l *Listener) expect(conn net.Conn) {
+// beginHandshake registers a connection whose handshake starts, and closes another one if there are
+// too many.
+func (l *Listener) beginHandshake(conn net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ctx.Err() != nil {
 		_ = conn.Close()
 	}
-	displaced, ok := l.silent.Displace(conn, fair.Client("", conn.RemoteAddr().String()), maxHandshakes)
+	displaced, ok := l.handshakes.Displace(conn, fair.Client("", conn.RemoteAddr().String()), maxHandshakes)
 	if ok {
 		_ = displaced.Close()
 	}
 }
 
-// introduced unregisters the connection of expect; false if it was closed because there were too
-// many.
-func (l *Listener) introduced(conn net.Conn) bool {
+// endHandshake unregisters a connection. It returns false if beginHandshake has closed that
+// connection to make room for another one.
+func (l *Listener) endHandshake(conn net.Conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.silent.Remove(conn)
+	return l.handshakes.Remove(conn)
 }
 
-// welcome runs the handshake and then serves the connection or passes it to Accept. taken means
+// serveConn runs the handshake and then serves the connection or passes it to Accept. taken means
 // that the connection is from another port.
-func (l *Listener) welcome(raw net.Conn, taken bool) {
+func (l *Listener) serveConn(raw net.Conn, taken bool) {
 	defer l.wg.Done()
 	conn, h, err := l.handshake(raw, taken)
-	if !l.introduced(raw) && err == nil {
+	if !l.endHandshake(raw) && err == nil {
 		err = net.ErrClosed
 	}
 	if err != nil {

@@ -126,7 +126,7 @@ func (s *State) FailedCheck(session *record.Session, since uint64, members ...st
 		}
 	}
 	for _, id := range session.ServiceChecks {
-		in, healthySince := s.claimant(session.Node, checkClaim, id)
+		in, healthySince := s.holder(session.Node, checkEntry, id)
 		if c := LocalCheck(in.Service, id); c == nil || c.Status == record.Status_CRITICAL || healthySince > since {
 			return id, true
 		}

@@ -137,7 +137,7 @@ func (w *writer) setInstance(name, key string, s *record.Service) {
 		w.instances.Set(key, withLeasesOf(old, s))
 	}
 	mark(w.failing, key, s != nil && Worst(s.Checks) != record.Status_PASSING)
-	w.setClaims(key, was, s)
+	w.setLocalIDs(key, was, s)
 	w.place(name, key, was, s)
 	w.summarize(name, was, s)
 	w.change(&w.all, false)

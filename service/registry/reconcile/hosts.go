@@ -7,9 +7,9 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// removeHost removes a host with its instances and checks, unless an agent claims it or renews its
-// lease first. If they are too many for one entry, it removes some and keeps the host for the next
-// run.
+// removeHost removes a host with its instances and checks, unless an agent takes it over or renews
+// its lease first. If they are too many for one entry, it removes some and keeps the host for the
+// next run.
 func removeHost(v view, node string, lease *record.Check) proto.Message {
 	failed := v.Node(node).Uuid != "" // a host that leaves gives up its UUID
 	since := v.NodeCriticalSince(node)

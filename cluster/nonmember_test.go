@@ -15,17 +15,17 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-type outsider struct{ cluster string }
+type nonMember struct{ cluster string }
 
-func (outsider) NodeID() string      { return "removed" }
-func (o outsider) ClusterID() string { return o.cluster }
+func (nonMember) NodeID() string      { return "removed" }
+func (o nonMember) ClusterID() string { return o.cluster }
 
 // A removed node keeps its certificate and knows the cluster's id. It may still ask for itself.
 func TestARemovedNodeChangesNothing(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.Started(t, clustertest.Options{})
 		leader, victim := c.Leader(), c.Followers()[0]
-		client := peer.NewClient(&peer.Dialer{Network: bubble.Network{}, Identity: outsider{leader.Store.ClusterID()}})
+		client := peer.NewClient(&peer.Dialer{Network: bubble.Network{}, Identity: nonMember{leader.Store.ClusterID()}})
 		defer client.Close()
 		ask := func(n *clustertest.Node, method uint16, request string) string {
 			t.Helper()
