@@ -112,7 +112,7 @@ type timing struct {
 	behindAfter    time.Duration // a node is far behind if it has not kept up with the leader for this long
 }
 
-// allow raises the limits that depend on the speed of the network to at least least.
+// allow raises each limit that depends on the speed of the network, if it is below least.
 func (t *timing) allow(least time.Duration) {
 	for _, d := range []*time.Duration{&t.probe, &t.ask, &t.stagger, &t.lost, &t.unhealthyAfter, &t.behindAfter} {
 		*d = max(*d, least)

@@ -70,7 +70,8 @@ func (f *faults) foreign(s foundNode) error {
 
 // checkJoinAddresses compares the cluster at the join addresses with this node's own until it finds
 // a member of its own there. One such member is enough, even if other addresses lead to another
-// cluster.
+// cluster. If they lead only to another cluster, the node refuses writes, because they would be
+// lost when an operator clears its data directory to join that cluster.
 func (f *faults) checkJoinAddresses(ctx context.Context) {
 	for len(f.cfg.Join) > 0 && !f.store.Removed() {
 		v := f.finder.discoverQuietly(ctx, f.cfg.Join)

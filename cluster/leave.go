@@ -94,8 +94,8 @@ func (l *leader) mayLoseVote(ctx context.Context, member raftstore.Server, serve
 	return fmt.Errorf("leadership was transferred: %w", raftstore.ErrNotLeader)
 }
 
-// remove removes a member from the configuration, and its record. If the latter fails,
-// the reconciler removes the record. event is for the audit log.
+// remove removes a member from the configuration, and then deletes its record. If the second step
+// fails, the reconciler repeats it. event is for the audit log.
 func (l *leader) remove(ctx context.Context, event string, s raftstore.Server) error {
 	if err := l.audit(event, s.ID, s.Address, l.store.RemoveServer(ctx, s.ID)); err != nil {
 		return fmt.Errorf("removing node %s: %w", s.ID, err)
@@ -171,7 +171,8 @@ func (l *leader) checkHistory(ctx context.Context, leaving raftstore.Server, res
 			"if its disk is lost, first start a node with an empty data directory at %s", refusal, leaving.Address)
 	case source.Removed || source.Diverged: // it serves no history
 		return nil
-	// The reach of a node that is fetching may be from before its snapshot.
+	// A node that is still fetching may report the oldest index that it had before it installed a
+	// snapshot.
 	case anyVoter(func(i *nodeInfo) bool { return !i.HistoryFetching && i.QuietOldest <= source.QuietOldest }):
 		return nil
 	}

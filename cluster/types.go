@@ -40,7 +40,7 @@ type Ballot struct {
 	Node  string `json:"node"`
 }
 
-// The phases of a BootstrapRequest; see DESIGN.md.
+// The phases of a BootstrapRequest, which are those of Paxos.
 const (
 	PhasePrepare = "prepare"
 	PhaseAccept  = "accept"

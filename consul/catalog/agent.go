@@ -50,8 +50,8 @@ func NewAgent(store Store, log hclog.Logger) *Agent { return &Agent{store: store
 // AgentOf is Store.AgentOf.
 func (a *Agent) AgentOf(c *request.Caller) string { return a.store.AgentOf(c) }
 
-// RequireAgent returns an error unless the caller has a level on this server or host agent, which
-// rules know by the name of its node.
+// RequireAgent returns an error unless the caller has an access level on this server or host agent.
+// Rules refer to it by the name of its node.
 func (a *Agent) RequireAgent(ctx context.Context, c *request.Caller, level acl.Level) error {
 	// A server without the cluster's state has no name, and must still show its metrics.
 	if c.Allows(permission.OnAll(acl.Agents, level)) {

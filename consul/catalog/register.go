@@ -78,8 +78,8 @@ func (s *Server) RegisterInCatalog(ctx context.Context, c *request.Caller, reg R
 }
 
 // resumesMove reports whether the registration also moves the instances that an earlier change of
-// the node's address has left behind. Only that of the node alone does, because the search visits
-// all its instances.
+// the node's address has left behind. Only a registration of the node alone does so, because the
+// search visits all its instances.
 func (reg Registration) resumesMove(n *record.Node) bool {
 	onlyNode := !reg.KeepNode && reg.Instance == nil && len(reg.Checks) == 0
 	return onlyNode && n.Address == reg.Node.Address

@@ -18,9 +18,9 @@ func (e *Edit) Node(nameOrUUID string) *record.Node { return e.node(nameOrUUID).
 // address or UUID, for example, a host could not renew its lease. Asking for another address still
 // needs the permission, as in Consul.
 //
-// Clients reach instances by the name and the addresses of their node, so a new one needs write
-// access to every service there. Call MoveInstances after a new address. Errors: *DeniedError,
-// *InvalidError.
+// Clients reach instances by the name and the addresses of their node, so a new name or address
+// needs write access to every service there. Call MoveInstances after a new address. Errors:
+// *DeniedError, *InvalidError.
 func (e *Edit) SetNode(n *record.Node) (*record.Node, error) {
 	old := e.Node(n.Name)
 	if old != nil && (old.IsAgent() || e.state.HostLease(old.Id) != nil) {

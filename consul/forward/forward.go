@@ -1,5 +1,5 @@
 // Package forward is the route with which a host agent passes requests on to the servers. Package
-// client chooses the server and decides about retries. See ../hostagent/DESIGN.md.
+// apicall chooses the server and decides about retries. See ../hostagent/DESIGN.md.
 //
 // This package is not meant for other modules: its API may change in any release.
 package forward
@@ -110,9 +110,10 @@ func (cfg Config) outgoing(r *api.Request) (apicall.Forwarded, error) {
 	h := in.Header.Clone()
 	query := target.Query()
 	dropHopByHop(h)
-	// The agent has checked Origin. The server would compare it with its own name.
+	// The agent has checked Host and Origin. The server would compare Origin with its own name.
 	h.Del("Origin")
 	h.Del("Expect")
+	// Without Via, a server on this machine would take the request for that of a local user.
 	h.Add("Via", "1.1 konsul-host-agent")
 	h.Set("X-Konsul-Host", cfg.HostID)
 	h.Set("X-Request-Id", r.Caller().RequestID)

@@ -12,7 +12,9 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// Import prepares the data directory of a new agent with the records of a Consul agent.
+// Import prepares the data directory of a new agent with the records of a Consul agent. It is a
+// separate command, because the agent's user cannot read Consul's data directory, and because
+// reading it at each start would bring deregistered services back.
 type Import struct {
 	ConsulDir, ConfigDir, DataDir string
 	// Scripts allows script checks in ConfigDir.

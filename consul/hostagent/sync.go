@@ -84,7 +84,8 @@ type local struct {
 	tenant      fair.Tenant
 	registered  uint64 // see source
 	// resetsTags is set until the registry has got the tags of a new definition with
-	// EnableTagOverride. All other changes of such an instance leave the registry's tags alone.
+	// EnableTagOverride. All other changes of such an instance leave the registry's tags alone, so
+	// that a new status does not undo an override.
 	resetsTags bool
 	// failed is set if record is nil because the instance was critical for too long.
 	failed bool

@@ -236,8 +236,8 @@ func (p *aclPlanner) anonymousRules(names []string) (all acl.Rules) {
 	return all
 }
 
-// withoutPolicy is the reason why a token loses all its policies with one. That one may have a
-// "deny" that limits the others.
+// withoutPolicy is the reason why a token loses all its policies if one of them is not copied. The
+// missing policy may have a "deny" that limits the others.
 func withoutPolicy(name string) string {
 	return fmt.Sprintf("it gets no permissions until its policy %q is copied", name)
 }

@@ -258,7 +258,8 @@ func before(key string) string {
 	return lower[:min(len(lower), client.MaxKeyLen)]
 }
 
-// cursor marks a key that could be read as an encoded cursor of a list.
+// cursor returns a key as the cursor of a list. It encodes a key that would otherwise be mistaken
+// for an encoded cursor.
 func cursor(key string) string {
 	const mark = "base64:"
 	if strings.HasPrefix(key, mark) {

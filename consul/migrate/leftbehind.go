@@ -14,7 +14,7 @@ import (
 // surveyTimeout bounds all requests for the things that are not copied.
 const surveyTimeout = 30 * time.Second
 
-// configKinds are the kinds of Consul's config entries, which has no request for all of them.
+// configKinds are the kinds of Consul's config entries. Consul has no request that lists all kinds.
 // Intentions have their own list.
 var configKinds = []string{
 	"api-gateway", "control-plane-request-limit", "exported-services", "file-system-certificate", "http-route",

@@ -18,9 +18,8 @@ const (
 	pieceBytes = 8 << 20
 )
 
-// names are the names of all keys, in order. They are in a temporary file, because there can be
-// millions of them, and the response would have to stay open for the whole copy if they were read
-// from it.
+// names are the names of all keys, in order. There can be millions, so they are in a temporary
+// file. Reading them straight from Consul's response would keep it open for the whole copy.
 type names struct {
 	file  *os.File
 	in    *bufio.Reader

@@ -20,8 +20,9 @@ import (
 const (
 	defaultWait = 5 * time.Minute
 	maxWait     = 10 * time.Minute
-	// maxIdle is how many entries may have passed for a response after a wait without a change to
-	// have the client's index. With a much older one, the next wait would search the history.
+	// maxIdle bounds the age of the index in a response, in log entries. A wait that ends without a
+	// change returns the client's own index. If that is older, it returns the current one, so that
+	// the next wait need not search the history.
 	maxIdle = 1 << 14
 )
 

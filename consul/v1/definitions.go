@@ -24,7 +24,7 @@ const (
 	maxDefinitionFile  = 512 << 10 // bytes of one file
 	maxDefinitionBytes = 4 << 20   // bytes of all files
 
-	// defaultScriptTimeout is Consul's.
+	// defaultScriptTimeout is the same as in Consul.
 	defaultScriptTimeout = 30 * time.Second
 )
 

@@ -145,7 +145,7 @@ type keyed interface {
 }
 
 // appendEntry appends an entry as Consul writes it, which has no form for a key that is not UTF-8.
-// With a library, a node serves a quarter fewer lists.
+// It encodes by hand, because a JSON library lowers the throughput of lists by a quarter.
 func (c serverCall) appendEntry(dst, key []byte, rec keyed, value []byte) []byte {
 	dst = jsonwire.AppendUintField(dst, `{"LockIndex":`, rec.GetLockCount())
 	dst = jsonwire.AppendString(append(dst, `,"Key":`...), key)

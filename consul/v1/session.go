@@ -22,9 +22,9 @@ const (
 	maxLockDelay   = time.Minute
 )
 
-// ttlFactor is for how many TTLs Consul keeps a session. Programs rely on it: Patroni and libkv
-// send half of the time that they need, so a session that ends after one TTL gives their lock two
-// holders (hashicorp/consul#524).
+// ttlFactor is the number of TTLs for which Consul keeps a session. Programs rely on it: Patroni
+// and libkv send half of the time that they need, so a session that ends after one TTL gives their
+// lock two holders (hashicorp/consul#524).
 const ttlFactor = 2
 
 // sessionRequest is the body of session/create.

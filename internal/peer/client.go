@@ -1,5 +1,5 @@
-// Package peer carries requests between the nodes of a cluster, many at a time over one
-// connection, on the port that Raft also uses. DESIGN.md shows the frames.
+// Package peer carries requests between the nodes of a cluster, many at a time over one connection,
+// on the port that Raft also uses. See DESIGN.md.
 package peer
 
 import (

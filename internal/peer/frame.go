@@ -16,7 +16,7 @@ import (
 //	failure:  | code (2) | text len (2) | text | detail |
 //	cancel:   nothing: the caller no longer waits for this id
 //	ping, pong: nothing: the other end is alive
-//	request id: | the id of the client's request that the next frame, a request, is part of |
+//	origin:   the client's request that caused the next frame; see the type origin
 //
 // length counts the bytes that follow it. id is chosen by the dialler and repeated in the response.
 const (

@@ -17,7 +17,8 @@ const (
 	NodeExists = record.NodeExists
 	// NodeMaintenance is the id of the critical check of a node in maintenance.
 	NodeMaintenance = record.NodeMaintenance
-	// ServiceMaintenance precedes the ServiceID in the id of the same check of an instance.
+	// ServiceMaintenance, followed by the ServiceID, is the id of the critical check of an instance
+	// in maintenance.
 	ServiceMaintenance = "_service_maintenance:"
 )
 

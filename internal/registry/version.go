@@ -24,8 +24,9 @@ type Scope struct {
 // Version identifies the contents of a scope. If two versions are equal, the contents differ only
 // in the deadlines of instances.
 type Version struct {
-	// Index is that of the last change. It may be later, because a node does not know the changes
-	// before its start. A heartbeat is no change, and neither is a new output of a TTL check.
+	// Index is that of the last change. It may be too high, because a node does not know the
+	// changes before its start. A heartbeat is no change, and neither is a new output of a TTL
+	// check.
 	Index uint64
 	// Changed is closed when readers can see the next change. A restore does not close it; see
 	// State.Replaced.

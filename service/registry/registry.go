@@ -22,7 +22,7 @@ type Registry struct {
 	backend *request.Backend
 	node    Node
 
-	// registeredBy is until when requests wait for the record of this node.
+	// registeredBy is the time until which requests wait for the record of this node.
 	registeredBy time.Time
 	// settled is set when this node has a record, or when registeredBy has passed.
 	settled atomic.Bool

@@ -22,8 +22,8 @@ func HostAddress(c *request.Caller, problem string) (string, error) {
 }
 
 // LocateChecks prepares the checks with a loopback target that the caller registers on a node. For
-// a remote caller the target gets the address of its host. For a local one member, which serves c,
-// runs them.
+// a remote caller the target gets the address of its host. For a local caller the checks are pinned
+// to member, the server that has received the request.
 func LocateChecks(c *request.Caller, member, node string, checks ...*record.Check) error {
 	if node != record.SharedNode || !c.Origin().Remote() {
 		PinLoopback(member, node, checks...)

@@ -71,8 +71,8 @@ func (s *Sessions) Create(ctx context.Context, c *request.Caller, spec SessionSp
 	return create.Id, res.Index, nil
 }
 
-// authorize requires write access to the sessions of a node. Most tokens have it for all nodes.
-// Only for the others it reads the node, with nodeOf.
+// authorize requires write access to the sessions of a node. Most tokens have it for all nodes. It
+// calls nodeOf only for the other tokens.
 func (s *Sessions) authorize(ctx context.Context, c *request.Caller, nodeOf func(request.View) (*record.Node, error)) error {
 	if all := permission.On(acl.Sessions, acl.Write); c.Allows(all) {
 		return request.Require(c, all)

@@ -19,8 +19,8 @@ const (
 	DNS        = "dns"
 )
 
-// One of these prefixes and the name of a service or a node make the name of a further built-in
-// policy, such as "node-identity.app1". It has the rules of Consul's identity for that name. So a
+// A policy whose name is one of these prefixes followed by a service or a node, such as
+// "node-identity.app1", is built in, too. It has the rules of Consul's identity for that name. So a
 // fleet with a token for each host needs no stored policy for each.
 const (
 	ServiceIdentity = "service-identity."

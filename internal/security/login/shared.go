@@ -24,7 +24,7 @@ var ownerClaims = map[string][]string{
 	},
 }
 
-// checkOwner refuses a rule that would admit all customers of a shared issuer. It is no part of
+// checkOwner refuses a rule that would admit all customers of a shared issuer. It is not part of
 // acl.ParseLoginRule, because a new entry in ownerClaims must not invalidate a stored rule.
 func checkOwner(rule *acl.LoginRule) error {
 	host := strings.TrimPrefix(rule.Issuer, "https://")

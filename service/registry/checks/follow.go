@@ -41,7 +41,8 @@ type follower struct {
 // when this runner was too slow for the history.
 func (r follower) follow() {
 	for r.node.Ready(r.ctx) != nil {
-		// Before that the node's state may be outdated and contain checks of removed instances.
+		// Until the node is ready, its state may be outdated and contain checks of removed
+		// instances.
 		if sleep.For(r.ctx, followPause) != nil {
 			return
 		}

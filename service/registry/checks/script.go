@@ -16,8 +16,8 @@ import (
 // program can keep the pipe open for ever.
 const pipeDelay = 250 * time.Millisecond
 
-// runScript runs the program of a script check. Konsul's part of the output has no arguments,
-// because they may be secret.
+// runScript runs the program of a script check. The text that Konsul adds to the output omits the
+// program's arguments, because they may be secret.
 func (r *probe) runScript() result {
 	args := r.check.Args
 	if len(args) == 0 {

@@ -14,8 +14,9 @@ import (
 )
 
 // overdue is the leader's reconciler that deregisters instances with a check that has been critical
-// for its deregister_after, and hosts whose lease has. A new leader and a restore restart the
-// timer, so a record may stay longer, and is never removed early.
+// for its deregister_after. It removes hosts in the same way, by the check that is their lease. A
+// new leader and a restore restart the timer, so a record may stay longer, and is never removed
+// early.
 type overdue struct {
 	log hclog.Logger
 	// since has the time at which this leader first saw each check critical.

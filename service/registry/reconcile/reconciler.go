@@ -39,10 +39,10 @@ type trigger struct {
 	after time.Duration
 }
 
-// retry means that the reconciler cannot run yet. It runs again after c.every.
+// retry means that the reconciler cannot run yet. It runs again after Runner.every.
 var retry = trigger{after: time.Nanosecond}
 
-// runReconciler runs a reconciler until ctx ends, at most once every c.every.
+// runReconciler runs a reconciler until ctx ends, at most once every Runner.every.
 func (r *Runner) runReconciler(ctx context.Context, d reconciler) {
 	pause := time.Duration(0)
 	for ctx.Err() == nil {
