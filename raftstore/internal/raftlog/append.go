@@ -36,6 +36,8 @@ func (s *Log) StoreLogs(logs []*raft.Log) error {
 	if err := s.truncateBefore(logs[0].Index); err != nil {
 		return fmt.Errorf("appending to log: %w", err)
 	}
+	// A refusal by stamp is not fatal, even after a suffix was removed. A follower refuses only
+	// entries below a fast-forward, whose snapshot replaces that suffix (restore.CheckAppend).
 	if stamp := s.stamp.Load(); stamp != nil {
 		if err := (*stamp)(logs); err != nil {
 			return fmt.Errorf("appending to log: %w", err)
@@ -83,7 +85,7 @@ func newBatch(logs []*raft.Log) batch {
 	return b
 }
 
-// written is called when the append of a batch has ended, also if it failed.
+// written records that the append of a batch has ended, including its sync.
 func (s *Log) written(b batch) {
 	s.Appending.Clear()
 	s.Observe(b.entries, b.bytes, time.Since(b.start))
@@ -134,8 +136,8 @@ func (s *Log) swap() error {
 
 // DeleteRange implements raft.LogStore. It removes a prefix that a snapshot covers, or a suffix
 // that conflicts with the leader's log. Applied entries were committed, and every leader has them.
-// If one does not, members have lost acknowledged data, and this node would silently diverge from
-// the others if it continued.
+// So a conflict with an applied entry is fatal: other members have lost acknowledged data, and this
+// node would silently diverge from them if it continued.
 func (s *Log) DeleteRange(from, to uint64) error {
 	inner := s.raw()
 	first, err := inner.FirstIndex()

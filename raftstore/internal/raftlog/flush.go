@@ -17,8 +17,8 @@ import (
 // At most one batch, the last, is not on disk yet: after a crash raft-wal verifies
 // only the last one.
 type Flusher struct {
-	// async: the sync of the current batch may continue after StoreLogs returns;
-	// pending: it does. Only the goroutine in StoreLogs uses them.
+	// async allows the sync of the current batch to continue after StoreLogs returns, and
+	// pending reports that it does. Only the goroutine in StoreLogs uses them.
 	async, pending bool
 	// first is the first entry that may not be on disk; 0 = all are.
 	first atomic.Uint64
@@ -71,7 +71,7 @@ func (f *Flusher) Wait(index uint64) error {
 // All waits for every entry.
 func (f *Flusher) All() error { return f.Wait(^uint64(0)) }
 
-// flushedMeta is raft-wal's own record of its segments. It marks a segment
+// flushedMeta wraps the store for raft-wal's list of segments. It marks a segment
 // complete only when all of it is on disk.
 type flushedMeta struct {
 	types.MetaStore

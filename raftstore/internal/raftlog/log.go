@@ -34,7 +34,7 @@ type rawLog interface {
 type Hooks struct {
 	// Covered returns the newest index that a snapshot covers.
 	Covered func() uint64
-	// Damaged is called for an unreadable entry after Covered that is needed.
+	// Damaged is called when GetLog cannot read an entry that no snapshot covers.
 	Damaged func(index uint64, err error)
 	// SnapshotTerm returns the term of the last entry in the snapshot at index, 0 if there is none.
 	SnapshotTerm func(index uint64) uint64
@@ -62,8 +62,8 @@ type Log struct {
 	Cache      *logCache
 	sealer     *entrySealer // nil without encryption
 	Hooks
-	firstEntry []byte // see logOptions
-	// installed: a snapshot has just replaced the state; raft removes the log next.
+	firstEntry []byte // see Options.FirstEntry
+	// installed is set when a snapshot has just replaced the state. Raft removes the log next.
 	installed atomic.Bool
 	// compactTo is the index at which raft wants the log to begin; 0 if no removal is postponed.
 	// See Compact.
@@ -85,10 +85,11 @@ type Log struct {
 	mu    sync.RWMutex // held for writing only while inner is replaced
 	inner rawLog
 
-	// cut: a suffix was removed and its replacement is not stored yet. Until then
+	// cut is set from the removal of a suffix until its replacement is stored. Meanwhile
 	// raft has a wrong last index, so the replacement must not be refused.
 	cut atomic.Bool
-	// tailIndex is the offset of an index that opening has found in the last segment; 0 = none.
+	// tailIndex is the offset of the last segment's index, if that segment was already sealed when
+	// the log was opened; otherwise 0. See repairSealedTail.
 	tailIndex uint64
 	// endRequested is set by EndSegment.
 	endRequested atomic.Bool
@@ -122,7 +123,7 @@ type Options struct {
 	Fatal func(error)
 }
 
-// Open opens the log. Errors: ErrDamaged, with the recovery steps.
+// Open opens the log. If the log is damaged, the error wraps ErrDamaged and has the recovery steps.
 func Open(o Options) (*Log, error) {
 	s := &Log{Logger: o.Logger.Named("log"), Cache: newLogCache(), sealer: newEntrySealer(o.Keys), firstEntry: o.FirstEntry, fatal: o.Fatal,
 		Hooks: Hooks{DiskFull: func() bool { return false }, Applied: func() uint64 { return 0 }, Covered: func() uint64 { return 0 },
@@ -186,7 +187,7 @@ func (s *Log) opener(o Options) func() (rawLog, error) {
 	}
 }
 
-// writable detects at the start write errors that would stop raft later.
+// writable checks that a file can be created in dir, so that the start fails instead of raft later.
 func writable(dir string) error {
 	f, err := os.CreateTemp(dir, "start-*.tmp") // statefile.Sweep removes it after a crash
 	if err != nil {

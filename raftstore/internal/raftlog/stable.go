@@ -37,7 +37,7 @@ type Stable struct {
 	// live returns the underlying store, which changes when the log is reopened.
 	live func() raft.StableStore
 
-	// Logger, if not nil, receives the errors of writes that are retried.
+	// Logger receives the errors of writes that are retried. If it is nil, no write is retried.
 	Logger hclog.Logger
 
 	mu          sync.Mutex

@@ -14,17 +14,21 @@ import (
 	"github.com/neogan74/konsul/internal/disk/filesys"
 )
 
-// walFS is the file system under the log. It differs from raft-wal's own in four ways:
-// fsync can be left out (SyncWrites=false); it uses fdatasync; a sync counts only if the file
-// can be read afterwards (inService); and a file whose space cannot be reserved is removed.
+// walFS is the file system under the log. It differs from raft-wal's own in these ways:
+//
+//   - A sync can run in the background (Flusher), or be left out (SyncWrites=false).
+//   - It uses fdatasync.
+//   - A sync counts only if the file can be read afterwards (inService).
+//   - A file whose space cannot be reserved is removed.
+//   - It reads less for a short entry (readFrame).
 type walFS struct {
 	sync  bool
 	flush *Flusher
 	// batch returns the first entry of the batch being written; ended is called after its sync.
 	batch func() uint64
 	ended func(error)
-	// opening: raft-wal scans the last segment. Its reads then are not single frames, but
-	// the last batch, of any length.
+	// opening is set while raft-wal recovers the last segment. It then reads the whole last batch,
+	// which readFrame must not shorten.
 	opening atomic.Bool
 }
 
@@ -136,7 +140,7 @@ type walFile struct {
 	fs  *walFS
 	// reserved is the length of the file when it was opened.
 	reserved int64
-	// metadataSynced: the file's name and size are on disk. Until then file and
+	// metadataSynced is set once the file's name and size are on disk. Until then file and
 	// directory need a plain fsync; afterwards fdatasync is enough: the size is
 	// reserved, and the modification time is not used.
 	metadataSynced atomic.Bool
@@ -218,7 +222,8 @@ func (f *walFile) Sync() error {
 // inService fails if the file system has shut down. On Linux a sync in progress at
 // that moment can return success although its data is lost (xfs and ext4, seen with
 // 6.18); a read fails then. The byte it reads was just written, so this costs no
-// device access.
+// device access. xfs shuts down by itself after an I/O error. It is not known whether the
+// read also fails after ext4 aborts its journal.
 func (f *walFile) inService() error {
 	var b [1]byte
 	if _, err := f.File.ReadAt(b[:], f.wrote.Load()); err != nil {
