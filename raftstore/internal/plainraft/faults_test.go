@@ -89,7 +89,7 @@ func TestPlainRaftCommitsUncomparedEntries(t *testing.T) {
 // outside a bubble, whose clock would stop if a later Raft made the vote wait for a mutex.
 func TestPlainRaftLowersItsTerm(t *testing.T) {
 	t.Parallel()
-	fixed := canGo("the queueing of heartbeats in transport/receive.go, and the check of the term in raftlog/stable.go")
+	fixed := canGo("the queueing of heartbeats in transport/receive.go, if all of hashicorp/raft issue 695 is fixed")
 	a := newNode(t, "a", threeVoters)
 	require.NotNil(t, a.transport.heartbeat, fixed)
 
