@@ -93,8 +93,7 @@ func TestBadgerLogsAFailedCompaction(t *testing.T) {
 	require.Empty(t, f.damage)
 }
 
-// If Flatten returns an error here, Badger is fixed, and Compactions no longer has to count tables.
-func TestBadgerIgnoresATableThatItCannotCreate(t *testing.T) {
+func TestATableThatBadgerCannotCreateIsDamage(t *testing.T) {
 	f := openFlattenable(t)
 	require.NoError(t, os.Mkdir(table.NewFilename(3, f.dir), 0o700))
 	require.NoError(t, f.db.Flatten(1))
