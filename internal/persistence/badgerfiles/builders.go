@@ -14,7 +14,7 @@ const spareBytes = 32 << 20
 // values the pool reaches 450 MB, and a node with 1 GiB fails when clients also fill its buffers.
 //
 // Badger has no option for that, so TrimBuilders takes allocators from the pool as a compaction
-// does, and returns only some. bdb must stay open meanwhile.
+// does, and returns only some. The pool is safe for concurrent use. bdb must stay open meanwhile.
 func TrimBuilders(bdb *badger.DB, idle bool) {
 	const fresh = 512 // bytes; an empty pool creates an allocator of this size
 	pool := *builderPool.of(bdb)

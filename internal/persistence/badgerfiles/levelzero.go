@@ -60,6 +60,7 @@ func disordered(tables []badger.TableInfo) bool {
 //
 // Badger has no option for this, but it merges only tables whose exported field CreatedAt is 10 s
 // old. So the tables get a time in the future, and the caller must repeat the call within 10 s.
+// Badger uses that time only to choose compactions, and reads it under the lock of the level.
 func (gd *Guard) PreventMerges() {
 	zero := gd.tree.Load().levels[0]
 	zero.mu.Lock()

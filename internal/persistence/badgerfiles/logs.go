@@ -110,7 +110,7 @@ func allocateLog(path string, create bool, size int64) error {
 		err = errors.Join(err, os.Remove(path))
 	}
 	if err == nil {
-		_ = retainLog(path) // Logs.Mark reports it if this is not possible
+		_ = retainLog(path) // Logs.DurableOffsets reports it if this is not possible
 	}
 	return errors.Join(err, f.Close())
 }

@@ -11,8 +11,9 @@ import (
 )
 
 // makePrivate replaces the pages of data, a memory map of f, by private copies, from the page with
-// offset on. Later changes of the file do not reach them. Other goroutines may read data meanwhile,
-// and the copies end with the map.
+// offset on. Later changes of the file do not reach them. Other goroutines may read data meanwhile:
+// a table never changes, so they see the same bytes at the same addresses. The copies end with the
+// map.
 func makePrivate(f *os.File, data []byte, offset int) error {
 	page := os.Getpagesize()
 	offset -= offset % page

@@ -21,8 +21,8 @@ import (
 //
 // Badger truncates a log before it removes it (z.MmapFile.Delete), which shows under both names. So
 // a hard link of length 0 means that the log was flushed, and one with content whose log is missing
-// means that the log is lost. If both names are missing, a log that has a mark (LogState) is lost,
-// too: a hard link is removed only when no mark names the log any more.
+// means that the log is lost. If both names are missing, a log that has a durable offset (LogState)
+// is lost, too: a hard link is removed only when the log has no durable offset any more.
 //
 // A file system without hard links cannot detect lost logs.
 const retainedSuffix = ".held"
@@ -74,9 +74,9 @@ func RetainedLogs(dir string) (map[string]int64, error) {
 }
 
 // Prepare checks the logs and prepares them for Badger, which must not have opened them yet. A lost
-// or damaged log is ErrCorrupt. The marks of flushed logs are removed, and the result stored with
-// save, before Badger can use their names again: otherwise the new log would be compared with the
-// mark of the old one.
+// or damaged log is ErrCorrupt. The durable offsets of flushed logs are removed, and the result
+// stored with save, before Badger can use their names again: otherwise the new log would be
+// compared with the durable offset of the old one.
 func (l *Logs) Prepare(save func(LogState) error) error {
 	logs, err := LogFiles(l.dir)
 	if err != nil {
@@ -93,10 +93,10 @@ func (l *Logs) Prepare(save func(LogState) error) error {
 		return err
 	}
 	maps.DeleteFunc(logs, func(_ uint64, size int64) bool { return size == 0 })
-	marks := maps.Clone(l.Logs)
-	maps.DeleteFunc(marks, func(name string, _ int64) bool { return logs[LogID(name)] == 0 })
-	if len(marks) < len(l.Logs) {
-		l.Logs = marks
+	offsets := maps.Clone(l.Logs)
+	maps.DeleteFunc(offsets, func(name string, _ int64) bool { return logs[LogID(name)] == 0 })
+	if len(offsets) < len(l.Logs) {
+		l.Logs = offsets
 		if err := save(l.LogState); err != nil {
 			return err
 		}
@@ -109,24 +109,24 @@ func (l *Logs) Prepare(save func(LogState) error) error {
 		return err
 	}
 	for id := range logs {
-		_ = retainLog(filepath.Join(l.dir, LogName(id))) // Mark reports it if this is not possible
+		_ = retainLog(filepath.Join(l.dir, LogName(id))) // DurableOffsets reports it if this is not possible
 	}
 	return l.verify()
 }
 
-// findLost compares the logs with the marks and the hard links.
+// findLost compares the logs with the durable offsets and the hard links.
 func (l *Logs) findLost(logs map[uint64]int64, retained map[string]int64) error {
 	for name, size := range retained {
 		if size > 0 && logs[LogID(name)] == 0 {
 			return fmt.Errorf("%w: %s is missing, and its records are in no table", ErrCorrupt, filepath.Join(l.dir, name))
 		}
 	}
-	for name, mark := range l.Logs {
+	for name, offset := range l.Logs {
 		_, hasLink := retained[name]
-		hadRecords := mark > logHeaderLen
+		hadRecords := offset > logHeaderLen
 		bothNamesMissing := logs[LogID(name)] == 0 && !hasLink
 		if l.Retained && hadRecords && bothNamesMissing {
-			return fmt.Errorf("%w: %s is missing, with %d bytes that were durable", ErrCorrupt, filepath.Join(l.dir, name), mark)
+			return fmt.Errorf("%w: %s is missing, with %d bytes that were durable", ErrCorrupt, filepath.Join(l.dir, name), offset)
 		}
 	}
 	return nil
@@ -140,17 +140,17 @@ func (l *Logs) findLost(logs map[uint64]int64, retained map[string]int64) error 
 // would replay it. If the later log had a deletion of a key in the old one, and a compaction has
 // dropped both, the key would exist again.
 //
-// Either the mark of the missing log shows that it had records, or the remaining log is marked as
-// flushed (markFlushed). If neither is true, the deletion was written after the marks were stored,
-// and the start applies it again.
+// Either the durable offset of the missing log shows that it had records, or the remaining log is
+// marked as flushed (markFlushed). If neither is true, the deletion was written after the durable
+// offsets were stored, and the start applies it again.
 func (l *Logs) truncateFlushed(logs map[uint64]int64, retained map[string]int64) error {
 	newest := uint64(0) // logs below this number were flushed
-	for name, mark := range l.Logs {
+	for name, offset := range l.Logs {
 		linkSize, hasLink := retained[name]
 		flushed := hasLink && linkSize == 0 && logs[LogID(name)] == 0
-		hadRecords := mark > logHeaderLen
+		hadRecords := offset > logHeaderLen
 		switch {
-		case mark == flushedMark:
+		case offset == flushedOffset:
 			newest = max(newest, LogID(name)+1)
 		case flushed && hadRecords:
 			newest = max(newest, LogID(name))
@@ -168,7 +168,7 @@ func (l *Logs) truncateFlushed(logs map[uint64]int64, retained map[string]int64)
 		if err := os.Truncate(path, 0); err != nil {
 			return err
 		}
-		if err := filesys.Sync(path); err != nil { // before its mark is removed
+		if err := filesys.Sync(path); err != nil { // before its offset is removed
 			return err
 		}
 		logs[id] = 0
@@ -176,7 +176,7 @@ func (l *Logs) truncateFlushed(logs map[uint64]int64, retained map[string]int64)
 	return nil
 }
 
-// RemoveRetained removes the hard links of logs that were flushed and that no mark names.
+// RemoveRetained removes the hard links of logs that were flushed and have no durable offset.
 func (l *Logs) RemoveRetained() error {
 	if l.dir == "" {
 		return nil
@@ -186,7 +186,7 @@ func (l *Logs) RemoveRetained() error {
 		return err
 	}
 	for name, size := range retained {
-		if _, marked := l.Logs[name]; size > 0 || marked {
+		if _, recorded := l.Logs[name]; size > 0 || recorded {
 			continue
 		}
 		path := filepath.Join(l.dir, name)

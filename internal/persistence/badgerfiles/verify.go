@@ -15,11 +15,9 @@ import (
 )
 
 // Badger must not be the first to read a damaged table. It reads tables in goroutines of its own,
-// where a flipped bit causes a nil dereference (table.VerifyChecksum uses the block that it could
-// not read, for its message), a short file a log.Fatal (readNoFail), and a bad index makes Badger
-// ignore the table with a line in its log (levels.go, "Ignoring table"). So at least the index and
-// the last block of each table are verified here before Badger opens an engine. From then on a
-// Guard protects it.
+// where damage can end the process: table.VerifyChecksum dereferences the block that it could not
+// read, and readNoFail calls log.Fatal for a short file. So at least the index and the last block
+// of each table are verified here before Badger opens an engine. From then on a Guard protects it.
 
 // parallelTables is the number of tables that are read at a time.
 const parallelTables = 2

@@ -84,11 +84,11 @@ func TestKilledWhileReplacing(t *testing.T) {
 // TestKilledWhileMakingDurable kills the process between every two steps, the sweeper's included:
 // the recorded state of the logs is right at each, and the next start finds no damage.
 func TestKilledWhileMakingDurable(t *testing.T) {
-	for _, point := range []string{"durable.after-sync", "durable.after-marks", "durable.after-state",
+	for _, point := range []string{"durable.after-sync", "durable.after-offsets", "durable.after-state",
 		"sweep.after-step", "sweep.after-sync", "sweep.after-state",
 		"history.before-write", "history.after-sync", "history.after-rename"} {
 		dir := t.TempDir()
-		for range 2 { // the second run begins with the marks of the first
+		for range 2 { // the second run begins with the durable offsets of the first
 			out, err := child(t, "TestChildApplies", dir, "KONSUL_FAILPOINTS="+point+"=kill").CombinedOutput()
 			if err == nil || !strings.Contains(err.Error(), "killed") {
 				t.Fatalf("%s: the child was not killed: %v\n%s", point, err, out)

@@ -147,10 +147,11 @@ func (d *Dir) hasBlobGarbage() bool {
 	return err == nil && worth(blobs-needed)
 }
 
-// DropOldBlobs is for an engine that is too busy for Compact. Its compactions do not reach the
-// blobs of a record that is no longer written, which may be larger than all other data. So it
-// writes a deletion above each table of blobs. Later writes push the deletions down through the
-// levels, and Badger rewrites the tables on their way. It does nothing if old blobs are few.
+// DropOldBlobs is for an engine that is too busy for Compact. Badger's own compactions do not reach
+// the blobs of a record that is no longer written, which may be larger than all other data. So
+// DropOldBlobs writes a deletion above each table of blobs. Later writes push the deletions down
+// through the levels, and Badger rewrites the tables on their way. It does nothing if old blobs are
+// few.
 func (d *Dir) DropOldBlobs(ctx context.Context) error {
 	if !d.hasBlobGarbage() {
 		return nil

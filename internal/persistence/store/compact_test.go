@@ -40,9 +40,9 @@ func TestCompactionWritesNothingWhileTheStateIsMadeDurable(t *testing.T) {
 	put(t, s, 1, "kv:a", "v")
 	d := s.Live()
 	log := func() int64 {
-		st, err := d.logs.Mark(1)
+		st, err := d.logs.DurableOffsets(1)
 		if err != nil || len(st.Logs) != 1 {
-			t.Fatalf("marks %v, %v", st.Logs, err)
+			t.Fatalf("offsets %v, %v", st.Logs, err)
 		}
 		return st.Logs[badgerfiles.LogName(1)]
 	}

@@ -119,7 +119,7 @@ const (
 	// tend to have as many versions. A wrong guess costs one seek for each.
 	eagerKeys = 32
 	// minGapKeys is how many deleted keys in a row are recorded as a gap. A longer row is recorded
-	// every noteGapsEvery keys: gaps rejects gaps that were read too long ago.
+	// every noteGapsEvery keys: the cache rejects a gap that was read too long ago.
 	minGapKeys    = 64
 	noteGapsEvery = 4096
 )

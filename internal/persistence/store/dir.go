@@ -216,7 +216,7 @@ func (d *Dir) closeOwnFiles() {
 	}
 }
 
-// Retain takes a reference; false if there is none left.
+// Retain takes a reference. It returns false if the last one was already released.
 func (d *Dir) Retain() bool {
 	for {
 		n := d.refs.Load()

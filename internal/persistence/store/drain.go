@@ -6,7 +6,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 )
 
-// drainLogs turns logs into tables whose memtables were larger than the configured size. Badger
+// drainLogs flushes the logs of memtables that were larger than the configured size. Badger
 // would read them into a memtable that is too small, and end the process (skl.Arena, "Arena too
 // small"; badger issue 2002). So after a crash with a larger size the engine is opened with that
 // size once and closed. The size is on disk before the first log that may need it.

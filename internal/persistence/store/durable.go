@@ -82,11 +82,11 @@ func (d *Dir) MakeDurable(ctx context.Context, index uint64) error {
 		return err
 	}
 	failpoint.Hit("durable.after-sync")
-	logs, err := d.logs.Mark(index)
+	logs, err := d.logs.DurableOffsets(index)
 	if err != nil {
 		return err
 	}
-	failpoint.Hit("durable.after-marks")
+	failpoint.Hit("durable.after-offsets")
 	before, logsBefore := d.durable.Load(), d.logs.LogState
 	d.durable.Store(index)
 	d.logs.LogState = logs

@@ -11,8 +11,9 @@ import (
 
 // gaps caches ranges of stored keys in which no key exists, such as the head of a queue or a
 // deleted prefix, so that scans do not step over the same tombstones again and again. Scans add the
-// gaps that they find, and the state machine removes the keys that it writes. Any range may be
-// dropped.
+// gaps that they find, and the state machine removes the keys that it writes. A scan has read an
+// older state, so its gap is checked against the keys written since. Forgetting a gap is always
+// safe.
 type gaps struct {
 	mu   sync.RWMutex
 	list []gap // in order; they do not overlap

@@ -108,7 +108,7 @@ func TestALostLogIsFound(t *testing.T) {
 }
 
 // After a clean stop the names of logs are used again. The new logs are not compared
-// with the marks of the old ones.
+// with the durable offsets of the old ones.
 func TestALogsNameIsUsedAgain(t *testing.T) {
 	t.Parallel()
 	dir, killed := t.TempDir(), t.TempDir()
@@ -151,7 +151,7 @@ func TestALogsNameIsUsedAgain(t *testing.T) {
 }
 
 // A kill at any moment while a log is removed is no damage: flushed, truncated, removed,
-// its mark removed, its second name removed. Some file systems have no second names.
+// its durable offset removed, its second name removed. Some file systems have no second names.
 func TestTheEndOfALogIsNoDamage(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
@@ -163,7 +163,7 @@ func TestTheEndOfALogIsNoDamage(t *testing.T) {
 	}{
 		"cut to nothing":                  {map[string]string{log: "", log + retainedSuffix: ""}, true, true},
 		"removed":                         {map[string]string{log + retainedSuffix: ""}, true, true},
-		"its mark forgotten":              {map[string]string{log + retainedSuffix: ""}, false, true},
+		"its offset forgotten":            {map[string]string{log + retainedSuffix: ""}, false, true},
 		"its second name removed":         {nil, false, true},
 		"allocated ahead":                 {map[string]string{log: "", log + retainedSuffix: ""}, false, true},
 		"allocated ahead, no second name": {map[string]string{log: ""}, false, true},
@@ -214,7 +214,8 @@ func TestSecondNamesGo(t *testing.T) {
 		}
 	}
 	testkit.Until(t, "the end of the flushes", func() bool {
-		// A second name stays while a mark names its log, and only a new index replaces the marks.
+		// A second name stays while its log has a durable offset, and only a new index replaces
+		// the durable offsets.
 		put(t, s, s.Live().Published()+1, "kv:last", "")
 		if err := s.Live().MakeDurable(context.Background(), s.Live().Published()); err != nil {
 			t.Fatal(err)

@@ -23,7 +23,7 @@ const rewriteKeyLen = keys.MaxStoredKeyLen + 16
 // wrong: one that is deleted meanwhile could exist again.) flushed reports that everything written
 // before is in tables.
 func (d *Dir) rewriteTables(ctx context.Context, watermark uint64) (flushed bool, err error) {
-	mark, err := d.nextRewriteMark()
+	sentinel, err := d.nextSentinel()
 	if err != nil {
 		return false, err
 	}
@@ -31,15 +31,15 @@ func (d *Dir) rewriteTables(ctx context.Context, watermark uint64) (flushed bool
 	if err := w.pad(ctx); err != nil {
 		return false, err
 	}
-	// Write once at each table's first key, and then the mark: when the memtable with the mark is
-	// flushed, all earlier ones are too.
-	if err := w.write(ctx, len(w.firstKeys), mark); err != nil {
+	// Write once at each table's first key, and then the sentinel: when the memtable with the
+	// sentinel is flushed, all earlier ones are too.
+	if err := w.write(ctx, len(w.firstKeys), sentinel); err != nil {
 		return false, err
 	}
 	if err := w.fillMemtable(ctx); err != nil {
 		return false, err
 	}
-	return d.awaitFlush(ctx, mark)
+	return d.awaitFlush(ctx, sentinel)
 }
 
 // fillMemtable writes deletions until Badger begins the next memtable, and so flushes this one. On
@@ -135,51 +135,51 @@ func (w *tableRewriter) delete(ctx context.Context, keys [][]byte) error {
 	return w.dir.writeDeletions(keys, w.watermark)
 }
 
-// A rewrite mark is a deleted key like the others that sorts after all keys of the engine:
-// rewriteMarkPrefix, a number (8, BE), zeros. A table that has the mark with the highest number
+// A sentinel is a deleted key like the others that sorts after all keys of the engine:
+// sentinelPrefix, a number (8, BE), zeros. A table that has the sentinel with the highest number
 // ends with it.
-const rewriteMarkPrefix = "\xff\xff\xff\xff"
+const sentinelPrefix = "\xff\xff\xff\xff"
 
-// nextRewriteMark returns a mark above those of earlier compactions that still exist.
-func (d *Dir) nextRewriteMark() ([]byte, error) {
-	newest, err := d.newestRewriteMark()
+// nextSentinel returns a sentinel above those of earlier compactions that still exist.
+func (d *Dir) nextSentinel() ([]byte, error) {
+	newest, err := d.newestSentinel()
 	if err != nil {
 		return nil, err
 	}
 	number := uint64(1)
 	if newest != nil {
-		number += binary.BigEndian.Uint64(newest[len(rewriteMarkPrefix):])
+		number += binary.BigEndian.Uint64(newest[len(sentinelPrefix):])
 	}
-	mark := make([]byte, rewriteKeyLen)
-	binary.BigEndian.PutUint64(mark[copy(mark, rewriteMarkPrefix):], number)
-	return mark, nil
+	sentinel := make([]byte, rewriteKeyLen)
+	binary.BigEndian.PutUint64(sentinel[copy(sentinel, sentinelPrefix):], number)
+	return sentinel, nil
 }
 
-// newestRewriteMark returns the highest mark in the engine, memtables included; nil if there is
+// newestSentinel returns the highest sentinel in the engine, memtables included; nil if there is
 // none.
-func (d *Dir) newestRewriteMark() (mark []byte, err error) {
+func (d *Dir) newestSentinel() (sentinel []byte, err error) {
 	view := d.bdb.NewTransactionAt(d.watermark.Load(), false)
 	defer d.guard.Discard(view)
-	it := d.iterate(view, badger.IteratorOptions{Prefix: []byte(rewriteMarkPrefix), AllVersions: true})
+	it := d.iterate(view, badger.IteratorOptions{Prefix: []byte(sentinelPrefix), AllVersions: true})
 	defer it.Close()
 	for it.Rewind(); it.Valid(); it.Next() {
-		mark = it.Item().KeyCopy(mark)
+		sentinel = it.Item().KeyCopy(sentinel)
 	}
-	return mark, it.Err()
+	return sentinel, it.Err()
 }
 
-// flushed reports whether the memtable with mark, the highest, is a table by now. Badger has no
-// call for that. If it is, the mark is in a table, or a compaction has dropped it already.
-func (d *Dir) flushed(mark []byte) (bool, error) {
-	newest, err := d.newestRewriteMark()
+// flushed reports whether the memtable with sentinel, the highest, is a table by now. Badger has no
+// call for that. If it is, the sentinel is in a table, or a compaction has dropped it already.
+func (d *Dir) flushed(sentinel []byte) (bool, error) {
+	newest, err := d.newestSentinel()
 	if err != nil {
 		return false, err
 	}
-	if !bytes.Equal(newest, mark) {
+	if !bytes.Equal(newest, sentinel) {
 		return true, nil
 	}
 	for _, t := range d.bdb.Tables() {
-		if bytes.Equal(badgerfiles.TableKey(t.Right), mark) {
+		if bytes.Equal(badgerfiles.TableKey(t.Right), sentinel) {
 			return true, nil
 		}
 	}
@@ -192,10 +192,10 @@ const (
 	flushTimeout = 15 * time.Second
 )
 
-// awaitFlush waits until the memtable with mark is flushed, or until the timeout.
-func (d *Dir) awaitFlush(ctx context.Context, mark []byte) (bool, error) {
+// awaitFlush waits until the memtable with sentinel is flushed, or until the timeout.
+func (d *Dir) awaitFlush(ctx context.Context, sentinel []byte) (bool, error) {
 	for deadline := time.Now().Add(flushTimeout); ; {
-		done, err := d.flushed(mark)
+		done, err := d.flushed(sentinel)
 		if done || err != nil || time.Now().After(deadline) {
 			return done, err
 		}

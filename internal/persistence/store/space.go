@@ -17,7 +17,7 @@ type space struct {
 	mu     sync.Mutex
 	dir    *Dir
 	budget int64 // bytes that may be written before the next check of the disk
-	// short is why wait blocks; nil if it does not.
+	// short is the reason why a write waits; nil if none does.
 	short atomic.Pointer[error]
 	// stopped is set by StopWaiting.
 	stopped atomic.Bool

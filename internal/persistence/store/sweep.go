@@ -272,8 +272,9 @@ func (d *Dir) countHidden(x rangeTombstone) error {
 
 // endRange removes a range tombstone whose keys have their tombstones. If it is in state.json, the
 // tombstones are fsynced first, then it is removed there, and only then may the versions before it
-// be dropped. The marks of the logs are renewed with it: a start must find the tombstones, or see
-// that the keys that they delete are in no log that Badger reads again (badgerfiles.Logs).
+// be dropped. The durable offsets of the logs are renewed with it: a start must find the
+// tombstones, or see that the keys that they delete are in no log that Badger reads again
+// (badgerfiles.Logs).
 func (d *Dir) endRange(c rangeTombstone) error {
 	d.tombstoneMu.Lock()
 	defer d.tombstoneMu.Unlock()
@@ -284,7 +285,7 @@ func (d *Dir) endRange(c rangeTombstone) error {
 			return err
 		}
 		failpoint.Hit("sweep.after-sync")
-		logs, err := d.logs.Mark(d.durable.Load())
+		logs, err := d.logs.DurableOffsets(d.durable.Load())
 		if err != nil {
 			return err
 		}

@@ -57,7 +57,7 @@ func TestACrashAtAnyPointOfUpkeep(t *testing.T) {
 			}},
 		{name: "history", do: snapshot, short: 1, points: []string{"history.after-sync", "history.after-rename", "history.before-write"}},
 		{name: "checkpoint", short: 2, points: []string{
-			"durable.after-state", "write.data/checkpoint.json", "checkpoint.before-durable", "durable.after-sync", "durable.after-marks", "write.1/state.json",
+			"durable.after-state", "write.data/checkpoint.json", "checkpoint.before-durable", "durable.after-sync", "durable.after-offsets", "write.1/state.json",
 			"wrote.1/state.json", "checkpoint.after-durable", "wrote.data/checkpoint.json", "checkpoint.after-write",
 		}, do: func(t *testing.T, n *harness.Node) {
 			t.Helper()

@@ -16,12 +16,12 @@ func TestALogThatIsBeingRemoved(t *testing.T) {
 		if err := os.WriteFile(path, make([]byte, left), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := findMark(path, logHeaderLen, 1, nil); !errors.Is(err, errLogEmpty) {
+		if _, err := findOffset(path, logHeaderLen, 1, nil); !errors.Is(err, errLogEmpty) {
 			t.Errorf("a log of %d bytes: %v", left, err)
 		}
 	}
-	st, err := NewLogs(dir, nil, LogState{}).Mark(1)
+	st, err := NewLogs(dir, nil, LogState{}).DurableOffsets(1)
 	if err != nil || len(st.Logs) != 0 {
-		t.Errorf("marks %v, %v", st.Logs, err)
+		t.Errorf("offsets %v, %v", st.Logs, err)
 	}
 }

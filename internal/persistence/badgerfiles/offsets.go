@@ -12,20 +12,20 @@ import (
 // Badger treats the first record that it cannot read in a memtable's log as the end of the log,
 // ignores the rest, and starts. That is right for a record that a crash left half written, but
 // loses durable records without an error if the file is damaged. So the engine records for each log
-// up to which byte it must be readable (Mark), and reads it that far before Badger opens it
-// (Prepare).
+// up to which byte it must be readable (DurableOffsets), and reads it that far before Badger opens
+// it (Prepare).
 
 // LogState is the metadata of the logs. The engine stores it in a separate file.
 type LogState struct {
-	// Logs has the length of the durable part of each log, in bytes.
+	// Logs has the durable offset of each log: the length of its synced part, in bytes.
 	Logs map[string]int64 `json:"logs,omitempty"`
 	// Retained is true if each log in Logs had a hard link when it was recorded; see retainLog.
 	Retained bool `json:"held,omitempty"`
 }
 
-// flushedMark is the mark of a log that still exists although its memtable was flushed; see
-// truncateFlushed.
-const flushedMark = -1
+// flushedOffset is the durable offset of a log that still exists although its memtable was flushed;
+// see truncateFlushed.
+const flushedOffset = -1
 
 // Logs are the logs of one engine directory. For an engine in memory the directory is "", and all
 // methods do nothing. The methods are not safe for concurrent use.
@@ -44,35 +44,35 @@ func NewLogs(dir string, key []byte, st LogState) *Logs {
 	return &Logs{LogState: st, dir: dir, key: key, synced: map[string]bool{}}
 }
 
-// verify reads each log up to its mark. It classifies errors with readError.
+// verify reads each log up to its durable offset. It classifies errors with readError.
 func (l *Logs) verify() error {
-	for name, mark := range l.Logs {
+	for name, offset := range l.Logs {
 		path := filepath.Join(l.dir, filepath.Base(name))
-		if err := verifyLog(path, mark); err != nil {
+		if err := verifyLog(path, offset); err != nil {
 			return readError(path, err)
 		}
 	}
 	return nil
 }
 
-func verifyLog(path string, mark int64) error {
+func verifyLog(path string, offset int64) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer f.Close() // only read
 	r := newLogReader(f, logHeaderLen)
-	for r.at < mark {
+	for r.at < offset {
 		if _, err := r.record(); err != nil {
-			return fmt.Errorf("at byte %d of %d that were durable: %w", r.at, mark, err)
+			return fmt.Errorf("at byte %d of %d that were durable: %w", r.at, offset, err)
 		}
 	}
 	return nil
 }
 
-// Mark finds up to which byte each log holds records of versions up to index, all of which were
-// written. The caller stores the result durably and then sets it, or calls KeepBoth.
-func (l *Logs) Mark(index uint64) (next LogState, err error) {
+// DurableOffsets finds up to which byte each log holds records of versions up to index, all of
+// which were written. The caller stores the result durably and then sets it, or calls KeepBoth.
+func (l *Logs) DurableOffsets(index uint64) (next LogState, err error) {
 	if l.dir == "" {
 		return next, nil
 	}
@@ -87,14 +87,14 @@ func (l *Logs) Mark(index uint64) (next LogState, err error) {
 		}
 		name := LogName(id)
 		next.Retained = retainLog(filepath.Join(l.dir, name)) == nil && next.Retained
-		mark, err := findMark(filepath.Join(l.dir, name), max(l.Logs[name], logHeaderLen), index, l.key)
+		offset, err := findOffset(filepath.Join(l.dir, name), max(l.Logs[name], logHeaderLen), index, l.key)
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errLogEmpty) {
 			continue // flushed meanwhile: Badger truncates a log before it removes it
 		}
 		if err != nil {
 			return LogState{}, fmt.Errorf("reading %s: %w", name, err)
 		}
-		next.Logs[name] = mark
+		next.Logs[name] = offset
 	}
 	return next, l.markFlushed(logs, next.Logs)
 }
@@ -106,10 +106,10 @@ func (l *Logs) KeepBoth(before LogState) {
 	l.Retained = l.Retained && before.Retained
 }
 
-// markFlushed marks the logs whose memtables were flushed: logs are numbered in order, and
+// markFlushed flags the logs whose memtables were flushed: logs are numbered in order, and
 // memtables are flushed in that order, so all logs before a missing one were flushed. Logs that
 // existed at the start prove nothing: Badger first turns them into tables.
-func (l *Logs) markFlushed(logs map[uint64]int64, marks map[string]int64) error {
+func (l *Logs) markFlushed(logs map[uint64]int64, offsets map[string]int64) error {
 	newest, missing := newestLog(logs), uint64(0)
 	oldest := newest
 	for id, size := range logs {
@@ -130,16 +130,16 @@ func (l *Logs) markFlushed(logs map[uint64]int64, marks map[string]int64) error 
 	if err != nil || again[missing] > 0 {
 		return err
 	}
-	for name := range marks {
+	for name := range offsets {
 		if LogID(name) < missing {
-			marks[name] = flushedMark
+			offsets[name] = flushedOffset
 		}
 	}
 	return nil
 }
 
-// findMark returns the end of the records up to index. A record begins at byte from.
-func findMark(path string, from int64, index uint64, key []byte) (int64, error) {
+// findOffset returns the end of the records up to index. A record begins at byte from.
+func findOffset(path string, from int64, index uint64, key []byte) (int64, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return 0, err
