@@ -139,7 +139,8 @@ func (s *Server) saveLastBackup() {
 	}
 	saver := s.cfg.Backup.Node
 	takesTurns := saver == config.BackupByLeader || saver == s.store.NodeID()
-	// A copy or a trial names no member, so that it writes nothing to the destination.
+	// An operator who starts a copy of a cluster sets backup.node to a name that no member has, so
+	// that the copy writes nothing to the destination.
 	members := s.store.Servers()
 	namesMember := slices.ContainsFunc(members, func(m raftstore.Server) bool { return m.ID == saver })
 	if !takesTurns && !namesMember {

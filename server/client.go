@@ -41,7 +41,7 @@ func (s *Server) newClient(token string) (*client.Client, error) {
 	c, err := client.New(client.Config{
 		Addresses: []string{own},
 		Token:     token,
-		FailFast:  true, // a closed node does not return
+		FailFast:  true, // a closed node never starts again
 		HTTPClient: &http.Client{Transport: &http.Transport{
 			DialContext:         dial,
 			DialTLSContext:      dialTLS,
@@ -84,8 +84,8 @@ func (l *localListener) Close() error {
 
 func (l *localListener) Addr() net.Addr { return loopback }
 
-// dial returns a new connection. Its errors have the form from which the client concludes that it
-// has sent nothing.
+// dial returns a new connection. Its errors look like those of a failed net.Dial, so the client
+// knows that it has sent nothing.
 func (l *localListener) dial() (net.Conn, error) {
 	clientEnd, serverEnd, err := socketPair()
 	if err != nil {

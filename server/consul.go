@@ -10,7 +10,7 @@ import (
 	"github.com/neogan74/konsul/service"
 )
 
-// This file has all that a node takes from consul/.
+// This is the only file of the package that imports consul/.
 
 // consulRules translates policies in Consul's language.
 var consulRules aclrules.Language

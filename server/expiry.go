@@ -29,14 +29,14 @@ func (s *Server) monitorCertificates() expiry.Monitor {
 	}
 }
 
-// loginAuthorities keeps the parsed authorities of the login rules, because each GET /health needs
-// them.
+// loginAuthorities caches the parsed CA certificates of the login rules, because each GET /health
+// needs them.
 type loginAuthorities struct {
 	mu    sync.Mutex
 	first map[*acl.LoginRule]*x509.Certificate
 }
 
-// source returns the rule whose authority expires first.
+// source returns the rule whose CA certificate expires first.
 func (l *loginAuthorities) source(rules map[string]*acl.LoginRule) expiry.Source {
 	l.mu.Lock()
 	defer l.mu.Unlock()

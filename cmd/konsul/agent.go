@@ -20,11 +20,11 @@ import (
 const (
 	// stopTimeout is the time after drain_delay at which the process exits even if the stop hangs,
 	// for example because of a dead disk. The systemd unit and docker-compose.yml kill it after 30
-	// s.
+	// seconds.
 	stopTimeout = 25 * time.Second
-	// sameSignal: a second signal within this time is ignored. timeout(1) and shells send a signal
-	// to the process and again to its group.
-	sameSignal = time.Second
+	// signalDebounce is the time within which a second signal is ignored. timeout(1) and shells
+	// send a signal to the process and again to its group.
+	signalDebounce = time.Second
 )
 
 // agent runs a node and handles signals and fatal errors.
@@ -37,8 +37,8 @@ type agent struct {
 	// fatal gets the error that stops the replica. Its buffer holds one error; later ones are
 	// dropped.
 	fatal chan error
-	// sameSignal has the value of the constant; tests override it.
-	sameSignal time.Duration
+	// signalDebounce has the value of the constant; tests override it.
+	signalDebounce time.Duration
 
 	// Only the goroutine of run uses these fields.
 	node          *server.Server // nil during the start
@@ -47,7 +47,7 @@ type agent struct {
 
 func newAgent(cfg *config.Result, reload func() (*config.Result, error), p program, output logOutput) *agent {
 	return &agent{cfg: cfg, reload: reload, p: p, output: output, log: output.logger(cfg.Log), fatal: make(chan error, 1),
-		sameSignal: sameSignal}
+		signalDebounce: signalDebounce}
 }
 
 // run returns when the node has stopped. The node starts and stops on its own goroutine, so that
@@ -98,7 +98,7 @@ func (a *agent) run(ctx context.Context) error {
 			switch {
 			case sig == syscall.SIGHUP:
 				a.reconfigure()
-			case askedToStop && time.Since(firstSignal) < a.sameSignal:
+			case askedToStop && time.Since(firstSignal) < a.signalDebounce:
 				// A duplicate of the first signal.
 			case askedToStop:
 				return fmt.Errorf("received a second signal (%v); exiting immediately", sig)

@@ -198,7 +198,7 @@ func TestSecondSignalEndsAtOnce(t *testing.T) {
 		signals <- syscall.SIGTERM
 		<-t.Context().Done() // a node that does not stop during the test
 	})
-	a.p.signals, a.sameSignal = signals, 0
+	a.p.signals, a.signalDebounce = signals, 0
 	require.ErrorContains(t, a.run(context.Background()), "received a second signal (terminated); exiting immediately")
 }
 
@@ -211,7 +211,7 @@ func TestTheSameSignalTwiceStopsAsOnce(t *testing.T) {
 		signals <- syscall.SIGTERM
 		signals <- syscall.SIGINT
 	})
-	a.p.signals, a.sameSignal = signals, time.Hour
+	a.p.signals, a.signalDebounce = signals, time.Hour
 	require.NoError(t, a.run(context.Background()))
 }
 

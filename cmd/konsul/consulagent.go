@@ -229,15 +229,15 @@ func (f *hostFlags) settings() (s hostagent.Settings, err error) {
 	if err != nil {
 		return s, err
 	}
-	s.Definitions.Hints = slices.DeleteFunc(s.Definitions.Hints, f.follows)
+	s.Definitions.Hints = slices.DeleteFunc(s.Definitions.Hints, f.satisfiesHint)
 	return s, nil
 }
 
 var flagInHint = regexp.MustCompile(` --([a-z-]+)`)
 
-// follows reports whether a hint names flags, and all of them are set. Such hints would bury those
-// that still need action.
-func (f *hostFlags) follows(hint string) bool {
+// satisfiesHint reports whether a hint asks for flags that are all set already. Such hints are
+// dropped, because they would hide those that still need action.
+func (f *hostFlags) satisfiesHint(hint string) bool {
 	matches := flagInHint.FindAllStringSubmatch(hint, -1)
 	for _, match := range matches {
 		if !f.isSet(match[1]) {

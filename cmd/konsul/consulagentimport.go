@@ -39,8 +39,8 @@ func hostImportCommand() *cobra.Command {
 	return cmd
 }
 
-// importHost fails for a problem only in a dry run. Otherwise Consul's agent has stopped already,
-// and the other services of the host must return.
+// importHost runs an import and prints its problems. They make only a dry run fail. In a real run
+// Consul's agent has stopped already, and one bad service must not keep the others offline.
 func importHost(im hostagent.Import, out io.Writer) error {
 	all, err := im.Run()
 	if err != nil {

@@ -49,8 +49,8 @@ func (o logOutput) metric() prometheus.Collector {
 	}, func() float64 { return float64(o.Dropped()) })
 }
 
-// finish writes the last lines and the error of a command, if any. The result has only the exit
-// status, because cli.Execute would wait for standard error to print a message.
+// finish writes the last lines and the error of a command, if any. The error that it returns has an
+// exit status but no message, because cli.Execute could block while it prints one.
 func (o logOutput) finish(err error) error {
 	defer o.Flush()
 	exit, ok := errors.AsType[*cli.ExitError](failed(err))

@@ -44,8 +44,8 @@ func main() {
 	}, func() {
 		prepareCrash()
 		signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
-		// By default a write to a closed standard error or output ends the process. Not
-		// signal.Ignore, which script checks would inherit.
+		// By default a write to a closed standard error or output ends the process. Notify
+		// prevents that. So would signal.Ignore, but script checks would inherit it.
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	}))
 }

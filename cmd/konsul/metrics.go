@@ -25,8 +25,8 @@ func newMetrics() (*prometheus.Registry, error) {
 	}
 	opts := gometrics.DefaultConfig("hashicorp")
 	opts.EnableHostname, opts.EnableRuntimeMetrics = false, false
-	// These time the steps of each message, also of the heartbeats that confirm reads. Their
-	// quantiles cost more than the steps.
+	// These metrics time each step of each message, including the heartbeats that confirm reads.
+	// Computing their quantiles costs more than the steps themselves.
 	opts.BlockedPrefixes = []string{"hashicorp.raft.net.", "hashicorp.raft.rpc.processHeartbeat"}
 	if _, err := gometrics.NewGlobal(opts, sink); err != nil {
 		return nil, fmt.Errorf("starting Raft's metrics: %w", err)

@@ -25,7 +25,7 @@ import (
 // The commands that work on the data directory of a stopped node. They are not in
 // cmd/konsul/internal/cli, which only uses the HTTP API.
 
-// offlineCommands adds them to `konsul cluster`.
+// offlineCommands adds these commands to `konsul cluster`.
 func offlineCommands(root *cobra.Command, node localNode) {
 	for _, cmd := range root.Commands() {
 		if cmd.Name() == "cluster" {
@@ -283,7 +283,7 @@ func movedTo(cmd *cobra.Command, id, to string) error {
 }
 
 // mayRemove returns an error if the node at --http-addr is not another member of the cluster of
-// node id. clusterID is that in the node's data directory, "" if it cannot be read.
+// node id. clusterID comes from the node's data directory, and is "" if it cannot be read.
 func mayRemove(asked client.Status, id, clusterID string) error {
 	switch {
 	case !asked.HasState || asked.State == "removed":

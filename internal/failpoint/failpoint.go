@@ -4,7 +4,7 @@ package failpoint
 
 import "sync"
 
-// Hit is called between two steps.
+// Hit marks a place between two steps at which a test may kill or delay the process.
 func Hit(string) {}
 
 // On reports whether a step is to be skipped.

@@ -32,8 +32,8 @@ func Reserve(t testing.TB) int {
 
 // reserve binds a UDP port in a second range as a lock, which the system releases with the process.
 //
-// It dials the port to detect other programs. A listener would be no safe test: a child process
-// that another test starts at that moment keeps the socket open until its exec.
+// It dials the port to detect other programs. Listening on the port instead would not be safe: a
+// child process that another test starts at that moment keeps the socket open until its exec.
 func reserve(port int) (net.PacketConn, error) {
 	lock, err := net.ListenPacket("udp", fmt.Sprint("127.0.0.1:", port+ports))
 	if err != nil {

@@ -32,7 +32,7 @@ func (s standard) Write(line []byte) (int, error) {
 }
 
 // calledByFatal reports whether log.Fatal, Fatalf or Fatalln is among the nearest callers. Package
-// log has no other way to tell its output.
+// log gives its writer no other sign that the process is about to exit.
 func calledByFatal() bool {
 	var callers [8]uintptr
 	n := runtime.Callers(2, callers[:])

@@ -13,7 +13,7 @@ const maxUnusedBytes, maxUnusedURIs = 8 << 10, 16
 
 // CheckUnused is for tls.Config.VerifyPeerCertificate. It bounds the certificates that no trusted
 // authority has signed. Anyone can append those to a copy of a valid certificate, and the
-// connection keeps them in memory while it waits for the proof of the key.
+// connection keeps them in memory until the peer proves that it has the private key.
 func CheckUnused(sent [][]byte, chains [][]*x509.Certificate) error {
 	if len(chains) == 0 { // verification is off, or there is no certificate
 		return nil

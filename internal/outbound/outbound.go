@@ -28,7 +28,8 @@ const (
 // ErrTooMuch means that the remote end has exceeded a limit.
 var ErrTooMuch = errors.New("the remote end sends too much data")
 
-// Conn is a connection from which a limited number of bytes can be read. It belongs below TLS.
+// Conn is a connection from which a limited number of bytes can be read. Wrap it in TLS, so that
+// the handshake counts too.
 type Conn struct {
 	net.Conn
 	limit, received atomic.Int64

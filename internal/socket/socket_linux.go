@@ -12,8 +12,8 @@ import (
 	"unsafe"
 )
 
-// The runtime cannot interrupt a call that is not announced, so its bytes are bounded. A write does
-// more work for each byte than a read.
+// The runtime cannot interrupt a raw system call, so each call transfers a bounded number of bytes.
+// A write does more work for each byte than a read.
 const (
 	maxRead  = 256 << 10
 	maxWrite = 32 << 10

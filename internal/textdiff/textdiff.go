@@ -28,7 +28,7 @@ const (
 	Same    Kind = " "
 	Removed Kind = "-"
 	Added   Kind = "+"
-	Note    Kind = `\ ` // has no part of either text
+	Note    Kind = `\ ` // is not part of either text
 )
 
 // The texts of notes. noNewline follows its line, and the others precede the first hunk.
@@ -47,7 +47,7 @@ type Line struct {
 	Text string
 }
 
-// IsBinary reports whether a value is no text. A value with a newline need not be UTF-8, because
+// IsBinary reports whether a value is not text. A value with a newline need not be UTF-8, because
 // some configuration files are in Latin-1.
 func IsBinary(value []byte) bool {
 	return bytes.ContainsRune(value, 0) || (!utf8.Valid(value) && !bytes.ContainsRune(value, '\n'))

@@ -28,7 +28,7 @@ func (r *Result) check(p *problems) {
 	r.checkHTTP(report)
 	r.checkHTTPS(report)
 	r.checkPersistence(report)
-	r.checkApart(report, "persistence.backup_dir", r.Persistence.BackupDir)
+	r.checkBackupDir(report, "persistence.backup_dir", r.Persistence.BackupDir)
 	r.checkEncryption(report)
 	r.checkEngine(report)
 	r.checkRaftAddresses(report)
@@ -49,8 +49,8 @@ func (r *Result) check(p *problems) {
 
 var hostName = regexp.MustCompile(`^[A-Za-z0-9._-]+$`)
 
-// isHostName checks the length separately. As part of the pattern, it would cost each process
-// hundreds of kilobytes.
+// isHostName reports whether its argument is a valid host name. It checks the length separately,
+// because a limit in the regular expression would cost each process hundreds of kilobytes.
 func isHostName(name string) bool { return len(name) <= 253 && hostName.MatchString(name) }
 
 var consoleLink = regexp.MustCompile(`^[^=]+=https?://[^/?#@\s]+$`)
@@ -152,8 +152,8 @@ func (r *Result) checkPersistence(report reportFunc) {
 	}
 }
 
-// checkEncryption refuses a contradiction, because a node cannot change its choice after its first
-// start.
+// checkEncryption refuses options that contradict each other. It must not guess, because a node
+// cannot turn encryption on or off after its first start.
 func (r *Result) checkEncryption(report reportFunc) {
 	const key = "persistence.encryption.enabled"
 	switch e := r.Persistence.Encryption; {
@@ -178,7 +178,7 @@ func (r *Result) checkBackup(report reportFunc) {
 		report("backup.schedule", "is 0, but backup.destination and backup.increment_interval need full backups; the usual values are schedule 24h and increment_interval 10s")
 	}
 	if to := r.Backup.Destination; !backup.IsURL(to) {
-		r.checkApart(report, "backup.destination", to)
+		r.checkBackupDir(report, "backup.destination", to)
 	} else if _, _, err := backup.ParseS3(to); err != nil {
 		report("backup.destination", "%v", err)
 	}

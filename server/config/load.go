@@ -54,7 +54,8 @@ func Load(in Input) (*Result, error) {
 // An option counts as set if it differs from its default. The others may get a default that depends
 // on it: with Raft.Join, for example, Raft.BootstrapExpect becomes 0.
 func (c Config) Check() (*Result, error) {
-	// A literal would silently turn off persistence and fsync, whose zero values are false.
+	// A Config that is not built from Default would silently turn off persistence and fsync, whose
+	// zero values are false.
 	if c.Persistence.Badger == (Badger{}) {
 		return nil, fmt.Errorf("%w: the options lack their defaults: call config.Default and change the fields of its result", ErrInvalid)
 	}

@@ -5,7 +5,7 @@ import "net"
 // PeerSecured reports whether nodes authenticate each other.
 func (c *Config) PeerSecured() bool { return c.TLS.ClusterKeyFile != "" || c.TLS.Peer.CertFile != "" }
 
-// PeerOpen reports whether other machines can act as a node towards this one without
+// PeerOpen reports whether other machines can connect to this node as a peer without
 // authentication.
 func (c *Config) PeerOpen() bool {
 	reachable := !c.InMemory() && !loopback(c.Raft.BindAddr) // an in-memory node has no Raft port

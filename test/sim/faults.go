@@ -50,7 +50,7 @@ type activeFault struct {
 func (r *run) chooseFaults() []faultKind {
 	for _, name := range r.Faults {
 		if !slices.ContainsFunc(faultKinds, func(kind faultKind) bool { return kind.name == name }) {
-			r.t.Fatalf("there is no fault %q: test/sim/DESIGN.md has the names", name)
+			r.t.Fatalf("there is no fault %q: faultKinds in test/sim/faults.go has the names", name)
 		}
 	}
 	var chosen []faultKind

@@ -1,6 +1,5 @@
-// Package atomicfile writes large files atomically. A
-// file is written under a hidden name in the top directory and then renamed. If the process is
-// killed, the next Sweep removes the hidden file.
+// Package atomicfile writes large files atomically. A file is written under a hidden name in the
+// top directory and then renamed. If the process is killed, the next Sweep removes the hidden file.
 package atomicfile
 
 import (

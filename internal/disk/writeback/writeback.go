@@ -8,8 +8,8 @@ import (
 	"os"
 )
 
-// step is the number of bytes whose writing is started at a time. At most two steps are in
-// progress: a writer that is faster than the disk is throttled in short waits.
+// step is the number of bytes that the kernel is asked to write back at a time. At most two steps
+// are in progress: a writer that is faster than the disk is throttled in short waits.
 const step = 4 << 20
 
 // Pacer tracks one growing file. It is not safe for concurrent use.

@@ -35,8 +35,8 @@ func Serial(t *testing.T, f func(*testing.T)) {
 	t.Helper()
 	if testkit.Race() {
 		// Go 1.26 runs all timers of a bubble in one context of the race detector, which can crash
-		// when two threads use it at once (go.dev/issue/78156). It also finds races on one
-		// processor.
+		// when two threads use it at once (go.dev/issue/78156). One processor avoids that, and the
+		// detector still finds races.
 		runtime.GOMAXPROCS(1)
 	}
 	synctest.Test(t, func(t *testing.T) {

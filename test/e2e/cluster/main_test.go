@@ -1,7 +1,7 @@
 //go:build e2e
 
 // Package cluster runs complete clusters of real processes: `go test -tags e2e ./test/e2e/cluster`
-// (-short for the form that CI runs on every change). test/DESIGN.md describes each suite.
+// (-short for the form that CI runs on every change). test/DESIGN.md explains the method.
 package cluster
 
 import (

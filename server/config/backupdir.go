@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// checkApart keeps backups separate from the node's own files: users choose the names of
-// backups, and one called node-id would make the node unusable. A separate directory below
-// data_dir is allowed; see Result.BackupsWithData.
-func (r *Result) checkApart(report reportFunc, key, dir string) {
+// checkBackupDir keeps backups separate from the node's own files: users choose the names of
+// backups, and one called node-id would make the node unusable. A separate directory below data_dir
+// is allowed; see Result.BackupsWithData.
+func (r *Result) checkBackupDir(report reportFunc, key, dir string) {
 	p := r.Persistence
 	if p.DataDir == "" || dir == "" {
 		return // not set, or already reported
@@ -20,9 +20,9 @@ func (r *Result) checkApart(report reportFunc, key, dir string) {
 	switch {
 	case data == backups:
 		how = "is"
-	case liesIn(backups, data) && ownDir(backups[len(strings.TrimSuffix(data, "/"))+1:]):
+	case isInside(backups, data) && ownDir(backups[len(strings.TrimSuffix(data, "/"))+1:]):
 		how = "is among the node's own files in"
-	case liesIn(data, backups):
+	case isInside(data, backups):
 		how = "contains"
 	default:
 		return
@@ -39,7 +39,7 @@ func ownDir(path string) bool {
 
 // BackupsWithData reports whether backups are in the data directory and would be lost with it.
 func (r *Result) BackupsWithData() bool {
-	return !r.InMemory() && liesIn(realPath(r.Persistence.BackupDir), realPath(r.Persistence.DataDir))
+	return !r.InMemory() && isInside(realPath(r.Persistence.BackupDir), realPath(r.Persistence.DataDir))
 }
 
 // realPath returns the absolute path, with links resolved in the part that exists.
@@ -63,7 +63,7 @@ func realPath(path string) string {
 	}
 }
 
-// liesIn reports whether path is in dir.
-func liesIn(path, dir string) bool {
+// isInside reports whether path is in dir.
+func isInside(path, dir string) bool {
 	return strings.HasPrefix(path, strings.TrimSuffix(dir, "/")+"/")
 }
