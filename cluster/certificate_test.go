@@ -160,7 +160,7 @@ func TestACertificateIsNotMembership(t *testing.T) {
 }
 
 // The address of a removed node often stays in raft.join.
-func TestAStrangerAtAJoinAddressRemovesNoMember(t *testing.T) {
+func TestANonMemberAtAJoinAddressRemovesNoMember(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, ca := certified(t, 2, new(events))
 		victim, other := c.Nodes[0], c.Nodes[1]
@@ -218,7 +218,7 @@ func TestChangesOfMembershipAreAudited(t *testing.T) {
 // Clients send their tokens to the API addresses of members.
 func TestOnlyANodeSetsItsAPIAddress(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		const forged = "stranger.example:8500"
+		const forged = "non-member.example:8500"
 		c, _ := certified(t, 3, new(events))
 		leader, follower, down := c.Leader(), c.Followers()[0], c.Followers()[1]
 		want := map[string]string{leader.ID(): leader.API, follower.ID(): follower.API, down.ID(): down.API, "added": ""}

@@ -63,13 +63,13 @@ func TestSendJoin(t *testing.T) {
 			}
 		}
 		c.WaitVoters(2, c.Nodes...)
-		stranger := c.Add(3)
-		stranger.Join = nil
-		stranger.Start()
-		if _, err := stranger.Manager.SendJoin(testkit.Context(t), stranger.API); cluster.Code(err) != "bad_request" {
+		nonMember := c.Add(3)
+		nonMember.Join = nil
+		nonMember.Start()
+		if _, err := nonMember.Manager.SendJoin(testkit.Context(t), nonMember.API); cluster.Code(err) != "bad_request" {
 			t.Errorf("joining oneself: %v", err)
 		}
-		if _, err := n.Manager.SendJoin(testkit.Context(t), stranger.API); !errors.Is(err, cluster.ErrNotFormed) {
+		if _, err := n.Manager.SendJoin(testkit.Context(t), nonMember.API); !errors.Is(err, cluster.ErrNotFormed) {
 			t.Errorf("joining a node without a cluster: %v", err)
 		}
 	})

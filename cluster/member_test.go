@@ -115,7 +115,7 @@ func TestTheLeaderLeaves(t *testing.T) {
 		wantRemoved(t, leader)
 		rest[1].MustPut("b", "2")
 		if err := rest[0].Manager.Leave(testkit.Context(t), "nobody"); !errors.Is(err, cluster.ErrUnknownMember) {
-			t.Errorf("removing a stranger: %v", err)
+			t.Errorf("removing a non-member: %v", err)
 		}
 	})
 }
@@ -225,7 +225,7 @@ func TestTransfer(t *testing.T) {
 			t.Errorf("transfer to the leader: %s, %v", got, err)
 		}
 		if _, err := old.Manager.Transfer(testkit.Context(t), "nobody"); !errors.Is(err, cluster.ErrUnknownMember) {
-			t.Errorf("transfer to a stranger: %v", err)
+			t.Errorf("transfer to a non-member: %v", err)
 		}
 		if got, err := old.Manager.Transfer(testkit.Context(t), ""); err != nil || got == to.ID() || got == "" {
 			t.Errorf("transfer to anyone: %s, %v", got, err)

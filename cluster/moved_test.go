@@ -180,7 +180,7 @@ func TestOnlyTheMemberItselfIsFoundAtANewAddress(t *testing.T) {
 			}
 		}
 		member := process{id, status.ClusterID, directory, status.Address, false}
-		refused("another certificate", process{"stranger", status.ClusterID, directory, status.Address, false})
+		refused("another certificate", process{"non-member", status.ClusterID, directory, status.Address, false})
 		refused("another cluster", process{id, "other", directory, status.Address, false})
 		refused("another data directory", process{id, status.ClusterID, "other", status.Address, false})
 		refused("a relay to another address", process{id, status.ClusterID, directory, "127.0.0.1:1", false})

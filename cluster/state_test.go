@@ -81,7 +81,7 @@ func TestJoinAddresses(t *testing.T) {
 }
 
 // Any response at a join address causes at most an error.
-func TestStrangersAtAJoinAddress(t *testing.T) {
+func TestNonMembersAtAJoinAddress(t *testing.T) {
 	big := strings.Repeat(" ", 2*maxBody) + `{"node_id":"x"}`
 	for name, h := range map[string]http.HandlerFunc{
 		"not JSON": func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("<html>")) },

@@ -59,15 +59,15 @@ type diskWatch struct {
 
 	measured atomic.Pointer[diskState] // nil before the first measurement
 	data     atomic.Int64              // the engine's DataBytes of a moment ago
-	loan     spaceLoan
+	temp     tempSpace
 }
 
 // diskState is the result of one measurement.
 type diskState struct {
 	level spaceLevel
 	free  int64 // in bytes; 0 if the disk is not measured
-	// borrowed is the outstanding loan of a snapshot, in bytes.
-	borrowed int64
+	// temporary is the space that a snapshot has taken and will free again, in bytes.
+	temporary int64
 	// fault is why the disk refuses commands, if the free bytes do not explain it.
 	fault error
 }
@@ -158,7 +158,7 @@ func (d *diskWatch) check() {
 		return
 	}
 	before := d.state().level
-	now := diskState{level: d.levelOf(free, before), free: free, borrowed: d.loan.outstanding(free), fault: d.findFault(files)}
+	now := diskState{level: d.levelOf(free, before), free: free, temporary: d.temp.outstanding(free), fault: d.findFault(files)}
 	if now.fault != nil {
 		now.level = noSpace
 	} else if now.level == spaceForAll && d.writesLeft() < leftForDeletions {

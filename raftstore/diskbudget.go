@@ -16,7 +16,7 @@ import (
 // take what they need, until the limits of disk.go refuse commands. The other users get only the
 // space above the minimum:
 //
-//	a snapshot, a restore   starts only if all of it fits      snapshotFloor, fits
+//	a snapshot, a restore   starts only if all of it fits      snapshotKeepFree, fits
 //	a backup                ends before it reaches the minimum BackupSpaceCheck
 //	the log for followers   is at most as large as that space  spare
 //	the history             takes at most half of that space   spareForHistory
@@ -54,7 +54,7 @@ func (n *node) DiskSpace() DiskSpace {
 		return DiskSpace{}
 	}
 	s := n.disk.state()
-	return DiskSpace{Free: s.free, Wanted: max(n.disk.wanted()-s.borrowed, n.disk.minFree), SnapshotPostponed: n.snapshotGate.postponed.Load()}
+	return DiskSpace{Free: s.free, Wanted: max(n.disk.wanted()-s.temporary, n.disk.minFree), SnapshotPostponed: n.snapshotGate.postponed.Load()}
 }
 
 // wanted returns the free space with which the next snapshot still fits. With so little space, that
@@ -92,15 +92,15 @@ func (d *diskWatch) spare() int64 {
 // spareForHistory is history.Limits.Spare. A snapshot needs its space only until it has replaced
 // the previous one, but removed changes are lost. So the history counts that space as free.
 func (d *diskWatch) spareForHistory(free int64) int64 {
-	return free + d.loan.outstanding(free) - d.minFree
+	return free + d.temp.outstanding(free) - d.minFree
 }
 
 // snapshotMargin ends a snapshot this many bytes before the node would refuse writes.
 const snapshotMargin = 16 << 20
 
-// snapshotFloor returns the free space that a snapshot must leave, so that the node still accepts
-// the commands that it accepts now.
-func (d *diskWatch) snapshotFloor() int64 {
+// snapshotKeepFree returns the free space that a snapshot must leave, so that the node still
+// accepts the commands that it accepts now.
+func (d *diskWatch) snapshotKeepFree() int64 {
 	if d.belowMinimum() {
 		return resumeAt(d.reserve)
 	}
@@ -124,16 +124,16 @@ func (d *diskWatch) fits(what string, need, keep int64) error {
 // releaseDelay is how long a file system may take to report the space of removed files as free.
 const releaseDelay = 10 * time.Second
 
-// spaceLoan counts the space that a snapshot takes for a limited time. The space returns when the
-// snapshot is discarded, or when it has replaced the previous snapshot and the log.
-type spaceLoan struct {
+// tempSpace counts the space that a snapshot takes for a limited time. The space is free again when
+// the snapshot is discarded, or when it has replaced the previous snapshot and the log.
+type tempSpace struct {
 	mu         sync.Mutex
 	freeBefore int64
 	bytes      int64
 	ended      time.Time // zero while the snapshot is written
 }
 
-func (l *spaceLoan) begin(free int64) {
+func (l *tempSpace) begin(free int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.freeBefore = free
@@ -141,20 +141,20 @@ func (l *spaceLoan) begin(free int64) {
 	l.ended = time.Time{}
 }
 
-func (l *spaceLoan) add(bytes int) {
+func (l *tempSpace) add(bytes int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.bytes += int64(bytes)
 }
 
-func (l *spaceLoan) end() {
+func (l *tempSpace) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.ended = time.Now()
 }
 
-// outstanding returns the bytes that have yet to return, given the present free space.
-func (l *spaceLoan) outstanding(free int64) int64 {
+// outstanding returns the bytes that are not free again yet, given the present free space.
+func (l *tempSpace) outstanding(free int64) int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {

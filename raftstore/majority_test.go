@@ -149,7 +149,7 @@ func TestANodeVotesBeforeItHasItsPromotion(t *testing.T) {
 	})
 }
 
-// With ids in certificates, the candidate is a stranger until a known member names it.
+// With ids in certificates, the candidate is a non-member until a known member names it.
 func TestAMemberNamesACandidateThatAnotherHasMissed(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, ca := certified(t, 3)

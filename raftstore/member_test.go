@@ -108,7 +108,7 @@ func TestLeaderRemovesItself(t *testing.T) {
 func TestForeignNodeIsKeptOut(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 1)
-		n := joiner(t, "stranger", "another-cluster")
+		n := joiner(t, "non-member", "another-cluster")
 		leader := c.Leader()
 		if err := leader.Store.AddNonvoter(testkit.Context(t), n.ID, n.Store.Addr()); err != nil {
 			t.Fatal(err)

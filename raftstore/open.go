@@ -187,7 +187,7 @@ func (s *Store) connect() (raft.Transport, error) {
 	s.addr = ln.Addr().String()
 	s.trans = transport.New(transport.Options{
 		Listener: ln, Dialer: dialer, StallTimeout: s.cfg.StallTimeout, Log: s.logs, Acks: s.acks,
-		MayCampaign: s.mayCampaign, Joining: s.id.Joining, Stranger: s.removal.stranger, HasOlderLog: s.hasOlderLog,
+		MayCampaign: s.mayCampaign, Joining: s.id.Joining, IsNonMember: s.removal.isNonMember, HasOlderLog: s.hasOlderLog,
 		Admit: s.admitMessage, CheckSnapshot: s.checkReceived, Continues: s.continuesSnapshot, Logger: s.log,
 		Refused: func(reason string) { s.metrics.refused.WithLabelValues(reason).Inc() },
 	})

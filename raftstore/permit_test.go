@@ -85,14 +85,14 @@ func TestOnlyMembersDisturbAFollower(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s, trans, send := follower(t)
 		send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 1, PrevLogTerm: 1}, 1, 10)
-		stranger := speaker(t, "n3")
+		nonMember := speaker(t, "n3")
 		for _, name := range []string{"n3", "n2", ""} {
-			for what, request := range requests(s, stranger, headOf(name), 11, 10) {
+			for what, request := range requests(s, nonMember, headOf(name), 11, 10) {
 				if ok, err := request(); ok || (err == nil && (what != "a vote" || name != "n3")) {
 					t.Errorf("%s of n3, which says that it is %q: %t, %v", what, name, ok, err)
 				}
 			}
-			if err := stranger.TimeoutNow("n1", raft.ServerAddress(s.Addr()), &raft.TimeoutNowRequest{RPCHeader: headOf(name)}, &raft.TimeoutNowResponse{}); err == nil {
+			if err := nonMember.TimeoutNow("n1", raft.ServerAddress(s.Addr()), &raft.TimeoutNowRequest{RPCHeader: headOf(name)}, &raft.TimeoutNowResponse{}); err == nil {
 				t.Errorf("n3, which says that it is %q, starts an election", name)
 			}
 		}
@@ -104,7 +104,7 @@ func TestOnlyMembersDisturbAFollower(t *testing.T) {
 		if granted, err := requests(s, trans, headOf("n2"), 11, 10)["a vote"](); !granted || err != nil {
 			t.Fatal(granted, err)
 		}
-		if ok, err := requests(s, stranger, headOf("n3"), 12, 12)["an entry"](); !ok || err != nil {
+		if ok, err := requests(s, nonMember, headOf("n3"), 12, 12)["an entry"](); !ok || err != nil {
 			t.Errorf("a leader that was added meanwhile: %t, %v", ok, err)
 		}
 	})

@@ -65,7 +65,7 @@ func (r *reader) fetchIndex(ctx context.Context) (uint64, error) {
 	if err := r.logMatch.MayRead(resp.index); err != nil {
 		return 0, err
 	}
-	r.staleness.confirmed.note(mark{at: begun, commit: resp.index})
+	r.staleness.confirmed.note(sample{at: begun, commit: resp.index})
 	r.commits.notify(committed{indexResponse: resp, leader: id, addr: addr})
 	return resp.index, nil
 }

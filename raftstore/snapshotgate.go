@@ -36,8 +36,8 @@ type snapshotGate struct {
 	fault     atomic.Pointer[error]
 	nextTrial atomic.Pointer[time.Time] // nil = now
 
-	floor   int64 // the free space that the snapshot in progress must leave
-	aborted error // why Grow has ended it
+	keepFree int64 // the free space that the snapshot in progress must leave
+	aborted  error // why Grow has ended it
 }
 
 func newSnapshotGate(n *node) *snapshotGate {
@@ -56,7 +56,7 @@ func newSnapshotGate(n *node) *snapshotGate {
 func (g *snapshotGate) Run(take func() error) error {
 	err := g.check()
 	if err == nil {
-		err = g.borrow(take)
+		err = g.track(take)
 	}
 	postponed := errors.Is(err, ErrDiskFull)
 	before := g.postponed.Swap(postponed)
@@ -74,13 +74,13 @@ func (g *snapshotGate) Degraded() error {
 	return nil
 }
 
-// borrow calls take, and counts the space of its snapshot as a loan.
-func (g *snapshotGate) borrow(take func() error) error {
-	g.floor = g.disk.snapshotFloor()
+// track calls take, and counts the space of its snapshot as temporary.
+func (g *snapshotGate) track(take func() error) error {
+	g.keepFree = g.disk.snapshotKeepFree()
 	g.aborted = nil
-	g.disk.loan.begin(g.disk.state().free)
+	g.disk.temp.begin(g.disk.state().free)
 	err := take()
-	g.disk.loan.end()
+	g.disk.temp.end()
 	switch {
 	case err == nil:
 		g.fault.Store(nil)
@@ -96,11 +96,11 @@ func (g *snapshotGate) borrow(take func() error) error {
 // Grow implements snapstore.Gate. It ends a snapshot whose space other writers have taken.
 func (g *snapshotGate) Grow(bytes int) error {
 	g.disk.wrote(bytes)
-	if g.disk.isMeasured() && g.disk.state().free < g.floor {
-		g.aborted = g.doesNotFit(g.floor)
+	if g.disk.isMeasured() && g.disk.state().free < g.keepFree {
+		g.aborted = g.doesNotFit(g.keepFree)
 		return g.aborted
 	}
-	g.disk.loan.add(bytes)
+	g.disk.temp.add(bytes)
 	return nil
 }
 
@@ -112,8 +112,8 @@ func (g *snapshotGate) check() error {
 	if err := g.disk.refusal(); err != nil || !g.disk.isMeasured() {
 		return err
 	}
-	floor := g.disk.snapshotFloor()
-	available := g.disk.state().free - floor
+	keepFree := g.disk.snapshotKeepFree()
+	available := g.disk.state().free - keepFree
 	available -= available / 8 // for the writes during the snapshot
 	if g.maxBytes() <= available {
 		return nil
@@ -122,7 +122,7 @@ func (g *snapshotGate) check() error {
 	tooEarly := next != nil && time.Now().Before(*next)
 	// A reader of the whole state keeps the tables that a compaction has replaced on the disk.
 	if tooEarly || g.compacting() {
-		return g.doesNotFit(floor)
+		return g.doesNotFit(keepFree)
 	}
 	begin := time.Now()
 	err := g.write(&allowance{available})
@@ -131,15 +131,15 @@ func (g *snapshotGate) check() error {
 	}
 	pause := max(trialPause, trialShare*time.Since(begin))
 	g.nextTrial.Store(new(time.Now().Add(pause)))
-	return g.doesNotFit(floor)
+	return g.doesNotFit(keepFree)
 }
 
 // allowTrial lets the next check measure the snapshot, because an operator may have deleted data.
 func (g *snapshotGate) allowTrial() { g.nextTrial.Store(nil) }
 
-func (g *snapshotGate) doesNotFit(floor int64) error {
+func (g *snapshotGate) doesNotFit(keepFree int64) error {
 	return fmt.Errorf("%w: a snapshot of %s of data does not fit, because %s has %s free and %s must stay free: enlarge the disk, or delete keys",
-		ErrDiskFull, sizeText(g.disk.data.Load()), g.disk.dir, sizeText(g.disk.state().free), sizeText(floor))
+		ErrDiskFull, sizeText(g.disk.data.Load()), g.disk.dir, sizeText(g.disk.state().free), sizeText(keepFree))
 }
 
 // allowance is a writer that accepts a limited number of bytes and discards them.

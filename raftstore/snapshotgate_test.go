@@ -66,13 +66,13 @@ func TestASnapshotEndsBeforeWritesAreRefused(t *testing.T) {
 
 func TestALoanEndsAsItsSpaceReturns(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		var l spaceLoan
+		var l tempSpace
 		l.begin(1000)
 		l.add(400)
-		require.EqualValues(t, 400, l.outstanding(500), "other writers borrow nothing")
+		require.EqualValues(t, 400, l.outstanding(500), "other writers track nothing")
 		l.end()
 		require.EqualValues(t, 100, l.outstanding(900))
-		require.EqualValues(t, 100, l.outstanding(200), "space that has returned is not borrowed again")
+		require.EqualValues(t, 100, l.outstanding(200), "space that has returned is not temporary again")
 		time.Sleep(2 * releaseDelay)
 		require.Zero(t, l.outstanding(900))
 	})

@@ -60,15 +60,15 @@ func (s *stalenessMeter) provenStaleness() time.Duration {
 
 // noteLeading records and returns the commit index of a leader. It returns false on other nodes,
 // and on a new leader, whose commit index may be below that of earlier leaders.
-func (s *stalenessMeter) noteLeading(now time.Time) (mark, bool) {
+func (s *stalenessMeter) noteLeading(now time.Time) (sample, bool) {
 	if !s.isLeader() {
-		return mark{}, false
+		return sample{}, false
 	}
 	at, ok := s.acceptedAt(now)
 	if !ok {
-		return mark{}, false
+		return sample{}, false
 	}
-	m := mark{at: at, commit: s.commitIndex()}
+	m := sample{at: at, commit: s.commitIndex()}
 	s.confirmed.note(m)
 	return m, true
 }
@@ -82,60 +82,60 @@ type stalenessTracker struct {
 	termOf func(index uint64) uint64
 
 	mu       sync.Mutex
-	marks    []mark // oldest first
+	samples  []sample // oldest first
 	newestAt time.Time
 }
 
-// mark says that no entry above commit was committed at a certain time.
-type mark struct {
+// sample says that no entry above commit was committed at a certain time.
+type sample struct {
 	at     time.Time
 	commit uint64
-	// term, if not 0, is that of the leader that reported commit. The mark counts only if the entry
-	// is of that term: a new leader does not know yet what the earlier ones have committed.
+	// term, if not 0, is that of the leader that reported commit. The sample counts only if the
+	// entry is of that term: a new leader does not know yet what the earlier ones have committed.
 	term uint64
 }
 
 const (
-	maxMarks  = 64
-	markEvery = 5 * time.Millisecond
+	maxSamples  = 64
+	sampleEvery = 5 * time.Millisecond
 )
 
 // note records that at m.at nothing above m.commit was committed.
-func (t *stalenessTracker) note(m mark) {
+func (t *stalenessTracker) note(m sample) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.recentLocked(m.at) {
 		return
 	}
-	if len(t.marks) == maxMarks {
+	if len(t.samples) == maxSamples {
 		t.advanceLocked()
-		if len(t.marks) == maxMarks || t.recentLocked(m.at) {
+		if len(t.samples) == maxSamples || t.recentLocked(m.at) {
 			return
 		}
 	}
-	t.marks = append(t.marks, m)
+	t.samples = append(t.samples, m)
 }
 
 func (t *stalenessTracker) recentLocked(at time.Time) bool {
-	n := len(t.marks)
-	return n > 0 && n < maxMarks && at.Sub(t.marks[n-1].at) < markEvery
+	n := len(t.samples)
+	return n > 0 && n < maxSamples && at.Sub(t.samples[n-1].at) < sampleEvery
 }
 
-// advanceLocked drops the marks whose commit index is visible here.
+// advanceLocked drops the samples whose commit index is visible here.
 func (t *stalenessTracker) advanceLocked() {
-	for len(t.marks) > 0 && t.visible(t.marks[0].commit) {
-		m := t.marks[0]
+	for len(t.samples) > 0 && t.visible(t.samples[0].commit) {
+		m := t.samples[0]
 		if m.at.After(t.newestAt) && t.counts(m) {
 			t.newestAt = m.at
 		}
-		t.marks = append(t.marks[:0], t.marks[1:]...)
+		t.samples = append(t.samples[:0], t.samples[1:]...)
 	}
 }
 
-// counts reports whether the entry of a mark is of the mark's term. After a snapshot from the
-// leader the log may lack the entry; the mark counts then, or an idle follower would never be up to
-// date.
-func (t *stalenessTracker) counts(m mark) bool {
+// counts reports whether the entry of a sample is of the sample's term. After a snapshot from the
+// leader the log may lack the entry; the sample counts then, or an idle follower would never be up
+// to date.
+func (t *stalenessTracker) counts(m sample) bool {
 	if m.term == 0 {
 		return true
 	}
@@ -190,5 +190,5 @@ func (n *node) acceptedAt(now time.Time) (time.Time, bool) {
 // leaderReported is called with the leader's commit index for each message from it.
 func (s *Store) leaderReported(commit uint64, at time.Time) {
 	s.abstains.Clear()
-	s.staleness.reported.note(mark{at: at, commit: commit, term: s.raft.CurrentTerm()})
+	s.staleness.reported.note(sample{at: at, commit: commit, term: s.raft.CurrentTerm()})
 }

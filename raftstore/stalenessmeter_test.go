@@ -34,8 +34,8 @@ func TestWhatCountsForStaleness(t *testing.T) {
 				commitIndex: func() uint64 { return tc.commit },
 				acceptedAt:  func(now time.Time) (time.Time, bool) { return now.Add(-recent), true },
 			}
-			m.confirmed.note(mark{at: time.Now().Add(-old), commit: 8})
-			m.reported.note(mark{at: time.Now().Add(-recent), commit: tc.commit, term: tc.term})
+			m.confirmed.note(sample{at: time.Now().Add(-old), commit: 8})
+			m.reported.note(sample{at: time.Now().Add(-recent), commit: tc.commit, term: tc.term})
 			estimate, proven := m.measure()
 			require.Equal(t, tc.estimate, estimate)
 			require.Equal(t, tc.proven, proven)

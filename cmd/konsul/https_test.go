@@ -40,7 +40,7 @@ func TestClientCertificates(t *testing.T) {
 	t.Parallel()
 	ca, other := certstest.New(t), certstest.New(t)
 	node := ca.Node("node")
-	user, expired, stranger := ca.User("user", time.Hour), ca.User("expired", -time.Minute), other.User("stranger", time.Hour)
+	user, expired, untrusted := ca.User("user", time.Hour), ca.User("expired", -time.Minute), other.User("untrusted", time.Hour)
 	for _, auth := range []string{"require", "optional"} {
 		n, _ := startSecure(t, t.TempDir(), node, ca.Trust(user), "--tls-client-ca-file="+ca.File, "--tls-client-auth="+auth)
 		for name, c := range map[string]struct {
@@ -50,7 +50,7 @@ func TestClientCertificates(t *testing.T) {
 			"of the authority": {[]certstest.Files{user}, true},
 			"none":             {nil, auth == "optional"},
 			"expired":          {[]certstest.Files{expired}, false},
-			"of another one":   {[]certstest.Files{stranger}, false},
+			"of another one":   {[]certstest.Files{untrusted}, false},
 		} {
 			one, err := client.New(client.Config{Addresses: []string{n.url}, TLS: ca.Trust(c.shown...), RetryTimeout: -1})
 			require.NoError(t, err)

@@ -35,11 +35,11 @@ func TestANodeWithAnotherSecretSaysSo(t *testing.T) {
 	for _, tokens := range []string{"--acl-enabled=false", "--acl-enabled=true"} {
 		first := start(t, nil, ours, tokens, "--data-dir="+t.TempDir())
 		join := []string{tokens, "--data-dir=" + t.TempDir(), "--join=" + first.url}
-		stranger, _ := launch(t, nil, append(join, other)...)
-		stranger.logs(says)
-		stranger.logs(filepath.Join(dir, "other.key"))
+		nonMember, _ := launch(t, nil, append(join, other)...)
+		nonMember.logs(says)
+		nonMember.logs(filepath.Join(dir, "other.key"))
 		first.logs(says)
-		stranger.stop()
+		nonMember.stop()
 		first.stop()
 	}
 }

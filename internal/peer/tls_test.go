@@ -145,7 +145,7 @@ func responseTo(t *testing.T, l *Listener, b []byte) []byte {
 	return got
 }
 
-func TestStrangersGetNothing(t *testing.T) {
+func TestNonMembersGetNothing(t *testing.T) {
 	l := secured(t, credentials(t, secret(t, encryption.NewKeyLine()), false))
 	for _, b := range []string{"", "KNSL\x03\x02\x01c\x06client", "KNSL\x03\x01\x01c\x06client\x00\x88", "GET / HTTP/1.1\r\n\r\n", "\x16\x03\x01\x00\x05hello"} {
 		if got := responseTo(t, l, []byte(b)); len(got) > 7 || (len(got) > 0 && got[0] != 21) {

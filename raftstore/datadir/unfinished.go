@@ -33,7 +33,8 @@ var replaceable = []string{
 
 // Begin makes and locks the data directory dir for w. If dir exists, Begin needs no access to its
 // parent. No node starts on dir until Finish. dir must be empty or unfinished; Restoring also
-// accepts the mark of MarkUnused. Begin removes the earlier data. Errors: ErrLocked, ErrBadConfig.
+// accepts a directory after MarkUnused. Begin removes the earlier data. Errors: ErrLocked,
+// ErrBadConfig.
 func (w Writer) Begin(dir string) (lock io.Closer, err error) {
 	if err := errors.Join(CheckFormat(dir), Make(dir)); err != nil {
 		return nil, err

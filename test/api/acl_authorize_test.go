@@ -93,7 +93,7 @@ func TestIdempotencyKeysBelongToTokens(t *testing.T) {
 	}
 }
 
-// TestAnUnknownTokenAsksTheLeaderOnce: strangers can send as many as they like.
+// TestAnUnknownTokenAsksTheLeaderOnce: anyone can send as many as they like.
 func TestAnUnknownTokenAsksTheLeaderOnce(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)

@@ -96,7 +96,7 @@ func TestASmallResponseIsNotInProgressWhileItIsSent(t *testing.T) {
 	require.Equal(t, 404, status)
 }
 
-func TestStrangersCannotTakeAllWatches(t *testing.T) {
+func TestAnonymousClientsCannotTakeAllWatches(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s, _, token := startWithOpenKeys(t, api.Config{MaxWaiting: 4})
 		const watch, read = "/watch?key=a", "/kv/a?index=1"
@@ -118,7 +118,7 @@ func TestStrangersCannotTakeAllWatches(t *testing.T) {
 	})
 }
 
-func TestStrangersCannotTakeAllConnections(t *testing.T) {
+func TestAnonymousClientsCannotTakeAllConnections(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s, node, token := startWithOpenKeys(t, api.Config{MaxConnections: 8})
 		done := make(chan struct{})
@@ -162,7 +162,7 @@ func TestAConnectionIsExaminedWithoutTheLeader(t *testing.T) {
 	require.NoError(t, err, "the connection was not examined before its request waited")
 }
 
-func TestStrangersDoNotUseTheRateOfAToken(t *testing.T) {
+func TestAnonymousClientsDoNotUseTheRateOfAToken(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s, _, token := startWithOpenKeys(t, api.Config{ClientRate: 2})
 		s.Get("/kv/a").Want(404)

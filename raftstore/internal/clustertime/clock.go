@@ -46,7 +46,7 @@ type Clock struct {
 	Published func() uint64
 	// Now reads the monotonic clock.
 	Now func() time.Time
-	// Wall reads the wall clock, which only labels entries.
+	// Wall reads the wall clock, whose time is recorded in entries and decides no expiry.
 	Wall func() time.Time
 
 	termClock atomic.Pointer[termClock]

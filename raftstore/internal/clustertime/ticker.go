@@ -47,10 +47,10 @@ type TickerOptions struct {
 type Ticker struct {
 	TickerOptions
 
-	// horizon is the cluster time until which the ticker sleeps. An earlier deadline wakes it.
+	// wakeAt is the cluster time until which the ticker sleeps. An earlier deadline wakes it.
 	// 0 = it does not sleep.
-	horizon atomic.Int64
-	wake    chan struct{}
+	wakeAt atomic.Int64
+	wake   chan struct{}
 }
 
 // NewTicker returns a Ticker that does nothing before Run.
@@ -59,13 +59,13 @@ func NewTicker(o TickerOptions) *Ticker {
 }
 
 // Applied is called after entries were applied. It wakes the ticker if there is a deadline
-// before the horizon.
+// before wakeAt.
 func (t *Ticker) Applied() {
-	horizon := t.horizon.Load()
-	if horizon == 0 {
+	wakeAt := t.wakeAt.Load()
+	if wakeAt == 0 {
 		return
 	}
-	if next, ok := t.NextDeadline(); !ok || next >= horizon {
+	if next, ok := t.NextDeadline(); !ok || next >= wakeAt {
 		return
 	}
 	select {
@@ -133,10 +133,10 @@ func (t *Ticker) runTerm() {
 }
 
 // wait returns the time until the next tick, 0 = now, and the deadline it is for. since is the
-// time since the last tick. The horizon is set before the deadlines are read: a deadline set
+// time since the last tick. wakeAt is set before the deadlines are read: a deadline set
 // in between is seen here or wakes the ticker.
 func (t *Ticker) wait(term uint64, since time.Duration) (time.Duration, int64) {
-	t.horizon.Store(noDeadline)
+	t.wakeAt.Store(noDeadline)
 	next, ok := t.NextDeadline()
 	if !ok {
 		return math.MaxInt64, noDeadline
@@ -149,10 +149,10 @@ func (t *Ticker) wait(term uint64, since time.Duration) (time.Duration, int64) {
 	wait = max(wait, tickGap-since)   // close deadlines share a tick
 	wait = min(wait, tickEvery-since) // a distant deadline needs ticks that record the time
 	if wait <= 0 {
-		t.horizon.Store(0)
+		t.wakeAt.Store(0)
 		return 0, next
 	}
-	t.horizon.Store(now + int64(wait))
+	t.wakeAt.Store(now + int64(wait))
 	return wait, next
 }
 

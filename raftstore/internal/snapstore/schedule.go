@@ -21,7 +21,7 @@ import (
 // written byte causes about one more in snapshots. A number of entries makes a snapshot due, too,
 // but not for a large state: 8,192 entries are a second's writes.
 const (
-	lookEvery = time.Second
+	pollEvery = time.Second
 	// dueBytes is the least size of the entries that make a snapshot due on a busy node.
 	dueBytes = 64 << 20
 	// On a tight disk, entries worth a 1/tightShare of the state make a snapshot due.
@@ -103,7 +103,7 @@ func (s *Schedule) Applied(logs []*raft.Log) { s.applied.note(logs) }
 
 // Run takes snapshots that are due until ctx ends.
 func (s *Schedule) Run(ctx context.Context, r *raft.Raft) {
-	bytes := time.NewTicker(lookEvery)
+	bytes := time.NewTicker(pollEvery)
 	entries := time.NewTimer(s.pause())
 	defer bytes.Stop()
 	defer entries.Stop()

@@ -68,8 +68,8 @@ func TestHowFarBytesGoBack(t *testing.T) {
 	if _, known := p.within(1 << 30); known {
 		t.Error("a response without any entry")
 	}
-	index, data := uint64(0), make([]byte, markBytes/10+1)
-	for range 2 * maxMarks {
+	index, data := uint64(0), make([]byte, sampleBytes/10+1)
+	for range 2 * maxSamples {
 		var logs []*raft.Log
 		for range 10 {
 			index++
@@ -86,8 +86,8 @@ func TestHowFarBytesGoBack(t *testing.T) {
 	if _, known := p.within(1 << 50); known {
 		t.Error("more is known than was remembered")
 	}
-	if len(p.marks) > maxMarks {
-		t.Errorf("%d marks", len(p.marks))
+	if len(p.samples) > maxSamples {
+		t.Errorf("%d samples", len(p.samples))
 	}
 }
 

@@ -67,7 +67,7 @@ func Open(o Options, forRecovery bool) (f *Files, from Origin, err error) {
 			f = nil
 		}
 	}()
-	if err := f.claim(o.NodeID); err != nil {
+	if err := f.lockDir(o.NodeID); err != nil {
 		return f, from, err
 	}
 	keys, err := openKeys(o)
@@ -148,8 +148,8 @@ func (f *Files) Close() error {
 	return errors.Join(err, f.lock.Close())
 }
 
-// claim locks the data directory for this process and loads the node's identity.
-func (f *Files) claim(nodeID string) (err error) {
+// lockDir locks the data directory for this process and loads the node's identity.
+func (f *Files) lockDir(nodeID string) (err error) {
 	if f.dir != "" {
 		embedded := nodeID == datadir.EmbeddedID
 		if err := datadir.CheckOwner(f.dir, embedded); err != nil {

@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// silentAfter is how long a member does not respond before this is logged: restarts and
+	// reportAfter is how long a member does not respond before this is logged: restarts and
 	// elections take less.
-	silentAfter = 3 * time.Second
-	// silentAgain is the pause before the log names a silent member again.
-	silentAgain = time.Minute
+	reportAfter = 3 * time.Second
+	// reportAgain is the pause before the log names an unresponsive member again.
+	reportAgain = time.Minute
 )
 
 // contacts logs which members do not respond to this node's heartbeats and requests for votes. Only
@@ -40,9 +40,9 @@ type contact struct {
 	logged bool      // the log says that it does not respond
 }
 
-// silent returns how long a member has not responded. It counts only the time up to the end of the
+// unresponsiveFor returns how long a member has not responded. It counts only the time up to the end of the
 // last call.
-func (m *contact) silent() time.Duration {
+func (m *contact) unresponsiveFor() time.Duration {
 	switch {
 	case m.since.IsZero():
 		return 0
@@ -116,17 +116,17 @@ func (c *contacts) forget() {
 func (c *contacts) report(servers []raft.Server) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var silent []raft.ServerID
+	var unresponsive []raft.ServerID
 	another := false
 	voters := 0
 	votes := 0
 	for _, s := range servers {
 		down := false
-		if m := c.members[s.ID]; m != nil && m.silent() >= silentAfter {
+		if m := c.members[s.ID]; m != nil && m.unresponsiveFor() >= reportAfter {
 			down = true
 			another = another || !m.logged
 			m.logged = true
-			silent = append(silent, s.ID)
+			unresponsive = append(unresponsive, s.ID)
 		}
 		if s.Suffrage == raft.Voter {
 			voters++
@@ -138,17 +138,17 @@ func (c *contacts) report(servers []raft.Server) {
 	maps.DeleteFunc(c.members, func(id raft.ServerID, m *contact) bool {
 		return m.calls == 0 && !slices.ContainsFunc(servers, func(s raft.Server) bool { return s.ID == id })
 	})
-	if len(silent) == 0 || (!another && time.Since(c.loggedAt) < silentAgain) {
+	if len(unresponsive) == 0 || (!another && time.Since(c.loggedAt) < reportAgain) {
 		return
 	}
 	c.loggedAt = time.Now()
-	level, text := hclog.Warn, describeSilent(silent)
+	level, text := hclog.Warn, describeUnresponsive(unresponsive)
 	if votes <= voters/2 {
 		level, text = hclog.Error, "no majority: "+text
 	}
-	longest := slices.MinFunc(silent, func(a, b raft.ServerID) int { return c.members[a].since.Compare(c.members[b].since) })
+	longest := slices.MinFunc(unresponsive, func(a, b raft.ServerID) int { return c.members[a].since.Compare(c.members[b].since) })
 	args := []any{"for", time.Since(c.members[longest].since).Round(time.Second)}
-	for _, id := range silent {
+	for _, id := range unresponsive {
 		m := c.members[id]
 		args = append(args, string(id), cmp.Or(errorText(m.err), "no response from "+string(m.addr)))
 	}
@@ -162,8 +162,8 @@ func errorText(err error) string {
 	return err.Error()
 }
 
-// describeSilent returns a text such as "n1, n2 and n3 do not respond".
-func describeSilent(ids []raft.ServerID) string {
+// describeUnresponsive returns a text such as "n1, n2 and n3 do not respond".
+func describeUnresponsive(ids []raft.ServerID) string {
 	names := make([]string, len(ids))
 	for i, id := range ids {
 		names[i] = string(id)

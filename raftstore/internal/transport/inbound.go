@@ -18,7 +18,7 @@ func (t *Transport) accept() {
 			return
 		}
 		in := &accepted{Conn: conn, stall: t.StallTimeout, ended: make(chan struct{})}
-		in.check = func() error { return t.checkStranger(raft.ServerID(node)) }
+		in.check = func() error { return t.refuseNonMember(raft.ServerID(node)) }
 		t.wg.Go(func() { t.serve(in, raft.ServerID(node)) })
 	}
 }

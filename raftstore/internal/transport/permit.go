@@ -21,14 +21,15 @@ const (
 // Reasons are the labels with which refused messages are counted.
 var Reasons = []string{refusedSender, refusedTerm}
 
-// checkStranger refuses the bytes of a Stranger before they are decoded. It waits until raft runs.
-func (t *Transport) checkStranger(from raft.ServerID) error {
+// refuseNonMember refuses the bytes of a non-member before they are decoded. It waits until raft
+// runs.
+func (t *Transport) refuseNonMember(from raft.ServerID) error {
 	select {
 	case <-t.started:
 	case <-t.stop:
 		return raft.ErrTransportShutdown
 	}
-	if !t.Stranger(string(from)) {
+	if !t.IsNonMember(string(from)) {
 		return nil
 	}
 	err := notMember(from)
@@ -38,7 +39,7 @@ func (t *Transport) checkStranger(from raft.ServerID) error {
 	return t.refuse(refusedSender, from, err)
 }
 
-// missedAdmission is the advice of a node that has no leader and refuses a Stranger.
+// missedAdmission is the advice of a node that has no leader and refuses a non-member.
 const missedAdmission = "if it was admitted while this node was down, start a member that both nodes know; " +
 	"if all such members are lost and the cluster has no leader, run `konsul cluster recover` on the node with the newest log"
 
@@ -47,7 +48,7 @@ func notMember(id raft.ServerID) error {
 }
 
 // permit refuses a message that its sender may not send, and one with an impossible term. The
-// message has passed checkStranger, so raft runs.
+// message has passed refuseNonMember, so raft runs.
 func (t *Transport) permit(from raft.ServerID, cmd any) error {
 	r := t.node.Load().raft
 	if err := t.checkSender(r, from, cmd); err != nil {
@@ -72,8 +73,8 @@ func (t *Transport) refuse(reason string, from raft.ServerID, err error) error {
 // This node's configuration may be older than the leader's, so a node that is missing there may be
 // the new leader. A deposed leader loses its followers within an election timeout, and so a node
 // that has a leader can wait that long: it only accepts messages of members. Without a leader it
-// accepts messages of any node that has passed checkStranger. Requests for votes always pass: raft
-// denies them to nodes that are not members, without a change of its own state, unless
+// accepts messages of any node that has passed refuseNonMember. Requests for votes always pass:
+// raft denies them to nodes that are not members, without a change of its own state, unless
 // acceptCandidate applies.
 //
 // The only member of a cluster has missed no change of members. Another leader is one of the nodes

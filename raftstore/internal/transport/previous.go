@@ -9,16 +9,16 @@ import (
 	"github.com/neogan74/konsul/raftstore/internal/raftlog"
 )
 
-// sumMark precedes the checksum of the previous entry in the deprecated field Leader of a message.
+// sumPrefix precedes the checksum of the previous entry in the deprecated field Leader of a message.
 // Raft sets that field to an address, and ignores it if the header has one.
-const sumMark = "\x00"
+const sumPrefix = "\x00"
 
 // withPrevious returns a copy of m with the checksum of its previous entry, if the log has that
 // entry.
 func withPrevious(m *raft.AppendEntriesRequest, log *raftlog.Log) *raft.AppendEntriesRequest {
 	out := *m
 	if previous := log.Fingerprint(m.PrevLogEntry); previous.Term == m.PrevLogTerm {
-		out.Leader = binary.BigEndian.AppendUint32([]byte(sumMark), previous.Sum) //nolint:staticcheck // see sumMark
+		out.Leader = binary.BigEndian.AppendUint32([]byte(sumPrefix), previous.Sum) //nolint:staticcheck // see sumPrefix
 	}
 	return &out
 }
@@ -26,7 +26,7 @@ func withPrevious(m *raft.AppendEntriesRequest, log *raftlog.Log) *raft.AppendEn
 // Previous returns the fingerprint of the sender's entry at m.PrevLogEntry.
 func Previous(m *raft.AppendEntriesRequest) raftlog.Fingerprint {
 	previous := raftlog.Fingerprint{Term: m.PrevLogTerm}
-	if sum, ok := bytes.CutPrefix(m.Leader, []byte(sumMark)); ok && len(sum) == 4 { //nolint:staticcheck // see sumMark
+	if sum, ok := bytes.CutPrefix(m.Leader, []byte(sumPrefix)); ok && len(sum) == 4 { //nolint:staticcheck // see sumPrefix
 		previous.Sum = binary.BigEndian.Uint32(sum)
 	}
 	return previous

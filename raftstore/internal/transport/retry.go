@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// retryLook is how often a message that waits checks whether this node still leads.
-const retryLook = 500 * time.Millisecond
+// retryPoll is how often a message that waits checks whether this node still leads.
+const retryPoll = 500 * time.Millisecond
 
 // isHeartbeat distinguishes raft's heartbeats from its replication, as raft's own transport
 // does.
@@ -46,8 +46,8 @@ func (t *Transport) withCommit(m *raft.AppendEntriesRequest) *raft.AppendEntries
 // waitUp returns true when a heartbeat sent after since has succeeded, and false if this node no
 // longer leads or id is not a member.
 func (t *Transport) waitUp(id raft.ServerID, term uint64, since time.Time) bool {
-	look := time.NewTicker(retryLook)
-	defer look.Stop()
+	poll := time.NewTicker(retryPoll)
+	defer poll.Stop()
 	for {
 		if !t.leads(term, id) || t.muted.Load() {
 			return false
@@ -60,7 +60,7 @@ func (t *Transport) waitUp(id raft.ServerID, term uint64, since time.Time) bool 
 		}
 		select {
 		case <-moved:
-		case <-look.C:
+		case <-poll.C:
 		case <-t.stop:
 			return false
 		}

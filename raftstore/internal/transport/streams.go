@@ -29,8 +29,8 @@ const (
 	// follower responds to heartbeats. A snapshot is compressed, so its size does not tell how long
 	// the follower needs to install it.
 	installTimeout = 10 * time.Minute
-	// snapshotMark ends the address of a connection for a snapshot; see snapshotPeerAt.
-	snapshotMark = "\x00snapshot"
+	// snapshotSuffix ends the address of a connection for a snapshot; see snapshotPeerAt.
+	snapshotSuffix = "\x00snapshot"
 )
 
 // streams is raft's stream layer on the port shared with internal/peer. It records the
@@ -64,7 +64,7 @@ func (s *streams) Accept() (net.Conn, error) {
 func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, max(dialTimeout, s.dialer.MinTimeout)))
 	defer cancel()
-	target, snapshot := strings.CutSuffix(string(address), snapshotMark)
+	target, snapshot := strings.CutSuffix(string(address), snapshotSuffix)
 	id, addr, _ := strings.Cut(target, "\x00") // see peerAt
 	conn, err := s.dialer.DialNode(ctx, id, addr, peer.KindRaft)
 	if err != nil {
@@ -93,7 +93,7 @@ func peerAt(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 
 // snapshotPeerAt is peerAt for a snapshot, which gets a new connection with a longer timeout.
 func snapshotPeerAt(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
-	return peerAt(id, addr) + snapshotMark
+	return peerAt(id, addr) + snapshotSuffix
 }
 
 // Close implements net.Listener. Idempotent.

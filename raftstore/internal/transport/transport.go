@@ -33,8 +33,8 @@ type Options struct {
 	MayCampaign func(asked bool) bool
 	// Joining reports whether this node has joined its cluster and has not caught up yet.
 	Joining func() bool
-	// Stranger reports whether all messages of a node are refused.
-	Stranger func(id string) bool
+	// IsNonMember reports whether a node counts as a non-member, whose messages are all refused.
+	IsNonMember func(id string) bool
 	// HasOlderLog reports whether this node's log is older than one that ends at term and index.
 	HasOlderLog func(term, index uint64) bool
 	// Admit refuses a message of a permitted sender by an error.

@@ -55,10 +55,10 @@ func pair(t *testing.T, respond func(raft.RPC)) (*Transport, *fakeRaft, *Transpo
 			t.Fatal(err)
 		}
 		tr := New(Options{
-			Joining:  func() bool { return false },
-			Stranger: func(string) bool { return false },
-			Admit:    func(raft.ServerID, any) error { return nil },
-			Listener: ln, Dialer: &peer.Dialer{Network: bubble.Network{}, Identity: id}, StallTimeout: time.Minute, Log: log, Acks: NewAcks(),
+			Joining:     func() bool { return false },
+			IsNonMember: func(string) bool { return false },
+			Admit:       func(raft.ServerID, any) error { return nil },
+			Listener:    ln, Dialer: &peer.Dialer{Network: bubble.Network{}, Identity: id}, StallTimeout: time.Minute, Log: log, Acks: NewAcks(),
 			MayCampaign:   func(bool) bool { return true },
 			CheckSnapshot: func(*raft.InstallSnapshotRequest, io.Reader) error { return nil },
 			Refused:       func(string) {},

@@ -40,15 +40,15 @@ func clusterOf(t *testing.T, n *harness.Node) string {
 func TestANodeWithAnotherSecretStaysOut(t *testing.T) {
 	harness.Parallel(t)
 	c := secured(t, harness.NewSecret())
-	stranger := c.AddNode()
-	stranger.SetSecrets(harness.NewSecret())
-	stranger.Start()
-	if err := stranger.TryReady(testkit.Size(5*time.Second, 20*time.Second)); err == nil {
+	nonMember := c.AddNode()
+	nonMember.SetSecrets(harness.NewSecret())
+	nonMember.Start()
+	if err := nonMember.TryReady(testkit.Size(5*time.Second, 20*time.Second)); err == nil {
 		t.Fatal("it is a member")
 	}
 	mustPut(t, c.Nodes[0], "k", "v")
 	testkit.Until(t, "the reason in a log", func() bool {
-		return strings.Contains(stranger.Log(1<<20)+c.Leader().Log(1<<20), "certificate")
+		return strings.Contains(nonMember.Log(1<<20)+c.Leader().Log(1<<20), "certificate")
 	})
 }
 

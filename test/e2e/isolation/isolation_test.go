@@ -1,6 +1,6 @@
 //go:build e2e
 
-// Package isolation tests that one service, host or stranger cannot harm the others.
+// Package isolation tests that one service, host or anonymous client cannot harm the others.
 // test/DESIGN.md describes the test.
 package isolation
 

@@ -201,7 +201,7 @@ var mutations = []mutation{
 	},
 	{
 		name: "a snapshot that costs history", file: "raftstore/diskbudget.go",
-		old: "free + d.loan.outstanding(free)", new: "free",
+		old: "free + d.temp.outstanding(free)", new: "free",
 		pkg: "test/fault", tag: "e2e", test: "TestASnapshotCostsNoHistory", message: `lowers the limit of the history`,
 	},
 	{

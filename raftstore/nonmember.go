@@ -9,14 +9,14 @@ import (
 // BindsIDs reports whether each node can use only the id of its certificate.
 func (n *node) BindsIDs() bool { return n.cfg.TLS.BindsIDs() }
 
-// stranger reports whether this node has to refuse the node id, of which it knows only the
-// certificate. Raft must run.
+// isNonMember reports whether this node must refuse the node id as a non-member, although its
+// certificate is valid. Raft must run.
 //
-// This node's configuration may be old, so it also accepts its leader, and the nodes that a member
-// has named (noteNamed). A joiner accepts all nodes: all members of the old configurations that it
-// receives may be gone. Unless ids are bound to certificates, a refused node could use the id of a
-// member.
-func (r *removal) stranger(id string) bool {
+// It is not the opposite of isMember. This node's configuration may be old, so it also accepts its
+// leader, and the nodes that a member has named (noteNamed). A node that is joining accepts all
+// nodes, because all members of the old configurations that it receives may be gone. And unless
+// certificates bind the ids, a refusal is useless: the node could use the id of a member.
+func (r *removal) isNonMember(id string) bool {
 	if !r.BindsIDs() {
 		return false
 	}
@@ -25,7 +25,7 @@ func (r *removal) stranger(id string) bool {
 	return id != leader && !r.isMember(id) && !named && !r.id.Joining()
 }
 
-// guard refuses the requests of strangers. Its error is not ErrNotMember, because this node's
+// guard refuses the requests of non-members. Its error is not ErrNotMember, because this node's
 // configuration does not prove a removal.
 func (r *removal) guard(from string) error {
 	if !r.BindsIDs() {
@@ -34,7 +34,7 @@ func (r *removal) guard(from string) error {
 	if !r.isUp() {
 		return status.Encode(ErrNotReady)
 	}
-	if r.stranger(from) {
+	if r.isNonMember(from) {
 		return status.Encode(fmt.Errorf("%w: node %s is not in the configuration of node %s", ErrNotReady, from, r.NodeID()))
 	}
 	return nil

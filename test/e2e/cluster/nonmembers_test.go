@@ -180,14 +180,14 @@ func sayOverTLS(t *testing.T, n *harness.Node, cfg *tls.Config, b []byte) []byte
 	_, _ = conn.Write(b)
 	answer, err := io.ReadAll(conn)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Error("a stranger is still connected")
+		t.Error("a non-member is still connected")
 	}
 	return answer
 }
 
 // Whoever has no certificate of a node gets a TLS alert at most. The cluster speaks plain text
 // first: there the same messages are answered, and a forged vote removes the leader.
-func TestStrangersGetNothing(t *testing.T) {
+func TestNonMembersGetNothing(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.New(t, harness.Options{Nodes: 3})
 	recorders := map[*harness.Node]*recorder{}
@@ -244,7 +244,7 @@ func TestStrangersGetNothing(t *testing.T) {
 	randomBytes(t, target, alert)
 	ballot := map[string]any{"phase": "prepare", "from": "x", "expect": 3, "ballot": map[string]any{"round": 1 << 40, "node": "x"}}
 	if a, err := target.Post(testkit.Context(t), "/cluster/bootstrap", ballot); err != nil || a.Status != 400 {
-		t.Errorf("a stranger takes part in forming clusters: %v, %v", a, err)
+		t.Errorf("a non-member takes part in forming clusters: %v, %v", a, err)
 	}
 	// A busy machine may hold an election of its own, which adds one. Each attack would add 1000.
 	if got, after := c.SameDigest(), termOf(t, target); got.Digest != want.Digest || after < term || after > term+10 {

@@ -19,16 +19,16 @@ import (
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
-// stranger has a certificate and the cluster's id, and is not a member. It is a raft.StreamLayer.
-type stranger struct {
+// nonMember has a certificate and the cluster's id, and is not a member. It is a raft.StreamLayer.
+type nonMember struct {
 	net.Listener
 	dialer *peer.Dialer
 }
 
-func (stranger) NodeID() string    { return "out" }
-func (stranger) ClusterID() string { return raftstoretest.ClusterID }
+func (nonMember) NodeID() string    { return "out" }
+func (nonMember) ClusterID() string { return raftstoretest.ClusterID }
 
-func (s stranger) Dial(addr raft.ServerAddress, _ time.Duration) (net.Conn, error) {
+func (s nonMember) Dial(addr raft.ServerAddress, _ time.Duration) (net.Conn, error) {
 	conn, _, err := s.dialer.Dial(context.Background(), string(addr), peer.KindRaft)
 	return conn, err
 }
@@ -39,7 +39,7 @@ func certified(t *testing.T, n int) (*raftstoretest.Cluster, *certstest.Authorit
 	return raftstoretest.New(t, n, func(_ int, cfg *raftstore.Config) { cfg.TLS = ca.Peer(cfg.NodeID) }), ca
 }
 
-func TestAStrangerChangesNothingOnANodeWithoutALeader(t *testing.T) {
+func TestANonMemberChangesNothingOnANodeWithoutALeader(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, ca := certified(t, 2)
 		s := c.Followers()[0].Store
@@ -48,11 +48,11 @@ func TestAStrangerChangesNothingOnANodeWithoutALeader(t *testing.T) {
 
 		ln, err := bubble.Network{}.Listen("tcp", bubble.Addr(t))
 		require.NoError(t, err)
-		dialer := &peer.Dialer{Network: bubble.Network{}, Identity: stranger{}, TLS: ca.Peer("out")}
+		dialer := &peer.Dialer{Network: bubble.Network{}, Identity: nonMember{}, TLS: ca.Peer("out")}
 		conn, _, err := dialer.Dial(t.Context(), s.Addr(), peer.KindRaft)
 		require.NoError(t, err, "the handshake must succeed, or the test shows nothing")
 		conn.Close()
-		trans := raft.NewNetworkTransportWithLogger(stranger{ln, dialer}, 0, time.Minute, hclog.NewNullLogger())
+		trans := raft.NewNetworkTransportWithLogger(nonMember{ln, dialer}, 0, time.Minute, hclog.NewNullLogger())
 		defer trans.Close()
 		head := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("out"), Addr: []byte("out:1")}
 		id, addr, term := raft.ServerID(s.NodeID()), raft.ServerAddress(s.Addr()), s.Term()+50
@@ -81,10 +81,10 @@ func TestAStrangerChangesNothingOnANodeWithoutALeader(t *testing.T) {
 }
 
 // The test calls all ids, so it covers a new method, too.
-func TestAStrangerGetsNoResultFromAnyMethod(t *testing.T) {
+func TestANonMemberGetsNoResultFromAnyMethod(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, ca := certified(t, 2)
-		client := peer.NewClient(&peer.Dialer{Network: bubble.Network{}, Identity: stranger{}, TLS: ca.Peer("out")})
+		client := peer.NewClient(&peer.Dialer{Network: bubble.Network{}, Identity: nonMember{}, TLS: ca.Peer("out")})
 		defer client.Close()
 		for _, n := range c.Nodes {
 			for method := range uint16(100) {
