@@ -18,15 +18,26 @@ import (
 	"github.com/neogan74/konsul/raftstore/restore"
 )
 
-// Apply proposes a command and returns its result when the leader has applied it. It works on any
-// node: a follower forwards to the leader. It waits at most Config.ElectionWait for a leader. A
-// failed condition is a result, not an error. A command that exceeds the work limit of one entry
-// takes several; the result is their sum.
+// Apply makes a write: it appends a command to the Raft log and returns the command's result. It
+// works on any node, because a follower forwards the command to the leader. It waits at most
+// Config.ElectionWait for a leader.
 //
-// Errors: command.ErrNoIdentity, *command.LimitError and *command.InvalidError before anything is
-// done; those for which NotApplied holds; ErrOutcomeUnknown, after which the command may have been
-// applied or may still be; mvcc.CompactedError if the idempotency key was used before and the
-// values of the first result are no longer in the history.
+// Apply returns a result only after the entry is committed, which means that a majority of the
+// voters has stored it, and the leader has applied it. The write is then acknowledged. So the
+// leader's commit index is at or above every write that it has acknowledged, and linearizable reads
+// rely on that. A follower may not have applied the entry yet, not even the one that forwarded it;
+// View waits for that.
+//
+// A failed condition is a result, not an error. A command that exceeds the work limit of one entry
+// takes several entries, and the result is their sum.
+//
+// An error tells the caller whether it may repeat the command:
+//   - After command.ErrNoIdentity, *command.LimitError and *command.InvalidError, nothing was
+//     proposed.
+//   - After an error for which NotApplied holds, the command was not applied and never will be.
+//   - After ErrOutcomeUnknown, the command may have been applied, or may still be.
+//   - After mvcc.CompactedError, the command was applied earlier under the same idempotency key,
+//     and the history no longer has the values of its result.
 func (s *Store) Apply(ctx context.Context, p Proposal) (*command.Result, error) {
 	m := p.Command
 	t := command.TypeOf(m)
@@ -60,8 +71,8 @@ func (s *Store) Apply(ctx context.Context, p Proposal) (*command.Result, error) 
 	return res, err
 }
 
-// RegistryUsage returns the cost of the registry at the published index, or 0 if the engine cannot
-// be read, and Config.RegistryQuota.
+// RegistryUsage returns the cost of the registry in the state that readers see, or 0 if the engine
+// cannot be read, and Config.RegistryQuota.
 func (s *Store) RegistryUsage() (used, quota uint64) {
 	bytes, _ := s.db.RegistryBytes()
 	return uint64(bytes), s.cfg.RegistryQuota
@@ -72,8 +83,8 @@ const maxPause = 100 * time.Millisecond
 
 // applyRest repeats a command that has reached the limit of one entry until nothing is left, and
 // returns the sum of the results. It pauses as long as an entry takes, so that other entries are
-// applied in between. If it fails a part is done, and repeating the command does the rest; the end
-// of a session continues by itself.
+// applied in between. After an error the command is applied in part, and the caller must repeat it.
+// Only the end of a session completes without that.
 func (s *Store) applyRest(ctx context.Context, p *Proposal, first *command.Result) (*command.Result, error) {
 	m := p.Command
 	if all, ok := m.(*command.ServiceDelete); ok {
@@ -109,8 +120,9 @@ func (s *Store) applyRest(ctx context.Context, p *Proposal, first *command.Resul
 	return total, nil
 }
 
-// applyAnywhere tries until the outcome is known or the time is up. It repeats only attempts
-// that were certainly not applied. data is an entry of p.
+// applyAnywhere gets data, an encoded entry of p, applied by whichever node leads. It retries
+// during an election, but only after an attempt that was certainly not applied: after an unknown
+// outcome, a retry could apply the command twice.
 func (s *Store) applyAnywhere(ctx context.Context, p *Proposal, data []byte) (*command.Result, error) {
 	deadline := time.Now().Add(s.cfg.ElectionWait)
 	for attempt := 0; ; attempt++ {
@@ -145,6 +157,7 @@ func mayRetry(err error) bool {
 // writes.
 const maxForwardedBytes = 8 << 20
 
+// tryApply makes one attempt. It proposes the entry if this node leads, and otherwise forwards it.
 func (s *Store) tryApply(ctx context.Context, p *Proposal, data []byte) (*command.Result, error) {
 	if s.raft.State() == raft.Leader {
 		return s.propose(ctx, data, p.Tenant, p.Timing)
@@ -163,7 +176,8 @@ func (s *Store) tryApply(ctx context.Context, p *Proposal, data []byte) (*comman
 	return s.forward(ctx, id, addr, p, data)
 }
 
-// forward has the leader propose a command.
+// forward sends an entry to the leader, which proposes it (handleApply). It stops waiting for the
+// response soon after another node has become the leader.
 func (s *Store) forward(ctx context.Context, id, addr string, p *Proposal, data []byte) (*command.Result, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -183,6 +197,9 @@ func (s *Store) forward(ctx context.Context, id, addr string, p *Proposal, data 
 	return res, nil
 }
 
+// remoteApply converts the error of a forwarded command. The command was not applied only if the
+// leader says so, or if the request was never sent. After any other failure, such as a broken
+// connection, the leader may have proposed it.
 func (s *Store) remoteApply(addr string, err error) error {
 	var remote *peer.Error
 	switch {
@@ -198,7 +215,8 @@ func (s *Store) remoteApply(addr string, err error) error {
 	return Unknown(fmt.Errorf("asking %s: %w", addr, err))
 }
 
-// propose hands a command to raft, on the leader, and waits for its result. timing may be nil.
+// propose queues an entry for Raft, on the leader, and waits until it is committed and applied.
+// timing may be nil.
 func (s *Store) propose(ctx context.Context, data []byte, tenant fair.Tenant, timing *Timing) (*command.Result, error) {
 	p := &proposal{data: data, tenant: tenant, done: make(chan struct{})}
 	if err := s.admitProposal(p); err != nil {

@@ -21,11 +21,11 @@ type candidacy struct {
 	abstains mono.Instant
 }
 
-// mayCampaign reports whether this node may ask for votes. A node that cannot store entries may
-// not. After a failed append it may try again later: if all nodes had failed, none would
-// append and notice that its disk works again. A node with a full disk that still takes
-// deletions waits as long, unless the leader asks it to take over: if all disks are full, one
-// of them must lead.
+// mayCampaign reports whether this node may ask for votes. A node that cannot store entries must
+// not lead. After a failed append it may try again later: if all nodes had failed, none would
+// append and notice that its disk works again. A node with a full disk that still takes deletions
+// waits as long, unless the leader asks it to take over: if all disks are full, one of them must
+// lead.
 func (c *candidacy) mayCampaign(asked bool) bool {
 	if !c.isUp() { // see refuseCopy
 		return false
@@ -54,10 +54,10 @@ var errOldConfiguration = errors.New("this node does not lead before it has caug
 
 // beforeAppend stamps the entries that Raft is about to append, or refuses them.
 //
-// A joiner receives old configurations. In one of them an earlier node with its id may be the only
-// voter, and Raft then elects it without a message that mayCampaign could stop. The refusal of the
-// term's first entry makes it step down. Each such election raises its term and deposes the real
-// leader, so it waits longer from then on; becomeReadable ends that.
+// A node that joins receives old configurations. In one of them an earlier node with its id may be
+// the only voter, and Raft then elects it without a message that mayCampaign could stop. The
+// refusal of the term's first entry makes it step down. Each such election raises its term and
+// deposes the real leader, so it waits longer from then on; becomeReadable ends that.
 func (c *candidacy) beforeAppend(entries []*raft.Log) error {
 	beginsTerm := entries[0].Type == raft.LogNoop && c.raft.State() == raft.Leader
 	if beginsTerm && c.id.Joining() && len(c.voters()) == 1 {

@@ -21,9 +21,9 @@ const (
 	// checkpointAge is the age at which a checkpoint is due after any write. It bounds the writes
 	// that stale reads miss after a crash, until there is a leader.
 	checkpointAge = 10 * time.Second
-	// checkpointPoll is how often to check whether one is due.
+	// checkpointPoll is how often to check whether a checkpoint is due.
 	checkpointPoll = time.Second
-	// checkpointTimeout bounds taking one.
+	// checkpointTimeout bounds the time that a checkpoint takes.
 	checkpointTimeout = 30 * time.Second
 )
 
@@ -132,8 +132,9 @@ func (c *checkpoints) takeContext(ctx context.Context) error {
 		c.mu.Unlock()
 		return fmt.Errorf("taking a checkpoint: %w", err)
 	}
-	// conf or the counts do not match the engine's index yet. A start would keep wrong counts, and
-	// a restore refuses a backup that has them.
+	// While the engine is ahead of Raft, a checkpoint would pair its index with an older
+	// configuration. While the keys of a deleted prefix are being counted, a start would keep the
+	// wrong counts, and a restore refuses a backup that has them.
 	if c.engineIndex > 0 || c.db.Store().CountsPending() {
 		c.mu.Unlock()
 		return nil

@@ -18,7 +18,7 @@ type coalescer struct {
 }
 
 const (
-	// longestWait bounds the wait for more: a batch may take seconds when its followers
+	// longestWait bounds the wait for more proposals: a batch may take seconds when its followers
 	// are slow or leadership is lost.
 	longestWait = 10 * time.Millisecond
 	// largeBatch is a batch size at which the costs per batch no longer matter.

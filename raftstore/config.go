@@ -20,14 +20,15 @@ import (
 
 // Config configures a node. A zero field means the default that its comment gives.
 type Config struct {
-	// NodeID is the node's name in the cluster. Empty: the one kept in the data
-	// directory, or a new random one. One that differs from the kept one is an error.
+	// NodeID is the node's name in the cluster. The default is the id in the data directory, or
+	// else a new random one. It is an error if the data directory has another id.
 	NodeID string
-	// DataDir holds everything of this node; made with mode 0700 if absent.
+	// DataDir holds all files of this node. It is created with mode 0700 if absent.
 	DataDir string
-	// BindAddr is host:port for the other nodes; port 0 picks one. 127.0.0.1:7000.
+	// BindAddr is host:port for the other nodes (127.0.0.1:7000). Port 0 picks a free port.
 	BindAddr string
-	// AdvertiseAddr is how the other nodes reach BindAddr; host names stay names. BindAddr.
+	// AdvertiseAddr is how the other nodes reach BindAddr, and by default equal to it. A host name
+	// is stored without being resolved.
 	AdvertiseAddr string
 
 	// SyncWrites fsyncs the log before a write is acknowledged. Without it a power

@@ -57,7 +57,9 @@ func Unknown(cause error) error { return status.Unknown(cause) }
 // otherwise err.
 func UnknownIf(changed bool, err error) error { return status.UnknownIf(changed, err) }
 
-// outcome converts raft's errors to this package's.
+// outcome converts Raft's error for a proposal to this package's. Only a refusal before the append
+// means that the entry was not applied. After a loss of leadership the next leader may commit it,
+// and after a shutdown a Raft that hangs on its disk may still append it.
 func outcome(err error) error {
 	switch {
 	case err == nil:

@@ -29,7 +29,7 @@ const (
 	fetchSpace = 64 << 20
 	// purgePause is the pause after a purge that failed.
 	purgePause = 30 * time.Second
-	// purgedFormat is that of the file with Store.purged.
+	// purgedFormat is the format of the file that stores Store.purged.
 	purgedFormat = 1
 )
 
@@ -181,7 +181,8 @@ func (s *Store) purgeInBackground() {
 }
 
 // purge removes the versions before an index from the engine's tables, the Raft log and the
-// snapshots, and the dropped changes from the history. The caller holds s.purging.
+// snapshots, and the dropped changes from the history. It records its success last, so a purge that
+// a crash interrupts is repeated. The caller holds s.purging.
 func (s *Store) purge(ctx context.Context, index uint64) (mvcc.Maintained, error) {
 	if err := s.beginLogFile(ctx); err != nil {
 		return mvcc.Maintained{}, err

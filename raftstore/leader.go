@@ -49,8 +49,8 @@ func (l *leadership) LeaderChanges() <-chan struct{} {
 	return l.changed
 }
 
-// pause waits before another attempt until the leader changes, but only briefly: the change may
-// have come before the attempt.
+// pause delays a retry until the leader changes. It waits only briefly, because the change may have
+// come before the failed attempt.
 func (l *leadership) pause(ctx context.Context, changed <-chan struct{}, attempt int) {
 	t := time.NewTimer(min(10*time.Millisecond<<min(attempt, 4), 100*time.Millisecond))
 	defer t.Stop()
@@ -118,7 +118,7 @@ func (l *leadership) view() leaderView {
 	return leaderView{id: id, addr: addr, state: l.raft.State()}
 }
 
-// beginTerm makes this node ready if it leads in a term for which it is not.
+// beginTerm makes a newly elected leader ready, by committing an entry of its term.
 func (l *leadership) beginTerm() {
 	term := l.raft.CurrentTerm()
 	if l.raft.State() != raft.Leader || l.ready() == term {
@@ -154,9 +154,8 @@ func (l *leadership) firstEntry() error {
 	return await(l.stopping, l.raft.Apply(command.Empty(), l.cfg.Election))
 }
 
-// afterChange calls the function then when the leader's address has differed from addr for an
-// election timeout: no response from addr is expected after that. The returned function cancels the
-// wait.
+// afterChange calls its argument once the leader's address has differed from addr for an election
+// timeout: no response from addr is expected after that. The returned function cancels the wait.
 func (l *leadership) afterChange(addr string, then func()) (stop func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -151,7 +151,8 @@ func (s *Store) drain(ctx context.Context) {
 	}
 }
 
-// getsCommands is false while this node still leads: its heartbeats would delay the election.
+// getsCommands reports whether followers still forward commands to this former leader. It is false
+// while this node leads, because its heartbeats during the wait would delay the election.
 func (s *Store) getsCommands() bool {
 	since, ever := s.forwarded.Since()
 	return ever && s.raft.State() != raft.Leader && since < s.cfg.Heartbeat/2

@@ -11,8 +11,8 @@ import (
 	"github.com/neogan74/konsul/raftstore/internal/transport"
 )
 
-// metrics are this node's own. Raft's go to a global registry of their own
-// library, where two nodes in one process would share them and idle ones expire.
+// metrics are this node's own. Raft's metrics are not used, because they go to a global registry,
+// where two nodes in one process would share them and idle ones expire.
 type metrics struct {
 	proposals     *prometheus.CounterVec
 	rounds        *prometheus.CounterVec

@@ -200,7 +200,7 @@ func (q *proposalQueue) isPaused() bool {
 	return q.paused
 }
 
-// submit passes one proposal to raft; false = it has ended already.
+// submit passes one proposal to raft; it returns false if the proposal was abandoned or refused.
 func (q *proposalQueue) submit(p *proposal) bool {
 	taken := p.step.CompareAndSwap(proposalWaiting, proposalTaken)
 	if !taken {

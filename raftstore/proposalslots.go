@@ -3,9 +3,9 @@ package raftstore
 import "sync/atomic"
 
 const (
-	// The proposals in flight may have a 1/inflightShare of Go's memory limit, from
-	// minInflightBytes to maxInflightBytes. Uncommitted entries stay in memory, here and on the way
-	// to the followers, and they do not count among the versions of their keys yet.
+	// The proposals in flight may use 1/inflightShare of Go's memory limit, from minInflightBytes
+	// to maxInflightBytes. Uncommitted entries stay in memory, here and on the way to the
+	// followers, and they do not count among the versions of their keys yet.
 	inflightShare                      = 32
 	minInflightBytes, maxInflightBytes = 16 << 20, 64 << 20
 	// Proposals of up to smallProposal bytes are only bounded in number, so that large ones cannot

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
@@ -26,24 +25,6 @@ func (r *reader) Readable() error {
 		return ErrRemoved
 	case !r.caughtUp.Load():
 		return errNoState
-	}
-	return nil
-}
-
-// catchUp waits until this node has applied every write that was acknowledged before the call.
-func (r *reader) catchUp(ctx context.Context, t *Timing) error {
-	begin := time.Now()
-	index, err := r.ReadIndex(ctx)
-	confirmed := time.Since(begin)
-	if err == nil {
-		err = r.waitApplied(ctx, index)
-	}
-	t.add(Timing{stageReadIndex: confirmed, stageApply: time.Since(begin) - confirmed})
-	if err != nil {
-		return err
-	}
-	if !r.caughtUp.Load() { // a store on every read would contend for the cache line
-		r.caughtUp.Store(true)
 	}
 	return nil
 }
@@ -75,9 +56,9 @@ func (s *Store) becomeReadable() {
 	}
 }
 
-// Ready is nil if a leader is known and this node has everything that was
-// committed when it was asked. That includes the first token of the configuration.
-// It waits for that as long as ctx allows. A node that joined as a voter also needs its vote.
+// Ready returns nil if a leader is known and this node has applied everything that was committed
+// before the call. That includes the first token of the configuration. It waits for that as long as
+// ctx allows. A node that joined as a voter also needs its vote.
 func (s *Store) Ready(ctx context.Context) error {
 	if err := s.guard.ready(); err != nil {
 		return err

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// indexBatcher batches requests for a read index. Those that arrive while one is fetched share the
-// next one. So one at a time serves any number of readers, each with an index that was fetched
-// after its call.
+// indexBatcher lets any number of readers share one request for a read index. Readers that arrive
+// during a request wait for the next one. They must not use the request in progress, because its
+// index may lack a write that was acknowledged just before they arrived.
 type indexBatcher struct {
 	// fetch returns a read index.
 	fetch func(ctx context.Context) (uint64, error)
@@ -21,7 +21,7 @@ type indexBatcher struct {
 	running bool
 }
 
-// indexBatch is readers that wait for one index.
+// indexBatch is a group of readers that wait for the same index.
 type indexBatch struct {
 	readers int
 	// ended is closed when index and err are set.

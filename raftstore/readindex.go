@@ -12,6 +12,28 @@ import (
 	"github.com/neogan74/konsul/raftstore/internal/status"
 )
 
+// This file gets the read index, up to which a node must apply the log before it serves a
+// linearizable read (see View). The method is that of Ongaro's dissertation, section 6.4.
+//
+// A write is committed before it is acknowledged (see Store.Apply). So the read index must cover
+// every write that was committed before the read began. The leader's commit index covers the
+// entries that this leader has committed. Three rules make sure that nothing else is missing:
+//
+//  1. The leader must have committed an entry of its own term. Raft guarantees that a new leader
+//     has all entries that earlier leaders committed, but its commit index may be below them until
+//     then.
+//  2. The leader notes its commit index, and then has a majority confirm that it still leads.
+//     Otherwise it could have been deposed without knowing it, for example during a partition, and
+//     a later leader could have committed more.
+//  3. Both steps of rule 2 happen after the read began. Reads share a request for an index, but a
+//     read never joins a request in progress, whose index may be older than the last write. It
+//     waits for the next one (indexBatcher).
+//
+// A follower asks the leader, which follows the same rules as for a read of its own. No rule
+// depends on a clock or a lease. It does not matter if the response is delayed, or if the leader is
+// deposed after the confirmation: writes that the index then lacks were committed after the read
+// began, so the read need not see them.
+
 // ReadIndex returns an index at or above every write that was acknowledged anywhere before the
 // call. It does not wait until this node has applied it. It waits at most Config.ElectionWait
 // for a leader. Errors: ErrNoLeader, ErrNotReady, ErrRemoved, ErrShuttingDown, or ctx's.
@@ -38,7 +60,8 @@ func (r *reader) ReadIndex(ctx context.Context) (uint64, error) {
 	}
 }
 
-// fetchIndex gets one read index: from this node if it leads, else from the leader.
+// fetchIndex gets the read index for one batch of reads. A leader confirms its own index. A
+// follower sends a request to the leader, where it joins the next batch (handleReadIndex).
 func (r *reader) fetchIndex(ctx context.Context) (uint64, error) {
 	if err := r.usable(); err != nil {
 		return 0, err
@@ -62,10 +85,13 @@ func (r *reader) fetchIndex(ctx context.Context) (uint64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("%w: asking %s: %w", ErrNotReady, addr, err)
 	}
+	// The index is useful only if this node has the same entries as the leader. Raft guarantees
+	// that, unless a majority has lost data.
 	if err := r.logMatch.MayRead(resp.index); err != nil {
 		return 0, err
 	}
 	r.staleness.confirmed.note(sample{at: begun, commit: resp.index})
+	// Without a further write, Raft would tell this node of the commit only after CommitTimeout.
 	r.commits.notify(committed{indexResponse: resp, leader: id, addr: addr})
 	return resp.index, nil
 }
@@ -85,10 +111,12 @@ func (r *reader) remoteRead(addr string, err error) error {
 	return fmt.Errorf("%w: asking %s: %w", ErrNoLeader, addr, err)
 }
 
-// confirmedIndex returns the leader's read index: the commit index, noted before leadership is
-// confirmed, lowered to the last command or configuration.
+// confirmedIndex returns a read index on the leader, by rules 1 and 2 above.
+//
+// It lowers the commit index to the last command or configuration. The entries after that change no
+// data and never reach the state machine, so a reader must not wait for them.
 func (r *reader) confirmedIndex(ctx context.Context) (uint64, error) {
-	term := r.leader.ready()
+	term := r.leader.ready() // the last term in which this node has applied an entry of its own
 	if term == 0 || term != r.raft.CurrentTerm() {
 		return 0, fmt.Errorf("%w: the leader has just been elected", ErrNotReady)
 	}
@@ -106,8 +134,15 @@ func (r *reader) confirmedIndex(ctx context.Context) (uint64, error) {
 // other voters. So a voter that fails delays one batch of reads by this time.
 const askOthersAfter = 2 * time.Millisecond
 
-// confirmLeadership returns nil if this node led in term at some moment after the
-// call: a majority of voters has acknowledged a message sent after it. See transport.Acks.
+// confirmLeadership returns nil when a majority of the voters, including this node, has accepted a
+// heartbeat of term that was sent after the call. That proves that no later leader was elected
+// before the call: its majority would share a voter with this one, and a node that has voted in a
+// later term rejects the heartbeat. The response to an earlier heartbeat proves nothing, because it
+// may have been delayed during an election; see transport.Acks.
+//
+// The voters are those of the latest configuration, even if that is not committed. The next leader
+// needs a majority of a configuration that differs by at most one member, so the two majorities
+// still intersect.
 func (r *reader) confirmLeadership(ctx context.Context, term uint64) error {
 	self := raft.ServerID(r.id.NodeID())
 	number := r.acks.Begin()

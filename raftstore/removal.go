@@ -78,8 +78,9 @@ func (r *removal) received(conf raft.Configuration) {
 	}
 }
 
-// applied is received for an entry of the log. The entry is older than the removal if the log had
-// it when the node was marked, or if the log has the removal after it.
+// applied passes the configuration in an applied entry to received, unless the entry is older than
+// the removal. It is older if the log had it when the node was marked as removed, or if the log has
+// the removal after it.
 func (r *removal) applied(entry *raft.Log) {
 	if r.Removed() && entry.Index > r.removedAt.Load() && r.isMember(r.NodeID()) {
 		r.received(raft.DecodeConfiguration(entry.Data))
@@ -111,9 +112,10 @@ func (r *removal) mark(removed bool) {
 	}
 }
 
-// watch asks the other members when there was no leader for long: they send nothing
-// to a node they have removed. Nodes that a recovery has left out may be enough to elect a leader
-// of their own, so a node also asks at its start, and a leader asks the members that refuse it.
+// watch periodically asks the other members whether this node was removed, while it follows no
+// leader: a leader sends nothing to a node that it has removed. Nodes that a recovery has left out
+// may be enough to elect a leader of their own, so a node also asks at its start, and a leader asks
+// the members that refuse it.
 func (r *removal) watch() {
 	interval := 4 * max(r.cfg.Election, r.cfg.Heartbeat)
 	check := func() {

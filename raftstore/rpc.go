@@ -33,7 +33,7 @@ const (
 // longestCall bounds the work for another node that would wait forever.
 const longestCall = time.Minute
 
-// manyCallers is for requests that each read on a follower may send: tiny ones, thousands at a
+// manyCallers bounds the requests for a read index. They are tiny, so it admits thousands at a
 // time.
 var manyCallers = peer.Bounds{Request: 256, Response: 256, InFlight: 64 << 20, Time: longestCall, Unguarded: true}
 
@@ -150,9 +150,9 @@ func (n *node) removalCommitted(ctx context.Context, id string) bool {
 	return committed && !n.isMember(id)
 }
 
-// serves returns nil if this node serves another one as its leader. It returns ErrNotMember
-// only after it has confirmed its leadership: a deposed leader may not know which nodes have
-// joined since.
+// serves returns nil if this node leads and the node from is a member. It returns ErrNotMember only
+// after it has confirmed its leadership: a deposed leader may not know which nodes have joined
+// since.
 func (s *Store) serves(ctx context.Context, from string) error {
 	if !s.isUp() {
 		return ErrNotReady

@@ -28,7 +28,7 @@ type stateMachine struct {
 	removal     *removal
 	checkpoints *checkpoints
 	schedule    *snapstore.Schedule
-	// ticker is nil until the node is open: raft applies entries before.
+	// ticker is nil until the node is open: Raft begins to apply entries before that.
 	ticker atomic.Pointer[clustertime.Ticker]
 }
 

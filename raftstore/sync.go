@@ -36,11 +36,11 @@ type syncer struct {
 	index   uint64 // where dir continues
 }
 
-// Sync writes the state of a node in memory to the data directory dir, from which a node on
-// disk can start. Shutdown writes it again, so that a clean restart loses nothing; after any
-// other end the directory has the state of the last Sync. dir must be absent, empty, of an
-// earlier Sync of this node, or of one that failed. Errors: ErrBadConfig, ErrLocked,
-// ErrDiskFull, and those of the disk; the node keeps running after each.
+// Sync writes the state of a node in memory to the data directory dir, from which a node on disk
+// can start. Shutdown writes it again, so that a clean restart loses nothing; after any other end
+// the directory has the state of the last Sync. dir must be absent or empty, or hold an earlier
+// Sync of this node or a Sync that failed. Errors: ErrBadConfig, ErrLocked, ErrDiskFull, and those
+// of the disk; the node keeps running after each.
 func (s *syncer) Sync(ctx context.Context, dir string) (out Synced, err error) {
 	if !s.cfg.InMemory {
 		return out, fmt.Errorf("%w: this node is not in memory: its data is on disk already", ErrBadConfig)

@@ -49,8 +49,8 @@ func (t *Timing) total() (sum time.Duration) {
 	return sum
 }
 
-// Fields returns the fields of a log line about a request that took so long: "took", the stages,
-// and the rest as "other". It omits the parts that are shorter than a millisecond.
+// Fields returns the fields of a log line about a request with the duration took: "took", the
+// stages, and the rest as "other". It omits the parts that are shorter than a millisecond.
 func (t *Timing) Fields(took time.Duration) []any {
 	var fields []any
 	add := func(name string, d time.Duration) {
@@ -83,8 +83,8 @@ func (t *Timing) responsePrefix() []byte {
 	return b
 }
 
-// cutTiming splits the response to a forwarded write that took so long into its stages and its
-// result.
+// cutTiming splits the response to a forwarded write into its stages and its result. took is the
+// duration of the whole call.
 func cutTiming(response []byte, took time.Duration) (t Timing, result []byte) {
 	if rest, ok := bytes.CutPrefix(response, timingTag); ok && len(rest) >= 8*leaderStages {
 		for stage := range leaderStages {

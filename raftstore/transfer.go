@@ -220,7 +220,7 @@ func (t *transferrer) transferTo(ctx context.Context, term uint64, to raft.Serve
 	return fmt.Errorf("%s did not start an election in time", to.ID)
 }
 
-// poll returns true when done does, false when the time is up before.
+// poll calls done until it returns true, and reports whether that happened within limit.
 func poll(ctx context.Context, limit time.Duration, done func() bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -26,9 +26,9 @@ const (
 // ReadOptions are the requirements of a read.
 type ReadOptions struct {
 	Consistency Consistency
-	// MaxStale bounds the staleness of a Stale read. If the bound is not confirmed, the read
-	// becomes linearizable. On a follower, this linearizable read also confirms the bound for
-	// later reads, so it happens about once in that time. 0 = no bound.
+	// MaxStale bounds the staleness of a Stale read; 0 = no bound. If this node cannot prove that
+	// its state is that recent, the read becomes linearizable. On a follower, that read is the
+	// proof for the following ones, so it is needed about once in each period of MaxStale.
 	MaxStale time.Duration
 	// At reads the past: the state as of this index. 0 = the newest.
 	At uint64
@@ -69,9 +69,28 @@ func newReader(n *node, leader *leadership, removal *removal, logMatch *divergen
 	return r
 }
 
-// View opens a version of the data for reading; close it soon.
-// Errors: those of ReadIndex and Readable; ErrDiskFull if this node cannot catch up because
-// its disk is full; mvcc.CompactedError and FutureIndexError for At.
+// View opens a consistent version of this node's data for reading. The caller must close it soon,
+// because the engine keeps old versions for it.
+//
+// A follower's data may lag behind the leader's, and a node that considers itself the leader may
+// have been deposed. So a linearizable read takes three steps, on any node:
+//
+//  1. It gets a read index from the leader: a committed index that is at or above every write that
+//     was acknowledged before the read began. The comment in readindex.go explains why.
+//  2. It waits until this node has applied the log up to that index (waitApplied).
+//  3. It reads this node's own engine.
+//
+// All nodes apply the same entries in the same order, so the view has all those writes. It may have
+// newer ones, too. That is correct, because a node applies only committed entries: they are never
+// undone, and the read index of every later read covers them. So no later linearizable read, on any
+// node, sees an older state.
+//
+// For example, the leader acknowledges a write at index 42 while a follower has applied only 40. A
+// read on that follower gets the read index 42, and waits for two more entries. If the follower
+// cannot reach a leader, the read fails. A Stale read skips the first two steps, and sees index 40.
+//
+// Errors: those of ReadIndex and Readable; ErrDiskFull if this node cannot catch up because its
+// disk is full; mvcc.CompactedError and FutureIndexError for At.
 func (r *reader) View(ctx context.Context, o ReadOptions) (*mvcc.View, ReadInfo, error) {
 	var info ReadInfo
 	info.Leader, _, _ = r.Leader()
@@ -106,7 +125,27 @@ func (r *reader) viewAt(index uint64) (*mvcc.View, error) {
 	return r.db.ViewAt(index)
 }
 
-// waitApplied waits until readers on this node can see index.
+// catchUp waits until this node has applied every write that was acknowledged before the call.
+// These are the first two steps of a linearizable read; see View.
+func (r *reader) catchUp(ctx context.Context, t *Timing) error {
+	begin := time.Now()
+	index, err := r.ReadIndex(ctx)
+	confirmed := time.Since(begin)
+	if err == nil {
+		err = r.waitApplied(ctx, index)
+	}
+	t.add(Timing{stageReadIndex: confirmed, stageApply: time.Since(begin) - confirmed})
+	if err != nil {
+		return err
+	}
+	if !r.caughtUp.Load() { // a store on every read would contend for the cache line
+		r.caughtUp.Store(true)
+	}
+	return nil
+}
+
+// waitApplied waits until this node has applied the log up to index, and has published the result.
+// The published index is the version that a new view reads.
 func (r *reader) waitApplied(ctx context.Context, index uint64) error {
 	if r.db.Published() >= index {
 		return nil
@@ -131,10 +170,12 @@ func (r *reader) waitApplied(ctx context.Context, index uint64) error {
 	return fmt.Errorf("%w: waiting for index %d: %w", ErrNotReady, index, err)
 }
 
-// waitVisible waits until all commands and configurations up to index are published; the state
-// machine does not see no-ops and barriers.
-// The leader lowers index to such an entry, but cannot where its log was compacted, so this
-// also checks the local log from time to time.
+// waitVisible waits until all commands and configurations up to index are published.
+//
+// Raft does not pass no-ops and barriers to the state machine, so a wait for such an entry would
+// last until the next write. A read index is usually not one of them (see confirmedIndex), but the
+// leader cannot tell where its log is truncated. So waitVisible also checks the local log from time
+// to time.
 func (r *reader) waitVisible(ctx context.Context, index uint64) error {
 	for {
 		step, cancel := context.WithTimeout(ctx, r.cfg.CommitTimeout)
@@ -157,7 +198,8 @@ func (r *reader) waitVisible(ctx context.Context, index uint64) error {
 }
 
 // KeptUpWithin reports whether this node leads, or has applied all entries that the leader reported
-// as committed at some time within limit. Like the staleness, this is information, not a bound.
+// as committed at some time within limit. The result is an estimate, because the leader's message
+// may have been delayed.
 func (r *reader) KeptUpWithin(limit time.Duration) bool {
 	if r.raft.State() == raft.Leader {
 		return true

@@ -77,7 +77,7 @@ func Lock(dir string) (io.Closer, error) {
 	return f, nil
 }
 
-// IsNode reports whether dir is, or was, the data directory of a node.
+// IsNode returns nil if dir is, or was, the data directory of a node.
 func IsNode(dir string) error {
 	_, err := os.Stat(filepath.Join(dir, nodeIDFile))
 	return err

@@ -15,7 +15,7 @@ import (
 	"github.com/neogan74/konsul/internal/logformat"
 )
 
-// holds reports whether the file at path still has the expected name.
+// holds returns an error unless the file at path contains want.
 func holds(path, want string) error {
 	b, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -37,7 +37,8 @@ type Options struct {
 	Keys *encryption.FileKeys
 }
 
-// program makes the writes of an Engine. It runs in the process of the node, and needs no token.
+// program is the identity for the writes of an Engine. The program runs in the process of the node,
+// and needs no token.
 var program = acl.Unrestricted("embedding program")
 
 // Engine is persistence.Exporter on a store.
@@ -98,7 +99,7 @@ func read[T any](e *Engine, fn func(*mvcc.View) (T, error)) (T, error) {
 	return result, nil
 }
 
-// propose applies a command; any other result than OK or one of also is an error.
+// propose applies a command. Its result is an error unless the code is OK or listed in also.
 func (e *Engine) propose(m proto.Message, also ...command.Result_Code) error {
 	end := e.beginWrite(proto.Size(m))
 	defer end()

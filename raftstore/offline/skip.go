@@ -33,7 +33,7 @@ func Skip(cfg raftstore.Config, index uint64) error {
 	return id.Skip(index)
 }
 
-// maySkip refuses an index that this node has applied, or that a later entry may get.
+// maySkip refuses an index that this node's checkpoint covers, or that a later entry may get.
 func maySkip(cfg raftstore.Config, index uint64) error {
 	if datadir.ClusterIDOf(cfg.DataDir) == "" {
 		return fmt.Errorf("%w: %s is not the data directory of a member", raftstore.ErrBadConfig, cfg.DataDir)

@@ -78,7 +78,7 @@ type Comparison struct {
 	NodeID string
 	Engine Engine
 	// IsLeader reports whether this node leads, Alone whether it is the only member, and DiskFull
-	// whether its disk is below the minimum free space.
+	// whether its disk has too little free space for a scan.
 	IsLeader, Alone, DiskFull func() bool
 	// Voters returns the voters of the latest configuration.
 	Voters func() []raft.ServerID

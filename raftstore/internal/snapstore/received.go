@@ -9,9 +9,9 @@ import (
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
-// CheckReceived reads a snapshot that a leader sends as one up to index, and checks its records.
-// clusterID is this node's cluster, "" if it has none. warn receives inconsistencies of records
-// that every member has.
+// CheckReceived reads a snapshot from a leader and checks its records. index is the last entry that
+// the leader says it covers. clusterID is this node's cluster, "" if it has none. warn receives
+// inconsistencies of records that every member has.
 func CheckReceived(r io.Reader, index uint64, clusterID string, warn func(error)) (snapshot.Footer, error) {
 	h, footer, err := snapshot.VerifyWith(r, func(src snapshot.Source) snapshot.Source { return statecheck.Replicated(src, warn) })
 	switch {

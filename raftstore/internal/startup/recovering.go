@@ -34,8 +34,8 @@ func (f *Files) BeginRecovery(snapshotID string) error {
 	return nil
 }
 
-// EndRecovery completes a recovery whose snapshot exists: nothing older may be started from. It
-// is false if the snapshot does not exist yet: only offline.Recover may continue then.
+// EndRecovery completes a recovery whose snapshot exists, so that no start uses the older log. It
+// returns false if the snapshot does not exist yet: only offline.Recover may continue then.
 func (f *Files) EndRecovery() (ended bool, err error) {
 	if f.dir == "" {
 		return true, nil

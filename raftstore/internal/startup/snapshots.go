@@ -19,7 +19,7 @@ type snapshots struct {
 	meta    *raft.SnapshotMeta // the newest that is intact; nil = none
 	header  snapshot.Header
 	list    []*raft.SnapshotMeta // all that raft lists
-	corrupt []string             // and newer than meta
+	corrupt []string             // the damaged ones that are newer than meta
 	why     error                // the damage in the newest of them
 	newest  uint64               // the newest index, intact or not, if it can be read
 }

@@ -21,8 +21,8 @@ const (
 )
 
 // contacts logs which members do not respond to this node's heartbeats and requests for votes. Only
-// a leader and a candidate send any, so usually only one node logs this. Raft's own lines about
-// each failed message are dropped by the logger of NewLogger.
+// a leader and a candidate send any, so usually only one node logs this. NewLogger lowers Raft's
+// own lines about each failed message to Debug.
 type contacts struct {
 	log hclog.Logger
 

@@ -79,9 +79,9 @@ func (*oneStream) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 	return nil, errors.ErrUnsupported
 }
 
-// accepted is closed when its sender stops for stall in the middle of a message. Raft's main
-// goroutine reads a snapshot, and does not vote meanwhile: a leader that freezes while it
-// sends one would keep the others from electing the next.
+// accepted is a connection that another node has opened. It is closed when its sender stops for
+// stall in the middle of a message. Raft's main goroutine reads a snapshot, and does not vote
+// meanwhile: a leader that freezes while it sends one would keep the others from electing the next.
 type accepted struct {
 	net.Conn
 	stall time.Duration

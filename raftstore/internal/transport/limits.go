@@ -11,7 +11,7 @@ import (
 const (
 	// mostEntries is the upper limit of raft.Config.MaxAppendEntries on any node.
 	mostEntries = 1024
-	// smallMessage is for a few fields and addresses.
+	// smallMessage bounds a message that has only a few fields and addresses.
 	smallMessage = 16 << 10
 	// maxMembership bounds a configuration of Raft, which a snapshot's header has in it.
 	maxMembership = 1 << 20
@@ -20,8 +20,7 @@ const (
 )
 
 // maxBytes bounds one of Raft's messages in memory, without the stream that follows it. It is 0 for
-// an unknown message, which is refused. The sender waits ioTimeout for a response. A snapshot has
-// as much again for each 256 KiB; its reader has one block of it in memory.
+// an unknown message, which is refused.
 func maxBytes(cmd any) int {
 	switch cmd.(type) {
 	case *raft.AppendEntriesRequest:

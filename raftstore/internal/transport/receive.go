@@ -55,9 +55,9 @@ func (t *Transport) prepare(from raft.ServerID, rpc *raft.RPC) error {
 }
 
 // commitCompared keeps raft from committing entries that the message does not compare with the
-// leader's. Raft commits up to LeaderCommitIndex whatever its log has, including a deposed
-// leader's entries after those of the message. Such entries exist after an installed snapshot,
-// and when they could not be removed: the leader then sends from ever earlier on.
+// leader's. Raft commits up to LeaderCommitIndex whatever its log has, including a deposed leader's
+// entries after those of the message. Such entries exist after an installed snapshot, and when they
+// could not be removed: the leader then retries with earlier and earlier entries.
 func commitCompared(m *raft.AppendEntriesRequest) {
 	m.LeaderCommitIndex = min(m.LeaderCommitIndex, m.PrevLogEntry+uint64(len(m.Entries)))
 }

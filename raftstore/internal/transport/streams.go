@@ -120,7 +120,8 @@ func (s *streams) dropDialled() {
 // but raft would decode one of any size.
 const maxResponse = 16 << 10
 
-// dialled leaves the set when raft closes it. Its deadlines allow for the size of messages.
+// dialled is a connection that this node has opened. It leaves streams.conns when raft closes it.
+// Its deadlines allow for the size of messages.
 type dialled struct {
 	*outbound.Conn
 	s *streams

@@ -37,9 +37,9 @@ type Options struct {
 	IsNonMember func(id string) bool
 	// HasOlderLog reports whether this node's log is older than one that ends at term and index.
 	HasOlderLog func(term, index uint64) bool
-	// Admit refuses a message of a permitted sender by an error.
+	// Admit checks a message of a permitted sender, and returns an error to refuse it.
 	Admit func(from raft.ServerID, cmd any) error
-	// CheckSnapshot reads a snapshot that arrives, and refuses it by an error.
+	// CheckSnapshot reads a snapshot that arrives, and returns an error to refuse it.
 	CheckSnapshot func(*raft.InstallSnapshotRequest, io.Reader) error
 	// Continues, if not nil, reports whether this node's snapshot replaces the leader's entry with
 	// this index and term, although raft may have another term for it.
@@ -65,7 +65,7 @@ type Raft interface {
 //     disk hangs from staying leader by heartbeats, which raft sends from other
 //     goroutines than the blocked one.
 //   - It limits what a heartbeat may change outside raft's main goroutine (receive.go).
-//   - It refuses messages of other nodes than members, and impossible terms (permit.go).
+//   - It refuses messages of non-members, and impossible terms (permit.go).
 type Transport struct {
 	*raft.NetworkTransport
 	Options
