@@ -72,7 +72,7 @@ func TestAReadSendsItsOwnHeartbeats(t *testing.T) {
 	})
 }
 
-func TestASilentVoterDelaysOneReadBriefly(t *testing.T) {
+func TestAnUnresponsiveVoterDelaysOneReadBriefly(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		leader := c.Leader()

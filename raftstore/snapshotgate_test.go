@@ -64,15 +64,15 @@ func TestASnapshotEndsBeforeWritesAreRefused(t *testing.T) {
 	require.ErrorIs(t, err, ErrDiskFull)
 }
 
-func TestALoanEndsAsItsSpaceReturns(t *testing.T) {
+func TestTemporarySpaceCountsUntilItIsFreed(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var l tempSpace
 		l.begin(1000)
 		l.add(400)
-		require.EqualValues(t, 400, l.outstanding(500), "other writers track nothing")
+		require.EqualValues(t, 400, l.outstanding(500), "the space of other writers does not count")
 		l.end()
 		require.EqualValues(t, 100, l.outstanding(900))
-		require.EqualValues(t, 100, l.outstanding(200), "space that has returned is not temporary again")
+		require.EqualValues(t, 100, l.outstanding(200), "space that was freed does not count again")
 		time.Sleep(2 * releaseDelay)
 		require.Zero(t, l.outstanding(900))
 	})

@@ -35,7 +35,8 @@ func ACLReset(dir string) (string, error) {
 	return strings.TrimSpace(string(b)), nil
 }
 
-// ACLResetDone removes the request.
+// ACLResetDone removes the request, after the reset was applied. A crash in between is harmless:
+// the state has the request's id, so a repeated proposal has no effect.
 func ACLResetDone(dir string) error {
 	if err := os.Remove(filepath.Join(dir, aclResetFile)); err != nil {
 		return fmt.Errorf("removing the request for a reset of tokens: %w", err)

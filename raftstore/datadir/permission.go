@@ -27,8 +27,9 @@ func ExplainPermission(dir string, err error) error {
 		err, who, dir)
 }
 
-// CheckUser refuses root if the node in dir runs as another user. The node's files show that user.
-// The directory does not, because a volume often belongs to root.
+// CheckUser refuses root if the node in dir runs as another user. Even a dry run opens the engine,
+// and would leave files that this user cannot open. The node's files show that user. The directory
+// does not, because a volume often belongs to root.
 func CheckUser(dir string) error {
 	return cmp.Or(filesys.CheckUser(filepath.Join(dir, nodeIDFile)), filesys.CheckUser(filepath.Join(dir, lockFile)))
 }

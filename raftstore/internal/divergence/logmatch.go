@@ -91,7 +91,8 @@ func (m *LogMatch) Start(r Raft) {
 	m.lastAtStart = r.LastIndex()
 }
 
-// Applied returns the newest entry that this node has applied, also before a crash.
+// Applied returns the newest entry that this node has applied, also before a crash. The index that
+// a restore publishes does not count, because the log has not reached it yet.
 func (m *LogMatch) Applied() uint64 { return max(m.State.LogCommitted(), m.appliedBefore) }
 
 // Admit returns an error for a message that Raft must not get.

@@ -40,8 +40,8 @@ type contact struct {
 	logged bool      // the log says that it does not respond
 }
 
-// unresponsiveFor returns how long a member has not responded. It counts only the time up to the end of the
-// last call.
+// unresponsiveFor returns how long a member has not responded. It counts only the time up to the
+// end of the last call.
 func (m *contact) unresponsiveFor() time.Duration {
 	switch {
 	case m.since.IsZero():

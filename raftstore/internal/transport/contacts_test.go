@@ -18,7 +18,7 @@ import (
 
 // Members that do not respond are named once, then once a minute, and again when they are back.
 // The records of a follower, and of a removed member, are dropped.
-func TestSilentMembersAreNamed(t *testing.T) {
+func TestUnresponsiveMembersAreNamed(t *testing.T) {
 	bubble.Serial(t, func(t *testing.T) {
 		var out bytes.Buffer
 		c := newContacts(hclog.New(&hclog.LoggerOptions{Output: &out, DisableTime: true}))

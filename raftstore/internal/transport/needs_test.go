@@ -20,9 +20,9 @@ func TestTheLeaderWaitsWhileASnapshotIsInstalled(t *testing.T) {
 		heartbeats bool
 		installed  bool
 	}{
-		"slow":   {3 * needsFor, true, true},
-		"silent": {3 * ioTimeout, false, false},
-		"hangs":  {2 * installTimeout, true, false},
+		"slow":         {3 * needsFor, true, true},
+		"unresponsive": {3 * ioTimeout, false, false},
+		"hangs":        {2 * installTimeout, true, false},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			n1, _, n2 := pair(t, func(rpc raft.RPC) {

@@ -9,8 +9,8 @@ import (
 	"github.com/neogan74/konsul/raftstore/internal/raftlog"
 )
 
-// sumPrefix precedes the checksum of the previous entry in the deprecated field Leader of a message.
-// Raft sets that field to an address, and ignores it if the header has one.
+// sumPrefix precedes the checksum of the previous entry in the deprecated field Leader of a
+// message. Raft sets that field to an address, and ignores it if the header has one.
 const sumPrefix = "\x00"
 
 // withPrevious returns a copy of m with the checksum of its previous entry, if the log has that
