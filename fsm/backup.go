@@ -43,25 +43,25 @@ func (f *FSM) backupHeader(h snapshot.Header, since uint64) (snapshot.Header, er
 		return h, err
 	}
 	var err error
-	h.Mark, h.Timeline, err = f.MarkAt(h.Index)
+	h.Marker, h.Timeline, err = f.MarkerAt(h.Index)
 	if err != nil || since == 0 {
 		return h, err
 	}
 	h.Since = since
-	h.SinceMark, _, err = f.MarkAt(since)
+	h.SinceMarker, _, err = f.MarkerAt(since)
 	return h, err
 }
 
-// MarkAt returns the backup mark and the timeline of the state at an index. Errors:
+// MarkerAt returns the backup marker and the timeline of the state at an index. Errors:
 // mvcc.CompactedError, mvcc.FutureIndexError.
-func (f *FSM) MarkAt(index uint64) (mark snapshot.Mark, timeline uint32, err error) {
+func (f *FSM) MarkerAt(index uint64) (marker snapshot.Marker, timeline uint32, err error) {
 	view, err := f.db.ViewAt(index)
 	if err != nil {
 		return 0, 0, err
 	}
 	defer view.Close()
 	rec, err := view.Backups()
-	return snapshot.Mark(rec.Mark), rec.Timeline, err
+	return snapshot.Marker(rec.Marker), rec.Timeline, err
 }
 
 // BackupAt is Backup for the earlier state that h describes. The file gets that header. Errors:
@@ -92,7 +92,7 @@ func (f *FSM) stream(ctx context.Context, w io.Writer, view *mvcc.SnapshotView, 
 	return footer, nil
 }
 
-// LastChange returns an index after which only ticks and marks of backups have changed the state:
+// LastChange returns an index after which only ticks and markers of backups have changed the state:
 // an increment since that index, or since a later one, has no data.
 func (f *FSM) LastChange() uint64 {
 	f.mu.Lock() // an index is published before noteChanges runs
@@ -100,11 +100,11 @@ func (f *FSM) LastChange() uint64 {
 	return f.changed
 }
 
-// noteChanges advances LastChange if changes has more than the cluster time and marks of backups.
+// noteChanges advances LastChange if changes has more than the cluster time and markers of backups.
 // f.mu is held.
 func (f *FSM) noteChanges(changes []history.Change) {
 	for _, c := range changes {
-		if !bytes.Equal(c.Key, keys.TimeKey()) && !bytes.Equal(c.Key, keys.BackupsKey()) && !bytes.Equal(c.Key, keys.LabelKey()) {
+		if !bytes.Equal(c.Key, keys.TimeKey()) && !bytes.Equal(c.Key, keys.BackupsKey()) && !bytes.Equal(c.Key, keys.AnnotationKey()) {
 			f.changed = max(f.changed, f.applied)
 			return
 		}
@@ -124,9 +124,9 @@ func (f *FSM) CheckSince(since, index uint64) error {
 	return nil
 }
 
-// applyBackupMark gives the state a new mark when a backup begins. At the end of a full backup it
-// records its index, for the health report; a late entry never lowers it.
-func applyBackupMark(tx *entryTx, m *command.BackupMark) (*command.Result, error) {
+// applyBackupMarker gives the state a new marker when a backup begins. At the end of a full backup
+// it records its index, for the health report; a late entry never lowers it.
+func applyBackupMarker(tx *entryTx, m *command.BackupMarker) (*command.Result, error) {
 	res := resultOf(tx, command.Result_OK)
 	if m.Full >= tx.Index() {
 		return res, nil // a backup of another cluster or of a state before a restore
@@ -136,7 +136,7 @@ func applyBackupMark(tx *entryTx, m *command.BackupMark) (*command.Result, error
 		return nil, err
 	}
 	if m.Full == 0 {
-		rec.Mark = uint64(snapshot.Mark(rec.Mark).Next(m.Random))
+		rec.Marker = uint64(snapshot.Marker(rec.Marker).Next(m.Random))
 		rec.Timeline = cmp.Or(m.Timeline, rec.Timeline)
 	}
 	rec.Full = max(rec.Full, m.Full)

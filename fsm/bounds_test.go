@@ -101,7 +101,7 @@ var allBounds = map[command.Type]bounds{
 	command.Type_TYPE_SESSION_RENEW:   ofOne,
 	command.Type_TYPE_SESSION_DESTROY: ofMany,
 	command.Type_TYPE_FORMAT_RAISE:    ofOne,
-	command.Type_TYPE_BACKUP_MARK:     ofOne,
+	command.Type_TYPE_BACKUP_MARKER:   ofOne,
 	command.Type_TYPE_ACL:             ofACL,
 	command.Type_TYPE_RESTORE:         ofRestore,
 	command.Type_TYPE_BATCH:           ofBatch,
@@ -207,7 +207,7 @@ var heavy = map[command.Type][]struct {
 	command.Type_TYPE_MEMBER_SET:    {{m: &command.MemberSet{Id: "n", RaftAddress: strings.Repeat("a", command.MaxAddressLen)}}},
 	command.Type_TYPE_MEMBER_REMOVE: {{m: &command.MemberRemove{Id: "n"}}},
 	command.Type_TYPE_FORMAT_RAISE:  {{m: &command.FormatRaise{Format: logformat.Newest}}},
-	command.Type_TYPE_BACKUP_MARK:   {{func(m *Machine) { m.Txn(Set("k", "v")) }, &command.BackupMark{Full: 1}}},
+	command.Type_TYPE_BACKUP_MARKER: {{func(m *Machine) { m.Txn(Set("k", "v")) }, &command.BackupMarker{Full: 1}}},
 	command.Type_TYPE_HISTORY_DROP:  {{dropMostPrefixes, &command.HistoryDrop{Prefix: []byte("k")}}},
 	command.Type_TYPE_ACL: {
 		{m: largestPolicy("p")},
@@ -256,7 +256,7 @@ var heavy = map[command.Type][]struct {
 func TestEntriesKeepTheirBounds(t *testing.T) {
 	testkit.Long(t)
 	for ct, bound := range allBounds {
-		bound.records++ // the entry's label
+		bound.records++ // the entry's annotation
 		if len(heavy[ct]) == 0 {
 			t.Errorf("%v: this test has no entry of this kind", ct)
 		}

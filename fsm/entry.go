@@ -29,10 +29,10 @@ type entryTx struct {
 	tokenName string
 	// operator is set if the header lets the entry use the sessions of all owners.
 	operator bool
-	// message and undoes are those of the entry's transaction, for its label.
+	// message and undoes are those of the entry's transaction, for its annotation.
 	message string
 	undoes  uint64
-	// droppedAt is the index of the entry if it drops the history, for its label.
+	// droppedAt is the index of the entry if it drops the history, for its annotation.
 	droppedAt uint64
 	// deleted are the keys and prefixes that the entry has deleted so far.
 	deleted []keys.Deletion
@@ -95,21 +95,21 @@ func (tx *entryTx) Rollback() {
 	tx.undoes = 0
 }
 
-// end stores the entry's deletions, all in one write, and its label.
+// end stores the entry's deletions, all in one write, and its annotation.
 func (tx *entryTx) end() error {
-	label := &record.Label{
+	annotation := &record.Annotation{
 		Time: tx.stamp.Wall, ClusterTime: tx.stamp.Cluster,
 		Message: tx.message, Undoes: tx.undoes, DroppedAt: tx.droppedAt,
 	}
 	if len(tx.deleted) == 0 {
-		// Without an author, the writes of different tokens can share a label.
-		return tx.Label(label)
+		// Without an author, the writes of different tokens can share an annotation.
+		return tx.Annotate(annotation)
 	}
 	if err := keys.AddDeletions(tx, tx.Set, tx.deleted); err != nil {
 		return err
 	}
-	label.Author = tx.author
-	return tx.Label(label)
+	annotation.Author = tx.author
+	return tx.Annotate(annotation)
 }
 
 // markModified records in kv that this entry is its last change.

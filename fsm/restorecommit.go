@@ -295,11 +295,11 @@ func (c *restoreCommit) newState(h snapshot.Header) (snapshot.Source, error) {
 	}
 	own = append(own, snapshot.Record{Key: keys.TimeKey(), Version: at, Value: clusterTime})
 	// The history begins here, so an earlier time selects no state.
-	label, err := keys.EncodeRecord(&record.Label{Time: c.stamp.Wall, ClusterTime: now, SortedFrom: at})
+	annotation, err := keys.EncodeRecord(&record.Annotation{Time: c.stamp.Wall, ClusterTime: now, SortedFrom: at})
 	if err != nil {
 		return nil, err
 	}
-	own = append(own, snapshot.Record{Key: keys.LabelKey(), Version: at, Value: label})
+	own = append(own, snapshot.Record{Key: keys.AnnotationKey(), Version: at, Value: annotation})
 	backup, err := c.backup(now)
 	if err != nil {
 		return nil, err
@@ -314,8 +314,8 @@ func (c *restoreCommit) newState(h snapshot.Header) (snapshot.Source, error) {
 }
 
 // ownRecords returns the records that belong to the cluster, not to its data: its id, the format of
-// its log, the marks of its backups and its members; with withACL also its policies and tokens, and
-// the tokens' entries in the index of deadlines.
+// its log, the markers of its backups and its members; with withACL also its policies and tokens,
+// and the tokens' entries in the index of deadlines.
 func ownRecords(view *mvcc.View, withACL bool) ([]snapshot.Record, error) {
 	var own []snapshot.Record
 	keep := func(key, value []byte) error {

@@ -47,7 +47,7 @@ var handlers = map[command.Type]handler{
 	command.Type_TYPE_SESSION_RENEW:   decoded(applySessionRenew),
 	command.Type_TYPE_SESSION_DESTROY: decoded(applySessionDestroy),
 	command.Type_TYPE_FORMAT_RAISE:    decoded(applyFormatRaise),
-	command.Type_TYPE_BACKUP_MARK:     decoded(applyBackupMark),
+	command.Type_TYPE_BACKUP_MARKER:   decoded(applyBackupMarker),
 	command.Type_TYPE_ACL:             decoded(applyACL),
 	command.Type_TYPE_RESTORE:         decoded(applyRestore),
 	command.Type_TYPE_BATCH:           decoded(applyBatch),

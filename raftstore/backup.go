@@ -30,12 +30,12 @@ func (s *Store) Backup(ctx context.Context, w io.Writer, o BackupOptions) (snaps
 	}
 	h, footer, err := s.fsm.Backup(ctx, w, o.Since, o.Begin)
 	if err == nil && o.Since == 0 && !o.Continuous {
-		s.markBackup(ctx, &command.BackupMark{Full: h.Index})
+		s.proposeMarker(ctx, &command.BackupMarker{Full: h.Index})
 	}
 	return h, footer, err
 }
 
-// beginBackup checks that a backup is possible, and gives the state a new mark.
+// beginBackup checks that a backup is possible, and gives the state a new marker.
 func (s *Store) beginBackup(ctx context.Context, o BackupOptions) error {
 	if err := s.awaitBackupState(ctx, o.Stale); err != nil {
 		return err
@@ -43,11 +43,11 @@ func (s *Store) beginBackup(ctx context.Context, o BackupOptions) error {
 	if err := s.fsm.CheckSince(o.Since, s.db.Published()); err != nil {
 		return err
 	}
-	if o.Stale { // it must not wait for a leader, so it keeps the mark that the state has
+	if o.Stale { // it must not wait for a leader, so it keeps the marker that the state has
 		return nil
 	}
-	s.markBackup(ctx, &command.BackupMark{Random: rand.Uint32()})
-	return s.awaitBackupState(ctx, false) // a follower may not have applied the mark yet
+	s.proposeMarker(ctx, &command.BackupMarker{Random: rand.Uint32()})
+	return s.awaitBackupState(ctx, false) // a follower may not have applied the marker yet
 }
 
 // BackupAt implements backup.Node.
@@ -78,12 +78,12 @@ func (s *Store) BackupPosition(ctx context.Context, stale bool) (backup.Position
 		return backup.Position{}, err
 	}
 	defer view.Close()
-	marks, err := view.Backups()
+	backups, err := view.Backups()
 	if err != nil {
 		return backup.Position{}, err
 	}
 	return backup.Position{
-		Cluster: s.fsm.ClusterID(), Timeline: marks.Timeline, Mark: snapshot.Mark(marks.Mark),
+		Cluster: s.fsm.ClusterID(), Timeline: backups.Timeline, Marker: snapshot.Marker(backups.Marker),
 		Changed: changed, Oldest: s.db.OldestSince(), Dropped: s.db.History().LastDrop(), Index: view.Index(),
 	}, nil
 }
@@ -120,34 +120,34 @@ func (s *Store) recordClusterID(ctx context.Context) error {
 	return s.catchUp(ctx, nil)
 }
 
-// BackupMarkAt implements backup.Node.
-func (s *Store) BackupMarkAt(index uint64) (snapshot.Mark, error) {
-	mark, _, err := s.fsm.MarkAt(index)
-	return mark, err
+// BackupMarkerAt implements backup.Node.
+func (s *Store) BackupMarkerAt(index uint64) (snapshot.Marker, error) {
+	marker, _, err := s.fsm.MarkerAt(index)
+	return marker, err
 }
 
 // BeginTimeline implements backup.Node. Errors: those of Apply.
 func (s *Store) BeginTimeline(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
 	defer cancel()
-	mark := &command.BackupMark{Random: rand.Uint32(), Timeline: max(rand.Uint32(), 1)}
-	_, err := s.Apply(ctx, Own("backup", mark))
+	marker := &command.BackupMarker{Random: rand.Uint32(), Timeline: max(rand.Uint32(), 1)}
+	_, err := s.Apply(ctx, Own("backup", marker))
 	if err != nil {
 		return err
 	}
 	return s.catchUp(ctx, nil)
 }
 
-// markTime bounds the wait for a leader that accepts the mark.
-const markTime = 2 * time.Second
+// markerTimeout bounds the wait for a leader that accepts the marker.
+const markerTimeout = 2 * time.Second
 
-// markBackup records the beginning or the end of a backup in the log. If it fails the backup is
-// still good, but it has the previous mark.
-func (s *Store) markBackup(ctx context.Context, m *command.BackupMark) {
+// proposeMarker records the beginning or the end of a backup in the log. If it fails the backup is
+// still good, but it has the previous marker.
+func (s *Store) proposeMarker(ctx context.Context, m *command.BackupMarker) {
 	if _, _, known := s.Leader(); !known {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, markTime)
+	ctx, cancel := context.WithTimeout(ctx, markerTimeout)
 	defer cancel()
 	if _, err := s.Apply(ctx, Own("backup", m)); err != nil {
 		s.log.Warn("cannot record a backup in the log; the backup itself is not affected", "error", err)

@@ -138,16 +138,16 @@ func (s *Server) saveLastBackup() {
 		return
 	}
 	saver := s.cfg.Backup.Node
-	takesTurns := saver == config.BackupByLeader || saver == s.store.NodeID()
+	runsSchedule := saver == config.BackupByLeader || saver == s.store.NodeID()
 	// An operator who starts a copy of a cluster sets backup.node to a name that no member has, so
 	// that the copy writes nothing to the destination.
 	members := s.store.Servers()
 	namesMember := slices.ContainsFunc(members, func(m raftstore.Server) bool { return m.ID == saver })
-	if !takesTurns && !namesMember {
+	if !runsSchedule && !namesMember {
 		s.log.Warn("no last backup is saved, because backup.node names no member: the destination may lack the newest writes", "backup.node", saver)
 		return
 	}
-	if err := s.schedule.SaveLast(context.Background(), takesTurns); err != nil {
+	if err := s.schedule.SaveLast(context.Background(), runsSchedule); err != nil {
 		s.log.Error("saving a last backup failed, so the destination may lack the newest writes: keep this data directory, unless other members continue", "error", err)
 	}
 }

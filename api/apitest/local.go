@@ -44,7 +44,8 @@ type Local struct {
 	// Quota is that of the registry; 0 = none.
 	Quota atomic.Uint64
 
-	// Wall is the clock that labels entries; nil = time.Now. A test may set it while no write runs.
+	// Wall is the clock that timestamps entries; nil = time.Now. A test may set it while no write
+	// runs.
 	Wall func() time.Time
 
 	unreadable atomic.Value // error

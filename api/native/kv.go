@@ -122,7 +122,7 @@ func (h kvHandlers) history(r *api.Request, o service.ReadOptions, limit int) er
 
 func pushVersion(r *api.Request, v kv.Version) error {
 	r.Out = jsonwire.AppendUintField(r.Out, `{"index":`, v.Index)
-	r.Out = kvjson.AppendLabel(r.Out, v.Time, v.Author)
+	r.Out = kvjson.AppendTimeAndAuthor(r.Out, v.Time, v.Author)
 	if v.Message != "" {
 		r.Out = jsonwire.AppendStringField(r.Out, `,"message":`, v.Message)
 	}

@@ -105,7 +105,7 @@ func (w *differenceWriter) push(d kv.Difference) error {
 	r.Out = jsonwire.AppendStringField(r.Out, `,"kind":`, d.Kind())
 	if d.Last.Index > 0 {
 		r.Out = jsonwire.AppendUintField(r.Out, `,"index":`, d.Last.Index)
-		r.Out = kvjson.AppendLabel(r.Out, d.Last.Time, d.Last.Author)
+		r.Out = kvjson.AppendTimeAndAuthor(r.Out, d.Last.Time, d.Last.Author)
 	}
 	if w.before && d.Before != nil {
 		r.Out = append(r.Out, `,"before":`...)

@@ -78,8 +78,8 @@ func acquired(v service.View, rec *record.KV) time.Time {
 	if rec.ModifyIndex == rec.LockIndex {
 		return record.WallTime(rec.Time)
 	}
-	label, _ := v.Label(rec.LockIndex) // the page is useful without the time
-	return record.WallTime(label.GetTime())
+	annotation, _ := v.Annotation(rec.LockIndex) // the page is useful without the time
+	return record.WallTime(annotation.GetTime())
 }
 
 func endSession(c *call) error {

@@ -28,7 +28,7 @@ func ValidateBulkPart(part *Txn) error {
 	if err := part.validate(); err != nil {
 		return err
 	}
-	if part.Message != "" || part.Undoes != 0 { // an entry has one label
+	if part.Message != "" || part.Undoes != 0 { // an entry has one annotation
 		return &InvalidError{Field: "message or undoes", Problem: "needs an entry of its own"}
 	}
 	if slices.ContainsFunc(part.Then, needsOwnEntry) || slices.ContainsFunc(part.Else, needsOwnEntry) {

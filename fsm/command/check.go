@@ -28,7 +28,7 @@ var messages = map[Type]proto.Message{
 	Type_TYPE_FORMAT_RAISE:    (*FormatRaise)(nil),
 	Type_TYPE_HISTORY_DROP:    (*HistoryDrop)(nil),
 	Type_TYPE_LOCK_DELAY_END:  (*LockDelayEnd)(nil),
-	Type_TYPE_BACKUP_MARK:     (*BackupMark)(nil),
+	Type_TYPE_BACKUP_MARKER:   (*BackupMarker)(nil),
 	Type_TYPE_ACL:             (*Acl)(nil),
 	Type_TYPE_RESTORE:         (*Restore)(nil),
 	Type_TYPE_BATCH:           (*Batch)(nil),

@@ -52,7 +52,7 @@ const (
 	Type_TYPE_SESSION_RENEW   Type = 13 // SessionRenew
 	Type_TYPE_SESSION_DESTROY Type = 14 // SessionDestroy
 	Type_TYPE_FORMAT_RAISE    Type = 15 // FormatRaise
-	Type_TYPE_BACKUP_MARK     Type = 16 // BackupMark
+	Type_TYPE_BACKUP_MARKER   Type = 16 // BackupMarker
 	Type_TYPE_ACL             Type = 17 // Acl
 	Type_TYPE_BATCH           Type = 18 // Batch
 	Type_TYPE_NODE_SET        Type = 19 // record.v1.Node: registers or replaces a node
@@ -83,7 +83,7 @@ var (
 		13: "TYPE_SESSION_RENEW",
 		14: "TYPE_SESSION_DESTROY",
 		15: "TYPE_FORMAT_RAISE",
-		16: "TYPE_BACKUP_MARK",
+		16: "TYPE_BACKUP_MARKER",
 		17: "TYPE_ACL",
 		18: "TYPE_BATCH",
 		19: "TYPE_NODE_SET",
@@ -111,7 +111,7 @@ var (
 		"TYPE_SESSION_RENEW":   13,
 		"TYPE_SESSION_DESTROY": 14,
 		"TYPE_FORMAT_RAISE":    15,
-		"TYPE_BACKUP_MARK":     16,
+		"TYPE_BACKUP_MARKER":   16,
 		"TYPE_ACL":             17,
 		"TYPE_BATCH":           18,
 		"TYPE_NODE_SET":        19,
@@ -1035,8 +1035,8 @@ type Txn struct {
 	Compare []*Compare             `protobuf:"bytes,1,rep,name=compare,proto3" json:"compare,omitempty"`
 	Then    []*Op                  `protobuf:"bytes,2,rep,name=then,proto3" json:"then,omitempty"`
 	Else    []*Op                  `protobuf:"bytes,3,rep,name=else,proto3" json:"else,omitempty"`
-	// message says why the keys change. It is stored in the entry's label, so a Batch keeps only the
-	// first message of its parts.
+	// message says why the keys change. It is stored in the entry's annotation, so a Batch keeps only
+	// the first message of its parts.
 	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
 	// undoes is the index of the change that the transaction reverts; 0 = none. It is stored like
 	// message.
@@ -2393,13 +2393,13 @@ func (x *HistoryDrop) GetPrefix() []byte {
 	return nil
 }
 
-// BackupMark records the beginning of a backup, or the end of a full one.
-type BackupMark struct {
+// BackupMarker records the beginning of a backup, or the end of a full one.
+type BackupMarker struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// full is the index of a full backup that is complete. If it is 0, a backup begins: it will save
 	// the state of this entry, or a later one.
 	Full uint64 `protobuf:"varint,1,opt,name=full,proto3" json:"full,omitempty"`
-	// random is the random part of the new mark.
+	// random is the random part of the new marker.
 	Random uint32 `protobuf:"varint,5,opt,name=random,proto3" json:"random,omitempty"`
 	// timeline, if not 0, begins that timeline instead of a backup.
 	Timeline      uint32 `protobuf:"varint,6,opt,name=timeline,proto3" json:"timeline,omitempty"`
@@ -2407,20 +2407,20 @@ type BackupMark struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *BackupMark) Reset() {
-	*x = BackupMark{}
+func (x *BackupMarker) Reset() {
+	*x = BackupMarker{}
 	mi := &file_fsm_command_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *BackupMark) String() string {
+func (x *BackupMarker) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*BackupMark) ProtoMessage() {}
+func (*BackupMarker) ProtoMessage() {}
 
-func (x *BackupMark) ProtoReflect() protoreflect.Message {
+func (x *BackupMarker) ProtoReflect() protoreflect.Message {
 	mi := &file_fsm_command_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -2432,26 +2432,26 @@ func (x *BackupMark) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use BackupMark.ProtoReflect.Descriptor instead.
-func (*BackupMark) Descriptor() ([]byte, []int) {
+// Deprecated: Use BackupMarker.ProtoReflect.Descriptor instead.
+func (*BackupMarker) Descriptor() ([]byte, []int) {
 	return file_fsm_command_command_proto_rawDescGZIP(), []int{24}
 }
 
-func (x *BackupMark) GetFull() uint64 {
+func (x *BackupMarker) GetFull() uint64 {
 	if x != nil {
 		return x.Full
 	}
 	return 0
 }
 
-func (x *BackupMark) GetRandom() uint32 {
+func (x *BackupMarker) GetRandom() uint32 {
 	if x != nil {
 		return x.Random
 	}
 	return 0
 }
 
-func (x *BackupMark) GetTimeline() uint32 {
+func (x *BackupMarker) GetTimeline() uint32 {
 	if x != nil {
 		return x.Timeline
 	}
@@ -3301,9 +3301,8 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"recipients\x18\a \x03(\x06R\n" +
 	"recipients\"%\n" +
 	"\vHistoryDrop\x12\x16\n" +
-	"\x06prefix\x18\x01 \x01(\fR\x06prefix\"T\n" +
-	"\n" +
-	"BackupMark\x12\x12\n" +
+	"\x06prefix\x18\x01 \x01(\fR\x06prefix\"V\n" +
+	"\fBackupMarker\x12\x12\n" +
 	"\x04full\x18\x01 \x01(\x04R\x04full\x12\x16\n" +
 	"\x06random\x18\x05 \x01(\rR\x06random\x12\x1a\n" +
 	"\btimeline\x18\x06 \x01(\rR\btimeline\"\xef\x04\n" +
@@ -3433,7 +3432,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\tuncounted\x18\t \x01(\bR\tuncounted\x12\x10\n" +
 	"\x03sum\x18\v \x01(\x12R\x03sum\x12\x12\n" +
 	"\x04time\x18\f \x01(\x03R\x04time\x12\x16\n" +
-	"\x06author\x18\r \x01(\tR\x06author*\xa7\x04\n" +
+	"\x06author\x18\r \x01(\tR\x06author*\xa9\x04\n" +
 	"\x04Type\x12\x14\n" +
 	"\x10TYPE_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bTYPE_TXN\x10\x01\x12\x15\n" +
@@ -3451,8 +3450,8 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x13TYPE_SESSION_CREATE\x10\f\x12\x16\n" +
 	"\x12TYPE_SESSION_RENEW\x10\r\x12\x18\n" +
 	"\x14TYPE_SESSION_DESTROY\x10\x0e\x12\x15\n" +
-	"\x11TYPE_FORMAT_RAISE\x10\x0f\x12\x14\n" +
-	"\x10TYPE_BACKUP_MARK\x10\x10\x12\f\n" +
+	"\x11TYPE_FORMAT_RAISE\x10\x0f\x12\x16\n" +
+	"\x12TYPE_BACKUP_MARKER\x10\x10\x12\f\n" +
 	"\bTYPE_ACL\x10\x11\x12\x0e\n" +
 	"\n" +
 	"TYPE_BATCH\x10\x12\x12\x11\n" +
@@ -3511,7 +3510,7 @@ var file_fsm_command_command_proto_goTypes = []any{
 	(*NodeDelete)(nil),          // 29: konsul.command.v1.NodeDelete
 	(*UserEvent)(nil),           // 30: konsul.command.v1.UserEvent
 	(*HistoryDrop)(nil),         // 31: konsul.command.v1.HistoryDrop
-	(*BackupMark)(nil),          // 32: konsul.command.v1.BackupMark
+	(*BackupMarker)(nil),        // 32: konsul.command.v1.BackupMarker
 	(*Acl)(nil),                 // 33: konsul.command.v1.Acl
 	(*FormatRaise)(nil),         // 34: konsul.command.v1.FormatRaise
 	(*Restore)(nil),             // 35: konsul.command.v1.Restore

@@ -3,16 +3,16 @@ package command
 import "slices"
 
 // Grows reports whether applying an entry may add data to the state. A leader with little disk
-// space refuses such entries. It still accepts deletions, ticks, marks of backups, renewals, logins
-// and new secrets, and changes of members' addresses, so that a member can move and a node with
-// more space can join. Grows is true for an entry that cannot be decoded.
+// space refuses such entries. It still accepts deletions, ticks, markers of backups, renewals,
+// logins and new secrets, and changes of members' addresses, so that a member can move and a node
+// with more space can join. Grows is true for an entry that cannot be decoded.
 func Grows(entry []byte) bool {
 	e, err := Decode(entry)
 	if err != nil {
 		return true
 	}
 	switch e.Type {
-	case Type_TYPE_TICK, Type_TYPE_BACKUP_MARK, Type_TYPE_MEMBER_SET, Type_TYPE_MEMBER_REMOVE,
+	case Type_TYPE_TICK, Type_TYPE_BACKUP_MARKER, Type_TYPE_MEMBER_SET, Type_TYPE_MEMBER_REMOVE,
 		Type_TYPE_SERVICE_DELETE, Type_TYPE_HEARTBEAT, Type_TYPE_CHECK_DELETE, Type_TYPE_CHECK_UPDATE,
 		Type_TYPE_SESSION_RENEW, Type_TYPE_SESSION_DESTROY, Type_TYPE_LOCK_DELAY_END, Type_TYPE_NODE_DELETE, Type_TYPE_HISTORY_DROP:
 		return false

@@ -27,7 +27,7 @@ func TestGrows(t *testing.T) {
 		{"a deletion with a message", Type_TYPE_TXN, &Txn{Then: []*Op{del}, Message: "make room"}, false},
 		{"nothing", Type_TYPE_TXN, &Txn{}, false},
 		{"tick", Type_TYPE_TICK, &Tick{}, false},
-		{"a backup begins", Type_TYPE_BACKUP_MARK, &BackupMark{}, false},
+		{"a backup begins", Type_TYPE_BACKUP_MARKER, &BackupMarker{}, false},
 		{"the history is dropped", Type_TYPE_HISTORY_DROP, &HistoryDrop{}, false},
 		{"a member has moved", Type_TYPE_MEMBER_SET, &MemberSet{Id: "n", RaftAddress: "a:1"}, false},
 		{"session ends", Type_TYPE_SESSION_DESTROY, &SessionDestroy{Id: "s"}, false},

@@ -10,7 +10,7 @@ type Stamp struct {
 	// Cluster is the cluster time, in nanoseconds since the cluster began. TTLs count in it.
 	Cluster int64
 	// Wall is the time on the leader's wall clock, in microseconds since 1970; 0 = unknown. It is
-	// only a label for the entry's changes: it may go back, and no result depends on it.
+	// only a timestamp for the entry's changes: it may go back, and no result depends on it.
 	Wall int64
 }
 

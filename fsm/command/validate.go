@@ -26,7 +26,7 @@ func Validate(t Type, m proto.Message) error {
 	}
 	var err error
 	switch m := m.(type) {
-	case *Tick, *BackupMark: // every value is valid
+	case *Tick, *BackupMarker: // every value is valid
 	case *record.Service:
 		err = validateService(m)
 	case *record.Node:

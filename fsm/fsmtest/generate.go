@@ -70,14 +70,14 @@ func (g *Generator) next(model *Model) Command {
 	}
 	if model.Index > 0 && r.IntN(50) == 0 {
 		index, done := 1+r.Uint64N(model.Index+1), r.IntN(2) == 0
-		mark := &command.BackupMark{Random: uint32(r.Uint64N(index) + r.Uint64N(2))}
+		marker := &command.BackupMarker{Random: uint32(r.Uint64N(index) + r.Uint64N(2))}
 		if done {
-			mark.Full = index
+			marker.Full = index
 		}
-		if mark.Full == 0 && mark.Random%5 == 0 {
-			mark.Timeline = mark.Random
+		if marker.Full == 0 && marker.Random%5 == 0 {
+			marker.Timeline = marker.Random
 		}
-		return Command{Type: command.Type_TYPE_BACKUP_MARK, Message: mark}
+		return Command{Type: command.Type_TYPE_BACKUP_MARKER, Message: marker}
 	}
 	if r.IntN(6) == 0 {
 		return Command{Type: command.Type_TYPE_ACL, Message: g.access()}

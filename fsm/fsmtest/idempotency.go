@@ -58,22 +58,22 @@ func (m *Model) forgetResults(now int64) {
 	}
 }
 
-func (m *Model) markBackup(mark *command.BackupMark) {
+func (m *Model) markBackup(marker *command.BackupMarker) {
 	b := &m.backups
-	if mark.Full >= m.Index {
+	if marker.Full >= m.Index {
 		return
 	}
-	if mark.Full == 0 {
-		b.Mark = (b.Mark>>32+1)<<32 + uint64(mark.Random)
-		if mark.Timeline != 0 {
-			b.Timeline = mark.Timeline
+	if marker.Full == 0 {
+		b.Marker = (b.Marker>>32+1)<<32 + uint64(marker.Random)
+		if marker.Timeline != 0 {
+			b.Timeline = marker.Timeline
 		}
 	}
-	b.Full = max(b.Full, mark.Full)
+	b.Full = max(b.Full, marker.Full)
 }
 
 func (m *Model) dumpResults() (lines []string) {
-	if b := &m.backups; b.Full+b.Mark > 0 {
+	if b := &m.backups; b.Full+b.Marker > 0 {
 		lines = append(lines, dumpMessage("sys:backups", b))
 	}
 	if m.resultQueue.due != 0 {

@@ -169,7 +169,7 @@ func (m *Model) apply(c Command) *command.Result {
 		return m.access(msg)
 	case *command.UserEvent:
 		m.userEvent(msg)
-	case *command.BackupMark:
+	case *command.BackupMarker:
 		m.markBackup(msg)
 	case *command.HistoryDrop:
 		return m.dropHistory(string(msg.Prefix))

@@ -85,7 +85,7 @@ var checks = [keys.KindEnd]check{
 	keys.KindGone:              checkGone,
 	keys.KindDelay:             checkDelay,
 	keys.KindHeld:              checkHeld,
-	keys.KindLabel:             checkLabel,
+	keys.KindAnnotation:        checkAnnotation,
 	keys.KindDropped:           checkDropped,
 	keys.KindDeletions:         checkDeletions,
 	keys.KindRestore:           checkRestore,

@@ -128,8 +128,8 @@ func checkRestoreChunk(c *checker, r snapshot.Record, rest []byte, _ proto.Messa
 	return nil
 }
 
-func checkLabel(_ *checker, r snapshot.Record, _ []byte, m proto.Message) error {
-	rec := m.(*record.Label)
+func checkAnnotation(_ *checker, r snapshot.Record, _ []byte, m proto.Message) error {
+	rec := m.(*record.Annotation)
 	if rec.SortedFrom > r.Version {
 		return fmt.Errorf("its times are sorted from %d, and it was written at %d", rec.SortedFrom, r.Version)
 	}

@@ -19,8 +19,8 @@ type Event struct {
 	Deleted bool
 	// Record is the new record of a key; nil if Deleted.
 	Record *record.KV
-	// Label has the time and the author of the deletion of a key.
-	Label *record.Label
+	// Annotation has the time and the author of the deletion of a key.
+	Annotation *record.Annotation
 
 	// Name and ID identify the instance of a service; they are empty for a key. Name and Node are
 	// folded (keys.Fold), so that a deletion has the same ones as the registration.
@@ -39,7 +39,7 @@ func newEvent(c *history.Change) (*Event, error) {
 	if key, ok := keys.UserKey(c.Key); ok {
 		ev.Key = key
 		if c.Deleted {
-			ev.Label = c.Label
+			ev.Annotation = c.Annotation
 			return ev, nil
 		}
 		var err error

@@ -24,15 +24,15 @@ func (o origin) String() string { return fmt.Sprintf("%s/%x", o.cluster, o.timel
 // such as an increment and the full backup that was made from it.
 type state struct {
 	origin
-	index uint64
-	mark  snapshot.Mark
+	index  uint64
+	marker snapshot.Marker
 }
 
 func (i Info) origin() origin { return origin{i.Header.ClusterID, i.Header.Timeline} }
-func (i Info) state() state   { return state{i.origin(), i.Header.Index, i.Header.Mark} }
+func (i Info) state() state   { return state{i.origin(), i.Header.Index, i.Header.Marker} }
 
 // base returns the state that an increment continues.
-func (i Info) base() state { return state{i.origin(), i.Header.Since, i.Header.SinceMark} }
+func (i Info) base() state { return state{i.origin(), i.Header.Since, i.Header.SinceMarker} }
 
 // Catalog is a list of backups, ordered by origin and then from the oldest state to the newest.
 // Indexes define the order, because the clocks of leaders differ. A full backup follows the
@@ -134,11 +134,11 @@ func (c Catalog) unneededBefore(full Info) Catalog {
 // saved them; nil if one cluster can have saved them all.
 func (c Catalog) forked() Catalog {
 	for at := 1; at < len(c); at++ {
-		mark := c[at].Header.Mark
-		if c[at-1].Header.Mark.MayPrecede(mark) {
+		marker := c[at].Header.Marker
+		if c[at-1].Header.Marker.MayPrecede(marker) {
 			continue
 		}
-		first := slices.IndexFunc(c, func(i Info) bool { return !i.Header.Mark.MayPrecede(mark) })
+		first := slices.IndexFunc(c, func(i Info) bool { return !i.Header.Marker.MayPrecede(marker) })
 		return c[first:]
 	}
 	return nil

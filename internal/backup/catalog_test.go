@@ -182,8 +182,8 @@ func TestFetchOfDamagedFiles(t *testing.T) {
 // A recovered copy of a cluster has the same id and higher indexes.
 func TestPlanDoesNotPreferAnOutdatedCopy(t *testing.T) {
 	all := append(parse("10 20 30"), entry("c", 0, 1<<50, second(25)))
-	for at, count := range []snapshot.Mark{1, 2, 3, 2} {
-		all[at].Header.Mark = count<<32 + snapshot.Mark(at)
+	for at, count := range []snapshot.Marker{1, 2, 3, 2} {
+		all[at].Header.Marker = count<<32 + snapshot.Marker(at)
 	}
 	_, err := all.Plan("", time.Time{})
 	require.ErrorContains(t, err, "--until 2026-01-01T00:00:25.000Z (index 1125899906842624) or --until 2026-01-01T00:00:30.000Z (index 30)")

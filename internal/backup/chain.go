@@ -52,7 +52,7 @@ func NewChain(ctx context.Context, keys *encryption.FileKeys, files []File, name
 		return nil, err
 	}
 	c.Header = headers[len(headers)-1]
-	c.Header.Since, c.Header.SinceMark, c.Header.Scope = 0, 0, ""
+	c.Header.Since, c.Header.SinceMarker, c.Header.Scope = 0, 0, ""
 	return c, nil
 }
 

@@ -112,7 +112,7 @@ func TestACopyOfTheClusterBeginsATimeline(t *testing.T) {
 			s.lead(time.Hour)
 			s.write(2)
 			c := s.copy(110)
-			c.mark(112) // a backup elsewhere, so that both have the same number of marks
+			c.addMarker(112) // a backup elsewhere, so that both have the same number of markers
 			c.index.Store(reached)
 			c.lead(time.Minute, func(schedule *Schedule) { schedule.Keep = 1 })
 			c.write(7)
@@ -127,15 +127,16 @@ func TestACopyOfTheClusterBeginsATimeline(t *testing.T) {
 	}
 }
 
-// The copy has a higher index and more marks, so only its state at the index of the backup differs.
+// The copy has a higher index and more markers, so only its state at the index of the backup
+// differs.
 func TestACopyThatHasPassedTheOriginalIsNoticed(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newSite(t)
 		s.lead(time.Hour)
 		s.write(1)
 		c := s.copy(100)
-		c.mark(105)
-		c.mark(112)
+		c.addMarker(105)
+		c.addMarker(112)
 		c.index.Store(115)
 		c.lead(time.Hour)
 		require.NotZero(t, c.timeline.Load(), "a new timeline")
@@ -158,13 +159,13 @@ func TestTwoCopiesThatContinueOneChainAreNotMixed(t *testing.T) {
 		_, err := all.Plan("", time.Time{})
 		require.ErrorContains(t, err, "two copies")
 		for _, site := range []*site{s, c} {
-			end := all.where(func(i Info) bool { return i.Header.Mark == site.markAt(130) }).Last()
+			end := all.where(func(i Info) bool { return i.Header.Marker == site.markerAt(130) }).Last()
 			require.ErrorContains(t, err, "--until "+end.Time().Format(TimeLayout))
 			chain, err := all.Plan("", end.Time())
 			require.NoError(t, err)
 			require.Len(t, chain, 4)
 			for _, i := range chain {
-				require.Equal(t, site.markAt(i.Header.Index), i.Header.Mark)
+				require.Equal(t, site.markerAt(i.Header.Index), i.Header.Marker)
 			}
 		}
 		pass(time.Minute)
@@ -174,25 +175,26 @@ func TestTwoCopiesThatContinueOneChainAreNotMixed(t *testing.T) {
 	})
 }
 
-// manualTurn returns a turn that has saved and checked a full backup. The test runs its next steps.
-func (s *site) manualTurn() *turn {
-	turn := newTurn(&Schedule{
+// manualRunner returns a runner that has saved and checked a full backup. The test runs its next
+// steps.
+func (s *site) manualRunner() *runner {
+	runner := newRunner(&Schedule{
 		Node: s.model, Store: s, Every: 7 * 24 * time.Hour, Mine: func() bool { return true },
 		Log: hclog.NewNullLogger(), extra: rate.NewLimiter(1, 1),
 	}, func() {})
 	ctx := s.t.Context()
-	require.NoError(s.t, errors.Join(turn.load(ctx), turn.saveFull(ctx), turn.check(ctx)))
-	return turn
+	require.NoError(s.t, errors.Join(runner.load(ctx), runner.saveFull(ctx), runner.check(ctx)))
+	return runner
 }
 
 func TestSilentDamageIsFoundWithinADay(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newSite(t)
-		turn := s.manualTurn()
+		runner := s.manualRunner()
 		s.flip(s.catalog()[0], 0)
 		pass(verifyInterval + time.Second)
-		require.NoError(t, turn.check(t.Context()))
-		require.Equal(t, 1, turn.Status().BrokenChains)
+		require.NoError(t, runner.check(t.Context()))
+		require.Equal(t, 1, runner.Status().BrokenChains)
 	})
 }
 
@@ -200,10 +202,10 @@ func TestSilentDamageIsFoundWithinADay(t *testing.T) {
 func TestAShortCheckFindsACopy(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newSite(t)
-		turn := s.manualTurn()
-		turn.nextCheck = time.Now().Add(time.Hour)
+		runner := s.manualRunner()
+		runner.nextCheck = time.Now().Add(time.Hour)
 		s.copy(105).lead(time.Hour)
-		require.NoError(t, turn.check(t.Context()))
+		require.NoError(t, runner.check(t.Context()))
 		require.NotZero(t, s.timeline.Load())
 	})
 }

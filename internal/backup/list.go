@@ -26,7 +26,7 @@ type Info struct {
 	Header snapshot.Header
 	// revision changes when the file is overwritten: it is an ETag or a modification time.
 	revision string
-	// atStop is set for a backup of SaveLast. It has no mark of its own, because a cluster that
+	// atStop is set for a backup of SaveLast. It has no marker of its own, because a cluster that
 	// stops cannot write one. So a copy of the cluster could take it for one of its own states, and
 	// no increment may continue it.
 	atStop bool
@@ -51,8 +51,8 @@ const (
 	scheduledTime = scheduledHour + "0405.000Z"
 )
 
-// scheduledPattern matches konsul-CLUSTER-TIME-INDEX-MARK-full.snap. An increment has
-// since-INDEX-MARK in place of full.
+// scheduledPattern matches konsul-CLUSTER-TIME-INDEX-MARKER-full.snap. An increment has
+// since-INDEX-MARKER in place of full.
 var scheduledPattern = regexp.MustCompile(
 	`^konsul-(.+)-(\d{8}T\d{6}\.\d{3}Z)-(\d+)-([0-9a-f]+)-(?:full|since-(\d+)-([0-9a-f]+))(?:-timeline-([0-9a-f]+))?(-stop)?\.snap$`)
 
@@ -64,7 +64,7 @@ func (i Info) scheduledName() string {
 	h := i.Header
 	kind := "full"
 	if !i.full() {
-		kind = fmt.Sprintf("since-%d-%x", h.Since, h.SinceMark)
+		kind = fmt.Sprintf("since-%d-%x", h.Since, h.SinceMarker)
 	}
 	if h.Timeline != 0 {
 		kind += fmt.Sprintf("-timeline-%x", h.Timeline)
@@ -72,7 +72,7 @@ func (i Info) scheduledName() string {
 	if i.atStop {
 		kind += "-stop"
 	}
-	return fmt.Sprintf("%s%s-%d-%x-%s%s", clusterPrefix(h.ClusterID), i.Time().Format(scheduledTime), h.Index, h.Mark, kind, extension)
+	return fmt.Sprintf("%s%s-%d-%x-%s%s", clusterPrefix(h.ClusterID), i.Time().Format(scheduledTime), h.Index, h.Marker, kind, extension)
 }
 
 // parseName fills in i from a name of scheduledName. It returns false for other names.
@@ -84,16 +84,16 @@ func (i *Info) parseName() bool {
 	cluster, err1 := url.PathUnescape(m[1])
 	at, err2 := time.Parse(scheduledTime, m[2])
 	index, err3 := strconv.ParseUint(m[3], 10, 64)
-	mark, err4 := strconv.ParseUint(m[4], 16, 64)
+	marker, err4 := strconv.ParseUint(m[4], 16, 64)
 	since, err5 := strconv.ParseUint(cmp.Or(m[5], "0"), 10, 64)
-	sinceMark, err6 := strconv.ParseUint(cmp.Or(m[6], "0"), 16, 64)
+	sinceMarker, err6 := strconv.ParseUint(cmp.Or(m[6], "0"), 16, 64)
 	timeline, err7 := strconv.ParseUint(cmp.Or(m[7], "0"), 16, 32)
 	if cmp.Or(err1, err2, err3, err4, err5, err6, err7) != nil {
 		return false
 	}
 	i.Header = snapshot.Header{
 		ClusterID: cluster, Timeline: uint32(timeline), CreatedAt: at.UnixNano(), //nolint:forbidigo // a date
-		Index: index, Mark: snapshot.Mark(mark), Since: since, SinceMark: snapshot.Mark(sinceMark),
+		Index: index, Marker: snapshot.Marker(marker), Since: since, SinceMarker: snapshot.Marker(sinceMarker),
 	}
 	i.atStop = m[8] != ""
 	return true

@@ -12,9 +12,9 @@ type Node interface {
 	// BackupPosition describes the newest state. Unless stale is set, it first waits until the node
 	// has every write that was acknowledged before the call.
 	BackupPosition(ctx context.Context, stale bool) (Position, error)
-	// BackupMarkAt returns the mark of the state at an index from Position.Oldest to
+	// BackupMarkerAt returns the marker of the state at an index from Position.Oldest to
 	// Position.Index.
-	BackupMarkAt(index uint64) (snapshot.Mark, error)
+	BackupMarkerAt(index uint64) (snapshot.Marker, error)
 	// Backup streams the newest state to w.
 	Backup(ctx context.Context, w io.Writer, o Options) (snapshot.Header, snapshot.Footer, error)
 	// BackupAt streams the earlier state that h describes to w, with that header. It may fail
@@ -29,10 +29,10 @@ type Node interface {
 
 // Position describes the state of a node.
 type Position struct {
-	// Cluster, Timeline and Mark are as in the header of a backup. Cluster is never empty.
+	// Cluster, Timeline and Marker are as in the header of a backup. Cluster is never empty.
 	Cluster  string
 	Timeline uint32
-	Mark     snapshot.Mark
+	Marker   snapshot.Marker
 	// Index is the applied index.
 	Index uint64
 	// Changed is an index after which no data has changed.

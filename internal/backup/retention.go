@@ -17,27 +17,27 @@ const (
 
 // prune removes the expired backups of the cluster's timeline. newest begins the chain that the
 // caller has verified. A failure loses no data, so prune only logs it.
-func (t *turn) prune(ctx context.Context, all Catalog, newest Info) {
-	t.Store.Sweep(ctx, t.Log)
-	err := t.remove(ctx, t.expired(ctx, all, newest))
+func (r *runner) prune(ctx context.Context, all Catalog, newest Info) {
+	r.Store.Sweep(ctx, r.Log)
+	err := r.remove(ctx, r.expired(ctx, all, newest))
 	if err != nil && ctx.Err() == nil {
-		t.Log.Warn("removing old scheduled backups failed; retrying later", "destination", t.Store.String(), "error", err)
+		r.Log.Warn("removing old scheduled backups failed; retrying later", "destination", r.Store.String(), "error", err)
 	}
 }
 
 // expired returns the backups before the oldest full backup that stays. Only a full backup that
 // this node has verified counts towards Keep: anyone who can write to the store can add a file with
 // the name of one.
-func (t *turn) expired(ctx context.Context, all Catalog, newest Info) Catalog {
+func (r *runner) expired(ctx context.Context, all Catalog, newest Info) Catalog {
 	// A full backup of a stop or of a former leader does not replace the files before it, because
 	// the increments after it still continue these.
 	fulls := all.where(func(i Info) bool { return i.full() && i.continuable() && i.Header.Index <= newest.Header.Index })
 	for ctx.Err() == nil {
-		kept := t.kept(fulls)
+		kept := r.kept(fulls)
 		if len(kept) == 0 || kept[0] == all[0] {
 			return nil
 		}
-		bad := t.firstUnverified(ctx, kept)
+		bad := r.firstUnverified(ctx, kept)
 		if bad.Name == "" {
 			return all.unneededBefore(kept[0])
 		}
@@ -47,10 +47,10 @@ func (t *turn) expired(ctx context.Context, all Catalog, newest Info) Catalog {
 }
 
 // firstUnverified returns the first backup that is damaged or cannot be read, or the zero Info.
-func (t *turn) firstUnverified(ctx context.Context, fulls Catalog) Info {
+func (r *runner) firstUnverified(ctx context.Context, fulls Catalog) Info {
 	for _, full := range fulls {
-		if err := t.verify(ctx, full); err != nil {
-			t.Log.Warn("verifying a full backup failed, so it does not count towards backup.keep", "error", err)
+		if err := r.verify(ctx, full); err != nil {
+			r.Log.Warn("verifying a full backup failed, so it does not count towards backup.keep", "error", err)
 			return full
 		}
 	}
@@ -61,13 +61,13 @@ func (t *turn) firstUnverified(ctx context.Context, fulls Catalog) Info {
 // stay. At least Keep of them stay, and extra full backups must not shorten the period that they
 // cover. For example, seven daily backups reach back six days, so more than seven stay until the
 // oldest has that age.
-func (t *turn) kept(fulls Catalog) Catalog {
-	if t.Keep == 0 {
+func (r *runner) kept(fulls Catalog) Catalog {
+	if r.Keep == 0 {
 		return nil
 	}
-	for first := len(fulls) - t.Keep; first >= 0; first-- {
+	for first := len(fulls) - r.Keep; first >= 0; first-- {
 		age := time.Since(fulls[first].Time())
-		oldEnough := int64(age/t.Every) >= int64(t.Keep-1)
+		oldEnough := int64(age/r.Every) >= int64(r.Keep-1)
 		unknownAge := age < -maxSkew
 		if oldEnough || unknownAge {
 			return fulls[first:]
@@ -78,13 +78,13 @@ func (t *turn) kept(fulls Catalog) Catalog {
 
 // remove removes backups, and returns the first error. It begins with the oldest, and continues
 // after a file that the store refuses to remove.
-func (t *turn) remove(ctx context.Context, expired Catalog) (first error) {
+func (r *runner) remove(ctx context.Context, expired Catalog) (first error) {
 	refusals := 0
 	for _, i := range expired {
 		if refusals >= maxRefusals && !i.full() {
 			continue
 		}
-		err := t.Store.Remove(ctx, i.Name)
+		err := r.Store.Remove(ctx, i.Name)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}

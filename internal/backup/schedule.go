@@ -35,13 +35,13 @@ type Schedule struct {
 
 	listing singleflight.Group
 	extra   *rate.Limiter // limits the full backups that start a new chain
-	// verified has the result of reading each file. Only the check of the current turn uses it.
+	// verified has the result of reading each file. Only the check of the current runner uses it.
 	verified map[Info]verification
 
 	mu     sync.Mutex
 	status Status       // without Err
-	began  time.Time    // of the current turn; zero between turns
-	errs   [tasks]error // of the last try of each task in the current turn
+	began  time.Time    // when the current runner started; zero without one
+	errs   [tasks]error // of the last try of each task of the current runner
 	broken error        // why the newest chain cannot be restored, until a new one has begun
 }
 
@@ -53,7 +53,7 @@ type Status struct {
 	// RecoveryPoint is the time up to which the store has all writes. With increments it also
 	// advances while no data changes.
 	RecoveryPoint time.Time
-	// Timeline is the timeline of the last turn.
+	// Timeline is the one in which this node has last run the schedule.
 	Timeline uint32
 	// BrokenChains counts the chains that this node has replaced because a restore would fail.
 	BrokenChains int
@@ -113,17 +113,17 @@ func (s *Schedule) Run(ctx context.Context) {
 	s.extra = rate.NewLimiter(rate.Every(min(time.Hour, s.Every)), extraBurst)
 	for s.Every > 0 && sleep.For(ctx, mineInterval) == nil {
 		if s.Mine() {
-			s.takeTurn(ctx)
+			s.runWhileMine(ctx)
 		}
 	}
 }
 
-// takeTurn starts a turn and saves backups until Mine is false or the turn ends itself.
-func (s *Schedule) takeTurn(ctx context.Context) {
+// runWhileMine starts a runner, which saves backups until Mine is false or it ends itself.
+func (s *Schedule) runWhileMine(ctx context.Context) {
 	ctx, end := context.WithCancel(ctx)
 	s.locked(func() { s.began, s.broken = time.Now(), nil })
 	var wg sync.WaitGroup
-	wg.Go(func() { newTurn(s, end).run(ctx) })
+	wg.Go(func() { newRunner(s, end).run(ctx) })
 	for sleep.For(ctx, mineInterval) == nil {
 		if !s.Mine() {
 			end()

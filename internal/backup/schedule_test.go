@@ -43,7 +43,8 @@ func writeModel(w io.Writer, h snapshot.Header) error {
 	return err
 }
 
-// model is a Node with the history of writeModel. Unlike a real node, it needs no entry for a mark.
+// model is a Node with the history of writeModel. Unlike a real node, it needs no entry for a
+// marker.
 type model struct {
 	index, oldest atomic.Uint64
 	dropped       atomic.Uint64
@@ -51,40 +52,40 @@ type model struct {
 	noLeader      atomic.Bool
 	held          atomic.Uint64 // the index of the open Hold; 0 = none
 
-	mu    sync.Mutex
-	marks []snapshot.Header // with Index and Mark
+	mu      sync.Mutex
+	markers []snapshot.Header // with Index and Marker
 }
 
 // clone returns a cluster that starts on a copy of the disks from an index.
 func (m *model) clone(index uint64) *model {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c := &model{marks: slices.DeleteFunc(slices.Clone(m.marks), func(h snapshot.Header) bool { return h.Index > index })}
+	c := &model{markers: slices.DeleteFunc(slices.Clone(m.markers), func(h snapshot.Header) bool { return h.Index > index })}
 	c.index.Store(index)
 	return c
 }
 
-func (m *model) markAt(index uint64) snapshot.Mark {
+func (m *model) markerAt(index uint64) snapshot.Marker {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, h := range slices.Backward(m.marks) {
+	for _, h := range slices.Backward(m.markers) {
 		if h.Index <= index {
-			return h.Mark
+			return h.Marker
 		}
 	}
 	return 0
 }
 
-func (m *model) mark(index uint64) {
-	next := m.markAt(index).Next(mathrand.Uint32())
+func (m *model) addMarker(index uint64) {
+	next := m.markerAt(index).Next(mathrand.Uint32())
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if len(m.marks) == 0 || m.marks[len(m.marks)-1].Index < index {
-		m.marks = append(m.marks, snapshot.Header{Index: index, Mark: next})
+	if len(m.markers) == 0 || m.markers[len(m.markers)-1].Index < index {
+		m.markers = append(m.markers, snapshot.Header{Index: index, Marker: next})
 	}
 }
 
-func (m *model) BackupMarkAt(index uint64) (snapshot.Mark, error) { return m.markAt(index), nil }
+func (m *model) BackupMarkerAt(index uint64) (snapshot.Marker, error) { return m.markerAt(index), nil }
 
 func (m *model) BackupPosition(ctx context.Context, stale bool) (Position, error) {
 	if m.noLeader.Load() && !stale {
@@ -92,7 +93,7 @@ func (m *model) BackupPosition(ctx context.Context, stale bool) (Position, error
 	}
 	index := m.index.Load()
 	return Position{
-		Cluster: "c", Timeline: m.timeline.Load(), Mark: m.markAt(index), Index: index, Changed: index,
+		Cluster: "c", Timeline: m.timeline.Load(), Marker: m.markerAt(index), Index: index, Changed: index,
 		Oldest: max(m.oldest.Load(), m.dropped.Load()), Dropped: m.dropped.Load(),
 	}, nil
 }
@@ -100,9 +101,9 @@ func (m *model) BackupPosition(ctx context.Context, stale bool) (Position, error
 func (m *model) Backup(_ context.Context, w io.Writer, o Options) (snapshot.Header, snapshot.Footer, error) {
 	h := snapshot.Header{ClusterID: "c", Timeline: m.timeline.Load(), Index: m.index.Load(), Since: o.Since, CreatedAt: time.Now().UnixNano()}
 	if !o.Stale {
-		m.mark(h.Index)
+		m.addMarker(h.Index)
 	}
-	h.Mark, h.SinceMark = m.markAt(h.Index), m.markAt(h.Since)
+	h.Marker, h.SinceMarker = m.markerAt(h.Index), m.markerAt(h.Since)
 	o.Begin(h)
 	return h, snapshot.Footer{}, writeModel(w, h)
 }

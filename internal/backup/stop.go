@@ -20,7 +20,7 @@ const (
 //
 // Every node calls it, whether it saves the backups or not: when all nodes stop, none knows whether
 // it is the last one. mayBegin allows the first backup in the store. Leave it false on a node that
-// never takes a turn, because its directory may be a local one that no retention cleans.
+// never runs the schedule, because its directory may be a local one that no retention cleans.
 func (s *Schedule) SaveLast(ctx context.Context, mayBegin bool) error {
 	if s.Every == 0 || s.Increment == 0 {
 		return nil

@@ -37,7 +37,7 @@ func (s *Schedule) saveNewest(ctx context.Context, o Options) (Info, error) {
 // saveAsFull stores a full backup of the state that an increment of saveNewest leads to.
 func (s *Schedule) saveAsFull(ctx context.Context, increment Info) (Info, error) {
 	h := increment.Header
-	h.Since, h.SinceMark = 0, 0
+	h.Since, h.SinceMarker = 0, 0
 	return s.save(ctx, false, func(ctx context.Context, w io.Writer, begin func(snapshot.Header)) error {
 		begin(h)
 		return s.Node.BackupAt(ctx, w, h)

@@ -62,8 +62,10 @@ type Header struct {
 	// Scope, if not empty, limits that to the keys with this prefix. Of the other keys the
 	// increment has all that exist, so a key that it lacks was deleted.
 	Scope string
-	// Mark and SinceMark belong to the states at Index and at Since. Only backups need them.
-	Mark, SinceMark Mark
+	// Marker and SinceMarker belong to the states at Index and at Since. Only backups need them.
+	// The tags are the names under which a node stores a Header beside its Raft snapshots.
+	Marker      Marker `json:"Mark"`
+	SinceMarker Marker `json:"SinceMark"`
 	// Timeline is 0 until the cluster finds backups of a copy of itself, and random afterwards.
 	Timeline uint32
 	// CreatedAt is in nanoseconds since 1970, by the writer's own clock.

@@ -39,7 +39,7 @@ func CheckChain(headers []Header, names []string) error {
 			return fmt.Errorf("%w: %s is a full backup: only the first may be one", ErrChain, name)
 		case h.Since != before.Index:
 			return fmt.Errorf("%w: %s begins after index %d, but %s ends at %d", ErrChain, name, h.Since, names[i], before.Index)
-		case h.SinceMark != before.Mark:
+		case h.SinceMarker != before.Marker:
 			return fmt.Errorf("%w: %s does not continue %s: they are from different copies of cluster %q", ErrChain, name, names[i], h.ClusterID)
 		}
 	}
@@ -77,7 +77,7 @@ func NewMerge(sources []Source) *Merge {
 	}
 	m.header = sources[len(sources)-1].Header()
 	first := sources[0].Header()
-	m.header.Since, m.header.SinceMark = first.Since, first.SinceMark
+	m.header.Since, m.header.SinceMarker = first.Since, first.SinceMarker
 	m.header.Scope = ""
 	if first.Since > 0 {
 		m.header.Scope = string(m.scope)

@@ -108,7 +108,7 @@ func (sr *Reader) decodeHeader(msg []byte) error {
 	}
 	sr.header = Header{
 		ClusterID: h.ClusterId, Index: h.Index, Since: h.Since,
-		Mark: Mark(h.Mark), SinceMark: Mark(h.SinceMark), Timeline: h.Timeline, Scope: h.Scope,
+		Marker: Marker(h.Marker), SinceMarker: Marker(h.SinceMarker), Timeline: h.Timeline, Scope: h.Scope,
 		CreatedAt: h.CreatedAt, Keys: h.Keys, Services: h.Services, Format: sr.header.Format,
 	}
 	return nil

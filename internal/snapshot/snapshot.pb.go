@@ -35,9 +35,9 @@ type HeaderProto struct {
 	CreatedAt int64  `protobuf:"varint,4,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
 	Keys      uint64 `protobuf:"varint,5,opt,name=keys,proto3" json:"keys,omitempty"`
 	Services  uint64 `protobuf:"varint,6,opt,name=services,proto3" json:"services,omitempty"`
-	// mark and since_mark are the backup marks of the states at index and at since.
-	Mark      uint64 `protobuf:"varint,7,opt,name=mark,proto3" json:"mark,omitempty"`
-	SinceMark uint64 `protobuf:"varint,8,opt,name=since_mark,json=sinceMark,proto3" json:"since_mark,omitempty"`
+	// marker and since_marker are the backup markers of the states at index and at since.
+	Marker      uint64 `protobuf:"varint,7,opt,name=marker,proto3" json:"marker,omitempty"`
+	SinceMarker uint64 `protobuf:"varint,8,opt,name=since_marker,json=sinceMarker,proto3" json:"since_marker,omitempty"`
 	// timeline tells copies of one cluster apart.
 	Timeline uint32 `protobuf:"varint,9,opt,name=timeline,proto3" json:"timeline,omitempty"`
 	// scope, if not empty, is the prefix of the keys for which an increment has only the changes.
@@ -118,16 +118,16 @@ func (x *HeaderProto) GetServices() uint64 {
 	return 0
 }
 
-func (x *HeaderProto) GetMark() uint64 {
+func (x *HeaderProto) GetMarker() uint64 {
 	if x != nil {
-		return x.Mark
+		return x.Marker
 	}
 	return 0
 }
 
-func (x *HeaderProto) GetSinceMark() uint64 {
+func (x *HeaderProto) GetSinceMarker() uint64 {
 	if x != nil {
-		return x.SinceMark
+		return x.SinceMarker
 	}
 	return 0
 }
@@ -150,7 +150,7 @@ var File_internal_snapshot_snapshot_proto protoreflect.FileDescriptor
 
 const file_internal_snapshot_snapshot_proto_rawDesc = "" +
 	"\n" +
-	" internal/snapshot/snapshot.proto\x12\x12konsul.snapshot.v1\"\x8c\x02\n" +
+	" internal/snapshot/snapshot.proto\x12\x12konsul.snapshot.v1\"\x94\x02\n" +
 	"\vHeaderProto\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -159,10 +159,9 @@ const file_internal_snapshot_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"created_at\x18\x04 \x01(\x03R\tcreatedAt\x12\x12\n" +
 	"\x04keys\x18\x05 \x01(\x04R\x04keys\x12\x1a\n" +
-	"\bservices\x18\x06 \x01(\x04R\bservices\x12\x12\n" +
-	"\x04mark\x18\a \x01(\x04R\x04mark\x12\x1d\n" +
-	"\n" +
-	"since_mark\x18\b \x01(\x04R\tsinceMark\x12\x1a\n" +
+	"\bservices\x18\x06 \x01(\x04R\bservices\x12\x16\n" +
+	"\x06marker\x18\a \x01(\x04R\x06marker\x12!\n" +
+	"\fsince_marker\x18\b \x01(\x04R\vsinceMarker\x12\x1a\n" +
 	"\btimeline\x18\t \x01(\rR\btimeline\x12\x14\n" +
 	"\x05scope\x18\n" +
 	" \x01(\tR\x05scopeB.Z,github.com/neogan74/konsul/internal/snapshotb\x06proto3"

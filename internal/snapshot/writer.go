@@ -56,7 +56,7 @@ func NewWriter(w io.Writer, h Header) (*Writer, error) {
 func (sw *Writer) writeHeader(h Header) error {
 	msg, err := proto.MarshalOptions{Deterministic: true}.Marshal(&HeaderProto{
 		ClusterId: h.ClusterID, Index: h.Index, Since: h.Since, CreatedAt: h.CreatedAt, Keys: h.Keys, Services: h.Services,
-		Mark: uint64(h.Mark), SinceMark: uint64(h.SinceMark), Timeline: h.Timeline, Scope: h.Scope,
+		Marker: uint64(h.Marker), SinceMarker: uint64(h.SinceMarker), Timeline: h.Timeline, Scope: h.Scope,
 	})
 	if err != nil {
 		return fmt.Errorf("encoding snapshot header: %w", err)

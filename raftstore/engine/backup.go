@@ -26,7 +26,7 @@ func (e *Engine) Backup(path string) error {
 	dir.Encrypt(e.opts.Keys)
 	dir.SetSpaceCheck(e.store.CheckBackupSpace)
 	_, err = dir.Save(func(w io.Writer) (snapshot.Header, snapshot.Footer, error) {
-		// An embedded store is never stale (see read), and needs no mark for increments.
+		// An embedded store is never stale (see read), and needs no marker for increments.
 		return e.store.Backup(e.opts.Context, w, raftstore.BackupOptions{Stale: e.embedded})
 	}, as)
 	return e.convert(err)

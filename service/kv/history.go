@@ -44,25 +44,26 @@ type Version struct {
 	// KV is the record without its deadline; nil for a deletion.
 	KV *record.KV
 
-	// labelRead is set once Message and Undoes have been looked up.
-	labelRead bool
+	// annotationRead is set once Message and Undoes have been looked up.
+	annotationRead bool
 }
 
-// readLabel sets Message and Undoes from a view that includes the change. It keeps those that a
-// deletion has got with its author: the history can have lost the label since, as in a restore.
-func (change *Version) readLabel(v request.View) error {
-	if change.labelRead || change.Index == 0 {
+// readAnnotation sets Message and Undoes from a view that includes the change. It keeps those that
+// a deletion has got with its author: the history can have lost the annotation since, as in a
+// restore.
+func (change *Version) readAnnotation(v request.View) error {
+	if change.annotationRead || change.Index == 0 {
 		return nil
 	}
-	label, err := v.Label(change.Index)
-	change.setLabel(label)
+	annotation, err := v.Annotation(change.Index)
+	change.setAnnotation(annotation)
 	return err
 }
 
-func (change *Version) setLabel(label *record.Label) {
-	change.Message = label.GetMessage()
-	change.Undoes = label.GetUndoes()
-	change.labelRead = true
+func (change *Version) setAnnotation(annotation *record.Annotation) {
+	change.Message = annotation.GetMessage()
+	change.Undoes = annotation.GetUndoes()
+	change.annotationRead = true
 }
 
 // History is a page of the versions of a key, the newest first.
@@ -95,7 +96,7 @@ func (k *KV) History(ctx context.Context, c *request.Caller, o request.ReadOptio
 			h.Next = h.Versions[len(h.Versions)-1].Index - 1
 			break
 		}
-		err := one.readLabel(v)
+		err := one.readAnnotation(v)
 		if err != nil {
 			return h, err
 		}
@@ -136,9 +137,9 @@ func lastDeletion(ctx context.Context, v request.View, key []byte) (Version, err
 	if err != nil || index == 0 {
 		return Version{}, err
 	}
-	label, err := v.Label(index)
-	deletion := Version{Index: index, Time: record.WallTime(label.GetTime()), Author: label.GetAuthor()}
-	deletion.setLabel(label)
+	annotation, err := v.Annotation(index)
+	deletion := Version{Index: index, Time: record.WallTime(annotation.GetTime()), Author: annotation.GetAuthor()}
+	deletion.setAnnotation(annotation)
 	return deletion, err
 }
 
@@ -163,8 +164,8 @@ func (k *KV) TimeOf(index uint64) time.Time {
 		return time.Time{}
 	}
 	defer v.Close()
-	label, _ := v.Label(index) // nil after an error
-	return record.WallTime(label.GetTime())
+	annotation, _ := v.Annotation(index) // nil after an error
+	return record.WallTime(annotation.GetTime())
 }
 
 // HistoryReport returns how far back this node's history reaches. It needs no permission and no

@@ -73,11 +73,11 @@ func (k *KV) LastChange(ctx context.Context, v request.View, key []byte) LastCha
 
 // describeChange adds what the history knows about a version, if anything.
 func (k *KV) describeChange(v request.View, key []byte, version Version) LastChange {
-	label, err := v.Label(version.Index) // nil before the history, which a restore begins anew
-	if err != nil || label == nil {
+	annotation, err := v.Annotation(version.Index) // nil before the history, which a restore begins anew
+	if err != nil || annotation == nil {
 		return LastChange{Version: version}
 	}
-	version.setLabel(label)
+	version.setAnnotation(annotation)
 	oldest := k.node.History().Oldest(keys.KVKey(key))
 	return LastChange{Version: version, InHistory: version.Index > oldest}
 }

@@ -71,7 +71,7 @@ func (n *namedKeys) add(v request.View, key []byte, kind string, last Version) {
 	if !last.Time.IsZero() {
 		change.Time = wire.FormatTime(last.Time)
 	}
-	_ = last.readLabel(v) // a missing message must not fail a write that has succeeded
+	_ = last.readAnnotation(v) // a missing message must not fail a write that has succeeded
 	change.Message = last.Message
 	change.Undoes = last.Undoes
 	n.list = append(n.list, change)

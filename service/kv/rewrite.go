@@ -315,7 +315,7 @@ func (w *rewriter) countDone(v request.View, op *command.Op) error {
 	if write.Index <= w.from.Index() || write.Author != w.c.Author() {
 		return nil
 	}
-	err = write.readLabel(v)
+	err = write.readAnnotation(v)
 	if err != nil {
 		return err
 	}

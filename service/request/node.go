@@ -63,9 +63,9 @@ type View interface {
 	// DeletedAt returns the index at which a key was deleted; 0 if it exists, or if the history has
 	// no deletion.
 	DeletedAt(ctx context.Context, key []byte) (uint64, error)
-	// Label returns the time of an index and the author of its deletions; nil outside the history.
-	// Show the author only with a deleted key that the caller may read.
-	Label(index uint64) (*record.Label, error)
+	// Annotation returns the time of an index and the author of its deletions; nil outside the
+	// history. Show the author only with a deleted key that the caller may read.
+	Annotation(index uint64) (*record.Annotation, error)
 	// IndexAt returns the index that a time selects; see mvcc.View.IndexAt.
 	IndexAt(t time.Time) (uint64, error)
 	// Log visits the newest changes of keys; see mvcc.View.Log. o.Allowed must be nil.

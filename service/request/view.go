@@ -67,7 +67,9 @@ func (v *filteredView) Deletions(fn func(keys.Deletion)) error {
 
 func (v *filteredView) LastReset() (*record.Reset, error) { return v.all.LastReset() }
 
-func (v *filteredView) Label(index uint64) (*record.Label, error) { return v.all.Label(index) }
+func (v *filteredView) Annotation(index uint64) (*record.Annotation, error) {
+	return v.all.Annotation(index)
+}
 
 func (v *filteredView) IndexAt(t time.Time) (uint64, error) { return v.all.IndexAt(t) }
 

@@ -21,7 +21,7 @@ func TestAMessageBelongsToItsTransaction(t *testing.T) {
 	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	c := clientOf(t, s, "", nil)
-	l.Wall = func() time.Time { return time.Unix(1e9, 0) } // entries of one time can share a label
+	l.Wall = func() time.Time { return time.Unix(1e9, 0) } // entries of one time can share an annotation
 	commit := func(op client.Op, message, key string) error {
 		_, err := c.Txn().Then(op).Commit(t.Context(), client.Message(message), client.IdempotencyKey(key))
 		return err
@@ -88,7 +88,7 @@ func TestAnInvalidMessageIsRefused(t *testing.T) {
 func TestEveryWriteOfKeysKeepsTheFirstLineOfItsMessage(t *testing.T) {
 	t.Parallel()
 	s, l := apitest.StartLocal(t)
-	l.Wall = func() time.Time { return time.Unix(1e9, 0) } // entries of one time can share a label
+	l.Wall = func() time.Time { return time.Unix(1e9, 0) } // entries of one time can share an annotation
 	session := s.Post("/sessions", "").Want(201).String("id")
 	start := s.Put("/kv/a/k", "0").Want(200).Index()
 	export := string(s.Get("/export").Want(200).Body)

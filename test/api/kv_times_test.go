@@ -28,26 +28,26 @@ func TestReadsAndEventsHaveTimeAndAuthor(t *testing.T) {
 		secret, id := l.Token(t, `{"keys":{"":"write"}}`, 0)
 		return []string{"Authorization", "Bearer " + secret}, id
 	}
-	label := func(minute int, author string) string {
+	timeAndAuthor := func(minute int, author string) string {
 		return fmt.Sprintf(`"time":%q,"author":%q`, setClock(l, minute), author)
 	}
 	writer, writerID := login()
 	deleter, deleterID := login()
 	live := s.Watch("/watch?prefix=&prev", writer...)
 
-	written := label(1, writerID)
+	written := timeAndAuthor(1, writerID)
 	for _, key := range []string{"a", "b/1", "c?ttl=1m"} {
 		s.Put("/kv/"+key, "v", writer...).Want(200)
 	}
-	deleted := label(2, deleterID)
+	deleted := timeAndAuthor(2, deleterID)
 	for _, target := range []string{"/kv/a", "/kv/c", "/kv?values", "/kv/a?history"} {
 		require.Contains(t, string(s.Get(target, deleter...).Want(200).Body), written+"}", target)
 	}
 	txn := s.Post("/txn", `{"then":[{"op":"get","key":"a"},{"op":"delete","key":"a"}]}`, deleter...)
 	require.Contains(t, string(txn.Want(200).Body), written+"}")
-	deletedByPrefix := label(3, deleterID)
+	deletedByPrefix := timeAndAuthor(3, deleterID)
 	s.Delete("/kv?prefix=b/", deleter...).Want(200)
-	expired := label(4, "konsul/expiry")
+	expired := timeAndAuthor(4, "konsul/expiry")
 	l.Advance(2 * time.Minute)
 
 	for key, want := range map[string]string{"a": deleted, "b/1": deletedByPrefix, "c": expired} {

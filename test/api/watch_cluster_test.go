@@ -192,7 +192,8 @@ func TestAWatchResumesElsewhereAfterASnapshot(t *testing.T) {
 			require.Equal(t, index, watch.Next().ID)
 		}
 
-		// The snapshot has the time of the key, and the label that turns this time into an index.
+		// The snapshot has the time of the key, and the annotation that turns this time into an
+		// index.
 		written := leader.Get("/kv/k").Want(200).String("time")
 		require.Equal(t, written, follower.Get("/kv/k?at="+written).Want(200).String("time"))
 	})

@@ -139,15 +139,15 @@ func (l losses) upTo(n need) uint64 {
 }
 
 // expected returns the change that a response must show. Beside a gap it may lack what only the
-// label has. Thinning and dropped prefixes are no cause for that.
+// annotation has. Thinning and dropped prefixes are no cause for that.
 func (l losses) expected(want, got loggedChange) loggedChange {
-	if want.Index <= l.all && got == want.withoutLabel() {
+	if want.Index <= l.all && got == want.withoutAnnotation() {
 		return got
 	}
 	return want
 }
 
-func (c loggedChange) withoutLabel() loggedChange {
+func (c loggedChange) withoutAnnotation() loggedChange {
 	c.Message, c.Undoes = "", 0
 	if c.Kind == "deleted" {
 		c.Time, c.Author = 0, ""

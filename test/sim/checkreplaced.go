@@ -40,7 +40,7 @@ func (c *checker) checkReplaced(p *plan, got loggedChange, end uint64) {
 		got.Kind = want.Kind // the response has the kind of the new write
 		mayBeLost := want.Index <= p.lost.upTo(needOfChange(got.Key))
 		lacksDeletion := want.Kind == "deleted" && got.Index < want.Index
-		if got == want || (mayBeLost && (lacksDeletion || got == want.withoutLabel())) {
+		if got == want || (mayBeLost && (lacksDeletion || got == want.withoutAnnotation())) {
 			return
 		}
 	}

@@ -217,7 +217,7 @@ func (c *client) randomTxn() *command.Txn {
 }
 
 // message returns a message for one write in four, and "" for the others. Messages repeat, because
-// entries with the same time and message can share a label.
+// entries with the same time and message can share an annotation.
 func (c *client) message() string {
 	if c.rand.IntN(4) > 0 {
 		return ""

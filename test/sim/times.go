@@ -53,7 +53,7 @@ func (c *checker) checkTime(r *read) {
 }
 
 // mayMiss reports whether a time may select an index before a version of that time. That happens
-// where labels are missing, and must not change what the read returns.
+// where annotations are missing, and must not change what the read returns.
 func (r *read) mayMiss(v *version, lost losses) bool {
 	if v.restored || v.index > max(lost.all, lost.busy) {
 		return false

@@ -44,13 +44,13 @@ func Fields(r *api.Request, rec Record) error {
 	r.Out = append(r.Out, `,"value":`...)
 	coded, err := Text(r, rec.GetValue(), r.Push)
 	r.Out = appendAfterValue(r.Out, rec, coded)
-	r.Out = AppendLabel(r.Out, record.WallTime(rec.GetTime()), rec.GetAuthor())
+	r.Out = AppendTimeAndAuthor(r.Out, record.WallTime(rec.GetTime()), rec.GetAuthor())
 	return err
 }
 
-// AppendLabel appends the fields "time" and "author" of a change, each after a comma. It omits a
-// zero time and an empty author.
-func AppendLabel(dst []byte, t time.Time, author string) []byte {
+// AppendTimeAndAuthor appends the fields "time" and "author" of a change, each after a comma. It
+// omits a zero time and an empty author.
+func AppendTimeAndAuthor(dst []byte, t time.Time, author string) []byte {
 	if !t.IsZero() {
 		dst = t.UTC().AppendFormat(append(dst, `,"time":`...), `"`+wire.TimeLayout+`"`)
 	}
@@ -107,7 +107,7 @@ func entry(r *api.Request, key []byte, rec *record.KV, shared *Pieces, push func
 	if left, expires := ExpiresIn(r, rec); expires {
 		r.Out = jsonwire.AppendStringField(r.Out, `,"expires_in":`, left.String())
 	}
-	r.Out = AppendLabel(r.Out, record.WallTime(rec.GetTime()), rec.GetAuthor())
+	r.Out = AppendTimeAndAuthor(r.Out, record.WallTime(rec.GetTime()), rec.GetAuthor())
 	r.Out = append(r.Out, '}')
 	return nil
 }

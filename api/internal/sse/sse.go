@@ -245,7 +245,7 @@ func (s *stream) deletion(e *fsm.Event) (err error) {
 		s.append(`,"prev":`)
 		err = s.previous(e)
 	}
-	s.r.Out = kvjson.AppendLabel(s.r.Out, record.WallTime(e.Label.GetTime()), e.Label.GetAuthor())
+	s.r.Out = kvjson.AppendTimeAndAuthor(s.r.Out, record.WallTime(e.Annotation.GetTime()), e.Annotation.GetAuthor())
 	s.append("}")
 	return err
 }

@@ -34,7 +34,7 @@ type builder struct {
 	keys btree.Map[string, int32]
 	uses []keyUse
 	// usage has the bytes of the changes. lastGroup and lastIndex belong to the last one that is
-	// not a label.
+	// not an annotation.
 	usage     usage
 	lastGroup group
 	lastIndex uint64
@@ -114,19 +114,19 @@ func (s *segment) add(c *Change) error {
 	return nil
 }
 
-// count adds a change to the usage of its group. A label counts for the change that keeps it, or
-// long messages would be free.
+// count adds a change to the usage of its group. An annotation counts for the change that keeps it,
+// or long messages would be free.
 func (s *segment) count(c *Change) {
 	b := s.open
 	g := b.lastGroup
-	// In a thinned segment, each label after the first has stayed for the change before it.
+	// In a thinned segment, each annotation after the first has stayed for the change before it.
 	forLast := c.Index == b.lastIndex || (b.lastIndex > 0 && s.losses.thinned())
 	switch {
-	case !c.Kind.IsLabel():
+	case !c.Kind.IsAnnotation():
 		g = groupOf(c)
 		b.lastGroup, b.lastIndex = g, c.Index
 	case !forLast:
-		g = group{kind: Label}
+		g = group{kind: Annotation}
 	}
 	size := c.size()
 	groups := len(b.usage)

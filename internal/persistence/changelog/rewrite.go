@@ -50,10 +50,10 @@ type rewriter struct {
 	// omitted has the index of the last omitted change of each key.
 	omitted       map[string]uint64
 	omissionBytes int
-	// lastKept is the index of the last change that stays, besides labels. needsLabel is set until
-	// a later label has stayed too.
-	lastKept   uint64
-	needsLabel bool
+	// lastKept is the index of the last change that stays, besides annotations. needsAnnotation is
+	// set until a later annotation has stayed too.
+	lastKept        uint64
+	needsAnnotation bool
 }
 
 // newRewriter begins a temporary segment. The caller holds mu.
@@ -65,9 +65,9 @@ func (l *Log) newRewriter(from Position, rewrites int) (*rewriter, error) {
 		unwanted:      l.unwantedSince(from),
 		omitted:       map[string]uint64{},
 		omissionBytes: int(min(max(l.limits.Size()/omissionsPerSize, minOmissionBytes), maxOmissionBytes)),
-		// The previous segment may end with a change that needs a label of this one.
-		lastKept:   from.previousIndex(),
-		needsLabel: true,
+		// The previous segment may end with a change that needs an annotation of this one.
+		lastKept:        from.previousIndex(),
+		needsAnnotation: true,
 	}, err
 }
 
@@ -89,7 +89,7 @@ func (w *rewriter) copy(s *segment) (err error) {
 	p := part{s, s.from, s.to}
 	w.inherit(p.losses())
 	_, readErr := p.walk(context.Background(), Filter{uncached: true}, false, func(c *Change) bool {
-		if w.selection != nil && !c.Kind.IsLabel() && !w.selection.keeps(c) {
+		if w.selection != nil && !c.Kind.IsAnnotation() && !w.selection.keeps(c) {
 			w.thinOut(c)
 			return true
 		}
@@ -119,17 +119,17 @@ func (w *rewriter) thinOut(c *Change) {
 	}
 }
 
-// add copies a change, unless it is dropped or a label that nothing needs.
+// add copies a change, unless it is dropped or an annotation that nothing needs.
 func (w *rewriter) add(c *Change) error {
-	unneeded := c.Kind == Label && w.out.losses.thinned() && !w.needsLabel
+	unneeded := c.Kind == Annotation && w.out.losses.thinned() && !w.needsAnnotation
 	if unneeded || w.unwanted.cover(c.Key, c.Index) {
 		w.omit(c)
 		return nil
 	}
-	if !c.Kind.IsLabel() {
+	if !c.Kind.IsAnnotation() {
 		w.lastKept = c.Index
 	}
-	w.needsLabel = c.Index == w.lastKept
+	w.needsAnnotation = c.Index == w.lastKept
 	return w.out.add(c)
 }
 

@@ -30,18 +30,18 @@ const (
 	Lasting
 	Settled
 	PrefixDeleted
-	// A Label stays as long as another change needs it.
-	Label
-	// A ClockLabel begins a range of sorted times. It always stays.
-	ClockLabel
+	// An Annotation stays as long as another change needs it.
+	Annotation
+	// A ClockAnnotation begins a range of sorted times. It always stays.
+	ClockAnnotation
 )
 
 func (k Kind) isBusy() bool     { return k == Transient || k == Busy || k == Fresh }
 func (k Kind) isQuiet() bool    { return k == Lasting || k == Settled || k == PrefixDeleted }
 func (k Kind) mayBeQuiet() bool { return k.isQuiet() || k == Fresh }
 
-// IsLabel reports whether k is Label or ClockLabel.
-func (k Kind) IsLabel() bool { return k == Label || k == ClockLabel }
+// IsAnnotation reports whether k is Annotation or ClockAnnotation.
+func (k Kind) IsAnnotation() bool { return k == Annotation || k == ClockAnnotation }
 
 const (
 	// maxGroups bounds a summary, and the work of planning a rewrite.

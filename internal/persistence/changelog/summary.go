@@ -30,7 +30,7 @@ type losses struct {
 	omissions []omission
 }
 
-// thinned reports whether the segment has only the labels that its changes need.
+// thinned reports whether the segment has only the annotations that its changes need.
 func (l *losses) thinned() bool { return l.limit > 0 }
 
 // omission is a range of keys that may lack changes up to an index. The state machine has the same

@@ -32,9 +32,9 @@ type Change struct {
 	// same index writes. Backlog lists them one by one. It comes before the other changes of its
 	// index.
 	Prefix bool
-	// Label has the time and the author of a deletion, which has no record for them. It is shared
-	// between changes, and may be nil.
-	Label *record.Label
+	// Annotation has the time and the author of a deletion, which has no record for them. It is
+	// shared between changes, and may be nil.
+	Annotation *record.Annotation
 }
 
 // Backlog reads the history for a watch, a page at a time. One goroutine at a time may use it. It
@@ -83,7 +83,7 @@ func (b *Backlog) Next(ctx context.Context, after, upTo uint64, limit int) (page
 		page, complete, err = b.readPage(ctx, changes, after, upTo, limit)
 	}
 	if err == nil {
-		err = b.h.labelDeletions(page)
+		err = b.h.annotateDeletions(page)
 	}
 	if err != nil {
 		return nil, after, b.h.asCompacted(b.log, b.filter, err)
@@ -139,8 +139,8 @@ func (b *Backlog) readPage(ctx context.Context, changes changelog.Range, after, 
 	return page, upTo, nil
 }
 
-// labelDeletions sets the labels of the deleted users' keys among changes.
-func (h *History) labelDeletions(changes []Change) error {
+// annotateDeletions sets the annotations of the deleted users' keys among changes.
+func (h *History) annotateDeletions(changes []Change) error {
 	newest, err := h.engine.Newest()
 	if err != nil {
 		return err
@@ -152,9 +152,9 @@ func (h *History) labelDeletions(changes []Change) error {
 		if _, isKey := keys.UserKey(c.Key); !isKey || !c.Deleted {
 			continue
 		}
-		c.Label = last.Label
+		c.Annotation = last.Annotation
 		if c.Index != last.Index {
-			c.Label, err = h.Reader(newest).labelAt(c.Index)
+			c.Annotation, err = h.Reader(newest).annotationAt(c.Index)
 		}
 		if err != nil {
 			return err

@@ -105,8 +105,8 @@ func (h *History) classifyKey(c *changelog.Change, w *Write) {
 	c.Author = record.VerifiedAuthor(now.GetAuthor())
 	at := now.GetTime()
 	if c.After == nil {
-		c.Author = record.VerifiedAuthor(w.Label.GetAuthor())
-		at = w.Label.GetTime()
+		c.Author = record.VerifiedAuthor(w.Annotation.GetAuthor())
+		at = w.Annotation.GetTime()
 	}
 	switch {
 	case w.DeletedPrefix > 0: // one group, so that its undo stays whole
@@ -154,12 +154,12 @@ func classifyOther(c *changelog.Change) {
 		c.Folder = len(keys.HeldPrefix)
 	case keys.KindBackups:
 		c.Folder = len(c.Key)
-	case keys.KindLabel:
-		c.Kind, c.Folder = changelog.Label, len(c.Key)
-		var label record.Label
-		err := keys.DecodeRecord(c.After, &label)
-		if err == nil && label.SortedFrom == c.Index {
-			c.Kind = changelog.ClockLabel
+	case keys.KindAnnotation:
+		c.Kind, c.Folder = changelog.Annotation, len(c.Key)
+		var annotation record.Annotation
+		err := keys.DecodeRecord(c.After, &annotation)
+		if err == nil && annotation.SortedFrom == c.Index {
+			c.Kind = changelog.ClockAnnotation
 		}
 	}
 }

@@ -22,8 +22,8 @@ type Commit struct {
 	// The history reads their keys from the engine.
 	Ranges  [][]byte
 	RangeAt uint64
-	// RangeLabel is the label of that entry.
-	RangeLabel *record.Label
+	// RangeAnnotation is the annotation of that entry.
+	RangeAnnotation *record.Annotation
 }
 
 // Write is the net effect of one entry on one stored key.
@@ -31,8 +31,8 @@ type Write struct {
 	Index         uint64
 	Key           []byte
 	Before, After Record
-	// Label is that of the entry, for a deletion.
-	Label *record.Label
+	// Annotation is that of the entry, for a deletion.
+	Annotation *record.Annotation
 	// DeletedPrefix is the length of the stored prefix of Key that the entry has deleted; 0 = none.
 	DeletedPrefix int
 }
@@ -73,8 +73,8 @@ type changeSource struct {
 	// held is the newest change, unless its Key is nil. Only the next one shows whether it is the
 	// last of its index.
 	held changelog.Change
-	// lastLabel is the index of the newest label; 0 = not read yet.
-	lastLabel uint64
+	// lastAnnotation is the index of the newest annotation; 0 = not read yet.
+	lastAnnotation uint64
 }
 
 func (s *changeSource) addCommits(commits []Commit) error {
@@ -104,7 +104,7 @@ func (s *changeSource) addRanges(c Commit) error {
 		err := s.h.engine.Records(c.RangeAt-1, prefix, deleted, func(key, old []byte) error {
 			return s.addDeleted(Write{
 				Index: c.RangeAt, Key: bytes.Clone(key), Before: Record{Value: bytes.Clone(old)},
-				Label: c.RangeLabel, DeletedPrefix: len(prefix),
+				Annotation: c.RangeAnnotation, DeletedPrefix: len(prefix),
 			})
 		})
 		if err != nil {
@@ -160,21 +160,22 @@ func (s *changeSource) add(w *Write) error {
 	} else {
 		classifyOther(&c)
 	}
-	if c.Kind.IsLabel() {
-		if err := s.linkLabel(&c); err != nil {
+	if c.Kind.IsAnnotation() {
+		if err := s.linkAnnotation(&c); err != nil {
 			return err
 		}
 	}
 	return s.hold(c)
 }
 
-// linkLabel sets Since in the change of a label. Unlike a key, a label does not contain its index.
-func (s *changeSource) linkLabel(c *changelog.Change) (err error) {
-	c.Since = s.lastLabel
+// linkAnnotation sets Since in the change of an annotation. Unlike a key, an annotation does not
+// contain its index.
+func (s *changeSource) linkAnnotation(c *changelog.Change) (err error) {
+	c.Since = s.lastAnnotation
 	if c.Since == 0 && c.Before != nil {
 		_, c.Since, err = s.h.engine.Record(c.Index-1, c.Key)
 	}
-	s.lastLabel = c.Index
+	s.lastAnnotation = c.Index
 	return err
 }
 

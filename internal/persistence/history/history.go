@@ -242,8 +242,8 @@ func (h *History) logs() []*namedLog { return []*namedLog{&h.keys, &h.registry} 
 // It returns nil for records without a history, such as the lease that a heartbeat writes.
 func (h *History) logOf(stored []byte) *namedLog {
 	switch kind, _ := keys.KindOf(stored); kind {
-	// A rollback needs the session of a lock, and an increment the mark of its backup.
-	case keys.KindKV, keys.KindLabel, keys.KindSession, keys.KindHeld, keys.KindBackups:
+	// A rollback needs the session of a lock, and an increment the marker of its backup.
+	case keys.KindKV, keys.KindAnnotation, keys.KindSession, keys.KindHeld, keys.KindBackups:
 		return &h.keys
 	case keys.KindService, keys.KindCheck, keys.KindNode, keys.KindGone, keys.KindUserEvent:
 		return &h.registry

@@ -167,7 +167,7 @@ func (h *History) Report() (Report, error) {
 		r.QuietOldestTime = r.OldestTime
 	}
 	// The margin allows for the difference between this node's clock and the leader's, and for the
-	// labels that thinning has removed.
+	// annotations that thinning has removed.
 	young := !r.QuietOldestTime.IsZero() && r.QuietAge() < r.Retention-r.Retention/15
 	r.Shortened = young && r.QuietOldest > h.Start() && !r.Fetching
 	var backups record.Backups

@@ -61,7 +61,7 @@ type LogEntry struct {
 	// Time and Author are as in record.KV.
 	Time   int64
 	Author string
-	// Message and Undoes are as in record.Label; zero before the history.
+	// Message and Undoes are as in record.Annotation; zero before the history.
 	Message string
 	Undoes  uint64
 }
@@ -94,7 +94,7 @@ func (r Reader) Log(ctx context.Context, o LogOptions, visit func(LogEntry) bool
 	defer r.h.logScans.Release(slot)
 	search, pause := context.WithCancel(ctx)
 	defer pause()
-	s := logScan{LogOptions: o, Reader: r, visit: visit, pause: pause, labels: newLabelCursor(r)}
+	s := logScan{LogOptions: o, Reader: r, visit: visit, pause: pause, annotations: newAnnotationCursor(r)}
 	defer s.close()
 	err = r.retrying(func(first uint64) error {
 		s.start = first
@@ -112,9 +112,9 @@ func (r Reader) Log(ctx context.Context, o LogOptions, visit func(LogEntry) bool
 type logScan struct {
 	LogOptions
 	Reader
-	visit  func(LogEntry) bool
-	labels labelCursor
-	start  uint64 // of the history
+	visit       func(LogEntry) bool
+	annotations annotationCursor
+	start       uint64 // of the history
 	// stopped is set when visit has returned false.
 	stopped bool
 	// timer calls pause. It is nil until the first index is complete.
@@ -123,7 +123,7 @@ type logScan struct {
 }
 
 func (s *logScan) close() {
-	s.labels.close()
+	s.annotations.close()
 	if s.timer != nil {
 		s.timer.Stop()
 	}
@@ -143,8 +143,8 @@ func (s *logScan) run(ctx, search context.Context) (result LogResult, err error)
 		return result, err
 	}
 	result.Oldest = min(max(oldest, s.h.oldest(&s.h.keys, s.filter(nil))), s.index)
-	label, _, err := s.nearestLabelAt(result.Oldest)
-	result.OldestTime = label.GetTime()
+	annotation, _, err := s.nearestAnnotationAt(result.Oldest)
+	result.OldestTime = annotation.GetTime()
 	return result, err
 }
 
@@ -226,7 +226,7 @@ func (s *logScan) endIndex(index uint64) {
 }
 
 func (s *logScan) visitChange(ctx context.Context, c changelog.Change) error {
-	label, err := s.labels.at(ctx, c.Index)
+	annotation, err := s.annotations.at(ctx, c.Index)
 	var kv *record.KV
 	if err == nil && c.After != nil {
 		kv, err = keys.DecodeKV(c.After)
@@ -234,14 +234,14 @@ func (s *logScan) visitChange(ctx context.Context, c changelog.Change) error {
 	if err := cmp.Or(err, ctx.Err()); err != nil {
 		return err
 	}
-	return s.emit(LogPosition{c.Index, bytes.Clone(c.Key[len(keys.KVPrefix):])}, kv, label)
+	return s.emit(LogPosition{c.Index, bytes.Clone(c.Key[len(keys.KVPrefix):])}, kv, annotation)
 }
 
-// emit calls visit. kv is nil for a deletion, and label is nil if it is unknown.
-func (s *logScan) emit(p LogPosition, kv *record.KV, label *record.Label) error {
+// emit calls visit. kv is nil for a deletion, and annotation is nil if it is unknown.
+func (s *logScan) emit(p LogPosition, kv *record.KV, annotation *record.Annotation) error {
 	e := LogEntry{
 		LogPosition: p, Deleted: kv == nil, BeforeHistory: p.Index <= s.start,
-		Time: label.GetTime(), Author: label.GetAuthor(), Message: label.GetMessage(), Undoes: label.GetUndoes(),
+		Time: annotation.GetTime(), Author: annotation.GetAuthor(), Message: annotation.GetMessage(), Undoes: annotation.GetUndoes(),
 	}
 	if kv != nil {
 		e.Time, e.Author = kv.Time, kv.Author

@@ -100,13 +100,13 @@ func (r Reader) Get(key []byte) (record []byte, found bool, err error) {
 	return bytes.Clone(record), record != nil, r.h.asCompacted(l, changelog.Key(key), err)
 }
 
-// checkRegistry refuses to read the registry's log at an index after which labels are missing.
+// checkRegistry refuses to read the registry's log at an index after which annotations are missing.
 // Thinning keeps only those of keys, so a time may have selected the wrong state of the registry.
 func (r Reader) checkRegistry(l *namedLog) error {
 	if l != &r.h.registry {
 		return nil
 	}
-	oldest := r.h.keys.between(r.index, r.base).LastMissing(changelog.Key(keys.LabelKey()))
+	oldest := r.h.keys.between(r.index, r.base).LastMissing(changelog.Key(keys.AnnotationKey()))
 	if oldest == 0 {
 		return nil
 	}

@@ -11,57 +11,58 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// The label of index N is the record of the label in the state at N. See "Times" in DESIGN.md.
+// The annotation of index N is the record of the annotation in the state at N. See "Times" in
+// DESIGN.md.
 
-// Label returns the label of the newest entry up to index that has one. It returns nil if there is
-// none, if the history no longer has it, or if index is after the state.
-func (r Reader) Label(index uint64) (*record.Label, error) {
+// Annotation returns the annotation of the newest entry up to index that has one. It returns nil if
+// there is none, if the history no longer has it, or if index is after the state.
+func (r Reader) Annotation(index uint64) (*record.Annotation, error) {
 	if index > r.index || index < min(r.h.start.Load(), r.index) {
 		return nil, nil
 	}
-	label, err := r.labelAt(index)
+	annotation, err := r.annotationAt(index)
 	if errors.Is(err, ErrCompacted) {
 		return nil, nil
 	}
-	return label, err
+	return annotation, err
 }
 
-func (r Reader) labelAt(index uint64) (*record.Label, error) {
+func (r Reader) annotationAt(index uint64) (*record.Annotation, error) {
 	state, err := r.state.At(index)
 	if err != nil {
 		return nil, err
 	}
 	defer state.Close()
-	return keys.ReadLabel(state)
+	return keys.ReadAnnotation(state)
 }
 
-// NearestLabel returns the state's label or, if thinning has removed it, the next one that is
-// known. Only its times are useful then, as upper bounds. from is the first index, at or after the
-// state's, that has this label.
-func (r Reader) NearestLabel() (label *record.Label, from uint64, err error) {
-	label, err = keys.ReadLabel(r.state)
+// NearestAnnotation returns the state's annotation or, if thinning has removed it, the next one
+// that is known. Only its times are useful then, as upper bounds. from is the first index, at or
+// after the state's, that has this annotation.
+func (r Reader) NearestAnnotation() (annotation *record.Annotation, from uint64, err error) {
+	annotation, err = keys.ReadAnnotation(r.state)
 	if !errors.Is(err, ErrCompacted) {
-		return label, r.index, err
+		return annotation, r.index, err
 	}
-	next, err := r.h.keys.between(r.index, r.base).Remaining().First(keys.LabelKey())
+	next, err := r.h.keys.between(r.index, r.base).Remaining().First(keys.AnnotationKey())
 	stored, from := next.Before, next.Since
 	if err == nil && next.Index == 0 {
-		stored, from, err = r.h.engine.Record(r.base, keys.LabelKey())
+		stored, from, err = r.h.engine.Record(r.base, keys.AnnotationKey())
 	}
 	if err != nil || stored == nil {
 		return nil, r.index, err
 	}
-	label = new(record.Label)
-	return label, from, keys.DecodeRecord(stored, label)
+	annotation = new(record.Annotation)
+	return annotation, from, keys.DecodeRecord(stored, annotation)
 }
 
-func (r Reader) nearestLabelAt(index uint64) (label *record.Label, from uint64, err error) {
+func (r Reader) nearestAnnotationAt(index uint64) (annotation *record.Annotation, from uint64, err error) {
 	state, err := r.state.At(index)
 	if err != nil {
 		return nil, 0, err
 	}
 	defer state.Close()
-	return r.h.Reader(state).NearestLabel()
+	return r.h.Reader(state).NearestAnnotation()
 }
 
 // earliestTime returns the earliest time that selects an index from oldest on; zero if it is
@@ -74,7 +75,7 @@ func (r Reader) earliestTime(oldest uint64) time.Time {
 	return time.Time{}
 }
 
-// IndexAt returns the newest index up to the state's whose label has a time up to t. So a time
+// IndexAt returns the newest index up to the state's whose annotation has a time up to t. So a time
 // after the last write gives the state's index. If a leader's clock stepped back, so that t
 // occurred twice, the result belongs to the second occurrence. The error is a CompactedError if the
 // history has no such index.
@@ -91,10 +92,10 @@ func (r Reader) IndexAt(t time.Time) (index uint64, err error) {
 	return index, err
 }
 
-// checkEstimate returns an error if the labels after an index are unknown, and a change remains at
-// that index or among them. It would prove a state that may belong to another time.
+// checkEstimate returns an error if the annotations after an index are unknown, and a change
+// remains at that index or among them. It would prove a state that may belong to another time.
 func (r Reader) checkEstimate(index uint64) error {
-	_, known, err := r.nearestLabelAt(index + 1)
+	_, known, err := r.nearestAnnotationAt(index + 1)
 	if err != nil || known <= index+1 {
 		return err
 	}
@@ -108,7 +109,7 @@ func (r Reader) indexAt(oldest uint64, micros int64) (uint64, error) {
 	tooOld := &CompactedError{Oldest: oldest}
 	// Each round takes a range of indexes with sorted times, the newest range first.
 	for end := r.index; ; {
-		last, known, err := r.nearestLabelAt(end)
+		last, known, err := r.nearestAnnotationAt(end)
 		if err != nil {
 			return 0, err
 		}
@@ -119,7 +120,7 @@ func (r Reader) indexAt(oldest uint64, micros int64) (uint64, error) {
 			return end, nil
 		}
 		start := max(min(last.SortedFrom, end), oldest)
-		first, _, err := r.nearestLabelAt(start)
+		first, _, err := r.nearestAnnotationAt(start)
 		if err != nil {
 			return 0, err
 		}
@@ -139,11 +140,11 @@ func (r Reader) indexAt(oldest uint64, micros int64) (uint64, error) {
 func (r Reader) searchTime(low, high uint64, micros int64) (uint64, error) {
 	for high-low > 1 {
 		middle := low + (high-low)/2
-		label, _, err := r.nearestLabelAt(middle)
+		annotation, _, err := r.nearestAnnotationAt(middle)
 		if err != nil {
 			return 0, err
 		}
-		if label.GetTime() <= micros {
+		if annotation.GetTime() <= micros {
 			low = middle
 		} else {
 			high = middle

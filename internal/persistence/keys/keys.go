@@ -22,7 +22,7 @@ import (
 //	sys:acl-token:<id>             a token            record.AclToken
 //	sys:cluster                    the cluster        record.Cluster
 //	sys:format                     the log's format   record.Format
-//	sys:backups                    the backup mark, and the newest full backup record.Backups
+//	sys:backups                    the backup marker, the newest full backup   record.Backups
 //	sys:member:<node id>           a member           record.Member
 //	sys:idem:<idempotency key>     an idempotency result record.Idempotency
 //	sys:idem-queue:<seq, 8 B BE>   the results by age: the idempotency key
@@ -38,7 +38,7 @@ import (
 //	sys:revoked:<name>             a name that lost its last token record.Lease
 //	sys:held:<session>/<key>       a user's key that a session holds: nothing
 //	sys:deletions:<level, 1 B>     where and when users' keys were deleted: a list of Deletion
-//	sys:label                      the time and the message of the last change record.Label
+//	sys:label                      the time and the message of the last change record.Annotation
 //	sys:dropped                    the prefixes whose history was dropped record.Dropped
 //	sys:restore                    the restore in progress record.Restore
 //	sys:restore-chunk:<seq, 8 B BE> a chunk of its backup
@@ -68,7 +68,7 @@ const (
 	clusterKey        = SysPrefix + "cluster"
 	formatKey         = SysPrefix + "format"
 	backupsKey        = SysPrefix + "backups"
-	labelKey          = SysPrefix + "label"
+	annotationKey     = SysPrefix + "label"
 	droppedKey        = SysPrefix + "dropped"
 	memberPrefix      = SysPrefix + "member:"
 	idempotencyPrefix = SysPrefix + "idem:"
@@ -120,13 +120,13 @@ func ClusterKey() []byte { return []byte(clusterKey) }
 // FormatKey returns the stored key of the format of the log.
 func FormatKey() []byte { return []byte(formatKey) }
 
-// LabelKey returns the stored key of the label of the last change.
-func LabelKey() []byte { return []byte(labelKey) }
+// AnnotationKey returns the stored key of the annotation of the last change.
+func AnnotationKey() []byte { return []byte(annotationKey) }
 
 // DroppedKey returns the stored key of the prefixes whose history was dropped.
 func DroppedKey() []byte { return []byte(droppedKey) }
 
-// BackupsKey returns the stored key of the marks of backups.
+// BackupsKey returns the stored key of the markers of backups.
 func BackupsKey() []byte { return []byte(backupsKey) }
 
 // MemberPrefix returns the prefix of all members' keys.

@@ -43,7 +43,7 @@ const (
 	KindRevoked
 	KindHeld
 	KindDeletions
-	KindLabel
+	KindAnnotation
 	KindDropped
 	KindRestore
 	KindRestoreChunk
@@ -86,7 +86,7 @@ var kinds = [KindEnd]struct {
 	KindRevoked:           {revokedPrefix, func() proto.Message { return new(record.Lease) }},
 	KindHeld:              {HeldPrefix, nil},
 	KindDeletions:         {deletionsPrefix, nil},
-	KindLabel:             {labelKey, func() proto.Message { return new(record.Label) }},
+	KindAnnotation:        {annotationKey, func() proto.Message { return new(record.Annotation) }},
 	KindDropped:           {droppedKey, func() proto.Message { return new(record.Dropped) }},
 	KindRestore:           {restoreKey, func() proto.Message { return new(record.Restore) }},
 	KindRestoreChunk:      {restoreChunkPrefix, nil},

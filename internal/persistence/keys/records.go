@@ -78,12 +78,12 @@ func badWire(n int) error {
 	return fmt.Errorf("decoding record: %w: %w", errRecord, protowire.ParseError(n))
 }
 
-// ReadLabel returns the label of a state; nil if it has none.
-func ReadLabel(state Getter) (*record.Label, error) {
-	label := new(record.Label)
-	found, err := Read(state, LabelKey(), label)
+// ReadAnnotation returns the annotation of a state; nil if it has none.
+func ReadAnnotation(state Getter) (*record.Annotation, error) {
+	annotation := new(record.Annotation)
+	found, err := Read(state, AnnotationKey(), annotation)
 	if err != nil || !found {
 		return nil, err
 	}
-	return label, nil
+	return annotation, nil
 }

@@ -30,9 +30,9 @@ func ResetKey() []byte { return []byte(resetKey) }
 func OfRestore(stored []byte) bool { return bytes.HasPrefix(stored, []byte(restoreKey)) }
 
 // OfCluster reports whether a stored key belongs to the cluster and not to its data: the cluster's
-// id, the format of its log, its members, the marks of its backups, its label, its dropped
+// id, the format of its log, its members, the markers of its backups, its annotation, its dropped
 // prefixes, and its restores. A restore leaves these records of the backup out.
 func OfCluster(stored []byte) bool {
 	return string(stored) == clusterKey || string(stored) == formatKey || string(stored) == backupsKey || string(stored) == resetKey ||
-		bytes.HasPrefix(stored, []byte(memberPrefix)) || string(stored) == labelKey || string(stored) == droppedKey || OfRestore(stored)
+		bytes.HasPrefix(stored, []byte(memberPrefix)) || string(stored) == annotationKey || string(stored) == droppedKey || OfRestore(stored)
 }

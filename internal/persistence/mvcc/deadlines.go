@@ -128,8 +128,8 @@ func (t *Tx) SetTime(r *record.Time) error {
 // Records with an earlier deadline are due, and a later tick removes them.
 func (v *View) Time() (int64, error) {
 	if v.isPast() { // the record of the time has no history
-		label, _, err := v.past().NearestLabel()
-		return label.GetClusterTime(), err
+		annotation, _, err := v.past().NearestAnnotation()
+		return annotation.GetClusterTime(), err
 	}
 	t, err := v.time()
 	return t.GetNow(), err

@@ -39,10 +39,10 @@ func (db *DB) historyStart(eng *engineDir) (uint64, []history.DroppedPrefix, err
 	v := db.newView(eng, eng.Pin())
 	defer v.Close()
 	reset, resetErr := v.LastReset()
-	label, labelErr := keys.ReadLabel(v)
+	annotation, annotationErr := keys.ReadAnnotation(v)
 	var dropped record.Dropped
 	_, droppedErr := keys.Read(v, keys.DroppedKey(), &dropped)
-	return max(reset.GetIndex(), label.GetDroppedAt()), droppedPrefixes(&dropped), cmp.Or(resetErr, labelErr, droppedErr)
+	return max(reset.GetIndex(), annotation.GetDroppedAt()), droppedPrefixes(&dropped), cmp.Or(resetErr, annotationErr, droppedErr)
 }
 
 func droppedPrefixes(dropped *record.Dropped) (all []history.DroppedPrefix) {
@@ -76,14 +76,14 @@ func (u *Update) forHistory() (c history.Commit) {
 	for i, w := range u.writes {
 		if w.index > published && u.db.history.Covers(w.key) {
 			c.Writes = append(slices.Grow(c.Writes, len(u.writes)-i), history.Write{
-				Index: w.index, Key: w.key, Label: w.label, DeletedPrefix: w.deletedPrefix,
+				Index: w.index, Key: w.key, Annotation: w.annotation, DeletedPrefix: w.deletedPrefix,
 				Before: history.Record{Value: w.before.value, Omitted: w.before.omitted},
 				After:  history.Record{Value: w.value, Omitted: w.omitted},
 			})
 		}
 	}
 	if u.rangeAt > published {
-		c.Ranges, c.RangeAt, c.RangeLabel = u.ranges, u.rangeAt, u.label
+		c.Ranges, c.RangeAt, c.RangeAnnotation = u.ranges, u.rangeAt, u.annotation
 	}
 	return c
 }

@@ -25,14 +25,14 @@ func historyFiles(dir string) []string {
 	return paths
 }
 
-// putLabeled applies an entry that writes a stored key, and labels it with the current time.
-func putLabeled(t *testing.T, db *DB, key, value string) {
+// putAnnotated applies an entry that writes a stored key, and annotates it with the current time.
+func putAnnotated(t *testing.T, db *DB, key, value string) {
 	t.Helper()
 	index := db.Published() + 1
 	u := db.NewUpdate(index)
 	tx := u.At(index)
 	tx.Set([]byte(key), []byte(value))
-	require.NoError(t, tx.Label(&record.Label{Time: record.WallMicros(time.Now())}))
+	require.NoError(t, tx.Annotate(&record.Annotation{Time: record.WallMicros(time.Now())}))
 	_, err := u.Commit(index)
 	require.NoError(t, err)
 }
@@ -40,7 +40,7 @@ func putLabeled(t *testing.T, db *DB, key, value string) {
 func dropHistoryAt(t *testing.T, db *DB, index uint64) {
 	t.Helper()
 	u := db.NewUpdate(index)
-	require.NoError(t, u.At(index).Label(&record.Label{DroppedAt: index}))
+	require.NoError(t, u.At(index).Annotate(&record.Annotation{DroppedAt: index}))
 	_, err := u.Commit(index)
 	require.NoError(t, err)
 }
@@ -79,7 +79,7 @@ func applyLimits(t *testing.T, db *DB) {
 func churn(t *testing.T, db *DB, key string, kilobytes int) {
 	t.Helper()
 	for range kilobytes {
-		putLabeled(t, db, key, string(randomBytes(db.Published(), 1000)))
+		putAnnotated(t, db, key, string(randomBytes(db.Published(), 1000)))
 		time.Sleep(time.Millisecond)
 	}
 	applyLimits(t, db)
@@ -88,13 +88,13 @@ func churn(t *testing.T, db *DB, key string, kilobytes int) {
 func TestHeartbeatsAddNothingToTheHistory(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: noDelay})
-		putLabeled(t, db, "kv:a", "first")
+		putAnnotated(t, db, "kv:a", "first")
 		applyLimits(t, db)
 		size := db.history.Size()
 		require.Positive(t, size)
 		churn(t, db, keys.LeasePrefix+"a", 20)
 		require.Equal(t, size, db.history.Size())
-		putLabeled(t, db, "kv:a", "second")
+		putAnnotated(t, db, "kv:a", "second")
 		advanceWatermark(t, db)
 		requireValueAt(t, db, "kv:a", 10, "first")
 	})
@@ -105,8 +105,8 @@ var smallHistory = History{NoWatermarkDelay: true, Limits: history.Limits{MinByt
 func TestAFlappingRegistryLeavesTheHistoryOfKeysAlone(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		db := openTest(t, Options{InMemory: true, Badger: small, History: smallHistory})
-		putLabeled(t, db, "kv:a", "first")
-		putLabeled(t, db, "kv:a", "second")
+		putAnnotated(t, db, "kv:a", "first")
+		putAnnotated(t, db, "kv:a", "second")
 		churn(t, db, "svc:web/1", 200)
 		requireValueAt(t, db, "kv:a", 1, "first")
 		requireCompactedAt(t, db, "svc:web/1", 3)
@@ -123,7 +123,7 @@ func TestKeepHistory(t *testing.T) {
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			db := openTest(t, Options{InMemory: true, Badger: small, History: smallHistory})
-			putLabeled(t, db, "kv:a", "first")
+			putAnnotated(t, db, "kv:a", "first")
 			db.history.Keep(1, keep)
 			db.history.Keep(90, keep) // another caller needs less
 			churn(t, db, "kv:a", 100)
@@ -152,7 +152,7 @@ func TestTheHistoryReachesBackThirtyDays(t *testing.T) {
 		for _, days := range []time.Duration{60, 31, 29, 7} {
 			time.Sleep(time.Until(ago(days)))
 			db := openTest(t, o)
-			putLabeled(t, db, "kv:a", fmt.Sprintf("%d days ago", days))
+			putAnnotated(t, db, "kv:a", fmt.Sprintf("%d days ago", days))
 			applyLimits(t, db)
 			closeDB(t, db)
 		}
@@ -180,8 +180,8 @@ func TestADroppedHistoryIsGone(t *testing.T) {
 	const secret = "Zq8#vK2!xW"
 	begin := func(t *testing.T, o Options) *DB {
 		db := openTest(t, o)
-		putLabeled(t, db, "kv:a", secret)
-		putLabeled(t, db, "kv:a", "second")
+		putAnnotated(t, db, "kv:a", secret)
+		putAnnotated(t, db, "kv:a", "second")
 		advanceWatermark(t, db)
 		return db
 	}
@@ -216,7 +216,7 @@ func TestADroppedHistoryIsGone(t *testing.T) {
 			_, _, err := changesPage(t.Context(), db, allKeys, 0, 2, 10)
 			require.ErrorIs(t, err, ErrCompacted)
 
-			putLabeled(t, db, "kv:a", "third")
+			putAnnotated(t, db, "kv:a", "third")
 			advanceWatermark(t, db)
 			require.EqualValues(t, 3, db.Watermark(), "the delay must not keep dropped versions")
 			require.False(t, slices.ContainsFunc(historyFiles(o.Dir), hasSecret))

@@ -130,8 +130,10 @@ func (v *View) Log(ctx context.Context, o history.LogOptions, visit func(history
 	return v.past().Log(ctx, o, visit)
 }
 
-// Label returns the time, author and message of an index; see [history.Reader.Label].
-func (v *View) Label(index uint64) (*record.Label, error) { return v.past().Label(index) }
+// Annotation returns the time, author and message of an index; see [history.Reader.Annotation].
+func (v *View) Annotation(index uint64) (*record.Annotation, error) {
+	return v.past().Annotation(index)
+}
 
 // IndexAt returns the index of a time; see [history.Reader.IndexAt].
 func (v *View) IndexAt(t time.Time) (uint64, error) { return v.past().IndexAt(t) }

@@ -58,13 +58,13 @@ func (w *writer) random(size int) string { return string(randomBytes(uint64(len(
 
 func (w *writer) apply(e edit) uint64 {
 	index := uint64(len(w.edits))
-	if index%3 == 0 { // so some entries share a label
+	if index%3 == 0 { // so some entries share an annotation
 		w.now = w.now.Add(time.Millisecond)
 	}
 	e.time = w.now
 	u := w.db.NewUpdate(index)
 	tx := u.At(index)
-	label := &record.Label{Time: record.WallMicros(e.time), Message: e.message}
+	annotation := &record.Annotation{Time: record.WallMicros(e.time), Message: e.message}
 	if e.deletePrefix != "" {
 		require.NoError(w.t, tx.DeleteRange([]byte(e.deletePrefix)))
 		e.values = w.state(e.deletePrefix, index-1)
@@ -74,12 +74,12 @@ func (w *writer) apply(e edit) uint64 {
 	}
 	for key, value := range e.values {
 		if value == "" {
-			label.Author = e.author
+			annotation.Author = e.author
 			tx.Delete(keys.KVKey([]byte(key)))
 			delete(w.present, key)
 			continue
 		}
-		kv := &record.KV{Value: []byte(value), CreateIndex: index, ModifyIndex: index, Time: label.Time, Author: e.author}
+		kv := &record.KV{Value: []byte(value), CreateIndex: index, ModifyIndex: index, Time: annotation.Time, Author: e.author}
 		if old := w.present[key]; old != nil {
 			kv.CreateIndex = old.CreateIndex
 		}
@@ -91,7 +91,7 @@ func (w *writer) apply(e edit) uint64 {
 		require.NoError(w.t, err)
 		tx.Set(keys.KVKey([]byte(key)), stored)
 	}
-	require.NoError(w.t, tx.Label(label))
+	require.NoError(w.t, tx.Annotate(annotation))
 	_, err := u.Commit(index)
 	require.NoError(w.t, err)
 	w.edits = append(w.edits, e)
@@ -200,10 +200,10 @@ func (w *writer) requireRightOrRefused(index uint64, key string) {
 	v := w.db.mustView(w.t)
 	defer v.Close()
 	e := w.edits[index]
-	label, err := v.Label(index)
+	annotation, err := v.Annotation(index)
 	require.NoError(w.t, err)
-	if label != nil {
-		require.Equal(w.t, []any{e.message, record.WallMicros(e.time)}, []any{label.Message, label.Time})
+	if annotation != nil {
+		require.Equal(w.t, []any{e.message, record.WallMicros(e.time)}, []any{annotation.Message, annotation.Time})
 	}
 	estimate, err := v.IndexAt(e.time)
 	require.NoError(w.t, err)
@@ -450,7 +450,7 @@ func TestATimeSelectsNoWrongStateOfTheRegistry(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		db := openTest(t, Options{InMemory: true, Badger: small, History: smallHistory})
 		churn(t, db, "kv:a", 100)
-		putLabeled(t, db, "svc:web/1", "first")
+		putAnnotated(t, db, "svc:web/1", "first")
 		then := time.Now()
 		churn(t, db, "kv:a", 200)
 		index, err := db.mustView(t).IndexAt(then)

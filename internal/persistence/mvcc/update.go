@@ -47,8 +47,8 @@ type Update struct {
 	bytes   int64
 	kept    int // bytes; see keptBytes
 	err     error
-	// label is the newest label, once an entry of the run has read it.
-	label *record.Label
+	// annotation is the newest annotation, once an entry of the run has read it.
+	annotation *record.Annotation
 	// dropped is the newest argument of SetDropped; nil if the list is unchanged.
 	dropped *record.Dropped
 }
@@ -83,8 +83,8 @@ type write struct {
 	del bool
 	// before is the record that is replaced or deleted, unless a range tombstone hides it.
 	before content
-	// label is that of the entry, for a deletion.
-	label *record.Label
+	// annotation is that of the entry, for a deletion.
+	annotation *record.Annotation
 	// deletedPrefix is history.Write.DeletedPrefix.
 	deletedPrefix int
 }
@@ -148,7 +148,7 @@ func (u *Update) reset() {
 	u.engine, u.disk, u.err = nil, store.Reader{}, nil
 	u.keys, u.svcs, u.bytes, u.kept = 0, 0, 0, 0
 	u.ranges, u.rangeAt = nil, 0
-	u.label, u.dropped = nil, nil
+	u.annotation, u.dropped = nil, nil
 }
 
 // At begins the next entry. Indexes must not decrease. The Tx of the entry before must not be used
@@ -266,7 +266,7 @@ func (u *Update) CommitWith(last uint64, derive func([]history.Change) error) ([
 	if err := derive(changes); err != nil {
 		return nil, fmt.Errorf("committing entries up to %d: %w", last, err)
 	}
-	u.db.history.Drop(u.label.GetDroppedAt())
+	u.db.history.Drop(u.annotation.GetDroppedAt())
 	if u.dropped != nil {
 		u.db.history.DropPrefixes(droppedPrefixes(u.dropped))
 	}
@@ -314,7 +314,7 @@ func (u *Update) changes() []history.Change {
 	changes := make([]history.Change, len(u.writes), len(u.writes)+len(u.ranges))
 	first := len(u.writes) // of the entry that has left range tombstones
 	for i, w := range u.writes {
-		changes[i] = history.Change{Index: w.index, Key: w.key, Deleted: w.del, Large: w.omitted > 0, Label: w.label}
+		changes[i] = history.Change{Index: w.index, Key: w.key, Deleted: w.del, Large: w.omitted > 0, Annotation: w.annotation}
 		if w.omitted == 0 {
 			changes[i].Value = w.value
 		}

@@ -186,7 +186,7 @@ func (v *View) LastReset() (*record.Reset, error) {
 	return rec, err
 }
 
-// Backups reads the marks of the backups; an empty record if there was none.
+// Backups reads the markers of the backups; an empty record if there was none.
 func (v *View) Backups() (*record.Backups, error) {
 	rec := new(record.Backups)
 	_, err := keys.Read(v, keys.BackupsKey(), rec)

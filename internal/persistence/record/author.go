@@ -2,8 +2,8 @@ package record
 
 import "strings"
 
-// UnverifiedSuffix follows the name that a client has stated, in the author of a KV or a Label. It
-// equals wire.UnverifiedSuffix.
+// UnverifiedSuffix follows the name that a client has stated, in the author of a KV or an
+// Annotation. It equals wire.UnverifiedSuffix.
 const UnverifiedSuffix = " (unverified)"
 
 // StatedAuthor returns the author for a name that a client has stated; "" for the empty name.

@@ -277,16 +277,16 @@ func (x *KV) GetCounter() bool {
 	return false
 }
 
-// Label is the value under "sys:label". It describes the entry that wrote it, and the following
-// entries up to the next label.
-type Label struct {
+// Annotation is the value under "sys:label". It describes the entry that wrote it, and the
+// following entries up to the next annotation.
+type Annotation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// time and author are as in KV. Only an entry that deletes keys has an author, because the
 	// record of a written key has its own.
 	Time   int64  `protobuf:"varint,1,opt,name=time,proto3" json:"time,omitempty"`
 	Author string `protobuf:"bytes,2,opt,name=author,proto3" json:"author,omitempty"`
-	// sorted_from is an index from which the times up to this label never decrease. It is the index
-	// of the first label, or of the last one whose clock went back.
+	// sorted_from is an index from which the times up to this annotation never decrease. It is the
+	// index of the first annotation, or of the last one whose clock went back.
 	SortedFrom uint64 `protobuf:"varint,3,opt,name=sorted_from,json=sortedFrom,proto3" json:"sorted_from,omitempty"`
 	// message is that of the entry's transaction, if it had one.
 	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
@@ -300,20 +300,20 @@ type Label struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *Label) Reset() {
-	*x = Label{}
+func (x *Annotation) Reset() {
+	*x = Annotation{}
 	mi := &file_internal_persistence_record_record_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *Label) String() string {
+func (x *Annotation) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*Label) ProtoMessage() {}
+func (*Annotation) ProtoMessage() {}
 
-func (x *Label) ProtoReflect() protoreflect.Message {
+func (x *Annotation) ProtoReflect() protoreflect.Message {
 	mi := &file_internal_persistence_record_record_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -325,54 +325,54 @@ func (x *Label) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use Label.ProtoReflect.Descriptor instead.
-func (*Label) Descriptor() ([]byte, []int) {
+// Deprecated: Use Annotation.ProtoReflect.Descriptor instead.
+func (*Annotation) Descriptor() ([]byte, []int) {
 	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{1}
 }
 
-func (x *Label) GetTime() int64 {
+func (x *Annotation) GetTime() int64 {
 	if x != nil {
 		return x.Time
 	}
 	return 0
 }
 
-func (x *Label) GetAuthor() string {
+func (x *Annotation) GetAuthor() string {
 	if x != nil {
 		return x.Author
 	}
 	return ""
 }
 
-func (x *Label) GetSortedFrom() uint64 {
+func (x *Annotation) GetSortedFrom() uint64 {
 	if x != nil {
 		return x.SortedFrom
 	}
 	return 0
 }
 
-func (x *Label) GetMessage() string {
+func (x *Annotation) GetMessage() string {
 	if x != nil {
 		return x.Message
 	}
 	return ""
 }
 
-func (x *Label) GetClusterTime() int64 {
+func (x *Annotation) GetClusterTime() int64 {
 	if x != nil {
 		return x.ClusterTime
 	}
 	return 0
 }
 
-func (x *Label) GetDroppedAt() uint64 {
+func (x *Annotation) GetDroppedAt() uint64 {
 	if x != nil {
 		return x.DroppedAt
 	}
 	return 0
 }
 
-func (x *Label) GetUndoes() uint64 {
+func (x *Annotation) GetUndoes() uint64 {
 	if x != nil {
 		return x.Undoes
 	}
@@ -1943,9 +1943,9 @@ type Backups struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// full is the index of the newest full backup that is not continuous.
 	Full uint64 `protobuf:"varint,1,opt,name=full,proto3" json:"full,omitempty"`
-	// mark changes at the beginning of each backup, and so identifies the state that it saves
-	// (snapshot.Mark).
-	Mark uint64 `protobuf:"varint,6,opt,name=mark,proto3" json:"mark,omitempty"`
+	// marker changes at the beginning of each backup, and so identifies the state that it saves
+	// (snapshot.Marker).
+	Marker uint64 `protobuf:"varint,6,opt,name=marker,proto3" json:"marker,omitempty"`
 	// timeline changes when the cluster finds backups of a copy of itself in its destination.
 	Timeline      uint32 `protobuf:"varint,7,opt,name=timeline,proto3" json:"timeline,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1989,9 +1989,9 @@ func (x *Backups) GetFull() uint64 {
 	return 0
 }
 
-func (x *Backups) GetMark() uint64 {
+func (x *Backups) GetMarker() uint64 {
 	if x != nil {
-		return x.Mark
+		return x.Marker
 	}
 	return 0
 }
@@ -2765,8 +2765,9 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\x04time\x18\t \x01(\x03R\x04time\x12\x16\n" +
 	"\x06author\x18\n" +
 	" \x01(\tR\x06author\x12\x18\n" +
-	"\acounter\x18\v \x01(\bR\acounter\"\xc8\x01\n" +
-	"\x05Label\x12\x12\n" +
+	"\acounter\x18\v \x01(\bR\acounter\"\xcd\x01\n" +
+	"\n" +
+	"Annotation\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x16\n" +
 	"\x06author\x18\x02 \x01(\tR\x06author\x12\x1f\n" +
 	"\vsorted_from\x18\x03 \x01(\x04R\n" +
@@ -2929,10 +2930,10 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fcreate_index\x18\x02 \x01(\x04R\vcreateIndex\" \n" +
 	"\x06Format\x12\x16\n" +
-	"\x06format\x18\x01 \x01(\rR\x06format\"M\n" +
+	"\x06format\x18\x01 \x01(\rR\x06format\"Q\n" +
 	"\aBackups\x12\x12\n" +
-	"\x04full\x18\x01 \x01(\x04R\x04full\x12\x12\n" +
-	"\x04mark\x18\x06 \x01(\x04R\x04mark\x12\x1a\n" +
+	"\x04full\x18\x01 \x01(\x04R\x04full\x12\x16\n" +
+	"\x06marker\x18\x06 \x01(\x04R\x06marker\x12\x1a\n" +
 	"\btimeline\x18\a \x01(\rR\btimeline\"^\n" +
 	"\vIdempotency\x12!\n" +
 	"\frequest_hash\x18\x01 \x01(\fR\vrequestHash\x12\x16\n" +
@@ -3014,7 +3015,7 @@ var file_internal_persistence_record_record_proto_goTypes = []any{
 	(Status)(0),               // 0: konsul.record.v1.Status
 	(Check_Kind)(0),           // 1: konsul.record.v1.Check.Kind
 	(*KV)(nil),                // 2: konsul.record.v1.KV
-	(*Label)(nil),             // 3: konsul.record.v1.Label
+	(*Annotation)(nil),        // 3: konsul.record.v1.Annotation
 	(*Dropped)(nil),           // 4: konsul.record.v1.Dropped
 	(*DroppedPrefix)(nil),     // 5: konsul.record.v1.DroppedPrefix
 	(*Service)(nil),           // 6: konsul.record.v1.Service

@@ -67,7 +67,7 @@ var mutations = []mutation{
 	},
 	{
 		name: "a deletion without its author", file: "fsm/entry.go",
-		old: "label.Author = tx.author", new: "",
+		old: "annotation.Author = tx.author", new: "",
 		faults: "crash", message: `a (watch|list of changes) differs from the model.*`,
 	},
 	{
@@ -100,8 +100,8 @@ var mutations = []mutation{
 		message: `a flood has displaced a quiet change; stated names: true`,
 	},
 	{
-		name: "a search that takes all times as sorted", file: "internal/persistence/mvcc/labels.go",
-		old: " && last.Time <= label.Time", new: "",
+		name: "a search that takes all times as sorted", file: "internal/persistence/mvcc/annotations.go",
+		old: " && last.Time <= annotation.Time", new: "",
 		faults: "transfer", message: `a time selects index.*`,
 	},
 	{
@@ -176,7 +176,7 @@ var mutations = []mutation{
 	},
 	{
 		name: "a history that outlives a drop", file: "internal/persistence/mvcc/update.go",
-		old: "u.db.history.Drop(u.label.GetDroppedAt())", new: "",
+		old: "u.db.history.Drop(u.annotation.GetDroppedAt())", new: "",
 		faults: "drop-history", message: `a read returns a state before the restore or the drop.*`,
 	},
 	{
@@ -334,17 +334,17 @@ var mutations = []mutation{
 		faults: "restore,drop-history", message: `a write that was refused is applied|a write is applied more often than it was sent`,
 	},
 	{
-		name: "an increment that continues the backup of a copy", file: "internal/backup/turn.go",
-		old: "return mark != h.Mark, err", new: "return mark == 0, err",
+		name: "an increment that continues the backup of a copy", file: "internal/backup/runner.go",
+		old: "return marker != h.Marker, err", new: "return marker == 0, err",
 		pkg: "internal/backup", test: "TestACopyThatHasPassedTheOriginalIsNoticed", message: `a new timeline`,
 	},
 	{
 		name: "a chain that is never read again", file: "internal/backup/check.go",
-		old: "err := t.read(ctx, i)", new: "var err error",
+		old: "err := r.read(ctx, i)", new: "var err error",
 		pkg: "internal/backup", test: "TestABrokenChainIsReplaced", message: `Not equal`,
 	},
 	{
-		name: "a restore that forgets the mark of the backups", file: "fsm/restorecommit.go",
+		name: "a restore that forgets the marker of the backups", file: "fsm/restorecommit.go",
 		old: "keys.BackupsKey(), ", new: "",
 		faults: "restore", message: `a restore from the bucket fails`,
 	},

@@ -20,15 +20,15 @@ func TestWrongFlagsForTimesGetHints(t *testing.T) {
 
 func TestCommandsShowTimeAndAuthor(t *testing.T) {
 	const when = "2026-03-01T09:30:00.000001Z"
-	const label = `"time":"` + when + `","author":"deploy"`
+	const timeAndAuthor = `"time":"` + when + `","author":"deploy"`
 	n := newNode(t, map[string]string{
-		"GET /kv/k":                              `200 {"key":"k",` + label + `}`,
-		"GET /changes?group=true&key=k&limit=20": `200 {"changes":[{"index":5,` + label + `,"kind":"deleted","key":"k"}]}`,
-		"GET /watch?from=10m0s&prefix=":          "200 id: 5\nevent: delete\ndata: {\"key\":\"k\"," + label + "}\n\n",
+		"GET /kv/k":                              `200 {"key":"k",` + timeAndAuthor + `}`,
+		"GET /changes?group=true&key=k&limit=20": `200 {"changes":[{"index":5,` + timeAndAuthor + `,"kind":"deleted","key":"k"}]}`,
+		"GET /watch?from=10m0s&prefix=":          "200 id: 5\nevent: delete\ndata: {\"key\":\"k\"," + timeAndAuthor + "}\n\n",
 	})
 	t.Setenv("KONSUL_HTTP_ADDR", n.URL)
 	for _, command := range []string{"kv get k --detail", "kv log --key k", "kv watch --from 10m"} {
 		require.Regexp(t, when+`\s+(author +|by )?deploy`, run(t, "", strings.Fields(command)...).stdout)
-		require.Contains(t, run(t, "", strings.Fields(command+" --json")...).stdout, label)
+		require.Contains(t, run(t, "", strings.Fields(command+" --json")...).stdout, timeAndAuthor)
 	}
 }

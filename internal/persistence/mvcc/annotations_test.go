@@ -12,35 +12,35 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// labeled is an entry that writes a key.
-type labeled struct {
+// annotated is an entry that writes a key.
+type annotated struct {
 	index  uint64
 	micros int64
 	author string
 }
 
-// applyLabeled applies entries in runs of a size.
-func applyLabeled(t *testing.T, db *DB, entries []labeled, size int) {
+// applyAnnotated applies entries in runs of a size.
+func applyAnnotated(t *testing.T, db *DB, entries []annotated, size int) {
 	t.Helper()
 	for run := range slices.Chunk(entries, size) {
 		u := db.NewUpdate(run[0].index)
 		for _, e := range run {
 			tx := u.At(e.index)
 			tx.Set([]byte("kv:a"), keys.EmptyRecord())
-			require.NoError(t, tx.Label(&record.Label{Time: e.micros, Author: e.author}))
+			require.NoError(t, tx.Annotate(&record.Annotation{Time: e.micros, Author: e.author}))
 		}
 		_, err := u.Commit(run[len(run)-1].index)
 		require.NoError(t, err)
 	}
 }
 
-// randomLabels returns entries whose clock stands still, advances and steps back.
-func randomLabels(seed uint64) (entries []labeled) {
+// randomAnnotations returns entries whose clock stands still, advances and steps back.
+func randomAnnotations(seed uint64) (entries []annotated) {
 	r := rand.New(rand.NewPCG(seed, 0))
 	gaps := []uint64{1, 1, 1, 1, 1, 1, 1, 5, 100, 10_000}
 	steps := []int64{0, 0, 0, 1, 2, 3, 5, 8, -12}
 	authors := []string{"", "", "", "alice"}
-	e := labeled{micros: 1000}
+	e := annotated{micros: 1000}
 	for range 100 {
 		e.index += gaps[r.IntN(len(gaps))]
 		e.micros += steps[r.IntN(len(steps))]
@@ -51,7 +51,7 @@ func randomLabels(seed uint64) (entries []labeled) {
 }
 
 // linearIndexAt is View.IndexAt by its definition; 0 = the time is before all entries.
-func linearIndexAt(entries []labeled, micros int64) uint64 {
+func linearIndexAt(entries []annotated, micros int64) uint64 {
 	end := entries[len(entries)-1].index
 	for _, e := range slices.Backward(entries) {
 		if e.micros <= micros {
@@ -65,8 +65,8 @@ func linearIndexAt(entries []labeled, micros int64) uint64 {
 func TestATimeSelectsTheNewestIndexThatIsNotLater(t *testing.T) {
 	for seed := range uint64(3) {
 		db := openTest(t, Options{InMemory: true, History: noDelay})
-		entries := randomLabels(seed)
-		applyLabeled(t, db, entries, 7)
+		entries := randomAnnotations(seed)
+		applyAnnotated(t, db, entries, 7)
 		v := db.mustView(t)
 		require.NoError(t, db.MakeDurable(t.Context(), v.Index()))
 		db.AdvanceWatermark(entries[85].index)
@@ -88,35 +88,35 @@ func TestATimeSelectsTheNewestIndexThatIsNotLater(t *testing.T) {
 	}
 }
 
-func TestLabelsDoNotDependOnRuns(t *testing.T) {
-	entries := randomLabels(1)
+func TestAnnotationsDoNotDependOnRuns(t *testing.T) {
+	entries := randomAnnotations(1)
 	single, batched := openTest(t, Options{InMemory: true}), openTest(t, Options{InMemory: true})
-	applyLabeled(t, single, entries, 1)
-	applyLabeled(t, batched, entries, 30)
-	applyLabeled(t, batched, entries[50:], 9) // as after a crash
+	applyAnnotated(t, single, entries, 1)
+	applyAnnotated(t, batched, entries, 30)
+	applyAnnotated(t, batched, entries[50:], 9) // as after a crash
 	v := batched.mustView(t)
 	defer v.Close()
 	for _, e := range entries {
 		require.Equal(t, mustDigest(t, single, e.index), mustDigest(t, batched, e.index))
-		label, err := v.Label(e.index)
+		annotation, err := v.Annotation(e.index)
 		require.NoError(t, err)
-		require.Equal(t, e, labeled{e.index, label.Time, label.Author})
+		require.Equal(t, e, annotated{e.index, annotation.Time, annotation.Author})
 	}
 }
 
-func TestEntriesWithOneTimeShareALabel(t *testing.T) {
+func TestEntriesWithOneTimeShareAnAnnotation(t *testing.T) {
 	db := openTest(t, Options{InMemory: true})
-	applyLabeled(t, db, []labeled{{1, 10, ""}, {2, 10, ""}, {3, 10, ""}}, 2)
+	applyAnnotated(t, db, []annotated{{1, 10, ""}, {2, 10, ""}, {3, 10, ""}}, 2)
 	v := db.mustView(t)
 	defer v.Close()
-	version, err := v.VersionOf(keys.LabelKey())
+	version, err := v.VersionOf(keys.AnnotationKey())
 	require.NoError(t, err)
 	require.EqualValues(t, 1, version)
 }
 
 func TestATimeBeforeTheHistoryNamesItsStart(t *testing.T) {
 	db := openTest(t, Options{InMemory: true})
-	applyLabeled(t, db, []labeled{{3, 10, ""}, {4, 20, ""}, {5, 30, ""}}, 1)
+	applyAnnotated(t, db, []annotated{{3, 10, ""}, {4, 20, ""}, {5, 30, ""}}, 1)
 	v := db.mustView(t)
 	defer v.Close()
 	_, err := v.IndexAt(time.UnixMicro(9))
@@ -125,7 +125,7 @@ func TestATimeBeforeTheHistoryNamesItsStart(t *testing.T) {
 	db.history.Drop(4)
 	_, err = v.IndexAt(time.UnixMicro(19))
 	require.Equal(t, &CompactedError{Oldest: 4, OldestTime: record.WallTime(20)}, err)
-	label, err := v.Label(3)
+	annotation, err := v.Annotation(3)
 	require.NoError(t, err)
-	require.Nil(t, label)
+	require.Nil(t, annotation)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
-// The tasks of a turn run concurrently, so that neither a full backup nor retention delays
+// The tasks of a runner run concurrently, so that neither a full backup nor retention delays
 // increments.
 const (
 	fullTask = iota
@@ -29,8 +29,9 @@ const (
 	maxCostlyPause = time.Hour
 )
 
-// turn is a period in which this node saves the backups. It loads its state from the store.
-type turn struct {
+// runner runs the schedule for as long as this node is the one that saves the backups. It loads its
+// state from the store, so it continues where another node or process has stopped.
+type runner struct {
 	*Schedule
 	origin origin
 	end    func()
@@ -50,78 +51,78 @@ type turn struct {
 	dropped bool
 }
 
-func newTurn(s *Schedule, end func()) *turn {
-	t := &turn{Schedule: s, end: end, extending: semaphore.NewWeighted(1)}
-	for task := range t.wake {
-		t.wake[task] = make(chan struct{}, 1)
+func newRunner(s *Schedule, end func()) *runner {
+	r := &runner{Schedule: s, end: end, extending: semaphore.NewWeighted(1)}
+	for task := range r.wake {
+		r.wake[task] = make(chan struct{}, 1)
 	}
-	return t
+	return r
 }
 
-func (t *turn) run(ctx context.Context) {
-	if !t.retry(ctx, checkTask, t.load) {
+func (r *runner) run(ctx context.Context) {
+	if !r.retry(ctx, checkTask, r.load) {
 		return
 	}
 	var wg sync.WaitGroup
-	if t.Increment > 0 {
-		wg.Go(func() { t.repeat(ctx, incrementTask, t.Increment, t.saveChanges) })
+	if r.Increment > 0 {
+		wg.Go(func() { r.repeat(ctx, incrementTask, r.Increment, r.saveChanges) })
 	}
-	wg.Go(func() { t.repeat(ctx, fullTask, t.checkInterval(), t.saveFull) })
-	t.repeat(ctx, checkTask, t.checkInterval(), t.check)
+	wg.Go(func() { r.repeat(ctx, fullTask, r.checkInterval(), r.saveFull) })
+	r.repeat(ctx, checkTask, r.checkInterval(), r.check)
 	wg.Wait()
 }
 
-// checkInterval is how often a turn checks the store, and whether a full backup is due. It is a
+// checkInterval is how often a runner checks the store, and whether a full backup is due. It is a
 // minute with the default options.
-func (t *turn) checkInterval() time.Duration {
-	interval := min(t.Every/10, time.Minute)
-	if t.Increment > 0 {
-		return min(interval, 6*t.Increment)
+func (r *runner) checkInterval() time.Duration {
+	interval := min(r.Every/10, time.Minute)
+	if r.Increment > 0 {
+		return min(interval, 6*r.Increment)
 	}
 	return interval
 }
 
 // repeat runs a task at once, after each interval, and when it is triggered.
-func (t *turn) repeat(ctx context.Context, task int, interval time.Duration, step func(context.Context) error) {
+func (r *runner) repeat(ctx context.Context, task int, interval time.Duration, step func(context.Context) error) {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
-	for t.retry(ctx, task, step) {
+	for r.retry(ctx, task, step) {
 		select {
 		case <-tick.C:
-		case <-t.wake[task]:
+		case <-r.wake[task]:
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-func (t *turn) trigger(task int) {
+func (r *runner) trigger(task int) {
 	select {
-	case t.wake[task] <- struct{}{}:
+	case r.wake[task] <- struct{}{}:
 	default:
 	}
 }
 
 // retry calls step until it succeeds, with pauses that double. It returns false if ctx has ended.
-func (t *turn) retry(ctx context.Context, task int, step func(context.Context) error) bool {
+func (r *runner) retry(ctx context.Context, task int, step func(context.Context) error) bool {
 	var logged time.Time
 	for pause := time.Second; ; pause *= 2 {
 		err := step(ctx)
 		if ctx.Err() != nil {
 			return false
 		}
-		t.locked(func() { t.errs[task] = err })
+		r.locked(func() { r.errs[task] = err })
 		switch {
 		case err == nil:
 			return true
 		case errors.As(err, new(costlyError)):
-			pause = min(pause, maxCostlyPause, t.Every)
+			pause = min(pause, maxCostlyPause, r.Every)
 		default:
 			pause = min(pause, maxPause)
 		}
 		if time.Since(logged) >= time.Minute {
 			logged = time.Now()
-			t.Log.Error("a scheduled backup failed; retrying", "in", pause, "error", err)
+			r.Log.Error("a scheduled backup failed; retrying", "in", pause, "error", err)
 		}
 		if sleep.For(ctx, pause) != nil {
 			return false
@@ -129,29 +130,29 @@ func (t *turn) retry(ctx context.Context, task int, step func(context.Context) e
 	}
 }
 
-func (t *turn) newest() (full, tip Info) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.full, t.tip
+func (r *runner) newest() (full, tip Info) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.full, r.tip
 }
 
 // list returns the backups of the cluster's timeline whose times begin with period. shared reports
 // that a copy of the cluster has saved some of them.
-func (t *turn) list(ctx context.Context, period string) (all Catalog, shared bool, err error) {
-	files, _, err := listNames(ctx, t.Store, clusterPrefix(t.origin.cluster)+period)
+func (r *runner) list(ctx context.Context, period string) (all Catalog, shared bool, err error) {
+	files, _, err := listNames(ctx, r.Store, clusterPrefix(r.origin.cluster)+period)
 	if err != nil {
 		return nil, false, err
 	}
-	all = newCatalog(files).of(t.origin)
+	all = newCatalog(files).of(r.origin)
 	if len(all) == 0 {
 		return nil, false, nil
 	}
 	// The position is read after the listing, so none of this cluster's backups is ahead of it.
-	at, err := t.Node.BackupPosition(ctx, false)
+	at, err := r.Node.BackupPosition(ctx, false)
 	if err != nil {
 		return nil, false, err
 	}
-	foreign, err := t.isForeign(all.Last(), at)
+	foreign, err := r.isForeign(all.Last(), at)
 	return all, foreign || all.forked() != nil, err
 }
 
@@ -159,55 +160,55 @@ func (t *turn) list(ctx context.Context, period string) (all Catalog, shared boo
 // had. Then a copy of the cluster has saved it, or the disks were rolled back since.
 func (s *Schedule) isForeign(i Info, at Position) (bool, error) {
 	h := i.Header
-	if h.Index > at.Index || !h.Mark.MayPrecede(at.Mark) {
+	if h.Index > at.Index || !h.Marker.MayPrecede(at.Marker) {
 		return true, nil
 	}
 	if h.Index < at.Oldest { // the state is gone, so no increment can continue the backup anyway
 		return false, nil
 	}
-	mark, err := s.Node.BackupMarkAt(h.Index)
-	return mark != h.Mark, err
+	marker, err := s.Node.BackupMarkerAt(h.Index)
+	return marker != h.Marker, err
 }
 
 // load finds the chain to continue. If there is none, tip stays zero.
-func (t *turn) load(ctx context.Context) error {
-	at, err := t.Node.BackupPosition(ctx, false)
+func (r *runner) load(ctx context.Context) error {
+	at, err := r.Node.BackupPosition(ctx, false)
 	if err != nil {
 		return err
 	}
-	t.origin = at.origin()
-	t.locked(func() { t.status.Timeline = at.Timeline })
-	all, shared, err := t.list(ctx, "")
+	r.origin = at.origin()
+	r.locked(func() { r.status.Timeline = at.Timeline })
+	all, shared, err := r.list(ctx, "")
 	if err != nil {
 		return err
 	}
 	if shared {
-		return t.leaveTimeline(ctx)
+		return r.leaveTimeline(ctx)
 	}
 	all = all.where(Info.continuable)
 	if len(all) == 0 {
-		t.locked(func() { t.status.LastFull, t.status.RecoveryPoint = time.Time{}, time.Time{} })
+		r.locked(func() { r.status.LastFull, r.status.RecoveryPoint = time.Time{}, time.Time{} })
 		return nil
 	}
 	chain := all.reachable().chain(all.Last().state())
 	if chain == nil {
-		t.abandonChain(errMissing)
+		r.abandonChain(errMissing)
 		return nil
 	}
-	t.locked(func() {
-		t.full = chain[0]
-		t.tip = chain.Last()
-		t.status.LastFull = t.full.Time()
-		t.status.RecoveryPoint = t.tip.Time()
+	r.locked(func() {
+		r.full = chain[0]
+		r.tip = chain.Last()
+		r.status.LastFull = r.full.Time()
+		r.status.RecoveryPoint = r.tip.Time()
 	})
 	return nil
 }
 
-// leaveTimeline ends the turn, so that the next one begins a chain in a new timeline.
-func (t *turn) leaveTimeline(ctx context.Context) error {
-	err := t.beginTimeline(ctx)
+// leaveTimeline ends the runner, so that the next one begins a chain in a new timeline.
+func (r *runner) leaveTimeline(ctx context.Context) error {
+	err := r.beginTimeline(ctx)
 	if err == nil {
-		t.end()
+		r.end()
 	}
 	return err
 }
@@ -223,130 +224,130 @@ func (s *Schedule) beginTimeline(ctx context.Context) error {
 }
 
 // saveFull saves a full backup if one is due, or if increments have no backup to continue.
-func (t *turn) saveFull(ctx context.Context) error {
-	full, tip := t.newest()
+func (r *runner) saveFull(ctx context.Context) error {
+	full, tip := r.newest()
 	age := time.Since(full.Time())
-	due := full.Name != "" && (age >= t.Every || age < -maxSkew)
+	due := full.Name != "" && (age >= r.Every || age < -maxSkew)
 	var extra bool
-	t.locked(func() { extra = !due && !t.dropped })
+	r.locked(func() { extra = !due && !r.dropped })
 	switch {
-	case due && tip.Name != "" && t.Increment > 0:
-		return t.saveFullInChain(ctx)
+	case due && tip.Name != "" && r.Increment > 0:
+		return r.saveFullInChain(ctx)
 	case due: // it begins a chain, and the limit on extra backups does not apply
 	case tip.Name != "":
 		return nil
-	case extra && t.extra.Tokens() < 1:
+	case extra && r.extra.Tokens() < 1:
 		return errors.New("the chain breaks repeatedly, so a new one begins only once an hour: check the free space, persistence.history_share, and that the destination keeps its files")
 	}
-	if err := t.awaitIncrement(ctx); err != nil {
+	if err := r.awaitIncrement(ctx); err != nil {
 		return err
 	}
-	saved, err := t.saveNewest(ctx, Options{})
+	saved, err := r.saveNewest(ctx, Options{})
 	if err != nil {
 		return err
 	}
 	if extra {
-		t.extra.Allow() // only a backup that was saved counts towards the limit
+		r.extra.Allow() // only a backup that was saved counts towards the limit
 	}
-	t.locked(func() {
-		t.full = saved
-		t.tip = saved
-		t.broken = nil
-		t.dropped = false
-		t.status.RecoveryPoint = saved.Time()
+	r.locked(func() {
+		r.full = saved
+		r.tip = saved
+		r.broken = nil
+		r.dropped = false
+		r.status.RecoveryPoint = saved.Time()
 	})
-	t.fullSaved(saved)
+	r.fullSaved(saved)
 	return nil
 }
 
 // awaitIncrement waits for the increment in progress. That of an abandoned chain must be older than
 // the new chain, or a restore of the newest state would choose it.
-func (t *turn) awaitIncrement(ctx context.Context) error {
-	if err := t.extending.Acquire(ctx, 1); err != nil {
+func (r *runner) awaitIncrement(ctx context.Context) error {
+	if err := r.extending.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	t.extending.Release(1)
+	r.extending.Release(1)
 	return nil
 }
 
 // saveFullInChain saves an increment, and then a full backup of the same state. Later increments
 // continue both. So they do not wait for the long upload, and if the full backup is ever damaged,
 // the previous one leads to the same states.
-func (t *turn) saveFullInChain(ctx context.Context) error {
-	release, err := t.Node.Hold()
+func (r *runner) saveFullInChain(ctx context.Context) error {
+	release, err := r.Node.Hold()
 	if err != nil {
 		return err
 	}
 	defer release()
-	tip, err := t.saveIncrement(ctx, true)
+	tip, err := r.saveIncrement(ctx, true)
 	if err != nil || tip.Name == "" {
 		return err
 	}
-	saved, err := t.saveAsFull(ctx, tip)
+	saved, err := r.saveAsFull(ctx, tip)
 	if err != nil {
 		return err
 	}
-	t.locked(func() { t.full = saved })
-	t.fullSaved(saved)
+	r.locked(func() { r.full = saved })
+	r.fullSaved(saved)
 	return nil
 }
 
 // fullSaved reports a full backup, and has it verified.
-func (t *turn) fullSaved(saved Info) {
-	t.locked(func() { t.status.LastFull = saved.Time() })
-	t.Log.Info("scheduled backup saved", "destination", t.Store.String(), "name", saved.Name, "index", saved.Header.Index, "bytes", saved.Size, "took", time.Since(saved.Time()))
-	t.trigger(checkTask)
+func (r *runner) fullSaved(saved Info) {
+	r.locked(func() { r.status.LastFull = saved.Time() })
+	r.Log.Info("scheduled backup saved", "destination", r.Store.String(), "name", saved.Name, "index", saved.Header.Index, "bytes", saved.Size, "took", time.Since(saved.Time()))
+	r.trigger(checkTask)
 }
 
 // saveChanges saves an increment if data has changed.
-func (t *turn) saveChanges(ctx context.Context) error {
-	_, err := t.saveIncrement(ctx, false)
+func (r *runner) saveChanges(ctx context.Context) error {
+	_, err := r.saveIncrement(ctx, false)
 	return err
 }
 
 // saveIncrement saves the changes since the tip, and returns the new tip. It returns the zero Info
 // if a new chain must begin. Unless always is set, it saves nothing while no data has changed.
-func (t *turn) saveIncrement(ctx context.Context, always bool) (Info, error) {
-	if err := t.extending.Acquire(ctx, 1); err != nil {
+func (r *runner) saveIncrement(ctx context.Context, always bool) (Info, error) {
+	if err := r.extending.Acquire(ctx, 1); err != nil {
 		return Info{}, err
 	}
-	defer t.extending.Release(1)
-	_, tip := t.newest()
+	defer r.extending.Release(1)
+	_, tip := r.newest()
 	if tip.Name == "" {
 		return Info{}, nil
 	}
 	point := time.Now()
-	at, err := t.Node.BackupPosition(ctx, false)
+	at, err := r.Node.BackupPosition(ctx, false)
 	if err != nil {
 		return Info{}, err
 	}
 	next := tip
 	switch {
-	case at.origin() != t.origin: // another member has begun a timeline
-		t.end()
+	case at.origin() != r.origin: // another member has begun a timeline
+		r.end()
 		return Info{}, nil
 	case tip.Header.Index < at.Oldest:
-		t.Log.Info("the history does not reach back to the newest backup: a new chain begins", "oldest_index", at.Oldest)
-		t.locked(func() {
-			t.tip = Info{}
-			t.dropped = tip.Header.Index < at.Dropped
+		r.Log.Info("the history does not reach back to the newest backup: a new chain begins", "oldest_index", at.Oldest)
+		r.locked(func() {
+			r.tip = Info{}
+			r.dropped = tip.Header.Index < at.Dropped
 		})
-		t.trigger(fullTask)
+		r.trigger(fullTask)
 		return Info{}, nil
 	case always || tip.Header.Index < at.Changed:
-		next, err = t.saveNewest(ctx, Options{Since: tip.Header.Index})
+		next, err = r.saveNewest(ctx, Options{Since: tip.Header.Index})
 		if err != nil {
 			return Info{}, err
 		}
 		point = next.Time() // so that a restore until the recovery point includes this file
-		t.Log.Debug("scheduled increment saved", "name", next.Name, "bytes", next.Size)
+		r.Log.Debug("scheduled increment saved", "name", next.Name, "bytes", next.Size)
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.tip != tip { // the check has abandoned the chain meanwhile
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.tip != tip { // the check has abandoned the chain meanwhile
 		return Info{}, nil
 	}
-	t.tip = next
-	t.status.RecoveryPoint = point
+	r.tip = next
+	r.status.RecoveryPoint = point
 	return next, nil
 }
