@@ -35,7 +35,7 @@ func applyWithinShare(tx *entryTx, e command.Entry, hash []byte, h handler) (*co
 		return nil, err
 	}
 	if res.Code == command.Result_CAS_CONFLICT && len(e.Header.GetRequest()) > 0 {
-		return res, nil // the client does not see this result
+		return res, nil // not stored: the proposer derives the command again under this key
 	}
 	// Read again: the entry may have been a tick that removed results.
 	window, share, err = readShare(tx, client)
