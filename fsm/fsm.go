@@ -48,7 +48,7 @@ type FSM struct {
 	hub     *watch.Hub
 	metrics *metrics
 
-	// mu serializes writes to the engine and the ring. Raft calls from one
+	// mu serializes writes to the engine and to hub. Raft calls from one
 	// goroutine, but others call Advance.
 	mu failpoint.Mutex
 	// applied is the index of the last entry that was applied. An entry at or below it is a replay,

@@ -174,8 +174,8 @@ func (r *reader) waitApplied(ctx context.Context, index uint64) error {
 //
 // Raft does not pass no-ops and barriers to the state machine, so a wait for such an entry would
 // last until the next write. A read index is usually not one of them (see confirmedIndex), but the
-// leader cannot tell where its log is truncated. So waitVisible also checks the local log from time
-// to time.
+// leader does not know the type of an entry that it has truncated. So waitVisible also checks the
+// local log from time to time.
 func (r *reader) waitVisible(ctx context.Context, index uint64) error {
 	for {
 		step, cancel := context.WithTimeout(ctx, r.cfg.CommitTimeout)
