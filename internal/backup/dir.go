@@ -100,7 +100,8 @@ func (d *Dir) Resolve(path string) (string, error) {
 	return inside, nil
 }
 
-// root opens the directory; create makes it if necessary.
+// root opens the directory; create makes it if necessary. Files are opened through the os.Root, so
+// that no symbolic link leads outside, whenever it was created.
 func (d *Dir) root(create bool) (*os.Root, error) {
 	if create {
 		if err := atomicfile.MakeDir(d.abs); err != nil {

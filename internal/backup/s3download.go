@@ -69,7 +69,7 @@ func (d *download) Read(p []byte) (n int, err error) {
 	return n, d.err
 }
 
-// readOnce reads from the open response, or from a new one. It fails only if it has no progress.
+// readOnce reads from the open response, or from a new one. It fails only if it makes no progress.
 func (d *download) readOnce(p []byte) (int, error) {
 	if d.body == nil {
 		if err := d.request(); err != nil {

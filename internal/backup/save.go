@@ -77,7 +77,8 @@ func (d *Dir) Save(stream Stream, as Name) (saved Saved, err error) {
 		return saved, err
 	}
 	defer root.Close()
-	// In the top directory: the default name is known only after writing.
+	// The temporary file is in the top directory, because the default name is known only after
+	// writing.
 	f, err := atomicfile.Create(root)
 	if err != nil {
 		return saved, fmt.Errorf("making backup: %w", err)

@@ -57,7 +57,7 @@ func (r *Reader) Close() { r.view.Close() }
 
 // Write is one of the independent writes of a request.
 type Write struct {
-	// Caller has inherited from the caller of the request, and has the write's idempotency key.
+	// Caller is derived from the caller of the request, and has the write's idempotency key.
 	Caller *request.Caller
 	// Op is a set, a delete or an add. If it is nil, the write is Txn.
 	Op *Op

@@ -48,9 +48,8 @@ type Version struct {
 	annotationRead bool
 }
 
-// readAnnotation sets Message and Undoes from a view that includes the change. It keeps those that
-// a deletion has got with its author: the history can have lost the annotation since, as in a
-// restore.
+// readAnnotation sets Message and Undoes from a view that includes the change. It does not read
+// them a second time, because the history may have lost the annotation since, as in a restore.
 func (change *Version) readAnnotation(v request.View) error {
 	if change.annotationRead || change.Index == 0 {
 		return nil

@@ -66,7 +66,8 @@ type LogEntry struct {
 	// Kind is wire.KeyCreated, wire.KeyUpdated or wire.KeyDeleted.
 	Kind string
 	Key  []byte
-	// BeforeHistory is set if only the record is known that the change wrote. It has no undo.
+	// BeforeHistory is set if the change is older than the history. Only the record that it wrote
+	// is known, so it cannot be undone.
 	BeforeHistory bool
 	// Omitted counts the changes of the same index after this one that LogOptions.PerIndex has left
 	// out. It counts only keys that the caller may read. Log.Next skips them too.

@@ -28,7 +28,7 @@ type change struct {
 	entries []LogEntry
 	keys    int // including the omitted ones
 	size    int // in bytes, including the omitted entries
-	// series has that of each key. It is nil if the change is never folded.
+	// series has the series of each key. It is nil if the change is never folded.
 	series []*series
 }
 

@@ -13,7 +13,7 @@ const (
 	// some of them, so that one key of a colleague appears among thousands of a pipeline.
 	maxNamedKeys      = 1000
 	maxNamedPerAuthor = 100
-	// reservedForAuthors are the last of these keys. Only the first key of an author can have one.
+	// reservedForAuthors is how many of these places are reserved for authors who have none yet.
 	reservedForAuthors = 200
 	// maxDeletionSearches bounds the missing keys for which a rewrite searches the history to find
 	// who has deleted them.

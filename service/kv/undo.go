@@ -16,22 +16,44 @@ import (
 	"github.com/neogan74/konsul/service/request"
 )
 
+// An undo is a new write that puts old values back. It removes nothing from the Raft log or the
+// history, so watches see it, and it can itself be undone.
+//
+// Suppose that entry 500 changed the key pool from 10 to 2 last week. The user finds that index
+// with `konsul kv log`. The engine has long discarded the old version, but the history has the
+// record before and after each change (internal/persistence/history/recorder.go). Undo asks this
+// node's history which keys entry 500 changed, and reads each at the indexes 499 and 500. It then
+// proposes an ordinary transaction through Raft: "set pool to 10 if its modify index is still 500".
+// In the same way it deletes a key that the entry created, and restores one that it deleted. The
+// transaction carries the values, so the other nodes need no history to apply it.
+//
+// The condition protects later writes. If pool has since become 5, the transaction fails, and the
+// result names the key as a conflict. The other keys are then written only with Partial, or if the
+// undo is too large for one transaction. Later writes that cancel each other are no conflict; see
+// ChangedBack.
+//
+// This file selects the keys and checks the permissions. The rewriter in rewrite.go builds and
+// proposes the transactions.
+
 // UndoOptions selects a change, or some of its keys.
 type UndoOptions struct {
-	// Index is that of the change.
+	// Index is the index of the log entry that made the change.
 	Index uint64
 	// Keys are exact names, all of which the change must have written; none = all its keys.
 	Keys [][]byte
 	// Partial writes the other keys if some are conflicts, locked, hidden from the caller, or no
 	// longer in the history.
 	Partial bool
-	// DryRun is as in RollbackOptions.
+	// DryRun counts and names the keys, and writes nothing.
 	DryRun bool
 }
 
 // Undo gives the keys of one change the values that they had before it, and keeps all later writes.
-// It runs as a job. It writes all keys or none, if they fit into one transaction. Otherwise a part
-// may be written after an error. The call may be repeated.
+// It skips an old value whose TTL has passed, or that was to end with its session. It runs as a job
+// (see request.BeginJob), and may be repeated.
+//
+// Without o.Partial, a conflict or a locked key prevents all writes. That holds only if they fit
+// into one transaction: a larger undo is not atomic, and may be partly written after an error.
 //
 // The caller needs write permission only for these keys. The error is not_found if the index has
 // changed no key that the caller may read, and compacted if the history lacks the change.
@@ -83,6 +105,7 @@ type undoer struct {
 	incomplete bool
 }
 
+// run passes each key to the rewriter, and then lets it propose the last or only transaction.
 func (u *undoer) run() (wire.RolledBack, error) {
 	add := u.addAllKeys
 	if len(u.Keys) > 0 {
@@ -97,7 +120,8 @@ func (u *undoer) run() (wire.RolledBack, error) {
 	return result, err
 }
 
-// addNamedKeys checks all names before it adds the first write, so that a typo changes nothing.
+// addNamedKeys adds the writes that revert u.Keys. It checks all names first, so that a typo
+// changes nothing.
 func (u *undoer) addNamedKeys() error {
 	names := slices.SortedFunc(slices.Values(u.Keys), bytes.Compare)
 	names = slices.CompactFunc(names, bytes.Equal)
@@ -121,8 +145,8 @@ func (u *undoer) addNamedKeys() error {
 	return nil
 }
 
-// addAllKeys checks the permissions before it adds the first write, because a large undo writes its
-// first transaction before it has seen the last key.
+// addAllKeys adds the writes that revert the whole change. It checks all permissions first, because
+// a large undo writes its first transaction before it has seen the last key.
 func (u *undoer) addAllKeys() error {
 	c := u.w.c
 	found, err := surveyChange(u.w.job, c, u.after)
@@ -141,7 +165,8 @@ func (u *undoer) addAllKeys() error {
 		return refusal
 	}
 	u.incomplete = found.isIncomplete()
-	// A first loss after the survey must fail the undo, or its result would claim to be complete.
+	// If the survey found all keys and the history loses one now, the undo must fail. Otherwise its
+	// result would claim to be complete.
 	return u.after.Changed(u.w.job, history.EntryOptions{Partial: found.lost != nil}, func(key []byte) error {
 		if found.hidden && !allows(c, acl.Read, key) {
 			return nil

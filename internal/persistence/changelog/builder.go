@@ -114,8 +114,8 @@ func (s *segment) add(c *Change) error {
 	return nil
 }
 
-// count adds a change to the usage of its group. An annotation counts for the change that keeps it,
-// or long messages would be free.
+// count adds a change to the usage of its group. An annotation is charged to the change that needs
+// it. Otherwise long messages would not count toward their author's share.
 func (s *segment) count(c *Change) {
 	b := s.open
 	g := b.lastGroup

@@ -71,7 +71,8 @@ type Log struct {
 	shortLivedAt                   time.Time
 }
 
-// Open opens or creates a log. Damage is no error: it only shortens the log.
+// Open opens or creates a log. Damage is no error: it only shortens the log. A lack of permission
+// or file descriptors is an error, because the operator can repair it without losing history.
 func Open(o Options) (*Log, error) {
 	l := &Log{opts: o, start: After(0)}
 	l.list.Store(new([]*segment))

@@ -120,6 +120,10 @@ func (w *rewriter) thinOut(c *Change) {
 }
 
 // add copies a change, unless it is dropped or an annotation that nothing needs.
+//
+// A remaining change needs the annotation of its index and the next one. Entries can share an
+// annotation, so an omitted entry may have written the one that applies. The next annotation then
+// has it as its Before.
 func (w *rewriter) add(c *Change) error {
 	unneeded := c.Kind == Annotation && w.out.losses.thinned() && !w.needsAnnotation
 	if unneeded || w.unwanted.cover(c.Key, c.Index) {

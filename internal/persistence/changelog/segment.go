@@ -19,11 +19,15 @@ import (
 
 // segment has the changes from one position up to, but not including, another. One goroutine at a
 // time writes it (builder.go), and any number read it.
+//
+// The file of an open segment has only change blocks, and its keys are in memory. Sealing appends
+// the key blocks, which list the change blocks of each key, then a directory of each kind of block,
+// the summary and the trailer.
 type segment struct {
 	log  *Log
 	id   uint64 // for the cache
 	from Position
-	// rewrites tells the file from the earlier ones of the same range.
+	// rewrites counts the rewrites, and so distinguishes the file from earlier ones of its range.
 	rewrites int
 	summary
 	// checked says which drops the file is free of. Log.mu guards it.

@@ -22,13 +22,20 @@ type Class struct {
 // Kind says how a key is used. The numbers are stored.
 type Kind uint8
 
-// The kinds of changes. DESIGN.md has a table of them.
+// The kinds of changes. The first three share the budget of busy changes, and the next three that
+// of quiet ones.
 const (
+	// Transient is a change of a counter, a lock, a session or a key with a TTL.
 	Transient Kind = iota
+	// Busy is one of many changes of a key in a row.
 	Busy
+	// Fresh creates a key, or is one of a few changes in a row.
 	Fresh
+	// Lasting soon follows a Settled change, or was Fresh and its key still exists.
 	Lasting
+	// Settled replaces a record that is at least an hour old.
 	Settled
+	// PrefixDeleted is part of the deletion of a prefix, which counts as its folder.
 	PrefixDeleted
 	// An Annotation stays as long as another change needs it.
 	Annotation

@@ -25,12 +25,12 @@ type Change struct {
 	Index      uint64
 	Key, Value []byte
 	Deleted    bool
-	// Large: Value is missing, because the entries of one commit wrote more than is kept in
-	// memory. A Backlog has it.
+	// Large is set if Value is missing, because the entries of one commit wrote more than is kept
+	// in memory. A Backlog returns the value.
 	Large bool
-	// Prefix: every key with the prefix Key was deleted, except those that another change of the
-	// same index writes. Backlog lists them one by one. It comes before the other changes of its
-	// index.
+	// Prefix is set if every key with the prefix Key was deleted, except those that another change
+	// of the same index writes. Such a change comes first in its index. A Backlog lists the deleted
+	// keys one by one instead.
 	Prefix bool
 	// Annotation has the time and the author of a deletion, which has no record for them. It is
 	// shared between changes, and may be nil.

@@ -123,7 +123,7 @@ func (h *History) classifyKey(c *changelog.Change, w *Write) {
 	}
 }
 
-// kind returns that of the streak's last change.
+// kind returns the kind of the streak's last change.
 func (s streak) kind() changelog.Kind {
 	switch {
 	case s.isBusy():

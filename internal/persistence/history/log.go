@@ -56,7 +56,8 @@ type LogOptions struct {
 type LogEntry struct {
 	LogPosition
 	Created, Deleted bool
-	// BeforeHistory is set if only the record is known that the change wrote. It has no undo.
+	// BeforeHistory is set if the change is older than the history. Only the record that it wrote
+	// is known, so it cannot be undone.
 	BeforeHistory bool
 	// Time and Author are as in record.KV.
 	Time   int64

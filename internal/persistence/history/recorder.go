@@ -12,6 +12,23 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/changelog"
 )
 
+// This file records the past, so that a user can read or undo last week's change.
+//
+// The engine keeps old versions only back to a recent index, its GC watermark. So after applying
+// entries of the Raft log, it passes their changes to Add, and the recorder appends them to the
+// change logs. These are files on each node, separate from the Raft log and from snapshots. A
+// change has the entry's index, the key, and the whole record before and after it, such as "500:
+// pool was 10 and is 2".
+//
+// To read a key at an old index, Reader.Get finds the key's first change after that index, and
+// returns the record before it. So pool was 10 at index 499. A key without a later change is still
+// in the engine. To undo entry 500, service/kv/undo.go lists its keys with Reader.Changed, reads
+// them at 499, and proposes these values as a new write.
+//
+// Changes stay for Limits.Retention, 30 days by default. If the files reach their size limit
+// earlier, the changes of frequently written keys go first. The logs know what they lack, so a read
+// that needs a missing change fails with a CompactedError and never returns a wrong value.
+
 const (
 	// The recorder wakes after recordEvery, when wakeBytes are queued, or when a reader waits.
 	recordEvery = time.Second
@@ -25,10 +42,15 @@ const (
 	recordAttempts = 10
 )
 
-// recorder writes the changes of commits to the history. It follows the state machine in its own
-// goroutine, because listing the keys of a deleted prefix can take seconds.
+// recorder appends the changes of commits to the change logs. It follows the state machine in its
+// own goroutine, because listing the keys of a deleted prefix can take seconds.
 //
-// It needs no view to read the engine: Sync waits for it, so the GC watermark never passes it.
+// A write is acknowledged without waiting for the recorder, but a crash loses no history. Each
+// checkpoint of the engine calls Sync, which waits for the recorder and syncs its files. After a
+// crash Raft replays the entries since the checkpoint, and they are recorded again.
+//
+// The recorder reads large records and the keys of a deleted prefix from the engine. These versions
+// still exist, because the GC watermark never passes the last checkpoint.
 type recorder struct {
 	h       *History
 	wake    chan struct{}
@@ -141,6 +163,7 @@ func (r *recorder) run() {
 	}
 }
 
+// drain writes the queued commits, and wakes the callers of Wait.
 func (r *recorder) drain() {
 	r.mu.Lock()
 	commits, size := r.queue, r.bytes
@@ -163,6 +186,8 @@ func (r *recorder) drain() {
 	r.setDone(upTo)
 }
 
+// writeOrGiveUp is write with retries. If they fail, it leaves a gap, because the history must not
+// stop the node. Fill later copies the missing changes from another member.
 func (r *recorder) writeOrGiveUp(commits []Commit, after, upTo uint64) {
 	err := r.write(commits, after, upTo)
 	for attempt := 1; err != nil && attempt < recordAttempts && !r.failing && !filesys.IsFull(err); attempt++ {
@@ -178,7 +203,7 @@ func (r *recorder) writeOrGiveUp(commits []Commit, after, upTo uint64) {
 	r.failing = err != nil
 }
 
-// write appends the commits between two indexes to both logs.
+// write appends the commits between two indexes to the logs of the keys and of the registry.
 func (r *recorder) write(commits []Commit, after, upTo uint64) (err error) {
 	if r.h.closing.Err() != nil {
 		return context.Cause(r.h.closing)

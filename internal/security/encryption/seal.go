@@ -35,7 +35,8 @@ func DeriveSealer(secret []byte, purpose string) *Sealer {
 	return newSealer(derive(secret, purpose))
 }
 
-// Seal appends the encrypted plain to dst. Open fails unless it gets the same where.
+// Seal encrypts plain and appends the result to dst. The argument where is associated data that
+// says where the result is stored: Open fails unless it gets the same bytes.
 func (s *Sealer) Seal(dst, plain, where []byte) []byte {
 	at := len(dst)
 	dst = append(dst, make([]byte, chacha20poly1305.NonceSizeX)...)

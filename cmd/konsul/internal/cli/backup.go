@@ -194,8 +194,8 @@ func interruptible(cmd *cobra.Command) (restore func()) {
 	}
 }
 
-// onNode is run for an operation on a node's own disk. The node only responds when it is done, so
-// there is no default timeout.
+// onNode is like run, for an operation on a node's own disk. The node only responds when it is
+// done, so there is no default timeout.
 func (f *kvFlags) onNode(cmd *cobra.Command, what string, fn func(*client.Client) error) error {
 	if cmd.Flags().Changed("timeout") {
 		return f.run(cmd, what, fn)
@@ -332,8 +332,8 @@ func (m *metered) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// gauge shows the progress of a transfer, a few times a second, on a terminal. A total of 0 is not
-// known.
+// gauge shows the progress of a transfer on a terminal, a few times a second. A total of 0 means
+// that the size is unknown.
 type gauge struct {
 	line  *progressLine
 	what  string

@@ -21,7 +21,8 @@ func hostCommand() *cobra.Command {
 	return cmd
 }
 
-// onHostAgent is run for one agent. With several addresses the command could reach another host.
+// onHostAgent is like run, but for a single agent. With several addresses the command could reach
+// another host.
 func (f *kvFlags) onHostAgent(cmd *cobra.Command, fn func(*client.Client) error) error {
 	return f.run(cmd, "host "+cmd.Name(), func(c *client.Client) error {
 		if len(c.Cluster().Nodes(cmd.Context())) > 1 {

@@ -175,7 +175,7 @@ func (c *connection) catalog(cmd *cobra.Command) (*migrate.Source, error) {
 	return migrate.CatalogOf(cfg)
 }
 
-// copy copies with the file of --state, if there is one.
+// copy copies the data from Consul. It uses the file of --state, if there is one.
 func (i *consulImport) copy(cmd *cobra.Command, from *migrate.Source, to *client.Client, o migrate.Options) (report migrate.Report, err error) {
 	if i.state == "" {
 		return migrate.Copy(cmd.Context(), from, to, o)

@@ -14,7 +14,7 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 )
 
-// How many keys one request of a long list returns at most.
+// These constants bound the keys that one request of a long list returns.
 const (
 	listPage       = 1000
 	listValuesPage = 200

@@ -94,8 +94,8 @@ func undo(cmd *cobra.Command, c *client.Client, o client.UndoOptions) (client.Ro
 	return result, err
 }
 
-// reportUndo prints the result. It returns an error if a key is not reverted, unless the user has
-// accepted that with --partial and another key is.
+// reportUndo prints the result. It returns an error if a key is not reverted. With --partial it
+// does so only if no other key is reverted either.
 func (f *kvFlags) reportUndo(cmd *cobra.Command, o client.UndoOptions, r client.RollbackResult) error {
 	err := f.doneWithUndo(cmd, rollbackJSON(cmd, r), describeUndo(o, r))
 	switch {

@@ -75,7 +75,7 @@ func Start(c Command) (*Job, error) {
 	return j, nil
 }
 
-// RunGuardian runs the guardian; false if the arguments are not those of a guardian.
+// RunGuardian runs the guardian. It returns false if the arguments are not those of a guardian.
 func RunGuardian(args []string) (status int, is bool) {
 	if len(args) < 7 || args[0] != guardianCommand {
 		return 0, false
@@ -83,8 +83,8 @@ func RunGuardian(args []string) (status int, is bool) {
 	runtime.LockOSThread() // the command is killed when the thread that started it ends
 	syscall.CloseOnExec(ordersFile)
 	syscall.CloseOnExec(reportFile)
-	// Signals for the command arrive as control messages. Not signal.Ignore: the command would
-	// inherit it.
+	// Signals for the command arrive as control messages. The guardian does not use signal.Ignore,
+	// because the command would inherit it.
 	signal.Notify(make(chan os.Signal, 1), Signals()...)
 	report := os.NewFile(reportFile, "report")
 	killAfter, err := time.ParseDuration(args[1])
