@@ -63,7 +63,7 @@ func TestALockedKeyPreventsAnApplyAndAnUndo(t *testing.T) {
 	kv(1, "apply", "--prefix=app", file, "--partial", "--numbered-lists")
 	require.Equal(t, "app/held\napp/ports/0\n", kv(0, "list"))
 	undone := kv(1, "undo", fmt.Sprint(held.ModifyIndex))
-	require.Contains(t, undone, "the change is not undone")
+	require.Contains(t, undone, "konsul: kv undo: the change is not undone\nkonsul: ")
 }
 
 func TestApplyDiffAndUndo(t *testing.T) {

@@ -117,7 +117,8 @@ func (f *kvFlags) reportUndo(cmd *cobra.Command, o client.UndoOptions, r client.
 	} else {
 		text += "\n`konsul kv log --key KEY --diff` shows the old values of a skipped key"
 	}
-	return errors.New(text)
+	// explain would join the lines of any other error with commas.
+	return &ExitError{Code: exitFailed, Err: errors.New("kv undo: " + text)}
 }
 
 func describeUndo(o client.UndoOptions, r client.RollbackResult) string {
