@@ -32,7 +32,9 @@ func IsNoSpace(err error) bool {
 	return filesys.IsFull(err) || errors.Is(err, ErrNoSpace)
 }
 
-// classifyOpen translates an error that Badger returned when it was opened.
+// classifyOpen translates an error that Badger returned when it was opened. Badger keeps only the
+// text of the errors that it wraps, so Fixable matches texts. A wrong match loses nothing: the
+// start fails instead of rebuilding the engine.
 func classifyOpen(dir string, err error) error {
 	if ioerr.Fixable(err) {
 		return ioerr.Explain(fmt.Errorf("%s: %w", dir, err))
