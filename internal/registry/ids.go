@@ -17,7 +17,7 @@ const (
 	NodeExists = record.NodeExists
 	// NodeMaintenance is the id of the critical check of a node in maintenance.
 	NodeMaintenance = record.NodeMaintenance
-	// ServiceMaintenance, followed by the ServiceID, is the id of the critical check of an instance
+	// ServiceMaintenance and the ServiceID together are the id of the critical check of an instance
 	// in maintenance.
 	ServiceMaintenance = "_service_maintenance:"
 )
