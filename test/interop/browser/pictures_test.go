@@ -113,7 +113,7 @@ func (c *console) picture(name string) {
 // pictureAbove saves the part of the open page above the first element that matches a selector.
 func (c *console) pictureAbove(name, selector string) {
 	c.Helper()
-	top := c.js(`return Math.watermark($(a).getBoundingClientRect().top)`, selector)
+	top := c.js(`return Math.floor($(a).getBoundingClientRect().top)`, selector)
 	if *picturesDir == "" {
 		return
 	}
