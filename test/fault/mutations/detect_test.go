@@ -3,7 +3,6 @@
 package mutations
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -29,7 +28,7 @@ func TestMutationsAreDetected(t *testing.T) {
 	intact := os.Getenv("KONSUL_TEST_BINARY")
 	require.NotEmpty(t, intact, "KONSUL_TEST_BINARY is not set: use .ci/run mutations")
 	passes := map[string]bool{} // the tests that have passed without a mutation
-	for _, m := range mutations {
+	for number, m := range mutations {
 		if m.faults != "" {
 			m.pkg, m.tag, m.test = "test/sim", "failpoints", "TestSimulation"
 		}
@@ -40,11 +39,11 @@ func TestMutationsAreDetected(t *testing.T) {
 				require.Contains(t, out, "--- PASS: "+m.test+" ", "the test did not run")
 				passes[m.test] = true
 			}
-			overlay := m.overlay(t)
+			flags := mutantFlags(t, number)
 			if m.tag == "e2e" {
-				m.detect(t, m.buildTests(t), m.build(t, "build", "-overlay", overlay, "./cmd/konsul"))
+				m.detect(t, m.buildTests(t), m.build(t, "build", append(flags, "./cmd/konsul")...))
 			} else {
-				m.detect(t, m.buildTests(t, "-overlay", overlay), intact)
+				m.detect(t, m.buildTests(t, flags...), intact)
 			}
 		})
 	}
@@ -72,23 +71,14 @@ func (m mutation) buildTests(t *testing.T, flags ...string) string {
 	return m.build(t, "test", append(flags, "-c", "-vet=off", "./"+m.pkg)...)
 }
 
-// overlay writes the mutated file, and returns the argument of the flag -overlay.
-func (m mutation) overlay(t *testing.T) string {
-	t.Helper()
-	dir := t.TempDir()
-	mutant, overlay := filepath.Join(dir, "mutant.go"), filepath.Join(dir, "overlay.json")
-	text, err := json.Marshal(map[string]any{"Replace": map[string]string{m.file: mutant}})
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(mutant, m.source(t), 0o600))
-	require.NoError(t, os.WriteFile(overlay, text, 0o600))
-	return overlay
-}
+// strip makes the linker faster, by omitting symbols and debug information.
+const strip = "-s -w"
 
 // build runs go build or go test -c, and returns the path of the binary.
 func (m mutation) build(t *testing.T, verb string, args ...string) string {
 	t.Helper()
 	binary := filepath.Join(t.TempDir(), "konsul")
-	flags := []string{verb, "-o", binary, "-tags", m.tag, "-ldflags", "-s -w"}
+	flags := []string{verb, "-o", binary, "-tags", m.tag, "-ldflags", strip}
 	cmd := exec.CommandContext(t.Context(), "go", append(flags, args...)...)
 	cmd.Dir = root
 	out, err := cmd.CombinedOutput()
