@@ -229,7 +229,7 @@ var mutations = []mutation{
 	{
 		name: "a repeated shared entry", file: "service/kv/bulk.go",
 		old: "raftstore.ErrOutcomeUnknown) {\n\t\treturn false", new: "raftstore.ErrOutcomeUnknown) {\n\t\treturn true",
-		faults: "isolate,one-way", message: `a write (is applied more often|that was refused is applied).*`,
+		pkg: "test/api", test: "TestARefusedEntryIsSplitOnlyIfItHadNoEffect", message: `expected: \[\]int\{504, 504, 400\}`,
 	},
 	{
 		name: "a new key for a repeated batch", file: "client/apicall/batchkey.go",
