@@ -13,6 +13,7 @@ import (
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/apicall"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
@@ -189,6 +190,46 @@ func TestAForwardedUnknownStaysUnknown(t *testing.T) {
 			t.Errorf("sent %d times: %v", len(d.requests()), err)
 		}
 	})
+}
+
+// A proxy may add Retry-After to any failure, also after the node has applied the write.
+func TestForwardRepeatsAWriteOnlyIfANodeRefusedIt(t *testing.T) {
+	for name, test := range map[string]struct {
+		method           string
+		status           int
+		consulCode, body string
+		requests         int
+	}{
+		"no leader":           {"PUT", 503, "", `{"code":"no_leader"}`, 2},
+		"no leader below /v1": {"PUT", 500, "no_leader", "No cluster leader", 2},
+		"no audit log":        {"PUT", 503, "", `{"code":"audit_failed"}`, 2},
+		"an unknown outcome":  {"PUT", 504, "", `{"code":"outcome_unknown"}`, 1},
+		"a proxy's page":      {"PUT", 503, "", "upstream reset", 1},
+		"a proxy's own code":  {"PUT", 502, "", `{"code":"upstream"}`, 1},
+		"a read":              {"HEAD", 503, "", "", 2},
+	} {
+		bubble.Run(t, name, func(t *testing.T) {
+			fail := func(w http.ResponseWriter, _ *http.Request, _ int) {
+				w.Header().Set("Retry-After", "1")
+				w.Header().Set(wire.ErrorCodeHeader, test.consulCode)
+				reply(w, test.status, test.body)
+			}
+			d := newDouble(t, script(fail, says(200, putOK)))
+			c, err := apicall.New(apicall.Config{Addresses: []string{d.URL}, HTTPClient: d.Client(), RetryTimeout: time.Minute})
+			if err != nil {
+				t.Fatal(err)
+			}
+			request := apicall.Forwarded{Method: test.method, URL: &url.URL{Path: "/kv/k"}, Header: http.Header{}, Read: test.method == "HEAD"}
+			resp, err := c.Forward(testkit.Context(t), request)
+			if err != nil {
+				t.Fatal(err)
+			}
+			resp.Body.Close()
+			if got := len(d.requests()); got != test.requests {
+				t.Errorf("sent %d times, want %d", got, test.requests)
+			}
+		})
+	}
 }
 
 func TestFailOverSticksToAWorkingAddress(t *testing.T) {

@@ -102,6 +102,7 @@ var codes = map[string]struct {
 	"disk_full":            {is(ErrDiskFull), true},
 	"not_formed":           {is(ErrNotReady), true},
 	"issuer_unavailable":   {is(ErrIssuerUnavailable), true},
+	"audit_failed":         {nil, true},
 	"transfer_failed":      {nil, true},
 }
 

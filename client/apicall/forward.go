@@ -2,6 +2,7 @@ package apicall
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -117,16 +118,19 @@ func (c *Caller) forward(ctx context.Context, address *endpoint, req *Request, f
 	body.Reader = io.MultiReader(bytes.NewReader(text), body.body)
 	// The statuses of /v1 are ambiguous: it has 500 for some invalid requests, too.
 	consulCode := resp.Header.Get(wire.ErrorCodeHeader)
+	native := DecodeError(0, nil, text)
+	// Retry-After alone proves nothing, because a proxy may add it after the node has applied a write.
+	notApplied := codes[cmp.Or(consulCode, native.Code)].notApplied
 	failed = &Error{Status: resp.StatusCode, Address: address.Host, RetryAfter: retryAfter(resp.Header), write: !req.Read, Op: -1}
 	switch {
-	case failed.Status == http.StatusUnauthorized && DecodeError(0, nil, text).Written == 0, // a repeat would hide the written keys
+	case failed.Status == http.StatusUnauthorized && native.Written == 0, // a repeat would hide the written keys
 		denied && consulCode == codeUnauthenticated:
 		failed.Code = codeUnauthenticated
 		req.retried = true // a second wait could exceed the timeout of the sender
-	case failed.RetryAfter > 0:
+	case failed.RetryAfter > 0 && notApplied:
 		failed.Code = "not_ready"
 	case failed.Status == http.StatusBadGateway, failed.Status == http.StatusGatewayTimeout,
-		consulCode == CodeOutcomeUnknown:
+		failed.RetryAfter > 0, consulCode == CodeOutcomeUnknown:
 		failed.Code = CodeConnectionLost
 	default:
 		return resp, nil
