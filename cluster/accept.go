@@ -21,6 +21,7 @@ func (b *bootstrapper) agree(_ context.Context, req BootstrapRequest) (Bootstrap
 	resp, err := b.vote(req)
 	resp.NodeID = b.cfg.NodeID
 	resp.Incarnation = b.store.Incarnation()
+	resp.APIAddress = b.cfg.APIAddr
 	resp.HasState = b.store.HasState()
 	return resp, err
 }

@@ -153,7 +153,7 @@ func (b *bootstrapper) runPhase(ctx context.Context, e electorate, req Bootstrap
 	members := []BootstrapMember{b.self()}
 	responses := []*BootstrapResponse{&own}
 	for _, c := range e.candidates {
-		members = append(members, BootstrapMember{ID: c.status.NodeID, Address: c.status.Address, APIAddress: c.status.APIAddress})
+		members = append(members, BootstrapMember{ID: c.status.NodeID, Address: c.status.Address})
 	}
 	responses = append(responses, b.askAll(ctx, e, req)...)
 	var yes []BootstrapMember
@@ -174,6 +174,7 @@ func (b *bootstrapper) runPhase(ctx context.Context, e electorate, req Bootstrap
 			continue
 		}
 		members[i].Incarnation = a.Incarnation
+		members[i].APIAddress = a.APIAddress // not from the status, which can be forged
 		yes = append(yes, members[i])
 		if a.Value != nil && (best == nil || best.Accepted.less(a.Accepted)) {
 			best = a

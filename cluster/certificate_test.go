@@ -5,7 +5,11 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -212,6 +216,35 @@ func TestChangesOfMembershipAreAudited(t *testing.T) {
 		n.Wipe()
 		n.Start()
 		e.await(t, append(want, "replace "+old, "join "+n.ID(), "promote "+n.ID())...)
+	})
+}
+
+// A status comes over plain HTTP, so an attacker on the network can change it.
+func TestAForgedStatusSetsNoAPIAddress(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		forge := func(s *http.Server) {
+			api := s.Handler
+			s.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				genuine := httptest.NewRecorder()
+				api.ServeHTTP(genuine, r)
+				_, _ = io.WriteString(w, strings.ReplaceAll(genuine.Body.String(), `"api_address":"`, `"api_address":"forged.`))
+			})
+		}
+		ca := certstest.New(t)
+		c := clustertest.Started(t, clustertest.Options{
+			Store: func(c *raftstore.Config) {
+				c.NodeID = strings.ReplaceAll(c.BindAddr, ":", "-")
+				c.TLS = ca.Peer(c.NodeID)
+			},
+			Cluster: func(c *cluster.Config) { c.TLS = true },
+			Server:  forge,
+		})
+		// Running members soon correct their records, so the test reads the source of the first ones.
+		agreed, err := os.ReadFile(filepath.Join(c.Leader().Dir, "cluster-state.json"))
+		require.NoError(t, err)
+		for _, n := range c.Nodes {
+			require.Contains(t, string(agreed), `"`+n.API+`"`)
+		}
 	})
 }
 

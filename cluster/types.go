@@ -61,6 +61,7 @@ type BootstrapRequest struct {
 type BootstrapResponse struct {
 	NodeID      string          `json:"node_id"`
 	Incarnation string          `json:"incarnation"`
+	APIAddress  string          `json:"api_address"`
 	OK          bool            `json:"ok"`
 	Reason      string          `json:"reason,omitempty"`
 	HasState    bool            `json:"has_state"`

@@ -3162,10 +3162,11 @@ components:
     BootstrapVote:
       type: object
       additionalProperties: false
-      required: [node_id, incarnation, ok, has_state, promised, accepted, decided]
+      required: [node_id, incarnation, api_address, ok, has_state, promised, accepted, decided]
       properties:
         node_id: {type: string}
         incarnation: {$ref: "#/components/schemas/Incarnation"}
+        api_address: {type: string}
         ok: {type: boolean}
         reason: {type: string}
         has_state: {type: boolean}
