@@ -133,6 +133,7 @@ func (l *leader) checkQuorum(ctx context.Context, leaving raftstore.Server, serv
 	}
 	var remedies []string // one for each voter that is not available
 	infos := l.poller.askServers(ctx, rest)
+	needsDisk := l.needsDiskOf(ctx, leaving, infos)
 	for i, info := range infos {
 		id := rest[i].ID
 		switch {
@@ -140,6 +141,8 @@ func (l *leader) checkQuorum(ctx context.Context, leaving raftstore.Server, serv
 			remedies = append(remedies, "start or remove "+id)
 		case info != nil && info.behind:
 			remedies = append(remedies, "wait until "+id+" has caught up")
+		case info != nil && info.DiskFull && needsDisk:
+			remedies = append(remedies, "free disk space on "+id)
 		}
 	}
 	available := len(rest) - len(remedies)
@@ -147,6 +150,17 @@ func (l *leader) checkQuorum(ctx context.Context, leaving raftstore.Server, serv
 		return fmt.Errorf("without the vote of node %s, %w: first %s", leaving.ID, ErrWouldLoseQuorum, strings.Join(remedies, "; "))
 	}
 	return l.checkHistory(ctx, leaving, infos)
+}
+
+// needsDiskOf reports whether the leaving voter has disk space while one of the rest has none. If it
+// is down or full itself, its removal costs no space. So an operator can still replace the nodes of
+// a cluster in which all disks are full.
+func (l *leader) needsDiskOf(ctx context.Context, leaving raftstore.Server, rest []*nodeInfo) bool {
+	if !slices.ContainsFunc(rest, func(i *nodeInfo) bool { return i != nil && i.DiskFull }) {
+		return false
+	}
+	info := l.poller.askServers(ctx, []raftstore.Server{leaving})[0]
+	return info != nil && !info.Removed && !info.Diverged && !info.DiskFull
 }
 
 // checkHistory returns ErrNotReady if a voter may have the only copy of older changes, so that a

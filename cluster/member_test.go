@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -165,6 +167,27 @@ func TestLeaveSelf(t *testing.T) {
 			t.Fatalf("the last voter leaves: %v", err)
 		}
 		rest[1].MustPut("a", "still here")
+	})
+}
+
+func TestLeaveKeepsAMajorityWithDiskSpace(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		fullDirs := map[string]bool{}
+		c := clustertest.Started(t, clustertest.Options{Store: func(s *raftstore.Config) {
+			if fullDirs[s.DataDir] {
+				s.MinFreeSpace = 1 << 60
+			}
+		}})
+		leader, full, healthy := c.Leader(), c.Followers()[0], c.Followers()[1]
+		fullDirs[full.Dir] = true
+		full.Stop()
+		full.Start()
+		time.Sleep(5 * time.Second) // the node catches up, so only its disk is a reason to refuse
+		err := leader.Manager.Leave(testkit.Context(t), healthy.ID())
+		require.ErrorIs(t, err, cluster.ErrWouldLoseQuorum)
+		require.ErrorContains(t, err, "free disk space on "+full.ID())
+		leader.MustPut("k", "v")
+		require.NoError(t, leader.Manager.Leave(testkit.Context(t), full.ID()))
 	})
 }
 

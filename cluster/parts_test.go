@@ -138,7 +138,7 @@ func TestRedirectorFollowsOnlyTheMemberItself(t *testing.T) {
 }
 
 func TestLeaderKeepsAMajorityOfAvailableVoters(t *testing.T) {
-	servers := []raftstore.Server{{ID: "a", Voter: true}, {ID: "b", Address: "b", Voter: true}, {ID: "c", Address: "c", Voter: true}}
+	servers := []raftstore.Server{{ID: "old", Address: "old", Voter: true}, {ID: "b", Address: "b", Voter: true}, {ID: "c", Address: "c", Voter: true}}
 	for _, c := range []struct {
 		name   string
 		voters int
@@ -149,6 +149,9 @@ func TestLeaderKeepsAMajorityOfAvailableVoters(t *testing.T) {
 		{"one is down", 3, fakePeers{"b": {}}, ErrWouldLoseQuorum},
 		{"one has diverged", 3, fakePeers{"b": {}, "c": {Diverged: true}}, ErrWouldLoseQuorum},
 		{"one is far behind", 3, fakePeers{"b": {Applied: 9}, "c": {Stale: true}}, ErrWouldLoseQuorum},
+		{"one has a full disk", 3, fakePeers{"old": {}, "b": {}, "c": {DiskFull: true}}, ErrWouldLoseQuorum},
+		{"the leaving one is full too", 3, fakePeers{"old": {DiskFull: true}, "b": {}, "c": {DiskFull: true}}, nil},
+		{"one is full, and the leaving one is down", 3, fakePeers{"b": {}, "c": {DiskFull: true}}, nil},
 		{"there is no other", 1, nil, ErrLastVoter},
 	} {
 		e := testEnv(Config{})
