@@ -142,7 +142,7 @@ func (l *leader) checkQuorum(ctx context.Context, leaving raftstore.Server, serv
 		case info != nil && info.behind:
 			remedies = append(remedies, "wait until "+id+" has caught up")
 		case info != nil && info.DiskFull && needsDisk:
-			remedies = append(remedies, "free disk space on "+id)
+			remedies = append(remedies, "free disk space on "+id+", or remove it")
 		}
 	}
 	available := len(rest) - len(remedies)
