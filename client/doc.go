@@ -57,7 +57,7 @@
 // # Retries
 //
 // The client retries reads, heartbeats and renewals of sessions. It retries a write after
-// [ErrNotApplied], which means that a temporary failure has prevented it: [ErrUnreachable],
+// [ErrNotApplied], which means that a temporary failure has prevented it, such as [ErrUnreachable],
 // [ErrNoLeader], [ErrNotReady], [ErrOverloaded], [ErrShuttingDown] or [ErrDiskFull]. A refused
 // write, such as one with [ErrCASConflict], has no effect either, but does not match ErrNotApplied.
 //

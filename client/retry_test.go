@@ -204,6 +204,8 @@ func TestForwardRepeatsAWriteOnlyIfANodeRefusedIt(t *testing.T) {
 		"no leader below /v1": {"PUT", 500, "no_leader", "No cluster leader", 2},
 		"no audit log":        {"PUT", 503, "", `{"code":"audit_failed"}`, 2},
 		"an unknown outcome":  {"PUT", 504, "", `{"code":"outcome_unknown"}`, 1},
+		"half an undo":        {"POST", 503, "", `{"code":"no_leader","kv":1}`, 1},
+		"half an import":      {"POST", 503, "", `{"code":"disk_full","kv":0,"services":1}`, 1},
 		"a proxy's page":      {"PUT", 503, "", "upstream reset", 1},
 		"a proxy's own code":  {"PUT", 502, "", `{"code":"upstream"}`, 1},
 		"a read":              {"HEAD", 503, "", "", 2},

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
@@ -118,13 +119,16 @@ func (c *Caller) forward(ctx context.Context, address *endpoint, req *Request, f
 	body.Reader = io.MultiReader(bytes.NewReader(text), body.body)
 	// The statuses of /v1 are ambiguous: it has 500 for some invalid requests, too.
 	consulCode := resp.Header.Get(wire.ErrorCodeHeader)
-	native := DecodeError(0, nil, text)
+	var native wire.Error
+	_ = json.Unmarshal(text, &native) // it stays empty for a body that is not JSON
+	written := orZero(native.KV) + orZero(native.Services) + orZero(native.Nodes)
 	// Retry-After alone proves nothing, because a proxy may add it after the node has applied a write.
 	notApplied := codes[cmp.Or(consulCode, native.Code)].notApplied
 	failed = &Error{Status: resp.StatusCode, Address: address.Host, RetryAfter: retryAfter(resp.Header), write: !req.Read, Op: -1}
 	switch {
-	case failed.Status == http.StatusUnauthorized && native.Written == 0, // a repeat would hide the written keys
-		denied && consulCode == codeUnauthenticated:
+	case written > 0: // the response to a repeat would hide that a part was applied
+		return resp, nil
+	case failed.Status == http.StatusUnauthorized, denied && consulCode == codeUnauthenticated:
 		failed.Code = codeUnauthenticated
 		req.retried = true // a second wait could exceed the timeout of the sender
 	case failed.RetryAfter > 0 && notApplied:

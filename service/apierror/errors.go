@@ -30,7 +30,8 @@ type Error struct {
 	Code string
 	Text string
 	// RetryAfter is in seconds. It is set if and only if nothing was applied and the same request
-	// may succeed later.
+	// may succeed later. The exception is a long job such as an import, whose error counts the
+	// records that it has written.
 	RetryAfter int
 	Field      string        // the invalid field of a cluster request
 	Session    string        // the session that holds the key
