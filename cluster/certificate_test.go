@@ -239,7 +239,7 @@ func TestAForgedStatusSetsNoAPIAddress(t *testing.T) {
 			Cluster: func(c *cluster.Config) { c.TLS = true },
 			Server:  forge,
 		})
-		// Running members soon correct their records, so the test reads the source of the first ones.
+		// Running members soon correct their records, so the test reads what they agreed on.
 		agreed, err := os.ReadFile(filepath.Join(c.Leader().Dir, "cluster-state.json"))
 		require.NoError(t, err)
 		for _, n := range c.Nodes {

@@ -152,9 +152,9 @@ func (l *leader) checkQuorum(ctx context.Context, leaving raftstore.Server, serv
 	return l.checkHistory(ctx, leaving, infos)
 }
 
-// needsDiskOf reports whether the leaving voter has disk space while one of the rest has none. If it
-// is down or full itself, its removal costs no space. So an operator can still replace the nodes of
-// a cluster in which all disks are full.
+// needsDiskOf reports whether the leaving voter has disk space while one of the rest has none.
+// If it is down or full itself, its removal costs no space. So an operator can still replace the
+// nodes of a cluster in which all disks are full.
 func (l *leader) needsDiskOf(ctx context.Context, leaving raftstore.Server, rest []*nodeInfo) bool {
 	if !slices.ContainsFunc(rest, func(i *nodeInfo) bool { return i != nil && i.DiskFull }) {
 		return false

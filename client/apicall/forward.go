@@ -122,7 +122,7 @@ func (c *Caller) forward(ctx context.Context, address *endpoint, req *Request, f
 	var native wire.Error
 	_ = json.Unmarshal(text, &native) // it stays empty for a body that is not JSON
 	written := orZero(native.KV) + orZero(native.Services) + orZero(native.Nodes)
-	// Retry-After alone proves nothing, because a proxy may add it after the node has applied a write.
+	// Retry-After alone proves nothing: a proxy may add it after the node has applied a write.
 	notApplied := codes[cmp.Or(consulCode, native.Code)].notApplied
 	failed = &Error{Status: resp.StatusCode, Address: address.Host, RetryAfter: retryAfter(resp.Header), write: !req.Read, Op: -1}
 	switch {
