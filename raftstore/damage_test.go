@@ -65,7 +65,7 @@ func TestFlippedBits(t *testing.T) {
 			t.Fatal(err)
 		}
 		var files []string
-		for _, pattern := range []string{"raft/*.wal", "raft/state.json", "snapshots/*/*", "checkpoint.json", "cluster.json", "node-id", "incarnation"} {
+		for _, pattern := range []string{"raft/*.wal", "raft/state.json", "raft/vote.json", "snapshots/*/*", "checkpoint.json", "cluster.json", "node-id", "incarnation"} {
 			found := glob(t, whole, pattern)
 			if len(found) == 0 {
 				t.Errorf("no %s", pattern)

@@ -107,7 +107,7 @@ func (s *Store) open() error {
 	if err != nil {
 		return err
 	}
-	s.raft, err = raft.NewRaft(s.raftConfig(!from.Restore), s.machine, s.logs.ForRaft(), files.Stable, s.snaps, trans)
+	s.raft, err = raft.NewRaft(s.raftConfig(!from.Restore), s.machine, s.logs.ForRaft(), &s.logs.Stable, s.snaps, trans)
 	if err != nil {
 		return fmt.Errorf("starting raft: %w", cmp.Or(s.haltErr(), err)) // Raft omits the cause
 	}

@@ -71,7 +71,7 @@ func TestImpossibleTermsAreNotStored(t *testing.T) {
 		if count != 0 {
 			t.Errorf("%d messages more were refused than are counted", count)
 		}
-		if term, err := s.files.Stable.GetUint64([]byte("CurrentTerm")); err != nil || term != 10 || s.Term() != 10 {
+		if term, err := s.logs.Stable.GetUint64([]byte("CurrentTerm")); err != nil || term != 10 || s.Term() != 10 {
 			t.Errorf("term %d, and %d on disk, %v", s.Term(), term, err)
 		}
 		if granted, err := requests(s, trans, headOf("n2"), 10+1<<32, 10)["a vote"](); !granted || err != nil {

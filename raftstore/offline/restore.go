@@ -77,7 +77,7 @@ func markIfNeverJoined(cfg raftstore.Config) error {
 	}
 	defer files.Close()
 	last, err := files.Log.LastIndex()
-	if err != nil || last > 0 || origin.Base != nil || files.Stable.Term() > 0 {
+	if err != nil || last > 0 || origin.Base != nil || files.Log.Stable.Term() > 0 {
 		return err
 	}
 	return datadir.MarkUnused(dir)

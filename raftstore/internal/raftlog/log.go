@@ -24,12 +24,6 @@ import (
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
-// rawLog is the store under Log: raft-wal, or raft's memory store.
-type rawLog interface {
-	raft.LogStore
-	raft.StableStore
-}
-
 // Hooks connect the log to its node. The node sets them before raft starts.
 type Hooks struct {
 	// Covered returns the newest index that a snapshot covers.
@@ -57,7 +51,7 @@ type Hooks struct {
 type Log struct {
 	Dir        string // "" = in memory
 	syncWrites bool
-	reopen     func() (rawLog, error)
+	reopen     func() (raft.LogStore, error)
 	Logger     hclog.Logger
 	Cache      *logCache
 	sealer     *entrySealer // nil without encryption
@@ -82,8 +76,13 @@ type Log struct {
 	asyncSync atomic.Pointer[func(logs []*raft.Log) bool]
 	batch     batch // the batch being written
 
-	mu    sync.RWMutex // held for writing only while inner is replaced
-	inner rawLog
+	mu    sync.RWMutex  // held for writing only while inner is replaced
+	inner raft.LogStore // raft-wal, or raft's memory store
+
+	// Stable has the term and the vote.
+	Stable Stable
+	// probing has a token during a Probe.
+	probing chan struct{}
 
 	// cut is set from the removal of a suffix until its replacement is stored. Meanwhile
 	// raft has a wrong last index, so the replacement must not be refused.
@@ -129,7 +128,10 @@ func Open(o Options) (*Log, error) {
 		Hooks: Hooks{DiskFull: func() bool { return false }, Applied: func() uint64 { return 0 }, Covered: func() uint64 { return 0 },
 			Keep:    func(_, wanted uint64) uint64 { return wanted },
 			Damaged: func(uint64, error) {}, SnapshotTerm: func(uint64) uint64 { return 0 }, Observe: func(int, int, time.Duration) {}}}
+	s.probing = make(chan struct{}, 1)
+	s.Stable.logger = o.Logger
 	if o.DataDir == "" {
+		s.Stable.save = func(voteRecord) error { return nil }
 		s.inner = raft.NewInmemStore()
 		return s, nil
 	}
@@ -142,8 +144,12 @@ func Open(o Options) (*Log, error) {
 	}
 	s.syncWrites = o.SyncWrites
 	s.reopen = s.opener(o)
+	s.Stable.save = s.saveVote
 	var err error
-	s.inner, err = s.reopen()
+	s.Stable.record, err = loadVote(s.Dir)
+	if err == nil {
+		s.inner, err = s.reopen()
+	}
 	if err != nil {
 		if errors.Is(err, statefile.ErrTooNew) || ioerr.Fixable(err) {
 			return nil, fmt.Errorf("opening log: %w", err)
@@ -160,7 +166,7 @@ func Open(o Options) (*Log, error) {
 
 // opener returns a function that opens raft-wal: at the start, and again if it could not begin its
 // next segment.
-func (s *Log) opener(o Options) func() (rawLog, error) {
+func (s *Log) opener(o Options) func() (raft.LogStore, error) {
 	fs := &walFS{sync: o.SyncWrites, flush: &s.Flush, batch: func() uint64 { return s.batch.first }, ended: s.flushed}
 	open := func() (*wal.WAL, error) {
 		s.tailIndex = 0
@@ -172,7 +178,7 @@ func (s *Log) opener(o Options) func() (rawLog, error) {
 			wal.WithSegmentSize(o.SegmentSize),
 			wal.WithLogger(s.Logger))
 	}
-	return func() (rawLog, error) {
+	return func() (raft.LogStore, error) {
 		w, err := open()
 		if err != nil || s.tailIndex == 0 {
 			return w, err
@@ -200,8 +206,8 @@ func writable(dir string) error {
 // the entries that the snapshot covers are then removed.
 func (s *Log) SnapshotInstalled() { s.installed.Store(true) }
 
-// SetTerm stores the term of a node that has no log yet.
-func (s *Log) SetTerm(term uint64) error { return s.raw().SetUint64(keyCurrentTerm, term) }
+// SetTerm stores the term of a node that has no log yet. It takes effect at the next Open.
+func (s *Log) SetTerm(term uint64) error { return s.saveVote(voteRecord{Term: term}) }
 
 // Clear removes all entries.
 func (s *Log) Clear() error {
@@ -216,7 +222,7 @@ func (s *Log) Clear() error {
 	return s.raw().DeleteRange(first, last)
 }
 
-func (s *Log) raw() rawLog {
+func (s *Log) raw() raft.LogStore {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.inner
@@ -245,6 +251,7 @@ func (s *Log) Sync() error {
 
 // Close makes all entries durable and closes the files. Call it after raft has stopped.
 func (s *Log) Close() error {
+	s.awaitProbe()
 	err := s.Sync()
 	if c, ok := s.raw().(*wal.WAL); ok {
 		return errors.Join(err, c.Close())

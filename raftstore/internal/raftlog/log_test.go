@@ -79,13 +79,13 @@ func TestLogCache(t *testing.T) {
 }
 
 func TestVoteIsOneRecord(t *testing.T) {
-	inner := raft.NewInmemStore()
+	log := newLog(t, nil)
 	open := func() *Stable {
-		s, err := newStable(func() raft.StableStore { return inner })
+		record, err := loadVote(log.Dir)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return s
+		return &Stable{record: record, save: log.saveVote}
 	}
 	must := func(err error) {
 		t.Helper()
@@ -94,9 +94,9 @@ func TestVoteIsOneRecord(t *testing.T) {
 		}
 	}
 	vote := func(s *Stable) string {
-		term, err := s.GetUint64(keyLastVoteTerm)
+		term, err := s.GetUint64([]byte(keyLastVoteTerm))
 		must(err)
-		cand, err := s.Get(keyLastVoteCand)
+		cand, err := s.Get([]byte(keyLastVoteCand))
 		must(err)
 		return fmt.Sprintf("%d %s", term, cand)
 	}
@@ -104,33 +104,30 @@ func TestVoteIsOneRecord(t *testing.T) {
 	if got := vote(s); got != "0 " {
 		t.Errorf("a new store: %q", got)
 	}
-	must(s.SetUint64(keyLastVoteTerm, 3))
-	must(s.Set(keyLastVoteCand, []byte("a")))
-	must(s.SetUint64(keyLastVoteTerm, 4))
+	must(s.SetUint64([]byte(keyLastVoteTerm), 3))
+	must(s.Set([]byte(keyLastVoteCand), []byte("a")))
+	must(s.SetUint64([]byte(keyLastVoteTerm), 4))
 	s = open() // it crashed before the candidate was written
 	if got := vote(s); got != "3 a" {
 		t.Errorf("after half a vote: %q", got)
 	}
-	must(s.SetUint64(keyLastVoteTerm, 4))
-	must(s.Set(keyLastVoteCand, []byte("b")))
+	must(s.SetUint64([]byte(keyLastVoteTerm), 4))
+	must(s.Set([]byte(keyLastVoteCand), []byte("b")))
 	if got := vote(open()); got != "4 b" {
 		t.Errorf("after a vote: %q", got)
 	}
-	if err := open().Set(keyLastVoteCand, []byte("c")); err == nil {
+	if err := open().Set([]byte(keyLastVoteCand), []byte("c")); err == nil {
 		t.Error("a candidate without a term was taken")
 	}
 }
 
 func TestTermNeverGoesBack(t *testing.T) {
-	s, err := newStable(func() raft.StableStore { return raft.NewInmemStore() })
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := &newLog(t, nil).Stable
 	for _, step := range []struct {
 		term uint64
 		ok   bool
 	}{{1, true}, {5, true}, {5, true}, {4, false}, {6, true}} {
-		if err := s.SetUint64(keyCurrentTerm, step.term); (err == nil) != step.ok {
+		if err := s.SetUint64([]byte(keyCurrentTerm), step.term); (err == nil) != step.ok {
 			t.Errorf("term %d: %v", step.term, err)
 		}
 	}
@@ -253,35 +250,23 @@ func TestALogWithAGapIsKept(t *testing.T) {
 	}
 }
 
-// failingStable fails a given number of times.
-type failingStable struct {
-	raft.StableStore
-	left int
-	err  error
-}
-
-func (f *failingStable) SetUint64(key []byte, v uint64) error {
-	f.left--
-	if f.left >= 0 {
-		return f.err
-	}
-	return f.StableStore.SetUint64(key, v)
-}
-
 // Raft panics if its term cannot be stored, so a lack of files or permissions is waited for.
 func TestTheTermWaitsForFiles(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		live := &failingStable{raft.NewInmemStore(), 2, &os.PathError{Op: "open", Path: "state.json.tmp", Err: syscall.EMFILE}}
-		s, err := newStable(func() raft.StableStore { return live })
-		if err != nil {
-			t.Fatal(err)
+		left, failure := 2, syscall.EMFILE
+		s := &Stable{logger: hclog.NewNullLogger()}
+		s.save = func(voteRecord) error {
+			left--
+			if left >= 0 {
+				return &os.PathError{Op: "open", Path: voteFile, Err: failure}
+			}
+			return nil
 		}
-		s.Logger = hclog.NewNullLogger()
-		if err := s.SetUint64(keyCurrentTerm, 2); err != nil || live.left >= 0 {
-			t.Errorf("%v, %d attempts left", err, live.left)
+		if err := s.SetUint64([]byte(keyCurrentTerm), 2); err != nil || left >= 0 {
+			t.Errorf("%v, %d attempts left", err, left)
 		}
-		live.left, live.err = 1, syscall.EIO
-		if err := s.SetUint64(keyCurrentTerm, 3); !errors.Is(err, syscall.EIO) {
+		left, failure = 1, syscall.EIO
+		if err := s.SetUint64([]byte(keyCurrentTerm), 3); !errors.Is(err, syscall.EIO) {
 			t.Errorf("a broken disk: %v", err)
 		}
 	})

@@ -1,8 +1,7 @@
 package raftlog
 
 import (
-	"bytes"
-	"encoding/binary"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -10,15 +9,15 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/neogan74/konsul/internal/clock/mono"
 	"github.com/neogan74/konsul/internal/disk/ioerr"
 )
 
-// The keys that hashicorp/raft uses, and the one that stores its vote here.
-var (
-	keyCurrentTerm  = []byte("CurrentTerm")
-	keyLastVoteTerm = []byte("LastVoteTerm")
-	keyLastVoteCand = []byte("LastVoteCand")
-	keyVote         = []byte("konsul.vote")
+// The keys that hashicorp/raft uses.
+const (
+	keyCurrentTerm  = "CurrentTerm"
+	keyLastVoteTerm = "LastVoteTerm"
+	keyLastVoteCand = "LastVoteCand"
 )
 
 // Stable stores raft's term and vote, with two properties that raft relies on but
@@ -34,28 +33,15 @@ var (
 //     node has voted. Such a write fails, and raft then ends the process, which is
 //     safe. Package transport makes it very unlikely.
 type Stable struct {
-	// live returns the underlying store, which changes when the log is reopened.
-	live func() raft.StableStore
+	// Storing is the start of the write in progress.
+	Storing mono.Instant
 
-	// Logger receives the errors of writes that are retried. If it is nil, no write is retried.
-	Logger hclog.Logger
+	save   func(voteRecord) error // durable on return
+	logger hclog.Logger
 
 	mu          sync.Mutex
-	term        uint64
+	record      voteRecord
 	pendingTerm uint64 // LastVoteTerm without its candidate; 0 = none
-}
-
-// NewStable reads the term and the vote that are stored beside the log.
-func NewStable(logs *Log) (*Stable, error) {
-	return newStable(func() raft.StableStore { return logs.raw() })
-}
-
-func newStable(live func() raft.StableStore) (*Stable, error) {
-	term, err := live().GetUint64(keyCurrentTerm)
-	if err != nil && err.Error() != notFoundText {
-		return nil, fmt.Errorf("reading current term: %w", err)
-	}
-	return &Stable{live: live, term: term}, nil
 }
 
 // ForgetHalfBootstrap resets a node to new if its term is 1 and it has no entries, no
@@ -63,125 +49,106 @@ func newStable(live func() raft.StableStore) (*Stable, error) {
 // crashed in between. No leader has term 1: the first election is for term 2.
 func (s *Stable) ForgetHalfBootstrap(logs *Log, snaps raft.SnapshotStore) error {
 	last, err := logs.LastIndex()
-	if err != nil || last > 0 || s.term != 1 {
+	if err != nil || last > 0 || s.record != (voteRecord{Term: 1}) {
 		return err
 	}
 	list, err := snaps.List()
 	if err != nil || len(list) > 0 {
 		return err
 	}
-	if term, _, err := s.vote(); err != nil || term > 0 {
-		return err
-	}
-	s.term = 0
+	s.record.Term = 0
 	return nil
 }
 
-// notFoundText is the error text of raft's stores for an absent key.
-const notFoundText = "not found"
-
 // Term returns the current term.
-func (s *Stable) Term() uint64 {
+func (s *Stable) Term() uint64 { return s.read().Term }
+
+func (s *Stable) read() voteRecord {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.term
+	return s.record
+}
+
+// GetUint64 implements raft.StableStore.
+func (s *Stable) GetUint64(key []byte) (uint64, error) {
+	switch string(key) {
+	case keyCurrentTerm:
+		return s.read().Term, nil
+	case keyLastVoteTerm:
+		return s.read().VoteTerm, nil
+	}
+	return 0, errUnknownKey(key)
+}
+
+// Get implements raft.StableStore.
+func (s *Stable) Get(key []byte) ([]byte, error) {
+	if string(key) != keyLastVoteCand {
+		return nil, errUnknownKey(key)
+	}
+	return []byte(s.read().Candidate), nil
 }
 
 // SetUint64 implements raft.StableStore.
-func (s *Stable) SetUint64(key []byte, val uint64) error {
+func (s *Stable) SetUint64(key []byte, term uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case bytes.Equal(key, keyLastVoteTerm):
-		s.pendingTerm = val
+	case string(key) == keyLastVoteTerm:
+		s.pendingTerm = term
 		return nil
-	case bytes.Equal(key, keyCurrentTerm):
-		if val < s.term {
-			return fmt.Errorf("term would go back from %d to %d", s.term, val)
-		}
-		if val == s.term {
-			return nil // already durable
-		}
-		if err := s.write(func() error { return s.live().SetUint64(key, val) }); err != nil {
-			return err
-		}
-		s.term = val
-		return nil
+	case string(key) != keyCurrentTerm:
+		return errUnknownKey(key)
+	case term < s.record.Term:
+		return fmt.Errorf("term would go back from %d to %d", s.record.Term, term)
+	case term == s.record.Term:
+		return nil // already durable
 	}
-	return s.live().SetUint64(key, val)
+	next := s.record
+	next.Term = term
+	return s.storeLocked(next)
 }
 
 // Set implements raft.StableStore.
-func (s *Stable) Set(key, val []byte) error {
-	if !bytes.Equal(key, keyLastVoteCand) {
-		return s.live().Set(key, val)
+func (s *Stable) Set(key, candidate []byte) error {
+	if string(key) != keyLastVoteCand {
+		return errUnknownKey(key)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	term := s.pendingTerm
-	if term == 0 {
-		return fmt.Errorf("cannot store a vote without a term")
+	if s.pendingTerm == 0 {
+		return errors.New("cannot store a vote without a term")
 	}
-	vote := append(binary.BigEndian.AppendUint64(nil, term), val...)
-	if err := s.write(func() error { return s.live().Set(keyVote, vote) }); err != nil {
-		return err
-	}
+	next := voteRecord{Term: s.record.Term, VoteTerm: s.pendingTerm, Candidate: string(candidate)}
 	s.pendingTerm = 0
-	return nil
+	return s.storeLocked(next)
+}
+
+func errUnknownKey(key []byte) error {
+	return fmt.Errorf("unknown key %q: adapt raftlog.Stable to this version of hashicorp/raft", key)
 }
 
 // stablePause is the time between two attempts to write.
 const stablePause = 200 * time.Millisecond
 
-// write retries do while it fails for a reason that an operator can remove, such as too many
-// open files: raft panics if it cannot store its term. Meanwhile raft's main goroutine is
-// blocked, as on a hung disk.
-func (s *Stable) write(do func() error) error {
-	for said := false; ; time.Sleep(stablePause) {
-		err := do()
-		if s.Logger == nil || !ioerr.Fixable(err) {
-			if said {
-				s.Logger.Info("the Raft term and vote can be stored again", "error", err)
-			}
-			return err
+// storeLocked makes next durable. Raft panics if it cannot store its term, so storeLocked retries
+// while an operator can remove the cause, such as too many open files. Meanwhile raft's main
+// goroutine is blocked, as on a hung disk.
+func (s *Stable) storeLocked(next voteRecord) error {
+	s.Storing.Set(time.Now())
+	defer s.Storing.Clear()
+	err := s.save(next)
+	if ioerr.Fixable(err) {
+		s.logger.Error("this node does not take part in elections: its Raft term and vote cannot be stored",
+			"error", ioerr.Explain(err))
+		for ioerr.Fixable(err) {
+			time.Sleep(stablePause)
+			err = s.save(next)
 		}
-		if !said {
-			said = true
-			s.Logger.Error("this node does not take part in elections: its Raft term and vote cannot be stored", "error", ioerr.Explain(err))
-		}
+		s.logger.Info("the Raft term and vote can be stored again", "error", err)
 	}
-}
-
-// GetUint64 implements raft.StableStore.
-func (s *Stable) GetUint64(key []byte) (uint64, error) {
-	switch {
-	case bytes.Equal(key, keyCurrentTerm):
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		return s.term, nil
-	case !bytes.Equal(key, keyLastVoteTerm):
-		return s.live().GetUint64(key)
+	if err != nil {
+		return fmt.Errorf("storing the Raft term and vote: %w", err)
 	}
-	term, _, err := s.vote()
-	return term, err
-}
-
-// Get implements raft.StableStore.
-func (s *Stable) Get(key []byte) ([]byte, error) {
-	if !bytes.Equal(key, keyLastVoteCand) {
-		return s.live().Get(key)
-	}
-	_, cand, err := s.vote()
-	return cand, err
-}
-
-func (s *Stable) vote() (term uint64, candidate []byte, err error) {
-	b, err := s.live().Get(keyVote)
-	if err != nil && err.Error() != notFoundText {
-		return 0, nil, err
-	}
-	if len(b) < 8 {
-		return 0, nil, nil
-	}
-	return binary.BigEndian.Uint64(b), b[8:], nil
+	s.record = next
+	return nil
 }

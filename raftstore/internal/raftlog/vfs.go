@@ -194,12 +194,7 @@ func (f *walFile) Sync() error {
 		return nil
 	}
 	if f.metadataSynced.Load() {
-		sync := func() error {
-			if gate := f.fs.flush.Gate.Load(); gate != nil {
-				(*gate)()
-			}
-			return errors.Join(fdatasync(f.File), f.inService())
-		}
+		sync := func() error { return f.fs.flush.syncData(f.File, f.wrote.Load()) }
 		if f.fs.flush.async {
 			f.fs.flush.begin(f.fs.batch(), sync, f.fs.ended)
 			return nil
@@ -212,11 +207,19 @@ func (f *walFile) Sync() error {
 	if err := filesys.Sync(f.dir); err != nil {
 		return err
 	}
-	if err := f.inService(); err != nil {
+	if err := inService(f.File, f.wrote.Load()); err != nil {
 		return err
 	}
 	f.metadataSynced.Store(true)
 	return nil
+}
+
+// syncData makes the content of a file durable. written is the offset of the last write.
+func (f *Flusher) syncData(file *os.File, written int64) error {
+	if gate := f.Gate.Load(); gate != nil {
+		(*gate)()
+	}
+	return errors.Join(fdatasync(file), inService(file, written))
 }
 
 // inService fails if the file system has shut down. On Linux a sync in progress at
@@ -224,9 +227,9 @@ func (f *walFile) Sync() error {
 // 6.18); a read fails then. The byte it reads was just written, so this costs no
 // device access. xfs shuts down by itself after an I/O error. It is not known whether the
 // read also fails after ext4 aborts its journal.
-func (f *walFile) inService() error {
+func inService(f *os.File, written int64) error {
 	var b [1]byte
-	if _, err := f.File.ReadAt(b[:], f.wrote.Load()); err != nil {
+	if _, err := f.ReadAt(b[:], written); err != nil {
 		return fmt.Errorf("syncing %s: reading it after the sync: %w", f.Name(), err)
 	}
 	return nil

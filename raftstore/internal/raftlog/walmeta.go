@@ -3,7 +3,6 @@ package raftlog
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"path/filepath"
 	"sync"
 
@@ -20,18 +19,15 @@ const (
 	walMetaFormat = logformat.First // datadir.CheckFormat refuses lower formats
 )
 
-// walMeta stores raft-wal's record of its segments and raft's term and vote in one small file with
-// a checksum. raft-wal itself uses bbolt, which has no checksum over its data. An undetected change
-// of term or vote could let this node vote twice in a term.
+// walMeta stores raft-wal's record of its segments in a small file with a checksum. raft-wal itself
+// uses bbolt, which has no checksum over its data.
 type walMeta struct {
 	mu   sync.Mutex
 	path string
-	rec  walRecord
 }
 
 type walRecord struct {
-	State  types.PersistentState `json:"segments"`
-	Stable map[string][]byte     `json:"stable,omitempty"`
+	State types.PersistentState `json:"segments"`
 }
 
 var _ types.MetaStore = (*walMeta)(nil)
@@ -44,7 +40,8 @@ func (m *walMeta) Load(dir string) (types.PersistentState, error) {
 	if err := statefile.Sweep(dir); err != nil {
 		return types.PersistentState{}, err
 	}
-	found, err := statefile.Read(m.path, walMetaFormat, &m.rec)
+	var rec walRecord
+	found, err := statefile.Read(m.path, walMetaFormat, &rec)
 	if err != nil {
 		return types.PersistentState{}, err
 	}
@@ -58,61 +55,24 @@ func (m *walMeta) Load(dir string) (types.PersistentState, error) {
 			return types.PersistentState{}, fmt.Errorf("%w: %s is missing, but %s is there", statefile.ErrDamaged, m.path, segments[0])
 		}
 	}
-	return m.rec.State, nil
+	return rec.State, nil
 }
 
 // CommitState implements types.MetaStore; durable on return.
 func (m *walMeta) CommitState(s types.PersistentState) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	next := m.rec
-	next.State = s
-	return m.write(next)
-}
-
-// GetStable implements types.MetaStore; nil for a key that is absent.
-func (m *walMeta) GetStable(key []byte) ([]byte, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
 	if m.path == "" {
-		return nil, errNotLoaded
+		return errors.New("the log's state was not loaded")
 	}
-	v, ok := m.rec.Stable[string(key)]
-	if !ok {
-		return nil, nil
-	}
-	return append([]byte{}, v...), nil
+	return statefile.Write(m.path, walMetaFormat, walRecord{State: s})
 }
 
-// SetStable implements types.MetaStore; durable on return.
-func (m *walMeta) SetStable(key, value []byte) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	next := m.rec
-	next.Stable = maps.Clone(m.rec.Stable)
-	if next.Stable == nil {
-		next.Stable = map[string][]byte{}
-	}
-	if value == nil {
-		delete(next.Stable, string(key))
-	} else {
-		next.Stable[string(key)] = append([]byte{}, value...)
-	}
-	return m.write(next)
-}
+// GetStable implements types.MetaStore. It has no caller: Stable has the term and the vote.
+func (m *walMeta) GetStable([]byte) ([]byte, error) { return nil, errors.ErrUnsupported }
 
-var errNotLoaded = errors.New("the log's state was not loaded")
-
-func (m *walMeta) write(next walRecord) error {
-	if m.path == "" {
-		return errNotLoaded
-	}
-	if err := statefile.Write(m.path, walMetaFormat, next); err != nil {
-		return err
-	}
-	m.rec = next
-	return nil
-}
+// SetStable implements types.MetaStore; see GetStable.
+func (m *walMeta) SetStable(_, _ []byte) error { return errors.ErrUnsupported }
 
 // Close implements types.MetaStore.
 func (m *walMeta) Close() error { return nil }

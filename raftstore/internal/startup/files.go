@@ -46,7 +46,6 @@ type Options struct {
 type Files struct {
 	ID        *datadir.Identity
 	Log       *raftlog.Log
-	Stable    *raftlog.Stable
 	Snapshots *snapstore.Store
 	DB        *mvcc.DB
 
@@ -84,11 +83,6 @@ func Open(o Options, forRecovery bool) (f *Files, from Origin, err error) {
 	if err != nil {
 		return f, from, err
 	}
-	f.Stable, err = raftlog.NewStable(f.Log)
-	if err != nil {
-		return f, from, err
-	}
-	f.Stable.Logger = o.Logger
 	f.Snapshots, err = openSnapshots(o, keys)
 	if err != nil {
 		return f, from, err
@@ -100,10 +94,10 @@ func Open(o Options, forRecovery bool) (f *Files, from Origin, err error) {
 	if !ended && !forRecovery {
 		return f, from, errRecovering(f.dir)
 	}
-	if err := f.Stable.ForgetHalfBootstrap(f.Log, f.Snapshots); err != nil {
+	if err := f.Log.Stable.ForgetHalfBootstrap(f.Log, f.Snapshots); err != nil {
 		return f, from, err
 	}
-	d := decision{Options: o, keys: keys, log: f.Log, term: f.Stable.Term(), snapshots: f.Snapshots, unsynced: unsynced, forRecovery: forRecovery}
+	d := decision{Options: o, keys: keys, log: f.Log, term: f.Log.Stable.Term(), snapshots: f.Snapshots, unsynced: unsynced, forRecovery: forRecovery}
 	from, err = d.run()
 	f.DB = d.db
 	if err != nil {

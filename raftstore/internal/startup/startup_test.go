@@ -46,8 +46,8 @@ func TestAStartFromASnapshot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !from.Restore || from.Base == nil || from.Base.Index != 7 || f.Stable.Term() != 3 || f.ID.ClusterID() != "c" {
-		t.Errorf("origin %+v, term %d, cluster %q", from, f.Stable.Term(), f.ID.ClusterID())
+	if !from.Restore || from.Base == nil || from.Base.Index != 7 || f.Log.Stable.Term() != 3 || f.ID.ClusterID() != "c" {
+		t.Errorf("origin %+v, term %d, cluster %q", from, f.Log.Stable.Term(), f.ID.ClusterID())
 	}
 	if _, _, err := Open(o, false); !errors.Is(err, datadir.ErrLocked) {
 		t.Errorf("opened twice: %v", err)

@@ -111,7 +111,7 @@ func TestADamagedNodeComesBack(t *testing.T) {
 		"engine/*/*.sst", "engine/*/MANIFEST", "raft/*.wal", "snapshots/*/state.bin", "checkpoint.json", "node-id",
 	}, []string{
 		"engine/*/*.sst", "engine/*/*.mem", "engine/*/*.vlog", "engine/*/MANIFEST", "engine/*/state.json", "engine/CURRENT",
-		"raft/*.wal", "raft/state.json", "snapshots/*/state.bin", "snapshots/*/meta.json", "snapshots/*/konsul.json",
+		"raft/*.wal", "raft/state.json", "raft/vote.json", "snapshots/*/state.bin", "snapshots/*/meta.json", "snapshots/*/konsul.json",
 		"checkpoint.json", "cluster.json", "cluster-state.json", "node-id", "incarnation", "engine/history/*/*",
 	}) {
 		for range testkit.Size(1, 4) {
