@@ -58,7 +58,7 @@ func (n *node) start() {
 	config.LeaderLeaseTimeout = raftTimeout
 	config.CommitTimeout = raftTimeout
 
-	_, inner := raft.NewInmemTransportWithTimeout(n.addr, testkit.Timeout)
+	_, inner := raft.NewInmemTransportWithTimeout(n.addr, 10*raftTimeout)
 	n.transport = &transport{InmemTransport: inner}
 	_, n.sender = raft.NewInmemTransportWithTimeout("test", testkit.Timeout)
 	n.sender.Connect(n.addr, inner)
@@ -168,6 +168,8 @@ type store struct {
 	failAppend, failSet atomic.Bool
 	// beforeSetUint64 is called once, before the next write of a term.
 	beforeSetUint64 atomic.Pointer[func()]
+	// slowVote makes storing a vote take longer than any election timeout.
+	slowVote atomic.Bool
 }
 
 // IsMonotonic makes Raft treat the store as it treats raft-wal.
@@ -181,6 +183,9 @@ func (s *store) StoreLogs(logs []*raft.Log) error {
 }
 
 func (s *store) Set(key, value []byte) error {
+	if s.slowVote.Load() {
+		time.Sleep(3 * raftTimeout)
+	}
 	if s.failSet.Load() {
 		return errDisk
 	}
@@ -202,11 +207,16 @@ type transport struct {
 	heartbeat func(raft.RPC)
 	// delayUntil delays the responses to AppendEntries until the channel is closed.
 	delayUntil atomic.Pointer[<-chan struct{}]
+	// loseEntries drops the messages that have entries.
+	loseEntries atomic.Bool
 }
 
 func (t *transport) SetHeartbeatHandler(handler func(raft.RPC)) { t.heartbeat = handler }
 
 func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
+	if t.loseEntries.Load() && len(request.Entries) > 0 {
+		return errors.New("the message was lost")
+	}
 	err := t.InmemTransport.AppendEntries(id, addr, request, response)
 	if until := t.delayUntil.Load(); until != nil {
 		<-*until

@@ -1,0 +1,78 @@
+package plainraft
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+)
+
+// The vote of b always arrives after the election timeout, which never grows.
+func TestPlainRaftElectsNoLeaderOnSlowDisks(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		a, b := newNode(t, "a", threeVoters), newNode(t, "b", threeVoters)
+		a.connect("b", b)
+		b.store.slowVote.Store(true)
+		time.Sleep(50 * raftTimeout)
+		require.Equal(t, firstEntry.index, a.LastIndex(), canGo("the growing timeout in election.go"))
+		require.Greater(t, a.CurrentTerm(), uint64(5))
+	})
+}
+
+// A follower keeps a silent leader beyond the heartbeat timeout, until that timeout is lowered.
+func TestPlainRaftNoticesSilenceLate(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		a := newNode(t, "a", threeVoters)
+		require.True(t, a.send(message{from: "b", term: 2, after: firstEntry}))
+		time.Sleep(raftTimeout + time.Microsecond)
+		require.Equal(t, raft.Follower, a.State(), canGo("checkContact in election.go"))
+
+		config := a.ReloadableConfig()
+		longer := config
+		longer.HeartbeatTimeout++
+		longer.ElectionTimeout++
+		require.NoError(t, a.ReloadConfig(longer))
+		require.NoError(t, a.ReloadConfig(config))
+		synctest.Wait()
+		require.Equal(t, raft.Candidate, a.State(), "wakeRaft in election.go needs another way to wake Raft")
+	})
+}
+
+// A node that has just voted for b encourages c to campaign in the same term.
+func TestPlainRaftGrantsAPreVoteAfterItsVote(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		a := newNode(t, "a", threeVoters)
+		require.True(t, a.requestVote("b", 2, firstEntry))
+		request := &raft.RequestPreVoteRequest{RPCHeader: header("c"), Term: 2, LastLogIndex: 1, LastLogTerm: 1}
+		var response raft.RequestPreVoteResponse
+		require.NoError(t, a.sender.RequestPreVote("a", a.addr, request, &response))
+		require.True(t, response.Granted, canGo("refuseWhileVoting in transport/prevote.go"))
+	})
+}
+
+// Heartbeats keep a leader in place whose entries do not arrive.
+func TestPlainRaftKeepsALeaderThatCommitsNothing(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		a, _ := newCluster(t)
+		a.transport.loseEntries.Store(true)
+		a.Apply([]byte("new"), 0)
+		time.Sleep(50 * raftTimeout)
+		require.Equal(t, raft.Leader, a.State(), canGo("progress.go"))
+		require.Equal(t, "old", a.read())
+	})
+}
+
+// A follower applies the last write only after the commit timeout, in spite of heartbeats.
+func TestPlainRaftReportsACommitLate(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		a, b := newCluster(t)
+		a.transport.Disconnect("c") // b gets the entry before its commit
+		require.NoError(t, a.write("new"))
+		time.Sleep(raftTimeout / 2)
+		require.Equal(t, "old", b.read(), canGo("commits.go"))
+	})
+}
