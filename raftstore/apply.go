@@ -137,6 +137,9 @@ func (s *Store) applyAnywhere(ctx context.Context, p *Proposal, data []byte) (*c
 		if err == nil || !mayRetry(err) || !time.Now().Before(deadline) {
 			return res, err
 		}
+		if err := s.Stalled(); err != nil {
+			return nil, err // this node cannot store the term of the next leader
+		}
 		begin := time.Now()
 		s.leadership.pause(ctx, changed, attempt)
 		p.Timing.add(Timing{stageElection: time.Since(begin)})
@@ -231,7 +234,7 @@ func (s *Store) admitProposal(p *proposal) error {
 	if err := s.guard.admit(p.data); err != nil {
 		return err
 	}
-	if s.raft.State() != raft.Leader {
+	if !s.leads(s.raft.CurrentTerm()) {
 		return ErrNotLeader
 	}
 	if restore.Pending(s.fsm, s.raft) {

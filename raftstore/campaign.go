@@ -11,12 +11,14 @@ import (
 	"github.com/neogan74/konsul/raftstore/restore"
 )
 
-// candidacy keeps this node from becoming or staying the leader while it cannot do that work.
+// candidacy keeps this node from becoming the leader while it cannot do that work.
 type candidacy struct {
 	*node
+	timer *electionTimer
 	// duplicateID is set by SetDuplicateID.
 	duplicateID atomic.Bool
-	stalled     bool // an append to the log hangs; only checkStall uses it
+	// steppedDown is when this node last stepped down because it committed nothing.
+	steppedDown mono.Instant
 	// abstains is the time since which this node does not campaign; see mayCampaign.
 	abstains mono.Instant
 }
@@ -33,7 +35,11 @@ func (c *candidacy) mayCampaign(asked bool) bool {
 	if c.duplicateID.Load() || c.Removed() || c.Diverged() != nil || c.disk.belowReserve() {
 		return false
 	}
-	if since, failed := c.logs.FailedAt.Since(); failed && since <= c.cfg.StallTimeout {
+	if c.appendFailed() {
+		return false
+	}
+	// A leader that has stepped down often has the longest log, and would be elected again.
+	if since, ever := c.steppedDown.Since(); ever && since < 2*c.stallLimit() {
 		return false
 	}
 	if asked || !c.disk.belowMinimum() {
@@ -46,8 +52,11 @@ func (c *candidacy) mayCampaign(asked bool) bool {
 	return since > c.cfg.StallTimeout
 }
 
-// joinerSlowdown leaves the cluster time for an election between two of a joiner's own.
-const joinerSlowdown = 20
+// appendFailed reports whether the last append to the log has failed, within Config.StallTimeout.
+func (n *node) appendFailed() bool {
+	since, failed := n.logs.FailedAt.Since()
+	return failed && since <= n.cfg.StallTimeout
+}
 
 var errOldConfiguration = errors.New("this node does not lead before it has caught up with the cluster that it has joined: " +
 	"check the network; if all other members are permanently lost, run `konsul cluster recover`")
@@ -61,7 +70,7 @@ var errOldConfiguration = errors.New("this node does not lead before it has caug
 func (c *candidacy) beforeAppend(entries []*raft.Log) error {
 	beginsTerm := entries[0].Type == raft.LogNoop && c.raft.State() == raft.Leader
 	if beginsTerm && c.id.Joining() && len(c.voters()) == 1 {
-		c.scaleTimeouts(joinerSlowdown)
+		c.timer.setSlowJoiner(true)
 		return errOldConfiguration
 	}
 	if err := restore.CheckAppend(c.fsm, entries[0].Index); err != nil {
@@ -70,40 +79,6 @@ func (c *candidacy) beforeAppend(entries []*raft.Log) error {
 	return c.stamp(entries)
 }
 
-// scaleTimeouts sets Raft's heartbeat and election timeouts to a multiple of the configured ones.
-func (c *candidacy) scaleTimeouts(factor int) {
-	conf := c.raft.ReloadableConfig()
-	conf.HeartbeatTimeout = time.Duration(factor) * c.cfg.Heartbeat
-	conf.ElectionTimeout = time.Duration(factor) * c.cfg.Election
-	if err := c.raft.ReloadConfig(conf); err != nil {
-		c.log.Warn("cannot change the election timeout", "error", err)
-	}
-}
-
 // SetDuplicateID records whether another running process uses this node's id. While one does,
 // this node asks for no votes.
 func (c *candidacy) SetDuplicateID(duplicateID bool) { c.duplicateID.Store(duplicateID) }
-
-// checkStall detects an append to the log that hangs. It blocks raft's main goroutine, but
-// heartbeats, sent from other goroutines, keep the other members from electing a leader that
-// works. So they are muted, and the others elect one.
-func (c *candidacy) checkStall() {
-	took, appending := c.logs.Appending.Since()
-	stalled := appending && took > c.cfg.StallTimeout
-	if stalled == c.stalled {
-		return
-	}
-	c.stalled = stalled
-	if !stalled {
-		if c.trans != nil && c.Diverged() == nil {
-			c.trans.Unmute()
-		}
-		c.log.Info("the disk responds again")
-		return
-	}
-	leads := c.raft.State() == raft.Leader
-	c.log.Error("appending to the log hangs: check the disk", "for", took, "leader", leads)
-	if c.trans != nil && leads && len(c.voters()) > 1 {
-		c.trans.Mute()
-	}
-}

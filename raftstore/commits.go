@@ -1,14 +1,17 @@
 package raftstore
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 )
 
-// indexResponse is the leader's response to a follower that asks for a read index.
+// indexResponse is the leader's response to a follower that asks for a read index. The leader
+// also sends it without a request, as the notice of a commit.
 //
 //	+------------+-----------------+------------------+
 //	| index (8)  | entry's term (8)| leader's term (8)|   big endian
@@ -50,7 +53,77 @@ func (r *reader) indexResponseFor(index uint64) indexResponse {
 	return a
 }
 
-// committed is a leader's response to a follower's read index request.
+const (
+	// A leader is busy if it commits again within busyInterval. It then delays a notice by
+	// noticeDelay, because the next entry is likely to follow and to make the notice unnecessary.
+	busyInterval = 10 * time.Millisecond
+	noticeDelay  = time.Millisecond
+)
+
+// sendCommits sends the leader's commit index to the followers whenever no further entry carries
+// it, so that their watches and stale reads see a write at once. It runs until the store stops.
+func (r *reader) sendCommits() {
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	var published uint64
+	for {
+		begin := time.Now()
+		if !r.awaitLeading() || r.db.WaitPublished(r.stopping, published+1) != nil {
+			return
+		}
+		published = r.db.Published()
+		commit := r.raft.CommitIndex()
+		if time.Since(begin) < busyInterval {
+			time.Sleep(noticeDelay)
+		}
+		if r.raft.LastIndex() > commit {
+			continue
+		}
+		notice := r.indexResponseFor(commit).encode()
+		for _, member := range r.servers() {
+			if r.respondsToHeartbeats(member.ID) {
+				calls.Go(func() { r.sendCommit(member, notice) })
+			}
+		}
+	}
+}
+
+// awaitLeading returns true when this node leads, and false when the store stops.
+func (r *reader) awaitLeading() bool {
+	for {
+		changed := r.leader.LeaderChanges()
+		if r.trans != nil && r.leader.IsLeader() {
+			return true
+		}
+		select {
+		case <-changed:
+		case <-r.stopping.Done():
+			return false
+		}
+	}
+}
+
+// sendCommit sends one notice. If that fails, Raft's own message follows after CommitTimeout.
+func (r *reader) sendCommit(to raft.Server, notice []byte) {
+	ctx, cancel := context.WithTimeout(r.stopping, r.MinTimeout())
+	defer cancel()
+	_, _ = r.client.Call(ctx, string(to.ID), string(to.Address), methodCommitted, notice)
+}
+
+// handleCommitted receives a notice. It ignores one that is not from this node's leader.
+func (r *reader) handleCommitted(_ context.Context, from string, body []byte) ([]byte, error) {
+	notice, err := decodeIndexResponse(body)
+	if err != nil || !r.isUp() {
+		return nil, err
+	}
+	id, addr, _ := r.Leader()
+	if id == from && r.usable() == nil && r.logMatch.MayRead(notice.index) == nil {
+		r.commits.notify(committed{indexResponse: notice, leader: id, addr: addr})
+	}
+	return nil, nil
+}
+
+// committed is a commit index from the leader: a notice, or a read index.
 type committed struct {
 	indexResponse
 	leader, addr string
@@ -58,7 +131,7 @@ type committed struct {
 
 // commitNotifier passes the leader's commit index to this node's raft. Raft itself gets it with
 // the next message that carries entries, or after CommitTimeout without one. For those 50 to
-// 100 ms a follower has an acknowledged entry, but does not apply it, and linearizable reads
+// 100 ms a follower has an acknowledged entry, but does not apply it, and reads and watches
 // wait.
 //
 // Raft gets an AppendEntries without entries, as the leader could have sent it: previous entry
@@ -92,10 +165,19 @@ func (t *commitNotifier) notify(c committed) {
 		default:
 		}
 		select {
-		case <-t.news: // drop the older value: requests run one after another
+		case queued := <-t.news:
+			c = newer(c, queued)
 		default:
 		}
 	}
+}
+
+// newer returns the one with the higher index, and a if they are equal.
+func newer(a, b committed) committed {
+	if b.index > a.index {
+		return b
+	}
+	return a
 }
 
 func (t *commitNotifier) run() {
@@ -127,8 +209,8 @@ func (t *commitNotifier) announce(c committed) {
 		again.Reset(announceAgain)
 		select {
 		case <-again.C:
-		case newer := <-t.news:
-			c = newer
+		case next := <-t.news:
+			c = newer(next, c)
 		case <-t.stopping.Done():
 			return
 		}

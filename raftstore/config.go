@@ -49,15 +49,16 @@ type Config struct {
 
 	// Heartbeat: a follower without contact to the leader for this long starts an election
 	// (500 ms); the leader sends heartbeats ten times as often. Election is the time limit of
-	// one attempt (500 ms). LeaderLease: a leader that reaches no majority for this long steps
-	// down (500 ms). CommitTimeout: a follower gets a new commit index after one to two times
-	// this interval, when no entries follow (50 ms).
+	// the first attempt on a fast disk (500 ms). LeaderLease: a leader that reaches no majority for
+	// this long steps down (500 ms). CommitTimeout: an idle leader repeats its commit index after
+	// one to two times this interval (50 ms).
 	Heartbeat, Election, LeaderLease, CommitTimeout time.Duration
 	// RequestTimeout bounds a write or read whose context has no deadline (10 s).
 	RequestTimeout time.Duration
 	// ElectionWait bounds how long a request waits for a leader to appear (5 s).
 	ElectionWait time.Duration
-	// StallTimeout: a leader whose log append takes longer loses leadership (5 s).
+	// StallTimeout is how long a node waits before it takes a delay for a fault, if nothing else
+	// shows one: for example, a message that stops in the middle (5 s).
 	StallTimeout time.Duration
 
 	// SnapshotThreshold is the number of entries after which a snapshot is taken (8192),

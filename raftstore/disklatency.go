@@ -51,6 +51,12 @@ func (d *diskLatency) longest() time.Duration {
 	return slices.Max(d.recent[:])
 }
 
+// shortest returns the shortest of the newest appends, which a single spike does not raise.
+func (d *diskLatency) shortest() time.Duration {
+	took, _ := d.slow()
+	return took
+}
+
 // slow returns the shortest of the newest appends, and whether the disk is slow.
 func (d *diskLatency) slow() (time.Duration, bool) {
 	d.mu.Lock()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 
 	"github.com/hashicorp/raft"
 
@@ -36,7 +37,7 @@ func (n *node) diverge(evidence string) {
 // leader, which then loses its lease.
 func (n *node) stopIfDiverged() {
 	if err := n.Diverged(); err != nil {
-		n.trans.Mute()
+		n.trans.Mute(math.MaxUint64)
 		n.fsm.EndWatches(err)
 		n.log.Error("this node serves no requests", "error", err)
 	}

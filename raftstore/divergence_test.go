@@ -228,9 +228,7 @@ func TestRolledBackVolumes(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				c := rolledBack(t, tc.ahead, tc.writes)
 				odd := c.Nodes[2]
-				slow := c.Nodes[0].Store.Raft().ReloadableConfig() // the third node campaigns first
-				slow.HeartbeatTimeout, slow.ElectionTimeout = 2*time.Second, 2*time.Second
-				require.NoError(t, c.Nodes[0].Store.Raft().ReloadConfig(slow))
+				c.Nodes[0].Store.CampaignLate() // the third node campaigns first
 				odd.MayDiverge = true
 				odd.Config.Heartbeat, odd.Config.Election = 500*time.Millisecond, 500*time.Millisecond
 				odd.Start()

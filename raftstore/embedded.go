@@ -72,10 +72,7 @@ func (s *Store) leadAlone() error {
 			return err
 		}
 	}
-	// Raft would wait up to a second for another leader. Lowering the heartbeat timeout makes it
-	// start an election at once.
-	s.scaleTimeouts(2)
-	s.scaleTimeouts(1)
+	s.timer.wakeRaft() // it would wait up to a second for another leader
 	if err := s.awaitReplay(); err != nil {
 		return err
 	}

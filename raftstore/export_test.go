@@ -180,3 +180,6 @@ func (s *Store) CutLog(ctx context.Context) error {
 func (s *Store) SetCompacting() {
 	s.disk.measured.Store(&diskState{level: spaceForDeletions, fault: errCompacting})
 }
+
+// CampaignLate makes this node wait much longer for its leader.
+func (s *Store) CampaignLate() { s.timer.setSlowJoiner(true) }

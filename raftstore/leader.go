@@ -37,8 +37,14 @@ func (l *leadership) ready() uint64 { return l.readyTerm.Load() }
 
 // IsLeader reports whether this node leads and has applied everything that
 // earlier leaders committed.
-func (l *leadership) IsLeader() bool {
-	return l.raft.State() == raft.Leader && l.ready() == l.raft.CurrentTerm()
+func (l *leadership) IsLeader() bool { return l.leads(l.ready()) }
+
+// stepDown ends this node's leadership of term, and the requests that wait for it. It needs neither
+// the disk nor Raft's main goroutine.
+func (l *leadership) stepDown(term uint64) {
+	l.trans.Mute(term)
+	l.queue.interrupt()
+	l.signal()
 }
 
 // LeaderChanges returns a channel that is closed at the next change of the leader or of
@@ -121,7 +127,7 @@ func (l *leadership) view() leaderView {
 // beginTerm makes a newly elected leader ready, by committing an entry of its term.
 func (l *leadership) beginTerm() {
 	term := l.raft.CurrentTerm()
-	if l.raft.State() != raft.Leader || l.ready() == term {
+	if !l.leads(term) || l.ready() == term {
 		return
 	}
 	// Counted as a proposal, so that Shutdown waits for it: raft drops its queue when it
@@ -154,8 +160,9 @@ func (l *leadership) firstEntry() error {
 	return await(l.stopping, l.raft.Apply(command.Empty(), l.cfg.Election))
 }
 
-// afterChange calls its argument once the leader's address has differed from addr for an election
-// timeout: no response from addr is expected after that. The returned function cancels the wait.
+// afterChange calls its argument once another node leads, and the last contact with the leader at
+// addr is an election timeout ago: no response from addr is expected after that. The returned
+// function cancels the wait.
 func (l *leadership) afterChange(addr string, then func()) (stop func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -171,7 +178,7 @@ func (l *leadership) afterChange(addr string, then func()) (stop func()) {
 // leaderWait is a call that waits for a response of the leader at addr.
 type leaderWait struct {
 	addr  string
-	since time.Time // when the leader was first seen elsewhere
+	since time.Time // the last contact with that leader; zero while it leads
 	then  func()
 }
 
@@ -185,11 +192,11 @@ func (l *leadership) sweep(at time.Time) {
 	_, addr, _ := l.Leader()
 	for w := range l.waits {
 		switch {
-		case addr == "" || addr == w.addr:
+		case addr == w.addr:
 			w.since = time.Time{}
 		case w.since.IsZero():
-			w.since = at
-		case at.Sub(w.since) > l.cfg.Election:
+			w.since = l.raft.LastContact()
+		case addr != "" && at.Sub(w.since) > l.cfg.Election:
 			w.then()
 			delete(l.waits, w)
 		}

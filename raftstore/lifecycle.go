@@ -30,6 +30,7 @@ func (s *Store) loops(ticks *clustertime.Ticker) []loop {
 		{"removal", s.removal.watch},
 		{"proposal queue", s.queue.run},
 		{"commit index", s.commits.run},
+		{"commit notices", s.sendCommits},
 		{"staleness", func() { s.every(leadershipPoll, func() { s.staleness.noteLeading(time.Now()) }) }},
 		{"first catch-up", s.becomeReadable},
 		{"ticker", ticks.Run},
@@ -49,7 +50,8 @@ func (s *Store) loops(ticks *clustertime.Ticker) []loop {
 		{"report on the history", s.reportHistory},
 		{"dropped history", func() { s.every(historyPoll, s.purgeInBackground) }},
 		{"first token", s.prepareACL},
-		{"stalled appends", func() { s.every(diskInterval, s.checkStall) }},
+		{"progress", func() { s.every(leadershipPoll, s.progress.check) }},
+		{"election timer", s.timer.run},
 	}
 }
 

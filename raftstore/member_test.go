@@ -159,31 +159,6 @@ func TestFullDisk(t *testing.T) {
 	})
 }
 
-func TestHangingDiskCostsTheLeadership(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) { cfg.StallTimeout = 100 * time.Millisecond })
-		old := c.Leader()
-		release, ended := make(chan struct{}), make(chan struct{})
-		old.Store.GateSync(func() { <-release })
-		go func() {
-			defer close(ended)
-			_, _ = old.Put("hangs", "1") // its outcome cannot be known
-		}()
-		c.Leader(old).MustPut("a", "1")
-		close(release)
-		<-ended
-		if got := old.MustGet("a"); got != "1" {
-			t.Errorf("afterwards it read %q", got)
-		}
-		time.Sleep(2 * time.Second) // it notices that the disk works
-		c.MoveTo(old)
-		time.Sleep(3 * time.Second)
-		if c.Leader() != old {
-			t.Error("it does not stay leader after its disk has recovered")
-		}
-	})
-}
-
 func TestStaleness(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)

@@ -118,11 +118,25 @@ func (n *node) PeerClient() *peer.Client { return n.client }
 // Leader is the leader's id and Raft address, as Raft on this node has them.
 func (n *node) Leader() (id, raftAddr string, ok bool) {
 	addr, lid := n.raft.LeaderWithID()
+	if n.isSteppingDown() {
+		return "", "", false
+	}
 	return string(lid), string(addr), lid != ""
 }
 
 // State is "leader", "follower", "candidate" or "shutdown".
-func (n *node) State() string { return strings.ToLower(n.raft.State().String()) }
+func (n *node) State() string {
+	if n.isSteppingDown() {
+		return "follower"
+	}
+	return strings.ToLower(n.raft.State().String())
+}
+
+// isSteppingDown reports whether this node has given up its leadership, and Raft has not noticed
+// that yet. If the disk hangs, that lasts until it responds again.
+func (n *node) isSteppingDown() bool {
+	return n.raft.State() == raft.Leader && n.trans != nil && n.trans.Muted(n.raft.CurrentTerm())
+}
 
 // Term is the current term.
 func (n *node) Term() uint64 { return n.raft.CurrentTerm() }
@@ -178,6 +192,12 @@ func (n *node) PeerContact(id string) (time.Duration, bool) {
 		return 0, false
 	}
 	return time.Since(at), true
+}
+
+// respondsToHeartbeats reports, on the leader, whether a member has acknowledged a recent one.
+func (n *node) respondsToHeartbeats(id raft.ServerID) bool {
+	since, ever := n.PeerContact(string(id))
+	return ever && since < 2*n.cfg.Heartbeat
 }
 
 // HasState reports whether this node has a log, a term or a snapshot. Such a node must not be
@@ -260,7 +280,7 @@ func (n *node) every(interval time.Duration, do func()) {
 
 // leads reports whether this node leads in term.
 func (n *node) leads(term uint64) bool {
-	return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term
+	return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && !n.isSteppingDown()
 }
 
 // servers are the members by the latest configuration, which may not be committed yet. The slice

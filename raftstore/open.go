@@ -53,7 +53,8 @@ func (s *Store) makeParts() {
 	n.snaps.Gate = n.snapshotGate
 	s.queue = newProposalQueue(n)
 	s.leadership = newLeadership(n, s.queue)
-	s.candidacy = &candidacy{node: n}
+	s.candidacy = &candidacy{node: n, timer: &electionTimer{node: n}}
+	s.progress = &progressWatch{node: n, leader: s.leadership, candidacy: s.candidacy, since: time.Now()}
 	s.removal = &removal{node: n}
 	s.guard = &diskGuard{node: n, leader: s.leadership}
 	s.logMatch, s.comparison = newDivergenceChecks(n, s.IsLeader)
@@ -186,7 +187,8 @@ func (s *Store) connect() (raft.Transport, error) {
 	}
 	s.addr = ln.Addr().String()
 	s.trans = transport.New(transport.Options{
-		Listener: ln, Dialer: dialer, StallTimeout: s.cfg.StallTimeout, Log: s.logs, Acks: s.acks,
+		Listener: ln, Dialer: dialer, Log: s.logs, Acks: s.acks,
+		StallTimeout: s.cfg.StallTimeout, HeartbeatTimeout: s.cfg.Heartbeat,
 		MayCampaign: s.mayCampaign, Joining: s.id.Joining, IsNonMember: s.removal.isNonMember, HasOlderLog: s.hasOlderLog,
 		Admit: s.admitMessage, CheckSnapshot: s.checkReceived, Continues: s.continuesSnapshot, Logger: s.log,
 		Refused: func(reason string) { s.metrics.refused.WithLabelValues(reason).Inc() },

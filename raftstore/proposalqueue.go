@@ -29,6 +29,8 @@ type proposal struct {
 	// abandons it and it never reaches raft.
 	step   atomic.Int32
 	future raft.ApplyFuture
+	// interrupted is closed if the leader steps down before the proposal is done.
+	interrupted <-chan struct{}
 	// done is closed when err and result are set.
 	done   chan struct{}
 	err    error
@@ -66,6 +68,8 @@ type proposalQueue struct {
 	sent chan []*proposal // has capacity for the batch in flight
 	// stopped is closed when the context stopping ends: raft has stopped, and completes no future.
 	stopped chan struct{}
+	// interrupted is closed and replaced by interrupt, which holds mu.
+	interrupted chan struct{}
 }
 
 // ownEntries is how many entries the store itself may have in flight beside a batch: ticks and
@@ -73,7 +77,7 @@ type proposalQueue struct {
 const ownEntries = 4
 
 func newProposalQueue(n *node) *proposalQueue {
-	q := &proposalQueue{node: n, sent: make(chan []*proposal, 1)}
+	q := &proposalQueue{node: n, sent: make(chan []*proposal, 1), interrupted: make(chan struct{})}
 	// A batch fits into raft's channel together with ownEntries.
 	limit := max(n.cfg.MaxAppendEntries-ownEntries, 1)
 	q.waiting = backlog{limit: limit, maxLimit: limit}
@@ -115,27 +119,46 @@ func (q *proposalQueue) put(p *proposal) {
 	p.queued = time.Since(q.work.start)
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if q.isSteppingDown() { // checked under mu, so that no proposal misses interrupt
+		p.err = ErrNotLeader
+		q.respond(p, q.readClocks())
+		return
+	}
+	p.interrupted = q.interrupted
 	q.waiting.add(p)
 	if !q.inFlight && q.coalescer.enough(q.waiting.len()) {
 		q.sendLocked(true)
 	}
 }
 
-// wait returns a proposal's result, and adds its stages to timing. If ctx ends before the proposal
-// queue has taken it, it never reaches raft.
+// wait returns a proposal's result, and adds its stages to timing. If the wait ends before the
+// proposal queue has taken the proposal, it never reaches raft.
 func (q *proposalQueue) wait(ctx context.Context, p *proposal, timing *Timing) (*command.Result, error) {
+	var cause, refusal error
 	select {
 	case <-p.done:
 		timing.add(p.timingAt(p.ended))
 		return p.result, p.err
 	case <-ctx.Done():
+		cause, refusal = ctx.Err(), errWaitedTooLong(ctx)
+	case <-p.interrupted:
+		cause, refusal = raft.ErrLeadershipLost, ErrNotLeader
 	}
 	timing.add(p.timingAt(q.readClocks()))
 	abandoned := p.step.CompareAndSwap(proposalWaiting, proposalAbandoned)
 	if abandoned {
-		return nil, errWaitedTooLong(ctx)
+		return nil, refusal
 	}
-	return nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, ctx.Err())
+	return nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, cause)
+}
+
+// interrupt ends the waits for all proposals, on a leader that steps down. Raft cannot end them
+// while its disk hangs.
+func (q *proposalQueue) interrupt() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	close(q.interrupted)
+	q.interrupted = make(chan struct{})
 }
 
 // sendLocked passes queued proposals to raft, up to a batch. inTime is false if the wait for
@@ -219,7 +242,7 @@ func (q *proposalQueue) submit(p *proposal) bool {
 }
 
 // notLeader is the future of a proposal on a deposed leader. Raft would refuse the proposal only
-// after it has stored the new term and its vote, which takes four fsyncs.
+// after it has stored the new term and its vote, which takes two syncs.
 type notLeader struct{}
 
 func (notLeader) Error() error  { return raft.ErrNotLeader }

@@ -49,7 +49,7 @@ func (s *Store) becomeReadable() {
 		}
 	}
 	if s.id.Joining() {
-		s.scaleTimeouts(1) // see beforeAppend
+		s.timer.setSlowJoiner(false) // see beforeAppend
 	}
 	if err := s.id.SetCaughtUp(s.db.Published()); err != nil {
 		s.log.Warn("cannot record that this node has caught up; after a restart its stale reads need a leader first", "error", err)
@@ -58,9 +58,10 @@ func (s *Store) becomeReadable() {
 
 // Ready returns nil if a leader is known and this node has applied everything that was committed
 // before the call. That includes the first token of the configuration. It waits for that as long as
-// ctx allows. A node that joined as a voter also needs its vote.
+// ctx allows. A node that joined as a voter also needs its vote. A node that stores no entries is
+// not ready.
 func (s *Store) Ready(ctx context.Context) error {
-	if err := s.guard.ready(); err != nil {
+	if err := cmp.Or(s.guard.ready(), s.Stalled()); err != nil {
 		return err
 	}
 	select {

@@ -56,6 +56,9 @@ func (r *reader) ReadIndex(ctx context.Context) (uint64, error) {
 		if errors.Is(err, ErrNotMember) || errors.Is(err, ErrRemoved) || !time.Now().Before(deadline) {
 			return 0, err
 		}
+		if err := r.Stalled(); err != nil {
+			return 0, err // this node cannot store the term of the next leader
+		}
 		r.leader.pause(ctx, changed, attempt)
 	}
 }
@@ -91,7 +94,7 @@ func (r *reader) fetchIndex(ctx context.Context) (uint64, error) {
 		return 0, err
 	}
 	r.staleness.confirmed.note(sample{at: begun, commit: resp.index})
-	// Without a further write, Raft would tell this node of the commit only after CommitTimeout.
+	// The read need not wait for the leader's next entry or notice.
 	r.commits.notify(committed{indexResponse: resp, leader: id, addr: addr})
 	return resp.index, nil
 }

@@ -91,7 +91,7 @@ func (r *removal) applied(entry *raft.Log) {
 // cluster only after it has become a member, so that is a removal.
 func (r *removal) refused() {
 	r.mark(true)
-	r.trans.Mute() // a leader steps down, and its followers then ask, too
+	r.trans.Mute(r.raft.CurrentTerm()) // a leader steps down, and its followers then ask, too
 }
 
 func (r *removal) mark(removed bool) {
@@ -106,9 +106,6 @@ func (r *removal) mark(removed bool) {
 		r.log.Warn("this node was removed from the cluster: it serves no reads and no writes")
 	} else {
 		r.log.Info("this node is a member of the cluster again")
-		if r.trans != nil && r.Diverged() == nil {
-			r.trans.Unmute()
-		}
 	}
 }
 

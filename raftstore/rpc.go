@@ -25,6 +25,8 @@ const (
 	methodDisk      uint16 = 6  // nothing -> diskReport; any node
 	methodAwaitLock uint16 = 13 // a session, a zero byte and a key -> nothing, at its turn; leader
 	methodHistory   uint16 = 14 // see history.History.Serve; any node
+	methodCommitted uint16 = 15 // indexResponse -> nothing; follower
+	methodCanLead   uint16 = 16 // nanoseconds in 8 bytes -> a bool in 1 byte; follower
 
 	// A version that changes the digest of a state must use another id.
 	methodCompare uint16 = 12 // divergence.Report -> divergence.Round, in JSON; leader
@@ -58,6 +60,8 @@ func (s *Store) registerMethods() {
 	unguarded.Unguarded = true
 	s.server.Handle(methodMember, unguarded, s.handleMember)
 	s.server.Handle(methodDisk, peer.Small(longestCall), s.guard.handleDisk)
+	s.server.Handle(methodCommitted, peer.Small(longestCall), s.handleCommitted)
+	s.server.Handle(methodCanLead, peer.Small(longestCall), s.progress.handleCanLead)
 }
 
 // handleApply responds to a command from another node. That node logs what its client gets. This

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -33,27 +32,21 @@ func writeFor(t *testing.T, d time.Duration, nodes ...*raftstoretest.Node) {
 
 func TestASlowLeaderTransfersItsLeadership(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		const fsync = 3 * time.Second
+		const fsync = 1200 * time.Millisecond // a slower leader steps down, see progress.go
 		c := raftstoretest.New(t, 3)
 		old, others := c.Leader(), c.Followers()
 		term := old.Store.Term()
 		setFsync(old, fsync)
-		// A deposed leader stores the term and its vote on raft's main goroutine.
-		storeVote := sync.OnceFunc(func() { time.Sleep(4 * fsync) })
-		old.Store.Raft().RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
-			if o.Data == raft.Follower {
-				storeVote()
-			}
-			return false
-		}))
 
-		writeFor(t, 6*fsync, others...)
+		writeFor(t, 15*fsync, others...)
 		require.NotSame(t, old, c.Leader())
 		require.Equal(t, term+1, c.Leader().Store.Term())
 		require.ErrorContains(t, old.Store.Degraded(), "the disk is slow")
 		require.NoError(t, c.Leader().Store.Degraded())
 
 		setFsync(old, 0)
+		c.CheckEqual()
+		c.Leader().MustPut("k", "fast")
 		c.CheckEqual()
 		require.NoError(t, old.Store.Degraded())
 	})
@@ -91,7 +84,7 @@ func TestSlowDisksCauseNoFlapping(t *testing.T) {
 func TestASlowLeaderHandsOverBeforeItStops(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		old := raftstoretest.New(t, 3).Leader()
-		setFsync(old, 3*time.Second)
+		setFsync(old, 1400*time.Millisecond)
 		old.Store.HandOver(t.Context())
 		require.False(t, old.Store.IsLeader())
 	})

@@ -35,6 +35,7 @@ type Store struct {
 	*syncer     // sync.go: Sync
 
 	queue    *proposalQueue
+	progress *progressWatch
 	guard    *diskGuard
 	removal  *removal
 	machine  *stateMachine

@@ -103,6 +103,7 @@ type workClocks struct {
 	start             time.Time
 	appended, applied atomic.Int64 // nanoseconds of completed work
 	applying          mono.Instant // the start of the batch that is being applied
+	lastApply         mono.Instant // the end of the last batch
 }
 
 // reading is the state of the workClocks at one moment, including the work in progress.
@@ -124,8 +125,20 @@ func (c *workClocks) beginApply() { c.applying.Set(time.Now()) }
 
 func (c *workClocks) endApply() {
 	d, _ := c.applying.Since()
+	c.lastApply.Set(time.Now())
 	c.applying.Clear()
 	c.applied.Add(int64(d))
+}
+
+// idle returns for how long this node has applied no entries.
+func (c *workClocks) idle() time.Duration {
+	if _, applying := c.applying.Since(); applying {
+		return 0
+	}
+	if since, ever := c.lastApply.Since(); ever {
+		return since
+	}
+	return time.Since(c.start)
 }
 
 // timingAt returns the stages of p up to a moment. The leader syncs its log while it replicates,

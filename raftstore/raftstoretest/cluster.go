@@ -173,6 +173,14 @@ func (n *Node) Appear() { n.wire.setSwallow(false) }
 // Slow makes each message from the node take d longer.
 func (n *Node) Slow(d time.Duration) { n.wire.slow.Store(int64(d)) }
 
+// LimitRate makes the node send at most this many bytes a second on each connection.
+func (n *Node) LimitRate(bytesPerSecond int64) {
+	n.wire.perByte.Store(int64(time.Second) / bytesPerSecond)
+}
+
+// LoseLargeMessages makes the network drop the node's messages that are longer than mtu bytes.
+func (n *Node) LoseLargeMessages(mtu int64) { n.wire.mtu.Store(mtu) }
+
 // Delay makes each message take a random time of up to d. Without it a request in a bubble takes no
 // time, so a fault meets no request in progress.
 func (c *Cluster) Delay(d time.Duration) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,8 +17,10 @@ var errCut = errors.New("raftstoretest: the network is cut")
 // wire is one node's connection to the network. It can be cut, so that the others notice at
 // once, or drop everything without an error.
 type wire struct {
-	delay atomic.Int64 // the longest time that a write takes
-	slow  atomic.Int64 // the time that each write takes in addition
+	delay   atomic.Int64 // the longest time that a write takes
+	slow    atomic.Int64 // the time that each write takes in addition
+	perByte atomic.Int64 // the time that each byte takes
+	mtu     atomic.Int64 // the longest write that arrives, in bytes; 0 = no limit
 
 	mu      sync.Mutex
 	cut     bool
@@ -81,6 +84,8 @@ func (w *wire) hole() chan struct{} {
 type wireConn struct {
 	net.Conn
 	w *wire
+	// stuck is set when a write was lost. As with TCP, no later one arrives.
+	stuck atomic.Bool
 }
 
 // Read drops incoming data while the network swallows.
@@ -96,10 +101,26 @@ func (c *wireConn) Read(b []byte) (int, error) {
 // Write reports success while the network swallows.
 func (c *wireConn) Write(b []byte) (int, error) {
 	time.Sleep(time.Duration(c.w.slow.Load() + rand.N(1+c.w.delay.Load())))
-	if c.w.hole() != nil {
+	if mtu := c.w.mtu.Load(); mtu > 0 && int64(len(b)) > mtu {
+		c.stuck.Store(true)
+	}
+	if c.w.hole() != nil || c.stuck.Load() {
 		return len(b), nil
 	}
-	return c.Conn.Write(b)
+	perByte := time.Duration(c.w.perByte.Load())
+	if perByte == 0 {
+		return c.Conn.Write(b)
+	}
+	written := 0
+	for packet := range slices.Chunk(b, 4<<10) {
+		time.Sleep(time.Duration(len(packet)) * perByte)
+		n, err := c.Conn.Write(packet)
+		written += n
+		if err != nil {
+			return written, err
+		}
+	}
+	return written, nil
 }
 
 func (c *wireConn) Close() error {

@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -17,7 +18,7 @@ func (t *Transport) accept() {
 		if err != nil {
 			return
 		}
-		in := &accepted{Conn: conn, stall: t.StallTimeout, ended: make(chan struct{})}
+		in := &accepted{Conn: conn, stall: t.StallTimeout, activity: &t.activity, ended: make(chan struct{})}
 		in.check = func() error { return t.refuseNonMember(raft.ServerID(node)) }
 		t.wg.Go(func() { t.serve(in, raft.ServerID(node)) })
 	}
@@ -29,6 +30,7 @@ func (t *Transport) serve(conn *accepted, from raft.ServerID) {
 	one := &oneStream{addr: t.Listener.Addr(), conns: make(chan net.Conn, 1), closed: make(chan struct{})}
 	reader := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: one, Timeout: ioTimeout, Logger: t.log})
 	defer func() {
+		conn.endActivity()
 		_ = conn.Close()
 		_ = reader.Close() // never fails
 	}()
@@ -37,6 +39,9 @@ func (t *Transport) serve(conn *accepted, from raft.ServerID) {
 	for {
 		select {
 		case rpc := <-reader.Consumer():
+			if hasData(rpc.Command) {
+				conn.beginActivity()
+			}
 			t.take(from, rpc)
 		case <-conn.ended:
 			return
@@ -89,10 +94,26 @@ type accepted struct {
 	begun bool         // part of a message has arrived, and the response is not sent yet
 	once  sync.Once
 	ended chan struct{} // closed by Close
+
+	activity *activity
+	active   atomic.Bool // activity counts the current message
+}
+
+func (a *accepted) beginActivity() {
+	a.activity.begin()
+	a.active.Store(true)
+}
+
+func (a *accepted) endActivity() {
+	wasActive := a.active.Swap(false)
+	if wasActive {
+		a.activity.end()
+	}
 }
 
 func (a *accepted) Read(b []byte) (int, error) {
 	if a.begun {
+		a.activity.last.Set(time.Now()) // the previous read returned only a part of the message
 		if err := a.SetReadDeadline(time.Now().Add(a.stall)); err != nil {
 			return 0, err
 		}
@@ -114,6 +135,7 @@ func (a *accepted) Read(b []byte) (int, error) {
 // Write responds to a message. The next one may come at any time.
 func (a *accepted) Write(b []byte) (int, error) {
 	a.begun = false
+	a.endActivity()
 	if err := a.SetReadDeadline(time.Time{}); err != nil {
 		return 0, err
 	}

@@ -45,6 +45,9 @@ func (t *Transport) prepare(from raft.ServerID, rpc *raft.RPC) error {
 			m.PrevLogEntry, m.PrevLogTerm = 0, 0 // raft then compares no previous entry
 		}
 	case *raft.RequestPreVoteRequest:
+		if err := t.refuseWhileVoting(); err != nil {
+			return err
+		}
 		t.acceptCandidate(&m.RPCHeader, m.LastLogTerm, m.LastLogIndex)
 	case *raft.RequestVoteRequest:
 		t.acceptCandidate(&m.RPCHeader, m.LastLogTerm, m.LastLogIndex)

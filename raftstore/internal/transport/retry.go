@@ -49,7 +49,7 @@ func (t *Transport) waitUp(id raft.ServerID, term uint64, since time.Time) bool 
 	poll := time.NewTicker(retryPoll)
 	defer poll.Stop()
 	for {
-		if !t.leads(term, id) || t.muted.Load() {
+		if !t.leads(term, id) || t.Muted(term) {
 			return false
 		}
 		at, moved := t.Acks.lastOrNext(id)

@@ -19,7 +19,7 @@ var (
 // AppendEntries implements raft.Transport. Heartbeats come this way, too; their responses confirm
 // leadership.
 func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if t.muted.Load() {
+	if t.Muted(args.Term) {
 		return errMuted
 	}
 	if !isHeartbeat(args) {
@@ -114,6 +114,7 @@ func (t *Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 	if !t.MayCampaign(false) {
 		return errNotCandidate
 	}
+	t.awaitTurn(raft.ServerID(args.ID))
 	err := t.contacts.call(id, target, repeated(func() error { return t.NetworkTransport.RequestPreVote(id, peerAt(id, target), args, resp) }))
 	return t.checkResponse(id, args.Term, resp.Term, err)
 }
@@ -125,7 +126,7 @@ func (t *Transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args
 
 // InstallSnapshot implements raft.Transport.
 func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	if t.muted.Load() {
+	if t.Muted(args.Term) {
 		return errMuted
 	}
 	t.Log.SendingSnapshot(args.LastLogIndex, args.LastLogTerm)

@@ -25,6 +25,8 @@ type Options struct {
 	Dialer   *peer.Dialer
 	// StallTimeout is how long a sender may stop in the middle of a message.
 	StallTimeout time.Duration
+	// HeartbeatTimeout is how long a follower waits for its leader.
+	HeartbeatTimeout time.Duration
 	// Log has the entries that are sent.
 	Log  *raftlog.Log
 	Acks *Acks
@@ -61,9 +63,8 @@ type Raft interface {
 // Transport sits between raft and raft's own network transport.
 //
 //   - It counts acknowledgements (acks.go).
-//   - It keeps a node that cannot accept writes from campaigning, and a leader whose
-//     disk hangs from staying leader by heartbeats, which raft sends from other
-//     goroutines than the blocked one.
+//   - It keeps a node that cannot accept writes from campaigning, and stops the messages of a
+//     leader that has stepped down.
 //   - It limits what a heartbeat may change outside raft's main goroutine (receive.go).
 //   - It refuses messages of non-members, and impossible terms (permit.go).
 type Transport struct {
@@ -73,6 +74,7 @@ type Transport struct {
 	contacts *contacts
 	needs    *needs
 	probes   probes
+	activity activity
 	log      hclog.Logger // without repetitions
 
 	// node is nil until Start, which closes started.
@@ -80,8 +82,8 @@ type Transport struct {
 	started chan struct{}
 	// fast is raft's handler for heartbeats.
 	fast atomic.Pointer[func(raft.RPC)]
-	// muted: messages of the leader are not sent.
-	muted atomic.Bool
+	// mutedTerm is the last term in which this node sends no messages as the leader.
+	mutedTerm atomic.Uint64
 	// newerTerm is the term of the last member that rejected a heartbeat because of its term.
 	newerTerm atomic.Uint64
 	// OnHeartbeatResponse is a test hook. It is called with each response to a heartbeat, before
@@ -165,14 +167,18 @@ func (t *Transport) servers() []raft.Server {
 	return t.node.Load().raft.GetConfiguration().Configuration().Servers
 }
 
-// Mute stops this leader's messages, so that the others elect another one.
-func (t *Transport) Mute() {
-	t.muted.Store(true)
+// Mute stops the messages that this node sends as the leader of term, so that the others elect
+// another one. Raft has no call that makes a leader step down, and its main goroutine may be
+// blocked. It steps down when it finds that its lease has expired.
+func (t *Transport) Mute(term uint64) {
+	for muted := t.mutedTerm.Load(); muted < term; muted = t.mutedTerm.Load() {
+		t.mutedTerm.CompareAndSwap(muted, term)
+	}
 	t.streams.dropDialled() // also ends messages in progress
 }
 
-// Unmute undoes Mute.
-func (t *Transport) Unmute() { t.muted.Store(false) }
+// Muted reports whether Mute has ended this node's leadership of term.
+func (t *Transport) Muted(term uint64) bool { return term <= t.mutedTerm.Load() }
 
 // SameNodeAt is peer.Listener.SameNodeAt: it reports whether another process with this node's id
 // responds at addr.

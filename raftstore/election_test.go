@@ -1,0 +1,74 @@
+package raftstore_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/raftstore/raftstoretest"
+)
+
+func TestOneElectionReplacesASilentLeader(t *testing.T) {
+	for name, tc := range map[string]struct {
+		nodes        int
+		fsync, limit time.Duration
+	}{
+		"fast disks":           {3, time.Millisecond, 750 * time.Millisecond},
+		"slow disks":           {3, 300 * time.Millisecond, 3500 * time.Millisecond},
+		"five very slow disks": {5, time.Second, 10 * time.Second},
+	} {
+		bubble.Run(t, name, func(t *testing.T) {
+			c := raftstoretest.New(t, tc.nodes)
+			old := c.Leader()
+			term := old.Store.Term()
+			for _, n := range c.Nodes {
+				setFsync(n, tc.fsync)
+			}
+			for range 3 {
+				old.MustPut("k", "v")
+			}
+			old.Vanish()
+			defer old.Appear()
+			begin := time.Now()
+			next := c.Leader(old)
+			next.MustPut("k", "w")
+			require.Less(t, time.Since(begin), tc.limit)
+			require.Equal(t, term+1, next.Store.Term())
+		})
+	}
+}
+
+// No append has shown that the disks are slow, so only failed terms make the timeout grow.
+func TestTheElectionTimeoutGrows(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		old := c.Leader()
+		for _, n := range c.Followers() {
+			setFsync(n, 700*time.Millisecond)
+		}
+		old.Isolate()
+		next := c.Leader(old)
+		next.MustPut("k", "v")
+
+		setFsync(next, 0)
+		next.MustPut("k", "w")
+		require.Equal(t, next.Config.Election, next.Store.Raft().ReloadableConfig().ElectionTimeout)
+	})
+}
+
+func TestAForwardedWriteEndsWhenASilentLeaderIsReplaced(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		old, follower := c.Leader(), c.Followers()[0]
+		follower.MustPut("k", "v")
+		old.Vanish()
+		defer old.Appear()
+		begin := time.Now()
+		_, err := follower.Put("k", "w")
+		require.ErrorIs(t, err, raftstore.ErrOutcomeUnknown)
+		require.Less(t, time.Since(begin), 900*time.Millisecond)
+	})
+}

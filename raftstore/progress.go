@@ -1,0 +1,182 @@
+package raftstore
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/neogan74/konsul/raftstore/internal/status"
+)
+
+// A leader works if its commit index advances while entries wait. Heartbeats do not show that: they
+// are small and need no disk, so they keep a leader in place that commits nothing. This file makes
+// such a leader step down, unless no other node would do better. See DESIGN.md, "A leader that
+// commits nothing".
+
+const (
+	// stallHeartbeats is the number of heartbeat timeouts after which a commit is overdue.
+	stallHeartbeats = 3
+	// syncsPerCommit is the most syncs that a commit waits for in a row. That happens when the
+	// leader and a follower each begin a new segment of the log.
+	syncsPerCommit = 10
+	// longApply is how many times longer a leader may take while it applies entries or completes a
+	// restore. The engine can wait seconds for a compaction, and that of the next leader would, too.
+	longApply = 20
+	// forgetAfter is for how many of its own lengths a doubled limit lasts: at first a minute.
+	forgetAfter = 20
+)
+
+// stallLimit is the time after which a commit or a write to the log is overdue.
+func (n *node) stallLimit() time.Duration { return stallHeartbeats * n.cfg.Heartbeat }
+
+// Stalled returns ErrNotReady if this node does not store entries, whatever its role: its last
+// append has failed, or a write to its log takes far longer than the previous ones.
+func (n *node) Stalled() error {
+	if n.appendFailed() {
+		return fmt.Errorf("%w: it cannot append to its Raft log: use another node, and check this node's disk", ErrNotReady)
+	}
+	if took := n.logs.Writing(); took > n.stallLimit()+syncsPerCommit*n.latency.shortest() {
+		return fmt.Errorf("%w: a write to its Raft log has hung for %s: use another node, and check this node's disk",
+			ErrNotReady, took.Round(100*time.Millisecond))
+	}
+	return nil
+}
+
+// progressWatch makes this node step down when it leads and commits nothing. Only check uses the
+// fields that change.
+type progressWatch struct {
+	*node
+	leader    *leadership
+	candidacy *candidacy
+
+	commit uint64    // the commit index at the last check
+	since  time.Time // since when entries have waited at that index
+	// stepDowns counts how often this node has stepped down recently. Each time doubles the limits,
+	// so a cluster in which every leader is too slow settles on one.
+	stepDowns int
+	stalled   bool // whether Stalled returned an error at the last check
+}
+
+func (w *progressWatch) check() {
+	w.logStall()
+	term, commit := w.raft.CurrentTerm(), w.raft.CommitIndex()
+	if w.candidacy.steppedDown.Longer(forgetAfter * w.stallLimit() << w.stepDowns) {
+		w.stepDowns = 0
+	}
+	if commit != w.commit || !w.leads(term) || !w.entriesWait() {
+		w.commit = commit
+		w.since = time.Now()
+		return
+	}
+	waited := time.Since(w.since) >> w.stepDowns
+	if waited < w.stallLimit() || !w.othersCanLead(waited) || w.isWorking(waited) {
+		return
+	}
+	if w.raft.CommitIndex() != commit || !w.leads(term) || !w.entriesWait() {
+		return // the stall has ended during the questions
+	}
+	w.log.Error("this leader commits nothing and steps down: check its disk and its network",
+		"for", time.Since(w.since).Round(time.Millisecond), "term", term)
+	w.stepDowns = min(w.stepDowns+1, maxDoublings)
+	w.candidacy.steppedDown.Set(time.Now())
+	w.leader.stepDown(term)
+}
+
+// logStall logs when this node stops storing entries, and when it continues.
+func (w *progressWatch) logStall() {
+	err := w.Stalled()
+	if err != nil && !w.stalled {
+		w.log.Error("this node stores no entries", "error", err)
+	}
+	if err == nil && w.stalled {
+		w.log.Info("the disk responds again")
+	}
+	w.stalled = err != nil
+}
+
+// entriesWait reports whether this leader has entries to commit, in its log or on their way there.
+func (w *progressWatch) entriesWait() bool {
+	queue := w.leader.queue
+	proposed := queue.slots.inUse() > 0 && !queue.isPaused()
+	return proposed || w.logs.Writing() > 0 || w.raft.LastIndex() > w.raft.CommitIndex()
+}
+
+// isWorking reports whether this leader's own work explains the wait, on a disk that responds.
+func (w *progressWatch) isWorking(waited time.Duration) bool {
+	_, applying := w.work.applying.Since()
+	restoring := w.fsm.RestoreIndex() > w.commit
+	var limit time.Duration
+	switch {
+	case w.logs.Writing() > 0:
+		limit = w.cfg.StallTimeout
+	case applying || restoring:
+		limit = longApply * w.stallLimit()
+	}
+	// This disk gets twice the time of the others, so that chance does not decide among equal ones.
+	return waited < limit && w.syncsWithin(w.stopping, 2*w.probeTimeout(waited))
+}
+
+// othersCanLead reports whether the other voters that could do better are a majority without this
+// node. That is never so in a cluster of one or two voters.
+func (w *progressWatch) othersCanLead(waited time.Duration) bool {
+	ctx, cancel := context.WithTimeout(w.stopping, w.probeTimeout(waited)+w.cfg.Heartbeat)
+	defer cancel()
+	majority := int64(len(w.voters())/2 + 1)
+	var able atomic.Int64
+	var wg sync.WaitGroup
+	for _, voter := range w.leader.otherVoters() {
+		wg.Go(func() {
+			if w.askCanLead(ctx, voter, waited) {
+				able.Add(1)
+			}
+		})
+	}
+	wg.Wait()
+	return able.Load() >= majority
+}
+
+// askCanLead calls handleCanLead on a voter.
+//
+// A voter that does not respond counts as able, because this leader's network may be the cause. If
+// it does not respond to heartbeats either, it is probably down, and an election would be useless.
+// So it counts only after Config.StallTimeout.
+func (w *progressWatch) askCanLead(ctx context.Context, voter raft.Server, waited time.Duration) bool {
+	request := binary.BigEndian.AppendUint64(nil, uint64(waited))
+	response, err := w.client.Call(ctx, string(voter.ID), string(voter.Address), methodCanLead, request)
+	if err != nil {
+		return w.respondsToHeartbeats(voter.ID) || waited > w.cfg.StallTimeout
+	}
+	return len(response) == 1 && response[0] == 1
+}
+
+// handleCanLead tells a leader whose entries wait whether this node could do better. That is so if
+// this node has had nothing to do for half of that time, and its disk is fast enough.
+func (w *progressWatch) handleCanLead(ctx context.Context, _ string, request []byte) ([]byte, error) {
+	if !w.isUp() {
+		return nil, status.Encode(ErrNotReady)
+	}
+	var waited time.Duration
+	if _, err := binary.Decode(request, binary.BigEndian, &waited); err != nil {
+		return nil, fmt.Errorf("decoding the leader's waiting time: %w", err)
+	}
+	idle := min(w.trans.Idle(), w.work.idle()) > waited/2
+	able := idle && w.candidacy.mayCampaign(true) && w.syncsWithin(ctx, w.probeTimeout(waited))
+	return binary.Append(nil, binary.BigEndian, able)
+}
+
+// probeTimeout returns the longest sync with which a commit takes less time than waited.
+func (w *progressWatch) probeTimeout(waited time.Duration) time.Duration {
+	return min(waited/syncsPerCommit, w.cfg.StallTimeout)
+}
+
+// syncsWithin reports whether this node's disk completes a sync within timeout.
+func (w *progressWatch) syncsWithin(ctx context.Context, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return w.logs.Probe(ctx) == nil
+}
