@@ -148,6 +148,7 @@ func TestLeaderKeepsAMajorityOfAvailableVoters(t *testing.T) {
 		{"both others respond", 3, fakePeers{"b": {}, "c": {}}, nil},
 		{"one is down", 3, fakePeers{"b": {}}, ErrWouldLoseQuorum},
 		{"one has diverged", 3, fakePeers{"b": {}, "c": {Diverged: true}}, ErrWouldLoseQuorum},
+		{"the disk of one hangs", 3, fakePeers{"b": {}, "c": {Stalled: true}}, ErrWouldLoseQuorum},
 		{"one is far behind", 3, fakePeers{"b": {Applied: 9}, "c": {Stale: true}}, ErrWouldLoseQuorum},
 		{"one has a full disk", 3, fakePeers{"old": {}, "b": {}, "c": {DiskFull: true}}, ErrWouldLoseQuorum},
 		{"the leaving one is full too", 3, fakePeers{"old": {DiskFull: true}, "b": {}, "c": {DiskFull: true}}, nil},

@@ -49,6 +49,7 @@ func (p *poller) ownInfo() nodeInfo {
 		DiskFree:      space.Free,
 		DiskWanted:    space.Wanted,
 		Stale:         !p.store.KeptUpWithin(p.time.behindAfter),
+		Stalled:       p.store.Stalled() != nil,
 		DiskFull:      p.store.CheckFreeSpace() != nil,
 		Clock:         p.cfg.Clock().UnixMilli(), //nolint:forbidigo // a date
 	}

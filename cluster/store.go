@@ -37,6 +37,8 @@ type (
 	health interface {
 		// Diverged returns an error if this node's data differs from the majority's.
 		Diverged() error
+		// Stalled returns an error if this node stores no entries, because its disk hangs or fails.
+		Stalled() error
 		// CheckFreeSpace returns an error if this node's disk is too full for new data.
 		CheckFreeSpace() error
 		// DiskSpace describes the free space of that disk.

@@ -49,7 +49,9 @@ func CheckVoters(peers []Peer) error {
 // several seconds, and their log lacks entries that another member has applied. Such a member
 // acknowledges no new write before it has received those entries. The number of missing entries is
 // no measure: under load a healthy follower lacks thousands, and a few large ones take minutes on a
-// slow link. infos has nil for members that did not respond.
+// slow link. A member whose disk hangs is behind, too, even if it leads.
+//
+// infos has nil for members that did not respond.
 func markBehind(infos []*nodeInfo) {
 	var serving []*nodeInfo
 	var applied uint64
@@ -60,6 +62,6 @@ func markBehind(infos []*nodeInfo) {
 		}
 	}
 	for _, info := range serving {
-		info.behind = info.Stale && info.LastLogIndex < applied
+		info.behind = info.Stalled || (info.Stale && info.LastLogIndex < applied)
 	}
 }

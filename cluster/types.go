@@ -86,7 +86,8 @@ type nodeInfo struct {
 	Version       string `json:"version"`
 	Format        uint32 `json:"format"` // the newest log format that the node reads
 	Diverged      bool   `json:"diverged,omitempty"`
-	Stale         bool   `json:"stale,omitempty"` // the node has not kept up with the leader for timing.behindAfter
+	Stale         bool   `json:"stale,omitempty"`   // the node has not kept up with the leader for timing.behindAfter
+	Stalled       bool   `json:"stalled,omitempty"` // the node stores no entries
 	DiskFull      bool   `json:"disk_full,omitempty"`
 	DiskFree      int64  `json:"disk_free,omitempty"`
 	DiskWanted    int64  `json:"disk_wanted,omitempty"`

@@ -277,3 +277,6 @@ func (l *Local) HistoryReady() error { return nil }
 
 // Degraded implements service.Node.
 func (l *Local) Degraded() error { return nil }
+
+// Stalled returns nil: a Local has no log.
+func (l *Local) Stalled() error { return nil }

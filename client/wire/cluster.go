@@ -55,7 +55,7 @@ type Peer struct {
 	// Healthy is set if the member responded, and is the leader or has contact with it.
 	Healthy bool `json:"healthy"`
 	// Behind is set if the member lacks committed entries, and has not kept up with the leader for
-	// several seconds. It acknowledges no new write until it has caught up.
+	// several seconds, or if its disk hangs. It acknowledges no new write until it has caught up.
 	Behind bool `json:"behind"`
 	// Version and Format are the member's version and the newest log format that it reads.
 	Version string `json:"version"`

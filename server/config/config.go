@@ -142,7 +142,7 @@ type Raft struct {
 	HeartbeatTimeout   time.Duration `key:"heartbeat_timeout" env:"KONSUL_RAFT_HEARTBEAT_TIMEOUT" doc:"time without contact with the leader after which a follower starts an election"`
 	ElectionTimeout    time.Duration `key:"election_timeout" env:"KONSUL_RAFT_ELECTION_TIMEOUT" doc:"how long a candidate waits for votes before it tries again"`
 	LeaderLeaseTimeout time.Duration `key:"leader_lease_timeout" env:"KONSUL_RAFT_LEADER_LEASE_TIMEOUT" doc:"how long a leader keeps leading without contact with a majority"`
-	CommitTimeout      time.Duration `key:"commit_timeout" env:"KONSUL_RAFT_COMMIT_TIMEOUT" doc:"idle time after which the leader sends the newest commit index to followers"`
+	CommitTimeout      time.Duration `key:"commit_timeout" env:"KONSUL_RAFT_COMMIT_TIMEOUT" doc:"idle time after which the leader repeats the newest commit index to followers"`
 	MaxAppendEntries   int           `key:"max_append_entries" env:"KONSUL_RAFT_MAX_APPEND_ENTRIES" doc:"maximum number of log entries in one message to a follower"`
 	SnapshotRetention  int           `key:"snapshot_retention" env:"KONSUL_RAFT_SNAPSHOT_RETENTION" doc:"Raft snapshots kept on disk"`
 }

@@ -85,6 +85,8 @@ type Raft interface {
 	// Degraded returns an error if this node is repairing its files, has a slow disk, or differs
 	// from another member.
 	Degraded() error
+	// Stalled returns an error if this node stores no entries, because its disk hangs or fails.
+	Stalled() error
 	// Ready is nil if a leader is known and this node is caught up.
 	Ready(ctx context.Context) error
 	// HistoryReady returns an error while a new node copies the history.

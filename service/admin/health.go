@@ -173,7 +173,7 @@ func (a *Admin) ready(ctx context.Context) error {
 	if a.withdrawn.Load() || a.backend.Draining() {
 		return apierror.ErrDraining
 	}
-	if err := a.cluster.Fault(); err != nil {
+	if err := cmp.Or(a.cluster.Fault(), a.node.Stalled()); err != nil {
 		return err
 	}
 	if leader := a.backend.Leader(); !leader.Known { // Node.Ready would wait for one
