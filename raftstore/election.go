@@ -94,7 +94,9 @@ func (e *electionTimer) timeoutsLocked() (heartbeat, election time.Duration) {
 	if e.slowJoiner {
 		return joinerSlowdown * e.cfg.Heartbeat, joinerSlowdown * e.cfg.Election
 	}
-	election = e.cfg.Election<<e.leaderless + syncsPerElection*e.latency.shortest()
+	// A single sync counts only up to a limit, because it may have waited for a fault that is over.
+	syncTime := max(e.latency.shortest(), min(e.logs.LastSync(), e.cfg.Election))
+	election = e.cfg.Election<<e.leaderless + syncsPerElection*syncTime
 	return e.cfg.Heartbeat, min(election, e.cfg.Election<<maxDoublings)
 }
 

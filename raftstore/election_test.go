@@ -41,20 +41,17 @@ func TestOneElectionReplacesASilentLeader(t *testing.T) {
 	}
 }
 
-// No append has shown that the disks are slow, so only failed terms make the timeout grow.
+// The candidate's own disk is fast, so only failed terms make its timeout grow.
 func TestTheElectionTimeoutGrows(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		old := c.Leader()
-		for _, n := range c.Followers() {
-			setFsync(n, 700*time.Millisecond)
-		}
+		slow := c.Followers()[0]
+		slow.Store.SetDuplicateID(true) // it does not campaign
+		setFsync(slow, 700*time.Millisecond)
 		old.Isolate()
 		next := c.Leader(old)
 		next.MustPut("k", "v")
-
-		setFsync(next, 0)
-		next.MustPut("k", "w")
 		require.Equal(t, next.Config.Election, next.Store.Raft().ReloadableConfig().ElectionTimeout)
 	})
 }

@@ -3049,7 +3049,7 @@ components:
           description: The time since the member's last contact with the leader; -1 if it does not respond.
         applied_index: {$ref: "#/components/schemas/Index"}
         healthy: {type: boolean}
-        behind: {type: boolean, description: The member lacks committed entries and has not kept up with the leader for 5 s.}
+        behind: {type: boolean, description: "The member lacks committed entries and has not kept up with the leader for 5 s, or its disk hangs."}
         version: {type: string}
         format: {type: integer, description: The newest log format that the member reads.}
         diverged: {type: boolean}

@@ -22,6 +22,8 @@ type Flusher struct {
 	async, pending bool
 	// first is the first entry that may not be on disk; 0 = all are.
 	first atomic.Uint64
+	// lastSync is the result of Log.LastSync.
+	lastSync atomic.Int64
 
 	mu   sync.Mutex
 	done chan struct{} // closed at the end of the sync in progress

@@ -15,6 +15,9 @@ func (s *Log) Writing() time.Duration {
 	return max(appending, voting)
 }
 
+// LastSync returns how long the last sync took, of entries, a term, a vote or a probe.
+func (s *Log) LastSync() time.Duration { return time.Duration(s.Flush.lastSync.Load()) }
+
 // Probe tests the disk: it returns nil if it can write and sync a small file before ctx ends. One
 // probe runs at a time, so a disk that hangs blocks only one goroutine. The log must be on disk.
 func (s *Log) Probe(ctx context.Context) error {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft-wal/types"
 
@@ -216,6 +217,8 @@ func (f *walFile) Sync() error {
 
 // syncData makes the content of a file durable. written is the offset of the last write.
 func (f *Flusher) syncData(file *os.File, written int64) error {
+	begin := time.Now()
+	defer func() { f.lastSync.Store(int64(time.Since(begin))) }()
 	if gate := f.Gate.Load(); gate != nil {
 		(*gate)()
 	}

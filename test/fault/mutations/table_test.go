@@ -31,7 +31,7 @@ type mutation struct {
 var mutations = []mutation{
 	{
 		name: "no fsync of the log", file: "raftstore/internal/raftlog/vfs.go",
-		old: "fdatasync(f.File), ", new: "",
+		old: "f.fs.flush.syncData(f.File, ", new: "inService(f.File, ",
 		pkg: "test/fault", tag: "e2e", test: "TestPowerCutBeforeTheFirstSnapshot",
 		// A node that has kept more of its log than the others reports the loss before the ledger.
 		message: `lost \S+, acknowledged at index \d+|log entry \d+ differs from that of node`,
@@ -56,7 +56,7 @@ var mutations = []mutation{
 	},
 	{
 		name: "a vote that is not stored", file: "raftstore/internal/raftlog/stable.go",
-		old: "s.live().Set(keyVote, vote)", new: "s.live().Set(keyVote, vote[:0])",
+		old: "err := s.save(next)", new: "err := s.save(voteRecord{Term: next.Term})",
 		pkg: "test/e2e/cluster", tag: "e2e", test: "TestAVoteSurvivesAKill",
 		message: `voted for two candidates in one term`,
 	},
