@@ -27,7 +27,8 @@ const (
 	// longApply is how many times longer a leader may take while it applies entries or completes a
 	// restore. The engine can wait seconds for a compaction, and that of the next leader would, too.
 	longApply = 20
-	// forgetAfter is for how many of its own lengths a doubled limit lasts: at first a minute.
+	// A doubled limit is reset when no commit has been overdue for forgetAfter times that limit.
+	// For example, a limit of 3 s lasts a minute.
 	forgetAfter = 20
 )
 
@@ -59,19 +60,23 @@ type progressWatch struct {
 	// stepDowns counts how often this node has stepped down recently. Each time doubles the limits,
 	// so a cluster in which every leader is too slow settles on one.
 	stepDowns int
-	stalled   bool // whether Stalled returned an error at the last check
+	overdue   time.Time // when entries last waited longer than stallLimit
+	stalled   bool      // whether Stalled returned an error at the last check
 }
 
 func (w *progressWatch) check() {
 	w.logStall()
 	term, commit := w.raft.CurrentTerm(), w.raft.CommitIndex()
-	if w.candidacy.steppedDown.Longer(forgetAfter * w.stallLimit() << w.stepDowns) {
+	if time.Since(w.overdue) > forgetAfter*w.stallLimit()<<w.stepDowns {
 		w.stepDowns = 0
 	}
 	if commit != w.commit || !w.leads(term) || !w.entriesWait() {
 		w.commit = commit
 		w.since = time.Now()
 		return
+	}
+	if time.Since(w.since) >= w.stallLimit() {
+		w.overdue = time.Now()
 	}
 	waited := time.Since(w.since) >> w.stepDowns
 	if waited < w.stallLimit() || !w.othersCanLead(waited) || w.isWorking(waited) {

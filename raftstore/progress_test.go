@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
@@ -154,6 +155,7 @@ func TestALeaderStaysIfNoOtherWouldDoBetter(t *testing.T) {
 
 // Each node is slow only while it leads, so every leader finds that the others would do better.
 func TestLeadersThatAreAllTooSlowCommitInTheEnd(t *testing.T) {
+	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		for _, n := range c.Nodes {
@@ -164,11 +166,14 @@ func TestLeadersThatAreAllTooSlowCommitInTheEnd(t *testing.T) {
 				}
 			})
 		}
-		for begin := time.Now(); time.Since(begin) < 30*time.Second; {
-			_, _ = c.Nodes[0].Put("k", "v") // it fails during the elections
+		begin := time.Now()
+		// The writes must succeed for longer than a doubled limit lasts without slow commits.
+		for failed := begin; time.Since(failed) < 70*time.Second; time.Sleep(500 * time.Millisecond) {
+			if _, err := c.Nodes[0].Put("k", "v"); err != nil {
+				failed = time.Now()
+				require.Less(t, time.Since(begin), 3*time.Minute, "the elections do not end: %v", err)
+			}
 		}
-		leader := c.Leader()
-		writeFor(t, 5*time.Second, leader)
 	})
 }
 
