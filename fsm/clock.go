@@ -82,6 +82,11 @@ func (f *FSM) startClock() error {
 		return fmt.Errorf("reading cluster time: %w", err)
 	}
 	f.clock.loaded(t, time.Now())
+	reset, err := view.LastReset()
+	if err != nil {
+		return fmt.Errorf("reading the lock delay of the last restore: %w", err)
+	}
+	f.locksDelayedUntil.Store(reset.GetLocksDelayedUntil())
 	for q := range keys.DueQueues {
 		swept, err := view.Swept(q)
 		if err != nil {
@@ -157,6 +162,9 @@ func (d *deadlines) note(q keys.DueQueue, changes []history.Change) {
 // a caller that waits for the result is too early, never too late. It reads at most
 // 4,096 entries of each queue every 20 ms. Any goroutine may call it.
 func (f *FSM) NextDeadline() (next int64, found bool) {
+	if until := f.locksDelayedUntil.Load(); until > f.StateTime() {
+		next, found = until, true
+	}
 	for q := range keys.DueQueues {
 		at, ok := f.nextDeadlineOf(q)
 		if ok && (!found || at < next) {

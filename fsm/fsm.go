@@ -73,6 +73,8 @@ type FSM struct {
 	deadlines [keys.DueQueues]deadlines
 	acl       aclState
 	registry  *registry.Follower
+	// locksDelayedUntil is that of record.Reset. It is the only deadline that is in no queue.
+	locksDelayedUntil atomic.Int64
 
 	// snapshotIndex is the newest snapshot known to be durable.
 	snapshotIndex atomic.Uint64

@@ -135,3 +135,24 @@ func TestLockDelaysSurviveFurtherRestores(t *testing.T) {
 		})
 	}
 }
+
+// Without a deadline the leader proposes no ticks, so the delay would never end in an idle cluster.
+func TestTheDelayOfAllLocksIsADeadline(t *testing.T) {
+	testkit.Long(t)
+	m := New(t)
+	session(m, 1, &command.SessionCreate{Id: "a"})
+	file := checkedBackup(t, m)
+	session(m, 1, &command.SessionCreate{Id: "b", LockDelay: int64(time.Minute)})
+	for i := range 4000 {
+		m.Txn(acquire(fmt.Sprintf("%04096d", i), "b"))
+	}
+	restoreAt(t, m, time.Second, file)
+	for i := range 4000 {
+		m.At(time.Second, command.Type_TYPE_LOCK_DELAY_END, &command.LockDelayEnd{Key: fmt.Appendf(nil, "%04096d", i)})
+	}
+	next, _ := m.NextDeadline()
+	require.EqualValues(t, time.Second+time.Minute, next)
+	m.Tick(time.Second + time.Minute)
+	_, found := m.NextDeadline()
+	require.False(t, found)
+}
