@@ -12,7 +12,7 @@ import (
 )
 
 // ClusterTime is approximately the current cluster time, in nanoseconds since the cluster began. It
-// is exact on the leader and an estimate elsewhere, which grows even without a leader, while
+// is exact on the leader and an estimate elsewhere, which grows even during an outage, while
 // cluster time stands still. Use it to show remaining lifetimes, never to decide that something has
 // expired: only the log decides that.
 func (n *node) ClusterTime() int64 {

@@ -46,8 +46,7 @@ func TestAPauseExpiresNothingThatIsRenewed(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			paused.Add(int64(time.Second)) // time that passes is read before the next second has
-			n.Store.ClusterTime()
+			paused.Add(int64(time.Second))
 			return len(names) == 0
 		})
 	})

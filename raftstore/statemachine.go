@@ -67,6 +67,7 @@ func (m *stateMachine) apply(logs []*raft.Log) []any {
 	m.noteFormat() // before a checkpoint or a snapshot covers the entry that raised it
 	m.checkpoints.mu.Unlock()
 	m.schedule.Applied(logs)
+	m.node.clock.Applied(logs[len(logs)-1])
 	if t := m.ticker.Load(); t != nil {
 		t.Applied()
 	}

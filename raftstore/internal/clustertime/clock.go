@@ -18,7 +18,6 @@ import (
 // State is the part of fsm.FSM that a Clock reads.
 type State interface {
 	RestoreIndex() uint64
-	LogCommitted() uint64
 	StateTime() int64
 	Clock() (stamp int64, seen time.Time)
 }
@@ -30,12 +29,8 @@ type State interface {
 // that has counted the time without a leader, in which cluster time stood still, so deadlines set
 // since then would expire early.
 //
-// Of the time between two readings, at most maxGap counts. While anything has a deadline the ticker
-// reads the clock every second. A longer gap means that this process was paused, and clients could
-// not renew their leases.
-//
-// Clients cannot renew during a restore either. So the clock returns to the time of the COMMIT, and
-// stands still until the first entry after the restore is committed.
+// Time counts only while clients can renew their TTLs, and an applied entry of the term shows that
+// they can. So the clock stands still until the first such entry, and stops maxGap after the last.
 //
 // Set the exported fields before the first call. The methods are safe for concurrent use.
 type Clock struct {
@@ -52,28 +47,38 @@ type Clock struct {
 	termClock atomic.Pointer[termClock]
 }
 
-// maxGap is the most time that counts between two readings of the clock.
+// maxGap is the most time that counts between two applied entries. It exceeds tickEvery, so a
+// working cluster loses no time while anything has a deadline.
 const maxGap = 2 * tickEvery
 
-// termClock is one leadership term, or a part of it between two pauses.
+// termClock is the clock of one term until the next entry is applied. It is immutable.
 type termClock struct {
-	term  uint64
-	base  int64 // cluster time at since
-	since time.Time
-	read  atomic.Int64 // time from since to about the last reading of the clock
-	// stopped is set if the time stays at base until a restore is complete.
-	stopped bool
+	term    uint64
+	base    int64 // cluster time at since
+	since   time.Time
+	runsFor time.Duration // the clock stops this long after since
 }
 
-// begin sets the clock for a term to base.
-func (c *Clock) begin(term uint64, base int64, stopped bool) {
-	c.termClock.Store(&termClock{term: term, base: base, since: c.Now(), stopped: stopped})
+func (t *termClock) at(now time.Time) int64 {
+	elapsed := max(now.Sub(t.since), 0)
+	return t.base + int64(min(elapsed, t.runsFor))
 }
 
-// restoring reports whether this node has a restored state, and no committed entry after it.
-func (c *Clock) restoring() bool {
-	index := c.State.RestoreIndex()
-	return index > 0 && c.State.LogCommitted() <= index
+// begin sets the clock for a term to base, where it stays until an entry is applied.
+func (c *Clock) begin(term uint64, base int64) {
+	c.termClock.Store(&termClock{term: term, base: base})
+}
+
+// Applied lets the clock run for maxGap from now, because this node has applied entry. It ignores
+// an entry of another term, and one that has no effect because of a restore.
+func (c *Clock) Applied(entry *raft.Log) {
+	current := c.termClock.Load()
+	if current == nil || current.term != entry.Term || entry.Index <= c.State.RestoreIndex() {
+		return
+	}
+	now := c.Now()
+	next := &termClock{term: current.term, base: current.at(now), since: now, runsFor: maxGap}
+	c.termClock.CompareAndSwap(current, next) // a concurrent begin takes precedence
 }
 
 // followsRestore reports whether no entry between the last restore and index has an effect.
@@ -82,33 +87,13 @@ func (c *Clock) followsRestore(index uint64) bool {
 	return restored > 0 && index <= restored+1
 }
 
-// At returns cluster time, in nanoseconds. It returns false unless the clock runs for term.
+// At returns cluster time, in nanoseconds. It returns false unless the clock is set for term.
 func (c *Clock) At(term uint64) (int64, bool) {
-	for {
-		current := c.termClock.Load()
-		if current == nil || current.term != term || term == 0 {
-			return 0, false
-		}
-		now := c.Now()
-		if current.stopped {
-			if c.restoring() {
-				return current.base, true
-			}
-			c.termClock.CompareAndSwap(current, &termClock{term: term, base: current.base, since: now})
-			continue
-		}
-		elapsed := int64(max(now.Sub(current.since), 0))
-		read := current.read.Load()
-		if elapsed <= read+int64(maxGap) {
-			if elapsed > read {
-				current.read.CompareAndSwap(read, elapsed)
-			}
-			return current.base + elapsed, true
-		}
-		// The process was paused. No earlier reading is above the new base, so time does not go
-		// back.
-		c.termClock.CompareAndSwap(current, &termClock{term: term, base: current.base + read + int64(maxGap), since: now})
+	current := c.termClock.Load()
+	if current == nil || current.term != term || term == 0 {
+		return 0, false
 	}
+	return current.at(c.Now()), true
 }
 
 // Stamp sets the cluster time and the wall-clock time of the commands among entries, which raft on
@@ -143,7 +128,7 @@ func (c *Clock) Stamp(entries []*raft.Log) error {
 func (c *Clock) termStart(first *raft.Log) (int64, error) {
 	if c.followsRestore(first.Index) {
 		// No deadline counts from a stamp after the COMMIT, so the clock may go back.
-		c.begin(first.Term, c.State.StateTime(), true)
+		c.begin(first.Term, c.State.StateTime())
 	}
 	if now, ok := c.At(first.Term); ok {
 		return now, nil
@@ -152,7 +137,7 @@ func (c *Clock) termStart(first *raft.Log) (int64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("determining the cluster time: %w", err)
 	}
-	c.begin(first.Term, base, c.restoring())
+	c.begin(first.Term, base)
 	return base, nil
 }
 

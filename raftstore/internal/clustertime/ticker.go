@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// tickEvery is the longest time between ticks while anything has a deadline. It bounds the
-	// cluster time that a change of leader loses.
+	// tickEvery is the longest time between ticks while anything has a deadline. The ticks keep
+	// the clock running, and bound the cluster time that a change of leader loses.
 	tickEvery = time.Second
 	// tickGap is the shortest time between ticks that leave nothing due: thousands of
 	// deadlines a second share ten ticks.
@@ -104,7 +104,9 @@ func (t *Ticker) awaitLeadership() bool {
 // runTerm proposes ticks until this node no longer leads.
 func (t *Ticker) runTerm() {
 	term := t.ReadyTerm()
-	last := time.Now() // of the last tick that left nothing due
+	// last is when the last tick that left nothing due was proposed. Counting from its end would
+	// add the latency of slow disks to tickEvery, and the clock would stop between ticks.
+	last := time.Now()
 	var failures int
 	for {
 		changed := t.LeaderChanges()
@@ -118,6 +120,7 @@ func (t *Ticker) runTerm() {
 			}
 			continue
 		}
+		proposed := time.Now()
 		more, err := t.Propose(term, due)
 		switch {
 		case err != nil:
@@ -126,7 +129,7 @@ func (t *Ticker) runTerm() {
 				return
 			}
 		case !more:
-			last = time.Now()
+			last = proposed
 			failures = 0
 		}
 	}

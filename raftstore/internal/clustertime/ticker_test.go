@@ -22,8 +22,9 @@ func TestWhenTicksAreProposed(t *testing.T) {
 		bubble.Run(t, name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			clock := &Clock{Now: time.Now}
-			clock.begin(1, 0, false)
+			clock := &Clock{State: state{}, Now: time.Now}
+			clock.begin(1, 0)
+			clock.Applied(entryOf(1))
 			var ticks []int64
 			NewTicker(TickerOptions{
 				Clock: clock,
@@ -37,6 +38,8 @@ func TestWhenTicksAreProposed(t *testing.T) {
 					now, _ := clock.At(term)
 					ticks = append(ticks, now/ms)
 					tc.deadlines = slices.DeleteFunc(tc.deadlines, func(d int64) bool { return d*ms <= now })
+					time.Sleep(50 * time.Millisecond) // the commit must not delay the next tick
+					clock.Applied(entryOf(term))
 					return false, nil
 				},
 				IsLeader:      func() bool { return true },
