@@ -7,7 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -86,7 +89,8 @@ func recoverCommand(node localNode) *cobra.Command {
 			"data directories. The changed files are kept in DIR/before-recovery-TIME. See\n" +
 			"docs/guides/lost-majority.md.\n\n" +
 			"With --skip, disable a log entry that makes every node exit at startup. Stop\n" +
-			"all nodes, and skip the same entry on each.",
+			"all nodes, and skip the same entry on each. The command refuses an entry that\n" +
+			"the node can apply.",
 		Example: "  konsul cluster recover --data-dir /var/lib/konsul/data --dry-run\n  konsul cluster recover --data-dir /var/lib/konsul/data\n  konsul cluster recover --data-dir /var/lib/konsul/data --skip 104211",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -140,7 +144,11 @@ func runSkip(cmd *cobra.Command, o *offlineFlags, index uint64) error {
 	if err != nil {
 		return err
 	}
-	if err := offline.Skip(cfg, index); err != nil {
+	fmt.Fprintln(out, "Replaying the log to check that the entry fails. If this command crashes, repeat it.")
+	// Skip must not mistake an interrupt for a crash that the entry has caused.
+	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
+	if err := offline.Skip(ctx, cfg, index); err != nil {
 		return err
 	}
 	if wantsJSON(cmd) {

@@ -31,6 +31,7 @@ import (
 //	raft/            the log (package raftlog)
 //	snapshots/       Raft snapshots (package raftstore)
 //	engine/          the engine (packages store and history)
+//	skip-trial/      the temporary engine of `konsul cluster recover --skip`
 const (
 	lockFile        = "LOCK"
 	unusedFile      = "UNUSED"
@@ -39,6 +40,7 @@ const (
 	unsyncedFile    = "unsynced"
 	aclResetFile    = "acl-reset"
 	engineName      = "engine"
+	trialName       = "skip-trial"
 	lostAndFound    = "lost+found"
 
 	ClusterFile  = "cluster.json"
@@ -52,6 +54,9 @@ func LogDir(dir string) string { return filepath.Join(dir, LogName) }
 
 // SnapshotDir is the directory of the Raft snapshots in the data directory dir.
 func SnapshotDir(dir string) string { return filepath.Join(dir, SnapshotName) }
+
+// TrialDir is the directory of a temporary engine in the data directory dir. Sweep removes it.
+func TrialDir(dir string) string { return filepath.Join(dir, trialName) }
 
 // Make durably makes the data directory dir, for this user alone, if there is none.
 func Make(dir string) error {

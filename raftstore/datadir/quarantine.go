@@ -123,6 +123,7 @@ func Sweep(dir string) error {
 		return err
 	}
 	found, err := filesys.Glob(dir, backupPrefix+"*"+makingSuffix)
+	found = append(found, TrialDir(dir))
 	for _, path := range found {
 		err = errors.Join(err, os.RemoveAll(path))
 	}

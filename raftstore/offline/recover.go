@@ -17,9 +17,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/fsm"
-	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/disk/ioerr"
 	"github.com/neogan74/konsul/internal/failpoint"
-	"github.com/neogan74/konsul/internal/logformat"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/datadir"
@@ -89,7 +90,14 @@ func Recover(ctx context.Context, cfg raftstore.Config, addr string, confirm fun
 		return plan, err
 	}
 	failpoint.Hit("recover.after-begin")
-	if err := r.applyLog(plan.Index); err != nil {
+	err = r.applyLog(ctx, plan.Index)
+	var failed *entryError
+	if errors.As(err, &failed) {
+		return plan, fmt.Errorf("%w: %w: if no other version can, run "+
+			"`konsul cluster recover --skip %d --data-dir %s`, and repeat this command",
+			raftstore.ErrDamaged, failed, failed.index, filepath.Clean(r.dir))
+	}
+	if err != nil {
 		return plan, err
 	}
 	failpoint.Hit("recover.after-apply")
@@ -99,7 +107,7 @@ func Recover(ctx context.Context, cfg raftstore.Config, addr string, confirm fun
 	return plan, nil
 }
 
-// recovery is a Recover in progress.
+// recovery is a Recover or a Skip in progress.
 type recovery struct {
 	*startup.Files
 	dir    string
@@ -155,12 +163,16 @@ func addressOf(id string, members []raftstore.Server) string {
 	return ""
 }
 
-// applyLog applies the entries up to last that the engine does not have yet.
-func (r *recovery) applyLog(last uint64) error {
-	from := uint64(1)
+// firstToApply returns the index of the first entry after the origin.
+func (r *recovery) firstToApply() uint64 {
 	if base := r.origin.Base; base != nil {
-		from = base.Index + 1
+		return base.Index + 1
 	}
+	return 1
+}
+
+// applyLog applies the entries up to last that the engine does not have yet.
+func (r *recovery) applyLog(ctx context.Context, last uint64) error {
 	if r.origin.Restore {
 		_, rc, err := r.Snapshots.Open(r.origin.Newest.ID)
 		if err != nil {
@@ -170,42 +182,53 @@ func (r *recovery) applyLog(last uint64) error {
 			return fmt.Errorf("restoring snapshot: %w", err)
 		}
 	}
-	for i := from; i <= last; i++ {
-		l := new(raft.Log)
-		if err := r.Log.GetLog(i, l); err != nil {
-			return fmt.Errorf("reading log entry %d: %w", i, err)
+	for i := r.firstToApply(); i <= last; i++ {
+		if err := ctx.Err(); err != nil {
+			return err
 		}
-		if l.Type == raft.LogCommand {
-			if err := r.apply(l); err != nil {
-				return err
-			}
-		} else {
-			r.fsm.Advance(i)
+		if err := r.apply(i); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// apply applies one command.
-func (r *recovery) apply(l *raft.Log) (err error) {
-	cannot := func(why any) error {
-		return fmt.Errorf("%w: entry %d cannot be applied: %v: if no other version can, run `konsul cluster recover --skip %d --data-dir %s`, and repeat this command",
-			raftstore.ErrDamaged, l.Index, why, l.Index, filepath.Clean(r.dir))
+// entryError says that the state machine fails at an entry, and not because of the disk.
+type entryError struct {
+	index uint64
+	cause any // an error, or the value of a panic
+}
+
+func (e *entryError) Error() string {
+	return fmt.Sprintf("entry %d cannot be applied: %v", e.index, e.cause)
+}
+
+// apply applies the entry at index. Errors: *entryError, and those of the disk.
+func (r *recovery) apply(index uint64) (err error) {
+	l := new(raft.Log)
+	if err := r.Log.GetLog(index, l); err != nil {
+		return fmt.Errorf("reading log entry %d: %w", index, err)
+	}
+	if l.Type != raft.LogCommand {
+		r.fsm.Advance(index)
+		return nil
 	}
 	defer func() {
 		if p := recover(); p != nil { // as the state machine ends a process
-			err = cannot(p)
+			err = explainPanic(index, p)
 		}
 	}()
-	logs := startup.WithoutSkipped(r.ID, []*raft.Log{l})
-	l = logs[0]
-	if l.Type == raft.LogCommand {
-		if err := command.CheckEntry(l.Data, logformat.Newest); errors.Is(err, command.ErrUndecodable) {
-			return cannot(err)
-		}
-	}
-	r.fsm.ApplyBatch(logs)
+	r.fsm.ApplyBatch(startup.WithoutSkipped(r.ID, []*raft.Log{l}))
 	return nil
+}
+
+// explainPanic returns the error for a panic of the state machine at an entry.
+func explainPanic(index uint64, value any) error {
+	err, ok := value.(error)
+	if ok && (errors.Is(err, mvcc.ErrClosed) || store.IsNoSpace(err) || ioerr.Fixable(err)) {
+		return err
+	}
+	return &entryError{index: index, cause: value}
 }
 
 // writeSnapshot writes a snapshot with this node as the only member, and empties the log, which

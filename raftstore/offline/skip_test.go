@@ -3,15 +3,21 @@ package offline_test
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/startup"
 	"github.com/neogan74/konsul/raftstore/offline"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
@@ -33,13 +39,13 @@ func TestRecoverNamesTheEntryThatCannotBeApplied(t *testing.T) {
 		if err := recoverNode(); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("--skip %d ", bad)) {
 			t.Fatalf("recovering a log that cannot be applied: %v", err)
 		}
-		if err := offline.Skip(n.Config, 1); !errors.Is(err, raftstore.ErrBadConfig) {
+		if err := offline.Skip(t.Context(), n.Config, 1); !errors.Is(err, raftstore.ErrBadConfig) {
 			t.Errorf("skipping an entry that was applied: %v", err)
 		}
-		if err := offline.Skip(n.Config, bad+1); !errors.Is(err, raftstore.ErrBadConfig) {
+		if err := offline.Skip(t.Context(), n.Config, bad+1); !errors.Is(err, raftstore.ErrBadConfig) {
 			t.Errorf("skipping an entry that is not there: %v", err)
 		}
-		if err := offline.Skip(n.Config, bad); err != nil {
+		if err := offline.Skip(t.Context(), n.Config, bad); err != nil {
 			t.Fatal(err)
 		}
 		if err := recoverNode(); err != nil {
@@ -49,6 +55,71 @@ func TestRecoverNamesTheEntryThatCannotBeApplied(t *testing.T) {
 		if got := n.MustGet("k"); got != "v" {
 			t.Errorf("k is %q", got)
 		}
+	})
+}
+
+// appendPut appends a write of a key to the log of a node that is not running.
+func appendPut(t *testing.T, n *raftstoretest.Node, key string) uint64 {
+	t.Helper()
+	index, err := appendRaw(n.Config, 0, command.MustEncode(command.Type_TYPE_TXN, raftstoretest.Set(key, "v")))
+	require.NoError(t, err)
+	return index
+}
+
+// The node has a snapshot and is encrypted, because the replay must read both.
+func TestSkipAcceptsOnlyTheEntryThatFails(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		keyFile := filepath.Join(t.TempDir(), "key")
+		require.NoError(t, os.WriteFile(keyFile, []byte(encryption.NewKeyLine()), 0o600))
+		keys, err := encryption.ReadKeyFile(keyFile)
+		require.NoError(t, err)
+		n := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) { cfg.Encryption = keys }).Nodes[0]
+		old := n.MustPut("old", "v")
+		require.NoError(t, n.Store.TakeSnapshot(t.Context()))
+		n.Stop()
+		require.NoError(t, os.RemoveAll(filepath.Join(n.Config.DataDir, startup.CheckpointFile)))
+		before := appendPut(t, n, "before")
+		bad, err := appendRaw(n.Config, 0, []byte{1, 99, 0})
+		require.NoError(t, err)
+		after := appendPut(t, n, "after")
+		skip := func(index uint64) error { return offline.Skip(t.Context(), n.Config, index) }
+
+		require.ErrorContains(t, skip(old), "can apply")
+		require.ErrorContains(t, skip(before), "can apply")
+		require.ErrorContains(t, skip(before), "can apply", "a second attempt")
+		require.ErrorContains(t, skip(after), fmt.Sprintf("use --skip %d", bad))
+		require.ErrorContains(t, skip(after+1), fmt.Sprintf("use --skip %d", bad))
+		require.NoError(t, skip(bad))
+		require.NoError(t, skip(bad), "a repetition")
+		require.ErrorContains(t, skip(after), "can apply")
+		require.ErrorContains(t, skip(after+1), "cluster reset")
+		require.NoDirExists(t, datadir.TrialDir(n.Config.DataDir))
+
+		n.Start()
+		for _, key := range []string{"old", "before", "after"} {
+			require.Equal(t, "v", n.MustGet(key), key)
+		}
+	})
+}
+
+func TestSkipAcceptsAnEntryThatHasEndedItsProcess(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.New(t, 1).Nodes[0]
+		n.Stop()
+		dir := n.Config.DataDir
+		sound := appendPut(t, n, "sound")
+		bad := appendPut(t, n, "bad")
+		crash := func() {
+			require.NoError(t, datadir.Make(datadir.TrialDir(dir)))
+			require.NoError(t, os.WriteFile(offline.CrashMarker(dir, bad), nil, 0o600))
+		}
+		crash()
+		require.ErrorContains(t, offline.Skip(t.Context(), n.Config, sound), "can apply")
+		crash()
+		require.NoError(t, offline.Skip(t.Context(), n.Config, bad))
+		crash()
+		n.Start()
+		require.NoDirExists(t, datadir.TrialDir(dir))
 	})
 }
 
@@ -74,7 +145,7 @@ func TestNodesSkipTheSameEntries(t *testing.T) {
 		}
 		last := c.Nodes[2]
 		for _, n := range c.Nodes[:2] {
-			if err := offline.Skip(n.Config, bad); err != nil {
+			if err := offline.Skip(t.Context(), n.Config, bad); err != nil {
 				t.Fatal(err)
 			}
 			n.Start()
@@ -86,7 +157,7 @@ func TestNodesSkipTheSameEntries(t *testing.T) {
 			t.Errorf("a node that skips nothing: %v", err)
 		}
 		last.Stop()
-		if err := offline.Skip(last.Config, bad); err != nil {
+		if err := offline.Skip(t.Context(), last.Config, bad); err != nil {
 			t.Fatal(err)
 		}
 		last.Start()
@@ -97,7 +168,11 @@ func TestNodesSkipTheSameEntries(t *testing.T) {
 // appendRaw appends an entry to the log of a node that is not running, at an index that its log
 // has not reached, or with 0 at the next one.
 func appendRaw(cfg raftstore.Config, at uint64, data []byte) (index uint64, err error) {
-	logs, err := startup.OpenLog(cfg.Files(), nil)
+	keys, _, err := encryption.OpenDirectory(cfg.DataDir, cfg.Encryption, false)
+	if err != nil {
+		return 0, err
+	}
+	logs, err := startup.OpenLog(cfg.Files(), keys)
 	if err != nil {
 		return 0, err
 	}
