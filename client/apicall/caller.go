@@ -71,7 +71,7 @@ func (l Limits) wrap(t *http.Transport) http.RoundTripper {
 type Caller struct {
 	endpoints       *endpoints
 	current         *atomic.Pointer[endpoint] // where calls begin
-	probes          *probes
+	monitors        *monitors
 	batcher         *batcher // nil = each call has its own request
 	http            *http.Client
 	byName          map[string]*http.Client // for endpoints with an IP address, by their Host
@@ -108,7 +108,7 @@ func NewLimited(cfg Config, limits Limits) (*Caller, error) {
 	}
 	c := &Caller{
 		authorities:     authorities,
-		probes:          new(probes),
+		monitors:        &monitors{running: map[monitorKey]*monitor{}},
 		http:            cfg.HTTPClient,
 		maxResponse:     limits.MaxResponseSize,
 		author:          cfg.Author,
@@ -215,7 +215,7 @@ func (c *Caller) WithConnectionsOf(owner *Caller) *Caller {
 	other := *c
 	other.http, other.transport = owner.http, owner.transport
 	other.byName = owner.byName
-	other.probes = owner.probes
+	other.monitors = owner.monitors
 	other.batcher = owner.batcher
 	return &other
 }

@@ -33,6 +33,8 @@ type endpoint struct {
 	ip netip.Addr
 	// target is the host and the port to connect to.
 	target string
+	// responses counts the responses to requests other than probes.
+	responses atomic.Uint64
 }
 
 func newEndpoint(address url.URL, ip netip.Addr) *endpoint {
@@ -139,17 +141,23 @@ func (c *Caller) leave(e *endpoint) *endpoint {
 	return c.moveOn(e)
 }
 
-// moveOn returns the endpoint after e, or the first one of its name if a lookup has removed e.
-// Later calls start there, unless another call has moved them already.
+// moveOn returns the endpoint after e. Later calls start there, unless another call has moved them
+// already.
 func (c *Caller) moveOn(e *endpoint) *endpoint {
-	list := c.endpoints.all()
+	next := c.endpoints.after(e)
+	c.current.CompareAndSwap(e, next)
+	return next
+}
+
+// after returns the endpoint after e, or the first one of its name if a lookup has removed e.
+func (s *endpoints) after(e *endpoint) *endpoint {
+	list := s.all()
 	i := slices.Index(list, e)
 	if i >= 0 {
 		i = (i + 1) % len(list)
 	} else {
 		i = slices.IndexFunc(list, func(other *endpoint) bool { return other.URL == e.URL })
 	}
-	c.current.CompareAndSwap(e, list[i])
 	return list[i]
 }
 

@@ -91,18 +91,26 @@ func (c *Caller) Forward(ctx context.Context, f Forwarded) (*http.Response, erro
 // forward makes one attempt. It returns a response and an error if another node may do better.
 func (c *Caller) forward(ctx context.Context, address *endpoint, req *Request, f *Forwarded) (*http.Response, *Error) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	stopProbing := c.probeWhileWaiting(address, func(hangs error) {
-		c.leave(address)
-		cancel(hangs)
-	})
+	stopHangCheck := c.monitor(hangCheck, address, req, cancel)
 	end := func() {
-		stopProbing()
+		stopHangCheck()
 		cancel(nil)
 	}
+	stopCheck := func() {}
+	switch {
+	case f.Waits:
+		stopCheck = c.monitor(leftCheck, address, req, cancel)
+	case f.Rest == nil:
+		stopCheck = c.monitor(slowCheck, address, req, cancel)
+	}
 	resp, failed := c.roundTrip(f.build(ctx, address, req), address, req)
+	stopCheck()
 	if failed != nil {
 		end()
 		return nil, failed
+	}
+	if resp.Header.Get("Content-Type") == "text/event-stream" {
+		context.AfterFunc(ctx, c.monitor(leftCheck, address, req, cancel))
 	}
 	body := &forwardedBody{Reader: resp.Body, body: resp.Body, end: end}
 	resp.Body = body

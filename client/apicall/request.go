@@ -92,6 +92,9 @@ func (r *Request) repeatable() bool { return r.Read || r.Harmless || r.Idempoten
 // waits reports whether the node may hold the request for the time in Extra.
 func (r *Request) waits() bool { return r.Extra > 0 && (r.Query.Has("wait") || r.Query.Has("index")) }
 
+// long reports whether a healthy node may take long to respond.
+func (r *Request) long() bool { return r.Extra > 0 || r.NoTimeout }
+
 // shortenWait makes the next attempt wait only for the rest of the time.
 func (r *Request) shortenWait(waited time.Duration) {
 	r.Extra = max(r.Extra-waited, 0)
@@ -215,10 +218,7 @@ func (c *Caller) Do(ctx context.Context, req *Request) (*Response, error) {
 func (c *Caller) attempt(ctx context.Context, address *endpoint, req *Request) (*Response, *Error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stopProbing := func() {}
-	if req.repeatable() {
-		stopProbing = c.probeWhileWaiting(address, cancel)
-	}
+	stopChecks := c.monitorAttempt(address, req, cancel)
 	if c.timeout > 0 && !req.NoTimeout {
 		var stop context.CancelFunc
 		ctx, stop = context.WithTimeout(ctx, c.timeout+req.Extra)
@@ -226,7 +226,7 @@ func (c *Caller) attempt(ctx context.Context, address *endpoint, req *Request) (
 	}
 	begin := time.Now()
 	httpResp, failed := c.send(ctx, address, req)
-	stopProbing()
+	stopChecks()
 	if httpResp != nil && httpResp.Close {
 		c.leave(address) // a stopping node closes the connection with its last response
 	}
@@ -281,6 +281,7 @@ func (c *Caller) roundTrip(httpReq *http.Request, address *endpoint, req *Reques
 		err = fmt.Errorf("the connection broke, and the repeated request got %s", resp.Status)
 	}
 	if err == nil {
+		address.responses.Add(1)
 		return resp, nil
 	}
 	failed := transportError(ctx, address, req, watch.sent.Load(), err)
@@ -412,7 +413,7 @@ func transportError(ctx context.Context, address *endpoint, req *Request, maybeS
 // with errgroup, and its ErrNotApplied would then describe a write that was sent.
 func contextError(ctx context.Context) error {
 	cause := context.Cause(ctx)
-	ownCauses := []error{context.Canceled, context.DeadlineExceeded, errNodeHangs}
+	ownCauses := []error{context.Canceled, context.DeadlineExceeded, errNodeHangs, errNodeCutOff, errNodeNotReady}
 	if slices.Contains(ownCauses, cause) {
 		return cause
 	}

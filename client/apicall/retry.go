@@ -27,7 +27,11 @@ func (c *Caller) retry(ctx context.Context, req *Request, try func(*endpoint) *E
 		req.IdempotencyKey = cryptorand.Text()
 		req.mayShareKey = true
 	}
-	run := &attempts{caller: c, req: req, at: c.first(ctx)}
+	first := c.first
+	if req.long() && !req.waits() {
+		first = c.firstLive
+	}
+	run := &attempts{caller: c, req: req, at: first(ctx)}
 	if failed := run.repeat(ctx, try); failed != nil {
 		return run.result(failed)
 	}
@@ -144,6 +148,9 @@ func (a *attempts) next(ctx context.Context, failed *Error) (time.Duration, bool
 	failOver := a.shouldFailOver(ctx, failed)
 	if failOver {
 		a.at = a.caller.leave(a.at)
+	}
+	if isNodeFault(failed) { // the check has chosen a node
+		a.at = a.caller.current.Load()
 	}
 	if !a.mayRepeat(failed) || ctx.Err() != nil || a.caller.retryTimeout == 0 {
 		return 0, false

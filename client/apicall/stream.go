@@ -8,7 +8,8 @@ import (
 )
 
 // OpenStream sends a request, with retries, and returns as soon as a response with the status 200
-// begins. Only ctx bounds its body, which the caller must close.
+// begins. The caller must close the body and end ctx. The body fails when other calls have left
+// the node because of a fault.
 //
 // leave makes later calls begin at another node than that of the last attempt. It is also valid
 // after an error.
@@ -30,9 +31,9 @@ func (c *Caller) openStream(ctx context.Context, address *endpoint, req *Request
 	if c.timeout > 0 {
 		timer = time.AfterFunc(c.timeout, func() { cancel(context.DeadlineExceeded) })
 	}
-	stopProbing := c.probeWhileWaiting(address, cancel)
+	stopChecks := c.monitorAttempt(address, req, cancel)
 	resp, failed := c.send(open, address, req)
-	stopProbing()
+	stopChecks()
 	timedOut := false
 	if timer != nil {
 		timedOut = !timer.Stop()
@@ -55,6 +56,6 @@ func (c *Caller) openStream(ctx context.Context, address *endpoint, req *Request
 		}
 		return nil, failed
 	}
-	context.AfterFunc(ctx, func() { cancel(nil) })
+	context.AfterFunc(open, c.monitor(leftCheck, address, req, cancel))
 	return resp, nil
 }

@@ -19,7 +19,9 @@ func (c *Caller) Download(ctx context.Context, req *Request, w io.Writer) (n int
 		}
 		attempt, idle := c.watchIdle(ctx)
 		defer idle.stop()
+		stopChecks := c.monitorAttempt(address, req, idle.cancel)
 		resp, failed := c.send(attempt, address, req)
+		stopChecks()
 		if failed != nil {
 			return idle.explain(failed)
 		}
@@ -75,7 +77,7 @@ func (c *Caller) Upload(ctx context.Context, req *Request, body io.Reader) (*Res
 	}
 	req.token = current
 	source := &source{r: body}
-	at := c.first(ctx)
+	at := c.firstLive(ctx)
 	for tried := 1; ; tried++ {
 		resp, failed := c.uploadOnce(ctx, at, req, source)
 		switch {
@@ -161,20 +163,20 @@ func (s *source) failure() error {
 type idleWatch struct {
 	timeout time.Duration
 	timer   *time.Timer
-	cancel  context.CancelFunc
+	cancel  context.CancelCauseFunc
 	mu      sync.Mutex
 	expired bool
 }
 
 func (c *Caller) watchIdle(ctx context.Context) (context.Context, *idleWatch) {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancelCause(ctx)
 	w := &idleWatch{timeout: c.timeout, cancel: cancel}
 	if w.timeout > 0 {
 		w.timer = time.AfterFunc(w.timeout, func() {
 			w.mu.Lock()
 			w.expired = true
 			w.mu.Unlock()
-			cancel()
+			cancel(nil)
 		})
 	}
 	return ctx, w
@@ -184,7 +186,7 @@ func (w *idleWatch) stop() {
 	if w.timer != nil {
 		w.timer.Stop()
 	}
-	w.cancel()
+	w.cancel(nil)
 }
 
 // rest ends the watch without ending the attempt.
