@@ -94,6 +94,10 @@
 // client uses one address until it fails, and then the next. [Cluster.Node] returns a client of one
 // node only, for requests about a node (its digest, its health).
 //
+// The client leaves a node after about a second if that node hangs, has no leader or is not ready,
+// and another node does better. Watches and blocking reads follow. A waiting write without an
+// idempotency key may then return [ErrOutcomeUnknown]. While all nodes are slow, calls wait.
+//
 // A DNS name stands for all its IP addresses, of which each client uses up to 16 in its own random
 // order. The certificates of the nodes must have the name. The client looks a name up again every
 // 30 s and after a failure, and keeps the last addresses while the resolver fails. A name is one

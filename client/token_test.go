@@ -52,13 +52,6 @@ func issues(secret, name string) respondFunc {
 	return says(201, fmt.Sprintf(`{"secret":%q,"name":%q,"expires_in":"20s"}`, secret, name))
 }
 
-func delayed(d time.Duration, respond respondFunc) respondFunc {
-	return func(w http.ResponseWriter, r *http.Request, n int) {
-		time.Sleep(d)
-		respond(w, r, n)
-	}
-}
-
 func loggingIn(t *testing.T, d *double) (c *client.Client, jwtFile string) {
 	t.Helper()
 	jwtFile = secretFile(t, "first")

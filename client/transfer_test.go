@@ -152,7 +152,8 @@ func TestImportSendsOnce(t *testing.T) {
 		asked = nil
 		part := respond(503, `{"error":"no leader","code":"no_leader","kv":2048,"services":0,"skipped":0}`)
 		result, err = transferClient(t, 5*time.Second, part, ok).Backups().Import(context.Background(), strings.NewReader("{}"), client.ImportOptions{})
-		if result.Keys != 2048 || !errors.Is(err, client.ErrNoLeader) || client.IsNotApplied(err) || len(asked) != 1 {
+		sentOnce := fmt.Sprint(asked) == "[GET /health/live  POST /import {}]"
+		if result.Keys != 2048 || !errors.Is(err, client.ErrNoLeader) || client.IsNotApplied(err) || !sentOnce {
 			t.Errorf("%+v, %v, %v", result, err, asked)
 		}
 		bad := respond(400, `{"error":"line 3","code":"bad_request","kv":7}`)

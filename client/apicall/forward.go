@@ -18,8 +18,6 @@ import (
 const (
 	// forwardRetries bounds the retries of Forward. The sender of the request has its own.
 	forwardRetries = 3 * time.Second
-	// slowFailure is the duration from which any failed attempt makes later calls use another node.
-	slowFailure = time.Second
 	// maxFailureBody is how many bytes of an error response Forward looks at.
 	maxFailureBody = 4 << 10
 )
@@ -69,10 +67,10 @@ func (c *Caller) Forward(ctx context.Context, f Forwarded) (*http.Response, erro
 		if failed != nil && errors.Is(failed, ErrOutcomeUnknown) {
 			unknown = failed
 		}
-		// A sender with a short timeout gives up before a probe ends, and before a node that is
-		// cut off says so. Its next request must not go to the same node.
-		slow := failed != nil && !f.Waits && time.Since(begin) >= slowFailure
-		if slow || (resp != nil && resp.Close) {
+		// A sender with a short timeout gives up before a check ends. Its next request must not go
+		// to the same node.
+		gaveUp := ctx.Err() != nil && !f.Waits && time.Since(begin) >= slowCheck.every
+		if gaveUp || (resp != nil && resp.Close) {
 			c.leave(address)
 		}
 		return failed

@@ -236,17 +236,34 @@ func TestAHangingServer(t *testing.T) {
 		agent, begin := agentOf(t, first, second), time.Now()
 		agent.Put("/kv/a", "v").Want(504, "outcome_unknown")
 		agent.Get("/kv/a").Want(404)
-		assert.Less(t, time.Since(begin), 4*time.Second)
+		assert.Equal(t, time.Second, time.Since(begin))
 		agentOf(t, first, second).Get("/kv/a").Want(404)
 
 		// A caller that gives up before the probe ends.
 		agent = agentOf(t, first, second)
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), 900*time.Millisecond)
 		defer cancel()
 		_, err := agent.HTTP.Client().Do(agent.Request(http.MethodGet, "/kv/a", nil).WithContext(ctx))
 		require.Error(t, err)
 		synctest.Wait()
 		agent.Put("/kv/a", "v").Want(200)
+	})
+}
+
+func TestAWatchFollowsOtherRequestsFromAHangingServer(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, first, second := startUpstreams(t, service.Config{})
+		agent := agentOf(t, first, second)
+		watch, err := agent.HTTP.Client().Do(agent.Request(http.MethodGet, "/watch?key=a", nil))
+		require.NoError(t, err)
+		defer watch.Body.Close()
+		time.Sleep(10 * time.Second)
+		first.hangs.Store(true)
+		begin := time.Now()
+		agent.Put("/kv/a", "v", "Idempotency-Key", "k").Want(200)
+		_, err = io.ReadAll(watch.Body)
+		assert.ErrorIs(t, err, io.ErrUnexpectedEOF)
+		assert.Less(t, time.Since(begin), 1100*time.Millisecond)
 	})
 }
 
@@ -257,7 +274,9 @@ func TestServersWithoutALeaderOrDown(t *testing.T) {
 		lone := nodes[0]
 		nodes[1].Stop()
 		testkit.Until(t, "no leader", func() bool { _, _, known := lone.Store.Leader(); return !known })
-		unready := startUpstream(t, service.Config{ReadTimeout: time.Second, WriteTimeout: time.Second}, service.NodeOf(lone.Store), lone.Manager)
+		// The node refuses the requests before the agent probes it.
+		brief := service.Config{ReadTimeout: 400 * time.Millisecond, WriteTimeout: 400 * time.Millisecond}
+		unready := startUpstream(t, brief, service.NodeOf(lone.Store), lone.Manager)
 		down, up := startUpstream(t, service.Config{}, l, nil), startUpstream(t, service.Config{}, l, nil)
 		down.Close()
 		agentOf(t, down, unready, up).Put("/v1/kv/a", "v").Want(200)
