@@ -137,8 +137,8 @@ func (s *Store) applyAnywhere(ctx context.Context, p *Proposal, data []byte) (*c
 		if err == nil || !mayRetry(err) || !time.Now().Before(deadline) {
 			return res, err
 		}
-		if err := s.Stalled(); err != nil {
-			return nil, err // this node cannot store the term of the next leader
+		if err := s.mayAwaitLeader(); err != nil {
+			return nil, err
 		}
 		begin := time.Now()
 		s.leadership.pause(ctx, changed, attempt)
@@ -147,6 +147,16 @@ func (s *Store) applyAnywhere(ctx context.Context, p *Proposal, data []byte) (*c
 			return nil, err
 		}
 	}
+}
+
+// mayAwaitLeader returns ErrNotReady if a write should go to another node instead of waiting here
+// for an election. A stalled node cannot store the next leader's term, and the fault that has just
+// ended a leadership may also block forwarding.
+func (s *Store) mayAwaitLeader() error {
+	if s.justSteppedDown() {
+		return fmt.Errorf("%w: it has stepped down because it committed nothing: use another node", ErrNotReady)
+	}
+	return s.Stalled()
 }
 
 // mayRetry reports whether another attempt may find a leader that accepts the command.

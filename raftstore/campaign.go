@@ -39,7 +39,7 @@ func (c *candidacy) mayCampaign(asked bool) bool {
 		return false
 	}
 	// A leader that has stepped down often has the longest log, and would be elected again.
-	if since, ever := c.steppedDown.Since(); ever && since < 2*c.stallLimit() {
+	if c.justSteppedDown() {
 		return false
 	}
 	if asked || !c.disk.belowMinimum() {
@@ -50,6 +50,12 @@ func (c *candidacy) mayCampaign(asked bool) bool {
 		c.abstains.Set(time.Now())
 	}
 	return since > c.cfg.StallTimeout
+}
+
+// justSteppedDown reports whether the others may still be electing this node's successor.
+func (c *candidacy) justSteppedDown() bool {
+	since, ever := c.steppedDown.Since()
+	return ever && since < 2*c.stallLimit()
 }
 
 // appendFailed reports whether the last append to the log has failed, within Config.StallTimeout.

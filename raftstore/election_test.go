@@ -56,7 +56,7 @@ func TestTheElectionTimeoutGrows(t *testing.T) {
 	})
 }
 
-func TestAForwardedWriteEndsWhenASilentLeaderIsReplaced(t *testing.T) {
+func TestRequestsDoNotWaitForASilentLeaderThatIsReplaced(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		old, follower := c.Leader(), c.Followers()[0]
@@ -64,8 +64,9 @@ func TestAForwardedWriteEndsWhenASilentLeaderIsReplaced(t *testing.T) {
 		old.Vanish()
 		defer old.Appear()
 		begin := time.Now()
-		_, err := follower.Put("k", "w")
-		require.ErrorIs(t, err, raftstore.ErrOutcomeUnknown)
+		write := putLater(follower, "k")
+		require.Equal(t, "v", follower.MustGet("k"))
+		require.ErrorIs(t, <-write, raftstore.ErrOutcomeUnknown)
 		require.Less(t, time.Since(begin), 900*time.Millisecond)
 	})
 }

@@ -75,6 +75,8 @@ func TestALeaderWhoseEntriesAreLostStepsDown(t *testing.T) {
 		begin := time.Now()
 		_, err := old.Put("k", large)
 		require.ErrorIs(t, err, raftstore.ErrOutcomeUnknown)
+		_, err = old.Put("k", large)
+		require.ErrorIs(t, err, raftstore.ErrNotReady, "a forwarded write would be lost, too")
 		c.Leader(old).MustPut("k", large)
 		require.Less(t, time.Since(begin), 3*time.Second)
 	})

@@ -79,6 +79,8 @@ func (r *reader) fetchIndex(ctx context.Context) (uint64, error) {
 	// Fail fast if the leader is gone, so that several attempts fit into an election.
 	ctx, cancel := context.WithTimeout(ctx, 2*r.cfg.Heartbeat)
 	defer cancel()
+	stop := r.leader.afterChange(addr, cancel)
+	defer stop()
 	begun := time.Now()
 	b, err := r.client.Call(ctx, id, addr, methodReadIndex, nil)
 	if err != nil {
