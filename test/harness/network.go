@@ -12,24 +12,29 @@ import (
 	"go.uber.org/goleak"
 )
 
-// MainInNamespaces is Main for a package that needs root. It first starts the tests again in
-// separate mount and network namespaces. So every mount, loop device, bridge and named namespace
-// disappears with the last process, however the tests end.
+// MainInNamespaces is Main for a package that needs root. It first calls EnterNamespaces.
 func MainInNamespaces(m goleak.TestingM) {
-	const inside = "KONSUL_TEST_INSIDE_NAMESPACES"
-	if os.Getenv(inside) == "" {
-		unshare, err := exec.LookPath("unshare")
-		if err == nil {
-			err = syscall.Exec(unshare, append([]string{"unshare", "--mount", "--net"}, os.Args...), append(os.Environ(), inside+"=1"))
-		}
+	if err := EnterNamespaces(); err != nil {
 		fmt.Fprintln(os.Stderr, "these tests need root and unshare(1):", err)
 		os.Exit(1)
 	}
-	if err := Shell("mkdir -p /run/netns; mount -t tmpfs tmpfs /run/netns; ip link set lo up"); err != nil {
-		fmt.Fprintln(os.Stderr, "preparing the namespaces (are you root?):", err)
-		os.Exit(1)
-	}
 	Main(m)
+}
+
+// EnterNamespaces starts the program again in separate mount and network namespaces, where the same
+// call returns nil. So every mount, loop device, bridge, firewall rule and named namespace
+// disappears with the last process, however the program ends.
+func EnterNamespaces() error {
+	const inside = "KONSUL_TEST_INSIDE_NAMESPACES"
+	if os.Getenv(inside) != "" {
+		return Shell("mkdir -p /run/netns; mount -t tmpfs tmpfs /run/netns; ip link set lo up")
+	}
+	unshare, err := exec.LookPath("unshare")
+	if err != nil {
+		return err
+	}
+	argv := append([]string{"unshare", "--mount", "--net"}, os.Args...)
+	return syscall.Exec(unshare, argv, append(os.Environ(), inside+"=1"))
 }
 
 // Shell formats a line of shell, runs it and returns its output in the error.
