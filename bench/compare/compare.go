@@ -47,6 +47,10 @@ type config struct {
 	firstTurn int
 	// etcdSettings are added to etcd's command line, and konsulSettings to Konsul's environment.
 	etcdSettings, konsulSettings []string
+	// roundTrip is added to each round trip between two members.
+	roundTrip time.Duration
+	// ownGroups gives each member its own group ID, by which iptables recognizes its packets.
+	ownGroups bool
 }
 
 // of returns the options for a workload.
@@ -85,6 +89,7 @@ func parse(args []string) (*config, error) {
 	f.StringVar(&c.profileDir, "profile", "", "save profiles of the Konsul nodes and of the load in this directory; that slows them down")
 	f.BoolVar(&c.leaderOnly, "leader", false, "give the clients only the leader's address")
 	f.DurationVar(&c.idle, "idle", 0, "after the load, wait this long and report the memory again")
+	f.DurationVar(&c.roundTrip, "round-trip", 0, "add this time to each round trip between members, with a proxy")
 	f.StringVar(&clients, "clients", clients, "numbers of concurrent callers for put, get, get-stale and mixed")
 	f.StringVar(&listClients, "list-clients", listClients, "numbers of concurrent callers for the lists")
 	f.StringVar(&names, "workloads", names, "workloads to run, of "+known)
@@ -151,6 +156,10 @@ func Run(args []string, etcd EtcdClient) error {
 			return runRestart(ctx, args[1:])
 		case "backup":
 			return runBackup(ctx, args[1:])
+		case "restore":
+			return runRestore(ctx, args[1:])
+		case "availability":
+			return runAvailability(ctx, args[1:], etcd)
 		case "lock":
 			return runLock(ctx, args[1:], etcd)
 		case "continuous":

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -53,25 +54,33 @@ func startEtcd(ctx context.Context, cfg *config, dir string, secure bool) (syste
 			"--peer-trusted-ca-file", e.ca, "--peer-client-cert-auth"}
 	}
 	settings = append(settings, cfg.etcdSettings...)
+	peers, err := e.peerAddresses(hosts, 2380, cfg.roundTrip)
+	if err != nil {
+		e.stop()
+		return nil, err
+	}
 	var initial []string
 	for i, host := range hosts {
 		e.addresses = append(e.addresses, host+":2379")
-		initial = append(initial, fmt.Sprintf("m%d=%s%s:2380", i+1, e.scheme(), host))
+		initial = append(initial, fmt.Sprintf("m%d=%s%s", i+1, e.scheme(), peers[i]))
 	}
 	for i, host := range hosts {
 		client, peer := e.scheme()+host+":2379", e.scheme()+host+":2380"
 		// The other settings are etcd's defaults (it fsyncs before it acknowledges), with a larger
 		// quota for the history of a long run.
-		err := e.add(filepath.Join(dir, fmt.Sprint(i+1)), nil, append([]string{"etcd", "--name", fmt.Sprintf("m%d", i+1),
-			"--data-dir", filepath.Join(dir, fmt.Sprint(i+1), "data"), "--listen-client-urls", client, "--advertise-client-urls", client,
-			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(initial, ","),
-			"--quota-backend-bytes", "8589934592", "--log-level", "error"}, settings...)...)
+		argv := cfg.command(i, "etcd", "--name", fmt.Sprintf("m%d", i+1),
+			"--data-dir", filepath.Join(dir, fmt.Sprint(i+1), "data"),
+			"--listen-client-urls", client, "--advertise-client-urls", client,
+			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", e.scheme()+peers[i],
+			"--initial-cluster", strings.Join(initial, ","),
+			"--quota-backend-bytes", "8589934592", "--log-level", "error")
+		err := e.add(filepath.Join(dir, fmt.Sprint(i+1)), nil, append(argv, settings...)...)
 		if err != nil {
 			e.stop()
 			return nil, err
 		}
 	}
-	err := e.ready(ctx, func() error { return e.find(ctx) })
+	_, err = e.findLeader(ctx)
 	if err == nil && secure {
 		err = e.authenticate(ctx)
 	}
@@ -80,6 +89,22 @@ func startEtcd(ctx context.Context, cfg *config, dir string, secure bool) (syste
 		return nil, fmt.Errorf("starting %s: %w", e.name(), err)
 	}
 	return e, nil
+}
+
+func (e *etcd) findLeader(ctx context.Context) (int, error) {
+	err := e.ready(ctx, func() error { return e.find(ctx) })
+	return slices.Index(e.addresses, e.leader), err
+}
+
+func (e *etcd) raftTerm(ctx context.Context) (uint64, error) {
+	// Unlike the status, this call needs no authentication.
+	var response struct {
+		Header struct {
+			Term uint64 `json:"raft_term,string"`
+		} `json:"header"`
+	}
+	err := e.call(ctx, e.leader, "auth/status", struct{}{}, &response)
+	return response.Header.Term, err
 }
 
 // find reads each member's state through etcd's JSON gateway.

@@ -8,8 +8,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
-	"sync/atomic"
+	"time"
 
 	"github.com/neogan74/konsul/bench/loadgen"
 	"github.com/neogan74/konsul/client"
@@ -75,15 +76,21 @@ func startKonsul(ctx context.Context, cfg *config, dir, kind string, secure bool
 		}
 		env = append(env, settings...)
 	}
+	peers, err := k.peerAddresses(hosts, 7000, cfg.roundTrip)
+	if err != nil {
+		k.stop()
+		return nil, err
+	}
 	for i, host := range hosts {
 		k.addresses = append(k.addresses, k.scheme()+host+":8500")
 		own := append([]string{"KONSUL_HOST=" + host, "KONSUL_RAFT_BIND_ADDR=" + host + ":7000"}, env...)
-		if err := k.add(filepath.Join(dir, fmt.Sprint(i+1)), own, binary, "agent"); err != nil {
+		own = append(own, "KONSUL_RAFT_ADVERTISE_ADDR="+peers[i])
+		if err := k.add(filepath.Join(dir, fmt.Sprint(i+1)), own, cfg.command(i, binary, "agent")...); err != nil {
 			k.stop()
 			return nil, err
 		}
 	}
-	err = k.ready(ctx, func() error { return k.find(ctx) })
+	_, err = k.findLeader(ctx)
 	if err == nil && secure {
 		err = k.restrict(ctx)
 	}
@@ -132,6 +139,19 @@ func (k *konsul) restrict(ctx context.Context) error {
 	}
 	k.token = token.Secret
 	return nil
+}
+
+func (k *konsul) findLeader(ctx context.Context) (int, error) {
+	err := k.ready(ctx, func() error { return k.find(ctx) })
+	return slices.Index(k.addresses, k.leader), err
+}
+
+func (k *konsul) raftTerm(ctx context.Context) (uint64, error) {
+	admin := k.access
+	admin.token = k.management
+	var status harness.Status
+	err := admin.request(ctx, http.MethodGet, k.leader+"/cluster/status", nil, &status)
+	return status.Term, err
 }
 
 // find checks that every node is ready and records the leader.
@@ -184,15 +204,30 @@ func (t konsulTarget) Swap(ctx context.Context, key, index uint64, value []byte)
 }
 
 // WatchKey implements Target.
-func (t konsulTarget) WatchKey(ctx context.Context, key uint64, started func(), events *atomic.Int64) error {
+func (t konsulTarget) WatchKey(ctx context.Context, key uint64, started func(), received func(events int)) error {
 	options := client.WatchOptions{Key: t.KeyName(key), OnStart: func(uint64) { started() }}
 	for change, err := range t.Client.Watch(ctx, options) {
 		if err != nil {
 			return err
 		}
-		events.Add(int64(len(change.Events)))
+		received(len(change.Events))
 	}
 	return ctx.Err()
+}
+
+// HoldLock implements Target.
+func (t konsulTarget) HoldLock(ctx context.Context, key string, ttl time.Duration) (func() bool, error) {
+	lock, err := t.Client.Lock(ctx, key, client.LockOptions{TTL: ttl})
+	if err != nil {
+		return nil, err
+	}
+	return func() bool {
+		lost := !lock.Held()
+		canceled, cancel := context.WithCancel(ctx)
+		cancel()
+		_ = lock.Unlock(canceled) // only ends the renewals
+		return lost
+	}, nil
 }
 
 // load describes how the operations are sent.

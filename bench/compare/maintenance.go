@@ -24,6 +24,8 @@ type maintenance struct {
 	completed
 	// Disk has the most bytes that a member had allocated in each period.
 	Disk [diskPeriods]int64 `json:"peak_disk_bytes"`
+	// Elections shows whether the load and this work have disturbed the leader.
+	Elections uint64 `json:"elections"`
 }
 
 // completed counts the background work of all members. etcd's collections are its compactions.
@@ -77,7 +79,7 @@ func observeMaintenance(ctx context.Context, s system, d time.Duration, load fun
 	loading, stop := context.WithCancel(ctx)
 	var sampler sync.WaitGroup
 	sampler.Go(func() { m.Disk = sampleDisk(loading, d, s.diskUse) })
-	err = load()
+	m.Elections, err = countElections(ctx, s, load)
 	stop()
 	sampler.Wait()
 	if err != nil {
@@ -87,6 +89,22 @@ func observeMaintenance(ctx context.Context, s system, d time.Duration, load fun
 	m.Snapshots = after.Snapshots - before.Snapshots
 	m.Collections = after.Collections - before.Collections
 	return m, err
+}
+
+// countElections calls work, and returns how much the Raft term has grown meanwhile.
+func countElections(ctx context.Context, s system, work func() error) (uint64, error) {
+	before, err := s.raftTerm(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if err := work(); err != nil {
+		return 0, err
+	}
+	after, err := s.raftTerm(ctx)
+	if err != nil {
+		return 0, err
+	}
+	return after - before, nil
 }
 
 // sampleDisk returns the highest result of use in each period of d. It ends early with ctx.
@@ -109,15 +127,16 @@ func maintenanceTable(w io.Writer, cfg *config, all []measurement) {
 		return
 	}
 	fmt.Fprintf(w, "\nDuring the %s of each measurement of `%s`:\n\n", cfg.longDuration, long[0].Workload)
-	fmt.Fprintf(w, "| system | a node's snapshots | a node's collections | most MB on a node's disk, in periods of %s |\n", cfg.longDuration/diskPeriods)
-	fmt.Fprintln(w, "|---|--:|--:|---|")
+	fmt.Fprint(w, "| system | elections | a node's snapshots | a node's collections ")
+	fmt.Fprintf(w, "| most MB on a node's disk, in periods of %s |\n", cfg.longDuration/diskPeriods)
+	fmt.Fprintln(w, "|---|--:|--:|--:|---|")
 	nodes := float64(cfg.size())
 	for _, m := range long {
 		var peaks []string
 		for _, bytes := range m.Maintenance.Disk {
 			peaks = append(peaks, fmt.Sprint(bytes/1e6))
 		}
-		fmt.Fprintf(w, "| %s | %.1f | %.1f | %s |\n",
-			m.System, m.Maintenance.Snapshots/nodes, m.Maintenance.Collections/nodes, strings.Join(peaks, ", "))
+		fmt.Fprintf(w, "| %s | %d | %.1f | %.1f | %s |\n", m.System, m.Maintenance.Elections,
+			m.Maintenance.Snapshots/nodes, m.Maintenance.Collections/nodes, strings.Join(peaks, ", "))
 	}
 }

@@ -34,7 +34,8 @@ func TestTheReportHasThePeakDiskUseOfEachPeriod(t *testing.T) {
 		end := time.Now().Add(cfg.longDuration)
 		disk := sampleDisk(t.Context(), cfg.longDuration, func() int64 { return time.Until(end).Microseconds() })
 		var b strings.Builder
-		maintenanceTable(&b, cfg, []measurement{{}, {System: "konsul", Maintenance: &maintenance{completed{6, 9}, disk}}})
-		require.Contains(t, b.String(), "| konsul | 2.0 | 3.0 | 40, 36, 32, 28, 24, 20, 16, 12, 8, 4 |")
+		observed := &maintenance{completed{6, 9}, disk, 1}
+		maintenanceTable(&b, cfg, []measurement{{}, {System: "konsul", Maintenance: observed}})
+		require.Contains(t, b.String(), "| konsul | 1 | 2.0 | 3.0 | 40, 36, 32, 28, 24, 20, 16, 12, 8, 4 |")
 	})
 }

@@ -149,6 +149,9 @@ func describe(w io.Writer, cfg *config, systems []system) {
 	}
 	fmt.Fprintf(w, "\n%d members each, %d processors for the servers and the load, %d keys with values of %d bytes, %d x %s.\n",
 		cfg.size(), runtime.NumCPU(), cfg.keys, cfg.valueSize, cfg.repetitions, cfg.duration)
+	if cfg.roundTrip > 0 {
+		fmt.Fprintf(w, "A proxy adds %s to each round trip between members.\n", cfg.roundTrip)
+	}
 	if cfg.leaderOnly {
 		fmt.Fprintln(w, "All requests go to the leader.")
 	}

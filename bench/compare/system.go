@@ -5,11 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/neogan74/konsul/bench/loadgen"
@@ -23,8 +24,11 @@ type Target interface {
 	loadgen.Target
 	// Swap sets a key in a transaction if it has this modify index, and returns the new index.
 	Swap(ctx context.Context, key, index uint64, value []byte) (uint64, error)
-	// WatchKey calls started once, and then counts the key's events until an error or ctx ends it.
-	WatchKey(ctx context.Context, key uint64, started func(), events *atomic.Int64) error
+	// WatchKey calls started once, and then reports the key's events until an error or ctx ends it.
+	WatchKey(ctx context.Context, key uint64, started func(), received func(events int)) error
+	// HoldLock acquires a lock, which the client renews until the call of abandon. That reports
+	// whether the client has lost the lock, and does not wait for the cluster.
+	HoldLock(ctx context.Context, key string, ttl time.Duration) (abandon func() (lost bool), err error)
 	Close() error
 }
 
@@ -39,6 +43,11 @@ type system interface {
 	connect(addresses []string, options clientOptions) (Target, error)
 	// completed reads from the metrics what the members have done since their start.
 	completed(ctx context.Context) (completed, error)
+	// raftTerm returns the current term. Each election raises it, even if it elects no leader.
+	raftTerm(ctx context.Context) (uint64, error)
+	// findLeader waits until all members have a leader, and returns the leader's position in pids.
+	findLeader(ctx context.Context) (int, error)
+	process(position int) *harness.Process
 	diskUse() int64
 	pids() []int
 	running() error
@@ -70,9 +79,12 @@ func hostsOf(network, number, members int, secure bool) (hosts []string) {
 
 // processes are the members of one system.
 type processes struct {
-	list []*harness.Process
-	logs []string
+	list    []*harness.Process
+	logs    []string
+	proxies []*delayProxy
 }
+
+func (p *processes) process(position int) *harness.Process { return p.list[position] }
 
 func (p *processes) pids() (pids []int) {
 	for _, m := range p.list {
@@ -93,6 +105,39 @@ func (p *processes) stop() {
 	for _, m := range p.list {
 		_ = m.Kill() // nothing of the run is kept
 	}
+	for _, proxy := range p.proxies {
+		proxy.stop()
+	}
+}
+
+// peerAddresses returns the addresses at which the members reach each other, if they listen on this
+// port. Unless roundTrip is 0, it starts a proxy for each member on the next port.
+func (p *processes) peerAddresses(hosts []string, port int, roundTrip time.Duration) (peers []string, err error) {
+	for _, host := range hosts {
+		address := net.JoinHostPort(host, strconv.Itoa(port))
+		if roundTrip > 0 {
+			listener, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(port+1)))
+			if err != nil {
+				return nil, fmt.Errorf("starting the proxy for %s: %w", address, err)
+			}
+			p.proxies = append(p.proxies, startDelayProxy(listener, address, roundTrip/2))
+			address = listener.Addr().String()
+		}
+		peers = append(peers, address)
+	}
+	return peers, nil
+}
+
+// firstGroup is the group ID of the first member, if config.ownGroups is set.
+const firstGroup = 61000
+
+// command returns the command line that runs argv as the member at this position.
+func (c *config) command(position int, argv ...string) []string {
+	if !c.ownGroups {
+		return argv
+	}
+	group := strconv.Itoa(firstGroup + position)
+	return append([]string{"setpriv", "--regid", group, "--keep-groups", "--pdeathsig", "keep"}, argv...)
 }
 
 // add starts one member with its output in dir/log.
@@ -129,6 +174,18 @@ func (p *processes) ready(ctx context.Context, check func() error) error {
 		}
 		return check()
 	})
+}
+
+// withCluster calls use with a new cluster of the named system, and then removes the cluster.
+func withCluster(ctx context.Context, cfg config, name string, use func(system) error) error {
+	defer os.RemoveAll(filepath.Join(cfg.dir, name))
+	cfg.systems = []string{name}
+	all, err := startAll(ctx, &cfg)
+	if err != nil {
+		return err
+	}
+	defer stopAll(all)
+	return use(all[0])
 }
 
 // startAll starts the systems to compare. It skips etcd if its server or client is missing.

@@ -115,10 +115,11 @@ func watchAll(ctx context.Context, target Target, d dataset) (stop func(puts int
 	ctx, cancel := context.WithCancel(ctx)
 	group, ctx := errgroup.WithContext(ctx)
 	var events atomic.Int64
+	count := func(n int) { events.Add(int64(n)) }
 	for key := range d.keys {
 		started := make(chan struct{})
 		group.Go(func() error {
-			err := target.WatchKey(ctx, d.first+key, func() { close(started) }, &events)
+			err := target.WatchKey(ctx, d.first+key, func() { close(started) }, count)
 			if ctx.Err() != nil {
 				return nil //nolint:nilerr // stop has ended the watch
 			}

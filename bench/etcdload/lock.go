@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"time"
 
 	"go.etcd.io/etcd/client/v3/concurrency"
 
@@ -27,6 +28,28 @@ func (t *target) WithLock(ctx context.Context, key string, keepSession bool, wor
 		err = errors.Join(err, t.endSession())
 	}
 	return err
+}
+
+// HoldLock implements compare.Target with etcd's mutex.
+func (t *target) HoldLock(ctx context.Context, key string, ttl time.Duration) (func() bool, error) {
+	seconds := int(ttl.Seconds())
+	session, err := concurrency.NewSession(t.Client, concurrency.WithTTL(seconds), concurrency.WithContext(ctx))
+	if err != nil {
+		return nil, err
+	}
+	if err := concurrency.NewMutex(session, key).Lock(ctx); err != nil {
+		session.Orphan()
+		return nil, err
+	}
+	return func() bool {
+		defer session.Orphan()
+		select {
+		case <-session.Done():
+			return true
+		default:
+			return false
+		}
+	}, nil
 }
 
 // Close ends the session and closes the connections.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -58,14 +57,14 @@ func (t *target) Swap(ctx context.Context, key, index uint64, value []byte) (uin
 }
 
 // WatchKey implements compare.Target.
-func (t *target) WatchKey(ctx context.Context, key uint64, started func(), events *atomic.Int64) error {
+func (t *target) WatchKey(ctx context.Context, key uint64, started func(), received func(events int)) error {
 	responses := t.Watch(ctx, t.keyName(key)) // returns when the member has created the watch
 	started()
 	for resp := range responses {
 		if err := resp.Err(); err != nil {
 			return err
 		}
-		events.Add(int64(len(resp.Events)))
+		received(len(resp.Events))
 	}
 	return ctx.Err()
 }

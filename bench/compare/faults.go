@@ -1,0 +1,171 @@
+package compare
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/test/harness"
+)
+
+const (
+	// slowSync is the time that a slow disk adds to each sync.
+	slowSync = 300 * time.Millisecond
+	// largePacket is the size in bytes from which a packet is lost. Heartbeats are smaller.
+	largePacket = 1400
+)
+
+// injector causes faults in one cluster. Its methods take the position of a member.
+type injector struct {
+	system system
+	// dir receives the output of strace.
+	dir string
+	// checks return an error if a fault has had no effect.
+	checks   []func() error
+	cleanups []func() error
+}
+
+// verify returns an error unless each fault has had its effect, and all members other than the
+// faulty one are running.
+func (in *injector) verify(faulty int) (err error) {
+	for _, check := range in.checks {
+		err = errors.Join(err, check())
+	}
+	for member := range members {
+		if member != faulty && !in.system.process(member).Running() {
+			err = errors.Join(err, fmt.Errorf("member %d has ended unexpectedly", member+1))
+		}
+	}
+	return err
+}
+
+// cleanUp removes the tracers and the firewall rules.
+func (in *injector) cleanUp() (err error) {
+	for _, cleanup := range in.cleanups {
+		err = errors.Join(err, cleanup())
+	}
+	return err
+}
+
+// kill needs no check, because it waits for the end of the process.
+func (in *injector) kill(member int) error { return in.system.process(member).Kill() }
+
+func (in *injector) freeze(member int) error {
+	pid := in.system.process(member).PID()
+	in.checks = append(in.checks, func() error { return expectStatus(pid, "State:\tT (stopped)") })
+	return syscall.Kill(pid, syscall.SIGSTOP)
+}
+
+func (in *injector) hangDisk(member int) error { return in.delaySyncs(member, time.Hour) }
+
+// slowAllDisks adds slowSync to each sync of each member.
+func (in *injector) slowAllDisks(ctx context.Context, c Target) error {
+	for member := range members {
+		if err := in.delaySyncs(member, slowSync); err != nil {
+			return err
+		}
+	}
+	begin := time.Now()
+	if err := callOnce(ctx, c, smallPut); err != nil {
+		return fmt.Errorf("writing with slow disks: %w", err)
+	}
+	took := time.Since(begin)
+	if took < slowSync {
+		return fmt.Errorf("a put took %s, although each sync should take %s", took, slowSync)
+	}
+	return nil
+}
+
+// delaySyncs attaches strace to a member, which then delays the return of each sync.
+func (in *injector) delaySyncs(member int, delay time.Duration) error {
+	const syncs = "fsync,fdatasync,msync"
+	pid := in.system.process(member).PID()
+	trace := filepath.Join(in.dir, fmt.Sprint("strace-", pid))
+	log := trace + ".log"
+	argv := []string{"strace", "-f", "-qq", "-p", strconv.Itoa(pid), "-o", trace, "-e", "signal=none",
+		"-e", "trace=" + syncs, "-e", fmt.Sprintf("inject=%s:delay_exit=%dms", syncs, delay.Milliseconds())}
+	tracer, err := harness.StartProcess(argv, nil, "", log)
+	if err != nil {
+		return err
+	}
+	in.cleanups = append(in.cleanups, tracer.Kill)
+	in.checks = append(in.checks, func() error {
+		if !tracer.Running() && in.system.process(member).Running() {
+			return fmt.Errorf("strace has detached from member %d", member+1)
+		}
+		info, err := os.Stat(trace)
+		if err == nil && info.Size() == 0 {
+			return fmt.Errorf("strace has delayed no sync of member %d", member+1)
+		}
+		return err
+	})
+	return testkit.Poll(callTimeout, func() error {
+		if !tracer.Running() {
+			message, _ := os.ReadFile(log) // for the error only
+			return testkit.Permanent(fmt.Errorf("strace cannot attach to member %d: %s", member+1, message))
+		}
+		return expectStatus(pid, fmt.Sprint("TracerPid:\t", tracer.PID()))
+	})
+}
+
+// expectStatus returns an error unless the status file of each thread of a process has this line.
+func expectStatus(pid int, line string) error {
+	dir := fmt.Sprintf("/proc/%d/task", pid)
+	threads, err := os.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	for _, thread := range threads {
+		status, err := os.ReadFile(filepath.Join(dir, thread.Name(), "status"))
+		if err != nil {
+			return err
+		}
+		if !strings.Contains(string(status), "\n"+line+"\n") {
+			return fmt.Errorf("thread %s of process %d does not have the status %q", thread.Name(), pid, line)
+		}
+	}
+	return nil
+}
+
+// dropLargePackets drops the large packets that a member sends. It needs config.ownGroups, because
+// all members connect from 127.0.0.1.
+//
+// The receiver drops the packets, so that the sender gets no error. The mark is on the connection,
+// because the retransmissions of a closed socket have no owner.
+func (in *injector) dropLargePackets(member int) error {
+	large := fmt.Sprintf("-m length --length %d:", largePacket)
+	for _, rule := range []string{
+		fmt.Sprintf("INPUT %s -m connmark --mark 1 -j DROP", large),
+		fmt.Sprintf("OUTPUT %s -m owner --gid-owner %d -j CONNMARK --set-mark 1", large, firstGroup+member),
+	} {
+		if err := harness.Shell("iptables -w -I %s", rule); err != nil {
+			return err
+		}
+		in.cleanups = append(in.cleanups, func() error { return harness.Shell("iptables -w -D %s", rule) })
+	}
+	in.checks = append(in.checks, expectDroppedPackets)
+	return nil
+}
+
+func expectDroppedPackets() error {
+	rule, err := exec.Command("iptables", "-w", "-nvx", "-L", "INPUT", "1").Output()
+	var packets int
+	if err == nil {
+		_, err = fmt.Sscan(string(rule), &packets)
+	}
+	if err != nil {
+		return fmt.Errorf("reading the packet counter of iptables: %w", err)
+	}
+	if packets == 0 {
+		return errors.New("iptables has dropped no packet")
+	}
+	return nil
+}
