@@ -98,6 +98,8 @@ func (s *Log) store(logs []*raft.Log) error {
 		return s.raw().StoreLogs(logs)
 	}
 	logs = withSums(s.sealer.seal(logs))
+	s.writing.Lock()
+	defer s.writing.Unlock()
 	err := s.raw().StoreLogs(logs)
 	if !errors.Is(err, wal.ErrSealed) || s.reopen == nil {
 		return err
@@ -179,13 +181,8 @@ func (s *Log) DeleteRange(from, to uint64) error {
 		s.fatal(err)
 		return err
 	}
-	if to >= last { // the file that is being synced may be removed
-		if err := s.Flush.All(); err != nil {
-			return fmt.Errorf("truncating log: %w", err)
-		}
-	}
 	s.Cache.Truncate(from, to)
-	if err := inner.DeleteRange(from, to); err != nil {
+	if err := s.remove(from, to); err != nil {
 		err = fmt.Errorf("truncating log: %w", err)
 		if suffix && !errors.Is(err, wal.ErrClosed) {
 			// The entries may be gone from the disk, and raft still relies on them.
@@ -200,6 +197,16 @@ func (s *Log) DeleteRange(from, to uint64) error {
 		s.cut.Store(true)
 	}
 	return nil
+}
+
+// remove removes entries after the sync in progress, which may use one of their files.
+func (s *Log) remove(from, to uint64) error {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	if err := s.Flush.All(); err != nil {
+		return err
+	}
+	return s.raw().DeleteRange(from, to)
 }
 
 // SetAsyncSync sets the function that reports which batches may be synced after StoreLogs returns.
@@ -239,5 +246,5 @@ func (s *Log) truncateBefore(next uint64) error {
 	}
 	s.Logger.Info("the log ends before the newest snapshot and is removed", "first", first, "last", last, "next", next)
 	s.Cache.Truncate(first, last)
-	return s.raw().DeleteRange(first, last)
+	return s.remove(first, last)
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/disk/ioerr"
 	"github.com/neogan74/konsul/internal/disk/statefile"
+	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
@@ -78,6 +79,9 @@ type Log struct {
 
 	mu    sync.RWMutex  // held for writing only while inner is replaced
 	inner raft.LogStore // raft-wal, or raft's memory store
+	// writing is held during an append or a removal. raft-wal has such a lock too, but a wait for
+	// that one would stop the simulation's clock during a slow sync.
+	writing failpoint.Mutex
 
 	// Stable has the term and the vote.
 	Stable Stable

@@ -3,7 +3,6 @@ package raftlog
 import (
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/clock/mono"
 	"github.com/neogan74/konsul/internal/disk/ioerr"
+	"github.com/neogan74/konsul/internal/failpoint"
 )
 
 // The keys that hashicorp/raft uses.
@@ -39,7 +39,7 @@ type Stable struct {
 	save   func(voteRecord) error // durable on return
 	logger hclog.Logger
 
-	mu          sync.Mutex
+	mu          failpoint.Mutex
 	record      voteRecord
 	pendingTerm uint64 // LastVoteTerm without its candidate; 0 = none
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/failpoint"
 )
 
 // walFS is the file system under the log. It differs from raft-wal's own in these ways:
@@ -202,6 +203,7 @@ func (f *walFile) Sync() error {
 		}
 		return sync()
 	}
+	failpoint.Hit("raftlog.sync")
 	if err := f.File.Sync(); err != nil {
 		return err
 	}
@@ -222,6 +224,7 @@ func (f *Flusher) syncData(file *os.File, written int64) error {
 	if gate := f.Gate.Load(); gate != nil {
 		(*gate)()
 	}
+	failpoint.Hit("raftlog.sync")
 	return errors.Join(fdatasync(file), inService(file, written))
 }
 
