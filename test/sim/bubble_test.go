@@ -72,15 +72,6 @@ func newBubbleWorld(t *testing.T, seed uint64, timeline, detail func(string)) *b
 	return w
 }
 
-// queueDepth returns the size of the leader's queue; 0 = the default. In one run of four, the
-// clients can fill it, so that writes displace each other.
-func (w *bubbleWorld) queueDepth() int {
-	if w.seed%4 == 0 {
-		return 5
-	}
-	return 0
-}
-
 func (w *bubbleWorld) RequiresTokens() bool { return w.seed%2 == 1 }
 
 func (w *bubbleWorld) NewNode(s Settings, founding int) Node {
@@ -107,6 +98,7 @@ func (w *bubbleWorld) Dial(ctx context.Context, network, addr string) (net.Conn,
 }
 
 func (w *bubbleWorld) Network() Network     { return w.net }
+func (w *bubbleWorld) Hardware() Hardware   { return w }
 func (w *bubbleWorld) Bucket() *Bucket      { return w.bucket }
 func (w *bubbleWorld) Stalls() <-chan Node  { return w.stalls }
 func (w *bubbleWorld) RandomSleeps(on bool) { w.sleeps.Store(on) }
@@ -178,6 +170,7 @@ func (w *bubbleWorld) Hit(name string) {
 	if p == nil {
 		return
 	}
+	p.node.disk.awaitSync(p.hurry, name)
 	d := w.delay(name)
 	if d >= time.Second {
 		w.timeline(Line(time.Since(w.begin), "%s sleeps %.1f s at %s", p.node.ID(), d.Seconds(), name))
@@ -234,7 +227,8 @@ func (w *bubbleWorld) delay(name string) time.Duration {
 	switch {
 	case strings.HasPrefix(name, "history.rewrite-"):
 		choices = rewriteSteps
-	case name == "apply.before-batch" || name == "raftlog.before-append" || strings.HasPrefix(name, "history."):
+	case name == "apply.before-batch" || name == "raftlog.before-append" || name == raftSync ||
+		strings.HasPrefix(name, "history."):
 		choices = frequentSteps
 	case name == "sweep.before-start":
 		choices = sweepStarts

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	konsul "github.com/neogan74/konsul/client"
@@ -100,6 +101,12 @@ func (c *call) refused() bool {
 // restore can drop the first result, so the write may then be applied again, or fail its condition.
 func (c *call) mayHideAttempts() bool {
 	return c.node == goClient && c.request.idempotencyKey != "" && c.mayHaveResult()
+}
+
+// isGoRenewal reports whether the call is RenewSession of the Go client. That method repeats a
+// request with an unknown outcome, and returns no index.
+func (c *call) isGoRenewal() bool {
+	return c.node == goClient && strings.HasSuffix(c.request.target, "/renew")
 }
 
 func (c *call) mayHaveResult() bool { return !c.refused() || c.status == http.StatusConflict }

@@ -53,6 +53,14 @@ func deletePrefix(prefix string) change {
 	return change{&command.Txn{Then: []*command.Op{op}}, request{method: http.MethodDelete, target: "/kv?prefix=" + prefix}}
 }
 
+func renewSession(id string) change {
+	return change{&command.SessionRenew{Id: id}, request{method: http.MethodPut, target: "/sessions/" + id + "/renew"}}
+}
+
+func destroySession(id string) change {
+	return change{&command.SessionDestroy{Id: id}, request{method: http.MethodDelete, target: "/sessions/" + id}}
+}
+
 // withMessage adds the parameter message to a write of keys, unless message is empty.
 func (ch change) withMessage(message string) change {
 	txn, writesKeys := ch.command.(*command.Txn)

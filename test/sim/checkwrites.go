@@ -97,7 +97,7 @@ func (c *checker) checkEffects(identity string, outcomes []outcome, writes []*wr
 	for _, w := range writes {
 		for _, attempt := range w.attempts {
 			switch {
-			case attempt.mayHideAttempts():
+			case attempt.mayHideAttempts() || attempt.isGoRenewal():
 				allowed += len(entries)
 			case !attempt.refused():
 				allowed++
@@ -117,6 +117,9 @@ func (c *checker) checkEffects(identity string, outcomes []outcome, writes []*wr
 }
 
 func (c *checker) checkAttempt(w *write, attempt *call) {
+	if attempt.isGoRenewal() {
+		return
+	}
 	index := attempt.index
 	isSuccess := attempt.status >= 200 && attempt.status < 300
 	if attempt.request.target == "/snapshot" && isSuccess {

@@ -298,9 +298,9 @@ func (c *client) useLock(name string) {
 		c.endLockDelay(name)
 		return
 	case n < 18:
-		ch = change{&command.SessionRenew{Id: c.session}, request{method: http.MethodPut, target: "/sessions/" + c.session + "/renew"}}
+		ch = renewSession(c.session)
 	case n < 19:
-		ch = change{&command.SessionDestroy{Id: c.session}, request{method: http.MethodDelete, target: "/sessions/" + c.session}}
+		ch = destroySession(c.session)
 	default:
 		c.session = ""
 		return

@@ -29,6 +29,7 @@ type crowd struct {
 	statedName    string // of api
 	automaticKeys bool   // api has AutoIdempotency
 	author        string
+	oneAuthor     bool // no write has another author
 	keyed         bool // the writes have idempotency keys
 	// batches counts the requests to /bulk that a node has served.
 	batches atomic.Int64

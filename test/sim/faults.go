@@ -11,17 +11,34 @@ type faultKind struct {
 	name string
 	// cause starts the fault at a node. It does nothing if the fault is not possible now.
 	cause func(*run, *member)
-	// network is set for the faults that need World.Network.
-	network bool
+	// network and hardware are set for the faults that need World.Network or World.Hardware.
+	network, hardware bool
+	// effect is set for the faults during which a run can check progress.
+	effect effect
 }
 
+// effect is the worst that a fault does to the cluster.
+type effect int
+
+const (
+	// failsNode makes one node unusable. The others and the links between them stay intact.
+	failsNode effect = iota + 1
+	// slowsNodes makes any number of nodes slow.
+	slowsNodes
+)
+
 var faultKinds = []faultKind{
-	{name: "crash", cause: (*run).crash},
+	{name: "crash", cause: (*run).crash, effect: failsNode},
 	{name: "crash-all", cause: (*run).crashAll},
 	{name: "stop", cause: (*run).stop},
-	{name: "pause", cause: (*run).pause},
-	{name: "isolate", cause: (*run).isolate, network: true},
-	{name: "one-way", cause: (*run).cutOneWay, network: true},
+	{name: "pause", cause: (*run).pause, effect: failsNode},
+	{name: "isolate", cause: (*run).isolate, network: true, effect: failsNode},
+	{name: "one-way", cause: (*run).cutOneWay, network: true, effect: failsNode},
+	{name: "partial", cause: (*run).cutPartly, network: true, effect: failsNode},
+	{name: "lose-large", cause: (*run).loseLarge, hardware: true, effect: failsNode},
+	{name: "hung-sync", cause: (*run).hangSyncs, hardware: true, effect: failsNode},
+	{name: "slow-sync", cause: (*run).slowSyncs, hardware: true, effect: slowsNodes},
+	{name: "delay", cause: (*run).delayLinks, network: true, effect: slowsNodes},
 	{name: "slow-link", cause: (*run).slowLinks, network: true},
 	{name: "transfer", cause: (*run).transfer},
 	{name: "join", cause: (*run).join},
@@ -38,7 +55,7 @@ var faultKinds = []faultKind{
 // activeFault is a fault that lasts until it is healed.
 type activeFault struct {
 	text string
-	// nodes has the node whose process the fault affects, or both ends of a link.
+	// nodes has the node whose process or disk the fault affects, or both ends of a link.
 	nodes []*member
 	until time.Duration
 	heal  func()
@@ -57,15 +74,23 @@ func (r *run) chooseFaults() []faultKind {
 	var names []string
 	count := pick(r.rand, 2, 3, 4, 6, len(faultKinds))
 	for _, kind := range shuffled(r.rand, faultKinds) {
-		wanted := slices.Contains(r.Faults, kind.name) || (r.Faults == nil && len(names) < count)
-		if !wanted || (kind.network && r.world.Network() == nil) {
+		wanted := slices.Contains(r.Faults, kind.name) || (len(r.Faults) == 0 && len(names) < count)
+		if !wanted || !r.canCause(kind) {
 			continue
 		}
 		names = append(names, kind.name)
 		chosen = append(chosen, slices.Repeat([]faultKind{kind}, pick(r.rand, 1, 2, 3))...)
 	}
+	if len(chosen) == 0 {
+		r.t.Fatalf("this run can cause none of the faults %v: see faultKinds in test/sim/faults.go", r.Faults)
+	}
 	r.logf("faults of this run: %v", names)
 	return chosen
+}
+
+func (r *run) canCause(kind faultKind) bool {
+	isUnsupported := (kind.network && r.world.Network() == nil) || (kind.hardware && r.world.Hardware() == nil)
+	return !isUnsupported && (kind.effect != 0 || !r.checksProgress)
 }
 
 // causeFaults starts and heals faults until the run's duration is over.
@@ -191,6 +216,10 @@ func linksFrom(m *member, to []*member) (links []link) {
 	return links
 }
 
+func linksBetween(m *member, others []*member) []link {
+	return append(linksTo(m, others), linksFrom(m, others)...)
+}
+
 // disturbLinks starts a fault of several links. Each can be healed by itself.
 func (r *run) disturbLinks(text string, links []link, cause func(from, to Node) (heal func())) {
 	r.logf("%s", text)
@@ -202,8 +231,7 @@ func (r *run) disturbLinks(text string, links []link, cause func(from, to Node) 
 
 // isolate cuts a node off from all others. Clients still reach it.
 func (r *run) isolate(m *member) {
-	others := r.others(m)
-	r.disturbLinks(m.ID()+" is isolated", append(linksTo(m, others), linksFrom(m, others)...), r.world.Network().Cut)
+	r.disturbLinks(m.ID()+" is isolated", linksBetween(m, r.others(m)), r.world.Network().Cut)
 }
 
 // cutOneWay cuts the packets to a node or those from it, on some of its links.
@@ -224,4 +252,71 @@ func (r *run) slowLinks(m *member) {
 	r.disturbLinks(text, linksTo(m, r.others(m)), func(from, to Node) func() {
 		return r.world.Network().Slow(from, to, latency, rate)
 	})
+}
+
+// cutPartly cuts a node off from some of the others, which the rest still reach.
+func (r *run) cutPartly(m *member) {
+	others := r.others(m)
+	others = others[:1+r.rand.IntN(len(others)-1)]
+	r.disturbLinks(m.ID()+" is cut off from "+ids(others), linksBetween(m, others), r.world.Network().Cut)
+}
+
+// largePacket is the size in bytes from which Hardware.LoseLarge drops a packet.
+const largePacket = 1400
+
+// loseLarge drops the large packets between a node and the others, so only heartbeats, votes and
+// small entries pass.
+func (r *run) loseLarge(m *member) {
+	others, lose := r.others(m), r.world.Hardware().LoseLarge
+	switch r.rand.IntN(3) {
+	case 0:
+		r.disturbLinks(m.ID()+" sends no large packets", linksFrom(m, others), lose)
+	case 1:
+		r.disturbLinks(m.ID()+" receives no large packets", linksTo(m, others), lose)
+	default:
+		r.disturbLinks(m.ID()+" sends and receives no large packets", linksBetween(m, others), lose)
+	}
+}
+
+// groupWith returns m alone, m with some other nodes, or all nodes.
+func (r *run) groupWith(m *member) []*member {
+	others := r.others(m)
+	count := pick(r.rand, 0, 1+r.rand.IntN(len(others)-1), len(others), len(others))
+	return append(others[:count], m)
+}
+
+// longestDelay keeps a round trip within the leader's lease, which Raft requires.
+const longestDelay = 100 * time.Millisecond
+
+// delayLinks delays all packets that some nodes send to other nodes.
+func (r *run) delayLinks(m *member) {
+	const rate = 10_000_000
+	group, delay := r.groupWith(m), pick(r.rand, longestDelay/4, longestDelay/2, longestDelay)
+	var links []link
+	for _, from := range group {
+		links = append(links, linksFrom(from, r.others(from))...)
+	}
+	r.disturbLinks(fmt.Sprintf("packets from %s take %v", ids(group), delay), links, func(from, to Node) func() {
+		return r.world.Network().Slow(from, to, delay, rate)
+	})
+}
+
+// disturbDisks makes the syncs of some nodes take d. Each node can be healed by itself.
+func (r *run) disturbDisks(text string, group []*member, files Files, d time.Duration) {
+	r.logf("%s", text)
+	until := r.faultTime()
+	for _, m := range group {
+		heal := r.world.Hardware().SlowSyncs(m.Node, files, d)
+		r.active = append(r.active, &activeFault{text, []*member{m}, until, heal})
+	}
+}
+
+func (r *run) slowSyncs(m *member) {
+	group := r.groupWith(m)
+	r.disturbDisks(fmt.Sprintf("syncs on %s take %v", ids(group), r.slowSync), group, AllFiles, r.slowSync)
+}
+
+func (r *run) hangSyncs(m *member) {
+	files := pick(r.rand, AllFiles, AllFiles, RaftFiles, StateFiles)
+	r.disturbDisks(fmt.Sprintf("syncs on %s hang for %s", m.ID(), files), []*member{m}, files, time.Hour)
 }

@@ -34,9 +34,11 @@ type network struct {
 // linkFault applies to the data from one IP address to another; "" stands for every address.
 type linkFault struct {
 	from, to string
-	cut      bool
-	latency  time.Duration
-	rate     int // bytes per second; 0 = no limit
+	// cut holds back all data that has at least minSize bytes.
+	cut     bool
+	minSize int
+	latency time.Duration
+	rate    int // bytes per second; 0 = no limit
 }
 
 func (n *network) Cut(from, to Node) func() {
@@ -45,6 +47,10 @@ func (n *network) Cut(from, to Node) func() {
 
 func (n *network) Slow(from, to Node, latency time.Duration, rate int) func() {
 	return n.add(&linkFault{from: ipOf(from), to: ipOf(to), latency: latency, rate: rate})
+}
+
+func (w *bubbleWorld) LoseLarge(from, to Node) func() {
+	return w.net.add(&linkFault{from: ipOf(from), to: ipOf(to), cut: true, minSize: largePacket})
 }
 
 func ipOf(n Node) string { return n.(*node).ip }
@@ -77,7 +83,7 @@ func (n *network) link(from, to string, size int) (takes time.Duration, cut <-ch
 		if (f.from != "" && f.from != from) || (f.to != "" && f.to != to) {
 			continue
 		}
-		if f.cut {
+		if f.cut && size >= f.minSize {
 			cut = n.healed
 		}
 		takes += f.latency
@@ -191,6 +197,8 @@ type conn struct {
 	held    []byte
 	heldErr error
 	due     time.Time
+	// window is the buffer of held. With it, a delay does not depend on the size of the reads.
+	window [32 << 10]byte
 
 	mu       sync.Mutex
 	deadline time.Time
@@ -200,13 +208,16 @@ type conn struct {
 }
 
 func (c *conn) Read(b []byte) (int, error) {
+	if len(b) == 0 {
+		return 0, nil
+	}
 	if len(c.held) == 0 && c.heldErr == nil {
-		n, err := c.Conn.Read(b)
-		if os.IsTimeout(err) || len(b) == 0 {
+		n, err := c.Conn.Read(c.window[:])
+		if os.IsTimeout(err) {
 			return n, err
 		}
 		takes, _ := c.sockets.net.link(c.from, c.sockets.From, n)
-		c.held, c.heldErr, c.due = slices.Clone(b[:n]), err, time.Now().Add(takes)
+		c.held, c.heldErr, c.due = c.window[:n], err, time.Now().Add(takes)
 	}
 	if err := c.awaitDelivery(); err != nil {
 		return 0, &net.OpError{Op: "read", Net: "tcp", Addr: c.RemoteAddr(), Err: err}
@@ -221,7 +232,7 @@ func (c *conn) awaitDelivery() error {
 		c.mu.Lock()
 		deadline, closed := c.deadline, c.closed
 		c.mu.Unlock()
-		_, cut := c.sockets.net.link(c.from, c.sockets.From, 0)
+		_, cut := c.sockets.net.link(c.from, c.sockets.From, len(c.held))
 		wait := time.Until(c.due)
 		switch {
 		case closed || c.sockets.ended():

@@ -52,6 +52,7 @@ type node struct {
 	dir     string
 	process *process // nil after Kill
 	resume  func()
+	disk    disk
 }
 
 // process is one run of a node, from its start to its end.
@@ -159,7 +160,7 @@ func (p *process) run(dir string, join []string) error {
 		NodeID: n.ID(), DataDir: dir, BindAddr: raftAddr, Network: p.sockets, SyncWrites: true,
 		Heartbeat: n.Timeout, Election: n.Timeout, LeaderLease: n.Timeout,
 		SnapshotInterval: n.SnapshotInterval, SnapshotThreshold: n.SnapshotThreshold,
-		TrailingLogs: n.TrailingLogs, MaxAppendEntries: n.MaxAppendEntries, QueueDepth: n.world.queueDepth(),
+		TrailingLogs: n.TrailingLogs, MaxAppendEntries: n.MaxAppendEntries, QueueDepth: n.QueueDepth,
 		SegmentSize: 1 << 20, Badger: store.BadgerOptions{ValueLogFileSize: 1 << 20}, Logger: log, Registerer: metrics,
 		History:        mvcc.History{NoWatermarkDelay: n.NoWatermarkDelay, Limits: enginehistory.Limits{Retention: n.Limits.Retention, MinBytes: n.Limits.Bytes}},
 		WallClock:      func() time.Time { return time.Now().Add(n.clockError) },

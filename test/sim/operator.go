@@ -48,6 +48,12 @@ func (r *run) addMember() *member {
 		NoWatermarkDelay:  r.rand.IntN(5) > 0,
 		Limits:            r.Limits,
 	}
+	switch {
+	case r.checksProgress: // its bound holds for the defaults
+		s.Timeout, s.MaxAppendEntries = 500*time.Millisecond, 512
+	case r.Seed%4 == 0: // the clients can fill this queue, so that writes displace each other
+		s.QueueDepth = 5
+	}
 	r.logf("new node %+v", s)
 	m := &member{Node: r.world.NewNode(s, r.Nodes), settings: s, requested: []*role{new(voter)}}
 	r.mu.Lock()

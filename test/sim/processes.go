@@ -80,6 +80,7 @@ func (w *processWorld) Dial(ctx context.Context, network, addr string) (net.Conn
 }
 
 func (w *processWorld) Network() Network    { return w.network }
+func (w *processWorld) Hardware() Hardware  { return nil }
 func (w *processWorld) Bucket() *Bucket     { return nil }
 func (w *processWorld) Stalls() <-chan Node { return nil }
 

@@ -19,7 +19,8 @@ type Options struct {
 	Duration time.Duration
 	// Nodes is the size of the cluster at the start; 0 = the seed chooses 3 or 5.
 	Nodes int
-	// Faults has the names of the faults that occur; nil = the seed chooses some.
+	// Faults has the names of the faults that occur; nil = the seed chooses some. The name
+	// "progress" selects a run that checks progress during the faults.
 	Faults []string
 	// Limits are those of all nodes. Only a bubble supports them.
 	Limits HistoryLimits
@@ -36,6 +37,10 @@ type run struct {
 	rand  *rand.Rand // of the main goroutine
 	begin time.Time
 	http  *http.Client
+	// checksProgress is set if the faults leave a majority that must serve; see availability.go.
+	checksProgress bool
+	// slowSync is the time of a sync on a slow disk.
+	slowSync time.Duration
 
 	// ctx ends the goroutines in wg.
 	ctx context.Context
@@ -98,6 +103,7 @@ func (r *run) phases() error {
 	if r.Nodes == 0 {
 		r.Nodes = pick(r.rand, 3, 3, 5)
 	}
+	r.chooseMode()
 	for range r.Nodes {
 		r.addMember()
 	}
@@ -111,7 +117,11 @@ func (r *run) phases() error {
 		return fmt.Errorf("before the first fault: %w", err)
 	}
 	r.startClients()
-	r.causeFaults()
+	if !r.checksProgress {
+		r.causeFaults()
+	} else if err := r.checkProgress(); err != nil {
+		return fmt.Errorf("while a majority could serve: %w", err)
+	}
 	if err := r.healMajority(); err != nil {
 		return fmt.Errorf("after a majority was healed: %w", err)
 	}

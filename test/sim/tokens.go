@@ -81,7 +81,8 @@ func (c *client) sign(ch *change) string {
 		return identityOf(ch.command, key, record.StatedAuthor(ch.request.statedName))
 	}
 	author := pick(c.rand, authors...)
-	if c.crowd != nil && c.rand.IntN(8) > 0 { // the few other tokens must stay out of the batch
+	// A few writes of a crowd have other tokens, which must stay out of the batch.
+	if c.crowd != nil && (c.crowd.oneAuthor || c.rand.IntN(8) > 0) {
 		author = c.crowd.author
 	}
 	ch.request.secret = secretOf(tokenOf(author))

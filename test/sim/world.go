@@ -25,6 +25,8 @@ type World interface {
 	Dial(ctx context.Context, network, addr string) (net.Conn, error)
 	// Network is nil if the world cannot disturb the links between nodes.
 	Network() Network
+	// Hardware is nil if the world cannot cause its faults.
+	Hardware() Hardware
 	// Bucket is nil if the nodes save no continuous backups.
 	Bucket() *Bucket
 	// RequiresTokens reports whether every request needs a token. The first has ManagementSecret.
@@ -63,6 +65,26 @@ type Network interface {
 	Slow(from, to Node, latency time.Duration, rate int) (heal func())
 }
 
+// Hardware causes the faults of a machine that still responds. Each method returns the function
+// that ends the fault.
+type Hardware interface {
+	// SlowSyncs makes each sync of some files take d, or until the fault ends.
+	SlowSyncs(n Node, files Files, d time.Duration) (heal func())
+	// LoseLarge drops the large packets of a link, as a wrong MTU does. As with TCP, a connection
+	// delivers nothing after its first lost packet.
+	LoseLarge(from, to Node) (heal func())
+}
+
+// Files names a part of a data directory.
+type Files string
+
+// The parts of a data directory.
+const (
+	AllFiles   Files = "all files"
+	RaftFiles  Files = "the log, the term and the vote"
+	StateFiles Files = "the engine, the history and the snapshots"
+)
+
 // Applied is a log entry that a node has applied.
 type Applied struct {
 	failpoint.Entry
@@ -78,6 +100,8 @@ type Settings struct {
 	SnapshotThreshold uint64
 	TrailingLogs      uint64
 	MaxAppendEntries  int
+	// QueueDepth is the size of the leader's queue; 0 = the default. Only a bubble supports it.
+	QueueDepth int
 	// NoWatermarkDelay makes the node read everything before its last checkpoint from the history.
 	NoWatermarkDelay bool
 	Limits           HistoryLimits

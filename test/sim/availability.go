@@ -1,0 +1,144 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// progressMode is the name in Options.Faults that selects a run with checkProgress.
+const progressMode = "progress"
+
+// chooseMode decides whether the run checks progress during its faults.
+func (r *run) chooseMode() {
+	isChosen := len(r.Faults) == 0 && r.world.Hardware() != nil && r.rand.IntN(3) == 0
+	r.checksProgress = isChosen || slices.Contains(r.Faults, progressMode)
+	r.Faults = slices.DeleteFunc(slices.Clone(r.Faults), func(name string) bool { return name == progressMode })
+	r.slowSync = pick(r.rand, 300*time.Millisecond, 300*time.Millisecond, 600*time.Millisecond, time.Second)
+}
+
+// progressCheck causes faults that leave a majority intact or only slow, and requires that its
+// writers keep writing.
+type progressCheck struct {
+	*run
+	slowdowns, failures []faultKind
+	writers             []*writer
+	// bound is the longest time that a writer may be without an acknowledged write.
+	bound time.Duration
+}
+
+// checkProgress takes the place of causeFaults. DESIGN.md justifies its bound.
+func (r *run) checkProgress() error {
+	p := &progressCheck{run: r}
+	var step time.Duration // the time that the slowdowns add to the replication of an entry
+	for _, kind := range r.chooseFaults() {
+		switch {
+		case kind.effect == failsNode:
+			p.failures = append(p.failures, kind)
+		case slices.ContainsFunc(p.slowdowns, func(other faultKind) bool { return other.name == kind.name }):
+		case kind.network:
+			p.slowdowns = append(p.slowdowns, kind)
+			step += 2 * longestDelay
+		default:
+			p.slowdowns = append(p.slowdowns, kind)
+			step += r.slowSync
+		}
+	}
+	p.bound = 20*time.Second + 30*step
+	r.logf("each writer must write every %v", p.bound)
+
+	ctx, stop := context.WithCancel(r.ctx)
+	defer stop()
+	if err := r.await(r.allVote); err != nil {
+		return err
+	}
+	for _, m := range r.members {
+		w := r.newWriter(m, 5*time.Second+5*step)
+		if err := r.await(func() error { return w.createSession(p.bound) }); err != nil {
+			return err
+		}
+		w.start(ctx)
+		p.writers = append(p.writers, w)
+	}
+	for end := r.now() + r.Duration; r.now() < end; {
+		if err := p.round(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *run) allVote() error {
+	rs := r.roles()
+	if voters := rs.count(rs.votes); voters < len(r.members) {
+		return fmt.Errorf("only %d of %d nodes are voters", voters, len(r.members))
+	}
+	return nil
+}
+
+// round may slow down some nodes, then lets a minority fail, and finally heals all nodes.
+func (p *progressCheck) round() error {
+	for _, kind := range p.slowdowns {
+		if p.rand.IntN(3) > 0 {
+			kind.cause(p.run, p.leaderOrAny())
+		}
+	}
+	if len(p.failures) > 0 {
+		minority := len(p.members) / 2
+		for range pick(p.rand, 1, minority) {
+			if err := p.observe(upTo(p.rand, 3*time.Second)); err != nil {
+				return err
+			}
+			pick(p.rand, p.failures...).cause(p.run, p.leaderOrAny())
+		}
+	}
+	// Some faults outlast the sessions' TTL.
+	if err := p.observe(pick(p.rand, time.Second, 5*time.Second, 10*time.Second, p.bound)); err != nil {
+		return err
+	}
+	for _, text := range p.heal(func(*activeFault) bool { return true }) {
+		p.logf("healed: %s", text)
+	}
+	// A node that has not caught up cannot be part of the next round's majority.
+	if err := p.awaitService(p.members); err != nil {
+		return err
+	}
+	return p.observe(0)
+}
+
+// leaderOrAny returns the leader more often than target does.
+func (p *progressCheck) leaderOrAny() *member {
+	id, _ := p.leader.Load().(string)
+	if leader := p.member(id); leader != nil && p.rand.IntN(2) == 0 {
+		return leader
+	}
+	return p.anyMember(p.rand)
+}
+
+// observe checks the writers for the time d, and then until each has begun and completed a write
+// and a renewal. So the end of a fault never hides an outage, and two outages never add up.
+func (p *progressCheck) observe(d time.Duration) error {
+	end := p.now() + d
+	isWaiting := func(w *writer) bool { return !w.puts.hasSucceededSince(end) || !w.renewals.hasSucceededSince(end) }
+	var longest time.Duration
+	for done := false; !done; {
+		time.Sleep(100 * time.Millisecond)
+		done = !slices.ContainsFunc(p.writers, isWaiting)
+		for _, w := range p.writers {
+			for _, s := range []*series{&w.puts, &w.renewals} {
+				gap, last := s.takeLongestGap(p.now())
+				longest = max(longest, gap)
+				switch {
+				case last.failure.Code == "session_not_found":
+					return fmt.Errorf("a renewed session has expired: %v", last)
+				case gap > p.bound:
+					return fmt.Errorf("the Go client that began at %s has had no successful %s for %v: %v\n%s",
+						w.first.ID(), s.name, p.bound, last, p.describeNodes())
+				}
+			}
+		}
+	}
+	p.logf("the longest gap of a writer was %.1f s", longest.Seconds())
+	return nil
+}
