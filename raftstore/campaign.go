@@ -19,6 +19,8 @@ type candidacy struct {
 	duplicateID atomic.Bool
 	// steppedDown is when this node last stepped down because it committed nothing.
 	steppedDown mono.Instant
+	// lastStall is for how long its entries had waited then, as a time.Duration.
+	lastStall atomic.Int64
 	// abstains is the time since which this node does not campaign; see mayCampaign.
 	abstains mono.Instant
 }
@@ -39,7 +41,7 @@ func (c *candidacy) mayCampaign(asked bool) bool {
 		return false
 	}
 	// A leader that has stepped down often has the longest log, and would be elected again.
-	if c.justSteppedDown() {
+	if c.justSteppedDown() || (!asked && c.awaitsSlowElection()) {
 		return false
 	}
 	if asked || !c.disk.belowMinimum() {
@@ -56,6 +58,15 @@ func (c *candidacy) mayCampaign(asked bool) bool {
 func (c *candidacy) justSteppedDown() bool {
 	since, ever := c.steppedDown.Since()
 	return ever && since < 2*c.stallLimit()
+}
+
+// awaitsSlowElection extends justSteppedDown after a long stall. A leader waits longer if the other
+// disks are slow, and their election then takes longer, too. The time is bounded, because the
+// others may be unable to elect a leader.
+func (c *candidacy) awaitsSlowElection() bool {
+	since, ever := c.steppedDown.Since()
+	stall := time.Duration(c.lastStall.Load())
+	return ever && since < 2*min(stall, c.cfg.Election<<maxDoublings)
 }
 
 // appendFailed reports whether the last append to the log has failed, within Config.StallTimeout.

@@ -88,6 +88,7 @@ func (w *progressWatch) check() {
 	w.log.Error("this leader commits nothing and steps down: check its disk and its network",
 		"for", time.Since(w.since).Round(time.Millisecond), "term", term)
 	w.stepDowns = min(w.stepDowns+1, maxDoublings)
+	w.candidacy.lastStall.Store(int64(time.Since(w.since)))
 	w.candidacy.steppedDown.Set(time.Now())
 	w.leader.stepDown(term)
 }

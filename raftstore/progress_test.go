@@ -82,6 +82,23 @@ func TestALeaderWhoseEntriesAreLostStepsDown(t *testing.T) {
 	})
 }
 
+// The old leader has the longest log and the only fast disk, so it would win every election.
+func TestALeaderThatStepsDownWaitsForASlowElection(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		old, followers := c.Leader(), c.Followers()
+		for _, n := range followers {
+			setFsync(n, time.Second)
+			defer setFsync(n, 0)
+		}
+		old.LoseLargeMessages(1000)
+		_, err := old.Put("k", strings.Repeat("v", 2000))
+		require.ErrorIs(t, err, raftstore.ErrOutcomeUnknown)
+		require.Eventually(t, func() bool { return !old.Store.IsLeader() }, time.Minute, 100*time.Millisecond)
+		require.Never(t, func() bool { return old.Store.State() == "leader" }, 20*time.Second, 100*time.Millisecond)
+	})
+}
+
 // The log is idle here: the next entries wait in the proposal queue.
 func TestALeaderThatHangsWhileItApplies(t *testing.T) {
 	for name, diskHangs := range map[string]bool{"steps down if its disk hangs": true, "stays if its disk works": false} {
