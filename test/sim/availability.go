@@ -24,37 +24,52 @@ type progressCheck struct {
 	*run
 	slowdowns, failures []faultKind
 	writers             []*writer
+	// mayFail is the number of nodes that fail at the same time.
+	mayFail int
+	step    time.Duration // see stepsPerBound
 	// bound is the longest time that a writer may be without an acknowledged write.
 	bound time.Duration
 }
 
-// checkProgress takes the place of causeFaults. DESIGN.md justifies its bound.
-func (r *run) checkProgress() error {
+// The bound for each node that may fail is baseBound plus stepsPerBound steps. A step is the time
+// that the slowdowns add to the replication of one entry. DESIGN.md justifies the numbers.
+const (
+	baseBound     = 20 * time.Second
+	stepsPerBound = 50
+)
+
+func (r *run) newProgressCheck() *progressCheck {
 	p := &progressCheck{run: r}
-	var step time.Duration // the time that the slowdowns add to the replication of an entry
-	for _, kind := range r.chooseFaults() {
-		switch {
-		case kind.effect == failsNode:
+	sameName := func(a, b faultKind) bool { return a.name == b.name }
+	for _, kind := range slices.CompactFunc(r.chooseFaults(), sameName) {
+		switch kind.effect {
+		case failsNode:
 			p.failures = append(p.failures, kind)
-		case slices.ContainsFunc(p.slowdowns, func(other faultKind) bool { return other.name == kind.name }):
-		case kind.network:
+		case slowsLinks:
 			p.slowdowns = append(p.slowdowns, kind)
-			step += 2 * longestDelay
-		default:
+			p.step += 2 * longestDelay
+		case slowsDisks:
 			p.slowdowns = append(p.slowdowns, kind)
-			step += r.slowSync
+			p.step += r.slowSync
 		}
 	}
-	p.bound = 20*time.Second + 30*step
-	r.logf("each writer must write every %v", p.bound)
+	p.mayFail = pick(r.rand, 1, r.Nodes/2, r.Nodes/2)
+	p.bound = time.Duration(p.mayFail) * (baseBound + stepsPerBound*p.step)
+	return p
+}
 
+// checkProgress takes the place of causeFaults.
+func (r *run) checkProgress() error {
+	p := r.newProgressCheck()
+	r.logf("each writer must write every %v", p.bound)
 	ctx, stop := context.WithCancel(r.ctx)
 	defer stop()
 	if err := r.await(r.allVote); err != nil {
 		return err
 	}
 	for _, m := range r.members {
-		w := r.newWriter(m, 5*time.Second+5*step)
+		// With the long timeout, the Go client must leave a bad node without the help of a deadline.
+		w := r.newWriter(m, pick(r.rand, 5*time.Second+5*p.step, p.bound))
 		if err := r.await(func() error { return w.createSession(p.bound) }); err != nil {
 			return err
 		}
@@ -85,22 +100,34 @@ func (p *progressCheck) round() error {
 		}
 	}
 	if len(p.failures) > 0 {
-		minority := len(p.members) / 2
-		for range pick(p.rand, 1, minority) {
+		for range p.mayFail {
 			if err := p.observe(upTo(p.rand, 3*time.Second)); err != nil {
 				return err
 			}
 			pick(p.rand, p.failures...).cause(p.run, p.leaderOrAny())
 		}
 	}
-	// Some faults outlast the sessions' TTL.
-	if err := p.observe(pick(p.rand, time.Second, 5*time.Second, 10*time.Second, p.bound)); err != nil {
+	if err := p.observe(pick(p.rand, time.Second, 3*time.Second, 10*time.Second, baseBound)); err != nil {
 		return err
 	}
 	for _, text := range p.heal(func(*activeFault) bool { return true }) {
 		p.logf("healed: %s", text)
 	}
-	// A node that has not caught up cannot be part of the next round's majority.
+	if err := p.awaitRecovery(); err != nil {
+		return err
+	}
+	// A node doubles its limits each time it steps down, so no bound holds for many rounds. A
+	// restart resets them.
+	p.logf("restarting all nodes")
+	for _, m := range p.members {
+		m.Kill()
+		m.Start()
+	}
+	return p.awaitRecovery()
+}
+
+// awaitRecovery waits until every node has caught up, and so can be part of the next majority.
+func (p *progressCheck) awaitRecovery() error {
 	if err := p.awaitService(p.members); err != nil {
 		return err
 	}

@@ -23,8 +23,9 @@ type effect int
 const (
 	// failsNode makes one node unusable. The others and the links between them stay intact.
 	failsNode effect = iota + 1
-	// slowsNodes makes any number of nodes slow.
-	slowsNodes
+	// slowsDisks and slowsLinks make any number of nodes slow.
+	slowsDisks
+	slowsLinks
 )
 
 var faultKinds = []faultKind{
@@ -37,8 +38,8 @@ var faultKinds = []faultKind{
 	{name: "partial", cause: (*run).cutPartly, network: true, effect: failsNode},
 	{name: "lose-large", cause: (*run).loseLarge, hardware: true, effect: failsNode},
 	{name: "hung-sync", cause: (*run).hangSyncs, hardware: true, effect: failsNode},
-	{name: "slow-sync", cause: (*run).slowSyncs, hardware: true, effect: slowsNodes},
-	{name: "delay", cause: (*run).delayLinks, network: true, effect: slowsNodes},
+	{name: "slow-sync", cause: (*run).slowSyncs, hardware: true, effect: slowsDisks},
+	{name: "delay", cause: (*run).delayLinks, network: true, effect: slowsLinks},
 	{name: "slow-link", cause: (*run).slowLinks, network: true},
 	{name: "transfer", cause: (*run).transfer},
 	{name: "join", cause: (*run).join},

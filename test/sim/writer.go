@@ -82,8 +82,18 @@ func (w *writer) start(ctx context.Context) {
 	w.run.wg.Go(func() { w.puts.repeat(ctx, w.put) })
 	w.run.wg.Go(func() {
 		w.renewals.repeat(ctx, w.renew)
-		w.write(w.renewals.client, destroySession(w.session), nil) // or the run would wait for its expiry
+		w.endSession()
 	})
+}
+
+// endSession destroys the session, because its TTL can be longer than healAll waits.
+func (w *writer) endSession() {
+	for sleep.For(w.run.ctx, writerPause) == nil {
+		got := w.write(w.renewals.client, destroySession(w.session), nil)
+		if got.index != 0 {
+			return
+		}
+	}
 }
 
 // put writes a value that needs a large packet.
@@ -96,9 +106,10 @@ func (w *writer) put(c *client) *call {
 }
 
 func (w *writer) renew(c *client) *call {
-	return w.write(c, renewSession(w.session), func(ctx context.Context, api *konsul.Client, _ konsul.Option) (any, error) {
+	renew := func(ctx context.Context, api *konsul.Client, _ konsul.Option) (any, error) {
 		return nil, api.RenewSession(ctx, w.session)
-	})
+	}
+	return w.write(c, renewSession(w.session), renew)
 }
 
 // write makes one call of the Go client, and records it. If do is nil, it sends a plain request.
