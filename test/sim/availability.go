@@ -29,6 +29,9 @@ type progressCheck struct {
 	step    time.Duration // see stepsPerBound
 	// bound is the longest time that a writer may be without an acknowledged write.
 	bound time.Duration
+	// lastLeader is the id of the leader, and deposed has those of its predecessors in this round.
+	lastLeader string
+	deposed    map[string]bool
 }
 
 // The bound for each node that may fail is baseBound plus stepsPerBound steps. A step is the time
@@ -39,7 +42,7 @@ const (
 )
 
 func (r *run) newProgressCheck() *progressCheck {
-	p := &progressCheck{run: r}
+	p := &progressCheck{run: r, deposed: map[string]bool{}}
 	sameName := func(a, b faultKind) bool { return a.name == b.name }
 	for _, kind := range slices.CompactFunc(r.chooseFaults(), sameName) {
 		switch kind.effect {
@@ -68,7 +71,7 @@ func (r *run) checkProgress() error {
 		return err
 	}
 	for _, m := range r.members {
-		// With the long timeout, the Go client must leave a bad node without the help of a deadline.
+		// With the long timeout, the Go client must leave a bad node by itself.
 		w := r.newWriter(m, pick(r.rand, 5*time.Second+5*p.step, p.bound))
 		if err := r.await(func() error { return w.createSession(p.bound) }); err != nil {
 			return err
@@ -94,6 +97,10 @@ func (r *run) allVote() error {
 
 // round may slow down some nodes, then lets a minority fail, and finally heals all nodes.
 func (p *progressCheck) round() error {
+	p.restartDeposed()
+	if err := p.awaitRecovery(); err != nil {
+		return err
+	}
 	for _, kind := range p.slowdowns {
 		if p.rand.IntN(3) > 0 {
 			kind.cause(p.run, p.leaderOrAny())
@@ -113,17 +120,29 @@ func (p *progressCheck) round() error {
 	for _, text := range p.heal(func(*activeFault) bool { return true }) {
 		p.logf("healed: %s", text)
 	}
-	if err := p.awaitRecovery(); err != nil {
-		return err
-	}
-	// A node doubles its limits each time it steps down, so no bound holds for many rounds. A
-	// restart resets them.
-	p.logf("restarting all nodes")
-	for _, m := range p.members {
-		m.Kill()
-		m.Start()
-	}
 	return p.awaitRecovery()
+}
+
+// restartDeposed restarts the former leaders. A node doubles its limits each time it steps down, so
+// without a restart no bound would hold for many rounds.
+func (p *progressCheck) restartDeposed() {
+	for _, m := range p.members {
+		if p.deposed[m.ID()] {
+			p.logf("restarting %s, which has lost its leadership", m.ID())
+			m.Kill()
+			m.Start()
+		}
+	}
+	clear(p.deposed)
+}
+
+// noteLeader records a change of the leader.
+func (p *progressCheck) noteLeader() {
+	id, _ := p.leader.Load().(string)
+	if id != p.lastLeader {
+		p.deposed[p.lastLeader] = true
+		p.lastLeader = id
+	}
 }
 
 // awaitRecovery waits until every node has caught up, and so can be part of the next majority.
@@ -136,8 +155,8 @@ func (p *progressCheck) awaitRecovery() error {
 
 // leaderOrAny returns the leader more often than target does.
 func (p *progressCheck) leaderOrAny() *member {
-	id, _ := p.leader.Load().(string)
-	if leader := p.member(id); leader != nil && p.rand.IntN(2) == 0 {
+	leader := p.member(p.lastLeader)
+	if leader != nil && p.rand.IntN(2) == 0 {
 		return leader
 	}
 	return p.anyMember(p.rand)
@@ -151,6 +170,7 @@ func (p *progressCheck) observe(d time.Duration) error {
 	var longest time.Duration
 	for done := false; !done; {
 		time.Sleep(100 * time.Millisecond)
+		p.noteLeader()
 		done = !slices.ContainsFunc(p.writers, isWaiting)
 		for _, w := range p.writers {
 			for _, s := range []*series{&w.puts, &w.renewals} {
@@ -160,7 +180,7 @@ func (p *progressCheck) observe(d time.Duration) error {
 				case last.failure.Code == "session_not_found":
 					return fmt.Errorf("a renewed session has expired: %v", last)
 				case gap > p.bound:
-					return fmt.Errorf("the Go client that began at %s has had no successful %s for %v: %v\n%s",
+					return fmt.Errorf("the writer of %s has had no successful %s for %v; its last finished call: %v\n%s",
 						w.first.ID(), s.name, p.bound, last, p.describeNodes())
 				}
 			}

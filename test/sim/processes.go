@@ -14,9 +14,9 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// processSleeps are the actions of the failpoints in a process. Every write passes the last three.
+// processSleeps are the actions of the failpoints in a process. Every write passes the last four.
 const processSleeps = "*=random(0.2,300ms);apply.before-batch=random(0.01,300ms);raftlog.before-append=random(0.01,300ms);" +
-	"history.before-write=random(0.01,300ms)"
+	"history.before-write=random(0.01,300ms);raftlog.sync=random(0.01,300ms)"
 
 // processWorld is a World of real processes, built with failpoints.
 type processWorld struct {
@@ -161,6 +161,6 @@ func (n namespaces) Cut(from, to Node) (heal func()) {
 }
 
 func (n namespaces) Slow(Node, Node, time.Duration, int) (heal func()) {
-	n.t.Fatal("links between processes cannot be slow: leave slow-link out of Options.Faults")
+	n.t.Fatal("links between processes cannot be slow: leave slow-link and delay out of Options.Faults")
 	return nil
 }
