@@ -16,6 +16,11 @@ func (r *run) chooseMode() {
 	r.checksProgress = isChosen || slices.Contains(r.Faults, progressMode)
 	r.Faults = slices.DeleteFunc(slices.Clone(r.Faults), func(name string) bool { return name == progressMode })
 	r.slowSync = pick(r.rand, 300*time.Millisecond, 300*time.Millisecond, 600*time.Millisecond, time.Second)
+	if r.checksProgress {
+		// A tiny history has many files, and the installation of a snapshot waits for their syncs.
+		r.Limits = HistoryLimits{}
+		r.history.limits = r.Limits
+	}
 }
 
 // progressCheck causes faults that leave a majority intact or only slow, and requires that its
@@ -38,7 +43,7 @@ type progressCheck struct {
 // that the slowdowns add to the replication of one entry. DESIGN.md justifies the numbers.
 const (
 	baseBound     = 20 * time.Second
-	stepsPerBound = 50
+	stepsPerBound = 100
 )
 
 func (r *run) newProgressCheck() *progressCheck {

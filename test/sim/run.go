@@ -22,7 +22,8 @@ type Options struct {
 	// Faults has the names of the faults that occur; nil = the seed chooses some. The name
 	// "progress" selects a run that checks progress during the faults.
 	Faults []string
-	// Limits are those of all nodes. Only a bubble supports them.
+	// Limits are those of all nodes. Only a bubble supports them. A run that checks progress
+	// ignores them.
 	Limits HistoryLimits
 	// Timeline gets a line for each fault. Requests, if not nil, gets one for each request.
 	Timeline, Requests func(line string)
