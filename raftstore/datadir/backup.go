@@ -47,6 +47,9 @@ func keep(from, to string) error {
 		if err := os.MkdirAll(filepath.Dir(target), 0o700); err != nil {
 			return err
 		}
+		if d.Name() == VoteFile { // it is overwritten in place, which would change a link, too
+			return copyFile(path, target)
+		}
 		if err := os.Link(path, target); err == nil {
 			return nil
 		}

@@ -46,6 +46,7 @@ const (
 	ClusterFile  = "cluster.json"
 	LogName      = "raft"
 	LogStateFile = "state.json" // in LogName
+	VoteFile     = "vote.json"  // in LogName
 	SnapshotName = "snapshots"
 )
 

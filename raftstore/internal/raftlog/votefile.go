@@ -10,10 +10,11 @@ import (
 
 	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/logformat"
+	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
 const (
-	voteFile   = "vote.json"
+	voteFile   = datadir.VoteFile
 	voteFormat = logformat.First
 	// sectorSize is the length of voteFile. A disk writes one sector completely or not at all.
 	sectorSize = 512

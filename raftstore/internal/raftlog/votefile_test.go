@@ -53,3 +53,14 @@ func TestALogWithoutItsVoteDoesNotOpen(t *testing.T) {
 		})
 	}
 }
+
+func TestTheCopyBeforeARecoveryKeepsItsOwnVote(t *testing.T) {
+	s := newLog(t, nil)
+	require.NoError(t, s.SetTerm(7))
+	kept, err := datadir.Keep(filepath.Dir(s.Dir), datadir.LogName)
+	require.NoError(t, err)
+	require.NoError(t, s.SetTerm(8))
+	got, err := loadVote(datadir.LogDir(kept))
+	require.NoError(t, err)
+	require.Equal(t, voteRecord{Term: 7}, got)
+}
