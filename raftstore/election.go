@@ -19,6 +19,15 @@ const (
 	joinerSlowdown = 20
 )
 
+// voteTime estimates how long the syncs of an election take on disks like this node's. The last
+// sync counts only up to a limit, because it may have waited for a fault that is over.
+func (n *node) voteTime() time.Duration {
+	return syncsPerElection * max(n.latency.shortest(), min(n.logs.LastSync(), n.cfg.Election))
+}
+
+// electionTimeout is the time for the first attempt of an election.
+func (n *node) electionTimeout() time.Duration { return n.cfg.Election + n.voteTime() }
+
 // electionTimer adjusts Raft's timeouts, so that an election begins on time, and has enough time to
 // finish on slow disks. See DESIGN.md, "Elections".
 type electionTimer struct {
@@ -29,7 +38,8 @@ type electionTimer struct {
 	// the last one that it has seen.
 	leaderless int
 	term       uint64
-	slowJoiner bool // see candidacy.beforeAppend
+	termSeen   time.Time // when term began
+	slowJoiner bool      // see candidacy.beforeAppend
 }
 
 func (e *electionTimer) run() {
@@ -71,12 +81,18 @@ func (e *electionTimer) adjust() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	term := e.raft.CurrentTerm()
-	if _, _, known := e.Leader(); known {
-		e.leaderless = 0
-	} else if e.term != 0 && term > e.term {
-		e.leaderless = min(e.leaderless+1, maxDoublings)
+	if term != e.term {
+		if e.term != 0 {
+			e.leaderless = min(e.leaderless+1, maxDoublings)
+		}
+		e.term = term
+		e.termSeen = time.Now()
 	}
-	e.term = term
+	// If several attempts begin no term, they fail for lack of a majority, and not of time.
+	_, timeout := e.timeoutsLocked()
+	if _, _, known := e.Leader(); known || time.Since(e.termSeen) > 8*timeout {
+		e.leaderless = 0
+	}
 	e.reloadLocked(e.timeoutsLocked())
 }
 
@@ -88,15 +104,13 @@ func (e *electionTimer) setSlowJoiner(slow bool) {
 	e.reloadLocked(e.timeoutsLocked())
 }
 
-// timeoutsLocked returns the timeouts that Raft should have. An election gets the time that this
-// node's disk needs for it. The other disks may be slower, so each failed term doubles the time.
+// timeoutsLocked returns the timeouts that Raft should have. The other disks may be slower than
+// this one, so each failed term doubles the configured part of the election timeout.
 func (e *electionTimer) timeoutsLocked() (heartbeat, election time.Duration) {
 	if e.slowJoiner {
 		return joinerSlowdown * e.cfg.Heartbeat, joinerSlowdown * e.cfg.Election
 	}
-	// A single sync counts only up to a limit, because it may have waited for a fault that is over.
-	syncTime := max(e.latency.shortest(), min(e.logs.LastSync(), e.cfg.Election))
-	election = e.cfg.Election<<e.leaderless + syncsPerElection*syncTime
+	election = e.cfg.Election<<e.leaderless + e.voteTime()
 	return e.cfg.Heartbeat, min(election, e.cfg.Election<<maxDoublings)
 }
 

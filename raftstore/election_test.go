@@ -17,8 +17,8 @@ func TestOneElectionReplacesASilentLeader(t *testing.T) {
 		fsync, limit time.Duration
 	}{
 		"fast disks":           {3, time.Millisecond, 750 * time.Millisecond},
-		"slow disks":           {3, 300 * time.Millisecond, 3500 * time.Millisecond},
-		"five very slow disks": {5, time.Second, 10 * time.Second},
+		"slow disks":           {3, 300 * time.Millisecond, 4 * time.Second},
+		"five very slow disks": {5, time.Second, 11 * time.Second},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			c := raftstoretest.New(t, tc.nodes)
@@ -68,5 +68,21 @@ func TestRequestsDoNotWaitForASilentLeaderThatIsReplaced(t *testing.T) {
 		require.Equal(t, "v", follower.MustGet("k"))
 		require.ErrorIs(t, <-write, raftstore.ErrOutcomeUnknown)
 		require.Less(t, time.Since(begin), 900*time.Millisecond)
+	})
+}
+
+// Writes must pause until the next leader has stored its term and its vote, or it lacks an entry.
+func TestATransferOnSlowDisksTakesOneElection(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		old, next := c.Leader(), c.Followers()[1]
+		term := old.Store.Term()
+		for _, n := range c.Nodes {
+			setFsync(n, 1100*time.Millisecond)
+		}
+		writeFor(t, 4*time.Second, old)
+		require.NoError(t, old.Store.Transfer(t.Context(), next.ID))
+		require.Same(t, next, c.Leader())
+		require.Equal(t, term+1, next.Store.Term())
 	})
 }

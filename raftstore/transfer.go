@@ -60,7 +60,7 @@ func (l *leadership) handOver(ctx context.Context) {
 	if len(targets) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, l.cfg.StallTimeout+4*l.cfg.Election)
+	ctx, cancel := context.WithTimeout(ctx, l.cfg.StallTimeout+4*l.electionTimeout())
 	defer cancel()
 	if err := l.transfers.transfer(ctx, targets); err != nil {
 		l.log.Warn("handing over leadership failed", "error", err)
@@ -78,8 +78,10 @@ type transferrer struct {
 	// timeoutNow asks a voter to campaign at once.
 	timeoutNow func(raft.Server) error
 
-	electionTimeout, requestTimeout time.Duration
-	log                             hclog.Logger
+	// electionTimeout returns the current one, which is longer on a slow disk.
+	electionTimeout func() time.Duration
+	requestTimeout  time.Duration
+	log             hclog.Logger
 
 	running chan struct{} // has a token during a transfer
 }
@@ -111,7 +113,7 @@ func newTransferrer(n *node, queue pausableQueue) *transferrer {
 			header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.NodeID()), Addr: []byte(n.addr)}
 			return n.trans.TimeoutNow(to.ID, to.Address, &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})
 		},
-		electionTimeout: n.cfg.Election,
+		electionTimeout: n.electionTimeout,
 		requestTimeout:  n.cfg.RequestTimeout,
 		log:             n.log,
 		running:         make(chan struct{}, 1),
@@ -163,7 +165,7 @@ func (t *transferrer) freshEntry() uint64 {
 	if last > t.raft.CommitIndex() {
 		return last
 	}
-	t.raft.Apply(command.Empty(), t.electionTimeout) // after a failure no voter stores the entry
+	t.raft.Apply(command.Empty(), t.electionTimeout()) // after a failure no voter stores the entry
 	return last + 1
 }
 
@@ -176,7 +178,7 @@ func (t *transferrer) awaitStored(ctx context.Context, term uint64, targets []ra
 		return found >= 0 || !t.leads(term)
 	}
 	poll(ctx, t.requestTimeout, func() bool { return ended() || t.raft.CommitIndex() >= index })
-	poll(ctx, t.electionTimeout, ended)
+	poll(ctx, t.electionTimeout(), ended)
 	return found
 }
 
@@ -193,7 +195,7 @@ func (t *transferrer) transferTo(ctx context.Context, term uint64, to raft.Serve
 		return errors.New("the writes in progress were not committed in time")
 	}
 	stored := func() bool { return !t.leads(term) || t.stored(to.ID, term) >= t.raft.LastIndex() }
-	if !poll(ctx, t.electionTimeout, stored) {
+	if !poll(ctx, t.electionTimeout(), stored) {
 		return fmt.Errorf("%s did not receive the newest entries in time", to.ID)
 	}
 	if !t.leads(term) {
@@ -204,7 +206,7 @@ func (t *transferrer) transferTo(ctx context.Context, term uint64, to raft.Serve
 		asked <- t.timeoutNow(to)
 	}()
 	var refused error
-	ended := poll(ctx, 2*t.electionTimeout, func() bool {
+	ended := poll(ctx, 2*t.electionTimeout(), func() bool {
 		select {
 		case refused = <-asked:
 		default:

@@ -56,7 +56,7 @@ func TestStepsOfATransfer(t *testing.T) {
 			var deposed atomic.Bool
 			tr := &transferrer{
 				raft: leader, queue: leader, running: make(chan struct{}, 1), log: hclog.NewNullLogger(),
-				electionTimeout: 50 * time.Millisecond, requestTimeout: time.Second,
+				electionTimeout: func() time.Duration { return 50 * time.Millisecond }, requestTimeout: time.Second,
 				leads: func(uint64) bool { return !deposed.Load() },
 				stored: func(id raft.ServerID, _ uint64) uint64 {
 					if id == "hangs" {

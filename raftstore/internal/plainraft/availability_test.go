@@ -28,7 +28,7 @@ func TestPlainRaftNoticesSilenceLate(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := newNode(t, "a", threeVoters)
 		require.True(t, a.send(message{from: "b", term: 2, after: firstEntry}))
-		time.Sleep(raftTimeout + time.Microsecond)
+		time.Sleep(raftTimeout)
 		require.Equal(t, raft.Follower, a.State(), canGo("checkContact in election.go"))
 
 		config := a.ReloadableConfig()

@@ -19,13 +19,15 @@ var errVoting = errors.New("refused: this node is taking part in another electio
 func (t *Transport) awaitTurn(self raft.ServerID) {
 	voters := slices.DeleteFunc(slices.Clone(t.servers()), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 	position := slices.IndexFunc(voters, func(s raft.Server) bool { return s.ID == self })
+	// Split votes cost more on a slow disk, so a turn is longer there.
+	turn := t.HeartbeatTimeout/(2*maxTurns) + min(t.Log.LastSync(), 2*t.HeartbeatTimeout)/4
 	select {
-	case <-time.After(time.Duration(position%maxTurns+1) * t.HeartbeatTimeout / (2 * maxTurns)):
+	case <-time.After(time.Duration(position%maxTurns+1) * turn):
 	case <-t.stop:
 	}
 }
 
-// maxTurns is the number of turns. They take half of the heartbeat timeout together.
+// maxTurns is the number of turns. Together they take less than the election timeout.
 const maxTurns = 8
 
 // refuseWhileVoting refuses a pre-vote while this node stores a term or a vote. Raft would grant it
