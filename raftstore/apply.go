@@ -244,7 +244,7 @@ func (s *Store) admitProposal(p *proposal) error {
 	if err := s.guard.admit(p.data); err != nil {
 		return err
 	}
-	if !s.leads(s.raft.CurrentTerm()) {
+	if !s.isLeading() {
 		return ErrNotLeader
 	}
 	if restore.Pending(s.fsm, s.raft) {

@@ -19,8 +19,8 @@ type candidacy struct {
 	duplicateID atomic.Bool
 	// steppedDown is when this node last stepped down because it committed nothing.
 	steppedDown mono.Instant
-	// lastStall is for how long its entries had waited then, as a time.Duration.
-	lastStall atomic.Int64
+	// abstainFor is how long it campaigns only on request after that, as a time.Duration.
+	abstainFor atomic.Int64
 	// abstains is the time since which this node does not campaign; see mayCampaign.
 	abstains mono.Instant
 }
@@ -60,13 +60,10 @@ func (c *candidacy) justSteppedDown() bool {
 	return ever && since < 2*c.stallLimit()
 }
 
-// awaitsSlowElection extends justSteppedDown after a long stall. A leader waits longer if the other
-// disks are slow, and their election then takes longer, too. The time is bounded, because the
-// others may be unable to elect a leader.
+// awaitsSlowElection extends justSteppedDown; see progressWatch.abstention.
 func (c *candidacy) awaitsSlowElection() bool {
 	since, ever := c.steppedDown.Since()
-	stall := time.Duration(c.lastStall.Load())
-	return ever && since < 2*min(stall, c.cfg.Election<<maxDoublings)
+	return ever && since < time.Duration(c.abstainFor.Load())
 }
 
 // appendFailed reports whether the last append to the log has failed, within Config.StallTimeout.

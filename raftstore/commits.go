@@ -107,11 +107,11 @@ func (r *reader) awaitLeading() bool {
 func (r *reader) sendCommit(to raft.Server, notice []byte) {
 	ctx, cancel := context.WithTimeout(r.stopping, r.MinTimeout())
 	defer cancel()
-	_, _ = r.client.Call(ctx, string(to.ID), string(to.Address), methodCommitted, notice)
+	_, _ = r.client.Call(ctx, string(to.ID), string(to.Address), methodCommitNotice, notice)
 }
 
-// handleCommitted receives a notice. It ignores one that is not from this node's leader.
-func (r *reader) handleCommitted(_ context.Context, from string, body []byte) ([]byte, error) {
+// handleCommitNotice receives a notice. It ignores one that is not from this node's leader.
+func (r *reader) handleCommitNotice(_ context.Context, from string, body []byte) ([]byte, error) {
 	notice, err := decodeIndexResponse(body)
 	if err != nil || !r.isUp() {
 		return nil, err

@@ -132,7 +132,7 @@ func (g *diskGuard) handleDisk(context.Context, string, []byte) ([]byte, error) 
 func (g *diskGuard) watch() {
 	var offered time.Time
 	g.every(askEvery, func() {
-		if g.raft.State() != raft.Leader {
+		if !g.isLeading() {
 			g.majorityFull.Store(g.disk.belowMinimum() && majorityFull(g.askVoters(g.stopping)))
 			return
 		}

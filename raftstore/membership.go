@@ -80,7 +80,7 @@ func (s *Store) changeMembers(ctx context.Context, what string, do func(time.Dur
 	}
 	ctx, cancel := s.withDeadline(ctx)
 	defer cancel()
-	if s.raft.State() != raft.Leader {
+	if !s.isLeading() {
 		return ErrNotLeader
 	}
 	if restore.Pending(s.fsm, s.raft) { // raft does not fast-forward while a change is not committed

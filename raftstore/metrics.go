@@ -4,7 +4,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
@@ -193,7 +192,7 @@ func (c *stateCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(d.wanted, float64(space.Wanted))
 	gauge(d.snapshot, float64(s.fsm.SnapshotIndex()))
 	gauge(d.clock, time.Duration(s.ClusterTime()).Seconds())
-	if s.raft.State() != raft.Leader {
+	if !s.isLeading() {
 		return
 	}
 	for _, id := range s.voters() {

@@ -174,7 +174,7 @@ func (n *node) Format() uint32 { return n.fsm.Format() }
 // LastContact is how long ago this node received a message of a leader; 0 on the leader itself, -1
 // if it never has.
 func (n *node) LastContact() time.Duration {
-	if n.raft.State() == raft.Leader {
+	if n.isLeading() {
 		return 0
 	}
 	at := n.raft.LastContact()
@@ -278,9 +278,12 @@ func (n *node) every(interval time.Duration, do func()) {
 	}
 }
 
+// isLeading reports whether this node leads, even if it has not applied an entry of its term yet.
+func (n *node) isLeading() bool { return n.raft.State() == raft.Leader && !n.isSteppingDown() }
+
 // leads reports whether this node leads in term.
 func (n *node) leads(term uint64) bool {
-	return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && !n.isSteppingDown()
+	return n.isLeading() && n.raft.CurrentTerm() == term
 }
 
 // servers are the members by the latest configuration, which may not be committed yet. The slice

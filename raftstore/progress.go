@@ -21,12 +21,14 @@ import (
 const (
 	// stallHeartbeats is the number of heartbeat timeouts after which a commit is overdue.
 	stallHeartbeats = 3
-	// syncsPerCommit is the most syncs that a commit waits for in a row. That happens when the
-	// leader and a follower each begin a new segment of the log.
-	syncsPerCommit = 10
-	// longApply is how many times longer a leader may take while it applies entries or completes a
-	// restore. The engine can wait seconds for a compaction, and that of the next leader would, too.
+	// syncsPerAppend is the most syncs that an append waits for, when it begins a new segment.
+	syncsPerAppend = 5
+	// longApply is how many times longer a leader may take while it applies entries. The engine can
+	// wait seconds for a compaction, and that of the next leader would, too.
 	longApply = 20
+	// longRestore is how long a leader may take to complete a restore, for which it writes the
+	// whole state. The next leader would have to begin again.
+	longRestore = 10 * time.Minute
 	// A doubled limit is reset when no commit has been overdue for forgetAfter times that limit.
 	// For example, a limit of 3 s lasts a minute.
 	forgetAfter = 20
@@ -41,7 +43,7 @@ func (n *node) Stalled() error {
 	if n.appendFailed() {
 		return fmt.Errorf("%w: it cannot append to its Raft log: use another node, and check this node's disk", ErrNotReady)
 	}
-	if took := n.logs.Writing(); took > n.stallLimit()+syncsPerCommit*n.latency.shortest() {
+	if took := n.logs.Writing(); took > n.stallLimit()+syncsPerAppend*n.latency.shortest() {
 		return fmt.Errorf("%w: a write to its Raft log has hung for %s: use another node, and check this node's disk",
 			ErrNotReady, took.Round(100*time.Millisecond))
 	}
@@ -61,15 +63,14 @@ type progressWatch struct {
 	// so a cluster in which every leader is too slow settles on one.
 	stepDowns int
 	overdue   time.Time // when entries last waited longer than stallLimit
+	following time.Time // since when this node has followed a leader without interruption
 	stalled   bool      // whether Stalled returned an error at the last check
 }
 
 func (w *progressWatch) check() {
 	w.logStall()
 	term, commit := w.raft.CurrentTerm(), w.raft.CommitIndex()
-	if time.Since(w.overdue) > forgetAfter*w.stallLimit()<<w.stepDowns {
-		w.stepDowns = 0
-	}
+	w.resetLimits()
 	if commit != w.commit || !w.leads(term) || !w.entriesWait() {
 		w.commit = commit
 		w.since = time.Now()
@@ -83,14 +84,37 @@ func (w *progressWatch) check() {
 		return
 	}
 	if w.raft.CommitIndex() != commit || !w.leads(term) || !w.entriesWait() {
-		return // the stall has ended during the questions
+		return // the stall has ended while the voters were asked
 	}
 	w.log.Error("this leader commits nothing and steps down: check its disk and its network",
 		"for", time.Since(w.since).Round(time.Millisecond), "term", term)
 	w.stepDowns = min(w.stepDowns+1, maxDoublings)
-	w.candidacy.lastStall.Store(int64(time.Since(w.since)))
+	w.candidacy.abstainFor.Store(int64(w.abstention()))
 	w.candidacy.steppedDown.Set(time.Now())
 	w.leader.stepDown(term)
+}
+
+// abstention returns how long a leader that steps down now leaves the election to the others. It
+// has waited longer if their disks are slow, and their election then takes longer, too. A disk that
+// hangs needs no such time: the node cannot win before it responds, and may be needed then.
+func (w *progressWatch) abstention() time.Duration {
+	if w.logs.Writing() > 0 {
+		return 0
+	}
+	return 3 * min(time.Since(w.since), w.cfg.Election<<maxDoublings)
+}
+
+// resetLimits undoes the doubling when another leader has lasted, which shows that stepping down
+// has helped, or when this node's commits have been on time for long.
+func (w *progressWatch) resetLimits() {
+	if _, _, known := w.Leader(); !known || w.isLeading() {
+		w.following = time.Now()
+	}
+	helped := time.Since(w.following) > 2*w.cfg.StallTimeout
+	onTime := time.Since(w.overdue) > forgetAfter*w.stallLimit()<<w.stepDowns
+	if helped || onTime {
+		w.stepDowns = 0
+	}
 }
 
 // logStall logs when this node stops storing entries, and when it continues.
@@ -115,16 +139,19 @@ func (w *progressWatch) entriesWait() bool {
 // isWorking reports whether this leader's own work explains the wait, on a disk that responds.
 func (w *progressWatch) isWorking(waited time.Duration) bool {
 	_, applying := w.work.applying.Since()
-	restoring := w.fsm.RestoreIndex() > w.commit
+	// This disk gets more time than the others, so that chance does not decide among equal ones.
+	probeTimeout := w.probeTimeout(waited) * 3 / 2
 	var limit time.Duration
 	switch {
+	case w.fsm.RestoreIndex() > w.commit:
+		limit = longRestore
+		probeTimeout = w.cfg.StallTimeout // the restore itself slows the disk down
 	case w.logs.Writing() > 0:
 		limit = w.cfg.StallTimeout
-	case applying || restoring:
+	case applying:
 		limit = longApply * w.stallLimit()
 	}
-	// This disk gets twice the time of the others, so that chance does not decide among equal ones.
-	return waited < limit && w.syncsWithin(w.stopping, 2*w.probeTimeout(waited))
+	return waited < limit && w.syncsWithin(w.stopping, probeTimeout)
 }
 
 // othersCanLead reports whether the other voters that could do better are a majority without this
@@ -161,7 +188,7 @@ func (w *progressWatch) askCanLead(ctx context.Context, voter raft.Server, waite
 }
 
 // handleCanLead tells a leader whose entries wait whether this node could do better. That is so if
-// this node has had nothing to do for half of that time, and its disk is fast enough.
+// this node has had nothing to do for a while, and its disk is fast enough.
 func (w *progressWatch) handleCanLead(ctx context.Context, _ string, request []byte) ([]byte, error) {
 	if !w.isUp() {
 		return nil, status.Encode(ErrNotReady)
@@ -170,14 +197,14 @@ func (w *progressWatch) handleCanLead(ctx context.Context, _ string, request []b
 	if _, err := binary.Decode(request, binary.BigEndian, &waited); err != nil {
 		return nil, fmt.Errorf("decoding the leader's waiting time: %w", err)
 	}
-	idle := min(w.trans.Idle(), w.work.idle()) > waited/2
+	idle := min(w.trans.Idle(), w.work.idle()) > min(waited/2, w.stallLimit())
 	able := idle && w.candidacy.mayCampaign(true) && w.syncsWithin(ctx, w.probeTimeout(waited))
 	return binary.Append(nil, binary.BigEndian, able)
 }
 
-// probeTimeout returns the longest sync with which a commit takes less time than waited.
+// probeTimeout returns the longest sync with which an append takes less time than waited.
 func (w *progressWatch) probeTimeout(waited time.Duration) time.Duration {
-	return min(waited/syncsPerCommit, w.cfg.StallTimeout)
+	return min(waited/syncsPerAppend, w.cfg.StallTimeout)
 }
 
 // syncsWithin reports whether this node's disk completes a sync within timeout.

@@ -60,9 +60,15 @@ func TestALeaderWhoseDiskHangsStepsDown(t *testing.T) {
 		resume()
 		c.CheckEqual()
 		require.Empty(t, old.MustGet("queued"), "a refused write was applied")
+		time.Sleep(11 * time.Second)
 		c.MoveTo(old)
 		writeFor(t, 3*time.Second, old)
 		require.Same(t, old, c.Leader())
+
+		hangDisk(t, old)
+		begin = time.Now()
+		require.ErrorIs(t, <-putLater(old, "again"), raftstore.ErrOutcomeUnknown)
+		require.Less(t, time.Since(begin), 3*time.Second, "the limit stays doubled although the successor worked")
 	})
 }
 
@@ -146,7 +152,7 @@ func TestALeaderStaysIfNoOtherWouldDoBetter(t *testing.T) {
 			slowDisks(c.Nodes...)
 			time.AfterFunc(delay, c.Leader().Store.HangAppends())
 		}},
-		"a follower is down": {3, func(c *raftstoretest.Cluster) {
+		"a follower is down, and the stall is short": {3, func(c *raftstoretest.Cluster) {
 			c.Followers()[0].Stop()
 			slowDisks(c.Leader())
 		}},
@@ -186,6 +192,7 @@ func TestLeadersThatAreAllTooSlowCommitInTheEnd(t *testing.T) {
 			})
 		}
 		begin := time.Now()
+		term := c.Leader().Store.Term()
 		// The writes must succeed for longer than a doubled limit lasts without slow commits.
 		for failed := begin; time.Since(failed) < 70*time.Second; time.Sleep(500 * time.Millisecond) {
 			if _, err := c.Nodes[0].Put("k", "v"); err != nil {
@@ -193,6 +200,7 @@ func TestLeadersThatAreAllTooSlowCommitInTheEnd(t *testing.T) {
 				require.Less(t, time.Since(begin), 3*time.Minute, "the elections do not end: %v", err)
 			}
 		}
+		require.Greater(t, c.Leader().Store.Term(), term)
 	})
 }
 

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"runtime/debug"
@@ -18,7 +19,8 @@ var errQueueFull = fmt.Errorf("%w: the queue of proposals is full, and this call
 
 // errWaitedTooLong is the error of a command that was not sent before ctx ended.
 func errWaitedTooLong(ctx context.Context) error {
-	return fmt.Errorf("%w: the queue of proposals is full: %w", ErrOverloaded, ctx.Err())
+	return fmt.Errorf("%w: earlier writes have not finished in time: reduce the load, or check the disks and the network: %w",
+		ErrOverloaded, ctx.Err())
 }
 
 // proposal is the entry of a Proposal on its way through the leader's raft.
@@ -140,7 +142,7 @@ func (q *proposalQueue) wait(ctx context.Context, p *proposal, timing *Timing) (
 		timing.add(p.timingAt(p.ended))
 		return p.result, p.err
 	case <-ctx.Done():
-		cause, refusal = ctx.Err(), errWaitedTooLong(ctx)
+		cause, refusal = ctx.Err(), cmp.Or(q.Stalled(), errWaitedTooLong(ctx))
 	case <-p.interrupted:
 		cause, refusal = raft.ErrLeadershipLost, ErrNotLeader
 	}

@@ -19,14 +19,14 @@ import (
 // The methods of this package on internal/peer. Package restore has 5 and 9, other packages' ids
 // start at 100.
 const (
-	methodApply     uint16 = 1  // an encoded command -> command.Result, see timingTag; leader
-	methodReadIndex uint16 = 2  // nothing -> indexResponse; leader
-	methodMember    uint16 = 3  // nothing -> memberResponse in JSON, or ErrNotMember; any node
-	methodDisk      uint16 = 6  // nothing -> diskReport; any node
-	methodAwaitLock uint16 = 13 // a session, a zero byte and a key -> nothing, at its turn; leader
-	methodHistory   uint16 = 14 // see history.History.Serve; any node
-	methodCommitted uint16 = 15 // indexResponse -> nothing; follower
-	methodCanLead   uint16 = 16 // nanoseconds in 8 bytes -> a bool in 1 byte; follower
+	methodApply        uint16 = 1  // an encoded command -> command.Result, see timingTag; leader
+	methodReadIndex    uint16 = 2  // nothing -> indexResponse; leader
+	methodMember       uint16 = 3  // nothing -> memberResponse in JSON, or ErrNotMember; any node
+	methodDisk         uint16 = 6  // nothing -> diskReport; any node
+	methodAwaitLock    uint16 = 13 // a session, a zero byte and a key -> nothing, at its turn; leader
+	methodHistory      uint16 = 14 // see history.History.Serve; any node
+	methodCommitNotice uint16 = 15 // indexResponse -> nothing; follower
+	methodCanLead      uint16 = 16 // nanoseconds in 8 bytes -> a bool in 1 byte; follower
 
 	// A version that changes the digest of a state must use another id.
 	methodCompare uint16 = 12 // divergence.Report -> divergence.Round, in JSON; leader
@@ -60,7 +60,7 @@ func (s *Store) registerMethods() {
 	unguarded.Unguarded = true
 	s.server.Handle(methodMember, unguarded, s.handleMember)
 	s.server.Handle(methodDisk, peer.Small(longestCall), s.guard.handleDisk)
-	s.server.Handle(methodCommitted, peer.Small(longestCall), s.handleCommitted)
+	s.server.Handle(methodCommitNotice, peer.Small(longestCall), s.handleCommitNotice)
 	s.server.Handle(methodCanLead, peer.Small(longestCall), s.progress.handleCanLead)
 }
 
@@ -164,7 +164,7 @@ func (s *Store) serves(ctx context.Context, from string) error {
 	if err := s.usable(); err != nil {
 		return err
 	}
-	if s.raft.State() != raft.Leader {
+	if !s.isLeading() {
 		return ErrNotLeader
 	}
 	if s.isMember(from) {

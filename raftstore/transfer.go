@@ -26,7 +26,7 @@ func (l *leadership) Transfer(ctx context.Context, id string) error {
 	if err := l.usable(); err != nil {
 		return err
 	}
-	if l.raft.State() != raft.Leader {
+	if !l.isLeading() {
 		return ErrNotLeader
 	}
 	ctx, cancel := l.withDeadline(ctx)
@@ -53,7 +53,7 @@ func (l *leadership) otherVoters() []raft.Server {
 
 // handOver transfers leadership to another voter, if this node leads and there is one.
 func (l *leadership) handOver(ctx context.Context) {
-	if l.raft.State() != raft.Leader {
+	if !l.isLeading() {
 		return
 	}
 	targets := l.otherVoters()

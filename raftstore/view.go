@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore/internal/divergence"
 )
@@ -201,7 +199,7 @@ func (r *reader) waitVisible(ctx context.Context, index uint64) error {
 // as committed at some time within limit. The result is an estimate, because the leader's message
 // may have been delayed.
 func (r *reader) KeptUpWithin(limit time.Duration) bool {
-	if r.raft.State() == raft.Leader {
+	if r.isLeading() {
 		return true
 	}
 	estimate, _ := r.staleness.measure()
