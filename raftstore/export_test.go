@@ -183,3 +183,6 @@ func (s *Store) SetCompacting() {
 
 // CampaignLate makes this node wait much longer for its leader.
 func (s *Store) CampaignLate() { s.timer.setSlowJoiner(true) }
+
+// ProposeTick proposes a tick, and waits for its end.
+func (s *Store) ProposeTick() { _, _ = s.queue.proposeTick(s.Term(), 0) }

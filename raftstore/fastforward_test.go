@@ -247,3 +247,28 @@ func TestAStopWaitsForAFastForward(t *testing.T) {
 		require.NoError(t, <-done)
 	})
 }
+
+// An entry waits and the followers are idle, but the next leader would have to begin again.
+func TestALongFastForwardCausesNoElection(t *testing.T) {
+	testkit.Long(t)
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		leader := c.Leader()
+		term := leader.Store.Term()
+		done := make(chan error, 1)
+		leader.Store.AroundFastForwards(func(state io.Reader, install func(io.Reader) error) error {
+			err := install(atEnd(state, func() {
+				go leader.Store.ProposeTick()
+				setFsync(leader, time.Second)
+				time.Sleep(8 * time.Second)
+				setFsync(leader, 0)
+			}))
+			done <- err
+			return err
+		})
+		beginRestore(t, leader)
+		require.NoError(t, <-done)
+		wantRestored(t, c)
+		require.Equal(t, term, c.Leader().Store.Term())
+	})
+}
