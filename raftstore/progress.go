@@ -63,14 +63,15 @@ type progressWatch struct {
 	// so a cluster in which every leader is too slow settles on one.
 	stepDowns int
 	overdue   time.Time // when entries last waited longer than stallLimit
-	following time.Time // since when this node has followed a leader without interruption
 	stalled   bool      // whether Stalled returned an error at the last check
 }
 
 func (w *progressWatch) check() {
 	w.logStall()
 	term, commit := w.raft.CurrentTerm(), w.raft.CommitIndex()
-	w.resetLimits()
+	if time.Since(w.overdue) > forgetAfter*w.stallLimit()<<w.stepDowns {
+		w.stepDowns = 0
+	}
 	if commit != w.commit || !w.leads(term) || !w.entriesWait() {
 		w.commit = commit
 		w.since = time.Now()
@@ -102,19 +103,6 @@ func (w *progressWatch) abstention() time.Duration {
 		return 0
 	}
 	return 3 * min(time.Since(w.since), w.cfg.Election<<maxDoublings)
-}
-
-// resetLimits undoes the doubling when another leader has lasted, which shows that stepping down
-// has helped, or when this node's commits have been on time for long.
-func (w *progressWatch) resetLimits() {
-	if _, _, known := w.Leader(); !known || w.isLeading() {
-		w.following = time.Now()
-	}
-	helped := time.Since(w.following) > 2*w.cfg.StallTimeout
-	onTime := time.Since(w.overdue) > forgetAfter*w.stallLimit()<<w.stepDowns
-	if helped || onTime {
-		w.stepDowns = 0
-	}
 }
 
 // logStall logs when this node stops storing entries, and when it continues.

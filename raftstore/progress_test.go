@@ -60,15 +60,9 @@ func TestALeaderWhoseDiskHangsStepsDown(t *testing.T) {
 		resume()
 		c.CheckEqual()
 		require.Empty(t, old.MustGet("queued"), "a refused write was applied")
-		time.Sleep(11 * time.Second)
 		c.MoveTo(old)
 		writeFor(t, 3*time.Second, old)
 		require.Same(t, old, c.Leader())
-
-		hangDisk(t, old)
-		begin = time.Now()
-		require.ErrorIs(t, <-putLater(old, "again"), raftstore.ErrOutcomeUnknown)
-		require.Less(t, time.Since(begin), 3*time.Second, "the limit stays doubled although the successor worked")
 	})
 }
 
