@@ -139,6 +139,8 @@ func (l *leader) checkQuorum(ctx context.Context, leaving raftstore.Server, serv
 		switch {
 		case id != l.cfg.NodeID && (info == nil || info.Removed || info.Diverged):
 			remedies = append(remedies, "start or remove "+id)
+		case info != nil && info.Stalled:
+			remedies = append(remedies, "repair the disk of "+id+", or remove that node")
 		case info != nil && info.behind:
 			remedies = append(remedies, "wait until "+id+" has caught up")
 		case info != nil && info.DiskFull && needsDisk:

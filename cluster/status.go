@@ -119,6 +119,7 @@ func (m *Manager) askPeers(ctx context.Context) ([]Peer, []*nodeInfo) {
 			p.HistoryShortened = info.HistoryShortened
 			p.HistoryFetching = info.HistoryFetching
 			p.Behind = info.behind
+			p.Stalled = info.Stalled
 			p.Healthy = !info.Removed && !info.Diverged && (info.Leader || inTouch)
 		}
 	}

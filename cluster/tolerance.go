@@ -7,7 +7,13 @@ import (
 
 // FailureTolerance returns how many more voters may fail before the cluster refuses writes. It is
 // also 0 if the available voters are not a majority.
-func FailureTolerance(peers []Peer) int {
+func FailureTolerance(peers []Peer) int { return max(spareVoters(peers), 0) }
+
+// MajorityAvailable reports whether the available voters are a majority.
+func MajorityAvailable(peers []Peer) bool { return spareVoters(peers) >= 0 }
+
+// spareVoters returns the number of available voters minus the size of a majority.
+func spareVoters(peers []Peer) int {
 	all, available := 0, 0
 	for _, p := range peers {
 		if p.Voter {
@@ -17,7 +23,7 @@ func FailureTolerance(peers []Peer) int {
 			}
 		}
 	}
-	return max(available-(all/2+1), 0)
+	return available - (all/2 + 1)
 }
 
 // CheckVoters returns nil if all voters are available. Otherwise its error names each
@@ -31,6 +37,8 @@ func CheckVoters(peers []Peer) error {
 			faults = append(faults, p.ID+" has diverged: stop it and run `konsul cluster reset` on its data directory")
 		case p.DiskFull:
 			faults = append(faults, p.ID+" has a full disk: free space on it")
+		case p.Stalled:
+			faults = append(faults, p.ID+" has a disk that hangs or fails: check that disk")
 		case p.Unreachable:
 			faults = append(faults, fmt.Sprintf("%s is unreachable: start it, or remove it with `konsul cluster leave %[1]s`", p.ID))
 		case p.Healthy && p.Behind:
@@ -49,7 +57,7 @@ func CheckVoters(peers []Peer) error {
 // several seconds, and their log lacks entries that another member has applied. Such a member
 // acknowledges no new write before it has received those entries. The number of missing entries is
 // no measure: under load a healthy follower lacks thousands, and a few large ones take minutes on a
-// slow link. A member whose disk hangs is behind, too, even if it leads.
+// slow link.
 //
 // infos has nil for members that did not respond.
 func markBehind(infos []*nodeInfo) {
@@ -62,6 +70,6 @@ func markBehind(infos []*nodeInfo) {
 		}
 	}
 	for _, info := range serving {
-		info.behind = info.Stalled || (info.Stale && info.LastLogIndex < applied)
+		info.behind = info.Stale && info.LastLogIndex < applied
 	}
 }

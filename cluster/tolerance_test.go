@@ -26,6 +26,7 @@ func TestFailureTolerance(t *testing.T) {
 		"no majority":   {[]cluster.Peer{up, down, down}, 0, "unreachable"},
 		"non-voters":    {[]cluster.Peer{up, up, {Healthy: true}, {}}, 0, ""},
 		"a full disk":   {[]cluster.Peer{up, up, {Voter: true, Healthy: true, DiskFull: true}}, 0, "full disk"},
+		"a hung disk":   {[]cluster.Peer{up, up, {Voter: true, Healthy: true, Stalled: true}}, 0, "disk that hangs"},
 		"diverged":      {[]cluster.Peer{up, up, {Voter: true, Diverged: true}}, 0, "cluster reset"},
 		"unhealthy":     {[]cluster.Peer{up, up, {Voter: true}}, 0, "does not follow"},
 	} {

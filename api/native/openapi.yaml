@@ -3035,7 +3035,7 @@ components:
       required: [
         id, address, api_address, voter, leader, last_contact_ms, applied_index, healthy, behind, version, format, diverged,
         last_log_term, last_log_index, disk_full, history_seconds, history_quiet_seconds, history_shortened,
-        history_fetching, clock_offset_ms, unreachable]
+        history_fetching, clock_offset_ms, stalled, unreachable]
       properties:
         id: {type: string}
         name: {type: string, description: The name in the registry. It is missing while it is unknown.}
@@ -3049,7 +3049,8 @@ components:
           description: The time since the member's last contact with the leader; -1 if it does not respond.
         applied_index: {$ref: "#/components/schemas/Index"}
         healthy: {type: boolean}
-        behind: {type: boolean, description: "The member lacks committed entries and has not kept up with the leader for 5 s, or its disk hangs."}
+        behind: {type: boolean, description: "The member lacks committed entries and has not kept up with the leader for 5 s."}
+        stalled: {type: boolean, description: "The member stores no entries, because its disk hangs or fails."}
         version: {type: string}
         format: {type: integer, description: The newest log format that the member reads.}
         diverged: {type: boolean}

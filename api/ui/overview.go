@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/service"
 )
@@ -68,6 +69,7 @@ func overviewPage(c *call) error {
 		}
 	}
 	slices.SortStableFunc(members, func(a, b member) int { return strings.Compare(a.Name, b.Name) })
+	d["MajorityAvailable"] = cluster.MajorityAvailable(s.Peers)
 	d["Problems"] = problems(s, h, members)
 	return c.page("overview", "Overview", d)
 }
@@ -88,13 +90,20 @@ func (u *Console) urlOf(p wire.Peer, fromHTTPS bool) string {
 }
 
 func problems(s wire.Status, h wire.Health, members []member) (all []problem) {
-	if s.LeaderID == "" {
+	stalled := slices.ContainsFunc(s.Peers, func(p wire.Peer) bool { return p.ID == s.NodeID && p.Stalled })
+	switch {
+	case stalled: // it cannot store a new term, so it may not know the current leader
+		all = append(all, problem{
+			Text: "The disk of this node hangs or fails, so this page may be out of date. " +
+				"Check the disk, and use the other nodes.",
+		})
+	case s.LeaderID == "":
 		all = append(all, problem{
 			Text:       "There is no leader, so writes fail, and this node's data may be out of date. Start a majority of the nodes.",
 			LastResort: "A recovery makes a new cluster of the remaining nodes, and may lose the newest writes. See:",
 			Command:    "konsul cluster recover --help",
 		})
-	} else if h.Reason != "" {
+	case h.Reason != "":
 		all = append(all, problem{Text: "This node is not healthy: " + h.Reason})
 	}
 	for _, p := range members {
@@ -111,6 +120,9 @@ func problems(s wire.Status, h wire.Health, members []member) (all []problem) {
 			all = append(all, problem{Text: "The data of node " + p.Name + " differs from the majority's. Stop the node and reset it:", Command: "konsul cluster reset --data-dir DIR --http-addr OTHER-NODES"})
 		case p.DiskFull:
 			all = append(all, problem{Text: "The disk of node " + p.Name + " is full. Add space, or delete keys and compact:", Command: "konsul cluster compact " + p.ID})
+		case p.Stalled && p.ID == s.NodeID: // reported above
+		case p.Stalled:
+			all = append(all, problem{Text: "The disk of node " + p.Name + " hangs or fails. Check that disk."})
 		case !p.Healthy && s.LeaderID != "":
 			all = append(all, problem{Text: "Node " + p.Name + " has no contact with a leader. Check its network, and what it sees:", Command: "konsul cluster status --http-addr " + p.APIAddress})
 		case p.Healthy && p.Behind:

@@ -48,3 +48,28 @@ func TestANodeHasOneName(t *testing.T) {
 		assert.NotContains(t, text, apitest.LocalID, target)
 	}
 }
+
+func TestTheOverviewNamesAHungDisk(t *testing.T) {
+	overview := func(leader string, peers ...wire.Peer) string {
+		members := apitest.SomeCluster()
+		members.StatusFunc = func() wire.Status { return wire.Status{NodeID: "n1", LeaderID: leader, Peers: peers} }
+		console := func(s *service.Service) api.Frontend { return New(s).Frontend() }
+		s := apitest.Start(t, apitest.Config{Frontends: []apitest.Frontend{console}}, apitest.NewLocal(t), members)
+		return string(s.Get("/ui/").Want(200).Body)
+	}
+	up := func(id string) wire.Peer { return wire.Peer{ID: id, Voter: true, Healthy: true} }
+	hung := func(id string) wire.Peer { return wire.Peer{ID: id, Voter: true, Healthy: true, Stalled: true} }
+
+	page := overview("", hung("n1"), up("n2"), up("n3"))
+	assert.Contains(t, page, "The disk of this node hangs")
+	assert.NotContains(t, page, "Start a majority")
+	assert.NotContains(t, page, "cluster recover")
+
+	page = overview("n1", up("n1"), hung("n2"), up("n3"))
+	assert.Contains(t, page, "The disk of node n2 hangs")
+	assert.Contains(t, page, "The next failure")
+
+	page = overview("n1", up("n1"), hung("n2"), hung("n3"))
+	assert.Contains(t, page, "not a majority")
+	assert.NotContains(t, page, "The next failure")
+}

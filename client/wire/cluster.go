@@ -55,8 +55,10 @@ type Peer struct {
 	// Healthy is set if the member responded, and is the leader or has contact with it.
 	Healthy bool `json:"healthy"`
 	// Behind is set if the member lacks committed entries, and has not kept up with the leader for
-	// several seconds, or if its disk hangs. It acknowledges no new write until it has caught up.
+	// several seconds. It acknowledges no new write until it has caught up.
 	Behind bool `json:"behind"`
+	// Stalled is set if the member stores no entries, because its disk hangs or fails.
+	Stalled bool `json:"stalled"`
 	// Version and Format are the member's version and the newest log format that it reads.
 	Version string `json:"version"`
 	Format  uint32 `json:"format"`
@@ -87,7 +89,7 @@ type Peer struct {
 }
 
 // Available reports whether the member can acknowledge new data.
-func (p Peer) Available() bool { return p.Healthy && !p.Behind && !p.DiskFull }
+func (p Peer) Available() bool { return p.Healthy && !p.Behind && !p.Stalled && !p.DiskFull }
 
 // DiskLow reports whether the member has less free disk space than it should have for its data.
 func (p Peer) DiskLow() bool { return p.DiskFreeBytes < p.DiskWantedBytes }

@@ -104,7 +104,7 @@ func (c *Cluster) WaitVoters(voters int, nodes ...*Node) {
 			s := n.Manager.Status(context.Background())
 			have := 0
 			for _, p := range s.Peers {
-				if p.Voter && p.Healthy && !p.Behind && p.APIAddress != "" {
+				if p.Voter && p.Healthy && !p.Behind && !p.Stalled && p.APIAddress != "" {
 					have++
 				}
 			}

@@ -127,6 +127,11 @@ func TestAutopilotHealth(t *testing.T) {
 	if h := read(200); !h.Healthy || h.FailureTolerance != 1 {
 		t.Errorf("%+v", h)
 	}
+	cl.PeersFunc()[2].Stalled = true
+	if h := read(429); h.FailureTolerance != 0 || h.Servers[2].Healthy {
+		t.Errorf("%+v", h)
+	}
+	cl.PeersFunc()[2].Stalled = false
 	cl.PeersFunc()[2].Behind = true
 	if h := read(429); h.FailureTolerance != 0 || h.Servers[2].Healthy || h.Servers[2].SerfStatus != "alive" {
 		t.Errorf("%+v", h)

@@ -57,7 +57,7 @@ func TestFieldNames(t *testing.T) {
 		}
 	}
 	peer := s.Get("/cluster/peers").Object()["peers"].([]any)[0].(map[string]any)
-	if got := strings.Join(slices.Sorted(maps.Keys(peer)), " "); got != "address api_address applied_index behind clock_offset_ms disk_free_bytes disk_full disk_wanted_bytes diverged format healthy history_fetching history_quiet_seconds history_seconds history_shortened id last_contact_ms last_log_index last_log_term leader unreachable version voter" {
+	if got := strings.Join(slices.Sorted(maps.Keys(peer)), " "); got != "address api_address applied_index behind clock_offset_ms disk_free_bytes disk_full disk_wanted_bytes diverged format healthy history_fetching history_quiet_seconds history_seconds history_shortened id last_contact_ms last_log_index last_log_term leader stalled unreachable version voter" {
 		t.Errorf("peer: %s", got)
 	}
 	for field, want := range map[string]string{

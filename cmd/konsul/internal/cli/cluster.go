@@ -154,7 +154,9 @@ func printTroubles(out io.Writer, s client.Status) error {
 		if p.Voter && p.Unreachable && s.LeaderID != "" {
 			found = append(found, fmt.Sprintf("%s: unreachable; start it, or, if its data is lost, remove it with `konsul cluster leave %s`", label, p.ID))
 		}
-		if p.Healthy && p.Behind {
+		if p.Stalled {
+			found = append(found, label+": its disk hangs or fails; check that disk, and use the other nodes")
+		} else if p.Healthy && p.Behind {
 			found = append(found, label+": far behind the leader; wait until it has caught up, or check its network and disk")
 		}
 		if p.DiskFull {
@@ -282,6 +284,9 @@ func printPeers(out io.Writer, peers []client.Peer) error {
 
 // healthy returns a member's cell in the column HEALTHY.
 func healthy(p client.Peer) string {
+	if p.Stalled {
+		return "disk hangs"
+	}
 	if p.Healthy && p.Behind {
 		return "behind"
 	}
