@@ -7,6 +7,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -124,6 +125,10 @@ type Admin struct {
 	moving atomic.Bool
 	// withdrawn is set by Withdraw.
 	withdrawn atomic.Bool
+
+	checkMu sync.Mutex
+	// check is the newest check of the engine; see startEngineCheck.
+	check *engineCheck
 }
 
 // New returns the operations on a node and its cluster.

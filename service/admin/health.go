@@ -16,7 +16,6 @@ import (
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/disk/filesys"
-	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
@@ -65,8 +64,15 @@ func (a *Admin) OwnHealth(ctx context.Context, c *request.Caller) (wire.Health, 
 }
 
 func (a *Admin) ownHealth(ctx context.Context) wire.Health {
-	history, historyErr := a.node.History().Report()
-	h := wire.Health{Persistence: a.persistenceHealth(history, historyErr), Raft: a.raftHealth()}
+	ctx, cancel := context.WithTimeout(ctx, a.cfg.HealthTimeout)
+	defer cancel()
+	check := a.startEngineCheck()
+	readyErr := a.ready(ctx)
+	engine, hangErr := check.wait(ctx)
+	if hangErr != nil {
+		engine.history = a.node.History().CachedReport()
+	}
+	h := wire.Health{Persistence: a.persistenceHealth(engine), Raft: a.raftHealth()}
 	if a.cfg.Warnings != nil {
 		h.Warnings = a.cfg.Warnings()
 	}
@@ -76,16 +82,16 @@ func (a *Admin) ownHealth(ctx context.Context) wire.Health {
 	if warning := a.node.DiskSpace().Warning(); warning != "" {
 		h.Warnings = append(slices.Clip(h.Warnings), warning)
 	}
-	if history.Shortened {
+	if engine.history.Shortened {
 		h.Warnings = append(slices.Clip(h.Warnings), raftstore.HistoryShortened)
 	}
-	h.Status, h.Reason = a.diagnose(h, a.ready(ctx))
+	h.Status, h.Reason = a.diagnose(h, readyErr, hangErr)
 	return h
 }
 
 // diagnose returns the status of a health report, and its most serious reason.
-func (a *Admin) diagnose(h wire.Health, ready error) (status, reason string) {
-	degraded := a.node.Degraded()
+func (a *Admin) diagnose(h wire.Health, ready, hang error) (status, reason string) {
+	degraded := cmp.Or(a.node.Degraded(), hang)
 	switch {
 	case !h.Persistence.Healthy:
 		return wire.NodeUnhealthy, "the engine does not respond"
@@ -106,13 +112,13 @@ func (a *Admin) diagnose(h wire.Health, ready error) (status, reason string) {
 	return wire.NodeHealthy, ""
 }
 
-func (a *Admin) persistenceHealth(history history.Report, historyErr error) wire.PersistenceHealth {
+func (a *Admin) persistenceHealth(engine engineReport) wire.PersistenceHealth {
 	node, kind := a.node, a.cfg.PersistenceType
-	usage, usageErr := node.Usage()
-	disk, counts := withEngine(a.directories(), usage), node.Counts()
+	history, disk := engine.history, engine.disk
+	counts := node.Counts()
 	used, quota := node.RegistryUsage()
 	return wire.PersistenceHealth{
-		Enabled: kind != "memory", Type: kind, Healthy: usageErr == nil && historyErr == nil && a.engineReads(),
+		Enabled: kind != "memory", Type: kind, Healthy: !engine.failed,
 		DiskUsageBytes: disk.Total(), Disk: disk, NumKeys: counts.Keys, NumServices: counts.Services,
 		RegistryBytes: used, RegistryQuotaBytes: quota,
 		History: wire.HistoryHealth{

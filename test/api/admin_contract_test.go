@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -236,6 +237,27 @@ func TestHealth(t *testing.T) {
 		t.Fatalf("%s", h.Body)
 	}
 	s.Get("/health/live").Want(200)
+}
+
+func TestHealthRespondsWhileTheDiskHangs(t *testing.T) {
+	t.Parallel()
+	var blocked atomic.Int32
+	node := &apitest.Node{Node: apitest.NewLocal(t)}
+	node.UsageFunc = func() (mvcc.Usage, error) {
+		blocked.Add(1)
+		<-t.Context().Done()
+		return mvcc.Usage{}, mvcc.ErrClosed
+	}
+	s := apitest.Start(t, apitest.Config{}, node, apitest.SomeCluster())
+	for range 2 {
+		h := s.Get("/health").Want(200)
+		if h.String("status") != "degraded" || !strings.Contains(h.String("reason"), "disk hangs") {
+			t.Fatalf("%s", h.Body)
+		}
+	}
+	if n := blocked.Load(); n > 1 {
+		t.Errorf("%d goroutines wait for the disk, want one", n)
+	}
 }
 
 func TestMetrics(t *testing.T) {
