@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/wire"
@@ -54,7 +55,8 @@ func fail(f api.Failure) (status int, text string) {
 		}
 		return http.StatusForbidden, "Permission denied: " + f.Text
 	case "outcome_unknown":
-		return http.StatusInternalServerError, "rpc error: outcome unknown: " + f.Text
+		const unknown = "outcome unknown: "
+		return http.StatusInternalServerError, "rpc error: " + unknown + strings.TrimPrefix(f.Text, unknown)
 	case "not_ready", "shutting_down":
 		return http.StatusInternalServerError, f.Text
 	}
