@@ -15,6 +15,8 @@ type engineReport struct {
 	history history.Report
 	disk    wire.DiskUsage
 	failed  bool
+
+	registryBytes, registryQuota uint64
 }
 
 // engineCheck is one attempt to get an engineReport.
@@ -43,10 +45,14 @@ func (a *Admin) startEngineCheck() *engineCheck {
 func (a *Admin) readEngine() engineReport {
 	report, historyErr := a.node.History().Report()
 	usage, usageErr := a.node.Usage()
+	used, quota := a.node.RegistryUsage()
 	return engineReport{
 		history: report,
 		disk:    withEngine(a.directories(), usage),
 		failed:  historyErr != nil || usageErr != nil || !a.engineReads(),
+
+		registryBytes: used,
+		registryQuota: quota,
 	}
 }
 

@@ -116,11 +116,10 @@ func (a *Admin) persistenceHealth(engine engineReport) wire.PersistenceHealth {
 	node, kind := a.node, a.cfg.PersistenceType
 	history, disk := engine.history, engine.disk
 	counts := node.Counts()
-	used, quota := node.RegistryUsage()
 	return wire.PersistenceHealth{
 		Enabled: kind != "memory", Type: kind, Healthy: !engine.failed,
 		DiskUsageBytes: disk.Total(), Disk: disk, NumKeys: counts.Keys, NumServices: counts.Services,
-		RegistryBytes: used, RegistryQuotaBytes: quota,
+		RegistryBytes: engine.registryBytes, RegistryQuotaBytes: engine.registryQuota,
 		History: wire.HistoryHealth{
 			OldestIndex: history.Oldest, Seconds: int64(history.Age().Seconds()), Bytes: history.Bytes, LimitBytes: history.Limit,
 			QuietOldestIndex: history.QuietOldest, QuietSeconds: int64(history.QuietAge().Seconds()), Shortened: history.Shortened,
