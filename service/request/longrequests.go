@@ -19,6 +19,8 @@ const (
 	contactEvery = time.Second
 	// minContactTimeout is enough for the response of a distant leader.
 	minContactTimeout = 2 * time.Second
+	// maxStalledAge replaces maxStateAge for the waiting reads of a node whose disk hangs.
+	maxStalledAge = contactEvery + minContactTimeout
 )
 
 // LongRequests has the watches, waiting reads and long streams of a Gate, so that its Authority can
@@ -37,6 +39,7 @@ type LongRequest struct {
 	access
 	// needsLeader is set if the request relies on current tokens, or waits for changes.
 	needsLeader bool
+	waits       bool
 	writes      bool
 	end         context.CancelCauseFunc
 	// response is set for a request that is sending; see Caller.Sending.
@@ -62,7 +65,9 @@ func (l *LongRequests) enter(c *Caller, end context.CancelCauseFunc) (leave func
 
 func newLongRequest(c *Caller, end context.CancelCauseFunc) *LongRequest {
 	needsLeader := c.waitsForChange || (c.tokens() != nil && !c.readsOwnState())
-	return &LongRequest{access: c.access, needsLeader: needsLeader, writes: c.action.Writes, end: end}
+	return &LongRequest{
+		access: c.access, needsLeader: needsLeader, waits: c.waitsForChange, writes: c.action.Writes, end: end,
+	}
 }
 
 // The callers of add and remove hold mu.
@@ -118,6 +123,10 @@ func (l *LongRequests) review(ctx context.Context, b *Backend) {
 			reads := func(r *LongRequest) bool { return !r.writes && r.response == nil }
 			l.endIf(reads, apierror.NotReady(err))
 		}
+		if err := b.checkStall(); err != nil {
+			waits := func(r *LongRequest) bool { return r.waits && !r.writes && r.response == nil }
+			l.endIf(waits, apierror.NotReady(err))
+		}
 		if b.cfg.ACL {
 			l.reviewTokens(b)
 		}
@@ -139,6 +148,15 @@ func (l *LongRequests) checkContact(ctx context.Context, b *Backend) {
 			l.endIf(func(r *LongRequest) bool { return r.needsLeader }, errNoContact)
 		}
 	}
+}
+
+// checkStall returns an error if this node may miss changes because its disk hangs. If all disks
+// hang, nothing is committed and the leader still confirms this node's state, so its clients stay.
+func (b *Backend) checkStall() error {
+	if b.stateAge() < maxStalledAge {
+		return nil
+	}
+	return b.node.Stalled()
 }
 
 func (l *LongRequests) endIf(matches func(*LongRequest) bool, cause error) {
@@ -170,7 +188,7 @@ func (l *LongRequests) reviewTokens(b *Backend) {
 // later, because the client would take its silence for the absence of changes.
 func BeginWait(ctx context.Context, b *Backend, c *Caller) error {
 	c.waitsForChange = true
-	if b.stateAge() < maxStateAge {
+	if b.stateAge() < maxStateAge && b.checkStall() == nil {
 		return nil
 	}
 	return b.askLeader(ctx, c.gate.cfg.ReadTimeout)

@@ -37,6 +37,8 @@ type Node interface {
 
 	// Readable returns an error if this node does not have the cluster's state. View checks it.
 	Readable() error
+	// Stalled returns an error if this node stores no entries, because its disk hangs or fails.
+	Stalled() error
 	View(ctx context.Context, o raftstore.ReadOptions) (StateView, raftstore.ReadInfo, error)
 	// Newest returns this node's published state, without a request to the leader.
 	Newest() (StateView, error)
