@@ -195,7 +195,7 @@ func failure(ctx context.Context, r *api.Request, err error) error {
 	case r.Context().Err() != nil:
 		return apierror.ErrClientGone
 	case errors.Is(err, apicall.ErrOutcomeUnknown):
-		return apierror.New("outcome_unknown", "the write may or may not have been applied: %v", err)
+		return apierror.New("outcome_unknown", "outcome unknown: the write may or may not have been applied: %v", err)
 	case apierror.Ended(ctx) != nil:
 		return apierror.Ended(ctx)
 	}

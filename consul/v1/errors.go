@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/wire"
@@ -55,8 +54,7 @@ func fail(f api.Failure) (status int, text string) {
 		}
 		return http.StatusForbidden, "Permission denied: " + f.Text
 	case "outcome_unknown":
-		const unknown = "outcome unknown: "
-		return http.StatusInternalServerError, "rpc error: " + unknown + strings.TrimPrefix(f.Text, unknown)
+		return http.StatusInternalServerError, "rpc error: " + f.Text
 	case "not_ready", "shutting_down":
 		return http.StatusInternalServerError, f.Text
 	}
