@@ -136,7 +136,8 @@ func (o *offlineFlags) config(cmd *cobra.Command) (cfg raftstore.Config, err err
 
 func runSkip(cmd *cobra.Command, o *offlineFlags, index uint64) error {
 	out := o.messages(cmd)
-	fmt.Fprintf(out, "The changes of log entry %d will be lost. Every node of the cluster must skip it.\n", index)
+	fmt.Fprintf(out, "If this node cannot apply log entry %d, it will skip the entry and lose its changes.\n"+
+		"Every node of the cluster must then skip it.\n", index)
 	if err := o.confirm(cmd); err != nil {
 		return err
 	}

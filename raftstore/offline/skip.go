@@ -10,6 +10,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/disk/statefile"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/startup"
@@ -21,7 +22,7 @@ import (
 //
 // Skip replays the log into a temporary engine, and accepts only the entry at which that fails. If
 // the entry ends the process, the next call accepts it. Durable on return; repeating it changes
-// nothing. Errors: ErrLocked, ErrBadConfig, ErrDamaged.
+// nothing. Errors: ErrLocked, ErrBadConfig, ErrDamaged, and those of the disk.
 func Skip(ctx context.Context, cfg raftstore.Config, index uint64) error {
 	dir := cfg.DataDir
 	lock, err := datadir.Lock(dir)
@@ -47,7 +48,12 @@ func Skip(ctx context.Context, cfg raftstore.Config, index uint64) error {
 		return errApplies(index)
 	}
 	defer os.RemoveAll(datadir.TrialDir(dir)) // if this fails, the next start removes it
-	if err := checkFailsAt(ctx, cfg, id, index); err != nil {
+	err = checkFailsAt(ctx, cfg, id, index)
+	if store.IsNoSpace(err) {
+		return fmt.Errorf("entry %d is not skipped, because the check cannot write a temporary copy of the data: "+
+			"free disk space in %s and repeat the command: %w", index, dir, err)
+	}
+	if err != nil {
 		return err
 	}
 	return id.Skip(index)
@@ -82,8 +88,8 @@ func checkFailsAt(ctx context.Context, cfg raftstore.Config, id *datadir.Identit
 		return err
 	}
 	defer files.Close()
-	stop := context.AfterFunc(ctx, files.DB.Store().StopWaiting) // on a full disk the engine waits
-	defer stop()
+	// If the trial waited for disk space and were killed, the crash marker would blame the entry.
+	files.DB.Store().StopWaiting()
 	r := &recovery{Files: files, dir: cfg.DataDir, origin: origin}
 	r.fsm, err = fsm.New(files.DB, options.Logger, nil)
 	if err != nil {
@@ -112,8 +118,9 @@ func (r *recovery) replayToFailure(ctx context.Context, index uint64) error {
 		return err
 	}
 	if index > last {
-		return fmt.Errorf("%w: the log of this node ends at %d, before entry %d: if the index is right, "+
-			"start the other nodes and run `konsul cluster reset` for this one; "+
+		return fmt.Errorf("%w: no entry fails on this node, and its log ends at %d, before entry %d: "+
+			"if the other nodes fail at that entry, skip it there, "+
+			"start them and run `konsul cluster reset` for this one; "+
 			"it adopts their skipped entries when it joins", raftstore.ErrBadConfig, last, index)
 	}
 	marker := crashMarker(r.dir, index)

@@ -93,6 +93,7 @@ func TestSkipAcceptsOnlyTheEntryThatFails(t *testing.T) {
 		require.NoError(t, skip(bad), "a repetition")
 		require.ErrorContains(t, skip(after), "can apply")
 		require.ErrorContains(t, skip(after+1), "cluster reset")
+		require.ErrorContains(t, skip(after+1), "no entry fails")
 		require.NoDirExists(t, datadir.TrialDir(n.Config.DataDir))
 
 		n.Start()
