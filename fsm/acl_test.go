@@ -180,6 +180,45 @@ func TestTokensExpire(t *testing.T) {
 	}
 }
 
+// mustExpireIn waits until a token expires, and checks that this takes exactly the given time.
+func mustExpireIn(t *testing.T, m *Machine, secret string, life time.Duration) {
+	t.Helper()
+	time.Sleep(life - 1)
+	mustAllow(t, m, time.Duration(m.ClusterTime()), secret, "k", acl.Read, true)
+	time.Sleep(1)
+	stopped, _ := m.Clock()
+	mustAllow(t, m, time.Duration(stopped), secret, "k", acl.Read, false)
+}
+
+func TestAnOutageDoesNotExtendAToken(t *testing.T) {
+	const life, stopped = 10 * time.Second, time.Second
+	bubble.Test(t, func(t *testing.T) {
+		m := New(t)
+		access(m, stopped, tokenOf("t", life, acl.Management))
+		mustExpireIn(t, m, "t", life)
+
+		update := &command.Acl{Step: command.Acl_UPDATE_TOKEN, Id: "t", Policies: []string{acl.ReadOnly}}
+		mustCode(t, access(m, stopped, update), command.Result_OK, "")
+		mustAllow(t, m, stopped, "t", "k", acl.Read, false)
+		require.NoError(t, m.Restore(snapshotOf(t, m).Reader()))
+		mustAllow(t, m, stopped, "t", "k", acl.Read, false)
+
+		// A new token gets its full life, even with the id and the deadline of the old one.
+		access(m, stopped, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: "t"})
+		access(m, stopped, tokenOf("t", life, acl.Management))
+		mustExpireIn(t, m, "t", life)
+	})
+}
+
+func TestAnOutageDoesNotExtendATokenThatWasAppliedLate(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		m := New(t)
+		access(m, time.Second, tokenOf("t", time.Minute, acl.Management))
+		m.Tick(51 * time.Second)
+		mustExpireIn(t, m, "t", 10*time.Second)
+	})
+}
+
 func TestTheFirstTokenIsCreatedOnce(t *testing.T) {
 	m := New(t)
 	first := func(id string) *command.Acl {

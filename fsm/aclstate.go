@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -27,6 +28,8 @@ type aclState struct {
 	// the change shortly before it is read into state. Readers wait for that on settled.
 	behind  uint64
 	settled *sync.Cond
+	// epoch is the last argument of limitDeadlines. Only the applying goroutine uses it.
+	epoch time.Time
 }
 
 func (a *aclState) init(db *mvcc.DB) { a.db, a.settled = db, sync.NewCond(a.mu.RLocker()) }
@@ -108,13 +111,18 @@ func (a *aclState) load() error {
 	if err := view.Scan(keys.ACLKey(), nil, next.set); err != nil {
 		return fmt.Errorf("reading policies and tokens: %w", err)
 	}
+	now, err := view.Time()
+	if err != nil {
+		return fmt.Errorf("reading cluster time: %w", err)
+	}
+	a.limitDeadlines(next.Tokens, epochOf(now, time.Now()))
 	a.set(next.build())
 	return nil
 }
 
 // update reads the policies and tokens that a batch has changed. Only the applying goroutine calls
 // it.
-func (a *aclState) update(changes []history.Change) error {
+func (a *aclState) update(changes []history.Change, epoch time.Time) error {
 	if a.behind == 0 {
 		return nil
 	}
@@ -142,8 +150,44 @@ func (a *aclState) update(changes []history.Change) error {
 			return fmt.Errorf("reading policies and tokens: %w", err)
 		}
 	}
+	a.limitDeadlines(next.Tokens, epoch)
 	a.set(next.build())
 	return nil
+}
+
+// catchUp corrects the local deadlines of tokens that this node has applied late. It ignores a
+// replayed entry, whose stamp says nothing about the age of newer tokens.
+func (a *aclState) catchUp(applied uint64, epoch time.Time) {
+	if applied >= a.db.Published() && epoch.Before(a.epoch) {
+		a.limitDeadlines(a.state.Tokens, epoch)
+	}
+}
+
+// limitDeadlines makes the tokens expire on this node as if cluster time did not stop from now on.
+// That is never early, because cluster time does not run faster than real time.
+func (a *aclState) limitDeadlines(tokens map[string]*acl.Token, epoch time.Time) {
+	a.epoch = epoch
+	for _, t := range tokens {
+		if t.Expires == 0 {
+			continue
+		}
+		if t.LocalDeadline == nil { // t is not published yet
+			t.LocalDeadline = a.deadlineOf(t)
+		}
+		t.LocalDeadline.Limit(epoch.Add(time.Duration(t.Expires)))
+	}
+}
+
+// deadlineOf returns the local deadline for a decoded token. A token that this node has already
+// keeps its deadline, so that an update or a snapshot does not extend its life.
+func (a *aclState) deadlineOf(t *acl.Token) *acl.Deadline {
+	if a.state != nil {
+		old := a.state.Tokens[t.ID]
+		if old != nil && old.CreateIndex == t.CreateIndex && old.Expires == t.Expires {
+			return old.LocalDeadline
+		}
+	}
+	return new(acl.Deadline)
 }
 
 func isACLChange(c history.Change) bool { return bytes.HasPrefix(c.Key, keys.ACLKey()) }

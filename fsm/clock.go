@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"fmt"
 	"sync"
 	"time"
@@ -16,7 +15,7 @@ type clock struct {
 	mu    sync.Mutex
 	state int64     // the time in the state
 	stamp int64     // the time of the last applied entry
-	seen  time.Time // when stamp last changed
+	seen  time.Time // when stamp was set
 }
 
 // applied records the stamp of the last applied entry, and the state's time if an entry has read
@@ -25,7 +24,10 @@ func (c *clock) applied(stamp, state int64, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.state = max(c.state, state)
-	c.setLocked(cmp.Or(stamp, c.stamp), now)
+	if stamp != 0 || c.state > c.stamp {
+		// The first stamp after an outage can equal the last one before it, and still resets seen.
+		c.stamp, c.seen = max(stamp, c.state), now
+	}
 }
 
 // loaded continues from the time of a state that has replaced the previous one. A node that has
@@ -35,15 +37,12 @@ func (c *clock) loaded(state int64, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.state = state
-	c.setLocked(state, now)
+	c.stamp, c.seen = state, now
 }
 
-func (c *clock) setLocked(stamp int64, now time.Time) {
-	stamp = max(stamp, c.state)
-	if stamp != c.stamp || c.seen.IsZero() {
-		c.stamp, c.seen = stamp, now
-	}
-}
+// epochOf returns the time on this node's monotonic clock that corresponds to cluster time 0, given
+// that the node saw stamp at seen. Outages and delayed entries make it later.
+func epochOf(stamp int64, seen time.Time) time.Time { return seen.Add(-time.Duration(stamp)) }
 
 // StateTime returns the cluster time that is stored in the state, in nanoseconds. It is behind
 // Clock after entries that do not use the time, such as plain writes.

@@ -205,9 +205,11 @@ func (f *FSM) applyPart(logs []*raft.Log, results []any, start time.Time) {
 		f.applied = logs[r.entries-1].Index
 		f.noteDeadlines(r.changes)
 		f.noteChanges(r.changes)
-		if err := f.acl.update(r.changes); err != nil {
+		epoch := epochOf(f.Clock())
+		if err := f.acl.update(r.changes, epoch); err != nil {
 			f.die(err)
 		}
+		f.acl.catchUp(f.applied, epoch)
 		f.registry.Notify()
 		events := f.hub.Publish(withoutPieces(r.changes), f.applied)
 		f.metrics.applied(r.commands, events, time.Since(start))

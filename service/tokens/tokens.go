@@ -260,7 +260,7 @@ func (t *Tokens) describe(token *acl.Token) wire.Token {
 		CreateIndex: token.CreateIndex, ModifyIndex: token.ModifyIndex,
 	}
 	if token.Expires != 0 {
-		left := max(time.Duration(token.Expires-t.node.ClusterTime()), 0)
+		left := token.Left(t.node.ClusterTime())
 		out.ExpiresIn = new(wire.Duration(left.Truncate(time.Millisecond)))
 	}
 	return out

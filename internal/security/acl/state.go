@@ -84,7 +84,10 @@ type Token struct {
 	Hash     [sha256.Size]byte
 	Policies []string
 	// Expires is in nanoseconds of cluster time; 0 = never.
-	Expires                  int64
+	Expires int64
+	// LocalDeadline ends the token's access on this node even if an outage stops cluster time. It
+	// differs between nodes, so applying an entry must not read it.
+	LocalDeadline            *Deadline
 	CreateIndex, ModifyIndex uint64
 }
 
@@ -177,7 +180,8 @@ type Records struct {
 	LoginRules   map[string]*LoginRule
 }
 
-// State has all policies, tokens and login rules at one index. It never changes.
+// State has all policies, tokens and login rules at one index. Only the local deadlines of its
+// tokens change.
 type State struct {
 	Records
 
@@ -290,7 +294,7 @@ func (s *State) find(hash [sha256.Size]byte, now int64) (*Identity, error) {
 	if t == nil {
 		return nil, ErrUnknown
 	}
-	expired := t.Expires != 0 && t.Expires <= now
+	expired := t.Expires != 0 && t.Left(now) == 0
 	if expired {
 		return nil, ErrUnknown
 	}
