@@ -185,7 +185,7 @@ func mustExpireIn(t *testing.T, m *Machine, secret string, life time.Duration) {
 	t.Helper()
 	time.Sleep(life - 1)
 	mustAllow(t, m, time.Duration(m.ClusterTime()), secret, "k", acl.Read, true)
-	time.Sleep(1)
+	time.Sleep(time.Nanosecond)
 	stopped, _ := m.Clock()
 	mustAllow(t, m, time.Duration(stopped), secret, "k", acl.Read, false)
 }
