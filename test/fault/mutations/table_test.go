@@ -420,7 +420,7 @@ var mutations = []mutation{
 	},
 	{
 		name: "a clock that outlives a snapshot", file: "fsm/clock.go",
-		old: "c.setLocked(state, now)", new: "c.setLocked(c.stamp, now)",
+		old: "c.stamp, c.seen = state, now", new: "c.stamp, c.seen = c.stamp, now",
 		pkg: "fsm", test: "TestASnapshotReplacesTheTimeOfTheLastEntry", message: `after the deadline of the lease`,
 	},
 	{
