@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -31,6 +32,9 @@ func writePast(t *testing.T, s *apitest.Server) (points []string) {
 	step := func(a *apitest.Response) {
 		points = append(points, fmt.Sprint(a.Want(200).Index()), wire.FormatTime(time.Now()))
 		time.Sleep(time.Second)
+		// A tick is due at this instant, and must come first. A deletion does not store the time,
+		// so a recent state would have that of the previous tick, unlike the history.
+		synctest.Wait()
 	}
 	step(s.Post("/batch/set", `{"items":{"p/a":"1","p/d/b":"1","p/d/c":"1","p/same":"1","q":"1"}}`))
 	step(s.PutJSON("/services/web", `{"address":"h","port":1,"ttl":"1h","checks":[{"ttl":"1h"}]}`))
