@@ -4,8 +4,8 @@ package writeback
 
 import "os"
 
-func beginRange(*os.File, int64, int64) {}
+func beginRange(*os.File, int64, int64) error { return nil }
 
-func awaitRange(*os.File, int64, int64) {}
+func awaitRange(*os.File, int64, int64) error { return nil }
 
 func allocateRange(*os.File, int64, int64) {}

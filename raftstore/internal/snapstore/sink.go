@@ -105,8 +105,8 @@ func (k *sink) Write(b []byte) (int, error) {
 		k.back.Reserve(len(b))
 	}
 	n, err := w.Write(b)
-	if k.back != nil {
-		k.back.Grown(n)
+	if err == nil && k.back != nil {
+		err = k.back.Grown(n)
 	}
 	if missing := headLen - len(k.head); missing > 0 && n > 0 {
 		k.head = append(k.head, b[:min(n, missing)]...)
