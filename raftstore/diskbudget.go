@@ -12,7 +12,7 @@ import (
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
-// This file divides the free space among its users. The log and the tables have the writes, so they
+// This file divides the free space among its users. The log and the engine have the writes, so they
 // take what they need, until the limits of disk.go refuse commands. The other users get only the
 // space above the minimum:
 //
@@ -20,6 +20,7 @@ import (
 //	a backup                ends before it reaches the minimum BackupSpaceCheck
 //	the log for followers   is at most as large as that space  spare
 //	the history             takes at most half of that space   spareForHistory
+//	the garbage of blobs    is small unless the disk is ample  MaxGarbage in package store
 //	older snapshots         stay only on a disk that is ample  isAmple
 //
 // A leader's snapshot takes the place of entries, so like them it may use all but the reserve.

@@ -131,7 +131,7 @@ func (s *Store) CloseEmbedded() error {
 		// If the tick fails, records only expire later.
 		_, _ = s.Apply(context.Background(), Own("expiry", &command.Tick{}))
 	}
-	longLog := filesys.Usage(s.logs.Dir) >= max(compactLogBytes, s.tableBytes()/2)
+	longLog := filesys.Usage(s.logs.Dir) >= max(compactLogBytes, s.storedBytes()/2)
 	if longLog || s.disk.belowMinimum() {
 		ctx, cancel := context.WithTimeout(context.Background(), compactTimeout)
 		defer cancel()

@@ -149,6 +149,20 @@ func (s *Store) compactAhead() {
 	}
 }
 
+// CollectGarbage is mvcc.DB.CollectGarbage after a checkpoint, so that it includes the values that
+// were just deleted or overwritten.
+func (s *Store) CollectGarbage(ctx context.Context) (mvcc.Maintained, error) {
+	if err := s.usable(); err != nil {
+		return mvcc.Maintained{}, err
+	}
+	// If these fail, as on a full disk, the older garbage can still be collected.
+	if s.disk.refusal() == nil {
+		_ = s.db.Store().WaitSwept(ctx)
+		_ = s.machine.checkpoints.takeContext(ctx)
+	}
+	return s.db.CollectGarbage(ctx)
+}
+
 // Compact frees the space of deleted data. It rewrites the engine's tables without it, which needs
 // less free space than writes do. If a snapshot fits, that also replaces the log and the previous
 // snapshot; otherwise the result has KeptLog. If ctx ends, the compaction continues; ErrNotReady

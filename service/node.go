@@ -101,6 +101,10 @@ func (n storeNode) RestoreIndex() uint64 { return n.FSM().RestoreIndex() }
 
 // Compact returns a distinct error if the compaction has not begun, because then none continues in
 // the background.
+func (n storeNode) CollectGarbage(ctx context.Context) (mvcc.Maintained, error) {
+	return n.Store.CollectGarbage(ctx)
+}
+
 func (n storeNode) Compact(ctx context.Context, in wire.CompactRequest) (m mvcc.Maintained, err error) {
 	if in.DropHistory {
 		m, err = n.DropHistory(ctx, []byte(in.Prefix))

@@ -1,0 +1,162 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/persistence/blobs"
+)
+
+// This file decides when blobs are collected, and how much garbage stays; see "Large records" in
+// DESIGN.md.
+
+const (
+	// collectPoll is the time between two checks whether a collection is due, and collectRetryPause
+	// that time after an error.
+	collectPoll       = time.Second
+	collectRetryPause = 30 * time.Second
+)
+
+// startCollector collects blobs as the writes require, until Close. Heavy writes could fill the disk
+// between two scheduled calls of CollectBlobs.
+func (s *Store) startCollector() {
+	// A program that embeds the engine may always end before the first poll, and add one small file in
+	// each run. So these are merged now.
+	s.collectIfDue()
+	if d := s.Live(); d.blobs.Stats().RecordBytes >= garbageBytes {
+		d.collectAt = d.Watermark() // the last run may have left garbage
+	}
+	s.wg.Go(func() {
+		pause := collectPoll
+		for sleep.For(s.closing, pause) == nil {
+			pause = s.collectIfDue()
+		}
+	})
+}
+
+// collectIfDue is one round of the collector, and returns the time until the next.
+func (s *Store) collectIfDue() (pause time.Duration) {
+	d, err := s.acquire()
+	if err != nil {
+		return collectPoll
+	}
+	defer d.Release()
+	c := collection{ctx: s.closing, dir: d}
+	// The blobs that writes have replaced are garbage only when the watermark has passed those writes.
+	if d.collectAt == 0 && c.isWorthwhile() {
+		d.newBlobBytes.Store(0)
+		d.collectAt = d.Published()
+	}
+	reached := d.collectAt > 0 && d.Watermark() >= d.collectAt
+	if !reached && !d.blobs.Stats().Fragmented {
+		return collectPoll
+	}
+	if err := c.run(); err != nil && c.interrupted() == nil {
+		s.log.Warn("collecting old large records failed; retrying", "error", err)
+		return collectRetryPause
+	}
+	if reached {
+		d.collectAt = 0
+	}
+	return collectPoll
+}
+
+// CollectBlobs frees most of the space of the blobs that are garbage at the GC watermark. It reads
+// all keys, so it does nothing if the blobs are small beside the tables. Any goroutine may call it.
+// Errors: ErrNoSpace, ErrCorrupt, ErrSuperseded, ErrClosed.
+func (d *Dir) CollectBlobs(ctx context.Context) error {
+	if d.blobs.Stats().DiskBytes < min(d.tableBytes()/8, garbageBytes) {
+		return nil
+	}
+	return collection{ctx: ctx, dir: d}.run()
+}
+
+// collection is one collection of the blobs of a Dir. It implements blobs.Owner.
+type collection struct {
+	ctx context.Context
+	dir *Dir
+	// complete leaves no garbage, which may be a secret that a user has dropped.
+	complete bool
+}
+
+// isWorthwhile reports whether enough was written for another collection. Its cost grows with the
+// tables and with the number of blobs, so a larger engine waits longer, if its disk has the space.
+func (c collection) isWorthwhile() bool {
+	written := c.dir.newBlobBytes.Load()
+	if written < garbageBytes {
+		return false
+	}
+	return written >= min(c.dir.tableBytes()+c.dir.blobs.Stats().RecordBytes/4, c.spare()/8)
+}
+
+func (c collection) run() error { return c.dir.guard.Report(c.dir.blobs.Collect(c)) }
+
+// spare returns the free bytes that the engine may use for a while; 0 in memory.
+func (c collection) spare() int64 {
+	spare, _ := c.dir.stepLimit()
+	return spare
+}
+
+func (c collection) interrupted() error {
+	if c.dir.superseded.Load() {
+		return ErrSuperseded
+	}
+	return c.dir.store.interrupted(c.ctx)
+}
+
+// ScanStubs implements blobs.Owner. Unlike other readers it does not pin the watermark, and so never
+// delays the removal of a secret. If the watermark rises, the scan can miss only stubs that are
+// garbage by then.
+func (c collection) ScanStubs(fn func(key []byte, version uint64)) (watermark uint64, err error) {
+	defer c.dir.guard.ReleaseAllPages()
+	state := c.dir.Read(c.dir.Watermark())
+	defer state.Close()
+	err = state.Walk(nil, func(i Item) error {
+		if isStub(i.item) {
+			fn(i.Key(), i.item.Version())
+		}
+		return c.interrupted()
+	})
+	return state.Index(), err
+}
+
+// MaxGarbage implements blobs.Owner. An eighth of the live blobs is never worth the copying. A busy
+// engine keeps up to their whole size, because it then copies much less. But that garbage gets only a
+// quarter of the space that remains after the next snapshot, for which a node wants twice its data.
+func (c collection) MaxGarbage(live int64) int64 {
+	if c.complete {
+		return 0
+	}
+	if c.dir.store.opts.Idle() {
+		return live / 8
+	}
+	unclaimed := c.spare() - 2*c.dir.store.DataBytes()
+	return min(max(unclaimed/4, live/8), live)
+}
+
+// BeforeCopy implements blobs.Owner. A copy must leave the space for Badger's work in progress.
+func (c collection) BeforeCopy() error {
+	d := c.dir
+	if err := c.interrupted(); err != nil || d.path == "" {
+		return err
+	}
+	free, err := freeBytes(d.path)
+	if err != nil {
+		return err
+	}
+	o := d.store.opts.Badger
+	need := min(o.spaceFloor(d.tableBytes())+blobs.FileBytes, o.Reserve())
+	if free < need {
+		return fmt.Errorf("%w: %s has %d bytes left, a collection needs %d: free disk space", ErrNoSpace, d.path, free, need)
+	}
+	return nil
+}
+
+// StoreList implements blobs.Owner.
+func (c collection) StoreList() error {
+	c.dir.stateMu.Lock()
+	defer c.dir.stateMu.Unlock()
+	return c.dir.writeState()
+}
