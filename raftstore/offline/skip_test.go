@@ -13,6 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -122,6 +124,37 @@ func TestSkipAcceptsAnEntryThatHasEndedItsProcess(t *testing.T) {
 		n.Start()
 		require.NoDirExists(t, datadir.TrialDir(dir))
 	})
+}
+
+func TestASkippedEntryLeavesNoWrites(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.New(t, 1).Nodes[0]
+		n.MustPut("k", "v")
+		n.Stop()
+		bad, err := appendRaw(n.Config, 0, []byte{1, 99, 0})
+		require.NoError(t, err)
+		// The entry has written a large record before it failed.
+		db, err := mvcc.Open(mvcc.Options{Dir: n.Config.DataDir}, nil)
+		require.NoError(t, err)
+		require.NoError(t, db.Store().Live().Write(largeWrite{index: bad, key: "kv:k"}))
+		require.NoError(t, db.Close())
+
+		require.NoError(t, offline.Skip(t.Context(), n.Config, bad))
+		n.Start()
+		require.Equal(t, "v", n.MustGet("k"))
+	})
+}
+
+// largeWrite is store.Writes with one record of 10 kB.
+type largeWrite struct {
+	index uint64
+	key   string
+}
+
+func (largeWrite) Len() int                   { return 1 }
+func (largeWrite) Record(int) ([]byte, error) { return make([]byte, 10_000), nil }
+func (w largeWrite) At(int) store.Write {
+	return store.Write{Index: w.index, Key: []byte(w.key), Size: 10_000}
 }
 
 func TestNodesSkipTheSameEntries(t *testing.T) {
