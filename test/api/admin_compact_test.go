@@ -2,13 +2,18 @@ package api_test
 
 import (
 	"context"
+	"crypto/rand"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/client/wire"
@@ -118,6 +123,29 @@ func TestDiskUseByPart(t *testing.T) {
 				t.Errorf("k%d begins with %.8s", k, got.Body)
 			}
 		}
+	})
+}
+
+func TestACollectionFreesLargeValuesThatWereJustDeleted(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		node := clustertest.Started(t, clustertest.Options{Nodes: 1}).Nodes[0]
+		s := apitest.Serve(t, apitest.New(apitest.Config{}, service.NodeOf(node.Store), node.Manager))
+		random := make([]byte, 75_000)
+		_, _ = rand.Read(random)
+		value := base64.StdEncoding.EncodeToString(random)
+		for _, key := range []string{"a", "b", "kept"} {
+			s.Put("/kv/"+key, value).Want(200)
+		}
+		s.Put("/kv/a", "small").Want(200)
+		s.Delete("/kv/b").Want(200)
+		synctest.Wait() // the history reads the old values
+
+		var got struct{ Before, After map[string]int64 }
+		apitest.Parse(t, s.Post("/admin/gc", "").Want(200).Body, &got)
+		require.Greater(t, got.Before["vlog"], int64(300_000))
+		require.Less(t, got.After["vlog"], int64(200_000))
+		require.Contains(t, string(s.Get("/metrics").Want(200).Body), fmt.Sprintf(`size_bytes{type="vlog"} %d`, got.After["vlog"]))
+		require.Equal(t, value, string(s.Get("/kv/kept?raw=true").Want(200).Body))
 	})
 }
 

@@ -12,7 +12,7 @@ import (
 
 func TestMakeDurable(t *testing.T) {
 	t.Parallel()
-	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
+	db := openTest(t, Options{Dir: t.TempDir(), Badger: withoutBlobs})
 	for i := uint64(1); i <= 50; i++ {
 		put(t, db, i, "kv:a", "1")
 	}
@@ -37,7 +37,7 @@ func TestMakeDurable(t *testing.T) {
 func TestMakeDurableWhileFilesComeAndGo(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
-	db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: noDelay})
+	db := openTest(t, Options{Dir: t.TempDir(), Badger: withoutBlobs, History: noDelay})
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {

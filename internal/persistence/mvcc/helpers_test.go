@@ -34,6 +34,13 @@ var small = store.BadgerOptions{
 	MemTableSize: 8 << 20, NumMemtables: 2, NumLevelZeroTables: 2, BlockCacheSize: 8 << 20, ValueLogFileSize: smallValueLog,
 }
 
+// withoutBlobs is small for the tests that fill Badger's logs and tables with large records.
+var withoutBlobs = func() store.BadgerOptions {
+	o := small
+	o.NoBlobs = true
+	return o
+}()
+
 // openTest opens an engine and closes it at the end of the test.
 func openTest(tb testing.TB, o Options) *DB {
 	tb.Helper()

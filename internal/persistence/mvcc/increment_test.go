@@ -101,7 +101,7 @@ func TestAnIncrementVerifiesOnlyTheTablesThatItReads(t *testing.T) {
 			pairs = append(pairs, fmt.Sprint(c.damaged, i), string(asKV(randomBytes(i, 300_000))))
 		}
 		put(t, source, 2, pairs...)
-		db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: noDelay})
+		db := openTest(t, Options{Dir: t.TempDir(), Badger: withoutBlobs, History: noDelay})
 		if _, err := db.Replace(t.Context(), bytes.NewReader(takeSnapshot(t, source, 2, snapshot.Header{}))); err != nil {
 			t.Fatal(err)
 		}

@@ -31,7 +31,7 @@ func (c *endsAfter) Err() error {
 // about them: the engine must not be marked corrupt.
 func TestACancelledCheckIsNoDamage(t *testing.T) {
 	t.Parallel()
-	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
+	db := openTest(t, Options{Dir: t.TempDir(), Badger: withoutBlobs})
 	for i := uint64(1); i <= testkit.Size[uint64](35, 120); i++ {
 		put(t, db, i, fmt.Sprint("kv:", i), string(randomBytes(i, 300_000)))
 	}
@@ -71,11 +71,11 @@ func TestACancelledCheckIsNoDamage(t *testing.T) {
 func TestDamageWithinAPrefix(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
-	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
+	db := openTest(t, Options{Dir: t.TempDir(), Badger: withoutBlobs})
 	for i := uint64(1); i <= testkit.Size[uint64](35, 120); i++ {
 		put(t, db, i, fmt.Sprintf("kv:%c/%d", 'a'+i%3, i), string(randomBytes(i, 300_000)))
 	}
-	// A snapshot is loaded without blobs, which VerifyTables leaves out.
+	// This moves all records into tables.
 	if _, err := db.Replace(t.Context(), bytes.NewReader(takeSnapshot(t, db, db.Published(), snapshot.Header{}))); err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func TestDamageWithinAPrefix(t *testing.T) {
 // at an unreadable block as if it were the last.
 func TestASnapshotFindsDamage(t *testing.T) {
 	t.Parallel()
-	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
+	db := openTest(t, Options{Dir: t.TempDir(), Badger: withoutBlobs})
 	for i := uint64(1); i <= testkit.Size[uint64](35, 120); i++ {
 		put(t, db, i, fmt.Sprintf("kv:%03d", i), string(randomBytes(i, 300_000)))
 	}

@@ -98,6 +98,7 @@ func firstCompaction(t *testing.T, o Options, low bool) (*Store, func()) {
 	t.Helper()
 	hold := holdCompaction{hclog.NewNullLogger(), new(atomic.Bool), make(chan string, 1), make(chan struct{})}
 	o.Dir = t.TempDir()
+	o.Badger.NoBlobs = true
 	s, err := start(o, hold)
 	if err != nil {
 		t.Fatal(err)

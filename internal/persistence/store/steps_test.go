@@ -17,7 +17,7 @@ func TestWritesFillNoMemtableDuringACompactionOnATightDisk(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
 	noSpare := func(int64) int64 { return 0 }
-	s := openTest(t, Options{Dir: t.TempDir(), Spare: noSpare})
+	s := openTest(t, Options{Dir: t.TempDir(), Spare: noSpare, Badger: BadgerOptions{NoBlobs: true}})
 	d := s.Live()
 	value := string(randomBytes(1, 500<<10))
 	write := func(count int) {
