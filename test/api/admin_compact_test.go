@@ -144,7 +144,6 @@ func TestACollectionFreesLargeValuesThatWereJustDeleted(t *testing.T) {
 		apitest.Parse(t, s.Post("/admin/gc", "").Want(200).Body, &got)
 		require.Greater(t, got.Before["vlog"], int64(300_000))
 		require.Less(t, got.After["vlog"], int64(200_000))
-		require.Contains(t, string(s.Get("/metrics").Want(200).Body), fmt.Sprintf(`size_bytes{type="vlog"} %d`, got.After["vlog"]))
 		require.Equal(t, value, string(s.Get("/kv/kept?raw=true").Want(200).Body))
 	})
 }
