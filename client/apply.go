@@ -2,9 +2,11 @@ package client
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
 	"net/http"
 	"strconv"
+	"time"
 
 	"github.com/neogan74/konsul/client/apicall"
 	"github.com/neogan74/konsul/client/wire"
@@ -16,6 +18,11 @@ type ApplyOptions struct {
 	Prefix string
 	// Items has 1 to 10,000 keys, which begin with Prefix. Their JSON has at most 8 MiB.
 	Items map[string][]byte
+	// Flags, if not nil, has the flags of the items; an item that it lacks gets 0. With nil, the
+	// keys keep their flags.
+	Flags map[string]uint64
+	// TTLs has the items that expire. A key that differs only in the length of its TTL is equal.
+	TTLs map[string]time.Duration
 	// From is the state with which the items are compared; zero = the newest. Later writes are
 	// kept. With the From of a dry run, Apply makes only the changes of that dry run.
 	From Point
@@ -60,8 +67,9 @@ type ApplyResult struct {
 	Differences []Difference
 }
 
-// Apply makes the keys with a prefix equal to the items, with durable writes. It keeps flags,
-// removes TTLs, and does not write equal keys. It needs write permission for the whole prefix.
+// Apply makes the keys with a prefix equal to the items, with durable writes. By default it keeps
+// flags and removes TTLs. It does not write equal keys. It needs write permission for the whole
+// prefix.
 //
 // If the differences fit into one transaction (1,024 keys in about 1 MiB), Apply writes all or none
 // of them. Check Skipped and Conflicts in the result, because they are not errors.
@@ -69,7 +77,7 @@ type ApplyResult struct {
 // Invalid options change nothing. After another error keys may be written, the result has only
 // From, and the call may be repeated with it.
 func (c Changes) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error) {
-	doc, err := batchItems(o.Items)
+	doc, err := o.document()
 	if err != nil {
 		return ApplyResult{}, err
 	}
@@ -112,13 +120,37 @@ func (c Changes) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error)
 	}, errors.Join(extraErr, skippedErr)
 }
 
+func (o *ApplyOptions) document() (*wire.ApplyItems[textValue], error) {
+	items, err := batchItems(o.Items)
+	if err != nil {
+		return nil, err
+	}
+	nameOf := func(key string) string {
+		if items.KeysEncoding == wire.Base64 {
+			return base64.StdEncoding.EncodeToString([]byte(key))
+		}
+		return key
+	}
+	doc := &wire.ApplyItems[textValue]{BatchItems: *items, TTLs: map[string]wire.Duration{}}
+	if o.Flags != nil {
+		doc.Flags = map[string]uint64{}
+	}
+	for key, flags := range o.Flags {
+		doc.Flags[nameOf(key)] = flags
+	}
+	for key, ttl := range o.TTLs {
+		doc.TTLs[nameOf(key)] = wire.Duration(ttl)
+	}
+	return doc, nil
+}
+
 // entryAfter returns the entry that a key would get, which the node does not send back.
 func (o *ApplyOptions) entryAfter(d Difference) *Entry {
 	if d.Kind == wire.KeyDeleted {
 		return nil
 	}
-	after := &Entry{Key: d.Key, Value: o.Items[d.Key]}
-	if d.Before != nil {
+	after := &Entry{Key: d.Key, Value: o.Items[d.Key], Flags: o.Flags[d.Key], ExpiresIn: o.TTLs[d.Key]}
+	if o.Flags == nil && d.Before != nil {
 		after.Flags = d.Before.Flags
 	}
 	return after

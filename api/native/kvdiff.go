@@ -2,6 +2,7 @@ package native
 
 import (
 	"cmp"
+	"time"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/kvjson"
@@ -72,9 +73,13 @@ func readApply(r *api.Request) (kv.ApplyOptions, error) {
 	if err := cmp.Or(errFrom, errPrune, errPartial, errDryRun); err != nil {
 		return o, err
 	}
-	var in wire.BatchItems[batchItem]
+	var in wire.ApplyItems[batchItem]
 	if err := readBody(r, applyLimits, &in); err != nil {
 		return o, err
+	}
+	o.TTLs = map[string]time.Duration{}
+	if in.Flags != nil {
+		o.Flags = map[string]uint64{}
 	}
 	for name, item := range in.Items {
 		key, errKey := decodeKey(wire.EncodedKey{Key: wire.Text(name), KeyEncoding: in.KeysEncoding})
@@ -83,9 +88,18 @@ func readApply(r *api.Request) (kv.ApplyOptions, error) {
 			return o, err
 		}
 		o.Items[string(key)] = value
+		if flags, ok := in.Flags[name]; ok {
+			o.Flags[string(key)] = flags
+		}
+		if ttl, ok := in.TTLs[name]; ok {
+			o.TTLs[string(key)] = time.Duration(ttl)
+		}
 	}
 	if len(o.Items) < len(in.Items) {
 		return o, apierror.BadRequest("items has two encodings of the same key")
+	}
+	if len(o.Flags) < len(in.Flags) || len(o.TTLs) < len(in.TTLs) {
+		return o, apierror.BadRequest("flags or ttls has a key that items lacks")
 	}
 	return o, nil
 }

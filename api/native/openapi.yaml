@@ -2305,6 +2305,14 @@ components:
           maxProperties: 10000
           additionalProperties: {$ref: "#/components/schemas/BatchValue"}
         keys_encoding: {$ref: "#/components/schemas/Encoding"}
+        flags:
+          type: object
+          description: The flags of items. The other items get 0. Without this field, the keys keep their flags.
+          additionalProperties: {$ref: "#/components/schemas/Flags"}
+        ttls:
+          type: object
+          description: The TTLs of the items that expire.
+          additionalProperties: {$ref: "#/components/schemas/Duration"}
     ApplyResult:
       type: object
       description: Numbers of keys. The lists of names have the first ten. Only a dry run lists `differences`.

@@ -6,6 +6,14 @@ const (
 	MaxApplyBytes = 8 << 20
 )
 
+// ApplyItems is the body of POST /apply. Flags and TTLs have the names of Items, and
+// client.ApplyOptions describes them.
+type ApplyItems[Item any] struct {
+	BatchItems[Item]
+	Flags map[string]uint64   `json:"flags,omitzero"`
+	TTLs  map[string]Duration `json:"ttls,omitempty"`
+}
+
 // Applied is the response to POST /apply without its differences. client.ApplyResult describes the
 // fields.
 type Applied struct {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
@@ -27,6 +28,10 @@ type ApplyOptions struct {
 	// Items has at least one key, so that an empty source cannot remove all keys. Each begins with
 	// Prefix.
 	Items map[string][]byte
+	// Flags, if not nil, has the flags of the items; an item that it lacks gets 0.
+	Flags map[string]uint64
+	// TTLs has the items that expire.
+	TTLs map[string]time.Duration
 	// From is the state that is compared; zero = the newest. Later writes are kept.
 	From wire.Point
 	// Prune removes the keys that are not among the items.
@@ -37,10 +42,10 @@ type ApplyOptions struct {
 	DryRun bool
 }
 
-// Apply gives the keys with a prefix the values of the items. It keeps their flags, removes their
-// TTLs, and does not write equal or locked keys. It runs as a job. If the differences fit into one
-// transaction, it writes all or none of them. Otherwise a part may be written after an error. The
-// call may be repeated with the same index as From. Invalid options change nothing.
+// Apply gives the keys with a prefix the values of the items. By default it keeps their flags and
+// removes their TTLs. It does not write equal or locked keys. It runs as a job. If the differences
+// fit into one transaction, it writes all or none of them. Otherwise a part may be written after an
+// error. The call may be repeated with the same index as From. Invalid options change nothing.
 //
 // A dry run visits the first differences, up to 8 MiB of keys and old values. It needs read
 // permission for every key with the prefix; other calls need write permission.
@@ -95,6 +100,11 @@ func (o *ApplyOptions) check() error {
 			return apierror.TooLarge(fmt.Sprintf("the value of %.200q is", key), command.MaxValueLen)
 		}
 	}
+	for key, ttl := range o.TTLs {
+		if ttl < command.MinTTL || ttl > command.MaxTTL {
+			return apierror.BadRequest("the TTL of %.200q must be between %v and %v", key, command.MinTTL, command.MaxTTL)
+		}
+	}
 	return nil
 }
 
@@ -145,13 +155,18 @@ func (a *applier) manages(key []byte) bool {
 	return isItem || a.Prune
 }
 
-// readItem is comparison.read for items, which take the flags of the stored key.
-func readItem(states comparison, key []byte) (Difference, error) {
+// readItem is comparison.read for items, and adds their flags and whether they expire.
+func (a *applier) readItem(states comparison, key []byte) (Difference, error) {
 	d, err := states.read(key)
-	if d.After != nil {
-		d.After.Flags = d.Before.GetFlags()
+	if err != nil || d.After == nil {
+		return d, err
 	}
-	return d, err
+	d.After.Flags = d.Before.GetFlags()
+	if a.Flags != nil {
+		d.After.Flags = a.Flags[string(key)]
+	}
+	d.After.Deadline = int64(a.TTLs[string(key)]) // SameContent compares it only with 0
+	return d, nil
 }
 
 func (a *applier) applyKey(key []byte, _ bool) error {
@@ -159,7 +174,7 @@ func (a *applier) applyKey(key []byte, _ bool) error {
 		a.extra.add(key)
 		return nil
 	}
-	d, err := readItem(a.states, key)
+	d, err := a.readItem(a.states, key)
 	if err != nil || !a.w.needsWrite(d) {
 		return err
 	}
@@ -170,7 +185,7 @@ func (a *applier) applyKey(key []byte, _ bool) error {
 			return err
 		}
 	}
-	return a.w.add(d)
+	return a.w.add(d, a.TTLs[string(key)])
 }
 
 // findLateChanges counts the keys that were as wanted in the compared state, and are not now. They
@@ -187,11 +202,11 @@ func (a *applier) findLateChanges() error {
 		if untouched || !a.manages(key) {
 			return nil
 		}
-		then, err := readItem(a.states, key)
+		then, err := a.readItem(a.states, key)
 		if err != nil || !SameContent(then.Before, then.After) {
 			return err
 		}
-		now, err := readItem(comparison{newest, a.states.after}, key)
+		now, err := a.readItem(comparison{newest, a.states.after}, key)
 		if err != nil || SameContent(now.Before, now.After) {
 			return err
 		}

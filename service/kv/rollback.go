@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
@@ -128,7 +129,11 @@ func (w *rewriter) rollBackKey(key []byte, to request.View) error {
 		w.skipped.add(key)
 		return nil
 	}
-	return w.add(d)
+	if deadline == 0 {
+		return w.add(d, 0)
+	}
+	left := time.Duration(deadline - w.node.ClusterTime())
+	return w.add(d, min(max(left, command.MinTTL), command.MaxTTL))
 }
 
 // isEphemeral reports whether a record of v was to end with its session. Without the session it

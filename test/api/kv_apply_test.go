@@ -115,6 +115,20 @@ func TestADryRunFindsTheWritesOfAnInterruptedApply(t *testing.T) {
 	require.JSONEq(t, `{"kv":{"p/0":"old","p/later":"v"},"services":{}}`, string(s.Get("/export").Body))
 }
 
+func TestApplySetsFlagsAndTTLs(t *testing.T) {
+	t.Parallel()
+	s, _ := apitest.StartLocal(t)
+	for _, step := range []struct{ fields, result, stored string }{
+		{`,"flags":{"p/k":7},"ttls":{"p/k":"1h"}`, `"created":1`, `"flags":7.*"ttl"|"ttl".*"flags":7`},
+		{`,"ttls":{"p/k":"9h"}`, `"unchanged":1`, `"ttl":"(59m|1h)`},
+		{`,"flags":{}`, `"updated":1`, `"p/k": ?"v"`},
+	} {
+		applied := s.Post("/apply?prefix=p/", `{"items":{"p/k":"v"}`+step.fields+"}").Want(200)
+		require.Contains(t, string(applied.Body), step.result)
+		require.Regexp(t, step.stored, string(s.Get("/export").Body))
+	}
+}
+
 func TestApplyOfBadInputChangesNothing(t *testing.T) {
 	t.Parallel()
 	s, l := apitest.StartLocal(t)
@@ -125,6 +139,9 @@ func TestApplyOfBadInputChangesNothing(t *testing.T) {
 	s.Post("/apply?prefix=p&prune", manyItems(1, "")).Want(400, "bad_request")
 	for _, body := range []string{`{}`, `{"items":{}}`, afterAChunk(`"q":""`), afterAChunk(`"p/z":null`), afterAChunk(`"p/0":""`)} {
 		s.Post("/apply?prefix=p/&prune", body).Want(400, "bad_request")
+	}
+	for _, field := range []string{`"flags":{"p/z":1}`, `"flags":{"p/k":-1}`, `"ttls":{"p/z":"1h"}`, `"ttls":{"p/k":"1ms"}`, `"ttls":{"p/k":"999999h"}`} {
+		s.Post("/apply?prefix=p/", `{"items":{"p/k":""},`+field+"}").Want(400, "bad_request")
 	}
 	s.Post("/apply?prefix=p/", afterAChunk(`"p/z":"`+strings.Repeat("v", command.MaxValueLen+1)+`"`)).Want(413, "too_large")
 	s.Post("/apply?prefix=p/", manyItems(wire.MaxApplyKeys+1, "")).Want(413, "too_large")
