@@ -47,7 +47,7 @@ func rootCommand(p program, notify func()) *cobra.Command {
 		"  KONSUL_LOG_FORMAT=json konsul agent"
 	root.AddCommand(agent, healthCommand())
 	root.AddCommand(hostAgentCommand(p, notify))
-	root.AddCommand(cli.Commands(version)...)
+	root.AddCommand(cli.Commands(version, localNode{p.env})...)
 	offlineCommands(root, localNode{p.env})
 	root.AddCommand(cli.ACLCommand(func(dataDir string) error { return offline.ResetACL(raftstore.Config{DataDir: dataDir}) }))
 	root.AddCommand(cli.BackupCommand(localNode{p.env}, statecheck.Backup))

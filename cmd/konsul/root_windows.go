@@ -27,7 +27,7 @@ func rootCommand(program, func()) *cobra.Command {
 	cli.Prepare(root)
 	checksums := func(src snapshot.Source) snapshot.Source { return src } // the node that restores a backup checks its records
 	root.AddCommand(healthCommand(), cli.ACLCommand(nil), cli.BackupCommand(nil, checksums))
-	root.AddCommand(cli.Commands(version)...)
+	root.AddCommand(cli.Commands(version, nil)...)
 	groupCommands(root)
 	return root
 }

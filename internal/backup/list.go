@@ -99,6 +99,12 @@ func (i *Info) parseName() bool {
 	return true
 }
 
+// HasExtension reports whether a name ends like that of a backup.
+func HasExtension(name string) bool { return strings.HasSuffix(name, extension) }
+
+// HasMagic reports whether b begins like a backup, which may be encrypted.
+func HasMagic(b []byte) bool { return snapshot.HasMagic(b) || encryption.Encrypted(b) }
+
 // Unreadable is a file that looks like a backup, but whose header cannot be read.
 type Unreadable struct {
 	Path  string `json:"path"`
@@ -166,7 +172,7 @@ func readHeaders(ctx context.Context, s Store, keys *encryption.FileKeys, files 
 		case err == nil:
 			found = append(found, f)
 		case errors.Is(err, ErrNotFound): // removed in the meantime
-		case !errors.Is(err, snapshot.ErrNotSnapshot) || strings.HasSuffix(f.Name, extension):
+		case !errors.Is(err, snapshot.ErrNotSnapshot) || HasExtension(f.Name):
 			unreadable = append(unreadable, Unreadable{s.String() + "/" + f.Name, err.Error()})
 		}
 	}

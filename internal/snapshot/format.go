@@ -41,6 +41,9 @@ const (
 
 var magic = [8]byte{'K', 'O', 'N', 'S', 'N', 'A', 'P', 0}
 
+// HasMagic reports whether b begins like a snapshot.
+func HasMagic(b []byte) bool { return bytes.HasPrefix(b, magic[:]) }
+
 var (
 	// ErrNotSnapshot means that the input does not begin like a snapshot.
 	ErrNotSnapshot = errors.New("not a konsul snapshot")

@@ -62,7 +62,7 @@ func NewReader(r io.Reader) (*Reader, error) {
 func (sr *Reader) readHeader() error {
 	var fixed [14]byte
 	n, err := io.ReadFull(sr.in, fixed[:])
-	if n < len(magic) || !bytes.Equal(fixed[:len(magic)], magic[:]) {
+	if !HasMagic(fixed[:n]) {
 		if err != nil && !isEOF(err) {
 			return fmt.Errorf("reading snapshot: %w", err)
 		}

@@ -41,7 +41,7 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 			"  konsul backup restore monday.snap\n  konsul backup restore --yes monday.snap tuesday.snap wednesday.snap\n" +
 			"  ssh vault 'cat monday.snap' | konsul backup restore --yes -\n" +
 			"  konsul backup restore monday.snap --data-dir /var/lib/konsul/data",
-		Args: args(1, 1000),
+		Args: args(1, maxBackupFiles),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case onNode && dataDir != "":

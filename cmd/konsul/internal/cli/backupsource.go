@@ -27,6 +27,9 @@ type restoreInput struct {
 	skipped    []string        // the errors of damaged files that other backups have replaced
 }
 
+// maxBackupFiles is how many files a command accepts as arguments. It opens them all at once.
+const maxBackupFiles = 1000
+
 // bucketRetry is how long a command repeats a request to a bucket. It is long, because a restore
 // that gives up has to download everything again.
 const bucketRetry = 2 * time.Minute
@@ -87,14 +90,14 @@ func (in *restoreInput) plan(cmd *cobra.Command, k *keyFile, onNode bool) (err e
 	}
 	in.store, in.all, _, err = scanSource(cmd, k, in.paths[0])
 	if err != nil {
-		return explain("backup "+cmd.Name(), err)
+		return explain(cmd.Parent().Name()+" "+cmd.Name(), err)
 	}
 	in.chain, err = in.all.Plan(in.cluster, until)
 	if errors.Is(err, backup.ErrSeveralClusters) {
 		err = errors.Join(err, printRanges(cmd.ErrOrStderr(), rangesOf(in.all)))
 	}
 	if err != nil {
-		return explain("backup "+cmd.Name(), err)
+		return explain(cmd.Parent().Name()+" "+cmd.Name(), err)
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "found %s (files: %d, %s)\n", in, len(in.chain), size(in.chain.Size()))
 	return nil

@@ -33,10 +33,10 @@ const lookupTimeout = 3 * time.Second
 // lookupHost resolves the names in --http-addr. Tests replace it.
 var lookupHost = net.DefaultResolver.LookupHost
 
-// Commands returns the client's commands, to be added to the root.
-func Commands(version string) []*cobra.Command {
+// Commands returns the client's commands, to be added to the root. node may be nil.
+func Commands(version string, node LocalNode) []*cobra.Command {
 	return []*cobra.Command{
-		kvCommand(), txnCommand(), serviceCommand(), sessionCommand(), lockCommand(), exportCommand(), importCommand(),
+		kvCommand(node), txnCommand(), serviceCommand(), sessionCommand(), lockCommand(), exportCommand(), importCommand(),
 		clusterCommand(), debugCommand(), benchCommand(),
 		keygenCommand(), tlsCommand(), versionCommand(version), completionCommand(),
 		hostCommand(),

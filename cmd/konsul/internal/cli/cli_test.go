@@ -73,7 +73,7 @@ func run(t testing.TB, stdin string, args ...string) outcome {
 // runContext runs the commands as main does.
 func runContext(ctx context.Context, stdin string, args ...string) outcome {
 	root := &cobra.Command{Use: "konsul", RunE: func(*cobra.Command, []string) error { return nil }, Args: cobra.NoArgs}
-	root.AddCommand(cli.Commands("1.2.3")...)
+	root.AddCommand(cli.Commands("1.2.3", nil)...)
 	root.AddCommand(cli.ACLCommand(nil))
 	root.AddCommand(cli.BackupCommand(nil, func(src snapshot.Source) snapshot.Source { return src }))
 	cli.Prepare(root)
@@ -464,7 +464,7 @@ func TestHelpHasExamples(t *testing.T) {
 			visit(sub)
 		}
 	}
-	for _, cmd := range cli.Commands("x") {
+	for _, cmd := range cli.Commands("x", nil) {
 		visit(cmd)
 	}
 	if o := run(t, "", "kv", "put", "--help"); o.code != 0 || !strings.Contains(o.stdout, "--http-addr") || !strings.Contains(o.stdout, "@logo.png") {

@@ -23,20 +23,24 @@ type applyCommand struct {
 	options                                  client.ApplyOptions
 	yes, keysOnly, showStored, numberedLists bool
 	noVerify                                 bool
-	// omitted has the keys that the source names without a value.
+	// omitted is as in kvsource.Keys.
 	omitted []string
+
+	fromBackup bool
+	backup     restoreInput
+	keyFile    keyFile
 }
 
-func kvApply(f *kvFlags) *cobra.Command {
-	a := &applyCommand{kvFlags: f}
+func kvApply(f *kvFlags, node LocalNode) *cobra.Command {
+	a := &applyCommand{kvFlags: f, keyFile: keyFile{node: node}}
 	o := &a.options
 	cmd := &cobra.Command{
-		Use:   "apply --prefix PREFIX SOURCE",
-		Short: "Make a prefix equal to a directory, or to a YAML or JSON file",
+		Use:   "apply --prefix PREFIX [--backup] SOURCE...",
+		Short: "Make a prefix equal to a directory, a YAML or JSON file, or a backup",
 		Long: "Make the keys below PREFIX equal to SOURCE, which is a directory, a YAML or\n" +
-			"JSON file, or `-`. The command prints the difference, asks for confirmation if\n" +
-			"standard input is a terminal, writes the keys that differ, and prints an undo\n" +
-			"command. See docs/guides/configuration-from-git.md.\n\n" +
+			"JSON file, a backup, or `-`. The command prints the difference, asks for\n" +
+			"confirmation if standard input is a terminal, writes the keys that differ, and\n" +
+			"prints an undo command. See docs/guides/configuration-from-git.md.\n\n" +
 			"In a directory, the path of each file is a key. The file's bytes are the\n" +
 			"value, including a final newline. Names that start with a dot are ignored.\n" +
 			"Symbolic links must stay within the directory. A link on the path to SOURCE\n" +
@@ -62,9 +66,11 @@ func kvApply(f *kvFlags) *cobra.Command {
 			"Written keys keep their flags and lose their TTL. If a key is locked or\n" +
 			"another client changes it meanwhile, the command writes nothing and exits with\n" +
 			"1. With --partial, or if the differences need several transactions, it writes\n" +
-			"the other keys.",
-		Example: "  konsul kv apply --prefix app/ config/ --prune\n  konsul kv apply --prefix app/ app.yaml --dry-run --keys-only",
-		Args:    args(1, 1),
+			"the other keys.\n\n" + applyBackupHelp,
+		Example: "  konsul kv apply --prefix app/ config/ --prune\n  konsul kv apply --prefix app/ app.yaml --dry-run --keys-only\n" +
+			"  konsul kv apply --prefix app/ --backup monday.snap tuesday.snap\n" +
+			"  konsul kv apply --prefix app/ --backup s3://backups/konsul --until 48h",
+		Args: args(1, maxBackupFiles),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if o.Prefix == "" {
 				return usage(cmd, "--prefix with a value is required")
@@ -73,8 +79,10 @@ func kvApply(f *kvFlags) *cobra.Command {
 				return usage(cmd, "--keys-only and --show-stored exclude each other")
 			}
 			o.Prefix = withSlash(o.Prefix)
-			err := a.readSource(cmd, args[0])
-			if err != nil {
+			if err := a.chooseSource(cmd, args); err != nil {
+				return err
+			}
+			if err := a.readSource(cmd, args); err != nil {
 				return err
 			}
 			return f.stream(cmd, "kv apply", func(c *client.Client) error { return a.execute(cmd, c) })
@@ -91,21 +99,35 @@ func kvApply(f *kvFlags) *cobra.Command {
 	cmd.Flags().BoolVar(&a.numberedLists, "numbered-lists", false, "give each element of a list its own key, as Traefik expects")
 	cmd.Flags().BoolVar(&a.noVerify, "no-verify", false, "accept .json, .yaml and .yml keys that do not parse")
 	cmd.Flags().BoolVar(&a.yes, "yes", false, "skip the confirmation prompt")
+	a.registerBackup(cmd)
 	return cmd
 }
 
 // readSource sets the items and the omitted keys.
-func (a *applyCommand) readSource(cmd *cobra.Command, path string) error {
-	keys, err := kvsource.Read(path, cmd.InOrStdin(), kvsource.Options{Prefix: a.options.Prefix, NumberedLists: a.numberedLists})
-	if err == nil && !a.noVerify {
-		err = checkSyntax(cmd.Context(), keys.Items)
+func (a *applyCommand) readSource(cmd *cobra.Command, paths []string) error {
+	keys, err := a.readKeys(cmd, paths)
+	if exit, isExplained := errors.AsType[*ExitError](err); isExplained {
+		return &ExitError{Code: exitUsage, Err: exit.Err}
 	}
 	if err != nil {
 		return &ExitError{Code: exitUsage, Err: &explained{text: "kv apply: " + escapeControls(err.Error()), cause: err}}
 	}
 	a.options.Items = keys.Items
+	a.options.Flags = keys.Flags
+	a.options.TTLs = keys.TTLs
 	a.omitted = keys.Omitted
 	return nil
+}
+
+func (a *applyCommand) readKeys(cmd *cobra.Command, paths []string) (kvsource.Keys, error) {
+	if a.fromBackup {
+		return a.readBackup(cmd, paths)
+	}
+	keys, err := kvsource.Read(paths[0], cmd.InOrStdin(), kvsource.Options{Prefix: a.options.Prefix, NumberedLists: a.numberedLists})
+	if err == nil && !a.noVerify {
+		err = checkSyntax(cmd.Context(), keys.Items)
+	}
+	return keys, err
 }
 
 // checkSyntax returns an error with a line for each of the first keys that do not parse.
@@ -166,14 +188,16 @@ func (a *applyCommand) execute(cmd *cobra.Command, c *client.Client) error {
 	return a.report(cmd, result)
 }
 
-// plan makes a dry run, and removes the values for --keys-only.
+// plan makes a dry run, and removes the values if the output must have none.
 func (a *applyCommand) plan(cmd *cobra.Command, c *client.Client) (client.ApplyResult, error) {
 	o := a.options
 	o.DryRun = true
 	plan, err := c.Changes().Apply(cmd.Context(), o)
+	// The values of a backup were stored, so they may be secrets too.
+	hidesAll := a.keysOnly || (a.fromBackup && a.hidesStored(cmd))
 	for i := range plan.Differences {
 		d := &plan.Differences[i]
-		if a.keysOnly {
+		if hidesAll {
 			d.Before, d.After = nil, nil
 		}
 	}
@@ -262,8 +286,12 @@ func (a *applyCommand) describe(r client.ApplyResult, isPlan bool) string {
 	text += keysLine("keys that are locked, and are kept", r.SkippedKeys, r.Skipped)
 	text += conflictLines(r.ConflictKeys, r.Conflicts)
 	text += keysLine("keys that are not in the source, and stay without --prune", r.ExtraKeys, r.Extra)
+	omitted := "names that are omitted, because they have no value"
+	if a.fromBackup {
+		omitted = "keys that are omitted, because they were to end with a session"
+	}
 	const named = 10 // as in the other lists; --json has all
-	return text + keysLine("names that are omitted, because they have no value", a.omitted[:min(len(a.omitted), named)], uint64(len(a.omitted)))
+	return text + keysLine(omitted, a.omitted[:min(len(a.omitted), named)], uint64(len(a.omitted)))
 }
 
 // replacedLines returns further lines about the keys that someone has changed by hand, for

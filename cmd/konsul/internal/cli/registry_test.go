@@ -183,7 +183,7 @@ func TestNoSentenceIsAFlagsValue(t *testing.T) {
 			walk(sub)
 		}
 	}
-	for _, cmd := range cli.Commands("1.2.3") {
+	for _, cmd := range cli.Commands("1.2.3", nil) {
 		walk(cmd)
 	}
 }

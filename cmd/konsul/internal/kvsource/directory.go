@@ -2,12 +2,14 @@ package kvsource
 
 import (
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/backup"
 )
 
 // directory reads a tree of files.
@@ -41,12 +43,24 @@ func (d directory) visit(path, key string, depth int) error {
 		return d.walk(target, key+"/", depth+1)
 	case !info.Mode().IsRegular():
 		return errors.New("it is neither a regular file nor a directory")
-	case info.Size() > client.MaxValueLen:
-		return errLongValue
 	}
-	value, err := os.ReadFile(target)
+	return d.addFile(target, key)
+}
+
+func (d directory) addFile(path, key string) error {
+	file, err := os.Open(path)
 	if err != nil {
 		return err
+	}
+	defer file.Close()
+	value, err := io.ReadAll(io.LimitReader(file, client.MaxValueLen+1))
+	switch {
+	case err != nil:
+		return err
+	case backup.HasMagic(value):
+		return errBackup
+	case len(value) > client.MaxValueLen:
+		return errLongValue
 	}
 	return d.add(key, value)
 }

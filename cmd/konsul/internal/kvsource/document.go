@@ -14,6 +14,7 @@ import (
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/yamldoc"
 )
 
@@ -26,6 +27,9 @@ func (r *reader) readDocument(in io.Reader) error {
 	text, err := io.ReadAll(io.LimitReader(in, wire.MaxApplyBytes+1))
 	if err != nil {
 		return err
+	}
+	if backup.HasMagic(text) {
+		return errBackup
 	}
 	if len(text) > wire.MaxApplyBytes {
 		return fmt.Errorf("it has more than %d bytes", wire.MaxApplyBytes)

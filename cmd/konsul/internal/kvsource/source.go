@@ -1,5 +1,5 @@
 // Package kvsource reads the keys for `konsul kv apply` from a directory, from a YAML or JSON
-// document, or from an export. docs/reference/cli.md has the rules.
+// document, from an export, or from a backup. docs/reference/cli.md has the rules.
 //
 // A source may come from a pull request, and the command prints its values. So reading is bounded
 // in time and memory, and does not follow symbolic links to other files of the machine.
@@ -12,6 +12,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
@@ -40,8 +41,11 @@ type Options struct {
 // Keys are the contents of a source.
 type Keys struct {
 	Items map[string][]byte
+	// Flags and TTLs are as in client.ApplyOptions. Only a backup has them.
+	Flags map[string]uint64
+	TTLs  map[string]time.Duration
 	// Omitted has the keys that a document names without a value. An unset variable of a template
-	// also leaves such a name, so the user should see them.
+	// also leaves such a name, so the user should see them. ReadBackup also omits keys.
 	Omitted []string
 }
 
@@ -115,7 +119,7 @@ func (r *reader) report(place string, err error) {
 	if !slices.Contains(r.problems, problem) {
 		r.problems = append(r.problems, problem)
 	}
-	r.stopped = errors.Is(err, errTooLarge)
+	r.stopped = errors.Is(err, errTooLarge) || errors.Is(err, errBackup)
 	if len(r.problems) == maxProblems {
 		r.problems = append(r.problems, "the rest of the source is not checked; correct these errors first")
 		r.stopped = true
