@@ -56,8 +56,8 @@ func Skip(ctx context.Context, cfg raftstore.Config, index uint64) error {
 	if err != nil {
 		return err
 	}
-	// The engine may have some writes of the entry, and no replay would overwrite them. The trial has
-	// shown that the next start can rebuild the engine.
+	// The engine may have some writes of the entry, and no replay would overwrite them. The trial
+	// has shown that the next start can rebuild the engine.
 	if err := store.Reset(dir); err != nil {
 		return fmt.Errorf("removing the engine, which may have a part of entry %d: %w", index, err)
 	}

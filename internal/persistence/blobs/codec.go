@@ -38,8 +38,8 @@ func (c *codec) name(key []byte, version uint64) name {
 	return name(sum[:])
 }
 
-// encode compresses a record if that saves an eighth, and then encrypts it. The result shares memory
-// with record or buf.
+// encode compresses a record if that saves an eighth, and then encrypts it. The result shares
+// memory with record or buf.
 func (c *codec) encode(n name, record []byte, buf *buffers) []byte {
 	content := record
 	buf.compressed = s2.Encode(buf.compressed[:cap(buf.compressed)], record)

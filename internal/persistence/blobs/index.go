@@ -58,8 +58,8 @@ func (x *index) remove(n name) {
 	delete(x.blobs, n)
 }
 
-// relist changes the list in one step, so that it is complete whenever it is stored. No position may
-// be in a removed file.
+// relist changes the list in one step, so that it is complete whenever it is stored. No position
+// may be in a removed file.
 func (x *index) relist(added, removed []*file) {
 	x.mu.Lock()
 	defer x.mu.Unlock()

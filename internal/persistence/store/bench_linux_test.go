@@ -15,8 +15,8 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/blobs"
 )
 
-// BenchmarkBlobs measures an engine with 2 GB of large records, or 200 MB with -short: the memory of
-// the index, a start without the page cache, and collections. Run it with -benchtime 1x.
+// BenchmarkBlobs measures an engine with 2 GB of large records, or 200 MB with -short: the memory
+// of the index, a start without the page cache, and collections. Run it with -benchtime 1x.
 func BenchmarkBlobs(b *testing.B) {
 	total := 2_000_000_000
 	if testing.Short() {

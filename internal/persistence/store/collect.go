@@ -19,11 +19,11 @@ const (
 	collectRetryPause = 30 * time.Second
 )
 
-// startCollector collects blobs as the writes require, until Close. Heavy writes could fill the disk
-// between two scheduled calls of CollectBlobs.
+// startCollector collects blobs as the writes require, until Close. Heavy writes could fill the
+// disk between two scheduled calls of CollectBlobs.
 func (s *Store) startCollector() {
-	// A program that embeds the engine may always end before the first poll, and add one small file in
-	// each run. So these are merged now.
+	// A program that embeds the engine may always end before the first poll, and add one small file
+	// in each run. So these are merged now.
 	s.collectIfDue()
 	if d := s.Live(); d.blobs.Stats().RecordBytes >= garbageBytes {
 		d.collectAt = d.Watermark() // the last run may have left garbage
@@ -44,7 +44,8 @@ func (s *Store) collectIfDue() (pause time.Duration) {
 	}
 	defer d.Release()
 	c := collection{ctx: s.closing, dir: d}
-	// The blobs that writes have replaced are garbage only when the watermark has passed those writes.
+	// The blobs that writes have replaced are garbage only when the watermark has passed those
+	// writes.
 	if d.collectAt == 0 && c.isWorthwhile() {
 		d.newBlobBytes.Store(0)
 		d.collectAt = d.Published()
@@ -106,9 +107,9 @@ func (c collection) interrupted() error {
 	return c.dir.store.interrupted(c.ctx)
 }
 
-// ScanStubs implements blobs.Owner. Unlike other readers it does not pin the watermark, and so never
-// delays the removal of a secret. If the watermark rises, the scan can miss only stubs that are
-// garbage by then.
+// ScanStubs implements blobs.Owner. Unlike other readers it does not pin the watermark, and so
+// never delays the removal of a secret. If the watermark rises, the scan can miss only stubs that
+// are garbage by then.
 func (c collection) ScanStubs(fn func(key []byte, version uint64)) (watermark uint64, err error) {
 	defer c.dir.guard.ReleaseAllPages()
 	state := c.dir.Read(c.dir.Watermark())
@@ -123,8 +124,9 @@ func (c collection) ScanStubs(fn func(key []byte, version uint64)) (watermark ui
 }
 
 // MaxGarbage implements blobs.Owner. An eighth of the live blobs is never worth the copying. A busy
-// engine keeps up to their whole size, because it then copies much less. But that garbage gets only a
-// quarter of the space that remains after the next snapshot, for which a node wants twice its data.
+// engine keeps up to their whole size, because it then copies much less. But that garbage gets only
+// a quarter of the space that remains after the next snapshot, for which a node wants twice its
+// data.
 func (c collection) MaxGarbage(live int64) int64 {
 	if c.complete {
 		return 0
