@@ -15,8 +15,9 @@ import (
 )
 
 // Badger detects a damaged block, but keeps the error in an unexported field of the table's
-// iterator. This file has all access to such fields, which the package only reads. If a new version
-// of Badger renames one or changes its type, CheckFields fails.
+// iterator. This file has all access to such fields. The package only reads them, except that
+// IterateNewest replaces the source of its own iterator. If a new version of Badger renames one or
+// changes its type, CheckFields fails.
 
 // missingFields names the fields that this version of Badger lacks. It is complete when the
 // package is initialized.
