@@ -79,7 +79,7 @@ func fill(ctx context.Context, set filler, most int, d dataset) error {
 	}
 	wg.Wait()
 	if d.versions <= 1 {
-		fmt.Fprintf(os.Stderr, "loaded %d keys of %d bytes in %v\n", keys, valueSize, time.Since(begin).Round(time.Second))
+		fmt.Fprintf(os.Stderr, "loaded %d keys of %d bytes in %v\n", keys, valueSize, time.Since(begin).Round(time.Millisecond))
 	}
 	return errors.Join(errs...)
 }
@@ -87,7 +87,7 @@ func fill(ctx context.Context, set filler, most int, d dataset) error {
 // preload writes every key of d once.
 func preload(ctx context.Context, d dataset, s system) error {
 	if strings.HasSuffix(s.name(), secureSuffix) {
-		return putEach(ctx, d, s)
+		return putEach(ctx, d, s, s.members(0)[:1], randomValues(d.valueSize))
 	}
 	var set filler
 	most := 128 // etcd's limit for a transaction
@@ -107,13 +107,13 @@ func preload(ctx context.Context, d dataset, s system) error {
 
 // putEach writes every key with the client of the load. Unlike the fillers, that has TLS and a
 // token.
-func putEach(ctx context.Context, d dataset, s system) error {
-	target, err := s.connect(s.members(0)[:1], clientOptions{})
+func putEach(ctx context.Context, d dataset, s system, addresses []string, value func(key uint64) []byte) error {
+	target, err := s.connect(addresses, clientOptions{})
 	if err != nil {
 		return err
 	}
 	defer target.Close()
-	const streams = 16
+	const streams = 64
 	var wg sync.WaitGroup
 	errs := make([]error, streams)
 	for i := range streams {
@@ -124,9 +124,8 @@ func putEach(ctx context.Context, d dataset, s system) error {
 		}
 		wg.Go(func() {
 			defer w.Close()
-			rnd := rand.NewChaCha8([32]byte{byte(i)})
 			for key := uint64(i); key < d.keys && errs[i] == nil; key += streams {
-				errs[i] = w.Do(ctx, &loadgen.Op{Kind: loadgen.Put, Key: d.first + key, Value: randomValue(rnd, d.valueSize)})
+				errs[i] = w.Do(ctx, &loadgen.Op{Kind: loadgen.Put, Key: d.first + key, Value: value(key)})
 			}
 		})
 	}

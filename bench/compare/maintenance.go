@@ -13,17 +13,19 @@ import (
 	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
-// The disk use is sampled every diskInterval, and reported for diskPeriods equal periods.
+// Disk use and memory are sampled every sampleInterval. A measurement has this many equal periods.
 const (
-	diskInterval = 500 * time.Millisecond
-	diskPeriods  = 10
+	sampleInterval = 500 * time.Millisecond
+	periods        = 10
 )
 
 // maintenance is what a system did during a long load to bound its disk use.
 type maintenance struct {
 	completed
 	// Disk has the most bytes that a member had allocated in each period.
-	Disk [diskPeriods]int64 `json:"peak_disk_bytes"`
+	Disk [periods]int64 `json:"peak_disk_bytes"`
+	// Resident has the most resident bytes of a member in each period.
+	Resident [periods]int64 `json:"peak_resident_bytes"`
 	// Elections shows whether the load and this work have disturbed the leader.
 	Elections uint64 `json:"elections"`
 }
@@ -78,7 +80,9 @@ func observeMaintenance(ctx context.Context, s system, d time.Duration, load fun
 	m := new(maintenance)
 	loading, stop := context.WithCancel(ctx)
 	var sampler sync.WaitGroup
-	sampler.Go(func() { m.Disk = sampleDisk(loading, d, s.diskUse) })
+	sampler.Go(func() { m.Disk = samplePeaks(loading, d, s.diskUse) })
+	resident := func() int64 { return largestMemory(s).Resident }
+	sampler.Go(func() { m.Resident = samplePeaks(loading, d, resident) })
 	m.Elections, err = countElections(ctx, s, load)
 	stop()
 	sampler.Wait()
@@ -107,13 +111,13 @@ func countElections(ctx context.Context, s system, work func() error) (uint64, e
 	return after - before, nil
 }
 
-// sampleDisk returns the highest result of use in each period of d. It ends early with ctx.
-func sampleDisk(ctx context.Context, d time.Duration, use func() int64) (peaks [diskPeriods]int64) {
+// samplePeaks returns the highest result of use in each period of d. It ends early with ctx.
+func samplePeaks(ctx context.Context, d time.Duration, use func() int64) (peaks [periods]int64) {
 	begin := time.Now()
 	for elapsed := time.Duration(0); elapsed < d; elapsed = time.Since(begin) {
-		period := elapsed * diskPeriods / d
+		period := elapsed * periods / d
 		peaks[period] = max(peaks[period], use())
-		if err := sleep.For(ctx, min(diskInterval, d/diskPeriods/2)); err != nil {
+		if err := sleep.For(ctx, min(sampleInterval, d/periods/2)); err != nil {
 			break
 		}
 	}
@@ -127,16 +131,17 @@ func maintenanceTable(w io.Writer, cfg *config, all []measurement) {
 		return
 	}
 	fmt.Fprintf(w, "\nDuring the %s of each measurement of `%s`:\n\n", cfg.longDuration, long[0].Workload)
-	fmt.Fprint(w, "| system | elections | a node's snapshots | a node's collections ")
-	fmt.Fprintf(w, "| most MB on a node's disk, in periods of %s |\n", cfg.longDuration/diskPeriods)
-	fmt.Fprintln(w, "|---|--:|--:|--:|---|")
+	fmt.Fprint(w, "| system | elections | a node's snapshots | a node's collections | most resident MB ")
+	fmt.Fprintf(w, "| most MB on a node's disk, in periods of %s |\n", cfg.longDuration/periods)
+	fmt.Fprintln(w, "|---|--:|--:|--:|--:|---|")
 	nodes := float64(cfg.size())
 	for _, m := range long {
 		var peaks []string
 		for _, bytes := range m.Maintenance.Disk {
 			peaks = append(peaks, fmt.Sprint(bytes/1e6))
 		}
-		fmt.Fprintf(w, "| %s | %d | %.1f | %.1f | %s |\n", m.System, m.Maintenance.Elections,
-			m.Maintenance.Snapshots/nodes, m.Maintenance.Collections/nodes, strings.Join(peaks, ", "))
+		fmt.Fprintf(w, "| %s | %d | %.1f | %.1f | %d | %s |\n", m.System, m.Maintenance.Elections,
+			m.Maintenance.Snapshots/nodes, m.Maintenance.Collections/nodes,
+			slices.Max(m.Maintenance.Resident[:])/1e6, strings.Join(peaks, ", "))
 	}
 }
