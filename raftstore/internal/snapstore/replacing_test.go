@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // state is a snapshot of one byte.
@@ -101,4 +102,18 @@ func TestASnapshotBeyondTheRetentionIsNotDamaged(t *testing.T) {
 	damaged, _, err := s.Unlisted(nil)
 	require.NoError(t, err)
 	require.Empty(t, damaged)
+}
+
+// A node that joins asks for the term of its last entry while it receives its first snapshot.
+func TestTermAtDoesNotWarnAboutASnapshotInProgress(t *testing.T) {
+	log := new(testkit.Log)
+	s, err := Open(Options{DataDir: t.TempDir(), Retain: 1, Logger: hclog.New(&hclog.LoggerOptions{Level: hclog.Warn, Output: log})})
+	require.NoError(t, err)
+	_, trans := raft.NewInmemTransport("here")
+	sink, err := s.Create(1, 10, 3, raft.Configuration{}, 1, trans)
+	require.NoError(t, err)
+	require.Zero(t, s.TermAt(10))
+	require.NoError(t, sink.Close())
+	require.EqualValues(t, 3, s.TermAt(10))
+	require.Empty(t, log.String())
 }
