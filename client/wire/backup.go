@@ -142,3 +142,38 @@ type RestoredACL struct {
 	// Restored is false if the cluster has kept its own tokens and policies.
 	Restored bool `json:"restored"`
 }
+
+// The values of RestoreProgress.Phase, in their order.
+const (
+	// RestoreNone means that the node has no restore in its log, or has completed it.
+	RestoreNone = "none"
+	// RestoreReplicating means that the node receives the backup through the log.
+	RestoreReplicating = "replicating"
+	// RestoreVerifying means that the node checks its copy. The pause of writes begins.
+	RestoreVerifying = "verifying"
+	// RestoreBuilding means that the node builds the new state and switches to it.
+	RestoreBuilding = "building"
+	// RestoreFinishing means that the node has the new state, and waits for the snapshot that
+	// fast-forwards its log.
+	RestoreFinishing = "finishing"
+)
+
+// RestoreProgress is the response to GET /restore: how far one node is with a restore, whichever
+// node has received the request.
+type RestoreProgress struct {
+	Phase string `json:"phase"`
+	// DoneBytes is the part of the backup that this phase has processed, and TotalBytes the size of
+	// the backup. Both are rounded up to 512 KiB; 0 = unknown.
+	DoneBytes  int64 `json:"done_bytes,omitzero"`
+	TotalBytes int64 `json:"total_bytes,omitzero"`
+}
+
+// Activity describes the phase for people. It is empty for RestoreNone and for an unknown phase.
+func (p RestoreProgress) Activity() string {
+	return map[string]string{
+		RestoreReplicating: "copying to all nodes",
+		RestoreVerifying:   "verifying the copy (writes pause)",
+		RestoreBuilding:    "building the state (writes pause)",
+		RestoreFinishing:   "saving a snapshot on each node",
+	}[p.Phase]
+}

@@ -211,9 +211,10 @@ func TestASnapshotCostsNoHistory(t *testing.T) {
 
 	leave(120 << 20)
 	putRandom(t, n, "between")
+	started := strings.Count(n.Log(1<<20), "starting snapshot")
 	require.ErrorContains(t, post(t, n, "/cluster/snapshot"), "does not fit")
 	testkit.Until(t, "a line in the log", func() bool { return strings.Contains(n.Log(1<<20), "snapshots are postponed") })
-	require.NotContains(t, n.Log(1<<20), "failed to take snapshot", "the snapshot has started")
+	require.Equal(t, started, strings.Count(n.Log(1<<20), "starting snapshot"), "the snapshot has started")
 	putRandom(t, n, "after")
 	h := healthOf(t, n)
 	require.Equal(t, oldest, h.Persistence.History.OldestIndex)
