@@ -34,6 +34,8 @@ type (
 	BackupResult = wire.BackupResult
 	// RestoreResult is the result of a restore.
 	RestoreResult = wire.RestoreResult
+	// RestoreProgress is the result of Backups.RestoreProgress.
+	RestoreProgress = wire.RestoreProgress
 	// RestoredACL describes the tokens and policies of a restored backup.
 	RestoredACL = wire.RestoredACL
 )
@@ -81,6 +83,14 @@ func (b Backups) Restore(ctx context.Context, paths []string, o RestoreOptions) 
 	var result RestoreResult
 	err := b.client.postLong(ctx, "/restore", body, &result)
 	return result, err
+}
+
+// RestoreProgress returns how far a node is with a restore, which any node may have received. It
+// makes one attempt, and needs the permission data: read.
+func (b Backups) RestoreProgress(ctx context.Context) (RestoreProgress, error) {
+	req := getRequest("/restore")
+	req.NoRetry = true
+	return fetch[RestoreProgress](ctx, b.client, req)
 }
 
 // postLong sends a request whose time depends on the size of the data.

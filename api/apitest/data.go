@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -25,6 +26,9 @@ func (l *Local) Restore(ctx context.Context, src snapshot.Source, o raftstore.Re
 		return l.Apply(ctx, raftstore.Proposal{Command: m, By: by, Tenant: tenant})
 	})
 }
+
+// RestoreProgress implements backups.Node.
+func (l *Local) RestoreProgress() (wire.RestoreProgress, error) { return l.FSM.RestoreProgress() }
 
 // CheckRestoreSpace implements backups.Node.
 func (l *Local) CheckRestoreSpace(snapshot.Footer) error { return nil }

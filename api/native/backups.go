@@ -23,6 +23,7 @@ func (h backupHandlers) routes() []api.Route {
 		{Method: http.MethodPost, Pattern: "/backup", Serve: h.save, Permission: write, Backup: true, Local: true},
 		{Method: http.MethodGet, Pattern: "/backups", Serve: h.list, Permission: read, Local: true},
 		{Method: http.MethodPost, Pattern: "/restore", Serve: h.restore, Permission: write},
+		{Method: http.MethodGet, Pattern: "/restore", Serve: h.progress, Permission: read, Local: true},
 		{Method: http.MethodGet, Pattern: "/snapshot", Serve: h.download, Permission: read, Backup: true, Downloads: true, NoHead: true},
 		{Method: http.MethodPut, Pattern: "/snapshot", Serve: h.upload, Permission: write},
 	}
@@ -76,6 +77,14 @@ func (h backupHandlers) restore(r *api.Request) error {
 		return respond(r, restored(in.Path[0], res), err)
 	}
 	return respond(r, restored(in.Path, res), err)
+}
+
+func (h backupHandlers) progress(r *api.Request) error {
+	if err := r.Query.Done(); err != nil {
+		return err
+	}
+	progress, err := h.backups.RestoreProgress(r.Caller())
+	return respond(r, progress, err)
 }
 
 func (h backupHandlers) upload(r *api.Request) error {

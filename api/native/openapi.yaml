@@ -1017,6 +1017,16 @@ paths:
         default: {$ref: "#/components/responses/Failure"}
 
   /restore:
+    get:
+      operationId: getRestoreProgress
+      tags: [data]
+      summary: Show how far this node is with a restore
+      x-permission: "data: read"
+      responses:
+        "200":
+          description: The progress on this node, whichever node has received the restore.
+          content: {application/json: {schema: {$ref: "#/components/schemas/RestoreProgress"}}}
+        default: {$ref: "#/components/responses/Failure"}
     post:
       operationId: restoreBackup
       tags: [data]
@@ -2885,6 +2895,14 @@ components:
       properties:
         path: {$ref: "#/components/schemas/BackupPaths"}
         with_acl: {type: boolean, description: "Also replace tokens, policies and login rules. This needs `acl: write`."}
+    RestoreProgress:
+      type: object
+      additionalProperties: false
+      required: [phase]
+      properties:
+        phase: {type: string, enum: [none, replicating, verifying, building, finishing]}
+        done_bytes: {type: integer, format: int64, description: "The part of the backup that this phase has processed, rounded up to 512 KiB."}
+        total_bytes: {type: integer, format: int64, description: "The size of the backup, rounded up to 512 KiB."}
     RestoreResult:
       type: object
       additionalProperties: false

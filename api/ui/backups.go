@@ -91,6 +91,22 @@ func restore(c *call) error {
 	return c.done(err, "/ui/backups", note)
 }
 
+// restoreProgress responds with the line that the form shows during a restore; empty without one.
+func restoreProgress(c *call) error {
+	p, err := c.ui.svc.Backups.RestoreProgress(c.Caller())
+	if err != nil {
+		return err
+	}
+	text := p.Activity()
+	switch {
+	case p.TotalBytes > 0:
+		text += fmt.Sprintf(": %d %%", 100*p.DoneBytes/p.TotalBytes)
+	case p.DoneBytes > 0:
+		text += fmt.Sprintf(": %d MiB", p.DoneBytes>>20)
+	}
+	return c.Send(http.StatusOK, api.Text, []byte(text))
+}
+
 // chain returns the files that a backup builds on, and the backup itself. The restore reports a
 // missing one.
 func chain(all []wire.Backup, path string) []string {

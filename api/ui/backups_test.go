@@ -12,6 +12,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -73,4 +74,20 @@ func TestARestoreDoesNotListTheDestination(t *testing.T) {
 	require.Zero(t, store.lists.Load())
 	require.Contains(t, string(s.Get("/ui/backups").Want(200).Body), "s3://bucket")
 	require.NotZero(t, store.lists.Load())
+}
+
+func TestTheProgressOfARestore(t *testing.T) {
+	n := apitest.NewLocal(t)
+	s := apitest.Start(t, apitest.Config{Frontends: []apitest.Frontend{func(s *service.Service) api.Frontend { return New(s).Frontend() }}}, n, nil)
+	require.Empty(t, s.Get("/ui/backups/progress").Want(200).Body)
+	for _, step := range []*command.Restore{
+		{Step: command.Restore_BEGIN, Id: "r", Node: "other"},
+		{Step: command.Restore_CHUNK, Id: "r", Data: []byte("x")},
+		{Step: command.Restore_CHUNK, Id: "r", Seq: 1, Data: []byte("x")},
+	} {
+		_, err := n.Apply(t.Context(), raftstore.Own("test", step))
+		require.NoError(t, err)
+	}
+	require.Equal(t, "copying to all nodes: 1 MiB", string(s.Get("/ui/backups/progress").Want(200).Body))
+	require.JSONEq(t, `{"phase":"replicating","done_bytes":1048576}`, string(s.Get("/restore").Want(200).Body))
 }

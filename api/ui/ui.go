@@ -88,6 +88,7 @@ func (u *Console) endpoints() []api.Route {
 		{Method: get, Pattern: "/backups/file", Serve: u.with(downloadFile), Permission: readData, Downloads: true},
 		{Method: post, Pattern: "/backups/take", Serve: u.with(takeBackup), Permission: writeData, Backup: true, Local: true},
 		{Method: post, Pattern: "/backups/restore", Serve: u.with(restore), Permission: writeData},
+		{Method: get, Pattern: "/backups/progress", Serve: u.with(restoreProgress), Permission: readData, Local: true},
 
 		{Method: get, Pattern: "/access", Serve: u.with(accessPage), Permission: permission.AnyToken},
 		{Method: post, Pattern: "/access/check", Serve: u.with(checkAccess), Permission: permission.AnyToken, ReadOnly: true},

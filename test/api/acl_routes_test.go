@@ -32,7 +32,8 @@ var routeCases = map[string]frontendtest.RouteCase{
 	"POST /sessions":             {"sessions", "write", "", ""}, "GET /sessions": {"sessions", "read", "", ""}, "GET /sessions/{session}": {"sessions", "read", "", ""},
 	"DELETE /sessions/{session}": {"sessions", "write", "", ""}, "PUT /sessions/{session}/renew": {"sessions", "write", "", ""},
 	"DELETE /lock-delays": {"sessions", "write", "", ""}, // without a key; see TestOnlyAnOperatorEndsLockDelays
-	"POST /backup":        {"data", "write", "", ""}, "GET /backups": {"data", "read", "", ""}, "POST /restore": {"data", "write", "", `{"path":"x"}`},
+	"POST /backup":        {"data", "write", "", ""}, "GET /backups": {"data", "read", "", ""}, "GET /restore": {"data", "read", "", ""},
+	"POST /restore": {"data", "write", "", `{"path":"x"}`},
 	"GET /snapshot": {"data", "read", "", ""}, "PUT /snapshot": {"data", "write", "", "x"},
 	"POST /admin/config": {"cluster", "write", "", `{"persistence":{"enabled":true}}`}, "POST /admin/sync": {"cluster", "write", "", ""},
 	"POST /admin/gc": {"cluster", "write", "", ""}, "POST /admin/compact": {"cluster", "write", "", ""},

@@ -67,6 +67,23 @@ async function send(form) {
   else location.assign(next);
 }
 
+// followRestore shows the progress of a restore while its form is busy.
+async function followRestore(form) {
+  const line = form.appendChild(element('p', {role: 'status'}));
+  let activity = 'checking the backup';
+  while (form.ariaBusy) {
+    line.textContent = `Restoring: ${activity}`;
+    await new Promise(resolve => setTimeout(resolve, 500));
+    try {
+      const response = await fetch('/ui/backups/progress', {signal: AbortSignal.timeout(2000)});
+      if (response.ok) activity = await response.text() || activity;
+    } catch {
+      // The request of the form reports a node that has failed.
+    }
+  }
+  line.remove();
+}
+
 addEventListener('submit', async event => {
   const form = event.target;
   if (form.method !== 'post') return;
@@ -74,6 +91,7 @@ addEventListener('submit', async event => {
   if (form.ariaBusy) return;
   form.ariaBusy = 'true';
   flash.textContent = '';
+  if ('restore' in form.dataset) followRestore(form);
   try {
     await send(form);
   } catch {
