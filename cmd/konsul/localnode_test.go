@@ -55,6 +55,7 @@ func TestBackupCommandsWithTokensAndEncryption(t *testing.T) {
 	waiting.stop()
 	require.Regexp(t, "(?s)Node id: n1. Encrypted: yes.*acl bootstrap --reset", konsul(0, "backup", "restore", sealed, volume, config))
 	require.Contains(t, konsul(0, "backup", "restore", plain, volume), "Start the node with acl.enabled")
+	require.Regexp(t, "(?s)no history.*checking: .*restoring: ", konsul(0, "backup", "restore", plain, volume))
 	konsul(0, "backup", "restore", plain, volume, config, "--key-file", write("other.key", encryption.NewKeyLine()))
 	n = start(t, quickElection, config, volume)
 	defer n.stop()

@@ -109,6 +109,7 @@ func TestARestoreAsksOnATerminal(t *testing.T) {
 		code, out := responding(t, c.response, "backup", "restore", dir+"/a.snap", "--http-addr", n.url)
 		require.Equal(t, c.code, code, out)
 		require.Contains(t, out, "replaces all data of cluster "+n.status().ClusterID+" (nodes: 1, keys: 1,")
+		require.Regexp(t, "(?s)Writes pause.*The history ends.*kv rollback.*kv apply", out)
 		_, value, _ := command(t, nil, "kv", "get", "a", "--http-addr", n.url)
 		require.Contains(t, value, c.value)
 	}

@@ -86,6 +86,7 @@ func TestARestoreOfTokensEndsWithoutItsOwn(t *testing.T) {
 	}
 	code, out := konsul(dir+"/later.token", "backup", "restore", "--yes", "--with-acl", dir+"/a.snap")
 	require.Zero(t, code, out)
+	require.Regexp(t, "(?s)Writes pause.*The history ends.*checking: .*sending: .*checking on the node: ", out)
 	code, out = konsul(dir+"/later.token", "acl", "self")
 	require.Equal(t, 1, code, out)
 	code, out = konsul(first, "acl", "self")

@@ -2,9 +2,11 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"os"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -14,10 +16,18 @@ import (
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
+// restoreEffects precedes every restore into a running cluster, and gentlerWays its question.
+const (
+	restoreEffects = "Writes pause while the nodes switch to the backup; more data takes longer.\n" +
+		"The history ends, so you cannot undo the restore or any earlier change.\n"
+	gentlerWays = "To bring back only some keys, without these effects, use `konsul kv rollback`\n" +
+		"or `konsul kv apply --prefix PREFIX --backup FILE`.\n"
+)
+
 func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command {
 	var dataDir, nodeID string
 	var onNode, yes bool
-	in := new(restoreInput)
+	in := &restoreInput{logged: true}
 	var o client.RestoreOptions
 	cmd := &cobra.Command{
 		Use:   "restore SOURCE|FILE...|-",
@@ -26,6 +36,7 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 			"s3://BUCKET/PREFIX, from which the command restores the newest state. You can\n" +
 			"also name files: a full backup, and then its increments in order. See\n" +
 			"docs/guides/restore.md.\n\n" +
+			restoreEffects + gentlerWays + "\n" +
 			"The command asks for confirmation, so scripts need --yes. It verifies all\n" +
 			"files before it changes anything, and keeps temporary copies in TMPDIR. The\n" +
 			"cluster keeps its id, members, tokens and policies. --with-acl needs `acl:\n" +
@@ -58,7 +69,12 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 			if err := in.plan(cmd, keys, onNode); err != nil {
 				return err
 			}
-			if dataDir == "" && !yes {
+			switch {
+			case dataDir != "":
+				fmt.Fprintln(cmd.ErrOrStderr(), "A backup has no history, so the new cluster cannot undo earlier changes.")
+			case yes:
+				fmt.Fprint(cmd.ErrOrStderr(), restoreEffects)
+			default:
 				if err := f.confirm(cmd, in); err != nil {
 					return err
 				}
@@ -67,7 +83,7 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 			switch {
 			case onNode:
 				return f.onNode(cmd, "backup restore", func(c *client.Client) error {
-					result, err := c.Backups().Restore(cmd.Context(), args, o)
+					result, err := restoreOnNode(cmd, c, args, o)
 					if err != nil {
 						return err
 					}
@@ -133,18 +149,21 @@ func (f *kvFlags) confirm(cmd *cobra.Command, in *restoreInput) error {
 	if err != nil {
 		return err
 	}
+	fmt.Fprint(cmd.ErrOrStderr(), restoreEffects, gentlerWays)
 	return Confirm(cmd, cmd.ErrOrStderr())
 }
 
-// openBackup opens a file, or copies standard input to a temporary one.
-func openBackup(cmd *cobra.Command, keys *encryption.Keys, path string) (*os.File, error) {
+// openFile opens a file, or copies standard input to a temporary one.
+func (in *restoreInput) openFile(cmd *cobra.Command, keys *encryption.Keys, path string) (*os.File, error) {
 	if path != "-" {
 		return os.Open(path)
 	}
 	if interactive(cmd) {
 		return nil, usage(cmd, "standard input is a terminal: redirect a backup to it; with docker compose, add -T")
 	}
-	return spool(cmd, keys, cmd.InOrStdin())
+	meter := in.gauge(cmd, "reading", 0)
+	defer meter.done()
+	return spool(cmd, keys, io.TeeReader(cmd.InOrStdin(), meter))
 }
 
 // spool copies r to a temporary file.
@@ -167,10 +186,12 @@ func openChain(cmd *cobra.Command, keys *encryption.Keys, input *restoreInput) (
 	for _, file := range files {
 		total += sizeOf(file)
 	}
-	meter := newGauge(cmd.ErrOrStderr(), "checking", total)
+	meter := input.gauge(cmd, "checking", total)
 	defer meter.done()
 	for i, file := range files {
-		in[i] = &metered{file, meter}
+		counted := &metered{file, meter}
+		defer func() { counted.meter = io.Discard }() // later passes have their own gauges
+		in[i] = counted
 	}
 	chain, err := backup.NewChain(cmd.Context(), keys.Files(), in, names, nil)
 	return chain, files, NeedsKey(err)
@@ -193,20 +214,37 @@ func send(cmd *cobra.Command, c *client.Client, k *keyFile, in *restoreInput, o 
 	if err != nil {
 		return client.RestoreResult{}, err
 	}
-	meter := newGauge(cmd.ErrOrStderr(), "sending", chain.Bytes)
+	meter := in.gauge(cmd, "sending", chain.Bytes)
 	defer meter.done()
 	src, err := chain.Source(cmd.Context(), meter.at)
 	if err != nil {
 		return client.RestoreResult{}, err
 	}
+	var sender sync.WaitGroup
+	defer sender.Wait()
+	ctx, cancel := context.WithCancel(cmd.Context())
+	defer cancel()
 	pr, pw := io.Pipe()
-	go func() {
-		_, err := snapshot.Copy(pw, src)
-		meter.waiting("restoring")
-		_ = pw.CloseWithError(err) // closing a pipe cannot fail
-	}()
 	defer pr.Close()
-	return c.Backups().RestoreFrom(cmd.Context(), pr, o)
+	sender.Go(func() {
+		sent, err := snapshot.Copy(pw, src)
+		_ = pw.CloseWithError(err) // closing a pipe cannot fail
+		if err == nil {
+			meter.done()
+			followRestore(ctx, cmd.ErrOrStderr(), c, sent.Size)
+		}
+	})
+	return c.Backups().RestoreFrom(ctx, pr, o)
+}
+
+// restoreOnNode restores files of the node's backup directory.
+func restoreOnNode(cmd *cobra.Command, c *client.Client, paths []string, o client.RestoreOptions) (client.RestoreResult, error) {
+	var progress sync.WaitGroup
+	defer progress.Wait()
+	ctx, cancel := context.WithCancel(cmd.Context())
+	defer cancel()
+	progress.Go(func() { followRestore(ctx, cmd.ErrOrStderr(), c, 0) })
+	return c.Backups().Restore(ctx, paths, o)
 }
 
 func restoreOffline(cmd *cobra.Command, f *kvFlags, k *keyFile, offline LocalNode, dataDir, nodeID string, in *restoreInput) error {
@@ -219,7 +257,7 @@ func restoreOffline(cmd *cobra.Command, f *kvFlags, k *keyFile, offline LocalNod
 	if err != nil {
 		return explain("backup restore", err)
 	}
-	meter := newGauge(cmd.ErrOrStderr(), "restoring", chain.Bytes)
+	meter := in.gauge(cmd, "restoring", chain.Bytes)
 	defer meter.done()
 	src, err := chain.Source(cmd.Context(), meter.at)
 	if err != nil {

@@ -20,6 +20,7 @@ type restoreInput struct {
 	paths            []string
 	until, cluster   string // flags
 	allowUnencrypted bool
+	logged           bool // the progress also appears without a terminal
 
 	store      backup.Store // nil for files
 	all, chain backup.Catalog
@@ -124,7 +125,7 @@ func (in *restoreInput) open(cmd *cobra.Command, keys *encryption.Keys) (files [
 		return files, []string{"the full backup", "the increments"}, NeedsKey(err)
 	}
 	for _, path := range in.paths {
-		file, err := openBackup(cmd, keys, path)
+		file, err := in.openFile(cmd, keys, path)
 		if err != nil {
 			return files, nil, err
 		}
@@ -133,8 +134,16 @@ func (in *restoreInput) open(cmd *cobra.Command, keys *encryption.Keys) (files [
 	return files, in.paths, nil
 }
 
+// gauge returns the gauge for one pass over the backup.
+func (in *restoreInput) gauge(cmd *cobra.Command, what string, total int64) *gauge {
+	if in.logged {
+		return newLoggedGauge(cmd.ErrOrStderr(), what, total)
+	}
+	return newGauge(cmd.ErrOrStderr(), what, total)
+}
+
 func (in *restoreInput) fetch(cmd *cobra.Command, keys *encryption.Keys) ([]*os.File, error) {
-	meter := newGauge(cmd.ErrOrStderr(), "downloading", in.chain.Size())
+	meter := in.gauge(cmd, "downloading", in.chain.Size())
 	defer meter.done()
 	in.fetcher = &backup.Fetcher{
 		Store: in.store, Keys: keys.Files(), AllowUnencrypted: in.allowUnencrypted, Progress: meter,

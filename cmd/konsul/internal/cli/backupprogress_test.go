@@ -1,0 +1,47 @@
+package cli_test
+
+import (
+	"io"
+	"net/http"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit"
+)
+
+// Behind a load balancer, the responses come from nodes in different phases.
+func TestARestoreShowsEachPhaseOnce(t *testing.T) {
+	testkit.Long(t)
+	t.Parallel()
+	responses := make(chan string, 5)
+	responses <- `{"phase":"replicating","done_bytes":1048576}`
+	responses <- `{"phase":"verifying","done_bytes":1048576,"total_bytes":4194304}`
+	responses <- `{"phase":"replicating","done_bytes":4194304}`
+	responses <- `{"phase":"building","done_bytes":2097152,"total_bytes":4194304}`
+	responses <- `{"phase":"none"}`
+	shown := make(chan struct{})
+	finish := sync.OnceFunc(func() { close(shown) })
+	at := handler(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			_, _ = io.Copy(io.Discard, r.Body)
+			select {
+			case <-shown:
+			case <-r.Context().Done():
+			}
+			io.WriteString(w, `{"index":10}`)
+			return
+		}
+		select {
+		case response := <-responses:
+			io.WriteString(w, response)
+		default:
+			finish()
+		}
+	})
+	o := run(t, "", "backup", "restore", at, "--yes", "--on-node", "x")
+	require.Zero(t, o.code, o.stderr)
+	require.Regexp(t, `^Writes pause .*\nThe history ends.*\n(checking on the node: \d+ s\n)+(copying to all nodes: 1.0 MiB.*\n)+`+
+		`(verifying .*25 %.*\n)+(building .*50 %.*\n)+(saving a snapshot .*\n)+$`, o.stderr)
+}
