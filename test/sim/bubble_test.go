@@ -161,6 +161,33 @@ func (w *bubbleWorld) Applying(e failpoint.Entry) {
 	w.journal = append(w.journal, Applied{e, p.node.ID()})
 }
 
+// hold is a call of HoldAt.
+type hold struct {
+	point             string
+	reached, released chan struct{}
+}
+
+func (w *bubbleWorld) HoldAt(n Node, point string) (reached <-chan struct{}, release func()) {
+	h := &hold{point, make(chan struct{}, 1), make(chan struct{})}
+	n.(*node).hold.Store(h)
+	return h.reached, func() { close(h.released) }
+}
+
+func (p *process) awaitRelease(point string) {
+	h := p.node.hold.Load()
+	if h == nil || h.point != point {
+		return
+	}
+	select {
+	case h.reached <- struct{}{}:
+	default:
+	}
+	<-h.released
+}
+
+// copiedLine is in the timeline once for each file that a collection has written.
+const copiedLine = "has copied blobs"
+
 // Hit implements failpoint.Handler.
 func (w *bubbleWorld) Hit(name string) {
 	if strings.HasSuffix(name, "/"+datadir.LogStateFile) {
@@ -171,6 +198,13 @@ func (w *bubbleWorld) Hit(name string) {
 		return
 	}
 	p.node.disk.awaitSync(p.hurry, name)
+	switch name {
+	case afterCopies:
+		w.timeline(Line(time.Since(w.begin), "%s %s", p.node.ID(), copiedLine))
+	case "engine.before-reset": // the rebuilt engine would pass all other checks
+		w.t.Errorf("seed %d: %s rebuilds its engine, which no fault has damaged", w.seed, p.name)
+	}
+	p.awaitRelease(name)
 	d := w.delay(name)
 	if d >= time.Second {
 		w.timeline(Line(time.Since(w.begin), "%s sleeps %.1f s at %s", p.node.ID(), d.Seconds(), name))
@@ -210,7 +244,7 @@ var (
 		{}, {}, {chance: 1, longest: 200 * time.Millisecond, lasts: true}, {chance: 1, shortest: 2 * time.Second, longest: 4 * time.Second, lasts: true},
 		{chance: 0.5, longest: 15 * time.Second},
 	}
-	// A rewrite of the history must sleep often enough for a kill to meet it.
+	// A rewrite of the history or of blobs must sleep often enough for a kill to meet it.
 	rewriteSteps = []slowness{{}, {chance: 0.5, longest: 100 * time.Millisecond}, {chance: 0.05, longest: 3 * time.Second}}
 	// A sweep takes no simulated time, so only a late start lets requests meet a range tombstone.
 	sweepStarts = []slowness{{}, {chance: 1, longest: time.Second}, {chance: 1, longest: time.Second}, {chance: 1, longest: 4 * time.Second}}
@@ -225,7 +259,7 @@ var (
 func (w *bubbleWorld) delay(name string) time.Duration {
 	choices := otherSteps
 	switch {
-	case strings.HasPrefix(name, "history.rewrite-"):
+	case strings.HasPrefix(name, "history.rewrite-"), strings.HasPrefix(name, "collect."):
 		choices = rewriteSteps
 	case name == "apply.before-batch" || name == "raftlog.before-append" || name == raftSync ||
 		strings.HasPrefix(name, "history."):

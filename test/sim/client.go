@@ -75,6 +75,7 @@ func (r *run) startClients() {
 		r.startTenants(pause)
 	}
 	r.startQuietAndBusyClients()
+	r.startBlobClients()
 	r.startFollowers()
 	r.startCrowd(4*pause, (*client).writeInCrowd)
 	r.startCrowd(4*pause, (*client).getInCrowd)

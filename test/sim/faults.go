@@ -31,6 +31,7 @@ const (
 var faultKinds = []faultKind{
 	{name: "crash", cause: (*run).crash, effect: failsNode},
 	{name: "crash-all", cause: (*run).crashAll},
+	{name: "crash-collecting", cause: (*run).crashCollecting, hardware: true},
 	{name: "stop", cause: (*run).stop},
 	{name: "pause", cause: (*run).pause, effect: failsNode},
 	{name: "isolate", cause: (*run).isolate, network: true, effect: failsNode},

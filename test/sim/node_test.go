@@ -53,6 +53,7 @@ type node struct {
 	process *process // nil after Kill
 	resume  func()
 	disk    disk
+	hold    atomic.Pointer[hold] // the last one
 }
 
 // process is one run of a node, from its start to its end.

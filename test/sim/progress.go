@@ -119,6 +119,9 @@ func (r *run) healAll() error {
 	if err := r.await(func() error { return r.revokedSessionsHaveEnded(members[0]) }); err != nil {
 		return err
 	}
+	if err := r.awaitCollection(members[0]); err != nil {
+		return err
+	}
 	if err := r.await(func() error { return r.sameDigests(members) }); err != nil {
 		return err
 	}

@@ -38,13 +38,15 @@ var (
 // failpoints are global, and so that a panic or a hang also has a seed and a timeline.
 func TestSimulation(t *testing.T) {
 	end := time.Now().Add(*runFor)
-	var passed, failed, thinned atomic.Int64
+	var passed, failed, thinned, copied, interrupted atomic.Int64
 	var wg sync.WaitGroup
 	for range *workers {
 		wg.Go(func() {
 			for time.Now().Before(end) && failed.Load() < int64(*failures) {
 				timeline, ok := runProcess(t)
 				thinned.Add(int64(strings.Count(timeline, thinnedLine)))
+				copied.Add(int64(strings.Count(timeline, copiedLine)))
+				interrupted.Add(int64(strings.Count(timeline, interruptedLine)))
 				if ok {
 					passed.Add(1)
 				} else {
@@ -55,6 +57,7 @@ func TestSimulation(t *testing.T) {
 	}
 	wg.Wait()
 	t.Logf("%d runs have passed, and %d have failed; %d nodes have thinned their history", passed.Load(), failed.Load(), thinned.Load())
+	t.Logf("collections have written %d files of blobs; crash-collecting has killed %d nodes", copied.Load(), interrupted.Load())
 }
 
 func runProcess(t *testing.T) (timeline string, passed bool) {

@@ -70,6 +70,9 @@ type Network interface {
 type Hardware interface {
 	// SlowSyncs makes each sync of some files take d, or until the fault ends.
 	SlowSyncs(n Node, files Files, d time.Duration) (heal func())
+	// HoldAt makes a node wait at a failpoint. reached has a buffer, and gets a value when the node
+	// first arrives there, even after the release.
+	HoldAt(n Node, point string) (reached <-chan struct{}, release func())
 	// LoseLarge drops the large packets of a link, as a wrong MTU does. As with TCP, a connection
 	// delivers nothing after its first lost packet.
 	LoseLarge(from, to Node) (heal func())
