@@ -1,6 +1,7 @@
 package raftstore_test
 
 import (
+	"context"
 	"errors"
 	"io"
 	"sync"
@@ -270,5 +271,28 @@ func TestALongFastForwardCausesNoElection(t *testing.T) {
 		require.NoError(t, <-done)
 		wantRestored(t, c)
 		require.Equal(t, term, c.Leader().Store.Term())
+	})
+}
+
+// Raft's main goroutine is blocked while the leader reads its whole state.
+func TestASlowFastForwardCausesNoElection(t *testing.T) {
+	testkit.Long(t)
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		leader := c.Leader()
+		term := leader.Store.Raft().CurrentTerm()
+		blocked, resume := context.WithCancel(t.Context())
+		defer resume()
+		leader.Store.AroundFastForwards(func(state io.Reader, install func(io.Reader) error) error {
+			return install(atEnd(state, func() { <-blocked.Done() }))
+		})
+		beginRestore(t, leader)
+		time.Sleep(time.Minute)
+		for _, n := range c.Nodes {
+			require.Equal(t, "restored", n.MustGet("k"))
+		}
+		resume()
+		wantRestored(t, c)
+		require.Equal(t, term, c.Leader().Store.Raft().CurrentTerm())
 	})
 }

@@ -187,7 +187,7 @@ func (f *Fetcher) merge(ctx context.Context, chain Catalog) (*os.File, error) {
 			return nil, err
 		}
 	}
-	merged, stop := pipe(func(w io.Writer) error {
+	merged, stop := Pipe(func(w io.Writer) error {
 		_, err := snapshot.Copy(w, snapshot.NewMerge(sources))
 		return err
 	})
@@ -265,9 +265,9 @@ func newReader(ctx context.Context, r io.Reader, keys *encryption.FileKeys) (*sn
 	return snapshot.NewReader(clear)
 }
 
-// pipe returns the output of write, followed by its error. stop makes further writes fail and
+// Pipe returns the output of write, followed by its error. stop makes further writes fail and
 // waits until write returns.
-func pipe(write func(io.Writer) error) (r io.Reader, stop func()) {
+func Pipe(write func(io.Writer) error) (r io.Reader, stop func()) {
 	pr, pw := io.Pipe()
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = pw.CloseWithError(write(pw)) }) // closing a pipe cannot fail

@@ -54,7 +54,7 @@ func (s *Schedule) save(ctx context.Context, atStop bool, write func(ctx context
 	defer cancel(nil)
 	stalled := time.AfterFunc(streamTimeout, func() { cancel(errStalled) })
 	saved := Info{atStop: atStop}
-	stream, stop := pipe(func(w io.Writer) error {
+	stream, stop := Pipe(func(w io.Writer) error {
 		defer stalled.Stop()
 		sealed := Seal(progressWriter{w, stalled}, s.Keys)
 		if err := write(ctx, sealed, func(h snapshot.Header) { saved.Header = h }); err != nil {

@@ -1,6 +1,8 @@
 package plainraft
 
 import (
+	"io"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -74,5 +76,27 @@ func TestPlainRaftReportsACommitLate(t *testing.T) {
 		require.NoError(t, a.write("new"))
 		time.Sleep(raftTimeout / 2)
 		require.Equal(t, "old", b.read(), canGo("commits.go"))
+	})
+}
+
+// Unlike the other tests, this one shows a behavior that Konsul needs.
+func TestPlainRaftReadsTheSizeOfARestoreLast(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		a, _ := newCluster(t)
+		before := a.read()
+		meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Size: -1}
+		require.Error(t, a.Restore(meta, strings.NewReader("restored"), 0))
+		require.Equal(t, before, a.read(), "a wrong size changes nothing")
+
+		r, w := io.Pipe()
+		defer r.Close()
+		go func() {
+			n, _ := io.WriteString(w, "restored")
+			synctest.Wait() // until Raft waits for more data
+			meta.Size = int64(n)
+			w.Close()
+		}()
+		require.NoError(t, a.Restore(meta, r, 0), "fastForward in package restore must now know the size before the call")
+		require.Equal(t, "restored", a.read())
 	})
 }
