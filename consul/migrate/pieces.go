@@ -10,6 +10,8 @@ import (
 	"os"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/neogan74/konsul/internal/disk/tempfile"
 )
 
 const (
@@ -21,7 +23,7 @@ const (
 // names are the names of all keys, in order. There can be millions, so they are in a temporary
 // file. Reading them straight from Consul's response would keep it open for the whole copy.
 type names struct {
-	file  *os.File
+	file  *tempfile.File
 	in    *bufio.Reader
 	count uint64
 }
@@ -29,11 +31,7 @@ type names struct {
 // list reads the names of the keys with a prefix. Names that are not UTF-8 are passed to odd,
 // because Consul's JSON cannot represent them.
 func (s *Source) list(ctx context.Context, prefix string, odd func(name string)) (n *names, err error) {
-	file, err := os.CreateTemp("", "konsul-import-")
-	if err != nil {
-		return nil, err
-	}
-	n = &names{file: file}
+	n = new(names)
 	err = s.get(ctx, "/v1/kv/"+prefix, "keys=&consistent=", func(in io.Reader) error { return n.fill(in, odd) })
 	if errors.Is(err, errNotFound) {
 		err = n.fill(strings.NewReader("[]"), odd)
@@ -46,20 +44,29 @@ func (s *Source) list(ctx context.Context, prefix string, odd func(name string))
 }
 
 func (n *names) close() {
-	n.file.Close()
-	os.Remove(n.file.Name()) // if it stays, it does no harm
+	if n.file != nil {
+		_ = n.file.Close() // its content is no longer needed
+	}
 }
 
-// fill writes the names to the file, and may be called again after an error.
-func (n *names) fill(in io.Reader, odd func(string)) error {
+// fill writes the names to a new file, and may be called again after an error.
+func (n *names) fill(in io.Reader, odd func(string)) (err error) {
+	n.close()
 	n.count = 0
-	if _, err := n.file.Seek(0, io.SeekStart); err != nil {
+	n.file, err = tempfile.Create(os.TempDir(), func(w io.Writer) error { return n.write(w, in, odd) })
+	if _, ofFile := errors.AsType[*os.PathError](err); ofFile {
 		return finalError{err}
 	}
-	if err := n.file.Truncate(0); err != nil {
-		return finalError{err}
+	if err != nil {
+		return err
 	}
-	out := bufio.NewWriter(n.file)
+	n.in = bufio.NewReader(n.file)
+	return nil
+}
+
+// write copies the names from Consul's response to w, and counts them.
+func (n *names) write(w io.Writer, in io.Reader, odd func(string)) error {
+	out := bufio.NewWriter(w)
 	var last string
 	var odds []string
 	err := eachElement(in, func(name *string) error {
@@ -81,14 +88,7 @@ func (n *names) fill(in io.Reader, odd func(string)) error {
 	for _, name := range odds {
 		odd(name)
 	}
-	if err := out.Flush(); err != nil {
-		return finalError{err}
-	}
-	if _, err := n.file.Seek(0, io.SeekStart); err != nil {
-		return finalError{err}
-	}
-	n.in = bufio.NewReader(n.file)
-	return nil
+	return out.Flush()
 }
 
 // next returns the next name; io.EOF after the last.

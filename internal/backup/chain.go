@@ -10,7 +10,7 @@ import (
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
-// File is one file of a chain. It is read twice, so it must be seekable.
+// File is one file of a chain. It is read twice, so it must be able to seek to its start.
 type File interface {
 	io.Reader
 	io.Seeker

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -33,7 +32,7 @@ type Fetcher struct {
 	Keys             *encryption.FileKeys
 	AllowUnencrypted bool
 	// Spool copies r to a temporary file, like the function Spool.
-	Spool func(r io.Reader) (*os.File, error)
+	Spool func(r io.Reader) (LocalFile, error)
 	// Progress receives a copy of the downloaded bytes, from several goroutines.
 	Progress io.Writer
 	// Skipped receives the error of each unusable file that other backups replace.
@@ -46,7 +45,7 @@ type Fetcher struct {
 // increment with all their changes. The caller must close the files. If a file is damaged, Fetch
 // uses another chain to the same state, and returns it as used. If there is none, the error names
 // the time that a restore can reach.
-func (f *Fetcher) Fetch(ctx context.Context, all, chain Catalog) (files []*os.File, used Catalog, err error) {
+func (f *Fetcher) Fetch(ctx context.Context, all, chain Catalog) (files []LocalFile, used Catalog, err error) {
 	target := chain.Last()
 	all = all[:slices.Index(all, target)+1].of(target.origin())
 	intact := all
@@ -130,8 +129,8 @@ func damaged(err error) bool {
 
 // each returns one file for each group. The error is that of the earliest group that fails: all
 // backups before it are verified.
-func (f *Fetcher) each(ctx context.Context, groups []Catalog, parallel int) ([]*os.File, error) {
-	files, errs := make([]*os.File, len(groups)), make([]error, len(groups))
+func (f *Fetcher) each(ctx context.Context, groups []Catalog, parallel int) ([]LocalFile, error) {
+	files, errs := make([]LocalFile, len(groups)), make([]error, len(groups))
 	slots := make(chan struct{}, parallel)
 	var failed atomic.Bool
 	var wg sync.WaitGroup
@@ -158,7 +157,7 @@ func (f *Fetcher) each(ctx context.Context, groups []Catalog, parallel int) ([]*
 
 // merge returns one backup, or consecutive increments, as one file. It merges them as a tree, so
 // each level has at most mergeWidth open files.
-func (f *Fetcher) merge(ctx context.Context, chain Catalog) (*os.File, error) {
+func (f *Fetcher) merge(ctx context.Context, chain Catalog) (LocalFile, error) {
 	if len(chain) == 1 {
 		file, err := f.download(ctx, chain[0])
 		if err != nil {
@@ -196,16 +195,16 @@ func (f *Fetcher) merge(ctx context.Context, chain Catalog) (*os.File, error) {
 }
 
 // download returns a verified local file. It does not copy the file of a directory.
-func (f *Fetcher) download(ctx context.Context, i Info) (*os.File, error) {
+func (f *Fetcher) download(ctx context.Context, i Info) (LocalFile, error) {
 	opened, err := f.Store.Open(ctx, i.Name)
 	if err != nil {
 		return nil, err
 	}
 	r, err := f.noteKeyID(i.Name, opened)
 	if err == nil && f.Keys != nil && !f.AllowUnencrypted {
-		r, err = requireSealed(r) // before Spool, which encrypts
+		r, err = requireSealed(r)
 	}
-	file, local := opened.(*os.File)
+	file, local := opened.(LocalFile)
 	if !local {
 		defer opened.Close()
 		if err == nil {
@@ -216,13 +215,13 @@ func (f *Fetcher) download(ctx context.Context, i Info) (*os.File, error) {
 		err = f.verify(ctx, file, i)
 	}
 	if err != nil {
-		_ = file.Close() // it was only read, or is nil
+		closeFiles([]LocalFile{file})
 		return nil, err
 	}
 	return file, nil
 }
 
-func (f *Fetcher) verify(ctx context.Context, file *os.File, i Info) error {
+func (f *Fetcher) verify(ctx context.Context, file LocalFile, i Info) error {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
@@ -250,9 +249,11 @@ func verifyContent(ctx context.Context, r io.Reader, keys *encryption.FileKeys, 
 	return nil
 }
 
-func closeFiles(files []*os.File) {
+func closeFiles(files []LocalFile) {
 	for _, f := range files {
-		_ = f.Close() // it was only read, or is nil
+		if f != nil {
+			_ = f.Close() // it was only read
+		}
 	}
 }
 

@@ -246,7 +246,7 @@ func (s *site) restore(until time.Time) (uint64, error) {
 		return 0, err
 	}
 	f := Fetcher{Store: s.Store, Keys: s.keys, Progress: io.Discard, Skipped: func(err error) { s.skipped = append(s.skipped, err) },
-		Spool: func(r io.Reader) (*os.File, error) { return Spool(dir, s.keys, r, ctx.Err) }}
+		Spool: func(r io.Reader) (LocalFile, error) { return Spool(dir, r, ctx.Err) }}
 	files, _, err := f.Fetch(ctx, all, plan)
 	if err != nil {
 		return 0, err

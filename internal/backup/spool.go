@@ -1,75 +1,44 @@
 package backup
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
-	"path/filepath"
-	"strings"
 
-	"github.com/neogan74/konsul/internal/disk/writeback"
-	"github.com/neogan74/konsul/internal/security/encryption"
+	"github.com/neogan74/konsul/internal/disk/tempfile"
 )
 
-// spoolPrefix begins the names of spooled files, which exist only briefly.
-const spoolPrefix = "spool-"
+// LocalFile is an open backup on this machine: an *os.File, or the result of Spool.
+type LocalFile interface {
+	File
+	fs.File
+}
 
-// Spool copies r to a file in dir that can be read repeatedly. The file is already unlinked when
-// Spool returns, so its space is freed when it is closed or the process ends. checkSpace is called
-// repeatedly to check the free space. With keys, plaintext input is encrypted.
-func Spool(dir string, keys *encryption.FileKeys, r io.Reader, checkSpace func() error) (*os.File, error) {
+// Spool copies r to a tempfile.File in dir. checkSpace is called repeatedly to check the free
+// space.
+func Spool(dir string, r io.Reader, checkSpace func() error) (LocalFile, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("spooling: %w", err)
 	}
-	f, err := os.CreateTemp(dir, spoolPrefix)
+	f, err := tempfile.Create(dir, func(w io.Writer) error { return fill(w, r, checkSpace) })
 	if err != nil {
-		return nil, fmt.Errorf("spooling: %w", err)
-	}
-	err = os.Remove(f.Name())
-	if err == nil {
-		err = fill(writeback.NewWriter(f), keys, r, checkSpace)
-	}
-	if err == nil {
-		_, err = f.Seek(0, io.SeekStart)
-	}
-	if err != nil {
-		_ = f.Close()
 		return nil, fmt.Errorf("spooling: %w", err)
 	}
 	return f, nil
 }
 
-func fill(f io.Writer, keys *encryption.FileKeys, r io.Reader, checkSpace func() error) error {
-	in := bufio.NewReaderSize(r, 64<<10)
-	if head, _ := in.Peek(encryption.HeadSize); encryption.Encrypted(head) {
-		keys = nil // already encrypted
-	}
-	w := Seal(f, keys)
+func fill(w io.Writer, r io.Reader, checkSpace func() error) error {
 	for {
 		if err := checkSpace(); err != nil {
 			return err
 		}
-		switch _, err := io.CopyN(w, in, spaceCheckStep); {
+		switch _, err := io.CopyN(w, r, spaceCheckStep); {
 		case errors.Is(err, io.EOF):
-			return w.Close()
+			return nil
 		case err != nil:
 			return err
-		}
-	}
-}
-
-// SweepSpool removes the leftovers of a crash from dir: at most a file that was not yet unlinked.
-// No Spool may be running there.
-func SweepSpool(dir string) {
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return
-	}
-	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), spoolPrefix) {
-			_ = os.Remove(filepath.Join(dir, e.Name()))
 		}
 	}
 }

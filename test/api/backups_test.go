@@ -224,7 +224,7 @@ func TestAFullDiskIsSaid(t *testing.T) {
 	t.Parallel()
 	full := errors.New("no room")
 	dir := t.TempDir()
-	_, err := backup.Spool(dir, nil, io.LimitReader(rand.NewChaCha8([32]byte{}), 1<<30), func() error { return full })
+	_, err := backup.Spool(dir, io.LimitReader(rand.NewChaCha8([32]byte{}), 1<<30), func() error { return full })
 	if !errors.Is(err, full) {
 		t.Fatal(err)
 	}

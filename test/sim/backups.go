@@ -80,7 +80,7 @@ func (r *run) readBucket(until time.Time) (uint64, error) {
 	}
 	fetcher := backup.Fetcher{
 		Store: bucket, Progress: io.Discard, Skipped: func(error) {},
-		Spool: func(file io.Reader) (*os.File, error) { return backup.Spool(os.TempDir(), nil, file, r.ctx.Err) },
+		Spool: func(file io.Reader) (backup.LocalFile, error) { return backup.Spool(os.TempDir(), file, r.ctx.Err) },
 	}
 	files, _, err := fetcher.Fetch(r.ctx, all, plan)
 	if err != nil {
@@ -98,7 +98,7 @@ func (r *run) readBucket(until time.Time) (uint64, error) {
 }
 
 // merge returns the result of Fetch as one full backup, and closes the files.
-func (r *run) merge(files []*os.File) ([]byte, error) {
+func (r *run) merge(files []backup.LocalFile) ([]byte, error) {
 	var in []backup.File
 	for _, f := range files {
 		defer f.Close()

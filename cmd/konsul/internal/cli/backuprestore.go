@@ -154,7 +154,7 @@ func (f *kvFlags) confirm(cmd *cobra.Command, in *restoreInput) error {
 }
 
 // openFile opens a file, or copies standard input to a temporary one.
-func (in *restoreInput) openFile(cmd *cobra.Command, keys *encryption.Keys, path string) (*os.File, error) {
+func (in *restoreInput) openFile(cmd *cobra.Command, path string) (backup.LocalFile, error) {
 	if path != "-" {
 		return os.Open(path)
 	}
@@ -163,12 +163,12 @@ func (in *restoreInput) openFile(cmd *cobra.Command, keys *encryption.Keys, path
 	}
 	meter := in.gauge(cmd, "reading", 0)
 	defer meter.done()
-	return spool(cmd, keys, io.TeeReader(cmd.InOrStdin(), meter))
+	return spool(cmd, io.TeeReader(cmd.InOrStdin(), meter))
 }
 
 // spool copies r to a temporary file.
-func spool(cmd *cobra.Command, keys *encryption.Keys, r io.Reader) (*os.File, error) {
-	file, err := backup.Spool(os.TempDir(), keys.Files(), r, cmd.Context().Err)
+func spool(cmd *cobra.Command, r io.Reader) (backup.LocalFile, error) {
+	file, err := backup.Spool(os.TempDir(), r, cmd.Context().Err)
 	if err != nil {
 		return nil, fmt.Errorf("copying the backup to %s (TMPDIR names another directory): %w", os.TempDir(), err)
 	}
@@ -176,7 +176,7 @@ func spool(cmd *cobra.Command, keys *encryption.Keys, r io.Reader) (*os.File, er
 }
 
 // openChain opens and verifies files. The caller must close them, also after an error.
-func openChain(cmd *cobra.Command, keys *encryption.Keys, input *restoreInput) (*backup.Chain, []*os.File, error) {
+func openChain(cmd *cobra.Command, keys *encryption.Keys, input *restoreInput) (*backup.Chain, []backup.LocalFile, error) {
 	files, names, err := input.open(cmd, keys)
 	if err != nil {
 		return nil, files, err
@@ -197,7 +197,7 @@ func openChain(cmd *cobra.Command, keys *encryption.Keys, input *restoreInput) (
 	return chain, files, NeedsKey(err)
 }
 
-func closeAll(files []*os.File) {
+func closeAll(files []backup.LocalFile) {
 	for _, f := range files {
 		_ = f.Close() // it was only read
 	}

@@ -119,13 +119,13 @@ func describeState(index uint64, cluster string, at time.Time) string {
 
 // open returns the files of the chain and their names. The caller must close the files, also after
 // an error.
-func (in *restoreInput) open(cmd *cobra.Command, keys *encryption.Keys) (files []*os.File, names []string, err error) {
+func (in *restoreInput) open(cmd *cobra.Command, keys *encryption.Keys) (files []backup.LocalFile, names []string, err error) {
 	if in.store != nil {
 		files, err = in.fetch(cmd, keys)
 		return files, []string{"the full backup", "the increments"}, NeedsKey(err)
 	}
 	for _, path := range in.paths {
-		file, err := in.openFile(cmd, keys, path)
+		file, err := in.openFile(cmd, path)
 		if err != nil {
 			return files, nil, err
 		}
@@ -142,12 +142,12 @@ func (in *restoreInput) gauge(cmd *cobra.Command, what string, total int64) *gau
 	return newGauge(cmd.ErrOrStderr(), what, total)
 }
 
-func (in *restoreInput) fetch(cmd *cobra.Command, keys *encryption.Keys) ([]*os.File, error) {
+func (in *restoreInput) fetch(cmd *cobra.Command, keys *encryption.Keys) ([]backup.LocalFile, error) {
 	meter := in.gauge(cmd, "downloading", in.chain.Size())
 	defer meter.done()
 	in.fetcher = &backup.Fetcher{
 		Store: in.store, Keys: keys.Files(), AllowUnencrypted: in.allowUnencrypted, Progress: meter,
-		Spool: func(r io.Reader) (*os.File, error) { return spool(cmd, keys, r) },
+		Spool: func(r io.Reader) (backup.LocalFile, error) { return spool(cmd, r) },
 		Skipped: func(err error) {
 			in.skipped = append(in.skipped, err.Error())
 			meter.done()

@@ -1,0 +1,9 @@
+package tempfile
+
+import (
+	"testing"
+
+	"github.com/neogan74/konsul/internal/testkit"
+)
+
+func TestMain(m *testing.M) { testkit.Main(m) }
