@@ -60,6 +60,7 @@ type diskWatch struct {
 	measured atomic.Pointer[diskState] // nil before the first measurement
 	data     atomic.Int64              // the engine's DataBytes of a moment ago
 	temp     tempSpace
+	loan     atomic.Int64 // the snapshotLoan of the snapshot that temp counts
 }
 
 // diskState is the result of one measurement.
@@ -159,6 +160,10 @@ func (d *diskWatch) check() {
 	}
 	before := d.state().level
 	now := diskState{level: d.levelOf(free, before), free: free, temporary: d.temp.outstanding(free), fault: d.findFault(files)}
+	if before == spaceForAll && now.level == spaceForDeletions {
+		borrowed := min(now.temporary, d.loan.Load())
+		now.level = d.levelOf(free+borrowed, before)
+	}
 	if now.fault != nil {
 		now.level = noSpace
 	} else if now.level == spaceForAll && d.writesLeft() < leftForDeletions {

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"sync"
@@ -9,7 +10,10 @@ import (
 	"github.com/dustin/go-humanize"
 	"golang.org/x/sys/unix"
 
+	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/raftstore/datadir"
+	"github.com/neogan74/konsul/raftstore/internal/snapstore"
+	"github.com/neogan74/konsul/raftstore/internal/startup"
 )
 
 // This file divides the free space among its users. The log and the engine have the writes, so they
@@ -23,7 +27,8 @@ import (
 //	the garbage of blobs    is small unless the disk is ample  MaxGarbage in package store
 //	older snapshots         stay only on a disk that is ample  isAmple
 //
-// A leader's snapshot takes the place of entries, so like them it may use all but the reserve.
+// A leader's snapshot takes the place of entries, so like them it may use all but the reserve. The
+// node's own snapshot may borrow from the minimum what it will free (snapshotLoan).
 
 // DiskSpace describes the free space of a data directory's disk. It is zero for a node in memory
 // and for one without Config.MinFreeSpace, which do not measure it.
@@ -87,7 +92,7 @@ func (d *diskWatch) spare() int64 {
 	case !d.isMeasured():
 		return math.MaxInt64
 	}
-	return d.state().free - d.minFree
+	return max(d.state().free-d.minFree, 0) // a snapshot may have a loan
 }
 
 // spareForHistory is history.Limits.Spare. A snapshot needs its space only until it has replaced
@@ -99,13 +104,29 @@ func (d *diskWatch) spareForHistory(free int64) int64 {
 // snapshotMargin ends a snapshot this many bytes before the node would refuse writes.
 const snapshotMargin = 16 << 20
 
-// snapshotKeepFree returns the free space that a snapshot must leave, so that the node still
-// accepts the commands that it accepts now.
-func (d *diskWatch) snapshotKeepFree() int64 {
+// snapshotLoan returns how many bytes of the minimum free space a snapshot may use. They count as
+// free meanwhile, so writes continue. The loan is at most what the snapshot will free, and leaves
+// the engine its headroom. Without it, the log would fill a disk on which a snapshot frees space.
+func (n *node) snapshotLoan() int64 {
+	d := n.disk
+	if !d.isMeasured() || d.belowMinimum() || d.state().free < d.minFree {
+		return 0
+	}
+	// The log keeps its trailing entries, and the rest of the segments at both ends.
+	segment := cmp.Or(n.cfg.SegmentSize, startup.DefaultSegmentSize)
+	keptLog := snapstore.TrailingBytes(n.fsm.StateBytes()) + 2*int64(segment)
+	freedLog := max(filesys.Usage(n.logs.Dir)-keptLog, 0)
+	freed := filesys.Usage(datadir.SnapshotDir(d.dir)) + freedLog
+	return min(freed, max(d.minFree-n.cfg.Badger.Headroom(), 0))
+}
+
+// snapshotKeepFree returns the free space that a snapshot with this loan must leave, so that the
+// node still accepts the commands that it accepts now.
+func (d *diskWatch) snapshotKeepFree(loan int64) int64 {
 	if d.belowMinimum() {
 		return resumeAt(d.reserve)
 	}
-	return d.minFree + snapshotMargin
+	return d.minFree - loan + snapshotMargin
 }
 
 // fits returns ErrDiskFull unless keep bytes stay free after need more bytes are written. what

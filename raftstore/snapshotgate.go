@@ -29,6 +29,8 @@ type snapshotGate struct {
 	write    func(io.Writer) error
 	// compacting reports whether the engine rewrites its tables.
 	compacting func() bool
+	// loan is node.snapshotLoan.
+	loan func() int64
 
 	// postponed is set from a snapshot that does not fit until one that does.
 	postponed atomic.Bool
@@ -42,7 +44,7 @@ type snapshotGate struct {
 
 func newSnapshotGate(n *node) *snapshotGate {
 	return &snapshotGate{
-		disk: n.disk, log: n.disk.log, compacting: n.db.Maintaining,
+		disk: n.disk, log: n.disk.log, compacting: n.db.Maintaining, loan: n.snapshotLoan,
 		maxBytes: func() int64 { return n.db.Store().DataBytes() + n.cfg.Badger.Headroom() }, // the headroom covers the memtables
 		write: func(w io.Writer) error {
 			_, _, err := n.fsm.Backup(n.stopping, w, 0, nil)
@@ -76,7 +78,9 @@ func (g *snapshotGate) Degraded() error {
 
 // track calls take, and counts the space of its snapshot as temporary.
 func (g *snapshotGate) track(take func() error) error {
-	g.keepFree = g.disk.snapshotKeepFree()
+	loan := g.loan()
+	g.disk.loan.Store(loan)
+	g.keepFree = g.disk.snapshotKeepFree(loan)
 	g.aborted = nil
 	g.disk.temp.begin(g.disk.state().free)
 	err := take()
@@ -112,7 +116,7 @@ func (g *snapshotGate) check() error {
 	if err := g.disk.refusal(); err != nil || !g.disk.isMeasured() {
 		return err
 	}
-	keepFree := g.disk.snapshotKeepFree()
+	keepFree := g.disk.snapshotKeepFree(g.loan())
 	available := g.disk.state().free - keepFree
 	available -= available / 8 // for the writes during the snapshot
 	if g.maxBytes() <= available {

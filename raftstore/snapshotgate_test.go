@@ -24,7 +24,7 @@ func gateWithLargeTables(t *testing.T, write func(io.Writer) error) *snapshotGat
 	t.Helper()
 	log := hclog.NewNullLogger()
 	return &snapshotGate{
-		disk: newDiskWatch(t.TempDir(), 1, 1, log), log: log, write: write,
+		disk: newDiskWatch(t.TempDir(), 1, 1, log), log: log, write: write, loan: func() int64 { return 0 },
 		maxBytes: func() int64 { return math.MaxInt64 }, compacting: func() bool { return false },
 	}
 }

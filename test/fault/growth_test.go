@@ -209,7 +209,7 @@ func TestASnapshotCostsNoHistory(t *testing.T) {
 	// After its first minute the node scrubs that snapshot, whose space returns only at the close.
 	testkit.Until(t, "the node to close it", func() bool { return !hasRemovedSnapshotOpen(n) })
 
-	leave(120 << 20)
+	leave(75 << 20)
 	putRandom(t, n, "between")
 	started := strings.Count(n.Log(1<<20), "starting snapshot")
 	require.ErrorContains(t, post(t, n, "/cluster/snapshot"), "does not fit")
@@ -220,6 +220,30 @@ func TestASnapshotCostsNoHistory(t *testing.T) {
 	require.Equal(t, oldest, h.Persistence.History.OldestIndex)
 	require.Contains(t, diskWarning(h), "the Raft log grows")
 	require.Less(t, n.MustMetric("konsul_raft_disk_free_bytes"), n.MustMetric("konsul_raft_disk_wanted_bytes"))
+}
+
+// The snapshot fits only with a part of the minimum free space, which it frees again.
+func TestASnapshotBorrowsTheSpaceThatItFrees(t *testing.T) {
+	harness.Parallel(t)
+	n := harness.Start(t, harness.Options{DataDir: func(int) string { return newMemoryDir(t, 1024) }}).Nodes[0]
+	for i := range 4 * 60 {
+		putRandom(t, n, fmt.Sprint("app/", i))
+	}
+	dropHistory(t, n) // afterwards the node has no other space to free
+	_, err := (&disk{mount: filepath.Dir(n.DataDir)}).leave((256 + 50) << 20)
+	must(t, err)
+
+	index := putRandom(t, n, "before")
+	done := make(chan error, 1)
+	go func() { done <- post(t, n, "/cluster/snapshot") }()
+	testkit.Until(t, "the space to return", func() bool {
+		_, err := n.Put(testkit.Context(t), "color", []byte("blue"), "")
+		must(t, err)
+		return len(done) > 0 && n.MustMetric("konsul_raft_disk_free_bytes") > 256<<20
+	})
+	must(t, <-done)
+	require.GreaterOrEqual(t, n.MustMetric("konsul_raft_snapshot_index"), float64(index))
+	require.NotContains(t, n.Log(1<<20), "accepts no new data")
 }
 
 func hasRemovedSnapshotOpen(n *harness.Node) bool {

@@ -204,7 +204,8 @@ func isFresh(dir string) (bool, error) {
 }
 
 const (
-	defaultSegmentSize = 32 << 20
+	// DefaultSegmentSize is the size of a file of the log, unless the disk is small.
+	DefaultSegmentSize = 32 << 20
 	// MinSegmentSize is the minimum size of a file of the log.
 	MinSegmentSize = 1 << 20
 )
@@ -223,7 +224,7 @@ func (o Options) segmentSize() int {
 	if o.SegmentSize != 0 || o.DataDir == "" {
 		return o.SegmentSize
 	}
-	size := defaultSegmentSize
+	size := DefaultSegmentSize
 	if total, _, _, err := filesys.Space(o.DataDir); err == nil && total > 0 {
 		size = min(size, int(total/16))
 	}
