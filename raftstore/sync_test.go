@@ -102,3 +102,15 @@ func TestSync(t *testing.T) {
 		}
 	})
 }
+
+// With a gap in the log, the next snapshot would never end, and would block all writes.
+func TestARestoreLeavesNoGapInALogInMemory(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := memory(t, 0)
+		restore(t, n, raftstoretest.Save(t, n, 0))
+		if _, err := n.Store.Sync(t.Context(), filepath.Join(t.TempDir(), "data")); err != nil {
+			t.Fatal(err)
+		}
+		n.MustPut("after", "v")
+	})
+}
