@@ -84,6 +84,8 @@ func TestNoPlaintextReachesTheDevice(t *testing.T) {
 	s.step(nil, "backup", "save", "more.snap", "--since", fmt.Sprint(full.Index), withKey)
 	s.step(nil, "backup", "restore", "full.snap", "more.snap", "--yes", withKey)
 	s.step(nil, "backup", "restore", "full.snap", "--on-node", "--yes")
+	s.step(nil, "kv", "delete", "--prefix", "app/")
+	s.step(plain, "kv", "apply", "--prefix", "app/", "--backup", "-", "--yes")
 	s.step(plain, "backup", "restore", "-", "--data-dir", s.path("restored"), withKey)
 
 	s.step(nil, "cluster", "compact", "--drop-history", "--yes")
