@@ -173,9 +173,16 @@ func (c *checkpoints) takeContext(ctx context.Context) error {
 	c.mu.Lock()
 	c.last = index
 	c.mu.Unlock()
-	first, err := c.logs.FirstIndex()
-	if err == nil && startup.Linked(first, c.fsm.SnapshotIndex()) { // else a start ignores it
+	if !c.snapshotHoldsWatermark() {
 		c.db.AdvanceWatermark(index)
 	}
-	return err
+	return nil
+}
+
+// snapshotHoldsWatermark reports whether a start would ignore the checkpoint, and replay the log
+// from the snapshot. That lasts from a restore or a leader's snapshot until the node's next own
+// one; see startup.Linked.
+func (n *node) snapshotHoldsWatermark() bool {
+	first, err := n.logs.FirstIndex()
+	return err != nil || !startup.Linked(first, n.fsm.SnapshotIndex())
 }

@@ -158,6 +158,9 @@ func (s *Store) CollectGarbage(ctx context.Context) (mvcc.Maintained, error) {
 	// If these fail, as on a full disk, the older garbage can still be collected.
 	if s.disk.refusal() == nil {
 		_ = s.db.Store().WaitSwept(ctx)
+		if s.snapshotHoldsWatermark() && !s.isRestoring() {
+			_ = s.snapshot(ctx)
+		}
 		_ = s.machine.checkpoints.takeContext(ctx)
 	}
 	return s.db.CollectGarbage(ctx)
