@@ -174,6 +174,6 @@ func (p RestoreProgress) Activity() string {
 		RestoreReplicating: "copying to all nodes",
 		RestoreVerifying:   "verifying the copy (writes pause)",
 		RestoreBuilding:    "building the state (writes pause)",
-		RestoreFinishing:   "saving a snapshot on each node",
+		RestoreFinishing:   "saving snapshots (writes pause)",
 	}[p.Phase]
 }

@@ -193,6 +193,10 @@ func (a *applyCommand) plan(cmd *cobra.Command, c *client.Client) (client.ApplyR
 	o := a.options
 	o.DryRun = true
 	plan, err := c.Changes().Apply(cmd.Context(), o)
+	if errors.Is(err, client.ErrTooLarge) && a.fromBackup { // JSON is larger than the values
+		text := "kv apply: " + Reason(err) + "; apply longer prefixes one by one, or see docs/guides/undo.md"
+		return plan, &ExitError{Code: exitUsage, Err: &explained{text: text, cause: err}}
+	}
 	// The values of a backup were stored, so they may be secrets too.
 	hidesAll := a.keysOnly || (a.fromBackup && a.hidesStored(cmd))
 	for i := range plan.Differences {

@@ -45,7 +45,8 @@ func ReadBackup(src snapshot.Source, prefix string) (Keys, error) {
 	slices.Sort(keys.Omitted)
 	switch {
 	case len(entries) == 0:
-		return Keys{}, fmt.Errorf("the backup has no keys below %q; check the prefix, or choose an older backup, for example with --until", prefix)
+		return Keys{}, fmt.Errorf("the backup has no keys below %q; name the folder that has the keys, "+
+			"or choose an older backup, for example with --until", prefix)
 	case len(keys.Items) == 0:
 		return Keys{}, fmt.Errorf("all keys below %q in the backup were to end with their sessions; their programs must write them again", prefix)
 	}
