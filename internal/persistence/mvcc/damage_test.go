@@ -45,7 +45,14 @@ const (
 
 func behindKey(i int) []byte { return fmt.Appendf(nil, "kv:%06d", i) }
 
-func behindValue(i int, index uint64) []byte { return randomBytes(uint64(i)*7+index, 200) }
+// behindValue returns a blob for one key in 100.
+func behindValue(i int, index uint64) []byte {
+	size := 200
+	if i%100 == 99 {
+		size = 5000
+	}
+	return randomBytes(uint64(i)*7+index, size)
+}
 
 // behindEngine creates an engine with keys of two versions each, some in tables
 // and the last in a memtable's log, as after a kill.
@@ -193,7 +200,7 @@ func TestDamageIsNeverShown(t *testing.T) {
 	t.Parallel()
 	whole := behindEngine(t)
 	var files []string
-	for _, pattern := range []string{"*.sst", "*.mem", "*.vlog", "MANIFEST", "state.json", "KEYREGISTRY", "DISCARD"} {
+	for _, pattern := range []string{"*.sst", "*.blob", "*.mem", "*.vlog", "MANIFEST", "state.json", "KEYREGISTRY", "DISCARD"} {
 		found, err := filepath.Glob(filepath.Join(whole, store.EngineDir, "1", pattern))
 		if err != nil {
 			t.Fatal(err)
@@ -211,7 +218,7 @@ func TestDamageIsNeverShown(t *testing.T) {
 		}
 		inHistory := strings.Contains(name, history.Dir)
 		rounds := 1
-		if ext := filepath.Ext(name); ext == ".sst" || ext == ".mem" {
+		if ext := filepath.Ext(name); ext == ".sst" || ext == ".blob" || ext == ".mem" {
 			rounds = testkit.Size(2, 6)
 		}
 		for range rounds {

@@ -84,66 +84,100 @@ func TestKilledWhileReplacing(t *testing.T) {
 // TestKilledWhileMakingDurable kills the process between every two steps, the sweeper's included:
 // the recorded state of the logs is right at each, and the next start finds no damage.
 func TestKilledWhileMakingDurable(t *testing.T) {
-	for _, point := range []string{"durable.after-sync", "durable.after-offsets", "durable.after-state",
+	for _, point := range append([]string{"durable.after-blobs", "durable.after-sync", "durable.after-offsets", "durable.after-state",
 		"sweep.after-step", "sweep.after-sync", "sweep.after-state",
-		"history.before-write", "history.after-sync", "history.after-rename"} {
+		"history.before-write", "history.after-sync", "history.after-rename"}, collectionPoints...) {
 		dir := t.TempDir()
 		for range 2 { // the second run begins with the durable offsets of the first
-			out, err := child(t, "TestChildApplies", dir, "KONSUL_FAILPOINTS="+point+"=kill").CombinedOutput()
-			if err == nil || !strings.Contains(err.Error(), "killed") {
-				t.Fatalf("%s: the child was not killed: %v\n%s", point, err, out)
-			}
+			applyUntil(t, dir, point)
 		}
 		judge(t, dir, 0)
 	}
+}
+
+// applyUntil runs TestChildApplies until a failpoint kills it.
+func applyUntil(t *testing.T, dir, point string) {
+	t.Helper()
+	out, err := child(t, "TestChildApplies", dir, "KONSUL_FAILPOINTS="+point+"=kill").CombinedOutput()
+	require.ErrorContains(t, err, "killed", "%s: the child was not killed:\n%s", point, out)
 }
 
 // run runs a command that must succeed.
 func run(t *testing.T, name string, args ...string) {
 	t.Helper()
 	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
-		t.Fatalf("%s %s: %v\n%s\nthis test needs root, mkfs.xfs, xfs_io and loop devices", name, strings.Join(args, " "), err, out)
+		t.Fatalf("%s %s: %v\n%s\nthis test needs root, mkfs.ext4, mkfs.xfs, xfs_io and loop devices", name, strings.Join(args, " "), err, out)
 	}
 }
 
-// powerCut runs the child on a file system of its own, simulates a power cut, and
-// judges what is left on the disk.
-func powerCut(t *testing.T, rounds int) {
+var fileSystems = []string{"ext4", "xfs"}
+
+// disk is a file system on a loop device.
+type disk struct {
+	t            *testing.T
+	image, mount string
+}
+
+func newDisk(t *testing.T, kind string) disk {
 	t.Helper()
-	base := t.TempDir()
-	image, mount := filepath.Join(base, "disk"), filepath.Join(base, "mnt")
-	if err := os.Mkdir(mount, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	run(t, "truncate", "-s", "2G", image)
-	run(t, "mkfs.xfs", "-q", image)
-	run(t, "mount", "-o", "loop", image, mount)
-	mounted := true
-	defer func() {
-		if mounted {
-			run(t, "umount", mount)
+	d := disk{t, filepath.Join(t.TempDir(), "disk"), t.TempDir()}
+	run(t, "truncate", "-s", "2G", d.image)
+	run(t, "mkfs."+kind, "-q", d.image)
+	run(t, "mount", "-o", "loop", d.image, d.mount)
+	t.Cleanup(func() { run(t, "umount", d.mount) })
+	return d
+}
+
+// cutPower omits the flag -f, so the journal is not flushed.
+func (d disk) cutPower() { run(d.t, "xfs_io", "-x", "-c", "shutdown", d.mount) }
+
+// replug drops the page cache, and replays the journal.
+func (d disk) replug() {
+	run(d.t, "umount", d.mount)
+	run(d.t, "mount", "-o", "loop", d.image, d.mount)
+}
+
+// fill takes all free space, and returns the file that has it.
+func (d disk) fill() string {
+	ballast := filepath.Join(d.mount, "ballast")
+	for offset, size := 0, 1<<30; size >= 4096; {
+		err := exec.Command("fallocate", "-o", fmt.Sprint(offset), "-l", fmt.Sprint(size), ballast).Run()
+		if err == nil {
+			offset += size
+		} else {
+			size /= 2
 		}
-	}()
-	cmd, lastDurable := startApplying(t, mount, rounds)
-	<-time.After(37 * time.Millisecond)
-	run(t, "xfs_io", "-x", "-c", "shutdown", mount) // without -f: the log is not flushed
-	_ = cmd.Process.Kill()
-	durable := lastDurable()
-	run(t, "umount", mount)
-	run(t, "mount", "-o", "loop", image, mount)
-	judge(t, mount, durable)
+	}
+	return ballast
 }
 
 // TestPowerCut: what MakeDurable returned for survives a power cut.
 func TestPowerCut(t *testing.T) {
 	for round := range 6 {
-		powerCut(t, 1+2*round)
+		d := newDisk(t, fileSystems[round%2])
+		cmd, lastDurable := startApplying(t, d.mount, 1+2*round)
+		<-time.After(37 * time.Millisecond)
+		d.cutPower()
+		_ = cmd.Process.Kill()
+		durable := lastDurable()
+		d.replug()
+		judge(t, d.mount, durable)
 	}
+}
+
+// inTablesAndBlobs runs a test with a size of values for each of the two.
+func inTablesAndBlobs(t *testing.T, test func(t *testing.T, valueSize int)) {
+	t.Helper()
+	t.Run("tables", func(t *testing.T) { test(t, 4000) })
+	t.Run("blobs", func(t *testing.T) { test(t, 20_000) })
 }
 
 // TestDiskFull fills a small disk: applying waits without a fault, and continues
 // by itself when there is space.
-func TestDiskFull(t *testing.T) {
+func TestDiskFull(t *testing.T) { inTablesAndBlobs(t, applyOnAFullDisk) }
+
+func applyOnAFullDisk(t *testing.T, valueSize int) {
+	t.Helper()
 	mount := t.TempDir()
 	run(t, "mount", "-t", "tmpfs", "-o", "size=300m", "tmpfs", mount)
 	t.Cleanup(func() { run(t, "umount", mount) })
@@ -152,12 +186,12 @@ func TestDiskFull(t *testing.T) {
 	if err := os.WriteFile(ballast, make([]byte, 180<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	const n = 6000 // 120 MB: more than is left
+	n := uint64(120e6 / valueSize) // more than is left
 	done := make(chan error, 1)
 	go func() {
 		for i := uint64(1); i <= n; i++ {
 			u := db.NewUpdate(i)
-			u.At(i).Set(fmt.Appendf(nil, "kv:%05d", i), randomBytes(i, 20_000))
+			u.At(i).Set(fmt.Appendf(nil, "kv:%05d", i), randomBytes(i, valueSize))
 			if _, err := u.Commit(i); err != nil {
 				done <- err
 				return
@@ -191,7 +225,7 @@ func TestDiskFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := uint64(1); i <= n; i++ {
-		if value, found, err := v.Get(fmt.Appendf(nil, "kv:%05d", i)); !found || err != nil || !bytes.Equal(value, randomBytes(i, 20_000)) {
+		if value, found, err := v.Get(fmt.Appendf(nil, "kv:%05d", i)); !found || err != nil || !bytes.Equal(value, randomBytes(i, valueSize)) {
 			t.Fatalf("key %d after the disk was full: %v, %v", i, found, err)
 		}
 	}
@@ -204,12 +238,16 @@ func init() {
 }
 
 // TestReplaceOnAFullDisk: it returns an error and keeps the old engine, without a fault.
-func TestReplaceOnAFullDisk(t *testing.T) {
+func TestReplaceOnAFullDisk(t *testing.T) { inTablesAndBlobs(t, replaceOnAFullDisk) }
+
+func replaceOnAFullDisk(t *testing.T, valueSize int) {
+	t.Helper()
+	n := uint64(60e6 / valueSize)
 	source := openTest(t, Options{InMemory: true, Badger: small})
-	for i := uint64(1); i <= 3000; i++ {
-		put(t, source, i, fmt.Sprintf("kv:%05d", i), string(randomBytes(i, 20_000)))
+	for i := uint64(1); i <= n; i++ {
+		put(t, source, i, fmt.Sprintf("kv:%05d", i), string(randomBytes(i, valueSize)))
 	}
-	file := takeSnapshot(t, source, 3000, testSnapshotHeader)
+	file := takeSnapshot(t, source, n, testSnapshotHeader)
 	for _, size := range []string{"50m", "60m", "70m", "80m"} {
 		mount := t.TempDir()
 		run(t, "mount", "-t", "tmpfs", "-o", "size="+size, "tmpfs", mount)

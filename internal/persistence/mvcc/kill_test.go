@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -29,7 +30,7 @@ func child(t *testing.T, test, dir string, env ...string) *exec.Cmd {
 // fixedEntries returns the generator of a log that parent and child agree on.
 func fixedEntries() (next func() entry) {
 	r := rand.New(rand.NewPCG(1, 3))
-	return func() entry { return randomEntry(r, 4000) }
+	return func() entry { return randomEntry(r, 10_000) } // about a quarter are blobs
 }
 
 // fixedLog returns the first n entries of that log.
@@ -44,12 +45,14 @@ func fixedLog(n uint64) []entry {
 const (
 	killLogLen = 20_000
 	killBatch  = 16
+	// afterCollection is a failpoint of the child, after a collection that has found garbage.
+	afterCollection = "child.after-collection"
 )
 
 var killOptions = Options{Badger: small, History: noDelay, RangeAfter: 3}
 
 // TestChildApplies runs in the child: it applies the log, makes it durable now
-// and then, and prints that, until it is killed.
+// and then, prints that, and collects garbage, until it is killed.
 func TestChildApplies(t *testing.T) {
 	dir := os.Getenv(childDir)
 	if dir == "" {
@@ -86,8 +89,16 @@ func TestChildApplies(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			db.AdvanceWatermark(last - min(last, 500))
+			// Only a short distance leaves so much garbage that a busy engine copies blobs.
+			distance := []uint64{40, 500}[last/(20*killBatch)%2]
+			db.AdvanceWatermark(last - min(last, distance))
 			fmt.Printf("durable %d\n", last)
+			if _, err := db.CollectGarbage(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if db.Watermark() > 0 {
+				failpoint.Hit(afterCollection)
+			}
 		}
 	}
 }
