@@ -49,6 +49,7 @@ func TestEncryptedAtRest(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	mustPut(t, n, "blob", secret+harness.Text(blobSize))
 	konsul(0, "cluster", "snapshot")
 	konsul(0, "backup", "save", "--on-node", "a.snap")
 	konsul(0, "backup", "save", "here.snap", "--key-file", key)
@@ -80,6 +81,7 @@ func TestEncryptedAtRest(t *testing.T) {
 	if e, err := n.Read(testkit.Context(t), "a", ""); err != nil || string(e.Bytes()) != secret+" a" {
 		t.Fatalf("%q, %v", e.Bytes(), err)
 	}
+	c.SameDigest() // reads the blob
 	n.Stop()
 
 	// Restoring the backup needs the key that it was saved with.
@@ -99,6 +101,8 @@ func TestEncryptedAtRest(t *testing.T) {
 	if e, err := other.Read(testkit.Context(t), secret, ""); err != nil || string(e.Bytes()) != secret+" "+secret {
 		t.Fatalf("%q, %v", e.Bytes(), err)
 	}
+	other.Kill9()
+	nothingOf(t, other.DataDir, secret)
 }
 
 // stopsWith waits for a node to end with this reason.

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
@@ -108,9 +110,9 @@ func TestADamagedNodeComesBack(t *testing.T) {
 	putMany(t, c, victim, 200)
 	r := rand.New(rand.NewPCG(3, 3))
 	for _, pattern := range testkit.Size([]string{
-		"engine/*/*.sst", "engine/*/MANIFEST", "raft/*.wal", "snapshots/*/state.bin", "checkpoint.json", "node-id",
+		"engine/*/*.sst", blobFiles, "engine/*/MANIFEST", "raft/*.wal", "snapshots/*/state.bin", "checkpoint.json", "node-id",
 	}, []string{
-		"engine/*/*.sst", "engine/*/*.mem", "engine/*/*.vlog", "engine/*/MANIFEST", "engine/*/state.json", "engine/CURRENT",
+		"engine/*/*.sst", blobFiles, "engine/*/*.mem", "engine/*/*.vlog", "engine/*/MANIFEST", "engine/*/state.json", "engine/CURRENT",
 		"raft/*.wal", "raft/state.json", "raft/vote.json", "snapshots/*/state.bin", "snapshots/*/meta.json", "snapshots/*/konsul.json",
 		"checkpoint.json", "cluster.json", "cluster-state.json", "node-id", "incarnation", "engine/history/*/*",
 	}) {
@@ -121,7 +123,7 @@ func TestADamagedNodeComesBack(t *testing.T) {
 			}
 		}
 	}
-	for _, pattern := range []string{"engine/*/MANIFEST", "engine/*/*.mem"} {
+	for _, pattern := range []string{"engine/*/MANIFEST", "engine/*/*.mem", blobFiles} {
 		t.Run("removed "+pattern, func(t *testing.T) { damageOne(t, c, victim, pattern, nil) })
 	}
 	c.VerifyPast(t, load.Ledger)
@@ -147,8 +149,8 @@ func damageHistory(t *testing.T, c *harness.Cluster, victim *harness.Node, l *ha
 	})
 }
 
-// damageOne flips a bit, chosen by r, in a file of a stopped node. If r is nil, it kills the
-// node and removes the file.
+// damageOne flips a bit, chosen by r, in a file of a stopped node. If r is nil, it removes
+// the file.
 func damageOne(t *testing.T, c *harness.Cluster, victim *harness.Node, pattern string, r *rand.Rand) {
 	t.Helper()
 	if strings.HasPrefix(pattern, "snapshots") {
@@ -161,7 +163,9 @@ func damageOne(t *testing.T, c *harness.Cluster, victim *harness.Node, pattern s
 			return nil
 		})
 	}
-	if r == nil || r.IntN(2) == 0 {
+	// Only a stop certainly writes a table, and makes all files of blobs durable.
+	needsStop := pattern == "engine/*/*.sst" || pattern == blobFiles
+	if !needsStop && (r == nil || r.IntN(2) == 0) {
 		victim.Kill9()
 	} else {
 		victim.Stop()
@@ -171,6 +175,7 @@ func damageOne(t *testing.T, c *harness.Cluster, victim *harness.Node, pattern s
 		t.Fatal(err)
 	}
 	if len(found) == 0 {
+		require.False(t, needsStop, "there is no file to damage")
 		victim.Start() // after a clean stop there is no memtable log
 		victim.WaitReady(testkit.Timeout)
 		return
