@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -126,6 +127,15 @@ func randomValue() []byte {
 	return value
 }
 
+// smallValues splits a randomValue into values below a key, which the engine stores in its tables.
+func smallValues(key string) map[string][]byte {
+	items := map[string][]byte{}
+	for value := range slices.Chunk(randomValue(), 4000) {
+		items[fmt.Sprint(key, "/", len(items))] = value
+	}
+	return items
+}
+
 func TestAnEmbeddedEngineFillsItsDisk(t *testing.T) {
 	harness.Parallel(t)
 	d := newDisk(t, "ext4", 400)
@@ -150,6 +160,7 @@ func TestAnotherProgramFillsTheDiskOfAnEmbeddedEngine(t *testing.T) {
 		e := openEngine(t, d, true)
 		const values = 28 // almost a memtable, which Close writes to a table
 		for n := range values {
+			must(t, e.BatchSet(smallValues(strconv.Itoa(n))))
 			must(t, e.Set(strconv.Itoa(n), randomValue()))
 		}
 		ballast, err := d.fill()
@@ -164,7 +175,7 @@ func TestAnotherProgramFillsTheDiskOfAnEmbeddedEngine(t *testing.T) {
 		must(t, d.replug())
 		keys, err := openEngine(t, d, true).List("")
 		must(t, err)
-		require.Len(t, keys, values)
+		require.Len(t, keys, values*(1+len(smallValues(""))))
 	}
 }
 

@@ -281,6 +281,8 @@ func full(t testing.TB, c *harness.Cluster, small *disk, name string) {
 	t.Helper()
 	victim, pid := c.Nodes[0], c.Nodes[0].PID()
 	load := c.StartBatchingWriters("full/"+name, 8, 1024)
+	blobs := c.StartWriters("blobs/"+name, 1, blobSize)
+	stopCollections := startCollections(t, c)
 	load.Run(t, time.Second)
 	filled := time.Now()
 	// On a busy machine the node may notice a fast fill too late and end with SIGBUS
@@ -308,9 +310,13 @@ func full(t testing.TB, c *harness.Cluster, small *disk, name string) {
 	testkit.AtMost(t, name+": time until the node takes writes again", time.Since(freed), 30*time.Second)
 	victim.WaitReady(testkit.Timeout)
 	load.Stop()
-	load.NoWrongErrors(t)
-	c.Verify(t, load.Ledger)
-	c.VerifyPast(t, load.Ledger)
+	blobs.Stop()
+	stopCollections()
+	for _, l := range []*harness.Ledger{load.Ledger, blobs.Ledger} {
+		l.NoWrongErrors(t)
+		c.Verify(t, l)
+		c.VerifyPast(t, l)
+	}
 	if victim.PID() != pid || !victim.Running() {
 		t.Errorf("%s: the process did not survive the full disk", name)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -25,14 +26,14 @@ import (
 
 // A store grows until three disks are full, and the operator follows docs/guides/full-disk.md. The
 // data that stays is larger than the free space, so neither a snapshot nor a second copy of the
-// tables fits.
+// engine fits.
 func TestAGrowingStoreFillsThreeDisks(t *testing.T) {
 	testkit.Long(t)
 	c := harness.Start(t, harness.Options{Nodes: 3, DataDir: func(int) string { return newMemoryDir(t, 2400) }})
 	first := c.Nodes[0]
 	warnedAt := map[*harness.Node]float64{} // the node's index at its first warning
 	written := 0
-	for growStore(t, first, written) {
+	for growStore(t, first, intoBlobs(t, first), written) {
 		written++
 		if written%20 != 0 {
 			continue
@@ -74,13 +75,35 @@ func TestAGrowingStoreFillsThreeDisks(t *testing.T) {
 	c.SameDigest()
 }
 
+// putFunc writes 256 KiB of random data at a key, or below it.
+type putFunc func(key string) error
+
+func intoBlobs(t *testing.T, n *harness.Node) putFunc {
+	t.Helper()
+	return func(key string) error {
+		_, err := n.Put(testkit.Context(t), key, randomValue(), "")
+		return err
+	}
+}
+
+func intoTables(t *testing.T, n *harness.Node) putFunc {
+	t.Helper()
+	api, err := client.New(client.Config{Addresses: []string{n.Addr}, Timeout: -1, RetryTimeout: -1})
+	must(t, err)
+	t.Cleanup(api.CloseIdleConnections)
+	return func(key string) error {
+		_, err := api.BatchSet(testkit.Context(t), smallValues(key))
+		return err
+	}
+}
+
 // growStore writes value number i, and reports false if the node's disk is full. A quarter of the
 // values is below app/, a quarter below cache/, and half below logs/.
-func growStore(t *testing.T, n *harness.Node, i int) (written bool) {
+func growStore(t *testing.T, n *harness.Node, put putFunc, i int) (written bool) {
 	t.Helper()
 	key := fmt.Sprintf("%s/%06d", []string{"app", "cache", "logs", "logs"}[i%4], i)
 	testkit.Eventually(t, "a write or a full disk", func() error {
-		_, err := n.Put(testkit.Context(t), key, randomValue(), "")
+		err := put(key)
 		written = err == nil
 		refused := err != nil && strings.Contains(err.Error(), "delete keys")
 		if refused && n.MustMetric("konsul_raft_disk_free_bytes") < 350<<20 {
@@ -95,9 +118,19 @@ func growStore(t *testing.T, n *harness.Node, i int) (written bool) {
 // the log since then still rebuild a lost engine.
 func TestACompactionNeedsNoSnapshot(t *testing.T) {
 	harness.Parallel(t)
+	t.Run("blobs", func(t *testing.T) { compactWithoutSnapshot(t, intoBlobs) })
+	t.Run("tables", func(t *testing.T) {
+		testkit.Long(t)
+		compactWithoutSnapshot(t, intoTables)
+	})
+}
+
+func compactWithoutSnapshot(t *testing.T, into func(*testing.T, *harness.Node) putFunc) {
+	t.Helper()
 	d, n := startOnSmallDisk(t, 3000)
+	put := into(t, n)
 	for i := range 1600 {
-		require.True(t, growStore(t, n, i))
+		require.True(t, growStore(t, n, put, i))
 	}
 	dropHistory(t, n)
 	snapshot := n.MustMetric("konsul_raft_snapshot_index")
@@ -130,8 +163,9 @@ func TestACompactionNeedsNoSnapshot(t *testing.T) {
 func TestABackupDuringACompactionDoesNotFillTheDisk(t *testing.T) {
 	testkit.Long(t)
 	d, n := startOnSmallDisk(t, 3000)
+	put := intoTables(t, n)
 	for i := range 1600 {
-		require.True(t, growStore(t, n, i))
+		require.True(t, growStore(t, n, put, i))
 	}
 	dropHistory(t, n)
 	must(t, d.settle())
@@ -140,13 +174,19 @@ func TestABackupDuringACompactionDoesNotFillTheDisk(t *testing.T) {
 	tables := healthOf(t, n).Persistence.Disk.SST
 	done := make(chan error, 1)
 	go func() { done <- post(t, n, "/admin/compact") }()
-	testkit.Until(t, "the compaction to begin", func() bool { return healthOf(t, n).Persistence.Disk.SST != tables })
+	// A flush also changes the size, and a compaction that begins after the backup is refused.
+	testkit.Until(t, "the compaction to begin", func() bool { return healthOf(t, n).Persistence.Disk.SST > tables+12<<20 })
 
 	download, err := http.Get("http://" + n.Addr + "/snapshot") // it stalls, because it is not read
 	must(t, err)
 	defer download.Body.Close()
 	// A write would pause the compaction during a scan.
-	testkit.Until(t, "a full disk", func() bool { return n.MustMetric("konsul_raft_disk_free_bytes") < 160<<20 })
+	testkit.Until(t, "a full disk", func() bool {
+		if len(done) > 0 {
+			t.Fatalf("the compaction has ended before the disk was full: %v", <-done)
+		}
+		return n.MustMetric("konsul_raft_disk_free_bytes") < 160<<20
+	})
 	harness.Hold(t.Context(), 5*time.Second)
 	require.Greater(t, n.MustMetric("konsul_raft_disk_free_bytes"), float64(64<<20))
 	must(t, download.Body.Close())
@@ -158,8 +198,9 @@ func TestABackupDuringACompactionDoesNotFillTheDisk(t *testing.T) {
 func TestWritesAroundALargeRangeDoNotFillTheDisk(t *testing.T) {
 	testkit.Long(t)
 	d, n := startOnSmallDisk(t, 5000)
+	put := intoTables(t, n)
 	for i := range 3000 {
-		putRandom(t, n, fmt.Sprint("m/", i))
+		must(t, put(fmt.Sprint("m/", i)))
 	}
 	dropHistory(t, n)
 	must(t, d.settle())
@@ -167,10 +208,7 @@ func TestWritesAroundALargeRangeDoNotFillTheDisk(t *testing.T) {
 	must(t, err)
 	for i := range 700 {
 		key := fmt.Sprintf("%c/%04d", "az"[i%2], []int{9999 - i, i}[i%2]) // away from the range
-		testkit.Eventually(t, "a write", func() error {
-			_, err := n.Put(testkit.Context(t), key, randomValue(), "")
-			return err
-		})
+		testkit.Eventually(t, "a write", func() error { return put(key) })
 	}
 	must(t, post(t, n, "/admin/compact"))
 	awaitWrites(t, n)
@@ -260,7 +298,7 @@ func TestARestoreThatCannotFitDoesNotStart(t *testing.T) {
 	c := harness.Start(t, harness.Options{Nodes: 3, DataDir: func(int) string { return newMemoryDir(t, 1024) }})
 	small, other := c.Nodes[0], c.Nodes[1]
 	for i := range 80 {
-		require.True(t, growStore(t, other, i))
+		require.True(t, growStore(t, other, intoBlobs(t, other), i))
 	}
 	konsul(t, c, "cluster", "compact")
 	backup, err := other.Get(testkit.Context(t), "/snapshot")

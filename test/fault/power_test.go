@@ -3,13 +3,17 @@
 package fault
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"regexp"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
@@ -91,6 +95,8 @@ func (p *powered) rounds(n int, which func(round int) []int) {
 	var ledgers []*harness.Ledger
 	for round := range n {
 		load := p.StartBatchingWriters(fmt.Sprintf("power/%02d", round), 16, 256)
+		blobs := p.StartWriters(fmt.Sprintf("blobs/%02d", round), 1, blobSize)
+		stopCollections := startCollections(p.t, p.Cluster)
 		harness.Hold(p.t.Context(), time.Duration(500+rand.IntN(1500))*time.Millisecond)
 		load.Run(p.t, 0)
 		nodes := which(round)
@@ -98,14 +104,44 @@ func (p *powered) rounds(n int, which func(round int) []int) {
 		p.cut(as, nodes...)
 		p.WaitReady(testkit.Timeout)
 		load.Stop()
+		blobs.Stop()
+		stopCollections()
 		p.t.Logf("round %d: power cut on %v, %s", round+1, nodes, as)
-		load.NoWrongErrors(p.t)
-		p.Verify(p.t, load.Ledger)
-		ledgers = append(ledgers, load.Ledger)
+		for _, l := range []*harness.Ledger{load.Ledger, blobs.Ledger} {
+			l.NoWrongErrors(p.t)
+			p.Verify(p.t, l)
+			ledgers = append(ledgers, l)
+		}
 	}
 	for _, l := range ledgers {
 		p.Verify(p.t, l)
 		p.VerifyPast(p.t, l)
+	}
+	// A rebuilt engine would hide the loss of a durable blob.
+	for _, n := range p.Nodes {
+		require.Empty(p.t, regexp.MustCompile(`engine is rebuilt.*(blob|large record).*`).FindString(n.Log(64<<20)))
+	}
+}
+
+// blobSize is the size of a value that the engine stores as a blob.
+const blobSize = 5000
+
+// startCollections writes garbage between the other blobs, and makes the nodes collect it. It
+// ignores errors, because the nodes have faults.
+func startCollections(t testing.TB, c *harness.Cluster) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for ctx.Err() == nil {
+			n := c.Nodes[rand.IntN(len(c.Nodes))]
+			_, _ = n.Put(ctx, "garbage", randomValue()[:64<<10], "")
+			_, _ = n.Do(ctx, "POST", "/admin/gc", nil)
+			harness.Hold(ctx, 200*time.Millisecond)
+		}
+	})
+	return func() {
+		cancel()
+		wg.Wait()
 	}
 }
 
