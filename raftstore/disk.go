@@ -69,6 +69,8 @@ type diskState struct {
 	free  int64 // in bytes; 0 if the disk is not measured
 	// temporary is the space that a snapshot has taken and will free again, in bytes.
 	temporary int64
+	// inDebt is set while the disk is below the minimum, if a snapshot's loan may be the cause.
+	inDebt bool
 	// fault is why the disk refuses commands, if the free bytes do not explain it.
 	fault error
 }
@@ -159,11 +161,8 @@ func (d *diskWatch) check() {
 		return
 	}
 	before := d.state().level
-	now := diskState{level: d.levelOf(free, before), free: free, temporary: d.temp.outstanding(free), fault: d.findFault(files)}
-	if before == spaceForAll && now.level == spaceForDeletions {
-		borrowed := min(now.temporary, d.loan.Load())
-		now.level = d.levelOf(free+borrowed, before)
-	}
+	now := d.nextState(free)
+	now.fault = d.findFault(files)
 	if now.fault != nil {
 		now.level = noSpace
 	} else if now.level == spaceForAll && d.writesLeft() < leftForDeletions {
@@ -188,6 +187,27 @@ func (d *diskWatch) check() {
 	case spaceForAll:
 		d.log.Info("disk has space again: this node accepts writes", facts...)
 	}
+}
+
+// nextState returns the state of a disk that now has free bytes and no fault.
+func (d *diskWatch) nextState(free int64) diskState {
+	last := d.state()
+	now := diskState{level: d.levelOf(free, last.level), free: free, temporary: d.temp.outstanding(free)}
+	if now.level != spaceForDeletions {
+		return now
+	}
+	if last.level == spaceForAll {
+		borrowed := min(now.temporary, d.loan.Load())
+		now.level = d.levelOf(free+borrowed, last.level)
+	}
+	// A loan that returns late leaves the disk as it was, which may be below resumeAt for good.
+	if last.inDebt && free >= d.minFree {
+		now.level = spaceForAll
+		return now
+	}
+	starting := d.measured.Load() == nil // the last run may have ended with a loan
+	now.inDebt = last.inDebt || starting || now.level == spaceForAll
+	return now
 }
 
 // findFault returns the diskState.fault of a disk with some free inodes.

@@ -64,6 +64,32 @@ func TestASnapshotEndsBeforeWritesAreRefused(t *testing.T) {
 	require.ErrorIs(t, err, ErrDiskFull)
 }
 
+func TestWritesResumeWhenALoanReturnsLate(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		d := newDiskWatch(t.TempDir(), 256, 88, hclog.NewNullLogger())
+		acceptsAt := func(free int64) bool {
+			d.measured.Store(new(d.nextState(free)))
+			return !d.belowMinimum()
+		}
+		require.False(t, acceptsAt(230), "a start with the loan of the last run")
+		require.False(t, acceptsAt(240))
+		require.True(t, acceptsAt(300))
+
+		d.loan.Store(70)
+		d.temp.begin(300)
+		d.temp.add(70)
+		d.temp.end()
+		require.True(t, acceptsAt(230))
+		time.Sleep(2 * releaseDelay)
+		require.False(t, acceptsAt(230))
+		require.True(t, acceptsAt(300))
+
+		require.False(t, acceptsAt(230))
+		require.False(t, acceptsAt(300), "without a loan, writes need the margin")
+		require.True(t, acceptsAt(320))
+	})
+}
+
 func TestTemporarySpaceCountsUntilItIsFreed(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var l tempSpace
