@@ -68,7 +68,9 @@ func (s *Store) collectIfDue() (pause time.Duration) {
 // all keys, so it does nothing if the blobs are small beside the tables. Any goroutine may call it.
 // Errors: ErrNoSpace, ErrCorrupt, ErrSuperseded, ErrClosed.
 func (d *Dir) CollectBlobs(ctx context.Context) error {
-	if d.blobs.Stats().DiskBytes < min(d.tableBytes()/8, garbageBytes) {
+	// DataBytes counts garbage uncompressed, so even small files can make the disk seem tight.
+	stats := d.blobs.Stats()
+	if max(stats.DiskBytes, stats.RecordBytes) < min(d.tableBytes()/8, garbageBytes) {
 		return nil
 	}
 	return collection{ctx: ctx, dir: d}.run()
