@@ -99,12 +99,12 @@ func (n storeNode) StaleACL() *acl.State { return n.FSM().StaleACL() }
 
 func (n storeNode) RestoreIndex() uint64 { return n.FSM().RestoreIndex() }
 
-// Compact returns a distinct error if the compaction has not begun, because then none continues in
-// the background.
 func (n storeNode) CollectGarbage(ctx context.Context) (mvcc.Maintained, error) {
 	return n.Store.CollectGarbage(ctx)
 }
 
+// Compact returns a distinct error if the compaction has not begun, because then none continues in
+// the background.
 func (n storeNode) Compact(ctx context.Context, in wire.CompactRequest) (m mvcc.Maintained, err error) {
 	if in.DropHistory {
 		m, err = n.DropHistory(ctx, []byte(in.Prefix))
