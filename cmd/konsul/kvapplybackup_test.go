@@ -95,6 +95,20 @@ func TestApplyOfABackupBringsBackNoLocks(t *testing.T) {
 	require.NotContains(t, exits(t, "kv get app/data --detail", 0, "held"), "session")
 }
 
+func TestApplyExplainsABackupThatIsTooLargeOnlyAsJSON(t *testing.T) {
+	testkit.Long(t)
+	t.Chdir(t.TempDir())
+	node := servertest.New(t)
+	t.Setenv("KONSUL_HTTP_ADDR", node.Addr())
+	binary := []byte(strings.Repeat("\xff", 500_000))
+	for i := range 14 {
+		_, err := node.Client().Put(t.Context(), fmt.Sprint("app/", i), binary)
+		require.NoError(t, err)
+	}
+	exits(t, "backup save a.snap", 0, "")
+	exits(t, "kv apply --prefix app a.snap", 2, "apply longer prefixes")
+}
+
 func TestApplyReadsBackupsAsARestoreDoes(t *testing.T) {
 	t.Chdir(t.TempDir())
 	node := servertest.New(t)

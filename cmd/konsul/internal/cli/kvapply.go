@@ -193,8 +193,10 @@ func (a *applyCommand) plan(cmd *cobra.Command, c *client.Client) (client.ApplyR
 	o := a.options
 	o.DryRun = true
 	plan, err := c.Changes().Apply(cmd.Context(), o)
-	if errors.Is(err, client.ErrTooLarge) && a.fromBackup { // JSON is larger than the values
-		text := "kv apply: " + Reason(err) + "; apply longer prefixes one by one, or see docs/guides/undo.md"
+	// ReadBackup cannot know the size of the keys as JSON.
+	if a.fromBackup && errors.Is(err, client.ErrTooLarge) {
+		text := fmt.Sprintf("kv apply: the backup has too much data below %q (%s); apply longer prefixes one by one, or see docs/guides/undo.md",
+			o.Prefix, Reason(err))
 		return plan, &ExitError{Code: exitUsage, Err: &explained{text: text, cause: err}}
 	}
 	// The values of a backup were stored, so they may be secrets too.
