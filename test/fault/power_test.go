@@ -96,7 +96,10 @@ func (p *powered) rounds(n int, which func(round int) []int) {
 	for round := range n {
 		load := p.StartBatchingWriters(fmt.Sprintf("power/%02d", round), 16, 256)
 		blobs := p.StartWriters(fmt.Sprintf("blobs/%02d", round), 1, blobSize)
-		stopCollections := startCollections(p.t, p.Cluster)
+		stopCollections := func() {}
+		if round%2 == 0 { // each collection takes a checkpoint, so only the other rounds replay much
+			stopCollections = startCollections(p.t, p.Cluster)
+		}
 		harness.Hold(p.t.Context(), time.Duration(500+rand.IntN(1500))*time.Millisecond)
 		load.Run(p.t, 0)
 		nodes := which(round)
