@@ -72,13 +72,18 @@ func (p *plan) isUntouched(key string) bool {
 	return p.old[key].Modify == p.at(p.to).keys[key].Modify
 }
 
-// wanted returns the content that the request asks for. An apply keeps the flags of stored. Its
-// other keys are missing, because to is 0.
+// wanted returns the content that the request asks for. An apply without flags keeps those of
+// stored. The keys that an apply does not name are missing, because to is 0.
 func (p *plan) wanted(key string, stored fsmtest.KV) content {
-	if value, isItem := p.items[key]; isItem {
-		return content{exists: true, value: value, flags: stored.Flags}
+	value, isItem := p.items[key]
+	if !isItem {
+		return contentOf(p.at(p.to).keys[key])
 	}
-	return contentOf(p.at(p.to).keys[key])
+	item := content{exists: true, expires: p.ttls[key] != 0, value: value, flags: stored.Flags}
+	if p.flags != nil {
+		item.flags = p.flags[key]
+	}
+	return item
 }
 
 // decide returns the decision of a node that finds now as the newest state of a key.
@@ -135,7 +140,7 @@ func (p *plan) decisions(end uint64) map[string][]decision {
 				possible = append(possible, keyConflict) // the node accepts only one change back
 			}
 		}
-		if needsWrite && p.wanted(key, old).expires {
+		if needsWrite && p.items == nil && p.wanted(key, old).expires {
 			possible = append(possible, keySkipped) // the node only estimates cluster time
 		}
 		if needsWrite && p.at(p.to).keys[key].Session != "" && p.to < p.lost.upTo(need{}) {
@@ -260,6 +265,9 @@ func (p *plan) permits(index uint64, txn *command.Txn) error {
 		}
 		if contentOf(p.at(index).keys[key]) != p.wanted(key, p.old[key]) {
 			return fmt.Errorf("it gives %s a wrong content", key)
+		}
+		if p.items != nil && op.Ttl != int64(p.ttls[key]) {
+			return fmt.Errorf("it gives %s a wrong TTL", key)
 		}
 		if d := p.decide(key, p.at(index - 1).keys[key]); d != keyWritable {
 			return fmt.Errorf("it overwrites %s (%s)", key, d)

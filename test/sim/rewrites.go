@@ -35,8 +35,10 @@ type rewrite struct {
 	prefix string
 	// keys has the named keys of an undo, or the key that a rollback has instead of a prefix.
 	keys []string
-	// Only an apply has items, and its to is 0.
+	// Only an apply has items, and its to is 0. With nil flags, the keys keep theirs.
 	items map[string]string
+	flags map[string]uint64
+	ttls  map[string]wire.Duration
 	// Only a dry run omits from. After a lost response the checker would not know it.
 	from, to               uint64
 	prune, partial, dryRun bool
@@ -79,7 +81,9 @@ func (r *rewrite) request() request {
 		query.Set("from", fmt.Sprint(r.from))
 	}
 	if r.items != nil {
-		return post(withQuery("/apply", query), map[string]any{"items": r.items})
+		body := wire.ApplyItems[string]{Flags: r.flags, TTLs: r.ttls}
+		body.Items = r.items
+		return post(withQuery("/apply", query), body)
 	}
 	query.Set("to", fmt.Sprint(r.to))
 	return request{method: http.MethodPost, target: withQuery("/rollback", query)}
@@ -176,11 +180,20 @@ func (c *client) configRollback(from uint64) rewrite {
 }
 
 func (c *client) configApply(from uint64) rewrite {
-	r := rewrite{prefix: configPrefix, from: from, items: map[string]string{}}
+	r := rewrite{prefix: configPrefix, from: from, items: map[string]string{}, ttls: map[string]wire.Duration{}}
 	r.partial = c.rand.IntN(4) == 0
 	r.prune = c.rand.IntN(2) == 0
+	r.flags = pick(c.rand, nil, map[string]uint64{})
 	for range 3 {
-		r.items[pick(c.rand, configKeys...)] = c.configValue()
+		key := pick(c.rand, configKeys...)
+		r.items[key] = c.configValue()
+		if r.flags != nil && c.rand.IntN(3) == 0 {
+			r.flags[key] = 1
+		}
+		ttl := c.ttl()
+		if ttl != 0 {
+			r.ttls[key] = wire.Duration(ttl)
+		}
 	}
 	return r
 }
