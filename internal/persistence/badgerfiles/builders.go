@@ -5,13 +5,13 @@ import (
 	"github.com/dgraph-io/ristretto/v2/z"
 )
 
-// spareBytes is the unused memory for building tables that a busy engine keeps. With small values
-// it is enough for a flush and one part of a compaction.
+// spareBytes is the unused memory for building tables that a busy engine keeps. It is enough for a
+// flush and one part of a compaction.
 const spareBytes = 32 << 20
 
 // TrimBuilders releases unused memory for building tables, all of it if the engine is idle. Badger
-// has a pool of eight allocators, and each grows to the largest table that it has built. With large
-// values the pool reaches 450 MB, and a node with 1 GiB fails when clients also fill its buffers.
+// has a pool of eight allocators, and each grows to the largest table that it has built. It frees
+// them only slowly, so about 100 MB stay in the pool after heavy writes, also of small values.
 //
 // Badger has no option for that, so TrimBuilders takes allocators from the pool as a compaction
 // does, and returns only some. The pool is safe for concurrent use. bdb must stay open meanwhile.

@@ -54,9 +54,9 @@ func disordered(tables []badger.TableInfo) bool {
 }
 
 // PreventMerges keeps Badger from merging the tables of level zero into one table of level zero.
-// Badger does that when the next level is busy, and builds the result in memory. A dozen tables of
-// large values take 768 MiB there, which ends a node with 1 GiB. Without the merge, writes wait
-// once level zero is full.
+// Badger does that when the next level is busy, and builds the result in memory. That table has no
+// size limit, and the builder can need several times its size. Without the merge, writes wait once
+// level zero is full.
 //
 // Badger has no option for this, but it merges only tables whose exported field CreatedAt is 10 s
 // old. So the tables get a time in the future, and the caller must repeat the call within 10 s.

@@ -14,7 +14,7 @@ import (
 // These tests show the faults for which the engine does not use Badger's value log; see "The value
 // log" in DESIGN.md.
 
-const blobsWorkaround = "the blobs of package store, once all three faults of the value log are fixed"
+const blobsWorkaround = "package blobs, once all three faults of the value log are fixed"
 
 var largeValue = bytes.Repeat([]byte("secret"), 1000)
 

@@ -20,11 +20,8 @@ const (
 	MaxOps = 1024
 	// MaxEntryBytes is the largest log entry, and so the largest batch.
 	MaxEntryBytes = 1 << 20
-	// MaxRecordLen is the largest stored value. It is below ValueThreshold.
-	MaxRecordLen = ValueThreshold - 1
-	// ValueThreshold is the size from which Badger puts values into its value log. Stored values
-	// are smaller, so the value log stays empty; "The value log" in badgerfiles/DESIGN.md says why.
-	ValueThreshold = 1 << 20
+	// MaxRecordLen is the largest stored value, in bytes.
+	MaxRecordLen = 1<<20 - 1
 	// MaxStoredKeyLen is MaxKeyLen plus the longest prefix, that of a held key, which has a
 	// session's id.
 	MaxStoredKeyLen = MaxKeyLen + 64 + MaxNameLen

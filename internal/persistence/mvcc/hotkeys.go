@@ -14,7 +14,8 @@ const (
 	// hotBuckets is the number of counters. Keys that share one are counted together.
 	hotBuckets = 4096
 	// blockSize is Badger's. A larger version takes three times its size in a table builder,
-	// because the builder copies its block into one of twice the size.
+	// because the builder copies its block into one of twice the size. An inline record can exceed
+	// a block together with its key.
 	blockSize = 4 << 10
 )
 

@@ -65,7 +65,7 @@ func deletionOutlivesMerge(t *testing.T, low bool) {
 	t.Fatal("the compactor that merges was always first")
 }
 
-// A merge of level zero builds one table in memory, and blobs take three times their size there.
+// A merge of level zero builds one table in memory, and that table has no size limit.
 func TestTablesAreNotMergedOnLevelZero(t *testing.T) {
 	t.Parallel()
 	testkit.Long(t)
