@@ -11,7 +11,7 @@ import (
 	"github.com/neogan74/konsul/internal/disk/filesys"
 )
 
-// interruptedLine is in the timeline once for each such kill.
+// interruptedLine is in the timeline once for each kill by crashCollecting.
 const interruptedLine = "is killed during a collection"
 
 // afterCopies is a failpoint that a collection passes only if it has copied blobs.

@@ -125,10 +125,9 @@ func (c collection) ScanStubs(fn func(key []byte, version uint64)) (watermark ui
 	return state.Index(), err
 }
 
-// MaxGarbage implements blobs.Owner. An eighth of the live blobs is never worth the copying. A busy
-// engine keeps up to their whole size, because it then copies much less. But that garbage gets only
-// a quarter of the space that remains after the next snapshot, for which a node wants twice its
-// data.
+// MaxGarbage implements blobs.Owner. Garbage of up to an eighth of the live blobs is not worth the
+// copying. A busy engine keeps up to their whole size, because it then copies much less. But a node
+// wants twice its data free for the next snapshot, and that garbage gets a quarter of the rest.
 func (c collection) MaxGarbage(live int64) int64 {
 	if c.complete {
 		return 0
