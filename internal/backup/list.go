@@ -102,8 +102,9 @@ func (i *Info) parseName() bool {
 // HasExtension reports whether a name ends like that of a backup.
 func HasExtension(name string) bool { return strings.HasSuffix(name, extension) }
 
-// HasMagic reports whether b begins like a backup, which may be encrypted.
-func HasMagic(b []byte) bool { return snapshot.HasMagic(b) || encryption.Encrypted(b) }
+// HasMagic reports whether b begins like a backup, which may be encrypted. Files that other
+// programs have encrypted with age do not count.
+func HasMagic(b []byte) bool { return snapshot.HasMagic(b) || encryption.KeyIDOf(b) != "" }
 
 // Unreadable is a file that looks like a backup, but whose header cannot be read.
 type Unreadable struct {

@@ -161,3 +161,12 @@ func TestLinksOnThePathToTheSourceStayInTheCheckout(t *testing.T) {
 		require.NoError(t, err, path)
 	}
 }
+
+func TestASecretEncryptedWithAgeIsNoBackup(t *testing.T) {
+	const secret = "age-encryption.org/v1\n-> X25519 recipient\n"
+	dir := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "password.age"), []byte(secret), 0o600))
+	keys, err := Read(dir, nil, below)
+	require.NoError(t, err)
+	require.Equal(t, map[string]string{"password.age": secret}, texts(keys.Items))
+}
