@@ -31,7 +31,7 @@ func (r *run) startBlobClients() {
 	}
 }
 
-// writeBlob overwrites one key often and two rarely, so that files mix garbage and needed blobs.
+// writeBlob overwrites one key often and two rarely, so that a file has garbage beside live blobs.
 func (c *client) writeBlob() {
 	key := pick(c.rand, "blobs/1", "blobs/1", "blobs/1", "blobs/1", "blobs/2", "blobs/3")
 	c.write(c.anyNode(), single(fsmtest.Set(key, c.unique()+strings.Repeat(".", 4<<10))), false)
