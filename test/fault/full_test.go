@@ -291,6 +291,7 @@ func full(t testing.TB, c *harness.Cluster, small *disk, name string) {
 		_, err := small.leave(80 << 20)
 		must(t, err)
 		testkit.Eventually(t, "the node to notice the lack of space", func() error { return saysDiskFull(victim) })
+		testkit.Until(t, "the node to finish its writes", func() bool { return hasFinishedWrites(t.Context(), victim) })
 	}
 	ballast, err := small.fill()
 	must(t, err)
@@ -320,6 +321,25 @@ func full(t testing.TB, c *harness.Cluster, small *disk, name string) {
 	if victim.PID() != pid || !victim.Running() {
 		t.Errorf("%s: the process did not survive the full disk", name)
 	}
+}
+
+// hasFinishedWrites reports whether a node has stopped applying entries, and no full memtable waits
+// for its flush.
+func hasFinishedWrites(ctx context.Context, n *harness.Node) bool {
+	applied := n.MustMetric("konsul_raft_applied_index")
+	harness.Hold(ctx, 300*time.Millisecond)
+	if n.MustMetric("konsul_raft_applied_index") != applied {
+		return false
+	}
+	logs, _ := filepath.Glob(filepath.Join(n.DataDir, "engine/*/*.mem")) // the pattern is valid
+	inUse := 0
+	for _, path := range logs {
+		info, err := os.Stat(path)
+		if err == nil && info.Size() > 0 {
+			inUse++
+		}
+	}
+	return inUse == 1
 }
 
 func saysDiskFull(n *harness.Node) error {
