@@ -132,6 +132,7 @@ const blobSize = 5000
 // startCollections writes garbage between the other blobs, and makes the nodes collect it. It
 // ignores errors, because the nodes have faults.
 func startCollections(t testing.TB, c *harness.Cluster) (stop func()) {
+	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() {
