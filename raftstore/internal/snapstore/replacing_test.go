@@ -104,8 +104,9 @@ func TestASnapshotBeyondTheRetentionIsNotDamaged(t *testing.T) {
 	require.Empty(t, damaged)
 }
 
-// A node that joins asks for the term of its last entry while it receives its first snapshot.
-func TestTermAtDoesNotWarnAboutASnapshotInProgress(t *testing.T) {
+// A node that joins asks for the term of its last entry while it receives its first snapshot. A
+// leader lists its snapshots for a follower while it writes the next one.
+func TestASnapshotInProgressCausesNoWarning(t *testing.T) {
 	log := new(testkit.Log)
 	s, err := Open(Options{DataDir: t.TempDir(), Retain: 1, Logger: hclog.New(&hclog.LoggerOptions{Level: hclog.Warn, Output: log})})
 	require.NoError(t, err)
@@ -113,6 +114,9 @@ func TestTermAtDoesNotWarnAboutASnapshotInProgress(t *testing.T) {
 	sink, err := s.Create(1, 10, 3, raft.Configuration{}, 1, trans)
 	require.NoError(t, err)
 	require.Zero(t, s.TermAt(10))
+	list, err := s.List()
+	require.NoError(t, err)
+	require.Empty(t, list)
 	require.NoError(t, sink.Close())
 	require.EqualValues(t, 3, s.TermAt(10))
 	require.Empty(t, log.String())
