@@ -1,6 +1,7 @@
 package cli_test
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"sync"
@@ -44,4 +45,20 @@ func TestARestoreShowsEachPhaseOnce(t *testing.T) {
 	require.Zero(t, o.code, o.stderr)
 	require.Regexp(t, `^Writes pause .*\nThe history ends.*\n(checking on the node: \d+ s\n)+(copying to all nodes: 1.0 MiB.*\n)+`+
 		`(verifying .*25 %.*\n)+(building .*50 %.*\n)+(saving snapshots .*\n)+$`, o.stderr)
+}
+
+func TestAnInterruptedRestoreSaysThatItMayContinue(t *testing.T) {
+	t.Parallel()
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	at := handler(t, func(_ http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		if r.Method == http.MethodPost {
+			interrupt()
+		}
+		<-r.Context().Done()
+	})
+	o := runContext(ctx, "", "backup", "restore", at, "--yes", "--on-node", "x")
+	o.check(t, 1, "")
+	require.Contains(t, o.stderr, "the cluster may still complete the restore")
 }

@@ -16,9 +16,10 @@ import (
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
-// restoreEffects precedes every restore into a running cluster, and gentlerWays its question.
+// restoreEffects precedes every restore into a running cluster, and gentlerWays its question. The
+// duration is from "Large values" in bench/README.md.
 const (
-	restoreEffects = "Writes pause while the nodes switch to the backup; more data takes longer.\n" +
+	restoreEffects = "Writes pause while the nodes switch to the backup: about 5 to 8 s for 250 MB.\n" +
 		"The history ends, so you cannot undo the restore or any earlier change.\n"
 	gentlerWays = "To bring back only some keys, without these effects, use `konsul kv rollback`\n" +
 		"or `konsul kv apply --prefix PREFIX --backup FILE`.\n"
@@ -85,7 +86,7 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 				return f.onNode(cmd, "backup restore", func(c *client.Client) error {
 					result, err := restoreOnNode(cmd, c, args, o)
 					if err != nil {
-						return err
+						return explainRestore(err)
 					}
 					return f.restored(cmd, result)
 				})
@@ -95,7 +96,7 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 			return f.stream(cmd, "backup restore", func(c *client.Client) error {
 				result, err := send(cmd, c, keys, in, o)
 				if err != nil {
-					return err
+					return explainRestore(err)
 				}
 				return f.restored(cmd, result)
 			})
@@ -110,6 +111,17 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 		cmd.Flags().StringVar(&nodeID, "node-id", "", "with --data-dir: the node's id; default the configured one, or a random one [KONSUL_RAFT_NODE_ID]")
 	}
 	return cmd
+}
+
+// explainRestore replaces the usual advice for an unknown outcome, which is to check the data. A
+// restore can outlast the command, so unchanged data does not show that it has failed.
+func explainRestore(err error) error {
+	if !client.IsUnknownOutcome(err) {
+		return err
+	}
+	text := "backup restore: " + Reason(err) + "; the cluster may still complete the restore: " +
+		`GET /restore shows its progress, and each node then logs "the state was replaced by a backup"`
+	return &ExitError{Code: exitFailed, Err: &explained{text: text, cause: err}}
 }
 
 func (f *kvFlags) restored(cmd *cobra.Command, r client.RestoreResult) error {
