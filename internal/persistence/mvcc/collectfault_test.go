@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -18,6 +19,9 @@ import (
 )
 
 var collectionPoints = []string{"collect.after-scan", "collect.after-copy", "collect.after-sync", "collect.after-list"}
+
+// beforeCopy follows the check of the free space, so a full disk fails the copy itself.
+const beforeCopy = "collect.after-create"
 
 // TestPowerCutDuringACollection cuts the power after each step, and after the last one.
 func TestPowerCutDuringACollection(t *testing.T) {
@@ -104,7 +108,7 @@ func TestAListIsStoredBeforeItsOldFilesAreRemoved(t *testing.T) {
 func TestDiskFullDuringACollection(t *testing.T) {
 	for _, kind := range fileSystems {
 		d := newDisk(t, kind)
-		for _, point := range collectionPoints {
+		for _, point := range append([]string{beforeCopy}, collectionPoints...) {
 			t.Run(kind+"/"+point, func(t *testing.T) {
 				dir := filepath.Join(d.mount, point)
 				db := openWithGarbage(t, Options{Dir: dir})
@@ -113,6 +117,10 @@ func TestDiskFullDuringACollection(t *testing.T) {
 				err := collectWith(t, db, point, func() { ballast = d.fill() })
 				t.Log("the collection returns", err)
 				require.NotErrorIs(t, err, ErrCorrupt)
+				if point == beforeCopy {
+					require.ErrorIs(t, err, syscall.ENOSPC)
+					require.Len(t, blobPaths(dir), 1, "the unfinished copy stays")
+				}
 				require.Equal(t, want, mustDigest(t, db, garbageIndex))
 				killed := t.TempDir()
 				copyEngine(t, dir, killed)
