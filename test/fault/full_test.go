@@ -288,10 +288,13 @@ func full(t testing.TB, c *harness.Cluster, small *disk, name string) {
 	// On a busy machine the node may notice a fast fill too late and end with SIGBUS
 	// (docs/guides/full-disk.md). So only the benchmark fills without a pause.
 	if !testkit.Measuring() {
-		_, err := small.leave(80 << 20)
-		must(t, err)
-		testkit.Eventually(t, "the node to notice the lack of space", func() error { return saysDiskFull(victim) })
-		testkit.Until(t, "the node to finish its writes", func() bool { return hasFinishedWrites(t.Context(), victim) })
+		testkit.Until(t, "the node to notice the lack of space and finish its writes", func() bool {
+			// The node frees space itself, such as that of an aborted snapshot, and then continues.
+			// So each attempt takes that space too.
+			_, err := small.leave(80 << 20)
+			must(t, err)
+			return saysDiskFull(victim) == nil && hasFinishedWrites(t.Context(), victim)
+		})
 	}
 	ballast, err := small.fill()
 	must(t, err)
