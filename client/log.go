@@ -25,7 +25,7 @@ type LogOptions struct {
 	Limit int
 	// Group makes Limit count indexes, and returns only the first five keys of each.
 	Group bool
-	// Condense hides counters, locks and keys with a TTL, and folds busy keys. It implies Group.
+	// Condense hides noise, the repeated writes of programs; see Log.Noise. It implies Group.
 	Condense bool
 }
 
@@ -44,10 +44,9 @@ type LogEntry struct {
 	Key  string `json:"-"`
 	// BeforeHistory marks a key's last write before the history, which cannot be undone.
 	BeforeHistory bool `json:"before_history,omitempty"`
-	// Omitted counts the other keys of the index that LogOptions.Group has left out, and Folded the
-	// similar, earlier indexes that Condense has left out. They are in its last entry.
+	// Omitted counts the other keys of the index that LogOptions.Group has left out. It is in the
+	// last entry.
 	Omitted int `json:"omitted,omitempty"`
-	Folded  int `json:"folded,omitempty"`
 }
 
 // logFields is a LogEntry without its methods.
@@ -79,6 +78,8 @@ func (e *LogEntry) UnmarshalJSON(b []byte) error {
 // Log is a page of changes: the newest index first, and the keys of one index in byte order.
 type Log struct {
 	Changes []LogEntry `json:"changes"`
+	// Noise has the main authors and folders of what LogOptions.Condense hides, the busiest first.
+	Noise []wire.NoiseSource `json:"noise,omitempty"`
 	// OldestIndex is the index after which the node has all changes with the prefix. OldestTime is
 	// its time; zero = unknown.
 	OldestIndex uint64    `json:"oldest_index"`

@@ -23,7 +23,7 @@ import (
 //	a snapshot, a restore   starts only if all of it fits      snapshotKeepFree, fits
 //	a backup                ends before it reaches the minimum BackupSpaceCheck
 //	the log for followers   is at most as large as that space  spare
-//	the history             takes at most half of that space   spareForHistory
+//	the history's noise     takes at most half of that space   spareForHistory
 //	the garbage of blobs    is small unless the disk is ample  MaxGarbage in package store
 //	older snapshots         stay only on a disk that is ample  isAmple
 //

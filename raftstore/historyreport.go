@@ -1,10 +1,23 @@
 package raftstore
 
-import "time"
+import (
+	"cmp"
+	"fmt"
+	"time"
 
-// HistoryShortened is the warning for history.Report.Shortened.
-const HistoryShortened = "the history has lost changes of rarely written keys before the end of their retention, " +
-	"so this node cannot undo them: if it lacks space, raise persistence.history_share or enlarge the disk"
+	"github.com/neogan74/konsul/internal/persistence/changelog"
+)
+
+// HistoryShortened returns the warning for history.Report.Shortened. overflow may be nil.
+func HistoryShortened(overflow *changelog.Overflow) string {
+	whose := ""
+	if overflow != nil {
+		author := cmp.Or(overflow.Author, "unnamed clients")
+		whose = fmt.Sprintf(", most recently those by %s with the prefix %q", author, overflow.Folder)
+	}
+	return "the history has lost changes of rarely written keys before the end of their retention" + whose +
+		", so this node cannot undo them: if it lacks space, raise persistence.history_share or enlarge the disk"
+}
 
 // reportHistory keeps the cached report current, and logs when the history becomes too short.
 func (s *Store) reportHistory() {
@@ -15,7 +28,7 @@ func (s *Store) reportHistory() {
 			return
 		}
 		if report.Shortened && !warned {
-			s.log.Warn(HistoryShortened, "quiet_reach", report.QuietAge().Round(time.Second),
+			s.log.Warn(HistoryShortened(report.Overflow), "quiet_reach", report.QuietAge().Round(time.Second),
 				"retention", report.Retention, "limit_bytes", report.Limit)
 		}
 		warned = report.Shortened

@@ -48,10 +48,10 @@ func TestTheLossOfQuietChangesIsLoggedOnceAndMeasured(t *testing.T) {
 		gauges := flood(func(int) string { return "busy" })
 		require.Greater(t, gauges[metric+"quiet_seconds"], gauges[metric+"seconds"])
 		require.Zero(t, gauges[metric+"shortened"])
-		require.Empty(t, log.Lines(raftstore.HistoryShortened))
+		require.Empty(t, log.Lines("the history has lost changes"))
 
 		gauges = flood(func(i int) string { return fmt.Sprint("quiet/", i) })
 		require.EqualValues(t, 1, gauges[metric+"shortened"])
-		require.Len(t, log.Lines(raftstore.HistoryShortened), 1)
+		require.Len(t, log.Lines("the history has lost changes"), 1)
 	})
 }

@@ -36,6 +36,10 @@ func (h kvHandlers) changes(r *api.Request) error {
 	if !log.OldestTime.IsZero() {
 		r.Out = jsonwire.AppendStringField(r.Out, `,"oldest_time":`, wire.FormatTime(log.OldestTime))
 	}
+	if len(log.Noise) > 0 {
+		r.Out = append(r.Out, `,"noise":`...)
+		r.Out = jsonwire.Append(r.Out, log.Noise)
+	}
 	if log.Incomplete {
 		r.Out = append(r.Out, `,"incomplete":true`...)
 	}
@@ -60,7 +64,7 @@ func logOptions(r *api.Request) (kv.LogOptions, error) {
 	}
 	o := kv.LogOptions{
 		Prefix: []byte(cmp.Or(key, prefix)), Exact: hasKey, Author: author,
-		Since: since, After: after, Limit: limit, SkipRoutine: condense, Fold: condense,
+		Since: since, After: after, Limit: limit, HideNoise: condense,
 	}
 	if group || condense {
 		o.PerIndex = kv.KeysPerChange
@@ -79,13 +83,12 @@ type logEntry struct {
 	wire.EncodedKey
 	BeforeHistory bool `json:"before_history,omitzero"`
 	Omitted       int  `json:"omitted,omitzero"`
-	Folded        int  `json:"folded,omitzero"`
 }
 
 func newLogEntry(e kv.LogEntry) *logEntry {
 	out := &logEntry{
 		Index: e.Index, Author: e.Author, Message: e.Message, Undoes: e.Undoes, Kind: e.Kind, EncodedKey: wire.KeyOf(e.Key),
-		BeforeHistory: e.BeforeHistory, Omitted: e.Omitted, Folded: e.Folded,
+		BeforeHistory: e.BeforeHistory, Omitted: e.Omitted,
 	}
 	if !e.Time.IsZero() {
 		out.Time = wire.FormatTime(e.Time)

@@ -288,7 +288,7 @@ paths:
           schema: {type: boolean}
         - name: condense
           in: query
-          description: Group the list, hide counters, locks and keys with a TTL, and fold busy keys.
+          description: Group the list, and hide noise, which is the repeated writes of programs.
           schema: {type: boolean}
         - name: since
           in: query
@@ -2134,6 +2134,17 @@ components:
         changes: {type: array, items: {$ref: "#/components/schemas/LogEntry"}}
         oldest_index: {$ref: "#/components/schemas/Index"}
         oldest_time: {$ref: "#/components/schemas/ChangeTime"}
+        noise:
+          type: array
+          description: The authors and folders of the changes that a condensed page hides, the busiest first.
+          items:
+            type: object
+            additionalProperties: false
+            required: [folder]
+            properties:
+              author: {type: string}
+              folder: {type: string}
+              folder_encoding: {type: string, enum: [base64]}
         incomplete:
           type: boolean
           description: The page reaches back to `oldest_index`. Up to there it may lack changes, above all those of busy keys.
@@ -2154,7 +2165,6 @@ components:
         message: {$ref: "#/components/schemas/ChangeMessage"}
         undoes: {$ref: "#/components/schemas/Undoes"}
         omitted: {type: integer, description: The number of further keys of this index that a grouped list leaves out.}
-        folded: {type: integer, description: "The number of similar, earlier indexes that a condensed page leaves out."}
         kind: {type: string, enum: [created, updated, deleted]}
         key: {type: string}
         key_encoding: {$ref: "#/components/schemas/Encoding"}

@@ -28,8 +28,6 @@ type change struct {
 	InHistory bool
 	// Undoable is set if the viewer can undo the change, as far as Keys shows.
 	Undoable bool
-	// Folded counts the similar, earlier changes that the page omits.
-	Folded int
 }
 
 // changedKey is one key of a change. Only the page of a change sets Diff and Undo.
@@ -53,7 +51,7 @@ func changesOf(c *call, log kv.Log) (all []change) {
 		}
 		ch := &all[len(all)-1]
 		ch.Keys = append(ch.Keys, changedKey{Name: string(e.Key), Kind: e.Kind})
-		ch.More, ch.Folded = e.Omitted, e.Folded
+		ch.More = e.Omitted
 	}
 	for i, ch := range all {
 		refused := slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return !mayWrite(c, k.Name) })
@@ -90,6 +88,9 @@ func activityPage(c *call) error {
 		position, _ := c.Caller().Position()
 		d["Shown"] = position.Index
 	}
+	if len(log.Noise) > 0 {
+		d["Noise"] = wire.DescribeNoise(log.Noise, func(name string) string { return quote(excerpt(name)) })
+	}
 	if log.Incomplete {
 		d["CompleteAfter"] = log.Oldest
 		d["CompleteTime"] = log.OldestTime
@@ -99,11 +100,10 @@ func activityPage(c *call) error {
 }
 
 func activityOptions(c *call) kv.LogOptions {
-	condense := c.get("all") == ""
 	o := kv.LogOptions{
 		Prefix: []byte(unquote(c.get("prefix"))), Author: strings.TrimSpace(c.get("author")),
 		Until: c.until, After: c.get("after"),
-		Limit: activityChanges, PerIndex: kv.KeysPerChange, SkipRoutine: condense, Fold: condense,
+		Limit: activityChanges, PerIndex: kv.KeysPerChange, HideNoise: c.get("all") == "",
 	}
 	if o.After == "" && !c.until.IsZero() {
 		o.After = kv.LogCursor(c.afterUntil, nil)
@@ -120,7 +120,6 @@ func isIdle(c *call, o kv.LogOptions) (bool, error) {
 	}
 	o.Since = wire.Point{Index: shown}
 	o.Limit = 1
-	o.Fold = false
 	log, err := c.ui.svc.KV.Log(c.Context(), c.Caller(), c.readOptions(), o)
 	return len(log.Changes) == 0 && log.Next == "" && log.Oldest <= shown, err
 }

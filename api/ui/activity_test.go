@@ -242,6 +242,7 @@ func TestActivityFiltersByAuthor(t *testing.T) {
 	secret, name := l.Token(t, `{"keys":{"":"write"}}`, 0)
 	other, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)
 	setKeys(s, secret, "v", "mine")
+	setKeys(s, secret, "v", "mine")
 	setKeys(s, other, "v", "theirs")
 	page := source(s, "/ui/activity?author="+name, "Cookie", cookieFor(t, s, secret))
 	require.Contains(t, page, "key=mine")
@@ -264,15 +265,13 @@ func TestABusyKeyDoesNotDisplaceOtherChanges(t *testing.T) {
 	for i := range activityChanges {
 		setKeys(s, "", "v", "quiet"+strings.Repeat("x", i))
 	}
-	for range activityChanges + 1 {
-		setKeys(s, "", "v", "busy")
+	for i := range activityChanges {
+		setKeys(s, "", fmt.Sprint(i), "busy")
 	}
 	page := source(s, "/ui/activity")
-	require.Equal(t, 1, strings.Count(page, "<bdi>busy"))
-	older := source(s, submatch(`href="([^"]+)">Older changes`, page))
-	require.Equal(t, activityChanges, strings.Count(page+older, "<bdi>quiet"))
-	folded := source(s, submatch(`href="([^"]+)">and 50 earlier`, page))
-	require.Equal(t, activityChanges, strings.Count(folded, "<bdi>busy"))
+	require.Equal(t, activityChanges, strings.Count(page, "<bdi>quiet"))
+	all := source(s, submatch(`href="([^"]+)">Show them`, page))
+	require.Equal(t, activityChanges, strings.Count(all, "<bdi>busy"))
 }
 
 func TestUndoNeedsPermissionOnlyForTheKeysThatItShows(t *testing.T) {
@@ -330,31 +329,6 @@ func TestFormsCarryAMessage(t *testing.T) {
 	send("undo", "/activity/undo?prefix=a/&index=", deleted)
 	send("folder", "/keys/delete-folder?prefix=a/&confirm=a/")
 	send("revert", "/keys/revert?key=a/k&at=", saved)
-}
-
-func TestActivityHidesRoutineChangesUnlessAsked(t *testing.T) {
-	s, l, _ := serve(t, apitest.Config{})
-	setKeys(s, "", "v", "config")
-	session := s.Post("/sessions", `{"ttl":"1m"}`).String("id")
-	for _, step := range []string{"acquire", "release", "acquire"} {
-		s.Put("/kv/lock?"+step+"="+session, "").Want(200)
-		s.Put("/kv/alive?ttl=1m", "v").Want(200)
-	}
-	l.Advance(time.Hour)
-	for i := range activityChanges {
-		s.Post(fmt.Sprint("/add?delta=1&key=count/", i), "").Want(200)
-	}
-	s.Put("/kv/count/0", "0").Want(200)
-	s.Delete("/kv?prefix=count/1").Want(200)
-	s.Put("/kv/config?ttl=1m", "v").Want(200)
-
-	page := source(s, "/ui/activity")
-	require.Equal(t, 3, strings.Count(page, `class="changed"`))
-	require.Regexp(t, "(?s)key=config.*key=count%2F0.*key=config", page)
-	page = source(s, submatch(`href="([^"]+)">Show them`, page))
-	page = source(s, submatch(`href="([^"]+)">Older changes`, page))
-	require.Contains(t, page, "key=lock")
-	require.Contains(t, page, "key=alive")
 }
 
 func TestPagesOfThePastAreTheSameBelowTheWatermark(t *testing.T) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"crypto/rand"
 	"fmt"
 	"strings"
 	"testing"
@@ -58,15 +59,15 @@ func TestAPlainLogShowsAChangeAmongBackgroundWrites(t *testing.T) {
 	for name, write := range map[string]func(s *apitest.Server, i int){
 		"TTL":           func(s *apitest.Server, i int) { s.Put(fmt.Sprint("/kv/app/alive", i, "?ttl=1h"), "").Want(200) },
 		"counter":       func(s *apitest.Server, _ int) { s.Post("/add?delta=1&key=app/count", "").Want(200) },
-		"one key":       func(s *apitest.Server, _ int) { setAll(s, "v", "app/shard1") },
-		"numbered keys": func(s *apitest.Server, i int) { setAll(s, "v", fmt.Sprint("app/shard", i%50)) },
-		"named keys":    func(s *apitest.Server, i int) { setAll(s, "v", "app/k"+strings.Repeat("x", i%50)) },
-		"transaction":   func(s *apitest.Server, _ int) { setAll(s, "v", "app/x", "app/y") },
+		"one key":       func(s *apitest.Server, _ int) { setAll(s, rand.Text(), "app/shard1") },
+		"numbered keys": func(s *apitest.Server, i int) { setAll(s, rand.Text(), fmt.Sprint("app/shard", i%50)) },
+		"named keys":    func(s *apitest.Server, i int) { setAll(s, rand.Text(), "app/k"+strings.Repeat("x", i%50)) },
+		"transaction":   func(s *apitest.Server, _ int) { setAll(s, rand.Text(), "app/x", "app/y") },
 		"batches": func(s *apitest.Server, i int) {
-			setAll(s, "v", "app/a"+strings.Repeat("x", i%23), "app/b"+strings.Repeat("x", i%29))
+			setAll(s, rand.Text(), "app/a"+strings.Repeat("x", i%23), "app/b"+strings.Repeat("x", i%29))
 		},
-		"new numbers": func(s *apitest.Server, i int) { setAll(s, "v", fmt.Sprint("app/shard", 100+i)) },
-		"new ids":     func(s *apitest.Server, i int) { setAll(s, "v", fmt.Sprintf("jobs/%08x-%04x", i*1000003, i)) },
+		"new numbers": func(s *apitest.Server, i int) { setAll(s, rand.Text(), fmt.Sprint("app/shard", 100+i)) },
+		"new ids":     func(s *apitest.Server, i int) { setAll(s, rand.Text(), fmt.Sprintf("jobs/%08x-%04x", i*1000003, i)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, _ := apitest.StartLocal(t)
@@ -137,7 +138,7 @@ func TestCommandsCarryAMessage(t *testing.T) {
 	t.Setenv("KONSUL_LOCK_INDEX", fmt.Sprint(s.Put("/kv/lock?acquire="+session, "").Index()))
 	const txn = `{"then":[{"op":"set","key":"a/k","value":"1"}],"message":"in-file"}`
 	exitsWithInput(t, txn, "txn -", 0, "")
-	exitsWithInput(t, txn, "txn - --guard -m guarded", 0, "")
+	exitsWithInput(t, strings.Replace(txn, "1", "3", 1), "txn - --guard -m guarded", 0, "")
 	exitsWithInput(t, "k: 2", "kv apply --prefix a/ - --message deploy", 0, "")
 	exits(t, fmt.Sprint("kv rollback --prefix a/ -m revert --to ", l.Published()-1), 0, "")
 	for _, line := range []string{"kv log", "kv log --diff", "kv log --json", "kv log --key a/k"} {

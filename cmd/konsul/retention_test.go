@@ -217,7 +217,7 @@ func TestAChangeThatHasLostAKeyOffersAPartialUndo(t *testing.T) {
 	n.flood(200, busyKey)
 	const busy = `{"op":"set","key":"app/busy","value":"x"}`
 	a := n.commit("", `{"op":"set","key":"app/conf/a","value":"bad"}`, busy)
-	b := n.commit("", `{"op":"set","key":"app/conf/b","value":"bad"}`, busy)
+	b := n.commit("", `{"op":"set","key":"app/conf/b","value":"bad"}`, strings.Replace(busy, "x", "y", 1))
 	n.flood(300, busyKey)
 	require.Contains(t, exits(t, fmt.Sprint("kv show ", a), 0, "has lost the other keys"), "+bad")
 
@@ -235,11 +235,17 @@ func TestAChangeThatHasLostAKeyOffersAPartialUndo(t *testing.T) {
 
 func TestTheHealthWarnsWhenQuietChangesAreLost(t *testing.T) {
 	n := startSmallHistory(t)
-	n.flood(300, newKey)
+	for i := range 30 {
+		n.now = n.now.Add(2 * time.Hour)
+		n.flood(10, func(j int) string { return newKey(10*i + j) })
+	}
 	health := n.health()
 	require.True(t, health.Persistence.History.Shortened)
 	require.Contains(t, strings.Join(health.Warnings, "\n"), "persistence.history_share")
 	require.Contains(t, n.read(200, "/ui/"), "persistence.history_share")
+	require.NotContains(t, n.read(200, "/health"), "app/data/")
+	n.useToken(`{"cluster":"read","keys":{"app/":"read"}}`)
+	require.Regexp(t, `those by .+ with the prefix "app/data/"`, n.read(200, "/ui/"))
 }
 
 func TestADeletionHasAWorkingUndoOrAWarning(t *testing.T) {

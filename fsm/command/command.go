@@ -19,6 +19,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/neogan74/konsul/internal/persistence/record"
+
 	"github.com/neogan74/konsul/client/wire"
 )
 
@@ -50,7 +52,7 @@ type Entry struct {
 // The authors of the changes that the cluster makes itself. No token has such a name: a hand-made
 // name has no slash, and no login rule may be named clusterName.
 const (
-	clusterName = "konsul"
+	clusterName = record.ClusterName
 	// AuthorExpiry ends keys and sessions whose TTL has passed.
 	AuthorExpiry = clusterName + "/expiry"
 	// AuthorCheck ends a session whose check or node has failed or was removed.

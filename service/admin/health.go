@@ -45,7 +45,7 @@ func (a *Admin) Health(ctx context.Context, c *request.Caller) (wire.Health, err
 	defer cancel()
 	asked := make(chan []wire.Peer, 1)
 	go func() { asked <- a.cluster.Peers(peersCtx) }() // this and ownHealth may each take HealthTimeout
-	h := a.ownHealth(ctx)
+	h := a.ownHealth(ctx, c)
 	peers := <-asked
 	h.Raft.FailureTolerance = cluster.FailureTolerance(peers)
 	if err := cluster.CheckVoters(peers); err != nil && h.Status == wire.NodeHealthy {
@@ -60,10 +60,10 @@ func (a *Admin) OwnHealth(ctx context.Context, c *request.Caller) (wire.Health, 
 	if err := request.Require(c, a.Monitoring()); err != nil {
 		return wire.Health{}, err
 	}
-	return a.ownHealth(ctx), nil
+	return a.ownHealth(ctx, c), nil
 }
 
-func (a *Admin) ownHealth(ctx context.Context) wire.Health {
+func (a *Admin) ownHealth(ctx context.Context, c *request.Caller) wire.Health {
 	ctx, cancel := context.WithTimeout(ctx, a.cfg.HealthTimeout)
 	defer cancel()
 	check := a.startEngineCheck()
@@ -83,7 +83,11 @@ func (a *Admin) ownHealth(ctx context.Context) wire.Health {
 		h.Warnings = append(slices.Clip(h.Warnings), warning)
 	}
 	if engine.history.Shortened {
-		h.Warnings = append(slices.Clip(h.Warnings), raftstore.HistoryShortened)
+		overflow := engine.history.Overflow
+		if overflow != nil && !c.Allows(permission.OnNamed(acl.Keys, acl.Read).For(overflow.Folder)) {
+			overflow = nil // the names of keys are not for everyone who monitors
+		}
+		h.Warnings = append(slices.Clip(h.Warnings), raftstore.HistoryShortened(overflow))
 	}
 	h.Status, h.Reason = a.diagnose(h, readyErr, hangErr)
 	return h

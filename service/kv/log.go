@@ -49,10 +49,8 @@ type LogOptions struct {
 	// PerIndex, unless it is 0, groups the log: Limit counts indexes, and the page has at most this
 	// many entries of each. See LogEntry.Omitted.
 	PerIndex int
-	// Fold keeps only the newest change of a busy series; see LogEntry.Folded. It needs PerIndex.
-	Fold bool
-	// SkipRoutine omits the normal use of counters, locks and keys with a TTL; see keys.IsRoutine.
-	SkipRoutine bool
+	// HideNoise omits the repeated writes of programs, as package noise defines them.
+	HideNoise bool
 }
 
 // LogEntry is one change of a key.
@@ -72,14 +70,14 @@ type LogEntry struct {
 	// Omitted counts the changes of the same index after this one that LogOptions.PerIndex has left
 	// out. It counts only keys that the caller may read. Log.Next skips them too.
 	Omitted int
-	// Folded counts the similar, earlier indexes that LogOptions.Fold has left out of the page.
-	// Only the last entry of an index has it.
-	Folded int
 }
 
 // Log is a page of changes: the newest index first, and the keys of one index in byte order.
 type Log struct {
 	Changes []LogEntry
+	// Noise says what LogOptions.HideNoise has left out of the page, the busiest source first. It
+	// comes from a sample, so it can lack a small source among large ones.
+	Noise []wire.NoiseSource
 	// Next is the LogOptions.After of the next page; empty = this page is the last. Other pages
 	// may be short or empty.
 	Next string
@@ -146,13 +144,17 @@ func (k *KV) Log(ctx context.Context, c *request.Caller, read request.ReadOption
 		return Log{}, err
 	}
 	page := newLogPage(o, sinceTime)
-	scan := history.LogOptions{Prefix: o.Prefix, Exact: o.Exact, Since: since, After: after, SkipRoutine: o.SkipRoutine}
+	scan := history.LogOptions{Prefix: o.Prefix, Exact: o.Exact, Since: since, After: after}
+	if o.HideNoise {
+		scan.Noise = page.addNoise
+	}
 	result, err := k.scanLog(ctx, c, v, scan, page.add)
 	if err != nil {
 		return Log{}, err
 	}
 	next := page.finish(result.PausedAt)
 	log := Log{Changes: page.entries, Oldest: result.Oldest, OldestTime: record.WallTime(result.OldestTime)}
+	log.Noise = page.noise.busiest()
 	log.Incomplete = since < log.Oldest && next.Index <= log.Oldest
 	if next.Index > 0 {
 		log.Next = LogCursor(next.Index, next.Key)

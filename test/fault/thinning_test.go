@@ -78,14 +78,14 @@ func TestRewritesOnANearlyFullDisk(t *testing.T) {
 	require.Empty(t, lost, "quiet changes have lost their undo")
 }
 
-// Another program takes the last byte, so the first rewrite fails. One segment goes as a whole,
-// which makes room for the rewrites of the others.
+// Another program takes the last byte, so the first rewrite fails. A segment with only noise
+// goes as a whole, which makes room for the rewrites of the others.
 func TestRewritesOnAFullDisk(t *testing.T) {
 	harness.Parallel(t)
 	for _, kind := range testkit.Size([]string{"xfs"}, []string{"xfs", "ext4"}) {
 		t.Run(kind, func(t *testing.T) {
 			lost := shrinkHistory(t, kind, (*disk).fill)
-			require.LessOrEqual(t, len(lost), 1, "quiet changes have lost their undo in %v", lost)
+			require.Empty(t, lost, "quiet changes have lost their undo")
 		})
 	}
 }

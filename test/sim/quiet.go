@@ -12,8 +12,8 @@ import (
 	"github.com/neogan74/konsul/fsm/fsmtest"
 )
 
-// Settings are the keys that must keep their past in a thinned history. They are written a few
-// times, and never deleted: within its first hour, a deleted key looks like the item of a queue.
+// Settings are the keys that must keep their past in a thinned history. They are written only a few
+// times, so they never become busy.
 const (
 	// quietFolder has only settings, and busyFolder also has busyKey.
 	quietFolder = "quiet/"
@@ -139,6 +139,10 @@ func (c *client) tryQuietChange(m *member, q quietChange) *call {
 	c.run.read(m, log)
 	if !bytes.Contains(log.body, fmt.Appendf(nil, `"message":%q`, q.message)) {
 		return log.call
+	}
+	condensed := c.run.send(m, request{method: http.MethodGet, target: "/changes?condense=true&prefix=" + q.key})
+	if !bytes.Contains(condensed.body, fmt.Appendf(nil, `"message":%q`, q.message)) {
+		return condensed
 	}
 	whole := undoOf(q.index)
 	whole.partial = q.mixed

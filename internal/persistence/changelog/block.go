@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/klauspost/compress/s2"
@@ -20,7 +22,7 @@ import (
 // and the offset, so an intact block in the wrong place counts as damaged.
 const (
 	blockHeader = 9
-	blockFormat = 2
+	blockFormat = 3
 	// maxBlock bounds the memory that a damaged length can allocate, in bytes.
 	maxBlock = 8 << 20
 )
@@ -73,4 +75,26 @@ func decodeBlock(block, place []byte, sealer *encryption.Sealer) (plain []byte, 
 		return nil, fmt.Errorf("%w: %w", errDamaged, err)
 	}
 	return plain, nil
+}
+
+// WriteFile replaces a file of up to 8 MiB outside the log's directory. It gets a checksum and the
+// log's encryption, but it is not synced.
+func (l *Log) WriteFile(path string, data []byte) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	temporary := path + "." + extTemporary
+	block := encodeBlock(nil, data, []byte(filepath.Base(path)), l.opts.Sealer)
+	if err := os.WriteFile(temporary, block, 0o600); err != nil {
+		return errors.Join(err, os.RemoveAll(temporary))
+	}
+	return os.Rename(temporary, path)
+}
+
+// ReadFile returns the data of WriteFile. It fails if the file is damaged.
+func (l *Log) ReadFile(path string) ([]byte, error) {
+	block, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	return decodeBlock(block, []byte(filepath.Base(path)), l.opts.Sealer)
 }

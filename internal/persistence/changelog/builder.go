@@ -51,7 +51,7 @@ type keyUse struct {
 	block    uint32
 	previous int32 // the place in builder.uses; -1 for the key's first use
 	created  bool  // the key is absent before the block
-	routine  bool  // all changes of the key so far are routine
+	noise    bool  // all changes of the key so far are noise
 }
 
 // The memory of a key in a builder, besides its bytes, and that of a keyUse.
@@ -143,30 +143,30 @@ func (b *builder) index(c *Change, offset int64) {
 		b.since = time.Now()
 	}
 	if len(b.blocks) == 0 || b.blocks[len(b.blocks)-1].offset != offset {
-		b.blocks = append(b.blocks, changeBlock{first: c.Position, offset: offset, routine: true})
+		b.blocks = append(b.blocks, changeBlock{first: c.Position, offset: offset, noise: true})
 		b.load += itemBytes
 	}
 	last := len(b.blocks) - 1
-	b.blocks[last].routine = b.blocks[last].routine && c.Routine
+	b.blocks[last].noise = b.blocks[last].noise && !c.Kind.IsQuiet()
 
 	previous, found := b.keys.Set(string(c.Key), int32(len(b.uses)))
-	routine := c.Routine && (!found || b.uses[previous].routine)
+	noise := !c.Kind.IsQuiet() && (!found || b.uses[previous].noise)
 	switch {
 	case !found:
 		previous = -1
 		b.load += len(c.Key) + keyBytes
 	case b.uses[previous].block == uint32(last):
 		b.keys.Set(string(c.Key), previous) // one use for each block is enough
-		b.uses[previous].routine = routine
+		b.uses[previous].noise = noise
 		return
 	}
-	b.uses = append(b.uses, keyUse{block: uint32(last), previous: previous, created: len(c.Before) == 0, routine: routine})
+	b.uses = append(b.uses, keyUse{block: uint32(last), previous: previous, created: len(c.Before) == 0, noise: noise})
 	b.load += useBytes
 }
 
 // entry returns a key with its uses, in the form of a key block.
 func (b *builder) entry(key string, newest int32) keyEntry {
-	e := keyEntry{key: []byte(key), routine: b.uses[newest].routine}
+	e := keyEntry{key: []byte(key), noise: b.uses[newest].noise}
 	var blocks []uint32
 	for at := newest; at >= 0; at = b.uses[at].previous {
 		blocks = append(blocks, b.uses[at].block)
@@ -183,7 +183,7 @@ func (b *builder) keysFrom(f Filter) (entries []keyEntry) {
 		if f.To != nil && key >= string(f.To) {
 			return false
 		}
-		if f.SkipRoutine && b.uses[newest].routine {
+		if f.SkipNoise && b.uses[newest].noise {
 			return true
 		}
 		entries = append(entries, b.entry(key, newest))
@@ -237,6 +237,7 @@ func (s *segment) seal() error {
 	s.load = s.open.load
 	file := s.open.file
 	err := s.write(s.encodeIndex(), func() { s.open = nil })
+	s.measureQuiet()
 	if err != nil || file == nil {
 		return err
 	}
@@ -265,7 +266,7 @@ func (s *segment) encodeIndex() (out []byte) {
 
 	var entries, keyBlocks []byte
 	count := 0
-	routine := true
+	noise := true
 	b.keys.Scan(func(key string, newest int32) bool {
 		e := b.entry(key, newest)
 		if len(entries) == 0 {
@@ -275,14 +276,14 @@ func (s *segment) encodeIndex() (out []byte) {
 		entries = appendBytes(entries, e.key)
 		entries = appendBytes(entries, e.blocks)
 		entries = appendBool(entries, e.created)
-		entries = appendBool(entries, e.routine)
-		routine = routine && e.routine
+		entries = appendBool(entries, e.noise)
+		noise = noise && e.noise
 		count++
 		if count == b.keys.Len() || (count%minBlockKeys == 0 && len(entries) >= keyBlockBytes) {
 			addBlock(entries, offset())
-			keyBlocks = appendBool(keyBlocks, routine)
+			keyBlocks = appendBool(keyBlocks, noise)
 			entries = entries[:0]
-			routine = true
+			noise = true
 		}
 		return true
 	})
@@ -291,7 +292,7 @@ func (s *segment) encodeIndex() (out []byte) {
 	for _, block := range b.blocks {
 		changeBlocks = appendPosition(changeBlocks, block.first)
 		changeBlocks = binary.AppendUvarint(changeBlocks, uint64(block.offset))
-		changeBlocks = appendBool(changeBlocks, block.routine)
+		changeBlocks = appendBool(changeBlocks, block.noise)
 	}
 
 	trailer := binary.BigEndian.AppendUint64(nil, uint64(offset()))

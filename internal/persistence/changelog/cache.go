@@ -6,7 +6,7 @@ const (
 	// cacheBytes bounds one of the cache's two generations.
 	cacheBytes = 12 << 20
 	// itemBytes estimates the memory of a decoded item, besides its bytes in the block.
-	itemBytes = 144
+	itemBytes = 176
 )
 
 // cache has recently decoded blocks. A rollback looks up many neighboring keys in every segment,

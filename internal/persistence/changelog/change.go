@@ -48,11 +48,11 @@ type Change struct {
 	Key []byte
 	// Before and After are the key's records. They are empty if the key is absent.
 	Before, After []byte
-	// Routine marks a change that Filter.SkipRoutine leaves out.
-	Routine bool
 	// Since is the index that wrote Before; 0 = unknown.
 	Since uint64
-	// Last marks the last change of a user's key in its index; see Log.IsWhole.
+	// Part numbers the changes that an undo of the index needs, from 1, and Last marks the last of
+	// them. Part is 0 for all other changes. See Log.IsWhole.
+	Part uint64
 	Last bool
 	Class
 }
@@ -82,9 +82,10 @@ func appendChange(b []byte, c *Change) []byte {
 	b = appendBytes(b, c.Before)
 	b = appendBytes(b, c.After)
 	b = binary.AppendUvarint(b, c.Since)
-	b = appendBool(b, c.Routine)
+	b = binary.AppendUvarint(b, c.Part)
 	b = appendBool(b, c.Last)
-	b = append(b, byte(c.Kind), c.Level)
+	b = append(b, byte(c.Kind))
+	b = appendBytes(b, c.Evidence)
 	b = appendBytes(b, []byte(c.Author))
 	return binary.AppendUvarint(b, uint64(c.Folder))
 }
@@ -130,8 +131,8 @@ func (d *decoder) position() Position { return Position{d.number(), d.number()} 
 
 func (d *decoder) change() Change {
 	return Change{
-		Position: d.position(), Key: d.bytes(), Before: d.bytes(), After: d.bytes(), Since: d.number(), Routine: d.bool(), Last: d.bool(),
-		Class: Class{Kind: Kind(d.number()), Level: uint8(d.number()), Author: string(d.bytes()), Folder: int(d.number())},
+		Position: d.position(), Key: d.bytes(), Before: d.bytes(), After: d.bytes(), Since: d.number(), Part: d.number(), Last: d.bool(),
+		Class: Class{Kind: Kind(d.number()), Evidence: d.bytes(), Author: string(d.bytes()), Folder: int(d.number())},
 	}
 }
 

@@ -98,11 +98,23 @@ func (list drops) conceal(omissions []omission) []omission {
 	return omissions
 }
 
+// concealPath returns the path of a group, without its folder if that has a dropped prefix.
+func (list drops) concealPath(path string) string {
+	_, folder := splitPath(path)
+	if list.cover(folder, 0) {
+		return path[:len(path)-len(folder)]
+	}
+	return path
+}
+
 // occurIn reports whether the file of a segment has a dropped change or name. It also searches
 // beyond the segment's end, because Append only lowers that when it replaces changes.
 func (list drops) occurIn(s *segment) (found bool, err error) {
 	sameRange := func(a, b omission) bool { return bytes.Equal(a.From, b.From) && bytes.Equal(a.To, b.To) }
 	if !slices.EqualFunc(s.losses.omissions, list.conceal(s.losses.omissions), sameRange) {
+		return true, nil
+	}
+	if list.concealPath(s.losses.lastQuietPath) != s.losses.lastQuietPath {
 		return true, nil
 	}
 	for _, o := range list.omissions() {

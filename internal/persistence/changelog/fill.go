@@ -201,6 +201,7 @@ func (l *Log) Serve(ctx context.Context, request []byte, upTo uint64) ([]byte, e
 		case dropped.cover(c.Key, c.Index):
 			hidden = true
 		default:
+			l.reclassify(c) // the other node does not know which keys were busy
 			changes = appendChange(changes, c)
 		}
 		return true
@@ -213,6 +214,7 @@ func (l *Log) Serve(ctx context.Context, request []byte, upTo uint64) ([]byte, e
 	}
 	losses := last.losses()
 	losses.omissions = dropped.conceal(losses.omissions)
+	losses.lastQuietPath = dropped.concealPath(losses.lastQuietPath)
 	if hidden {
 		losses.omissions = append(losses.omissions, dropped.omissions()...)
 	}

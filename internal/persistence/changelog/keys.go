@@ -32,7 +32,7 @@ func (c *keyCursor) next() (err error) {
 		if len(c.ahead) == 0 {
 			c.filter.From = successor(c.entry.key)
 		}
-		if c.filter.SkipRoutine && c.entry.routine {
+		if c.filter.SkipNoise && c.entry.noise {
 			continue
 		}
 		ok, next := c.filter.allows(c.entry.key)

@@ -31,12 +31,11 @@ type Options struct {
 	Dir string
 	// Sealer encrypts the files; nil = no encryption.
 	Sealer *encryption.Sealer
-	// Limits returns the current limits of a log that has size bytes.
+	// Limits returns the current limits of a log that has size bytes besides its DataSize.
 	Limits func(size int64) Limits
-	// Hindsight returns the class of a change by what is known about its key now. atRisk says that
-	// the change is omitted unless its class changes. No two calls run at the same time, nor does a
-	// call run at the same time as the sequence of an Append. If it is nil, the log is not thinned.
-	Hindsight func(c *Change, atRisk bool) Class
+	// HasBecomeNoise reports whether a change that was recorded as quiet has turned out to be
+	// noise. Any goroutine may call it. If it is nil, the log is not thinned.
+	HasBecomeNoise func(*Change) bool
 	// ShortLived has prefixes of users' keys whose changes stay only while Limits.Keep protects
 	// them, and for up to twice shortLivedEvery longer.
 	ShortLived []string
@@ -52,6 +51,7 @@ type Log struct {
 	// never modified.
 	list    atomic.Pointer[[]*segment]
 	dropped atomic.Pointer[drops]
+	data    atomic.Int64 // see DataSize
 
 	// mu serializes all changes of the segments, and guards the fields below.
 	mu failpoint.Mutex
@@ -59,6 +59,8 @@ type Log struct {
 	active *segment
 	limits Limits
 	closed bool
+	// admitted is where the log ended when the disk last had space, or at the start.
+	admitted Position
 	// unchecked counts the bytes of the changes since add has read the limits.
 	unchecked int
 	// Fill adds nothing before start, which DropUpTo sets, or before trimmed, which is the end of
@@ -85,7 +87,8 @@ func Open(o Options) (*Log, error) {
 			return nil, err
 		}
 	}
-	l.limits = o.Limits(l.Size())
+	l.limits = l.readLimits()
+	l.admitAll()
 	return l, nil
 }
 
@@ -229,7 +232,7 @@ func (l *Log) add(c *Change) error {
 	// Trim cannot run during an Append, and the rest of the segment may no longer fit on the disk.
 	l.unchecked += c.size()
 	if l.unchecked > maxUnchecked {
-		l.limits = l.opts.Limits(l.Size())
+		l.limits = l.readLimits()
 		l.unchecked = 0
 	}
 	if l.isFull(l.active) {

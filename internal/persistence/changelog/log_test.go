@@ -44,7 +44,7 @@ func newModel(seed, entries uint64, keys int) *model {
 		}
 		slices.Sort(numbers)
 		for seq, n := range numbers {
-			c := Change{Position: Position{index, uint64(seq)}, Key: keyOf(n), Before: state[n], Routine: index%50 < 20}
+			c := Change{Position: Position{index, uint64(seq)}, Key: keyOf(n), Before: state[n]}
 			if c.Before == nil || m.r.IntN(4) > 0 {
 				c.After = fmt.Appendf(nil, "%x%x%x", m.r.Uint64(), m.r.Uint64(), m.r.Uint64())
 			}
@@ -155,7 +155,7 @@ func (n *node) compare(after, upTo uint64, f Filter) error {
 		if _, seen := before[string(c.Key)]; !seen {
 			before[string(c.Key)] = c.Before
 		}
-		if !f.SkipRoutine || !c.Routine {
+		if !f.SkipNoise || c.Kind.IsQuiet() {
 			want = append(want, c)
 		}
 	}
@@ -170,7 +170,7 @@ func (n *node) compare(after, upTo uint64, f Filter) error {
 		require.True(n.t, slices.EqualFunc(want, got, equalChanges), "%d to %d: %d changes, want %d", after, upTo, len(got), len(want))
 		slices.Reverse(want)
 	}
-	f.SkipRoutine = false
+	f.SkipNoise = false
 	return n.compareKeys(r, f, before)
 }
 
@@ -197,7 +197,7 @@ func (n *node) compareKeys(r Range, f Filter, want map[string][]byte) error {
 
 func (m *model) randomFilter(keys int) Filter {
 	from := m.r.IntN(keys)
-	f := Filter{From: keyOf(from), To: keyOf(from + 1 + m.r.IntN(30)*m.r.IntN(2)), SkipRoutine: m.r.IntN(3) == 0}
+	f := Filter{From: keyOf(from), To: keyOf(from + 1 + m.r.IntN(30)*m.r.IntN(2)), SkipNoise: m.r.IntN(3) == 0}
 	hidden := keyOf(from + 10)[:8]
 	f.Allowed = func(key []byte) (bool, []byte) {
 		return !bytes.HasPrefix(key, hidden), append(bytes.Clone(hidden), 0xff)
@@ -210,6 +210,11 @@ func TestReadsEqualTheModelAcrossCrashesAndFailures(t *testing.T) {
 	const keys = 500
 	for seed := range testkit.Size[uint64](3, 30) {
 		m := newModel(seed, 120, keys)
+		for i, c := range m.changes {
+			if c.Index%50 >= 20 {
+				m.changes[i].Kind = Fresh
+			}
+		}
 		o := []Options{{}, {Dir: t.TempDir()}, {Dir: t.TempDir(), Sealer: encryption.DeriveSealer([]byte("key"), "")}}[seed%3]
 		n := newNode(t, m, 10_000<<(seed%5), o)
 		var applied, durable uint64

@@ -3,6 +3,8 @@ package changelog
 import (
 	"context"
 	"slices"
+
+	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
 // A change can be missing for three reasons: no segment covers its position, its segment has
@@ -13,7 +15,7 @@ func (l *Log) Oldest(upTo uint64, f Filter) uint64 {
 	return l.Range(After(0), After(upTo)).LastMissing(f)
 }
 
-// OldestQuiet returns the lowest index after which the log has no gap and all Settled and Lasting
+// OldestQuiet returns the lowest index after which the log has no gap and all Fresh and Settled
 // changes, up to index upTo. Dropped prefixes do not count.
 func (l *Log) OldestQuiet(upTo uint64) uint64 {
 	parts, reached := l.cover(After(0), After(upTo))
@@ -22,6 +24,25 @@ func (l *Log) OldestQuiet(upTo uint64) uint64 {
 		oldest = max(oldest, p.clamp(p.segment.losses.lastQuiet))
 	}
 	return oldest
+}
+
+// Overflow names the quiet changes that thinning has removed because they exceeded their share.
+type Overflow struct {
+	Author string
+	// Folder is a prefix of users' keys.
+	Folder []byte
+}
+
+// LastOverflow returns the newest Overflow; nil if the log knows of none.
+func (l *Log) LastOverflow() *Overflow {
+	for _, s := range slices.Backward(l.segments()) {
+		if s.losses.lastQuiet > 0 {
+			author, stored := splitPath(s.losses.lastQuietPath)
+			folder, _ := keys.UserKey(stored)
+			return &Overflow{author, folder}
+		}
+	}
+	return nil
 }
 
 // Beginning returns the index after which the log has its first changes, or upTo if that is lower.
@@ -95,17 +116,19 @@ func coverWith(segments []*segment, from, to Position) (parts []part, reached Po
 	return parts, reached
 }
 
-// IsWhole reports whether the log has all changes of an index, up to the one with Change.Last.
+// IsWhole reports whether the log has all changes that an undo of an index needs.
 func (l *Log) IsWhole(ctx context.Context, index uint64) (bool, error) {
-	var next uint64
+	var parts uint64
 	for c, err := range l.Range(After(index-1), After(index)).Remaining().Forward(ctx, Filter{}) {
-		if err != nil || c.Seq != next {
+		if c.Part > 0 {
+			parts++
+		}
+		if err != nil || c.Part > parts {
 			return false, err
 		}
 		if c.Last {
 			return true, nil
 		}
-		next++
 	}
 	return false, nil
 }

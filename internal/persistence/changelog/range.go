@@ -54,9 +54,9 @@ type Filter struct {
 	// Allowed, if not nil, hides keys. For a hidden key it also returns the next key that may be
 	// allowed; nil if there is none.
 	Allowed func(key []byte) (ok bool, next []byte)
-	// SkipRoutine leaves out the changes that are marked as routine. Range.Keys then ignores a key
+	// SkipNoise leaves out the changes whose Kind is not quiet. Range.Keys then ignores a key
 	// in the segments that have no other change of it.
-	SkipRoutine bool
+	SkipNoise bool
 	// uncached is for a copy of all changes, which would push the useful blocks out of the cache.
 	uncached bool
 }
@@ -77,7 +77,7 @@ func (f Filter) allows(key []byte) (ok bool, next []byte) {
 }
 
 func (f Filter) matches(c *Change) bool {
-	if bytes.Compare(c.Key, f.From) < 0 || f.endsBefore(c.Key) || (f.SkipRoutine && c.Routine) {
+	if bytes.Compare(c.Key, f.From) < 0 || f.endsBefore(c.Key) || (f.SkipNoise && !c.Kind.IsQuiet()) {
 		return false
 	}
 	ok, _ := f.allows(c.Key)
@@ -158,7 +158,7 @@ func (p *part) walk(ctx context.Context, f Filter, backward bool, yield func(*Ch
 		return false, err
 	}
 	for i, b := range inOrder(blocks, backward) {
-		if (wanted != nil && !wanted[i]) || (f.SkipRoutine && b.routine) {
+		if (wanted != nil && !wanted[i]) || (f.SkipNoise && b.noise) {
 			continue
 		}
 		if err := ctx.Err(); err != nil {
@@ -204,7 +204,7 @@ const (
 // matching key.
 func (p *part) blocks(f Filter) (blocks []changeBlock, wanted []bool, err error) {
 	keys := keyCursor{segment: p.segment, filter: f}
-	keys.filter.SkipRoutine = false // finding the first other key can take long
+	keys.filter.SkipNoise = false // finding the first other key can take long
 	if err := keys.next(); err != nil || keys.done {
 		return nil, nil, err
 	}
@@ -217,7 +217,7 @@ func (p *part) blocks(f Filter) (blocks []changeBlock, wanted []bool, err error)
 	blocks = all[low:max(low, high)]
 	toRead := 0
 	for _, b := range blocks {
-		if !f.SkipRoutine || !b.routine {
+		if !f.SkipNoise || !b.noise {
 			toRead++
 		}
 	}
@@ -225,7 +225,7 @@ func (p *part) blocks(f Filter) (blocks []changeBlock, wanted []bool, err error)
 		return blocks, nil, nil
 	}
 
-	keys.filter.SkipRoutine = f.SkipRoutine
+	keys.filter.SkipNoise = f.SkipNoise
 	wanted = make([]bool, len(blocks))
 	for count := 0; !keys.done; count++ {
 		if count == manyKeys {

@@ -21,9 +21,14 @@ type Limits struct {
 	// Grace is how long an index that fills a whole segment stays in spite of Bytes, in a log that
 	// is thinned.
 	Grace time.Duration
-	// Space is the size in bytes that the free disk space allows. It overrides Keep and Grace.
+	// Space is the size in bytes that the free disk space allows. It overrides Keep and Grace, but
+	// does not apply to Log.DataSize.
 	Space int64
+	// DiskFull is set while the node refuses writes for lack of space.
+	DiskFull bool
 }
+
+func (l *Log) readLimits() Limits { return l.opts.Limits(max(l.Size()-l.DataSize(), 0)) }
 
 // Size returns the size in bytes to which the log is usually trimmed.
 func (l Limits) Size() int64 { return min(l.Bytes, l.Space) }
@@ -84,7 +89,7 @@ func (l *Log) Trim() error {
 // result is durable on return.
 func (l *Log) Purge(ctx context.Context) error {
 	l.mu.Lock()
-	l.shortLivedUpTo = max(l.shortLivedUpTo, l.opts.Limits(l.Size()).Keep)
+	l.shortLivedUpTo = max(l.shortLivedUpTo, l.readLimits().Keep)
 	l.mu.Unlock()
 	for {
 		l.mu.Lock()
@@ -132,7 +137,11 @@ func (l *Log) trim(steps ...step) (done bool, err error) {
 // that is not thinned, it also removes the oldest ones until the rest fits.
 func (l *Log) expire() error {
 	size := l.Size()
-	l.limits = l.opts.Limits(size)
+	l.measureData()
+	l.limits = l.readLimits()
+	if !l.limits.DiskFull {
+		l.admitAll()
+	}
 	if l.limits.Size()/2 > l.limitAtTrim {
 		l.trimmed = Position{} // the disk has space again, so Fill may bring back what had to go
 	}
@@ -141,7 +150,7 @@ func (l *Log) expire() error {
 		kept := l.limits.keeps(s)
 		expired := !kept && time.Since(s.time) > l.limits.Retention
 		tooLarge := size > l.limits.Space || (!kept && size > l.limits.Bytes)
-		if !expired && (!tooLarge || l.opts.Hindsight != nil) {
+		if !expired && (!tooLarge || l.opts.HasBecomeNoise != nil) {
 			break
 		}
 		size -= s.size

@@ -17,9 +17,9 @@ const (
 	maxOmissionBytes = 32 << 10
 )
 
-// rewrite replaces sealed, adjacent segments by one without the dropped changes. Unless sel is nil,
-// it keeps only the selected ones. The caller holds mu.
-func (l *Log) rewrite(sel *selection, old ...*segment) error {
+// rewrite replaces sealed, adjacent segments by one without the dropped changes. Unless sh is nil,
+// it also omits the changes that exceed their shares. The caller holds mu.
+func (l *Log) rewrite(sh *shares, old ...*segment) error {
 	rewrites := 0
 	for _, s := range old {
 		rewrites = max(rewrites, s.rewrites+1)
@@ -28,8 +28,8 @@ func (l *Log) rewrite(sel *selection, old ...*segment) error {
 	if err != nil {
 		return err
 	}
-	if sel != nil {
-		w.selection = sel
+	if sh != nil {
+		w.shares = sh
 		w.out.losses.limit = l.limits.Size()
 	}
 	if err := w.copyAll(old); err != nil {
@@ -45,8 +45,8 @@ type rewriter struct {
 	out      *segment
 	unwanted drops
 	// lastDrop is the log's LastDrop before unwanted was read.
-	lastDrop  uint64
-	selection *selection // nil if all groups stay
+	lastDrop uint64
+	shares   *shares // nil if all groups stay
 	// omitted has the index of the last omitted change of each key.
 	omitted       map[string]uint64
 	omissionBytes int
@@ -89,11 +89,11 @@ func (w *rewriter) copy(s *segment) (err error) {
 	p := part{s, s.from, s.to}
 	w.inherit(p.losses())
 	_, readErr := p.walk(context.Background(), Filter{uncached: true}, false, func(c *Change) bool {
-		if w.selection != nil && !c.Kind.IsAnnotation() && !w.selection.keeps(c) {
-			w.thinOut(c)
-			return true
+		if w.shares == nil || c.Kind.IsAnnotation() {
+			err = w.add(c)
+		} else {
+			err = w.addWithinShare(s, c)
 		}
-		err = w.add(c)
 		return err == nil
 	})
 	w.out.setEnd(s.to, s.time)
@@ -106,16 +106,29 @@ func (w *rewriter) inherit(source losses) {
 	if source.thinned() && (!own.thinned() || source.limit < own.limit) {
 		own.limit = source.limit
 	}
-	own.lastQuiet = max(own.lastQuiet, source.lastQuiet)
+	own.addQuiet(source.lastQuiet, source.lastQuietPath)
 	own.omissions = append(own.omissions, source.omissions...)
 }
 
-// thinOut omits a change that exceeds its share. A deleted prefix does not count as a quiet loss:
-// it is either very large, or one of many, as when a program cleans up after each job.
-func (w *rewriter) thinOut(c *Change) {
+// addWithinShare is add, unless the group of the change in segment s exceeds its share.
+func (w *rewriter) addWithinShare(s *segment, c *Change) error {
+	s.log.reclassify(c)
+	g := w.shares.usage.find(s.usage.find(groupOf(c)))
+	if !w.shares.excess[g] {
+		return w.add(c)
+	}
 	w.omit(c)
-	if c.Kind == Settled || c.Kind == Lasting {
-		w.out.losses.lastQuiet = max(w.out.losses.lastQuiet, c.Index)
+	// A deleted prefix causes no warning, because a large one is only promised for Limits.Grace.
+	if c.Kind == Fresh || c.Kind == Settled {
+		w.out.losses.addQuiet(c.Index, g.path)
+	}
+	return nil
+}
+
+// reclassify corrects the class of a change that has turned out to be noise.
+func (l *Log) reclassify(c *Change) {
+	if l.opts.HasBecomeNoise != nil && l.opts.HasBecomeNoise(c) {
+		c.Kind, c.Evidence = Noise, nil
 	}
 }
 
@@ -155,5 +168,6 @@ func (w *rewriter) seal() error {
 	}
 	list = keys.MergeDeletions(w.unwanted.conceal(list), w.omissionBytes)
 	w.out.losses.omissions = joinOverlapping(list)
+	w.out.losses.lastQuietPath = w.unwanted.concealPath(w.out.losses.lastQuietPath)
 	return w.out.seal()
 }

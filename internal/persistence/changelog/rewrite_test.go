@@ -28,13 +28,13 @@ func newQuietModel(entries uint64, keys int) *model {
 	return m
 }
 
-func sameClass(c *Change, _ bool) Class { return c.Class }
+func never(*Change) bool { return false }
 
 // newThinnedNode returns a log of several times its limit, which Keep still protects.
 func newThinnedNode(t *testing.T) *node {
 	t.Helper()
 	m := newQuietModel(400, 40)
-	n := newNode(t, m, 3000, Options{Dir: t.TempDir(), Hindsight: sameClass})
+	n := newNode(t, m, 3000, Options{Dir: t.TempDir(), HasBecomeNoise: never})
 	n.apply(0, m.last)
 	require.NoError(t, n.Sync())
 	return n
@@ -60,7 +60,7 @@ func TestManyThinnedSegmentsAreMergedInsteadOfRemoved(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := newModel(1, 3000, 40)
 		m.changes[0].Kind = Settled
-		n := newNode(t, m, 2000, Options{Hindsight: sameClass})
+		n := newNode(t, m, 2000, Options{HasBecomeNoise: never})
 		n.apply(0, m.last)
 		n.purge()
 		require.Zero(t, n.OldestQuiet(m.last))
@@ -116,7 +116,7 @@ func TestAReadContinuesInARewrittenSegment(t *testing.T) {
 func TestACopyNoticesThatItsSourceWasThinned(t *testing.T) {
 	t.Parallel()
 	m := newModel(1, 80, 3000)
-	peer := newNode(t, m, 2<<20, Options{Hindsight: sameClass})
+	peer := newNode(t, m, 2<<20, Options{HasBecomeNoise: never})
 	peer.apply(0, m.last)
 	n := newNode(t, m, 2<<20, Options{})
 	require.NoError(t, n.fill(func(request []byte) ([]byte, error) {
@@ -135,7 +135,7 @@ func TestFillBringsBackWhatAFullDiskHasCost(t *testing.T) {
 		n.bounds.Space = 6000
 		n.purge()
 		require.NoError(t, n.fill(peer.fetcher()))
-		require.NotZero(t, n.OldestQuiet(n.model.last))
+		require.Greater(t, n.Oldest(n.model.last, Filter{}), peer.Oldest(n.model.last, Filter{}))
 	}
 	n.bounds.Space = peer.bounds.Space
 	n.crash()
@@ -146,11 +146,28 @@ func TestFillBringsBackWhatAFullDiskHasCost(t *testing.T) {
 	n.requireThinned()
 }
 
+func TestQuietChangesCountAsDataUntilTheDiskIsFull(t *testing.T) {
+	t.Parallel()
+	m := newQuietModel(1600, 6)
+	n := newNode(t, m, 1<<20, Options{HasBecomeNoise: never})
+	n.apply(0, m.last/2)
+	n.bounds.Space = n.Size() / 8
+	n.purge()
+	data := n.DataSize()
+	require.Greater(t, data, 2*n.bounds.Space)
+
+	n.bounds.DiskFull = true
+	n.apply(m.last/2, m.last)
+	n.purge()
+	require.NoError(t, n.compare(0, m.last/2, quiet))
+	require.Less(t, n.Size(), data+2*n.bounds.Space)
+}
+
 func TestThinnedChangesStayForTheRetention(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const perDay = 48
 		m := newQuietModel(40*perDay, 200)
-		n := newNode(t, m, 8000, Options{Hindsight: sameClass})
+		n := newNode(t, m, 8000, Options{HasBecomeNoise: never})
 		n.bounds.Keep = m.last
 		for index := uint64(0); index < m.last; index += 4 {
 			time.Sleep(4 * day / perDay)
@@ -164,24 +181,6 @@ func TestThinnedChangesStayForTheRetention(t *testing.T) {
 	})
 }
 
-func TestAFloodOfNewKeysIsNotLookedUp(t *testing.T) {
-	m := newModel(1, 1000, 2000)
-	for i := range m.changes {
-		m.changes[i].Kind = Fresh
-	}
-	lookups := 0
-	n := newNode(t, m, 150_000, Options{Hindsight: func(c *Change, _ bool) Class {
-		if c.Kind == Fresh {
-			lookups++
-		}
-		return Class{Kind: Lasting}
-	}})
-	n.apply(0, m.last)
-	n.purge()
-	require.Less(t, lookups, len(m.changes)/5)
-	require.Greater(t, n.OldestQuiet(m.last), m.last/2, "the loss counts")
-}
-
 func TestSharesFavorTheSmallerBranch(t *testing.T) {
 	s := &segment{summary: summary{usage: usage{{path: "ann/config/"}: 2000, {path: "app/config/"}: 3000}}}
 	for i := range 1000 { // each is smaller than a quiet folder
@@ -189,10 +188,9 @@ func TestSharesFavorTheSmallerBranch(t *testing.T) {
 		s.usage[group{path: fmt.Sprintf("eve/%d/", i)}] = 100
 	}
 	s.size = s.usage.total()
-	sh := newShares()
-	sh.divide(10_000, []*segment{s}, Kind.isBusy)
+	sh := divide(10_000, []*segment{s}, Kind.isNoise)
 	require.Equal(t, map[group]bool{{path: "app/jobs/", merged: true}: true, {path: "eve/", merged: true}: true}, sh.excess)
-	require.True(t, sh.exceeds(s, group{path: "eve/7/"}))
+	require.True(t, sh.exceeds(group{path: "eve/7/"}))
 }
 
 func TestManySmallAuthorsDoNotTakeASmallerOneAlong(t *testing.T) {
@@ -202,10 +200,9 @@ func TestManySmallAuthorsDoNotTakeASmallerOneAlong(t *testing.T) {
 		s.usage[group{path: fmt.Sprintf("host%d/status/", i)}] = 100
 	}
 	s.size = s.usage.total()
-	sh := newShares()
-	sh.divide(s.size/2, []*segment{s}, Kind.isBusy)
+	sh := divide(s.size/2, []*segment{s}, Kind.isNoise)
 	require.InDelta(t, 0.5, sh.excessPart(s), 0.01)
-	require.False(t, sh.exceeds(s, ann))
+	require.False(t, sh.exceeds(ann))
 }
 
 // content returns all blocks of the log's files, decompressed.
@@ -246,7 +243,7 @@ func TestADroppedPrefixLeavesNoNameOrValue(t *testing.T) {
 	m := secretModel()
 	dropped := []DroppedPrefix{{[]byte("secret/"), m.last}}
 	open := func() *node {
-		return newNode(t, m, 1500, Options{Dir: t.TempDir(), Hindsight: sameClass})
+		return newNode(t, m, 1500, Options{Dir: t.TempDir(), HasBecomeNoise: never})
 	}
 	requireHidden := func(n *node) {
 		require.NoError(t, n.compare(0, m.last, Key([]byte("kv:other"))))
@@ -294,15 +291,16 @@ func TestAShortLivedPrefixGoesSoonAfterKeep(t *testing.T) {
 	})
 }
 
-func TestAListSkipsTheBlocksOfRoutineKeys(t *testing.T) {
+func TestAListSkipsTheBlocksOfNoise(t *testing.T) {
 	m := &model{last: 1}
 	for i := range 20_000 {
-		m.changes = append(m.changes, Change{Position: Position{Index: 1}, Key: keyOf(i), Routine: i != 10_000})
+		m.changes = append(m.changes, Change{Position: Position{Index: 1}, Key: keyOf(i)})
 	}
+	m.changes[10_000].Kind = Fresh
 	n := newNode(t, m, maxSegmentBytes, Options{})
 	n.apply(0, 1)
 	require.NoError(t, n.Close())
-	list, err := n.Range(After(0), After(1)).Keys(Filter{SkipRoutine: true})
+	list, err := n.Range(After(0), After(1)).Keys(Filter{SkipNoise: true})
 	require.NoError(t, err)
 	require.Equal(t, keyOf(10_000), list.Key())
 	require.NoError(t, list.Next())

@@ -90,9 +90,9 @@ func (s *segment) place(offset int64) []byte {
 
 // changeBlock is an item of the directory of change blocks.
 type changeBlock struct {
-	first   Position
-	offset  int64
-	routine bool // all of its changes are routine
+	first  Position
+	offset int64
+	noise  bool // all of its changes are noise
 }
 
 func (d *decoder) changeBlock() changeBlock {
@@ -101,9 +101,9 @@ func (d *decoder) changeBlock() changeBlock {
 
 // keyBlock is an item of the directory of key blocks.
 type keyBlock struct {
-	first   []byte
-	offset  int64
-	routine bool // all changes of its keys are routine
+	first  []byte
+	offset int64
+	noise  bool // all changes of its keys are noise
 }
 
 func (d *decoder) keyBlock() keyBlock { return keyBlock{d.bytes(), int64(d.number()), d.bool()} }
@@ -115,8 +115,8 @@ type keyEntry struct {
 	blocks []byte
 	// created is set if the key is absent at the start of the segment.
 	created bool
-	// routine is set if all changes of the key are.
-	routine bool
+	// noise is set if all changes of the key are.
+	noise bool
 }
 
 func (d *decoder) keyEntry() keyEntry { return keyEntry{d.bytes(), d.bytes(), d.bool(), d.bool()} }
@@ -170,7 +170,7 @@ func (s *segment) keysFrom(f Filter) ([]keyEntry, error) {
 		if f.endsBefore(b.first) {
 			break
 		}
-		if f.SkipRoutine && b.routine {
+		if f.SkipNoise && b.noise {
 			continue
 		}
 		entries, err := readList(s, b.offset, (*decoder).keyEntry)

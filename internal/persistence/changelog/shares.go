@@ -11,29 +11,27 @@ import (
 // changes stay" in DESIGN.md.
 type Class struct {
 	Kind Kind
-	// Level separates unlike keys, such as those that write little and much. It is below 128.
-	Level uint8
-	// Author is the name of the token that the change counts for.
+	// Evidence is what Options.HasBecomeNoise needs to know about a quiet change.
+	Evidence []byte
+	// Author is whom the change counts for.
 	Author string
 	// Folder is the length of the key's folder, in bytes.
 	Folder int
 }
 
-// Kind says how a key is used. The numbers are stored.
+// Kind says how much a change matters. The numbers are stored.
 type Kind uint8
 
-// The kinds of changes. The first three share the budget of busy changes, and the next three that
-// of quiet ones.
+// The kinds of changes. The first two are noise, and the next three are quiet. These differ only so
+// that a large import or deletion does not take the edits in its folder with it.
 const (
-	// Transient is a change of a counter, a lock, a session or a key with a TTL.
-	Transient Kind = iota
-	// Busy is one of many changes of a key in a row.
-	Busy
-	// Fresh creates a key, or is one of a few changes in a row.
+	// Noise is a change of a busy key, or of a record that is no user's key.
+	Noise Kind = iota
+	// Unchanged writes the same value again.
+	Unchanged
+	// Fresh creates a key, or replaces a recent value.
 	Fresh
-	// Lasting soon follows a Settled change, or was Fresh and its key still exists.
-	Lasting
-	// Settled replaces a record that is at least an hour old.
+	// Settled replaces a value that is at least an hour old.
 	Settled
 	// PrefixDeleted is part of the deletion of a prefix, which counts as its folder.
 	PrefixDeleted
@@ -43,9 +41,10 @@ const (
 	ClockAnnotation
 )
 
-func (k Kind) isBusy() bool     { return k == Transient || k == Busy || k == Fresh }
-func (k Kind) isQuiet() bool    { return k == Lasting || k == Settled || k == PrefixDeleted }
-func (k Kind) mayBeQuiet() bool { return k.isQuiet() || k == Fresh }
+func (k Kind) isNoise() bool { return k == Noise || k == Unchanged }
+
+// IsQuiet reports whether k is neither noise nor an annotation.
+func (k Kind) IsQuiet() bool { return k == Fresh || k == Settled || k == PrefixDeleted }
 
 // IsAnnotation reports whether k is Annotation or ClockAnnotation.
 func (k Kind) IsAnnotation() bool { return k == Annotation || k == ClockAnnotation }
@@ -62,9 +61,8 @@ const (
 // group is a set of changes that stay or go together.
 type group struct {
 	// path is the author, a slash and the folder.
-	path  string
-	kind  Kind
-	level uint8
+	path string
+	kind Kind
 	// merged is set if the group stands for the small groups below its path.
 	merged bool
 }
@@ -72,7 +70,13 @@ type group struct {
 func groupOf(c *Change) group {
 	author := strings.ReplaceAll(c.Author, "/", "\x00") // a name is one level of the tree
 	path := author + "/" + string(c.Key[:min(c.Folder, len(c.Key), maxPath)])
-	return group{path: path, kind: c.Kind, level: c.Level}
+	return group{path: path, kind: c.Kind}
+}
+
+// splitPath returns the author and the stored folder in the path of a group.
+func splitPath(path string) (author string, folder []byte) {
+	author, rest, _ := strings.Cut(path, "/")
+	return strings.ReplaceAll(author, "\x00", "/"), []byte(rest)
 }
 
 // parent returns the group that g joins if it is small. The last one has an empty path.
@@ -84,7 +88,7 @@ func (g group) parent() group {
 }
 
 func (g group) compare(h group) int {
-	order := cmp.Or(strings.Compare(g.path, h.path), cmp.Compare(g.kind, h.kind), cmp.Compare(g.level, h.level))
+	order := cmp.Or(strings.Compare(g.path, h.path), cmp.Compare(g.kind, h.kind))
 	switch {
 	case order != 0 || g.merged == h.merged:
 		return order
@@ -194,35 +198,13 @@ func (g group) folderAfter(length int) string {
 type shares struct {
 	usage  usage
 	excess map[group]bool
-	// freshAsLasting counts the Fresh changes as if all of them became Lasting. It ignores their
-	// levels, through which a flood of overwrites moves.
-	freshAsLasting bool
-}
-
-func newShares() shares { return shares{usage: usage{}, excess: map[group]bool{}} }
-
-func (sh shares) countedAs(g group) group {
-	if sh.freshAsLasting && (g.kind == Fresh || g.kind == Lasting) {
-		g.kind, g.level = Lasting, 0
-	}
-	return g
 }
 
 // divide shares a space in bytes among the changes of some kinds in sealed segments.
-func (sh shares) divide(space int64, segments []*segment, counts func(Kind) bool) {
-	sum := usage{}
-	for _, s := range segments {
-		// A summary counts the changes before compression, and without the rest of the file.
-		scale := float64(s.size) / float64(s.usage.total())
-		for g, bytes := range s.usage {
-			if counts(g.kind) {
-				sum[sh.countedAs(g)] += int64(scale * float64(bytes))
-			}
-		}
-	}
+func divide(space int64, segments []*segment, counts func(Kind) bool) shares {
+	sum := usageOf(segments, counts)
 	sum.mergeSmall()
-	maps.Copy(sh.usage, sum)
-
+	sh := shares{usage: sum, excess: map[group]bool{}}
 	groups := slices.SortedFunc(maps.Keys(sum), group.compare)
 	for rest := sum.total(); rest > space; {
 		i := sum.largest(groups)
@@ -230,18 +212,32 @@ func (sh shares) divide(space int64, segments []*segment, counts func(Kind) bool
 		rest -= sum[groups[i]]
 		groups = slices.Delete(groups, i, i+1)
 	}
+	return sh
 }
 
-// exceeds reports whether a group of a segment exceeds its share.
-func (sh shares) exceeds(s *segment, g group) bool {
-	return sh.excess[sh.usage.find(sh.countedAs(s.usage.find(g)))]
+// usageOf estimates the disk space of the changes of some kinds in sealed segments.
+func usageOf(segments []*segment, counts func(Kind) bool) usage {
+	sum := usage{}
+	for _, s := range segments {
+		// A summary counts the changes before compression, and without the rest of the file.
+		scale := float64(s.size) / float64(s.usage.total())
+		for g, bytes := range s.usage {
+			if counts(g.kind) {
+				sum[g] += max(int64(scale*float64(bytes)), 1)
+			}
+		}
+	}
+	return sum
 }
+
+// exceeds reports whether a group exceeds its share.
+func (sh shares) exceeds(g group) bool { return sh.excess[sh.usage.find(g)] }
 
 // excessPart returns which part of a segment, from 0 to 1, belongs to groups above their share.
 func (sh shares) excessPart(s *segment) float64 {
 	var excess int64
 	for g, bytes := range s.usage {
-		if sh.exceeds(s, g) {
+		if sh.exceeds(g) {
 			excess += bytes
 		}
 	}

@@ -18,20 +18,33 @@ type summary struct {
 	// usage and load, the last value of builder.load, are set when the segment is sealed.
 	usage usage
 	load  int
+	// quietSize estimates the disk space of the quiet changes in a sealed segment, in bytes.
+	quietSize int64
 }
+
+func (s *segment) measureQuiet() { s.quietSize = usageOf([]*segment{s}, Kind.IsQuiet).total() }
 
 // losses says which changes a segment lacks.
 type losses struct {
 	// limit is the lowest limit of the log for which the segment was thinned, in bytes; 0 = never.
 	limit int64
-	// lastQuiet is the index of the last omitted change that was Settled or Lasting; 0 = none.
-	lastQuiet uint64
+	// lastQuiet is the index of the last omitted change that was Fresh or Settled; 0 = none.
+	// lastQuietPath is the path of its group.
+	lastQuiet     uint64
+	lastQuietPath string
 	// omissions cover the keys of all omitted changes. They are sorted, and do not overlap.
 	omissions []omission
 }
 
 // thinned reports whether the segment has only the annotations that its changes need.
 func (l *losses) thinned() bool { return l.limit > 0 }
+
+// addQuiet records the loss of a quiet change from the group with a path.
+func (l *losses) addQuiet(index uint64, path string) {
+	if index > l.lastQuiet {
+		l.lastQuiet, l.lastQuietPath = index, path
+	}
+}
 
 // omission is a range of keys that may lack changes up to an index. The state machine has the same
 // need for a bounded list that may cover too much.
@@ -52,7 +65,7 @@ func (l *losses) lastOmitted(f Filter) (index uint64) {
 // losses returns those of the segment that affect the part.
 func (p *part) losses() losses {
 	all := p.segment.losses
-	own := losses{limit: all.limit, lastQuiet: p.clamp(all.lastQuiet)}
+	own := losses{limit: all.limit, lastQuiet: p.clamp(all.lastQuiet), lastQuietPath: all.lastQuietPath}
 	for _, o := range all.omissions {
 		o.Index = p.clamp(o.Index)
 		if o.Index > 0 {
@@ -82,6 +95,7 @@ func joinOverlapping(list []omission) (joined []omission) {
 func appendLosses(b []byte, l losses) []byte {
 	b = binary.AppendUvarint(b, uint64(l.limit))
 	b = binary.AppendUvarint(b, l.lastQuiet)
+	b = appendBytes(b, []byte(l.lastQuietPath))
 	b = binary.AppendUvarint(b, uint64(len(l.omissions)))
 	for _, o := range l.omissions {
 		b = appendBytes(b, o.From)
@@ -92,7 +106,7 @@ func appendLosses(b []byte, l losses) []byte {
 }
 
 func (d *decoder) losses() losses {
-	l := losses{limit: int64(d.number()), lastQuiet: d.number()}
+	l := losses{limit: int64(d.number()), lastQuiet: d.number(), lastQuietPath: string(d.bytes())}
 	for n := d.number(); n > 0 && d.err == nil; n-- {
 		l.omissions = append(l.omissions, omission{From: d.bytes(), To: d.bytes(), Index: d.number()})
 	}
@@ -104,7 +118,7 @@ func appendSummary(b []byte, s summary) []byte {
 	b = binary.AppendUvarint(b, uint64(s.load))
 	for _, g := range slices.SortedFunc(maps.Keys(s.usage), group.compare) {
 		b = appendBytes(b, []byte(g.path))
-		b = append(b, byte(g.kind), g.level)
+		b = append(b, byte(g.kind))
 		b = appendBool(b, g.merged)
 		b = binary.AppendUvarint(b, uint64(s.usage[g]))
 	}
@@ -120,8 +134,9 @@ func (s *segment) readSummary() error {
 	d := decoder{rest: block}
 	s.summary = summary{losses: d.losses(), load: int(d.number()), usage: usage{}}
 	for len(d.rest) > 0 {
-		g := group{path: string(d.bytes()), kind: Kind(d.number()), level: uint8(d.number()), merged: d.bool()}
+		g := group{path: string(d.bytes()), kind: Kind(d.number()), merged: d.bool()}
 		s.usage[g] = int64(d.number())
 	}
+	s.measureQuiet()
 	return d.err
 }

@@ -1,7 +1,6 @@
 package changelog
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -12,12 +11,38 @@ import (
 // at least minExcessPart can go.
 const (
 	quietPart     = 2.0 / 3
-	busyPart      = 1.0 / 8
+	noisePart     = 1.0 / 8
 	newestPart    = 1.0 / 8 // is not thinned, so that watches can resume
 	minExcessPart = 1.0 / 12
 )
 
 func (l *Log) partOfLimit(part float64) int64 { return int64(part * float64(l.limits.Size())) }
+
+// quietLimit returns the budget of the quiet changes. It does not depend on the free space.
+func (l *Log) quietLimit() int64 { return int64(quietPart * float64(l.limits.Bytes)) }
+
+// DataSize returns the bytes of the quiet changes that count as data: they stay when the disk
+// fills up. Those that were made on a full disk do not count, or deletions would free no space.
+func (l *Log) DataSize() int64 { return l.data.Load() }
+
+func (l *Log) measureData() {
+	var bytes int64
+	for _, s := range l.segments() {
+		if l.isAdmitted(s) {
+			bytes += s.quietSize
+		}
+	}
+	l.data.Store(min(bytes, l.quietLimit()))
+}
+
+// admitAll makes the changes so far count as data, apart from an index that is still being added.
+func (l *Log) admitAll() {
+	if list := l.segments(); len(list) > 0 {
+		l.admitted = Position{Index: list[len(list)-1].to.Index}
+	}
+}
+
+func (l *Log) isAdmitted(s *segment) bool { return s.from.less(l.admitted) }
 
 // thin is a step that rewrites or removes a segment if the log exceeds its limit.
 func (l *Log) thin() (work int64, err error) {
@@ -25,16 +50,10 @@ func (l *Log) thin() (work int64, err error) {
 	if len(candidates) == 0 {
 		return 0, nil
 	}
-	sh := newShares()
-	// The newest changes help to tell who is busy. But they must not push out quiet changes while
-	// they cannot go themselves.
-	sh.divide(l.partOfLimit(busyPart), counted, Kind.isBusy)
-	sh.divide(l.partOfLimit(quietPart), candidates, Kind.isQuiet)
-
-	s := l.nextToThin(sh, candidates)
+	s, sh := l.nextToThin(counted, candidates)
 	if s == nil {
-		if sizeOf(candidates) <= l.limits.Size() {
-			return 0, nil // the protected segments exceed the limit
+		if sizeOf(candidates) <= l.limits.Bytes {
+			return 0, nil // the protected segments or the data exceed the limit
 		}
 		// Each file has a summary, so many small ones can exceed the limit without any excess.
 		work, err = l.merge()
@@ -43,26 +62,29 @@ func (l *Log) thin() (work int64, err error) {
 		}
 		return minWork, l.giveUp(candidates[0])
 	}
-	forecast := newShares()
-	forecast.freshAsLasting = true
-	forecast.divide(l.partOfLimit(quietPart), counted, Kind.mayBeQuiet)
-	err = l.rewrite(&selection{source: s, shares: sh, forecast: forecast, groups: map[group]*verdict{}}, s)
-	if filesys.IsFull(err) {
-		byExcess := func(a, b *segment) int { return cmp.Compare(sh.excessPart(a), sh.excessPart(b)) }
-		err = l.giveUp(slices.MaxFunc(candidates, byExcess))
+	err = l.rewrite(&sh, s)
+	if !filesys.IsFull(err) {
+		return s.work(), err
 	}
-	return s.work(), err
+	// Without space for a new file, only whole segments can go.
+	for _, s := range candidates {
+		if s.quietSize == 0 || !l.isAdmitted(s) || sh.excessPart(s) == 1 {
+			return minWork, l.giveUp(s)
+		}
+	}
+	return 0, nil
 }
 
 // thinnable returns the sealed segments that count toward the limit, and those of them that may be
 // thinned. It returns none if the log is within its limit.
 func (l *Log) thinnable() (counted, candidates []*segment) {
 	size := l.Size()
-	if size <= l.limits.Size() || l.opts.Hindsight == nil {
+	if size <= l.limits.Size() || l.opts.HasBecomeNoise == nil {
 		return nil, nil
 	}
 	counted = slices.DeleteFunc(slices.Clone(l.segments()), func(s *segment) bool { return s == l.active })
-	if size > l.limits.Space {
+	l.measureData()
+	if size-l.DataSize() > l.limits.Space {
 		return counted, counted
 	}
 	exempt := l.exempt(l.limits)
@@ -81,22 +103,46 @@ func (l *Log) thinnable() (counted, candidates []*segment) {
 	return counted, candidates
 }
 
-// nextToThin returns the oldest segment that is worth a rewrite; nil if there is none. A large
-// index for which the disk has no space comes first, so that it takes nothing else with it.
-func (l *Log) nextToThin(sh shares, candidates []*segment) *segment {
-	for _, s := range slices.Backward(candidates) {
-		if s.isInLargeIndex(l.limits.Grace) && sh.excessPart(s) >= minExcessPart {
-			return s
+// nextToThin returns the segment to rewrite, and the shares that say what it loses; nil if no
+// segment has an excess.
+func (l *Log) nextToThin(counted, candidates []*segment) (*segment, shares) {
+	// The newest changes help to tell who makes the most noise. But they must not push out quiet
+	// changes while they cannot go themselves.
+	noise := divide(l.partOfLimit(noisePart), counted, Kind.isNoise)
+	competing, quiet := l.divideQuiet(candidates)
+
+	// A large index for which there is no space comes first, so that it takes nothing else with it.
+	for _, s := range slices.Backward(competing) {
+		if s.isInLargeIndex(l.limits.Grace) && quiet.excessPart(s) >= minExcessPart {
+			return s, quiet
 		}
 	}
+	// Noise is next. The first rewrite of a segment also finds the changes that only looked quiet.
 	for _, part := range []float64{0.5, minExcessPart} { // the more goes, the less is copied
 		for _, s := range candidates {
-			if !s.losses.thinned() || sh.excessPart(s) >= part {
-				return s
+			if !s.losses.thinned() || noise.excessPart(s) >= part {
+				return s, noise
 			}
 		}
 	}
-	return nil
+	// Quiet changes go last, and strictly by age.
+	for _, s := range competing {
+		if quiet.excessPart(s) > 0 {
+			return s, quiet
+		}
+	}
+	return nil, shares{}
+}
+
+// divideQuiet returns the segments whose quiet changes compete for space, and their shares. The
+// changes that were made on a full disk compete only with each other, for the space that is left.
+func (l *Log) divideQuiet(candidates []*segment) ([]*segment, shares) {
+	late := slices.DeleteFunc(slices.Clone(candidates), l.isAdmitted)
+	sh := divide(l.partOfLimit(quietPart), late, Kind.IsQuiet)
+	if len(sh.excess) > 0 {
+		return late, sh
+	}
+	return candidates, divide(l.quietLimit(), candidates, Kind.IsQuiet)
 }
 
 // isInLargeIndex reports whether one index, which is younger than grace, fills the segment.
@@ -125,7 +171,7 @@ func (l *Log) exempt(limits Limits) (found []*segment) {
 // Room returns the size of the largest index that the log would keep now, in bytes. Such an index
 // fits either beside the full log, or into a share of it.
 func (l *Log) Room() int64 {
-	limits := l.opts.Limits(l.Size())
+	limits := l.readLimits()
 	neighbors := 2 * limits.segmentSize() // the first and the last segment also have other indexes
 	return max(limits.Space-limits.Bytes-neighbors-sizeOf(l.exempt(limits)), limits.Size()/4)
 }
@@ -151,6 +197,8 @@ func (l *Log) shouldMerge(a, b *segment) bool {
 	period := l.limits.Retention / segmentsPerRetention
 	switch {
 	case a.to != b.from || a.losses.thinned() != b.losses.thinned():
+		return false
+	case l.isAdmitted(a) != l.isAdmitted(b): // b would count as data
 		return false
 	case l.isTooThin(a.losses) != l.isTooThin(b.losses): // Fill would replace both
 		return false

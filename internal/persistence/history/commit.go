@@ -31,7 +31,7 @@ type Write struct {
 	Index         uint64
 	Key           []byte
 	Before, After Record
-	// Annotation is that of the entry, for a deletion.
+	// Annotation is that of the entry.
 	Annotation *record.Annotation
 	// DeletedPrefix is the length of the stored prefix of Key that the entry has deleted; 0 = none.
 	DeletedPrefix int
@@ -70,9 +70,12 @@ type changeSource struct {
 	after  uint64 // changes up to this index are left out
 	yield  func(changelog.Change, error) bool
 	writes []Write // the rest of the current commit
-	// held is the newest change, unless its Key is nil. Only the next one shows whether it is the
-	// last of its index.
-	held changelog.Change
+	// held has the newest change and the Unchanged ones after it, which have heldBytes. Only the
+	// next change shows whether the first is the last that an undo of its index needs.
+	held      []changelog.Change
+	heldBytes int
+	// parts is the last Change.Part of the index.
+	parts uint64
 	// lastAnnotation is the index of the newest annotation; 0 = not read yet.
 	lastAnnotation uint64
 }
@@ -89,7 +92,7 @@ func (s *changeSource) addCommits(commits []Commit) error {
 			return err
 		}
 	}
-	return s.hold(changelog.Change{})
+	return s.yieldHeld(true)
 }
 
 // addRanges adds the deletions of the keys with a commit's prefixes, and of the holds on them.
@@ -179,14 +182,36 @@ func (s *changeSource) linkAnnotation(c *changelog.Change) (err error) {
 	return err
 }
 
-// hold yields the held change, and holds the next one. Users' keys sort before all other records.
-func (s *changeSource) hold(next changelog.Change) error {
-	c := s.held
-	s.held = next
-	c.Last = isUsers(c.Key) && (next.Index != c.Index || !isUsers(next.Key))
-	if c.Key != nil && !s.yield(c, nil) {
-		return errStop
+// maxHeldBytes bounds changeSource.held. It is more than the values of one transaction.
+const maxHeldBytes = 16 << 20
+
+// hold yields the held changes as soon as their Part and Last are known, and holds the next one.
+// Users' keys sort before all other records.
+func (s *changeSource) hold(next changelog.Change) (err error) {
+	continues := len(s.held) > 0 && next.Index == s.held[0].Index && isUsers(next.Key)
+	if !continues || next.Kind != changelog.Unchanged || s.heldBytes > maxHeldBytes {
+		err = s.yieldHeld(!continues)
 	}
+	s.held = append(s.held, next)
+	s.heldBytes += len(next.Before) + len(next.After) + queuedWriteBytes
+	return err
+}
+
+// yieldHeld yields the held changes. last says that no user's key of their index follows.
+func (s *changeSource) yieldHeld(last bool) error {
+	for i, c := range s.held {
+		if i == 0 && isUsers(c.Key) && (last || c.Kind != changelog.Unchanged) {
+			s.parts++
+			c.Part, c.Last = s.parts, last
+		}
+		if !s.yield(c, nil) {
+			return errStop
+		}
+	}
+	if last {
+		s.parts = 0
+	}
+	s.held, s.heldBytes = s.held[:0], 0
 	return nil
 }
 

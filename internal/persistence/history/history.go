@@ -8,7 +8,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"hash/maphash"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -19,6 +18,7 @@ import (
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/changelog"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/noise"
 	"github.com/neogan74/konsul/internal/security/encryption"
 )
 
@@ -69,7 +69,7 @@ type History struct {
 	// The registry has its own log, so that flapping checks do not push out the changes of keys.
 	keys, registry namedLog
 	recorder       recorder
-	streaks        streaks
+	noise          *noise.Detector
 	// logScans bounds how many calls of Reader.Log run at a time.
 	logScans *fair.Pool
 
@@ -98,7 +98,6 @@ type namedLog struct {
 func Open(closing context.Context, engine Engine, o Options) (_ *History, err error) {
 	o.Limits = o.WithDefaults()
 	h := &History{opts: o, log: o.Logger, engine: engine, closing: closing, logScans: fair.NewPool(maxLogScans)}
-	h.streaks.seed = maphash.MakeSeed()
 	h.keys = namedLog{name: "keys", eighths: 7}
 	h.registry = namedLog{name: "registry", eighths: 1}
 	for _, l := range h.logs() {
@@ -108,7 +107,7 @@ func Open(closing context.Context, engine Engine, o Options) (_ *History, err er
 			files.Sealer = encryption.DeriveSealer(o.EncryptionKey, "history")
 		}
 		if l == &h.keys {
-			files.Hindsight = h.hindsight
+			files.HasBecomeNoise = h.hasBecomeNoise
 			files.ShortLived = o.ShortLived
 		}
 		l.Log, err = changelog.Open(files)
@@ -116,6 +115,7 @@ func Open(closing context.Context, engine Engine, o Options) (_ *History, err er
 			return nil, fmt.Errorf("opening the history: %w", err)
 		}
 	}
+	h.loadBusyRuns()
 	h.recorder.init(h)
 	h.continueAfter(o.Start, engine.Published())
 	h.recorder.running.Go(h.recorder.run)
@@ -125,6 +125,7 @@ func Open(closing context.Context, engine Engine, o Options) (_ *History, err er
 // Close closes the files. The context of Open must have ended.
 func (h *History) Close() {
 	h.recorder.running.Wait()
+	h.saveBusyRuns()
 	for _, l := range h.logs() {
 		if err := l.Close(); err != nil {
 			h.log.Warn("cannot close a file of the history; the next start completes it", "error", err)
@@ -143,6 +144,7 @@ func (h *History) Sync(ctx context.Context, index uint64) error {
 			h.log.Warn("cannot sync the history, so a crash would leave a gap in it", "error", err)
 		}
 	}
+	h.saveBusyRuns()
 	return nil
 }
 

@@ -20,7 +20,7 @@ type Limits struct {
 	// MinBytes is what it may use if that share is smaller, or in memory; the default is 64 MiB.
 	MinBytes int64
 	// Spare returns how many of the disk's free bytes the node can give up without refusing writes;
-	// nil = all. The history takes at most half of them, so it shrinks before writes are refused.
+	// nil = all. Noise takes at most half of them, so it shrinks before writes are refused.
 	Spare func(free int64) int64
 	// Grace is how long a very large entry, such as the deletion of a prefix, stays in addition to
 	// the share of the disk; the default is a day.
@@ -57,6 +57,7 @@ func (h *History) limits(size, eighths int64) changelog.Limits {
 		total, spare, err := h.measureDisk(size * 8 / eighths)
 		l.Bytes = max(h.opts.MinBytes, total/100*int64(h.opts.DiskShare))
 		l.Space = max(minSpace, (size+spare)/2)
+		l.DiskFull = err == nil && spare <= 0
 		if err != nil { // a removal cannot be undone, so it must not rest on a guess
 			l.Bytes, l.Space = math.MaxInt64, math.MaxInt64
 		}
@@ -122,6 +123,8 @@ type Report struct {
 	// Shortened is set if such changes were lost within the retention, and not by a restore or a
 	// drop. It is never set while Fetching is.
 	Shortened bool
+	// Overflow says whose quiet changes went last for lack of space; nil = nobody's.
+	Overflow *changelog.Overflow
 	// First is the oldest index at which some keys can be read. It is at most QuietOldest.
 	First uint64
 	// Bytes is the size of the files, including those of the registry. Limit is the most that is
@@ -157,7 +160,10 @@ func (h *History) Report() (Report, error) {
 	defer newest.Close()
 	past := h.Reader(newest)
 	r := Report{Bytes: h.Size(), Retention: h.opts.Retention, Fetching: h.fetching.Load()}
-	r.Limit = h.limits(r.Bytes, 8).Size()
+	data := min(h.keys.DataSize(), r.Bytes)
+	limits := h.limits(r.Bytes-data, 8)
+	r.Limit = data + min(limits.Bytes-data, limits.Space)
+	r.Overflow = h.keys.LastOverflow()
 	r.Oldest = past.Oldest()
 	r.QuietOldest = min(past.oldestQuiet(), r.Oldest)
 	r.First = min(past.first(), r.QuietOldest)

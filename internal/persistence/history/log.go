@@ -45,8 +45,9 @@ type LogOptions struct {
 	After LogPosition
 	// PauseAfter ends the log between two indexes, this long after its first index; 0 = never.
 	PauseAfter time.Duration
-	// SkipRoutine omits the changes for which keys.IsRoutine holds.
-	SkipRoutine bool
+	// Noise, if not nil, omits the noise. It gets a sample of the omitted changes in the visited
+	// range, and must not keep the key.
+	Noise func(author string, key []byte)
 	// Allowed, if not nil, hides keys. For a hidden key it also returns the next key that may be
 	// allowed; nil if there is none.
 	Allowed func(key []byte) (ok bool, next []byte)
@@ -102,6 +103,10 @@ func (r Reader) Log(ctx context.Context, o LogOptions, visit func(LogEntry) bool
 		result, err = s.run(ctx, search)
 		return err
 	})
+	if err == nil && o.Noise != nil {
+		after, upTo := s.visited(o.After, result)
+		err = s.sampleNoise(ctx, after, upTo)
+	}
 	return result, err
 }
 
@@ -227,6 +232,10 @@ func (s *logScan) endIndex(index uint64) {
 }
 
 func (s *logScan) visitChange(ctx context.Context, c changelog.Change) error {
+	if s.Noise != nil && s.h.hasBecomeNoise(&c) {
+		s.Noise(c.Author, userKey(c.Key))
+		return ctx.Err()
+	}
 	annotation, err := s.annotations.at(ctx, c.Index)
 	var kv *record.KV
 	if err == nil && c.After != nil {
@@ -263,7 +272,7 @@ func (s *logScan) filter(from []byte) changelog.Filter {
 		f.To = changelog.Key(keys.KVKey(s.Prefix)).To
 	}
 	f.Allowed = s.allowed
-	f.SkipRoutine = s.SkipRoutine
+	f.SkipNoise = s.Noise != nil
 	return f
 }
 
@@ -312,7 +321,7 @@ func (s *logScan) visitBeforeHistory(search context.Context) (more bool, err err
 }
 
 // findLastWrites adds the last write of each key that existed at the start of the history, as far
-// as it is known. With SkipRoutine, the keys that have come and gone with a TTL cost nothing.
+// as it is known. With Noise, the items of a queue that have come and gone cost nothing.
 func (s *logScan) findLastWrites(ctx context.Context, writes *lastWrites) error {
 	base, err := s.state.At(s.base)
 	if err != nil {
@@ -324,7 +333,7 @@ func (s *logScan) findLastWrites(ctx context.Context, writes *lastWrites) error 
 		return err
 	}
 	add := func(stored, record []byte, version uint64) error {
-		if version <= s.start && (!s.SkipRoutine || !keys.IsRoutine(nil, record)) {
+		if version <= s.start && !s.omitsLastWrite(stored, record) {
 			writes.add(version, stored[len(keys.KVPrefix):])
 		}
 		return ctx.Err()
@@ -334,7 +343,7 @@ func (s *logScan) findLastWrites(ctx context.Context, writes *lastWrites) error 
 		from := next
 		next = nil
 		var visitErr error
-		err := base.Each(prefix, from, s.SkipRoutine, func(stored, record []byte, version uint64) bool {
+		err := base.Each(prefix, from, s.Noise != nil, func(stored, record []byte, version uint64) bool {
 			ok, nextAllowed := s.allowed(stored)
 			if !ok {
 				next = nextAllowed
@@ -348,6 +357,19 @@ func (s *logScan) findLastWrites(ctx context.Context, writes *lastWrites) error 
 		}
 	}
 	return merge.Finish(add)
+}
+
+// omitsLastWrite reports whether a record from before the history is noise that the log omits.
+func (s *logScan) omitsLastWrite(stored, record []byte) bool {
+	if s.Noise == nil {
+		return false
+	}
+	kv := decodeKV(record)
+	if kv == nil || kv.ModifyIndex <= s.Since || !s.h.noise.WasBusy(userKey(stored), kv) {
+		return false
+	}
+	s.Noise(kv.Author, userKey(stored))
+	return true
 }
 
 // precedes reports whether the change of a user's key at an index comes after p.

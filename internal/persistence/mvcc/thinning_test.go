@@ -266,8 +266,8 @@ func TestQuietChangesOutliveBusyOnes(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		write func(w *writer, i int)
-		// writtenOnce means that the other keys are quiet too, and do not fit.
-		writtenOnce bool
+		// rare means that the other writes are hours apart, so they are quiet too, and do not fit.
+		rare bool
 	}{
 		"a busy key in the folder":  {write: func(w *writer, _ int) { w.set("ann", "app/status", w.random(1000)) }},
 		"a busy key in each folder": {write: func(w *writer, i int) { w.set("ann", fmt.Sprintf("app/%d/status", i%3), w.random(1000)) }},
@@ -281,8 +281,8 @@ func TestQuietChangesOutliveBusyOnes(t *testing.T) {
 		"long messages": {write: func(w *writer, i int) {
 			w.apply(edit{author: "eve", message: fmt.Sprintf("%x", w.random(500)), values: map[string]string{"app/x": fmt.Sprint(i)}})
 		}},
-		"new folders below a prefix":        {writtenOnce: true, write: func(w *writer, i int) { w.set("ann", fmt.Sprintf("scratch/%d/x", i), w.random(900)) }},
-		"another author in new top folders": {writtenOnce: true, write: func(w *writer, i int) { w.set("eve", fmt.Sprintf("%d/x", i), w.random(900)) }},
+		"new folders below a prefix":        {rare: true, write: func(w *writer, i int) { w.set("ann", fmt.Sprintf("scratch/%d/x", i), w.random(900)) }},
+		"another author in new top folders": {rare: true, write: func(w *writer, i int) { w.set("eve", fmt.Sprintf("%d/x", i), w.random(900)) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -290,7 +290,12 @@ func TestQuietChangesOutliveBusyOnes(t *testing.T) {
 			w.set("ann", "app/old", "1")
 			w.now = w.now.Add(2 * time.Hour)
 			quiet := []uint64{w.set("ann", "app/old", "2"), w.set("ann", "app/old", ""), w.set("ann", "app/new", "1"), w.set("ann", "app/new", "")}
+			w.set("ann", "app/db", "first")
+			w.now = w.now.Add(2 * time.Hour)
 			for i := range testkit.Size(4, 8) * thinnedLimit / 1000 {
+				if test.rare {
+					w.now = w.now.Add(2 * time.Hour)
+				}
 				test.write(w, i)
 				if i%100 == 0 {
 					values := map[string]string{"app/db": fmt.Sprint(i), fmt.Sprint("config/", i%300): fmt.Sprint(i)}
@@ -303,8 +308,8 @@ func TestQuietChangesOutliveBusyOnes(t *testing.T) {
 			check := func() {
 				r := report(t, w.db)
 				require.Greater(t, r.Oldest, w.db.Published()/2)
-				require.Equal(t, test.writtenOnce, r.Shortened)
-				require.Equal(t, test.writtenOnce, r.QuietOldest > 0)
+				require.Equal(t, test.rare, r.Shortened)
+				require.Equal(t, test.rare, r.QuietOldest > 0)
 				for _, index := range quiet {
 					w.requireUndo(index)
 					for near := index; near < index+6; near++ {
@@ -340,42 +345,44 @@ func TestAQuietChangeOfAKeyThatAnotherAuthorFloods(t *testing.T) {
 	}
 }
 
-// Each flood runs without a name, and with a new stated name in each of its thousands of writes.
-func TestStatedNamesDisplaceNoMoreThanOneAnonymousWriter(t *testing.T) {
+func TestTheOldestQuietChangesGoFirst(t *testing.T) {
 	t.Parallel()
-	for name, test := range map[string]struct {
-		victim string
-		key    func(i int) string
-	}{
-		"one key":         {record.StatedAuthor("ann"), func(int) string { return "app/status" }},
-		"new top folders": {"token", func(i int) string { return fmt.Sprint(i, "/x") }},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			for _, states := range []bool{false, true} {
-				w := newWriter(t, history.Limits{})
-				var quiet []uint64
-				for letter := 'a'; letter <= 'z'; letter++ {
-					quiet = append(quiet, w.set(test.victim, "app/"+string(letter), w.random(800)))
-				}
-				for i := range 3000 {
-					author := ""
-					if states {
-						author = record.StatedAuthor(fmt.Sprint("name ", i))
-					}
-					w.set(author, test.key(i), w.random(300))
-					if i%300 == 299 {
-						w.thin()
-					}
-				}
-				require.Greater(t, report(t, w.db).Oldest, slices.Max(quiet), "the history must be full")
-				_, err := keyAt(w.db, "app/a", quiet[0]-1)
-				require.NoError(t, err, "a flood has displaced a quiet change; stated names: %v", states)
-				for _, index := range quiet {
-					w.requireUndo(index)
-				}
-			}
-		})
+	w := newWriter(t, history.Limits{})
+	byHand := w.set(record.StatedAuthor("ann"), "prod/state", "1")
+	changes := map[string][]uint64{}
+	for run := range 120 {
+		w.now = w.now.Add(2 * time.Hour)
+		for i, key := range []string{"dev/state", "test/state", "prod/state"} {
+			changes[key] = append(changes[key], w.set(record.StatedAuthor("terraform"), key, w.random(300+200*i)))
+		}
+		if run%7 == 0 {
+			w.thin()
+		}
+	}
+	for key, indexes := range changes {
+		kept := ""
+		for _, index := range indexes {
+			_, err := w.changed(index, false)
+			kept += map[bool]string{true: "x", false: "."}[err == nil]
+		}
+		require.Regexp(t, `^\.*x{20,}$`, kept, key)
+	}
+	w.requireUndo(byHand)
+	require.Equal(t, &changelog.Overflow{Author: "terraform (unverified)", Folder: []byte("prod/")}, report(t, w.db).Overflow)
+}
+
+func TestNoiseStaysHiddenAfterARestartAndOnANewNode(t *testing.T) {
+	t.Parallel()
+	w := newWriter(t, history.Limits{})
+	for i := range 30 {
+		w.set("", "status", fmt.Sprint(i))
+	}
+	w.thin()
+	require.NoError(t, w.db.Close())
+	w.db = openTest(t, w.db.opts)
+	w.set("", "status", "later")
+	for _, db := range []*DB{w.db, w.newNode(thinnedLimit, w.db)} {
+		require.Len(t, readLog(t, db.mustView(t), history.LogOptions{Noise: func(string, []byte) {}}, 10), 1)
 	}
 }
 
@@ -460,27 +467,21 @@ func TestATimeSelectsNoWrongStateOfTheRegistry(t *testing.T) {
 	})
 }
 
-func TestALogWithoutRoutineChangesDoesNotExamineExpiredKeys(t *testing.T) {
+func TestALogReadsOnlyASampleOfTheNoise(t *testing.T) {
 	t.Parallel()
 	w := newWriter(t, history.Limits{})
-	dropHistoryAt(t, w.db, 2)
-	w.edits = append(w.edits, edit{})
-	w.set("", "first", "2")
-	for _, value := range []string{"x", ""} {
+	const items = 20_000
+	for batch := range 21 {
 		values := map[string]string{}
-		for i := range 3000 {
-			values[fmt.Sprint("sessions/", i)] = value
+		for i := range 1 + batch/20*items { // the first 20 make the folder busy
+			values[fmt.Sprint("sessions/", batch, "-", i)] = "x"
 		}
 		w.apply(edit{ttl: true, values: values})
 	}
-	w.thin()
-	examined := 0
-	o := history.LogOptions{SkipRoutine: true, Allowed: func([]byte) (bool, []byte) {
-		examined++
-		return true, nil
-	}}
-	require.Len(t, readLog(t, w.db.mustView(t), o, 10), 2)
-	require.Less(t, examined, 100)
+	read := 0
+	o := history.LogOptions{Noise: func(string, []byte) { read++ }}
+	require.Len(t, readLog(t, w.db.mustView(t), o, 10), 1)
+	require.Less(t, read, items/20)
 }
 
 func TestADropInASnapshotReplacesAnEarlierOne(t *testing.T) {

@@ -14,11 +14,11 @@ func StatedAuthor(name string) string {
 	return name + UnverifiedSuffix
 }
 
-// VerifiedAuthor returns author, or "" if a client has only stated it. A client can state any
-// number of names, so every share must depend on this result instead of the author.
-func VerifiedAuthor(author string) string {
-	if strings.HasSuffix(author, UnverifiedSuffix) {
-		return ""
-	}
-	return author
+// ClusterName begins the authors of the changes that the cluster makes itself: "konsul/expiry".
+const ClusterName = "konsul"
+
+// IsClusterAuthor reports whether the cluster has made a change itself. A client that states such a
+// name does not pass.
+func IsClusterAuthor(author string) bool {
+	return strings.HasPrefix(author, ClusterName+"/") && !strings.HasSuffix(author, UnverifiedSuffix)
 }

@@ -31,8 +31,9 @@ func kvLog(kv *kvFlags) *cobra.Command {
 			"keys. 'kv show INDEX' prints the differences, and 'kv undo INDEX' reverts them.\n\n" +
 			"The author is the name of the writer's token. On a cluster without tokens it is\n" +
 			"the writer's KONSUL_AUTHOR or user name, marked as unverified.\n\n" +
-			"Like the console, the log hides counters, locks and keys with a TTL, and folds\n" +
-			"the repeated changes of busy keys. With --all or --key it hides no change.\n\n" +
+			"Like the console, the log hides noise: writes that change nothing, and those of\n" +
+			"an author who keeps changing a key or a folder. A note at the end names these\n" +
+			"authors and folders. With --all or --key the log hides nothing.\n\n" +
 			"Busy keys lose their past first, so the command says up to which index changes\n" +
 			"may be missing. For the time before the node's history begins, it shows at most\n" +
 			"the last write of each key.",
@@ -48,7 +49,7 @@ func kvLog(kv *kvFlags) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&f.options.Author, "author", "", "print only the changes by this `name`")
 	cmd.Flags().StringVar(&f.options.Key, "key", "", "print all changes of exactly this `key`")
-	cmd.Flags().BoolVar(&f.all, "all", false, "hide and fold no changes")
+	cmd.Flags().BoolVar(&f.all, "all", false, "also print the noise")
 	cmd.Flags().IntVarP(&f.options.Limit, "limit", "n", 20, "print at most this many changes, up to 1000")
 	cmd.Flags().Var(pointFlag{&f.options.Since}, "since", "print the changes after "+pointHelp)
 	cmd.Flags().Var(pointFlag{&f.read.at}, "at", "print the changes up to "+pointHelp)
@@ -170,9 +171,6 @@ func (f *logFlags) entryText(ctx context.Context, c *client.Client, e client.Log
 	if e.Omitted > 0 {
 		text += "and " + plural(e.Omitted, "more key", "more keys") + "\n"
 	}
-	if e.Folded > 0 {
-		text += "and " + plural(e.Folded, "earlier change", "earlier changes") + " of this or other busy keys\n"
-	}
 	return text, nil
 }
 
@@ -205,8 +203,9 @@ func diffBeforeHistory(ctx context.Context, c *client.Client, e client.LogEntry,
 // printNotes says which changes a page lacks.
 func (f *logFlags) printNotes(w io.Writer, log client.Log) {
 	var notes []string
-	if f.options.Condense {
-		notes = append(notes, "counters, locks, keys with a TTL and repeated changes are hidden: --all shows them")
+	if len(log.Noise) > 0 {
+		sources := wire.DescribeNoise(log.Noise, func(name string) string { return readable([]byte(name)) })
+		notes = append(notes, "repeated writes "+sources+" are hidden: --all shows them")
 	}
 	if log.Incomplete {
 		start := indexAndTime(log.OldestIndex, log.OldestTime)
