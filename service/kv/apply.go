@@ -57,25 +57,25 @@ func (k *KV) Apply(ctx context.Context, c *request.Caller, o ApplyOptions, visit
 	if err := cmp.Or(o.check(), request.Require(c, permission.OnAll(acl.Keys, level).For(o.Prefix))); err != nil {
 		return result, err
 	}
-	err = k.rewrite(ctx, c, o.Prefix, o.DryRun, func(w *rewriter) error {
+	err = k.rewrite(ctx, c, o.Prefix, o.DryRun, func(j *rewriteJob) error {
 		from, _, err := request.ReadUnfiltered(ctx, k.backend, c, request.ReadOptions{At: o.From}, nil)
 		if err != nil {
 			return err
 		}
 		defer from.Close()
-		w.from = from
-		w.allOrNothing = !o.Partial
-		a := applier{ApplyOptions: o, w: w, visit: visit, states: comparison{storedKeys{from, o.Prefix}, itemSet(o.Items)}}
+		plan := newPlanner(j, commitOptions{from: from, allOrNothing: !o.Partial})
+		a := applier{ApplyOptions: o, plan: plan, visit: visit, states: comparison{storedKeys{from, o.Prefix}, itemSet(o.Items)}}
 		if err := a.run(); err != nil {
 			return err
 		}
+		r := &j.report
 		result = wire.Applied{
-			From: from.Index(), FirstIndex: w.first, LastIndex: w.last, Transactions: w.chunks,
-			Created: w.created, Updated: w.updated, Deleted: w.deleted, Unchanged: w.unchanged, Withheld: w.withheld,
+			From: from.Index(), FirstIndex: r.first, LastIndex: r.last, Transactions: r.chunks,
+			Created: r.created, Updated: r.updated, Deleted: r.deleted, Unchanged: r.unchanged, Withheld: r.withheld,
 			Extra: a.extra.count, ExtraKeys: a.extra.names,
-			Skipped: w.skipped.count, SkippedKeys: w.skipped.names,
-			Conflicts: w.conflicts, ConflictKeys: w.namedConflicts.list,
-			Keys: w.named.list, Author: c.Author(),
+			Skipped: r.skipped.count, SkippedKeys: r.skipped.names,
+			Conflicts: r.conflicts, ConflictKeys: r.namedConflicts.list,
+			Keys: r.named.list, Author: c.Author(),
 		}
 		return nil
 	})
@@ -131,7 +131,7 @@ func (s itemSet) get(key []byte) (item *record.KV, _ error) {
 // applier is the state of one Apply.
 type applier struct {
 	ApplyOptions
-	w      *rewriter
+	plan   *planner
 	states comparison
 	extra  leftKeys
 
@@ -140,13 +140,13 @@ type applier struct {
 }
 
 func (a *applier) run() error {
-	if err := a.states.each(a.w.job, nil, a.applyKey); err != nil {
+	if err := a.states.each(a.plan.ctx, nil, a.applyKey); err != nil {
 		return err
 	}
 	if err := a.findLateChanges(); err != nil {
 		return err
 	}
-	return a.w.flush()
+	return a.plan.flush()
 }
 
 // manages reports whether the apply determines the state of a key with the prefix.
@@ -175,7 +175,7 @@ func (a *applier) applyKey(key []byte, _ bool) error {
 		return nil
 	}
 	d, err := a.readItem(a.states, key)
-	if err != nil || !a.w.needsWrite(d) {
+	if err != nil || !a.plan.needsWrite(d) {
 		return err
 	}
 	if a.DryRun && a.visited < maxPlanKeys && a.visitedBytes < maxPage {
@@ -185,20 +185,20 @@ func (a *applier) applyKey(key []byte, _ bool) error {
 			return err
 		}
 	}
-	return a.w.add(d, a.TTLs[string(key)])
+	return a.plan.add(d, a.TTLs[string(key)])
 }
 
 // findLateChanges counts the keys that were as wanted in the compared state, and are not now. They
 // need no write, so no condition can fail for them. A change after this search has the same effect
 // as one after the apply.
 func (a *applier) findLateChanges() error {
-	v, err := a.w.writer.View()
+	v, err := a.plan.writer.View()
 	if err != nil {
 		return err
 	}
 	defer v.Close()
 	newest := storedKeys{v, a.Prefix}
-	return comparison{a.states.before, newest}.each(a.w.job, nil, func(key []byte, untouched bool) error {
+	return comparison{a.states.before, newest}.each(a.plan.ctx, nil, func(key []byte, untouched bool) error {
 		if untouched || !a.manages(key) {
 			return nil
 		}
@@ -211,8 +211,8 @@ func (a *applier) findLateChanges() error {
 			return err
 		}
 		if then.Before != nil {
-			a.w.unchanged--
+			a.plan.report.unchanged--
 		}
-		return a.w.addConflict(v, Difference{Key: key, Before: then.Before, After: now.Before})
+		return a.plan.report.addConflict(a.plan.ctx, v, Difference{Key: key, Before: then.Before, After: now.Before})
 	})
 }

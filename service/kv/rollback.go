@@ -39,7 +39,7 @@ func (k *KV) Rollback(ctx context.Context, c *request.Caller, o RollbackOptions)
 	if err := cmp.Or(o.check(), request.Require(c, o.permission())); err != nil {
 		return result, err
 	}
-	err = k.rewrite(ctx, c, o.Prefix, o.DryRun, func(w *rewriter) error {
+	err = k.rewrite(ctx, c, o.Prefix, o.DryRun, func(j *rewriteJob) error {
 		to, from, err := k.openPair(ctx, c, request.ReadOptions{}, o.To, o.From)
 		if err != nil {
 			return err
@@ -49,17 +49,16 @@ func (k *KV) Rollback(ctx context.Context, c *request.Caller, o RollbackOptions)
 		if to.Index() > from.Index() {
 			return apierror.BadRequest("cannot roll back from index %d to the later index %d", from.Index(), to.Index())
 		}
-		w.from = from
-		w.target = to.Index()
+		p := newPlanner(j, commitOptions{from: from, target: to.Index()})
 		if o.Key != nil {
-			err = w.rollBackKey(o.Key, to)
+			err = p.rollBackKey(o.Key, to)
 		} else {
-			err = w.rollBackPrefix(o.Prefix, to)
+			err = p.rollBackPrefix(o.Prefix, to)
 		}
 		if err != nil {
 			return err
 		}
-		result, err = w.finishRollback()
+		result, err = p.finishRollback()
 		return err
 	})
 	return result, err
@@ -83,41 +82,42 @@ func (o *RollbackOptions) permission() permission.Permission {
 }
 
 // finishRollback applies the last chunk of a rollback or an undo, and returns the result.
-func (w *rewriter) finishRollback() (wire.RolledBack, error) {
-	if err := w.flush(); err != nil {
+func (p *planner) finishRollback() (wire.RolledBack, error) {
+	if err := p.flush(); err != nil {
 		return wire.RolledBack{}, err
 	}
+	r := &p.report
 	result := wire.RolledBack{
-		From: w.from.Index(), To: w.target, FirstIndex: w.first, LastIndex: w.last,
-		Restored: w.created, Reverted: w.updated, Deleted: w.deleted, Unchanged: w.unchanged, Withheld: w.withheld,
-		Skipped: w.skipped.count, SkippedKeys: w.skipped.names,
-		Conflicts: w.conflicts, ConflictKeys: w.namedConflicts.list, Keys: w.named.list,
+		From: p.commit.from.Index(), To: p.commit.target, FirstIndex: r.first, LastIndex: r.last,
+		Restored: r.created, Reverted: r.updated, Deleted: r.deleted, Unchanged: r.unchanged, Withheld: r.withheld,
+		Skipped: r.skipped.count, SkippedKeys: r.skipped.names,
+		Conflicts: r.conflicts, ConflictKeys: r.namedConflicts.list, Keys: r.named.list,
 	}
-	if w.first != w.last {
-		result.CommonPrefix = new(wire.KeyOf(w.commonPrefix))
+	if r.first != r.last {
+		result.CommonPrefix = new(wire.KeyOf(r.commonPrefix))
 	}
 	return result, nil
 }
 
 // rollBackPrefix is rollBackKey for all keys with a prefix.
-func (w *rewriter) rollBackPrefix(prefix []byte, to request.View) error {
-	both := span{earlier: to, later: w.from, prefix: prefix}
-	return both.each(w.job, nil, func(key []byte, untouched bool) error {
+func (p *planner) rollBackPrefix(prefix []byte, to request.View) error {
+	both := span{earlier: to, later: p.commit.from, prefix: prefix}
+	return both.each(p.ctx, nil, func(key []byte, untouched bool) error {
 		if untouched {
-			w.unchanged++
+			p.report.unchanged++
 			return nil
 		}
-		return w.rollBackKey(key, to)
+		return p.rollBackKey(key, to)
 	})
 }
 
 // rollBackKey adds the write that returns a key to an earlier state, or counts why it has none.
-func (w *rewriter) rollBackKey(key []byte, to request.View) error {
-	d, err := comparison{storedKeys{view: w.from}, storedKeys{view: to}}.read(key)
+func (p *planner) rollBackKey(key []byte, to request.View) error {
+	d, err := comparison{storedKeys{view: p.commit.from}, storedKeys{view: to}}.read(key)
 	if d.Before == nil && d.After == nil {
 		return err
 	}
-	if err != nil || !w.needsWrite(d) {
+	if err != nil || !p.needsWrite(d) {
 		return err
 	}
 	ephemeral, err := isEphemeral(to, d.After)
@@ -125,15 +125,15 @@ func (w *rewriter) rollBackKey(key []byte, to request.View) error {
 		return err
 	}
 	deadline := d.After.GetDeadline()
-	if ephemeral || (deadline != 0 && deadline <= w.node.ClusterTime()) {
-		w.skipped.add(key)
+	if ephemeral || (deadline != 0 && deadline <= p.node.ClusterTime()) {
+		p.report.skipped.add(key)
 		return nil
 	}
 	if deadline == 0 {
-		return w.add(d, 0)
+		return p.add(d, 0)
 	}
-	left := time.Duration(deadline - w.node.ClusterTime())
-	return w.add(d, min(max(left, command.MinTTL), command.MaxTTL))
+	left := time.Duration(deadline - p.node.ClusterTime())
+	return p.add(d, min(max(left, command.MinTTL), command.MaxTTL))
 }
 
 // isEphemeral reports whether a record of v was to end with its session. Without the session it

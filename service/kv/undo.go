@@ -32,8 +32,8 @@ import (
 // undo is too large for one transaction. Later writes that cancel each other are no conflict; see
 // ChangedBack.
 //
-// This file selects the keys and checks the permissions. The rewriter in rewrite.go builds and
-// proposes the transactions.
+// This file selects the keys and checks the permissions. rewrite.go describes how the transactions
+// are built and proposed.
 
 // UndoOptions selects a change, or some of its keys.
 type UndoOptions struct {
@@ -61,7 +61,7 @@ func (k *KV) Undo(ctx context.Context, c *request.Caller, o UndoOptions) (result
 	if err := cmp.Or(o.check(), request.Require(c, permission.OnEach(acl.Write, acl.Keys))); err != nil {
 		return result, err
 	}
-	err = k.rewrite(ctx, c, nil, o.DryRun, func(w *rewriter) error {
+	err = k.rewrite(ctx, c, nil, o.DryRun, func(j *rewriteJob) error {
 		after, _, err := request.ReadUnfiltered(ctx, k.backend, c, request.ReadOptions{At: wire.Point{Index: o.Index}}, nil)
 		if err != nil {
 			return err
@@ -72,11 +72,8 @@ func (k *KV) Undo(ctx context.Context, c *request.Caller, o UndoOptions) (result
 			return err
 		}
 		defer before.Close()
-		w.from = after
-		w.target = before.Index()
-		w.undoes = o.Index
-		w.allOrNothing = !o.Partial
-		u := undoer{UndoOptions: o, w: w, before: before, after: after}
+		plan := newPlanner(j, commitOptions{from: after, target: before.Index(), undoes: o.Index, allOrNothing: !o.Partial})
+		u := undoer{UndoOptions: o, plan: plan, before: before, after: after}
 		result, err = u.run()
 		return err
 	})
@@ -99,13 +96,13 @@ func (o *UndoOptions) check() error {
 // a policy hid it between two reads.
 type undoer struct {
 	UndoOptions
-	w             *rewriter
+	plan          *planner
 	before, after request.View
 	// incomplete is set if the undo omits keys that are hidden or lost.
 	incomplete bool
 }
 
-// run passes each key to the rewriter, and then lets it propose the last or only transaction.
+// run passes each key to the planner, and then lets it propose the last or only transaction.
 func (u *undoer) run() (wire.RolledBack, error) {
 	add := u.addAllKeys
 	if len(u.Keys) > 0 {
@@ -114,9 +111,9 @@ func (u *undoer) run() (wire.RolledBack, error) {
 	if err := add(); err != nil {
 		return wire.RolledBack{}, err
 	}
-	result, err := u.w.finishRollback()
+	result, err := u.plan.finishRollback()
 	result.Incomplete = u.incomplete
-	result.Repeated = u.w.earlier > 0 && u.w.earlier == result.Restored+result.Reverted+result.Deleted
+	result.Repeated = u.plan.report.earlier > 0 && u.plan.report.earlier == u.plan.report.written()
 	return result, err
 }
 
@@ -126,7 +123,7 @@ func (u *undoer) addNamedKeys() error {
 	names := slices.SortedFunc(slices.Values(u.Keys), bytes.Compare)
 	names = slices.CompactFunc(names, bytes.Equal)
 	for _, key := range names {
-		if err := u.w.mayWrite(key); err != nil {
+		if err := u.plan.mayWrite(key); err != nil {
 			return err
 		}
 		d, err := comparison{storedKeys{view: u.before}, storedKeys{view: u.after}}.read(key)
@@ -138,7 +135,7 @@ func (u *undoer) addNamedKeys() error {
 		}
 	}
 	for _, key := range names {
-		if err := u.w.rollBackKey(key, u.before); err != nil {
+		if err := u.plan.rollBackKey(key, u.before); err != nil {
 			return err
 		}
 	}
@@ -148,8 +145,8 @@ func (u *undoer) addNamedKeys() error {
 // addAllKeys adds the writes that revert the whole change. It checks all permissions first, because
 // a large undo writes its first transaction before it has seen the last key.
 func (u *undoer) addAllKeys() error {
-	c := u.w.c
-	found, err := surveyChange(u.w.job, c, u.after)
+	c := u.plan.caller
+	found, err := surveyChange(u.plan.ctx, c, u.after)
 	switch {
 	case err != nil:
 		return err
@@ -158,7 +155,7 @@ func (u *undoer) addAllKeys() error {
 	case !found.readable:
 		return apierror.New("not_found", "index %d has changed no key that you may read: choose a change from the log", u.Index)
 	case found.readOnly != nil:
-		return u.w.mayWrite(found.readOnly)
+		return u.plan.mayWrite(found.readOnly)
 	case found.hidden && !u.Partial:
 		refusal := permission.Refuse(c.Identity(), fmt.Sprint("keys: write for each key of index ", u.Index))
 		refusal.Text += "; to undo only the keys that you may read, name them or allow a partial undo"
@@ -167,14 +164,14 @@ func (u *undoer) addAllKeys() error {
 	u.incomplete = found.isIncomplete()
 	// If the survey found all keys and the history loses one now, the undo must fail. Otherwise its
 	// result would claim to be complete.
-	return u.after.Changed(u.w.job, history.EntryOptions{Partial: found.lost != nil}, func(key []byte) error {
+	return u.after.Changed(u.plan.ctx, history.EntryOptions{Partial: found.lost != nil}, func(key []byte) error {
 		if found.hidden && !allows(c, acl.Read, key) {
 			return nil
 		}
-		if err := u.w.mayWrite(key); err != nil { // the policies may have changed since the survey
+		if err := u.plan.mayWrite(key); err != nil { // the policies may have changed since the survey
 			return err
 		}
-		return u.w.rollBackKey(key, u.before)
+		return u.plan.rollBackKey(key, u.before)
 	})
 }
 

@@ -1,0 +1,123 @@
+package kv
+
+import (
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/service/request"
+)
+
+const (
+	// maxChunkBytes bounds the encoded operations of one entry. The rest is for the message, and
+	// for the header, which has no idempotency key.
+	maxChunkBytes = command.MaxEntryBytes - 1024
+	// opFraming is the most bytes that the tag and the length of an operation take.
+	opFraming = 4
+	// maxDeletionSearches bounds the missing keys for which a rewrite searches the history to find
+	// who has deleted them.
+	maxDeletionSearches = wire.MaxApplyKeys
+)
+
+// planner turns the differences of a rewrite into writes. It passes each full chunk to the
+// committer, so its memory does not grow with the number of keys.
+type planner struct {
+	*rewriteJob
+	commit committer
+	chunk  []plannedWrite
+	// size is the encoded size of chunk.
+	size int
+	// searches counts the deletions that replacedWrite has looked for.
+	searches int
+}
+
+// plannedWrite is an operation of a rewrite, and the change that it replaces.
+type plannedWrite struct {
+	op       *command.Op
+	replaced Version
+}
+
+// newPlanner returns a planner, whose flush must be called after the last difference.
+func newPlanner(j *rewriteJob, o commitOptions) *planner {
+	return &planner{rewriteJob: j, commit: committer{rewriteJob: j, commitOptions: o}}
+}
+
+// needsWrite reports whether a key differs and no session holds it. It counts the other keys.
+func (p *planner) needsWrite(d Difference) bool {
+	switch {
+	case SameContent(d.Before, d.After):
+		p.report.unchanged++
+	case d.Before.GetSession() != "":
+		p.report.skipped.add(d.Key)
+		p.report.locked = true
+	default:
+		return true
+	}
+	return false
+}
+
+// add adds the write that gives a key the value and the flags of d.After, and ttl unless it is 0.
+func (p *planner) add(d Difference, ttl time.Duration) error {
+	op := &command.Op{Kind: command.Op_DELETE, Key: d.Key, Cas: new(d.Before.GetModifyIndex())}
+	if d.After != nil {
+		op.Kind = command.Op_SET
+		op.Value = d.After.Value
+		op.Flags = d.After.Flags
+		op.Ttl = int64(ttl)
+	}
+	size := proto.Size(op) + opFraming
+	if len(p.chunk) == command.MaxOps || p.size+size > maxChunkBytes {
+		p.commit.chunked = true
+		if err := p.flush(); err != nil {
+			return err
+		}
+	}
+	if len(p.chunk) == 0 {
+		p.report.chunks++
+	}
+	replaced, err := p.replacedWrite(d)
+	if err != nil {
+		return err
+	}
+	p.chunk = append(p.chunk, plannedWrite{op: op, replaced: replaced})
+	p.size += size
+	return nil
+}
+
+// flush passes the chunk to the committer, and begins the next.
+func (p *planner) flush() error {
+	chunk := p.chunk
+	p.chunk, p.size = nil, 0
+	return p.commit.write(chunk)
+}
+
+// replacedWrite returns the change that the write for d replaces, without its record. The index is
+// 0 if it is unknown. That is usually the key's last change in the compared state. It is a later
+// one if someone has written the same content since, which is no conflict.
+func (p *planner) replacedWrite(d Difference) (Version, error) {
+	if p.report.newest == nil {
+		newest, err := p.writer.View()
+		if err != nil {
+			return Version{}, err
+		}
+		p.report.newest = newest
+	}
+	state := p.report.newest
+	stored, err := request.OptionalKV(state, d.Key)
+	if err != nil {
+		return Version{}, err
+	}
+	if !SameContent(stored, d.Before) { // a conflict, or the write of an earlier attempt
+		state, stored = p.commit.from, d.Before
+	}
+	if stored != nil {
+		return versionOf(stored), nil
+	}
+	if p.searches == maxDeletionSearches {
+		return Version{}, nil
+	}
+	p.searches++
+	return lastDeletion(p.ctx, state, d.Key)
+}

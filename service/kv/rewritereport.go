@@ -1,0 +1,168 @@
+package kv
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/service/request"
+)
+
+const (
+	// maxLeftKeys is how many keys a result names of each kind that is not written.
+	maxLeftKeys = 10
+	// maxNamedKeys bounds the keys that a result names. Each author of replaced writes gets only
+	// some of them, so that one key of a colleague appears among thousands of a pipeline.
+	maxNamedKeys      = 1000
+	maxNamedPerAuthor = 100
+	// reservedForAuthors is how many of these places are reserved for authors who have none yet.
+	reservedForAuthors = 200
+)
+
+// report collects the result of a rewrite. It names the keys and the writes that they replace, so
+// that the user notices a colleague's work among them.
+type report struct {
+	// newest is the state at the first planned write, from which the replaced writes are named.
+	newest request.View
+
+	chunks, created, updated, deleted, unchanged, withheld, conflicts uint64
+	skipped                                                           leftKeys
+	// named has keys that are written, or would be without dryRun and allOrNothing.
+	named, namedConflicts namedKeys
+	// commonPrefix is the longest prefix of all written keys.
+	commonPrefix []byte
+	// locked is set if a skipped key is held by a session. The other skipped keys withhold nothing,
+	// because their old values were only meant to last as long as a TTL or a session.
+	locked bool
+	// earlier counts those of the written keys that an earlier attempt has written.
+	earlier uint64
+	// first and last are the indexes of the writes, including those of earlier attempts; 0 = none.
+	first, last uint64
+}
+
+func (r *report) close() {
+	if r.newest != nil {
+		r.newest.Close()
+	}
+}
+
+// written returns the number of keys that are written, or that a dry run would write.
+func (r *report) written() uint64 { return r.created + r.updated + r.deleted }
+
+// count adds written keys to the result.
+func (r *report) count(writes []plannedWrite) {
+	r.name(writes)
+	for _, w := range writes {
+		if r.commonPrefix == nil {
+			r.commonPrefix = w.op.Key
+		}
+		for !bytes.HasPrefix(w.op.Key, r.commonPrefix) {
+			r.commonPrefix = r.commonPrefix[:len(r.commonPrefix)-1]
+		}
+		switch kindOf(w.op) {
+		case wire.KeyDeleted:
+			r.deleted++
+		case wire.KeyCreated:
+			r.created++
+		default:
+			r.updated++
+		}
+	}
+}
+
+// withhold adds the keys that a conflict or a lock keeps from being written.
+func (r *report) withhold(writes []plannedWrite) {
+	r.withheld = uint64(len(writes))
+	r.name(writes)
+}
+
+// addEarlier is for a chunk that has nothing left to write. It counts the keys of an earlier
+// attempt as written, and no longer as unchanged.
+func (r *report) addEarlier(e *earlierAttempt) {
+	if e.index == 0 {
+		return
+	}
+	r.unchanged -= uint64(len(e.writes))
+	r.earlier += uint64(len(e.writes))
+	r.count(e.writes)
+	r.wroteAt(e.index)
+}
+
+// addConflict counts a key that has changed since the compared state, and names its last change in
+// the newest state.
+func (r *report) addConflict(ctx context.Context, newest request.View, since Difference) error {
+	r.conflicts++
+	if r.conflicts > maxLeftKeys {
+		return nil
+	}
+	last, err := newestVersion(ctx, newest, since.Key)
+	if err != nil {
+		return err
+	}
+	r.namedConflicts.add(newest, since.Key, since.Kind(), last)
+	return nil
+}
+
+func (r *report) name(writes []plannedWrite) {
+	for _, w := range writes {
+		r.named.add(r.newest, w.op.Key, kindOf(w.op), w.replaced)
+	}
+}
+
+func (r *report) wroteAt(index uint64) {
+	r.first = min(cmp.Or(r.first, index), index)
+	r.last = max(r.last, index)
+}
+
+// kindOf is Difference.Kind for an operation of a rewrite.
+func kindOf(op *command.Op) string {
+	switch {
+	case op.Kind == command.Op_DELETE:
+		return wire.KeyDeleted
+	case op.GetCas() == 0:
+		return wire.KeyCreated
+	}
+	return wire.KeyUpdated
+}
+
+// leftKeys counts keys that differ from the wanted state and are not written, and names the first.
+type leftKeys struct {
+	count uint64
+	names []wire.EncodedKey
+}
+
+func (l *leftKeys) add(key []byte) {
+	l.count++
+	if l.count <= maxLeftKeys {
+		l.names = append(l.names, wire.KeyOf(key))
+	}
+}
+
+// namedKeys collects the keys for a result.
+type namedKeys struct {
+	list      []wire.KeyChange
+	perAuthor map[string]int
+}
+
+// add names a key, unless a bound is reached. last is a change of the key up to v.
+func (n *namedKeys) add(v request.View, key []byte, kind string, last Version) {
+	own := n.perAuthor[last.Author]
+	free := maxNamedKeys - len(n.list)
+	if free == 0 || own == maxNamedPerAuthor || (own > 0 && free <= reservedForAuthors) {
+		return
+	}
+	if n.perAuthor == nil {
+		n.perAuthor = map[string]int{}
+	}
+	n.perAuthor[last.Author]++
+	change := wire.KeyChange{EncodedKey: wire.KeyOf(key), Kind: kind, Index: last.Index, Author: last.Author}
+	if !last.Time.IsZero() {
+		change.Time = wire.FormatTime(last.Time)
+	}
+	_ = last.readAnnotation(v) // a missing message must not fail a write that has succeeded
+	change.Message = last.Message
+	change.Undoes = last.Undoes
+	n.list = append(n.list, change)
+}
