@@ -95,7 +95,7 @@ func checkedChanges(c *request.Caller, state *registrystate.State, fn catalog.Ed
 		return registrystate.Changes{}, err
 	}
 	b := registry.BatchOf(e.Changes())
-	if err := cmp.Or(request.AuthorizeBatch(c, b), validateBatch(b)); err != nil {
+	if err := cmp.Or(request.AuthorizeCommand(c, b), validateBatch(b)); err != nil {
 		return registrystate.Changes{}, err
 	}
 	e.MakeCheckIDsUnique()

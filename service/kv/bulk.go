@@ -64,7 +64,8 @@ type Write struct {
 	// Txn is the command of the write's own route. WriteEach sets it for an Op.
 	Txn *Txn
 	// WriteEach sets either Err, or Result for an Op, or TxnResult. If Err is set before, this
-	// attempt does not apply the write. It may still get the result of an earlier attempt.
+	// attempt does not apply the write. It may still get the result of an earlier attempt, if the
+	// caller has the permissions for the write.
 	Result    *OpResult
 	TxnResult *TxnResult
 	Err       error
@@ -190,6 +191,12 @@ func (b *bulk) writeGroup(ctx context.Context, writes []*Write, key string) {
 		part := res.Parts[i]
 		if part.Code == command.Result_SKIPPED {
 			b.start(writes[i:i+1], func() { b.writeAlone(ctx, w, subkey(key, i)) })
+			continue
+		}
+		// The result may be that of an earlier attempt, whose token had more permissions. Unlike
+		// w.Caller, c has the permissions that the log has just confirmed.
+		if err := request.AuthorizeCommand(c, w.Txn); err != nil {
+			fail(writes[i:i+1], err)
 			continue
 		}
 		part.Index = res.Index

@@ -52,8 +52,8 @@ func (c *Caller) mayPropose(m proto.Message) error {
 	return nil
 }
 
-// AuthorizeBatch returns the error with which Apply would refuse a batch for its permissions.
-func AuthorizeBatch(c *Caller, b *command.Batch) error { return c.mayPropose(b) }
+// AuthorizeCommand returns the error with which Apply would refuse a command for its permissions.
+func AuthorizeCommand(c *Caller, m proto.Message) error { return c.mayPropose(m) }
 
 // mayProposePart checks one command of a batch. Its names are not in the path of the request.
 func (c *Caller) mayProposePart(p *command.Part) error {

@@ -42,7 +42,8 @@ func Propose(ctx context.Context, b *Backend, c *Caller, m proto.Message) (*comm
 }
 
 // ProposeBulk is Propose for writes that are admitted. A retry may admit others, so the idempotency
-// key stands for the request, of which hash is the Origin.Hash.
+// key stands for the request, of which hash is the Origin.Hash. The result can therefore have
+// parts that this attempt has left out: check each with AuthorizeCommand before a client gets it.
 func ProposeBulk(ctx context.Context, b *Backend, c *Caller, bulk *command.Bulk, hash []byte) (*command.Result, error) {
 	return b.propose(ctx, c, bulk, hash, c.mayPropose)
 }

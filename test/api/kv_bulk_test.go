@@ -210,9 +210,59 @@ func TestARepeatedBulkSurvivesAChangeOfPermissions(t *testing.T) {
 	request := keyedBulkOf("k", addOp("a"), addOp("b"), addOp("c"))
 	first := wantStatuses(t, s.Post("/bulk", request, "X-Konsul-Token", secret), 200, 200, 403)
 	local.SetPolicy(t, policy, `{"keys":{"b":"write","c":"write"}}`)
-	second := wantStatuses(t, s.Post("/bulk", request, "X-Konsul-Token", secret), 200, 200, 200)
-	require.Equal(t, first[:2], second[:2])
-	require.Equal(t, second, wantStatuses(t, s.Post("/bulk", request, "X-Konsul-Token", secret), 200, 200, 200))
+	second := wantStatuses(t, s.Post("/bulk", request, "X-Konsul-Token", secret), 403, 200, 200)
+	require.Equal(t, first[1], second[1])
+	local.SetPolicy(t, policy, `{"keys":{"":"write"}}`)
+	third := wantStatuses(t, s.Post("/bulk", request, "X-Konsul-Token", secret), 200, 200, 200)
+	require.Equal(t, []bulkResult{first[0], first[1], second[2]}, third)
+}
+
+func TestAWeakerTokenWithTheSameNameGetsNoStoredResult(t *testing.T) {
+	t.Parallel()
+	local := apitest.NewLocal(t)
+	admin, _ := local.Token(t, `{"acl":"write"}`, 0)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, local, apitest.SomeCluster())
+	tokenWith := func(rules string) string {
+		_, policy := local.Token(t, rules, 0)
+		spec := fmt.Sprintf(`{"name":"shop","policies":[%q]}`, policy)
+		return s.Post("/acl/tokens", spec, "X-Konsul-Token", admin).String("secret")
+	}
+	strong := tokenWith(`{"keys":{"":"write"}}`)
+	weak := tokenWith(`{"keys":{"open/":"write"}}`)
+
+	compare := `{"op":"txn","txn":{"compare":[{"key":"pin","target":"value","op":"=","value":"1"}],"then":[` + setOp("open/a") + `]}}`
+	conflict := `{"op":"delete","key":"vault","cas":9}`
+	bulk := keyedBulkOf("k", addOp("open/n"), addOp("income"), compare, conflict)
+	first := wantStatuses(t, s.Post("/bulk", bulk, "X-Konsul-Token", strong), 200, 200, 200, 409)
+	second := wantStatuses(t, s.Post("/bulk", bulk, "X-Konsul-Token", weak), 200, 403, 403, 403)
+	require.Equal(t, first[0], second[0])
+
+	for target, body := range map[string]string{
+		"/add?key=income&delta=1": "",
+		"/txn":                    `{"then":[` + setOp("open/a") + "," + getOp("income") + `]}`,
+		"/batch/delete":           `{"keys":["open/a","vault"]}`,
+	} {
+		s.Post(target, body, "Idempotency-Key", target, "X-Konsul-Token", strong).Want(200)
+		s.Post(target, body, "Idempotency-Key", target, "X-Konsul-Token", weak).Want(403)
+	}
+}
+
+func TestAPermissionThatEndsDuringARetryHidesTheStoredResult(t *testing.T) {
+	t.Parallel()
+	local := apitest.NewLocal(t)
+	secret, policy := local.Token(t, `{"keys":{"a":"write","b":"write"}}`, 0)
+	var proposals atomic.Int64
+	node := &apitest.Node{Node: local, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
+		n := proposals.Add(1)
+		if n == 2 {
+			local.SetPolicy(t, policy, `{"keys":{"b":"write"}}`)
+		}
+		return local.Apply(ctx, p)
+	}}
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, node, apitest.SomeCluster())
+	request := keyedBulkOf("k", addOp("a"), addOp("b"))
+	wantStatuses(t, s.Post("/bulk", request, "X-Konsul-Token", secret), 200, 200)
+	wantStatuses(t, s.Post("/bulk", request, "X-Konsul-Token", secret), 403, 200)
 }
 
 func TestAPermissionThatEndsBeforeTheEntryRefusesOnlyItsWrite(t *testing.T) {
