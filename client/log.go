@@ -39,6 +39,9 @@ type LogEntry struct {
 	Message string `json:"message,omitempty"`
 	// Undoes is the index of the change that this one reverts; 0 = it is no undo.
 	Undoes uint64 `json:"undoes,omitempty"`
+	// Independent reports that independent writes share the index, such as concurrent calls of one
+	// client. Its undo needs UndoOptions.Keys.
+	Independent bool `json:"independent,omitempty"`
 	// Kind is "created", "updated" or "deleted".
 	Kind string `json:"kind"`
 	Key  string `json:"-"`

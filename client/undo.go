@@ -7,9 +7,10 @@ import (
 
 // UndoOptions select a change, or some of its keys.
 type UndoOptions struct {
-	// Index is that of the change. Concurrent writes of one client can share an index.
+	// Index is that of the change.
 	Index uint64
 	// Keys are up to 1,024 exact names, which the change must have written; none = all its keys.
+	// They are required if independent writes share the index; see [LogEntry.Independent].
 	Keys []string
 	// Cluster, DryRun and Message are as in [RollbackOptions].
 	Cluster string

@@ -81,6 +81,7 @@ type logEntry struct {
 	Undoes  uint64 `json:"undoes,omitzero"`
 	Kind    string `json:"kind"`
 	wire.EncodedKey
+	Independent   bool `json:"independent,omitzero"`
 	BeforeHistory bool `json:"before_history,omitzero"`
 	Omitted       int  `json:"omitted,omitzero"`
 }
@@ -88,6 +89,7 @@ type logEntry struct {
 func newLogEntry(e kv.LogEntry) *logEntry {
 	out := &logEntry{
 		Index: e.Index, Author: e.Author, Message: e.Message, Undoes: e.Undoes, Kind: e.Kind, EncodedKey: wire.KeyOf(e.Key),
+		Independent:   e.Independent,
 		BeforeHistory: e.BeforeHistory, Omitted: e.Omitted,
 	}
 	if !e.Time.IsZero() {

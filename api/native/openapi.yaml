@@ -328,7 +328,7 @@ paths:
         - $ref: "#/components/parameters/WithMessage"
         - $ref: "#/components/parameters/DryRun"
       requestBody:
-        description: Revert only these keys of the change.
+        description: Revert only these keys of the change. A change that the log marks as `independent` requires them.
         content: {application/json: {schema: {$ref: "#/components/schemas/BatchKeys"}}}
       responses:
         "200":
@@ -2158,6 +2158,7 @@ components:
       additionalProperties: false
       required: [index, kind, key]
       properties:
+        independent: {type: boolean, description: "Independent writes share this index, so its undo must name keys."}
         before_history: {type: boolean, description: "It is the key's last write before the history, and cannot be undone."}
         index: {$ref: "#/components/schemas/Index"}
         time: {$ref: "#/components/schemas/ChangeTime"}

@@ -21,6 +21,8 @@ type change struct {
 	By      author
 	Message string
 	Undoes  uint64
+	// Independent is as in kv.LogEntry. The viewer then selects the keys of an undo.
+	Independent bool
 	// Keys are the first keys in byte order, and More counts the others.
 	Keys []changedKey
 	More int
@@ -35,10 +37,20 @@ type changedKey struct {
 	Name, Kind string
 	Diff       []line
 	Undo       undoEffect
+	// ReadOnly is set if the viewer may not write the key.
+	ReadOnly bool
 }
 
 // Total returns the number of keys.
 func (ch change) Total() int { return len(ch.Keys) + ch.More }
+
+// mayUndo reports whether the viewer may write all of Keys, or one if the undo selects its keys.
+func (ch change) mayUndo() bool {
+	if ch.Independent {
+		return slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return !k.ReadOnly })
+	}
+	return !slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return k.ReadOnly })
+}
 
 // changesOf converts a log for the templates.
 func changesOf(c *call, log kv.Log) (all []change) {
@@ -46,17 +58,16 @@ func changesOf(c *call, log kv.Log) (all []change) {
 		if i == 0 || e.Index != log.Changes[i-1].Index {
 			all = append(all, change{
 				Index: e.Index, Time: e.Time, By: author(e.Author), Message: e.Message, Undoes: e.Undoes,
-				InHistory: !e.BeforeHistory,
+				InHistory: !e.BeforeHistory, Independent: e.Independent,
 			})
 		}
 		ch := &all[len(all)-1]
-		ch.Keys = append(ch.Keys, changedKey{Name: string(e.Key), Kind: e.Kind})
+		ch.Keys = append(ch.Keys, changedKey{Name: string(e.Key), Kind: e.Kind, ReadOnly: !mayWrite(c, string(e.Key))})
 		ch.More = e.Omitted
 	}
 	for i, ch := range all {
-		refused := slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return !mayWrite(c, k.Name) })
 		// An undo does not bring back a key whose TTL has ended.
-		all[i].Undoable = !refused && ch.InHistory && !ch.By.Expiry()
+		all[i].Undoable = ch.mayUndo() && ch.InHistory && !ch.By.Expiry()
 	}
 	return all
 }

@@ -62,9 +62,9 @@ func changePage(c *call) error {
 			return err
 		}
 		d["Incomplete"] = incomplete
-		d["Command"] = wire.UndoCommand("", index, index, "")
-		d["HasEffect"] = ch.More > 0 || slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return k.Undo.Writes })
 	}
+	d["Command"] = wire.UndoCommand("", index, index, "")
+	d["HasEffect"] = ch.More > 0 || slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return k.Undo.Writes })
 	if ch.More > 0 || log.Next != "" {
 		last := log.Changes[len(log.Changes)-1]
 		d["MoreKeys"] = link("/ui/activity/change", "index", index, "values", values, "after", kv.LogCursor(index, last.Key))
@@ -145,6 +145,9 @@ func undoChange(c *call) error {
 		return err
 	}
 	o := kv.UndoOptions{Index: index, Partial: c.get("partial") != ""}
+	for _, name := range c.params["key"] {
+		o.Keys = append(o.Keys, []byte(unquote(name)))
+	}
 	result, err := c.ui.svc.KV.Undo(c.Context(), c.Caller(), o)
 	if err != nil {
 		return err
@@ -156,6 +159,8 @@ func undoChange(c *call) error {
 	outcome := "undone"
 	if result.Incomplete {
 		outcome = "partly undone"
+	} else if len(o.Keys) > 0 {
+		outcome = "undone for the selected keys"
 	}
 	notice := fmt.Sprintf("The change at index %d is %s. Keys changed back: %d.", index, outcome, undone)
 	return c.done(nil, "/ui/activity", notice+firstNames(result.Keys))

@@ -44,6 +44,8 @@ type Version struct {
 	// KV is the record without its deadline; nil for a deletion.
 	KV *record.KV
 
+	// independent is as in record.Annotation. It is set like Message.
+	independent bool
 	// annotationRead is set once Message and Undoes have been looked up.
 	annotationRead bool
 }
@@ -62,6 +64,7 @@ func (change *Version) readAnnotation(v request.View) error {
 func (change *Version) setAnnotation(annotation *record.Annotation) {
 	change.Message = annotation.GetMessage()
 	change.Undoes = annotation.GetUndoes()
+	change.independent = annotation.GetIndependent()
 	change.annotationRead = true
 }
 

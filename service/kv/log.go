@@ -61,6 +61,9 @@ type LogEntry struct {
 	Author  string
 	Message string
 	Undoes  uint64
+	// Independent is set if independent writes share the index, even if the page shows only one of
+	// them. Its undo needs UndoOptions.Keys.
+	Independent bool
 	// Kind is wire.KeyCreated, wire.KeyUpdated or wire.KeyDeleted.
 	Kind string
 	Key  []byte

@@ -103,6 +103,6 @@ func logEntryOf(e history.LogEntry) LogEntry {
 	}
 	return LogEntry{
 		Index: e.Index, Time: record.WallTime(e.Time), Author: e.Author, Message: e.Message, Undoes: e.Undoes,
-		Kind: kind, Key: e.Key, BeforeHistory: e.BeforeHistory,
+		Kind: kind, Key: e.Key, BeforeHistory: e.BeforeHistory, Independent: e.Independent,
 	}
 }

@@ -23,14 +23,15 @@ type earlierAttempt struct {
 //
 // An attempt completes the chunk at one index, so only the newest transaction counts. An older one
 // is something else, such as a key that the user has repaired by hand. An undo that began there
-// would also revert all unrelated writes since.
+// would also revert all unrelated writes since. An attempt never shares its index with
+// independent writes.
 func (e *earlierAttempt) consider(ctx context.Context, v request.View, w plannedWrite) error {
 	last, err := newestVersion(ctx, v, w.op.Key)
 	if err != nil || last.Index <= e.after || last.Author != e.author {
 		return err
 	}
 	err = last.readAnnotation(v)
-	if err != nil || last.Undoes != e.undoes || last.Index < e.index {
+	if err != nil || last.independent || last.Undoes != e.undoes || last.Index < e.index {
 		return err
 	}
 	if last.Index > e.index {

@@ -40,6 +40,7 @@ type UndoOptions struct {
 	// Index is the index of the log entry that made the change.
 	Index uint64
 	// Keys are exact names, all of which the change must have written; none = all its keys.
+	// They are required if independent writes share the index.
 	Keys [][]byte
 	// Partial writes the other keys if some are conflicts, locked, hidden from the caller, or no
 	// longer in the history.
@@ -147,6 +148,9 @@ func (u *undoer) addNamedKeys() error {
 func (u *undoer) addAllKeys() error {
 	c := u.plan.caller
 	found, err := surveyChange(u.plan.ctx, c, u.after)
+	if err == nil && found.readable {
+		err = u.checkOneWrite()
+	}
 	switch {
 	case err != nil:
 		return err
@@ -173,6 +177,22 @@ func (u *undoer) addAllKeys() error {
 		}
 		return u.plan.rollBackKey(key, u.before)
 	})
+}
+
+// checkOneWrite returns an error unless the change is known to be a single write. The keys that the
+// caller sees cannot show that, because others may be hidden or have left the history.
+func (u *undoer) checkOneWrite() error {
+	const advice = "name the keys that you want to revert"
+	annotation, err := u.after.Annotation(u.Index)
+	switch {
+	case err != nil:
+		return err
+	case annotation == nil:
+		return apierror.BadRequest("this node's history does not say whether independent writes share index %d: %s", u.Index, advice)
+	case annotation.Independent:
+		return apierror.BadRequest("independent writes share index %d, so it cannot be undone as a whole: %s", u.Index, advice)
+	}
+	return nil
 }
 
 // changeSurvey says which kinds of keys a change has, from the view of one caller.

@@ -19,6 +19,7 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
@@ -110,6 +111,67 @@ func TestAnUndoSelectsAmongTransactionsWithOneIndex(t *testing.T) {
 	s.Post(undoIndex(res[0].Index), `{"keys":["a"]}`).Want(200)
 	s.Get("/kv/a").Want(404)
 	s.Get("/kv/b").Want(200)
+}
+
+func TestAnUndoNeedsKeysIfSeveralWritesOfItsIndexHadAnEffect(t *testing.T) {
+	t.Parallel()
+	s, local := apitest.StartLocal(t)
+	now := time.Now()
+	local.Wall = func() time.Time { return now } // entries with one time can share an annotation
+	for _, test := range []struct {
+		second      string
+		independent bool
+	}{
+		{setOp("b"), true},
+		{`{"op":"set","key":"b","value":"","cas":0}`, false},
+		{addOp("n"), true},
+		{`{"op":"delete","key":"missing"}`, false},
+		{`{"op":"delete","key":"b"}`, true},
+		{txnOp(setOp("c") + "," + addOp("text")), false},
+	} {
+		s.Put("/kv/text", "x").Want(200)
+		index := s.Post("/bulk", bulkOf(txnOp(addOp("a1")+","+addOp("a2")), test.second)).Want(200).Index()
+		log := string(s.Get("/changes?key=a1&limit=1").Want(200).Body)
+		require.Equal(t, test.independent, strings.Contains(log, `"independent":true`), test.second)
+		if !test.independent {
+			s.Post(undoIndex(index), "").Want(200)
+			continue
+		}
+		for _, query := range []string{"", "&partial", "&dry_run"} {
+			s.Post(undoIndex(index)+query, "").Want(400, "bad_request")
+		}
+		require.Equal(t, index, local.Published())
+	}
+}
+
+// viewWithoutAnnotations is a state beside a gap in the history.
+type viewWithoutAnnotations struct{ service.StateView }
+
+func (viewWithoutAnnotations) Annotation(uint64) (*record.Annotation, error) { return nil, nil }
+
+func TestAnUndoNeedsKeysIfItsAnnotationIsLost(t *testing.T) {
+	t.Parallel()
+	local := apitest.NewLocal(t)
+	node := &apitest.Node{Node: local, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+		v, info, err := local.View(ctx, o)
+		return viewWithoutAnnotations{v}, info, err
+	}}
+	s := apitest.Start(t, apitest.Config{}, node, apitest.SomeCluster())
+	s.Put("/kv/first", "").Want(200)
+	index := s.Post("/bulk", bulkOf(setOp("a"), setOp("b"))).Want(200).Index()
+	require.Contains(t, s.Post(undoIndex(index), "").Want(400).String("error"), "does not say")
+	s.Post(undoIndex(index), `{"keys":["a"]}`).Want(200)
+}
+
+// Otherwise the result would offer the undo of an index that also has unrelated writes.
+func TestARollbackDoesNotTakeIndependentWritesForItsEarlierAttempt(t *testing.T) {
+	t.Parallel()
+	s, _ := apitest.StartLocal(t)
+	good := s.Put("/kv/a", "v").Want(200).Index()
+	bad := s.Put("/kv/a", "bad").Want(200).Index()
+	wantStatuses(t, s.Post("/bulk", bulkOf(setOp("a"), setOp("order"))), 200, 200)
+	result := s.Post(fmt.Sprintf("/rollback?key=a&to=%d&from=%d", good, bad), "").Want(200)
+	require.Zero(t, rolledBack(t, result.Body).LastIndex)
 }
 
 func TestABulkBeyondTheLimitsOfOneEntrySucceeds(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"sort"
+	"strings"
 	"time"
 
 	"github.com/neogan74/konsul/fsm/command"
@@ -105,10 +106,12 @@ func (c *checker) seenBefore(at time.Duration) sighting {
 	return c.seen[sort.Search(len(c.seen), func(i int) bool { return c.seen[i].at >= at })-1]
 }
 
-// checkStatus reports errors that no fault explains. All requests of the workload are valid.
+// checkStatus reports errors that no fault explains. All requests of the workload are valid, except
+// for some undos, which checkUndo judges.
 func (c *checker) checkStatus(call *call) {
 	isError := call.status >= 400
-	isInvalid := call.status == http.StatusBadRequest || call.status == http.StatusInternalServerError
+	isUndo := strings.HasPrefix(call.request.target, "/undo?")
+	isInvalid := (call.status == http.StatusBadRequest && !isUndo) || call.status == http.StatusInternalServerError
 	if isInvalid || (isError && call.failure.Code == "") {
 		c.report(call, "the contract has no such error for this request")
 	}

@@ -149,6 +149,7 @@ func (l losses) expected(want, got loggedChange) loggedChange {
 
 func (c loggedChange) withoutAnnotation() loggedChange {
 	c.Message, c.Undoes = "", 0
+	c.Independent = false
 	if c.Kind == "deleted" {
 		c.Time, c.Author = 0, ""
 	}

@@ -36,6 +36,7 @@ func (c *checker) checkReplaced(p *plan, got loggedChange, end uint64) {
 			state = p.response.From
 		}
 		want := c.lastChange(state, got.Key)
+		want.Independent = false
 		possible = append(possible, want)
 		got.Kind = want.Kind // the response has the kind of the new write
 		mayBeLost := want.Index <= p.lost.upTo(needOfChange(got.Key))

@@ -255,6 +255,9 @@ func (p *plan) permits(index uint64, txn *command.Txn) error {
 	if txn.Undoes != p.undoes() {
 		return fmt.Errorf("it is marked as the undo of index %d instead of %d", txn.Undoes, p.undoes())
 	}
+	if p.lacksKeys() {
+		return errors.New("it undoes independent writes as a whole")
+	}
 	if p.isUndo && !p.hasChange() {
 		return errors.New("it undoes a change that does not exist")
 	}

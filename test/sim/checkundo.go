@@ -11,6 +11,13 @@ func (c *checker) checkUndo(p *plan) {
 	case p.failure.Code == "compacted":
 		// An undo has no prefix, so its oldest index may be that of all keys.
 		c.checkOldest(p.call, p.to, p.undoLostUpTo(), p.lost.upTo(need{}))
+	case p.status == http.StatusBadRequest:
+		mayLackAnnotation := p.keys == nil && p.from <= p.lost.all
+		if !p.lacksKeys() && !mayLackAnnotation {
+			c.report(p.call, "an undo is refused without a cause")
+		}
+	case p.status == http.StatusOK && p.lacksKeys():
+		c.report(p.call, "an undo without keys accepts independent writes")
 	case p.status == http.StatusNotFound && p.hasChange():
 		c.report(p.call, "an undo does not find its change")
 	case p.status == http.StatusOK && !p.hasChange():
@@ -18,6 +25,11 @@ func (c *checker) checkUndo(p *plan) {
 	case p.response.Incomplete && (!p.partial || p.keys != nil || p.to >= p.undoLostUpTo()):
 		c.report(p.call, "an undo is incomplete without a cause")
 	}
+}
+
+// lacksKeys reports whether the request is an undo of independent writes that names no keys.
+func (p *plan) lacksKeys() bool {
+	return p.isUndo && p.keys == nil && p.at(p.from).independent
 }
 
 // undoes returns the index that the entry of a rewrite must name as undone; 0 = none.

@@ -79,6 +79,7 @@ func (r *run) startClients() {
 	r.startFollowers()
 	r.startCrowd(4*pause, (*client).writeInCrowd)
 	r.startCrowd(4*pause, (*client).getInCrowd)
+	r.startCrowd(8*pause, (*client).undoInCrowd)
 }
 
 // startClient starts a client that repeats a step, each time after a pause of up to pause.

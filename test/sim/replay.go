@@ -28,6 +28,8 @@ type version struct {
 	// message and undoes are those of the entry's transaction.
 	message string
 	undoes  uint64
+	// independent is set if several parts of the entry have changed keys.
+	independent bool
 	// now is the cluster time in the state, in nanoseconds.
 	now    int64
 	keys   map[string]fsmtest.KV
@@ -251,6 +253,8 @@ func (r *replayer) apply(e logEntry) {
 // the idempotency key, which is not that of any write.
 func (r *replayer) applyBulk(e logEntry, bulk *command.Bulk) {
 	result := r.applyToModel(e)
+	v := r.at(e.index)
+	v.independent = v.changingParts(bulk) > 1
 	for i, part := range result.Parts {
 		if part.Code == command.Result_SKIPPED || result.Index != e.index {
 			continue
@@ -259,6 +263,22 @@ func (r *replayer) applyBulk(e logEntry, bulk *command.Bulk) {
 		part.Index = e.index
 		r.addOutcome(identityOf(bulk.Parts[i], "", e.author), outcome{entry: e.index, result: part})
 	}
+}
+
+// changingParts counts the parts of the version's entry that have changed a key. It relies on
+// checkIndependent: no two parts write the same key.
+func (v *version) changingParts(bulk *command.Bulk) (n int) {
+	changed := map[string]bool{}
+	for _, e := range v.events("") {
+		changed[e.entry.Key] = true
+	}
+	hasChanged := func(op *command.Op) bool { return changed[string(op.Key)] }
+	for _, part := range bulk.Parts {
+		if slices.ContainsFunc(slices.Concat(part.Then, part.Else), hasChanged) {
+			n++
+		}
+	}
+	return n
 }
 
 func (r *replayer) applyToModel(e logEntry) *command.Result {

@@ -17,12 +17,14 @@ import (
 const (
 	configPrefix = "cfg/"
 	configLock   = configPrefix + "lock"
+	// orderPrefix has one key for each client of a crowd.
+	orderPrefix = "orders/"
 )
 
 // isRewritten reports whether rewrites may write a key. No other write of it may use
 // compare-and-set, because the checker recognizes the entries of rewrites by that.
 func isRewritten(key string) bool {
-	return strings.HasPrefix(key, configPrefix) || isSetting(key) || key == busyKey
+	return strings.HasPrefix(key, configPrefix) || strings.HasPrefix(key, orderPrefix) || isSetting(key) || key == busyKey
 }
 
 // configKeys has a key that begins with another, so that an exact name differs from a prefix.
@@ -158,6 +160,19 @@ func (c *client) useRewrites() {
 	if index != 0 && c.rand.IntN(3) == 0 {
 		c.rewrite(c.configUndo(index))
 	}
+}
+
+// undoInCrowd writes the client's own key, often at the same index as other clients do. Sometimes
+// it then undoes that index, with or without naming the key.
+func (c *client) undoInCrowd() {
+	key := orderPrefix + c.name
+	edit := c.write(c.anyNode(), single(fsmtest.Set(key, c.unique())), false)
+	if edit.status != http.StatusOK || c.rand.IntN(5) > 0 {
+		return
+	}
+	undo := pick(c.rand, undoOf(edit.index), undoOf(edit.index, key))
+	undo.partial = c.rand.IntN(2) == 0
+	c.rewrite(undo)
 }
 
 // configUndo may name a key twice, or one that the change has not written.

@@ -77,6 +77,8 @@ type loggedChange struct {
 	Author  string
 	Message string
 	Undoes  uint64
+	// Independent is only in the log, not in diffs or the results of rewrites.
+	Independent bool
 }
 
 // changesLimit is the size of a page of changes.
@@ -135,6 +137,7 @@ func (t *truth) changesUpTo(index uint64, prefix string) iter.Seq[loggedChange] 
 				change := logged(e.entry, e.deleted)
 				change.Message = v.message
 				change.Undoes = v.undoes
+				change.Independent = v.independent
 				if !yield(change) {
 					return
 				}

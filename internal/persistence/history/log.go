@@ -66,6 +66,8 @@ type LogEntry struct {
 	// Message and Undoes are as in record.Annotation; zero before the history.
 	Message string
 	Undoes  uint64
+	// Independent is as in record.Annotation.
+	Independent bool
 }
 
 // LogResult is the result of Reader.Log.
@@ -252,6 +254,7 @@ func (s *logScan) emit(p LogPosition, kv *record.KV, annotation *record.Annotati
 	e := LogEntry{
 		LogPosition: p, Deleted: kv == nil, BeforeHistory: p.Index <= s.start,
 		Time: annotation.GetTime(), Author: annotation.GetAuthor(), Message: annotation.GetMessage(), Undoes: annotation.GetUndoes(),
+		Independent: annotation.GetIndependent(),
 	}
 	if kv != nil {
 		e.Time, e.Author = kv.Time, kv.Author

@@ -34,7 +34,8 @@ func (t *Tx) Annotate(annotation *record.Annotation) (err error) {
 	// The leader gives one time to all entries that it appends together, so they share an
 	// annotation.
 	shared := last != nil && last.Time == annotation.Time && last.Author == annotation.Author &&
-		last.Message == annotation.Message && last.Undoes == annotation.Undoes
+		last.Message == annotation.Message && last.Undoes == annotation.Undoes &&
+		last.Independent == annotation.Independent
 	if annotation.DroppedAt == 0 && (!visible || shared) {
 		return nil
 	}

@@ -295,7 +295,10 @@ type Annotation struct {
 	// dropped_at is the index of the last entry that dropped the whole history; 0 = none.
 	DroppedAt uint64 `protobuf:"varint,6,opt,name=dropped_at,json=droppedAt,proto3" json:"dropped_at,omitempty"`
 	// undoes is the index of the change that the entry reverts; 0 = none.
-	Undoes        uint64 `protobuf:"varint,7,opt,name=undoes,proto3" json:"undoes,omitempty"`
+	Undoes uint64 `protobuf:"varint,7,opt,name=undoes,proto3" json:"undoes,omitempty"`
+	// independent is set if several transactions of the entry have changed keys. They share the
+	// entry only for speed, so an undo must not treat them as one change.
+	Independent   bool `protobuf:"varint,8,opt,name=independent,proto3" json:"independent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -377,6 +380,13 @@ func (x *Annotation) GetUndoes() uint64 {
 		return x.Undoes
 	}
 	return 0
+}
+
+func (x *Annotation) GetIndependent() bool {
+	if x != nil {
+		return x.Independent
+	}
+	return false
 }
 
 // Dropped is the value under "sys:dropped". It lists the prefixes whose history was dropped since the
@@ -2765,7 +2775,7 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\x04time\x18\t \x01(\x03R\x04time\x12\x16\n" +
 	"\x06author\x18\n" +
 	" \x01(\tR\x06author\x12\x18\n" +
-	"\acounter\x18\v \x01(\bR\acounter\"\xcd\x01\n" +
+	"\acounter\x18\v \x01(\bR\acounter\"\xef\x01\n" +
 	"\n" +
 	"Annotation\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x16\n" +
@@ -2776,7 +2786,8 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\fcluster_time\x18\x05 \x01(\x03R\vclusterTime\x12\x1d\n" +
 	"\n" +
 	"dropped_at\x18\x06 \x01(\x04R\tdroppedAt\x12\x16\n" +
-	"\x06undoes\x18\a \x01(\x04R\x06undoes\"F\n" +
+	"\x06undoes\x18\a \x01(\x04R\x06undoes\x12 \n" +
+	"\vindependent\x18\b \x01(\bR\vindependent\"F\n" +
 	"\aDropped\x12;\n" +
 	"\bprefixes\x18\x01 \x03(\v2\x1f.konsul.record.v1.DroppedPrefixR\bprefixes\"=\n" +
 	"\rDroppedPrefix\x12\x16\n" +

@@ -147,6 +147,9 @@ func changeHeader(e client.LogEntry) string {
 	if e.Undoes != 0 {
 		header += "  undo of " + number(e.Undoes)
 	}
+	if e.Independent {
+		header += "  (independent writes)"
+	}
 	if e.BeforeHistory {
 		header += "  (before the history)"
 	}

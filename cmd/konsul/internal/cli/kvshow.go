@@ -164,6 +164,8 @@ type shownKeyJSON struct {
 	Author  string    `json:"author,omitempty"`
 	Message string    `json:"message,omitempty"`
 	Undoes  uint64    `json:"undoes,omitempty"`
+	// Independent is as in client.LogEntry.
+	Independent bool `json:"independent,omitempty"`
 	// Incomplete is set if the history lacks other keys of the change.
 	Incomplete bool   `json:"incomplete,omitempty"`
 	Kind       string `json:"kind"`
@@ -179,6 +181,7 @@ func (p *changePrinter) print(differences ...client.Difference) (err error) {
 			err = printJSON(w, shownKeyJSON{
 				Index: p.index, Time: p.head.Time, Author: p.head.Author, Message: p.head.Message, Undoes: p.head.Undoes,
 				Incomplete: p.lost, Kind: d.Kind, EncodedKey: wire.KeyOf([]byte(d.Key)), Before: d.Before, After: d.After,
+				Independent: p.head.Independent,
 			})
 		} else {
 			diff := entryDiff(d.Before, d.After)
@@ -198,9 +201,14 @@ func (p *changePrinter) print(differences ...client.Difference) (err error) {
 func (p *changePrinter) printNotes(keys []string) {
 	w := p.cmd.ErrOrStderr()
 	command := undoCommand(p.cmd, "", p.index, p.index)
+	if p.lost {
+		fmt.Fprint(w, "\nthe history has lost the other keys of this change")
+	}
 	switch {
+	case p.head.Independent:
+		fmt.Fprintf(w, "\nindependent writes share this index; to revert one, name its keys: %s KEY...\n", command)
 	case p.lost:
-		fmt.Fprintf(w, "\nthe history has lost the other keys of this change\nto revert the keys above: %s --partial\n", command)
+		fmt.Fprintf(w, "\nto revert the keys above: %s --partial\n", command)
 	case len(keys) > 0:
 		fmt.Fprintf(w, "\nto revert only some keys: %s KEY...\n", command)
 	default:
