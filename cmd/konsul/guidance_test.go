@@ -64,6 +64,11 @@ func TestANodeGuidesANewUser(t *testing.T) {
 		"kv list app/*", "kv get app/*", "kv log app/*", "kv diff app/* --from 1",
 		"export --prefix app/* " + file, "import --prefix app/* " + file,
 		"kv rollback --prefix app/* --to 1", "kv delete app/*", "kv delete app/* --prefix",
+		"kv log --key app/*", "session end-delay app/* --prefix",
+	}
+	for _, line := range []string{"kv log --author ci/*", "service list --tag v*", "service list --detail --meta a=*"} {
+		_, stderr := konsul(line)
+		require.Contains(t, stderr, "must match exactly", line)
 	}
 	for _, line := range withPattern {
 		_, stderr := konsul(line)

@@ -207,6 +207,9 @@ func (p *Policy) add(r rule, n conffile.Node) (err error) {
 	if err != nil {
 		return err
 	}
+	if r.isPrefix && strings.HasSuffix(r.name, "*") {
+		return n.Errorf("%s ends in *, which is no wildcard in Consul or Konsul: remove the * or the rule", r)
+	}
 	// Consul accepts a level in any case, but knows only lower case when it merges rules.
 	if text, _ := n.Value.(string); text != strings.ToLower(text) && r.level != acl.Deny {
 		if slices.Contains(kindsWithoutNames, r.kind) {

@@ -58,6 +58,7 @@ func TestRulesThatCouldAllowMoreAreRefused(t *testing.T) {
 		`key "a" { polcy = "deny" }`:                             "one policy",
 		`key "a" { policy = "deny" policy = "write" }`:           "one policy",
 		`key_prefix { policy = "deny" }`:                         "one policy",
+		`key_prefix "a/*" { policy = "deny" }`:                   "no wildcard",
 		`key_prefix = "deny"`:                                    "must be an object",
 		`key "\xff" { policy = "deny" }`:                         "not UTF-8",
 		`acl = "write" acl = ""`:                                 "twice",
@@ -97,7 +98,7 @@ func TestNoCombinationOfPoliciesAllowsMoreThanInConsul(t *testing.T) {
 	seed := rand.Uint64()
 	r := rand.New(rand.NewPCG(seed, 0))
 	pick := func(of ...string) string { return of[r.IntN(len(of))] }
-	names := []string{"a", "ab", "abc", "b", "a*", "key:a", "prefix:"}
+	names := []string{"a", "ab", "abc", "b", "a*b", "key:a", "prefix:"}
 	exact := map[acl.Resource]string{acl.Keys: "key", acl.Services: "service", acl.Events: "event", acl.Agents: "agent", acl.Nodes: "node", acl.Hosts: "node", acl.NodeSessions: "session"}
 	for range 2000 {
 		var rules []consulRule

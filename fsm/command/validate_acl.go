@@ -114,6 +114,11 @@ func CheckTokenName(name string) error {
 	if strings.HasSuffix(name, record.UnverifiedSuffix) {
 		return &InvalidError{Field: "name", Problem: fmt.Sprintf("may not end with %q, which marks authors without a token", record.UnverifiedSuffix)}
 	}
+	// In denied_names a * would pass for a pattern. No token may have one either, so that every
+	// name can be denied.
+	if strings.Contains(name, "*") {
+		return &InvalidError{Field: "name", Problem: "may not contain *: there are no wildcards, so write each name in full"}
+	}
 	return checkID("name", name)
 }
 

@@ -86,6 +86,8 @@ func TestWhatIsRefused(t *testing.T) {
 		{"lease longer than heartbeat", "", []string{"--raft-leader-lease-timeout=2s"}, []string{"raft.leader_lease_timeout", "raft.heartbeat_timeout"}},
 		{"election shorter than heartbeat", "", []string{"--raft-election-timeout=10ms"}, []string{"raft.election_timeout", "raft.heartbeat_timeout"}},
 		{"allowed host with a port", "", []string{"--http-allowed-hosts=konsul.example:8500"}, []string{"http.allowed_hosts", "leave out the scheme and the port"}},
+		{"excluded pattern", "", []string{"--persistence-history-exclude=a/,secret/*"}, []string{"persistence.history_exclude", "no wildcards"}},
+		{"console link for a pattern", "", []string{"--http-console-links=*=http://lb:8500"}, []string{"http.console_links", "NODE-ID"}},
 		{"log level", "", []string{"--log-level=loud"}, []string{"log.level", "trace, debug"}},
 		{"Raft open to others", "", []string{"--raft-bind-addr=10.0.0.1:7000"}, []string{"raft.bind_addr", "konsul keygen --cluster", "tls.cluster_key_file", "permissive"}},
 		{"a certificate without its key", "", []string{"--tls-peer-cert-file=c", "--tls-peer-ca-file=a"}, []string{"tls.peer.key_file", "must be set"}},

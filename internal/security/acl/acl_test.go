@@ -298,6 +298,7 @@ func TestParseRefusesNamesThatMatchNothing(t *testing.T) {
 		`{"keys":{"a?":"deny"}}`:            `use "prefix:a"`,
 		`{"services":{"web-*":"deny"}}`:     `use "prefix:web-" for all services with that prefix, or "key:web-*"`,
 		`{"services":{"web/":"deny"}}`:      "no slash",
+		`{"keys":{"prefix:db-*":"deny"}}`:   `use "prefix:db-"`,
 		`{"keys":{"key:secret/*":"deny"}}`:  "",
 		`{"services":{"key:web-*":"deny"}}`: "",
 	} {

@@ -225,6 +225,8 @@ func CheckName(r Resource, text string) error {
 	switch {
 	case r.inCatalog() && strings.Contains(text, "/"):
 		return fmt.Errorf(`the names of %s have no slash: write one name, "prefix:" and the start of several, or "" for all`, r)
+	case strings.HasPrefix(text, prefixMark) && strings.HasSuffix(text, "*"):
+		return fmt.Errorf("rules have no wildcards: use %q for all %s with that prefix", strings.TrimRight(text, "*"), r)
 	case wildcard < 0 || isMarked(text):
 		return nil
 	}

@@ -114,7 +114,8 @@ func (f *logFlags) printLog(cmd *cobra.Command, c *client.Client) error {
 		return err
 	}
 	if len(log.Changes) == 0 {
-		hintPattern(cmd, f.options.Prefix)
+		hintPattern(cmd, f.options.Prefix+f.options.Key)
+		hintExactMatch(cmd, "author")
 	}
 	if f.json {
 		return printJSON(cmd.OutOrStdout(), logJSON{log, f.read.meta.Index, nextAt(log)})

@@ -40,3 +40,12 @@ func hintUnusedPattern(
 		hintPattern(cmd, prefix)
 	}
 }
+
+// hintExactMatch is hintPattern for the flags with these names, whose values must match exactly.
+func hintExactMatch(cmd *cobra.Command, flags ...string) {
+	for _, name := range flags {
+		if strings.Contains(cmd.Flag(name).Value.String(), "*") {
+			fmt.Fprintf(cmd.ErrOrStderr(), "konsul: hint: * is not a wildcard; --%s must match exactly\n", name)
+		}
+	}
+}

@@ -129,6 +129,9 @@ func serviceList(f *kvFlags) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				if len(names) == 0 {
+					hintExactMatch(cmd, "tag", "meta")
+				}
 				if f.json {
 					return printJSON(cmd.OutOrStdout(), map[string]any{"services": list0(names)})
 				}
@@ -153,6 +156,9 @@ func listInstances(cmd *cobra.Command, f *kvFlags, c *client.Client, options []c
 	instances, err := c.Instances(cmd.Context(), options...)
 	if err != nil {
 		return err
+	}
+	if len(instances) == 0 {
+		hintExactMatch(cmd, "tag", "meta")
 	}
 	if f.json {
 		return printJSON(cmd.OutOrStdout(), map[string]any{"instances": list0(instances)})

@@ -125,6 +125,9 @@ func sessionEndDelay(f *kvFlags) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				if ended == 0 {
+					hintUnusedPattern(cmd, c, key)
+				}
 				return f.done(cmd, map[string]any{"ended": ended}, plural(ended, "lock delay is", "lock delays are")+" ended")
 			})
 		},
