@@ -220,7 +220,7 @@ func TestKeepAliveTwice(t *testing.T) {
 			t.Error("it is registered again")
 		}
 		keep(83)
-		if err := c.Deregister(testkit.Context(t), "web", ""); err != nil {
+		if err := c.DeregisterAll(testkit.Context(t), "web"); err != nil {
 			t.Fatal(err)
 		}
 		asked = len(g.lines())

@@ -58,7 +58,7 @@ func TestRegistryRequests(t *testing.T) {
 			sent: "PUT /services/we%2Fb/heartbeat?id=web-1",
 		},
 		"deregister": {
-			call: only(func(ctx context.Context, c *client.Client) error { return c.Deregister(ctx, "web", "") }),
+			call: only(func(ctx context.Context, c *client.Client) error { return c.DeregisterAll(ctx, "web") }),
 			sent: "DELETE /services/web",
 		},
 		"service": {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -122,10 +123,20 @@ func (c *Client) heartbeat(ctx context.Context, name, id string, meta *Meta) (wi
 	return fetch[wire.Renewed](ctx, c, req)
 }
 
-// Deregister removes an instance; id "" = all of the service. ErrServiceNotFound if there is none.
+// Deregister removes one instance; id "" = the name. ErrServiceNotFound if there is none.
 // It also ends KeepAlive of this client for the instance, even if it returns an error. Options:
 // IdempotencyKey, WithMeta.
 func (c *Client) Deregister(ctx context.Context, name, id string, options ...WriteOption) error {
+	return c.endAndDeregister(ctx, name, cmp.Or(id, name), options...)
+}
+
+// DeregisterAll is Deregister for all instances of a service, whoever has registered them.
+func (c *Client) DeregisterAll(ctx context.Context, name string, options ...WriteOption) error {
+	return c.endAndDeregister(ctx, name, "", options...)
+}
+
+// endAndDeregister ends KeepAlive first, which would register the instance again; id "" = all.
+func (c *Client) endAndDeregister(ctx context.Context, name, id string, options ...WriteOption) error {
 	for _, kept := range c.kept.take(name, id) {
 		kept.end()
 	}

@@ -160,7 +160,7 @@ func nodeChecks(ctx context.Context, t *testing.T, c *client.Client) {
 	if err := one.UpdateNodeCheck(ctx, "disk", client.Passing, ""); !errors.Is(err, client.ErrCheckNotFound) {
 		t.Errorf("afterwards: %v", err)
 	}
-	if err := c.Deregister(ctx, "on-it", ""); err != nil {
+	if err := c.DeregisterAll(ctx, "on-it"); err != nil {
 		t.Error(err)
 	}
 }

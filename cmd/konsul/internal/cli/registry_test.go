@@ -55,7 +55,7 @@ web      web-2  [::1]:8080   healthy                    -           -     -     
 		"list nothing":      {args: "service list --json", line: "GET /services", response: `200 {"services":[]}`, out: `{"services":[]}` + "\n"},
 		"heartbeat":         {args: "service heartbeat web --id web-1", line: "PUT /services/web/heartbeat?id=web-1", response: `200 {}`, out: "web/web-1 is renewed\n"},
 		"heartbeat json":    {args: "service heartbeat web --json", line: "PUT /services/web/heartbeat", response: `200 {}`, out: `{"id":"web","name":"web"}` + "\n"},
-		"deregister":        {args: "service deregister web", line: "DELETE /services/web", response: `200 {}`, out: "web is deregistered\n"},
+		"deregister":        {args: "service deregister web", line: "DELETE /services/web?id=web", response: `200 {}`, out: "web is deregistered\n"},
 		"deregister one":    {args: "service deregister web --id web-1 --json", line: "DELETE /services/web?id=web-1", response: `200 {}`, out: `{"id":"web-1","name":"web"}` + "\n"},
 		"check":             {args: "service check web ttl", line: "PUT /services/web/checks/ttl", response: `200 {}`, body: `{"status":"passing"}`, out: "check ttl of web is passing\n"},
 		"check of one":      {args: "service check web ttl --id web-1 --status warning --output slow", line: "PUT /services/web/checks/ttl?id=web-1", response: `200 {}`, body: `{"status":"warning","output":"slow"}`, out: "check ttl of web/web-1 is warning\n"},

@@ -261,32 +261,52 @@ func instanceName(name, id string) string {
 
 func serviceDeregister(f *kvFlags) *cobra.Command {
 	var id string
+	var all bool
 	cmd := &cobra.Command{
 		Use:   "deregister NAME",
-		Short: "Remove a service, or one instance of it",
-		Long: "Remove all instances of a service, or with --id one of them. Exits with 3 if there\n" +
-			"is none.",
-		Example:           "  konsul service deregister web\n  konsul service deregister web --id web-2",
+		Short: "Remove an instance of a service",
+		Long: "Remove one instance of a service, or with --all every instance. Exits with 3 if\n" +
+			"there is none.",
+		Example:           "  konsul service deregister web --id web-2\n  konsul service deregister web --all",
 		Args:              args(1, 1),
 		ValidArgsFunction: completeServices(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := notEmpty(cmd, "id"); err != nil {
 				return err
 			}
+			if all && id != "" {
+				return usage(cmd, "--id and --all exclude each other")
+			}
 			return f.run(cmd, "service deregister "+readable([]byte(args[0])), func(c *client.Client) error {
-				if err := c.Deregister(cmd.Context(), args[0], id); err != nil {
-					return err
+				if all {
+					return f.deregisterAll(cmd, c, args[0])
 				}
-				doc := map[string]any{"name": args[0]}
-				if id != "" {
-					doc["id"] = id
-				}
-				return f.done(cmd, doc, instanceName(args[0], id)+" is deregistered")
+				return f.deregisterOne(cmd, c, args[0], id)
 			})
 		},
 	}
-	cmd.Flags().StringVar(&id, "id", "", "id of the instance (default: all)")
+	cmd.Flags().StringVar(&id, "id", "", "id of the instance (default: the name)")
+	cmd.Flags().BoolVar(&all, "all", false, "remove all instances of the service")
 	return cmd
+}
+
+func (f *kvFlags) deregisterOne(cmd *cobra.Command, c *client.Client, name, id string) error {
+	err := c.Deregister(cmd.Context(), name, id)
+	if id == "" && client.IsNotFound(err) {
+		text := "service deregister: " + Reason(err) + "; name an instance with --id, or remove every one with --all"
+		return &ExitError{Code: exitNotFound, Err: &explained{text: text, cause: err}}
+	}
+	if err != nil {
+		return err
+	}
+	return f.done(cmd, map[string]any{"name": name, "id": cmp.Or(id, name)}, instanceName(name, id)+" is deregistered")
+}
+
+func (f *kvFlags) deregisterAll(cmd *cobra.Command, c *client.Client, name string) error {
+	if err := c.DeregisterAll(cmd.Context(), name); err != nil {
+		return err
+	}
+	return f.done(cmd, map[string]any{"name": name}, "all instances of "+readable([]byte(name))+" are deregistered")
 }
 
 func serviceCheck(f *kvFlags) *cobra.Command {
