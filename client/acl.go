@@ -26,6 +26,9 @@ type (
 	Rules = wire.Rules
 	// Policy is a named set of rules.
 	Policy = wire.Policy
+	// LastChange has the time and the author of a policy, a token or a login rule. Only reads
+	// return it.
+	LastChange = wire.LastChange
 	// AccessCheck describes a token and a permission for ACL.Check.
 	AccessCheck = wire.AccessCheck
 	// AccessDecision is the result of ACL.Check.
@@ -52,11 +55,15 @@ type Token struct {
 	// ExpiresIn is how long it is valid; 0 = until it is deleted.
 	ExpiresIn                time.Duration
 	CreateIndex, ModifyIndex uint64
+	LastChange
 }
 
 // MarshalJSON writes the token as the HTTP API does.
 func (t Token) MarshalJSON() ([]byte, error) {
-	w := wire.Token{ID: t.ID, Name: t.Name, Secret: t.Secret, Description: t.Description, Policies: t.Policies, CreateIndex: t.CreateIndex, ModifyIndex: t.ModifyIndex}
+	w := wire.Token{
+		ID: t.ID, Name: t.Name, Secret: t.Secret, Description: t.Description, Policies: t.Policies,
+		CreateIndex: t.CreateIndex, ModifyIndex: t.ModifyIndex, LastChange: t.LastChange,
+	}
 	if t.ExpiresIn != 0 {
 		w.ExpiresIn = (*wire.Duration)(&t.ExpiresIn)
 	}
@@ -72,7 +79,10 @@ func (t *Token) UnmarshalJSON(b []byte) error {
 }
 
 func tokenOf(w wire.Token) Token {
-	t := Token{ID: w.ID, Name: w.Name, Secret: w.Secret, Description: w.Description, Policies: w.Policies, CreateIndex: w.CreateIndex, ModifyIndex: w.ModifyIndex}
+	t := Token{
+		ID: w.ID, Name: w.Name, Secret: w.Secret, Description: w.Description, Policies: w.Policies,
+		CreateIndex: w.CreateIndex, ModifyIndex: w.ModifyIndex, LastChange: w.LastChange,
+	}
 	if w.ExpiresIn != nil {
 		t.ExpiresIn = time.Duration(*w.ExpiresIn)
 	}

@@ -77,6 +77,7 @@ func setPolicy(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result, e
 	p.Description = m.Description
 	p.Rules = m.Rules
 	p.ModifyIndex = tx.Index()
+	p.Time, p.Author = tx.stamp.Wall, tx.author
 	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex = p.CreateIndex
 	return res, setRecord(tx, stored, p)
@@ -202,7 +203,7 @@ func createToken(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result,
 		}
 		tx.SetDue(t.Deadline, keys.ACLTokenKey(m.Id))
 	}
-	return addToken(tx, all, m.Id, t)
+	return addToken(tx, all, m, t)
 }
 
 // takenToken returns the result of a command that creates a token, if there is one with its id: OK
@@ -221,15 +222,19 @@ func takenToken(tx *entryTx, m *command.Acl) (*command.Result, error) {
 	return res, nil
 }
 
-func addToken(tx *entryTx, all *record.Acl, id string, t *record.AclToken) (*command.Result, error) {
+func addToken(tx *entryTx, all *record.Acl, m *command.Acl, t *record.AclToken) (*command.Result, error) {
 	t.CreateIndex, t.ModifyIndex = tx.Index(), tx.Index()
+	t.Time, t.Author = tx.stamp.Wall, tx.author
+	if m.Step != command.Acl_CREATE_TOKEN {
+		t.Author = t.Name // the caller of a login or a bootstrap gets its name from this token
+	}
 	all.Tokens++
 	if err := setRecord(tx, keys.ACLKey(), all); err != nil {
 		return nil, err
 	}
 	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex = t.CreateIndex
-	return res, setRecord(tx, keys.ACLTokenKey(id), t)
+	return res, setRecord(tx, keys.ACLTokenKey(m.Id), t)
 }
 
 // updateToken keeps the secret, so it cannot undo a concurrent rotation.
@@ -269,6 +274,7 @@ func changeToken(tx *entryTx, id string, change func(*record.AclToken)) (*comman
 	}
 	change(t)
 	t.ModifyIndex = tx.Index()
+	t.Time, t.Author = tx.stamp.Wall, tx.author
 	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex = t.CreateIndex
 	return res, setRecord(tx, stored, t)
@@ -362,7 +368,7 @@ func bootstrapACL(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result
 		}
 	}
 	all.Bootstrapped = true
-	return addToken(tx, all, m.Id, &record.AclToken{Name: m.TokenName(), Description: m.Description, Sha256: m.Sha256, Policies: []string{acl.Management}})
+	return addToken(tx, all, m, &record.AclToken{Name: m.TokenName(), Description: m.Description, Sha256: m.Sha256, Policies: []string{acl.Management}})
 }
 
 // resetACL allows one more bootstrap. The id makes a repeated reset harmless.

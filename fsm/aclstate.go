@@ -221,7 +221,10 @@ func (r *aclRecords) set(stored, value []byte) error {
 			return err
 		}
 		rules, err := acl.Parse([]byte(p.Rules))
-		r.Policies[name] = &acl.Policy{Name: name, Description: p.Description, Rules: rules, ModifyIndex: p.ModifyIndex}
+		r.Policies[name] = &acl.Policy{
+			Name: name, Description: p.Description, Rules: rules, ModifyIndex: p.ModifyIndex,
+			LastChange: acl.LastChange{Time: record.WallTime(p.Time), Author: p.Author},
+		}
 		return err
 	case keys.KindACLLoginRule:
 		var saved record.AclLoginRule
@@ -234,6 +237,7 @@ func (r *aclRecords) set(stored, value []byte) error {
 		}
 		rule.Name, rule.ModifyIndex = name, saved.ModifyIndex
 		rule.DeniedNames = saved.DeniedNames
+		rule.LastChange = acl.LastChange{Time: record.WallTime(saved.Time), Author: saved.Author}
 		r.LoginRules[name] = rule
 		return nil
 	default:
@@ -244,6 +248,7 @@ func (r *aclRecords) set(stored, value []byte) error {
 		token := &acl.Token{
 			ID: name, Name: t.Name, Description: t.Description, Policies: t.Policies, Expires: t.Deadline,
 			JWTHash: t.JwtHash, ClaimsHash: t.ClaimsHash, CreateIndex: t.CreateIndex, ModifyIndex: t.ModifyIndex,
+			LastChange: acl.LastChange{Time: record.WallTime(t.Time), Author: t.Author},
 		}
 		if copy(token.Hash[:], t.Sha256) != sha256.Size {
 			return fmt.Errorf("record %q: a hash of %d bytes", stored, len(t.Sha256))

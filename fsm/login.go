@@ -42,7 +42,10 @@ func setLoginRule(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result
 		return nil, err
 	}
 	res.ModifyIndex = tx.Index()
-	return res, setRecord(tx, stored, &record.AclLoginRule{Rule: m.Rules, Policies: m.Policies, DeniedNames: m.DeniedNames, ModifyIndex: tx.Index()})
+	return res, setRecord(tx, stored, &record.AclLoginRule{
+		Rule: m.Rules, Policies: m.Policies, DeniedNames: m.DeniedNames,
+		ModifyIndex: tx.Index(), Time: tx.stamp.Wall, Author: tx.author,
+	})
 }
 
 func deleteLoginRule(tx *entryTx, all *record.Acl, name string) (*command.Result, error) {

@@ -2084,11 +2084,11 @@ components:
     ChangeTime:
       type: string
       format: date-time
-      description: When a key was changed, by the leader's clock. Only the index gives the order of changes.
+      description: When a change was made, by the leader's clock. Only the index gives the order of changes.
     Author:
       type: string
       description: |
-        The name of the token that changed a key. A change without a token has none, or the name in the header
+        The name of the token that made a change. A change without a token has none, or the name in the header
         `X-Konsul-Author` followed by ` (unverified)`. The cluster's own changes have
         `konsul/expiry`, `konsul/check` or `konsul/revocation`.
     ChangeMessage:
@@ -3335,6 +3335,8 @@ components:
         built_in: {type: boolean}
         warnings: {type: array, items: {type: string}, description: The `consul_rules` that allow less than in Consul.}
         modify_index: {$ref: "#/components/schemas/Index"}
+        time: {$ref: "#/components/schemas/ChangeTime"}
+        author: {$ref: "#/components/schemas/Author"}
     PolicyList:
       type: object
       additionalProperties: false
@@ -3372,6 +3374,8 @@ components:
         expires_in: {$ref: "#/components/schemas/Duration"}
         create_index: {$ref: "#/components/schemas/Index"}
         modify_index: {$ref: "#/components/schemas/Index"}
+        time: {$ref: "#/components/schemas/ChangeTime"}
+        author: {$ref: "#/components/schemas/Author"}
         rules:
           type: object
           description: The rules by policy. Only `GET /acl/self` has them.
@@ -3431,6 +3435,8 @@ components:
         policies: {type: array, items: {type: string}}
         lifetime: {$ref: "#/components/schemas/Duration"}
         modify_index: {$ref: "#/components/schemas/Index"}
+        time: {$ref: "#/components/schemas/ChangeTime"}
+        author: {$ref: "#/components/schemas/Author"}
     LoginRuleList:
       type: object
       additionalProperties: false

@@ -1,6 +1,9 @@
 package wire
 
-import "errors"
+import (
+	"errors"
+	"time"
+)
 
 // Level is how much a rule allows: deny, list, read or write. Each level includes those before it.
 type Level string
@@ -33,6 +36,16 @@ type Rules struct {
 	NodeSessions map[string]Level `json:"node_sessions,omitempty"`
 }
 
+// LastChange says when a policy, a token or a login rule was last written, and by whom. It is zero
+// for a built-in policy, and in the response to a write.
+type LastChange struct {
+	// Time is by the leader's clock.
+	Time time.Time `json:"time,omitzero"`
+	// Author is the name of the writer's token. A token from a login or a bootstrap is its own
+	// first author.
+	Author string `json:"author,omitzero"`
+}
+
 // Policy is a named set of rules.
 type Policy struct {
 	Name        string `json:"name"`
@@ -41,6 +54,7 @@ type Policy struct {
 	// BuiltIn is set for a policy that always exists and cannot be changed.
 	BuiltIn     bool   `json:"built_in,omitzero"`
 	ModifyIndex uint64 `json:"modify_index"`
+	LastChange
 	// Warnings name the ConsulRules that allow less than in Consul. They are not stored.
 	Warnings []string `json:"warnings,omitempty"`
 }
@@ -73,6 +87,7 @@ type Token struct {
 	ExpiresIn   *Duration `json:"expires_in,omitzero"`
 	CreateIndex uint64    `json:"create_index,omitzero"`
 	ModifyIndex uint64    `json:"modify_index,omitzero"`
+	LastChange
 }
 
 // TokenRequest is the body of POST /acl/tokens.

@@ -42,6 +42,7 @@ type NamedLoginRule struct {
 	LoginRule
 	// ModifyIndex is the index of the last change. Setting the same rule again is no change.
 	ModifyIndex uint64 `json:"modify_index"`
+	LastChange
 }
 
 // LoginRuleList is the response to GET /acl/login-rules.

@@ -37,7 +37,10 @@ func (m *Model) access(c *command.Acl) *command.Result {
 		if policy == nil {
 			policy = &record.AclPolicy{CreateIndex: m.Index}
 		}
-		m.ACL.Policies[c.Id] = &record.AclPolicy{Description: c.Description, Rules: c.Rules, CreateIndex: policy.CreateIndex, ModifyIndex: m.Index}
+		m.ACL.Policies[c.Id] = &record.AclPolicy{
+			Description: c.Description, Rules: c.Rules, CreateIndex: policy.CreateIndex,
+			ModifyIndex: m.Index, Time: m.wall, Author: m.author,
+		}
 		m.ACL.Used, res.CreateIndex = true, policy.CreateIndex
 	case command.Acl_DELETE_POLICY:
 		res.Code, res.Name = m.deletePolicy(c.Id)
@@ -59,12 +62,14 @@ func (m *Model) access(c *command.Acl) *command.Result {
 		}
 		token.Description, token.Policies = c.Description, c.Policies
 		token.ModifyIndex, res.CreateIndex = m.Index, token.CreateIndex
+		token.Time, token.Author = m.wall, m.author
 	case command.Acl_ROTATE_TOKEN:
 		if token == nil {
 			res.Code, res.Name = command.Result_ACL_NOT_FOUND, c.Id
 			break
 		}
 		token.Sha256, token.ModifyIndex, res.CreateIndex = c.Sha256, m.Index, token.CreateIndex
+		token.Time, token.Author = m.wall, m.author
 		m.markRevoked(token.Name)
 	case command.Acl_DELETE_TOKEN:
 		if token == nil {
@@ -114,13 +119,17 @@ func (m *Model) newToken(c *command.Acl, res *command.Result) {
 	t := &record.AclToken{
 		Name: cmp.Or(c.Name, c.Id), Description: c.Description, Sha256: c.Sha256, Policies: c.Policies,
 		JwtHash: c.JwtHash, ClaimsHash: c.ClaimsHash, CreateIndex: m.Index, ModifyIndex: m.Index,
+		Time: m.wall, Author: m.author,
+	}
+	if c.Step == command.Acl_LOGIN {
+		t.Author = t.Name
 	}
 	if c.Step == command.Acl_BOOTSTRAP {
 		if m.ACL.Bootstrapped {
 			res.Code = command.Result_ACL_BOOTSTRAPPED
 			return
 		}
-		t.Name = "bootstrap"
+		t.Name, t.Author = "bootstrap", "bootstrap"
 		t.Policies, m.ACL.Bootstrapped = []string{acl.Management}, true
 		delete(m.ACL.Tokens, m.tokenWith(c.Sha256))
 	} else if same := m.tokenWith(c.Sha256); c.GivenSecret && same != "" {

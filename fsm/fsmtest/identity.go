@@ -93,9 +93,13 @@ func (m *Model) setLoginRule(c *command.Acl, res *command.Result) {
 		res.Code, res.Name = command.Result_ACL_NOT_FOUND, missing
 		return
 	}
+	changed := &record.AclLoginRule{
+		Rule: c.Rules, Policies: c.Policies, DeniedNames: c.DeniedNames,
+		ModifyIndex: m.Index, Time: m.wall, Author: m.author,
+	}
 	if m.ACL.LoginRules[c.Id].GetRule() != c.Rules {
 		m.deleteLoginRule(c.Id)
-		m.ACL.LoginRules[c.Id] = &record.AclLoginRule{Rule: c.Rules, Policies: c.Policies, DeniedNames: c.DeniedNames, ModifyIndex: m.Index}
+		m.ACL.LoginRules[c.Id] = changed
 	}
 	rule := m.ACL.LoginRules[c.Id]
 	for _, name := range c.DeniedNames {
@@ -105,7 +109,7 @@ func (m *Model) setLoginRule(c *command.Acl, res *command.Result) {
 		}
 	}
 	if !slices.Equal(rule.DeniedNames, c.DeniedNames) {
-		m.ACL.LoginRules[c.Id] = &record.AclLoginRule{Rule: c.Rules, Policies: c.Policies, DeniedNames: c.DeniedNames, ModifyIndex: m.Index}
+		m.ACL.LoginRules[c.Id] = changed
 	}
 	m.ACL.Used = true
 	res.ModifyIndex = m.ACL.LoginRules[c.Id].ModifyIndex

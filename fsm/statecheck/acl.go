@@ -37,7 +37,7 @@ func checkACLPolicy(c *checker, r snapshot.Record, name []byte, m proto.Message)
 	if err := command.Validate(command.Type_TYPE_ACL, set); err != nil {
 		return err
 	}
-	return checkIndexes(r, p.CreateIndex, p.ModifyIndex)
+	return cmp.Or(checkAuthor(p.Author), checkIndexes(r, p.CreateIndex, p.ModifyIndex))
 }
 
 func checkACLToken(c *checker, r snapshot.Record, id []byte, m proto.Message) error {
@@ -53,14 +53,24 @@ func checkACLToken(c *checker, r snapshot.Record, id []byte, m proto.Message) er
 	case t.Deadline > 0:
 		c.take(&c.deadlines.balance, c.item(uint64(t.Deadline), r.Key))
 	}
-	return checkIndexes(r, t.CreateIndex, t.ModifyIndex)
+	return cmp.Or(checkAuthor(t.Author), checkIndexes(r, t.CreateIndex, t.ModifyIndex))
 }
 
 func checkACLLoginRule(c *checker, r snapshot.Record, name []byte, m proto.Message) error {
 	rule := m.(*record.AclLoginRule)
 	c.acl.LoginRules--
 	set := &command.Acl{Step: command.Acl_SET_LOGIN_RULE, Id: string(name), Rules: rule.Rule, Policies: rule.Policies, DeniedNames: rule.DeniedNames}
-	return cmp.Or(command.Validate(command.Type_TYPE_ACL, set), checkIndexes(r, rule.ModifyIndex, rule.ModifyIndex))
+	if err := command.Validate(command.Type_TYPE_ACL, set); err != nil {
+		return err
+	}
+	return cmp.Or(checkAuthor(rule.Author), checkIndexes(r, rule.ModifyIndex, rule.ModifyIndex))
+}
+
+func checkAuthor(author string) error {
+	if len(author) > acl.MaxNameLen {
+		return fmt.Errorf("an author of %d bytes, at most %d", len(author), acl.MaxNameLen)
+	}
+	return nil
 }
 
 func checkRevoked(c *checker, r snapshot.Record, owner []byte, m proto.Message) error {

@@ -118,6 +118,13 @@ func (a *Admin) Join(ctx context.Context, c *request.Caller, in wire.JoinRequest
 		res, err = a.cluster.Join(ctx, in)
 		return joinError(err)
 	})
+	fields := []any{"node", in.NodeID, "address", in.Address}
+	if in.Voter != nil {
+		fields = append(fields, "voter", *in.Voter)
+	}
+	if !res.Removed {
+		request.LogChange(c, err, "member added or updated on request", fields...)
+	}
 	return res, err
 }
 
@@ -133,6 +140,7 @@ func (a *Admin) JoinTo(ctx context.Context, c *request.Caller, addrs []string) (
 		}
 		return joinError(err)
 	})
+	request.LogChange(c, err, "cluster joined on request", "cluster", res.ClusterID)
 	return res, err
 }
 
@@ -162,7 +170,9 @@ func (a *Admin) Leave(ctx context.Context, c *request.Caller, id string) error {
 		return apierror.BadRequest("node id is empty")
 	}
 	c.AddSubject([]byte(id))
-	return a.changeCluster(ctx, c, func(ctx context.Context) error { return a.cluster.Leave(ctx, id) })
+	err := a.changeCluster(ctx, c, func(ctx context.Context) error { return a.cluster.Leave(ctx, id) })
+	request.LogChange(c, err, "member removed on request", "node", id)
+	return err
 }
 
 // Transfer moves the leadership to a voter, or with "" to the one with the newest log. It needs
@@ -172,6 +182,7 @@ func (a *Admin) Transfer(ctx context.Context, c *request.Caller, to string) (lea
 		leader, err = a.cluster.Transfer(ctx, to)
 		return err
 	})
+	request.LogChange(c, err, "leadership transferred on request", "node", cmp.Or(leader, to))
 	return leader, err
 }
 

@@ -150,6 +150,7 @@ func (t *Tokens) SetLoginRule(ctx context.Context, c *request.Caller, name strin
 // login_rule_not_found.
 func (t *Tokens) DeleteLoginRule(ctx context.Context, c *request.Caller, name string) error {
 	_, err := t.changeACL(ctx, c, "rule name", &command.Acl{Step: command.Acl_DELETE_LOGIN_RULE, Id: name})
+	request.LogChange(c, err, "login rule deleted on request", "name", name)
 	return err
 }
 
@@ -179,8 +180,12 @@ func (t *Tokens) LoginRules(ctx context.Context, c *request.Caller) ([]wire.Name
 }
 
 func describeLoginRule(r *acl.LoginRule) wire.NamedLoginRule {
-	return wire.NamedLoginRule{Name: r.Name, ModifyIndex: r.ModifyIndex, LoginRule: wire.LoginRule{
+	rule := wire.LoginRule{
 		Issuer: r.Issuer, Keys: r.Keys, CA: r.CA, Audience: r.Audience, Claims: r.Claims,
 		NameClaim: r.NameClaim, DeniedNames: r.DeniedNames, Policies: r.Policies, Lifetime: wire.Duration(r.Lifetime),
-	}}
+	}
+	return wire.NamedLoginRule{
+		Name: r.Name, LoginRule: rule,
+		ModifyIndex: r.ModifyIndex, LastChange: wire.LastChange(r.LastChange),
+	}
 }

@@ -98,12 +98,16 @@ func (t *Tokens) IsConsulRules(text string) bool { return t.consul != nil && t.c
 // DeletePolicy deletes a policy. It needs acl: write. Errors: policy_not_found, policy_in_use.
 func (t *Tokens) DeletePolicy(ctx context.Context, c *request.Caller, name string) error {
 	_, err := t.changeACL(ctx, c, "policy name", &command.Acl{Step: command.Acl_DELETE_POLICY, Id: name})
+	request.LogChange(c, err, "policy deleted on request", "name", name)
 	return err
 }
 
 func describePolicy(p *acl.Policy) wire.Policy {
 	_, builtIn := acl.BuiltIn(p.Name)
-	return wire.Policy{Name: p.Name, Description: p.Description, Rules: describeRules(p.Rules), BuiltIn: builtIn, ModifyIndex: p.ModifyIndex}
+	return wire.Policy{
+		Name: p.Name, Description: p.Description, Rules: describeRules(p.Rules), BuiltIn: builtIn,
+		ModifyIndex: p.ModifyIndex, LastChange: wire.LastChange(p.LastChange),
+	}
 }
 
 func describeRules(r acl.Rules) wire.Rules {

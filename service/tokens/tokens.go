@@ -163,6 +163,7 @@ func (t *Tokens) Update(ctx context.Context, c *request.Caller, id string, in wi
 	token.Description = in.Description
 	token.Policies = in.Policies
 	token.ModifyIndex = res.Index
+	token.LastChange = wire.LastChange{} // it describes the previous change
 	return token, nil
 }
 
@@ -173,6 +174,7 @@ func (t *Tokens) Rotate(ctx context.Context, c *request.Caller, id string) (wire
 	if err != nil {
 		return wire.Token{}, err
 	}
+	token.LastChange = wire.LastChange{} // it describes the previous change
 	token.Secret, token.ModifyIndex, err = t.applyWithSecret(ctx, c, &command.Acl{Step: command.Acl_ROTATE_TOKEN, Id: id})
 	return token, err
 }
@@ -213,6 +215,7 @@ func (t *Tokens) List(ctx context.Context, c *request.Caller) ([]wire.Token, err
 // name, the leader then ends the name's sessions. It needs acl: write. Errors: token_not_found.
 func (t *Tokens) Delete(ctx context.Context, c *request.Caller, id string) error {
 	_, err := t.changeACL(ctx, c, "token id", &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: id})
+	request.LogChange(c, err, "token deleted on request", "id", id)
 	return err
 }
 
@@ -258,6 +261,7 @@ func (t *Tokens) describe(token *acl.Token) wire.Token {
 	out := wire.Token{
 		ID: token.ID, Name: token.Name, Description: token.Description, Policies: token.Policies,
 		CreateIndex: token.CreateIndex, ModifyIndex: token.ModifyIndex,
+		LastChange: wire.LastChange(token.LastChange),
 	}
 	if token.Expires != 0 {
 		left := token.Left(t.node.ClusterTime())

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
@@ -156,6 +157,10 @@ func (c *client) useTokens() {
 		if got.status != step.status {
 			c.run.t.Errorf("seed %d: a token gets a wrong decision, want %d\n\t%v", c.run.Seed, step.status, got)
 			return
+		}
+		wasRead := step.secret == secret && got.status == http.StatusOK
+		if wasRead && !strings.Contains(string(got.body), `"author":"`+acl.BootstrapName+`"`) {
+			c.run.t.Errorf("seed %d: a token does not name its creator\n\t%v", c.run.Seed, got)
 		}
 	}
 }

@@ -2508,9 +2508,12 @@ type AclPolicy struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Description string                 `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
 	// rules are in JSON (internal/security/acl).
-	Rules         string `protobuf:"bytes,2,opt,name=rules,proto3" json:"rules,omitempty"`
-	CreateIndex   uint64 `protobuf:"varint,3,opt,name=create_index,json=createIndex,proto3" json:"create_index,omitempty"`
-	ModifyIndex   uint64 `protobuf:"varint,4,opt,name=modify_index,json=modifyIndex,proto3" json:"modify_index,omitempty"`
+	Rules       string `protobuf:"bytes,2,opt,name=rules,proto3" json:"rules,omitempty"`
+	CreateIndex uint64 `protobuf:"varint,3,opt,name=create_index,json=createIndex,proto3" json:"create_index,omitempty"`
+	ModifyIndex uint64 `protobuf:"varint,4,opt,name=modify_index,json=modifyIndex,proto3" json:"modify_index,omitempty"`
+	// time and author are as in KV.
+	Time          int64  `protobuf:"varint,5,opt,name=time,proto3" json:"time,omitempty"`
+	Author        string `protobuf:"bytes,6,opt,name=author,proto3" json:"author,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2573,6 +2576,20 @@ func (x *AclPolicy) GetModifyIndex() uint64 {
 	return 0
 }
 
+func (x *AclPolicy) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *AclPolicy) GetAuthor() string {
+	if x != nil {
+		return x.Author
+	}
+	return ""
+}
+
 // AclToken is the value under "sys:acl-token:" + id.
 type AclToken struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -2585,9 +2602,12 @@ type AclToken struct {
 	CreateIndex uint64 `protobuf:"varint,5,opt,name=create_index,json=createIndex,proto3" json:"create_index,omitempty"`
 	ModifyIndex uint64 `protobuf:"varint,6,opt,name=modify_index,json=modifyIndex,proto3" json:"modify_index,omitempty"`
 	// name, jwt_hash and claims_hash are as in acl.Token.
-	Name          string `protobuf:"bytes,7,opt,name=name,proto3" json:"name,omitempty"`
-	JwtHash       uint64 `protobuf:"fixed64,8,opt,name=jwt_hash,json=jwtHash,proto3" json:"jwt_hash,omitempty"`
-	ClaimsHash    uint64 `protobuf:"fixed64,9,opt,name=claims_hash,json=claimsHash,proto3" json:"claims_hash,omitempty"`
+	Name       string `protobuf:"bytes,7,opt,name=name,proto3" json:"name,omitempty"`
+	JwtHash    uint64 `protobuf:"fixed64,8,opt,name=jwt_hash,json=jwtHash,proto3" json:"jwt_hash,omitempty"`
+	ClaimsHash uint64 `protobuf:"fixed64,9,opt,name=claims_hash,json=claimsHash,proto3" json:"claims_hash,omitempty"`
+	// time and author are as in KV. A token from a login or a bootstrap is its own first author.
+	Time          int64  `protobuf:"varint,10,opt,name=time,proto3" json:"time,omitempty"`
+	Author        string `protobuf:"bytes,11,opt,name=author,proto3" json:"author,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2685,6 +2705,20 @@ func (x *AclToken) GetClaimsHash() uint64 {
 	return 0
 }
 
+func (x *AclToken) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *AclToken) GetAuthor() string {
+	if x != nil {
+		return x.Author
+	}
+	return ""
+}
+
 // AclLoginRule is the value under "sys:acl-login:" + name.
 type AclLoginRule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2693,7 +2727,10 @@ type AclLoginRule struct {
 	Policies    []string `protobuf:"bytes,2,rep,name=policies,proto3" json:"policies,omitempty"`
 	ModifyIndex uint64   `protobuf:"varint,3,opt,name=modify_index,json=modifyIndex,proto3" json:"modify_index,omitempty"`
 	// denied_names is as in acl.LoginRule.
-	DeniedNames   []string `protobuf:"bytes,4,rep,name=denied_names,json=deniedNames,proto3" json:"denied_names,omitempty"`
+	DeniedNames []string `protobuf:"bytes,4,rep,name=denied_names,json=deniedNames,proto3" json:"denied_names,omitempty"`
+	// time and author are as in KV.
+	Time          int64  `protobuf:"varint,5,opt,name=time,proto3" json:"time,omitempty"`
+	Author        string `protobuf:"bytes,6,opt,name=author,proto3" json:"author,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2754,6 +2791,20 @@ func (x *AclLoginRule) GetDeniedNames() []string {
 		return x.DeniedNames
 	}
 	return nil
+}
+
+func (x *AclLoginRule) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *AclLoginRule) GetAuthor() string {
+	if x != nil {
+		return x.Author
+	}
+	return ""
 }
 
 var File_internal_persistence_record_record_proto protoreflect.FileDescriptor
@@ -2980,12 +3031,14 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\bpolicies\x18\x03 \x01(\x04R\bpolicies\x12\x16\n" +
 	"\x06tokens\x18\x04 \x01(\x04R\x06tokens\x12\x1f\n" +
 	"\vlogin_rules\x18\x05 \x01(\x04R\n" +
-	"loginRules\"\x89\x01\n" +
+	"loginRules\"\xb5\x01\n" +
 	"\tAclPolicy\x12 \n" +
 	"\vdescription\x18\x01 \x01(\tR\vdescription\x12\x14\n" +
 	"\x05rules\x18\x02 \x01(\tR\x05rules\x12!\n" +
 	"\fcreate_index\x18\x03 \x01(\x04R\vcreateIndex\x12!\n" +
-	"\fmodify_index\x18\x04 \x01(\x04R\vmodifyIndex\"\x92\x02\n" +
+	"\fmodify_index\x18\x04 \x01(\x04R\vmodifyIndex\x12\x12\n" +
+	"\x04time\x18\x05 \x01(\x03R\x04time\x12\x16\n" +
+	"\x06author\x18\x06 \x01(\tR\x06author\"\xbe\x02\n" +
 	"\bAclToken\x12 \n" +
 	"\vdescription\x18\x01 \x01(\tR\vdescription\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12\x1a\n" +
@@ -2996,12 +3049,17 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\x04name\x18\a \x01(\tR\x04name\x12\x19\n" +
 	"\bjwt_hash\x18\b \x01(\x06R\ajwtHash\x12\x1f\n" +
 	"\vclaims_hash\x18\t \x01(\x06R\n" +
-	"claimsHash\"\x84\x01\n" +
+	"claimsHash\x12\x12\n" +
+	"\x04time\x18\n" +
+	" \x01(\x03R\x04time\x12\x16\n" +
+	"\x06author\x18\v \x01(\tR\x06author\"\xb0\x01\n" +
 	"\fAclLoginRule\x12\x12\n" +
 	"\x04rule\x18\x01 \x01(\tR\x04rule\x12\x1a\n" +
 	"\bpolicies\x18\x02 \x03(\tR\bpolicies\x12!\n" +
 	"\fmodify_index\x18\x03 \x01(\x04R\vmodifyIndex\x12!\n" +
-	"\fdenied_names\x18\x04 \x03(\tR\vdeniedNames*H\n" +
+	"\fdenied_names\x18\x04 \x03(\tR\vdeniedNames\x12\x12\n" +
+	"\x04time\x18\x05 \x01(\x03R\x04time\x12\x16\n" +
+	"\x06author\x18\x06 \x01(\tR\x06author*H\n" +
 	"\x06Status\x12\x16\n" +
 	"\x12STATUS_UNSPECIFIED\x10\x00\x12\v\n" +
 	"\aPASSING\x10\x01\x12\v\n" +

@@ -21,8 +21,9 @@ const (
 // LoginRule says which JWTs are exchanged for tokens. wire.LoginRule describes the fields, and
 // package login verifies the JWTs.
 type LoginRule struct {
-	Name        string `json:"-"`
-	ModifyIndex uint64 `json:"-"`
+	Name        string     `json:"-"`
+	ModifyIndex uint64     `json:"-"`
+	LastChange  LastChange `json:"-"`
 	// DeniedNames has the names, with their LoginPrefix, that get no token. It is stored apart from
 	// the JSON, because a change of the JSON revokes all names.
 	DeniedNames []string `json:"-"`

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"time"
 )
 
 // The policies that always exist and cannot be changed. The policies Anonymous and DNS can be set
@@ -51,11 +52,18 @@ func BuiltIn(name string) (Rules, bool) {
 	return Rules{}, false
 }
 
+// LastChange says when a policy, a token or a login rule was last written, and by whom.
+type LastChange struct {
+	Time   time.Time
+	Author string
+}
+
 // Policy is a named set of rules.
 type Policy struct {
 	Name, Description string
 	Rules             Rules
 	ModifyIndex       uint64
+	LastChange        LastChange
 }
 
 // The limits for the stored policies, for the tokens, and for the policies of one token.
@@ -89,6 +97,7 @@ type Token struct {
 	// differs between nodes, so applying an entry must not read it.
 	LocalDeadline            *Deadline
 	CreateIndex, ModifyIndex uint64
+	LastChange               LastChange
 }
 
 // String returns the id for messages, and the name if it differs: "3f9c (shop)".
