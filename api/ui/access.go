@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"errors"
 	"net/http"
 	"reflect"
 	"strconv"
@@ -65,7 +66,15 @@ func setPolicy(c *call) error {
 		return err
 	}
 	name := c.get("name")
-	if replacesUnseen(c, name, policy) {
+	old, err := c.ui.svc.Tokens.Policy(c.Context(), c.Caller(), name)
+	refusal, ok := errors.AsType[*apierror.Error](err)
+	isNew := ok && refusal.Code == "policy_not_found"
+	if err != nil && !isNew {
+		return err
+	}
+	// A policy that equals the form is not replaced: the form may have been sent again.
+	replaces := !isNew && !equalsForm(c, old, policy)
+	if replaces && strconv.FormatUint(old.ModifyIndex, 10) != c.get("cas") {
 		return apierror.BadRequest("policy %q exists in a version that this form does not show: copy your input and reload the page", name)
 	}
 	saved, err := c.ui.svc.Tokens.SetPolicy(c.Context(), c.Caller(), name, policy)
@@ -73,7 +82,16 @@ func setPolicy(c *call) error {
 	if len(saved.Warnings) > 0 {
 		message += " It allows less than in Consul: " + strings.Join(saved.Warnings, "; ") + "."
 	}
+	if replaces {
+		message += oldRules(old)
+	}
 	return c.done(err, "/ui/access", message)
+}
+
+// oldRules continues the message about a replaced or deleted policy, which has no history.
+func oldRules(old wire.Policy) string {
+	text, _ := indented(old.Rules) // rules have only strings
+	return " Its old rules were:\n" + text
 }
 
 // policyOf returns the policy in the form, whose rules are Konsul's or Consul's.
@@ -91,15 +109,9 @@ func policyOf(c *call) (wire.PolicyRequest, error) {
 	return policy, jsonbody.Unmarshal(text, maxForm, policy.Rules)
 }
 
-// replacesUnseen reports whether the form would replace a version of a policy that the user has not
-// seen. If that is equal to the form, the form may have been sent again.
-func replacesUnseen(c *call, name string, want wire.PolicyRequest) bool {
-	have, err := c.ui.svc.Tokens.Policy(c.Context(), c.Caller(), name)
-	if err != nil || strconv.FormatUint(have.ModifyIndex, 10) == c.get("cas") {
-		return false
-	}
+func equalsForm(c *call, have wire.Policy, want wire.PolicyRequest) bool {
 	rules, _, _ := c.ui.svc.Tokens.RulesOf(want) // invalid rules differ from the stored ones
-	return !reflect.DeepEqual(have.Rules, rules) || have.Description != want.Description
+	return reflect.DeepEqual(have.Rules, rules) && have.Description == want.Description
 }
 
 func createToken(c *call) error {
@@ -112,7 +124,12 @@ func createToken(c *call) error {
 }
 
 func deletePolicy(c *call) error {
-	return c.done(c.ui.svc.Tokens.DeletePolicy(c.Context(), c.Caller(), c.get("id")), "/ui/access", "The policy is deleted.")
+	old, err := c.ui.svc.Tokens.Policy(c.Context(), c.Caller(), c.get("id"))
+	if err != nil {
+		return err
+	}
+	err = c.ui.svc.Tokens.DeletePolicy(c.Context(), c.Caller(), old.Name)
+	return c.done(err, "/ui/access", "The policy is deleted."+oldRules(old))
 }
 
 func deleteToken(c *call) error {

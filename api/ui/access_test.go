@@ -2,6 +2,7 @@ package ui
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -76,4 +77,19 @@ func TestAnExpiredTokenIsShownAsExpired(t *testing.T) {
 	l.Token(t, `{}`, time.Minute)
 	l.Sleep(time.Hour)
 	require.Contains(t, string(s.Get("/ui/access", "Cookie", cookieFor(t, s, secret)).Want(200).Body), "<td>expired")
+}
+
+func TestAPolicyShowsItsAuthorAndItsOldRules(t *testing.T) {
+	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true}})
+	secret, id := l.Token(t, `{"acl":"write"}`, 0)
+	cookie := cookieFor(t, s, secret)
+	send := func(target, form string) string {
+		return string(post(s, target, form, "Cookie", cookie).Want(200).Body)
+	}
+	require.Equal(t, "The policy is saved.", send("/access/policy", `name=p&rules={"keys":{"first/":"read"}}`))
+	require.Contains(t, string(s.Get("/ui/access", "Cookie", cookie).Body), `by <bdi class="author">`+id)
+
+	index := s.Get("/acl/policies/p", "X-Konsul-Token", secret).Object()["modify_index"]
+	require.Contains(t, send("/access/policy", fmt.Sprint(`name=p&rules={"keys":{"second/":"read"}}&cas=`, index)), "first/")
+	require.Contains(t, send("/access/delete-policy", "id=p"), "second/")
 }

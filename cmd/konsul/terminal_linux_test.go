@@ -325,3 +325,14 @@ func TestARotationAsksBeforeItEndsSessions(t *testing.T) {
 		require.Equal(t, response == "no", code == 0, errs)
 	}
 }
+
+func TestDeletingALoginRuleAsks(t *testing.T) {
+	managedNode(t)
+	const rule = "{issuer: 'https://issuer.example', audience: a, claims: {sub: s}, policies: [read-only]}"
+	exitsWithInput(t, rule, "acl login-rule set ci -", 0, "")
+	code, out := responding(t, "no", "acl", "login-rule", "delete", "ci")
+	require.Equal(t, 1, code, out)
+	exits(t, "acl login-rule list", 0, "Z by bootstrap")
+	code, out = responding(t, "yes", "acl", "login-rule", "delete", "ci")
+	require.Zero(t, code, out)
+}

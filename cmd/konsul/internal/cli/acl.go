@@ -222,15 +222,26 @@ func printTokens(out io.Writer, tokens []client.Token) error {
 	if len(tokens) == 0 {
 		return nil
 	}
-	rows := [][]string{{"ID", "NAME", "POLICIES", "EXPIRES IN", "DESCRIPTION"}}
+	rows := [][]string{{"ID", "NAME", "POLICIES", "EXPIRES IN", "CHANGED", "DESCRIPTION"}}
 	for _, t := range tokens {
 		expires := "-"
 		if t.ExpiresIn > 0 {
 			expires = t.ExpiresIn.Round(time.Second).String()
 		}
-		rows = append(rows, []string{t.ID, dash(readable([]byte(t.Name))), dash(strings.Join(t.Policies, ", ")), expires, readable([]byte(t.Description))})
+		rows = append(rows, []string{
+			t.ID, dash(readable([]byte(t.Name))), dash(strings.Join(t.Policies, ", ")), expires,
+			timeAndAuthor(t.LastChange), readable([]byte(t.Description)),
+		})
 	}
 	return table(out, rows)
+}
+
+// timeAndAuthor returns the cell of the column CHANGED.
+func timeAndAuthor(last client.LastChange) string {
+	if last.Time.IsZero() {
+		return "-"
+	}
+	return last.Time.UTC().Format(time.RFC3339) + " by " + dash(readable([]byte(last.Author)))
 }
 
 func tokenGet(f *kvFlags) *cobra.Command {

@@ -36,7 +36,7 @@ func TestACL(t *testing.T) {
 		"create without a policy": {args: "acl token create", code: 2, says: "--policy is required"},
 		"rotate":                  {args: "acl token rotate web-1 --yes", asked: "POST /acl/tokens/web-1/rotate", response: "200 " + issued, out: "s3cret\n"},
 		"list tokens": {args: "acl token list", asked: "GET /acl/tokens", response: `200 {"tokens":[` + listed + `]}`,
-			out: "ID     NAME  POLICIES        EXPIRES IN  DESCRIPTION\nweb-1  web   app, read-only  1h0m0s      the shop\n"},
+			out: "ID     NAME  POLICIES        EXPIRES IN  CHANGED  DESCRIPTION\nweb-1  web   app, read-only  1h0m0s      -        the shop\n"},
 		"get":           {args: "acl token get web-1 --json", asked: "GET /acl/tokens/web-1", response: "200 " + listed, out: listed + "\n"},
 		"delete":        {args: "acl token delete web-1 --yes", asked: "DELETE /acl/tokens/web-1", response: "200 {}", out: "web-1 is deleted\n"},
 		"set from YAML": {args: "acl policy set --yes app " + file, asked: "PUT /acl/policies/app", response: "200 " + policy, body: `{"rules":{"keys":{"":"read","app/":"write"},"sessions":"write"}}`, out: "app is set\n"},
@@ -54,24 +54,26 @@ func TestACL(t *testing.T) {
 		"a repeated name":      {args: "acl policy set app -", stdin: `{"keys":{"a":"deny","a":"read"}}`, code: 2, says: "already defined"},
 		"no rules":             {args: "acl policy set app -", stdin: "", code: 2, says: "no rules"},
 		"get a policy":         {args: "acl policy get app", asked: "GET /acl/policies/app", response: "200 " + policy, out: "keys:\n    \"\": read\n    app/: write\n    key:true: deny\nacl: deny\n"},
-		"list policies":        {args: "acl policy list", asked: "GET /acl/policies", response: `200 {"policies":[{"name":"read-only","built_in":true,"rules":{}}]}`, out: "NAME       BUILT IN  DESCRIPTION\nread-only  yes       \n"},
+		"list policies":        {args: "acl policy list", asked: "GET /acl/policies", response: `200 {"policies":[{"name":"read-only","built_in":true,"rules":{}}]}`, out: "NAME       BUILT IN  CHANGED  DESCRIPTION\nread-only  yes       -        \n"},
 		"delete a policy":      {args: "acl policy delete app", asked: "DELETE /acl/policies/app", response: "200 {}", out: "app is deleted\n"},
+		"an unknown outcome prints the old rules": {args: "acl policy delete app", asked: "DELETE /acl/policies/app",
+			response: `504 {"error":"outcome unknown","code":"outcome_unknown"}`, code: 1, says: "app/: write"},
 		"self": {args: "acl self", asked: "GET /acl/self", response: `200 {"id":"web-1","policies":["app"],"rules":{"app":{"data":"read"}}}`,
-			out: "ID     NAME  POLICIES  EXPIRES IN  DESCRIPTION\nweb-1  -     app       -           \n\n# app\ndata: read\n"},
+			out: "ID     NAME  POLICIES  EXPIRES IN  CHANGED  DESCRIPTION\nweb-1  -     app       -           -        \n\n# app\ndata: read\n"},
 		"allowed": {args: "acl check keys app/x write --id web-1", asked: "POST /acl/check", response: `200 {"allowed":true,"because":"app: app/"}`,
 			body: `{"token":"web-1","resource":"keys","name":"app/x","level":"write"}`, out: "allowed: app: app/\n"},
 		"not allowed":       {args: "acl check acl write", asked: "POST /acl/check", response: `200 {"allowed":false,"because":"no rule"}`, body: `{"resource":"acl","level":"write"}`, out: "not allowed: no rule\n", code: 1},
 		"a name is missing": {args: "acl check keys write", code: 2, says: "NAME is required"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := newNode(t, map[string]string{tc.asked: tc.response})
+			n := newNode(t, map[string]string{"GET /acl/policies/app": "200 " + policy, tc.asked: tc.response})
 			t.Setenv("KONSUL_HTTP_ADDR", n.URL)
 			o := run(t, tc.stdin, strings.Fields(tc.args)...)
 			o.check(t, tc.code, tc.out)
 			if !strings.Contains(o.stderr, tc.says) || strings.Contains(o.stderr, "s3cret") {
 				t.Errorf("standard error: %s", o.stderr)
 			}
-			if tc.body != "" && (len(n.bodies) != 1 || n.bodies[0] != tc.body) {
+			if tc.body != "" && strings.Join(n.bodies, "") != tc.body {
 				t.Errorf("sent %q", n.bodies)
 			}
 		})

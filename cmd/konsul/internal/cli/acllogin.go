@@ -200,9 +200,12 @@ func loginRuleList(f *kvFlags) *cobra.Command {
 				if f.json {
 					return printJSON(cmd.OutOrStdout(), map[string]any{"rules": list0(rules)})
 				}
-				rows := [][]string{{"NAME", "ISSUER", "POLICIES", "LIFETIME"}}
+				rows := [][]string{{"NAME", "ISSUER", "POLICIES", "LIFETIME", "CHANGED"}}
 				for _, r := range rules {
-					rows = append(rows, []string{r.Name, readable([]byte(r.Issuer)), strings.Join(r.Policies, ", "), time.Duration(r.Lifetime).String()})
+					rows = append(rows, []string{
+						r.Name, readable([]byte(r.Issuer)), strings.Join(r.Policies, ", "),
+						time.Duration(r.Lifetime).String(), timeAndAuthor(r.LastChange),
+					})
 				}
 				return table(cmd.OutOrStdout(), rows)
 			})
@@ -213,13 +216,20 @@ func loginRuleList(f *kvFlags) *cobra.Command {
 func loginRuleDelete(f *kvFlags) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use:     "delete NAME",
-		Short:   "Delete a login rule and revoke its tokens",
-		Long:    "Delete a login rule. This revokes its tokens, and ends their sessions and locks.",
+		Use:   "delete NAME",
+		Short: "Delete a login rule and revoke its tokens",
+		Long: "Delete a login rule. This revokes its tokens, and ends their sessions and locks.\n" +
+			"The command asks for confirmation on a terminal.",
 		Example: "  konsul acl login-rule delete ci",
 		Args:    args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			what := "acl login-rule delete " + readable([]byte(args[0]))
+			if !yes && interactive(cmd) {
+				fmt.Fprintf(cmd.ErrOrStderr(), "This revokes all tokens of the rule %s, and ends their sessions and locks.\n", readable([]byte(args[0])))
+				if err := Confirm(cmd, cmd.ErrOrStderr()); err != nil {
+					return err
+				}
+			}
 			if !yes {
 				if err := f.confirmLockout(cmd, what, func(m *managers) { m.setLoginRule(args[0], nil) }); err != nil {
 					return err

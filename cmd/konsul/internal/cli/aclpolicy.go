@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"reflect"
 	"strings"
 
 	"github.com/go-json-experiment/json"
@@ -13,6 +14,9 @@ import (
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/yamldoc"
 )
+
+const oldRulesHelp = "Policies have no history, so the command prints the old rules to standard error,\n" +
+	"or the old policy as the field `previous` with --json."
 
 func policyCommand(f *kvFlags) *cobra.Command {
 	return group("policy", "Set, show and delete policies", "Set, show and delete policies: named sets of rules, which tokens have.",
@@ -34,7 +38,7 @@ func policySet(f *kvFlags) *cobra.Command {
 			"prefix. The most specific rule decides, and anything without a rule is denied.\n" +
 			"See docs/reference/policies.md.\n\n" +
 			"The command also translates Consul's rules, and warns if a rule allows less\n" +
-			"than in Consul.",
+			"than in Consul.\n\n" + oldRulesHelp,
 		Example: "  konsul acl policy set app app.yaml\n  echo 'keys: {app/: read}' | konsul acl policy set app-reader -",
 		Args:    args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -49,17 +53,48 @@ func policySet(f *kvFlags) *cobra.Command {
 				}
 			}
 			return f.run(cmd, what, func(c *client.Client) error {
-				policy, err := c.ACL().SetPolicy(cmd.Context(), args[0], description, rules)
-				if err != nil {
-					return err
-				}
-				return f.done(cmd, policy, fmt.Sprintf("%s is set", args[0]))
+				return f.setPolicy(cmd, c, args[0], description, rules)
 			})
 		},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, yesHelp)
 	cmd.Flags().StringVar(&description, "description", "", "what the policy is for")
 	return cmd
+}
+
+func (f *kvFlags) setPolicy(cmd *cobra.Command, c *client.Client, name, description string, rules client.Rules) error {
+	old, err := c.ACL().Policy(cmd.Context(), name)
+	if err != nil && !client.IsNotFound(err) {
+		return err
+	}
+	existed := err == nil
+	var result struct {
+		client.Policy
+		Previous *client.Policy `json:"previous,omitempty"`
+	}
+	result.Policy, err = c.ACL().SetPolicy(cmd.Context(), name, description, rules)
+	if existed && (old.Description != description || !reflect.DeepEqual(old.Rules, rules)) {
+		result.Previous = &old
+		f.printOldRules(cmd, old, err)
+	}
+	if err != nil {
+		return err
+	}
+	return f.done(cmd, result, name+" is set")
+}
+
+// printOldRules prints a replaced or deleted policy in the form that `policy set` reads. err is the
+// result of the write. After an unknown outcome the rules may be gone too, and no JSON has them.
+func (f *kvFlags) printOldRules(cmd *cobra.Command, old client.Policy, err error) {
+	if (err != nil || f.json) && !client.IsUnknownOutcome(err) {
+		return
+	}
+	out := cmd.ErrOrStderr()
+	fmt.Fprintf(out, "# the old rules of %s\n", old.Name)
+	if old.Description != "" {
+		fmt.Fprintf(out, "# description: %q\n", old.Description)
+	}
+	_ = writeRules(out, old.Rules) // the exit status must be that of the write
 }
 
 // maxRules bounds the file that is read; the cluster stores less.
@@ -119,7 +154,7 @@ func policyGet(f *kvFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:               "get NAME",
 		Short:             "Print the rules of a policy",
-		Long:              "Print the rules of a policy, as `konsul acl policy set` reads them. With --json also its description.",
+		Long:              "Print the rules of a policy, as `konsul acl policy set` reads them. With --json also its description, author and time.",
 		Example:           "  konsul acl policy get app > app.yaml",
 		Args:              args(1, 1),
 		ValidArgsFunction: completePolicies(f),
@@ -188,9 +223,9 @@ func policyList(f *kvFlags) *cobra.Command {
 				if f.json {
 					return printJSON(cmd.OutOrStdout(), map[string]any{"policies": list0(policies)})
 				}
-				rows := [][]string{{"NAME", "BUILT IN", "DESCRIPTION"}}
+				rows := [][]string{{"NAME", "BUILT IN", "CHANGED", "DESCRIPTION"}}
 				for _, p := range policies {
-					rows = append(rows, []string{p.Name, yesNo(p.BuiltIn), readable([]byte(p.Description))})
+					rows = append(rows, []string{p.Name, yesNo(p.BuiltIn), timeAndAuthor(p.LastChange), readable([]byte(p.Description))})
 				}
 				return table(cmd.OutOrStdout(), rows)
 			})
@@ -202,15 +237,22 @@ func policyDelete(f *kvFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:               "delete NAME",
 		Short:             "Delete a policy that no token has",
+		Long:              "Delete a policy that no token has.\n\n" + oldRulesHelp,
 		Example:           "  konsul acl policy delete app",
 		Args:              args(1, 1),
 		ValidArgsFunction: completePolicies(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.run(cmd, "acl policy delete "+readable([]byte(args[0])), func(c *client.Client) error {
-				if err := c.ACL().DeletePolicy(cmd.Context(), args[0]); err != nil {
+				old, err := c.ACL().Policy(cmd.Context(), args[0])
+				if err != nil {
 					return err
 				}
-				return f.done(cmd, map[string]any{"name": args[0]}, args[0]+" is deleted")
+				err = c.ACL().DeletePolicy(cmd.Context(), args[0])
+				f.printOldRules(cmd, old, err)
+				if err != nil {
+					return err
+				}
+				return f.done(cmd, map[string]any{"name": args[0], "previous": old}, args[0]+" is deleted")
 			})
 		},
 	}

@@ -32,7 +32,7 @@ func TestAPolicyFromHCL(t *testing.T) {
 	set := run(t, `key_prefix "app" { policy = "list" } mesh = "read"`, "acl", "policy", "set", "--yes", "app", "-")
 	set.check(t, 0, "app is set\n")
 	require.Contains(t, set.stderr, "warning: mesh")
-	require.Equal(t, []string{`{"rules":{"keys":{"prefix:app":"read"}}}`}, n.bodies)
+	require.Equal(t, []string{"", `{"rules":{"keys":{"prefix:app":"read"}}}`}, n.bodies)
 
 	misspelt := run(t, `key_prefx "app" { policy = "deny" }`, "acl", "policy", "set", "app", "-")
 	misspelt.check(t, 2, "")
