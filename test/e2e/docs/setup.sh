@@ -97,6 +97,8 @@ name_claim: /kubernetes.io/serviceaccount/name
 policies: [shop]
 END
   (umask 077; echo "$kube_jwt" >leaked.jwt)
+  konsul kv put shop/password stolen
+  printf fresh >new-password
   good=$(konsul kv put shop/db db1.example.com --json | jq .modify_index)
   steal_lock shop/db delete --token-file leaked.token
   steal_lock shop/leader release --token-file leaked.token
