@@ -93,7 +93,13 @@ type Log struct {
 	// Next is the LogOptions.After of the next page; empty = this is the last one. Other pages may
 	// be short or empty.
 	Next string `json:"next,omitempty"`
+	// Events are the restores, recoveries and drops of the history among the page's indexes, the
+	// newest first. LogOptions.Limit does not count them.
+	Events []LogEvent `json:"events,omitempty"`
 }
+
+// LogEvent is a restore, a recovery or a drop of the history. [wire.LogEvent] describes the fields.
+type LogEvent = wire.LogEvent
 
 // Log reads one page of the newest changes of the keys that the token may read. With At or AsOf it
 // omits later changes. It does not take Wait: use a watch to follow changes.

@@ -195,7 +195,7 @@ func TestARecoveredNodeDoesNotAskItsFormerCluster(t *testing.T) {
 		wantAll(t, n, []string{"k"})
 		n.Stop()
 		require.NoError(t, c.Leader().Manager.Leave(t.Context(), id))
-		_, err := offline.Recover(t.Context(), configs[n.Dir], n.Raft, func(offline.Recovery) error { return nil })
+		_, err := offline.Recover(t.Context(), configs[n.Dir], n.Raft, "", func(offline.Recovery) error { return nil })
 		require.NoError(t, err)
 		recovered = true
 		n.Start()

@@ -71,8 +71,8 @@ var (
 		records: ofTxn.records + command.MaxParts*ofService.records, writes: ofTxn.writes + command.MaxParts*ofService.writes,
 		memory: 2 * ofTxn.memory, result: ofTxn.result + 256*command.MaxParts,
 	}
-	// ofDrop is for the list of dropped prefixes, and the records of deletions.
-	ofDrop = bounds{records: ofOne.records, writes: (command.MaxDroppedPrefixes + 16) * command.MaxKeyLen, memory: 16 << 20, result: ofOne.result}
+	// ofDrop is for the lists of dropped prefixes and of log events, and the records of deletions.
+	ofDrop = bounds{records: ofOne.records, writes: (command.MaxDroppedPrefixes + record.MaxLogEvents + 16) * command.MaxKeyLen, memory: 16 << 20, result: ofOne.result}
 	// ofUserEvent is for an event with its recipients, which take 8 bytes each.
 	ofUserEvent = bounds{records: ofOne.records, writes: ofOne.writes + 8*command.MaxEventRecipients, memory: ofOne.memory, result: ofOne.result}
 	// ofACL is for changes of policies, tokens and login rules. They may read all tokens, and the

@@ -34,7 +34,19 @@ func applyHistoryDrop(tx *entryTx, m *command.HistoryDrop) (*command.Result, err
 	if err := keys.ForgetDeletedNames(tx, tx.Set, keys.KVKey(m.Prefix)); err != nil {
 		return nil, err
 	}
-	return resultOf(tx, command.Result_OK), nil
+	return resultOf(tx, command.Result_OK), addDropEvent(tx, m.Prefix)
+}
+
+// addDropEvent records who has dropped the history of a prefix, and when.
+func addDropEvent(tx *entryTx, prefix []byte) error {
+	var list record.LogEvents
+	if _, err := tx.read(keys.LogEventsKey(), &list); err != nil {
+		return err
+	}
+	list.Add(&record.LogEvent{
+		Kind: record.LogEvent_HISTORY_DROP, Index: tx.Index(), Time: tx.stamp.Wall, Author: tx.author, Prefix: prefix,
+	})
+	return setRecord(tx, keys.LogEventsKey(), &list)
 }
 
 // droppedOutside returns the dropped prefixes that still matter after a drop of prefix. A recovery

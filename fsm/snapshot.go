@@ -11,6 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
@@ -105,10 +106,10 @@ func (p *pinned) write(sink io.Writer) (size int64, err error) {
 	return w.n, nil
 }
 
-// WriteAs writes a snapshot of the state to w, and gives it an index that must be above that of
-// every entry (mvcc.WriteContinued). It does not make the engine durable, so the next start
-// restores the snapshot.
-func (f *FSM) WriteAs(ctx context.Context, w io.Writer, index uint64) error {
+// WriteRecovered writes a snapshot of the state after a recovery to w. The event's index must be
+// above that of every entry (mvcc.WriteContinued). It does not make the engine durable, so the next
+// start restores the snapshot.
+func (f *FSM) WriteRecovered(ctx context.Context, w io.Writer, event *record.LogEvent) error {
 	var backup sync.WaitGroup
 	defer backup.Wait()
 	in, out := io.Pipe()
@@ -121,7 +122,7 @@ func (f *FSM) WriteAs(ctx context.Context, w io.Writer, index uint64) error {
 	if err != nil {
 		return err
 	}
-	_, err = mvcc.WriteContinued(w, state, index)
+	_, err = mvcc.WriteContinued(w, mvcc.WithLogEvent(state, event), event.Index)
 	return err
 }
 

@@ -134,7 +134,7 @@ func TestRestoresAndTokens(t *testing.T) {
 			t.Fatal(err)
 		}
 		cfg := raftstoretest.Config(t, "new")
-		if _, err := offline.Restore(t.Context(), cfg, src); err != nil {
+		if _, err := offline.Restore(t.Context(), cfg, src, ""); err != nil {
 			t.Fatal(err)
 		}
 		mustManage(t, raftstoretest.Start(t, cfg), "of-the-backup")

@@ -198,7 +198,7 @@ func TestACutOffLogBesideALostEngine(t *testing.T) {
 		require.ErrorIs(t, err, raftstore.ErrDamaged, "the node has started without an acknowledged write")
 
 		// The last node of a cluster can still be recovered with the entries that it has.
-		_, err = offline.Recover(t.Context(), n.Config, "", func(offline.Recovery) error { return nil })
+		_, err = offline.Recover(t.Context(), n.Config, "", "", func(offline.Recovery) error { return nil })
 		require.NoError(t, err)
 		n.Start()
 		raftstoretest.CheckFilled(t, n)

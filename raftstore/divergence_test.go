@@ -245,7 +245,7 @@ func TestRolledBackVolumes(t *testing.T) {
 				for _, n := range c.Nodes {
 					n.Stop()
 				}
-				_, err := offline.Recover(t.Context(), odd.Config, "", func(offline.Recovery) error { return nil })
+				_, err := offline.Recover(t.Context(), odd.Config, "", "", func(offline.Recovery) error { return nil })
 				require.NoError(t, err)
 				odd.Start()
 				require.Equal(t, "db-A", odd.MustGet("primary"))

@@ -14,9 +14,11 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/disk/statefile"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/changelog"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/store"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore/internal/status"
 )
 
@@ -105,13 +107,38 @@ func (s *Store) handleHistory(ctx context.Context, from string, request []byte) 
 var ErrTooManyDrops = fmt.Errorf("nothing was dropped: the history of %d prefixes was dropped before, which is the limit; "+
 	"drop a shorter prefix that covers some of them, or the whole history", command.MaxDroppedPrefixes)
 
+// Drop is a request to drop the history.
+type Drop struct {
+	Prefix []byte
+	// By and StatedName are as in Proposal.
+	By         *acl.Identity
+	StatedName string
+}
+
+// Propose puts the drop into the log with apply, and returns its index. Errors: ErrTooManyDrops,
+// ErrAccessChanged, and those of apply.
+func (d Drop) Propose(ctx context.Context, apply func(context.Context, Proposal) (*command.Result, error)) (uint64, error) {
+	res, err := apply(ctx, Proposal{
+		Command: &command.HistoryDrop{Prefix: d.Prefix}, By: d.By, StatedName: d.StatedName, Tenant: fair.System,
+	})
+	switch {
+	case err != nil:
+		return 0, err
+	case res.Code == command.Result_LIMIT:
+		return 0, ErrTooManyDrops
+	case res.Code == command.Result_ACCESS_CHANGED:
+		return 0, ErrAccessChanged
+	}
+	return res.Index, nil
+}
+
 // DropHistory removes the earlier versions of the keys with a prefix from every member, for example
 // after a secret has leaked. With an empty prefix it removes those of all records.
 //
 // It returns when this node has removed them, unless an open view or a lack of space postpones that
 // (Maintained.KeptDropped, KeptLog). The other members do so when they apply the entry. Errors:
-// ErrTooManyDrops, and those of Apply and Compact.
-func (s *Store) DropHistory(ctx context.Context, prefix []byte) (mvcc.Maintained, error) {
+// those of Drop.Propose and Compact.
+func (s *Store) DropHistory(ctx context.Context, d Drop) (mvcc.Maintained, error) {
 	if err := s.purging.Acquire(ctx, 1); err != nil {
 		return mvcc.Maintained{}, fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
@@ -122,17 +149,14 @@ func (s *Store) DropHistory(ctx context.Context, prefix []byte) (mvcc.Maintained
 	}
 	applying, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
 	defer cancel()
-	res, err := s.Apply(applying, Own("purge of the history", &command.HistoryDrop{Prefix: prefix}))
+	index, err := d.Propose(applying, s.Apply)
 	if err != nil {
 		return mvcc.Maintained{}, err
 	}
-	if res.Code == command.Result_LIMIT {
-		return mvcc.Maintained{}, ErrTooManyDrops
-	}
-	if err := s.waitApplied(applying, res.Index); err != nil {
+	if err := s.waitApplied(applying, index); err != nil {
 		return mvcc.Maintained{}, err
 	}
-	m, err := s.purge(ctx, res.Index)
+	m, err := s.purge(ctx, index)
 	m.Before = before
 	return m, err
 }

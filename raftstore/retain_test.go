@@ -129,7 +129,7 @@ func TestTheLogIsRetainedWithinBounds(t *testing.T) {
 			time.Sleep(time.Second)
 		},
 		"the history is dropped": func(t *testing.T, leader, _ *raftstoretest.Node) {
-			_, err := leader.Store.DropHistory(t.Context(), nil)
+			_, err := leader.Store.DropHistory(t.Context(), dropOf(""))
 			require.NoError(t, err)
 		},
 	} {

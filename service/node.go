@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/history"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
@@ -105,9 +104,9 @@ func (n storeNode) CollectGarbage(ctx context.Context) (mvcc.Maintained, error) 
 
 // Compact returns a distinct error if the compaction has not begun, because then none continues in
 // the background.
-func (n storeNode) Compact(ctx context.Context, in wire.CompactRequest) (m mvcc.Maintained, err error) {
-	if in.DropHistory {
-		m, err = n.DropHistory(ctx, []byte(in.Prefix))
+func (n storeNode) Compact(ctx context.Context, drop *raftstore.Drop) (m mvcc.Maintained, err error) {
+	if drop != nil {
+		m, err = n.DropHistory(ctx, *drop)
 	} else {
 		m, err = n.Store.Compact(ctx)
 	}

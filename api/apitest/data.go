@@ -8,8 +8,6 @@ import (
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/fair"
-	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/restore"
@@ -22,8 +20,8 @@ func (l *Local) Backup(ctx context.Context, w io.Writer, o raftstore.BackupOptio
 
 // Restore implements backups.Node.
 func (l *Local) Restore(ctx context.Context, src snapshot.Source, o raftstore.RestoreOptions) (uint64, error) {
-	return restore.Propose(ctx, src, o, LocalID, func(ctx context.Context, m proto.Message, by *acl.Identity, tenant fair.Tenant) (*command.Result, error) {
-		return l.Apply(ctx, raftstore.Proposal{Command: m, By: by, Tenant: tenant})
+	return restore.Propose(ctx, src, o, LocalID, func(ctx context.Context, m proto.Message, c restore.Choices) (*command.Result, error) {
+		return l.Apply(ctx, raftstore.Proposal{Command: m, By: c.By, StatedName: c.StatedName, Tenant: c.Tenant})
 	})
 }
 

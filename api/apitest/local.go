@@ -223,11 +223,10 @@ func (l *Local) Subscribe(f fsm.Filter, from uint64) (service.Subscription, erro
 }
 
 // Compact implements service.Node.
-func (l *Local) Compact(ctx context.Context, in wire.CompactRequest) (mvcc.Maintained, error) {
-	if in.DropHistory {
-		res := l.Apply0(&command.HistoryDrop{Prefix: []byte(in.Prefix)}, command.Type_TYPE_HISTORY_DROP)
-		if res.Code == command.Result_LIMIT {
-			return mvcc.Maintained{}, raftstore.ErrTooManyDrops
+func (l *Local) Compact(ctx context.Context, drop *raftstore.Drop) (mvcc.Maintained, error) {
+	if drop != nil {
+		if _, err := drop.Propose(ctx, l.Apply); err != nil {
+			return mvcc.Maintained{}, err
 		}
 	}
 	return l.DB.Compact(ctx)

@@ -32,6 +32,16 @@ func (h kvHandlers) changes(r *api.Request) error {
 			return err
 		}
 	}
+	if len(log.Events) > 0 {
+		r.Out = append(r.Out, `],"events":[`...)
+	}
+	for i, event := range log.Events {
+		r.Out = append(r.Out, jsonwire.Comma(i)...)
+		r.Out = jsonwire.Append(r.Out, &event)
+		if err := r.Push(); err != nil {
+			return err
+		}
+	}
 	r.Out = jsonwire.AppendUintField(r.Out, `],"oldest_index":`, log.Oldest)
 	if !log.OldestTime.IsZero() {
 		r.Out = jsonwire.AppendStringField(r.Out, `,"oldest_time":`, wire.FormatTime(log.OldestTime))

@@ -2149,6 +2149,21 @@ components:
           type: boolean
           description: The page reaches back to `oldest_index`. Up to there it may lack changes, above all those of busy keys.
         next: {type: string, description: The parameter `after` of the next page. The last page has none.}
+        events:
+          type: array
+          description: The events among the page's indexes, newest first. `limit` does not count them.
+          items: {$ref: "#/components/schemas/LogEvent"}
+    LogEvent:
+      type: object
+      description: A restore, a recovery or a drop of the history.
+      additionalProperties: false
+      required: [index, kind]
+      properties:
+        index: {$ref: "#/components/schemas/Index"}
+        time: {$ref: "#/components/schemas/ChangeTime"}
+        author: {$ref: "#/components/schemas/Author"}
+        kind: {type: string, enum: [restore, recovery, history_drop]}
+        prefix: {type: string, description: The prefix of a drop. A drop of the whole history has none.}
     Undoes:
       type: integer
       format: int64
@@ -3491,7 +3506,7 @@ components:
       properties:
         level: {type: string, enum: [trace, debug, info, warn, error]}
     CompactRequest:
-      description: "`prefix` needs `drop_history`."
+      description: "`prefix` needs `drop_history`. A drop needs `write` on all keys with its prefix."
       type: object
       additionalProperties: false
       properties:
@@ -3509,6 +3524,16 @@ components:
         duration_ms: {type: integer, format: int64}
         snapshot_postponed: {type: boolean, description: "Set if no snapshot fits on the disk, so the Raft log keeps the old values."}
         hint: {type: string, description: "Advice if the history takes much of the remaining space, or if the removal of old values is delayed."}
+        dropped: {$ref: "#/components/schemas/DroppedHistory"}
+    DroppedHistory:
+      type: object
+      description: What a drop has removed from the history of this node.
+      additionalProperties: false
+      required: [changes, message]
+      properties:
+        changes: {type: integer, format: int64, description: The number of writes and deletions of keys.}
+        at_least: {type: boolean, description: Set if the node could not count all changes.}
+        message: {type: string, description: The result in words.}
     ConfigRequest:
       type: object
       additionalProperties: false

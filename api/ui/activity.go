@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 	"strings"
@@ -23,6 +24,8 @@ type change struct {
 	Undoes  uint64
 	// Independent is as in kv.LogEntry. The viewer then selects the keys of an undo.
 	Independent bool
+	// Event describes a restore, a recovery or a drop of the history. Such a change has no keys.
+	Event string
 	// Keys are the first keys in byte order, and More counts the others.
 	Keys []changedKey
 	More int
@@ -72,6 +75,15 @@ func changesOf(c *call, log kv.Log) (all []change) {
 	return all
 }
 
+// withEvents merges events into changes, the newest first.
+func withEvents(changes []change, events []wire.LogEvent) []change {
+	for _, e := range events {
+		changes = append(changes, change{Index: e.Index, Time: e.Time, By: author(e.Author), Event: e.Summary()})
+	}
+	slices.SortStableFunc(changes, func(a, b change) int { return cmp.Compare(b.Index, a.Index) })
+	return changes
+}
+
 // activityPage lists the newest changes, without values.
 func activityPage(c *call) error {
 	o := activityOptions(c)
@@ -85,7 +97,7 @@ func activityPage(c *call) error {
 	if err != nil {
 		return err
 	}
-	changes := changesOf(c, log)
+	changes := withEvents(changesOf(c, log), log.Events)
 	var at any = c.at
 	if !c.until.IsZero() {
 		at = c.until.UTC().Format(time.RFC3339Nano)
@@ -132,5 +144,5 @@ func isIdle(c *call, o kv.LogOptions) (bool, error) {
 	o.Since = wire.Point{Index: shown}
 	o.Limit = 1
 	log, err := c.ui.svc.KV.Log(c.Context(), c.Caller(), c.readOptions(), o)
-	return len(log.Changes) == 0 && log.Next == "" && log.Oldest <= shown, err
+	return len(log.Changes) == 0 && len(log.Events) == 0 && log.Next == "" && log.Oldest <= shown, err
 }

@@ -185,6 +185,15 @@ func TestAnExpiryAndAChangeBeforeTheHistoryHaveNoUndo(t *testing.T) {
 	require.Equal(t, 400, post(s, "/activity/undo", "").Status)
 }
 
+func TestActivityHasEventsBetweenTheChanges(t *testing.T) {
+	s, _, _ := serve(t, apitest.Config{})
+	setKeys(s, "", "v", "older")
+	s.Post("/admin/compact", `{"drop_history":true,"prefix":"<b>"}`, "X-Konsul-Author", "bob").Want(200)
+	setKeys(s, "", "v", "newer")
+	page := string(s.Get("/ui/activity").Body)
+	require.Regexp(t, `(?s)key=newer.*bob.*dropped the history of the prefix &#34;&lt;b&gt;.*key=older`, page)
+}
+
 func TestTheRefreshOfAnIdlePageHasNoContent(t *testing.T) {
 	s, l, _ := serve(t, apitest.Config{})
 	l.Wall = func() time.Time { return time.Now().Add(-time.Hour) }

@@ -23,6 +23,18 @@ type CompactResult struct {
 	SnapshotPostponed bool `json:"snapshot_postponed,omitzero"`
 	// Hint is set if the history takes much space, or if the removal of old values is delayed.
 	Hint string `json:"hint,omitzero"`
+	// Dropped is set if the request has dropped the history.
+	Dropped *DroppedHistory `json:"dropped,omitzero"`
+}
+
+// DroppedHistory says what a drop has removed from the history of the node that responds.
+type DroppedHistory struct {
+	// Changes is the number of writes and deletions of keys, counted just before the drop.
+	Changes uint64 `json:"changes"`
+	// AtLeast is set if the node could not count all changes, usually for lack of time.
+	AtLeast bool `json:"at_least,omitzero"`
+	// Message is the result in words. It says so if the prefix has matched nothing.
+	Message string `json:"message"`
 }
 
 // ConfigRequest is the body of POST /admin/config.

@@ -43,6 +43,7 @@ func TestKVLog(t *testing.T) {
 	all := exits(t, "kv log --diff", 0, fmt.Sprint("the history is complete after index ", dropped))
 	require.Contains(t, all, "deleted app/a\n  -second\n")
 	require.Contains(t, all, "  +third\n")
+	require.Regexp(t, fmt.Sprintf(`-second\n\nevent %d .*\ndropped the whole history\n\nchange `, dropped), all)
 	require.Contains(t, all, "updated app/a\n  the history no longer has")
 }
 

@@ -47,13 +47,17 @@ func (l localNode) Restore(ctx context.Context, to cli.RestoreTarget, src snapsh
 			return cli.RestoredDir{}, fmt.Errorf("%w (persistence.encryption.key_file)", err)
 		}
 	}
+	name, err := cli.StatedName()
+	if err != nil {
+		return cli.RestoredDir{}, err
+	}
 	counted := &backup.ACLCounter{Source: src}
 	id, err := offline.Restore(ctx, raftstore.Config{
 		DataDir: to.DataDir, NodeID: cmp.Or(to.NodeID, cfg.Raft.NodeID), Encryption: to.Keys,
 		BindAddr: cfg.Raft.BindAddr, AdvertiseAddr: cfg.Raft.AdvertiseAddr,
 		Badger: cfg.Persistence.Badger.EngineOptions(), MinFreeSpace: int64(cfg.Persistence.MinFreeSpace),
 		SyncWrites: true, Logger: hclog.New(&hclog.LoggerOptions{Name: "konsul", Level: hclog.Warn}),
-	}, counted)
+	}, counted, name)
 	if err != nil {
 		return cli.RestoredDir{}, datadir.ExplainPermission(to.DataDir, err)
 	}

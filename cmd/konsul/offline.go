@@ -167,8 +167,12 @@ func runRecover(cmd *cobra.Command, o *offlineFlags, raftAddr string) error {
 	if err != nil {
 		return err
 	}
+	name, err := cli.StatedName()
+	if err != nil {
+		return err
+	}
 	out := o.messages(cmd)
-	r, err := offline.Recover(cmd.Context(), cfg, raftAddr, func(r offline.Recovery) error {
+	r, err := offline.Recover(cmd.Context(), cfg, raftAddr, name, func(r offline.Recovery) error {
 		fmt.Fprintf(out, "The log of node %s of cluster %s ends at term %d, index %d.\n", r.NodeID, r.ClusterID, r.Term, r.Index)
 		fmt.Fprintf(out, "Its peers are  %s\nthey become    %s (%s)\n", names(r.Before), r.NodeID, r.Address)
 		fmt.Fprintln(out, "Writes that only the other nodes had are lost. The nodes that are left out must never be started\n"+

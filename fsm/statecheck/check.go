@@ -87,6 +87,7 @@ var checks = [keys.KindEnd]check{
 	keys.KindHeld:              checkHeld,
 	keys.KindAnnotation:        checkAnnotation,
 	keys.KindDropped:           checkDropped,
+	keys.KindLogEvents:         checkLogEvents,
 	keys.KindDeletions:         checkDeletions,
 	keys.KindRestore:           checkRestore,
 	keys.KindRestoreChunk:      checkRestoreChunk,

@@ -158,6 +158,22 @@ func checkDropped(_ *checker, r snapshot.Record, _ []byte, m proto.Message) erro
 	return nil
 }
 
+func checkLogEvents(_ *checker, r snapshot.Record, _ []byte, m proto.Message) error {
+	counts := map[record.LogEvent_Kind]int{}
+	for _, e := range m.(*record.LogEvents).Events {
+		counts[e.Kind]++
+		switch {
+		case counts[e.Kind] > record.MaxLogEvents:
+			return fmt.Errorf("more than %d events of the kind %v", record.MaxLogEvents, e.Kind)
+		case len(e.Prefix) > command.MaxKeyLen:
+			return fmt.Errorf("a prefix of %d bytes, at most %d", len(e.Prefix), command.MaxKeyLen)
+		case e.Index > r.Version:
+			return fmt.Errorf("an event has the index %d, and it was written at %d", e.Index, r.Version)
+		}
+	}
+	return nil
+}
+
 func checkReset(_ *checker, r snapshot.Record, _ []byte, m proto.Message) error {
 	rec := m.(*record.Reset)
 	if rec.Index > r.Version || rec.Entry > rec.Index {

@@ -44,11 +44,11 @@ func TestIndexesGrowOverRestoresAndRecoveries(t *testing.T) {
 			case "offline":
 				cfg := raftstoretest.Config(t, "new")
 				cfg.BindAddr = bubble.Addr(t)
-				_, err = offline.Restore(t.Context(), cfg, raftstoretest.Source(t, file))
+				_, err = offline.Restore(t.Context(), cfg, raftstoretest.Source(t, file), "")
 				require.NoError(t, err)
 				n = raftstoretest.Start(t, cfg)
 			case "recover":
-				_, err = offline.Recover(t.Context(), n.Config, "", func(offline.Recovery) error { return nil })
+				_, err = offline.Recover(t.Context(), n.Config, "", "", func(offline.Recovery) error { return nil })
 				require.NoError(t, err)
 				n.Start()
 			case "online":

@@ -20,6 +20,7 @@ import (
 	"github.com/neogan74/konsul/internal/disk/ioerr"
 	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/store"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore"
@@ -45,12 +46,13 @@ type Recovery struct {
 // node must not be running. From then on all entries in its log count as committed: entries that no
 // majority had may come back, entries that only the lost nodes had are lost. Other nodes then join
 // it with empty data directories. addr is the node's Raft address; "" keeps the one that it had.
+// The log of changes shows the recovery with statedName as its unverified author.
 //
 // confirm is called with the plan before anything changes; its error ends Recover. An interrupted
 // Recover may be repeated; until it has completed, the node does not start. Indexes continue far
 // above the last entry, and the history begins there. Errors: raftstore.ErrLocked if the node is
 // running, ErrBadConfig, ErrDamaged.
-func Recover(ctx context.Context, cfg raftstore.Config, addr string, confirm func(Recovery) error) (plan Recovery, err error) {
+func Recover(ctx context.Context, cfg raftstore.Config, addr, statedName string, confirm func(Recovery) error) (plan Recovery, err error) {
 	if cfg.InMemory || cfg.DataDir == "" {
 		return plan, fmt.Errorf("%w: there is nothing to recover without a data directory", raftstore.ErrBadConfig)
 	}
@@ -101,7 +103,7 @@ func Recover(ctx context.Context, cfg raftstore.Config, addr string, confirm fun
 		return plan, err
 	}
 	failpoint.Hit("recover.after-apply")
-	if err := r.writeSnapshot(ctx, plan, cfg.Files().Logger); err != nil {
+	if err := r.writeSnapshot(ctx, plan, statedName, cfg.Files().Logger); err != nil {
 		return plan, fmt.Errorf("%w: the previous data is in %s", err, plan.Backup)
 	}
 	return plan, nil
@@ -235,7 +237,7 @@ func explainPanic(index uint64, value any) error {
 // may contain configurations. Once the snapshot has its name it is authoritative: a start that
 // finds its record completes the recovery and rebuilds the engine from it, with a history that
 // begins there.
-func (r *recovery) writeSnapshot(ctx context.Context, plan Recovery, log hclog.Logger) error {
+func (r *recovery) writeSnapshot(ctx context.Context, plan Recovery, statedName string, log hclog.Logger) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -254,7 +256,8 @@ func (r *recovery) writeSnapshot(ctx context.Context, plan Recovery, log hclog.L
 		return errors.Join(err, sink.Cancel())
 	}
 	failpoint.Hit("recover.after-record")
-	if err := r.fsm.WriteAs(ctx, sink, index); err != nil {
+	event := newEvent(record.LogEvent_RECOVERY, index, statedName)
+	if err := r.fsm.WriteRecovered(ctx, sink, event); err != nil {
 		return errors.Join(fmt.Errorf("taking a snapshot: %w", err), sink.Cancel())
 	}
 	failpoint.Hit("recover.after-stream")
@@ -267,4 +270,11 @@ func (r *recovery) writeSnapshot(ctx context.Context, plan Recovery, log hclog.L
 		err = fmt.Errorf("the snapshot %s is gone: repeat `konsul cluster recover`", sink.ID())
 	}
 	return err
+}
+
+// newEvent describes an operation that happens now. No token proves who works on a directory.
+func newEvent(kind record.LogEvent_Kind, index uint64, statedName string) *record.LogEvent {
+	return &record.LogEvent{
+		Kind: kind, Index: index, Time: record.WallMicros(time.Now()), Author: record.StatedAuthor(statedName),
+	}
 }

@@ -30,7 +30,7 @@ func TestAStartEndsARecovery(t *testing.T) {
 		const moved = "127.0.0.1:1"
 		n.Stop() // takes a checkpoint
 		dir := n.Config.DataDir
-		r, err := offline.Recover(t.Context(), n.Config, moved, func(offline.Recovery) error { return nil })
+		r, err := offline.Recover(t.Context(), n.Config, moved, "", func(offline.Recovery) error { return nil })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -86,7 +86,7 @@ func TestAHalfRecoveryIsRepeated(t *testing.T) {
 				t.Fatalf("started: %v", err)
 			}
 		}
-		if _, err := offline.Recover(t.Context(), n.Config, "", func(offline.Recovery) error { return nil }); err != nil {
+		if _, err := offline.Recover(t.Context(), n.Config, "", "", func(offline.Recovery) error { return nil }); err != nil {
 			t.Fatal(err)
 		}
 		n.Start()
@@ -104,7 +104,7 @@ func TestIndexesDoNotComeBackAfterARecovery(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := raftstoretest.Filled(t, true)
 		n.Stop()
-		r, err := offline.Recover(t.Context(), n.Config, "", func(offline.Recovery) error { return nil })
+		r, err := offline.Recover(t.Context(), n.Config, "", "", func(offline.Recovery) error { return nil })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -172,7 +172,7 @@ func TestLostNodesThatReturnStopServing(t *testing.T) {
 		n.Stop()
 		lost := c.Up()
 		c.Leader().MustPut("k", "lost")
-		if _, err := offline.Recover(t.Context(), n.Config, "", func(offline.Recovery) error { return nil }); err != nil {
+		if _, err := offline.Recover(t.Context(), n.Config, "", "", func(offline.Recovery) error { return nil }); err != nil {
 			t.Fatal(err)
 		}
 		n.Start()
@@ -201,7 +201,7 @@ func TestADeclinedRecoveryKeepsTheHistory(t *testing.T) {
 		cfg := n.Config
 		cfg.History.MinBytes = 1
 		declined := errors.New("declined")
-		_, err = offline.Recover(t.Context(), cfg, "", func(offline.Recovery) error {
+		_, err = offline.Recover(t.Context(), cfg, "", "", func(offline.Recovery) error {
 			time.Sleep(3 * time.Second)
 			return declined
 		})

@@ -26,14 +26,15 @@ import (
 
 // Restore makes cfg.DataDir the data directory of a node that is a new cluster of its own, with the
 // data, tokens and policies of src. It returns the new cluster's id; the directory is durable then.
-// Others join it as they join any cluster.
+// Others join it as they join any cluster. The log of changes shows the restore with statedName as
+// its unverified author.
 //
 // The directory may be absent or empty, hold an earlier Restore on which no node has started, or
 // belong to a node that was never in a cluster. After an error or a crash while it is written, no
 // node starts on it until Restore is repeated. Errors: raftstore.ErrBadConfig if it has other
 // files, raftstore.ErrLocked if a node or another Restore uses it, raftstore.ErrDiskFull if the
 // disk has too little space for the node to start and keep cfg.MinFreeSpace free.
-func Restore(ctx context.Context, cfg raftstore.Config, src snapshot.Source) (clusterID string, err error) {
+func Restore(ctx context.Context, cfg raftstore.Config, src snapshot.Source, statedName string) (clusterID string, err error) {
 	if cfg.NodeID != "" && !datadir.ValidNodeID(cfg.NodeID) {
 		return "", fmt.Errorf("%w: the node id %q must be 1 to 128 of A-Z a-z 0-9 . _ -", raftstore.ErrBadConfig, cfg.NodeID)
 	}
@@ -49,7 +50,7 @@ func Restore(ctx context.Context, cfg raftstore.Config, src snapshot.Source) (cl
 	}
 	defer lock.Close()
 	failpoint.Hit("offline.after-marker")
-	clusterID, err = makeDataDir(ctx, cfg, statecheck.Backup(src))
+	clusterID, err = makeDataDir(ctx, cfg, statecheck.Backup(src), statedName)
 	if err != nil {
 		return "", fmt.Errorf("writing %s, on which no node starts until a restore succeeds: %w", cfg.DataDir, err)
 	}
@@ -85,7 +86,7 @@ func markIfNeverJoined(cfg raftstore.Config) error {
 
 // makeDataDir writes a node's identity, a snapshot with it as the only voter, and a log with
 // the snapshot's term. The first start builds the engine from the snapshot.
-func makeDataDir(ctx context.Context, cfg raftstore.Config, src snapshot.Source) (clusterID string, err error) {
+func makeDataDir(ctx context.Context, cfg raftstore.Config, src snapshot.Source, statedName string) (clusterID string, err error) {
 	var keys *encryption.Directory
 	keys, _, err = encryption.OpenDirectory(cfg.DataDir, cfg.Encryption, true)
 	if err != nil {
@@ -108,6 +109,7 @@ func makeDataDir(ctx context.Context, cfg raftstore.Config, src snapshot.Source)
 	if err != nil {
 		return "", err
 	}
+	state = mvcc.WithLogEvent(state, newEvent(record.LogEvent_RESTORE, index, statedName))
 	conf := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(id.NodeID()), Address: raft.ServerAddress(cfg.Address())}}}
 	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: index, Term: 1, Configuration: conf, ConfigurationIndex: index}
 	var written snapshot.Footer

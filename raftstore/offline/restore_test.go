@@ -32,7 +32,7 @@ func TestRestoreOffline(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		id, err := offline.Restore(t.Context(), cfg, src)
+		id, err := offline.Restore(t.Context(), cfg, src, "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -55,7 +55,7 @@ func TestRestoreOffline(t *testing.T) {
 		if got := n.MustGet("after"); got != "y" {
 			t.Errorf("after a restart: %q", got)
 		}
-		_, err = offline.Restore(t.Context(), cfg, src)
+		_, err = offline.Restore(t.Context(), cfg, src, "")
 		if !errors.Is(err, raftstore.ErrLocked) {
 			t.Errorf("into a directory with a node in it: %v", err)
 		}
@@ -105,11 +105,11 @@ func TestTwoOfflineRestoresIntoOneDirectory(t *testing.T) {
 			var id string
 			go func() {
 				var err error
-				id, err = offline.Restore(t.Context(), cfg, first)
+				id, err = offline.Restore(t.Context(), cfg, first, "")
 				ended <- err
 			}()
 			<-first.came
-			if _, err := offline.Restore(t.Context(), cfg, source()); !errors.Is(err, raftstore.ErrLocked) {
+			if _, err := offline.Restore(t.Context(), cfg, source(), ""); !errors.Is(err, raftstore.ErrLocked) {
 				t.Errorf("beside another one: %v", err)
 			}
 			close(first.on)
@@ -143,7 +143,7 @@ func TestDirectoriesOfAnOfflineRestore(t *testing.T) {
 		restore := func(cfg raftstore.Config) error {
 			src, err := raftstoretest.Chain(t, full).Source(t.Context(), nil)
 			require.NoError(t, err)
-			_, err = offline.Restore(t.Context(), cfg, src)
+			_, err = offline.Restore(t.Context(), cfg, src, "")
 			return err
 		}
 		volume, cfg := t.TempDir(), raftstoretest.Config(t, "new")

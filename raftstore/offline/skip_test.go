@@ -35,7 +35,7 @@ func TestRecoverNamesTheEntryThatCannotBeApplied(t *testing.T) {
 			t.Fatal(err)
 		}
 		recoverNode := func() error {
-			_, err := offline.Recover(t.Context(), n.Config, "", func(offline.Recovery) error { return nil })
+			_, err := offline.Recover(t.Context(), n.Config, "", "", func(offline.Recovery) error { return nil })
 			return err
 		}
 		if err := recoverNode(); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("--skip %d ", bad)) {

@@ -41,6 +41,8 @@ type Choices struct {
 	// By has authorized the restore, and is required. Its entries use the share of Tenant.
 	By     *acl.Identity
 	Tenant fair.Tenant
+	// StatedName is the name that the client has stated; see command.Header.StatedName.
+	StatedName string
 	// WithACL replaces the cluster's policies and tokens by those of the backup.
 	WithACL bool
 	// Footer has the size of the backup, so that a restore that cannot fit does not start. Without
@@ -84,7 +86,7 @@ func (p *proposer) run(ctx context.Context, src snapshot.Source) (index uint64, 
 	p.enter(commit)
 	res, err := p.apply(ctx, &command.Restore{
 		Step: command.Restore_COMMIT, Id: p.id, Chunks: p.seq, Sha256: p.sum.Sum(nil), WithAcl: p.choices.WithACL, Index: next,
-	}, p.choices.By, p.choices.Tenant)
+	}, p.choices)
 	if err == nil {
 		err = stepError(res)
 	}
@@ -127,7 +129,7 @@ func (p *proposer) Write(b []byte) (int, error) {
 
 func (p *proposer) step(m *command.Restore) error {
 	m.Id = p.id
-	res, err := p.apply(p.ctx, m, p.choices.By, p.choices.Tenant)
+	res, err := p.apply(p.ctx, m, p.choices)
 	if err == nil {
 		err = stepError(res)
 	}
@@ -142,7 +144,7 @@ func (p *proposer) step(m *command.Restore) error {
 func (p *proposer) abort() {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(p.ctx), 5*time.Second)
 	defer cancel()
-	_, _ = p.apply(ctx, &command.Restore{Step: command.Restore_ABORT, Id: p.id}, upkeep, p.choices.Tenant)
+	_, _ = p.apply(ctx, &command.Restore{Step: command.Restore_ABORT, Id: p.id}, Choices{By: upkeep, Tenant: p.choices.Tenant})
 }
 
 // ErrAccessChanged means that nothing was restored, because the identity in Choices.By has changed.

@@ -20,7 +20,6 @@ import (
 	"github.com/neogan74/konsul/fsm/statecheck"
 	"github.com/neogan74/konsul/internal/clock/mono"
 	"github.com/neogan74/konsul/internal/clock/sleep"
-	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -80,8 +79,8 @@ type Options struct {
 	Logger         hclog.Logger
 }
 
-// Apply proposes a step of a restore. The arguments are fields of a raftstore.Proposal.
-type Apply func(ctx context.Context, m proto.Message, by *acl.Identity, tenant fair.Tenant) (*command.Result, error)
+// Apply proposes a step of a restore for the client that c names.
+type Apply func(ctx context.Context, m proto.Message, c Choices) (*command.Result, error)
 
 // upkeep makes the entries that complete or abort a restore, whoever has begun it.
 var upkeep = acl.Unrestricted("end of a restore")
@@ -173,7 +172,7 @@ const (
 
 // writable returns when the cluster accepts writes again: the log is fast-forwarded.
 func (r *Restorer) writable(ctx context.Context, c Choices) error {
-	if _, err := r.retry(ctx, &command.Txn{}, c.By, c.Tenant); err != nil {
+	if _, err := r.retry(ctx, &command.Txn{}, c); err != nil {
 		return status.Unknown(fmt.Errorf("the backup is restored, but the cluster accepts no writes yet: %w", err))
 	}
 	return nil
@@ -181,7 +180,7 @@ func (r *Restorer) writable(ctx context.Context, c Choices) error {
 
 // retry is Apply for a command that may be repeated whatever its outcome, as each step of a restore
 // may. It proposes the command until it is applied.
-func (r *Restorer) retry(ctx context.Context, m proto.Message, by *acl.Identity, tenant fair.Tenant) (*command.Result, error) {
+func (r *Restorer) retry(ctx context.Context, m proto.Message, c Choices) (*command.Result, error) {
 	step, _ := m.(*command.Restore)
 	long := step.GetStep() == command.Restore_COMMIT // one attempt may run until the deadline of ctx
 	end := time.Now().Add(stallTimeout)
@@ -192,7 +191,7 @@ func (r *Restorer) retry(ctx context.Context, m proto.Message, by *acl.Identity,
 			attempt, cancel = context.WithTimeout(ctx, r.RequestTimeout)
 		}
 		began := time.Now()
-		res, err := r.Apply(attempt, m, by, tenant)
+		res, err := r.Apply(attempt, m, c)
 		cancel()
 		if long { // the time for applying a COMMIT does not count for the limit
 			end = end.Add(time.Since(began))

@@ -11,9 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
-	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
@@ -72,7 +70,7 @@ func TestAnUnknownOutcomeStaysUnknown(t *testing.T) {
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			attempts := 0
-			apply := func(context.Context, proto.Message, *acl.Identity, fair.Tenant) (*command.Result, error) {
+			apply := func(context.Context, proto.Message, Choices) (*command.Result, error) {
 				attempts++
 				if attempts == 1 {
 					return nil, status.ErrOutcomeUnknown
@@ -80,7 +78,7 @@ func TestAnUnknownOutcomeStaysUnknown(t *testing.T) {
 				return &command.Result{Code: second.code}, second.err
 			}
 			r := &Restorer{Options: Options{Apply: apply}}
-			_, err := r.retry(t.Context(), &command.Restore{Step: command.Restore_COMMIT}, upkeep, fair.System)
+			_, err := r.retry(t.Context(), &command.Restore{Step: command.Restore_COMMIT}, Choices{By: upkeep})
 			if !errors.Is(err, status.ErrOutcomeUnknown) || errors.Is(err, status.ErrShuttingDown) {
 				t.Errorf("an unknown outcome became a refusal: %v", err)
 			}

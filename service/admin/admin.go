@@ -68,7 +68,8 @@ type Engine interface {
 	DiskSpace() raftstore.DiskSpace
 	History() *history.History
 	CollectGarbage(ctx context.Context) (mvcc.Maintained, error)
-	Compact(ctx context.Context, in wire.CompactRequest) (mvcc.Maintained, error)
+	// Compact first drops the history, unless drop is nil.
+	Compact(ctx context.Context, drop *raftstore.Drop) (mvcc.Maintained, error)
 	// Sync writes the state of a node in memory to a data directory.
 	Sync(ctx context.Context, dir string) (raftstore.Synced, error)
 	Counts() store.Counts

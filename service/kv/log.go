@@ -90,6 +90,9 @@ type Log struct {
 	OldestTime time.Time
 	// Incomplete reports that the page reaches back to Oldest, so that it may lack changes.
 	Incomplete bool
+	// Events are the restores, recoveries and drops of the history among the page's indexes, the
+	// newest first. LogOptions.Limit does not count them.
+	Events []wire.LogEvent
 }
 
 // LogCursor returns the LogOptions.After that continues after the change of a key at an index.
@@ -162,7 +165,11 @@ func (k *KV) Log(ctx context.Context, c *request.Caller, read request.ReadOption
 	if next.Index > 0 {
 		log.Next = LogCursor(next.Index, next.Key)
 	}
-	_ = c.Ticket().Take(admission.Source, page.size) // never fails
+	log.Events, err = pageEvents(v, o, after.Index, next.Index)
+	if err != nil {
+		return Log{}, err
+	}
+	_ = c.Ticket().Take(admission.Source, page.size+eventsSize(log.Events)) // never fails
 	return log, request.AcquireWorkerUnlessWrite(c)
 }
 

@@ -198,6 +198,9 @@ func (c *Caller) StateName(values []string) error {
 	return nil
 }
 
+// StatedName returns the name that StateName has accepted; "" = none.
+func (c *Caller) StatedName() string { return c.statedName }
+
 // Author returns the author that the caller's writes get: the name of its token, its stated name
 // with wire.UnverifiedSuffix, or "". Permissions and shares must depend on Name instead.
 func (c *Caller) Author() string {

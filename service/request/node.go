@@ -77,6 +77,8 @@ type View interface {
 	Changed(ctx context.Context, o history.EntryOptions, fn func(key []byte) error) error
 	// Deletions visits the ranges in which keys were deleted, also before the history.
 	Deletions(fn func(keys.Deletion)) error
+	// LogEvents returns the restores, recoveries and drops of the history, the oldest first.
+	LogEvents() ([]*record.LogEvent, error)
 	// LastReset returns the last restore; an empty record if there was none.
 	LastReset() (*record.Reset, error)
 	// Scan and ScanVersions visit stored keys from start on; mvcc.ErrStop ends them.

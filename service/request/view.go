@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/neogan74/konsul/internal/persistence/history"
@@ -63,6 +64,13 @@ func (v *filteredView) Deletions(fn func(keys.Deletion)) error {
 			fn(d)
 		}
 	})
+}
+
+// LogEvents omits the drops of prefixes in which the reader may read nothing.
+func (v *filteredView) LogEvents() ([]*record.LogEvent, error) {
+	events, err := v.all.LogEvents()
+	hidden := func(e *record.LogEvent) bool { return !v.reader.Identity().AllowsAny(acl.Keys, e.Prefix, acl.Read) }
+	return slices.DeleteFunc(events, hidden), err
 }
 
 func (v *filteredView) LastReset() (*record.Reset, error) { return v.all.LastReset() }

@@ -16,7 +16,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
@@ -35,7 +34,7 @@ type maintaining struct {
 	err error
 }
 
-func (n *maintaining) Compact(context.Context, wire.CompactRequest) (mvcc.Maintained, error) {
+func (n *maintaining) Compact(context.Context, *raftstore.Drop) (mvcc.Maintained, error) {
 	return n.m, n.err
 }
 func (n *maintaining) CollectGarbage(context.Context) (mvcc.Maintained, error) {

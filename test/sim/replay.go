@@ -76,6 +76,8 @@ type truth struct {
 	// starts has the indexes of the restores, and of the entries that drop the whole history.
 	starts []uint64
 	drops  prefixDrops
+	// logEvents has the restores and the drops, the oldest first.
+	logEvents []loggedEvent
 	// revokedAt has the index of the first revocation in the life of a session, by its id.
 	revokedAt map[string]uint64
 	// deniedLogins has the indexes at which a denied name has got a token.
@@ -226,6 +228,7 @@ func (r *replayer) apply(e logEntry) {
 	case *command.Restore:
 		r.restoreStep(e, m)
 	case *command.HistoryDrop:
+		r.addLogEvent(e, "history_drop", e.index, m.Prefix)
 		if len(m.Prefix) == 0 {
 			r.starts = append(r.starts, e.index)
 		} else { // a run has too few prefixes to reach their limit
@@ -323,6 +326,7 @@ func (r *replayer) restore(e logEntry, wanted, backupIndex uint64) {
 	r.model.Changes = nil
 	r.model.Restore(r.backups[backupIndex], index, e.Stamp)
 	r.starts = append(r.starts, index)
+	r.addLogEvent(e, "restore", index, nil)
 	v := r.addVersion(e)
 	v.revoked = r.at(backupIndex).revoked // a restore undoes every later end of a session
 	v.restored, v.backupIndex, v.fastForwarded = true, backupIndex, index > e.index

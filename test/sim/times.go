@@ -95,6 +95,7 @@ func (c *checker) checkChanges(r *read) {
 		c.report(r.call, "decoding the response: %v", err)
 		return
 	}
+	c.checkLogEvents(r)
 	lost := c.lossesOf(r.call)
 	start := c.historyStart(r.index)
 	if got.Oldest < start || got.Oldest > lost.upTo(needOfPrefix(r.key)) {

@@ -31,8 +31,11 @@ func OfRestore(stored []byte) bool { return bytes.HasPrefix(stored, []byte(resto
 
 // OfCluster reports whether a stored key belongs to the cluster and not to its data: the cluster's
 // id, the format of its log, its members, the markers of its backups, its annotation, its dropped
-// prefixes, and its restores. A restore leaves these records of the backup out.
+// prefixes, its log events and its restores. A restore leaves these records of the backup out.
 func OfCluster(stored []byte) bool {
-	return string(stored) == clusterKey || string(stored) == formatKey || string(stored) == backupsKey || string(stored) == resetKey ||
-		bytes.HasPrefix(stored, []byte(memberPrefix)) || string(stored) == annotationKey || string(stored) == droppedKey || OfRestore(stored)
+	switch string(stored) {
+	case clusterKey, formatKey, backupsKey, resetKey, annotationKey, droppedKey, logEventsKey:
+		return true
+	}
+	return bytes.HasPrefix(stored, []byte(memberPrefix)) || OfRestore(stored)
 }

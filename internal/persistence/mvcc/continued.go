@@ -5,6 +5,8 @@ import (
 	"errors"
 	"io"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/snapshot"
@@ -14,48 +16,56 @@ import (
 // state records as its last reset. The history of an engine that loads it begins at that index.
 // It returns the footer that it has written.
 func WriteContinued(w io.Writer, from snapshot.Source, index uint64) (snapshot.Footer, error) {
-	return snapshot.Copy(w, &continued{from: from, index: index})
+	reset := new(record.Reset)
+	edit := func() {
+		*reset = record.Reset{Index: index, Entry: index, LocksDelayedUntil: reset.LocksDelayedUntil}
+	}
+	return snapshot.Copy(w, &edited{from: from, index: index, key: keys.ResetKey(), record: reset, edit: edit})
 }
 
-// continued is a state with another index, and with the record of a reset at that index.
-type continued struct {
+// edited is a complete state at another index, at which one record is changed or added.
+type edited struct {
 	from  snapshot.Source
 	index uint64
-	reset bool // the record of the reset was returned
+	key   []byte
+	// record receives the value that from has under key, if any. Then edit changes it.
+	record proto.Message
+	edit   func()
+	done   bool // the edited record was returned
 
-	// pending: next and err are a result of from that follows the record of the reset.
+	// pending: next and err are a result of from that follows the edited record.
 	pending bool
 	next    snapshot.Record
 	err     error
 }
 
 // Header implements snapshot.Source.
-func (c *continued) Header() snapshot.Header {
-	h := c.from.Header()
-	h.Index = c.index
+func (e *edited) Header() snapshot.Header {
+	h := e.from.Header()
+	h.Index = e.index
 	return h
 }
 
 // Next implements snapshot.Source.
-func (c *continued) Next() (snapshot.Record, error) {
-	if c.pending {
-		c.pending = false
-		return c.next, c.err
+func (e *edited) Next() (snapshot.Record, error) {
+	if e.pending {
+		e.pending = false
+		return e.next, e.err
 	}
-	r, err := c.from.Next()
-	reached := errors.Is(err, io.EOF) || (err == nil && bytes.Compare(r.Key, keys.ResetKey()) >= 0)
-	if c.reset || !reached {
+	r, err := e.from.Next()
+	reached := errors.Is(err, io.EOF) || (err == nil && bytes.Compare(r.Key, e.key) >= 0)
+	if e.done || !reached {
 		return r, err
 	}
-	c.reset = true
-	var last record.Reset
-	if err != nil || !bytes.Equal(r.Key, keys.ResetKey()) {
-		c.pending = true
-		c.next = r
-		c.err = err
-	} else if err := keys.DecodeAt(r.Key, r.Value, &last); err != nil {
+	e.done = true
+	if err != nil || !bytes.Equal(r.Key, e.key) {
+		e.pending = true
+		e.next = r
+		e.err = err
+	} else if err := keys.DecodeAt(r.Key, r.Value, e.record); err != nil {
 		return r, err
 	}
-	value, err := keys.EncodeRecord(&record.Reset{Index: c.index, Entry: c.index, LocksDelayedUntil: last.LocksDelayedUntil})
-	return snapshot.Record{Key: keys.ResetKey(), Version: c.index, Value: value}, err
+	e.edit()
+	value, err := keys.EncodeRecord(e.record)
+	return snapshot.Record{Key: e.key, Version: e.index, Value: value}, err
 }

@@ -77,6 +77,58 @@ func (Status) EnumDescriptor() ([]byte, []int) {
 	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{0}
 }
 
+type LogEvent_Kind int32
+
+const (
+	LogEvent_KIND_UNSPECIFIED LogEvent_Kind = 0
+	LogEvent_RESTORE          LogEvent_Kind = 1
+	LogEvent_RECOVERY         LogEvent_Kind = 2
+	LogEvent_HISTORY_DROP     LogEvent_Kind = 3
+)
+
+// Enum value maps for LogEvent_Kind.
+var (
+	LogEvent_Kind_name = map[int32]string{
+		0: "KIND_UNSPECIFIED",
+		1: "RESTORE",
+		2: "RECOVERY",
+		3: "HISTORY_DROP",
+	}
+	LogEvent_Kind_value = map[string]int32{
+		"KIND_UNSPECIFIED": 0,
+		"RESTORE":          1,
+		"RECOVERY":         2,
+		"HISTORY_DROP":     3,
+	}
+)
+
+func (x LogEvent_Kind) Enum() *LogEvent_Kind {
+	p := new(LogEvent_Kind)
+	*p = x
+	return p
+}
+
+func (x LogEvent_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (LogEvent_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_internal_persistence_record_record_proto_enumTypes[1].Descriptor()
+}
+
+func (LogEvent_Kind) Type() protoreflect.EnumType {
+	return &file_internal_persistence_record_record_proto_enumTypes[1]
+}
+
+func (x LogEvent_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use LogEvent_Kind.Descriptor instead.
+func (LogEvent_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{5, 0}
+}
+
 type Check_Kind int32
 
 const (
@@ -122,11 +174,11 @@ func (x Check_Kind) String() string {
 }
 
 func (Check_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_internal_persistence_record_record_proto_enumTypes[1].Descriptor()
+	return file_internal_persistence_record_record_proto_enumTypes[2].Descriptor()
 }
 
 func (Check_Kind) Type() protoreflect.EnumType {
-	return &file_internal_persistence_record_record_proto_enumTypes[1]
+	return &file_internal_persistence_record_record_proto_enumTypes[2]
 }
 
 func (x Check_Kind) Number() protoreflect.EnumNumber {
@@ -135,7 +187,7 @@ func (x Check_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Check_Kind.Descriptor instead.
 func (Check_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{7, 0}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{9, 0}
 }
 
 // KV is the value under "kv:" + key.
@@ -488,6 +540,131 @@ func (x *DroppedPrefix) GetIndex() uint64 {
 	return 0
 }
 
+// LogEvents is the value under "sys:log-events", the oldest event first.
+type LogEvents struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Events        []*LogEvent            `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogEvents) Reset() {
+	*x = LogEvents{}
+	mi := &file_internal_persistence_record_record_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogEvents) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogEvents) ProtoMessage() {}
+
+func (x *LogEvents) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_persistence_record_record_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogEvents.ProtoReflect.Descriptor instead.
+func (*LogEvents) Descriptor() ([]byte, []int) {
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *LogEvents) GetEvents() []*LogEvent {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
+// LogEvent records an operation that has removed history, so that the log of changes can show it.
+type LogEvent struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  LogEvent_Kind          `protobuf:"varint,1,opt,name=kind,proto3,enum=konsul.record.v1.LogEvent_Kind" json:"kind,omitempty"`
+	// index is that of the first state after the operation.
+	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	// time and author are as in KV.
+	Time   int64  `protobuf:"varint,3,opt,name=time,proto3" json:"time,omitempty"`
+	Author string `protobuf:"bytes,4,opt,name=author,proto3" json:"author,omitempty"`
+	// prefix is that of a HISTORY_DROP; empty = all keys.
+	Prefix        []byte `protobuf:"bytes,5,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogEvent) Reset() {
+	*x = LogEvent{}
+	mi := &file_internal_persistence_record_record_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogEvent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogEvent) ProtoMessage() {}
+
+func (x *LogEvent) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_persistence_record_record_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogEvent.ProtoReflect.Descriptor instead.
+func (*LogEvent) Descriptor() ([]byte, []int) {
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *LogEvent) GetKind() LogEvent_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return LogEvent_KIND_UNSPECIFIED
+}
+
+func (x *LogEvent) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *LogEvent) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *LogEvent) GetAuthor() string {
+	if x != nil {
+		return x.Author
+	}
+	return ""
+}
+
+func (x *LogEvent) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
 // Service is the value under "svc:" + name + "/" + id: one instance of a service. Its deadline is in
 // its Lease, so that a heartbeat does not change it. It is also the command that registers the
 // instance; apply then sets the indexes.
@@ -527,7 +704,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[4]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -539,7 +716,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[4]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -552,7 +729,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{4}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Service) GetData() []byte {
@@ -685,7 +862,7 @@ type Weights struct {
 
 func (x *Weights) Reset() {
 	*x = Weights{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[5]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -697,7 +874,7 @@ func (x *Weights) String() string {
 func (*Weights) ProtoMessage() {}
 
 func (x *Weights) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[5]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -710,7 +887,7 @@ func (x *Weights) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Weights.ProtoReflect.Descriptor instead.
 func (*Weights) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{5}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Weights) GetPassing() uint32 {
@@ -739,7 +916,7 @@ type Pair struct {
 
 func (x *Pair) Reset() {
 	*x = Pair{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[6]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -751,7 +928,7 @@ func (x *Pair) String() string {
 func (*Pair) ProtoMessage() {}
 
 func (x *Pair) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[6]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -764,7 +941,7 @@ func (x *Pair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pair.ProtoReflect.Descriptor instead.
 func (*Pair) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{6}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Pair) GetKey() string {
@@ -851,7 +1028,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[7]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -863,7 +1040,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[7]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -876,7 +1053,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{7}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Check) GetId() string {
@@ -1100,7 +1277,7 @@ type Header struct {
 
 func (x *Header) Reset() {
 	*x = Header{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[8]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1112,7 +1289,7 @@ func (x *Header) String() string {
 func (*Header) ProtoMessage() {}
 
 func (x *Header) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[8]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1125,7 +1302,7 @@ func (x *Header) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Header.ProtoReflect.Descriptor instead.
 func (*Header) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{8}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Header) GetName() string {
@@ -1172,7 +1349,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[9]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1184,7 +1361,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[9]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1197,7 +1374,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{9}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Session) GetId() string {
@@ -1326,7 +1503,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[10]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1338,7 +1515,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[10]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1351,7 +1528,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{10}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Node) GetId() string {
@@ -1458,7 +1635,7 @@ type UserEvent struct {
 
 func (x *UserEvent) Reset() {
 	*x = UserEvent{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[11]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1470,7 +1647,7 @@ func (x *UserEvent) String() string {
 func (*UserEvent) ProtoMessage() {}
 
 func (x *UserEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[11]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1483,7 +1660,7 @@ func (x *UserEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserEvent.ProtoReflect.Descriptor instead.
 func (*UserEvent) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{11}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *UserEvent) GetId() string {
@@ -1586,7 +1763,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[12]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1598,7 +1775,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[12]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1611,7 +1788,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{12}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Lease) GetDeadline() int64 {
@@ -1665,7 +1842,7 @@ type Time struct {
 
 func (x *Time) Reset() {
 	*x = Time{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[13]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1677,7 +1854,7 @@ func (x *Time) String() string {
 func (*Time) ProtoMessage() {}
 
 func (x *Time) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[13]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1690,7 +1867,7 @@ func (x *Time) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Time.ProtoReflect.Descriptor instead.
 func (*Time) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{13}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Time) GetNow() int64 {
@@ -1725,7 +1902,7 @@ type Registry struct {
 
 func (x *Registry) Reset() {
 	*x = Registry{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[14]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1737,7 +1914,7 @@ func (x *Registry) String() string {
 func (*Registry) ProtoMessage() {}
 
 func (x *Registry) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[14]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1750,7 +1927,7 @@ func (x *Registry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Registry.ProtoReflect.Descriptor instead.
 func (*Registry) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{14}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Registry) GetBytes() int64 {
@@ -1780,7 +1957,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[15]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1792,7 +1969,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[15]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1805,7 +1982,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{15}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Member) GetId() string {
@@ -1861,7 +2038,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[16]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1873,7 +2050,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[16]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1886,7 +2063,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{16}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Cluster) GetId() string {
@@ -1913,7 +2090,7 @@ type Format struct {
 
 func (x *Format) Reset() {
 	*x = Format{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[17]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1925,7 +2102,7 @@ func (x *Format) String() string {
 func (*Format) ProtoMessage() {}
 
 func (x *Format) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[17]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1938,7 +2115,7 @@ func (x *Format) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Format.ProtoReflect.Descriptor instead.
 func (*Format) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{17}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Format) GetFormat() uint32 {
@@ -1964,7 +2141,7 @@ type Backups struct {
 
 func (x *Backups) Reset() {
 	*x = Backups{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[18]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1976,7 +2153,7 @@ func (x *Backups) String() string {
 func (*Backups) ProtoMessage() {}
 
 func (x *Backups) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[18]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1989,7 +2166,7 @@ func (x *Backups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backups.ProtoReflect.Descriptor instead.
 func (*Backups) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{18}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Backups) GetFull() uint64 {
@@ -2028,7 +2205,7 @@ type Idempotency struct {
 
 func (x *Idempotency) Reset() {
 	*x = Idempotency{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[19]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2040,7 +2217,7 @@ func (x *Idempotency) String() string {
 func (*Idempotency) ProtoMessage() {}
 
 func (x *Idempotency) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[19]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2053,7 +2230,7 @@ func (x *Idempotency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Idempotency.ProtoReflect.Descriptor instead.
 func (*Idempotency) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{19}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Idempotency) GetRequestHash() []byte {
@@ -2094,7 +2271,7 @@ type IdempotencyQueue struct {
 
 func (x *IdempotencyQueue) Reset() {
 	*x = IdempotencyQueue{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[20]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2106,7 +2283,7 @@ func (x *IdempotencyQueue) String() string {
 func (*IdempotencyQueue) ProtoMessage() {}
 
 func (x *IdempotencyQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[20]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2119,7 +2296,7 @@ func (x *IdempotencyQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdempotencyQueue.ProtoReflect.Descriptor instead.
 func (*IdempotencyQueue) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{20}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *IdempotencyQueue) GetKey() string {
@@ -2166,7 +2343,7 @@ type IdempotencyWindow struct {
 
 func (x *IdempotencyWindow) Reset() {
 	*x = IdempotencyWindow{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[21]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2178,7 +2355,7 @@ func (x *IdempotencyWindow) String() string {
 func (*IdempotencyWindow) ProtoMessage() {}
 
 func (x *IdempotencyWindow) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[21]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2191,7 +2368,7 @@ func (x *IdempotencyWindow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdempotencyWindow.ProtoReflect.Descriptor instead.
 func (*IdempotencyWindow) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{21}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *IdempotencyWindow) GetCount() uint64 {
@@ -2233,7 +2410,7 @@ type IdempotencyShare struct {
 
 func (x *IdempotencyShare) Reset() {
 	*x = IdempotencyShare{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[22]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2245,7 +2422,7 @@ func (x *IdempotencyShare) String() string {
 func (*IdempotencyShare) ProtoMessage() {}
 
 func (x *IdempotencyShare) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[22]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2258,7 +2435,7 @@ func (x *IdempotencyShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdempotencyShare.ProtoReflect.Descriptor instead.
 func (*IdempotencyShare) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{22}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *IdempotencyShare) GetBytes() uint64 {
@@ -2282,7 +2459,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[23]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2294,7 +2471,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[23]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2307,7 +2484,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{23}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Restore) GetId() string {
@@ -2353,7 +2530,7 @@ type Reset struct {
 
 func (x *Reset) Reset() {
 	*x = Reset{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[24]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2365,7 +2542,7 @@ func (x *Reset) String() string {
 func (*Reset) ProtoMessage() {}
 
 func (x *Reset) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[24]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2378,7 +2555,7 @@ func (x *Reset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reset.ProtoReflect.Descriptor instead.
 func (*Reset) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{24}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Reset) GetIndex() uint64 {
@@ -2440,7 +2617,7 @@ type Acl struct {
 
 func (x *Acl) Reset() {
 	*x = Acl{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[25]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2452,7 +2629,7 @@ func (x *Acl) String() string {
 func (*Acl) ProtoMessage() {}
 
 func (x *Acl) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[25]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2465,7 +2642,7 @@ func (x *Acl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acl.ProtoReflect.Descriptor instead.
 func (*Acl) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{25}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Acl) GetBootstrapped() bool {
@@ -2520,7 +2697,7 @@ type AclPolicy struct {
 
 func (x *AclPolicy) Reset() {
 	*x = AclPolicy{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[26]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2532,7 +2709,7 @@ func (x *AclPolicy) String() string {
 func (*AclPolicy) ProtoMessage() {}
 
 func (x *AclPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[26]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2545,7 +2722,7 @@ func (x *AclPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclPolicy.ProtoReflect.Descriptor instead.
 func (*AclPolicy) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{26}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AclPolicy) GetDescription() string {
@@ -2614,7 +2791,7 @@ type AclToken struct {
 
 func (x *AclToken) Reset() {
 	*x = AclToken{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[27]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2626,7 +2803,7 @@ func (x *AclToken) String() string {
 func (*AclToken) ProtoMessage() {}
 
 func (x *AclToken) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[27]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2639,7 +2816,7 @@ func (x *AclToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclToken.ProtoReflect.Descriptor instead.
 func (*AclToken) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{27}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AclToken) GetDescription() string {
@@ -2737,7 +2914,7 @@ type AclLoginRule struct {
 
 func (x *AclLoginRule) Reset() {
 	*x = AclLoginRule{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[28]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2749,7 +2926,7 @@ func (x *AclLoginRule) String() string {
 func (*AclLoginRule) ProtoMessage() {}
 
 func (x *AclLoginRule) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[28]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2762,7 +2939,7 @@ func (x *AclLoginRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclLoginRule.ProtoReflect.Descriptor instead.
 func (*AclLoginRule) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{28}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AclLoginRule) GetRule() string {
@@ -2843,7 +3020,20 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\bprefixes\x18\x01 \x03(\v2\x1f.konsul.record.v1.DroppedPrefixR\bprefixes\"=\n" +
 	"\rDroppedPrefix\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"\x85\x04\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"?\n" +
+	"\tLogEvents\x122\n" +
+	"\x06events\x18\x01 \x03(\v2\x1a.konsul.record.v1.LogEventR\x06events\"\xe4\x01\n" +
+	"\bLogEvent\x123\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x1f.konsul.record.v1.LogEvent.KindR\x04kind\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
+	"\x04time\x18\x03 \x01(\x03R\x04time\x12\x16\n" +
+	"\x06author\x18\x04 \x01(\tR\x06author\x12\x16\n" +
+	"\x06prefix\x18\x05 \x01(\fR\x06prefix\"I\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\v\n" +
+	"\aRESTORE\x10\x01\x12\f\n" +
+	"\bRECOVERY\x10\x02\x12\x10\n" +
+	"\fHISTORY_DROP\x10\x03\"\x85\x04\n" +
 	"\aService\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12!\n" +
 	"\fcreate_index\x18\x02 \x01(\x04R\vcreateIndex\x12!\n" +
@@ -3078,56 +3268,61 @@ func file_internal_persistence_record_record_proto_rawDescGZIP() []byte {
 	return file_internal_persistence_record_record_proto_rawDescData
 }
 
-var file_internal_persistence_record_record_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_persistence_record_record_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_internal_persistence_record_record_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_internal_persistence_record_record_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_internal_persistence_record_record_proto_goTypes = []any{
 	(Status)(0),               // 0: konsul.record.v1.Status
-	(Check_Kind)(0),           // 1: konsul.record.v1.Check.Kind
-	(*KV)(nil),                // 2: konsul.record.v1.KV
-	(*Annotation)(nil),        // 3: konsul.record.v1.Annotation
-	(*Dropped)(nil),           // 4: konsul.record.v1.Dropped
-	(*DroppedPrefix)(nil),     // 5: konsul.record.v1.DroppedPrefix
-	(*Service)(nil),           // 6: konsul.record.v1.Service
-	(*Weights)(nil),           // 7: konsul.record.v1.Weights
-	(*Pair)(nil),              // 8: konsul.record.v1.Pair
-	(*Check)(nil),             // 9: konsul.record.v1.Check
-	(*Header)(nil),            // 10: konsul.record.v1.Header
-	(*Session)(nil),           // 11: konsul.record.v1.Session
-	(*Node)(nil),              // 12: konsul.record.v1.Node
-	(*UserEvent)(nil),         // 13: konsul.record.v1.UserEvent
-	(*Lease)(nil),             // 14: konsul.record.v1.Lease
-	(*Time)(nil),              // 15: konsul.record.v1.Time
-	(*Registry)(nil),          // 16: konsul.record.v1.Registry
-	(*Member)(nil),            // 17: konsul.record.v1.Member
-	(*Cluster)(nil),           // 18: konsul.record.v1.Cluster
-	(*Format)(nil),            // 19: konsul.record.v1.Format
-	(*Backups)(nil),           // 20: konsul.record.v1.Backups
-	(*Idempotency)(nil),       // 21: konsul.record.v1.Idempotency
-	(*IdempotencyQueue)(nil),  // 22: konsul.record.v1.IdempotencyQueue
-	(*IdempotencyWindow)(nil), // 23: konsul.record.v1.IdempotencyWindow
-	(*IdempotencyShare)(nil),  // 24: konsul.record.v1.IdempotencyShare
-	(*Restore)(nil),           // 25: konsul.record.v1.Restore
-	(*Reset)(nil),             // 26: konsul.record.v1.Reset
-	(*Acl)(nil),               // 27: konsul.record.v1.Acl
-	(*AclPolicy)(nil),         // 28: konsul.record.v1.AclPolicy
-	(*AclToken)(nil),          // 29: konsul.record.v1.AclToken
-	(*AclLoginRule)(nil),      // 30: konsul.record.v1.AclLoginRule
+	(LogEvent_Kind)(0),        // 1: konsul.record.v1.LogEvent.Kind
+	(Check_Kind)(0),           // 2: konsul.record.v1.Check.Kind
+	(*KV)(nil),                // 3: konsul.record.v1.KV
+	(*Annotation)(nil),        // 4: konsul.record.v1.Annotation
+	(*Dropped)(nil),           // 5: konsul.record.v1.Dropped
+	(*DroppedPrefix)(nil),     // 6: konsul.record.v1.DroppedPrefix
+	(*LogEvents)(nil),         // 7: konsul.record.v1.LogEvents
+	(*LogEvent)(nil),          // 8: konsul.record.v1.LogEvent
+	(*Service)(nil),           // 9: konsul.record.v1.Service
+	(*Weights)(nil),           // 10: konsul.record.v1.Weights
+	(*Pair)(nil),              // 11: konsul.record.v1.Pair
+	(*Check)(nil),             // 12: konsul.record.v1.Check
+	(*Header)(nil),            // 13: konsul.record.v1.Header
+	(*Session)(nil),           // 14: konsul.record.v1.Session
+	(*Node)(nil),              // 15: konsul.record.v1.Node
+	(*UserEvent)(nil),         // 16: konsul.record.v1.UserEvent
+	(*Lease)(nil),             // 17: konsul.record.v1.Lease
+	(*Time)(nil),              // 18: konsul.record.v1.Time
+	(*Registry)(nil),          // 19: konsul.record.v1.Registry
+	(*Member)(nil),            // 20: konsul.record.v1.Member
+	(*Cluster)(nil),           // 21: konsul.record.v1.Cluster
+	(*Format)(nil),            // 22: konsul.record.v1.Format
+	(*Backups)(nil),           // 23: konsul.record.v1.Backups
+	(*Idempotency)(nil),       // 24: konsul.record.v1.Idempotency
+	(*IdempotencyQueue)(nil),  // 25: konsul.record.v1.IdempotencyQueue
+	(*IdempotencyWindow)(nil), // 26: konsul.record.v1.IdempotencyWindow
+	(*IdempotencyShare)(nil),  // 27: konsul.record.v1.IdempotencyShare
+	(*Restore)(nil),           // 28: konsul.record.v1.Restore
+	(*Reset)(nil),             // 29: konsul.record.v1.Reset
+	(*Acl)(nil),               // 30: konsul.record.v1.Acl
+	(*AclPolicy)(nil),         // 31: konsul.record.v1.AclPolicy
+	(*AclToken)(nil),          // 32: konsul.record.v1.AclToken
+	(*AclLoginRule)(nil),      // 33: konsul.record.v1.AclLoginRule
 }
 var file_internal_persistence_record_record_proto_depIdxs = []int32{
-	5,  // 0: konsul.record.v1.Dropped.prefixes:type_name -> konsul.record.v1.DroppedPrefix
-	8,  // 1: konsul.record.v1.Service.meta:type_name -> konsul.record.v1.Pair
-	9,  // 2: konsul.record.v1.Service.checks:type_name -> konsul.record.v1.Check
-	7,  // 3: konsul.record.v1.Service.weights:type_name -> konsul.record.v1.Weights
-	1,  // 4: konsul.record.v1.Check.kind:type_name -> konsul.record.v1.Check.Kind
-	0,  // 5: konsul.record.v1.Check.status:type_name -> konsul.record.v1.Status
-	10, // 6: konsul.record.v1.Check.headers:type_name -> konsul.record.v1.Header
-	8,  // 7: konsul.record.v1.Node.addresses:type_name -> konsul.record.v1.Pair
-	8,  // 8: konsul.record.v1.Node.meta:type_name -> konsul.record.v1.Pair
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	6,  // 0: konsul.record.v1.Dropped.prefixes:type_name -> konsul.record.v1.DroppedPrefix
+	8,  // 1: konsul.record.v1.LogEvents.events:type_name -> konsul.record.v1.LogEvent
+	1,  // 2: konsul.record.v1.LogEvent.kind:type_name -> konsul.record.v1.LogEvent.Kind
+	11, // 3: konsul.record.v1.Service.meta:type_name -> konsul.record.v1.Pair
+	12, // 4: konsul.record.v1.Service.checks:type_name -> konsul.record.v1.Check
+	10, // 5: konsul.record.v1.Service.weights:type_name -> konsul.record.v1.Weights
+	2,  // 6: konsul.record.v1.Check.kind:type_name -> konsul.record.v1.Check.Kind
+	0,  // 7: konsul.record.v1.Check.status:type_name -> konsul.record.v1.Status
+	13, // 8: konsul.record.v1.Check.headers:type_name -> konsul.record.v1.Header
+	11, // 9: konsul.record.v1.Node.addresses:type_name -> konsul.record.v1.Pair
+	11, // 10: konsul.record.v1.Node.meta:type_name -> konsul.record.v1.Pair
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_internal_persistence_record_record_proto_init() }
@@ -3135,14 +3330,14 @@ func file_internal_persistence_record_record_proto_init() {
 	if File_internal_persistence_record_record_proto != nil {
 		return
 	}
-	file_internal_persistence_record_record_proto_msgTypes[12].OneofWrappers = []any{}
+	file_internal_persistence_record_record_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_persistence_record_record_proto_rawDesc), len(file_internal_persistence_record_record_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   29,
+			NumEnums:      3,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -15,7 +15,6 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/backup"
-	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore"
@@ -81,8 +80,8 @@ func (f *Follower) Apply(ctx context.Context, p raftstore.Proposal) (*command.Re
 
 // Restore implements service.Node.
 func (f *Follower) Restore(ctx context.Context, src snapshot.Source, o raftstore.RestoreOptions) (uint64, error) {
-	return restore.Propose(ctx, src, o, apitest.LocalID, func(ctx context.Context, m proto.Message, by *acl.Identity, tenant fair.Tenant) (*command.Result, error) {
-		return f.Apply(ctx, raftstore.Proposal{Command: m, By: by, Tenant: tenant})
+	return restore.Propose(ctx, src, o, apitest.LocalID, func(ctx context.Context, m proto.Message, c restore.Choices) (*command.Result, error) {
+		return f.Apply(ctx, raftstore.Proposal{Command: m, By: c.By, StatedName: c.StatedName, Tenant: c.Tenant})
 	})
 }
 

@@ -154,7 +154,7 @@ func TestABackupOfTheNextFormatNeedsTheRaise(t *testing.T) {
 		require.Equal(t, "backup", n.MustGet("k"))
 
 		cfg := raftstoretest.Config(t, "alone")
-		_, err = offline.Restore(ctx, cfg, read())
+		_, err = offline.Restore(ctx, cfg, read(), "")
 		require.NoError(t, err)
 		alone := raftstoretest.Start(t, cfg)
 		testkit.Until(t, "a leader", alone.Store.IsLeader)

@@ -17,7 +17,6 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/consul"
 	"github.com/neogan74/konsul/consul/aclrules"
@@ -317,7 +316,7 @@ func callBackups(c *checkedClient, dir string) {
 // slowNode is a node whose maintenance takes longer than a request may wait.
 type slowNode struct{ service.Node }
 
-func (slowNode) Compact(context.Context, wire.CompactRequest) (mvcc.Maintained, error) {
+func (slowNode) Compact(context.Context, *raftstore.Drop) (mvcc.Maintained, error) {
 	return mvcc.Maintained{}, context.DeadlineExceeded
 }
 
@@ -332,6 +331,8 @@ func callMaintenance(c *checkedClient, n *clustertest.Node) {
 	c.do(200, "PUT /debug/log-level", `{"level":"warn"}`)
 	c.do(200, "POST /admin/gc", "")
 	c.do(200, "POST /admin/compact", `{"drop_history":true}`)
+	c.do(200, "POST /admin/compact", `{"drop_history":true,"prefix":"a/"}`)
+	c.do(200, "GET /changes", "")
 	c.do(200, "POST /admin/sync", "")
 	slow := c.on(apitest.Start(c.t, apitest.Config{}, slowNode{service.NodeOf(n.Store)}, n.Manager), "")
 	slow.do(202, "POST /admin/gc", "")

@@ -12,10 +12,10 @@ import (
 // currentUser is a variable for tests.
 var currentUser = user.Current
 
-// statedName returns the name that a command states: the value of clientenv.AuthorVar, even an
+// StatedName returns the name that a command states: the value of clientenv.AuthorVar, even an
 // empty one, or else the user's name. A user without a valid name, as in many containers, gets a
 // name such as "uid-65532".
-func statedName() (string, error) {
+func StatedName() (string, error) {
 	if _, isSet := os.LookupEnv(clientenv.AuthorVar); isSet {
 		return clientenv.Author()
 	}

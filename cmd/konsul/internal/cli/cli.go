@@ -87,7 +87,7 @@ func (c *connection) config() (cfg client.Config, err error) {
 	if err != nil {
 		return cfg, err
 	}
-	cfg.Author, err = statedName()
+	cfg.Author, err = StatedName()
 	if err != nil {
 		return cfg, err
 	}

@@ -22,7 +22,9 @@ func clusterCompact(f *kvFlags) *cobra.Command {
 			"serving. Old values stay in the history unless you pass --drop-history.\n\n" +
 			"Dropping the history needs a leader, and applies to all members even if you name\n" +
 			"one. Earlier changes cannot be undone afterwards. To remove a leaked value, first\n" +
-			"overwrite or delete its key, and then drop only the history of its --prefix.\n\n" +
+			"overwrite or delete its key, and then drop only the history of its --prefix.\n" +
+			"That needs write on all keys with the prefix. The command says how many changes\n" +
+			"it has removed, and 'kv log' shows the drop.\n\n" +
 			"The command reaches each member at its advertised address or through\n" +
 			"--http-addr. If a member fails, it continues with the others and exits with 1.",
 		Example:           "  konsul cluster compact\n  konsul cluster compact --drop-history\n  konsul cluster compact --drop-history --prefix shop/db/",
@@ -101,7 +103,12 @@ func (f *kvFlags) compactMembers(cmd *cobra.Command, c *client.Client, s client.
 		if result.Hint != "" {
 			doc["hint"], after = result.Hint, after+"; "+result.Hint
 		}
-		if err := f.done(cmd, doc, fmt.Sprintf("%s: %s before, %s", p.ID, size(result.Before.Total()), after)); err != nil {
+		text := fmt.Sprintf("%s: %s before, %s", p.ID, size(result.Before.Total()), after)
+		if result.Dropped != nil {
+			doc["dropped"] = result.Dropped
+			text = result.Dropped.Message + "\n" + text
+		}
+		if err := f.done(cmd, doc, text); err != nil {
 			return err
 		}
 	}

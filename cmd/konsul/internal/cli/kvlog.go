@@ -28,7 +28,8 @@ func kvLog(kv *kvFlags) *cobra.Command {
 		Use:   "log [PREFIX]",
 		Short: "List what has changed, when, by whom and why",
 		Long: "List the newest changes, each with its index, time, author, message and first\n" +
-			"keys. 'kv show INDEX' prints the differences, and 'kv undo INDEX' reverts them.\n\n" +
+			"keys. 'kv show INDEX' prints the differences, and 'kv undo INDEX' reverts them.\n" +
+			"Restores, recoveries and drops of the history appear as events.\n\n" +
 			"The author is the name of the writer's token. On a cluster without tokens it is\n" +
 			"the writer's KONSUL_AUTHOR or user name, marked as unverified.\n\n" +
 			"Like the console, the log hides noise: writes that change nothing, and those of\n" +
@@ -100,7 +101,7 @@ func (f *logFlags) firstPage(ctx context.Context, c *client.Client) (client.Log,
 	o := f.options
 	for {
 		log, err := c.Changes().Log(ctx, o, f.read.options()...)
-		if err != nil || len(log.Changes) > 0 || log.Next == "" || time.Now().After(deadline) {
+		if err != nil || len(log.Changes) > 0 || len(log.Events) > 0 || log.Next == "" || time.Now().After(deadline) {
 			return log, err
 		}
 		o.After = log.Next
@@ -120,19 +121,21 @@ func (f *logFlags) printLog(cmd *cobra.Command, c *client.Client) error {
 	if f.json {
 		return printJSON(cmd.OutOrStdout(), logJSON{log, f.read.meta.Index, nextAt(log)})
 	}
+	headers := logHeaders{events: log.Events}
 	for i, e := range log.Changes {
 		text, err := f.entryText(cmd.Context(), c, e, log.OldestIndex)
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
-		case i == 0:
-			text = changeHeader(e) + text
-		case e.Index != log.Changes[i-1].Index:
-			text = "\n" + changeHeader(e) + text
+		}
+		if i == 0 || e.Index != log.Changes[i-1].Index {
+			text = headers.begin(e) + text
 		}
 		if _, err := io.WriteString(cmd.OutOrStdout(), text); err != nil {
 			return err
 		}
+	}
+	if _, err := io.WriteString(cmd.OutOrStdout(), headers.eventsFrom(0)); err != nil {
+		return err
 	}
 	f.printNotes(cmd.ErrOrStderr(), log)
 	return nil
@@ -218,7 +221,7 @@ func (f *logFlags) printNotes(w io.Writer, log client.Log) {
 	if at := nextAt(log); at > 0 {
 		notes = append(notes, "for older changes, continue with --at "+number(at))
 	}
-	if len(log.Changes) == 0 {
+	if len(log.Changes) == 0 && len(log.Events) == 0 {
 		fmt.Fprintln(w, "no changes found")
 	} else if len(notes) > 0 {
 		fmt.Fprintln(w)
