@@ -200,6 +200,7 @@ func TestADeletionAsksAndCanBeUndoneUntilTheHistoryIsDropped(t *testing.T) {
 	require.Contains(t, out, `the keys with the prefix "a/2"`)
 	require.Regexp(t, `removed \d+ changes`, out)
 	require.Contains(t, script(0, "cluster compact --drop-history --yes --prefix /a/"), "nothing matched")
+	require.Regexp(t, `not a wildcard; [^;]*$`, script(2, "cluster compact --drop-history --yes --prefix a/*"))
 	require.Regexp(t, `event .*\ndropped the history of the prefix "a/2"`, script(0, "kv log a/2"))
 	script(1, "kv get a/2 --at "+index)
 	require.Contains(t, script(0, "kv get a/1 --at "+index), "one")

@@ -36,6 +36,7 @@ func (a *Admin) planDrop(ctx context.Context, c *request.Caller, prefix []byte) 
 		return nil, nil, err
 	}
 	defer v.Close()
+	request.ClearPosition(c)
 	// The read may have renewed the caller's identity. The entry must name the one that is checked.
 	drop := &raftstore.Drop{Prefix: prefix, By: c.Identity(), StatedName: c.StatedName()}
 	if err := request.Check(c, permission.OnAll(acl.Keys, acl.Write).For(prefix)); err != nil {

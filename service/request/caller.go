@@ -132,6 +132,9 @@ func (c *Caller) Position() (p Position, ok bool) { return c.position, c.positio
 // SetPosition records the state that the request has read or written, for its response.
 func SetPosition(c *Caller, p Position) { c.position, c.positioned = p, true }
 
+// ClearPosition keeps a read that has only prepared the request out of its response.
+func ClearPosition(c *Caller) { c.position, c.positioned = Position{}, false }
+
 // ReportPermissions adds the caller's permissions to its position. A client that combines several
 // filtered responses compares them, because a change of permissions adds and hides keys without a
 // write.

@@ -84,6 +84,10 @@ func (f *kvFlags) compactMembers(cmd *cobra.Command, c *client.Client, s client.
 		if err == nil {
 			result, err = node.Admin().Compact(cmd.Context(), o)
 		}
+		refused := errors.Is(err, client.ErrBadRequest) || errors.Is(err, client.ErrForbidden)
+		if o.DropHistory && refused && len(failures) == 0 { // the other members would refuse it too
+			return err
+		}
 		if err != nil {
 			failures = append(failures, p.ID+": "+Reason(err))
 			continue
