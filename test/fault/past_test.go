@@ -48,7 +48,11 @@ func (p *past) write(key string, value []byte) {
 	if value == nil {
 		op = client.OpDelete(key)
 	}
-	result, err := p.api.Txn().Then(op).Commit(testkit.Context(p.t))
+	var options []client.WriteOption
+	if key != busyKey { // without reasons, so many changes within seconds would be noise
+		options = append(options, client.Message(fmt.Sprint("reason ", len(p.changes))))
+	}
+	result, err := p.api.Txn().Then(op).Commit(testkit.Context(p.t), options...)
 	must(p.t, err)
 	p.changes = append(p.changes, pastChange{result.Index, key, crc32.ChecksumIEEE(value)})
 }

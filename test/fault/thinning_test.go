@@ -97,7 +97,10 @@ func shrinkHistory(t *testing.T, kind string, fill func(*disk) (ballast string, 
 	p := newPowered(t, 1, kind, harness.Options{})
 	d, n := p.disks[0], p.Nodes[0]
 	past := newPast(t, n)
-	past.writeMixed(48)
+	past.writeMixed(32)
+	for range 32 { // fills a segment with noise
+		past.write(busyKey, randomValue())
+	}
 	past.leaveOnlyFiles()
 
 	n.Pause() // or it would rewrite its files while there is still space
