@@ -50,7 +50,6 @@ func kvAdd(tx *entryTx, op *command.Op, out *command.OpResult) (*command.Result,
 		}
 	}
 	kv.Value = strconv.AppendInt(nil, sum, 10)
-	kv.Counter = true
 	out.Sum = sum
 	return nil, kvStore(tx, stored, kv, out)
 }

@@ -87,7 +87,6 @@ func kvSame(tx *entryTx, stored []byte, kv *record.KV, length int, op *command.O
 // kvPut writes a record with the value, flags and TTL of an operation.
 func kvPut(tx *entryTx, stored []byte, kv *record.KV, op *command.Op, out *command.OpResult) error {
 	kv.Value, kv.Flags = op.Value, op.Flags
-	kv.Counter = false
 	if err := kvSetTTL(tx, stored, kv, op.Ttl); err != nil {
 		return err
 	}

@@ -89,7 +89,7 @@ func (h modelLog) checkState(t *testing.T, m *fsmtest.Machine, index uint64) {
 		}
 		got[string(user)] = fsmtest.KV{Value: string(kv.Value), Flags: kv.Flags, Create: kv.CreateIndex, Modify: kv.ModifyIndex,
 			Lock: kv.LockIndex, LockCount: kv.LockCount, Session: kv.Session, Deadline: kv.Deadline,
-			Time: kv.Time, Author: kv.Author, Counter: kv.Counter}
+			Time: kv.Time, Author: kv.Author}
 		return nil
 	})
 	if err != nil {

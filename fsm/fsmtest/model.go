@@ -25,7 +25,6 @@ type KV struct {
 	Deadline       int64
 	Time           int64
 	Author         string
-	Counter        bool
 }
 
 // Change is an event that a watcher must get.
@@ -244,7 +243,6 @@ func (m *Model) op(state map[string]KV, op *command.Op, out *command.OpResult) *
 			kv.Create = m.Index
 		}
 		kv.Value, kv.Flags, kv.Deadline = string(op.Value), op.Flags, 0
-		kv.Counter = false
 		if op.Ttl > 0 {
 			kv.Deadline = m.after(op.Ttl)
 		}
@@ -302,7 +300,6 @@ func (m *Model) op(state map[string]KV, op *command.Op, out *command.OpResult) *
 			return &command.Result{Code: code}
 		}
 		kv.Value, out.Sum = sum.String(), sum.Int64()
-		kv.Counter = true
 		if kv.Deadline == 0 && op.Ttl > 0 {
 			kv.Deadline = m.after(op.Ttl)
 		}

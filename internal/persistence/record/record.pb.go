@@ -215,9 +215,7 @@ type KV struct {
 	Time int64 `protobuf:"varint,9,opt,name=time,proto3" json:"time,omitempty"`
 	// author is the name of the token of that entry. Without a token it is empty, or the name that
 	// the client has stated, followed by UnverifiedSuffix.
-	Author string `protobuf:"bytes,10,opt,name=author,proto3" json:"author,omitempty"`
-	// counter is set if the value is the result of an addition.
-	Counter       bool `protobuf:"varint,11,opt,name=counter,proto3" json:"counter,omitempty"`
+	Author        string `protobuf:"bytes,10,opt,name=author,proto3" json:"author,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -320,13 +318,6 @@ func (x *KV) GetAuthor() string {
 		return x.Author
 	}
 	return ""
-}
-
-func (x *KV) GetCounter() bool {
-	if x != nil {
-		return x.Counter
-	}
-	return false
 }
 
 // Annotation is the value under "sys:label". It describes the entry that wrote it, and the
@@ -2988,7 +2979,7 @@ var File_internal_persistence_record_record_proto protoreflect.FileDescriptor
 
 const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\n" +
-	"(internal/persistence/record/record.proto\x12\x10konsul.record.v1\"\xb0\x02\n" +
+	"(internal/persistence/record/record.proto\x12\x10konsul.record.v1\"\x96\x02\n" +
 	"\x02KV\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x14\n" +
 	"\x05flags\x18\x02 \x01(\x04R\x05flags\x12!\n" +
@@ -3002,8 +2993,7 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"lock_count\x18\b \x01(\x04R\tlockCount\x12\x12\n" +
 	"\x04time\x18\t \x01(\x03R\x04time\x12\x16\n" +
 	"\x06author\x18\n" +
-	" \x01(\tR\x06author\x12\x18\n" +
-	"\acounter\x18\v \x01(\bR\acounter\"\xef\x01\n" +
+	" \x01(\tR\x06author\"\xef\x01\n" +
 	"\n" +
 	"Annotation\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x16\n" +
