@@ -1,4 +1,4 @@
-// Package textdiff compares two texts by lines, for the console and the command line.
+// Package textdiff compares two texts by lines, and merges two edits of a text.
 //
 // A difference has as few changed lines as possible, unless finding them takes too long. It then
 // says so, and is still complete: its hunks always turn the old text into the new one.
