@@ -28,6 +28,10 @@ type Difference struct {
 	Undoes  uint64
 	// Before and After are nil if the key does not exist in that state, or without values.
 	Before, After *Entry
+	// Merged reports that an undo keeps the later edits of the key; see [UndoOptions]. NotMerged
+	// is the reason why it has refused to merge a conflict.
+	Merged    bool
+	NotMerged string
 }
 
 type differenceJSON struct {
@@ -40,11 +44,16 @@ type differenceJSON struct {
 	Undoes  uint64    `json:"undoes,omitzero"`
 	Before  *Entry    `json:"before,omitempty"`
 	After   *Entry    `json:"after,omitempty"`
+
+	Merged    bool   `json:"merged,omitzero"`
+	NotMerged string `json:"not_merged,omitzero"`
 }
 
 // MarshalJSON encodes the difference as the HTTP API does.
 func (d Difference) MarshalJSON() ([]byte, error) {
-	return marshalPlain(differenceJSON{wire.KeyOf([]byte(d.Key)), d.Kind, d.Index, d.Time, d.Author, d.Message, d.Undoes, d.Before, d.After})
+	return marshalPlain(differenceJSON{
+		wire.KeyOf([]byte(d.Key)), d.Kind, d.Index, d.Time, d.Author, d.Message, d.Undoes, d.Before, d.After, d.Merged, d.NotMerged,
+	})
 }
 
 // UnmarshalJSON reads what MarshalJSON writes.
@@ -57,7 +66,7 @@ func (d *Difference) UnmarshalJSON(b []byte) error {
 	if err != nil {
 		return fmt.Errorf("decoding the key: %w", err)
 	}
-	*d = Difference{string(key), j.Kind, j.Index, j.Time, j.Author, j.Message, j.Undoes, j.Before, j.After}
+	*d = Difference{string(key), j.Kind, j.Index, j.Time, j.Author, j.Message, j.Undoes, j.Before, j.After, j.Merged, j.NotMerged}
 	return nil
 }
 

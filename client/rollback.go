@@ -65,6 +65,13 @@ type RollbackResult struct {
 	// Repeated reports that an undo had nothing left to write. The result then describes the
 	// earlier attempt of the same author.
 	Repeated bool
+	// MergeAt is the index of the state whose values an undo with Merge has merged.
+	MergeAt uint64
+	// Merges is the preview in a dry run of such an undo: Before is the stored entry, and After has
+	// the merged value and flags. Merged keys count as Reverted.
+	Merges []Difference
+	// Unparsable is the number of conflicts that NoVerify would merge.
+	Unparsable uint64
 }
 
 // Rollback gives keys the values and flags that they had in an earlier state, with new, durable
@@ -120,6 +127,7 @@ func (c Changes) sendRollback(ctx context.Context, req *request) (RollbackResult
 		wire.RolledBack
 		Keys         []Difference    `json:"keys"`
 		ConflictKeys []Difference    `json:"conflict_keys"`
+		Merges       []Difference    `json:"merges"`
 		CommonPrefix wire.EncodedKey `json:"common_prefix"`
 	}
 	if err := c.client.call(ctx, req, &resp); err != nil {
@@ -137,6 +145,7 @@ func (c Changes) sendRollback(ctx context.Context, req *request) (RollbackResult
 		Skipped: resp.Skipped, Conflicts: resp.Conflicts, Withheld: resp.Withheld,
 		Keys: resp.Keys, SkippedKeys: skipped, ConflictKeys: resp.ConflictKeys,
 		Incomplete: resp.Incomplete, Repeated: resp.Repeated,
+		MergeAt: resp.MergeAt, Merges: resp.Merges, Unparsable: resp.Unparsable,
 	}, cmp.Or(skippedErr, prefixErr)
 }
 

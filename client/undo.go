@@ -19,6 +19,15 @@ type UndoOptions struct {
 	// Partial writes the other keys if some are conflicts, locked, hidden from the token, or no
 	// longer in the history.
 	Partial bool
+	// Merge reverts only the lines of the change in a text that was edited again, as git revert
+	// does. The key remains a conflict if the edits overlap, or if it is named *.json, *.yaml or
+	// *.yml and the result does not parse.
+	Merge bool
+	// MergeAt is the index of the state whose values are merged; 0 = the newest. Copy it and
+	// Cluster from a dry run to store exactly its preview. A key that changed since is a conflict.
+	MergeAt uint64
+	// NoVerify skips the syntax check of a merge.
+	NoVerify bool
 }
 
 // Undo gives the keys of one change the values and flags that they had before it, with new, durable
@@ -43,6 +52,15 @@ func (c Changes) Undo(ctx context.Context, o UndoOptions) (RollbackResult, error
 	req.setUint("index", o.Index)
 	if o.Partial {
 		req.set("partial", "true")
+	}
+	if o.Merge {
+		req.set("merge", "true")
+	}
+	if o.MergeAt != 0 {
+		req.setUint("merge_at", o.MergeAt)
+	}
+	if o.NoVerify {
+		req.set("no_verify", "true")
 	}
 	return c.sendRollback(ctx, req)
 }

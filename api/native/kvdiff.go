@@ -54,6 +54,11 @@ func (h kvHandlers) apply(r *api.Request) error {
 	if err != nil {
 		return err
 	}
+	return endDifferences(r, result)
+}
+
+// endDifferences closes the array that begins a response, and adds the fields of result.
+func endDifferences(r *api.Request, result any) error {
 	object, err := jsonbody.Append(nil, result)
 	if err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/kv"
 )
 
@@ -13,8 +14,9 @@ func (h kvHandlers) undo(r *api.Request) error {
 	index, _, errIndex := r.Query.Number("index")
 	partial, errPartial := r.Query.Flag("partial")
 	dryRun, errDryRun := r.Query.Flag("dry_run")
-	o := kv.UndoOptions{Index: index, Partial: partial, DryRun: dryRun}
-	if err := cmp.Or(errIndex, errPartial, errDryRun); err != nil {
+	merge, errMerge := readMerge(r)
+	o := kv.UndoOptions{Index: index, Partial: partial, DryRun: dryRun, Merge: merge}
+	if err := cmp.Or(errIndex, errPartial, errDryRun, errMerge); err != nil {
 		return err
 	}
 	var in wire.BatchKeys
@@ -25,8 +27,39 @@ func (h kvHandlers) undo(r *api.Request) error {
 	if err != nil {
 		return err
 	}
+	if merge != nil && dryRun {
+		return h.previewMerge(r, o)
+	}
 	res, err := h.keys.Undo(r.Context(), r.Caller(), o)
 	return respond(r, res, err)
+}
+
+// readMerge returns the merge that an undo asks for; nil if there is none.
+func readMerge(r *api.Request) (*kv.MergeOptions, error) {
+	merge, errMerge := r.Query.Flag("merge")
+	at, _, errAt := r.Query.Number("merge_at")
+	noVerify, errNoVerify := r.Query.Flag("no_verify")
+	switch err := cmp.Or(errMerge, errAt, errNoVerify); {
+	case err != nil:
+		return nil, err
+	case merge:
+		return &kv.MergeOptions{At: at, NoVerify: noVerify}, nil
+	case at != 0 || noVerify:
+		return nil, apierror.BadRequest("merge_at and no_verify need merge=true")
+	}
+	return nil, nil
+}
+
+// previewMerge responds to the dry run of a merge. It streams the values, which may be large.
+func (h kvHandlers) previewMerge(r *api.Request, o kv.UndoOptions) error {
+	r.Out = append(r.Out, `{"merges":[`...)
+	out := differenceWriter{r: r, before: true, after: true}
+	o.Merge.Preview = out.push
+	result, err := h.keys.Undo(r.Context(), r.Caller(), o)
+	if err != nil {
+		return err
+	}
+	return endDifferences(r, result)
 }
 
 // rollback handles POST /rollback.

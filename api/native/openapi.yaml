@@ -320,10 +320,17 @@ paths:
       summary: Revert one change, and keep all later writes
       description: |
         An undo writes all keys or none, if they fit into one transaction. After an error it is safe to repeat the request.
+        `merge_at` and `no_verify` need `merge`.
         With `partial` it also accepts a change with keys that the token may not read, or that the history has lost.
       x-permission: "keys: write for each name"
       parameters:
         - {name: index, in: query, required: true, schema: {type: integer, format: int64, minimum: 2}, description: The index of the change.}
+        - {name: merge, in: query, schema: {type: boolean}, description: Revert only the lines of the change in a text that was edited again.}
+        - name: merge_at
+          in: query
+          description: The state whose values are merged. Send that of a dry run to store exactly its preview.
+          schema: {$ref: "#/components/schemas/Index"}
+        - {name: no_verify, in: query, schema: {type: boolean}, description: Accept merged JSON or YAML that does not parse.}
         - $ref: "#/components/parameters/Partial"
         - $ref: "#/components/parameters/WithMessage"
         - $ref: "#/components/parameters/DryRun"
@@ -2288,6 +2295,12 @@ components:
         common_prefix: {$ref: "#/components/schemas/KeyName"}
         incomplete: {type: boolean, description: "A partial undo has omitted keys that the token may not read, or that the history has lost."}
         repeated: {type: boolean, description: "An undo had nothing left to write, and describes the earlier attempt of the same author."}
+        merge_at: {$ref: "#/components/schemas/Index"}
+        merges:
+          type: array
+          description: The preview in the dry run of a merge. `after` has the merged value and flags.
+          items: {$ref: "#/components/schemas/Difference"}
+        unparsable: {$ref: "#/components/schemas/Count"}
     WrittenKeys:
       type: array
       description: The keys that are written, or would be. It has up to 100 for each author of the replaced writes.
@@ -2307,6 +2320,8 @@ components:
         author: {$ref: "#/components/schemas/Author"}
         message: {$ref: "#/components/schemas/ChangeMessage"}
         undoes: {$ref: "#/components/schemas/Index"}
+        merged: {type: boolean, description: The undo keeps the later edits of this key.}
+        not_merged: {type: string, description: The reason why the undo has refused to merge this conflict.}
     Difference:
       type: object
       description: A key that differs between two states. In a diff, `index`, `time` and `author` describe its last change.

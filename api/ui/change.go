@@ -64,6 +64,7 @@ func changePage(c *call) error {
 		d["Incomplete"] = incomplete
 	}
 	d["Command"] = wire.UndoCommand("", index, index, "")
+	d["OffersMerge"] = ch.More > 0 || slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return k.Undo.Mergeable })
 	d["HasEffect"] = ch.More > 0 || slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return k.Undo.Writes })
 	if ch.More > 0 || log.Next != "" {
 		last := log.Changes[len(log.Changes)-1]
@@ -110,6 +111,8 @@ type undoEffect struct {
 	Text string
 	// Writes is set if the undo changes the key, and Kept if it leaves a key that differs.
 	Writes, Kept bool
+	// Mergeable is set if a merge may revert a key that is otherwise kept.
+	Mergeable bool
 }
 
 // undoEffectOf takes the versions of a key before a change, after it, and now; nil = missing.
@@ -117,6 +120,8 @@ func undoEffectOf(before, after, now *record.KV) undoEffect {
 	switch {
 	case kv.SameContent(before, now):
 		return undoEffect{Text: "It is as before this change."}
+	case offersMerge(kv.Versions{Before: before, After: after, Now: now}):
+		return undoEffect{Text: "It has changed since" + changedBy(now) + ". An undo needs a merge.", Kept: true, Mergeable: true}
 	case now.GetModifyIndex() != after.GetModifyIndex() && !kv.ChangedBack(kv.Difference{Before: after, After: now}):
 		return undoEffect{Text: "It has changed since" + changedBy(now) + ". An undo keeps it as it is.", Kept: true}
 	case now.GetSession() != "":
@@ -147,6 +152,13 @@ func undoChange(c *call) error {
 	o := kv.UndoOptions{Index: index, Partial: c.get("partial") != ""}
 	for _, name := range c.params["key"] {
 		o.Keys = append(o.Keys, []byte(unquote(name)))
+	}
+	o.Merge, err = readMerge(c)
+	if err != nil {
+		return err
+	}
+	if o.Merge != nil && c.get("reviewed") != mergeDigest(o) {
+		return reviewMerge(c, o)
 	}
 	result, err := c.ui.svc.KV.Undo(c.Context(), c.Caller(), o)
 	if err != nil {

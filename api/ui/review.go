@@ -5,15 +5,10 @@ import (
 	"encoding/hex"
 	"fmt"
 	"net/http"
-	"time"
 
 	"github.com/neogan74/konsul/internal/syntax"
-	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/kv"
 )
-
-// yamlWait bounds the wait for Console.yamlSlot. It is longer than one check.
-const yamlWait = 15 * time.Second
 
 // draft is a write that a form asks for. Its Problem is nil if the value parses.
 type draft struct {
@@ -34,18 +29,7 @@ func checkSyntax(c *call, key string, value []byte) (*syntax.Problem, error) {
 	if language == "" && c.get("format") == "json" {
 		language = syntax.JSON
 	}
-	if language == syntax.YAML {
-		c.Ticket().ReleaseWorker()
-		select {
-		case c.ui.yamlSlot <- struct{}{}:
-			defer func() { <-c.ui.yamlSlot }()
-		case <-time.After(yamlWait):
-			return nil, apierror.Overloaded("the node is checking the YAML of other users: try again")
-		case <-c.Context().Done():
-			return nil, apierror.ErrClientGone
-		}
-	}
-	return language.Check(c.Context(), value), nil
+	return c.ui.svc.KV.CheckSyntax(c.Context(), c.Caller(), language, value)
 }
 
 // reviewKey shows what saveKey would do with the same form.

@@ -24,14 +24,11 @@ type Console struct {
 	logins  logins
 	samples samples
 	stop    func()
-	// yamlSlot allows one check of YAML at a time. A hostile value takes more memory than the API's
-	// whole budget.
-	yamlSlot chan struct{}
 }
 
 // New returns the console of a node.
 func New(svc *service.Service) *Console {
-	return &Console{svc: svc, pages: parsePages(), yamlSlot: make(chan struct{}, 1)}
+	return &Console{svc: svc, pages: parsePages()}
 }
 
 // Frontend returns the console for api.New.

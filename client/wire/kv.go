@@ -108,6 +108,9 @@ type KeyChange struct {
 	Author  string `json:"author,omitzero"`
 	Message string `json:"message,omitzero"`
 	Undoes  uint64 `json:"undoes,omitzero"`
+	// Merged and NotMerged are as in client.Difference.
+	Merged    bool   `json:"merged,omitzero"`
+	NotMerged string `json:"not_merged,omitzero"`
 }
 
 // RolledBack is the response to POST /undo and POST /rollback. client.RollbackResult describes the
@@ -130,4 +133,6 @@ type RolledBack struct {
 	CommonPrefix *EncodedKey  `json:"common_prefix,omitzero"`
 	Incomplete   bool         `json:"incomplete,omitzero"`
 	Repeated     bool         `json:"repeated,omitzero"`
+	MergeAt      uint64       `json:"merge_at,omitzero"`
+	Unparsable   uint64       `json:"unparsable,omitzero"`
 }

@@ -213,6 +213,6 @@ func (a *applier) findLateChanges() error {
 		if then.Before != nil {
 			a.plan.report.unchanged--
 		}
-		return a.plan.report.addConflict(a.plan.ctx, v, Difference{Key: key, Before: then.Before, After: now.Before})
+		return a.plan.report.addConflict(a.plan.ctx, v, Difference{Key: key, Before: then.Before, After: now.Before}, "")
 	})
 }

@@ -29,6 +29,9 @@ type KV struct {
 	// attempts maps each key for which this node proposes an acquisition to a channel that is
 	// closed afterwards.
 	attempts sync.Map
+	// yamlSlot allows one check of YAML at a time. A hostile value takes more memory than the API's
+	// whole budget.
+	yamlSlot chan struct{}
 }
 
 // Node has the methods of a node that KV uses. Its views are not filtered by permissions.
@@ -46,7 +49,9 @@ type Node interface {
 }
 
 // New returns the operations on the keys of a node.
-func New(b *request.Backend, node Node) *KV { return &KV{backend: b, node: node} }
+func New(b *request.Backend, node Node) *KV {
+	return &KV{backend: b, node: node, yamlSlot: make(chan struct{}, 1)}
+}
 
 // ErrKeyNotFound means that a key does not exist, or that the view hides it.
 var ErrKeyNotFound = mvcc.ErrKeyNotFound

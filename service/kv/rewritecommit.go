@@ -109,7 +109,7 @@ func (c *committer) mayContinue() error {
 	return cmp.Or(checkNotReplaced(c.node, c.from), c.ctx.Err(), request.Recheck(c.caller))
 }
 
-// withoutChanged returns the writes whose keys are as they were at from, with conditions that
+// withoutChanged returns the writes whose keys are as they were compared, with conditions that
 // hold now. It counts the others.
 func (c *committer) withoutChanged(chunk []plannedWrite, earlier *earlierAttempt) (rest []plannedWrite, err error) {
 	v, err := c.writer.View()
@@ -119,7 +119,7 @@ func (c *committer) withoutChanged(chunk []plannedWrite, earlier *earlierAttempt
 	defer v.Close()
 	for _, w := range chunk {
 		op := w.op
-		since, err := comparison{storedKeys{view: c.from}, storedKeys{view: v}}.read(op.Key)
+		since, err := comparison{storedKeys{view: w.from}, storedKeys{view: v}}.read(op.Key)
 		current := since.After
 		switch {
 		case err != nil:
@@ -131,7 +131,7 @@ func (c *committer) withoutChanged(chunk []plannedWrite, earlier *earlierAttempt
 			op.Cas = new(current.GetModifyIndex())
 			rest = append(rest, w)
 		case !hasResult(current, op):
-			err = c.report.addConflict(c.ctx, v, since)
+			err = c.report.addConflict(c.ctx, v, since, "")
 		default:
 			c.report.unchanged++
 			err = earlier.consider(c.ctx, v, w)

@@ -37,6 +37,10 @@ type planner struct {
 type plannedWrite struct {
 	op       *command.Op
 	replaced Version
+	// from is the state that the condition of op refers to.
+	from request.View
+	// merged is set if the value keeps the edits of the replaced change.
+	merged bool
 }
 
 // newPlanner returns a planner, whose flush must be called after the last difference.
@@ -60,6 +64,15 @@ func (p *planner) needsWrite(d Difference) bool {
 
 // add adds the write that gives a key the value and the flags of d.After, and ttl unless it is 0.
 func (p *planner) add(d Difference, ttl time.Duration) error {
+	return p.addWrite(d, plannedWrite{op: opOf(d, ttl), from: p.commit.from})
+}
+
+// addMerged is add for a value that was merged with that of the state from.
+func (p *planner) addMerged(d Difference, from request.View) error {
+	return p.addWrite(d, plannedWrite{op: opOf(d, 0), from: from, merged: true})
+}
+
+func opOf(d Difference, ttl time.Duration) *command.Op {
 	op := &command.Op{Kind: command.Op_DELETE, Key: d.Key, Cas: new(d.Before.GetModifyIndex())}
 	if d.After != nil {
 		op.Kind = command.Op_SET
@@ -67,7 +80,11 @@ func (p *planner) add(d Difference, ttl time.Duration) error {
 		op.Flags = d.After.Flags
 		op.Ttl = int64(ttl)
 	}
-	size := proto.Size(op) + opFraming
+	return op
+}
+
+func (p *planner) addWrite(d Difference, w plannedWrite) (err error) {
+	size := proto.Size(w.op) + opFraming
 	if len(p.chunk) == command.MaxOps || p.size+size > maxChunkBytes {
 		p.commit.chunked = true
 		if err := p.flush(); err != nil {
@@ -77,11 +94,11 @@ func (p *planner) add(d Difference, ttl time.Duration) error {
 	if len(p.chunk) == 0 {
 		p.report.chunks++
 	}
-	replaced, err := p.replacedWrite(d)
+	w.replaced, err = p.replacedWrite(d)
 	if err != nil {
 		return err
 	}
-	p.chunk = append(p.chunk, plannedWrite{op: op, replaced: replaced})
+	p.chunk = append(p.chunk, w)
 	p.size += size
 	return nil
 }

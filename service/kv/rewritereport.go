@@ -36,6 +36,8 @@ type report struct {
 	// locked is set if a skipped key is held by a session. The other skipped keys withhold nothing,
 	// because their old values were only meant to last as long as a TTL or a session.
 	locked bool
+	// unparsable counts the conflicts whose merged value has failed the syntax check.
+	unparsable uint64
 	// earlier counts those of the written keys that an earlier attempt has written.
 	earlier uint64
 	// first and last are the indexes of the writes, including those of earlier attempts; 0 = none.
@@ -91,8 +93,8 @@ func (r *report) addEarlier(e *earlierAttempt) {
 }
 
 // addConflict counts a key that has changed since the compared state, and names its last change in
-// the newest state.
-func (r *report) addConflict(ctx context.Context, newest request.View, since Difference) error {
+// the newest state. notMerged is the reason why a merge was refused, if any.
+func (r *report) addConflict(ctx context.Context, newest request.View, since Difference, notMerged string) error {
 	r.conflicts++
 	if r.conflicts > maxLeftKeys {
 		return nil
@@ -101,13 +103,13 @@ func (r *report) addConflict(ctx context.Context, newest request.View, since Dif
 	if err != nil {
 		return err
 	}
-	r.namedConflicts.add(newest, since.Key, since.Kind(), last)
+	r.namedConflicts.add(newest, since.Key, wire.KeyChange{Kind: since.Kind(), NotMerged: notMerged}, last)
 	return nil
 }
 
 func (r *report) name(writes []plannedWrite) {
 	for _, w := range writes {
-		r.named.add(r.newest, w.op.Key, kindOf(w.op), w.replaced)
+		r.named.add(r.newest, w.op.Key, wire.KeyChange{Kind: kindOf(w.op), Merged: w.merged}, w.replaced)
 	}
 }
 
@@ -146,8 +148,9 @@ type namedKeys struct {
 	perAuthor map[string]int
 }
 
-// add names a key, unless a bound is reached. last is a change of the key up to v.
-func (n *namedKeys) add(v request.View, key []byte, kind string, last Version) {
+// add names a key, unless a bound is reached. It completes change with last, which is a change of
+// the key up to v.
+func (n *namedKeys) add(v request.View, key []byte, change wire.KeyChange, last Version) {
 	own := n.perAuthor[last.Author]
 	free := maxNamedKeys - len(n.list)
 	if free == 0 || own == maxNamedPerAuthor || (own > 0 && free <= reservedForAuthors) {
@@ -157,7 +160,9 @@ func (n *namedKeys) add(v request.View, key []byte, kind string, last Version) {
 		n.perAuthor = map[string]int{}
 	}
 	n.perAuthor[last.Author]++
-	change := wire.KeyChange{EncodedKey: wire.KeyOf(key), Kind: kind, Index: last.Index, Author: last.Author}
+	change.EncodedKey = wire.KeyOf(key)
+	change.Index = last.Index
+	change.Author = last.Author
 	if !last.Time.IsZero() {
 		change.Time = wire.FormatTime(last.Time)
 	}

@@ -30,7 +30,7 @@ import (
 // The condition protects later writes. If pool has since become 5, the transaction fails, and the
 // result names the key as a conflict. The other keys are then written only with Partial, or if the
 // undo is too large for one transaction. Later writes that cancel each other are no conflict; see
-// ChangedBack.
+// ChangedBack. On request, merge.go reverts only the lines of the change in a text.
 //
 // This file selects the keys and checks the permissions. rewrite.go describes how the transactions
 // are built and proposed.
@@ -47,6 +47,8 @@ type UndoOptions struct {
 	Partial bool
 	// DryRun counts and names the keys, and writes nothing.
 	DryRun bool
+	// Merge, if not nil, merges texts that were edited again. They are conflicts otherwise.
+	Merge *MergeOptions
 }
 
 // Undo gives the keys of one change the values that they had before it, and keeps all later writes.
@@ -75,6 +77,14 @@ func (k *KV) Undo(ctx context.Context, c *request.Caller, o UndoOptions) (result
 		defer before.Close()
 		plan := newPlanner(j, commitOptions{from: after, target: before.Index(), undoes: o.Index, allOrNothing: !o.Partial})
 		u := undoer{UndoOptions: o, plan: plan, before: before, after: after}
+		if o.Merge != nil {
+			now, _, err := request.ReadUnfiltered(ctx, k.backend, c, request.ReadOptions{At: wire.Point{Index: o.Merge.At}}, nil)
+			if err != nil {
+				return err
+			}
+			defer now.Close()
+			u.merger = &merger{MergeOptions: *o.Merge, keys: k, plan: plan, before: before, after: after, now: now}
+		}
 		result, err = u.run()
 		return err
 	})
@@ -84,6 +94,9 @@ func (k *KV) Undo(ctx context.Context, c *request.Caller, o UndoOptions) (result
 func (o *UndoOptions) check() error {
 	if o.Index < 2 { // the first entry of a cluster is its configuration
 		return apierror.BadRequest("index must be that of a change in the log")
+	}
+	if o.Merge != nil && o.Merge.At != 0 && o.Merge.At < o.Index {
+		return apierror.BadRequest("cannot merge at index %d, which is before change %d: use the index from a dry run", o.Merge.At, o.Index)
 	}
 	for _, key := range o.Keys {
 		if err := apierror.CheckKey("key", key); err != nil {
@@ -99,6 +112,8 @@ type undoer struct {
 	UndoOptions
 	plan          *planner
 	before, after request.View
+	// merger is nil without Merge.
+	merger *merger
 	// incomplete is set if the undo omits keys that are hidden or lost.
 	incomplete bool
 }
@@ -115,7 +130,18 @@ func (u *undoer) run() (wire.RolledBack, error) {
 	result, err := u.plan.finishRollback()
 	result.Incomplete = u.incomplete
 	result.Repeated = u.plan.report.earlier > 0 && u.plan.report.earlier == u.plan.report.written()
+	if u.merger != nil {
+		result.MergeAt = u.merger.now.Index()
+		result.Unparsable = u.plan.report.unparsable
+	}
 	return result, err
+}
+
+func (u *undoer) revertKey(key []byte) error {
+	if u.merger != nil {
+		return u.merger.revertKey(key)
+	}
+	return u.plan.rollBackKey(key, u.before)
 }
 
 // addNamedKeys adds the writes that revert u.Keys. It checks all names first, so that a typo
@@ -136,7 +162,7 @@ func (u *undoer) addNamedKeys() error {
 		}
 	}
 	for _, key := range names {
-		if err := u.plan.rollBackKey(key, u.before); err != nil {
+		if err := u.revertKey(key); err != nil {
 			return err
 		}
 	}
@@ -175,7 +201,7 @@ func (u *undoer) addAllKeys() error {
 		if err := u.plan.mayWrite(key); err != nil { // the policies may have changed since the survey
 			return err
 		}
-		return u.plan.rollBackKey(key, u.before)
+		return u.revertKey(key)
 	})
 }
 

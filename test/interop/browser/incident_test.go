@@ -75,6 +75,23 @@ func TestIncident(t *testing.T) {
 	c.has("shop/checkout/database/host", "db.staging")
 }
 
+func TestMergeOfAFileThatWasEditedAgain(t *testing.T) {
+	harness.Parallel(t)
+	c := start(t, "")
+	for _, value := range []string{"good\nb\nc", "bad\nb\nc", "bad\nb\nlater"} {
+		c.ok(c.api.Put(c.Context(), "file", []byte(value)))
+	}
+	c.open("activity", "Show the difference")
+	c.follow(".changes li:nth-child(2) .actions a", "Merge with later edits")
+	c.submit("Undo this change", "Nothing is stored yet")
+	c.look("merge-review")
+	c.ok(c.api.Put(c.Context(), "file", []byte("bad\nb\nunseen")))
+	c.submit("Undo this change", "not undone")
+	c.submit("Undo this change", "unseen")
+	c.submit("Undo this change", "is undone")
+	c.has("file", "good\nb\nunseen")
+}
+
 // token creates a token with its own policy, and returns its secret.
 func (c *console) token(id, description string, rules client.Rules) string {
 	c.Helper()

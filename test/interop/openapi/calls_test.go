@@ -74,6 +74,7 @@ func newSamples(c *checkedClient, n *clustertest.Node, operation string) samples
 		"bulk ops":                      raw(`[{"op":"get","key":"text"}]`),
 		"bulk idempotency_key":          nil, // only for writes, and the parameters are only for gets
 		"undo index":                    index,
+		"undo merge_at":                 index,
 		"diffKeys to":                   index,
 		"applyKeys prefix":              "a/",
 		"applyKeys keys_encoding":       nil, // no item has the prefix in both encodings

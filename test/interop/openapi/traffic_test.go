@@ -169,6 +169,11 @@ func callKeys(c *checkedClient) {
 	undo := fmt.Sprint("POST /undo?message=why&index=", c.do(200, "PUT /kv/app/undone", `{"value":"v"}`).Index())
 	c.do(404, undo, `{"keys":["app/other"]}`)
 	c.do(200, fmt.Sprint("POST /undo?index=", c.do(200, undo, "").Index()), "")
+	c.do(200, "PUT /kv/app/merged.json", `{"value":"a\nb\nc"}`)
+	merge := fmt.Sprint("POST /undo?merge=true&index=", c.do(200, "PUT /kv/app/merged.json", `{"value":"A\nb\nc"}`).Index())
+	edited := c.do(200, "PUT /kv/app/merged.json", `{"value":"A\nb\nC"}`).Index()
+	c.do(200, merge, "")
+	c.do(200, fmt.Sprint(merge, "&dry_run=true&no_verify=true&merge_at=", edited), "")
 	c.do(200, fmt.Sprint("POST /rollback?all=true&message=why&to=", first), "")
 }
 

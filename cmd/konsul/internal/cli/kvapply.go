@@ -200,12 +200,8 @@ func (a *applyCommand) plan(cmd *cobra.Command, c *client.Client) (client.ApplyR
 		return plan, &ExitError{Code: exitUsage, Err: &explained{text: text, cause: err}}
 	}
 	// The values of a backup were stored, so they may be secrets too.
-	hidesAll := a.keysOnly || (a.fromBackup && a.hidesStored(cmd))
-	for i := range plan.Differences {
-		d := &plan.Differences[i]
-		if hidesAll {
-			d.Before, d.After = nil, nil
-		}
+	if a.keysOnly || (a.fromBackup && a.hidesStored(cmd)) {
+		hideValues(plan.Differences)
 	}
 	return plan, err
 }

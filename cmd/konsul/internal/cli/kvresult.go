@@ -44,6 +44,13 @@ func rollbackJSON(cmd *cobra.Command, r client.RollbackResult) map[string]any {
 		"keys": r.Keys, "skipped_keys": keyObjects(r.SkippedKeys), "conflict_keys": r.ConflictKeys,
 		"incomplete": r.Incomplete, "repeated": r.Repeated,
 	}
+	if r.MergeAt > 0 {
+		doc["merge_at"] = r.MergeAt
+		doc["unparsable"] = r.Unparsable
+	}
+	if r.Merges != nil {
+		doc["merges"] = r.Merges
+	}
 	addUndo(cmd, doc, r.CommonPrefix, r.FirstIndex, r.LastIndex)
 	return doc
 }
@@ -84,7 +91,11 @@ func verbAndKey(d client.Difference) []string {
 }
 
 func keyAndLastChange(d client.Difference) []string {
-	return []string{readable([]byte(d.Key)), describeLastChange(d)}
+	cells := []string{readable([]byte(d.Key)), describeLastChange(d)}
+	if d.NotMerged != "" {
+		cells = append(cells, "not merged: "+readable([]byte(d.NotMerged)))
+	}
+	return cells
 }
 
 // describeLastChange returns the index, the author and the message of a key's last change.

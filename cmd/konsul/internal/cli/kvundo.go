@@ -6,16 +6,16 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/client/wire"
 )
 
 func kvUndo(f *kvFlags) *cobra.Command {
 	var o client.UndoOptions
-	var yes bool
+	var yes, showStored bool
 	cmd := &cobra.Command{
 		Use:   "undo INDEX [KEY...]",
 		Short: "Revert one change, and keep all later ones",
@@ -29,30 +29,41 @@ func kvUndo(f *kvFlags) *cobra.Command {
 			"--partial it writes the other keys. So does an undo of more than 1,024 keys or\n" +
 			"about 1 MiB, which needs several transactions. With --dry-run, a changed or\n" +
 			"locked key is named, but the command exits with 0.\n\n" +
+			"With --merge, a text that was edited again loses only the lines of this change,\n" +
+			"as with git revert. The key is kept if the edits overlap, or if it is named\n" +
+			"*.json, *.yaml or *.yml and the result does not parse. The preview shows the\n" +
+			"lines only on a terminal or with --show-stored, because they may be secrets.\n\n" +
 			"The result counts a key as restored if the change had deleted it, and as\n" +
 			"reverted if the change had updated it. The undo is a new change, and the last\n" +
 			"line has the command that would undo it in turn.\n\n" +
 			"The command waits up to an hour longer than --timeout.",
 		Example: "  konsul kv undo 281 -m 'the pool was too small'\n  konsul kv undo 281 db/pool    # only this key\n" +
-			"  konsul kv undo 281 --dry-run",
+			"  konsul kv undo 281 --dry-run\n  konsul kv undo 281 --merge    # the file was edited again",
 		Args: args(1, math.MaxInt),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			o.Index, err = changeIndex(cmd, args[0])
 			if err != nil {
 				return err
 			}
+			if !o.Merge && (o.MergeAt != 0 || o.NoVerify || showStored) {
+				return usage(cmd, "--merge-at, --no-verify and --show-stored need --merge")
+			}
 			o.Keys = args[1:]
-			return f.stream(cmd, "kv undo", func(c *client.Client) error { return f.runUndo(cmd, c, o, yes) })
+			return f.stream(cmd, "kv undo", func(c *client.Client) error { return f.runUndo(cmd, c, o, yes, showStored) })
 		},
 	}
 	cmd.Flags().BoolVar(&o.Partial, "partial", false, "write the other keys if some are locked, changed, hidden from the token, or not in the history")
+	cmd.Flags().BoolVar(&o.Merge, "merge", false, "revert only the lines of the change in a text that was edited again")
+	cmd.Flags().Uint64Var(&o.MergeAt, "merge-at", 0, "store exactly the merge of the dry run that printed this `index`")
+	cmd.Flags().BoolVar(&o.NoVerify, "no-verify", false, "accept merged JSON or YAML that does not parse")
+	cmd.Flags().BoolVar(&showStored, "show-stored", false, "print the preview of a merge even if the output is not a terminal")
 	registerMessage(cmd, &o.Message)
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "list the keys, and change nothing; kv show prints their values")
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return cmd
 }
 
-func (f *kvFlags) runUndo(cmd *cobra.Command, c *client.Client, o client.UndoOptions, yes bool) error {
+func (f *kvFlags) runUndo(cmd *cobra.Command, c *client.Client, o client.UndoOptions, yes, showStored bool) error {
 	if !o.DryRun && !yes && interactive(cmd) {
 		preview := o
 		preview.DryRun = true
@@ -61,19 +72,34 @@ func (f *kvFlags) runUndo(cmd *cobra.Command, c *client.Client, o client.UndoOpt
 			return err
 		}
 		if !changesKeys(plan) || plan.Repeated {
-			return f.reportUndo(cmd, o, plan)
+			plan.Merges = nil // the result of a write has no preview
+			return f.reportUndo(cmd, c, o, plan)
+		}
+		if !showStored && !isTerminal(cmd.ErrOrStderr()) {
+			hideValues(plan.Merges)
 		}
 		fmt.Fprintln(cmd.ErrOrStderr(), describeUndo(preview, plan))
 		if err := Confirm(cmd, cmd.ErrOrStderr()); err != nil {
 			return err
 		}
 		o.Cluster = plan.Cluster
+		o.MergeAt = plan.MergeAt
 	}
 	result, err := undo(cmd, c, o)
 	if err != nil {
 		return err
 	}
-	return f.reportUndo(cmd, o, result)
+	if !showStored && !isTerminal(cmd.OutOrStdout()) {
+		hideValues(result.Merges)
+	}
+	return f.reportUndo(cmd, c, o, result)
+}
+
+// hideValues removes the entries from differences, for an output that may go to a log.
+func hideValues(all []client.Difference) {
+	for i := range all {
+		all[i].Before, all[i].After = nil, nil
+	}
 }
 
 // undo calls the node. Its errors say how to continue, even after an interrupt.
@@ -98,8 +124,12 @@ func undo(cmd *cobra.Command, c *client.Client, o client.UndoOptions) (client.Ro
 
 // reportUndo prints the result. It returns an error if a key is not reverted. With --partial it
 // does so only if no other key is reverted either.
-func (f *kvFlags) reportUndo(cmd *cobra.Command, o client.UndoOptions, r client.RollbackResult) error {
-	err := f.doneWithUndo(cmd, rollbackJSON(cmd, r), describeUndo(o, r))
+func (f *kvFlags) reportUndo(cmd *cobra.Command, c *client.Client, o client.UndoOptions, r client.RollbackResult) error {
+	description := describeUndo(o, r)
+	if len(r.Merges) > 0 && changesKeys(r) && !r.Repeated {
+		description += fmt.Sprintf("\nto store exactly this merge, replace --dry-run with `--merge-at %d`", r.MergeAt)
+	}
+	err := f.doneWithUndo(cmd, rollbackJSON(cmd, r), description)
 	switch {
 	case err != nil, o.DryRun, r.Conflicts+r.Skipped == 0:
 		return err
@@ -114,8 +144,7 @@ func (f *kvFlags) reportUndo(cmd *cobra.Command, o client.UndoOptions, r client.
 		text += "\nto undo only the other keys, repeat the command with --partial"
 	}
 	if r.Conflicts > 0 {
-		key := wire.ShellQuote(r.ConflictKeys[0].Key)
-		text += fmt.Sprintf("\nto discard the later writes of a key: `konsul kv rollback --key %s --to %d%s`", key, r.To, connectionFlags(cmd))
+		text += conflictHints(cmd, c, o, r)
 	} else {
 		text += "\n`konsul kv log --key KEY --diff` shows the old values of a skipped key"
 	}
@@ -127,16 +156,33 @@ func describeUndo(o client.UndoOptions, r client.RollbackResult) string {
 	text := summarizeUndo(o, r)
 	if !r.Repeated {
 		text += keyLines(r.Keys, r.Restored+r.Reverted+r.Deleted+r.Withheld, func(d client.Difference) []string {
+			if d.Merged {
+				return []string{"merge", readable([]byte(d.Key)), "keeps the edits up to " + describeLastChange(d)}
+			}
 			if d.Index <= o.Index {
 				return verbAndKey(d)
 			}
 			return append(verbAndKey(d), "also replaces "+describeLastChange(d))
 		})
+		text += mergeLines(r.Merges)
 	}
 	if r.Incomplete {
 		text += "\nthe change has more keys, which stay as they are: you may not read them, or the history has lost them"
 	}
 	return text + rollbackNotes(r, o.DryRun)
+}
+
+// mergeLines returns further lines with the preview of a merge, or "" if there is none.
+func mergeLines(merges []client.Difference) string {
+	var out strings.Builder
+	for _, d := range merges {
+		if d.After == nil {
+			return "\nthe merged lines may be secrets, and are hidden; --show-stored prints them"
+		}
+		lines := strings.TrimSuffix(entryDiff(d.Before, d.After), "\n")
+		fmt.Fprintf(&out, "\nmerge of %s:\n%s", readable([]byte(d.Key)), lines)
+	}
+	return out.String()
 }
 
 func summarizeUndo(o client.UndoOptions, r client.RollbackResult) string {
@@ -148,6 +194,8 @@ func summarizeUndo(o client.UndoOptions, r client.RollbackResult) string {
 		return fmt.Sprintf("nothing more to undo: you have already written the keys back, at index %d", r.LastIndex)
 	case !changesKeys(r) && r.Skipped+r.Conflicts > 0:
 		return "nothing is written"
+	case !changesKeys(r) && o.Merge:
+		return fmt.Sprintf("nothing to undo: the keys no longer have the edits of change %d", o.Index)
 	case !changesKeys(r):
 		return fmt.Sprintf("nothing to undo: the keys have the values from before change %d; an undo ignores locks and the length of a TTL", o.Index)
 	case o.DryRun:
