@@ -2144,14 +2144,7 @@ components:
         noise:
           type: array
           description: The authors and folders of the changes that a condensed page hides, the busiest first.
-          items:
-            type: object
-            additionalProperties: false
-            required: [folder]
-            properties:
-              author: {type: string}
-              folder: {type: string}
-              folder_encoding: {type: string, enum: [base64]}
+          items: {$ref: "#/components/schemas/NoiseSource"}
         incomplete:
           type: boolean
           description: The page reaches back to `oldest_index`. Up to there it may lack changes, above all those of busy keys.
@@ -2171,6 +2164,14 @@ components:
         author: {$ref: "#/components/schemas/Author"}
         kind: {type: string, enum: [restore, recovery, history_drop]}
         prefix: {type: string, description: The prefix of a drop. A drop of the whole history has none.}
+    NoiseSource:
+      type: object
+      additionalProperties: false
+      required: [folder]
+      properties:
+        author: {type: string}
+        folder: {type: string}
+        folder_encoding: {type: string, enum: [base64]}
     Undoes:
       type: integer
       format: int64
