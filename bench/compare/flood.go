@@ -22,8 +22,6 @@ type flood struct {
 	copies int
 	// authors gives the quiet changes another author than the flood.
 	authors bool
-	// mayLose marks the documented limit of thinning.
-	mayLose bool
 }
 
 var floods = map[string]flood{
@@ -31,7 +29,7 @@ var floods = map[string]flood{
 	"routine":             {step: countLockAndCache, copies: 2},
 	"queue":               {step: advanceQueue, copies: 2},
 	"attacker":            {step: spreadBelowPrefix, copies: 1},
-	"new-folders":         {step: spreadOverTopFolders, copies: 1, mayLose: true},
+	"new-folders":         {step: spreadOverTopFolders, copies: 1},
 	"new-folders-authors": {step: spreadOverTopFolders, copies: 1, authors: true},
 }
 

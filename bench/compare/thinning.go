@@ -101,7 +101,7 @@ func (r *thinningRun) run(ctx context.Context, cfg *config, name string, times i
 	fmt.Printf("| %s | %.0f | %d | %d %% | %.3f | %.3f | %d | %d | %d |\n", name, loading.Seconds(), len(old), 100*len(undos)/len(old),
 		oldest.Seconds(), slowest.Seconds(), r.mostFiles[0], r.mostFiles[1], r.mostBytes/1e6)
 	switch {
-	case len(undos) < len(old) && !r.mayLose:
+	case len(undos) < len(old):
 		return fmt.Errorf("%d quiet changes have lost their undo", len(old)-len(undos))
 	case slowest > historyGoal:
 		return fmt.Errorf("an undo took more than %v", historyGoal)
