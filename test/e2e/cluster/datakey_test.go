@@ -132,7 +132,7 @@ func (k stolenKeys) open(t *testing.T, dataDir string) []string {
 	require.NoError(t, os.WriteFile(filepath.Join(dataDir, encryption.File), k.file, 0o600))
 	planned := errors.New("planned")
 	cfg := raftstore.Config{DataDir: dataDir, Encryption: k.master}
-	_, err := stopped.Recover(t.Context(), cfg, "127.0.0.1:1", func(stopped.Recovery) error { return planned })
+	_, err := stopped.Recover(t.Context(), cfg, "127.0.0.1:1", "", func(stopped.Recovery) error { return planned })
 	if errors.Is(err, planned) {
 		return append(opened, "log")
 	}
