@@ -50,10 +50,10 @@ type Change struct {
 	Before, After []byte
 	// Since is the index that wrote Before; 0 = unknown.
 	Since uint64
-	// Part numbers the changes that an undo of the index needs, from 1, and Last marks the last of
-	// them. Part is 0 for all other changes. See Log.IsWhole.
-	Part uint64
-	Last bool
+	// Number counts the changes that an undo of the index needs, from 1, and Last marks the last of
+	// them. Number is 0 for all other changes. See Log.IsWhole.
+	Number uint64
+	Last   bool
 	Class
 }
 
@@ -82,7 +82,7 @@ func appendChange(b []byte, c *Change) []byte {
 	b = appendBytes(b, c.Before)
 	b = appendBytes(b, c.After)
 	b = binary.AppendUvarint(b, c.Since)
-	b = binary.AppendUvarint(b, c.Part)
+	b = binary.AppendUvarint(b, c.Number)
 	b = appendBool(b, c.Last)
 	b = append(b, byte(c.Kind))
 	b = appendBytes(b, c.Evidence)
@@ -131,7 +131,7 @@ func (d *decoder) position() Position { return Position{d.number(), d.number()} 
 
 func (d *decoder) change() Change {
 	return Change{
-		Position: d.position(), Key: d.bytes(), Before: d.bytes(), After: d.bytes(), Since: d.number(), Part: d.number(), Last: d.bool(),
+		Position: d.position(), Key: d.bytes(), Before: d.bytes(), After: d.bytes(), Since: d.number(), Number: d.number(), Last: d.bool(),
 		Class: Class{Kind: Kind(d.number()), Evidence: d.bytes(), Author: string(d.bytes()), Folder: int(d.number())},
 	}
 }

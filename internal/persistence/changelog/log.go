@@ -59,8 +59,8 @@ type Log struct {
 	active *segment
 	limits Limits
 	closed bool
-	// admitted is where the log ended when the disk last had space, or at the start.
-	admitted Position
+	// dataEnd is where the log ended when the disk last had space, or at the start.
+	dataEnd Position
 	// unchecked counts the bytes of the changes since add has read the limits.
 	unchecked int
 	// Fill adds nothing before start, which DropUpTo sets, or before trimmed, which is the end of
@@ -88,7 +88,7 @@ func Open(o Options) (*Log, error) {
 		}
 	}
 	l.limits = l.readLimits()
-	l.admitAll()
+	l.advanceDataEnd()
 	return l, nil
 }
 

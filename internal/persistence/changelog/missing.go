@@ -118,12 +118,12 @@ func coverWith(segments []*segment, from, to Position) (parts []part, reached Po
 
 // IsWhole reports whether the log has all changes that an undo of an index needs.
 func (l *Log) IsWhole(ctx context.Context, index uint64) (bool, error) {
-	var parts uint64
+	var found uint64
 	for c, err := range l.Range(After(index-1), After(index)).Remaining().Forward(ctx, Filter{}) {
-		if c.Part > 0 {
-			parts++
+		if c.Number > 0 {
+			found++
 		}
-		if err != nil || c.Part > parts {
+		if err != nil || c.Number > found {
 			return false, err
 		}
 		if c.Last {

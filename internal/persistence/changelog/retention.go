@@ -140,7 +140,7 @@ func (l *Log) expire() error {
 	l.measureData()
 	l.limits = l.readLimits()
 	if !l.limits.DiskFull {
-		l.admitAll()
+		l.advanceDataEnd()
 	}
 	if l.limits.Size()/2 > l.limitAtTrim {
 		l.trimmed = Position{} // the disk has space again, so Fill may bring back what had to go

@@ -113,14 +113,15 @@ func (w *rewriter) inherit(source losses) {
 // addWithinShare is add, unless the group of the change in segment s exceeds its share.
 func (w *rewriter) addWithinShare(s *segment, c *Change) error {
 	s.log.reclassify(c)
-	g := w.shares.usage.find(s.usage.find(groupOf(c)))
+	own := groupOf(c)
+	g := w.shares.find(s.usage.find(own))
 	if !w.shares.excess[g] {
 		return w.add(c)
 	}
 	w.omit(c)
 	// A deleted prefix causes no warning, because a large one is only promised for Limits.Grace.
 	if c.Kind == Fresh || c.Kind == Settled {
-		w.out.losses.addQuiet(c.Index, g.path)
+		w.out.losses.addQuiet(c.Index, own.author()+g.withoutAuthor().path)
 	}
 	return nil
 }

@@ -193,16 +193,17 @@ func TestSharesFavorTheSmallerBranch(t *testing.T) {
 	require.True(t, sh.exceeds(group{path: "eve/7/"}))
 }
 
-func TestManySmallAuthorsDoNotTakeASmallerOneAlong(t *testing.T) {
+func TestManySmallAuthorsDoNotDisplaceAPerson(t *testing.T) {
 	ann := group{path: "ann/config/"}
-	s := &segment{summary: summary{usage: usage{ann: 10}}}
+	s := &segment{summary: summary{usage: usage{ann: 200}}}
 	for i := range 1000 {
 		s.usage[group{path: fmt.Sprintf("host%d/status/", i)}] = 100
 	}
 	s.size = s.usage.total()
+	s.usage.mergeSmall()
 	sh := divide(s.size/2, []*segment{s}, Kind.isNoise)
-	require.InDelta(t, 0.5, sh.excessPart(s), 0.01)
-	require.False(t, sh.exceeds(ann))
+	require.InDelta(t, 1, sh.excessPart(s), 0.01)
+	require.False(t, sh.exceeds(s.usage.find(ann)))
 }
 
 // content returns all blocks of the log's files, decompressed.

@@ -54,6 +54,10 @@ const (
 	maxGroups = 256
 	// maxAuthorGroups is the higher bound up to which the groups of different authors stay apart.
 	maxAuthorGroups = 2048
+	// fewGroups is how many groups an author keeps apart, however small they are.
+	fewGroups = 4
+	// manyAuthors is the number of equal authors above which thinning looks only at folders.
+	manyAuthors = 16
 	// maxPath is the length at which the path of a group is cut, in bytes.
 	maxPath = 256
 )
@@ -77,6 +81,17 @@ func groupOf(c *Change) group {
 func splitPath(path string) (author string, folder []byte) {
 	author, rest, _ := strings.Cut(path, "/")
 	return strings.ReplaceAll(author, "\x00", "/"), []byte(rest)
+}
+
+// author returns the part of the path before the first slash.
+func (g group) author() string {
+	author, _, _ := strings.Cut(g.path, "/")
+	return author
+}
+
+func (g group) withoutAuthor() group {
+	g.path = g.path[len(g.author()):]
+	return g
 }
 
 // parent returns the group that g joins if it is small. The last one has an empty path.
@@ -108,6 +123,24 @@ func (u usage) total() (bytes int64) {
 	return bytes
 }
 
+// largestAuthor returns the most bytes that one author has.
+func (u usage) largestAuthor() (most int64) {
+	byAuthor := map[string]int64{}
+	for g, bytes := range u {
+		byAuthor[g.author()] += bytes
+		most = max(most, byAuthor[g.author()])
+	}
+	return most
+}
+
+func (u usage) withoutAuthors() usage {
+	sum := usage{}
+	for g, bytes := range u {
+		sum[g.withoutAuthor()] += bytes
+	}
+	return sum
+}
+
 // mergeSmall bounds the number of groups.
 func (u usage) mergeSmall() {
 	if len(u) > maxGroups {
@@ -123,15 +156,18 @@ func (u usage) mergeSmall() {
 func (u usage) mergeUpward(acrossAuthors bool) {
 	small := u.total() / maxGroups
 	byLength := map[int][]group{}
+	groupsOf := map[string]int{}
 	longest := 0
 	for g := range u {
+		groupsOf[g.author()]++
 		byLength[len(g.path)] = append(byLength[len(g.path)], g)
 		longest = max(longest, len(g.path))
 	}
 	for length := longest; length > 0; length-- {
 		for _, g := range byLength[length] {
 			parent := g.parent()
-			if u[g] > small || (parent.path == "" && !acrossAuthors) {
+			staysApart := parent.path == "" || groupsOf[g.author()] <= fewGroups
+			if u[g] > small || (staysApart && !acrossAuthors) {
 				continue
 			}
 			if _, exists := u[parent]; !exists {
@@ -198,13 +234,21 @@ func (g group) folderAfter(length int) string {
 type shares struct {
 	usage  usage
 	excess map[group]bool
+	// byFolder is set if the groups have no authors.
+	byFolder bool
 }
 
 // divide shares a space in bytes among the changes of some kinds in sealed segments.
 func divide(space int64, segments []*segment, counts func(Kind) bool) shares {
 	sum := usageOf(segments, counts)
+	// Among very many authors, such as one for each run of a job, the largest may be a person who
+	// uses hardly any space. Only the folders then tell where the space goes.
+	byFolder := sum.largestAuthor() < sum.total()/manyAuthors
+	if byFolder {
+		sum = sum.withoutAuthors()
+	}
 	sum.mergeSmall()
-	sh := shares{usage: sum, excess: map[group]bool{}}
+	sh := shares{usage: sum, excess: map[group]bool{}, byFolder: byFolder}
 	groups := slices.SortedFunc(maps.Keys(sum), group.compare)
 	for rest := sum.total(); rest > space; {
 		i := sum.largest(groups)
@@ -231,7 +275,15 @@ func usageOf(segments []*segment, counts func(Kind) bool) usage {
 }
 
 // exceeds reports whether a group exceeds its share.
-func (sh shares) exceeds(g group) bool { return sh.excess[sh.usage.find(g)] }
+func (sh shares) exceeds(g group) bool { return sh.excess[sh.find(g)] }
+
+// find returns the group in which divide has counted g.
+func (sh shares) find(g group) group {
+	if sh.byFolder {
+		g = g.withoutAuthor()
+	}
+	return sh.usage.find(g)
+}
 
 // excessPart returns which part of a segment, from 0 to 1, belongs to groups above their share.
 func (sh shares) excessPart(s *segment) float64 {

@@ -28,21 +28,21 @@ func (l *Log) DataSize() int64 { return l.data.Load() }
 func (l *Log) measureData() {
 	var bytes int64
 	for _, s := range l.segments() {
-		if l.isAdmitted(s) {
+		if l.countsAsData(s) {
 			bytes += s.quietSize
 		}
 	}
 	l.data.Store(min(bytes, l.quietLimit()))
 }
 
-// admitAll makes the changes so far count as data, apart from an index that is still being added.
-func (l *Log) admitAll() {
+// advanceDataEnd makes the changes so far count as data, apart from an unfinished index.
+func (l *Log) advanceDataEnd() {
 	if list := l.segments(); len(list) > 0 {
-		l.admitted = Position{Index: list[len(list)-1].to.Index}
+		l.dataEnd = Position{Index: list[len(list)-1].to.Index}
 	}
 }
 
-func (l *Log) isAdmitted(s *segment) bool { return s.from.less(l.admitted) }
+func (l *Log) countsAsData(s *segment) bool { return s.from.less(l.dataEnd) }
 
 // thin is a step that rewrites or removes a segment if the log exceeds its limit.
 func (l *Log) thin() (work int64, err error) {
@@ -68,7 +68,7 @@ func (l *Log) thin() (work int64, err error) {
 	}
 	// Without space for a new file, only whole segments can go.
 	for _, s := range candidates {
-		if s.quietSize == 0 || !l.isAdmitted(s) || sh.excessPart(s) == 1 {
+		if s.quietSize == 0 || !l.countsAsData(s) || sh.excessPart(s) == 1 {
 			return minWork, l.giveUp(s)
 		}
 	}
@@ -137,7 +137,7 @@ func (l *Log) nextToThin(counted, candidates []*segment) (*segment, shares) {
 // divideQuiet returns the segments whose quiet changes compete for space, and their shares. The
 // changes that were made on a full disk compete only with each other, for the space that is left.
 func (l *Log) divideQuiet(candidates []*segment) ([]*segment, shares) {
-	late := slices.DeleteFunc(slices.Clone(candidates), l.isAdmitted)
+	late := slices.DeleteFunc(slices.Clone(candidates), l.countsAsData)
 	sh := divide(l.partOfLimit(quietPart), late, Kind.IsQuiet)
 	if len(sh.excess) > 0 {
 		return late, sh
@@ -198,7 +198,7 @@ func (l *Log) shouldMerge(a, b *segment) bool {
 	switch {
 	case a.to != b.from || a.losses.thinned() != b.losses.thinned():
 		return false
-	case l.isAdmitted(a) != l.isAdmitted(b): // b would count as data
+	case l.countsAsData(a) != l.countsAsData(b): // b would count as data
 		return false
 	case l.isTooThin(a.losses) != l.isTooThin(b.losses): // Fill would replace both
 		return false

@@ -74,8 +74,8 @@ type changeSource struct {
 	// next change shows whether the first is the last that an undo of its index needs.
 	held      []changelog.Change
 	heldBytes int
-	// parts is the last Change.Part of the index.
-	parts uint64
+	// number is the last Change.Number of the index.
+	number uint64
 	// lastAnnotation is the index of the newest annotation; 0 = not read yet.
 	lastAnnotation uint64
 }
@@ -185,7 +185,7 @@ func (s *changeSource) linkAnnotation(c *changelog.Change) (err error) {
 // maxHeldBytes bounds changeSource.held. It is more than the values of one transaction.
 const maxHeldBytes = 16 << 20
 
-// hold yields the held changes as soon as their Part and Last are known, and holds the next one.
+// hold yields the held changes as soon as their Number and Last are known, and holds the next one.
 // Users' keys sort before all other records.
 func (s *changeSource) hold(next changelog.Change) (err error) {
 	continues := len(s.held) > 0 && next.Index == s.held[0].Index && isUsers(next.Key)
@@ -201,15 +201,15 @@ func (s *changeSource) hold(next changelog.Change) (err error) {
 func (s *changeSource) yieldHeld(last bool) error {
 	for i, c := range s.held {
 		if i == 0 && isUsers(c.Key) && (last || c.Kind != changelog.Unchanged) {
-			s.parts++
-			c.Part, c.Last = s.parts, last
+			s.number++
+			c.Number, c.Last = s.number, last
 		}
 		if !s.yield(c, nil) {
 			return errStop
 		}
 	}
 	if last {
-		s.parts = 0
+		s.number = 0
 	}
 	s.held, s.heldBytes = s.held[:0], 0
 	return nil
