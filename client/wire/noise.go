@@ -2,7 +2,6 @@ package wire
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 )
 
@@ -15,29 +14,29 @@ type NoiseSource struct {
 	FolderEncoding string `json:"folder_encoding,omitempty"`
 }
 
-// DescribeNoise names the first authors and folders, as in "by cron, mail in jobs/, mail/". quote
-// makes a name safe to print.
+// DescribeNoise names the first sources, as in "by cron in jobs/, mail/ and by web in cache/".
+// quote makes a name safe to print.
 func DescribeNoise(sources []NoiseSource, quote func(string) string) string {
-	var authors, folders []string
-	for _, s := range sources {
-		folder, _ := s.Folder.Decode(s.FolderEncoding) // a node sends only valid encodings
-		authors = append(authors, quote(cmp.Or(s.Author, "unnamed clients")))
-		folders = append(folders, quote(cmp.Or(string(folder), "the top level")))
-	}
-	return "by " + firstNames(authors) + " in " + firstNames(folders)
-}
-
-// firstNames lists a few names, each once.
-func firstNames(all []string) string {
 	const most = 8
-	var names []string
-	for _, name := range all {
-		if !slices.Contains(names, name) {
-			names = append(names, name)
+	var authors []string
+	folders := map[string][]string{}
+	for _, s := range sources[:min(len(sources), most)] {
+		if folders[s.Author] == nil {
+			authors = append(authors, s.Author)
 		}
+		folder, _ := s.Folder.Decode(s.FolderEncoding) // a node sends only valid encodings
+		folders[s.Author] = append(folders[s.Author], quote(cmp.Or(string(folder), "the top level")))
 	}
-	if len(names) > most {
-		return strings.Join(names[:most], ", ") + " and others"
+	var parts []string
+	for _, author := range authors {
+		parts = append(parts, "by "+quote(cmp.Or(author, "unnamed clients"))+" in "+strings.Join(folders[author], ", "))
 	}
-	return strings.Join(names, ", ")
+	if len(sources) > most {
+		parts = append(parts, "others")
+	}
+	last := len(parts) - 1
+	if last < 1 {
+		return strings.Join(parts, "")
+	}
+	return strings.Join(parts[:last], ", ") + " and " + parts[last]
 }

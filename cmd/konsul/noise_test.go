@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -77,6 +78,14 @@ func (m *month) changeByHand(n int) uint64 {
 	return m.Post("/add?key=app/pool&delta=5", "").Want(200).Index()
 }
 
+// changedLines returns the old and the new values of a change.
+func changedLines(t *testing.T, index uint64) []string {
+	t.Helper()
+	lines := regexp.MustCompile(`(?m)^ +[-+].*`).FindAllString(exits(t, fmt.Sprint("kv show ", index), 0, ""), -1)
+	require.NotEmpty(t, lines)
+	return lines
+}
+
 func TestAMonthOfNoiseHidesNoChangeByHand(t *testing.T) {
 	const stepsPerDay = 48
 	days := testkit.Size(3, 30)
@@ -94,16 +103,18 @@ func TestAMonthOfNoiseHidesNoChangeByHand(t *testing.T) {
 			now = now.Add(24 * time.Hour / stepsPerDay)
 			m.runPrograms()
 		}
-		m.Put("/kv/terraform/state", randomValue(300)).Want(200)
+		m.Put("/kv/terraform/state", randomValue(300)).Want(200) // rare enough to be quiet
 		l.RaiseWatermark(t)
 		require.NoError(t, l.DB.History().Purge(t.Context()))
 	}
 
 	pass(stepsPerDay)
 	var byHand []uint64
+	differences := map[uint64][]string{}
 	for n := range days * stepsPerDay / 6 {
 		index := m.changeByHand(n)
 		byHand = append(byHand, index)
+		differences[index] = changedLines(t, index)
 		pass(6)
 		log := exits(t, "kv log", 0, fmt.Sprintf("change %d ", index))
 		require.NotRegexp(t, "ed (vault/|mail/|pods/|app/state)", log)
@@ -111,6 +122,7 @@ func TestAMonthOfNoiseHidesNoChangeByHand(t *testing.T) {
 	}
 	for _, index := range byHand {
 		m.Post(fmt.Sprint("/undo?dry_run=true&index=", index), "").Want(200)
+		require.Equal(t, differences[index], changedLines(t, index))
 	}
 	report, err := l.DB.History().Report()
 	require.NoError(t, err)

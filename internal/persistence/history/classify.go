@@ -88,7 +88,7 @@ func (h *History) loadBusyRuns() {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		h.log.Info("cannot read which keys were busy, so the log may show some of their changes", "error", err)
 	}
-	h.noise = noise.Load(saved)
+	h.noise = noise.Load(saved, h.engine.Published())
 }
 
 // saveBusyRuns does not sync the file, because its loss only makes some noise count as quiet.

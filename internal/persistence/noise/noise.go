@@ -38,7 +38,7 @@ type Verdict struct {
 	Evidence []byte
 }
 
-// Detector finds the noise among the changes of a node. Its memory is bounded, and whatever it
+// Detector finds the noise among the changes of a node. Its memory is bounded, and a run that it
 // forgets counts as quiet. Any goroutine may call its methods.
 type Detector struct {
 	mu sync.RWMutex
@@ -47,12 +47,15 @@ type Detector struct {
 	// counting has the runs that are not busy, and busy the others.
 	counting recent[tally]
 	busy     busyRuns
-	// rewritten has the keys whose last write changed nothing.
-	rewritten recent[rewrite]
+	// rewritten has the keys whose last write changed nothing. Those whose value has another author
+	// are in adopted, so that no token can push them out with its own keys.
+	rewritten, adopted recent[unchangedWrite]
+	// start is the last index before the detector was loaded.
+	start uint64
 }
 
-// rewrite remembers who has really written a value, because its record names only the last writer.
-type rewrite struct {
+// unchangedWrite remembers who has really written a value. Its record names only the last writer.
+type unchangedWrite struct {
 	index  uint64 // of the record
 	origin write
 }
@@ -62,8 +65,12 @@ func (d *Detector) Add(c Change) Verdict {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	replaced := d.originOf(c.Key, c.Before)
-	if isUnchanged(c.Before, c.After) {
-		d.rewritten.put(hash(d.seed, c.Key), rewrite{c.Index, replaced})
+	if isUnchanged(c.Before, c.After, replaced.author) {
+		table := &d.rewritten
+		if replaced.author != c.After.Author {
+			table = &d.adopted
+		}
+		table.put(hash(d.seed, c.Key), unchangedWrite{c.Index, replaced})
 		return Verdict{Author: c.After.Author, Noise: true, Unchanged: true}
 	}
 	own := c.write(replaced)
@@ -71,19 +78,22 @@ func (d *Detector) Add(c Change) Verdict {
 
 	var e evidence
 	switch {
-	case c.Annotation.GetUndoes() != 0, own.has(settled | explained):
+	case c.Annotation.GetUndoes() != 0, own.has(settled | hasMessage):
 		return v
 	case record.IsClusterAuthor(own.author):
 		v.Author = replaced.author
 		e.replaced = replaced
 	default:
-		busy := d.count(c.Key, own, c.Annotation.GetMessage())
-		if busy == nil {
-			e.own = own
-		} else if own.has(deletes) && !v.Settled {
-			d.markProducer(c.Key, replaced, own.author, busy.From)
+		d.count(c.Key, own, replaced, c.Annotation.GetMessage())
+		if own.has(deletes) && !v.Settled {
+			d.countDeletion(c.Key, replaced, own)
 		}
-		if v.Settled || replaced.author != own.author {
+		if d.endsLastingValue(c.Key, own, replaced) {
+			return v
+		}
+		e.own = own
+		// A record from before the start may name an author who has only written it again.
+		if v.Settled || replaced.author != own.author || replaced.index <= d.start {
 			e.replaced = replaced
 		}
 	}
@@ -92,6 +102,15 @@ func (d *Detector) Add(c Change) Verdict {
 		v.Evidence = e.encode()
 	}
 	return v
+}
+
+// endsLastingValue reports whether a write replaces a value that has lasted for over a day. Such a
+// value matters even if noise has written it, unless it is an item of a queue that is still in use.
+func (d *Detector) endsLastingValue(key []byte, own, replaced write) bool {
+	if !own.has(settled) || between(replaced.time, own.time) < daily {
+		return false
+	}
+	return !own.has(deletes) || !d.isStillBusy(key, replaced, own.time)
 }
 
 // IsNoise reports whether a change with this Verdict.Evidence has turned out to be noise. The first
@@ -108,26 +127,24 @@ func (d *Detector) IsNoise(key, stored []byte) bool {
 func (d *Detector) WasBusy(key []byte, kv *record.KV) bool {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
-	return d.wroteInBusyRun(key, writeOf(kv))
+	return d.scopeOfRecord(key, writeOf(kv)) != 0
 }
 
 func (d *Detector) isProven(key []byte, e evidence) bool {
-	if e.own.index > 0 && !d.isInBusyRun(key, e.own) {
-		return false
+	own := busyFolder // an expiry needs no run of its own
+	if e.own.index > 0 {
+		own = d.scopeOf(key, e.own)
 	}
-	return e.replaced.index == 0 || d.wroteInBusyRun(key, e.replaced)
-}
-
-// wroteInBusyRun is isInBusyRun for a result of writeOf. It tries the traits that a record omits.
-func (d *Detector) wroteInBusyRun(key []byte, w write) bool {
-	known := w.traits
-	for _, unknown := range []traits{0, explained, settled} {
-		w.traits = known | unknown
-		if d.isInBusyRun(key, w) {
-			return true
-		}
+	if own == 0 || e.replaced.index == 0 {
+		return own != 0
 	}
-	return false
+	replaced := d.scopeOfRecord(key, e.replaced)
+	if own == busyKey {
+		// A loop that imports settings makes their folder busy. Writing one of them often must not
+		// be enough to hide the end of its value.
+		return replaced&busyKey != 0
+	}
+	return replaced != 0
 }
 
 // originOf returns the write that gave a record its value; zero for no record.
@@ -135,20 +152,24 @@ func (d *Detector) originOf(key []byte, kv *record.KV) write {
 	if kv == nil {
 		return write{}
 	}
-	r, found := d.rewritten.get(hash(d.seed, key))
-	if found && r.index == kv.ModifyIndex {
-		return r.origin
+	id := hash(d.seed, key)
+	for _, table := range []*recent[unchangedWrite]{&d.rewritten, &d.adopted} {
+		last, found := table.get(id)
+		if found && last.index == kv.ModifyIndex {
+			return last.origin
+		}
 	}
 	return writeOf(kv)
 }
 
-// isUnchanged reports whether a write leaves a key as it was. It may extend a TTL, or pass a lock
-// on. A first lock and a shorter TTL are changes, because they explain why the key later goes.
-func isUnchanged(before, after *record.KV) bool {
+// isUnchanged reports whether a write leaves a key as it was. It may extend a TTL or release a
+// lock, and the value's author may take the lock again. Any other acquisition and a shorter TTL are
+// changes, because they explain why the key later goes.
+func isUnchanged(before, after *record.KV, author string) bool {
 	if before == nil || after == nil {
 		return false
 	}
 	sameTTL := (before.Deadline == 0) == (after.Deadline == 0) && before.Deadline <= after.Deadline
-	sameLock := (before.LockIndex == 0) == (after.LockIndex == 0)
+	sameLock := before.LockIndex == after.LockIndex || (before.LockIndex != 0 && after.Author == author)
 	return sameTTL && sameLock && before.Flags == after.Flags && bytes.Equal(before.Value, after.Value)
 }

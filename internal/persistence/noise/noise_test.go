@@ -25,7 +25,7 @@ type judged struct {
 	key string
 }
 
-func newStore() *store { return &store{Detector: Load(nil), records: map[string]*record.KV{}} }
+func newStore() *store { return &store{Detector: Load(nil, 0), records: map[string]*record.KV{}} }
 
 // write deletes the key if kv is nil.
 func (s *store) write(author, key string, kv *record.KV) {
@@ -70,8 +70,8 @@ func (s *store) quiet() (count int) {
 
 func TestProgramsLeaveNoQuietChange(t *testing.T) {
 	for name, play := range map[string]func(s *store){
-		"one key":    func(s *store) { s.repeat(20, 0, func(string) { s.put("job", "k") }) },
-		"a slow key": func(s *store) { s.repeat(20, 50*time.Minute, func(string) { s.put("job", "k") }) },
+		"one key":       func(s *store) { s.repeat(20, 0, func(string) { s.put("job", "k") }) },
+		"an hourly job": func(s *store) { s.repeat(20, 61*time.Minute, func(string) { s.put("job", "k") }) },
 		"a key with two writers": func(s *store) {
 			s.repeat(20, 0, func(string) { s.put("a", "k"); s.put("b", "k") })
 		},
@@ -82,15 +82,32 @@ func TestProgramsLeaveNoQuietChange(t *testing.T) {
 			s.repeat(200, 0, func(number string) { s.message = number; s.put("job", "k") })
 		},
 		"new keys":    func(s *store) { s.repeat(120, 0, func(key string) { s.put("job", key) }) },
-		"new folders": func(s *store) { s.repeat(120, 0, func(key string) { s.put("job", key+"/a/b") }) },
+		"new folders": func(s *store) { s.repeat(120, 0, func(key string) { s.put("job", key+"x/a/b") }) },
 		"a rotation": func(s *store) {
 			s.repeat(3, 0, func(string) { s.repeat(500, time.Second, func(key string) { s.put("job", key) }) })
 		},
 		"a rotation of three hours": func(s *store) {
 			s.repeat(3, 0, func(string) { s.repeat(1000, 11*time.Second, func(key string) { s.put("job", key) }) })
 		},
+		"a folder for each hour": func(s *store) {
+			s.repeat(10, 0, func(hour string) { s.repeat(12, 5*time.Minute, func(key string) { s.put("job", hour+"/"+key) }) })
+		},
+		"a nightly sync": func(s *store) {
+			s.repeat(4, 24*time.Hour, func(string) { s.repeat(200, 0, func(key string) { s.put("job", key) }) })
+		},
+		"leases of three days": func(s *store) {
+			var leases []string
+			s.repeat(1100, 5*time.Minute, func(key string) {
+				s.put("job", key)
+				leases = append(leases, key)
+				if len(leases) > 3*24*12 {
+					s.delete("job", leases[0])
+					leases = leases[1:]
+				}
+			})
+		},
 		"a slow queue": func(s *store) {
-			s.repeat(20, 10*time.Minute, func(key string) { s.put("a", key); s.put("a", key); s.delete("b", key) })
+			s.repeat(20, time.Hour, func(key string) { s.put("a", key); s.put("a", key); s.delete("b", key) })
 		},
 		"a queue with messages": func(s *store) {
 			s.message = "work"
@@ -103,7 +120,7 @@ func TestProgramsLeaveNoQuietChange(t *testing.T) {
 		},
 		"a restart": func(s *store) {
 			s.repeat(20, 0, func(string) { s.put("job", "k") })
-			s.Detector = Load(s.Save())
+			s.Detector = Load(s.Save(), 20)
 			s.put("job", "k")
 		},
 	} {
@@ -111,6 +128,13 @@ func TestProgramsLeaveNoQuietChange(t *testing.T) {
 		play(s)
 		require.Zero(t, s.quiet(), name)
 	}
+}
+
+func TestWorkersThatWriteAKeyInTurnBecomeBusy(t *testing.T) {
+	s := newStore()
+	s.put("ann", "k")
+	s.repeat(20, 0, func(string) { s.repeat(20, 5*time.Minute, func(worker string) { s.put(worker, "k") }) })
+	require.Equal(t, 2, s.quiet(), "the creation, and the end of its value")
 }
 
 func TestPeopleMakeNoNoise(t *testing.T) {
@@ -131,6 +155,10 @@ func TestPeopleMakeNoNoise(t *testing.T) {
 			s.write("eve", "k", &record.KV{Value: s.records["k"].Value, Session: "s", LockIndex: 2})
 			s.delete("konsul/expiry", "k")
 		},
+		"a lock on a key that was locked before": func(s *store) {
+			s.write("ann", "k", &record.KV{LockIndex: 1})
+			s.write("eve", "k", &record.KV{Session: "s", LockIndex: 2})
+		},
 		"a shorter TTL": func(s *store) {
 			s.write("ann", "k", &record.KV{Deadline: 9})
 			s.write("eve", "k", &record.KV{Deadline: 1})
@@ -143,7 +171,7 @@ func TestPeopleMakeNoNoise(t *testing.T) {
 }
 
 func TestNoNoiseHidesTheEndOfAQuietValue(t *testing.T) {
-	for author, age := range map[string]time.Duration{"eve": 0, "ann": time.Hour} {
+	for author, age := range map[string]time.Duration{"eve": 0, "ann": 2 * time.Hour} {
 		s := newStore()
 		s.put("ann", "app/db")
 		s.now += age
@@ -154,10 +182,47 @@ func TestNoNoiseHidesTheEndOfAQuietValue(t *testing.T) {
 	}
 }
 
+func TestABusyKeyDoesNotHideTheEndOfAnImportedValue(t *testing.T) {
+	s := newStore()
+	s.repeat(200, 0, func(key string) { s.put("ann", key) })
+	s.repeat(100, 0, func(string) { s.put("eve", "app/1") })
+	require.Equal(t, 1, s.quiet())
+}
+
+func TestNoiseDoesNotHideTheEndOfLastWeeksValue(t *testing.T) {
+	s := newStore()
+	s.repeat(2, 7*24*time.Hour, func(string) { s.repeat(30, 0, func(string) { s.put("ann", "k") }) })
+	require.Equal(t, 1, s.quiet())
+}
+
+func TestATokenCannotMakeTheDetectorForgetAnAuthor(t *testing.T) {
+	for name, forget := range map[string]func(s *store){
+		"a restart": func(s *store) { s.Detector = Load(s.Save(), 2) },
+		"a flood": func(s *store) {
+			s.repeat(2*maxRecent+1, 0, func(key string) { s.put("eve", key); s.rewrite("eve", key) })
+		},
+	} {
+		s := newStore()
+		s.put("ann", "k")
+		s.rewrite("eve", "k")
+		forget(s)
+		s.repeat(30, 0, func(string) { s.put("eve", "k") })
+		require.Equal(t, 2, s.quiet(), name)
+	}
+}
+
+func TestAConsumerCannotPassSettingsOffAsItsQueue(t *testing.T) {
+	s := newStore()
+	s.repeat(30, 0, func(key string) { s.put("eve", key); s.delete("eve", key) })
+	s.repeat(30, 0, func(key string) { s.put("ann", key) })
+	s.repeat(30, 0, func(key string) { s.delete("eve", key) })
+	require.Equal(t, 60, s.quiet())
+}
+
 func TestAScriptThatDeletesOldKeysStaysVisible(t *testing.T) {
 	s := newStore()
 	s.repeat(1000, 0, func(key string) { s.put("", key) })
-	s.now += time.Hour
+	s.now += 2 * time.Hour
 	s.repeat(1000, time.Second, func(key string) { s.delete("", key) })
 	require.Equal(t, 1000, s.quiet())
 }
@@ -165,7 +230,7 @@ func TestAScriptThatDeletesOldKeysStaysVisible(t *testing.T) {
 func TestAQueueHidesNoSettingOfTheSameAuthor(t *testing.T) {
 	s := newStore()
 	s.put("", "app/db")
-	s.now += time.Hour
+	s.now += 2 * time.Hour
 	s.repeat(200, 0, func(key string) { s.put("", key); s.delete("", key) })
 	s.put("", "app/db")
 	s.put("", "app/config/new")

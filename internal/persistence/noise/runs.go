@@ -1,6 +1,7 @@
 package noise
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -8,31 +9,48 @@ import (
 // A series is one author's changes of a key, or its similar changes in a folder. A run is a part of
 // a series without a pause. This file counts runs, and decides when they become busy.
 
-// maxPause ends a run. It is also the age from which a value is settled.
-const maxPause = time.Hour
+const (
+	// hourly and daily are the periods of common jobs, with some slack.
+	hourly = 90 * time.Minute
+	daily  = 26 * time.Hour
+	// settledAge is the age from which a value is settled.
+	settledAge = time.Hour
+)
 
 // rule says when a run becomes busy. It then stays busy until it ends.
 type rule struct {
-	// changes is how many entries it takes. In a folder, only those with a further name count.
+	// changes is how many entries it takes. In a folder, only those with a new name count.
 	changes float32
-	// pace is the longest average time between them. A slower run starts again.
+	// perHour is how many of them count in one hour; 0 = all.
+	perHour float32
+	// pause ends the run.
+	pause time.Duration
+	// pace is the longest average time between the changes. A slower run starts again.
 	pace time.Duration
-	// duration is how long the run must have lasted.
-	duration time.Duration
 }
 
 var (
-	keyRule    = rule{changes: 20, pace: maxPause}
-	folderRule = rule{changes: 120, pace: 15 * time.Minute}
+	keyRule    = rule{changes: 20, pause: hourly, pace: hourly}
+	folderRule = rule{changes: 120, pause: hourly, pace: 15 * time.Minute}
+	// sharedKeyRule is for a key that workers write in turn, so that each may wait for hours.
+	sharedKeyRule = rule{changes: 20, pause: daily, pace: hourly}
 	// queueRule is for short-lived keys, which people rarely write in such numbers.
-	queueRule = rule{changes: 20, pace: 15 * time.Minute}
-	// settledRule is for old values. A script that destroys them by mistake must stay visible.
-	settledRule = rule{changes: 120, pace: time.Minute, duration: time.Hour}
+	queueRule = rule{changes: 20, pause: hourly, pace: hourly}
+	// settledRule is for a folder's old values. It takes three separate hours, so it finds a nightly
+	// job, but not a script that destroys them by mistake.
+	settledRule = rule{changes: 120, perHour: 40, pause: daily, pace: 10 * time.Minute}
 )
 
 // newMessageWeight is what a change counts if its message differs from the previous one. So the
 // commits of a pipeline stay visible, but a program with a number in its message does not.
 const newMessageWeight = 0.1
+
+func (w write) ruleForKey(replaced write) rule {
+	if replaced.index > 0 && replaced.author != w.author && !w.has(settled) {
+		return sharedKeyRule
+	}
+	return keyRule
+}
 
 func (w write) ruleForFolders() rule {
 	switch {
@@ -54,8 +72,8 @@ type run struct {
 
 // continuesWith reports whether a write of the series belongs to the run. After a crash, it may be
 // one that the run has already.
-func (r *run) continuesWith(w write) bool {
-	return r.From <= w.index && (w.index <= r.To || between(r.Time, w.time) < maxPause)
+func (r *run) continuesWith(w write, pause time.Duration) bool {
+	return r.From <= w.index && (w.index <= r.To || between(r.Time, w.time) < pause)
 }
 
 func (r *run) extend(w write) {
@@ -70,84 +88,142 @@ func between(a, b int64) time.Duration { return (time.Duration(b-a) * time.Micro
 // tally is a run that is not busy.
 type tally struct {
 	run
-	began   int64
 	changes float32
+	// deadline is the time at which the run is too slow. Each change moves it by the rule's pace.
+	deadline int64
+	// inHour counts the changes since the time hour.
+	hour   int64
+	inHour float32
 	// message is a hash of the last counted message, and counted the index of its entry.
 	message uint32
 	counted uint64
+	// deletions counts the entries that have soon deleted one of the run's keys. firstDeletion and
+	// lastDeletion are their indexes.
+	deletions                   float32
+	firstDeletion, lastDeletion uint64
 }
 
-// count adds a write to its runs. It returns a busy one; nil if there is none.
-func (d *Detector) count(key []byte, w write, message string) *run {
+// count adds a write to its runs.
+func (d *Detector) count(key []byte, w, replaced write, message string) {
 	s := d.seriesOf(key, w)
-	if r := d.busyRunOf(&s, w); r != nil {
-		r.extend(w)
-		return r
+	forKey := w.ruleForKey(replaced)
+	forFolders := w.ruleForFolders()
+	ofKey := d.busy.find([]uint64{s.key}, w.index, func(r *run) bool { return r.continuesWith(w, forKey.pause) })
+	ofFolder := d.busy.find(s.folders(), w.index, func(r *run) bool { return r.continuesWith(w, forFolders.pause) })
+	if ofKey != nil {
+		ofKey.extend(w)
 	}
-	d.countIn(s.key, keyRule, w, message, true)
-	// A folder counts the names directly in it. So jobs/ becomes busy with jobs/1/state,
-	// jobs/2/state and so on, but app/ does not with app/jobs/1, app/jobs/2 and so on.
+	if ofFolder != nil {
+		ofFolder.extend(w)
+	}
+	if ofKey != nil || ofFolder != nil {
+		return // the items of a queue would push all other runs out of the table
+	}
+	d.countIn(s.key, forKey, w, message, true)
+	// A folder counts the names directly in it. So jobs/ becomes busy with jobs/a/state,
+	// jobs/b/state and so on, but app/ does not with app/jobs/1, app/jobs/2 and so on.
 	isNewName := false
-	for _, id := range slices.Backward(s.path[:s.depth+1]) {
-		isNewName = d.countIn(id, w.ruleForFolders(), w, message, isNewName)
+	for _, id := range slices.Backward(s.path[s.top : s.depth+1]) {
+		isNewName = d.countIn(id, forFolders, w, message, isNewName)
 	}
-	return d.busyRunOf(&s, w)
 }
 
 // countIn extends the run of a series, and counts the write if counts is set. It reports whether
-// the write begins the run.
-func (d *Detector) countIn(id uint64, r rule, w write, message string, counts bool) (begins bool) {
+// the series was idle before.
+func (d *Detector) countIn(id uint64, r rule, w write, message string, counts bool) (wasIdle bool) {
 	t, found := d.counting.get(id)
-	tooSlow := between(t.began, w.time) > maxPause+time.Duration(t.changes*float32(r.pace))
-	begins = !found || !t.continuesWith(w) || tooSlow
-	if begins {
-		t = tally{run: run{Series: id, From: w.index}, began: w.time}
+	wasIdle = !found || !t.continuesWith(w, hourly)
+	if !found || !t.continuesWith(w, r.pause) || w.time > t.deadline {
+		t = tally{run: run{Series: id, From: w.index}, deadline: w.time + r.pause.Microseconds()}
 	}
 	t.extend(w)
 	if counts && w.index > t.counted {
-		t.add(w.index, uint32(hash(d.seed, []byte(message))))
+		t.add(r, w, uint32(hash(d.seed, []byte(message))))
 	}
 	d.counting.put(id, t)
-	if t.changes >= r.changes && between(t.began, w.time) >= r.duration {
+	if t.changes >= r.changes {
 		d.busy.add(t.run)
 	}
-	return begins
+	return wasIdle
 }
 
-func (t *tally) add(index uint64, message uint32) {
-	if t.counted == 0 || t.message == message {
-		t.changes++
-	} else {
-		t.changes += newMessageWeight
+func (t *tally) add(r rule, w write, message uint32) {
+	var weight float32 = 1
+	if t.counted > 0 && t.message != message {
+		weight = newMessageWeight
 	}
-	t.counted, t.message = index, message
+	t.counted, t.message = w.index, message
+	t.deadline += int64(weight * float32(r.pace.Microseconds()))
+	if between(t.hour, w.time) >= time.Hour {
+		t.hour, t.inHour = w.time, 0
+	}
+	t.inHour += weight
+	if r.perHour == 0 || t.inHour <= r.perHour {
+		t.changes += weight
+	}
 }
 
-// markProducer applies queueRule to the author of an item that a busy consumer deletes, because
-// only now is it known to be short-lived. since is the index at which the consumer began.
+// countDeletion applies queueRule to the writer of a key that is deleted soon, because only now is
+// the key known to be short-lived.
 //
-// Another author must have continued since then. Otherwise a token could delete someone's new
-// settings, and turn both their creation and their deletion into noise.
-func (d *Detector) markProducer(key []byte, item write, consumer string, since uint64) {
-	for _, step := range []traits{creates, creates | explained, item.traits, item.traits | explained} {
-		item.traits = step // a record does not tell how its key was created, or with which message
+// If another author deletes the keys, their writer must have continued meanwhile. Otherwise a token
+// could delete someone's new settings, and turn both their creation and their deletion into noise.
+func (d *Detector) countDeletion(key []byte, item, deletion write) {
+	// A record does not tell how its key was created, or whether its entry had a message.
+	for _, guess := range []traits{creates, creates | hasMessage, item.traits, item.traits | hasMessage} {
+		item.traits = guess
 		s := d.seriesOf(key, item)
 		for _, id := range s.folders() {
-			t, _ := d.counting.get(id)
-			if t.changes >= queueRule.changes && (item.author == consumer || t.To > since) {
+			t, found := d.counting.get(id)
+			if !found || t.lastDeletion >= deletion.index {
+				continue
+			}
+			t.deletions++
+			t.deadline += queueRule.pace.Microseconds()
+			t.firstDeletion = cmp.Or(t.firstDeletion, deletion.index)
+			t.lastDeletion = deletion.index
+			d.counting.put(id, t)
+			isQueue := item.author == deletion.author || t.To > t.firstDeletion
+			if isQueue && min(t.changes, t.deletions) >= queueRule.changes {
 				d.busy.add(t.run)
 			}
 		}
 	}
 }
 
-// busyRunOf returns a busy run that has a write, or that the write continues; nil if there is none.
-func (d *Detector) busyRunOf(s *series, w write) *run {
-	return d.busy.find(s, w.index, func(r *run) bool { return r.continuesWith(w) })
+// isStillBusy reports whether an old write is part of a folder's busy run that continues at a time.
+func (d *Detector) isStillBusy(key []byte, old write, now int64) bool {
+	s := d.seriesOf(key, old)
+	return d.busy.find(s.folders(), old.index, func(r *run) bool { return between(r.Time, now) < daily }) != nil
 }
 
-// isInBusyRun reports whether an earlier write is part of a busy run.
-func (d *Detector) isInBusyRun(key []byte, w write) bool {
+// scope says what a busy run covers.
+type scope uint8
+
+const (
+	busyKey scope = 1 << iota
+	busyFolder
+)
+
+// scopeOf returns the scopes of the busy runs that have a counted write; 0 if there are none.
+func (d *Detector) scopeOf(key []byte, w write) (found scope) {
 	s := d.seriesOf(key, w)
-	return d.busy.find(&s, w.index, func(r *run) bool { return w.index <= r.To }) != nil
+	hasWrite := func(r *run) bool { return w.index <= r.To }
+	if d.busy.find([]uint64{s.key}, w.index, hasWrite) != nil {
+		found |= busyKey
+	}
+	if d.busy.find(s.folders(), w.index, hasWrite) != nil {
+		found |= busyFolder
+	}
+	return found
+}
+
+// scopeOfRecord is scopeOf for a result of writeOf. It tries the traits that a record omits.
+func (d *Detector) scopeOfRecord(key []byte, w write) (found scope) {
+	known := w.traits
+	for _, guess := range []traits{0, hasMessage, settled} {
+		w.traits = known | guess
+		found |= d.scopeOf(key, w)
+	}
+	return found
 }

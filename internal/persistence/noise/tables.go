@@ -42,14 +42,12 @@ func compareFrom(r run, index uint64) int { return cmp.Compare(r.From, index) }
 
 // find examines the last run of each series that begins up to an index, and returns one that
 // matches; nil if none does. The result is valid until the next add.
-func (b *busyRuns) find(s *series, index uint64, matches func(*run) bool) *run {
-	for _, ids := range [][]uint64{s.folders(), {s.key}} {
-		for _, id := range ids {
-			runs := b.bySeries[id]
-			later, _ := slices.BinarySearchFunc(runs, index+1, compareFrom)
-			if later > 0 && matches(&runs[later-1]) {
-				return &runs[later-1]
-			}
+func (b *busyRuns) find(series []uint64, index uint64, matches func(*run) bool) *run {
+	for _, id := range series {
+		runs := b.bySeries[id]
+		later, _ := slices.BinarySearchFunc(runs, index+1, compareFrom)
+		if later > 0 && matches(&runs[later-1]) {
+			return &runs[later-1]
 		}
 	}
 	return nil
@@ -92,9 +90,10 @@ func (d *Detector) Save() []byte {
 	return saved
 }
 
-// Load returns a Detector with the busy runs in a result of Save, which may be nil.
-func Load(saved []byte) *Detector {
-	d := &Detector{seed: rand.Uint64()}
+// Load returns a Detector with the busy runs in a result of Save, which may be nil. start is the
+// last index that the node has applied before.
+func Load(saved []byte, start uint64) *Detector {
+	d := &Detector{seed: rand.Uint64(), start: start}
 	n, err := binary.Decode(saved, binary.BigEndian, &d.seed)
 	if err != nil {
 		return d

@@ -27,14 +27,14 @@ const (
 	creates traits = 1 << iota
 	deletes
 	deletesPrefix
-	expires   // the new value has a TTL or a session
-	settled   // the old value is at least an hour old
-	explained // the entry has a message
+	expires    // the new value has a TTL or a session
+	settled    // the old value is at least an hour old
+	hasMessage // the entry has a message
 )
 
 func (w write) has(all traits) bool { return w.traits&all == all }
 
-// writeOf returns the write of a record, without the traits settled and explained.
+// writeOf returns the write of a record, without the traits settled and hasMessage.
 func writeOf(kv *record.KV) write {
 	w := write{author: kv.Author, index: kv.ModifyIndex, time: kv.Time}
 	if kv.CreateIndex == kv.ModifyIndex {
@@ -57,11 +57,11 @@ func (c Change) write(replaced write) write {
 		w.traits = deletes | deletesPrefix
 		w.cut = uint16(len(c.Key) - len(c.DeletedPrefix))
 	}
-	if c.Before != nil && between(replaced.time, w.time) >= maxPause {
+	if c.Before != nil && between(replaced.time, w.time) >= settledAge {
 		w.traits |= settled
 	}
 	if c.Annotation.GetMessage() != "" {
-		w.traits |= explained
+		w.traits |= hasMessage
 	}
 	return w
 }
@@ -74,26 +74,34 @@ type series struct {
 	// key stands for the author's changes of the key.
 	key uint64
 	// path stands for the author's similar changes below the root and each folder of the key. The
-	// last id, at depth, belongs to the key itself.
-	path  [maxDepth + 1]uint64
-	depth int
+	// last id, at depth, belongs to the key itself. The ids before top do not count.
+	path       [maxDepth + 1]uint64
+	top, depth int
 }
 
-func (s *series) folders() []uint64 { return s.path[:s.depth] }
+func (s *series) folders() []uint64 { return s.path[s.top:s.depth] }
 
 func (d *Detector) seriesOf(key []byte, w write) (s series) {
 	name := key[:max(len(key)-int(w.cut), 0)]
 	author := hash(d.seed, []byte(w.author))
-	s.key = hash(author+uint64(w.traits&(explained|deletesPrefix)), name)
+	s.key = hash(author+uint64(w.traits&(hasMessage|deletesPrefix)), name)
 
 	// With the depth in the ids, a queue of app/1, app/2 and so on does not cover app/config/x.
 	name = bytes.TrimSuffix(name, []byte("/"))
 	s.depth = min(bytes.Count(name, []byte("/"))+1, maxDepth)
+	if w.has(settled) && s.depth > 1 {
+		s.top = 1 // a few slow jobs must not cover the settings in all other folders
+	}
 	s.path[0] = hash(^author, []byte{byte(w.traits), byte(s.depth)})
+	rest := name
 	for i := 1; i < s.depth; i++ {
-		folder, rest, _ := bytes.Cut(name, []byte("/"))
+		var folder []byte
+		folder, rest, _ = bytes.Cut(rest, []byte("/"))
+		// Folders that are named after a date count as one, or the count would start again each day.
+		if len(bytes.TrimLeft(folder, "0123456789-_:TZ")) == 0 {
+			folder = nil
+		}
 		s.path[i] = hash(s.path[i-1], folder)
-		name = rest
 	}
 	s.path[s.depth] = hash(s.path[s.depth-1], name)
 	return s

@@ -222,7 +222,9 @@ func (f *logFlags) printNotes(w io.Writer, log client.Log) {
 		notes = append(notes, "for older changes, continue with --at "+number(at))
 	}
 	if len(log.Changes) == 0 && len(log.Events) == 0 {
-		fmt.Fprintln(w, "no changes found")
+		if len(log.Noise) == 0 {
+			fmt.Fprintln(w, "no changes found")
+		}
 	} else if len(notes) > 0 {
 		fmt.Fprintln(w)
 	}
