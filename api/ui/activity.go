@@ -117,6 +117,7 @@ func activityPage(c *call) error {
 	if log.Incomplete {
 		d["CompleteAfter"] = log.Oldest
 		d["CompleteTime"] = log.OldestTime
+		d["Gap"] = wire.DescribeGap(log.Oldest, log.Events)
 	}
 	d["Changes"] = changes
 	return c.page("activity", "Activity", d)

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/service"
@@ -44,11 +43,11 @@ func changePage(c *call) error {
 		o.PerIndex = changeKeys // the undo needs the number of all keys
 	}
 	log, err := c.ui.svc.KV.Log(c.Context(), c.Caller(), c.readAt(index), o)
-	if err != nil {
-		return err
+	if err == nil && len(log.Changes) == 0 {
+		err = apierror.New("not_found", "index %d has changed no key that the token may read", index)
 	}
-	if len(log.Changes) == 0 {
-		return api.Fail(http.StatusNotFound, "not_found", fmt.Sprintf("index %d has changed no key that the token may read", index))
+	if err != nil {
+		return c.ui.svc.KV.ExplainMissingChange(c.Context(), c.Caller(), index, err)
 	}
 	ch := changesOf(c, log)[0]
 	values := c.get("values")
@@ -95,7 +94,11 @@ func (ch change) compare(c *call, values bool) error {
 			versions[j] = version
 		}
 		before, after, now := versions[0], versions[1], versions[2]
-		key.Undo = undoEffectOf(before, after, now)
+		last, err := views[2].Annotation(max(now.GetModifyIndex(), ch.Index))
+		if err != nil {
+			return err
+		}
+		key.Undo = undoEffectOf(before, after, now, last.GetUndoes() == ch.Index)
 		if key.Undo.Writes && now.GetModifyIndex() != after.GetModifyIndex() {
 			key.Undo.Text += " It was written again with the same value" + changedBy(now) + "."
 		}
@@ -116,12 +119,14 @@ type undoEffect struct {
 }
 
 // undoEffectOf takes the versions of a key before a change, after it, and now; nil = missing.
-func undoEffectOf(before, after, now *record.KV) undoEffect {
+// undone says that an undo of the change has written now.
+func undoEffectOf(before, after, now *record.KV, undone bool) undoEffect {
+	versions := kv.Versions{Before: before, After: after, Now: now}
 	switch {
 	case kv.SameContent(before, now):
 		return undoEffect{Text: "It is as before this change."}
-	case offersMerge(kv.Versions{Before: before, After: after, Now: now}):
-		return undoEffect{Text: "It has changed since" + changedBy(now) + ". An undo needs a merge.", Kept: true, Mergeable: true}
+	case versions.NeedsMerge() && versions.CheckMergeable() == nil:
+		return mergeEffectOf(versions, undone)
 	case now.GetModifyIndex() != after.GetModifyIndex() && !kv.ChangedBack(kv.Difference{Before: after, After: now}):
 		return undoEffect{Text: "It has changed since" + changedBy(now) + ". An undo keeps it as it is.", Kept: true}
 	case now.GetSession() != "":

@@ -12,6 +12,6 @@ import (
 func TestAKeyThatWasChangedBackCanBeUndone(t *testing.T) {
 	before := &record.KV{Value: []byte("good"), ModifyIndex: 1}
 	after := &record.KV{Value: []byte("bad"), ModifyIndex: 2}
-	require.True(t, undoEffectOf(before, after, &record.KV{Value: []byte("worse"), ModifyIndex: 3}).Kept)
-	require.True(t, undoEffectOf(before, after, &record.KV{Value: []byte("bad"), ModifyIndex: 4}).Writes)
+	require.True(t, undoEffectOf(before, after, &record.KV{Value: []byte("worse"), ModifyIndex: 3}, false).Kept)
+	require.True(t, undoEffectOf(before, after, &record.KV{Value: []byte("bad"), ModifyIndex: 4}, false).Writes)
 }

@@ -1,7 +1,6 @@
 package ui
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"fmt"
 	"net/http"
@@ -14,9 +13,17 @@ import (
 // The form of an undo is sent twice for a merge. The first response is a review, whose hidden
 // fields make the second request store what the review shows.
 
-// offersMerge reports whether a key is a text of several lines that was edited again.
-func offersMerge(v kv.Versions) bool {
-	return v.NeedsMerge() && v.CheckMergeable() == nil && bytes.ContainsRune(v.After.Value, '\n')
+// mergeEffectOf is undoEffectOf for a text that was edited again.
+func mergeEffectOf(v kv.Versions, undone bool) undoEffect {
+	changed := "It has changed since" + changedBy(v.Now)
+	merged, reason := v.Merge()
+	switch {
+	case undone, reason == nil && kv.SameContent(merged, v.Now):
+		return undoEffect{Text: "The edits of this change are already reverted."}
+	case reason != nil:
+		return undoEffect{Text: fmt.Sprintf("%s. An undo keeps it as it is. It cannot be merged: %s.", changed, reason), Kept: true}
+	}
+	return undoEffect{Text: changed + ". An undo needs a merge.", Kept: true, Mergeable: true}
 }
 
 // readMerge returns the merge that the form of an undo asks for; nil if there is none.

@@ -54,3 +54,20 @@ func TestAMergeIsNotReviewedInPart(t *testing.T) {
 	send := mergeForm(t, s, "k", strings.Repeat("a\n", diffLines)+"b\nc", "b\nc", "b\nC")
 	require.Contains(t, send(""), "too large for this page")
 }
+
+func TestThePageOfAChangeOffersOnlyAMergeThatHasAnEffect(t *testing.T) {
+	s, _, _ := serve(t, apitest.Config{})
+	setKeys(s, "", "good\nb\nc", "k", "other")
+	index := setKeys(s, "", "bad\nb\nc", "k", "other")
+	for now, want := range map[string]string{
+		"worse\nb\nc":    "cannot be merged: the edits overlap near line 1",
+		"good\nb\nlater": "already reverted",
+	} {
+		setKeys(s, "", now, "k")
+		page := source(s, changeURL(index))
+		require.Contains(t, page, want)
+		require.NotContains(t, page, `name="merge"`)
+	}
+	setKeys(s, "", "bad\nb\nlater", "k")
+	require.Regexp(t, `(?s)edited again</h3>.*name="merge".*add <code>--merge`, source(s, changeURL(index)))
+}

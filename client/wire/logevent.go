@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"fmt"
 	"strconv"
 	"time"
 )
@@ -38,4 +39,32 @@ func (e LogEvent) Summary() string {
 		return "dropped the history of the prefix " + strconv.Quote(e.Prefix)
 	}
 	return strconv.Quote(e.Kind) // from a newer server
+}
+
+// DescribeIndex explains why the event's index cannot be shown or undone as a change.
+func (e LogEvent) DescribeIndex() string {
+	return fmt.Sprintf("index %d is %s, which has no differences to show and cannot be undone", e.Index, e.noun())
+}
+
+// DescribeGap says what a log may lack up to its oldest index. events are those of one page, so a
+// cause that is not among them may still be an event.
+func DescribeGap(oldest uint64, events []LogEvent) string {
+	for _, e := range events {
+		if e.Index == oldest {
+			return "it may lack changes, because that index is " + e.noun()
+		}
+	}
+	return "it may lack changes, such as those of busy keys or those before a drop, a restore or a recovery"
+}
+
+func (e LogEvent) noun() string {
+	switch e.Kind {
+	case LogRestore:
+		return "a restore of a backup"
+	case LogRecovery:
+		return "a recovery of the cluster"
+	case LogHistoryDrop:
+		return "a drop of the history"
+	}
+	return "the event " + strconv.Quote(e.Kind) // from a newer server
 }

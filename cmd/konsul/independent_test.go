@@ -81,3 +81,13 @@ func TestTheConsoleUndoesOnlyTheSelectedKeysOfIndependentWrites(t *testing.T) {
 	n.read(404, "/kv/app/price%0A")
 	n.read(200, "/kv/app/order/0")
 }
+
+func TestNoHintRecommendsAnUndoThatFailsOrDoesNothing(t *testing.T) {
+	n := startSmallHistory(t)
+	index := n.setEach("1", "app/a", "app/b")
+	n.set("2", "app/a")
+	plan := exits(t, fmt.Sprint("kv rollback --prefix app/ --dry-run --to ", index), 0, fmt.Sprint("kv show ", index))
+	require.NotContains(t, plan, "kv undo")
+	shown := exits(t, fmt.Sprint("kv show ", n.set("2", "app/a")), 0, "nothing to revert")
+	require.NotContains(t, shown, "kv undo")
+}

@@ -27,6 +27,9 @@ func TestARefusedUndoLeadsToAMerge(t *testing.T) {
 	m.kv("alice", 1, merge+" "+regexp.MustCompile(`--merge-at \d+`).FindString(preview))
 	require.Contains(t, m.kv("alice", 0, merge), "merge  db/file  keeps the edits")
 	require.Equal(t, "secret\nb\nunseen", m.kv("alice", 0, "get db/file"))
+
+	require.Contains(t, m.kv("alice", 0, "undo "+bad), "already written the keys back")
+	require.Contains(t, m.kv("bob", 0, "undo "+bad), "already reverted")
 }
 
 func TestARefusedUndoSuggestsNoMergeOfOverlappingEdits(t *testing.T) {

@@ -63,7 +63,7 @@ func TestARollbackToTheBadChangeShowsWhatItCosts(t *testing.T) {
 	for _, flag := range []string{" --dry-run", " --yes"} {
 		out := m.kv("alice", 0, "rollback --prefix db/ --to "+bad+flag)
 		require.Regexp(t, `delete  db/pool_max  replaces change \d+ by bob`, out)
-		require.Contains(t, out, "`konsul kv undo "+bad+"`")
+		require.Contains(t, out, "`konsul kv show "+bad+"`")
 	}
 	require.Contains(t, m.kv("alice", 2, "rollback --all --to 2 --from 3"), "konsul kv undo")
 }

@@ -23,6 +23,10 @@ import (
 // countTimeout bounds how long counting its changes delays a drop of the history.
 const countTimeout = 5 * time.Second
 
+// rollbackLimit ends the message for a drop of a prefix. It holds even if nothing matched.
+const rollbackLimit = "; a rollback that includes the prefix now reaches back only to this drop, " +
+	"but single changes of other keys can still be undone"
+
 // planDrop authorizes a drop of the history, and describes what it will remove from this node.
 //
 // A prefix without changes is dropped too. Its old values can still be in the Raft log or on
@@ -49,6 +53,9 @@ func (a *Admin) planDrop(ctx context.Context, c *request.Caller, prefix []byte) 
 		}
 	}
 	dropped.Message = describeDrop(dropped, prefix)
+	if len(prefix) > 0 {
+		dropped.Message += rollbackLimit
+	}
 	return drop, &dropped, nil
 }
 

@@ -165,9 +165,13 @@ func (k *KV) Log(ctx context.Context, c *request.Caller, read request.ReadOption
 	if next.Index > 0 {
 		log.Next = LogCursor(next.Index, next.Key)
 	}
-	log.Events, err = pageEvents(v, o, after.Index, next.Index)
+	events, err := v.LogEvents()
 	if err != nil {
 		return Log{}, err
+	}
+	log.Events = pageEvents(events, o, after.Index, next.Index)
+	if e, ok := eventAt(events, log.Oldest); ok { // the history has only the time of an earlier write
+		log.OldestTime = e.Time
 	}
 	_ = c.Ticket().Take(admission.Source, page.size+eventsSize(log.Events)) // never fails
 	return log, request.AcquireWorkerUnlessWrite(c)

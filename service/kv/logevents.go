@@ -2,11 +2,13 @@ package kv
 
 import (
 	"bytes"
+	"context"
 	"slices"
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/request"
 )
 
@@ -18,22 +20,51 @@ var eventKinds = map[record.LogEvent_Kind]string{
 
 // pageEvents returns the events of a page, the newest first. after and next are the indexes of the
 // cursors at which the page begins and ends; 0 = none. So each event is on exactly one page.
-func pageEvents(v request.View, o LogOptions, after, next uint64) ([]wire.LogEvent, error) {
-	stored, err := v.LogEvents()
-	if err != nil {
-		return nil, err
-	}
+func pageEvents(stored []*record.LogEvent, o LogOptions, after, next uint64) []wire.LogEvent {
 	var events []wire.LogEvent
 	for _, e := range slices.Backward(stored) {
 		onPage := e.Index >= next && (after == 0 || e.Index < after)
 		if onPage && o.selectsEvent(e) {
-			events = append(events, wire.LogEvent{
-				Index: e.Index, Time: record.WallTime(e.Time), Author: e.Author,
-				Kind: eventKinds[e.Kind], Prefix: string(e.Prefix),
-			})
+			events = append(events, eventOf(e))
 		}
 	}
-	return events, nil
+	return events
+}
+
+func eventAt(stored []*record.LogEvent, index uint64) (wire.LogEvent, bool) {
+	for _, e := range stored {
+		if e.Index == index {
+			return eventOf(e), true
+		}
+	}
+	return wire.LogEvent{}, false
+}
+
+func eventOf(e *record.LogEvent) wire.LogEvent {
+	return wire.LogEvent{
+		Index: e.Index, Time: record.WallTime(e.Time), Author: e.Author,
+		Kind: eventKinds[e.Kind], Prefix: string(e.Prefix),
+	}
+}
+
+// ExplainMissingChange takes the error of a search for the change at an index. If the caller can
+// see an event at that index, the result is a not_found that names it. Otherwise it is cause.
+func (k *KV) ExplainMissingChange(ctx context.Context, c *request.Caller, index uint64, cause error) error {
+	code := apierror.Of(ctx, cause).Code
+	if code != "not_found" && code != "compacted" {
+		return cause
+	}
+	v, err := k.node.ViewAt(k.backend.Published())
+	if err != nil {
+		return cause
+	}
+	defer v.Close()
+	events, err := request.ViewFor(ctx, c, v).LogEvents()
+	e, found := eventAt(events, index)
+	if err != nil || !found {
+		return cause
+	}
+	return apierror.New("not_found", "%s: choose a change from the log", e.DescribeIndex())
 }
 
 // selectsEvent reports whether an event passes the filters, and affects any of the selected keys.

@@ -60,8 +60,9 @@ func (v Versions) CheckMergeable() error {
 	return nil
 }
 
-// merge returns the value and the flags of Now without the change, or the reason why it cannot.
-func (v Versions) merge() (*record.KV, error) {
+// Merge returns the value and the flags of Now without the change, or the reason why it cannot.
+// The versions must pass CheckMergeable.
+func (v Versions) Merge() (*record.KV, error) {
 	flags := v.Now.Flags
 	if flags == v.After.Flags {
 		flags = v.Before.Flags
@@ -123,7 +124,7 @@ func (m *merger) mergeKey(key []byte, v Versions) error {
 	if err := cmp.Or(m.plan.commit.mayContinue(), m.plan.mayWrite(key)); err != nil {
 		return err
 	}
-	merged, reason := v.merge()
+	merged, reason := v.Merge()
 	if reason != nil {
 		return m.refuse(key, v, reason)
 	}

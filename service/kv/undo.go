@@ -88,7 +88,10 @@ func (k *KV) Undo(ctx context.Context, c *request.Caller, o UndoOptions) (result
 		result, err = u.run()
 		return err
 	})
-	return result, err
+	if err != nil {
+		return result, k.ExplainMissingChange(ctx, c, o.Index, err)
+	}
+	return result, nil
 }
 
 func (o *UndoOptions) check() error {

@@ -48,6 +48,9 @@ func TestLogEventsFollowPagesAndFilters(t *testing.T) {
 			dropPrefix(s, prefix, wire.AuthorHeader, name).Want(200)
 		}
 		index := l.Published()
+		_, log := readLog(t, c, client.LogOptions{})
+		require.Equal(t, index, log.OldestIndex)
+		require.Equal(t, now, log.OldestTime)
 		s.Post("/txn", `{"then":[{"op":"set","key":"x","value":"1"},{"op":"set","key":"y","value":"1"}]}`).Want(200)
 		s.Delete("/kv/x").Want(200)
 		return client.LogEvent{Index: index, Time: now, Author: name + wire.UnverifiedSuffix, Kind: kind, Prefix: prefix}

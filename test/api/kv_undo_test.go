@@ -122,6 +122,6 @@ func TestUndoDoesNotCrossARestore(t *testing.T) {
 	index := s.Put("/kv/k", "v").Index()
 	s.Put("/snapshot", string(s.Get("/snapshot").Want(200).Body)).Want(200)
 	s.Post(undoIndex(index), "").Want(410, "compacted")
-	s.Post(undoIndex(l.Published()), `{"keys":["k"]}`).Want(410, "compacted")
+	s.Post(undoIndex(l.Published()), `{"keys":["k"]}`).Want(404, "not_found")
 	s.Get("/kv/k").Want(200)
 }

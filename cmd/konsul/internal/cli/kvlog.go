@@ -216,7 +216,7 @@ func (f *logFlags) printNotes(w io.Writer, log client.Log) {
 	}
 	if log.Incomplete {
 		start := indexAndTime(log.OldestIndex, log.OldestTime)
-		notes = append(notes, "the history is complete after index "+start+"; up to there it may lack changes, such as those of busy keys")
+		notes = append(notes, "the history is complete after index "+start+"; up to there "+wire.DescribeGap(log.OldestIndex, log.Events))
 	}
 	if at := nextAt(log); at > 0 {
 		notes = append(notes, "for older changes, continue with --at "+number(at))

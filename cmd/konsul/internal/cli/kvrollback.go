@@ -92,8 +92,10 @@ func rollback(cmd *cobra.Command, c *client.Client, o client.RollbackOptions) (c
 // describeCompacted explains a rollback that needs changes which the node has lost.
 func describeCompacted(o client.RollbackOptions, failed *client.Error) string {
 	return fmt.Sprintf("kv rollback: the history of %s lacks changes after --to %s, and the oldest index that works is %s; "+
-		"another node may have more; `konsul kv undo` reverts the older changes that `konsul kv log` shows, "+
-		"and a prefix without busy keys reaches further back", failed.Address, o.To, indexAndTime(failed.OldestIndex, failed.OldestTime))
+		"`konsul kv log` shows whether a drop of the history is the cause; "+
+		"otherwise another node may have more, and a prefix without busy keys reaches further back; "+
+		"`konsul kv undo` reverts the older changes that are still in the history",
+		failed.Address, o.To, indexAndTime(failed.OldestIndex, failed.OldestTime))
 }
 
 func (f *kvFlags) reportRollback(cmd *cobra.Command, o client.RollbackOptions, r client.RollbackResult) error {
@@ -129,7 +131,7 @@ func describeRollback(cmd *cobra.Command, o client.RollbackOptions, r client.Rol
 	case !changesKeys(r) && r.Skipped+r.Conflicts == 0:
 		text += "\nnothing to undo: --to must be before the unwanted change; `konsul kv undo INDEX` reverts one change"
 	case o.To.Index > 0 && o.From.IsZero() && o.Key == "":
-		text += fmt.Sprintf("\nindex %d itself stays; if it is the unwanted change, use `%s` instead", r.To, undoCommand(cmd, "", r.To, r.To))
+		text += fmt.Sprintf("\nindex %d itself stays; if it is the unwanted change, `konsul kv show %d%s` says how to undo it", r.To, r.To, connectionFlags(cmd))
 	}
 	return text + rollbackNotes(r, o.DryRun)
 }

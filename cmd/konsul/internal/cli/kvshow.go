@@ -57,6 +57,8 @@ type changePrinter struct {
 	printed int // keys
 	// lost is set if the history lacks some keys of the change.
 	lost bool
+	// differs is set if a printed key is not the same as before.
+	differs bool
 }
 
 // run prints the differences of some keys, or of all if there are none.
@@ -103,11 +105,26 @@ func (p *changePrinter) find(key string) (client.LogEntry, error) {
 		subject = readable([]byte(key))
 	}
 	exit, code, reason := exitNotFound, "not_found", "this index has not changed "+subject
-	if err != nil || log.Incomplete {
+	if event, ok := p.findEvent(); ok {
+		reason = event.DescribeIndex()
+	} else if err != nil || log.Incomplete {
 		exit, code, reason = exitFailed, "compacted", "this node's history no longer has a change of "+subject+" at this index"
 	}
 	text := fmt.Sprintf("kv show %d: %s; `konsul kv log` lists the changes", p.index, reason)
 	return client.LogEntry{}, &ExitError{Code: exit, Err: &explained{text: text, cause: &client.Error{Code: code, Op: -1}}}
+}
+
+// findEvent returns the event at the index. It reads the newest state, because the history may no
+// longer have that of the event.
+func (p *changePrinter) findEvent() (client.LogEvent, bool) {
+	read := p.read
+	read.at = client.Point{}
+	o := client.LogOptions{Since: client.Point{Index: p.index - 1}, After: number(p.index + 1), Limit: 1}
+	log, err := p.client.Changes().Log(p.cmd.Context(), o, read.options()...)
+	if err != nil || len(log.Events) == 0 {
+		return client.LogEvent{}, false
+	}
+	return log.Events[0], true
 }
 
 func (p *changePrinter) printHeader() (err error) {
@@ -194,6 +211,7 @@ func (p *changePrinter) print(differences ...client.Difference) (err error) {
 			return err
 		}
 		p.printed++
+		p.differs = p.differs || !sameContent(d.Before, d.After)
 	}
 	return nil
 }
@@ -205,6 +223,8 @@ func (p *changePrinter) printNotes(keys []string) {
 		fmt.Fprint(w, "\nthe history has lost the other keys of this change")
 	}
 	switch {
+	case !p.differs:
+		fmt.Fprintln(w, "\nthe keys above are the same as before, so there is nothing to revert")
 	case p.head.Independent:
 		fmt.Fprintf(w, "\nindependent writes share this index; to revert one, name its keys: %s KEY...\n", command)
 	case p.lost:

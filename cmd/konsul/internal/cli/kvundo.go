@@ -71,7 +71,7 @@ func (f *kvFlags) runUndo(cmd *cobra.Command, c *client.Client, o client.UndoOpt
 		if err != nil {
 			return err
 		}
-		if !changesKeys(plan) || plan.Repeated {
+		if writesNothing(plan) {
 			plan.Merges = nil // the result of a write has no preview
 			return f.reportUndo(cmd, c, o, plan)
 		}
@@ -125,8 +125,16 @@ func undo(cmd *cobra.Command, c *client.Client, o client.UndoOptions) (client.Ro
 // reportUndo prints the result. It returns an error if a key is not reverted. With --partial it
 // does so only if no other key is reverted either.
 func (f *kvFlags) reportUndo(cmd *cobra.Command, c *client.Client, o client.UndoOptions, r client.RollbackResult) error {
+	if r.Conflicts > 0 && !o.Merge && writesNothing(r) {
+		// The later edits may have reverted the change, as an earlier merge does.
+		plan, err := planMerge(cmd.Context(), c, o)
+		if err == nil && writesNothing(plan) && plan.Conflicts+plan.Skipped == 0 {
+			r = plan
+			r.Merges = nil
+		}
+	}
 	description := describeUndo(o, r)
-	if len(r.Merges) > 0 && changesKeys(r) && !r.Repeated {
+	if len(r.Merges) > 0 && !writesNothing(r) {
 		description += fmt.Sprintf("\nto store exactly this merge, replace --dry-run with `--merge-at %d`", r.MergeAt)
 	}
 	err := f.doneWithUndo(cmd, rollbackJSON(cmd, r), description)
@@ -151,6 +159,8 @@ func (f *kvFlags) reportUndo(cmd *cobra.Command, c *client.Client, o client.Undo
 	// explain would join the lines of any other error with commas.
 	return &ExitError{Code: exitFailed, Err: errors.New("kv undo: " + text)}
 }
+
+func writesNothing(r client.RollbackResult) bool { return !changesKeys(r) || r.Repeated }
 
 func describeUndo(o client.UndoOptions, r client.RollbackResult) string {
 	text := summarizeUndo(o, r)
@@ -194,8 +204,8 @@ func summarizeUndo(o client.UndoOptions, r client.RollbackResult) string {
 		return fmt.Sprintf("nothing more to undo: you have already written the keys back, at index %d", r.LastIndex)
 	case !changesKeys(r) && r.Skipped+r.Conflicts > 0:
 		return "nothing is written"
-	case !changesKeys(r) && o.Merge:
-		return fmt.Sprintf("nothing to undo: the keys no longer have the edits of change %d", o.Index)
+	case !changesKeys(r) && r.MergeAt > 0:
+		return fmt.Sprintf("nothing to undo: the edits of change %d are already reverted", o.Index)
 	case !changesKeys(r):
 		return fmt.Sprintf("nothing to undo: the keys have the values from before change %d; an undo ignores locks and the length of a TTL", o.Index)
 	case o.DryRun:

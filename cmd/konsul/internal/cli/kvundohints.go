@@ -36,17 +36,21 @@ func conflictHints(cmd *cobra.Command, c *client.Client, o client.UndoOptions, r
 	return text + fmt.Sprintf("\nto discard %s of %s: `%s`", changes, readable([]byte(key)), rollback)
 }
 
-// canMerge reports whether a merge with the newest values would get further than the undo o.
-func canMerge(ctx context.Context, c *client.Client, o client.UndoOptions) bool {
-	merged := o.Merge
+// planMerge repeats an undo as the dry run of a merge with the newest values.
+func planMerge(ctx context.Context, c *client.Client, o client.UndoOptions) (client.RollbackResult, error) {
 	o.Merge = true
 	o.MergeAt = 0
 	o.DryRun = true
-	plan, err := c.Changes().Undo(ctx, o)
+	return c.Changes().Undo(ctx, o)
+}
+
+// canMerge reports whether a merge with the newest values would get further than the undo o.
+func canMerge(ctx context.Context, c *client.Client, o client.UndoOptions) bool {
+	plan, err := planMerge(ctx, c, o)
 	if err != nil {
 		return false
 	}
-	if merged { // only a write after the preview is worth another attempt
+	if o.Merge { // only a write after the preview is worth another attempt
 		return len(plan.Merges) > 0 && plan.Conflicts == 0
 	}
 	return len(plan.Merges) > 0 || plan.Unparsable > 0
