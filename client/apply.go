@@ -45,7 +45,8 @@ type ApplyResult struct {
 	From uint64
 	// Cluster is the id of the cluster to which the indexes belong.
 	Cluster string
-	// FirstIndex and LastIndex are as in [RollbackResult].
+	// Indexes, FirstIndex and LastIndex are as in [RollbackResult].
+	Indexes               []uint64
 	FirstIndex, LastIndex uint64
 	// Transactions is how many transactions the differences need. With 1 they are atomic.
 	Transactions uint64
@@ -111,8 +112,8 @@ func (c Changes) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error)
 	extra, extraErr := decodeKeyObjects(resp.ExtraKeys)
 	skipped, skippedErr := decodeKeyObjects(resp.SkippedKeys)
 	return ApplyResult{
-		Cluster: req.Meta.Cluster,
-		From:    resp.From, FirstIndex: resp.FirstIndex, LastIndex: resp.LastIndex, Transactions: resp.Transactions,
+		Cluster: req.Meta.Cluster, From: resp.From,
+		Indexes: resp.Indexes, FirstIndex: resp.FirstIndex, LastIndex: resp.LastIndex, Transactions: resp.Transactions,
 		Created: resp.Created, Updated: resp.Updated, Deleted: resp.Deleted, Unchanged: resp.Unchanged,
 		Extra: resp.Extra, Skipped: resp.Skipped, Conflicts: resp.Conflicts, Withheld: resp.Withheld,
 		ExtraKeys: extra, SkippedKeys: skipped, ConflictKeys: resp.ConflictKeys,

@@ -38,9 +38,11 @@ type RollbackResult struct {
 	From, To uint64
 	// Cluster is the id of the cluster to which the indexes belong.
 	Cluster string
-	// FirstIndex and LastIndex are the indexes of the writes; 0 = none. A rollback from LastIndex
-	// to FirstIndex-1 undoes them. They include earlier attempts with the same From and author,
-	// also in a dry run.
+	// Indexes has the index of each written transaction, in ascending order. To revert them, undo
+	// each. They include earlier attempts with the same From and author, also in a dry run.
+	Indexes []uint64
+	// FirstIndex and LastIndex are the first and the last of Indexes; 0 = none. Writes of other
+	// clients can lie between them.
 	FirstIndex, LastIndex uint64
 	// CommonPrefix is the longest prefix of the written keys, if they have more than one index.
 	CommonPrefix string
@@ -140,7 +142,7 @@ func (c Changes) sendRollback(ctx context.Context, req *request) (RollbackResult
 	prefix, prefixErr := resp.CommonPrefix.DecodeKey()
 	return RollbackResult{
 		Cluster: req.Meta.Cluster, From: resp.From, To: resp.To,
-		FirstIndex: resp.FirstIndex, LastIndex: resp.LastIndex, CommonPrefix: string(prefix),
+		Indexes: resp.Indexes, FirstIndex: resp.FirstIndex, LastIndex: resp.LastIndex, CommonPrefix: string(prefix),
 		Restored: resp.Restored, Reverted: resp.Reverted, Deleted: resp.Deleted, Unchanged: resp.Unchanged,
 		Skipped: resp.Skipped, Conflicts: resp.Conflicts, Withheld: resp.Withheld,
 		Keys: resp.Keys, SkippedKeys: skipped, ConflictKeys: resp.ConflictKeys,

@@ -2283,6 +2283,7 @@ components:
         to: {$ref: "#/components/schemas/Index"}
         first_index: {$ref: "#/components/schemas/Index"}
         last_index: {$ref: "#/components/schemas/Index"}
+        indexes: {type: array, items: {$ref: "#/components/schemas/Index"}}
         restored: {$ref: "#/components/schemas/Count"}
         reverted: {$ref: "#/components/schemas/Count"}
         deleted: {$ref: "#/components/schemas/Count"}
@@ -2375,6 +2376,7 @@ components:
         from: {$ref: "#/components/schemas/Index"}
         first_index: {$ref: "#/components/schemas/Index"}
         last_index: {$ref: "#/components/schemas/Index"}
+        indexes: {type: array, items: {$ref: "#/components/schemas/Index"}}
         transactions: {$ref: "#/components/schemas/Count"}
         created: {$ref: "#/components/schemas/Count"}
         updated: {$ref: "#/components/schemas/Count"}

@@ -62,7 +62,7 @@ func changePage(c *call) error {
 		}
 		d["Incomplete"] = incomplete
 	}
-	d["Command"] = wire.UndoCommand("", index, index, "")
+	d["Command"] = wire.UndoCommand(index, "")
 	d["OffersMerge"] = ch.More > 0 || slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return k.Undo.Mergeable })
 	d["HasEffect"] = ch.More > 0 || slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return k.Undo.Writes })
 	if ch.More > 0 || log.Next != "" {

@@ -160,7 +160,7 @@ func deleteFolder(c *call) error {
 	}
 	notice := "The folder is deleted."
 	if wantsUndo {
-		notice += " To undo this:\n" + wire.UndoCommand(prefix, res.Index, res.Index, "")
+		notice += " To undo this:\n" + wire.UndoCommand(res.Index, "")
 	}
 	return c.done(nil, folderLink(prefix[:len(prefix)-1]), notice)
 }

@@ -20,6 +20,7 @@ type Applied struct {
 	From         uint64       `json:"from"`
 	FirstIndex   uint64       `json:"first_index,omitzero"`
 	LastIndex    uint64       `json:"last_index,omitzero"`
+	Indexes      []uint64     `json:"indexes,omitzero"`
 	Transactions uint64       `json:"transactions"`
 	Created      uint64       `json:"created"`
 	Updated      uint64       `json:"updated"`

@@ -120,6 +120,7 @@ type RolledBack struct {
 	To           uint64       `json:"to"`
 	FirstIndex   uint64       `json:"first_index,omitzero"`
 	LastIndex    uint64       `json:"last_index,omitzero"`
+	Indexes      []uint64     `json:"indexes,omitzero"`
 	Restored     uint64       `json:"restored"`
 	Reverted     uint64       `json:"reverted"`
 	Deleted      uint64       `json:"deleted"`

@@ -2,25 +2,33 @@ package wire
 
 import (
 	"fmt"
-	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 )
 
-// UndoCommand returns a shell command that reverts the writes with the indexes first to last, and
-// keeps later writes. flags is appended as it is. The command line and the console show the result
-// with the change that it undoes.
+// UndoCommand returns a shell command that reverts the change with an index. flags is appended as
+// it is. The command line and the console show the result with the change that it undoes.
+func UndoCommand(index uint64, flags string) string {
+	return fmt.Sprintf("konsul kv undo %d%s", index, flags)
+}
+
+// UndoAllCommand is UndoCommand for one or more ascending indexes, whose keys all have the prefix.
 //
-// Several indexes need a rollback of the writes' prefix, where "" is all keys. A shell would cut a
-// prefix at a zero byte, so the result is then an HTTP request.
-func UndoCommand(prefix string, first, last uint64, flags string) string {
+// Consecutive indexes get one rollback. Otherwise each gets its own undo, because a rollback would
+// also revert the writes in between. So does a prefix with a zero byte, at which a shell cuts it.
+func UndoAllCommand(prefix string, indexes []uint64, flags string) string {
+	first, last := indexes[0], indexes[len(indexes)-1]
+	consecutive := last-first+1 == uint64(len(indexes))
 	switch {
-	case first == last:
-		return fmt.Sprintf("konsul kv undo %d%s", first, flags)
-	case strings.Contains(prefix, "\x00"):
-		return fmt.Sprintf("POST /rollback?prefix=%s&to=%d&from=%d", url.QueryEscape(prefix), first-1, last)
+	case first == last, !consecutive, strings.Contains(prefix, "\x00"):
+		var commands []string
+		for _, index := range slices.Backward(indexes) {
+			commands = append(commands, UndoCommand(index, flags))
+		}
+		return strings.Join(commands, " && ")
 	case prefix == "":
 		return fmt.Sprintf("konsul kv rollback --all --to %d --keep-after %d%s", first-1, last, flags)
 	}

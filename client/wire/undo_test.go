@@ -16,8 +16,12 @@ func TestUndoCommandQuotesThePrefix(t *testing.T) {
 		"a\n":       `--prefix $'a\012'`,
 		"\xff1'\\":  `--prefix $'\3771\047\134'`,
 	} {
-		require.Equal(t, "konsul kv rollback "+want+" --to 6 --keep-after 9 --token-file 'a b'", UndoCommand(prefix, 7, 9, " --token-file 'a b'"))
+		require.Equal(t, "konsul kv rollback "+want+" --to 6 --keep-after 9 --token-file 'a b'", UndoAllCommand(prefix, []uint64{7, 8, 9}, " --token-file 'a b'"))
 	}
-	require.Equal(t, "konsul kv undo 7 --token-file f", UndoCommand("a\x00", 7, 7, " --token-file f"))
-	require.Equal(t, "POST /rollback?prefix=a%00&to=6&from=9", UndoCommand("a\x00", 7, 9, ""))
+	require.Equal(t, "konsul kv undo 7 --token-file f", UndoAllCommand("a", []uint64{7}, " --token-file f"))
+	require.Equal(t, "konsul kv undo 8 && konsul kv undo 7", UndoAllCommand("a\x00", []uint64{7, 8}, ""))
+}
+
+func TestUndoCommandSkipsTheIndexesOfOthers(t *testing.T) {
+	require.Equal(t, "konsul kv undo 9 -f && konsul kv undo 7 -f", UndoAllCommand("a", []uint64{7, 9}, " -f"))
 }

@@ -35,6 +35,16 @@ func (m team) apply(source string) (output, index string) {
 	return output, index
 }
 
+// runPrintedUndo runs the undo commands at the end of an output, and returns the last one's output.
+func (m team) runPrintedUndo(output string) string {
+	m.t.Helper()
+	_, undo, _ := strings.Cut(output, "undo: konsul kv ")
+	for line := range strings.SplitSeq(undo, " && konsul kv ") {
+		output = m.kv("alice", 0, line)
+	}
+	return output
+}
+
 func TestAnUndoKeepsAndNamesTheLaterWritesOfAColleague(t *testing.T) {
 	m := newTeam(t)
 	m.apply("{pool: 10, user: a}")
@@ -81,6 +91,20 @@ func TestAnApplySaysWhoseRepairItReplaces(t *testing.T) {
 	}
 }
 
+func TestTheUndoOfAnApplyKeepsAWriteBetweenItsTransactions(t *testing.T) {
+	m := newTeam(t)
+	_, from := m.apply("kept: v")
+	var source strings.Builder
+	for i := range 1024 {
+		fmt.Fprintf(&source, "%d: v\n", i)
+	}
+	m.apply(source.String()) // like an apply that is interrupted after its first transaction
+	m.kv("pipeline", 0, "put db/order v")
+	out := exitsWithInput(t, source.String()+"last: v", "kv apply --prefix db/ - --keep-after "+from, 0, "")
+	m.runPrintedUndo(out)
+	require.Equal(t, "db/kept\ndb/order\n", m.kv("alice", 0, "list"))
+}
+
 func TestAnUndoOfSeveralTransactionsCanBeUndone(t *testing.T) {
 	m := newTeam(t)
 	var source strings.Builder
@@ -89,12 +113,11 @@ func TestAnUndoOfSeveralTransactionsCanBeUndone(t *testing.T) {
 	}
 	m.apply(source.String())
 	out := m.kv("alice", 0, "delete --prefix db/")
-	for _, want := range []string{`(?s)1025 keys restored.*and 925 more.*rollback --prefix db/ `, "1025 deleted"} {
-		m.kv("bob", 0, "put db/later v")
-		_, undo, _ := strings.Cut(out, "undo: konsul kv ")
-		out = m.kv("alice", 0, undo)
-		require.Regexp(t, want, out)
-	}
+	m.kv("bob", 0, "put db/later v")
+	out = m.runPrintedUndo(out)
+	require.Regexp(t, `(?s)1025 keys restored.*and 925 more.*(rollback --prefix db/|&&) `, out)
+	m.kv("bob", 0, "put db/later w")
+	m.runPrintedUndo(out)
 	require.Equal(t, "db/later\n", m.kv("alice", 0, "list"))
 }
 

@@ -70,7 +70,7 @@ func (k *KV) Apply(ctx context.Context, c *request.Caller, o ApplyOptions, visit
 		}
 		r := &j.report
 		result = wire.Applied{
-			From: from.Index(), FirstIndex: r.first, LastIndex: r.last, Transactions: r.chunks,
+			From: from.Index(), FirstIndex: r.first, LastIndex: r.last, Indexes: r.indexes, Transactions: r.chunks,
 			Created: r.created, Updated: r.updated, Deleted: r.deleted, Unchanged: r.unchanged, Withheld: r.withheld,
 			Extra: a.extra.count, ExtraKeys: a.extra.names,
 			Skipped: r.skipped.count, SkippedKeys: r.skipped.names,

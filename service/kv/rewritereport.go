@@ -2,8 +2,8 @@ package kv
 
 import (
 	"bytes"
-	"cmp"
 	"context"
+	"slices"
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
@@ -40,7 +40,10 @@ type report struct {
 	unparsable uint64
 	// earlier counts those of the written keys that an earlier attempt has written.
 	earlier uint64
-	// first and last are the indexes of the writes, including those of earlier attempts; 0 = none.
+	// indexes has the ascending indexes of the writes, including those of earlier attempts. Each
+	// chunk adds at most one.
+	indexes []uint64
+	// first and last are the ends of indexes; 0 = none.
 	first, last uint64
 }
 
@@ -114,8 +117,12 @@ func (r *report) name(writes []plannedWrite) {
 }
 
 func (r *report) wroteAt(index uint64) {
-	r.first = min(cmp.Or(r.first, index), index)
-	r.last = max(r.last, index)
+	at, found := slices.BinarySearch(r.indexes, index)
+	if !found {
+		r.indexes = slices.Insert(r.indexes, at, index)
+	}
+	r.first = r.indexes[0]
+	r.last = r.indexes[len(r.indexes)-1]
 }
 
 // kindOf is Difference.Kind for an operation of a rewrite.

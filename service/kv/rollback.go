@@ -88,7 +88,7 @@ func (p *planner) finishRollback() (wire.RolledBack, error) {
 	}
 	r := &p.report
 	result := wire.RolledBack{
-		From: p.commit.from.Index(), To: p.commit.target, FirstIndex: r.first, LastIndex: r.last,
+		From: p.commit.from.Index(), To: p.commit.target, FirstIndex: r.first, LastIndex: r.last, Indexes: r.indexes,
 		Restored: r.created, Reverted: r.updated, Deleted: r.deleted, Unchanged: r.unchanged, Withheld: r.withheld,
 		Skipped: r.skipped.count, SkippedKeys: r.skipped.names,
 		Conflicts: r.conflicts, ConflictKeys: r.namedConflicts.list, Keys: r.named.list,

@@ -45,7 +45,7 @@ func TestRollbackRestoresRevertsAndDeletes(t *testing.T) {
 	states := fmt.Sprintf(`{"from":%d,"to":%d,`, from, to)
 	require.Contains(t, string(s.Post(rollbackTo(to)+"&dry_run", "").Body), states+counts)
 	require.Equal(t, from, l.Published())
-	writes := fmt.Sprintf(`"first_index":%d,"last_index":%d,`, from+1, from+2)
+	writes := fmt.Sprintf(`"first_index":%d,"last_index":%d,"indexes":[%[1]d,%[2]d],`, from+1, from+2)
 	require.Contains(t, string(s.Post(rollbackTo(to), "").Body), states+writes+counts)
 	require.Equal(t, before, state())
 	require.Equal(t, same, s.Get("/kv/p/same").Uint("modify_index"))

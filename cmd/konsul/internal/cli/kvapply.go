@@ -246,7 +246,7 @@ func (a *applyCommand) report(cmd *cobra.Command, r client.ApplyResult) error {
 		"extra_keys": keyObjects(r.ExtraKeys), "skipped_keys": keyObjects(r.SkippedKeys), "conflict_keys": r.ConflictKeys,
 		"omitted_keys": keyObjects(a.omitted), "keys": r.Keys, "author": r.Author,
 	}
-	addUndo(cmd, doc, a.options.Prefix, r.FirstIndex, r.LastIndex)
+	addUndo(cmd, doc, a.options.Prefix, r.Indexes)
 	kept := r.Skipped + r.Conflicts + r.Withheld
 	differ := plural(kept, "key still differs", "keys still differ")
 	switch err := a.doneWithUndo(cmd, doc, a.describe(r, a.options.DryRun)); {
@@ -284,7 +284,6 @@ func (a *applyCommand) describe(r client.ApplyResult, isPlan bool) string {
 	if r.Transactions > 1 {
 		text += fmt.Sprintf("\nnot atomic: the changes take %d transactions, and readers can see the states between them", r.Transactions)
 	}
-	text += undoWarning(r.FirstIndex, r.LastIndex, r.Transactions)
 	text += keysLine("keys that are locked, and are kept", r.SkippedKeys, r.Skipped)
 	text += conflictLines(r.ConflictKeys, r.Conflicts)
 	text += keysLine("keys that are not in the source, and stay without --prune", r.ExtraKeys, r.Extra)

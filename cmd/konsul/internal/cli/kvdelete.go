@@ -110,7 +110,7 @@ func deletePrefix(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix, mess
 	}
 	doc := map[string]any{"deleted": n, "index": meta.Index}
 	if undoable && n > 0 && meta.Index > 0 {
-		doc["undo"] = undoCommand(cmd, prefix, meta.Index, meta.Index)
+		doc["undo"] = undoCommand(cmd, meta.Index)
 	}
 	text := plural(n, "key is", "keys are") + " deleted"
 	if n > 0 && meta.Index > 1 && !f.json {

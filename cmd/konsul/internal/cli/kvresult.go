@@ -51,7 +51,7 @@ func rollbackJSON(cmd *cobra.Command, r client.RollbackResult) map[string]any {
 	if r.Merges != nil {
 		doc["merges"] = r.Merges
 	}
-	addUndo(cmd, doc, r.CommonPrefix, r.FirstIndex, r.LastIndex)
+	addUndo(cmd, doc, r.CommonPrefix, r.Indexes)
 	return doc
 }
 
@@ -62,7 +62,7 @@ func rollbackNotes(r client.RollbackResult, isPlan bool) string {
 	if isPlan && r.LastIndex > 0 && !r.Repeated {
 		text += fmt.Sprintf("\nthis includes keys that you have already written back, at index %d", r.LastIndex)
 	}
-	return text + undoWarning(r.FirstIndex, r.LastIndex, 2) // the first and the last
+	return text
 }
 
 // rollbackVerbs says what an undo or a rollback does for each kind of difference.
@@ -124,15 +124,6 @@ func conflictLines(first []client.Difference, total uint64) string {
 	return "\nkeys that were changed later, and are kept:" + keyLines(first, total, keyAndLastChange)
 }
 
-// undoWarning returns a further line if the indexes first to last may include writes of others. own
-// is how many of them certainly belong to the command.
-func undoWarning(first, last, own uint64) string {
-	if first == 0 || last-first < own {
-		return ""
-	}
-	return fmt.Sprintf("\nthe undo also reverts other writes to the prefix between the indexes %d and %d, if there are any", first, last)
-}
-
 // keysLine returns a further line about total keys, or "" if there are none.
 func keysLine(what string, first []string, total uint64) string {
 	if total == 0 {
@@ -165,17 +156,18 @@ func connectionFlags(cmd *cobra.Command) (flags string) {
 }
 
 // undoCommand is wire.UndoCommand for the cluster of cmd.
-func undoCommand(cmd *cobra.Command, prefix string, first, last uint64) string {
-	return wire.UndoCommand(prefix, first, last, connectionFlags(cmd))
+func undoCommand(cmd *cobra.Command, index uint64) string {
+	return wire.UndoCommand(index, connectionFlags(cmd))
 }
 
 // addUndo adds the indexes of a command's writes to doc, and the command that undoes only these
-// indexes. first is 0 if there was no write.
-func addUndo(cmd *cobra.Command, doc map[string]any, prefix string, first, last uint64) {
-	if first > 0 {
-		doc["first_index"] = first
-		doc["last_index"] = last
-		doc["undo"] = undoCommand(cmd, prefix, first, last)
+// indexes, if there are any.
+func addUndo(cmd *cobra.Command, doc map[string]any, prefix string, indexes []uint64) {
+	if len(indexes) > 0 {
+		doc["first_index"] = indexes[0]
+		doc["last_index"] = indexes[len(indexes)-1]
+		doc["indexes"] = indexes
+		doc["undo"] = wire.UndoAllCommand(prefix, indexes, connectionFlags(cmd))
 	}
 }
 

@@ -218,7 +218,7 @@ func (p *changePrinter) print(differences ...client.Difference) (err error) {
 
 func (p *changePrinter) printNotes(keys []string) {
 	w := p.cmd.ErrOrStderr()
-	command := undoCommand(p.cmd, "", p.index, p.index)
+	command := undoCommand(p.cmd, p.index)
 	if p.lost {
 		fmt.Fprint(w, "\nthe history has lost the other keys of this change")
 	}
