@@ -171,6 +171,14 @@ func TestActivityShowsAndOffersOnlyWhatTheTokenAllows(t *testing.T) {
 	require.Equal(t, 403, post(s, fmt.Sprint("/activity/undo?index=", index), "", "Cookie", reader).Status)
 }
 
+func TestWithoutTokensTheConsoleIsAnAuthor(t *testing.T) {
+	s, _, _ := serve(t, apitest.Config{})
+	setKeys(s, "", "old", "k")
+	index := s.Put("/kv/k", "new").Want(200).Index()
+	post(s, fmt.Sprint("/activity/undo?index=", index), "")
+	require.Equal(t, "console (unverified)", s.Get("/kv/k").Want(200).String("author"))
+}
+
 func TestAnExpiryAndAChangeBeforeTheHistoryHaveNoUndo(t *testing.T) {
 	s, l, _ := serve(t, apitest.Config{})
 	setKeys(s, "", "v", "old")

@@ -45,6 +45,9 @@ func (u *Console) with(serve func(*call) error) func(*api.Request) error {
 			if err := c.readForm(); err != nil {
 				return err
 			}
+			if err := c.stateName(); err != nil {
+				return err
+			}
 		}
 		err = serve(c)
 		if err != nil && !r.Caller().HasSubject() {
@@ -52,6 +55,15 @@ func (u *Console) with(serve func(*call) error) func(*api.Request) error {
 		}
 		return c.explainCompacted(err)
 	}
+}
+
+// stateName gives the console's writes an author on a cluster without tokens. Otherwise a person's
+// edit could pass for the noise of unnamed programs. It keeps a name that a proxy has stated.
+func (c *call) stateName() error {
+	if c.Caller().StatedName() != "" {
+		return nil
+	}
+	return c.Caller().StateName([]string{"console"})
 }
 
 // addSubjects adds the names in the parameters to the audit log, for a request that has failed
