@@ -64,18 +64,30 @@ type patch struct {
 // patchesOf is compare for a merge.
 func patchesOf(base, side text) (patches []patch, exact bool) {
 	edits, exact := compare(base, side)
-	for i, e := range edits {
-		above, below := e.a.from, base.len()-e.a.to // unchanged lines
+	// reach returns the reach of the edits i to j, taken as one.
+	reach := func(i, j int) span {
+		a := span{edits[i].a.from, edits[j].a.to}
+		b := span{edits[i].b.from, edits[j].b.to}
+		above, below := a.from, base.len()-a.to // unchanged lines
 		if i > 0 {
-			above = e.a.from - edits[i-1].a.to
+			above = a.from - edits[i-1].a.to
 		}
-		if i+1 < len(edits) {
-			below = edits[i+1].a.from - e.a.to
+		if j+1 < len(edits) {
+			below = edits[j+1].a.from - a.to
 		}
-		up := max(base.slideUp(e.a, above), side.slideUp(e.b, above))
-		down := max(base.slideDown(e.a, below), side.slideDown(e.b, below))
-		added := side.lines(e.b.from, e.b.to-e.b.from)
-		patches = append(patches, patch{edit: e, added: added, reach: span{e.a.from - up, e.a.to + down}})
+		up := max(base.slideUp(a, above), side.slideUp(b, above))
+		down := max(base.slideDown(a, below), side.slideDown(b, below))
+		return span{a.from - up, a.to + down}
+	}
+	for i, e := range edits {
+		p := patch{edit: e, added: side.lines(e.b.from, e.b.to-e.b.from), reach: reach(i, i)}
+		if i > 0 && patches[i-1].reach.to >= p.reach.from {
+			// Git joins two edits that can touch. Together they may fit at further places.
+			joined := reach(i-1, i)
+			patches[i-1].reach.from = min(patches[i-1].reach.from, joined.from)
+			p.reach.to = max(p.reach.to, joined.to)
+		}
+		patches = append(patches, p)
 	}
 	return patches, exact
 }

@@ -21,6 +21,7 @@ func TestMerge(t *testing.T) {
 		"in a removed block":   {"a b c d e ", "a e ", "a b C d e ", refused},
 		"same edit":            {"a b c ", "A b C ", "A b c ", "A b C "},
 		"among repeated lines": {"a x x x b ", "a x x b ", "a x x x B ", refused},
+		"edits that join":      {"b a x x x b c ", "x x d c x x b c ", "b a x x c ", refused},
 		"no final newline":     {"a b c", "A b c", "a b C", "A b C"},
 		"new final newline":    {"a b c", "A b c", "a b c ", "A b c "},
 		"CRLF and Latin-1":     {"a\r b\r c\r ", "\xe4\r b\r c\r ", "a\r b\r ", "\xe4\r b\r "},
