@@ -67,6 +67,8 @@ type group struct {
 	// path is the author, a slash and the folder.
 	path string
 	kind Kind
+	// size is a sizeClass, so that the edit of a setting does not go with a state file beside it.
+	size uint8
 	// merged is set if the group stands for the small groups below its path.
 	merged bool
 }
@@ -74,7 +76,18 @@ type group struct {
 func groupOf(c *Change) group {
 	author := strings.ReplaceAll(c.Author, "/", "\x00") // a name is one level of the tree
 	path := author + "/" + string(c.Key[:min(c.Folder, len(c.Key), maxPath)])
-	return group{path: path, kind: c.Kind}
+	return group{path: path, kind: c.Kind, size: sizeClass(c)}
+}
+
+// sizeClass tells small, medium and large changes apart.
+func sizeClass(c *Change) uint8 {
+	switch size := c.size(); {
+	case size < 1<<10, c.Kind == PrefixDeleted: // a deleted prefix stays whole
+		return 0
+	case size < 32<<10:
+		return 1
+	}
+	return 2
 }
 
 // splitPath returns the author and the stored folder in the path of a group.
@@ -103,7 +116,7 @@ func (g group) parent() group {
 }
 
 func (g group) compare(h group) int {
-	order := cmp.Or(strings.Compare(g.path, h.path), cmp.Compare(g.kind, h.kind))
+	order := cmp.Or(strings.Compare(g.path, h.path), cmp.Compare(g.kind, h.kind), cmp.Compare(g.size, h.size))
 	switch {
 	case order != 0 || g.merged == h.merged:
 		return order

@@ -118,7 +118,7 @@ func appendSummary(b []byte, s summary) []byte {
 	b = binary.AppendUvarint(b, uint64(s.load))
 	for _, g := range slices.SortedFunc(maps.Keys(s.usage), group.compare) {
 		b = appendBytes(b, []byte(g.path))
-		b = append(b, byte(g.kind))
+		b = append(b, byte(g.kind), g.size)
 		b = appendBool(b, g.merged)
 		b = binary.AppendUvarint(b, uint64(s.usage[g]))
 	}
@@ -134,7 +134,7 @@ func (s *segment) readSummary() error {
 	d := decoder{rest: block}
 	s.summary = summary{losses: d.losses(), load: int(d.number()), usage: usage{}}
 	for len(d.rest) > 0 {
-		g := group{path: string(d.bytes()), kind: Kind(d.number()), merged: d.bool()}
+		g := group{path: string(d.bytes()), kind: Kind(d.number()), size: uint8(d.number()), merged: d.bool()}
 		s.usage[g] = int64(d.number())
 	}
 	s.measureQuiet()

@@ -116,6 +116,7 @@ func TestAFlappingRegistryLeavesTheHistoryOfKeysAlone(t *testing.T) {
 
 func TestKeepHistory(t *testing.T) {
 	const keep = 10 * time.Second
+	first := string(randomBytes(1, 1<<10)) // a small change would stay beside the large ones
 	for name, end := range map[string]func(*testing.T, *DB){
 		"until its time is over": func(*testing.T, *DB) { time.Sleep(keep) },
 		"until the space ends":   func(t *testing.T, db *DB) { churn(t, db, "kv:a", 200) },
@@ -123,11 +124,11 @@ func TestKeepHistory(t *testing.T) {
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			db := openTest(t, Options{InMemory: true, Badger: small, History: smallHistory})
-			putAnnotated(t, db, "kv:a", "first")
+			putAnnotated(t, db, "kv:a", first)
 			db.history.Keep(1, keep)
 			db.history.Keep(90, keep) // another caller needs less
 			churn(t, db, "kv:a", 100)
-			requireValueAt(t, db, "kv:a", 1, "first")
+			requireValueAt(t, db, "kv:a", 1, first)
 			open, err := db.ViewAt(1)
 			require.NoError(t, err)
 			defer open.Close()

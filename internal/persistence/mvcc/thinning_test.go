@@ -349,6 +349,9 @@ func TestTheOldestQuietChangesGoFirst(t *testing.T) {
 	t.Parallel()
 	w := newWriter(t, history.Limits{})
 	byHand := w.set(record.StatedAuthor("ann"), "prod/state", "1")
+	w.set(record.StatedAuthor("terraform"), "prod/note", "1")
+	w.now = w.now.Add(2 * time.Hour)
+	note := w.set(record.StatedAuthor("terraform"), "prod/note", "2")
 	changes := map[string][]uint64{}
 	for run := range 120 {
 		w.now = w.now.Add(2 * time.Hour)
@@ -361,13 +364,14 @@ func TestTheOldestQuietChangesGoFirst(t *testing.T) {
 	}
 	for key, indexes := range changes {
 		kept := ""
-		for _, index := range indexes {
+		for _, index := range indexes[1:] { // the first is smaller, and so in another group
 			_, err := w.changed(index, false)
 			kept += map[bool]string{true: "x", false: "."}[err == nil]
 		}
 		require.Regexp(t, `^\.*x{20,}$`, kept, key)
 	}
 	w.requireUndo(byHand)
+	w.requireUndo(note)
 	require.Equal(t, &changelog.Overflow{Author: "terraform (unverified)", Folder: []byte("prod/")}, report(t, w.db).Overflow)
 }
 
