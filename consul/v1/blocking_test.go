@@ -175,6 +175,8 @@ func TestSmallResponsesCostTheSameInALargeRegistry(t *testing.T) {
 			}
 			l.Apply0(b, command.Type_TYPE_BATCH)
 		}
+		// AllocsPerRun would also count the goroutine that records these changes.
+		require.NoError(t, l.DB.History().Wait(t.Context(), l.Published()))
 	}
 	get := func(target string) func() { return func() { s.Get(target).Want(200) } }
 	requests := map[string]func(){
