@@ -39,7 +39,7 @@ func TestIndependentWritesNeedKeysInAThinnedHistory(t *testing.T) {
 	n.set("good", "app/price")
 	n.now = n.now.Add(2 * time.Hour)
 	n.flood(200, busyKey)
-	n.setEach("x", "app/busy", "app/vault/secret/a") // writes the annotation that the next entry shares
+	n.setEach(randomValue(8<<10), "app/busy", "app/vault/secret/a") // writes the annotation that the next entry shares
 	index := n.setEach("bad", "app/price", "app/order", "app/busy")
 	n.flood(300, busyKey)
 	exits(t, fmt.Sprint("kv show ", index), 0, "has lost the other keys")

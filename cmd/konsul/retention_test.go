@@ -215,9 +215,9 @@ func TestAChangeThatHasLostAKeyOffersAPartialUndo(t *testing.T) {
 	n.set("good", "app/conf/a", "app/conf/b")
 	n.now = n.now.Add(2 * time.Hour)
 	n.flood(200, busyKey)
-	const busy = `{"op":"set","key":"app/busy","value":"x"}`
-	a := n.commit("", `{"op":"set","key":"app/conf/a","value":"bad"}`, busy)
-	b := n.commit("", `{"op":"set","key":"app/conf/b","value":"bad"}`, strings.Replace(busy, "x", "y", 1))
+	busy := func() string { return fmt.Sprintf(`{"op":"set","key":"app/busy","value":%q}`, randomValue(8<<10)) }
+	a := n.commit("", `{"op":"set","key":"app/conf/a","value":"bad"}`, busy())
+	b := n.commit("", `{"op":"set","key":"app/conf/b","value":"bad"}`, busy())
 	n.flood(300, busyKey)
 	require.Contains(t, exits(t, fmt.Sprint("kv show ", a), 0, "has lost the other keys"), "+bad")
 
