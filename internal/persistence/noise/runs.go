@@ -36,7 +36,7 @@ var (
 	sharedKeyRule = rule{changes: 20, pause: daily, pace: hourly}
 	// queueRule is for short-lived keys, which people rarely write in such numbers.
 	queueRule = rule{changes: 20, pause: hourly, pace: hourly}
-	// settledRule is for a folder's old values. It takes three separate hours, so it finds a nightly
+	// settledRule is for old values. It takes three separate hours, so it finds a nightly
 	// job, but not a script that destroys them by mistake.
 	settledRule = rule{changes: 120, perHour: 40, pause: daily, pace: 10 * time.Minute}
 )

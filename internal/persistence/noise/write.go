@@ -97,7 +97,7 @@ func (d *Detector) seriesOf(key []byte, w write) (s series) {
 	for i := 1; i < s.depth; i++ {
 		var folder []byte
 		folder, rest, _ = bytes.Cut(rest, []byte("/"))
-		// Folders that are named after a date count as one, or the count would start again each day.
+		// Numbered and dated folders count as one, or the count would start again each day.
 		if len(bytes.TrimLeft(folder, "0123456789-_:TZ")) == 0 {
 			folder = nil
 		}
