@@ -163,7 +163,9 @@ func (p *plan) mayOverlook(key string) bool {
 	}
 	if p.isUndo {
 		claimsAll := p.status == http.StatusOK && !p.response.Incomplete
-		return p.partial && !claimsAll && p.to < p.lost.upTo(needOfChange(key))
+		// An undo is complete without the writes that have changed nothing.
+		isUnneeded := contentOf(p.old[key]) == p.wanted(key, p.old[key])
+		return (isUnneeded || (p.partial && !claimsAll)) && p.to < p.lost.upTo(needOfChange(key))
 	}
 	isOneEntry := cmp.Or(p.from, p.response.From) == p.to+1
 	return isOneEntry && p.isUntouched(key) && p.to < p.lost.upTo(needOfPrefix(p.prefix))
