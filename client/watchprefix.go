@@ -27,6 +27,12 @@ var errPermissionsChanged = errors.New("the permissions of the token have change
 type PrefixState struct {
 	// Index is the index at which a list returns these entries.
 	Index uint64
+	// Cluster is the id of the cluster to which Index belongs. It changes if the cluster was set up
+	// anew, and a missing key has then not been deleted.
+	Cluster string
+	// Partial reports that the token may not read every possible key with the prefix, so a missing
+	// key may be hidden.
+	Partial bool
 	// Entries has the entries by their full keys, and is never nil. ExpiresIn is the rest of the
 	// TTL at the time when the client received the entry.
 	Entries map[string]Entry
