@@ -2,8 +2,8 @@ package client
 
 import "github.com/neogan74/konsul/client/wire"
 
-// Changes has the calls that list, compare, apply and undo the changes of many keys.
-// [Client.Changes] returns it. For the changes of one key, see [Client.History].
+// Changes has the calls that list, compare, apply and undo the changes of keys.
+// [Client.Changes] returns it.
 type Changes struct{ client *Client }
 
 // Changes returns the calls that list, compare, apply and undo changes of keys.

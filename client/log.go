@@ -29,7 +29,7 @@ type LogOptions struct {
 	Condense bool
 }
 
-// LogEntry is one change of a key, without its value.
+// LogEntry is one change of a key, without its value. [Client.Get] with At(Index) reads the value.
 type LogEntry struct {
 	Index uint64 `json:"index"`
 	// Time and Author are as in Entry.

@@ -11,7 +11,6 @@ import (
 	"github.com/neogan74/konsul/internal/jsonwire"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
-	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/apierror"
 	"github.com/neogan74/konsul/service/kv"
 	"github.com/neogan74/konsul/service/permission"
@@ -53,16 +52,6 @@ func (h kvHandlers) get(r *api.Request) error {
 	if err := cmp.Or(apierror.CheckKey("key", r.Key), err); err != nil {
 		return err
 	}
-	limit, err := readLimit(r, 20, 1000) // a single entry meets every limit
-	if err != nil {
-		return err
-	}
-	switch history, err := r.Query.Flag("history"); {
-	case err != nil:
-		return err
-	case history:
-		return h.history(r, o, limit)
-	}
 	raw, err := r.Query.Flag("raw")
 	if err := cmp.Or(err, r.Query.Done()); err != nil {
 		return err
@@ -94,51 +83,6 @@ func sendEntry(r *api.Request, entry *record.KV) error {
 		return err
 	}
 	return r.End()
-}
-
-// history handles GET /kv/{key}?history=true.
-func (h kvHandlers) history(r *api.Request, o service.ReadOptions, limit int) error {
-	if err := r.Query.Done(); err != nil {
-		return err
-	}
-	page, err := h.keys.History(r.Context(), r.Caller(), o, r.Key, limit)
-	if err != nil {
-		return err
-	}
-	r.Out = append(r.Out, `{"versions":[`...)
-	for i, v := range page.Versions {
-		r.Out = append(r.Out, jsonwire.Comma(i)...)
-		if err := pushVersion(r, v); err != nil {
-			return err
-		}
-	}
-	r.Out = jsonwire.AppendUintField(r.Out, `],"oldest_index":`, page.Oldest)
-	if page.Next > 0 {
-		r.Out = jsonwire.AppendUintField(r.Out, `,"next":`, page.Next)
-	}
-	r.Out = append(r.Out, '}')
-	return r.End()
-}
-
-func pushVersion(r *api.Request, v kv.Version) error {
-	r.Out = jsonwire.AppendUintField(r.Out, `{"index":`, v.Index)
-	r.Out = kvjson.AppendTimeAndAuthor(r.Out, v.Time, v.Author)
-	if v.Message != "" {
-		r.Out = jsonwire.AppendStringField(r.Out, `,"message":`, v.Message)
-	}
-	if v.Undoes != 0 {
-		r.Out = jsonwire.AppendUintField(r.Out, `,"undoes":`, v.Undoes)
-	}
-	if v.KV == nil {
-		r.Out = append(r.Out, `,"deleted":true}`...)
-		return nil
-	}
-	r.Out = append(r.Out, `,"entry":`...)
-	if err := kvjson.Entry(r, r.Key, v.KV, r.Push); err != nil {
-		return err
-	}
-	r.Out = append(r.Out, '}')
-	return r.Push()
 }
 
 var writeMessages = map[kv.OpKind]string{

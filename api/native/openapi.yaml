@@ -59,18 +59,13 @@ paths:
     get:
       operationId: getKey
       tags: [keys]
-      summary: Read a key, or its versions
+      summary: Read a key
       description: |
         A value that is not UTF-8 is in base64, and the entry then has `encoding`. Clients such as curl can get only
         the value's bytes with `?raw=true`. That parameter is not listed, because generated code expects JSON.
         In protobuf, the entry is in the message `GetResponse` of `kv.proto`.
       x-permission: "keys: read for the name"
       parameters:
-        - {name: history, in: query, schema: {type: boolean}, description: "Return the versions, the newest first."}
-        - name: limit
-          in: query
-          description: With `history`, the most versions on one page; default 20.
-          schema: {type: integer, minimum: 1, maximum: 1000}
         - $ref: "#/components/parameters/Consistency"
         - $ref: "#/components/parameters/MaxStale"
         - $ref: "#/components/parameters/At"
@@ -79,7 +74,7 @@ paths:
         - $ref: "#/components/parameters/Wait"
       responses:
         "200":
-          description: The entry; with `history` its versions.
+          description: The entry.
           headers: &readHeaders
             X-Request-Id: {$ref: "#/components/headers/RequestId"}
             X-Konsul-Index: {$ref: "#/components/headers/ResponseIndex"}
@@ -87,7 +82,7 @@ paths:
             X-Konsul-Leader: {$ref: "#/components/headers/LeaderId"}
             X-Konsul-Cluster: {$ref: "#/components/headers/ClusterId"}
             X-Konsul-Staleness-Ms: {$ref: "#/components/headers/Staleness"}
-          content: {application/json: {schema: {$ref: "#/components/schemas/EntryOrVersions"}}}
+          content: {application/json: {schema: {$ref: "#/components/schemas/Entry"}}}
         "404": {$ref: "#/components/responses/NotFound"}
         "410": {$ref: "#/components/responses/Gone"}
         default: {$ref: "#/components/responses/Failure"}
@@ -276,7 +271,7 @@ paths:
       operationId: listChanges
       tags: [keys]
       summary: List the newest changes of keys
-      description: "`key` excludes `prefix`."
+      description: "`key` excludes `prefix`. To read the value of a change, send its `index` as `at` to `getKey`."
       x-permission: "keys: read for each name"
       parameters:
         - $ref: "#/components/parameters/Prefix"
@@ -2109,30 +2104,6 @@ components:
       minimum: 1
       description: The fencing token of a key that is or was a lock. It grows from holder to holder.
     Holder: {type: string, description: The session that holds the key.}
-    EntryOrVersions:
-      oneOf: [{$ref: "#/components/schemas/Entry"}, {$ref: "#/components/schemas/Versions"}]
-    Versions:
-      type: object
-      description: The changes of a key in the node's history. Send `next` as `at` to get the next page.
-      additionalProperties: false
-      required: [versions, oldest_index]
-      properties:
-        versions: {type: array, items: {$ref: "#/components/schemas/Version"}}
-        oldest_index: {$ref: "#/components/schemas/Index"}
-        next: {$ref: "#/components/schemas/Index"}
-    Version:
-      type: object
-      description: A change of a key. It has either `entry` or `deleted`.
-      additionalProperties: false
-      required: [index]
-      properties:
-        index: {$ref: "#/components/schemas/Index"}
-        time: {$ref: "#/components/schemas/ChangeTime"}
-        author: {$ref: "#/components/schemas/Author"}
-        message: {$ref: "#/components/schemas/ChangeMessage"}
-        undoes: {$ref: "#/components/schemas/Undoes"}
-        entry: {$ref: "#/components/schemas/Entry"}
-        deleted: {type: boolean}
     Log:
       type: object
       additionalProperties: false

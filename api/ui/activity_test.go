@@ -125,7 +125,7 @@ func TestUndoKeepsLaterChangesAndCanBeRepeated(t *testing.T) {
 		require.Equal(t, want, s.Get("/kv/"+key, "X-Konsul-Token", secret).String("value"), key)
 	}
 	s.Get("/kv/app/new", "X-Konsul-Token", secret).Want(404)
-	require.Len(t, s.Get("/kv/app/a?history", "X-Konsul-Token", secret).Object()["versions"], 3)
+	require.Len(t, s.Get("/changes?key=app/a", "X-Konsul-Token", secret).Object()["changes"], 3)
 	require.Contains(t, source(s, changeURL(index), "Cookie", cookie), "An undo would change nothing")
 
 	s.HTTP.Close()

@@ -140,7 +140,7 @@ func TestAFormThatIsSentAgainIsAppliedOnce(t *testing.T) {
 	post(s, "/keys/save", "key=k&value=1").Want(200)
 	post(s, "/keys/save", "key=k&value=1").Want(200)
 	require.Equal(t, 409, post(s, "/keys/save", "key=k&value=2").Status)
-	require.Len(t, s.Get("/kv/k?history").Object()["versions"], 1)
+	require.Len(t, s.Get("/changes?key=k").Object()["changes"], 1)
 }
 
 func TestSessionsShowOnlyWhatTheTokenMaySee(t *testing.T) {

@@ -247,14 +247,21 @@ func (h *historyRun) measureRequests(ctx context.Context) error {
 
 func (h *historyRun) versions(ctx context.Context) error {
 	key := h.written[0].Key
-	got, err := h.api.History(ctx, key, 0)
+	log, err := h.api.Changes().Log(ctx, client.LogOptions{Key: key})
 	if err != nil {
 		return err
 	}
-	slices.Reverse(got.Versions)
+	var got []client.Entry
+	for _, change := range slices.Backward(log.Changes) {
+		entry, err := h.api.Get(ctx, key, client.At(change.Index))
+		if err != nil {
+			return err
+		}
+		got = append(got, entry)
+	}
 	want := slices.DeleteFunc(slices.Clone(h.written), func(e client.Entry) bool { return e.Key != key })
-	return expect("versions", got.Versions, want, func(v client.Version, e client.Entry) bool {
-		return v.Index == e.ModifyIndex && sameValue(v.Entry, e)
+	return expect("versions", got, want, func(got, want client.Entry) bool {
+		return got.ModifyIndex == want.ModifyIndex && sameValue(got, want)
 	})
 }
 

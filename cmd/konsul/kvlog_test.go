@@ -128,7 +128,7 @@ func TestTheLogMarksEachUndo(t *testing.T) {
 	last := l.Published()
 	require.Equal(t, 12, strings.Count(exits(t, "kv log", 0, ""), "undo of"))
 	exits(t, fmt.Sprint("kv show ", last), 0, fmt.Sprint("undo of ", last-1))
-	require.Contains(t, string(s.Get("/kv/k?history=true").Body), fmt.Sprint(`"undoes":`, last-1))
+	require.Contains(t, string(s.Get("/changes?key=k").Body), fmt.Sprint(`"undoes":`, last-1))
 }
 
 func TestCommandsCarryAMessage(t *testing.T) {

@@ -33,7 +33,7 @@ func TestEveryWriteHasTheStatedName(t *testing.T) {
 		} {
 			name := fmt.Sprint("Zoë Li ", i)
 			s.Do(w.method, w.target, w.body, wire.AuthorHeader, name).Want(200)
-			newest := s.Get("/kv/p/k?history&limit=1").Want(200)
+			newest := s.Get("/changes?key=p/k&limit=1").Want(200)
 			require.Contains(t, string(newest.Body), fmt.Sprintf(`"author":%q`, name+wire.UnverifiedSuffix), w)
 		}
 	}

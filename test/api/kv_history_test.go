@@ -1,23 +1,19 @@
 package api_test
 
 import (
-	"encoding/json"
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/service"
 )
 
-func TestHistoryOfAKey(t *testing.T) {
+func TestTheVersionsOfAKeyWithTheirValues(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
-	c, err := client.New(client.Config{Addresses: []string{s.URL}})
-	require.NoError(t, err)
+	c := clientOf(t, s, "", nil)
 	var want []string
 	did := func(a *apitest.Response, what string) {
 		want = append([]string{fmt.Sprint(a.Want(200).Index(), " ", what)}, want...)
@@ -30,50 +26,17 @@ func TestHistoryOfAKey(t *testing.T) {
 	did(s.Delete("/kv?prefix=a/"), "deleted")
 	s.Delete("/kv?prefix=a").Want(200)
 
-	for limit := 1; limit <= 6; limit++ {
-		var got []string
-		for options := []client.ReadOption{}; ; {
-			h, err := c.History(t.Context(), "a/k", limit, options...)
+	log, err := c.Changes().Log(t.Context(), client.LogOptions{Key: "a/k"})
+	require.NoError(t, err)
+	var got []string
+	for _, change := range log.Changes {
+		entry := client.Entry{Value: []byte("deleted")}
+		if change.Kind != "deleted" {
+			entry, err = c.Get(t.Context(), "a/k", client.At(change.Index))
 			require.NoError(t, err)
-			require.Len(t, h.Versions, min(limit, len(want)-len(got)))
-			for _, v := range h.Versions {
-				if v.Deleted {
-					v.Entry.Value = []byte("deleted")
-				}
-				got = append(got, fmt.Sprintf("%d %s", v.Index, v.Entry.Value))
-			}
-			if h.Next == 0 {
-				break
-			}
-			options = []client.ReadOption{client.At(h.Next)}
 		}
-		require.Equal(t, want, got)
+		got = append(got, fmt.Sprintf("%d %s", change.Index, entry.Value))
 	}
-	require.Empty(t, s.Get("/kv/a/?history").Want(200).Object()["versions"])
-	for _, query := range []string{"history&raw", "history&limit=0", "history&limit=1001", "limit=0"} {
-		s.Get("/kv/a/k?"+query).Want(400, "bad_request")
-	}
-}
-
-func TestHistoryOfLargeValuesComesInPages(t *testing.T) {
-	t.Parallel()
-	s, _ := apitest.StartLocal(t)
-	for range 5 {
-		s.Put("/kv/k", strings.Repeat("x", 512<<10)).Want(200)
-	}
-	var h client.History
-	require.NoError(t, json.Unmarshal(s.Get("/kv/k?history").Want(200).Body, &h))
-	require.Equal(t, 4, len(h.Versions))
-	require.NotZero(t, h.Next)
-}
-
-func TestHistoryNeedsRead(t *testing.T) {
-	t.Parallel()
-	l := apitest.NewLocal(t)
-	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
-	secret, _ := l.Token(t, `{"keys":{"":"list","k":"write"}}`, 0)
-	s.Put("/kv/k", "v", "X-Konsul-Token", secret).Want(200)
-	s.Delete("/kv/k", "X-Konsul-Token", secret).Want(200)
-	require.Len(t, s.Get("/kv/k?history", "X-Konsul-Token", secret).Want(200).Object()["versions"], 2)
-	s.Get("/kv/other?history", "X-Konsul-Token", secret).Want(403)
+	require.Equal(t, want, got)
+	s.Get("/kv/a/k?history=true").Want(400, "bad_request")
 }

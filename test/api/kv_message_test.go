@@ -35,12 +35,9 @@ func TestAMessageBelongsToItsTransaction(t *testing.T) {
 	require.NoError(t, commit(client.OpDelete("k"), "unused", "3"))
 
 	_, log := readLog(t, c, client.LogOptions{})
-	var history client.History
-	apitest.Parse(t, s.Get("/kv/k?history=true").Want(200).Body, &history)
 	require.Len(t, log.Changes, 3)
 	for i, want := range []string{"unused", "", `"größer"`} {
 		require.Equal(t, want, log.Changes[i].Message)
-		require.Equal(t, want, history.Versions[i].Message)
 	}
 }
 

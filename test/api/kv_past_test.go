@@ -66,7 +66,7 @@ func readPast(t *testing.T, s *apitest.Server, points []string) map[string]strin
 	for _, point := range points[:len(points)-2] {
 		for _, target := range []string{
 			"/kv/p/a?at=", "/kv/p/lock?at=", "/kv?prefix=p/&at=", "/kv?prefix=p/&values=true&limit=2&at=",
-			"/kv?prefix=p/&separator=/&at=", "/kv/p/a?history=true&at=", "/kv/p/d/b?history=true&at=",
+			"/kv?prefix=p/&separator=/&at=", "/changes?key=p/a&at=", "/changes?key=p/d/b&at=",
 			"/changes?at=", "/changes?prefix=p/&since=", "/diff?values=true&to=" + last + "&from=",
 			"/export?at=", "/services?detail=true&at=", "/services/web?at=", "/services/web/checks?at=",
 			"/checks?at=", "/sessions?at=",

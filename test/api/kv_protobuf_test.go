@@ -112,7 +112,7 @@ func TestReadsAgreeInBothEncodings(t *testing.T) {
 			require.Equal(t, entry.Key, keys.Keys[i])
 		}
 	}
-	for _, target := range []string{"/kv/none", "/kv/hidden", "/kv?limit=0", "/kv/a?raw", "/kv/a?history"} {
+	for _, target := range []string{"/kv/none", "/kv/hidden", "/kv?limit=0", "/kv/a?raw"} {
 		want := s.Get(target, token...)
 		require.Equal(t, want.Body, s.Get(target, accept...).Want(want.Status).Body, target)
 	}

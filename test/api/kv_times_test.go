@@ -40,7 +40,7 @@ func TestReadsAndEventsHaveTimeAndAuthor(t *testing.T) {
 		s.Put("/kv/"+key, "v", writer...).Want(200)
 	}
 	deleted := timeAndAuthor(2, deleterID)
-	for _, target := range []string{"/kv/a", "/kv/c", "/kv?values", "/kv/a?history"} {
+	for _, target := range []string{"/kv/a", "/kv/c", "/kv?values"} {
 		require.Contains(t, string(s.Get(target, deleter...).Want(200).Body), written+"}", target)
 	}
 	txn := s.Post("/txn", `{"then":[{"op":"get","key":"a"},{"op":"delete","key":"a"}]}`, deleter...)
@@ -51,7 +51,7 @@ func TestReadsAndEventsHaveTimeAndAuthor(t *testing.T) {
 	l.Advance(2 * time.Minute)
 
 	for key, want := range map[string]string{"a": deleted, "b/1": deletedByPrefix, "c": expired} {
-		require.Contains(t, string(s.Get("/kv/"+key+"?history", writer...).Body), want+`,"deleted":true`)
+		require.Contains(t, string(s.Get("/changes?key="+key, writer...).Body), want+`,"kind":"deleted"`)
 	}
 	resumed := s.Watch("/watch?prefix=&prev&from=2100-03-01T09:00:00Z", writer...)
 	require.Equal(t, live.Header.Get("X-Konsul-Index"), resumed.Header.Get("X-Konsul-Index"))
@@ -72,7 +72,7 @@ func TestEveryReadTakesATime(t *testing.T) {
 	s.PutJSON("/services/web", `{"address":"10.0.0.1","port":80}`).Want(200)
 
 	for _, target := range []string{
-		"/kv/k?at=", "/kv/k?history&at=", "/kv?values&consistency=stale&at=", "/export?at=",
+		"/kv/k?at=", "/changes?key=k&at=", "/kv?values&consistency=stale&at=", "/export?at=",
 		"/services?at=", "/services/web?at=", "/checks?at=", "/sessions?at=", "/watch?key=k&wait=0s&from=",
 	} {
 		byTime := s.Get(target + at)

@@ -6,6 +6,7 @@ package compat
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -125,6 +126,32 @@ func get(t *testing.T, c *harness.Client, target string, status int, parts ...st
 	}
 }
 
+// pastValues returns the values of a key that the history has.
+func pastValues(t *testing.T, c *harness.Client, key string) (values []string) {
+	t.Helper()
+	read := func(target string, result any) {
+		response, err := c.Get(testkit.Context(t), target)
+		require.NoError(t, err)
+		require.NoError(t, response.Want(200))
+		require.NoError(t, response.JSON(result))
+	}
+	var log struct {
+		Changes []struct {
+			Index uint64
+			Kind  string
+		}
+	}
+	read("/changes?key="+key, &log)
+	for _, change := range log.Changes {
+		if change.Kind != "deleted" {
+			var entry struct{ Value string }
+			read(fmt.Sprintf("/kv/%s?at=%d", key, change.Index), &entry)
+			values = append(values, entry.Value)
+		}
+	}
+	return values
+}
+
 // largeValue is above the size from which the engine stores a record as a blob.
 var largeValue = strings.Repeat("large", 1000)
 
@@ -166,8 +193,8 @@ func TestDataDirectoriesOpen(t *testing.T) {
 		n.Start()
 		n.WaitReady(testkit.Timeout)
 		f.checkState(t, n)
-		get(t, n.Client, "/kv/app/color?history=true", 200, `"blue"`, `"green"`)
-		get(t, n.Client, "/kv/app/deleted?history=true", 200, `"gone"`)
+		assert.Subset(t, pastValues(t, n.Client, "app/color"), []string{"blue", "green"})
+		assert.Contains(t, pastValues(t, n.Client, "app/deleted"), "gone")
 
 		dir := t.TempDir()
 		require.NoError(t, harness.Shell("cp %q %q", f.path("host.json"), dir))

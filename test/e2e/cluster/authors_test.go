@@ -64,13 +64,13 @@ func TestTimesAndAuthorsSurviveARestartAndARestore(t *testing.T) {
 		past := send(host, "GET", fmt.Sprintf("/kv/%s?at=%s", e.Key, client.Point{Time: e.Time}), "")
 		require.GreaterOrEqual(t, past.Index(), e.ModifyIndex)
 	}
-	versions := send(follower, "GET", "/kv/gone?history", "").Body
-	require.Contains(t, string(versions), `"author":"deploy","deleted":true`)
+	changes := send(follower, "GET", "/changes?key=gone", "").Body
+	require.Contains(t, string(changes), `"author":"deploy","kind":"deleted"`)
 
 	follower.Restart()
 	follower.WaitReady(testkit.Timeout)
 	require.Equal(t, want, entries(follower))
-	require.JSONEq(t, string(versions), string(send(follower, "GET", "/kv/gone?history", "").Body))
+	require.JSONEq(t, string(changes), string(send(follower, "GET", "/changes?key=gone", "").Body))
 	// After the restart, these events come from the engine and not from memory.
 	events := send(follower, "GET", fmt.Sprintf("/watch?key=gone&wait=0s&from=%s", client.Point{Time: began}), "")
 	require.Regexp(t, `event: delete\ndata: .*"time":"[^"]+","author":"deploy"`, string(events.Body))

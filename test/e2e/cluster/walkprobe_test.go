@@ -110,7 +110,7 @@ func (p plan) candidates(names []string) (all []walkRequest) {
 	}
 	queries := []string{"recurse&pretty&prefix=seed&from=1&key=seed&name=seed&id=seed&node=seed", "prefix=seed/many/&name=seed", ""}
 	if p.frontend.StrictQuery { // it refuses parameters that the route does not have
-		queries = []string{"prefix=seed&from=1", "values=true&limit=10000", "history=true&limit=1000", "detail=true", ""}
+		queries = []string{"prefix=seed&from=1", "values=true&limit=10000", "limit=1000", "detail=true", ""}
 	}
 	for _, query := range queries {
 		for _, name := range names {

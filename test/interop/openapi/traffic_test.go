@@ -155,7 +155,6 @@ func callKeys(c *checkedClient) {
 	ended := string(c.do(200, fmt.Sprint("GET /watch?prefix=app/&wait=5s&from=", first), "").Body)
 	assert.Contains(c.t, ended, "event: put")
 	assert.NotContains(c.t, ended, "event: error")
-	c.do(200, "GET /kv/app/dir/a?history=true&limit=2", "")
 
 	c.do(200, "DELETE /kv?prefix=app/dir/&dry_run=true", "")
 	last := c.do(200, "DELETE /kv?prefix=app/dir/", "").Index()
@@ -197,7 +196,6 @@ func callBatches(c *checkedClient) {
 	c.do(200, "GET /changes?prefix=noted/", "")
 	c.do(200, "GET /changes?condense=true", "")
 	c.do(200, "GET /changes?key=noted/a&author=alice&group=true", "")
-	c.do(200, "GET /kv/noted/a?history=true", "")
 	c.do(409, "POST /txn", `{"then":[{"op":"set","key":"app/PUT","value":"v","cas":0}]}`)
 	c.do(200, "POST /bulk", `{"ops":[{"op":"txn","txn":{"then":[{"op":"delete","key":"none"}]}}]}`)
 	c.do(200, "POST /bulk", `{"ops":[{"op":"get","key":"b/1"},{"op":"get","key":"none"}]}`)

@@ -12,11 +12,8 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 )
 
-// Bounds of the history that countLaterChanges reads.
-const (
-	maxCountedPages = 10
-	versionsPerPage = 100
-)
+// maxCountedWrites bounds the writes whose values countLaterChanges reads.
+const maxCountedWrites = 100
 
 // conflictHints returns further lines with the ways to continue after an undo with conflicts.
 func conflictHints(cmd *cobra.Command, c *client.Client, o client.UndoOptions, r client.RollbackResult) (text string) {
@@ -81,26 +78,19 @@ func mergeCommand(cmd *cobra.Command, o client.UndoOptions) string {
 // countLaterChanges counts the changes of a key after the one with an index. Writing the same value
 // again is no change. The count is incomplete after an error, a gap in the history or a bound.
 func countLaterChanges(ctx context.Context, c *client.Client, key string, index uint64) (count uint64, complete bool) {
-	var newer *client.Version
-	var options []client.ReadOption
-	for range maxCountedPages {
-		page, err := c.History(ctx, key, versionsPerPage, options...)
-		if err != nil {
-			break
-		}
-		for _, version := range page.Versions {
-			if newer != nil && (version.Deleted != newer.Deleted || !sameContent(&version.Entry, &newer.Entry)) {
-				count++
-			}
-			if version.Index <= index {
-				return count, true
-			}
-			newer = &version
-		}
-		if page.Next == 0 {
-			break
-		}
-		options = []client.ReadOption{client.At(page.Next)}
+	o := client.LogOptions{Key: key, Since: client.Point{Index: index}, Limit: maxCountedWrites}
+	log, err := c.Changes().Log(ctx, o)
+	if err != nil {
+		return 0, false
 	}
-	return count, false
+	for _, e := range log.Changes {
+		d, err := readDifference(ctx, c, e)
+		if err != nil {
+			return count, false
+		}
+		if !sameContent(d.Before, d.After) {
+			count++
+		}
+	}
+	return count, log.Next == "" && !log.Incomplete
 }

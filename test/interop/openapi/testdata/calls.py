@@ -9,7 +9,7 @@ import pathlib
 from konsulapi import AuthenticatedClient, Client
 from konsulapi.api.acl import create_first_token
 from konsulapi.api.data import download_backup, export_data, import_data, upload_backup
-from konsulapi.api.keys import add, get_key, list_keys, put_key, watch
+from konsulapi.api.keys import add, get_key, list_changes, list_keys, put_key, watch
 from konsulapi.api.services import get_service, list_services, register_instance
 from konsulapi.api.sessions import create_session
 from konsulapi.models import CheckDefinition, Entry, Folder, Put, Registration
@@ -25,7 +25,7 @@ assert put_key.sync(key, client=c, body=Put(value="1"), cas=0, ttl="1h", flags=2
 assert put_key.sync_detailed(key, client=c, body=Put(value="2"), cas=0).status_code == 409
 entry = get_key.sync(key, client=c, index=index, wait="10m")
 assert (entry.value, entry.flags) == ("1", 2**64 - 1) and entry.expires_in, entry
-assert len(get_key.sync(key, client=c, history=True).versions) == 1
+assert len(list_changes.sync(client=c, key=key).changes) == 1
 assert ": watching" in watch.sync(client=c, prefix="", wait="10ms")
 
 put_key.sync("bytes", client=c, body=File(io.BytesIO(b"\x00\xff")))

@@ -44,7 +44,7 @@ func TestCalls(t *testing.T) {
 	must(admin.PutPolicyWithResponse(ctx, "app", nil, PolicyDefinition{Rules: &rules}))
 	c := connect(*must(admin.CreateTokenWithResponse(ctx, NewToken{Policies: &[]string{"app"}})).JSON201.Secret)
 	get := func(key string, params *GetKeyParams) Entry {
-		return must(must(c.GetKeyWithResponse(ctx, key, params)).JSON200.AsEntry())
+		return *must(c.GetKeyWithResponse(ctx, key, params)).JSON200
 	}
 
 	t.Run("tokens", func(t *testing.T) {
