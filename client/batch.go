@@ -55,9 +55,9 @@ func (c *Client) BatchGet(ctx context.Context, keys []string, options ...ReadOpt
 		return nil, nil, err
 	}
 	var result struct {
-		Found        map[string]textValue `json:"found"`
-		NotFound     []string             `json:"not_found"`
-		KeysEncoding string               `json:"keys_encoding"`
+		Found        map[string]wire.EncodedValue `json:"found"`
+		NotFound     []string                     `json:"not_found"`
+		KeysEncoding string                       `json:"keys_encoding"`
 	}
 	if err := c.call(ctx, req.applyRead(options), &result); err != nil {
 		return nil, nil, err
@@ -68,7 +68,10 @@ func (c *Client) BatchGet(ctx context.Context, keys []string, options ...ReadOpt
 		if err != nil {
 			return nil, nil, fmt.Errorf("decoding the keys found: %w", err)
 		}
-		found[string(key)] = value
+		found[string(key)], err = value.DecodeValue()
+		if err != nil {
+			return nil, nil, fmt.Errorf("decoding the value of %q: %w", key, err)
+		}
 	}
 	if err := decodeKeys(result.NotFound, result.KeysEncoding); err != nil {
 		return nil, nil, err

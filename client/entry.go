@@ -124,7 +124,7 @@ func (g *getResponse) DecodeProtobuf(resp *kvproto.Response) error {
 	return g.fromProtobuf(resp.Messages[0])
 }
 
-// textValue is a value inside a map: a string, or {"encoding":"base64","value":...}.
+// textValue is a value in the items of a request: a string, or {"encoding":"base64","value":...}.
 type textValue []byte
 
 func (v textValue) MarshalJSON() ([]byte, error) {
@@ -133,17 +133,6 @@ func (v textValue) MarshalJSON() ([]byte, error) {
 		return json.Marshal(encoded.Value)
 	}
 	return json.Marshal(encoded)
-}
-
-func (v *textValue) UnmarshalJSON(b []byte) (err error) {
-	var encoded wire.EncodedValue
-	if json.Unmarshal(b, &encoded.Value) != nil {
-		if err := json.Unmarshal(b, &encoded); err != nil {
-			return err
-		}
-	}
-	*v, err = encoded.DecodeValue()
-	return err
 }
 
 // checkKey returns an error for an invalid key, because the request could have another meaning: an

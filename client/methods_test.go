@@ -108,7 +108,7 @@ func TestRequestsAndResponses(t *testing.T) {
 				return []any{found, missing}, err
 			},
 			sent: "POST /batch/get?consistency=stale", body: `{"keys":["a","b","c"]}`,
-			respond: `{"found":{"a":"1","b":{"encoding":"base64","value":"/w=="}},"not_found":["c"],"index":4}`,
+			respond: `{"found":{"a":{"value":"1"},"b":{"encoding":"base64","value":"/w=="}},"not_found":["c"],"index":4}`,
 			want:    []any{map[string][]byte{"a": []byte("1"), "b": {0xff}}, []string{"c"}},
 		},
 		"batch get of keys that are not text": {
@@ -117,7 +117,7 @@ func TestRequestsAndResponses(t *testing.T) {
 				return []any{found, missing}, err
 			},
 			sent: "POST /batch/get", body: `{"keys":["/w==","Yg=="],"keys_encoding":"base64"}`,
-			respond: `{"found":{"/w==":"1"},"not_found":["Yg=="],"keys_encoding":"base64"}`,
+			respond: `{"found":{"/w==":{"value":"1"}},"not_found":["Yg=="],"keys_encoding":"base64"}`,
 			want:    []any{map[string][]byte{"\xff": []byte("1")}, []string{"b"}},
 		},
 		"transaction": {
@@ -138,7 +138,7 @@ func TestRequestsAndResponses(t *testing.T) {
 				else {op:"delete" key:"k"} else {op:"delete_prefix" key:"p/"}`,
 			respond: `{"succeeded":true,"index":12,"results":[{"op":"set","key":"k","modify_index":12,"create_index":3},
 				{"op":"get","key":"k","found":true,"value":"v","create_index":3,"modify_index":9,"flags":4,"lock_index":2,"session":"s"},
-				{"op":"delete","key":"k","deleted":true},{"op":"delete_prefix","key":"p/","deleted":5}]}`,
+				{"op":"delete","key":"k","deleted":true},{"op":"delete_prefix","key":"p/","count":5}]}`,
 			want: []any{true, uint64(12), true, entryK, 1, 5},
 		},
 		"list keys": {

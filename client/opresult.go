@@ -3,7 +3,6 @@ package client
 import (
 	"bytes"
 	"encoding/json"
-	"fmt"
 )
 
 // OpResult is the result of one operation of a transaction. Which fields are set depends on the
@@ -32,9 +31,10 @@ func (r OpResult) MarshalJSON() ([]byte, error) {
 func (r *OpResult) UnmarshalJSON(b []byte) error {
 	var j struct {
 		entryJSON
-		Found   *bool           `json:"found"`
-		Sum     *int64          `json:"sum"`
-		Deleted json.RawMessage `json:"deleted"`
+		Found   *bool  `json:"found"`
+		Sum     *int64 `json:"sum"`
+		Deleted bool   `json:"deleted"`
+		Count   int    `json:"count"`
 	}
 	if err := json.Unmarshal(b, &j); err != nil {
 		return err
@@ -50,14 +50,9 @@ func (r *OpResult) UnmarshalJSON(b []byte) error {
 	if j.Found != nil {
 		r.Found = *j.Found
 	}
-	switch {
-	case len(j.Deleted) == 0, bytes.Equal(j.Deleted, []byte("false")):
-	case bytes.Equal(j.Deleted, []byte("true")):
+	r.Deleted = j.Count
+	if j.Deleted {
 		r.Deleted = 1
-	default:
-		if err := json.Unmarshal(j.Deleted, &r.Deleted); err != nil {
-			return fmt.Errorf("decoding the field deleted: %w", err)
-		}
 	}
 	return nil
 }

@@ -76,7 +76,7 @@ func TestRegistryRequests(t *testing.T) {
 		},
 		"instances": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Instances(ctx, client.Stale()) },
-			sent: "GET /services?consistency=stale&detail=true", responded: `{"services":[{"name":"web","id":"web-1","instances":[` + instanceJSON + `]}]}`,
+			sent: "GET /services?consistency=stale&detail=true", responded: `{"details":[{"name":"web","id":"web-1","instances":[` + instanceJSON + `]}]}`,
 			want: []client.Instance{instance1},
 		},
 		"update a check": {

@@ -191,16 +191,16 @@ func (c *Client) Instances(ctx context.Context, options ...ReadOption) ([]Instan
 	req := getRequest("/services").applyRead(options)
 	req.set("detail", "true")
 	var response struct {
-		Services []struct {
+		Details []struct {
 			Name      string     `json:"name"`
 			Instances []Instance `json:"instances"`
-		} `json:"services"`
+		} `json:"details"`
 	}
 	if err := c.call(ctx, req, &response); err != nil {
 		return nil, err
 	}
 	var all []Instance
-	for _, s := range response.Services {
+	for _, s := range response.Details {
 		for i := range s.Instances {
 			s.Instances[i].Name = s.Name
 		}

@@ -97,9 +97,10 @@ type writeResult struct {
 	Message string `json:"message,omitzero"`
 	Op      string `json:"op,omitzero"`
 	wire.EncodedKey
-	// Deleted is a boolean for a key, and a number for a prefix.
-	Deleted any    `json:"deleted,omitzero"`
-	Sum     *int64 `json:"sum,omitzero"`
+	// Deleted is set for the deletion of a key, and Count for that of a prefix.
+	Deleted *bool   `json:"deleted,omitzero"`
+	Count   *uint64 `json:"count,omitzero"`
+	Sum     *int64  `json:"sum,omitzero"`
 	// Value is Sum as a string, because JavaScript rounds numbers above 2^53.
 	Value       string `json:"value,omitzero"`
 	ModifyIndex uint64 `json:"modify_index,omitzero"`
@@ -112,10 +113,10 @@ func newWriteResult(kind kv.OpKind, key []byte, res *kv.OpResult) *writeResult {
 	out := &writeResult{EncodedKey: wire.KeyOf(key)}
 	switch kind {
 	case kv.OpDeletePrefix:
-		out.Deleted = res.GetDeleted()
+		out.Count = new(res.GetDeleted())
 		return out
 	case kv.OpDelete:
-		out.Deleted = res.GetFound()
+		out.Deleted = new(res.GetFound())
 		return out
 	case kv.OpAdd:
 		out.Sum = new(res.GetSum())

@@ -5,6 +5,11 @@
 # which calls_test.go there reads. The node must accept every other combination.
 #   `a` needs `b` or `c`        `a` excludes `b` and `c`    exactly one of `a` and `b`
 #   `a` with `b` needs `c`      `a` and `b` need `c`        at least one of `a` and `b`
+#
+# A generated client must also work with later versions, so schemas_test.go there checks these rules:
+# - Only an object that no response contains has `additionalProperties: false`. The tests add it to all others.
+# - A string that only responses contain has no `enum`. Its description ends with "Known values: `a`, `b`."
+# - The response of a common operation has no `oneOf` or `anyOf`, which typed languages can read only with a cast.
 openapi: 3.0.3
 info:
   title: Konsul
@@ -14,8 +19,8 @@ info:
     The native API of Konsul, a clustered key-value store and service registry. Any node takes any request.
 
     - Unknown fields, repeated fields, `null` and unknown query parameters are refused with `bad_request`.
-    - The schemas describe this version exactly. Later versions may add fields to responses and codes to errors, so a
-      client should accept both.
+    - Later versions may add fields to responses, codes to errors, and values to a string with "known values".
+      The schemas of responses allow that, and a client must accept it.
     - Indexes need 64 bits. They can exceed 2^32 at once, because a restore continues at the time in microseconds.
     - Keys and values are bytes. In JSON, bytes that are not UTF-8 are in base64, and a field beside them says so.
     - Gets, lists, bulk requests and transactions also support `application/protobuf`, with the messages of
@@ -224,12 +229,7 @@ paths:
         "200":
           description: The keys were deleted, unless it is a dry run.
           headers: *writeHeaders
-          content:
-            application/json:
-              schema:
-                oneOf:
-                  - $ref: "#/components/schemas/PrefixDeleted"
-                  - $ref: "#/components/schemas/DeletionPlan"
+          content: {application/json: {schema: {$ref: "#/components/schemas/PrefixDeleted"}}}
         default: {$ref: "#/components/responses/Failure"}
 
   /add:
@@ -597,7 +597,7 @@ paths:
       description: "`detail`, `tag`, `meta` and `healthy` need `services: read`."
       x-permission: "services: list for each name"
       parameters:
-        - {name: detail, in: query, schema: {type: boolean}, description: Return services instead of names.}
+        - {name: detail, in: query, schema: {type: boolean}, description: Return complete services in `details` instead of names.}
         - $ref: "#/components/parameters/WithTag"
         - $ref: "#/components/parameters/WithMeta"
         - $ref: "#/components/parameters/Healthy"
@@ -2006,9 +2006,8 @@ components:
 
     Error:
       type: object
-      additionalProperties: false
       required: [error, code]
-      properties:
+      properties: &error
         error: {type: string, description: A text for people. It may change.}
         code: {$ref: "#/components/schemas/ErrorCode"}
         request_id: {type: string, description: With a status of 500 or more.}
@@ -2033,6 +2032,8 @@ components:
     ErrorCode:
       type: string
       description: |
+        Later versions may add codes. Treat an unknown code by its status.
+
         | status | codes |
         |---|---|
         | 400 | bad_request, not_a_backup, backup_corrupt, backup_too_new, backup_too_old, backup_chain, backup_key |
@@ -2052,24 +2053,12 @@ components:
         | 500 | internal, permission, file_error |
         | 503 | no_leader, not_ready, shutting_down, audit_failed, disk_full, transfer_failed, not_formed, issuer_unavailable |
         | 504 | outcome_unknown |
-      enum: [
-        bad_request, not_a_backup, backup_corrupt, backup_too_new, backup_too_old, backup_chain, backup_key,
-        unauthenticated, forbidden, host_not_allowed,
-        not_found, key_not_found, service_not_found, check_not_found, session_not_found,
-        member_not_found, token_not_found, policy_not_found, login_rule_not_found, method_not_allowed,
-        cas_conflict, exists, not_integer, overflow, lock_held, not_holder, lock_delay, limit_reached, registry_full,
-        wrong_cluster, member_exists, not_admitted, address_in_use, removed, last_voter, would_lose_quorum, not_voter, host_conflict,
-        acl_bootstrapped, policy_in_use, wrong_state, already_running,
-        service_expired, compacted, reset, too_large, unsupported_media_type, overloaded, client_gone,
-        internal, permission, file_error,
-        no_leader, not_ready, shutting_down, audit_failed, disk_full, transfer_failed, not_formed, issuer_unavailable, outcome_unknown]
 
     # Keys
     Entry:
       type: object
-      additionalProperties: false
       required: [key, value, create_index, modify_index, flags]
-      properties:
+      properties: &entry
         key: {type: string}
         key_encoding: {$ref: "#/components/schemas/Encoding"}
         value: {type: string}
@@ -2093,6 +2082,7 @@ components:
         The name of the token that made a change. A change without a token has none, or the name in the header
         `X-Konsul-Author` followed by ` (unverified)`. The cluster's own changes have
         `konsul/expiry`, `konsul/check` or `konsul/revocation`.
+    ChangeKind: {type: string, description: "Known values: `created`, `updated`, `deleted`."}
     ChangeMessage:
       type: string
       description: >-
@@ -2106,7 +2096,6 @@ components:
     Holder: {type: string, description: The session that holds the key.}
     Log:
       type: object
-      additionalProperties: false
       required: [changes, oldest_index]
       properties:
         changes: {type: array, items: {$ref: "#/components/schemas/LogEntry"}}
@@ -2127,29 +2116,26 @@ components:
     LogEvent:
       type: object
       description: A restore, a recovery or a drop of the history.
-      additionalProperties: false
       required: [index, kind]
       properties:
         index: {$ref: "#/components/schemas/Index"}
         time: {$ref: "#/components/schemas/ChangeTime"}
         author: {$ref: "#/components/schemas/Author"}
-        kind: {type: string, enum: [restore, recovery, history_drop]}
+        kind: {type: string, description: "Known values: `restore`, `recovery`, `history_drop`."}
         prefix: {type: string, description: The prefix of a drop. A drop of the whole history has none.}
     NoiseSource:
       type: object
-      additionalProperties: false
       required: [folder]
       properties:
         author: {type: string}
         folder: {type: string}
-        folder_encoding: {type: string, enum: [base64]}
+        folder_encoding: {$ref: "#/components/schemas/Encoding"}
     Undoes:
       type: integer
       format: int64
       description: The index of the change that this one reverts.
     LogEntry:
       type: object
-      additionalProperties: false
       required: [index, kind, key]
       properties:
         independent: {type: boolean, description: "Independent writes share this index, so its undo must name keys."}
@@ -2160,7 +2146,7 @@ components:
         message: {$ref: "#/components/schemas/ChangeMessage"}
         undoes: {$ref: "#/components/schemas/Undoes"}
         omitted: {type: integer, description: The number of further keys of this index that a grouped list leaves out.}
-        kind: {type: string, enum: [created, updated, deleted]}
+        kind: {$ref: "#/components/schemas/ChangeKind"}
         key: {type: string}
         key_encoding: {$ref: "#/components/schemas/Encoding"}
     Put:
@@ -2178,9 +2164,8 @@ components:
         ttl: {$ref: "#/components/schemas/Duration"}
     KeyWritten:
       type: object
-      additionalProperties: false
       required: [message, key, modify_index, create_index]
-      properties:
+      properties: &keyWritten
         message: {type: string}
         key: {type: string}
         key_encoding: {$ref: "#/components/schemas/Encoding"}
@@ -2190,9 +2175,8 @@ components:
         session: {$ref: "#/components/schemas/Holder"}
     Added:
       type: object
-      additionalProperties: false
       required: [key, sum, value, modify_index, create_index]
-      properties:
+      properties: &added
         key: {type: string}
         key_encoding: {$ref: "#/components/schemas/Encoding"}
         sum: {type: integer, format: int64}
@@ -2203,9 +2187,8 @@ components:
         session: {$ref: "#/components/schemas/Holder"}
     KeyDeleted:
       type: object
-      additionalProperties: false
       required: [message, key, deleted]
-      properties:
+      properties: &keyDeleted
         message: {type: string}
         key: {type: string}
         key_encoding: {$ref: "#/components/schemas/Encoding"}
@@ -2213,41 +2196,31 @@ components:
     Page:
       type: object
       description: A page has `entries` if the request has `values`, and otherwise `keys`.
-      additionalProperties: false
       required: [next]
       properties:
         keys: {type: array, items: {type: string}}
         keys_encoding: {$ref: "#/components/schemas/Encoding"}
-        entries: {type: array, items: {$ref: "#/components/schemas/EntryOrFolder"}}
+        entries: {type: array, items: {$ref: "#/components/schemas/PageEntry"}}
         next: {type: string, nullable: true, description: The parameter `after` for the next page; null on the last.}
-    EntryOrFolder:
-      oneOf: [{$ref: "#/components/schemas/Entry"}, {$ref: "#/components/schemas/Folder"}]
-    Folder:
+    PageEntry:
       type: object
-      description: The common prefix of keys, up to and including the separator.
-      additionalProperties: false
-      required: [key, prefix]
+      description: >-
+        An entry, which always has `value`, `create_index`, `modify_index` and `flags`. With `separator` it can instead
+        be a folder, which has only its key and `prefix`.
+      required: [key]
       properties:
-        key: {type: string}
-        key_encoding: {$ref: "#/components/schemas/Encoding"}
-        prefix: {type: boolean, description: Always true.}
+        <<: *entry
+        prefix: {type: boolean, description: "True for a folder. Its key is the common prefix of keys, with the separator."}
     PrefixDeleted:
       type: object
-      additionalProperties: false
-      required: [deleted, index]
+      description: A deletion has `deleted` and `index`. A dry run has only `undoable`.
       properties:
         deleted: {$ref: "#/components/schemas/Count"}
         index: {$ref: "#/components/schemas/Index"}
-    DeletionPlan:
-      type: object
-      additionalProperties: false
-      required: [undoable]
-      properties:
         undoable: {type: boolean, description: Whether the node's history would keep the keys.}
     RollbackResult:
       type: object
       description: Numbers of keys. The lists have the first ten skipped keys and conflicts.
-      additionalProperties: false
       required: [from, to, restored, reverted, deleted, unchanged, skipped, conflicts, skipped_keys, conflict_keys, keys]
       properties:
         from: {$ref: "#/components/schemas/Index"}
@@ -2282,12 +2255,11 @@ components:
     KeyChange:
       type: object
       description: The fields from `index` on describe the change that the request replaces, or that it keeps in a conflict.
-      additionalProperties: false
       required: [key, kind]
       properties:
         key: {type: string}
         key_encoding: {$ref: "#/components/schemas/Encoding"}
-        kind: {type: string, enum: [created, updated, deleted]}
+        kind: {$ref: "#/components/schemas/ChangeKind"}
         index: {$ref: "#/components/schemas/Index"}
         time: {$ref: "#/components/schemas/ChangeTime"}
         author: {$ref: "#/components/schemas/Author"}
@@ -2298,12 +2270,11 @@ components:
     Difference:
       type: object
       description: A key that differs between two states. In a diff, `index`, `time` and `author` describe its last change.
-      additionalProperties: false
       required: [key, kind]
       properties:
         key: {type: string}
         key_encoding: {$ref: "#/components/schemas/Encoding"}
-        kind: {type: string, enum: [created, updated, deleted]}
+        kind: {$ref: "#/components/schemas/ChangeKind"}
         index: {$ref: "#/components/schemas/Index"}
         time: {$ref: "#/components/schemas/ChangeTime"}
         author: {$ref: "#/components/schemas/Author"}
@@ -2311,7 +2282,6 @@ components:
         after: {$ref: "#/components/schemas/Entry"}
     DiffPage:
       type: object
-      additionalProperties: false
       required: [differences, from, to, next]
       properties:
         differences: {type: array, items: {$ref: "#/components/schemas/Difference"}}
@@ -2340,7 +2310,6 @@ components:
     ApplyResult:
       type: object
       description: Numbers of keys. The lists of names have the first ten. Only a dry run lists `differences`.
-      additionalProperties: false
       required: [differences, from, transactions, created, updated, deleted, unchanged, extra, skipped, conflicts, extra_keys, skipped_keys, conflict_keys, keys]
       properties:
         differences: {type: array, items: {$ref: "#/components/schemas/Difference"}}
@@ -2364,7 +2333,6 @@ components:
         author: {$ref: "#/components/schemas/Author"}
     KeyName:
       type: object
-      additionalProperties: false
       required: [key]
       properties:
         key: {type: string}
@@ -2400,7 +2368,6 @@ components:
         keys_encoding: {$ref: "#/components/schemas/Encoding"}
     BatchWritten:
       type: object
-      additionalProperties: false
       required: [message, count, modify_index]
       properties:
         message: {type: string}
@@ -2409,7 +2376,6 @@ components:
     BatchDeleted:
       type: object
       description: "`count` is the number of keys in the request, and `deleted` the number of keys that existed."
-      additionalProperties: false
       required: [message, count, deleted]
       properties:
         message: {type: string}
@@ -2417,13 +2383,18 @@ components:
         deleted: {$ref: "#/components/schemas/Count"}
     BatchFound:
       type: object
-      additionalProperties: false
       required: [found, not_found, index]
       properties:
-        found: {type: object, additionalProperties: {$ref: "#/components/schemas/BatchValue"}}
+        found: {type: object, additionalProperties: {$ref: "#/components/schemas/FoundValue"}}
         not_found: {type: array, items: {type: string}}
         keys_encoding: {$ref: "#/components/schemas/Encoding"}
         index: {$ref: "#/components/schemas/Index"}
+    FoundValue:
+      type: object
+      required: [value]
+      properties:
+        value: {type: string}
+        encoding: {$ref: "#/components/schemas/Encoding"}
     Bulk:
       type: object
       additionalProperties: false
@@ -2457,27 +2428,18 @@ components:
         idempotency_key: {type: string, minLength: 1, maxLength: 256}
     BulkResults:
       type: object
-      additionalProperties: false
       required: [results]
       properties:
         results: {type: array, items: {$ref: "#/components/schemas/BulkResult"}}
     BulkResult:
       type: object
       description: The response that the operation gets on its own route.
-      additionalProperties: false
       required: [status, body]
       properties:
         status: {type: integer}
         index: {$ref: "#/components/schemas/Index"}
         retry_after: {type: integer, description: Seconds after which the operation may be sent again.}
-        body:
-          anyOf:
-            - $ref: "#/components/schemas/Entry"
-            - $ref: "#/components/schemas/KeyWritten"
-            - $ref: "#/components/schemas/KeyDeleted"
-            - $ref: "#/components/schemas/Added"
-            - $ref: "#/components/schemas/TxnResult"
-            - $ref: "#/components/schemas/Error"
+        body: {$ref: "#/components/schemas/BulkBody"}
     Txn:
       type: object
       description: |
@@ -2529,9 +2491,8 @@ components:
         session: {type: string}
     TxnResult:
       type: object
-      additionalProperties: false
       required: [succeeded, index, results]
-      properties:
+      properties: &txnResult
         succeeded: {type: boolean, description: Whether all comparisons held.}
         failed_compare: {type: integer, minimum: 0, description: "The first comparison that did not hold, from 0."}
         index: {$ref: "#/components/schemas/Index"}
@@ -2539,9 +2500,8 @@ components:
     OperationResult:
       type: object
       description: >-
-        A `get` has `found` and the entry, a deletion has `deleted`, and other writes have the indexes. An `add` also has
-        the new value, in `sum` and `value`.
-      additionalProperties: false
+        A `get` has `found` and the entry, a `delete` has `deleted`, and a `delete_prefix` has the `count` of its keys.
+        Other writes have the indexes. An `add` also has the new value, in `sum` and `value`.
       required: [op, key]
       properties:
         op: {$ref: "#/components/schemas/OperationKind"}
@@ -2558,9 +2518,15 @@ components:
         session: {$ref: "#/components/schemas/Holder"}
         time: {$ref: "#/components/schemas/ChangeTime"}
         author: {$ref: "#/components/schemas/Author"}
-        deleted:
-          description: For `delete`, whether the key existed. For `delete_prefix`, the number of keys.
-          oneOf: [{type: boolean}, {$ref: "#/components/schemas/Count"}]
+        deleted: {type: boolean, description: Whether the key of a `delete` existed.}
+        count: {$ref: "#/components/schemas/Count"}
+    BulkBody:
+      type: object
+      description: >-
+        An `Error` if the status is 400 or more. Otherwise an `Entry`, `KeyWritten`, `KeyDeleted`, `Added` or
+        `TxnResult`, for `get`, `set`, `delete`, `add` or `txn`.
+      properties:
+        <<: [*entry, *keyWritten, *keyDeleted, *added, *txnResult, *error]
 
     # Events
     PutEvent:
@@ -2569,14 +2535,12 @@ components:
     PermissionsEvent:
       type: object
       description: The caller's permissions have changed, so a list may now return other keys.
-      additionalProperties: false
       required: [permissions]
       properties:
         permissions: {type: string, description: The new value of `X-Konsul-Permissions`.}
     DeleteEvent:
       type: object
       description: The deletion of a key has `key`, `time` and `author`. That of an instance has `name` and `id`.
-      additionalProperties: false
       required: [index, modify_index]
       properties:
         key: {type: string}
@@ -2612,7 +2576,6 @@ components:
         checks: {type: array, maxItems: 16, items: {$ref: "#/components/schemas/CheckDefinition"}}
     Instance:
       type: object
-      additionalProperties: false
       required: [id, address, port, tags, meta, create_index, modify_index, node, healthy, checks]
       properties:
         <<: &instance
@@ -2635,22 +2598,18 @@ components:
     Service:
       type: object
       description: The fields beside `name` and `instances` repeat the first instance, if there is one.
-      additionalProperties: false
       required: [name, instances]
       properties:
         <<: *instance
         instances: {type: array, items: {$ref: "#/components/schemas/Instance"}}
     ServiceList:
       type: object
-      additionalProperties: false
-      required: [services]
+      description: A list has `details` if the request has `detail`, and otherwise `services`.
       properties:
-        services: {type: array, items: {$ref: "#/components/schemas/NameOrService"}}
-    NameOrService:
-      oneOf: [{type: string}, {$ref: "#/components/schemas/Service"}]
+        services: {type: array, items: {type: string}, description: The names.}
+        details: {type: array, items: {$ref: "#/components/schemas/Service"}}
     Registered:
       type: object
-      additionalProperties: false
       required: [message, name, id, modify_index]
       properties:
         message: {type: string}
@@ -2659,7 +2618,6 @@ components:
         modify_index: {$ref: "#/components/schemas/Index"}
     Deregistered:
       type: object
-      additionalProperties: false
       required: [message, name, deleted, modify_index]
       properties:
         message: {type: string}
@@ -2669,7 +2627,6 @@ components:
         modify_index: {$ref: "#/components/schemas/Index"}
     HeartbeatResult:
       type: object
-      additionalProperties: false
       required: [message, name, id]
       properties:
         message: {type: string}
@@ -2706,11 +2663,10 @@ components:
     Check:
       type: object
       description: A check with its state. Credentials in a URL are shown as `xxxxx`.
-      additionalProperties: false
       required: [id, name, kind, status, output, create_index, modify_index]
       properties:
         <<: *checkDefinition
-        kind: {type: string, enum: [ttl, http, tcp, grpc, passive]}
+        kind: {type: string, description: "Known values: `ttl`, `http`, `tcp`, `grpc`, `passive`."}
         output: {type: string}
         create_index: {$ref: "#/components/schemas/Index"}
         modify_index: {$ref: "#/components/schemas/Index"}
@@ -2719,7 +2675,6 @@ components:
         node: {type: string, description: Only in a list of checks.}
     CheckList:
       type: object
-      additionalProperties: false
       required: [checks]
       properties:
         checks: {type: array, items: {$ref: "#/components/schemas/Check"}}
@@ -2733,7 +2688,6 @@ components:
     CheckUpdated:
       type: object
       description: The check of an instance has `name` and `id`. That of a node has `node`.
-      additionalProperties: false
       required: [message, check, status]
       properties:
         message: {type: string}
@@ -2744,7 +2698,6 @@ components:
         status: {$ref: "#/components/schemas/CheckStatus"}
     NodeCheckChanged:
       type: object
-      additionalProperties: false
       required: [message, node, id, modify_index]
       properties:
         message: {type: string}
@@ -2767,7 +2720,6 @@ components:
         lock_delay: {$ref: "#/components/schemas/Duration"}
     Session:
       type: object
-      additionalProperties: false
       required: [id, name, node, ttl, behavior, lock_delay, held, create_index, modify_index]
       properties:
         id: {type: string}
@@ -2783,13 +2735,11 @@ components:
         modify_index: {$ref: "#/components/schemas/Index"}
     SessionList:
       type: object
-      additionalProperties: false
       required: [sessions]
       properties:
         sessions: {type: array, items: {$ref: "#/components/schemas/Session"}}
     SessionCreated:
       type: object
-      additionalProperties: false
       required: [id, ttl, modify_index]
       properties:
         id: {type: string}
@@ -2797,7 +2747,6 @@ components:
         modify_index: {$ref: "#/components/schemas/Index"}
     SessionRenewed:
       type: object
-      additionalProperties: false
       required: [message, id]
       properties:
         message: {type: string}
@@ -2805,14 +2754,12 @@ components:
         expires_in: {$ref: "#/components/schemas/Duration"}
     LockDelaysEnded:
       type: object
-      additionalProperties: false
       required: [ended, index]
       properties:
         ended: {type: integer, description: The number of keys that had a lock delay.}
         index: {$ref: "#/components/schemas/Index"}
     SessionDestroyed:
       type: object
-      additionalProperties: false
       required: [message, id, modify_index]
       properties:
         message: {type: string}
@@ -2832,7 +2779,6 @@ components:
     BackupHeader:
       type: object
       description: Only an increment has `since`.
-      additionalProperties: false
       required: [index, cluster_id, created_at, keys, services]
       properties: &backupHeader
         index: {$ref: "#/components/schemas/Index"}
@@ -2843,7 +2789,6 @@ components:
         services: {$ref: "#/components/schemas/Count"}
     BackupFile:
       type: object
-      additionalProperties: false
       required: [path, size_bytes, index, cluster_id, created_at, keys, services]
       properties:
         <<: *backupHeader
@@ -2851,7 +2796,6 @@ components:
         size_bytes: {type: integer, format: int64}
     BackupSaved:
       type: object
-      additionalProperties: false
       required: [message, path, size_bytes, duration_ms, sha256, index, cluster_id, created_at, keys, services]
       properties:
         <<: *backupHeader
@@ -2862,7 +2806,6 @@ components:
         sha256: {type: string}
     BackupList:
       type: object
-      additionalProperties: false
       required: [node, backups]
       properties:
         node: {type: string}
@@ -2871,7 +2814,6 @@ components:
         destination: {$ref: "#/components/schemas/BackupDestination"}
     UnreadableFile:
       type: object
-      additionalProperties: false
       required: [path, error]
       properties:
         path: {type: string}
@@ -2879,7 +2821,6 @@ components:
     BackupDestination:
       type: object
       description: The store of the scheduled backups.
-      additionalProperties: false
       required: [location, ranges]
       properties:
         location: {type: string}
@@ -2888,7 +2829,6 @@ components:
     BackupRange:
       type: object
       description: A full backup and its increments.
-      additionalProperties: false
       required: [cluster_id, from, to, from_index, to_index, increments, size_bytes]
       properties:
         cluster_id: {type: string}
@@ -2912,15 +2852,13 @@ components:
         with_acl: {type: boolean, description: "Also replace tokens, policies and login rules. This needs `acl: write`."}
     RestoreProgress:
       type: object
-      additionalProperties: false
       required: [phase]
       properties:
-        phase: {type: string, enum: [none, replicating, verifying, building, finishing]}
+        phase: {type: string, description: "Known values: `none`, `replicating`, `verifying`, `building`, `finishing`."}
         done_bytes: {type: integer, format: int64, description: "The part of the backup that this phase has processed, rounded up to 512 KiB."}
         total_bytes: {type: integer, format: int64, description: "The size of the backup, rounded up to 512 KiB."}
     RestoreResult:
       type: object
-      additionalProperties: false
       required: [message, duration_ms, index, backup, acl]
       properties:
         message: {type: string}
@@ -2932,7 +2870,6 @@ components:
     RestoredAcl:
       type: object
       description: The numbers of tokens and policies in the backup, and whether they were restored.
-      additionalProperties: false
       required: [tokens, policies, restored]
       properties:
         tokens: {$ref: "#/components/schemas/Count"}
@@ -2943,7 +2880,6 @@ components:
     Export:
       type: object
       description: "`kv_base64` has the keys that are not UTF-8, in base64. `nodes` must precede `services`."
-      additionalProperties: false
       properties:
         kv: {type: object, additionalProperties: {$ref: "#/components/schemas/ExportedValue"}}
         kv_base64: {type: object, additionalProperties: {$ref: "#/components/schemas/ExportedValue"}}
@@ -2953,7 +2889,6 @@ components:
       oneOf: [{type: string}, {$ref: "#/components/schemas/ExportedEntry"}]
     ExportedEntry:
       type: object
-      additionalProperties: false
       required: [value]
       properties:
         value: {type: string}
@@ -2963,7 +2898,6 @@ components:
     ExportedCheck:
       type: object
       description: Without the permission to register the check, an export omits `headers`, `body` and `extra`.
-      additionalProperties: false
       properties:
         <<: *checkDefinition
         output: {type: string, description: Only for a passive check.}
@@ -2980,7 +2914,6 @@ components:
     ExportedNode:
       type: object
       description: A node of /v1/catalog/register, or a member that has checks.
-      additionalProperties: false
       properties:
         member: {type: boolean}
         address: {type: string}
@@ -2990,7 +2923,6 @@ components:
         checks: {type: array, items: {$ref: "#/components/schemas/ExportedCheck"}}
     ExportedInstance:
       type: object
-      additionalProperties: false
       properties: &exportedInstance
         <<: *registration
         data: {type: string, description: Opaque data. An instance without it needs `address` and `port`.}
@@ -3002,20 +2934,17 @@ components:
         local_id: {type: string, description: "The id on the node, if it differs from `id`."}
         weights:
           type: object
-          additionalProperties: false
           properties: {passing: {type: integer, minimum: 0}, warning: {type: integer, minimum: 0}}
         extra: {type: string, description: JSON with further fields of a registration through /v1.}
     ExportedService:
       type: object
       description: A service is one instance, or it has `instances`. The other fields then repeat the first instance.
-      additionalProperties: false
       properties:
         <<: *exportedInstance
         name: {type: string}
         instances: {type: array, items: {$ref: "#/components/schemas/ExportedInstance"}}
     Imported:
       type: object
-      additionalProperties: false
       required: [message, kv, services, skipped]
       properties:
         message: {type: string}
@@ -3026,14 +2955,13 @@ components:
 
     # Cluster
     Term: {type: integer, format: int64, minimum: 0, description: A term of Raft.}
-    NodeState: {type: string, enum: [leader, follower, candidate, shutdown, removed, diverged]}
+    NodeState: {type: string, description: "Known values: `leader`, `follower`, `candidate`, `shutdown`, `removed`, `diverged`."}
     RaftAddress: {type: string, description: "The `host:port` for traffic between nodes."}
     ApiAddress: {type: string, description: "`host:port`, or `https://host:port` if the API uses HTTPS."}
     Incarnation: {type: string, description: The id of a node's data directory.}
     FailureTolerance: {type: integer, description: The number of further voters that may fail.}
     ClusterStatus:
       type: object
-      additionalProperties: false
       required: [
         cluster_id, node_id, state, leader_id, leader_addr, term, commit_index, applied_index, peers, failure_tolerance,
         last_log_term, last_log_index, address, api_address, incarnation, has_state, bootstrap_expect, tls, version,
@@ -3064,7 +2992,6 @@ components:
     BackupStatus:
       type: object
       description: The state of the scheduled backups. It is absent if no member that responds has a schedule.
-      additionalProperties: false
       properties:
         node: {type: string, description: The id of the node that should save them.}
         recovery_point: {type: string, format: date-time, description: The destination has all writes up to this time.}
@@ -3072,7 +2999,6 @@ components:
         error: {type: string, description: "Why backups fail, are late, or have no node that saves them."}
     Peer:
       type: object
-      additionalProperties: false
       required: [
         id, address, api_address, voter, leader, last_contact_ms, applied_index, healthy, behind, version, format, diverged,
         last_log_term, last_log_index, disk_full, history_seconds, history_quiet_seconds, history_shortened,
@@ -3108,13 +3034,11 @@ components:
         unreachable: {type: boolean, description: The member did not respond within a second.}
     PeerList:
       type: object
-      additionalProperties: false
       required: [peers]
       properties:
         peers: {type: array, items: {$ref: "#/components/schemas/Peer"}}
     Leader:
       type: object
-      additionalProperties: false
       required: [leader_id, leader_addr, api_address]
       properties:
         leader_id: {type: string}
@@ -3122,7 +3046,6 @@ components:
         api_address: {$ref: "#/components/schemas/ApiAddress"}
     Digest:
       type: object
-      additionalProperties: false
       required: [index, digest, records]
       properties:
         index: {$ref: "#/components/schemas/Index"}
@@ -3154,7 +3077,6 @@ components:
         format: {type: integer, description: The newest log format that the node reads. Only nodes send it.}
     Joined:
       type: object
-      additionalProperties: false
       required: [message, cluster_id, node_id, leader_id, voter]
       properties:
         message: {type: string}
@@ -3166,7 +3088,6 @@ components:
         skipped: {type: string, description: Only in the response to `rejoin`.}
     MemberRemoved:
       type: object
-      additionalProperties: false
       required: [message, node_id]
       properties:
         message: {type: string}
@@ -3178,14 +3099,12 @@ components:
         to: {type: string, description: The id of the new leader. The default is the voter with the longest log.}
     Transferred:
       type: object
-      additionalProperties: false
       required: [message, leader_id]
       properties:
         message: {type: string}
         leader_id: {type: string}
     SnapshotTaken:
       type: object
-      additionalProperties: false
       required: [message, index, duration_ms]
       properties:
         message: {type: string}
@@ -3203,7 +3122,6 @@ components:
         value: {$ref: "#/components/schemas/FirstMembers"}
     BootstrapVote:
       type: object
-      additionalProperties: false
       required: [node_id, incarnation, api_address, ok, has_state, promised, accepted, decided]
       properties:
         node_id: {type: string}
@@ -3218,21 +3136,18 @@ components:
         decided: {type: boolean}
     Ballot:
       type: object
-      additionalProperties: false
       required: [round, node]
       properties:
         round: {$ref: "#/components/schemas/Count"}
         node: {type: string}
     FirstMembers:
       type: object
-      additionalProperties: false
       required: [cluster_id, members]
       properties:
         cluster_id: {type: string}
         members: {type: array, items: {$ref: "#/components/schemas/FirstMember"}}
     FirstMember:
       type: object
-      additionalProperties: false
       required: [id, address, api_address]
       properties:
         id: {type: string}
@@ -3247,7 +3162,6 @@ components:
       description: |
         A name that is empty, ends in `/` or follows `prefix:` is a prefix. Any other name, and any name after `key:`, is exact. The most
         specific rule decides. Without a rule, access is denied. There are no wildcards: a name with `*` or `?` needs `key:`.
-      additionalProperties: false
       properties:
         keys: {type: object, additionalProperties: {$ref: "#/components/schemas/Level"}}
         services: {type: object, additionalProperties: {$ref: "#/components/schemas/Level"}}
@@ -3263,7 +3177,6 @@ components:
         acl: {$ref: "#/components/schemas/Level"}
     Access:
       type: object
-      additionalProperties: false
       required: [enabled, rules]
       properties:
         enabled: {type: boolean, description: Whether the node requires tokens.}
@@ -3290,7 +3203,6 @@ components:
         address: {type: string}
     HostState:
       type: object
-      additionalProperties: false
       required: [alive, datacenter, version]
       properties:
         alive: {type: boolean, description: False if the lease has expired and was not renewed.}
@@ -3302,7 +3214,6 @@ components:
     HostRecords:
       type: object
       description: A fingerprint of each record by its id. It is missing if the request has the same version.
-      additionalProperties: false
       required: [instances, checks]
       properties:
         instances: {type: object, additionalProperties: {type: string}}
@@ -3330,7 +3241,6 @@ components:
         rules: {$ref: "#/components/schemas/Rules"}
     Policy:
       type: object
-      additionalProperties: false
       required: [name, rules, modify_index]
       properties:
         name: {type: string}
@@ -3343,7 +3253,6 @@ components:
         author: {$ref: "#/components/schemas/Author"}
     PolicyList:
       type: object
-      additionalProperties: false
       required: [policies]
       properties:
         policies: {type: array, items: {$ref: "#/components/schemas/Policy"}}
@@ -3367,7 +3276,6 @@ components:
         policies: {type: array, items: {type: string}}
     Token:
       type: object
-      additionalProperties: false
       required: [id, name, policies, create_index, modify_index]
       properties:
         id: {type: string}
@@ -3386,7 +3294,6 @@ components:
           additionalProperties: {$ref: "#/components/schemas/Rules"}
     TokenList:
       type: object
-      additionalProperties: false
       required: [tokens]
       properties:
         tokens: {type: array, items: {$ref: "#/components/schemas/Token"}}
@@ -3425,7 +3332,6 @@ components:
         lifetime: {$ref: "#/components/schemas/Duration"}
     LoginRule:
       type: object
-      additionalProperties: false
       required: [name, issuer, audience, claims, name_claim, policies, lifetime, modify_index]
       properties:
         name: {type: string}
@@ -3443,13 +3349,11 @@ components:
         author: {$ref: "#/components/schemas/Author"}
     LoginRuleList:
       type: object
-      additionalProperties: false
       required: [rules]
       properties:
         rules: {type: array, items: {$ref: "#/components/schemas/LoginRule"}}
     AclDeleted:
       type: object
-      additionalProperties: false
       required: [message, id]
       properties:
         message: {type: string}
@@ -3468,7 +3372,6 @@ components:
         level: {$ref: "#/components/schemas/Level"}
     Decision:
       type: object
-      additionalProperties: false
       required: [allowed, because]
       properties:
         allowed: {type: boolean}
@@ -3478,7 +3381,6 @@ components:
     DiskUsage:
       type: object
       description: Bytes on disk, by part.
-      additionalProperties: false
       required: [sst, vlog, mem, history, raft, snapshots, backups]
       properties:
         sst: {type: integer, format: int64}
@@ -3490,7 +3392,6 @@ components:
         backups: {type: integer, format: int64}
     LogLevel:
       type: object
-      additionalProperties: false
       required: [level]
       properties:
         level: {type: string, enum: [trace, debug, info, warn, error]}
@@ -3503,7 +3404,6 @@ components:
         prefix: {type: string, description: Drop only the history of the keys with this prefix.}
     Maintenance:
       type: object
-      additionalProperties: false
       required: [message, before, reclaimed_bytes, duration_ms]
       properties:
         message: {type: string}
@@ -3517,7 +3417,6 @@ components:
     DroppedHistory:
       type: object
       description: What a drop has removed from the history of this node.
-      additionalProperties: false
       required: [changes, message]
       properties:
         changes: {type: integer, format: int64, description: The number of writes and deletions of keys.}
@@ -3537,13 +3436,11 @@ components:
             type: {type: string, enum: [badger]}
     Configured:
       type: object
-      additionalProperties: false
       required: [message, persistence]
       properties:
         message: {type: string}
         persistence:
           type: object
-          additionalProperties: false
           required: [enabled, type]
           properties:
             enabled: {type: boolean}
@@ -3552,7 +3449,6 @@ components:
     Synced:
       type: object
       description: A node whose data is already on disk returns only `message`.
-      additionalProperties: false
       required: [message]
       properties:
         message: {type: string}
@@ -3563,21 +3459,19 @@ components:
         duration_ms: {type: integer, format: int64}
     Health:
       type: object
-      additionalProperties: false
       required: [status, persistence, raft]
       properties:
-        status: {type: string, enum: [healthy, degraded, unhealthy]}
+        status: {type: string, description: "Known values: `healthy`, `degraded`, `unhealthy`."}
         reason: {type: string}
         warnings: {type: array, items: {type: string}, description: "Unsafe or ineffective parts of the configuration, certificates that expire within 14 days, and a disk or a registry that is almost full."}
         persistence: {$ref: "#/components/schemas/PersistenceHealth"}
         raft: {$ref: "#/components/schemas/RaftHealth"}
     PersistenceHealth:
       type: object
-      additionalProperties: false
       required: [enabled, type, healthy, disk_usage_bytes, disk, num_keys, num_services, registry_bytes, registry_quota_bytes, history]
       properties:
         enabled: {type: boolean}
-        type: {type: string, enum: [badger, memory]}
+        type: {type: string, description: "Known values: `badger`, `memory`."}
         healthy: {type: boolean}
         disk_usage_bytes: {type: integer, format: int64, description: The size of the data directory.}
         disk: {$ref: "#/components/schemas/DiskUsage"}
@@ -3589,7 +3483,6 @@ components:
     History:
       type: object
       description: The past that watches, reads with `at` and increments can reach.
-      additionalProperties: false
       required: [oldest_index, seconds, quiet_oldest_index, quiet_seconds, shortened, bytes, limit_bytes, retention_seconds,
         fetching, full_backup_index, increment_possible]
       properties:
@@ -3606,7 +3499,6 @@ components:
         increment_possible: {type: boolean, description: Whether the history reaches back to the newest full backup.}
     RaftHealth:
       type: object
-      additionalProperties: false
       required: [healthy, node_id, state, leader_id, term, commit_index, applied_index, last_contact_ms, failure_tolerance]
       properties:
         healthy: {type: boolean}
@@ -3620,13 +3512,11 @@ components:
         failure_tolerance: {$ref: "#/components/schemas/FailureTolerance"}
     Probe:
       type: object
-      additionalProperties: false
       required: [status]
       properties:
-        status: {type: string, enum: [ready, alive]}
+        status: {type: string, description: "Known values: `ready`, `alive`."}
     Welcome:
       type: object
-      additionalProperties: false
       required: [message, version]
       properties:
         message: {type: string}

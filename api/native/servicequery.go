@@ -91,8 +91,12 @@ func (h serviceHandlers) list(r *api.Request) error {
 	if err != nil {
 		return err
 	}
+	field := "services"
+	if detail {
+		field = "details" // each field has one type, for generated clients
+	}
 	return r.Respond(h.registry.Reader, registry.ListQuery(o, selection, !detail), nil, func(v *registry.View) error {
-		return jsonbody.AppendArray(r, "services", func(list *jsonbody.Array) (err error) {
+		return jsonbody.AppendArray(r, field, func(list *jsonbody.Array) (err error) {
 			for s := range v.Services() {
 				instances := v.Select(s.Name, selection)
 				if _, ok := first(instances); !ok {

@@ -69,7 +69,7 @@ func TestReadsLeaveOutWhatATokenMayNotRead(t *testing.T) {
 		}
 	}
 	batch := s.Post("/batch/get", `{"keys":["app/a","app/none","app/secret/b","names/a","none"]}`, "X-Konsul-Token", secret).Want(200)
-	if want := `{"found":{"app/a":"value of app/a"},"not_found":["app/none"],`; !strings.HasPrefix(string(batch.Body), want) {
+	if want := `{"found":{"app/a":{"value":"value of app/a"}},"not_found":["app/none"],`; !strings.HasPrefix(string(batch.Body), want) {
 		t.Errorf("%s", batch.Body)
 	}
 	for _, target := range []string{

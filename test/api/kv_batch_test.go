@@ -19,18 +19,26 @@ func TestBatch(t *testing.T) {
 		t.Fatalf("%s", set.Body)
 	}
 	got := s.Post("/batch/get", `{"keys":["a","b","none","a","none"]}`).Want(200)
-	want := `{"found":{"a":"1","b":{"encoding":"base64","value":"/w=="}},"not_found":["none"],"index":` + fmt.Sprint(got.Index()) + "}\n"
+	want := `{"found":{"a":{"value":"1"},"b":{"value":"/w==","encoding":"base64"}},"not_found":["none"],"index":` + fmt.Sprint(got.Index()) + "}\n"
 	if string(got.Body) != want {
 		t.Fatalf("%s, want %s", got.Body, want)
 	}
 	s.Put("/kv/a", "2").Want(200)
 	past := s.Post(fmt.Sprintf("/batch/get?at=%d", set.Index()), `{"keys":["a"]}`).Want(200)
-	if past.Object()["found"].(map[string]any)["a"] != "1" {
+	if foundBy(t, past)["a"].Value != "1" {
 		t.Fatalf("%s", past.Body)
 	}
 	if del := s.Post("/batch/delete", `{"keys":["a","b","a","none"]}`).Want(200); del.Uint("count") != 4 || del.Uint("deleted") != 2 {
 		t.Fatalf("%s", del.Body)
 	}
+}
+
+// foundBy returns the values in a response of /batch/get.
+func foundBy(t *testing.T, a *apitest.Response) map[string]shownEntry {
+	t.Helper()
+	var body struct{ Found map[string]shownEntry }
+	apitest.Parse(t, a.Body, &body)
+	return body.Found
 }
 
 func TestBatchKeysInBase64(t *testing.T) {
@@ -40,9 +48,10 @@ func TestBatchKeysInBase64(t *testing.T) {
 	if got := s.Get("/kv/%FF").Want(200); got.String("value") != "x" {
 		t.Fatalf("%s", got.Body)
 	}
-	got := s.Post("/batch/get", `{"keys_encoding":"base64","keys":["/w==","YQ==","/g=="]}`).Want(200).Object()
-	if f := got["found"].(map[string]any); f["/w=="] != "x" || f["YQ=="] != "y" || got["keys_encoding"] != "base64" || got["not_found"].([]any)[0] != "/g==" {
-		t.Fatalf("%v", got)
+	got := s.Post("/batch/get", `{"keys_encoding":"base64","keys":["/w==","YQ==","/g=="]}`).Want(200)
+	want := `{"found":{"/w==":{"value":"x"},"YQ==":{"value":"y"}},"not_found":["/g=="],"keys_encoding":"base64",`
+	if !strings.HasPrefix(string(got.Body), want) {
+		t.Fatalf("%s, want %s", got.Body, want)
 	}
 	if d := s.Post("/batch/delete", `{"keys_encoding":"base64","keys":["/w=="]}`).Want(200).Uint("deleted"); d != 1 {
 		t.Fatalf("deleted %d", d)
@@ -60,9 +69,9 @@ func TestBatchGetStreams(t *testing.T) {
 		keys = append(keys, k)
 	}
 	body, _ := json.Marshal(map[string]any{"keys": keys})
-	found := s.Post("/batch/get", string(body)).Want(200).Object()["found"].(map[string]any)
+	found := foundBy(t, s.Post("/batch/get", string(body)).Want(200))
 	for _, k := range keys {
-		if found[k] != value {
+		if found[k].Value != value {
 			t.Fatalf("%s differs", k)
 		}
 	}
@@ -103,10 +112,9 @@ func TestBatchGetIsBounded(t *testing.T) {
 	if a.Uint("limit") != 8<<20 {
 		t.Errorf("%s", a.Body)
 	}
-	var b struct{ Found map[string]string }
-	apitest.Parse(t, s.Post("/batch/get", `{"keys":[`+strings.Join(keys[:16], ",")+`]}`).Want(200).Body, &b)
-	if len(b.Found) != 16 || b.Found["k15"] != value {
-		t.Errorf("%d keys", len(b.Found))
+	found := foundBy(t, s.Post("/batch/get", `{"keys":[`+strings.Join(keys[:16], ",")+`]}`).Want(200))
+	if len(found) != 16 || found["k15"].Value != value {
+		t.Errorf("%d keys", len(found))
 	}
 }
 

@@ -33,7 +33,7 @@ func TestTxn(t *testing.T) {
 		`{"op":"set","key":"p/1","modify_index":%d,"create_index":%d},`+
 		`{"op":"get","key":"p/1","found":true,"value":"/w==","encoding":"base64","create_index":%d,"modify_index":%d,"flags":0`+when+`},`+
 		`{"op":"set","key":"/w==","key_encoding":"base64","modify_index":%d,"create_index":%d},`+
-		`{"op":"delete_prefix","key":"p/","deleted":1}]}`+"\n", i, i, a, a, i, i, i, i, i, i, i)
+		`{"op":"delete_prefix","key":"p/","count":1}]}`+"\n", i, i, a, a, i, i, i, i, i, i, i)
 	if string(res.Body) != want {
 		t.Fatalf("got  %s\nwant %s", res.Body, want)
 	}

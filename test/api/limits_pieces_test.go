@@ -2,7 +2,6 @@ package api_test
 
 import (
 	"encoding/base64"
-	"encoding/json"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -44,14 +43,7 @@ func TestLargeValuesComeWhole(t *testing.T) {
 			apitest.Parse(t, s.Get("/kv/k").Want(200).Body, &entry)
 			var list struct{ Entries []shownEntry }
 			apitest.Parse(t, s.Get("/kv?prefix=&values=true").Want(200).Body, &list)
-			var found struct{ Found map[string]json.RawMessage }
-			apitest.Parse(t, s.Post("/batch/get", `{"keys":["k"]}`).Want(200).Body, &found)
-			item := shownEntry{}
-			if raw := found.Found["k"]; raw[0] == '"' {
-				apitest.Parse(t, raw, &item.Value)
-			} else {
-				apitest.Parse(t, raw, &item)
-			}
+			item := foundBy(t, s.Post("/batch/get", `{"keys":["k"]}`).Want(200))["k"]
 			s.Delete("/kv/k").Want(200)
 			apitest.Parse(t, []byte(w.Next().Data), &event)
 			var deleted struct{ Prev shownEntry }

@@ -36,7 +36,7 @@ func TestServiceResponses(t *testing.T) {
 	if a := s.Get("/services/web").Want(200); a.String("expires_in") != "30s" || a.Uint("modify_index") != index {
 		t.Fatalf("a heartbeat is no change: %s", a.Body)
 	}
-	if a := s.Get("/services?detail=true").Want(200); string(a.Body) != `{"services":[`+strings.TrimSuffix(strings.Replace(want, "20s", "30s", 2), "\n")+"]}\n" {
+	if a := s.Get("/services?detail=true").Want(200); string(a.Body) != `{"details":[`+strings.TrimSuffix(strings.Replace(want, "20s", "30s", 2), "\n")+"]}\n" {
 		t.Fatalf("%s", a.Body)
 	}
 	again := s.PutJSON("/services/web", `{"address":"10.0.0.2","port":0}`).Want(200)
@@ -142,7 +142,7 @@ func TestServiceSelection(t *testing.T) {
 			t.Errorf("%s: names %q, want %q", c.query, got, c.names)
 		}
 	}
-	detail := s.Get("/services?detail&healthy&tag=prod").Want(200).Object()["services"].([]any)
+	detail := s.Get("/services?detail&healthy&tag=prod").Want(200).Object()["details"].([]any)
 	if len(detail) != 2 || len(detail[1].(map[string]any)["instances"].([]any)) != 2 {
 		t.Fatalf("%v", detail)
 	}
@@ -477,7 +477,7 @@ func TestManyServices(t *testing.T) {
 	if n := len(serviceNames(s.Get("/services").Want(200))); n != 300 {
 		t.Fatalf("%d names", n)
 	}
-	if n := len(s.Get("/services?detail=true").Want(200).Object()["services"].([]any)); n != 300 {
+	if n := len(s.Get("/services?detail=true").Want(200).Object()["details"].([]any)); n != 300 {
 		t.Fatalf("%d services", n)
 	}
 	small := apitest.Start(t, apitest.Config{}, apitest.NewLocal(t), nil)

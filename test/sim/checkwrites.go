@@ -289,7 +289,7 @@ func expectedResults(txn *command.Txn, o outcome) []entry {
 		case command.Op_DELETE:
 			e.Deleted = r.Found
 		case command.Op_DELETE_PREFIX:
-			e.Deleted, deleted = float64(deleted[0]), deleted[1:]
+			e.Count, deleted = deleted[0], deleted[1:]
 		}
 		results = append(results, e)
 	}

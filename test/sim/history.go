@@ -190,6 +190,7 @@ type entry struct {
 	Session     string   `json:"session"`
 	Time        wallTime `json:"time"`
 	Author      string   `json:"author"`
-	// Deleted is a bool for one key, and a float64 for a prefix.
-	Deleted any `json:"deleted"`
+	// Deleted is the result of the deletion of a key, and Count that of a prefix.
+	Deleted bool   `json:"deleted"`
+	Count   uint64 `json:"count"`
 }

@@ -122,18 +122,17 @@ func ExpiresIn(r *api.Request, rec *record.KV) (left time.Duration, expires bool
 	return left.Truncate(time.Millisecond), true
 }
 
-// Item appends a value of a batch to r.Out: a string, or an object if it is in base64.
+// Item appends a value of a batch to r.Out, as an object with the fields "value" and "encoding".
 func Item(r *api.Request, value []byte) error {
-	coded := !utf8.Valid(value)
-	if coded {
-		r.Out = append(r.Out, `{"encoding":"base64","value":`...)
-	}
-	if _, err := Text(r, value, r.Push); err != nil {
+	r.Out = append(r.Out, `{"value":`...)
+	coded, err := Text(r, value, r.Push)
+	if err != nil {
 		return err
 	}
 	if coded {
-		r.Out = append(r.Out, '}')
+		r.Out = append(r.Out, `,"encoding":"base64"`...)
 	}
+	r.Out = append(r.Out, '}')
 	return r.Push()
 }
 

@@ -81,11 +81,11 @@ func inBatch(t *testing.T, to, from *harness.Node, key, value string) {
 	t.Helper()
 	wantStatus(t, 200)(to.Post(testkit.Context(t), "/batch/set", map[string]any{"items": map[string]string{key: value}}))
 	var got struct {
-		Found    map[string]string `json:"found"`
-		NotFound []string          `json:"not_found"`
+		Found    map[string]struct{ Value string } `json:"found"`
+		NotFound []string                          `json:"not_found"`
 	}
 	a := wantStatus(t, 200)(from.Post(testkit.Context(t), "/batch/get", map[string]any{"keys": []string{key, key + "x"[:min(1, 4096-len(key))]}}))
-	if err := a.JSON(&got); err != nil || got.Found[key] != value {
+	if err := a.JSON(&got); err != nil || got.Found[key].Value != value {
 		t.Fatalf("batch/get: %s %v", a.Body, err)
 	}
 	a = wantStatus(t, 200)(from.Post(testkit.Context(t), "/batch/delete", map[string]any{"keys": []string{key}}))

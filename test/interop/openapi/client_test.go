@@ -30,6 +30,7 @@ func init() {
 }
 
 // checkedClient validates each request and response against the document that the node serves.
+// Unlike a user's client, it refuses fields and values that the document lacks.
 type checkedClient struct {
 	t      *testing.T
 	server *apitest.Server
@@ -44,8 +45,8 @@ type checkedClient struct {
 
 func newCheckedClient(t *testing.T, s *apitest.Server) *checkedClient {
 	t.Helper()
-	doc, err := openapi3.NewLoader().LoadFromData(s.Get("/openapi.json").Want(200).Body)
-	require.NoError(t, err)
+	doc := loadDocument(t, s)
+	closeSchemas(doc)
 	c := &checkedClient{t: t, server: s, doc: doc, routes: map[string]*routers.Route{}, mux: chi.NewMux(), seen: map[string]bool{}}
 	for path, item := range doc.Paths.Map() {
 		pattern := strings.Replace(path, "{key}", "*", 1) // a key may have slashes

@@ -49,7 +49,6 @@ func TestOpenAPIIsComplete(t *testing.T) {
 
 	t.Run("codes", func(t *testing.T) {
 		codes := doc.Components.Schemas["ErrorCode"].Value
-		assert.ElementsMatch(t, slices.Collect(maps.Keys(api.Statuses)), codes.Enum)
 		statuses := map[string]int{}
 		for _, row := range regexp.MustCompile(`\| (\d+) \| (.*) \|`).FindAllStringSubmatch(codes.Description, -1) {
 			for code := range strings.SplitSeq(row[2], ", ") {
@@ -67,12 +66,6 @@ func TestOpenAPIIsComplete(t *testing.T) {
 		for _, name := range names {
 			assert.False(t, seen[name], name)
 			seen[name] = true
-		}
-	})
-
-	t.Run("objects are closed", func(t *testing.T) {
-		for name, schema := range doc.Components.Schemas {
-			checkClosed(t, name, schema.Value)
 		}
 	})
 }
@@ -98,22 +91,6 @@ func checkOperation(t *testing.T, doc *openapi3.T, op *openapi3.Operation, p per
 	}
 }
 
-// checkClosed checks that an object refuses unknown fields, and requires only fields that it has.
-func checkClosed(t *testing.T, name string, s *openapi3.Schema) {
-	t.Helper()
-	if len(s.Properties) > 0 {
-		assert.Equal(t, new(false), s.AdditionalProperties.Has, "%s needs additionalProperties: false", name)
-	}
-	for _, field := range s.Required {
-		assert.Contains(t, s.Properties, field, name)
-	}
-	for field, property := range s.Properties {
-		if property.Ref == "" {
-			checkClosed(t, name+"."+field, property.Value)
-		}
-	}
-}
-
 // The validation detects each kind of difference between a response and the document.
 func TestOpenAPIRejectsWrongResponses(t *testing.T) {
 	t.Parallel()
@@ -129,6 +106,10 @@ func TestOpenAPIRejectsWrongResponses(t *testing.T) {
 		body := strings.Replace(string(put.Body), wrong.old, wrong.new, 1)
 		assert.ErrorContains(t, c.checkResponse(in, 200, put.Header, []byte(body)), wrong.problem, body)
 	}
+	assert.ErrorContains(t, c.checkResponse(in, 400, put.Header, []byte(`{"error":"","code":"new"}`)), "code new")
+	log := c.do(200, "GET /changes", "")
+	unknown := strings.Replace(string(log.Body), `"created"`, `"renamed"`, 1)
+	assert.ErrorContains(t, c.checkResponse(c.request("GET /changes", ""), 200, log.Header, []byte(unknown)), "kind")
 	assert.ErrorContains(t, c.checkResponse(in, 201, put.Header, put.Body), "status 201")
 	put.Header.Del("X-Konsul-Index")
 	put.Header.Set("X-Konsul-Other", "1")

@@ -141,7 +141,7 @@ n3        10.0.0.3:7000                 non-voter  no       -        -          
 		"list values":      {args: "kv list --values", response: map[string]string{"GET /kv?limit=200&values=true": "200 {\"entries\":[" + entry + "],\"next\":null}"}, out: "k  \"v\\x00<\"\n"},
 		"list values json": {args: "kv list --values --json", response: map[string]string{"GET /kv?limit=200&values=true": "200 {\"entries\":[" + entry + "],\"next\":null}"}, out: "[\n  " + entry + "\n]\n"},
 		"txn": {args: "txn -", stdin: `{"then":[]}`, response: map[string]string{"POST /txn": `200 {"succeeded":true,"index":5,"results":[{"op":"get","key":"k","found":true,"value":"v"},
-			{"op":"set","key":"l","modify_index":5,"create_index":5},{"op":"delete_prefix","key":"p","deleted":3},{"op":"get","key":"m","found":false}]}`},
+			{"op":"set","key":"l","modify_index":5,"create_index":5},{"op":"delete_prefix","key":"p","count":3},{"op":"get","key":"m","found":false}]}`},
 			body: `{"then":[]}`, out: "\"then\" ran (index 5)\n0:  k = v\n1:  l is set\n2:  3 deleted\n3:  nothing there\n"},
 		"txn json": {args: "txn - --json", stdin: `{}`, response: map[string]string{"POST /txn": `200 {"succeeded":false,"index":5,"results":[{"op":"delete","key":"k","deleted":true}]}`},
 			out: `{"succeeded":false,"index":5,"results":[{"op":"delete","key":"k","deleted":true}]}` + "\n"},

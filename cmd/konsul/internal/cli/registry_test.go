@@ -24,7 +24,7 @@ func TestRegistryOutput(t *testing.T) {
 web-1  10.0.0.7:80  unhealthy (http critical)  12.3s       a,b   y=2,z=1  n1
 web-2  [::1]:8080   healthy                    -           -     -        n1
 `
-	all := `200 {"services":[{"name":"web","id":"web-1","instances":[` + instance + "," + other + `]}]}`
+	all := `200 {"details":[{"name":"web","id":"web-1","instances":[` + instance + "," + other + `]}]}`
 	for name, tc := range map[string]struct {
 		args, line, response, body, out string
 	}{

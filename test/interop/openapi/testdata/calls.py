@@ -12,7 +12,7 @@ from konsulapi.api.data import download_backup, export_data, import_data, upload
 from konsulapi.api.keys import add, get_key, list_changes, list_keys, put_key, watch
 from konsulapi.api.services import get_service, list_services, register_instance
 from konsulapi.api.sessions import create_session
-from konsulapi.models import CheckDefinition, Entry, Folder, Put, Registration
+from konsulapi.models import CheckDefinition, Put, Registration
 from konsulapi.types import File
 
 url = os.environ["KONSUL_HTTP_ADDR"]
@@ -30,7 +30,8 @@ assert ": watching" in watch.sync(client=c, prefix="", wait="10ms")
 
 put_key.sync("bytes", client=c, body=File(io.BytesIO(b"\x00\xff")))
 assert base64.b64decode(get_key.sync("bytes", client=c).value) == b"\x00\xff"
-assert [type(e) for e in list_keys.sync(client=c, values=True, separator="/").entries] == [Folder, Entry]
+folder, binary = list_keys.sync(client=c, values=True, separator="/").entries
+assert folder.prefix and base64.b64decode(binary.value) == b"\x00\xff"
 assert add.sync(client=c, key="n", delta=-7).sum_ == -7
 
 session = create_session.sync(client=c).id
@@ -40,7 +41,7 @@ assert put_key.sync("lock", client=c, release=session).message == "lock released
 web = Registration(address="127.0.0.1", port=80, tags=["a", "b"], checks=[CheckDefinition(ttl="1h")])
 register_instance.sync("web", client=c, body=web)
 assert get_service.sync("web", client=c, tag=["a", "b"]).instances[0].port == 80
-assert list_services.sync(client=c, detail=True).services[0].name == "web"
+assert list_services.sync(client=c, detail=True).details[0].name == "web"
 
 # Every module can be imported, and every read without required arguments decodes its response.
 for file in pathlib.Path(__file__).parent.glob("konsulapi/api/*/[a-z]*.py"):

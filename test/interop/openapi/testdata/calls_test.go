@@ -65,6 +65,42 @@ func TestCalls(t *testing.T) {
 		require.NotNil(t, entry.ExpiresIn)
 	})
 
+	t.Run("put, get, list, transaction and delete", func(t *testing.T) {
+		put := must(c.PutKeyWithResponse(ctx, "app/db/host", nil, Put{Value: "a"})).JSON200
+		must(c.PutKeyWithResponse(ctx, "app/db/pool/size", nil, Put{Value: "5"}))
+		require.Equal(t, "a", get("app/db/host", nil).Value)
+
+		list := &ListKeysParams{Prefix: new("app/db/"), Values: new(true), Separator: new("/")}
+		entries := *must(c.ListKeysWithResponse(ctx, list)).JSON200.Entries
+		require.Len(t, entries, 2)
+		require.Equal(t, "a", *entries[0].Value)
+		require.Equal(t, put.ModifyIndex, *entries[0].ModifyIndex)
+		require.Equal(t, PageEntry{Key: "app/db/pool/", Prefix: new(true)}, entries[1])
+
+		txn := Txn{Then: &[]Operation{
+			{Op: "set", Key: "app/db/host", Value: new("b")}, {Op: "get", Key: "app/db/host"},
+			{Op: "delete", Key: "app/db/host"}, {Op: "delete_prefix", Key: "app/db/"},
+		}}
+		results := must(c.TransactionWithResponse(ctx, nil, txn)).JSON200.Results
+		require.Equal(t, "b", *results[1].Value)
+		require.True(t, *results[2].Deleted)
+		require.EqualValues(t, 1, *results[3].Count)
+
+		require.False(t, must(c.DeleteKeyWithResponse(ctx, "app/db/host", nil)).JSON200.Deleted)
+		require.Zero(t, *must(c.DeletePrefixWithResponse(ctx, &DeletePrefixParams{Prefix: list.Prefix})).JSON200.Deleted)
+	})
+
+	t.Run("batches and bulk requests", func(t *testing.T) {
+		must(c.PutKeyWithResponse(ctx, "app/batch", nil, Put{Value: "1"}))
+		found := must(c.BatchGetWithResponse(ctx, nil, BatchKeys{Keys: []string{"app/batch"}})).JSON200.Found
+		require.Equal(t, "1", found["app/batch"].Value)
+
+		gets := Bulk{Ops: []BulkOperation{{Op: "get", Key: new("app/batch")}, {Op: "get", Key: new("app/none")}}}
+		results := must(c.BulkWithResponse(ctx, nil, gets)).JSON200.Results
+		require.Equal(t, "1", *results[0].Body.Value)
+		require.Equal(t, "key_not_found", *results[1].Body.Code)
+	})
+
 	t.Run("bytes", func(t *testing.T) {
 		must(c.PutKeyWithBodyWithResponse(ctx, "app/bytes", nil, octetStream, strings.NewReader("\x00\xff")))
 		require.Equal(t, []byte("\x00\xff"), must(base64.StdEncoding.DecodeString(get("app/bytes", nil).Value)))
@@ -103,6 +139,9 @@ func TestCalls(t *testing.T) {
 		must(c.RegisterInstanceWithResponse(ctx, "web", nil, Registration{Address: "127.0.0.1", Port: 80, Tags: tags}))
 		service := must(c.GetServiceWithResponse(ctx, "web", &GetServiceParams{Tag: tags, Healthy: new(true)})).JSON200
 		require.Len(t, service.Instances, 1)
+		require.Equal(t, &[]string{"web"}, must(c.ListServicesWithResponse(ctx, nil)).JSON200.Services)
+		details := *must(c.ListServicesWithResponse(ctx, &ListServicesParams{Detail: new(true)})).JSON200.Details
+		require.Equal(t, 80, details[0].Instances[0].Port)
 	})
 
 	t.Run("export and backup", func(t *testing.T) {
