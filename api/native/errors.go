@@ -4,11 +4,17 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/sse"
 	"github.com/neogan74/konsul/api/jsonbody"
 )
 
 // sendError implements api.Frontend.Error.
 func sendError(r *api.Request, f api.Failure) (int, api.ContentType) {
+	// An EventSource reconnects after the end of a stream, but never after another status than 200.
+	if f.Status == http.StatusServiceUnavailable && isEventSource(r) {
+		r.Out = sse.AppendError(r.Out, f.Error)
+		return http.StatusOK, api.Events
+	}
 	appendError(r, f)
 	r.Out = append(r.Out, '\n')
 	return f.Status, api.JSON

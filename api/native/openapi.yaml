@@ -556,6 +556,15 @@ paths:
           in: query
           description: Send the changes after this state, or with 0 all changes. The default is the newest index.
           schema: {$ref: "#/components/schemas/Point"}
+        - name: state
+          in: query
+          description: >-
+            Begin with the keys of `prefix`: the event `reset`, a `put` for each key, and `synced`. The stream begins
+            anew in this way whenever changes cannot continue the client's copy. It excludes `from`. `consistency` and
+            `max_stale` need it.
+          schema: {type: boolean}
+        - $ref: "#/components/parameters/Consistency"
+        - $ref: "#/components/parameters/MaxStale"
         - name: wait
           in: query
           required: true
@@ -567,13 +576,14 @@ paths:
         - $ref: "#/components/parameters/InCluster"
         - name: Last-Event-ID
           in: header
-          description: The same as `from`, over which it takes precedence.
-          schema: {$ref: "#/components/schemas/Index"}
+          description: The last `id` of an earlier stream, after which this one continues. It takes precedence over `from`.
+          schema: {type: string}
       responses:
         "200":
           description: |
             Server-sent events, each change once and in order. `event` is the kind, and `data` JSON with the schema that
-            `x-events` names. The stream has a comment at least every 2 s, and ends with `error` or after `wait`.
+            `x-events` names. The stream has a comment or `alive` at least every 2 s, and ends with `error` or after
+            `wait`.
 
             Events with one index are one change. Only the last of them has `last` and an `id`. Apply them together
             when it arrives. To resume, drop the events of an incomplete index and send the last `id`.
@@ -585,6 +595,9 @@ paths:
                 put: {$ref: "#/components/schemas/PutEvent"}
                 delete: {$ref: "#/components/schemas/DeleteEvent"}
                 permissions: {$ref: "#/components/schemas/PermissionsEvent"}
+                reset: {$ref: "#/components/schemas/ResetEvent"}
+                synced: {$ref: "#/components/schemas/SyncedEvent"}
+                alive: {$ref: "#/components/schemas/AliveEvent"}
                 error: {$ref: "#/components/schemas/Error"}
         "410": {$ref: "#/components/responses/Gone"}
         default: {$ref: "#/components/responses/Failure"}
@@ -2532,6 +2545,22 @@ components:
     PutEvent:
       oneOf: [{$ref: "#/components/schemas/Entry"}, {$ref: "#/components/schemas/Instance"}]
     Last: {type: boolean, description: "Only in a watch: true in the last event of an index, and omitted in the others."}
+    ResetEvent:
+      type: object
+      description: A new state begins, and replaces all keys that the client has.
+      required: [index, cluster, partial]
+      properties:
+        index: {$ref: "#/components/schemas/Index"}
+        cluster: {type: string, description: The id of the cluster.}
+        partial: {type: boolean, description: The token may not read every possible key with the prefix.}
+    SyncedEvent:
+      type: object
+      description: The state is complete.
+      required: [index, last]
+      properties:
+        index: {$ref: "#/components/schemas/Index"}
+        last: {$ref: "#/components/schemas/Last"}
+    AliveEvent: {type: object, description: The stream works. It replaces the comment in a watch with `state`.}
     PermissionsEvent:
       type: object
       description: The caller's permissions have changed, so a list may now return other keys.

@@ -40,7 +40,15 @@ func (h watchHandlers) watch(r *api.Request) error {
 	if err != nil {
 		return err
 	}
-	o.From, o.Resume, err = readWatchStart(r)
+	state, err := r.Query.Flag("state")
+	if err != nil {
+		return err
+	}
+	if state {
+		o.State, err = readWatchState(r, o.Subject)
+	} else {
+		o.From, o.Resume, err = readWatchStart(r)
+	}
 	if err != nil {
 		return err
 	}
@@ -81,6 +89,29 @@ func readWatchStart(r *api.Request) (from wire.Point, given bool, err error) {
 		return from, false, apierror.BadRequest("Last-Event-ID must be an index")
 	}
 	return wire.Point{Index: index}, true, nil
+}
+
+// readWatchState returns the options of a watch that begins with the keys of its prefix.
+func readWatchState(r *api.Request, subject watches.Subject) (*watches.StateOptions, error) {
+	if subject != watches.Prefix {
+		return nil, apierror.BadRequest("parameter state needs prefix: follow a key or a service with blocking reads")
+	}
+	if _, given := r.Query.Text("from"); given {
+		return nil, apierror.BadRequest("parameters state and from exclude each other: resume with the header Last-Event-ID")
+	}
+	var read service.ReadOptions
+	err := readConsistency(r, &read)
+	lastID := r.HTTP().Header.Get("Last-Event-ID")
+	return &watches.StateOptions{LastID: lastID, Stale: read.Stale, MaxStale: read.MaxStale}, err
+}
+
+// isEventSource reports whether a request is that of an EventSource for a watch with a state.
+func isEventSource(r *api.Request) bool {
+	if r.HTTP().URL.Path != "/watch" || r.HTTP().Header.Get("Accept") != api.Events[0] {
+		return false
+	}
+	state, _ := r.Query.Flag("state")
+	return state
 }
 
 func readWatchSubject(r *api.Request) (o watches.Options, err error) {

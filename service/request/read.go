@@ -190,17 +190,17 @@ func Wait(ctx context.Context, b *Backend, c *Caller, limit time.Duration, await
 		}
 	}
 	return Block(ctx, c, limit, func(ctx context.Context) error {
-		if err := await(ctx); !changesUnknown(err) {
+		if err := await(ctx); !ChangesUnknown(err) {
 			return err
 		}
 		return nil
 	})
 }
 
-// changesUnknown reports whether a wait has ended because this node lacks the history, or had no
-// time to search it. After the response "unchanged" the client would repeat the request with the
-// same index, and get the same result.
-func changesUnknown(err error) bool {
+// ChangesUnknown reports whether a wait or a watch has ended because this node lacks the history,
+// or had no time to search it. The client must then get the present data, because a request with the
+// same index would have the same result.
+func ChangesUnknown(err error) bool {
 	return errors.Is(err, mvcc.ErrCompacted) || errors.Is(err, fsm.ErrReset) || errors.Is(err, fsm.ErrGap) ||
 		errors.Is(err, fsm.ErrUnsearched)
 }

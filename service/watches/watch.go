@@ -1,5 +1,6 @@
 // Package watches streams the changes of keys and instances that a caller may read. fsm/watch finds
-// the changes; this package chooses the start of a stream, and filters it by permissions.
+// the changes; this package chooses the start of a stream, and filters it by permissions. A watch of
+// a prefix can also begin with its keys; see state.go.
 //
 // This package is not meant for other modules: its API may change in any release.
 package watches
@@ -58,6 +59,8 @@ type Options struct {
 	// the watch starts at or above every acknowledged write.
 	Resume bool
 	From   wire.Point
+	// State, if not nil, makes a watch of a Prefix begin with its keys. It excludes Resume.
+	State *StateOptions
 }
 
 // filter returns the filter of the subject, if the caller may read it.
@@ -88,8 +91,10 @@ func requireAllNodes(c *request.Caller) error {
 type Watch struct {
 	owner      *Watches
 	c          *request.Caller
+	filter     fsm.Filter
 	sub        request.Subscription
 	ofServices bool
+	state      *state // nil without Options.State
 	// ctx is the long context that derives from request.
 	ctx, request context.Context
 	end          func()
@@ -112,24 +117,49 @@ func (s *Watches) Start(ctx context.Context, c *request.Caller, o Options) (_ *W
 	if err != nil {
 		return nil, err
 	}
-	w := &Watch{owner: s, c: c, request: ctx, ofServices: o.Subject == Service || o.Subject == Services}
-	w.complete, err = s.startIndex(ctx, c, o)
-	if err == nil {
-		request.SetPosition(c, request.Position{Index: w.complete, Leader: s.backend.Leader().ID})
-		w.sub, err = s.node.Subscribe(filter, w.complete)
+	w := &Watch{owner: s, c: c, filter: filter, request: ctx, ofServices: o.Subject == Service || o.Subject == Services}
+	if o.State != nil {
+		err = w.startWithState(o.State)
+	} else {
+		err = w.startWithChanges(o)
 	}
 	if err != nil {
 		leave()
 		return nil, err
 	}
-	w.from = w.complete
 	request.ReportPermissions(c)
-	request.DisconnectOnStall(c, w.sub)
 	var cancel context.CancelFunc
 	w.ctx, cancel = request.LongContext(ctx, c)
 	w.end = func() { cancel(); leave() }
 	s.open.Add(1)
 	return w, nil
+}
+
+// startWithChanges subscribes after o.From, or after the newest index.
+func (w *Watch) startWithChanges(o Options) error {
+	index, err := w.owner.startIndex(w.request, w.c, o)
+	if err != nil {
+		return err
+	}
+	request.SetPosition(w.c, request.Position{Index: index, Leader: w.owner.backend.Leader().ID})
+	return w.subscribe(index)
+}
+
+// subscribe makes Next continue after an index.
+func (w *Watch) subscribe(index uint64) error {
+	sub, err := w.owner.node.Subscribe(w.filter, index)
+	if err != nil {
+		return err
+	}
+	if w.sub != nil {
+		w.sub.Close()
+	}
+	request.DisconnectOnStall(w.c, sub)
+	w.sub = sub
+	w.from = index
+	w.complete = index
+	w.last = 0
+	return nil
 }
 
 // Collector returns the metric of the watches that are not closed.
@@ -180,17 +210,24 @@ func (w *Watch) Next(timeout time.Duration) ([]fsm.Event, error) {
 	switch {
 	case err == nil:
 		return events, nil
-	case w.request.Err() != nil:
-		return nil, apierror.ErrClientGone
-	case w.ctx.Err() != nil:
-		return nil, context.Cause(w.ctx)
-	case errors.Is(err, context.DeadlineExceeded):
+	case w.ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded):
 		w.complete = w.sub.Progress()
 		return nil, w.Recheck()
+	}
+	return nil, w.failure(err)
+}
+
+// failure returns the reason for the client if err has ended the watch, and logs a fault of the node.
+func (w *Watch) failure(err error) error {
+	switch {
+	case w.request.Err() != nil:
+		return apierror.ErrClientGone
+	case w.ctx.Err() != nil:
+		return context.Cause(w.ctx)
 	case apierror.Of(w.request, err).Code == "internal":
 		w.owner.backend.Config().Logger.Error("watch failed", "request_id", w.c.RequestID, "error", err)
 	}
-	return nil, err
+	return err
 }
 
 func (w *Watch) nextVisible(ctx context.Context) ([]fsm.Event, error) {
@@ -232,13 +269,19 @@ func (w *Watch) AtStartOfBacklog() bool {
 // Permissions returns the digest of the caller's permissions. Next and Recheck update it.
 func (w *Watch) Permissions() string { return w.c.Identity().Digest() }
 
-// Recheck returns an error if the token no longer allows the watch. A frontend calls it while it
-// sends many events to a slow client.
+// Recheck returns an error if the token no longer allows the watch, or if the client's state is
+// from other permissions. A frontend calls it while it sends many events to a slow client.
 func (w *Watch) Recheck() error {
-	if err := request.Recheck(w.c); err != nil || !w.ofServices {
+	err := request.Recheck(w.c)
+	switch {
+	case err != nil:
 		return err
+	case w.ofServices:
+		return requireAllNodes(w.c)
+	case w.state != nil && w.state.permissions != w.Permissions():
+		return errPermissionsChanged
 	}
-	return requireAllNodes(w.c)
+	return nil
 }
 
 // Previous returns an event with the record that an event of Next has replaced or deleted. ok is

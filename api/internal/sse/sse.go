@@ -3,7 +3,7 @@
 //
 // Only the last event of an index has an id and the field "last". So the last id that a client has
 // received is always that of a complete index, and its automatic resumption repeats an index that
-// was cut off.
+// was cut off. A state counts as one index, whose last event is "synced"; see state.go.
 package sse
 
 import (
@@ -11,7 +11,6 @@ import (
 	"cmp"
 	"errors"
 	"net/http"
-	"strconv"
 	"time"
 
 	"github.com/neogan74/konsul/api"
@@ -53,15 +52,32 @@ func (s *Sender) Send(r *api.Request, w *watches.Watch, o Options) {
 	r.Header()["Cache-Control"] = []string{"no-cache"}
 	r.Header()["X-Accel-Buffering"] = []string{"no"}
 	r.Begin(http.StatusOK, api.Events)
-	st := &stream{Sender: s, r: r, w: w, Options: o, permissions: w.Permissions()}
-	if err := st.run(); err != nil && !errors.Is(err, apierror.ErrClientGone) {
-		r.Out = jsonbody.AppendError(append(r.Out, "event: error\ndata: "...), apierror.Of(r.Context(), err), "")
-		r.Out = append(r.Out, "\n\n"...)
+	run := func() error {
+		st := &stream{Sender: s, r: r, w: w, Options: o, permissions: w.Permissions()}
+		return st.run()
+	}
+	err := run()
+	for w.MustStartOver(err) {
+		err = w.StartOver()
+		if err != nil {
+			break
+		}
+		err = run()
+	}
+	if err != nil && !errors.Is(err, apierror.ErrClientGone) {
+		r.Out = AppendError(r.Out, apierror.Of(r.Context(), err))
 		_ = r.Flush()
 	}
 }
 
-// stream is the response to one watch.
+// AppendError appends the event with which a stream ends.
+func AppendError(dst []byte, e *apierror.Error) []byte {
+	dst = append(dst, "event: error\ndata: "...)
+	dst = jsonbody.AppendError(dst, e, "")
+	return append(dst, "\n\n"...)
+}
+
+// stream is the response to one watch, until it ends or starts over.
 type stream struct {
 	*Sender
 	Options
@@ -77,9 +93,9 @@ type stream struct {
 
 // run returns the reason why the stream ends; nil after End.
 func (s *stream) run() error {
-	s.append(": watching\n")
-	s.id(s.w.Complete())
-	s.append("\n")
+	if err := s.begin(); err != nil {
+		return err
+	}
 	for s.r.Flush() == nil {
 		if s.finished() {
 			return nil
@@ -102,9 +118,23 @@ func (s *stream) run() error {
 	return apierror.ErrClientGone
 }
 
+// begin sends the state if the client needs one, and the id after which the changes follow.
+func (s *stream) begin() error {
+	if about, ok := s.w.UnsentState(); ok {
+		return s.state(about)
+	}
+	s.append(": watching\n")
+	s.id(s.w.Complete())
+	s.append("\n")
+	return nil
+}
+
 // finished reports whether End has passed and the stream can end. It does not end within an index
 // or before its first progress, because the client would repeat the same request forever.
 func (s *stream) finished() bool {
+	if s.w.Stale() {
+		return true
+	}
 	due := !s.End.IsZero() && !time.Now().Before(s.End)
 	return due && s.held == nil && !s.w.AtStartOfBacklog()
 }
@@ -159,9 +189,14 @@ func (s *stream) reportPermissions() {
 }
 
 // keepalive appends a comment and, if it has changed, the index to resume from. An id without data
-// sets Last-Event-ID without an event.
+// sets Last-Event-ID without an event. A watch with a state has an event instead of the comment,
+// because an EventSource hides comments, and its handler could not notice a node that hangs.
 func (s *stream) keepalive() {
-	s.append(": alive\n")
+	if s.w.HasState() {
+		s.append("event: alive\ndata: {}\n")
+	} else {
+		s.append(": alive\n")
+	}
 	if s.w.Complete() != s.sent {
 		s.id(s.w.Complete())
 	}
@@ -171,7 +206,9 @@ func (s *stream) keepalive() {
 func (s *stream) append(text string) { s.r.Out = append(s.r.Out, text...) }
 
 func (s *stream) id(index uint64) {
-	s.r.Out = append(strconv.AppendUint(append(s.r.Out, "id: "...), index, 10), '\n')
+	s.append("id: ")
+	s.append(s.w.ID(index))
+	s.append("\n")
 	s.sent = index
 }
 

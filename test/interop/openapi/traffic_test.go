@@ -152,6 +152,7 @@ func callKeys(c *checkedClient) {
 	events("delete", "put")
 	c.watch(fmt.Sprint("/watch?prefix=app/&from=", first))("delete", "put")
 	c.watch("/watch?prefix=", "Last-Event-ID", "1")("put", "put")
+	c.watch("/watch?prefix=none/&state=true&consistency=linearizable&max_stale=1s")("reset", "synced", "alive")
 	ended := string(c.do(200, fmt.Sprint("GET /watch?prefix=app/&wait=5s&from=", first), "").Body)
 	assert.Contains(c.t, ended, "event: put")
 	assert.NotContains(c.t, ended, "event: error")
