@@ -23,10 +23,6 @@ func exampleNode() *httptest.Server {
 			io.WriteString(w, `{"message":"key set","key":"app/config","modify_index":12,"create_index":7}`)
 		case "GET /kv":
 			w.Header().Set("X-Konsul-Index", "9")
-			if r.URL.Query().Has("values") {
-				io.WriteString(w, `{"entries":[{"key":"db/password","value":"secret"},{"key":"db/user","value":"shop"}],"next":null}`)
-				return
-			}
 			io.WriteString(w, `{"keys":["app/config","app/name"],"next":null}`)
 		case "POST /txn":
 			if body, _ := io.ReadAll(r.Body); bytes.Contains(body, []byte("lock_index")) {
@@ -35,6 +31,13 @@ func exampleNode() *httptest.Server {
 			}
 			io.WriteString(w, `{"succeeded":false,"index":13,"results":[{"op":"get","key":"lock","found":true,"value":"you","create_index":4,"modify_index":4,"flags":0}]}`)
 		case "GET /watch":
+			if r.URL.Query().Has("state") {
+				io.WriteString(w, "event: reset\ndata: {\"index\":9}\n\n")
+				io.WriteString(w, "event: put\ndata: {\"key\":\"db/password\",\"value\":\"secret\"}\n\n")
+				io.WriteString(w, "event: put\ndata: {\"key\":\"db/user\",\"value\":\"shop\"}\n\n")
+				io.WriteString(w, "id: 9-a1\nevent: synced\ndata: {\"index\":9,\"last\":true}\n\n")
+				return
+			}
 			w.Header().Set("X-Konsul-Index", "9")
 			io.WriteString(w, "id: 12\nevent: put\ndata: {\"key\":\"app/config\",\"value\":\"on\",\"create_index\":7,\"modify_index\":12,\"flags\":0}\n\n")
 		case "POST /sessions":

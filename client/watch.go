@@ -1,7 +1,6 @@
 package client
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -13,11 +12,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/apicall"
-	"github.com/neogan74/konsul/internal/clock/sleep"
 )
-
-// streamIdleTimeout is how long a stream may have no data. The server sends a comment every 2 s.
-const streamIdleTimeout = 4500 * time.Millisecond
 
 // WatchOptions select what to watch.
 type WatchOptions struct {
@@ -95,103 +90,41 @@ type Change struct {
 func (c *Client) Watch(ctx context.Context, o WatchOptions) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
 		from := cmp.Or(o.From, o.Since.Index)
-		w := &watcher{client: c, options: o, complete: from, known: from > 0}
+		w := &watcher{options: o, complete: from, known: from > 0}
 		w.yield = func(change Change) bool { return yield(change, nil) }
-		if err := w.run(ctx); err != nil {
+		err := w.run(ctx, c)
+		if !errors.Is(err, errStopped) {
 			yield(Change{}, err)
 		}
 	}
 }
 
-// watcher is one Watch.
+// errStopped means that the consumer has left the loop.
+var errStopped = errors.New("the loop over the watch has ended")
+
+// watcher is one Watch. It implements streamHandler.
 type watcher struct {
-	client  *Client
 	options WatchOptions
 	yield   func(Change) bool
-	// list, if not nil, describes the list that the watch continues. The watch then retries its
-	// first connection, too, and ends with errPermissionsChanged if the permissions differ.
-	list *Meta
 
 	complete uint64  // all changes up to this index were yielded
 	known    bool    // complete is set
 	pending  []Event // the events of an index that is not complete yet
-	stopped  bool    // the consumer has left the loop
-	failures int     // connections in a row without a frame
 	// compacted counts the responses ErrCompacted since complete last changed.
 	compacted int
 }
 
-// run returns the error that ends the watch; nil if the consumer has left the loop.
-func (w *watcher) run(ctx context.Context) error {
-	connected := w.list != nil
+// run returns the error that ends the watch.
+func (w *watcher) run(ctx context.Context, c *Client) error {
+	stream := &eventStream{client: c, handler: w, onDisconnect: w.options.OnDisconnect}
 	for {
-		err := w.connection(ctx, connected)
-		if w.stopped {
-			return nil
+		err := stream.run(ctx)
+		// Each node has its own history, so the next address may still have the changes.
+		w.compacted++
+		if !errors.Is(err, ErrCompacted) || w.compacted >= c.caller.NumNodes() {
+			return err
 		}
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if errors.Is(err, ErrCompacted) {
-			// Each node has its own history, so the next address may still have the changes.
-			w.compacted++
-			if w.compacted < w.client.caller.NumNodes() {
-				continue
-			}
-		}
-		var lost *streamLost
-		if !errors.As(err, &lost) {
-			if !connected || !resumable(err) {
-				return err
-			}
-		} else {
-			connected = true
-		}
-		if w.options.OnDisconnect != nil {
-			w.options.OnDisconnect(err)
-		}
-		if sleep.For(ctx, apicall.Backoff(w.failures)) != nil {
-			return ctx.Err()
-		}
-		w.failures++
 	}
-}
-
-// resumable reports whether to try again after an error. Only an error that the same request would
-// get again ends the watch.
-func resumable(err error) bool {
-	var e *Error
-	if !errors.As(err, &e) {
-		return false
-	}
-	noResponse := (e.Status == 0 && e.Code == apicall.CodeUnreachable) || e.Code == apicall.CodeConnectionLost
-	return noResponse || e.Status >= 500 || errors.Is(e, ErrNotApplied)
-}
-
-// errQuiet means that the stream had no data for too long.
-var errQuiet = errors.New("the node sent no data in time")
-
-// streamLost is the end of a stream that can be resumed.
-type streamLost struct{ cause error }
-
-func (s *streamLost) Error() string { return "watch interrupted: " + s.cause.Error() }
-func (s *streamLost) Unwrap() error { return s.cause }
-
-// connection opens one stream and yields from it until it ends.
-func (w *watcher) connection(ctx context.Context, resumed bool) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	resp, leave, err := w.client.openStream(ctx, w.request(resumed))
-	if err == nil {
-		defer resp.Body.Close()
-		err = w.consume(ctx, cancel, resp)
-	}
-	unavailable := errors.Is(err, errQuiet) || errors.Is(err, ErrNoLeader) || errors.Is(err, ErrNotReady)
-	// Each node has its own history, so another node may still have the compacted events.
-	if unavailable || errors.Is(err, ErrCompacted) {
-		leave()
-	}
-	return err
 }
 
 func (w *watcher) request(resumed bool) *request {
@@ -221,9 +154,7 @@ func (w *watcher) request(resumed bool) *request {
 	return req
 }
 
-// consume reads one stream. It returns *streamLost if the stream can be resumed.
-func (w *watcher) consume(ctx context.Context, cancel context.CancelCauseFunc, resp *http.Response) error {
-	start := apicall.MetaOf(resp.Header)
+func (w *watcher) begin(start apicall.Meta) {
 	w.options.Cluster = cmp.Or(w.options.Cluster, start.Cluster)
 	if !w.known && start.Index > 0 {
 		w.progress(start.Index)
@@ -231,32 +162,10 @@ func (w *watcher) consume(ctx context.Context, cancel context.CancelCauseFunc, r
 			w.options.OnStart(start.Index)
 		}
 	}
-	if w.list != nil && w.list.Permissions != start.Permissions {
-		return errPermissionsChanged
-	}
 	w.pending = nil // this stream repeats an index that the last one has not completed
-	quiet := time.AfterFunc(streamIdleTimeout, func() { cancel(errQuiet) })
-	defer quiet.Stop()
-	frames := &frameReader{r: bufio.NewReader(&aliveReader{resp.Body, func() { quiet.Reset(streamIdleTimeout) }})}
-	var fr frame
-	for {
-		if err := frames.next(&fr); err != nil {
-			if cause := context.Cause(ctx); cause != nil {
-				err = cause
-			}
-			return &streamLost{err}
-		}
-		w.failures = 0
-		// A slow consumer must not look like a silent node.
-		quiet.Stop()
-		if err := w.frame(&fr); err != nil || w.stopped {
-			return err
-		}
-		quiet.Reset(streamIdleTimeout)
-	}
 }
 
-func (w *watcher) frame(fr *frame) error {
+func (w *watcher) handle(fr *frame) error {
 	switch fr.event {
 	case "put", "delete":
 		return w.collect(fr)
@@ -266,14 +175,9 @@ func (w *watcher) frame(fr *frame) error {
 		}
 		return nil
 	case "permissions":
-		if w.list != nil {
-			return errPermissionsChanged
-		}
 		return nil
-	case "error":
-		return w.errorFrame(fr)
 	}
-	return fmt.Errorf("watching: unknown kind of event %q", fr.event)
+	return unknownEvent(fr)
 }
 
 // collect keeps an event until its index is complete. Only the last event of an index has an id.
@@ -316,21 +220,11 @@ func (w *watcher) finishIndex(fr *frame) error {
 		events[i].Index = index
 	}
 	w.progress(index)
-	w.stopped = !w.yield(Change{Index: index, Events: events})
+	more := w.yield(Change{Index: index, Events: events})
+	if !more {
+		return errStopped
+	}
 	return nil
-}
-
-// errorFrame returns the error with which the server has ended a stream.
-func (w *watcher) errorFrame(fr *frame) error {
-	e := apicall.DecodeError(0, nil, fr.data)
-	if e.Code == "http_0" {
-		return &streamLost{errors.New("the server ended the watch: " + string(fr.data))}
-	}
-	// The client or its host agent may have a newer token. If not, the next connection is refused.
-	if resumable(e) || errors.Is(e, ErrUnauthenticated) {
-		return &streamLost{e}
-	}
-	return e
 }
 
 func decodeEvent(fr *frame) (Event, error) {
@@ -341,6 +235,7 @@ func decodeEvent(fr *frame) (Event, error) {
 	if err := event.Entry.UnmarshalJSON(fr.data); err != nil {
 		return event, err
 	}
+	event.Index = event.Entry.ModifyIndex
 	event.Key = event.Entry.Key
 	event.Time, event.Author = event.Entry.Time, event.Entry.Author
 	if event.Type == EventDelete {

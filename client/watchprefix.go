@@ -3,12 +3,15 @@ package client
 import (
 	"bytes"
 	"context"
-	"errors"
+	"encoding/json"
+	"fmt"
 	"iter"
+	"net/http"
 	"sync"
 	"time"
 
 	"github.com/neogan74/konsul/client/apicall"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
@@ -19,9 +22,6 @@ const (
 	copyPauseFactor = 4
 	maxCopyPause    = 5 * time.Second
 )
-
-// errPermissionsChanged means that keys may have become readable or hidden without an event.
-var errPermissionsChanged = errors.New("the permissions of the token have changed")
 
 // PrefixState has all keys of a prefix that the token may read, as they were at one index.
 type PrefixState struct {
@@ -49,11 +49,11 @@ type PrefixState struct {
 // copy of all entries. For a large prefix, WatchPrefix skips states so that copying takes about a
 // fifth of one CPU at most.
 //
-// It resumes after the loss of a connection or a leader. It lists the keys again if the history no
-// longer reaches back, after a restore, in a cluster that was set up anew, and within about 2 s of
-// a change of the token's permissions; the next state may then equal the last. Index never
-// decreases within one cluster. It ends as WatchService does. While the cluster has no leader it
-// yields no changes, so the last state may be out of date.
+// It resumes after the loss of a connection or a leader. The node sends all keys again if its
+// history no longer reaches back, after a restore, in a cluster that was set up anew, and within
+// about 2 s of a change of the token's permissions; the next state may then equal the last. Index
+// never decreases within one cluster. It ends as WatchService does. While the cluster has no leader
+// it yields no changes, so the last state may be out of date.
 //
 // The options are Stale and MaxStale, and apply to the first state. With Stale, a program can start
 // while the cluster has no majority.
@@ -64,10 +64,11 @@ func (c *Client) WatchPrefix(ctx context.Context, prefix string, options ...Read
 		defer running.Wait()
 		defer cancel()
 
-		m := &mirror{client: c, prefix: prefix, changed: make(chan struct{}, 1)}
+		m := &mirror{prefix: prefix, options: options, changed: make(chan struct{}, 1)}
+		stream := &eventStream{client: c, handler: m}
 		var failure error
 		running.Go(func() {
-			failure = m.run(ctx, options)
+			failure = stream.run(ctx)
 			close(m.changed)
 		})
 		for range m.changed {
@@ -87,13 +88,18 @@ func (c *Client) WatchPrefix(ctx context.Context, prefix string, options ...Read
 	}
 }
 
-// mirror keeps the state of a prefix up to date. It runs in its own goroutine, so that a slow
-// consumer does not delay the stream.
+// mirror keeps the state of a prefix up to date. It implements streamHandler, and runs in its own
+// goroutine, so that a slow consumer does not delay the stream.
 type mirror struct {
-	client *Client
-	prefix string
-	// failures counts the lists since the last change.
-	failures int
+	prefix  string
+	options []ReadOption
+
+	// lastID resumes the watch after state; "" before the first state.
+	lastID string
+	// next is a new state that is not complete yet, or nil.
+	next *PrefixState
+	// pending has the events of a change that is not complete yet.
+	pending []Event
 
 	mu    sync.Mutex
 	state PrefixState
@@ -101,74 +107,85 @@ type mirror struct {
 	changed chan struct{}
 }
 
-// run lists and watches until the context ends, or an error occurs that a retry would get again.
-func (m *mirror) run(ctx context.Context, options []ReadOption) error {
-	listed := false
-	for {
-		list, err := m.list(ctx, options)
-		if err == nil {
-			listed = true
-			options = nil // a stale list could be older than the last state
-			err = m.watch(ctx, list)
-		}
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		retries := needsNewList(err) || (listed && resumable(err))
-		if !retries {
-			return err
-		}
-		_ = sleep.For(ctx, apicall.Backoff(m.failures)) // the loop checks ctx
-		m.failures++
+// request omits the header Accept, with which a node would report that it is unavailable in an
+// event. A status makes the caller try the next node at once.
+func (m *mirror) request(bool) *request {
+	req := &request{Method: http.MethodGet, Path: "/watch", Read: true}
+	req.set("prefix", m.prefix)
+	req.set("state", "true")
+	if m.lastID == "" {
+		return req.applyRead(m.options)
 	}
+	req.Header = http.Header{}
+	req.Header.Set("Last-Event-ID", m.lastID)
+	return req
 }
 
-// needsNewList reports whether an error means that a list cannot be continued.
-func needsNewList(err error) bool {
-	// A cluster whose disks were reset to an earlier copy may lack the index of the list.
-	if e, ok := errors.AsType[*Error](err); ok && e.NewestIndex > 0 {
-		return true
-	}
-	return errors.Is(err, ErrCompacted) || errors.Is(err, ErrReset) || errors.Is(err, errPermissionsChanged)
+// begin drops what the previous connection has not completed.
+func (m *mirror) begin(apicall.Meta) {
+	m.next = nil
+	m.pending = nil
 }
 
-// list replaces the state.
-func (m *mirror) list(ctx context.Context, options []ReadOption) (Meta, error) {
-	var first *Meta
-	entries := map[string]Entry{}
-	for page, err := range m.client.pages(ctx, ListOptions{Prefix: m.prefix}, true, options) {
-		if err != nil {
-			return Meta{}, err
-		}
-		if first == nil {
-			first = &page.Meta
-		}
-		if page.Meta.Permissions != first.Permissions {
-			return Meta{}, errPermissionsChanged
-		}
-		for _, entry := range page.Entries {
-			entries[entry.Key] = entry
-		}
+func (m *mirror) handle(fr *frame) (err error) {
+	switch fr.event {
+	case "reset":
+		return m.startOver(fr) // its id would not resume after state
+	case "put", "delete":
+		err = m.collect(fr)
+	case "synced":
+		err = m.replaceState()
+	case "", "alive":
+	default:
+		err = unknownEvent(fr)
 	}
-	if first.Index == 0 {
-		return Meta{}, errNoIndex
+	if err == nil && fr.hasID {
+		m.lastID = fr.id
+	}
+	return err
+}
+
+// startOver begins a new state. It may follow a part of a change.
+func (m *mirror) startOver(fr *frame) error {
+	var about wire.WatchState
+	if err := json.Unmarshal(fr.data, &about); err != nil {
+		return fmt.Errorf("watching %q: decoding the start of a state: %w", m.prefix, err)
+	}
+	m.pending = nil
+	m.next = &PrefixState{Index: about.Index, Cluster: about.Cluster, Partial: about.Partial, Entries: map[string]Entry{}}
+	return nil
+}
+
+func (m *mirror) replaceState() error {
+	if m.next == nil {
+		return fmt.Errorf("watching %q: the server ended a state that it had not begun", m.prefix)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.state = PrefixState{Index: first.Index, Entries: entries}
+	m.state = *m.next
+	m.next = nil
 	m.signal()
-	return *first, nil
+	return nil
 }
 
-// watch applies the changes after a list until an error occurs.
-func (m *mirror) watch(ctx context.Context, list Meta) error {
-	w := &watcher{client: m.client, options: WatchOptions{Prefix: m.prefix, Cluster: list.Cluster}, list: &list, complete: list.Index, known: true}
-	w.yield = func(change Change) bool {
-		m.failures = 0
-		m.apply(change)
-		return true
+// collect adds an event to the new state or to a change. Only the last event of a change has an id.
+func (m *mirror) collect(fr *frame) error {
+	event, err := decodeEvent(fr)
+	switch {
+	case err != nil:
+		return fmt.Errorf("watching %q: decoding an event: %w", m.prefix, err)
+	case m.next != nil:
+		m.next.Entries[event.Key] = event.Entry
+		return nil
+	case m.lastID == "":
+		return fmt.Errorf("watching %q: the server sent a change before the state", m.prefix)
 	}
-	return w.run(ctx)
+	m.pending = append(m.pending, event)
+	if fr.hasID {
+		m.apply(Change{Index: event.Index, Events: m.pending})
+		m.pending = nil
+	}
+	return nil
 }
 
 func (m *mirror) apply(change Change) {
@@ -206,5 +223,7 @@ func (m *mirror) copyState() PrefixState {
 		entry.Value = bytes.Clone(entry.Value)
 		entries[key] = entry
 	}
-	return PrefixState{Index: m.state.Index, Entries: entries}
+	state := m.state
+	state.Entries = entries
+	return state
 }

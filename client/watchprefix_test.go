@@ -3,7 +3,6 @@ package client_test
 import (
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"testing"
 
@@ -14,39 +13,41 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// service/watches and the simulation test WatchPrefix with real nodes.
-func TestWatchPrefixListsAgain(t *testing.T) {
-	page := func(index, key, next string) respondFunc {
-		return withIndex(index, fmt.Sprintf(`{"entries":[{"key":%q}],"next":%q}`, key, next))
-	}
-	otherPermissions := func(w http.ResponseWriter, r *http.Request, n int) {
-		w.Header().Set("X-Konsul-Permissions", "other")
-		page("4", "rest", "")(w, r, n)
-	}
-	old, partial := page("4", "old", ""), page("4", "old", "old")
+const resetEvent = "id: 0\nevent: reset\ndata: {\"index\":4}\n\n"
+
+// firstPut is an event that is not the last of its state or change.
+func firstPut(key string) string { return fmt.Sprintf("event: put\ndata: {\"key\":%q}\n\n", key) }
+
+// wholeState returns the events of a state with one key.
+func wholeState(id, key string) string {
+	return resetEvent + firstPut(key) + "id: " + id + "\nevent: synced\ndata: {}\n\n"
+}
+
+// test/api and the simulation test WatchPrefix with real nodes.
+func TestWatchPrefixDropsWhatIsIncomplete(t *testing.T) {
+	old := wholeState("4-x", "old")
 	for name, tc := range map[string]struct {
-		responses []respondFunc
-		want      string
+		first, second string
+		resumed       string // Last-Event-ID of the second stream
+		want          string
 	}{
-		"compacted":                 {[]respondFunc{old, failure(410, "compacted")}, "[old][new]"},
-		"restored":                  {[]respondFunc{old, stream("4", errorEvent("reset"))}, "[old][new]"},
-		"rebuilt":                   {[]respondFunc{old, says(400, `{"error":"x","code":"bad_request","newest_index":2}`)}, "[old][new]"},
-		"without a leader":          {[]respondFunc{old, failure(503, "no_leader"), failure(410, "compacted"), failure(503, "no_leader")}, "[old][new]"},
-		"compacted between pages":   {[]respondFunc{partial, failure(410, "compacted")}, "[new]"},
-		"permissions between pages": {[]respondFunc{partial, otherPermissions}, "[new]"},
+		"the first state":       {resetEvent + firstPut("half"), wholeState("9-x", "new"), "", "[new]"},
+		"a later state":         {old + resetEvent + firstPut("half"), put(9, "new", ""), "4-x", "[old][new old]"},
+		"a change":              {old + firstPut("half"), put(9, "new", ""), "4-x", "[old][new old]"},
+		"a change, and a state": {old + "event: alive\nid: 7-x\n\n", firstPut("half") + wholeState("9-x", "new"), "7-x", "[old][new]"},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
-			d := newDouble(t, script(append(tc.responses, page("9", "new", ""), failure(403, "forbidden"))...))
-			c := newClient(t, client.Config{Addresses: []string{d.URL}, RetryTimeout: -1})
+			d := newDouble(t, script(stream("4", tc.first), stream("4", tc.second), failure(403, "forbidden")))
 			var got string
 			var end error
-			for state, err := range c.WatchPrefix(testkit.Context(t), "") {
+			for state, err := range to(t, d).WatchPrefix(testkit.Context(t), "") {
 				if err == nil {
 					got += fmt.Sprint(slices.Sorted(maps.Keys(state.Entries)))
 				}
 				end = err
 			}
 			require.Equal(t, tc.want, got)
+			require.Equal(t, tc.resumed, d.requests()[1].Header.Get("Last-Event-ID"))
 			require.ErrorIs(t, end, client.ErrForbidden)
 		})
 	}
@@ -61,15 +62,15 @@ func TestWatchPrefixWithoutANodeFails(t *testing.T) {
 	require.True(t, client.IsUnreachable(end), "%v", end)
 }
 
-func TestOnlyTheFirstListOfWatchPrefixIsStale(t *testing.T) {
+func TestOnlyTheFirstStateOfWatchPrefixIsStale(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		d := newDouble(t, script(withIndex("4", `{"entries":[]}`), failure(410, "compacted"), failure(403, "forbidden")))
+		d := newDouble(t, script(stream("4", wholeState("4-x", "a")), failure(403, "forbidden")))
 		var end error
 		for _, err := range to(t, d).WatchPrefix(testkit.Context(t), "", client.Stale()) {
 			end = err
 		}
 		require.ErrorIs(t, end, client.ErrForbidden)
-		require.Equal(t, "GET /kv?consistency=stale&values=true", d.lines()[0])
-		require.Equal(t, "GET /kv?values=true", d.lines()[2])
+		require.Equal(t, "GET /watch?consistency=stale&prefix=&state=true", d.lines()[0])
+		require.Equal(t, "GET /watch?prefix=&state=true", d.lines()[1])
 	})
 }

@@ -70,6 +70,8 @@ func TestWatchPrefixYieldsStates(t *testing.T) {
 		first := w.next()
 		require.Equal(t, "a/password=1 a/user=1", stateText(first))
 		require.Equal(t, index, first.Index)
+		require.Equal(t, "test", first.Cluster)
+		require.False(t, first.Partial)
 
 		clear(first.Entries["a/password"].Value)
 		clear(first.Entries)
@@ -111,15 +113,14 @@ func TestListsReadAllPagesAtOneIndex(t *testing.T) {
 				require.NoError(t, err)
 				values = append(values, string(entry.Value))
 			}
-			require.Equal(t, []string{want, want}, values)
+			require.Equal(t, []string{want, want}, values, "the pages are from different states")
 		}
 	})
 }
 
 func TestWatchPrefixFollowsPermissions(t *testing.T) {
-	t.Parallel()
 	const first, second = `{"keys":{"a/":"read","a/2":"list"}}`, `{"keys":{"a/":"read","a/1":"deny"}}`
-	bubble.Run(t, "during the stream", func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, l, writer := startWithoutKeepalives(t)
 		withKeepalive := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 		setKeys(t, writer, "x", "a/1", "a/2")
@@ -129,7 +130,9 @@ func TestWatchPrefixFollowsPermissions(t *testing.T) {
 		synctest.Wait()
 		begin := time.Now()
 		l.SetPolicy(t, id, second)
-		require.Equal(t, "a/2=x", stateText(w.next()))
+		narrowed := w.next()
+		require.Equal(t, "a/2=x", stateText(narrowed))
+		require.True(t, narrowed.Partial)
 		require.Less(t, time.Since(begin), 3*time.Second)
 
 		synctest.Wait()
@@ -138,15 +141,6 @@ func TestWatchPrefixFollowsPermissions(t *testing.T) {
 		require.Equal(t, "a/1=y", stateText(w.next()), "the old a/2 beside it would be half a transaction")
 		l.SetPolicy(t, id, `{"keys":{"b":"read"}}`)
 		w.wantEnd(client.ErrForbidden)
-	})
-	bubble.Run(t, "before the stream", func(t *testing.T) {
-		s, l, writer := startWithoutKeepalives(t)
-		setKeys(t, writer, "x", "a/1", "a/2")
-		secret, id := l.Token(t, first, 0)
-		c := clientOf(t, s, secret, afterFirstResponse(func() { l.SetPolicy(t, id, second) }))
-		w := watchStates(testkit.Context(t), t, c)
-		require.Equal(t, "a/1=x", stateText(w.next()))
-		require.Equal(t, "a/2=x", stateText(w.next()))
 	})
 }
 
