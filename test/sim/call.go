@@ -32,6 +32,7 @@ type request struct {
 	idempotencyKey string
 	secret         string // of the token; "" = ManagementSecret
 	statedName     string
+	lastEventID    string
 	// timeout is how long the client waits; 0 = defaultTimeout.
 	timeout time.Duration
 }
@@ -163,6 +164,7 @@ func (r *run) open(ctx context.Context, m *member, req request) (*call, io.ReadC
 	}
 	hr.Header.Set("X-Konsul-Token", cmp.Or(req.secret, ManagementSecret))
 	hr.Header.Set("X-Konsul-Author", req.statedName)
+	hr.Header.Set("Last-Event-ID", req.lastEventID)
 	resp, err := r.http.Do(hr)
 	if err != nil {
 		c.err = errors.Unwrap(err) // without the URL

@@ -110,7 +110,7 @@ func TestTheCheckerJudges(t *testing.T) {
 		{"a missing last event", func(e *example) { e.streams[0].events = e.streams[0].events[:1] }, "a watch differs"},
 		{"a repeated event", func(e *example) { e.streams[0].events = append(e.streams[0].events, e.streams[0].events[1]) }, "a watch differs"},
 		{"a last event without its mark", func(e *example) { e.streams[0].events[1].last = false }, "a watch differs"},
-		{"an incomplete state", func(e *example) { e.states[0].states[1].entries = nil }, "a state of WatchPrefix differs"},
+		{"an incomplete state", func(e *example) { e.states[0].states[1].entries = nil }, "the copy of a prefix differs"},
 		{"an older state", func(e *example) { slices.Reverse(e.states[0].states) }, "has gone back"},
 		{"a reset without a restore", func(e *example) { e.streams[0].ending = "reset" }, "there is no restore"},
 	} {

@@ -199,17 +199,20 @@ func (v *version) events(prefix string) (events []event) {
 	return events
 }
 
-// checkStates checks that WatchPrefix has yielded only states of the model, in order.
+// checkStates checks that the copy of a prefix has had only states of the model, in order.
 func (c *checker) checkStates(p *prefixStates) {
+	for _, start := range p.starts {
+		c.checkFresh(start, 0)
+	}
 	var last uint64
 	for _, s := range p.states {
 		if s.index < last {
-			c.report(p.call, "WatchPrefix has gone back from index %d to %d", last, s.index)
+			c.report(p.call, "the copy of a prefix has gone back from index %d to %d", last, s.index)
 		}
 		last = s.index
 		want := c.at(s.index).list(p.prefix)
 		if !slices.Equal(s.entries, want) {
-			c.report(p.call, "a state of WatchPrefix differs from the model at index %d: %s", s.index, firstDifference(s.entries, want))
+			c.report(p.call, "the copy of a prefix differs from the model at index %d: %s", s.index, firstDifference(s.entries, want))
 			return
 		}
 	}

@@ -15,7 +15,8 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// follower follows a prefix or a key with the Go client, which must handle all faults by itself.
+// follower follows a prefix or a key with the Go client, which must handle all faults by itself, or
+// as an eventSource.
 type follower struct {
 	*client
 	api    *konsul.Client
@@ -24,11 +25,13 @@ type follower struct {
 	position atomic.Uint64
 }
 
-// prefixStates has the states that one call of WatchPrefix has yielded.
+// prefixStates has the states that one call of WatchPrefix has yielded, or an eventSource has shown.
 type prefixStates struct {
 	*call
 	prefix string
 	states []prefixState
+	// starts has the request of each new state that must be linearizable, with the state's index.
+	starts []*call
 }
 
 type prefixState struct {
@@ -55,8 +58,10 @@ func (r *run) startFollowers() {
 	}
 	for _, prefix := range []string{"", "a/"} {
 		f := r.newFollower(prefix, 0)
-		r.followers = append(r.followers, f)
 		r.wg.Go(func() { f.repeat(func() { f.followStates(r.ctx) }) })
+		source := r.newFollower(prefix, 0)
+		r.wg.Go(source.followEvents)
+		r.followers = append(r.followers, f, source)
 	}
 	f := r.newFollower("", 0)
 	r.wg.Go(func() { f.repeat(f.followChanges) })
@@ -175,8 +180,7 @@ func entryFromClient(e konsul.Entry) entry {
 	}
 }
 
-// balancer sends each request of a Go client to a random node. It cuts streams, and shortens the
-// first page of a list, so that the few keys of a run need a second one.
+// balancer sends each request of a Go client to a random node. It cuts streams.
 type balancer struct {
 	mu     sync.Mutex // guards the client's generator
 	client *client
@@ -191,10 +195,6 @@ func (b *balancer) RoundTrip(req *http.Request) (*http.Response, error) {
 
 	req = req.Clone(req.Context())
 	req.URL.Host, req.Host = address, address
-	if query := req.URL.Query(); req.URL.Path == "/kv" && !query.Has("after") {
-		query.Set("limit", "2")
-		req.URL.RawQuery = query.Encode()
-	}
 	resp, err := b.client.run.http.Transport.RoundTrip(req)
 	if err == nil && resp.Header.Get("Content-Type") == "text/event-stream" {
 		resp.Body = struct {

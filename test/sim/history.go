@@ -25,7 +25,8 @@ type history struct {
 	diffs    []*diff
 	quiet    []quietChange
 	sessions []ownedSession
-	// states has the results of each call of WatchPrefix, and keyStates those of WatchKey.
+	// states has the results of each eventSource and each call of WatchPrefix, and keyStates those
+	// of WatchKey.
 	states    []*prefixStates
 	keyStates []*keyStates
 	// limits and damaged, the ids of the nodes with a damaged file, explain a loss of the past.

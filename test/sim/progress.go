@@ -217,7 +217,7 @@ func (r *run) awaitFollowers() error {
 	return r.await(func() error {
 		for _, f := range r.followers {
 			if at := f.position.Load(); at < goals[f.prefix] {
-				return fmt.Errorf("WatchPrefix of %q is at index %d, and does not reach %d", f.prefix, at, goals[f.prefix])
+				return fmt.Errorf("the copy of %q is at index %d, and does not reach %d", f.prefix, at, goals[f.prefix])
 			}
 		}
 		return nil

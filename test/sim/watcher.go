@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"iter"
 	"math"
 	"net/http"
 	"strconv"
@@ -101,22 +102,34 @@ func (w *watcher) stream(m *member) string {
 
 // readEvents reads server-sent events until the stream ends.
 func (w *watcher) readEvents(s *stream, body io.Reader, silence *time.Timer) {
-	fields := map[string]string{}
-	for lines := bufio.NewScanner(body); lines.Scan(); {
-		silence.Reset(deadAfter)
-		if name, value, found := strings.Cut(lines.Text(), ": "); found {
-			fields[name] = value
+	for fields := range serverSentEvents(body, silence) {
+		s.receive(fields, w.run.now())
+		w.position.Store(s.complete)
+		if fields["event"] != "" && fields["id"] != "" {
+			w.changed.Store(s.complete)
 		}
-		if lines.Text() == "" {
-			s.receive(fields, w.run.now())
-			w.position.Store(s.complete)
-			if fields["event"] != "" && fields["id"] != "" {
-				w.changed.Store(s.complete)
+		if w.until != 0 && s.complete >= w.until {
+			return
+		}
+	}
+}
+
+// serverSentEvents yields the fields of each complete event or comment. Each line resets silence.
+func serverSentEvents(body io.Reader, silence *time.Timer) iter.Seq[map[string]string] {
+	return func(yield func(map[string]string) bool) {
+		fields := map[string]string{}
+		for lines := bufio.NewScanner(body); lines.Scan(); {
+			silence.Reset(deadAfter)
+			if name, value, found := strings.Cut(lines.Text(), ": "); found {
+				fields[name] = value
 			}
-			clear(fields)
-			if w.until != 0 && s.complete >= w.until {
+			if lines.Text() != "" {
+				continue
+			}
+			if !yield(fields) {
 				return
 			}
+			clear(fields)
 		}
 	}
 }
