@@ -1,4 +1,4 @@
-"""Requests to a Konsul cluster, for config.py and leader.py."""
+"""Requests to a Konsul cluster, for config.py, leader.py and service.py."""
 
 import http.client
 import json
@@ -21,12 +21,14 @@ class Refused(OSError):
         self.status = status
 
 
-def request(method, path, body=None, timeout=5):
+def request(method, path, body=None, timeout=5, headers=()):
     """Sends a request to the present node. timeout limits each silence, in seconds."""
     base = nodes[0] if "://" in nodes[0] else "http://" + nodes[0]
     token = os.environ.get("KONSUL_TOKEN")
-    headers = {"Authorization": "Bearer " + token} if token else {}
-    req = urllib.request.Request(base + path, body and body.encode(), headers, method=method)
+    headers = dict(headers)
+    if token:
+        headers["Authorization"] = "Bearer " + token
+    req = urllib.request.Request(base.rstrip("/") + path, body and body.encode(), headers, method=method)
     try:
         return urllib.request.urlopen(req, timeout=timeout)
     except urllib.error.HTTPError as error:
