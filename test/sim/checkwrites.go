@@ -231,9 +231,12 @@ func (c *checker) checkResult(txn *command.Txn, o outcome, attempt *call) {
 		Succeeded bool
 		Results   []entry
 	}{true, make([]entry, 1)}
-	var into any = &got
-	if !strings.HasPrefix(attempt.request.target, "/txn") {
-		into = &got.Results[0]
+	var into any = &got.Results[0]
+	switch target := attempt.request.target; {
+	case strings.HasPrefix(target, "/txn"):
+		into = &got
+	case strings.HasPrefix(target, "/kv?prefix="): // it has the count in the field deleted
+		into = &struct{ Deleted *uint64 }{&got.Results[0].Count}
 	}
 	err := json.Unmarshal(attempt.body, into)
 	for i := range got.Results {
