@@ -59,6 +59,9 @@ type connection struct {
 	timeout    time.Duration
 	// token is kept for the further clients of a command, because its file may be a pipe.
 	token clientenv.Credentials
+	// onOutage, if not nil, makes the client retry even if no node accepts a connection. It gets
+	// the errors of the attempts.
+	onOutage func(error)
 }
 
 // register adds the flags that all client commands have, to cmd and those below it.
@@ -125,6 +128,10 @@ func (c *connection) client(cmd *cobra.Command) (*client.Client, error) {
 		return nil, usage(cmd, "%w", err)
 	}
 	cfg.OnRetry = retryReporter(cmd.ErrOrStderr())
+	if c.onOutage != nil {
+		cfg.FailFast = false
+		cfg.OnRetry = c.onOutage
+	}
 	made, err := client.New(cfg)
 	if err != nil {
 		return nil, usage(cmd, "%w", err)

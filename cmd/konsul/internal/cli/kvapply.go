@@ -63,10 +63,10 @@ func kvApply(f *kvFlags, node LocalNode) *cobra.Command {
 			"The stored values may be secrets that SOURCE does not have, so the difference\n" +
 			"shows removed lines only on a terminal or with --show-stored. Otherwise it\n" +
 			"counts them, and shows only lines of SOURCE.\n\n" +
-			"Written keys keep their flags and lose their TTL. If a key is locked or\n" +
-			"another client changes it meanwhile, the command writes nothing and exits with\n" +
-			"1. With --partial, or if the differences need several transactions, it writes\n" +
-			"the other keys.\n\n" + applyBackupHelp,
+			"Written keys keep their flags. Keys lose their TTL, unless `kv pull` has\n" +
+			"recorded it in the directory. If a key is locked or another client changes it\n" +
+			"meanwhile, the command writes nothing and exits with 1. With --partial, or if\n" +
+			"the differences need several transactions, it writes the other keys.\n\n" + applyBackupHelp,
 		Example: "  konsul kv apply --prefix app/ config/ --prune\n  konsul kv apply --prefix app/ app.yaml --dry-run --keys-only\n" +
 			"  konsul kv apply --prefix app/ --backup monday.snap tuesday.snap\n" +
 			"  konsul kv apply --prefix app/ --backup s3://backups/konsul --until 48h",
@@ -124,6 +124,11 @@ func (a *applyCommand) readKeys(cmd *cobra.Command, paths []string) (kvsource.Ke
 		return a.readBackup(cmd, paths)
 	}
 	keys, err := kvsource.Read(paths[0], cmd.InOrStdin(), kvsource.Options{Prefix: a.options.Prefix, NumberedLists: a.numberedLists})
+	if keys.Incomplete && a.options.Prune {
+		return keys, fmt.Errorf("the last `konsul kv pull` to %s could not write or read every key, "+
+			"and --prune would delete these keys; omit --prune, or pull again without errors "+
+			"and with a token that may read the whole prefix", paths[0])
+	}
 	if err == nil && !a.noVerify {
 		err = checkSyntax(cmd.Context(), keys.Items)
 	}

@@ -7,8 +7,10 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/cmd/konsul/internal/kvdir"
 	"github.com/neogan74/konsul/internal/backup"
 )
 
@@ -16,6 +18,22 @@ import (
 type directory struct {
 	*reader
 	root string // absolute, and without symbolic links
+}
+
+// read adds the files, and what `kv pull` has recorded about their keys.
+func (d directory) read() error {
+	if err := d.walk(d.root, d.Prefix, 0); err != nil {
+		return err
+	}
+	pulled, err := kvdir.ReadMetadata(d.root)
+	d.Incomplete = pulled.Incomplete
+	d.TTLs = map[string]time.Duration{}
+	for name, ttl := range pulled.TTLs {
+		if _, exists := d.Items[d.Prefix+name]; exists {
+			d.TTLs[d.Prefix+name] = ttl
+		}
+	}
+	return err
 }
 
 func (d directory) walk(dir, prefix string, depth int) error {

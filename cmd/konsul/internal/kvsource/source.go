@@ -16,11 +16,12 @@ import (
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/cmd/konsul/internal/kvdir"
 )
 
 const (
 	// maxDepth bounds nesting, and with it cycles of aliases or symbolic links.
-	maxDepth = 64
+	maxDepth = kvdir.MaxDepth
 	// maxSteps bounds the visited files or nodes. Aliases and links can multiply them.
 	maxSteps = 500_000
 	// bytesPerStep makes a long scalar count as several nodes, because each alias decodes it again.
@@ -41,12 +42,15 @@ type Options struct {
 // Keys are the contents of a source.
 type Keys struct {
 	Items map[string][]byte
-	// Flags and TTLs are as in client.ApplyOptions. Only a backup has them.
+	// Flags and TTLs are as in client.ApplyOptions. Only a backup has flags. A backup and a
+	// directory from `kv pull` have TTLs.
 	Flags map[string]uint64
 	TTLs  map[string]time.Duration
 	// Omitted has the keys that a document names without a value. An unset variable of a template
 	// also leaves such a name, so the user should see them. ReadBackup also omits keys.
 	Omitted []string
+	// Incomplete reports that the source is a directory from `kv pull` that may lack some keys.
+	Incomplete bool
 }
 
 // Read returns the keys of a source. The path "-" is a document on stdin. A source without keys is
@@ -98,7 +102,7 @@ func (r *reader) readPath(path string) error {
 		return err
 	}
 	if info.IsDir() {
-		return directory{r, target}.walk(target, r.Prefix, 0)
+		return directory{r, target}.read()
 	}
 	return r.readDocument(file)
 }

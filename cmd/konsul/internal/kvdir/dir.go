@@ -1,0 +1,141 @@
+// Package kvdir keeps a directory equal to the keys of a prefix, for `konsul kv pull`. The names of
+// keys are untrusted, and so are the entries of the directory. DESIGN.md has the invariants.
+package kvdir
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/neogan74/konsul/client"
+)
+
+// ErrBusy means that another Dir, usually in another process, uses the directory.
+var ErrBusy = errors.New("another `konsul kv pull` uses this directory; stop it, or choose another directory")
+
+// Options say how keys become files.
+type Options struct {
+	// Prefix begins every key, and ends with a slash. The rest of a key is the path of its file.
+	Prefix string
+	// Prune deletes the files that have no key.
+	Prune bool
+	// Mode has the permission bits of the files. Whoever may read them may also list and enter the
+	// directories.
+	Mode fs.FileMode
+	// TrackPending records each change in the directory until the caller calls ClearPending.
+	TrackPending bool
+}
+
+// dirMode returns the permission bits that the directories need.
+func (o Options) dirMode() fs.FileMode {
+	read := o.Mode & 0o444
+	return 0o700 | read | read>>2
+}
+
+// Dir is a directory with a copy of a prefix. It is not safe for concurrent use.
+type Dir struct {
+	options Options
+	path    string // absolute
+	client  *client.Client
+
+	// The directory, its metaDir and the lock in that are nil until the first Sync.
+	root, meta *os.Root
+	lock       *os.File
+
+	// stamps describes the files whose content is known, so that Sync need not read them again.
+	stamps map[string]stamp
+	seed   maphash.Seed
+	// deleted has the files whose keys the cluster has confirmed to be absent.
+	deleted map[string]bool
+}
+
+// New returns the Dir at a path, and does not access it yet. The client has the token with which
+// the states are read.
+func New(path string, c *client.Client, o Options) (*Dir, error) {
+	absolute, err := filepath.Abs(path)
+	return &Dir{options: o, path: absolute, client: c, stamps: map[string]stamp{}, seed: maphash.MakeSeed()}, err
+}
+
+// open creates and locks the directory. It does so again if the directory has been replaced.
+func (d *Dir) open() error {
+	if d.holdsLock() {
+		return nil
+	}
+	d.Close()
+	if err := d.openLocked(); err != nil {
+		d.Close()
+		return fmt.Errorf("opening %s: %w", d.path, err)
+	}
+	return nil
+}
+
+func (d *Dir) holdsLock() bool {
+	if d.lock == nil {
+		return false
+	}
+	held, errHeld := d.lock.Stat()
+	named, errNamed := os.Lstat(d.metaPath(lockFile))
+	return errHeld == nil && errNamed == nil && os.SameFile(held, named)
+}
+
+func (d *Dir) openLocked() (err error) {
+	if err := os.MkdirAll(d.path, d.options.dirMode()); err != nil {
+		return err
+	}
+	d.root, err = os.OpenRoot(d.path)
+	if err != nil {
+		return err
+	}
+	if err := d.root.Mkdir(metaDir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	d.meta, err = openChild(d.root, metaDir)
+	if err != nil {
+		return fmt.Errorf("%s: %w", metaDir, err)
+	}
+	d.lock, err = d.meta.OpenFile(lockFile, os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return err
+	}
+	if err := lock(d.lock); err != nil {
+		return err
+	}
+	return d.meta.RemoveAll(stagingDir) // of a process that was killed
+}
+
+// Close releases the directory. Sync has synced all files, so an error here could lose nothing.
+func (d *Dir) Close() {
+	if d.lock != nil {
+		unlock(d.lock)
+		_ = d.lock.Close()
+	}
+	for _, root := range []*os.Root{d.meta, d.root} {
+		if root != nil {
+			_ = root.Close()
+		}
+	}
+	d.root, d.meta, d.lock = nil, nil, nil
+}
+
+// Sync makes the directory equal to a state, as far as the names of the keys allow. It creates and
+// locks the directory, or returns ErrBusy.
+//
+// If the disk is full or the context ends, Sync returns an error and the files are as before. After
+// other errors, some files may be new. Every file is complete at all times.
+func (d *Dir) Sync(ctx context.Context, state client.PrefixState) (Result, error) {
+	if err := d.open(); err != nil {
+		return Result{}, err
+	}
+	u := &update{Dir: d, state: state}
+	if err := u.plan(ctx); err != nil {
+		return Result{}, err
+	}
+	if err := u.write(ctx); err != nil {
+		return Result{}, err
+	}
+	return u.result(), nil
+}
