@@ -240,7 +240,7 @@ func TestFailures(t *testing.T) {
 		"keys below":            {args: "kv get app", response: map[string]string{"GET /kv?limit=1&prefix=app%2F": `200 {"keys":["app/host"],"next":null}`}, code: 3, says: []string{"key not found", "konsul kv list app/"}},
 		"cas and prefix":        {args: "kv delete k --cas 1 --prefix", code: 2, says: []string{"exclude each other"}},
 		"unknown kv command":    {args: "kv gett k", code: 2, says: []string{`unknown command "gett", did you mean "get"?`}},
-		"no kv command":         {args: "kv", code: 2, says: []string{"get, put, add, delete, apply, undo, rollback, diff, list, log, show, watch"}},
+		"no kv command":         {args: "kv", code: 2, says: []string{"get, put, add, delete, apply, pull, undo, rollback, diff, list, log, show, watch"}},
 		"a later issue's":       {args: "cluster recover", code: 2, says: []string{`unknown command "recover"`}},
 		"bad address":           {args: "kv get k --http-addr http://x/y", code: 2, says: []string{"more than a scheme"}},
 		"both kinds of list":    {args: "kv list --keys-only --values", code: 2, says: []string{"exclude each other"}},
