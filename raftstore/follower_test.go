@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/peer"
@@ -115,6 +116,21 @@ func TestOnlyComparedEntriesAreCommitted(t *testing.T) {
 		if got, term := s.raft.CommitIndex(), s.logs.TermOf(4); got != 5 || term != 11 {
 			t.Errorf("%d is committed, entry 4 is of term %d", got, term)
 		}
+	})
+}
+
+// The leader has lost the response to entries, and sends them again. The follower has applied them
+// meanwhile, and has truncated its log.
+func TestAFollowerAcceptsEntriesThatItHasTruncated(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, _, send := follower(t)
+		send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 1, PrevLogTerm: 1, LeaderCommitIndex: 7}, 8, 10)
+		require.NoError(t, s.db.WaitPublished(t.Context(), 7))
+		require.NoError(t, s.TakeSnapshot(t.Context()))
+		require.NoError(t, s.logs.DeleteRange(1, 6))
+
+		send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 3, PrevLogTerm: 10, LeaderCommitIndex: 12}, 12, 10)
+		require.NoError(t, s.db.WaitPublished(t.Context(), 12))
 	})
 }
 

@@ -79,6 +79,17 @@ func TestPlainRaftReportsACommitLate(t *testing.T) {
 	})
 }
 
+// The leader would go back to ever earlier entries, which the follower lacks, too.
+func TestPlainRaftRefusesEntriesThatItHasTruncated(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		a := newNode(t, "a", threeVoters)
+		m := message{from: "b", term: 2, after: firstEntry, values: []string{"2", "3", "4"}, commit: 4}
+		require.True(t, a.send(m))
+		require.NoError(t, a.store.DeleteRange(1, 3))
+		require.False(t, a.send(m), canGo("skipTruncated in transport/receive.go"))
+	})
+}
+
 // Unlike the other tests, this one shows a behavior that Konsul needs.
 func TestPlainRaftReadsTheSizeOfARestoreLast(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

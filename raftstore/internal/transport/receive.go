@@ -41,6 +41,7 @@ func (t *Transport) prepare(from raft.ServerID, rpc *raft.RPC) error {
 	case *raft.AppendEntriesRequest:
 		t.noteCommit(m)
 		commitCompared(m)
+		t.skipTruncated(m)
 		if t.Continues != nil && t.Continues(m.PrevLogEntry, m.PrevLogTerm) {
 			m.PrevLogEntry, m.PrevLogTerm = 0, 0 // raft then compares no previous entry
 		}
@@ -63,6 +64,30 @@ func (t *Transport) prepare(from raft.ServerID, rpc *raft.RPC) error {
 // could not be removed: the leader then retries with earlier and earlier entries.
 func commitCompared(m *raft.AppendEntriesRequest) {
 	m.LeaderCommitIndex = min(m.LeaderCommitIndex, m.PrevLogEntry+uint64(len(m.Entries)))
+}
+
+// skipTruncated removes the entries of a message up to the first one of this node's log, if both
+// have that entry. The logs are then equal up to there (Raft's Log Matching property).
+//
+// A leader that has lost a response sends the entries again. This node may have applied them since,
+// and truncated its log. Raft would refuse the message because it lacks the previous entry, and
+// the leader would go back to earlier entries for as long as its own log has any.
+func (t *Transport) skipTruncated(m *raft.AppendEntriesRequest) {
+	if len(m.Entries) == 0 {
+		return
+	}
+	first, err := t.Log.FirstIndex()
+	if err != nil || first <= m.PrevLogEntry || first > m.PrevLogEntry+uint64(len(m.Entries)) {
+		return
+	}
+	skipped := first - m.PrevLogEntry
+	common := m.Entries[skipped-1]
+	if common.Term != t.Log.TermOf(first) {
+		return
+	}
+	m.PrevLogEntry = common.Index
+	m.PrevLogTerm = common.Term
+	m.Entries = m.Entries[skipped:]
 }
 
 func (t *Transport) pass(rpc raft.RPC) {
