@@ -540,7 +540,8 @@ paths:
         Most generated clients cannot stream: they return the events as one text when `wait` has passed. Use blocking
         reads with them, which are `getKey`, `listKeys`, `getService` and `listServices` with `index`.
 
-        The request has exactly one of `key`, `prefix`, `service` and `services`.
+        The request has exactly one of `key`, `prefix`, `service` and `services`. `state` needs `prefix`.
+        `consistency` and `max_stale` need `state`.
         `healthy` in an event covers only the instance's own checks, because a change of its node causes no event.
       x-permission: "keys: read or services: read for each name"
       parameters:
@@ -560,8 +561,7 @@ paths:
           in: query
           description: >-
             Begin with the keys of `prefix`: the event `reset`, a `put` for each key, and `synced`. The stream begins
-            anew in this way whenever changes cannot continue the client's copy. It excludes `from`. `consistency` and
-            `max_stale` need it.
+            anew in this way whenever changes cannot continue the client's copy. It excludes `from`.
           schema: {type: boolean}
         - $ref: "#/components/parameters/Consistency"
         - $ref: "#/components/parameters/MaxStale"
