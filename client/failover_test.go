@@ -249,7 +249,7 @@ func TestWatchesAndBlockingReadsFollowOnlyFromABadNode(t *testing.T) {
 			second := newDouble(t, running(healthy, onPath("/kv/k", healthy, waits)))
 			c := to(t, newDouble(t, running(tc.readiness, onPath("/kv/k", tc.write, waits))), second)
 			go collect(t.Context(), c, client.WatchOptions{Key: "k"}, 1)
-			go c.Get(t.Context(), "blocking", client.Wait(4, 0))
+			go c.Get(t.Context(), "blocking", client.Wait(4, 5*time.Minute))
 			time.Sleep(10 * time.Second)
 			assert.Empty(t, second.requests())
 

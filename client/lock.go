@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/apicall"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
@@ -17,9 +18,6 @@ const DefaultLockTTL = 15 * time.Second
 
 // defaultLockDelay is the lock delay that the cluster gives a session by default.
 const defaultLockDelay = 15 * time.Second
-
-// monitorWait is how long one request of a waiting or holding lock may take.
-const monitorWait = time.Minute
 
 // ErrLockLost means that the lock is lost, or that it cannot be known whether it is still held.
 var ErrLockLost = errors.New("lock lost")
@@ -230,7 +228,7 @@ func (l *Lock) monitor(index uint64, lockDelay time.Duration) {
 	ctx := l.keeper.ctx
 	for failures := 0; ctx.Err() == nil; {
 		var meta Meta
-		entry, err := l.client.Get(ctx, l.Key, Wait(index, monitorWait), InCluster(l.keeper.cluster), WithMeta(&meta))
+		entry, err := l.client.Get(ctx, l.Key, Wait(index, wire.DefaultWait), InCluster(l.keeper.cluster), WithMeta(&meta))
 		switch {
 		case errors.Is(err, ErrUnauthenticated):
 			l.keeper.trouble(err)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/apicall"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
@@ -69,7 +70,7 @@ func (w *lockWait) acquire(ctx context.Context) (PutResult, error) {
 // key is taken, so that the caller gets the reason. The session keeps its place between requests.
 func (w *lockWait) inQueue(r *request) {
 	if w.refused != nil {
-		r.Extra = monitorWait
+		r.Extra = wire.DefaultWait
 	}
 	r.set("wait", r.Extra.String())
 	if w.options.Value == nil {

@@ -91,9 +91,9 @@ func AsOf(p Point) ReadOption {
 }
 
 // Wait makes the read block until something that it reads has changed after index, or until wait
-// has passed (0 = the server's default, 5 minutes; at most 10). Index is an entry's ModifyIndex or
-// an earlier response's Meta.Index. Pass InCluster with it. Otherwise the read cannot tell whether
-// the cluster was set up anew, and may return without a change after a retry.
+// has passed (0 = the server's default, 50 s; at most 10 minutes). Index is an entry's ModifyIndex
+// or an earlier response's Meta.Index. Pass InCluster with it. Otherwise the read cannot tell
+// whether the cluster was set up anew, and may return without a change after a retry.
 func Wait(index uint64, wait time.Duration) ReadOption {
 	return readOption(func(r *request) {
 		r.setUint("index", index)
@@ -102,7 +102,7 @@ func Wait(index uint64, wait time.Duration) ReadOption {
 			r.Extra = wait
 			return
 		}
-		r.Extra = 5 * time.Minute
+		r.Extra = wire.DefaultWait
 	})
 }
 

@@ -1916,7 +1916,7 @@ components:
     Wait:
       name: wait
       in: query
-      description: The longest wait; by default 5m, at most 10m. A read without `index` does not wait.
+      description: The longest wait; by default 50s, at most 10m. A read without `index` does not wait.
       schema: {$ref: "#/components/schemas/Duration"}
     IdempotencyKey:
       name: Idempotency-Key

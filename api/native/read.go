@@ -4,14 +4,12 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/service"
 	"github.com/neogan74/konsul/service/apierror"
 )
 
-const (
-	defaultWait = 5 * time.Minute
-	maxWait     = 10 * time.Minute
-)
+const maxWait = 10 * time.Minute
 
 // readOptions reads the parameters that all reads share.
 func readOptions(r *api.Request) (o service.ReadOptions, err error) {
@@ -38,7 +36,7 @@ func readOptions(r *api.Request) (o service.ReadOptions, err error) {
 	case !at.IsZero() && blocking:
 		return o, apierror.BadRequest("parameters at and index exclude each other: the past does not change")
 	case !waits:
-		wait = defaultWait
+		wait = wire.DefaultWait
 	}
 	if blocking { // the first read of a loop has wait, but no index yet
 		o.Wait = r.WaitTime(min(max(wait, 1), maxWait))

@@ -11,6 +11,10 @@ import (
 // request that has it fails with the code reset in any other cluster.
 const ClusterHeader = "X-Konsul-Cluster"
 
+// DefaultWait is how long a blocking read waits by default. It is below the 60 s of silence after
+// which nginx and many other proxies give up, and take the node for failed.
+const DefaultWait = 50 * time.Second
+
 // Duration is a duration in Go's format, such as "1m30s". It is not negative.
 type Duration time.Duration
 
