@@ -21,7 +21,12 @@ func (s *Server) checkHost(r *http.Request) error {
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	plainTCP := r.TLS == nil && local != nil
 	isProbe := r.URL.Path == "/health/live" || r.URL.Path == "/health/ready"
-	if !plainTCP || isProbe || s.isOwnName(r.Host, local.IP.IsLoopback()) {
+	if !plainTCP || isProbe {
+		return nil
+	}
+	// By default, nginx sends the name of its upstream, with HTTP/1.0. No browser uses that version.
+	maybeLocalBrowser := local.IP.IsLoopback() && r.ProtoAtLeast(1, 1)
+	if s.isOwnName(r.Host, !maybeLocalBrowser) {
 		return nil
 	}
 	return &apierror.Error{
@@ -46,8 +51,8 @@ func checkOrigin(r *http.Request) error {
 var serviceDomains = []string{"*.svc", "*.cluster.local", "*.internal", "*.consul"}
 
 // isOwnName reports whether host, with or without a port, is an IP address, localhost or an allowed
-// name. On other addresses than loopback it may also be the name of a service in a private network.
-func (s *Server) isOwnName(host string, loopback bool) bool {
+// name. With allowPrivate it may also be the name of a service in a private network.
+func (s *Server) isOwnName(host string, allowPrivate bool) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
 	}
@@ -64,7 +69,7 @@ func (s *Server) isOwnName(host string, loopback bool) bool {
 		return true
 	}
 	isPrivateName := !strings.Contains(name, ".") || slices.ContainsFunc(serviceDomains, matches)
-	return isPrivateName && !loopback
+	return isPrivateName && allowPrivate
 }
 
 // fromThisMachine reports whether both ends of the connection are loopback addresses, and no proxy

@@ -15,6 +15,8 @@ type output struct {
 	// sent ends the supervision of service.Caller.Sending; nil before it begins.
 	sent   func()
 	broken bool // a write has failed, so the connection must end
+	// resets is set while the end of the connection would reset it; see beginStream.
+	resets bool
 }
 
 // runHandler runs the handler. If a read finds no memory for its response, it drops the response,
@@ -87,4 +89,26 @@ func (r *Request) write(b []byte) (int, error) {
 		return n, fmt.Errorf("%w: %w", apierror.ErrClientGone, err)
 	}
 	return n, nil
+}
+
+// beginStream precedes each part of a response of unknown length. Under HTTP/1.0, which nginx uses
+// by default, such a response ends with its connection, so a part would look complete. Therefore
+// the connection is set to end with a reset until endStream, even if the process is killed.
+func (r *Request) beginStream() {
+	if !r.resets && !r.r.ProtoAtLeast(1, 1) {
+		r.resets = true
+		admission.ResetOnClose(r.Context(), true)
+	}
+}
+
+// endStream undoes beginStream if the response is complete, and otherwise resets the connection.
+func (r *Request) endStream(complete bool) {
+	if !r.resets {
+		return
+	}
+	if complete && http.NewResponseController(r.w).Flush() == nil {
+		admission.ResetOnClose(r.Context(), false)
+		return
+	}
+	admission.CloseConn(r.Context())
 }

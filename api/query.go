@@ -2,6 +2,7 @@ package api
 
 import (
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -74,6 +75,17 @@ func (q *Query) Text(name string) (string, bool) {
 	}
 	p.taken = true
 	return p.value, true
+}
+
+// remove returns a parameter and hides it from the handler; "" if there is none.
+func (q *Query) remove(name string) string {
+	i := slices.IndexFunc(q.params, func(p param) bool { return p.name == name })
+	if i < 0 {
+		return ""
+	}
+	value := q.params[i].value
+	q.params = slices.Delete(q.params, i, i+1)
+	return value
 }
 
 // Peek returns a parameter without marking it as read; "" if there is none.

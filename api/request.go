@@ -23,7 +23,8 @@ import (
 
 // Request is one request and its response. It must not be used after its handler has returned.
 type Request struct {
-	// Key is the key in the path of KeyPattern, percent-decoded once.
+	// Key is the key in the path of KeyPattern, percent-decoded once. With StrictQuery, the
+	// parameter key replaces an empty one.
 	Key []byte
 	// Query has the parameters if the frontend has StrictQuery.
 	Query Query
@@ -118,6 +119,9 @@ func (r *Request) serve() error {
 	var malformed error
 	if r.route.frontend.StrictQuery {
 		malformed = r.Query.parse(r.r.URL.RawQuery)
+		if r.route.Pattern == KeyPattern && len(r.Key) == 0 { // for keys that proxies change in a path
+			r.Key = []byte(r.Query.remove("key"))
+		}
 	}
 	var refusal error
 	if malformed == nil {
@@ -289,6 +293,7 @@ func (r *Request) finish() {
 	if !incomplete {
 		incomplete = !r.ticket.FlushIfLarge()
 	}
+	r.endStream(!incomplete)
 	r.ticket.Close()
 	if incomplete {
 		panic(http.ErrAbortHandler) // the client must not take a part for the complete response

@@ -154,6 +154,7 @@ func (r *Request) Write(b []byte) (int, error) {
 		r.broken = true
 		return 0, err
 	}
+	r.beginStream()
 	return r.write(b)
 }
 

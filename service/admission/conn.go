@@ -111,6 +111,31 @@ func ConnContext(ctx context.Context, nc net.Conn) context.Context {
 	return ctx
 }
 
+// ResetOnClose sets whether the connection of a request ends with a TCP reset when it is closed,
+// by the node or by the end of its process. ctx is the context of the request.
+func ResetOnClose(ctx context.Context, reset bool) {
+	c, _ := ctx.Value(contextKey{}).(*conn)
+	if c == nil {
+		return
+	}
+	tcp, ok := c.Conn.(interface{ SetLinger(seconds int) error })
+	if !ok {
+		return
+	}
+	linger := -1 // the default
+	if reset {
+		linger = 0
+	}
+	_ = tcp.SetLinger(linger) // it fails only if the connection is closed
+}
+
+// CloseConn closes the connection of a request below TLS, which would announce an orderly end.
+func CloseConn(ctx context.Context) {
+	if c, _ := ctx.Value(contextKey{}).(*conn); c != nil {
+		_ = c.Conn.Close()
+	}
+}
+
 // unwrap returns nc, or the connection below it if nc is TLS; nil if no listener accepted it.
 func unwrap(nc net.Conn) *conn {
 	if secure, ok := nc.(*tls.Conn); ok {

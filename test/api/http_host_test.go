@@ -49,6 +49,25 @@ func TestOnlyKnownHostsOnALoopbackAddress(t *testing.T) {
 	}
 }
 
+// By default, nginx sends the name of its upstream, and uses HTTP/1.0.
+func TestTheNameOfAnUpstreamOnALoopbackAddress(t *testing.T) {
+	t.Parallel()
+	s := apitest.Start(t, apitest.Config{}, apitest.NewLocal(t), nil)
+	for request, want := range map[string]int{
+		"HTTP/1.0\r\nHost: konsul":                              200,
+		"HTTP/1.0\r\nHost: evil.example":                        403,
+		"HTTP/1.1\r\nHost: konsul\r\nX-Forwarded-For: 10.0.0.1": 403, // a page can send this header
+	} {
+		resp, err := http.ReadResponse(bufio.NewReader(apitest.Raw(t, s, "GET /kv "+request+"\r\n\r\n")), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if resp.StatusCode != want {
+			t.Errorf("%q: status %d, want %d", request, resp.StatusCode, want)
+		}
+	}
+}
+
 // A container gets the requests for its published port on an address that is not loopback.
 func TestOnlyKnownHostsAndServiceNamesOnOtherAddresses(t *testing.T) {
 	t.Parallel()
