@@ -21,7 +21,8 @@ const (
 type Config struct {
 	// Addresses are API addresses of one cluster, "host", "host:port" or "http(s)://host:port".
 	// A host alone means port 8500; with a scheme, the scheme's port. Default: DefaultAddress,
-	// with TLS the same over https. A DNS name stands for all its IP addresses.
+	// with TLS the same over https. A DNS name stands for all its IP addresses. The address of a
+	// proxy may have a path, as in "https://lb.example/konsul".
 	Addresses []string
 	// LookupHost returns the IP addresses of a name in Addresses. Default: that of
 	// net.DefaultResolver. With HTTPClient there is no default, so a name is one address. If you

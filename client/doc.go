@@ -94,6 +94,10 @@
 // client uses one address until it fails, and then the next. [Cluster.Node] returns a client of one
 // node only, for requests about a node (its digest, its health).
 //
+// The address may also be that of a load balancer, with or without a path. The client then retries
+// at that address. Set Config.AutoIdempotency, so that it can retry writes, too, and so that a
+// write that the load balancer repeats is applied once.
+//
 // The client leaves a node after about a second if that node hangs, has no leader or is not ready,
 // and another node does better. Watches and blocking reads follow. A waiting write without an
 // idempotency key may then return [ErrOutcomeUnknown]. While all nodes are slow, calls wait.

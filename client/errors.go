@@ -62,6 +62,7 @@ var (
 	// ErrDiskFull: the node is short of disk space.
 	ErrDiskFull = apicall.ErrDiskFull
 	// ErrTooLarge: a value, a batch or a transaction is over a limit; Error.Limit is that limit.
+	// If a proxy has refused the request, Error.Proxy is set instead.
 	ErrTooLarge = apicall.ErrTooLarge
 	// ErrBadRequest: the request is invalid. This package or the server has refused it.
 	ErrBadRequest = apicall.ErrBadRequest
@@ -89,7 +90,8 @@ var (
 //	                           or "connection_lost" (a read without a response)
 //	Message     string         the text of the error
 //	Address     string         the node that responded, or failed to
-//	Proxy       string         the proxy before the node, if it may have caused the failure
+//	Proxy       string         the proxy before the node, if it may have caused the failure;
+//	                           equal to Address for a load balancer's own 413, 502, 503 or 504
 //	RetryAfter  time.Duration  the server's Retry-After; 0 = none
 //	Op          int            the failed operation of a transaction, from 0; -1 = none
 //

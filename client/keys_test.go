@@ -14,19 +14,19 @@ import (
 )
 
 // TestKeysArriveAsTheyAre reads the request line from a socket, because an HTTP server could
-// normalize it.
+// normalize it. A key that a proxy would change in the path is in the query.
 func TestKeysArriveAsTheyAre(t *testing.T) {
 	for key, path := range map[string]string{
 		"plain":                "/kv/plain",
 		"a/b":                  "/kv/a/b",
-		"a//b":                 "/kv/a//b",
-		"/":                    "/kv//",
-		"/a":                   "/kv//a",
+		"a//b":                 "/kv/?key=a%2F%2Fb",
+		"/":                    "/kv/?key=%2F",
+		"/a":                   "/kv/?key=%2Fa",
 		"a/":                   "/kv/a/",
-		"../x":                 "/kv/../x",
-		".":                    "/kv/.",
-		"..":                   "/kv/..",
-		"a/./b/../c":           "/kv/a/./b/../c",
+		"../x":                 "/kv/?key=..%2Fx",
+		".":                    "/kv/?key=.",
+		"..":                   "/kv/?key=..",
+		"a/./b/../c":           "/kv/?key=a%2F.%2Fb%2F..%2Fc",
 		"%2F":                  "/kv/%252F",
 		"%":                    "/kv/%25",
 		"a b":                  "/kv/a%20b",
@@ -34,10 +34,12 @@ func TestKeysArriveAsTheyAre(t *testing.T) {
 		"?q=1&r#f":             "/kv/%3Fq%3D1%26r%23f",
 		"~-._":                 "/kv/~-._",
 		"a;b:c@d,e":            "/kv/a%3Bb%3Ac%40d%2Ce",
-		"http://x/y":           "/kv/http%3A//x/y",
-		"\x00\xff\n":           "/kv/%00%FF%0A",
+		"http://x/y":           "/kv/?key=http%3A%2F%2Fx%2Fy",
+		"\x00\xff\n":           "/kv/?key=%00%FF%0A",
+		"\xff\n":               "/kv/%FF%0A",
+		"a/.b/c..":             "/kv/a/.b/c..",
 		"😀":                    "/kv/%F0%9F%98%80",
-		strings.Repeat("/", 9): "/kv/" + strings.Repeat("/", 9),
+		strings.Repeat("/", 9): "/kv/?key=" + strings.Repeat("%2F", 9),
 	} {
 		t.Run(fmt.Sprintf("%q", key), func(t *testing.T) {
 			address, lines := rawNode(t)
@@ -48,7 +50,7 @@ func TestKeysArriveAsTheyAre(t *testing.T) {
 			if got := <-lines; got != "PUT "+path+" HTTP/1.1" {
 				t.Errorf("request line %q, want PUT %s", got, path)
 			}
-			if back, err := url.PathUnescape(path[len("/kv/"):]); err != nil || back != key {
+			if back, err := url.PathUnescape(strings.TrimPrefix(path[len("/kv/"):], "?key=")); err != nil || back != key {
 				t.Errorf("%q decodes to %q, %v", path, back, err)
 			}
 		})

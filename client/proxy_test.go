@@ -1,8 +1,11 @@
 package client_test
 
 import (
+	"bytes"
 	"errors"
+	"io"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"strings"
 	"testing"
@@ -67,5 +70,62 @@ func TestAProxyHasNoResultOfAnEarlierAttempt(t *testing.T) {
 			_, err = c.Put(ctx, "a", nil, client.IdempotencyKey("1"))
 			require.ErrorIs(t, err, client.ErrOutcomeUnknown)
 		})
+	}
+}
+
+func TestALoadBalancerReportsItsOwnFailure(t *testing.T) {
+	for status, want := range map[int]struct {
+		text string
+		kind error
+	}{
+		413: {"refused the request as too large", client.ErrTooLarge},
+		502: {"could not reach a node", client.ErrOutcomeUnknown},
+		503: {"has no node available", client.ErrOutcomeUnknown},
+		504: {"stopped waiting", client.ErrOutcomeUnknown},
+	} {
+		ctx := testkit.Context(t)
+		d := newDouble(t, says(status, "<html>"))
+		c := to(t, d)
+		_, putErr := c.Put(ctx, "k", nil)
+		_, restoreErr := c.Backups().RestoreFrom(ctx, strings.NewReader("backup"), client.RestoreOptions{})
+		for _, err := range []error{putErr, restoreErr} {
+			require.ErrorContains(t, err, "the proxy at "+d.Listener.Addr().String()+" "+want.text)
+			require.NotContains(t, err.Error(), "html")
+			require.ErrorIs(t, err, want.kind)
+			require.NotErrorIs(t, err, client.ErrNotApplied)
+		}
+		require.Len(t, d.requests(), 2)
+	}
+}
+
+// The proxy responds and closes the connection while the client is sending. The client may notice
+// either first, so the test makes many uploads.
+func TestARefusalDuringAnUploadIsReported(t *testing.T) {
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		conn, _, _ := http.NewResponseController(w).Hijack()
+		io.WriteString(conn, "HTTP/1.1 413 Request Entity Too Large\r\nContent-Length: 0\r\n\r\n")
+		conn.Close()
+	}))
+	defer proxy.Close()
+	c := newClient(t, client.Config{Addresses: []string{proxy.URL}})
+	backup := make([]byte, 32<<20)
+	for range 100 {
+		_, err := c.Backups().RestoreFrom(testkit.Context(t), bytes.NewReader(backup), client.RestoreOptions{})
+		require.ErrorIs(t, err, client.ErrTooLarge)
+	}
+}
+
+func TestAClientRetriesAtItsLoadBalancer(t *testing.T) {
+	ctx := testkit.Context(t)
+	d := newDouble(t, script(says(502, "<html>"), says(504, "<html>"), says(200, "{}")))
+	c := newClient(t, client.Config{Addresses: []string{d.URL + "/konsul/"}, AutoIdempotency: true})
+	_, err := c.Put(ctx, "k", nil)
+	require.NoError(t, err)
+
+	require.ErrorIs(t, c.DestroySession(ctx, "../kv/k"), client.ErrBadRequest)
+
+	require.Len(t, d.requests(), 3)
+	for _, r := range d.requests() {
+		require.Equal(t, "/konsul/kv/k", r.URI)
 	}
 }

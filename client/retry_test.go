@@ -423,18 +423,18 @@ func TestErrorsCarryWhatHelps(t *testing.T) {
 func TestConfigurationIsChecked(t *testing.T) {
 	for _, cfg := range []client.Config{
 		{Addresses: []string{""}}, {Addresses: []string{"ftp://x"}}, {Addresses: []string{"http://"}},
-		{Addresses: []string{"http://x/path"}}, {Addresses: []string{"http://user@x"}}, {Addresses: []string{"http://x?a=b"}},
+		{Addresses: []string{"http://x/a//b"}}, {Addresses: []string{"http://user@x"}}, {Addresses: []string{"http://x?a=b"}},
 		{Addresses: []string{"127.0.0.1:8500:8"}}, {Token: "a\nb"},
 	} {
 		if _, err := client.New(cfg); err == nil {
 			t.Errorf("%+v was taken", cfg)
 		}
 	}
-	c, err := client.New(client.Config{Addresses: []string{"h:1", "https://[::1]:2/", " http://x "}})
+	c, err := client.New(client.Config{Addresses: []string{"h:1", "https://[::1]:2/", " http://x ", "lb:80/a/b/"}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := strings.Join(c.Addresses(), " "); got != "http://h:1 https://[::1]:2 http://x" {
+	if got := strings.Join(c.Addresses(), " "); got != "http://h:1 https://[::1]:2 http://x http://lb:80/a/b" {
 		t.Errorf("addresses %s", got)
 	}
 	c, err = client.New(client.Config{Addresses: []string{"h", "h:", "::1", "[::1]", "10.0.0.1", "https://h"}})

@@ -18,7 +18,7 @@ type HTTPTarget struct {
 	// sends single requests on its own connection. These workers are spread over the addresses, and
 	// one whose connection fails continues with the next address.
 	Client *client.Client
-	// Addresses are URLs, "http://host:port" or "https://host:port".
+	// Addresses are URLs, "http://host:port" or "https://host:port", which may have a path.
 	Addresses []string
 	// Token is sent with every request, if not empty.
 	Token string
@@ -74,11 +74,11 @@ func (t *HTTPTarget) NewWorker(ctx context.Context, id int) (Worker, error) {
 	return nil, errors.Join(errs...)
 }
 
-// dial connects to an address. It also returns the address's host.
-func (t *HTTPTarget) dial(ctx context.Context, address string, timeout time.Duration) (conn net.Conn, host string, err error) {
-	u, err := url.Parse(address)
+// dial connects to an address. It also returns the parsed address.
+func (t *HTTPTarget) dial(ctx context.Context, address string, timeout time.Duration) (conn net.Conn, u *url.URL, err error) {
+	u, err = url.Parse(address)
 	if err != nil || u.Host == "" {
-		return nil, "", fmt.Errorf("address %q is not a URL", address)
+		return nil, nil, fmt.Errorf("address %q is not a URL", address)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -90,7 +90,7 @@ func (t *HTTPTarget) dial(ctx context.Context, address string, timeout time.Dura
 	default:
 		err = fmt.Errorf("address %q is neither http nor https", address)
 	}
-	return conn, u.Host, err
+	return conn, u, err
 }
 
 func withPort(u *url.URL, port string) string {
@@ -102,8 +102,8 @@ func withPort(u *url.URL, port string) string {
 
 // appendRequest appends the request of an operation to b. A get requests the raw value, as a client
 // that needs only the value would do; it is also the cheapest for both sides.
-func (t *HTTPTarget) appendRequest(b []byte, host string, op *Op) []byte {
-	head := " HTTP/1.1\r\nHost: " + host + "\r\n"
+func (t *HTTPTarget) appendRequest(b []byte, address *url.URL, op *Op) []byte {
+	head := " HTTP/1.1\r\nHost: " + address.Host + "\r\n"
 	if t.Token != "" {
 		head += "Authorization: Bearer " + t.Token + "\r\n"
 	}
@@ -113,11 +113,12 @@ func (t *HTTPTarget) appendRequest(b []byte, host string, op *Op) []byte {
 	}
 	switch op.Kind {
 	case Put:
-		return fmt.Appendf(b, "PUT %s%s%sContent-Type: application/octet-stream\r\nContent-Length: %d\r\n\r\n%s",
-			path, t.KeyName(op.Key), head, len(op.Value), op.Value)
+		return fmt.Appendf(b, "PUT %s%s%s%sContent-Type: application/octet-stream\r\nContent-Length: %d\r\n\r\n%s",
+			address.Path, path, t.KeyName(op.Key), head, len(op.Value), op.Value)
 	case Batch:
 		body := t.batchBody(op.Items)
-		return fmt.Appendf(b, "POST /batch/set%sContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", head, len(body), body)
+		return fmt.Appendf(b, "POST %s/batch/set%sContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s",
+			address.Path, head, len(body), body)
 	}
 	target := path + t.KeyName(op.Key) + "?raw=true"
 	switch {
@@ -129,7 +130,7 @@ func (t *HTTPTarget) appendRequest(b []byte, host string, op *Op) []byte {
 	if t.Stale {
 		target += stale
 	}
-	return fmt.Appendf(b, "GET %s%s\r\n", target, head)
+	return fmt.Appendf(b, "GET %s%s%s\r\n", address.Path, target, head)
 }
 
 // batchBody returns the JSON of a batch. Keys and values need no escaping, because of the

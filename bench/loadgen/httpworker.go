@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"strconv"
 	"sync"
@@ -24,7 +25,7 @@ type HTTPWorker struct {
 
 	conn    net.Conn // nil = there is none
 	reader  *bufio.Reader
-	host    string
+	address *url.URL // of the connection
 	request []byte
 	limit   time.Time // the connection's deadline
 	unwatch func() bool
@@ -41,7 +42,7 @@ func (w *HTTPWorker) Do(_ context.Context, op *Op) error {
 			return &HTTPError{Code: "unreachable", cause: err}
 		}
 	}
-	w.request = w.target.appendRequest(w.request[:0], w.host, op)
+	w.request = w.target.appendRequest(w.request[:0], w.address, op)
 	w.arm()
 	if _, err := w.conn.Write(w.request); err != nil {
 		return w.broken(err)
@@ -103,13 +104,13 @@ func (w *HTTPWorker) Close() error {
 func (w *HTTPWorker) connect() error {
 	address := w.target.Addresses[w.next]
 	w.next = (w.next + 1) % len(w.target.Addresses)
-	conn, host, err := w.target.dial(w.ctx, address, w.timeout)
+	conn, parsed, err := w.target.dial(w.ctx, address, w.timeout)
 	if err != nil {
 		return err
 	}
 	w.mu.Lock()
 	w.conn = conn
-	w.host = host
+	w.address = parsed
 	w.limit = time.Time{}
 	w.mu.Unlock()
 	if w.reader == nil {

@@ -252,7 +252,7 @@ func CheckAddress(text string) error {
 
 func parseAddress(text, scheme string) (*url.URL, error) {
 	if strings.ContainsAny(text, "@?") { // the error must not quote a password or a token
-		return nil, errors.New("an address has more than a scheme, a host and a port: remove the user or the query")
+		return nil, errors.New("an address has more than a scheme, a host, a port and a path: remove the user or the query")
 	}
 	full := strings.TrimSpace(text)
 	bare := !strings.Contains(full, "://")
@@ -265,10 +265,11 @@ func parseAddress(text, scheme string) (*url.URL, error) {
 	u, err := url.Parse(full)
 	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
 	if !isHTTP || u.Hostname() == "" {
-		return nil, fmt.Errorf("address %q is not host, host:port or http(s)://host:port", text)
+		return nil, fmt.Errorf("address %q is not host, host:port or http(s)://host:port/path", text)
 	}
-	if strings.Trim(u.Path, "/") != "" || u.Fragment != "" {
-		return nil, fmt.Errorf("address %q has more than a scheme, a host and a port", text)
+	prefix := strings.TrimRight(u.Path, "/")
+	if u.EscapedPath() != u.Path || mayBeNormalized(prefix) || u.Fragment != "" {
+		return nil, fmt.Errorf("address %q does not end with a plain path such as /konsul", text)
 	}
 	if _, err := strconv.Atoi(u.Hostname()); err == nil && u.Port() == "" {
 		return nil, fmt.Errorf("address %q has no host: did you mean localhost:%s?", text, u.Hostname())
@@ -276,7 +277,7 @@ func parseAddress(text, scheme string) (*url.URL, error) {
 	if bare && u.Port() == "" {
 		u.Host = net.JoinHostPort(u.Hostname(), DefaultPort)
 	}
-	return &url.URL{Scheme: u.Scheme, Host: u.Host}, nil
+	return &url.URL{Scheme: u.Scheme, Host: u.Host, Path: prefix}, nil
 }
 
 // newTransport returns http.DefaultTransport with a shorter dial timeout (fail-over waits for it),

@@ -28,7 +28,7 @@ const (
 
 // endpoint is the destination of one attempt.
 type endpoint struct {
-	url.URL // a configured address: scheme and host only
+	url.URL // a configured address: scheme, host, and a path without a final slash
 	// ip is one of the IP addresses of the host. If it is not valid, the transport finds the host.
 	ip netip.Addr
 	// target is the host and the port to connect to.

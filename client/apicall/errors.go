@@ -140,7 +140,7 @@ type Error struct {
 	// Address is the node that responded, or failed to.
 	Address string
 	// Proxy is the proxy between the client and the node, if the failure may be its own: no
-	// connection, no response, or one that is not Konsul's.
+	// connection, no response, or one that is not Konsul's. For a load balancer it equals Address.
 	Proxy string
 	// RetryAfter is the server's Retry-After; 0 = none.
 	RetryAfter time.Duration
@@ -226,6 +226,9 @@ func DecodeError(status int, header http.Header, body []byte) *Error {
 		e.Code = fmt.Sprintf("http_%d", status)
 		e.foreign = true
 		e.Message = http.StatusText(status)
+		if status == http.StatusRequestEntityTooLarge {
+			e.detail = ErrTooLarge
+		}
 		return e
 	}
 	e.Code = b.Code

@@ -150,7 +150,10 @@ func (c *Caller) forward(ctx context.Context, address *endpoint, req *Request, f
 
 // build returns the request of one attempt.
 func (f *Forwarded) build(ctx context.Context, address *endpoint, req *Request) *http.Request {
-	u := &url.URL{Scheme: address.Scheme, Host: address.target, Path: f.URL.Path, RawPath: f.URL.RawPath, RawQuery: f.URL.RawQuery}
+	u := &url.URL{Scheme: address.Scheme, Host: address.target, Path: address.Path + f.URL.Path, RawQuery: f.URL.RawQuery}
+	if f.URL.RawPath != "" {
+		u.RawPath = address.Path + f.URL.RawPath
+	}
 	if f.Waits {
 		u.RawQuery = req.queryOfAttempt(u.RawQuery)
 	}

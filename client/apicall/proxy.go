@@ -1,10 +1,23 @@
 package apicall
 
 import (
+	"context"
 	"errors"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
+	"time"
+
+	"github.com/neogan74/konsul/internal/clock/sleep"
 )
+
+// proxyFailures has the meaning of the statuses with which a load balancer reports its own failure.
+var proxyFailures = map[int]string{
+	http.StatusRequestEntityTooLarge: "refused the request as too large",
+	http.StatusBadGateway:            "could not reach a node, or lost the connection to it",
+	http.StatusServiceUnavailable:    "has no node available",
+	http.StatusGatewayTimeout:        "stopped waiting for the response of a node",
+}
 
 // proxyFor returns the proxy for the requests to address; nil if there is none, or it is unknown.
 func (c *Caller) proxyFor(address *url.URL) (proxy *url.URL, err error) {
@@ -25,13 +38,42 @@ func (c *Caller) nameProxy(e *Error, address *endpoint) {
 		return
 	}
 	proxy, err := c.proxyFor(&address.URL)
-	if err != nil || proxy == nil {
-		return
-	}
-	e.Proxy = proxy.Host
-	if errors.Is(e, ErrNotKonsul) {
+	hasForwardProxy := err == nil && proxy != nil
+	switch {
+	case hasForwardProxy && errors.Is(e, ErrNotKonsul):
+		e.Proxy = proxy.Host
 		e.Message = "the proxy " + e.Proxy + " responded instead of " + address.Host + ": " + e.Message
-	} else {
+	case hasForwardProxy:
+		e.Proxy = proxy.Host
 		e.Message += " through the proxy " + e.Proxy
+	case proxyFailures[e.Status] != "": // the address itself is that of a proxy
+		e.Proxy = address.Host
+		e.Message = "the proxy at " + e.Proxy + " " + proxyFailures[e.Status]
 	}
+}
+
+const (
+	// largeBody is the size in bytes above which a body may not fit into the buffer of a socket.
+	largeBody = 64 << 10
+	// refusalWait is how long a request waits for a response after the sending of its body has failed.
+	refusalWait = time.Second
+)
+
+// exchange sends a request and returns the beginning of its response.
+//
+// A proxy that refuses a large body may respond and close the connection while the client is still
+// sending. net/http then returns the response or the failed write, whichever it notices first. So
+// exchange delays the report of a failed write.
+func (c *Caller) exchange(address *endpoint, req *http.Request) (*http.Response, error) {
+	if req.ContentLength < 0 || req.ContentLength > largeBody {
+		pending, end := context.WithCancel(req.Context())
+		defer end()
+		delay := func(write httptrace.WroteRequestInfo) {
+			if write.Err != nil {
+				_ = sleep.For(pending, refusalWait)
+			}
+		}
+		req = req.WithContext(httptrace.WithClientTrace(req.Context(), &httptrace.ClientTrace{WroteRequest: delay}))
+	}
+	return c.httpFor(address).Do(req)
 }

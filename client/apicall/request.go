@@ -275,7 +275,7 @@ func (c *Caller) roundTrip(httpReq *http.Request, address *endpoint, req *Reques
 	begin := time.Now()
 	watch := &sentWatch{keyed: req.IdempotencyKey != ""}
 	httpReq = httpReq.WithContext(httptrace.WithClientTrace(ctx, watch.trace()))
-	resp, err := c.httpFor(address).Do(httpReq)
+	resp, err := c.exchange(address, httpReq)
 	if err == nil && !req.Read && watch.repeated.Load() && !hasResult(resp.StatusCode, resp.Header) {
 		resp.Body.Close() // this refusal says nothing about the first connection
 		err = fmt.Errorf("the connection broke, and the repeated request got %s", resp.Status)
@@ -290,13 +290,10 @@ func (c *Caller) roundTrip(httpReq *http.Request, address *endpoint, req *Reques
 }
 
 func (c *Caller) build(ctx context.Context, address *endpoint, req *Request) (*http.Request, error) {
-	path, err := url.PathUnescape(req.Path)
+	u, err := req.urlAt(address)
 	if err != nil {
 		return nil, err
 	}
-	// Path and RawPath together make net/http send RawPath as it is: no cleaning, no
-	// re-encoding. The query must not be built by url.Parse, which would read the path anew.
-	u := &url.URL{Scheme: address.Scheme, Host: address.target, Path: path, RawPath: req.Path, RawQuery: req.queryOfAttempt(req.Query.Encode())}
 	httpReq := (&http.Request{
 		Method: req.Method, URL: u, Host: address.Host, Header: http.Header{},
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,

@@ -80,9 +80,11 @@ func (c *Caller) Upload(ctx context.Context, req *Request, body io.Reader) (*Res
 	at := c.firstLive(ctx)
 	for tried := 1; ; tried++ {
 		resp, failed := c.uploadOnce(ctx, at, req, source)
-		switch {
-		case failed == nil:
+		if failed == nil {
 			return resp, nil
+		}
+		c.nameProxy(failed, at)
+		switch {
 		case errors.Is(failed, ErrUnauthenticated):
 			_, _ = c.tokens.get(ctx, current.secret) // for the next call; this body is spent
 			return resp, failed
@@ -106,7 +108,7 @@ func (c *Caller) uploadOnce(ctx context.Context, address *endpoint, req *Request
 	httpReq.Header.Set("Content-Type", req.ContentType)
 	httpReq.Body = io.NopCloser(&movingReader{w: idle, r: body, last: req.NoResponseTimeout})
 	httpReq.ContentLength = -1
-	httpResp, err := c.httpFor(address).Do(httpReq)
+	httpResp, err := c.exchange(address, httpReq)
 	if err != nil {
 		if failure := body.failure(); failure != nil {
 			return nil, &Error{Code: "cannot_read", Message: "reading the data to send: " + failure.Error(), Address: address.Host, cause: failure, includesCause: true, write: !req.Read, Op: -1}

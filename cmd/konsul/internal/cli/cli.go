@@ -74,7 +74,7 @@ func (c *connection) register(cmd *cobra.Command, timeout time.Duration) {
 
 func (c *connection) registerOn(flags *pflag.FlagSet, timeout time.Duration) {
 	flags.StringVar(&c.addr, "http-addr", "",
-		"API address (a host alone means port "+client.DefaultPort+"), or several separated by commas for fail-over ["+clientenv.AddrVar+"] (default "+client.DefaultAddress+")")
+		"API address (a host alone means port "+client.DefaultPort+"; a URL may have a path), or several separated by commas for fail-over ["+clientenv.AddrVar+"] (default "+client.DefaultAddress+")")
 	flags.StringVar(&c.tokenFlags.TokenFile, "token-file", "", "file with the secret of a token, for nodes that need one ["+clientenv.TokenFileVar+"] (default: the secret in "+clientenv.TokenVar+")")
 	flags.StringVar(&c.tokenFlags.LoginRule, "login-rule", "", "log in with this rule and --jwt-file, instead of a stored token ["+clientenv.LoginRuleVar+"]")
 	flags.StringVar(&c.tokenFlags.JWTFile, "jwt-file", "", "file with the JWT for --login-rule ["+clientenv.JWTFileVar+"]")
@@ -86,6 +86,9 @@ func (c *connection) registerOn(flags *pflag.FlagSet, timeout time.Duration) {
 // precedence.
 func (c *connection) config() (cfg client.Config, err error) {
 	cfg = client.Config{FailFast: true, RetryTimeout: min(retryTimeout, c.timeout), LookupHost: lookupHost}
+	// With an idempotency key a write can be repeated if its node fails. A single address needs one,
+	// too: it may belong to a load balancer, which may repeat a write by itself.
+	cfg.AutoIdempotency = true
 	cfg.Addresses, err = clientenv.Addresses(c.addr)
 	if err != nil {
 		return cfg, err
@@ -109,9 +112,6 @@ func (c *connection) config() (cfg client.Config, err error) {
 
 // forNodes returns cfg with the settings that depend on the number of nodes.
 func (c *connection) forNodes(cfg client.Config, nodes int) client.Config {
-	// With an idempotency key a write can be repeated at the next address if a node hangs. The
-	// cluster has to store the result, so there is no key if there is only one address.
-	cfg.AutoIdempotency = nodes > 1
 	// Leave time for the next address if one hangs.
 	share := c.timeout / time.Duration(max(nodes, 1))
 	cfg.Timeout = min(c.timeout, max(share, client.DefaultTimeout))

@@ -242,7 +242,7 @@ func TestFailures(t *testing.T) {
 		"unknown kv command":    {args: "kv gett k", code: 2, says: []string{`unknown command "gett", did you mean "get"?`}},
 		"no kv command":         {args: "kv", code: 2, says: []string{"get, put, add, delete, apply, pull, undo, rollback, diff, list, log, show, watch"}},
 		"a later issue's":       {args: "cluster recover", code: 2, says: []string{`unknown command "recover"`}},
-		"bad address":           {args: "kv get k --http-addr http://x/y", code: 2, says: []string{"more than a scheme"}},
+		"bad address":           {args: "kv get k --http-addr http://x/../y", code: 2, says: []string{"a plain path"}},
 		"both kinds of list":    {args: "kv list --keys-only --values", code: 2, says: []string{"exclude each other"}},
 		"missing file":          {args: "kv put k @" + missing, code: 1, says: []string{"reading the value", missing}},
 		"missing transaction":   {args: "txn " + missing, code: 1, says: []string{missing}},

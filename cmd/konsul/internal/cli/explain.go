@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"strings"
 	"sync"
 	"syscall"
@@ -94,12 +95,10 @@ func advice(err error) string {
 	switch {
 	case errors.Is(err, context.Canceled) && !client.IsUnknownOutcome(err):
 		return ""
-	case e != nil && e.Proxy != "":
-		text := "the proxy is set by HTTP_PROXY; to reach the node without it, add its host to NO_PROXY"
-		if client.IsUnknownOutcome(err) {
-			text = unknownOutcomeAdvice + "; " + text
-		}
-		return text
+	case proxyAdvice(e) != "" && client.IsUnknownOutcome(err):
+		return unknownOutcomeAdvice + "; " + proxyAdvice(e)
+	case proxyAdvice(e) != "":
+		return proxyAdvice(e)
 	case e != nil && clientenv.TLSAdvice(err, e.Address) != "":
 		return clientenv.TLSAdvice(err, e.Address)
 	case errors.Is(err, client.ErrNotKonsul):
@@ -149,6 +148,22 @@ func advice(err error) string {
 		return "`konsul acl token create` creates more tokens"
 	}
 	return ""
+}
+
+// proxyAdvice says what to do if a proxy may have caused e; "" otherwise, or if e is nil.
+func proxyAdvice(e *client.Error) string {
+	const guide = "; see docs/guides/load-balancer.md"
+	switch {
+	case e == nil || e.Proxy == "":
+		return ""
+	case e.Proxy != e.Address:
+		return "the proxy is set by HTTP_PROXY; to reach the node without it, add its host to NO_PROXY"
+	case e.Status == http.StatusRequestEntityTooLarge:
+		return "raise the proxy's limit for bodies, or use the address of a node" + guide
+	case e.Status == http.StatusGatewayTimeout:
+		return "if the request takes long, raise the proxy's timeout, or use the address of a node" + guide
+	}
+	return "check that the nodes are running, and that the proxy has their addresses" + guide
 }
 
 // unreachableAdvice says what to do if no connection to address is possible. It suggests starting a

@@ -1,0 +1,52 @@
+package apicall
+
+import (
+	"fmt"
+	"net/url"
+	"strings"
+)
+
+// keysPath precedes the key in the path of a request for one key.
+const keysPath = "/kv/"
+
+// urlAt returns the URL of an attempt.
+//
+// A proxy may normalize the path, as nginx does when it removes a prefix. The key "a//b" would
+// become "a/b", and the key "../sessions" another route. So such a key goes into the query. Other
+// names have no such form, and are refused below a prefix if they could select another route.
+func (r *Request) urlAt(address *endpoint) (*url.URL, error) {
+	rawPath := r.Path
+	path, err := url.PathUnescape(rawPath)
+	if err != nil {
+		return nil, err
+	}
+	query := r.queryOfAttempt(r.Query.Encode())
+	key, isKey := strings.CutPrefix(path, keysPath)
+	switch {
+	case isKey && mayBeNormalized(path):
+		path, rawPath = keysPath, keysPath
+		query = strings.TrimSuffix("key="+url.QueryEscape(key)+"&"+query, "&")
+	case address.Path != "" && hasDotSegment(path):
+		return nil, fmt.Errorf("a proxy would remove the dots from the path %q: use the address of a node", path)
+	}
+	// Path and RawPath together make net/http send RawPath as it is: no cleaning, no re-encoding.
+	return &url.URL{
+		Scheme: address.Scheme, Host: address.target,
+		Path: address.Path + path, RawPath: address.Path + rawPath, RawQuery: query,
+	}, nil
+}
+
+// mayBeNormalized reports whether a proxy may change or refuse a decoded path.
+func mayBeNormalized(path string) bool {
+	return hasDotSegment(path) || strings.Contains(path, "//") || strings.Contains(path, "\x00")
+}
+
+// hasDotSegment reports whether a decoded path has the segment "." or "..".
+func hasDotSegment(path string) bool {
+	for segment := range strings.SplitSeq(path, "/") {
+		if segment == "." || segment == ".." {
+			return true
+		}
+	}
+	return false
+}
