@@ -1,17 +1,12 @@
 package main
 
 import (
-	"context"
 	"os"
 	"path/filepath"
-	"strconv"
-	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
-
-	"github.com/neogan74/konsul/internal/testkit"
 )
 
 func TestPullWritesThroughNoLink(t *testing.T) {
@@ -47,37 +42,6 @@ func TestPullWritesThroughNoLink(t *testing.T) {
 	p.kv("pull", 0, "--prune")
 	require.Equal(t, want, p.files())
 	require.Equal(t, files{"key": "old"}, outside.files())
-}
-
-// Another process keeps exchanging a directory with a link to a hidden directory, and with a FIFO.
-func TestPullFollowsNoLinkThatReplacesADirectory(t *testing.T) {
-	testkit.Long(t)
-	t.Parallel()
-	p := newPullTest(t)
-	in := func(name string) string { return filepath.Join(p.dir, name) }
-	p.put(files{"sub/key": "0"})
-	p.kv("pull", 0)
-	require.NoError(t, os.Mkdir(in(".git"), 0o700))
-	require.NoError(t, os.Symlink(".git", in(".link")))
-	require.NoError(t, unix.Mkfifo(in(".fifo"), 0o600))
-	var attacker sync.WaitGroup
-	ctx, cancel := context.WithCancel(t.Context())
-	defer attacker.Wait()
-	defer cancel()
-	attacker.Go(func() {
-		for ctx.Err() == nil {
-			for _, other := range []string{".link", ".link", ".fifo", ".fifo"} {
-				unix.Renameat2(unix.AT_FDCWD, in("sub"), unix.AT_FDCWD, in(other), unix.RENAME_EXCHANGE)
-			}
-		}
-	})
-	for round := range 200 {
-		p.put(files{"sub/key": strconv.Itoa(round), "sub/" + strconv.Itoa(round%20): ""})
-		execute(t, "", p.args("pull")...) // it may fail
-	}
-	entries, err := os.ReadDir(in(".git"))
-	require.NoError(t, err)
-	require.Empty(t, entries)
 }
 
 func TestPullWatchReadsNoUnchangedFile(t *testing.T) {

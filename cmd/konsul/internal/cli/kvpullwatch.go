@@ -94,17 +94,22 @@ func (f *pullFollower) attempt(state client.PrefixState) error {
 		f.report(pullErrorLines(problems, err))
 	}
 	f.verbose = false
-	f.retry = nil
-	if err != nil {
+	f.schedule(err != nil, len(problems) > 0)
+	return nil
+}
+
+// schedule sets the time of the next attempt, which a new state may precede.
+func (f *pullFollower) schedule(failed, hasProblems bool) {
+	if failed {
 		f.retry = time.After(f.pause)
 		f.pause = min(2*f.pause, maxPullPause)
-		return nil
+		return
 	}
+	f.retry = nil
 	f.pause = minPullPause
-	if len(problems) > 0 {
+	if hasProblems {
 		f.retry = time.After(problemPause)
 	}
-	return nil
 }
 
 // report prints each error once for as long as it lasts, and says when the last one has ended.
