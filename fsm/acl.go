@@ -42,6 +42,8 @@ func applyACL(tx *entryTx, m *command.Acl) (*command.Result, error) {
 		return deleteLoginRule(tx, all, m.Id)
 	case command.Acl_LOGIN:
 		return login(tx, all, m)
+	case command.Acl_SIGN_OUT:
+		return signOut(tx, m)
 	case command.Acl_BOOTSTRAP:
 		return bootstrapACL(tx, all, m)
 	case command.Acl_RESET:
@@ -278,6 +280,20 @@ func changeToken(tx *entryTx, id string, change func(*record.AclToken)) (*comman
 	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex = t.CreateIndex
 	return res, setRecord(tx, stored, t)
+}
+
+// signOut keeps the modify index, on which the writes of the token's other users depend.
+func signOut(tx *entryTx, m *command.Acl) (*command.Result, error) {
+	stored, t := keys.ACLTokenKey(m.Id), new(record.AclToken)
+	found, err := tx.read(stored, t)
+	if err != nil {
+		return nil, err
+	}
+	if !found {
+		return resultOf(tx, command.Result_OK), nil
+	}
+	t.SignedOut = acl.AddSignOut(t.SignedOut, acl.SignIn(m.SignIn))
+	return resultOf(tx, command.Result_OK), setRecord(tx, stored, t)
 }
 
 func deleteToken(tx *entryTx, all *record.Acl, id string) (*command.Result, error) {

@@ -249,6 +249,7 @@ func (r *aclRecords) set(stored, value []byte) error {
 			ID: name, Name: t.Name, Description: t.Description, Policies: t.Policies, Expires: t.Deadline,
 			JWTHash: t.JwtHash, ClaimsHash: t.ClaimsHash, CreateIndex: t.CreateIndex, ModifyIndex: t.ModifyIndex,
 			LastChange: acl.LastChange{Time: record.WallTime(t.Time), Author: t.Author},
+			SignedOut:  t.SignedOut,
 		}
 		if copy(token.Hash[:], t.Sha256) != sha256.Size {
 			return fmt.Errorf("record %q: a hash of %d bytes", stored, len(t.Sha256))

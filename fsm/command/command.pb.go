@@ -419,6 +419,9 @@ const (
 	Acl_DELETE_LOGIN_RULE Acl_Step = 10
 	// LOGIN is CREATE_TOKEN for a verified JWT. It fails with ACL_NOT_FOUND if the rule has changed.
 	Acl_LOGIN Acl_Step = 11
+	// SIGN_OUT ends one sign-in of a token to the console. It does not count as a change of the
+	// token, and has no effect if the token does not exist.
+	Acl_SIGN_OUT Acl_Step = 12
 )
 
 // Enum value maps for Acl_Step.
@@ -436,6 +439,7 @@ var (
 		9:  "SET_LOGIN_RULE",
 		10: "DELETE_LOGIN_RULE",
 		11: "LOGIN",
+		12: "SIGN_OUT",
 	}
 	Acl_Step_value = map[string]int32{
 		"STEP_UNSPECIFIED":  0,
@@ -450,6 +454,7 @@ var (
 		"SET_LOGIN_RULE":    9,
 		"DELETE_LOGIN_RULE": 10,
 		"LOGIN":             11,
+		"SIGN_OUT":          12,
 	}
 )
 
@@ -2479,6 +2484,8 @@ type Acl struct {
 	Name string `protobuf:"bytes,9,opt,name=name,proto3" json:"name,omitempty"`
 	// denied_names is for SET_LOGIN_RULE, as in acl.LoginRule.
 	DeniedNames []string `protobuf:"bytes,14,rep,name=denied_names,json=deniedNames,proto3" json:"denied_names,omitempty"`
+	// sign_in is for SIGN_OUT, and is an acl.SignIn.
+	SignIn int64 `protobuf:"varint,15,opt,name=sign_in,json=signIn,proto3" json:"sign_in,omitempty"`
 	// The other fields are for LOGIN. rule_index is the modify index of the rule that has accepted the
 	// JWT, and replaces has the ids of the tokens that make room. The hashes are as in acl.Token.
 	RuleIndex     uint64   `protobuf:"varint,10,opt,name=rule_index,json=ruleIndex,proto3" json:"rule_index,omitempty"`
@@ -2587,6 +2594,13 @@ func (x *Acl) GetDeniedNames() []string {
 		return x.DeniedNames
 	}
 	return nil
+}
+
+func (x *Acl) GetSignIn() int64 {
+	if x != nil {
+		return x.SignIn
+	}
+	return 0
 }
 
 func (x *Acl) GetRuleIndex() uint64 {
@@ -3305,7 +3319,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\fBackupMarker\x12\x12\n" +
 	"\x04full\x18\x01 \x01(\x04R\x04full\x12\x16\n" +
 	"\x06random\x18\x05 \x01(\rR\x06random\x12\x1a\n" +
-	"\btimeline\x18\x06 \x01(\rR\btimeline\"\xef\x04\n" +
+	"\btimeline\x18\x06 \x01(\rR\btimeline\"\x96\x05\n" +
 	"\x03Acl\x12/\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x1b.konsul.command.v1.Acl.StepR\x04step\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12 \n" +
@@ -3316,14 +3330,15 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x03ttl\x18\a \x01(\x03R\x03ttl\x12!\n" +
 	"\fgiven_secret\x18\b \x01(\bR\vgivenSecret\x12\x12\n" +
 	"\x04name\x18\t \x01(\tR\x04name\x12!\n" +
-	"\fdenied_names\x18\x0e \x03(\tR\vdeniedNames\x12\x1d\n" +
+	"\fdenied_names\x18\x0e \x03(\tR\vdeniedNames\x12\x17\n" +
+	"\asign_in\x18\x0f \x01(\x03R\x06signIn\x12\x1d\n" +
 	"\n" +
 	"rule_index\x18\n" +
 	" \x01(\x04R\truleIndex\x12\x1a\n" +
 	"\breplaces\x18\v \x03(\tR\breplaces\x12\x19\n" +
 	"\bjwt_hash\x18\f \x01(\x06R\ajwtHash\x12\x1f\n" +
 	"\vclaims_hash\x18\r \x01(\x06R\n" +
-	"claimsHash\"\xd7\x01\n" +
+	"claimsHash\"\xe5\x01\n" +
 	"\x04Step\x12\x14\n" +
 	"\x10STEP_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -3338,7 +3353,8 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x0eSET_LOGIN_RULE\x10\t\x12\x15\n" +
 	"\x11DELETE_LOGIN_RULE\x10\n" +
 	"\x12\t\n" +
-	"\x05LOGIN\x10\v\"%\n" +
+	"\x05LOGIN\x10\v\x12\f\n" +
+	"\bSIGN_OUT\x10\f\"%\n" +
 	"\vFormatRaise\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\"\xb4\x02\n" +
 	"\aRestore\x123\n" +

@@ -33,6 +33,11 @@ func (m *Acl) validate() error {
 		return m.checkPolicies()
 	case Acl_ROTATE_TOKEN, Acl_BOOTSTRAP:
 		return m.checkSecret()
+	case Acl_SIGN_OUT:
+		if m.SignIn <= 0 {
+			return &InvalidError{Field: "sign_in", Problem: "is missing"}
+		}
+		return nil
 	case Acl_DELETE_TOKEN, Acl_DELETE_LOGIN_RULE, Acl_RESET:
 		return nil
 	default:

@@ -77,6 +77,11 @@ func (m *Model) access(c *command.Acl) *command.Result {
 			break
 		}
 		m.deleteToken(c.Id)
+	case command.Acl_SIGN_OUT:
+		if token != nil {
+			all := slices.Compact(slices.Sorted(slices.Values(append(token.SignedOut, c.SignIn))))
+			token.SignedOut = all[max(len(all)-acl.MaxSignOuts, 0):]
+		}
 	case command.Acl_RESET:
 		m.ACL.Bootstrapped = m.ACL.Bootstrapped && m.ACL.Reset == c.Id
 		m.ACL.Used, m.ACL.Reset = true, c.Id
@@ -221,6 +226,8 @@ func (g *Generator) access() *command.Acl {
 		m.Step, m.Sha256 = command.Acl_ROTATE_TOKEN, hash[:]
 	case p < 80:
 		m.Step = command.Acl_DELETE_TOKEN
+	case p < 86:
+		m.Step, m.SignIn = command.Acl_SIGN_OUT, 1+r.Int64N(4)
 	case p < 95:
 		m.Step, m.Sha256 = command.Acl_BOOTSTRAP, hash[:]
 	default:

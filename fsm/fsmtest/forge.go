@@ -201,6 +201,7 @@ func Forgeries() []Forgery {
 		edit("a token that never expires and has a deadline", keys.KindACLToken, func(m proto.Message) { m.(*record.AclToken).Deadline = 0 }),
 		edit("a token with a future index", keys.KindACLToken, func(m proto.Message) { m.(*record.AclToken).ModifyIndex = 1 << 62 }),
 		edit("a token with a huge author", keys.KindACLToken, func(m proto.Message) { m.(*record.AclToken).Author = string(make([]byte, 1000)) }),
+		edit("a token with too many sign-outs", keys.KindACLToken, func(m proto.Message) { m.(*record.AclToken).SignedOut = make([]int64, 1000) }),
 		edit("a token without a name", keys.KindACLToken, func(m proto.Message) { m.(*record.AclToken).Name = "" }),
 		edit("an owner too long", keys.KindSession, func(m proto.Message) { m.(*record.Session).Owner = strings.Repeat("o", acl.MaxNameLen+1) }),
 		edit("a login rule that requires nothing", keys.KindACLLoginRule, func(m proto.Message) { m.(*record.AclLoginRule).Rule = "{}" }),

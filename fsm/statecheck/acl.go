@@ -3,6 +3,7 @@ package statecheck
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -48,6 +49,8 @@ func checkACLToken(c *checker, r snapshot.Record, id []byte, m proto.Message) er
 		return err
 	}
 	switch {
+	case len(t.SignedOut) > acl.MaxSignOuts || !slices.IsSorted(t.SignedOut):
+		return fmt.Errorf("%d sign-outs, which must be sorted and at most %d", len(t.SignedOut), acl.MaxSignOuts)
 	case t.Deadline < 0:
 		return fmt.Errorf("invalid deadline %d", t.Deadline)
 	case t.Deadline > 0:

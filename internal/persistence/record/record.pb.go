@@ -2774,8 +2774,10 @@ type AclToken struct {
 	JwtHash    uint64 `protobuf:"fixed64,8,opt,name=jwt_hash,json=jwtHash,proto3" json:"jwt_hash,omitempty"`
 	ClaimsHash uint64 `protobuf:"fixed64,9,opt,name=claims_hash,json=claimsHash,proto3" json:"claims_hash,omitempty"`
 	// time and author are as in KV. A token from a login or a bootstrap is its own first author.
-	Time          int64  `protobuf:"varint,10,opt,name=time,proto3" json:"time,omitempty"`
-	Author        string `protobuf:"bytes,11,opt,name=author,proto3" json:"author,omitempty"`
+	Time   int64  `protobuf:"varint,10,opt,name=time,proto3" json:"time,omitempty"`
+	Author string `protobuf:"bytes,11,opt,name=author,proto3" json:"author,omitempty"`
+	// signed_out is as in acl.Token.
+	SignedOut     []int64 `protobuf:"varint,12,rep,packed,name=signed_out,json=signedOut,proto3" json:"signed_out,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2885,6 +2887,13 @@ func (x *AclToken) GetAuthor() string {
 		return x.Author
 	}
 	return ""
+}
+
+func (x *AclToken) GetSignedOut() []int64 {
+	if x != nil {
+		return x.SignedOut
+	}
+	return nil
 }
 
 // AclLoginRule is the value under "sys:acl-login:" + name.
@@ -3218,7 +3227,7 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\fcreate_index\x18\x03 \x01(\x04R\vcreateIndex\x12!\n" +
 	"\fmodify_index\x18\x04 \x01(\x04R\vmodifyIndex\x12\x12\n" +
 	"\x04time\x18\x05 \x01(\x03R\x04time\x12\x16\n" +
-	"\x06author\x18\x06 \x01(\tR\x06author\"\xbe\x02\n" +
+	"\x06author\x18\x06 \x01(\tR\x06author\"\xdd\x02\n" +
 	"\bAclToken\x12 \n" +
 	"\vdescription\x18\x01 \x01(\tR\vdescription\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12\x1a\n" +
@@ -3232,7 +3241,9 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"claimsHash\x12\x12\n" +
 	"\x04time\x18\n" +
 	" \x01(\x03R\x04time\x12\x16\n" +
-	"\x06author\x18\v \x01(\tR\x06author\"\xb0\x01\n" +
+	"\x06author\x18\v \x01(\tR\x06author\x12\x1d\n" +
+	"\n" +
+	"signed_out\x18\f \x03(\x03R\tsignedOut\"\xb0\x01\n" +
 	"\fAclLoginRule\x12\x12\n" +
 	"\x04rule\x18\x01 \x01(\tR\x04rule\x12\x1a\n" +
 	"\bpolicies\x18\x02 \x03(\tR\bpolicies\x12!\n" +

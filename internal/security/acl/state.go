@@ -98,6 +98,8 @@ type Token struct {
 	LocalDeadline            *Deadline
 	CreateIndex, ModifyIndex uint64
 	LastChange               LastChange
+	// SignedOut has the newest MaxSignOuts of the ended sign-ins to the console, in ascending order.
+	SignedOut []int64
 }
 
 // String returns the id for messages, and the name if it differs: "3f9c (shop)".
