@@ -71,7 +71,7 @@ var Statuses = func() map[string]int {
 var (
 	errNoRoute = apierror.New("not_found", "no such endpoint: keys are at /kv/KEY, services at "+
 		"/services/NAME; see GET / for more")
-	errCrossOrigin = apierror.New("forbidden", "writes from a web page of another origin are refused; a proxy in front of the console must pass on the header Host unchanged")
+	errCrossOrigin = apierror.New("forbidden", "writes from a web page of another origin are refused")
 )
 
 // WrongMethod returns the error for a method that the path does not have, and sets the header

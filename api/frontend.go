@@ -26,8 +26,10 @@ type Frontend struct {
 	LoosePaths bool
 	// Error appends the response for an error to r.Out, which is empty.
 	Error func(r *Request, f Failure) (status int, contentType ContentType)
-	// Secret returns the secret of a request's token; "" = none.
+	// Secret returns the secret of a request's token; "" = none. It may be nil.
 	Secret func(r *http.Request) string
+	// SignIn returns the sealed sign-in of a request; "" = none. Only the console sets it.
+	SignIn func(r *http.Request) string
 	// Stale reports whether a request accepts this node's state, however old it is; nil = never.
 	Stale func(r *Request) bool
 }

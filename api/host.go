@@ -35,17 +35,6 @@ func (s *Server) checkHost(r *http.Request) error {
 	}
 }
 
-// crossOrigin detects writes that a browser sends for a page of another origin.
-var crossOrigin http.CrossOriginProtection
-
-// checkOrigin keeps web pages from writing to a node on a developer's machine.
-func checkOrigin(r *http.Request) error {
-	if crossOrigin.Check(r) != nil {
-		return errCrossOrigin
-	}
-	return nil
-}
-
 // serviceDomains have the names of Kubernetes, of Docker and clouds, and of Consul. The public DNS
 // does not have them, so a page from the internet cannot have such a name.
 var serviceDomains = []string{"*.svc", "*.cluster.local", "*.internal", "*.consul"}

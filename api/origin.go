@@ -12,7 +12,19 @@ import (
 // origin is a Request as package service uses it. It implements request.Origin.
 type origin Request
 
-func (o *origin) Secret() string { return o.route.frontend.Secret(o.r) }
+func (o *origin) Secret() string {
+	if o.route.frontend.Secret == nil {
+		return ""
+	}
+	return o.route.frontend.Secret(o.r)
+}
+
+func (o *origin) SignIn() string {
+	if o.route.frontend.SignIn == nil {
+		return ""
+	}
+	return o.route.frontend.SignIn(o.r)
+}
 
 func (o *origin) Stale() bool {
 	return o.route.frontend.Stale != nil && o.route.frontend.Stale((*Request)(o))

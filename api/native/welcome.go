@@ -25,16 +25,16 @@ pre { padding: 0.75rem 1rem; border: 1px solid; border-radius: 0.4rem; overflow-
 <h1>Konsul</h1>
 <p>This is node <code>{{.Node}}</code> of a Konsul cluster, version {{.Version}}: a replicated key-value store and service
 registry. Programs talk to this address over HTTP.</p>
-<pre>curl -X PUT -d hello {{.Scheme}}://{{.Host}}/kv/greeting
-curl {{.Scheme}}://{{.Host}}/kv/greeting</pre>
+<pre>curl -X PUT -d hello {{.URL}}/kv/greeting
+curl {{.URL}}/kv/greeting</pre>
 <ul>
-<li><a href="/ui/">/ui/</a>: the console</li>
-<li><a href="/cluster/status">/cluster/status</a>: the members and who leads</li>
-<li><a href="/health">/health</a>: this node's state, its disk and its data</li>
-<li><a href="/kv">/kv</a>: the keys</li>
-<li><a href="/services?detail=true">/services</a>: the services</li>
-<li><a href="/openapi.json">/openapi.json</a>: this API as an OpenAPI document</li>
-<li><a href="/metrics">/metrics</a>: for Prometheus</li>
+<li><a href="ui/">/ui/</a>: the console</li>
+<li><a href="cluster/status">/cluster/status</a>: the members and who leads</li>
+<li><a href="health">/health</a>: this node's state, its disk and its data</li>
+<li><a href="kv">/kv</a>: the keys</li>
+<li><a href="services?detail=true">/services</a>: the services</li>
+<li><a href="openapi.json">/openapi.json</a>: this API as an OpenAPI document</li>
+<li><a href="metrics">/metrics</a>: for Prometheus</li>
 </ul>
 <p>Documentation: <a href="https://github.com/neogan74/konsul">github.com/neogan74/konsul</a></p>
 </html>
@@ -49,12 +49,15 @@ func (h monitoringHandlers) welcome(r *api.Request) error {
 			Version string `json:"version"`
 		}{"This is a node of Konsul, a key-value store and service registry. Try /kv, /services, /cluster/status, /health or /openapi.json; see https://github.com/neogan74/konsul", version})
 	}
-	scheme := "http"
-	if r.HTTP().TLS != nil {
-		scheme = "https"
+	url := "http://" + r.HTTP().Host
+	switch {
+	case !r.Direct(): // a proxy may have changed the scheme, the host and the path
+		url = "URL-OF-THIS-PAGE"
+	case r.HTTP().TLS != nil:
+		url = "https://" + r.HTTP().Host
 	}
 	var page bytes.Buffer
-	err := welcomePage.Execute(&page, struct{ Node, Version, Scheme, Host string }{h.svc.NodeID(), version, scheme, r.HTTP().Host})
+	err := welcomePage.Execute(&page, struct{ Node, Version, URL string }{h.svc.NodeID(), version, url})
 	if err != nil {
 		return err
 	}

@@ -85,7 +85,7 @@ func setPolicy(c *call) error {
 	if replaces {
 		message += oldRules(old)
 	}
-	return c.done(err, "/ui/access", message)
+	return c.done(err, "access", message)
 }
 
 // oldRules continues the message about a replaced or deleted policy, which has no history.
@@ -129,9 +129,9 @@ func deletePolicy(c *call) error {
 		return err
 	}
 	err = c.ui.svc.Tokens.DeletePolicy(c.Context(), c.Caller(), old.Name)
-	return c.done(err, "/ui/access", "The policy is deleted."+oldRules(old))
+	return c.done(err, "access", "The policy is deleted."+oldRules(old))
 }
 
 func deleteToken(c *call) error {
-	return c.done(c.ui.svc.Tokens.Delete(c.Context(), c.Caller(), c.get("id")), "/ui/access", "The token is deleted.")
+	return c.done(c.ui.svc.Tokens.Delete(c.Context(), c.Caller(), c.get("id")), "access", "The token is deleted.")
 }

@@ -35,7 +35,7 @@ func setKeys(s *apitest.Server, secret, value string, keys ...string) uint64 {
 
 // source returns the HTML of a page, with its entities decoded.
 func source(s *apitest.Server, target string, header ...string) string {
-	return html.UnescapeString(string(s.Get(target, header...).Want(200).Body))
+	return html.UnescapeString(string(s.Get(follow(target), header...).Want(200).Body))
 }
 
 // submatch returns the first group of the first match of a pattern; "" if there is none.
@@ -49,7 +49,13 @@ func submatch(pattern, text string) string {
 
 func changeURL(index uint64) string { return fmt.Sprint("/ui/activity/change?index=", index) }
 
-func undoTarget(page string) string { return submatch(`action="/ui(/activity/undo[^"]+)"`, page) }
+// undoTarget returns the target for post of the form that undoes a change; "" if there is none.
+func undoTarget(page string) string {
+	if action := submatch(`action="(activity/undo[^"]+)"`, page); action != "" {
+		return "/" + action
+	}
+	return ""
+}
 
 func TestValuesAreSentOnlyOnRequest(t *testing.T) {
 	s, _, _ := serve(t, apitest.Config{})
@@ -226,7 +232,7 @@ func TestAsOfTakesAnIndexATimeOrAnAge(t *testing.T) {
 		for _, at := range []string{fmt.Sprint(index), "1h", then.Format(time.RFC3339Nano), formatTime(then)} {
 			page := source(s, path+"?at="+url.QueryEscape(at))
 			require.Regexp(t, fmt.Sprintf(`as of index %d, <time[^>]*>%s<`, index, formatTime(then)), page)
-			require.Contains(t, page, fmt.Sprintf(`"/ui/services?at=%d"`, index))
+			require.Contains(t, page, fmt.Sprintf(`"./services?at=%d"`, index))
 			require.Contains(t, page, "early")
 			require.NotContains(t, page, "afterwards")
 		}
@@ -273,7 +279,7 @@ func TestAnUndoLinksToTheChangeThatItReverts(t *testing.T) {
 	bad := setKeys(s, "", "bad", "k")
 	post(s, undoTarget(source(s, changeURL(bad))), "").Want(200)
 	for _, page := range []string{"/ui/activity", changeURL(l.Published()), "/ui/keys/history?key=k"} {
-		require.Contains(t, source(s, page), fmt.Sprintf(`href="%s">change %d<`, changeURL(bad), bad), page)
+		require.Contains(t, source(s, page), fmt.Sprintf(`href="%s">change %d<`, strings.TrimPrefix(changeURL(bad), "/ui/"), bad), page)
 	}
 }
 

@@ -48,21 +48,17 @@ func takeBackup(c *call) error {
 		note += " There is no leader, so it may lack the newest writes."
 	}
 	_, err := c.ui.svc.Backups.Save(c.Context(), c.Caller(), wire.BackupRequest{Stale: stale})
-	return c.done(err, "/ui/backups", note)
+	return c.done(err, "backups", note)
 }
 
 func download(c *call) error {
-	ctx, cancel := c.untilSignOut()
-	defer cancel()
 	begin := func(_ wire.BackupInfo, name string) { c.beginFile(name) }
-	return c.ui.svc.Backups.Stream(ctx, c.Caller(), c.Request, backups.StreamOptions{Stale: c.stale, Begin: begin})
+	return c.ui.svc.Backups.Stream(c.Context(), c.Caller(), c.Request, backups.StreamOptions{Stale: c.stale, Begin: begin})
 }
 
 func downloadFile(c *call) error {
-	ctx, cancel := c.untilSignOut()
-	defer cancel()
 	file := c.get("path")
-	return c.ui.svc.Backups.Copy(ctx, c.Caller(), file, c.Request, func() { c.beginFile(path.Base(file)) })
+	return c.ui.svc.Backups.Copy(c.Context(), c.Caller(), file, c.Request, func() { c.beginFile(path.Base(file)) })
 }
 
 // beginFile sends the header of a download.
@@ -88,7 +84,7 @@ func restore(c *call) error {
 	if result.ACL.Tokens+result.ACL.Policies > 0 {
 		note += " Its tokens and policies are not: konsul backup restore --with-acl restores them."
 	}
-	return c.done(err, "/ui/backups", note)
+	return c.done(err, "backups", note)
 }
 
 // restoreProgress responds with the line that the form shows during a restore; empty without one.

@@ -15,9 +15,8 @@ import (
 )
 
 const (
-	// formHeader has a random id of the page that sends a form. Pages of other origins cannot send
-	// it.
-	formHeader = "X-Konsul-Form"
+	// formHeader has a random id of the page that sends a form.
+	formHeader = api.FormHeader
 	// maxForm is enough for the largest value in hex.
 	maxForm  = 2 << 20
 	pageSize = 100
@@ -27,6 +26,7 @@ const (
 type call struct {
 	*api.Request
 	ui         *Console
+	url        string     // of the page, without parameters
 	params     url.Values // of the query and the form
 	at         uint64     // the index to show; 0 = the newest
 	until      time.Time  // replaces at in Activity, if the history has no state for the time
@@ -37,7 +37,7 @@ type call struct {
 func (u *Console) with(serve func(*call) error) func(*api.Request) error {
 	return func(r *api.Request) (err error) {
 		protect(r.Header())
-		c := &call{Request: r, ui: u, params: r.HTTP().URL.Query(), stale: u.stale(r.HTTP())}
+		c := &call{Request: r, ui: u, url: pageOf(r.HTTP()), params: r.HTTP().URL.Query(), stale: u.stale(r.HTTP())}
 		if err := c.selectState(); err != nil {
 			return c.explainCompacted(err)
 		}

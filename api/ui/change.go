@@ -67,7 +67,7 @@ func changePage(c *call) error {
 	d["HasEffect"] = ch.More > 0 || slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return k.Undo.Writes })
 	if ch.More > 0 || log.Next != "" {
 		last := log.Changes[len(log.Changes)-1]
-		d["MoreKeys"] = link("/ui/activity/change", "index", index, "values", values, "after", kv.LogCursor(index, last.Key))
+		d["MoreKeys"] = link("activity/change", "index", index, "values", values, "after", kv.LogCursor(index, last.Key))
 	}
 	return c.page("change", fmt.Sprint("Change at index ", index), d)
 }
@@ -180,7 +180,7 @@ func undoChange(c *call) error {
 		outcome = "undone for the selected keys"
 	}
 	notice := fmt.Sprintf("The change at index %d is %s. Keys changed back: %d.", index, outcome, undone)
-	return c.done(nil, "/ui/activity", notice+firstNames(result.Keys))
+	return c.done(nil, "activity", notice+firstNames(result.Keys))
 }
 
 // firstNames returns a further line with the first keys of a result; "" if it has none.

@@ -64,7 +64,7 @@ func diffVersions(before, after *record.KV, n int, whole string) []line {
 
 // diffLink returns the address of diffPage. from is 0 if the key did not exist.
 func diffLink(key string, from, to uint64) string {
-	return link("/ui/keys/diff", "key", key, "from", from, "to", to)
+	return link("keys/diff", "key", key, "from", from, "to", to)
 }
 
 // diffPage shows the whole difference between a key's values at two indexes, in pages.

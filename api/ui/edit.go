@@ -112,7 +112,7 @@ func put(c *call, d draft, notice string) error {
 	if isConflict(c, err) {
 		return review(c, http.StatusConflict, d)
 	}
-	return c.done(err, link("/ui/keys/key", "key", string(d.Key)), notice)
+	return c.done(err, link("keys/key", "key", string(d.Key)), notice)
 }
 
 func isConflict(c *call, err error) bool {
@@ -135,7 +135,7 @@ func deleteKey(c *call) error {
 	if isConflict(c, err) {
 		return review(c, http.StatusConflict, draft{Put: kv.Put{Kind: kv.OpDelete, Key: []byte(key)}})
 	}
-	return c.done(err, link("/ui/keys/history", "key", key), "The key is deleted.")
+	return c.done(err, link("keys/history", "key", key), "The key is deleted.")
 }
 
 func deleteFolder(c *call) error {

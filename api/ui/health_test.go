@@ -113,7 +113,7 @@ func TestPagesExplainHealth(t *testing.T) {
 		ids += row[:1]
 	}
 	require.Equal(t, "debya", ids)
-	require.Contains(t, owner("services/instance?name=web&id=g"), `href="/ui/nodes/node?name=m1"`)
+	require.Contains(t, owner("services/instance?name=web&id=g"), `href="nodes/node?name=m1"`)
 	require.Contains(t, rows(owner("nodes/node?name=m1"))[0], "Agent not live")
 	require.Contains(t, owner("nodes/node?name=konsul-cluster"), "is not a machine")
 
@@ -155,8 +155,7 @@ func TestPagesOfTheRegistryLeaveNothingOut(t *testing.T) {
 	for _, target := range []string{"/ui/services/service?name=web", "/ui/nodes", "/ui/nodes/node?name=n000", "/ui/nodes/node?name=n100"} {
 		first := string(s.Get(target).Want(200).Body)
 		next := regexp.MustCompile(`href="([^"]+)">Next page`).FindStringSubmatch(first)
-		path, _, _ := strings.Cut(target, "?")
-		all := slices.Concat(rows(first), rows(string(s.Get(path+html.UnescapeString(next[1])).Want(200).Body)))
+		all := slices.Concat(rows(first), rows(string(s.Get(follow(html.UnescapeString(next[1]))).Want(200).Body)))
 		require.Len(t, all, pageSize+1, target)
 		for i, row := range all {
 			require.Equal(t, fmt.Sprintf("n%03d", (i+pageSize)%(pageSize+1)), row[:4], target)

@@ -13,7 +13,7 @@ import (
 	"github.com/neogan74/konsul/service/permission"
 )
 
-func folderLink(key string) string { return link("/ui/keys", "prefix", quote(folderOf(key))) }
+func folderLink(key string) string { return link("keys", "prefix", quote(folderOf(key))) }
 
 func folderOf(key string) string { return key[:strings.LastIndexByte(key, '/')+1] }
 
@@ -46,7 +46,7 @@ func keysPage(c *call) error {
 	}
 	d := data{"Key": prefix, "Folder": folderOf(prefix), "Keys": listed, "Search": part, "Flat": part != ""}
 	d["Deletes"] = c.Caller().Allows(permission.OnAll(acl.Keys, acl.Write).For(o.Prefix))
-	rest := link("/ui/keys", "prefix", quote(prefix), "q", quote(part), "after", string(next), "at", c.at)
+	rest := link("keys", "prefix", quote(prefix), "q", quote(part), "after", string(next), "at", c.at)
 	switch {
 	case next == nil:
 	case part != "" && len(listed) < pageSize:
@@ -184,7 +184,7 @@ func historyPage(c *call) error {
 		all[i].compare(key, h.Versions[i+1:], len(all))
 	}
 	if last := len(all) - 1; h.Next != 0 { // the last one was only read for the diff
-		d["Next"] = link("/ui/keys/history", "key", key, "at", all[last].At)
+		d["Next"] = link("keys/history", "key", key, "at", all[last].At)
 		all = all[:last]
 	}
 	if n := len(all); h.Next == 0 && (n == 0 || all[n-1].KV.GetCreateIndex() != all[n-1].Index) {

@@ -37,7 +37,7 @@ func TestListsShowTheLastChangeOfEachReadableKey(t *testing.T) {
 		require.Equal(t, 1, strings.Count(page, "reason-"), target)
 		require.Contains(t, page, fmt.Sprint("reason-", want-first+1), target)
 		require.Regexp(t, "(?s)<time.*>"+name+"<", page, target)
-		require.Contains(t, page, changeURL(want)+"&", target)
+		require.Contains(t, page, strings.TrimPrefix(changeURL(want), "/ui/")+"&", target)
 	}
 
 	lister, _ := l.Token(t, `{"keys":{"app/":"list","app/db/b":"read"}}`, 0)

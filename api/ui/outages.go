@@ -29,7 +29,7 @@ func (s serviceRow) Since() time.Time { return record.WallTime(s.LastFailure) }
 
 // ChangesBefore returns the URL of the changes up to the failure.
 func (s serviceRow) ChangesBefore() string {
-	return link("/ui/activity", "at", s.Since().Format(time.RFC3339Nano))
+	return link("activity", "at", s.Since().Format(time.RFC3339Nano))
 }
 
 // outages has the state of the services in a registry.
@@ -121,5 +121,5 @@ func (p *registryPage) expired(name string) part[expiredInstance] {
 
 func dismiss(c *call) error {
 	err := c.ui.svc.Registry.Dismiss(c.Context(), c.Caller(), c.get("name"))
-	return c.done(err, "/ui/services", "The service is deregistered.")
+	return c.done(err, "services", "The service is deregistered.")
 }

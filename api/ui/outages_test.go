@@ -71,7 +71,7 @@ func TestAServiceIsDownSinceItsLastInstanceFailed(t *testing.T) {
 		"db down since 2020-03-01 09:03:00 UTC 1 critical changes before",
 		"web down since 2020-03-01 09:02:00 UTC 1 critical, 1 expired changes before",
 	}, sectionRows(page, "services-down"))
-	require.Contains(t, string(page.Body), `href="/ui/activity?at=2020-03-01T09%3A02%3A00Z"`)
+	require.Contains(t, string(page.Body), `href="activity?at=2020-03-01T09%3A02%3A00Z"`)
 }
 
 func TestAnExpiredServiceIsDownUntilItIsDismissed(t *testing.T) {

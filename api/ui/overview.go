@@ -54,9 +54,8 @@ func overviewPage(c *call) error {
 		newest = max(newest, p.AppliedIndex)
 	}
 	d := data{"Status": s, "Data": h.Persistence, "Members": members, "Leader": c.nodeName(s.LeaderID), "Charts": c.ui.samples.charts()}
-	fromHTTPS := c.HTTP().TLS != nil || c.HTTP().Header.Get("X-Forwarded-Proto") == "https"
 	for i, p := range s.Peers {
-		members[i] = member{Peer: p, Name: c.nodeName(p.ID), Lag: newest - p.AppliedIndex, URL: c.ui.urlOf(p, fromHTTPS)}
+		members[i] = member{Peer: p, Name: c.nodeName(p.ID), Lag: newest - p.AppliedIndex, URL: c.urlOf(p)}
 	}
 	// The page must also work without a leader, and on a node that cannot read its data.
 	if v, err := c.ui.svc.Registry.Open(c.Context(), c.Caller(), service.ReadOptions{Stale: true}); err == nil {
@@ -74,16 +73,20 @@ func overviewPage(c *call) error {
 	return c.page("overview", "Overview", d)
 }
 
-// urlOf returns the URL of a member, or "" if the page must not link to it. The user signs in there
-// with a token, so a page that came over HTTPS does not lead to an advertised address without it.
-func (u *Console) urlOf(p wire.Peer, fromHTTPS bool) string {
-	if link, ok := u.Links[p.ID]; ok {
+// urlOf returns the URL of a member, or "" if the page must not link to it. A browser that uses a
+// proxy may not reach the advertised addresses. The user signs in there with a token, so a page that
+// came over HTTPS does not lead to an advertised address without it.
+func (c *call) urlOf(p wire.Peer) string {
+	if link, ok := c.ui.Links[p.ID]; ok {
 		return link
+	}
+	if !c.Direct() {
+		return ""
 	}
 	if strings.HasPrefix(p.APIAddress, "https://") {
 		return p.APIAddress
 	}
-	if fromHTTPS || p.APIAddress == "" {
+	if c.HTTP().TLS != nil || p.APIAddress == "" {
 		return ""
 	}
 	return "http://" + p.APIAddress

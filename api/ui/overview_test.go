@@ -1,9 +1,14 @@
 package ui
 
 import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
@@ -13,12 +18,32 @@ import (
 	"github.com/neogan74/konsul/service"
 )
 
-func TestLinksToMembersKeepHTTPS(t *testing.T) {
-	u := new(Console)
-	assert.Equal(t, "http://h:1", u.urlOf(wire.Peer{APIAddress: "h:1"}, false))
-	assert.Equal(t, "https://h:1", u.urlOf(wire.Peer{APIAddress: "https://h:1"}, true))
-	assert.Empty(t, u.urlOf(wire.Peer{APIAddress: "h:1"}, true))
-	assert.Empty(t, u.urlOf(wire.Peer{}, false))
+func TestLinksToMembersKeepHTTPSAndDoNotPassAProxy(t *testing.T) {
+	members := apitest.SomeCluster()
+	members.StatusFunc = func() wire.Status {
+		return wire.Status{Peers: []wire.Peer{{ID: "n1", APIAddress: "a:1"}, {ID: "n2", APIAddress: "https://b:1"}, {ID: "n3"}}}
+	}
+	console := func(s *service.Service) api.Frontend { return New(s).Frontend() }
+	s := apitest.Start(t, apitest.Config{Frontends: []apitest.Frontend{console}}, apitest.NewLocal(t), members)
+	secure := httptest.NewTLSServer(s.Server)
+	defer secure.Close()
+	links := func(client *http.Client, r *http.Request) []string {
+		res, err := client.Do(r)
+		require.NoError(t, err)
+		defer res.Body.Close()
+		page, err := io.ReadAll(res.Body)
+		require.NoError(t, err)
+		require.Equal(t, http.StatusOK, res.StatusCode)
+		return regexp.MustCompile(`http\S+/ui/`).FindAllString(string(page), -1)
+	}
+	r := s.Request(http.MethodGet, "/ui/", nil)
+	assert.Equal(t, []string{"http://a:1/ui/", "https://b:1/ui/"}, links(s.HTTP.Client(), r))
+	r.Host = "localhost:1"
+	assert.Empty(t, links(s.HTTP.Client(), r))
+	assert.Empty(t, links(s.HTTP.Client(), s.Request(http.MethodGet, "/ui/", nil, "X-Forwarded-For", "10.0.0.1")))
+	r, err := http.NewRequest(http.MethodGet, secure.URL+"/ui/", nil)
+	require.NoError(t, err)
+	assert.Equal(t, []string{"https://b:1/ui/"}, links(secure.Client(), r))
 }
 
 func TestTheOverviewShowsTheHistoryOfEachMember(t *testing.T) {

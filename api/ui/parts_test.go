@@ -26,19 +26,6 @@ func FuzzValuesAndNamesSurviveAForm(f *testing.F) {
 	})
 }
 
-func TestOneTokenCannotEndTheLoginsOfOthers(t *testing.T) {
-	var l logins
-	l.add("first", "")
-	for range maxLogins {
-		l.add("greedy", "")
-	}
-	require.Equal(t, "first", l.all[0].tokenID)
-	for i := range maxLogins {
-		l.add(fmt.Sprint(i), "")
-	}
-	require.Len(t, l.all, maxLogins)
-}
-
 func TestChartsCoverFifteenMinutes(t *testing.T) {
 	opts := prometheus.HistogramOpts{Buckets: []float64{0.001, 0.01, 0.1, 0.2}}
 	writes, reads, fsyncs := prometheus.NewHistogram(opts), prometheus.NewHistogram(opts), prometheus.NewHistogram(opts)

@@ -94,7 +94,7 @@ func (c *call) explainCompacted(err error) error {
 // presentLink returns the URL of the requested page for the newest state.
 func presentLink(r *http.Request) string {
 	q := r.URL.Query()
-	path := strings.TrimSuffix(r.URL.Path, "/change") // the present of a change is Activity
+	path := strings.TrimSuffix(pageOf(r), "/change") // the present of a change is Activity
 	return link(path, "key", q.Get("key"), "prefix", q.Get("prefix"), "name", q.Get("name"), "id", q.Get("id"), "q", q.Get("q"))
 }
 

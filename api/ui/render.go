@@ -3,12 +3,10 @@ package ui
 import (
 	"bytes"
 	"embed"
-	"fmt"
 	"html/template"
 	"io"
 	"iter"
 	"net/http"
-	"net/url"
 	"path"
 	"slices"
 	"strconv"
@@ -50,9 +48,10 @@ func pieces(text string) (all []string) {
 }
 
 func protect(h http.Header) {
-	h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
+	h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'self'; frame-ancestors 'none'")
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("Cache-Control", "no-store")
+	h.Set("X-Konsul-Console", "1") // the script takes a response without it for that of a proxy
 }
 
 // page responds with a page about the cluster.
@@ -107,12 +106,14 @@ func (u *Console) execute(w io.Writer, req *api.Request, name string, d data) er
 	d["ACL"] = u.svc.Config().ACL
 	d["Tabs"] = u.tabs(req.Caller())
 	d["Section"] = sectionOf(r)
-	d["Who"] = u.logins.of(r).tokenID
+	d["SignedIn"] = u.svc.Tokens.SignedIn(req.Caller())
+	d["Base"] = baseOf(r)
+	d["Here"] = strings.TrimSuffix(pageOf(r)+"?"+r.URL.RawQuery, "?")
 	d["Present"] = presentLink(r)
 	return u.pages.ExecuteTemplate(w, name, d)
 }
 
-// done responds to a form: the browser goes to next and shows the message there.
+// done responds to a form: the browser goes to next, a result of link, and shows the message there.
 func (c *call) done(err error, next, message string) error {
 	if err != nil {
 		return err
@@ -122,7 +123,7 @@ func (c *call) done(err error, next, message string) error {
 }
 
 func (u *Console) sendError(r *api.Request, f api.Failure) (int, api.ContentType) {
-	if home := u.home(r.Caller()); r.HTTP().URL.Path == "/ui/" && home != "/ui/" && f.Status == http.StatusForbidden {
+	if home := u.home(r.Caller()); r.HTTP().URL.Path == "/ui/" && home != "./" && f.Status == http.StatusForbidden {
 		protect(r.Header())
 		r.Header().Set("Location", home)
 		return http.StatusFound, api.Text
@@ -150,11 +151,6 @@ func (u *Console) failPage(r *api.Request, f api.Failure) []byte {
 	return b.Bytes()
 }
 
-func redirect(c *call) error {
-	c.Header().Set("Location", "/ui/")
-	return c.Send(http.StatusFound, api.ContentType{"text/plain"}, nil)
-}
-
 var assetTypes = map[string]string{".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
 
 func asset(c *call) error {
@@ -164,18 +160,6 @@ func asset(c *call) error {
 		return api.Fail(http.StatusNotFound, "not_found", "the console has no such file")
 	}
 	return c.Send(http.StatusOK, api.ContentType{assetTypes[path.Ext(name)]}, b)
-}
-
-// link returns a URL with parameters, given as names and values in turn. It leaves out
-// "" and index 0. Keys must be parameters, because browsers clean paths.
-func link(to string, params ...any) string {
-	q := url.Values{}
-	for p := range slices.Chunk(params, 2) {
-		if p[1] != nil && p[1] != "" && p[1] != uint64(0) {
-			q.Set(fmt.Sprint(p[0]), fmt.Sprint(p[1]))
-		}
-	}
-	return strings.TrimSuffix(to+"?"+q.Encode(), "?")
 }
 
 // part is one page of a list, with the links to its neighbors.
@@ -190,7 +174,7 @@ func paginate[T, R any](c *call, param string, all iter.Seq[T], row func(T) R) (
 	from, _ := strconv.Atoi(c.get(param))
 	from = max(from, 0)
 	at := func(skip int) string {
-		return link("", "name", c.get("name"), "id", c.get("id"), "q", c.get("q"), "at", c.at, param, skip)
+		return link(c.url, "name", c.get("name"), "id", c.get("id"), "q", c.get("q"), "at", c.at, param, skip)
 	}
 	if from > 0 {
 		p.Previous = at(max(from-pageSize, 0))

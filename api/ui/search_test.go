@@ -31,7 +31,7 @@ func TestASearchOfKeysStopsEarlyAndContinues(t *testing.T) {
 	require.NotContains(t, page, "No key")
 	next := regexp.MustCompile(`href="([^"]+)">Continue the search`).FindStringSubmatch(page)
 	require.NotNil(t, next)
-	page = string(s.Get(html.UnescapeString(next[1])).Want(200).Body)
+	page = string(s.Get(follow(html.UnescapeString(next[1]))).Want(200).Body)
 	require.Contains(t, page, "<bdi>z/Needle/</bdi>")
 	require.NotContains(t, page, `class="folder"`)
 	require.NotContains(t, page, "Continue the search")

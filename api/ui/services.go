@@ -97,7 +97,7 @@ func rotation(c *call) error {
 		message = "The instance is out of rotation."
 	}
 	err := c.ui.svc.Registry.Maintain(c.Context(), c.Caller(), c.get("name"), c.get("id"), m)
-	return c.done(err, link("/ui/services/instance", "name", c.get("name"), "id", c.get("id")), message)
+	return c.done(err, link("services/instance", "name", c.get("name"), "id", c.get("id")), message)
 }
 
 func deregister(c *call) error {
@@ -105,5 +105,5 @@ func deregister(c *call) error {
 		return apierror.BadRequest("the form names no instance: reload the page")
 	}
 	_, _, err := c.ui.svc.Registry.Deregister(c.Context(), c.writer(), c.get("name"), c.get("id"))
-	return c.done(err, "/ui/services", "The instance is deregistered.")
+	return c.done(err, "services", "The instance is deregistered.")
 }

@@ -84,5 +84,5 @@ func acquired(v service.View, rec *record.KV) time.Time {
 
 func endSession(c *call) error {
 	_, err := c.ui.svc.Sessions.Destroy(c.Context(), c.writer(), c.get("id"))
-	return c.done(err, "/ui/sessions", "The session has ended.")
+	return c.done(err, "sessions", "The session has ended.")
 }

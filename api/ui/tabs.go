@@ -38,8 +38,8 @@ func (u *Console) tabs(c *service.Caller) []tab {
 	return slices.DeleteFunc(slices.Clone(allTabs), func(t tab) bool { return !c.Allows(t.needs) })
 }
 
-// home returns the path of the first page that the caller may open.
-func (u *Console) home(c *service.Caller) string { return "/ui/" + u.tabs(c)[0].Section }
+// home returns the URL of the first page that the caller may open.
+func (u *Console) home(c *service.Caller) string { return "./" + u.tabs(c)[0].Section }
 
 // sectionOf returns the Section of the tab to which a request belongs.
 func sectionOf(r *http.Request) string {

@@ -21,7 +21,6 @@ type Console struct {
 
 	svc     *service.Service
 	pages   *template.Template
-	logins  logins
 	samples samples
 	stop    func()
 }
@@ -33,7 +32,10 @@ func New(svc *service.Service) *Console {
 
 // Frontend returns the console for api.New.
 func (u *Console) Frontend() api.Frontend {
-	return api.Frontend{Prefix: "/ui", Routes: u.endpoints(), Error: u.sendError, Secret: u.secret, Stale: func(r *api.Request) bool { return u.stale(r.HTTP()) }}
+	return api.Frontend{
+		Prefix: "/ui", Routes: u.endpoints(), Error: u.sendError, SignIn: u.signInOf,
+		Stale: func(r *api.Request) bool { return u.stale(r.HTTP()) },
+	}
 }
 
 // endpoints returns the routes. The operations that they call check their own permissions too.
@@ -50,7 +52,7 @@ func (u *Console) endpoints() []api.Route {
 		{Method: get, Pattern: "/assets/{file}", Serve: u.with(asset), Permission: permission.Open},
 		{Method: get, Pattern: "/sign-in", Serve: u.with(signInPage), Permission: permission.Open},
 		{Method: post, Pattern: "/sign-in", Serve: u.with(signIn), Permission: permission.Open},
-		{Method: post, Pattern: "/sign-out", Serve: u.with(signOut), Permission: permission.Open, ReadOnly: true},
+		{Method: post, Pattern: "/sign-out", Serve: u.with(signOut), Permission: permission.Open},
 		{Method: get, Pattern: "/", Serve: u.with(overviewPage), Permission: permission.On(acl.Cluster, acl.Read)},
 
 		{Method: get, Pattern: "/keys", Serve: u.with(keysPage), Permission: permission.OnEach(acl.List, acl.Keys)},

@@ -71,11 +71,11 @@ func TestTheConsoleUndoesOnlyTheSelectedKeysOfIndependentWrites(t *testing.T) {
 	page := n.read(200, "/ui/activity/change?index=", index)
 	require.NotContains(t, page, "Undo this change")
 	require.Contains(t, page, fmt.Sprint("konsul kv undo ", index, " KEY..."))
-	page = n.read(200, regexp.MustCompile(`href="([^"]*)">More keys`).FindStringSubmatch(page)[1])
+	page = n.read(200, "/ui/"+regexp.MustCompile(`href="([^"]*)">More keys`).FindStringSubmatch(page)[1])
 	choices := regexp.MustCompile(`name="key" type="checkbox" value="(.*?)">`).FindAllStringSubmatch(page, -1)
 	require.Len(t, choices, 1)
 
-	form := regexp.MustCompile(`/ui/activity/undo[^"]*`).FindString(page)
+	form := "/ui/" + regexp.MustCompile(`activity/undo[^"]*`).FindString(page)
 	require.Contains(t, n.submit(400, "", form), "name the keys")
 	require.Contains(t, n.submit(200, "key="+url.QueryEscape(choices[0][1]), form), "Keys changed back: 1.")
 	n.read(404, "/kv/app/price%0A")

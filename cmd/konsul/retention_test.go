@@ -204,9 +204,9 @@ func TestTheConsoleBringsBackTheOldestVersionOfABusyKey(t *testing.T) {
 	bad := n.set("bad", "app/busy")
 	n.flood(300, busyKey)
 	page := n.read(200, "/ui/keys/history?key=app/busy&at=", bad)
-	forms := regexp.MustCompile(`action="(/ui/keys/revert[^"]*)"`).FindAllStringSubmatch(page, -1)
+	forms := regexp.MustCompile(`action="(keys/revert[^"]*)"`).FindAllStringSubmatch(page, -1)
 	require.Len(t, forms, 2)
-	n.submit(200, "", forms[1][1])
+	n.submit(200, "", "/ui/"+forms[1][1])
 	require.Equal(t, "good", exits(t, "kv get app/busy", 0, ""))
 }
 
@@ -226,7 +226,7 @@ func TestAChangeThatHasLostAKeyOffersAPartialUndo(t *testing.T) {
 
 	page := n.read(200, "/ui/activity/change?index=", b)
 	require.Contains(t, page, "Allow a partial undo")
-	form := regexp.MustCompile(`/ui/activity/undo[^"]*`).FindString(page)
+	form := "/ui/" + regexp.MustCompile(`activity/undo[^"]*`).FindString(page)
 	require.Contains(t, n.submit(410, "", form), "partial undo")
 	exits(t, "kv get app/conf/b", 0, "bad")
 	n.submit(200, "partial=on", form)

@@ -31,6 +31,8 @@ type Action struct {
 type Origin interface {
 	// Secret returns the secret of the request's token; "" = none.
 	Secret() string
+	// SignIn returns the sealed sign-in of a request to the console; "" = none. It replaces Secret.
+	SignIn() string
 	// Stale reports whether the request accepts this node's state, however old it is.
 	Stale() bool
 	// FromThisMachine reports whether the client runs on the node's machine.
@@ -224,6 +226,8 @@ func (c *Caller) LacksPermission() bool { return c.required.Stated() && !c.Allow
 type access struct {
 	who        *acl.Identity
 	credential any // see SetIdentity
+	// signIn is not 0 if who comes from a sign-in to the console.
+	signIn acl.SignIn
 	// required must hold for as long as the request takes.
 	required permission.Permission
 }

@@ -66,12 +66,7 @@ func (t replicatedTokens) KnownName(c *Caller) string {
 	if !t.backend.cfg.ACL {
 		return ""
 	}
-	secret := c.origin.Secret()
-	if secret == "" {
-		return ""
-	}
-	tokens := t.backend.node.StaleACL()
-	who, err := tokens.Authenticate(secret, t.backend.node.ClusterTime())
+	who, _, err := t.backend.findIdentity(t.backend.node.StaleACL(), c, c.origin.Secret())
 	if err != nil {
 		return ""
 	}
@@ -85,13 +80,13 @@ func (t replicatedTokens) Supervise(ctx context.Context, l *LongRequests) {
 }
 
 // renew checks the required permission again if tokens or policies have changed, or if the token
-// can expire.
+// or the sign-in can expire.
 func (a *access) renew(tokens *acl.State, now int64) error {
-	if a.tokens() == tokens && (a.who.Token == nil || a.who.Token.Expires == 0) {
+	if a.tokens() == tokens && a.signIn == 0 && (a.who.Token == nil || a.who.Token.Expires == 0) {
 		return nil
 	}
 	who, err := tokens.Renew(a.who, now)
-	if err != nil {
+	if err != nil || (a.signIn != 0 && !who.Token.Accepts(a.signIn, time.Now())) {
 		return apierror.ErrUnknownToken
 	}
 	a.credential, a.who = tokens, who
@@ -152,11 +147,11 @@ func Identify(ctx context.Context, b *Backend, c *Caller, secret string) error {
 	return Authenticate(b, c, secret)
 }
 
-// Authenticate finds the token in this node's state.
+// Authenticate finds the token in this node's state. Without a secret it uses the request's sign-in.
 func Authenticate(b *Backend, c *Caller, secret string) (err error) {
 	tokens, _ := b.node.ACL()
 	c.credential = tokens
-	c.who, err = tokens.Authenticate(secret, b.node.ClusterTime())
+	c.who, c.signIn, err = b.findIdentity(tokens, c, secret)
 	if err != nil {
 		return apierror.ErrUnknownToken
 	}
@@ -174,12 +169,13 @@ const (
 // Without a leader only the requests of readsOwnState are served.
 //
 // A change of the cluster or of this node's files is not a command, so the log cannot refuse it.
+// Neither can it refuse a write after a sign-out, which does not change the version of the token.
 // For such a request the node asks the leader however recent its tokens are. Work on the node's
 // files continues if no leader responds.
 func (b *Backend) confirmTokens(ctx context.Context, c *Caller) error {
 	a := c.action
-	administers := a.Writes && (a.Local || a.Permission.AboutProcesses())
-	if !administers && b.stateAge() < maxStateAge {
+	mustAsk := a.Writes && (a.Local || a.Permission.AboutProcesses() || c.origin.SignIn() != "")
+	if !mustAsk && b.stateAge() < maxStateAge {
 		return nil
 	}
 	if !c.readsOwnState() {

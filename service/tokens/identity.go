@@ -11,23 +11,6 @@ import (
 	"github.com/neogan74/konsul/service/request"
 )
 
-// Authenticate makes the token with a secret the caller's, and returns its id. Anyone may call it.
-// It needs no leader if this node has the token. Errors: unauthenticated.
-func (t *Tokens) Authenticate(ctx context.Context, c *request.Caller, secret string) (id string, err error) {
-	if request.Authenticate(t.backend, c, secret) != nil {
-		if err := t.backend.Readable(); err != nil {
-			return "", err // the tokens are part of the missing state
-		}
-		if err := request.Identify(ctx, t.backend, c, secret); err != nil {
-			return "", err
-		}
-	}
-	if err := request.Require(c, permission.AnyToken); err != nil {
-		return "", err
-	}
-	return c.Identity().Token.ID, nil
-}
-
 // Self returns the caller's token and the rules of its policies. It needs any valid token.
 func (t *Tokens) Self(ctx context.Context, c *request.Caller) (wire.Self, error) {
 	if err := request.RequireToken(ctx, t.backend, c, permission.AnyToken); err != nil {

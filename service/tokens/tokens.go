@@ -34,7 +34,7 @@ type Tokens struct {
 	consul  Language
 
 	verifier login.Verifier
-	// verifying and proposing bound the logins in these two steps.
+	// verifying and proposing bound the logins in these two steps. Sign-outs also use proposing.
 	verifying, proposing *fair.Pool
 }
 

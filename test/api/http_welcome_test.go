@@ -21,7 +21,7 @@ func TestTheRootSaysWhereToGo(t *testing.T) {
 		t.Errorf("a browser gets %s", h)
 	}
 	for _, path := range []string{"/kv", "/services?detail=true", "/health", "/cluster/status", "/metrics", "/openapi.json"} {
-		if !strings.Contains(string(page.Body), `href="`+path+`"`) {
+		if !strings.Contains(string(page.Body), `href="`+path[1:]+`"`) {
 			t.Errorf("the page has no link to %s", path)
 		}
 		s.Get(path).Want(200)

@@ -33,9 +33,12 @@ type request struct {
 	secret         string // of the token; "" = ManagementSecret
 	statedName     string
 	lastEventID    string
+	cookie         string // of a sign-in to the console
 	// timeout is how long the client waits; 0 = defaultTimeout.
 	timeout time.Duration
 }
+
+func (r request) isForConsole() bool { return strings.HasPrefix(r.target, "/ui/") }
 
 func post(target string, body any) request {
 	text, err := json.Marshal(body)
@@ -66,6 +69,8 @@ type call struct {
 	index uint64
 	// stalenessMS is the header X-Konsul-Staleness-Ms; 0 if it is missing.
 	stalenessMS int64
+	// cookie is the name and the value in the header Set-Cookie.
+	cookie string
 	// failure is the body of a response with an error status.
 	failure wire.Error
 	// automaticKey is set for a call of a Go client with AutoIdempotency.
@@ -165,12 +170,17 @@ func (r *run) open(ctx context.Context, m *member, req request) (*call, io.ReadC
 	hr.Header.Set("X-Konsul-Token", cmp.Or(req.secret, ManagementSecret))
 	hr.Header.Set("X-Konsul-Author", req.statedName)
 	hr.Header.Set("Last-Event-ID", req.lastEventID)
+	if req.isForConsole() {
+		hr.Header.Set("Cookie", req.cookie)
+		hr.Header.Set("X-Konsul-Form", "page")
+	}
 	resp, err := r.http.Do(hr)
 	if err != nil {
 		c.err = errors.Unwrap(err) // without the URL
 		return c, nil
 	}
 	c.status = resp.StatusCode
+	c.cookie, _, _ = strings.Cut(resp.Header.Get("Set-Cookie"), ";")
 	c.index, _ = strconv.ParseUint(resp.Header.Get("X-Konsul-Index"), 10, 64)
 	c.stalenessMS, _ = strconv.ParseInt(resp.Header.Get("X-Konsul-Staleness-Ms"), 10, 64)
 	if leader := resp.Header.Get("X-Konsul-Leader"); leader != "" {

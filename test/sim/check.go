@@ -112,7 +112,8 @@ func (c *checker) checkStatus(call *call) {
 	isError := call.status >= 400
 	isUndo := strings.HasPrefix(call.request.target, "/undo?")
 	isInvalid := (call.status == http.StatusBadRequest && !isUndo) || call.status == http.StatusInternalServerError
-	if isInvalid || (isError && call.failure.Code == "") {
+	lacksCode := call.failure.Code == "" && !call.request.isForConsole()
+	if isInvalid || (isError && lacksCode) {
 		c.report(call, "the contract has no such error for this request")
 	}
 }

@@ -56,7 +56,7 @@ func (r *run) startClients() {
 		(*client).writeKeys, (*client).writeKeys,
 		(*client).readKeys, (*client).readKeys, (*client).readKeys,
 		(*client).useLocks, (*client).useLocks, (*client).useServices, (*client).useTokens,
-		(*client).useCounters, (*client).useGuards, (*client).usePast,
+		(*client).useCounters, (*client).useGuards, (*client).usePast, (*client).useSignIns,
 		new(agent).step, new(agent).step,
 		(*client).useRewrites, (*client).useRewrites,
 	} {

@@ -25,6 +25,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/native"
+	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/consul"
 	"github.com/neogan74/konsul/consul/catalog"
@@ -184,7 +185,7 @@ func (p *process) run(dir string, join []string) error {
 	}, service.NodeOf(store), manager)
 	root := native.Frontend(svc, native.Config{Registerer: metrics, Gatherer: metrics})
 	root.Routes = append(root.Routes, consul.HostRoutes(svc, "", "")...)
-	server := api.New(api.Config{Registerer: metrics}, svc, root)
+	server := api.New(api.Config{Registerer: metrics}, svc, root, ui.New(svc).Frontend())
 	http := server.HTTPServer()
 	go func() { _ = http.Serve(server.Limit(listener)) }()
 	ctx, leave := context.WithCancel(context.Background())

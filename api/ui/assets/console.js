@@ -44,10 +44,34 @@ function backToEditor({target: {form}}) {
 
 document.getElementById('back')?.addEventListener('click', backToEditor);
 
+// fromProxy reports whether a proxy has responded instead of the console.
+const fromProxy = response => !response.headers.has('X-Konsul-Console');
+
+// showFailure reports a form to which the console has not responded. A refused form has certainly
+// not reached it.
+function showFailure(form, cause, advice, refused) {
+  const outcome = refused || needsReview(form) ? 'Nothing was saved' : 'The change may or may not have been applied';
+  show(form, element('p', {className: 'notice bad', textContent: `${cause}. ${outcome}. Your input is still here: ${advice}.`}));
+}
+
+const proxyCauses = {
+  413: 'the form is larger than it allows',
+  502: 'it got no valid response from a node',
+  503: 'it has no available node',
+  504: 'the node did not respond in time',
+};
+
+function showProxyFailure(form, {status}) {
+  const cause = `A proxy in front of Konsul responded with ${status}` + (proxyCauses[status] ? `: ${proxyCauses[status]}` : '');
+  if (status === 413) showFailure(form, cause, "raise the proxy's limit, which is client_max_body_size in nginx", true);
+  else if (status >= 500) showFailure(form, cause, 'send it again');
+  else showFailure(form, cause, 'check the proxy', status >= 400);
+}
+
 async function send(form) {
   const slow = form.action.includes('/ui/backups/');
   const body = new URLSearchParams(new FormData(form));
-  const url = new URL(needsReview(form) ? form.dataset.review : form.action, location.href);
+  const url = new URL(needsReview(form) ? form.dataset.review : form.action, document.baseURI);
   // A node does not read the body of a refused form, so the audit log takes the name from the URL.
   const subject = body.get('name') ?? url.searchParams.get('path') ?? url.searchParams.get('id');
   if (subject && !url.searchParams.has('name')) url.searchParams.set('subject', subject.slice(0, 1024));
@@ -57,6 +81,7 @@ async function send(form) {
     body,
     signal: AbortSignal.timeout(slow ? 3600_000 : 60_000),
   });
+  if (fromProxy(response)) return showProxyFailure(form, response);
   const text = await response.text();
   if (response.status === 409) pageID = newID(); // the node would repeat this refusal
   const next = response.headers.get('X-Konsul-Next');
@@ -75,8 +100,8 @@ async function followRestore(form) {
     line.textContent = `Restoring: ${activity}`;
     await new Promise(resolve => setTimeout(resolve, 500));
     try {
-      const response = await fetch('/ui/backups/progress', {signal: AbortSignal.timeout(2000)});
-      if (response.ok) activity = await response.text() || activity;
+      const response = await fetch('backups/progress', {signal: AbortSignal.timeout(2000)});
+      if (response.ok && !fromProxy(response)) activity = await response.text() || activity;
     } catch {
       // The request of the form reports a node that has failed.
     }
@@ -95,11 +120,7 @@ addEventListener('submit', async event => {
   try {
     await send(form);
   } catch {
-    const outcome = needsReview(form) ? 'Nothing was saved' : 'The change may or may not have been applied';
-    show(form, element('p', {
-      className: 'notice bad',
-      textContent: `The node did not respond. ${outcome}. Your input is still here: send it again when the node is back.`,
-    }));
+    showFailure(form, 'The node did not respond', 'send it again when the node is back');
   }
 });
 
@@ -160,6 +181,10 @@ async function refresh() {
   if (live.dataset.shown && Date.now() - loadedAt < 60_000) url.searchParams.set('shown', live.dataset.shown);
   try {
     const response = await fetch(url, {signal: AbortSignal.timeout(4500)});
+    if (fromProxy(response)) {
+      loadedAt = 0;
+      return setOutdated(`A proxy in front of Konsul responded with ${response.status}.`);
+    }
     const page = parse(await response.text());
     if (response.status === 204 || hold(live)) return;
     live.parentNode.replaceChild(page.querySelector('#live'), live); // throws for an error page

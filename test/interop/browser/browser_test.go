@@ -2,6 +2,7 @@
 package browser
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -28,6 +29,7 @@ type console struct {
 	cluster *harness.Cluster
 	node    *harness.Node
 	api     *client.Client
+	proxy   string // the URL that replaces that of node; "" = none
 }
 
 // start starts three nodes and a browser. With a secret, tokens are on. settings has the names and
@@ -69,7 +71,7 @@ func startNodes(t testing.TB, nodes int, secret string, settings ...string) *con
 func newTab(t testing.TB) context.Context {
 	t.Helper()
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.NoSandbox, chromedp.DisableGPU, chromedp.StartTimeout(testkit.Timeout),
-		chromedp.Flag("no-proxy-server", true), chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.*"))
+		chromedp.Flag("no-proxy-server", true), chromedp.Flag("host-resolver-rules", "MAP "+proxyName+" 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.*"))
 	browser, stop := chromedp.NewExecAllocator(context.Background(), options...)
 	t.Cleanup(stop)
 	tab, closeTab := chromedp.NewContext(browser)
@@ -127,7 +129,7 @@ func (c *console) see(text string) {
 func (c *console) open(page, text string) {
 	c.Helper()
 	testkit.Eventually(c, fmt.Sprintf("%.100s with %.100q", page, text), func() error {
-		if _, err := run(c, chromedp.Navigate("http://"+c.node.HTTP+"/ui/"+page)); err != nil {
+		if _, err := run(c, chromedp.Navigate(cmp.Or(c.proxy, "http://"+c.node.HTTP)+"/ui/"+page)); err != nil {
 			return err
 		}
 		_, err := c.try(`const text = $('main').innerText;

@@ -46,7 +46,7 @@ func TestIncident(t *testing.T) {
 	c.open("", "One service is down")
 	require.Regexp(c, `(?s)checkout.*since.*UTC`, c.js(`return $('#services-down').innerText`))
 	c.look("incident-1-overview")
-	c.follow(`#services-down a[href^="/ui/activity"]`, "Show the difference")
+	c.follow(`#services-down a[href^="activity"]`, "Show the difference")
 	require.Regexp(c, `(?s)UTC.*by deploy.*updated\s+shop/checkout/database/host`, c.js(`return $('.changes li').innerText`))
 	require.NotContains(c, c.js(`return document.body.innerHTML`), "db.staging")
 	c.look("incident-2-activity")

@@ -1,0 +1,60 @@
+package ui
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// cookieName depends on the cluster, because browsers share cookies between the ports of a host. It
+// must not depend on the header Host, which a proxy may set for each node.
+func (u *Console) cookieName() string {
+	return fmt.Sprintf("konsul-%.4x", sha256.Sum256([]byte(u.svc.ClusterID())))
+}
+
+// signInOf returns the sealed sign-in in the cookie of a request; "" = none.
+func (u *Console) signInOf(r *http.Request) string {
+	cookie, err := r.Cookie(u.cookieName())
+	if err != nil {
+		return ""
+	}
+	return cookie.Value
+}
+
+// setCookie sets no path. The browser then uses the directory of the request, which is that of the
+// console also below the path of a proxy.
+func (c *call) setCookie(value string, maxAge int) {
+	r := c.HTTP()
+	c.Header().Set("Set-Cookie", (&http.Cookie{
+		Name: c.ui.cookieName(), Value: value, MaxAge: maxAge, HttpOnly: true, SameSite: http.SameSiteStrictMode,
+		Secure: r.TLS != nil || strings.HasPrefix(r.Header.Get("Origin"), "https:"),
+	}).String())
+}
+
+func signInPage(c *call) error { return c.render(http.StatusOK, "sign-in", data{"Title": "Sign in"}) }
+
+// signIn also works without a leader, when an operator needs the console most.
+func signIn(c *call) error {
+	sealed, err := c.ui.svc.Tokens.SignIn(c.Context(), c.Caller(), strings.TrimSpace(c.get("secret")))
+	if err != nil {
+		return err
+	}
+	c.setCookie(sealed, 0)
+	return c.done(nil, c.ui.home(c.Caller()), "You are signed in.")
+}
+
+// signOut removes the cookie even if the cluster cannot record the sign-out.
+func signOut(c *call) error {
+	message := "You are signed out."
+	err := c.ui.svc.Tokens.SignOut(c.Context(), c.Caller())
+	if err != nil {
+		message = fmt.Sprintf("This browser is signed out, but the cluster has not confirmed the sign-out: %s.\n"+
+			"A copy of the browser's cookie may stay valid for up to %.0f hours. If one may exist, rotate the token.",
+			c.FailureOf(err).Text, acl.SignInLifetime.Hours())
+	}
+	c.setCookie("", -1)
+	return c.done(nil, "sign-in", message)
+}
