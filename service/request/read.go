@@ -198,8 +198,8 @@ func Wait(ctx context.Context, b *Backend, c *Caller, limit time.Duration, await
 }
 
 // ChangesUnknown reports whether a wait or a watch has ended because this node lacks the history,
-// or had no time to search it. The client must then get the present data, because a request with the
-// same index would have the same result.
+// or had no time to search it. The client must then get the present data, because a request with
+// the same index would have the same result.
 func ChangesUnknown(err error) bool {
 	return errors.Is(err, mvcc.ErrCompacted) || errors.Is(err, fsm.ErrReset) || errors.Is(err, fsm.ErrGap) ||
 		errors.Is(err, fsm.ErrUnsearched)

@@ -17,7 +17,8 @@ import (
 	"github.com/neogan74/konsul/service/request"
 )
 
-// pageKeys is the number of keys that a watch reads from one view, as in the largest page of a list.
+// pageKeys is the number of keys that a watch reads from one view, as in the largest page of a
+// list.
 const pageKeys = 10_000
 
 // errPermissionsChanged means that keys may have become readable or hidden without an event.

@@ -1,6 +1,6 @@
 // Package watches streams the changes of keys and instances that a caller may read. fsm/watch finds
-// the changes; this package chooses the start of a stream, and filters it by permissions. A watch of
-// a prefix can also begin with its keys; see state.go.
+// the changes; this package chooses the start of a stream, and filters it by permissions. A watch
+// of a prefix can also begin with its keys; see state.go.
 //
 // This package is not meant for other modules: its API may change in any release.
 package watches
@@ -217,7 +217,8 @@ func (w *Watch) Next(timeout time.Duration) ([]fsm.Event, error) {
 	return nil, w.failure(err)
 }
 
-// failure returns the reason for the client if err has ended the watch, and logs a fault of the node.
+// failure returns the reason for the client if err has ended the watch, and logs a fault of the
+// node.
 func (w *Watch) failure(err error) error {
 	switch {
 	case w.request.Err() != nil:

@@ -157,7 +157,8 @@ func (w *interrupted) Write(b []byte) (int, error) {
 	return w.largest.Write(b)
 }
 
-// interruptState returns the stream of a watch whose client reads nothing until during has returned.
+// interruptState returns the stream of a watch whose client reads nothing until during has
+// returned.
 func interruptState(t *testing.T, s *apitest.Server, secret string, during func()) string {
 	t.Helper()
 	recorder := httptest.NewRecorder()

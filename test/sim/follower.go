@@ -25,7 +25,8 @@ type follower struct {
 	position atomic.Uint64
 }
 
-// prefixStates has the states that one call of WatchPrefix has yielded, or an eventSource has shown.
+// prefixStates has the states that one call of WatchPrefix has yielded, or an eventSource has
+// shown.
 type prefixStates struct {
 	*call
 	prefix string

@@ -9,8 +9,8 @@ import (
 	"github.com/neogan74/konsul/service/admission"
 )
 
-// pageMemory is the usual memory of a page of a state, in bytes: the buffer of the response, and the
-// keys that wait for it.
+// pageMemory is the usual memory of a page of a state, in bytes: the buffer of the response, and
+// the keys that wait for it.
 const pageMemory = 4 * api.ChunkSize
 
 // state sends the event "reset", a "put" for each key, and "synced".
