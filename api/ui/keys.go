@@ -33,28 +33,44 @@ func crumbs(key string) (all []crumb) {
 	return all
 }
 
+// keysPage shows one level of a folder, the result of a search, or all keys below it with values.
 func keysPage(c *call) error {
 	prefix := unquote(c.get("prefix"))
 	part := unquote(strings.TrimSpace(c.get("q")))
-	o := kv.ListOptions{Prefix: []byte(prefix), After: []byte(c.get("after")), Contains: []byte(part), Limit: pageSize}
-	if part == "" {
-		o.Separator = []byte("/")
-	}
-	listed, next, err := c.ui.svc.KV.ListLastChanges(c.Context(), c.Caller(), c.readOptions(), o)
+	o := kv.ListOptions{Prefix: []byte(prefix), After: []byte(c.get("after")), Contains: []byte(part)}
+	d := data{"Key": prefix, "Folder": folderOf(prefix), "Search": part, "Flat": part != ""}
+	next, full, err := listKeys(c, o, d)
 	if err != nil {
 		return err
 	}
-	d := data{"Key": prefix, "Folder": folderOf(prefix), "Keys": listed, "Search": part, "Flat": part != ""}
 	d["Deletes"] = c.Caller().Allows(permission.OnAll(acl.Keys, acl.Write).For(o.Prefix))
-	rest := link("keys", "prefix", quote(prefix), "q", quote(part), "after", string(next), "at", c.at)
+	d["ReadsSome"] = c.Caller().Allows(permission.OnEach(acl.Read, acl.Keys).For(o.Prefix))
+	d["ReadsAll"] = c.Caller().Allows(permission.OnAll(acl.Keys, acl.Read).For(o.Prefix))
+	rest := link("keys", "prefix", quote(prefix), "q", quote(part), "values", d["Values"], "after", string(next), "at", c.at)
 	switch {
 	case next == nil:
-	case part != "" && len(listed) < pageSize:
+	case part != "" && !full:
 		d["Continue"], d["StoppedAt"] = rest, string(next)
 	default:
 		d["Next"] = rest
 	}
 	return c.page("keys", "Keys", d)
+}
+
+// listKeys adds a page of keys to d. full reports whether it has the most keys that a page can have.
+func listKeys(c *call, o kv.ListOptions, d data) (next []byte, full bool, err error) {
+	if c.get("values") == "shown" {
+		page, next, err := listValues(c, o)
+		d["Keys"], d["Values"] = page, "shown"
+		return next, len(page) == valuesPageSize, err
+	}
+	o.Limit = pageSize
+	if len(o.Contains) == 0 {
+		o.Separator = []byte("/")
+	}
+	page, next, err := c.ui.svc.KV.ListLastChanges(c.Context(), c.Caller(), c.readOptions(), o)
+	d["Keys"] = page
+	return next, len(page) == pageSize, err
 }
 
 // questionKeys is the number of keys that the question before deleting a folder names.

@@ -95,7 +95,11 @@ func (c *call) explainCompacted(err error) error {
 func presentLink(r *http.Request) string {
 	q := r.URL.Query()
 	path := strings.TrimSuffix(pageOf(r), "/change") // the present of a change is Activity
-	return link(path, "key", q.Get("key"), "prefix", q.Get("prefix"), "name", q.Get("name"), "id", q.Get("id"), "q", q.Get("q"))
+	var kept []any
+	for _, name := range [...]string{"key", "prefix", "name", "id", "q", "values"} {
+		kept = append(kept, name, q.Get(name))
+	}
+	return link(path, kept...)
 }
 
 // author is the name of the token that made a change, a stated name, or the cluster's cause. It is

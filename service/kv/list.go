@@ -42,6 +42,9 @@ type ListOptions struct {
 	// Separator. A page then examines a bounded number of keys, so it can be short or empty and
 	// still have a next page.
 	Contains []byte
+	// InValues makes Contains also select the keys that have it in their value. It has no effect
+	// without Values, so it needs the permission to read them.
+	InValues bool
 	// Limit is the number of names on a page; 0 = all names. A page also ends at 8 MiB.
 	Limit int
 	// Values also reads the records.
@@ -107,7 +110,8 @@ func (k *KV) openList(ctx context.Context, c *request.Caller, read request.ReadO
 // It visits between two scans, because visit may wait for a client, and an open scan of the engine
 // keeps copies of several values.
 func Walk(c *request.Caller, v request.View, o ListOptions, visit ListFunc) (next []byte, err error) {
-	l := lister{ListOptions: o, visit: visit, ticket: c.Ticket(), search: search{part: appendLower(nil, o.Contains)}}
+	l := lister{ListOptions: o, visit: visit, ticket: c.Ticket()}
+	l.search = search{part: appendLower(nil, o.Contains), inValues: o.InValues && o.Values}
 	if err := l.walk(v); err != nil || !l.more {
 		return nil, err
 	}

@@ -24,6 +24,7 @@ func TestConsole(t *testing.T) {
 	c.step("editing", editing)
 	c.step("broken file", brokenFile)
 	c.step("activity", activity)
+	c.step("values", values)
 	c.step("services", services)
 	c.step("health", health)
 	c.step("expired service", expiredService)
