@@ -57,7 +57,7 @@ func keysPage(c *call) error {
 	return c.page("keys", "Keys", d)
 }
 
-// listKeys adds a page of keys to d. full reports whether it has the most keys that a page can have.
+// listKeys adds a page of keys to d. full reports whether the page has reached its number of keys.
 func listKeys(c *call, o kv.ListOptions, d data) (next []byte, full bool, err error) {
 	if c.get("values") == "shown" {
 		page, next, err := listValues(c, o)

@@ -74,8 +74,8 @@ func overviewPage(c *call) error {
 }
 
 // urlOf returns the URL of a member, or "" if the page must not link to it. A browser that uses a
-// proxy may not reach the advertised addresses. The user signs in there with a token, so a page that
-// came over HTTPS does not lead to an advertised address without it.
+// proxy may not reach the advertised addresses. The user signs in there with a token, so a page
+// that came over HTTPS does not lead to an advertised address without it.
 func (c *call) urlOf(p wire.Peer) string {
 	if link, ok := c.ui.Links[p.ID]; ok {
 		return link

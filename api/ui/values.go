@@ -28,7 +28,7 @@ type preview struct {
 	Binary, Shortened  bool
 }
 
-// listValues returns a page of the keys that the token may read. Their names and values are searched.
+// listValues returns a page of the keys that the token may read. A search covers their values.
 func listValues(c *call, o kv.ListOptions) (page []preview, next []byte, err error) {
 	if err := c.Ticket().Take(admission.Planned, maxForm); err != nil {
 		return nil, nil, err

@@ -147,7 +147,8 @@ func Identify(ctx context.Context, b *Backend, c *Caller, secret string) error {
 	return Authenticate(b, c, secret)
 }
 
-// Authenticate finds the token in this node's state. Without a secret it uses the request's sign-in.
+// Authenticate finds the token in this node's state. Without a secret it uses the request's
+// sign-in.
 func Authenticate(b *Backend, c *Caller, secret string) (err error) {
 	tokens, _ := b.node.ACL()
 	c.credential = tokens

@@ -65,7 +65,7 @@ func (t *Tokens) identify(ctx context.Context, c *request.Caller, secret string)
 	return request.Identify(ctx, t.backend, c, secret)
 }
 
-// endSignIn records a sign-out. Any token can repeat that, so it waits for its turn as a login does.
+// endSignIn records a sign-out. Any token can repeat that, so it shares the bound of logins.
 func (t *Tokens) endSignIn(ctx context.Context, c *request.Caller, of *acl.Identity, signIn acl.SignIn) error {
 	ctx, cancel := context.WithTimeout(ctx, signOutTimeout)
 	defer cancel()

@@ -98,7 +98,7 @@ type Token struct {
 	LocalDeadline            *Deadline
 	CreateIndex, ModifyIndex uint64
 	LastChange               LastChange
-	// SignedOut has the newest MaxSignOuts of the ended sign-ins to the console, in ascending order.
+	// SignedOut has the newest MaxSignOuts of the ended sign-ins, in ascending order.
 	SignedOut []int64
 }
 
