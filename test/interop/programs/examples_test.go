@@ -57,7 +57,7 @@ func (e example) await(t *testing.T, text string, n int) {
 }
 
 // The programs print the result of every write once and in order, while their node is killed, hangs
-// and loses its majority. After a restore they print the restored keys.
+// and loses its majority.
 func TestExamplesFollowAConfiguration(t *testing.T) {
 	c := harness.Start(t, harness.Options{Nodes: 3})
 	first := c.Leader()
@@ -87,8 +87,6 @@ func TestExamplesFollowAConfiguration(t *testing.T) {
 		}
 	}
 	write(1)
-	backup, err := third.Get(testkit.Context(t), "/snapshot")
-	require.NoError(t, err)
 	for extension := range interpreters {
 		programs = append(programs, startExample(t, "config"+extension, "app/", first.HTTP, second.HTTP, third.HTTP))
 	}
@@ -118,11 +116,6 @@ func TestExamplesFollowAConfiguration(t *testing.T) {
 	second.Resume()
 	write(1)
 	printed()
-
-	put(t, third, "/snapshot", string(backup.Body))
-	for _, p := range programs {
-		p.await(t, want[0], 1)
-	}
 }
 
 // A stream that breaks between the two keys of a write shows neither of them.

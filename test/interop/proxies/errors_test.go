@@ -93,6 +93,20 @@ func TestAWriteWithALostResponseIsAppliedOnce(t *testing.T) {
 	}
 }
 
+// The client's probes pass, because they reach other nodes than the one that has the write.
+func TestTheCommandLineRetriesAWriteThatHangs(t *testing.T) {
+	harness.Parallel(t)
+	c := startCluster(t, 1)
+	var hung atomic.Bool
+	node := interceptWrites(t, c.Nodes[0], func(r *http.Request) {
+		if !hung.Swap(true) {
+			<-r.Context().Done()
+		}
+	})
+	_, err := c.konsul(t, nginx(t).start(t, node), "kv", "put", "k", "v", "--cas", "0")
+	require.NoError(t, err)
+}
+
 // By default, nginx uses HTTP/1.0, in which the end of the connection is the end of a response.
 // The export is larger than the buffers of the sockets, so the node is still sending at the fault.
 func TestAResponseThatIsCutOffDoesNotLookComplete(t *testing.T) {

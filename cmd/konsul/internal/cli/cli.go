@@ -112,7 +112,11 @@ func (c *connection) config() (cfg client.Config, err error) {
 
 // forNodes returns cfg with the settings that depend on the number of nodes.
 func (c *connection) forNodes(cfg client.Config, nodes int) client.Config {
-	// Leave time for the next address if one hangs.
+	// Leave time for the next node if one hangs. A single address may be that of a load balancer, so
+	// it gets a second attempt, unless the command or the user expects a slow response.
+	if c.timeout <= defaultTimeout {
+		nodes = max(nodes, 2)
+	}
 	share := c.timeout / time.Duration(max(nodes, 1))
 	cfg.Timeout = min(c.timeout, max(share, client.DefaultTimeout))
 	return cfg
