@@ -23,6 +23,7 @@ import (
 
 // serveWithTokens starts another process of a node.
 func serveWithTokens(t *testing.T, node service.Node) *apitest.Server {
+	t.Helper()
 	console := func(s *service.Service) api.Frontend { return New(s).Frontend() }
 	return apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Frontends: []apitest.Frontend{console}}, node, nil)
 }

@@ -58,7 +58,7 @@ func (t *Token) Accepts(s SignIn, now time.Time) bool {
 // SealSignIn returns the text that a browser keeps for a new sign-in with the token's secret. It
 // has the id of the token, and the sign-in and the secret in encrypted form.
 func (t *Token) SealSignIn(secret string, now time.Time) string {
-	s := max(now.UnixNano(), int64(t.oldestSignIn()))
+	s := max(now.UnixNano(), int64(t.oldestSignIn())) //nolint:forbidigo // a date, which other nodes compare
 	for slices.Contains(t.SignedOut, s) {
 		s++
 	}
