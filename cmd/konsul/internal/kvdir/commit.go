@@ -106,7 +106,7 @@ func (c *commit) makeDir(name string) error {
 	c.foundDirs[name] = true
 	c.created = append(c.created, name)
 	return inDir(c.root, name, func(dir *os.Root) error {
-		c.openUp(dir)
+		c.addDirMode(dir)
 		return nil
 	})
 }

@@ -57,7 +57,10 @@ type Dir struct {
 // the states are read.
 func New(path string, c *client.Client, o Options) (*Dir, error) {
 	absolute, err := filepath.Abs(path)
-	return &Dir{options: o, path: absolute, client: c, stamps: map[string]stamp{}, seed: maphash.MakeSeed()}, err
+	if err != nil {
+		return nil, err
+	}
+	return &Dir{options: o, path: absolute, client: c, stamps: map[string]stamp{}, seed: maphash.MakeSeed()}, nil
 }
 
 // open creates and locks the directory. It does so again if the directory has been replaced.
@@ -104,7 +107,7 @@ func (d *Dir) openLocked() (err error) {
 	if err := lock(d.lock); err != nil {
 		return err
 	}
-	return d.meta.RemoveAll(stagingDir) // of a process that was killed
+	return d.meta.RemoveAll(stagingDir) // a killed process may have left it
 }
 
 // Close releases the directory. Sync has synced all files, so an error here could lose nothing.

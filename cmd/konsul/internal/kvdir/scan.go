@@ -40,7 +40,7 @@ func (u *update) scan(ctx context.Context) error {
 
 func (u *update) scanDir(ctx context.Context, dir *os.Root, dirName string) error {
 	if u.folders[dirName] {
-		u.openUp(dir)
+		u.addDirMode(dir)
 	}
 	entries, err := fs.ReadDir(dir.FS(), ".")
 	if err != nil {
@@ -57,7 +57,7 @@ func (u *update) scanDir(ctx context.Context, dir *os.Root, dirName string) erro
 				return err
 			}
 		default:
-			u.found[name] = u.isWanted(dir, entry, name)
+			u.found[name] = u.isCurrent(dir, entry, name)
 		}
 	}
 	return nil
@@ -76,8 +76,8 @@ func (u *update) scanChild(ctx context.Context, parent *os.Root, name string) er
 	return u.scanDir(ctx, dir, name)
 }
 
-// isWanted reports whether an entry of dir is a regular file with the wanted content and mode.
-func (u *update) isWanted(dir *os.Root, entry fs.DirEntry, name string) bool {
+// isCurrent reports whether an entry of dir is a regular file with the wanted content and mode.
+func (u *update) isCurrent(dir *os.Root, entry fs.DirEntry, name string) bool {
 	value, hasKey := u.wanted[name]
 	info, err := entry.Info()
 	if !hasKey || err != nil || !info.Mode().IsRegular() || info.Size() != int64(len(value)) {
@@ -98,9 +98,9 @@ func (u *update) isWanted(dir *os.Root, entry fs.DirEntry, name string) bool {
 	return true
 }
 
-// openUp adds the permissions that the readers of the files need to a directory. It removes none,
+// addDirMode gives a directory the permissions that the readers of the files need. It removes none,
 // because the directory may have other uses.
-func (d *Dir) openUp(dir *os.Root) {
+func (d *Dir) addDirMode(dir *os.Root) {
 	file, err := dir.Open(".")
 	if err != nil {
 		return // the next access reports it

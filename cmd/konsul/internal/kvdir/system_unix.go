@@ -36,12 +36,3 @@ func rename(from *os.Root, oldName string, to *os.Root, newName string) error {
 	defer target.Close()
 	return unix.Renameat(int(source.Fd()), oldName, int(target.Fd()), newName)
 }
-
-func syncDir(dir *os.Root) error {
-	file, err := dir.Open(".")
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-	return file.Sync()
-}

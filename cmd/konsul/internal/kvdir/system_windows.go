@@ -24,6 +24,3 @@ func unlock(*os.File) {}
 func rename(from *os.Root, oldName string, to *os.Root, newName string) error {
 	return os.Rename(filepath.Join(from.Name(), oldName), filepath.Join(to.Name(), newName))
 }
-
-// On Windows the name becomes durable with the file.
-func syncDir(*os.Root) error { return nil }

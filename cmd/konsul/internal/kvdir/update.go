@@ -40,9 +40,10 @@ type update struct {
 	// skipped has the reasons why the other keys have no file.
 	skipped map[string]error
 
-	// found has every entry but the directories; true if it is the wanted file. foundDirs has the
-	// directories.
-	found, foundDirs map[string]bool
+	// found has the existing files and links. Its value is true if the file is current.
+	found map[string]bool
+	// foundDirs has the existing directories.
+	foundDirs map[string]bool
 
 	// The plan. The names are sorted.
 	creates, replaces, deletes []string

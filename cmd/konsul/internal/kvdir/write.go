@@ -10,6 +10,8 @@ import (
 	"strconv"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/neogan74/konsul/internal/disk/atomicfile"
 )
 
 // parallelSyncs is the number of files that are staged at once. A file system commits concurrent
@@ -120,3 +122,6 @@ func createFile(dir *os.Root, name string, content []byte, mode fs.FileMode) (fs
 	info, errStat := file.Stat()
 	return info, cmp.Or(err, errStat, file.Close())
 }
+
+// syncDir makes the names in a directory durable.
+func syncDir(dir *os.Root) error { return atomicfile.SyncDirs(dir, ".") }
