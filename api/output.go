@@ -15,7 +15,7 @@ type output struct {
 	// sent ends the supervision of service.Caller.Sending; nil before it begins.
 	sent   func()
 	broken bool // a write has failed, so the connection must end
-	// resets is set while the end of the connection would reset it; see beginStream.
+	// resets is set while closing the connection would send a TCP reset; see beginStream.
 	resets bool
 }
 

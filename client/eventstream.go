@@ -25,7 +25,7 @@ type eventStream struct {
 	failures int  // connections in a row without a frame
 }
 
-// streamHandler takes the events of an eventStream, and so knows where it must resume.
+// streamHandler receives the events of an eventStream, and decides where the stream resumes.
 type streamHandler interface {
 	// request returns the request for the next connection.
 	request(resumed bool) *request

@@ -94,7 +94,7 @@ type mirror struct {
 	prefix  string
 	options []ReadOption
 
-	// lastID resumes the watch after state; "" before the first state.
+	// lastID is the id with which a new connection continues m.state; "" before the first state.
 	lastID string
 	// next is a new state that is not complete yet, or nil.
 	next *PrefixState
@@ -130,7 +130,7 @@ func (m *mirror) begin(apicall.Meta) {
 func (m *mirror) handle(fr *frame) (err error) {
 	switch fr.event {
 	case "reset":
-		return m.startOver(fr) // its id would not resume after state
+		return m.startOver(fr) // lastID stays, so that the previous state can still be continued
 	case "put", "delete":
 		err = m.collect(fr)
 	case "synced":

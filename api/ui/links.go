@@ -12,7 +12,7 @@ import (
 
 // A proxy may serve the console below a path such as /konsul/ without telling the node. So all URLs
 // are relative to the console's directory, as in "keys/edit?key=a". Each page names that directory
-// in its element base.
+// in its <base> element.
 
 // baseOf returns the URL of the console's directory, relative to the requested page.
 func baseOf(r *http.Request) string {

@@ -12,7 +12,7 @@ import (
 const ClusterHeader = "X-Konsul-Cluster"
 
 // DefaultWait is how long a blocking read waits by default. It is below the 60 s of silence after
-// which nginx and many other proxies give up, and take the node for failed.
+// which nginx and many other proxies give up, and mark the node as failed.
 const DefaultWait = 50 * time.Second
 
 // Duration is a duration in Go's format, such as "1m30s". It is not negative.

@@ -129,7 +129,8 @@ func ResetOnClose(ctx context.Context, reset bool) {
 	_ = tcp.SetLinger(linger) // it fails only if the connection is closed
 }
 
-// CloseConn closes the connection of a request below TLS, which would announce an orderly end.
+// CloseConn closes the TCP connection of a request. It bypasses TLS, whose closing message would
+// make an incomplete response look complete.
 func CloseConn(ctx context.Context) {
 	if c, _ := ctx.Value(contextKey{}).(*conn); c != nil {
 		_ = c.Conn.Close()

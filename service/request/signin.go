@@ -7,8 +7,8 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// findIdentity returns the identity of a secret, or without one that of the request's sign-in. A
-// request whose sign-in has ended counts as one without a token.
+// findIdentity returns the identity of a secret. If the secret is empty, it uses the request's
+// sign-in. A request whose sign-in has ended counts as one without a token.
 func (b *Backend) findIdentity(tokens *acl.State, c *Caller, secret string) (*acl.Identity, acl.SignIn, error) {
 	now := b.node.ClusterTime()
 	if secret == "" && c.origin.SignIn() != "" {

@@ -28,8 +28,8 @@ var errPermissionsChanged = apierror.New("reset", "the permissions of the token 
 // a copy that the changes can continue, the watch sends only the changes. Otherwise it first sends
 // the state: all keys of the prefix at one index.
 type StateOptions struct {
-	// LastID is the last Watch.ID that the client has received; "" = none. Any other text starts
-	// over with a new state.
+	// LastID is the last Watch.ID that the client has received; "" = none. If the changes cannot
+	// continue after it, or it is malformed, the client gets a new state.
 	LastID string
 	// Stale and MaxStale are those of request.ReadOptions. They apply only without LastID, because
 	// a stale state could be older than the client's copy.

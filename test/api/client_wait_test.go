@@ -15,7 +15,7 @@ import (
 	"github.com/neogan74/konsul/service"
 )
 
-// nginx takes a node for failed if a request has had no response for a minute.
+// nginx marks a node as failed if a request has had no response for a minute.
 func TestNoDefaultWaitLastsAMinute(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		member := apitest.StartMember(t, service.Config{})

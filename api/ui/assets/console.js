@@ -47,8 +47,8 @@ document.getElementById('back')?.addEventListener('click', backToEditor);
 // fromProxy reports whether a proxy has responded instead of the console.
 const fromProxy = response => !response.headers.has('X-Konsul-Console');
 
-// showFailure reports a form to which the console has not responded. A refused form has certainly
-// not reached it.
+// showFailure reports a form to which the console has not responded. refused says that the form has
+// certainly not reached the console.
 function showFailure(form, cause, advice, refused) {
   const outcome = refused || needsReview(form) ? 'Nothing was saved' : 'The change may or may not have been applied';
   show(form, element('p', {className: 'notice bad', textContent: `${cause}. ${outcome}. Your input is still here: ${advice}.`}));
