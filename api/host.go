@@ -24,7 +24,7 @@ func (s *Server) checkHost(r *http.Request) error {
 	if !plainTCP || isProbe {
 		return nil
 	}
-	// By default, nginx sends the name of its upstream, with HTTP/1.0. No browser uses that version.
+	// By default, nginx sends the name of its upstream, with HTTP/1.0. Browsers never use 1.0.
 	maybeLocalBrowser := local.IP.IsLoopback() && r.ProtoAtLeast(1, 1)
 	if s.isOwnName(r.Host, !maybeLocalBrowser) {
 		return nil

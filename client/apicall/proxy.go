@@ -55,7 +55,7 @@ func (c *Caller) nameProxy(e *Error, address *endpoint) {
 const (
 	// largeBody is the size in bytes above which a body may not fit into the buffer of a socket.
 	largeBody = 64 << 10
-	// refusalWait is how long a request waits for a response after the sending of its body has failed.
+	// refusalWait is how long a request waits for a response after sending its body has failed.
 	refusalWait = time.Second
 )
 

@@ -51,8 +51,8 @@ func TestTheCommandLineReportsTheErrorsOfAProxy(t *testing.T) {
 	}
 }
 
-// interceptWrites returns another address of a node. There, hold runs between the node's response to
-// a write and its delivery.
+// interceptWrites returns another address of a node. There, hold runs between the node's response
+// to a write and its delivery.
 func interceptWrites(t *testing.T, n *harness.Node, hold func(*http.Request)) (address string) {
 	t.Helper()
 	forward := &httputil.ReverseProxy{Transport: &http.Transport{DisableKeepAlives: true}}

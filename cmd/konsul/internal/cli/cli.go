@@ -86,8 +86,8 @@ func (c *connection) registerOn(flags *pflag.FlagSet, timeout time.Duration) {
 // precedence.
 func (c *connection) config() (cfg client.Config, err error) {
 	cfg = client.Config{FailFast: true, RetryTimeout: min(retryTimeout, c.timeout), LookupHost: lookupHost}
-	// With an idempotency key a write can be repeated if its node fails. A single address needs one,
-	// too: it may belong to a load balancer, which may repeat a write by itself.
+	// With an idempotency key a write can be repeated if its node fails. A single address needs
+	// one, too: it may belong to a load balancer, which may repeat a write by itself.
 	cfg.AutoIdempotency = true
 	cfg.Addresses, err = clientenv.Addresses(c.addr)
 	if err != nil {
@@ -112,8 +112,8 @@ func (c *connection) config() (cfg client.Config, err error) {
 
 // forNodes returns cfg with the settings that depend on the number of nodes.
 func (c *connection) forNodes(cfg client.Config, nodes int) client.Config {
-	// Leave time for the next node if one hangs. A single address may be that of a load balancer, so
-	// it gets a second attempt, unless the command or the user expects a slow response.
+	// Leave time for the next node if one hangs. A single address may be that of a load balancer,
+	// so it gets a second attempt, unless the command or the user expects a slow response.
 	if c.timeout <= defaultTimeout {
 		nodes = max(nodes, 2)
 	}
