@@ -66,3 +66,20 @@ func TestFormsPassAProxyThatReplacesHost(t *testing.T) {
 	require.Equal(t, 403, s.Put("/kv/other", "v", "Origin", proxy, formHeader, "page").Status)
 	s.Get("/kv/other").Want(404)
 }
+
+// nginx refuses a response with more than 4 KiB of headers, and then avoids the node.
+func TestTheHeaderOfAResponseFitsIntoTheBufferOfAProxy(t *testing.T) {
+	s, _, _ := serve(t, apitest.Config{})
+	folder := url.QueryEscape(strings.Repeat("é", 2000) + "/")
+	for _, target := range []string{
+		"/keys/delete?key=" + folder + "k",
+		"/keys/save?key=" + folder + "a/k",
+		"/keys/delete-folder?prefix=" + folder + "a/&confirm=" + folder + "a/",
+	} {
+		response := post(s, target, "").Want(200)
+		var header strings.Builder
+		require.NoError(t, response.Header.Write(&header))
+		require.Less(t, header.Len(), 4096)
+		require.Equal(t, "/ui/keys", follow(response.Header.Get("X-Konsul-Next")))
+	}
+}

@@ -113,10 +113,18 @@ func (u *Console) execute(w io.Writer, req *api.Request, name string, d data) er
 	return u.pages.ExecuteTemplate(w, name, d)
 }
 
+// maxNext bounds the URL in the header of a response, in bytes. By default, nginx responds with 502
+// instead of a header of more than 4 KiB, and then avoids the node for all clients.
+const maxNext = 2 << 10
+
 // done responds to a form: the browser goes to next, a result of link, and shows the message there.
+// If next is too long, it goes to the first page of the form's tab.
 func (c *call) done(err error, next, message string) error {
 	if err != nil {
 		return err
+	}
+	if len(next) > maxNext {
+		next = sectionOf(c.HTTP())
 	}
 	c.Header().Set("X-Konsul-Next", next)
 	return c.Send(http.StatusOK, api.Text, []byte(message))
