@@ -143,7 +143,7 @@ func (u *Console) sendError(r *api.Request, f api.Failure) (int, api.ContentType
 func (u *Console) failPage(r *api.Request, f api.Failure) []byte {
 	protect(r.Header())
 	name := "error"
-	d := data{"Title": http.StatusText(f.Status), "Failure": f}
+	d := data{"Title": http.StatusText(f.Status), "Failure": f, "Token": r.Caller().Token() != nil}
 	switch {
 	case r.HTTP().Header.Get(formHeader) != "":
 		name = "refused"

@@ -141,6 +141,28 @@ func TestSigningInAndOutWithoutALeader(t *testing.T) {
 	require.Contains(t, string(out.Body), "may stay valid for up to 12 hours")
 }
 
+// cutOff is a node that cannot ask a leader.
+type cutOff struct{ alone }
+
+func (cutOff) View(context.Context, raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+	return nil, raftstore.ReadInfo{}, raftstore.ErrNoLeader
+}
+
+// Without a leader, a node cannot tell a deleted token from one that it has not received yet.
+func TestTheCookieOfADeletedTokenLeadsToASignInWithoutALeader(t *testing.T) {
+	l := apitest.NewLocal(t)
+	s := serveWithTokens(t, cutOff{alone{l}})
+	secret, id := l.Token(t, writesKeys, 0)
+	cookie := cookieFor(t, s, secret)
+	l.ChangeACL(t, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: id})
+	page := s.Get("/ui/keys", "Cookie", cookie)
+	require.Equal(t, 503, page.Status)
+	require.Contains(t, string(page.Body), `href="sign-in"`)
+
+	other, _ := l.Token(t, writesKeys, 0)
+	post(s, "/sign-in", "secret="+other, "Cookie", cookie).Want(200)
+}
+
 func TestTwoClustersHaveDifferentCookies(t *testing.T) {
 	l := apitest.NewLocal(t)
 	secret, _ := l.Token(t, `{}`, 0)
