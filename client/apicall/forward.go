@@ -88,6 +88,9 @@ func (c *Caller) Forward(ctx context.Context, f Forwarded) (*http.Response, erro
 
 // forward makes one attempt. It returns a response and an error if another node may do better.
 func (c *Caller) forward(ctx context.Context, address *endpoint, req *Request, f *Forwarded) (*http.Response, *Error) {
+	if err := address.checkPath(f.URL.Path); err != nil {
+		return nil, BadRequest("%v", err)
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	stopHangCheck := c.monitor(hangCheck, address, req, cancel)
 	end := func() {

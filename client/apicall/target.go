@@ -22,18 +22,27 @@ func (r *Request) urlAt(address *endpoint) (*url.URL, error) {
 	}
 	query := r.queryOfAttempt(r.Query.Encode())
 	key, isKey := strings.CutPrefix(path, keysPath)
-	switch {
-	case isKey && mayBeNormalized(path):
+	if isKey && mayBeNormalized(path) {
 		path, rawPath = keysPath, keysPath
 		query = strings.TrimSuffix("key="+url.QueryEscape(key)+"&"+query, "&")
-	case address.Path != "" && hasDotSegment(path):
-		return nil, fmt.Errorf("a proxy would remove the dots from the path %q: use the address of a node", path)
+	}
+	if err := address.checkPath(path); err != nil {
+		return nil, err
 	}
 	// Path and RawPath together make net/http send RawPath as it is: no cleaning, no re-encoding.
 	return &url.URL{
 		Scheme: address.Scheme, Host: address.target,
 		Path: address.Path + path, RawPath: address.Path + rawPath, RawQuery: query,
 	}, nil
+}
+
+// checkPath refuses a decoded path that could leave the path of the address. The proxy would send
+// "/konsul/../other" to another application, together with the token.
+func (e *endpoint) checkPath(path string) error {
+	if e.Path != "" && hasDotSegment(path) {
+		return fmt.Errorf("a proxy would remove the dots from the path %q: use the address of a node", path)
+	}
+	return nil
 }
 
 // mayBeNormalized reports whether a proxy may change or refuse a decoded path.

@@ -122,8 +122,9 @@ func (cfg Config) outgoing(r *api.Request) (apicall.Forwarded, error) {
 		return matches && in.Method == method
 	}
 	hasToken := api.HeaderSecret(h)+h.Get("X-Consul-Token")+query.Get("token") != ""
-	// A default token from a login could revoke itself, and a fleet may share it.
-	logsOut := is(http.MethodDelete, "/acl/self")
+	// A default token from a login could revoke itself, and a fleet may share it. A proxy before
+	// the servers may clean the path.
+	logsOut := in.Method == http.MethodDelete && path.Clean(target.Path) == "/acl/self"
 	// A proxy before the servers may respond to TRACE with the request's header, and so the secret.
 	echoes := in.Method == http.MethodTrace
 	var token *apicall.TokenFile
@@ -196,6 +197,8 @@ func failure(ctx context.Context, r *api.Request, err error) error {
 		return apierror.ErrClientGone
 	case errors.Is(err, apicall.ErrOutcomeUnknown):
 		return apierror.New("outcome_unknown", "outcome unknown: the write may or may not have been applied: %v", err)
+	case errors.Is(err, apicall.ErrBadRequest):
+		return apierror.BadRequest("%v", err)
 	case apierror.Ended(ctx) != nil:
 		return apierror.Ended(ctx)
 	}

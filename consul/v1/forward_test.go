@@ -171,8 +171,28 @@ func TestAnAgentNeitherRevealsNorRevokesItsDefaultToken(t *testing.T) {
 			agent.Do(method, "/acl/self", "")
 			assert.Empty(t, api.HeaderSecret(s.last.Load().Header), method)
 		}
+		for _, target := range []string{"/acl//self", "/kv/../acl/self"} { // a proxy may normalize them
+			agent.Do(http.MethodDelete, target, "")
+			assert.Empty(t, api.HeaderSecret(s.last.Load().Header), target)
+		}
 		own, _ := l.Token(t, `{}`, 0)
 		assert.Equal(t, own, agent.Get("/v1/acl/token/self", "X-Consul-Token", own).String("SecretID"))
+	})
+}
+
+// A proxy resolves the dots, and would send the default token to another application.
+func TestAnAgentStaysBelowThePathOfItsProxy(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, s, _ := startUpstreams(t, service.Config{})
+		s.URL += "/konsul"
+		agent := agentOf(t, s)
+		for _, target := range []string{"/../other/", "/v1/kv/%2e%2e/%2E%2E/..%2fother/"} {
+			assert.Contains(t, string(agent.Get(target).Want(400).Body), "a proxy would remove the dots")
+		}
+		assert.Zero(t, s.requests.Load())
+
+		agent.Get("/kv/?key=../a")
+		assert.Equal(t, "/konsul/kv/?key=../a", s.last.Load().RequestURI)
 	})
 }
 
