@@ -91,7 +91,7 @@ var (
 //	Message     string         the text of the error
 //	Address     string         the node that responded, or failed to
 //	Proxy       string         the proxy before the node, if it may have caused the failure;
-//	                           equal to Address for a load balancer's own 413, 502, 503 or 504
+//	                           equal to Address for a load balancer's own 413, 414, or 502 to 504
 //	RetryAfter  time.Duration  the server's Retry-After; 0 = none
 //	Op          int            the failed operation of a transaction, from 0; -1 = none
 //

@@ -79,6 +79,7 @@ func TestALoadBalancerReportsItsOwnFailure(t *testing.T) {
 		kind error
 	}{
 		413: {"refused the request as too large", client.ErrTooLarge},
+		414: {"refused the URL as too long", client.ErrNotKonsul},
 		502: {"could not reach a node", client.ErrOutcomeUnknown},
 		503: {"has no node available", client.ErrOutcomeUnknown},
 		504: {"stopped waiting", client.ErrOutcomeUnknown},

@@ -14,6 +14,7 @@ import (
 // proxyFailures has the meaning of the statuses with which a load balancer reports its own failure.
 var proxyFailures = map[int]string{
 	http.StatusRequestEntityTooLarge: "refused the request as too large",
+	http.StatusRequestURITooLong:     "refused the URL as too long",
 	http.StatusBadGateway:            "could not reach a node, or lost the connection to it",
 	http.StatusServiceUnavailable:    "has no node available",
 	http.StatusGatewayTimeout:        "stopped waiting for the response of a node",

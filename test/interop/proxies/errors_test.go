@@ -8,6 +8,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -36,6 +37,7 @@ func TestTheCommandLineReportsTheErrorsOfAProxy(t *testing.T) {
 	require.NoError(t, err)
 	restore := []string{"backup", "restore", "--yes", file}
 	fails(p, restore, "HTTP 413", "raise the proxy's limit")
+	fails(p, []string{"kv", "get", strings.Repeat("é", 2000)}, "HTTP 414", "raise the proxy's limit for URLs")
 	closing := nginxDefaults(t).with(t, "proxy_pass", "lingering_close off; proxy_pass")
 	fails(closing.start(t, c.addresses...), restore, "HTTP 413", "raise the proxy's limit")
 

@@ -160,6 +160,8 @@ func proxyAdvice(e *client.Error) string {
 		return "the proxy is set by HTTP_PROXY; to reach the node without it, add its host to NO_PROXY"
 	case e.Status == http.StatusRequestEntityTooLarge:
 		return "raise the proxy's limit for bodies, or use the address of a node" + guide
+	case e.Status == http.StatusRequestURITooLong:
+		return "raise the proxy's limit for URLs, or use the address of a node" + guide
 	case e.Status == http.StatusGatewayTimeout:
 		return "if the request takes long, raise the proxy's timeout, or use the address of a node" + guide
 	}
