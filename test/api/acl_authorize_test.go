@@ -36,6 +36,7 @@ func TestWritesAreRefusedAsAWhole(t *testing.T) {
 		{"POST", "/txn", `{"compare":[{"key":"names/a","target":"exists","op":"=","value":true}]}`, `keys "names/a": read`},
 		{"POST", "/txn", `{"compare":[{"key":"names/a","target":"lock_index","op":">","value":0}]}`, `keys "names/a": read`},
 		{"POST", "/txn", `{"then":[{"op":"add","key":"shared/a","delta":0}]}`, `keys "shared/a": write`},
+		{"PUT", "/kv/?key=app/secret//a", "1", `keys "app/secret//a": write`},
 		{"POST", "/add?key=shared/a&delta=0", "", `keys "shared/a": write`},
 		{"POST", "/txn", `{"then":[{"op":"delete_prefix","key":"app/"}]}`, `all keys below "app/": write`},
 		{"POST", "/txn", `{"then":[{"op":"acquire","key":"shared/a","value":"","session":"s"}]}`, `keys "shared/a": write`},

@@ -3,6 +3,7 @@ package proxies
 import (
 	"fmt"
 	"io"
+	"log"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -59,6 +60,7 @@ func interceptWrites(t *testing.T, n *harness.Node, hold func(*http.Request)) (a
 	t.Helper()
 	forward := &httputil.ReverseProxy{Transport: &http.Transport{DisableKeepAlives: true}}
 	forward.Rewrite = func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: n.HTTP}) }
+	forward.ErrorLog = log.New(io.Discard, "", 0) // the proxies give up on purpose
 	forward.ModifyResponse = func(response *http.Response) error {
 		if response.Request.Method != http.MethodGet {
 			hold(response.Request)
