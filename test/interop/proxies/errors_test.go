@@ -3,7 +3,6 @@ package proxies
 import (
 	"fmt"
 	"io"
-	"log"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -13,6 +12,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/client"
@@ -60,7 +60,7 @@ func interceptWrites(t *testing.T, n *harness.Node, hold func(*http.Request)) (a
 	t.Helper()
 	forward := &httputil.ReverseProxy{Transport: &http.Transport{DisableKeepAlives: true}}
 	forward.Rewrite = func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: n.HTTP}) }
-	forward.ErrorLog = log.New(io.Discard, "", 0) // the proxies give up on purpose
+	forward.ErrorLog = hclog.NewNullLogger().StandardLogger(nil) // the proxies give up on purpose
 	forward.ModifyResponse = func(response *http.Response) error {
 		if response.Request.Method != http.MethodGet {
 			hold(response.Request)

@@ -150,6 +150,7 @@ func (s *scenario) progress(t *testing.T, event string, sites []*site) {
 
 // add runs the command line until it has added to the counter of a site.
 func (s *scenario) add(t *testing.T, site *site) {
+	t.Helper()
 	err := testkit.Poll(patience, func() error {
 		_, err := s.konsul(t, site.proxy, "kv", "add", "counter/"+site.name, "1")
 		if err != nil {

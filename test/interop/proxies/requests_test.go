@@ -20,7 +20,9 @@ import (
 func TestKeysKeepTheirNames(t *testing.T) {
 	harness.Parallel(t)
 	c := startCluster(t, 1)
-	keys := []string{"a/b", "a//b", "a/./b", "a/c/../b", "a%2Fb", "/a", "a/", ".", "../../x", "a b?c#d+e", "\x00", "\n\xff"}
+	keys := []string{
+		"a/b", "a//b", "a/./b", "a/c/../b", "a%2Fb", "/a", "a/", ".", "../../x", "a b?c#d+e", "\x00", "\n\xff",
+	}
 	for _, s := range append(recommended(t), nginxDefaults(t)) {
 		ctx := testkit.Context(t)
 		through := c.client(t, s.start(t, c.addresses...).url)
