@@ -136,6 +136,11 @@ func (u *Console) sendError(r *api.Request, f api.Failure) (int, api.ContentType
 		r.Header().Set("Location", home)
 		return http.StatusFound, api.Text
 	}
+	// A user must be able to leave a browser even if the node refuses all writes.
+	unavailable := f.Status == http.StatusServiceUnavailable || f.Status == http.StatusTooManyRequests
+	if unavailable && r.HTTP().URL.Path == "/ui/sign-out" {
+		u.setCookie(r, "", -1)
+	}
 	r.Out = append(r.Out, u.failPage(r, f)...)
 	return f.Status, api.HTML
 }

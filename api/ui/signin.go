@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
@@ -26,11 +27,10 @@ func (u *Console) signInOf(r *http.Request) string {
 
 // setCookie sets no path. The browser then uses the directory of the request, which is that of the
 // console also below the path of a proxy.
-func (c *call) setCookie(value string, maxAge int) {
-	r := c.HTTP()
-	c.Header().Set("Set-Cookie", (&http.Cookie{
-		Name: c.ui.cookieName(), Value: value, MaxAge: maxAge, HttpOnly: true, SameSite: http.SameSiteStrictMode,
-		Secure: r.TLS != nil || strings.HasPrefix(r.Header.Get("Origin"), "https:"),
+func (u *Console) setCookie(r *api.Request, value string, maxAge int) {
+	r.Header().Set("Set-Cookie", (&http.Cookie{
+		Name: u.cookieName(), Value: value, MaxAge: maxAge, HttpOnly: true, SameSite: http.SameSiteStrictMode,
+		Secure: r.HTTP().TLS != nil || strings.HasPrefix(r.HTTP().Header.Get("Origin"), "https:"),
 	}).String())
 }
 
@@ -42,7 +42,7 @@ func signIn(c *call) error {
 	if err != nil {
 		return err
 	}
-	c.setCookie(sealed, 0)
+	c.ui.setCookie(c.Request, sealed, 0)
 	return c.done(nil, c.ui.home(c.Caller()), "You are signed in.")
 }
 
@@ -55,6 +55,6 @@ func signOut(c *call) error {
 			"A copy of the browser's cookie may stay valid for up to %.0f hours. If one may exist, rotate the token.",
 			c.FailureOf(err).Text, acl.SignInLifetime.Hours())
 	}
-	c.setCookie("", -1)
+	c.ui.setCookie(c.Request, "", -1)
 	return c.done(nil, "sign-in", message)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -16,9 +17,11 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/service"
+	"github.com/neogan74/konsul/service/audit"
 )
 
 // serveWithTokens starts another process of a node.
@@ -139,6 +142,21 @@ func TestSigningInAndOutWithoutALeader(t *testing.T) {
 	out := post(s, "/sign-out", "", "Cookie", cookie).Want(200)
 	require.Contains(t, out.Header.Get("Set-Cookie"), "Max-Age=0")
 	require.Contains(t, string(out.Body), "may stay valid for up to 12 hours")
+}
+
+func TestASignOutThatCannotBeAuditedRemovesTheCookie(t *testing.T) {
+	l := apitest.NewLocal(t)
+	secret, _ := l.Token(t, writesKeys, 0)
+	cookie := cookieFor(t, serveWithTokens(t, l), secret)
+	log := audit.Open(audit.Config{Path: filepath.Join(t.TempDir(), "missing", "audit.log"), Required: true})
+	t.Cleanup(log.Close)
+	testkit.Until(t, "the error of the audit log", func() bool { return log.Trouble() != nil })
+	console := func(s *service.Service) api.Frontend { return New(s).Frontend() }
+	cfg := apitest.Config{Service: service.Config{ACL: true, Audit: log}, Frontends: []apitest.Frontend{console}}
+
+	out := post(apitest.Start(t, cfg, l, nil), "/sign-out", "", "Cookie", cookie)
+	require.Equal(t, 503, out.Status)
+	require.Contains(t, out.Header.Get("Set-Cookie"), "Max-Age=0")
 }
 
 // cutOff is a node that cannot ask a leader.
