@@ -79,7 +79,7 @@ func reason(err error) string {
 	case errors.Is(err, client.ErrNotKonsul) && client.IsUnknownOutcome(err):
 		return e.Address + " does not respond like Konsul, and the write may or may not have been applied: is it its API address?"
 	case errors.Is(err, client.ErrNotKonsul):
-		return e.Address + " does not respond like Konsul: is it its API address?"
+		return e.Address + " does not respond like Konsul: is it its API address? Behind a proxy it may need a path"
 	case e.Status != 0 && e.Message != "":
 		return e.Message
 	}
