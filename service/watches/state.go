@@ -147,8 +147,8 @@ func (w *Watch) UnsentState() (about wire.WatchState, ok bool) {
 }
 
 // ReadState visits the next page of the unsent state, as a list does. after is nil at first, and
-// then the previous result, which is nil after the last page. Each page has its own view, so that a
-// slow client keeps old versions no longer than with a list.
+// then the last key that the client has. next is nil after the last page. Each page has its own
+// view, so that a slow client keeps old versions no longer than with a list.
 func (w *Watch) ReadState(after []byte, visit kv.ListFunc) (next []byte, err error) {
 	next, err = w.readPage(after, visit)
 	if err != nil {

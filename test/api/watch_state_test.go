@@ -3,16 +3,19 @@ package api_test
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -277,5 +280,63 @@ func TestAnUnreadStateBlocksNoOtherRequest(t *testing.T) {
 		s.Put("/kv/later", "x").Want(200)
 		time.Sleep(2 * time.Minute) // the node disconnects the clients
 		l.RaiseWatermark(t)
+	})
+}
+
+func TestASmallStateWaitsForNoMemory(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 256 << 10}})
+		writer := clientOf(t, s, "", nil)
+		setKeys(t, writer, "x", "a/1")
+		for i := range 80 {
+			setKeys(t, writer, strings.Repeat("x", 1000), manyKeys(fmt.Sprint("large/", i, "/"), 50)...)
+		}
+		var clients sync.WaitGroup
+		ctx, cancel := context.WithCancel(t.Context())
+		for range 16 {
+			request := s.Request(http.MethodGet, "/watch?state=true&prefix=large/", nil).WithContext(ctx)
+			clients.Go(func() {
+				resp, err := s.HTTP.Client().Do(request)
+				if err == nil {
+					<-ctx.Done()
+					resp.Body.Close()
+				}
+			})
+		}
+		defer clients.Wait()
+		defer cancel()
+		synctest.Wait()
+
+		begin := time.Now()
+		wantEvents(t, s.Watch(stateWatch), "reset a/1=x synced")
+		require.Zero(t, time.Since(begin))
+	})
+}
+
+// If a state did not reserve its large values, the node would disconnect some of these clients.
+func TestStatesWithLargeValuesWaitForTheirMemory(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 2 << 20}})
+		large := strings.Repeat("x", 500_000)
+		for i, value := range []string{"x", large[:8000], large, "x", large} {
+			s.Put(fmt.Sprint("/kv/a/", i), value).Want(200)
+		}
+		bodies := make([][]byte, 16)
+		var clients sync.WaitGroup
+		for i := range bodies {
+			clients.Go(func() {
+				resp, err := s.HTTP.Client().Do(s.Request(http.MethodGet, stateWatch+"&wait=0s", nil))
+				if err == nil {
+					defer resp.Body.Close()
+					time.Sleep(10 * time.Millisecond) // the other states begin meanwhile
+					bodies[i], _ = io.ReadAll(resp.Body)
+				}
+			})
+		}
+		clients.Wait()
+		for _, body := range bodies {
+			require.Equal(t, 5, strings.Count(string(body), "event: put"))
+			require.Equal(t, 1, strings.Count(string(body), "event: synced"))
+		}
 	})
 }
