@@ -22,7 +22,7 @@ type eventStream struct {
 	onDisconnect func(error) // may be nil
 
 	resumed  bool // a connection was lost
-	failures int  // connections in a row without a frame
+	failures int  // connections in a row without an id to resume from
 }
 
 // streamHandler receives the events of an eventStream, and decides where the stream resumes.
@@ -112,7 +112,10 @@ func (s *eventStream) consume(ctx context.Context, cancel context.CancelCauseFun
 			}
 			return &streamLost{err}
 		}
-		s.failures = 0
+		// A state that breaks off is no progress, because the next connection gets all of it again.
+		if fr.hasID && fr.event != "reset" {
+			s.failures = 0
+		}
 		if fr.event == "error" {
 			return errorOf(&fr)
 		}

@@ -28,7 +28,7 @@ type Meta struct {
 }
 
 // ReadOption changes how something is read; see Stale, MaxStale, At, AsOf, Wait, Healthy,
-// InCluster, WithMeta.
+// InCluster, OnDisconnect, WithMeta.
 type ReadOption interface{ read(*request) }
 
 // WriteOption changes how something is written; see CAS, Flags, TTL, Message, IdempotencyKey,

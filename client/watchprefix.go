@@ -38,6 +38,12 @@ type PrefixState struct {
 	Entries map[string]Entry
 }
 
+// OnDisconnect is an option of WatchPrefix; other reads ignore it. The function gets the error when
+// a stream has ended or cannot be resumed yet. It is called from another goroutine.
+type OnDisconnect func(error)
+
+func (OnDisconnect) read(*request) {}
+
 // WatchPrefix yields the keys that begin with prefix: first the current ones, even if there are
 // none, and then the new ones after changes. A state never has a part of a transaction. The caller
 // may keep and modify it.
@@ -55,8 +61,8 @@ type PrefixState struct {
 // never decreases within one cluster. It ends as WatchService does. While the cluster has no leader
 // it yields no changes, so the last state may be out of date.
 //
-// The options are Stale and MaxStale, and apply to the first state. With Stale, a program can start
-// while the cluster has no majority.
+// The options are OnDisconnect, Stale and MaxStale. The last two apply to the first state, so that
+// a program can start while the cluster has no majority.
 func (c *Client) WatchPrefix(ctx context.Context, prefix string, options ...ReadOption) iter.Seq2[PrefixState, error] {
 	return func(yield func(PrefixState, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
@@ -66,6 +72,11 @@ func (c *Client) WatchPrefix(ctx context.Context, prefix string, options ...Read
 
 		m := &mirror{prefix: prefix, options: options, changed: make(chan struct{}, 1)}
 		stream := &eventStream{client: c, handler: m}
+		for _, option := range options {
+			if report, ok := option.(OnDisconnect); ok {
+				stream.onDisconnect = report
+			}
+		}
 		var failure error
 		running.Go(func() {
 			failure = stream.run(ctx)

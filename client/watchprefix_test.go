@@ -1,10 +1,12 @@
 package client_test
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -72,5 +74,20 @@ func TestOnlyTheFirstStateOfWatchPrefixIsStale(t *testing.T) {
 		require.ErrorIs(t, end, client.ErrForbidden)
 		require.Equal(t, "GET /watch?consistency=stale&prefix=&state=true", d.lines()[0])
 		require.Equal(t, "GET /watch?prefix=&state=true", d.lines()[1])
+	})
+}
+
+// Each attempt makes the node send the state again, so the pauses must grow.
+func TestWatchPrefixReportsAndBacksOffIfEveryStateBreaks(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		d := newDouble(t, stream("4", resetEvent+firstPut("half")))
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		lost := 0
+		for _, err := range to(t, d).WatchPrefix(ctx, "", client.OnDisconnect(func(error) { lost++ })) {
+			require.ErrorIs(t, err, context.DeadlineExceeded)
+		}
+		require.Less(t, len(d.requests()), 30)
+		require.InDelta(t, len(d.requests()), lost, 1)
 	})
 }
