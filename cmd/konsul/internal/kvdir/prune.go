@@ -75,8 +75,7 @@ func (u *update) checkOrigin(missing []string) (trusted bool, err error) {
 	return false, nil
 }
 
-// findHidden returns the missing keys that the cluster does not confirm to be absent. A batch get
-// lists a key as not found only if the token may read it.
+// findHidden returns the missing keys that the cluster does not confirm to be absent.
 func (u *update) findHidden(ctx context.Context, missing []string) (hidden []string, err error) {
 	if !u.state.Partial {
 		u.deleted = nil
@@ -93,7 +92,7 @@ func (u *update) findHidden(ctx context.Context, missing []string) (hidden []str
 		}
 	}
 	for batch := range slices.Chunk(keys, confirmBatch) {
-		_, absent, err := u.client.BatchGet(ctx, batch, client.InCluster(u.state.Cluster))
+		absent, err := u.absentKeys(ctx, batch)
 		if err != nil && !errors.Is(err, client.ErrForbidden) {
 			return nil, err
 		}
@@ -111,6 +110,17 @@ func (u *update) findHidden(ctx context.Context, missing []string) (hidden []str
 			"`konsul acl self` shows what it may do", u.options.Prefix)
 	}
 	return hidden, nil
+}
+
+// absentKeys returns those of the keys that the token may read, and that the state lacks. It reads
+// at the index of the state, because a key that was created again since then would look hidden.
+func (u *update) absentKeys(ctx context.Context, keys []string) (absent []string, err error) {
+	cluster := client.InCluster(u.state.Cluster)
+	_, absent, err = u.client.BatchGet(ctx, keys, cluster, client.At(u.state.Index))
+	if errors.Is(err, client.ErrCompacted) {
+		_, absent, err = u.client.BatchGet(ctx, keys, cluster)
+	}
+	return absent, err
 }
 
 func someNames(names []string) string {
