@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -114,11 +115,22 @@ func (p *pullCommand) execute(cmd *cobra.Command, c *client.Client, path string)
 	return &ExitError{Code: exitFailed, Err: errors.New(text)}
 }
 
+// firstState reads the keys. A large prefix may take longer than --timeout, so that limits only the
+// time in which a broken transfer starts over.
 func (p *pullCommand) firstState(ctx context.Context, c *client.Client) (client.PrefixState, error) {
-	ctx, cancel := context.WithTimeout(ctx, p.timeout)
-	defer cancel()
-	for state, err := range c.WatchPrefix(ctx, p.options.Prefix) {
-		return state, err
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	deadline := time.Now().Add(p.timeout)
+	giveUp := client.OnDisconnect(func(err error) {
+		if time.Now().After(deadline) {
+			cancel(fmt.Errorf("the transfer of the keys has failed, and --timeout has passed: %w", err))
+		}
+	})
+	for state, err := range c.WatchPrefix(ctx, p.options.Prefix, giveUp) {
+		if err != nil {
+			return state, cmp.Or(context.Cause(ctx), err)
+		}
+		return state, nil
 	}
 	return client.PrefixState{}, errors.New("the watch has ended without a state")
 }

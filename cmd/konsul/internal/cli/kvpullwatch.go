@@ -32,7 +32,7 @@ func (p *pullCommand) follow(cmd *cobra.Command, c *client.Client) error {
 	defer receiver.Wait()
 	defer stop(nil)
 	states := make(chan client.PrefixState, 1)
-	receiver.Go(func() { stop(p.receive(ctx, c, states)) })
+	receiver.Go(func() { stop(p.receive(ctx, cmd, c, states)) })
 
 	f := &pullFollower{pullCommand: p, cmd: cmd, verbose: true, pause: minPullPause}
 	var state client.PrefixState
@@ -53,9 +53,12 @@ func (p *pullCommand) follow(cmd *cobra.Command, c *client.Client) error {
 }
 
 // receive keeps the newest state in states, until ctx ends or the request turns out to be invalid.
-func (p *pullCommand) receive(ctx context.Context, c *client.Client, states chan client.PrefixState) error {
+func (p *pullCommand) receive(
+	ctx context.Context, cmd *cobra.Command, c *client.Client, states chan client.PrefixState,
+) error {
+	reportLoss := client.OnDisconnect(lossReporter(cmd.ErrOrStderr()))
 	for ctx.Err() == nil {
-		for state, err := range c.WatchPrefix(ctx, p.options.Prefix) {
+		for state, err := range c.WatchPrefix(ctx, p.options.Prefix, reportLoss) {
 			switch {
 			case errors.Is(err, client.ErrBadRequest):
 				return err
