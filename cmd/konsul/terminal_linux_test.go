@@ -115,6 +115,27 @@ func TestARestoreAsksOnATerminal(t *testing.T) {
 	}
 }
 
+func TestAFirstPullAsksBeforeItPrunes(t *testing.T) {
+	t.Parallel()
+	p := newPullTest(t)
+	p.put(files{"a": "1"})
+	own := filepath.Join(p.dir, "app.py")
+	require.NoError(t, os.Mkdir(p.dir, 0o700))
+	require.NoError(t, os.WriteFile(own, nil, 0o600))
+
+	code, out := responding(t, "no", p.args("pull", "--prune")...)
+	require.Equal(t, 1, code, out)
+	require.Contains(t, out, `already has "app.py"`)
+	require.FileExists(t, own)
+	code, out = responding(t, "yes", p.args("pull", "--prune")...)
+	require.Zero(t, code, out)
+	require.NoFileExists(t, own)
+
+	keyboard, tty := terminal(t)
+	fmt.Fprintln(keyboard, "no") // a later pull does not ask
+	require.Zero(t, run(t.Context(), p.args("pull", "--prune"), program{stdin: tty, stdout: io.Discard, stderr: io.Discard}, func() {}))
+}
+
 // Without a management token the cluster can only be managed again from a stopped node.
 func TestDeletingTheLastManagementTokenAsks(t *testing.T) {
 	t.Parallel()

@@ -21,7 +21,7 @@ type pullCommand struct {
 	*kvFlags
 	options     kvdir.Options
 	mode        string
-	watch       bool
+	watch, yes  bool
 	exec        string
 	execTimeout time.Duration
 
@@ -40,7 +40,8 @@ const pullHelp = "Write each key below PREFIX to a file in DIR. This is the inve
 	"--watch or the next pull runs it again.\n\n" +
 	"--prune deletes the files that have no key, except for names that start with a\n" +
 	"dot. It keeps a file if the token may not read its key, or if the file is from\n" +
-	"another cluster or prefix.\n\n" +
+	"another cluster or prefix. On a terminal, the first pull into a directory that\n" +
+	"has files asks for confirmation.\n\n" +
 	"A key cannot be a file if, for example, a part of it is empty or starts with a\n" +
 	"dot. The command names such keys and writes the others. Without --watch it then\n" +
 	"exits with 1."
@@ -58,6 +59,9 @@ func kvPull(f *kvFlags) *cobra.Command {
 			if err := p.complete(cmd, args[0]); err != nil {
 				return err
 			}
+			if err := p.confirmPrune(cmd, args[0]); err != nil {
+				return err
+			}
 			defer interruptible(cmd)()
 			return f.stream(cmd, "kv pull", func(c *client.Client) error { return p.execute(cmd, c, args[0]) })
 		},
@@ -65,6 +69,7 @@ func kvPull(f *kvFlags) *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&p.options.Prefix, "prefix", "", "the prefix of the keys; a missing slash at its end is added")
 	flags.BoolVar(&p.options.Prune, "prune", false, "delete the files that have no key")
+	flags.BoolVar(&p.yes, "yes", false, "skip the confirmation prompt")
 	flags.BoolVar(&p.watch, "watch", false, "keep DIR current")
 	flags.StringVar(&p.exec, "exec", "", "a shell command to run after each change of the files")
 	flags.DurationVar(&p.execTimeout, "exec-timeout", time.Minute, "stop the command of --exec after this time")
@@ -92,6 +97,21 @@ func (p *pullCommand) complete(cmd *cobra.Command, path string) error {
 		p.onOutage = troubleReporter(cmd.ErrOrStderr(), "kv pull: ", "the files stay as they are; trying again")
 	}
 	return notEmpty(cmd, "exec")
+}
+
+// confirmPrune asks before --prune takes over a directory with other files, such as the working
+// directory. Like `kv apply`, it asks only on a terminal.
+func (p *pullCommand) confirmPrune(cmd *cobra.Command, path string) error {
+	if !p.options.Prune || p.yes || !interactive(cmd) {
+		return nil
+	}
+	names := kvdir.ForeignEntries(path)
+	if names == "" {
+		return nil
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "%s already has %s.\n--prune deletes every file in it that has no key below %q.\n",
+		path, names, p.options.Prefix)
+	return Confirm(cmd, cmd.ErrOrStderr())
 }
 
 func (p *pullCommand) execute(cmd *cobra.Command, c *client.Client, path string) (err error) {

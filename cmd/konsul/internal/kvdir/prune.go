@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 
@@ -121,6 +122,22 @@ func (u *update) absentKeys(ctx context.Context, keys []string) (absent []string
 		_, absent, err = u.client.BatchGet(ctx, keys, cluster)
 	}
 	return absent, err
+}
+
+// ForeignEntries names some entries of a directory that no pull has used yet, for a message. It
+// returns "" if Options.Prune could delete none, or if the directory cannot be read.
+func ForeignEntries(dir string) string {
+	entries, _ := os.ReadDir(dir) // Sync reports the error
+	var names []string
+	for _, entry := range entries {
+		if entry.Name() == metaDir {
+			return ""
+		}
+		if !strings.HasPrefix(entry.Name(), ".") {
+			names = append(names, entry.Name())
+		}
+	}
+	return someNames(names)
 }
 
 func someNames(names []string) string {
