@@ -8,6 +8,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/service/apierror"
 )
 
 // cookieName depends on the cluster, because browsers share cookies between the ports of a host. It
@@ -48,6 +49,9 @@ func signIn(c *call) error {
 
 // signOut removes the cookie even if the cluster cannot record the sign-out.
 func signOut(c *call) error {
+	if c.ui.svc.ClusterID() == "" { // this node does not know the name of the cookie
+		return apierror.New("not_ready", "this node is in no cluster yet, so you are still signed in: sign out again")
+	}
 	message := "You are signed out."
 	err := c.ui.svc.Tokens.SignOut(c.Context(), c.Caller())
 	if err != nil {

@@ -159,6 +159,20 @@ func TestASignOutThatCannotBeAuditedRemovesTheCookie(t *testing.T) {
 	require.Contains(t, out.Header.Get("Set-Cookie"), "Max-Age=0")
 }
 
+// joining is a node that is in no cluster yet.
+type joining struct{ alone }
+
+func (joining) ClusterID() string { return "" }
+
+func TestANodeWithoutAClusterConfirmsNoSignOut(t *testing.T) {
+	l := apitest.NewLocal(t)
+	secret, _ := l.Token(t, writesKeys, 0)
+	cookie := cookieFor(t, serveWithTokens(t, l), secret)
+	out := post(serveWithTokens(t, joining{alone{l}}), "/sign-out", "", "Cookie", cookie)
+	require.Equal(t, 503, out.Status)
+	require.Contains(t, string(out.Body), "sign out again")
+}
+
 // cutOff is a node that cannot ask a leader.
 type cutOff struct{ alone }
 
