@@ -26,6 +26,7 @@ type eventSource struct {
 func (f *follower) followEvents() {
 	s := &eventSource{follower: f, keys: map[string]entry{}, shown: &prefixStates{call: f.begin("EventSource"), prefix: f.prefix}}
 	f.repeat(s.connect)
+	s.shown.err = f.run.ctx.Err()
 	s.shown.received = f.run.now()
 	add(&f.run.history, &f.run.history.states, s.shown)
 }
