@@ -95,7 +95,7 @@ func (p *pullTest) files() map[string]string {
 	return found
 }
 
-// The disk has room for some files of a change, but not for all.
+// The disk has space for some files of a change, but not for all.
 func TestPullOnAFullDiskKeepsTheLastCopy(t *testing.T) {
 	harness.Parallel(t)
 	p := newPullTest(t, newMemoryDir(t, 1))

@@ -20,8 +20,8 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// patience bounds the wait for a client. It exceeds the 60 s for which nginx waits by default.
-const patience = 2 * testkit.Timeout
+// clientTimeout bounds the wait for a client. It exceeds the default timeout of nginx, 60 s.
+const clientTimeout = 2 * testkit.Timeout
 
 // scenario is a cluster with a writer, and all kinds of clients behind each of its proxies.
 type scenario struct {
@@ -136,7 +136,7 @@ func (s *scenario) progress(t *testing.T, event string, sites []*site) {
 	for _, site := range sites {
 		for _, r := range site.copies {
 			wg.Go(func() {
-				err := testkit.Poll(patience, func() error { return r.reaches(wanted) })
+				err := testkit.Poll(clientTimeout, func() error { return r.reaches(wanted) })
 				assert.NoError(t, err, "%s: %s behind %s", event, r.name, site.name)
 			})
 		}
@@ -151,7 +151,7 @@ func (s *scenario) progress(t *testing.T, event string, sites []*site) {
 // add runs the command line until it has added to the counter of a site.
 func (s *scenario) add(t *testing.T, site *site) {
 	t.Helper()
-	err := testkit.Poll(patience, func() error {
+	err := testkit.Poll(clientTimeout, func() error {
 		_, err := s.konsul(t, site.proxy, "kv", "add", "counter/"+site.name, "1")
 		if err != nil {
 			t.Log(err)
@@ -180,7 +180,7 @@ func (s *scenario) checkCounters(t *testing.T) {
 func (s *scenario) awaitPrograms(t *testing.T) {
 	t.Helper()
 	for _, site := range s.sites {
-		require.NoError(t, testkit.Poll(patience, func() error {
+		require.NoError(t, testkit.Poll(clientTimeout, func() error {
 			if _, err := s.direct.Service(t.Context(), site.name); err != nil {
 				return err
 			}
@@ -217,7 +217,7 @@ func (s *scenario) checkCopies(t *testing.T) {
 	t.Helper()
 	for _, site := range s.sites {
 		for _, r := range site.copies {
-			require.NoError(t, testkit.Poll(patience, func() error {
+			require.NoError(t, testkit.Poll(clientTimeout, func() error {
 				stored := state{}
 				for entry, err := range s.direct.List(t.Context(), client.ListOptions{Prefix: prefix}) {
 					if err != nil {
