@@ -27,7 +27,8 @@ func (r *Request) handOver() error {
 	}
 	r.status = http.StatusSwitchingProtocols
 	_ = conn.SetDeadline(time.Now().Add(r.s.cfg.SendTimeout)) // the write fails if this does
-	_, err = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+cluster.NodeProtocol+"\r\n\r\n")
+	_, err = io.WriteString(conn,
+		"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+cluster.NodeProtocol+"\r\n\r\n")
 	if err == nil && buffered.Reader.Buffered() == 0 { // nodes wait for the response
 		r.s.cfg.Nodes(conn)
 		return nil

@@ -74,7 +74,12 @@ func (r *Request) EndOperation(op *Operation, key []byte, err error) Failure {
 			op.Caller.AddSubject(key)
 		}
 		op.Caller.Audit(nil, service.AuditEntry{
-			Time: r.begin, Client: r.clientHost(), Method: op.route.Method, Route: op.route.path, Status: f.Status, Refused: refused,
+			Time:    r.begin,
+			Client:  r.clientHost(),
+			Method:  op.route.Method,
+			Route:   op.route.path,
+			Status:  f.Status,
+			Refused: refused,
 		})
 	}
 	return f

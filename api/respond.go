@@ -12,7 +12,9 @@ import (
 // JSON to r.Out and calls Push. It may run several times or not at all, and other requests may send
 // its result. So the JSON must depend only on the registry, the URL and the caller's permissions.
 // describe, if not nil, sets headers for the index of the response.
-func (r *Request) Respond(from *registry.Reader, q registry.Query, describe func(index uint64), encode func(*registry.View) error) error {
+func (r *Request) Respond(
+	from *registry.Reader, q registry.Query, describe func(index uint64), encode func(*registry.View) error,
+) error {
 	if q.Wait > 0 {
 		// url.ParseQuery would drop parameters that Query accepts, such as those with a semicolon.
 		params := slices.DeleteFunc(strings.Split(r.r.URL.RawQuery, "&"), func(p string) bool {

@@ -128,7 +128,9 @@ func (s *Server) normalizePath(m *mounted, r *http.Request) *http.Request {
 	for range maxDoubled {
 		head, rest, doubled := strings.Cut(raw, "//")
 		head += "/"
-		inParam := slices.ContainsFunc(s.beforeParams, func(before string) bool { return strings.HasPrefix(head, before) })
+		inParam := slices.ContainsFunc(s.beforeParams, func(before string) bool {
+			return strings.HasPrefix(head, before)
+		})
 		if !doubled || inParam {
 			break
 		}

@@ -147,7 +147,12 @@ func (a ACL) CreateToken(ctx context.Context, s TokenSpec) (Token, error) {
 		hash := sha256.Sum256([]byte(s.Secret))
 		body.SecretSHA256 = hex.EncodeToString(hash[:])
 	}
-	req := &request{Method: http.MethodPost, Path: "/acl/tokens", Document: body, Harmless: s.ID != "" && s.Secret != ""}
+	req := &request{
+		Method:   http.MethodPost,
+		Path:     "/acl/tokens",
+		Document: body,
+		Harmless: s.ID != "" && s.Secret != "",
+	}
 	return fetch[Token](ctx, a.client, req)
 }
 

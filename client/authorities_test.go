@@ -40,10 +40,12 @@ func TestAClientFollowsItsAuthorities(t *testing.T) {
 		cfg.Addresses = []string{address}
 		cfg.RetryTimeout = -1
 		cfg.LookupHost = func(context.Context, string) ([]string, error) { return []string{"127.0.0.1"}, nil }
-		c, err := apicall.NewLimited(apicall.Config(cfg), apicall.Limits{WrapTransport: func(t *http.Transport) http.RoundTripper {
-			t.Proxy = nil // the environment may have one
-			return t
-		}})
+		c, err := apicall.NewLimited(apicall.Config(cfg), apicall.Limits{
+			WrapTransport: func(t *http.Transport) http.RoundTripper {
+				t.Proxy = nil // the environment may have one
+				return t
+			},
+		})
 		require.NoError(t, err)
 		t.Cleanup(c.CloseIdleConnections)
 		return func() error {

@@ -73,7 +73,12 @@ func (b Backups) Save(ctx context.Context, path string, o BackupOptions) (Backup
 // permission data: read.
 func (b Backups) List(ctx context.Context) (BackupList, error) {
 	// The node waits for its destination longer than the default timeout.
-	return fetch[BackupList](ctx, b.client, &request{Method: http.MethodGet, Path: "/backups", Read: true, Extra: adminWait})
+	return fetch[BackupList](ctx, b.client, &request{
+		Method: http.MethodGet,
+		Path:   "/backups",
+		Read:   true,
+		Extra:  adminWait,
+	})
 }
 
 // Restore replaces the cluster's data by a backup in a node's backup directory, or by a full
@@ -119,7 +124,12 @@ func (b Backups) Download(ctx context.Context, w io.Writer, o BackupOptions) err
 // the restore that follows.
 func (b Backups) RestoreFrom(ctx context.Context, r io.Reader, o RestoreOptions) (RestoreResult, error) {
 	var result RestoreResult
-	req := &request{Method: http.MethodPut, Path: "/snapshot", ContentType: "application/octet-stream", NoResponseTimeout: true}
+	req := &request{
+		Method:            http.MethodPut,
+		Path:              "/snapshot",
+		ContentType:       "application/octet-stream",
+		NoResponseTimeout: true,
+	}
 	if o.WithACL {
 		req.set("with_acl", "true")
 	}

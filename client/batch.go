@@ -49,7 +49,9 @@ func (c *Client) BatchDelete(ctx context.Context, keys []string, options ...Writ
 }
 
 // BatchGet reads one or more keys at one index. notFound has the keys that do not exist.
-func (c *Client) BatchGet(ctx context.Context, keys []string, options ...ReadOption) (found map[string][]byte, notFound []string, err error) {
+func (c *Client) BatchGet(
+	ctx context.Context, keys []string, options ...ReadOption,
+) (found map[string][]byte, notFound []string, err error) {
 	req, err := keysRequest("/batch/get", keys)
 	if err != nil {
 		return nil, nil, err
@@ -87,7 +89,11 @@ func keysRequest(path string, keys []string) (*request, error) {
 	if names == nil {
 		names = []string{} // null would get an error about malformed JSON
 	}
-	return &request{Method: http.MethodPost, Path: path, Document: wire.BatchKeys{Keys: names, KeysEncoding: encoding}}, nil
+	return &request{
+		Method:   http.MethodPost,
+		Path:     path,
+		Document: wire.BatchKeys{Keys: names, KeysEncoding: encoding},
+	}, nil
 }
 
 // jsonKeys returns the keys as text, or all of them in base64 if one is not UTF-8, because names in

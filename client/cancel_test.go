@@ -66,7 +66,8 @@ func TestACancelledCallDoesNotMatchTheCauseOfItsContext(t *testing.T) {
 			}
 			time.Sleep(200 * time.Millisecond) // the batch is sent meanwhile
 			synctest.Wait()
-			others := errors.Join(client.ErrNotApplied, client.ErrOutcomeUnknown, client.ErrNotFound, x509.UnknownAuthorityError{})
+			others := errors.Join(client.ErrNotApplied, client.ErrOutcomeUnknown, client.ErrNotFound,
+				x509.UnknownAuthorityError{})
 			cancel(fmt.Errorf("another call failed: %w", others))
 
 			for range tc.calls {
@@ -74,7 +75,8 @@ func TestACancelledCallDoesNotMatchTheCauseOfItsContext(t *testing.T) {
 				assert.ErrorIs(t, err, context.Canceled)
 				assert.ErrorContains(t, err, "another call failed")
 				for _, kind := range []error{client.ErrNotApplied, client.ErrOutcomeUnknown, client.ErrNotFound} {
-					assert.Equal(t, errors.Is(tc.outcome, kind), errors.Is(err, kind), "whether %q matches %q", err, kind)
+					assert.Equal(t, errors.Is(tc.outcome, kind), errors.Is(err, kind),
+						"whether %q matches %q", err, kind)
 				}
 			}
 		})

@@ -51,12 +51,17 @@ type CheckSpec struct {
 }
 
 func (s CheckSpec) wire() wire.CheckSpec {
-	return wire.CheckSpec{ID: optional(s.ID), Name: s.Name, Status: optional(string(s.Status)), CheckFields: wire.CheckFields{
-		TTL: wire.Duration(s.TTL), Passive: optional(s.Passive), HTTP: s.HTTP, TCP: s.TCP, GRPC: s.GRPC,
-		TLS: s.TLS, TLSServerName: s.TLSServerName, TLSSkipVerify: s.TLSSkipVerify,
-		Interval: optional(wire.Duration(s.Interval)), Timeout: optional(wire.Duration(s.Timeout)),
-		PassingAfter: uint64(s.PassingAfter), CriticalAfter: uint64(s.CriticalAfter),
-	}}
+	return wire.CheckSpec{
+		ID:     optional(s.ID),
+		Name:   s.Name,
+		Status: optional(string(s.Status)),
+		CheckFields: wire.CheckFields{
+			TTL: wire.Duration(s.TTL), Passive: optional(s.Passive), HTTP: s.HTTP, TCP: s.TCP, GRPC: s.GRPC,
+			TLS: s.TLS, TLSServerName: s.TLSServerName, TLSSkipVerify: s.TLSSkipVerify,
+			Interval: optional(wire.Duration(s.Interval)), Timeout: optional(wire.Duration(s.Timeout)),
+			PassingAfter: uint64(s.PassingAfter), CriticalAfter: uint64(s.CriticalAfter),
+		},
+	}
 }
 
 // MarshalJSON encodes the definition as in the HTTP API.
@@ -79,8 +84,17 @@ type Check struct {
 
 func (c Check) wire() wire.Check {
 	return wire.Check{
-		Service: c.Service, Instance: c.Instance, Node: c.Node, ID: c.ID, Name: c.Name, Kind: c.Kind, Status: string(c.Status),
-		Output: c.Output, CreateIndex: c.CreateIndex, ModifyIndex: c.ModifyIndex, CheckFields: c.CheckSpec.wire().CheckFields,
+		Service:     c.Service,
+		Instance:    c.Instance,
+		Node:        c.Node,
+		ID:          c.ID,
+		Name:        c.Name,
+		Kind:        c.Kind,
+		Status:      string(c.Status),
+		Output:      c.Output,
+		CreateIndex: c.CreateIndex,
+		ModifyIndex: c.ModifyIndex,
+		CheckFields: c.CheckSpec.wire().CheckFields,
 	}
 }
 
@@ -97,10 +111,21 @@ func (c *Check) UnmarshalJSON(b []byte) error {
 		Node: w.Node, Service: w.Service, Instance: w.Instance, Kind: w.Kind, Output: w.Output,
 		CreateIndex: w.CreateIndex, ModifyIndex: w.ModifyIndex,
 		CheckSpec: CheckSpec{
-			ID: w.ID, Name: w.Name, Status: CheckStatus(w.Status), TTL: time.Duration(w.TTL), Passive: valueOf(w.Passive),
-			HTTP: w.HTTP, TCP: w.TCP, GRPC: w.GRPC, TLS: w.TLS, TLSServerName: w.TLSServerName, TLSSkipVerify: w.TLSSkipVerify,
-			Interval: time.Duration(valueOf(w.Interval)), Timeout: time.Duration(valueOf(w.Timeout)),
-			PassingAfter: int(w.PassingAfter), CriticalAfter: int(w.CriticalAfter),
+			ID:            w.ID,
+			Name:          w.Name,
+			Status:        CheckStatus(w.Status),
+			TTL:           time.Duration(w.TTL),
+			Passive:       valueOf(w.Passive),
+			HTTP:          w.HTTP,
+			TCP:           w.TCP,
+			GRPC:          w.GRPC,
+			TLS:           w.TLS,
+			TLSServerName: w.TLSServerName,
+			TLSSkipVerify: w.TLSSkipVerify,
+			Interval:      time.Duration(valueOf(w.Interval)),
+			Timeout:       time.Duration(valueOf(w.Timeout)),
+			PassingAfter:  int(w.PassingAfter),
+			CriticalAfter: int(w.CriticalAfter),
 		},
 	}
 	return nil
@@ -151,7 +176,11 @@ func (c *Client) UpdateNodeCheck(ctx context.Context, id string, status CheckSta
 	if err != nil {
 		return err
 	}
-	req := &request{Method: http.MethodPut, Path: path + "/status", Document: wire.CheckResult{Status: string(status), Output: output}}
+	req := &request{
+		Method:   http.MethodPut,
+		Path:     path + "/status",
+		Document: wire.CheckResult{Status: string(status), Output: output},
+	}
 	return c.call(ctx, req, nil)
 }
 

@@ -52,7 +52,8 @@ type differenceJSON struct {
 // MarshalJSON encodes the difference as the HTTP API does.
 func (d Difference) MarshalJSON() ([]byte, error) {
 	return marshalPlain(differenceJSON{
-		wire.KeyOf([]byte(d.Key)), d.Kind, d.Index, d.Time, d.Author, d.Message, d.Undoes, d.Before, d.After, d.Merged, d.NotMerged,
+		wire.KeyOf([]byte(d.Key)), d.Kind, d.Index, d.Time, d.Author, d.Message, d.Undoes, d.Before, d.After,
+		d.Merged, d.NotMerged,
 	})
 }
 
@@ -66,7 +67,9 @@ func (d *Difference) UnmarshalJSON(b []byte) error {
 	if err != nil {
 		return fmt.Errorf("decoding the key: %w", err)
 	}
-	*d = Difference{string(key), j.Kind, j.Index, j.Time, j.Author, j.Message, j.Undoes, j.Before, j.After, j.Merged, j.NotMerged}
+	*d = Difference{
+		string(key), j.Kind, j.Index, j.Time, j.Author, j.Message, j.Undoes, j.Before, j.After, j.Merged, j.NotMerged,
+	}
 	return nil
 }
 

@@ -95,8 +95,16 @@ func (e *Entry) fromJSON(j *entryJSON) error {
 		value = []byte{}
 	}
 	*e = Entry{
-		Key: string(key), Value: value, CreateIndex: j.CreateIndex, ModifyIndex: j.ModifyIndex, Flags: j.Flags,
-		LockIndex: j.LockIndex, Session: j.Session, ExpiresIn: time.Duration(j.ExpiresIn), Time: j.Time, Author: j.Author,
+		Key:         string(key),
+		Value:       value,
+		CreateIndex: j.CreateIndex,
+		ModifyIndex: j.ModifyIndex,
+		Flags:       j.Flags,
+		LockIndex:   j.LockIndex,
+		Session:     j.Session,
+		ExpiresIn:   time.Duration(j.ExpiresIn),
+		Time:        j.Time,
+		Author:      j.Author,
 	}
 	return nil
 }

@@ -29,7 +29,8 @@ func exampleNode() *httptest.Server {
 				io.WriteString(w, `{"succeeded":true,"index":22,"results":[{"op":"set","key":"api/plan"}]}`)
 				return
 			}
-			io.WriteString(w, `{"succeeded":false,"index":13,"results":[{"op":"get","key":"lock","found":true,"value":"you","create_index":4,"modify_index":4,"flags":0}]}`)
+			io.WriteString(w, `{"succeeded":false,"index":13,"results":[{"op":"get","key":"lock","found":true,`+
+				`"value":"you","create_index":4,"modify_index":4,"flags":0}]}`)
 		case "GET /watch":
 			if r.URL.Query().Has("state") {
 				io.WriteString(w, "event: reset\ndata: {\"index\":9}\n\n")
@@ -39,7 +40,8 @@ func exampleNode() *httptest.Server {
 				return
 			}
 			w.Header().Set("X-Konsul-Index", "9")
-			io.WriteString(w, "id: 12\nevent: put\ndata: {\"key\":\"app/config\",\"value\":\"on\",\"create_index\":7,\"modify_index\":12,\"flags\":0}\n\n")
+			io.WriteString(w, "id: 12\nevent: put\n"+
+				"data: {\"key\":\"app/config\",\"value\":\"on\",\"create_index\":7,\"modify_index\":12,\"flags\":0}\n\n")
 		case "POST /sessions":
 			w.WriteHeader(http.StatusCreated)
 			io.WriteString(w, `{"id":"a1b2","ttl":"10s","modify_index":20}`)
@@ -280,7 +282,8 @@ func ExampleClient_KeepAlive() {
 	c, _ := client.New(client.Config{Addresses: []string{node.URL}})
 
 	ctx := context.Background() // in a real program: from signal.NotifyContext
-	registration, err := c.KeepAlive(ctx, client.Service{Name: "web", Address: "10.0.0.7", Port: 80, TTL: 30 * time.Second}, client.KeepAliveOptions{})
+	registration, err := c.KeepAlive(ctx,
+		client.Service{Name: "web", Address: "10.0.0.7", Port: 80, TTL: 30 * time.Second}, client.KeepAliveOptions{})
 	if err != nil {
 		panic(err)
 	}

@@ -44,7 +44,12 @@ type fakeResponse struct {
 
 func newFakeLock(t *testing.T) *fakeLock {
 	t.Helper()
-	f := &fakeLock{index: 10, sessions: map[string]bool{}, responses: map[string]fakeResponse{}, before: func(string) string { return "" }}
+	f := &fakeLock{
+		index:     10,
+		sessions:  map[string]bool{},
+		responses: map[string]fakeResponse{},
+		before:    func(string) string { return "" },
+	}
 	f.changed = sync.NewCond(&f.mu)
 	f.Server = bubble.NewServer(t, f)
 	return f
@@ -177,7 +182,8 @@ func (f *fakeLock) acquire(r *http.Request, id string) (int, string) {
 		}
 	}
 	if f.holder != "" && f.holder != id {
-		return 409, fmt.Sprintf(`{"error":"the key is held by session %s","code":"lock_held","session":%q,"modify_index":%d}`, f.holder, f.holder, f.modified)
+		return 409, fmt.Sprintf(`{"error":"the key is held by session %s","code":"lock_held","session":%q,`+
+			`"modify_index":%d}`, f.holder, f.holder, f.modified)
 	}
 	if left := time.Until(f.delay); left > 0 {
 		return 409, fmt.Sprintf(`{"error":"wait","code":"lock_delay","wait":%q,"modify_index":%d}`, left, f.modified)
@@ -214,5 +220,6 @@ func (f *fakeLock) read(r *http.Request) (int, string) {
 	if !f.exists {
 		return 404, `{"error":"key not found","code":"key_not_found"}`
 	}
-	return 200, fmt.Sprintf(`{"key":"k","value":"","create_index":10,"modify_index":%d,"flags":0,"lock_index":%d,"session":%q}`, f.modified, f.lock, f.holder)
+	return 200, fmt.Sprintf(`{"key":"k","value":"","create_index":10,"modify_index":%d,"flags":0,"lock_index":%d,`+
+		`"session":%q}`, f.modified, f.lock, f.holder)
 }

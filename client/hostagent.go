@@ -24,7 +24,11 @@ func (a Admin) LeaveHostAgent(ctx context.Context) error {
 
 // controlHostAgent calls an endpoint of /v1/agent, whose errors are plain text. out may be nil.
 func (c *Client) controlHostAgent(ctx context.Context, action string, out any) error {
-	codeOf := map[int]string{http.StatusForbidden: "forbidden", http.StatusNotFound: "not_found", http.StatusInternalServerError: "internal"}
+	codeOf := map[int]string{
+		http.StatusForbidden:           "forbidden",
+		http.StatusNotFound:            "not_found",
+		http.StatusInternalServerError: "internal",
+	}
 	req := &request{Method: http.MethodPut, Path: "/v1/agent/" + action}
 	req.Accept = func(status int) bool { return codeOf[status] != "" }
 	resp, err := c.do(ctx, req)

@@ -49,8 +49,12 @@ func TestKeepAlive(t *testing.T) {
 			reply(w, 200, registered)
 		})
 		var again, troubles atomic.Int32
-		r, err := to(t, d).KeepAlive(testkit.Context(t), client.Service{Name: "web", Address: "a", Port: 1, TTL: 60 * time.Millisecond},
-			client.KeepAliveOptions{OnRegister: func(r client.RegisterResult) { again.Add(int32(r.ModifyIndex)) }, OnTrouble: func(error) { troubles.Add(1) }})
+		r, err := to(t, d).KeepAlive(testkit.Context(t),
+			client.Service{Name: "web", Address: "a", Port: 1, TTL: 60 * time.Millisecond},
+			client.KeepAliveOptions{
+				OnRegister: func(r client.RegisterResult) { again.Add(int32(r.ModifyIndex)) },
+				OnTrouble:  func(error) { troubles.Add(1) },
+			})
 		if err != nil || r.ID != "web-1" || r.ModifyIndex != 9 {
 			t.Fatalf("%+v, %v", r, err)
 		}
@@ -77,7 +81,8 @@ func TestKeepAlive(t *testing.T) {
 // The end of the context closes the Registration, and Close waits for that.
 func TestKeepAliveEndsWithTheContext(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		d := newDouble(t, script(says(200, registered), says(404, `{"error":"service not found","code":"service_not_found"}`)))
+		d := newDouble(t,
+			script(says(200, registered), says(404, `{"error":"service not found","code":"service_not_found"}`)))
 		ctx, cancel := context.WithCancel(t.Context())
 		r, err := to(t, d).KeepAlive(ctx, client.Service{Name: "web", Address: "a"}, client.KeepAliveOptions{})
 		if err != nil {
@@ -193,7 +198,13 @@ func TestKeepAliveTwice(t *testing.T) {
 		g := newRegistry(t)
 		c := to(t, g.double)
 		keep := func(port int) *client.Registration {
-			r, err := c.KeepAlive(testkit.Context(t), client.Service{Name: "web", ID: "web", Address: "a", Port: port, TTL: 60 * time.Millisecond}, client.KeepAliveOptions{})
+			r, err := c.KeepAlive(testkit.Context(t), client.Service{
+				Name:    "web",
+				ID:      "web",
+				Address: "a",
+				Port:    port,
+				TTL:     60 * time.Millisecond,
+			}, client.KeepAliveOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -237,8 +248,11 @@ func TestKeepAliveEndsInACallback(t *testing.T) {
 		g := newRegistry(t)
 		c := to(t, g.double)
 		done := make(chan error)
-		_, err := c.KeepAlive(testkit.Context(t), client.Service{Name: "web", Address: "a", Port: 80, TTL: 60 * time.Millisecond},
-			client.KeepAliveOptions{OnRegister: func(r client.RegisterResult) { done <- c.Deregister(context.Background(), r.Name, r.ID) }})
+		_, err := c.KeepAlive(testkit.Context(t),
+			client.Service{Name: "web", Address: "a", Port: 80, TTL: 60 * time.Millisecond},
+			client.KeepAliveOptions{
+				OnRegister: func(r client.RegisterResult) { done <- c.Deregister(context.Background(), r.Name, r.ID) },
+			})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -283,7 +297,8 @@ func TestWatchService(t *testing.T) {
 		}
 		one := `{"instances":[` + instanceJSON + `]}`
 		d := newDouble(t, script(at("5", one, 200), at("6", strings.Replace(one, "12.5s", "9s", 1), 200), hangUp,
-			at("7", `{"error":"service expired","code":"service_expired"}`, 410), at("8", strings.Replace(one, "true", "false", 1), 200), failure(400, "bad_request")))
+			at("7", `{"error":"service expired","code":"service_expired"}`, 410),
+			at("8", strings.Replace(one, "true", "false", 1), 200), failure(400, "bad_request")))
 		var seen []int
 		var last error
 		for instances, err := range to(t, d).WatchService(testkit.Context(t), "web", client.Healthy()) {
@@ -295,8 +310,12 @@ func TestWatchService(t *testing.T) {
 		if !slices.Equal(seen, []int{1, 0, 1}) || !errors.Is(last, client.ErrBadRequest) {
 			t.Errorf("seen %v, %v", seen, last)
 		}
-		want := []string{"GET /services/web?healthy=true", "GET /services/web?healthy=true&index=5", "GET /services/web?healthy=true&index=6",
-			"GET /services/web?healthy=true&index=6", "GET /services/web?healthy=true&index=7", "GET /services/web?healthy=true&index=8"}
+		want := []string{
+			"GET /services/web?healthy=true", "GET /services/web?healthy=true&index=5",
+			"GET /services/web?healthy=true&index=6",
+			"GET /services/web?healthy=true&index=6", "GET /services/web?healthy=true&index=7",
+			"GET /services/web?healthy=true&index=8",
+		}
 		if lines := d.lines(); !slices.Equal(lines, want) {
 			t.Errorf("asked %q", lines)
 		}
@@ -305,8 +324,9 @@ func TestWatchService(t *testing.T) {
 
 func TestWatchOfServices(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		d := newDouble(t, script(stream("4", "id: 5\nevent: put\ndata: {\"name\":\"web\","+strings.ReplaceAll(instanceJSON[1:], "\n", "")+"\n\n"+
-			"id: 6\nevent: delete\ndata: {\"name\":\"web\",\"id\":\"web-1\"}\n\n"), failure(410, "compacted")))
+		d := newDouble(t, script(stream("4",
+			"id: 5\nevent: put\ndata: {\"name\":\"web\","+strings.ReplaceAll(instanceJSON[1:], "\n", "")+"\n\n"+
+				"id: 6\nevent: delete\ndata: {\"name\":\"web\",\"id\":\"web-1\"}\n\n"), failure(410, "compacted")))
 		var events []client.Event
 		for change, err := range to(t, d).Watch(testkit.Context(t), client.WatchOptions{Services: true}) {
 			if err == nil {
@@ -342,9 +362,12 @@ func TestKeepAliveRepeatsARegistrationWhoseResponseWasLost(t *testing.T) {
 func TestKeepAliveRegistersOnceAfterARestore(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const restored = `{"restore_index":100}`
-		d := newDouble(t, script(withIndex("9", registered), says(200, restored), withIndex("101", registered), says(200, restored)))
+		d := newDouble(t,
+			script(withIndex("9", registered), says(200, restored), withIndex("101", registered), says(200, restored)))
 		var again atomic.Int32
-		r, err := to(t, d).KeepAlive(t.Context(), client.Service{Name: "web"}, client.KeepAliveOptions{OnRegister: func(client.RegisterResult) { again.Add(1) }})
+		r, err := to(t, d).KeepAlive(t.Context(), client.Service{Name: "web"}, client.KeepAliveOptions{
+			OnRegister: func(client.RegisterResult) { again.Add(1) },
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

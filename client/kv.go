@@ -67,7 +67,9 @@ func (c *Client) Add(ctx context.Context, key string, delta int64, options ...Wr
 // ErrSessionNotFound. If the session holds the key already, it is a put, and LockIndex does not
 // change. The lock is advisory: others can still write and delete the key. Options as for Put. Lock
 // also waits for the key and renews the session.
-func (c *Client) Acquire(ctx context.Context, key string, value []byte, session string, options ...WriteOption) (PutResult, error) {
+func (c *Client) Acquire(
+	ctx context.Context, key string, value []byte, session string, options ...WriteOption,
+) (PutResult, error) {
 	if session == "" {
 		return PutResult{}, apicall.BadRequest("acquiring a key requires a session id")
 	}
@@ -84,14 +86,18 @@ func (c *Client) Release(ctx context.Context, key, session string, options ...Wr
 
 // PutAndRelease is Put and Release in one step. The value must not be empty, because that means a
 // release that keeps the value.
-func (c *Client) PutAndRelease(ctx context.Context, key string, value []byte, session string, options ...WriteOption) (PutResult, error) {
+func (c *Client) PutAndRelease(
+	ctx context.Context, key string, value []byte, session string, options ...WriteOption,
+) (PutResult, error) {
 	if len(value) == 0 {
 		return PutResult{}, apicall.BadRequest("the value is empty: use Release to keep the current value")
 	}
 	return c.releaseWith(ctx, key, value, session, options)
 }
 
-func (c *Client) releaseWith(ctx context.Context, key string, value []byte, session string, options []WriteOption) (PutResult, error) {
+func (c *Client) releaseWith(
+	ctx context.Context, key string, value []byte, session string, options []WriteOption,
+) (PutResult, error) {
 	if session == "" {
 		return PutResult{}, apicall.BadRequest("releasing a key requires a session id")
 	}

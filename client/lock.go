@@ -107,7 +107,14 @@ func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, er
 		w.giveUp(ctx)
 		return nil, err
 	}
-	l := &Lock{Key: key, Session: w.keeper.id, Index: held.LockIndex, client: c, keeper: w.keeper, watched: make(chan struct{})}
+	l := &Lock{
+		Key:     key,
+		Session: w.keeper.id,
+		Index:   held.LockIndex,
+		client:  c,
+		keeper:  w.keeper,
+		watched: make(chan struct{}),
+	}
 	go l.monitor(held.ModifyIndex, cmp.Or(o.LockDelay, defaultLockDelay))
 	return l, nil
 }
@@ -228,7 +235,8 @@ func (l *Lock) monitor(index uint64, lockDelay time.Duration) {
 	ctx := l.keeper.ctx
 	for failures := 0; ctx.Err() == nil; {
 		var meta Meta
-		entry, err := l.client.Get(ctx, l.Key, Wait(index, wire.DefaultWait), InCluster(l.keeper.cluster), WithMeta(&meta))
+		entry, err := l.client.Get(ctx, l.Key, Wait(index, wire.DefaultWait), InCluster(l.keeper.cluster),
+			WithMeta(&meta))
 		switch {
 		case errors.Is(err, ErrUnauthenticated):
 			l.keeper.trouble(err)

@@ -193,9 +193,11 @@ func TestLockIsLost(t *testing.T) {
 		why string
 	}{
 		"the session is destroyed": {func(f *fakeLock) { f.end(f.holder) }, "destroyed or has expired"},
-		"somebody else took it":    {func(f *fakeLock) { f.end(f.holder); f.lock = 99; f.set("other") }, "session other holds it now"},
-		"the key is deleted":       {func(f *fakeLock) { f.exists = false; f.set("") }, "its key was deleted"},
-		"taken again in between":   {func(f *fakeLock) { f.lock = 99; f.set(f.holder) }, "holds it now"},
+		"somebody else took it": {
+			func(f *fakeLock) { f.end(f.holder); f.lock = 99; f.set("other") }, "session other holds it now",
+		},
+		"the key is deleted":     {func(f *fakeLock) { f.exists = false; f.set("") }, "its key was deleted"},
+		"taken again in between": {func(f *fakeLock) { f.lock = 99; f.set(f.holder) }, "holds it now"},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			f := newFakeLock(t)
@@ -265,7 +267,9 @@ func TestLockIsRenewed(t *testing.T) {
 		}
 		begin := time.Now()
 		lock := mustLock(t, f, client.LockOptions{TTL: time.Second})
-		testkit.Until(t, "one TTL after the other", func() bool { return f.count("renew") > 6 && time.Since(begin) > 1500*time.Millisecond })
+		testkit.Until(t, "one TTL after the other", func() bool {
+			return f.count("renew") > 6 && time.Since(begin) > 1500*time.Millisecond
+		})
 		if !lock.Held() {
 			t.Error(lock.Err())
 		}

@@ -38,7 +38,12 @@ func (a ACL) SetLoginRule(ctx context.Context, name string, rule LoginRule) (Nam
 	if err != nil {
 		return NamedLoginRule{}, err
 	}
-	return fetch[NamedLoginRule](ctx, a.client, &request{Method: http.MethodPut, Path: path, Document: rule, Harmless: true})
+	return fetch[NamedLoginRule](ctx, a.client, &request{
+		Method:   http.MethodPut,
+		Path:     path,
+		Document: rule,
+		Harmless: true,
+	})
 }
 
 // LoginRules lists the login rules.

@@ -15,7 +15,15 @@ import (
 
 const entryJSON = `{"key":"k","value":"v","create_index":3,"modify_index":9,"flags":4,"lock_index":2,"session":"s"}`
 
-var entryK = client.Entry{Key: "k", Value: []byte("v"), CreateIndex: 3, ModifyIndex: 9, Flags: 4, LockIndex: 2, Session: "s"}
+var entryK = client.Entry{
+	Key:         "k",
+	Value:       []byte("v"),
+	CreateIndex: 3,
+	ModifyIndex: 9,
+	Flags:       4,
+	LockIndex:   2,
+	Session:     "s",
+}
 
 // TestRequestsAndResponses checks the request of each method, and its result.
 func TestRequestsAndResponses(t *testing.T) {
@@ -108,8 +116,9 @@ func TestRequestsAndResponses(t *testing.T) {
 				return []any{found, missing}, err
 			},
 			sent: "POST /batch/get?consistency=stale", body: `{"keys":["a","b","c"]}`,
-			respond: `{"found":{"a":{"value":"1"},"b":{"encoding":"base64","value":"/w=="}},"not_found":["c"],"index":4}`,
-			want:    []any{map[string][]byte{"a": []byte("1"), "b": {0xff}}, []string{"c"}},
+			respond: `{"found":{"a":{"value":"1"},"b":{"encoding":"base64","value":"/w=="}},` +
+				`"not_found":["c"],"index":4}`,
+			want: []any{map[string][]byte{"a": []byte("1"), "b": {0xff}}, []string{"c"}},
 		},
 		"batch get of keys that are not text": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
@@ -125,9 +134,13 @@ func TestRequestsAndResponses(t *testing.T) {
 				r, err := c.Txn().
 					If(client.CompareModifyIndex("k", "=", 9), client.CompareValue("v", "<", []byte{0xff}),
 						client.CompareExists("x\xff", false), client.CompareCreateIndex("k", ">", 1)).
-					Then(client.OpSet("k", []byte{0xff}).WithCAS(9).WithFlags(2), client.OpGet("k"), client.OpSet("e", nil)).
+					Then(client.OpSet("k", []byte{0xff}).WithCAS(9).WithFlags(2), client.OpGet("k"),
+						client.OpSet("e", nil)).
 					Else(client.OpDelete("k"), client.OpDeletePrefix("p/")).Commit(ctx)
-				return []any{r.Succeeded, r.Index, r.Results[1].Found, r.Results[1].Entry, r.Results[2].Deleted, r.Results[3].Deleted}, err
+				return []any{
+					r.Succeeded, r.Index, r.Results[1].Found, r.Results[1].Entry, r.Results[2].Deleted,
+					r.Results[3].Deleted,
+				}, err
 			},
 			sent: "POST /txn",
 			body: `compare {key:"k" target:"modify_index" op:"=" index:9}
@@ -145,22 +158,39 @@ func TestRequestsAndResponses(t *testing.T) {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.ListKeys(ctx, client.ListOptions{Prefix: "a/", After: "a/b", Separator: "/", PageSize: 2})
 			},
-			sent: "GET /kv?after=a%2Fb&limit=2&prefix=a%2F&separator=%2F", respond: `{"keys":["a/c","a/d/"],"next":"a/d/"}`,
-			want: client.Page{Keys: []string{"a/c", "a/d/"}, Next: "a/d/", More: true, Meta: client.Meta{Index: 77, Node: "n1", Leader: "n2"}},
+			sent:    "GET /kv?after=a%2Fb&limit=2&prefix=a%2F&separator=%2F",
+			respond: `{"keys":["a/c","a/d/"],"next":"a/d/"}`,
+			want: client.Page{
+				Keys: []string{"a/c", "a/d/"},
+				Next: "a/d/",
+				More: true,
+				Meta: client.Meta{Index: 77, Node: "n1", Leader: "n2"},
+			},
 		},
 		"list keys that are not text": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.ListKeys(ctx, client.ListOptions{})
 			},
 			sent: "GET /kv", respond: `{"keys":["/w=="],"keys_encoding":"base64","next":"base64:_w"}`,
-			want: client.Page{Keys: []string{"\xff"}, Next: "base64:_w", More: true, Meta: client.Meta{Index: 77, Node: "n1", Leader: "n2"}},
+			want: client.Page{
+				Keys: []string{"\xff"},
+				Next: "base64:_w",
+				More: true,
+				Meta: client.Meta{Index: 77, Node: "n1", Leader: "n2"},
+			},
 		},
 		"list after a key that is not text": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.ListKeys(ctx, client.ListOptions{After: "base64:_w"})
 			},
-			sent: "GET /kv?after=base64%3A_w", respond: `{"keys":["/w=="],"keys_encoding":"base64","next":"base64:_w8"}`,
-			want: client.Page{Keys: []string{"\xff"}, Next: "base64:_w8", More: true, Meta: client.Meta{Index: 77, Node: "n1", Leader: "n2"}},
+			sent:    "GET /kv?after=base64%3A_w",
+			respond: `{"keys":["/w=="],"keys_encoding":"base64","next":"base64:_w8"}`,
+			want: client.Page{
+				Keys: []string{"\xff"},
+				Next: "base64:_w8",
+				More: true,
+				Meta: client.Meta{Index: 77, Node: "n1", Leader: "n2"},
+			},
 		},
 		"list entries": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
@@ -174,8 +204,27 @@ func TestRequestsAndResponses(t *testing.T) {
 			sent: "GET /cluster/status",
 			respond: `{"cluster_id":"c","node_id":"n1","state":"leader","leader_id":"n1","leader_addr":"h:7000","term":3,"commit_index":8,
 				"applied_index":7,"peers":[{"id":"n1","address":"h:7000","api_address":"h:8500","voter":true,"leader":true,"last_contact_ms":0,"applied_index":7,"healthy":true}]}`,
-			want: client.Status{ClusterID: "c", NodeID: "n1", State: "leader", LeaderID: "n1", LeaderAddr: "h:7000", Term: 3, CommitIndex: 8,
-				AppliedIndex: 7, Peers: []client.Peer{{ID: "n1", Address: "h:7000", APIAddress: "h:8500", Voter: true, Leader: true, AppliedIndex: 7, Healthy: true}}},
+			want: client.Status{
+				ClusterID:    "c",
+				NodeID:       "n1",
+				State:        "leader",
+				LeaderID:     "n1",
+				LeaderAddr:   "h:7000",
+				Term:         3,
+				CommitIndex:  8,
+				AppliedIndex: 7,
+				Peers: []client.Peer{
+					{
+						ID:           "n1",
+						Address:      "h:7000",
+						APIAddress:   "h:8500",
+						Voter:        true,
+						Leader:       true,
+						AppliedIndex: 7,
+						Healthy:      true,
+					},
+				},
+			},
 		},
 		"peers": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Cluster().Peers(ctx) },
@@ -205,7 +254,9 @@ func TestRequestsAndResponses(t *testing.T) {
 			want: client.JoinResult{NodeID: "n4"},
 		},
 		"leave": {
-			call: func(ctx context.Context, c *client.Client) (any, error) { return nil, c.Cluster().Leave(ctx, "n/4") },
+			call: func(ctx context.Context, c *client.Client) (any, error) {
+				return nil, c.Cluster().Leave(ctx, "n/4")
+			},
 			sent: "DELETE /cluster/leave/n%2F4", respond: `{}`,
 		},
 		"transfer": {
@@ -221,10 +272,18 @@ func TestRequestsAndResponses(t *testing.T) {
 				h, err := c.Admin().Health(ctx)
 				return []any{h.Status, h.Persistence.NumKeys}, err
 			},
-			sent: "GET /health", respond: `{"status":"degraded","persistence":{"num_keys":3},"raft":{}}`, want: []any{"degraded", uint64(3)},
+			sent:    "GET /health",
+			respond: `{"status":"degraded","persistence":{"num_keys":3},"raft":{}}`,
+			want:    []any{"degraded", uint64(3)},
 		},
-		"live":  {call: func(ctx context.Context, c *client.Client) (any, error) { return nil, c.Admin().Live(ctx) }, sent: "GET /health/live"},
-		"ready": {call: func(ctx context.Context, c *client.Client) (any, error) { return nil, c.Admin().Ready(ctx) }, sent: "GET /health/ready"},
+		"live": {
+			call: func(ctx context.Context, c *client.Client) (any, error) { return nil, c.Admin().Live(ctx) },
+			sent: "GET /health/live",
+		},
+		"ready": {
+			call: func(ctx context.Context, c *client.Client) (any, error) { return nil, c.Admin().Ready(ctx) },
+			sent: "GET /health/ready",
+		},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			d := newDouble(t, func(w http.ResponseWriter, _ *http.Request, _ int) {
@@ -298,7 +357,8 @@ func TestListGoesThroughAllPages(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		d := newDouble(t, func(w http.ResponseWriter, r *http.Request, n int) {
 			w.Header().Set("X-Konsul-Index", "50")
-			reply(w, 200, []string{`{"keys":["a","b"],"next":"b"}`, `{"keys":["c"],"next":"c"}`, `{"keys":[],"next":null}`}[n])
+			reply(w, 200,
+				[]string{`{"keys":["a","b"],"next":"b"}`, `{"keys":["c"],"next":"c"}`, `{"keys":[],"next":null}`}[n])
 		})
 		var keys []string
 		for key, err := range to(t, d).Keys(testkit.Context(t), client.ListOptions{PageSize: 2}) {

@@ -77,7 +77,11 @@ func (z *zone) httpClient() *http.Client {
 
 func (z *zone) client() *client.Client {
 	z.t.Helper()
-	c, err := client.New(client.Config{Addresses: []string{"konsul.test"}, LookupHost: z.lookup, HTTPClient: z.httpClient()})
+	c, err := client.New(client.Config{
+		Addresses:  []string{"konsul.test"},
+		LookupHost: z.lookup,
+		HTTPClient: z.httpClient(),
+	})
 	require.NoError(z.t, err)
 	z.t.Cleanup(c.CloseIdleConnections)
 	return c
@@ -137,7 +141,12 @@ func TestCallsOfAHostAgentFailOverWithinAName(t *testing.T) {
 			return err
 		},
 		"a forwarded read": func(ctx context.Context, c *apicall.Caller) error {
-			resp, err := c.Forward(ctx, apicall.Forwarded{Method: "GET", URL: &url.URL{Path: "/{", RawPath: "/{"}, Header: http.Header{}, Read: true})
+			resp, err := c.Forward(ctx, apicall.Forwarded{
+				Method: "GET",
+				URL:    &url.URL{Path: "/{", RawPath: "/{"},
+				Header: http.Header{},
+				Read:   true,
+			})
 			if err != nil {
 				return err
 			}
@@ -146,7 +155,11 @@ func TestCallsOfAHostAgentFailOverWithinAName(t *testing.T) {
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			z := newZone(t, threeIPs, firstFails(hangs, says(200, `{}`)))
-			c, err := apicall.NewLimited(apicall.Config{Addresses: []string{"konsul.test"}, LookupHost: z.lookup, HTTPClient: z.httpClient()}, apicall.Limits{})
+			c, err := apicall.NewLimited(apicall.Config{
+				Addresses:  []string{"konsul.test"},
+				LookupHost: z.lookup,
+				HTTPClient: z.httpClient(),
+			}, apicall.Limits{})
 			require.NoError(t, err)
 			defer c.CloseIdleConnections()
 			for _, limit := range []time.Duration{5 * time.Second, 0} {

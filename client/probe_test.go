@@ -46,20 +46,28 @@ func TestWaitingLeavesANodeThatHangs(t *testing.T) {
 			_, err := c.Get(ctx, "k", client.Wait(4, 0))
 			return err
 		}},
-		"a watch": {script(openStream(put(5, "k", "1")), hangs), stream("9", put(6, "k", "2")), func(ctx context.Context, c *client.Client) error {
-			_, err := collect(ctx, c, client.WatchOptions{Key: "k"}, 2)
-			return err
-		}},
-		"a watch that begins": {hangs, stream("4", put(6, "k", "2")), func(ctx context.Context, c *client.Client) error {
-			_, err := collect(ctx, c, client.WatchOptions{Key: "k"}, 1)
-			return err
-		}},
+		"a watch": {
+			script(openStream(put(5, "k", "1")), hangs), stream("9", put(6, "k", "2")),
+			func(ctx context.Context, c *client.Client) error {
+				_, err := collect(ctx, c, client.WatchOptions{Key: "k"}, 2)
+				return err
+			},
+		},
+		"a watch that begins": {
+			hangs, stream("4", put(6, "k", "2")), func(ctx context.Context, c *client.Client) error {
+				_, err := collect(ctx, c, client.WatchOptions{Key: "k"}, 1)
+				return err
+			},
+		},
 		"a heartbeat": {hangs, says(200, `{}`), func(ctx context.Context, c *client.Client) error {
 			return c.Heartbeat(ctx, "web", "")
 		}},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
-			c := newClient(t, client.Config{Addresses: []string{newDouble(t, tc.hanging).URL, newDouble(t, tc.well).URL}, Timeout: time.Minute})
+			c := newClient(t, client.Config{
+				Addresses: []string{newDouble(t, tc.hanging).URL, newDouble(t, tc.well).URL},
+				Timeout:   time.Minute,
+			})
 			begin := time.Now()
 			if err := tc.wait(testkit.Context(t), c); err != nil || time.Since(begin) > leaveWithin {
 				t.Errorf("after %v: %v", time.Since(begin), err)

@@ -42,7 +42,8 @@ func TestAProxyIsNamed(t *testing.T) {
 				HTTPClient: &http.Client{Transport: &http.Transport{Proxy: http.ProxyURL(proxy)}}})
 			_, err = c.Get(testkit.Context(t), "k")
 			var failed *client.Error
-			if !errors.As(err, &failed) || !strings.Contains(err.Error(), strings.ReplaceAll(tc.says, "proxy P", "proxy "+proxy.Host)) {
+			if !errors.As(err, &failed) ||
+				!strings.Contains(err.Error(), strings.ReplaceAll(tc.says, "proxy P", "proxy "+proxy.Host)) {
 				t.Errorf("error %v", err)
 			}
 			if named := failed != nil && failed.Proxy == proxy.Host; named != strings.Contains(tc.says, "the proxy P") {

@@ -17,10 +17,38 @@ const instanceJSON = `{"id":"web-1","address":"10.0.0.7","port":80,"tags":["a"],
 	"create_index":3,"modify_index":9,"node":"n1","healthy":true,"checks":[{"id":"http","name":"","kind":"http","status":"warning","output":"429",
 	"create_index":3,"modify_index":8,"http":"http://10.0.0.7/","interval":"10s","timeout":"5s","passing_after":2}]}`
 
-var instance1 = client.Instance{Name: "web", ID: "web-1", Node: "n1", Address: "10.0.0.7", Port: 80, Tags: []string{"a"},
-	Meta: map[string]string{"z": "b"}, TTL: 30 * time.Second, ExpiresIn: 12500 * time.Millisecond, Healthy: true, CreateIndex: 3, ModifyIndex: 9,
-	Checks: []client.Check{{CheckSpec: client.CheckSpec{ID: "http", HTTP: "http://10.0.0.7/", Interval: 10 * time.Second, Timeout: 5 * time.Second,
-		PassingAfter: 2, Status: client.Warning}, Kind: "http", Output: "429", CreateIndex: 3, ModifyIndex: 8}}}
+var instance1 = client.Instance{
+	Name:    "web",
+	ID:      "web-1",
+	Node:    "n1",
+	Address: "10.0.0.7",
+	Port:    80,
+	Tags:    []string{"a"},
+	Meta: map[string]string{
+		"z": "b",
+	},
+	TTL:         30 * time.Second,
+	ExpiresIn:   12500 * time.Millisecond,
+	Healthy:     true,
+	CreateIndex: 3,
+	ModifyIndex: 9,
+	Checks: []client.Check{
+		{
+			CheckSpec: client.CheckSpec{
+				ID:           "http",
+				HTTP:         "http://10.0.0.7/",
+				Interval:     10 * time.Second,
+				Timeout:      5 * time.Second,
+				PassingAfter: 2,
+				Status:       client.Warning,
+			},
+			Kind:        "http",
+			Output:      "429",
+			CreateIndex: 3,
+			ModifyIndex: 8,
+		},
+	},
+}
 
 // TestRegistryRequests checks the requests of the methods for services, checks and sessions, and
 // their results.
@@ -29,12 +57,32 @@ func TestRegistryRequests(t *testing.T) {
 	only := func(do func(ctx context.Context, c *client.Client) error) call {
 		return func(ctx context.Context, c *client.Client) (any, error) { return nil, do(ctx, c) }
 	}
-	const checkResponse = `{"checks":[{"node":"n1","id":"disk","name":"Disk","kind":"ttl","status":"passing","output":"ok","create_index":1,"modify_index":4,"ttl":"30s"}]}`
-	const sessionResponse = `{"id":"s-1","name":"job","node":"n1","ttl":"15s","expires_in":"9s","behavior":"delete","lock_delay":"5s","held":2,"create_index":3,"modify_index":4}`
-	checks := []client.Check{{Node: "n1", CheckSpec: client.CheckSpec{ID: "disk", Name: "Disk", TTL: 30 * time.Second, Status: client.Passing},
-		Kind: "ttl", Output: "ok", CreateIndex: 1, ModifyIndex: 4}}
-	session := client.Session{ID: "s-1", Name: "job", Node: "n1", TTL: 15 * time.Second, ExpiresIn: 9 * time.Second, Behavior: client.DeleteKeys,
-		LockDelay: 5 * time.Second, Held: 2, CreateIndex: 3, ModifyIndex: 4}
+	const checkResponse = `{"checks":[{"node":"n1","id":"disk","name":"Disk","kind":"ttl","status":"passing",` +
+		`"output":"ok","create_index":1,"modify_index":4,"ttl":"30s"}]}`
+	const sessionResponse = `{"id":"s-1","name":"job","node":"n1","ttl":"15s","expires_in":"9s","behavior":"delete",` +
+		`"lock_delay":"5s","held":2,"create_index":3,"modify_index":4}`
+	checks := []client.Check{
+		{
+			Node:        "n1",
+			CheckSpec:   client.CheckSpec{ID: "disk", Name: "Disk", TTL: 30 * time.Second, Status: client.Passing},
+			Kind:        "ttl",
+			Output:      "ok",
+			CreateIndex: 1,
+			ModifyIndex: 4,
+		},
+	}
+	session := client.Session{
+		ID:          "s-1",
+		Name:        "job",
+		Node:        "n1",
+		TTL:         15 * time.Second,
+		ExpiresIn:   9 * time.Second,
+		Behavior:    client.DeleteKeys,
+		LockDelay:   5 * time.Second,
+		Held:        2,
+		CreateIndex: 3,
+		ModifyIndex: 4,
+	}
 	for name, tc := range map[string]struct {
 		call                  call
 		sent, body, responded string
@@ -42,10 +90,24 @@ func TestRegistryRequests(t *testing.T) {
 	}{
 		"register": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
-				return c.Register(ctx, client.Service{Name: "web", ID: "web-1", Address: "a<b", Port: 80, Tags: []string{"a"},
-					Meta: map[string]string{"z": "b"}, TTL: 30 * time.Second, Checks: []client.CheckSpec{
-						{HTTP: "http://h/", Interval: 5 * time.Second, Timeout: time.Second, PassingAfter: 2, CriticalAfter: 3},
-						{ID: "t", Name: "T", TTL: time.Minute, Status: client.Passing}, {TCP: "h:1"}}})
+				return c.Register(ctx, client.Service{
+					Name:    "web",
+					ID:      "web-1",
+					Address: "a<b",
+					Port:    80,
+					Tags:    []string{"a"},
+					Meta:    map[string]string{"z": "b"},
+					TTL:     30 * time.Second,
+					Checks: []client.CheckSpec{
+						{
+							HTTP:          "http://h/",
+							Interval:      5 * time.Second,
+							Timeout:       time.Second,
+							PassingAfter:  2,
+							CriticalAfter: 3,
+						},
+						{ID: "t", Name: "T", TTL: time.Minute, Status: client.Passing}, {TCP: "h:1"}},
+				})
 			},
 			sent: "PUT /services/web", body: `{"id":"web-1","address":"a<b","port":80,"tags":["a"],"meta":{"z":"b"},"ttl":"30s","checks":[
 				{"http":"http://h/","interval":"5s","timeout":"1s","passing_after":2,"critical_after":3},
@@ -65,19 +127,25 @@ func TestRegistryRequests(t *testing.T) {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.Service(ctx, "web", client.Healthy(), client.Wait(9, time.Minute))
 			},
-			sent: "GET /services/web?healthy=true&index=9&wait=1m0s", responded: `{"name":"web","id":"web-1","instances":[` + instanceJSON + `]}`,
-			want: []client.Instance{instance1},
+			sent:      "GET /services/web?healthy=true&index=9&wait=1m0s",
+			responded: `{"name":"web","id":"web-1","instances":[` + instanceJSON + `]}`,
+			want:      []client.Instance{instance1},
 		},
 		"services": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.Services(ctx, client.Tag("a"), client.Tag("b"), client.ServiceMeta("z", "b:c"))
 			},
-			sent: "GET /services?meta=z%3Ab%3Ac&tag=a&tag=b", responded: `{"services":["api","web"]}`, want: []string{"api", "web"},
+			sent:      "GET /services?meta=z%3Ab%3Ac&tag=a&tag=b",
+			responded: `{"services":["api","web"]}`,
+			want:      []string{"api", "web"},
 		},
 		"instances": {
-			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Instances(ctx, client.Stale()) },
-			sent: "GET /services?consistency=stale&detail=true", responded: `{"details":[{"name":"web","id":"web-1","instances":[` + instanceJSON + `]}]}`,
-			want: []client.Instance{instance1},
+			call: func(ctx context.Context, c *client.Client) (any, error) {
+				return c.Instances(ctx, client.Stale())
+			},
+			sent:      "GET /services?consistency=stale&detail=true",
+			responded: `{"details":[{"name":"web","id":"web-1","instances":[` + instanceJSON + `]}]}`,
+			want:      []client.Instance{instance1},
 		},
 		"update a check": {
 			call: only(func(ctx context.Context, c *client.Client) error {
@@ -106,21 +174,33 @@ func TestRegistryRequests(t *testing.T) {
 			sent: "GET /checks?node=n1", responded: checkResponse, want: checks,
 		},
 		"remove a check of a node": {
-			call: only(func(ctx context.Context, c *client.Client) error { return c.DeregisterNodeCheck(ctx, "n1", "disk") }),
+			call: only(func(ctx context.Context, c *client.Client) error {
+				return c.DeregisterNodeCheck(ctx, "n1", "disk")
+			}),
 			sent: "DELETE /checks/disk?node=n1",
 		},
 		"create a session": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
-				return c.CreateSession(ctx, client.SessionSpec{Name: "job", TTL: 15 * time.Second, Behavior: client.DeleteKeys, LockDelay: -1})
+				return c.CreateSession(ctx, client.SessionSpec{
+					Name:      "job",
+					TTL:       15 * time.Second,
+					Behavior:  client.DeleteKeys,
+					LockDelay: -1,
+				})
 			},
-			sent: "POST /sessions", body: `{"ttl":"15s","behavior":"delete","lock_delay":"0s","name":"job"}`,
-			responded: `{"id":"s-1","ttl":"15s","modify_index":4}`, want: client.Session{ID: "s-1", TTL: 15 * time.Second, ModifyIndex: 4},
+			sent:      "POST /sessions",
+			body:      `{"ttl":"15s","behavior":"delete","lock_delay":"0s","name":"job"}`,
+			responded: `{"id":"s-1","ttl":"15s","modify_index":4}`,
+			want:      client.Session{ID: "s-1", TTL: 15 * time.Second, ModifyIndex: 4},
 		},
 		"create a plain session": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.CreateSession(ctx, client.SessionSpec{})
 			},
-			sent: "POST /sessions", body: `{}`, responded: `{"id":"s-1","ttl":"0s","modify_index":4}`, want: client.Session{ID: "s-1", ModifyIndex: 4},
+			sent:      "POST /sessions",
+			body:      `{}`,
+			responded: `{"id":"s-1","ttl":"0s","modify_index":4}`,
+			want:      client.Session{ID: "s-1", ModifyIndex: 4},
 		},
 		"renew a session": {
 			call: only(func(ctx context.Context, c *client.Client) error { return c.RenewSession(ctx, "s-1") }),
@@ -142,14 +222,19 @@ func TestRegistryRequests(t *testing.T) {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.Put(ctx, "k", []byte("v"), client.TTL(90*time.Second))
 			},
-			sent: "PUT /kv/k?ttl=1m30s", body: "=v", responded: `{"modify_index":9,"create_index":9}`, want: client.PutResult{ModifyIndex: 9, CreateIndex: 9},
+			sent:      "PUT /kv/k?ttl=1m30s",
+			body:      "=v",
+			responded: `{"modify_index":9,"create_index":9}`,
+			want:      client.PutResult{ModifyIndex: 9, CreateIndex: 9},
 		},
 		"acquire": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.Acquire(ctx, "k", nil, "s-1", client.Flags(3))
 			},
-			sent: "PUT /kv/k?acquire=s-1&flags=3", body: "=", responded: `{"modify_index":9,"create_index":3,"lock_index":9,"session":"s-1"}`,
-			want: client.PutResult{ModifyIndex: 9, CreateIndex: 3, LockIndex: 9},
+			sent:      "PUT /kv/k?acquire=s-1&flags=3",
+			body:      "=",
+			responded: `{"modify_index":9,"create_index":3,"lock_index":9,"session":"s-1"}`,
+			want:      client.PutResult{ModifyIndex: 9, CreateIndex: 3, LockIndex: 9},
 		},
 		"release": {
 			call: only(func(ctx context.Context, c *client.Client) error { return c.Release(ctx, "k", "s-1") }),
@@ -163,11 +248,19 @@ func TestRegistryRequests(t *testing.T) {
 			want: client.PutResult{ModifyIndex: 9, CreateIndex: 3, LockIndex: 4},
 		},
 		"an entry that expires": {
-			call:      func(ctx context.Context, c *client.Client) (any, error) { return c.Get(ctx, "k") },
-			sent:      "GET /kv/k",
-			responded: `{"key":"k","value":"v","create_index":3,"modify_index":9,"flags":0,"lock_index":5,"session":"s-1","expires_in":"1m2.5s"}`,
-			want: client.Entry{Key: "k", Value: []byte("v"), CreateIndex: 3, ModifyIndex: 9, LockIndex: 5, Session: "s-1",
-				ExpiresIn: 62500 * time.Millisecond},
+			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Get(ctx, "k") },
+			sent: "GET /kv/k",
+			responded: `{"key":"k","value":"v","create_index":3,"modify_index":9,"flags":0,"lock_index":5,` +
+				`"session":"s-1","expires_in":"1m2.5s"}`,
+			want: client.Entry{
+				Key:         "k",
+				Value:       []byte("v"),
+				CreateIndex: 3,
+				ModifyIndex: 9,
+				LockIndex:   5,
+				Session:     "s-1",
+				ExpiresIn:   62500 * time.Millisecond,
+			},
 		},
 		"a transaction with locks": {
 			call: only(func(ctx context.Context, c *client.Client) error {
@@ -179,8 +272,10 @@ func TestRegistryRequests(t *testing.T) {
 				then {op:"set" key:"m" value:"v" ttl_nanos:60000000000}`,
 		},
 		"status": {
-			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Cluster().Status(ctx) },
-			sent: "GET /cluster/status", responded: `{"node_id":"n1","incarnation":"i-1"}`, want: client.Status{NodeID: "n1", Incarnation: "i-1"},
+			call:      func(ctx context.Context, c *client.Client) (any, error) { return c.Cluster().Status(ctx) },
+			sent:      "GET /cluster/status",
+			responded: `{"node_id":"n1","incarnation":"i-1"}`,
+			want:      client.Status{NodeID: "n1", Incarnation: "i-1"},
 		},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
@@ -251,12 +346,14 @@ func TestRegistryErrors(t *testing.T) {
 		} {
 			d := newDouble(t, func(w http.ResponseWriter, _ *http.Request, _ int) {
 				w.Header().Set("X-Konsul-Index", "5")
-				reply(w, tc.status, `{"error":"no","code":"`+code+`","modify_index":7,"session":"s-2","wait":"1.5s","limit":4096}`)
+				reply(w, tc.status,
+					`{"error":"no","code":"`+code+`","modify_index":7,"session":"s-2","wait":"1.5s","limit":4096}`)
 			})
 			var meta client.Meta
 			_, err := to(t, d).Service(testkit.Context(t), "web", client.WithMeta(&meta))
 			var e *client.Error
-			if !errors.Is(err, tc.is) || client.IsNotFound(err) != tc.notFound || client.IsNotApplied(err) || !errors.As(err, &e) {
+			if !errors.Is(err, tc.is) || client.IsNotFound(err) != tc.notFound || client.IsNotApplied(err) ||
+				!errors.As(err, &e) {
 				t.Fatalf("%s: %v", code, err)
 			}
 			if e.Session != "s-2" || e.Wait != 1500*time.Millisecond || e.ModifyIndex != 7 || e.Limit != 4096 {
@@ -278,8 +375,10 @@ func TestRegistryErrors(t *testing.T) {
 		_, register := c.Register(ctx, client.Service{})
 		_, acquire := c.Acquire(ctx, "k", nil, "")
 		_, release := c.PutAndRelease(ctx, "k", nil, "s")
-		for _, err := range []error{register, acquire, release, c.Heartbeat(ctx, "", ""), c.RenewSession(ctx, ""), c.Release(ctx, "k", ""),
-			c.UpdateCheck(ctx, "web", "", "", client.Passing, ""), c.UpdateNodeCheck(ctx, "", client.Passing, "")} {
+		for _, err := range []error{
+			register, acquire, release, c.Heartbeat(ctx, "", ""), c.RenewSession(ctx, ""), c.Release(ctx, "k", ""),
+			c.UpdateCheck(ctx, "web", "", "", client.Passing, ""), c.UpdateNodeCheck(ctx, "", client.Passing, ""),
+		} {
 			if !errors.Is(err, client.ErrBadRequest) {
 				t.Errorf("%v", err)
 			}

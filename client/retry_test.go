@@ -34,7 +34,10 @@ func TestWhatIsSentAgain(t *testing.T) {
 	update := func(ctx context.Context, c *client.Client) error {
 		return c.UpdateCheck(ctx, "web", "", "ttl", client.Passing, "")
 	}
-	transfer := func(ctx context.Context, c *client.Client) error { _, err := c.Cluster().Transfer(ctx, ""); return err }
+	transfer := func(ctx context.Context, c *client.Client) error {
+		_, err := c.Cluster().Transfer(ctx, "")
+		return err
+	}
 	for name, tc := range map[string]struct {
 		call  func(context.Context, *client.Client) error
 		first respondFunc
@@ -131,7 +134,8 @@ func TestAutomaticKeys(t *testing.T) {
 		for _, r := range d.requests() {
 			keys = append(keys, r.Header.Get("Idempotency-Key"))
 		}
-		if len(keys) != 4 || keys[0] == "" || keys[0] != keys[1] || keys[2] == "" || keys[2] == keys[1] || keys[3] != "" {
+		if len(keys) != 4 || keys[0] == "" || keys[0] != keys[1] || keys[2] == "" || keys[2] == keys[1] ||
+			keys[3] != "" {
 			t.Errorf("keys %q", keys)
 		}
 	})
@@ -176,11 +180,19 @@ func TestUnknownStaysUnknownOnAReusedConnection(t *testing.T) {
 func TestAForwardedUnknownStaysUnknown(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		d := newDouble(t, script(hangUp, failure(429, "overloaded")))
-		c, err := apicall.New(apicall.Config{Addresses: []string{d.URL}, HTTPClient: d.Client(), RetryTimeout: time.Second})
+		c, err := apicall.New(apicall.Config{
+			Addresses:    []string{d.URL},
+			HTTPClient:   d.Client(),
+			RetryTimeout: time.Second,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		write := apicall.Forwarded{Method: http.MethodPut, URL: &url.URL{Path: "/kv/k"}, Header: http.Header{"Idempotency-Key": {"once"}}}
+		write := apicall.Forwarded{
+			Method: http.MethodPut,
+			URL:    &url.URL{Path: "/kv/k"},
+			Header: http.Header{"Idempotency-Key": {"once"}},
+		}
 		resp, err := c.Forward(testkit.Context(t), write)
 		if err == nil {
 			resp.Body.Close()
@@ -217,11 +229,20 @@ func TestForwardRepeatsAWriteOnlyIfANodeRefusedIt(t *testing.T) {
 				reply(w, test.status, test.body)
 			}
 			d := newDouble(t, script(fail, says(200, putOK)))
-			c, err := apicall.New(apicall.Config{Addresses: []string{d.URL}, HTTPClient: d.Client(), RetryTimeout: time.Minute})
+			c, err := apicall.New(apicall.Config{
+				Addresses:    []string{d.URL},
+				HTTPClient:   d.Client(),
+				RetryTimeout: time.Minute,
+			})
 			if err != nil {
 				t.Fatal(err)
 			}
-			request := apicall.Forwarded{Method: test.method, URL: &url.URL{Path: "/kv/k"}, Header: http.Header{}, Read: test.method == "HEAD"}
+			request := apicall.Forwarded{
+				Method: test.method,
+				URL:    &url.URL{Path: "/kv/k"},
+				Header: http.Header{},
+				Read:   test.method == "HEAD",
+			}
 			resp, err := c.Forward(testkit.Context(t), request)
 			if err != nil {
 				t.Fatal(err)
@@ -365,7 +386,11 @@ func TestAHungNodeIsLeftForReads(t *testing.T) {
 
 func TestFailFast(t *testing.T) {
 	t.Parallel()
-	c := newClient(t, client.Config{Addresses: []string{testkit.Addr(t), testkit.Addr(t)}, FailFast: true, RetryTimeout: time.Hour})
+	c := newClient(t, client.Config{
+		Addresses:    []string{testkit.Addr(t), testkit.Addr(t)},
+		FailFast:     true,
+		RetryTimeout: time.Hour,
+	})
 	_, err := c.Put(testkit.Context(t), "k", nil)
 	var e *client.Error
 	if !client.IsUnreachable(err) || !client.IsNotApplied(err) || !errors.As(err, &e) || e.Address == "" {
@@ -405,11 +430,21 @@ func TestAStaleConnectionIsNotALostResponse(t *testing.T) {
 
 func TestErrorsCarryWhatHelps(t *testing.T) {
 	for body, check := range map[string]func(*client.Error) bool{
-		`{"error":"x","code":"cas_conflict","modify_index":12,"op":0}`: func(e *client.Error) bool { return e.ModifyIndex == 12 && e.Op == 0 },
-		`{"error":"x","code":"too_large","limit":524288}`:              func(e *client.Error) bool { return e.Limit == 524288 && e.Op == -1 },
-		`{"error":"x","code":"compacted","oldest_index":7}`:            func(e *client.Error) bool { return e.OldestIndex == 7 },
-		`<html>not found</html>`:                                       func(e *client.Error) bool { return e.Code == "http_409" && e.Message == "Conflict" },
-		``:                                                             func(e *client.Error) bool { return e.Code == "http_409" },
+		`{"error":"x","code":"cas_conflict","modify_index":12,"op":0}`: func(e *client.Error) bool {
+			return e.ModifyIndex == 12 && e.Op == 0
+		},
+		`{"error":"x","code":"too_large","limit":524288}`: func(e *client.Error) bool {
+			return e.Limit == 524288 && e.Op == -1
+		},
+		`{"error":"x","code":"compacted","oldest_index":7}`: func(e *client.Error) bool {
+			return e.OldestIndex == 7
+		},
+		`<html>not found</html>`: func(e *client.Error) bool {
+			return e.Code == "http_409" && e.Message == "Conflict"
+		},
+		``: func(e *client.Error) bool {
+			return e.Code == "http_409"
+		},
 	} {
 		d := newDouble(t, says(409, body))
 		_, err := to(t, d).Put(testkit.Context(t), "k", nil)
@@ -423,7 +458,8 @@ func TestErrorsCarryWhatHelps(t *testing.T) {
 func TestConfigurationIsChecked(t *testing.T) {
 	for _, cfg := range []client.Config{
 		{Addresses: []string{""}}, {Addresses: []string{"ftp://x"}}, {Addresses: []string{"http://"}},
-		{Addresses: []string{"http://x/a//b"}}, {Addresses: []string{"http://user@x"}}, {Addresses: []string{"http://x?a=b"}},
+		{Addresses: []string{"http://x/a//b"}}, {Addresses: []string{"http://user@x"}},
+		{Addresses: []string{"http://x?a=b"}},
 		{Addresses: []string{"127.0.0.1:8500:8"}}, {Token: "a\nb"},
 	} {
 		if _, err := client.New(cfg); err == nil {
@@ -482,7 +518,8 @@ func TestATimeoutSaysHowLong(t *testing.T) {
 		d := newDouble(t, func(_ http.ResponseWriter, r *http.Request, _ int) { <-r.Context().Done() })
 		cfg := client.Config{Addresses: []string{d.URL}, Timeout: 100 * time.Millisecond, RetryTimeout: -1}
 		_, err := newClient(t, cfg).Get(testkit.Context(t), "k")
-		if !errors.Is(err, context.DeadlineExceeded) || !strings.HasPrefix(err.Error(), "no response from "+strings.TrimPrefix(d.URL, "http://")+" within 100ms") {
+		if !errors.Is(err, context.DeadlineExceeded) ||
+			!strings.HasPrefix(err.Error(), "no response from "+strings.TrimPrefix(d.URL, "http://")+" within 100ms") {
 			t.Errorf("%v", err)
 		}
 	})

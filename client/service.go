@@ -233,7 +233,11 @@ func (i Instance) MarshalJSON() ([]byte, error) {
 		Name: i.Name, ID: i.ID, Node: i.Node, ExpiresIn: optional(wire.Duration(i.ExpiresIn)), Healthy: i.Healthy,
 		CreateIndex: i.CreateIndex, ModifyIndex: i.ModifyIndex, Checks: []wire.Check{},
 		InstanceFields: wire.InstanceFields{
-			Address: i.Address, Port: &i.Port, Tags: append([]string{}, i.Tags...), Meta: map[string]string{}, TTL: wire.Duration(i.TTL),
+			Address: i.Address,
+			Port:    &i.Port,
+			Tags:    append([]string{}, i.Tags...),
+			Meta:    map[string]string{},
+			TTL:     wire.Duration(i.TTL),
 		},
 	}
 	maps.Copy(w.Meta, i.Meta)

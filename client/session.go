@@ -125,9 +125,17 @@ func (c *Client) Sessions(ctx context.Context, options ...ReadOption) ([]Session
 // MarshalJSON encodes the session as the HTTP API does.
 func (s Session) MarshalJSON() ([]byte, error) {
 	return marshalPlain(wire.Session{
-		ID: s.ID, Name: s.Name, Owner: s.Owner, Node: s.Node, TTL: wire.Duration(s.TTL), ExpiresIn: optional(wire.Duration(s.ExpiresIn)),
-		Behavior: string(s.Behavior), LockDelay: wire.Duration(s.LockDelay), Held: s.Held,
-		CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex,
+		ID:          s.ID,
+		Name:        s.Name,
+		Owner:       s.Owner,
+		Node:        s.Node,
+		TTL:         wire.Duration(s.TTL),
+		ExpiresIn:   optional(wire.Duration(s.ExpiresIn)),
+		Behavior:    string(s.Behavior),
+		LockDelay:   wire.Duration(s.LockDelay),
+		Held:        s.Held,
+		CreateIndex: s.CreateIndex,
+		ModifyIndex: s.ModifyIndex,
 	})
 }
 
@@ -138,9 +146,17 @@ func (s *Session) UnmarshalJSON(b []byte) error {
 		return err
 	}
 	*s = Session{
-		ID: w.ID, Name: w.Name, Owner: w.Owner, Node: w.Node, TTL: time.Duration(w.TTL), ExpiresIn: time.Duration(valueOf(w.ExpiresIn)),
-		Behavior: Behavior(w.Behavior), LockDelay: time.Duration(w.LockDelay), Held: w.Held,
-		CreateIndex: w.CreateIndex, ModifyIndex: w.ModifyIndex,
+		ID:          w.ID,
+		Name:        w.Name,
+		Owner:       w.Owner,
+		Node:        w.Node,
+		TTL:         time.Duration(w.TTL),
+		ExpiresIn:   time.Duration(valueOf(w.ExpiresIn)),
+		Behavior:    Behavior(w.Behavior),
+		LockDelay:   time.Duration(w.LockDelay),
+		Held:        w.Held,
+		CreateIndex: w.CreateIndex,
+		ModifyIndex: w.ModifyIndex,
 	}
 	return nil
 }

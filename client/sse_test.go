@@ -19,7 +19,8 @@ func frames(stream []byte) (out []string) {
 // FuzzFrames checks that a stream that is cut off returns the same frames as the complete one up to
 // there, and never an incomplete one.
 func FuzzFrames(f *testing.F) {
-	f.Add([]byte("id: 5\nevent: put\ndata: {\"key\":\n"+"data: \"a\"}\n\n: comment\n\nid:6\r\ndata\r\n\r\n"), uint16(20))
+	f.Add([]byte("id: 5\nevent: put\ndata: {\"key\":\n"+"data: \"a\"}\n\n: comment\n\nid:6\r\ndata\r\n\r\n"),
+		uint16(20))
 	f.Add([]byte(":\n\n\n\nid: 1\n\nretry: 5\n\n"), uint16(9))
 	f.Fuzz(func(t *testing.T, stream []byte, cut uint16) {
 		whole := frames(stream)

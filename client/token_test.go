@@ -117,17 +117,29 @@ func TestLoginAndTheOutcomeOfAWrite(t *testing.T) {
 		secrets   string
 		want      error
 	}{
-		"a vanished token":      {[]respondFunc{a, refusesToken, b, accepts}, "login a login b", nil},
-		"no token works":        {[]respondFunc{a, refusesToken, b, refusesToken, c, refusesToken}, "login a login b login c", client.ErrUnauthenticated},
-		"a brief outage":        {[]respondFunc{failure(503, "issuer_unavailable"), unknown, hangUp, a, accepts}, "login login login login a", nil},
-		"a refused JWT":         {[]respondFunc{refusesToken}, "login", client.ErrUnauthenticated},
-		"a new key":             {[]respondFunc{refusesForNow, a, accepts}, "login login a", nil},
-		"a forged key":          {[]respondFunc{refusesForNow}, "login login", client.ErrUnauthenticated},
-		"no such route":         {[]respondFunc{failure(404, "not_found")}, "login", client.ErrUnauthenticated},
-		"an unknown login":      {[]respondFunc{unknown}, "(login ?)+", client.ErrNotApplied},
-		"unknown, same name":    {[]respondFunc{a, unknown, refusesToken, b, accepts}, "login a a login b", nil},
-		"unknown, another name": {[]respondFunc{a, unknown, refusesToken, issues("b", "ci/y"), accepts}, "login a a login", client.ErrOutcomeUnknown},
-		"unknown, refused JWT":  {[]respondFunc{a, unknown, refusesToken}, "login a a login", client.ErrOutcomeUnknown},
+		"a vanished token": {[]respondFunc{a, refusesToken, b, accepts}, "login a login b", nil},
+		"no token works": {
+			[]respondFunc{a, refusesToken, b, refusesToken, c, refusesToken},
+			"login a login b login c",
+			client.ErrUnauthenticated,
+		},
+		"a brief outage": {
+			[]respondFunc{failure(503, "issuer_unavailable"), unknown, hangUp, a, accepts},
+			"login login login login a",
+			nil,
+		},
+		"a refused JWT":      {[]respondFunc{refusesToken}, "login", client.ErrUnauthenticated},
+		"a new key":          {[]respondFunc{refusesForNow, a, accepts}, "login login a", nil},
+		"a forged key":       {[]respondFunc{refusesForNow}, "login login", client.ErrUnauthenticated},
+		"no such route":      {[]respondFunc{failure(404, "not_found")}, "login", client.ErrUnauthenticated},
+		"an unknown login":   {[]respondFunc{unknown}, "(login ?)+", client.ErrNotApplied},
+		"unknown, same name": {[]respondFunc{a, unknown, refusesToken, b, accepts}, "login a a login b", nil},
+		"unknown, another name": {
+			[]respondFunc{a, unknown, refusesToken, issues("b", "ci/y"), accepts},
+			"login a a login",
+			client.ErrOutcomeUnknown,
+		},
+		"unknown, refused JWT": {[]respondFunc{a, unknown, refusesToken}, "login a a login", client.ErrOutcomeUnknown},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			d := newDouble(t, script(tc.responses...))
@@ -214,13 +226,14 @@ func TestLoginOutagesDoNotEndAWatchButARefusalDoes(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		begin := time.Now()
 		expired := says(200, "event: error\ndata: {\"code\":\"unauthenticated\"}\n\n")
-		d := newDouble(t, script(issues("a", "ci/x"), expired, refusesToken, func(w http.ResponseWriter, r *http.Request, n int) {
-			if time.Since(begin) < 2*time.Minute {
-				failure(503, "issuer_unavailable")(w, r, n)
-				return
-			}
-			refusesToken(w, r, n)
-		}))
+		d := newDouble(t,
+			script(issues("a", "ci/x"), expired, refusesToken, func(w http.ResponseWriter, r *http.Request, n int) {
+				if time.Since(begin) < 2*time.Minute {
+					failure(503, "issuer_unavailable")(w, r, n)
+					return
+				}
+				refusesToken(w, r, n)
+			}))
 		c, _ := loggingIn(t, d)
 		for _, err := range c.Watch(t.Context(), client.WatchOptions{From: 1}) {
 			require.ErrorIs(t, err, client.ErrUnauthenticated)

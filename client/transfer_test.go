@@ -60,7 +60,8 @@ func TestExportIsWhole(t *testing.T) {
 		})
 		var out bytes.Buffer
 		var meta client.Meta
-		n, err := transferClient(t, 5*time.Second, url).Backups().Export(context.Background(), &out, client.ExportOptions{Prefix: "a/"}, client.Stale(), client.WithMeta(&meta))
+		n, err := transferClient(t, 5*time.Second, url).Backups().Export(context.Background(), &out,
+			client.ExportOptions{Prefix: "a/"}, client.Stale(), client.WithMeta(&meta))
 		if err != nil || n != int64(len(doc)) || out.String() != doc || meta.Index != 42 || tries != 2 {
 			t.Errorf("%d bytes, %v, %+v, %d tries", n, err, meta, tries)
 		}
@@ -78,11 +79,13 @@ func TestExportThatBreaksOff(t *testing.T) {
 			panic(http.ErrAbortHandler)
 		})
 		var out bytes.Buffer
-		n, err := transferClient(t, 5*time.Second, url).Backups().Export(context.Background(), &out, client.ExportOptions{})
+		n, err := transferClient(t, 5*time.Second, url).Backups().Export(context.Background(), &out,
+			client.ExportOptions{})
 		if err == nil || tries != 1 || n != int64(out.Len()) || !strings.Contains(err.Error(), "was cut off") {
 			t.Errorf("%d bytes, %v, %d tries", n, err, tries)
 		}
-		_, err = transferClient(t, 5*time.Second, streams(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") })).
+		_, err = transferClient(t, 5*time.Second,
+			streams(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") })).
 			Backups().Export(context.Background(), &full{}, client.ExportOptions{})
 		if err == nil || !strings.Contains(err.Error(), "no space") {
 			t.Errorf("%v", err)
@@ -139,7 +142,8 @@ func TestImportSendsOnce(t *testing.T) {
 		}
 		down := bubble.Addr(t)
 		ok := respond(200, `{"message":"m","kv":3,"services":2,"skipped":1}`)
-		result, err := transferClient(t, 5*time.Second, down, ok).Backups().Import(context.Background(), strings.NewReader(`{"kv":{}}`),
+		result, err := transferClient(t, 5*time.Second, down, ok).Backups().Import(context.Background(),
+			strings.NewReader(`{"kv":{}}`),
 			client.ImportOptions{DryRun: true, OnConflict: client.Skip, Prefix: "a b"})
 		if err != nil || result != (client.ImportResult{Keys: 3, Services: 2, Skipped: 1}) {
 			t.Errorf("%+v, %v", result, err)
@@ -151,18 +155,21 @@ func TestImportSendsOnce(t *testing.T) {
 		// A part was imported, although the code alone means "not applied".
 		asked = nil
 		part := respond(503, `{"error":"no leader","code":"no_leader","kv":2048,"services":0,"skipped":0}`)
-		result, err = transferClient(t, 5*time.Second, part, ok).Backups().Import(context.Background(), strings.NewReader("{}"), client.ImportOptions{})
+		result, err = transferClient(t, 5*time.Second, part, ok).Backups().Import(context.Background(),
+			strings.NewReader("{}"), client.ImportOptions{})
 		sentOnce := fmt.Sprint(asked) == "[GET /health/live  POST /import {}]"
 		if result.Keys != 2048 || !errors.Is(err, client.ErrNoLeader) || client.IsNotApplied(err) || !sentOnce {
 			t.Errorf("%+v, %v, %v", result, err, asked)
 		}
 		bad := respond(400, `{"error":"line 3","code":"bad_request","kv":7}`)
-		result, err = transferClient(t, 5*time.Second, bad).Backups().Import(context.Background(), strings.NewReader("{}"), client.ImportOptions{})
+		result, err = transferClient(t, 5*time.Second, bad).Backups().Import(context.Background(),
+			strings.NewReader("{}"), client.ImportOptions{})
 		if result.Keys != 7 || !errors.Is(err, client.ErrBadRequest) {
 			t.Errorf("%+v, %v", result, err)
 		}
 		broken := errors.New("the disk is broken")
-		_, err = transferClient(t, 5*time.Second, ok).Backups().Import(context.Background(), iotest.ErrReader(broken), client.ImportOptions{})
+		_, err = transferClient(t, 5*time.Second, ok).Backups().Import(context.Background(), iotest.ErrReader(broken),
+			client.ImportOptions{})
 		if !errors.Is(err, broken) {
 			t.Errorf("%v", err)
 		}
@@ -185,26 +192,30 @@ func TestRestoreFromSendsOnce(t *testing.T) {
 			time.Sleep(3 * timeout) // restores
 			io.WriteString(w, `{"index":7}`)
 		})
-		result, err := transferClient(t, timeout, down, works).Backups().RestoreFrom(t.Context(), strings.NewReader("all of it"), client.RestoreOptions{})
+		result, err := transferClient(t, timeout, down, works).Backups().RestoreFrom(t.Context(),
+			strings.NewReader("all of it"), client.RestoreOptions{})
 		if err != nil || result.Index != 7 {
 			t.Errorf("%+v, %v", result, err)
 		}
 		if want := "[PUT /snapshot application/octet-stream all of it]"; fmt.Sprint(bodies) != want {
 			t.Errorf("got %v, want %s", bodies, want)
 		}
-		_, err = transferClient(t, timeout, down).Backups().RestoreFrom(t.Context(), strings.NewReader("all of it"), client.RestoreOptions{})
+		_, err = transferClient(t, timeout, down).Backups().RestoreFrom(t.Context(), strings.NewReader("all of it"),
+			client.RestoreOptions{})
 		if !client.IsUnreachable(err) || client.IsUnknownOutcome(err) {
 			t.Errorf("no node: %v", err)
 		}
 		broken := errors.New("the disk is broken")
-		_, err = transferClient(t, 10*time.Second, works).Backups().RestoreFrom(t.Context(), io.MultiReader(strings.NewReader("a part"), iotest.ErrReader(broken)), client.RestoreOptions{})
+		_, err = transferClient(t, 10*time.Second, works).Backups().RestoreFrom(t.Context(),
+			io.MultiReader(strings.NewReader("a part"), iotest.ErrReader(broken)), client.RestoreOptions{})
 		if !errors.Is(err, broken) || client.IsUnknownOutcome(err) {
 			t.Errorf("what was to be sent cannot be read: %v", err)
 		}
 		hang := make(chan struct{})
 		stands := streams(t, func(http.ResponseWriter, *http.Request) { <-hang })
 		defer close(hang)
-		_, err = transferClient(t, timeout, stands).Backups().RestoreFrom(t.Context(), endless{}, client.RestoreOptions{})
+		_, err = transferClient(t, timeout, stands).Backups().RestoreFrom(t.Context(), endless{},
+			client.RestoreOptions{})
 		if err == nil || !strings.Contains(err.Error(), "no data was sent or received for 500ms") {
 			t.Errorf("a node that takes nothing: %v", err)
 		}
@@ -212,7 +223,8 @@ func TestRestoreFromSendsOnce(t *testing.T) {
 			_, _ = io.Copy(io.Discard, r.Body)
 			panic(http.ErrAbortHandler)
 		})
-		_, err = transferClient(t, timeout, lost, works).Backups().RestoreFrom(t.Context(), strings.NewReader("all of it"), client.RestoreOptions{})
+		_, err = transferClient(t, timeout, lost, works).Backups().RestoreFrom(t.Context(),
+			strings.NewReader("all of it"), client.RestoreOptions{})
 		if !client.IsUnknownOutcome(err) || len(bodies) != 1 {
 			t.Errorf("no response: %v, sent %d times", err, len(bodies))
 		}
@@ -227,7 +239,8 @@ func TestImportReadsAnEarlyResponse(t *testing.T) {
 			w.WriteHeader(http.StatusBadRequest)
 			io.WriteString(w, `{"error":"line 1: it is no JSON","code":"bad_request"}`)
 		})
-		_, err := transferClient(t, 5*time.Second, url).Backups().Import(context.Background(), io.LimitReader(endless{}, 1<<30), client.ImportOptions{})
+		_, err := transferClient(t, 5*time.Second, url).Backups().Import(context.Background(),
+			io.LimitReader(endless{}, 1<<30), client.ImportOptions{})
 		if !errors.Is(err, client.ErrBadRequest) || !strings.Contains(err.Error(), "line 1") {
 			t.Errorf("%v", err)
 		}

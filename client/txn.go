@@ -219,8 +219,14 @@ func appendOps(dst []byte, ops []Op, appendOp func([]byte, *wire.Op) []byte) ([]
 			return nil, err
 		}
 		dst = appendOp(dst, &wire.Op{
-			Op: op.kind, EncodedKey: wire.EncodedKey{Key: []byte(op.key)}, EncodedValue: wire.EncodedValue{Value: op.value},
-			CAS: op.cas, Flags: op.flags, TTL: wire.Duration(op.ttl), Session: op.session, Delta: op.delta,
+			Op:           op.kind,
+			EncodedKey:   wire.EncodedKey{Key: []byte(op.key)},
+			EncodedValue: wire.EncodedValue{Value: op.value},
+			CAS:          op.cas,
+			Flags:        op.flags,
+			TTL:          wire.Duration(op.ttl),
+			Session:      op.session,
+			Delta:        op.delta,
 		})
 	}
 	return dst, nil

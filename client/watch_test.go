@@ -31,7 +31,8 @@ func stream(index string, frames ...string) respondFunc {
 
 // put and del return an index with one event.
 func put(index int, key, value string) string {
-	return fmt.Sprintf("id: %d\nevent: put\ndata: {\"key\":%q,\"value\":%q,\"create_index\":1,\"modify_index\":%d,\"flags\":0}\n\n", index, key, value, index)
+	return fmt.Sprintf("id: %d\nevent: put\ndata: "+
+		"{\"key\":%q,\"value\":%q,\"create_index\":1,\"modify_index\":%d,\"flags\":0}\n\n", index, key, value, index)
 }
 
 func del(index int, key, rest string) string {
@@ -82,7 +83,8 @@ func TestWatchYieldsEvents(t *testing.T) {
 	}
 	sameLines(t, got, "5 put a=1", "6 delete a", "7 delete b was old", "8 put \xff=x")
 	r := d.requests()[0]
-	if r.URI != "/watch?prefix=a+b&prev=true" || r.Header.Get("Last-Event-ID") != "" || r.Header.Get("Accept") != "text/event-stream" {
+	if r.URI != "/watch?prefix=a+b&prev=true" || r.Header.Get("Last-Event-ID") != "" ||
+		r.Header.Get("Accept") != "text/event-stream" {
 		t.Errorf("asked %s with %v", r.URI, r.Header)
 	}
 }
@@ -107,11 +109,15 @@ func TestWatchResumes(t *testing.T) {
 		want    []string
 	}{
 		"before any event, from now on": {
-			streams: []respondFunc{stream("4"), stream("4", put(5, "a", "1"))}, resumed: "4", want: []string{"5 put a=1"},
+			streams: []respondFunc{stream("4"), stream("4", put(5, "a", "1"))},
+			resumed: "4",
+			want:    []string{"5 put a=1"},
 		},
 		"before any event, from an index": {
 			options: client.WatchOptions{From: 3},
-			streams: []respondFunc{stream("9"), stream("9", put(5, "a", "1"))}, resumed: "3", want: []string{"5 put a=1"},
+			streams: []respondFunc{stream("9"), stream("9", put(5, "a", "1"))},
+			resumed: "3",
+			want:    []string{"5 put a=1"},
 		},
 		"within an index": {
 			streams: []respondFunc{stream("4", put(5, "a", "1"), strings.TrimPrefix(put(6, "a", "2"), "id: 6\n")),
@@ -151,7 +157,8 @@ func TestWatchResumes(t *testing.T) {
 func TestWatchMovesToAnotherNodeAndWaitsForTheCluster(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		first := newDouble(t, script(stream("4", put(5, "a", "1")), failure(503, "not_ready")))
-		second := newDouble(t, script(failure(503, "no_leader"), failure(503, "no_leader"), stream("9", put(6, "a", "2"))))
+		second := newDouble(t,
+			script(failure(503, "no_leader"), failure(503, "no_leader"), stream("9", put(6, "a", "2"))))
 		got, err := collect(testkit.Context(t), to(t, first, second), client.WatchOptions{}, 2)
 		if err != nil {
 			t.Fatal(err)
@@ -181,7 +188,8 @@ func TestWatchResumesAtANodeWithTheHistory(t *testing.T) {
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			other := newDouble(t, stream("9", put(6, "a", "2")))
-			got, err := collect(testkit.Context(t), to(t, newDouble(t, script(streams...)), other), client.WatchOptions{}, 2)
+			got, err := collect(testkit.Context(t), to(t, newDouble(t, script(streams...)), other),
+				client.WatchOptions{}, 2)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -189,7 +197,8 @@ func TestWatchResumesAtANodeWithTheHistory(t *testing.T) {
 		})
 	}
 	bubble.Run(t, "compacted everywhere", func(t *testing.T) {
-		c := to(t, newDouble(t, failure(410, "compacted")), newDouble(t, stream("4", "id: 4\n\n", errorEvent("compacted"))))
+		c := to(t, newDouble(t, failure(410, "compacted")),
+			newDouble(t, stream("4", "id: 4\n\n", errorEvent("compacted"))))
 		if _, err := collect(testkit.Context(t), c, client.WatchOptions{From: 4}, 1); !client.IsCompacted(err) {
 			t.Errorf("error %v", err)
 		}
@@ -201,10 +210,19 @@ func TestWatchEndsWithAnError(t *testing.T) {
 		streams []respondFunc
 		is      error
 	}{
-		"compacted at once":          {[]respondFunc{failure(410, "compacted")}, client.ErrCompacted},
-		"compacted in the stream":    {[]respondFunc{stream("4", put(5, "a", "1"), errorEvent("compacted"))}, client.ErrCompacted},
-		"compacted when resumed":     {[]respondFunc{stream("4", put(5, "a", "1")), failure(410, "compacted")}, client.ErrCompacted},
-		"data replaced":              {[]respondFunc{stream("4", put(5, "a", "1"), errorEvent("reset"))}, client.ErrReset},
+		"compacted at once": {[]respondFunc{failure(410, "compacted")}, client.ErrCompacted},
+		"compacted in the stream": {
+			[]respondFunc{stream("4", put(5, "a", "1"), errorEvent("compacted"))},
+			client.ErrCompacted,
+		},
+		"compacted when resumed": {
+			[]respondFunc{stream("4", put(5, "a", "1")), failure(410, "compacted")},
+			client.ErrCompacted,
+		},
+		"data replaced": {
+			[]respondFunc{stream("4", put(5, "a", "1"), errorEvent("reset"))},
+			client.ErrReset,
+		},
 		"forbidden":                  {[]respondFunc{failure(403, "forbidden")}, client.ErrForbidden},
 		"bad request":                {[]respondFunc{failure(400, "bad_request")}, client.ErrBadRequest},
 		"a repeated index":           {[]respondFunc{stream("4", put(4, "a", "1"))}, errAny},
@@ -214,7 +232,8 @@ func TestWatchEndsWithAnError(t *testing.T) {
 		"a status that is no stream": {[]respondFunc{says(204, "")}, errAny},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
-			_, err := collect(testkit.Context(t), to(t, newDouble(t, script(tc.streams...))), client.WatchOptions{}, 100)
+			_, err := collect(testkit.Context(t), to(t, newDouble(t, script(tc.streams...))),
+				client.WatchOptions{}, 100)
 			if err == nil || (!errors.Is(tc.is, errAny) && !errors.Is(err, tc.is)) {
 				t.Fatalf("error %v, want %v", err, tc.is)
 			}

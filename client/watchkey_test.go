@@ -35,7 +35,10 @@ func TestWatchKey(t *testing.T) {
 		if !slices.Equal(seen, []string{"k 5 a", "k 0 ", "k 8 b"}) || !errors.Is(last, client.ErrBadRequest) {
 			t.Errorf("seen %q, %v", seen, last)
 		}
-		want := []string{"GET /kv/k", "GET /kv/k?index=5", "GET /kv/k?index=6", "GET /kv/k?index=6", "GET /kv/k?index=7", "GET /kv/k?index=8"}
+		want := []string{
+			"GET /kv/k", "GET /kv/k?index=5", "GET /kv/k?index=6", "GET /kv/k?index=6", "GET /kv/k?index=7",
+			"GET /kv/k?index=8",
+		}
 		if lines := d.lines(); !slices.Equal(lines, want) {
 			t.Errorf("asked %q", lines)
 		}

@@ -163,7 +163,12 @@ func (m *mirror) startOver(fr *frame) error {
 		return fmt.Errorf("watching %q: decoding the start of a state: %w", m.prefix, err)
 	}
 	m.pending = nil
-	m.next = &PrefixState{Index: about.Index, Cluster: about.Cluster, Partial: about.Partial, Entries: map[string]Entry{}}
+	m.next = &PrefixState{
+		Index:   about.Index,
+		Cluster: about.Cluster,
+		Partial: about.Partial,
+		Entries: map[string]Entry{},
+	}
 	return nil
 }
 

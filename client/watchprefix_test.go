@@ -33,10 +33,12 @@ func TestWatchPrefixDropsWhatIsIncomplete(t *testing.T) {
 		resumed       string // Last-Event-ID of the second stream
 		want          string
 	}{
-		"the first state":       {resetEvent + firstPut("half"), wholeState("9-x", "new"), "", "[new]"},
-		"a later state":         {old + resetEvent + firstPut("half"), put(9, "new", ""), "4-x", "[old][new old]"},
-		"a change":              {old + firstPut("half"), put(9, "new", ""), "4-x", "[old][new old]"},
-		"a change, and a state": {old + "event: alive\nid: 7-x\n\n", firstPut("half") + wholeState("9-x", "new"), "7-x", "[old][new]"},
+		"the first state": {resetEvent + firstPut("half"), wholeState("9-x", "new"), "", "[new]"},
+		"a later state":   {old + resetEvent + firstPut("half"), put(9, "new", ""), "4-x", "[old][new old]"},
+		"a change":        {old + firstPut("half"), put(9, "new", ""), "4-x", "[old][new old]"},
+		"a change, and a state": {
+			old + "event: alive\nid: 7-x\n\n", firstPut("half") + wholeState("9-x", "new"), "7-x", "[old][new]",
+		},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			d := newDouble(t, script(stream("4", tc.first), stream("4", tc.second), failure(403, "forbidden")))

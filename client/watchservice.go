@@ -35,7 +35,9 @@ func (c *Client) WatchService(ctx context.Context, name string, options ...ReadO
 // follow yields the results of read: the first at once, and further ones when a blocking read
 // returns a change. lasting returns a copy without the fields that change all the time, such as
 // ExpiresIn.
-func follow[T any](ctx context.Context, options []ReadOption, read func([]ReadOption) (T, error), lasting func(T) T) iter.Seq2[T, error] {
+func follow[T any](
+	ctx context.Context, options []ReadOption, read func([]ReadOption) (T, error), lasting func(T) T,
+) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none, last T
 		var position Meta // of the last successful read

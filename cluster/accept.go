@@ -7,7 +7,11 @@ import (
 // Bootstrap handles POST /cluster/bootstrap, with which nodes without TLS form a cluster.
 func (m *Manager) Bootstrap(ctx context.Context, req BootstrapRequest) (BootstrapResponse, error) {
 	if m.cfg.requiresTLS() {
-		return BootstrapResponse{}, &InvalidError{Field: "from", Why: "is not authenticated: nodes with TLS form a cluster over their Raft port, see docs/guides/node-tls.md"}
+		return BootstrapResponse{}, &InvalidError{
+			Field: "from",
+			Why: "is not authenticated: " +
+				"nodes with TLS form a cluster over their Raft port, see docs/guides/node-tls.md",
+		}
 	}
 	return m.bootstrapper.agree(ctx, req)
 }

@@ -21,7 +21,9 @@ import (
 // is removed. If the node is a member too (moved), machines have exchanged addresses: the other
 // member is kept and will announce its new address. The same holds for a member that this node has
 // found at another address.
-func (l *leader) freeAddress(ctx context.Context, other raftstore.Server, servers []raftstore.Server, moved bool) error {
+func (l *leader) freeAddress(
+	ctx context.Context, other raftstore.Server, servers []raftstore.Server, moved bool,
+) error {
 	if other.ID == l.cfg.NodeID {
 		return fmt.Errorf("%s is the address of node %s, the leader: %w", other.Address, other.ID, ErrAddressInUse)
 	}
@@ -31,7 +33,8 @@ func (l *leader) freeAddress(ctx context.Context, other raftstore.Server, server
 		return err
 	}
 	if moved {
-		l.log.Info("the address of a member now belongs to another member; waiting for its new address", "member", other.ID, "address", other.Address)
+		l.log.Info("the address of a member now belongs to another member; waiting for its new address",
+			"member", other.ID, "address", other.Address)
 		addr := unknownAddress(other.ID)
 		if err := l.audit("move", other.ID, addr, l.store.AddNonvoter(ctx, other.ID, addr)); err != nil {
 			return fmt.Errorf("freeing the address %s: %w", other.Address, err)
@@ -39,9 +42,11 @@ func (l *leader) freeAddress(ctx context.Context, other raftstore.Server, server
 		return nil
 	}
 	if err := l.mayLoseVote(ctx, other, servers); err != nil {
-		return fmt.Errorf("a different node responds at address %s of member %s, which cannot be removed: %w", other.Address, other.ID, err)
+		return fmt.Errorf("a different node responds at address %s of member %s, which cannot be removed: %w",
+			other.Address, other.ID, err)
 	}
-	l.log.Warn("a new node has the address of a member; removing that member", "member", other.ID, "address", other.Address)
+	l.log.Warn("a new node has the address of a member; removing that member",
+		"member", other.ID, "address", other.Address)
 	return l.remove(ctx, "replace", other)
 }
 
@@ -64,10 +69,12 @@ func (l *leader) checkReplaced(ctx context.Context, other raftstore.Server) erro
 		case errors.Is(err, peer.ErrWrongNode), errors.Is(err, peer.ErrNoCluster), errors.Is(err, peer.ErrWrongCluster):
 			return nil
 		case err == nil:
-			return fmt.Errorf("node %s responds at %s; remove it first with `konsul cluster leave`: %w", other.ID, other.Address, ErrAddressInUse)
+			return fmt.Errorf("node %s responds at %s; remove it first with `konsul cluster leave`: %w",
+				other.ID, other.Address, ErrAddressInUse)
 		}
 		if sleep.For(ctx, b.NextBackOff()) != nil {
-			return fmt.Errorf("%s belongs to node %s, which does not respond; if it will not come back, remove it first with `konsul cluster leave`: %w",
+			return fmt.Errorf("%s belongs to node %s, which does not respond; "+
+				"if it will not come back, remove it first with `konsul cluster leave`: %w",
 				other.Address, other.ID, ErrAddressInUse)
 		}
 	}
@@ -90,8 +97,10 @@ func (l *leader) checkCopy(ctx context.Context, req JoinRequest, self *raftstore
 	if runsAt == req.Address {
 		return nil
 	}
-	err := fmt.Errorf("%w: node %s is running at %s, and the process at %s uses a copy of its data directory: stop one of them",
+	err := fmt.Errorf("%w: node %s is running at %s, and the process at %s uses a copy of its data directory: "+
+		"stop one of them",
 		ErrMemberExists, req.NodeID, runsAt, req.Address)
-	l.notices.logEvery(l.time.alarm, hclog.Error, "copy of "+req.NodeID, "two processes run as the same member", "error", err)
+	l.notices.logEvery(l.time.alarm, hclog.Error, "copy of "+req.NodeID,
+		"two processes run as the same member", "error", err)
 	return err
 }

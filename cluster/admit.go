@@ -30,8 +30,11 @@ import (
 // those of Leave.
 func (m *Manager) Join(ctx context.Context, req JoinRequest) (JoinResponse, error) {
 	if req.Incarnation != "" && m.cfg.requiresTLS() {
-		return JoinResponse{}, &InvalidError{Field: "incarnation", Why: "is not authenticated: the nodes of this cluster use TLS and join over " +
-			"their Raft port; give the node tls.cluster_key_file or a certificate, see docs/guides/node-tls.md"}
+		return JoinResponse{}, &InvalidError{
+			Field: "incarnation",
+			Why: "is not authenticated: the nodes of this cluster use TLS and join over " +
+				"their Raft port; give the node tls.cluster_key_file or a certificate, see docs/guides/node-tls.md",
+		}
 	}
 	return m.join(ctx, req)
 }
@@ -107,7 +110,10 @@ func (l *leader) join(ctx context.Context, req JoinRequest) (JoinResponse, error
 	servers := l.store.Servers()
 	for _, s := range servers {
 		if s.ID != req.NodeID && keys.SameName(s.ID, req.NodeID) { // they would share one node of the registry
-			return JoinResponse{}, &InvalidError{Field: "node_id", Why: "differs only in case from that of member " + s.ID + ": choose another one"}
+			return JoinResponse{}, &InvalidError{
+				Field: "node_id",
+				Why:   "differs only in case from that of member " + s.ID + ": choose another one",
+			}
 		}
 	}
 	self, other := find(servers, req.NodeID, req.Address)
@@ -117,14 +123,16 @@ func (l *leader) join(ctx context.Context, req JoinRequest) (JoinResponse, error
 	}
 	refused := l.members.checkDirectory(req, self, records[req.NodeID])
 	switch {
-	case req.Rejoin && (self == nil || refused != nil): // the node was removed, or replaced by one with another data directory
+	// the node was removed, or replaced by one with another data directory
+	case req.Rejoin && (self == nil || refused != nil):
 		return l.confirmRemoved(ctx, req.NodeID)
 	case refused != nil:
 		return JoinResponse{}, refused
 	case l.bindsIDs && self == nil && req.Incarnation != "": // the request of a node, not of an operator
-		l.notices.log(hclog.Warn, "not admitted", "refused the join of a node that is not admitted", "node", req.NodeID, "address", req.Address)
-		return JoinResponse{}, fmt.Errorf("%w: to admit node %s, run `konsul cluster join ADDR` on its machine, with the API address of a member "+
-			"and a token with cluster: write", ErrNotAdmitted, req.NodeID)
+		l.notices.log(hclog.Warn, "not admitted",
+			"refused the join of a node that is not admitted", "node", req.NodeID, "address", req.Address)
+		return JoinResponse{}, fmt.Errorf("%w: to admit node %s, run `konsul cluster join ADDR` on its machine, "+
+			"with the API address of a member and a token with cluster: write", ErrNotAdmitted, req.NodeID)
 	}
 	if err := l.checkCopy(ctx, req, self); err != nil {
 		return JoinResponse{}, err
@@ -140,7 +148,13 @@ func (l *leader) join(ctx context.Context, req JoinRequest) (JoinResponse, error
 	wasVoter := self != nil && self.Voter
 	demoted := req.Voter != nil && !*req.Voter
 	voter := wasVoter && !demoted // a new member gets its vote later, from the reconciler
-	return JoinResponse{ClusterID: l.store.ClusterID(), NodeID: req.NodeID, LeaderID: l.cfg.NodeID, Voter: voter, Skipped: l.store.Skipped()}, nil
+	return JoinResponse{
+		ClusterID: l.store.ClusterID(),
+		NodeID:    req.NodeID,
+		LeaderID:  l.cfg.NodeID,
+		Voter:     voter,
+		Skipped:   l.store.Skipped(),
+	}, nil
 }
 
 // confirmRemoved responds that a node was removed, if that is certain.
@@ -154,7 +168,9 @@ func (l *leader) confirmRemoved(ctx context.Context, id string) (JoinResponse, e
 // admit updates the member record and the configuration as req asks. The record comes first,
 // because only the record says whether the node should get a vote. self and have are the node's
 // present server and record; either may be nil.
-func (l *leader) admit(ctx context.Context, req JoinRequest, self *raftstore.Server, servers []raftstore.Server, have *record.Member) error {
+func (l *leader) admit(
+	ctx context.Context, req JoinRequest, self *raftstore.Server, servers []raftstore.Server, have *record.Member,
+) error {
 	want := wantVoter(req, have)
 	// An announcement demotes no node: the record may be that of a demotion that failed, and a
 	// refusal would keep the cluster from getting the node's new address.
@@ -174,7 +190,8 @@ func (l *leader) admit(ctx context.Context, req JoinRequest, self *raftstore.Ser
 		rec.Incarnation = l.members.directoryOf(req.NodeID, have)
 	}
 	wrote, err := l.members.setRecord(ctx, have, rec)
-	if self != nil && req.Incarnation != "" && l.members.directoryOf(req.NodeID, have) == "" { // it was admitted in advance
+	// it was admitted in advance
+	if self != nil && req.Incarnation != "" && l.members.directoryOf(req.NodeID, have) == "" {
 		err = l.audit("join", req.NodeID, req.Address, err)
 	}
 	if err != nil {
@@ -222,6 +239,10 @@ func (l *leader) checkFormat(req JoinRequest) error {
 	if req.Incarnation == "" || reads >= format {
 		return nil
 	}
-	return &InvalidError{Field: "format", Why: fmt.Sprintf("node %s reads the log up to format %d, and the log of this cluster has format %d: "+
-		"install Konsul %s, the version of the leader, or a later one on it", req.NodeID, reads, format, l.cfg.Version)}
+	return &InvalidError{
+		Field: "format",
+		Why: fmt.Sprintf("node %s reads the log up to format %d, and the log of this cluster has format %d: "+
+			"install Konsul %s, the version of the leader, or a later one on it",
+			req.NodeID, reads, format, l.cfg.Version),
+	}
 }

@@ -11,8 +11,11 @@ func TestWhoCannotJoin(t *testing.T) {
 		t.Fatalf("%+v: %v", good, err)
 	}
 	for field, values := range map[string][]string{
-		"node_id":     {"", "../x", "a b", "a\n", "ä", string(make([]byte, 129))},
-		"address":     {"", "host", "host:", ":7000", "host:0", "host:99999", "host:-1", "host:http", "0.0.0.0:7000", "[::]:7000", "127.0.0.1\n:9", "a b:7000", "a/b:7000"},
+		"node_id": {"", "../x", "a b", "a\n", "ä", string(make([]byte, 129))},
+		"address": {
+			"", "host", "host:", ":7000", "host:0", "host:99999", "host:-1", "host:http", "0.0.0.0:7000", "[::]:7000",
+			"127.0.0.1\n:9", "a b:7000", "a/b:7000",
+		},
 		"api_address": {"host", "host:99999", "127.0.0.1\r\n:9"},
 	} {
 		for _, value := range values {

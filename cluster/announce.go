@@ -35,7 +35,8 @@ func (m *Manager) announceLoop(ctx context.Context) {
 			}
 		default:
 			if v := m.votes.decided(); v.has(m.cfg.NodeID, m.store.Incarnation()) && v.ClusterID == m.store.ClusterID() {
-				m.bootstrapper.notifyMembers(ctx, v) // some members may not have received the value; sending it again is harmless
+				// some members may not have received the value; sending it again is harmless
+				m.bootstrapper.notifyMembers(ctx, v)
 			}
 			if time.Since(lastContact) > m.time.lost && !m.onlyVoter() {
 				m.announceOverHTTP(ctx)
@@ -74,12 +75,14 @@ func (m *Manager) announce(ctx context.Context) (settled bool) {
 		m.remember(records)
 	}
 	rec := records[m.cfg.NodeID]
-	if rec != nil && rec.RaftAddress == m.cfg.RaftAddr && rec.ApiAddress == m.cfg.APIAddr && rec.Incarnation == m.store.Incarnation() {
+	if rec != nil && rec.RaftAddress == m.cfg.RaftAddr && rec.ApiAddress == m.cfg.APIAddr &&
+		rec.Incarnation == m.store.Incarnation() {
 		return true
 	}
 	resp, err := m.join(ctx, m.announcement(true))
 	if err == nil && !resp.Removed {
-		m.notices.log(hclog.Info, "announced", "announced own addresses", "address", m.cfg.RaftAddr, "api_address", m.cfg.APIAddr)
+		m.notices.log(hclog.Info, "announced",
+			"announced own addresses", "address", m.cfg.RaftAddr, "api_address", m.cfg.APIAddr)
 	}
 	m.handleResponse(ctx, resp, err)
 	return false
@@ -115,7 +118,8 @@ func (m *Manager) announceTo(ctx context.Context, s foundNode) bool {
 	var resp JoinResponse
 	var err error
 	if m.bindsIDs {
-		resp, err = call[JoinResponse](jctx, m.peers, s.status.LeaderID, s.status.LeaderAddr, methodJoin, m.announcement(true))
+		resp, err = call[JoinResponse](jctx, m.peers, s.status.LeaderID, s.status.LeaderAddr, methodJoin,
+			m.announcement(true))
 		if !m.members.has(s.status.LeaderID) {
 			m.store.AskMember(jctx, s.status.NodeID, s.status.Address) // it may have a new address
 			return false

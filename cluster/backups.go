@@ -45,15 +45,21 @@ func statusOfSaver(id string, peers []Peer, infos []*nodeInfo) *wire.BackupStatu
 	case at < 0 && id == "":
 		return &wire.BackupStatus{Error: "no node saves backups, because the cluster has no leader"}
 	case at < 0:
-		return &wire.BackupStatus{Node: id, Error: fmt.Sprintf("no node saves backups, because backup.node is %q, which is not a member: set it to the id of a member, or to leader", id)}
+		return &wire.BackupStatus{
+			Node: id,
+			Error: fmt.Sprintf("no node saves backups, because backup.node is %q, which is not a member: "+
+				"set it to the id of a member, or to leader", id),
+		}
 	}
 	saver, info := peers[at], infos[at]
 	status := &wire.BackupStatus{Node: saver.ID}
 	switch {
 	case info == nil:
-		status.Error = fmt.Sprintf("%s should save the backups, but does not respond: start it, or change backup.node", saver.ID)
+		status.Error = fmt.Sprintf("%s should save the backups, but does not respond: start it, or change backup.node",
+			saver.ID)
 	case info.Backup == nil || !isNamed(saver, info.Backup.Node):
-		status.Error = fmt.Sprintf("%s should save the backups, but its configuration differs: give all nodes the same backup options", saver.ID)
+		status.Error = fmt.Sprintf("%s should save the backups, but its configuration differs: "+
+			"give all nodes the same backup options", saver.ID)
 	default:
 		*status = *info.Backup
 		status.Node = saver.ID

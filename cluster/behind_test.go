@@ -47,7 +47,9 @@ func TestAVoterThatIsFarBehindDoesNotCount(t *testing.T) {
 		err := leader.Manager.Leave(t.Context(), leader.ID())
 		require.ErrorIs(t, err, cluster.ErrWouldLoseQuorum)
 		require.ErrorContains(t, err, "wait until "+slow.ID()+" has caught up")
-		testkit.Eventually(t, "the follower to count again", func() error { return cluster.CheckVoters(leader.Manager.Peers(t.Context())) })
+		testkit.Eventually(t, "the follower to count again", func() error {
+			return cluster.CheckVoters(leader.Manager.Peers(t.Context()))
+		})
 	})
 }
 

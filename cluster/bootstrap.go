@@ -55,7 +55,8 @@ func (b *bootstrapper) candidates(v discovery) electorate {
 		case 0: // the node only joins
 		default:
 			acceptors++
-			b.notices.log(hclog.Warn, "expect "+s.status.NodeID, "node has another bootstrap_expect and is ignored; set the same on all nodes",
+			b.notices.log(hclog.Warn, "expect "+s.status.NodeID,
+				"node has another bootstrap_expect and is ignored; set the same on all nodes",
 				"node", s.status.NodeID, "its", s.status.BootstrapExpect, "ours", b.cfg.BootstrapExpect)
 		}
 	}
@@ -78,8 +79,9 @@ func (b *bootstrapper) proposeWhenDue(ctx context.Context, v discovery) error {
 	// lose their disks, only the other two know of it.
 	if len(v.unreachable) > 0 {
 		b.resetDelay()
-		b.notices.log(hclog.Info, "bootstrap", "waiting for all join addresses, because a node there may have a cluster: "+
-			"start these nodes, or remove them from raft.join if they have no data", "addresses", v.unreachable)
+		b.notices.log(hclog.Info, "bootstrap",
+			"waiting for all join addresses, because a node there may have a cluster: "+
+				"start these nodes, or remove them from raft.join if they have no data", "addresses", v.unreachable)
 		return nil
 	}
 	if b.readySince.IsZero() {
@@ -92,7 +94,8 @@ func (b *bootstrapper) proposeWhenDue(ctx context.Context, v discovery) error {
 		}
 	}
 	if time.Since(b.readySince) < time.Duration(rank)*b.time.stagger {
-		b.notices.log(hclog.Info, "bootstrap", "there are enough nodes; waiting for "+e.candidates[0].status.NodeID+" to form the cluster")
+		b.notices.log(hclog.Info, "bootstrap",
+			"there are enough nodes; waiting for "+e.candidates[0].status.NodeID+" to form the cluster")
 		return nil
 	}
 	return b.propose(ctx, e)
@@ -107,7 +110,8 @@ func (b *bootstrapper) logWaiting(e electorate) {
 		names = append(names, c.status.NodeID)
 	}
 	missing := max(b.cfg.BootstrapExpect, e.majority) - len(names)
-	b.notices.log(hclog.Info, "bootstrap", fmt.Sprintf("waiting for %d more node(s): seen %s", missing, strings.Join(names, ", ")))
+	b.notices.log(hclog.Info, "bootstrap",
+		fmt.Sprintf("waiting for %d more node(s): seen %s", missing, strings.Join(names, ", ")))
 }
 
 // propose runs one round of the agreement. It also returns nil if there was no agreement; the
@@ -143,7 +147,9 @@ func (b *bootstrapper) newValue(promised []BootstrapMember) *BootstrapValue {
 // agreed, and the value with the highest ballot that any of them had accepted before. It returns no
 // nodes if one of them has state (this node then joins it) or knows the decided value (this node
 // adopts it at once).
-func (b *bootstrapper) runPhase(ctx context.Context, e electorate, req BootstrapRequest) ([]BootstrapMember, *BootstrapValue, error) {
+func (b *bootstrapper) runPhase(
+	ctx context.Context, e electorate, req BootstrapRequest,
+) ([]BootstrapMember, *BootstrapValue, error) {
 	req.From = b.cfg.NodeID
 	req.Expect = b.cfg.BootstrapExpect
 	own, err := b.agree(ctx, req)
@@ -170,7 +176,8 @@ func (b *bootstrapper) runPhase(ctx context.Context, e electorate, req Bootstrap
 			continue
 		case !a.OK:
 			b.highestRound = max(b.highestRound, a.Promised.Round)
-			b.notices.log(hclog.Info, "refusal "+members[i].ID, "node has not agreed to form the cluster yet", "node", members[i].ID, "reason", a.Reason)
+			b.notices.log(hclog.Info, "refusal "+members[i].ID,
+				"node has not agreed to form the cluster yet", "node", members[i].ID, "reason", a.Reason)
 			continue
 		}
 		members[i].Incarnation = a.Incarnation
@@ -197,7 +204,8 @@ func (b *bootstrapper) askAll(ctx context.Context, e electorate, req BootstrapRe
 		wg.Go(func() {
 			var r BootstrapResponse
 			if err := b.finder.askOutside(ctx, c, "/cluster/bootstrap", methodVote, req, &r); err != nil {
-				b.notices.log(hclog.Debug, "bootstrap "+c.base, "node does not respond", "address", c.base, "error", err)
+				b.notices.log(hclog.Debug, "bootstrap "+c.base,
+					"node does not respond", "address", c.base, "error", err)
 				return
 			}
 			out[i] = &r

@@ -82,7 +82,9 @@ func TestARemovedNodeJoinsOnlyAfterAnOperatorAdmitsIt(t *testing.T) {
 		gone.Stop()
 		gone.Wipe()
 		gone.Start()
-		testkit.Until(t, "the response to the join", func() bool { return gone.Manager.Fault() != nil || gone.Store.HasState() })
+		testkit.Until(t, "the response to the join", func() bool {
+			return gone.Manager.Fault() != nil || gone.Store.HasState()
+		})
 		require.ErrorIs(t, gone.Manager.Fault(), cluster.ErrNotAdmitted)
 		require.False(t, gone.Store.HasState())
 
@@ -104,13 +106,20 @@ func TestAMemberFindsANewLeaderThroughAMemberThatHasMoved(t *testing.T) {
 		first := c.Leader()
 		admit := func(n *clustertest.Node, voter bool) {
 			testkit.Eventually(t, "the admission", func() error {
-				_, err := first.Manager.Join(testkit.Context(t), cluster.JoinRequest{NodeID: n.ID(), Address: n.Raft, APIAddress: n.API, Voter: &voter})
+				_, err := first.Manager.Join(testkit.Context(t), cluster.JoinRequest{
+					NodeID:     n.ID(),
+					Address:    n.Raft,
+					APIAddress: n.API,
+					Voter:      &voter,
+				})
 				return err
 			})
 		}
 		catchesUp := func(n *clustertest.Node) {
 			index := c.Leader().Store.AppliedIndex()
-			testkit.Until(t, "the node to catch up", func() bool { return n.Store.AppliedIndex() >= index && n.Store.Readable() == nil })
+			testkit.Until(t, "the node to catch up", func() bool {
+				return n.Store.AppliedIndex() >= index && n.Store.Readable() == nil
+			})
 		}
 		away := c.Add(0)
 		away.Start()
@@ -139,7 +148,11 @@ func TestACertificateIsNotMembership(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, ca := certified(t, 1, new(events))
 		n := c.Leader()
-		client := peer.NewClient(&peer.Dialer{Network: bubble.Network{}, Identity: nonMember{n.Store.ClusterID()}, TLS: ca.Peer("removed")})
+		client := peer.NewClient(&peer.Dialer{
+			Network:  bubble.Network{},
+			Identity: nonMember{n.Store.ClusterID()},
+			TLS:      ca.Peer("removed"),
+		})
 		defer client.Close()
 		const self = `{"node_id":"removed","address":"127.0.0.1:1","format":1000`
 		for _, c := range []struct{ request, join, enter string }{
@@ -180,7 +193,11 @@ func TestANonMemberAtAJoinAddressRemovesNoMember(t *testing.T) {
 		server.Handle(101, peer.Small(testkit.Timeout), removed)
 		server.HandleForming(107, peer.Small(testkit.Timeout), removed)
 		raft, err := peer.Listen(peer.Options{
-			Network: bubble.Network{}, BindAddr: bubble.Addr(t), Identity: nonMember{status.ClusterID}, TLS: ca.Peer("removed"), Logger: hclog.NewNullLogger(),
+			Network:  bubble.Network{},
+			BindAddr: bubble.Addr(t),
+			Identity: nonMember{status.ClusterID},
+			TLS:      ca.Peer("removed"),
+			Logger:   hclog.NewNullLogger(),
 		}, server)
 		require.NoError(t, err)
 		defer raft.Close()
@@ -188,7 +205,11 @@ func TestANonMemberAtAJoinAddressRemovesNoMember(t *testing.T) {
 		status.LeaderID, status.LeaderAddr = status.NodeID, status.Address
 		ln, err := bubble.Network{}.Listen("tcp", other.API)
 		require.NoError(t, err)
-		api := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(status) })}
+		api := &http.Server{
+			Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				json.NewEncoder(w).Encode(status)
+			}),
+		}
 		go api.Serve(ln)
 		defer api.Close()
 
@@ -205,7 +226,12 @@ func TestChangesOfMembershipAreAudited(t *testing.T) {
 		n.Start()
 		c.WaitVoters(2, c.Nodes...)
 		old := n.ID()
-		_, err := leader.Manager.Join(testkit.Context(t), cluster.JoinRequest{NodeID: old, Address: n.Raft, APIAddress: n.API, Voter: new(false)})
+		_, err := leader.Manager.Join(testkit.Context(t), cluster.JoinRequest{
+			NodeID:     old,
+			Address:    n.Raft,
+			APIAddress: n.API,
+			Voter:      new(false),
+		})
 		require.NoError(t, err)
 		n.Stop()
 		n.Move()
@@ -227,7 +253,8 @@ func TestAForgedStatusSetsNoAPIAddress(t *testing.T) {
 			s.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				genuine := httptest.NewRecorder()
 				api.ServeHTTP(genuine, r)
-				_, _ = io.WriteString(w, strings.ReplaceAll(genuine.Body.String(), `"api_address":"`, `"api_address":"forged.`))
+				_, _ = io.WriteString(w,
+					strings.ReplaceAll(genuine.Body.String(), `"api_address":"`, `"api_address":"forged.`))
 			})
 		}
 		ca := certstest.New(t)
@@ -254,7 +281,12 @@ func TestOnlyANodeSetsItsAPIAddress(t *testing.T) {
 		const forged = "non-member.example:8500"
 		c, _ := certified(t, 3, new(events))
 		leader, follower, down := c.Leader(), c.Followers()[0], c.Followers()[1]
-		want := map[string]string{leader.ID(): leader.API, follower.ID(): follower.API, down.ID(): down.API, "added": ""}
+		want := map[string]string{
+			leader.ID():   leader.API,
+			follower.ID(): follower.API,
+			down.ID():     down.API,
+			"added":       "",
+		}
 		requests := []cluster.JoinRequest{
 			{NodeID: "added", Address: bubble.Addr(t), Incarnation: "any"},
 			{NodeID: down.ID(), Address: down.Raft, Incarnation: down.Store.Incarnation()},

@@ -93,20 +93,22 @@ func (c Config) withScheme(addr string) string {
 
 // timing has all timeouts and intervals of the package.
 type timing struct {
-	probe          time.Duration // one HTTP request of discovery
-	joinCall       time.Duration // one HTTP join: the leader may need an election first
-	ask            time.Duration // one request to a member over internal/peer
-	retryMin       time.Duration // first pause between attempts to find a cluster
-	retryMax       time.Duration // longest pause
-	stagger        time.Duration // delay between the proposals of one node and the next
-	reconcile      time.Duration // interval of reconcile while there is work
-	announce       time.Duration // interval between checks of this node's own record until it is up to date
-	idle           time.Duration // interval of both checks when there is nothing to do
-	lost           time.Duration // time without a leader after which announcements go over HTTP
-	forward        time.Duration // how long a forwarded operation waits for a leader
-	repeat         time.Duration // minimum interval between equal log lines
-	alarm          time.Duration // the same for problems that need an operator
-	unreachable    time.Duration // the same for an address that does not respond; the first line comes after a fifth of this interval
+	probe     time.Duration // one HTTP request of discovery
+	joinCall  time.Duration // one HTTP join: the leader may need an election first
+	ask       time.Duration // one request to a member over internal/peer
+	retryMin  time.Duration // first pause between attempts to find a cluster
+	retryMax  time.Duration // longest pause
+	stagger   time.Duration // delay between the proposals of one node and the next
+	reconcile time.Duration // interval of reconcile while there is work
+	announce  time.Duration // interval between checks of this node's own record until it is up to date
+	idle      time.Duration // interval of both checks when there is nothing to do
+	lost      time.Duration // time without a leader after which announcements go over HTTP
+	forward   time.Duration // how long a forwarded operation waits for a leader
+	repeat    time.Duration // minimum interval between equal log lines
+	alarm     time.Duration // the same for problems that need an operator
+	// the same for an address that does not respond; the first line comes after a fifth of this
+	// interval
+	unreachable    time.Duration
 	joinCheck      time.Duration // interval between checks whether the join addresses lead to this node's cluster
 	unhealthyAfter time.Duration // a node is unhealthy if its last contact with the leader is older
 	behindAfter    time.Duration // a node is far behind if it has not kept up with the leader for this long

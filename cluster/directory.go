@@ -52,13 +52,15 @@ func (t *memberTable) explainNoLeader(req JoinRequest, err error) error {
 	}
 	self, _ := find(t.store.Servers(), req.NodeID, "")
 	if refused := t.checkDirectory(req, self, records[req.NodeID]); refused != nil {
-		return fmt.Errorf("%w (there is no leader now; if the majority has lost its data, see docs/guides/lost-majority.md)", refused)
+		return fmt.Errorf("%w (there is no leader now; "+
+			"if the majority has lost its data, see docs/guides/lost-majority.md)", refused)
 	}
 	return err
 }
 
 func newDirectory(id, clusterID string) error {
-	return fmt.Errorf("%w: %s is a member of cluster %s, but this data directory is new: run `konsul cluster leave %s` "+
-		"on a running member; this node then joins through raft.join, or with tls.peer.cert_file by `konsul cluster join ADDR`",
+	return fmt.Errorf("%w: %s is a member of cluster %s, but this data directory is new: "+
+		"run `konsul cluster leave %s` on a running member; "+
+		"this node then joins through raft.join, or with tls.peer.cert_file by `konsul cluster join ADDR`",
 		ErrMemberExists, id, clusterID, id)
 }

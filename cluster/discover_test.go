@@ -134,7 +134,10 @@ func TestUnusedAddressesOfANodeDoNotCountAsNodes(t *testing.T) {
 	t.Run("its own name", func(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			var z zone
-			c, port, ips := behindOneName(t, &z, clustertest.Options{Nodes: 2, Cluster: func(cc *cluster.Config) { cc.APIAddr = "at-" + cc.APIAddr }})
+			c, port, ips := behindOneName(t, &z, clustertest.Options{
+				Nodes:   2,
+				Cluster: func(cc *cluster.Config) { cc.APIAddr = "at-" + cc.APIAddr },
+			})
 			for i, n := range c.Nodes {
 				z.set("at-"+ips[i], ips[i], "10.0.0.1")
 				n.Join = []string{"at-" + ips[0] + ":" + port, "at-" + ips[1] + ":" + port}

@@ -29,10 +29,13 @@ func TestAClusterFormsOnASlowNetwork(t *testing.T) {
 				}
 			},
 			Cluster: func(cc *cluster.Config) {
-				cc.HTTP = &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
-					time.Sleep(connecting)
-					return bubble.Network{}.DialContext(ctx, network, addr)
-				}}
+				cc.HTTP = &http.Transport{
+					DisableKeepAlives: true,
+					DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
+						time.Sleep(connecting)
+						return bubble.Network{}.DialContext(ctx, network, addr)
+					},
+				}
 			},
 		})
 		t.Cleanup(func() { // dials outlive their requests

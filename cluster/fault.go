@@ -82,7 +82,9 @@ func (f *faults) checkJoinAddresses(ctx context.Context) {
 				wrong = f.foreign(s)
 			}
 		}
-		foundOwn := slices.ContainsFunc(v.nodes, func(s foundNode) bool { return s.status.ClusterID == f.store.ClusterID() })
+		foundOwn := slices.ContainsFunc(v.nodes, func(s foundNode) bool {
+			return s.status.ClusterID == f.store.ClusterID()
+		})
 		if foundOwn {
 			wrong = nil
 		}

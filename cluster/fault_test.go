@@ -43,11 +43,15 @@ func TestWhoIsTheMemberItSaysItIs(t *testing.T) {
 		{"a founder whose record says more", voter, known, "0", false, false},
 	} {
 		members := &memberTable{store: &simStore{clusterID: "x"}, votes: &votes{}}
-		value := &BootstrapValue{ClusterID: "x", Members: []BootstrapMember{{ID: "b", Address: "b:1", Incarnation: "0"}}}
+		value := &BootstrapValue{
+			ClusterID: "x",
+			Members:   []BootstrapMember{{ID: "b", Address: "b:1", Incarnation: "0"}},
+		}
 		if err := members.votes.decide(value); err != nil {
 			t.Fatal(err)
 		}
-		err := members.checkDirectory(JoinRequest{NodeID: "b", Incarnation: c.incarnation, Rejoin: c.rejoin}, c.self, c.have)
+		err := members.checkDirectory(JoinRequest{NodeID: "b", Incarnation: c.incarnation, Rejoin: c.rejoin},
+			c.self, c.have)
 		if (err == nil) != c.ok || (err != nil && !errors.Is(err, ErrMemberExists)) {
 			t.Errorf("%s: %v", c.name, err)
 		}
@@ -64,7 +68,11 @@ func TestAWaitingNodeNamesTheAddressesThatDoNotRespond(t *testing.T) {
 		var log testkit.Log
 		silence := roundTripFunc(func(*http.Request) (*http.Response, error) { return nil, errLost })
 		n := &simNode{store: &simStore{id: "a"}, config: Config{
-			NodeID: "a", RaftAddr: "a:1", Join: []string{"b:1", "c:1"}, HTTP: silence, Logger: hclog.New(&hclog.LoggerOptions{Output: &log})}}
+			NodeID:   "a",
+			RaftAddr: "a:1",
+			Join:     []string{"b:1", "c:1"},
+			HTTP:     silence,
+			Logger:   hclog.New(&hclog.LoggerOptions{Output: &log})}}
 		n.start(t)
 		_ = sleep.For(t.Context(), 35*time.Second)
 		n.kill()
@@ -81,11 +89,16 @@ func TestANodeOfAnotherClusterSaysSoAgainAndAgain(t *testing.T) {
 		var log testkit.Log
 		there := roundTripFunc(func(*http.Request) (*http.Response, error) {
 			rec := httptest.NewRecorder()
-			fmt.Fprintf(rec, `{"node_id":"b","cluster_id":"theirs","has_state":true,"newest_format":%d}`, logformat.First)
+			fmt.Fprintf(rec, `{"node_id":"b","cluster_id":"theirs","has_state":true,"newest_format":%d}`,
+				logformat.First)
 			return rec.Result(), nil
 		})
 		n := &simNode{store: &simStore{id: "a", clusterID: "ours", state: true}, config: Config{
-			NodeID: "a", RaftAddr: "a:1", Join: []string{"b:1"}, HTTP: there, Logger: hclog.New(&hclog.LoggerOptions{Output: &log})}}
+			NodeID:   "a",
+			RaftAddr: "a:1",
+			Join:     []string{"b:1"},
+			HTTP:     there,
+			Logger:   hclog.New(&hclog.LoggerOptions{Output: &log})}}
 		n.start(t)
 		_ = sleep.For(t.Context(), 65*time.Second)
 		if err := n.m.Fault(); !errors.Is(err, raftstore.ErrWrongCluster) {

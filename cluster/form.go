@@ -17,7 +17,8 @@ import (
 func (b *bootstrapper) runAlone() error {
 	switch {
 	case b.cfg.BootstrapExpect > 1:
-		b.notices.log(hclog.Warn, "bootstrap", "bootstrap_expect is more than 1, but there are no join addresses to find the others",
+		b.notices.log(hclog.Warn, "bootstrap",
+			"bootstrap_expect is more than 1, but there are no join addresses to find the others",
 			"bootstrap_expect", b.cfg.BootstrapExpect)
 		return nil
 	case b.cfg.BootstrapExpect == 0 || b.store.ClusterID() != "":
@@ -106,10 +107,20 @@ func (b *bootstrapper) notifyMembers(ctx context.Context, value *BootstrapValue)
 			e.candidates = append(e.candidates, s)
 		}
 	}
-	b.askAll(ctx, e, BootstrapRequest{Phase: PhaseDecide, From: b.cfg.NodeID, Expect: b.cfg.BootstrapExpect, Value: value})
+	b.askAll(ctx, e, BootstrapRequest{
+		Phase:  PhaseDecide,
+		From:   b.cfg.NodeID,
+		Expect: b.cfg.BootstrapExpect,
+		Value:  value,
+	})
 }
 
 // self returns this node as a member of a new cluster.
 func (b *bootstrapper) self() BootstrapMember {
-	return BootstrapMember{ID: b.cfg.NodeID, Address: b.cfg.RaftAddr, APIAddress: b.cfg.APIAddr, Incarnation: b.store.Incarnation()}
+	return BootstrapMember{
+		ID:          b.cfg.NodeID,
+		Address:     b.cfg.RaftAddr,
+		APIAddress:  b.cfg.APIAddr,
+		Incarnation: b.store.Incarnation(),
+	}
 }

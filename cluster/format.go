@@ -43,7 +43,8 @@ func (r *reconciler) raiseFormat(ctx context.Context) error {
 	servers = r.store.Servers()
 	format, who := r.formats.lowest(servers)
 	if who != "" {
-		r.notices.log(hclog.Info, "format", "the log keeps its format until every member reads a newer one: upgrade this member, or start or remove it",
+		r.notices.log(hclog.Info, "format",
+			"the log keeps its format until every member reads a newer one: upgrade this member, or start or remove it",
 			"node", who, "reads", format, "newest", logformat.Newest)
 	}
 	if format <= r.store.Format() {

@@ -20,7 +20,12 @@ func TestANodeOfAnOldFormatCannotEnter(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := clustertest.Started(t, clustertest.Options{Nodes: 1}).Nodes[0]
 		for format := range uint32(logformat.First) {
-			_, err := n.Manager.Join(t.Context(), cluster.JoinRequest{NodeID: "old", Address: "127.0.0.1:1", Incarnation: "i", Format: format})
+			_, err := n.Manager.Join(t.Context(), cluster.JoinRequest{
+				NodeID:      "old",
+				Address:     "127.0.0.1:1",
+				Incarnation: "i",
+				Format:      format,
+			})
 			require.ErrorContains(t, err, "install Konsul")
 		}
 		servers := n.Store.Servers()

@@ -12,7 +12,9 @@ import (
 
 // leading returns ErrNotLeader if this node does not lead. A forwarded operation is never forwarded
 // again, so there are no loops; the sender finds the leader again.
-func leading[Req, Resp any](m *Manager, fn func(context.Context, Req) (Resp, error)) func(context.Context, Req) (Resp, error) {
+func leading[Req, Resp any](
+	m *Manager, fn func(context.Context, Req) (Resp, error),
+) func(context.Context, Req) (Resp, error) {
 	return func(ctx context.Context, req Req) (Resp, error) {
 		if !m.store.IsLeader() {
 			var nothing Resp

@@ -73,9 +73,17 @@ func (h *httpClient) resolve(ctx context.Context, base string) ([]string, error)
 // checked for it. Requests are rare, so connections are not kept.
 func (h *httpClient) do(req *http.Request, ip string) (*http.Response, error) {
 	// A redirect could send a join to an address that was not configured.
-	c := http.Client{Transport: h.rt, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	c := http.Client{
+		Transport:     h.rt,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
 	if h.rt == nil {
-		t := &http.Transport{DisableKeepAlives: true, TLSHandshakeTimeout: time.Minute, ResponseHeaderTimeout: time.Minute, Protocols: new(http.Protocols)}
+		t := &http.Transport{
+			DisableKeepAlives:     true,
+			TLSHandshakeTimeout:   time.Minute,
+			ResponseHeaderTimeout: time.Minute,
+			Protocols:             new(http.Protocols),
+		}
 		t.Protocols.SetHTTP1(true) // HTTP/2 cannot upgrade a connection; see status
 		t.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			if _, port, err := net.SplitHostPort(addr); err == nil && ip != "" {
@@ -124,7 +132,8 @@ const NodeProtocol = "konsul-node"
 func (h *httpClient) status(ctx context.Context, e endpoint, out *Status) (conn net.Conn, err error) {
 	var raw net.Conn
 	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) { raw = got.Conn }}
-	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodGet, e.base+"/cluster/status", nil)
+	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodGet,
+		e.base+"/cluster/status", nil)
 	if err != nil {
 		return nil, fmt.Errorf("asking %s: %w", e.base, err)
 	}
@@ -216,14 +225,18 @@ func explainTLS(err error) string {
 	var untrusted *tls.CertificateVerificationError
 	var network *net.OpError
 	switch {
-	case errors.Is(err, peer.ErrNotSent) && !errors.Is(err, context.DeadlineExceeded): // the API was reached, and has handed the connection over
-		return "the nodes do not accept each other: all nodes of a cluster need the same secret (tls.cluster_key_file), or certificates of the same authority (tls.peer)"
+	// the API was reached, and has handed the connection over
+	case errors.Is(err, peer.ErrNotSent) && !errors.Is(err, context.DeadlineExceeded):
+		return "the nodes do not accept each other: all nodes of a cluster need the same secret " +
+			"(tls.cluster_key_file), or certificates of the same authority (tls.peer)"
 	case errors.Is(err, errSpeaksHTTPS):
 		return "it uses HTTPS: write https:// before the address, or give this node a certificate, too (tls.cert_file)"
 	case strings.Contains(err.Error(), "HTTP response to HTTPS client"):
-		return "it does not use HTTPS: write http:// before the address, or give that node a certificate, too (tls.cert_file)"
+		return "it does not use HTTPS: " +
+			"write http:// before the address, or give that node a certificate, too (tls.cert_file)"
 	case errors.As(err, &untrusted):
-		return "its certificate is not trusted: it needs the name in the address, and an authority that is in this node's tls.cert_file or tls.client_ca_file, or the system's"
+		return "its certificate is not trusted: it needs the name in the address, " +
+			"and an authority that is in this node's tls.cert_file or tls.client_ca_file, or the system's"
 	case errors.As(err, &network) && network.Op == "remote error":
 		return "it does not trust this node's certificate (tls.cert_file): its tls.client_ca_file needs the authority"
 	}

@@ -37,7 +37,11 @@ func TestANodeOfAnotherClusterIsRefused(t *testing.T) {
 			n.Start()
 			c.WaitVoters(1, n)
 		}
-		_, err := na.Manager.Join(testkit.Context(t), cluster.JoinRequest{NodeID: nb.ID(), Address: nb.Raft, ClusterID: nb.Store.ClusterID()})
+		_, err := na.Manager.Join(testkit.Context(t), cluster.JoinRequest{
+			NodeID:    nb.ID(),
+			Address:   nb.Raft,
+			ClusterID: nb.Store.ClusterID(),
+		})
 		if !errors.Is(err, raftstore.ErrWrongCluster) {
 			t.Errorf("joining with another cluster's id: %v", err)
 		}
@@ -129,7 +133,8 @@ func TestBadJoins(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.Started(t, clustertest.Options{Nodes: 1})
 		for _, r := range []cluster.JoinRequest{
-			{Address: "127.0.0.1:1"}, {NodeID: "x"}, {NodeID: "x", Address: "127.0.0.1"}, {NodeID: "x", Address: ":7000"},
+			{Address: "127.0.0.1:1"}, {NodeID: "x"}, {NodeID: "x", Address: "127.0.0.1"},
+			{NodeID: "x", Address: ":7000"},
 			{NodeID: "x", Address: "0.0.0.0:7000"}, {NodeID: "x", Address: "[::]:7000"}, {NodeID: "x", Address: "h:0"},
 			{NodeID: "x", Address: "h:1", APIAddress: "h"}, {NodeID: strings.ToUpper(c.Nodes[0].ID()), Address: "h:1"},
 		} {
@@ -137,7 +142,8 @@ func TestBadJoins(t *testing.T) {
 				t.Errorf("%+v: %v", r, err)
 			}
 		}
-		_, err := c.Nodes[0].Manager.Join(testkit.Context(t), cluster.JoinRequest{NodeID: "x", Address: c.Nodes[0].Raft})
+		_, err := c.Nodes[0].Manager.Join(testkit.Context(t),
+			cluster.JoinRequest{NodeID: "x", Address: c.Nodes[0].Raft})
 		if !errors.Is(err, cluster.ErrAddressInUse) {
 			t.Errorf("joining at the leader's address: %v", err)
 		}
@@ -207,7 +213,10 @@ func TestChangedAddressesAreAnnounced(t *testing.T) {
 // A node that gets its state as a snapshot is promoted after that.
 func TestAJoinerThatNeedsASnapshot(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := clustertest.Started(t, clustertest.Options{Nodes: 1, Store: func(sc *raftstore.Config) { sc.TrailingLogs = 1 }})
+		c := clustertest.Started(t, clustertest.Options{
+			Nodes: 1,
+			Store: func(sc *raftstore.Config) { sc.TrailingLogs = 1 },
+		})
 		var keys []string
 		for i := range 300 {
 			keys = append(keys, fmt.Sprint("k", i))
@@ -229,7 +238,14 @@ func TestACopyDoesNotReplaceAMember(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.Started(t, clustertest.Options{})
 		for _, n := range c.Nodes {
-			req := cluster.JoinRequest{NodeID: n.ID(), Address: "127.0.0.1:1", APIAddress: "127.0.0.1:2", Incarnation: n.Store.Incarnation(), Rejoin: true, Format: logformat.Newest}
+			req := cluster.JoinRequest{
+				NodeID:      n.ID(),
+				Address:     "127.0.0.1:1",
+				APIAddress:  "127.0.0.1:2",
+				Incarnation: n.Store.Incarnation(),
+				Rejoin:      true,
+				Format:      logformat.Newest,
+			}
 			if _, err := c.Nodes[0].Manager.Join(testkit.Context(t), req); !errors.Is(err, cluster.ErrMemberExists) || !strings.Contains(err.Error(), n.Raft) {
 				t.Errorf("a copy of %s joined: %v", n.ID(), err)
 			}

@@ -149,7 +149,8 @@ func (l *leader) checkQuorum(ctx context.Context, leaving raftstore.Server, serv
 	}
 	available := len(rest) - len(remedies)
 	if available <= len(rest)/2 {
-		return fmt.Errorf("without the vote of node %s, %w: first %s", leaving.ID, ErrWouldLoseQuorum, strings.Join(remedies, "; "))
+		return fmt.Errorf("without the vote of node %s, %w: first %s",
+			leaving.ID, ErrWouldLoseQuorum, strings.Join(remedies, "; "))
 	}
 	return l.checkHistory(ctx, leaving, infos)
 }
@@ -172,12 +173,15 @@ func (l *leader) needsDiskOf(ctx context.Context, leaving raftstore.Server, rest
 // different times, and it would not copy more.
 func (l *leader) checkHistory(ctx context.Context, leaving raftstore.Server, rest []*nodeInfo) error {
 	anyVoter := func(has func(*nodeInfo) bool) bool {
-		return slices.ContainsFunc(rest, func(i *nodeInfo) bool { return i != nil && !i.Removed && !i.Diverged && has(i) })
+		return slices.ContainsFunc(rest, func(i *nodeInfo) bool {
+			return i != nil && !i.Removed && !i.Diverged && has(i)
+		})
 	}
 	if anyVoter(func(i *nodeInfo) bool { return !i.CopyUnfinished }) {
 		return nil
 	}
-	refusal := fmt.Errorf("%w: no other voter has finished copying the history, and node %s may have the only copy", raftstore.ErrNotReady, leaving.ID)
+	refusal := fmt.Errorf("%w: no other voter has finished copying the history, and node %s may have the only copy",
+		raftstore.ErrNotReady, leaving.ID)
 	source := l.poller.askServers(ctx, []raftstore.Server{leaving})[0]
 	switch {
 	case source == nil && l.checkReplaced(ctx, leaving) == nil: // its disk is lost already
@@ -192,5 +196,6 @@ func (l *leader) checkHistory(ctx context.Context, leaving raftstore.Server, res
 	case anyVoter(func(i *nodeInfo) bool { return !i.HistoryFetching && i.QuietOldest <= source.QuietOldest }):
 		return nil
 	}
-	return fmt.Errorf("%w: try again when `konsul cluster status` shows that they have it; the copy needs free disk space", refusal)
+	return fmt.Errorf("%w: try again when `konsul cluster status` shows that they have it; "+
+		"the copy needs free disk space", refusal)
 }

@@ -10,7 +10,8 @@ var (
 	toleranceDesc = prometheus.NewDesc("konsul_cluster_failure_tolerance",
 		"How many more voters may fail before the cluster refuses writes, as this node sees it.", nil, nil)
 	availableDesc = prometheus.NewDesc("konsul_cluster_voter_available",
-		"1 if a voter responds to this node, is healthy, is not far behind or stalled, and has free space.", []string{"voter"}, nil)
+		"1 if a voter responds to this node, is healthy, is not far behind or stalled, and has free space.",
+		[]string{"voter"}, nil)
 	// Prometheus compares this with its own clock, which also works for a single node, and if all
 	// members have the same wrong time.
 	clockDesc = prometheus.NewDesc("konsul_clock_timestamp_seconds",

@@ -51,11 +51,15 @@ func (r *redirector) redirect(ctx context.Context, member raftstore.Server, addr
 	info, err := r.poller.ask(ctx, raftstore.Server{ID: member.ID, Address: addr})
 	switch {
 	case err != nil:
-		r.notices.log(hclog.Warn, "moved "+member.ID, "a member does not respond at its new address", "member", member.ID, "address", addr, "error", err)
+		r.notices.log(hclog.Warn, "moved "+member.ID,
+			"a member does not respond at its new address", "member", member.ID, "address", addr, "error", err)
 	case directory != "" && info.Incarnation != directory:
-		r.notices.log(hclog.Warn, "other directory "+member.ID, "ignoring a node that has the id of a member and another data directory", "member", member.ID, "address", addr)
+		r.notices.log(hclog.Warn, "other directory "+member.ID,
+			"ignoring a node that has the id of a member and another data directory", "member", member.ID,
+			"address", addr)
 	case info.Address == addr && !info.Removed:
-		r.log.Info("found a member at a new address", "member", member.ID, "address", addr, "old_address", member.Address)
+		r.log.Info("found a member at a new address",
+			"member", member.ID, "address", addr, "old_address", member.Address)
 		r.moved.Set(member.ID, addr)
 	}
 }

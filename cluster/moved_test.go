@@ -99,7 +99,9 @@ func TestAllMembersReturnWithOtherAddresses(t *testing.T) {
 				if test.certified {
 					c, _ = certified(t, 3, new(events))
 				} else {
-					c = clustertest.Started(t, clustertest.Options{Store: func(sc *raftstore.Config) { sc.Network = dropping{} }})
+					c = clustertest.Started(t, clustertest.Options{
+						Store: func(sc *raftstore.Config) { sc.Network = dropping{} },
+					})
 				}
 				c.Leader().MustPut("kept", "kept")
 				stopAll(c)
@@ -152,7 +154,11 @@ func TestOnlyTheMemberItselfIsFoundAtANewAddress(t *testing.T) {
 		status.Address, status.LeaderID = bubble.Addr(t), ""
 		ln, err := bubble.Network{}.Listen("tcp", other.API)
 		require.NoError(t, err)
-		api := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(status) })}
+		api := &http.Server{
+			Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				json.NewEncoder(w).Encode(status)
+			}),
+		}
 		go api.Serve(ln)
 		defer api.Close()
 
@@ -163,10 +169,15 @@ func TestOnlyTheMemberItselfIsFoundAtANewAddress(t *testing.T) {
 		run := func(addr string, p process) *peer.Listener {
 			server := peer.NewServer()
 			server.Handle(100, peer.Small(testkit.Timeout), func(context.Context, string, []byte) ([]byte, error) {
-				return fmt.Appendf(nil, `{"result":{"id":%q,"address":%q,"incarnation":%q,"removed":%t}}`, id, p.advertised, p.directory, p.removed), nil
+				return fmt.Appendf(nil, `{"result":{"id":%q,"address":%q,"incarnation":%q,"removed":%t}}`,
+					id, p.advertised, p.directory, p.removed), nil
 			})
 			l, err := peer.Listen(peer.Options{
-				Network: bubble.Network{}, BindAddr: addr, Identity: identity{p.certificate, p.cluster}, TLS: ca.Peer(p.certificate), Logger: hclog.NewNullLogger(),
+				Network:  bubble.Network{},
+				BindAddr: addr,
+				Identity: identity{p.certificate, p.cluster},
+				TLS:      ca.Peer(p.certificate),
+				Logger:   hclog.NewNullLogger(),
 			}, server)
 			require.NoError(t, err)
 			return l

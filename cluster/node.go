@@ -32,7 +32,8 @@ func (m *Manager) logRemoved() {
 
 func (m *Manager) removedError() error {
 	return fmt.Errorf("this node was removed from cluster %s and does not serve requests; to let it join again, "+
-		"stop it, rename its data directory %s and start it; keep the old directory until you have checked the cluster's data: %w",
+		"stop it, rename its data directory %s and start it; "+
+		"keep the old directory until you have checked the cluster's data: %w",
 		m.store.ClusterID(), m.cfg.DataDir, raftstore.ErrRemoved)
 }
 

@@ -60,7 +60,11 @@ func TestARemovedNodeChangesNothing(t *testing.T) {
 			{"telling a member that it was removed", victim, 105, of, "not_leader"},
 			{"joining for another node", leader, 101, `{"node_id":"other","address":"127.0.0.1:1"}`, "removed"},
 			{"an operator's join of itself", leader, 101, `{"node_id":"removed","address":"127.0.0.1:1"}`, "removed"},
-			{"whether it was removed", leader, 101, `{"node_id":"removed","address":"127.0.0.1:1","rejoin":true,"incarnation":"1","format":1000}`, "you were removed"},
+			{
+				"whether it was removed", leader, 101,
+				`{"node_id":"removed","address":"127.0.0.1:1","rejoin":true,"incarnation":"1","format":1000}`,
+				"you were removed",
+			},
 		} {
 			if got := ask(test.node, test.method, test.request); got != test.want {
 				t.Errorf("%s: %q, want %q", test.what, got, test.want)

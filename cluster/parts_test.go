@@ -138,7 +138,11 @@ func TestRedirectorFollowsOnlyTheMemberItself(t *testing.T) {
 }
 
 func TestLeaderKeepsAMajorityOfAvailableVoters(t *testing.T) {
-	servers := []raftstore.Server{{ID: "old", Address: "old", Voter: true}, {ID: "b", Address: "b", Voter: true}, {ID: "c", Address: "c", Voter: true}}
+	servers := []raftstore.Server{
+		{ID: "old", Address: "old", Voter: true},
+		{ID: "b", Address: "b", Voter: true},
+		{ID: "c", Address: "c", Voter: true},
+	}
 	for _, c := range []struct {
 		name   string
 		voters int
@@ -162,7 +166,11 @@ func TestLeaderKeepsAMajorityOfAvailableVoters(t *testing.T) {
 }
 
 func TestLeaderKeepsTheLastCopyOfTheHistory(t *testing.T) {
-	servers := []raftstore.Server{{ID: "old", Address: "old", Voter: true}, {ID: "b", Address: "b", Voter: true}, {ID: "c", Address: "c", Voter: true}}
+	servers := []raftstore.Server{
+		{ID: "old", Address: "old", Voter: true},
+		{ID: "b", Address: "b", Voter: true},
+		{ID: "c", Address: "c", Voter: true},
+	}
 	fetching := nodeInfo{CopyUnfinished: true, HistoryFetching: true}
 	stalled := nodeInfo{CopyUnfinished: true, QuietOldest: 50}
 	for _, c := range []struct {
@@ -171,10 +179,19 @@ func TestLeaderKeepsTheLastCopyOfTheHistory(t *testing.T) {
 		want  error
 	}{
 		{"one has it", fakePeers{"b": {}, "c": fetching}, nil},
-		{"both have thinned more", fakePeers{"old": {QuietOldest: 10}, "b": {QuietOldest: 50}, "c": {QuietOldest: 60}}, nil},
+		{
+			"both have thinned more",
+			fakePeers{"old": {QuietOldest: 10}, "b": {QuietOldest: 50}, "c": {QuietOldest: 60}}, nil,
+		},
 		{"both copy it", fakePeers{"old": {}, "b": fetching, "c": fetching}, raftstore.ErrNotReady},
-		{"it has older quiet changes", fakePeers{"old": {QuietOldest: 49}, "b": stalled, "c": stalled}, raftstore.ErrNotReady},
-		{"it has only more busy changes", fakePeers{"old": {QuietOldest: 50, HistorySeconds: 9}, "b": stalled, "c": stalled}, nil},
+		{
+			"it has older quiet changes", fakePeers{"old": {QuietOldest: 49}, "b": stalled, "c": stalled},
+			raftstore.ErrNotReady,
+		},
+		{
+			"it has only more busy changes",
+			fakePeers{"old": {QuietOldest: 50, HistorySeconds: 9}, "b": stalled, "c": stalled}, nil,
+		},
 		{"it has diverged", fakePeers{"old": {Diverged: true}, "b": stalled, "c": stalled}, nil},
 	} {
 		e := testEnv(Config{})

@@ -114,7 +114,9 @@ func (p *poller) askServers(ctx context.Context, servers []raftstore.Server) []*
 }
 
 // askSome asks the servers for which pick returns true.
-func (p *poller) askSome(ctx context.Context, servers []raftstore.Server, pick func(raftstore.Server) bool) map[string]nodeInfo {
+func (p *poller) askSome(
+	ctx context.Context, servers []raftstore.Server, pick func(raftstore.Server) bool,
+) map[string]nodeInfo {
 	var picked []raftstore.Server
 	for _, s := range servers {
 		if pick(s) {

@@ -26,7 +26,9 @@ type progress struct {
 // promote gives a vote to joining nodes that have caught up: in one round the node has all entries
 // that this node had applied a round before, and in the next ones it lags by at most maxLag
 // entries. There is no time limit, because a node may be installing a snapshot.
-func (r *reconciler) promote(ctx context.Context, servers []raftstore.Server, records map[string]*record.Member, infos map[string]nodeInfo) error {
+func (r *reconciler) promote(
+	ctx context.Context, servers []raftstore.Server, records map[string]*record.Member, infos map[string]nodeInfo,
+) error {
 	// Each round starts with an empty map, so a node that misses a round counts from zero again.
 	last := r.progress
 	steady := map[string]int{}

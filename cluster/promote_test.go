@@ -35,10 +35,28 @@ func TestAJoinerVotesOnlyWhenItHasCaughtUp(t *testing.T) {
 		prom   int // in which round it gets its vote, if it does
 	}{
 		{name: "keeps up", rounds: []round{{10, 11}, {12, 12}, {13, 13}, {14, 14}}, want: true, prom: 4},
-		{name: "a little behind under load", rounds: []round{{100, 99}, {5000, 200}, {9000, 8800}, {14000, 13500}}, want: true, prom: 4},
-		{name: "installs a snapshot", rounds: []round{{1e6, 3}, {1e6, 3}, {1e6, 3}, {1e6, 3}, {1e6, 3}, {1e6, 3}}, want: true},
-		{name: "falls back before it was steady", rounds: []round{{10, 11}, {11, 11}, {9000, 11}, {9000, 11}, {9000, 9000}, {9000, 9000}}, want: true},
-		{name: "catches up late", rounds: []round{{9000, 1}, {9000, 5000}, {9000, 9001}, {9000, 9001}, {9000, 9001}}, want: true, prom: 5},
+		{
+			name:   "a little behind under load",
+			rounds: []round{{100, 99}, {5000, 200}, {9000, 8800}, {14000, 13500}},
+			want:   true,
+			prom:   4,
+		},
+		{
+			name:   "installs a snapshot",
+			rounds: []round{{1e6, 3}, {1e6, 3}, {1e6, 3}, {1e6, 3}, {1e6, 3}, {1e6, 3}},
+			want:   true,
+		},
+		{
+			name:   "falls back before it was steady",
+			rounds: []round{{10, 11}, {11, 11}, {9000, 11}, {9000, 11}, {9000, 9000}, {9000, 9000}},
+			want:   true,
+		},
+		{
+			name:   "catches up late",
+			rounds: []round{{9000, 1}, {9000, 5000}, {9000, 9001}, {9000, 9001}, {9000, 9001}},
+			want:   true,
+			prom:   5,
+		},
 		{name: "stops responding", rounds: []round{{10, 11}, {11, 11}, {11, 11}, {11, 0}, {11, 0}}, want: true},
 		{name: "shall not vote", rounds: []round{{10, 11}, {11, 11}, {11, 11}, {11, 11}, {11, 11}}},
 	} {

@@ -49,7 +49,8 @@ func (r *reconciler) run(ctx context.Context) {
 			var err error
 			busy, err = r.reconcile(ctx)
 			if err != nil && ctx.Err() == nil {
-				r.notices.log(hclog.Warn, "reconcile", "cannot update the member records or votes; trying again", "error", err)
+				r.notices.log(hclog.Warn, "reconcile",
+					"cannot update the member records or votes; trying again", "error", err)
 			}
 		} else {
 			clear(r.formats) // a member may be started with an earlier version before this node leads again
@@ -105,7 +106,9 @@ func reconciled(servers []raftstore.Server, records map[string]*record.Member) b
 	return len(records) == len(servers)
 }
 
-func (r *reconciler) reconcileMembers(ctx context.Context, servers []raftstore.Server, records map[string]*record.Member) error {
+func (r *reconciler) reconcileMembers(
+	ctx context.Context, servers []raftstore.Server, records map[string]*record.Member,
+) error {
 	// The requests take up to a second, so the lock is taken after them.
 	infos := r.poller.askSome(ctx, servers, func(s raftstore.Server) bool {
 		rec := records[s.ID]
@@ -126,7 +129,9 @@ func (r *reconciler) reconcileMembers(ctx context.Context, servers []raftstore.S
 
 // fixRecords updates the member records from the Raft configuration, which decides who is a member
 // and at which Raft address.
-func (r *reconciler) fixRecords(ctx context.Context, servers []raftstore.Server, records map[string]*record.Member, infos map[string]nodeInfo) error {
+func (r *reconciler) fixRecords(
+	ctx context.Context, servers []raftstore.Server, records map[string]*record.Member, infos map[string]nodeInfo,
+) error {
 	in := map[string]bool{}
 	for _, s := range servers {
 		in[s.ID] = true

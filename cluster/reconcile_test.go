@@ -21,14 +21,21 @@ import (
 func TestACalmLeaderDoesNothing(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		store, err := raftstore.Open(raftstore.Config{
-			NodeID: "a", DataDir: t.TempDir(), BindAddr: "127.0.0.1:0", InMemory: true, Badger: store.DefaultBadgerOptions(),
-			Network: bubble.Network{}, Registerer: prometheus.NewRegistry(), Fatal: func(err error) { panic(err) },
+			NodeID:     "a",
+			DataDir:    t.TempDir(),
+			BindAddr:   "127.0.0.1:0",
+			InMemory:   true,
+			Badger:     store.DefaultBadgerOptions(),
+			Network:    bubble.Network{},
+			Registerer: prometheus.NewRegistry(),
+			Fatal:      func(err error) { panic(err) },
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer store.Close()
-		m := newManager(Config{RaftAddr: store.Addr(), APIAddr: "127.0.0.1:1", BootstrapExpect: 1}, store, transportOf(store))
+		m := newManager(Config{RaftAddr: store.Addr(), APIAddr: "127.0.0.1:1", BootstrapExpect: 1}, store,
+			transportOf(store))
 		m.time.idle = time.Hour
 		var reads atomic.Int64
 		m.members.records = func() (map[string]*record.Member, error) { reads.Add(1); return memberRecords(store) }

@@ -52,7 +52,9 @@ const longestCall = 10 * time.Minute
 
 // register registers this package's methods for calls of other nodes.
 func (m *Manager) register(s *peer.Server) {
-	s.Handle(methodInfo, peer.Small(longestCall), handler(func(context.Context, none) (nodeInfo, error) { return m.poller.ownInfo(), nil }))
+	s.Handle(methodInfo, peer.Small(longestCall), handler(func(context.Context, none) (nodeInfo, error) {
+		return m.poller.ownInfo(), nil
+	}))
 	checked := peer.Small(longestCall)
 	checked.Unguarded = true // ofMembers checks the caller
 	s.Handle(methodJoin, checked, m.ofMembers(handler(leading(m, m.leader.join)), m.joinOfNonMember))
@@ -102,13 +104,19 @@ func (m *Manager) joinOfNonMember(ctx context.Context, from string, body []byte)
 // registerForming registers the methods that nodes call before they share a cluster. A node may
 // only send requests in its own name.
 func (m *Manager) registerForming(s *peer.Server) {
-	s.HandleForming(methodVote, peer.Small(longestCall), forItself(m.bootstrapper.agree, func(r BootstrapRequest) string { return r.From }))
-	s.HandleForming(methodStatus, peer.Small(longestCall), handler(func(context.Context, none) (Status, error) { return m.ownStatus(), nil }))
-	s.HandleForming(methodEnter, peer.Small(longestCall), forItself(byNode(m.join), func(r JoinRequest) string { return r.NodeID }))
+	s.HandleForming(methodVote, peer.Small(longestCall),
+		forItself(m.bootstrapper.agree, func(r BootstrapRequest) string { return r.From }))
+	s.HandleForming(methodStatus, peer.Small(longestCall), handler(func(context.Context, none) (Status, error) {
+		return m.ownStatus(), nil
+	}))
+	s.HandleForming(methodEnter, peer.Small(longestCall),
+		forItself(byNode(m.join), func(r JoinRequest) string { return r.NodeID }))
 }
 
 // byNode refuses a join without a directory id, which would count as the request of an operator.
-func byNode(join func(context.Context, JoinRequest) (JoinResponse, error)) func(context.Context, JoinRequest) (JoinResponse, error) {
+func byNode(
+	join func(context.Context, JoinRequest) (JoinResponse, error),
+) func(context.Context, JoinRequest) (JoinResponse, error) {
 	return func(ctx context.Context, req JoinRequest) (JoinResponse, error) {
 		if req.Incarnation == "" {
 			return JoinResponse{}, &InvalidError{Field: "incarnation", Why: "is empty"}
@@ -123,7 +131,10 @@ func forItself[Req, Resp any](fn func(context.Context, Req) (Resp, error), who f
 		return handler(func(ctx context.Context, req Req) (Resp, error) {
 			if who(req) != from {
 				var none Resp
-				return none, &InvalidError{Field: "node_id", Why: "the request names node " + who(req) + ", and comes from " + from}
+				return none, &InvalidError{
+					Field: "node_id",
+					Why:   "the request names node " + who(req) + ", and comes from " + from,
+				}
 			}
 			return fn(ctx, req)
 		})(ctx, from, body)
@@ -173,7 +184,13 @@ func call[Resp any](ctx context.Context, peers caller, id, addr string, method u
 	return resp, err
 }
 
-func exchange(ctx context.Context, send func(context.Context, string, uint16, []byte) ([]byte, error), addr string, method uint16, req, resp any) error {
+func exchange(
+	ctx context.Context,
+	send func(context.Context, string, uint16, []byte) ([]byte, error),
+	addr string,
+	method uint16,
+	req, resp any,
+) error {
 	body, err := json.Marshal(req)
 	if err != nil {
 		return fmt.Errorf("encoding request: %w", err)

@@ -326,7 +326,11 @@ func TestAProposerKeepsAnAcceptedValue(t *testing.T) {
 		defer net.stop()
 		value := &BootstrapValue{ClusterID: "accepted"}
 		for id, n := range net.nodes {
-			value.Members = append(value.Members, BootstrapMember{ID: id, Address: n.config.RaftAddr, Incarnation: n.store.Incarnation()})
+			value.Members = append(value.Members, BootstrapMember{
+				ID:          id,
+				Address:     n.config.RaftAddr,
+				Incarnation: n.store.Incarnation(),
+			})
 		}
 		for _, id := range []string{"n1", "n2"} {
 			stored, err := openVotes(net.nodes[id].config.DataDir)

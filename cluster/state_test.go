@@ -94,8 +94,12 @@ func TestNonMembersAtAJoinAddress(t *testing.T) {
 			_, _ = w.Write([]byte(`{"node_id":"x"}`))
 		},
 		"not a node": func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("{}")) },
-		"a redirect": func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/elsewhere", http.StatusFound) },
-		"an error":   func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no", http.StatusInternalServerError) },
+		"a redirect": func(w http.ResponseWriter, r *http.Request) {
+			http.Redirect(w, r, "/elsewhere", http.StatusFound)
+		},
+		"an error": func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, "no", http.StatusInternalServerError)
+		},
 	} {
 		ln, err := net.Listen("tcp", testkit.Addr(t)) // no other test takes it after Close
 		if err != nil {
@@ -139,7 +143,10 @@ func TestErrorsKeepTheirMeaningOnTheWire(t *testing.T) {
 func TestKnownAPIsPreferTheLastKnownMembers(t *testing.T) {
 	v, err := openVotes(t.TempDir())
 	require.NoError(t, err)
-	require.NoError(t, v.decide(&BootstrapValue{ClusterID: "c", Members: []BootstrapMember{{ID: "n2", APIAddress: "first:8500"}}}))
+	require.NoError(t, v.decide(&BootstrapValue{
+		ClusterID: "c",
+		Members:   []BootstrapMember{{ID: "n2", APIAddress: "first:8500"}},
+	}))
 	m := &Manager{env: testEnv(Config{}), votes: v}
 	require.Equal(t, []string{"first:8500"}, m.knownAPIs())
 	require.NoError(t, v.remember([]string{"now:8500"}))

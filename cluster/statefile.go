@@ -40,7 +40,8 @@ func loadState(dir string) (stateFile, error) {
 	}
 	if err != nil {
 		// The damaged file may have held a vote.
-		return stateFile{}, fmt.Errorf("reading cluster state: %w: to start as a new node, rename the data directory", err)
+		return stateFile{}, fmt.Errorf("reading cluster state: %w: to start as a new node, rename the data directory",
+			err)
 	}
 	return s, nil
 }

@@ -23,11 +23,21 @@ func (m *Manager) Status(ctx context.Context) Status {
 // ownStatus is Status without the other members.
 func (m *Manager) ownStatus() Status {
 	s := Status{
-		ClusterID: m.store.ClusterID(), NodeID: m.cfg.NodeID, State: m.state(),
-		Term: m.store.Term(), CommitIndex: m.store.CommitIndex(), AppliedIndex: m.store.AppliedIndex(),
-		Address: m.cfg.RaftAddr, APIAddress: m.cfg.APIAddr, Incarnation: m.store.Incarnation(), HasState: m.store.HasState(),
-		BootstrapExpect: m.cfg.BootstrapExpect, TLS: m.cfg.TLS, Version: m.cfg.Version,
-		Format: m.store.Format(), NewestFormat: m.cfg.NewestFormat,
+		ClusterID:       m.store.ClusterID(),
+		NodeID:          m.cfg.NodeID,
+		State:           m.state(),
+		Term:            m.store.Term(),
+		CommitIndex:     m.store.CommitIndex(),
+		AppliedIndex:    m.store.AppliedIndex(),
+		Address:         m.cfg.RaftAddr,
+		APIAddress:      m.cfg.APIAddr,
+		Incarnation:     m.store.Incarnation(),
+		HasState:        m.store.HasState(),
+		BootstrapExpect: m.cfg.BootstrapExpect,
+		TLS:             m.cfg.TLS,
+		Version:         m.cfg.Version,
+		Format:          m.store.Format(),
+		NewestFormat:    m.cfg.NewestFormat,
 	}
 	s.LastLogTerm, s.LastLogIndex = m.store.LastLog()
 	s.LeaderID, s.LeaderAddr, _ = m.store.Leader()

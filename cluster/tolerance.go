@@ -40,17 +40,22 @@ func CheckVoters(peers []Peer) error {
 		case p.Stalled:
 			faults = append(faults, p.ID+" has a disk that hangs or fails: check that disk")
 		case p.Unreachable:
-			faults = append(faults, fmt.Sprintf("%s is unreachable: start it, or remove it with `konsul cluster leave %[1]s`", p.ID))
+			faults = append(faults,
+				fmt.Sprintf("%s is unreachable: start it, or remove it with `konsul cluster leave %[1]s`", p.ID))
 		case p.Healthy && p.Behind:
-			faults = append(faults, p.ID+" is far behind the leader: wait until it has caught up, or check its network and disk")
+			faults = append(faults,
+				p.ID+" is far behind the leader: wait until it has caught up, or check its network and disk")
 		default:
-			faults = append(faults, fmt.Sprintf("%s does not follow the leader: see `konsul cluster status --http-addr %s`", p.ID, p.APIAddress))
+			faults = append(faults,
+				fmt.Sprintf("%s does not follow the leader: see `konsul cluster status --http-addr %s`",
+					p.ID, p.APIAddress))
 		}
 	}
 	if len(faults) == 0 {
 		return nil
 	}
-	return fmt.Errorf("not all voters are available, and the failure tolerance is %d; %s", FailureTolerance(peers), strings.Join(faults, "; "))
+	return fmt.Errorf("not all voters are available, and the failure tolerance is %d; %s",
+		FailureTolerance(peers), strings.Join(faults, "; "))
 }
 
 // markBehind marks the members that are far behind: they have not kept up with the leader for

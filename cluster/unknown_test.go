@@ -22,7 +22,8 @@ func TestUnknownWinsBetweenNodes(t *testing.T) {
 		refusals = append(refusals, c.err)
 	}
 	for _, refusal := range refusals {
-		require.Equal(t, "outcome_unknown", toWire(errors.Join(refusal, raftstore.ErrOutcomeUnknown)).Code, "with %q", refusal)
+		require.Equal(t, "outcome_unknown", toWire(errors.Join(refusal, raftstore.ErrOutcomeUnknown)).Code,
+			"with %q", refusal)
 	}
 }
 
@@ -57,7 +58,8 @@ func TestALeaderThatHasNotBegunAnOperationIsAskedAgain(t *testing.T) {
 // An error without a code would reach the client of another node as a 500.
 func TestEveryRefusalOfTheStoreCrossesNodes(t *testing.T) {
 	for _, refusal := range []error{
-		raftstore.ErrNoLeader, raftstore.ErrNotLeader, raftstore.ErrNotReady, raftstore.ErrOverloaded, raftstore.ErrShuttingDown,
+		raftstore.ErrNoLeader, raftstore.ErrNotLeader, raftstore.ErrNotReady, raftstore.ErrOverloaded,
+		raftstore.ErrShuttingDown,
 		raftstore.ErrDiskFull, raftstore.ErrWrongCluster, raftstore.ErrRemoved, raftstore.ErrNotMember,
 	} {
 		wire := toWire(refusal)

@@ -31,9 +31,27 @@ type hostHandlers struct {
 func HostRoutes(svc *service.Service, datacenter, dnsDomain string) []api.Route {
 	h := hostHandlers{catalog.NewServer(svc), datacenter, dnsDomain}
 	return []api.Route{
-		{Method: http.MethodPut, Pattern: "/hosts/{name}", Serve: h.renew, Permission: permission.OnNamed(acl.Hosts, acl.Write), Separate: true},
-		{Method: http.MethodPost, Pattern: "/hosts/{name}/changes", Serve: h.change, Permission: permission.OnEach(acl.Write, acl.Hosts, acl.Services), Separate: true},
-		{Method: http.MethodPost, Pattern: "/hosts/{name}/leave", Serve: h.leave, Permission: permission.OnNamed(acl.Hosts, acl.Write), Separate: true},
+		{
+			Method:     http.MethodPut,
+			Pattern:    "/hosts/{name}",
+			Serve:      h.renew,
+			Permission: permission.OnNamed(acl.Hosts, acl.Write),
+			Separate:   true,
+		},
+		{
+			Method:     http.MethodPost,
+			Pattern:    "/hosts/{name}/changes",
+			Serve:      h.change,
+			Permission: permission.OnEach(acl.Write, acl.Hosts, acl.Services),
+			Separate:   true,
+		},
+		{
+			Method:     http.MethodPost,
+			Pattern:    "/hosts/{name}/leave",
+			Serve:      h.leave,
+			Permission: permission.OnNamed(acl.Hosts, acl.Write),
+			Separate:   true,
+		},
 	}
 }
 
@@ -58,7 +76,11 @@ func (h hostHandlers) leave(r *api.Request) error {
 	return respond(r, struct{}{}, h.catalog.LeaveHost(r.Context(), r.Caller(), name, in))
 }
 
-var hostChangeLimits = jsonbody.Limits{Subject: "change", Bytes: 2 * registry.MaxRegistrationBody, Elements: registry.ListLimit("tags")}
+var hostChangeLimits = jsonbody.Limits{
+	Subject:  "change",
+	Bytes:    2 * registry.MaxRegistrationBody,
+	Elements: registry.ListLimit("tags"),
+}
 
 func (h hostHandlers) change(r *api.Request) error {
 	var in hostapi.HostChange
@@ -66,9 +88,16 @@ func (h hostHandlers) change(r *api.Request) error {
 	if err := readBody(r, hostChangeLimits, &in); err != nil {
 		return err
 	}
-	change := catalog.HostChange{ID: in.ID, RemoveInstance: in.RemoveInstance, RemoveCheck: in.RemoveCheck, KeepTags: in.KeepTags, Failed: in.Failed}
+	change := catalog.HostChange{
+		ID:             in.ID,
+		RemoveInstance: in.RemoveInstance,
+		RemoveCheck:    in.RemoveCheck,
+		KeepTags:       in.KeepTags,
+		Failed:         in.Failed,
+	}
 	var err error
-	switch given := min(len(in.Instance), 1) + min(len(in.Check), 1) + min(len(in.RemoveInstance), 1) + min(len(in.RemoveCheck), 1); {
+	switch given := min(len(in.Instance), 1) + min(len(in.Check), 1) + min(len(in.RemoveInstance), 1) +
+		min(len(in.RemoveCheck), 1); {
 	case given != 1:
 		return apierror.BadRequest("a change has exactly one of instance, check, remove_instance and remove_check")
 	case in.Instance != nil:

@@ -15,7 +15,9 @@ import (
 // authorized reports whether the identity in a header is unchanged in the state before the entry,
 // and has not expired at the entry's time. It also returns the name of the token. decoded is nil,
 // or has the tokens and policies of exactly that state. It only saves the time to read them.
-func authorized(h *command.Header, state keys.Getter, decoded *acl.State, now func() (int64, error)) (name string, ok bool, err error) {
+func authorized(
+	h *command.Header, state keys.Getter, decoded *acl.State, now func() (int64, error),
+) (name string, ok bool, err error) {
 	if !h.DependsOnToken() {
 		return "", true, nil
 	}

@@ -50,7 +50,13 @@ func TestEntriesDependOnTheirToken(t *testing.T) {
 			who = state.Of(state.Tokens[id])
 		}
 		put := &command.Txn{Then: []*command.Op{{Kind: command.Op_SET, Key: []byte("k")}}}
-		return fsmtest.Command{Type: command.Type_TYPE_TXN, Message: put, Key: fmt.Sprint(len(logs)), Token: id, TokenVersion: who.Version}
+		return fsmtest.Command{
+			Type:         command.Type_TYPE_TXN,
+			Message:      put,
+			Key:          fmt.Sprint(len(logs)),
+			Token:        id,
+			TokenVersion: who.Version,
+		}
 	}
 	ends := func(id string, revoke func()) {
 		t.Helper()

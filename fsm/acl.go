@@ -384,7 +384,12 @@ func bootstrapACL(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result
 		}
 	}
 	all.Bootstrapped = true
-	return addToken(tx, all, m, &record.AclToken{Name: m.TokenName(), Description: m.Description, Sha256: m.Sha256, Policies: []string{acl.Management}})
+	return addToken(tx, all, m, &record.AclToken{
+		Name:        m.TokenName(),
+		Description: m.Description,
+		Sha256:      m.Sha256,
+		Policies:    []string{acl.Management},
+	})
 }
 
 // resetACL allows one more bootstrap. The id makes a repeated reset harmless.

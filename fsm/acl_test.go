@@ -143,7 +143,8 @@ func TestPermissionsFollowPoliciesAndTokens(t *testing.T) {
 	mustAllow(t, m, 1, "t", "app/x", acl.Write, false)
 	mustCode(t, access(m, 1, &command.Acl{Step: command.Acl_DELETE_POLICY, Id: "app"}), command.Result_ACL_IN_USE, "t")
 	other := sha256.Sum256([]byte("other"))
-	mustCode(t, access(m, 1, &command.Acl{Step: command.Acl_ROTATE_TOKEN, Id: "t", Sha256: other[:]}), command.Result_OK, "")
+	mustCode(t, access(m, 1, &command.Acl{Step: command.Acl_ROTATE_TOKEN, Id: "t", Sha256: other[:]}),
+		command.Result_OK, "")
 	mustAllow(t, m, 1, "t", "app/x", acl.Read, false)
 	mustAllow(t, m, 1, "other", "app/x", acl.Read, true)
 	mustAllow(t, m, 1, "", "app/x", acl.Read, false)
@@ -231,7 +232,8 @@ func TestTheFirstTokenIsCreatedOnce(t *testing.T) {
 	mustCode(t, access(m, 1, first("a")), command.Result_OK, "") // the proposer did not get the answer
 	mustAllow(t, m, 1, "a", "k", acl.Write, true)
 	mustCode(t, access(m, 1, first("b")), command.Result_ACL_BOOTSTRAPPED, "")
-	mustCode(t, access(m, 1, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: "a"}), command.Result_OK, "") // the last one
+	// the last one
+	mustCode(t, access(m, 1, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: "a"}), command.Result_OK, "")
 	mustCode(t, access(m, 1, first("b")), command.Result_ACL_BOOTSTRAPPED, "")
 	reset("r")
 	mustCode(t, access(m, 1, first("b")), command.Result_OK, "")
@@ -264,7 +266,8 @@ func TestLimitsOfPoliciesAndTokens(t *testing.T) {
 			t.Errorf("one too many: %v", last)
 		}
 	}
-	if policies[command.MaxPolicies-1].Code != command.Result_OK || tokens[command.MaxTokens-1].Code != command.Result_OK {
+	if policies[command.MaxPolicies-1].Code != command.Result_OK ||
+		tokens[command.MaxTokens-1].Code != command.Result_OK {
 		t.Error("the last one within the limit was refused")
 	}
 	mustCode(t, access(m, 1, policyOf("0", `{"acl":"read"}`)), command.Result_OK, "") // replaced
@@ -336,7 +339,8 @@ func TestRestoreAndTokens(t *testing.T) {
 		want := map[bool]int{false: 1, true: 0}[withACL] // tokens that never expire
 		m.Tick(5 * time.Hour)
 		if state, _ := m.ACL(); len(state.Tokens) != want || len(state.Policies) != 1 {
-			t.Errorf("with_acl %v: after all have expired there are %d tokens and %d policies", withACL, len(state.Tokens), len(state.Policies))
+			t.Errorf("with_acl %v: after all have expired there are %d tokens and %d policies",
+				withACL, len(state.Tokens), len(state.Policies))
 		}
 	}
 }

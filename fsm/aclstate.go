@@ -107,7 +107,11 @@ func (a *aclState) load() error {
 		return fmt.Errorf("reading policies and tokens: %w", err)
 	}
 	defer view.Close()
-	next := &aclRecords{Policies: map[string]*acl.Policy{}, Tokens: map[string]*acl.Token{}, LoginRules: map[string]*acl.LoginRule{}}
+	next := &aclRecords{
+		Policies:   map[string]*acl.Policy{},
+		Tokens:     map[string]*acl.Token{},
+		LoginRules: map[string]*acl.LoginRule{},
+	}
 	if err := view.Scan(keys.ACLKey(), nil, next.set); err != nil {
 		return fmt.Errorf("reading policies and tokens: %w", err)
 	}
@@ -199,7 +203,9 @@ type aclRecords acl.Records
 func newACLRecords(from *acl.State) *aclRecords {
 	return &aclRecords{
 		Bootstrapped: from.Bootstrapped,
-		Policies:     maps.Clone(from.Policies), Tokens: maps.Clone(from.Tokens), LoginRules: maps.Clone(from.LoginRules),
+		Policies:     maps.Clone(from.Policies),
+		Tokens:       maps.Clone(from.Tokens),
+		LoginRules:   maps.Clone(from.LoginRules),
 	}
 }
 

@@ -19,7 +19,9 @@ import (
 // changes after that index, deletions included. Writes continue. Errors: those of CheckSince,
 // before anything is written. begin, if not nil, is called with the header before the first write.
 // Nothing is durable on return.
-func (f *FSM) Backup(ctx context.Context, w io.Writer, since uint64, begin func(snapshot.Header)) (snapshot.Header, snapshot.Footer, error) {
+func (f *FSM) Backup(
+	ctx context.Context, w io.Writer, since uint64, begin func(snapshot.Header),
+) (snapshot.Header, snapshot.Footer, error) {
 	s, err := f.Snapshot()
 	if err != nil {
 		return snapshot.Header{}, snapshot.Footer{}, err
@@ -77,7 +79,9 @@ func (f *FSM) BackupAt(ctx context.Context, w io.Writer, h snapshot.Header) erro
 	return err
 }
 
-func (f *FSM) stream(ctx context.Context, w io.Writer, view *mvcc.SnapshotView, h snapshot.Header) (snapshot.Footer, error) {
+func (f *FSM) stream(
+	ctx context.Context, w io.Writer, view *mvcc.SnapshotView, h snapshot.Header,
+) (snapshot.Footer, error) {
 	// The stream ends when ctx ends or the state machine closes.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -104,7 +108,8 @@ func (f *FSM) LastChange() uint64 {
 // f.mu is held.
 func (f *FSM) noteChanges(changes []history.Change) {
 	for _, c := range changes {
-		if !bytes.Equal(c.Key, keys.TimeKey()) && !bytes.Equal(c.Key, keys.BackupsKey()) && !bytes.Equal(c.Key, keys.AnnotationKey()) {
+		if !bytes.Equal(c.Key, keys.TimeKey()) && !bytes.Equal(c.Key, keys.BackupsKey()) &&
+			!bytes.Equal(c.Key, keys.AnnotationKey()) {
 			f.changed = max(f.changed, f.applied)
 			return
 		}
@@ -119,7 +124,8 @@ func (f *FSM) CheckSince(since, index uint64) error {
 	case since > index:
 		return &mvcc.FutureIndexError{Newest: index}
 	case since < oldest:
-		return fmt.Errorf("an increment since index %d is no longer possible, take a full backup: %w", since, &mvcc.CompactedError{Oldest: oldest})
+		return fmt.Errorf("an increment since index %d is no longer possible, take a full backup: %w",
+			since, &mvcc.CompactedError{Oldest: oldest})
 	}
 	return nil
 }

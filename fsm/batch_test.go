@@ -24,14 +24,28 @@ func batch(m *Machine, b *command.Batch) *command.Result {
 
 func TestABatchIsOneEntry(t *testing.T) {
 	m := New(t)
-	web := &record.Service{Name: "web", Id: "a:1", Node: "db 1", Checks: []*record.Check{{Id: "service:a:1", Kind: record.Check_PASSIVE}}}
+	web := &record.Service{
+		Name:   "web",
+		Id:     "a:1",
+		Node:   "db 1",
+		Checks: []*record.Check{{Id: "service:a:1", Kind: record.Check_PASSIVE}},
+	}
 	res := batch(m, &command.Batch{Parts: []*command.Part{
 		{NodeSet: &record.Node{Id: "db 1", Name: "db 1", Address: "10.0.0.1"}},
 		{ServiceSet: web},
-		{CheckUpdate: &command.CheckUpdate{Service: "web", Instance: "a:1", Id: "service:a:1", Status: record.Status_PASSING, Output: "up"}},
+		{
+			CheckUpdate: &command.CheckUpdate{
+				Service:  "web",
+				Instance: "a:1",
+				Id:       "service:a:1",
+				Status:   record.Status_PASSING,
+				Output:   "up",
+			},
+		},
 		{Txn: &command.Txn{Then: []*command.Op{Set("k", "v")}}},
 	}})
-	if res.Code != command.Result_OK || !res.Succeeded || len(res.Parts) != 4 || res.Parts[3].Results[0].ModifyIndex != res.Index {
+	if res.Code != command.Result_OK || !res.Succeeded || len(res.Parts) != 4 ||
+		res.Parts[3].Results[0].ModifyIndex != res.Index {
 		t.Fatalf("answered %v", res)
 	}
 	all := instances(t, m, "web")
@@ -51,15 +65,34 @@ func TestARefusedBatchChangesNothing(t *testing.T) {
 	}{
 		"a command": {&command.Batch{Parts: []*command.Part{set, {NodeDelete: &command.NodeDelete{Id: "none"}}}},
 			&command.Result{Code: command.Result_NODE_NOT_FOUND, FailedOp: 1}},
-		"an operation on a key": {&command.Batch{Parts: []*command.Part{set, {Txn: &command.Txn{Then: []*command.Op{Set("k", "v"), CAS(Set("l", "v"), 7)}}}}},
-			&command.Result{Code: command.Result_CAS_CONFLICT, FailedOp: 1}},
+		"an operation on a key": {
+			&command.Batch{
+				Parts: []*command.Part{
+					set, {Txn: &command.Txn{Then: []*command.Op{Set("k", "v"), CAS(Set("l", "v"), 7)}}},
+				},
+			},
+			&command.Result{Code: command.Result_CAS_CONFLICT, FailedOp: 1},
+		},
 		"a comparison": {&command.Batch{Parts: []*command.Part{set, {Txn: &command.Txn{Compare: []*command.Compare{
 			{Key: []byte("k"), Target: command.Compare_EXISTS, Operator: command.Compare_EQUAL, Exists: true}}}}}},
 			&command.Result{Code: command.Result_CAS_CONFLICT, FailedOp: 1}},
-		"an instance that changed": {&command.Batch{Expect: []*command.Expect{{Service: "web", Instance: "a", ModifyIndex: created + 1}}, Parts: []*command.Part{set}},
-			&command.Result{Code: command.Result_CAS_CONFLICT, ModifyIndex: created, Exists: true}},
-		"a node that does not exist": {&command.Batch{Expect: []*command.Expect{{Service: "web", Instance: "a", ModifyIndex: created}, {Node: "n", ModifyIndex: 3}}, Parts: []*command.Part{set}},
-			&command.Result{Code: command.Result_CAS_CONFLICT, FailedOp: 1}},
+		"an instance that changed": {
+			&command.Batch{
+				Expect: []*command.Expect{{Service: "web", Instance: "a", ModifyIndex: created + 1}},
+				Parts:  []*command.Part{set},
+			},
+			&command.Result{Code: command.Result_CAS_CONFLICT, ModifyIndex: created, Exists: true},
+		},
+		"a node that does not exist": {
+			&command.Batch{
+				Expect: []*command.Expect{
+					{Service: "web", Instance: "a", ModifyIndex: created},
+					{Node: "n", ModifyIndex: 3},
+				},
+				Parts: []*command.Part{set},
+			},
+			&command.Result{Code: command.Result_CAS_CONFLICT, FailedOp: 1},
+		},
 	} {
 		res := batch(m, c.b)
 		res.Parts, res.Index = nil, 0
@@ -82,7 +115,8 @@ func TestTheNewestUserEventsAreKept(t *testing.T) {
 	require.NoError(t, err)
 	defer v.Close()
 	all, err := v.UserEvents(new(registry.EventCache), "n1")
-	if err != nil || len(all) != command.MaxUserEvents || all[0].Id != fmt.Sprint(more) || all[len(all)-1].Id != fmt.Sprint(command.MaxUserEvents+more-1) {
+	if err != nil || len(all) != command.MaxUserEvents || all[0].Id != fmt.Sprint(more) ||
+		all[len(all)-1].Id != fmt.Sprint(command.MaxUserEvents+more-1) {
 		t.Fatalf("%d events, %v", len(all), err)
 	}
 }

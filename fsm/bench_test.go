@@ -69,7 +69,10 @@ func BenchmarkApplyWatched(b *testing.B) {
 					b.Fatal(err)
 				}
 			}
-			data := MustEncode(b, Command{Type: command.Type_TYPE_TXN, Message: &command.Txn{Then: []*command.Op{Set("key", "value")}}})
+			data := MustEncode(b, Command{
+				Type:    command.Type_TYPE_TXN,
+				Message: &command.Txn{Then: []*command.Op{Set("key", "value")}},
+			})
 			b.ReportAllocs()
 			b.ResetTimer()
 			for i := range b.N {
@@ -122,8 +125,17 @@ func BenchmarkHeartbeat(b *testing.B) {
 	for i := range beats {
 		id := fmt.Sprintf("web-%05d", i)
 		m.Apply(entry(MustEncode(b, Command{Type: command.Type_TYPE_SERVICE_SET, Message: &record.Service{
-			Name: "web", Id: id, Node: "n1", Address: "10.0.0.1", Port: 80, Tags: []string{"a"}, Ttl: int64(10 * time.Second)}})))
-		beats[i] = MustEncode(b, Command{Type: command.Type_TYPE_HEARTBEAT, Message: &command.Heartbeat{Name: "web", Id: id}})
+			Name:    "web",
+			Id:      id,
+			Node:    "n1",
+			Address: "10.0.0.1",
+			Port:    80,
+			Tags:    []string{"a"},
+			Ttl:     int64(10 * time.Second)}})))
+		beats[i] = MustEncode(b, Command{
+			Type:    command.Type_TYPE_HEARTBEAT,
+			Message: &command.Heartbeat{Name: "web", Id: id},
+		})
 		now += int64(3*time.Second) / services
 	}
 	tick := MustEncode(b, Command{Type: command.Type_TYPE_TICK, Message: &command.Tick{}})
@@ -161,13 +173,20 @@ func BenchmarkExpiry(b *testing.B) {
 	index, now := uint64(0), int64(time.Second)
 	apply := func(c Command) *command.Result {
 		index++
-		return m.Apply(&raft.Log{Index: index, Data: MustEncode(b, c), Extensions: command.Stamp{Cluster: now}.Encode()}).(*command.Result)
+		return m.Apply(&raft.Log{
+			Index:      index,
+			Data:       MustEncode(b, c),
+			Extensions: command.Stamp{Cluster: now}.Encode(),
+		}).(*command.Result)
 	}
 	var worst time.Duration
 	for n := 0; n < b.N; n += services {
 		b.StopTimer()
 		for i := range services {
-			apply(Command{Type: command.Type_TYPE_SERVICE_SET, Message: &record.Service{Name: "web", Id: fmt.Sprint(i), Ttl: int64(10 * time.Second)}})
+			apply(Command{
+				Type:    command.Type_TYPE_SERVICE_SET,
+				Message: &record.Service{Name: "web", Id: fmt.Sprint(i), Ttl: int64(10 * time.Second)},
+			})
 		}
 		now += int64(time.Minute)
 		b.StartTimer()

@@ -50,7 +50,12 @@ var (
 	ofOne = bounds{records: 8, writes: 16 << 10, memory: 4 << 20, result: 256}
 	// ofService is for entries that change an instance, its checks and their
 	// leases.
-	ofService = bounds{records: 4 + 4*(command.MaxChecks+1), writes: 4 * command.MaxServiceBytes, memory: 8 << 20, result: 256}
+	ofService = bounds{
+		records: 4 + 4*(command.MaxChecks+1),
+		writes:  4 * command.MaxServiceBytes,
+		memory:  8 << 20,
+		result:  256,
+	}
 	// ofMany is for entries that end many records: MaxExpiriesPerTick of them, each with its
 	// leases, or as many as exceed MaxStoredBytes.
 	ofMany = bounds{
@@ -68,20 +73,38 @@ var (
 	ofNode = bounds{records: 3, writes: 4 * command.MaxServiceBytes, memory: 8 << 20, result: 256}
 	// ofBatch is for one transaction and instances of services, in one entry.
 	ofBatch = bounds{
-		records: ofTxn.records + command.MaxParts*ofService.records, writes: ofTxn.writes + command.MaxParts*ofService.writes,
-		memory: 2 * ofTxn.memory, result: ofTxn.result + 256*command.MaxParts,
+		records: ofTxn.records + command.MaxParts*ofService.records,
+		writes:  ofTxn.writes + command.MaxParts*ofService.writes,
+		memory:  2 * ofTxn.memory,
+		result:  ofTxn.result + 256*command.MaxParts,
 	}
 	// ofDrop is for the lists of dropped prefixes and of log events, and the records of deletions.
-	ofDrop = bounds{records: ofOne.records, writes: (command.MaxDroppedPrefixes + record.MaxLogEvents + 16) * command.MaxKeyLen, memory: 16 << 20, result: ofOne.result}
+	ofDrop = bounds{
+		records: ofOne.records,
+		writes:  (command.MaxDroppedPrefixes + record.MaxLogEvents + 16) * command.MaxKeyLen,
+		memory:  16 << 20,
+		result:  ofOne.result,
+	}
 	// ofUserEvent is for an event with its recipients, which take 8 bytes each.
-	ofUserEvent = bounds{records: ofOne.records, writes: ofOne.writes + 8*command.MaxEventRecipients, memory: ofOne.memory, result: ofOne.result}
+	ofUserEvent = bounds{
+		records: ofOne.records,
+		writes:  ofOne.writes + 8*command.MaxEventRecipients,
+		memory:  ofOne.memory,
+		result:  ofOne.result,
+	}
 	// ofACL is for changes of policies, tokens and login rules. They may read all tokens, and the
 	// change of a login rule removes the rule's tokens with their deadlines.
-	ofACL = bounds{records: 8 + 2*command.MaxTokens + 2*acl.MaxDenied, writes: 2*command.MaxRulesBytes + 128*command.MaxTokens, memory: 256 << 20, result: 512}
+	ofACL = bounds{
+		records: 8 + 2*command.MaxTokens + 2*acl.MaxDenied,
+		writes:  2*command.MaxRulesBytes + 128*command.MaxTokens,
+		memory:  256 << 20,
+		result:  512,
+	}
 
 	ofRestore = bounds{
 		records: 2, writes: command.MaxEntryBytes, memory: 8 << 20, result: 256,
-		except: "COMMIT writes an engine of the backup's size, a block at a time; BEGIN and ABORT delete a record for each 512 KiB of the last one",
+		except: "COMMIT writes an engine of the backup's size, a block at a time; " +
+			"BEGIN and ABORT delete a record for each 512 KiB of the last one",
 	}
 )
 
@@ -117,7 +140,12 @@ var allBounds = map[command.Type]bounds{
 func largestService(id string) *record.Service {
 	m := &record.Service{Name: "web", Id: id, Ttl: int64(time.Minute)}
 	for i := range command.MaxChecks {
-		m.Checks = append(m.Checks, &record.Check{Id: fmt.Sprint(i), Kind: record.Check_TTL, Ttl: int64(time.Minute), Status: record.Status_PASSING})
+		m.Checks = append(m.Checks, &record.Check{
+			Id:     fmt.Sprint(i),
+			Kind:   record.Check_TTL,
+			Ttl:    int64(time.Minute),
+			Status: record.Status_PASSING,
+		})
 	}
 	m.Data = make([]byte, command.MaxServiceBytes-2048)
 	return m
@@ -125,7 +153,12 @@ func largestService(id string) *record.Service {
 
 func largestPolicy(name string) *command.Acl {
 	rules := `{"keys":{"` + strings.Repeat("k", command.MaxRulesBytes-20) + `":"read"}}`
-	return &command.Acl{Step: command.Acl_SET_POLICY, Id: name, Description: strings.Repeat("d", command.MaxDescriptionLen), Rules: rules}
+	return &command.Acl{
+		Step:        command.Acl_SET_POLICY,
+		Id:          name,
+		Description: strings.Repeat("d", command.MaxDescriptionLen),
+		Rules:       rules,
+	}
 }
 
 // manyServices registers more instances than one entry may end.
@@ -176,7 +209,10 @@ var heavy = map[command.Type][]struct {
 			}
 			return parts
 		}()}},
-		{setLargest, &command.Bulk{Parts: append([]*command.Txn{txnOf(Set("k", "v"))}, comparesOfLargest(command.MaxOps-1)...)}},
+		{
+			setLargest,
+			&command.Bulk{Parts: append([]*command.Txn{txnOf(Set("k", "v"))}, comparesOfLargest(command.MaxOps-1)...)},
+		},
 	},
 	command.Type_TYPE_TICK: {
 		{func(m *Machine) { manyServices(m) }, &command.Tick{}},
@@ -189,22 +225,59 @@ var heavy = map[command.Type][]struct {
 		holdLarge(m, &command.SessionCreate{Id: "s", LockDelay: int64(time.Minute)}, 20)
 	}, &command.SessionDestroy{Id: "s"}}},
 	command.Type_TYPE_LOCK_DELAY_END: {{manyDelays, &command.LockDelayEnd{Prefix: true}}},
-	command.Type_TYPE_SERVICE_SET:    {{func(m *Machine) { m.At(1, command.Type_TYPE_SERVICE_SET, largestService("a")) }, largestService("a")}},
+	command.Type_TYPE_SERVICE_SET: {
+		{func(m *Machine) { m.At(1, command.Type_TYPE_SERVICE_SET, largestService("a")) }, largestService("a")},
+	},
 	command.Type_TYPE_CHECK_UPDATE: {{func(m *Machine) { m.At(1, command.Type_TYPE_SERVICE_SET, largestService("a")) },
-		&command.CheckUpdate{Service: "web", Instance: "a", Id: "1", Status: record.Status_WARNING, Output: strings.Repeat("o", command.MaxCheckOutput)}}},
-	command.Type_TYPE_HEARTBEAT: {{func(m *Machine) { m.At(1, command.Type_TYPE_SERVICE_SET, largestService("a")) }, &command.Heartbeat{Name: "web", Id: "a"}}},
-	command.Type_TYPE_CHECK_SET: {{m: &command.CheckSet{Node: "n", Check: &record.Check{Id: "c", Kind: record.Check_HTTP, Interval: int64(time.Second), Timeout: int64(time.Second),
-		Target: "http://h/" + strings.Repeat("p", command.MaxTargetLen-9)}}}},
+		&command.CheckUpdate{
+			Service:  "web",
+			Instance: "a",
+			Id:       "1",
+			Status:   record.Status_WARNING,
+			Output:   strings.Repeat("o", command.MaxCheckOutput),
+		}}},
+	command.Type_TYPE_HEARTBEAT: {
+		{
+			func(m *Machine) { m.At(1, command.Type_TYPE_SERVICE_SET, largestService("a")) },
+			&command.Heartbeat{Name: "web", Id: "a"},
+		},
+	},
+	command.Type_TYPE_CHECK_SET: {
+		{
+			m: &command.CheckSet{
+				Node: "n",
+				Check: &record.Check{
+					Id:       "c",
+					Kind:     record.Check_HTTP,
+					Interval: int64(time.Second),
+					Timeout:  int64(time.Second),
+					Target:   "http://h/" + strings.Repeat("p", command.MaxTargetLen-9),
+				},
+			},
+		},
+	},
 	command.Type_TYPE_CHECK_DELETE: {{func(m *Machine) {
-		m.At(1, command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "n", Check: &record.Check{Id: "c", Kind: record.Check_TTL, Ttl: int64(time.Second), Status: record.Status_PASSING}})
+		m.At(1, command.Type_TYPE_CHECK_SET, &command.CheckSet{
+			Node: "n",
+			Check: &record.Check{
+				Id:     "c",
+				Kind:   record.Check_TTL,
+				Ttl:    int64(time.Second),
+				Status: record.Status_PASSING,
+			},
+		})
 	}, &command.CheckDelete{Node: "n", Id: "c"}}},
-	command.Type_TYPE_SESSION_CREATE: {{m: &command.SessionCreate{Id: strings.Repeat("s", command.MaxNameLen), Ttl: int64(time.Second)}}},
+	command.Type_TYPE_SESSION_CREATE: {
+		{m: &command.SessionCreate{Id: strings.Repeat("s", command.MaxNameLen), Ttl: int64(time.Second)}},
+	},
 	command.Type_TYPE_SESSION_RENEW: {{func(m *Machine) {
 		session(m, 1, &command.SessionCreate{Id: "s", Ttl: int64(time.Second)})
 	},
 		&command.SessionRenew{Id: "s"}}},
-	command.Type_TYPE_CLUSTER_INIT:  {{m: &command.ClusterInit{ClusterId: strings.Repeat("c", command.MaxNodeIDLen)}}},
-	command.Type_TYPE_MEMBER_SET:    {{m: &command.MemberSet{Id: "n", RaftAddress: strings.Repeat("a", command.MaxAddressLen)}}},
+	command.Type_TYPE_CLUSTER_INIT: {{m: &command.ClusterInit{ClusterId: strings.Repeat("c", command.MaxNodeIDLen)}}},
+	command.Type_TYPE_MEMBER_SET: {
+		{m: &command.MemberSet{Id: "n", RaftAddress: strings.Repeat("a", command.MaxAddressLen)}},
+	},
 	command.Type_TYPE_MEMBER_REMOVE: {{m: &command.MemberRemove{Id: "n"}}},
 	command.Type_TYPE_FORMAT_RAISE:  {{m: &command.FormatRaise{Format: logformat.Newest}}},
 	command.Type_TYPE_BACKUP_MARKER: {{func(m *Machine) { m.Txn(Set("k", "v")) }, &command.BackupMarker{Full: 1}}},
@@ -221,7 +294,10 @@ var heavy = map[command.Type][]struct {
 			tokens := testkit.Size(100, command.MaxTokens) // their number affects only the memory
 			applyAll(m, tokens, func(i int) *command.Acl { return tokenOf(fmt.Sprint(i), 0, names...) })
 		}, &command.Acl{Step: command.Acl_DELETE_POLICY, Id: "p"}},
-		{func(m *Machine) { manyLogins(m, testkit.Size(100, command.MaxTokens/2)) }, LoginRule("ci", "b", acl.ReadOnly)},
+		{
+			func(m *Machine) { manyLogins(m, testkit.Size(100, command.MaxTokens/2)) },
+			LoginRule("ci", "b", acl.ReadOnly),
+		},
 	},
 	command.Type_TYPE_BATCH: {
 		{m: &command.Batch{Parts: func() (parts []*command.Part) { // the most instances and checks
@@ -241,14 +317,34 @@ var heavy = map[command.Type][]struct {
 	},
 	command.Type_TYPE_NODE_SET: {{m: &record.Node{Id: "n", Name: "n", Meta: func() (meta []*record.Pair) {
 		for i := range command.MaxMeta {
-			meta = append(meta, &record.Pair{Key: fmt.Sprintf("%0*d", command.MaxMetaKeyLen, i), Value: strings.Repeat("v", command.MaxMetaValueLen)})
+			meta = append(meta, &record.Pair{
+				Key:   fmt.Sprintf("%0*d", command.MaxMetaKeyLen, i),
+				Value: strings.Repeat("v", command.MaxMetaValueLen),
+			})
 		}
 		return meta
 	}()}}},
-	command.Type_TYPE_NODE_DELETE: {{func(m *Machine) { m.At(1, command.Type_TYPE_NODE_SET, &record.Node{Id: "n", Name: "n"}) }, &command.NodeDelete{Id: "n"}}},
-	command.Type_TYPE_USER_EVENT:  {{m: &command.UserEvent{Id: "e", Name: "e", Payload: make([]byte, command.MaxEventPayload), Recipients: make([]uint64, command.MaxEventRecipients)}}},
+	command.Type_TYPE_NODE_DELETE: {
+		{
+			func(m *Machine) { m.At(1, command.Type_TYPE_NODE_SET, &record.Node{Id: "n", Name: "n"}) },
+			&command.NodeDelete{Id: "n"},
+		},
+	},
+	command.Type_TYPE_USER_EVENT: {
+		{
+			m: &command.UserEvent{
+				Id:         "e",
+				Name:       "e",
+				Payload:    make([]byte, command.MaxEventPayload),
+				Recipients: make([]uint64, command.MaxEventRecipients),
+			},
+		},
+	},
 	command.Type_TYPE_RESTORE: {{func(m *Machine) {
-		m.Do(Command{Type: command.Type_TYPE_RESTORE, Message: &command.Restore{Step: command.Restore_BEGIN, Id: "r", Node: "n"}})
+		m.Do(Command{
+			Type:    command.Type_TYPE_RESTORE,
+			Message: &command.Restore{Step: command.Restore_BEGIN, Id: "r", Node: "n"},
+		})
 	}, &command.Restore{Step: command.Restore_CHUNK, Id: "r", Data: make([]byte, 512<<10)}}},
 }
 
@@ -295,10 +391,16 @@ func measureEntry(t *testing.T, m *Machine, ct command.Type, message proto.Messa
 	synctest.Wait() // a flush that the entry itself has caused counts completely
 	runtime.ReadMemStats(&after)
 	records, size := writtenAt(t, m, l.Index)
-	if res.Code != command.Result_OK || (records == 0 && ct != command.Type_TYPE_MEMBER_REMOVE && ct != command.Type_TYPE_FORMAT_RAISE) {
+	if res.Code != command.Result_OK ||
+		(records == 0 && ct != command.Type_TYPE_MEMBER_REMOVE && ct != command.Type_TYPE_FORMAT_RAISE) {
 		t.Fatalf("%v, %d records", res.Code, records)
 	}
-	return bounds{records: records, writes: size, memory: int(after.TotalAlloc - before.TotalAlloc), result: proto.Size(res)}
+	return bounds{
+		records: records,
+		writes:  size,
+		memory:  int(after.TotalAlloc - before.TotalAlloc),
+		result:  proto.Size(res),
+	}
 }
 
 // writtenAt returns the number and the bytes of the records that the newest entry has written. It

@@ -32,7 +32,12 @@ func TestACheckDefinedAnewKeepsItsState(t *testing.T) {
 		{name: "another id", was: http, edit: func(c *record.Check) { c.Id = "front" }},
 		{name: "another target", was: http, edit: func(c *record.Check) { c.Target += "x" }, anew: true},
 		{name: "another kind", was: http, edit: func(c *record.Check) { c.Kind, c.Target = record.Check_TCP, "h:1" }, anew: true},
-		{name: "a name for a TTL check", was: ttl, edit: func(c *record.Check) { c.Name = "job" }, lives: 9 * time.Second},
+		{
+			name:  "a name for a TTL check",
+			was:   ttl,
+			edit:  func(c *record.Check) { c.Name = "job" },
+			lives: 9 * time.Second,
+		},
 		{name: "a longer TTL", was: ttl, edit: func(c *record.Check) { c.Ttl = 30 * sec }, lives: 30 * time.Second},
 		{name: "a shorter TTL", was: ttl, edit: func(c *record.Check) { c.Ttl = 2 * sec }, lives: 2 * time.Second},
 		{name: "another TTL check", was: ttl, edit: func(c *record.Check) { c.Id = "other" }, anew: true},
@@ -41,7 +46,13 @@ func TestACheckDefinedAnewKeepsItsState(t *testing.T) {
 			m := New(t)
 			web := &record.Service{Name: "web", Id: "a", Checks: []*record.Check{c.was}}
 			created := setService(m, 0, web).Index
-			m.At(0, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: "web", Instance: "a", Id: c.was.Id, Status: record.Status_PASSING, Output: "fine"})
+			m.At(0, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{
+				Service:  "web",
+				Instance: "a",
+				Id:       c.was.Id,
+				Status:   record.Status_PASSING,
+				Output:   "fine",
+			})
 			again := proto.CloneOf(web)
 			c.edit(again.Checks[0])
 			setService(m, time.Second, again)
@@ -50,7 +61,8 @@ func TestACheckDefinedAnewKeepsItsState(t *testing.T) {
 			if in.Healthy() == c.anew || (got.CreateIndex == created) == c.anew || (got.Output == "fine") == c.anew {
 				t.Fatalf("%v", got)
 			}
-			if got.Id != again.Checks[0].Id || got.Name != again.Checks[0].Name || got.Interval != again.Checks[0].Interval || got.Ttl != again.Checks[0].Ttl {
+			if got.Id != again.Checks[0].Id || got.Name != again.Checks[0].Name ||
+				got.Interval != again.Checks[0].Interval || got.Ttl != again.Checks[0].Ttl {
 				t.Fatalf("the new definition is not there: %v", got)
 			}
 			if c.lives > 0 {
@@ -75,7 +87,12 @@ func TestACheckDefinedAnewKeepsItsState(t *testing.T) {
 // Registrations and results that change nothing wake no watcher; the newest output can be read.
 func TestWhatChangesNoStatusWakesNoWatcher(t *testing.T) {
 	m := New(t)
-	check := &record.Check{Id: "ttl", Kind: record.Check_TTL, Ttl: int64(10 * time.Second), Status: record.Status_PASSING}
+	check := &record.Check{
+		Id:     "ttl",
+		Kind:   record.Check_TTL,
+		Ttl:    int64(10 * time.Second),
+		Status: record.Status_PASSING,
+	}
 	web := &record.Service{Name: "web", Id: "a", Ttl: int64(time.Minute), Checks: []*record.Check{check}}
 	setService(m, 0, web)
 	m.At(0, command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "n", Check: check})
@@ -89,8 +106,19 @@ func TestWhatChangesNoStatusWakesNoWatcher(t *testing.T) {
 		subs = append(subs, sub)
 	}
 	update := func(status record.Status, output string) {
-		m.At(0, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: "web", Instance: "a", Id: "ttl", Status: status, Output: output})
-		m.At(0, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Node: "n", Id: "ttl", Status: status, Output: output})
+		m.At(0, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{
+			Service:  "web",
+			Instance: "a",
+			Id:       "ttl",
+			Status:   status,
+			Output:   output,
+		})
+		m.At(0, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{
+			Node:   "n",
+			Id:     "ttl",
+			Status: status,
+			Output: output,
+		})
 	}
 	outputs := func() (all []string) {
 		for _, c := range instances(t, m, "web")[0].Checks {

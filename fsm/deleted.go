@@ -110,7 +110,9 @@ func (d *deletions) countBefore(ctx context.Context, view *mvcc.View) error {
 				return ctx.Err()
 			}
 			key, _ := keys.UserKey(stored)
-			after := sort.Search(len(d.prefixes), func(i int) bool { return bytes.Compare(d.prefixes[i].prefix, key) > 0 })
+			after := sort.Search(len(d.prefixes), func(i int) bool {
+				return bytes.Compare(d.prefixes[i].prefix, key) > 0
+			})
 			by := d.prefixes[d.longest(key, after-1)].first
 			// If an earlier operation wrote or deleted the key, countOwnWrites has handled it.
 			if named, known := d.named[string(key)]; !known || named > by {

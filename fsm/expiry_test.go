@@ -32,13 +32,20 @@ func txnAt(m *Machine, at time.Duration, ops ...*command.Op) *command.Result {
 func readKey(t *testing.T, m *Machine, key string) (KV, bool) {
 	t.Helper()
 	res := m.Txn(Get(key)).Results[0]
-	return KV{Value: string(res.Value), Create: res.CreateIndex, Modify: res.ModifyIndex, Lock: res.LockIndex, Session: res.Session}, res.Found
+	return KV{
+		Value:   string(res.Value),
+		Create:  res.CreateIndex,
+		Modify:  res.ModifyIndex,
+		Lock:    res.LockIndex,
+		Session: res.Session,
+	}, res.Found
 }
 
 // A key expires the TTL of its last put after that put, as an ordinary deletion.
 func TestKeyTTL(t *testing.T) {
 	m := New(t)
-	txnAt(m, time.Second, setTTL("a", "1", 10*time.Second), setTTL("b", "1", 10*time.Second), setTTL("c", "1", 10*time.Second))
+	txnAt(m, time.Second, setTTL("a", "1", 10*time.Second), setTTL("b", "1", 10*time.Second),
+		setTTL("c", "1", 10*time.Second))
 	sub, err := m.Subscribe(fsm.Filter{}, 1)
 	if err != nil {
 		t.Fatal(err)

@@ -53,19 +53,30 @@ func TestAnEntryThatCannotBeAppliedEndsTheProcess(t *testing.T) {
 		"header length": {1, 1, 200, 1},
 		"header":        {1, 1, 1, 0xff},
 		"payload":       {1, 1, 0, 0xff},
-		"unknown field": append(raw(command.Type_TYPE_TXN, txn(Set("k", "v"))), protowire.AppendVarint(protowire.AppendTag(nil, 100, protowire.VarintType), 1)...),
-		"operation":     raw(command.Type_TYPE_TXN, txn(&command.Op{Kind: 77, Key: []byte("k")})),
-		"no operation":  raw(command.Type_TYPE_TXN, txn(&command.Op{})),
-		"compare":       raw(command.Type_TYPE_TXN, &command.Txn{Compare: []*command.Compare{{Key: []byte("k"), Target: 9}}}),
+		"unknown field": append(raw(command.Type_TYPE_TXN, txn(Set("k", "v"))),
+			protowire.AppendVarint(protowire.AppendTag(nil, 100, protowire.VarintType), 1)...),
+		"operation":    raw(command.Type_TYPE_TXN, txn(&command.Op{Kind: 77, Key: []byte("k")})),
+		"no operation": raw(command.Type_TYPE_TXN, txn(&command.Op{})),
+		"compare": raw(command.Type_TYPE_TXN, &command.Txn{
+			Compare: []*command.Compare{{Key: []byte("k"), Target: 9}},
+		}),
 		"operator": raw(command.Type_TYPE_TXN, &command.Txn{Compare: []*command.Compare{
 			{Key: []byte("k"), Target: command.Compare_VALUE, Operator: 9}}}),
 		"operator of exists": raw(command.Type_TYPE_TXN, &command.Txn{Compare: []*command.Compare{
 			{Key: []byte("k"), Target: command.Compare_EXISTS, Operator: command.Compare_LESS}}}),
-		"kind of check":  raw(command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "n", Check: &record.Check{Id: "c", Kind: 9}}),
-		"status":         raw(command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Node: "n", Id: "c", Status: 9}),
-		"a check's kind": raw(command.Type_TYPE_SERVICE_SET, &record.Service{Name: "n", Id: "n", Checks: []*record.Check{{Id: "c", Kind: 9}}}),
-		"behavior":       raw(command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "s", Behavior: 9}),
-		"not a tick's":   append(raw(command.Type_TYPE_TICK, &command.Tick{}), protowire.AppendVarint(protowire.AppendTag(nil, 1, protowire.VarintType), 1)...),
+		"kind of check": raw(command.Type_TYPE_CHECK_SET, &command.CheckSet{
+			Node:  "n",
+			Check: &record.Check{Id: "c", Kind: 9},
+		}),
+		"status": raw(command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Node: "n", Id: "c", Status: 9}),
+		"a check's kind": raw(command.Type_TYPE_SERVICE_SET, &record.Service{
+			Name:   "n",
+			Id:     "n",
+			Checks: []*record.Check{{Id: "c", Kind: 9}},
+		}),
+		"behavior": raw(command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "s", Behavior: 9}),
+		"not a tick's": append(raw(command.Type_TYPE_TICK, &command.Tick{}),
+			protowire.AppendVarint(protowire.AppendTag(nil, 1, protowire.VarintType), 1)...),
 	} {
 		t.Run(name, func(t *testing.T) {
 			if err := command.CheckEntry(data, logformat.Newest); err == nil || errors.Is(err, command.ErrNoIdentity) {
@@ -88,7 +99,8 @@ func TestAnEntryWithoutAnIdentityIsNoOperator(t *testing.T) {
 	session := &command.SessionCreate{Id: "s"}
 	lock := &command.Txn{Then: []*command.Op{acquire("k", "s")}}
 	for _, use := range []proto.Message{
-		&command.SessionRenew{Id: "s"}, &command.SessionDestroy{Id: "s"}, lock, &command.Batch{Parts: []*command.Part{{Txn: lock}}},
+		&command.SessionRenew{Id: "s"}, &command.SessionDestroy{Id: "s"}, lock,
+		&command.Batch{Parts: []*command.Part{{Txn: lock}}},
 	} {
 		data, err := command.Encode(nil, command.TypeOf(use), use)
 		require.NoError(t, err)
@@ -107,15 +119,24 @@ func TestAnEntryWithoutAnIdentityIsNoOperator(t *testing.T) {
 
 		create.Token, create.TokenVersion = token.Id, version
 		results = New(t).ApplyBatch(logWith(create))
-		require.Equal(t, command.Result_NOT_OWNER, results[2].(*command.Result).Code, "%T on a session with an owner", use)
+		require.Equal(t, command.Result_NOT_OWNER, results[2].(*command.Result).Code,
+			"%T on a session with an owner", use)
 	}
 }
 
 func TestAStampThatIsNotKnownEndsTheProcess(t *testing.T) {
-	for _, stamp := range [][]byte{{9, 9}, {1}, append(command.Stamp{Cluster: 1}.Encode(), 0), {2, 0, 0, 0, 0, 0, 0, 0, 1}} {
+	for _, stamp := range [][]byte{
+		{9, 9},
+		{1},
+		append(command.Stamp{Cluster: 1}.Encode(), 0),
+		{2, 0, 0, 0, 0, 0, 0, 0, 1},
+	} {
 		cause := dies(t, func(f *fsm.FSM) {
 			f.Apply(&raft.Log{Index: 1, Extensions: stamp,
-				Data: MustEncode(t, Command{Type: command.Type_TYPE_TXN, Message: &command.Txn{Then: []*command.Op{Set("a", "b")}}})})
+				Data: MustEncode(t, Command{
+					Type:    command.Type_TYPE_TXN,
+					Message: &command.Txn{Then: []*command.Op{Set("a", "b")}},
+				})})
 		})
 		if !errors.Is(cause, command.ErrUndecodable) {
 			t.Errorf("died of %v", cause)

@@ -20,7 +20,8 @@ func readFormat(state keys.Getter) (uint32, error) {
 // applyFormatRaise raises the format for the entries after this one. It never lowers it.
 func applyFormatRaise(tx *entryTx, m *command.FormatRaise) (*command.Result, error) {
 	if m.Format > logformat.Newest {
-		return nil, fmt.Errorf("%w: the log continues in format %d, this version reads up to %d", command.ErrUndecodable, m.Format, logformat.Newest)
+		return nil, fmt.Errorf("%w: the log continues in format %d, this version reads up to %d",
+			command.ErrUndecodable, m.Format, logformat.Newest)
 	}
 	res := resultOf(tx, command.Result_OK)
 	if have, err := readFormat(tx); err != nil || m.Format <= have {

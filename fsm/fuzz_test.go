@@ -34,23 +34,46 @@ func FuzzApply(f *testing.F) {
 		stamp &= 1<<60 - 1
 		commands := []Command{
 			txnCommand(Set("a/0", "1"), Set("c3", "2"), setTTL("a/5", "3", 5*time.Second)),
-			{Type: command.Type_TYPE_SERVICE_SET, Stamp: second, Message: &record.Service{Name: "web", Id: "a", Node: "n1", Ttl: 5 * second, Checks: []*record.Check{
-				{Id: "c0", Kind: record.Check_TTL, Ttl: 4 * second, Status: record.Status_PASSING}}}},
-			{Type: command.Type_TYPE_CHECK_SET, Stamp: second, Message: &command.CheckSet{Node: "n1", Check: &record.Check{
-				Id: "c0", Kind: record.Check_TTL, Ttl: 4 * second, Status: record.Status_PASSING}}},
-			{Type: command.Type_TYPE_SESSION_CREATE, Stamp: 2 * second, Message: &command.SessionCreate{Id: "s0", Ttl: 5 * second, LockDelay: 2 * second}},
-			{Type: command.Type_TYPE_SESSION_CREATE, Message: &command.SessionCreate{Id: "s1", Behavior: command.SessionCreate_DELETE}},
+			{
+				Type:  command.Type_TYPE_SERVICE_SET,
+				Stamp: second,
+				Message: &record.Service{Name: "web", Id: "a", Node: "n1", Ttl: 5 * second, Checks: []*record.Check{
+					{Id: "c0", Kind: record.Check_TTL, Ttl: 4 * second, Status: record.Status_PASSING}}},
+			},
+			{
+				Type:  command.Type_TYPE_CHECK_SET,
+				Stamp: second,
+				Message: &command.CheckSet{Node: "n1", Check: &record.Check{
+					Id: "c0", Kind: record.Check_TTL, Ttl: 4 * second, Status: record.Status_PASSING}},
+			},
+			{
+				Type:    command.Type_TYPE_SESSION_CREATE,
+				Stamp:   2 * second,
+				Message: &command.SessionCreate{Id: "s0", Ttl: 5 * second, LockDelay: 2 * second},
+			},
+			{
+				Type:    command.Type_TYPE_SESSION_CREATE,
+				Message: &command.SessionCreate{Id: "s1", Behavior: command.SessionCreate_DELETE},
+			},
 			txnCommand(acquire("a/0", "s0"), acquire("lock", "s1")),
 			txnCommand(Set("a/0", "2"), Delete("c3")),
 		}
 		if c, ok := fuzzed(command.Type(typ1), first, key); ok {
 			c.Stamp = stamp
-			commands = append(commands, c, Command{Type: command.Type_TYPE_TICK, Message: &command.Tick{}, Stamp: stamp})
+			commands = append(commands, c, Command{
+				Type:    command.Type_TYPE_TICK,
+				Message: &command.Tick{},
+				Stamp:   stamp,
+			})
 		}
 		if c, ok := fuzzed(command.Type(typ2), then, ""); ok {
 			commands = append(commands, c)
 		}
-		commands = append(commands, Command{Type: command.Type_TYPE_TICK, Message: &command.Tick{}, Stamp: int64(time.Minute)})
+		commands = append(commands, Command{
+			Type:    command.Type_TYPE_TICK,
+			Message: &command.Tick{},
+			Stamp:   int64(time.Minute),
+		})
 		checkAgainstModel(t, commands)
 	})
 }
@@ -71,10 +94,18 @@ func FuzzApplyChecked(f *testing.F) {
 	f.Fuzz(func(t *testing.T, first, then []byte) {
 		m := New(t)
 		m.At(0, command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "s0", Ttl: 5 * second, LockDelay: second})
-		m.At(0, command.Type_TYPE_SERVICE_SET, &record.Service{Name: "web", Id: "a", Ttl: 5 * second, Checks: []*record.Check{
-			{Id: "c0", Kind: record.Check_TTL, Ttl: 4 * second, Status: record.Status_PASSING}}})
+		m.At(0, command.Type_TYPE_SERVICE_SET, &record.Service{
+			Name: "web",
+			Id:   "a",
+			Ttl:  5 * second,
+			Checks: []*record.Check{
+				{Id: "c0", Kind: record.Check_TTL, Ttl: 4 * second, Status: record.Status_PASSING}},
+		})
 		m.Txn(acquire("a/0", "s0"), Set("c3", "2"), setTTL("a/5", "3", 5*time.Second))
-		m.Do(Command{Type: command.Type_TYPE_RESTORE, Message: &command.Restore{Step: command.Restore_BEGIN, Id: "r", Node: "n"}})
+		m.Do(Command{
+			Type:    command.Type_TYPE_RESTORE,
+			Message: &command.Restore{Step: command.Restore_BEGIN, Id: "r", Node: "n"},
+		})
 		for _, b := range [][]byte{first, then} {
 			if command.CheckEntry(b, m.Format()) == nil {
 				m.Apply(m.Raw(b, second))

@@ -66,7 +66,9 @@ func rememberedResult(tx *entryTx, stored, hash []byte) (*command.Result, error)
 }
 
 // enqueueResult stores a result and its entry in the queue. The caller stores the window.
-func enqueueResult(tx *entryTx, window *record.IdempotencyWindow, result *record.Idempotency, queued *record.IdempotencyQueue) error {
+func enqueueResult(
+	tx *entryTx, window *record.IdempotencyWindow, result *record.Idempotency, queued *record.IdempotencyQueue,
+) error {
 	if err := setRecord(tx, keys.IdempotencyKey(queued.Key), result); err != nil {
 		return err
 	}

@@ -24,7 +24,13 @@ func from(client string, at time.Duration, c Command) Command {
 func largeAnswer(m *Machine) []*command.Op {
 	session := strings.Repeat("s", command.MaxNameLen)
 	m.Do(Command{Type: command.Type_TYPE_SESSION_CREATE, Message: &command.SessionCreate{Id: session, Node: "n"}})
-	m.Txn(&command.Op{Kind: command.Op_ACQUIRE, Key: []byte("k"), Value: []byte("v"), Session: session, Flags: math.MaxUint64})
+	m.Txn(&command.Op{
+		Kind:    command.Op_ACQUIRE,
+		Key:     []byte("k"),
+		Value:   []byte("v"),
+		Session: session,
+		Flags:   math.MaxUint64,
+	})
 	gets := make([]*command.Op, command.MaxOps)
 	for i := range gets {
 		gets[i] = Get("k")

@@ -57,13 +57,19 @@ func TestOnlyTheOwnerAndOperatorsUseASession(t *testing.T) {
 		{Type: command.Type_TYPE_SESSION_RENEW, Message: &command.SessionRenew{Id: "s"}},
 		{Type: command.Type_TYPE_TXN, Message: &command.Txn{Then: []*command.Op{acquire("k", "s")}}},
 		{Type: command.Type_TYPE_TXN, Message: &command.Txn{Then: []*command.Op{same}}},
-		{Type: command.Type_TYPE_BATCH, Message: &command.Batch{Parts: []*command.Part{{Txn: &command.Txn{Then: []*command.Op{release("k", "s")}}}}}},
+		{
+			Type: command.Type_TYPE_BATCH,
+			Message: &command.Batch{
+				Parts: []*command.Part{{Txn: &command.Txn{Then: []*command.Op{release("k", "s")}}}},
+			},
+		},
 		{Type: command.Type_TYPE_SESSION_DESTROY, Message: &command.SessionDestroy{Id: "s"}},
 	}
 	for token, isOperator := range map[string]bool{"new": false, "shop": true} {
 		m.Do(signed(m, "old", command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "s"}))
 		for _, use := range uses {
-			require.Equal(t, command.Result_NOT_OWNER, m.Do(signed(m, "shop", use.Type, use.Message)).Code, "%v", use.Message)
+			require.Equal(t, command.Result_NOT_OWNER, m.Do(signed(m, "shop", use.Type, use.Message)).Code, "%v",
+				use.Message)
 			allowed := signed(m, token, use.Type, use.Message)
 			allowed.Operator = isOperator
 			require.Equal(t, command.Result_OK, m.Do(allowed).Code, "%v by %s", use.Message, token)
@@ -99,7 +105,9 @@ func TestLoginsReplaceTokensAndEndWithTheirRule(t *testing.T) {
 
 func TestTheLimitOfLoginRules(t *testing.T) {
 	m := New(t)
-	results := applyAll(m, acl.MaxLoginRules+1, func(i int) *command.Acl { return LoginRule(fmt.Sprint(i), "a", acl.ReadOnly) })
+	results := applyAll(m, acl.MaxLoginRules+1, func(i int) *command.Acl {
+		return LoginRule(fmt.Sprint(i), "a", acl.ReadOnly)
+	})
 	mustCode(t, results[acl.MaxLoginRules-1], command.Result_OK, "")
 	mustCode(t, results[acl.MaxLoginRules], command.Result_LIMIT, "")
 	mustCode(t, access(m, 1, LoginRule("0", "b", acl.ReadOnly)), command.Result_OK, "")

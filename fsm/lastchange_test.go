@@ -13,7 +13,9 @@ import (
 func TestTicksAndBackupMarkersAreNoChange(t *testing.T) {
 	t.Parallel()
 	m := fsmtest.New(t)
-	for _, op := range []*command.Op{fsmtest.Set("a", "1"), fsmtest.Set("b", "1"), fsmtest.Delete("a"), fsmtest.DeletePrefix("b")} {
+	for _, op := range []*command.Op{
+		fsmtest.Set("a", "1"), fsmtest.Set("b", "1"), fsmtest.Delete("a"), fsmtest.DeletePrefix("b"),
+	} {
 		index := m.Txn(op).Index
 		now := time.Duration(index) * time.Minute
 		m.Tick(now)

@@ -67,7 +67,9 @@ func kvAcquire(tx *entryTx, op *command.Op, out *command.OpResult) (*command.Res
 
 // checkAcquire returns a refusal if a session cannot become the holder of a
 // key.
-func checkAcquire(tx *entryTx, key []byte, kv *record.KV, ses *record.Session, reset *record.Reset) (*command.Result, error) {
+func checkAcquire(
+	tx *entryTx, key []byte, kv *record.KV, ses *record.Session, reset *record.Reset,
+) (*command.Result, error) {
 	if kv.Session != "" {
 		return &command.Result{Code: command.Result_LOCK_HELD, Session: kv.Session}, nil
 	}

@@ -47,7 +47,8 @@ func TestLockIndexOnlyGrows(t *testing.T) {
 	take := func(by string) {
 		t.Helper()
 		res := m.Txn(acquire("k", by))
-		if res.Code != command.Result_OK || res.Results[0].LockIndex <= last || res.Results[0].Session != by || res.Results[0].LockIndex != res.Index {
+		if res.Code != command.Result_OK || res.Results[0].LockIndex <= last || res.Results[0].Session != by ||
+			res.Results[0].LockIndex != res.Index {
 			t.Fatalf("%v, the one before was %d", res, last)
 		}
 		last = res.Results[0].LockIndex
@@ -99,7 +100,9 @@ func TestLockIndexOnlyGrows(t *testing.T) {
 
 // When a session expires, its keys cannot be acquired before the lock delay is over.
 func TestLockDelay(t *testing.T) {
-	for _, behavior := range []command.SessionCreate_Behavior{command.SessionCreate_RELEASE, command.SessionCreate_DELETE} {
+	for _, behavior := range []command.SessionCreate_Behavior{
+		command.SessionCreate_RELEASE, command.SessionCreate_DELETE,
+	} {
 		t.Run(behavior.String(), func(t *testing.T) {
 			m := New(t)
 			const ttl, delay = 10 * time.Second, 15 * time.Second
@@ -115,7 +118,8 @@ func TestLockDelay(t *testing.T) {
 			}
 			lost := uint64(len(m.Log))
 			kv, found := readKey(t, m, "k")
-			if found != (behavior == command.SessionCreate_RELEASE) || kv.Session != "" || (found && kv.Modify != lost) {
+			if found != (behavior == command.SessionCreate_RELEASE) || kv.Session != "" ||
+				(found && kv.Modify != lost) {
 				t.Fatalf("%v, %v", kv, found)
 			}
 			over := time.Second + ttl + delay
@@ -209,7 +213,9 @@ func TestSessionKeys(t *testing.T) {
 // A key and its holder that expire in the same tick end once each, in either order.
 func TestKeyAndSessionEndTogether(t *testing.T) {
 	for _, ttl := range []time.Duration{9 * time.Second, 10 * time.Second, 11 * time.Second} {
-		for _, behavior := range []command.SessionCreate_Behavior{command.SessionCreate_RELEASE, command.SessionCreate_DELETE} {
+		for _, behavior := range []command.SessionCreate_Behavior{
+			command.SessionCreate_RELEASE, command.SessionCreate_DELETE,
+		} {
 			m := New(t)
 			session(m, 1, &command.SessionCreate{Id: "a", Ttl: int64(10 * time.Second), Behavior: behavior})
 			op := acquire("k", "a")
@@ -239,7 +245,8 @@ func TestSessions(t *testing.T) {
 	if _, _, err := registry.Of(view).Session("c"); !errors.Is(err, registry.ErrSessionNotFound) {
 		t.Fatal(err)
 	}
-	wantCode(t, m.At(1, command.Type_TYPE_SESSION_RENEW, &command.SessionRenew{Id: "c"}), command.Result_SESSION_NOT_FOUND)
+	wantCode(t, m.At(1, command.Type_TYPE_SESSION_RENEW, &command.SessionRenew{Id: "c"}),
+		command.Result_SESSION_NOT_FOUND)
 	wantCode(t, m.At(1, command.Type_TYPE_SESSION_RENEW, &command.SessionRenew{Id: "b"}), command.Result_OK)
 	wantCode(t, destroy(m, 1, "c"), command.Result_SESSION_NOT_FOUND)
 	wantCode(t, destroy(m, 1, "a"), command.Result_OK)

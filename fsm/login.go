@@ -68,7 +68,9 @@ func deleteLoginRule(tx *entryTx, all *record.Acl, name string) (*command.Result
 // revokeLogins removes the tokens of a rule, and marks all its names as revoked.
 func revokeLogins(tx *entryTx, all *record.Acl, rule string) error {
 	prefix := acl.LoginPrefix(rule)
-	ids, err := findTokens(tx, []byte(prefix), command.MaxTokens, func(t *record.AclToken) bool { return acl.LoginRuleOf(t.Name) == rule })
+	ids, err := findTokens(tx, []byte(prefix), command.MaxTokens, func(t *record.AclToken) bool {
+		return acl.LoginRuleOf(t.Name) == rule
+	})
 	if err != nil {
 		return err
 	}
@@ -91,7 +93,8 @@ func revokeDenied(tx *entryTx, all *record.Acl, m *command.Acl, before []string)
 			return err
 		}
 	}
-	ids, err := findTokens(tx, []byte(acl.LoginPrefix(m.Id)), command.MaxTokens, func(t *record.AclToken) bool { return added[t.Name] })
+	ids, err := findTokens(tx, []byte(acl.LoginPrefix(m.Id)), command.MaxTokens,
+		func(t *record.AclToken) bool { return added[t.Name] })
 	if err != nil {
 		return err
 	}

@@ -87,9 +87,18 @@ func (h modelLog) checkState(t *testing.T, m *fsmtest.Machine, index uint64) {
 		if err != nil {
 			return err
 		}
-		got[string(user)] = fsmtest.KV{Value: string(kv.Value), Flags: kv.Flags, Create: kv.CreateIndex, Modify: kv.ModifyIndex,
-			Lock: kv.LockIndex, LockCount: kv.LockCount, Session: kv.Session, Deadline: kv.Deadline,
-			Time: kv.Time, Author: kv.Author}
+		got[string(user)] = fsmtest.KV{
+			Value:     string(kv.Value),
+			Flags:     kv.Flags,
+			Create:    kv.CreateIndex,
+			Modify:    kv.ModifyIndex,
+			Lock:      kv.LockIndex,
+			LockCount: kv.LockCount,
+			Session:   kv.Session,
+			Deadline:  kv.Deadline,
+			Time:      kv.Time,
+			Author:    kv.Author,
+		}
 		return nil
 	})
 	if err != nil {
@@ -186,7 +195,8 @@ func TestModel(t *testing.T) {
 	// The histories must cover every kind of answer.
 	for code, name := range command.Result_Code_name {
 		switch command.Result_Code(code) {
-		case command.Result_RESULT_TOO_LARGE, command.Result_LIMIT, command.Result_IDEMPOTENCY_FULL, command.Result_REGISTRY_FULL,
+		case command.Result_RESULT_TOO_LARGE, command.Result_LIMIT, command.Result_IDEMPOTENCY_FULL,
+			command.Result_REGISTRY_FULL,
 			command.Result_RESTORING, command.Result_RESTORE_LOST, command.Result_RESTORE_REFUSED: // tests of their own
 		default:
 			if met[command.Result_Code(code)] < 10 {
@@ -248,7 +258,8 @@ func (h modelLog) checkMembers(t *testing.T, m *fsmtest.Machine) {
 	}
 	for _, got := range members {
 		want := h.model.Members[got.Id]
-		if got.RaftAddress != want.GetRaftAddress() || got.ApiAddress != want.GetApiAddress() || got.WantVoter != want.GetWantVoter() ||
+		if got.RaftAddress != want.GetRaftAddress() || got.ApiAddress != want.GetApiAddress() ||
+			got.WantVoter != want.GetWantVoter() ||
 			got.Incarnation != want.GetIncarnation() {
 			t.Errorf("member %v, want %v", got, want)
 		}
@@ -340,7 +351,10 @@ func restorable(t *testing.T, sink *fsmtest.Sink) {
 		}
 		seen[kind] = true
 	}
-	for _, kind := range []string{"kv", "svc", "chk", "ses", "time", "lease", "due", "idem", "idem-queue", "idem-window", "acl", "acl-policy", "acl-token", "acl-login", "revoked"} {
+	for _, kind := range []string{
+		"kv", "svc", "chk", "ses", "time", "lease", "due", "idem", "idem-queue", "idem-window", "acl", "acl-policy",
+		"acl-token", "acl-login", "revoked",
+	} {
 		if !seen[kind] {
 			t.Errorf("no record of kind %s to look at", kind)
 		}

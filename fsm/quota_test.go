@@ -37,8 +37,15 @@ func TestTheQuotaIsThatOfTheEntry(t *testing.T) {
 		id := fmt.Sprint(i)
 		refusedWith(t, set(id, 0, quota, ""), command.Result_OK)
 		for _, letter := range []string{"x", "y"} {
-			u := &command.CheckUpdate{Service: "web", Instance: id, Id: "c", Status: record.Status_PASSING, Output: strings.Repeat(letter, 4000)}
-			refusedWith(t, m.Do(Command{Type: command.Type_TYPE_CHECK_UPDATE, Message: u, Quota: quota, Stamp: 1}), command.Result_OK)
+			u := &command.CheckUpdate{
+				Service:  "web",
+				Instance: id,
+				Id:       "c",
+				Status:   record.Status_PASSING,
+				Output:   strings.Repeat(letter, 4000),
+			}
+			refusedWith(t, m.Do(Command{Type: command.Type_TYPE_CHECK_UPDATE, Message: u, Quota: quota, Stamp: 1}),
+				command.Result_OK)
 		}
 	}
 	Dump(t, m.DB, m.DB.Published())
@@ -67,7 +74,12 @@ func TestTheOwnerThatFillsTheRegistryLeavesAReserve(t *testing.T) {
 		"a service":       {next: func(i int) *command.Part { return instance("greedy", i) }},
 		"its maintenance": {next: func(i int) *command.Part { return instance("greedy", i) }, maintenance: true},
 		"a host": {next: func(i int) *command.Part {
-			return &command.Part{CheckSet: &command.CheckSet{Node: "greedy", Check: &record.Check{Id: fmt.Sprint(i), Kind: record.Check_PASSIVE}}}
+			return &command.Part{
+				CheckSet: &command.CheckSet{
+					Node:  "greedy",
+					Check: &record.Check{Id: fmt.Sprint(i), Kind: record.Check_PASSIVE},
+				},
+			}
 		}},
 		"a fleet": {next: node, newNode: command.Result_REGISTRY_FULL},
 	} {
@@ -106,5 +118,6 @@ func TestTheIndexOfTagsCounts(t *testing.T) {
 		s.Tags = append(s.Tags, fmt.Sprint(i))
 	}
 	// The copies of the name alone take the whole quota.
-	refusedWith(t, m.Do(Command{Type: command.Type_TYPE_SERVICE_SET, Message: s, Quota: 100_000, Stamp: 1}), command.Result_REGISTRY_FULL)
+	refusedWith(t, m.Do(Command{Type: command.Type_TYPE_SERVICE_SET, Message: s, Quota: 100_000, Stamp: 1}),
+		command.Result_REGISTRY_FULL)
 }

@@ -33,13 +33,25 @@ func registryCommand(r *rand.Rand, now int64) Command {
 	name, id, node := oneOf(r, "web", "WEB", "web-1", "api"), oneOf(r, "a", "a/b"), oneOf(r, someNodes...)
 	checkID, status := oneOf(r, "c", registry.NodeMaintenance), oneOf(r, record.Status_PASSING, record.Status_PASSING, record.Status_WARNING, record.Status_CRITICAL)
 	check := &record.Check{Id: checkID, Kind: record.Check_TTL, Ttl: int64(3 * time.Second), Status: status}
-	update := &command.CheckUpdate{Service: name, Instance: id, Id: checkID, Status: status, Output: oneOf(r, "", "x", "y")}
+	update := &command.CheckUpdate{
+		Service:  name,
+		Instance: id,
+		Id:       checkID,
+		Status:   status,
+		Output:   oneOf(r, "", "x", "y"),
+	}
 	c := func(t command.Type, m proto.Message) Command { return Command{Type: t, Message: m, Stamp: now} }
 	switch r.IntN(16) {
 	case 0, 1, 2:
 		return c(command.Type_TYPE_SERVICE_SET, &record.Service{
-			Name: name, Id: id, Node: node, Address: oneOf(r, "10.0.0.1", "h"), Ttl: oneOf(r, 0, int64(5*time.Second)),
-			Tags: oneOf(r, nil, []string{"t"}, []string{"t", "u"}), DependsOnNode: r.IntN(3) > 0, Checks: oneOf(r, nil, []*record.Check{check}, []*record.Check{check}),
+			Name:          name,
+			Id:            id,
+			Node:          node,
+			Address:       oneOf(r, "10.0.0.1", "h"),
+			Ttl:           oneOf(r, 0, int64(5*time.Second)),
+			Tags:          oneOf(r, nil, []string{"t"}, []string{"t", "u"}),
+			DependsOnNode: r.IntN(3) > 0,
+			Checks:        oneOf(r, nil, []*record.Check{check}, []*record.Check{check}),
 		})
 	case 3:
 		return c(command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: name, Id: oneOf(r, id, "")})
@@ -51,7 +63,13 @@ func registryCommand(r *rand.Rand, now int64) Command {
 		return c(command.Type_TYPE_CHECK_DELETE, &command.CheckDelete{Node: node, Id: checkID})
 	case 7:
 		node = oneOf(r, someNodes[:3]...)
-		return c(command.Type_TYPE_NODE_SET, &record.Node{Id: node, Name: node + oneOf(r, "", ".lan"), Address: "10.0.0.2", Member: r.IntN(2) == 0, Lost: r.IntN(3) == 0})
+		return c(command.Type_TYPE_NODE_SET, &record.Node{
+			Id:      node,
+			Name:    node + oneOf(r, "", ".lan"),
+			Address: "10.0.0.2",
+			Member:  r.IntN(2) == 0,
+			Lost:    r.IntN(3) == 0,
+		})
 	case 8:
 		return c(command.Type_TYPE_NODE_DELETE, &command.NodeDelete{Id: oneOf(r, someNodes[:3]...)})
 	case 9:
@@ -88,7 +106,8 @@ func contents(s *registry.State) (scopes map[registry.Scope]string, derived stri
 			for _, c := range s.InheritedChecks(in.Node) {
 				add(registry.Scope{Service: name}, c)
 			}
-			more = append(more, in.Deadline, s.LocalInstance(in.Node, in.Id).GetName(), s.InstanceWithCheck(in.Node, "service:"+in.Id+":c").GetName())
+			more = append(more, in.Deadline, s.LocalInstance(in.Node, in.Id).GetName(),
+				s.InstanceWithCheck(in.Node, "service:"+in.Id+":c").GetName())
 		}
 		more = append(more, s.Service(name).Instances, s.Service(name).IPv4)
 	}
@@ -163,8 +182,10 @@ func TestTheRegistryStateFollowsTheEngine(t *testing.T) {
 		require.Equal(t, wasDerived, stillDerived, "step %d", step)
 		for scope := range now {
 			a, b := before.Version(scope), state.Version(scope)
-			require.True(t, a != b || was[scope] == now[scope], "step %d: %+v has changed, but not its version", step, scope)
-			require.True(t, a.Index >= b.Index || isClosed(a.Changed), "step %d: nothing wakes the readers of %+v", step, scope)
+			require.True(t, a != b || was[scope] == now[scope],
+				"step %d: %+v has changed, but not its version", step, scope)
+			require.True(t, a.Index >= b.Index || isClosed(a.Changed),
+				"step %d: nothing wakes the readers of %+v", step, scope)
 			require.False(t, isClosed(b.Changed), "step %d: %+v", step, scope)
 		}
 		before, was, wasDerived = state, now, derived
@@ -229,7 +250,11 @@ func TestAViewHasTheRegistryOfItsIndex(t *testing.T) {
 func TestThePastWithinTheLastBatch(t *testing.T) {
 	m := New(t)
 	for i := range 3 {
-		m.Entry(Command{Type: command.Type_TYPE_SERVICE_SET, Message: &record.Service{Name: "web", Id: fmt.Sprint(i)}, Stamp: 1})
+		m.Entry(Command{
+			Type:    command.Type_TYPE_SERVICE_SET,
+			Message: &record.Service{Name: "web", Id: fmt.Sprint(i)},
+			Stamp:   1,
+		})
 	}
 	m.ApplyBatch(m.Log)
 	for i, entry := range m.Log {

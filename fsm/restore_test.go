@@ -42,7 +42,8 @@ func mortal(t *testing.T) (db *mvcc.DB, f *fsm.FSM, cause *error) {
 		t.Fatal(err)
 	}
 	cause = new(error)
-	f, err = fsm.New(db, hclog.NewNullLogger(), prometheus.NewRegistry(), fsm.WithFatal(func(err error) { *cause = err }))
+	f, err = fsm.New(db, hclog.NewNullLogger(), prometheus.NewRegistry(),
+		fsm.WithFatal(func(err error) { *cause = err }))
 	if err != nil {
 		t.Fatal(err)
 	}

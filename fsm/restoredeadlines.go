@@ -144,7 +144,9 @@ func (s *shifted) shiftValue(kind keys.Kind, r snapshot.Record) (snapshot.Record
 	case keys.KindACLToken:
 		return rewrite(r, new(record.AclToken), func(t *record.AclToken) { t.Deadline = s.shift(t.Deadline) })
 	case keys.KindIdempotencyQueue:
-		return rewrite(r, new(record.IdempotencyQueue), func(q *record.IdempotencyQueue) { q.Deadline = s.shift(q.Deadline) })
+		return rewrite(r, new(record.IdempotencyQueue), func(q *record.IdempotencyQueue) {
+			q.Deadline = s.shift(q.Deadline)
+		})
 	case keys.KindIdempotencyWindow:
 		return rewrite(r, new(record.IdempotencyWindow), func(w *record.IdempotencyWindow) { w.Due = s.shift(w.Due) })
 	default:
@@ -176,7 +178,11 @@ func (s *shifted) shiftKey(r snapshot.Record) (snapshot.Record, error) {
 		deadline = present.Deadline
 		s.refreshed[string(r.Key)] = true
 		s.refreshedBytes += len(r.Key) + delayOverhead
-		s.moved = append(s.moved, snapshot.Record{Key: keys.DueKey(deadline, r.Key), Version: r.Version, Value: keys.EmptyRecord()})
+		s.moved = append(s.moved, snapshot.Record{
+			Key:     keys.DueKey(deadline, r.Key),
+			Version: r.Version,
+			Value:   keys.EmptyRecord(),
+		})
 	}
 	return rewrite(r, new(record.KV), func(kv *record.KV) { kv.Deadline = deadline })
 }

@@ -54,7 +54,12 @@ func withEveryDeadline(t *testing.T, now time.Duration) *Machine {
 	m, before := New(t), now-10*time.Second
 	check := &record.Check{Id: "c", Kind: record.Check_TTL, Ttl: int64(ttl)}
 	setService(m, before, &record.Service{Name: "web", Id: "alive", Ttl: int64(ttl), Checks: []*record.Check{check}})
-	m.At(before, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: "web", Instance: "alive", Id: "c", Status: record.Status_PASSING})
+	m.At(before, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{
+		Service:  "web",
+		Instance: "alive",
+		Id:       "c",
+		Status:   record.Status_PASSING,
+	})
 	setService(m, before, &record.Service{Name: "web", Id: "gone", Ttl: int64(time.Second)})
 	session(m, before, &command.SessionCreate{Id: "alive", Ttl: int64(ttl)})
 	session(m, before, &command.SessionCreate{Id: "gone", Ttl: int64(time.Second), LockDelay: int64(ttl)})
@@ -72,7 +77,8 @@ func withEveryDeadline(t *testing.T, now time.Duration) *Machine {
 		has[kind] = true
 	}
 	for kind := range keys.KindEnd {
-		require.Equal(t, deadlineField(kind) != nil, has[kind], "add a record of kind %d here, and shift its deadline in a restore", kind)
+		require.Equal(t, deadlineField(kind) != nil, has[kind],
+			"add a record of kind %d here, and shift its deadline in a restore", kind)
 	}
 	return m
 }

@@ -173,7 +173,11 @@ func (d *lockDelays) records(version uint64) ([]snapshot.Record, error) {
 		}
 		if l.Indexed == 0 { // otherwise the backup has the entry, and a tick moves it
 			l.Indexed = l.Deadline
-			out = append(out, snapshot.Record{Key: keys.DueKey(l.Indexed, marker), Version: version, Value: keys.EmptyRecord()})
+			out = append(out, snapshot.Record{
+				Key:     keys.DueKey(l.Indexed, marker),
+				Version: version,
+				Value:   keys.EmptyRecord(),
+			})
 		}
 		value, err := keys.EncodeRecord(l)
 		if err != nil {

@@ -68,7 +68,13 @@ func TestARestoreKeepsLockDelays(t *testing.T) {
 	m.Tick(20 * s)
 	txnAt(m, 20*s, release("kept", "holder"))
 	for key, rest := range map[string]time.Duration{
-		"new": 50 * s, "other": 50 * s, "delayed": 50 * s, "expiring": 50 * s, "running": 15 * s, "kept": 0, "unused": 0,
+		"new":      50 * s,
+		"other":    50 * s,
+		"delayed":  50 * s,
+		"expiring": 50 * s,
+		"running":  15 * s,
+		"kept":     0,
+		"unused":   0,
 	} {
 		wantDelay(t, m, 20*s, key, "next", rest)
 	}

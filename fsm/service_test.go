@@ -58,7 +58,8 @@ func TestServiceLife(t *testing.T) {
 	wantCode(t, heartbeat(m, time.Second, "web", "web-1"), command.Result_SERVICE_NOT_FOUND)
 	res := wantCode(t, setService(m, time.Second, web), command.Result_OK)
 	all := instances(t, m, "web")
-	if len(all) != 1 || all[0].Deadline != int64(11*time.Second) || all[0].CreateIndex != res.Index || !all[0].Healthy() || all[0].Address != web.Address {
+	if len(all) != 1 || all[0].Deadline != int64(11*time.Second) || all[0].CreateIndex != res.Index ||
+		!all[0].Healthy() || all[0].Address != web.Address {
 		t.Fatalf("registered %v", all)
 	}
 	sub, err := m.Subscribe(fsm.Filter{Service: "web"}, res.Index)
@@ -87,7 +88,8 @@ func TestServiceLife(t *testing.T) {
 	}
 	expired := uint64(len(m.Log))
 	events, _, err := sub.Next(t.Context())
-	if err != nil || len(events) != 1 || !events[0].Deleted || events[0].Index != expired || events[0].Name != "web" || events[0].ID != "web-1" {
+	if err != nil || len(events) != 1 || !events[0].Deleted || events[0].Index != expired || events[0].Name != "web" ||
+		events[0].ID != "web-1" {
 		t.Fatalf("watched %v, %v", events, err)
 	}
 	wantCode(t, heartbeat(m, deadline, "web", "web-1"), command.Result_SERVICE_EXPIRED)
@@ -106,7 +108,13 @@ func TestServiceAgain(t *testing.T) {
 		{Id: "b", Kind: record.Check_TCP, Target: "h:1", Interval: int64(time.Second), Timeout: int64(time.Second)},
 	}}
 	first := wantCode(t, setService(m, 1, web), command.Result_OK)
-	m.At(1, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: "web", Instance: "web", Id: "b", Status: record.Status_WARNING, Output: "slow"})
+	m.At(1, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{
+		Service:  "web",
+		Instance: "web",
+		Id:       "b",
+		Status:   record.Status_WARNING,
+		Output:   "slow",
+	})
 	again := proto.CloneOf(web)
 	again.Checks[0].Id = "a2"
 	again.Ttl = 0
@@ -161,7 +169,8 @@ func wantNothingLeft(t *testing.T, m *Machine) {
 	t.Helper()
 	left := Dump(t, m.DB, m.DB.Published())
 	left = slices.DeleteFunc(left, func(line string) bool { // these stay
-		return strings.HasPrefix(line, "sys:backups ") || strings.HasPrefix(line, "sys:acl ") || strings.HasPrefix(line, "evt: ")
+		return strings.HasPrefix(line, "sys:backups ") || strings.HasPrefix(line, "sys:acl ") ||
+			strings.HasPrefix(line, "evt: ")
 	})
 	if len(left) != 0 {
 		t.Fatalf("left behind: %q", left)

@@ -154,7 +154,8 @@ func TestADamagedSnapshotEndsTheProcess(t *testing.T) {
 	for name, b := range map[string][]byte{
 		"cut":   good[:len(good)-1],
 		"empty": {},
-		"bit":   append(append([]byte(nil), good[:len(good)/2]...), append([]byte{good[len(good)/2] ^ 1}, good[len(good)/2+1:]...)...),
+		"bit": append(append([]byte(nil), good[:len(good)/2]...),
+			append([]byte{good[len(good)/2] ^ 1}, good[len(good)/2+1:]...)...),
 	} {
 		t.Run(name, func(t *testing.T) {
 			if cause := dies(t, func(f *fsm.FSM) { f.Restore(io.NopCloser(bytes.NewReader(b))) }); cause == nil {

@@ -100,14 +100,23 @@ func TestTransactionOverManyLargeValues(t *testing.T) {
 	compares := func(target command.Compare_Target, op command.Compare_Operator) *command.Txn {
 		txn := &command.Txn{Then: []*command.Op{Set("compared", "x")}}
 		for i := range keys {
-			txn.Compare = append(txn.Compare, &command.Compare{Key: fmt.Appendf(nil, "large/%04d", i), Target: target, Operator: op, Exists: true, Value: []byte{}})
+			txn.Compare = append(txn.Compare, &command.Compare{
+				Key:      fmt.Appendf(nil, "large/%04d", i),
+				Target:   target,
+				Operator: op,
+				Exists:   true,
+				Value:    []byte{},
+			})
 		}
 		return txn
 	}
 	do := func(txn *command.Txn) *command.Result {
 		return m.Do(Command{Type: command.Type_TYPE_TXN, Message: txn})
 	}
-	for _, txn := range []*command.Txn{compares(command.Compare_EXISTS, command.Compare_EQUAL), compares(command.Compare_VALUE, command.Compare_NOT_EQUAL)} {
+	for _, txn := range []*command.Txn{
+		compares(command.Compare_EXISTS, command.Compare_EQUAL),
+		compares(command.Compare_VALUE, command.Compare_NOT_EQUAL),
+	} {
 		if res := do(txn); res.Code != command.Result_OK || !res.Succeeded {
 			t.Fatalf("a comparison that needs no value: %v", res)
 		}

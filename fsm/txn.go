@@ -43,7 +43,12 @@ func applyTxn(tx *entryTx, txn *command.Txn) (*command.Result, error) {
 		returned += len(out.Value) + len(out.Session) + len(out.Author)
 		if returned > command.MaxResultBytes {
 			tx.Rollback()
-			return &command.Result{Code: command.Result_RESULT_TOO_LARGE, Index: tx.Index(), Succeeded: holds, FailedOp: uint32(i)}, nil
+			return &command.Result{
+				Code:      command.Result_RESULT_TOO_LARGE,
+				Index:     tx.Index(),
+				Succeeded: holds,
+				FailedOp:  uint32(i),
+			}, nil
 		}
 		if tx.overByteLimit() {
 			return refuseTooLarge(tx, i, holds), nil
@@ -55,7 +60,13 @@ func applyTxn(tx *entryTx, txn *command.Txn) (*command.Result, error) {
 // refuseTooLarge undoes a transaction that compares or rewrites more bytes than it may.
 func refuseTooLarge(tx *entryTx, op int, holds bool) *command.Result {
 	tx.Rollback()
-	return &command.Result{Code: command.Result_RESULT_TOO_LARGE, Index: tx.Index(), Succeeded: holds, FailedOp: uint32(op), Limit: command.MaxStoredBytes}
+	return &command.Result{
+		Code:      command.Result_RESULT_TOO_LARGE,
+		Index:     tx.Index(),
+		Succeeded: holds,
+		FailedOp:  uint32(op),
+		Limit:     command.MaxStoredBytes,
+	}
 }
 
 // applyOp runs one operation and fills in its result. If a condition of the operation

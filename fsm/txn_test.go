@@ -21,23 +21,32 @@ func equal(t *testing.T, got, want proto.Message) {
 
 func TestCAS(t *testing.T) {
 	conflict := func(op uint32, modify uint64, exists bool) *command.Result {
-		return &command.Result{Code: command.Result_CAS_CONFLICT, Succeeded: true, FailedOp: op, ModifyIndex: modify, Exists: exists}
+		return &command.Result{
+			Code:        command.Result_CAS_CONFLICT,
+			Succeeded:   true,
+			FailedOp:    op,
+			ModifyIndex: modify,
+			Exists:      exists,
+		}
 	}
 	for name, tc := range map[string]struct {
 		ops  []*command.Op
 		want *command.Result // nil: it holds
 	}{
-		"set, right index":             {[]*command.Op{CAS(Set("k", "v"), 2)}, nil},
-		"set, wrong index":             {[]*command.Op{CAS(Set("k", "v"), 1)}, conflict(0, 2, true)},
-		"set, must be absent and is":   {[]*command.Op{CAS(Set("n", "v"), 0)}, nil},
-		"set, must be absent, is not":  {[]*command.Op{CAS(Set("k", "v"), 0)}, conflict(0, 2, true)},
-		"set, absent, wants an index":  {[]*command.Op{CAS(Set("n", "v"), 7)}, conflict(0, 0, false)},
-		"delete, right index":          {[]*command.Op{CAS(Delete("k"), 2)}, nil},
-		"delete, wrong index":          {[]*command.Op{CAS(Delete("k"), 3)}, conflict(0, 2, true)},
-		"delete, absent, 0":            {[]*command.Op{CAS(Delete("n"), 0)}, nil},
-		"delete, absent, wants index":  {[]*command.Op{CAS(Delete("n"), 2)}, conflict(0, 0, false)},
-		"delete, must be absent":       {[]*command.Op{CAS(Delete("k"), 0)}, conflict(0, 2, true)},
-		"earlier operations come back": {[]*command.Op{Set("n", "1"), Delete("k"), CAS(Set("k", "x"), 2)}, conflict(2, 2, true)},
+		"set, right index":            {[]*command.Op{CAS(Set("k", "v"), 2)}, nil},
+		"set, wrong index":            {[]*command.Op{CAS(Set("k", "v"), 1)}, conflict(0, 2, true)},
+		"set, must be absent and is":  {[]*command.Op{CAS(Set("n", "v"), 0)}, nil},
+		"set, must be absent, is not": {[]*command.Op{CAS(Set("k", "v"), 0)}, conflict(0, 2, true)},
+		"set, absent, wants an index": {[]*command.Op{CAS(Set("n", "v"), 7)}, conflict(0, 0, false)},
+		"delete, right index":         {[]*command.Op{CAS(Delete("k"), 2)}, nil},
+		"delete, wrong index":         {[]*command.Op{CAS(Delete("k"), 3)}, conflict(0, 2, true)},
+		"delete, absent, 0":           {[]*command.Op{CAS(Delete("n"), 0)}, nil},
+		"delete, absent, wants index": {[]*command.Op{CAS(Delete("n"), 2)}, conflict(0, 0, false)},
+		"delete, must be absent":      {[]*command.Op{CAS(Delete("k"), 0)}, conflict(0, 2, true)},
+		"earlier operations come back": {
+			[]*command.Op{Set("n", "1"), Delete("k"), CAS(Set("k", "x"), 2)},
+			conflict(2, 2, true),
+		},
 		"sees the earlier delete":      {[]*command.Op{Delete("k"), CAS(Set("k", "x"), 0)}, nil},
 		"sees the earlier set":         {[]*command.Op{Set("n", "1"), CAS(Set("n", "2"), 3)}, nil},
 		"own set is not the old state": {[]*command.Op{Set("n", "1"), CAS(Set("n", "2"), 0)}, conflict(1, 0, false)},
@@ -89,8 +98,10 @@ func TestCompare(t *testing.T) {
 		{value("k", ne, "m"), false}, {value("k", ne, "x"), true},
 		{value("k", lt, "n"), true}, {value("k", lt, "m"), false},
 		{value("k", gt, "l"), true}, {value("k", gt, "m"), false},
-		{value("n", eq, ""), false}, {value("n", ne, ""), true}, {value("n", lt, "z"), false}, {value("n", gt, ""), false},
-		{number("k", modify, eq, 2), true}, {number("k", modify, gt, 2), false}, {number("k", modify, gt, 1), true}, {number("k", modify, lt, 3), true},
+		{value("n", eq, ""), false}, {value("n", ne, ""), true}, {value("n", lt, "z"), false},
+		{value("n", gt, ""), false},
+		{number("k", modify, eq, 2), true}, {number("k", modify, gt, 2), false}, {number("k", modify, gt, 1), true},
+		{number("k", modify, lt, 3), true},
 		{number("k", create, eq, 1), true}, {number("k", create, ne, 1), false},
 		{number("n", modify, eq, 0), true}, {number("n", create, lt, 1), true}, {number("n", create, gt, 0), false},
 		{exists("k", eq, true), true}, {exists("k", eq, false), false}, {exists("k", ne, true), false},
@@ -150,7 +161,12 @@ func TestClusterInit(t *testing.T) {
 	for _, tc := range []struct {
 		id   string
 		want command.Result_Code
-	}{{"a", command.Result_OK}, {"a", command.Result_OK}, {"b", command.Result_WRONG_CLUSTER}, {"a", command.Result_OK}} {
+	}{
+		{"a", command.Result_OK},
+		{"a", command.Result_OK},
+		{"b", command.Result_WRONG_CLUSTER},
+		{"a", command.Result_OK},
+	} {
 		if got := initWith(tc.id).Code; got != tc.want {
 			t.Errorf("init with %q: %v, want %v", tc.id, got, tc.want)
 		}

@@ -23,8 +23,15 @@ func applyUserEvent(tx *entryTx, m *command.UserEvent) (*command.Result, error) 
 		return nil, err
 	}
 	return resultOf(tx, command.Result_OK), setRecord(tx, keys.UserEventKey(slot), &record.UserEvent{
-		Id: m.Id, Name: m.Name, Payload: m.Payload, NodeFilter: m.NodeFilter, ServiceFilter: m.ServiceFilter, TagFilter: m.TagFilter,
-		Recipients: m.Recipients, Seq: newest.Seq, Index: tx.Index(),
+		Id:            m.Id,
+		Name:          m.Name,
+		Payload:       m.Payload,
+		NodeFilter:    m.NodeFilter,
+		ServiceFilter: m.ServiceFilter,
+		TagFilter:     m.TagFilter,
+		Recipients:    m.Recipients,
+		Seq:           newest.Seq,
+		Index:         tx.Index(),
 	})
 }
 

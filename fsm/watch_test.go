@@ -50,9 +50,21 @@ func toChange(ev fsm.Event) fsmtest.Change {
 		return fsmtest.Change{Index: ev.Index, Service: ev.Name + "/" + ev.ID, Deleted: ev.Deleted}
 	}
 	if ev.Deleted {
-		return fsmtest.Change{Index: ev.Index, Key: string(ev.Key), Deleted: true, Time: ev.Annotation.GetTime(), Author: ev.Annotation.GetAuthor()}
+		return fsmtest.Change{
+			Index:   ev.Index,
+			Key:     string(ev.Key),
+			Deleted: true,
+			Time:    ev.Annotation.GetTime(),
+			Author:  ev.Annotation.GetAuthor(),
+		}
 	}
-	return fsmtest.Change{Index: ev.Index, Key: string(ev.Key), Value: string(ev.Record.Value), Time: ev.Record.Time, Author: ev.Record.Author}
+	return fsmtest.Change{
+		Index:  ev.Index,
+		Key:    string(ev.Key),
+		Value:  string(ev.Record.Value),
+		Time:   ev.Record.Time,
+		Author: ev.Record.Author,
+	}
 }
 
 // follower consumes a subscription and checks it against the model as it goes.

@@ -27,7 +27,8 @@ func (s *Store) prepareACL() {
 			if !wasReset {
 				return
 			}
-			s.log.Warn("the cluster accepts a new first token: run `konsul acl bootstrap`, unless acl.bootstrap_token_file is set")
+			s.log.Warn("the cluster accepts a new first token: " +
+				"run `konsul acl bootstrap`, unless acl.bootstrap_token_file is set")
 			err = datadir.ACLResetDone(s.cfg.DataDir)
 		}
 		if err != nil {
@@ -38,7 +39,10 @@ func (s *Store) prepareACL() {
 		return
 	}
 	first := &command.Acl{
-		Step: command.Acl_BOOTSTRAP, Id: datadir.NewID(), Description: "from the configuration", Sha256: s.cfg.BootstrapToken[:],
+		Step:        command.Acl_BOOTSTRAP,
+		Id:          datadir.NewID(),
+		Description: "from the configuration",
+		Sha256:      s.cfg.BootstrapToken[:],
 	}
 	// A follower may not have applied its own reset yet, so its state does not count after one.
 	s.proposeACL(first, wasReset)

@@ -23,7 +23,8 @@ import (
 func firstToken(t *testing.T, n *raftstoretest.Node, id string) command.Result_Code {
 	t.Helper()
 	hash := sha256.Sum256([]byte(id))
-	res, err := n.Store.Apply(t.Context(), raftstore.Own("test", &command.Acl{Step: command.Acl_BOOTSTRAP, Id: id, Sha256: hash[:]}))
+	res, err := n.Store.Apply(t.Context(),
+		raftstore.Own("test", &command.Acl{Step: command.Acl_BOOTSTRAP, Id: id, Sha256: hash[:]}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +88,9 @@ func TestResetOfTheFirstToken(t *testing.T) {
 // Every node of a new cluster may have the first token in its configuration. A ready node has it.
 func TestTheFirstTokenOfTheConfiguration(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) { cfg.BootstrapToken = sha256.Sum256([]byte("configured")) })
+		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) {
+			cfg.BootstrapToken = sha256.Sum256([]byte("configured"))
+		})
 		for _, n := range c.Nodes {
 			if err := n.Store.Ready(testkit.Context(t)); err != nil {
 				t.Fatal(err)
@@ -171,7 +174,8 @@ func TestAForwardedCommandKeepsItsIdentity(t *testing.T) {
 			_, err := leader.Store.Apply(t.Context(), raftstore.Own("test", create))
 			require.NoError(t, err)
 			state, _ := leader.Store.FSM().ACL()
-			res, err := follower.Store.Apply(t.Context(), raftstore.Proposal{Command: m, By: state.Of(state.Tokens[id])})
+			res, err := follower.Store.Apply(t.Context(),
+				raftstore.Proposal{Command: m, By: state.Of(state.Tokens[id])})
 			require.NoError(t, err)
 			return res.Code
 		}

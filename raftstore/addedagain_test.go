@@ -37,7 +37,8 @@ func TestAddedAgainBySnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		index := lead.MustPut("k", "w")
-		t.Log("the leader's log begins at", lead.Store.FirstLogIndex(), "the node's ends at", out.Store.Raft().LastIndex())
+		t.Log("the leader's log begins at", lead.Store.FirstLogIndex(),
+			"the node's ends at", out.Store.Raft().LastIndex())
 		out.Rejoin()
 		testkit.Until(t, "the node to catch up", func() bool { return out.Store.AppliedIndex() >= index })
 		time.Sleep(3 * time.Second)

@@ -65,7 +65,8 @@ func (s *Store) Apply(ctx context.Context, p Proposal) (*command.Result, error) 
 	}
 	if txn, ok := m.(*command.Txn); ok && err == nil {
 		if err := s.fsm.CountDeleted(ctx, txn, res); err != nil {
-			return nil, Unknown(fmt.Errorf("entry %d took effect, but the number of keys that it deleted cannot be read on this node: %w", res.Index, err))
+			return nil, Unknown(fmt.Errorf("entry %d took effect, "+
+				"but the number of keys that it deleted cannot be read on this node: %w", res.Index, err))
 		}
 	}
 	return res, err

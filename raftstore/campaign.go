@@ -72,8 +72,8 @@ func (n *node) appendFailed() bool {
 	return failed && since <= n.cfg.StallTimeout
 }
 
-var errOldConfiguration = errors.New("this node does not lead before it has caught up with the cluster that it has joined: " +
-	"check the network; if all other members are permanently lost, run `konsul cluster recover`")
+var errOldConfiguration = errors.New("this node does not lead before it has caught up with the cluster that it " +
+	"has joined: check the network; if all other members are permanently lost, run `konsul cluster recover`")
 
 // beforeAppend stamps the entries that Raft is about to append, or refuses them.
 //

@@ -15,9 +15,11 @@ func TestWhoMayCampaign(t *testing.T) {
 		trouble           func(*candidacy)
 		now, asked, later bool // at once; at once because the leader asks; after StallTimeout
 	}{
-		"none":                         {func(*candidacy) {}, true, true, true},
-		"a failed append":              {func(l *candidacy) { l.logs.FailedAt.Set(time.Now()) }, false, false, true},
-		"no space for new data":        {func(l *candidacy) { l.disk.setLevel(spaceForDeletions, true) }, false, true, true},
+		"none":            {func(*candidacy) {}, true, true, true},
+		"a failed append": {func(l *candidacy) { l.logs.FailedAt.Set(time.Now()) }, false, false, true},
+		"no space for new data": {
+			func(l *candidacy) { l.disk.setLevel(spaceForDeletions, true) }, false, true, true,
+		},
 		"no space for any command":     {func(l *candidacy) { l.disk.setLevel(noSpace, true) }, false, false, false},
 		"another process as this node": {func(l *candidacy) { l.SetDuplicateID(true) }, false, false, false},
 		"removed":                      {func(l *candidacy) { _ = l.id.SetRemoved(true) }, false, false, false},

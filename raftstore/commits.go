@@ -220,7 +220,11 @@ func (t *commitNotifier) announce(c committed) {
 // message is the message the leader could have sent.
 func (c committed) message() *raft.AppendEntriesRequest {
 	return &raft.AppendEntriesRequest{
-		RPCHeader:    raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(c.leader), Addr: []byte(c.addr)},
+		RPCHeader: raft.RPCHeader{
+			ProtocolVersion: raft.ProtocolVersionMax,
+			ID:              []byte(c.leader),
+			Addr:            []byte(c.addr),
+		},
 		Term:         c.term,
 		PrevLogEntry: c.index, PrevLogTerm: c.entryTerm, LeaderCommitIndex: c.index,
 	}

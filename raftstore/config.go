@@ -159,9 +159,18 @@ func (c Config) withDefaults() Config {
 func (c Config) Files() startup.Options {
 	c = c.withDefaults()
 	return startup.Options{
-		DataDir: c.dir(), NodeID: c.NodeID, SyncWrites: c.SyncWrites, SegmentSize: c.SegmentSize, SnapshotRetention: c.SnapshotRetention,
-		Badger: c.Badger, History: c.History, MaintenanceInterval: c.MaintenanceInterval, Encryption: c.Encryption,
-		Registerer: c.Registerer, Logger: c.Logger, Fatal: c.Fatal,
+		DataDir:             c.dir(),
+		NodeID:              c.NodeID,
+		SyncWrites:          c.SyncWrites,
+		SegmentSize:         c.SegmentSize,
+		SnapshotRetention:   c.SnapshotRetention,
+		Badger:              c.Badger,
+		History:             c.History,
+		MaintenanceInterval: c.MaintenanceInterval,
+		Encryption:          c.Encryption,
+		Registerer:          c.Registerer,
+		Logger:              c.Logger,
+		Fatal:               c.Fatal,
 	}
 }
 

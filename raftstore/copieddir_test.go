@@ -31,7 +31,8 @@ func TestACopyOfADataDirectoryIsRefused(t *testing.T) {
 		moved := raftstoretest.Config(t, n.ID)
 		moved.DataDir, moved.Registerer = dir, prometheus.NewRegistry()
 		_, err := raftstore.Open(moved)
-		if !errors.Is(err, raftstore.ErrLocked) || !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), n.Store.Addr()) {
+		if !errors.Is(err, raftstore.ErrLocked) || !strings.Contains(err.Error(), dir) ||
+			!strings.Contains(err.Error(), n.Store.Addr()) {
 			t.Fatalf("the copy started: %v", err)
 		}
 		n.MustPut("a", "2")

@@ -65,7 +65,10 @@ func TestFlippedBits(t *testing.T) {
 			t.Fatal(err)
 		}
 		var files []string
-		for _, pattern := range []string{"raft/*.wal", "raft/state.json", "raft/vote.json", "snapshots/*/*", "checkpoint.json", "cluster.json", "node-id", "incarnation"} {
+		for _, pattern := range []string{
+			"raft/*.wal", "raft/state.json", "raft/vote.json", "snapshots/*/*", "checkpoint.json", "cluster.json",
+			"node-id", "incarnation",
+		} {
 			found := glob(t, whole, pattern)
 			if len(found) == 0 {
 				t.Errorf("no %s", pattern)
@@ -91,7 +94,8 @@ func TestFlippedBits(t *testing.T) {
 				what := flip(t, filepath.Join(dir, name), r)
 				if err := n.TryStart(); err != nil {
 					refused++
-					if (!errors.Is(err, raftstore.ErrDamaged) && !errors.Is(err, raftstore.ErrBadConfig)) || !strings.Contains(err.Error(), dir) {
+					if (!errors.Is(err, raftstore.ErrDamaged) && !errors.Is(err, raftstore.ErrBadConfig)) ||
+						!strings.Contains(err.Error(), dir) {
 						t.Errorf("%s: not a clear refusal: %v", what, err)
 					}
 					continue
@@ -170,7 +174,8 @@ func TestCutOffLog(t *testing.T) {
 		for size := 0; size < used; size += testkit.Size(5, 1) * 997 {
 			write(t, path, string(whole[:size]))
 			err := n.TryStart()
-			if !errors.Is(err, raftstore.ErrDamaged) || !strings.Contains(err.Error(), "cluster reset") || !strings.Contains(err.Error(), n.Config.DataDir) {
+			if !errors.Is(err, raftstore.ErrDamaged) || !strings.Contains(err.Error(), "cluster reset") ||
+				!strings.Contains(err.Error(), n.Config.DataDir) {
 				t.Errorf("%d of %d bytes: not a clear refusal: %v", size, used, err)
 			}
 			if err == nil {
@@ -264,7 +269,9 @@ func TestSnapshotStandsInForADamagedEntry(t *testing.T) {
 // A file that a newer version wrote is refused by its name, and nothing is changed.
 func TestNewerFormatsAreRefused(t *testing.T) {
 	t.Parallel()
-	for _, pattern := range []string{"engine/*/state.json", "raft/state.json", "cluster.json", "checkpoint.json", "snapshots/*/konsul.json"} {
+	for _, pattern := range []string{
+		"engine/*/state.json", "raft/state.json", "cluster.json", "checkpoint.json", "snapshots/*/konsul.json",
+	} {
 		bubble.Run(t, pattern, func(t *testing.T) {
 			n := raftstoretest.Filled(t, true)
 			var path, was string
@@ -279,7 +286,8 @@ func TestNewerFormatsAreRefused(t *testing.T) {
 					t.Fatal(err)
 				}
 			})
-			if !errors.Is(err, statefile.ErrTooNew) || (!strings.Contains(err.Error(), filepath.Base(path)) && !strings.Contains(err.Error(), "snapshot")) {
+			if !errors.Is(err, statefile.ErrTooNew) ||
+				(!strings.Contains(err.Error(), filepath.Base(path)) && !strings.Contains(err.Error(), "snapshot")) {
 				t.Fatalf("starting on a newer %s: %v", path, err)
 			}
 			write(t, path, was)

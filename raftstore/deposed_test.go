@@ -125,7 +125,8 @@ func TestADeposedLeaderDoesNotVouchForItsLog(t *testing.T) {
 			}
 		}
 		// A batch of n1's that only n4 gets.
-		data, err := command.Encode(&command.Header{Operator: true}, command.Type_TYPE_TXN, raftstoretest.Set("k", "never committed"))
+		data, err := command.Encode(&command.Header{Operator: true}, command.Type_TYPE_TXN,
+			raftstoretest.Set("k", "never committed"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -166,7 +167,8 @@ func TestADeposedLeaderDoesNotVouchForItsLog(t *testing.T) {
 			t.Fatal("no response")
 		}
 		time.Sleep(500 * time.Millisecond)
-		t.Logf("committed at %d (term %d); n4: term %d, its entry there is of term %d, applied %d", index, next.Term(), n4.Term(), n4.TermOf(index), n4.AppliedIndex())
+		t.Logf("committed at %d (term %d); n4: term %d, its entry there is of term %d, applied %d",
+			index, next.Term(), n4.Term(), n4.TermOf(index), n4.AppliedIndex())
 		v, err := n4.DB().View()
 		if err != nil {
 			t.Fatal(err)

@@ -26,7 +26,8 @@ func TestADeposedLeaderWithALongTailCatchesUp(t *testing.T) {
 
 		old.Isolate()
 		const tail = 100
-		data, err := command.Encode(&command.Header{Operator: true}, command.Type_TYPE_TXN, raftstoretest.Set("k", "never committed"))
+		data, err := command.Encode(&command.Header{Operator: true}, command.Type_TYPE_TXN,
+			raftstoretest.Set("k", "never committed"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -47,7 +48,8 @@ func TestADeposedLeaderWithALongTailCatchesUp(t *testing.T) {
 			}
 		}
 		if first, index := last.Store.FirstLogIndex(), last.Store.SnapshotIndex(); first <= base || index >= base+tail || last.Store.TermOf(base) != 0 || old.Store.TermOf(base+tail) == 0 {
-			t.Fatalf("shows nothing: the logs part at %d, one goes on from %d with a snapshot at %d, the other to %d", base, first, index, base+tail)
+			t.Fatalf("shows nothing: the logs part at %d, one goes on from %d with a snapshot at %d, the other to %d",
+				base, first, index, base+tail)
 		}
 		c.MoveTo(last)
 

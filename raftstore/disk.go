@@ -34,8 +34,8 @@ const (
 	leftForRenewals  = 3 << 20
 )
 
-var errCompacting = fmt.Errorf("%w: it cannot hold the tables twice, so writes of keys must wait for the end of a compaction: "+
-	"repeat the request, and enlarge the disk", ErrDiskFull)
+var errCompacting = fmt.Errorf("%w: it cannot hold the tables twice, "+
+	"so writes of keys must wait for the end of a compaction: repeat the request, and enlarge the disk", ErrDiskFull)
 
 // diskWatch measures the free space of the data directory's disk. There are two limits. Below the
 // minimum free space the node refuses commands that may add data, so that space remains for
@@ -134,9 +134,11 @@ func (d *diskWatch) err() error {
 		return s.fault
 	}
 	if s.level == noSpace {
-		return fmt.Errorf("%w: %d bytes are free, and even deletions need %d: free disk space on this node", ErrDiskFull, s.free, resumeAt(d.reserve))
+		return fmt.Errorf("%w: %d bytes are free, and even deletions need %d: free disk space on this node",
+			ErrDiskFull, s.free, resumeAt(d.reserve))
 	}
-	return fmt.Errorf("%w: %d bytes are free, and writes need %d: delete keys, or free disk space", ErrDiskFull, s.free, resumeAt(d.minFree))
+	return fmt.Errorf("%w: %d bytes are free, and writes need %d: delete keys, or free disk space",
+		ErrDiskFull, s.free, resumeAt(d.minFree))
 }
 
 // wrote counts bytes of the log or of a snapshot.
@@ -213,7 +215,8 @@ func (d *diskWatch) nextState(free int64) diskState {
 // findFault returns the diskState.fault of a disk with some free inodes.
 func (d *diskWatch) findFault(inodes int64) error {
 	if inodes < minFiles {
-		return fmt.Errorf("%w: the file system of %s has %d free inodes, and this node needs %d: remove files of other programs",
+		return fmt.Errorf("%w: the file system of %s has %d free inodes, and this node needs %d: "+
+			"remove files of other programs",
 			ErrDiskFull, d.dir, inodes, minFiles)
 	}
 	if d.engineWaits == nil {

@@ -49,7 +49,8 @@ func (s DiskSpace) Warning() string {
 		effect = "a snapshot does not fit, so the Raft log grows until the disk is full"
 	}
 	return fmt.Sprintf("the disk has %s free, and this node should have %s for its data; %s: "+
-		"enlarge the disk, or delete keys and run `konsul cluster compact`", sizeText(s.Free), sizeText(s.Wanted), effect)
+		"enlarge the disk, or delete keys and run `konsul cluster compact`",
+		sizeText(s.Free), sizeText(s.Wanted), effect)
 }
 
 func sizeText(bytes int64) string { return humanize.IBytes(uint64(max(bytes, 0))) }
@@ -60,7 +61,11 @@ func (n *node) DiskSpace() DiskSpace {
 		return DiskSpace{}
 	}
 	s := n.disk.state()
-	return DiskSpace{Free: s.free, Wanted: max(n.disk.wanted()-s.temporary, n.disk.minFree), SnapshotPostponed: n.snapshotGate.postponed.Load()}
+	return DiskSpace{
+		Free:              s.free,
+		Wanted:            max(n.disk.wanted()-s.temporary, n.disk.minFree),
+		SnapshotPostponed: n.snapshotGate.postponed.Load(),
+	}
 }
 
 // wanted returns the free space with which the next snapshot still fits. With so little space, that
@@ -139,7 +144,8 @@ func (d *diskWatch) fits(what string, need, keep int64) error {
 	if ok {
 		return nil
 	}
-	return fmt.Errorf("%w: %s has %s free, but %s needs at least %s and must leave %s: enlarge the disk, or free space on it",
+	return fmt.Errorf("%w: %s has %s free, but %s needs at least %s and must leave %s: "+
+		"enlarge the disk, or free space on it",
 		ErrDiskFull, d.dir, sizeText(free), what, sizeText(need), sizeText(keep))
 }
 

@@ -31,7 +31,8 @@ const (
 	resignFor = 10 * time.Minute
 )
 
-var errHotKey = fmt.Errorf("%w: a record is overwritten faster than this node can drop its old versions: write it less often", ErrOverloaded)
+var errHotKey = fmt.Errorf("%w: a record is overwritten faster than this node can drop its old versions: "+
+	"write it less often", ErrOverloaded)
 
 // diskGuard keeps the disks of this node and of a majority from filling up, and moves leadership
 // away from a full or slow disk.
@@ -112,7 +113,12 @@ type diskReports map[raft.ServerID]diskReport
 
 func (g *diskGuard) report() diskReport {
 	since, resigned := g.resigned.Since()
-	return diskReport{Space: g.disk.state().level, LastIndex: g.raft.LastIndex(), Latency: g.latency.longest(), Resigned: resigned && since < resignFor}
+	return diskReport{
+		Space:     g.disk.state().level,
+		LastIndex: g.raft.LastIndex(),
+		Latency:   g.latency.longest(),
+		Resigned:  resigned && since < resignFor,
+	}
 }
 
 func (g *diskGuard) handleDisk(context.Context, string, []byte) ([]byte, error) {
@@ -144,7 +150,8 @@ func (g *diskGuard) watch() {
 			g.log.Info("a majority has disk space again")
 		}
 		if full && !wasFull {
-			g.log.Warn("the disks of too many members are full: the cluster accepts no new data", "disks", fmt.Sprintf("%+v", voters))
+			g.log.Warn("the disks of too many members are full: the cluster accepts no new data",
+				"disks", fmt.Sprintf("%+v", voters))
 		}
 		if time.Since(offered) > handOverEvery && g.offerLeadership(voters, commit) {
 			offered = time.Now()
@@ -190,7 +197,9 @@ func majorityFull(voters diskReports) bool {
 
 // fastestFirst returns the voters in the order of their latency.
 func (r diskReports) fastestFirst() []raft.ServerID {
-	return slices.SortedFunc(maps.Keys(r), func(a, b raft.ServerID) int { return cmp.Compare(r[a].Latency, r[b].Latency) })
+	return slices.SortedFunc(maps.Keys(r), func(a, b raft.ServerID) int {
+		return cmp.Compare(r[a].Latency, r[b].Latency)
+	})
 }
 
 // mostSpace returns the fastest voter with the most free space: self, unless another one has more.

@@ -52,7 +52,11 @@ func TestWhichVoterReplacesASlowLeader(t *testing.T) {
 		"c has less free space": {200 * ms, diskReport{Latency: ms, LastIndex: commit, Space: spaceForDeletions}, "b"},
 		"c has resigned":        {200 * ms, diskReport{Latency: ms, LastIndex: commit, Resigned: true}, "b"},
 	} {
-		voters := diskReports{"a": {Latency: c.took, LastIndex: commit}, "b": {Latency: 2 * ms, LastIndex: commit}, "c": c.c}
+		voters := diskReports{
+			"a": {Latency: c.took, LastIndex: commit},
+			"b": {Latency: 2 * ms, LastIndex: commit},
+			"c": c.c,
+		}
 		require.Equal(t, c.want, fasterVoter(voters, "a", c.took, commit), name)
 	}
 }

@@ -71,6 +71,7 @@ func (d *diskLatency) err() error {
 	if !slow {
 		return nil
 	}
-	return fmt.Errorf("the disk is slow: an append to the Raft log takes %s: check the disk of the data directory, and other programs that use it",
+	return fmt.Errorf("the disk is slow: an append to the Raft log takes %s: "+
+		"check the disk of the data directory, and other programs that use it",
 		took.Round(time.Millisecond))
 }

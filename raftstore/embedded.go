@@ -107,7 +107,8 @@ func (s *Store) awaitReplay() error {
 			return fmt.Errorf("applying the log: %w", err)
 		}
 		if _, _, elected := s.Leader(); !elected && time.Now().After(deadline) {
-			return fmt.Errorf("%w after %s: check that %s can be written", ErrNoLeader, s.cfg.RequestTimeout, s.cfg.DataDir)
+			return fmt.Errorf("%w after %s: check that %s can be written",
+				ErrNoLeader, s.cfg.RequestTimeout, s.cfg.DataDir)
 		}
 		s.leadership.pause(context.Background(), changed, attempt)
 	}

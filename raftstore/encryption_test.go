@@ -120,7 +120,9 @@ func TestEncryptedNodes(t *testing.T) {
 // overwritten.
 func TestLostDataKey(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) { cfg.Encryption = masterKeys(t, encryption.NewKeyLine()) })
+		c := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) {
+			cfg.Encryption = masterKeys(t, encryption.NewKeyLine())
+		})
 		n := c.Nodes[0]
 		n.MustPut("k", "value")
 		err := restart(t, n, func(dir string) {

@@ -113,7 +113,8 @@ func (l *lives) judge(allowed time.Duration) {
 		defer l.mu.Unlock()
 		for key, li := range l.of {
 			if li.ttl > 0 && li.gone.IsZero() {
-				return fmt.Errorf("%s with ttl %s has not gone %s after it was acknowledged", key, li.ttl, time.Since(li.acked))
+				return fmt.Errorf("%s with ttl %s has not gone %s after it was acknowledged",
+					key, li.ttl, time.Since(li.acked))
 			}
 		}
 		return nil
@@ -135,7 +136,8 @@ func (l *lives) judge(allowed time.Duration) {
 	}
 	slices.Sort(late)
 	at := func(p float64) time.Duration { return late[int(p*float64(len(late)-1))].Round(time.Millisecond) }
-	l.t.Logf("%d keys: late by min %s, median %s, p99 %s, max %s; allowed %s", len(late), at(0), at(0.5), at(0.99), at(1), allowed)
+	l.t.Logf("%d keys: late by min %s, median %s, p99 %s, max %s; allowed %s",
+		len(late), at(0), at(0.5), at(0.99), at(1), allowed)
 	if worst := late[len(late)-1]; worst > allowed {
 		l.t.Errorf("one went %s late, allowed %s", worst, allowed)
 	}

@@ -27,7 +27,10 @@ func TestASnapshotDoesNotOutliveTheJump(t *testing.T) {
 	for old.MustPut("a", "1") < testkit.Size[uint64](50, 300) {
 	}
 	full := raftstoretest.Save(t, old, 0)
-	for name, whole := range map[string]bool{"one that is being written fails": false, "one that is whole ends first": true} {
+	for name, whole := range map[string]bool{
+		"one that is being written fails": false,
+		"one that is whole ends first":    true,
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			n := raftstoretest.New(t, 1).Nodes[0]
@@ -111,7 +114,8 @@ func beginRestore(t *testing.T, leader *raftstoretest.Node) {
 	leader.MustPut("k", "restored")
 	saved := raftstoretest.Save(t, leader, 0)
 	leader.MustPut("k", "replaced")
-	_, err := leader.Store.Restore(within(t, 200*time.Millisecond), raftstoretest.Source(t, saved), raftstore.RestoreOptions{By: acl.Unrestricted("test")})
+	_, err := leader.Store.Restore(within(t, 200*time.Millisecond), raftstoretest.Source(t, saved),
+		raftstore.RestoreOptions{By: acl.Unrestricted("test")})
 	require.ErrorIs(t, err, raftstore.ErrOutcomeUnknown)
 	require.NotZero(t, leader.Store.FSM().RestoreIndex())
 }
@@ -228,7 +232,8 @@ func TestNoEntryIsStoredBelowAFastForward(t *testing.T) {
 		alone.Start()
 		time.Sleep(5 * time.Second)
 		if first := alone.Store.FirstLogIndex(); first != 0 {
-			require.Greater(t, first, alone.Store.FSM().RestoreIndex(), "it has acknowledged entries below its snapshot")
+			require.Greater(t, first, alone.Store.FSM().RestoreIndex(),
+				"it has acknowledged entries below its snapshot")
 		}
 	})
 }

@@ -23,7 +23,11 @@ func TestLargeCommandsAreCompleteOnReturn(t *testing.T) {
 		n := raftstoretest.New(t, 1).Nodes[0]
 		apply := func(m proto.Message, idempotencyKey string) *command.Result {
 			t.Helper()
-			res, err := n.Store.Apply(t.Context(), raftstore.Proposal{Command: m, By: acl.Unrestricted("test"), IdempotencyKey: idempotencyKey})
+			res, err := n.Store.Apply(t.Context(), raftstore.Proposal{
+				Command:        m,
+				By:             acl.Unrestricted("test"),
+				IdempotencyKey: idempotencyKey,
+			})
 			if err != nil || res.Code != command.Result_OK {
 				t.Fatal(res, err)
 			}
@@ -32,7 +36,9 @@ func TestLargeCommandsAreCompleteOnReturn(t *testing.T) {
 		apply(&command.SessionCreate{Id: "s"}, "")
 		value := make([]byte, command.MaxValueLen)
 		for i := range keys {
-			apply(&command.Txn{Then: []*command.Op{{Kind: command.Op_ACQUIRE, Key: fmt.Append(nil, i), Value: value, Session: "s"}}}, "")
+			apply(&command.Txn{
+				Then: []*command.Op{{Kind: command.Op_ACQUIRE, Key: fmt.Append(nil, i), Value: value, Session: "s"}},
+			}, "")
 		}
 		before := n.Store.Raft().LastIndex()
 		res := apply(&command.SessionDestroy{Id: "s"}, "once")
@@ -41,7 +47,9 @@ func TestLargeCommandsAreCompleteOnReturn(t *testing.T) {
 		}
 		apply(&command.SessionCreate{Id: "other"}, "")
 		for i := range keys { // refused if it is still held
-			apply(&command.Txn{Then: []*command.Op{{Kind: command.Op_ACQUIRE, Key: fmt.Append(nil, i), Session: "other"}}}, "")
+			apply(&command.Txn{
+				Then: []*command.Op{{Kind: command.Op_ACQUIRE, Key: fmt.Append(nil, i), Session: "other"}},
+			}, "")
 		}
 		if again := apply(&command.SessionDestroy{Id: "s"}, "once"); again.More {
 			t.Fatal(again)

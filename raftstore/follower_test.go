@@ -51,10 +51,19 @@ type sender func(m *raft.AppendEntriesRequest, last, term uint64)
 func openNode(t *testing.T, id string) *Store {
 	t.Helper()
 	s, err := Open(Config{
-		NodeID: id, DataDir: t.TempDir(), Network: bubble.Network{}, BindAddr: "127.0.0.1:0", SyncWrites: true, SegmentSize: 1 << 20,
-		Heartbeat: time.Minute, Election: time.Minute, LeaderLease: time.Minute, StallTimeout: time.Second,
-		Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry(),
-		Fatal: func(err error) { t.Error(err) },
+		NodeID:       id,
+		DataDir:      t.TempDir(),
+		Network:      bubble.Network{},
+		BindAddr:     "127.0.0.1:0",
+		SyncWrites:   true,
+		SegmentSize:  1 << 20,
+		Heartbeat:    time.Minute,
+		Election:     time.Minute,
+		LeaderLease:  time.Minute,
+		StallTimeout: time.Second,
+		Logger:       hclog.NewNullLogger(),
+		Registerer:   prometheus.NewRegistry(),
+		Fatal:        func(err error) { t.Error(err) },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -67,12 +76,20 @@ func openNode(t *testing.T, id string) *Store {
 func speaker(t *testing.T, id string) *raft.NetworkTransport {
 	t.Helper()
 	me := member{id, "c"}
-	ln, err := peer.Listen(peer.Options{Network: bubble.Network{}, BindAddr: "127.0.0.1:0", Identity: me, Logger: hclog.NewNullLogger()}, peer.NewServer())
+	ln, err := peer.Listen(peer.Options{
+		Network:  bubble.Network{},
+		BindAddr: "127.0.0.1:0",
+		Identity: me,
+		Logger:   hclog.NewNullLogger(),
+	}, peer.NewServer())
 	if err != nil {
 		t.Fatal(err)
 	}
 	trans := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: streams{ln, &peer.Dialer{Network: bubble.Network{}, Identity: me}}, MaxPool: 1, Timeout: 30 * time.Second, Logger: hclog.NewNullLogger(),
+		Stream:  streams{ln, &peer.Dialer{Network: bubble.Network{}, Identity: me}},
+		MaxPool: 1,
+		Timeout: 30 * time.Second,
+		Logger:  hclog.NewNullLogger(),
 	})
 	t.Cleanup(func() { _ = trans.Close() })
 	return trans
@@ -94,7 +111,12 @@ func follower(t *testing.T) (*Store, *raft.NetworkTransport, sender) {
 		t.Helper()
 		m.RPCHeader = headOf("n2")
 		for i := m.PrevLogEntry + 1; i <= last; i++ {
-			m.Entries = append(m.Entries, &raft.Log{Index: i, Term: term, Data: command.Empty(), Extensions: command.Stamp{Cluster: 1}.Encode()})
+			m.Entries = append(m.Entries, &raft.Log{
+				Index:      i,
+				Term:       term,
+				Data:       command.Empty(),
+				Extensions: command.Stamp{Cluster: 1}.Encode(),
+			})
 		}
 		var resp raft.AppendEntriesResponse
 		if err := trans.AppendEntries("n1", raft.ServerAddress(s.Addr()), m, &resp); err != nil || !resp.Success {
@@ -166,7 +188,15 @@ func TestAFrozenSnapshotDoesNotKeepANodeFromVoting(t *testing.T) {
 		head := headOf("n2")
 		to := raft.ServerAddress(s.Addr())
 		go func() {
-			m := &raft.InstallSnapshotRequest{RPCHeader: head, SnapshotVersion: 1, Term: 10, LastLogIndex: 9, LastLogTerm: 10, Size: 1 << 20, Configuration: raft.EncodeConfiguration(s.raft.GetConfiguration().Configuration())}
+			m := &raft.InstallSnapshotRequest{
+				RPCHeader:       head,
+				SnapshotVersion: 1,
+				Term:            10,
+				LastLogIndex:    9,
+				LastLogTerm:     10,
+				Size:            1 << 20,
+				Configuration:   raft.EncodeConfiguration(s.raft.GetConfiguration().Configuration()),
+			}
 			_ = trans.InstallSnapshot("n1", to, m, &raft.InstallSnapshotResponse{}, data)
 		}()
 		testkit.Until(t, "the snapshot to arrive", func() bool {
@@ -174,7 +204,13 @@ func TestAFrozenSnapshotDoesNotKeepANodeFromVoting(t *testing.T) {
 			return len(begun) > 0
 		})
 		var resp raft.RequestVoteResponse
-		vote := &raft.RequestVoteRequest{RPCHeader: head, Term: 11, LastLogIndex: 9, LastLogTerm: 10, LeadershipTransfer: true}
+		vote := &raft.RequestVoteRequest{
+			RPCHeader:          head,
+			Term:               11,
+			LastLogIndex:       9,
+			LastLogTerm:        10,
+			LeadershipTransfer: true,
+		}
 		if err := trans.RequestVote("n1", to, vote, &resp); err != nil || !resp.Granted {
 			t.Errorf("no vote: %+v, %v", resp, err)
 		}

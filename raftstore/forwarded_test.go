@@ -40,18 +40,23 @@ func TestTheLeaderLogsNothingThatCannotBeApplied(t *testing.T) {
 		put := encode(command.Type_TYPE_TXN, raftstoretest.Set("k", "v"))
 		newerField := protowire.AppendVarint(protowire.AppendTag(nil, 99, protowire.VarintType), 1)
 		refused := map[string][]byte{
-			"a field of a later version":     append(put[:len(put):len(put)], newerField...),
-			"an operation that is not known": encode(command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{{Kind: 77, Key: []byte("k")}}}),
-			"an entry that is not known":     {command.FormatV1, 99, 0},
-			"a key that is too long":         encode(command.Type_TYPE_TXN, raftstoretest.Set(string(make([]byte, command.MaxKeyLen+1)), "")),
-			"a format":                       encode(command.Type_TYPE_FORMAT_RAISE, &command.FormatRaise{Format: logformat.Newest}),
-			"no identity":                    {command.FormatV1, byte(command.Type_TYPE_TXN), 0},
-			"nothing":                        {},
+			"a field of a later version": append(put[:len(put):len(put)], newerField...),
+			"an operation that is not known": encode(command.Type_TYPE_TXN, &command.Txn{
+				Then: []*command.Op{{Kind: 77, Key: []byte("k")}},
+			}),
+			"an entry that is not known": {command.FormatV1, 99, 0},
+			"a key that is too long": encode(command.Type_TYPE_TXN,
+				raftstoretest.Set(string(make([]byte, command.MaxKeyLen+1)), "")),
+			"a format": encode(command.Type_TYPE_FORMAT_RAISE,
+				&command.FormatRaise{Format: logformat.Newest}),
+			"no identity": {command.FormatV1, byte(command.Type_TYPE_TXN), 0},
+			"nothing":     {},
 		}
 		for name, body := range refused {
 			before := leader.Store.CommitIndex()
 			id := strings.ReplaceAll(name, " ", "-")
-			_, err := follower.Store.PeerClient().Call(peer.WithOrigin(t.Context(), fair.System, id), leader.Store.NodeID(), leader.Store.Addr(), apply, body)
+			_, err := follower.Store.PeerClient().Call(peer.WithOrigin(t.Context(), fair.System, id),
+				leader.Store.NodeID(), leader.Store.Addr(), apply, body)
 			var remote *peer.Error
 			if !errors.As(err, &remote) || !errors.Is(status.Decode(remote), raftstore.ErrNotReady) {
 				t.Errorf("%s: %v", name, err)

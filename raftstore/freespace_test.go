@@ -17,7 +17,8 @@ import (
 func deleteAll(t *testing.T, n *raftstoretest.Node) error {
 	t.Helper()
 	ctx := testkit.Context(t)
-	_, err := n.Store.Apply(ctx, raftstore.Own("test", &command.Txn{Then: []*command.Op{{Kind: command.Op_DELETE_PREFIX}}}))
+	_, err := n.Store.Apply(ctx,
+		raftstore.Own("test", &command.Txn{Then: []*command.Op{{Kind: command.Op_DELETE_PREFIX}}}))
 	return err
 }
 
@@ -113,11 +114,14 @@ func TestTheLeaderIsWhereThereIsSpace(t *testing.T) {
 func TestAFailedAttemptToReclaimSpaceIsRepeated(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		log := &testkit.Log{}
-		n := raftstoretest.New(t, 1, func(_ int, c *raftstore.Config) { c.Logger = hclog.New(&hclog.LoggerOptions{Output: log}) }).Leader()
+		n := raftstoretest.New(t, 1,
+			func(_ int, c *raftstore.Config) { c.Logger = hclog.New(&hclog.LoggerOptions{Output: log}) }).Leader()
 		n.MustPut("a", "1")
 		n.Store.SetDiskFull(true) // so that no compaction fits
 		for attempts := 1; attempts <= 2; attempts++ {
-			testkit.Until(t, "an attempt to reclaim space", func() bool { return len(log.Lines("reclaiming space")) >= attempts })
+			testkit.Until(t, "an attempt to reclaim space", func() bool {
+				return len(log.Lines("reclaiming space")) >= attempts
+			})
 		}
 	})
 }

@@ -15,7 +15,13 @@ import (
 // term and no configuration: the node has "state", and cannot be bootstrapped again.
 func TestAHalfBootstrapIsRepeated(t *testing.T) {
 	t.Parallel()
-	cfg := Config{NodeID: "n1", DataDir: filepath.Join(t.TempDir(), "d"), BindAddr: "127.0.0.1:0", SyncWrites: true, Registerer: prometheus.NewRegistry()}.withDefaults()
+	cfg := Config{
+		NodeID:     "n1",
+		DataDir:    filepath.Join(t.TempDir(), "d"),
+		BindAddr:   "127.0.0.1:0",
+		SyncWrites: true,
+		Registerer: prometheus.NewRegistry(),
+	}.withDefaults()
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
 		t.Fatal(err)
 	}

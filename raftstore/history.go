@@ -87,7 +87,8 @@ func (s *Store) fetchHistory(member raft.Server, request []byte) ([]byte, error)
 // Ready: a node that has not caught up does not know what it lacks.
 func (s *Store) HistoryReady() error {
 	if s.id.LacksHistory() && s.db.History().CachedReport().Fetching {
-		return fmt.Errorf("%w: it is new and still copies the history: wait before you replace another node", ErrNotReady)
+		return fmt.Errorf("%w: it is new and still copies the history: wait before you replace another node",
+			ErrNotReady)
 	}
 	return nil
 }
@@ -104,7 +105,8 @@ func (s *Store) handleHistory(ctx context.Context, from string, request []byte) 
 }
 
 // ErrTooManyDrops means that the state cannot list another prefix whose history was dropped.
-var ErrTooManyDrops = fmt.Errorf("nothing was dropped: the history of %d prefixes was dropped before, which is the limit; "+
+var ErrTooManyDrops = fmt.Errorf("nothing was dropped: "+
+	"the history of %d prefixes was dropped before, which is the limit; "+
 	"drop a shorter prefix that covers some of them, or the whole history", command.MaxDroppedPrefixes)
 
 // Drop is a request to drop the history.
@@ -117,7 +119,9 @@ type Drop struct {
 
 // Propose puts the drop into the log with apply, and returns its index. Errors: ErrTooManyDrops,
 // ErrAccessChanged, and those of apply.
-func (d Drop) Propose(ctx context.Context, apply func(context.Context, Proposal) (*command.Result, error)) (uint64, error) {
+func (d Drop) Propose(
+	ctx context.Context, apply func(context.Context, Proposal) (*command.Result, error),
+) (uint64, error) {
 	res, err := apply(ctx, Proposal{
 		Command: &command.HistoryDrop{Prefix: d.Prefix}, By: d.By, StatedName: d.StatedName, Tenant: fair.System,
 	})

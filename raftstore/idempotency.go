@@ -30,9 +30,11 @@ func (s *Store) readAgain(ctx context.Context, m proto.Message, res *command.Res
 		res.WithoutValues = false
 		return nil
 	case errors.As(err, &compacted):
-		return fmt.Errorf("the command was applied at index %d and is not applied again; the values that it returned are not in this node's history any more, read the keys instead: %w", res.Index, err)
+		return fmt.Errorf("the command was applied at index %d and is not applied again; the values that it returned "+
+			"are not in this node's history any more, read the keys instead: %w", res.Index, err)
 	}
-	return Unknown(fmt.Errorf("the command was applied at index %d, but the values that it returned cannot be read now: %w", res.Index, err))
+	return Unknown(fmt.Errorf("the command was applied at index %d, "+
+		"but the values that it returned cannot be read now: %w", res.Index, err))
 }
 
 // readValues reads the values that the GETs of an applied transaction returned. Each comes from an
@@ -67,7 +69,8 @@ func writtenBefore(ops []*command.Op, results []*command.OpResult, key []byte) (
 		if op.Kind == command.Op_ADD && bytes.Equal(op.Key, key) {
 			return strconv.AppendInt(nil, results[i].Sum, 10), true
 		}
-		writes := op.Kind == command.Op_SET || op.Kind == command.Op_ACQUIRE || (op.Kind == command.Op_RELEASE && op.HasValue)
+		writes := op.Kind == command.Op_SET || op.Kind == command.Op_ACQUIRE ||
+			(op.Kind == command.Op_RELEASE && op.HasValue)
 		if writes && bytes.Equal(op.Key, key) {
 			return op.Value, true
 		}

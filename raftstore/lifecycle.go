@@ -92,7 +92,8 @@ func (r *running) wait(limit time.Duration) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return fmt.Errorf("stopping the node: still running after %s: %s", limit, strings.Join(slices.Sorted(maps.Keys(r.names)), ", "))
+	return fmt.Errorf("stopping the node: still running after %s: %s",
+		limit, strings.Join(slices.Sorted(maps.Keys(r.names)), ", "))
 }
 
 // raftStopTimeout bounds the wait for raft's goroutines: one that hangs on a broken disk must

@@ -46,11 +46,14 @@ func TestLockQueueOutlivesTheLeader(t *testing.T) {
 		testkit.Until(t, "all contenders", queued)
 		old := c.Leader()
 		c.MoveTo(c.Followers()[0])
-		testkit.Until(t, "all contenders at the new leader", func() bool { return queued() && old.Store.LockWaiters(key) == 0 })
+		testkit.Until(t, "all contenders at the new leader", func() bool {
+			return queued() && old.Store.LockWaiters(key) == 0
+		})
 
 		applied := lock(command.Op_ACQUIRE, 1)
 		state, err := old.Store.ReadLock(ctx, raftstore.Linearizable, key, "1")
-		if err != nil || applied.Code != command.Result_LOCK_HELD || !proto.Equal(state.Refusal(new(acl.Identity)), applied) {
+		if err != nil || applied.Code != command.Result_LOCK_HELD ||
+			!proto.Equal(state.Refusal(new(acl.Identity)), applied) {
 			t.Errorf("read %v, %v; applied %v", state.Refusal(new(acl.Identity)), err, applied)
 		}
 		for i := 1; i <= contenders; i++ {

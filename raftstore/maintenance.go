@@ -143,7 +143,8 @@ func (s *Store) compactAhead() {
 	m, err := s.db.Compact(s.stopping)
 	switch {
 	case err == nil:
-		s.log.Info("compacted in small steps, because the disk cannot hold the tables twice", "took", m.Took.Round(time.Millisecond))
+		s.log.Info("compacted in small steps, because the disk cannot hold the tables twice",
+			"took", m.Took.Round(time.Millisecond))
 	case !errors.Is(err, mvcc.ErrMaintaining) && s.stopping.Err() == nil:
 		s.log.Warn("cannot compact in small steps, so a compaction may fill the disk; retrying", "error", err)
 	}

@@ -63,13 +63,16 @@ func TestAnIncrementOfACopyIsRefused(t *testing.T) {
 			var err error
 			fulls[i], _, err = n.Store.Backup(t.Context(), io.Discard, raftstore.BackupOptions{})
 			require.NoError(t, err)
-			require.Equal(t, raftstoretest.ClusterID, fulls[i].ClusterID, "a backup before the leader has recorded the id")
-			increments[i], _, err = n.Store.Backup(t.Context(), io.Discard, raftstore.BackupOptions{Since: fulls[i].Index})
+			require.Equal(t, raftstoretest.ClusterID, fulls[i].ClusterID,
+				"a backup before the leader has recorded the id")
+			increments[i], _, err = n.Store.Backup(t.Context(), io.Discard,
+				raftstore.BackupOptions{Since: fulls[i].Index})
 			require.NoError(t, err)
 		}
 		names := []string{"full", "increment"}
 		require.NoError(t, snapshot.CheckChain([]snapshot.Header{fulls[0], increments[0]}, names))
-		require.ErrorContains(t, snapshot.CheckChain([]snapshot.Header{fulls[0], increments[1]}, names), "different copies")
+		require.ErrorContains(t, snapshot.CheckChain([]snapshot.Header{fulls[0], increments[1]}, names),
+			"different copies")
 	})
 }
 

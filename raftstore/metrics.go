@@ -33,7 +33,8 @@ func newMetrics(s *Store) *metrics {
 		return reg.NewCounter(prometheus.CounterOpts{Namespace: "konsul", Subsystem: "raft", Name: name, Help: help})
 	}
 	vec := func(name, help, label string) *prometheus.CounterVec {
-		return reg.NewCounterVec(prometheus.CounterOpts{Namespace: "konsul", Subsystem: "raft", Name: name, Help: help}, []string{label})
+		return reg.NewCounterVec(prometheus.CounterOpts{Namespace: "konsul", Subsystem: "raft", Name: name, Help: help},
+			[]string{label})
 	}
 	histogram := func(name, help string) prometheus.Histogram {
 		return reg.NewHistogram(prometheus.HistogramOpts{Namespace: "konsul", Subsystem: "raft", Name: name, Help: help,
@@ -47,15 +48,23 @@ func newMetrics(s *Store) *metrics {
 	m.appendEntries = counter("log_appended_entries_total", "Entries appended to the log.")
 	m.appendBytes = counter("log_appended_bytes_total", "Bytes of commands appended to the log.")
 	m.leaderChanges = counter("leader_changes_total", "Leader changes that this node saw.")
-	m.refused = vec("refused_messages_total", "Messages of other nodes that this node refused, by reason: the sender or the term.", "reason")
+	m.refused = vec("refused_messages_total",
+		"Messages of other nodes that this node refused, by reason: the sender or the term.", "reason")
 	for _, reason := range transport.Reasons {
 		m.refused.WithLabelValues(reason) // export the metric from the start
 	}
 	m.ticks = vec("ticks_total", "Ticks that this leader proposed to expire records, by outcome.", "outcome")
-	m.expiryDelay = histogram("expiry_delay_seconds", "On the leader: how long after the earliest deadline its tick was applied.")
-	reg.NewGaugeFunc(prometheus.GaugeOpts{Name: "konsul_registry_bytes", Help: "Estimated memory of all instances, checks and nodes."},
+	m.expiryDelay = histogram("expiry_delay_seconds",
+		"On the leader: how long after the earliest deadline its tick was applied.")
+	reg.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "konsul_registry_bytes",
+		Help: "Estimated memory of all instances, checks and nodes.",
+	},
 		func() float64 { used, _ := s.RegistryUsage(); return float64(used) })
-	reg.NewGaugeFunc(prometheus.GaugeOpts{Name: "konsul_registry_quota_bytes", Help: "Size of the registry above which registrations are refused."},
+	reg.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "konsul_registry_quota_bytes",
+		Help: "Size of the registry above which registrations are refused.",
+	},
 		func() float64 { return float64(s.cfg.RegistryQuota) })
 	s.cfg.Registerer.MustRegister(&stateCollector{s: s})
 	return m
@@ -120,18 +129,21 @@ var stateDescs = struct {
 }{
 	diverged: desc("diverged", "1 if this node's data differs from the majority's and it serves no requests."),
 	mismatch: desc("data_mismatch", "1 if this node's data differs from another member's and no majority agrees."),
-	compared: desc("comparison_last_success_timestamp_seconds", "When a majority last had this node's state; 0 = not since the start."),
-	state:    desc("state", "1 for the state this node is in.", "state"),
-	term:     desc("term", "The current term."),
-	commit:   desc("commit_index", "The newest index known to be committed."),
-	applied:  desc("applied_index", "The newest index visible to readers of this node."),
-	first:    desc("log_first_index", "The first index in the log."),
-	last:     desc("log_last_index", "The last index in the log."),
-	contact:  desc("last_contact_seconds", "Time since this node's last contact with a leader; 0 on the leader, no sample before the first contact."),
-	peer:     desc("peer_contact_seconds", "On the leader: age of the newest message a peer acknowledged.", "peer"),
-	queue:    desc("proposals_in_flight", "Proposals on their way through raft."),
-	free:     desc("disk_free_bytes", "Free space on the data directory's disk, as last measured."),
-	wanted:   desc("disk_wanted_bytes", "Free space that the node should have for its next snapshot; it warns below that."),
+	compared: desc("comparison_last_success_timestamp_seconds",
+		"When a majority last had this node's state; 0 = not since the start."),
+	state:   desc("state", "1 for the state this node is in.", "state"),
+	term:    desc("term", "The current term."),
+	commit:  desc("commit_index", "The newest index known to be committed."),
+	applied: desc("applied_index", "The newest index visible to readers of this node."),
+	first:   desc("log_first_index", "The first index in the log."),
+	last:    desc("log_last_index", "The last index in the log."),
+	contact: desc("last_contact_seconds",
+		"Time since this node's last contact with a leader; 0 on the leader, no sample before the first contact."),
+	peer:  desc("peer_contact_seconds", "On the leader: age of the newest message a peer acknowledged.", "peer"),
+	queue: desc("proposals_in_flight", "Proposals on their way through raft."),
+	free:  desc("disk_free_bytes", "Free space on the data directory's disk, as last measured."),
+	wanted: desc("disk_wanted_bytes",
+		"Free space that the node should have for its next snapshot; it warns below that."),
 	snapshot: desc("snapshot_index", "The index of the newest durable snapshot."),
 	clock: prometheus.NewDesc("konsul_cluster_time_seconds",
 		"Cluster time, by which everything with a TTL expires; exact on the leader, an estimate elsewhere.", nil, nil),
@@ -151,7 +163,10 @@ func oneIfError(err error) float64 {
 // Describe implements prometheus.Collector.
 func (c *stateCollector) Describe(ch chan<- *prometheus.Desc) {
 	d := &stateDescs
-	for _, x := range []*prometheus.Desc{d.diverged, d.mismatch, d.compared, d.state, d.term, d.commit, d.applied, d.first, d.last, d.contact, d.peer, d.queue, d.free, d.wanted, d.snapshot, d.clock} {
+	for _, x := range []*prometheus.Desc{
+		d.diverged, d.mismatch, d.compared, d.state, d.term, d.commit, d.applied, d.first, d.last, d.contact, d.peer,
+		d.queue, d.free, d.wanted, d.snapshot, d.clock,
+	} {
 		ch <- x
 	}
 }

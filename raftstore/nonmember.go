@@ -35,7 +35,8 @@ func (r *removal) guard(from string) error {
 		return status.Encode(ErrNotReady)
 	}
 	if r.isNonMember(from) {
-		return status.Encode(fmt.Errorf("%w: node %s is not in the configuration of node %s", ErrNotReady, from, r.NodeID()))
+		return status.Encode(fmt.Errorf("%w: node %s is not in the configuration of node %s",
+			ErrNotReady, from, r.NodeID()))
 	}
 	return nil
 }

@@ -62,15 +62,24 @@ func TestANonMemberChangesNothingOnANodeWithoutALeader(t *testing.T) {
 			RPCHeader: head, Term: term, PrevLogEntry: last, PrevLogTerm: lastTerm, LeaderCommitIndex: last + 1,
 			Entries: []*raft.Log{{Index: last + 1, Term: term, Type: raft.LogNoop}},
 		}
-		snapshot := &raft.InstallSnapshotRequest{RPCHeader: head, SnapshotVersion: 1, Term: term, LastLogIndex: last + 1, LastLogTerm: term}
+		snapshot := &raft.InstallSnapshotRequest{
+			RPCHeader:       head,
+			SnapshotVersion: 1,
+			Term:            term,
+			LastLogIndex:    last + 1,
+			LastLogTerm:     term,
+		}
 		snapshot.Configuration = raft.EncodeConfiguration(raft.Configuration{})
 		vote := &raft.RequestVoteRequest{RPCHeader: head, Term: term, LastLogIndex: last, LastLogTerm: term}
 		for what, err := range map[string]error{
-			"a vote":      trans.RequestVote(id, addr, vote, &raft.RequestVoteResponse{}),
-			"an entry":    trans.AppendEntries(id, addr, entry, &raft.AppendEntriesResponse{}),
-			"a heartbeat": trans.AppendEntries(id, addr, &raft.AppendEntriesRequest{RPCHeader: head, Term: term}, &raft.AppendEntriesResponse{}),
-			"a snapshot":  trans.InstallSnapshot(id, addr, snapshot, &raft.InstallSnapshotResponse{}, strings.NewReader("")),
-			"TimeoutNow":  trans.TimeoutNow(id, addr, &raft.TimeoutNowRequest{RPCHeader: head}, &raft.TimeoutNowResponse{}),
+			"a vote":   trans.RequestVote(id, addr, vote, &raft.RequestVoteResponse{}),
+			"an entry": trans.AppendEntries(id, addr, entry, &raft.AppendEntriesResponse{}),
+			"a heartbeat": trans.AppendEntries(id, addr, &raft.AppendEntriesRequest{RPCHeader: head, Term: term},
+				&raft.AppendEntriesResponse{}),
+			"a snapshot": trans.InstallSnapshot(id, addr, snapshot, &raft.InstallSnapshotResponse{},
+				strings.NewReader("")),
+			"TimeoutNow": trans.TimeoutNow(id, addr, &raft.TimeoutNowRequest{RPCHeader: head},
+				&raft.TimeoutNowResponse{}),
 		} {
 			require.Error(t, err, what)
 		}

@@ -18,12 +18,15 @@ import (
 )
 
 func TestUnknownWinsOverEveryRefusal(t *testing.T) {
-	for _, refusal := range []error{ErrNoLeader, ErrNotLeader, ErrNotReady, ErrOverloaded, ErrShuttingDown, ErrDiskFull, ErrRemoved} {
+	for _, refusal := range []error{
+		ErrNoLeader, ErrNotLeader, ErrNotReady, ErrOverloaded, ErrShuttingDown, ErrDiskFull, ErrRemoved,
+	} {
 		if err := Unknown(refusal); errors.Is(err, refusal) || !errors.Is(err, ErrOutcomeUnknown) {
 			t.Errorf("%v matches the refusal", err)
 		}
 		var wire *peer.Error
-		if !errors.As(status.Encode(errors.Join(refusal, ErrOutcomeUnknown)), &wire) || NotApplied(status.Decode(wire)) {
+		if !errors.As(status.Encode(errors.Join(refusal, ErrOutcomeUnknown)), &wire) ||
+			NotApplied(status.Decode(wire)) {
 			t.Errorf("an unknown outcome reaches the other node as %q", refusal)
 		}
 	}
@@ -80,7 +83,9 @@ func TestDiskIsFullWhenTheEngineWaits(t *testing.T) {
 // A disk that fails for another reason than space is not called full.
 func TestAnotherFaultOfTheDiskIsNamed(t *testing.T) {
 	d := newDiskWatch(t.TempDir(), 1, 1, hclog.NewNullLogger())
-	d.engineWaits = func() error { return &os.PathError{Op: "open", Path: "/data/engine/00002.mem", Err: syscall.EMFILE} }
+	d.engineWaits = func() error {
+		return &os.PathError{Op: "open", Path: "/data/engine/00002.mem", Err: syscall.EMFILE}
+	}
 	d.check()
 	if err := d.err(); !d.belowReserve() || errors.Is(err, ErrDiskFull) || !errors.Is(err, ErrNotReady) || !strings.Contains(err.Error(), "/data/engine/00002.mem: too many open files") {
 		t.Errorf("below the reserve %v, error %v", d.belowReserve(), err)
@@ -93,7 +98,8 @@ func TestCannotApplyForDamage(t *testing.T) {
 	var got error
 	s := &node{cfg: Config{Fatal: func(err error) { got = err }}}
 	s.cannotApply(fmt.Errorf("entry 7: %w", mvcc.ErrCorrupt))
-	if !errors.Is(got, ErrDamaged) || !errors.Is(got, mvcc.ErrCorrupt) || !strings.Contains(got.Error(), "start the node again") {
+	if !errors.Is(got, ErrDamaged) || !errors.Is(got, mvcc.ErrCorrupt) ||
+		!strings.Contains(got.Error(), "start the node again") {
 		t.Errorf("got %v", got)
 	}
 	other := errors.New("entry 7 is unknown")

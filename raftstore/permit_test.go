@@ -11,7 +11,9 @@ import (
 )
 
 // requests are the messages with which a node can disturb another one.
-func requests(s *Store, trans *raft.NetworkTransport, head raft.RPCHeader, term, entry uint64) map[string]func() (bool, error) {
+func requests(
+	s *Store, trans *raft.NetworkTransport, head raft.RPCHeader, term, entry uint64,
+) map[string]func() (bool, error) {
 	to := raft.ServerAddress(s.Addr())
 	appended := func(m *raft.AppendEntriesRequest) (bool, error) {
 		m.RPCHeader, m.Term = head, term
@@ -22,17 +24,33 @@ func requests(s *Store, trans *raft.NetworkTransport, head raft.RPCHeader, term,
 	return map[string]func() (bool, error){
 		"a heartbeat": func() (bool, error) { return appended(&raft.AppendEntriesRequest{}) },
 		"an entry": func() (bool, error) {
-			return appended(&raft.AppendEntriesRequest{PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 2, Term: entry, Type: raft.LogNoop}}})
+			return appended(&raft.AppendEntriesRequest{
+				PrevLogEntry: 1,
+				PrevLogTerm:  1,
+				Entries:      []*raft.Log{{Index: 2, Term: entry, Type: raft.LogNoop}},
+			})
 		},
 		"a vote": func() (bool, error) {
 			var resp raft.RequestVoteResponse
-			m := &raft.RequestVoteRequest{RPCHeader: head, Term: term, LastLogIndex: 9, LastLogTerm: entry, LeadershipTransfer: true}
+			m := &raft.RequestVoteRequest{
+				RPCHeader:          head,
+				Term:               term,
+				LastLogIndex:       9,
+				LastLogTerm:        entry,
+				LeadershipTransfer: true,
+			}
 			err := trans.RequestVote("n1", to, m, &resp)
 			return resp.Granted, err
 		},
 		"a snapshot": func() (bool, error) {
 			var resp raft.InstallSnapshotResponse
-			m := &raft.InstallSnapshotRequest{RPCHeader: head, SnapshotVersion: 1, Term: term, LastLogIndex: 9, LastLogTerm: entry}
+			m := &raft.InstallSnapshotRequest{
+				RPCHeader:       head,
+				SnapshotVersion: 1,
+				Term:            term,
+				LastLogIndex:    9,
+				LastLogTerm:     entry,
+			}
 			m.Configuration = raft.EncodeConfiguration(raft.Configuration{})
 			err := trans.InstallSnapshot("n1", to, m, &resp, strings.NewReader(""))
 			return resp.Success, err

@@ -41,7 +41,8 @@ func (n *node) stallLimit() time.Duration { return stallHeartbeats * n.cfg.Heart
 // append has failed, or a write to its log takes far longer than the previous ones.
 func (n *node) Stalled() error {
 	if n.appendFailed() {
-		return fmt.Errorf("%w: it cannot append to its Raft log: use another node, and check this node's disk", ErrNotReady)
+		return fmt.Errorf("%w: it cannot append to its Raft log: use another node, and check this node's disk",
+			ErrNotReady)
 	}
 	if took := n.logs.Writing(); took > n.stallLimit()+syncsPerAppend*n.latency.shortest() {
 		return fmt.Errorf("%w: a write to its Raft log has hung for %s: use another node, and check this node's disk",

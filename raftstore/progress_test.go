@@ -101,7 +101,10 @@ func TestALeaderThatStepsDownWaitsForASlowElection(t *testing.T) {
 
 // The log is idle here: the next entries wait in the proposal queue.
 func TestALeaderThatHangsWhileItApplies(t *testing.T) {
-	for name, diskHangs := range map[string]bool{"steps down if its disk hangs": true, "stays if its disk works": false} {
+	for name, diskHangs := range map[string]bool{
+		"steps down if its disk hangs": true,
+		"stays if its disk works":      false,
+	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			var slow atomic.Bool
 			c := raftstoretest.New(t, 3, func(i int, cfg *raftstore.Config) {

@@ -22,7 +22,8 @@ func TestOldAcknowledgementsDoNotConfirmARead(t *testing.T) {
 		if err == nil {
 			t.Fatalf("a deposed leader answered a linearizable read with %q", value)
 		}
-		if !errors.Is(err, raftstore.ErrNotReady) && !errors.Is(err, raftstore.ErrNotLeader) && !errors.Is(err, raftstore.ErrNoLeader) {
+		if !errors.Is(err, raftstore.ErrNotReady) && !errors.Is(err, raftstore.ErrNotLeader) &&
+			!errors.Is(err, raftstore.ErrNoLeader) {
 			t.Fatalf("unexpected error: %v", err)
 		}
 	})

@@ -15,11 +15,13 @@ import (
 	"github.com/neogan74/konsul/internal/fair"
 )
 
-var errQueueFull = fmt.Errorf("%w: the queue of proposals is full, and this caller has used its share: send fewer writes at a time", ErrOverloaded)
+var errQueueFull = fmt.Errorf("%w: the queue of proposals is full, and this caller has used its share: "+
+	"send fewer writes at a time", ErrOverloaded)
 
 // errWaitedTooLong is the error of a command that was not sent before ctx ended.
 func errWaitedTooLong(ctx context.Context) error {
-	return fmt.Errorf("%w: earlier writes have not finished in time: reduce the load, or check the disks and the network: %w",
+	return fmt.Errorf("%w: earlier writes have not finished in time: "+
+		"reduce the load, or check the disks and the network: %w",
 		ErrOverloaded, ctx.Err())
 }
 

@@ -123,7 +123,8 @@ func TestTimeOfAForwardedProposalEndsInTheGate(t *testing.T) {
 		follower := c.Followers()[0]
 		ch := make(chan error, 1)
 		go func() {
-			_, err := follower.Store.Apply(within(t, 200*time.Millisecond), raftstore.Own("test", raftstoretest.Set("late", "v")))
+			_, err := follower.Store.Apply(within(t, 200*time.Millisecond),
+				raftstore.Own("test", raftstoretest.Set("late", "v")))
 			ch <- err
 		}()
 		// The time ends on both nodes at once, so the leader's refusal may still arrive.

@@ -80,7 +80,8 @@ func TestUnfinishedFilesGo(t *testing.T) {
 		n := raftstoretest.Filled(t, true)
 		dir := n.Config.DataDir
 		left := []string{
-			"checkpoint.json.tmp", "cluster-state.json.tmp", "raft/state.json.tmp", "engine/CURRENT.tmp", "engine/1/state.json.tmp",
+			"checkpoint.json.tmp", "cluster-state.json.tmp", "raft/state.json.tmp", "engine/CURRENT.tmp",
+			"engine/1/state.json.tmp",
 			"before-recovery-20260102-030405.making/cluster.json",
 		}
 		err := restart(t, n, func(dir string) {

@@ -9,7 +9,8 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
-var errNoState = fmt.Errorf("%w: it does not have the cluster's data until it has caught up with a leader: use another node", ErrNotReady)
+var errNoState = fmt.Errorf("%w: it does not have the cluster's data until it has caught up with a leader: "+
+	"use another node", ErrNotReady)
 
 // Readable returns nil if this node's own state may be shown to clients. Every read that does not
 // ask the leader must pass it: an incomplete state would deny keys and services that exist.
@@ -52,7 +53,8 @@ func (s *Store) becomeReadable() {
 		s.timer.setSlowJoiner(false) // see beforeAppend
 	}
 	if err := s.id.SetCaughtUp(s.db.Published()); err != nil {
-		s.log.Warn("cannot record that this node has caught up; after a restart its stale reads need a leader first", "error", err)
+		s.log.Warn("cannot record that this node has caught up; after a restart its stale reads need a leader first",
+			"error", err)
 	}
 }
 

@@ -52,7 +52,8 @@ func TestAJoinerIsReadableWithTheStateAndReadyWithItsVote(t *testing.T) {
 		wantStale(t, n, "v", nil)
 
 		ready := func(wantVoter bool) error {
-			_, err := leader.Store.Apply(ctx, raftstore.Own("test", &command.MemberSet{Id: n.ID, RaftAddress: n.Store.Addr(), WantVoter: wantVoter}))
+			_, err := leader.Store.Apply(ctx,
+				raftstore.Own("test", &command.MemberSet{Id: n.ID, RaftAddress: n.Store.Addr(), WantVoter: wantVoter}))
 			require.NoError(t, err)
 			return n.Store.Ready(ctx)
 		}

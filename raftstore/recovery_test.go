@@ -69,9 +69,11 @@ func TestEngineIsRebuilt(t *testing.T) {
 	t.Parallel()
 	for _, snapshot := range []bool{false, true} {
 		for name, damage := range map[string]func(t *testing.T, dir string){
-			"lost":           func(t *testing.T, dir string) { remove(t, filepath.Join(dir, "engine")) },
-			"CURRENT is bad": func(t *testing.T, dir string) { write(t, filepath.Join(dir, "engine", "CURRENT"), "nonsense\n") },
-			"state is bad":   func(t *testing.T, dir string) { write(t, glob(t, dir, "engine/*/state.json")[0], "{") },
+			"lost": func(t *testing.T, dir string) { remove(t, filepath.Join(dir, "engine")) },
+			"CURRENT is bad": func(t *testing.T, dir string) {
+				write(t, filepath.Join(dir, "engine", "CURRENT"), "nonsense\n")
+			},
+			"state is bad": func(t *testing.T, dir string) { write(t, glob(t, dir, "engine/*/state.json")[0], "{") },
 		} {
 			bubble.Run(t, fmt.Sprintf("%s, snapshot %v", name, snapshot), func(t *testing.T) {
 				n := raftstoretest.Filled(t, snapshot)

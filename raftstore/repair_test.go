@@ -63,7 +63,12 @@ func (d snapshotDamage) wantQuarantined(t *testing.T, n *raftstoretest.Node) {
 func TestAnIdleNodeReplacesADamagedSnapshot(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
-	for name, damage := range map[string]snapshotDamage{"data": flippedData, "metadata": unreadableMeta, "term": laterTerm, "deleted": deleted} {
+	for name, damage := range map[string]snapshotDamage{
+		"data":     flippedData,
+		"metadata": unreadableMeta,
+		"term":     laterTerm,
+		"deleted":  deleted,
+	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			n := raftstoretest.Filled(t, true)
 			damage.apply(t, n)

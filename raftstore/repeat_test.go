@@ -34,13 +34,22 @@ func TestARepeatReadsTheFirstValues(t *testing.T) {
 		leader.MustPut("a", "before")
 		large := strings.Repeat("x", keys.MaxValueLen)
 		txn := &command.Txn{Then: []*command.Op{get("a"), raftstoretest.Set("a", large).Then[0], get("a"), get("none")}}
-		first, err := leader.Store.Apply(ctx, raftstore.Proposal{Command: txn, By: acl.Unrestricted("test"), IdempotencyKey: "key"})
+		first, err := leader.Store.Apply(ctx, raftstore.Proposal{
+			Command:        txn,
+			By:             acl.Unrestricted("test"),
+			IdempotencyKey: "key",
+		})
 		if err != nil || string(first.Results[0].Value) != "before" || string(first.Results[2].Value) != large {
 			t.Fatalf("%d results, %v", len(first.GetResults()), err)
 		}
 		raiseWatermark(t, leader, leader.MustPut("a", "after"))
 		for _, n := range c.Nodes {
-			again, err := n.Store.Apply(ctx, raftstore.Proposal{Command: txn, By: acl.Unrestricted("test"), IdempotencyKey: "key", Client: "elsewhere"})
+			again, err := n.Store.Apply(ctx, raftstore.Proposal{
+				Command:        txn,
+				By:             acl.Unrestricted("test"),
+				IdempotencyKey: "key",
+				Client:         "elsewhere",
+			})
 			if err != nil || !proto.Equal(again, first) {
 				t.Errorf("%s returns another thing: %v", n.Store.NodeID(), err)
 			}
@@ -52,7 +61,11 @@ func TestARepeatReadsTheFirstValues(t *testing.T) {
 			if err := leader.Store.Raft().Snapshot().Error(); err != nil {
 				return err
 			}
-			_, err := leader.Store.Apply(ctx, raftstore.Proposal{Command: txn, By: acl.Unrestricted("test"), IdempotencyKey: "key"})
+			_, err := leader.Store.Apply(ctx, raftstore.Proposal{
+				Command:        txn,
+				By:             acl.Unrestricted("test"),
+				IdempotencyKey: "key",
+			})
 			if !errors.Is(err, mvcc.ErrCompacted) || !strings.Contains(err.Error(), "is not applied again") {
 				return errors.New("the history reaches back still")
 			}

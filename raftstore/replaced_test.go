@@ -30,12 +30,15 @@ func addVoter(t *testing.T, c *raftstoretest.Cluster, id string) *raftstoretest.
 // afterRestore is a logger that calls fn when the state machine has published a snapshot, and Raft
 // still has the configuration from before it.
 func afterRestore(fn func()) hclog.Logger {
-	return hclog.New(&hclog.LoggerOptions{Mutex: hclog.NoopLocker{}, Exclude: func(_ hclog.Level, msg string, _ ...any) bool {
-		if strings.HasPrefix(msg, "restored snapshot") {
-			fn()
-		}
-		return true
-	}})
+	return hclog.New(&hclog.LoggerOptions{
+		Mutex: hclog.NoopLocker{},
+		Exclude: func(_ hclog.Level, msg string, _ ...any) bool {
+			if strings.HasPrefix(msg, "restored snapshot") {
+				fn()
+			}
+			return true
+		},
+	})
 }
 
 // The first node of a cluster gets a new disk. The snapshot that it receives has it as the only

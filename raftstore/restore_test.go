@@ -366,7 +366,8 @@ func TestBackupUnderLoadIsConsistent(t *testing.T) {
 			at := backups[n].Header.Index
 			for _, a := range slices.Concat(acks...) {
 				if got := has[a.key]; (a.index <= at) != (got == a.index) {
-					t.Fatalf("backup %d, of index %d: %s, acknowledged at %d, is in it at %d", n, at, a.key, a.index, got)
+					t.Fatalf("backup %d, of index %d: %s, acknowledged at %d, is in it at %d",
+						n, at, a.key, a.index, got)
 				}
 			}
 		}

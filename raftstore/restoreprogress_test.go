@@ -58,7 +58,8 @@ func TestEveryNodeReportsARestoreAndLogsNoError(t *testing.T) {
 		log := new(testkit.Log)
 		c = raftstoretest.New(t, 3, func(i int, cfg *raftstore.Config) {
 			observeSnapshots(cfg, log, map[string]func(){"the state was replaced by a backup": func() {
-				wantProgress(wire.RestoreProgress{Phase: wire.RestoreBuilding, DoneBytes: piece, TotalBytes: piece}, c.Nodes[i])
+				wantProgress(wire.RestoreProgress{Phase: wire.RestoreBuilding, DoneBytes: piece, TotalBytes: piece},
+					c.Nodes[i])
 			}})
 		})
 		c.Leader().MustPut("a", "saved")

@@ -42,7 +42,11 @@ var manyCallers = peer.Bounds{Request: 256, Response: 256, InFlight: 64 << 20, T
 // forwardedCommands allows more than the proposal queue holds. So under overload it is the queue
 // that refuses commands, and it refuses those of the largest tenant.
 var forwardedCommands = peer.Bounds{
-	Request: command.MaxEntryBytes, Response: peer.MaxBody, InFlight: 2 * maxInflightBytes, Time: longestCall, Unguarded: true,
+	Request:   command.MaxEntryBytes,
+	Response:  peer.MaxBody,
+	InFlight:  2 * maxInflightBytes,
+	Time:      longestCall,
+	Unguarded: true,
 }
 
 // registerMethods registers this package's methods. The unguarded ones call serves, whose
@@ -73,7 +77,8 @@ func (s *Store) handleApply(ctx context.Context, from string, data []byte) ([]by
 	var timing Timing
 	res, err := s.proposeForwarded(ctx, from, data, &timing)
 	if took := timing.total(); took >= SlowRequest {
-		s.log.Warn("slow forwarded write", append([]any{"request_id", peer.RequestID(ctx), "from", from}, timing.Fields(took)...)...)
+		s.log.Warn("slow forwarded write",
+			append([]any{"request_id", peer.RequestID(ctx), "from", from}, timing.Fields(took)...)...)
 	}
 	if err != nil {
 		s.log.Debug("a forwarded command failed", "request_id", peer.RequestID(ctx), "from", from, "error", err)
@@ -83,7 +88,9 @@ func (s *Store) handleApply(ctx context.Context, from string, data []byte) ([]by
 }
 
 // proposeForwarded never forwards the command again: the caller looks for the leader.
-func (s *Store) proposeForwarded(ctx context.Context, from string, data []byte, timing *Timing) (*command.Result, error) {
+func (s *Store) proposeForwarded(
+	ctx context.Context, from string, data []byte, timing *Timing,
+) (*command.Result, error) {
 	if err := s.serves(ctx, from); err != nil {
 		return nil, err
 	}

@@ -24,7 +24,11 @@ var flooder, app = fair.Tenant{Group: "flooder"}, fair.Tenant{Group: "app"}
 func beginPut(ctx context.Context, tenant fair.Tenant, n *raftstoretest.Node, key, value string) <-chan proposed {
 	done := make(chan proposed, 1)
 	go func() {
-		res, err := n.Store.Apply(ctx, raftstore.Proposal{Command: raftstoretest.Set(key, value), By: acl.Unrestricted("test"), Tenant: tenant})
+		res, err := n.Store.Apply(ctx, raftstore.Proposal{
+			Command: raftstoretest.Set(key, value),
+			By:      acl.Unrestricted("test"),
+			Tenant:  tenant,
+		})
 		done <- proposed{res.GetIndex(), err}
 	}()
 	bubble.Tick()
@@ -49,7 +53,10 @@ func TestAFloodOfWritesIsPreempted(t *testing.T) {
 			for i := range depth {
 				flood = append(flood, beginPut(testkit.Context(t), flooder, n, fmt.Sprint("flood", i), "v"))
 			}
-			others := []<-chan proposed{beginPut(testkit.Context(t), app, n, "app", "v"), beginPut(testkit.Context(t), fair.System, n, "own", "v")}
+			others := []<-chan proposed{
+				beginPut(testkit.Context(t), app, n, "app", "v"),
+				beginPut(testkit.Context(t), fair.System, n, "own", "v"),
+			}
 			h.release()
 			first := <-h.all[0]
 			for _, done := range others {

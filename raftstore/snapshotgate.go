@@ -45,7 +45,8 @@ type snapshotGate struct {
 func newSnapshotGate(n *node) *snapshotGate {
 	return &snapshotGate{
 		disk: n.disk, log: n.disk.log, compacting: n.db.Maintaining, loan: n.snapshotLoan,
-		maxBytes: func() int64 { return n.db.Store().DataBytes() + n.cfg.Badger.Headroom() }, // the headroom covers the memtables
+		// the headroom covers the memtables
+		maxBytes: func() int64 { return n.db.Store().DataBytes() + n.cfg.Badger.Headroom() },
 		write: func(w io.Writer) error {
 			_, _, err := n.fsm.Backup(n.stopping, w, 0, nil)
 			return err
@@ -89,7 +90,8 @@ func (g *snapshotGate) track(take func() error) error {
 	case err == nil:
 		g.fault.Store(nil)
 	case ioerr.Fixable(err) && !g.disk.belowMinimum():
-		g.fault.Store(new(fmt.Errorf("the last snapshot has failed: %w; then run `konsul cluster compact`", ioerr.Explain(err))))
+		g.fault.Store(new(fmt.Errorf("the last snapshot has failed: %w; then run `konsul cluster compact`",
+			ioerr.Explain(err))))
 	}
 	if g.aborted != nil {
 		return g.aborted // Raft keeps only the text of an error
@@ -142,7 +144,8 @@ func (g *snapshotGate) check() error {
 func (g *snapshotGate) allowTrial() { g.nextTrial.Store(nil) }
 
 func (g *snapshotGate) doesNotFit(keepFree int64) error {
-	return fmt.Errorf("%w: a snapshot of %s of data does not fit, because %s has %s free and %s must stay free: enlarge the disk, or delete keys",
+	return fmt.Errorf("%w: a snapshot of %s of data does not fit, because %s has %s free and %s must stay free: "+
+		"enlarge the disk, or delete keys",
 		ErrDiskFull, sizeText(g.disk.data.Load()), g.disk.dir, sizeText(g.disk.state().free), sizeText(keepFree))
 }
 

@@ -106,7 +106,8 @@ func TestTemporarySpaceCountsUntilItIsFreed(t *testing.T) {
 
 func TestALeadersSnapshotThatCannotFitIsNotRead(t *testing.T) {
 	s := &Store{node: &node{fsm: new(fsm.FSM), disk: newDiskWatch(t.TempDir(), 1, 1, hclog.NewNullLogger())}}
-	err := s.readReceived(&raft.InstallSnapshotRequest{LastLogIndex: 7, Size: 1 << 55}, iotest.ErrReader(io.ErrUnexpectedEOF))
+	err := s.readReceived(&raft.InstallSnapshotRequest{LastLogIndex: 7, Size: 1 << 55},
+		iotest.ErrReader(io.ErrUnexpectedEOF))
 	require.ErrorIs(t, err, ErrDiskFull)
 }
 
@@ -128,7 +129,9 @@ func TestTheLastWritesDuringACompactionAreForRenewals(t *testing.T) {
 		g.disk.writesLeft = func() int64 { return left }
 		require.Equal(t, want, []bool{
 			admits(command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{{Kind: command.Op_SET, Key: []byte("a")}}}),
-			admits(command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{{Kind: command.Op_DELETE, Key: []byte("a")}}}),
+			admits(command.Type_TYPE_TXN, &command.Txn{
+				Then: []*command.Op{{Kind: command.Op_DELETE, Key: []byte("a")}},
+			}),
 			admits(command.Type_TYPE_SESSION_RENEW, &command.SessionRenew{Id: "s"}),
 		}, "%d bytes are left", left)
 		deletion := &command.Txn{Then: []*command.Op{{Kind: command.Op_DELETE, Key: []byte("a")}}}

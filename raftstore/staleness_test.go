@@ -35,7 +35,10 @@ func wantBehind(t *testing.T, n *raftstoretest.Node, age time.Duration) {
 	if got := n.Store.Staleness(); got >= 0 && got < age {
 		t.Errorf("the node has lacked a write for %s, and reports a staleness of %s", age, got)
 	}
-	v, _, err := n.Store.View(within(t, time.Second), raftstore.ReadOptions{Consistency: raftstore.Stale, MaxStale: age / 2})
+	v, _, err := n.Store.View(within(t, time.Second), raftstore.ReadOptions{
+		Consistency: raftstore.Stale,
+		MaxStale:    age / 2,
+	})
 	if err == nil {
 		v.Close()
 		t.Errorf("the node has lacked a write for %s, and serves a read with half of that as its bound", age)

@@ -109,7 +109,8 @@ func (m *stateMachine) noteRole() {
 // directory. If the disk fails, it tries again with the next entries.
 func (m *stateMachine) noteFormat() {
 	if err := m.node.id.SetFormat(m.Format()); err != nil {
-		m.node.log.Error("cannot record the log's format; do not start an earlier version on this data directory", "error", err)
+		m.node.log.Error("cannot record the log's format; do not start an earlier version on this data directory",
+			"error", err)
 	}
 }
 
@@ -123,7 +124,8 @@ func (n *node) cannotApply(err error) {
 	if errors.Is(err, mvcc.ErrCorrupt) {
 		err = startup.ExplainDamage(err)
 	} else if errors.Is(err, command.ErrUndecodable) {
-		err = fmt.Errorf("%w: install the version of the other members; if no version can apply the entry, stop all nodes and run "+
+		err = fmt.Errorf("%w: install the version of the other members; "+
+			"if no version can apply the entry, stop all nodes and run "+
 			"`konsul cluster recover --skip INDEX --data-dir DIR` on each", err)
 	}
 	n.cfg.Fatal(err)

@@ -130,7 +130,8 @@ func (s *syncer) writeCopy(ctx context.Context, dir string) (out Synced, err err
 		if err != nil {
 			return err
 		}
-		_, err = mvcc.WriteContinued(startup.UntilDone(ctx, backup.WithSpaceCheck(w, checkSpace)), records, continued.Index)
+		_, err = mvcc.WriteContinued(startup.UntilDone(ctx, backup.WithSpaceCheck(w, checkSpace)), records,
+			continued.Index)
 		return err
 	})
 	if err != nil {
@@ -146,6 +147,7 @@ func (s *syncer) writeCopy(ctx context.Context, dir string) (out Synced, err err
 	}
 	failpoint.Hit("sync.after-done")
 	out = Synced{Dir: dir, Index: meta.Index, Keys: header.Keys, Services: header.Services, Took: time.Since(begin)}
-	s.log.Info("synced to a data directory", "dir", dir, "index", out.Index, "keys", out.Keys, "took", out.Took.Round(time.Millisecond))
+	s.log.Info("synced to a data directory",
+		"dir", dir, "index", out.Index, "keys", out.Keys, "took", out.Took.Round(time.Millisecond))
 	return out, nil
 }

@@ -150,5 +150,10 @@ func (p *proposal) timingAt(now reading) Timing {
 	inRaft := max(now.at-p.sent.at, 0)
 	fsync := min(max(now.appended-p.sent.appended, 0), inRaft)
 	apply := min(max(now.applied-p.sent.applied, 0), inRaft-fsync)
-	return Timing{stageQueue: p.sent.at - p.queued, stageFsync: fsync, stageReplication: inRaft - fsync - apply, stageApply: apply}
+	return Timing{
+		stageQueue:       p.sent.at - p.queued,
+		stageFsync:       fsync,
+		stageReplication: inRaft - fsync - apply,
+		stageApply:       apply,
+	}
 }

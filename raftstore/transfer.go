@@ -110,8 +110,13 @@ func newTransferrer(n *node, queue pausableQueue) *transferrer {
 		leads:  func(term uint64) bool { return n.trans != nil && n.leads(term) },
 		stored: n.acks.Stored,
 		timeoutNow: func(to raft.Server) error {
-			header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.NodeID()), Addr: []byte(n.addr)}
-			return n.trans.TimeoutNow(to.ID, to.Address, &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})
+			header := raft.RPCHeader{
+				ProtocolVersion: raft.ProtocolVersionMax,
+				ID:              []byte(n.NodeID()),
+				Addr:            []byte(n.addr),
+			}
+			return n.trans.TimeoutNow(to.ID, to.Address, &raft.TimeoutNowRequest{RPCHeader: header},
+				&raft.TimeoutNowResponse{})
 		},
 		electionTimeout: n.electionTimeout,
 		requestTimeout:  n.cfg.RequestTimeout,
@@ -145,7 +150,9 @@ func (t *transferrer) transfer(ctx context.Context, targets []raft.Server) error
 			return nil
 		}
 		if i < 0 {
-			return errors.Join(err, fmt.Errorf("voter %s does not acknowledge new entries: it is down, its disk hangs or it is catching up", targets[0].ID))
+			return errors.Join(err,
+				fmt.Errorf("voter %s does not acknowledge new entries: it is down, its disk hangs or it is catching up",
+					targets[0].ID))
 		}
 		err = t.transferTo(ctx, term, targets[i])
 		if err == nil {

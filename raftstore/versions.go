@@ -33,8 +33,10 @@ func checkVersions() error {
 		}
 		tested, listed := testedVersions[module.Path]
 		if listed && module.Version != tested {
-			untested = append(untested, fmt.Errorf("this program has %[1]s %[2]s, but Konsul is tested only with %[3]s, and could lose data: "+
-				"run `go mod edit -replace %[1]s=%[1]s@%[3]s` and `go mod tidy`, and build it again", module.Path, module.Version, tested))
+			untested = append(untested,
+				fmt.Errorf("this program has %[1]s %[2]s, but Konsul is tested only with %[3]s, and could lose data: "+
+					"run `go mod edit -replace %[1]s=%[1]s@%[3]s` and `go mod tidy`, and build it again",
+					module.Path, module.Version, tested))
 		}
 	}
 	return errors.Join(untested...)

@@ -49,7 +49,8 @@ func TestTheLifeOfACluster(t *testing.T) {
 
 	t.Log("a restore")
 	testkit.Eventually(t, "the restore", func() error {
-		_, err := c.follower().client("").Backups().RestoreFrom(t.Context(), bytes.NewReader(backup.Bytes()), client.RestoreOptions{})
+		_, err := c.follower().client("").Backups().RestoreFrom(t.Context(), bytes.NewReader(backup.Bytes()),
+			client.RestoreOptions{})
 		return err
 	})
 	c.requireKeys("a=1")

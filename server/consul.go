@@ -17,7 +17,9 @@ var consulRules aclrules.Language
 
 // withConsul adds /v1 to the frontends. It also adds the routes for host agents to the first one,
 // which is the native API.
-func (s *Server) withConsul(frontends []api.Frontend, svc *service.Service, metrics prometheus.Gatherer) []api.Frontend {
+func (s *Server) withConsul(
+	frontends []api.Frontend, svc *service.Service, metrics prometheus.Gatherer,
+) []api.Frontend {
 	frontends[0].Routes = append(frontends[0].Routes, consul.HostRoutes(svc, s.cfg.Datacenter, s.cfg.DNS.Domain)...)
 	return append(frontends, v1.Frontend(svc, v1.Config{
 		Datacenter:    s.cfg.Datacenter,

@@ -45,13 +45,15 @@ func prepareDataDir(cfg *config.Result, log hclog.Logger) error {
 	err = os.Chmod(dir, 0o700)
 	if errors.Is(err, os.ErrPermission) {
 		// The directory belongs to another user, who decides about its mode.
-		log.Warn("other users can read the data directory, and this user cannot change its mode", "dir", dir, "mode", info.Mode().Perm().String())
+		log.Warn("other users can read the data directory, and this user cannot change its mode",
+			"dir", dir, "mode", info.Mode().Perm().String())
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("restricting access to the data directory (persistence.data_dir): %w", err)
 	}
-	log.Warn("other users could read the data directory; changed its mode to 0700", "dir", dir, "was", info.Mode().Perm().String())
+	log.Warn("other users could read the data directory; changed its mode to 0700",
+		"dir", dir, "was", info.Mode().Perm().String())
 	return nil
 }
 
@@ -76,7 +78,8 @@ func awaitPredecessor(cfg *config.Result, log hclog.Logger) {
 			return
 		}
 		if !logged {
-			log.Info("waiting for the node that is running on the data directory to stop", "dir", cfg.Persistence.DataDir, "at_most", predecessorTimeout)
+			log.Info("waiting for the node that is running on the data directory to stop",
+				"dir", cfg.Persistence.DataDir, "at_most", predecessorTimeout)
 			logged = true
 		}
 		time.Sleep(20 * time.Millisecond)

@@ -39,7 +39,11 @@ func TestDataDirectoryOpenToOthersIsTightened(t *testing.T) {
 }
 
 func TestAPermissionErrorNamesTheUserAndTheDirectory(t *testing.T) {
-	denied := explainOpen(&config.Result{Config: config.Default()}, &os.PathError{Op: "mkdir", Path: "/srv/x", Err: syscall.EACCES})
+	denied := explainOpen(&config.Result{Config: config.Default()}, &os.PathError{
+		Op:   "mkdir",
+		Path: "/srv/x",
+		Err:  syscall.EACCES,
+	})
 	for _, want := range []string{"mkdir /srv/x: permission denied", "user ", "owner of ./data", "--data-dir"} {
 		require.ErrorContains(t, denied, want)
 	}

@@ -52,7 +52,8 @@ func TestTheClientHasOnlyItsConfiguredToken(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "token")
 	require.NoError(t, os.WriteFile(file, []byte(secret), 0o600))
 	for _, token := range []string{"", secret} {
-		opts := options(t, quickElection, "--persistence-enabled=false", "--acl-enabled", "--acl-bootstrap-token-file="+file)
+		opts := options(t, quickElection, "--persistence-enabled=false", "--acl-enabled",
+			"--acl-bootstrap-token-file="+file)
 		node, err := Start(Config{Options: opts, ClientToken: token})
 		require.NoError(t, err)
 		defer node.Close()

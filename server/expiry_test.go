@@ -23,7 +23,10 @@ func peerFiles(t *testing.T, ca *certstest.Authority, age time.Duration) []strin
 	pair, err := ca.Server([]string{"n1", nodetls.Name}, age)
 	require.NoError(t, err)
 	files := ca.Write("n1", pair)
-	return []string{"KONSUL_RAFT_NODE_ID=n1", "KONSUL_TLS_PEER_CERT_FILE=" + files.Cert, "KONSUL_TLS_PEER_KEY_FILE=" + files.Key, "KONSUL_TLS_PEER_CA_FILE=" + ca.File}
+	return []string{
+		"KONSUL_RAFT_NODE_ID=n1", "KONSUL_TLS_PEER_CERT_FILE=" + files.Cert, "KONSUL_TLS_PEER_KEY_FILE=" + files.Key,
+		"KONSUL_TLS_PEER_CA_FILE=" + ca.File,
+	}
 }
 
 // daysLeft returns the metric of the expiry by use, as a rounded number of days from now.
@@ -51,7 +54,8 @@ func TestANodeReportsTheExpiryOfEveryCertificate(t *testing.T) {
 	api := ca.Node("api")
 	secret, secretFile := rand.Text()+rand.Text(), filepath.Join(t.TempDir(), "token")
 	require.NoError(t, os.WriteFile(secretFile, []byte(secret), 0o600))
-	n := start(t, peerFiles(t, ca, 13*day), "--data-dir="+t.TempDir(), "--acl-enabled", "--acl-bootstrap-token-file="+secretFile,
+	n := start(t, peerFiles(t, ca, 13*day), "--data-dir="+t.TempDir(), "--acl-enabled",
+		"--acl-bootstrap-token-file="+secretFile,
 		"--tls-cert-file="+api.Cert, "--tls-key-file="+api.Key, "--tls-client-ca-file="+ca.User("clients", 15*day).Cert)
 	admin := n.Client().WithToken(secret)
 	for name, age := range map[string]time.Duration{"a": 30 * day, "b": 2 * day} {
@@ -69,8 +73,10 @@ func TestANodeReportsTheExpiryOfEveryCertificate(t *testing.T) {
 		require.NoError(t, err)
 		return strings.Join(health.Warnings, "; ")
 	}
-	require.Equal(t, map[string]int{"api": 0, "client_ca": 15, "peer": 13, "peer_ca": 3650, "login_ca": 2}, n.daysLeft())
-	require.Regexp(t, `tls.cert_file expires.*"CN=n1" in tls.peer.cert_file expires.*the login rule b expires`, warnings())
+	require.Equal(t, map[string]int{"api": 0, "client_ca": 15, "peer": 13, "peer_ca": 3650, "login_ca": 2},
+		n.daysLeft())
+	require.Regexp(t, `tls.cert_file expires.*"CN=n1" in tls.peer.cert_file expires.*the login rule b expires`,
+		warnings())
 	require.NotContains(t, warnings(), "ca_file")
 	n.logs("tls.peer.cert_file expires")
 

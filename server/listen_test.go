@@ -52,7 +52,8 @@ func TestDNS(t *testing.T) {
 	defer n.stop()
 	found := regexp.MustCompile(`konsul.dns: serving: addr=(\S+)`).FindStringSubmatch(n.output.String())
 	require.NotNil(t, found, n.output)
-	req, err := http.NewRequest(http.MethodPut, n.url+"/services/web", strings.NewReader(`{"address":"10.0.0.1","port":80}`))
+	req, err := http.NewRequest(http.MethodPut, n.url+"/services/web",
+		strings.NewReader(`{"address":"10.0.0.1","port":80}`))
 	require.NoError(t, err)
 	resp, err := http.DefaultClient.Do(req)
 	require.NoError(t, err)
@@ -60,7 +61,8 @@ func TestDNS(t *testing.T) {
 	require.Equal(t, http.StatusOK, resp.StatusCode)
 	for _, protocol := range []string{"udp", "tcp"} {
 		testkit.Until(t, "a response over "+protocol, func() bool {
-			got, _, err := (&dns.Client{Net: protocol}).Exchange(new(dns.Msg).SetQuestion("web.service.east.example.", dns.TypeA), found[1])
+			got, _, err := (&dns.Client{Net: protocol}).Exchange(new(dns.Msg).SetQuestion("web.service.east.example.",
+				dns.TypeA), found[1])
 			return err == nil && len(got.Answer) == 1 && got.Answer[0].(*dns.A).A.String() == "10.0.0.1"
 		})
 	}

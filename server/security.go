@@ -50,7 +50,8 @@ func readFirstToken(path string) (hash [sha256.Size]byte, err error) {
 	secret := bytes.TrimSpace(text)
 	unprintable := bytes.ContainsFunc(secret, func(r rune) bool { return r <= ' ' || r > '~' })
 	if len(secret) < shortestSecret || len(secret) > longestSecret || unprintable {
-		return hash, fmt.Errorf("%w: %s: %s needs one random secret of %d to %d printable ASCII characters without spaces, such as `konsul keygen` prints",
+		return hash, fmt.Errorf("%w: %s: %s needs one random secret of %d to %d printable ASCII characters without "+
+			"spaces, such as `konsul keygen` prints",
 			config.ErrInvalid, key, path, shortestSecret, longestSecret)
 	}
 	return sha256.Sum256(secret), nil
@@ -79,7 +80,10 @@ func peerCredentials(cfg *config.Result) (*nodetls.Credentials, error) {
 		return nil, nil
 	}
 	creds, err := nodetls.Open(nodetls.Config{
-		ClusterKey: cfg.TLS.ClusterKeyFile, Cert: cfg.TLS.Peer.CertFile, Key: cfg.TLS.Peer.KeyFile, CA: cfg.TLS.Peer.CAFile,
+		ClusterKey: cfg.TLS.ClusterKeyFile,
+		Cert:       cfg.TLS.Peer.CertFile,
+		Key:        cfg.TLS.Peer.KeyFile,
+		CA:         cfg.TLS.Peer.CAFile,
 		Permissive: cfg.TLS.Peer.Mode == config.PeerPermissive,
 	})
 	if err != nil {

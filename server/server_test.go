@@ -154,7 +154,9 @@ func TestANodeConfiguredToJoinAnotherClusterTakesNoWrites(t *testing.T) {
 	own.stop()
 	own = launch(t, nil, "--data-dir="+dir+"/own", "--persistence-backup-dir="+dir+"/b2", "--join="+there.url)
 	defer own.stop()
-	testkit.Until(t, "the warning about the join addresses", func() bool { return strings.Contains(own.body("/health/ready"), "correct the join addresses") })
+	testkit.Until(t, "the warning about the join addresses", func() bool {
+		return strings.Contains(own.body("/health/ready"), "correct the join addresses")
+	})
 	req, err := http.NewRequest(http.MethodPut, own.url+"/kv/a", strings.NewReader("lost"))
 	require.NoError(t, err)
 	resp, err := http.DefaultClient.Do(req)

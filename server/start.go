@@ -46,7 +46,12 @@ func (s *Server) start(clientToken string, fatal func(error)) error {
 		return fmt.Errorf("registering metrics: %w: give each running node its own Config.Metrics", err)
 	}
 	if cfg.Audit.File != "" {
-		s.audit = audit.Open(audit.Config{Path: cfg.Audit.File, Required: cfg.Audit.Required, Logger: log, Registerer: metrics})
+		s.audit = audit.Open(audit.Config{
+			Path:       cfg.Audit.File,
+			Required:   cfg.Audit.Required,
+			Logger:     log,
+			Registerer: metrics,
+		})
 	}
 
 	// 4. Read the master keys, if data is encrypted at rest.

@@ -16,14 +16,14 @@ func (s *Server) logConfigWarnings() {
 		s.log.Warn(warning)
 	}
 	if s.cfg.BackupsWithData() {
-		s.log.Warn("backups are kept in the data directory: they are lost with it, and `konsul cluster reset` moves them " +
-			"to damaged-TIME (persistence.backup_dir)")
+		s.log.Warn("backups are kept in the data directory: " +
+			"they are lost with it, and `konsul cluster reset` moves them to damaged-TIME (persistence.backup_dir)")
 	}
 	free := s.cfg.Persistence.MinFreeSpace
 	required := s.cfg.Headroom()
 	if !s.cfg.InMemory() && free > 0 && free < required {
-		s.log.Warn("min_free_space is less than the engine needs with this tuning: on a full disk, accepted writes may "+
-			"stall (persistence.min_free_space)",
+		s.log.Warn("min_free_space is less than the engine needs with this tuning: "+
+			"on a full disk, accepted writes may stall (persistence.min_free_space)",
 			"min_free_space", free.String(), "needed", required.String())
 	}
 }
@@ -31,14 +31,16 @@ func (s *Server) logConfigWarnings() {
 // logIdentity logs the node's id and addresses, once its data directory is open.
 func (s *Server) logIdentity() {
 	s.log.Info("addresses", "api", s.scheme()+s.Addr(), "api_advertised", s.advertisedAPI(),
-		"raft", s.cfg.Raft.BindAddr, "raft_advertised", s.store.Addr(), "raft_tls", s.cfg.PeerSecured(), "tokens", s.cfg.ACL.Enabled)
+		"raft", s.cfg.Raft.BindAddr, "raft_advertised", s.store.Addr(), "raft_tls", s.cfg.PeerSecured(),
+		"tokens", s.cfg.ACL.Enabled)
 	clusterID := s.store.ClusterID()
 	if clusterID == "" {
 		clusterID = "none yet"
 	}
 	s.log.Info("node", "id", s.store.NodeID(), "cluster_id", clusterID, "bootstrap_expect", s.cfg.Raft.BootstrapExpect,
 		"join", slices.Concat([]string{}, s.cfg.Raft.Join))
-	s.log.Info("storage", "data_dir", s.dataDir(), "durability", s.durability(), "encrypted", s.cfg.Persistence.Encryption.KeyFile != "")
+	s.log.Info("storage", "data_dir", s.dataDir(), "durability", s.durability(),
+		"encrypted", s.cfg.Persistence.Encryption.KeyFile != "")
 }
 
 // consoleURL returns the URL at which a browser on this machine opens the console.

@@ -13,21 +13,24 @@ import (
 
 // openWarning is for the log and GET /health of a node whose Raft port accepts plain text from
 // other machines.
-const openWarning = "other machines can act as nodes of this cluster: traffic between nodes may be plain text (tls.insecure, tls.peer.mode); docs/guides/node-tls.md has the steps to TLS"
+const openWarning = "other machines can act as nodes of this cluster: " +
+	"traffic between nodes may be plain text (tls.insecure, tls.peer.mode); " +
+	"docs/guides/node-tls.md has the steps to TLS"
 
 // ignoredTokens is for the log and GET /health of a node that serves requests without tokens in a
 // cluster that has some.
-const ignoredTokens = "the cluster has tokens, but this node serves every request without one: set acl.enabled to true " +
-	"on this node, too, and restart it"
+const ignoredTokens = "the cluster has tokens, but this node serves every request without one: " +
+	"set acl.enabled to true on this node, too, and restart it"
 
 // emptyDNS is for the log and GET /health of a node whose DNS server may read no service.
-const emptyDNS = "DNS finds no service, because no policy allows it to read one: allow services and their nodes in the policy dns " +
+const emptyDNS = "DNS finds no service, because no policy allows it to read one: " +
+	"allow services and their nodes in the policy dns " +
 	"(konsul acl policy set dns, docs/guides/tokens.md), or turn DNS off with an empty dns.addr"
 
 // unknownFirstToken is for the log and GET /health of a node that was started with a new token file
 // on old data, or whose first token was deleted, rotated or replaced by a restore.
-const unknownFirstToken = "the secret that this node has read from %s (acl.bootstrap_token_file) is not a token of this cluster: " +
-	"put a management token into the file or remove the option, and restart the node; " +
+const unknownFirstToken = "the secret that this node has read from %s (acl.bootstrap_token_file) is not a token of " +
+	"this cluster: put a management token into the file or remove the option, and restart the node; " +
 	"if you have no such token, see docs/guides/tokens.md#replace-a-lost-management-token"
 
 // warnings returns the warnings of GET /health.

@@ -24,7 +24,8 @@ func TestWarningsAboutWeakerPromises(t *testing.T) {
 
 func TestWarningsAboutAnOpenRaftPort(t *testing.T) {
 	t.Parallel()
-	n := start(t, []string{"KONSUL_TLS_INSECURE=true"}, "--data-dir="+t.TempDir(), "--raft-bind-addr=0.0.0.0:0", "--raft-advertise-addr=127.0.0.1:1")
+	n := start(t, []string{"KONSUL_TLS_INSECURE=true"}, "--data-dir="+t.TempDir(), "--raft-bind-addr=0.0.0.0:0",
+		"--raft-advertise-addr=127.0.0.1:1")
 	defer n.stop()
 	n.logs(openWarning)
 	require.Contains(t, n.body("/health"), openWarning)
@@ -55,7 +56,8 @@ func TestANodeThatIgnoresTheTokensSaysSo(t *testing.T) {
 	// With tokens on, DNS reads nothing until it has a policy, and the node says that, too.
 	key := filepath.Join(t.TempDir(), "cluster.key")
 	require.NoError(t, os.WriteFile(key, []byte(encryption.NewKeyLine()), 0o600))
-	n = start(t, nil, "--data-dir="+dir, "--acl-enabled=true", "--tls-cluster-key-file="+key, "--metrics-public=true", "--dns-addr=127.0.0.1:0")
+	n = start(t, nil, "--data-dir="+dir, "--acl-enabled=true", "--tls-cluster-key-file="+key, "--metrics-public=true",
+		"--dns-addr=127.0.0.1:0")
 	n.logs(emptyDNS)
 	require.Equal(t, []string{emptyDNS}, warnings().Warnings)
 	rules := wire.Rules{Services: map[string]wire.Level{"web": "read"}}

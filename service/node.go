@@ -117,4 +117,5 @@ func (n storeNode) Compact(ctx context.Context, drop *raftstore.Drop) (m mvcc.Ma
 }
 
 var errNotCompacted = &apierror.Error{Code: "not_ready", RetryAfter: 60,
-	Text: "nothing was compacted: a snapshot or another compaction must end first; it continues in the background, try again later"}
+	Text: "nothing was compacted: a snapshot or another compaction must end first; " +
+		"it continues in the background, try again later"}

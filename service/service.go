@@ -67,7 +67,13 @@ type Service struct {
 
 // New returns the operations of a node. It starts no goroutine.
 func New(cfg Config, node Node, cl admin.Cluster) *Service {
-	shared := request.Config{ACL: cfg.ACL, Audit: cfg.Audit, WriteTimeout: cfg.WriteTimeout, ReadTimeout: cfg.ReadTimeout, Logger: cfg.Logger}
+	shared := request.Config{
+		ACL:          cfg.ACL,
+		Audit:        cfg.Audit,
+		WriteTimeout: cfg.WriteTimeout,
+		ReadTimeout:  cfg.ReadTimeout,
+		Logger:       cfg.Logger,
+	}
 	b := request.NewBackend(shared, node, cl)
 	reg := registry.NewRegistry(b, node, cfg.RegistrationWait)
 	return &Service{

@@ -14,15 +14,18 @@ import (
 )
 
 // Backup implements backups.Node.
-func (l *Local) Backup(ctx context.Context, w io.Writer, o raftstore.BackupOptions) (snapshot.Header, snapshot.Footer, error) {
+func (l *Local) Backup(
+	ctx context.Context, w io.Writer, o raftstore.BackupOptions,
+) (snapshot.Header, snapshot.Footer, error) {
 	return l.FSM.Backup(ctx, w, o.Since, o.Begin)
 }
 
 // Restore implements backups.Node.
 func (l *Local) Restore(ctx context.Context, src snapshot.Source, o raftstore.RestoreOptions) (uint64, error) {
-	return restore.Propose(ctx, src, o, LocalID, func(ctx context.Context, m proto.Message, c restore.Choices) (*command.Result, error) {
-		return l.Apply(ctx, raftstore.Proposal{Command: m, By: c.By, StatedName: c.StatedName, Tenant: c.Tenant})
-	})
+	return restore.Propose(ctx, src, o,
+		LocalID, func(ctx context.Context, m proto.Message, c restore.Choices) (*command.Result, error) {
+			return l.Apply(ctx, raftstore.Proposal{Command: m, By: c.By, StatedName: c.StatedName, Tenant: c.Tenant})
+		})
 }
 
 // RestoreProgress implements backups.Node.

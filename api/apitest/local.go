@@ -170,7 +170,9 @@ func (l *Local) View(_ context.Context, o raftstore.ReadOptions) (service.StateV
 }
 
 // ReadLock implements service.Node.
-func (l *Local) ReadLock(_ context.Context, _ raftstore.Consistency, key []byte, session string) (fsm.LockState, error) {
+func (l *Local) ReadLock(
+	_ context.Context, _ raftstore.Consistency, key []byte, session string,
+) (fsm.LockState, error) {
 	v, err := l.DB.View()
 	if err != nil {
 		return fsm.LockState{}, err

@@ -14,17 +14,21 @@ import (
 )
 
 // RefusedOnAnOpenRoute calls operations without a token, on a route that checks no permission.
-func RefusedOnAnOpenRoute(t *testing.T, cfg service.Config, call func(context.Context, *service.Service, *service.Caller) map[string]error) {
+func RefusedOnAnOpenRoute(
+	t *testing.T, cfg service.Config, call func(context.Context, *service.Service, *service.Caller) map[string]error,
+) {
 	t.Helper()
 	open := func(svc *service.Service) api.Frontend {
 		frontend := native.Frontend(svc, native.Config{})
 		frontend.Prefix = "/open"
-		frontend.Routes = []api.Route{{Method: http.MethodPost, Pattern: "/all", Permission: permission.Open, Serve: func(r *api.Request) error {
-			for name, err := range call(r.Context(), svc, r.Caller()) {
-				assert.ErrorContains(t, err, "the request has no token", name)
-			}
-			return r.Send(http.StatusOK, api.Text, nil)
-		}}}
+		frontend.Routes = []api.Route{
+			{Method: http.MethodPost, Pattern: "/all", Permission: permission.Open, Serve: func(r *api.Request) error {
+				for name, err := range call(r.Context(), svc, r.Caller()) {
+					assert.ErrorContains(t, err, "the request has no token", name)
+				}
+				return r.Send(http.StatusOK, api.Text, nil)
+			}},
+		}
 		return frontend
 	}
 	s := Start(t, Config{Service: cfg, Frontends: []Frontend{open}}, NewLocal(t), SomeCluster())

@@ -18,7 +18,13 @@ func (l *Local) Token(t testing.TB, rules string, ttl time.Duration) (secret, id
 	secret, hash := acl.NewSecret()
 	id = rand.Text()
 	l.SetPolicy(t, id, rules)
-	l.ChangeACL(t, &command.Acl{Step: command.Acl_CREATE_TOKEN, Id: id, Policies: []string{id}, Sha256: hash[:], Ttl: int64(ttl)})
+	l.ChangeACL(t, &command.Acl{
+		Step:     command.Acl_CREATE_TOKEN,
+		Id:       id,
+		Policies: []string{id},
+		Sha256:   hash[:],
+		Ttl:      int64(ttl),
+	})
 	return secret, id
 }
 
@@ -42,5 +48,12 @@ func (l *Local) ChangeACL(t testing.TB, m *command.Acl) {
 // LoginRule returns the rule of an issuer as the API takes it.
 func LoginRule(issuer *logintest.Issuer, policies ...string) wire.LoginRule {
 	r := issuer.Rule()
-	return wire.LoginRule{Issuer: r.Issuer, Keys: r.Keys, CA: r.CA, Audience: r.Audience, Claims: r.Claims, Policies: policies}
+	return wire.LoginRule{
+		Issuer:   r.Issuer,
+		Keys:     r.Keys,
+		CA:       r.CA,
+		Audience: r.Audience,
+		Claims:   r.Claims,
+		Policies: policies,
+	}
 }

@@ -18,7 +18,12 @@ func BenchmarkBesideChanges(b *testing.B) {
 	r := start(b, dns.Config{})
 	r.view()
 	change := func(i int) {
-		r.addService(&record.Service{Name: fmt.Sprint("s", i%1000), Id: fmt.Sprint(i % 10000), Node: "1", Port: uint32(i % 65536)})
+		r.addService(&record.Service{
+			Name: fmt.Sprint("s", i%1000),
+			Id:   fmt.Sprint(i % 10000),
+			Node: "1",
+			Port: uint32(i % 65536),
+		})
 	}
 	for i := range 10000 {
 		change(i)

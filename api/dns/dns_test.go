@@ -128,18 +128,61 @@ func (r *resolver) want(question, rcode string, records ...string) {
 
 // catalog has two nodes and instances of several kinds.
 func (r *resolver) view() {
-	r.addNode(&record.Node{Id: "1", Name: "Alpha", Address: "10.0.0.1", Member: true, Meta: []*record.Pair{{Key: "rack", Value: `a\b "c"`}, {Key: "rfc1035-x", Value: "plain"}}})
+	r.addNode(&record.Node{
+		Id:      "1",
+		Name:    "Alpha",
+		Address: "10.0.0.1",
+		Member:  true,
+		Meta:    []*record.Pair{{Key: "rack", Value: `a\b "c"`}, {Key: "rfc1035-x", Value: "plain"}},
+	})
 	r.addNode(&record.Node{Id: "2", Name: "beta.example.org", Address: "fd00::2"})
 	r.addNode(&record.Node{Id: "3", Name: "odd name", Address: "10.0.0.3"})
 	r.addNode(&record.Node{Id: "4", Name: "lost", Address: "10.0.0.4", Member: true, Lost: true})
-	r.addService(&record.Service{Name: "Web", Id: "1", Node: "1", DependsOnNode: true, Port: 80, Tags: []string{"Blue", "v1.2"}})
-	r.addService(&record.Service{Name: "Web", Id: "2", Node: "2", Port: 81, Tags: []string{"green"}, Weights: &record.Weights{Passing: 7, Warning: 2}})
-	r.addService(&record.Service{Name: "Web", Id: "3", Node: "2", Port: 82, Address: "10.0.0.9", Tags: []string{"green"}, Checks: checks(record.Status_WARNING), Weights: &record.Weights{Passing: 7, Warning: 2}})
-	r.addService(&record.Service{Name: "Web", Id: "4", Node: "1", Port: 83, Address: "10.0.0.8", Checks: checks(record.Status_CRITICAL)})
+	r.addService(&record.Service{
+		Name:          "Web",
+		Id:            "1",
+		Node:          "1",
+		DependsOnNode: true,
+		Port:          80,
+		Tags:          []string{"Blue", "v1.2"},
+	})
+	r.addService(&record.Service{
+		Name:    "Web",
+		Id:      "2",
+		Node:    "2",
+		Port:    81,
+		Tags:    []string{"green"},
+		Weights: &record.Weights{Passing: 7, Warning: 2},
+	})
+	r.addService(&record.Service{
+		Name:    "Web",
+		Id:      "3",
+		Node:    "2",
+		Port:    82,
+		Address: "10.0.0.9",
+		Tags:    []string{"green"},
+		Checks:  checks(record.Status_WARNING),
+		Weights: &record.Weights{Passing: 7, Warning: 2},
+	})
+	r.addService(&record.Service{
+		Name:    "Web",
+		Id:      "4",
+		Node:    "1",
+		Port:    83,
+		Address: "10.0.0.8",
+		Checks:  checks(record.Status_CRITICAL),
+	})
 	r.addService(&record.Service{Name: "Web", Id: "5", Node: "4", DependsOnNode: true, Port: 84})
 	r.addService(&record.Service{Name: "down", Id: "1", Node: "4", DependsOnNode: true, Port: 1})
 	r.addService(&record.Service{Name: "odd", Id: "1", Node: "3", Port: 5})
-	r.addService(&record.Service{Name: "db", Id: "1", Node: "1", DependsOnNode: true, Address: "db.example.com", Port: 5432})
+	r.addService(&record.Service{
+		Name:          "db",
+		Id:            "1",
+		Node:          "1",
+		DependsOnNode: true,
+		Address:       "db.example.com",
+		Port:          5432,
+	})
 	r.addService(&record.Service{Name: "alias", Id: "1", Node: "1", Address: "blue.web.service.consul", Port: 1})
 	r.addService(&record.Service{Name: "loop", Id: "1", Node: "1", Address: "loop.service.consul", Port: 1})
 }
@@ -150,8 +193,10 @@ func TestNames(t *testing.T) {
 	a := func(name, ip string) string { return name + " 5 IN A " + ip }
 
 	// Services: healthy instances, those with warnings included, and none of a lost node.
-	r.want("web.service.consul. A", "NOERROR", a("web.service.consul.", "10.0.0.1"), a("web.service.consul.", "10.0.0.9"))
-	r.want("wEB.Service.Consul. A", "NOERROR", a("wEB.Service.Consul.", "10.0.0.1"), a("wEB.Service.Consul.", "10.0.0.9"))
+	r.want("web.service.consul. A", "NOERROR", a("web.service.consul.", "10.0.0.1"),
+		a("web.service.consul.", "10.0.0.9"))
+	r.want("wEB.Service.Consul. A", "NOERROR", a("wEB.Service.Consul.", "10.0.0.1"),
+		a("wEB.Service.Consul.", "10.0.0.9"))
 	r.want("web.service.consul. AAAA", "NOERROR", "web.service.consul. 5 IN AAAA fd00::2")
 	r.want("web.service.consul. TXT", "NOERROR")
 	r.want("web.service.dc1.consul. AAAA", "NOERROR", "web.service.dc1.consul. 5 IN AAAA fd00::2")
@@ -161,31 +206,37 @@ func TestNames(t *testing.T) {
 	r.want("_web._green.dc1.consul. AAAA", "NOERROR", "_web._green.dc1.consul. 5 IN AAAA fd00::2")
 	r.want("_web._tcp.dc2.consul. AAAA", "NXDOMAIN")
 	r.want("_tcp.consul. A", "NOERROR")
-	r.want("green.web.service.consul. ANY", "NOERROR", a("green.web.service.consul.", "10.0.0.9"), "green.web.service.consul. 5 IN AAAA fd00::2")
+	r.want("green.web.service.consul. ANY", "NOERROR", a("green.web.service.consul.", "10.0.0.9"),
+		"green.web.service.consul. 5 IN AAAA fd00::2")
 	r.want("v1.2.web.service.consul. A", "NOERROR", a("v1.2.web.service.consul.", "10.0.0.1"))
 	r.want("2.web.service.consul. A", "NOERROR")
 	r.want("red.web.service.consul. A", "NXDOMAIN")
 	r.want("down.service.consul. A", "NXDOMAIN")
 	r.want("none.service.consul. A", "NXDOMAIN")
-	r.want("consul.service.consul. SRV", "NOERROR", "consul.service.consul. 5 IN SRV 1 1 8300 Alpha.node.dc1.consul.", "+ "+a("Alpha.node.dc1.consul.", "10.0.0.1"))
+	r.want("consul.service.consul. SRV", "NOERROR", "consul.service.consul. 5 IN SRV 1 1 8300 Alpha.node.dc1.consul.",
+		"+ "+a("Alpha.node.dc1.consul.", "10.0.0.1"))
 
 	// SRV: the target is the node, or the address if the instance has its own.
 	for _, name := range []string{"web.service.consul.", "_web._tcp.service.consul."} {
 		r.want(name+" SRV", "NOERROR",
 			name+" 5 IN SRV 1 1 80 Alpha.node.dc1.consul.", "+ "+a("Alpha.node.dc1.consul.", "10.0.0.1"),
-			name+" 5 IN SRV 1 7 81 beta.example.org.node.dc1.consul.", "+ beta.example.org.node.dc1.consul. 5 IN AAAA fd00::2",
+			name+" 5 IN SRV 1 7 81 beta.example.org.node.dc1.consul.",
+			"+ beta.example.org.node.dc1.consul. 5 IN AAAA fd00::2",
 			name+" 5 IN SRV 1 2 82 0a000009.addr.dc1.consul.", "+ "+a("0a000009.addr.dc1.consul.", "10.0.0.9"))
 	}
 	r.want("_web._blue.service.consul. A", "NOERROR", a("_web._blue.service.consul.", "10.0.0.1"))
-	r.want("odd.service.consul. SRV", "NOERROR", "odd.service.consul. 5 IN SRV 1 1 5 0a000003.addr.dc1.consul.", "+ "+a("0a000003.addr.dc1.consul.", "10.0.0.3"))
+	r.want("odd.service.consul. SRV", "NOERROR", "odd.service.consul. 5 IN SRV 1 1 5 0a000003.addr.dc1.consul.",
+		"+ "+a("0a000003.addr.dc1.consul.", "10.0.0.3"))
 	r.want("0a000009.addr.dc1.consul. A", "NOERROR", a("0a000009.addr.dc1.consul.", "10.0.0.9"))
-	r.want("fd000000000000000000000000000002.addr.consul. AAAA", "NOERROR", "fd000000000000000000000000000002.addr.consul. 5 IN AAAA fd00::2")
+	r.want("fd000000000000000000000000000002.addr.consul. AAAA", "NOERROR",
+		"fd000000000000000000000000000002.addr.consul. 5 IN AAAA fd00::2")
 	r.want("0a0000.addr.consul. A", "NXDOMAIN")
 
 	// Host names as addresses.
 	r.want("db.service.consul. A", "NOERROR", "db.service.consul. 5 IN CNAME db.example.com.")
 	r.want("db.service.consul. SRV", "NOERROR", "db.service.consul. 5 IN SRV 1 1 5432 db.example.com.")
-	r.want("alias.service.consul. A", "NOERROR", "alias.service.consul. 5 IN CNAME blue.web.service.consul.", a("blue.web.service.consul.", "10.0.0.1"))
+	r.want("alias.service.consul. A", "NOERROR",
+		"alias.service.consul. 5 IN CNAME blue.web.service.consul.", a("blue.web.service.consul.", "10.0.0.1"))
 	if got := r.send("udp", "loop.service.consul.", "A", 0); len(got.Answer) == 0 || len(got.Answer) > 8 {
 		t.Errorf("an alias of itself: %v", got.Answer)
 	}
@@ -193,7 +244,8 @@ func TestNames(t *testing.T) {
 	// Nodes.
 	r.want("alpha.node.consul. A", "NOERROR", a("alpha.node.consul.", "10.0.0.1"))
 	r.want("alpha.node.dc1.consul. AAAA", "NOERROR")
-	r.want("alpha.node.consul. TXT", "NOERROR", `alpha.node.consul. 5 IN TXT "rack=a\\b \"c\""`, `alpha.node.consul. 5 IN TXT "plain"`)
+	r.want("alpha.node.consul. TXT", "NOERROR", `alpha.node.consul. 5 IN TXT "rack=a\\b \"c\""`,
+		`alpha.node.consul. 5 IN TXT "plain"`)
 	r.want("alpha.node.consul. ANY", "NOERROR", a("alpha.node.consul.", "10.0.0.1"))
 	if all := r.send("tcp", "alpha.node.consul.", "ANY", 0); len(all.Answer) != 3 {
 		t.Errorf("ANY over TCP: %v", all.Answer)
@@ -204,7 +256,10 @@ func TestNames(t *testing.T) {
 
 	// The domain, and names above others: a resolver that gets NXDOMAIN for one does not ask for
 	// those below it.
-	for _, name := range []string{"service", "node", "addr", "dc1", "dc", "dc1.dc", "service.dc1", "node.dc1.dc", "example.org.node", "org.node", "_tcp.service"} {
+	for _, name := range []string{
+		"service", "node", "addr", "dc1", "dc", "dc1.dc", "service.dc1", "node.dc1.dc", "example.org.node", "org.node",
+		"_tcp.service",
+	} {
 		r.want(name+".consul. A", "NOERROR")
 	}
 	r.want("consul. NS", "NOERROR", "consul. 5 IN NS ns.consul.")
@@ -232,7 +287,14 @@ func TestChangesAreInTheAnswers(t *testing.T) {
 	r.want("web.service.consul. A", "NXDOMAIN")
 
 	// The record of an instance without an address of its own has the one that its node had then.
-	r.addService(&record.Service{Name: "db", Id: "db", Node: "1", Address: "10.0.0.1", InheritsAddress: true, DependsOnNode: true})
+	r.addService(&record.Service{
+		Name:            "db",
+		Id:              "db",
+		Node:            "1",
+		Address:         "10.0.0.1",
+		InheritsAddress: true,
+		DependsOnNode:   true,
+	})
 	r.want("db.service.consul. A", "NOERROR", "db.service.consul. 0 IN A 10.0.0.1")
 	// It follows only a member.
 	r.addNode(&record.Node{Id: "1", Name: "alpha", Address: "10.0.0.7", Member: true})
@@ -258,7 +320,13 @@ func TestLargeAnswers(t *testing.T) {
 	r := start(t, dns.Config{MaxUDPSize: 2000})
 	const n = 200
 	for i := range n {
-		r.addService(&record.Service{Name: "many", Id: fmt.Sprint(i), Node: "1", Port: 1, Address: fmt.Sprintf("10.0.1.%d", i)})
+		r.addService(&record.Service{
+			Name:    "many",
+			Id:      fmt.Sprint(i),
+			Node:    "1",
+			Port:    1,
+			Address: fmt.Sprintf("10.0.1.%d", i),
+		})
 	}
 	r.addService(&record.Service{Name: "many", Id: "again", Node: "1", Port: 2, Address: "10.0.1.1"})
 	if all := r.send("tcp", "many.service.consul.", "A", 0); len(all.Answer) != n || all.Truncated {
@@ -271,7 +339,8 @@ func TestLargeAnswers(t *testing.T) {
 				got := r.send("udp", "many.service.consul.", qtype, size)
 				got.Compress = true
 				if got.Len() > atMost || !got.Truncated || len(got.Answer) < atMost/70 {
-					t.Errorf("EDNS0 %d, %s: %d bytes with %d records, truncated %v", size, qtype, got.Len(), len(got.Answer), got.Truncated)
+					t.Errorf("EDNS0 %d, %s: %d bytes with %d records, truncated %v",
+						size, qtype, got.Len(), len(got.Answer), got.Truncated)
 				}
 				if (got.IsEdns0() != nil) != (size > 0) {
 					t.Errorf("EDNS0 %d: the answer has %v", size, got.IsEdns0())
@@ -303,12 +372,30 @@ func (w *sentFrom) WriteMsg(m *wire.Msg) error {
 func TestTheSizeDependsOnTheAddressOfTheClient(t *testing.T) {
 	r := &resolver{t: t, node: apitest.NewLocal(t)}
 	for i := range 100 {
-		r.addService(&record.Service{Name: "web", Id: fmt.Sprint(i), Node: "1", Port: 1, Address: fmt.Sprintf("10.0.1.%d", i)})
+		r.addService(&record.Service{
+			Name:    "web",
+			Id:      fmt.Sprint(i),
+			Node:    "1",
+			Port:    1,
+			Address: fmt.Sprintf("10.0.1.%d", i),
+		})
 	}
 	h := dns.NewHandler(t.Context(), dns.Config{
-		Domain: "consul", Datacenter: "dc1", MaxUDPSize: 8192, MaxPublicUDPSize: 1232, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry(),
+		Domain:           "consul",
+		Datacenter:       "dc1",
+		MaxUDPSize:       8192,
+		MaxPublicUDPSize: 1232,
+		Logger:           hclog.NewNullLogger(),
+		Registerer:       prometheus.NewRegistry(),
 	}, service.New(service.Config{}, r.node, &apitest.Cluster{}).Registry.Discovery())
-	for ip, all := range map[string]bool{"127.0.0.1": true, "10.1.1.1": true, "100.64.0.1": true, "fd00::1": true, "192.0.2.1": false, "2001:db8::1": false} {
+	for ip, all := range map[string]bool{
+		"127.0.0.1":   true,
+		"10.1.1.1":    true,
+		"100.64.0.1":  true,
+		"fd00::1":     true,
+		"192.0.2.1":   false,
+		"2001:db8::1": false,
+	} {
 		w := &sentFrom{ip: ip}
 		h.ServeDNS(w, new(wire.Msg).SetQuestion("_web._tcp.service.consul.", wire.TypeSRV).SetEdns0(8192, false))
 		got := w.resp
@@ -342,11 +429,14 @@ func TestTokens(t *testing.T) {
 		}
 	}
 	allow(`{"services":{"Web":"read"}}`)
-	r.want("blue.web.service.consul. SRV", "NOERROR", "blue.web.service.consul. 0 IN SRV 1 1 80 0a000001.addr.dc1.consul.", "+ 0a000001.addr.dc1.consul. 0 IN A 10.0.0.1")
+	r.want("blue.web.service.consul. SRV", "NOERROR",
+		"blue.web.service.consul. 0 IN SRV 1 1 80 0a000001.addr.dc1.consul.",
+		"+ 0a000001.addr.dc1.consul. 0 IN A 10.0.0.1")
 	r.want("odd.service.consul. A", "NXDOMAIN")
 	r.want("alpha.node.consul. A", "NXDOMAIN")
 	allow(`{"services":{"Web":"read"},"checks":"read"}`)
-	r.want("blue.web.service.consul. SRV", "NOERROR", "blue.web.service.consul. 0 IN SRV 1 1 80 Alpha.node.dc1.consul.", "+ Alpha.node.dc1.consul. 0 IN A 10.0.0.1")
+	r.want("blue.web.service.consul. SRV", "NOERROR", "blue.web.service.consul. 0 IN SRV 1 1 80 Alpha.node.dc1.consul.",
+		"+ Alpha.node.dc1.consul. 0 IN A 10.0.0.1")
 	r.want("alpha.node.consul. A", "NOERROR", "alpha.node.consul. 0 IN A 10.0.0.1")
 	allow(`{"services":{"Web":"read"},"checks":"read","nodes":{"alpha":"deny"}}`)
 	r.want("blue.web.service.consul. A", "NXDOMAIN")
@@ -365,16 +455,21 @@ func TestTokens(t *testing.T) {
 func recursor(t *testing.T) string {
 	t.Helper()
 	started := make(chan struct{})
-	s := &wire.Server{Addr: "127.0.0.1:0", Net: "udp", NotifyStartedFunc: func() { close(started) }, Handler: wire.HandlerFunc(func(w wire.ResponseWriter, req *wire.Msg) {
-		m := new(wire.Msg).SetReply(req)
-		if strings.EqualFold(req.Question[0].Name, "db.example.com.") {
-			rr, _ := wire.NewRR(req.Question[0].Name + " 9 IN A 192.0.2.1")
-			m.Answer = []wire.RR{rr}
-		} else {
-			m.Rcode = wire.RcodeNameError
-		}
-		_ = w.WriteMsg(m)
-	})}
+	s := &wire.Server{
+		Addr:              "127.0.0.1:0",
+		Net:               "udp",
+		NotifyStartedFunc: func() { close(started) },
+		Handler: wire.HandlerFunc(func(w wire.ResponseWriter, req *wire.Msg) {
+			m := new(wire.Msg).SetReply(req)
+			if strings.EqualFold(req.Question[0].Name, "db.example.com.") {
+				rr, _ := wire.NewRR(req.Question[0].Name + " 9 IN A 192.0.2.1")
+				m.Answer = []wire.RR{rr}
+			} else {
+				m.Rcode = wire.RcodeNameError
+			}
+			_ = w.WriteMsg(m)
+		}),
+	}
 	go func() { _ = s.ListenAndServe() }()
 	<-started
 	t.Cleanup(func() { _ = s.Shutdown() })
@@ -384,7 +479,8 @@ func recursor(t *testing.T) string {
 func TestRecursors(t *testing.T) {
 	r := start(t, dns.Config{Recursors: []string{"127.0.0.1:1", recursor(t)}}) // nobody listens on the first
 	r.view()
-	r.want("db.service.consul. A", "NOERROR", "db.service.consul. 0 IN CNAME db.example.com.", "db.example.com. 9 IN A 192.0.2.1")
+	r.want("db.service.consul. A", "NOERROR", "db.service.consul. 0 IN CNAME db.example.com.",
+		"db.example.com. 9 IN A 192.0.2.1")
 	got := r.send("udp", "DB.example.com.", "A", 0)
 	if len(got.Answer) != 1 || !got.RecursionAvailable || got.Authoritative || got.IsEdns0() != nil {
 		t.Errorf("%v", got)
@@ -525,7 +621,12 @@ func TestAnUnreadableNodeDoesNotUseItsCachedCatalog(t *testing.T) {
 
 func TestTaggedAddresses(t *testing.T) {
 	r := start(t, dns.Config{})
-	r.addNode(&record.Node{Id: "n", Name: "n", Address: "10.0.0.1", Addresses: record.PairsOf(map[string]string{"lan_ipv6": "fd00::1", "wan": "192.0.2.1"})})
+	r.addNode(&record.Node{
+		Id:        "n",
+		Name:      "n",
+		Address:   "10.0.0.1",
+		Addresses: record.PairsOf(map[string]string{"lan_ipv6": "fd00::1", "wan": "192.0.2.1"}),
+	})
 	r.addService(&record.Service{Name: "inherits", Id: "1", Node: "n"})
 	r.addService(&record.Service{Name: "own", Id: "2", Node: "n", Address: "10.0.0.2"})
 	r.addService(&record.Service{Name: "both", Id: "3", Node: "n", Address: "10.0.0.3",

@@ -16,7 +16,10 @@ import (
 func FuzzPackets(f *testing.F) {
 	r := start(f, dns.Config{})
 	r.view()
-	for _, name := range []string{"web.service.consul.", `\000\255.web.service.dc1.dc.consul.`, "_web._tcp.service.consul.", "alpha.node.consul.", "consul.", ".", "0a000001.addr.consul."} {
+	for _, name := range []string{
+		"web.service.consul.", `\000\255.web.service.dc1.dc.consul.`, "_web._tcp.service.consul.", "alpha.node.consul.",
+		"consul.", ".", "0a000001.addr.consul.",
+	} {
 		for _, qtype := range []uint16{wire.TypeA, wire.TypeSRV, wire.TypeANY, wire.TypeAXFR, 0} {
 			m := new(wire.Msg).SetQuestion(name, qtype)
 			m.SetEdns0(4096, true)

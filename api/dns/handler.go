@@ -35,7 +35,13 @@ func newHandler(cfg Config, discovery registry.Discovery, outside recursors) *ha
 	if cfg.OnlyPassing {
 		worst = record.Status_PASSING
 	}
-	h := &handler{cfg: cfg, zone: wire.CanonicalName(cfg.Domain), discovery: discovery, worst: worst, recursors: outside}
+	h := &handler{
+		cfg:       cfg,
+		zone:      wire.CanonicalName(cfg.Domain),
+		discovery: discovery,
+		worst:     worst,
+		recursors: outside,
+	}
 	h.lookUp = h.readRegistry
 	return h
 }

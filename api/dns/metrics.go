@@ -23,7 +23,8 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			Buckets: prometheus.ExponentialBuckets(10e-6, 4, 10), // 10 us to 2.6 s
 		}, []string{"type", "result"}),
 		dropped: auto.NewCounter(prometheus.CounterOpts{
-			Name: "konsul_dns_dropped_total", Help: "DNS queries that were not answered because too many were in progress.",
+			Name: "konsul_dns_dropped_total",
+			Help: "DNS queries that were not answered because too many were in progress.",
 		}),
 	}
 }
@@ -36,7 +37,8 @@ func (m *metrics) observe(resp *wire.Msg, d time.Duration) {
 func typeLabel(resp *wire.Msg) string {
 	if len(resp.Question) == 1 {
 		switch t := resp.Question[0].Qtype; t {
-		case wire.TypeA, wire.TypeAAAA, wire.TypeSRV, wire.TypeTXT, wire.TypeANY, wire.TypeSOA, wire.TypeNS, wire.TypePTR:
+		case wire.TypeA, wire.TypeAAAA, wire.TypeSRV, wire.TypeTXT, wire.TypeANY, wire.TypeSOA,
+			wire.TypeNS, wire.TypePTR:
 			return wire.TypeToString[t]
 		}
 	}

@@ -146,7 +146,13 @@ func (r *response) ports(all iter.Seq2[registrystate.Instance, host]) {
 			return
 		}
 		target := r.target(at, r.view.Node(in.Node))
-		r.Answer = append(r.Answer, &wire.SRV{Hdr: r.header(r.q.Name, wire.TypeSRV), Priority: 1, Weight: in.Weight(), Port: uint16(in.Port), Target: target})
+		r.Answer = append(r.Answer, &wire.SRV{
+			Hdr:      r.header(r.q.Name, wire.TypeSRV),
+			Priority: 1,
+			Weight:   in.Weight(),
+			Port:     uint16(in.Port),
+			Target:   target,
+		})
 		if at.ip.IsValid() && !known[target] {
 			known[target] = true
 			r.Extra = append(r.Extra, r.ip(target, at.ip))
@@ -161,7 +167,8 @@ func (r *response) target(at host, n *record.Node) string {
 	switch {
 	case at.name != "":
 		return at.name
-	case r.view.ShowsNode(n.Id) && at == hostOf(n.Address) && at == addressOfNode(n, at.recordType()) && labelOf(n) != "":
+	case r.view.ShowsNode(n.Id) && at == hostOf(n.Address) && at == addressOfNode(n, at.recordType()) &&
+		labelOf(n) != "":
 		return labelOf(n) + ".node" + end
 	}
 	return hex.EncodeToString(at.ip.AsSlice()) + ".addr" + end
@@ -250,5 +257,13 @@ func (r *response) soa() wire.RR {
 	zone := r.h.zone
 	h := r.header(zone, wire.TypeSOA)
 	h.Ttl = 0
-	return &wire.SOA{Hdr: h, Ns: "ns." + zone, Mbox: "hostmaster." + zone, Serial: uint32(r.view.Index()), Refresh: 3600, Retry: 600, Expire: 86400}
+	return &wire.SOA{
+		Hdr:     h,
+		Ns:      "ns." + zone,
+		Mbox:    "hostmaster." + zone,
+		Serial:  uint32(r.view.Index()),
+		Refresh: 3600,
+		Retry:   600,
+		Expire:  86400,
+	}
 }

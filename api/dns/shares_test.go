@@ -28,7 +28,13 @@ import (
 )
 
 func handlerConfig(recursors ...string) dns.Config {
-	return dns.Config{Domain: "consul", Datacenter: "dc1", Recursors: recursors, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()}
+	return dns.Config{
+		Domain:     "consul",
+		Datacenter: "dc1",
+		Recursors:  recursors,
+		Logger:     hclog.NewNullLogger(),
+		Registerer: prometheus.NewRegistry(),
+	}
 }
 
 // newHandler returns a handler with the usual registry. Its queries end with the test.
@@ -80,7 +86,9 @@ func answering(t *testing.T, protocol string, answer func(name string) []wire.RR
 }
 
 func addressRecord(name string) []wire.RR {
-	return []wire.RR{&wire.A{Hdr: wire.RR_Header{Name: name, Rrtype: wire.TypeA, Class: wire.ClassINET}, A: net.IPv4(192, 0, 2, 1)}}
+	return []wire.RR{
+		&wire.A{Hdr: wire.RR_Header{Name: name, Rrtype: wire.TypeA, Class: wire.ClassINET}, A: net.IPv4(192, 0, 2, 1)},
+	}
 }
 
 func TestHangingNamesYieldTheRecursors(t *testing.T) {
@@ -188,7 +196,8 @@ func TestARecursorCannotAnswerForTheDomain(t *testing.T) {
 	_, h := newHandler(t, answering(t, "udp", func(string) []wire.RR { return addressRecord("odd.service.consul.") }))
 	const genuine = "odd.service.consul. 0 IN A 10.0.0.3"
 	assert.Equal(t, []string{genuine}, addresses(h, "example.com."))
-	assert.Equal(t, []string{"db.service.consul. 0 IN CNAME db.example.com.", genuine}, addresses(h, "db.service.consul."))
+	assert.Equal(t, []string{"db.service.consul. 0 IN CNAME db.example.com.", genuine},
+		addresses(h, "db.service.consul."))
 }
 
 func TestTheRecursorOfAForwarderCannotAnswerForTheDomain(t *testing.T) {
@@ -203,7 +212,8 @@ func TestTheRecursorOfAForwarderCannotAnswerForTheDomain(t *testing.T) {
 	})
 	const genuine = "odd.service.consul. 0 IN A 10.0.0.3"
 	assert.Equal(t, []string{genuine}, addresses(h, "example.com."))
-	assert.Equal(t, []string{"db.service.consul. 0 IN CNAME db.example.com.", genuine}, addresses(h, "db.service.consul."))
+	assert.Equal(t, []string{"db.service.consul. 0 IN CNAME db.example.com.", genuine},
+		addresses(h, "db.service.consul."))
 }
 
 func TestTheExpandedResponseOfARecursorIsBounded(t *testing.T) {

@@ -63,7 +63,8 @@ func (h engineHandlers) sync(r *api.Request) error {
 		return err
 	}
 	res, err := h.admin.Sync(r.Context(), r.Caller())
-	message := "Sync completed successfully; later writes are in memory until the next sync or a clean stop, and are lost in a crash"
+	message := "Sync completed successfully; " +
+		"later writes are in memory until the next sync or a clean stop, and are lost in a crash"
 	if res == nil {
 		message = "nothing to sync: this node's data is on disk"
 	}

@@ -24,7 +24,15 @@ func (h backupHandlers) routes() []api.Route {
 		{Method: http.MethodGet, Pattern: "/backups", Serve: h.list, Permission: read, Local: true},
 		{Method: http.MethodPost, Pattern: "/restore", Serve: h.restore, Permission: write},
 		{Method: http.MethodGet, Pattern: "/restore", Serve: h.progress, Permission: read, Local: true},
-		{Method: http.MethodGet, Pattern: "/snapshot", Serve: h.download, Permission: read, Backup: true, Downloads: true, NoHead: true},
+		{
+			Method:     http.MethodGet,
+			Pattern:    "/snapshot",
+			Serve:      h.download,
+			Permission: read,
+			Backup:     true,
+			Downloads:  true,
+			NoHead:     true,
+		},
 		{Method: http.MethodPut, Pattern: "/snapshot", Serve: h.upload, Permission: write},
 	}
 }
@@ -64,7 +72,11 @@ func (h backupHandlers) download(r *api.Request) error {
 		r.Header().Set("Content-Disposition", `attachment; filename="`+name+`"`)
 		r.Begin(http.StatusOK, api.Bytes)
 	}
-	return h.backups.Stream(r.Context(), r.Caller(), r, backups.StreamOptions{Since: since, Stale: level == "stale", Begin: begin})
+	return h.backups.Stream(r.Context(), r.Caller(), r, backups.StreamOptions{
+		Since: since,
+		Stale: level == "stale",
+		Begin: begin,
+	})
 }
 
 func (h backupHandlers) restore(r *api.Request) error {
@@ -100,7 +112,8 @@ func (h backupHandlers) upload(r *api.Request) error {
 func restored(path any, res wire.RestoreResult) any {
 	message := "Restore completed successfully"
 	if n := res.ACL; !n.Restored && n.Tokens+n.Policies > 0 {
-		message += fmt.Sprintf(", without the backup's tokens (%d) and policies (%d): with_acl (--with-acl) restores them", n.Tokens, n.Policies)
+		message += fmt.Sprintf(", without the backup's tokens (%d) and policies (%d): "+
+			"with_acl (--with-acl) restores them", n.Tokens, n.Policies)
 	}
 	return struct {
 		Message string `json:"message"`

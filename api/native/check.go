@@ -22,9 +22,24 @@ type checkHandlers struct{ svc *service.Service }
 func (h checkHandlers) routes() []api.Route {
 	write := permission.On(acl.Checks, acl.Write)
 	return []api.Route{
-		{Method: http.MethodGet, Pattern: "/services/{name}/checks", Serve: h.listOfService, Permission: permission.OnNamed(acl.Services, acl.Read)},
-		{Method: http.MethodPut, Pattern: "/services/{name}/checks/{check}", Serve: h.updateOfInstance, Permission: permission.OnNamed(acl.Services, acl.Write)},
-		{Method: http.MethodGet, Pattern: "/checks", Serve: h.listOfNodes, Permission: permission.On(acl.Checks, acl.Read)},
+		{
+			Method:     http.MethodGet,
+			Pattern:    "/services/{name}/checks",
+			Serve:      h.listOfService,
+			Permission: permission.OnNamed(acl.Services, acl.Read),
+		},
+		{
+			Method:     http.MethodPut,
+			Pattern:    "/services/{name}/checks/{check}",
+			Serve:      h.updateOfInstance,
+			Permission: permission.OnNamed(acl.Services, acl.Write),
+		},
+		{
+			Method:     http.MethodGet,
+			Pattern:    "/checks",
+			Serve:      h.listOfNodes,
+			Permission: permission.On(acl.Checks, acl.Read),
+		},
 		{Method: http.MethodPut, Pattern: "/checks/{check}", Serve: h.register, Permission: write},
 		{Method: http.MethodDelete, Pattern: "/checks/{check}", Serve: h.deregister, Permission: write},
 		{Method: http.MethodPut, Pattern: "/checks/{check}/status", Serve: h.updateOfNode, Permission: write},
@@ -106,7 +121,12 @@ func (h checkHandlers) register(r *api.Request) error {
 	}
 	check.Id = id
 	index, err := h.svc.Registry.RegisterNodeCheck(r.Context(), r.Caller(), check)
-	return respond(r, wire.NodeCheckChanged{Message: "check registered", Node: h.svc.Registry.AgentOf(r.Caller()), ID: id, ModifyIndex: index}, err)
+	return respond(r, wire.NodeCheckChanged{
+		Message:     "check registered",
+		Node:        h.svc.Registry.AgentOf(r.Caller()),
+		ID:          id,
+		ModifyIndex: index,
+	}, err)
 }
 
 func (h checkHandlers) deregister(r *api.Request) error {
@@ -118,7 +138,12 @@ func (h checkHandlers) deregister(r *api.Request) error {
 		return err
 	}
 	index, err := h.svc.Registry.DeregisterNodeCheck(r.Context(), r.Caller(), ref.Node, ref.ID)
-	return respond(r, wire.NodeCheckChanged{Message: "check deregistered", Node: ref.Node, ID: ref.ID, ModifyIndex: index}, err)
+	return respond(r, wire.NodeCheckChanged{
+		Message:     "check deregistered",
+		Node:        ref.Node,
+		ID:          ref.ID,
+		ModifyIndex: index,
+	}, err)
 }
 
 // nodeCheckOf returns the check that a request names. Its node is by default the caller's agent.
@@ -160,8 +185,14 @@ func (h checkHandlers) update(r *api.Request, ref registry.CheckRef) error {
 	if err != nil {
 		return err
 	}
-	err = h.svc.Registry.UpdateCheck(r.Context(), r.Caller(), ref, registry.CheckResult{Status: status, Output: result.Output})
+	err = h.svc.Registry.UpdateCheck(r.Context(), r.Caller(), ref,
+		registry.CheckResult{Status: status, Output: result.Output})
 	return respond(r, wire.CheckUpdated{
-		Message: "check updated", Name: ref.Service, ID: ref.Instance, Node: ref.Node, Check: ref.ID, Status: result.Status,
+		Message: "check updated",
+		Name:    ref.Service,
+		ID:      ref.Instance,
+		Node:    ref.Node,
+		Check:   ref.ID,
+		Status:  result.Status,
 	}, err)
 }

@@ -85,7 +85,8 @@ func (h memberHandlers) join(r *api.Request) (err error) {
 	case in.JoinRequest == wire.JoinRequest{}:
 		res, err = h.admin.JoinTo(r.Context(), r.Caller(), in.Join)
 	default:
-		err = apierror.BadRequest("join makes this node join a cluster, the other fields add a node to this one: send only one of them")
+		err = apierror.BadRequest("join makes this node join a cluster, the other fields add a node to this one: " +
+			"send only one of them")
 	}
 	return respond(r, struct {
 		Message string `json:"message"`
@@ -126,5 +127,9 @@ func (h memberHandlers) snapshot(r *api.Request) error {
 	}
 	begin := time.Now()
 	index, err := h.admin.TakeSnapshot(r.Context(), r.Caller())
-	return respond(r, wire.SnapshotTaken{Message: "snapshot taken", Index: index, DurationMS: time.Since(begin).Milliseconds()}, err)
+	return respond(r, wire.SnapshotTaken{
+		Message:    "snapshot taken",
+		Index:      index,
+		DurationMS: time.Since(begin).Milliseconds(),
+	}, err)
 }

@@ -18,9 +18,24 @@ type diagnosisHandlers struct{ admin *admin.Admin }
 func (h diagnosisHandlers) routes() []api.Route {
 	p := admin.Diagnosis
 	return []api.Route{
-		{Method: http.MethodGet, Pattern: "/debug/pprof/{name}", Serve: h.profile, Permission: p, Local: true, Exempt: true, NoHead: true},
+		{
+			Method:     http.MethodGet,
+			Pattern:    "/debug/pprof/{name}",
+			Serve:      h.profile,
+			Permission: p,
+			Local:      true,
+			Exempt:     true,
+			NoHead:     true,
+		},
 		{Method: http.MethodGet, Pattern: "/debug/config", Serve: h.options, Permission: p, Local: true, Exempt: true},
-		{Method: http.MethodGet, Pattern: "/debug/log-level", Serve: h.logLevel, Permission: p, Local: true, Exempt: true},
+		{
+			Method:     http.MethodGet,
+			Pattern:    "/debug/log-level",
+			Serve:      h.logLevel,
+			Permission: p,
+			Local:      true,
+			Exempt:     true,
+		},
 		{Method: http.MethodPut, Pattern: "/debug/log-level", Serve: h.setLogLevel, Permission: p, Local: true},
 	}
 }

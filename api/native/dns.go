@@ -26,8 +26,13 @@ var dnsMessage = api.ContentType{"application/dns-message"}
 // needs no leader.
 func (resolve Resolver) routes(t *tokens.Tokens) []api.Route {
 	return []api.Route{{
-		Method: http.MethodPost, Pattern: "/dns-query", Serve: resolve.serve, Permission: permission.Open, ReadOnly: true,
-		Separate: true, CheckToken: t.RefuseUnknown,
+		Method:     http.MethodPost,
+		Pattern:    "/dns-query",
+		Serve:      resolve.serve,
+		Permission: permission.Open,
+		ReadOnly:   true,
+		Separate:   true,
+		CheckToken: t.RefuseUnknown,
 	}}
 }
 

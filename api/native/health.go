@@ -34,10 +34,22 @@ func newMonitoring(svc *service.Service, cfg Config) monitoringHandlers {
 func (h monitoringHandlers) routes() []api.Route {
 	return []api.Route{
 		{Method: http.MethodGet, Pattern: "/", Serve: h.welcome, Permission: permission.Open, Exempt: true},
-		{Method: http.MethodGet, Pattern: "/health", Serve: h.health, Permission: h.svc.Admin.Monitoring(), Exempt: true},
+		{
+			Method:     http.MethodGet,
+			Pattern:    "/health",
+			Serve:      h.health,
+			Permission: h.svc.Admin.Monitoring(),
+			Exempt:     true,
+		},
 		{Method: http.MethodGet, Pattern: "/health/live", Serve: h.live, Permission: permission.Open, Exempt: true},
 		{Method: http.MethodGet, Pattern: "/health/ready", Serve: h.ready, Permission: permission.Open, Exempt: true},
-		{Method: http.MethodGet, Pattern: "/metrics", Serve: h.metrics, Permission: h.svc.Admin.Monitoring(), Exempt: true},
+		{
+			Method:     http.MethodGet,
+			Pattern:    "/metrics",
+			Serve:      h.metrics,
+			Permission: h.svc.Admin.Monitoring(),
+			Exempt:     true,
+		},
 	}
 }
 

@@ -35,11 +35,18 @@ func (h kvHandlers) routes() []api.Route {
 		{Method: http.MethodPost, Pattern: "/add", Serve: h.add, Permission: write, TakesMessage: true},
 		{Method: http.MethodPost, Pattern: "/undo", Serve: h.undo, Permission: write, TakesMessage: true},
 		{Method: http.MethodPost, Pattern: "/rollback", Serve: h.rollback, Permission: write, TakesMessage: true},
-		{Method: http.MethodPost, Pattern: "/apply", Serve: h.apply, Permission: read, TakesMessage: true}, // enough for a dry run
+		// enough for a dry run
+		{Method: http.MethodPost, Pattern: "/apply", Serve: h.apply, Permission: read, TakesMessage: true},
 		{Method: http.MethodGet, Pattern: "/diff", Serve: h.diff, Permission: read},
 		{Method: http.MethodPost, Pattern: "/batch/set", Serve: h.batchSet, Permission: write, TakesMessage: true},
 		{Method: http.MethodPost, Pattern: "/batch/get", Serve: h.batchGet, Permission: read, ReadOnly: true},
-		{Method: http.MethodPost, Pattern: "/batch/delete", Serve: h.batchDelete, Permission: write, TakesMessage: true},
+		{
+			Method:       http.MethodPost,
+			Pattern:      "/batch/delete",
+			Serve:        h.batchDelete,
+			Permission:   write,
+			TakesMessage: true,
+		},
 		// ReadOnly, because each write is authorized and audited as a request to its own route.
 		{Method: http.MethodPost, Pattern: "/bulk", Serve: h.bulk, Permission: read, ReadOnly: true},
 		{Method: http.MethodPost, Pattern: "/txn", Serve: h.txn, Permission: read, TakesMessage: true},

@@ -74,7 +74,8 @@ func readBulk(r *api.Request) ([]wire.BulkOp, error) {
 			return nil, apierror.BadRequest("ops[%d]: the op txn needs the field txn, and no other op takes it", i)
 		}
 		if reads != (name == "get") {
-			return nil, apierror.BadRequest("ops[%d]: gets and writes cannot share a request: send one for each, or use POST /txn", i)
+			return nil, apierror.BadRequest("ops[%d]: gets and writes cannot share a request: "+
+				"send one for each, or use POST /txn", i)
 		}
 	}
 	switch {

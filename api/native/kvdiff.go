@@ -74,7 +74,14 @@ func readApply(r *api.Request) (kv.ApplyOptions, error) {
 	prune, errPrune := r.Query.Flag("prune")
 	partial, errPartial := r.Query.Flag("partial")
 	dryRun, errDryRun := r.Query.Flag("dry_run")
-	o := kv.ApplyOptions{Prefix: []byte(prefix), Items: map[string][]byte{}, From: from, Prune: prune, Partial: partial, DryRun: dryRun}
+	o := kv.ApplyOptions{
+		Prefix:  []byte(prefix),
+		Items:   map[string][]byte{},
+		From:    from,
+		Prune:   prune,
+		Partial: partial,
+		DryRun:  dryRun,
+	}
 	if err := cmp.Or(errFrom, errPrune, errPartial, errDryRun); err != nil {
 		return o, err
 	}

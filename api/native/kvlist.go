@@ -27,7 +27,12 @@ func (h kvHandlers) list(r *api.Request) error {
 	after, _ := r.Query.Text("after")
 	separator, _ := r.Query.Text("separator")
 	contains, _ := r.Query.Text("contains")
-	o := kv.ListOptions{Prefix: []byte(prefix), After: fromCursor(after), Separator: []byte(separator), Contains: []byte(contains)}
+	o := kv.ListOptions{
+		Prefix:    []byte(prefix),
+		After:     fromCursor(after),
+		Separator: []byte(separator),
+		Contains:  []byte(contains),
+	}
 	o.Limit, err = readLimit(r, 1000, 10_000)
 	if err != nil {
 		return err

@@ -98,9 +98,15 @@ type logEntry struct {
 
 func newLogEntry(e kv.LogEntry) *logEntry {
 	out := &logEntry{
-		Index: e.Index, Author: e.Author, Message: e.Message, Undoes: e.Undoes, Kind: e.Kind, EncodedKey: wire.KeyOf(e.Key),
+		Index:         e.Index,
+		Author:        e.Author,
+		Message:       e.Message,
+		Undoes:        e.Undoes,
+		Kind:          e.Kind,
+		EncodedKey:    wire.KeyOf(e.Key),
 		Independent:   e.Independent,
-		BeforeHistory: e.BeforeHistory, Omitted: e.Omitted,
+		BeforeHistory: e.BeforeHistory,
+		Omitted:       e.Omitted,
 	}
 	if !e.Time.IsZero() {
 		out.Time = wire.FormatTime(e.Time)

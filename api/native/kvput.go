@@ -116,7 +116,8 @@ func (p *put) readBody(r *api.Request) error {
 	case isJSON, isPost && unspecified && isEnvelope(r.Body, true):
 		return p.decode(r)
 	case unspecified && contentType != "" && isEnvelope(r.Body, false):
-		return apierror.BadRequest("the body looks like a JSON request, but its content type is curl's default: %s", envelopeHint)
+		return apierror.BadRequest("the body looks like a JSON request, but its content type is curl's default: %s",
+			envelopeHint)
 	default:
 		p.Value = r.Body
 	}

@@ -19,7 +19,12 @@ type serviceHandlers struct{ registry *registry.Registry }
 func (h serviceHandlers) routes() []api.Route {
 	read, write := permission.OnNamed(acl.Services, acl.Read), permission.OnNamed(acl.Services, acl.Write)
 	return []api.Route{
-		{Method: http.MethodGet, Pattern: "/services", Serve: h.list, Permission: permission.OnEach(acl.List, acl.Services)},
+		{
+			Method:     http.MethodGet,
+			Pattern:    "/services",
+			Serve:      h.list,
+			Permission: permission.OnEach(acl.List, acl.Services),
+		},
 		{Method: http.MethodGet, Pattern: "/services/{name}", Serve: h.get, Permission: read},
 		{Method: http.MethodPut, Pattern: "/services/{name}", Serve: h.register, Permission: write},
 		{Method: http.MethodDelete, Pattern: "/services/{name}", Serve: h.deregister, Permission: write},
@@ -27,7 +32,11 @@ func (h serviceHandlers) routes() []api.Route {
 	}
 }
 
-var registrationLimits = jsonbody.Limits{Subject: "service", Bytes: registry.MaxRegistrationBody, Elements: jsonbody.Small.Elements}
+var registrationLimits = jsonbody.Limits{
+	Subject:  "service",
+	Bytes:    registry.MaxRegistrationBody,
+	Elements: jsonbody.Small.Elements,
+}
 
 func (h serviceHandlers) register(r *api.Request) error {
 	name, err := serviceInPath(r)

@@ -43,7 +43,11 @@ func (h sessionHandlers) create(r *api.Request) error {
 	if err != nil {
 		return err
 	}
-	return jsonbody.Send(r, http.StatusCreated, wire.SessionCreated{ID: id, TTL: wire.Duration(spec.TTL), ModifyIndex: index})
+	return jsonbody.Send(r, http.StatusCreated, wire.SessionCreated{
+		ID:          id,
+		TTL:         wire.Duration(spec.TTL),
+		ModifyIndex: index,
+	})
 }
 
 // readSessionSpec reads the body, which is optional.
@@ -58,7 +62,10 @@ func readSessionSpec(r *api.Request) (registry.SessionSpec, error) {
 		err = apierror.CheckName("name", in.Name)
 	}
 	return registry.SessionSpec{
-		Name: in.Name, TTL: time.Duration(in.TTL), LockDelay: time.Duration(*in.LockDelay), DeleteKeys: *in.Behavior == wire.DeleteKeys,
+		Name:       in.Name,
+		TTL:        time.Duration(in.TTL),
+		LockDelay:  time.Duration(*in.LockDelay),
+		DeleteKeys: *in.Behavior == wire.DeleteKeys,
 	}, err
 }
 
@@ -161,9 +168,17 @@ func (h sessionHandlers) view(r *api.Request) (service.View, error) {
 
 func sessionOf(c *service.Caller, s *record.Session, deadline int64) wire.Session {
 	out := wire.Session{
-		ID: s.Id, Name: s.Name, Owner: s.Owner, Node: s.Node, TTL: wire.Duration(s.Ttl), ExpiresIn: convert.ExpiresIn(c, deadline),
-		Behavior: wire.ReleaseKeys, LockDelay: wire.Duration(s.LockDelay), Held: s.Held,
-		CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex,
+		ID:          s.Id,
+		Name:        s.Name,
+		Owner:       s.Owner,
+		Node:        s.Node,
+		TTL:         wire.Duration(s.Ttl),
+		ExpiresIn:   convert.ExpiresIn(c, deadline),
+		Behavior:    wire.ReleaseKeys,
+		LockDelay:   wire.Duration(s.LockDelay),
+		Held:        s.Held,
+		CreateIndex: s.CreateIndex,
+		ModifyIndex: s.ModifyIndex,
 	}
 	if registry.DeletesKeys(s) {
 		out.Behavior = wire.DeleteKeys

@@ -97,7 +97,8 @@ func readWatchState(r *api.Request, subject watches.Subject) (*watches.StateOpti
 		return nil, apierror.BadRequest("parameter state needs prefix: follow a key or a service with blocking reads")
 	}
 	if _, given := r.Query.Text("from"); given {
-		return nil, apierror.BadRequest("parameters state and from exclude each other: resume with the header Last-Event-ID")
+		return nil, apierror.BadRequest("parameters state and from exclude each other: " +
+			"resume with the header Last-Event-ID")
 	}
 	var read service.ReadOptions
 	err := readConsistency(r, &read)

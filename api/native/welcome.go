@@ -47,7 +47,10 @@ func (h monitoringHandlers) welcome(r *api.Request) error {
 		return jsonbody.Send(r, http.StatusOK, struct {
 			Message string `json:"message"`
 			Version string `json:"version"`
-		}{"This is a node of Konsul, a key-value store and service registry. Try /kv, /services, /cluster/status, /health or /openapi.json; see https://github.com/neogan74/konsul", version})
+		}{
+			"This is a node of Konsul, a key-value store and service registry. Try /kv, /services, /cluster/status, " +
+				"/health or /openapi.json; see https://github.com/neogan74/konsul", version,
+		})
 	}
 	url := "http://" + r.HTTP().Host
 	switch {

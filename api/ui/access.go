@@ -52,7 +52,12 @@ func expiry(left *wire.Duration) string {
 }
 
 func checkAccess(c *call) error {
-	check := wire.AccessCheck{Token: c.get("token"), Resource: c.get("resource"), Name: c.get("name"), Level: wire.Level(c.get("level"))}
+	check := wire.AccessCheck{
+		Token:    c.get("token"),
+		Resource: c.get("resource"),
+		Name:     c.get("name"),
+		Level:    wire.Level(c.get("level")),
+	}
 	decision, err := c.ui.svc.Tokens.Check(c.Context(), c.Caller(), check)
 	if err != nil {
 		return err
@@ -75,7 +80,8 @@ func setPolicy(c *call) error {
 	// A policy that equals the form is not replaced: the form may have been sent again.
 	replaces := !isNew && !equalsForm(c, old, policy)
 	if replaces && strconv.FormatUint(old.ModifyIndex, 10) != c.get("cas") {
-		return apierror.BadRequest("policy %q exists in a version that this form does not show: copy your input and reload the page", name)
+		return apierror.BadRequest("policy %q exists in a version that this form does not show: "+
+			"copy your input and reload the page", name)
 	}
 	saved, err := c.ui.svc.Tokens.SetPolicy(c.Context(), c.Caller(), name, policy)
 	message := "The policy is saved."
@@ -115,7 +121,12 @@ func equalsForm(c *call, have wire.Policy, want wire.PolicyRequest) bool {
 }
 
 func createToken(c *call) error {
-	in := wire.TokenRequest{Name: c.get("name"), Description: c.get("description"), Policies: strings.Fields(c.get("policies")), ExpiresIn: c.get("ttl")}
+	in := wire.TokenRequest{
+		Name:        c.get("name"),
+		Description: c.get("description"),
+		Policies:    strings.Fields(c.get("policies")),
+		ExpiresIn:   c.get("ttl"),
+	}
 	token, err := c.ui.svc.Tokens.Create(c.Context(), c.Caller(), in)
 	if err != nil {
 		return err

@@ -26,7 +26,9 @@ func TestAdministrativeFormsAreAuditedOnceWithASubject(t *testing.T) {
 	log := audit.Open(audit.Config{Path: file, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()})
 	dir, err := backup.New(t.TempDir())
 	require.NoError(t, err)
-	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true, Audit: log, Backups: backups.Config{Dir: dir}}})
+	s, l, _ := serve(t, apitest.Config{
+		Service: service.Config{ACL: true, Audit: log, Backups: backups.Config{Dir: dir}},
+	})
 	secret, id := l.Token(t, `{"acl":"write","data":"write"}`, 0)
 	_, other := l.Token(t, `{}`, 0)
 	cookie := cookieFor(t, s, secret)
@@ -90,6 +92,7 @@ func TestAPolicyShowsItsAuthorAndItsOldRules(t *testing.T) {
 	require.Contains(t, string(s.Get("/ui/access", "Cookie", cookie).Body), `by <bdi class="author">`+id)
 
 	index := s.Get("/acl/policies/p", "X-Konsul-Token", secret).Object()["modify_index"]
-	require.Contains(t, send("/access/policy", fmt.Sprint(`name=p&rules={"keys":{"second/":"read"}}&cas=`, index)), "first/")
+	require.Contains(t, send("/access/policy", fmt.Sprint(`name=p&rules={"keys":{"second/":"read"}}&cas=`, index)),
+		"first/")
 	require.Contains(t, send("/access/delete-policy", "id=p"), "second/")
 }

@@ -167,12 +167,15 @@ func TestActivityShowsAndOffersOnlyWhatTheTokenAllows(t *testing.T) {
 	s.Delete("/kv/private", "X-Konsul-Token", deploy).Want(200)
 	secret, _ := l.Token(t, `{"keys":{"app/":"read","own/":"write"}}`, 0)
 	reader := cookieFor(t, s, secret)
-	for _, target := range []string{"/ui/activity", changeURL(index), "/ui/keys/key?key=app/a", "/ui/keys/history?key=app/a"} {
+	for _, target := range []string{
+		"/ui/activity", changeURL(index), "/ui/keys/key?key=app/a", "/ui/keys/history?key=app/a",
+	} {
 		page := source(s, target, "Cookie", reader)
 		require.Contains(t, page, ">deploy<", target)
 		require.NotRegexp(t, "private|Undo", page, target)
 	}
-	require.Equal(t, 2, strings.Count(source(s, "/ui/keys/history?key=private", "Cookie", cookieFor(t, s, admin)), ">deploy<"))
+	require.Equal(t, 2,
+		strings.Count(source(s, "/ui/keys/history?key=private", "Cookie", cookieFor(t, s, admin)), ">deploy<"))
 	require.Equal(t, 404, s.Get(changeURL(index+1), "Cookie", reader).Status)
 	require.Equal(t, 403, post(s, fmt.Sprint("/activity/undo?index=", index), "", "Cookie", reader).Status)
 }
@@ -279,7 +282,8 @@ func TestAnUndoLinksToTheChangeThatItReverts(t *testing.T) {
 	bad := setKeys(s, "", "bad", "k")
 	post(s, undoTarget(source(s, changeURL(bad))), "").Want(200)
 	for _, page := range []string{"/ui/activity", changeURL(l.Published()), "/ui/keys/history?key=k"} {
-		require.Contains(t, source(s, page), fmt.Sprintf(`href="%s">change %d<`, strings.TrimPrefix(changeURL(bad), "/ui/"), bad), page)
+		require.Contains(t, source(s, page),
+			fmt.Sprintf(`href="%s">change %d<`, strings.TrimPrefix(changeURL(bad), "/ui/"), bad), page)
 	}
 }
 
@@ -300,7 +304,8 @@ func TestABusyKeyDoesNotDisplaceOtherChanges(t *testing.T) {
 func TestUndoNeedsPermissionOnlyForTheKeysThatItShows(t *testing.T) {
 	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true}})
 	admin, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)
-	secret, _ := l.Token(t, `{"keys":{"app/":"write","app/hidden":"deny","exact":"write","listed":"list","web/":"write","zone":"read"}}`, 0)
+	secret, _ := l.Token(t,
+		`{"keys":{"app/":"write","app/hidden":"deny","exact":"write","listed":"list","web/":"write","zone":"read"}}`, 0)
 	cookie := cookieFor(t, s, secret)
 	for _, test := range []struct{ undone, kept []string }{
 		{undone: []string{"app/a", "web/a"}, kept: []string{"app/hidden", "listed"}},
@@ -345,7 +350,10 @@ func TestFormsCarryAMessage(t *testing.T) {
 		return index
 	}
 	saved := send("save", "/keys/save?key=a/k&value=v&format=text")
-	for _, page := range []string{"/ui/keys/key?key=a/k", "/ui/keys/edit?key=a/k", "/ui/keys/new", "/ui/keys/delete-folder?prefix=a/", changeURL(saved)} {
+	for _, page := range []string{
+		"/ui/keys/key?key=a/k", "/ui/keys/edit?key=a/k", "/ui/keys/new", "/ui/keys/delete-folder?prefix=a/",
+		changeURL(saved),
+	} {
 		require.Contains(t, source(s, page), `name="message"`, page)
 	}
 	deleted := send("delete", "/keys/delete?key=a/k&cas=", saved)

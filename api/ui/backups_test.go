@@ -38,7 +38,10 @@ func TestTheBackupsPageWithTokensAndWithoutALeader(t *testing.T) {
 		require.NoError(t, err)
 		n := leaderless{apitest.NewLocal(t)}
 		secret, _ := n.Token(t, `{"data":"write"}`, 0)
-		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, Backups: backups.Config{Dir: dir}}, Frontends: []apitest.Frontend{func(s *service.Service) api.Frontend { return New(s).Frontend() }}}, n, nil)
+		s := apitest.Start(t, apitest.Config{
+			Service:   service.Config{ACL: true, Backups: backups.Config{Dir: dir}},
+			Frontends: []apitest.Frontend{func(s *service.Service) api.Frontend { return New(s).Frontend() }},
+		}, n, nil)
 		time.Sleep(time.Minute) // the node's tokens are outdated
 		s.Do(http.MethodPost, "/backup", `{"path":"monday.snap","stale":true}`, "X-Konsul-Token", secret).Want(200)
 		require.Equal(t, 401, s.Get("/ui/backups").Status)
@@ -65,7 +68,11 @@ func TestARestoreDoesNotListTheDestination(t *testing.T) {
 	dir, err := backup.New(t.TempDir())
 	require.NoError(t, err)
 	store := new(countingStore)
-	s, _, _ := serve(t, apitest.Config{Service: service.Config{Backups: backups.Config{Dir: dir, Schedule: &backup.Schedule{Store: store, Every: time.Hour}}}})
+	s, _, _ := serve(t, apitest.Config{
+		Service: service.Config{
+			Backups: backups.Config{Dir: dir, Schedule: &backup.Schedule{Store: store, Every: time.Hour}},
+		},
+	})
 	s.Put("/kv/k", "old").Want(200)
 	file := s.Post("/backup", "").Want(200).String("path")
 	s.Put("/kv/k", "new").Want(200)
@@ -78,7 +85,9 @@ func TestARestoreDoesNotListTheDestination(t *testing.T) {
 
 func TestTheProgressOfARestore(t *testing.T) {
 	n := apitest.NewLocal(t)
-	s := apitest.Start(t, apitest.Config{Frontends: []apitest.Frontend{func(s *service.Service) api.Frontend { return New(s).Frontend() }}}, n, nil)
+	s := apitest.Start(t, apitest.Config{
+		Frontends: []apitest.Frontend{func(s *service.Service) api.Frontend { return New(s).Frontend() }},
+	}, n, nil)
 	require.Empty(t, s.Get("/ui/backups/progress").Want(200).Body)
 	for _, step := range []*command.Restore{
 		{Step: command.Restore_BEGIN, Id: "r", Node: "other"},

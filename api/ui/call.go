@@ -78,7 +78,8 @@ func (c *call) addSubjects() {
 
 func (c *call) readForm() error {
 	if c.HTTP().Header.Get(formHeader) == "" {
-		return api.Fail(http.StatusForbidden, "forbidden", "the form was not sent by the console: allow JavaScript and reload the page")
+		return api.Fail(http.StatusForbidden, "forbidden",
+			"the form was not sent by the console: allow JavaScript and reload the page")
 	}
 	form, err := c.ReadForm(maxForm)
 	maps.Copy(c.params, form)

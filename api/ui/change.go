@@ -67,7 +67,8 @@ func changePage(c *call) error {
 	d["HasEffect"] = ch.More > 0 || slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return k.Undo.Writes })
 	if ch.More > 0 || log.Next != "" {
 		last := log.Changes[len(log.Changes)-1]
-		d["MoreKeys"] = link("activity/change", "index", index, "values", values, "after", kv.LogCursor(index, last.Key))
+		d["MoreKeys"] = link("activity/change", "index", index, "values", values, "after",
+			kv.LogCursor(index, last.Key))
 	}
 	return c.page("change", fmt.Sprint("Change at index ", index), d)
 }
@@ -134,7 +135,10 @@ func undoEffectOf(before, after, now *record.KV, undone bool) undoEffect {
 	case before == nil:
 		return undoEffect{Text: "An undo deletes it.", Writes: true}
 	case before.Deadline != 0 || before.Session != "":
-		return undoEffect{Text: "An undo restores the previous value, unless its TTL has ended or it was to end with a session.", Writes: true}
+		return undoEffect{
+			Text:   "An undo restores the previous value, unless its TTL has ended or it was to end with a session.",
+			Writes: true,
+		}
 	}
 	return undoEffect{Text: "An undo restores the previous value.", Writes: true}
 }

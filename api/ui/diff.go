@@ -33,7 +33,11 @@ type line struct {
 }
 
 var lineKinds = map[textdiff.Kind]string{
-	textdiff.Header: "hunk", textdiff.Same: "same", textdiff.Removed: "del", textdiff.Added: "ins", textdiff.Note: "note",
+	textdiff.Header:  "hunk",
+	textdiff.Same:    "same",
+	textdiff.Removed: "del",
+	textdiff.Added:   "ins",
+	textdiff.Note:    "note",
 }
 
 func note(format string, values ...any) line {
@@ -128,7 +132,8 @@ func diffPart(before, after []byte, first uint64, n int) (lines []line, next uin
 	}
 	markChanges(lines)
 	if shown < total {
-		lines = slices.Insert(lines, 0, note("The difference is too large for this page, which shows %d of its %d lines.", shown, total))
+		lines = slices.Insert(lines, 0,
+			note("The difference is too large for this page, which shows %d of its %d lines.", shown, total))
 	}
 	return lines, next
 }

@@ -49,7 +49,8 @@ func TestALargeDifferenceSaysSoFirstAndLinksToAllLines(t *testing.T) {
 	const n = diffLines + 100
 	index := setKeys(s, "", settings(n), "k")
 	for _, target := range pagesWithDiff(index) {
-		next := submatch(`^<span class="note">The difference is too large[^<]*<a href="([^"]+)"`, firstDiff(source(s, target)))
+		next := submatch(`^<span class="note">The difference is too large[^<]*<a href="([^"]+)"`,
+			firstDiff(source(s, target)))
 		all := ""
 		for next != "" {
 			page := source(s, next)
@@ -68,14 +69,23 @@ func TestALargeDifferenceSaysSoFirstAndLinksToAllLines(t *testing.T) {
 
 func TestChangesThatAreHardToSee(t *testing.T) {
 	long := strings.Repeat("x", 100_000)
-	require.Contains(t, diff([]byte(long+"ä"+long), []byte(long+"ö"+long)), line{Kind: "ins", Text: long, Marked: "ö", Rest: long})
+	require.Contains(t, diff([]byte(long+"ä"+long), []byte(long+"ö"+long)), line{
+		Kind:   "ins",
+		Text:   long,
+		Marked: "ö",
+		Rest:   long,
+	})
 	require.Contains(t, diff([]byte("a"), []byte("a ")), line{Kind: "ins", Text: "a", Marked: " "})
 	require.Equal(t, "\t\"ä␍"+`\x1b\xe4\u202e`, visible("\t\"ä\r\x1b\xe4\u202e"))
 
 	before := make([]byte, 512<<10)
 	after := slices.Clone(before)
 	after[100_000] = 0xff
-	require.Contains(t, diff(before, after), line{Kind: "ins", New: 6251, Text: "ff" + strings.Repeat(" 00", hexWidth-1)})
+	require.Contains(t, diff(before, after), line{
+		Kind: "ins",
+		New:  6251,
+		Text: "ff" + strings.Repeat(" 00", hexWidth-1),
+	})
 }
 
 func TestTheOldestVersionOfAPageIsNotShownAsAdded(t *testing.T) {

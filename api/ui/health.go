@@ -64,7 +64,12 @@ type registryPage struct {
 }
 
 func newRegistryPage(c *call, v *registry.View) *registryPage {
-	return &registryPage{c: c, v: v, filter: strings.ToLower(strings.TrimSpace(c.get("q"))), inherited: map[string]reasons{}}
+	return &registryPage{
+		c:         c,
+		v:         v,
+		filter:    strings.ToLower(strings.TrimSpace(c.get("q"))),
+		inherited: map[string]reasons{},
+	}
 }
 
 // matches reports whether one of the texts contains the filter.
@@ -95,9 +100,15 @@ type checkResult struct {
 func (p *registryPage) result(name string, check *record.Check) checkResult {
 	output := registry.CheckOutput(p.c.Caller(), name, check)
 	return checkResult{
-		Check: check, ShownTarget: registry.ShownTarget(check.Target), ShownOutput: output, Hidden: output != check.Output,
+		Check:       check,
+		ShownTarget: registry.ShownTarget(check.Target),
+		ShownOutput: output,
+		Hidden:      output != check.Output,
 		Lease:       name == "" && check.Id == registrystate.SerfHealth && check.Kind == record.Check_TTL,
-		Maintenance: registrystate.IsMaintenance(check), OfNode: name == "", TTL: time.Duration(check.Ttl), Changed: record.WallTime(check.Time),
+		Maintenance: registrystate.IsMaintenance(check),
+		OfNode:      name == "",
+		TTL:         time.Duration(check.Ttl),
+		Changed:     record.WallTime(check.Time),
 	}
 }
 
@@ -125,7 +136,9 @@ type reasons struct {
 
 // reasons returns the reasons among the checks of a service, or of a node if name is "".
 func (p *registryPage) reasons(name string, all iter.Seq[*record.Check]) (r reasons) {
-	sorted, t := checksFailingFirst(seq.Where(all, func(check *record.Check) bool { return check.Status > record.Status_PASSING }))
+	sorted, t := checksFailingFirst(seq.Where(all, func(check *record.Check) bool {
+		return check.Status > record.Status_PASSING
+	}))
 	for check := range sorted {
 		r.Shown = append(r.Shown, p.result(name, check))
 		if len(r.Shown) == maxReasons {
@@ -159,8 +172,14 @@ type instance struct {
 
 func (p *registryPage) instance(in registrystate.Instance) instance {
 	out := instance{
-		Instance: in, Endpoint: endpoint(in), NodeName: p.v.NodeName(in.Node), ShowsNode: p.v.ShowsNode(in.Node), Shared: in.Node == record.SharedNode,
-		OutOfRotation: slices.ContainsFunc(in.Checks, registrystate.IsMaintenance), Own: p.reasons(in.Name, slices.Values(in.Checks)), At: p.c.at,
+		Instance:      in,
+		Endpoint:      endpoint(in),
+		NodeName:      p.v.NodeName(in.Node),
+		ShowsNode:     p.v.ShowsNode(in.Node),
+		Shared:        in.Node == record.SharedNode,
+		OutOfRotation: slices.ContainsFunc(in.Checks, registrystate.IsMaintenance),
+		Own:           p.reasons(in.Name, slices.Values(in.Checks)),
+		At:            p.c.at,
 	}
 	switch {
 	case in.NodeStatus <= record.Status_PASSING:

@@ -51,24 +51,54 @@ func registerFailures(t *testing.T, l *apitest.Local) {
 		return &record.Check{Id: id, Kind: record.Check_PASSIVE, Status: status, Output: output}
 	}
 	for _, id := range []string{"fine", "full", "slow", "repair"} {
-		apply(&record.Node{Id: id, Name: id, Address: "h", Meta: []*record.Pair{{Key: "rack", Value: id}}}, command.Type_TYPE_NODE_SET)
+		apply(&record.Node{Id: id, Name: id, Address: "h", Meta: []*record.Pair{{Key: "rack", Value: id}}},
+			command.Type_TYPE_NODE_SET)
 	}
 	apply(&record.Node{Id: "m1", Name: "gone", Address: "h", Member: true, Lost: true}, command.Type_TYPE_NODE_SET)
 	for node, c := range map[string]*record.Check{
-		"full": check("disk", critical, "99%"), "slow": check("load", warning, "12"), record.SharedNode: check("cron", warning, "late"),
-		"repair": {Id: registry.NodeMaintenance, Kind: record.Check_PASSIVE, Status: critical, Notes: "new disk"},
+		"full":            check("disk", critical, "99%"),
+		"slow":            check("load", warning, "12"),
+		record.SharedNode: check("cron", warning, "late"),
+		"repair": {
+			Id:     registry.NodeMaintenance,
+			Kind:   record.Check_PASSIVE,
+			Status: critical,
+			Notes:  "new disk",
+		},
 	} {
 		apply(&command.CheckSet{Node: node, Check: c}, command.Type_TYPE_CHECK_SET)
-		apply(&command.CheckUpdate{Node: node, Id: c.Id, Status: c.Status, Output: c.Output}, command.Type_TYPE_CHECK_UPDATE)
+		apply(&command.CheckUpdate{Node: node, Id: c.Id, Status: c.Status, Output: c.Output},
+			command.Type_TYPE_CHECK_UPDATE)
 	}
 	add := func(name, id, node string, checks ...*record.Check) {
-		register(t, l, &record.Service{Name: name, Id: id, Node: node, Address: "h", Port: 1, DependsOnNode: true, Checks: checks})
+		register(t, l, &record.Service{
+			Name:          name,
+			Id:            id,
+			Node:          node,
+			Address:       "h",
+			Port:          1,
+			DependsOnNode: true,
+			Checks:        checks,
+		})
 	}
 	add("web", "a", "fine", check("ok", passing, ""))
 	add("web", "b", "fine", check("ok", passing, ""), check("queue", warning, "long"))
 	add("web", "c", "slow")
-	add("web", "d", "fine", &record.Check{Id: "get", Kind: record.Check_TCP, Target: "h:1", Interval: int64(time.Hour), Timeout: int64(time.Second), Status: critical, Output: "refused"})
-	add("web", "e", "fine", &record.Check{Id: registry.ServiceMaintenance + "e", Kind: record.Check_PASSIVE, Status: critical, Notes: "deploy"})
+	add("web", "d", "fine", &record.Check{
+		Id:       "get",
+		Kind:     record.Check_TCP,
+		Target:   "h:1",
+		Interval: int64(time.Hour),
+		Timeout:  int64(time.Second),
+		Status:   critical,
+		Output:   "refused",
+	})
+	add("web", "e", "fine", &record.Check{
+		Id:     registry.ServiceMaintenance + "e",
+		Kind:   record.Check_PASSIVE,
+		Status: critical,
+		Notes:  "deploy",
+	})
 	add("web", "f", "full", check("queue", warning, "long"))
 	add("web", "g", "m1")
 	add("web", "h", "repair")
@@ -98,7 +128,9 @@ func TestPagesExplainHealth(t *testing.T) {
 		"i passing h:1 konsul-cluster",
 	}, rows(owner("services/service?name=WEB")))
 	require.Len(t, rows(owner("services/service?name=web&q=FINE")), 4)
-	require.Equal(t, []string{"web degraded 5 critical, 2 warning, 2 passing", "db degraded 1 warning", "api passing 1 passing"}, rows(owner("services")))
+	require.Equal(t, []string{
+		"web degraded 5 critical, 2 warning, 2 passing", "db degraded 1 warning", "api passing 1 passing",
+	}, rows(owner("services")))
 	require.Equal(t, []string{
 		"full critical h 1 Node check disk is critical. 99%",
 		"gone member critical h 1 The node is a lost member: the leader does not reach it.",
@@ -130,11 +162,14 @@ func TestPagesExplainHealth(t *testing.T) {
 
 	operator := as(`{"services":{"web":"read"},"checks":"read"}`)
 	require.Equal(t, []string{"slow warning h 1 Node check load has a warning. 12"}, rows(operator("nodes?q=slow")))
-	require.Equal(t, []string{"c warning h:1 web Node check load has a warning. 12"}, rows(operator("nodes/node?name=slow"))[1:])
+	require.Equal(t, []string{"c warning h:1 web Node check load has a warning. 12"},
+		rows(operator("nodes/node?name=slow"))[1:])
 
 	past := fmt.Sprint("at=", l.Published())
 	l.Apply0(&command.CheckDelete{Node: "full", Id: "disk"}, command.Type_TYPE_CHECK_DELETE)
-	for _, target := range []string{"services/service?name=web&", "services/instance?name=web&id=f&", "nodes?", "nodes/node?name=full&"} {
+	for _, target := range []string{
+		"services/service?name=web&", "services/instance?name=web&id=f&", "nodes?", "nodes/node?name=full&",
+	} {
 		require.NotContains(t, owner(target), "99%", target)
 		require.Contains(t, owner(target+past), "99%", target)
 	}
@@ -149,10 +184,13 @@ func TestPagesOfTheRegistryLeaveNothingOut(t *testing.T) {
 		}
 		check := &record.Check{Id: id, Kind: record.Check_PASSIVE, Status: status}
 		l.Apply0(&record.Node{Id: id, Name: id, Address: "h"}, command.Type_TYPE_NODE_SET)
-		l.Apply0(&record.Service{Name: "web", Id: id, Node: "n000", Address: "h", Checks: []*record.Check{check}}, command.Type_TYPE_SERVICE_SET)
+		l.Apply0(&record.Service{Name: "web", Id: id, Node: "n000", Address: "h", Checks: []*record.Check{check}},
+			command.Type_TYPE_SERVICE_SET)
 		l.Apply0(&command.CheckSet{Node: "n100", Check: check}, command.Type_TYPE_CHECK_SET)
 	}
-	for _, target := range []string{"/ui/services/service?name=web", "/ui/nodes", "/ui/nodes/node?name=n000", "/ui/nodes/node?name=n100"} {
+	for _, target := range []string{
+		"/ui/services/service?name=web", "/ui/nodes", "/ui/nodes/node?name=n000", "/ui/nodes/node?name=n100",
+	} {
 		first := string(s.Get(target).Want(200).Body)
 		next := regexp.MustCompile(`href="([^"]+)">Next page`).FindStringSubmatch(first)
 		all := slices.Concat(rows(first), rows(string(s.Get(follow(html.UnescapeString(next[1]))).Want(200).Body)))
@@ -173,7 +211,8 @@ func TestAPageReadsAListOnlyToItsOwnEnd(t *testing.T) {
 		}
 	}
 	same := func(s record.Status) record.Status { return s }
-	sorted := failingFirst(slices.Values([]record.Status{warning, critical}), all, tally{Total: 100_000, Warning: 1, Critical: 1}, same)
+	sorted := failingFirst(slices.Values([]record.Status{warning, critical}), all,
+		tally{Total: 100_000, Warning: 1, Critical: 1}, same)
 	page := paginate(&call{params: url.Values{}}, "skip", sorted, same)
 	require.Equal(t, []record.Status{critical, warning, passing}, page.Rows[:3])
 	require.Less(t, read, pageSize)
@@ -183,7 +222,12 @@ func TestARowHasABoundedReason(t *testing.T) {
 	s, l, _ := serve(t, apitest.Config{})
 	in := &record.Service{Name: "web", Id: "a", Node: "n", Address: "h"}
 	for i := range maxReasons + 2 {
-		in.Checks = append(in.Checks, &record.Check{Id: fmt.Sprint(i), Kind: record.Check_PASSIVE, Status: warning, Output: strings.Repeat("é", 1000)})
+		in.Checks = append(in.Checks, &record.Check{
+			Id:     fmt.Sprint(i),
+			Kind:   record.Check_PASSIVE,
+			Status: warning,
+			Output: strings.Repeat("é", 1000),
+		})
 	}
 	in.Checks[maxReasons].Status = critical
 	register(t, l, in)
@@ -196,7 +240,14 @@ func TestARowHasABoundedReason(t *testing.T) {
 func TestTheNodesPageExplainsTheLeaseOfAHost(t *testing.T) {
 	s, l, _ := serve(t, apitest.Config{})
 	l.Apply0(&record.Node{Id: "app1", Name: "app1", Address: "10.0.0.1"}, command.Type_TYPE_NODE_SET)
-	lease := &record.Check{Id: registry.SerfHealth, Kind: record.Check_TTL, Ttl: int64(time.Hour), NodeScoped: true, Status: critical}
+	lease := &record.Check{
+		Id:         registry.SerfHealth,
+		Kind:       record.Check_TTL,
+		Ttl:        int64(time.Hour),
+		NodeScoped: true,
+		Status:     critical,
+	}
 	require.Zero(t, l.Apply0(&command.CheckSet{Node: "app1", Check: lease}, command.Type_TYPE_CHECK_SET).Code)
-	require.Contains(t, rows(string(s.Get("/ui/nodes").Want(200).Body))[0], "app1 host agent critical 10.0.0.1 0 The host agent is down")
+	require.Contains(t, rows(string(s.Get("/ui/nodes").Want(200).Body))[0],
+		"app1 host agent critical 10.0.0.1 0 The host agent is down")
 }

@@ -46,7 +46,8 @@ func keysPage(c *call) error {
 	d["Deletes"] = c.Caller().Allows(permission.OnAll(acl.Keys, acl.Write).For(o.Prefix))
 	d["ReadsSome"] = c.Caller().Allows(permission.OnEach(acl.Read, acl.Keys).For(o.Prefix))
 	d["ReadsAll"] = c.Caller().Allows(permission.OnAll(acl.Keys, acl.Read).For(o.Prefix))
-	rest := link("keys", "prefix", quote(prefix), "q", quote(part), "values", d["Values"], "after", string(next), "at", c.at)
+	rest := link("keys", "prefix", quote(prefix), "q", quote(part), "values", d["Values"], "after",
+		string(next), "at", c.at)
 	switch {
 	case next == nil:
 	case part != "" && !full:
@@ -124,7 +125,13 @@ func mayWrite(c *call, key string) bool {
 }
 
 func newKeyPage(c *call) error {
-	return c.page("editor", "New key", data{"Key": c.get("key"), "New": true, "Format": "text", "Text": "", "KV": new(record.KV)})
+	return c.page("editor", "New key", data{
+		"Key":    c.get("key"),
+		"New":    true,
+		"Format": "text",
+		"Text":   "",
+		"KV":     new(record.KV),
+	})
 }
 
 func keyPage(c *call) error {

@@ -25,7 +25,9 @@ func TestAllLinksStayBelowThePathOfAProxy(t *testing.T) {
 	register(t, l, &record.Service{Name: "web", Id: "a", Node: apitest.LocalID})
 	l.Apply0(&command.SessionCreate{Id: "s", Node: apitest.LocalID}, command.Type_TYPE_SESSION_CREATE)
 	seen := map[string]bool{}
-	for todo := []string{"/ui/", "/ui/no/such%2Fpage//x?a=/", "/ui/assets/a/b", "/ui/keys?at=x"}; len(todo) > 0; todo = todo[1:] {
+	for todo := []string{
+		"/ui/", "/ui/no/such%2Fpage//x?a=/", "/ui/assets/a/b", "/ui/keys?at=x",
+	}; len(todo) > 0; todo = todo[1:] {
 		base, err := url.Parse("/konsul" + todo[0])
 		require.NoError(t, err)
 		page := s.Get(todo[0], "Via", "proxy")

@@ -21,7 +21,10 @@ func mergeEffectOf(v kv.Versions, undone bool) undoEffect {
 	case undone, reason == nil && kv.SameContent(merged, v.Now):
 		return undoEffect{Text: "The edits of this change are already reverted."}
 	case reason != nil:
-		return undoEffect{Text: fmt.Sprintf("%s. An undo keeps it as it is. It cannot be merged: %s.", changed, reason), Kept: true}
+		return undoEffect{
+			Text: fmt.Sprintf("%s. An undo keeps it as it is. It cannot be merged: %s.", changed, reason),
+			Kept: true,
+		}
 	}
 	return undoEffect{Text: changed + ". An undo needs a merge.", Kept: true, Mergeable: true}
 }
@@ -82,7 +85,8 @@ func (p *mergePreview) add(d kv.Difference) error {
 		p.bytes += len(l.Text) + len(l.Marked) + len(l.Rest)
 	}
 	if next > 0 || p.lines > diffLines || p.bytes > diffBytes {
-		return apierror.BadRequest("the preview of the merge is too large for this page: use `konsul kv undo` with --merge")
+		return apierror.BadRequest("the preview of the merge is too large for this page: " +
+			"use `konsul kv undo` with --merge")
 	}
 	p.keys = append(p.keys, mergedKey{Name: string(d.Key), Diff: lines})
 	return nil

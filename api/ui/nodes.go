@@ -65,7 +65,13 @@ func (p *registryPage) storedChecks(n *record.Node) iter.Seq[*record.Check] {
 }
 
 func (p *registryPage) node(n *record.Node) node {
-	out := node{Node: n, Status: p.nodeStatus(n), Instances: p.v.CountOn(n.Id), Shared: n.Id == record.SharedNode, Former: registry.Former(n)}
+	out := node{
+		Node:      n,
+		Status:    p.nodeStatus(n),
+		Instances: p.v.CountOn(n.Id),
+		Shared:    n.Id == record.SharedNode,
+		Former:    registry.Former(n),
+	}
 	out.HostAgent = p.v.HasHostAgent(n.Id)
 	if out.Status != record.Status_PASSING {
 		out.Reasons = p.nodeReasons(n, p.v.FailingNodeChecks(n.Id))

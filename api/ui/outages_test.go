@@ -91,7 +91,8 @@ func TestAnExpiredServiceIsDownUntilItIsDismissed(t *testing.T) {
 	require.Empty(t, list(""))
 	require.Equal(t, 404, s.Get("/ui/services/service?name=web").Status)
 	require.Equal(t, want, list("?"+past), "a state that is loaded from the engine, as at a start")
-	require.Equal(t, []string{"a 2020-03-01 09:00:00 UTC", "c 2020-03-01 09:01:00 UTC"}, sectionRows(s.Get("/ui/services/service?name=WEB&"+past), "expired"))
+	require.Equal(t, []string{"a 2020-03-01 09:00:00 UTC", "c 2020-03-01 09:01:00 UTC"},
+		sectionRows(s.Get("/ui/services/service?name=WEB&"+past), "expired"))
 
 	expireInstance(t, l, "web", "a")
 	l.Advance(keys.GoneFor)

@@ -53,7 +53,13 @@ func overviewPage(c *call) error {
 	for _, p := range s.Peers {
 		newest = max(newest, p.AppliedIndex)
 	}
-	d := data{"Status": s, "Data": h.Persistence, "Members": members, "Leader": c.nodeName(s.LeaderID), "Charts": c.ui.samples.charts()}
+	d := data{
+		"Status":  s,
+		"Data":    h.Persistence,
+		"Members": members,
+		"Leader":  c.nodeName(s.LeaderID),
+		"Charts":  c.ui.samples.charts(),
+	}
 	for i, p := range s.Peers {
 		members[i] = member{Peer: p, Name: c.nodeName(p.ID), Lag: newest - p.AppliedIndex, URL: c.urlOf(p)}
 	}
@@ -102,7 +108,8 @@ func problems(s wire.Status, h wire.Health, members []member) (all []problem) {
 		})
 	case s.LeaderID == "":
 		all = append(all, problem{
-			Text:       "There is no leader, so writes fail, and this node's data may be out of date. Start a majority of the nodes.",
+			Text: "There is no leader, so writes fail, and this node's data may be out of date. " +
+				"Start a majority of the nodes.",
 			LastResort: "A recovery makes a new cluster of the remaining nodes, and may lose the newest writes. See:",
 			Command:    "konsul cluster recover --help",
 		})
@@ -115,23 +122,41 @@ func problems(s wire.Status, h wire.Health, members []member) (all []problem) {
 			all = append(all, problem{Text: "Node " + p.Name + " is unreachable. Restart it, or check its network."})
 		case p.Unreachable:
 			all = append(all, problem{
-				Text:       "Node " + p.Name + " is unreachable. Restart it, or check its network. It then catches up by itself.",
-				LastResort: "Removing " + p.Name + " cannot be undone: it can only return with an empty data directory. The command takes its id:",
-				Command:    "konsul cluster leave " + p.ID,
+				Text: "Node " + p.Name +
+					" is unreachable. Restart it, or check its network. It then catches up by itself.",
+				LastResort: "Removing " + p.Name +
+					" cannot be undone: it can only return with an empty data directory. The command takes its id:",
+				Command: "konsul cluster leave " + p.ID,
 			})
 		case p.Diverged:
-			all = append(all, problem{Text: "The data of node " + p.Name + " differs from the majority's. Stop the node and reset it:", Command: "konsul cluster reset --data-dir DIR --http-addr OTHER-NODES"})
+			all = append(all, problem{
+				Text:    "The data of node " + p.Name + " differs from the majority's. Stop the node and reset it:",
+				Command: "konsul cluster reset --data-dir DIR --http-addr OTHER-NODES",
+			})
 		case p.DiskFull:
-			all = append(all, problem{Text: "The disk of node " + p.Name + " is full. Add space, or delete keys and compact:", Command: "konsul cluster compact " + p.ID})
+			all = append(all, problem{
+				Text:    "The disk of node " + p.Name + " is full. Add space, or delete keys and compact:",
+				Command: "konsul cluster compact " + p.ID,
+			})
 		case p.Stalled && p.ID == s.NodeID: // reported above
 		case p.Stalled:
 			all = append(all, problem{Text: "The disk of node " + p.Name + " hangs or fails. Check that disk."})
 		case !p.Healthy && s.LeaderID != "":
-			all = append(all, problem{Text: "Node " + p.Name + " has no contact with a leader. Check its network, and what it sees:", Command: "konsul cluster status --http-addr " + p.APIAddress})
+			all = append(all, problem{
+				Text:    "Node " + p.Name + " has no contact with a leader. Check its network, and what it sees:",
+				Command: "konsul cluster status --http-addr " + p.APIAddress,
+			})
 		case p.Healthy && p.Behind:
-			all = append(all, problem{Text: "Node " + p.Name + " is far behind the leader. Wait until it has caught up, or check its network and disk."})
+			all = append(all, problem{
+				Text: "Node " + p.Name +
+					" is far behind the leader. Wait until it has caught up, or check its network and disk.",
+			})
 		case p.DiskLow() && p.ID != s.NodeID: // this node's disk is in the warnings
-			all = append(all, problem{Text: "The disk of node " + p.Name + " may be too small for its next snapshot. Add space, or delete keys and compact:", Command: "konsul cluster compact " + p.ID})
+			all = append(all, problem{
+				Text: "The disk of node " + p.Name +
+					" may be too small for its next snapshot. Add space, or delete keys and compact:",
+				Command: "konsul cluster compact " + p.ID,
+			})
 		}
 	}
 	for _, w := range h.Warnings {

@@ -21,7 +21,9 @@ import (
 func TestLinksToMembersKeepHTTPSAndDoNotPassAProxy(t *testing.T) {
 	members := apitest.SomeCluster()
 	members.StatusFunc = func() wire.Status {
-		return wire.Status{Peers: []wire.Peer{{ID: "n1", APIAddress: "a:1"}, {ID: "n2", APIAddress: "https://b:1"}, {ID: "n3"}}}
+		return wire.Status{
+			Peers: []wire.Peer{{ID: "n1", APIAddress: "a:1"}, {ID: "n2", APIAddress: "https://b:1"}, {ID: "n3"}},
+		}
 	}
 	console := func(s *service.Service) api.Frontend { return New(s).Frontend() }
 	s := apitest.Start(t, apitest.Config{Frontends: []apitest.Frontend{console}}, apitest.NewLocal(t), members)
@@ -67,7 +69,9 @@ func TestANodeHasOneName(t *testing.T) {
 	l.Apply0(&record.Node{Id: apitest.LocalID, Name: "alpha", Member: true}, command.Type_TYPE_NODE_SET)
 	l.Apply0(&command.SessionCreate{Id: "s", Node: apitest.LocalID}, command.Type_TYPE_SESSION_CREATE)
 	register(t, l, &record.Service{Name: "web", Id: "a", Node: apitest.LocalID})
-	for _, target := range []string{"keys", "nodes", "sessions", "services/service?name=web", "services/instance?name=web&id=a"} {
+	for _, target := range []string{
+		"keys", "nodes", "sessions", "services/service?name=web", "services/instance?name=web&id=a",
+	} {
 		text := tag.ReplaceAllString(string(s.Get("/ui/"+target).Want(200).Body), " ")
 		assert.Contains(t, text, "Node alpha.", target)
 		assert.NotContains(t, text, apitest.LocalID, target)

@@ -53,7 +53,8 @@ func TestChartsCoverFifteenMinutes(t *testing.T) {
 	}
 	require.Equal(t, []string{
 		"Writes a second[20 10 0] 20", "Reads a second[1 0.5 0] 0", "Leader changes[2 1 0] 1",
-		"Write latency, ms[200 100 0] 150 4", "Read latency, ms[0.1 0.05 0] – –", "Fsync of the log, ms[6000 3000 0] – –",
+		"Write latency, ms[200 100 0] 150 4", "Read latency, ms[0.1 0.05 0] – –",
+		"Fsync of the log, ms[6000 3000 0] – –",
 	}, got)
 	require.Equal(t, "M50.0,16.7L50.0,16.7M75.0,16.7L75.0,16.7", charts[5].Curves[1].Path, "an idle interval is a gap")
 }

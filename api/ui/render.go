@@ -25,11 +25,24 @@ type data = map[string]any
 
 func parsePages() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
-		"link": link, "name": quote, "size": size, "ago": ago, "round": round, "json": indented,
-		"fields": strings.Fields, "hasSuffix": strings.HasSuffix, "trimPrefix": strings.TrimPrefix, "crumbs": crumbs, "base": path.Base,
-		"expiry": expiry, "excerpt": excerpt, "pieces": pieces, "formatTime": formatTime, "splitAfter": strings.SplitAfter,
-		"author":  func(name string) author { return author(name) },
-		"visible": visible,
+		"link":       link,
+		"name":       quote,
+		"size":       size,
+		"ago":        ago,
+		"round":      round,
+		"json":       indented,
+		"fields":     strings.Fields,
+		"hasSuffix":  strings.HasSuffix,
+		"trimPrefix": strings.TrimPrefix,
+		"crumbs":     crumbs,
+		"base":       path.Base,
+		"expiry":     expiry,
+		"excerpt":    excerpt,
+		"pieces":     pieces,
+		"formatTime": formatTime,
+		"splitAfter": strings.SplitAfter,
+		"author":     func(name string) author { return author(name) },
+		"visible":    visible,
 	}).ParseFS(files, "pages/*.html"))
 }
 
@@ -48,7 +61,8 @@ func pieces(text string) (all []string) {
 }
 
 func protect(h http.Header) {
-	h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'self'; frame-ancestors 'none'")
+	h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "+
+		"connect-src 'self'; form-action 'self'; base-uri 'self'; frame-ancestors 'none'")
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Konsul-Console", "1") // tells the script that the response is not from a proxy

@@ -86,7 +86,11 @@ func (s *samples) add(now counters) {
 		return
 	}
 	d := now.at.Sub(was.at)
-	one := sample{writes: between(was.writes, now.writes, d), reads: between(was.reads, now.reads, d), fsyncs: between(was.fsyncs, now.fsyncs, d)}
+	one := sample{
+		writes: between(was.writes, now.writes, d),
+		reads:  between(was.reads, now.reads, d),
+		fsyncs: between(was.fsyncs, now.fsyncs, d),
+	}
 	if was.term > 0 && now.term != was.term {
 		one.leaderChanges = 1
 	}

@@ -23,7 +23,8 @@ func servicesPage(c *call) error {
 	defer v.Close()
 	all := c.outages(v, "")
 	down, degraded := all.failing()
-	found := seq.Where(seq.Concat(slices.Values(down), slices.Values(degraded), all.passing), newRegistryPage(c, v).matchesService)
+	found := seq.Where(seq.Concat(slices.Values(down), slices.Values(degraded), all.passing),
+		newRegistryPage(c, v).matchesService)
 	return c.page("services", "Services", data{"Services": paginate(c, "skip", found, itself)})
 }
 
@@ -40,7 +41,8 @@ func (p *registryPage) matchesService(s serviceRow) bool {
 }
 
 func (p *registryPage) matchesInstance(in registrystate.Instance) bool {
-	return p.filter == "" || p.matches(in.Name, in.Id, endpoint(in), p.v.NodeName(in.Node)) || p.matches(in.Tags...) || p.matchesPairs(in.Meta)
+	return p.filter == "" || p.matches(in.Name, in.Id, endpoint(in), p.v.NodeName(in.Node)) || p.matches(in.Tags...) ||
+		p.matchesPairs(in.Meta)
 }
 
 func servicePage(c *call) error {

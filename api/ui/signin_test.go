@@ -28,7 +28,8 @@ import (
 func serveWithTokens(t *testing.T, node service.Node) *apitest.Server {
 	t.Helper()
 	console := func(s *service.Service) api.Frontend { return New(s).Frontend() }
-	return apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Frontends: []apitest.Frontend{console}}, node, nil)
+	return apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Frontends: []apitest.Frontend{console}},
+		node, nil)
 }
 
 const writesKeys = `{"keys":{"":"write"}}`
@@ -45,7 +46,9 @@ func TestASignInIsValidOnEveryNodeUntilItEnds(t *testing.T) {
 			other, _ := x.l.Token(t, `{}`, 0)
 			post(x.s, "/sign-in", "secret="+other, "Cookie", x.cookie).Want(200)
 		},
-		"deletion": func(t *testing.T, x setup) { x.l.ChangeACL(t, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: x.id}) },
+		"deletion": func(t *testing.T, x setup) {
+			x.l.ChangeACL(t, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: x.id})
+		},
 		"rotation": func(t *testing.T, x setup) {
 			x.l.ChangeACL(t, &command.Acl{Step: command.Acl_ROTATE_TOKEN, Id: x.id, Sha256: make([]byte, 32)})
 		},
@@ -209,7 +212,9 @@ type slowBackups struct {
 	begun chan struct{}
 }
 
-func (n slowBackups) Backup(ctx context.Context, _ io.Writer, _ raftstore.BackupOptions) (snapshot.Header, snapshot.Footer, error) {
+func (n slowBackups) Backup(
+	ctx context.Context, _ io.Writer, _ raftstore.BackupOptions,
+) (snapshot.Header, snapshot.Footer, error) {
 	close(n.begun)
 	<-ctx.Done()
 	return snapshot.Header{}, snapshot.Footer{}, ctx.Err()

@@ -51,7 +51,8 @@ func formatOf(value []byte) string {
 	s := string(value)
 	lf := strings.ReplaceAll(s, "\r\n", "\n")
 	switch {
-	case !utf8.Valid(value), strings.ContainsFunc(lf, func(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\t' }):
+	case !utf8.Valid(value),
+		strings.ContainsFunc(lf, func(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\t' }):
 		return "hex"
 	case lf != s && strings.ReplaceAll(lf, "\n", "\r\n") != s:
 		return "hex"

@@ -42,9 +42,10 @@ func (u *Console) Frontend() api.Frontend {
 func (u *Console) endpoints() []api.Route {
 	var (
 		readKeys, writeKeys         = permission.OnEach(acl.Read, acl.Keys), permission.OnEach(acl.Write, acl.Keys)
-		readServices, writeServices = permission.OnEach(acl.Read, acl.Services), permission.OnEach(acl.Write, acl.Services)
-		readData, writeData         = permission.On(acl.Data, acl.Read), permission.On(acl.Data, acl.Write)
-		writeACL                    = permission.On(acl.ACL, acl.Write)
+		readServices, writeServices = permission.OnEach(acl.Read,
+			acl.Services), permission.OnEach(acl.Write, acl.Services)
+		readData, writeData = permission.On(acl.Data, acl.Read), permission.On(acl.Data, acl.Write)
+		writeACL            = permission.On(acl.ACL, acl.Write)
 	)
 	const get, post = http.MethodGet, http.MethodPost
 	return []api.Route{
@@ -80,17 +81,43 @@ func (u *Console) endpoints() []api.Route {
 		{Method: get, Pattern: "/nodes", Serve: u.with(nodesPage), Permission: permission.On(acl.Checks, acl.Read)},
 		{Method: get, Pattern: "/nodes/node", Serve: u.with(nodePage), Permission: permission.On(acl.Checks, acl.Read)},
 		{Method: get, Pattern: "/sessions", Serve: u.with(sessionsPage), Permission: permission.OnSessions(acl.Read)},
-		{Method: post, Pattern: "/sessions/end", Serve: u.with(endSession), Permission: permission.OnSessions(acl.Write)},
+		{
+			Method:     post,
+			Pattern:    "/sessions/end",
+			Serve:      u.with(endSession),
+			Permission: permission.OnSessions(acl.Write),
+		},
 
 		{Method: get, Pattern: "/backups", Serve: u.with(backupsPage), Permission: readData},
-		{Method: get, Pattern: "/backups/download", Serve: u.with(download), Permission: readData, Backup: true, Downloads: true, NoHead: true},
+		{
+			Method:     get,
+			Pattern:    "/backups/download",
+			Serve:      u.with(download),
+			Permission: readData,
+			Backup:     true,
+			Downloads:  true,
+			NoHead:     true,
+		},
 		{Method: get, Pattern: "/backups/file", Serve: u.with(downloadFile), Permission: readData, Downloads: true},
-		{Method: post, Pattern: "/backups/take", Serve: u.with(takeBackup), Permission: writeData, Backup: true, Local: true},
+		{
+			Method:     post,
+			Pattern:    "/backups/take",
+			Serve:      u.with(takeBackup),
+			Permission: writeData,
+			Backup:     true,
+			Local:      true,
+		},
 		{Method: post, Pattern: "/backups/restore", Serve: u.with(restore), Permission: writeData},
 		{Method: get, Pattern: "/backups/progress", Serve: u.with(restoreProgress), Permission: readData, Local: true},
 
 		{Method: get, Pattern: "/access", Serve: u.with(accessPage), Permission: permission.AnyToken},
-		{Method: post, Pattern: "/access/check", Serve: u.with(checkAccess), Permission: permission.AnyToken, ReadOnly: true},
+		{
+			Method:     post,
+			Pattern:    "/access/check",
+			Serve:      u.with(checkAccess),
+			Permission: permission.AnyToken,
+			ReadOnly:   true,
+		},
 		{Method: post, Pattern: "/access/policy", Serve: u.with(setPolicy), Permission: writeACL},
 		{Method: post, Pattern: "/access/token", Serve: u.with(createToken), Permission: writeACL},
 		{Method: post, Pattern: "/access/delete-policy", Serve: u.with(deletePolicy), Permission: writeACL},

@@ -57,7 +57,8 @@ func follow(link string) string {
 
 func cookieFor(t *testing.T, s *apitest.Server, secret string) string {
 	t.Helper()
-	c, err := http.ParseSetCookie(post(s, "/sign-in", "secret="+url.QueryEscape(secret)).Want(200).Header.Get("Set-Cookie"))
+	c, err := http.ParseSetCookie(post(s, "/sign-in",
+		"secret="+url.QueryEscape(secret)).Want(200).Header.Get("Set-Cookie"))
 	require.NoError(t, err)
 	require.True(t, c.HttpOnly && c.SameSite == http.SameSiteStrictMode)
 	require.NotContains(t, c.Value, secret)
@@ -72,7 +73,8 @@ func TestEveryRouteNeedsATokenThatAllowsIt(t *testing.T) {
 		if slices.Contains([]string{"", "/assets/{file}", "/sign-in", "/sign-out"}, e.Pattern) {
 			continue
 		}
-		target := "/ui" + e.Pattern + "?key=k&name=n&id=i&prefix=p/&confirm=p/&rules={}&token=t&resource=keys&level=read"
+		target := "/ui" + e.Pattern +
+			"?key=k&name=n&id=i&prefix=p/&confirm=p/&rules={}&token=t&resource=keys&level=read"
 		a := s.Do(e.Method, target, "", formHeader, "page")
 		require.Equal(t, 401, a.Status, e.Pattern)
 		require.Contains(t, a.Header.Get("Content-Security-Policy"), "default-src 'none'")
@@ -95,7 +97,8 @@ func TestATokenLandsOnItsFirstPage(t *testing.T) {
 		`{}`:                          "/ui/access",
 	} {
 		secret, _ := l.Token(t, rules, 0)
-		require.Equal(t, want, follow(post(s, "/sign-in", "secret="+url.QueryEscape(secret)).Header.Get("X-Konsul-Next")), rules)
+		require.Equal(t, want,
+			follow(post(s, "/sign-in", "secret="+url.QueryEscape(secret)).Header.Get("X-Konsul-Next")), rules)
 		cookie := cookieFor(t, s, secret)
 		res, err := s.HTTP.Client().Do(s.Request(http.MethodGet, "/ui/", nil, "Cookie", cookie))
 		require.NoError(t, err)
@@ -106,7 +109,8 @@ func TestATokenLandsOnItsFirstPage(t *testing.T) {
 		header, _, _ := strings.Cut(page, "</header>")
 		for _, tab := range allTabs[1:] {
 			allowed := s.Get("/ui/"+tab.Section, "Cookie", cookie).Status != http.StatusForbidden
-			require.Equal(t, allowed, strings.Contains(header, `href="./`+tab.Section+`"`), "%s with %s", tab.Title, rules)
+			require.Equal(t, allowed, strings.Contains(header, `href="./`+tab.Section+`"`), "%s with %s",
+				tab.Title, rules)
 		}
 	}
 }
@@ -182,7 +186,8 @@ func TestTenThousandServices(t *testing.T) {
 	testkit.Long(t)
 	s, l, _ := serve(t, apitest.Config{})
 	for i := range 10_000 {
-		l.Apply0(&record.Service{Name: fmt.Sprintf("s%04d", i), Id: "a", Node: "n", Address: "a", Port: 1}, command.Type_TYPE_SERVICE_SET)
+		l.Apply0(&record.Service{Name: fmt.Sprintf("s%04d", i), Id: "a", Node: "n", Address: "a", Port: 1},
+			command.Type_TYPE_SERVICE_SET)
 	}
 	begin := time.Now()
 	page := string(s.Get("/ui/services?skip=9800").Want(200).Body)
@@ -219,7 +224,8 @@ func TestChangesOfPoliciesAndTokens(t *testing.T) {
 	require.Equal(t, 400, post(s, "/access/policy", "rules={}&name="+id, "Cookie", cookie).Status)
 	s.Get("/ui/keys", "Cookie", user).Want(200)
 	seen := s.Get("/acl/policies/"+id, "X-Konsul-Token", admin).Uint("modify_index")
-	require.Equal(t, 400, post(s, fmt.Sprint("/access/policy?cas=", seen-1), "rules={}&name="+id, "Cookie", cookie).Status)
+	require.Equal(t, 400,
+		post(s, fmt.Sprint("/access/policy?cas=", seen-1), "rules={}&name="+id, "Cookie", cookie).Status)
 	require.Contains(t, string(s.Get("/ui/access", "Cookie", cookie).Body), fmt.Sprint("cas=", seen))
 	post(s, fmt.Sprint("/access/policy?cas=", seen), "rules={}&name="+id, "Cookie", cookie).Want(200)
 	require.Equal(t, 403, s.Get("/ui/keys", "Cookie", user).Status)
@@ -273,7 +279,10 @@ func TestTheAuditLogHasTheNamesOfDeregistrationsAndRefusals(t *testing.T) {
 		log.Close()
 		b, err := os.ReadFile(file)
 		require.NoError(t, err)
-		for _, want := range []string{`["web"],"status":200`, `["db"],"status":403`, `["secret"],"status":403`, `["anonymous"],"status":401`, `["policy"],"status":403`} {
+		for _, want := range []string{
+			`["web"],"status":200`, `["db"],"status":403`, `["secret"],"status":403`, `["anonymous"],"status":401`,
+			`["policy"],"status":403`,
+		} {
 			require.Contains(t, string(b), want)
 		}
 	})
@@ -290,6 +299,7 @@ func TestALongValueIsShownInPieces(t *testing.T) {
 	require.Greater(t, len(pieces(value)), 1)
 	s.Put("/kv/k", value).Want(200)
 	require.Contains(t, string(s.Get("/ui/keys/key?key=k").Want(200).Body), ">\n"+html.EscapeString(value)+"</pre>")
-	require.Contains(t, string(s.Get("/ui/keys/edit?key=k").Want(200).Body), ">\n"+html.EscapeString(value)+"</textarea>")
+	require.Contains(t, string(s.Get("/ui/keys/edit?key=k").Want(200).Body),
+		">\n"+html.EscapeString(value)+"</textarea>")
 	require.Contains(t, string(s.Get("/ui/keys/new").Want(200).Body), ">\n</textarea>")
 }

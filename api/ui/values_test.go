@@ -53,7 +53,8 @@ func TestASearchRevealsNoValueThatTheTokenMayOnlyList(t *testing.T) {
 		require.Contains(t, page, "may not read")
 		require.NotContains(t, page, "listed")
 	}
-	require.Contains(t, source(s, withValues+"&q="+author, "Cookie", cookie), "No key", "only the value of a record counts")
+	require.Contains(t, source(s, withValues+"&q="+author, "Cookie", cookie), "No key",
+		"only the value of a record counts")
 
 	secret, _ = l.Token(t, `{"keys":{"":"list"}}`, 0)
 	cookie = cookieFor(t, s, secret)
@@ -73,7 +74,11 @@ func TestPagesOfValuesAreBoundedAndLeaveNothingOut(t *testing.T) {
 	for i := range valuesPageSize + 1 {
 		s.Put(fmt.Sprint("/kv/small/", i), "v").Want(200)
 	}
-	for query, want := range map[string]int{"&prefix=large/": large, "&prefix=small/": valuesPageSize + 1, "&q=end19": 1} {
+	for query, want := range map[string]int{
+		"&prefix=large/": large,
+		"&prefix=small/": valuesPageSize + 1,
+		"&q=end19":       1,
+	} {
 		pages, rows := 0, 0
 		for next := withValues + query; next != ""; pages++ {
 			page := source(s, next)

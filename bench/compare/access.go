@@ -40,7 +40,11 @@ func newAccess(dir string, names []string) (*access, error) {
 	if err != nil {
 		return nil, err
 	}
-	a := &access{cert: filepath.Join(dir, "cert.pem"), key: filepath.Join(dir, "key.pem"), ca: filepath.Join(dir, "ca.pem")}
+	a := &access{
+		cert: filepath.Join(dir, "cert.pem"),
+		key:  filepath.Join(dir, "key.pem"),
+		ca:   filepath.Join(dir, "ca.pem"),
+	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}

@@ -82,7 +82,8 @@ func (a *aging) start(ctx context.Context, name string, bucketEnv []string) (sys
 	case "konsul", afterBackup:
 		return startKonsul(ctx, &a.cfg, dir, name, false)
 	case withIncrements:
-		return startKonsul(ctx, &a.cfg, dir, name, false, append(bucketEnv, "KONSUL_BACKUP_DESTINATION="+destination)...)
+		return startKonsul(ctx, &a.cfg, dir, name, false,
+			append(bucketEnv, "KONSUL_BACKUP_DESTINATION="+destination)...)
 	case "etcd":
 		if a.cfg.etcdClient == nil {
 			return nil, errors.New("this command has no etcd client: use `make bench`")
@@ -228,7 +229,8 @@ func procNumber(pid int, file, field string) (n int64, err error) {
 
 func (a *aging) printPuts(all []measurement) {
 	fmt.Printf("\n%d puts of %d bytes on %d keys by %d callers:\n\n", a.puts, a.cfg.valueSize, a.cfg.keys, agingWriters)
-	fmt.Println("| system | quarter | puts/s | to etcd's | servers' CPU, us/put | a node's bytes/put | resident MB | anonymous MB | failed |")
+	fmt.Println("| system | quarter | puts/s | to etcd's | servers' CPU, " +
+		"us/put | a node's bytes/put | resident MB | anonymous MB | failed |")
 	fmt.Println("|---|--:|--:|--:|--:|--:|--:|--:|--:|")
 	base := repetitions(all, "etcd", "put", agingWriters)
 	for _, s := range a.systems {

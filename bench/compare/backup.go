@@ -34,9 +34,11 @@ func runBackup(ctx context.Context, args []string) error {
 	f.StringVar(&b.cfg.dir, "dir", "", "directory for the data, which is kept")
 	f.StringVar(&b.only, "only", "", "load or measure; default both")
 	f.Uint64Var(&b.cfg.keys, "keys", 4_000_000, "keys to load")
-	f.IntVar(&b.cfg.valueSize, "value-size", 256, "size of a value in bytes; values are random, so they cannot be compressed")
+	f.IntVar(&b.cfg.valueSize, "value-size", 256,
+		"size of a value in bytes; values are random, so they cannot be compressed")
 	f.IntVar(&b.clients, "clients", 64, "writers while a backup is taken")
-	f.DurationVar(&b.settle, "settle", 20*time.Second, "pause after the first backup, while the members verify their data")
+	f.DurationVar(&b.settle, "settle", 20*time.Second,
+		"pause after the first backup, while the members verify their data")
 	f.DurationVar(&b.before, "before", 8*time.Second, "load before each backup, for comparison")
 	f.IntVar(&b.rounds, "rounds", 5, "backups to take, alone and under load; medians are printed")
 	if err := f.Parse(args); err != nil {
@@ -94,7 +96,8 @@ func (b *backupRun) measure(ctx context.Context, s *konsul) error {
 			return err
 		}
 		alone = append(alone, time.Since(begin).Seconds()/gb)
-		fmt.Printf("%s, %.2f GB in values of %d bytes: alone %.1f s/GB, file %d MB\n", s.name(), gb, b.cfg.valueSize, alone[len(alone)-1], size>>20)
+		fmt.Printf("%s, %.2f GB in values of %d bytes: alone %.1f s/GB, file %d MB\n",
+			s.name(), gb, b.cfg.valueSize, alone[len(alone)-1], size>>20)
 	}
 	rounds, err := b.underLoad(ctx, s)
 	if err != nil {
@@ -106,7 +109,8 @@ func (b *backupRun) measure(ctx context.Context, s *konsul) error {
 		before = append(before, r.before)
 		meanwhile = append(meanwhile, r.meanwhile)
 		share = append(share, 100*r.meanwhile/r.before)
-		fmt.Printf("beside %d writers: %.1f s/GB, puts %.0f/s before, %.0f/s meanwhile\n", b.clients, r.took.Seconds()/gb, r.before, r.meanwhile)
+		fmt.Printf("beside %d writers: %.1f s/GB, puts %.0f/s before, %.0f/s meanwhile\n",
+			b.clients, r.took.Seconds()/gb, r.before, r.meanwhile)
 	}
 	fmt.Printf("| %s | %d B | %.1f s/GB | %.1f s/GB | %.0f/s | %.0f/s (%.0f %%) |\n", s.name(), b.cfg.valueSize,
 		middle(alone), middle(took), middle(before), middle(meanwhile), middle(share))
@@ -126,7 +130,9 @@ func (b *backupRun) underLoad(ctx context.Context, s *konsul) (rounds []loadedBa
 	var done atomic.Int64
 	target := &loadgen.HTTPTarget{Addresses: s.addresses, Prefix: keyPrefix}
 	load := loadgen.Config{Target: target, Workload: loadgen.WorkloadPut, Clients: b.clients, Duration: time.Hour,
-		Keys: 10_000, ValueSize: 256, ProgressEvery: 20 * time.Millisecond, Progress: func(p loadgen.Progress) { done.Store(p.Done) }}
+		Keys: 10_000, ValueSize: 256, ProgressEvery: 20 * time.Millisecond, Progress: func(p loadgen.Progress) {
+			done.Store(p.Done)
+		}}
 	ended := make(chan error, 1)
 	go func() {
 		_, err := loadgen.Run(ctx, load)

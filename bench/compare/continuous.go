@@ -134,7 +134,13 @@ func (c *continuousRun) measure(ctx context.Context) error {
 		var errs [2]error
 		var wg sync.WaitGroup
 		for i, s := range []system{c.plain, c.saving} {
-			t := trial{system: s, addresses: s.members(0), workload: "put", clients: c.cfg.clients[0], repetition: rep + 1}
+			t := trial{
+				system:     s,
+				addresses:  s.members(0),
+				workload:   "put",
+				clients:    c.cfg.clients[0],
+				repetition: rep + 1,
+			}
 			wg.Go(func() { pair[i], errs[i] = t.measure(ctx, &c.cfg) })
 		}
 		wg.Wait()
@@ -148,7 +154,8 @@ func (c *continuousRun) measure(ctx context.Context) error {
 	}
 	slices.Sort(costs)
 	cost := costs[len(costs)/2]
-	fmt.Printf("continuous backup costs %.1f %% of the puts for a second of CPU time; all pairs: %.3f\n", 100*cost, costs)
+	fmt.Printf("continuous backup costs %.1f %% of the puts for a second of CPU time; all pairs: %.3f\n",
+		100*cost, costs)
 	if cost > maxCost {
 		return fmt.Errorf("the cost is above %.0f %%", 100*maxCost)
 	}
@@ -168,7 +175,8 @@ func (c *continuousRun) awaitChain(ctx context.Context) (chain backup.Catalog, e
 	err = c.saving.ready(ctx, func() (err error) {
 		chain, _, err = backup.Scan(ctx, store, nil)
 		if err == nil && chain.Last().Header.Index < put.ModifyIndex {
-			err = fmt.Errorf("the backups end at index %d, the writes at %d", chain.Last().Header.Index, put.ModifyIndex)
+			err = fmt.Errorf("the backups end at index %d, the writes at %d",
+				chain.Last().Header.Index, put.ModifyIndex)
 		}
 		return err
 	})
@@ -195,13 +203,15 @@ func (c *continuousRun) checkIncrements(chain backup.Catalog, begin time.Time) e
 	if want := c.cfg.repetitions * int(c.cfg.duration/c.interval); len(sizes) < want {
 		return fmt.Errorf("%d increments arrived, want at least %d", len(sizes), want)
 	}
-	fmt.Printf("%d increments, median %.1f MB; the slowest took %.2f s with its upload\n", len(sizes), float64(middle(sizes))/1e6, slowest.Seconds())
+	fmt.Printf("%d increments, median %.1f MB; the slowest took %.2f s with its upload\n",
+		len(sizes), float64(middle(sizes))/1e6, slowest.Seconds())
 	return nil
 }
 
 // checkRestore restores the bucket into the cluster without backups, and compares their exports.
 func (c *continuousRun) checkRestore(ctx context.Context) error {
-	restore := exec.CommandContext(ctx, c.cfg.binary, "backup", "restore", destination, "--yes", "--http-addr", c.plain.leader)
+	restore := exec.CommandContext(ctx, c.cfg.binary, "backup", "restore", destination, "--yes",
+		"--http-addr", c.plain.leader)
 	if out, err := restore.CombinedOutput(); err != nil {
 		return fmt.Errorf("restoring the chain: %w: %s", err, out)
 	}

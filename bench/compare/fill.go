@@ -70,7 +70,8 @@ func fill(ctx context.Context, set filler, most int, d dataset) error {
 					values = append(values, randomValue(rnd, valueSize))
 				}
 				errs[w] = set(ctx, names, values)
-				for tries := 1; errs[w] != nil && tries < 10 && ctx.Err() == nil; tries++ { // writing twice does no harm
+				// writing twice does no harm
+				for tries := 1; errs[w] != nil && tries < 10 && ctx.Err() == nil; tries++ {
 					harness.Hold(ctx, time.Second)
 					errs[w] = set(ctx, names, values)
 				}
@@ -79,7 +80,8 @@ func fill(ctx context.Context, set filler, most int, d dataset) error {
 	}
 	wg.Wait()
 	if d.versions <= 1 {
-		fmt.Fprintf(os.Stderr, "loaded %d keys of %d bytes in %v\n", keys, valueSize, time.Since(begin).Round(time.Millisecond))
+		fmt.Fprintf(os.Stderr, "loaded %d keys of %d bytes in %v\n",
+			keys, valueSize, time.Since(begin).Round(time.Millisecond))
 	}
 	return errors.Join(errs...)
 }

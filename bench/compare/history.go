@@ -166,7 +166,8 @@ func (h *historyRun) measureStart(ctx context.Context, step string) error {
 func (h *historyRun) printRow(step string, took time.Duration) error {
 	peakKiB, peakErr := procNumber(h.node.PID(), "status", "VmHWM")
 	read, readErr := harness.BytesRead(h.node.PID())
-	fmt.Printf("| %s | %.3f | %d | %d | %d |\n", step, took.Seconds(), peakKiB*1024/1e6, read/1e6, diskUse(h.cfg.dir)/1e6)
+	fmt.Printf("| %s | %.3f | %d | %d | %d |\n",
+		step, took.Seconds(), peakKiB*1024/1e6, read/1e6, diskUse(h.cfg.dir)/1e6)
 	return errors.Join(peakErr, readErr)
 }
 
@@ -181,7 +182,12 @@ func (h *historyRun) load(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		h.written = append(h.written, client.Entry{Key: key, Value: value, ModifyIndex: put.ModifyIndex, Time: time.Now()})
+		h.written = append(h.written, client.Entry{
+			Key:         key,
+			Value:       value,
+			ModifyIndex: put.ModifyIndex,
+			Time:        time.Now(),
+		})
 		if i < quietKeys {
 			continue
 		}
@@ -189,7 +195,8 @@ func (h *historyRun) load(ctx context.Context) error {
 			return err
 		}
 		if len(h.written)%quietKeys == 0 {
-			fmt.Fprintf(os.Stderr, "%d %% of the changes after %v\n", 100*(i+1-quietKeys)/quietUpdates, time.Since(begin).Round(time.Second))
+			fmt.Fprintf(os.Stderr, "%d %% of the changes after %v\n",
+				100*(i+1-quietKeys)/quietUpdates, time.Since(begin).Round(time.Second))
 		}
 	}
 	return h.printRow("load", time.Since(begin))

@@ -121,8 +121,10 @@ func (k *konsul) secure(dir string, hosts []string) ([]string, error) {
 	if err := errors.Join(os.WriteFile(secret, []byte(harness.NewSecret()), 0o600), os.WriteFile(token, []byte(k.token), 0o600)); err != nil {
 		return nil, err
 	}
-	return []string{"KONSUL_TLS_CERT_FILE=" + k.cert, "KONSUL_TLS_KEY_FILE=" + k.key, "KONSUL_TLS_CLUSTER_KEY_FILE=" + secret,
-		"KONSUL_ACL_ENABLED=true", "KONSUL_ACL_BOOTSTRAP_TOKEN_FILE=" + token}, nil
+	return []string{
+		"KONSUL_TLS_CERT_FILE=" + k.cert, "KONSUL_TLS_KEY_FILE=" + k.key, "KONSUL_TLS_CLUSTER_KEY_FILE=" + secret,
+		"KONSUL_ACL_ENABLED=true", "KONSUL_ACL_BOOTSTRAP_TOKEN_FILE=" + token,
+	}, nil
 }
 
 // restrict replaces the management token with one for the keys of the load.
@@ -182,7 +184,14 @@ func (k *konsul) name() string    { return k.kind + k.suffix() }
 func (k *konsul) version() string { return k.about }
 
 func (k *konsul) connect(addresses []string, options clientOptions) (_ Target, err error) {
-	t := &loadgen.HTTPTarget{Addresses: addresses, Prefix: keyPrefix, Stale: options.stale, Consul: k.kind == "konsul-v1", TLS: k.tls, Token: k.token}
+	t := &loadgen.HTTPTarget{
+		Addresses: addresses,
+		Prefix:    keyPrefix,
+		Stale:     options.stale,
+		Consul:    k.kind == "konsul-v1",
+		TLS:       k.tls,
+		Token:     k.token,
+	}
 	if !konsuls[k.kind].single {
 		t.Client, err = client.New(client.Config{Addresses: addresses, TLS: k.tls, Token: k.token,
 			DisableBatching: k.unbatched, AutoIdempotency: options.idempotent})
@@ -196,7 +205,8 @@ type konsulTarget struct{ *loadgen.HTTPTarget }
 // Swap implements Target.
 func (t konsulTarget) Swap(ctx context.Context, key, index uint64, value []byte) (uint64, error) {
 	name := t.KeyName(key)
-	result, err := t.Client.Txn().If(client.CompareModifyIndex(name, "=", index)).Then(client.OpSet(name, value)).Commit(ctx)
+	result, err := t.Client.Txn().If(client.CompareModifyIndex(name, "=", index)).Then(client.OpSet(name,
+		value)).Commit(ctx)
 	if err == nil && !result.Succeeded {
 		return 0, ErrCompareFailed
 	}

@@ -53,7 +53,8 @@ func runLock(ctx context.Context, args []string, etcd EtcdClient) (err error) {
 	r := lockRun{config: config{etcdClient: etcd}}
 	f := flag.NewFlagSet("bench lock", flag.ContinueOnError)
 	f.StringVar(&r.binary, "konsul", "bin/konsul", "the Konsul binary")
-	systems := f.String("systems", "konsul,etcd", "systems to compare; also konsul-v1 (the algorithm of Consul's client)")
+	systems := f.String("systems", "konsul,etcd",
+		"systems to compare; also konsul-v1 (the algorithm of Consul's client)")
 	f.IntVar(&r.contenders, "contenders", 100, "clients that compete for the lock")
 	f.DurationVar(&r.hold, "hold", 0, "how long a contender holds the lock")
 	f.DurationVar(&r.duration, "duration", 5*time.Second, "duration of one measurement")
@@ -79,8 +80,10 @@ func runLock(ctx context.Context, args []string, etcd EtcdClient) (err error) {
 	if err != nil {
 		return err
 	}
-	fmt.Printf("\n%d contenders hold the lock for %v; medians of %d x %v.\n\n", r.contenders, r.hold, r.repetitions, r.duration)
-	fmt.Println("| session | system | hand-overs/s | log entries | servers' CPU, us | CPU to etcd's | hand-overs to one contender |")
+	fmt.Printf("\n%d contenders hold the lock for %v; medians of %d x %v.\n\n",
+		r.contenders, r.hold, r.repetitions, r.duration)
+	fmt.Println("| session | system | hand-overs/s | log entries | servers' CPU, " +
+		"us | CPU to etcd's | hand-overs to one contender |")
 	fmt.Println("|---|---|--:|--:|--:|--:|--:|")
 	if err := r.compare(ctx, all, "one for each lock", false); err != nil {
 		return err
@@ -119,7 +122,8 @@ func (r *lockRun) compare(ctx context.Context, all []system, title string, keepS
 		if ratios != nil {
 			ratio = fmt.Sprintf("%.2f", middle(ratios))
 		}
-		fmt.Printf("| %s | %s | %.0f | %.1f | %.0f | %s | %d to %d |\n", title, s.name(), middle(rates), middle(entries), middle(cpu), ratio, fewest, most)
+		fmt.Printf("| %s | %s | %.0f | %.1f | %.0f | %s | %d to %d |\n",
+			title, s.name(), middle(rates), middle(entries), middle(cpu), ratio, fewest, most)
 	}
 	return nil
 }
@@ -187,8 +191,13 @@ func (r *lockRun) observe(ctx context.Context, s lockSystem, c *contest) (m hand
 		turns[i] = c.turns[i].Load()
 		sum += float64(turns[i])
 	}
-	return handOvers{perSecond: sum / time.Since(begin).Seconds(), cpu: micros(cpu) / sum, entries: float64(last-first) / sum,
-		fewest: slices.Min(turns), most: slices.Max(turns)}, err
+	return handOvers{
+		perSecond: sum / time.Since(begin).Seconds(),
+		cpu:       micros(cpu) / sum,
+		entries:   float64(last-first) / sum,
+		fewest:    slices.Min(turns),
+		most:      slices.Max(turns),
+	}, err
 }
 
 // contender returns a client of one member, as Konsul's contenders are.

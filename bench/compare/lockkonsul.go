@@ -26,7 +26,11 @@ func (k *konsul) logIndex(ctx context.Context) (uint64, error) {
 }
 
 func (k *konsul) contender(_ context.Context, id int) (Contender, error) {
-	c := &konsulContender{address: k.addresses[id%len(k.addresses)], v1: k.kind == "konsul-v1", http: &http.Client{Transport: &http.Transport{}}}
+	c := &konsulContender{
+		address: k.addresses[id%len(k.addresses)],
+		v1:      k.kind == "konsul-v1",
+		http:    &http.Client{Transport: &http.Transport{}},
+	}
 	var err error
 	c.client, err = client.New(client.Config{Addresses: []string{c.address}, HTTPClient: c.http})
 	return c, err

@@ -40,7 +40,8 @@ func (k *konsul) completed(ctx context.Context) (completed, error) {
 	admin := k.access
 	admin.token = k.management
 	return admin.readCompleted(ctx, k.addresses,
-		"konsul_fsm_snapshot_duration_seconds_count", `konsul_persistence_operations_total{operation="gc",status="success"}`)
+		"konsul_fsm_snapshot_duration_seconds_count",
+		`konsul_persistence_operations_total{operation="gc",status="success"}`)
 }
 
 func (e *etcd) completed(ctx context.Context) (completed, error) {
@@ -53,7 +54,9 @@ func (e *etcd) completed(ctx context.Context) (completed, error) {
 }
 
 // readCompleted adds up two series of the members' metrics.
-func (a *access) readCompleted(ctx context.Context, urls []string, snapshots, collections string) (c completed, err error) {
+func (a *access) readCompleted(
+	ctx context.Context, urls []string, snapshots, collections string,
+) (c completed, err error) {
 	for _, url := range urls {
 		metrics, err := a.send(ctx, http.MethodGet, url+"/metrics", nil)
 		if err != nil {

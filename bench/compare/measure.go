@@ -23,16 +23,17 @@ type measurement struct {
 	Clients    int    `json:"clients"`
 	Repetition int    `json:"repetition"`
 
-	OpsPerSec   float64          `json:"ops_per_s"`
-	ServerCPU   float64          `json:"server_cpu_us_per_op"` // of all members, user and system time
-	GenCPU      float64          `json:"client_cpu_us_per_op"`
-	P50         int64            `json:"p50_us"`
-	P99         int64            `json:"p99_us"`
-	P999        int64            `json:"p99.9_us"`
-	Succeeded   int64            `json:"succeeded"`
-	Failed      int64            `json:"failed"`
-	Errors      map[string]int64 `json:"errors,omitempty"`
-	IdleServers float64          `json:"other_servers_cpu_percent"` // CPU of the idle system's servers, in percent of one processor
+	OpsPerSec float64          `json:"ops_per_s"`
+	ServerCPU float64          `json:"server_cpu_us_per_op"` // of all members, user and system time
+	GenCPU    float64          `json:"client_cpu_us_per_op"`
+	P50       int64            `json:"p50_us"`
+	P99       int64            `json:"p99_us"`
+	P999      int64            `json:"p99.9_us"`
+	Succeeded int64            `json:"succeeded"`
+	Failed    int64            `json:"failed"`
+	Errors    map[string]int64 `json:"errors,omitempty"`
+	// CPU of the idle system's servers, in percent of one processor
+	IdleServers float64 `json:"other_servers_cpu_percent"`
 	// AtLeader is set if the first address of the client is the leader's.
 	AtLeader bool `json:"leader_first"`
 	// Memory is that of the largest member, right after the load.
@@ -52,7 +53,8 @@ type member struct {
 }
 
 func (m measurement) String() string {
-	return fmt.Sprintf("%-13s %-14s %4d callers  #%d  %8.0f ops/s  %6.1f us of servers' CPU per op  p99 %d us  %d MB  %d failed",
+	return fmt.Sprintf("%-13s %-14s %4d callers  #%d  %8.0f ops/s  %6.1f us of servers' CPU per op  p99 %d us  %d "+
+		"MB  %d failed",
 		m.System, m.Workload, m.Clients, m.Repetition, m.OpsPerSec, m.ServerCPU, m.P99, m.Memory.Resident/1e6, m.Failed)
 }
 
@@ -68,7 +70,14 @@ func measureWorkload(ctx context.Context, cfg *config, running []system, name st
 		for rep := range cfg.repetitions {
 			for i := range systems {
 				s := systems[(i+rep)%len(systems)]
-				t := trial{system: s, all: running, addresses: cfg.addressesOf(s, rep), workload: name, clients: clients, repetition: rep + 1}
+				t := trial{
+					system:     s,
+					all:        running,
+					addresses:  cfg.addressesOf(s, rep),
+					workload:   name,
+					clients:    clients,
+					repetition: rep + 1,
+				}
 				m, err := t.measure(ctx, cfg)
 				if err != nil {
 					return nil, fmt.Errorf("%s, %s, %d callers: %w", s.name(), name, clients, err)
@@ -179,8 +188,16 @@ func (t trial) run(ctx context.Context, load loadgen.Config) (measurement, error
 		return measurement{}, fmt.Errorf("no operation succeeded: %s", r.LastError)
 	}
 	ops := float64(r.Succeeded)
-	m := measurement{System: s.name(), Workload: t.workload, Clients: t.clients, Repetition: t.repetition,
-		OpsPerSec: r.OpsPerSec, P50: r.Latency.P50, P99: r.Latency.P99, P999: r.Latency.P999, Failed: r.Failed, Errors: r.Errors,
+	m := measurement{System: s.name(),
+		Workload:    t.workload,
+		Clients:     t.clients,
+		Repetition:  t.repetition,
+		OpsPerSec:   r.OpsPerSec,
+		P50:         r.Latency.P50,
+		P99:         r.Latency.P99,
+		P999:        r.Latency.P999,
+		Failed:      r.Failed,
+		Errors:      r.Errors,
 		Succeeded:   r.Succeeded,
 		GenCPU:      micros(ownCPU()-own) / ops,
 		IdleServers: 100 * (cpuOfOthers(s, t.all) - others).Seconds() / time.Since(begin).Seconds(),

@@ -130,7 +130,13 @@ func nonVoterRows(cfg *config, plain, larger *konsul) (rows []*nonVoterRow) {
 func measureRows(ctx context.Context, cfg *config, rows []*nonVoterRow) error {
 	for rep := range cfg.repetitions {
 		for _, r := range rows {
-			t := trial{system: r.cluster, addresses: []string{r.address}, workload: r.workload, clients: r.clients, repetition: rep + 1}
+			t := trial{
+				system:     r.cluster,
+				addresses:  []string{r.address},
+				workload:   r.workload,
+				clients:    r.clients,
+				repetition: rep + 1,
+			}
 			m, err := t.measure(ctx, cfg)
 			if err != nil {
 				return fmt.Errorf("%s at %s: %w", r.workload, r.address, err)
@@ -146,7 +152,8 @@ func measureRows(ctx context.Context, cfg *config, rows []*nonVoterRow) error {
 }
 
 func nonVoterTable(w io.Writer, rows []*nonVoterRow) {
-	fmt.Fprintln(w, "| workload | callers | non-voters | sent to | ops/s | leader's CPU, us/op | its resident MB | a non-voter's CPU, us/op | its resident MB |")
+	fmt.Fprintln(w, "| workload | callers | non-voters | sent to | ops/s | leader's CPU, "+
+		"us/op | its resident MB | a non-voter's CPU, us/op | its resident MB |")
 	fmt.Fprintln(w, "|---|--:|--:|---|--:|--:|--:|--:|--:|")
 	for _, r := range rows {
 		k := r.cluster

@@ -31,13 +31,18 @@ var lineStyles = []struct{ color, dashes string }{
 
 var (
 	panelTitles = map[string]string{"put": "Puts a second", "get": "Linearizable gets a second"}
-	lineTitles  = map[string]string{"konsul": "Konsul, Go client", "konsul-http": "Konsul, single HTTP requests", "etcd": "etcd, Go client"}
+	lineTitles  = map[string]string{
+		"konsul":      "Konsul, Go client",
+		"konsul-http": "Konsul, single HTTP requests",
+		"etcd":        "etcd, Go client",
+	}
 )
 
 // plot draws the median throughput of puts and gets against the callers, as SVG.
 func plot(cfg *config, systems []system, all []measurement) []byte {
 	var b bytes.Buffer
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" font-family="sans-serif" font-size="13" fill="%s">`+"\n",
+	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" `+
+		`font-family="sans-serif" font-size="13" fill="%s">`+"\n",
 		2*panelWidth, plotHeight, ink)
 	fmt.Fprintln(&b, "<title>Throughput against the number of concurrent callers</title>")
 	for i, workload := range []string{"put", "get"} {
@@ -96,12 +101,14 @@ func (p panel) drawAxes(w io.Writer, title string) {
 	fmt.Fprintf(w, `<text x="%d" y="22" font-size="15" font-weight="bold">%s</text>`+"\n", axisLeft, title)
 	for ops := 0.0; ops <= p.top; ops += p.step {
 		fmt.Fprintf(w, `<path d="M%d %dH%d" stroke="%s" opacity="0.3"/>`, axisLeft, p.y(ops), axisRight, ink)
-		fmt.Fprintf(w, `<text x="%d" y="%d" text-anchor="end">%s</text>`+"\n", axisLeft-8, p.y(ops)+4, humanize.Comma(int64(ops)))
+		fmt.Fprintf(w, `<text x="%d" y="%d" text-anchor="end">%s</text>`+"\n",
+			axisLeft-8, p.y(ops)+4, humanize.Comma(int64(ops)))
 	}
 	for _, n := range p.callers {
 		fmt.Fprintf(w, `<text x="%d" y="%d" text-anchor="middle">%d</text>`+"\n", p.x(n), axisBottom+20, n)
 	}
-	fmt.Fprintf(w, `<text x="%d" y="%d" text-anchor="middle">concurrent callers</text>`+"\n", (axisLeft+axisRight)/2, axisBottom+40)
+	fmt.Fprintf(w, `<text x="%d" y="%d" text-anchor="middle">concurrent callers</text>`+"\n",
+		(axisLeft+axisRight)/2, axisBottom+40)
 }
 
 func (p panel) drawLines(w io.Writer) {
@@ -127,7 +134,8 @@ func (p panel) drawLastValues(w io.Writer) {
 	y := plotHeight
 	for _, l := range labels {
 		y = min(y-lineHeight, p.y(float64(l.ops))+4)
-		fmt.Fprintf(w, `<text x="%d" y="%d" font-weight="bold" fill="%s">%s</text>`+"\n", axisRight+8, y, colorOf(l.system), humanize.Comma(int64(l.ops)))
+		fmt.Fprintf(w, `<text x="%d" y="%d" font-weight="bold" fill="%s">%s</text>`+"\n",
+			axisRight+8, y, colorOf(l.system), humanize.Comma(int64(l.ops)))
 	}
 }
 
@@ -144,7 +152,8 @@ func drawLegend(w io.Writer, systems []system) {
 
 func drawLine(w io.Writer, system int, path string) {
 	style := lineStyles[system%len(lineStyles)]
-	fmt.Fprintf(w, `<path d="%s" fill="none" stroke="%s" stroke-width="2.5" stroke-dasharray="%s"/>`+"\n", path, style.color, style.dashes)
+	fmt.Fprintf(w, `<path d="%s" fill="none" stroke="%s" stroke-width="2.5" stroke-dasharray="%s"/>`+"\n",
+		path, style.color, style.dashes)
 }
 
 func colorOf(system int) string { return lineStyles[system%len(lineStyles)].color }

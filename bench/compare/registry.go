@@ -146,8 +146,12 @@ func registryTable(w io.Writer, results []registryResult) {
 		row(request.name, fmt.Sprintf("%.2f", growth(small.cpu[i], large.cpu[i])), "%.0f us",
 			func(r registryResult) any { return middle(slices.Clone(r.cpu[i])) })
 	}
-	row("background, idle", "", "%.2f CPUs", func(r registryResult) any { return middle(slices.Clone(r.background[false])) })
-	row("background with heartbeats", "", "%.2f CPUs", func(r registryResult) any { return middle(slices.Clone(r.background[true])) })
+	row("background, idle", "", "%.2f CPUs", func(r registryResult) any {
+		return middle(slices.Clone(r.background[false]))
+	})
+	row("background with heartbeats", "", "%.2f CPUs", func(r registryResult) any {
+		return middle(slices.Clone(r.background[true]))
+	})
 	row("hosts", "", "%d", func(r registryResult) any { return hostsFor(r.instances) })
 	row("time to register all", "", "%.1f s", func(r registryResult) any { return r.fill.Seconds() })
 	row("peak memory of a node", "", "%d MiB", func(r registryResult) any { return r.peak >> 20 })

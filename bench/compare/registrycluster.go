@@ -37,8 +37,13 @@ type registry struct {
 }
 
 func newRegistry(cfg *registryConfig, number, size int) *registry {
-	r := &registry{cfg: cfg, dir: filepath.Join(cfg.dir, fmt.Sprint(number+1)), hosts: hostsOf(0, 100+number, members, false),
-		flapped: make(chan struct{}, cfg.queries), stopWatching: func() {}}
+	r := &registry{
+		cfg:          cfg,
+		dir:          filepath.Join(cfg.dir, fmt.Sprint(number+1)),
+		hosts:        hostsOf(0, 100+number, members, false),
+		flapped:      make(chan struct{}, cfg.queries),
+		stopWatching: func() {},
+	}
 	r.result = registryResult{instances: size, background: map[bool][]float64{},
 		cpu: make([][]float64, len(registryRequests)), response: make([]int, len(registryRequests))}
 	for _, host := range r.hosts {

@@ -61,7 +61,8 @@ func onAgent(service, id string, number int) string {
 }
 
 func details(n int) string {
-	return fmt.Sprintf(`"Address":"10.%d.%d.%d","Port":8080,"Tags":["prod","http"],"Meta":{"version":"1.2.3"}`, byte(n>>16), byte(n>>8), byte(n))
+	return fmt.Sprintf(`"Address":"10.%d.%d.%d","Port":8080,"Tags":["prod","http"],"Meta":{"version":"1.2.3"}`,
+		byte(n>>16), byte(n>>8), byte(n))
 }
 
 // send sends a request to node number node modulo members. Every status but 200 is an error.
@@ -203,7 +204,8 @@ func (r *registry) comeAndGo(ctx context.Context, client int) (int, error) {
 
 func (r *registry) session(ctx context.Context, client int) (int, error) {
 	i := 2 * client
-	a, err := r.send(ctx, i, http.MethodPut, "/v1/session/create", fmt.Sprintf(`{"TTL":"1m","ServiceChecks":[{"ID":"service:i%d"}]}`, i))
+	a, err := r.send(ctx, i, http.MethodPut, "/v1/session/create",
+		fmt.Sprintf(`{"TTL":"1m","ServiceChecks":[{"ID":"service:i%d"}]}`, i))
 	if err != nil {
 		return 0, err
 	}

@@ -134,8 +134,14 @@ func report(cfg *config, systems []system, all []measurement) error {
 	for _, s := range systems {
 		versions[s.name()] = s.version()
 	}
-	js, err := json.MarshalIndent(map[string]any{"versions": versions, "cpus": runtime.NumCPU(), "value_size": cfg.valueSize, "keys": cfg.keys,
-		"seconds": cfg.duration.Seconds(), "measurements": all}, "", "  ")
+	js, err := json.MarshalIndent(map[string]any{
+		"versions":     versions,
+		"cpus":         runtime.NumCPU(),
+		"value_size":   cfg.valueSize,
+		"keys":         cfg.keys,
+		"seconds":      cfg.duration.Seconds(),
+		"measurements": all,
+	}, "", "  ")
 	if err != nil {
 		return err
 	}
@@ -147,7 +153,8 @@ func describe(w io.Writer, cfg *config, systems []system) {
 	for _, s := range systems {
 		fmt.Fprintf(w, "- `%s`: %s; %s\n", s.name(), s.version(), s.load())
 	}
-	fmt.Fprintf(w, "\n%d members each, %d processors for the servers and the load, %d keys with values of %d bytes, %d x %s.\n",
+	fmt.Fprintf(w,
+		"\n%d members each, %d processors for the servers and the load, %d keys with values of %d bytes, %d x %s.\n",
 		cfg.size(), runtime.NumCPU(), cfg.keys, cfg.valueSize, cfg.repetitions, cfg.duration)
 	if cfg.roundTrip > 0 {
 		fmt.Fprintf(w, "A proxy adds %s to each round trip between members.\n", cfg.roundTrip)
@@ -181,7 +188,8 @@ func ratioTable(w io.Writer, cfg *config, all []measurement, system, base string
 
 func medianTable(w io.Writer, cfg *config, systems []system, all []measurement) {
 	fmt.Fprint(w, "\nThe medians of each system:\n\n")
-	fmt.Fprintln(w, "| workload | callers | system | ops/s | servers' CPU, us/op | load's CPU, us/op | p50 ms | p99 ms | p99.9 ms | resident MB | anonymous MB | a node's bytes/op | failed |")
+	fmt.Fprintln(w, "| workload | callers | system | ops/s | servers' CPU, us/op | load's CPU, "+
+		"us/op | p50 ms | p99 ms | p99.9 ms | resident MB | anonymous MB | a node's bytes/op | failed |")
 	fmt.Fprintln(w, "|---|--:|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|")
 	for _, name := range cfg.workloads {
 		for _, clients := range cfg.clientsOf(name) {
@@ -190,8 +198,10 @@ func medianTable(w io.Writer, cfg *config, systems []system, all []measurement) 
 				if !ok {
 					continue
 				}
-				fmt.Fprintf(w, "| %s | %d | %s | %.0f | %.1f | %.1f | %s | %s | %s | %d | %d | %.0f | %d |\n", name, clients, s.name(),
-					m.OpsPerSec, m.ServerCPU, m.GenCPU, ms(m.P50), ms(m.P99), ms(m.P999), m.Memory.Resident/1e6, m.Memory.Anonymous/1e6, m.Written, m.Failed)
+				fmt.Fprintf(w, "| %s | %d | %s | %.0f | %.1f | %.1f | %s | %s | %s | %d | %d | %.0f | %d |\n",
+					name, clients, s.name(),
+					m.OpsPerSec, m.ServerCPU, m.GenCPU, ms(m.P50), ms(m.P99), ms(m.P999), m.Memory.Resident/1e6,
+					m.Memory.Anonymous/1e6, m.Written, m.Failed)
 			}
 		}
 	}

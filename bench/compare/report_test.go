@@ -12,8 +12,18 @@ func TestTheTableHasMediansAndRatios(t *testing.T) {
 	var all []measurement
 	for i, ops := range []float64{300, 100, 200} {
 		all = append(all,
-			measurement{System: "konsul", Workload: "put", Clients: 64, Repetition: i, OpsPerSec: []float64{600, 150, 400}[i], ServerCPU: 30, P50: 1500, Failed: 1,
-				P99: 2000, Memory: memory{Resident: 60e6}},
+			measurement{
+				System:     "konsul",
+				Workload:   "put",
+				Clients:    64,
+				Repetition: i,
+				OpsPerSec:  []float64{600, 150, 400}[i],
+				ServerCPU:  30,
+				P50:        1500,
+				Failed:     1,
+				P99:        2000,
+				Memory:     memory{Resident: 60e6},
+			},
 			measurement{System: "etcd", Workload: "put", Clients: 64, Repetition: i, OpsPerSec: ops, ServerCPU: 120,
 				P99: 4000, Memory: memory{Resident: 50e6}})
 	}
@@ -32,7 +42,9 @@ func TestTheTableHasMediansAndRatios(t *testing.T) {
 	ratioTable(&b, cfg, all, "konsul", "konsul-before")
 	require.Empty(t, b.String(), "the base was not measured")
 	ratioTable(&b, cfg, all, "konsul", "etcd")
-	require.Contains(t, b.String(), "| put | 64 | **2.00** (1.50 to 2.00) | **0.25** (0.25 to 0.25) | **0.50** (0.50 to 0.50) | **1.20** (1.20 to 1.20) |")
+	require.Contains(t, b.String(),
+		"| put | 64 | **2.00** (1.50 to 2.00) | **0.25** (0.25 to 0.25) | **0.50** (0.50 to 0.50) | **1.20** "+
+			"(1.20 to 1.20) |")
 	medianTable(&b, cfg, []system{&konsul{kind: "konsul"}}, all)
 	require.Contains(t, b.String(), "| put | 64 | konsul | 400 | 30.0 | 0.0 | 1.50 | 2.00 | 0.00 | 60 | 0 | 0 | 3 |")
 }
@@ -48,7 +60,12 @@ func TestClientsBeginAtTheLeaderAndTurn(t *testing.T) {
 }
 
 func TestTheReportNamesTheClientOfEachSystem(t *testing.T) {
-	for kind, official := range map[string]bool{"konsul": true, "konsul-before": true, "konsul-http": false, "konsul-v1": false} {
+	for kind, official := range map[string]bool{
+		"konsul":        true,
+		"konsul-before": true,
+		"konsul-http":   false,
+		"konsul-v1":     false,
+	} {
 		k := &konsul{kind: kind}
 		target, err := k.connect([]string{"http://127.0.0.1:1"}, clientOptions{})
 		require.NoError(t, err)
@@ -60,7 +77,14 @@ func TestTheReportNamesTheClientOfEachSystem(t *testing.T) {
 }
 
 func TestBadFlagsAreErrors(t *testing.T) {
-	for _, args := range [][]string{{"-clients", "0"}, {"-clients", "x"}, {"-repetitions", "0"}, {"-keys", "0"}, {"-workloads", "x"}, {"-nope"}} {
+	for _, args := range [][]string{
+		{"-clients", "0"},
+		{"-clients", "x"},
+		{"-repetitions", "0"},
+		{"-keys", "0"},
+		{"-workloads", "x"},
+		{"-nope"},
+	} {
 		if _, err := parse(args); err == nil {
 			t.Errorf("%v: no error", args)
 		}
@@ -85,7 +109,9 @@ func TestTheTableOfNonVotersHasTheFiguresOfEachRole(t *testing.T) {
 	larger := &konsul{addresses: []string{"a", "b", "c", "d"}, leader: "c"}
 	rows := nonVoterRows(&config{clients: []int{64}}, plain, larger)
 	for _, r := range rows {
-		r.results = []measurement{{OpsPerSec: 9, Members: []member{{CPU: 1}, {CPU: 2, Memory: memory{Resident: 7e6}}, {CPU: 3}, {CPU: 4}}}}
+		r.results = []measurement{
+			{OpsPerSec: 9, Members: []member{{CPU: 1}, {CPU: 2, Memory: memory{Resident: 7e6}}, {CPU: 3}, {CPU: 4}}},
+		}
 	}
 	var b strings.Builder
 	nonVoterTable(&b, rows)

@@ -156,7 +156,9 @@ func (r *restart) end(ctx context.Context, set filler, p *harness.Process, how s
 }
 
 // start starts the node, waits until it is ready, and returns the time that took.
-func (r *restart) start(ctx context.Context, n restartNode, dir string, c *http.Client) (*harness.Process, time.Duration, error) {
+func (r *restart) start(
+	ctx context.Context, n restartNode, dir string, c *http.Client,
+) (*harness.Process, time.Duration, error) {
 	if r.cold {
 		if err := os.WriteFile("/proc/sys/vm/drop_caches", []byte("3"), 0); err != nil {
 			return nil, 0, fmt.Errorf("emptying the page cache: %w", err)
@@ -164,7 +166,8 @@ func (r *restart) start(ctx context.Context, n restartNode, dir string, c *http.
 	}
 	begin := time.Now()
 	log := filepath.Join(dir, "log")
-	p, err := harness.StartProcess(n.argv(dir), append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir}, n.env(dir)...), dir, log)
+	p, err := harness.StartProcess(n.argv(dir),
+		append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir}, n.env(dir)...), dir, log)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -175,7 +178,8 @@ func (r *restart) start(ctx context.Context, n restartNode, dir string, c *http.
 		}
 		if !p.Running() || ctx.Err() != nil || time.Since(begin) > 10*time.Minute {
 			_ = p.Kill()
-			return nil, 0, fmt.Errorf("the node did not become ready (%w); its log is %s", errors.Join(err, ctx.Err()), log)
+			return nil, 0, fmt.Errorf("the node did not become ready (%w); its log is %s",
+				errors.Join(err, ctx.Err()), log)
 		}
 		time.Sleep(5 * time.Millisecond) // the resolution of the measurement
 	}
@@ -218,7 +222,10 @@ type konsulNode struct{ binary string }
 func (n konsulNode) argv(string) []string { return []string{n.binary, "agent"} }
 
 func (n konsulNode) env(dir string) []string {
-	return []string{"KONSUL_HOST=" + konsulRestart, "KONSUL_RAFT_BIND_ADDR=" + konsulRestart + ":7000", "KONSUL_DATA_DIR=" + filepath.Join(dir, "data")}
+	return []string{
+		"KONSUL_HOST=" + konsulRestart, "KONSUL_RAFT_BIND_ADDR=" + konsulRestart + ":7000",
+		"KONSUL_DATA_DIR=" + filepath.Join(dir, "data"),
+	}
 }
 
 func (konsulNode) filler() (filler, error) { return konsulFiller("http://" + konsulRestart + ":8500") }
@@ -239,9 +246,12 @@ type etcdNode struct{}
 
 func (etcdNode) argv(dir string) []string {
 	client, peer := "http://"+etcdRestart+":2379", "http://"+etcdRestart+":2380"
-	return []string{"etcd", "--name", "m1", "--data-dir", filepath.Join(dir, "data"), "--listen-client-urls", client, "--advertise-client-urls", client,
+	return []string{
+		"etcd", "--name", "m1", "--data-dir", filepath.Join(dir, "data"), "--listen-client-urls", client,
+		"--advertise-client-urls", client,
 		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "m1=" + peer,
-		"--quota-backend-bytes", strconv.Itoa(32 << 30), "--max-txn-ops", "4096", "--log-level", "error"}
+		"--quota-backend-bytes", strconv.Itoa(32 << 30), "--max-txn-ops", "4096", "--log-level", "error",
+	}
 }
 
 func (etcdNode) env(string) []string { return nil }

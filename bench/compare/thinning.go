@@ -52,7 +52,8 @@ type thinningRun struct {
 // measureThinning prints a row for each flood, which writes a multiple of the history's limit.
 func measureThinning(ctx context.Context, cfg config, names []string, times int) error {
 	fmt.Printf("\n%s, %d times the limit of the history\n\n", output(cfg.binary, "version"), times)
-	fmt.Println("| workload | seconds | old quiet changes | with undo | oldest undo, s | slowest undo, s | most files, first half | second half | most MB |")
+	fmt.Println("| workload | seconds | old quiet changes | with undo | oldest undo, s | slowest undo, " +
+		"s | most files, first half | second half | most MB |")
 	fmt.Println("|---|--:|--:|--:|--:|--:|--:|--:|--:|")
 	cfg.members = 1
 	var errs []error
@@ -98,7 +99,8 @@ func (r *thinningRun) run(ctx context.Context, cfg *config, name string, times i
 		oldest = undos[0]
 		slowest = slices.Max(undos)
 	}
-	fmt.Printf("| %s | %.0f | %d | %d %% | %.3f | %.3f | %d | %d | %d |\n", name, loading.Seconds(), len(old), 100*len(undos)/len(old),
+	fmt.Printf("| %s | %.0f | %d | %d %% | %.3f | %.3f | %d | %d | %d |\n",
+		name, loading.Seconds(), len(old), 100*len(undos)/len(old),
 		oldest.Seconds(), slowest.Seconds(), r.mostFiles[0], r.mostFiles[1], r.mostBytes/1e6)
 	switch {
 	case len(undos) < len(old):

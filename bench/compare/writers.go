@@ -130,7 +130,9 @@ func (m impact) worstWait() waitTime { return slices.MaxFunc(m.waits, compareWai
 // deadline is after the end, because it would see the successes of such calls but not the timeouts.
 func impactOf(clients [][]callRecord, begin, end time.Time) (m impact, err error) {
 	for _, calls := range clients {
-		wroteBefore := slices.ContainsFunc(calls, func(c callRecord) bool { return c.err == nil && c.end.Before(begin) })
+		wroteBefore := slices.ContainsFunc(calls, func(c callRecord) bool {
+			return c.err == nil && c.end.Before(begin)
+		})
 		if !wroteBefore {
 			return m, errors.New("a client had no successful write during the warm-up: use an idle machine")
 		}

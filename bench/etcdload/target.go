@@ -28,7 +28,13 @@ type target struct {
 }
 
 func newTarget(o compare.EtcdOptions) (compare.Target, error) {
-	client, err := clientv3.New(clientv3.Config{Endpoints: o.Addresses, TLS: o.TLS, Username: o.User, Password: o.Password, Logger: zap.NewNop()})
+	client, err := clientv3.New(clientv3.Config{
+		Endpoints: o.Addresses,
+		TLS:       o.TLS,
+		Username:  o.User,
+		Password:  o.Password,
+		Logger:    zap.NewNop(),
+	})
 	if err != nil {
 		return nil, fmt.Errorf("connecting to %v: %w", o.Addresses, err)
 	}

@@ -94,7 +94,8 @@ func (a *audience) gather(ctx context.Context) error {
 			}
 			return ctx.Err()
 		case <-timer.C:
-			return fmt.Errorf("%d of %d watchers had no event within %v", len(a.watchers)-n, len(a.watchers), a.timeout())
+			return fmt.Errorf("%d of %d watchers had no event within %v",
+				len(a.watchers)-n, len(a.watchers), a.timeout())
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -193,7 +194,12 @@ func newWatcher(a *audience, id int) (*watcher, error) {
 	addresses := a.target.Addresses
 	n := id % len(addresses)
 	addresses = append(append([]string(nil), addresses[n:]...), addresses[:n]...)
-	c, err := client.New(client.Config{Addresses: addresses, Token: a.target.Token, TLS: a.target.TLS, Timeout: a.target.Timeout})
+	c, err := client.New(client.Config{
+		Addresses: addresses,
+		Token:     a.target.Token,
+		TLS:       a.target.TLS,
+		Timeout:   a.target.Timeout,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -240,7 +246,11 @@ func (w *watcher) position(ctx context.Context) (uint64, error) {
 
 // stream watches until the end (nil), or until the watch fails.
 func (w *watcher) stream(ctx context.Context, from uint64) error {
-	o := client.WatchOptions{Prefix: w.audience.target.Prefix, From: from, OnDisconnect: func(error) { w.disconnects++ }}
+	o := client.WatchOptions{
+		Prefix:       w.audience.target.Prefix,
+		From:         from,
+		OnDisconnect: func(error) { w.disconnects++ },
+	}
 	for change, err := range w.client.Watch(ctx, o) {
 		if err != nil {
 			return err

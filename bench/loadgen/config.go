@@ -24,7 +24,9 @@ const (
 )
 
 // Workloads lists all workloads.
-var Workloads = []string{string(WorkloadPut), string(WorkloadGet), string(WorkloadMixed), string(WorkloadBatch), string(WorkloadWatch)}
+var Workloads = []string{
+	string(WorkloadPut), string(WorkloadGet), string(WorkloadMixed), string(WorkloadBatch), string(WorkloadWatch),
+}
 
 // Limits of the API for a batch, and defaults.
 const (
@@ -79,7 +81,8 @@ func (c *Config) Check() error {
 	case c.Target == nil:
 		return errors.New("no target")
 	case !slices.Contains(Workloads, string(c.Workload)):
-		return fmt.Errorf("workload %q: %s or %s", c.Workload, strings.Join(Workloads[:len(Workloads)-1], ", "), Workloads[len(Workloads)-1])
+		return fmt.Errorf("workload %q: %s or %s",
+			c.Workload, strings.Join(Workloads[:len(Workloads)-1], ", "), Workloads[len(Workloads)-1])
 	case c.Clients < 1:
 		return fmt.Errorf("%d clients: at least 1", c.Clients)
 	case c.Duration < 0 || c.Requests < 0 || (c.Duration == 0 && c.Requests == 0):
@@ -126,7 +129,8 @@ func (c *Config) checkWatch() error {
 	case c.writers() < 1 || c.writers() > MaxWriters:
 		return fmt.Errorf("%d writers: 1 to %d", c.writers(), MaxWriters)
 	case c.ValueSize < stampSize:
-		return fmt.Errorf("values of %d bytes: the watch workload needs %d to identify its writes", c.ValueSize, stampSize)
+		return fmt.Errorf("values of %d bytes: the watch workload needs %d to identify its writes",
+			c.ValueSize, stampSize)
 	}
 	return nil
 }

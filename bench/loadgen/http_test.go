@@ -129,7 +129,8 @@ func TestHTTPWorkerNamesFailures(t *testing.T) {
 	w := worker(t, &HTTPTarget{Addresses: []string{server.URL}})
 	err := w.Do(t.Context(), &Op{Kind: Get, Key: 5})
 	var failed *HTTPError
-	if !errors.As(err, &failed) || failed.Code != "key_not_found" || failed.Status != 404 || codeOf(err) != "key_not_found" {
+	if !errors.As(err, &failed) || failed.Code != "key_not_found" || failed.Status != 404 ||
+		codeOf(err) != "key_not_found" {
 		t.Errorf("error %v", err)
 	}
 	s.failing(func(w http.ResponseWriter, n int) bool { w.WriteHeader(http.StatusBadGateway); return true })
@@ -152,7 +153,8 @@ func TestHTTPWorkerNamesFailures(t *testing.T) {
 			t.Errorf("%q: %v", response, err)
 		}
 	}
-	s.failing(hijack("HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 1\r\n\r\nx"))
+	s.failing(hijack("HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 200 OK\r\nConnection: close\r\n" +
+		"Content-Length: 1\r\n\r\nx"))
 	if err := w.Do(t.Context(), &Op{Kind: Get, Key: 5}); err != nil {
 		t.Errorf("an interim response: %v", err)
 	}

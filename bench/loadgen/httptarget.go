@@ -75,7 +75,9 @@ func (t *HTTPTarget) NewWorker(ctx context.Context, id int) (Worker, error) {
 }
 
 // dial connects to an address. It also returns the parsed address.
-func (t *HTTPTarget) dial(ctx context.Context, address string, timeout time.Duration) (conn net.Conn, u *url.URL, err error) {
+func (t *HTTPTarget) dial(
+	ctx context.Context, address string, timeout time.Duration,
+) (conn net.Conn, u *url.URL, err error) {
 	u, err = url.Parse(address)
 	if err != nil || u.Host == "" {
 		return nil, nil, fmt.Errorf("address %q is not a URL", address)

@@ -76,7 +76,8 @@ func TestRunCountsFailuresByCode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r.Failed != 9 || r.Succeeded != 291 || r.Errors["no_leader"] != 3 || r.Errors["error"] != 3 || r.Errors["timeout"] != 3 || r.LastError == "" {
+	if r.Failed != 9 || r.Succeeded != 291 || r.Errors["no_leader"] != 3 || r.Errors["error"] != 3 ||
+		r.Errors["timeout"] != 3 || r.LastError == "" {
 		t.Errorf("result %+v", r)
 	}
 }
@@ -227,7 +228,12 @@ func TestLatencies(t *testing.T) {
 	}
 	c.observe(Get, 0)
 	l := latencyOf(c.latency[Get])
-	for name, pair := range map[string][2]int64{"p50": {l.P50, 500_000}, "p90": {l.P90, 900_000}, "p99": {l.P99, 990_000}, "max": {l.Max, 1_000_000}} {
+	for name, pair := range map[string][2]int64{
+		"p50": {l.P50, 500_000},
+		"p90": {l.P90, 900_000},
+		"p99": {l.P99, 990_000},
+		"max": {l.Max, 1_000_000},
+	} {
 		if off := float64(pair[0]-pair[1]) / float64(pair[1]); off < -0.002 || off > 0.002 {
 			t.Errorf("%s is %d us", name, pair[0])
 		}

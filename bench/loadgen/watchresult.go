@@ -48,7 +48,8 @@ type WatchResult struct {
 func (w *WatchResult) Err() error {
 	var wrong []string
 	if w.Missing+w.Duplicates+w.OutOfOrder > 0 {
-		wrong = append(wrong, fmt.Sprintf("events: %d missing, %d duplicates, %d out of order", w.Missing, w.Duplicates, w.OutOfOrder))
+		wrong = append(wrong, fmt.Sprintf("events: %d missing, %d duplicates, %d out of order",
+			w.Missing, w.Duplicates, w.OutOfOrder))
 	}
 	if w.Ended > 0 {
 		wrong = append(wrong, fmt.Sprintf("%d of %d watchers ended early", w.Ended, w.Watchers))

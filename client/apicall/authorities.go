@@ -21,7 +21,8 @@ func openAuthorities(cfg Config) (Config, *pemfile.File, error) {
 		return cfg, nil, nil
 	}
 	if cfg.HTTPClient != nil {
-		return cfg, nil, errors.New("Config.CAFile has no effect together with Config.HTTPClient: set the authorities in its transport")
+		return cfg, nil, errors.New("Config.CAFile has no effect together with Config.HTTPClient: " +
+			"set the authorities in its transport")
 	}
 	file := &pemfile.File{Path: cfg.CAFile}
 	content, err := file.Read()
@@ -55,7 +56,9 @@ type followingTransport struct {
 }
 
 // followAuthorities returns a transport that begins with first, which must use cfg.
-func (c *Caller) followAuthorities(cfg Config, first http.RoundTripper, build func(Config) http.RoundTripper) http.RoundTripper {
+func (c *Caller) followAuthorities(
+	cfg Config, first http.RoundTripper, build func(Config) http.RoundTripper,
+) http.RoundTripper {
 	if c.authorities == nil {
 		return first
 	}

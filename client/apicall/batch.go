@@ -107,7 +107,13 @@ func (c *Caller) attemptBatched(ctx context.Context, address *endpoint, req *Req
 
 // attemptInQueue sends a call at once if its queue has a free slot, and otherwise in a batch.
 func (c *Caller) attemptInQueue(ctx context.Context, address *endpoint, req *Request) (*Response, *Error) {
-	key := queueKey{address: address, token: req.token, read: req.Read, repeatable: req.repeatable(), sharesKey: req.mayShareKey}
+	key := queueKey{
+		address:    address,
+		token:      req.token,
+		read:       req.Read,
+		repeatable: req.repeatable(),
+		sharesKey:  req.mayShareKey,
+	}
 	if req.Read {
 		key.consistency = req.Query.Encode()
 	}

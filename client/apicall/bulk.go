@@ -40,7 +40,8 @@ func (r *Request) batchable() bool {
 		}
 	}
 	// A header loses the spaces around its value, so a retry could have another idempotency key.
-	return !strings.ContainsFunc(r.IdempotencyKey, unprintable) && strings.TrimSpace(r.IdempotencyKey) == r.IdempotencyKey
+	return !strings.ContainsFunc(r.IdempotencyKey, unprintable) &&
+		strings.TrimSpace(r.IdempotencyKey) == r.IdempotencyKey
 }
 
 func unprintable(r rune) bool { return r < ' ' || r > '~' }
@@ -102,7 +103,12 @@ func (b *batch) request() *Request {
 		fields = append(fields, call.op)
 	}
 	fields = append(fields, kvproto.AppendBulkKey(nil, b.idempotencyKey))
-	req := &Request{Method: http.MethodPost, Path: "/bulk", ContentType: kvproto.ContentType, Body: bytes.Join(fields, nil)}
+	req := &Request{
+		Method:      http.MethodPost,
+		Path:        "/bulk",
+		ContentType: kvproto.ContentType,
+		Body:        bytes.Join(fields, nil),
+	}
 	req.wantsProtobuf = true
 	req.token = b.queue.key.token
 	req.Read = b.queue.key.read
@@ -157,7 +163,14 @@ func (b *batch) responseTo(call *batchedCall) (*Response, *Error) {
 	}
 	address := b.queue.key.address
 	result := call.result
-	resp := &Response{Status: result.Status, Body: result.JSON, Address: address.Host, from: address, header: b.header, index: result.Index}
+	resp := &Response{
+		Status:  result.Status,
+		Body:    result.JSON,
+		Address: address.Host,
+		from:    address,
+		header:  b.header,
+		index:   result.Index,
+	}
 	if result.Entry != nil {
 		resp.protobuf = &kvproto.Response{Messages: [][]byte{result.Entry}}
 	}

@@ -97,7 +97,8 @@ func NewLimited(cfg Config, limits Limits) (*Caller, error) {
 		cfg.Addresses = []string{defaultHost}
 	}
 	if cfg.TLS != nil && cfg.HTTPClient != nil {
-		return nil, errors.New("Config.TLS has no effect together with Config.HTTPClient: set the TLS settings in its transport")
+		return nil, errors.New("Config.TLS has no effect together with Config.HTTPClient: " +
+			"set the TLS settings in its transport")
 	}
 	if err := wire.CheckAuthor(cfg.Author); err != nil {
 		return nil, fmt.Errorf("Config.Author %w", err)
@@ -252,7 +253,8 @@ func CheckAddress(text string) error {
 
 func parseAddress(text, scheme string) (*url.URL, error) {
 	if strings.ContainsAny(text, "@?") { // the error must not quote a password or a token
-		return nil, errors.New("an address has more than a scheme, a host, a port and a path: remove the user or the query")
+		return nil, errors.New("an address has more than a scheme, a host, a port and a path: " +
+			"remove the user or the query")
 	}
 	full := strings.TrimSpace(text)
 	bare := !strings.Contains(full, "://")

@@ -216,8 +216,14 @@ func BadRequest(format string, args ...any) *Error {
 // DecodeError returns the *Error for an error response. If the body is not the server's JSON
 // (such as a proxy's page), the message is the text of the status.
 func DecodeError(status int, header http.Header, body []byte) *Error {
-	if status == http.StatusBadRequest && bytes.Contains(body, []byte("HTTP request to an HTTPS server")) { // net/http's own response
-		return &Error{Code: CodeUnreachable, Message: "nothing was sent: " + ErrSpeaksHTTPS.Error(), detail: ErrSpeaksHTTPS, Op: -1}
+	// net/http's own response
+	if status == http.StatusBadRequest && bytes.Contains(body, []byte("HTTP request to an HTTPS server")) {
+		return &Error{
+			Code:    CodeUnreachable,
+			Message: "nothing was sent: " + ErrSpeaksHTTPS.Error(),
+			detail:  ErrSpeaksHTTPS,
+			Op:      -1,
+		}
 	}
 	var b wire.Error
 	_ = json.Unmarshal(body, &b) // a detail of the wrong type must not hide the code

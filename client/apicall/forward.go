@@ -54,7 +54,12 @@ func (c *Caller) Forward(ctx context.Context, f Forwarded) (*http.Response, erro
 		brief.tokens = f.Token
 	}
 	brief.retryTimeout = min(c.retryTimeout, forwardRetries)
-	req := &Request{Read: f.Read, Harmless: f.Harmless, IdempotencyKey: f.Header.Get("Idempotency-Key"), Cluster: f.Header.Get(wire.ClusterHeader)}
+	req := &Request{
+		Read:           f.Read,
+		Harmless:       f.Harmless,
+		IdempotencyKey: f.Header.Get("Idempotency-Key"),
+		Cluster:        f.Header.Get(wire.ClusterHeader),
+	}
 	var resp *http.Response
 	var last, unknown *Error // of the last attempt, and of the last one that may have been applied
 	err := brief.retry(ctx, req, func(address *endpoint) (failed *Error) {
@@ -133,7 +138,13 @@ func (c *Caller) forward(ctx context.Context, address *endpoint, req *Request, f
 	written := orZero(native.KV) + orZero(native.Services) + orZero(native.Nodes)
 	// Retry-After alone proves nothing: a proxy may add it after the node has applied a write.
 	notApplied := codes[cmp.Or(consulCode, native.Code)].notApplied
-	failed = &Error{Status: resp.StatusCode, Address: address.Host, RetryAfter: retryAfter(resp.Header), write: !req.Read, Op: -1}
+	failed = &Error{
+		Status:     resp.StatusCode,
+		Address:    address.Host,
+		RetryAfter: retryAfter(resp.Header),
+		write:      !req.Read,
+		Op:         -1,
+	}
 	switch {
 	case written > 0: // the response to a repeat would hide that a part was applied
 		return resp, nil
@@ -153,7 +164,12 @@ func (c *Caller) forward(ctx context.Context, address *endpoint, req *Request, f
 
 // build returns the request of one attempt.
 func (f *Forwarded) build(ctx context.Context, address *endpoint, req *Request) *http.Request {
-	u := &url.URL{Scheme: address.Scheme, Host: address.target, Path: address.Path + f.URL.Path, RawQuery: f.URL.RawQuery}
+	u := &url.URL{
+		Scheme:   address.Scheme,
+		Host:     address.target,
+		Path:     address.Path + f.URL.Path,
+		RawQuery: f.URL.RawQuery,
+	}
 	if f.URL.RawPath != "" {
 		u.RawPath = address.Path + f.URL.RawPath
 	}

@@ -24,7 +24,12 @@ var ErrLogin = errors.New("login failed")
 // LoginRequest returns the request that exchanges a JWT for a token. It counts as a read, because
 // no client can use the token of a lost response.
 func LoginRequest(rule, jwt string) *Request {
-	return &Request{Method: http.MethodPost, Path: "/acl/login", Document: wire.LoginRequest{Rule: rule, JWT: jwt}, Read: true}
+	return &Request{
+		Method:   http.MethodPost,
+		Path:     "/acl/login",
+		Document: wire.LoginRequest{Rule: rule, JWT: jwt},
+		Read:     true,
+	}
 }
 
 // login gets tokens for the JWT in a file. Only calls start a login, so an unused client has no
@@ -60,7 +65,12 @@ func (l *login) get(ctx context.Context, refused string) (token, *Error) {
 		case <-running:
 			refused = ""
 		case <-ctx.Done():
-			return token{}, l.failure(&Error{Code: CodeUnreachable, Message: "no token yet", cause: contextError(ctx), Op: -1})
+			return token{}, l.failure(&Error{
+				Code:    CodeUnreachable,
+				Message: "no token yet",
+				cause:   contextError(ctx),
+				Op:      -1,
+			})
 		}
 	}
 }

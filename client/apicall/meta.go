@@ -32,7 +32,8 @@ func MetaOf(h http.Header) Meta {
 		Node:    h.Get("X-Konsul-Node"),
 		Leader:  h.Get("X-Konsul-Leader"),
 		// A node without any contact with a leader returns the largest number.
-		Staleness:       time.Duration(min(number("X-Konsul-Staleness-Ms"), math.MaxInt64/1_000_000)) * time.Millisecond,
+		Staleness: time.Duration(min(number("X-Konsul-Staleness-Ms"),
+			math.MaxInt64/1_000_000)) * time.Millisecond,
 		EncryptedAtRest: h.Get("X-Konsul-Encrypted-At-Rest") == "true",
 		Permissions:     h.Get("X-Konsul-Permissions"),
 	}

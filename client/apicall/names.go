@@ -17,7 +17,8 @@ func (c *Caller) setNames(cfg Config, limits Limits) error {
 			return nil // its dialer may give names another meaning, as a tunnel does
 		}
 		if c.transport == nil || c.transport.DialTLSContext != nil {
-			return errors.New("Config.LookupHost needs an *http.Transport without DialTLSContext in Config.HTTPClient: set only one of the two")
+			return errors.New("Config.LookupHost needs an *http.Transport without DialTLSContext in " +
+				"Config.HTTPClient: set only one of the two")
 		}
 	}
 	s := c.endpoints

@@ -244,7 +244,9 @@ func (c *Caller) attempt(ctx context.Context, address *endpoint, req *Request) (
 // DoBriefly is Do with another timeout for each attempt, another bound on the bytes of the
 // response, and FailFast. Such a request may time out at every node although none has failed, so it
 // changes the current node only if it succeeds.
-func (c *Caller) DoBriefly(ctx context.Context, req *Request, timeout time.Duration, maxResponse int64) (*Response, error) {
+func (c *Caller) DoBriefly(
+	ctx context.Context, req *Request, timeout time.Duration, maxResponse int64,
+) (*Response, error) {
 	brief := *c
 	brief.timeout = timeout
 	brief.failFast = true
@@ -329,7 +331,9 @@ func (c *Caller) build(ctx context.Context, address *endpoint, req *Request) (*h
 }
 
 // readResponse reads the body. An incomplete body counts as no response.
-func (c *Caller) readResponse(ctx context.Context, resp *http.Response, address *endpoint, req *Request) (*Response, *Error) {
+func (c *Caller) readResponse(
+	ctx context.Context, resp *http.Response, address *endpoint, req *Request,
+) (*Response, *Error) {
 	complete := &Response{Status: resp.StatusCode, Address: address.Host, from: address, header: resp.Header}
 	var err error
 	if req.wantsProtobuf && strings.HasPrefix(resp.Header.Get("Content-Type"), kvproto.ContentType) {

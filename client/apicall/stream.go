@@ -52,7 +52,12 @@ func (c *Caller) openStream(ctx context.Context, address *endpoint, req *Request
 		defer resp.Body.Close()
 		_, failed = c.readResponse(open, resp, address, req)
 		if failed == nil {
-			failed = &Error{Status: resp.StatusCode, Code: "http_" + strconv.Itoa(resp.StatusCode), Message: "the response is not an event stream", Op: -1}
+			failed = &Error{
+				Status:  resp.StatusCode,
+				Code:    "http_" + strconv.Itoa(resp.StatusCode),
+				Message: "the response is not an event stream",
+				Op:      -1,
+			}
 		}
 		return nil, failed
 	}

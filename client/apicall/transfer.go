@@ -29,7 +29,13 @@ func (c *Caller) Download(ctx context.Context, req *Request, w io.Writer) (n int
 		if resp.StatusCode != http.StatusOK {
 			_, failed := c.readResponse(attempt, resp, address, req)
 			if failed == nil {
-				failed = &Error{Status: resp.StatusCode, Code: fmt.Sprintf("http_%d", resp.StatusCode), Address: address.Host, foreign: true, Op: -1}
+				failed = &Error{
+					Status:  resp.StatusCode,
+					Code:    fmt.Sprintf("http_%d", resp.StatusCode),
+					Address: address.Host,
+					foreign: true,
+					Op:      -1,
+				}
 			}
 			return failed
 		}
@@ -45,7 +51,13 @@ func (c *Caller) Download(ctx context.Context, req *Request, w io.Writer) (n int
 			err = contextError(attempt)
 		}
 		// This error has its own code, so that the download is not retried.
-		failed = &Error{Code: "broken_off", Message: fmt.Sprintf("the response from %s was cut off after %d bytes", address.Host, n), Address: address.Host, cause: err, Op: -1}
+		failed = &Error{
+			Code:    "broken_off",
+			Message: fmt.Sprintf("the response from %s was cut off after %d bytes", address.Host, n),
+			Address: address.Host,
+			cause:   err,
+			Op:      -1,
+		}
 		if out.err != nil {
 			failed.Code = "cannot_write"
 			failed.Message = "writing the received data: " + out.err.Error()
@@ -111,7 +123,15 @@ func (c *Caller) uploadOnce(ctx context.Context, address *endpoint, req *Request
 	httpResp, err := c.exchange(address, httpReq)
 	if err != nil {
 		if failure := body.failure(); failure != nil {
-			return nil, &Error{Code: "cannot_read", Message: "reading the data to send: " + failure.Error(), Address: address.Host, cause: failure, includesCause: true, write: !req.Read, Op: -1}
+			return nil, &Error{
+				Code:          "cannot_read",
+				Message:       "reading the data to send: " + failure.Error(),
+				Address:       address.Host,
+				cause:         failure,
+				includesCause: true,
+				write:         !req.Read,
+				Op:            -1,
+			}
 		}
 		return nil, idle.explain(transportError(attempt, address, req, body.touched(), err))
 	}

@@ -19,7 +19,8 @@ func TLSAdvice(err error, address string) string {
 	case errors.Is(err, apicall.ErrSpeaksHTTP):
 		return "use the address http://" + address
 	case errors.Is(err, apicall.ErrSpeaksHTTPS):
-		return "use the address https://" + address + ", or give the certificate of that node's authority with --cacert or KONSUL_CACERT"
+		return "use the address https://" + address +
+			", or give the certificate of that node's authority with --cacert or KONSUL_CACERT"
 	case errors.As(err, &unknown):
 		return "give the certificate of its authority with --cacert or KONSUL_CACERT"
 	case errors.As(err, &name):
@@ -27,7 +28,8 @@ func TLSAdvice(err error, address string) string {
 	case errors.As(err, &invalid):
 		return "the node needs another certificate (tls.cert_file)"
 	case errors.Is(err, apicall.ErrClientCertificate):
-		return "give a certificate from an authority that the node trusts (tls.client_ca_file) with --client-cert and --client-key"
+		return "give a certificate from an authority that the node trusts (tls.client_ca_file) with --client-cert " +
+			"and --client-key"
 	}
 	return ""
 }

@@ -18,7 +18,8 @@ type Point struct {
 	Ago time.Duration
 }
 
-var errPoint = errors.New("must be an index from 1 on, a time such as 2026-03-01T09:30:00Z, or an age such as 10m or 2d")
+var errPoint = errors.New("must be an index from 1 on, a time such as 2026-03-01T09:30:00Z, " +
+	"or an age such as 10m or 2d")
 
 // ConsoleTimeLayout is the format of the times on the console's pages.
 const ConsoleTimeLayout = "2006-01-02 15:04:05 UTC"

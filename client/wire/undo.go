@@ -32,7 +32,8 @@ func UndoAllCommand(prefix string, indexes []uint64, flags string) string {
 	case prefix == "":
 		return fmt.Sprintf("konsul kv rollback --all --to %d --keep-after %d%s", first-1, last, flags)
 	}
-	return fmt.Sprintf("konsul kv rollback --prefix %s --to %d --keep-after %d%s", ShellQuote(prefix), first-1, last, flags)
+	return fmt.Sprintf("konsul kv rollback --prefix %s --to %d --keep-after %d%s",
+		ShellQuote(prefix), first-1, last, flags)
 }
 
 var plainWord = regexp.MustCompile(`^[\w./:,@+-]+$`)

@@ -79,7 +79,15 @@ func Started(t testing.TB, o Options) *Cluster {
 // Add adds a node, which is not started and will join through the others.
 func (c *Cluster) Add(expect int) *Node {
 	c.T.Helper()
-	n := &Node{t: c.T, opts: c.opts, Dir: filepath.Join(c.T.TempDir(), "data"), API: bubble.Addr(c.T), Raft: bubble.Addr(c.T), Expect: expect, Join: c.APIs()}
+	n := &Node{
+		t:      c.T,
+		opts:   c.opts,
+		Dir:    filepath.Join(c.T.TempDir(), "data"),
+		API:    bubble.Addr(c.T),
+		Raft:   bubble.Addr(c.T),
+		Expect: expect,
+		Join:   c.APIs(),
+	}
 	c.Nodes = append(c.Nodes, n)
 	c.T.Cleanup(n.Stop)
 	return n
@@ -112,7 +120,8 @@ func (c *Cluster) WaitVoters(voters int, nodes ...*Node) {
 			case have != voters || len(s.Peers) != voters:
 				return fmt.Errorf("%s sees %+v", s.NodeID, s.Peers)
 			case s.LeaderID == "" || s.LeaderID != first.LeaderID:
-				return fmt.Errorf("%s sees the leader %q, %s sees %q", s.NodeID, s.LeaderID, first.NodeID, first.LeaderID)
+				return fmt.Errorf("%s sees the leader %q, %s sees %q",
+					s.NodeID, s.LeaderID, first.NodeID, first.LeaderID)
 			case s.ClusterID == "" || s.ClusterID != first.ClusterID:
 				return fmt.Errorf("%s is in %q, %s in %q", s.NodeID, s.ClusterID, first.NodeID, first.ClusterID)
 			}

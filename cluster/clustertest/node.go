@@ -163,7 +163,9 @@ func (n *Node) Value(key string) (string, error) {
 // Mux serves the part of the HTTP API that nodes use.
 func Mux(m *cluster.Manager) http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /cluster/status", func(w http.ResponseWriter, r *http.Request) { respond(w, m.Status(r.Context()), nil) })
+	mux.HandleFunc("GET /cluster/status", func(w http.ResponseWriter, r *http.Request) {
+		respond(w, m.Status(r.Context()), nil)
+	})
 	mux.HandleFunc("POST /cluster/join", func(w http.ResponseWriter, r *http.Request) {
 		var req cluster.JoinRequest
 		if decode(w, r, &req) {

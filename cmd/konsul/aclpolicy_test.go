@@ -26,7 +26,8 @@ func TestThePrintedOldRulesRestoreAPolicy(t *testing.T) {
 
 	replaced := execute(t, "keys: {billing/: read}", "acl", "policy", "set", "shop", "-")
 	require.Contains(t, replaced.stderr, `# description: "a=b"`)
-	exitsWithInput(t, replaced.stderr, "acl policy set shop - --json", 0, `"previous":{"name":"shop","rules":{"keys":{"billing/"`)
+	exitsWithInput(t, replaced.stderr,
+		"acl policy set shop - --json", 0, `"previous":{"name":"shop","rules":{"keys":{"billing/"`)
 	exits(t, "acl policy get shop", 0, want)
 
 	deleted := execute(t, "", "acl", "policy", "delete", "shop")

@@ -46,8 +46,15 @@ type agent struct {
 }
 
 func newAgent(cfg *config.Result, reload func() (*config.Result, error), p program, output logOutput) *agent {
-	return &agent{cfg: cfg, reload: reload, p: p, output: output, log: output.logger(cfg.Log), fatal: make(chan error, 1),
-		signalDebounce: signalDebounce}
+	return &agent{
+		cfg:            cfg,
+		reload:         reload,
+		p:              p,
+		output:         output,
+		log:            output.logger(cfg.Log),
+		fatal:          make(chan error, 1),
+		signalDebounce: signalDebounce,
+	}
 }
 
 // run returns when the node has stopped. The node starts and stops on its own goroutine, so that

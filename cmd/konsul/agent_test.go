@@ -49,8 +49,11 @@ func TestBannerSaysWhoWhereAndHowDurable(t *testing.T) {
 	n := start(t, nil, "--data-dir="+dir, "--node-id=banner-test")
 	n.stop()
 	log := n.stderr.String()
-	for _, want := range []string{"version=" + programVersion(), "api=" + strings.TrimPrefix(n.url, "http://"), "raft_advertised=127.0.0.1:",
-		"id=banner-test", "data_dir=" + dir, "fsync before a write is acknowledged", "cluster_id=", "stopping: signal=terminated", "stopped"} {
+	for _, want := range []string{
+		"version=" + programVersion(), "api=" + strings.TrimPrefix(n.url, "http://"), "raft_advertised=127.0.0.1:",
+		"id=banner-test", "data_dir=" +
+			dir, "fsync before a write is acknowledged", "cluster_id=", "stopping: signal=terminated", "stopped",
+	} {
 		require.Contains(t, log, want)
 	}
 	require.NotContains(t, log, "[WARN]  konsul: ")

@@ -22,7 +22,9 @@ func TestARunningCommandFollowsItsAuthorities(t *testing.T) {
 	watch, _ := launchProgram(t, nil, "kv", "watch", "color", "--http-addr", first.url, "--cacert", old.File)
 	waits := func(n *testNode, ca *certstest.Authority) {
 		n.http.Transport = &http.Transport{TLSClientConfig: ca.Trust()}
-		testkit.Until(t, "the watch", func() bool { return strings.Contains(n.body("/metrics"), "konsul_http_waiting 1") })
+		testkit.Until(t, "the watch", func() bool {
+			return strings.Contains(n.body("/metrics"), "konsul_http_waiting 1")
+		})
 	}
 	waits(first, old)
 	first.stop()

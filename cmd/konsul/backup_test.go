@@ -63,18 +63,25 @@ func TestBackupCommandsTakeFilesOnly(t *testing.T) {
 	require.NoError(t, syscall.Mkfifo("pipe", 0o600))
 	require.NoError(t, syscall.Mkfifo("backups/pipe", 0o600))
 	before := found(t)
-	for _, name := range []string{"sub", "sub/", "new-one/", ".", "..", "sub/..", "/", "link", "dangling", "pipe", "/dev/null", "a\nb", "a\x00b", "precious/x",
-		strings.Repeat("a", 300), ".konsul-0011223344556677.tmp"} {
+	for _, name := range []string{
+		"sub", "sub/", "new-one/", ".", "..", "sub/..", "/", "link", "dangling", "pipe", "/dev/null", "a\nb",
+		"a\x00b", "precious/x",
+		strings.Repeat("a", 300), ".konsul-0011223344556677.tmp",
+	} {
 		code, text := konsul("save", name)
 		require.Equal(t, 1, code, "%q: %s", name, text)
 		require.Equal(t, 1, strings.Count(text, "\n"), "%q: %s", name, text)
 		require.Equal(t, before, found(t), "after saving to %q", name)
 	}
 	for _, args := range [][]string{
-		{"save", "--on-node", "../precious"}, {"save", "--on-node", "link"}, {"save", "--on-node", "pipe"}, {"save", "--on-node", "/etc/x"}, {"save", "--on-node", "a\nb"},
-		{"restore", "--on-node", "../precious"}, {"restore", "--on-node", "link"}, {"restore", "--on-node", "pipe"}, {"restore", "--on-node", "/etc/passwd"}, {"restore", "--on-node", ""},
-		{"restore", "sub"}, {"restore", "precious"}, {"restore", "dangling"}, {"restore", "/dev/null"}, {"restore", "/dev/zero"}, {"restore", ""}, {"restore", "a\x00b"}, {"restore", "good.snap", "good.snap"},
-		{"restore", "precious", "--data-dir", "other"}, {"inspect", "sub"}, {"inspect", "precious"}, {"inspect", "/dev/zero"}, {"inspect", ""},
+		{"save", "--on-node", "../precious"}, {"save", "--on-node", "link"}, {"save", "--on-node", "pipe"},
+		{"save", "--on-node", "/etc/x"}, {"save", "--on-node", "a\nb"},
+		{"restore", "--on-node", "../precious"}, {"restore", "--on-node", "link"}, {"restore", "--on-node", "pipe"},
+		{"restore", "--on-node", "/etc/passwd"}, {"restore", "--on-node", ""},
+		{"restore", "sub"}, {"restore", "precious"}, {"restore", "dangling"}, {"restore", "/dev/null"},
+		{"restore", "/dev/zero"}, {"restore", ""}, {"restore", "a\x00b"}, {"restore", "good.snap", "good.snap"},
+		{"restore", "precious", "--data-dir", "other"}, {"inspect", "sub"}, {"inspect", "precious"},
+		{"inspect", "/dev/zero"}, {"inspect", ""},
 	} {
 		if args[0] == "restore" {
 			args = append([]string{"restore", "--yes"}, args[1:]...)
@@ -121,7 +128,8 @@ func TestAScheduleInTheDirectoryOfALostCluster(t *testing.T) {
 	_, err = w.Close()
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
-	n := start(t, []string{"KONSUL_BACKUP_SCHEDULE=1m", "KONSUL_BACKUP_KEEP=1"}, "--data-dir="+dir+"/data", "--persistence-backup-dir="+dir+"/backups")
+	n := start(t, []string{"KONSUL_BACKUP_SCHEDULE=1m", "KONSUL_BACKUP_KEEP=1"}, "--data-dir="+dir+"/data",
+		"--persistence-backup-dir="+dir+"/backups")
 	defer n.stop()
 	testkit.Until(t, "a scheduled backup", func() bool {
 		left, err := filepath.Glob(dir + "/backups/scheduled/*.snap")
@@ -154,7 +162,8 @@ func TestFailedScheduledBackupsAreSeen(t *testing.T) {
 		})
 	}
 	shows("/health", `"status":"degraded"`, "scheduled backup")
-	shows("/metrics", "konsul_backup_interval_seconds 60", "konsul_backup_last_success_timestamp_seconds 0\n", "konsul_backup_failing 1")
+	shows("/metrics", "konsul_backup_interval_seconds 60", "konsul_backup_last_success_timestamp_seconds 0\n",
+		"konsul_backup_failing 1")
 	shows("/ui/backups", "Scheduled backups in", "scheduled backups fail")
 	for _, format := range []string{"--json=false", "--json"} {
 		code, out, errs := command(t, nil, "cluster", "status", format, "--http-addr", n.url)
@@ -164,7 +173,8 @@ func TestFailedScheduledBackupsAreSeen(t *testing.T) {
 	}
 	require.NoError(t, os.Remove(dir+"/backups/scheduled"))
 	shows("/health", `"status":"healthy"`)
-	shows("/metrics", "konsul_backup_last_success_timestamp_seconds 1.", "konsul_backup_recovery_point_timestamp_seconds 1.", "konsul_backup_failing 0")
+	shows("/metrics", "konsul_backup_last_success_timestamp_seconds 1.",
+		"konsul_backup_recovery_point_timestamp_seconds 1.", "konsul_backup_failing 0")
 	code, out, errs := command(t, nil, "cluster", "status", "--http-addr", n.url)
 	require.Zero(t, code, errs)
 	require.Regexp(t, `recovery point +20.* ago`, out)
@@ -177,7 +187,10 @@ func TestVerifyReadsTheChainLikeARestore(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	source, keyFile := dir+"/backups", dir+"/key"
-	env := append([]string{"KONSUL_BACKUP_DESTINATION=" + source, "KONSUL_BACKUP_INCREMENT_INTERVAL=1h", "KONSUL_ENCRYPTION_KEY_FILE=" + keyFile}, quickElection...)
+	env := append([]string{
+		"KONSUL_BACKUP_DESTINATION=" + source, "KONSUL_BACKUP_INCREMENT_INTERVAL=1h",
+		"KONSUL_ENCRYPTION_KEY_FILE=" + keyFile,
+	}, quickElection...)
 	var lines string
 	var ids []string
 	for _, key := range []string{"a", "b"} {
@@ -187,7 +200,9 @@ func TestVerifyReadsTheChainLikeARestore(t *testing.T) {
 		require.NoError(t, err)
 		ids = append(ids, keys.ID())
 		n := start(t, env, "--data-dir="+dir+"/data")
-		testkit.Until(t, "a backup", func() bool { return strings.Contains(n.body("/cluster/status"), "recovery_point") })
+		testkit.Until(t, "a backup", func() bool {
+			return strings.Contains(n.body("/cluster/status"), "recovery_point")
+		})
 		n.put(key, "value")
 		n.stop()
 	}

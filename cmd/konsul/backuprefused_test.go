@@ -39,7 +39,8 @@ type backupRequest struct {
 func checkReportsOfBackups(t *testing.T, requests []backupRequest) {
 	t.Helper()
 	dir := t.TempDir()
-	n := start(t, quickElection, "--data-dir="+filepath.Join(dir, "data"), "--persistence-backup-dir="+filepath.Join(dir, "backups"))
+	n := start(t, quickElection, "--data-dir="+filepath.Join(dir, "data"),
+		"--persistence-backup-dir="+filepath.Join(dir, "backups"))
 	const message = "backup request failed"
 	refusals := 0
 	for _, tc := range requests {

@@ -63,7 +63,10 @@ func TestProgramsAndCommandsReadTheSameEnvironment(t *testing.T) {
 		"the file overrides a secret": {env{"TOKEN": "wrong"}, ""},
 		"no token":                    {env{"TOKEN_FILE": ""}, "token"},
 		"the file overrides a login":  {env{"LOGIN_RULE": "ci", "JWT_FILE": secretFile}, ""},
-		"a JWT instead of a path":     {env{"TOKEN_FILE": "", "LOGIN_RULE": "ci", "JWT_FILE": secret}, "reading the JWT file"},
+		"a JWT instead of a path": {
+			env{"TOKEN_FILE": "", "LOGIN_RULE": "ci", "JWT_FILE": secret},
+			"reading the JWT file",
+		},
 		"an invalid author":           {env{"AUTHOR": "a\nb"}, "KONSUL_AUTHOR may"},
 		"no authority":                {env{"CACERT": ""}, "not trusted"},
 		"another server name":         {env{"TLS_SERVER_NAME": "other"}, "not other"},
@@ -93,7 +96,8 @@ func TestProgramsAndCommandsReadTheSameEnvironment(t *testing.T) {
 
 	t.Run("flags override variables", func(t *testing.T) {
 		setEnv(t, env{"HTTP_ADDR": "ftp://x", "TOKEN_FILE": "missing", "CLIENT_KEY": "missing"})
-		code, _, stderr := command(t, nil, "kv", "get", "k", "--http-addr", address, "--token-file", secretFile, "--client-key", user.Key)
+		code, _, stderr := command(t, nil, "kv", "get", "k", "--http-addr", address, "--token-file", secretFile,
+			"--client-key", user.Key)
 		require.Zero(t, code, stderr)
 	})
 	t.Run("bench sends the token", func(t *testing.T) {

@@ -47,7 +47,8 @@ func TestCommandsWithANode(t *testing.T) {
 	has(konsul("", "kv", "list", "--values"), 0, "a//../b c  hello")
 	has(konsul("", "kv", "get", "none"), 3, "key not found")
 	has(konsul("", "kv", "get", "a/bin", "--at", "999999"), 2, "newer than the newest")
-	has(konsul(`{"compare":[{"key":"a/bin","target":"exists","op":"=","value":true}],"then":[{"op":"set","key":"t","value":"1"},{"op":"get","key":"t"}]}`, "txn", "-"),
+	has(konsul(`{"compare":[{"key":"a/bin","target":"exists","op":"=","value":true}],`+
+		`"then":[{"op":"set","key":"t","value":"1"},{"op":"get","key":"t"}]}`, "txn", "-"),
 		0, `"then" ran`, "t is set", "t = 1")
 	has(konsul(`{"then":[{"op":"fly","key":"t"}]}`, "txn", "-"), 2, "then[0]: op must be")
 	has(konsul("", "kv", "put", "t", "second"), 0)
@@ -65,7 +66,8 @@ func TestCommandsWithANode(t *testing.T) {
 	has(konsul("", "cluster", "snapshot"), 0, "snapshot taken at index ")
 	has(konsul("", "cluster", "leave", "nobody"), 3, "no such member")
 	has(konsul("", "cluster", "leave"), 1, "last voter")
-	has(konsul("", "service", "register", "web", "--address", "10.0.0.7", "--port", "80", "--ttl", "1h", "--tag", "a", "--meta", "z=1", "--check-ttl", "1h"), 0, "web is registered (index ")
+	has(konsul("", "service", "register", "web", "--address", "10.0.0.7", "--port", "80", "--ttl", "1h", "--tag", "a",
+		"--meta", "z=1", "--check-ttl", "1h"), 0, "web is registered (index ")
 	has(konsul("", "service", "get", "web"), 0, "10.0.0.7:80  unhealthy (ttl critical)", "z=1")
 	has(konsul("", "service", "check", "web", "ttl", "--output", "fine"), 0, "is passing")
 	konsul("", "service", "list", "--tag", "a", "--meta", "z=1", "--healthy").check(t, 0, "web\n")
@@ -84,15 +86,20 @@ func TestCommandsWithANode(t *testing.T) {
 	has(konsul("", "session", "destroy", id), 0, "is destroyed")
 	has(konsul("", "session", "renew", id), 3, "it was destroyed or has expired")
 	for _, workload := range []string{"put", "get", "mixed"} {
-		has(konsul("", "bench", "--workload", workload, "--clients", "8", "--requests", "500", "--warmup", "0s", "--keys", "2000"),
+		has(konsul("", "bench", "--workload", workload, "--clients", "8", "--requests", "500", "--warmup", "0s",
+			"--keys", "2000"),
 			0, workload+", 8 clients", "500 requests", "p99.9")
 	}
-	has(konsul("", "bench", "--workload", "batch", "--clients", "2", "--requests", "40", "--warmup", "0s", "--keys", "2000"),
+	has(konsul("", "bench", "--workload", "batch", "--clients", "2", "--requests", "40", "--warmup", "0s",
+		"--keys", "2000"),
 		0, "batch, 2 clients, 2000 keys, values of 256 bytes: 40 requests of 100 keys in ", " keys/s\nLATENCY  p50")
-	has(konsul("", "bench", "--workload", "watch", "--clients", "8", "--writers", "2", "--requests", "100", "--warmup", "0s", "--keys", "2000"),
-		0, "watch, 8 watchers, 2 writers, 2000 keys, values of 256 bytes: 100 writes in ", "; 800 events, ", "\nput       ", "\ndelivery  ",
+	has(konsul("", "bench", "--workload", "watch", "--clients", "8", "--writers", "2", "--requests", "100",
+		"--warmup", "0s", "--keys", "2000"),
+		0, "watch, 8 watchers, 2 writers, 2000 keys, values of 256 bytes: 100 writes in ", "; 800 events, ",
+		"\nput       ", "\ndelivery  ",
 		"events: 0 missing, 0 duplicates, 0 out of order\n")
-	require.Regexp(t, "(?s)^2000 keys are deleted\n.*and 1980 more\n$", konsul("", "kv", "delete", "bench/", "--prefix").stdout)
+	require.Regexp(t, "(?s)^2000 keys are deleted\n.*and 1980 more\n$",
+		konsul("", "kv", "delete", "bench/", "--prefix").stdout)
 	konsul("", "kv", "delete", "t").check(t, 0, "t is deleted\n")
 	konsul("", "kv", "delete", "t").check(t, 0, "t did not exist\n")
 }

@@ -40,7 +40,8 @@ func TestMovingTokens(t *testing.T) {
 	konsul(2, "import", "file.json", "--with-acl")
 	konsul(0, "import", "--from-consul", from.URL)
 
-	report := konsul(1, "import", "--from-consul", from.URL, "--with-acl", "--state", filepath.Join(t.TempDir(), "copied.json"))
+	report := konsul(1, "import", "--from-consul", from.URL, "--with-acl",
+		"--state", filepath.Join(t.TempDir(), "copied.json"))
 	require.Regexp(t, `^1 cannot be copied:
   policy team: .*
 1 to check in the ACLs:

@@ -81,16 +81,22 @@ func hostAgentCommand(p program, notify func()) *cobra.Command {
 	f.isSet = flags.Changed
 	flags.StringSliceVar(&f.Servers.Addresses, "servers", nil, "API addresses of the servers: host, host:port or a URL")
 	flags.StringVar(&f.Name, "node-name", "", "name of this host in the registry (default: the host name)")
-	flags.StringVar(&f.Address, "advertise-addr", "", "address of this host in the registry, without a port (default: the one from which it reaches the servers)")
+	flags.StringVar(&f.Address, "advertise-addr", "",
+		"address of this host in the registry, without a port (default: the one from which it reaches the servers)")
 	flags.StringToStringVar(&f.Meta, "node-meta", nil, "metadata of this host, as KEY=VALUE,...")
-	flags.StringVar(&f.DataDir, "data-dir", "", "directory for the registrations and their tokens (default: ./host-NAME)")
+	flags.StringVar(&f.DataDir, "data-dir", "",
+		"directory for the registrations and their tokens (default: ./host-NAME)")
 	flags.StringVar(&f.configDir, "config-dir", "", "directory with Consul's service definitions, in JSON or HCL")
 	flags.BoolVar(&f.scripts, "enable-local-script-checks", false, "run the script checks of the definition files")
-	flags.DurationVar(&f.RemoveAfter, "remove-after", 72*time.Hour, "time after which the servers remove this host if it is down; 0 = never")
-	flags.BoolVar(&f.leaveOnStop, "leave-on-stop", false, "at SIGTERM or SIGINT, leave the registry and end the sessions of this host")
+	flags.DurationVar(&f.RemoveAfter, "remove-after", 72*time.Hour,
+		"time after which the servers remove this host if it is down; 0 = never")
+	flags.BoolVar(&f.leaveOnStop, "leave-on-stop", false,
+		"at SIGTERM or SIGINT, leave the registry and end the sessions of this host")
 	f.registerListeners(flags)
-	flags.StringVar(&f.tokenFile, "token-file", "", "file with the agent's token, which needs hosts: {NAME: write}, nodes: {NAME: write} or a node identity")
-	flags.StringVar(&f.defaultTokenFile, "default-token-file", "", "file with the token for requests and definitions that have none")
+	flags.StringVar(&f.tokenFile, "token-file", "",
+		"file with the agent's token, which needs hosts: {NAME: write}, nodes: {NAME: write} or a node identity")
+	flags.StringVar(&f.defaultTokenFile, "default-token-file", "",
+		"file with the token for requests and definitions that have none")
 	f.secure.Register(flags)
 	flags.StringVar(&f.log.Level, "log-level", "info", "trace, debug, info, warn or error")
 	flags.StringVar(&f.log.Format, "log-format", "text", "text or json")
@@ -107,13 +113,16 @@ func (f *hostFlags) run(ctx context.Context, p program, output logOutput) error 
 	}
 	f.Network.Addresses = net.InterfaceAddrs
 	if f.Address == "" {
-		f.Network.Choose = func(ctx context.Context) (string, error) { return f.chooseAddress(ctx, net.DefaultResolver) }
+		f.Network.Choose = func(ctx context.Context) (string, error) {
+			return f.chooseAddress(ctx, net.DefaultResolver)
+		}
 		f.Address, err = f.Network.Choose(ctx)
 		if err != nil {
 			return fmt.Errorf("finding the address of this host: %w: correct --servers, or set --advertise-addr", err)
 		}
 		if net.ParseIP(f.Address).IsLoopback() {
-			f.Logger.Warn("the services of this host get a loopback address, which other hosts cannot reach: set --advertise-addr", "address", f.Address)
+			f.Logger.Warn("the services of this host get a loopback address, which other hosts cannot reach: "+
+				"set --advertise-addr", "address", f.Address)
 		}
 	}
 	if err := f.listen(ctx); err != nil {
@@ -124,7 +133,8 @@ func (f *hostFlags) run(ctx context.Context, p program, output logOutput) error 
 		runtime.GOMAXPROCS(hostProcessors)
 	}
 	f.Metrics = prometheus.NewRegistry()
-	f.Metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), output.metric())
+	f.Metrics.MustRegister(collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), output.metric())
 	f.Version, f.Revision = programVersion(), revision()
 	// A forwarded request has a second connection. The checks and the file need descriptors, too.
 	f.API.MaxConnections = min(fair.MaxConnections()/2, hostConnections)
@@ -135,7 +145,8 @@ func (f *hostFlags) run(ctx context.Context, p program, output logOutput) error 
 	if err != nil {
 		return err
 	}
-	f.Logger.Info("serving", "http", addressesOf(f.HTTP), "https", addressesOf(f.HTTPS), "dns", strings.Join(f.DNS.Addrs, ","), "data_dir", f.DataDir)
+	f.Logger.Info("serving", "http", addressesOf(f.HTTP), "https", addressesOf(f.HTTPS),
+		"dns", strings.Join(f.DNS.Addrs, ","), "data_dir", f.DataDir)
 	if p.started != nil {
 		p.started(addressesOf(slices.Concat(f.HTTP, f.HTTPS)))
 	}

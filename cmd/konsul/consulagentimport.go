@@ -32,9 +32,11 @@ func hostImportCommand() *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&im.ConfigDir, "config-dir", "/etc/consul.d", "directory with Consul's service definitions, which the host agent needs, too; empty = none")
+	flags.StringVar(&im.ConfigDir, "config-dir", "/etc/consul.d",
+		"directory with Consul's service definitions, which the host agent needs, too; empty = none")
 	flags.StringVar(&im.DataDir, "data-dir", "/var/lib/konsul-host-agent", "data directory of the host agent")
-	flags.BoolVar(&im.Scripts, "enable-local-script-checks", false, "accept script checks in the definition files; the host agent needs this flag, too")
+	flags.BoolVar(&im.Scripts, "enable-local-script-checks", false,
+		"accept script checks in the definition files; the host agent needs this flag, too")
 	flags.BoolVar(&im.DryRun, "dry-run", false, "write nothing, and fail if something cannot move")
 	return cmd
 }

@@ -41,7 +41,8 @@ func TestMovingOver(t *testing.T) {
 	state := filepath.Join(t.TempDir(), "copied.json")
 	copying := func(status int, args ...string) string {
 		t.Helper()
-		code, stdout, stderr := command(t, nil, append([]string{"import", "--from-consul", from.url, "--http-addr", to.url}, args...)...)
+		code, stdout, stderr := command(t, nil,
+			append([]string{"import", "--from-consul", from.url, "--http-addr", to.url}, args...)...)
 		require.Equal(t, status, code, "%s%s", stdout, stderr)
 		return stdout + stderr
 	}
@@ -53,7 +54,8 @@ func TestMovingOver(t *testing.T) {
 	from.consul("PUT", "kv/app/leader?acquire="+strings.TrimSpace(session), "node-7")
 
 	require.Regexp(t, `^left behind in Consul:\n  sessions: unnamed on .*\n`+
-		`1 locked in Consul \(locks are not copied\):\n  app/leader\nwould have copied 4 keys, 0 are unchanged\n$`, copying(0, "--dry-run", "--state", state))
+		`1 locked in Consul \(locks are not copied\):\n  app/leader\nwould have copied 4 keys, 0 are unchanged\n$`,
+		copying(0, "--dry-run", "--state", state))
 	require.NoFileExists(t, state)
 	require.Contains(t, copying(0, "--state", state, "-m", "the move"), "copied 4 keys, 0 are unchanged\n")
 	_, log, _ := command(t, nil, "kv", "log", "--http-addr", to.url)
@@ -106,7 +108,8 @@ func TestMovingServices(t *testing.T) {
 	state := filepath.Join(t.TempDir(), "copied.json")
 	copying := func(want string, args ...string) {
 		t.Helper()
-		code, stdout, stderr := command(t, nil, append([]string{"import", "--from-consul", from.url, "--http-addr", to.url, "--state", state}, args...)...)
+		code, stdout, stderr := command(t, nil,
+			append([]string{"import", "--from-consul", from.url, "--http-addr", to.url, "--state", state}, args...)...)
 		require.Zero(t, code, stderr)
 		require.Equal(t, want, strings.Replace(stdout, "copied 0 keys, 0 are unchanged\n", "", 1))
 	}
@@ -118,12 +121,15 @@ func TestMovingServices(t *testing.T) {
 		return got
 	}
 	for _, n := range []*testNode{from, to} {
-		testkit.Until(t, "the node to register itself", func() bool { return strings.Contains(n.consul("GET", "catalog/services", ""), `"consul"`) })
+		testkit.Until(t, "the node to register itself", func() bool {
+			return strings.Contains(n.consul("GET", "catalog/services", ""), `"consul"`)
+		})
 	}
 	from.consul("PUT", "catalog/register", `{"Node":"db-host","Address":"10.0.0.9","NodeMeta":{"rack":"7"},
 		"Service":{"ID":"db-1","Service":"db","Port":5432,"Tags":["main"],"Weights":{"Passing":3,"Warning":1}},
 		"Checks":[{"CheckID":"ping","Status":"passing"},{"CheckID":"up","Status":"warning","ServiceID":"db-1","Definition":{"TCP":"10.0.0.9:5432","Interval":"10s"}}]}`)
-	from.consul("PUT", "agent/service/register", `{"ID":"web-1","Name":"web","Port":80,"Check":{"TTL":"1h","Status":"passing"}}`)
+	from.consul("PUT", "agent/service/register",
+		`{"ID":"web-1","Name":"web","Port":80,"Check":{"TTL":"1h","Status":"passing"}}`)
 	copying("registered 2 service instances, 0 are unchanged\nregistered 1 node, 0 are unchanged\n")
 	require.Contains(t, same("health/service/db"), `"rack":"7"`)
 	require.Contains(t, to.consul("GET", "health/service/web?passing", ""), `"ID":"web-1"`)

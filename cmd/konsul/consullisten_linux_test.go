@@ -57,7 +57,8 @@ func TestAHostAgentBesideAServer(t *testing.T) {
 	t.Parallel()
 	_, port, err := net.SplitHostPort(testkit.Addr(t))
 	require.NoError(t, err)
-	server := start(t, nil, "--host=127.0.85.1", "--port="+port, "--node-name=k1-server", "--dns-domain=Corp.Test", "--data-dir="+t.TempDir())
+	server := start(t, nil, "--host=127.0.85.1", "--port="+port, "--node-name=k1-server", "--dns-domain=Corp.Test",
+		"--data-dir="+t.TempDir())
 	dir := t.TempDir()
 	define := func(text string) { require.NoError(t, os.WriteFile(filepath.Join(dir, "a.hcl"), []byte(text), 0o600)) }
 	define(`service { name = "web" } watches = [] recursors = [] ports { https = 8501 }`)
@@ -65,15 +66,19 @@ func TestAHostAgentBesideAServer(t *testing.T) {
 	data := t.TempDir()
 	dnsAddrs := []string{testkit.Addr(t), testkit.Addr(t)}
 	agent, addrs := startHostAgent(t,
-		"--servers", server.url, "--node-name", "k1", "--advertise-addr", "192.0.2.1", "--config-dir", dir, "--data-dir", data,
+		"--servers", server.url, "--node-name", "k1", "--advertise-addr", "192.0.2.1", "--config-dir", dir,
+		"--data-dir", data,
 		"--http-addr", "127.0.85.2:"+port+",127.0.85.3:"+port, "--http-addr", missing,
-		"--dns-addr", strings.Join(dnsAddrs, ","), "--dns-addr", missing, "--dns-recursors", startRecursor(t, "192.0.2.9"))
+		"--dns-addr", strings.Join(dnsAddrs, ","), "--dns-addr", missing,
+		"--dns-recursors", startRecursor(t, "192.0.2.9"))
 	for _, line := range []string{"`consul watch`", "ports.https: use --https-addr", "no interface of this host"} {
 		agent.logs(line)
 	}
 	assert.NotContains(t, agent.stderr.String(), "use --dns-recursors", "the flag is set")
 	for _, addr := range dnsAddrs {
-		testkit.Until(t, "web in DNS", func() bool { return strings.Contains(lookUp(t, addr, "web.service.corp.test."), "192.0.2.1") })
+		testkit.Until(t, "web in DNS", func() bool {
+			return strings.Contains(lookUp(t, addr, "web.service.corp.test."), "192.0.2.1")
+		})
 	}
 	assert.Contains(t, agent.body("/v1/catalog/service/web"), `"Node":"k1"`)
 
@@ -102,10 +107,18 @@ func TestAHostAgentWithHTTPS(t *testing.T) {
 	server := start(t, nil, "--node-name=server", "--data-dir="+t.TempDir())
 	ca, next := certstest.New(t), certstest.New(t)
 	cert, user := ca.Node("localhost"), ca.User("program", time.Hour)
-	agent, addrs := startHostAgent(t, "--servers", server.url, "--node-name", "a", "--dns-addr=", "--http-addr", "127.0.0.1:0",
-		"--https-addr", "127.0.0.1:0", "--tls-cert-file", cert.Cert, "--tls-key-file", cert.Key, "--tls-client-ca-file", ca.File)
+	agent, addrs := startHostAgent(t, "--servers", server.url, "--node-name", "a", "--dns-addr=",
+		"--http-addr", "127.0.0.1:0",
+		"--https-addr", "127.0.0.1:0", "--tls-cert-file", cert.Cert, "--tls-key-file", cert.Key,
+		"--tls-client-ca-file", ca.File)
 	get := func(trusted *certstest.Authority, shown ...certstest.Files) error {
-		c := &http.Client{Transport: &http.Transport{TLSClientConfig: trusted.Trust(shown...), ForceAttemptHTTP2: true, DisableKeepAlives: true}}
+		c := &http.Client{
+			Transport: &http.Transport{
+				TLSClientConfig:   trusted.Trust(shown...),
+				ForceAttemptHTTP2: true,
+				DisableKeepAlives: true,
+			},
+		}
 		resp, err := c.Get("https://" + addrs[1] + "/v1/status/leader")
 		if err != nil {
 			return err
@@ -132,7 +145,8 @@ func TestAHostAgentWithHTTPS(t *testing.T) {
 func TestHostLeaveCommand(t *testing.T) {
 	t.Parallel()
 	server := start(t, nil, "--node-name=server", "--data-dir="+t.TempDir())
-	agent, _ := startHostAgent(t, "--servers", server.url, "--node-name", "a", "--dns-addr=", "--http-addr", "127.0.0.1:0")
+	agent, _ := startHostAgent(t, "--servers", server.url, "--node-name", "a", "--dns-addr=",
+		"--http-addr", "127.0.0.1:0")
 	agent.logs("the host is in the catalog")
 	code, _, _ := command(t, nil, "host", "leave", "--http-addr", agent.url+","+server.url)
 	assert.Equal(t, exitUsage, code)
@@ -149,7 +163,8 @@ func TestAHostAgentThatCannotWriteLeavesWithSuccess(t *testing.T) {
 	t.Parallel()
 	server := start(t, nil, "--node-name=server", "--data-dir="+t.TempDir())
 	data := t.TempDir()
-	agent, _ := startHostAgent(t, "--servers", server.url, "--node-name", "a", "--dns-addr=", "--http-addr", "127.0.0.1:0",
+	agent, _ := startHostAgent(t, "--servers", server.url, "--node-name", "a", "--dns-addr=",
+		"--http-addr", "127.0.0.1:0",
 		"--data-dir", data, "--leave-on-stop")
 	require.NoError(t, os.Rename(data, data+".gone"))
 	agent.stop()
@@ -207,7 +222,8 @@ func TestAHostAgentFollowsAndReportsItsCertificates(t *testing.T) {
 	cert, user := old.Node("localhost"), old.User("app", time.Hour)
 	agent, _ := startHostAgent(t, "--servers", server.url, "--node-name=app", "--dns-addr=", "--http-addr=127.0.0.1:0",
 		"--cacert", old.File, "--client-cert", user.Cert, "--client-key", user.Key,
-		"--https-addr=127.0.0.1:0", "--tls-cert-file", cert.Cert, "--tls-key-file", cert.Key, "--tls-client-ca-file", certstest.New(t).File)
+		"--https-addr=127.0.0.1:0", "--tls-cert-file", cert.Cert, "--tls-key-file", cert.Key,
+		"--tls-client-ca-file", certstest.New(t).File)
 	agent.logs(`"CN=app" in --client-cert expires`)
 	agent.logs("not trusted")
 

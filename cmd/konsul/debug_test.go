@@ -59,20 +59,29 @@ func TestDebugAndLogLevel(t *testing.T) {
 	ports := []string{testkit.Port(t), testkit.Port(t), testkit.Port(t)}
 	var nodes []*testNode
 	for i, port := range ports {
-		n, started := launch(t, nil, "--acl-enabled", "--acl-bootstrap-token-file="+tokenFile, "--tls-cluster-key-file="+tempFile(t, clusterKey),
-			"--persistence-encryption-key-file="+tempFile(t, masterKey), "--bootstrap-expect=3", "--join=127.0.0.1:"+strings.Join(ports, ",127.0.0.1:"),
+		n, started := launch(t, nil, "--acl-enabled", "--acl-bootstrap-token-file="+tokenFile,
+			"--tls-cluster-key-file="+tempFile(t, clusterKey),
+			"--persistence-encryption-key-file="+tempFile(t, masterKey), "--bootstrap-expect=3",
+			"--join=127.0.0.1:"+strings.Join(ports, ",127.0.0.1:"),
 			fmt.Sprint("--node-id=n", i), "--port="+port, "--data-dir="+t.TempDir())
 		n.url = "http://" + n.address(started)
 		nodes = append(nodes, n)
 	}
 	for _, n := range nodes {
-		for path, body := range map[string]string{"/kv/" + key: value, "/services/" + name: fmt.Sprintf(`{"address":"h","port":1,"meta":{"a":%q}}`, value)} {
-			testkit.Until(t, "a write", func() bool { status, _ := n.send("PUT", path, token, body); return status == http.StatusOK })
+		for path, body := range map[string]string{
+			"/kv/" + key:        value,
+			"/services/" + name: fmt.Sprintf(`{"address":"h","port":1,"meta":{"a":%q}}`, value),
+		} {
+			testkit.Until(t, "a write", func() bool {
+				status, _ := n.send("PUT", path, token, body)
+				return status == http.StatusOK
+			})
 		}
 	}
 	konsul := func(want int, args ...string) string {
 		t.Helper()
-		code, stdout, stderr := command(t, nil, append(args, "--http-addr", nodes[0].url, "--token-file", tokenFile, "--timeout=1m")...)
+		code, stdout, stderr := command(t, nil,
+			append(args, "--http-addr", nodes[0].url, "--token-file", tokenFile, "--timeout=1m")...)
 		require.Equal(t, want, code, stderr)
 		return stdout + stderr
 	}
@@ -95,14 +104,21 @@ func TestDebugAndLogLevel(t *testing.T) {
 	files := unpack(t, packed)
 	for _, id := range []string{"n0", "n1", "n2"} {
 		for file, text := range map[string]string{
-			"status.json": `"node_id": "` + id, "health.json": `"node_id": "` + id, "config.yaml": `node_id: "` + id,
-			"metrics-before.txt": "konsul_raft_", "metrics-after.txt": "konsul_raft_", "goroutine.pprof": "raftstore", "heap.pprof": "inuse_space",
+			"status.json":        `"node_id": "` + id,
+			"health.json":        `"node_id": "` + id,
+			"config.yaml":        `node_id: "` + id,
+			"metrics-before.txt": "konsul_raft_",
+			"metrics-after.txt":  "konsul_raft_",
+			"goroutine.pprof":    "raftstore",
+			"heap.pprof":         "inuse_space",
 		} {
-			require.True(t, strings.Contains(files["node-"+id+"/"+file], text), "%s of %s; %s", file, id, files["errors.txt"])
+			require.True(t, strings.Contains(files["node-"+id+"/"+file], text), "%s of %s; %s",
+				file, id, files["errors.txt"])
 		}
 	}
 	for line := range strings.Lines(files["errors.txt"]) {
-		require.Contains(t, line, "cpu profiling already in use", "the nodes share this process, and nothing else fails")
+		require.Contains(t, line, "cpu profiling already in use",
+			"the nodes share this process, and nothing else fails")
 	}
 	require.Contains(t, konsul(1, "debug", path), "exists")
 
@@ -115,7 +131,8 @@ func TestDebugAndLogLevel(t *testing.T) {
 	})
 	require.Contains(t, konsul(1, "cluster", "log-level", "debug"), "n0: debug\n")
 	nodes[0].logs("[DEBUG] konsul.raftstore")
-	code, stdout, stderr := command(t, nil, "debug", "-", "--seconds=1", "--trace", "--http-addr", nodes[0].url, "--token-file", tokenFile, "--timeout=1m")
+	code, stdout, stderr := command(t, nil, "debug", "-", "--seconds=1", "--trace", "--http-addr", nodes[0].url,
+		"--token-file", tokenFile, "--timeout=1m")
 	require.Zero(t, code, stderr)
 	require.Contains(t, stderr, "incomplete")
 	alone := unpack(t, []byte(stdout))
@@ -132,7 +149,9 @@ func TestDebugAndLogLevel(t *testing.T) {
 	for _, archive := range []map[string]string{files, alone} {
 		for file, data := range archive {
 			for i, s := range secrets {
-				for _, form := range []string{s, hex.EncodeToString([]byte(s)), base64.StdEncoding.EncodeToString([]byte(s))} {
+				for _, form := range []string{
+					s, hex.EncodeToString([]byte(s)), base64.StdEncoding.EncodeToString([]byte(s)),
+				} {
 					require.False(t, strings.Contains(data, form[:16]), "%s has secret %d", file, i)
 				}
 			}

@@ -14,7 +14,8 @@ import (
 // An alert for a metric that does not exist never fires. The test is serial, because the
 // newest node in a process gets the metrics of the Raft library.
 func TestDashboardsAndAlertsUseMetricsThatExist(t *testing.T) {
-	n := start(t, quickElection, "--data-dir="+t.TempDir(), "--persistence-backup-dir="+t.TempDir(), "--backup-schedule=24h", "--audit-file="+t.TempDir()+"/audit.log")
+	n := start(t, quickElection, "--data-dir="+t.TempDir(), "--persistence-backup-dir="+t.TempDir(),
+		"--backup-schedule=24h", "--audit-file="+t.TempDir()+"/audit.log")
 	defer n.stop()
 	n.put("a", "b")
 	resp, err := n.http.Get(n.url + "/metrics")
@@ -79,7 +80,9 @@ func TestTheUnitRestartsAfterACrash(t *testing.T) {
 // The unit makes the other directories read-only, so a page that lets the reader choose one must
 // say how to allow it.
 func TestPagesAboutDirectoriesNameReadWritePaths(t *testing.T) {
-	for _, page := range []string{"guides/install.md", "guides/backups.md", "guides/audit-log.md", "reference/configuration.md"} {
+	for _, page := range []string{
+		"guides/install.md", "guides/backups.md", "guides/audit-log.md", "reference/configuration.md",
+	} {
 		text, err := os.ReadFile("../../docs/" + page)
 		require.NoError(t, err)
 		require.Contains(t, string(text), "ReadWritePaths", page)
@@ -102,7 +105,8 @@ func TestConsoleLinksOfComposeUsePublishedPorts(t *testing.T) {
 	require.NoError(t, err)
 	links := regexp.MustCompile(`KONSUL_HTTP_CONSOLE_LINKS: (\S+)`).FindStringSubmatch(string(text))
 	require.NotNil(t, links)
-	nodes := regexp.MustCompile(`(?s)NODE_ID: (\w+).*?ports: \["([\d.:]+):8500"`).FindAllStringSubmatch(string(text), -1)
+	nodes := regexp.MustCompile(`(?s)NODE_ID: (\w+).*?ports: \["([\d.:]+):8500"`).FindAllStringSubmatch(string(text),
+		-1)
 	require.Len(t, nodes, 4)
 	for _, node := range nodes {
 		require.Contains(t, strings.Split(links[1], ","), node[1]+"=http://"+node[2])

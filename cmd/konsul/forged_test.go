@@ -42,13 +42,18 @@ func TestForgedBackupsAreRefusedEverywhere(t *testing.T) {
 			"POST /restore": func() (int, string) {
 				return n.ask(http.MethodPost, "/restore", strings.NewReader(`{"path":"forged.snap"}`))
 			},
-			"PUT /snapshot": func() (int, string) { return n.ask(http.MethodPut, "/snapshot", bytes.NewReader(forged)) },
+			"PUT /snapshot": func() (int, string) {
+				return n.ask(http.MethodPut, "/snapshot", bytes.NewReader(forged))
+			},
 		} {
 			code, text := ask()
 			require.Equal(t, http.StatusBadRequest, code, "%s, %s: %s", way, forgery.Name, text)
 			require.Contains(t, text, "backup_corrupt", "%s, %s", way, forgery.Name)
 		}
-		for _, args := range [][]string{{"inspect", dir + "/backups/forged.snap"}, {"restore", dir + "/backups/forged.snap", "--data-dir", dir + "/new"}} {
+		for _, args := range [][]string{
+			{"inspect", dir + "/backups/forged.snap"},
+			{"restore", dir + "/backups/forged.snap", "--data-dir", dir + "/new"},
+		} {
 			code, out, errs := command(t, nil, append([]string{"backup"}, args...)...)
 			require.Equal(t, 1, code, "%s, %s: %s", args[0], forgery.Name, out)
 			require.Contains(t, errs, "snapshot is corrupt", "%s, %s", args[0], forgery.Name)

@@ -129,7 +129,8 @@ func TestABackupOfAnotherFormatIsRefusedUnchanged(t *testing.T) {
 		require.NoError(t, errors.Join(err, w.Close()))
 		return file.String()
 	}
-	n := start(t, []string{"KONSUL_ENCRYPTION_KEY_FILE=" + key}, "--data-dir="+t.TempDir(), "--persistence-backup-dir="+backups)
+	n := start(t, []string{"KONSUL_ENCRYPTION_KEY_FILE=" + key}, "--data-dir="+t.TempDir(),
+		"--persistence-backup-dir="+backups)
 	n.put("mine", "stays")
 	for _, format := range []uint32{1, 2, 3, 4, logformat.Newest + 1} {
 		code, message := `"backup_too_old"`, exportAndImport

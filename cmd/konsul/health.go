@@ -47,7 +47,10 @@ func healthCommand() *cobra.Command {
 			}
 			list := node.Addr
 			if strings.Contains(list, ",") {
-				return &cli.ExitError{Code: exitUsage, Err: fmt.Errorf("health checks one node, but %s are several: choose one with --http-addr", list)}
+				return &cli.ExitError{
+					Code: exitUsage,
+					Err:  fmt.Errorf("health checks one node, but %s are several: choose one with --http-addr", list),
+				}
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 			defer cancel()

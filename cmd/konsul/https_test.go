@@ -23,7 +23,9 @@ import (
 )
 
 // startSecure runs a node with HTTPS. The returned client uses trust.
-func startSecure(t *testing.T, dir string, files certstest.Files, trust *tls.Config, args ...string) (*testNode, *client.Client) {
+func startSecure(
+	t *testing.T, dir string, files certstest.Files, trust *tls.Config, args ...string,
+) (*testNode, *client.Client) {
 	t.Helper()
 	n, started := launch(t, quickElection, append([]string{"--data-dir=" + dir,
 		"--tls-cert-file=" + files.Cert, "--tls-key-file=" + files.Key}, args...)...)
@@ -42,7 +44,8 @@ func TestClientCertificates(t *testing.T) {
 	node := ca.Node("node")
 	user, expired, untrusted := ca.User("user", time.Hour), ca.User("expired", -time.Minute), other.User("untrusted", time.Hour)
 	for _, auth := range []string{"require", "optional"} {
-		n, _ := startSecure(t, t.TempDir(), node, ca.Trust(user), "--tls-client-ca-file="+ca.File, "--tls-client-auth="+auth)
+		n, _ := startSecure(t, t.TempDir(), node, ca.Trust(user), "--tls-client-ca-file="+ca.File,
+			"--tls-client-auth="+auth)
 		for name, c := range map[string]struct {
 			shown []certstest.Files
 			want  bool
@@ -52,7 +55,11 @@ func TestClientCertificates(t *testing.T) {
 			"expired":          {[]certstest.Files{expired}, false},
 			"of another one":   {[]certstest.Files{untrusted}, false},
 		} {
-			one, err := client.New(client.Config{Addresses: []string{n.url}, TLS: ca.Trust(c.shown...), RetryTimeout: -1})
+			one, err := client.New(client.Config{
+				Addresses:    []string{n.url},
+				TLS:          ca.Trust(c.shown...),
+				RetryTimeout: -1,
+			})
 			require.NoError(t, err)
 			_, err = one.Put(t.Context(), "a", []byte("x"))
 			require.Equal(t, c.want, err == nil, "%s, certificate %s: %v", auth, name, err)
@@ -104,7 +111,9 @@ func TestReloadOfCertificates(t *testing.T) {
 	require.NoError(t, os.WriteFile(files.Cert, []byte("no certificate"), 0o600))
 	n.signals <- syscall.SIGHUP
 	health := func() string {
-		resp, err := (&http.Client{Transport: &http.Transport{TLSClientConfig: ca.Trust(), DisableKeepAlives: true}}).Get(n.url + "/health")
+		resp, err := (&http.Client{
+			Transport: &http.Transport{TLSClientConfig: ca.Trust(), DisableKeepAlives: true},
+		}).Get(n.url + "/health")
 		require.NoError(t, err)
 		defer resp.Body.Close()
 		var report struct{ Status, Reason string }
@@ -145,9 +154,13 @@ func TestAClusterOverHTTPS(t *testing.T) {
 	var nodes []*testNode
 	add := func(i int, args ...string) {
 		files := ca.Node(fmt.Sprint("node", i))
-		n, _ := launch(t, []string{"KONSUL_CACERT=/nonexistent", "KONSUL_CLIENT_CERT=/nonexistent", "KONSUL_TLS_SERVER_NAME=x"}, append([]string{
-			"--port=" + ports[i], "--data-dir=" + t.TempDir(), "--persistence-backup-dir=" + t.TempDir(), "--node-id=" + fmt.Sprint("n", i),
-			"--tls-cert-file=" + files.Cert, "--tls-key-file=" + files.Key, "--tls-client-ca-file=" + ca.File, "--join=" + strings.Join(join[:3], ",")}, args...)...)
+		n, _ := launch(t,
+			[]string{"KONSUL_CACERT=/nonexistent", "KONSUL_CLIENT_CERT=/nonexistent", "KONSUL_TLS_SERVER_NAME=x"},
+			append([]string{
+				"--port=" + ports[i], "--data-dir=" + t.TempDir(), "--persistence-backup-dir=" + t.TempDir(),
+				"--node-id=" + fmt.Sprint("n", i),
+				"--tls-cert-file=" + files.Cert, "--tls-key-file=" + files.Key, "--tls-client-ca-file=" + ca.File,
+				"--join=" + strings.Join(join[:3], ",")}, args...)...)
 		nodes = append(nodes, n)
 	}
 	for i := range 3 {
@@ -197,13 +210,22 @@ func TestErrorsOfHTTPSSayWhatToDo(t *testing.T) {
 		args []string
 		want string
 	}{
-		"http to https":     {[]string{"--http-addr=" + addr}, "use the address https://" + addr},
-		"https to http":     {[]string{"--http-addr=" + strings.TrimPrefix(plain.url, "http://"), "--cacert=" + ca.File}, "use the address " + plain.url},
+		"http to https": {[]string{"--http-addr=" + addr}, "use the address https://" + addr},
+		"https to http": {
+			[]string{"--http-addr=" + strings.TrimPrefix(plain.url, "http://"), "--cacert=" + ca.File},
+			"use the address " + plain.url,
+		},
 		"no authority":      {[]string{"--http-addr=" + n.url}, "--cacert or KONSUL_CACERT"},
 		"another authority": {[]string{"--http-addr=" + n.url, "--cacert=" + other.File}, "--cacert or KONSUL_CACERT"},
-		"wrong name":        {[]string{"--http-addr=" + n.url, "--cacert=" + ca.File, "--tls-server-name=node9"}, "--tls-server-name"},
-		"half a pair":       {[]string{"--http-addr=" + n.url, "--client-cert=" + ca.File}, "must be used together"},
-		"no such file":      {[]string{"--http-addr=" + n.url, "--cacert=/nonexistent.pem"}, "--cacert: open /nonexistent.pem"},
+		"wrong name": {
+			[]string{"--http-addr=" + n.url, "--cacert=" + ca.File, "--tls-server-name=node9"},
+			"--tls-server-name",
+		},
+		"half a pair": {[]string{"--http-addr=" + n.url, "--client-cert=" + ca.File}, "must be used together"},
+		"no such file": {
+			[]string{"--http-addr=" + n.url, "--cacert=/nonexistent.pem"},
+			"--cacert: open /nonexistent.pem",
+		},
 	} {
 		code, _, stderr := command(t, nil, append([]string{"kv", "put", "a", "x"}, c.args...)...)
 		require.NotEqual(t, 0, code, name)

@@ -31,7 +31,11 @@ func TestApplyOfOurOwnExportChangesNothing(t *testing.T) {
 func TestApplyRefusesFilesThatDoNotParse(t *testing.T) {
 	t.Setenv("KONSUL_HTTP_ADDR", servertest.New(t).Addr())
 	dir := t.TempDir()
-	for name, text := range map[string]string{"a.json": "{\n,", "b.yml": "a: 1\n\nb: ]", "good.yaml": "a: !b c\n---\na: d"} {
+	for name, text := range map[string]string{
+		"a.json":    "{\n,",
+		"b.yml":     "a: 1\n\nb: ]",
+		"good.yaml": "a: !b c\n---\na: d",
+	} {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
 	apply := "kv apply --prefix app " + dir
@@ -87,7 +91,8 @@ func TestApplyDiffAndUndo(t *testing.T) {
 	start := entry.Time.Format(time.RFC3339Nano)
 
 	const source = `{a: "\e[2J", b: "x\nsecret\n", c: !!binary /w==}`
-	const shown = "updated app/a\n  -1\n  +\\x1b[2J\nupdated app/b\n  @@ -1,2 +1,2 @@\n   x\n  -y\n  +secret\ncreated app/c\n  binary value: 0 -> 1 bytes\n"
+	const shown = "updated app/a\n  -1\n  +\\x1b[2J\nupdated app/b\n  @@ -1,2 +1,2 @@\n   x\n  -y\n  +secret\n" +
+		"created app/c\n  binary value: 0 -> 1 bytes\n"
 	require.Contains(t, kv(4, source, apply+"--dry-run"), "stay without --prune: app/gone")
 	require.NotContains(t, kv(4, source, apply+"--dry-run --keys-only"), "secret")
 	require.NotContains(t, kv(4, source, apply+"--dry-run --keys-only --json"), "secret")
@@ -96,7 +101,8 @@ func TestApplyDiffAndUndo(t *testing.T) {
 	require.Contains(t, applied, shown+"deleted app/gone\n  -1\n1 key created, 2 updated, 1 deleted")
 	kv(0, source, apply+"--prune --dry-run")
 	require.NotContains(t, kv(0, source, apply), "undo")
-	require.Regexp(t, `deleted app/gone  index \d+  \S+\.\d{6}Z\n  -1\n4 keys differ`, kv(0, "", "diff app --from "+start))
+	require.Regexp(t, `deleted app/gone  index \d+  \S+\.\d{6}Z\n  -1\n4 keys differ`,
+		kv(0, "", "diff app --from "+start))
 	require.NotContains(t, kv(0, "", "diff --keys-only --json --from "+start), "secret")
 
 	kv(0, "", "put app/later 1")

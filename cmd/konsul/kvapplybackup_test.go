@@ -51,7 +51,8 @@ func TestApplyBringsBackAPrefixFromABackup(t *testing.T) {
 	const apply = "kv apply --prefix app a.snap --token-file alice.token "
 	require.NotContains(t, exits(t, apply+"--dry-run", 4, "stay without --prune: app/new"), "secret")
 	require.NotContains(t, exits(t, apply+"--dry-run --json", 4, "app/bad.json"), "secret")
-	require.Regexp(t, `(?s)\+\{secret.*flags: 7 -> 0.*expires: no -> yes`, exits(t, apply+"--dry-run --show-stored", 4, "found index"))
+	require.Regexp(t, `(?s)\+\{secret.*flags: 7 -> 0.*expires: no -> yes`,
+		exits(t, apply+"--dry-run --show-stored", 4, "found index"))
 	exits(t, apply+"--token-file reader.token", 1, "write")
 	applied := exits(t, apply+"--prune -m repair", 0, "2 keys created, 1 updated, 1 deleted")
 	binary := get("app/\xff")
@@ -76,7 +77,10 @@ func TestApplyOfABackupBringsBackNoLocks(t *testing.T) {
 	t.Setenv("KONSUL_HTTP_ADDR", node.Addr())
 	c := node.Client()
 	var sessions []string
-	for key, behavior := range map[string]client.Behavior{"app/data": client.ReleaseKeys, "app/live/1": client.DeleteKeys} {
+	for key, behavior := range map[string]client.Behavior{
+		"app/data":   client.ReleaseKeys,
+		"app/live/1": client.DeleteKeys,
+	} {
 		session, err := c.CreateSession(t.Context(), client.SessionSpec{Behavior: behavior})
 		require.NoError(t, err)
 		_, err = c.Acquire(t.Context(), key, []byte("held"), session.ID)
@@ -146,7 +150,10 @@ func TestApplyReadsBackupsAsARestoreDoes(t *testing.T) {
 	require.NoError(t, bucket.Put(t.Context(), "next.snap", strings.NewReader(increment)))
 
 	const apply = "kv apply --prefix app --prune "
-	for _, source := range []string{"dir/full.snap dir/next.snap --config node.yaml", "--backup dir --key-file key", "s3://backups/konsul --key-file key"} {
+	for _, source := range []string{
+		"dir/full.snap dir/next.snap --config node.yaml", "--backup dir --key-file key",
+		"s3://backups/konsul --key-file key",
+	} {
 		exits(t, apply+source+" --dry-run", 4, "created app/a\ncreated app/b\ndeleted app/new/k\n")
 	}
 	exitsWithInput(t, full, apply+"--backup - --key-file key --dry-run", 4, "created app/a\ncreated app/gone\n")

@@ -25,7 +25,8 @@ func TestAPipelinesPreviewShowsOnlyChangedLinesOfTheSource(t *testing.T) {
 	source := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(source, "file"), []byte(lines.String()), 0o600))
 	preview := func(flag string) string {
-		code, out, errs := command(t, nil, "kv", "apply", "--prefix=app", "--prune", "--dry-run", source, flag, "--http-addr="+n.url)
+		code, out, errs := command(t, nil, "kv", "apply", "--prefix=app", "--prune", "--dry-run", source, flag,
+			"--http-addr="+n.url)
 		require.Equal(t, 4, code, errs)
 		require.NotContains(t, out+errs, "password")
 		return out

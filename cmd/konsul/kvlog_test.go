@@ -17,7 +17,8 @@ func TestKVLog(t *testing.T) {
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	admin, _ := l.Token(t, `{"acl":"write"}`, 0)
 	reader, _ := l.Token(t, `{"keys":{"":"read"}}`, 0)
-	token := s.Post("/acl/tokens", `{"id":"ci","name":"pipeline","policies":["management"]}`, "X-Konsul-Token", admin).Want(201)
+	token := s.Post("/acl/tokens", `{"id":"ci","name":"pipeline","policies":["management"]}`, "X-Konsul-Token",
+		admin).Want(201)
 	t.Setenv("KONSUL_HTTP_ADDR", s.URL)
 	t.Setenv("KONSUL_TOKEN", token.String("secret"))
 	exits(t, "kv log", 0, "no changes found")
@@ -58,7 +59,9 @@ func setAll(s *apitest.Server, value string, keys ...string) uint64 {
 
 func TestAPlainLogShowsAChangeAmongBackgroundWrites(t *testing.T) {
 	for name, write := range map[string]func(s *apitest.Server, i int){
-		"TTL":           func(s *apitest.Server, i int) { s.Put(fmt.Sprint("/kv/app/alive", i, "?ttl=1h"), "").Want(200) },
+		"TTL": func(s *apitest.Server, i int) {
+			s.Put(fmt.Sprint("/kv/app/alive", i, "?ttl=1h"), "").Want(200)
+		},
 		"counter":       func(s *apitest.Server, _ int) { s.Post("/add?delta=1&key=app/count", "").Want(200) },
 		"one key":       func(s *apitest.Server, _ int) { setAll(s, rand.Text(), "app/shard1") },
 		"numbered keys": func(s *apitest.Server, i int) { setAll(s, rand.Text(), fmt.Sprint("app/shard", i%50)) },
@@ -68,7 +71,9 @@ func TestAPlainLogShowsAChangeAmongBackgroundWrites(t *testing.T) {
 			setAll(s, rand.Text(), "app/a"+strings.Repeat("x", i%23), "app/b"+strings.Repeat("x", i%29))
 		},
 		"new numbers": func(s *apitest.Server, i int) { setAll(s, rand.Text(), fmt.Sprint("app/shard", 100+i)) },
-		"new ids":     func(s *apitest.Server, i int) { setAll(s, rand.Text(), fmt.Sprintf("jobs/%08x-%04x", i*1000003, i)) },
+		"new ids": func(s *apitest.Server, i int) {
+			setAll(s, rand.Text(), fmt.Sprintf("jobs/%08x-%04x", i*1000003, i))
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, _ := apitest.StartLocal(t)

@@ -66,7 +66,9 @@ func (p *pullTest) useReader() string {
 }
 
 func (p *pullTest) args(command string, flags ...string) []string {
-	args := []string{"kv", command, "--prefix=app", p.dir, "--http-addr=" + p.node.Addr(), "--token-file=" + p.tokenFile}
+	args := []string{
+		"kv", command, "--prefix=app", p.dir, "--http-addr=" + p.node.Addr(), "--token-file=" + p.tokenFile,
+	}
 	return append(args, flags...)
 }
 
@@ -168,7 +170,8 @@ func TestPullNamesTheKeysThatCannotBeFilesAndWritesTheOthers(t *testing.T) {
 	}
 	out := p.kv("pull", 1, "--prune")
 	require.Equal(t, len(bad), strings.Count(out, "cannot be a file"), out)
-	require.Contains(t, out, `konsul: kv pull: the key "app/../outside" cannot be a file: a part of it starts with a dot`)
+	require.Contains(t, out,
+		`konsul: kv pull: the key "app/../outside" cannot be a file: a part of it starts with a dot`)
 	require.Contains(t, out, `"app/.\x1b[2J\nforged"`)
 	require.Equal(t, good, p.files())
 	beside, err := os.ReadDir(filepath.Dir(p.dir))

@@ -166,7 +166,8 @@ func TestPullWatchShowsWholeFilesAndItsCommandWholeStates(t *testing.T) {
 	p := newPullTest(t)
 	t.Setenv("COPY", p.dir)
 	const size, rounds = 64 << 10, 40
-	output, stop := p.watch("--prune", `--exec=cd "$COPY"; echo "state $(ls | wc -l | xargs) $(cut -c1-3 * | sort -u | xargs)."`)
+	output, stop := p.watch("--prune",
+		`--exec=cd "$COPY"; echo "state $(ls | wc -l | xargs) $(cut -c1-3 * | sort -u | xargs)."`)
 	var reader sync.WaitGroup
 	ctx, cancel := context.WithCancel(t.Context())
 	defer reader.Wait()

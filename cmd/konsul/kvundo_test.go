@@ -50,7 +50,8 @@ func TestAnUndoKeepsAndNamesTheLaterWritesOfAColleague(t *testing.T) {
 	m.apply("{pool: 10, user: a}")
 	_, bad := m.apply("{pool: 0, user: b}")
 	m.kv("bob", 0, "put db/pool_max 50")
-	require.Regexp(t, `by pipeline \(unverified\): release\n.*\n  revert  db/pool\n  revert  db/user\n$`, m.kv("alice", 0, "undo --dry-run "+bad))
+	require.Regexp(t, `by pipeline \(unverified\): release\n.*\n  revert  db/pool\n  revert  db/user\n$`,
+		m.kv("alice", 0, "undo --dry-run "+bad))
 
 	m.kv("bob", 0, "put db/pool 5")
 	refusal := m.kv("alice", 1, "undo --timeout 1m "+bad)
@@ -62,7 +63,8 @@ func TestAnUndoKeepsAndNamesTheLaterWritesOfAColleague(t *testing.T) {
 	require.Contains(t, m.kv("alice", 0, "undo --partial "+bad), "nothing more to undo")
 	advice := regexp.MustCompile("`konsul kv (rollback .*)`").FindStringSubmatch(refusal)
 	require.Regexp(t, `revert  db/pool  replaces change \d+ by bob`, m.kv("alice", 0, advice[1]))
-	require.Equal(t, strings.Fields("db/pool 10 db/pool_max 50 db/user a"), strings.Fields(m.kv("alice", 0, "list --values")))
+	require.Equal(t, strings.Fields("db/pool 10 db/pool_max 50 db/user a"),
+		strings.Fields(m.kv("alice", 0, "list --values")))
 	require.Contains(t, m.kv("bob", 0, "undo "+bad), "nothing to undo")
 }
 

@@ -62,7 +62,12 @@ func (l localNode) Restore(ctx context.Context, to cli.RestoreTarget, src snapsh
 		return cli.RestoredDir{}, datadir.ExplainPermission(to.DataDir, err)
 	}
 	nodeID, err := datadir.NodeIDOf(to.DataDir)
-	return cli.RestoredDir{ClusterID: id, NodeID: nodeID, Encrypted: to.Keys != nil, Access: describeAccess(cfg, to.DataDir, counted)}, err
+	return cli.RestoredDir{
+		ClusterID: id,
+		NodeID:    nodeID,
+		Encrypted: to.Keys != nil,
+		Access:    describeAccess(cfg, to.DataDir, counted),
+	}, err
 }
 
 // describeAccess says which tokens a node with cfg accepts on a restored directory. A restore does
@@ -73,11 +78,13 @@ func describeAccess(cfg *config.Result, dir string, acl *backup.ACLCounter) stri
 	switch {
 	case acl.Tokens > 0 && cfg.ACL.Enabled:
 		return restored + "Only these tokens are valid; acl.bootstrap_token_file adds none.\n" +
-			"If you have no management token among them, run `konsul acl bootstrap --reset --data-dir " + dir + "` before you start the node."
+			"If you have no management token among them, run `konsul acl bootstrap --reset --data-dir " + dir +
+			"` before you start the node."
 	case acl.Tokens > 0:
 		return restored + "Start the node with acl.enabled: without it the node serves every request without a token."
 	case cfg.ACL.Enabled:
-		return "The backup has no tokens. Create the first one with acl.bootstrap_token_file, or with `konsul acl bootstrap` after the start."
+		return "The backup has no tokens. " +
+			"Create the first one with acl.bootstrap_token_file, or with `konsul acl bootstrap` after the start."
 	}
 	return ""
 }

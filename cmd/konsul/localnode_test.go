@@ -21,8 +21,10 @@ func TestBackupCommandsWithTokensAndEncryption(t *testing.T) {
 		return dir + "/" + name
 	}
 	config := "--config=" + write("konsul.yaml", fmt.Sprintf(
-		"{raft: {node_id: n1}, acl: {enabled: true}, tls: {cluster_key_file: %q}, persistence: {backup_dir: %q, encryption: {key_file: %q}}}",
-		write("cluster.key", encryption.NewKeyLine()), write("not-a-directory", "")+"/backups", write("data.key", encryption.NewKeyLine())))
+		"{raft: {node_id: n1}, acl: {enabled: true}, tls: {cluster_key_file: %q}, persistence: {backup_dir: "+
+			"%q, encryption: {key_file: %q}}}",
+		write("cluster.key", encryption.NewKeyLine()), write("not-a-directory", "")+"/backups",
+		write("data.key", encryption.NewKeyLine())))
 	n := start(t, quickElection, config, "--data-dir="+dir+"/old")
 	token := firstToken(t, n)
 	konsul := func(status int, args ...string) string {
@@ -38,8 +40,10 @@ func TestBackupCommandsWithTokensAndEncryption(t *testing.T) {
 	require.Regexp(t, `tokens +1\npolicies +0\nencrypted +no\n`, konsul(0, "backup", "inspect", plain, config))
 	require.Regexp(t, `encrypted +yes\n`, konsul(0, "backup", "inspect", sealed, config))
 	require.Regexp(t, `tokens \(1\) .* not restored.* --with-acl`, konsul(0, "backup", "restore", "--yes", plain))
-	require.Contains(t, konsul(0, "backup", "restore", "--yes", "--with-acl", plain), "tokens (1) and policies (0) replace the cluster's")
-	require.Regexp(t, "not a directory\n$", konsul(1, "backup", "save", "--on-node"), "the outcome of a file error is known")
+	require.Contains(t, konsul(0, "backup", "restore", "--yes", "--with-acl", plain),
+		"tokens (1) and policies (0) replace the cluster's")
+	require.Regexp(t, "not a directory\n$", konsul(1, "backup", "save", "--on-node"),
+		"the outcome of a file error is known")
 	n.stop()
 
 	dryRun := []string{"cluster", "recover", "--dry-run", "--data-dir", dir + "/old"}
@@ -53,7 +57,8 @@ func TestBackupCommandsWithTokensAndEncryption(t *testing.T) {
 	waiting, started := launch(t, nil, config, volume, "--bootstrap-expect=0")
 	waiting.address(started)
 	waiting.stop()
-	require.Regexp(t, "(?s)Node id: n1. Encrypted: yes.*acl bootstrap --reset", konsul(0, "backup", "restore", sealed, volume, config))
+	require.Regexp(t, "(?s)Node id: n1. Encrypted: yes.*acl bootstrap --reset",
+		konsul(0, "backup", "restore", sealed, volume, config))
 	require.Contains(t, konsul(0, "backup", "restore", plain, volume), "Start the node with acl.enabled")
 	require.Regexp(t, "(?s)no history.*checking: .*restoring: ", konsul(0, "backup", "restore", plain, volume))
 	konsul(0, "backup", "restore", plain, volume, config, "--key-file", write("other.key", encryption.NewKeyLine()))

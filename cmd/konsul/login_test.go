@@ -17,7 +17,8 @@ import (
 func TestLoginCommands(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
-	n := start(t, nil, "--data-dir="+t.TempDir(), "--acl-enabled", "--tls-cluster-key-file="+tempFile(t, encryption.NewKeyLine()))
+	n := start(t, nil, "--data-dir="+t.TempDir(), "--acl-enabled",
+		"--tls-cluster-key-file="+tempFile(t, encryption.NewKeyLine()))
 	defer n.stop()
 	konsul := func(line string, wantCode int, want string) string {
 		t.Helper()

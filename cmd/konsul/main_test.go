@@ -35,7 +35,8 @@ func TestMain(m *testing.M) {
 // quickElection shortens the start of a node in serial tests. It is too short for a node with
 // peers.
 var quickElection = []string{
-	"KONSUL_RAFT_HEARTBEAT_TIMEOUT=100ms", "KONSUL_RAFT_ELECTION_TIMEOUT=100ms", "KONSUL_RAFT_LEADER_LEASE_TIMEOUT=100ms",
+	"KONSUL_RAFT_HEARTBEAT_TIMEOUT=100ms", "KONSUL_RAFT_ELECTION_TIMEOUT=100ms",
+	"KONSUL_RAFT_LEADER_LEASE_TIMEOUT=100ms",
 }
 
 // testNode is the complete program, running in this process.
@@ -55,7 +56,11 @@ type testNode struct {
 // wait.
 func launch(t *testing.T, env []string, args ...string) (*testNode, <-chan string) {
 	t.Helper()
-	for option, value := range map[string]string{"--port=": "0", "--raft-bind-addr=": testkit.Addr(t), "--dns-addr=": ""} {
+	for option, value := range map[string]string{
+		"--port=":           "0",
+		"--raft-bind-addr=": testkit.Addr(t),
+		"--dns-addr=":       "",
+	} {
 		if !slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, option) }) {
 			args = append([]string{option + value}, args...)
 		}
@@ -171,7 +176,8 @@ func (n *testNode) stop() {
 func command(t *testing.T, env []string, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	var out, errs bytes.Buffer
-	code = run(t.Context(), args, program{stdin: strings.NewReader(""), stdout: &out, stderr: &errs, env: env}, func() {})
+	code = run(t.Context(), args,
+		program{stdin: strings.NewReader(""), stdout: &out, stderr: &errs, env: env}, func() {})
 	return code, out.String(), errs.String()
 }
 
@@ -214,24 +220,50 @@ func TestWrongUsageExitsWith2(t *testing.T) {
 		args []string
 		want string
 	}{
-		{"unknown command", nil, []string{"agnet"}, "konsul: unknown command \"agnet\", did you mean `konsul agent`? (see konsul --help)\n"},
+		{
+			"unknown command", nil, []string{"agnet"},
+			"konsul: unknown command \"agnet\", did you mean `konsul agent`? (see konsul --help)\n",
+		},
 		{"command of a group", nil, []string{"get", "a"}, "did you mean `konsul kv get`?"},
-		{"flag before an unknown command", nil, []string{"members", "--json"}, `"error":"unknown command \"members\", did you mean ` + "`konsul cluster peers`?"},
+		{
+			"flag before an unknown command", nil, []string{"members", "--json"},
+			`"error":"unknown command \"members\", did you mean ` + "`konsul cluster peers`?",
+		},
 		{"unknown flag", nil, []string{"--prot=1"}, "--prot, did you mean --port?"},
 		{"underscore", nil, []string{"--data_dir=x"}, "did you mean --data-dir?"},
 		{"health of several", nil, []string{"health", "--http-addr", "a:1,b:2"}, "choose one with --http-addr"},
 		{"unknown flag of the agent", nil, []string{"agent", "--prot=1"}, "--prot"},
 		{"argument for the agent", nil, []string{"agent", "now"}, "now"},
 		{"reset of nothing", nil, []string{"cluster", "reset", "--http-addr", "a:1"}, "--data-dir is required"},
-		{"reset that asks nobody", nil, []string{"cluster", "reset", "--data-dir", "/nonexistent", "--http-addr", ", "}, "--http-addr is required"},
-		{"reset with a bad address", nil, []string{"cluster", "reset", "--data-dir", "/nonexistent", "--http-addr", "ftp://a"}, "ftp://a"},
-		{"reset without time", nil, []string{"cluster", "reset", "--data-dir", "/nonexistent", "--http-addr", "a:1", "--timeout", "0"}, "--timeout"},
-		{"skip of no entry", nil, []string{"cluster", "recover", "--data-dir", "/nonexistent", "--skip", "0"}, "above 0"},
-		{"recover that asks", nil, []string{"cluster", "recover", "--data-dir", "/nonexistent", "--http-addr", "a:1"}, "--http-addr does not apply to this command"},
+		{
+			"reset that asks nobody", nil,
+			[]string{"cluster", "reset", "--data-dir", "/nonexistent", "--http-addr", ", "}, "--http-addr is required",
+		},
+		{
+			"reset with a bad address", nil,
+			[]string{"cluster", "reset", "--data-dir", "/nonexistent", "--http-addr", "ftp://a"}, "ftp://a",
+		},
+		{
+			"reset without time", nil,
+			[]string{"cluster", "reset", "--data-dir", "/nonexistent", "--http-addr", "a:1", "--timeout", "0"},
+			"--timeout",
+		},
+		{
+			"skip of no entry", nil,
+			[]string{"cluster", "recover", "--data-dir", "/nonexistent", "--skip", "0"}, "above 0",
+		},
+		{
+			"recover that asks", nil,
+			[]string{"cluster", "recover", "--data-dir", "/nonexistent", "--http-addr", "a:1"},
+			"--http-addr does not apply to this command",
+		},
 		{"bad value", nil, []string{"--port=many"}, "http.port (flag --port)"},
 		{"bad environment", []string{"KONSUL_PROT=1"}, nil, "did you mean KONSUL_PORT?"},
 		{"missing file", nil, []string{"--config=/nonexistent.yaml"}, "/nonexistent.yaml"},
-		{"what the engine refuses", nil, []string{"--persistence-badger-memtable-size=1MB"}, "persistence.badger.memtable_size"},
+		{
+			"what the engine refuses", nil, []string{"--persistence-badger-memtable-size=1MB"},
+			"persistence.badger.memtable_size",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			code, stdout, stderr := command(t, c.env, c.args...)
@@ -244,7 +276,8 @@ func TestWrongUsageExitsWith2(t *testing.T) {
 
 func TestPrintConfigShowsSources(t *testing.T) {
 	for _, agent := range [][]string{nil, {"agent"}} {
-		code, stdout, stderr := command(t, []string{"KONSUL_LOG_LEVEL=warn"}, append(agent, "--port=7777", "--print-config")...)
+		code, stdout, stderr := command(t, []string{"KONSUL_LOG_LEVEL=warn"},
+			append(agent, "--port=7777", "--print-config")...)
 		require.Equal(t, 0, code, stderr)
 		require.Regexp(t, `port: 7777\s+# flag --port`, stdout)
 		require.Regexp(t, `level: "warn"\s+# environment KONSUL_LOG_LEVEL`, stdout)
@@ -337,11 +370,13 @@ func TestPortsInUseNameTheOption(t *testing.T) {
 	port := takenPort(t)
 	n, _ := launch(t, nil, "--data-dir="+t.TempDir(), "--port="+port)
 	require.Equal(t, 1, n.wait())
-	require.Contains(t, n.stderr.String(), fmt.Sprintf("address 127.0.0.1:%s for the API is in use by another process", port))
+	require.Contains(t, n.stderr.String(),
+		fmt.Sprintf("address 127.0.0.1:%s for the API is in use by another process", port))
 	require.Contains(t, n.stderr.String(), "http.port")
 
 	n, _ = launch(t, nil, "--data-dir="+t.TempDir(), "--port=0", "--raft-bind-addr=127.0.0.1:"+port)
 	require.Equal(t, 1, n.wait())
-	require.Contains(t, n.stderr.String(), fmt.Sprintf("address 127.0.0.1:%s for Raft is in use by another process", port))
+	require.Contains(t, n.stderr.String(),
+		fmt.Sprintf("address 127.0.0.1:%s for Raft is in use by another process", port))
 	require.Contains(t, n.stderr.String(), "raft.bind_addr")
 }

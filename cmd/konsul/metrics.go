@@ -19,7 +19,10 @@ func newMetrics() (*prometheus.Registry, error) {
 	// hashicorp/raft reports to the global sink of the package compat. Expiration 0 keeps idle
 	// series, which would otherwise disappear after a minute. The names begin with hashicorp_raft_,
 	// so they differ from ours.
-	sink, err := gometricsprom.NewPrometheusSinkFrom(gometricsprom.PrometheusOpts{Registerer: reg, Name: "hashicorp_raft"})
+	sink, err := gometricsprom.NewPrometheusSinkFrom(gometricsprom.PrometheusOpts{
+		Registerer: reg,
+		Name:       "hashicorp_raft",
+	})
 	if err != nil {
 		return nil, fmt.Errorf("registering Raft's metrics: %w", err)
 	}

@@ -94,7 +94,9 @@ func TestWatchesNoticeANewCluster(t *testing.T) {
 			page, stop := iter.Pull2(c.Keys(ctx, client.ListOptions{PageSize: 1}))
 			defer stop()
 			page()
-			commands := []func(){watchCommand(ctx, t, address, "--key=db/host"), watchCommand(ctx, t, address, "--from=1")}
+			commands := []func(){
+				watchCommand(ctx, t, address, "--key=db/host"), watchCommand(ctx, t, address, "--from=1"),
+			}
 
 			lock, err := c.Lock(ctx, "lock", client.LockOptions{TTL: time.Hour})
 			require.NoError(t, err)
@@ -119,7 +121,8 @@ func watchCommand(ctx context.Context, t *testing.T, address *movingAddress, fla
 	out := &testkit.Log{}
 	ended := make(chan int, 1)
 	go func() {
-		ended <- run(ctx, []string{"kv", "watch", flag, "--http-addr=" + address.URL}, program{stdout: out, stderr: out}, func() {})
+		ended <- run(ctx, []string{"kv", "watch", flag, "--http-addr=" + address.URL},
+			program{stdout: out, stderr: out}, func() {})
 	}()
 	testkit.Until(t, "the first value", func() bool { return strings.Contains(out.String(), "db/host  old") })
 	return func() {
@@ -137,7 +140,8 @@ func TestKeepAliveReplacesTheAddressOfAnEarlierProcess(t *testing.T) {
 	var backup bytes.Buffer
 	err := c.Backups().Download(ctx, &backup, client.BackupOptions{})
 	require.NoError(t, err)
-	kept, err := c.KeepAlive(ctx, client.Service{Name: "web", ID: "web-0", Address: "running", TTL: time.Second}, client.KeepAliveOptions{})
+	kept, err := c.KeepAlive(ctx, client.Service{Name: "web", ID: "web-0", Address: "running", TTL: time.Second},
+		client.KeepAliveOptions{})
 	require.NoError(t, err)
 	defer kept.Close(ctx)
 	isFound := func() bool {

@@ -91,8 +91,9 @@ func recoverCommand(node localNode) *cobra.Command {
 			"With --skip, disable a log entry that makes every node exit at startup. Stop\n" +
 			"all nodes, and skip the same entry on each. The command refuses an entry that\n" +
 			"the node can apply.",
-		Example: "  konsul cluster recover --data-dir /var/lib/konsul/data --dry-run\n  konsul cluster recover --data-dir /var/lib/konsul/data\n  konsul cluster recover --data-dir /var/lib/konsul/data --skip 104211",
-		Args:    cobra.NoArgs,
+		Example: "  konsul cluster recover --data-dir /var/lib/konsul/data --dry-run\n  konsul cluster recover " +
+			"--data-dir /var/lib/konsul/data\n  konsul cluster recover --data-dir /var/lib/konsul/data --skip 104211",
+		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch skips := cmd.Flags().Changed("skip"); {
 			case o.dataDir == "":
@@ -100,7 +101,10 @@ func recoverCommand(node localNode) *cobra.Command {
 			case skips && (skip == 0 || raftAddr != "" || o.dryRun):
 				return cli.Usage(cmd, "--skip needs an index above 0, and excludes --raft-addr and --dry-run")
 			}
-			for _, name := range []string{"http-addr", "token-file", "login-rule", "jwt-file", "timeout", "cacert", "client-cert", "client-key", "tls-server-name"} {
+			for _, name := range []string{
+				"http-addr", "token-file", "login-rule", "jwt-file", "timeout", "cacert", "client-cert", "client-key",
+				"tls-server-name",
+			} {
 				if cmd.Flags().Changed(name) {
 					return cli.Usage(cmd, "--%s does not apply to this command, which contacts no node", name)
 				}
@@ -112,7 +116,8 @@ func recoverCommand(node localNode) *cobra.Command {
 		},
 	}
 	o.register(cmd)
-	cmd.Flags().StringVar(&raftAddr, "raft-addr", "", "the node's Raft address from now on (default: the one that it had)")
+	cmd.Flags().StringVar(&raftAddr, "raft-addr", "",
+		"the node's Raft address from now on (default: the one that it had)")
 	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "show the last log entry and the plan, and change nothing")
 	cmd.Flags().Uint64Var(&skip, "skip", 0, "index of a log entry that cannot be applied")
 	cmd.Flags().StringVar(&o.keyFile, "key-file", "", "key file of an encrypted node [KONSUL_ENCRYPTION_KEY_FILE]")
@@ -173,11 +178,13 @@ func runRecover(cmd *cobra.Command, o *offlineFlags, raftAddr string) error {
 	}
 	out := o.messages(cmd)
 	r, err := offline.Recover(cmd.Context(), cfg, raftAddr, name, func(r offline.Recovery) error {
-		fmt.Fprintf(out, "The log of node %s of cluster %s ends at term %d, index %d.\n", r.NodeID, r.ClusterID, r.Term, r.Index)
+		fmt.Fprintf(out, "The log of node %s of cluster %s ends at term %d, index %d.\n",
+			r.NodeID, r.ClusterID, r.Term, r.Index)
 		fmt.Fprintf(out, "Its peers are  %s\nthey become    %s (%s)\n", names(r.Before), r.NodeID, r.Address)
-		fmt.Fprintln(out, "Writes that only the other nodes had are lost. The nodes that are left out must never be started\n"+
-			"again with their data.\n"+
-			"New indexes start far above all earlier ones; the next backup must be a full one.")
+		fmt.Fprintln(out,
+			"Writes that only the other nodes had are lost. The nodes that are left out must never be started\n"+
+				"again with their data.\n"+
+				"New indexes start far above all earlier ones; the next backup must be a full one.")
 		if o.dryRun {
 			return errDryRun
 		}
@@ -187,14 +194,22 @@ func runRecover(cmd *cobra.Command, o *offlineFlags, raftAddr string) error {
 		return err
 	}
 	if wantsJSON(cmd) {
-		return cli.PrintJSON(cmd, map[string]any{"node_id": r.NodeID, "cluster_id": r.ClusterID, "term": r.Term, "index": r.Index, "kept_in": r.Backup})
+		return cli.PrintJSON(cmd, map[string]any{
+			"node_id":    r.NodeID,
+			"cluster_id": r.ClusterID,
+			"term":       r.Term,
+			"index":      r.Index,
+			"kept_in":    r.Backup,
+		})
 	}
 	if o.dryRun {
-		fmt.Fprintln(out, "Dry run: nothing was changed. Recover the node with the highest term, and among those the highest index.")
+		fmt.Fprintln(out,
+			"Dry run: nothing was changed. Recover the node with the highest term, and among those the highest index.")
 		return nil
 	}
-	fmt.Fprintf(out, "Done. A copy of the changed files is in %s. Start the node; let the others join it with empty data "+
-		"directories.\n", r.Backup)
+	fmt.Fprintf(out,
+		"Done. A copy of the changed files is in %s. Start the node; let the others join it with empty data "+
+			"directories.\n", r.Backup)
 	return nil
 }
 
@@ -218,11 +233,15 @@ func resetCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "reset --data-dir DIR --http-addr OTHER-NODES",
 		Short: "Reset a node whose data directory is damaged",
-		Long: "Reset a stopped node whose data is damaged or has diverged, so that it gets all data from the others.\n\n" +
-			"The cluster at --http-addr, which must be the node's own and have a leader, removes the node. The command then\n" +
-			"moves the contents of the data directory to DIR/damaged-TIME. Start the node with raft.join set: it joins and\n" +
+		Long: "Reset a stopped node whose data is damaged or has diverged, " +
+			"so that it gets all data from the others.\n\n" +
+			"The cluster at --http-addr, which must be the node's own and have a leader, removes the node. " +
+			"The command then\n" +
+			"moves the contents of the data directory to DIR/damaged-TIME. Start the node with raft.join set: " +
+			"it joins and\n" +
 			"catches up.\n" +
-			"If the command is interrupted, repeat it; the node does not start until it has finished.\n\n" + keepOldData,
+			"If the command is interrupted, repeat it; " +
+			"the node does not start until it has finished.\n\n" + keepOldData,
 		Example: "  konsul cluster reset --data-dir /var/lib/konsul/data --http-addr node2:8500,node3:8500",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -264,7 +283,8 @@ func runReset(cmd *cobra.Command, o *offlineFlags, c *client.Client, timeout tim
 	if err := mayRemove(status, id, datadir.ClusterIDOf(o.dataDir)); err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "Node %s leaves cluster %s, and all data in %s is moved to a subdirectory.\n", id, status.ClusterID, o.dataDir)
+	fmt.Fprintf(out, "Node %s leaves cluster %s, and all data in %s is moved to a subdirectory.\n",
+		id, status.ClusterID, o.dataDir)
 	if err := o.confirm(cmd); err != nil {
 		return err
 	}
@@ -280,7 +300,8 @@ func runReset(cmd *cobra.Command, o *offlineFlags, c *client.Client, timeout tim
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "Done. The old data is in %s. Start the node with raft.join set to the others.\n%s\n", to, keepOldData)
+	fmt.Fprintf(out, "Done. The old data is in %s. Start the node with raft.join set to the others.\n%s\n",
+		to, keepOldData)
 	return movedTo(cmd, id, to)
 }
 
@@ -300,10 +321,11 @@ func movedTo(cmd *cobra.Command, id, to string) error {
 func mayRemove(asked client.Status, id, clusterID string) error {
 	switch {
 	case !asked.HasState || asked.State == "removed":
-		return fmt.Errorf("node %s at --http-addr is in no cluster: name other nodes of the cluster that node %s is in", asked.NodeID, id)
+		return fmt.Errorf("node %s at --http-addr is in no cluster: name other nodes of the cluster that node %s is in",
+			asked.NodeID, id)
 	case clusterID != "" && asked.ClusterID != clusterID:
-		return fmt.Errorf("--http-addr leads to cluster %s, but the data directory is of cluster %s: name other nodes of "+
-			"that cluster", asked.ClusterID, clusterID)
+		return fmt.Errorf("--http-addr leads to cluster %s, but the data directory is of cluster %s: "+
+			"name other nodes of that cluster", asked.ClusterID, clusterID)
 	case asked.NodeID == id:
 		return fmt.Errorf("--http-addr leads to node %s itself: name other nodes of its cluster", id)
 	}
@@ -315,7 +337,8 @@ func mayRemove(asked client.Status, id, clusterID string) error {
 func explainLeave(id string, err error) error {
 	what := fmt.Sprintf("removing node %s from its cluster, nothing was changed here", id)
 	if client.IsUnknownOutcome(err) || errors.Is(err, client.ErrNoLeader) {
-		return fmt.Errorf("%s: %s; the other nodes need a leader: start those that are down, and repeat the command", what, cli.Reason(err))
+		return fmt.Errorf("%s: %s; the other nodes need a leader: start those that are down, and repeat the command",
+			what, cli.Reason(err))
 	}
 	return cli.Explain(what, err)
 }

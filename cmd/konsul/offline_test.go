@@ -42,7 +42,8 @@ func TestResetAsksTheNodesOwnCluster(t *testing.T) {
 	dir := func(name string) string { return filepath.Join(dirs, name) }
 	node := func(name string, args ...string) *testNode {
 		t.Helper()
-		return start(t, nil, append(args, "--node-id="+name, "--data-dir="+dir(name), "--persistence-backup-dir="+dir(name+"-backups"))...)
+		return start(t, nil, append(args, "--node-id="+name, "--data-dir="+dir(name),
+			"--persistence-backup-dir="+dir(name+"-backups"))...)
 	}
 	n1 := node("n1")
 	n2, n3, n4 := node("n2", "--join="+n1.url), node("n3", "--join="+n1.url), node("n4", "--join="+n1.url)
@@ -56,7 +57,9 @@ func TestResetAsksTheNodesOwnCluster(t *testing.T) {
 	n3.stop() // n4 keeps the majority until n3 has left
 	reset := func(name string, asked *testNode, more ...string) (code int, text string) {
 		t.Helper()
-		code, stdout, stderr := command(t, nil, append([]string{"cluster", "reset", "--yes", "--data-dir=" + dir(name), "--http-addr=" + asked.url}, more...)...)
+		code, stdout, stderr := command(t, nil,
+			append([]string{"cluster", "reset", "--yes", "--data-dir=" + dir(name), "--http-addr=" + asked.url},
+				more...)...)
 		return code, stdout + stderr
 	}
 	refused := func(name string, asked *testNode, says ...string) {
@@ -83,7 +86,8 @@ func TestResetAsksTheNodesOwnCluster(t *testing.T) {
 	refused("n3", other, "is of cluster "+n1.status().ClusterID)
 	require.ElementsMatch(t, []string{"n1", "n2", "n3", "n4"}, n1.members())
 
-	code, stdout, stderr := command(t, nil, "cluster", "reset", "--yes", "--json", "--data-dir="+dir("n3"), "--http-addr="+n2.url+",")
+	code, stdout, stderr := command(t, nil, "cluster", "reset", "--yes", "--json", "--data-dir="+dir("n3"),
+		"--http-addr="+n2.url+",")
 	require.Zero(t, code, stderr)
 	require.JSONEq(t, `{"node_id":"n3","moved_to":"`+strings.TrimSuffix(moving, ".moving")+`"}`, stdout)
 	require.Empty(t, stderr)

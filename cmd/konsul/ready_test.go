@@ -53,7 +53,8 @@ func sendAsSoonAsReady(t *testing.T, requests [][3]string) {
 			var n *testNode
 			for _, port := range ports {
 				var started <-chan string
-				n, started = launch(t, nil, append(args, "--port="+port, "--raft-bind-addr="+testkit.Addr(t), "--data-dir="+t.TempDir())...)
+				n, started = launch(t, nil,
+					append(args, "--port="+port, "--raft-bind-addr="+testkit.Addr(t), "--data-dir="+t.TempDir())...)
 				testkit.Until(t, "the API", func() bool { return len(started) > 0 })
 				n.url = "http://" + <-started
 			}

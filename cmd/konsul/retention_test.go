@@ -101,7 +101,8 @@ func (n *smallHistory) read(status int, parts ...any) string {
 // submit is like read for a form of the console.
 func (n *smallHistory) submit(status int, form string, parts ...any) string {
 	n.t.Helper()
-	return n.text(status, n.Do(http.MethodPost, fmt.Sprint(parts...), form, append([]string{"X-Konsul-Form", "page"}, n.header...)...))
+	return n.text(status,
+		n.Do(http.MethodPost, fmt.Sprint(parts...), form, append([]string{"X-Konsul-Form", "page"}, n.header...)...))
 }
 
 func (n *smallHistory) text(status int, r *apitest.Response) string {
@@ -144,7 +145,9 @@ func TestTheCommandsShowAndUndoQuietChangesBesideABusyKey(t *testing.T) {
 	exits(t, fmt.Sprint("kv show ", bad+5), 1, "no longer has")
 
 	oldest := n.Get(fmt.Sprint("/kv?prefix=app/&at=", good), n.header...).Want(410).Object()["oldest_index"]
-	for _, line := range []string{"kv rollback --prefix app/ --dry-run --to ", "kv list app/ --at ", "kv diff app/ --from "} {
+	for _, line := range []string{
+		"kv rollback --prefix app/ --dry-run --to ", "kv list app/ --at ", "kv diff app/ --from ",
+	} {
 		refusal := exits(t, fmt.Sprint(line, good), 1, "the oldest index that works")
 		require.Contains(t, refusal, fmt.Sprint(" is ", oldest))
 		require.NotRegexp(t, "restore|backup", refusal)

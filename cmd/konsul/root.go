@@ -42,14 +42,17 @@ func rootCommand(p program, notify func()) *cobra.Command {
 	agent.Example = "  konsul agent\n" +
 		"  konsul agent --config /etc/konsul/konsul.yaml --print-config\n" +
 		"  konsul agent --bootstrap-expect 3 --join node1:8500,node2:8500,node3:8500 \\\n" +
-		"    --host 0.0.0.0 --http-advertise-addr node1:8500 --raft-bind-addr 0.0.0.0:7000 --raft-advertise-addr node1:7000 \\\n" +
+		"    --host 0.0.0.0 --http-advertise-addr node1:8500 --raft-bind-addr 0.0.0.0:7000 --raft-advertise-addr " +
+		"node1:7000 \\\n" +
 		"    --tls-cluster-key-file cluster.key\n" +
 		"  KONSUL_LOG_FORMAT=json konsul agent"
 	root.AddCommand(agent, healthCommand())
 	root.AddCommand(hostAgentCommand(p, notify))
 	root.AddCommand(cli.Commands(version, localNode{p.env})...)
 	offlineCommands(root, localNode{p.env})
-	root.AddCommand(cli.ACLCommand(func(dataDir string) error { return offline.ResetACL(raftstore.Config{DataDir: dataDir}) }))
+	root.AddCommand(cli.ACLCommand(func(dataDir string) error {
+		return offline.ResetACL(raftstore.Config{DataDir: dataDir})
+	}))
 	root.AddCommand(cli.BackupCommand(localNode{p.env}, statecheck.Backup))
 	groupCommands(root)
 	return root
@@ -60,7 +63,8 @@ func agentCommand(p program, notify func(), use string) *cobra.Command {
 	var printOnly bool
 	cmd := &cobra.Command{Use: use + " [flags]", Args: cobra.NoArgs}
 	cmd.Flags().StringVar(&file, "config", "", "configuration file (YAML) [KONSUL_CONFIG]")
-	cmd.Flags().BoolVar(&printOnly, "print-config", false, "print the configuration and where each value came from, and exit")
+	cmd.Flags().BoolVar(&printOnly, "print-config", false,
+		"print the configuration and where each value came from, and exit")
 	flags := config.Register(cmd.Flags())
 	cmd.Flags().SortFlags = false
 	cli.CompleteValues(cmd, "log-level", "trace", "debug", "info", "warn", "error")

@@ -25,7 +25,8 @@ func rootCommand(program, func()) *cobra.Command {
 	}
 	root.SetVersionTemplate("konsul {{.Version}}\n")
 	cli.Prepare(root)
-	checksums := func(src snapshot.Source) snapshot.Source { return src } // the node that restores a backup checks its records
+	// the node that restores a backup checks its records
+	checksums := func(src snapshot.Source) snapshot.Source { return src }
 	root.AddCommand(healthCommand(), cli.ACLCommand(nil), cli.BackupCommand(nil, checksums))
 	root.AddCommand(cli.Commands(version, nil)...)
 	groupCommands(root)

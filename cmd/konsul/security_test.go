@@ -35,7 +35,8 @@ func TestTheClustersSecretIsShownNowhere(t *testing.T) {
 
 	var printed testkit.Log
 	p := program{stdin: strings.NewReader(""), stdout: &printed, stderr: &printed}
-	require.Equal(t, 0, run(context.Background(), []string{"--tls-cluster-key-file=" + file, "--print-config"}, p, func() {}))
+	require.Equal(t, 0,
+		run(context.Background(), []string{"--tls-cluster-key-file=" + file, "--print-config"}, p, func() {}))
 	require.Contains(t, printed.String(), file)
 
 	n := start(t, nil, "--tls-cluster-key-file="+file, "--data-dir="+data, "--log-level=trace")
@@ -49,7 +50,11 @@ func TestTheClustersSecretIsShownNowhere(t *testing.T) {
 	n.logs("reloading the credentials for other nodes failed")
 	n.stop()
 
-	for what, out := range map[string]string{"--print-config": printed.String(), "a response": responses, "the log": n.stderr.String()} {
+	for what, out := range map[string]string{
+		"--print-config": printed.String(),
+		"a response":     responses,
+		"the log":        n.stderr.String(),
+	} {
 		require.NotContains(t, out, text, what)
 		require.NotContains(t, out, string(token), what)
 	}
@@ -89,7 +94,9 @@ func TestAnOperatorAdmitsANodeWithItsOwnCertificate(t *testing.T) {
 	code, stdout, stderr := command(t, nil, append(join, "--token-file", token)...)
 	require.Zero(t, code, stderr)
 	require.Contains(t, stdout, "n2 has joined")
-	for _, want := range []string{`"route":"/cluster/join","what":["n2"],"status":200`, `"event":"admit","what":["n2"],"address":"127.`} {
+	for _, want := range []string{
+		`"route":"/cluster/join","what":["n2"],"status":200`, `"event":"admit","what":["n2"],"address":"127.`,
+	} {
 		testkit.Until(t, want+" in the audit log", func() bool {
 			b, _ := os.ReadFile(audit)
 			return strings.Contains(string(b), want)

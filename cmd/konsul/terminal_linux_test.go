@@ -56,7 +56,9 @@ func TestResetCanBeThoughtAbout(t *testing.T) {
 	keyboard, tty := terminal(t)
 	const timeout = 5 * time.Second
 	out, ended := &testkit.Log{}, make(chan int, 1)
-	args := []string{"cluster", "reset", "--data-dir=" + dir, "--http-addr=" + others.URL, "--timeout=" + timeout.String()}
+	args := []string{
+		"cluster", "reset", "--data-dir=" + dir, "--http-addr=" + others.URL, "--timeout=" + timeout.String(),
+	}
 	go func() { ended <- run(t.Context(), args, program{stdin: tty, stdout: out, stderr: out}, func() {}) }()
 	testkit.Until(t, "the prompt", func() bool { return strings.Contains(out.String(), "Continue?") })
 	time.Sleep(timeout + timeout/5) // longer than the timeout
@@ -133,7 +135,8 @@ func TestAFirstPullAsksBeforeItPrunes(t *testing.T) {
 
 	keyboard, tty := terminal(t)
 	fmt.Fprintln(keyboard, "no") // a later pull does not ask
-	require.Zero(t, run(t.Context(), p.args("pull", "--prune"), program{stdin: tty, stdout: io.Discard, stderr: io.Discard}, func() {}))
+	require.Zero(t, run(t.Context(), p.args("pull", "--prune"),
+		program{stdin: tty, stdout: io.Discard, stderr: io.Discard}, func() {}))
 }
 
 // Without a management token the cluster can only be managed again from a stopped node.
@@ -230,7 +233,8 @@ func TestADeletionAsksAndCanBeUndoneUntilTheHistoryIsDropped(t *testing.T) {
 	require.Contains(t, script(1, undo), "lacks old values")
 	testkit.Until(t, "the line in the audit log", func() bool {
 		lines, _ := os.ReadFile(audit)
-		return strings.Contains(string(lines), `"what":["drop_history"]`) && strings.Contains(string(lines), `"what":["drop_history","a/2"]`)
+		return strings.Contains(string(lines), `"what":["drop_history"]`) &&
+			strings.Contains(string(lines), `"what":["drop_history","a/2"]`)
 	})
 }
 
@@ -287,7 +291,8 @@ func TestApplyShowsStoredValuesOnlyOnATerminalOrOnRequest(t *testing.T) {
 	source := filepath.Join(t.TempDir(), "app.yaml")
 	require.NoError(t, os.WriteFile(source, []byte("updated: public\nunset:"), 0o600))
 	apply := func(flags string) []string {
-		return append([]string{"kv", "apply", "--prefix=app", "--prune", source, "--http-addr=" + n.url}, strings.Fields(flags)...)
+		return append([]string{"kv", "apply", "--prefix=app", "--prune", source, "--http-addr=" + n.url},
+			strings.Fields(flags)...)
 	}
 	require.Equal(t, 2, strings.Count(onScreen(t, apply("--dry-run")...), "-password"))
 	_, out, _ := command(t, nil, apply("--dry-run --show-stored")...)
@@ -338,10 +343,12 @@ func TestTheQuestionsNameTheKeysAndTheirAuthors(t *testing.T) {
 func TestARotationAsksBeforeItEndsSessions(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
-	n := start(t, nil, "--data-dir="+t.TempDir(), "--acl-enabled", "--tls-cluster-key-file="+tempFile(t, encryption.NewKeyLine()))
+	n := start(t, nil, "--data-dir="+t.TempDir(), "--acl-enabled",
+		"--tls-cluster-key-file="+tempFile(t, encryption.NewKeyLine()))
 	defer n.stop()
 	admin := []string{"--http-addr", n.url, "--token-file", firstToken(t, n)}
-	code, secret, errs := command(t, nil, append(strings.Fields("acl token create --id shop-1 --name shop --policy read-only"), admin...)...)
+	code, secret, errs := command(t, nil,
+		append(strings.Fields("acl token create --id shop-1 --name shop --policy read-only"), admin...)...)
 	require.Zero(t, code, errs)
 	for _, response := range []string{"no", "yes"} {
 		_, out := responding(t, response, append(strings.Fields("acl token rotate shop-1"), admin...)...)

@@ -73,14 +73,18 @@ func TestARestoreOfTokensEndsWithoutItsOwn(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(dir+"/cluster.key", []byte(encryption.NewKeyLine()), 0o600))
-	n := start(t, nil, "--data-dir="+dir+"/data", "--persistence-backup-dir="+dir+"/backups", "--acl-enabled", "--tls-cluster-key-file="+dir+"/cluster.key")
+	n := start(t, nil, "--data-dir="+dir+"/data", "--persistence-backup-dir="+dir+"/backups", "--acl-enabled",
+		"--tls-cluster-key-file="+dir+"/cluster.key")
 	defer n.stop()
 	first := firstToken(t, n)
 	konsul := func(token string, args ...string) (code int, output string) {
 		code, out, errs := command(t, nil, append(args, "--http-addr", n.url, "--token-file", token)...)
 		return code, out + errs
 	}
-	for _, args := range [][]string{{"backup", "save", dir + "/a.snap"}, {"acl", "token", "create", "--policy", "management", "--out", dir + "/later.token"}} {
+	for _, args := range [][]string{
+		{"backup", "save", dir + "/a.snap"},
+		{"acl", "token", "create", "--policy", "management", "--out", dir + "/later.token"},
+	} {
 		code, out := konsul(first, args...)
 		require.Zero(t, code, out)
 	}

@@ -43,7 +43,8 @@ func TestExportAndImport(t *testing.T) {
 	execute(t, "", "kv", "list", at(to)).check(t, 0, "")
 	execute(t, string(text), "import", at(to), "-").check(t, 0, "imported 3 keys and 0 services\n")
 	execute(t, "", "export", at(to)).check(t, 0, string(text))
-	execute(t, "", "import", at(to), "--on-conflict", "skip", "--prefix", "app/", file).check(t, 0, "imported 0 keys and 0 services, 2 that exist are skipped\n")
+	execute(t, "", "import", at(to), "--on-conflict", "skip", "--prefix", "app/", file).check(t, 0,
+		"imported 0 keys and 0 services, 2 that exist are skipped\n")
 	execute(t, "", "import", at(to), "--json", file).check(t, 0, `{"kv":3,"services":0,"skipped":0}`+"\n")
 	for _, c := range []struct {
 		code  int
@@ -78,13 +79,17 @@ func TestImportConsulsExport(t *testing.T) {
 	t.Parallel()
 	c := servertest.New(t)
 	at := "--http-addr=" + c.Addr()
-	const file = "\xef\xbb\xbf [\n\t{\n\t\t\"key\": \"app/a\",\n\t\t\"flags\": 18446744073709551615,\n\t\t\"value\": \"AP4=\"\n\t},\n" +
-		"\t{\"key\":\"app/empty\",\"flags\":0,\"value\":\"\",\"namespace\":\"default\"},\n\t{\"key\":\"other\",\"flags\":7,\"value\":\"w6k=\"}\n]\n"
+	const file = "\xef\xbb\xbf [\n\t{\n\t\t\"key\": \"app/a\",\n\t\t\"flags\": 18446744073709551615,\n" +
+		"\t\t\"value\": \"AP4=\"\n\t},\n" +
+		"\t{\"key\":\"app/empty\",\"flags\":0,\"value\":\"\",\"namespace\":\"default\"},\n" +
+		"\t{\"key\":\"other\",\"flags\":7,\"value\":\"w6k=\"}\n]\n"
 	execute(t, file, "import", at, "--dry-run", "-").check(t, 0, "would import 3 keys and 0 services\n")
 	execute(t, file, "import", at, "--prefix", "app/", "-").check(t, 0, "imported 2 keys and 0 services\n")
-	execute(t, file, "import", at, "--on-conflict", "skip", "-").check(t, 0, "imported 1 key and 0 services, 2 that exist are skipped\n")
-	execute(t, "", "export", at).check(t, 0, `{"kv":{`+"\n"+`"app/a":{"value":"AP4=","encoding":"base64","flags":18446744073709551615},`+"\n"+
-		`"app/empty":"",`+"\n"+`"other":{"value":"é","flags":7}`+"\n"+`},"services":{`+"\n"+`}}`+"\n")
+	execute(t, file, "import", at, "--on-conflict", "skip", "-").check(t, 0,
+		"imported 1 key and 0 services, 2 that exist are skipped\n")
+	execute(t, "", "export", at).check(t, 0,
+		`{"kv":{`+"\n"+`"app/a":{"value":"AP4=","encoding":"base64","flags":18446744073709551615},`+"\n"+
+			`"app/empty":"",`+"\n"+`"other":{"value":"é","flags":7}`+"\n"+`},"services":{`+"\n"+`}}`+"\n")
 	const listed = `[{"LockIndex":0,"Key":"dir/","Flags":0,"Value":null,"CreateIndex":5,"ModifyIndex":5}]`
 	execute(t, listed, "import", at, "-").check(t, 0, "imported 1 key and 0 services\n")
 	execute(t, "[]", "import", at, "-").check(t, 0, "imported 0 keys and 0 services\n")

@@ -77,7 +77,8 @@ func translate(p Policy, source, text string) (Policy, error) {
 		p.Rules.Add(acl.Nodes, acl.Prefix(""), acl.List)
 	}
 	if p.Rules.Nodes[""] == acl.Write && !acl.Combine(p.Rules).Allows(acl.Checks, acl.Write) {
-		p.warn(rule{kind: "node", isPrefix: true}, "it allows no change of nodes through /v1/catalog, because another rule excludes some nodes")
+		p.warn(rule{kind: "node", isPrefix: true},
+			"it allows no change of nodes through /v1/catalog, because another rule excludes some nodes")
 	}
 	slices.Sort(p.Warnings)
 	p.Warnings = slices.Compact(p.Warnings)
@@ -162,7 +163,8 @@ func (p *Policy) addMember(n conffile.Node) error {
 		}
 		return err
 	case slices.Contains(enterpriseBlocks, r.kind):
-		return p.skipEnterprise(n, n.Errorf("Konsul has no %ss: move the rules that apply out of this block, and remove it", r.kind))
+		return p.skipEnterprise(n,
+			n.Errorf("Konsul has no %ss: move the rules that apply out of this block, and remove it", r.kind))
 	case r.isPrefix || !slices.Contains(kindsWithoutNames, r.kind):
 		p.ignore(n)
 		return nil
@@ -218,7 +220,8 @@ func (p *Policy) add(r rule, n conffile.Node) (err error) {
 		}
 		if r.level == acl.Write {
 			r.level = acl.Read
-			p.warn(r, `it allows only reading, because in Consul another policy's "read" overrides it; write its level in lower case`)
+			p.warn(r, `it allows only reading, because in Consul another policy's "read" overrides it; `+
+				`write its level in lower case`)
 		}
 	}
 	p.addRule(r)

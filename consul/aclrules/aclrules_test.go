@@ -15,21 +15,42 @@ import (
 )
 
 var examples = []struct{ text, rules, warning string }{
-	{text: `key_prefix "app" { policy = "write" } key "app/" { policy = "list" }`, rules: `{"keys":{"prefix:app":"write","key:app/":"read"}}`},
+	{
+		text:  `key_prefix "app" { policy = "write" } key "app/" { policy = "list" }`,
+		rules: `{"keys":{"prefix:app":"write","key:app/":"read"}}`,
+	},
 	{text: "# all: keys\n/* x */ KEY_PREFIX \"\" {\r\n Policy = \"READ\" }", rules: `{"keys":{"":"read"}}`},
-	{text: `{"key_prefix":{"a/":{"policy":"read"}},"operator":"read"}`, rules: `{"keys":{"a/":"read"},"cluster":"read"}`},
+	{
+		text:  `{"key_prefix":{"a/":{"policy":"read"}},"operator":"read"}`,
+		rules: `{"keys":{"a/":"read"},"cluster":"read"}`,
+	},
 	{text: `{"key":[{"a*":[{"policy":"deny"}]}]}`, rules: `{"keys":{"key:a*":"deny"}}`},
-	{text: `"key" = { "prefix:" = { policy = "read" } "" { policy = "write" } }`, rules: `{"keys":{"key:prefix:":"read","key:":"write"}}`},
-	{text: `service web { policy = "write" intentions = "read" }`, rules: `{"services":{"web":"write"},"nodes":{"":"list"}}`, warning: "no service mesh"},
+	{
+		text:  `"key" = { "prefix:" = { policy = "read" } "" { policy = "write" } }`,
+		rules: `{"keys":{"key:prefix:":"read","key:":"write"}}`,
+	},
+	{
+		text:    `service web { policy = "write" intentions = "read" }`,
+		rules:   `{"services":{"web":"write"},"nodes":{"":"list"}}`,
+		warning: "no service mesh",
+	},
 	{text: `service "a/b" { policy = "write" }`, rules: `{}`, warning: "no slash"},
 	{text: `node "app1" { policy = "write" }`, rules: `{"nodes":{"app1":"write"}}`, warning: "/v1/catalog"},
 	{text: `session "app1" { policy = "write" }`, rules: `{"node_sessions":{"app1":"write"}}`},
 	{text: `session_prefix "db" { policy = "read" }`, rules: `{"node_sessions":{"prefix:db":"read"}}`},
 	{text: `acl = "WRITE" operator = "Deny"`, rules: `{"cluster":"deny"}`, warning: "acl: it has no effect"},
 	{text: `key "a" { policy = "Write" }`, rules: `{"keys":{"a":"read"}}`, warning: "lower case"},
-	{text: `node_prefix "" { policy = "write" } node "a" { policy = "read" }`, rules: `{"nodes":{"":"write","a":"read"}}`, warning: "excludes some nodes"},
+	{
+		text:    `node_prefix "" { policy = "write" } node "a" { policy = "read" }`,
+		rules:   `{"nodes":{"":"write","a":"read"}}`,
+		warning: "excludes some nodes",
+	},
 	{text: `acl = "write" mesh = "deny" keyring = ""`, rules: `{"acl":"write","data":"write"}`},
-	{text: `acl = "read" query_prefix "" { policy = "read" }`, rules: `{"acl":"read"}`, warning: `query_prefix "": it has no effect`},
+	{
+		text:    `acl = "read" query_prefix "" { policy = "read" }`,
+		rules:   `{"acl":"read"}`,
+		warning: `query_prefix "": it has no effect`,
+	},
 }
 
 func TestTranslate(t *testing.T) {
@@ -46,7 +67,10 @@ func TestTranslate(t *testing.T) {
 }
 
 func TestKonsulsRulesAreNotTakenForConsuls(t *testing.T) {
-	for _, text := range []string{"", `keys: {"a=b": read}`, "# key \"a\" {\nkeys : {a: read}", `{keys: {a: read}}`, `{"acl":"write"}`, `"keys": {a: read}`, `{"keys":`} {
+	for _, text := range []string{
+		"", `keys: {"a=b": read}`, "# key \"a\" {\nkeys : {a: read}", `{keys: {a: read}}`, `{"acl":"write"}`,
+		`"keys": {a: read}`, `{"keys":`,
+	} {
 		require.False(t, aclrules.Recognize(text), text)
 	}
 }
@@ -99,7 +123,15 @@ func TestNoCombinationOfPoliciesAllowsMoreThanInConsul(t *testing.T) {
 	r := rand.New(rand.NewPCG(seed, 0))
 	pick := func(of ...string) string { return of[r.IntN(len(of))] }
 	names := []string{"a", "ab", "abc", "b", "a*b", "key:a", "prefix:"}
-	exact := map[acl.Resource]string{acl.Keys: "key", acl.Services: "service", acl.Events: "event", acl.Agents: "agent", acl.Nodes: "node", acl.Hosts: "node", acl.NodeSessions: "session"}
+	exact := map[acl.Resource]string{
+		acl.Keys:         "key",
+		acl.Services:     "service",
+		acl.Events:       "event",
+		acl.Agents:       "agent",
+		acl.Nodes:        "node",
+		acl.Hosts:        "node",
+		acl.NodeSessions: "session",
+	}
 	for range 2000 {
 		var rules []consulRule
 		var policies []acl.Rules
@@ -107,7 +139,10 @@ func TestNoCombinationOfPoliciesAllowsMoreThanInConsul(t *testing.T) {
 		for range 3 {
 			text := ""
 			for range r.IntN(4) {
-				rule := consulRule{pick(kinds...), pick("", "_prefix", "_prefix"), pick("", pick(names...)), pick("read", "write", "deny")}
+				rule := consulRule{
+					pick(kinds...), pick("", "_prefix", "_prefix"), pick("", pick(names...)),
+					pick("read", "write", "deny"),
+				}
 				rules = append(rules, rule)
 				text += fmt.Sprintf("%s%s %q { policy = %q }\n", rule.kind, rule.suffix, rule.name, rule.level)
 			}

@@ -67,7 +67,9 @@ func (a *Agent) RequireAgent(ctx context.Context, c *request.Caller, level acl.L
 // RegisterLocal registers an instance on the agent, or replaces the one with its id. An empty
 // address means the caller's host. Checks that are registered again keep their state. The other
 // checks of the old instance remain, and so does its maintenance, unless replaceChecks is set.
-func (a *Agent) RegisterLocal(ctx context.Context, c *request.Caller, instance *record.Service, replaceChecks bool) error {
+func (a *Agent) RegisterLocal(
+	ctx context.Context, c *request.Caller, instance *record.Service, replaceChecks bool,
+) error {
 	if err := request.Require(c, permission.OnService(instance.Name, acl.Write)); err != nil {
 		return err
 	}
@@ -102,7 +104,9 @@ func (a *Agent) DeregisterLocal(ctx context.Context, c *request.Caller, id strin
 
 // RegisterLocalCheck adds a check to an instance, or to the node if instance is empty. A check that
 // is registered again keeps its state. Error: registrystate.ErrServiceNotFound.
-func (a *Agent) RegisterLocalCheck(ctx context.Context, c *request.Caller, instance string, definition *record.Check) error {
+func (a *Agent) RegisterLocalCheck(
+	ctx context.Context, c *request.Caller, instance string, definition *record.Check,
+) error {
 	return a.store.Edit(ctx, c, func(e *edit.Edit) error {
 		check := proto.CloneOf(definition)
 		if err := registry.LocateChecks(c, a.store.NodeID(), a.AgentOf(c), check); err != nil {
@@ -193,7 +197,8 @@ func (a *Agent) MaintainNode(ctx context.Context, c *request.Caller, m registrys
 // A refusal would be wrong: a second host with the id looks the same as an instance that has moved.
 func (a *Agent) logMove(old, s *record.Service) {
 	if s.Node == record.SharedNode && old != nil && old.Address != s.Address {
-		a.log.Warn("a remote registration replaced an instance with another address; if both hosts use this id, give each its own or run `konsul host-agent` on them",
+		a.log.Warn("a remote registration replaced an instance with another address; "+
+			"if both hosts use this id, give each its own or run `konsul host-agent` on them",
 			"service", s.Name, "id", registrystate.ServiceID(s), "old_address", old.Address, "address", s.Address)
 	}
 }

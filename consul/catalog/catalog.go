@@ -32,7 +32,12 @@ type Server struct {
 // NewServer returns the operations of a node. It starts no goroutine.
 func NewServer(svc *service.Service) *Server {
 	store := replica{svc.Backend, svc.Registry}
-	return &Server{Agent: NewAgent(store, svc.Config().Logger), backend: svc.Backend, store: store, eventFilters: fair.NewPool(1)}
+	return &Server{
+		Agent:        NewAgent(store, svc.Config().Logger),
+		backend:      svc.Backend,
+		store:        store,
+		eventFilters: fair.NewPool(1),
+	}
 }
 
 // replica is the Store of a server. It reads this node's state, and writes through the Raft log.
@@ -68,7 +73,9 @@ func (s replica) Report(ctx context.Context, c *request.Caller, u *command.Check
 // applyFunc authorizes and proposes a batch.
 type applyFunc func(context.Context, *request.Backend, *request.Caller, *command.Batch) (*command.Result, error)
 
-func applyBatch(ctx context.Context, backend *request.Backend, c *request.Caller, b *command.Batch) (*command.Result, error) {
+func applyBatch(
+	ctx context.Context, backend *request.Backend, c *request.Caller, b *command.Batch,
+) (*command.Result, error) {
 	return request.ApplyDerived(ctx, backend, c, b)
 }
 

@@ -95,7 +95,9 @@ func Attributed(c *request.Caller, fn EditFunc) EditFunc {
 // locateInstance returns a copy of an instance for a node, with its final address and the final
 // targets of its checks. Every stored instance has an address. The shared node has none to pass on,
 // so an instance without one gets that of the caller's host. self is the node that serves c.
-func locateInstance(c *request.Caller, self string, state *registrystate.State, n *record.Node, instance *record.Service) (*record.Service, error) {
+func locateInstance(
+	c *request.Caller, self string, state *registrystate.State, n *record.Node, instance *record.Service,
+) (*record.Service, error) {
 	s := proto.CloneOf(instance)
 	s.Node = n.Id
 	switch {

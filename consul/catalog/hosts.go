@@ -44,7 +44,9 @@ func onHost(name string) permission.Permission {
 // name unless that is a server or another host with a valid lease. It needs write access to the
 // host. A renewal with a version registers nothing, so a delayed one cannot undo LeaveHost. Error:
 // host_conflict.
-func (s *Server) RenewHost(ctx context.Context, c *request.Caller, name string, in hostapi.HostRenewal) (hostapi.HostState, error) {
+func (s *Server) RenewHost(
+	ctx context.Context, c *request.Caller, name string, in hostapi.HostRenewal,
+) (hostapi.HostState, error) {
 	if err := request.Require(c, onHost(name)); err != nil {
 		return hostapi.HostState{}, err
 	}
@@ -85,7 +87,9 @@ func (s *Server) RenewHost(ctx context.Context, c *request.Caller, name string, 
 
 // renewUnchanged renews the lease if this node's own state has the version that the agent knows.
 // Most renewals end here.
-func (s *Server) renewUnchanged(ctx context.Context, c *request.Caller, name string, in hostapi.HostRenewal) (bool, error) {
+func (s *Server) renewUnchanged(
+	ctx context.Context, c *request.Caller, name string, in hostapi.HostRenewal,
+) (bool, error) {
 	if in.Version == 0 {
 		return false, nil
 	}
@@ -141,12 +145,15 @@ func (s *Server) editHost(ctx context.Context, c *request.Caller, name string, f
 		before = e.Before()
 		return fn(e)
 	}
-	return s.store.proposeEdit(ctx, c, noting, func(ctx context.Context, backend *request.Backend, c *request.Caller, b *command.Batch) (*command.Result, error) {
-		if n := before.NodeNamed(name); n != nil {
-			b.Expect = append(b.Expect, expectHost(before, n)...)
-		}
-		return apply(ctx, backend, c, b)
-	})
+	return s.store.proposeEdit(ctx, c,
+		noting, func(
+			ctx context.Context, backend *request.Backend, c *request.Caller, b *command.Batch,
+		) (*command.Result, error) {
+			if n := before.NodeNamed(name); n != nil {
+				b.Expect = append(b.Expect, expectHost(before, n)...)
+			}
+			return apply(ctx, backend, c, b)
+		})
 }
 
 // hostExpectations is the number of conditions that expectHost returns.
@@ -156,7 +163,11 @@ const hostExpectations = 2
 func expectHost(state *registrystate.State, n *record.Node) []*command.Expect {
 	return []*command.Expect{
 		{Node: n.Id, ModifyIndex: n.ModifyIndex},
-		{Node: n.Id, Check: registrystate.SerfHealth, ModifyIndex: state.NodeCheck(n.Id, registrystate.SerfHealth).GetModifyIndex()},
+		{
+			Node:        n.Id,
+			Check:       registrystate.SerfHealth,
+			ModifyIndex: state.NodeCheck(n.Id, registrystate.SerfHealth).GetModifyIndex(),
+		},
 	}
 }
 
@@ -168,7 +179,8 @@ func hostConflict(format string, args ...any) error {
 func hostNode(state *registrystate.State, name, id string) (*record.Node, error) {
 	n := state.NodeNamed(name)
 	if n == nil || id == "" || n.Uuid != id || !keys.SameName(n.Name, name) || state.HostLease(n.Id) == nil {
-		return nil, hostConflict("host %q is not registered with the id %.40q: renew its lease without a version", name, id)
+		return nil, hostConflict("host %q is not registered with the id %.40q: renew its lease without a version",
+			name, id)
 	}
 	return n, nil
 }
@@ -177,7 +189,8 @@ func hostNode(state *registrystate.State, name, id string) (*record.Node, error)
 func hostNodeAt(state *registrystate.State, name, id, address string) (*record.Node, error) {
 	n, err := hostNode(state, name, id)
 	if err == nil && n.Address != address {
-		return nil, hostConflict("host %q is not registered with the address %.100q: renew its lease without a version", name, address)
+		return nil, hostConflict("host %q is not registered with the address %.100q: renew its lease without a version",
+			name, address)
 	}
 	return n, err
 }
@@ -187,7 +200,9 @@ func alive(state *registrystate.State, n *record.Node) bool {
 }
 
 // renewLease reports false if the node or the status of its lease has changed since state.
-func (s *Server) renewLease(ctx context.Context, c *request.Caller, state *registrystate.State, n *record.Node) (bool, error) {
+func (s *Server) renewLease(
+	ctx context.Context, c *request.Caller, state *registrystate.State, n *record.Node,
+) (bool, error) {
 	res, err := request.ApplyAsOwner(ctx, s.backend, c, &command.Batch{
 		Expect: expectHost(state, n),
 		Parts: []*command.Part{{CheckUpdate: &command.CheckUpdate{
@@ -219,11 +234,13 @@ func registerHost(e *edit.Edit, name string, in hostapi.HostRenewal) (removed []
 	takesOver := have != nil && (have.Uuid != in.ID || have.Address != in.Address)
 	switch other := e.Before().NodeNamed(in.ID); {
 	case have.IsAgent(), record.NamesShared(name), have != nil && !keys.SameName(have.Name, name):
-		return nil, hostConflict("the name %q belongs to a server or is the id of a node: choose another with --node-name", name)
+		return nil, hostConflict("the name %q belongs to a server or is the id of a node: "+
+			"choose another with --node-name", name)
 	case other != nil && other.Id != have.GetId():
 		return nil, hostConflict("another node has the id %s: start the agent with an empty data directory", in.ID)
 	case takesOver && alive(e.Before(), have):
-		return nil, hostConflict("the host at %s has the name %q and a valid lease: stop its agent, or choose another name with --node-name", have.Address, name)
+		return nil, hostConflict("the host at %s has the name %q and a valid lease: "+
+			"stop its agent, or choose another name with --node-name", have.Address, name)
 	}
 	if takesOver {
 		removed = e.RemoveForeignInstances(have.Id, command.MaxParts-hostExpectations)
@@ -334,7 +351,8 @@ func setHostCheck(e *edit.Edit, n *record.Node, check *record.Check) error {
 			others++
 		}
 		if others > MaxHostRecords { // one is the lease
-			return apierror.New("limit_reached", "a host has at most %d checks of its node: deregister some", MaxHostRecords)
+			return apierror.New("limit_reached", "a host has at most %d checks of its node: deregister some",
+				MaxHostRecords)
 		}
 	}
 	e.SetHostCheck(n.Id, proto.CloneOf(check))
@@ -345,7 +363,8 @@ func setHostInstance(c *request.Caller, e *edit.Edit, n *record.Node, in *record
 	// The id of a host is no secret, so another agent may have taken over the node with the same
 	// id. A delayed change of the former agent must not place its instance at the new address.
 	if in.InheritsAddress && in.Address != "" && in.Address != n.Address {
-		return hostConflict("host %q is not registered with the address %.100q: renew its lease first", n.Name, in.Address)
+		return hostConflict("host %q is not registered with the address %.100q: renew its lease first",
+			n.Name, in.Address)
 	}
 	// The request has a whole record, but an agent may choose only these fields.
 	s := proto.CloneOf(&record.Service{

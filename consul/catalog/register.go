@@ -71,7 +71,8 @@ func (s *Server) RegisterInCatalog(ctx context.Context, c *request.Caller, reg R
 			return nil
 		})
 		if err != nil {
-			return raftstore.Unknown(fmt.Errorf("some instances may have the node's old address; register the node again without a service or checks: %w", err))
+			return raftstore.Unknown(fmt.Errorf("some instances may have the node's old address; "+
+				"register the node again without a service or checks: %w", err))
 		}
 	}
 	return nil
@@ -178,7 +179,8 @@ func deregister(e *edit.Edit, node, instance, check string) (more bool, err erro
 // not stored, so their removal would succeed without an effect.
 func removeInstance(e *edit.Edit, n *record.Node, id string) error {
 	if n.Member && id == registrystate.MemberService && e.Instance(n.Id, id) == nil {
-		return apierror.BadRequest("instance %s is the server %q itself: remove it with konsul cluster leave", id, n.Name)
+		return apierror.BadRequest("instance %s is the server %q itself: remove it with konsul cluster leave",
+			id, n.Name)
 	}
 	e.RemoveInstance(n.Id, id)
 	return nil

@@ -170,13 +170,16 @@ func (t *Txn) doOnNode(op *Op, n *record.Node) (*OpResult, string, error) {
 	case op.deletes():
 		more, err := t.edit.RemoveNode(op.Node.Name, maxRemovedWithNode)
 		if more && err == nil {
-			err = apierror.New("too_large", "transaction too large: the node has too many services and checks; deregister it with /v1/catalog/deregister")
+			err = apierror.New("too_large",
+				"transaction too large: the node has too many services and checks; "+
+					"deregister it with /v1/catalog/deregister")
 		}
 		return nil, "", err
 	case op.Writes():
 		written, more, err := setNode(t.edit, op.Node, command.MaxParts-1)
 		if more {
-			err = apierror.New("too_large", "transaction too large: the node has too many services; change its address with /v1/catalog/register")
+			err = apierror.New("too_large",
+				"transaction too large: the node has too many services; change its address with /v1/catalog/register")
 		}
 		if err != nil {
 			return nil, "", err

@@ -45,7 +45,9 @@ func (s *Server) FireEvent(ctx context.Context, c *request.Caller, e *record.Use
 // Events returns the user events of the caller's agent, the oldest first, and the index of the
 // read. It omits an event unless the caller may read the events with its name. The records are
 // shared, and must not be changed.
-func (s *Server) Events(ctx context.Context, c *request.Caller, o request.ReadOptions) ([]*record.UserEvent, uint64, error) {
+func (s *Server) Events(
+	ctx context.Context, c *request.Caller, o request.ReadOptions,
+) ([]*record.UserEvent, uint64, error) {
 	v, _, err := s.backend.Read(ctx, c, o, fsm.Filter{UserEvents: true})
 	if err != nil {
 		return nil, 0, err

@@ -122,7 +122,9 @@ func (e *Edit) freeCheckID(node string, check *record.Check, newOwner *registry.
 
 // instanceWithCheck returns the change of an instance that has a check, even if it is hidden; nil
 // if there is none. It ignores the instance except, which may be nil.
-func (e *Edit) instanceWithCheck(node, id string, except *registry.Change[*record.Service]) *registry.Change[*record.Service] {
+func (e *Edit) instanceWithCheck(
+	node, id string, except *registry.Change[*record.Service],
+) *registry.Change[*record.Service] {
 	for _, c := range e.instances {
 		if c != except && c.Node == node && registry.LocalCheck(c.New, id) != nil {
 			return c

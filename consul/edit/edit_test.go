@@ -20,7 +20,13 @@ func ttlCheck(id string) *record.Check {
 }
 
 func tcpCheck(id, target string) *record.Check {
-	return &record.Check{Id: id, NodeScoped: true, Kind: record.Check_TCP, Target: target, Status: record.Status_CRITICAL}
+	return &record.Check{
+		Id:         id,
+		NodeScoped: true,
+		Kind:       record.Check_TCP,
+		Target:     target,
+		Status:     record.Status_CRITICAL,
+	}
 }
 
 func passing(c *record.Check) *record.Check {
@@ -36,7 +42,9 @@ func TestPrevious(t *testing.T) {
 	script := func(id, program string) *record.Check {
 		return &record.Check{Id: id, Kind: record.Check_SCRIPT, Args: []string{program}}
 	}
-	old := []*record.Check{nil, tcpCheck("a", "h:1"), tcpCheck("b", "h:1"), tcpCheck("c", "h:2"), ttlCheck("ttl"), script("job", "true")}
+	old := []*record.Check{
+		nil, tcpCheck("a", "h:1"), tcpCheck("b", "h:1"), tcpCheck("c", "h:2"), ttlCheck("ttl"), script("job", "true"),
+	}
 	for name, tt := range map[string]struct {
 		check *record.Check
 		want  string
@@ -93,7 +101,8 @@ func describe(s *registry.State) (lines []string) {
 }
 
 func without(lines, others []string) string {
-	return strings.Join(slices.DeleteFunc(slices.Clone(lines), func(l string) bool { return slices.Contains(others, l) }), ", ")
+	return strings.Join(slices.DeleteFunc(slices.Clone(lines),
+		func(l string) bool { return slices.Contains(others, l) }), ", ")
 }
 
 // only may read and write one service.
@@ -178,7 +187,8 @@ func TestEdit(t *testing.T) {
 			removed: disk + ", " + db, added: "db/d, new/n disk=critical alive=critical",
 		},
 		"active checks on the shared node share an id": {
-			steps: []step{register(instanceOn(shared, "web", "x", tcpCheck("port", "h:80")))}, added: "web/x port=critical",
+			steps: []step{register(instanceOn(shared, "web", "x", tcpCheck("port", "h:80")))},
+			added: "web/x port=critical",
 		},
 		"sharing an id needs access to both services": {
 			caller: only("web"), steps: []step{register(instanceOn(shared, "web", "x", tcpCheck("port", "h:80")))},
@@ -188,7 +198,9 @@ func TestEdit(t *testing.T) {
 			steps: []step{registerCheck("", ttlCheck("alive"))}, added: "a alive=critical",
 		},
 		"a check of the node takes an id on a host agent": {
-			steps: []step{registerCheck("", ttlCheck("alive")), makeUnique}, removed: db, added: "a alive=critical, db/d",
+			steps:   []step{registerCheck("", ttlCheck("alive")), makeUnique},
+			removed: db,
+			added:   "a alive=critical, db/d",
 		},
 		"RegisterCheck keeps the status": {
 			steps: []step{registerCheck("", ttlCheck("disk")), registerCheck("d", ttlCheck("alive"))},
@@ -207,15 +219,27 @@ func TestEdit(t *testing.T) {
 			steps: []step{removeOthers}, removed: disk + ", " + db + ", db/s port=passing", added: "db/d",
 		},
 		"the removal of hidden records is left to the authorization": {
-			caller: only("web"), steps: []step{removeOthers}, removed: disk + ", " + db + ", db/s port=passing", added: "db/d",
+			caller:  only("web"),
+			steps:   []step{removeOthers},
+			removed: disk + ", " + db + ", db/s port=passing",
+			added:   "db/d",
 		},
-		"a node is replaced":                       {steps: []step{setNode("a")}, removed: "node a", added: "node a new"},
-		"members, hosts and the shared node stay":  {steps: []step{setNode("member"), setNode("host"), setNode(shared)}},
-		"a node does not take the id of a member":  {steps: []step{setNode("m1")}, added: "node node:m1 new"},
-		"a member cannot be removed":               {steps: []step{removeNode("member", 9)}, err: "cluster leave"},
-		"the shared node cannot be removed":        {steps: []step{removeNode(shared, 9)}, err: "is shared"},
-		"a node stays until its records are gone":  {steps: []step{removeNode("a", 2)}, removed: disk + ", " + db},
-		"a new host is alive":                      {steps: []step{setHost("b")}, added: "node b, b serfHealth=passing"},
+		"a node is replaced": {
+			steps:   []step{setNode("a")},
+			removed: "node a",
+			added:   "node a new",
+		},
+		"members, hosts and the shared node stay": {
+			steps: []step{setNode("member"), setNode("host"), setNode(shared)},
+		},
+		"a node does not take the id of a member": {steps: []step{setNode("m1")}, added: "node node:m1 new"},
+		"a member cannot be removed":              {steps: []step{removeNode("member", 9)}, err: "cluster leave"},
+		"the shared node cannot be removed":       {steps: []step{removeNode(shared, 9)}, err: "is shared"},
+		"a node stays until its records are gone": {steps: []step{removeNode("a", 2)}, removed: disk + ", " + db},
+		"a new host is alive": {
+			steps: []step{setHost("b")},
+			added: "node b, b serfHealth=passing",
+		},
 		"a host that inherits instances is not so": {steps: []step{setHost("a")}, added: "a serfHealth=critical"},
 		"a node goes with its old and new records": {
 			steps:   []step{register(instanceOn("a", "new", "n")), removeNode("a", 3)},

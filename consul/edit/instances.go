@@ -128,7 +128,9 @@ func (e *Edit) storedIDTaken(s *record.Service, localID string) bool {
 // storedInstance returns the change of an instance by its service and its stored id. Unlike
 // Edit.instance it also reaches an instance whose node-local id an older one holds.
 func (e *Edit) storedInstance(s *record.Service) (c *registry.Change[*record.Service], wasTracked bool) {
-	i := slices.IndexFunc(e.instances, func(c *registry.Change[*record.Service]) bool { return registry.SameInstance(c.Old, s) })
+	i := slices.IndexFunc(e.instances, func(c *registry.Change[*record.Service]) bool {
+		return registry.SameInstance(c.Old, s)
+	})
 	if i >= 0 {
 		return e.instances[i], true
 	}

@@ -35,7 +35,8 @@ func (e *Edit) SetNode(n *record.Node) (*record.Node, error) {
 		if err := e.requireWrite(NodesAndTheirChecks, n.Name); err != nil {
 			return nil, err
 		}
-		return nil, invalid("another node has the id %.40q: deregister that node first, or give node %.200q another id", n.Uuid, n.Name)
+		return nil, invalid("another node has the id %.40q: deregister that node first, or give node %.200q another id",
+			n.Uuid, n.Name)
 	}
 	n = e.replaceNode(n)
 	if !redirects(e.state.Node(n.Id), n) {
@@ -91,7 +92,14 @@ func (e *Edit) MoveInstances(n *record.Node, limit int) (more bool) {
 
 func (e *Edit) replaceNode(from *record.Node) *record.Node {
 	c := e.node(from.Name)
-	n := &record.Node{Id: from.Name, Name: from.Name, Address: from.Address, Uuid: from.Uuid, Addresses: from.Addresses, Meta: from.Meta}
+	n := &record.Node{
+		Id:        from.Name,
+		Name:      from.Name,
+		Address:   from.Address,
+		Uuid:      from.Uuid,
+		Addresses: from.Addresses,
+		Meta:      from.Meta,
+	}
 	switch {
 	case c.New != nil:
 		n.Id = c.New.Id
@@ -115,7 +123,8 @@ func (e *Edit) RemoveNode(nameOrUUID string, limit int) (more bool, err error) {
 		return false, invalid("node %q is a member of the cluster: remove it with konsul cluster leave", n.Name)
 	}
 	if n.Id == record.SharedNode {
-		return false, invalid("node %q is shared by all remote callers and cannot be deregistered: name a service or a check", n.Id)
+		return false, invalid("node %q is shared by all remote callers and cannot be deregistered: "+
+			"name a service or a check", n.Id)
 	}
 	if err := e.requireWrite(NodesAndTheirChecks, n.Name); err != nil {
 		return false, err

@@ -33,7 +33,11 @@ const (
 )
 
 // errLoop refuses a request that this agent has forwarded, so that it goes to the next server.
-var errLoop = &apierror.Error{Code: "not_ready", RetryAfter: 1, Text: "an address in --servers is this host agent: name only servers"}
+var errLoop = &apierror.Error{
+	Code:       "not_ready",
+	RetryAfter: 1,
+	Text:       "an address in --servers is this host agent: name only servers",
+}
 
 // Config configures the route.
 type Config struct {

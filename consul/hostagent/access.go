@@ -106,7 +106,11 @@ func (a *Agent) Identify(ctx context.Context, own string, maxAge time.Duration) 
 		all, _ := acl.BuiltIn(acl.Management)
 		return &acl.Identity{Permissions: acl.Combine(all)}, nil
 	case rejected(err): // /v1 would hide the reason behind "No cluster leader"
-		return nil, &apierror.Error{Code: "not_ready", RetryAfter: 1, Text: "a server refuses this host agent: " + err.Error()}
+		return nil, &apierror.Error{
+			Code:       "not_ready",
+			RetryAfter: 1,
+			Text:       "a server refuses this host agent: " + err.Error(),
+		}
 	}
 	return nil, &apierror.Error{Code: "no_leader", RetryAfter: 1, Text: "no server can check the token: " + err.Error()}
 }
@@ -123,7 +127,9 @@ func (id identity) outlasts(err error, maxAge time.Duration) bool {
 
 // lookUp waits for the rules of a secret. While the servers are overloaded it repeats the request,
 // and holds no slot in between.
-func (a *Agent) lookUp(ctx context.Context, tenant fair.Tenant, secret string, key [sha256.Size]byte) (*acl.Identity, error) {
+func (a *Agent) lookUp(
+	ctx context.Context, tenant fair.Tenant, secret string, key [sha256.Size]byte,
+) (*acl.Identity, error) {
 	for begin := time.Now(); ; {
 		who, err := a.lookUpOnce(ctx, tenant, secret, key)
 		if !errors.Is(err, apicall.ErrOverloaded) || time.Since(begin) >= serverTimeout {
@@ -137,7 +143,9 @@ func (a *Agent) lookUp(ctx context.Context, tenant fair.Tenant, secret string, k
 }
 
 // lookUpOnce makes or joins one request. That continues after ctx has ended, to update the cache.
-func (a *Agent) lookUpOnce(ctx context.Context, tenant fair.Tenant, secret string, key [sha256.Size]byte) (*acl.Identity, error) {
+func (a *Agent) lookUpOnce(
+	ctx context.Context, tenant fair.Tenant, secret string, key [sha256.Size]byte,
+) (*acl.Identity, error) {
 	ids := &a.identities
 	slot := &fair.Reservation{Tenant: tenant}
 	if err := ids.lookups.Wait(ctx, slot); err != nil {
@@ -166,7 +174,8 @@ func (a *Agent) lookUpOnce(ctx context.Context, tenant fair.Tenant, secret strin
 // unreachable reports whether no server has responded, or none that works.
 func unreachable(err error) bool {
 	failed, ok := errors.AsType[*apicall.Error](err)
-	return ok && (failed.Status == 0 || failed.Status == http.StatusServiceUnavailable || failed.Status == http.StatusGatewayTimeout)
+	return ok && (failed.Status == 0 || failed.Status == http.StatusServiceUnavailable ||
+		failed.Status == http.StatusGatewayTimeout)
 }
 
 // askServers requests the rules for a secret, and updates the cache.

@@ -43,7 +43,8 @@ func TestTheTokenOfAHostIsLimitedToIt(t *testing.T) {
 		}
 		change := func(host, id, fields string, status int, token []string) {
 			t.Helper()
-			f.leader().Post("/hosts/"+host+"/changes", fmt.Sprintf(`{"id":%q,%s}`, ids[id], fields), token...).Want(status)
+			f.leader().Post("/hosts/"+host+"/changes", fmt.Sprintf(`{"id":%q,%s}`, ids[id], fields),
+				token...).Want(status)
 		}
 		change("a", "a", `"instance":{"name":"db","id":"db"}`, 403, own)
 		change("a", "a", `"instance":{"name":"web","id":"web","address":"192.0.2.66"}`, 403, own)
@@ -55,13 +56,16 @@ func TestTheTokenOfAHostIsLimitedToIt(t *testing.T) {
 		change("a", "a", `"check":{"id":"x","kind":"HTTP","target":"http://10.0.0.1/"}`, 400, own)
 		change("a", "a", `"remove_check":"disk","remove_instance":"web"`, 400, own)
 		for _, host := range []string{"b", "c"} {
-			f.leader().PutJSON("/hosts/"+host, fmt.Sprintf(`{"id":%q,"address":"192.0.2.2"}`, ids["b"]), own...).Want(403)
+			f.leader().PutJSON("/hosts/"+host, fmt.Sprintf(`{"id":%q,"address":"192.0.2.2"}`, ids["b"]),
+				own...).Want(403)
 		}
 		f.leader().Put("/v1/catalog/deregister", `{"Node":"b"}`, own...).Want(403)
 		assert.Equal(t, "a/web b/web", f.passing("web"))
 
 		// A definition without a token does not get the permissions of the agent.
-		require.NoError(t, a.define(`service { name = "db" }`+fmt.Sprintf(`service { name = "web" id = "file" token = %q }`, web)).reload())
+		require.NoError(t,
+			a.define(`service { name = "db" }`+fmt.Sprintf(`service { name = "web" id = "file" token = %q }`,
+				web)).reload())
 		assert.Empty(t, f.registered("db"))
 		assert.Equal(t, "a/file a/web b/web", f.registered("web"))
 		assert.Equal(t, "1", a.metric("konsul_host_refused_records"))
@@ -98,7 +102,8 @@ func TestAnInstanceOutlivesItsToken(t *testing.T) {
 		h.put("check/pass/service:web", "", as(other)...)
 		assert.Equal(t, "a/second a/web", f.passing("web"))
 
-		f.do("PUT", "/v1/catalog/register", `{"Node":"a","SkipNodeUpdate":true,"Service":{"Service":"web","Port":1}}`).Want(200)
+		f.do("PUT", "/v1/catalog/register",
+			`{"Node":"a","SkipNodeUpdate":true,"Service":{"Service":"web","Port":1}}`).Want(200)
 		time.Sleep(4 * time.Second)
 		assert.Equal(t, "a/second", f.registered("web"), "no token can correct the definition")
 		h.register("web", as(other)...)
@@ -161,7 +166,9 @@ func TestTheTokenOfAHostManagesItsNode(t *testing.T) {
 		h.Put("/v1/agent/check/fail/service:web", "", own...).Want(404)
 		h.Put("/v1/agent/check/deregister/service:web", "", own...).Want(404)
 		for _, secret := range []string{reader, other} {
-			for _, path := range []string{"check/register", "check/pass/disk", "check/deregister/disk", "maintenance?enable=true"} {
+			for _, path := range []string{
+				"check/register", "check/pass/disk", "check/deregister/disk", "maintenance?enable=true",
+			} {
 				h.Put("/v1/agent/"+path, disk, as(secret)...).Want(403)
 			}
 			assert.NotContains(t, h.get("/v1/agent/checks", as(secret)...), "disk")

@@ -53,7 +53,8 @@ func watchAddress(address string, network Network, log hclog.Logger) *addressWat
 	case w.has(address):
 		w.seen = time.Now()
 	case net.ParseIP(address) != nil:
-		log.Warn("no interface has the address of the host: unless it is behind NAT, correct --advertise-addr", "address", address)
+		log.Warn("no interface has the address of the host: unless it is behind NAT, correct --advertise-addr",
+			"address", address)
 	}
 	return w
 }
@@ -96,9 +97,11 @@ func (w *addressWatch) next(ctx context.Context) (string, error) {
 	case w.seen.IsZero():
 		return w.current, nil
 	case w.network.Choose == nil:
-		return "", fmt.Errorf("%w, %s: restore it, or restart the agent with another --advertise-addr", errAddressLost, w.current)
+		return "", fmt.Errorf("%w, %s: restore it, or restart the agent with another --advertise-addr",
+			errAddressLost, w.current)
 	case time.Since(w.seen) < moveAfter:
-		return "", fmt.Errorf("%w, %s: unless it returns, the host takes another one after its lease has expired", errAddressLost, w.current)
+		return "", fmt.Errorf("%w, %s: unless it returns, the host takes another one after its lease has expired",
+			errAddressLost, w.current)
 	}
 	ctx, cancel := context.WithTimeout(ctx, serverTimeout)
 	defer cancel()
@@ -132,7 +135,8 @@ func (s *syncer) followAddress(ctx context.Context) error {
 	s.log.Warn("the host has a new address", "old_address", s.renewal.Address, "address", address)
 	stranded := s.store.move(address)
 	if len(stranded) > 0 {
-		s.log.Warn("instances name the old address themselves and keep it: register them again", "count", len(stranded), "first", stranded[0])
+		s.log.Warn("instances name the old address themselves and keep it: register them again",
+			"count", len(stranded), "first", stranded[0])
 	}
 	s.renewal.Address = address
 	s.renewal.Version = 0

@@ -45,7 +45,8 @@ func followAddress(t *testing.T, f *fleet) {
 	h.start().register("web")
 	h.put("service/register", `{"Name":"db","Address":"192.0.2.1"}`)
 	session := h.session()
-	assert.Contains(t, f.get("/v1/health/service/web"), `{"lan":"192.0.2.1","lan_ipv4":"192.0.2.1","wan":"192.0.2.1","wan_ipv4":"192.0.2.1"}`)
+	assert.Contains(t, f.get("/v1/health/service/web"),
+		`{"lan":"192.0.2.1","lan_ipv4":"192.0.2.1","wan":"192.0.2.1","wan_ipv4":"192.0.2.1"}`)
 
 	m.assign("2001:db8::1")
 	time.Sleep(5 * time.Second)
@@ -63,7 +64,8 @@ func followAddress(t *testing.T, f *fleet) {
 	require.NoError(t, h.define(`service { name = "web" id = "file" }`).reload())
 	assert.Equal(t, "a/file a/web", f.passing("web"))
 	assert.Equal(t, "2001:db8::1", f.addresses("web"))
-	assert.NotContains(t, f.get("/v1/health/service/web")+f.get("/services/web")+h.get("/v1/agent/self", as(f.admin)...), "192.0.2.1")
+	assert.NotContains(t,
+		f.get("/v1/health/service/web")+f.get("/services/web")+h.get("/v1/agent/self", as(f.admin)...), "192.0.2.1")
 	assert.Contains(t, f.get("/v1/catalog/node/a"), `"lan_ipv6":"2001:db8::1"`)
 	assert.Contains(t, h.logged(), "first=db")
 	assert.NoError(t, h.failure())

@@ -116,7 +116,8 @@ func TestAnIdleHostOnlyRenewsItsLease(t *testing.T) {
 			h.put(fmt.Sprint("check/pass/service:web?note=", i), "")
 			bubble.Tick()
 		}
-		assert.LessOrEqual(t, int(store.AppliedIndex()-before), 2, "the log gets at most a renewal and a tick of the clock")
+		assert.LessOrEqual(t, int(store.AppliedIndex()-before), 2,
+			"the log gets at most a renewal and a tick of the clock")
 	})
 }
 
@@ -159,10 +160,14 @@ func TestChecksKeepTheirStateAsOnAServer(t *testing.T) {
 		{add, `{"Name":"db","Check":{"CheckID":"x",` + tcp + `}}`, "map[service:web:{critical} x:{critical}]"},
 	}
 	run(t, options{}, func(t *testing.T, f *fleet) {
-		for name, s := range map[string]*apitest.Server{"server": f.leader().Server, "agent": &f.startHost("a").Server} {
+		for name, s := range map[string]*apitest.Server{
+			"server": f.leader().Server,
+			"agent":  &f.startHost("a").Server,
+		} {
 			for i, step := range steps {
 				s.Put("/v1/agent/"+step.path, step.body).Want(200)
-				checks := decode[map[string]struct{ Status string }](t, string(s.Get("/v1/agent/checks").Want(200).Body))
+				checks := decode[map[string]struct{ Status string }](t,
+					string(s.Get("/v1/agent/checks").Want(200).Body))
 				assert.Equal(t, step.want, fmt.Sprint(checks), "%s, step %d", name, i)
 			}
 		}
@@ -191,7 +196,8 @@ func TestDeregisterCriticalServiceAfter(t *testing.T) {
 	run(t, options{}, func(t *testing.T, f *fleet) {
 		h := f.startHost("a")
 		for _, id := range []string{"dead", "flaps"} {
-			h.put("service/register", fmt.Sprintf(`{"Name":"web","ID":%q,"Check":{"TTL":"1s","DeregisterCriticalServiceAfter":"1m"}}`, id))
+			h.put("service/register",
+				fmt.Sprintf(`{"Name":"web","ID":%q,"Check":{"TTL":"1s","DeregisterCriticalServiceAfter":"1m"}}`, id))
 		}
 		time.Sleep(30 * time.Second)
 		h.put("check/fail/service:dead?note=again", "")
@@ -346,7 +352,8 @@ func TestEveryRouteWorksWithoutAServer(t *testing.T) {
 	routes := v1.HostFrontend(nil, nil, nil, v1.Config{}).Routes
 	require.NotEmpty(t, routes)
 	bodies := map[string]string{
-		"/agent/service/register": definition("web", 81), "/agent/check/register": `{"Name":"x","ServiceID":"web","TTL":"1h"}`,
+		"/agent/service/register":     definition("web", 81),
+		"/agent/check/register":       `{"Name":"x","ServiceID":"web","TTL":"1h"}`,
 		"/agent/check/update/{check}": `{"Status":"passing"}`,
 	}
 	run(t, options{}, func(t *testing.T, f *fleet) {
@@ -358,8 +365,10 @@ func TestEveryRouteWorksWithoutAServer(t *testing.T) {
 				continue
 			}
 			for _, query := range []string{
-				"", "pretty&stale", "consistent&dc=east", "index=1&wait=1s", "index=99999&wait=10ms&cached", "hash=0&wait=10ms", "format=text",
-				"filter=ServiceID+!%3D+x", "filter=Port+%3D%3D+80&near=_agent&node-meta=a:b", "replace-existing-checks&dc=other",
+				"", "pretty&stale", "consistent&dc=east", "index=1&wait=1s", "index=99999&wait=10ms&cached",
+				"hash=0&wait=10ms", "format=text",
+				"filter=ServiceID+!%3D+x", "filter=Port+%3D%3D+80&near=_agent&node-meta=a:b",
+				"replace-existing-checks&dc=other",
 			} {
 				if route.Method != http.MethodGet || query == "" {
 					h.put("service/register", `{"Name":"web","Check":{"CheckID":"web","TTL":"1h","Status":"passing"}}`)

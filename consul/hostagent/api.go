@@ -21,9 +21,18 @@ func (a *Agent) newAPI(cfg Config) *api.Server {
 	ops := catalog.NewAgent(hostRecords{a}, gate.Config().Logger)
 	self := process{gate, a, ops}
 
-	own := v1.HostFrontend(self, registry.NewReader(hostRecords{a}), ops, v1.Config{Version: cfg.Version, Revision: cfg.Revision, Gatherer: cfg.Metrics})
+	own := v1.HostFrontend(self, registry.NewReader(hostRecords{a}), ops, v1.Config{
+		Version:  cfg.Version,
+		Revision: cfg.Revision,
+		Gatherer: cfg.Metrics,
+	})
 	root := native.EmptyFrontend()
-	others := forward.Route(forward.Config{Client: a.servers, HostID: a.store.node.Uuid, DefaultToken: a.tokens.byDefault.Load, OnWatch: noteWatch})
+	others := forward.Route(forward.Config{
+		Client:       a.servers,
+		HostID:       a.store.node.Uuid,
+		DefaultToken: a.tokens.byDefault.Load,
+		OnWatch:      noteWatch,
+	})
 	own.Fallback, root.Fallback = &others, &others
 
 	cfg.API.MaxMemory = requestMemory

@@ -14,7 +14,8 @@ func TestConnectionsFromALostAddressAreClosed(t *testing.T) {
 	require.NoError(t, err)
 	defer server.Close()
 	assigned := []net.Addr{&net.IPNet{IP: net.IPv4(192, 0, 2, 1)}, &net.IPNet{IP: net.IPv4(127, 0, 0, 1)}}
-	w := watchAddress("host.example", Network{Addresses: func() ([]net.Addr, error) { return assigned, nil }}, hclog.NewNullLogger())
+	w := watchAddress("host.example", Network{Addresses: func() ([]net.Addr, error) { return assigned, nil }},
+		hclog.NewNullLogger())
 	transport := &http.Transport{DialContext: new(net.Dialer).DialContext}
 	w.connections.track(transport)
 	conn, err := transport.DialContext(t.Context(), "tcp", server.Addr().String())

@@ -32,7 +32,10 @@ func TestRefusalsOnServersAndAgents(t *testing.T) {
 		{"PUT", "catalog/register", node + `"Datacenter":"west"}`, 500, "No path to datacenter"},
 		{"PUT", "catalog/register", node + `"Datacenter":"east","Partition":"default","ID":"1234"}`, 200, "true"},
 		{"PUT", "catalog/deregister", node + `"Datacenter":"west"}`, 500, "No path to datacenter"},
-		{"PUT", "catalog/register", `{"Node":"renamed","Address":"10.0.0.9","ID":"1234"}`, 400, "another node has the id"},
+		{
+			"PUT", "catalog/register", `{"Node":"renamed","Address":"10.0.0.9","ID":"1234"}`, 400,
+			"another node has the id",
+		},
 		{"PUT", "txn", `[{"Node":{"Verb":"get","Node":{"ID":"1234"}}}]`, 200, "10.0.0.9"},
 		{"PUT", "catalog/register", node + `"Check":{"Name":"c","ServiceID":"none"}}`, 404, "Unknown service ID"},
 		{"PUT", "agent/check/register", `{"Name":"c","TTL":"1h","ServiceID":"none"}`, 404, "does not exist"},
@@ -73,7 +76,8 @@ func TestReplacingTheChecksEndsMaintenance(t *testing.T) {
 func TestFailuresBeforeWarning(t *testing.T) {
 	run(t, options{}, func(t *testing.T, f *fleet) {
 		const failing = `tcp = "127.0.0.1:1" interval = "1s" failures_before_warning = 3 failures_before_critical = 5`
-		f.newHost("a").define(`check { id = "up" status = "passing" ` + failing + ` } check { id = "down" ` + failing + ` }`).start()
+		f.newHost("a").define(`check { id = "up" status = "passing" ` + failing + ` } check { id = "down" ` +
+			failing + ` }`).start()
 		var seen []string
 		for range 8 {
 			seen = append(seen, f.check("a", "up").Status)
@@ -92,7 +96,8 @@ func TestEnableTagOverride(t *testing.T) {
 			h.put("service/register", fmt.Sprintf(body, enable), as(f.admin)...)
 		}
 		promote := func(enable bool) {
-			const body = `{"Node":"a","SkipNodeUpdate":true,"Service":{"Service":"db","Tags":["primary"],"EnableTagOverride":%t}}`
+			const body = `{"Node":"a","SkipNodeUpdate":true,"Service":{"Service":"db","Tags":["primary"],` +
+				`"EnableTagOverride":%t}}`
 			f.do("PUT", "/v1/catalog/register", fmt.Sprintf(body, enable)).Want(200)
 		}
 		tagsAfterRenewal := func() string {
@@ -211,7 +216,8 @@ func TestEnableTagOverrideAfterFailures(t *testing.T) {
 			f.startServers()
 		}
 		register("replica")
-		f.do("PUT", "/v1/catalog/register", `{"Node":"a","SkipNodeUpdate":true,"Service":{"Service":"db","Tags":["primary"]}}`).Want(200)
+		f.do("PUT", "/v1/catalog/register",
+			`{"Node":"a","SkipNodeUpdate":true,"Service":{"Service":"db","Tags":["primary"]}}`).Want(200)
 		duringOutage(func() { time.Sleep(20 * time.Second) })
 		assert.Equal(t, "primary", tags(), "after an outage")
 		saved := f.get("/v1/snapshot")

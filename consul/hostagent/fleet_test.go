@@ -101,10 +101,16 @@ func (f *fleet) startServers() {
 		}
 		reconcilers := reconcile.Start(n.Store, reconcile.Config{Name: fmt.Sprint("server", i)}, hclog.NewNullLogger())
 		s := apitest.Start(f.t, apitest.Config{
-			Service:   service.Config{ACL: f.acl, RegistrationWait: time.Minute, Backups: backups.Config{SpoolDir: f.t.TempDir()}},
-			HTTP:      api.Config{ClientRate: f.rate},
-			Routes:    func(svc *service.Service) []api.Route { return consul.HostRoutes(svc, "east", "") },
-			Frontends: []apitest.Frontend{func(svc *service.Service) api.Frontend { return v1.Frontend(svc, v1.Config{Datacenter: "east"}) }},
+			Service: service.Config{
+				ACL:              f.acl,
+				RegistrationWait: time.Minute,
+				Backups:          backups.Config{SpoolDir: f.t.TempDir()},
+			},
+			HTTP:   api.Config{ClientRate: f.rate},
+			Routes: func(svc *service.Service) []api.Route { return consul.HostRoutes(svc, "east", "") },
+			Frontends: []apitest.Frontend{
+				func(svc *service.Service) api.Frontend { return v1.Frontend(svc, v1.Config{Datacenter: "east"}) },
+			},
 		}, service.NodeOf(n.Store), n.Manager)
 		stop := sync.OnceFunc(func() {
 			_ = s.HTTP.Config.Close()
@@ -235,7 +241,13 @@ func (f *fleet) changeACL(m *command.Acl) {
 func (f *fleet) tokenWith(policy string, ttl time.Duration) (secret, id string) {
 	secret, hash := acl.NewSecret()
 	id = rand.Text()
-	f.changeACL(&command.Acl{Step: command.Acl_CREATE_TOKEN, Id: id, Policies: []string{policy}, Sha256: hash[:], Ttl: int64(ttl)})
+	f.changeACL(&command.Acl{
+		Step:     command.Acl_CREATE_TOKEN,
+		Id:       id,
+		Policies: []string{policy},
+		Sha256:   hash[:],
+		Ttl:      int64(ttl),
+	})
 	return secret, id
 }
 
@@ -268,8 +280,16 @@ type exchange struct{ request, response string }
 // newHost returns a host whose agent does not run yet. The first has the address 192.0.2.1.
 func (f *fleet) newHost(name string) *host {
 	f.hosts++
-	h := &host{Server: *f.servers[0].Load().Server, f: f, settings: hostagent.Settings{Definitions: new(v1.Definitions)}}
-	h.cfg = hostagent.Config{Name: name, Address: fmt.Sprint("192.0.2.", f.hosts), DataDir: filepath.Join(f.t.TempDir(), "data")}
+	h := &host{
+		Server:   *f.servers[0].Load().Server,
+		f:        f,
+		settings: hostagent.Settings{Definitions: new(v1.Definitions)},
+	}
+	h.cfg = hostagent.Config{
+		Name:    name,
+		Address: fmt.Sprint("192.0.2.", f.hosts),
+		DataDir: filepath.Join(f.t.TempDir(), "data"),
+	}
 	h.cfg.ReadSettings = func() (hostagent.Settings, error) { return h.settings, nil }
 	h.cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: &h.log, Mutex: &h.mu})
 	h.cfg.Servers.HTTPClient = &http.Client{Transport: h}

@@ -56,7 +56,9 @@ func TestOneRecordHasTheIDOfACheck(t *testing.T) {
 		h := f.startHost("a")
 		h.put("service/register", `{"Name":"squatter","Check":{"CheckID":"service:db","TTL":"1h"}}`)
 		h.put("check/register", `{"Name":"service:web","TTL":"1h"}`)
-		require.NoError(t, h.define(`services = [{ name = "db" check { ttl = "1h" } }, { name = "web" check { ttl = "1h" } }]`).reload())
+		require.NoError(t,
+			h.define(`services = [{ name = "db" check { ttl = "1h" } }, `+
+				`{ name = "web" check { ttl = "1h" } }]`).reload())
 		h.put("check/pass/service:web", "")
 		time.Sleep(5 * time.Second)
 		h.traffic()
@@ -128,13 +130,16 @@ func TestOnlyMaintenanceGetsTheReserveOfTheRegistry(t *testing.T) {
 		h := f.startHost("a")
 		h.register("web")
 		h.cut.Store(true)
-		const instance = `"instance":{"name":"web","id":"%[1]d","checks":[{"id":"%[2]s%[1]d","kind":"PASSIVE","status":"CRITICAL"}]}`
+		const instance = `"instance":{"name":"web","id":"%[1]d","checks":[{"id":"%[2]s%[1]d","kind":"PASSIVE",` +
+			`"status":"CRITICAL"}]}`
 		n := 0
 		for ; f.change("a", fmt.Sprintf(instance, n, "_service_Maintenance:")) == 200; n++ {
 		}
 		assert.Equal(t, 409, f.change("a", fmt.Sprintf(instance, n, "_service_maintenance:")))
-		stored := `"instance":{"name":"web","id":"0","checks":[{"id":"_service_Maintenance:0","kind":"PASSIVE","status":"CRITICAL"},` +
-			`{"id":"_service_maintenance:0","kind":"PASSIVE","status":"CRITICAL","notes":"` + strings.Repeat("x", 1500) + `"}]}`
+		stored := `"instance":{"name":"web","id":"0","checks":[{"id":"_service_Maintenance:0","kind":"PASSIVE",` +
+			`"status":"CRITICAL"},` +
+			`{"id":"_service_maintenance:0","kind":"PASSIVE","status":"CRITICAL","notes":"` +
+			strings.Repeat("x", 1500) + `"}]}`
 		assert.Equal(t, 200, f.change("a", stored))
 	})
 }
@@ -144,7 +149,12 @@ func TestTheServersBoundTheChecksOfAHost(t *testing.T) {
 		f.startHost("a").stop()
 		b := new(command.Batch)
 		for i := range catalog.MaxHostRecords - 1 {
-			b.Parts = append(b.Parts, &command.Part{CheckSet: &command.CheckSet{Node: "a", Check: &record.Check{Id: fmt.Sprint(i), Kind: record.Check_PASSIVE}}})
+			b.Parts = append(b.Parts, &command.Part{
+				CheckSet: &command.CheckSet{
+					Node:  "a",
+					Check: &record.Check{Id: fmt.Sprint(i), Kind: record.Check_PASSIVE},
+				},
+			})
 			if len(b.Parts) == command.MaxParts || i == catalog.MaxHostRecords-2 {
 				_, err := f.cluster.Leader().Store.Apply(t.Context(), raftstore.Own("test", b))
 				require.NoError(t, err)

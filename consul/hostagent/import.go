@@ -26,7 +26,8 @@ type Import struct {
 func (im Import) Run() (*v1.Definitions, error) {
 	path := filepath.Join(im.DataDir, fileName)
 	if _, err := os.Stat(path); err == nil {
-		return nil, fmt.Errorf("%s exists already; to replace its registrations with Consul's, stop the host agent and rename that file", path)
+		return nil, fmt.Errorf("%s exists already; "+
+			"to replace its registrations with Consul's, stop the host agent and rename that file", path)
 	}
 	files, err := v1.LoadDefinitions(im.ConfigDir, im.Scripts)
 	if err != nil {

@@ -27,7 +27,12 @@ func (h *host) consulAgent(definitions string, files map[string]string) hostagen
 		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 	}
 	h.define(definitions)
-	return hostagent.Import{ConsulDir: dir, ConfigDir: filepath.Join(dir, "conf"), DataDir: h.cfg.DataDir, Scripts: true}
+	return hostagent.Import{
+		ConsulDir: dir,
+		ConfigDir: filepath.Join(dir, "conf"),
+		DataDir:   h.cfg.DataDir,
+		Scripts:   true,
+	}
 }
 
 // runImport returns the problems.
@@ -42,7 +47,8 @@ func (h *host) runImport(im hostagent.Import) string {
 }
 
 func savedCheck(id, service, definition string) string {
-	return fmt.Sprintf(`{"Check":{"CheckID":%q,"ServiceID":%q,"Notes":"new disk"},"ChkType":%s}`, id, service, definition)
+	return fmt.Sprintf(`{"Check":{"CheckID":%q,"ServiceID":%q,"Notes":"new disk"},"ChkType":%s}`,
+		id, service, definition)
 }
 
 func TestImportedRecordsBehaveLikeRegistrations(t *testing.T) {
@@ -131,13 +137,17 @@ func TestTheImportNamesWhatCannotMove(t *testing.T) {
 				"checks/3":   savedCheck("orphan", "gone", "null"),
 				"checks/4":   savedCheck("empty", "web", "null"),
 				"checks/5":   savedCheck("hourly", "web", `{"TTL":"1h","DeregisterCriticalServiceAfter":"1m"}`),
-				"checks/6":   savedCheck("slow", "web", `{"TCP":"127.0.0.1:1","Interval":"10m","SuccessBeforePassing":2,"DeregisterCriticalServiceAfter":"1m"}`),
+				"checks/6": savedCheck("slow", "web",
+					`{"TCP":"127.0.0.1:1","Interval":"10m","SuccessBeforePassing":2,`+
+						`"DeregisterCriticalServiceAfter":"1m"}`),
 			})
 		im.DryRun = true
 		problems := h.runImport(im)
 		for _, want := range []string{
-			"watches do not run", "the sidecar is omitted", `"db" is replaced`, `"other" is omitted`, "4:1: the file is omitted",
-			`"of-web" stays critical`, `"of-node" of the node is omitted`, `"orphan" is omitted`, `"empty" stays critical`,
+			"watches do not run", "the sidecar is omitted", `"db" is replaced`, `"other" is omitted`,
+			"4:1: the file is omitted",
+			`"of-web" stays critical`, `"of-node" of the node is omitted`, `"orphan" is omitted`,
+			`"empty" stays critical`,
 			`"hourly" may deregister`, `"slow" may deregister`,
 		} {
 			assert.Contains(t, problems, want)
@@ -162,7 +172,8 @@ func TestAnAgentWithoutTheImportNamesWhatItRemoves(t *testing.T) {
 	for _, acl := range []bool{false, true} {
 		t.Run(fmt.Sprint("acl=", acl), func(t *testing.T) {
 			run(t, options{acl: acl}, func(t *testing.T, f *fleet) {
-				const node = `{"Node":"a","Address":"192.0.2.1","Service":{"Service":%q},"Check":{"CheckID":"_node_maintenance"}}`
+				const node = `{"Node":"a","Address":"192.0.2.1","Service":{"Service":%q},` +
+					`"Check":{"CheckID":"_node_maintenance"}}`
 				f.do("PUT", "/v1/catalog/register", fmt.Sprintf(node, "web")).Want(200)
 				f.do("PUT", "/v1/catalog/register", fmt.Sprintf(node, "exporter")).Want(200)
 				h := f.newHost("a").define(`data_dir = "d" service { name = "web" }`)

@@ -50,7 +50,8 @@ func (a *Agent) Leave() error {
 			a.log.Info("the host has left", "node", a.store.node.Name)
 			return
 		}
-		const effect = "the agent stops, and the host leaves discovery when its lease expires; PUT /v1/catalog/deregister removes it from the catalog"
+		const effect = "the agent stops, and the host leaves discovery when its lease expires; " +
+			"PUT /v1/catalog/deregister removes it from the catalog"
 		a.log.Error("the servers have not confirmed the leave", "error", err, "effect", effect)
 		a.leaving.err = apierror.New("shutting_down", "the servers have not confirmed the leave: %v: %s", err, effect)
 	})

@@ -37,7 +37,8 @@ func TestAHostLeavesAndReturns(t *testing.T) {
 			delayed := fmt.Sprintf(`{"id":%q,"address":"192.0.2.1","version":1,"revive":true}`, id)
 			f.leader().PutJSON("/hosts/a", delayed).Want(409)
 			for _, id := range []string{id, ""} {
-				f.do("POST", "/hosts/a/changes", fmt.Sprintf(`{"id":%q,"instance":{"name":"web","id":"late"}}`, id)).Want(409)
+				f.do("POST", "/hosts/a/changes",
+					fmt.Sprintf(`{"id":%q,"instance":{"name":"web","id":"late"}}`, id)).Want(409)
 			}
 			assert.Empty(t, f.passing("web")+f.passing("db"))
 			time.Sleep(4 * time.Second)
@@ -69,7 +70,9 @@ func TestALeaveNeedsWriteAccessToTheHost(t *testing.T) {
 		h := f.startHost("a")
 		body := fmt.Sprintf(`{"id":%q,"address":"192.0.2.1"}`, f.nodeID("a"))
 		h.Put(leave, "").Want(403)
-		for _, rules := range []string{`{"services":{"":"write"},"checks":"write"}`, `{"hosts":{"a":"read","b":"write"}}`} {
+		for _, rules := range []string{
+			`{"services":{"":"write"},"checks":"write"}`, `{"hosts":{"a":"read","b":"write"}}`,
+		} {
 			secret, _ := f.token(rules, 0)
 			h.Put(leave, "", as(secret)...).Want(403)
 			f.leader().Post("/hosts/a/leave", body, as(secret)...).Want(403)

@@ -53,7 +53,9 @@ func (u *usage) check(before *usage) error {
 	if fits(&before.records, &u.records, catalog.MaxHostRecords) && fits(&before.bytes, &u.bytes, maxDefinitions) {
 		return nil
 	}
-	return apierror.New("limit_reached", "a host has at most %d instances and checks of its node, with %d bytes: deregister some", catalog.MaxHostRecords, maxDefinitions)
+	return apierror.New("limit_reached",
+		"a host has at most %d instances and checks of its node, with %d bytes: deregister some",
+		catalog.MaxHostRecords, maxDefinitions)
 }
 
 // fits reports whether each tenant that has grown stays within the limit and its part of the

@@ -107,7 +107,9 @@ func (m *migration) resolve(at *apitest.Server, name string) (addresses []string
 	query, err := new(dns.Msg).SetQuestion(name+".consul.", dns.TypeA).Pack()
 	require.NoError(m.t, err)
 	var answer dns.Msg
-	require.NoError(m.t, answer.Unpack(at.Do("POST", "/dns-query", string(query), "Content-Type", "application/dns-message").Want(200).Body))
+	require.NoError(m.t,
+		answer.Unpack(at.Do("POST", "/dns-query", string(query), "Content-Type",
+			"application/dns-message").Want(200).Body))
 	for _, record := range answer.Answer {
 		addresses = append(addresses, record.(*dns.A).A.String())
 	}

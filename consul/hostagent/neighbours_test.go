@@ -62,7 +62,11 @@ func TestProgramsCannotUseUpTheRateOfTheirAgent(t *testing.T) {
 				for _, e := range h.traffic() {
 					refused[e.request] = refused[e.request] || strings.Contains(e.response, "overloaded")
 				}
-				assert.Equal(t, map[string]bool{"PUT /hosts/other": true, "PUT /hosts/a": false, "POST /hosts/a/changes": false}, refused)
+				assert.Equal(t, map[string]bool{
+					"PUT /hosts/other":      true,
+					"PUT /hosts/a":          false,
+					"POST /hosts/a/changes": false,
+				}, refused)
 			})
 		})
 	}
@@ -101,7 +105,8 @@ func TestForwardedWaitsCountForTheirVerifiedToken(t *testing.T) {
 		h.start()
 		greedy, _ := f.token(webRules, 0)
 		modest, _ := f.token(webRules, 0)
-		target := "/v1/health/service/web?wait=2s&index=" + f.do("GET", "/v1/health/service/web", "").Header.Get("X-Consul-Index")
+		target := "/v1/health/service/web?wait=2s&index=" +
+			f.do("GET", "/v1/health/service/web", "").Header.Get("X-Consul-Index")
 		kept := h.begin("GET", target, greedy)
 		revoked := h.begin("GET", target, greedy)
 		served := h.begin("GET", target, modest)
@@ -118,8 +123,10 @@ func TestWaitsEndWithTheirToken(t *testing.T) {
 		f.changeACL(&command.Acl{Step: command.Acl_SET_POLICY, Id: "p", Rules: webRules})
 		reduced, _ := f.tokenWith("p", 0)
 		h.register("web", as(f.admin)...)
-		local := "/v1/agent/service/web?wait=10s&hash=" + h.Get("/v1/agent/service/web", as(f.admin)...).String("ContentHash")
-		forwarded := "/v1/health/service/web?wait=10s&index=" + f.do("GET", "/v1/health/service/web", "").Header.Get("X-Consul-Index")
+		local := "/v1/agent/service/web?wait=10s&hash=" +
+			h.Get("/v1/agent/service/web", as(f.admin)...).String("ContentHash")
+		forwarded := "/v1/health/service/web?wait=10s&index=" +
+			f.do("GET", "/v1/health/service/web", "").Header.Get("X-Consul-Index")
 		ending := []<-chan int{h.begin("GET", local, deleted), h.begin("GET", forwarded, deleted)}
 		hidden := h.begin("GET", local, reduced)
 		stays := h.begin("GET", local, f.admin)

@@ -36,7 +36,9 @@ func (h hostRecords) Linearizable(_ context.Context, c *request.Caller) (*regist
 	return h.read(c, false), nil
 }
 
-func (h hostRecords) Open(_ context.Context, c *request.Caller, q registry.Query, _ []fsm.Filter) (*registry.View, error) {
+func (h hostRecords) Open(
+	_ context.Context, c *request.Caller, q registry.Query, _ []fsm.Filter,
+) (*registry.View, error) {
 	return registry.ViewOfState(h.read(c, q.Stale), c), nil
 }
 
@@ -48,7 +50,9 @@ func (h hostRecords) read(c *request.Caller, stale bool) *registrystate.State {
 	return state
 }
 
-func (hostRecords) Wait(ctx context.Context, c *request.Caller, limit time.Duration, await func(context.Context) error) error {
+func (hostRecords) Wait(
+	ctx context.Context, c *request.Caller, limit time.Duration, await func(context.Context) error,
+) error {
 	if _, err := request.Block(ctx, c, limit, await); err != nil {
 		return err
 	}
@@ -67,9 +71,10 @@ func (h hostRecords) Edit(ctx context.Context, c *request.Caller, fn catalog.Edi
 		fn = catalog.Confined(c, fn)
 	}
 	return h.write(c, func() error {
-		return h.agent.Update(ctx, c.Tenant(), c.Origin().Secret(), func(state *registrystate.State) (registrystate.Changes, error) {
-			return checkedChanges(c, state, catalog.Attributed(c, fn))
-		})
+		return h.agent.Update(ctx, c.Tenant(),
+			c.Origin().Secret(), func(state *registrystate.State) (registrystate.Changes, error) {
+				return checkedChanges(c, state, catalog.Attributed(c, fn))
+			})
 	})
 }
 

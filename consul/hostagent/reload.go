@@ -67,7 +67,8 @@ func (a *Agent) apply(settings Settings) error {
 	a.tokens.byDefault.Store(apicall.FollowFile(settings.DefaultFile, settings.Tokens.Default))
 
 	if len(files.Ignored) > 0 {
-		a.log.Warn("these keys of the definition files have no effect", "keys", strings.Join(slices.Compact(files.Ignored), ", "))
+		a.log.Warn("these keys of the definition files have no effect",
+			"keys", strings.Join(slices.Compact(files.Ignored), ", "))
 	}
 	for _, hint := range files.Hints {
 		a.log.Warn("an ignored setting of Consul has a replacement", "hint", hint)

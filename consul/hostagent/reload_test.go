@@ -28,7 +28,8 @@ func TestAReloadNeedsWriteAccessToTheHost(t *testing.T) {
 
 func TestADefinitionThatCannotBeServedAffectsOnlyItsInstance(t *testing.T) {
 	const (
-		others = `service { name = "db" port = 1 } service { name = "db" port = 2 } check { name = "far" alias_node = "b" }`
+		others = `service { name = "db" port = 1 } service { name = "db" port = 2 } check { name = "far" ` +
+			`alias_node = "b" }`
 		alias  = `service { name = "web" check { alias_service = "db" status = "passing" } }`
 		metric = "konsul_host_definition_problems"
 	)

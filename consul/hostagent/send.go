@@ -55,7 +55,8 @@ func (s *syncer) update(ctx context.Context, of ref) error {
 		return err
 	case failed != nil && (!unreachable(err) || rejected(err)):
 		if denied(err) && change.Instance != nil {
-			err = fmt.Errorf("%w: an instance needs a token for its service, from its request, its definition or --default-token-file", err)
+			err = fmt.Errorf("%w: an instance needs a token for its service, from its request, "+
+				"its definition or --default-token-file", err)
 		}
 		s.log.Error("the servers refuse a service or a check of this host; retrying", "id", of.id, "error", err)
 		pause := cmp.Or(failed.RetryAfter, refusedEvery)
@@ -81,7 +82,8 @@ func (s *syncer) warnIfUnknown(of ref) {
 	if of.check {
 		kind = "check"
 	}
-	s.log.Warn("removed a record from the catalog, because this agent does not have it; register it here if the host needs it", kind, of.id)
+	s.log.Warn("removed a record from the catalog, because this agent does not have it; "+
+		"register it here if the host needs it", kind, of.id)
 }
 
 // rejected reports whether the servers work, but do not accept a record.
@@ -178,7 +180,15 @@ func withPassiveChecks(in *record.Service) *record.Service {
 // passive returns a check as the registry has it. Its target, headers and arguments stay on the
 // host.
 func passive(c *record.Check) *record.Check {
-	out := &record.Check{Id: c.Id, NodeScoped: true, Name: c.Name, Notes: c.Notes, Kind: record.Check_PASSIVE, Status: c.Status, Output: c.Output}
+	out := &record.Check{
+		Id:         c.Id,
+		NodeScoped: true,
+		Name:       c.Name,
+		Notes:      c.Notes,
+		Kind:       record.Check_PASSIVE,
+		Status:     c.Status,
+		Output:     c.Output,
+	}
 	if c.Kind != record.Check_PASSIVE {
 		out.Extra = fmt.Appendf(nil, `{"Type":%q}`, c.Kind.Name())
 	}

@@ -121,7 +121,9 @@ func (s *store) publish(d *registry.Draft) {
 
 // update saves the changes of a request, and returns the changed records. secret becomes the
 // token of the instance that the request registers, and name is the name of that token.
-func (s *store) update(secret, name string, edit func(*registry.State) (registry.Changes, error)) (changed []ref, err error) {
+func (s *store) update(
+	secret, name string, edit func(*registry.State) (registry.Changes, error),
+) (changed []ref, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	changes, err := edit(s.state.Load())

@@ -175,11 +175,13 @@ func advice(err error) string {
 	case errors.Is(err, apicall.ErrHostConflict):
 		return "see the section Names in docs/reference/host-agent.md"
 	case denied(err):
-		return "give the agent a token with write access to its host (--token-file), or the name that its token is for (--node-name)"
+		return "give the agent a token with write access to its host (--token-file), " +
+			"or the name that its token is for (--node-name)"
 	case failed.Code == "host_not_allowed":
 		return "allow the name of --servers on each server; the agent's own --http-allowed-hosts does not help"
 	case errors.Is(err, apicall.ErrUnreachable), errors.Is(err, apicall.ErrNotKonsul):
-		return cmp.Or(clientenv.TLSAdvice(err, failed.Address), "check --servers, and that the servers listen on an address that this host reaches (http.host)")
+		return cmp.Or(clientenv.TLSAdvice(err, failed.Address),
+			"check --servers, and that the servers listen on an address that this host reaches (http.host)")
 	}
 	return "see `konsul cluster status`"
 }

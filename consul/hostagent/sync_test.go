@@ -168,7 +168,10 @@ func TestRepairOfTheRegistry(t *testing.T) {
 			{"catalog/deregister", `{"Node":"a","ServiceID":"web"}`},
 			{"catalog/deregister", `{"Node":"a","CheckID":"disk"}`},
 			{"catalog/deregister", `{"Node":"a","CheckID":"serfHealth"}`},
-			{"catalog/register", `{"Node":"a","SkipNodeUpdate":true,"Service":{"Service":"old"},"Check":{"Name":"foreign"}}`},
+			{
+				"catalog/register",
+				`{"Node":"a","SkipNodeUpdate":true,"Service":{"Service":"old"},"Check":{"Name":"foreign"}}`,
+			},
 			{"catalog/register", `{"Node":"a","SkipNodeUpdate":true,"Service":{"Service":"web","Port":1}}`},
 			{"catalog/register", `{"Node":"a","Address":"192.0.2.99"}`},
 		} {
@@ -251,7 +254,8 @@ func TestANameInUseIsRefused(t *testing.T) {
 
 func TestAnAgentTakesOverANodeWithoutALivingAgent(t *testing.T) {
 	run(t, options{}, func(t *testing.T, f *fleet) {
-		f.do("PUT", "/v1/catalog/register", `{"Node":"a","Address":"192.0.2.99","Service":{"Service":"web","ID":"imported"}}`).Want(200)
+		f.do("PUT", "/v1/catalog/register",
+			`{"Node":"a","Address":"192.0.2.99","Service":{"Service":"web","ID":"imported"}}`).Want(200)
 		old := f.startHost("a")
 		old.register("web")
 		assert.Equal(t, "a/web", f.registered("web"))

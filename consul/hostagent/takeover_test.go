@@ -34,7 +34,8 @@ func (f *fleet) nodeID(name string) string {
 // takeOver claims the node a for the address 192.0.2.66, with the token of a fleet.
 func (f *fleet) takeOver(id string) (status int) {
 	thief, _ := f.token(`{"hosts":{"":"write"}}`, 0)
-	return f.leader().PutJSON("/hosts/a", fmt.Sprintf(`{"id":%q,"address":"192.0.2.66","revive":true}`, id), as(thief)...).Status
+	return f.leader().PutJSON("/hosts/a", fmt.Sprintf(`{"id":%q,"address":"192.0.2.66","revive":true}`, id),
+		as(thief)...).Status
 }
 
 // place writes n instances of a service that have the address of the node a, 192.0.2.1.
@@ -42,7 +43,12 @@ func (f *fleet) place(service string, n int) {
 	var all []*command.Part
 	for i := range n {
 		all = append(all, &command.Part{ServiceSet: &record.Service{
-			Name: service, Id: fmt.Sprint(service, i), Node: "a", Address: "192.0.2.1", InheritsAddress: true, DependsOnNode: true,
+			Name:            service,
+			Id:              fmt.Sprint(service, i),
+			Node:            "a",
+			Address:         "192.0.2.1",
+			InheritsAddress: true,
+			DependsOnNode:   true,
 		}})
 	}
 	for parts := range slices.Chunk(all, command.MaxParts) {
@@ -90,7 +96,8 @@ func TestAnExternalNodeMovesOnlyWithThePermissionOfItsServices(t *testing.T) {
 			txn := f.leader().Put("/v1/txn", `[{"Node":{"Verb":"set","Node":`+node+`}}]`, as(other)...)
 			assert.Contains(t, string(txn.Body), "write access to each changed service")
 		}
-		f.leader().Put("/v1/catalog/register", `{"Node":"a","Address":"192.0.2.1","NodeMeta":{"rack":"1"}}`, as(other)...).Want(200)
+		f.leader().Put("/v1/catalog/register", `{"Node":"a","Address":"192.0.2.1","NodeMeta":{"rack":"1"}}`,
+			as(other)...).Want(200)
 		assert.Equal(t, "192.0.2.1", f.addresses("web"))
 
 		f.do("PUT", "/v1/catalog/register", `{"Node":"a","Address":"192.0.2.2"}`).Want(200)

@@ -52,7 +52,8 @@ func TestANewTokenGetsNoNewShareOfTheHost(t *testing.T) {
 	run(t, options{acl: true}, func(t *testing.T, f *fleet) {
 		h := f.startHost("a")
 		token := func(name string) []string {
-			return as(f.do("POST", "/acl/tokens", fmt.Sprintf(`{"name":%q,"policies":["management"]}`, name)).Want(201).String("secret"))
+			return as(f.do("POST", "/acl/tokens",
+				fmt.Sprintf(`{"name":%q,"policies":["management"]}`, name)).Want(201).String("secret"))
 		}
 		// Twenty tenants fill the host, each with about twelve of the instances below.
 		others := h.define(services(20)).settings.Definitions.Instances

@@ -60,7 +60,13 @@ func (c *Client) RenewHost(ctx context.Context, name string, in HostRenewal) (st
 // ChangeHost writes or removes a record of a host. Errors: ErrHostConflict; ErrOverloaded and
 // ErrDiskFull, which are not retried.
 func (c *Client) ChangeHost(ctx context.Context, name string, in HostChange) error {
-	req := &apicall.Request{Method: http.MethodPost, Path: hostPath(name) + "/changes", Document: in, Harmless: true, NoBackoff: true}
+	req := &apicall.Request{
+		Method:    http.MethodPost,
+		Path:      hostPath(name) + "/changes",
+		Document:  in,
+		Harmless:  true,
+		NoBackoff: true,
+	}
 	return c.Call(ctx, req, nil)
 }
 
@@ -77,7 +83,13 @@ func hostPath(name string) string { return "/hosts/" + url.PathEscape(name) }
 // or more, the answer is that over UDP with at most so many bytes; with 0, that over TCP. It has
 // the records that the token may read, or with write on a host those of the policy dns.
 func (c *Client) ExchangeDNS(ctx context.Context, query []byte, udpSize int) ([]byte, error) {
-	req := &apicall.Request{Method: http.MethodPost, Path: "/dns-query", ContentType: "application/dns-message", Body: query, Read: true}
+	req := &apicall.Request{
+		Method:      http.MethodPost,
+		Path:        "/dns-query",
+		ContentType: "application/dns-message",
+		Body:        query,
+		Read:        true,
+	}
 	if udpSize != 0 {
 		req.Query = url.Values{"udp_size": {strconv.Itoa(udpSize)}}
 	}

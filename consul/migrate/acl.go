@@ -62,7 +62,13 @@ func (c *copier) acl(ctx context.Context, records map[string]copiedACL) error {
 	if !c.origin.hasACL {
 		return errors.New("the ACLs of this Consul are off: import without --with-acl")
 	}
-	a := &aclCopier{copier: c, records: records, here: map[string]string{}, inConsul: map[string]bool{}, usable: map[string]bool{}}
+	a := &aclCopier{
+		copier:   c,
+		records:  records,
+		here:     map[string]string{},
+		inConsul: map[string]bool{},
+		usable:   map[string]bool{},
+	}
 	if err := a.readKonsul(ctx); err != nil {
 		return fmt.Errorf("reading the tokens and policies of Konsul: %w", err)
 	}
@@ -122,7 +128,8 @@ func (a *aclCopier) reportLimit(plural, kind string, limit int) {
 		}
 	}
 	if count > limit {
-		a.report.Refused.add(plural, fmt.Sprintf("Konsul would have %d, and stores at most %d: delete some first", count, limit))
+		a.report.Refused.add(plural,
+			fmt.Sprintf("Konsul would have %d, and stores at most %d: delete some first", count, limit))
 	}
 }
 
@@ -145,8 +152,9 @@ func (a *aclCopier) reportUnrecorded() {
 func (a *aclCopier) reportDNS(anonymous *plannedPolicy) {
 	findsServices := anonymous != nil && acl.Combine(anonymous.rules).FindsInstances()
 	if !findsServices && a.here[policyLabel+acl.DNS] == "" {
-		a.report.Differences.add("DNS", "the anonymous token may read no service or no node, so set the policy of DNS: "+
-			`echo '{services: {"": read}, checks: read}' | konsul acl policy set dns -`)
+		a.report.Differences.add("DNS",
+			"the anonymous token may read no service or no node, so set the policy of DNS: "+
+				`echo '{services: {"": read}, checks: read}' | konsul acl policy set dns -`)
 	}
 }
 
@@ -200,7 +208,9 @@ func (a *aclCopier) copyToken(ctx context.Context, t plannedToken) error {
 func (a *aclCopier) usablePolicies(t plannedToken) []string {
 	label := tokenLabel + t.AccessorID
 	if len(t.policyNames) > acl.MaxTokenPolicies {
-		a.report.Refused.add(label, fmt.Sprintf("it gets no permissions, because it has more than %d policies and identities", acl.MaxTokenPolicies))
+		a.report.Refused.add(label,
+			fmt.Sprintf("it gets no permissions, because it has more than %d policies and identities",
+				acl.MaxTokenPolicies))
 		return nil
 	}
 	for _, name := range t.policyNames {
@@ -278,7 +288,9 @@ func (a *aclCopier) reconcile(label string, want copiedACL, count *Counts, write
 }
 
 // removeGone handles the records of one kind that Consul no longer has.
-func (a *aclCopier) removeGone(ctx context.Context, kind string, count *Counts, remove func(context.Context, string) error) error {
+func (a *aclCopier) removeGone(
+	ctx context.Context, kind string, count *Counts, remove func(context.Context, string) error,
+) error {
 	for _, label := range slices.Sorted(maps.Keys(a.records)) {
 		name, isKind := strings.CutPrefix(label, kind)
 		switch {

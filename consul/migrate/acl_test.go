@@ -70,8 +70,10 @@ var typicalTokens = map[string]string{
 	"one-host":   has("one-host"),
 	"web":        `"ServiceIdentities":[{"ServiceName":"web"}]`,
 	"app1":       `"NodeIdentities":[{"NodeName":"app1","Datacenter":"dc1"}]`,
-	"nomad":      `"TemplatedPolicies":[{"TemplateName":"builtin/nomad-client"},{"TemplateName":"builtin/node","TemplateVariables":{"Name":"db1"}}]`,
-	"west": `"ServiceIdentities":[{"ServiceName":"web","Datacenters":["dc2"]}],"NodeIdentities":[{"NodeName":"app1","Datacenter":"dc2"}],` +
+	"nomad": `"TemplatedPolicies":[{"TemplateName":"builtin/nomad-client"},` +
+		`{"TemplateName":"builtin/node","TemplateVariables":{"Name":"db1"}}]`,
+	"west": `"ServiceIdentities":[{"ServiceName":"web","Datacenters":["dc2"]}],` +
+		`"NodeIdentities":[{"NodeName":"app1","Datacenter":"dc2"}],` +
 		has("dc2-only"),
 	"login":   `"ExpirationTime":"2000-01-01T01:00:00Z",` + has("developer"), // the clock of the test starts in 2000
 	"expired": `"ExpirationTime":"1999-01-01T00:00:00Z",` + has("developer"),
@@ -94,17 +96,23 @@ func withACLs(t *testing.T, test func(t *testing.T, m *aclMove)) {
 		frontend := func(svc *service.Service) api.Frontend { return v1.Frontend(svc, v1.Config{}) }
 		s := apitest.StartMember(t, service.Config{ACL: true, ConsulRules: aclrules.Language{}}, frontend)
 		secret, _ := s.Node.Token(t, `{"acl":"write"}`, 0)
-		to, err := client.New(client.Config{Addresses: []string{s.HTTP.URL}, HTTPClient: s.HTTP.Client(), Token: secret})
+		to, err := client.New(client.Config{
+			Addresses:  []string{s.HTTP.URL},
+			HTTPClient: s.HTTP.Client(),
+			Token:      secret,
+		})
 		require.NoError(t, err)
 		m := &move{t: t, from: newConsul(t), to: to, o: migrate.Options{WithACL: true}}
 		m.from.token = "secret-root"
 		maps.Copy(m.from.documents, map[string]string{
-			"acl/token/self":   `{"AccessorID":"root"}`,
-			"agent/self":       `{"Config":{"Datacenter":"dc1"}}`,
-			"acl/roles":        `[{"ID":"team","ServiceIdentities":[{"ServiceName":"sandbox"}],` + has("developer") + `}]`,
+			"acl/token/self": `{"AccessorID":"root"}`,
+			"agent/self":     `{"Config":{"Datacenter":"dc1"}}`,
+			"acl/roles": `[{"ID":"team","ServiceIdentities":[{"ServiceName":"sandbox"}],` +
+				has("developer") + `}]`,
 			"acl/auth-methods": `[{"Name":"kubernetes"}]`,
 
-			"acl/templated-policy/preview/builtin/nomad-client": `{"Rules":"service_prefix \"\" { policy = \"write\" }"}`,
+			"acl/templated-policy/preview/builtin/nomad-client": `{"Rules":"service_prefix \"\" { policy = ` +
+				`\"write\" }"}`,
 		})
 		test(t, &aclMove{m, s, maps.Clone(typicalPolicies), maps.Clone(typicalTokens)})
 	})
@@ -122,7 +130,8 @@ func (m *aclMove) tryACL() (migrate.Report, error) {
 		m.from.documents["acl/policy/"+id] = fmt.Sprintf(`{%s,"Rules":%q}`, fields, m.policies[id])
 	}
 	for _, id := range slices.Sorted(maps.Keys(m.tokens)) {
-		tokens = append(tokens, fmt.Sprintf(`{"AccessorID":%q,"SecretID":"secret-%[1]s","CreateIndex":5,%s}`, id, m.tokens[id]))
+		tokens = append(tokens, fmt.Sprintf(`{"AccessorID":%q,"SecretID":"secret-%[1]s","CreateIndex":5,%s}`,
+			id, m.tokens[id]))
 	}
 	m.from.documents["acl/policies"] = "[" + strings.Join(policies, ",") + "]"
 	m.from.documents["acl/tokens"] = "[" + strings.Join(tokens, ",") + "]"
@@ -165,7 +174,8 @@ func (m *aclMove) decides(table string) {
 		response := m.konsul.Do(request[1], request[2], request[3], header...)
 		assert.Equal(m.t, want[0], fmt.Sprint(response.Status), "%s%s", line, response.Body)
 		for _, text := range want[1:] {
-			assert.Equal(m.t, text[0] == '+', strings.Contains(string(response.Body), text[1:]), "%s%s", line, response.Body)
+			assert.Equal(m.t, text[0] == '+', strings.Contains(string(response.Body), text[1:]), "%s%s",
+				line, response.Body)
 		}
 	}
 }
@@ -319,7 +329,8 @@ func TestLaterPassesUndoNoChangeOfTheACLsInKonsul(t *testing.T) {
 			root DELETE /acl/tokens/vault => 200
 			root POST /acl/tokens/web/rotate => 200
 			root PUT /acl/tokens/alice {"policies":[]} => 200`)
-		set, err := m.to.ACL().SetConsulPolicy(t.Context(), "one-host", "", `session_prefix "" { policy = "write" } mesh = "read"`)
+		set, err := m.to.ACL().SetConsulPolicy(t.Context(), "one-host", "",
+			`session_prefix "" { policy = "write" } mesh = "read"`)
 		require.NoError(t, err)
 		require.Len(t, set.Warnings, 1)
 		require.Zero(t, m.copyACL().Kept)
@@ -407,9 +418,12 @@ func TestSecretsOfTokens(t *testing.T) {
 
 func TestSettingsOfTheACLsAreReported(t *testing.T) {
 	withACLs(t, func(t *testing.T, m *aclMove) {
-		m.from.documents["agent/self"] = `{"DebugConfig":{"ACLEnableKeyListPolicy":true,"ACLResolverSettings":{"ACLDefaultPolicy":"allow"}}}`
+		m.from.documents["agent/self"] = `{"DebugConfig":{"ACLEnableKeyListPolicy":true,` +
+			`"ACLResolverSettings":{"ACLDefaultPolicy":"allow"}}}`
 		m.tokens[anonymous] = has("developer")
-		require.Subset(t, namesIn(m.copyACL().Differences), []string{`default_policy = "allow"`, "enable_key_list_policy", "DNS"})
+		require.Subset(t, namesIn(m.copyACL().Differences), []string{
+			`default_policy = "allow"`, "enable_key_list_policy", "DNS",
+		})
 		m.konsul.Put("/v1/kv/x", "x").Want(http.StatusForbidden)
 	})
 }

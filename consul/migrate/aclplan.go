@@ -77,7 +77,8 @@ func planACL(ctx context.Context, from *Source, report *Report) (*aclPlan, error
 func (p *aclPlanner) reportSettings() {
 	settings := p.agent.DebugConfig
 	if cmp.Or(settings.ACLResolverSettings.ACLDefaultPolicy, settings.ACLDefaultPolicy) == "allow" {
-		p.report.Differences.add(`default_policy = "allow"`, "Konsul denies whatever no rule allows, also without a token")
+		p.report.Differences.add(`default_policy = "allow"`,
+			"Konsul denies whatever no rule allows, also without a token")
 	}
 	if settings.ACLEnableKeyListPolicy {
 		p.report.Differences.add("enable_key_list_policy", "in Konsul a token can list all keys that it may read")

@@ -37,7 +37,8 @@ type agentSelf struct {
 // of Consul Enterprise has metadata, such as the "ent" of "1.21.4+ent". A client agent can have
 // another edition than its servers.
 func (a agentSelf) isCommunity() bool {
-	hasMetadata := strings.Contains(a.Config.Version, "+") || a.DebugConfig.VersionMetadata != "" || a.Config.VersionMetadata != ""
+	hasMetadata := strings.Contains(a.Config.Version, "+") || a.DebugConfig.VersionMetadata != "" ||
+		a.Config.VersionMetadata != ""
 	return !a.isClient() && a.Config.Version != "" && !hasMetadata
 }
 
@@ -83,7 +84,8 @@ type consulPolicy struct {
 // hiddenSecret replaces the secrets in a response to a token without acl = "write".
 const hiddenSecret = "<hidden>"
 
-var errHiddenSecrets = errors.New(`the secrets of Consul's tokens are hidden: use a token with acl = "write", such as a management token`)
+var errHiddenSecrets = errors.New(`the secrets of Consul's tokens are hidden: ` +
+	`use a token with acl = "write", such as a management token`)
 
 // readACL reads the tokens first and the policies last. So a link to a role or a policy that is
 // missing from the result means that it was deleted, and not that it is new and has a "deny".
@@ -92,7 +94,12 @@ func (s *Source) readACL(ctx context.Context) (*consulACL, error) {
 	for _, part := range []struct {
 		path string
 		into any
-	}{{"/v1/acl/tokens", &all.tokens}, {"/v1/acl/roles", &all.roles}, {"/v1/acl/policies", &all.policies}, {"/v1/agent/self", &all.agent}} {
+	}{
+		{"/v1/acl/tokens", &all.tokens},
+		{"/v1/acl/roles", &all.roles},
+		{"/v1/acl/policies", &all.policies},
+		{"/v1/agent/self", &all.agent},
+	} {
 		if err := s.probe().getJSON(ctx, part.path, part.into); err != nil {
 			return nil, fmt.Errorf("reading %s: %w", part.path, err)
 		}

@@ -149,7 +149,8 @@ func (c *copier) decideGone(it *item, now *client.Entry, untouched bool) *client
 		return nil
 	case it.mayExist:
 		it.ready = true
-		c.report.Refused.add(it.key, "Consul no longer lists it, and refuses a request for its name; if it was deleted there, delete it here")
+		c.report.Refused.add(it.key,
+			"Consul no longer lists it, and refuses a request for its name; if it was deleted there, delete it here")
 		return nil
 	case !untouched:
 		// Another client has changed the key, so it stays.
@@ -226,7 +227,11 @@ func (c *copier) current(ctx context.Context, items []*item) (map[string]*client
 	after := ""
 	for i := 0; i < len(items); {
 		after = max(after, before(items[i].key))
-		page, err := c.to.ListEntries(ctx, client.ListOptions{Prefix: prefix, After: cursor(after), PageSize: len(items) - i + 1})
+		page, err := c.to.ListEntries(ctx, client.ListOptions{
+			Prefix:   prefix,
+			After:    cursor(after),
+			PageSize: len(items) - i + 1,
+		})
 		if err != nil {
 			return nil, err
 		}

@@ -117,7 +117,9 @@ func (c catalog) add(n object, id string, body object, checks []object) *registr
 
 // readCatalog returns all nodes, and the instances that accept returns true for. accept may change
 // an instance. It calls skip for each service that cannot be read because of its name.
-func (s *Source) readCatalog(ctx context.Context, accept func(*instance) bool, skip func(name string, err error)) (catalog, error) {
+func (s *Source) readCatalog(
+	ctx context.Context, accept func(*instance) bool, skip func(name string, err error),
+) (catalog, error) {
 	all, err := s.readNodes(ctx)
 	if err != nil && !errors.Is(err, errNotFound) {
 		return nil, fmt.Errorf("listing the nodes of %s: %w", s.Name, err)

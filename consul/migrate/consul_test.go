@@ -61,7 +61,14 @@ func (f *fakeConsul) source(t *testing.T) *migrate.Source {
 	}
 	c := migrate.NewHTTP(nil)
 	c.Transport.(*http.Transport).DialContext = bubble.Network{}.DialContext
-	return &migrate.Source{Address: address, Token: f.token, HTTP: c, RetryTimeout: 5 * time.Second, Name: "Consul", Advice: "see CONSUL_HTTP_TOKEN"}
+	return &migrate.Source{
+		Address:      address,
+		Token:        f.token,
+		HTTP:         c,
+		RetryTimeout: 5 * time.Second,
+		Name:         "Consul",
+		Advice:       "see CONSUL_HTTP_TOKEN",
+	}
 }
 
 func (f *fakeConsul) put(key, value string, flags uint64) {

@@ -115,9 +115,11 @@ func TestFirstPass(t *testing.T) {
 	m.has("app/a=old#0", "app/empty=#0", "own=x#0")
 	m.o.DryRun = false
 	r := m.pass("4 copied, 1 unchanged, 1 locked, 3 refused")
-	m.has("app/\x00\xc3\xa9 %2F?#=\x00\xff#7", fmt.Sprintf("app/a=1#%d", uint64(1<<63)), "app/empty=#0", "app/leader=node-7#0",
+	m.has("app/\x00\xc3\xa9 %2F?#=\x00\xff#7",
+		fmt.Sprintf("app/a=1#%d", uint64(1<<63)), "app/empty=#0", "app/leader=node-7#0",
 		"big="+strings.Repeat("v", 512<<10)+"#0", "own=x#0")
-	if r.Locked.Keys[0].Key != "app/leader" || !strings.Contains(fmt.Sprint(r.Refused.Keys), "too-big the value has 524289 bytes") {
+	if r.Locked.Keys[0].Key != "app/leader" ||
+		!strings.Contains(fmt.Sprint(r.Refused.Keys), "too-big the value has 524289 bytes") {
 		t.Errorf("locked %v, refused %.300v", r.Locked, r.Refused)
 	}
 	m.pass("5 unchanged, 1 locked, 3 refused")
@@ -127,7 +129,9 @@ func TestFirstPass(t *testing.T) {
 
 func TestSecondPassBringsWhatChanged(t *testing.T) {
 	m := newMove(t)
-	for _, key := range []string{"changed", "deleted", "deleted-both", "same", "theirs", "theirs-both", "theirs-deleted", "theirs-gone"} {
+	for _, key := range []string{
+		"changed", "deleted", "deleted-both", "same", "theirs", "theirs-both", "theirs-deleted", "theirs-gone",
+	} {
 		m.from.put(key, "1", 0)
 	}
 	m.put("deleted-before", "1") // Konsul had it before the first pass
@@ -152,16 +156,19 @@ func TestSecondPassBringsWhatChanged(t *testing.T) {
 	if r.Kept.Keys[0].Key != "theirs-both" {
 		t.Errorf("%v", r.Kept)
 	}
-	m.has("changed=2#2", "deleted=1#0", "deleted-before=1#0", "new=2#2", "same=1#0", "theirs=mine#0", "theirs-both=mine#0", "theirs-deleted=mine#0")
+	m.has("changed=2#2", "deleted=1#0", "deleted-before=1#0", "new=2#2", "same=1#0", "theirs=mine#0",
+		"theirs-both=mine#0", "theirs-deleted=mine#0")
 	m.o.Delete, m.o.DryRun = true, true
 	m.pass("5 unchanged, 1 deleted, 2 kept")
 	m.o.DryRun = false
 	m.pass("5 unchanged, 1 deleted, 2 kept")
-	m.has("changed=2#2", "deleted-before=1#0", "new=2#2", "same=1#0", "theirs=mine#0", "theirs-both=mine#0", "theirs-deleted=mine#0")
+	m.has("changed=2#2", "deleted-before=1#0", "new=2#2", "same=1#0", "theirs=mine#0", "theirs-both=mine#0",
+		"theirs-deleted=mine#0")
 	m.o.OnConflict = client.Overwrite
 	m.pass("1 copied, 5 unchanged")
 	m.pass("6 unchanged")
-	m.has("changed=2#2", "deleted-before=1#0", "new=2#2", "same=1#0", "theirs=mine#0", "theirs-both=2#2", "theirs-deleted=mine#0")
+	m.has("changed=2#2", "deleted-before=1#0", "new=2#2", "same=1#0", "theirs=mine#0", "theirs-both=2#2",
+		"theirs-deleted=mine#0")
 }
 
 func TestConflictPolicies(t *testing.T) {
@@ -242,7 +249,9 @@ func TestManyKeys(t *testing.T) {
 func TestUnusualKeysAreCopiedOrReported(t *testing.T) {
 	m := newMove(t)
 	m.o.Delete = true
-	unusual := []string{".", "..", ".gitignore", "/a", "c/", "c/\n", "c/ ", "c/#", "c/%2F", "c/../a", "c/.env", "c//", "c//a", "c/?"}
+	unusual := []string{
+		".", "..", ".gitignore", "/a", "c/", "c/\n", "c/ ", "c/#", "c/%2F", "c/../a", "c/.env", "c//", "c//a", "c/?",
+	}
 	for _, key := range unusual {
 		m.from.put(key, "v", 0)
 	}
@@ -359,7 +368,11 @@ func TestDeletionIsChecked(t *testing.T) {
 		case r.URL.Query().Has("keys"), r.URL.Query().Has("recurse"): // the token may no longer see b
 			w.Header().Set("X-Consul-Index", "1")
 			w.Header().Set("X-Consul-Results-Filtered-By-ACLs", "true")
-			io.WriteString(w, map[bool]string{true: `["a"]`, false: `[{"Key":"a","Value":"MQ==","ModifyIndex":101}]`}[r.URL.Query().Has("keys")])
+			io.WriteString(w,
+				map[bool]string{
+					true:  `["a"]`,
+					false: `[{"Key":"a","Value":"MQ==","ModifyIndex":101}]`,
+				}[r.URL.Query().Has("keys")])
 			return true
 		case r.URL.Path == "/v1/kv/b":
 			http.Error(w, "Permission denied: token lacks permission 'key:read' on \"b\"", http.StatusForbidden)

@@ -17,7 +17,8 @@ import (
 const anonymousAccessor = "00000000-0000-0000-0000-000000000002"
 
 // startAgain is the advice for a state file that does not belong to the source.
-const startAgain = "check the address, or choose a new state file and add --on-conflict skip to keep the keys that have changed here"
+const startAgain = "check the address, " +
+	"or choose a new state file and add --on-conflict skip to keep the keys that have changed here"
 
 // origin describes the Consul that a pass reads.
 type origin struct {
@@ -51,9 +52,11 @@ func (s *Source) identify(ctx context.Context, lastServers []string) (o origin, 
 	case isSame:
 		return o, nil
 	case probe.filtered:
-		return o, fmt.Errorf("the token may not read the servers of Consul, as that of the last import could; %s", s.Advice)
+		return o, fmt.Errorf("the token may not read the servers of Consul, as that of the last import could; %s",
+			s.Advice)
 	}
-	return o, fmt.Errorf("%w: it belongs to a copy from another Consul, which had none of the servers of %s; %s", ErrState, s.Address.Host, startAgain)
+	return o, fmt.Errorf("%w: it belongs to a copy from another Consul, which had none of the servers of %s; %s",
+		ErrState, s.Address.Host, startAgain)
 }
 
 // requireToken reports whether Consul has ACLs, and returns an error if the source then has no
@@ -77,7 +80,8 @@ func (s *Source) requireToken(ctx context.Context) (hasACL bool, err error) {
 		return false, err
 	}
 	if s.Token == "" || self.AccessorID == anonymousAccessor {
-		return true, fmt.Errorf("%s at %s has ACLs, and hides its data from a request without a token; %s", s.Name, s.Address.Host, s.Advice)
+		return true, fmt.Errorf("%s at %s has ACLs, and hides its data from a request without a token; %s",
+			s.Name, s.Address.Host, s.Advice)
 	}
 	return true, nil
 }
@@ -86,7 +90,8 @@ func (s *Source) requireToken(ctx context.Context) (hasACL bool, err error) {
 func (s *Source) requireIndex(index uint64) error {
 	now, _ := strconv.ParseUint(s.header.Get("X-Consul-Index"), 10, 64) // 0 proves no deletion
 	if now < index {
-		return fmt.Errorf("its keys are at index %d, and were at %d before, so it is another Consul or has lost data; %s", now, index, startAgain)
+		return fmt.Errorf("its keys are at index %d, and were at %d before, "+
+			"so it is another Consul or has lost data; %s", now, index, startAgain)
 	}
 	return nil
 }

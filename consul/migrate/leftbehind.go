@@ -76,7 +76,8 @@ func (c *copier) surveyDatacenters(ctx context.Context) {
 	case err != nil:
 		c.report.Unknown.add("name of the datacenter", err.Error())
 	case own != "" && !slices.Contains(here, own):
-		c.report.leave("name of the datacenter", fmt.Sprintf("%s (set Konsul's option datacenter, which is %s)", own, strings.Join(here, "")))
+		c.report.leave("name of the datacenter",
+			fmt.Sprintf("%s (set Konsul's option datacenter, which is %s)", own, strings.Join(here, "")))
 	}
 }
 
@@ -95,7 +96,8 @@ func (c *copier) surveyChecks(in *instance) {
 		}
 	}
 	if inMaintenance {
-		c.report.leave("maintenance that ends if its host moves without `konsul host-agent import`", id+" on "+in.Node.text("Node"))
+		c.report.leave("maintenance that ends if its host moves without `konsul host-agent import`",
+			id+" on "+in.Node.text("Node"))
 	}
 }
 

@@ -77,7 +77,15 @@ func (c *copier) nodes(ctx context.Context, sums map[string]map[string]uint64) e
 	// The nodes that Consul no longer has come first, because a renamed node needs its old id.
 	gone := slices.DeleteFunc(slices.Sorted(maps.Keys(sums)), func(name string) bool { return want[name] != nil })
 	for _, name := range slices.Concat(gone, slices.Sorted(maps.Keys(want))) {
-		n := nodeCopy{copier: c, name: name, member: members[name], want: want[name], have: have[name], sums: sums[name], unread: unread}
+		n := nodeCopy{
+			copier: c,
+			name:   name,
+			member: members[name],
+			want:   want[name],
+			have:   have[name],
+			sums:   sums[name],
+			unread: unread,
+		}
 		if stored := n.have[nodeItself]; stored != nil {
 			n.name = stored.nodeName // Konsul ignores case in fewer alphabets than Consul
 		}
@@ -95,7 +103,8 @@ func (c *copier) members(ctx context.Context) (map[string]member, error) {
 		return nil, fmt.Errorf("listing the members of the cluster: %w", err)
 	}
 	if c.o.Catalog.filtered {
-		return nil, fmt.Errorf("the token for Konsul must read all members, nodes and services, to find the hosts that have moved; %s", c.o.Catalog.Advice)
+		return nil, fmt.Errorf("the token for Konsul must read all members, nodes and services, "+
+			"to find the hosts that have moved; %s", c.o.Catalog.Advice)
 	}
 	members := make(map[string]member, len(all))
 	for _, m := range all {

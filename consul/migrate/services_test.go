@@ -47,7 +47,8 @@ func withCatalog(t *testing.T, test func(t *testing.T, m *move, konsul *apitest.
 			"health/state/any":   `[{"Node":"idle","CheckID":"disk","Status":"warning"}]`,
 			"catalog/services":   `{"consul":[],"web":[],"db":[]}`,
 			"health/service/web": fmt.Sprintf(webInstance, "passing", ""),
-			"health/service/db":  `[{"Node":{"Node":"n2","Address":"10.0.0.2"},"Service":{"ID":"db","Service":"db","Port":5432}}]`,
+			"health/service/db": `[{"Node":{"Node":"n2","Address":"10.0.0.2"},` +
+				`"Service":{"ID":"db","Service":"db","Port":5432}}]`,
 		})
 		test(t, m, s)
 	})
@@ -79,7 +80,8 @@ func TestServices(t *testing.T) {
 		require.Contains(t, read(konsul, "health/node/idle"), "warning")
 		m.registers(counts{Unchanged: 2}, counts{Unchanged: 3})
 
-		const maintenance = `,{"CheckID":"_node_maintenance","Status":"critical"},{"CheckID":"_service_maintenance:web","Status":"critical","ServiceID":"web"}`
+		const maintenance = `,{"CheckID":"_node_maintenance","Status":"critical"},` +
+			`{"CheckID":"_service_maintenance:web","Status":"critical","ServiceID":"web"}`
 		m.from.documents["health/service/web"] = fmt.Sprintf(webInstance, "warning", maintenance)
 		m.registers(counts{Copied: 1, Unchanged: 1}, counts{Copied: 1, Unchanged: 2})
 		require.JSONEq(t, "[]", read(konsul, "health/service/web?passing"))
@@ -120,7 +122,9 @@ func TestUnusualServicesAndNodesAreCopiedOrReported(t *testing.T) {
 		m.from.documents["health/service/lost\uFFFD"] = "[]"
 		r, err := m.try(t.Context())
 		require.NoError(t, err)
-		refused := []string{"service lost\uFFFD", "service tab\t", "node a//b with its services", "service a//b of node n"}
+		refused := []string{
+			"service lost\uFFFD", "service tab\t", "node a//b with its services", "service a//b of node n",
+		}
 		require.Equal(t, refused, namesIn(r.Refused), "%v", r.Refused)
 		require.Equal(t, counts{Copied: 8}, r.Services)
 
@@ -148,7 +152,10 @@ func TestServicesGoToTheNextServer(t *testing.T) {
 	withCatalog(t, func(t *testing.T, m *move, konsul *apitest.Server) {
 		down := newConsul(t)
 		down.Close()
-		catalog, err := migrate.CatalogOf(client.Config{Addresses: []string{down.URL, konsul.URL}, HTTPClient: konsul.HTTP.Client()})
+		catalog, err := migrate.CatalogOf(client.Config{
+			Addresses:  []string{down.URL, konsul.URL},
+			HTTPClient: konsul.HTTP.Client(),
+		})
 		require.NoError(t, err)
 		m.o.Catalog = catalog
 		m.registers(counts{Copied: 2}, counts{Copied: 3})
@@ -228,7 +235,8 @@ func TestTheReportHasChecksThatCannotRun(t *testing.T) {
 		const alias = `,{"Node":"N1","CheckID":"far","Status":"passing","ServiceID":"web","Type":"alias"}`
 		m.from.documents["health/service/web"] = fmt.Sprintf(webInstance, "passing", alias)
 		r := m.registers(counts{Copied: 2}, counts{Copied: 3})
-		require.Equal(t, []string{"alias check of web on N1"}, namesIn(r.LeftBehind["checks that no host agent can run"]))
+		require.Equal(t, []string{"alias check of web on N1"},
+			namesIn(r.LeftBehind["checks that no host agent can run"]))
 	})
 }
 
@@ -253,7 +261,12 @@ func TestMissingDataIsNotDeleted(t *testing.T) {
 		"no token":        {path: self, response: "403 ACL not found", want: "without a token"},
 		"only the header": {path: self, response: "404 not found", want: "without a token"},
 		"default token":   {path: self, response: `{"AccessorID":"1"}`, want: "without a token"},
-		"anonymous token": {token: "anonymous", path: self, response: `{"AccessorID":"00000000-0000-0000-0000-000000000002"}`, want: "without a token"},
+		"anonymous token": {
+			token:    "anonymous",
+			path:     self,
+			response: `{"AccessorID":"00000000-0000-0000-0000-000000000002"}`,
+			want:     "without a token",
+		},
 		"deleted token":   {token: "old", path: self, response: "403 ACL not found", want: "ACL not found"},
 		"hidden servers":  {token: "weak", path: servers, response: "filtered []", want: "may not read the servers"},
 		"hidden services": {token: "weak", path: "catalog/services", response: "filtered {}"},

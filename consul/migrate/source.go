@@ -147,7 +147,9 @@ func (s *Source) do(ctx context.Context, method, path, query string, doc []byte,
 func (s *Source) once(ctx context.Context, method, path, query string, doc []byte, read func(io.Reader) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	timer := time.AfterFunc(idleTimeout, func() { cancel(fmt.Errorf("%s has sent nothing for %v", s.Address.Host, idleTimeout)) })
+	timer := time.AfterFunc(idleTimeout, func() {
+		cancel(fmt.Errorf("%s has sent nothing for %v", s.Address.Host, idleTimeout))
+	})
 	defer timer.Stop()
 	u := *s.Address
 	u.Path += path
@@ -199,7 +201,8 @@ func (s *Source) check(resp *http.Response) error {
 		s.filtered = true
 	}
 	isJSON := strings.HasPrefix(resp.Header.Get("Content-Type"), "application/json")
-	isConsul := resp.Header.Get("X-Consul-Index") != "" || (resp.Request.Method != http.MethodGet && resp.StatusCode == http.StatusOK)
+	isConsul := resp.Header.Get("X-Consul-Index") != "" ||
+		(resp.Request.Method != http.MethodGet && resp.StatusCode == http.StatusOK)
 	switch {
 	case resp.StatusCode == http.StatusOK && (isConsul || (s.isProbe && isJSON)):
 		return nil
@@ -211,7 +214,8 @@ func (s *Source) check(resp *http.Response) error {
 		return finalError{errRedirected}
 	}
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, 512)) // the status says enough without it
-	err := fmt.Errorf("%s at %s: HTTP %d: %s", s.Name, s.Address.Host, resp.StatusCode, cmp.Or(strings.TrimSpace(string(text)), http.StatusText(resp.StatusCode)))
+	err := fmt.Errorf("%s at %s: HTTP %d: %s", s.Name, s.Address.Host, resp.StatusCode,
+		cmp.Or(strings.TrimSpace(string(text)), http.StatusText(resp.StatusCode)))
 	switch {
 	case resp.StatusCode == http.StatusForbidden, resp.StatusCode == http.StatusUnauthorized:
 		return finalError{fmt.Errorf("%w; %s", err, s.Advice)}
@@ -289,8 +293,11 @@ func eachElement[T any](in io.Reader, fn func(*T) error) error {
 func NewHTTP(secure *tls.Config) *http.Client {
 	return &http.Client{
 		Transport: &http.Transport{
-			Proxy: http.ProxyFromEnvironment, TLSClientConfig: secure, TLSHandshakeTimeout: 5 * time.Second, IdleConnTimeout: time.Minute,
-			DialContext: (&net.Dialer{Timeout: 5 * time.Second}).DialContext,
+			Proxy:               http.ProxyFromEnvironment,
+			TLSClientConfig:     secure,
+			TLSHandshakeTimeout: 5 * time.Second,
+			IdleConnTimeout:     time.Minute,
+			DialContext:         (&net.Dialer{Timeout: 5 * time.Second}).DialContext,
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}

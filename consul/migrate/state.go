@@ -73,10 +73,11 @@ func readState(r io.Reader, cluster string) (*stateReader, error) {
 	case err != nil || head.Format == 0:
 		return nil, fmt.Errorf("%w: it is not a state file of konsul import; choose a new file name", ErrState)
 	case head.Format != stateFormat:
-		return nil, fmt.Errorf("%w: it is from another version of this command; choose a new file name, which compares all keys again", ErrState)
+		return nil, fmt.Errorf("%w: it is from another version of this command; "+
+			"choose a new file name, which compares all keys again", ErrState)
 	case head.Cluster != cluster:
-		return nil, fmt.Errorf("%w: it belongs to a copy to another cluster (%s, and this one is %s); choose a new file "+
-			"name", ErrState, head.Cluster, cluster)
+		return nil, fmt.Errorf("%w: it belongs to a copy to another cluster (%s, and this one is %s); "+
+			"choose a new file name", ErrState, head.Cluster, cluster)
 	}
 	s.exists = !head.BeforeKeys
 	s.servers = head.Servers

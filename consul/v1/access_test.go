@@ -84,7 +84,8 @@ func TestEveryEndpointNeedsItsToken(t *testing.T) {
 			before := l.Published()
 			a := s.Do(e.Method, target, "", "X-Consul-Token", secret)
 			_, filtered := a.Header["X-Consul-Results-Filtered-By-Acls"]
-			if (filtered && !slices.Contains([]string{"[]", "{}", "null", "", `{"Node":null,"Services":[]}`}, string(a.Body))) || (filtered && who == "an unknown token") || (a.Status == 403 || filtered) != want {
+			if (filtered && !slices.Contains([]string{"[]", "{}", "null", "", `{"Node":null,"Services":[]}`},
+				string(a.Body))) || (filtered && who == "an unknown token") || (a.Status == 403 || filtered) != want {
 				t.Errorf("%s with %s: %d %s", endpoint, who, a.Status, a.Body)
 			}
 			if want && l.Published() != before {
@@ -117,8 +118,10 @@ func TestTransactionsRevealNothing(t *testing.T) {
 	joinMember(t, l, false)
 	secret, _ := l.Token(t, `{"keys":{"":"read"}}`, 0)
 	for _, op := range []string{
-		`{"Node":{"Verb":"set","Node":{"Node":"one","Address":"x"}}}`, `{"Node":{"Verb":"cas","Node":{"Node":"none","Address":"x","ModifyIndex":9}}}`,
-		`{"Service":{"Verb":"delete-cas","Node":"one","Service":{"ID":"web","ModifyIndex":9}}}`, `{"Check":{"Verb":"delete-cas","Check":{"Node":"one","CheckID":"c","ModifyIndex":9}}}`,
+		`{"Node":{"Verb":"set","Node":{"Node":"one","Address":"x"}}}`,
+		`{"Node":{"Verb":"cas","Node":{"Node":"none","Address":"x","ModifyIndex":9}}}`,
+		`{"Service":{"Verb":"delete-cas","Node":"one","Service":{"ID":"web","ModifyIndex":9}}}`,
+		`{"Check":{"Verb":"delete-cas","Check":{"Node":"one","CheckID":"c","ModifyIndex":9}}}`,
 	} {
 		if a := s.Do("PUT", "/v1/txn", "["+op+"]", "X-Consul-Token", secret); a.Status != 403 || !strings.HasPrefix(string(a.Body), "Permission denied") {
 			t.Errorf("%s: %d %s", op, a.Status, a.Body)
@@ -182,20 +185,34 @@ func TestListsAreEmptyInsteadOfRefused(t *testing.T) {
 		s.Put("/v1/agent/service/register", `{"Name":"web"}`, "X-Consul-Token", owner).Want(200)
 		s.Put("/v1/kv/a/b", "1", "X-Consul-Token", owner).Want(200)
 		for target, want := range map[string]string{
-			"catalog/services": "{}", "catalog/nodes": "[]", "catalog/node/one": "null", "health/service/web": "[]", "health/state/any": "[]",
-			"agent/members": "[]", "agent/services": "{}", "session/list": "[]", "event/list": "[]", "kv/?keys": "[]",
+			"catalog/services":   "{}",
+			"catalog/nodes":      "[]",
+			"catalog/node/one":   "null",
+			"health/service/web": "[]",
+			"health/state/any":   "[]",
+			"agent/members":      "[]",
+			"agent/services":     "{}",
+			"session/list":       "[]",
+			"event/list":         "[]",
+			"kv/?keys":           "[]",
 		} {
 			require.EqualValues(t, 1, consulIndex(t, ask(t, s, "GET", "/v1/"+target, "", 200, want)), target)
 		}
 		s.Get("/v1/kv/a/?recurse").Want(404)
 		s.Get("/v1/kv/a/b").Want(403)
 		s.Get("/v1/agent/service/web").Want(403)
-		for query, want := range map[string]time.Duration{"index=1": 10 * time.Second, "index=1&wait=3s": 3 * time.Second, "index=5": 0} {
+		for query, want := range map[string]time.Duration{
+			"index=1":         10 * time.Second,
+			"index=1&wait=3s": 3 * time.Second,
+			"index=5":         0,
+		} {
 			begin := time.Now()
-			require.Equal(t, "[]", string(s.Get("/v1/health/service/web?"+query, "X-Consul-Token", other).Want(200).Body))
+			require.Equal(t, "[]",
+				string(s.Get("/v1/health/service/web?"+query, "X-Consul-Token", other).Want(200).Body))
 			require.Equal(t, want, time.Since(begin).Truncate(time.Second), query)
 		}
-		require.Contains(t, string(s.Get("/v1/health/service/web?index=1", "X-Consul-Token", owner).Body), `"Service":"web"`)
+		require.Contains(t, string(s.Get("/v1/health/service/web?index=1", "X-Consul-Token", owner).Body),
+			`"Service":"web"`)
 	})
 }
 
@@ -207,10 +224,12 @@ func TestChecksRecordTheirToken(t *testing.T) {
 	one, _ := l.Token(t, `{"services":{"":"write"}}`, 0)
 	other, _ := l.Token(t, `{"services":{"":"write"}}`, 0)
 	register := func(name, token string) {
-		s.Put("/v1/agent/service/register", `{"Name":"`+name+`","Address":"h","Check":{"Interval":"1s","TCP":"h:1"}}`, "X-Consul-Token", token).Want(200)
+		s.Put("/v1/agent/service/register", `{"Name":"`+name+`","Address":"h","Check":{"Interval":"1s","TCP":"h:1"}}`,
+			"X-Consul-Token", token).Want(200)
 	}
 	register("a", one)
-	s.PutJSON("/services/b", `{"id":"b","address":"h","port":1,"checks":[{"tcp":"h:1"}]}`, "X-Konsul-Token", one).Want(200)
+	s.PutJSON("/services/b", `{"id":"b","address":"h","port":1,"checks":[{"tcp":"h:1"}]}`, "X-Konsul-Token",
+		one).Want(200)
 	register("c", other)
 	before := l.Published()
 	register("c", one)
@@ -244,12 +263,16 @@ func TestChecksOfAServiceToken(t *testing.T) {
 		return strings.Count(instances, `"confined":true`)
 	}
 	register := func(address, check string, header ...string) *apitest.Response {
-		return s.Put("/v1/agent/service/register", `{"Name":"web","Address":"`+address+`","Check":{"Interval":"1s",`+check+`}}`, header...)
+		return s.Put("/v1/agent/service/register",
+			`{"Name":"web","Address":"`+address+`","Check":{"Interval":"1s",`+check+`}}`, header...)
 	}
 	for _, c := range [][2]string{
-		{"10.0.0.1", `"HTTP":"http://10.0.0.2/"`}, {"10.0.0.1", `"HTTP":"http://10.0.0.1@10.0.0.2/"`}, {"10.0.0.1", `"GRPC":"h:1/10.0.0.1:1"`},
-		{"h", `"HTTP":"http://h/","Method":"POST"`}, {"h", `"HTTP":"http://h/","Body":"b"`}, {"h", `"HTTP":"http://h/","Header":{"A":["b"]}`},
-		{"169.254.169.254", `"HTTP":"http://169.254.169.254/"`}, {"::ffff:169.254.169.254", `"TCP":"[::ffff:169.254.169.254]:80"`},
+		{"10.0.0.1", `"HTTP":"http://10.0.0.2/"`}, {"10.0.0.1", `"HTTP":"http://10.0.0.1@10.0.0.2/"`},
+		{"10.0.0.1", `"GRPC":"h:1/10.0.0.1:1"`},
+		{"h", `"HTTP":"http://h/","Method":"POST"`}, {"h", `"HTTP":"http://h/","Body":"b"`},
+		{"h", `"HTTP":"http://h/","Header":{"A":["b"]}`},
+		{"169.254.169.254", `"HTTP":"http://169.254.169.254/"`},
+		{"::ffff:169.254.169.254", `"TCP":"[::ffff:169.254.169.254]:80"`},
 	} {
 		require.Contains(t, string(register(c[0], c[1], remote...).Want(403).Body), "checks: write", c)
 	}
@@ -261,14 +284,19 @@ func TestChecksOfAServiceToken(t *testing.T) {
 	before := l.Published()
 	register("Web.example", `"HTTP":"http://web.example:9000/health"`, remote...).Want(200)
 	require.Equal(t, before, l.Published(), "the same registration is no entry")
-	s.Put("/v1/agent/check/register", `{"ID":"a","ServiceID":"web","GRPC":"web.example:1","Interval":"1s"}`, remote...).Want(200)
-	s.Put("/v1/agent/check/register", `{"ID":"b","ServiceID":"web","GRPC":"db.example:1","Interval":"1s"}`, remote...).Want(403)
-	s.Put("/v1/agent/check/register", `{"ID":"b","GRPC":"web.example:1","Interval":"1s"}`, remote...).Want(403) // of the node
-	s.PutJSON("/services/web", `{"id":"n","address":"h","port":1,"checks":[{"tcp":"h:1"}]}`, "X-Konsul-Token", app).Want(200)
+	s.Put("/v1/agent/check/register", `{"ID":"a","ServiceID":"web","GRPC":"web.example:1","Interval":"1s"}`,
+		remote...).Want(200)
+	s.Put("/v1/agent/check/register", `{"ID":"b","ServiceID":"web","GRPC":"db.example:1","Interval":"1s"}`,
+		remote...).Want(403)
+	// of the node
+	s.Put("/v1/agent/check/register", `{"ID":"b","GRPC":"web.example:1","Interval":"1s"}`, remote...).Want(403)
+	s.PutJSON("/services/web", `{"id":"n","address":"h","port":1,"checks":[{"tcp":"h:1"}]}`, "X-Konsul-Token",
+		app).Want(200)
 	require.Equal(t, 4, confined())
 
 	// The check of a stronger token stays as it is, and does not lock the service's token out.
-	s.Put("/v1/agent/check/register", `{"ID":"b","ServiceID":"web","TCP":"db.example:1","Interval":"1s"}`, "X-Consul-Token", admin, "Via", "1.1 proxy").Want(200)
+	s.Put("/v1/agent/check/register", `{"ID":"b","ServiceID":"web","TCP":"db.example:1","Interval":"1s"}`,
+		"X-Consul-Token", admin, "Via", "1.1 proxy").Want(200)
 	s.Put("/v1/agent/service/maintenance/web?enable=true", "", remote...).Want(200)
 	require.Equal(t, 4, confined())
 }
@@ -305,7 +333,8 @@ func TestTheAuditLogNamesWhatIsChanged(t *testing.T) {
 // deny.
 func FuzzConsulDeniedKeys(f *testing.F) {
 	for _, rest := range []string{
-		"", "/", "/s", "/secret/", "/secret/x", "/secret%2fx", "%2fsecret/x", "/%73ecret/x", "//secret/x", "/a/../secret/x", "/a/%2e%2e/secret/x",
+		"", "/", "/s", "/secret/", "/secret/x", "/secret%2fx", "%2fsecret/x", "/%73ecret/x", "//secret/x",
+		"/a/../secret/x", "/a/%2e%2e/secret/x",
 		"/secret/x%00", "/secret/" + strings.Repeat("%41", 4089),
 	} {
 		f.Add(rest)
@@ -318,7 +347,9 @@ func FuzzConsulDeniedKeys(f *testing.F) {
 		owner, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)
 		other, _ := l.Token(t, `{"keys":{"":"write","secret/":"deny"}}`, 0)
 		s.Put("/v1/kv/secret/x", "TOP SECRET", "X-Consul-Token", owner).Want(200)
-		denied := func() string { return string(s.Get("/v1/kv/secret/?recurse", "X-Consul-Token", owner).Want(200).Body) }
+		denied := func() string {
+			return string(s.Get("/v1/kv/secret/?recurse", "X-Consul-Token", owner).Want(200).Body)
+		}
 		before := denied()
 		for _, query := range []string{"", "?raw", "?recurse", "?keys", "?keys&separator=/", "?cas=0"} {
 			target := "/v1/kv" + rest + query

@@ -33,7 +33,14 @@ func (c serverCall) requireACL() error {
 }
 
 func (c serverCall) sendToken(t wire.Token) error {
-	out := token{AccessorID: t.ID, SecretID: t.Secret, Description: t.Description, Policies: []policyLink{}, CreateIndex: t.CreateIndex, ModifyIndex: t.ModifyIndex}
+	out := token{
+		AccessorID:  t.ID,
+		SecretID:    t.Secret,
+		Description: t.Description,
+		Policies:    []policyLink{},
+		CreateIndex: t.CreateIndex,
+		ModifyIndex: t.ModifyIndex,
+	}
 	for _, name := range t.Policies {
 		out.Policies = append(out.Policies, policyLink{name, name})
 	}
@@ -73,7 +80,8 @@ func (c serverCall) aclBootstrap() error {
 		return err
 	}
 	if in.BootstrapSecret != "" {
-		return refuse("BootstrapSecret is not supported: secrets are random; acl.bootstrap_token_file sets that of the first token")
+		return refuse("BootstrapSecret is not supported: secrets are random; " +
+			"acl.bootstrap_token_file sets that of the first token")
 	}
 	t, err := c.svc.Tokens.Bootstrap(c.Context(), c.Caller())
 	if err != nil {

@@ -32,7 +32,14 @@ func (f *frontend) member(n *record.Node, alive bool) member {
 	m := member{
 		Name: n.Name, Addr: n.Address, Port: registry.MemberPort, Status: memberAlive,
 		ProtocolMin: 1, ProtocolMax: 5, ProtocolCur: 2, DelegateMin: 2, DelegateMax: 5, DelegateCur: 4,
-		Tags: map[string]string{"role": "consul", "dc": f.datacenter(), "id": n.Uuid, "port": strconv.Itoa(registry.MemberPort), "build": apiVersion, "vsn": "2"},
+		Tags: map[string]string{
+			"role":  "consul",
+			"dc":    f.datacenter(),
+			"id":    n.Uuid,
+			"port":  strconv.Itoa(registry.MemberPort),
+			"build": apiVersion,
+			"vsn":   "2",
+		},
 	}
 	if !n.Member {
 		m.Tags["role"] = "node"
@@ -85,9 +92,16 @@ func (c serverCall) agentSelf() error {
 	}
 	leader := c.svc.Leader()
 	number := func(n uint64) string { return strconv.FormatUint(n, 10) }
-	debug := object{"ACLsEnabled": c.svc.Config().ACL, "DNSDomain": strings.TrimSuffix(c.frontend.cfg.DNSDomain, ".") + "."}
+	debug := object{
+		"ACLsEnabled": c.svc.Config().ACL,
+		"DNSDomain":   strings.TrimSuffix(c.frontend.cfg.DNSDomain, ".") + ".",
+	}
 	return c.reply(c.frontend.describeAgent(v.node(raft.NodeID), v.node(c.agent()), debug, object{
-		"consul": object{"server": "true", "leader": strconv.FormatBool(raft.State == "leader"), "leader_addr": leader.Address},
+		"consul": object{
+			"server":      "true",
+			"leader":      strconv.FormatBool(raft.State == "leader"),
+			"leader_addr": leader.Address,
+		},
 		"raft": object{
 			"state": raft.State, "term": number(raft.Term), "commit_index": number(raft.CommitIndex),
 			"applied_index": number(raft.AppliedIndex), "last_contact": leader.LastContact.String(),
@@ -105,8 +119,14 @@ func (f *frontend) describeAgent(self, agent *record.Node, moreDebug, stats obje
 	member := f.member(self, !self.Lost)
 	member.Name, member.Tags["id"] = agent.Name, agent.Uuid // clients look their node up by either name
 	debug := object{
-		"Datacenter": dc, "NodeName": self.Name, "NodeID": self.Uuid, "ServerMode": server, "AdvertiseAddrLAN": self.Address,
-		"ConnectEnabled": false, "GRPCPort": -1, "GRPCTLSPort": -1, // schedulers ask whether there is a service mesh
+		"Datacenter":       dc,
+		"NodeName":         self.Name,
+		"NodeID":           self.Uuid,
+		"ServerMode":       server,
+		"AdvertiseAddrLAN": self.Address,
+		"ConnectEnabled":   false,
+		"GRPCPort":         -1,
+		"GRPCTLSPort":      -1, // schedulers ask whether there is a service mesh
 	}
 	maps.Copy(debug, moreDebug)
 	return object{

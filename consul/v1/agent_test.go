@@ -29,8 +29,11 @@ func TestRegistrationWithTheAgent(t *testing.T) {
 		"proxy":{"destination_service_name":"db","config":{"a_b":1}},"weights":{"passing":5,"warning":1},"checks":[{"ttl":"15.0s"},{"http":"http://127.0.0.1:1/","interval":10000000000,"header":{"X-Secret":["s"]}}]}`
 	ask(t, s, "PUT", "/v1/agent/service/register", body, 200, "")
 	web := decode[object](t, s, "/v1/agent/service/w1")
-	if web["Service"] != "web" || web["Address"] != "" || web["TaggedAddresses"].(object)["my_lan"].(object)["Port"] != 81.0 || web["Meta"].(object)["tagged_addresses"] != "x" ||
-		web["Proxy"].(object)["DestinationServiceName"] != "db" || web["Proxy"].(object)["Config"].(object)["a_b"] != 1.0 || web["Weights"].(object)["Passing"] != 5.0 {
+	if web["Service"] != "web" || web["Address"] != "" ||
+		web["TaggedAddresses"].(object)["my_lan"].(object)["Port"] != 81.0 ||
+		web["Meta"].(object)["tagged_addresses"] != "x" ||
+		web["Proxy"].(object)["DestinationServiceName"] != "db" ||
+		web["Proxy"].(object)["Config"].(object)["a_b"] != 1.0 || web["Weights"].(object)["Passing"] != 5.0 {
 		t.Errorf("%v", web)
 	}
 	if checks := decode[map[string]object](t, s, "/v1/agent/checks"); len(checks) != 2 || checks["service:w1:1"]["Status"] != "critical" || checks["service:w1:2"]["Type"] != "http" {
@@ -48,11 +51,13 @@ func TestRegistrationWithTheAgent(t *testing.T) {
 	if l.Published() != before {
 		t.Error("a registration that changes nothing is an entry")
 	}
-	ask(t, s, "PUT", "/v1/agent/service/register?replace-existing-checks=true", `{"ID":"w1","Name":"shop"}`, 200, "") // now it is another service
+	// now it is another service
+	ask(t, s, "PUT", "/v1/agent/service/register?replace-existing-checks=true", `{"ID":"w1","Name":"shop"}`, 200, "")
 	ask(t, s, "GET", "/v1/agent/checks", "", 200, "{}")
 	ask(t, s, "GET", "/v1/catalog/services", "", 200, `{"consul":[],"shop":[]}`)
 	ask(t, s, "PUT", "/v1/agent/service/deregister/w1", "", 200, "")
-	ask(t, s, "PUT", "/v1/agent/service/deregister/w1", "", 404, `Unknown service ID "w1". Ensure that the service ID is passed, not the service name.`)
+	ask(t, s, "PUT", "/v1/agent/service/deregister/w1", "", 404,
+		`Unknown service ID "w1". Ensure that the service ID is passed, not the service name.`)
 	ask(t, s, "GET", "/v1/agent/services", "", 200, "{}")
 }
 
@@ -60,10 +65,16 @@ func TestRegistrationsThatAreRefused(t *testing.T) {
 	t.Parallel()
 	s, _ := startConsul(t)
 	for body, want := range map[string]string{
-		`{}`: "Missing service name", `{`: "Request decode failed", `{"Name":"a","Check":{"TTL":"15s","Status":"fluffy"}}`: "Invalid check status", `{"Name":"a","Check":{"TTL":"nope"}}`: "invalid duration",
-		`{"Name":"a","Check":{"ScriptArgs":["sh"],"Interval":"10s"}}`: "Scripts are disabled", `{"Name":"a","Check":{"DockerContainerID":"x","Interval":"10s"}}`: "Scripts are disabled",
-		`{"Name":"a","Check":{"GRPC":"x/y:1","Interval":"10s"}}`: "grpc must be host:port",
-		`{"Name":"a","Check":{"UDP":"x:1","Interval":"10s"}}`:    "Konsul has no checks", `{"Name":"a","Check":{"TCP":"x:1"}}`: "Interval", `{"Name":"a","Check":{"Name":"c"}}`: "must have",
+		`{}`: "Missing service name",
+		`{`:  "Request decode failed",
+		`{"Name":"a","Check":{"TTL":"15s","Status":"fluffy"}}`:            "Invalid check status",
+		`{"Name":"a","Check":{"TTL":"nope"}}`:                             "invalid duration",
+		`{"Name":"a","Check":{"ScriptArgs":["sh"],"Interval":"10s"}}`:     "Scripts are disabled",
+		`{"Name":"a","Check":{"DockerContainerID":"x","Interval":"10s"}}`: "Scripts are disabled",
+		`{"Name":"a","Check":{"GRPC":"x/y:1","Interval":"10s"}}`:          "grpc must be host:port",
+		`{"Name":"a","Check":{"UDP":"x:1","Interval":"10s"}}`:             "Konsul has no checks",
+		`{"Name":"a","Check":{"TCP":"x:1"}}`:                              "Interval",
+		`{"Name":"a","Check":{"Name":"c"}}`:                               "must have",
 	} {
 		if a := s.Do("PUT", "/v1/agent/service/register", body); a.Status != 400 || !strings.Contains(string(a.Body), want) {
 			t.Errorf("%s: %d %s, want %s", body, a.Status, a.Body, want)
@@ -81,7 +92,10 @@ func TestChecksWithTLS(t *testing.T) {
 		{"TCP":"h:2","TCPUseTLS":true,`+names+`},{"HTTP":"https://h/","GRPCUseTLS":true,`+names+`},{"TCP":"h:3","GRPCUseTLS":true,`+names+`}]}`, 200, "")
 	const stored = `"tls_server_name":"web.example","tls_skip_verify":true,`
 	body := string(s.Get("/services/web/checks").Want(200).Body)
-	for _, want := range []string{`"grpc":"h:1/a.B","tls":true,` + stored, `"tcp":"h:2","tls":true,` + stored, `"http":"https://h/",` + stored, `"tcp":"h:3","interval"`} {
+	for _, want := range []string{
+		`"grpc":"h:1/a.B","tls":true,` + stored, `"tcp":"h:2","tls":true,` + stored, `"http":"https://h/",` + stored,
+		`"tcp":"h:3","interval"`,
+	} {
 		if !strings.Contains(body, want) {
 			t.Errorf("no %s in %s", want, body)
 		}
@@ -106,7 +120,8 @@ func TestBooleanParameters(t *testing.T) {
 func TestAgentInfo(t *testing.T) {
 	t.Parallel()
 	metrics, l := prometheus.NewRegistry(), apitest.NewLocal(t)
-	promauto.With(metrics).NewCounterVec(prometheus.CounterOpts{Name: "runs"}, []string{"of"}).WithLabelValues("a").Add(2)
+	promauto.With(metrics).NewCounterVec(prometheus.CounterOpts{Name: "runs"},
+		[]string{"of"}).WithLabelValues("a").Add(2)
 	promauto.With(metrics).NewHistogram(prometheus.HistogramOpts{Name: "took"}).Observe(3)
 	promauto.With(metrics).NewGauge(prometheus.GaugeOpts{Name: "unknown"}).Set(math.NaN())
 	s := apitest.Start(t, apitest.Config{Frontends: []apitest.Frontend{func(s *service.Service) api.Frontend {
@@ -114,8 +129,13 @@ func TestAgentInfo(t *testing.T) {
 	}}}, l, nil)
 	joinMember(t, l, false)
 	for _, want := range [][2]string{
-		{"metrics", `"Gauges":[{"Name":"runs","Value":2,"Labels":{"of":"a"}},{"Name":"took_count","Value":1,"Labels":{}},{"Name":"took_sum","Value":3,"Labels":{}}]`},
-		{"metrics", ` +0000 UTC"`}, {"metrics?format=prometheus", `runs{of="a"} 2`}, {"self", `"Revision":"abc"`}, {"self", `"DNSDomain":"consul."`},
+		{
+			"metrics",
+			`"Gauges":[{"Name":"runs","Value":2,"Labels":{"of":"a"}},{"Name":"took_count","Value":1,"Labels":{}},` +
+				`{"Name":"took_sum","Value":3,"Labels":{}}]`,
+		},
+		{"metrics", ` +0000 UTC"`}, {"metrics?format=prometheus", `runs{of="a"} 2`}, {"self", `"Revision":"abc"`},
+		{"self", `"DNSDomain":"consul."`},
 	} {
 		if body := string(s.Get("/v1/agent/" + want[0]).Want(200).Body); !strings.Contains(body, want[1]) {
 			t.Errorf("no %s in %s", want[1], body)
@@ -128,14 +148,20 @@ func TestChecksOfTheAgent(t *testing.T) {
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	l.Apply0(&record.Service{Name: "web", Id: "w", Node: apitest.LocalID,
-		Checks: []*record.Check{{Id: "ttl", Kind: record.Check_TTL, Ttl: int64(time.Minute)}}}, command.Type_TYPE_SERVICE_SET)
+		Checks: []*record.Check{{Id: "ttl", Kind: record.Check_TTL, Ttl: int64(time.Minute)}}},
+		command.Type_TYPE_SERVICE_SET)
 	ask(t, s, "PUT", "/v1/agent/check/register", `{"Name":"load","TTL":"15s","Status":"passing"}`, 200, "")
-	ask(t, s, "PUT", "/v1/agent/check/register", `{"ID":"up","ServiceID":"w","TCP":"127.0.0.1:1","Interval":"10s","DeregisterCriticalServiceAfter":"90m"}`, 200, "")
-	ask(t, s, "PUT", "/v1/agent/check/register", `{"ID":"up","ServiceID":"none","TTL":"15s"}`, 404, `ServiceID "none" does not exist`)
+	ask(t, s, "PUT", "/v1/agent/check/register",
+		`{"ID":"up","ServiceID":"w","TCP":"127.0.0.1:1","Interval":"10s","DeregisterCriticalServiceAfter":"90m"}`, 200,
+		"")
+	ask(t, s, "PUT", "/v1/agent/check/register", `{"ID":"up","ServiceID":"none","TTL":"15s"}`, 404,
+		`ServiceID "none" does not exist`)
 	ask(t, s, "PUT", "/v1/agent/check/warn/load", "", 200, "")
-	ask(t, s, "PUT", "/v1/agent/check/update/service:w:ttl", `{"Status":"passing","Output":"ok"}`, 200, "") // a check without a node-local id
+	// a check without a node-local id
+	ask(t, s, "PUT", "/v1/agent/check/update/service:w:ttl", `{"Status":"passing","Output":"ok"}`, 200, "")
 	ask(t, s, "PUT", "/v1/agent/check/pass/up", "", 500, `CheckID "up" does not have associated TTL`)
-	ask(t, s, "PUT", "/v1/agent/check/pass/none", "", 404, `Unknown check ID "none". Ensure that the check ID is passed, not the check name.`)
+	ask(t, s, "PUT", "/v1/agent/check/pass/none", "", 404,
+		`Unknown check ID "none". Ensure that the check ID is passed, not the check name.`)
 	checks := decode[map[string]object](t, s, "/v1/agent/checks?filter=Status!=passing")
 	if len(checks) != 2 || checks["load"]["Status"] != "warning" || checks["up"]["ServiceName"] != "web" {
 		t.Errorf("%v", checks)
@@ -148,7 +174,8 @@ func TestChecksOfTheAgent(t *testing.T) {
 		ask(t, s, "PUT", "/v1/agent/check/deregister/"+id, "", 200, "")
 	}
 	ask(t, s, "GET", "/v1/agent/checks", "", 200, "{}")
-	ask(t, s, "PUT", "/v1/agent/check/deregister/load", "", 404, `Unknown check ID "load". Ensure that the check ID is passed, not the check name.`)
+	ask(t, s, "PUT", "/v1/agent/check/deregister/load", "", 404,
+		`Unknown check ID "load". Ensure that the check ID is passed, not the check name.`)
 }
 
 func TestMaintenanceAndHealthOfTheAgent(t *testing.T) {
@@ -212,7 +239,8 @@ func TestRegistrationWithTheCatalog(t *testing.T) {
 	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
-	node := `"Node":"foo","ID":"e0155642-135d-4739-9853-a1ee6c9f945b","Address":"127.0.0.2","TaggedAddresses":{"lan":"127.0.0.2"},"NodeMeta":{"os":"linux"}`
+	node := `"Node":"foo","ID":"e0155642-135d-4739-9853-a1ee6c9f945b","Address":"127.0.0.2",` +
+		`"TaggedAddresses":{"lan":"127.0.0.2"},"NodeMeta":{"os":"linux"}`
 	ask(t, s, "PUT", "/v1/catalog/register", `{`+node+`,"Service":{"ID":"r1","Service":"redis","Port":8000},"Check":{"CheckID":"alive","Status":"passing","Definition":{"TCP":"1.1.1.1:1","Interval":"5s"}},
 		"Checks":[{"CheckID":"r1:up","ServiceID":"r1","Status":"warning","Output":"slow"}]}`, 200, "true")
 	if got := decode[[]object](t, s, "/v1/health/node/foo"); ids(got, "CheckID") != "alive r1:up" || got[0]["Type"] != "tcp" || got[1]["Output"] != "slow" {
@@ -224,11 +252,15 @@ func TestRegistrationWithTheCatalog(t *testing.T) {
 		t.Errorf("%v", got)
 	}
 	before := l.Published()
-	ask(t, s, "PUT", "/v1/catalog/register", `{"Node":"foo","SkipNodeUpdate":true,"Check":{"CheckID":"r1:up","ServiceID":"r1","Status":"warning","Output":"slow"}}`, 200, "true")
+	ask(t, s, "PUT", "/v1/catalog/register",
+		`{"Node":"foo","SkipNodeUpdate":true,"Check":{"CheckID":"r1:up","ServiceID":"r1","Status":"warning",`+
+			`"Output":"slow"}}`, 200, "true")
 	if l.Published() != before {
 		t.Error("a registration that changes nothing is an entry")
 	}
-	ask(t, s, "PUT", "/v1/catalog/register", `{"Node":"foo","SkipNodeUpdate":true,"Check":{"CheckID":"r1:up","ServiceID":"r1","Status":"critical"}}`, 200, "true")
+	ask(t, s, "PUT", "/v1/catalog/register",
+		`{"Node":"foo","SkipNodeUpdate":true,"Check":{"CheckID":"r1:up","ServiceID":"r1","Status":"critical"}}`, 200,
+		"true")
 	if got := decode[[]object](t, s, "/v1/health/state/critical"); ids(got, "CheckID") != "r1:up" {
 		t.Errorf("%v", got)
 	}
@@ -296,7 +328,9 @@ func TestChecksKeepConsulsRules(t *testing.T) {
 	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
-	s.Put("/v1/agent/service/register", `{"Name":"a","Check":{"HTTP":"http://[127.0.0.1]:9/health","Interval":"1s","Timeout":"3s","DeregisterCriticalServiceAfter":"5s"}}`).Want(200)
+	s.Put("/v1/agent/service/register",
+		`{"Name":"a","Check":{"HTTP":"http://[127.0.0.1]:9/health","Interval":"1s","Timeout":"3s",`+
+			`"DeregisterCriticalServiceAfter":"5s"}}`).Want(200)
 	v, err := l.ViewAt(l.Published())
 	require.NoError(t, err)
 	defer v.Close()
@@ -317,7 +351,8 @@ func TestTheAgentListsAnIDOnce(t *testing.T) {
 	joinMember(t, l, false)
 	for _, name := range []string{"web", "api"} {
 		l.Apply0(&record.Service{Name: name, Id: "w", Node: apitest.LocalID,
-			Checks: []*record.Check{{Id: "ttl", Kind: record.Check_TTL, Ttl: int64(time.Minute)}}}, command.Type_TYPE_SERVICE_SET)
+			Checks: []*record.Check{{Id: "ttl", Kind: record.Check_TTL, Ttl: int64(time.Minute)}}},
+			command.Type_TYPE_SERVICE_SET)
 	}
 	if body := string(s.Get("/v1/agent/checks").Body); strings.Count(body, `"CheckID"`) != 1 {
 		t.Errorf("checks: %s", body)

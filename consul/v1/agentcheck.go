@@ -47,7 +47,9 @@ func (c *call) onCheck(op func(id string) error) error {
 
 // checkDeregister is PUT /v1/agent/check/deregister/{check}.
 func (c *call) checkDeregister() error {
-	return c.onCheck(func(id string) error { return c.frontend.agent.DeregisterLocalCheck(c.Context(), c.Caller(), id) })
+	return c.onCheck(func(id string) error {
+		return c.frontend.agent.DeregisterLocalCheck(c.Context(), c.Caller(), id)
+	})
 }
 
 // checkStatus is PUT /v1/agent/check/pass/{check}, and the same for warn and fail.
@@ -73,6 +75,7 @@ func (c *call) checkUpdate() error {
 
 func (c *call) updateCheck(status record.Status, output string) error {
 	return c.onCheck(func(id string) error {
-		return c.frontend.agent.UpdateLocalCheck(c.Context(), c.Caller(), id, registry.CheckResult{Status: status, Output: output})
+		return c.frontend.agent.UpdateLocalCheck(c.Context(), c.Caller(), id,
+			registry.CheckResult{Status: status, Output: output})
 	})
 }

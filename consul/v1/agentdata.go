@@ -51,7 +51,8 @@ type savedResult struct {
 func LoadAgent(dataDir, configDir string, scripts bool) (*Definitions, error) {
 	// An agent without registrations has no services/, so a wrong path would look like one.
 	if _, err := os.Stat(filepath.Join(dataDir, "serf")); err != nil {
-		return nil, fmt.Errorf("reading Consul's data directory: %w; name the data_dir of its agent, as a user who may read it", err)
+		return nil, fmt.Errorf("reading Consul's data directory: %w; "+
+			"name the data_dir of its agent, as a user who may read it", err)
 	}
 	l, err := readDefinitions(configDir, scripts)
 	if err != nil {
@@ -97,7 +98,8 @@ func readSaved[T any](l *loader, dir string, add func(conffile.Place, *T)) error
 		}
 		size += len(src)
 		if i >= maxSavedFiles || size > maxSavedBytes {
-			return fmt.Errorf("%s has more than %d files or %d bytes; deregister some services or checks", dir, maxSavedFiles, maxSavedBytes)
+			return fmt.Errorf("%s has more than %d files or %d bytes; deregister some services or checks",
+				dir, maxSavedFiles, maxSavedBytes)
 		}
 		saved := new(T)
 		if err := json.Unmarshal(src, saved); err != nil {
@@ -173,7 +175,8 @@ func (l *loader) reportEarlyDeregistrations() {
 		untilPassing := max(c.check.GetTtl(), c.check.GetInterval()*(int64(c.SuccessBeforePassing)-1))
 		after := c.check.GetDeregisterAfter()
 		if after > 0 && after < untilPassing {
-			l.report(c.at, "check %.100q may deregister its service before it passes: raise its DeregisterCriticalServiceAfter above %v",
+			l.report(c.at, "check %.100q may deregister its service before it passes: "+
+				"raise its DeregisterCriticalServiceAfter above %v",
 				c.key.id, time.Duration(untilPassing))
 		}
 	}

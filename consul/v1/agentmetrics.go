@@ -21,7 +21,8 @@ type gauge struct {
 // agentMetrics is GET /v1/agent/metrics, with the names of /metrics.
 func (c *call) agentMetrics() error {
 	if c.query.Get("format") == "prometheus" {
-		return c.Delegate(promhttp.HandlerFor(c.frontend.cfg.Gatherer, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}))
+		return c.Delegate(promhttp.HandlerFor(c.frontend.cfg.Gatherer,
+			promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}))
 	}
 	return c.Delegate(http.HandlerFunc(c.metricsAsJSON))
 }
@@ -57,7 +58,11 @@ func (c *call) metricsAsJSON(w http.ResponseWriter, _ *http.Request) {
 	}
 	none := []gauge{}
 	body, _ := json.Marshal(map[string]any{ // it has only strings and finite numbers
-		"Timestamp": time.Now().UTC().Truncate(time.Second).String(), "Gauges": gauges, "Points": none, "Counters": none, "Samples": none,
+		"Timestamp": time.Now().UTC().Truncate(time.Second).String(),
+		"Gauges":    gauges,
+		"Points":    none,
+		"Counters":  none,
+		"Samples":   none,
 	})
 	w.Header()["Content-Type"] = api.JSON
 	_, _ = w.Write(c.indented(body))

@@ -60,7 +60,10 @@ func (c *call) agentService() error {
 			body = jsonwire.AppendStringField(body[:len(body)-1], `,"ContentHash":`, hash)
 			return c.Send(http.StatusOK, api.JSON, c.indented(append(body, '}')))
 		}
-		q := registry.Query{ReadOptions: service.ReadOptions{After: index, Wait: left}, Scope: registrystate.Scope{Service: in.Name}}
+		q := registry.Query{
+			ReadOptions: service.ReadOptions{After: index, Wait: left},
+			Scope:       registrystate.Scope{Service: in.Name},
+		}
 		if err := c.frontend.reader.Await(c.Context(), c.Caller(), q); err != nil {
 			return err
 		}
@@ -106,7 +109,12 @@ func (c *call) agentChecks() error {
 var statuses = []struct {
 	name string
 	code int
-}{{"passing", http.StatusOK}, {"warning", http.StatusTooManyRequests}, {"critical", http.StatusServiceUnavailable}, {"maintenance", http.StatusServiceUnavailable}}
+}{
+	{"passing", http.StatusOK},
+	{"warning", http.StatusTooManyRequests},
+	{"critical", http.StatusServiceUnavailable},
+	{"maintenance", http.StatusServiceUnavailable},
+}
 
 func (c *call) agentHealthByID() error {
 	return c.agentHealth("service", func(v *catalogView, id string) iter.Seq[registrystate.Instance] {
@@ -129,7 +137,9 @@ func (c *call) agentHealth(param string, find func(*catalogView, string) iter.Se
 	self := v.Node(c.agent())
 	found := false
 	worst := 0
-	local := seq.Where(find(v, wanted), func(in registrystate.Instance) bool { return keys.SameName(in.GetNode(), self.Id) })
+	local := seq.Where(find(v, wanted), func(in registrystate.Instance) bool {
+		return keys.SameName(in.GetNode(), self.Id)
+	})
 	for in := range local { // the status of the response precedes its body
 		found = true
 		worst = max(worst, severity(in, v.inheritedChecks(self, in)))

@@ -119,7 +119,8 @@ func (l *loader) savedTokens(name string) error {
 func (l *loader) reportLostTokens() {
 	for _, id := range l.ids {
 		if s := l.services[id]; l.hasRegistrationToken && s.Token == "" {
-			l.report(s.at, "service %.100q loses its token: add the secret of %s to its definition as token", id, registrationToken)
+			l.report(s.at, "service %.100q loses its token: add the secret of %s to its definition as token",
+				id, registrationToken)
 		}
 	}
 }

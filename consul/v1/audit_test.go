@@ -20,7 +20,8 @@ func TestTheAuditLogHasTheDownloadOfASnapshot(t *testing.T) {
 	log := frontendtest.OpenAudit(path, true)
 	t.Cleanup(log.Close)
 	s := frontendtest.StartManaged(t, service.Config{Audit: log}, frontendV1)
-	shop := frontendtest.HeaderOfToken(s.Post("/acl/tokens", `{"id":"t1","name":"shop","policies":["management"]}`, s.Root...))
+	shop := frontendtest.HeaderOfToken(s.Post("/acl/tokens",
+		`{"id":"t1","name":"shop","policies":["management"]}`, s.Root...))
 	s.Get("/v1/snapshot", shop...).Want(200)
 	_, text := frontendtest.AuditLines(t, path, 4) // two tokens, and the start and the end of the download
 	const line = `"token":"t1","name":"shop","client":"127.0.0.1","method":"GET","route":"/v1/snapshot"`
@@ -55,7 +56,17 @@ func TestAnEmptyListOfV1IsAuditedAsRefused(t *testing.T) {
 
 func TestPaddingKeepsNoChangeOutOfTheAuditLogInV1(t *testing.T) {
 	frontendtest.PaddingKeepsNoChangeOutOfTheAuditLog(t, []frontendtest.Padded{
-		{Method: "PUT", Target: "/v1/txn", Body: `[{"KV":{"Verb":"delete","Key":"PAD"}},{"KV":{"Verb":"set","Key":"goal"}}]`, Want: `"goal"`},
-		{Method: "PUT", Target: "/v1/txn", Body: `[{"Check":{"Verb":"set","Check":{"Node":"one","CheckID":"` + strings.Repeat(`\"`, 512) + `"}}}]`, Want: `\\""\]`},
+		{
+			Method: "PUT",
+			Target: "/v1/txn",
+			Body:   `[{"KV":{"Verb":"delete","Key":"PAD"}},{"KV":{"Verb":"set","Key":"goal"}}]`,
+			Want:   `"goal"`,
+		},
+		{
+			Method: "PUT",
+			Target: "/v1/txn",
+			Body:   `[{"Check":{"Verb":"set","Check":{"Node":"one","CheckID":"` + strings.Repeat(`\"`, 512) + `"}}}]`,
+			Want:   `\\""\]`,
+		},
 	}, frontendV1)
 }

@@ -41,22 +41,35 @@ func TestBlockingQueriesReturnOnlyForAnotherResponse(t *testing.T) {
 		root, web := frontendtest.WebTokens(s.Server)
 		const uuid = "11111111-2222-3333-4444-555555555555"
 		targets := []string{
-			"/services?", "/services?detail&", "/services?healthy&", "/services/web?", "/services/web?tag=b&", "/services/web/checks?",
-			"/v1/catalog/services?", "/v1/catalog/services?node-meta=rack:1&", "/v1/catalog/nodes?", "/v1/catalog/node/h1?", "/v1/catalog/node/h2?",
-			"/v1/catalog/service/web?", "/v1/health/service/web?passing&", "/v1/health/service/WEB?filter=Service.Port==2&", "/v1/health/service/db?",
-			"/v1/health/checks/web?", "/v1/health/node/h1?", "/v1/health/state/critical?", "/v1/health/state/any?", "/v1/agent/services?",
+			"/services?", "/services?detail&", "/services?healthy&", "/services/web?", "/services/web?tag=b&",
+			"/services/web/checks?",
+			"/v1/catalog/services?", "/v1/catalog/services?node-meta=rack:1&", "/v1/catalog/nodes?",
+			"/v1/catalog/node/h1?", "/v1/catalog/node/h2?",
+			"/v1/catalog/service/web?", "/v1/health/service/web?passing&",
+			"/v1/health/service/WEB?filter=Service.Port==2&", "/v1/health/service/db?",
+			"/v1/health/checks/web?", "/v1/health/node/h1?", "/v1/health/state/critical?", "/v1/health/state/any?",
+			"/v1/agent/services?",
 			"/services/web?tag=a;b&", "/v1/catalog/node/" + uuid + "?",
 		}
 		for _, change := range [][2]string{
-			{"/v1/catalog/register", `{"Node":"h1","Address":"10.0.0.1","Service":{"Service":"web","Port":1,"Tags":["a"]}}`},
+			{
+				"/v1/catalog/register",
+				`{"Node":"h1","Address":"10.0.0.1","Service":{"Service":"web","Port":1,"Tags":["a"]}}`,
+			},
 			{"/v1/catalog/register", `{"Node":"h2","Address":"10.0.0.2","Check":{"Name":"ping","Status":"passing"}}`},
 			{"/v1/catalog/register", `{"Node":"h2","Address":"10.0.0.2","Service":{"Service":"db"}}`},
 			{"/v1/catalog/register", `{"Node":"h2","Address":"10.0.0.2","Check":{"Name":"ping","Status":"critical"}}`},
 			{"/v1/catalog/register", `{"Node":"h1","Address":"10.0.0.1","Service":{"Service":"db","Tags":["x"]}}`},
 			{"/v1/catalog/register", `{"Node":"h1","Address":"10.0.0.1","Check":{"Name":"disk","Status":"critical"}}`},
-			{"/v1/catalog/register", `{"Node":"h1","Address":"10.0.0.1","Check":{"Name":"disk","Status":"critical","Output":"full"}}`},
+			{
+				"/v1/catalog/register",
+				`{"Node":"h1","Address":"10.0.0.1","Check":{"Name":"disk","Status":"critical","Output":"full"}}`,
+			},
 			{"/v1/catalog/register", `{"Node":"h1","Address":"10.0.0.3","NodeMeta":{"rack":"1"}}`},
-			{"/v1/agent/service/register", `{"Name":"web","ID":"w2","Address":"h","Port":2,"Tags":["b"],"Check":{"TTL":"1h"}}`},
+			{
+				"/v1/agent/service/register",
+				`{"Name":"web","ID":"w2","Address":"h","Port":2,"Tags":["b"],"Check":{"TTL":"1h"}}`,
+			},
 			{"/v1/agent/check/pass/service:w2", ""},
 			{"/v1/agent/check/pass/service:w2", ""},
 			{"/kv/key", "value"},
@@ -65,7 +78,11 @@ func TestBlockingQueriesReturnOnlyForAnotherResponse(t *testing.T) {
 			{"/v1/catalog/deregister", `{"Node":"h1"}`},
 			{"/v1/agent/service/deregister/w2", ""},
 			{"/v1/catalog/register", `{"Node":"h4","Address":"10.0.0.4","ID":"` + uuid + `"}`},
-			{"/v1/txn", `[{"Node":{"Verb":"delete","Node":{"Node":"h4"}}},{"Node":{"Verb":"set","Node":{"Node":"h3","Address":"10.0.0.4","ID":"` + uuid + `"}}}]`},
+			{
+				"/v1/txn",
+				`[{"Node":{"Verb":"delete","Node":{"Node":"h4"}}},` +
+					`{"Node":{"Verb":"set","Node":{"Node":"h3","Address":"10.0.0.4","ID":"` + uuid + `"}}}]`,
+			},
 			{"/v1/catalog/deregister", `{"Node":"h3"}`},
 		} {
 			var queries sync.WaitGroup
@@ -101,8 +118,10 @@ func TestTheIndexOfTheRegistryOmitsOtherChanges(t *testing.T) {
 		register("web")
 		reads := func() []uint64 {
 			return []uint64{
-				indexOf(t, s.Get("/v1/health/service/web", root...)), indexOf(t, s.Get("/v1/health/service/none", root...)),
-				indexOf(t, s.Get("/v1/catalog/services", web[0]...)), indexOf(t, s.Get("/v1/health/state/any", web[0]...)),
+				indexOf(t, s.Get("/v1/health/service/web", root...)),
+				indexOf(t, s.Get("/v1/health/service/none", root...)),
+				indexOf(t, s.Get("/v1/catalog/services", web[0]...)),
+				indexOf(t, s.Get("/v1/health/state/any", web[0]...)),
 			}
 		}
 		before := reads()
@@ -141,7 +160,9 @@ func TestTheServicesOfALargeNode(t *testing.T) {
 		b := new(command.Batch)
 		for end := i + 50; i < end; i++ {
 			name, id := fmt.Sprint("s", i%2), fmt.Sprint(i)
-			b.Parts = append(b.Parts, &command.Part{ServiceSet: &record.Service{Name: name, Id: id, Node: "host", Address: "h"}})
+			b.Parts = append(b.Parts, &command.Part{
+				ServiceSet: &record.Service{Name: name, Id: id, Node: "host", Address: "h"},
+			})
 			want[name], want[""] = append(want[name], id), append(want[""], id)
 		}
 		l.Apply0(b, command.Type_TYPE_BATCH)
@@ -166,11 +187,19 @@ func TestSmallResponsesCostTheSameInALargeRegistry(t *testing.T) {
 	grow := func(to int) {
 		for ; size < to; size += 20 {
 			node := fmt.Sprint("host", size)
-			b := &command.Batch{Parts: []*command.Part{{NodeSet: &record.Node{Id: node, Name: node, Address: "10.0.0.1"}}}}
+			b := &command.Batch{
+				Parts: []*command.Part{{NodeSet: &record.Node{Id: node, Name: node, Address: "10.0.0.1"}}},
+			}
 			for i := size; i < size+20; i++ {
 				b.Parts = append(b.Parts, &command.Part{ServiceSet: &record.Service{
-					Name: "big", Id: fmt.Sprint(i), Node: node, Address: fmt.Sprintf("10.1.%d.%d", i/250, i%250), DependsOnNode: true,
-					Checks: []*record.Check{{Id: "c", Kind: record.Check_PASSIVE, Status: record.Status_PASSING}},
+					Name:          "big",
+					Id:            fmt.Sprint(i),
+					Node:          node,
+					Address:       fmt.Sprintf("10.1.%d.%d", i/250, i%250),
+					DependsOnNode: true,
+					Checks: []*record.Check{
+						{Id: "c", Kind: record.Check_PASSIVE, Status: record.Status_PASSING},
+					},
 				}})
 			}
 			l.Apply0(b, command.Type_TYPE_BATCH)

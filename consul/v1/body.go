@@ -30,7 +30,14 @@ var fieldNames = func() map[string]string {
 }()
 
 // freeForm are the fields whose own fields have names that clients choose.
-var freeForm = map[string]bool{"Meta": true, "NodeMeta": true, "Config": true, "Header": true, "TaggedAddresses": true, "AI": true}
+var freeForm = map[string]bool{
+	"Meta":            true,
+	"NodeMeta":        true,
+	"Config":          true,
+	"Header":          true,
+	"TaggedAddresses": true,
+	"AI":              true,
+}
 
 // canonical returns v with the names of fields as Consul writes them.
 func canonical(v any, keepNames bool) any {

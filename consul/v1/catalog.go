@@ -22,7 +22,11 @@ type selection struct {
 
 func (c *call) selection() selection {
 	tags := slices.DeleteFunc(c.query["tag"], func(tag string) bool { return tag == "" })
-	return selection{meta: c.query["node-meta"], instances: registry.Selection{Tags: tags, FoldTags: true}, near: c.query.Get("near")}
+	return selection{
+		meta:      c.query["node-meta"],
+		instances: registry.Selection{Tags: tags, FoldTags: true},
+		near:      c.query.Get("near"),
+	}
 }
 
 // takesNode reports whether a node has all metadata that the request asks for.
@@ -218,7 +222,9 @@ func (c *call) servicesOfNode(missing string, byID bool) error {
 
 // addInstances adds instances of one node that are ordered by node-local id. The native API allows
 // several with one id, and an object gets only the first of them.
-func (l *list) addInstances(all iter.Seq[registrystate.Instance], appendInstance func([]byte, *record.Service) []byte) error {
+func (l *list) addInstances(
+	all iter.Seq[registrystate.Instance], appendInstance func([]byte, *record.Service) []byte,
+) error {
 	last := ""
 	for in := range all {
 		id := registrystate.ServiceID(in.Service)

@@ -19,8 +19,13 @@ import (
 func joinMember(t *testing.T, l *apitest.Local, lost bool) {
 	t.Helper()
 	l.Apply0(&record.Node{
-		Id: apitest.LocalID, Name: "one", Address: "127.0.0.1", Uuid: "6e6f6465-0000-4000-8000-000000000001", Member: true, Lost: lost,
-		Meta: []*record.Pair{{Key: "rack", Value: "r1"}},
+		Id:      apitest.LocalID,
+		Name:    "one",
+		Address: "127.0.0.1",
+		Uuid:    "6e6f6465-0000-4000-8000-000000000001",
+		Member:  true,
+		Lost:    lost,
+		Meta:    []*record.Pair{{Key: "rack", Value: "r1"}},
 	}, command.Type_TYPE_NODE_SET)
 }
 
@@ -30,12 +35,15 @@ func TestMembersAreNodes(t *testing.T) {
 	ask(t, s, "GET", "/v1/catalog/nodes", "", 200, "[]")
 	joinMember(t, l, false)
 	nodes := decode[[]object](t, s, "/v1/catalog/nodes?node-meta=rack:r1")
-	if len(nodes) != 1 || nodes[0]["Node"] != "one" || nodes[0]["Datacenter"] != "dc1" || nodes[0]["TaggedAddresses"].(object)["wan_ipv4"] != "127.0.0.1" || nodes[0]["Meta"].(object)["consul-version"] != "1.21.0" {
+	if len(nodes) != 1 || nodes[0]["Node"] != "one" || nodes[0]["Datacenter"] != "dc1" ||
+		nodes[0]["TaggedAddresses"].(object)["wan_ipv4"] != "127.0.0.1" ||
+		nodes[0]["Meta"].(object)["consul-version"] != "1.21.0" {
 		t.Errorf("%v", nodes)
 	}
 	ask(t, s, "GET", "/v1/catalog/nodes?node-meta=rack:r2", "", 200, "[]")
 	self := decode[map[string]object](t, s, "/v1/agent/self")
-	if self["Config"]["NodeName"] != "one" || self["Config"]["Version"] != "1.21.0" || self["Member"]["Status"] != 1.0 || self["Stats"]["raft"].(object)["state"] != "leader" {
+	if self["Config"]["NodeName"] != "one" || self["Config"]["Version"] != "1.21.0" ||
+		self["Member"]["Status"] != 1.0 || self["Stats"]["raft"].(object)["state"] != "leader" {
 		t.Errorf("%v", self)
 	}
 	if a := s.Get("/v1/health/node/one"); !strings.Contains(string(a.Body), `"CheckID":"serfHealth","Name":"Serf Health Status","Status":"passing"`) {
@@ -56,12 +64,35 @@ func TestMembersAreNodes(t *testing.T) {
 func populate(t *testing.T, s *apitest.Server, l *apitest.Local) {
 	t.Helper()
 	joinMember(t, l, false)
-	s.PutJSON("/services/web", `{"id":"w1","address":"10.0.0.1","port":80,"tags":["v1","blue"],"meta":{"zone":"a"},"checks":[{"ttl":"1m","status":"passing"}]}`).Want(200)
-	s.PutJSON("/services/web", `{"id":"w2","address":"10.0.0.2","port":81,"tags":["v2"],"checks":[{"id":"load","ttl":"1m","status":"warning"}]}`).Want(200)
+	s.PutJSON("/services/web",
+		`{"id":"w1","address":"10.0.0.1","port":80,"tags":["v1","blue"],"meta":{"zone":"a"},`+
+			`"checks":[{"ttl":"1m","status":"passing"}]}`).Want(200)
+	s.PutJSON("/services/web",
+		`{"id":"w2","address":"10.0.0.2","port":81,"tags":["v2"],`+
+			`"checks":[{"id":"load","ttl":"1m","status":"warning"}]}`).Want(200)
 	l.Apply0(&record.Node{Id: "far", Name: "far", Address: "10.9.9.9"}, command.Type_TYPE_NODE_SET)
-	l.Apply0(&record.Service{Name: "db", Id: "d1@far", Node: "far", Address: "10.9.9.9", Port: 5432, LocalId: "d1", DependsOnNode: true, InheritsAddress: true,
-		Weights: &record.Weights{Passing: 3, Warning: 1}, Extra: []byte(`{"Proxy":{"Mode":"direct"}}`),
-		Checks: []*record.Check{{Id: "alive", Kind: record.Check_PASSIVE, Status: record.Status_PASSING, NodeScoped: true, Notes: "by hand", Extra: []byte(`{"Type":"tcp","Definition":{"TCP":"db:5432","Interval":"10s"}}`)}}}, command.Type_TYPE_SERVICE_SET)
+	l.Apply0(&record.Service{
+		Name:            "db",
+		Id:              "d1@far",
+		Node:            "far",
+		Address:         "10.9.9.9",
+		Port:            5432,
+		LocalId:         "d1",
+		DependsOnNode:   true,
+		InheritsAddress: true,
+		Weights:         &record.Weights{Passing: 3, Warning: 1},
+		Extra:           []byte(`{"Proxy":{"Mode":"direct"}}`),
+		Checks: []*record.Check{
+			{
+				Id:         "alive",
+				Kind:       record.Check_PASSIVE,
+				Status:     record.Status_PASSING,
+				NodeScoped: true,
+				Notes:      "by hand",
+				Extra:      []byte(`{"Type":"tcp","Definition":{"TCP":"db:5432","Interval":"10s"}}`),
+			},
+		},
+	}, command.Type_TYPE_SERVICE_SET)
 }
 
 func ids(all []object, path ...string) string {
@@ -87,7 +118,8 @@ func TestConsulServices(t *testing.T) {
 	ask(t, s, "GET", "/v1/catalog/node/none", "", 200, `null`)
 	ask(t, s, "GET", "/v1/catalog/node-services/none", "", 200, `{"Node":null,"Services":[]}`)
 	db := decode[[]object](t, s, "/v1/catalog/service/db")
-	if len(db) != 1 || db[0]["ServiceID"] != "d1" || db[0]["ServiceAddress"] != "" || db[0]["Address"] != "10.9.9.9" || db[0]["ServiceProxy"].(object)["Mode"] != "direct" {
+	if len(db) != 1 || db[0]["ServiceID"] != "d1" || db[0]["ServiceAddress"] != "" || db[0]["Address"] != "10.9.9.9" ||
+		db[0]["ServiceProxy"].(object)["Mode"] != "direct" {
 		t.Errorf("%v", db)
 	}
 	for target, want := range map[string]string{
@@ -129,7 +161,8 @@ func TestConsulHealth(t *testing.T) {
 	s, l := startConsul(t)
 	populate(t, s, l)
 	web := decode[[]entry](t, s, "/v1/health/service/web")
-	if len(web) != 2 || web[1].Service["ID"] != "w2" || web[1].Node["Node"] != "konsul-cluster" || ids(web[1].Checks, "CheckID") != "service:w2:load" {
+	if len(web) != 2 || web[1].Service["ID"] != "w2" || web[1].Node["Node"] != "konsul-cluster" ||
+		ids(web[1].Checks, "CheckID") != "service:w2:load" {
 		t.Errorf("%v", web)
 	}
 	web = decode[[]entry](t, s, "/v1/health/service/web?passing")
@@ -141,11 +174,12 @@ func TestConsulHealth(t *testing.T) {
 		t.Errorf("filter: %v", web)
 	}
 	for target, want := range map[string]string{
-		"/v1/health/checks/web":                                       "service:w1:ttl service:w2:load",
-		"/v1/health/checks/web?filter=Status==warning":                "service:w2:load",
-		"/v1/health/node/far":                                         "alive",
-		"/v1/health/node/konsul-cluster":                              "serfHealth service:w1:ttl service:w2:load",
-		"/v1/health/state/any":                                        "serfHealth serfHealth alive service:w1:ttl service:w2:load",
+		"/v1/health/checks/web":                        "service:w1:ttl service:w2:load",
+		"/v1/health/checks/web?filter=Status==warning": "service:w2:load",
+		"/v1/health/node/far":                          "alive",
+		"/v1/health/node/konsul-cluster":               "serfHealth service:w1:ttl service:w2:load",
+		"/v1/health/state/any": "serfHealth serfHealth alive service:w1:ttl " +
+			"service:w2:load",
 		"/v1/health/state/warning":                                    "service:w2:load",
 		"/v1/health/state/critical":                                   "",
 		"/v1/health/state/passing?node-meta=rack:r1":                  "serfHealth",
@@ -156,7 +190,8 @@ func TestConsulHealth(t *testing.T) {
 		}
 	}
 	alive := decode[[]object](t, s, "/v1/health/checks/db")[0]
-	if alive["Notes"] != "by hand" || alive["Type"] != "tcp" || alive["Definition"].(object)["Interval"] != "10s" || alive["ServiceID"] != "d1" {
+	if alive["Notes"] != "by hand" || alive["Type"] != "tcp" || alive["Definition"].(object)["Interval"] != "10s" ||
+		alive["ServiceID"] != "d1" {
 		t.Errorf("%v", alive)
 	}
 	joinMember(t, l, true)
@@ -164,7 +199,8 @@ func TestConsulHealth(t *testing.T) {
 	if len(web) != 1 {
 		t.Errorf("passing native instances on a lost member: %v", web)
 	}
-	ask(t, s, "GET", "/v1/health/state/well", "", 400, `Invalid state "well": must be any, passing, warning or critical`)
+	ask(t, s, "GET", "/v1/health/state/well", "", 400,
+		`Invalid state "well": must be any, passing, warning or critical`)
 }
 
 // Blocking queries about a service also end when its node changes.
@@ -178,10 +214,19 @@ func TestBlockingOnServices(t *testing.T) {
 			change       func()
 		}{
 			{"an instance", "/v1/health/service/web", func() { s.Delete("/services/web?id=w1").Want(200) }},
-			{"a check", "/v1/health/state/any", func() { s.PutJSON("/services/web/checks/load?id=w2", `{"status":"critical"}`).Want(200) }},
+			{
+				"a check", "/v1/health/state/any",
+				func() { s.PutJSON("/services/web/checks/load?id=w2", `{"status":"critical"}`).Want(200) },
+			},
 			{"a member", "/v1/health/service/web?passing", func() { joinMember(t, l, true) }},
-			{"a check of a node", "/v1/health/service/web", func() { s.PutJSON("/checks/disk", `{"ttl":"1m"}`).Want(200) }},
-			{"a node", "/v1/catalog/nodes", func() { l.Apply0(&command.NodeDelete{Id: "far"}, command.Type_TYPE_NODE_DELETE) }},
+			{
+				"a check of a node", "/v1/health/service/web",
+				func() { s.PutJSON("/checks/disk", `{"ttl":"1m"}`).Want(200) },
+			},
+			{
+				"a node", "/v1/catalog/nodes",
+				func() { l.Apply0(&command.NodeDelete{Id: "far"}, command.Type_TYPE_NODE_DELETE) },
+			},
 		} {
 			t.Log(c.name)
 			at := consulIndex(t, s.Get(c.target))
@@ -209,8 +254,17 @@ func BenchmarkConsulHealthService(b *testing.B) {
 		l.Apply0(&record.Node{Id: id, Name: id, Address: "10.0.0.1", Member: true}, command.Type_TYPE_NODE_SET)
 	}
 	for i := range 10 {
-		l.Apply0(&record.Service{Name: "web", Id: fmt.Sprint("web", i), Node: fmt.Sprint("node", i%3), Address: "10.0.0.1", Port: 80, Tags: []string{"v1"},
-			Checks: []*record.Check{{Id: "ttl", Kind: record.Check_TTL, Ttl: int64(time.Minute), Status: record.Status_PASSING}}}, command.Type_TYPE_SERVICE_SET)
+		l.Apply0(&record.Service{
+			Name:    "web",
+			Id:      fmt.Sprint("web", i),
+			Node:    fmt.Sprint("node", i%3),
+			Address: "10.0.0.1",
+			Port:    80,
+			Tags:    []string{"v1"},
+			Checks: []*record.Check{
+				{Id: "ttl", Kind: record.Check_TTL, Ttl: int64(time.Minute), Status: record.Status_PASSING},
+			},
+		}, command.Type_TYPE_SERVICE_SET)
 	}
 	r := httptest.NewRequest(http.MethodGet, "/v1/health/service/web?passing", nil)
 	b.ReportAllocs()

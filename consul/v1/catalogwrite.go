@@ -19,7 +19,13 @@ type nodeBody struct {
 }
 
 func (b *nodeBody) record() *record.Node {
-	return &record.Node{Name: b.Node, Address: b.Address, Uuid: b.ID, Addresses: record.PairsOf(b.TaggedAddresses), Meta: record.PairsOf(b.Meta)}
+	return &record.Node{
+		Name:      b.Node,
+		Address:   b.Address,
+		Uuid:      b.ID,
+		Addresses: record.PairsOf(b.TaggedAddresses),
+		Meta:      record.PairsOf(b.Meta),
+	}
 }
 
 // validate checks a node that is to be written.
@@ -45,7 +51,8 @@ func (b *catalogCheck) record() (check catalog.Check, err error) {
 		return check, refuse("Missing check ID")
 	}
 	if b.Definition != nil && b.Definition.SessionName != "" {
-		return check, refuse("Invalid check: Konsul has no checks that follow a session (SessionName); register a check with a TTL at /v1/agent")
+		return check, refuse("Invalid check: Konsul has no checks that follow a session (SessionName); " +
+			"register a check with a TTL at /v1/agent")
 	}
 	if err := b.requireDefault(); err != nil {
 		return check, err
@@ -107,7 +114,8 @@ func (b *catalogRegistration) records() (reg catalog.Registration, err error) {
 			return reg, err
 		}
 		if body.Node != "" && !keys.SameName(body.Node, b.Node) {
-			return reg, refuse("Invalid check: its Node %.200q does not match the node %.200q of the registration", body.Node, b.Node)
+			return reg, refuse("Invalid check: its Node %.200q does not match the node %.200q of the registration",
+				body.Node, b.Node)
 		}
 		reg.Checks = append(reg.Checks, check)
 	}

@@ -43,7 +43,13 @@ func (d *definition) isZero() bool { return reflect.DeepEqual(*d, definition{}) 
 
 // kind returns the type of the check as Consul names it.
 func (d *definition) kind() string {
-	for _, k := range []struct{ name, target string }{{"http", d.HTTP}, {"tcp", d.TCP}, {"udp", d.UDP}, {"grpc", d.GRPC}, {"os_service", d.OSService}} {
+	for _, k := range []struct{ name, target string }{
+		{"http", d.HTTP},
+		{"tcp", d.TCP},
+		{"udp", d.UDP},
+		{"grpc", d.GRPC},
+		{"os_service", d.OSService},
+	} {
 		if k.target != "" {
 			return k.name
 		}

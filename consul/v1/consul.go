@@ -61,7 +61,15 @@ type frontend struct {
 }
 
 func (f *frontend) describe() api.Frontend {
-	return api.Frontend{Prefix: "/v1", Routes: f.routes, Fallback: &unknownEndpoint, Error: sendError, Secret: secretOf, Stale: wantsStale, LoosePaths: true}
+	return api.Frontend{
+		Prefix:     "/v1",
+		Routes:     f.routes,
+		Fallback:   &unknownEndpoint,
+		Error:      sendError,
+		Secret:     secretOf,
+		Stale:      wantsStale,
+		LoosePaths: true,
+	}
 }
 
 func newFrontend(n node, reader *registry.Reader, agent *catalog.Agent, cfg Config) *frontend {
@@ -82,7 +90,13 @@ func newFrontend(n node, reader *registry.Reader, agent *catalog.Agent, cfg Conf
 
 // add adds an endpoint. The result is valid until the next call.
 func (f *frontend) add(method, pattern string, p permission.Permission, serve func(*call) error) *api.Route {
-	f.routes = append(f.routes, api.Route{Method: method, Pattern: pattern, Permission: p, Serve: f.with(serve), Denied: f.denied(method, pattern)})
+	f.routes = append(f.routes, api.Route{
+		Method:     method,
+		Pattern:    pattern,
+		Permission: p,
+		Serve:      f.with(serve),
+		Denied:     f.denied(method, pattern),
+	})
 	return &f.routes[len(f.routes)-1]
 }
 

@@ -99,7 +99,8 @@ func readDefinitions(dir string, scripts bool) (*loader, error) {
 		files++
 		size += len(src)
 		if files > maxDefinitionFiles || size > maxDefinitionBytes {
-			return nil, fmt.Errorf("%s: the directory may have at most %d definition files with %d bytes in all", dir, maxDefinitionFiles, maxDefinitionBytes)
+			return nil, fmt.Errorf("%s: the directory may have at most %d definition files with %d bytes in all",
+				dir, maxDefinitionFiles, maxDefinitionBytes)
 		}
 		if err := l.file(name, src); err != nil {
 			return nil, err
@@ -348,7 +349,8 @@ func (c *definedCheck) takeProgram(allowed bool) error {
 	case c.Interval <= 0:
 		return errors.New("a check with args needs an interval")
 	case c.program[0] == "" || strings.Contains(text, "\x00") || len(text) > registry.MaxCheckDetails:
-		return fmt.Errorf("args must begin with a program, and have no null character and at most %d bytes", registry.MaxCheckDetails)
+		return fmt.Errorf("args must begin with a program, and have no null character and at most %d bytes",
+			registry.MaxCheckDetails)
 	}
 	c.Args = nil
 	c.ScriptArgs = nil

@@ -100,7 +100,8 @@ func TestDefinitionsOfADirectory(t *testing.T) {
 	inDirectory(t,
 		"a.json", `{"check": {"name": "ping", "service_id": "db1", "args": ["ping", "-c1"], "interval": "1s",
 			"output_max_size": 2}}`,
-		"b.hcl", "service { name = \"db\", id = \"db1\" }\nservice { name = \"cache\" }\ncheck { id = \"disk\", ttl = \"1s\" }",
+		"b.hcl", "service { name = \"db\", id = \"db1\" }\nservice { name = \"cache\" }\n"+
+			"check { id = \"disk\", ttl = \"1s\" }",
 		"consul.hcl", "encrypt = \"secret\"\nacl { tokens { agent = \"secret\" } }\nacl { enabled = true }",
 		"empty.json", "", "notes.txt", "{", "old.hcl/bad.hcl", "{", "sub/linked", `service { name = "linked" }`)
 	require.NoError(t, os.Symlink("sub/linked", "a.hcl"))
@@ -118,39 +119,43 @@ func TestDefinitionsOfADirectory(t *testing.T) {
 	requireRecord(t, `id:"disk" node_scoped:true status:CRITICAL kind:TTL ttl:1000000000`, d.NodeChecks[0])
 
 	_, err = v1.LoadDefinitions(".", false)
-	require.EqualError(t, err, "a.json:1: script checks are disabled; start the agent with --enable-local-script-checks")
+	require.EqualError(t, err,
+		"a.json:1: script checks are disabled; start the agent with --enable-local-script-checks")
 }
 
 // badDefinitions has the start of the error for each content. "|" stands for a line break.
 var badDefinitions = map[string]string{
-	`service {|name = "a"|prot = 1 }`:                                  `x.hcl:3: unknown key "prot"`,
-	`service "a" {|port = 1 }`:                                         `x.hcl:1: unknown key "a"`,
-	`service { name = "a"|check {|intervall = "1s" } }`:                `x.hcl:3: unknown key "intervall"`,
-	`service { name = "a"|connect {|sidecar = 1 } }`:                   `x.hcl:3: unknown key "sidecar"`,
-	`{"service": {|"name": "a",|"prot": 1}}`:                           `x.json:3: unknown key "prot"`,
-	`{"service": {|"port": "80"}}`:                                     `x.json:2: "port" must be a whole number`,
-	`{"service": {|"name": "a",|}}`:                                    `x.json:3: invalid JSON`,
-	`{"service": {}}|{}`:                                               `x.json:2: invalid JSON`,
-	`{"services": [|"secret"]}`:                                        `x.json:2: "services" must be an object`,
-	`service {|port = 65536 }`:                                         `x.hcl:2: "port" must be a whole number`,
-	`service {|token = ["secret"] }`:                                   `x.hcl:2: "token" must be a string`,
-	`check {|interval = 10 }`:                                          `x.hcl:2: "interval" must be a duration`,
-	`|service { port = 1 }`:                                            `x.hcl:2: Missing service name`,
-	`service { name = "a"|check { tcp = "h:1" } }`:                     `x.hcl:2: Invalid check "service:a": Interval`,
-	`|check { ttl = "1s" }`:                                            `x.hcl:2: a check outside a service needs a name`,
-	`|check { id = "serfHealth", ttl = "1s" }`:                         `x.hcl:2: the check id "serfHealth" is reserved`,
-	`|check { id = "c", ttl = "1s", service_id = "a" }`:                `x.hcl:2: no file defines a service with the id "a"`,
-	`|check { id = "c", script = "secret" }`:                           `x.hcl:2: "script" is not supported`,
-	`|check { id = "c", args = ["a"] }`:                                `x.hcl:2: a check with args needs an interval`,
-	`|check { id = "c", args = ["a"], ttl = "1s" }`:                    `x.hcl:2: a check with args may not have ttl`,
-	`|check { id = "c", args = [""], interval = "1s" }`:                `x.hcl:2: args must begin with a program`,
-	`|encrypt = secret`:                                                `x.hcl:2: invalid HCL: no value follows "="`,
-	`|service =`:                                                       `x.hcl:2: invalid HCL: no value follows "="`,
-	`|encrypt "secret"`:                                                `x.hcl:2: invalid HCL: key expected start of object`,
-	`|service {|name = "a"|`:                                           `x.hcl:2: invalid HCL: "{" is not closed`,
-	`services = [|{|tags = ["a" "secret"] }]`:                          `x.hcl:3: invalid HCL: error parsing list`,
-	`|encrypt = "secret|`:                                              `x.hcl:2: invalid HCL: literal not terminated`,
-	`|a = 99999999999999999999`:                                        `x.hcl:2: invalid HCL: a number or a string is malformed`,
+	`service {|name = "a"|prot = 1 }`:                   `x.hcl:3: unknown key "prot"`,
+	`service "a" {|port = 1 }`:                          `x.hcl:1: unknown key "a"`,
+	`service { name = "a"|check {|intervall = "1s" } }`: `x.hcl:3: unknown key "intervall"`,
+	`service { name = "a"|connect {|sidecar = 1 } }`:    `x.hcl:3: unknown key "sidecar"`,
+	`{"service": {|"name": "a",|"prot": 1}}`:            `x.json:3: unknown key "prot"`,
+	`{"service": {|"port": "80"}}`:                      `x.json:2: "port" must be a whole number`,
+	`{"service": {|"name": "a",|}}`:                     `x.json:3: invalid JSON`,
+	`{"service": {}}|{}`:                                `x.json:2: invalid JSON`,
+	`{"services": [|"secret"]}`:                         `x.json:2: "services" must be an object`,
+	`service {|port = 65536 }`:                          `x.hcl:2: "port" must be a whole number`,
+	`service {|token = ["secret"] }`:                    `x.hcl:2: "token" must be a string`,
+	`check {|interval = 10 }`:                           `x.hcl:2: "interval" must be a duration`,
+	`|service { port = 1 }`:                             `x.hcl:2: Missing service name`,
+	`service { name = "a"|check { tcp = "h:1" } }`:      `x.hcl:2: Invalid check "service:a": Interval`,
+	`|check { ttl = "1s" }`:                             `x.hcl:2: a check outside a service needs a name`,
+	`|check { id = "serfHealth", ttl = "1s" }`:          `x.hcl:2: the check id "serfHealth" is reserved`,
+	`|check { id = "c", ttl = "1s", service_id = "a" }`: `x.hcl:2: no file defines a service ` +
+		`with the id "a"`,
+	`|check { id = "c", script = "secret" }`:            `x.hcl:2: "script" is not supported`,
+	`|check { id = "c", args = ["a"] }`:                 `x.hcl:2: a check with args needs an interval`,
+	`|check { id = "c", args = ["a"], ttl = "1s" }`:     `x.hcl:2: a check with args may not have ttl`,
+	`|check { id = "c", args = [""], interval = "1s" }`: `x.hcl:2: args must begin with a program`,
+	`|encrypt = secret`:                                 `x.hcl:2: invalid HCL: no value follows "="`,
+	`|service =`:                                        `x.hcl:2: invalid HCL: no value follows "="`,
+	`|encrypt "secret"`: `x.hcl:2: invalid HCL: ` +
+		`key expected start of object`,
+	`|service {|name = "a"|`:                  `x.hcl:2: invalid HCL: "{" is not closed`,
+	`services = [|{|tags = ["a" "secret"] }]`: `x.hcl:3: invalid HCL: error parsing list`,
+	`|encrypt = "secret|`:                     `x.hcl:2: invalid HCL: literal not terminated`,
+	`|a = 99999999999999999999`: `x.hcl:2: invalid HCL: ` +
+		`a number or a string is malformed`,
 	`|a = ` + strings.Repeat("[", 1000):                                `x.hcl:2: objects and lists are nested`,
 	`|` + strings.Repeat("a ", 1000) + "{}":                            `x.hcl:2: objects and lists are nested`,
 	`{"a":|` + strings.Repeat("[", 99) + strings.Repeat("]", 99) + "}": `x.json:2: objects and lists are nested`,
@@ -159,7 +164,8 @@ var badDefinitions = map[string]string{
 func TestDefinitionErrors(t *testing.T) {
 	for text, want := range badDefinitions {
 		name, _, _ := strings.Cut(want, ":")
-		inDirectory(t, "a.hcl", "service { name = \"first\"\ncheck { ttl = \"1s\" } }", name, strings.ReplaceAll(text, "|", "\n"))
+		inDirectory(t, "a.hcl", "service { name = \"first\"\ncheck { ttl = \"1s\" } }", name,
+			strings.ReplaceAll(text, "|", "\n"))
 		_, err := v1.LoadDefinitions(".", true)
 		require.ErrorContains(t, err, want, text)
 		require.NotContains(t, err.Error(), "secret")
@@ -174,12 +180,24 @@ func TestDefinitionProblems(t *testing.T) {
 		{`check { id = "c" service_id = "first" args = ["a"] docker_container_id = "d" }`,
 			"first(service:first TTL, c PASSIVE)", `"docker_container_id" is not supported`},
 		{`check { id = "c" alias_node = "n" }`, first, `check "c" of the node is omitted`},
-		{`check { id = "c" http = "http://u:secret@h:x/?secret" interval = "1s" }`, first, `check "c" of the node is omitted`},
-		{`service { name = "a/b" } check { id = "c" service_id = "a/b" ttl = "1s" }`, first, `service "a/b" is omitted: name may not`},
-		{`service { name = "a"` + strings.Repeat(` check { ttl = "1s" }`, 17) + "}", first, `service "a" is omitted: checks too large`},
+		{
+			`check { id = "c" http = "http://u:secret@h:x/?secret" interval = "1s" }`, first,
+			`check "c" of the node is omitted`,
+		},
+		{
+			`service { name = "a/b" } check { id = "c" service_id = "a/b" ttl = "1s" }`, first,
+			`service "a/b" is omitted: name may not`,
+		},
+		{
+			`service { name = "a"` + strings.Repeat(` check { ttl = "1s" }`, 17) + "}", first,
+			`service "a" is omitted: checks too large`,
+		},
 		{`service { name = "b" id = "first" check { id = "c" ttl = "1s" } }`,
 			"b(service:first TTL, c TTL)", `a.hcl:1: service "first" is replaced: x.hcl:1 has the same id`},
-		{`service { name = "first" check { tcp = "h:1" interval = "1s" } }`, "first(service:first TCP)", `check "service:first" is replaced`},
+		{
+			`service { name = "first" check { tcp = "h:1" interval = "1s" } }`, "first(service:first TCP)",
+			`check "service:first" is replaced`,
+		},
 		{`service { name = "b" check { id = "service:first" ttl = "1s" } }`,
 			"first(service:first:first TTL) b(service:first TTL)", `is renamed to "service:first:first"`},
 		{strings.Repeat(`check { id = "c" udp = "h:1" } `, 5000), first, `check "c" is replaced`},
@@ -200,7 +218,8 @@ func TestDefinitionProblems(t *testing.T) {
 		require.Len(t, d.NodeChecks, 1)
 		require.Contains(t, d.NodeChecks[0].Output, tt.problem)
 		require.NotContains(t, d.NodeChecks[0].Output, "secret")
-		require.NoError(t, command.Validate(command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "n", Check: d.NodeChecks[0]}))
+		require.NoError(t,
+			command.Validate(command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "n", Check: d.NodeChecks[0]}))
 	}
 }
 

@@ -12,14 +12,25 @@ import (
 var emptyLists = map[string]string{
 	api.KeyPattern: "[]",
 
-	"/agent/members": "[]", "/agent/services": "{}", "/agent/checks": "{}",
+	"/agent/members":  "[]",
+	"/agent/services": "{}",
+	"/agent/checks":   "{}",
 
-	"/catalog/nodes": "[]", "/catalog/node/{node}": "null", "/catalog/node-services/{node}": `{"Node":null,"Services":[]}`,
-	"/catalog/services": "{}", "/catalog/service/{name}": "[]",
+	"/catalog/nodes":                "[]",
+	"/catalog/node/{node}":          "null",
+	"/catalog/node-services/{node}": `{"Node":null,"Services":[]}`,
+	"/catalog/services":             "{}",
+	"/catalog/service/{name}":       "[]",
 
-	"/health/node/{node}": "[]", "/health/state/{state}": "[]", "/health/checks/{name}": "[]", "/health/service/{name}": "[]",
+	"/health/node/{node}":    "[]",
+	"/health/state/{state}":  "[]",
+	"/health/checks/{name}":  "[]",
+	"/health/service/{name}": "[]",
 
-	"/session/info/{session}": "[]", "/session/node/{node}": "[]", "/session/list": "[]", "/event/list": "[]",
+	"/session/info/{session}": "[]",
+	"/session/node/{node}":    "[]",
+	"/session/list":           "[]",
+	"/event/list":             "[]",
 }
 
 const (

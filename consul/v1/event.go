@@ -37,7 +37,8 @@ func (c serverCall) eventFire() error {
 	}
 	for _, filter := range [...]string{e.NodeFilter, e.ServiceFilter, e.TagFilter} {
 		if len(filter) > catalog.MaxEventFilter || spendOnRegexp(filter, maxRegexps) < 0 {
-			return refuse("Invalid filter of the event: it is too long or too complex; fire several events with simpler ones")
+			return refuse("Invalid filter of the event: it is too long or too complex; " +
+				"fire several events with simpler ones")
 		}
 	}
 	if err := c.ops.FireEvent(c.Context(), c.Caller(), e); err != nil {

@@ -33,9 +33,15 @@ func registerEverything(t *testing.T, s *apitest.Member, header ...string) {
 			"NodeMeta":{"rack":"r"},"Service":{"Service":"web"},"Checks":[{"CheckID":"ping","Status":"passing","Output":"pong"},
 			{"CheckID":"up","ServiceID":"web","Status":"warning","Output":"slow","Definition":{"HTTP":"http://h/","Body":"secret"}}]}`,
 	}, header...)
-	s.Node.Apply0(&record.Service{Name: "engine", Id: "engine", Node: record.SharedNode, Data: []byte{0xff}, Checks: []*record.Check{
-		{Id: "up", Kind: record.Check_TCP, Target: "h:1", Interval: 1e9, Timeout: 1e9, Confined: true},
-	}}, command.Type_TYPE_SERVICE_SET)
+	s.Node.Apply0(&record.Service{
+		Name: "engine",
+		Id:   "engine",
+		Node: record.SharedNode,
+		Data: []byte{0xff},
+		Checks: []*record.Check{
+			{Id: "up", Kind: record.Check_TCP, Target: "h:1", Interval: 1e9, Timeout: 1e9, Confined: true},
+		},
+	}, command.Type_TYPE_SERVICE_SET)
 }
 
 // registryRecords returns the nodes, their checks and the instances, without indexes.
@@ -96,9 +102,11 @@ func TestExportAndImportKeepEveryFieldOfTheRegistry(t *testing.T) {
 		if strings.HasSuffix(field, "Check.registrant") { // an export has no tokens
 			continue
 		}
-		setByApply := strings.HasSuffix(field, "_index") || strings.HasSuffix(field, "Check.time") || strings.HasSuffix(field, "Node.lost_time")
+		setByApply := strings.HasSuffix(field, "_index") || strings.HasSuffix(field, "Check.time") ||
+			strings.HasSuffix(field, "Node.lost_time")
 		if !set && !setByApply && !strings.HasSuffix(field, "Node.lost") && !strings.HasSuffix(field, "Check.args") {
-			t.Errorf("%s has no value: set it in registerEverything, and add it to the format in api/native/document", field)
+			t.Errorf("%s has no value: set it in registerEverything, and add it to the format in api/native/document",
+				field)
 		}
 	}
 
@@ -138,13 +146,18 @@ func TestExportAndImportOfChecksNeedPermissions(t *testing.T) {
 	}
 	owner := bearer(`{"services":{"":"write"},"checks":"write"}`)
 	registerEverything(t, s, owner...)
-	require.Equal(t, 6, strings.Count(string(s.Get("/export", owner...).Want(200).Body), "secret")) // the first instance is there twice
-	for rules, nodes := range map[string]bool{`{"services":{"":"write"},"checks":"read"}`: true, `{"services":{"":"read"}}`: false} {
+	// the first instance is there twice
+	require.Equal(t, 6, strings.Count(string(s.Get("/export", owner...).Want(200).Body), "secret"))
+	for rules, nodes := range map[string]bool{
+		`{"services":{"":"write"},"checks":"read"}`: true,
+		`{"services":{"":"read"}}`:                  false,
+	} {
 		file := string(s.Get("/export", bearer(rules)...).Want(200).Body)
 		require.NotContains(t, file, "secret")
 		require.Equal(t, nodes, strings.Contains(file, `"nodes"`), rules)
 	}
-	s.Post("/import", `{"nodes":{"n":{"checks":[{"tcp":"localhost:22"}]}}}`, bearer(`{"data":"write"}`)...).Want(403, "forbidden")
+	s.Post("/import", `{"nodes":{"n":{"checks":[{"tcp":"localhost:22"}]}}}`, bearer(`{"data":"write"}`)...).Want(403,
+		"forbidden")
 }
 
 // A client that runs a check itself reads its definition from the registry.
@@ -155,10 +168,18 @@ func TestOnlyOwnersReadTheSecretsOfChecksInV1(t *testing.T) {
 	reader, _ := s.Node.Token(t, `{"services":{"":"read"},"checks":"read"}`, 0)
 	registerEverything(t, s, "Authorization", "Bearer "+owner)
 	for target, ownerReads := range map[string]bool{
-		"/v1/health/service/web": true, "/v1/health/node/far": true, "/v1/health/state/any": true,
-		"/v1/health/node/one": false, "/v1/agent/checks": false, "/v1/agent/service/web": false, "/services/web": false, "/checks": false,
+		"/v1/health/service/web": true,
+		"/v1/health/node/far":    true,
+		"/v1/health/state/any":   true,
+		"/v1/health/node/one":    false,
+		"/v1/agent/checks":       false,
+		"/v1/agent/service/web":  false,
+		"/services/web":          false,
+		"/checks":                false,
 	} {
-		require.NotContains(t, string(s.Get(target, "Authorization", "Bearer "+reader).Want(200).Body), "secret", target)
-		require.Equal(t, ownerReads, bytes.Contains(s.Get(target, "Authorization", "Bearer "+owner).Want(200).Body, []byte("secret")), target)
+		require.NotContains(t, string(s.Get(target, "Authorization", "Bearer "+reader).Want(200).Body),
+			"secret", target)
+		require.Equal(t, ownerReads,
+			bytes.Contains(s.Get(target, "Authorization", "Bearer "+owner).Want(200).Body, []byte("secret")), target)
 	}
 }

@@ -44,7 +44,8 @@ const (
 	textMemory, regexpMemory, queueMemory = 16, 128, 256 << 10
 )
 
-var errComplexFilter = refuse("Invalid filter: it is too complex: shorten it and its regular expressions, use fewer parentheses, and do not nest any or all")
+var errComplexFilter = refuse("Invalid filter: it is too complex: " +
+	"shorten it and its regular expressions, use fewer parentheses, and do not nest any or all")
 
 // filter is the parameter filter: a condition on the elements of a response, with the names that
 // their JSON has.
@@ -130,7 +131,8 @@ func (f *filter) parse(text string, steps uint64, regexps int) error {
 // optionalPart matches the parts of a selector whose presence or type a registration chooses. With
 // such a part, an element that cannot be evaluated does not match. An error would let one instance
 // break the filters of all clients.
-var optionalPart = regexp.MustCompile(`^((Service)?(TaggedAddresses|Ports|Locality|Connect|Proxy)|Definition|Interval|Timeout|\d+)$`)
+var optionalPart = regexp.MustCompile(
+	`^((Service)?(TaggedAddresses|Ports|Locality|Connect|Proxy)|Definition|Interval|Timeout|\d+)$`)
 
 func (f *filter) noteSelector(s grammar.Selector) {
 	f.optional = f.optional || slices.ContainsFunc(s.Path, optionalPart.MatchString)

@@ -42,7 +42,13 @@ func addInstances(t *testing.T, l *apitest.Local, name string, n int) {
 	t.Helper()
 	l.Apply0(&record.Node{Id: "n", Name: "n", Address: "10.0.0.1"}, command.Type_TYPE_NODE_SET)
 	for i := range n {
-		s := &record.Service{Node: "n", Name: name, Id: fmt.Sprint(name, i), Address: fmt.Sprint("10.0.1.", i), Port: 80}
+		s := &record.Service{
+			Node:    "n",
+			Name:    name,
+			Id:      fmt.Sprint(name, i),
+			Address: fmt.Sprint("10.0.1.", i),
+			Port:    80,
+		}
 		require.Equal(t, command.Result_OK, l.Apply0(s, command.Type_TYPE_SERVICE_SET).Code)
 	}
 }
@@ -53,7 +59,9 @@ func TestDNSPermissions(t *testing.T) {
 	require.NoError(t, err)
 	started := make(chan struct{})
 	recursor := &wire.Server{PacketConn: packets, NotifyStartedFunc: func() { close(started) }}
-	recursor.Handler = wire.HandlerFunc(func(w wire.ResponseWriter, req *wire.Msg) { _ = w.WriteMsg(new(wire.Msg).SetReply(req)) })
+	recursor.Handler = wire.HandlerFunc(func(w wire.ResponseWriter, req *wire.Msg) {
+		_ = w.WriteMsg(new(wire.Msg).SetReply(req))
+	})
 	go func() { _ = recursor.ActivateAndServe() }()
 	<-started
 	defer func() { _ = recursor.Shutdown() }()
@@ -67,13 +75,20 @@ func TestDNSPermissions(t *testing.T) {
 	reader, _ := l.Token(t, `{"services":{"db":"read"}}`, 0)
 	outside, err := new(wire.Msg).SetQuestion("example.com.", wire.TypeA).Pack()
 	require.NoError(t, err)
-	for token, want := range map[string][3]int{host: {1, 0, wire.RcodeSuccess}, reader: {0, 1, wire.RcodeRefused}, "": {0, 0, wire.RcodeRefused}} {
+	for token, want := range map[string][3]int{
+		host:   {1, 0, wire.RcodeSuccess},
+		reader: {0, 1, wire.RcodeRefused},
+		"":     {0, 0, wire.RcodeRefused},
+	} {
 		c := newHostClient(t, token, s)
 		answer, err := c.ExchangeDNS(t.Context(), outside, 512)
 		require.NoError(t, err)
 		resp := new(wire.Msg)
 		require.NoError(t, resp.Unpack(answer))
-		assert.Equal(t, want, [3]int{len(resolve(t, c, "web.service.consul.").Answer), len(resolve(t, c, "db.service.consul.").Answer), resp.Rcode})
+		assert.Equal(t, want, [3]int{
+			len(resolve(t, c, "web.service.consul.").Answer),
+			len(resolve(t, c, "db.service.consul.").Answer), resp.Rcode,
+		})
 	}
 	_, err = newHostClient(t, "unknown", s).ExchangeDNS(t.Context(), outside, 0)
 	assert.ErrorIs(t, err, apicall.ErrUnauthenticated)
@@ -105,7 +120,12 @@ func TestDNSForwarder(t *testing.T) {
 	t.Parallel()
 	l, s, _ := startUpstreams(t, service.Config{})
 	addInstances(t, l, "web", 100)
-	cfg := dns.Config{Addrs: []string{"127.0.0.1:0"}, MaxUDPSize: 1232, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()}
+	cfg := dns.Config{
+		Addrs:      []string{"127.0.0.1:0"},
+		MaxUDPSize: 1232,
+		Logger:     hclog.NewNullLogger(),
+		Registerer: prometheus.NewRegistry(),
+	}
 	forwarder, err := dns.StartForwarder(cfg, newHostClient(t, "", s).ExchangeDNS, func() string { return "consul" })
 	require.NoError(t, err)
 	defer func() { assert.NoError(t, forwarder.Close(testkit.Context(t))) }()

@@ -106,7 +106,8 @@ func TestRequestsPassUnchanged(t *testing.T) {
 		_, s, _ := startUpstreams(t, service.Config{})
 		agent := agentOf(t, s)
 		for _, target := range []string{"/v1/kv/a//b%2Fc?flags=1&x=%2f+;", "//v1//kv/a", "/v1/kv/%2E%2E/a", "/kv/%61"} {
-			agent.Put(target, "v", "X-Konsul-Host", "forged", "Connection", "X-Hop", "X-Hop", "1", "Origin", agent.URL).Want(200)
+			agent.Put(target, "v", "X-Konsul-Host", "forged", "Connection", "X-Hop", "X-Hop", "1", "Origin",
+				agent.URL).Want(200)
 			got := s.last.Load()
 			assert.Equal(t, target, got.RequestURI)
 			assert.Equal(t, []string{"host-1"}, got.Header["X-Konsul-Host"])
@@ -121,7 +122,8 @@ func TestRequestsPassUnchanged(t *testing.T) {
 		value := strings.Repeat("x", 400<<10)
 		export := fmt.Sprintf(`{"kv":{"1":{"value":%q},"2":{"value":%[1]q},"3":{"value":%[1]q}}}`, value)
 		agent.Post("/import", export).Want(200)
-		resp, err := agent.HTTP.Client().Do(agent.Request(http.MethodPost, "/import", io.MultiReader(strings.NewReader(export)), "Content-Type", "application/json"))
+		resp, err := agent.HTTP.Client().Do(agent.Request(http.MethodPost, "/import",
+			io.MultiReader(strings.NewReader(export)), "Content-Type", "application/json"))
 		require.NoError(t, err)
 		resp.Body.Close()
 		assert.Equal(t, 200, resp.StatusCode)
@@ -135,7 +137,8 @@ func TestForwardedTokens(t *testing.T) {
 		var fallback atomic.Value
 		fallback.Store("")
 		agent := startAgent(t, api.Config{}, forward.Config{
-			Client: newHostClient(t, "the agent's own", s), DefaultToken: func() *apicall.TokenFile { return apicall.FollowFile("", fallback.Load().(string)) },
+			Client:       newHostClient(t, "the agent's own", s),
+			DefaultToken: func() *apicall.TokenFile { return apicall.FollowFile("", fallback.Load().(string)) },
 		})
 		agent.Post("/acl/bootstrap", "").Want(403) // only for the server's machine
 		writer, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)
@@ -147,7 +150,11 @@ func TestForwardedTokens(t *testing.T) {
 		agent.Put("/kv/a", "v").Want(200)
 		agent.Put("/v1/kv/a", "v", "X-Consul-Token", "").Want(200)
 		agent.Put("/v1/kv/a?token="+reader, "v").Want(403)
-		for name, prefix := range map[string]string{"X-Consul-Token": "", "X-Konsul-Token": "", "Authorization": "Bearer "} {
+		for name, prefix := range map[string]string{
+			"X-Consul-Token": "",
+			"X-Konsul-Token": "",
+			"Authorization":  "Bearer ",
+		} {
 			agent.Put("/v1/kv/a", "v", name, prefix+reader).Want(403)
 		}
 	})
@@ -158,7 +165,8 @@ func TestAnAgentNeitherRevealsNorRevokesItsDefaultToken(t *testing.T) {
 		l, s, _ := startUpstreams(t, service.Config{ACL: true})
 		secret, id := l.Token(t, `{}`, 0)
 		agent := startAgent(t, api.Config{}, forward.Config{
-			Client: newHostClient(t, "", s), DefaultToken: func() *apicall.TokenFile { return apicall.FollowFile("", secret) },
+			Client:       newHostClient(t, "", s),
+			DefaultToken: func() *apicall.TokenFile { return apicall.FollowFile("", secret) },
 		})
 		for _, target := range []string{"/acl/self", "/v1/acl/token/self", "/v1/acl/token/self?token="} {
 			for _, header := range [][]string{nil, {"X-Konsul-Token", ""}, {"Connection", "X-Konsul-Token"}} {
@@ -216,7 +224,8 @@ func TestAWriteWithAnUnknownOutcomeIsNotRepeated(t *testing.T) {
 		agentOf(t, first, second).Get("/kv/b").Want(200)
 		agentOf(t, first, second).Post("/bulk?consistency=linearizable", `{"ops":[{"op":"get","key":"b"}]}`).Want(200)
 		agentOf(t, first, second).Post("/bulk", `{"ops":[{"op":"delete","key":"b"}]}`).Want(504, "outcome_unknown")
-		agentOf(t, first, second).Put("/kv/c", strings.Repeat("x", 2<<20), "Idempotency-Key", "streamed").Want(504, "outcome_unknown")
+		agentOf(t, first, second).Put("/kv/c", strings.Repeat("x", 2<<20), "Idempotency-Key", "streamed").Want(504,
+			"outcome_unknown")
 	})
 }
 
@@ -314,7 +323,8 @@ func TestServersWithoutALeaderOrDown(t *testing.T) {
 func TestWaitsAndStreams(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, s, _ := startUpstreams(t, service.Config{})
-		agent := startAgent(t, api.Config{MaxInFlight: 1, MaxWaiting: 1}, forward.Config{Client: newHostClient(t, "", s)})
+		agent := startAgent(t, api.Config{MaxInFlight: 1, MaxWaiting: 1},
+			forward.Config{Client: newHostClient(t, "", s)})
 		index, begin := agent.Put("/kv/a", "v").Want(200).Index(), time.Now()
 		blocking := fmt.Sprint("/v1/kv/a?wait=10m&index=", index)
 		agent.Get(blocking).Want(200)
@@ -352,7 +362,8 @@ func TestTheConsoleOfAServerWithTLS(t *testing.T) {
 	defer secure.Close()
 	secret, _ := l.Token(t, `{"keys":{"":"read"}}`, 0)
 	agent := agentOf(t, secure)
-	signIn := agent.Do(http.MethodPost, "/ui/sign-in", "secret="+secret, "Content-Type", "application/x-www-form-urlencoded", "Origin", agent.URL, "X-Konsul-Form", "page").Want(200)
+	signIn := agent.Do(http.MethodPost, "/ui/sign-in", "secret="+secret, "Content-Type",
+		"application/x-www-form-urlencoded", "Origin", agent.URL, "X-Konsul-Form", "page").Want(200)
 	cookie, err := http.ParseSetCookie(signIn.Header.Get("Set-Cookie"))
 	require.NoError(t, err)
 	assert.False(t, cookie.Secure)

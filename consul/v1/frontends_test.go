@@ -135,8 +135,14 @@ func (s frontends) expect(name string, want health) {
 		{"native: listed as healthy", warning, s.shows("/services?healthy", `"`+name+`"`)},
 		{"/v1: no critical check", warning, s.consulChecksPass(name)},
 		{"DNS: resolves", warning, resolves(s.dns, name)},
-		{"console: shown as healthy", warning, s.shows(page, `<td><span class="badge passing">`) || s.shows(page, `<td><span class="badge warning">`)},
-		{"console: counted as healthy", warning, s.shows("/ui/services?q="+name, "<td>1 passing") || s.shows("/ui/services?q="+name, "<td>1 warning")},
+		{
+			"console: shown as healthy", warning,
+			s.shows(page, `<td><span class="badge passing">`) || s.shows(page, `<td><span class="badge warning">`),
+		},
+		{
+			"console: counted as healthy", warning,
+			s.shows("/ui/services?q="+name, "<td>1 passing") || s.shows("/ui/services?q="+name, "<td>1 warning"),
+		},
 
 		{"/v1: selected as passing", passing, s.shows("/v1/health/service/"+name+"?passing", instanceAddress)},
 		{"DNS with only_passing: resolves", passing, resolves(s.strictDNS, name)},
@@ -149,17 +155,20 @@ func (s frontends) expect(name string, want health) {
 // JSON that begins with a comma.
 func (s frontends) registerNative(name, fields string) {
 	s.t.Helper()
-	s.PutJSON("/services/"+name, fmt.Sprintf(`{"address":%q,"port":80%s}`, instanceAddress, fields), s.header...).Want(200)
+	s.PutJSON("/services/"+name, fmt.Sprintf(`{"address":%q,"port":80%s}`, instanceAddress, fields),
+		s.header...).Want(200)
 }
 
 func (s frontends) registerConsul(name, fields string) {
 	s.t.Helper()
-	s.PutJSON("/v1/agent/service/register", fmt.Sprintf(`{"Name":%q,"Address":%q,"Port":80%s}`, name, instanceAddress, fields), s.header...).Want(200)
+	s.PutJSON("/v1/agent/service/register",
+		fmt.Sprintf(`{"Name":%q,"Address":%q,"Port":80%s}`, name, instanceAddress, fields), s.header...).Want(200)
 }
 
 func (s frontends) form(target string) *apitest.Response {
 	s.t.Helper()
-	return s.Do(http.MethodPost, "/ui"+target, "", append([]string{"X-Konsul-Form", time.Now().String()}, s.header...)...)
+	return s.Do(http.MethodPost, "/ui"+target, "",
+		append([]string{"X-Konsul-Form", time.Now().String()}, s.header...)...)
 }
 
 func TestFrontendsAgreeOnHealth(t *testing.T) {
@@ -179,7 +188,10 @@ func TestFrontendsAgreeOnHealth(t *testing.T) {
 		{"native-unchecked", sound, native, ``, passing, passing},
 		{"native-passing", sound, native, `,"checks":[{"ttl":"1h","status":"passing"}]`, passing, passing},
 		{"native-warning", sound, native, `,"checks":[{"ttl":"1h","status":"warning"}]`, warning, warning},
-		{"native-critical", sound, native, `,"checks":[{"ttl":"1h"},{"passive":true,"status":"passing"}]`, critical, critical},
+		{
+			"native-critical", sound, native, `,"checks":[{"ttl":"1h"},{"passive":true,"status":"passing"}]`,
+			critical, critical,
+		},
 		{"native-overdue", sound, native, `,"checks":[{"ttl":"1s","status":"passing"}]`, critical, critical},
 		{"native-expired", sound, native, `,"ttl":"1s"`, expired, expired},
 		{"native-maintenance", sound, native, ``, critical, critical},
@@ -210,7 +222,8 @@ func TestFrontendsAgreeOnHealth(t *testing.T) {
 		for _, n := range c.Nodes {
 			catalogs = append(catalogs, reconcile.Start(n.Store, reconcile.Config{Name: n.ID()}, hclog.NewNullLogger()))
 			defer catalogs[len(catalogs)-1].Close()
-			members = append(members, serveFrontends(t, service.Config{RegistrationWait: time.Minute}, service.NodeOf(n.Store), n.Manager))
+			members = append(members,
+				serveFrontends(t, service.Config{RegistrationWait: time.Minute}, service.NodeOf(n.Store), n.Manager))
 		}
 		for _, tc := range cases {
 			tc.register(members[tc.member], tc.name, tc.fields)
@@ -221,7 +234,12 @@ func TestFrontendsAgreeOnHealth(t *testing.T) {
 		members[sound].Put("/v1/agent/service/maintenance/remote-maintenance?enable=true", "", forwarded...).Want(200)
 		members[sound].Put("/v1/agent/check/register", `{"Name":"disk of one host","TTL":"1h"}`, forwarded...).Want(200)
 		sessions := map[string]bool{} // whether each outlives its member
-		for body, lives := range map[string]bool{`{"TTL":"1h"}`: true, `{}`: false, `{"Node":"konsul-cluster"}`: false, `{"Checks":["service:remote-down"]}`: true} {
+		for body, lives := range map[string]bool{
+			`{"TTL":"1h"}`:                       true,
+			`{}`:                                 false,
+			`{"Node":"konsul-cluster"}`:          false,
+			`{"Checks":["service:remote-down"]}`: true,
+		} {
 			sessions[members[stopping].Put("/v1/session/create", body, forwarded...).Want(200).String("ID")] = lives
 		}
 		sessions[members[stopping].Put("/v1/session/create", `{"TTL":"1h"}`).Want(200).String("ID")] = false
@@ -252,8 +270,10 @@ func TestFrontendsAgreeOnHealth(t *testing.T) {
 		members[sound].dns.ServeDNS(&srv, new(dnswire.Msg).SetQuestion("remote-down.service.consul.", dnswire.TypeSRV))
 		require.Contains(t, srv.response.String(), " 80 0a010203.addr.dc1.consul.", "the shared node has no address")
 		// Fabio drops the instances on a node whose serfHealth is critical.
-		require.Equal(t, []string{stopped}, members[sound].nodesOf("/v1/health/state/critical?filter=CheckID==serfHealth"))
-		require.Contains(t, members[sound].nodesOf("/v1/health/state/passing?filter=CheckID==serfHealth"), record.SharedNode)
+		require.Equal(t, []string{stopped},
+			members[sound].nodesOf("/v1/health/state/critical?filter=CheckID==serfHealth"))
+		require.Contains(t, members[sound].nodesOf("/v1/health/state/passing?filter=CheckID==serfHealth"),
+			record.SharedNode)
 		for _, name := range []string{"remote-down", "native-down-warning"} {
 			require.Equal(t, []string{record.SharedNode}, members[sound].nodesOf("/v1/health/checks/"+name))
 		}
@@ -263,7 +283,8 @@ func TestFrontendsAgreeOnHealth(t *testing.T) {
 // as returns the frontends for a client with a token.
 func (s frontends) as(secret string) frontends {
 	s.t.Helper()
-	cookie, err := http.ParseSetCookie(s.form("/sign-in?secret=" + url.QueryEscape(secret)).Want(200).Header.Get("Set-Cookie"))
+	cookie, err := http.ParseSetCookie(
+		s.form("/sign-in?secret=" + url.QueryEscape(secret)).Want(200).Header.Get("Set-Cookie"))
 	require.NoError(s.t, err)
 	s.header = []string{"Authorization", "Bearer " + secret, "Cookie", cookie.Name + "=" + cookie.Value}
 	return s
@@ -275,10 +296,16 @@ var webWrites = []struct {
 	method, target, body string
 	after                health
 }{
-	{"native: register", "PUT", "/services/web", `{"address":"10.1.2.3","port":80,"checks":[{"passive":true}]}`, critical},
+	{
+		"native: register", "PUT", "/services/web",
+		`{"address":"10.1.2.3","port":80,"checks":[{"passive":true}]}`, critical,
+	},
 	{"native: update", "PUT", "/services/web/checks/alive", `{"status":"warning"}`, warning},
 	{"native: deregister", "DELETE", "/services/web", "", absent},
-	{"/v1: register", "PUT", "/v1/agent/service/register", `{"Name":"web","Address":"10.1.2.3","Check":{"TTL":"1h"}}`, critical},
+	{
+		"/v1: register", "PUT", "/v1/agent/service/register",
+		`{"Name":"web","Address":"10.1.2.3","Check":{"TTL":"1h"}}`, critical,
+	},
 	{"/v1: update", "PUT", "/v1/agent/check/warn/alive", "", warning},
 	{"/v1: maintenance", "PUT", "/v1/agent/service/maintenance/web?enable=true", "", critical},
 	{"/v1: end of maintenance", "PUT", "/v1/agent/service/maintenance/web?enable=false", "", passing},
@@ -314,7 +341,8 @@ func TestFrontendsAgreeOnPermissions(t *testing.T) {
 				for _, w := range webWrites {
 					owner.Delete("/services/web", owner.header...)
 					owner.registerConsul("web", `,"Check":{"CheckID":"alive","TTL":"1h","Status":"passing"}`)
-					a := client.Do(w.method, w.target, w.body, append([]string{"X-Konsul-Form", w.name}, client.header...)...)
+					a := client.Do(w.method, w.target, w.body,
+						append([]string{"X-Konsul-Form", w.name}, client.header...)...)
 					time.Sleep(time.Second) // DNS follows a change in the background
 					switch {
 					case tc.writes:

@@ -40,7 +40,9 @@ func TestConditionsHoldWhenATransactionIsApplied(t *testing.T) {
 	session := s.Post("/sessions", "").Want(201).String("id")
 	s.Put("/kv/lock?acquire="+session, "v").Want(200)
 	racing(t, l, func() { s.Put("/kv/lock?release="+session, "") }, func() {}).
-		Put("/v1/txn", fmt.Sprintf(`[{"KV":{"Verb":"set","Key":"lock"}},{"KV":{"Verb":"check-session","Key":"lock","Session":%q}}]`, session)).Want(409)
+		Put("/v1/txn",
+			fmt.Sprintf(`[{"KV":{"Verb":"set","Key":"lock"}},`+
+				`{"KV":{"Verb":"check-session","Key":"lock","Session":%q}}]`, session)).Want(409)
 }
 
 func TestGetTreeReadsAtItsPlaceInTheTransaction(t *testing.T) {
@@ -49,7 +51,8 @@ func TestGetTreeReadsAtItsPlaceInTheTransaction(t *testing.T) {
 	const get, set, remove = `{"KV":{"Verb":"get-tree","Key":"q/"}}`, `{"KV":{"Verb":"set","Key":"q/set"}}`, `{"KV":{"Verb":"delete-tree","Key":"q"}}`
 	for ops, entries := range map[string]int{get + "," + remove: 1, set + "," + get: 3} {
 		s.Do("DELETE", "/kv?all=true", "").Want(200)
-		a := racing(t, l, func() { s.Put("/kv/q/before", "") }, func() { s.Put("/kv/q/after", "") }).Put("/v1/txn", "["+ops+"]").Want(200)
+		a := racing(t, l, func() { s.Put("/kv/q/before", "") }, func() { s.Put("/kv/q/after", "") }).Put("/v1/txn",
+			"["+ops+"]").Want(200)
 		wantInBody(t, a, "q/before")
 		if strings.Count(string(a.Body), `"KV"`) != entries {
 			t.Errorf("%s: %s", ops, a.Body)
@@ -104,7 +107,9 @@ func TestATokenDoesNotReachAnotherService(t *testing.T) {
 			t.Errorf("the refusal names a service that the token may not see: %s", a.Body)
 		}
 	}
-	web("/services/web", `{"id":"db","address":"a","port":1,"checks":[{"id":"c","ttl":"1h","status":"critical"}]}`).Want(200) // the same ids
+	// the same ids
+	web("/services/web",
+		`{"id":"db","address":"a","port":1,"checks":[{"id":"c","ttl":"1h","status":"critical"}]}`).Want(200)
 	owner("/v1/agent/check/pass/service:db:c", "").Want(200)
 	owner("/v1/session/create", `{"ServiceChecks":[{"ID":"service:db:c"}]}`).Want(200)
 	web("/v1/agent/check/fail/service:db:c", "").Want(404)
@@ -164,7 +169,8 @@ func TestTheTestOfAnElementIsBounded(t *testing.T) {
 	long := `ServiceMeta.m matches "` + strings.Repeat("b", 1000) + `"`
 	// Without the bound, both filters would match the last tag.
 	require.JSONEq(t, "[]", string(s.Get(target(`any ServiceTags as t { `+long+` or t==b }`)).Want(200).Body))
-	require.JSONEq(t, "[]", string(s.Get(target(`any ServiceTags as t { `+strings.Repeat("Ports==1 or ", 70)+`t==b }`)).Want(200).Body))
+	require.JSONEq(t, "[]",
+		string(s.Get(target(`any ServiceTags as t { `+strings.Repeat("Ports==1 or ", 70)+`t==b }`)).Want(200).Body))
 	wantInBody(t, s.Get(target(`any ServiceTags as t { t == b }`)).Want(200), `"ServiceName":"web"`)
 	for _, blocking := range []string{"", "&index=1"} { // one match is costly, but allowed
 		wantInBody(t, s.Get(target("not "+long)+blocking).Want(200), `"ServiceName":"web"`)
@@ -217,13 +223,15 @@ func TestAnInstanceBreaksNoFilter(t *testing.T) {
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	for _, body := range []string{
-		`{"Name":"db","Tags":["a"],"TaggedAddresses":{"lan":{"Port":80}},"Proxy":{"Mode":"direct","Config":{"a":"b","c":["d"]},"Upstreams":[{"DestinationName":"x"}]}}`,
+		`{"Name":"db","Tags":["a"],"TaggedAddresses":{"lan":{"Port":80}},` +
+			`"Proxy":{"Mode":"direct","Config":{"a":"b","c":["d"]},"Upstreams":[{"DestinationName":"x"}]}}`,
 		`{"Name":"plain"}`, `{"Name":"odd","Proxy":{"Config":{"a":{},"c":[null]}}}`,
 	} {
 		s.Put("/v1/agent/service/register", body).Want(200)
 	}
 	for _, filter := range []string{
-		`Proxy.Mode == direct`, `TaggedAddresses.lan.Port == 80`, `Tags.0 == a`, `Proxy.Config.a == b`, `d in Proxy.Config.c`,
+		`Proxy.Mode == direct`, `TaggedAddresses.lan.Port == 80`, `Tags.0 == a`, `Proxy.Config.a == b`,
+		`d in Proxy.Config.c`,
 		`any Proxy.Upstreams as u { u.DestinationName == x }`, `Locality.Zone == a or Service == db`,
 	} {
 		if got := decode[map[string]object](t, s, "/v1/agent/services?filter="+url.QueryEscape(filter)); len(got) != 1 || got["db"] == nil {

@@ -56,11 +56,13 @@ func TestANativeInstanceTakesNoIDOfACheck(t *testing.T) {
 	s := startMember(t, service.Config{ACL: true})
 	web, root := tokenHeader(t, s, webRules, forwarded...), tokenHeader(t, s, allRules, forwarded...)
 	register := func(check string) {
-		s.PutJSON("/services/web", `{"id":"host","address":"h","port":1,"checks":[{"id":"`+check+`","tcp":"h:1"}]}`, web...).Want(200)
+		s.PutJSON("/services/web", `{"id":"host","address":"h","port":1,"checks":[{"id":"`+check+`","tcp":"h:1"}]}`,
+			web...).Want(200)
 	}
 	register("old")
 	for _, id := range []string{"host:80", "host@web:80"} {
-		s.Put("/v1/agent/service/register", `{"Name":"db","Address":"h","ID":"`+id+`","Check":{"TTL":"1h"}}`, root...).Want(200)
+		s.Put("/v1/agent/service/register", `{"Name":"db","Address":"h","ID":"`+id+`","Check":{"TTL":"1h"}}`,
+			root...).Want(200)
 	}
 	register("80")
 	for _, id := range []string{"service:host:80", "service:host@web:80"} {
@@ -78,11 +80,13 @@ func TestStoredFieldsHaveTheTypesOfConsulsClient(t *testing.T) {
 			s.Put("/v1/agent/service/register", `{"Name":"web","ID":"agent",`+field+`}`),
 			s.Put("/v1/catalog/register", `{"Node":"far","Address":"h","Service":`+instance+`}`),
 			s.Put("/v1/txn", `[{"Service":{"Verb":"set","Node":"one","Service":`+instance+`}}]`),
-			s.Post("/import", fmt.Sprintf(`{"services":{"web":{"id":"import","address":"h","port":1,"extra":%q}}}`, "{"+field+"}")),
+			s.Post("/import", fmt.Sprintf(`{"services":{"web":{"id":"import","address":"h","port":1,"extra":%q}}}`,
+				"{"+field+"}")),
 		}
 	}
 	for _, field := range []string{
-		`"Kind":1`, `"EnableTagOverride":"x"`, `"TaggedAddresses":{"lan":"x"}`, `"Ports":[{"Port":1.5}]`, `"Locality":[1]`, `"Connect":{"Native":1}`,
+		`"Kind":1`, `"EnableTagOverride":"x"`, `"TaggedAddresses":{"lan":"x"}`, `"Ports":[{"Port":1.5}]`,
+		`"Locality":[1]`, `"Connect":{"Native":1}`,
 		`"Proxy":{"Upstreams":[{"LocalBindPort":"x"}]}`, `"Proxy":{"Config":{"a":1e999}}`, `"\u017focketPath":1`,
 	} {
 		for door, a := range doors(field) {
@@ -102,7 +106,8 @@ func TestStoredFieldsHaveTheTypesOfConsulsClient(t *testing.T) {
 // probes has more requests for the routes that take names from the body or the query.
 var probes = map[string][]string{
 	"PUT /v1/catalog/register": {
-		`{"Node":"one","SkipNodeUpdate":true,"Service":{"Service":"probe"}}`, `{"Node":"one","SkipNodeUpdate":true,"Check":{"CheckID":"c","ServiceID":"probe"}}`,
+		`{"Node":"one","SkipNodeUpdate":true,"Service":{"Service":"probe"}}`,
+		`{"Node":"one","SkipNodeUpdate":true,"Check":{"CheckID":"c","ServiceID":"probe"}}`,
 	},
 	"PUT /v1/agent/service/register":              {`{"Name":"probe"}`},
 	"PUT /v1/agent/check/register":                {`{"Name":"c","ServiceID":"probe","TTL":"1h"}`},
@@ -121,7 +126,10 @@ var probes = map[string][]string{
 	"POST /batch/get":    {`{"keys":["probe"]}`},
 	"POST /bulk":         {`{"ops":[{"op":"set","key":"probe","value":"x"}]}`},
 	"POST /batch/delete": {`{"keys":["probe"]}`},
-	"POST /txn":          {`{"compare":[{"key":"probe","target":"exists","op":"=","value":true}]}`, `{"then":[{"op":"get","key":"probe"}]}`},
+	"POST /txn": {
+		`{"compare":[{"key":"probe","target":"exists","op":"=","value":true}]}`,
+		`{"then":[{"op":"get","key":"probe"}]}`,
+	},
 }
 
 func txnProbes() (all []string) {
@@ -143,7 +151,10 @@ func txnProbes() (all []string) {
 
 func routesOf(s *apitest.Member) (routes []string) {
 	svc := service.New(service.Config{}, s.Node, new(apitest.Cluster))
-	for _, frontend := range []api.Frontend{native.Frontend(svc, native.Config{}), {Routes: hostRoutes(svc)}, v1.Frontend(svc, v1.Config{}), ui.New(svc).Frontend()} {
+	for _, frontend := range []api.Frontend{
+		native.Frontend(svc, native.Config{}), {Routes: hostRoutes(svc)}, v1.Frontend(svc, v1.Config{}),
+		ui.New(svc).Frontend(),
+	} {
 		for _, r := range frontend.Routes {
 			// Streams have tests of their own, and responses about tokens have random secrets.
 			if !r.NoHead && r.Pattern != "/sign-out" && !strings.HasPrefix(r.Pattern, "/acl/") {
@@ -166,7 +177,8 @@ func hiding(t *testing.T, name, rules string) (routes []string, ask func(method,
 	s.SetLost(false)
 	root := tokenHeader(t, s, allRules)
 	writes := []string{
-		`/v1/agent/service/register {"Name":"NAME","Check":{"TTL":"1h","Status":"passing"}}`, `/services/NAME {"address":"h","port":1}`,
+		`/v1/agent/service/register {"Name":"NAME","Check":{"TTL":"1h","Status":"passing"}}`,
+		`/services/NAME {"address":"h","port":1}`,
 		`/v1/agent/service/register {"Name":"web"}`, "/v1/kv/NAME v", "/v1/kv/NAME/gone/a v",
 	}
 	if !strings.Contains(rules, "checks") {
@@ -220,7 +232,8 @@ func TestNoReadShowsAHiddenNode(t *testing.T) {
 	s.SetLost(false)
 	const registration = `/v1/catalog/register {"Node":%q,"Address":%q,"Service":{"Service":"probe"},
 		"Checks":[{"Name":"a","Output":%[2]q},{"Name":"b","ServiceID":"probe","Output":%[2]q}]}`
-	s.PutAll([]string{fmt.Sprintf(registration, "shown", "10.1.1.1"), fmt.Sprintf(registration, "hidden", "10.2.2.2")}, tokenHeader(t, s, allRules)...)
+	s.PutAll([]string{fmt.Sprintf(registration, "shown", "10.1.1.1"), fmt.Sprintf(registration, "hidden", "10.2.2.2")},
+		tokenHeader(t, s, allRules)...)
 	secret, _ := s.Node.Token(t, `{"services":{"":"read"},"nodes":{"":"read","prefix:hid":"deny"},"cluster":"read"}`, 0)
 	shown := 0
 	for _, route := range append(routesOf(s), "GET /export") {

@@ -27,7 +27,8 @@ func TestOneKey(t *testing.T) {
 	consulIndex(t, ask(t, s, "GET", "/v1/kv/a/b", "", 404, ""))
 	ask(t, s, "PUT", "/v1/kv/a/b?flags=18446744073709551615", "v", 200, "true")
 	at := l.Published()
-	entry := fmt.Sprintf(`{"LockIndex":0,"Key":"a/b","Flags":18446744073709551615,"Value":"dg==","CreateIndex":%d,"ModifyIndex":%[1]d}`, at)
+	entry := fmt.Sprintf(`{"LockIndex":0,"Key":"a/b","Flags":18446744073709551615,"Value":"dg==","CreateIndex":%d,`+
+		`"ModifyIndex":%[1]d}`, at)
 	s.Put("/kv/other", "x").Want(200)
 	if got := consulIndex(t, ask(t, s, "GET", "/v1/kv/a/b", "", 200, "["+entry+"]")); got != at {
 		t.Errorf("index %d, want the key's modify index %d", got, at)
@@ -107,7 +108,8 @@ func TestConsulRequestsThatAreRefused(t *testing.T) {
 			t.Errorf("%s %s: %d %s, want %d %s", c.method, c.target, a.Status, a.Body, c.status, c.want)
 		}
 	}
-	wantInBody(t, s.Put("/v1/txn", `[{"KV":{"Verb":"set","Key":"a","Value":"`+strings.Repeat("AAAA", 175_000)+`"}}]`).Want(413), "is too large")
+	wantInBody(t, s.Put("/v1/txn",
+		`[{"KV":{"Verb":"set","Key":"a","Value":"`+strings.Repeat("AAAA", 175_000)+`"}}]`).Want(413), "is too large")
 	if a := s.Do("PUT", "/v1/kv/a", strings.Repeat("x", 512<<10+1)); a.Status != 413 || !strings.Contains(string(a.Body), "too large") {
 		t.Errorf("%d %s", a.Status, a.Body)
 	}
@@ -183,7 +185,8 @@ func TestConsulTransactions(t *testing.T) {
 	at := l.Published()
 	bad := `[{"KV":{"Verb":"lock","Key":"x"}},{"kv":{"verb":"get","key":"none"}},{"KV":{"Verb":"set","Key":"n","Value":"dg=="}},{"KV":{"Verb":"cas","Key":"a","Index":1}},
 		{"KV":{"Verb":"check-not-exists","Key":"a"}},{"KV":{"Verb":"check-index","Key":"n","Index":1}}]`
-	ask(t, s, "PUT", "/v1/txn", bad, 409, `{"Results":null,"Errors":[{"OpIndex":0,"What":"failed to lock key \"x\": missing session"},{"OpIndex":1,"What":"key \"none\" doesn't exist"},`+
+	ask(t, s, "PUT", "/v1/txn", bad, 409, `{"Results":null,"Errors":[{"OpIndex":0,"What":"failed to lock key \"x\": `+
+		`missing session"},{"OpIndex":1,"What":"key \"none\" doesn't exist"},`+
 		`{"OpIndex":3,"What":"failed to set key \"a\", index is stale"},{"OpIndex":4,"What":"key \"a\" exists"},`+
 		`{"OpIndex":5,"What":"failed index check for key \"n\", current modify index 0 != 1"}]}`)
 	if l.Published() != at {
@@ -194,11 +197,14 @@ func TestConsulTransactions(t *testing.T) {
 	a := s.Do("PUT", "/v1/txn", good)
 	now := l.Published()
 	locked := fmt.Sprintf(`"Session":%q,"CreateIndex":%d,"ModifyIndex":%[2]d}}`, session, now)
-	want := `{"Results":[{"KV":{"LockIndex":1,"Key":"x","Flags":0,"Value":null,` + locked + `,{"KV":{"LockIndex":1,"Key":"x","Flags":0,"Value":"dg==",` + locked +
+	want := `{"Results":[{"KV":{"LockIndex":1,"Key":"x","Flags":0,"Value":null,` + locked +
+		`,{"KV":{"LockIndex":1,"Key":"x","Flags":0,"Value":"dg==",` + locked +
 		`,{"KV":{"LockIndex":1,"Key":"x","Flags":0,"Value":null,` + locked +
-		fmt.Sprintf(`,{"KV":{"LockIndex":0,"Key":"a","Flags":7,"Value":null,"CreateIndex":%d,"ModifyIndex":%d}}`, at, now) +
+		fmt.Sprintf(`,{"KV":{"LockIndex":0,"Key":"a","Flags":7,"Value":null,"CreateIndex":%d,"ModifyIndex":%d}}`,
+			at, now) +
 		`,{"KV":{"LockIndex":0,"Key":"none","Flags":0,"Value":null,"CreateIndex":0,"ModifyIndex":0}}` +
-		fmt.Sprintf(`,{"KV":{"LockIndex":0,"Key":"a","Flags":7,"Value":"dw==","CreateIndex":%d,"ModifyIndex":%d}}],"Errors":null}`, at, now)
+		fmt.Sprintf(`,{"KV":{"LockIndex":0,"Key":"a","Flags":7,"Value":"dw==","CreateIndex":%d,"ModifyIndex":%d}}],`+
+			`"Errors":null}`, at, now)
 	if a.Status != http.StatusOK || strings.TrimSpace(string(a.Body)) != want {
 		t.Errorf("%d %s\nwant %s", a.Status, a.Body, want)
 	}
@@ -206,7 +212,11 @@ func TestConsulTransactions(t *testing.T) {
 	if a := s.Do("PUT", "/v1/txn", `[{"KV":{"Verb":"get","Key":"a"}}]`); a.Status != 200 || !strings.Contains(string(a.Body), `"Value":"dw=="`) || l.Published() != before {
 		t.Errorf("a transaction that only reads: %s", a.Body)
 	}
-	for body, want := range map[string]string{"[" + strings.Repeat(`{"KV":{"Verb":"get","Key":"a"}},`, 128) + `{"KV":{"Verb":"get","Key":"a"}}]`: "too many", `{`: "Failed to parse", `[{"KV":{"Verb":"jump","Key":"a"}}]`: "unknown KV verb"} {
+	for body, want := range map[string]string{
+		"[" + strings.Repeat(`{"KV":{"Verb":"get","Key":"a"}},`, 128) + `{"KV":{"Verb":"get","Key":"a"}}]`: "too many",
+		`{`:                                  "Failed to parse",
+		`[{"KV":{"Verb":"jump","Key":"a"}}]`: "unknown KV verb",
+	} {
 		if a := s.Do("PUT", "/v1/txn", body); a.Status < 400 || !strings.Contains(string(a.Body), want) {
 			t.Errorf("%.40s: %d %s", body, a.Status, a.Body)
 		}
@@ -218,7 +228,9 @@ func TestDoubledSlashes(t *testing.T) {
 	s, _ := startConsul(t)
 	ask(t, s, "PUT", "/v1/kv/app//port", "80", 200, "true")
 	s.Get("/kv/app/port").Want(200)
-	for _, target := range []string{"/v1/kv/app/port", "/v1/kv//app/port", "/v1/kv/app///port", "//v1/kv/app/port", "/v1//kv/app//port"} {
+	for _, target := range []string{
+		"/v1/kv/app/port", "/v1/kv//app/port", "/v1/kv/app///port", "//v1/kv/app/port", "/v1//kv/app//port",
+	} {
 		ask(t, s, "GET", target+"?raw", "", 200, "80")
 	}
 	for _, target := range []string{"/v1/kv", "/v1/kv//", "/v1/kv//app//"} {

@@ -47,5 +47,6 @@ func TestARepeatedReadWaitsOnceInV1(t *testing.T) {
 }
 
 func TestResponsesEndWithTheirTokenInV1(t *testing.T) {
-	frontendtest.ResponsesEndWithTheirToken(t, []string{"/v1/kv/k/?recurse", "/v1/health/service/s?index=1"}, frontendV1)
+	frontendtest.ResponsesEndWithTheirToken(t,
+		[]string{"/v1/kv/k/?recurse", "/v1/health/service/s?index=1"}, frontendV1)
 }

@@ -24,7 +24,9 @@ func TestMistakesOfClientsAreNotLogged(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
-	node.ApplyFunc = func(context.Context, raftstore.Proposal) (*command.Result, error) { return nil, errors.New("a bug") }
+	node.ApplyFunc = func(context.Context, raftstore.Proposal) (*command.Result, error) {
+		return nil, errors.New("a bug")
+	}
 	s := apitest.New(apitest.Config{
 		Service: service.Config{Logger: hclog.New(&hclog.LoggerOptions{Output: &log})},
 		Frontends: []apitest.Frontend{func(svc *service.Service) api.Frontend {

@@ -20,7 +20,9 @@ func TestNamesIgnoreCase(t *testing.T) {
 	}
 	ask(t, s, "PUT", "/v1/catalog/register", `{"Node":"Far","Address":"10.0.0.1","Service":{"ID":"a","Service":"Orders"},
 		"Check":{"CheckID":"disk","Status":"passing"}}`, 200, "true")
-	ask(t, s, "PUT", "/v1/catalog/register", `{"Node":"FAR","SkipNodeUpdate":true,"Address":"10.0.0.1","Service":{"ID":"A","Service":"orders"}}`, 200, "true")
+	ask(t, s, "PUT", "/v1/catalog/register",
+		`{"Node":"FAR","SkipNodeUpdate":true,"Address":"10.0.0.1","Service":{"ID":"A","Service":"orders"}}`, 200,
+		"true")
 	has("/v1/catalog/nodes", `"Address":"10.0.0.1"`, `"Node":"Far"`)
 	has("/v1/health/service/ORDERS?passing", `"Service":"Orders"`, `"Service":"orders"`)
 	has("/v1/health/node/far", `"CheckID":"disk"`, `"Node":"Far"`)
@@ -54,7 +56,8 @@ func TestGeneratedRegistrationsFit(t *testing.T) {
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	id, name := strings.Repeat("i/", 245)+"i", strings.Repeat("n", 128)
-	s.Put("/v1/agent/service/register", `{"ID":"`+id+`","Name":"`+name+`","Check":{"TTL":"1m"},"Tags":[`+strings.Repeat(`"t",`, 1023)+`"t"]}`).Want(200)
+	s.Put("/v1/agent/service/register",
+		`{"ID":"`+id+`","Name":"`+name+`","Check":{"TTL":"1m"},"Tags":[`+strings.Repeat(`"t",`, 1023)+`"t"]}`).Want(200)
 	s.Put("/v1/agent/check/pass/service:"+id, "").Want(200)
 	s.Put("/v1/agent/service/maintenance/"+id+"?enable=true", "").Want(200)
 	s.Put("/v1/agent/service/deregister/"+id, "").Want(200)

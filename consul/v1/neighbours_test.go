@@ -22,10 +22,16 @@ func TestTheChecksOfOneNodeDoNotBreakAService(t *testing.T) {
 		s.Put("/v1/catalog/register", `{"Node":"`+node+`","Address":"10.0.0.1","Service":{"Service":"web"}}`).Want(200)
 	}
 	for i := range 100 { // 9 MB of JSON
-		check := &record.Check{Id: fmt.Sprint(i), Kind: record.Check_PASSIVE, Status: record.Status_PASSING, Notes: strings.Repeat("\x01", 15_000)}
+		check := &record.Check{
+			Id:     fmt.Sprint(i),
+			Kind:   record.Check_PASSIVE,
+			Status: record.Status_PASSING,
+			Notes:  strings.Repeat("\x01", 15_000),
+		}
 		l.Apply0(&command.CheckSet{Node: "bad", Check: check}, command.Type_TYPE_CHECK_SET)
 	}
-	s.Put("/v1/catalog/register", `{"Node":"bad","SkipNodeUpdate":true,"Check":{"Name":"last","Status":"critical"}}`).Want(200)
+	s.Put("/v1/catalog/register",
+		`{"Node":"bad","SkipNodeUpdate":true,"Check":{"Name":"last","Status":"critical"}}`).Want(200)
 
 	a := s.Get("/v1/health/service/web").Want(200)
 	require.Less(t, len(a.Body), 400_000)

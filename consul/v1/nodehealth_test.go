@@ -59,8 +59,10 @@ func TestNodeChecksCountOnlyForDependentInstances(t *testing.T) {
 				s.Node.SetPolicy(t, acl.Anonymous, policy)
 				name := fmt.Sprintln(register, c.change, policy)
 				require.Equal(t, want, statusInV1(t, s), name)
-				require.Equal(t, want == "passing", responseHas(t, s, "/v1/health/service/web?passing", "10.0.0.9"), name)
-				require.Equal(t, want == "passing" && register == agent, responseHas(t, s, "/v1/agent/health/service/id/web", "10.0.0.9"), name)
+				require.Equal(t, want == "passing",
+					responseHas(t, s, "/v1/health/service/web?passing", "10.0.0.9"), name)
+				require.Equal(t, want == "passing" && register == agent,
+					responseHas(t, s, "/v1/agent/health/service/id/web", "10.0.0.9"), name)
 				require.Equal(t, want != "critical", responseHas(t, s, "/services/web?healthy", "10.0.0.9"), name)
 			}
 		}
@@ -69,7 +71,9 @@ func TestNodeChecksCountOnlyForDependentInstances(t *testing.T) {
 
 func TestBlockingReadsWakeWhenTheMemberIsLost(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		for _, target := range []string{"/services/web?healthy", "/services?healthy", "/v1/health/service/web?passing"} {
+		for _, target := range []string{
+			"/services/web?healthy", "/services?healthy", "/v1/health/service/web?passing",
+		} {
 			s := startMember(t, service.Config{})
 			s.Put("/v1/agent/service/register", `{"Name":"web"}`).Want(200)
 			blocking := fmt.Sprintf("%s&index=%d&wait=1m", target, s.Node.Published())

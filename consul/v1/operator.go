@@ -142,9 +142,17 @@ func (c serverCall) autopilotHealth() error {
 
 func (c serverCall) healthOf(m server) serverHealth {
 	h := serverHealth{
-		ID: m.id(), Name: m.node.Name, Address: m.Address, SerfStatus: "alive", Version: m.Version, Leader: m.Leader,
-		LastContact: (time.Duration(max(m.LastContactMS, 0)) * time.Millisecond).String(), LastTerm: c.svc.Leader().Term, LastIndex: m.AppliedIndex,
-		Healthy: m.Healthy && !m.Behind && !m.Stalled, Voter: m.Voter,
+		ID:          m.id(),
+		Name:        m.node.Name,
+		Address:     m.Address,
+		SerfStatus:  "alive",
+		Version:     m.Version,
+		Leader:      m.Leader,
+		LastContact: (time.Duration(max(m.LastContactMS, 0)) * time.Millisecond).String(),
+		LastTerm:    c.svc.Leader().Term,
+		LastIndex:   m.AppliedIndex,
+		Healthy:     m.Healthy && !m.Behind && !m.Stalled,
+		Voter:       m.Voter,
 	}
 	if !m.Healthy {
 		h.SerfStatus = "failed"

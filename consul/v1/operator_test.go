@@ -18,7 +18,15 @@ func threeNodes() (cl *apitest.Cluster, calls *[]string) {
 	calls = new([]string)
 	peers := []cluster.Peer{
 		{ID: "a", Address: "10.0.0.1:7000", Voter: true, Leader: true, AppliedIndex: 9, Healthy: true, Version: "1"},
-		{ID: "b", Address: "10.0.0.2:7000", Voter: true, AppliedIndex: 8, Healthy: true, Version: "1", LastContactMS: 12},
+		{
+			ID:            "b",
+			Address:       "10.0.0.2:7000",
+			Voter:         true,
+			AppliedIndex:  8,
+			Healthy:       true,
+			Version:       "1",
+			LastContactMS: 12,
+		},
 		{ID: "c", Address: "10.0.0.3:7000", Voter: true, LastContactMS: -1},
 	}
 	return &apitest.Cluster{
@@ -65,7 +73,8 @@ func TestTheRaftConfiguration(t *testing.T) {
 	cl, _ := threeNodes()
 	a := startConsulOf(t, cl).Get("/v1/operator/raft/configuration")
 	for _, want := range []string{
-		`{"Servers":[{"ID":"a","Node":"a","Address":"10.0.0.1:7000","Leader":true,"ProtocolVersion":"3","Voter":true,"LastIndex":9},`,
+		`{"Servers":[{"ID":"a","Node":"a","Address":"10.0.0.1:7000","Leader":true,"ProtocolVersion":"3",` +
+			`"Voter":true,"LastIndex":9},`,
 		fmt.Sprintf(`"Index":%d}`, consulIndex(t, a)),
 	} {
 		if !strings.Contains(string(a.Body), want) {
@@ -143,7 +152,8 @@ func TestConsulSnapshots(t *testing.T) {
 	s, l := startConsul(t)
 	ask(t, s, "PUT", "/v1/kv/a", "old", 200, "true")
 	a := s.Get("/v1/snapshot")
-	if a.Status != 200 || a.Header.Get("Content-Type") != "application/octet-stream" || consulIndex(t, a) != l.Published() {
+	if a.Status != 200 || a.Header.Get("Content-Type") != "application/octet-stream" ||
+		consulIndex(t, a) != l.Published() {
 		t.Fatalf("%d %v", a.Status, a.Header)
 	}
 	ask(t, s, "PUT", "/v1/kv/a", "new", 200, "true")

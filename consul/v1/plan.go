@@ -235,7 +235,8 @@ func (p *plan) readsBefore(r result) bool { return r.tree && changesTree(p.txn.T
 func (p *plan) checkTrees() error {
 	for _, r := range p.results {
 		if p.readsBefore(r) && changesTree(p.txn.Then[:r.op], r.key) {
-			return refuse("get-tree of %q is between two writes to that tree: move it before or after all of them", r.key)
+			return refuse("get-tree of %q is between two writes to that tree: move it before or after all of them",
+				r.key)
 		}
 	}
 	return nil
@@ -243,7 +244,9 @@ func (p *plan) checkTrees() error {
 
 // read passes the entry of a result to add: from the native transaction, or from the view if that
 // was not needed.
-func (r *result) read(v service.View, p *plan, res *kv.TxnResult, add func(key []byte, rec keyed, value []byte) error) error {
+func (r *result) read(
+	v service.View, p *plan, res *kv.TxnResult, add func(key []byte, rec keyed, value []byte) error,
+) error {
 	var entry interface {
 		keyed
 		GetValue() []byte

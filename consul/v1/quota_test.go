@@ -17,7 +17,8 @@ func TestAFullRegistry(t *testing.T) {
 	big := `{"id":"a","address":"10.0.0.3","port":80,"ttl":"1m","tags":["` + strings.Repeat("t", 2000) + `"]}`
 	s.PutJSON("/services/big", big).Want(200)
 	s.PutJSON("/services/big", strings.Replace(big, `"a"`, `"b"`, 1)).Want(200)
-	agent := `{"Name":"app","Check":{"CheckID":"beat","TTL":"1m"},"Meta":{"k":"` + strings.Repeat("v", 1000) + `","l":"` + strings.Repeat("v", 1000) + `"}}`
+	agent := `{"Name":"app","Check":{"CheckID":"beat","TTL":"1m"},"Meta":{"k":"` + strings.Repeat("v", 1000) +
+		`","l":"` + strings.Repeat("v", 1000) + `"}}`
 	s.Put("/v1/agent/service/register", agent).Want(200)
 	full, _ := l.RegistryUsage()
 	quota := full * 8 / 9 // so the reserve of an eighth is full, too
@@ -31,10 +32,14 @@ func TestAFullRegistry(t *testing.T) {
 		{"PUT", "/v1/agent/service/register", `{"Name":"new"}`},
 		{"PUT", "/v1/agent/check/register", `{"Name":"new","TTL":"1m"}`},
 		{"PUT", "/v1/catalog/register", `{"Node":"new","Address":"10.0.0.4"}`},
-		{"PUT", "/v1/txn", `[{"KV":{"Verb":"set","Key":"k"}},{"Node":{"Verb":"set","Node":{"Node":"new","Address":"10.0.0.4"}}}]`},
+		{
+			"PUT", "/v1/txn",
+			`[{"KV":{"Verb":"set","Key":"k"}},{"Node":{"Verb":"set","Node":{"Node":"new","Address":"10.0.0.4"}}}]`,
+		},
 	} {
 		a := s.Do(c[0], c[1], c[2], "Content-Type", "application/json").Want(409)
-		if !strings.Contains(string(a.Body), "registry_quota") || (c[1] == "/v1/txn" && !strings.Contains(string(a.Body), `"OpIndex":1`)) {
+		if !strings.Contains(string(a.Body), "registry_quota") ||
+			(c[1] == "/v1/txn" && !strings.Contains(string(a.Body), `"OpIndex":1`)) {
 			t.Errorf("%s: %s", c[1], a.Body)
 		}
 	}

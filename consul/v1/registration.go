@@ -37,7 +37,9 @@ func (r *registration) UnmarshalJSON(b []byte) (err error) {
 	}
 	// Clients send empty tags and checks for none.
 	r.Tags = slices.DeleteFunc(r.Tags, func(tag string) bool { return tag == "" })
-	r.Checks = slices.DeleteFunc(append([]*checkBody{r.Check}, r.Checks...), func(c *checkBody) bool { return c == nil || reflect.ValueOf(*c).IsZero() })
+	r.Checks = slices.DeleteFunc(append([]*checkBody{r.Check}, r.Checks...), func(c *checkBody) bool {
+		return c == nil || reflect.ValueOf(*c).IsZero()
+	})
 	r.extra, err = convert.ParseExtra(b)
 	return err
 }
@@ -91,10 +93,12 @@ type checkBody struct {
 func (b *checkBody) unsupported() error {
 	switch {
 	case b.Script != "", b.DockerContainerID != "", len(b.Args) > 0, len(b.ScriptArgs) > 0:
-		return refuse("Scripts are disabled on this agent: Konsul runs no programs for its clients; use a check with TTL, HTTP, TCP or GRPC, " +
+		return refuse("Scripts are disabled on this agent: Konsul runs no programs for its clients; " +
+			"use a check with TTL, HTTP, TCP or GRPC, " +
 			"or put the check into a definition file of `konsul host-agent --enable-local-script-checks`")
 	case b.UDP != "", b.H2PING != "", b.AliasNode != "", b.AliasService != "", b.OSService != "":
-		return refuse("Konsul has no checks with UDP, H2PING, AliasNode, AliasService or OSService; use a check with TTL, HTTP, TCP or GRPC")
+		return refuse("Konsul has no checks with UDP, H2PING, AliasNode, AliasService or OSService; " +
+			"use a check with TTL, HTTP, TCP or GRPC")
 	case b.TTL != 0 && b.HTTP+b.TCP+b.GRPC != "":
 		return refuse("Invalid check: TTL cannot be combined with HTTP, TCP or GRPC; register two checks")
 	}

@@ -36,7 +36,10 @@ func (c *call) catalogOf(v *registry.View) *catalogView {
 // closes it.
 func (c *call) catalog() (*catalogView, error) {
 	c.frontend.node.AwaitOwnNode(c.Context())
-	v, err := c.frontend.reader.Open(c.Context(), c.Caller(), service.ReadOptions{Stale: c.read.Stale, MaxStale: c.read.MaxStale})
+	v, err := c.frontend.reader.Open(c.Context(), c.Caller(), service.ReadOptions{
+		Stale:    c.read.Stale,
+		MaxStale: c.read.MaxStale,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +122,12 @@ func (v *catalogView) inheritedChecks(n *record.Node, in registrystate.Instance)
 
 // omittedChecks returns the placeholder for the checks of a node that a response does not list.
 func omittedChecks(worst record.Status) *record.Check {
-	return &record.Check{Id: "konsul:node-check", Name: "A check of the node", Kind: record.Check_PASSIVE, Status: worst}
+	return &record.Check{
+		Id:     "konsul:node-check",
+		Name:   "A check of the node",
+		Kind:   record.Check_PASSIVE,
+		Status: worst,
+	}
 }
 
 // instancesOf returns the instances of a service.

@@ -40,9 +40,19 @@ func sendFrom(s *api.Server, ip, target, body string, header ...string) *httptes
 var ofOwnHost = []struct{ target, body, want string }{
 	{"/v1/agent/service/register", `{"Name":"web"}`, `"address":"$IP"`},
 	{"/v1/catalog/register", `{"Node":"konsul-cluster","Address":"h","Service":{"Service":"db"}}`, `"address":"$IP"`},
-	{"/v1/agent/service/register", `{"Name":"web","Address":"h","Check":{"HTTP":"http://u:p@localhost/a?b=localhost","Interval":"1s"}}`, `"http://u:p@$HOST/a?b=localhost"`},
-	{"/v1/agent/check/register", `{"Name":"a","ServiceID":"web","GRPC":"[::1]:1/a:b","Interval":"1s"}`, `"$HOST:1/a:b"`},
-	{"/v1/agent/check/register", `{"Name":"b","TCP":"0.0.0.0:2","Interval":"1s","Notes":"Mine."}`, `"Mine. ` + record.LoopbackReplaced},
+	{
+		"/v1/agent/service/register",
+		`{"Name":"web","Address":"h","Check":{"HTTP":"http://u:p@localhost/a?b=localhost","Interval":"1s"}}`,
+		`"http://u:p@$HOST/a?b=localhost"`,
+	},
+	{
+		"/v1/agent/check/register", `{"Name":"a","ServiceID":"web","GRPC":"[::1]:1/a:b","Interval":"1s"}`,
+		`"$HOST:1/a:b"`,
+	},
+	{
+		"/v1/agent/check/register", `{"Name":"b","TCP":"0.0.0.0:2","Interval":"1s","Notes":"Mine."}`,
+		`"Mine. ` + record.LoopbackReplaced,
+	},
 	{"/services/native", `{"address":"h","port":1,"checks":[{"http":"http://127.0.0.1:3/"}]}`, `"http://$HOST:3/"`},
 	{"/checks/c", `{"tcp":"localhost:4"}`, `"$HOST:4"`},
 	{"/checks/d", `{"http":"https://localhost:5"}`, `"tls_server_name":"localhost"`},
@@ -87,7 +97,8 @@ func TestAServiceTokenChecksItsOwnHost(t *testing.T) {
 	s := serveConsul(apitest.Config{Service: service.Config{ACL: true}}, l)
 	secret, _ := l.Token(t, `{"services":{"web":"write"}}`, 0)
 	for host, want := range map[string]int{"localhost": 200, "203.0.113.10": 403} {
-		w := sendFrom(s, "203.0.113.9", "/services/web", `{"address":"web.example","port":1,"checks":[{"tcp":"`+host+`:1"}]}`, "X-Konsul-Token", secret)
+		w := sendFrom(s, "203.0.113.9", "/services/web",
+			`{"address":"web.example","port":1,"checks":[{"tcp":"`+host+`:1"}]}`, "X-Konsul-Token", secret)
 		require.Equal(t, want, w.Code, "%s: %s", host, w.Body)
 	}
 }
@@ -95,7 +106,8 @@ func TestAServiceTokenChecksItsOwnHost(t *testing.T) {
 func TestASecondHostWithAnIDIsLogged(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder
-	s := serveConsul(apitest.Config{Service: service.Config{Logger: hclog.New(&hclog.LoggerOptions{Output: &log})}}, apitest.NewLocal(t))
+	s := serveConsul(apitest.Config{Service: service.Config{Logger: hclog.New(&hclog.LoggerOptions{Output: &log})}},
+		apitest.NewLocal(t))
 	for _, ip := range []string{"203.0.113.9", "203.0.113.9", "203.0.113.10"} {
 		require.Equal(t, 200, sendFrom(s, ip, "/v1/agent/service/register", `{"Name":"web"}`).Code)
 	}

@@ -28,7 +28,10 @@ var (
 		{"Kind", `""`}, {"SocketPath", `""`}, {"TaggedAddresses", `{}`}, {"EnableTagOverride", `false`},
 	}
 	// catalogDefaults is for responses of the catalog.
-	catalogDefaults = append(slices.Clone(agentDefaults), fieldDefaults{{"Proxy", `{"MeshGateway":{},"Expose":{}}`}, {"Connect", `{}`}}...)
+	catalogDefaults = append(slices.Clone(agentDefaults), fieldDefaults{
+		{"Proxy", `{"MeshGateway":{},"Expose":{}}`},
+		{"Connect", `{}`},
+	}...)
 )
 
 // appendExtra appends the weights and the extra fields of an instance, with a prefix on each name.

@@ -77,7 +77,8 @@ func (in *sessionRequest) spec(minTTL time.Duration) (registry.SessionSpec, erro
 	}
 	delay, err := readLockDelay(in.LockDelay)
 	if err != nil {
-		return spec, refuse("Invalid LockDelay %s: it must be a duration such as \"15s\", or a number of seconds", in.LockDelay)
+		return spec, refuse("Invalid LockDelay %s: it must be a duration such as \"15s\", or a number of seconds",
+			in.LockDelay)
 	}
 	ttl, err := time.ParseDuration(cmp.Or(in.TTL, "0"))
 	validTTL := ttl == 0 || (minTTL <= ttl && ttl <= maxSessionTTL)
@@ -250,7 +251,9 @@ func sessionOf(n *record.Node, s *record.Session) session {
 	out := session{
 		ID: s.Id, Name: s.Name, Node: n.Name,
 		LockDelay: time.Duration(s.LockDelay), Behavior: "release", TTL: ttlText(time.Duration(s.Ttl - s.Grace)),
-		NodeChecks:  slices.DeleteFunc(append([]string{}, s.NodeChecks...), func(id string) bool { return id == registrystate.NodeExists }),
+		NodeChecks: slices.DeleteFunc(append([]string{}, s.NodeChecks...), func(id string) bool {
+			return id == registrystate.NodeExists
+		}),
 		CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex,
 	}
 	if registry.DeletesKeys(s) {

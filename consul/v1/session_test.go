@@ -30,11 +30,16 @@ func TestConsulSessions(t *testing.T) {
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	for body, want := range map[string]string{
-		``: `"Name":"","Node":"one","LockDelay":15000000000,"Behavior":"release","TTL":"","NodeChecks":["serfHealth"],"ServiceChecks":null`,
-		`{"Name":"n","TTL":"500s","Behavior":"delete","LockDelay":"7s","NodeChecks":[]}`: `"Name":"n","Node":"one","LockDelay":7000000000,"Behavior":"delete","TTL":"500s","NodeChecks":[],"ServiceChecks":null`,
-		`{"lock_delay":5,"node":"one","node_checks":["serfHealth"]}`:                     `"Name":"","Node":"one","LockDelay":5000000000,"Behavior":"release","TTL":"","NodeChecks":["serfHealth"],"ServiceChecks":null`,
-		`{"LockDelay":2000000000,"Checks":["serfHealth"]}`:                               `"Name":"","Node":"one","LockDelay":2000000000,"Behavior":"release","TTL":"","NodeChecks":["serfHealth"],"ServiceChecks":null`,
-		`{"LockDelay":"5m"}`: `"Name":"","Node":"one","LockDelay":60000000000,"Behavior":"release","TTL":"","NodeChecks":["serfHealth"],"ServiceChecks":null`,
+		``: `"Name":"","Node":"one","LockDelay":15000000000,"Behavior":"release","TTL":"",` +
+			`"NodeChecks":["serfHealth"],"ServiceChecks":null`,
+		`{"Name":"n","TTL":"500s","Behavior":"delete","LockDelay":"7s","NodeChecks":[]}`: `"Name":"n","Node":"one",` +
+			`"LockDelay":7000000000,"Behavior":"delete","TTL":"500s","NodeChecks":[],"ServiceChecks":null`,
+		`{"lock_delay":5,"node":"one","node_checks":["serfHealth"]}`: `"Name":"","Node":"one",` +
+			`"LockDelay":5000000000,"Behavior":"release","TTL":"","NodeChecks":["serfHealth"],"ServiceChecks":null`,
+		`{"LockDelay":2000000000,"Checks":["serfHealth"]}`: `"Name":"","Node":"one",` +
+			`"LockDelay":2000000000,"Behavior":"release","TTL":"","NodeChecks":["serfHealth"],"ServiceChecks":null`,
+		`{"LockDelay":"5m"}`: `"Name":"","Node":"one","LockDelay":60000000000,"Behavior":"release","TTL":"",` +
+			`"NodeChecks":["serfHealth"],"ServiceChecks":null`,
 	} {
 		id := consulSession(t, s, body)
 		entry := fmt.Sprintf(`[{"ID":%q,%s,"CreateIndex":%d,"ModifyIndex":%[3]d}]`, id, want, l.Published())
@@ -86,9 +91,17 @@ func TestSessionsWithChecks(t *testing.T) {
 		return &record.Check{Id: id, Kind: record.Check_PASSIVE, Status: record.Status_PASSING, NodeScoped: nodeScoped}
 	}
 	l.Apply0(&command.CheckSet{Node: "foo", Check: passing("alive", true)}, command.Type_TYPE_CHECK_SET)
-	l.Apply0(&record.Service{Name: "web", Id: "w1", Node: "foo", Checks: []*record.Check{passing("web:up", true), passing("native", false)}}, command.Type_TYPE_SERVICE_SET)
-	id := consulSession(t, s, `{"Node":"foo","NodeChecks":["alive"],"ServiceChecks":[{"ID":"web:up"},{"ID":"service:w1:native","Namespace":""}]}`)
-	want := `"Node":"foo","LockDelay":15000000000,"Behavior":"release","TTL":"","NodeChecks":["alive"],"ServiceChecks":[{"ID":"web:up"},{"ID":"service:w1:native"}]`
+	l.Apply0(&record.Service{
+		Name:   "web",
+		Id:     "w1",
+		Node:   "foo",
+		Checks: []*record.Check{passing("web:up", true), passing("native", false)},
+	}, command.Type_TYPE_SERVICE_SET)
+	id := consulSession(t, s,
+		`{"Node":"foo","NodeChecks":["alive"],"ServiceChecks":[{"ID":"web:up"},`+
+			`{"ID":"service:w1:native","Namespace":""}]}`)
+	want := `"Node":"foo","LockDelay":15000000000,"Behavior":"release","TTL":"","NodeChecks":["alive"],` +
+		`"ServiceChecks":[{"ID":"web:up"},{"ID":"service:w1:native"}]`
 	if a := s.Get("/v1/session/info/" + id); !strings.Contains(string(a.Body), want) {
 		t.Errorf("%s", a.Body)
 	}
@@ -144,7 +157,10 @@ func TestBlockingQueriesOfSessionsAndEvents(t *testing.T) {
 			change       func()
 		}{
 			{"a new session", "/v1/session/list?", func() { id = consulSession(t, s, "") }},
-			{"the end of a session", "/v1/session/node/one?", func() { ask(t, s, "PUT", "/v1/session/destroy/"+id, "", 200, "true") }},
+			{
+				"the end of a session", "/v1/session/node/one?",
+				func() { ask(t, s, "PUT", "/v1/session/destroy/"+id, "", 200, "true") },
+			},
 			{"the first event", "/v1/event/list?", func() { s.Do("PUT", "/v1/event/fire/a", "").Want(200) }},
 			{"another event", "/v1/event/list?name=a&", func() { s.Do("PUT", "/v1/event/fire/a", "").Want(200) }},
 		} {
@@ -182,7 +198,8 @@ func TestConsulUserEvents(t *testing.T) {
 	if err := json.Unmarshal(a.Body, &fired); err != nil || a.Status != 200 {
 		t.Fatalf("%d %s", a.Status, a.Body)
 	}
-	want := `{"ID":"` + fired.ID + `","Name":"deploy","Payload":"djI=","NodeFilter":"on.*","ServiceFilter":"s","TagFilter":"t","Version":1,"LTime":1}`
+	want := `{"ID":"` + fired.ID + `","Name":"deploy","Payload":"djI=","NodeFilter":"on.*","ServiceFilter":"s",` +
+		`"TagFilter":"t","Version":1,"LTime":1}`
 	// The index is the id's two halves, combined with exclusive or.
 	var high, low uint64
 	hex := strings.ReplaceAll(fired.ID, "-", "")

@@ -42,7 +42,10 @@ func (s frontends) nodesOf(target string) (nodes []string) {
 func (s frontends) retryOn(other frontends) {
 	for i, w := range []struct{ target, body, undo, list string }{
 		{"/checks/again", `{"tcp":"h:1"}`, "/v1/agent/check/deregister/again", "/checks"},
-		{"/v1/agent/service/register", `{"Address":"h","Name":"again"}`, "/v1/agent/service/deregister/again", "/services"},
+		{
+			"/v1/agent/service/register", `{"Address":"h","Name":"again"}`,
+			"/v1/agent/service/deregister/again", "/services",
+		},
 		{"/v1/event/fire/again", "", "", "/v1/event/list"},
 	} {
 		for j, caller := range [][]string{nil, forwarded} {
@@ -67,7 +70,8 @@ func TestWhichCallersAreRemote(t *testing.T) {
 		server     *api.Server
 		from, want string
 	}{
-		{direct, "127.0.0.1", apitest.LocalID}, {direct, "[::1]", apitest.LocalID}, {direct, ownAddress(t), apitest.LocalID},
+		{direct, "127.0.0.1", apitest.LocalID}, {direct, "[::1]", apitest.LocalID},
+		{direct, ownAddress(t), apitest.LocalID},
 		{direct, "203.0.113.9", record.SharedNode}, {behindProxy, "127.0.0.1", record.SharedNode},
 	} {
 		r, w := httptest.NewRequest(http.MethodPut, "/checks/c", strings.NewReader(`{"ttl":"1m"}`)), httptest.NewRecorder()
@@ -77,7 +81,8 @@ func TestWhichCallersAreRemote(t *testing.T) {
 	}
 	for server, want := range map[*api.Server]int{direct: http.StatusCreated, behindProxy: http.StatusForbidden} {
 		r, w := httptest.NewRequest(http.MethodPost, "http://localhost/acl/bootstrap", nil), httptest.NewRecorder()
-		r = r.WithContext(context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}))
+		r = r.WithContext(context.WithValue(t.Context(), http.LocalAddrContextKey,
+			&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}))
 		r.RemoteAddr = "127.0.0.1:1234"
 		server.ServeHTTP(w, r)
 		require.Equal(t, want, w.Code, "the first token: %s", w.Body)
@@ -104,12 +109,15 @@ func TestTheAgentOfRemoteCallers(t *testing.T) {
 	require.NotContains(t, get("/v1/catalog/nodes"), record.SharedNode)
 	require.Contains(t, get("/v1/agent/self"), `"NodeName":"konsul-cluster"`)
 	s.PutAll([]string{
-		`/v1/agent/service/register {"Name":"web","Address":"h","Checks":[{"TTL":"1m"},{"TCP":"h:1","Interval":"1s","Status":"passing"}]}`,
+		`/v1/agent/service/register {"Name":"web","Address":"h","Checks":[{"TTL":"1m"},` +
+			`{"TCP":"h:1","Interval":"1s","Status":"passing"}]}`,
 		`/v1/agent/check/pass/service:web:1`,
 		`/v1/agent/check/register {"Name":"disk","TCP":"h:1","Interval":"1s"}`,
 		`/v1/catalog/register {"Node":"Konsul-Cluster","Address":"10.6.6.6","NodeMeta":{"taken":"over"}}`,
 	}, forwarded...)
-	for _, target := range []string{"services", "service/web", "checks", "health/service/id/web", "health/service/name/web"} {
+	for _, target := range []string{
+		"services", "service/web", "checks", "health/service/id/web", "health/service/name/web",
+	} {
 		require.Contains(t, get("/v1/agent/"+target), `"web"`, target)
 		require.False(t, responseHas(t, s, "/v1/agent/"+target, `"web"`), "the member has %s", target)
 	}
@@ -127,7 +135,8 @@ func TestTheAgentOfRemoteCallers(t *testing.T) {
 	to := startMember(t, service.Config{})
 	to.Post("/import", get("/export")).Want(200)
 	require.Equal(t, get("/export"), string(to.Get("/export").Body))
-	require.True(t, responseHas(t, to, "/v1/health/node/konsul-cluster", `"disk"`) && responseHas(t, to, "/v1/health/node/konsul-cluster", `"web"`))
+	require.True(t, responseHas(t, to, "/v1/health/node/konsul-cluster", `"disk"`) &&
+		responseHas(t, to, "/v1/health/node/konsul-cluster", `"web"`))
 }
 
 func TestPermissionsOnTheSharedNode(t *testing.T) {
@@ -143,8 +152,9 @@ func TestPermissionsOnTheSharedNode(t *testing.T) {
 	for target, body := range map[string]string{
 		"/v1/agent/maintenance?enable=true": "",
 		"/v1/agent/check/register":          `{"Name":"_node_maintenance","TTL":"1m"}`,
-		"/v1/catalog/register":              `{"Node":"KONSUL-cluster","Address":"h","Check":{"CheckID":"_node_maintenance"}}`,
-		"/checks/_node_maintenance":         `{"passive":true}`,
+		"/v1/catalog/register": `{"Node":"KONSUL-cluster","Address":"h",` +
+			`"Check":{"CheckID":"_node_maintenance"}}`,
+		"/checks/_node_maintenance": `{"passive":true}`,
 	} {
 		s.PutJSON(target, body, checks...).Want(403)
 	}
@@ -163,9 +173,11 @@ func TestIDsOfOtherServicesOnTheSharedNode(t *testing.T) {
 		s.PutJSON("/services/"+name, `{"id":"host1","address":"h","port":1}`).Want(200)
 	}
 	s.Put("/v1/agent/service/register", `{"Address":"h","Name":"cache","ID":"host1"}`, forwarded...).Want(400)
-	s.Put("/v1/catalog/register", `{"Node":"konsul-cluster","Address":"h","Service":{"Service":"cache","ID":"host1"}}`).Want(400)
+	s.Put("/v1/catalog/register",
+		`{"Node":"konsul-cluster","Address":"h","Service":{"Service":"cache","ID":"host1"}}`).Want(400)
 	require.True(t, responseHas(t, s, "/v1/catalog/service/web", `"ServiceID":"host1"`))
-	require.True(t, responseHas(t, s, "/v1/catalog/service/db", `"ServiceID":"host1@db"`), "Fabio joins checks by the node and this id")
+	require.True(t, responseHas(t, s, "/v1/catalog/service/db", `"ServiceID":"host1@db"`),
+		"Fabio joins checks by the node and this id")
 
 	s.Delete("/services/web").Want(200)
 	s.PutJSON("/services/db", `{"id":"host1","address":"h","port":2}`).Want(200)
@@ -179,8 +191,10 @@ func TestHostsWithTheSameIDOfACheck(t *testing.T) {
 	t.Parallel()
 	s := startMember(t, service.Config{})
 	s.PutAll([]string{
-		`/v1/agent/service/register {"Address":"h","Name":"web","ID":"a","Check":{"CheckID":"http","TCP":"a:1","Interval":"1s"}}`,
-		`/v1/agent/service/register {"Address":"h","Name":"web","ID":"b","Check":{"CheckID":"http","TCP":"b:1","Interval":"1s"}}`,
+		`/v1/agent/service/register {"Address":"h","Name":"web","ID":"a","Check":{"CheckID":"http","TCP":"a:1",` +
+			`"Interval":"1s"}}`,
+		`/v1/agent/service/register {"Address":"h","Name":"web","ID":"b","Check":{"CheckID":"http","TCP":"b:1",` +
+			`"Interval":"1s"}}`,
 	}, forwarded...)
 	require.JSONEq(t, "[]", string(s.Get("/v1/health/service/web?passing").Body))
 }
@@ -194,12 +208,14 @@ func TestATokenTakesNoChecksOfOthers(t *testing.T) {
 	}
 	web, db, checks := as(`{"services":{"web":"write"}}`), as(`{"services":{"db":"write"}}`), as(`{"checks":"write","services":{"x":"write"}}`)
 	s.Put("/v1/agent/check/register", `{"Name":"disk","TTL":"1m"}`, checks...).Want(200)
-	s.Put("/v1/agent/service/register", `{"Name":"db","Address":"h","Check":{"TCP":"h:1","Interval":"1s"}}`, db...).Want(200)
+	s.Put("/v1/agent/service/register", `{"Name":"db","Address":"h","Check":{"TCP":"h:1","Interval":"1s"}}`,
+		db...).Want(200)
 	s.Put("/v1/agent/service/register", `{"Name":"web","Address":"h"}`, web...).Want(200)
 	for _, id := range []string{"disk", "service:db", "_service_maintenance:db"} {
 		for target, body := range map[string]string{
 			"/v1/agent/check/register": `{"ID":"` + id + `","ServiceID":"web","TCP":"h:1","Interval":"1s"}`,
-			"/v1/catalog/register":     `{"Node":"konsul-cluster","Address":"h","Check":{"CheckID":"` + id + `","ServiceID":"web"}}`,
+			"/v1/catalog/register": `{"Node":"konsul-cluster","Address":"h","Check":{"CheckID":"` + id +
+				`","ServiceID":"web"}}`,
 		} {
 			if a := s.Put(target, body, web...); a.Status != 403 {
 				t.Errorf("%s: %d %s", body, a.Status, a.Body)

@@ -87,7 +87,8 @@ func TestAPolicyInConsulsLanguage(t *testing.T) {
 	admin, _ := l.Token(t, `{"acl":"write"}`, 0)
 	for range 2 { // a browser may send the form again
 		header := append(s.as(admin).header, "X-Konsul-Form", "page")
-		saved := s.Do("POST", "/ui/access/policy", `name=p&rules=key_prefix "a" { policy = "read" } mesh = "read"`, header...)
+		saved := s.Do("POST", "/ui/access/policy",
+			`name=p&rules=key_prefix "a" { policy = "read" } mesh = "read"`, header...)
 		require.Contains(t, string(saved.Want(200).Body), "mesh: it has no effect")
 	}
 	require.Contains(t, string(s.Get("/acl/policies/p", "X-Konsul-Token", admin).Body), `{"keys":{"prefix:a":"read"}}`)

@@ -59,12 +59,14 @@ func (c serverCall) txn() error {
 		return refuse("Failed to parse body: %v", err)
 	}
 	if len(ops) > maxTxnOps {
-		return api.Fail(http.StatusRequestEntityTooLarge, "too_large", fmt.Sprintf("Transaction contains too many operations (%d > %d)", len(ops), maxTxnOps))
+		return api.Fail(http.StatusRequestEntityTooLarge, "too_large",
+			fmt.Sprintf("Transaction contains too many operations (%d > %d)", len(ops), maxTxnOps))
 	}
 	for _, op := range ops {
 		if op.KV != nil && len(op.KV.Value) > keys.MaxValueLen {
 			// Vault and OpenBao search for the words "is too large".
-			return apierror.New("too_large", "Value for key %.200q is too large (%d > %d bytes)", op.KV.Key, len(op.KV.Value), keys.MaxValueLen)
+			return apierror.New("too_large", "Value for key %.200q is too large (%d > %d bytes)",
+				op.KV.Key, len(op.KV.Value), keys.MaxValueLen)
 		}
 	}
 	if slices.ContainsFunc(ops, hasLargeResult) {
@@ -78,7 +80,8 @@ func (c serverCall) txn() error {
 			return err
 		}
 	}
-	return refuse500("conflict: the data changed during all %d attempts; nothing was written: send the request again", txnTries)
+	return refuse500("conflict: the data changed during all %d attempts; nothing was written: send the request again",
+		txnTries)
 }
 
 func hasLargeResult(op txnOp) bool { return op.KV == nil || strings.HasPrefix(op.KV.Verb, "get") }
@@ -154,7 +157,8 @@ func (c serverCall) txnApplied(p *plan, res *kv.TxnResult) (err error) {
 		for i, at := range [...]uint64{res.Index - 1, res.Index} {
 			views[i], _, err = c.svc.Read(c.Context(), c.Caller(), service.ReadOptions{At: wire.Point{Index: at}})
 			if err != nil {
-				return refuse500("the transaction was applied at index %d, but reading its results failed: %v", res.Index, err)
+				return refuse500("the transaction was applied at index %d, but reading its results failed: %v",
+					res.Index, err)
 			}
 			defer views[i].Close()
 		}

@@ -90,7 +90,11 @@ func (b *registryOp) onCheck(op *catalog.Op) (err error) {
 	return err
 }
 
-var resultFields = [...]string{catalog.NodeRecord: "Node", catalog.InstanceRecord: "Service", catalog.CheckRecord: "Check"}
+var resultFields = [...]string{
+	catalog.NodeRecord:     "Node",
+	catalog.InstanceRecord: "Service",
+	catalog.CheckRecord:    "Check",
+}
 
 // appendRegistryResult appends a result from v, the state after the transaction.
 func (c *call) appendRegistryResult(dst []byte, v service.View, r *catalog.OpResult) ([]byte, error) {

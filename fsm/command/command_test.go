@@ -34,7 +34,12 @@ var golden = map[string]struct {
 	"txn-put": {nil, command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{set("a//b", "value")}}},
 	"txn-all": {&command.Header{IdempotencyKey: "k-1"}, command.Type_TYPE_TXN, &command.Txn{
 		Compare: []*command.Compare{
-			{Key: []byte("k"), Target: command.Compare_VALUE, Operator: command.Compare_EQUAL, Value: []byte("\x00\xff")},
+			{
+				Key:      []byte("k"),
+				Target:   command.Compare_VALUE,
+				Operator: command.Compare_EQUAL,
+				Value:    []byte("\x00\xff"),
+			},
 			{Key: []byte("k"), Target: command.Compare_MODIFY_INDEX, Operator: command.Compare_LESS, Number: 1 << 40},
 			{Key: []byte("k"), Target: command.Compare_CREATE_INDEX, Operator: command.Compare_GREATER, Number: 1},
 			{Key: []byte("k"), Target: command.Compare_EXISTS, Operator: command.Compare_NOT_EQUAL, Exists: true},
@@ -50,10 +55,20 @@ var golden = map[string]struct {
 	"cluster-init": {nil, command.Type_TYPE_CLUSTER_INIT, &command.ClusterInit{ClusterId: "8f0c1a52"}},
 	"member-set": {nil, command.Type_TYPE_MEMBER_SET, &command.MemberSet{
 		Id: "n1", RaftAddress: "10.0.0.1:8300", ApiAddress: "10.0.0.1:8500", WantVoter: true}},
-	"member-remove": {&command.Header{IdempotencyKey: "ключ"}, command.Type_TYPE_MEMBER_REMOVE, &command.MemberRemove{Id: "n1"}},
+	"member-remove": {
+		&command.Header{IdempotencyKey: "ключ"}, command.Type_TYPE_MEMBER_REMOVE, &command.MemberRemove{Id: "n1"},
+	},
 	"txn-registry": {nil, command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{
 		{Kind: command.Op_SET, Key: []byte("k"), Value: []byte("v"), Ttl: 30e9},
-		{Kind: command.Op_ACQUIRE, Key: []byte("l"), Value: []byte("v"), Flags: 1, Ttl: 1e9, Session: "s-1", Cas: proto.Uint64(3)},
+		{
+			Kind:    command.Op_ACQUIRE,
+			Key:     []byte("l"),
+			Value:   []byte("v"),
+			Flags:   1,
+			Ttl:     1e9,
+			Session: "s-1",
+			Cas:     proto.Uint64(3),
+		},
 		{Kind: command.Op_RELEASE, Key: []byte("l"), Session: "s-1"},
 		{Kind: command.Op_RELEASE, Key: []byte("m"), Value: []byte("v"), Flags: 2, Session: "s-1", HasValue: true},
 	}}},
@@ -63,28 +78,95 @@ var golden = map[string]struct {
 		Meta: []*record.Pair{{Key: "k", Value: "v"}, {Key: "zone", Value: "ü"}}, Ttl: 30e9,
 		Checks: []*record.Check{
 			{Id: "ttl", Kind: record.Check_TTL, Ttl: 10e9, Status: record.Status_PASSING},
-			{Id: "http", Name: "front", Kind: record.Check_HTTP, Target: "http://10.0.0.1:8080/health", Interval: 10e9, Timeout: 5e9, PassingAfter: 2, CriticalAfter: 3},
-			{Id: "tcp", Kind: record.Check_TCP, Target: "10.0.0.1:8080", Interval: 1e9, Timeout: 1e8, Status: record.Status_WARNING},
+			{
+				Id:            "http",
+				Name:          "front",
+				Kind:          record.Check_HTTP,
+				Target:        "http://10.0.0.1:8080/health",
+				Interval:      10e9,
+				Timeout:       5e9,
+				PassingAfter:  2,
+				CriticalAfter: 3,
+			},
+			{
+				Id:       "tcp",
+				Kind:     record.Check_TCP,
+				Target:   "10.0.0.1:8080",
+				Interval: 1e9,
+				Timeout:  1e8,
+				Status:   record.Status_WARNING,
+			},
 		}}},
 	"service-data":   {nil, command.Type_TYPE_SERVICE_SET, &record.Service{Name: "web", Id: "web", Data: []byte("{}")}},
 	"service-delete": {nil, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: "web", Id: "web-1"}},
 	"heartbeat":      {nil, command.Type_TYPE_HEARTBEAT, &command.Heartbeat{Name: "web", Id: "web-1"}},
-	"check-set":      {nil, command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "n1", Check: &record.Check{Id: "disk", Kind: record.Check_TTL, Ttl: 60e9}}},
-	"check-delete":   {nil, command.Type_TYPE_CHECK_DELETE, &command.CheckDelete{Node: "n1", Id: "disk"}},
-	"check-update":   {nil, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: "web", Instance: "web-1", Id: "ttl", Status: record.Status_WARNING, Output: "slow", CreateIndex: 9}},
-	"check-node":     {nil, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Node: "n1", Id: "disk", Status: record.Status_CRITICAL}},
-	"session-create": {nil, command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "s-1", Name: "worker", Node: "n1", Ttl: 15e9, Behavior: command.SessionCreate_DELETE, LockDelay: 15e9}},
-	"session-renew":  {nil, command.Type_TYPE_SESSION_RENEW, &command.SessionRenew{Id: "s-1"}},
-	"acl-policy":     {nil, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_SET_POLICY, Id: "app", Description: "of the app", Rules: `{"keys":{"app/":"write"}}`}},
+	"check-set": {
+		nil, command.Type_TYPE_CHECK_SET,
+		&command.CheckSet{Node: "n1", Check: &record.Check{Id: "disk", Kind: record.Check_TTL, Ttl: 60e9}},
+	},
+	"check-delete": {nil, command.Type_TYPE_CHECK_DELETE, &command.CheckDelete{Node: "n1", Id: "disk"}},
+	"check-update": {
+		nil, command.Type_TYPE_CHECK_UPDATE,
+		&command.CheckUpdate{
+			Service:     "web",
+			Instance:    "web-1",
+			Id:          "ttl",
+			Status:      record.Status_WARNING,
+			Output:      "slow",
+			CreateIndex: 9,
+		},
+	},
+	"check-node": {
+		nil, command.Type_TYPE_CHECK_UPDATE,
+		&command.CheckUpdate{Node: "n1", Id: "disk", Status: record.Status_CRITICAL},
+	},
+	"session-create": {
+		nil, command.Type_TYPE_SESSION_CREATE,
+		&command.SessionCreate{
+			Id:        "s-1",
+			Name:      "worker",
+			Node:      "n1",
+			Ttl:       15e9,
+			Behavior:  command.SessionCreate_DELETE,
+			LockDelay: 15e9,
+		},
+	},
+	"session-renew": {nil, command.Type_TYPE_SESSION_RENEW, &command.SessionRenew{Id: "s-1"}},
+	"acl-policy": {
+		nil, command.Type_TYPE_ACL,
+		&command.Acl{
+			Step:        command.Acl_SET_POLICY,
+			Id:          "app",
+			Description: "of the app",
+			Rules:       `{"keys":{"app/":"write"}}`,
+		},
+	},
 	"acl-token": {nil, command.Type_TYPE_ACL, &command.Acl{
-		Step: command.Acl_CREATE_TOKEN, Id: "t-1", Description: "ci", Sha256: bytes.Repeat([]byte{7}, 32), Policies: []string{"app", "read-only"}, Ttl: 3600e9}},
+		Step:        command.Acl_CREATE_TOKEN,
+		Id:          "t-1",
+		Description: "ci",
+		Sha256:      bytes.Repeat([]byte{7}, 32),
+		Policies:    []string{"app", "read-only"},
+		Ttl:         3600e9}},
 	"session-destroy": {nil, command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: "s-1"}},
-	"session-revoked": {nil, command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: "s-1", Author: command.AuthorRevocation}},
-	"acl-login-rule": {&command.Header{Token: "t-1", TokenVersion: 9, Operator: true}, command.Type_TYPE_ACL, &command.Acl{
-		Step: command.Acl_SET_LOGIN_RULE, Id: "ci", Rules: loginRule, Policies: []string{"app"}}},
+	"session-revoked": {
+		nil, command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: "s-1", Author: command.AuthorRevocation},
+	},
+	"acl-login-rule": {
+		&command.Header{Token: "t-1", TokenVersion: 9, Operator: true}, command.Type_TYPE_ACL, &command.Acl{
+			Step: command.Acl_SET_LOGIN_RULE, Id: "ci", Rules: loginRule, Policies: []string{"app"}},
+	},
 	"acl-login": {nil, command.Type_TYPE_ACL, &command.Acl{
-		Step: command.Acl_LOGIN, Id: "t-2", Name: "ci/shop", Sha256: bytes.Repeat([]byte{8}, 32), Policies: []string{"app"}, Ttl: 1e9,
-		RuleIndex: 12, Replaces: []string{"t-0"}, JwtHash: 1 << 63, ClaimsHash: 5}},
+		Step:       command.Acl_LOGIN,
+		Id:         "t-2",
+		Name:       "ci/shop",
+		Sha256:     bytes.Repeat([]byte{8}, 32),
+		Policies:   []string{"app"},
+		Ttl:        1e9,
+		RuleIndex:  12,
+		Replaces:   []string{"t-0"},
+		JwtHash:    1 << 63,
+		ClaimsHash: 5}},
 }
 
 func TestGoldenEntries(t *testing.T) {
@@ -141,7 +223,8 @@ func readGolden(t *testing.T, name string, h *command.Header, typ command.Type, 
 }
 
 func TestDecodeRefuses(t *testing.T) {
-	good, err := command.Encode(&command.Header{IdempotencyKey: "k"}, command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{set("k", "v")}})
+	good, err := command.Encode(&command.Header{IdempotencyKey: "k"}, command.Type_TYPE_TXN,
+		&command.Txn{Then: []*command.Op{set("k", "v")}})
 	if err != nil {
 		t.Fatal(err)
 	}

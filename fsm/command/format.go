@@ -18,7 +18,8 @@ type FormatError struct {
 }
 
 func (e *FormatError) Error() string {
-	return fmt.Sprintf("%s needs format %d of the log, and the cluster has format %d until every member reads a newer one: "+
+	return fmt.Sprintf("%s needs format %d of the log, "+
+		"and the cluster has format %d until every member reads a newer one: "+
 		"upgrade all members (`konsul cluster status` shows their formats)", e.What, e.Needs, e.Have)
 }
 
@@ -69,7 +70,10 @@ func checkParts(m protoreflect.Message, format uint32) (err error) {
 
 func (m *FormatRaise) validate() error {
 	if m.Format < logformat.First || m.Format > logformat.Newest {
-		return &InvalidError{Field: "format", Problem: fmt.Sprintf("is %d; this version reads %d to %d", m.Format, logformat.First, logformat.Newest)}
+		return &InvalidError{
+			Field:   "format",
+			Problem: fmt.Sprintf("is %d; this version reads %d to %d", m.Format, logformat.First, logformat.Newest),
+		}
 	}
 	return nil
 }

@@ -79,14 +79,16 @@ func TestEveryPartHasAFormat(t *testing.T) {
 		name, def, _ := strings.Cut(strings.TrimSpace(line), " ")
 		first[name] = def
 		if defs[name] != def {
-			t.Errorf("%s was %q in the first format and is %q now: old entries would mean something else", name, def, defs[name])
+			t.Errorf("%s was %q in the first format and is %q now: old entries would mean something else",
+				name, def, defs[name])
 		}
 	}
 	for name := range defs {
 		format, listed := logformat.Added[name]
 		switch _, old := first[name]; {
 		case old == listed:
-			t.Errorf("%s: add it to logformat.Added with its format; before version 0.1.0, run this test with -update instead", name)
+			t.Errorf("%s: add it to logformat.Added with its format; "+
+				"before version 0.1.0, run this test with -update instead", name)
 		case listed && (format <= logformat.First || format > logformat.Newest):
 			t.Errorf("%s: there is no format %d", name, format)
 		}
@@ -125,7 +127,10 @@ func TestALaterFormatIsNotProposed(t *testing.T) {
 	added, newest := logformat.Added, logformat.Newest
 	defer func() { logformat.Added, logformat.Newest = added, newest }()
 	logformat.Newest++
-	for _, name := range []string{"konsul.command.v1.TYPE_TXN", "konsul.command.v1.Txn.then", "konsul.command.v1.Op.flags", "konsul.command.v1.Op.SET"} {
+	for _, name := range []string{
+		"konsul.command.v1.TYPE_TXN", "konsul.command.v1.Txn.then", "konsul.command.v1.Op.flags",
+		"konsul.command.v1.Op.SET",
+	} {
 		logformat.Added = map[string]uint32{name: logformat.Newest}
 		var refused *FormatError
 		if err := CheckEntry(b, logformat.First); !errors.As(err, &refused) || refused.What != name {
@@ -139,7 +144,9 @@ func TestALaterFormatIsNotProposed(t *testing.T) {
 
 func BenchmarkCheckEntry(b *testing.B) {
 	for _, size := range []int{256, 64 << 10} {
-		entry, err := Encode(unrestricted, Type_TYPE_TXN, &Txn{Then: []*Op{{Kind: Op_SET, Key: []byte("some/key/of/usual/length"), Value: make([]byte, size)}}})
+		entry, err := Encode(unrestricted, Type_TYPE_TXN, &Txn{
+			Then: []*Op{{Kind: Op_SET, Key: []byte("some/key/of/usual/length"), Value: make([]byte, size)}},
+		})
 		if err != nil {
 			b.Fatal(err)
 		}

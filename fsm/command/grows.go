@@ -14,7 +14,8 @@ func Grows(entry []byte) bool {
 	switch e.Type {
 	case Type_TYPE_TICK, Type_TYPE_BACKUP_MARKER, Type_TYPE_MEMBER_SET, Type_TYPE_MEMBER_REMOVE,
 		Type_TYPE_SERVICE_DELETE, Type_TYPE_HEARTBEAT, Type_TYPE_CHECK_DELETE, Type_TYPE_CHECK_UPDATE,
-		Type_TYPE_SESSION_RENEW, Type_TYPE_SESSION_DESTROY, Type_TYPE_LOCK_DELAY_END, Type_TYPE_NODE_DELETE, Type_TYPE_HISTORY_DROP:
+		Type_TYPE_SESSION_RENEW, Type_TYPE_SESSION_DESTROY, Type_TYPE_LOCK_DELAY_END, Type_TYPE_NODE_DELETE,
+		Type_TYPE_HISTORY_DROP:
 		return false
 	case Type_TYPE_BATCH:
 		var b Batch
@@ -24,7 +25,8 @@ func Grows(entry []byte) bool {
 		if Unmarshal(e.Payload, &a) != nil {
 			return true
 		}
-		return a.Step == Acl_SET_POLICY || a.Step == Acl_SET_LOGIN_RULE || a.Step == Acl_CREATE_TOKEN || a.Step == Acl_BOOTSTRAP
+		return a.Step == Acl_SET_POLICY || a.Step == Acl_SET_LOGIN_RULE || a.Step == Acl_CREATE_TOKEN ||
+			a.Step == Acl_BOOTSTRAP
 	case Type_TYPE_RESTORE:
 		var r Restore
 		return Unmarshal(e.Payload, &r) != nil || r.Step != Restore_ABORT

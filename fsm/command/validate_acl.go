@@ -60,7 +60,10 @@ func (m *Acl) validatePolicy() error {
 
 func (m *Acl) validateLoginRule() error {
 	if strings.EqualFold(m.Id, clusterName) {
-		return &InvalidError{Field: "rule name", Problem: "is reserved for the cluster's own changes: choose another one"}
+		return &InvalidError{
+			Field:   "rule name",
+			Problem: "is reserved for the cluster's own changes: choose another one",
+		}
 	}
 	if len(m.Rules) > MaxRulesBytes {
 		return &LimitError{What: "login rule", Limit: MaxRulesBytes, Got: len(m.Rules)}
@@ -86,14 +89,18 @@ func (m *Acl) checkDeniedNames() error {
 			return inList(err, "denied_names", i)
 		}
 		if !strings.HasPrefix(name, prefix) || name == prefix {
-			return &InvalidError{Field: "denied_names", Problem: fmt.Sprintf("has %q: write the whole name of the token, as %sVALUE", name, prefix)}
+			return &InvalidError{
+				Field:   "denied_names",
+				Problem: fmt.Sprintf("has %q: write the whole name of the token, as %sVALUE", name, prefix),
+			}
 		}
 	}
 	return nil
 }
 
 func (m *Acl) validateLogin() error {
-	return cmp.Or(checkPlainIDs("replaces", m.Replaces, acl.MaxReplaced), checkPlainID("login rule", acl.LoginRuleOf(m.Name)))
+	return cmp.Or(checkPlainIDs("replaces", m.Replaces, acl.MaxReplaced),
+		checkPlainID("login rule", acl.LoginRuleOf(m.Name)))
 }
 
 func (m *Acl) checkNewToken() error {
@@ -117,12 +124,18 @@ func CheckTokenName(name string) error {
 		return &InvalidError{Field: "name", Problem: "may not begin or end with a space"}
 	}
 	if strings.HasSuffix(name, record.UnverifiedSuffix) {
-		return &InvalidError{Field: "name", Problem: fmt.Sprintf("may not end with %q, which marks authors without a token", record.UnverifiedSuffix)}
+		return &InvalidError{
+			Field:   "name",
+			Problem: fmt.Sprintf("may not end with %q, which marks authors without a token", record.UnverifiedSuffix),
+		}
 	}
 	// In denied_names a * would pass for a pattern. No token may have one either, so that every
 	// name can be denied.
 	if strings.Contains(name, "*") {
-		return &InvalidError{Field: "name", Problem: "may not contain *: there are no wildcards, so write each name in full"}
+		return &InvalidError{
+			Field:   "name",
+			Problem: "may not contain *: there are no wildcards, so write each name in full",
+		}
 	}
 	return checkID("name", name)
 }

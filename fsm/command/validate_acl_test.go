@@ -12,7 +12,8 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-const loginRule = `{"issuer":"https://i","audience":"a","claims":{"team":"shop"},"name_claim":"sub","policies":["app"],"lifetime_ns":1000000000}`
+const loginRule = `{"issuer":"https://i","audience":"a","claims":{"team":"shop"},` +
+	`"name_claim":"sub","policies":["app"],"lifetime_ns":1000000000}`
 
 func TestNamesAndLoginRules(t *testing.T) {
 	token := func(name string) *command.Acl {
@@ -27,7 +28,8 @@ func TestNamesAndLoginRules(t *testing.T) {
 	longest := "r/" + strings.Repeat("n", acl.MaxNameLen-2)
 	most := slices.Repeat([]string{"old"}, acl.MaxReplaced)
 	for _, m := range []*command.Acl{
-		token(""), token("alice@example.com"), login("ci/repo:acme/shop:ref:refs/heads/main"), login(longest, most...), rule("ci", loginRule, "app"),
+		token(""), token("alice@example.com"), login("ci/repo:acme/shop:ref:refs/heads/main"), login(longest, most...),
+		rule("ci", loginRule, "app"),
 	} {
 		assert.NoError(t, command.Validate(command.Type_TYPE_ACL, m), "%v", m)
 	}
@@ -49,11 +51,13 @@ func TestNamesAndLoginRules(t *testing.T) {
 	} {
 		assert.Error(t, command.Validate(command.Type_TYPE_ACL, m), name)
 	}
-	assert.Error(t, command.Validate(command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: "s", Author: "alice"}))
+	assert.Error(t,
+		command.Validate(command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: "s", Author: "alice"}))
 }
 
 func TestTheLeaderRefusesAnInvalidStatedName(t *testing.T) {
-	entry, err := command.Encode(&command.Header{Operator: true, StatedName: "a b"}, command.Type_TYPE_TXN, &command.Txn{})
+	entry, err := command.Encode(&command.Header{Operator: true, StatedName: "a b"}, command.Type_TYPE_TXN,
+		&command.Txn{})
 	assert.NoError(t, err)
 	forged := strings.Replace(string(entry), "a b", "a\nb", 1)
 	assert.ErrorContains(t, command.CheckEntry([]byte(forged), logformat.Newest), "stated name")

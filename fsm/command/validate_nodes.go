@@ -32,7 +32,10 @@ func (m *NodeDelete) validate() error { return cmp.Or(checkSegment("id", m.Id), 
 // notShared refuses the names of the shared node, whose record only apply writes.
 func notShared(names ...string) error {
 	if slices.ContainsFunc(names, record.NamesShared) {
-		return &InvalidError{Field: "node", Problem: "has the name or the id of the shared node " + record.SharedNode + ": choose another one"}
+		return &InvalidError{
+			Field:   "node",
+			Problem: "has the name or the id of the shared node " + record.SharedNode + ": choose another one",
+		}
 	}
 	return nil
 }
@@ -84,12 +87,18 @@ func (m *Batch) validate() error {
 			return inList(err, "parts", i)
 		}
 		if p.ServiceDelete != nil && p.ServiceDelete.Id == "" {
-			return &InvalidError{Field: fmt.Sprintf("parts[%d].id", i), Problem: "is missing: a batch deregisters one instance at a time"}
+			return &InvalidError{
+				Field:   fmt.Sprintf("parts[%d].id", i),
+				Problem: "is missing: a batch deregisters one instance at a time",
+			}
 		}
 		if p.Txn != nil {
 			transactions++
 			if len(p.Txn.Else) > 0 {
-				return &InvalidError{Field: fmt.Sprintf("parts[%d].else", i), Problem: "is not for a batch, which has no effect if the comparisons do not hold"}
+				return &InvalidError{
+					Field:   fmt.Sprintf("parts[%d].else", i),
+					Problem: "is not for a batch, which has no effect if the comparisons do not hold",
+				}
 			}
 		}
 	}

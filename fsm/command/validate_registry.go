@@ -64,7 +64,10 @@ func validateLists(m *record.Service) error {
 			return inList(err, "checks", i)
 		}
 		if c.NodeScoped && (c.Id == record.SerfHealth || c.Id == record.NodeMaintenance) {
-			return &InvalidError{Field: "checks", Problem: fmt.Sprintf("have the id %q, which only a node may have: choose another id", c.Id)}
+			return &InvalidError{
+				Field:   "checks",
+				Problem: fmt.Sprintf("have the id %q, which only a node may have: choose another id", c.Id),
+			}
 		}
 		if ids[c.Id] {
 			return &InvalidError{Field: "checks", Problem: fmt.Sprintf("have the id %q twice", c.Id)}
@@ -130,7 +133,10 @@ func validateCheck(c *record.Check) error {
 		return &InvalidError{Field: "warning_after", Problem: "must be less than critical_after"}
 	}
 	if c.Kind == record.Check_SCRIPT || len(c.Args) > 0 { // a server must never run a program
-		return &InvalidError{Field: "args", Problem: "and script checks are only for the definition files of a host agent"}
+		return &InvalidError{
+			Field:   "args",
+			Problem: "and script checks are only for the definition files of a host agent",
+		}
 	}
 	if c.DeregisterAfter < 0 {
 		return &InvalidError{Field: "deregister_after", Problem: "is negative"}
@@ -164,7 +170,10 @@ func validateDetails(c *record.Check) error {
 	case c.Tls && (isHTTP || !c.Active()):
 		return &InvalidError{Field: "tls", Problem: "is only for a TCP or gRPC check"}
 	case !isHTTP && !c.Tls && (c.TlsSkipVerify || c.TlsServerName != ""):
-		return &InvalidError{Field: "tls_server_name and tls_skip_verify", Problem: "are only for an HTTP check and a check with tls"}
+		return &InvalidError{
+			Field:   "tls_server_name and tls_skip_verify",
+			Problem: "are only for an HTTP check and a check with tls",
+		}
 	}
 	return nil
 }
@@ -182,8 +191,12 @@ func validateTTL(c *record.Check) error {
 }
 
 func validatePassive(c *record.Check) error {
-	if c.Target != "" || c.Interval != 0 || c.Timeout != 0 || c.Ttl != 0 || c.PassingAfter != 0 || c.CriticalAfter != 0 {
-		return &InvalidError{Field: "target, interval, timeout, ttl, passing_after and critical_after", Problem: "are not for a passive check"}
+	if c.Target != "" || c.Interval != 0 || c.Timeout != 0 || c.Ttl != 0 || c.PassingAfter != 0 ||
+		c.CriticalAfter != 0 {
+		return &InvalidError{
+			Field:   "target, interval, timeout, ttl, passing_after and critical_after",
+			Problem: "are not for a passive check",
+		}
 	}
 	return nil
 }
@@ -195,7 +208,10 @@ func validateActive(c *record.Check) error {
 	case c.Ttl != 0:
 		return &InvalidError{Field: "ttl", Problem: "is only for a TTL check"}
 	case interval < MinCheckInterval || interval > MaxCheckInterval:
-		return &InvalidError{Field: "interval", Problem: fmt.Sprintf("is %v, must be %v to %v", interval, MinCheckInterval, MaxCheckInterval)}
+		return &InvalidError{
+			Field:   "interval",
+			Problem: fmt.Sprintf("is %v, must be %v to %v", interval, MinCheckInterval, MaxCheckInterval),
+		}
 	case timeout < MinCheckTimeout || timeout > MaxCheckTimeout:
 		return &InvalidError{Field: "timeout",
 			Problem: fmt.Sprintf("is %v, must be %v to %v", timeout, MinCheckTimeout, MaxCheckTimeout)}
@@ -219,7 +235,10 @@ func (m *Heartbeat) validate() error {
 
 func (m *CheckSet) validate() error {
 	if id := m.Check.GetId(); m.Node == record.SharedNode && record.BuiltInCheck(id) {
-		return &InvalidError{Field: "check", Problem: "has the id " + id + ", which always passes on the shared node: choose another id"}
+		return &InvalidError{
+			Field:   "check",
+			Problem: "has the id " + id + ", which always passes on the shared node: choose another id",
+		}
 	}
 	if err := checkSegment("node", m.Node); err != nil {
 		return err
@@ -336,7 +355,10 @@ func CutText(text string, limit int) string {
 // checkTTL checks a TTL in nanoseconds; 0 means none.
 func checkTTL(field string, ttl int64) error {
 	if keys.CheckTTL(time.Duration(ttl)) != nil {
-		return &InvalidError{Field: field, Problem: fmt.Sprintf("is %v, must be 0 or %v to %v", time.Duration(ttl), MinTTL, MaxTTL)}
+		return &InvalidError{
+			Field:   field,
+			Problem: fmt.Sprintf("is %v, must be 0 or %v to %v", time.Duration(ttl), MinTTL, MaxTTL),
+		}
 	}
 	return nil
 }

@@ -45,7 +45,10 @@ func checkTarget(c *record.Check) error {
 		return &InvalidError{Field: field, Problem: "must be host:port, the port from 1 to 65535"}
 	}
 	if !OneWord(service) {
-		return &InvalidError{Field: field, Problem: "may not have spaces or control characters in the name of the service"}
+		return &InvalidError{
+			Field:   field,
+			Problem: "may not have spaces or control characters in the name of the service",
+		}
 	}
 	return checkHost(field, host)
 }
@@ -55,9 +58,15 @@ func checkURL(target string) error {
 	u, err := url.Parse(target)
 	switch {
 	case err != nil, u.Scheme != "http" && u.Scheme != "https", u.Hostname() == "":
-		return &InvalidError{Field: "http", Problem: "must be a URL that begins with http:// or https:// and has a host"}
+		return &InvalidError{
+			Field:   "http",
+			Problem: "must be a URL that begins with http:// or https:// and has a host",
+		}
 	case strings.ContainsFunc(target, unicode.IsControl), !OneWord(u.RawQuery):
-		return &InvalidError{Field: "http", Problem: "has a control character, or a space in its query: encode it, for example as %20"}
+		return &InvalidError{
+			Field:   "http",
+			Problem: "has a control character, or a space in its query: encode it, for example as %20",
+		}
 	}
 	return checkHost("http", u.Hostname())
 }

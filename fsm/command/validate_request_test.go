@@ -33,7 +33,10 @@ func TestNoFieldOfACheckSendsLines(t *testing.T) {
 		{"tls_server_name", words, func(c *record.Check, s string) { c.TlsServerName = s }},
 		{"method", words, func(c *record.Check, s string) { c.Method = s }},
 		{"headers.name", words + ":", func(c *record.Check, s string) { c.Headers = []*record.Header{{Name: s}} }},
-		{"headers.values", lines, func(c *record.Check, s string) { c.Headers = []*record.Header{{Name: "A", Values: []string{"a b", s}}} }},
+		{
+			"headers.values", lines,
+			func(c *record.Check, s string) { c.Headers = []*record.Header{{Name: "A", Values: []string{"a b", s}}} },
+		},
 	}
 	listed := []string{
 		"id", "name", "output", "extra", "notes", "member", // not sent
@@ -43,7 +46,13 @@ func TestNoFieldOfACheckSendsLines(t *testing.T) {
 	for _, f := range sent {
 		listed = append(listed, f.field)
 		validate := func(s string) error {
-			c := &record.Check{Id: "c", Kind: record.Check_HTTP, Target: "https://h/", Interval: int64(time.Second), Timeout: int64(time.Second)}
+			c := &record.Check{
+				Id:       "c",
+				Kind:     record.Check_HTTP,
+				Target:   "https://h/",
+				Interval: int64(time.Second),
+				Timeout:  int64(time.Second),
+			}
 			f.set(c, s)
 			return Validate(Type_TYPE_CHECK_SET, &CheckSet{Node: "n", Check: c})
 		}

@@ -28,7 +28,16 @@ func TestLimits(t *testing.T) {
 	key := func(n int) string { return strings.Repeat("k", n) }
 	value := func(n int) string { return strings.Repeat("v", n) }
 	cmp := func(key, value string) *command.Txn {
-		return &command.Txn{Compare: []*command.Compare{{Key: []byte(key), Target: command.Compare_VALUE, Operator: command.Compare_EQUAL, Value: []byte(value)}}}
+		return &command.Txn{
+			Compare: []*command.Compare{
+				{
+					Key:      []byte(key),
+					Target:   command.Compare_VALUE,
+					Operator: command.Compare_EQUAL,
+					Value:    []byte(value),
+				},
+			},
+		}
 	}
 	compares := func(n int) *command.Txn {
 		m := cmp("k", "v")
@@ -41,17 +50,19 @@ func TestLimits(t *testing.T) {
 		m    proto.Message
 		what string // of the LimitError; "" = allowed
 	}{
-		"key of 4096":              {txn(set(key(4096), "")), ""},
-		"key of 4097":              {txn(set(key(4097), "")), "then[0].key"},
-		"get of 4097":              {txn(op(command.Op_GET, "k"), op(command.Op_GET, key(4097))), "then[1].key"},
-		"delete of 4097":           {&command.Txn{Else: txn(op(command.Op_DELETE, key(4097))).Then}, "else[0].key"},
-		"prefix of 4096":           {txn(op(command.Op_DELETE_PREFIX, key(4096))), ""},
-		"prefix of 4097":           {txn(op(command.Op_DELETE_PREFIX, key(4097))), "then[0].prefix"},
-		"value of 524288":          {txn(set("k", value(524288))), ""},
-		"value of 524289":          {txn(set("k", value(524289))), "then[0].value"},
-		"1024 operations":          {txn(repeat(1024, set("k", "v"))...), ""},
-		"1025 operations":          {txn(repeat(1025, set("k", "v"))...), "operations"},
-		"1025 in both branches":    {&command.Txn{Then: repeat(1000, set("k", "v")), Else: repeat(25, set("k", "v"))}, "operations"},
+		"key of 4096":     {txn(set(key(4096), "")), ""},
+		"key of 4097":     {txn(set(key(4097), "")), "then[0].key"},
+		"get of 4097":     {txn(op(command.Op_GET, "k"), op(command.Op_GET, key(4097))), "then[1].key"},
+		"delete of 4097":  {&command.Txn{Else: txn(op(command.Op_DELETE, key(4097))).Then}, "else[0].key"},
+		"prefix of 4096":  {txn(op(command.Op_DELETE_PREFIX, key(4096))), ""},
+		"prefix of 4097":  {txn(op(command.Op_DELETE_PREFIX, key(4097))), "then[0].prefix"},
+		"value of 524288": {txn(set("k", value(524288))), ""},
+		"value of 524289": {txn(set("k", value(524289))), "then[0].value"},
+		"1024 operations": {txn(repeat(1024, set("k", "v"))...), ""},
+		"1025 operations": {txn(repeat(1025, set("k", "v"))...), "operations"},
+		"1025 in both branches": {
+			&command.Txn{Then: repeat(1000, set("k", "v")), Else: repeat(25, set("k", "v"))}, "operations",
+		},
 		"1024 compares":            {compares(1024), ""},
 		"1025 compares":            {compares(1025), "compares"},
 		"compared key of 4097":     {cmp(key(4097), ""), "compare[0].key"},
@@ -59,10 +70,14 @@ func TestLimits(t *testing.T) {
 		"more than 1 MiB":          {txn(set("a", value(524288)), set("b", value(524288))), "entry bytes"},
 		"node id of 129":           {&command.MemberSet{Id: key(129), RaftAddress: "a:1"}, "id"},
 		"address of 513":           {&command.MemberSet{Id: "n", RaftAddress: key(513)}, "raft_address"},
-		"api address of 513":       {&command.MemberSet{Id: "n", RaftAddress: "a:1", ApiAddress: key(513)}, "api_address"},
-		"incarnation of 129":       {&command.MemberSet{Id: "n", RaftAddress: "a:1", Incarnation: key(129)}, "incarnation"},
-		"removed id of 129":        {&command.MemberRemove{Id: key(129)}, "id"},
-		"cluster id of 129":        {&command.ClusterInit{ClusterId: key(129)}, "cluster_id"},
+		"api address of 513": {
+			&command.MemberSet{Id: "n", RaftAddress: "a:1", ApiAddress: key(513)}, "api_address",
+		},
+		"incarnation of 129": {
+			&command.MemberSet{Id: "n", RaftAddress: "a:1", Incarnation: key(129)}, "incarnation",
+		},
+		"removed id of 129": {&command.MemberRemove{Id: key(129)}, "id"},
+		"cluster id of 129": {&command.ClusterInit{ClusterId: key(129)}, "cluster_id"},
 	} {
 		err := command.Validate(typeOf(tc.m), tc.m)
 		var limit *command.LimitError
@@ -85,19 +100,23 @@ func TestInvalid(t *testing.T) {
 		m     proto.Message
 		field string // of the InvalidError; "" = allowed
 	}{
-		"empty transaction":       {&command.Txn{}, ""},
-		"set without a key":       {txn(set("", "v")), "then[0].key"},
-		"get without a key":       {txn(op(command.Op_GET, "")), "then[0].key"},
-		"delete without a key":    {txn(op(command.Op_DELETE, "")), "then[0].key"},
-		"delete all":              {txn(op(command.Op_DELETE_PREFIX, "")), ""},
-		"no kind":                 {txn(op(0, "k")), "then[0].kind"},
-		"another kind":            {txn(op(9, "k")), "then[0].kind"},
-		"no operation":            {txn(set("a", ""), nil), "then[1].operation"},
-		"delete with cas":         {with(op(command.Op_DELETE, "k"), cas), ""},
-		"get with cas":            {with(op(command.Op_GET, "k"), cas), "then[0].cas"},
-		"delete prefix with cas":  {with(op(command.Op_DELETE_PREFIX, "k"), cas), "then[0].cas"},
-		"get with a value":        {with(op(command.Op_GET, "k"), func(o *command.Op) { o.Value = []byte("v") }), "then[0].value"},
-		"delete with flags":       {with(op(command.Op_DELETE, "k"), func(o *command.Op) { o.Flags = 1 }), "then[0].flags"},
+		"empty transaction":      {&command.Txn{}, ""},
+		"set without a key":      {txn(set("", "v")), "then[0].key"},
+		"get without a key":      {txn(op(command.Op_GET, "")), "then[0].key"},
+		"delete without a key":   {txn(op(command.Op_DELETE, "")), "then[0].key"},
+		"delete all":             {txn(op(command.Op_DELETE_PREFIX, "")), ""},
+		"no kind":                {txn(op(0, "k")), "then[0].kind"},
+		"another kind":           {txn(op(9, "k")), "then[0].kind"},
+		"no operation":           {txn(set("a", ""), nil), "then[1].operation"},
+		"delete with cas":        {with(op(command.Op_DELETE, "k"), cas), ""},
+		"get with cas":           {with(op(command.Op_GET, "k"), cas), "then[0].cas"},
+		"delete prefix with cas": {with(op(command.Op_DELETE_PREFIX, "k"), cas), "then[0].cas"},
+		"get with a value": {
+			with(op(command.Op_GET, "k"), func(o *command.Op) { o.Value = []byte("v") }), "then[0].value",
+		},
+		"delete with flags": {
+			with(op(command.Op_DELETE, "k"), func(o *command.Op) { o.Flags = 1 }), "then[0].flags",
+		},
 		"compare without a key":   {compare(command.Compare_VALUE, command.Compare_EQUAL, ""), "compare[0].key"},
 		"compare without target":  {compare(0, command.Compare_EQUAL, "k"), "compare[0].target"},
 		"compare another target":  {compare(9, command.Compare_EQUAL, "k"), "compare[0].target"},

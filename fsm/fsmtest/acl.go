@@ -24,7 +24,11 @@ type ACL struct {
 }
 
 func newACL() ACL {
-	return ACL{Policies: map[string]*record.AclPolicy{}, Tokens: map[string]*record.AclToken{}, LoginRules: map[string]*record.AclLoginRule{}}
+	return ACL{
+		Policies:   map[string]*record.AclPolicy{},
+		Tokens:     map[string]*record.AclToken{},
+		LoginRules: map[string]*record.AclLoginRule{},
+	}
 }
 
 // access returns the result of a change of policies and tokens. It refuses the same changes as the
@@ -183,7 +187,12 @@ func (m *Model) endTokens(now int64) (ended uint64) {
 }
 
 func (m *Model) dumpACL() (lines []string) {
-	all := &record.Acl{Bootstrapped: m.ACL.Bootstrapped, LastReset: m.ACL.Reset, Policies: uint64(len(m.ACL.Policies)), Tokens: uint64(len(m.ACL.Tokens))}
+	all := &record.Acl{
+		Bootstrapped: m.ACL.Bootstrapped,
+		LastReset:    m.ACL.Reset,
+		Policies:     uint64(len(m.ACL.Policies)),
+		Tokens:       uint64(len(m.ACL.Tokens)),
+	}
 	all.LoginRules = uint64(len(m.ACL.LoginRules))
 	if m.ACL.Used {
 		lines = append(lines, dumpMessage(string(keys.ACLKey()), all))

@@ -10,7 +10,13 @@ import (
 func (m *Model) batch(b *command.Batch) *command.Result {
 	for i, e := range b.Expect {
 		if at := m.modifyIndex(e); at != e.ModifyIndex {
-			return &command.Result{Code: command.Result_CAS_CONFLICT, Index: m.Index, FailedOp: uint32(i), ModifyIndex: at, Exists: at != 0}
+			return &command.Result{
+				Code:        command.Result_CAS_CONFLICT,
+				Index:       m.Index,
+				FailedOp:    uint32(i),
+				ModifyIndex: at,
+				Exists:      at != 0,
+			}
 		}
 	}
 	registry, changes := m.Backup().registry, slices.Clone(m.Changes)

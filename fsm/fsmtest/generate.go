@@ -89,14 +89,24 @@ func (g *Generator) next(model *Model) Command {
 		if r.IntN(3) == 0 {
 			return Command{Type: command.Type_TYPE_NODE_DELETE, Message: &command.NodeDelete{Id: g.node()}}
 		}
-		return Command{Type: command.Type_TYPE_NODE_SET, Message: &record.Node{Id: g.node(), Name: "node", Lost: r.IntN(2) == 0}}
+		return Command{
+			Type:    command.Type_TYPE_NODE_SET,
+			Message: &record.Node{Id: g.node(), Name: "node", Lost: r.IntN(2) == 0},
+		}
 	}
 	switch p := r.IntN(100); {
 	case p < 1:
-		return Command{Type: command.Type_TYPE_CLUSTER_INIT, Message: &command.ClusterInit{ClusterId: fmt.Sprintf("c%d", r.IntN(2))}}
+		return Command{
+			Type:    command.Type_TYPE_CLUSTER_INIT,
+			Message: &command.ClusterInit{ClusterId: fmt.Sprintf("c%d", r.IntN(2))},
+		}
 	case p < 3:
 		return Command{Type: command.Type_TYPE_MEMBER_SET, Message: &command.MemberSet{
-			Id: g.node(), RaftAddress: fmt.Sprintf("10.0.0.%d:1", r.IntN(9)), ApiAddress: "x:2", WantVoter: r.IntN(2) == 0, Incarnation: fmt.Sprint("i", r.IntN(3))}}
+			Id:          g.node(),
+			RaftAddress: fmt.Sprintf("10.0.0.%d:1", r.IntN(9)),
+			ApiAddress:  "x:2",
+			WantVoter:   r.IntN(2) == 0,
+			Incarnation: fmt.Sprint("i", r.IntN(3))}}
 	case p < 4:
 		return Command{Type: command.Type_TYPE_MEMBER_REMOVE, Message: &command.MemberRemove{Id: g.node()}}
 	case p < 8 && len(g.sent) > 0: // a retry, or a key used again for something else

@@ -28,14 +28,23 @@ func (g *Generator) registry(model *Model) Command {
 	case p < 55:
 		return Command{Type: command.Type_TYPE_HEARTBEAT, Message: &command.Heartbeat{Name: g.name(), Id: g.instance()}}
 	case p < 60:
-		return Command{Type: command.Type_TYPE_CHECK_SET, Message: &command.CheckSet{Node: g.node(), Check: g.check(fmt.Sprint("c", r.IntN(2)))}}
+		return Command{
+			Type:    command.Type_TYPE_CHECK_SET,
+			Message: &command.CheckSet{Node: g.node(), Check: g.check(fmt.Sprint("c", r.IntN(2)))},
+		}
 	case p < 63:
-		return Command{Type: command.Type_TYPE_CHECK_DELETE, Message: &command.CheckDelete{Node: g.node(), Id: fmt.Sprint("c", r.IntN(2))}}
+		return Command{
+			Type:    command.Type_TYPE_CHECK_DELETE,
+			Message: &command.CheckDelete{Node: g.node(), Id: fmt.Sprint("c", r.IntN(2))},
+		}
 	case p < 75:
 		return Command{Type: command.Type_TYPE_CHECK_UPDATE, Message: g.update(model)}
 	case p < 85:
-		return Command{Type: command.Type_TYPE_SESSION_CREATE, Message: &command.SessionCreate{Id: fmt.Sprint("s", r.IntN(6)), Node: g.node(), Ttl: g.ttl(5),
-			Behavior: command.SessionCreate_Behavior(r.IntN(2)), LockDelay: g.ttl(3)}}
+		return Command{
+			Type: command.Type_TYPE_SESSION_CREATE,
+			Message: &command.SessionCreate{Id: fmt.Sprint("s", r.IntN(6)), Node: g.node(), Ttl: g.ttl(5),
+				Behavior: command.SessionCreate_Behavior(r.IntN(2)), LockDelay: g.ttl(3)},
+		}
 	case p < 87:
 		m := &command.LockDelayEnd{Key: []byte(g.lockKey(model)), Prefix: r.IntN(2) == 0}
 		if m.Prefix {
@@ -46,7 +55,10 @@ func (g *Generator) registry(model *Model) Command {
 		return Command{Type: command.Type_TYPE_SESSION_RENEW, Message: &command.SessionRenew{Id: g.session(model)}}
 	default:
 		author := []string{"", "", command.AuthorCheck, command.AuthorRevocation}[g.variants.IntN(4)]
-		return Command{Type: command.Type_TYPE_SESSION_DESTROY, Message: &command.SessionDestroy{Id: g.session(model), Author: author}}
+		return Command{
+			Type:    command.Type_TYPE_SESSION_DESTROY,
+			Message: &command.SessionDestroy{Id: g.session(model), Author: author},
+		}
 	}
 }
 
@@ -92,7 +104,14 @@ func (g *Generator) ttl(often int) int64 {
 
 func (g *Generator) service() *record.Service {
 	r := g.Rand
-	m := &record.Service{Name: g.name(), Id: g.instance(), Node: g.node(), Address: "10.0.0.1", Port: uint32(r.IntN(3)), Ttl: g.ttl(4)}
+	m := &record.Service{
+		Name:    g.name(),
+		Id:      g.instance(),
+		Node:    g.node(),
+		Address: "10.0.0.1",
+		Port:    uint32(r.IntN(3)),
+		Ttl:     g.ttl(4),
+	}
 	if r.IntN(3) == 0 {
 		m.Tags, m.Meta = []string{"t"}, []*record.Pair{{Key: "k", Value: fmt.Sprint(r.IntN(3))}}
 	}
@@ -104,7 +123,12 @@ func (g *Generator) service() *record.Service {
 
 // check returns one of few definitions, so that many are registered again.
 func (g *Generator) check(id string) *record.Check {
-	c := &record.Check{Id: id, Kind: record.Check_TTL, Ttl: int64(2+g.Rand.IntN(2)) * int64(time.Second), Status: record.Status(g.Rand.IntN(4))}
+	c := &record.Check{
+		Id:     id,
+		Kind:   record.Check_TTL,
+		Ttl:    int64(2+g.Rand.IntN(2)) * int64(time.Second),
+		Status: record.Status(g.Rand.IntN(4)),
+	}
 	if g.Rand.IntN(3) == 0 {
 		c.Kind, c.Ttl, c.Target, c.Interval, c.Timeout = record.Check_TCP, 0, fmt.Sprint("h:", 1+g.Rand.IntN(2)), int64(1+g.Rand.IntN(2))*int64(time.Second), int64(time.Second)
 	}

@@ -121,7 +121,9 @@ func (m *Model) deleteLoginRule(name string) {
 		return
 	}
 	delete(m.ACL.LoginRules, name)
-	maps.DeleteFunc(m.ACL.Tokens, func(_ string, t *record.AclToken) bool { return strings.HasPrefix(t.Name, name+"/") })
+	maps.DeleteFunc(m.ACL.Tokens, func(_ string, t *record.AclToken) bool {
+		return strings.HasPrefix(t.Name, name+"/")
+	})
 	m.markRevoked(name + "/")
 }
 

@@ -80,14 +80,26 @@ func (m *Machine) nextIndex() uint64 {
 // Entry validates and encodes a command and gives it the next index.
 func (m *Machine) Entry(c Command) *raft.Log {
 	m.t.Helper()
-	l := &raft.Log{Index: m.nextIndex(), Term: 1, Type: raft.LogCommand, Data: MustEncode(m.t, c), Extensions: c.Extensions()}
+	l := &raft.Log{
+		Index:      m.nextIndex(),
+		Term:       1,
+		Type:       raft.LogCommand,
+		Data:       MustEncode(m.t, c),
+		Extensions: c.Extensions(),
+	}
 	m.Log = append(m.Log, l)
 	return l
 }
 
 // Raw returns a log entry with the next index and a stamp.
 func (m *Machine) Raw(b []byte, stamp int64) *raft.Log {
-	l := &raft.Log{Index: m.nextIndex(), Term: 1, Type: raft.LogCommand, Data: b, Extensions: command.Stamp{Cluster: stamp}.Encode()}
+	l := &raft.Log{
+		Index:      m.nextIndex(),
+		Term:       1,
+		Type:       raft.LogCommand,
+		Data:       b,
+		Extensions: command.Stamp{Cluster: stamp}.Encode(),
+	}
 	m.Log = append(m.Log, l)
 	return l
 }
@@ -230,7 +242,12 @@ func Add(key string, delta int64) *command.Op {
 
 // Guard is the comparison that holds while a key is locked with a fencing token.
 func Guard(key string, token uint64) *command.Compare {
-	return &command.Compare{Key: []byte(key), Target: command.Compare_LOCK_INDEX, Operator: command.Compare_EQUAL, Number: token}
+	return &command.Compare{
+		Key:      []byte(key),
+		Target:   command.Compare_LOCK_INDEX,
+		Operator: command.Compare_EQUAL,
+		Number:   token,
+	}
 }
 
 // DeletePrefix makes a deletion of all keys with a prefix.

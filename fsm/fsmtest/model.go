@@ -255,7 +255,8 @@ func (m *Model) op(state map[string]KV, op *command.Op, out *command.OpResult) *
 		state[key] = kv
 		report()
 	}
-	same := op.UnlessSame && exists && kv.Value == string(op.Value) && kv.Flags == op.Flags && kv.Deadline == 0 && op.Ttl == 0
+	same := op.UnlessSame && exists && kv.Value == string(op.Value) && kv.Flags == op.Flags &&
+		kv.Deadline == 0 && op.Ttl == 0
 	if same && (op.Kind == command.Op_SET || kv.Session == op.Session) {
 		report()
 		return nil
@@ -306,8 +307,18 @@ func (m *Model) op(state map[string]KV, op *command.Op, out *command.OpResult) *
 		store()
 	case command.Op_GET:
 		if exists {
-			*out = command.OpResult{Found: true, Value: []byte(kv.Value), Flags: kv.Flags, CreateIndex: kv.Create, ModifyIndex: kv.Modify,
-				LockIndex: kv.Lock, LockCount: kv.LockCount, Session: kv.Session, Time: kv.Time, Author: kv.Author}
+			*out = command.OpResult{
+				Found:       true,
+				Value:       []byte(kv.Value),
+				Flags:       kv.Flags,
+				CreateIndex: kv.Create,
+				ModifyIndex: kv.Modify,
+				LockIndex:   kv.Lock,
+				LockCount:   kv.LockCount,
+				Session:     kv.Session,
+				Time:        kv.Time,
+				Author:      kv.Author,
+			}
 		}
 	case command.Op_DELETE:
 		if exists {
@@ -384,7 +395,9 @@ func (m *Model) serviceChange(name string, deleted bool) {
 	}
 	m.Changes = append(m.Changes, c)
 	// Within an index, in the order of stored keys.
-	slices.SortStableFunc(m.Changes[m.firstOfIndex():], func(a, b Change) int { return strings.Compare(a.stored(), b.stored()) })
+	slices.SortStableFunc(m.Changes[m.firstOfIndex():], func(a, b Change) int {
+		return strings.Compare(a.stored(), b.stored())
+	})
 }
 
 func (m *Model) firstOfIndex() int {
@@ -416,10 +429,19 @@ func (m *Model) note(before, after map[string]KV) {
 	for _, k := range slices.Sorted(maps.Keys(keys)) {
 		if keys[k] {
 			kv, still := after[k]
-			m.Changes = append(m.Changes, Change{Index: m.Index, Key: k, Deleted: !still, Value: kv.Value, Time: m.wall, Author: m.author})
+			m.Changes = append(m.Changes, Change{
+				Index:   m.Index,
+				Key:     k,
+				Deleted: !still,
+				Value:   kv.Value,
+				Time:    m.wall,
+				Author:  m.author,
+			})
 		}
 	}
-	slices.SortStableFunc(m.Changes[m.firstOfIndex():], func(a, b Change) int { return strings.Compare(a.stored(), b.stored()) })
+	slices.SortStableFunc(m.Changes[m.firstOfIndex():], func(a, b Change) int {
+		return strings.Compare(a.stored(), b.stored())
+	})
 }
 
 func (m *Model) compare(state map[string]KV, c *command.Compare) bool {

@@ -93,7 +93,15 @@ func (m *Model) registry(c Command) *command.Result {
 	case *command.CheckUpdate:
 		code = m.checkUpdate(msg, res)
 	case *record.Node:
-		n := &record.Node{Id: msg.Id, Name: msg.Name, Address: msg.Address, Uuid: msg.Uuid, Lost: msg.Lost, CreateIndex: m.Index, ModifyIndex: m.Index}
+		n := &record.Node{
+			Id:          msg.Id,
+			Name:        msg.Name,
+			Address:     msg.Address,
+			Uuid:        msg.Uuid,
+			Lost:        msg.Lost,
+			CreateIndex: m.Index,
+			ModifyIndex: m.Index,
+		}
 		if n.Lost {
 			n.LostTime = m.wall
 		}
@@ -117,8 +125,17 @@ func (m *Model) registry(c Command) *command.Result {
 			code = command.Result_EXISTS
 			break
 		}
-		m.Registry.Sessions[msg.Id] = &record.Session{Id: msg.Id, Name: msg.Name, Owner: m.tokenName, Node: msg.Node, Ttl: msg.Ttl,
-			Behavior: uint32(msg.Behavior), LockDelay: msg.LockDelay, CreateIndex: m.Index, ModifyIndex: m.Index}
+		m.Registry.Sessions[msg.Id] = &record.Session{
+			Id:          msg.Id,
+			Name:        msg.Name,
+			Owner:       m.tokenName,
+			Node:        msg.Node,
+			Ttl:         msg.Ttl,
+			Behavior:    uint32(msg.Behavior),
+			LockDelay:   msg.LockDelay,
+			CreateIndex: m.Index,
+			ModifyIndex: m.Index,
+		}
 		if msg.Ttl > 0 {
 			m.lease("ses:"+msg.Id, msg.Ttl)
 		}
@@ -169,8 +186,18 @@ func (m *Model) change(fn func(state map[string]KV)) {
 func (m *Model) serviceSet(msg *record.Service, res *command.Result) {
 	name := msg.Name + "/" + msg.Id
 	old := m.Registry.Services[name]
-	s := &record.Service{Data: msg.Data, CreateIndex: m.Index, ModifyIndex: m.Index, Name: msg.Name, Id: msg.Id, Node: msg.Node,
-		Address: msg.Address, Port: msg.Port, Tags: msg.Tags, Ttl: msg.Ttl}
+	s := &record.Service{
+		Data:        msg.Data,
+		CreateIndex: m.Index,
+		ModifyIndex: m.Index,
+		Name:        msg.Name,
+		Id:          msg.Id,
+		Node:        msg.Node,
+		Address:     msg.Address,
+		Port:        msg.Port,
+		Tags:        msg.Tags,
+		Ttl:         msg.Ttl,
+	}
 	for _, p := range msg.Meta {
 		s.Meta = append(s.Meta, &record.Pair{Key: p.Key, Value: p.Value})
 	}
@@ -239,9 +266,23 @@ func (m *Model) continueCheck(subject string, have, c *record.Check) {
 }
 
 func (m *Model) newCheck(def *record.Check) *record.Check {
-	c := &record.Check{Id: def.Id, Name: def.Name, Kind: def.Kind, Target: def.Target, Interval: def.Interval, Timeout: def.Timeout,
-		WarningAfter: def.WarningAfter, DisableRedirects: def.DisableRedirects, Time: m.wall,
-		Ttl: def.Ttl, PassingAfter: def.PassingAfter, CriticalAfter: def.CriticalAfter, Status: def.Status, CreateIndex: m.Index, ModifyIndex: m.Index}
+	c := &record.Check{
+		Id:               def.Id,
+		Name:             def.Name,
+		Kind:             def.Kind,
+		Target:           def.Target,
+		Interval:         def.Interval,
+		Timeout:          def.Timeout,
+		WarningAfter:     def.WarningAfter,
+		DisableRedirects: def.DisableRedirects,
+		Time:             m.wall,
+		Ttl:              def.Ttl,
+		PassingAfter:     def.PassingAfter,
+		CriticalAfter:    def.CriticalAfter,
+		Status:           def.Status,
+		CreateIndex:      m.Index,
+		ModifyIndex:      m.Index,
+	}
 	if def.Status == record.Status_STATUS_UNSPECIFIED {
 		c.Status = record.Status_CRITICAL
 	}
@@ -258,7 +299,8 @@ func (m *Model) startCheck(subject string, c *record.Check) {
 // alike compares definitions by their text.
 func alike(a, b *record.Check) bool {
 	def := func(c *record.Check) string {
-		return fmt.Sprintf("%q %d %q %d %d %d %d %d", c.Name, c.Kind, c.Target, c.Interval, c.Timeout, c.Ttl, c.PassingAfter, c.CriticalAfter)
+		return fmt.Sprintf("%q %d %q %d %d %d %d %d",
+			c.Name, c.Kind, c.Target, c.Interval, c.Timeout, c.Ttl, c.PassingAfter, c.CriticalAfter)
 	}
 	return def(a) == def(b) && a.WarningAfter == b.WarningAfter && a.DisableRedirects == b.DisableRedirects
 }

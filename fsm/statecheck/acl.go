@@ -22,7 +22,8 @@ const maxTokens = 2 * command.MaxTokens
 func checkACL(c *checker, _ snapshot.Record, _ []byte, m proto.Message) error {
 	all := m.(*record.Acl)
 	if all.Policies > command.MaxPolicies || all.Tokens > maxTokens {
-		return fmt.Errorf("%d policies and %d tokens, at most %d and %d", all.Policies, all.Tokens, command.MaxPolicies, maxTokens)
+		return fmt.Errorf("%d policies and %d tokens, at most %d and %d",
+			all.Policies, all.Tokens, command.MaxPolicies, maxTokens)
 	}
 	if all.LoginRules > acl.MaxLoginRules {
 		return fmt.Errorf("%d login rules, at most %d", all.LoginRules, acl.MaxLoginRules)
@@ -44,7 +45,13 @@ func checkACLPolicy(c *checker, r snapshot.Record, name []byte, m proto.Message)
 func checkACLToken(c *checker, r snapshot.Record, id []byte, m proto.Message) error {
 	t := m.(*record.AclToken)
 	c.acl.Tokens--
-	create := &command.Acl{Step: command.Acl_CREATE_TOKEN, Id: string(id), Description: t.Description, Sha256: t.Sha256, Policies: t.Policies}
+	create := &command.Acl{
+		Step:        command.Acl_CREATE_TOKEN,
+		Id:          string(id),
+		Description: t.Description,
+		Sha256:      t.Sha256,
+		Policies:    t.Policies,
+	}
 	if err := cmp.Or(command.Validate(command.Type_TYPE_ACL, create), command.CheckTokenName(t.Name)); err != nil {
 		return err
 	}
@@ -62,7 +69,13 @@ func checkACLToken(c *checker, r snapshot.Record, id []byte, m proto.Message) er
 func checkACLLoginRule(c *checker, r snapshot.Record, name []byte, m proto.Message) error {
 	rule := m.(*record.AclLoginRule)
 	c.acl.LoginRules--
-	set := &command.Acl{Step: command.Acl_SET_LOGIN_RULE, Id: string(name), Rules: rule.Rule, Policies: rule.Policies, DeniedNames: rule.DeniedNames}
+	set := &command.Acl{
+		Step:        command.Acl_SET_LOGIN_RULE,
+		Id:          string(name),
+		Rules:       rule.Rule,
+		Policies:    rule.Policies,
+		DeniedNames: rule.DeniedNames,
+	}
 	if err := command.Validate(command.Type_TYPE_ACL, set); err != nil {
 		return err
 	}

@@ -22,7 +22,11 @@ func BenchmarkRead(b *testing.B) {
 		b.Fatal(err)
 	}
 	for i := range uint64(n) {
-		value, err := keys.EncodeRecord(&record.KV{Value: bytes.Repeat(fmt.Appendf(nil, "%08x", i*2654435761), 32), CreateIndex: i + 1, ModifyIndex: i + 1})
+		value, err := keys.EncodeRecord(&record.KV{
+			Value:       bytes.Repeat(fmt.Appendf(nil, "%08x", i*2654435761), 32),
+			CreateIndex: i + 1,
+			ModifyIndex: i + 1,
+		})
 		if err != nil {
 			b.Fatal(err)
 		}

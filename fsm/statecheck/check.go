@@ -30,7 +30,8 @@ import (
 func Backup(src snapshot.Source) snapshot.Source {
 	c := newChecker(src)
 	if index := snapshot.MaxIndex(c.now); c.header.Index > index {
-		c.err = fmt.Errorf("%w: its index %d is above %d, the highest index that a cluster can have reached", snapshot.ErrCorrupt, c.header.Index, index)
+		c.err = fmt.Errorf("%w: its index %d is above %d, the highest index that a cluster can have reached",
+			snapshot.ErrCorrupt, c.header.Index, index)
 	}
 	return c
 }
@@ -240,10 +241,19 @@ func (c *checker) end() error {
 		fatal bool
 		text  string
 	}{
-		{!c.idempotency.window && c.idempotency.queue.Count > 0, true, "there are idempotency results, but the record with the bounds of their queue is missing"},
+		{
+			!c.idempotency.window && c.idempotency.queue.Count > 0, true,
+			"there are idempotency results, but the record with the bounds of their queue is missing",
+		},
 		{c.idempotency.balance != balance{}, true, "the idempotency results do not match their queue"},
-		{c.restore.read != c.restore.want, true, "the number of pieces of the restore in progress does not match its record"},
-		{c.acl.Policies != 0 || c.acl.Tokens != 0 || c.acl.LoginRules != 0, false, "the number of policies, tokens or login rules does not match their record"},
+		{
+			c.restore.read != c.restore.want, true,
+			"the number of pieces of the restore in progress does not match its record",
+		},
+		{
+			c.acl.Policies != 0 || c.acl.Tokens != 0 || c.acl.LoginRules != 0, false,
+			"the number of policies, tokens or login rules does not match their record",
+		},
 		{c.deadlines.latest > c.deadlines.limit(c.time.Now), true, "a deadline is later than any TTL allows"},
 		{c.deadlines.longOverdue(c.time.Now), false, "a deadline is overdue by more than a year"},
 		{c.deadlines.missed(&c.time), false, "a deadline is before the time up to which everything has expired"},
@@ -253,7 +263,10 @@ func (c *checker) end() error {
 		{c.idempotency.shares != 0, false, "the size of the clients' idempotency results does not match their shares"},
 		{c.leases != balance{}, false, "the services and sessions with a TTL do not match the leases"},
 		{c.keys != c.header.Keys, false, fmt.Sprintf("the header says %d keys, there are %d", c.header.Keys, c.keys)},
-		{c.services != c.header.Services, false, fmt.Sprintf("the header says %d services, there are %d", c.header.Services, c.services)},
+		{
+			c.services != c.header.Services, false,
+			fmt.Sprintf("the header says %d services, there are %d", c.header.Services, c.services),
+		},
 	} {
 		if !problem.is {
 			continue

@@ -93,7 +93,10 @@ func TestEveryStateIsAccepted(t *testing.T) {
 // No command may have the record of the shared node, but a backup has it.
 func TestTheSharedNodeIsAccepted(t *testing.T) {
 	m := fsmtest.New(t)
-	m.Do(fsmtest.Command{Type: command.Type_TYPE_SERVICE_SET, Message: &record.Service{Name: "web", Id: "web", Node: record.SharedNode}})
+	m.Do(fsmtest.Command{
+		Type:    command.Type_TYPE_SERVICE_SET,
+		Message: &record.Service{Name: "web", Id: "web", Node: record.SharedNode},
+	})
 	if err := read(t, statecheck.Backup, save(t, m, 0)); err != nil {
 		t.Fatal(err)
 	}

@@ -127,7 +127,13 @@ func worksOn(t *testing.T, backup []byte, index uint64) {
 	do := func(c fsmtest.Command) *command.Result {
 		t.Helper()
 		index++
-		l := &raft.Log{Index: index, Term: 1, Type: raft.LogCommand, Data: fsmtest.MustEncode(t, c), Extensions: c.Extensions()}
+		l := &raft.Log{
+			Index:      index,
+			Term:       1,
+			Type:       raft.LogCommand,
+			Data:       fsmtest.MustEncode(t, c),
+			Extensions: c.Extensions(),
+		}
 		res, ok := m.Apply(l).(*command.Result)
 		if !ok {
 			t.Fatalf("entry %d has no answer", index)
@@ -145,7 +151,11 @@ func worksOn(t *testing.T, backup []byte, index uint64) {
 		do(c)
 	}
 	for i := range 20 {
-		do(fsmtest.Command{Type: command.Type_TYPE_TXN, Message: &command.Txn{Then: []*command.Op{fsmtest.Set("new", "v")}}, Key: fmt.Sprint("new-", i)})
+		do(fsmtest.Command{
+			Type:    command.Type_TYPE_TXN,
+			Message: &command.Txn{Then: []*command.Op{fsmtest.Set("new", "v")}},
+			Key:     fmt.Sprint("new-", i),
+		})
 	}
 	accepted("after writes")
 	view, err := m.DB.View()

@@ -90,7 +90,8 @@ func checkState(r snapshot.Record, c *record.Check) error {
 	case c.Status < record.Status_PASSING || c.Status > record.Status_CRITICAL:
 		return fmt.Errorf("the check %q has the unknown status %d", c.Id, c.Status)
 	case len(c.Output) > command.MaxCheckOutput:
-		return fmt.Errorf("the check %q has an output of %d bytes, at most %d", c.Id, len(c.Output), command.MaxCheckOutput)
+		return fmt.Errorf("the check %q has an output of %d bytes, at most %d",
+			c.Id, len(c.Output), command.MaxCheckOutput)
 	}
 	return checkIndexes(r, c.CreateIndex, c.ModifyIndex)
 }
@@ -98,8 +99,15 @@ func checkState(r snapshot.Record, c *record.Check) error {
 func checkSession(c *checker, r snapshot.Record, id []byte, m proto.Message) error {
 	s := m.(*record.Session)
 	create := &command.SessionCreate{
-		Id: s.Id, Name: s.Name, Node: s.Node, Ttl: s.Ttl, Behavior: command.SessionCreate_Behavior(s.Behavior), LockDelay: s.LockDelay,
-		NodeChecks: s.NodeChecks, ServiceChecks: s.ServiceChecks, Grace: s.Grace,
+		Id:            s.Id,
+		Name:          s.Name,
+		Node:          s.Node,
+		Ttl:           s.Ttl,
+		Behavior:      command.SessionCreate_Behavior(s.Behavior),
+		LockDelay:     s.LockDelay,
+		NodeChecks:    s.NodeChecks,
+		ServiceChecks: s.ServiceChecks,
+		Grace:         s.Grace,
 	}
 	if err := command.Validate(command.Type_TYPE_SESSION_CREATE, create); err != nil {
 		return err
@@ -135,7 +143,8 @@ func checkDeletions(_ *checker, r snapshot.Record, _ []byte, _ proto.Message) er
 		return err
 	}
 	if newest > r.Version || len(r.Value) > keys.MaxDeletionsLen {
-		return fmt.Errorf("it has %d bytes and a deletion at %d, and was written at %d", len(r.Value), newest, r.Version)
+		return fmt.Errorf("it has %d bytes and a deletion at %d, and was written at %d",
+			len(r.Value), newest, r.Version)
 	}
 	return nil
 }
@@ -190,7 +199,8 @@ func checkDelay(c *checker, r snapshot.Record, key []byte, m proto.Message) erro
 // ends adds a lease's entry in the index of deadlines.
 func (c *checker) ends(subject []byte, l *record.Lease) error {
 	if l.Indexed <= 0 || l.Deadline < l.Indexed {
-		return fmt.Errorf("its deadline is %v, before its entry in the index of deadlines at %v", time.Duration(l.Deadline), time.Duration(l.Indexed))
+		return fmt.Errorf("its deadline is %v, before its entry in the index of deadlines at %v",
+			time.Duration(l.Deadline), time.Duration(l.Indexed))
 	}
 	c.deadlines.latest = max(c.deadlines.latest, l.Deadline)
 	c.take(&c.deadlines.balance, c.item(uint64(l.Indexed), subject))

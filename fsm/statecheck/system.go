@@ -31,7 +31,12 @@ func checkFormat(_ *checker, _ snapshot.Record, _ []byte, m proto.Message) error
 
 func checkMember(_ *checker, r snapshot.Record, id []byte, m proto.Message) error {
 	rec := m.(*record.Member)
-	set := &command.MemberSet{Id: rec.Id, RaftAddress: rec.RaftAddress, ApiAddress: rec.ApiAddress, Incarnation: rec.Incarnation}
+	set := &command.MemberSet{
+		Id:          rec.Id,
+		RaftAddress: rec.RaftAddress,
+		ApiAddress:  rec.ApiAddress,
+		Incarnation: rec.Incarnation,
+	}
 	if err := command.Validate(command.Type_TYPE_MEMBER_SET, set); err != nil {
 		return err
 	}
@@ -56,7 +61,8 @@ func checkQueue(c *checker, _ snapshot.Record, rest []byte, m proto.Message) err
 		return fmt.Errorf("number %d is followed by %d", want-1, seq)
 	}
 	if rec.Bytes > command.MaxIdempotencyBytes || rec.Deadline <= 0 {
-		return fmt.Errorf("invalid idempotency result of %d bytes with deadline %d; the limit is %d bytes in total", rec.Bytes, rec.Deadline, command.MaxIdempotencyBytes)
+		return fmt.Errorf("invalid idempotency result of %d bytes with deadline %d; the limit is %d bytes in total",
+			rec.Bytes, rec.Deadline, command.MaxIdempotencyBytes)
 	}
 	c.idempotency.queue.Count++
 	c.idempotency.queue.Bytes += rec.Bytes
@@ -90,18 +96,23 @@ func checkWindow(c *checker, r snapshot.Record, _ []byte, m proto.Message) error
 	}
 	first := rec.Count == 0 || rec.First == c.idempotency.queue.First
 	if rec.Count != c.idempotency.queue.Count || rec.Bytes != c.idempotency.queue.Bytes || !first {
-		return fmt.Errorf("it counts %d results with %d bytes from number %d, but the queue has %d with %d bytes from number %d",
-			rec.Count, rec.Bytes, rec.First, c.idempotency.queue.Count, c.idempotency.queue.Bytes, c.idempotency.queue.First)
+		return fmt.Errorf("it counts %d results with %d bytes from number %d, "+
+			"but the queue has %d with %d bytes from number %d",
+			rec.Count, rec.Bytes, rec.First, c.idempotency.queue.Count, c.idempotency.queue.Bytes,
+			c.idempotency.queue.First)
 	}
-	if rec.First > r.Version || rec.Count > command.MaxIdempotencyBytes/command.IdempotencyOverhead || rec.Bytes > command.MaxIdempotencyBytes+keys.MaxRecordLen {
-		return fmt.Errorf("%d results with %d bytes from number %d on exceed the bounds", rec.Count, rec.Bytes, rec.First)
+	if rec.First > r.Version || rec.Count > command.MaxIdempotencyBytes/command.IdempotencyOverhead ||
+		rec.Bytes > command.MaxIdempotencyBytes+keys.MaxRecordLen {
+		return fmt.Errorf("%d results with %d bytes from number %d on exceed the bounds",
+			rec.Count, rec.Bytes, rec.First)
 	}
 	return nil
 }
 
 func checkIdempotencyResult(c *checker, r snapshot.Record, key []byte, m proto.Message) error {
 	rec := m.(*record.Idempotency)
-	if len(key) == 0 || len(key) > command.MaxIdempotencyKeyLen || len(rec.RequestHash) != sha256.Size || rec.Index > r.Version {
+	if len(key) == 0 || len(key) > command.MaxIdempotencyKeyLen || len(rec.RequestHash) != sha256.Size ||
+		rec.Index > r.Version {
 		return errors.New("it is not an idempotency result")
 	}
 	if err := proto.Unmarshal(rec.Result, new(command.Result)); err != nil {
@@ -114,7 +125,11 @@ func checkIdempotencyResult(c *checker, r snapshot.Record, key []byte, m proto.M
 func checkRestore(c *checker, _ snapshot.Record, _ []byte, m proto.Message) error {
 	rec := m.(*record.Restore)
 	c.restore.want = rec.Chunks
-	return command.Validate(command.Type_TYPE_RESTORE, &command.Restore{Step: command.Restore_BEGIN, Id: rec.Id, Node: rec.Node})
+	return command.Validate(command.Type_TYPE_RESTORE, &command.Restore{
+		Step: command.Restore_BEGIN,
+		Id:   rec.Id,
+		Node: rec.Node,
+	})
 }
 
 func checkRestoreChunk(c *checker, r snapshot.Record, rest []byte, _ proto.Message) error {
@@ -177,7 +192,8 @@ func checkLogEvents(_ *checker, r snapshot.Record, _ []byte, m proto.Message) er
 func checkReset(_ *checker, r snapshot.Record, _ []byte, m proto.Message) error {
 	rec := m.(*record.Reset)
 	if rec.Index > r.Version || rec.Entry > rec.Index {
-		return fmt.Errorf("a restore at entry %d has the index %d, and was written at %d", rec.Entry, rec.Index, r.Version)
+		return fmt.Errorf("a restore at entry %d has the index %d, and was written at %d",
+			rec.Entry, rec.Index, r.Version)
 	}
 	return nil
 }

@@ -53,7 +53,8 @@ func TestAReadOfTheHistoryOutlastsTheKeepalive(t *testing.T) {
 		h, sub, all := waitingForMemory(t)
 		h.pages.Shrink(all, maxPagesBytes-pageBytes)
 		synctest.Wait()
-		require.NoError(t, h.pages.Take(t.Context(), &fair.Reservation{Size: pageBytes / 2})) // too little is left for a new read
+		// too little is left for a new read
+		require.NoError(t, h.pages.Take(t.Context(), &fair.Reservation{Size: pageBytes / 2}))
 		events, err := nextWithKeepalive(sub)
 		require.NoError(t, err, "the keepalive has cancelled the read")
 		require.Len(t, events, 1)
@@ -95,7 +96,10 @@ func TestStalledConsumersAreEvicted(t *testing.T) {
 		first.Close()
 		flooder := fair.Tenant{Group: "flooder"}
 		h.pages.Release(all)
-		require.NoError(t, h.pages.Take(t.Context(), &fair.Reservation{Tenant: flooder, Size: maxPagesBytes - pageBytes}))
+		require.NoError(t, h.pages.Take(t.Context(), &fair.Reservation{
+			Tenant: flooder,
+			Size:   maxPagesBytes - pageBytes,
+		}))
 		stalled := make(chan struct{}, 10)
 		for range cap(stalled) { // the first one keeps its page, and the others wait
 			sub, err := h.Subscribe(Filter{}, 0)

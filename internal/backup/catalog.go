@@ -175,7 +175,12 @@ func (c Catalog) Ranges() []Range {
 		broken := !i.full() && !continues
 		newOrigin := at == 0 || i.origin() != c[at-1].origin()
 		if newOrigin || i.full() || broken != r.Broken {
-			ranges = append(ranges, Range{ClusterID: i.Header.ClusterID, From: i.Time(), FromIndex: i.Header.Index, Broken: broken})
+			ranges = append(ranges, Range{
+				ClusterID: i.Header.ClusterID,
+				From:      i.Time(),
+				FromIndex: i.Header.Index,
+				Broken:    broken,
+			})
 			r = &ranges[len(ranges)-1]
 			if copied[r.ClusterID] {
 				r.Timeline = fmt.Sprintf("%x", i.Header.Timeline)

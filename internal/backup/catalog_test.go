@@ -101,7 +101,13 @@ func TestPlanDoesNotGuessTheCluster(t *testing.T) {
 	copied := trial
 	copied.Header.Timeline = 0xab
 	all := newCatalog([]Info{lost, trial, copied})
-	for cluster, want := range map[string]Info{"": {}, "lost": lost, "trial": {}, "trial/0": trial, "trial/ab": copied} {
+	for cluster, want := range map[string]Info{
+		"":         {},
+		"lost":     lost,
+		"trial":    {},
+		"trial/0":  trial,
+		"trial/ab": copied,
+	} {
 		chain, err := all.Plan(cluster, time.Time{})
 		require.Equal(t, want, chain.Last(), cluster)
 		if want.Name == "" {
@@ -186,7 +192,8 @@ func TestPlanDoesNotPreferAnOutdatedCopy(t *testing.T) {
 		all[at].Header.Marker = count<<32 + snapshot.Marker(at)
 	}
 	_, err := all.Plan("", time.Time{})
-	require.ErrorContains(t, err, "--until 2026-01-01T00:00:25.000Z (index 1125899906842624) or --until 2026-01-01T00:00:30.000Z (index 30)")
+	require.ErrorContains(t, err,
+		"--until 2026-01-01T00:00:25.000Z (index 1125899906842624) or --until 2026-01-01T00:00:30.000Z (index 30)")
 	for until, want := range map[uint64]Info{15: all[0], 25: all[3], 30: all[2]} {
 		chain, err := all.Plan("", second(until))
 		require.NoError(t, err)

@@ -33,7 +33,13 @@ type Chain struct {
 // error the caller must use nothing. If checkSpace is not nil, it is called repeatedly with the
 // Footer.Bytes that are unpacked so far, because a small file can unpack to more than the disk
 // holds. Its error ends the reading.
-func NewChain(ctx context.Context, keys *encryption.FileKeys, files []File, names []string, checkSpace func(snapshot.Footer) error) (*Chain, error) {
+func NewChain(
+	ctx context.Context,
+	keys *encryption.FileKeys,
+	files []File,
+	names []string,
+	checkSpace func(snapshot.Footer) error,
+) (*Chain, error) {
 	c := &Chain{keys: keys, files: files, names: names}
 	var headers []snapshot.Header
 	for i, f := range files {

@@ -122,14 +122,15 @@ func TestABombIsNotUnpacked(t *testing.T) {
 		t.Fatal(err)
 	}
 	full, seen := errors.New("no free space"), uint64(0)
-	_, err = NewChain(t.Context(), nil, []File{bytes.NewReader(file.Bytes())}, []string{"bomb"}, func(unpacked snapshot.Footer) error {
-		n := unpacked.Bytes
-		seen = n
-		if n > 60<<20 {
-			return full
-		}
-		return nil
-	})
+	_, err = NewChain(t.Context(), nil, []File{bytes.NewReader(file.Bytes())},
+		[]string{"bomb"}, func(unpacked snapshot.Footer) error {
+			n := unpacked.Bytes
+			seen = n
+			if n > 60<<20 {
+				return full
+			}
+			return nil
+		})
 	if !errors.Is(err, full) || seen > 130<<20 {
 		t.Errorf("a file of %d bytes was read up to %d: %v", file.Len(), seen, err)
 	}

@@ -175,7 +175,8 @@ func unusable(err error) bool {
 
 // abandonChain reports that the newest chain cannot be restored, and makes a new one begin.
 func (r *runner) abandonChain(cause error) {
-	r.Log.Error("the newest chain of backups cannot be restored: a new chain begins; find out what has changed the files or the key",
+	r.Log.Error("the newest chain of backups cannot be restored: a new chain begins; "+
+		"find out what has changed the files or the key",
 		"destination", r.Store.String(), "error", cause)
 	r.locked(func() {
 		r.tip = Info{}

@@ -34,10 +34,20 @@ func TestABrokenChainIsReplaced(t *testing.T) {
 		restart bool
 		want    string
 	}{
-		"store emptied":         {event: func(s *site) { os.RemoveAll(s.String()) }, want: "120 120-130"},
-		"increment lost":        {event: func(s *site) { os.Remove(s.path(s.catalog()[1])) }, want: "100 110-120 120 120-130"},
-		"lost before a restart": {event: func(s *site) { os.Remove(s.path(s.catalog()[1])) }, restart: true, want: "100 110-120 120 120-130"},
-		"last increment lost":   {event: func(s *site) { os.Remove(s.path(s.catalog()[2])) }, want: "100 100-110 120 120-130"},
+		"store emptied": {event: func(s *site) { os.RemoveAll(s.String()) }, want: "120 120-130"},
+		"increment lost": {
+			event: func(s *site) { os.Remove(s.path(s.catalog()[1])) },
+			want:  "100 110-120 120 120-130",
+		},
+		"lost before a restart": {
+			event:   func(s *site) { os.Remove(s.path(s.catalog()[1])) },
+			restart: true,
+			want:    "100 110-120 120 120-130",
+		},
+		"last increment lost": {
+			event: func(s *site) { os.Remove(s.path(s.catalog()[2])) },
+			want:  "100 100-110 120 120-130",
+		},
 		"increment emptied":     {event: func(s *site) { os.Truncate(s.path(s.catalog()[1]), 0) }, want: replaced},
 		"full overwritten":      {event: func(s *site) { s.flip(s.catalog()[0], time.Second) }, want: replaced},
 		"bit flipped silently":  {event: func(s *site) { s.flip(s.catalog()[1], 0) }, restart: true, want: replaced},

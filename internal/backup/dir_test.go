@@ -37,7 +37,11 @@ func stream(h snapshot.Header, n int) Stream {
 }
 
 func at(index uint64, second int) snapshot.Header {
-	return snapshot.Header{ClusterID: "c", Index: index, CreatedAt: time.Date(2026, 1, 2, 3, 4, second, 0, time.UTC).UnixNano()}
+	return snapshot.Header{
+		ClusterID: "c",
+		Index:     index,
+		CreatedAt: time.Date(2026, 1, 2, 3, 4, second, 0, time.UTC).UnixNano(),
+	}
 }
 
 func open(t *testing.T) *Dir {
@@ -104,8 +108,10 @@ func TestResolve(t *testing.T) {
 		}
 	}
 	for _, path := range []string{
-		"", ".", "..", "../a", "x/../../a", "x/../a", "./backups/../../etc/passwd", "/etc/passwd", "/", d.abs, d.abs + "x/a",
-		"backups", "./backups/", "a/", "a\x00b", "a\nb", "a\x1bb", strings.Repeat("a", 2000), d.abs + "/../a", ".konsul-0.tmp",
+		"", ".", "..", "../a", "x/../../a", "x/../a", "./backups/../../etc/passwd", "/etc/passwd", "/", d.abs,
+		d.abs + "x/a",
+		"backups", "./backups/", "a/", "a\x00b", "a\nb", "a\x1bb", strings.Repeat("a", 2000), d.abs + "/../a",
+		".konsul-0.tmp",
 	} {
 		if got, err := d.Resolve(path); !errors.Is(err, ErrBadPath) {
 			t.Errorf("%q: %q, %v; want ErrBadPath", path, got, err)
@@ -158,7 +164,12 @@ func TestNothingLeadsOut(t *testing.T) {
 	}
 	save(t, d, "good.snap", at(1, 1))
 	for link, to := range map[string]string{
-		"abs": secret, "up": "../../" + filepath.Base(outside) + "/secret", "dir": outside, "updir": "..", "null": "/dev/null", "loop": "loop",
+		"abs":   secret,
+		"up":    "../../" + filepath.Base(outside) + "/secret",
+		"dir":   outside,
+		"updir": "..",
+		"null":  "/dev/null",
+		"loop":  "loop",
 	} {
 		if err := os.Symlink(to, filepath.Join(d.abs, link)); err != nil {
 			t.Fatal(err)
@@ -176,7 +187,9 @@ func TestNothingLeadsOut(t *testing.T) {
 			_ = f.Close()
 		}
 	}
-	for _, path := range []string{"abs", "up", "dir/secret", "dir/new", "updir/new", "null", "loop", "pipe", "sub", "good.snap/x"} {
+	for _, path := range []string{
+		"abs", "up", "dir/secret", "dir/new", "updir/new", "null", "loop", "pipe", "sub", "good.snap/x",
+	} {
 		if err := d.CheckAvailable(Name{Path: path}); !errors.Is(err, ErrBadPath) {
 			t.Errorf("a place at %s: %v", path, err)
 		}

@@ -72,7 +72,8 @@ func (i Info) scheduledName() string {
 	if i.atStop {
 		kind += "-stop"
 	}
-	return fmt.Sprintf("%s%s-%d-%x-%s%s", clusterPrefix(h.ClusterID), i.Time().Format(scheduledTime), h.Index, h.Marker, kind, extension)
+	return fmt.Sprintf("%s%s-%d-%x-%s%s",
+		clusterPrefix(h.ClusterID), i.Time().Format(scheduledTime), h.Index, h.Marker, kind, extension)
 }
 
 // parseName fills in i from a name of scheduledName. It returns false for other names.
@@ -161,9 +162,13 @@ const maxListed = 10_000
 
 // readHeaders fills in the Header of each file. It leaves out files that were removed, and files
 // that have neither the content nor the extension of a backup.
-func readHeaders(ctx context.Context, s Store, keys *encryption.FileKeys, files []Info) (found []Info, unreadable []Unreadable) {
+func readHeaders(
+	ctx context.Context, s Store, keys *encryption.FileKeys, files []Info,
+) (found []Info, unreadable []Unreadable) {
 	if len(files) > maxListed {
-		unreadable = append(unreadable, Unreadable{s.String(), fmt.Sprintf("it has %d files, but a listing reads at most %d", len(files), maxListed)})
+		unreadable = append(unreadable, Unreadable{
+			s.String(), fmt.Sprintf("it has %d files, but a listing reads at most %d", len(files), maxListed),
+		})
 		files = files[:maxListed]
 	}
 	for _, f := range files {

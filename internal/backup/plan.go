@@ -9,7 +9,8 @@ import (
 )
 
 // ErrSeveralClusters means that the operator must choose the cluster to restore.
-var ErrSeveralClusters = errors.New("the source has backups of several clusters: choose one from the column CLUSTER with --cluster; the newest may be only a trial restore or a copy")
+var ErrSeveralClusters = errors.New("the source has backups of several clusters: " +
+	"choose one from the column CLUSTER with --cluster; the newest may be only a trial restore or a copy")
 
 // Plan returns the chain to the newest state of a cluster that is not after until. A zero until is
 // no limit. cluster is an id or ID/TIMELINE, and may be empty if c has only one cluster.
@@ -46,7 +47,8 @@ func (c Catalog) ofCluster(cluster string) (Catalog, error) {
 	}
 	switch {
 	case len(c) == 0:
-		return nil, fmt.Errorf("%w: the source has none of cluster %q; `konsul backup list SOURCE` shows its clusters", ErrNotFound, cluster)
+		return nil, fmt.Errorf("%w: the source has none of cluster %q; `konsul backup list SOURCE` shows its clusters",
+			ErrNotFound, cluster)
 	case c[0].origin() != c.Last().origin():
 		return nil, ErrSeveralClusters
 	}
@@ -59,7 +61,8 @@ func (c Catalog) ofCluster(cluster string) (Catalog, error) {
 func (c Catalog) target(until time.Time) (Info, error) {
 	candidates := c.until(until)
 	if len(candidates) == 0 {
-		return Info{}, fmt.Errorf("%w: the oldest backup is from %s; give a later --until", ErrNotFound, c.Ranges()[0].From.Format(TimeLayout))
+		return Info{}, fmt.Errorf("%w: the oldest backup is from %s; give a later --until",
+			ErrNotFound, c.Ranges()[0].From.Format(TimeLayout))
 	}
 	disputed := c.forked().until(until)
 	if len(disputed) == 0 {
@@ -69,7 +72,8 @@ func (c Catalog) target(until time.Time) (Info, error) {
 	if len(exact) > 0 {
 		return exact.Last(), nil
 	}
-	return Info{}, fmt.Errorf("two copies of cluster %s have saved different data in this source: choose the last backup of one copy with %s",
+	return Info{}, fmt.Errorf("two copies of cluster %s have saved different data in this source: "+
+		"choose the last backup of one copy with %s",
 		c[0].Header.ClusterID, disputed.describeEnds())
 }
 
@@ -96,7 +100,8 @@ func (c Catalog) advice(intact Catalog) string {
 	for _, i := range slices.Backward(intact) {
 		_, complete := reached[i.state()]
 		if complete && c.until(i.Time()).Last().state() == i.state() {
-			return fmt.Sprintf("--until %s restores index %d, the last state before it", i.Time().Format(TimeLayout), i.Header.Index)
+			return fmt.Sprintf("--until %s restores index %d, the last state before it",
+				i.Time().Format(TimeLayout), i.Header.Index)
 		}
 	}
 	return "no earlier state can be restored"

@@ -37,7 +37,8 @@ func TestReadPrefix(t *testing.T) {
 
 	entries, err := read(2, 7)
 	require.NoError(t, err, "other keys do not count")
-	require.Equal(t, map[string]Entry{"p/a": {Value: []byte("v"), TTL: 2 * time.Hour}, "p/b": {TTL: keys.MinTTL}}, entries)
+	require.Equal(t, map[string]Entry{"p/a": {Value: []byte("v"), TTL: 2 * time.Hour}, "p/b": {TTL: keys.MinTTL}},
+		entries)
 	_, err = read(1, 7)
 	require.ErrorIs(t, err, ErrLargePrefix)
 	_, err = read(2, 6)

@@ -21,7 +21,8 @@ func (r *runner) prune(ctx context.Context, all Catalog, newest Info) {
 	r.Store.Sweep(ctx, r.Log)
 	err := r.remove(ctx, r.expired(ctx, all, newest))
 	if err != nil && ctx.Err() == nil {
-		r.Log.Warn("removing old scheduled backups failed; retrying later", "destination", r.Store.String(), "error", err)
+		r.Log.Warn("removing old scheduled backups failed; retrying later",
+			"destination", r.Store.String(), "error", err)
 	}
 }
 
@@ -31,7 +32,9 @@ func (r *runner) prune(ctx context.Context, all Catalog, newest Info) {
 func (r *runner) expired(ctx context.Context, all Catalog, newest Info) Catalog {
 	// A full backup of a stop or of a former leader does not replace the files before it, because
 	// the increments after it still continue these.
-	fulls := all.where(func(i Info) bool { return i.full() && i.continuable() && i.Header.Index <= newest.Header.Index })
+	fulls := all.where(func(i Info) bool {
+		return i.full() && i.continuable() && i.Header.Index <= newest.Header.Index
+	})
 	for ctx.Err() == nil {
 		kept := r.kept(fulls)
 		if len(kept) == 0 || kept[0] == all[0] {

@@ -102,7 +102,13 @@ func TestRetentionKeepsTheChainThatIncrementsContinue(t *testing.T) {
 		s := newSite(t)
 		s.lead(24*time.Hour, func(schedule *Schedule) { schedule.Keep = 1 })
 		s.write(1)
-		follower := &Schedule{Node: s.clone(115), Store: s, Every: time.Hour, Increment: time.Second, Log: hclog.NewNullLogger()}
+		follower := &Schedule{
+			Node:      s.clone(115),
+			Store:     s,
+			Every:     time.Hour,
+			Increment: time.Second,
+			Log:       hclog.NewNullLogger(),
+		}
 		follower.Node.(*model).oldest.Store(115) // it has just installed a snapshot
 		require.NoError(t, follower.SaveLast(t.Context(), true))
 		s.write(1)

@@ -218,8 +218,10 @@ func (s *Schedule) beginTimeline(ctx context.Context) error {
 	if err := s.Node.BeginTimeline(ctx); err != nil {
 		return fmt.Errorf("beginning a timeline, because %s has backups of a copy of this cluster: %w", s.Store, err)
 	}
-	s.Log.Warn("the destination has backups with this cluster's id but other data, from a copy of the cluster or from before a rollback of its disks: "+
-		"they stay, and a new timeline begins; give each copy its own backup.destination", "destination", s.Store.String())
+	s.Log.Warn("the destination has backups with this cluster's id but other data, "+
+		"from a copy of the cluster or from before a rollback of its disks: "+
+		"they stay, and a new timeline begins; give each copy its own backup.destination",
+		"destination", s.Store.String())
 	return nil
 }
 
@@ -237,7 +239,8 @@ func (r *runner) saveFull(ctx context.Context) error {
 	case tip.Name != "":
 		return nil
 	case extra && r.extra.Tokens() < 1:
-		return errors.New("the chain breaks repeatedly, so a new one begins only once an hour: check the free space, persistence.history_share, and that the destination keeps its files")
+		return errors.New("the chain breaks repeatedly, so a new one begins only once an hour: " +
+			"check the free space, persistence.history_share, and that the destination keeps its files")
 	}
 	if err := r.awaitIncrement(ctx); err != nil {
 		return err
@@ -295,7 +298,8 @@ func (r *runner) saveFullInChain(ctx context.Context) error {
 // fullSaved reports a full backup, and has it verified.
 func (r *runner) fullSaved(saved Info) {
 	r.locked(func() { r.status.LastFull = saved.Time() })
-	r.Log.Info("scheduled backup saved", "destination", r.Store.String(), "name", saved.Name, "index", saved.Header.Index, "bytes", saved.Size, "took", time.Since(saved.Time()))
+	r.Log.Info("scheduled backup saved", "destination", r.Store.String(), "name", saved.Name,
+		"index", saved.Header.Index, "bytes", saved.Size, "took", time.Since(saved.Time()))
 	r.trigger(checkTask)
 }
 
@@ -327,7 +331,8 @@ func (r *runner) saveIncrement(ctx context.Context, always bool) (Info, error) {
 		r.end()
 		return Info{}, nil
 	case tip.Header.Index < at.Oldest:
-		r.Log.Info("the history does not reach back to the newest backup: a new chain begins", "oldest_index", at.Oldest)
+		r.Log.Info("the history does not reach back to the newest backup: a new chain begins",
+			"oldest_index", at.Oldest)
 		r.locked(func() {
 			r.tip = Info{}
 			r.dropped = tip.Header.Index < at.Dropped

@@ -52,7 +52,8 @@ func ParseS3(location string) (bucket, prefix string, err error) {
 	rest, ok := strings.CutPrefix(location, "s3://")
 	bucket, prefix, _ = strings.Cut(rest, "/")
 	if !ok || strings.ContainsAny(rest, ":@?") || s3utils.CheckValidBucketName(bucket) != nil {
-		return "", "", errors.New("the URL must be s3://BUCKET/PREFIX; set endpoint and credentials with AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+		return "", "", errors.New("the URL must be s3://BUCKET/PREFIX; " +
+			"set endpoint and credentials with AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	}
 	prefix = strings.Trim(prefix, "/")
 	if prefix != "" {
@@ -69,14 +70,18 @@ func validEndpoint(u *url.URL) bool {
 
 // newS3 takes endpoint, region and credentials from the environment, like the AWS tools. dial is
 // nil except in tests.
-func newS3(location string, o StoreOptions, dial func(ctx context.Context, network, addr string) (net.Conn, error)) (Store, error) {
+func newS3(
+	location string, o StoreOptions, dial func(ctx context.Context, network, addr string) (net.Conn, error),
+) (Store, error) {
 	bucket, prefix, err := ParseS3(location)
 	if err != nil {
 		return nil, err
 	}
-	endpoint, err := url.Parse(cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"))
+	endpoint, err := url.Parse(cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"),
+		"https://s3.amazonaws.com"))
 	if err != nil || !validEndpoint(endpoint) {
-		return nil, errors.New("AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL must be https://HOST[:PORT] or http://HOST[:PORT]")
+		return nil, errors.New("AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL must be https://HOST[:PORT] or " +
+			"http://HOST[:PORT]")
 	}
 	secure := endpoint.Scheme == "https"
 	transport, err := minio.DefaultTransport(secure)
@@ -87,7 +92,13 @@ func newS3(location string, o StoreOptions, dial func(ctx context.Context, netwo
 	if dial != nil {
 		transport.DialContext = dial
 	}
-	s := &s3Store{transport: &stallTransport{next: outbound.Transport(transport)}, bucket: bucket, prefix: prefix, retryFor: o.RetryFor, maxFiles: maxFiles}
+	s := &s3Store{
+		transport: &stallTransport{next: outbound.Transport(transport)},
+		bucket:    bucket,
+		prefix:    prefix,
+		retryFor:  o.RetryFor,
+		maxFiles:  maxFiles,
+	}
 	s.encryption, err = serverSideEncryption(o)
 	if err != nil {
 		return nil, err

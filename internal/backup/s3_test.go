@@ -23,7 +23,9 @@ func bucket(t *testing.T) (*s3test.Server, Store) {
 	return server, storeOf(t, server, StoreOptions{}, nil)
 }
 
-func storeOf(t *testing.T, server *s3test.Server, o StoreOptions, dial func(context.Context, string, string) (net.Conn, error)) Store {
+func storeOf(
+	t *testing.T, server *s3test.Server, o StoreOptions, dial func(context.Context, string, string) (net.Conn, error),
+) Store {
 	t.Helper()
 	t.Cleanup(server.Close)
 	for _, e := range server.Env() {
@@ -40,7 +42,10 @@ func TestStores(t *testing.T) {
 	ctx, data := t.Context(), make([]byte, partSize+1)
 	rand.NewChaCha8([32]byte{}).Read(data)
 	const name = scheduledPrefix + "a.snap"
-	for s, sizes := range map[Store][]int{dirStore{open(t)}: {10}, s3: testkit.Size([]int{10, partSize + 1}, []int{10, partSize, partSize + 1})} {
+	for s, sizes := range map[Store][]int{
+		dirStore{open(t)}: {10},
+		s3:                testkit.Size([]int{10, partSize + 1}, []int{10, partSize, partSize + 1}),
+	} {
 		require.NoError(t, s.Put(ctx, scheduledDir+"/other.snap", strings.NewReader("x")))
 		for _, size := range sizes {
 			torn := io.MultiReader(bytes.NewReader(data[:size]), iotest.ErrReader(io.ErrUnexpectedEOF))
@@ -74,7 +79,10 @@ func TestStores(t *testing.T) {
 
 func TestServerSideEncryption(t *testing.T) {
 	const header = "X-Amz-Server-Side-Encryption"
-	for size, o := range map[int]StoreOptions{1: {Encryption: EncryptionS3}, partSize: {Encryption: EncryptionKMS, KMSKeyID: "key-1"}} {
+	for size, o := range map[int]StoreOptions{
+		1:        {Encryption: EncryptionS3},
+		partSize: {Encryption: EncryptionKMS, KMSKeyID: "key-1"},
+	} {
 		server := s3test.Start()
 		server.Inject(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
 			got := StoreOptions{Encryption: r.Header.Get(header), KMSKeyID: r.Header.Get(header + "-Aws-Kms-Key-Id")}
@@ -104,7 +112,9 @@ func TestAWrongListingIsAnError(t *testing.T) {
 	_, err := s.List(testkit.Context(t), "")
 	require.ErrorContains(t, err, "repeats")
 
-	server.Inject(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) { io.WriteString(w, "<html>Sorry</html>") })
+	server.Inject(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+		io.WriteString(w, "<html>Sorry</html>")
+	})
 	_, err = s.List(testkit.Context(t), "")
 	require.ErrorContains(t, err, "not a listing")
 }

@@ -28,7 +28,8 @@ const (
 	listedSize = 256
 )
 
-var errLongListing = fmt.Errorf("%w: the listing has more than %d files: move old backups to another prefix, and lower backup.keep", outbound.ErrTooMuch, maxFiles)
+var errLongListing = fmt.Errorf("%w: the listing has more than %d files: "+
+	"move old backups to another prefix, and lower backup.keep", outbound.ErrTooMuch, maxFiles)
 
 // downloadKey marks the context of a download. Its value is the key of the object.
 type downloadKey struct{}

@@ -55,8 +55,9 @@ func TestAnEndlessListingEnds(t *testing.T) {
 				s3test.Fail(w, r, next)
 				return
 			}
-			fmt.Fprintf(w, "<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken>x</NextContinuationToken>"+
-				"<Contents><Key>a/b/%09d.snap</Key></Contents></ListBucketResult>", page)
+			fmt.Fprintf(w,
+				"<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken>x</NextContinuationToken>"+
+					"<Contents><Key>a/b/%09d.snap</Key></Contents></ListBucketResult>", page)
 		})
 		_, err := s.List(t.Context(), "")
 		require.ErrorIs(t, err, errLongListing)

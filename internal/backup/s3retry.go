@@ -37,7 +37,12 @@ const (
 func (s *s3Store) retry(ctx context.Context, request func() error) error {
 	err := request()
 	giveUp := time.Now().Add(s.retryFor)
-	pauses := backoff.ExponentialBackOff{InitialInterval: firstRetryPause, MaxInterval: maxRetryPause, Multiplier: 2, RandomizationFactor: 1.0 / 3}
+	pauses := backoff.ExponentialBackOff{
+		InitialInterval:     firstRetryPause,
+		MaxInterval:         maxRetryPause,
+		Multiplier:          2,
+		RandomizationFactor: 1.0 / 3,
+	}
 	for s.isTemporary(err) && time.Now().Before(giveUp) {
 		if sleep.For(ctx, pauses.NextBackOff()) != nil {
 			break
@@ -84,7 +89,9 @@ func timeoutOf(req *http.Request) time.Duration {
 func (t *stallTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(req.Context())
 	dog := &watchdog{timeout: timeoutOf(req), cancel: cancel}
-	dog.timer = time.AfterFunc(dog.timeout, func() { cancel(fmt.Errorf("the connection made no progress for %v", dog.timeout)) })
+	dog.timer = time.AfterFunc(dog.timeout, func() {
+		cancel(fmt.Errorf("the connection made no progress for %v", dog.timeout))
+	})
 	defer dog.timer.Stop()
 	req = req.WithContext(ctx)
 	if req.ContentLength > 0 {

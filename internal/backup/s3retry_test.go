@@ -105,7 +105,9 @@ func TestAPermanentFailureIsNotRetried(t *testing.T) {
 		server.Inject(func(http.ResponseWriter, *http.Request, http.Handler) { panic(http.ErrAbortHandler) })
 		_, err := s.List(t.Context(), "")
 		require.Error(t, err, "an endpoint that has never responded")
-		server.Inject(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) { w.WriteHeader(http.StatusForbidden) })
+		server.Inject(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+			w.WriteHeader(http.StatusForbidden)
+		})
 		_, err = s.List(t.Context(), "")
 		require.ErrorContains(t, err, "AWS_ACCESS_KEY_ID")
 		require.Less(t, time.Since(begin), time.Second)

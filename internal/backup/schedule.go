@@ -76,7 +76,8 @@ func (s *Schedule) Status() Status {
 	if err := cmp.Or(cmp.Or(s.errs[:]...), s.broken); err != nil {
 		status.Err = fmt.Errorf("scheduled backups fail: %w", err)
 	} else if s.Increment > 0 && age > max(3*s.Increment, minLate) {
-		status.Err = fmt.Errorf("scheduled backups are late: none has reached %s for %v", s.Store, age.Round(time.Second))
+		status.Err = fmt.Errorf("scheduled backups are late: none has reached %s for %v",
+			s.Store, age.Round(time.Second))
 	}
 	return status
 }

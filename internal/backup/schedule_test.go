@@ -60,7 +60,9 @@ type model struct {
 func (m *model) clone(index uint64) *model {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c := &model{markers: slices.DeleteFunc(slices.Clone(m.markers), func(h snapshot.Header) bool { return h.Index > index })}
+	c := &model{
+		markers: slices.DeleteFunc(slices.Clone(m.markers), func(h snapshot.Header) bool { return h.Index > index }),
+	}
 	c.index.Store(index)
 	return c
 }
@@ -99,7 +101,13 @@ func (m *model) BackupPosition(ctx context.Context, stale bool) (Position, error
 }
 
 func (m *model) Backup(_ context.Context, w io.Writer, o Options) (snapshot.Header, snapshot.Footer, error) {
-	h := snapshot.Header{ClusterID: "c", Timeline: m.timeline.Load(), Index: m.index.Load(), Since: o.Since, CreatedAt: time.Now().UnixNano()}
+	h := snapshot.Header{
+		ClusterID: "c",
+		Timeline:  m.timeline.Load(),
+		Index:     m.index.Load(),
+		Since:     o.Since,
+		CreatedAt: time.Now().UnixNano(),
+	}
 	if !o.Stale {
 		m.addMarker(h.Index)
 	}
@@ -245,8 +253,13 @@ func (s *site) restore(until time.Time) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	f := Fetcher{Store: s.Store, Keys: s.keys, Progress: io.Discard, Skipped: func(err error) { s.skipped = append(s.skipped, err) },
-		Spool: func(r io.Reader) (LocalFile, error) { return Spool(dir, r, ctx.Err) }}
+	f := Fetcher{
+		Store:    s.Store,
+		Keys:     s.keys,
+		Progress: io.Discard,
+		Skipped:  func(err error) { s.skipped = append(s.skipped, err) },
+		Spool:    func(r io.Reader) (LocalFile, error) { return Spool(dir, r, ctx.Err) },
+	}
 	files, _, err := f.Fetch(ctx, all, plan)
 	if err != nil {
 		return 0, err

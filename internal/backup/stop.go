@@ -54,7 +54,8 @@ func (s *Schedule) saveLast(ctx context.Context, mayBegin bool) error {
 	if err != nil {
 		return err
 	}
-	s.Log.Info("last backup saved before the stop", "destination", s.Store.String(), "name", saved.Name, "index", saved.Header.Index)
+	s.Log.Info("last backup saved before the stop",
+		"destination", s.Store.String(), "name", saved.Name, "index", saved.Header.Index)
 	return nil
 }
 
@@ -96,7 +97,9 @@ func (s *Schedule) planLast(ctx context.Context, recent Catalog) (since uint64, 
 func (s *Schedule) listRecent(ctx context.Context, o origin) (Catalog, error) {
 	now := time.Now().UTC()
 	var recent Catalog
-	for _, period := range []string{now.Format(scheduledHour), now.Add(-time.Hour).Format(scheduledHour), now.Format(scheduledDay), ""} {
+	for _, period := range []string{
+		now.Format(scheduledHour), now.Add(-time.Hour).Format(scheduledHour), now.Format(scheduledDay), "",
+	} {
 		files, _, err := listNames(ctx, s.Store, clusterPrefix(o.cluster)+period)
 		if err != nil {
 			return nil, err

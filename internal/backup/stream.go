@@ -49,7 +49,9 @@ func (s *Schedule) saveAsFull(ctx context.Context, increment Info) (Info, error)
 //
 // The stream pins old versions, and a write to a file system that hangs cannot be cancelled. So the
 // stream ends, without waiting for Put, if ctx ends or the store reads nothing.
-func (s *Schedule) save(ctx context.Context, atStop bool, write func(ctx context.Context, w io.Writer, begin func(snapshot.Header)) error) (Info, error) {
+func (s *Schedule) save(
+	ctx context.Context, atStop bool, write func(ctx context.Context, w io.Writer, begin func(snapshot.Header)) error,
+) (Info, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stalled := time.AfterFunc(streamTimeout, func() { cancel(errStalled) })

@@ -33,7 +33,8 @@ func CheckUnused(sent [][]byte, chains [][]*x509.Certificate) error {
 		uris += len(cert.URIs)
 	}
 	if size > maxUnusedBytes || uris > maxUnusedURIs {
-		return fmt.Errorf("%w: remove the certificates that its chain does not need from its certificate file", ErrTooMuch)
+		return fmt.Errorf("%w: remove the certificates that its chain does not need from its certificate file",
+			ErrTooMuch)
 	}
 	return nil
 }

@@ -31,7 +31,12 @@ func get(t *testing.T, ca *certstest.Authority, cert tls.Certificate, header int
 	s.TLS = &tls.Config{Certificates: []tls.Certificate{cert}}
 	s.StartTLS()
 	defer s.Close()
-	c := &http.Client{Transport: outbound.Transport(&http.Transport{DialContext: new(net.Dialer).DialContext, TLSClientConfig: ca.Trust()})}
+	c := &http.Client{
+		Transport: outbound.Transport(&http.Transport{
+			DialContext:     new(net.Dialer).DialContext,
+			TLSClientConfig: ca.Trust(),
+		}),
+	}
 	defer c.CloseIdleConnections()
 	resp, err := c.Get(s.URL)
 	if err != nil {

@@ -37,15 +37,17 @@ func TestMethodsKeepTheirBounds(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const bounded, stuck = 50, 51
 		l, c := node(t, "c"), client(t, "c")
-		l.server.Handle(bounded, Bounds{Request: 10, Response: 10, InFlight: 10, Time: time.Minute}, func(_ context.Context, _ string, b []byte) ([]byte, error) {
-			return append(b, b...), nil
-		})
+		l.server.Handle(bounded, Bounds{Request: 10, Response: 10, InFlight: 10, Time: time.Minute},
+			func(_ context.Context, _ string, b []byte) ([]byte, error) {
+				return append(b, b...), nil
+			})
 		entered := make(chan struct{}, 1)
-		l.server.Handle(stuck, Bounds{Request: 10, Response: 10, InFlight: 10, Time: 300 * time.Millisecond}, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
-			entered <- struct{}{}
-			<-ctx.Done()
-			return nil, ctx.Err()
-		})
+		l.server.Handle(stuck, Bounds{Request: 10, Response: 10, InFlight: 10, Time: 300 * time.Millisecond},
+			func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
+				entered <- struct{}{}
+				<-ctx.Done()
+				return nil, ctx.Err()
+			})
 		call := func(method uint16, size int) error {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()

@@ -66,7 +66,9 @@ func (c *Client) CallForming(ctx context.Context, addr string, method uint16, bo
 }
 
 // CallFormingOver is CallForming over an open connection to the node at addr, which it closes.
-func (c *Client) CallFormingOver(ctx context.Context, conn net.Conn, addr string, method uint16, body []byte) ([]byte, error) {
+func (c *Client) CallFormingOver(
+	ctx context.Context, conn net.Conn, addr string, method uint16, body []byte,
+) ([]byte, error) {
 	secured, err := c.dialer.formOver(ctx, conn, addr)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNotSent, err)

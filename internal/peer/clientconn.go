@@ -95,15 +95,18 @@ func (c *clientConn) call(ctx context.Context, method uint16, body []byte) ([]by
 	left := leftMS(ctx)
 	requestID := RequestID(ctx)
 	tenant := fair.FromContext(ctx)
-	c.w.put(item{size: 2*(lenSize+frameHeader) + originSize(tenant, requestID) + requestHead + len(body), encode: func(b []byte) []byte {
-		if !cl.state.CompareAndSwap(callQueued, callSent) {
-			return b
-		}
-		if requestID != "" || tenant != fair.System {
-			b = appendOrigin(b, id, tenant, requestID)
-		}
-		return appendRequest(b, id, method, left, body)
-	}})
+	c.w.put(item{
+		size: 2*(lenSize+frameHeader) + originSize(tenant, requestID) + requestHead + len(body),
+		encode: func(b []byte) []byte {
+			if !cl.state.CompareAndSwap(callQueued, callSent) {
+				return b
+			}
+			if requestID != "" || tenant != fair.System {
+				b = appendOrigin(b, id, tenant, requestID)
+			}
+			return appendRequest(b, id, method, left, body)
+		},
+	})
 	select {
 	case <-cl.done:
 		return cl.body, cl.err

@@ -83,7 +83,8 @@ func (d *Dialer) dialNode(ctx context.Context, id, addr string, kind Kind) (net.
 	}
 	if found != id {
 		_ = conn.Close()
-		return nil, fmt.Errorf("%w: %s leads to node %s instead of %s: check the address and its DNS record", ErrWrongNode, addr, found, id)
+		return nil, fmt.Errorf("%w: %s leads to node %s instead of %s: check the address and its DNS record",
+			ErrWrongNode, addr, found, id)
 	}
 	return conn, nil
 }
@@ -96,7 +97,8 @@ func (d *Dialer) formOver(ctx context.Context, raw net.Conn, addr string) (conn 
 	}
 	if d.TLS == nil {
 		_ = raw.Close()
-		return nil, fmt.Errorf("%w: %s only accepts nodes with the secret of its cluster: set tls.cluster_key_file to a copy of that file", ErrHandshake, addr)
+		return nil, fmt.Errorf("%w: %s only accepts nodes with the secret of its cluster: "+
+			"set tls.cluster_key_file to a copy of that file", ErrHandshake, addr)
 	}
 	secured, err := d.TLS.Client(raw, d.Identity.NodeID())
 	if err != nil {

@@ -83,7 +83,8 @@ func greet(conn net.Conn, h hello, certified string) (string, error) {
 	}
 	status, err := readPreamble(conn)
 	if err != nil && certified != "" {
-		return "", fmt.Errorf("%s may not accept this node's certificate; see its log for the reason: %w", certified, err)
+		return "", fmt.Errorf("%s may not accept this node's certificate; see its log for the reason: %w",
+			certified, err)
 	}
 	if err != nil {
 		return "", err
@@ -93,7 +94,8 @@ func greet(conn net.Conn, h hello, certified string) (string, error) {
 		return "", err
 	}
 	if certified != "" && nodeID != certified {
-		return "", fmt.Errorf("%w: it claims to be node %q, but its certificate names node %q", ErrHandshake, nodeID, certified)
+		return "", fmt.Errorf("%w: it claims to be node %q, but its certificate names node %q",
+			ErrHandshake, nodeID, certified)
 	}
 	text, err := readShort(conn)
 	if err != nil {
@@ -184,7 +186,8 @@ func sameCluster(a, b string) bool {
 func skipText(own, its string) string {
 	_, ours, _ := strings.Cut(own, SkipMark)
 	_, theirs, _ := strings.Cut(its, SkipMark)
-	return fmt.Sprintf("this node skips the log entries [%s], the caller [%s]: stop the node where one is missing and run "+
+	return fmt.Sprintf("this node skips the log entries [%s], the caller [%s]: "+
+		"stop the node where one is missing and run "+
 		"`konsul cluster recover --skip INDEX --data-dir DIR` there", ours, theirs)
 }
 
@@ -219,7 +222,8 @@ func readPreamble(r io.Reader) (byte, error) {
 		return 0, fmt.Errorf("%w: not a Konsul node", ErrHandshake)
 	}
 	if v := b[len(magic)]; v != version {
-		return 0, fmt.Errorf("%w: the other node uses protocol version %d, and this node uses %d", errVersion, v, version)
+		return 0, fmt.Errorf("%w: the other node uses protocol version %d, and this node uses %d",
+			errVersion, v, version)
 	}
 	return b[len(magic)+1], nil
 }

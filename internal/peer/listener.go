@@ -266,7 +266,9 @@ func (l *Listener) handshake(raw net.Conn, taken bool) (net.Conn, hello, error) 
 			return nil, hello{}, err
 		}
 	}
-	h, err := receive(conn, l.opts.Identity, certified, kinds(taken, certified), func(h hello) { l.noteSameNode(h, raw.RemoteAddr()) })
+	h, err := receive(conn, l.opts.Identity, certified, kinds(taken, certified), func(h hello) {
+		l.noteSameNode(h, raw.RemoteAddr())
+	})
 	return conn, h, err
 }
 

@@ -39,12 +39,19 @@ func node(t *testing.T, cluster string) *Listener {
 	s.Handle(fail, wideBounds, func(context.Context, string, []byte) ([]byte, error) {
 		return nil, fmt.Errorf("wrapped: %w", &Error{Code: 123, Text: "no", Detail: []byte("why")})
 	})
-	s.Handle(plain, wideBounds, func(context.Context, string, []byte) ([]byte, error) { return nil, errors.New("plain") })
+	s.Handle(plain, wideBounds, func(context.Context, string, []byte) ([]byte, error) {
+		return nil, errors.New("plain")
+	})
 	s.Handle(hang, wideBounds, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	})
-	l, err := Listen(Options{Network: bubble.Network{}, BindAddr: "127.0.0.1:0", Identity: who{"server", cluster}, Logger: hclog.NewNullLogger()}, s)
+	l, err := Listen(Options{
+		Network:  bubble.Network{},
+		BindAddr: "127.0.0.1:0",
+		Identity: who{"server", cluster},
+		Logger:   hclog.NewNullLogger(),
+	}, s)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,7 +97,8 @@ func TestErrorsCrossTheWire(t *testing.T) {
 	} {
 		_, err := c.Call(ctx, "server", l.Addr().String(), test.method, nil)
 		var got *Error
-		if !errors.As(err, &got) || got.Code != test.want.Code || got.Text != test.want.Text || !bytes.Equal(got.Detail, test.want.Detail) {
+		if !errors.As(err, &got) || got.Code != test.want.Code || got.Text != test.want.Text ||
+			!bytes.Equal(got.Detail, test.want.Detail) {
 			t.Errorf("method %d: %#v", test.method, err)
 		}
 	}
@@ -200,7 +208,10 @@ func TestRaftStreamsAreAccepted(t *testing.T) {
 func TestGarbageIsHungUpOn(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := node(t, "c")
-		for _, garbage := range []string{"GET / HTTP/1.1\r\n\r\n", "KNSL\x04\x01", "KNSL\x03\x09\x01c\x01x", "KNSL\x03\x02\x01c\x01x\xff\xff\xff\xff"} {
+		for _, garbage := range []string{
+			"GET / HTTP/1.1\r\n\r\n", "KNSL\x04\x01", "KNSL\x03\x09\x01c\x01x",
+			"KNSL\x03\x02\x01c\x01x\xff\xff\xff\xff",
+		} {
 			conn, err := bubble.Network{}.DialContext(t.Context(), "tcp", l.Addr().String())
 			if err != nil {
 				t.Fatal(err)

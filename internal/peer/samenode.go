@@ -53,7 +53,8 @@ func (l *Listener) noteSameNode(h hello, from net.Addr) {
 	}
 	l.mu.Unlock()
 	if !own {
-		l.log.Error("refused another process that runs on a copy of this node's data directory: stop that process, or stop this node if that process replaces it",
+		l.log.Error("refused another process that runs on a copy of this node's data directory: "+
+			"stop that process, or stop this node if that process replaces it",
 			"node", h.nodeID, "from", from)
 	}
 }

@@ -81,7 +81,13 @@ type session struct {
 // waits for the handlers.
 func (s *Server) serve(ctx context.Context, conn net.Conn, h hello) {
 	ctx, cancel := context.WithCancel(ctx)
-	ss := &session{srv: s, kind: h.kind, from: h.nodeID, w: newWriter(conn), inFlight: make(map[uint64]context.CancelFunc)}
+	ss := &session{
+		srv:      s,
+		kind:     h.kind,
+		from:     h.nodeID,
+		w:        newWriter(conn),
+		inFlight: make(map[uint64]context.CancelFunc),
+	}
 	var wg sync.WaitGroup
 	wg.Add(1)
 	go func() {
@@ -142,7 +148,11 @@ func (ss *session) check(f frame, m *method) error {
 	case m == nil:
 		return &Error{Code: CodeUnknownMethod, Text: fmt.Sprintf("unknown method %d", f.method)}
 	case len(f.body) > m.Request:
-		return &Error{Code: CodeTooLarge, Text: fmt.Sprintf("request of %d bytes, but method %d accepts at most %d", len(f.body), f.method, m.Request)}
+		return &Error{
+			Code: CodeTooLarge,
+			Text: fmt.Sprintf("request of %d bytes, but method %d accepts at most %d",
+				len(f.body), f.method, m.Request),
+		}
 	case m.forming || m.Unguarded || ss.srv.Guard == nil:
 		return nil
 	}
@@ -152,7 +162,10 @@ func (ss *session) check(f frame, m *method) error {
 // begin starts a handler.
 func (ss *session) begin(ctx context.Context, f frame, m *method) {
 	if !m.admit(len(f.body)) {
-		ss.fail(f.id, &Error{Code: CodeBusy, Text: fmt.Sprintf("the requests in flight of method %d take more than %d bytes", f.method, m.InFlight)})
+		ss.fail(f.id, &Error{
+			Code: CodeBusy,
+			Text: fmt.Sprintf("the requests in flight of method %d take more than %d bytes", f.method, m.InFlight),
+		})
 		return
 	}
 	if len(f.origin) > 0 {

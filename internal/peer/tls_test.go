@@ -52,8 +52,15 @@ func secured(t *testing.T, creds *nodetls.Credentials) *Listener {
 	s.Handle(echo, wideBounds, func(_ context.Context, from string, body []byte) ([]byte, error) {
 		return append([]byte(from+":"), body...), nil
 	})
-	s.HandleForming(form, wideBounds, func(_ context.Context, from string, _ []byte) ([]byte, error) { return []byte(from), nil })
-	l, err := Listen(Options{BindAddr: "127.0.0.1:0", Identity: who{"server", "c"}, TLS: creds, Logger: hclog.NewNullLogger()}, s)
+	s.HandleForming(form, wideBounds, func(_ context.Context, from string, _ []byte) ([]byte, error) {
+		return []byte(from), nil
+	})
+	l, err := Listen(Options{
+		BindAddr: "127.0.0.1:0",
+		Identity: who{"server", "c"},
+		TLS:      creds,
+		Logger:   hclog.NewNullLogger(),
+	}, s)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -147,7 +154,10 @@ func responseTo(t *testing.T, l *Listener, b []byte) []byte {
 
 func TestNonMembersGetNothing(t *testing.T) {
 	l := secured(t, credentials(t, secret(t, encryption.NewKeyLine()), false))
-	for _, b := range []string{"", "KNSL\x03\x02\x01c\x06client", "KNSL\x03\x01\x01c\x06client\x00\x88", "GET / HTTP/1.1\r\n\r\n", "\x16\x03\x01\x00\x05hello"} {
+	for _, b := range []string{
+		"", "KNSL\x03\x02\x01c\x06client", "KNSL\x03\x01\x01c\x06client\x00\x88", "GET / HTTP/1.1\r\n\r\n",
+		"\x16\x03\x01\x00\x05hello",
+	} {
 		if got := responseTo(t, l, []byte(b)); len(got) > 7 || (len(got) > 0 && got[0] != 21) {
 			t.Errorf("%q got %q, which is no alert", b, got)
 		}

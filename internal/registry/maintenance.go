@@ -35,5 +35,12 @@ func (m Maintenance) NodeCheck() *record.Check {
 func (m Maintenance) check(id, name, subject string) *record.Check {
 	reason := cmp.Or(strings.ToValidUTF8(m.Reason, "\uFFFD"),
 		"Maintenance mode is enabled for this "+subject+", but no reason was provided. This is a default message.")
-	return &record.Check{Id: id, NodeScoped: true, Name: name, Notes: reason, Kind: record.Check_PASSIVE, Status: record.Status_CRITICAL}
+	return &record.Check{
+		Id:         id,
+		NodeScoped: true,
+		Name:       name,
+		Notes:      reason,
+		Kind:       record.Check_PASSIVE,
+		Status:     record.Status_CRITICAL,
+	}
 }

@@ -16,7 +16,11 @@ func BenchmarkImpaired(b *testing.B) {
 			d := Empty().Next()
 			for i := range int64(100_000) {
 				name := fmt.Sprint("service-", i%1000)
-				d.SetInstance(&record.Service{Name: name, Id: fmt.Sprint(i), Checks: []*record.Check{{Id: "c", Status: status}}})
+				d.SetInstance(&record.Service{
+					Name:   name,
+					Id:     fmt.Sprint(i),
+					Checks: []*record.Check{{Id: "c", Status: status}},
+				})
 				d.w.setExpired(name, fmt.Sprint("old-", i), &record.Lease{Time: i})
 			}
 			for b.Loop() {

@@ -84,8 +84,10 @@ func TestInstances(t *testing.T) {
 	warning := []*record.Check{{Id: "x", Status: record.Status_WARNING}}
 	writeAt(t, db, 1, func(tx *mvcc.Tx) {
 		for _, s := range []*record.Service{
-			{Name: "a", Id: "i", Ttl: 1, Node: "n", DependsOnNode: true}, {Name: "a", Id: "i-b", Ttl: 1, Checks: critical}, {Name: "a", Id: "i.b"},
-			{Name: "a-b", Id: "i", Ttl: 1, Node: "n-1", DependsOnNode: true}, {Name: "a.b", Id: "z", Node: "m", DependsOnNode: true, Checks: warning}, {Name: "a0", Id: "z", Ttl: 1},
+			{Name: "a", Id: "i", Ttl: 1, Node: "n", DependsOnNode: true},
+			{Name: "a", Id: "i-b", Ttl: 1, Checks: critical}, {Name: "a", Id: "i.b"},
+			{Name: "a-b", Id: "i", Ttl: 1, Node: "n-1", DependsOnNode: true},
+			{Name: "a.b", Id: "z", Node: "m", DependsOnNode: true, Checks: warning}, {Name: "a0", Id: "z", Ttl: 1},
 		} {
 			setRecord(t, tx, keys.ServiceKey(s.Name, s.Id), s)
 			if s.Ttl > 0 {
@@ -113,7 +115,9 @@ func TestInstances(t *testing.T) {
 			got = append(got, show(in))
 		}
 	}
-	want := []string{"a/i 101 true", "a/i-b 103 false", "a/i.b 0 true", "a-b/i 301 false", "a.b/z 0 true", "a0/z 201 true"}
+	want := []string{
+		"a/i 101 true", "a/i-b 103 false", "a/i.b 0 true", "a-b/i 301 false", "a.b/z 0 true", "a0/z 201 true",
+	}
 	if !slices.Equal(got, want) {
 		t.Fatalf("services %q, want %q", got, want)
 	}

@@ -46,23 +46,49 @@ type State struct {
 
 func newState(index uint64) *State {
 	return &State{
-		instances: newTree[*instance](), services: newTree[Service](), tags: newTree[int](),
-		failing: newTree[struct{}](), onNode: newTree[struct{}](), servicesOn: newTree[int](), localIDs: newTree[uint64](),
-		nodes: newTree[node](), nodeChecks: newTree[*nodeCheck](), failingNodes: newTree[struct{}](), members: newTree[struct{}](),
-		nodeNames: newTree[struct{}](), nodeUUIDs: newTree[struct{}](), domains: newTree[int](), failingChecks: newTree[struct{}](),
-		expired: newTree[int64](), expiredCounts: newTree[int](), expiredTimes: newTree[int](),
-		versions: newVersions(index),
+		instances:     newTree[*instance](),
+		services:      newTree[Service](),
+		tags:          newTree[int](),
+		failing:       newTree[struct{}](),
+		onNode:        newTree[struct{}](),
+		servicesOn:    newTree[int](),
+		localIDs:      newTree[uint64](),
+		nodes:         newTree[node](),
+		nodeChecks:    newTree[*nodeCheck](),
+		failingNodes:  newTree[struct{}](),
+		members:       newTree[struct{}](),
+		nodeNames:     newTree[struct{}](),
+		nodeUUIDs:     newTree[struct{}](),
+		domains:       newTree[int](),
+		failingChecks: newTree[struct{}](),
+		expired:       newTree[int64](),
+		expiredCounts: newTree[int](),
+		expiredTimes:  newTree[int](),
+		versions:      newVersions(index),
 	}
 }
 
 func (s *State) copy() *State {
 	return &State{
-		instances: s.instances.copy(), services: s.services.copy(), tags: s.tags.copy(),
-		failing: s.failing.copy(), onNode: s.onNode.copy(), servicesOn: s.servicesOn.copy(), localIDs: s.localIDs.copy(),
-		nodes: s.nodes.copy(), nodeChecks: s.nodeChecks.copy(), failingNodes: s.failingNodes.copy(), members: s.members.copy(),
-		nodeNames: s.nodeNames.copy(), nodeUUIDs: s.nodeUUIDs.copy(), domains: s.domains.copy(), failingChecks: s.failingChecks.copy(),
-		expired: s.expired.copy(), expiredCounts: s.expiredCounts.copy(), expiredTimes: s.expiredTimes.copy(),
-		versions: s.versions,
+		instances:     s.instances.copy(),
+		services:      s.services.copy(),
+		tags:          s.tags.copy(),
+		failing:       s.failing.copy(),
+		onNode:        s.onNode.copy(),
+		servicesOn:    s.servicesOn.copy(),
+		localIDs:      s.localIDs.copy(),
+		nodes:         s.nodes.copy(),
+		nodeChecks:    s.nodeChecks.copy(),
+		failingNodes:  s.failingNodes.copy(),
+		members:       s.members.copy(),
+		nodeNames:     s.nodeNames.copy(),
+		nodeUUIDs:     s.nodeUUIDs.copy(),
+		domains:       s.domains.copy(),
+		failingChecks: s.failingChecks.copy(),
+		expired:       s.expired.copy(),
+		expiredCounts: s.expiredCounts.copy(),
+		expiredTimes:  s.expiredTimes.copy(),
+		versions:      s.versions,
 	}
 }
 

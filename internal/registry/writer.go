@@ -33,7 +33,8 @@ const (
 
 // storedPrefixes are the prefixes of the records in a State, in the order in which they are loaded.
 var storedPrefixes = [][]byte{
-	[]byte(keys.NodePrefix), []byte(keys.CheckPrefix), []byte(keys.ServicePrefix), []byte(nodeCheckLeases), []byte(instanceLeases),
+	[]byte(keys.NodePrefix), []byte(keys.CheckPrefix), []byte(keys.ServicePrefix), []byte(nodeCheckLeases),
+	[]byte(instanceLeases),
 	[]byte(keys.GonePrefix),
 }
 

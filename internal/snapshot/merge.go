@@ -28,19 +28,23 @@ func CheckChain(headers []Header, names []string) error {
 		return fmt.Errorf("%w: no backup was given", ErrChain)
 	}
 	if h := headers[0]; h.Since != 0 {
-		return fmt.Errorf("%w: %s is an increment since index %d: begin with a full backup", ErrChain, names[0], h.Since)
+		return fmt.Errorf("%w: %s is an increment since index %d: begin with a full backup",
+			ErrChain, names[0], h.Since)
 	}
 	for i, h := range headers[1:] {
 		before, name := headers[i], names[i+1]
 		switch {
 		case h.ClusterID != before.ClusterID:
-			return fmt.Errorf("%w: %s belongs to cluster %q, but %s to cluster %q", ErrChain, name, h.ClusterID, names[i], before.ClusterID)
+			return fmt.Errorf("%w: %s belongs to cluster %q, but %s to cluster %q",
+				ErrChain, name, h.ClusterID, names[i], before.ClusterID)
 		case h.Since == 0:
 			return fmt.Errorf("%w: %s is a full backup: only the first may be one", ErrChain, name)
 		case h.Since != before.Index:
-			return fmt.Errorf("%w: %s begins after index %d, but %s ends at %d", ErrChain, name, h.Since, names[i], before.Index)
+			return fmt.Errorf("%w: %s begins after index %d, but %s ends at %d",
+				ErrChain, name, h.Since, names[i], before.Index)
 		case h.SinceMarker != before.Marker:
-			return fmt.Errorf("%w: %s does not continue %s: they are from different copies of cluster %q", ErrChain, name, names[i], h.ClusterID)
+			return fmt.Errorf("%w: %s does not continue %s: they are from different copies of cluster %q",
+				ErrChain, name, names[i], h.ClusterID)
 		}
 	}
 	return nil

@@ -124,16 +124,25 @@ func TestCheckChain(t *testing.T) {
 		headers []Header
 		want    string // "" = fits
 	}{
-		"none":               {nil, "no backup was given"},
-		"a full one":         {[]Header{full}, ""},
-		"with increments":    {[]Header{full, {ClusterID: "a", Since: 10, Index: 10}, {ClusterID: "a", Since: 10, Index: 12}}, ""},
-		"without the first":  {[]Header{{ClusterID: "a", Since: 10, Index: 12}}, "f0 is an increment since index 10"},
-		"overlapping":        {[]Header{full, {ClusterID: "a", Since: 8, Index: 12}}, "f1 begins after index 8"},
-		"of a copy":          {[]Header{full, {ClusterID: "a", Since: 10, SinceMarker: 7, Index: 12}}, "different copies"},
+		"none":       {nil, "no backup was given"},
+		"a full one": {[]Header{full}, ""},
+		"with increments": {
+			[]Header{full, {ClusterID: "a", Since: 10, Index: 10}, {ClusterID: "a", Since: 10, Index: 12}},
+			"",
+		},
+		"without the first": {[]Header{{ClusterID: "a", Since: 10, Index: 12}}, "f0 is an increment since index 10"},
+		"overlapping":       {[]Header{full, {ClusterID: "a", Since: 8, Index: 12}}, "f1 begins after index 8"},
+		"of a copy": {
+			[]Header{full, {ClusterID: "a", Since: 10, SinceMarker: 7, Index: 12}},
+			"different copies",
+		},
 		"an older increment": {[]Header{full, {ClusterID: "a", Since: 8, Index: 9}}, "f1 begins after index 8"},
-		"with a gap":         {[]Header{full, {ClusterID: "a", Since: 11, Index: 12}}, "f1 begins after index 11, but f0 ends at 10"},
-		"of two clusters":    {[]Header{full, {ClusterID: "b", Since: 10, Index: 12}}, `f1 belongs to cluster "b"`},
-		"two full ones":      {[]Header{full, {ClusterID: "a", Index: 12}}, "f1 is a full backup"},
+		"with a gap": {
+			[]Header{full, {ClusterID: "a", Since: 11, Index: 12}},
+			"f1 begins after index 11, but f0 ends at 10",
+		},
+		"of two clusters": {[]Header{full, {ClusterID: "b", Since: 10, Index: 12}}, `f1 belongs to cluster "b"`},
+		"two full ones":   {[]Header{full, {ClusterID: "a", Index: 12}}, "f1 is a full backup"},
 	} {
 		names := []string{"f0", "f1", "f2"}[:len(c.headers)]
 		err := CheckChain(c.headers, names)

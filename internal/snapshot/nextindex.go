@@ -39,7 +39,8 @@ const (
 func NextIndex(h Header, now time.Time, warn func(msg string, args ...any)) (uint64, error) {
 	clock, date := micros(now), now.UTC().Format(time.RFC3339)
 	if clock >= maxClock {
-		return 0, fmt.Errorf("%w: it shows %s, and the next index depends on it: set the clock and try again", ErrClock, date)
+		return 0, fmt.Errorf("%w: it shows %s, and the next index depends on it: set the clock and try again",
+			ErrClock, date)
 	}
 	created := micros(time.Unix(0, h.CreatedAt))
 	if created < minClock {
@@ -50,11 +51,13 @@ func NextIndex(h Header, now time.Time, warn func(msg string, args ...any)) (uin
 	// The clock is usable if its distance to the known index exceeds its evident error.
 	if clock < minClock || next <= known+excess(created, clock) {
 		next = max(next, known+fallbackGap+clock%fallbackPeriod)
-		warn("the clock of this machine is behind the data, so a later restore may repeat indexes: check the clock, and take a full backup",
+		warn("the clock of this machine is behind the data, so a later restore may repeat indexes: "+
+			"check the clock, and take a full backup",
 			"clock", date, "data_index", h.Index, "next_index", next)
 	}
 	if limit := MaxIndex(now); next > limit {
-		return 0, fmt.Errorf("%w: its index %d would continue at %d, above %d, the highest index that a cluster can have reached", ErrCorrupt, h.Index, next, limit)
+		return 0, fmt.Errorf("%w: its index %d would continue at %d, above %d, "+
+			"the highest index that a cluster can have reached", ErrCorrupt, h.Index, next, limit)
 	}
 	return next, nil
 }

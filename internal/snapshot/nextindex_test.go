@@ -23,14 +23,24 @@ func TestNextIndex(t *testing.T) {
 		want           uint64 // 0 = the fallback
 		err            error
 	}{
-		"first restore":           {index: 100, created: today - hour, clock: today, want: today},
-		"soon after a restore":    {index: today - 2*second, created: today - second, clock: today, want: today},
-		"no date":                 {index: today - second, clock: today, want: today},
-		"small skew":              {index: today - hour, created: today + second, clock: today, want: today},
-		"date ahead":              {index: 100, created: today + year, clock: today, want: today},
-		"date of an unset clock":  {index: today - hour, created: hour, clock: today, want: today},
-		"index ahead":             {index: today + year, created: today - hour, clock: today, want: today + year + hour},
-		"index at the bound":      {index: 1<<52 + today - hour, created: today - hour, clock: today, want: 1<<52 + today},
+		"first restore":          {index: 100, created: today - hour, clock: today, want: today},
+		"soon after a restore":   {index: today - 2*second, created: today - second, clock: today, want: today},
+		"no date":                {index: today - second, clock: today, want: today},
+		"small skew":             {index: today - hour, created: today + second, clock: today, want: today},
+		"date ahead":             {index: 100, created: today + year, clock: today, want: today},
+		"date of an unset clock": {index: today - hour, created: hour, clock: today, want: today},
+		"index ahead": {
+			index:   today + year,
+			created: today - hour,
+			clock:   today,
+			want:    today + year + hour,
+		},
+		"index at the bound": {
+			index:   1<<52 + today - hour,
+			created: today - hour,
+			clock:   today,
+			want:    1<<52 + today,
+		},
 		"index and date ahead":    {index: today + year, created: today + year + hour, clock: today},
 		"index ahead, no date":    {index: today + year, clock: today},
 		"skew above the distance": {index: today - second, created: today + hour, clock: today},

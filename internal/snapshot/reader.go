@@ -77,7 +77,8 @@ func (sr *Reader) readHeader() error {
 	v := uint32(binary.BigEndian.Uint16(fixed[8:]))
 	switch {
 	case v > logformat.Newest:
-		return fmt.Errorf("%w: it has format %d, this one reads up to %d: install the version that wrote it, or a later one", ErrTooNew, v, logformat.Newest)
+		return fmt.Errorf("%w: it has format %d, this one reads up to %d: "+
+			"install the version that wrote it, or a later one", ErrTooNew, v, logformat.Newest)
 	case v == 0:
 		return corrupt("format version 0")
 	case v < logformat.First:

@@ -18,7 +18,14 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
-var testHeader = Header{ClusterID: "c1", Index: 1000, CreatedAt: 1700000000000000000, Keys: 5, Services: 2, Format: logformat.First}
+var testHeader = Header{
+	ClusterID: "c1",
+	Index:     1000,
+	CreatedAt: 1700000000000000000,
+	Keys:      5,
+	Services:  2,
+	Format:    logformat.First,
+}
 
 // randomRecords makes n records in key order.
 func randomRecords(seed uint64, n, maxValue int) []Record {
@@ -78,7 +85,8 @@ func decode(r io.Reader) (Header, []Record, Footer, error) {
 
 func equalRecords(a, b []Record) bool {
 	return slices.EqualFunc(a, b, func(x, y Record) bool {
-		return bytes.Equal(x.Key, y.Key) && bytes.Equal(x.Value, y.Value) && x.Version == y.Version && x.Deleted == y.Deleted
+		return bytes.Equal(x.Key, y.Key) && bytes.Equal(x.Value, y.Value) && x.Version == y.Version &&
+			x.Deleted == y.Deleted
 	})
 }
 
@@ -92,11 +100,14 @@ func TestRoundTrip(t *testing.T) {
 	} {
 		file, footer := encode(t, testHeader, records)
 		for how, r := range map[string]io.Reader{
-			"whole": bytes.NewReader(file), "by bytes": iotest.OneByteReader(bytes.NewReader(file)), "with EOF": iotest.DataErrReader(bytes.NewReader(file)),
+			"whole":    bytes.NewReader(file),
+			"by bytes": iotest.OneByteReader(bytes.NewReader(file)),
+			"with EOF": iotest.DataErrReader(bytes.NewReader(file)),
 		} {
 			h, got, f, err := decode(r)
 			if err != nil || h != testHeader || !equalRecords(got, records) || f != footer {
-				t.Errorf("%s, read %s: %v, header %+v, %d records, footer %+v, want %+v", name, how, err, h, len(got), f, footer)
+				t.Errorf("%s, read %s: %v, header %+v, %d records, footer %+v, want %+v",
+					name, how, err, h, len(got), f, footer)
 			}
 		}
 	}
@@ -225,7 +236,8 @@ func TestDamageIsFoundInLargeFiles(t *testing.T) {
 }
 
 func isFormatError(err error) bool {
-	return errors.Is(err, ErrNotSnapshot) || errors.Is(err, ErrTooNew) || errors.Is(err, logformat.ErrTooOld) || errors.Is(err, ErrCorrupt)
+	return errors.Is(err, ErrNotSnapshot) || errors.Is(err, ErrTooNew) || errors.Is(err, logformat.ErrTooOld) ||
+		errors.Is(err, ErrCorrupt)
 }
 
 func TestWrongBeginnings(t *testing.T) {
@@ -392,7 +404,11 @@ func TestIncompressibleBlocksAreStored(t *testing.T) {
 	}
 	text := make([]Record, 40)
 	for i := range text {
-		text[i] = Record{Key: fmt.Appendf(nil, "text:%06d", i), Value: bytes.Repeat([]byte("all the same "), 8000), Version: 7}
+		text[i] = Record{
+			Key:     fmt.Appendf(nil, "text:%06d", i),
+			Value:   bytes.Repeat([]byte("all the same "), 8000),
+			Version: 7,
+		}
 	}
 	records := slices.Concat(random, text)
 	b, f := encode(t, testHeader, records)
@@ -423,7 +439,10 @@ func TestTheLargestBlockCanBeRead(t *testing.T) {
 	random := func(n int) []byte { b := make([]byte, n); _, _ = crand.Read(b); return b }
 	first := random(blockTarget - 20)
 	key := append([]byte{0xff}, random(MaxKeyLen-1)...)
-	for _, r := range []Record{{Key: []byte("a"), Value: first, Version: 1 << 60}, {Key: key, Value: random(MaxValueLen), Version: 1 << 60}} {
+	for _, r := range []Record{
+		{Key: []byte("a"), Value: first, Version: 1 << 60},
+		{Key: key, Value: random(MaxValueLen), Version: 1 << 60},
+	} {
 		if err := w.Write(r); err != nil {
 			t.Fatal(err)
 		}

@@ -46,7 +46,11 @@ func NewWriter(w io.Writer, h Header) (*Writer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("making snapshot compressor: %w", err)
 	}
-	sw := &Writer{out: blockWriter{w: w, sum: sha256.New(), enc: enc}, header: h, raw: make([]byte, 0, blockTarget+4096)}
+	sw := &Writer{
+		out:    blockWriter{w: w, sum: sha256.New(), enc: enc},
+		header: h,
+		raw:    make([]byte, 0, blockTarget+4096),
+	}
 	if err := sw.writeHeader(h); err != nil {
 		return nil, err
 	}
@@ -55,8 +59,16 @@ func NewWriter(w io.Writer, h Header) (*Writer, error) {
 
 func (sw *Writer) writeHeader(h Header) error {
 	msg, err := proto.MarshalOptions{Deterministic: true}.Marshal(&HeaderProto{
-		ClusterId: h.ClusterID, Index: h.Index, Since: h.Since, CreatedAt: h.CreatedAt, Keys: h.Keys, Services: h.Services,
-		Marker: uint64(h.Marker), SinceMarker: uint64(h.SinceMarker), Timeline: h.Timeline, Scope: h.Scope,
+		ClusterId:   h.ClusterID,
+		Index:       h.Index,
+		Since:       h.Since,
+		CreatedAt:   h.CreatedAt,
+		Keys:        h.Keys,
+		Services:    h.Services,
+		Marker:      uint64(h.Marker),
+		SinceMarker: uint64(h.SinceMarker),
+		Timeline:    h.Timeline,
+		Scope:       h.Scope,
 	})
 	if err != nil {
 		return fmt.Errorf("encoding snapshot header: %w", err)

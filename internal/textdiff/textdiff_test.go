@@ -30,7 +30,10 @@ func TestFormat(t *testing.T) {
 		{"a", "a\n", space + "-a\n" + newline + "+a\n"},
 		{"a\r\n", "a\n", space + "-a\r\n+a\n"},
 		{"a\n1\n2\n3\n4\n5\n6\nb\n", "1\n2\n3\n4\n5\n6\n", "@@ -1,8 +1,6 @@\n-a\n 1\n 2\n 3\n 4\n 5\n 6\n-b\n"},
-		{"a\n1\n2\n3\n4\n5\n6\n7\nb\n", "1\n2\n3\n4\n5\n6\n7\n", "@@ -1,4 +1,3 @@\n-a\n 1\n 2\n 3\n@@ -6,4 +5,3 @@\n 5\n 6\n 7\n-b\n"},
+		{
+			"a\n1\n2\n3\n4\n5\n6\n7\nb\n", "1\n2\n3\n4\n5\n6\n7\n",
+			"@@ -1,4 +1,3 @@\n-a\n 1\n 2\n 3\n@@ -6,4 +5,3 @@\n 5\n 6\n 7\n-b\n",
+		},
 		{"a\n}\n", "a\nb\n}\nc\n}\n", "@@ -1,2 +1,5 @@\n a\n+b\n+}\n+c\n }\n"},
 	} {
 		require.Equal(t, c.want, unified(c.before, c.after), "%q to %q", c.before, c.after)
@@ -132,7 +135,8 @@ func TestRandomDifferencesAreCompleteAndMinimal(t *testing.T) {
 			lines = slices.Replace(lines, at, min(at+r.IntN(6), len(lines)), randomLines(r, r.IntN(6), kinds+1)...)
 		}
 		after := strings.Join(lines, "") + "x"[:r.IntN(2)]
-		require.Equal(t, distance(splitBoth(before, after)), requirePatches(t, before, after), "%q to %q", before, after)
+		require.Equal(t, distance(splitBoth(before, after)), requirePatches(t, before, after), "%q to %q",
+			before, after)
 	}
 }
 

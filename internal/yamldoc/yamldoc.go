@@ -68,7 +68,8 @@ func ParseMap(text []byte) (map[string]any, error) {
 // 007 into 7, drop the key null with its value, and read "!env HOME" as "HOME".
 func keepText(n *yaml.Node) error {
 	if !strings.HasPrefix(n.ShortTag(), "!!") {
-		return fmt.Errorf("line %d: tags are not supported; put quotes around text that begins with an exclamation mark", n.Line)
+		return fmt.Errorf("line %d: tags are not supported; "+
+			"put quotes around text that begins with an exclamation mark", n.Line)
 	}
 	for i, child := range n.Content {
 		isKey := n.Kind == yaml.MappingNode && i%2 == 0

@@ -109,8 +109,8 @@ func RecoverySteps(dir string) string {
 	if id, _ := NodeIDOf(dir); id == EmbeddedID {
 		return "open an engine in an empty directory, and restore a backup"
 	}
-	return fmt.Sprintf("`konsul cluster reset --data-dir %s --http-addr OTHER-NODES` resets this node, which then copies "+
-		"all data from the others; with no other node left, restore a backup", dir)
+	return fmt.Sprintf("`konsul cluster reset --data-dir %s --http-addr OTHER-NODES` resets this node, "+
+		"which then copies all data from the others; with no other node left, restore a backup", dir)
 }
 
 // HasSpace reports whether keep bytes stay free on the disk of dir after size more bytes are

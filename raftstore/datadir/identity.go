@@ -80,7 +80,8 @@ func Load(dir, configured string) (*Identity, error) {
 	if found { // the node was in a cluster, so both files must match the record
 		for file, want := range map[string]string{nodeIDFile: id.rec.NodeID, directoryIDFile: id.rec.Incarnation} {
 			if err := holds(filepath.Join(dir, file), want); err != nil {
-				return nil, fmt.Errorf("%w: %w, according to %s: write that value to the file if you are sure, or else %s", ErrDamaged, err, path, RecoverySteps(dir))
+				return nil, fmt.Errorf("%w: %w, according to %s: write that value to the file if you are "+
+					"sure, or else %s", ErrDamaged, err, path, RecoverySteps(dir))
 			}
 		}
 	}
@@ -95,7 +96,8 @@ func newerHint(err error) string {
 	if !errors.Is(err, statefile.ErrTooNew) {
 		return ""
 	}
-	return ": the log has a format that this version does not read: install the version that ran here last, or that of the other members"
+	return ": the log has a format that this version does not read: " +
+		"install the version that ran here last, or that of the other members"
 }
 
 // ConfirmClusterID compares cluster.json with the cluster id in the newest snapshot. If

@@ -19,13 +19,16 @@ func CheckOwner(dir string, embedded bool) error {
 	case embedded && ioerr.Fixable(err):
 		return err
 	case embedded && err != nil && hasData:
-		return fmt.Errorf("%w: %s has no node id, but a folder %s, %s or %s that may be a node's: give the engine its own directory",
+		return fmt.Errorf("%w: %s has no node id, but a folder %s, %s or %s that may be a node's: "+
+			"give the engine its own directory",
 			ErrWrongOwner, dir, LogName, SnapshotName, engineName)
 	case embedded && err == nil && id != EmbeddedID:
-		return fmt.Errorf("%w: %s has the data of a Konsul node: give the engine its own directory, and use a backup to move data",
+		return fmt.Errorf("%w: %s has the data of a Konsul node: "+
+			"give the engine its own directory, and use a backup to move data",
 			ErrWrongOwner, dir)
 	case !embedded && id == EmbeddedID:
-		return fmt.Errorf("%w: %s has the data of an embedded engine: give the node its own directory, and use a backup to move data",
+		return fmt.Errorf("%w: %s has the data of an embedded engine: "+
+			"give the node its own directory, and use a backup to move data",
 			ErrWrongOwner, dir)
 	}
 	return nil

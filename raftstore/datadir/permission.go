@@ -23,7 +23,8 @@ func ExplainPermission(dir string, err error) error {
 	if u, lookup := user.Current(); lookup == nil {
 		who = "user " + u.Username
 	}
-	return fmt.Errorf("%w: %s needs to write there: make it the owner of %s, or choose another directory with --data-dir (persistence.data_dir, KONSUL_DATA_DIR)",
+	return fmt.Errorf("%w: %s needs to write there: "+
+		"make it the owner of %s, or choose another directory with --data-dir (persistence.data_dir, KONSUL_DATA_DIR)",
 		err, who, dir)
 }
 

@@ -83,7 +83,8 @@ func (w Writer) leftovers(dir string) (names []string, err error) {
 	repeatsRestore := w == Restoring && exists(dir, unusedFile)
 	marked := unfinished || repeatsRestore
 	if id := ClusterIDOf(dir); id != "" && !marked {
-		return nil, fmt.Errorf("%w: %s is not empty, it has the data of a node of cluster %s: move the data away, or name an empty directory", ErrBadConfig, dir, id)
+		return nil, fmt.Errorf("%w: %s is not empty, it has the data of a node of cluster %s: "+
+			"move the data away, or name an empty directory", ErrBadConfig, dir, id)
 	}
 	for _, e := range entries {
 		switch name := e.Name(); {
@@ -91,7 +92,8 @@ func (w Writer) leftovers(dir string) (names []string, err error) {
 		case marked && slices.Contains(replaceable, strings.TrimSuffix(name, ".tmp")):
 			names = append(names, name)
 		default:
-			return nil, fmt.Errorf("%w: %s is not empty, it has %s: move it away, or name an empty directory", ErrBadConfig, dir, name)
+			return nil, fmt.Errorf("%w: %s is not empty, it has %s: move it away, or name an empty directory",
+				ErrBadConfig, dir, name)
 		}
 	}
 	return names, nil
@@ -131,7 +133,8 @@ func Complete(dir string) error {
 	switch {
 	case exists(dir, string(Restoring)):
 		return fmt.Errorf("%w: %s holds a restore that did not finish (it has the file %s): "+
-			"repeat `konsul backup restore SOURCE --data-dir %s`, or rename the directory to start over", ErrDamaged, dir, Restoring, dir)
+			"repeat `konsul backup restore SOURCE --data-dir %s`, or rename the directory to start over",
+			ErrDamaged, dir, Restoring, dir)
 	case exists(dir, string(Syncing)):
 		return fmt.Errorf("%w: %s holds a sync that did not finish (it has the file %s), and not all of the data: "+
 			"sync again from the node in memory, or rename the directory to start over", ErrDamaged, dir, Syncing)

@@ -66,6 +66,11 @@ func (e *Engine) restore(path string) error {
 		return err
 	}
 	// An embedded engine has no tokens of its own. It keeps those of the file for its next backup.
-	_, err = e.store.Restore(ctx, src, raftstore.RestoreOptions{By: program, Tenant: fair.System, WithACL: e.embedded, Footer: chain.Footers[0]})
+	_, err = e.store.Restore(ctx, src, raftstore.RestoreOptions{
+		By:      program,
+		Tenant:  fair.System,
+		WithACL: e.embedded,
+		Footer:  chain.Footers[0],
+	})
 	return err
 }

@@ -53,7 +53,8 @@ func TestIndexesGrowOverRestoresAndRecoveries(t *testing.T) {
 				n.Start()
 			case "online":
 				n = raftstoretest.New(t, 1).Nodes[0]
-				_, err = n.Store.Restore(t.Context(), raftstoretest.Source(t, file), raftstore.RestoreOptions{By: acl.Unrestricted("test")})
+				_, err = n.Store.Restore(t.Context(), raftstoretest.Source(t, file),
+					raftstore.RestoreOptions{By: acl.Unrestricted("test")})
 				require.NoError(t, err)
 			}
 			c.Nodes[0] = n

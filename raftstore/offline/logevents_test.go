@@ -40,7 +40,8 @@ func TestLogEventsSurviveSnapshotsRestartsAndRecoveries(t *testing.T) {
 		by := acl.Unrestricted("test")
 		_, err := n.Store.DropHistory(t.Context(), raftstore.Drop{By: by, StatedName: "ann"})
 		require.NoError(t, err)
-		_, err = n.Store.Restore(t.Context(), raftstoretest.Source(t, file), raftstore.RestoreOptions{By: by, StatedName: "bob"})
+		_, err = n.Store.Restore(t.Context(), raftstoretest.Source(t, file),
+			raftstore.RestoreOptions{By: by, StatedName: "bob"})
 		require.NoError(t, err)
 		down.Start() // it gets a snapshot
 		n.Stop()

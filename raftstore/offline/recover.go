@@ -52,7 +52,9 @@ type Recovery struct {
 // Recover may be repeated; until it has completed, the node does not start. Indexes continue far
 // above the last entry, and the history begins there. Errors: raftstore.ErrLocked if the node is
 // running, ErrBadConfig, ErrDamaged.
-func Recover(ctx context.Context, cfg raftstore.Config, addr, statedName string, confirm func(Recovery) error) (plan Recovery, err error) {
+func Recover(
+	ctx context.Context, cfg raftstore.Config, addr, statedName string, confirm func(Recovery) error,
+) (plan Recovery, err error) {
 	if cfg.InMemory || cfg.DataDir == "" {
 		return plan, fmt.Errorf("%w: there is nothing to recover without a data directory", raftstore.ErrBadConfig)
 	}
@@ -78,7 +80,8 @@ func Recover(ctx context.Context, cfg raftstore.Config, addr, statedName string,
 	if err := confirm(plan); err != nil {
 		return plan, err
 	}
-	plan.Backup, err = datadir.Keep(r.dir, datadir.LogName, datadir.SnapshotName, datadir.ClusterFile, startup.CheckpointFile)
+	plan.Backup, err = datadir.Keep(r.dir, datadir.LogName, datadir.SnapshotName, datadir.ClusterFile,
+		startup.CheckpointFile)
 	if err != nil {
 		return plan, err
 	}
@@ -144,13 +147,16 @@ func (r *recovery) plan(addr string) (Recovery, error) {
 	plan.Before = raftstore.Members(conf)
 	switch {
 	case plan.Index == 0 || plan.ClusterID == "":
-		return plan, fmt.Errorf("%w: %s has never been in a cluster: there is nothing to recover", raftstore.ErrBadConfig, r.dir)
+		return plan, fmt.Errorf("%w: %s has never been in a cluster: there is nothing to recover",
+			raftstore.ErrBadConfig, r.dir)
 	case r.ID.Removed() && r.ID.Diverged() == "": // a diverged node may have the only copy of writes
-		return plan, fmt.Errorf("%w: this node was removed from its cluster: recover a node that was still a member", raftstore.ErrBadConfig)
+		return plan, fmt.Errorf("%w: this node was removed from its cluster: recover a node that was still a member",
+			raftstore.ErrBadConfig)
 	}
 	plan.Address = cmp.Or(addr, addressOf(plan.NodeID, plan.Before))
 	if plan.Address == "" {
-		return plan, fmt.Errorf("%w: this node, %q, is not among the members that it knows: give its address with --raft-addr", raftstore.ErrBadConfig, plan.NodeID)
+		return plan, fmt.Errorf("%w: this node, %q, is not among the members that it knows: "+
+			"give its address with --raft-addr", raftstore.ErrBadConfig, plan.NodeID)
 	}
 	return plan, nil
 }

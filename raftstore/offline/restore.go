@@ -34,9 +34,12 @@ import (
 // node starts on it until Restore is repeated. Errors: raftstore.ErrBadConfig if it has other
 // files, raftstore.ErrLocked if a node or another Restore uses it, raftstore.ErrDiskFull if the
 // disk has too little space for the node to start and keep cfg.MinFreeSpace free.
-func Restore(ctx context.Context, cfg raftstore.Config, src snapshot.Source, statedName string) (clusterID string, err error) {
+func Restore(
+	ctx context.Context, cfg raftstore.Config, src snapshot.Source, statedName string,
+) (clusterID string, err error) {
 	if cfg.NodeID != "" && !datadir.ValidNodeID(cfg.NodeID) {
-		return "", fmt.Errorf("%w: the node id %q must be 1 to 128 of A-Z a-z 0-9 . _ -", raftstore.ErrBadConfig, cfg.NodeID)
+		return "", fmt.Errorf("%w: the node id %q must be 1 to 128 of A-Z a-z 0-9 . _ -",
+			raftstore.ErrBadConfig, cfg.NodeID)
 	}
 	if err := datadir.CheckFutureUser(cfg.DataDir); err != nil {
 		return "", err
@@ -86,7 +89,9 @@ func markIfNeverJoined(cfg raftstore.Config) error {
 
 // makeDataDir writes a node's identity, a snapshot with it as the only voter, and a log with
 // the snapshot's term. The first start builds the engine from the snapshot.
-func makeDataDir(ctx context.Context, cfg raftstore.Config, src snapshot.Source, statedName string) (clusterID string, err error) {
+func makeDataDir(
+	ctx context.Context, cfg raftstore.Config, src snapshot.Source, statedName string,
+) (clusterID string, err error) {
 	var keys *encryption.Directory
 	keys, _, err = encryption.OpenDirectory(cfg.DataDir, cfg.Encryption, true)
 	if err != nil {
@@ -110,8 +115,18 @@ func makeDataDir(ctx context.Context, cfg raftstore.Config, src snapshot.Source,
 		return "", err
 	}
 	state = mvcc.WithLogEvent(state, newEvent(record.LogEvent_RESTORE, index, statedName))
-	conf := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(id.NodeID()), Address: raft.ServerAddress(cfg.Address())}}}
-	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: index, Term: 1, Configuration: conf, ConfigurationIndex: index}
+	conf := raft.Configuration{
+		Servers: []raft.Server{
+			{Suffrage: raft.Voter, ID: raft.ServerID(id.NodeID()), Address: raft.ServerAddress(cfg.Address())},
+		},
+	}
+	meta := &raft.SnapshotMeta{
+		Version:            raft.SnapshotVersionMax,
+		Index:              index,
+		Term:               1,
+		Configuration:      conf,
+		ConfigurationIndex: index,
+	}
 	var written snapshot.Footer
 	err = startup.Create(cfg.Files(), keys, meta, func(w io.Writer) (err error) {
 		written, err = mvcc.WriteContinued(startup.UntilDone(ctx, w), state, index)
@@ -132,8 +147,9 @@ func checkSpaceToStart(cfg raftstore.Config, state snapshot.Footer) error {
 	engine := store.ReplaceBytes(state.Records, state.Bytes) + cfg.Badger.LogSpace()
 	if free, ok := datadir.HasSpace(cfg.DataDir, engine, cfg.MinFreeSpace); !ok {
 		need := engine + cfg.MinFreeSpace
-		return fmt.Errorf("%w: %d MiB are free, but the node needs %d MiB to start (%d for its engine, and %d for persistence.min_free_space): "+
-			"free some space or use a larger disk, and repeat the restore", raftstore.ErrDiskFull, free>>20, need>>20, engine>>20, cfg.MinFreeSpace>>20)
+		return fmt.Errorf("%w: %d MiB are free, but the node needs %d MiB to start (%d for its engine, "+
+			"and %d for persistence.min_free_space): free some space or use a larger disk, and repeat the restore",
+			raftstore.ErrDiskFull, free>>20, need>>20, engine>>20, cfg.MinFreeSpace>>20)
 	}
 	return nil
 }
@@ -153,6 +169,9 @@ func newClusterState(src snapshot.Source, clusterID string, index uint64) (snaps
 	h.ClusterID = clusterID
 	h.Index = index
 	h.Format = logformat.Newest
-	own := []snapshot.Record{{Key: keys.ClusterKey(), Version: index, Value: b}, {Key: keys.FormatKey(), Version: index, Value: f}}
+	own := []snapshot.Record{
+		{Key: keys.ClusterKey(), Version: index, Value: b},
+		{Key: keys.FormatKey(), Version: index, Value: f},
+	}
 	return mvcc.NewRestored(src, h, own, false), nil
 }

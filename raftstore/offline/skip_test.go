@@ -216,7 +216,9 @@ func appendRaw(cfg raftstore.Config, at uint64, data []byte) (index uint64, err 
 		for index++; index < at && err == nil; index++ {
 			err = logs.StoreLogs([]*raft.Log{{Index: index, Term: term, Type: raft.LogNoop}})
 		}
-		err = errors.Join(err, logs.StoreLogs([]*raft.Log{{Index: index, Term: term, Type: raft.LogCommand, Data: data}}))
+		err = errors.Join(err, logs.StoreLogs([]*raft.Log{
+			{Index: index, Term: term, Type: raft.LogCommand, Data: data},
+		}))
 	}
 	return index, errors.Join(err, logs.Close())
 }

@@ -115,7 +115,8 @@ func Churn(t testing.TB, c *Cluster, seed uint64, n int) {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
-		_, err := node.Store.Apply(ctx, raftstore.Own("test", &command.Txn{Then: []*command.Op{{Kind: command.Op_DELETE, Key: []byte(key)}}}))
+		_, err := node.Store.Apply(ctx,
+			raftstore.Own("test", &command.Txn{Then: []*command.Op{{Kind: command.Op_DELETE, Key: []byte(key)}}}))
 		cancel()
 		if err != nil {
 			t.Fatal(err)

@@ -85,7 +85,12 @@ func (p *proposer) run(ctx context.Context, src snapshot.Source) (index uint64, 
 	}
 	p.enter(commit)
 	res, err := p.apply(ctx, &command.Restore{
-		Step: command.Restore_COMMIT, Id: p.id, Chunks: p.seq, Sha256: p.sum.Sum(nil), WithAcl: p.choices.WithACL, Index: next,
+		Step:    command.Restore_COMMIT,
+		Id:      p.id,
+		Chunks:  p.seq,
+		Sha256:  p.sum.Sum(nil),
+		WithAcl: p.choices.WithACL,
+		Index:   next,
 	}, p.choices)
 	if err == nil {
 		err = stepError(res)
@@ -144,7 +149,8 @@ func (p *proposer) step(m *command.Restore) error {
 func (p *proposer) abort() {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(p.ctx), 5*time.Second)
 	defer cancel()
-	_, _ = p.apply(ctx, &command.Restore{Step: command.Restore_ABORT, Id: p.id}, Choices{By: upkeep, Tenant: p.choices.Tenant})
+	_, _ = p.apply(ctx, &command.Restore{Step: command.Restore_ABORT, Id: p.id},
+		Choices{By: upkeep, Tenant: p.choices.Tenant})
 }
 
 // ErrAccessChanged means that nothing was restored, because the identity in Choices.By has changed.

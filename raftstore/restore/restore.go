@@ -107,7 +107,8 @@ func New(o Options) *Restorer {
 // Restore is raftstore.Store.Restore.
 func (r *Restorer) Restore(ctx context.Context, src snapshot.Source, c Choices) (uint64, error) {
 	if needs, has := src.Header().Format, r.FSM.Format(); needs > has {
-		return 0, fmt.Errorf("%w: the backup needs format %d of the log, and the cluster has format %d until every member reads a newer one: "+
+		return 0, fmt.Errorf("%w: the backup needs format %d of the log, "+
+			"and the cluster has format %d until every member reads a newer one: "+
 			"upgrade all members (`konsul cluster status` shows their formats)", snapshot.ErrTooNew, needs, has)
 	}
 	id := datadir.NewID()
@@ -214,7 +215,9 @@ func (r *Restorer) retry(ctx context.Context, m proto.Message, c Choices) (*comm
 
 // repeatable reports whether another attempt may succeed.
 func repeatable(err error) bool {
-	for _, final := range []error{status.ErrRemoved, status.ErrShuttingDown, status.ErrNotMember, datadir.ErrWrongCluster} {
+	for _, final := range []error{
+		status.ErrRemoved, status.ErrShuttingDown, status.ErrNotMember, datadir.ErrWrongCluster,
+	} {
 		if errors.Is(err, final) {
 			return false
 		}

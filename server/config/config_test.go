@@ -138,7 +138,9 @@ var needed = map[string][]string{
 	"audit.required":           {"KONSUL_AUDIT_FILE=a"},
 
 	"backup.server_side_encryption": {"KONSUL_BACKUP_DESTINATION=s3://backups"},
-	"backup.kms_key_id":             {"KONSUL_BACKUP_DESTINATION=s3://backups", "KONSUL_BACKUP_SERVER_SIDE_ENCRYPTION=aws:kms"},
+	"backup.kms_key_id": {
+		"KONSUL_BACKUP_DESTINATION=s3://backups", "KONSUL_BACKUP_SERVER_SIDE_ENCRYPTION=aws:kms",
+	},
 }
 
 // nested converts a dotted key to YAML sections.
@@ -165,7 +167,8 @@ func TestEveryOptionHasThreeSpellingsThatMeanTheSame(t *testing.T) {
 				seen[name] = o.Key
 			}
 			v := sample(o)
-			if o.Key == "raft.node_id" || (o.Kind == config.KindString && !strings.Contains(o.Key, "_addr") && v == "host.example:7777") {
+			if o.Key == "raft.node_id" ||
+				(o.Kind == config.KindString && !strings.Contains(o.Key, "_addr") && v == "host.example:7777") {
 				v = "some-name"
 			}
 			yaml, yamlErr := load(t, nested(o.Key, v), needed[o.Key])
@@ -269,7 +272,8 @@ func TestBootstrapExpectDependsOnJoin(t *testing.T) {
 func TestAKeyFileEnablesEncryption(t *testing.T) {
 	want := config.Encryption{Enabled: true, KeyFile: "k"}
 	require.Equal(t, want, mustLoad(t, "persistence: {encryption: {key_file: k}}", nil).Persistence.Encryption)
-	require.Equal(t, want, mustLoad(t, "persistence: {encryption: {enabled: true, key_file: k}}", nil).Persistence.Encryption)
+	require.Equal(t, want, mustLoad(t,
+		"persistence: {encryption: {enabled: true, key_file: k}}", nil).Persistence.Encryption)
 }
 
 func TestTimeoutsFollowTheHeartbeat(t *testing.T) {
@@ -283,7 +287,8 @@ func TestTimeoutsFollowTheHeartbeat(t *testing.T) {
 
 func TestVariablesThatAreNotOptionsAreLeftAlone(t *testing.T) {
 	mustLoad(t, "", []string{
-		"KONSUL_HTTP_ADDR=http://x", "KONSUL_TOKEN=t", "KONSUL_TOKEN_FILE=f", "KONSUL_FAILPOINTS=a=kill", "KONSUL_TEST_BINARY=x",
+		"KONSUL_HTTP_ADDR=http://x", "KONSUL_TOKEN=t", "KONSUL_TOKEN_FILE=f", "KONSUL_FAILPOINTS=a=kill",
+		"KONSUL_TEST_BINARY=x",
 		"KONSUL_SERVICE_HOST=10.0.0.1", "KONSUL_SERVICE_PORT_HTTP=8500", "KONSUL_PORT_8500_TCP_ADDR=10.0.0.1",
 		"KONSUL_LOCK_KEY=k", "KONSUL_LOCK_INDEX=7", "KONSUL_LOCK_SESSION=s", // `konsul lock k -- konsul agent`
 		"KONSUL_JOIN=", "BADGER_HOME=/opt/other", "PATH=/bin", "not a pair",
@@ -299,7 +304,8 @@ func TestConfigFileNamedByEnvironment(t *testing.T) {
 }
 
 func TestAllThatIsWrongIsReportedAtOnce(t *testing.T) {
-	_, err := load(t, "http: {prot: 1}\nraft: {commit_timeout: 5}", []string{"KONSUL_LOG_LEVL=info", "KONSUL_PORT=high"}, "--raft-node-id=a/b")
+	_, err := load(t, "http: {prot: 1}\nraft: {commit_timeout: 5}",
+		[]string{"KONSUL_LOG_LEVL=info", "KONSUL_PORT=high"}, "--raft-node-id=a/b")
 	require.ErrorIs(t, err, config.ErrInvalid)
 	for _, want := range []string{"http.prot (file ", "did you mean http.port?", "raft.commit_timeout (file ",
 		"KONSUL_LOG_LEVL", "did you mean KONSUL_LOG_LEVEL?", "http.port (environment KONSUL_PORT)", "raft.node_id (flag --raft-node-id)"} {
@@ -334,7 +340,8 @@ func TestADestinationTurnsTheScheduleOn(t *testing.T) {
 	b := mustLoad(t, "", nil, "--backup-destination=s3://bucket/a").Backup
 	require.Equal(t, 24*time.Hour, b.Schedule)
 	require.Equal(t, 10*time.Second, b.IncrementInterval)
-	require.Zero(t, mustLoad(t, "", nil, "--backup-destination=/mnt/a", "--backup-increment-interval=0s").Backup.IncrementInterval)
+	require.Zero(t,
+		mustLoad(t, "", nil, "--backup-destination=/mnt/a", "--backup-increment-interval=0s").Backup.IncrementInterval)
 }
 
 func TestRecursorsHaveAPort(t *testing.T) {
@@ -344,7 +351,16 @@ func TestRecursorsHaveAPort(t *testing.T) {
 
 func TestSizes(t *testing.T) {
 	for text, want := range map[string]config.Size{
-		"0": 0, "123": 123, "7B": 7, "64MB": 64 << 20, "64MiB": 64 << 20, "64 mb": 64 << 20, "64m": 64 << 20, "2KB": 2048, "1GB": 1 << 30, "3TB": 3 << 40,
+		"0":     0,
+		"123":   123,
+		"7B":    7,
+		"64MB":  64 << 20,
+		"64MiB": 64 << 20,
+		"64 mb": 64 << 20,
+		"64m":   64 << 20,
+		"2KB":   2048,
+		"1GB":   1 << 30,
+		"3TB":   3 << 40,
 	} {
 		got, err := config.ParseSize(text)
 		require.NoError(t, err, text)

@@ -57,7 +57,8 @@ func (c Config) Check() (*Result, error) {
 	// A Config that is not built from Default would silently turn off persistence and fsync, whose
 	// zero values are false.
 	if c.Persistence.Badger == (Badger{}) {
-		return nil, fmt.Errorf("%w: the options lack their defaults: call config.Default and change the fields of its result", ErrInvalid)
+		return nil, fmt.Errorf("%w: the options lack their defaults: "+
+			"call config.Default and change the fields of its result", ErrInvalid)
 	}
 	r := &Result{Config: c, sources: map[string]string{}}
 	defaults := Default()

@@ -15,7 +15,8 @@ func (c *Config) PeerOpen() bool {
 
 func (r *Result) checkPeerTLS(report reportFunc) {
 	files := []struct{ key, value string }{
-		{"tls.peer.cert_file", r.TLS.Peer.CertFile}, {"tls.peer.key_file", r.TLS.Peer.KeyFile}, {"tls.peer.ca_file", r.TLS.Peer.CAFile},
+		{"tls.peer.cert_file", r.TLS.Peer.CertFile}, {"tls.peer.key_file", r.TLS.Peer.KeyFile},
+		{"tls.peer.ca_file", r.TLS.Peer.CAFile},
 	}
 	given := 0
 	for _, f := range files {
@@ -29,15 +30,19 @@ func (r *Result) checkPeerTLS(report reportFunc) {
 		}
 	}
 	if given > 0 && r.TLS.ClusterKeyFile != "" {
-		report("tls.cluster_key_file", "cannot be used together with tls.peer.cert_file: choose the secret or certificates of your own")
+		report("tls.cluster_key_file",
+			"cannot be used together with tls.peer.cert_file: choose the secret or certificates of your own")
 	}
 	oneOf(report, "tls.peer.mode", r.TLS.Peer.Mode, PeerStrict, PeerPermissive)
 	if r.TLS.Peer.Mode == PeerPermissive && !r.PeerSecured() {
-		report("tls.peer.mode", "permissive needs tls.cluster_key_file, or tls.peer.cert_file: it is for the change from plain text to TLS")
+		report("tls.peer.mode",
+			"permissive needs tls.cluster_key_file, or tls.peer.cert_file: it is for the change from plain text to TLS")
 	}
 	if r.PeerOpen() && !r.PeerSecured() && !r.TLS.Insecure {
-		report("raft.bind_addr", "other machines could change everything through %s, because nodes have no secret: run `konsul keygen --cluster cluster.key`, copy the file to every node and set "+
-			"tls.cluster_key_file to it. If the other nodes run without TLS, also set tls.peer.mode to permissive until every node has the file", r.Raft.BindAddr)
+		report("raft.bind_addr", "other machines could change everything through %s, because nodes have no secret: "+
+			"run `konsul keygen --cluster cluster.key`, copy the file to every node and set "+
+			"tls.cluster_key_file to it. If the other nodes run without TLS, "+
+			"also set tls.peer.mode to permissive until every node has the file", r.Raft.BindAddr)
 	}
 }
 

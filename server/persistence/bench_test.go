@@ -199,7 +199,12 @@ func BenchmarkOpen(b *testing.B) {
 		b.Run(form.name, func(b *testing.B) {
 			for b.Loop() {
 				dir := form.dir()
-				e, err := persistence.NewEngine(persistence.Config{Enabled: dir != "", Type: "badger", DataDir: dir, SyncWrites: true}, nil)
+				e, err := persistence.NewEngine(persistence.Config{
+					Enabled:    dir != "",
+					Type:       "badger",
+					DataDir:    dir,
+					SyncWrites: true,
+				}, nil)
 				require.NoError(b, err)
 				require.NoError(b, e.Set("a", nil))
 				b.StopTimer()

@@ -100,8 +100,14 @@ func TestClosedEngineSaysSo(t *testing.T) {
 	_, listErr := e.List("")
 	_, beginErr := e.BeginTx()
 	for name, err := range map[string]error{
-		"Get": getErr, "List": listErr, "BeginTx": beginErr, "Set": e.Set("a", nil), "Delete": e.Delete("a"), "Commit": tx.Commit(),
-		"BatchSet": e.BatchSet(map[string][]byte{"a": nil}), "BatchDelete": e.BatchDelete([]string{"a"}),
+		"Get":         getErr,
+		"List":        listErr,
+		"BeginTx":     beginErr,
+		"Set":         e.Set("a", nil),
+		"Delete":      e.Delete("a"),
+		"Commit":      tx.Commit(),
+		"BatchSet":    e.BatchSet(map[string][]byte{"a": nil}),
+		"BatchDelete": e.BatchDelete([]string{"a"}),
 	} {
 		if !errors.Is(err, mvcc.ErrClosed) {
 			t.Errorf("%s: %v, want ErrClosed", name, err)

@@ -140,7 +140,8 @@ func (m *mover) visitNode() {
 	m.check(node.Engine())
 	for entry, err := range c.List(ctx, client.ListOptions{}) {
 		require.NoError(t, err)
-		require.Equal(t, m.keys[entry.Key], storedKey{string(entry.Value), entry.ExpiresIn > 0, entry.Session}, entry.Key)
+		require.Equal(t, m.keys[entry.Key],
+			storedKey{string(entry.Value), entry.ExpiresIn > 0, entry.Session}, entry.Key)
 	}
 	for range 16 {
 		m.changeInNode(c)

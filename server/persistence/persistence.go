@@ -129,7 +129,8 @@ func NewEngine(cfg Config, log hclog.Logger) (Engine, error) {
 		cfg.Type = TypeMemory
 	}
 	if cfg.Type != TypeMemory && cfg.Type != TypeBadger {
-		return nil, fmt.Errorf("%w: unknown type %q, it must be %q or %q", ErrBadConfig, cfg.Type, TypeBadger, TypeMemory)
+		return nil, fmt.Errorf("%w: unknown type %q, it must be %q or %q",
+			ErrBadConfig, cfg.Type, TypeBadger, TypeMemory)
 	}
 	if !cfg.Enabled || cfg.Type == TypeMemory {
 		e, err := engine.Open("", cfg.BackupDir, false, log)

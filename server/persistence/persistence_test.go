@@ -158,11 +158,17 @@ func TestTokensSurviveTheWayThroughAnEmbeddedEngine(t *testing.T) {
 
 func TestARegisteredInstanceReadsAsJSON(t *testing.T) {
 	in := registry.Instance{Service: &record.Service{
-		Name: "web", Id: "web-1", Address: "10.0.0.1", Port: 80, Tags: []string{"a"}, Meta: []*record.Pair{{Key: "k", Value: "v"}},
+		Name:    "web",
+		Id:      "web-1",
+		Address: "10.0.0.1",
+		Port:    80,
+		Tags:    []string{"a"},
+		Meta:    []*record.Pair{{Key: "k", Value: "v"}},
 	}}
 	b, err := in.Bytes()
 	require.NoError(t, err)
-	require.JSONEq(t, `{"name":"web","id":"web-1","address":"10.0.0.1","port":80,"tags":["a"],"meta":{"k":"v"}}`, string(b))
+	require.JSONEq(t, `{"name":"web","id":"web-1","address":"10.0.0.1","port":80,"tags":["a"],"meta":{"k":"v"}}`,
+		string(b))
 }
 
 func TestAnExportKeepsLargeNumbers(t *testing.T) {

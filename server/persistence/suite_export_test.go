@@ -95,13 +95,16 @@ func testImport(t *testing.T, e persistence.Engine) {
 	}
 	kv["large"], kv["larger"], kv["largest"] = string(make([]byte, 400<<10)), string(make([]byte, 500<<10)), string(make([]byte, keys.MaxValueLen))
 	for name, bad := range map[string]map[string]any{
-		"a number":        {"kv": map[string]any{"a": "1", "b": 2}},
-		"a list":          {"kv": []any{}},
-		"a section":       {"kvs": map[string]any{}},
-		"no base64":       {"kv_base64": map[string]any{"!": "x"}},
-		"an empty key":    {"kv": map[string]any{"a": "1", "": "x"}},
-		"a large value":   {"kv": map[string]any{"a": "1", "b": string(make([]byte, keys.MaxValueLen+1))}},
-		"a bad name":      {"kv": map[string]any{"a": "1"}, "services": map[string]any{"w/b": map[string]any{"port": 1}}},
+		"a number":      {"kv": map[string]any{"a": "1", "b": 2}},
+		"a list":        {"kv": []any{}},
+		"a section":     {"kvs": map[string]any{}},
+		"no base64":     {"kv_base64": map[string]any{"!": "x"}},
+		"an empty key":  {"kv": map[string]any{"a": "1", "": "x"}},
+		"a large value": {"kv": map[string]any{"a": "1", "b": string(make([]byte, keys.MaxValueLen+1))}},
+		"a bad name": {
+			"kv":       map[string]any{"a": "1"},
+			"services": map[string]any{"w/b": map[string]any{"port": 1}},
+		},
 		"a service of 1s": {"kv": map[string]any{"a": "1"}, "services": map[string]any{"web": 1}},
 	} {
 		if err := x.ImportData(bad); err == nil {

@@ -117,9 +117,12 @@ func testNotFound(t *testing.T, e persistence.Engine) {
 // oddKeys returns keys that must be stored and returned unchanged.
 func oddKeys() []string {
 	return []string{
-		"a", " ", "a//b", "/a", "a/", "//", "../x", ".", "..", "%2F", "a%2Fb", "a b", "+", "?x=1#y", "\\", "kv:", "svc:x", "sys:cluster",
-		"\x00", "a\x00", "a\x00b", "\xff", "\xff\xff", "\xfe\xff\x00", "é", "日本語", "😀", "\n\r\t", "\"'`", "!badger!", "{}", "null",
-		strings.Repeat("k", keys.MaxKeyLen), strings.Repeat("\x00", keys.MaxKeyLen), strings.Repeat("\xff", keys.MaxKeyLen),
+		"a", " ", "a//b", "/a", "a/", "//", "../x", ".", "..", "%2F", "a%2Fb", "a b", "+", "?x=1#y", "\\", "kv:",
+		"svc:x", "sys:cluster",
+		"\x00", "a\x00", "a\x00b", "\xff", "\xff\xff", "\xfe\xff\x00", "é", "日本語", "😀", "\n\r\t", "\"'`",
+		"!badger!", "{}", "null",
+		strings.Repeat("k", keys.MaxKeyLen), strings.Repeat("\x00", keys.MaxKeyLen),
+		strings.Repeat("\xff", keys.MaxKeyLen),
 	}
 }
 

@@ -154,7 +154,9 @@ func joinError(err error) error {
 
 // Bootstrap handles a message with which new nodes agree on the first members; see
 // cluster/DESIGN.md. It needs cluster: write.
-func (a *Admin) Bootstrap(ctx context.Context, c *request.Caller, in cluster.BootstrapRequest) (cluster.BootstrapResponse, error) {
+func (a *Admin) Bootstrap(
+	ctx context.Context, c *request.Caller, in cluster.BootstrapRequest,
+) (cluster.BootstrapResponse, error) {
 	if err := request.Require(c, permission.On(acl.Cluster, acl.Write)); err != nil {
 		return cluster.BootstrapResponse{}, err
 	}

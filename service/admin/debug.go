@@ -23,8 +23,9 @@ func (a *Admin) requireProcess(c *request.Caller) error {
 		return err
 	}
 	if a.cfg.SharedProcess {
-		return apierror.New("not_found", "this node is embedded in another program, which must set server.Config.AllowDebug "+
-			"to offer profiles and changes of the log level")
+		return apierror.New("not_found",
+			"this node is embedded in another program, which must set server.Config.AllowDebug "+
+				"to offer profiles and changes of the log level")
 	}
 	return nil
 }

@@ -31,7 +31,9 @@ const rollbackLimit = "; a rollback that includes the prefix now reaches back on
 //
 // A prefix without changes is dropped too. Its old values can still be in the Raft log or on
 // another member, for example after an interrupted drop.
-func (a *Admin) planDrop(ctx context.Context, c *request.Caller, prefix []byte) (*raftstore.Drop, *wire.DroppedHistory, error) {
+func (a *Admin) planDrop(
+	ctx context.Context, c *request.Caller, prefix []byte,
+) (*raftstore.Drop, *wire.DroppedHistory, error) {
 	if err := apierror.CheckPrefix("prefix", prefix); err != nil {
 		return nil, nil, err
 	}

@@ -77,7 +77,9 @@ func (a *Admin) ownHealth(ctx context.Context, c *request.Caller) wire.Health {
 		h.Warnings = a.cfg.Warnings()
 	}
 	if used, quota := h.Persistence.RegistryBytes, h.Persistence.RegistryQuotaBytes; quota > 0 && used > command.AlmostFull(quota) {
-		h.Warnings = append(slices.Clip(h.Warnings), fmt.Sprintf("the registry takes %d of %d bytes, so long outputs of checks are cut: %s", used, quota, apierror.QuotaAdvice))
+		h.Warnings = append(slices.Clip(h.Warnings),
+			fmt.Sprintf("the registry takes %d of %d bytes, so long outputs of checks are cut: %s",
+				used, quota, apierror.QuotaAdvice))
 	}
 	if warning := a.node.DiskSpace().Warning(); warning != "" {
 		h.Warnings = append(slices.Clip(h.Warnings), warning)
@@ -125,10 +127,17 @@ func (a *Admin) persistenceHealth(engine engineReport) wire.PersistenceHealth {
 		DiskUsageBytes: disk.Total(), Disk: disk, NumKeys: counts.Keys, NumServices: counts.Services,
 		RegistryBytes: engine.registryBytes, RegistryQuotaBytes: engine.registryQuota,
 		History: wire.HistoryHealth{
-			OldestIndex: history.Oldest, Seconds: int64(history.Age().Seconds()), Bytes: history.Bytes, LimitBytes: history.Limit,
-			QuietOldestIndex: history.QuietOldest, QuietSeconds: int64(history.QuietAge().Seconds()), Shortened: history.Shortened,
-			RetentionSeconds: int64(history.Retention.Seconds()), Fetching: history.Fetching,
-			FullBackupIndex: history.FullBackup, IncrementPossible: history.FullBackup > 0 && history.FullBackup >= history.Oldest,
+			OldestIndex:       history.Oldest,
+			Seconds:           int64(history.Age().Seconds()),
+			Bytes:             history.Bytes,
+			LimitBytes:        history.Limit,
+			QuietOldestIndex:  history.QuietOldest,
+			QuietSeconds:      int64(history.QuietAge().Seconds()),
+			Shortened:         history.Shortened,
+			RetentionSeconds:  int64(history.Retention.Seconds()),
+			Fetching:          history.Fetching,
+			FullBackupIndex:   history.FullBackup,
+			IncrementPossible: history.FullBackup > 0 && history.FullBackup >= history.Oldest,
 		},
 	}
 }
@@ -206,7 +215,11 @@ func (a *Admin) Collectors() []prometheus.Collector {
 		Name: "konsul_build_info", Help: "Always 1; the labels have the version.",
 		ConstLabels: prometheus.Labels{"version": cfg.Version, "goversion": runtime.Version()},
 	}, func() float64 { return 1 })}
-	for kind, dir := range map[string]string{"raft": cfg.RaftDir, "snapshots": cfg.SnapshotDir, "backups": cfg.BackupDir} {
+	for kind, dir := range map[string]string{
+		"raft":      cfg.RaftDir,
+		"snapshots": cfg.SnapshotDir,
+		"backups":   cfg.BackupDir,
+	} {
 		if dir == "" {
 			continue
 		}

@@ -61,7 +61,8 @@ func (o ProfileOptions) check() error {
 	inRange := o.Seconds >= 0 && o.Seconds <= maxProfileSeconds // false for NaN
 	switch {
 	case !o.records() && !slices.Contains([]string{"heap", "allocs", "goroutine"}, o.Name):
-		return apierror.New("not_found", "there is no such profile; the profiles are profile, trace, heap, allocs and goroutine")
+		return apierror.New("not_found",
+			"there is no such profile; the profiles are profile, trace, heap, allocs and goroutine")
 	case !inRange:
 		return apierror.BadRequest("parameter seconds must be from 0 to %d", maxProfileSeconds)
 	case o.Text() && o.Seconds > 0:
@@ -173,7 +174,8 @@ func currentProfile(o ProfileOptions) (*profile.Profile, error) {
 // be parts of keys or secrets. Package pprof would use a buffer of up to 64 MiB.
 func writeStacks(out io.Writer) error {
 	if runtime.NumGoroutine() > maxStacks {
-		return apierror.New("too_large", "listing more than %d goroutines would pause the node for too long; use debug=1", maxStacks)
+		return apierror.New("too_large",
+			"listing more than %d goroutines would pause the node for too long; use debug=1", maxStacks)
 	}
 	stacks := make([]byte, maxProfile)
 	n := runtime.Stack(stacks, true)

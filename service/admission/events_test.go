@@ -12,7 +12,11 @@ import (
 
 func TestARecordCountsOnceForAllWatches(t *testing.T) {
 	large := make([]byte, 60_000)
-	events := []fsm.Event{{Record: &record.KV{Value: large}}, {Service: &record.Service{Data: large}}, {Key: []byte("k"), Deleted: true}}
+	events := []fsm.Event{
+		{Record: &record.KV{Value: large}},
+		{Service: &record.Service{Data: large}},
+		{Key: []byte("k"), Deleted: true},
+	}
 	h := newEventBudget(1<<30, 0)
 	first, _ := h.take(nil, fair.Tenant{}, events)
 	second, _ := h.take(nil, fair.Tenant{}, events)

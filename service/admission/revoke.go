@@ -18,7 +18,9 @@ func isLight[T comparable](held *fair.Set[T], t fair.Tenant) bool {
 
 // longestStalled returns the item whose client has been stalled for longest, if that exceeds grace.
 // The stall of a light tenant counts only after lightGrace.
-func longestStalled[T comparable](held *fair.Set[T], grace time.Duration, stall func(T) time.Duration) (longest T, ok bool) {
+func longestStalled[T comparable](
+	held *fair.Set[T], grace time.Duration, stall func(T) time.Duration,
+) (longest T, ok bool) {
 	most := grace
 	for item := range held.All() {
 		stalled := stall(item)

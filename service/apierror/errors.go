@@ -58,12 +58,14 @@ var (
 	// ErrCheckNotFound means that there is no check with the id.
 	ErrCheckNotFound = errors.New("check not found")
 	// ErrContended means that other writes changed the data during each attempt.
-	ErrContended = errors.New("conflict: the data changed during all attempts; nothing was written: send the request again")
+	ErrContended = errors.New("conflict: the data changed during all attempts; nothing was written: " +
+		"send the request again")
 	// ErrClientGone means that the client has closed the connection.
 	ErrClientGone = errors.New("client went away")
 
 	errIdempotencyFull = &Error{Code: "overloaded", RetryAfter: 10,
-		Text: "nothing was applied: the idempotency results of the last 10 minutes fill this client's share; wait, or write without a key"}
+		Text: "nothing was applied: the idempotency results of the last 10 minutes fill this client's share; " +
+			"wait, or write without a key"}
 )
 
 // New returns an error with a code.

@@ -18,7 +18,9 @@ func OfResult(m proto.Message, res *command.Result) error {
 		txn, _ := m.(*command.Txn)
 		return casConflict(txn, res)
 	case command.Result_NOT_INTEGER:
-		return New("not_integer", "nothing was changed: the key's value is not a signed 64-bit decimal integer; set it to one, or delete the key")
+		return New("not_integer",
+			"nothing was changed: the key's value is not a signed 64-bit decimal integer; "+
+				"set it to one, or delete the key")
 	case command.Result_OVERFLOW:
 		return New("overflow", "nothing was changed: the sum is outside the range of a signed 64-bit integer")
 	case command.Result_KEY_REUSED:
@@ -72,8 +74,9 @@ func refusedByRegistry(res *command.Result) error {
 		}
 		return lockFailure("not_holder", res, text)
 	case command.Result_NOT_OWNER:
-		return New("forbidden", "the session has another owner: use a token with the name of the token that created it, "+
-			"or an operator's token, which has sessions: write and cluster: write")
+		return New("forbidden",
+			"the session has another owner: use a token with the name of the token that created it, "+
+				"or an operator's token, which has sessions: write and cluster: write")
 	case command.Result_SESSION_NOT_FOUND:
 		return registry.ErrSessionNotFound
 	case command.Result_SERVICE_NOT_FOUND:
@@ -112,7 +115,9 @@ func lockFailure(code string, res *command.Result, text string) *Error {
 // expired.
 func lockDelay(res *command.Result) *Error {
 	wait := (time.Duration(res.Wait) + time.Millisecond - 1).Truncate(time.Millisecond)
-	f := lockFailure("lock_delay", res, fmt.Sprintf("the session that held the key has ended: the key cannot be acquired for %v more (lock delay)", wait))
+	f := lockFailure("lock_delay", res,
+		fmt.Sprintf("the session that held the key has ended: the key cannot be acquired for %v more (lock delay)",
+			wait))
 	f.Wait = wait
 	f.RetryAfter = max(1, int((wait+time.Second-1)/time.Second))
 	return f
@@ -131,10 +136,15 @@ func refusedACL(change *command.Acl, res *command.Result) error {
 	case command.Result_ACL_IN_RULE:
 		return New("policy_in_use", "login rule %s has this policy: change or delete the rule first", res.Name)
 	case command.Result_ACL_IN_USE:
-		return &Error{Code: "policy_in_use", Text: fmt.Sprintf("token %s has this policy: delete the token first", res.Name)}
+		return &Error{
+			Code: "policy_in_use",
+			Text: fmt.Sprintf("token %s has this policy: delete the token first", res.Name),
+		}
 	case command.Result_ACL_BOOTSTRAPPED:
 		return &Error{Code: "acl_bootstrapped",
-			Text: "the first token was created already; if all management tokens are lost, `konsul acl bootstrap --reset` on a stopped node allows another one"}
+			Text: "the first token was created already; " +
+				"if all management tokens are lost, " +
+				"`konsul acl bootstrap --reset` on a stopped node allows another one"}
 	case command.Result_LIMIT:
 		return &Error{Code: "limit_reached",
 			Text: fmt.Sprintf("there are %d already, which is the limit", res.Limit), Limit: new(res.Limit)}
@@ -145,7 +155,11 @@ func refusedACL(change *command.Acl, res *command.Result) error {
 func missingInACL(change *command.Acl, name string) error {
 	switch {
 	case change.Step == command.Acl_LOGIN:
-		return &Error{Code: "not_ready", RetryAfter: RetrySoon, Text: "the login rule changed during the login; log in again"}
+		return &Error{
+			Code:       "not_ready",
+			RetryAfter: RetrySoon,
+			Text:       "the login rule changed during the login; log in again",
+		}
 	case change.Step == command.Acl_DELETE_LOGIN_RULE:
 		return NoLoginRule(name)
 	case change.Step == command.Acl_DELETE_POLICY, slices.Contains(change.Policies, name):

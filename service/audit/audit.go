@@ -312,7 +312,8 @@ func (l *Log) wrote(err error) {
 	l.mu.Unlock()
 	switch {
 	case err != nil && !failed:
-		l.log.Error("the audit log cannot be written; retrying every second", "file", l.cfg.Path, "required", l.cfg.Required, "error", err)
+		l.log.Error("the audit log cannot be written; retrying every second",
+			"file", l.cfg.Path, "required", l.cfg.Required, "error", err)
 	case err == nil && (failed || lost > 0):
 		l.log.Warn("audit logging resumed", "file", l.cfg.Path, "lines_missing", lost)
 	}

@@ -21,7 +21,12 @@ func TestMain(m *testing.M) { testkit.Main(m) }
 
 func open(t *testing.T, path string, required bool) *Log {
 	t.Helper()
-	l := Open(Config{Path: path, Required: required, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()})
+	l := Open(Config{
+		Path:       path,
+		Required:   required,
+		Logger:     hclog.NewNullLogger(),
+		Registerer: prometheus.NewRegistry(),
+	})
 	t.Cleanup(func() {
 		select {
 		case <-l.stop:

@@ -55,7 +55,10 @@ func ParseCheck(path string, spec wire.CheckSpec) (*record.Check, error) {
 func kindOf(path string, f wire.CheckFields) (record.Check_Kind, error) {
 	var kinds []record.Check_Kind
 	for kind, given := range [...]bool{
-		record.Check_TTL: f.TTL != 0, record.Check_HTTP: f.HTTP != "", record.Check_TCP: f.TCP != "", record.Check_GRPC: f.GRPC != "",
+		record.Check_TTL:     f.TTL != 0,
+		record.Check_HTTP:    f.HTTP != "",
+		record.Check_TCP:     f.TCP != "",
+		record.Check_GRPC:    f.GRPC != "",
 		record.Check_PASSIVE: valueOr(f.Passive, false),
 	} {
 		if given {
@@ -63,7 +66,8 @@ func kindOf(path string, f wire.CheckFields) (record.Check_Kind, error) {
 		}
 	}
 	if len(kinds) != 1 {
-		return 0, apierror.BadRequest("%sttl, http, tcp, grpc or passive: a check has exactly one of them, and it is not empty", path)
+		return 0, apierror.BadRequest("%sttl, http, tcp, grpc or passive: "+
+			"a check has exactly one of them, and it is not empty", path)
 	}
 	return kinds[0], nil
 }

@@ -49,7 +49,9 @@ type ApplyOptions struct {
 //
 // A dry run visits the first differences, up to 8 MiB of keys and old values. It needs read
 // permission for every key with the prefix; other calls need write permission.
-func (k *KV) Apply(ctx context.Context, c *request.Caller, o ApplyOptions, visit func(Difference) error) (result wire.Applied, err error) {
+func (k *KV) Apply(
+	ctx context.Context, c *request.Caller, o ApplyOptions, visit func(Difference) error,
+) (result wire.Applied, err error) {
 	level := acl.Write
 	if o.DryRun {
 		level = acl.Read
@@ -64,7 +66,12 @@ func (k *KV) Apply(ctx context.Context, c *request.Caller, o ApplyOptions, visit
 		}
 		defer from.Close()
 		plan := newPlanner(j, commitOptions{from: from, allOrNothing: !o.Partial})
-		a := applier{ApplyOptions: o, plan: plan, visit: visit, states: comparison{storedKeys{from, o.Prefix}, itemSet(o.Items)}}
+		a := applier{
+			ApplyOptions: o,
+			plan:         plan,
+			visit:        visit,
+			states:       comparison{storedKeys{from, o.Prefix}, itemSet(o.Items)},
+		}
 		if err := a.run(); err != nil {
 			return err
 		}
@@ -102,7 +109,8 @@ func (o *ApplyOptions) check() error {
 	}
 	for key, ttl := range o.TTLs {
 		if ttl < command.MinTTL || ttl > command.MaxTTL {
-			return apierror.BadRequest("the TTL of %.200q must be between %v and %v", key, command.MinTTL, command.MaxTTL)
+			return apierror.BadRequest("the TTL of %.200q must be between %v and %v",
+				key, command.MinTTL, command.MaxTTL)
 		}
 	}
 	return nil
@@ -213,6 +221,7 @@ func (a *applier) findLateChanges() error {
 		if then.Before != nil {
 			a.plan.report.unchanged--
 		}
-		return a.plan.report.addConflict(a.plan.ctx, v, Difference{Key: key, Before: then.Before, After: now.Before}, "")
+		return a.plan.report.addConflict(a.plan.ctx, v,
+			Difference{Key: key, Before: then.Before, After: now.Before}, "")
 	})
 }

@@ -35,15 +35,16 @@ type storedKeys struct {
 
 func (s storedKeys) batchAfter(key []byte) (batch []keyVersion, err error) {
 	size := 0
-	err = s.view.ScanVersions(keys.KVKey(s.prefix), append(keys.KVKey(key), 0), func(stored []byte, index uint64) error {
-		name, _ := keys.UserKey(stored)
-		batch = append(batch, keyVersion{bytes.Clone(name), index})
-		size += entrySize + len(name)
-		if size >= batchSize {
-			return ErrStop
-		}
-		return nil
-	})
+	err = s.view.ScanVersions(keys.KVKey(s.prefix),
+		append(keys.KVKey(key), 0), func(stored []byte, index uint64) error {
+			name, _ := keys.UserKey(stored)
+			batch = append(batch, keyVersion{bytes.Clone(name), index})
+			size += entrySize + len(name)
+			if size >= batchSize {
+				return ErrStop
+			}
+			return nil
+		})
 	return batch, err
 }
 
@@ -191,7 +192,9 @@ func SameContent(a, b *record.KV) bool {
 // openPair opens two unfiltered states, of which the caller must check the order. The earlier one
 // is opened first, so that two points that both select the newest state are in order. The error
 // is compacted if a restore lies between them.
-func (k *KV) openPair(ctx context.Context, c *request.Caller, o request.ReadOptions, earlier, later wire.Point) (a, b request.View, err error) {
+func (k *KV) openPair(
+	ctx context.Context, c *request.Caller, o request.ReadOptions, earlier, later wire.Point,
+) (a, b request.View, err error) {
 	o.At = earlier
 	a, _, err = request.ReadUnfiltered(ctx, k.backend, c, o, nil)
 	if err != nil {

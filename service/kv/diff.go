@@ -37,7 +37,9 @@ type DiffPage struct {
 // Diff visits the keys that differ between two states, in byte order. It omits the keys that the
 // caller may not read. Of read it uses only the consistency. The error is compacted if the history
 // does not reach back to From.
-func (k *KV) Diff(ctx context.Context, c *request.Caller, read request.ReadOptions, o DiffOptions, visit func(Difference) error) (DiffPage, error) {
+func (k *KV) Diff(
+	ctx context.Context, c *request.Caller, read request.ReadOptions, o DiffOptions, visit func(Difference) error,
+) (DiffPage, error) {
 	if err := cmp.Or(o.check(), request.Require(c, permission.OnEach(acl.Read, acl.Keys).For(o.Prefix))); err != nil {
 		return DiffPage{}, err
 	}
@@ -49,7 +51,8 @@ func (k *KV) Diff(ctx context.Context, c *request.Caller, read request.ReadOptio
 	defer to.Close()
 	page := DiffPage{From: from.Index(), To: to.Index()}
 	if page.From > page.To {
-		return page, apierror.BadRequest("from (index %d) is later than to (index %d): exchange them", page.From, page.To)
+		return page, apierror.BadRequest("from (index %d) is later than to (index %d): exchange them",
+			page.From, page.To)
 	}
 	if err := c.Ticket().AcquireWorker(); err != nil {
 		return page, err
@@ -70,7 +73,9 @@ func (o *DiffOptions) check() error {
 
 // walk visits the differences of one page, and returns the last key that it has examined if there
 // are more.
-func (o *DiffOptions) walk(ctx context.Context, from, to request.View, visit func(Difference) error) (last []byte, err error) {
+func (o *DiffOptions) walk(
+	ctx context.Context, from, to request.View, visit func(Difference) error,
+) (last []byte, err error) {
 	both := span{earlier: from, later: to, prefix: o.Prefix}
 	states := both.states()
 	var examined, found, size int

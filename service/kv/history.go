@@ -79,7 +79,9 @@ type History struct {
 
 // History returns at most limit versions of a key, up to the state that o selects. limit must be
 // positive. The caller needs read permission for the key. A key without versions is no error.
-func (k *KV) History(ctx context.Context, c *request.Caller, o request.ReadOptions, key []byte, limit int) (h History, err error) {
+func (k *KV) History(
+	ctx context.Context, c *request.Caller, o request.ReadOptions, key []byte, limit int,
+) (h History, err error) {
 	if err := apierror.CheckKey("key", key); err != nil {
 		return h, err
 	}

@@ -68,7 +68,9 @@ func prefixChanged(v request.View, prefix, separator []byte, after uint64) (bool
 // skipHistory returns the options for a blocking read that needs no history, however old its index
 // is. If changed finds a change in this node's newest state, the read does not wait. Otherwise it
 // waits for a change after that state.
-func (k *KV) skipHistory(ctx context.Context, c *request.Caller, o request.ReadOptions, changed func(request.View) (bool, error)) (request.ReadOptions, error) {
+func (k *KV) skipHistory(
+	ctx context.Context, c *request.Caller, o request.ReadOptions, changed func(request.View) (bool, error),
+) (request.ReadOptions, error) {
 	if o.Wait == 0 {
 		return o, nil
 	}

@@ -59,7 +59,9 @@ var ErrKeyNotFound = mvcc.ErrKeyNotFound
 // Open is Backend.Read for some keys. It requires read permission for each, so ErrKeyNotFound from
 // the view means that the key does not exist. A blocking read waits for a change of one of the
 // keys.
-func (k *KV) Open(ctx context.Context, c *request.Caller, o request.ReadOptions, names ...[]byte) (v request.View, err error) {
+func (k *KV) Open(
+	ctx context.Context, c *request.Caller, o request.ReadOptions, names ...[]byte,
+) (v request.View, err error) {
 	var filters []fsm.Filter
 	for _, key := range names {
 		if err := request.Require(c, permission.OnNamed(acl.Keys, acl.Read).For(key)); err != nil {
@@ -70,7 +72,9 @@ func (k *KV) Open(ctx context.Context, c *request.Caller, o request.ReadOptions,
 		}
 	}
 	if len(names) == 1 {
-		o, err = k.skipHistory(ctx, c, o, func(v request.View) (bool, error) { return keyChanged(v, names[0], o.After) })
+		o, err = k.skipHistory(ctx, c, o, func(v request.View) (bool, error) {
+			return keyChanged(v, names[0], o.After)
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -101,11 +105,15 @@ func acquireWorker(c *request.Caller, o request.ReadOptions, n int) error {
 // OpenPrefix is Backend.Read for a Walk. It requires the level on at least one key. Unlike List it
 // does not refuse a prefix whose keys are all hidden. A blocking read waits for a change below the
 // prefix, unless PrefixIndex is above its index already.
-func (k *KV) OpenPrefix(ctx context.Context, c *request.Caller, o request.ReadOptions, list ListOptions) (request.View, error) {
+func (k *KV) OpenPrefix(
+	ctx context.Context, c *request.Caller, o request.ReadOptions, list ListOptions,
+) (request.View, error) {
 	if err := request.Require(c, permission.OnEach(list.level(), acl.Keys)); err != nil {
 		return nil, err
 	}
-	o, err := k.skipHistory(ctx, c, o, func(v request.View) (bool, error) { return prefixChanged(v, list.Prefix, list.Separator, o.After) })
+	o, err := k.skipHistory(ctx, c, o, func(v request.View) (bool, error) {
+		return prefixChanged(v, list.Prefix, list.Separator, o.After)
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -25,7 +25,9 @@ type Listed struct {
 
 // ListLastChanges is List with the last change of each key. o must have a Limit. The author is
 // stored with the value, so a page also ends after 8 MiB of values. It keeps none of them.
-func (k *KV) ListLastChanges(ctx context.Context, c *request.Caller, read request.ReadOptions, o ListOptions) (page []Listed, next []byte, err error) {
+func (k *KV) ListLastChanges(
+	ctx context.Context, c *request.Caller, read request.ReadOptions, o ListOptions,
+) (page []Listed, next []byte, err error) {
 	v, err := k.openList(ctx, c, read, o)
 	if err != nil {
 		return nil, nil, err

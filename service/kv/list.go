@@ -66,7 +66,9 @@ type ListFunc func(name []byte, kv *record.KV) error
 // List is Walk on a view of Backend.Read. The caller needs list permission, or read permission for
 // values, on at least one name with the prefix. A blocking read waits for a change below the
 // prefix.
-func (k *KV) List(ctx context.Context, c *request.Caller, read request.ReadOptions, o ListOptions, visit ListFunc) (next []byte, err error) {
+func (k *KV) List(
+	ctx context.Context, c *request.Caller, read request.ReadOptions, o ListOptions, visit ListFunc,
+) (next []byte, err error) {
 	v, err := k.openList(ctx, c, read, o)
 	if err != nil {
 		return nil, err
@@ -76,7 +78,9 @@ func (k *KV) List(ctx context.Context, c *request.Caller, read request.ReadOptio
 }
 
 // openList checks the options and the permission of a list, and opens its view.
-func (k *KV) openList(ctx context.Context, c *request.Caller, read request.ReadOptions, o ListOptions) (v request.View, err error) {
+func (k *KV) openList(
+	ctx context.Context, c *request.Caller, read request.ReadOptions, o ListOptions,
+) (v request.View, err error) {
 	if err := cmp.Or(apierror.CheckPrefix("prefix", o.Prefix), apierror.CheckPrefix("after", o.After), apierror.CheckPrefix("separator", o.Separator)); err != nil {
 		return nil, err
 	}
@@ -91,7 +95,9 @@ func (k *KV) openList(ctx context.Context, c *request.Caller, read request.ReadO
 	}
 	// The history is the first choice, because prefixChanged reads all keys and not one page.
 	if read.Wait > 0 && !k.inHistory(o.Prefix, read.After) {
-		read, err = k.skipHistory(ctx, c, read, func(v request.View) (bool, error) { return prefixChanged(v, o.Prefix, nil, read.After) })
+		read, err = k.skipHistory(ctx, c, read, func(v request.View) (bool, error) {
+			return prefixChanged(v, o.Prefix, nil, read.After)
+		})
 		if err != nil {
 			return nil, err
 		}

@@ -35,7 +35,8 @@ type acquisition struct {
 func (k *KV) acquire(ctx context.Context, c *request.Caller, p *Put, txn *Txn) (*TxnResult, error) {
 	switch {
 	case p.Queued && (p.CAS.Given || c.IdempotencyKey != ""):
-		return nil, apierror.BadRequest("an acquisition that waits takes neither cas nor an Idempotency-Key; it is safe to repeat without one")
+		return nil, apierror.BadRequest("an acquisition that waits takes neither cas nor an Idempotency-Key; " +
+			"it is safe to repeat without one")
 	case p.Queued && len(p.Value) > maxWaitingValue:
 		return nil, apierror.TooLarge("the value of an acquisition that waits is", maxWaitingValue)
 	case p.KeepValue && (!p.Queued || len(p.Value) > 0 || p.Flags != 0 || p.TTL != 0):
@@ -94,7 +95,8 @@ func (a acquisition) try(ctx context.Context) (*TxnResult, error) {
 	return request.Propose(ctx, a.kv.backend, a.c, a.txn)
 }
 
-var errLockBusy = apierror.Overloaded("nothing was applied: other acquisitions of this key were ahead until the time limit; try again")
+var errLockBusy = apierror.Overloaded("nothing was applied: " +
+	"other acquisitions of this key were ahead until the time limit; try again")
 
 // queue acquires the key at the session's turn. After wait it returns the reason why the key is
 // taken. It continues to wait while the key is free, because the queue then advances.

@@ -113,7 +113,8 @@ func parseLogCursor(cursor string) (history.LogPosition, error) {
 	index, indexErr := strconv.ParseUint(number, 10, 64)
 	key, keyErr := base64.RawURLEncoding.DecodeString(encoded)
 	if indexErr != nil || keyErr != nil || index == 0 || len(key) > keys.MaxKeyLen {
-		return history.LogPosition{}, apierror.BadRequest("after must be an index, or the value of next in the previous page")
+		return history.LogPosition{}, apierror.BadRequest("after must be an index, " +
+			"or the value of next in the previous page")
 	}
 	return history.LogPosition{Index: index, Key: key}, nil
 }
@@ -210,7 +211,8 @@ func (k *KV) scanLog(
 	o.PauseAfter = timeout / 3
 	result, err := v.Log(ctx, o, visit)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return result, apierror.Overloaded("the search for changes took too long: use a longer prefix, or a recent time for since")
+		return result, apierror.Overloaded("the search for changes took too long: " +
+			"use a longer prefix, or a recent time for since")
 	}
 	return result, err
 }

@@ -137,7 +137,8 @@ func (m *merger) mergeKey(key []byte, v Versions) error {
 	}
 	if problem != nil {
 		m.plan.report.unparsable++
-		return m.refuse(key, v, fmt.Errorf("line %d of the merged value does not parse as %s", problem.Line, problem.Language))
+		return m.refuse(key, v, fmt.Errorf("line %d of the merged value does not parse as %s",
+			problem.Line, problem.Language))
 	}
 	d := Difference{Key: key, Before: v.Now, After: merged}
 	if m.plan.dryRun {
@@ -156,7 +157,8 @@ func (m *merger) checkSyntax(key, value []byte) (*syntax.Problem, error) {
 	}
 	problem, err := m.keys.CheckSyntax(m.plan.ctx, m.plan.caller, syntax.Of(string(key)), value)
 	if problem != nil && problem.Line == 0 {
-		return nil, apierror.BadRequest("the merged value of %.200q %s; try again, or skip the syntax check", key, problem)
+		return nil, apierror.BadRequest("the merged value of %.200q %s; try again, or skip the syntax check",
+			key, problem)
 	}
 	return problem, err
 }

@@ -14,7 +14,9 @@ const yamlWait = 15 * time.Second
 
 // CheckSyntax is Language.Check within the node's memory. It may release the caller's worker slot.
 // It is expensive, so check first that the caller may write the value.
-func (k *KV) CheckSyntax(ctx context.Context, c *request.Caller, language syntax.Language, value []byte) (*syntax.Problem, error) {
+func (k *KV) CheckSyntax(
+	ctx context.Context, c *request.Caller, language syntax.Language, value []byte,
+) (*syntax.Problem, error) {
 	if language == syntax.YAML {
 		c.Ticket().ReleaseWorker()
 		select {

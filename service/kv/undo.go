@@ -65,7 +65,8 @@ func (k *KV) Undo(ctx context.Context, c *request.Caller, o UndoOptions) (result
 		return result, err
 	}
 	err = k.rewrite(ctx, c, nil, o.DryRun, func(j *rewriteJob) error {
-		after, _, err := request.ReadUnfiltered(ctx, k.backend, c, request.ReadOptions{At: wire.Point{Index: o.Index}}, nil)
+		after, _, err := request.ReadUnfiltered(ctx, k.backend, c,
+			request.ReadOptions{At: wire.Point{Index: o.Index}}, nil)
 		if err != nil {
 			return err
 		}
@@ -75,10 +76,16 @@ func (k *KV) Undo(ctx context.Context, c *request.Caller, o UndoOptions) (result
 			return err
 		}
 		defer before.Close()
-		plan := newPlanner(j, commitOptions{from: after, target: before.Index(), undoes: o.Index, allOrNothing: !o.Partial})
+		plan := newPlanner(j, commitOptions{
+			from:         after,
+			target:       before.Index(),
+			undoes:       o.Index,
+			allOrNothing: !o.Partial,
+		})
 		u := undoer{UndoOptions: o, plan: plan, before: before, after: after}
 		if o.Merge != nil {
-			now, _, err := request.ReadUnfiltered(ctx, k.backend, c, request.ReadOptions{At: wire.Point{Index: o.Merge.At}}, nil)
+			now, _, err := request.ReadUnfiltered(ctx, k.backend, c,
+				request.ReadOptions{At: wire.Point{Index: o.Merge.At}}, nil)
 			if err != nil {
 				return err
 			}
@@ -99,7 +106,8 @@ func (o *UndoOptions) check() error {
 		return apierror.BadRequest("index must be that of a change in the log")
 	}
 	if o.Merge != nil && o.Merge.At != 0 && o.Merge.At < o.Index {
-		return apierror.BadRequest("cannot merge at index %d, which is before change %d: use the index from a dry run", o.Merge.At, o.Index)
+		return apierror.BadRequest("cannot merge at index %d, which is before change %d: use the index from a dry run",
+			o.Merge.At, o.Index)
 	}
 	for _, key := range o.Keys {
 		if err := apierror.CheckKey("key", key); err != nil {
@@ -161,7 +169,9 @@ func (u *undoer) addNamedKeys() error {
 			return err
 		}
 		if d.Before.GetModifyIndex() == d.After.GetModifyIndex() {
-			return apierror.New("not_found", "index %d has not changed the key %.200q: an undo takes one index, and the full names of its keys", u.Index, key)
+			return apierror.New("not_found",
+				"index %d has not changed the key %.200q: an undo takes one index, and the full names of its keys",
+				u.Index, key)
 		}
 	}
 	for _, key := range names {
@@ -186,7 +196,8 @@ func (u *undoer) addAllKeys() error {
 	case found.lost != nil && (!u.Partial || !found.readable):
 		return found.lost
 	case !found.readable:
-		return apierror.New("not_found", "index %d has changed no key that you may read: choose a change from the log", u.Index)
+		return apierror.New("not_found",
+			"index %d has changed no key that you may read: choose a change from the log", u.Index)
 	case found.readOnly != nil:
 		return u.plan.mayWrite(found.readOnly)
 	case found.hidden && !u.Partial:
@@ -217,9 +228,11 @@ func (u *undoer) checkOneWrite() error {
 	case err != nil:
 		return err
 	case annotation == nil:
-		return apierror.BadRequest("this node's history does not say whether independent writes share index %d: %s", u.Index, advice)
+		return apierror.BadRequest("this node's history does not say whether independent writes share index %d: %s",
+			u.Index, advice)
 	case annotation.Independent:
-		return apierror.BadRequest("independent writes share index %d, so it cannot be undone as a whole: %s", u.Index, advice)
+		return apierror.BadRequest("independent writes share index %d, so it cannot be undone as a whole: %s",
+			u.Index, advice)
 	}
 	return nil
 }

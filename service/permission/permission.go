@@ -160,7 +160,8 @@ func (p *Permission) Check(who *acl.Identity) error {
 // and otherwise forbidden. It never reveals whether the subject exists.
 func Refuse(who *acl.Identity, needed string) *apierror.Error {
 	if who.Token == nil {
-		return apierror.New("unauthenticated", "%s is needed, and the request has no token: send the header Authorization: Bearer SECRET", needed)
+		return apierror.New("unauthenticated",
+			"%s is needed, and the request has no token: send the header Authorization: Bearer SECRET", needed)
 	}
 	return apierror.New("forbidden", "%s is needed, and token %s does not allow it", needed, who.Token)
 }

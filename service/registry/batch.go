@@ -40,11 +40,17 @@ func addInstance(b *command.Batch, c *registry.Change[*record.Service]) {
 		return
 	}
 	if c.Old != nil {
-		b.Expect = append(b.Expect, &command.Expect{Service: c.Old.Name, Instance: c.Old.Id, ModifyIndex: c.Old.ModifyIndex})
+		b.Expect = append(b.Expect, &command.Expect{
+			Service:     c.Old.Name,
+			Instance:    c.Old.Id,
+			ModifyIndex: c.Old.ModifyIndex,
+		})
 	}
 	moved := c.Old != nil && c.New != nil && !registry.SameInstance(c.Old, c.New)
 	if c.New == nil || moved {
-		b.Parts = append(b.Parts, &command.Part{ServiceDelete: &command.ServiceDelete{Name: c.Old.Name, Id: c.Old.Id, Failed: c.Failed}})
+		b.Parts = append(b.Parts, &command.Part{
+			ServiceDelete: &command.ServiceDelete{Name: c.Old.Name, Id: c.Old.Id, Failed: c.Failed},
+		})
 	}
 	if c.New == nil {
 		return

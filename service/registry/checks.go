@@ -47,7 +47,9 @@ type CheckResult struct {
 
 // RegisterNodeCheck registers or replaces a check of the caller's agent, and returns the index of
 // the entry. It needs checks: write.
-func (r *Registry) RegisterNodeCheck(ctx context.Context, c *request.Caller, check *record.Check) (index uint64, err error) {
+func (r *Registry) RegisterNodeCheck(
+	ctx context.Context, c *request.Caller, check *record.Check,
+) (index uint64, err error) {
 	if err := request.Require(c, permission.On(acl.Checks, acl.Write)); err != nil {
 		return 0, err
 	}
@@ -61,7 +63,9 @@ func (r *Registry) RegisterNodeCheck(ctx context.Context, c *request.Caller, che
 
 // DeregisterNodeCheck removes a check of any node, and returns the index of the entry. It needs
 // checks: write. Error: ErrCheckNotFound.
-func (r *Registry) DeregisterNodeCheck(ctx context.Context, c *request.Caller, node, id string) (index uint64, err error) {
+func (r *Registry) DeregisterNodeCheck(
+	ctx context.Context, c *request.Caller, node, id string,
+) (index uint64, err error) {
 	if err := request.Require(c, permission.On(acl.Checks, acl.Write)); err != nil {
 		return 0, err
 	}
@@ -80,7 +84,8 @@ func (r *Registry) UpdateCheck(ctx context.Context, c *request.Caller, ref Check
 	// no state at the moment skips the test.
 	if state, err := request.NewestRegistry(ctx, r.backend); err == nil {
 		if check := ref.find(state); check != nil && check.Active() {
-			return apierror.BadRequest("check %s has kind %s: a member runs it and sets its status; report results only for ttl and passive checks", check.Id, check.Kind.Name())
+			return apierror.BadRequest("check %s has kind %s: a member runs it and sets its status; "+
+				"report results only for ttl and passive checks", check.Id, check.Kind.Name())
 		}
 	}
 	_, err := request.ApplyDerived(ctx, r.backend, c, ref.Update(result))

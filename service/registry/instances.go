@@ -76,7 +76,12 @@ func (r *Registry) Heartbeat(ctx context.Context, c *request.Caller, name, id st
 	if err != nil {
 		return wire.Renewed{}, withInstance(err, name, id)
 	}
-	return wire.Renewed{Name: name, ID: id, ExpiresIn: wire.Duration(res.Ttl), RestoreIndex: r.backend.RestoreIndex()}, nil
+	return wire.Renewed{
+		Name:         name,
+		ID:           id,
+		ExpiresIn:    wire.Duration(res.Ttl),
+		RestoreIndex: r.backend.RestoreIndex(),
+	}, nil
 }
 
 // withInstance adds the id to registry.ErrServiceNotFound, because the service may have other
@@ -91,7 +96,9 @@ func withInstance(err error, name, id string) error {
 // Deregister removes an instance, or all instances of the service if id is empty. It returns their
 // number, without the expired ones among them, and the index of the entry. It needs write access to
 // the service. Error: registry.ErrServiceNotFound.
-func (r *Registry) Deregister(ctx context.Context, c *request.Caller, name, id string) (deleted, index uint64, err error) {
+func (r *Registry) Deregister(
+	ctx context.Context, c *request.Caller, name, id string,
+) (deleted, index uint64, err error) {
 	if err := request.Require(c, permission.OnService(name, acl.Write)); err != nil {
 		return 0, 0, err
 	}
@@ -115,7 +122,9 @@ func (s *Selection) Matches(in registry.Instance) bool {
 		return false
 	}
 	for _, want := range s.Tags {
-		if !slices.ContainsFunc(in.Tags, func(tag string) bool { return tag == want || (s.FoldTags && strings.EqualFold(tag, want)) }) {
+		if !slices.ContainsFunc(in.Tags, func(tag string) bool {
+			return tag == want || (s.FoldTags && strings.EqualFold(tag, want))
+		}) {
 			return false
 		}
 	}

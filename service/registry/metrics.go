@@ -16,7 +16,8 @@ const maxDownNames = 20
 // because Prometheus sets that one on Kubernetes.
 var (
 	downCount = prometheus.NewDesc("konsul_services_down", "Services without a healthy instance.", nil, nil)
-	downName  = prometheus.NewDesc("konsul_service_down", "1 for each of the first services without a healthy instance.", []string{"name"}, nil)
+	downName  = prometheus.NewDesc("konsul_service_down",
+		"1 for each of the first services without a healthy instance.", []string{"name"}, nil)
 )
 
 // Collector returns the metric with the number of services that are down.

@@ -193,7 +193,9 @@ func (r *Reader) awaitChange(ctx context.Context, c *request.Caller, q *Query) e
 
 // compare reports whether the response in a state or in a later one differs from the one at
 // q.After, and returns it if it does not. known is its last result.
-func (r *Reader) compare(ctx context.Context, q *Query, reader request.Principal, at state, known response) (now response, changed bool, err error) {
+func (r *Reader) compare(
+	ctx context.Context, q *Query, reader request.Principal, at state, known response,
+) (now response, changed bool, err error) {
 	switch {
 	case at.index < q.After: // this node lags behind the one that has returned the index
 		return response{state: state{version: at.version}}, false, nil
@@ -220,7 +222,9 @@ func (r *Reader) openNewest(ctx context.Context, reader request.Principal, q *Qu
 }
 
 // response is sharedResponses.get for the permissions of reader.
-func (r *Reader) response(ctx context.Context, q *Query, reader request.Principal, at state, withBody bool) (response, error) {
+func (r *Reader) response(
+	ctx context.Context, q *Query, reader request.Principal, at state, withBody bool,
+) (response, error) {
 	newest := func() (*View, error) { return r.openNewest(ctx, reader, q) }
 	return r.shared.get(ctx, q, reader.Identity().Permissions, at, withBody, newest)
 }

@@ -53,7 +53,12 @@ const MaxRegistrationBody = 6*command.MaxServiceBytes + 4096
 // ListLimit returns how many elements the field of a registration with a name may have; 0 if the
 // field has no limit of its own.
 func ListLimit(field string) int {
-	return map[string]int{"tags": command.MaxTags, "meta": command.MaxMeta, "addresses": command.MaxMeta, "checks": command.MaxChecks}[field]
+	return map[string]int{
+		"tags":      command.MaxTags,
+		"meta":      command.MaxMeta,
+		"addresses": command.MaxMeta,
+		"checks":    command.MaxChecks,
+	}[field]
 }
 
 // ErrNodeNotFound means that the node of a SessionBinding does not exist.

@@ -36,7 +36,9 @@ func (s replica) OpenNewest(ctx context.Context, reader request.Principal) (*Vie
 	return s.ViewOf(ctx, reader, v, Query{})
 }
 
-func (s replica) Wait(ctx context.Context, c *request.Caller, limit time.Duration, await func(context.Context) error) error {
+func (s replica) Wait(
+	ctx context.Context, c *request.Caller, limit time.Duration, await func(context.Context) error,
+) error {
 	_, err := request.Wait(ctx, s.backend, c, limit, await)
 	return err
 }

@@ -31,7 +31,9 @@ func (e *FailingCheckError) Error() string {
 
 // bind adds a binding to a command. The node must exist, and no check may be critical. As in
 // Consul, the caller needs the permission for the sessions of the node, and none for the checks.
-func (s *Sessions) bind(ctx context.Context, c *request.Caller, b *SessionBinding, create *command.SessionCreate) error {
+func (s *Sessions) bind(
+	ctx context.Context, c *request.Caller, b *SessionBinding, create *command.SessionCreate,
+) error {
 	state, err := request.LinearizableRegistry(ctx, s.registry.backend, c)
 	if err != nil {
 		return err

@@ -45,7 +45,9 @@ type SessionSpec struct {
 // Create creates a session, and returns its id and the index of the entry. With an idempotency key,
 // a repeated request returns the same id. Errors for a binding: ErrNodeNotFound,
 // *FailingCheckError.
-func (s *Sessions) Create(ctx context.Context, c *request.Caller, spec SessionSpec) (id string, index uint64, err error) {
+func (s *Sessions) Create(
+	ctx context.Context, c *request.Caller, spec SessionSpec,
+) (id string, index uint64, err error) {
 	if err := request.Require(c, permission.OnSessions(acl.Write)); err != nil {
 		return "", 0, err
 	}
@@ -73,7 +75,9 @@ func (s *Sessions) Create(ctx context.Context, c *request.Caller, spec SessionSp
 
 // authorize requires write access to the sessions of a node. Most tokens have it for all nodes. It
 // calls nodeOf only for the other tokens.
-func (s *Sessions) authorize(ctx context.Context, c *request.Caller, nodeOf func(request.View) (*record.Node, error)) error {
+func (s *Sessions) authorize(
+	ctx context.Context, c *request.Caller, nodeOf func(request.View) (*record.Node, error),
+) error {
 	if all := permission.On(acl.Sessions, acl.Write); c.Allows(all) {
 		return request.Require(c, all)
 	}
@@ -142,7 +146,9 @@ func (s *Sessions) Destroy(ctx context.Context, c *request.Caller, id string) (i
 //
 // It refuses an idempotency key: a prefix may take several entries, and the key would cover only
 // the first.
-func (s *Sessions) EndLockDelays(ctx context.Context, c *request.Caller, key []byte, prefix bool) (ended, index uint64, err error) {
+func (s *Sessions) EndLockDelays(
+	ctx context.Context, c *request.Caller, key []byte, prefix bool,
+) (ended, index uint64, err error) {
 	if err := request.Require(c, permission.On(acl.Sessions, acl.Write)); err != nil {
 		return 0, 0, err
 	}

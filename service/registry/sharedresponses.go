@@ -133,7 +133,9 @@ func (s *sharedResponses) query(q *Query, allowed *acl.Permissions) *sharedQuery
 //
 // A new response is encoded from the view that newest opens, so that it serves all queries which
 // wait meanwhile. While a scope changes often, each of them has begun in another state.
-func (s *sharedResponses) get(ctx context.Context, q *Query, allowed *acl.Permissions, at state, withBody bool, newest func() (*View, error)) (response, error) {
+func (s *sharedResponses) get(
+	ctx context.Context, q *Query, allowed *acl.Permissions, at state, withBody bool, newest func() (*View, error),
+) (response, error) {
 	shared := s.query(q, allowed)
 	if err := take(ctx, shared.lock); err != nil {
 		return response{}, err
@@ -167,7 +169,9 @@ var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // encode returns a new response. Its body has one user. Without withBody it has a body only after a
 // change, because a query that begins to wait needs only the fingerprint.
-func (s *sharedResponses) encode(ctx context.Context, q *Query, withBody bool, newest func() (*View, error)) (response, error) {
+func (s *sharedResponses) encode(
+	ctx context.Context, q *Query, withBody bool, newest func() (*View, error),
+) (response, error) {
 	worker := &fair.Reservation{Tenant: q.tenant}
 	if err := s.workers.Wait(ctx, worker); err != nil {
 		return response{}, err

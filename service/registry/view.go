@@ -35,7 +35,9 @@ type View struct {
 }
 
 // Open is Backend.Read for the registry. The caller must close the result.
-func (r *Reader) Open(ctx context.Context, c *request.Caller, o request.ReadOptions, filters ...fsm.Filter) (*View, error) {
+func (r *Reader) Open(
+	ctx context.Context, c *request.Caller, o request.ReadOptions, filters ...fsm.Filter,
+) (*View, error) {
 	v, err := r.source.Open(ctx, c, Query{ReadOptions: o}, filters)
 	if err != nil {
 		return nil, err
@@ -289,7 +291,8 @@ func (v *View) LocalInstances(node string) iter.Seq[registry.Instance] {
 	}
 	// This visits no hidden instances, of which the shared node may have very many.
 	return slices.Values(slices.SortedStableFunc(v.InstancesOn(node), func(a, b registry.Instance) int {
-		return cmp.Or(cmp.Compare(registry.ServiceID(a.Service), registry.ServiceID(b.Service)), cmp.Compare(a.CreateIndex, b.CreateIndex))
+		return cmp.Or(cmp.Compare(registry.ServiceID(a.Service), registry.ServiceID(b.Service)),
+			cmp.Compare(a.CreateIndex, b.CreateIndex))
 	}))
 }
 

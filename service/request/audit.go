@@ -53,7 +53,8 @@ func appendName(dst, name []byte, first bool) []byte {
 	if utf8.Valid(name) && !strings.HasPrefix(string(name), jsonwire.Base64Mark) {
 		return jsonwire.AppendString(dst, name)
 	}
-	return append(append(append(dst, '"'), jsonwire.Base64Mark...), jsonwire.AppendBase64(nil, name)[1:]...) // as in the cursor of a list
+	// as in the cursor of a list
+	return append(append(append(dst, '"'), jsonwire.Base64Mark...), jsonwire.AppendBase64(nil, name)[1:]...)
 }
 
 // NoteNames adds the names in a command, before it is decided whether it may be applied.
@@ -81,7 +82,12 @@ func (n *subjects) grantOf(m proto.Message) []byte {
 	case command.Acl_CREATE_TOKEN:
 		grant = map[string]any{"name": change.TokenName(), "policies": change.Policies}
 	case command.Acl_LOGIN:
-		grant = map[string]any{"name": change.Name, "policies": change.Policies, "subject": change.Description, "claims": n.claims}
+		grant = map[string]any{
+			"name":     change.Name,
+			"policies": change.Policies,
+			"subject":  change.Description,
+			"claims":   n.claims,
+		}
 	default:
 		return nil
 	}
@@ -225,7 +231,11 @@ func auditFailed(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &apierror.Error{Code: "audit_failed", Text: "writes and downloads are refused: " + err.Error(), RetryAfter: 5}
+	return &apierror.Error{
+		Code:       "audit_failed",
+		Text:       "writes and downloads are refused: " + err.Error(),
+		RetryAfter: 5,
+	}
 }
 
 // HasSubject reports whether an operation has added a name for the audit log.

@@ -31,7 +31,9 @@ type ReadOptions struct {
 // Read opens a view that has only the data which the caller may read, and sets the caller's
 // position. A blocking read first waits for a change that matches a filter; changed is false if
 // there was none. The scans of the view end with ctx. The caller must close the view.
-func (b *Backend) Read(ctx context.Context, c *Caller, o ReadOptions, filters ...fsm.Filter) (v View, changed bool, err error) {
+func (b *Backend) Read(
+	ctx context.Context, c *Caller, o ReadOptions, filters ...fsm.Filter,
+) (v View, changed bool, err error) {
 	all, changed, err := ReadUnfiltered(ctx, b, c, o, filters)
 	if err != nil {
 		return nil, false, err
@@ -89,7 +91,9 @@ func (g *Gate) Filter(all View, reader Principal) View {
 }
 
 // ReadUnfiltered is Read without the filter for permissions.
-func ReadUnfiltered(ctx context.Context, b *Backend, c *Caller, o ReadOptions, filters []fsm.Filter) (v StateView, changed bool, err error) {
+func ReadUnfiltered(
+	ctx context.Context, b *Backend, c *Caller, o ReadOptions, filters []fsm.Filter,
+) (v StateView, changed bool, err error) {
 	c.ticket.ReleaseWorker()
 	changed = true
 	if o.Wait > 0 {
@@ -149,7 +153,9 @@ func NewestRegistry(ctx context.Context, b *Backend) (*registry.State, error) {
 }
 
 // viewAt opens the state that opts selects, or the state at p if that is a time.
-func (b *Backend) viewAt(ctx context.Context, opts raftstore.ReadOptions, p wire.Point) (StateView, raftstore.ReadInfo, error) {
+func (b *Backend) viewAt(
+	ctx context.Context, opts raftstore.ReadOptions, p wire.Point,
+) (StateView, raftstore.ReadInfo, error) {
 	newest, info, err := b.node.View(ctx, opts)
 	if err != nil || !p.IsTime() {
 		return newest, info, err
@@ -179,7 +185,9 @@ func Resolve(v View, p wire.Point) (uint64, error) {
 
 // Wait runs the wait of a blocking read, and ends it after limit. await returns nil after a change.
 // If the changes since the index are unknown, Wait also reports a change.
-func Wait(ctx context.Context, b *Backend, c *Caller, limit time.Duration, await func(context.Context) error) (changed bool, err error) {
+func Wait(
+	ctx context.Context, b *Backend, c *Caller, limit time.Duration, await func(context.Context) error,
+) (changed bool, err error) {
 	if err := b.node.Readable(); err != nil {
 		return false, err
 	}
@@ -207,7 +215,9 @@ func ChangesUnknown(err error) bool {
 
 // Block counts the request as waiting while await runs, and reports whether await has returned nil.
 // The context of await ends after limit, which is no error. It derives from LongContext.
-func Block(parent context.Context, c *Caller, limit time.Duration, await func(context.Context) error) (done bool, err error) {
+func Block(
+	parent context.Context, c *Caller, limit time.Duration, await func(context.Context) error,
+) (done bool, err error) {
 	leave, err := EnterWaiting(c)
 	if err != nil {
 		return false, err

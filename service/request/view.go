@@ -81,7 +81,9 @@ func (v *filteredView) Annotation(index uint64) (*record.Annotation, error) {
 
 func (v *filteredView) IndexAt(t time.Time) (uint64, error) { return v.all.IndexAt(t) }
 
-func (v *filteredView) Log(ctx context.Context, o history.LogOptions, visit func(history.LogEntry) bool) (history.LogResult, error) {
+func (v *filteredView) Log(
+	ctx context.Context, o history.LogOptions, visit func(history.LogEntry) bool,
+) (history.LogResult, error) {
 	o.Allowed = func(key []byte) (bool, []byte) { return v.allows(key, acl.Read) }
 	return v.all.Log(ctx, o, visit)
 }
@@ -128,7 +130,9 @@ func (v *filteredView) ScanVersions(prefix, start []byte, fn func(key []byte, ve
 
 // scan skips from each denied key to the next one that may be allowed, because a token for a few
 // keys must not make the node read all others.
-func (v *filteredView) scan(start []byte, want acl.Level, part func(start []byte, allowed func(stored []byte) bool) error) error {
+func (v *filteredView) scan(
+	start []byte, want acl.Level, part func(start []byte, allowed func(stored []byte) bool) error,
+) error {
 	for {
 		var next []byte
 		err := part(start, func(stored []byte) bool {

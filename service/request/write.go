@@ -62,7 +62,9 @@ func ApplyAsOwner(ctx context.Context, b *Backend, c *Caller, batch *command.Bat
 }
 
 // propose submits a command with the caller's idempotency key. hash is nil, or from requestHash.
-func (b *Backend) propose(ctx context.Context, c *Caller, m proto.Message, hash []byte, may func(proto.Message) error) (*command.Result, error) {
+func (b *Backend) propose(
+	ctx context.Context, c *Caller, m proto.Message, hash []byte, may func(proto.Message) error,
+) (*command.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.gate.cfg.WriteTimeout)
 	defer cancel()
 	if err := c.auditAhead(ctx, m); err != nil {
@@ -82,7 +84,9 @@ func (b *Backend) propose(ctx context.Context, c *Caller, m proto.Message, hash 
 // submit is the only way from a request to the log. It names the caller in p. The entry has no
 // effect if the caller's token or one of its policies has changed before it. submit then checks the
 // token again, calls may unless it is nil, and repeats the proposal.
-func (b *Backend) submit(ctx context.Context, c *Caller, p raftstore.Proposal, may func(proto.Message) error) (*command.Result, error) {
+func (b *Backend) submit(
+	ctx context.Context, c *Caller, p raftstore.Proposal, may func(proto.Message) error,
+) (*command.Result, error) {
 	c.ticket.ReleaseWorker()
 	p.Tenant, p.RequestID = c.Tenant(), c.RequestID
 	p.StatedName = c.statedName

@@ -46,7 +46,10 @@ func (t *Tokens) Check(ctx context.Context, c *request.Caller, in wire.AccessChe
 		}
 		who = state.Of(state.Tokens[in.Token])
 	}
-	return wire.AccessDecision{Allowed: p.MetBy(who), Because: state.Explain(who.Token.Policies, p.Resource(), in.Name)}, nil
+	return wire.AccessDecision{
+		Allowed: p.MetBy(who),
+		Because: state.Explain(who.Token.Policies, p.Resource(), in.Name),
+	}, nil
 }
 
 func parsePermission(in wire.AccessCheck) (permission.Permission, error) {
@@ -59,7 +62,8 @@ func parsePermission(in wire.AccessCheck) (permission.Permission, error) {
 	case err != nil:
 		return permission.Permission{}, apierror.BadRequest("%s", err)
 	case resource.Named() != (in.Name != ""):
-		return permission.Permission{}, apierror.BadRequest("keys, services, events, agents, nodes, node_sessions and hosts need a name, and the other resources have none")
+		return permission.Permission{}, apierror.BadRequest("keys, services, events, agents, nodes, " +
+			"node_sessions and hosts need a name, and the other resources have none")
 	case resource.Named():
 		return permission.OnNamed(resource, level).For([]byte(in.Name)), nil
 	}

@@ -101,8 +101,13 @@ func (t *Tokens) await(ctx context.Context, pool *fair.Pool, tenant fair.Tenant)
 	return slot, nil
 }
 
-func (t *Tokens) createForLogin(ctx context.Context, c *request.Caller, rule *acl.LoginRule, token *acl.Token) (wire.Token, error) {
-	slot, err := t.await(ctx, t.proposing, fair.Tenant{Group: token.Name, Member: strconv.FormatUint(token.JWTHash, 36)})
+func (t *Tokens) createForLogin(
+	ctx context.Context, c *request.Caller, rule *acl.LoginRule, token *acl.Token,
+) (wire.Token, error) {
+	slot, err := t.await(ctx, t.proposing, fair.Tenant{
+		Group:  token.Name,
+		Member: strconv.FormatUint(token.JWTHash, 36),
+	})
 	if err != nil {
 		return wire.Token{}, err
 	}
@@ -112,16 +117,25 @@ func (t *Tokens) createForLogin(ctx context.Context, c *request.Caller, rule *ac
 		return wire.Token{}, err
 	}
 	return t.create(ctx, c, &command.Acl{
-		Step: command.Acl_LOGIN, Id: newTokenID(), Name: token.Name, Description: command.CutText(token.Description, command.MaxDescriptionLen),
-		Policies: token.Policies, Ttl: int64(rule.Lifetime), RuleIndex: rule.ModifyIndex,
-		JwtHash: token.JWTHash, ClaimsHash: token.ClaimsHash, Replaces: login.Replaced(state, token),
+		Step:        command.Acl_LOGIN,
+		Id:          newTokenID(),
+		Name:        token.Name,
+		Description: command.CutText(token.Description, command.MaxDescriptionLen),
+		Policies:    token.Policies,
+		Ttl:         int64(rule.Lifetime),
+		RuleIndex:   rule.ModifyIndex,
+		JwtHash:     token.JWTHash,
+		ClaimsHash:  token.ClaimsHash,
+		Replaces:    login.Replaced(state, token),
 	})
 }
 
 // SetLoginRule creates or replaces a login rule. If that changes the rule, its tokens are revoked.
 // A change of only the denied names revokes only these. It needs acl: write. Errors:
 // policy_not_found, limit_reached, too_large.
-func (t *Tokens) SetLoginRule(ctx context.Context, c *request.Caller, name string, in wire.LoginRule) (wire.NamedLoginRule, error) {
+func (t *Tokens) SetLoginRule(
+	ctx context.Context, c *request.Caller, name string, in wire.LoginRule,
+) (wire.NamedLoginRule, error) {
 	rule := &acl.LoginRule{
 		Name: name, Issuer: in.Issuer, Keys: in.Keys, CA: in.CA, Audience: in.Audience, Claims: in.Claims,
 		NameClaim: cmp.Or(in.NameClaim, "sub"),
@@ -137,7 +151,11 @@ func (t *Tokens) SetLoginRule(ctx context.Context, c *request.Caller, name strin
 		return wire.NamedLoginRule{}, fmt.Errorf("encoding the login rule: %w", err)
 	}
 	res, err := t.changeACL(ctx, c, "rule name", &command.Acl{
-		Step: command.Acl_SET_LOGIN_RULE, Id: name, Rules: string(text), Policies: rule.Policies, DeniedNames: rule.DeniedNames,
+		Step:        command.Acl_SET_LOGIN_RULE,
+		Id:          name,
+		Rules:       string(text),
+		Policies:    rule.Policies,
+		DeniedNames: rule.DeniedNames,
 	})
 	if err != nil {
 		return wire.NamedLoginRule{}, err

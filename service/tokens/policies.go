@@ -46,7 +46,9 @@ func (t *Tokens) Policy(ctx context.Context, c *request.Caller, name string) (wi
 
 // SetPolicy creates or replaces a policy that is not built in. Its tokens get the new rules at
 // once. It needs acl: write. Errors: limit_reached, too_large.
-func (t *Tokens) SetPolicy(ctx context.Context, c *request.Caller, name string, in wire.PolicyRequest) (wire.Policy, error) {
+func (t *Tokens) SetPolicy(
+	ctx context.Context, c *request.Caller, name string, in wire.PolicyRequest,
+) (wire.Policy, error) {
 	parsed, warnings, err := t.RulesOf(in)
 	if err != nil {
 		return wire.Policy{}, err
@@ -60,7 +62,13 @@ func (t *Tokens) SetPolicy(ctx context.Context, c *request.Caller, name string, 
 	if err != nil {
 		return wire.Policy{}, err
 	}
-	return wire.Policy{Name: name, Description: in.Description, Rules: parsed, Warnings: warnings, ModifyIndex: res.Index}, nil
+	return wire.Policy{
+		Name:        name,
+		Description: in.Description,
+		Rules:       parsed,
+		Warnings:    warnings,
+		ModifyIndex: res.Index,
+	}, nil
 }
 
 // RulesOf returns the rules that a request would store, and the warnings of their translation from

@@ -75,6 +75,10 @@ func (t *Tokens) endSignIn(ctx context.Context, c *request.Caller, of *acl.Ident
 		return err
 	}
 	defer t.proposing.Release(slot)
-	_, err = request.Apply(ctx, t.backend, c, &command.Acl{Step: command.Acl_SIGN_OUT, Id: of.ID(), SignIn: int64(signIn)})
+	_, err = request.Apply(ctx, t.backend, c, &command.Acl{
+		Step:   command.Acl_SIGN_OUT,
+		Id:     of.ID(),
+		SignIn: int64(signIn),
+	})
 	return err
 }

@@ -52,7 +52,8 @@ func New(b *request.Backend, node Node, consul Language) *Tokens {
 }
 
 var errRemoteBootstrap = apierror.New("forbidden", "the first token is only given to a client on the node's machine, "+
-	"over a loopback address and without a proxy or http.local_proxy; acl.bootstrap_token_file sets it without a request")
+	"over a loopback address and without a proxy or http.local_proxy; "+
+	"acl.bootstrap_token_file sets it without a request")
 
 // Bootstrap creates the first management token. It needs no token, so the caller must be on the
 // node's machine. The error is acl_bootstrapped if the cluster has had a first token.
@@ -60,7 +61,11 @@ func (t *Tokens) Bootstrap(ctx context.Context, c *request.Caller) (wire.Token, 
 	if !c.Origin().FromThisMachine() {
 		return wire.Token{}, errRemoteBootstrap
 	}
-	token, err := t.create(ctx, c, &command.Acl{Step: command.Acl_BOOTSTRAP, Id: newTokenID(), Description: "first token"})
+	token, err := t.create(ctx, c, &command.Acl{
+		Step:        command.Acl_BOOTSTRAP,
+		Id:          newTokenID(),
+		Description: "first token",
+	})
 	token.Policies = []string{acl.Management} // the step implies the policy
 	return token, err
 }
@@ -77,8 +82,14 @@ func (t *Tokens) Create(ctx context.Context, c *request.Caller, in wire.TokenReq
 		return wire.Token{}, err
 	}
 	return t.create(ctx, c, &command.Acl{
-		Step: command.Acl_CREATE_TOKEN, Id: id, Name: in.Name, Description: in.Description, Policies: in.Policies, Ttl: int64(ttl),
-		Sha256: hash, GivenSecret: hash != nil,
+		Step:        command.Acl_CREATE_TOKEN,
+		Id:          id,
+		Name:        in.Name,
+		Description: in.Description,
+		Policies:    in.Policies,
+		Ttl:         int64(ttl),
+		Sha256:      hash,
+		GivenSecret: hash != nil,
 	})
 }
 
@@ -107,7 +118,8 @@ func parseLifetime(text string) (time.Duration, error) {
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d < command.MinTTL || d > command.MaxTTL {
-		return 0, apierror.BadRequest(`expires_in must be a duration from %v to %v, such as "24h"`, command.MinTTL, command.MaxTTL)
+		return 0, apierror.BadRequest(`expires_in must be a duration from %v to %v, such as "24h"`,
+			command.MinTTL, command.MaxTTL)
 	}
 	return d, nil
 }
@@ -118,8 +130,13 @@ func (t *Tokens) create(ctx context.Context, c *request.Caller, change *command.
 		return wire.Token{}, err
 	}
 	token := wire.Token{
-		ID: change.Id, Name: change.TokenName(), Secret: secret, Description: change.Description, Policies: change.Policies,
-		CreateIndex: index, ModifyIndex: index,
+		ID:          change.Id,
+		Name:        change.TokenName(),
+		Secret:      secret,
+		Description: change.Description,
+		Policies:    change.Policies,
+		CreateIndex: index,
+		ModifyIndex: index,
 	}
 	if change.Ttl != 0 {
 		token.ExpiresIn = new(wire.Duration(change.Ttl))
@@ -128,7 +145,9 @@ func (t *Tokens) create(ctx context.Context, c *request.Caller, change *command.
 }
 
 // applyWithSecret applies a change. If that has no hash yet, it makes a secret and returns it.
-func (t *Tokens) applyWithSecret(ctx context.Context, c *request.Caller, change *command.Acl) (secret string, index uint64, err error) {
+func (t *Tokens) applyWithSecret(
+	ctx context.Context, c *request.Caller, change *command.Acl,
+) (secret string, index uint64, err error) {
 	if c.IdempotencyKey != "" {
 		return "", 0, apierror.BadRequest("a secret is shown once, so this request has no Idempotency-Key: " +
 			"if the response is lost, delete the token and create another one")
@@ -175,7 +194,8 @@ func (t *Tokens) Rotate(ctx context.Context, c *request.Caller, id string) (wire
 		return wire.Token{}, err
 	}
 	token.LastChange = wire.LastChange{} // it describes the previous change
-	token.Secret, token.ModifyIndex, err = t.applyWithSecret(ctx, c, &command.Acl{Step: command.Acl_ROTATE_TOKEN, Id: id})
+	token.Secret, token.ModifyIndex, err = t.applyWithSecret(ctx, c,
+		&command.Acl{Step: command.Acl_ROTATE_TOKEN, Id: id})
 	return token, err
 }
 
@@ -236,7 +256,9 @@ func (t *Tokens) DeleteSelf(ctx context.Context, c *request.Caller) (id string, 
 }
 
 // changeACL authorizes and applies a change without a secret. field names its id in errors.
-func (t *Tokens) changeACL(ctx context.Context, c *request.Caller, field string, change *command.Acl) (*command.Result, error) {
+func (t *Tokens) changeACL(
+	ctx context.Context, c *request.Caller, field string, change *command.Acl,
+) (*command.Result, error) {
 	if err := cmp.Or(request.RequireToken(ctx, t.backend, c, permission.On(acl.ACL, acl.Write)), apierror.CheckName(field, change.Id)); err != nil {
 		return nil, err
 	}

@@ -31,7 +31,9 @@ var errPoliciesChanged = &apierror.Error{Code: "not_ready", RetryAfter: apierror
 //
 // The data was complete only if Export returns nil. So the frontend must not finish its document
 // earlier.
-func (t *Transfer) Export(ctx context.Context, c *request.Caller, o request.ReadOptions, prefix []byte, write func(*Exporter) error) error {
+func (t *Transfer) Export(
+	ctx context.Context, c *request.Caller, o request.ReadOptions, prefix []byte, write func(*Exporter) error,
+) error {
 	needed, read := permission.OnEach(acl.Read, acl.Keys, acl.Services), []byte(nil)
 	if len(prefix) > 0 {
 		needed, read = permission.OnEach(acl.Read, acl.Keys).For(prefix), keys.KVKey(prefix)

@@ -36,7 +36,8 @@ func (o *ImportOptions) check(c *request.Caller) error {
 	case !slices.Contains([]wire.Conflict{wire.Overwrite, wire.Skip, wire.FailOnConflict}, o.OnConflict):
 		return apierror.BadRequest("on_conflict must be overwrite, skip or fail")
 	case c.IdempotencyKey != "":
-		return apierror.BadRequest("an import has no Idempotency-Key, because it is many writes; it may be repeated without one")
+		return apierror.BadRequest("an import has no Idempotency-Key, because it is many writes; " +
+			"it may be repeated without one")
 	}
 	return apierror.CheckPrefix("prefix", o.Prefix)
 }
@@ -47,7 +48,9 @@ func (o *ImportOptions) check(c *request.Caller) error {
 // The records are applied in chunks while they arrive, so an import takes the memory of one chunk
 // and is not atomic. An error has the numbers of the records that were applied. The import may be
 // repeated.
-func (t *Transfer) Import(ctx context.Context, c *request.Caller, o ImportOptions, read func(context.Context, *Importer) error) (wire.ImportResult, error) {
+func (t *Transfer) Import(
+	ctx context.Context, c *request.Caller, o ImportOptions, read func(context.Context, *Importer) error,
+) (wire.ImportResult, error) {
 	if err := cmp.Or(o.check(c), request.Require(c, permission.On(acl.Data, acl.Write))); err != nil {
 		return wire.ImportResult{}, err
 	}
@@ -68,7 +71,10 @@ func (t *Transfer) Import(ctx context.Context, c *request.Caller, o ImportOption
 	if err != nil {
 		return im.result, im.failure(ctx, err)
 	}
-	request.SetPosition(c, request.Position{Index: max(im.w.LastIndex(), t.backend.Published()), Leader: t.backend.Leader().ID})
+	request.SetPosition(c, request.Position{
+		Index:  max(im.w.LastIndex(), t.backend.Published()),
+		Leader: t.backend.Leader().ID,
+	})
 	return im.result, nil
 }
 

@@ -165,7 +165,8 @@ func (si *serviceImport) assignNode(s *record.Service) error {
 
 func (si *serviceImport) flush() error {
 	for _, s := range si.pending {
-		err := si.register(&command.Part{ServiceSet: s.Definition()}, &command.CheckUpdate{Service: s.Name, Instance: s.Id}, s.Checks...)
+		err := si.register(&command.Part{ServiceSet: s.Definition()},
+			&command.CheckUpdate{Service: s.Name, Instance: s.Id}, s.Checks...)
 		if err != nil {
 			return err
 		}
@@ -199,7 +200,8 @@ func (im *Importer) register(set *command.Part, owner *command.CheckUpdate, chec
 func (im *Importer) mayRegister(checks []*record.Check) error {
 	for _, c := range checks {
 		if string(c.Extra) == redacted {
-			return apierror.BadRequest(`the export omits the secrets of check %q: export again with checks: write and write access to the service, `+
+			return apierror.BadRequest(`the export omits the secrets of check %q: export again with checks: `+
+				`write and write access to the service, `+
 				`or complete the check and remove its field "extra"`, c.Id)
 		}
 	}

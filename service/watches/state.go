@@ -68,7 +68,10 @@ func (w *Watch) ID(index uint64) string {
 // startWithState continues the client's copy if it can, and otherwise subscribes at a new state.
 func (w *Watch) startWithState(o *StateOptions) error {
 	if o.Stale && o.LastID == "" {
-		return w.subscribeAtNewState(w.request, raftstore.ReadOptions{Consistency: raftstore.Stale, MaxStale: o.MaxStale})
+		return w.subscribeAtNewState(w.request, raftstore.ReadOptions{
+			Consistency: raftstore.Stale,
+			MaxStale:    o.MaxStale,
+		})
 	}
 	w.state = w.currentState()
 	digits, _, _ := strings.Cut(o.LastID, "-")
@@ -119,7 +122,12 @@ func (w *Watch) subscribeAtNewState(ctx context.Context, read raftstore.ReadOpti
 		w.state = w.currentState()
 		w.state.unsent = true
 		w.state.stale = read.Consistency == raftstore.Stale
-		position := request.Position{Index: info.Index, Leader: info.Leader, Stale: w.state.stale, Staleness: info.Staleness}
+		position := request.Position{
+			Index:     info.Index,
+			Leader:    info.Leader,
+			Stale:     w.state.stale,
+			Staleness: info.Staleness,
+		}
 		request.SetPosition(w.c, position)
 		err = w.subscribe(info.Index)
 		// A restore or a snapshot may have replaced the state since the view.

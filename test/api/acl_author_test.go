@@ -24,7 +24,8 @@ func TestPoliciesTokensAndLoginRulesHaveAnAuthor(t *testing.T) {
 	now := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)
 	s.Node.Wall = func() time.Time { return now }
 	operator := func(name string) []string {
-		return frontendtest.HeaderOfToken(s.Post("/acl/tokens", `{"name":"`+name+`","policies":["management"]}`, s.Root...))
+		return frontendtest.HeaderOfToken(s.Post("/acl/tokens",
+			`{"name":"`+name+`","policies":["management"]}`, s.Root...))
 	}
 	rule, err := json.Marshal(apitest.LoginRule(issuer, "app"))
 	require.NoError(t, err)

@@ -25,25 +25,49 @@ func TestWritesAreRefusedAsAWhole(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
-	secret, _ := l.Token(t, `{"keys":{"app/":"write","app/secret/":"deny","shared/":"read","names/":"list"},"services":{"web":"write"}}`, 0)
+	secret, _ := l.Token(t,
+		`{"keys":{"app/":"write","app/secret/":"deny","shared/":"read","names/":"list"},"services":{"web":"write"}}`, 0)
 	before := l.Published()
 	for _, c := range []struct{ method, target, body, needs string }{
 		{"POST", "/batch/set", `{"items":{"app/a":"1","shared/a":"1"}}`, `keys "shared/a": write`},
 		{"POST", "/batch/delete", `{"keys":["app/a","app/secret/a"]}`, `keys "app/secret/a": write`},
-		{"POST", "/txn", `{"then":[{"op":"set","key":"app/a","value":"1"},{"op":"get","key":"names/a"}]}`, `keys "names/a": read`},
-		{"POST", "/txn", `{"then":[{"op":"set","key":"app/a","value":"1"}],"else":[{"op":"delete","key":"shared/a"}]}`, `keys "shared/a": write`},
-		{"POST", "/txn", `{"compare":[{"key":"app/secret/a","target":"value","op":"<","value":"m"}],"then":[{"op":"get","key":"app/a"}]}`, `keys "app/secret/a": read`},
-		{"POST", "/txn", `{"compare":[{"key":"names/a","target":"exists","op":"=","value":true}]}`, `keys "names/a": read`},
-		{"POST", "/txn", `{"compare":[{"key":"names/a","target":"lock_index","op":">","value":0}]}`, `keys "names/a": read`},
+		{
+			"POST", "/txn", `{"then":[{"op":"set","key":"app/a","value":"1"},{"op":"get","key":"names/a"}]}`,
+			`keys "names/a": read`,
+		},
+		{
+			"POST", "/txn",
+			`{"then":[{"op":"set","key":"app/a","value":"1"}],"else":[{"op":"delete","key":"shared/a"}]}`,
+			`keys "shared/a": write`,
+		},
+		{
+			"POST", "/txn",
+			`{"compare":[{"key":"app/secret/a","target":"value","op":"<","value":"m"}],` +
+				`"then":[{"op":"get","key":"app/a"}]}`, `keys "app/secret/a": read`,
+		},
+		{
+			"POST", "/txn", `{"compare":[{"key":"names/a","target":"exists","op":"=","value":true}]}`,
+			`keys "names/a": read`,
+		},
+		{
+			"POST", "/txn", `{"compare":[{"key":"names/a","target":"lock_index","op":">","value":0}]}`,
+			`keys "names/a": read`,
+		},
 		{"POST", "/txn", `{"then":[{"op":"add","key":"shared/a","delta":0}]}`, `keys "shared/a": write`},
 		{"PUT", "/kv/?key=app/secret//a", "1", `keys "app/secret//a": write`},
 		{"POST", "/add?key=shared/a&delta=0", "", `keys "shared/a": write`},
 		{"POST", "/txn", `{"then":[{"op":"delete_prefix","key":"app/"}]}`, `all keys below "app/": write`},
-		{"POST", "/txn", `{"then":[{"op":"acquire","key":"shared/a","value":"","session":"s"}]}`, `keys "shared/a": write`},
+		{
+			"POST", "/txn", `{"then":[{"op":"acquire","key":"shared/a","value":"","session":"s"}]}`,
+			`keys "shared/a": write`,
+		},
 		{"DELETE", "/kv?prefix=app/", "", `all keys below "app/": write`},
 		{"DELETE", "/kv?prefix=app/s", "", `all keys below "app/s": write`},
 		{"DELETE", "/kv?all=true", "", `all keys below "": write`},
-		{"PUT", "/services/web", `{"address":"a","port":1,"checks":[{"ttl":"1s"},{"http":"http://169.254.169.254/"}]}`, `checks: write`},
+		{
+			"PUT", "/services/web",
+			`{"address":"a","port":1,"checks":[{"ttl":"1s"},{"http":"http://169.254.169.254/"}]}`, `checks: write`,
+		},
 		{"PUT", "/services/web", `{"address":"a","port":1,"checks":[{"tcp":"b:22"}]}`, `checks: write`},
 	} {
 		a := s.Do(c.method, c.target, c.body, "X-Konsul-Token", secret, "Idempotency-Key", "k").Want(403, "forbidden")
@@ -53,7 +77,8 @@ func TestWritesAreRefusedAsAWhole(t *testing.T) {
 	}
 	s.Do("DELETE", "/kv?prefix=app/t", "", "X-Konsul-Token", secret).Want(200)
 	s.Do("PUT", "/services/web", `{"address":"a","port":1,"checks":[{"ttl":"1s"}]}`, "X-Konsul-Token", secret).Want(200)
-	s.Do("POST", "/txn", `{"compare":[{"key":"shared/a","target":"exists","op":"=","value":true}],"then":[{"op":"get","key":"shared/a"}]}`, "X-Konsul-Token", secret).Want(200)
+	s.Do("POST", "/txn", `{"compare":[{"key":"shared/a","target":"exists","op":"=","value":true}],`+
+		`"then":[{"op":"get","key":"shared/a"}]}`, "X-Konsul-Token", secret).Want(200)
 }
 
 // TestARestoreGrantsNoPermissions: a backup with other tokens needs more than a restore does.
@@ -99,10 +124,13 @@ func TestAnUnknownTokenAsksTheLeaderOnce(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)
 	var asked atomic.Int64
-	node := &apitest.Node{Node: l, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
-		asked.Add(1)
-		return l.View(ctx, o)
-	}}
+	node := &apitest.Node{
+		Node: l,
+		ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+			asked.Add(1)
+			return l.View(ctx, o)
+		},
+	}
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, node, nil)
 	secret, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)
 	s.Put("/kv/a", "x", "X-Konsul-Token", secret).Want(200) // now the node's tokens are confirmed
@@ -118,7 +146,8 @@ func TestWithoutALeaderOnlyStaleReadsGoOn(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := apitest.NewLocal(t)
 		node, connect := cutOff(l)
-		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, ReadTimeout: 50 * time.Millisecond}}, node, nil)
+		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, ReadTimeout: 50 * time.Millisecond}},
+			node, nil)
 		secret, _ := l.Token(t, `{"keys":{"":"write"},"cluster":"read"}`, 0)
 		s.Put("/kv/a", "x", "X-Konsul-Token", secret).Want(200)
 		connect(false)
@@ -172,7 +201,9 @@ func TestADistantLeaderEndsNoWatch(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := apitest.NewLocal(t)
 		node := &apitest.Node{Node: l}
-		node.ViewFunc = func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+		node.ViewFunc = func(
+			ctx context.Context, o raftstore.ReadOptions,
+		) (service.StateView, raftstore.ReadInfo, error) {
 			if err := sleep.For(ctx, 1200*time.Millisecond); err != nil {
 				return nil, raftstore.ReadInfo{}, err
 			}
@@ -192,7 +223,9 @@ func TestADistantLeaderEndsNoWatch(t *testing.T) {
 // slowBackups is a node whose backups last until the server has reviewed their tokens.
 type slowBackups struct{ service.Node }
 
-func (n slowBackups) Backup(ctx context.Context, w io.Writer, o raftstore.BackupOptions) (snapshot.Header, snapshot.Footer, error) {
+func (n slowBackups) Backup(
+	ctx context.Context, w io.Writer, o raftstore.BackupOptions,
+) (snapshot.Header, snapshot.Footer, error) {
 	time.Sleep(time.Second)
 	if err := ctx.Err(); err != nil {
 		return snapshot.Header{}, snapshot.Footer{}, err
@@ -208,7 +241,8 @@ func TestBackupsWithoutALeader(t *testing.T) {
 		}
 		l := apitest.NewLocal(t)
 		node, connect := cutOff(l)
-		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, Backups: backups.Config{Dir: dir}}}, slowBackups{node}, nil)
+		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, Backups: backups.Config{Dir: dir}}},
+			slowBackups{node}, nil)
 		secret, _ := l.Token(t, `{"data":"write"}`, 0)
 		token := []string{"X-Konsul-Token", secret}
 		connect(false)

@@ -61,12 +61,15 @@ func TestAWriteIsAuthorizedAgain(t *testing.T) {
 				}
 			}))
 			value := fmt.Sprint(i)
-			s.Post("/batch/set", `{"items":{"a":"x","b":"`+value+`"}}`, "Authorization", "Bearer "+secret, "Idempotency-Key", "k").Want(c.status)
+			s.Post("/batch/set", `{"items":{"a":"x","b":"`+value+`"}}`, "Authorization",
+				"Bearer "+secret, "Idempotency-Key", "k").Want(c.status)
 			if applied := s.Get("/kv/b").Want(200).String("value") == value; applied != (c.status == 200) {
 				t.Errorf("%s: applied: %v", c.rules, applied)
 			}
 		}
-		f.BeforeEntry.Store(new(func() { f.ChangeACL(t, &command.Acl{Step: command.Acl_DELETE_POLICY, Id: acl.Anonymous}) }))
+		f.BeforeEntry.Store(new(func() {
+			f.ChangeACL(t, &command.Acl{Step: command.Acl_DELETE_POLICY, Id: acl.Anonymous})
+		}))
 		s.Put("/kv/a", "y").Want(401, "unauthenticated")
 	})
 }
@@ -79,7 +82,8 @@ func TestAnImportAuthorizesAWaitingInstanceAgain(t *testing.T) {
 		secret, id := f.Token(t, `{"data":"write","checks":"write"}`, 0)
 		f.Lag()
 		f.SetPolicy(t, id, `{"data":"write"}`)
-		document := `{"services":{"db":{"instances":[{"id":"1","node":"n","address":"a","port":1,"checks":[{"tcp":"b:1"}]},{"id":"2","address":"a","port":1}]}}}`
+		document := `{"services":{"db":{"instances":[{"id":"1","node":"n","address":"a","port":1,` +
+			`"checks":[{"tcp":"b:1"}]},{"id":"2","address":"a","port":1}]}}}`
 		s.Post("/import", document, "Authorization", "Bearer "+secret).Want(403, "forbidden")
 		s.Get("/services/db").Want(404)
 	})

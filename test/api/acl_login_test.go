@@ -58,7 +58,8 @@ func TestTheAuditLineOfALoginIdentifiesThePodOrTheRun(t *testing.T) {
 		logIn(s, "ci", issuer.JWT("shop", claims)).Want(201)
 	}
 	_, text := frontendtest.AuditLines(t, path, 6)
-	require.Contains(t, text, `"grant":{"claims":{"/kubernetes.io/pod/name":"shop-0","/kubernetes.io/pod/uid":"u1","exp":"`)
+	require.Contains(t, text,
+		`"grant":{"claims":{"/kubernetes.io/pod/name":"shop-0","/kubernetes.io/pod/uid":"u1","exp":"`)
 	require.Contains(t, text, `"run_attempt":"2","run_id":"9007199254740993"`)
 	require.Contains(t, text, `"jti":"`+long)
 	require.NotContains(t, text, "private")
@@ -156,10 +157,13 @@ func TestALoginCannotGetTheNameOfAnotherCaller(t *testing.T) {
 	s, issuer := frontendtest.StartManaged(t, service.Config{}), logintest.New()
 	setRule(s, "a", apitest.LoginRule(issuer, "app")).Want(200)
 	setRule(s, "b", apitest.LoginRule(issuer, "app")).Want(200)
-	for _, owner := range [][]string{s.Token("shop"), frontendtest.HeaderOfToken(logIn(s, "a", issuer.JWT("shop", nil)))} {
+	for _, owner := range [][]string{
+		s.Token("shop"), frontendtest.HeaderOfToken(logIn(s, "a", issuer.JWT("shop", nil))),
+	} {
 		session := s.Post("/sessions", "", owner...).Want(201).String("id")
 		for _, subject := range []string{"shop", "a/shop", "../a/shop"} {
-			s.Delete("/sessions/"+session, frontendtest.HeaderOfToken(logIn(s, "b", issuer.JWT(subject, nil)))...).Want(403)
+			s.Delete("/sessions/"+session,
+				frontendtest.HeaderOfToken(logIn(s, "b", issuer.JWT(subject, nil)))...).Want(403)
 		}
 	}
 	setRule(s, "konsul", apitest.LoginRule(issuer, "app")).Want(400)
@@ -173,7 +177,8 @@ func TestAChangeOfALoginRuleRevokesItsTokens(t *testing.T) {
 	s, issuer := frontendtest.StartManaged(t, service.Config{}), logintest.New()
 	index := setRule(s, "ci", apitest.LoginRule(issuer, "app", "read-only")).Want(200).Uint("modify_index")
 	setRule(s, "ci2", apitest.LoginRule(issuer, "app")).Want(200)
-	require.Contains(t, s.Delete("/acl/policies/app", s.Root...).Want(409, "policy_in_use").String("error"), "login rule ci")
+	require.Contains(t, s.Delete("/acl/policies/app", s.Root...).Want(409, "policy_in_use").String("error"),
+		"login rule ci")
 	jwt := issuer.JWT("a", nil)
 	token, other := frontendtest.HeaderOfToken(logIn(s, "ci", jwt)), frontendtest.HeaderOfToken(logIn(s, "ci2", jwt))
 	require.Equal(t, index, setRule(s, "ci", apitest.LoginRule(issuer, "read-only", "app")).Uint("modify_index"))
@@ -239,7 +244,10 @@ func TestAnIssuerThatHangsHoldsUpNoOtherRule(t *testing.T) {
 func BenchmarkLogin(b *testing.B) {
 	l, issuer := apitest.NewLocal(b), logintest.New()
 	server := apitest.Start(b, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
-	s := frontendtest.Managed{Member: &apitest.Member{Server: server}, Root: frontendtest.HeaderOfToken(server.Post("/acl/bootstrap", ""))}
+	s := frontendtest.Managed{
+		Member: &apitest.Member{Server: server},
+		Root:   frontendtest.HeaderOfToken(server.Post("/acl/bootstrap", "")),
+	}
 	setRule(s, "pods", apitest.LoginRule(issuer, "read-only")).Want(200)
 	for pod := range 5000 {
 		logIn(s, "pods", issuer.JWT("shop", map[string]any{"pod": pod})).Want(201)

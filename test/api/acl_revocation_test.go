@@ -67,7 +67,10 @@ func TestRevocationEndsLongRequests(t *testing.T) {
 		"rotated": {func(l *apitest.Local, _ *apitest.Server, _ func(bool), id string) {
 			l.ChangeACL(t, &command.Acl{Step: command.Acl_ROTATE_TOKEN, Id: id, Sha256: make([]byte, 32)})
 		}, 401, "unauthenticated"},
-		"expired": {func(l *apitest.Local, _ *apitest.Server, _ func(bool), _ string) { l.Sleep(2 * time.Hour) }, 401, "unauthenticated"},
+		"expired": {
+			func(l *apitest.Local, _ *apitest.Server, _ func(bool), _ string) { l.Sleep(2 * time.Hour) }, 401,
+			"unauthenticated",
+		},
 		"too weak now": {func(l *apitest.Local, _ *apitest.Server, _ func(bool), id string) {
 			l.SetPolicy(t, id, `{"keys":{"a/":"list"}}`)
 		}, 403, "forbidden"},
@@ -140,15 +143,21 @@ func TestRevocationWhileABodyArrives(t *testing.T) {
 		change               func(l *apitest.Local, id string)
 		status               int
 	}{
-		"a token by a deleted one":                   {false, "POST", "/acl/tokens", `{"policies":["management"]}`, remove, 401},
-		"a token by a deleted one, while ACL is off": {true, "POST", "/acl/tokens", `{"policies":["management"]}`, remove, 401},
-		"tokens of a backup, while ACL is off":       {true, "PUT", "/snapshot?with_acl=true", "x", remove, 401},
-		"a key by a deleted token":                   {false, "PUT", "/kv/a", "x", remove, 401},
-		"a key that is denied now":                   {false, "PUT", "/kv/a", "x", weaken, 403},
-		"a key in a batch that is denied now":        {false, "POST", "/batch/set", `{"items":{"a":"x","b":"x"}}`, weaken, 403},
-		"a key that is still allowed":                {false, "PUT", "/kv/a", "x", keep, 200},
-		"a key while ACL is off":                     {true, "PUT", "/kv/a", "x", remove, 200},
-		"the first token":                            {false, "POST", "/acl/bootstrap", `{}`, keep, 201},
+		"a token by a deleted one": {
+			false, "POST", "/acl/tokens", `{"policies":["management"]}`, remove, 401,
+		},
+		"a token by a deleted one, while ACL is off": {
+			true, "POST", "/acl/tokens", `{"policies":["management"]}`, remove, 401,
+		},
+		"tokens of a backup, while ACL is off": {true, "PUT", "/snapshot?with_acl=true", "x", remove, 401},
+		"a key by a deleted token":             {false, "PUT", "/kv/a", "x", remove, 401},
+		"a key that is denied now":             {false, "PUT", "/kv/a", "x", weaken, 403},
+		"a key in a batch that is denied now": {
+			false, "POST", "/batch/set", `{"items":{"a":"x","b":"x"}}`, weaken, 403,
+		},
+		"a key that is still allowed": {false, "PUT", "/kv/a", "x", keep, 200},
+		"a key while ACL is off":      {true, "PUT", "/kv/a", "x", remove, 200},
+		"the first token":             {false, "POST", "/acl/bootstrap", `{}`, keep, 201},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := apitest.NewLocal(t)
@@ -179,7 +188,9 @@ func TestRevocationWhileABodyArrives(t *testing.T) {
 // endlessBackup sends a beginning, and then nothing until its context ends.
 type endlessBackup struct{ *apitest.Local }
 
-func (endlessBackup) Backup(ctx context.Context, w io.Writer, o raftstore.BackupOptions) (h snapshot.Header, f snapshot.Footer, err error) {
+func (endlessBackup) Backup(
+	ctx context.Context, w io.Writer, o raftstore.BackupOptions,
+) (h snapshot.Header, f snapshot.Footer, err error) {
 	if o.Begin != nil {
 		o.Begin(h)
 		_, _ = w.Write(make([]byte, 100<<10))
@@ -195,7 +206,8 @@ func TestRevocationEndsTransfers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, Backups: backups.Config{Dir: dir}}}, endlessBackup{l}, nil)
+		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, Backups: backups.Config{Dir: dir}}},
+			endlessBackup{l}, nil)
 		secret, id := l.Token(t, `{"data":"write"}`, 0)
 		saved := make(chan *apitest.Response, 1)
 		go func() { saved <- s.Post("/backup", "", "X-Konsul-Token", secret) }()
@@ -311,14 +323,16 @@ func TestRevocationOnEveryNode(t *testing.T) {
 		admin := first.String("secret")
 		servers[1].Post("/acl/bootstrap", "").Want(409, "acl_bootstrapped")
 		for round := range 10 {
-			made := servers[round%3].Post("/acl/tokens", `{"policies":["management"]}`, "X-Konsul-Token", admin).Want(201)
+			made := servers[round%3].Post("/acl/tokens", `{"policies":["management"]}`, "X-Konsul-Token",
+				admin).Want(201)
 			var watches []*apitest.Events
 			for _, s := range servers {
 				watches = append(watches, s.Watch("/watch?prefix=", "X-Konsul-Token", made.String("secret")))
 			}
 			servers[(round+1)%3].Delete("/acl/tokens/"+made.String("id"), "X-Konsul-Token", admin).Want(200)
 			for _, s := range servers {
-				s.Post("/acl/tokens", `{"policies":["management"]}`, "X-Konsul-Token", made.String("secret")).Want(401, "unauthenticated")
+				s.Post("/acl/tokens", `{"policies":["management"]}`, "X-Konsul-Token", made.String("secret")).Want(401,
+					"unauthenticated")
 			}
 			for _, w := range watches {
 				begin := time.Now()

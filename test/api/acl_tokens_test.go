@@ -19,27 +19,30 @@ import (
 
 func TestOperationsOnTokensNeedATokenEvenWhileTokensAreOff(t *testing.T) {
 	t.Parallel()
-	apitest.RefusedOnAnOpenRoute(t, service.Config{}, func(ctx context.Context, s *service.Service, c *service.Caller) map[string]error {
-		return map[string]error{
-			"Create":          apitest.ErrorOf(s.Tokens.Create(ctx, c, wire.TokenRequest{})),
-			"Update":          apitest.ErrorOf(s.Tokens.Update(ctx, c, "a", wire.TokenUpdate{})),
-			"Rotate":          apitest.ErrorOf(s.Tokens.Rotate(ctx, c, "a")),
-			"Get":             apitest.ErrorOf(s.Tokens.Get(ctx, c, "a")),
-			"List":            apitest.ErrorOf(s.Tokens.List(ctx, c)),
-			"Delete":          s.Tokens.Delete(ctx, c, "a"),
-			"Self":            apitest.ErrorOf(s.Tokens.Self(ctx, c)),
-			"Check":           apitest.ErrorOf(s.Tokens.Check(ctx, c, wire.AccessCheck{})),
-			"Policies":        apitest.ErrorOf(s.Tokens.Policies(ctx, c)),
-			"Policy":          apitest.ErrorOf(s.Tokens.Policy(ctx, c, "a")),
-			"SetPolicy":       apitest.ErrorOf(s.Tokens.SetPolicy(ctx, c, "a", wire.PolicyRequest{Rules: &wire.Rules{}})),
-			"DeleteSelf":      apitest.ErrorOf(s.Tokens.DeleteSelf(ctx, c)),
-			"LoginRules":      apitest.ErrorOf(s.Tokens.LoginRules(ctx, c)),
-			"LoginRule":       apitest.ErrorOf(s.Tokens.LoginRule(ctx, c, "a")),
-			"SetLoginRule":    apitest.ErrorOf(s.Tokens.SetLoginRule(ctx, c, "a", wire.LoginRule{Issuer: "https://a"})),
-			"DeleteLoginRule": s.Tokens.DeleteLoginRule(ctx, c, "a"),
-			"DeletePolicy":    s.Tokens.DeletePolicy(ctx, c, "a"),
-		}
-	})
+	apitest.RefusedOnAnOpenRoute(t,
+		service.Config{}, func(ctx context.Context, s *service.Service, c *service.Caller) map[string]error {
+			return map[string]error{
+				"Create":   apitest.ErrorOf(s.Tokens.Create(ctx, c, wire.TokenRequest{})),
+				"Update":   apitest.ErrorOf(s.Tokens.Update(ctx, c, "a", wire.TokenUpdate{})),
+				"Rotate":   apitest.ErrorOf(s.Tokens.Rotate(ctx, c, "a")),
+				"Get":      apitest.ErrorOf(s.Tokens.Get(ctx, c, "a")),
+				"List":     apitest.ErrorOf(s.Tokens.List(ctx, c)),
+				"Delete":   s.Tokens.Delete(ctx, c, "a"),
+				"Self":     apitest.ErrorOf(s.Tokens.Self(ctx, c)),
+				"Check":    apitest.ErrorOf(s.Tokens.Check(ctx, c, wire.AccessCheck{})),
+				"Policies": apitest.ErrorOf(s.Tokens.Policies(ctx, c)),
+				"Policy":   apitest.ErrorOf(s.Tokens.Policy(ctx, c, "a")),
+				"SetPolicy": apitest.ErrorOf(s.Tokens.SetPolicy(ctx, c, "a",
+					wire.PolicyRequest{Rules: &wire.Rules{}})),
+				"DeleteSelf": apitest.ErrorOf(s.Tokens.DeleteSelf(ctx, c)),
+				"LoginRules": apitest.ErrorOf(s.Tokens.LoginRules(ctx, c)),
+				"LoginRule":  apitest.ErrorOf(s.Tokens.LoginRule(ctx, c, "a")),
+				"SetLoginRule": apitest.ErrorOf(s.Tokens.SetLoginRule(ctx, c, "a",
+					wire.LoginRule{Issuer: "https://a"})),
+				"DeleteLoginRule": s.Tokens.DeleteLoginRule(ctx, c, "a"),
+				"DeletePolicy":    s.Tokens.DeletePolicy(ctx, c, "a"),
+			}
+		})
 }
 
 func TestPoliciesAndTokensOfAManager(t *testing.T) {
@@ -56,7 +59,8 @@ func TestPoliciesAndTokensOfAManager(t *testing.T) {
 	s.Get("/kv/a", "X-Consul-Token", both).Want(401, "unauthenticated")
 	create(`["Management"]`).Want(404, "policy_not_found")
 
-	refusal := s.PutJSON("/acl/policies/p", `{"rules":{"keys":{"":"read","secret/*":"deny"}}}`, as(manager)...).Want(400, "bad_request")
+	refusal := s.PutJSON("/acl/policies/p", `{"rules":{"keys":{"":"read","secret/*":"deny"}}}`,
+		as(manager)...).Want(400, "bad_request")
 	require.Contains(t, refusal.String("error"), `use "secret/"`)
 
 	s.PutJSON("/acl/policies/dns", `{"rules":{"services":{"":"read"},"checks":"read"}}`, as(manager)...).Want(200)
@@ -67,10 +71,13 @@ func TestPoliciesAndTokensOfAManager(t *testing.T) {
 func TestTheFirstTokenIsNotGivenThroughAProxy(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, servers := apitest.StartClusterWith(t, 1, apitest.Config{Service: service.Config{ACL: true}})
-		for _, header := range []string{"Forwarded", "Via", "X-Real-IP", "X-Forwarded-For", "X-Forwarded-Host", "x-forwarded-proto"} {
+		for _, header := range []string{
+			"Forwarded", "Via", "X-Real-IP", "X-Forwarded-For", "X-Forwarded-Host", "x-forwarded-proto",
+		} {
 			servers[0].Post("/acl/bootstrap", "", header, "a").Want(403, "forbidden")
 		}
-		conn := apitest.Raw(t, servers[0], "POST /acl/bootstrap HTTP/1.0\r\nHost: 127.0.0.1\r\nContent-Length: 0\r\n\r\n")
+		conn := apitest.Raw(t, servers[0],
+			"POST /acl/bootstrap HTTP/1.0\r\nHost: 127.0.0.1\r\nContent-Length: 0\r\n\r\n")
 		if response, err := io.ReadAll(conn); err != nil || !strings.Contains(string(response), " 403 ") {
 			t.Errorf("like nginx: %s, %v", response, err)
 		}

@@ -16,22 +16,32 @@ import (
 	"github.com/neogan74/konsul/service"
 )
 
-const someRules = `{"keys":{"app/":"read","app/secret/":"deny","app/secret/open":"read","names/":"list"},"services":{"web":"read","own":"write","named":"list"},"checks":"read","sessions":"read"}`
+const someRules = `{"keys":{"app/":"read","app/secret/":"deny","app/secret/open":"read","names/":"list"},` +
+	`"services":{"web":"read","own":"write","named":"list"},"checks":"read","sessions":"read"}`
 
 // filled is a node with keys and services that a token with someRules may see in part.
 func filled(t *testing.T) (s *apitest.Server, l *apitest.Local, admin, secret string) {
 	t.Helper()
 	l = apitest.NewLocal(t)
 	s = apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
-	admin, _ = l.Token(t, `{"keys":{"":"write"},"services":{"":"write"},"checks":"write","sessions":"write","data":"write"}`, 0)
+	admin, _ = l.Token(t,
+		`{"keys":{"":"write"},"services":{"":"write"},"checks":"write","sessions":"write","data":"write"}`, 0)
 	secret, _ = l.Token(t, someRules, 0)
-	for _, key := range []string{"aaa", "app/a", "app/secret/a", "app/secret/b", "app/secret/open", "app/secret/z", "app/z", "names/a", "zzz"} {
+	for _, key := range []string{
+		"aaa", "app/a", "app/secret/a", "app/secret/b", "app/secret/open", "app/secret/z", "app/z", "names/a", "zzz",
+	} {
 		s.Put("/kv/"+key, "value of "+key, "X-Konsul-Token", admin).Want(200)
 	}
 	for _, name := range []string{"web", "own", "named", "hidden"} {
 		body := `{"address":"a","port":1,"tags":["t"],"checks":[{"http":"http://user:password@h/"}]}`
 		s.PutJSON("/services/"+name, body, "X-Konsul-Token", admin).Want(200)
-		l.Apply0(&command.CheckUpdate{Service: name, Instance: name, Id: "http", Status: record.Status_PASSING, Output: "metadata"}, command.Type_TYPE_CHECK_UPDATE)
+		l.Apply0(&command.CheckUpdate{
+			Service:  name,
+			Instance: name,
+			Id:       "http",
+			Status:   record.Status_PASSING,
+			Output:   "metadata",
+		}, command.Type_TYPE_CHECK_UPDATE)
 	}
 	return s, l, admin, secret
 }
@@ -60,20 +70,27 @@ func TestReadsLeaveOutWhatATokenMayNotRead(t *testing.T) {
 			t.Errorf("%s: %s\nwant %s", target, got, want)
 		}
 	}
-	for _, target := range []string{"/kv?values=true", "/export", "/export?prefix=app/", "/services?detail=true", "/kv?values=true&at=" + fmt.Sprint(at)} {
+	for _, target := range []string{
+		"/kv?values=true", "/export", "/export?prefix=app/", "/services?detail=true",
+		"/kv?values=true&at=" + fmt.Sprint(at),
+	} {
 		got := get(target)
-		for _, hidden := range []string{"aaa", "app/secret/a", "app/secret/b", "app/secret/z", "names/a", "zzz", "hidden", "named"} {
+		for _, hidden := range []string{
+			"aaa", "app/secret/a", "app/secret/b", "app/secret/z", "names/a", "zzz", "hidden", "named",
+		} {
 			if strings.Contains(got, `"`+hidden) {
 				t.Errorf("%s has %s: %s", target, hidden, got)
 			}
 		}
 	}
-	batch := s.Post("/batch/get", `{"keys":["app/a","app/none","app/secret/b","names/a","none"]}`, "X-Konsul-Token", secret).Want(200)
+	batch := s.Post("/batch/get", `{"keys":["app/a","app/none","app/secret/b","names/a","none"]}`, "X-Konsul-Token",
+		secret).Want(200)
 	if want := `{"found":{"app/a":{"value":"value of app/a"}},"not_found":["app/none"],`; !strings.HasPrefix(string(batch.Body), want) {
 		t.Errorf("%s", batch.Body)
 	}
 	for _, target := range []string{
-		"/kv?prefix=zzz", "/kv?prefix=names/&values=true", "/kv/names/a", "/kv/none", "/kv/app/secret/b?at=" + fmt.Sprint(at), "/services/hidden", "/services/named",
+		"/kv?prefix=zzz", "/kv?prefix=names/&values=true", "/kv/names/a", "/kv/none",
+		"/kv/app/secret/b?at=" + fmt.Sprint(at), "/services/hidden", "/services/named",
 		"/services/none", "/watch?key=zzz", "/watch?prefix=app/secret/x", "/watch?service=hidden", "/export?prefix=zzz",
 	} {
 		s.Get(target, "X-Konsul-Token", secret).Want(403, "forbidden")
@@ -113,7 +130,8 @@ func TestAnImportRegistersNoChecksWithoutChecksWrite(t *testing.T) {
 	data, _ := l.Token(t, `{"data":"write"}`, 0)
 	both, _ := l.Token(t, `{"data":"write","checks":"write"}`, 0)
 	before := l.Published()
-	const first = `{"kv":{"a":"x"},"services":{"web":{"instances":[{"id":"1","address":"a","port":1,"checks":[{"ttl":"1s"}]}`
+	const first = `{"kv":{"a":"x"},` +
+		`"services":{"web":{"instances":[{"id":"1","address":"a","port":1,"checks":[{"ttl":"1s"}]}`
 	for _, check := range []string{`{"http":"http://169.254.169.254/"}`, `{"tcp":"localhost:22"}`} {
 		document := first + `,{"id":"2","address":"a","port":1,"checks":[` + check + `]}]}}}`
 		for _, target := range []string{"/import", "/import?dry_run=true"} {
@@ -124,7 +142,8 @@ func TestAnImportRegistersNoChecksWithoutChecksWrite(t *testing.T) {
 		}
 	}
 	s.Post("/import", first+`]}}}`, "X-Konsul-Token", data).Want(200)
-	s.Post("/import", first+`,{"id":"2","address":"a","port":1,"checks":[{"tcp":"localhost:22"}]}]}}}`, "X-Konsul-Token", both).Want(200)
+	s.Post("/import", first+`,{"id":"2","address":"a","port":1,"checks":[{"tcp":"localhost:22"}]}]}}}`,
+		"X-Konsul-Token", both).Want(200)
 }
 
 // TestWatchesLeaveOutEvents: also deletions, and what wakes a blocking read.
@@ -182,10 +201,13 @@ func startWithManyKeys(t testing.TB) (*apitest.Server, *apitest.Local, *atomic.I
 		l.Apply0(txn, command.Type_TYPE_TXN)
 	}
 	var visited atomic.Int64
-	node := &apitest.Node{Node: l, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
-		v, info, err := l.View(ctx, o)
-		return counted{v, &visited}, info, err
-	}}
+	node := &apitest.Node{
+		Node: l,
+		ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+			v, info, err := l.View(ctx, o)
+			return counted{v, &visited}, info, err
+		},
+	}
 	return apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, node, nil), l, &visited
 }
 

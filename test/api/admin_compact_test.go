@@ -51,7 +51,8 @@ func TestMaintenanceResponses(t *testing.T) {
 		node.err = nil
 		a := s.Post(target, "").Want(200)
 		after, _ := a.Object()["after"].(map[string]any)
-		if a.String("message") != message || a.Uint("reclaimed_bytes") != 70 || a.Uint("duration_ms") != 7 || after["sst"] != json.Number("40") {
+		if a.String("message") != message || a.Uint("reclaimed_bytes") != 70 || a.Uint("duration_ms") != 7 ||
+			after["sst"] != json.Number("40") {
 			t.Errorf("%s: %s", target, a.Body)
 		}
 		node.err = mvcc.ErrMaintaining
@@ -82,7 +83,15 @@ func TestDiskUseByPart(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.Started(t, clustertest.Options{Nodes: 1})
 		node := c.Nodes[0]
-		s := apitest.Serve(t, apitest.New(apitest.Config{Service: service.Config{Admin: admin.Config{RaftDir: datadir.LogDir(node.Dir), SnapshotDir: datadir.SnapshotDir(node.Dir), BackupDir: t.TempDir()}}}, service.NodeOf(node.Store), node.Manager))
+		s := apitest.Serve(t, apitest.New(apitest.Config{
+			Service: service.Config{
+				Admin: admin.Config{
+					RaftDir:     datadir.LogDir(node.Dir),
+					SnapshotDir: datadir.SnapshotDir(node.Dir),
+					BackupDir:   t.TempDir(),
+				},
+			},
+		}, service.NodeOf(node.Store), node.Manager))
 		rounds := testkit.Size(5, 40)
 		for i := range rounds {
 			for k := range 4 {
@@ -169,7 +178,8 @@ func TestACompactionThatDidNotBegin(t *testing.T) {
 		defer cancel()
 		response := httptest.NewRecorder()
 		s.ServeHTTP(response, httptest.NewRequestWithContext(ctx, http.MethodPost, "/admin/compact", nil))
-		if response.Code != 503 || !strings.Contains(response.Body.String(), "nothing was compacted") || response.Header().Get("Retry-After") == "" {
+		if response.Code != 503 || !strings.Contains(response.Body.String(), "nothing was compacted") ||
+			response.Header().Get("Retry-After") == "" {
 			t.Errorf("%d %s", response.Code, response.Body)
 		}
 	})
@@ -177,10 +187,15 @@ func TestACompactionThatDidNotBegin(t *testing.T) {
 
 func TestMoveToDiskResponses(t *testing.T) {
 	t.Parallel()
-	s := apitest.Start(t, apitest.Config{Service: service.Config{Admin: admin.Config{PersistenceType: "memory", MoveTo: "/somewhere"}}}, apitest.NewLocal(t), nil)
+	s := apitest.Start(t, apitest.Config{
+		Service: service.Config{Admin: admin.Config{PersistenceType: "memory", MoveTo: "/somewhere"}},
+	}, apitest.NewLocal(t), nil)
 	s.Put("/kv/a", "1").Want(200)
 	s.Post("/admin/sync", "").Want(409, "wrong_state")
-	for _, bad := range []string{``, `{}`, `{"persistence":{}}`, `{"persistence":{"enabled":false}}`, `{"persistence":{"type":"memory"}}`, `{"persistence":{"type":"badger","data_dir":"/etc"}}`, `{"log":{}}`} {
+	for _, bad := range []string{
+		``, `{}`, `{"persistence":{}}`, `{"persistence":{"enabled":false}}`, `{"persistence":{"type":"memory"}}`,
+		`{"persistence":{"type":"badger","data_dir":"/etc"}}`, `{"log":{}}`,
+	} {
 		s.Post("/admin/config", bad).Want(400, "bad_request")
 	}
 	s.Post("/admin/sync", "").Want(409, "wrong_state")

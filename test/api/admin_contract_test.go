@@ -22,16 +22,23 @@ import (
 // TestFieldNames checks that the response of each endpoint has exactly these fields.
 func TestFieldNames(t *testing.T) {
 	t.Parallel()
-	s := apitest.Start(t, apitest.Config{Service: service.Config{Admin: admin.Config{Version: "v1"}}}, apitest.NewLocal(t), apitest.SomeCluster())
+	s := apitest.Start(t, apitest.Config{Service: service.Config{Admin: admin.Config{Version: "v1"}}},
+		apitest.NewLocal(t), apitest.SomeCluster())
 	for _, c := range []struct {
 		do     func() *apitest.Response
 		fields string
 	}{
 		{func() *apitest.Response { return s.Put("/kv/a", "x") }, "create_index key message modify_index"},
-		{func() *apitest.Response { return s.PutJSON("/kv/b", `{"value":"x"}`) }, "create_index key message modify_index"},
+		{
+			func() *apitest.Response { return s.PutJSON("/kv/b", `{"value":"x"}`) },
+			"create_index key message modify_index",
+		},
 		{func() *apitest.Response { return s.Get("/kv/a") }, "create_index flags key modify_index time value"},
 		{func() *apitest.Response { return s.Put("/kv/bin", "\xff") }, "create_index key message modify_index"},
-		{func() *apitest.Response { return s.Get("/kv/bin") }, "create_index encoding flags key modify_index time value"},
+		{
+			func() *apitest.Response { return s.Get("/kv/bin") },
+			"create_index encoding flags key modify_index time value",
+		},
 		{func() *apitest.Response { return s.Get("/kv") }, "keys next"},
 		{func() *apitest.Response { return s.Get("/kv?values=true") }, "entries next"},
 		{func() *apitest.Response { return s.Delete("/kv/a") }, "deleted key message"},
@@ -39,9 +46,16 @@ func TestFieldNames(t *testing.T) {
 		{func() *apitest.Response { return s.Post("/batch/set", `{"items":{"a":"x"}}`) }, "count message modify_index"},
 		{func() *apitest.Response { return s.Post("/batch/get", `{"keys":["a"]}`) }, "found index not_found"},
 		{func() *apitest.Response { return s.Post("/batch/delete", `{"keys":["a"]}`) }, "count deleted message"},
-		{func() *apitest.Response { return s.Post("/txn", `{"then":[{"op":"get","key":"a"}]}`) }, "index results succeeded"},
-		{func() *apitest.Response { return s.Get("/cluster/status") }, "address api_address applied_index bootstrap_expect cluster_id commit_index " +
-			"failure_tolerance format has_state incarnation last_log_index last_log_term leader_addr leader_id newest_format node_id peers state term tls version"},
+		{
+			func() *apitest.Response { return s.Post("/txn", `{"then":[{"op":"get","key":"a"}]}`) },
+			"index results succeeded",
+		},
+		{
+			func() *apitest.Response { return s.Get("/cluster/status") },
+			"address api_address applied_index bootstrap_expect cluster_id commit_index " +
+				"failure_tolerance format has_state incarnation last_log_index last_log_term leader_addr leader_id " +
+				"newest_format node_id peers state term tls version",
+		},
 		{func() *apitest.Response { return s.Get("/cluster/leader") }, "api_address leader_addr leader_id"},
 		{func() *apitest.Response { return s.Get("/cluster/peers") }, "peers"},
 		{func() *apitest.Response { return s.Get("/cluster/digest") }, "digest index records"},
@@ -62,8 +76,10 @@ func TestFieldNames(t *testing.T) {
 		t.Errorf("peer: %s", got)
 	}
 	for field, want := range map[string]string{
-		"persistence": "disk disk_usage_bytes enabled healthy history num_keys num_services registry_bytes registry_quota_bytes type",
-		"raft":        "applied_index commit_index failure_tolerance healthy last_contact_ms leader_id node_id state term",
+		"persistence": "disk disk_usage_bytes enabled healthy history num_keys num_services registry_bytes " +
+			"registry_quota_bytes type",
+		"raft": "applied_index commit_index failure_tolerance healthy last_contact_ms leader_id " +
+			"node_id state term",
 	} {
 		part := s.Get("/health").Object()[field].(map[string]any)
 		if got := strings.Join(slices.Sorted(maps.Keys(part)), " "); got != want {
@@ -81,8 +97,10 @@ func TestClusterRequests(t *testing.T) {
 		joined = r
 		return cluster.JoinResponse{NodeID: r.NodeID, ClusterID: "c"}, nil
 	}
-	a := s.Post("/cluster/join", `{"node_id":"n2","address":"h:1","api_address":"h:2","cluster_id":"c","voter":false}`).Want(200)
-	if joined.NodeID != "n2" || joined.Address != "h:1" || joined.APIAddress != "h:2" || joined.ClusterID != "c" || joined.Voter == nil || *joined.Voter || a.String("node_id") != "n2" {
+	a := s.Post("/cluster/join",
+		`{"node_id":"n2","address":"h:1","api_address":"h:2","cluster_id":"c","voter":false}`).Want(200)
+	if joined.NodeID != "n2" || joined.Address != "h:1" || joined.APIAddress != "h:2" || joined.ClusterID != "c" ||
+		joined.Voter == nil || *joined.Voter || a.String("node_id") != "n2" {
 		t.Fatalf("%+v %s", joined, a.Body)
 	}
 	var asked []string
@@ -97,7 +115,10 @@ func TestClusterRequests(t *testing.T) {
 		t.Fatalf("%q %s", asked, a.Body)
 	}
 	s.Post("/cluster/join", `{"join":["bad"]}`).Want(503, "no_leader")
-	for _, body := range []string{`{"join":["a"],"node_id":"x"}`, `{"nodeid":"x"}`, `{"voter":1}`, `[]`, `{"join":[1]}`, `{"node_id":"a","node_id":"b"}`} {
+	for _, body := range []string{
+		`{"join":["a"],"node_id":"x"}`, `{"nodeid":"x"}`, `{"voter":1}`, `[]`, `{"join":[1]}`,
+		`{"node_id":"a","node_id":"b"}`,
+	} {
 		s.Post("/cluster/join", body).Want(400, "bad_request")
 	}
 	var left string
@@ -107,7 +128,10 @@ func TestClusterRequests(t *testing.T) {
 		t.Fatalf("left %q", left)
 	}
 	cl.BootstrapFunc = func(r cluster.BootstrapRequest) (cluster.BootstrapResponse, error) {
-		return cluster.BootstrapResponse{NodeID: "n1", OK: r.Phase == cluster.PhasePrepare && r.Ballot.Round == 3 && r.Expect == 3}, nil
+		return cluster.BootstrapResponse{
+			NodeID: "n1",
+			OK:     r.Phase == cluster.PhasePrepare && r.Ballot.Round == 3 && r.Expect == 3,
+		}, nil
 	}
 	if a := s.Post("/cluster/bootstrap", `{"phase":"prepare","from":"n2","expect":3,"ballot":{"round":3,"node":"n2"}}`).Want(200); a.Object()["ok"] != true {
 		t.Fatalf("%s", a.Body)
@@ -126,10 +150,12 @@ func TestClusterErrors(t *testing.T) {
 		{cluster.ErrUnknownMember, 404, "member_not_found"}, {cluster.ErrLastVoter, 409, "last_voter"},
 		{cluster.ErrWouldLoseQuorum, 409, "would_lose_quorum"}, {cluster.ErrNotVoter, 409, "not_voter"},
 		{cluster.ErrNotAdmitted, 409, "not_admitted"},
-		{cluster.ErrAddressInUse, 409, "address_in_use"}, {cluster.ErrMemberExists, 409, "member_exists"}, {cluster.ErrUnreachable, 400, "bad_request"},
+		{cluster.ErrAddressInUse, 409, "address_in_use"}, {cluster.ErrMemberExists, 409, "member_exists"},
+		{cluster.ErrUnreachable, 400, "bad_request"},
 		{cluster.ErrTransferFailed, 503, "transfer_failed"}, {cluster.ErrNotFormed, 503, "not_formed"},
 		{raftstore.ErrWrongCluster, 409, "wrong_cluster"}, {raftstore.ErrNoLeader, 503, "no_leader"},
-		{raftstore.ErrOutcomeUnknown, 504, "outcome_unknown"}, {&cluster.InvalidError{Field: "address", Why: "is bad"}, 400, "bad_request"},
+		{raftstore.ErrOutcomeUnknown, 504, "outcome_unknown"},
+		{&cluster.InvalidError{Field: "address", Why: "is bad"}, 400, "bad_request"},
 	} {
 		err := fmt.Errorf("doing it: %w", c.err)
 		cl.JoinFunc = func(cluster.JoinRequest) (cluster.JoinResponse, error) { return cluster.JoinResponse{}, err }
@@ -137,7 +163,8 @@ func TestClusterErrors(t *testing.T) {
 		cl.TransferFunc = func(string) (string, error) { return "", err }
 		cl.SnapshotFunc = func() (uint64, error) { return 0, err }
 		for _, a := range []*apitest.Response{
-			s.Post("/cluster/join", `{"node_id":"a"}`), s.Delete("/cluster/leave/a"), s.Post("/cluster/transfer", `{}`), s.Post("/cluster/snapshot", `{}`),
+			s.Post("/cluster/join", `{"node_id":"a"}`), s.Delete("/cluster/leave/a"), s.Post("/cluster/transfer", `{}`),
+			s.Post("/cluster/snapshot", `{}`),
 		} {
 			a.Want(c.status, c.code)
 			if c.status == 503 && a.Header.Get("Retry-After") == "" {
@@ -165,7 +192,8 @@ func TestDigest(t *testing.T) {
 		t.Fatalf("%s %s", d.Body, again.Body)
 	}
 	s.Get("/cluster/digest?at=x").Want(400, "bad_request")
-	short := apitest.Start(t, apitest.Config{Service: service.Config{Admin: admin.Config{Timeout: time.Millisecond}}}, l, nil)
+	short := apitest.Start(t,
+		apitest.Config{Service: service.Config{Admin: admin.Config{Timeout: time.Millisecond}}}, l, nil)
 	short.Get("/cluster/digest?at=1000000").Want(503, "not_ready")
 }
 
@@ -179,7 +207,8 @@ func TestAnUnreachableVoterDegradesHealthButNotReadiness(t *testing.T) {
 	s := apitest.Start(t, apitest.Config{}, apitest.NewLocal(t), cl)
 	h := s.Get("/health").Want(200)
 	tolerance := fmt.Sprint(h.Object()["raft"].(map[string]any)["failure_tolerance"])
-	if h.String("status") != "degraded" || !strings.Contains(h.String("reason"), "konsul cluster leave n5") || tolerance != "1" {
+	if h.String("status") != "degraded" || !strings.Contains(h.String("reason"), "konsul cluster leave n5") ||
+		tolerance != "1" {
 		t.Fatalf("%s", h.Body)
 	}
 	s.Get("/health/ready").Want(200)
@@ -203,7 +232,8 @@ func TestHealth(t *testing.T) {
 	t.Parallel()
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
 	cl := apitest.SomeCluster()
-	s := apitest.Start(t, apitest.Config{Service: service.Config{Admin: admin.Config{PersistenceType: "memory"}}}, node, cl)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{Admin: admin.Config{PersistenceType: "memory"}}}, node,
+		cl)
 	s.Put("/kv/a", "x").Want(200)
 	h := s.Get("/health").Want(200).Object()
 	p := h["persistence"].(map[string]any)
@@ -267,8 +297,10 @@ func TestMetrics(t *testing.T) {
 	s.Get("/nowhere").Want(404)
 	m := string(s.Get("/metrics").Want(200).Body)
 	for _, line := range []string{
-		`konsul_build_info{goversion="go`, `konsul_http_request_duration_seconds_count{method="PUT",route="/kv/{key}",status="200"} 1`,
-		`konsul_http_request_duration_seconds_count{method="any",route="not found",status="404"} 1`, "konsul_watchers 0", "konsul_http_waiting 0",
+		`konsul_build_info{goversion="go`,
+		`konsul_http_request_duration_seconds_count{method="PUT",route="/kv/{key}",status="200"} 1`,
+		`konsul_http_request_duration_seconds_count{method="any",route="not found",status="404"} 1`,
+		"konsul_watchers 0", "konsul_http_waiting 0",
 		"konsul_http_requests_in_flight 0",
 	} {
 		if !strings.Contains(m, line) {
@@ -288,7 +320,9 @@ func TestDeletionsTakeNoBody(t *testing.T) {
 	s.PutJSON("/services/web", `{"address":"a","port":1}`).Want(200)
 	s.PutJSON("/checks/c", `{"ttl":"30s"}`).Want(200)
 	session := s.Post("/sessions", `{}`).Want(201).String("id")
-	targets := []string{"/kv/k", "/kv?prefix=k", "/services/web", "/checks/c", "/sessions/" + session, "/cluster/leave/n2"}
+	targets := []string{
+		"/kv/k", "/kv?prefix=k", "/services/web", "/checks/c", "/sessions/" + session, "/cluster/leave/n2",
+	}
 	index := s.Get("/kv/k").Want(200).Index()
 	for _, target := range targets {
 		for _, body := range []string{`{"cas":5}`, `[]`, `null`, "x", "{}{}"} {
@@ -314,24 +348,27 @@ func TestAdministrativeFieldsAreExact(t *testing.T) {
 	}
 	s := apitest.Start(t, apitest.Config{}, apitest.NewLocal(t), cl)
 	for target, bodies := range map[string][]string{
-		"/restore":           {`{"path":"a","PATH":"b"}`, `{"Path":"a"}`},
-		"/backup":            {`{"Path":"a"}`, `{"stale":true,"STALE":false}`},
-		"/cluster/join":      {`{"Node_ID":"x"}`, `{"JOIN":["a"]}`, `{"JoinRequest":{}}`, `{"NodeID":"x"}`},
-		"/cluster/transfer":  {`{"TO":"n2"}`},
-		"/cluster/snapshot":  {`{"to":1}`},
-		"/cluster/bootstrap": {`{"Phase":"prepare"}`, `{"ballot":{"ROUND":1}}`, `{"value":{"members":[{"id":"a","ID":"b"}]}}`},
-		"/admin/config":      {`{"persistence":{"Enabled":true}}`, `{"PERSISTENCE":{"enabled":true}}`},
+		"/restore":          {`{"path":"a","PATH":"b"}`, `{"Path":"a"}`},
+		"/backup":           {`{"Path":"a"}`, `{"stale":true,"STALE":false}`},
+		"/cluster/join":     {`{"Node_ID":"x"}`, `{"JOIN":["a"]}`, `{"JoinRequest":{}}`, `{"NodeID":"x"}`},
+		"/cluster/transfer": {`{"TO":"n2"}`},
+		"/cluster/snapshot": {`{"to":1}`},
+		"/cluster/bootstrap": {
+			`{"Phase":"prepare"}`, `{"ballot":{"ROUND":1}}`, `{"value":{"members":[{"id":"a","ID":"b"}]}}`,
+		},
+		"/admin/config": {`{"persistence":{"Enabled":true}}`, `{"PERSISTENCE":{"enabled":true}}`},
 	} {
 		for _, body := range append(bodies, `null`, `[]`, `"x"`, `1`, ` `) {
 			s.Do("POST", target, body).Want(400, "bad_request")
 		}
 	}
 	for target, body := range map[string]string{
-		"/cluster/join":      `{"node_id":"x","voter":null}`,
-		"/cluster/transfer":  `{"to":"n2"}`,
-		"/cluster/snapshot":  `{}`,
-		"/cluster/bootstrap": `{"phase":"accept","ballot":{"round":1,"node":"n"},"value":{"cluster_id":"c","members":[{"id":"a"}]}}`,
-		"/admin/config":      `{"persistence":{"enabled":true}}`,
+		"/cluster/join":     `{"node_id":"x","voter":null}`,
+		"/cluster/transfer": `{"to":"n2"}`,
+		"/cluster/snapshot": `{}`,
+		"/cluster/bootstrap": `{"phase":"accept","ballot":{"round":1,"node":"n"},` +
+			`"value":{"cluster_id":"c","members":[{"id":"a"}]}}`,
+		"/admin/config": `{"persistence":{"enabled":true}}`,
 	} {
 		s.Do("POST", target, body).Want(200)
 	}

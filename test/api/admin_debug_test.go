@@ -73,7 +73,8 @@ func TestASlowRequestIsLogged(t *testing.T) {
 		delay.Store(int64(200 * time.Millisecond))
 		s.Put("/kv/private", "2", "X-Request-Id", "r1").Want(200)
 		line := takeLog(log)
-		require.Regexp(t, `slow request: request_id=r1 method=PUT route=\S+ status=200 took=\S+ .*replication=\S+ .*forward=`, line)
+		require.Regexp(t,
+			`slow request: request_id=r1 method=PUT route=\S+ status=200 took=\S+ .*replication=\S+ .*forward=`, line)
 		require.NotContains(t, line, "private")
 		s.Get("/kv/private").Want(200)
 		require.Regexp(t, `slow request: .* method=GET .* read_index=`, takeLog(log))
@@ -99,11 +100,16 @@ func TestProfiles(t *testing.T) {
 	for _, name := range []string{"cmdline", "symbol", "block"} {
 		get(name).Want(404, "not_found")
 	}
-	for _, target := range []string{"profile?seconds=61", "heap?seconds=61", "trace?seconds=-1", "trace?seconds=NaN", "trace?seconds=x", "heap?seconds=1&debug=1", "heap?gc=x"} {
+	for _, target := range []string{
+		"profile?seconds=61", "heap?seconds=61", "trace?seconds=-1", "trace?seconds=NaN", "trace?seconds=x",
+		"heap?seconds=1&debug=1", "heap?gc=x",
+	} {
 		get(target).Want(400, "bad_request")
 	}
 
-	for _, target := range []string{"profile?seconds=0.01&debug=1", "heap?gc=1", "allocs?seconds=0.01&gc=1", "goroutine?debug=0&gc=1"} {
+	for _, target := range []string{
+		"profile?seconds=0.01&debug=1", "heap?gc=1", "allocs?seconds=0.01&gc=1", "goroutine?debug=0&gc=1",
+	} {
 		_, err := profile.ParseData(get(target).Want(200).Body)
 		require.NoError(t, err, target)
 	}
@@ -129,7 +135,9 @@ func TestProfiles(t *testing.T) {
 	// A recording excludes another one, but no other profile. It ends when the node stops.
 	first := make(chan *apitest.Response)
 	go func() { first <- get("profile?seconds=60") }()
-	testkit.Until(t, "the CPU profile", func() bool { return bytes.Contains(get("goroutine?debug=1").Body, []byte("pprof.profileWriter")) })
+	testkit.Until(t, "the CPU profile", func() bool {
+		return bytes.Contains(get("goroutine?debug=1").Body, []byte("pprof.profileWriter"))
+	})
 	get("profile").Want(429, "overloaded")
 	get("trace").Want(429, "overloaded")
 	s.Drain()

@@ -46,7 +46,8 @@ func TestTheSearchOfTheLeakGuideFindsEveryWrite(t *testing.T) {
 		return "[" + strings.Join(ops, ",") + "]"
 	}
 	s.Post("/txn", `{"then":`+puts("then")+`}`, thief...).Want(200)
-	s.Post("/txn", `{"compare":[{"key":"missing","target":"value","op":"=","value":"x"}],"else":`+puts("else")+`}`, thief...).Want(200)
+	s.Post("/txn", `{"compare":[{"key":"missing","target":"value","op":"=","value":"x"}],"else":`+puts("else")+`}`,
+		thief...).Want(200)
 	node.ApplyFunc = func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
 		local.Apply(ctx, p)
 		return nil, raftstore.ErrOutcomeUnknown

@@ -37,7 +37,9 @@ func startBackupNode(t *testing.T, keys *encryption.FileKeys) *apitest.Server {
 	}
 	dir.Encrypt(keys)
 	n := clustertest.Started(t, clustertest.Options{Nodes: 1}).Nodes[0]
-	cfg := apitest.Config{Service: service.Config{Backups: backups.Config{Dir: dir, SpoolDir: filepath.Join(t.TempDir(), "spool")}}}
+	cfg := apitest.Config{
+		Service: service.Config{Backups: backups.Config{Dir: dir, SpoolDir: filepath.Join(t.TempDir(), "spool")}},
+	}
 	return apitest.Serve(t, apitest.New(cfg, service.NodeOf(n.Store), n.Manager))
 }
 
@@ -48,7 +50,8 @@ func backupRequest(t *testing.T, s *apitest.Server, target string, body any) (st
 	if err != nil {
 		t.Fatal(err)
 	}
-	resp, err := s.HTTP.Client().Do(s.Request(http.MethodPost, target, bytes.NewReader(b)).WithContext(testkit.Context(t)))
+	resp, err := s.HTTP.Client().Do(s.Request(http.MethodPost, target,
+		bytes.NewReader(b)).WithContext(testkit.Context(t)))
 	if err != nil {
 		t.Fatalf("%s %.100s: %v", target, b, err)
 	}
@@ -132,8 +135,16 @@ func pitfalls(t *testing.T) (names []string) {
 	outside, err := filepath.Abs("outside")
 	must(err)
 	for name, to := range map[string]string{
-		"abs": outside + "/secret.snap", "up": "../outside/secret.snap", "chain": "up", "dangling": "../outside/new.snap", "null": "/dev/null",
-		"loop": "loop", "absdir": outside, "updir": "../outside", "parent": "..", "root": "/",
+		"abs":      outside + "/secret.snap",
+		"up":       "../outside/secret.snap",
+		"chain":    "up",
+		"dangling": "../outside/new.snap",
+		"null":     "/dev/null",
+		"loop":     "loop",
+		"absdir":   outside,
+		"updir":    "../outside",
+		"parent":   "..",
+		"root":     "/",
 	} {
 		must(os.Symlink(to, filepath.Join("backups", name)))
 		names = append(names, name)
@@ -154,10 +165,14 @@ func pitfalls(t *testing.T) (names []string) {
 		names = append(names, dir+"/secret.snap", dir+"/new.snap", dir+"/dir/new.snap", dir+"/new/new.snap")
 	}
 	return append(names,
-		".", "..", "/", "./backups", "./backups/", "sub/", "sub/..", "../secret.snap", "../outside/secret.snap", "sub/../../secret.snap", "./backups/../secret.snap",
-		"backups/../../x", outside+"/secret.snap", outside+"/new.snap", "/etc/passwd", "/dev/null", "/proc/self/environ", "root/etc/passwd", "parent/secret.snap",
-		"parent/backups/good.snap", "good.snap/x", "a\x00b", "good.snap\x00", "a\nb", "a\r\nb", "a\x1b[31mb", "a\u0085b",
-		strings.Repeat("a", 256), strings.Repeat("a", 2000), strings.Repeat("sub/", 400)+"x", strings.Repeat("../", 40)+"etc/passwd", ".konsul-0011223344556677.tmp")
+		".", "..", "/", "./backups", "./backups/", "sub/", "sub/..", "../secret.snap", "../outside/secret.snap",
+		"sub/../../secret.snap", "./backups/../secret.snap",
+		"backups/../../x", outside+"/secret.snap", outside+"/new.snap", "/etc/passwd", "/dev/null",
+		"/proc/self/environ", "root/etc/passwd", "parent/secret.snap",
+		"parent/backups/good.snap", "good.snap/x", "a\x00b", "good.snap\x00", "a\nb", "a\r\nb",
+		"a\x1b[31mb", "a\u0085b",
+		strings.Repeat("a", 256), strings.Repeat("a", 2000), strings.Repeat("sub/", 400)+"x",
+		strings.Repeat("../", 40)+"etc/passwd", ".konsul-0011223344556677.tmp")
 }
 
 // For every endpoint that takes the name of a backup, and any name: nothing outside the directory
@@ -182,12 +197,20 @@ func TestNoNameLeavesTheDirectory(t *testing.T) {
 		}
 		same(fmt.Sprintf("restoring %.60q", name))
 	}
-	for _, body := range []any{map[string]any{"path": ""}, map[string]any{"path": []string{}}, map[string]any{"path": []string{""}}, map[string]any{"path": nil}, map[string]any{}} {
+	for _, body := range []any{
+		map[string]any{"path": ""},
+		map[string]any{"path": []string{}},
+		map[string]any{"path": []string{""}},
+		map[string]any{"path": nil},
+		map[string]any{},
+	} {
 		if status, code := backupRequest(t, s, "/restore", body); status != 400 || code != "bad_request" {
 			t.Errorf("restoring %v: %d %s", body, status, code)
 		}
 	}
-	for _, target := range []string{"/backups?path=..", "/backups?dir=/etc", "/backups/../outside", "/snapshot?path=../x"} {
+	for _, target := range []string{
+		"/backups?path=..", "/backups?dir=/etc", "/backups/../outside", "/snapshot?path=../x",
+	} {
 		if a := s.Get(target); a.Status != 400 && a.Status != 404 {
 			t.Errorf("%s: %d %s", target, a.Status, a.Body)
 		}

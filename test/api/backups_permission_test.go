@@ -15,16 +15,17 @@ import (
 func TestOperationsOnBackupsCheckTheirOwnPermission(t *testing.T) {
 	t.Parallel()
 	body := func(context.Context) io.Reader { return strings.NewReader("") }
-	apitest.RefusedOnAnOpenRoute(t, service.Config{ACL: true}, func(ctx context.Context, s *service.Service, c *service.Caller) map[string]error {
-		return map[string]error{
-			"Save":            apitest.ErrorOf(s.Backups.Save(ctx, c, wire.BackupRequest{})),
-			"List":            apitest.ErrorOf(s.Backups.List(ctx, c)),
-			"Copy":            s.Backups.Copy(ctx, c, "a", io.Discard, nil),
-			"Stream":          s.Backups.Stream(ctx, c, io.Discard, backups.StreamOptions{}),
-			"ClusterID":       apitest.ErrorOf(s.Backups.ClusterID(ctx, c)),
-			"Restore":         apitest.ErrorOf(s.Backups.Restore(ctx, c, wire.RestoreRequest{})),
-			"RestoreProgress": apitest.ErrorOf(s.Backups.RestoreProgress(c)),
-			"RestoreUpload":   apitest.ErrorOf(s.Backups.RestoreUpload(ctx, c, body, false)),
-		}
-	})
+	apitest.RefusedOnAnOpenRoute(t,
+		service.Config{ACL: true}, func(ctx context.Context, s *service.Service, c *service.Caller) map[string]error {
+			return map[string]error{
+				"Save":            apitest.ErrorOf(s.Backups.Save(ctx, c, wire.BackupRequest{})),
+				"List":            apitest.ErrorOf(s.Backups.List(ctx, c)),
+				"Copy":            s.Backups.Copy(ctx, c, "a", io.Discard, nil),
+				"Stream":          s.Backups.Stream(ctx, c, io.Discard, backups.StreamOptions{}),
+				"ClusterID":       apitest.ErrorOf(s.Backups.ClusterID(ctx, c)),
+				"Restore":         apitest.ErrorOf(s.Backups.Restore(ctx, c, wire.RestoreRequest{})),
+				"RestoreProgress": apitest.ErrorOf(s.Backups.RestoreProgress(c)),
+				"RestoreUpload":   apitest.ErrorOf(s.Backups.RestoreUpload(ctx, c, body, false)),
+			}
+		})
 }

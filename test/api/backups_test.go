@@ -35,7 +35,9 @@ func startWithBackups(t *testing.T) (*apitest.Server, *apitest.Local, string) {
 		t.Fatal(err)
 	}
 	local := apitest.NewLocal(t)
-	s := apitest.Start(t, apitest.Config{Service: service.Config{Backups: backups.Config{Dir: dir, SpoolDir: filepath.Join(t.TempDir(), "spool")}}}, local, nil)
+	s := apitest.Start(t, apitest.Config{
+		Service: service.Config{Backups: backups.Config{Dir: dir, SpoolDir: filepath.Join(t.TempDir(), "spool")}},
+	}, local, nil)
 	return s, local, "./backups"
 }
 
@@ -62,7 +64,8 @@ func TestBackupAndRestoreAsInTheGuide(t *testing.T) {
 	s, _, _ := startWithBackups(t)
 	s.Put("/kv/config/host", "10.0.0.1")
 	b := saveBackup(t, s, `{"path": "./backups/backup-2025-01-12.db"}`)
-	if b.Message != "Backup completed successfully" || b.Path != "./backups/backup-2025-01-12.db" || b.Size == 0 || len(b.SHA256) != 64 {
+	if b.Message != "Backup completed successfully" || b.Path != "./backups/backup-2025-01-12.db" || b.Size == 0 ||
+		len(b.SHA256) != 64 {
 		t.Errorf("%+v", b)
 	}
 	s.Put("/kv/config/host", "10.0.0.2")
@@ -75,7 +78,8 @@ func TestBackupAndRestoreAsInTheGuide(t *testing.T) {
 	if err := json.Unmarshal(s.Do(http.MethodPost, "/restore", `{"path": "./backups/backup-2025-01-12.db"}`).Want(200).Body, &r); err != nil {
 		t.Fatal(err)
 	}
-	if r.Message != "Restore completed successfully" || r.Path != "./backups/backup-2025-01-12.db" || r.Index <= b.Index {
+	if r.Message != "Restore completed successfully" || r.Path != "./backups/backup-2025-01-12.db" ||
+		r.Index <= b.Index {
 		t.Errorf("%+v", r)
 	}
 	if got := string(s.Get("/kv/config/host?raw=true").Want(200).Body); got != "10.0.0.1" {
@@ -109,7 +113,9 @@ func TestIncrementalBackupsAndTheirList(t *testing.T) {
 	}
 	s.Put("/kv/d", "3")
 	list := string(s.Get("/backups").Want(200).Body)
-	for _, want := range []string{full.Path, "./backups/x/inc.snap", fmt.Sprintf(`"since":%d`, full.Index), `"node":"local"`} {
+	for _, want := range []string{
+		full.Path, "./backups/x/inc.snap", fmt.Sprintf(`"since":%d`, full.Index), `"node":"local"`,
+	} {
 		if !strings.Contains(list, want) {
 			t.Errorf("the list has no %s: %s", want, list)
 		}
@@ -198,7 +204,9 @@ func TestBackupPathsStayInside(t *testing.T) {
 	if err := os.Symlink("/etc", filepath.Join(dir, "etc")); err != nil {
 		t.Fatal(err)
 	}
-	for _, path := range []string{"../x", "/etc/passwd", "etc/passwd", "./backups/../../x", "a\\u0000b", "a\\nb", "sub/", "..", ".", "backups/"} {
+	for _, path := range []string{
+		"../x", "/etc/passwd", "etc/passwd", "./backups/../../x", "a\\u0000b", "a\\nb", "sub/", "..", ".", "backups/",
+	} {
 		body := fmt.Sprintf(`{"path":"%s"}`, path)
 		s.Do(http.MethodPost, "/backup", body).Want(400, "bad_request")
 		if a := s.Do(http.MethodPost, "/restore", body); a.Status != 400 && a.Status != 404 {
@@ -241,7 +249,8 @@ func TestABackupWithoutFreeSpace(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir.SetSpaceCheck(raftstore.BackupSpaceCheck(t.TempDir(), 1<<60))
-	s := apitest.Start(t, apitest.Config{Service: service.Config{Backups: backups.Config{Dir: dir}}}, apitest.NewLocal(t), nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{Backups: backups.Config{Dir: dir}}},
+		apitest.NewLocal(t), nil)
 	s.Put("/kv/a", "1")
 	a := s.Do(http.MethodPost, "/backup", "{}").Want(503, "disk_full")
 	if a.Header.Get("Retry-After") == "" {
@@ -255,7 +264,9 @@ func TestABackupWithoutFreeSpace(t *testing.T) {
 // breakingBackup is a node whose backups fail after their first part.
 type breakingBackup struct{ *apitest.Local }
 
-func (breakingBackup) Backup(_ context.Context, w io.Writer, o raftstore.BackupOptions) (h snapshot.Header, f snapshot.Footer, err error) {
+func (breakingBackup) Backup(
+	_ context.Context, w io.Writer, o raftstore.BackupOptions,
+) (h snapshot.Header, f snapshot.Footer, err error) {
 	o.Begin(h)
 	_, _ = w.Write(make([]byte, 1<<20))
 	return h, f, errors.New("a table cannot be read")

@@ -38,7 +38,11 @@ func stub(b *testing.B) *api.Server {
 func stubOf(b *testing.B, cfg apitest.Config, l *apitest.Local) *api.Server {
 	b.Helper()
 	view := &fixedView{kv: &record.KV{Value: []byte(strings.Repeat("v", 256)), CreateIndex: 1, ModifyIndex: 123456}}
-	res := &command.Result{Index: 123456, Succeeded: true, Results: []*command.OpResult{{CreateIndex: 1, ModifyIndex: 123456}}}
+	res := &command.Result{
+		Index:     123456,
+		Succeeded: true,
+		Results:   []*command.OpResult{{CreateIndex: 1, ModifyIndex: 123456}},
+	}
 	return apitest.New(cfg, &apitest.Node{
 		Node: l,
 		ViewFunc: func(context.Context, raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
@@ -72,7 +76,8 @@ func benchmark(b *testing.B, h http.Handler, method, target, contentType, body s
 }
 
 func BenchmarkNothing(b *testing.B) {
-	benchmark(b, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("{}")) }), http.MethodGet, "/kv/a", "", "")
+	benchmark(b, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("{}")) }),
+		http.MethodGet, "/kv/a", "", "")
 }
 
 func BenchmarkGet(b *testing.B) {
@@ -88,7 +93,8 @@ func BenchmarkPutRaw(b *testing.B) {
 }
 
 func BenchmarkPutJSON(b *testing.B) {
-	benchmark(b, stub(b), http.MethodPut, "/kv/some/key", "application/json", `{"value":"`+strings.Repeat("v", 256)+`","cas":7}`)
+	benchmark(b, stub(b), http.MethodPut, "/kv/some/key", "application/json",
+		`{"value":"`+strings.Repeat("v", 256)+`","cas":7}`)
 }
 
 // BenchmarkWatchLarge sends a value of 500 kB to 200 watches.
@@ -149,5 +155,6 @@ func benchmarkWithToken(b *testing.B, method, body string) {
 	b.Helper()
 	l := apitest.NewLocal(b)
 	secret, _ := l.Token(b, `{"keys":{"":"read","some/":"write","some/secret/":"deny"}}`, 0)
-	benchmark(b, stubOf(b, apitest.Config{Service: service.Config{ACL: true}}, l), method, "/kv/some/key", "application/octet-stream", body, secret)
+	benchmark(b, stubOf(b, apitest.Config{Service: service.Config{ACL: true}}, l), method, "/kv/some/key",
+		"application/octet-stream", body, secret)
 }

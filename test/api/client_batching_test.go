@@ -109,7 +109,8 @@ func (b *batching) together(calls ...func()) {
 
 func (b *batching) wantRequests(bulks, singles int32) {
 	b.t.Helper()
-	require.Equal(b.t, [2]int32{bulks, singles}, [2]int32{b.bulks.Load(), b.singles.Load()}, "shared and single requests")
+	require.Equal(b.t, [2]int32{bulks, singles}, [2]int32{b.bulks.Load(), b.singles.Load()},
+		"shared and single requests")
 }
 
 // puts returns a call that expects an error, or none.
@@ -353,7 +354,9 @@ func TestAnIdempotencyKeyHoldsAcrossRoutes(t *testing.T) {
 			b.member.ServeHTTP(httptest.NewRecorder(), r)
 			hangUp(w, r)
 		}
-		b.together(b.puts("a", "", nil, client.CAS(0), client.IdempotencyKey("a")), func() { b.Add(t.Context(), "n", 1, client.IdempotencyKey("b")) })
+		b.together(b.puts("a", "", nil, client.CAS(0), client.IdempotencyKey("a")), func() {
+			b.Add(t.Context(), "n", 1, client.IdempotencyKey("b"))
+		})
 		b.wantRequests(1, 2)
 		b.together(func() {
 			_, err := b.Txn().Then(client.OpAdd("n", 10)).Commit(t.Context(), client.IdempotencyKey("c"))

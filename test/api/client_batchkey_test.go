@@ -48,8 +48,10 @@ func TestABatchWithOneKeyIsRepeatedUnchanged(t *testing.T) {
 			cancel()
 			says(503, `{"code":"no_leader"}`)(w, r)
 		}, b.member.ServeHTTP)
-		b.together(b.adds(t.Context(), "n", nil), b.adds(t.Context(), "n", nil), b.adds(cancelled, "m", client.ErrOutcomeUnknown),
-			b.puts("a", "1", nil, client.CAS(0)), b.puts("b", "1", nil), b.puts("c", "1", client.ErrCASConflict, client.CAS(99)))
+		b.together(b.adds(t.Context(), "n", nil), b.adds(t.Context(), "n", nil),
+			b.adds(cancelled, "m", client.ErrOutcomeUnknown),
+			b.puts("a", "1", nil, client.CAS(0)), b.puts("b", "1", nil),
+			b.puts("c", "1", client.ErrCASConflict, client.CAS(99)))
 		b.wantRequests(3, 0)
 		b.gets("n", "2", nil)()
 		b.gets("m", "1", nil)()
@@ -72,7 +74,8 @@ func TestARefusalOfABatchCountsOnlyInItsFirstAttempt(t *testing.T) {
 			b.together(b.adds(t.Context(), "a", nil), b.adds(t.Context(), "b", nil))
 			b.wantRequests(1, 2)
 			b.script(b.loseResponse, refuse)
-			b.together(b.adds(t.Context(), "a", client.ErrOutcomeUnknown), b.adds(t.Context(), "b", client.ErrOutcomeUnknown))
+			b.together(b.adds(t.Context(), "a", client.ErrOutcomeUnknown),
+				b.adds(t.Context(), "b", client.ErrOutcomeUnknown))
 			b.gets("a", "2", nil)()
 		})
 	}
@@ -82,16 +85,19 @@ func TestARefusedCallStaysInABatchThatIsRepeated(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := newBatching(t, client.Config{AutoIdempotency: true}, service.Config{})
 		var proposals atomic.Int32
-		node := &apitest.Node{Node: b.member.Node, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
-			switch proposals.Add(1) {
-			case 2: // the first entry binds the key to the batch
-				return nil, raftstore.ErrOverloaded
-			case 3:
-				_, _ = b.member.Node.Apply(ctx, p)
-				return nil, raftstore.ErrOutcomeUnknown
-			}
-			return b.member.Node.Apply(ctx, p)
-		}}
+		node := &apitest.Node{
+			Node: b.member.Node,
+			ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
+				switch proposals.Add(1) {
+				case 2: // the first entry binds the key to the batch
+					return nil, raftstore.ErrOverloaded
+				case 3:
+					_, _ = b.member.Node.Apply(ctx, p)
+					return nil, raftstore.ErrOutcomeUnknown
+				}
+				return b.member.Node.Apply(ctx, p)
+			},
+		}
 		b.script(apitest.New(apitest.Config{}, node, apitest.SomeCluster()).ServeHTTP)
 		add := b.adds(t.Context(), "n", nil)
 		b.together(add, add, add)

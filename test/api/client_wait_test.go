@@ -25,7 +25,10 @@ func TestNoDefaultWaitLastsAMinute(t *testing.T) {
 			assert.Less(t, time.Since(begin), time.Minute, "%s %s", r.Method, r.URL)
 		}))
 		transport := &http.Transport{DialContext: bubble.Network{}.DialContext}
-		c, err := client.New(client.Config{Addresses: []string{proxy.URL}, HTTPClient: &http.Client{Transport: transport}})
+		c, err := client.New(client.Config{
+			Addresses:  []string{proxy.URL},
+			HTTPClient: &http.Client{Transport: transport},
+		})
 		require.NoError(t, err)
 		defer c.CloseIdleConnections()
 		written, err := c.Put(t.Context(), "k", nil)

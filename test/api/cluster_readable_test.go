@@ -42,10 +42,14 @@ func TestARemovedNodeDoesNotReportAMissingLeader(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, l := apitest.StartLocal(t)
 		secret, _ := l.Token(t, `{"cluster":"write"}`, 0)
-		removed := &apitest.Node{Node: l, ViewFunc: func(context.Context, raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
-			return nil, raftstore.ReadInfo{}, raftstore.ErrRemoved
-		}}
+		removed := &apitest.Node{
+			Node: l,
+			ViewFunc: func(context.Context, raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+				return nil, raftstore.ReadInfo{}, raftstore.ErrRemoved
+			},
+		}
 		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, removed, nil)
-		s.Do(http.MethodPost, "/cluster/join", `{"node_id":"n4","address":"127.0.0.1:7000"}`, "X-Konsul-Token", secret).Want(503, "not_ready")
+		s.Do(http.MethodPost, "/cluster/join", `{"node_id":"n4","address":"127.0.0.1:7000"}`, "X-Konsul-Token",
+			secret).Want(503, "not_ready")
 	})
 }

@@ -50,7 +50,10 @@ func TestRealCluster(t *testing.T) {
 			}
 			s.Get("/health/ready").Want(200)
 			metrics := string(s.Get("/metrics").Want(200).Body)
-			for _, name := range []string{"konsul_raft_term", "konsul_persistence_operations_total", "konsul_fsm_watchers", `database_size_bytes{type="vlog"}`, `database_size_bytes{type="raft"} `} {
+			for _, name := range []string{
+				"konsul_raft_term", "konsul_persistence_operations_total", "konsul_fsm_watchers",
+				`database_size_bytes{type="vlog"}`, `database_size_bytes{type="raft"} `,
+			} {
 				if !strings.Contains(metrics, name) {
 					t.Errorf("no %s in /metrics", name)
 				}
@@ -76,7 +79,8 @@ func TestRealClusterWrites(t *testing.T) {
 		}
 		s.Put("/kv/a", "2", "Idempotency-Key", "k").Want(400, "bad_request")
 		s.Put("/kv/a?cas=0", "x").Want(409, "exists")
-		s.Post("/txn", fmt.Sprintf(`{"then":[{"op":"set","key":"a","value":"2","cas":%d},{"op":"get","key":"a"}]}`, now)).Want(200)
+		s.Post("/txn", fmt.Sprintf(`{"then":[{"op":"set","key":"a","value":"2","cas":%d},{"op":"get","key":"a"}]}`,
+			now)).Want(200)
 		s.Post("/batch/set", `{"items":{"b/1":"x","b/2":"y"}}`).Want(200)
 		s.Put("/kv/big", strings.Repeat("x", 524288)).Want(200)
 		s.Put("/kv/big", strings.Repeat("x", 524289)).Want(413, "too_large")
@@ -93,7 +97,8 @@ func TestRealClusterWrites(t *testing.T) {
 		s.Delete("/cluster/leave/nobody").Want(404, "member_not_found")
 		s.Post("/cluster/transfer", `{"to":"nobody"}`).Want(404, "member_not_found")
 		s.Post("/cluster/join", `{"node_id":"x","address":"","api_address":"h:1"}`).Want(400, "bad_request")
-		s.Post("/cluster/join", `{"node_id":"x","address":"h:1","api_address":"h:2","cluster_id":"other"}`).Want(409, "wrong_cluster")
+		s.Post("/cluster/join", `{"node_id":"x","address":"h:1","api_address":"h:2","cluster_id":"other"}`).Want(409,
+			"wrong_cluster")
 		old := c.Leader().Store.NodeID()
 		if to := s.Post("/cluster/transfer", `{}`).Want(200).String("leader_id"); to == old || to == "" {
 			t.Fatalf("leader %q after a transfer from %q", to, old)
@@ -137,7 +142,8 @@ func TestIdempotencyResultsCountForTheClient(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, servers := apitest.StartCluster(t, 2)
 		for i, s := range servers {
-			last := s.Put(fmt.Sprint("/kv/", i), "v", "Idempotency-Key", fmt.Sprint("key-", i)).Want(200).Uint("modify_index")
+			last := s.Put(fmt.Sprint("/kv/", i), "v", "Idempotency-Key",
+				fmt.Sprint("key-", i)).Want(200).Uint("modify_index")
 			view, _, err := c.Nodes[i].Store.View(t.Context(), raftstore.ReadOptions{})
 			if err != nil {
 				t.Fatal(err)

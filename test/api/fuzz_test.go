@@ -26,19 +26,28 @@ type outside struct{ testing.TB }
 func (outside) Helper() {}
 
 var fuzzBodies = []string{
-	`{"value":"x"}`, `{"value":"AA==","encoding":"base64","cas":0,"flags":1}`, `{"items":{"a":"1","b":{"encoding":"base64","value":"/w=="}}}`,
+	`{"value":"x"}`, `{"value":"AA==","encoding":"base64","cas":0,"flags":1}`,
+	`{"items":{"a":"1","b":{"encoding":"base64","value":"/w=="}}}`,
 	`{"keys":["a","b"]}`, `{"keys":["YQ=="],"keys_encoding":"base64"}`,
-	`{"compare":[{"key":"a","target":"value","op":"=","value":"1"}],"then":[{"op":"set","key":"a","value":"x","cas":1}],"else":[{"op":"get","key":"a"}]}`,
+	`{"compare":[{"key":"a","target":"value","op":"=","value":"1"}],` +
+		`"then":[{"op":"set","key":"a","value":"x","cas":1}],"else":[{"op":"get","key":"a"}]}`,
 	`{"then":[{"op":"delete_prefix","key":"a"},{"op":"delete","key":"/w==","key_encoding":"base64"}]}`,
-	`{"node_id":"a","address":"h:1","voter":true}`, `{"join":["h:1"]}`, `{"phase":"prepare","ballot":{"round":1}}`, `{"to":"a"}`, `{}`, ``, `[`, `null`,
-	`{"id":"a","address":"h","port":1,"tags":["t"],"meta":{"k":"v"},"ttl":"30s","checks":[{"ttl":"1s"},{"http":"http://h/","interval":"1s","timeout":"1s","passing_after":2}]}`,
-	`{"status":"passing","output":"x"}`, `{"tcp":"h:1","critical_after":3,"status":"warning"}`, `{"ttl":"10s","behavior":"delete","lock_delay":"0s","name":"n"}`,
-	`{"value":"x","ttl":"1h"}`, `{"then":[{"op":"acquire","key":"a","value":"x","session":"s","ttl":"1s"},{"op":"release","key":"a","session":"s"}]}`,
+	`{"node_id":"a","address":"h:1","voter":true}`, `{"join":["h:1"]}`, `{"phase":"prepare","ballot":{"round":1}}`,
+	`{"to":"a"}`, `{}`, ``, `[`, `null`,
+	`{"id":"a","address":"h","port":1,"tags":["t"],"meta":{"k":"v"},"ttl":"30s","checks":[{"ttl":"1s"},` +
+		`{"http":"http://h/","interval":"1s","timeout":"1s","passing_after":2}]}`,
+	`{"status":"passing","output":"x"}`, `{"tcp":"h:1","critical_after":3,"status":"warning"}`,
+	`{"ttl":"10s","behavior":"delete","lock_delay":"0s","name":"n"}`,
+	`{"value":"x","ttl":"1h"}`,
+	`{"then":[{"op":"acquire","key":"a","value":"x","session":"s","ttl":"1s"},` +
+		`{"op":"release","key":"a","session":"s"}]}`,
 }
 
 var fuzzTargets = []string{
-	"/kv/a", "/batch/set", "/batch/get", "/batch/delete", "/bulk", "/txn", "/cluster/join", "/cluster/bootstrap", "/cluster/transfer", "/cluster/snapshot",
-	"PUT /services/web", "PUT /services/web/heartbeat", "PUT /services/web/checks/ttl", "PUT /checks/ttl", "PUT /checks/ttl/status", "/sessions", "PUT /sessions/a/renew",
+	"/kv/a", "/batch/set", "/batch/get", "/batch/delete", "/bulk", "/txn", "/cluster/join", "/cluster/bootstrap",
+	"/cluster/transfer", "/cluster/snapshot",
+	"PUT /services/web", "PUT /services/web/heartbeat", "PUT /services/web/checks/ttl", "PUT /checks/ttl",
+	"PUT /checks/ttl/status", "/sessions", "PUT /sessions/a/renew",
 	"PUT /kv/a?acquire=s", "PUT /kv/a?release=s",
 }
 
@@ -82,7 +91,8 @@ func FuzzBodies(f *testing.F) {
 
 func FuzzQueries(f *testing.F) {
 	for _, q := range []string{
-		"prefix=a&limit=2&after=b&separator=/&values=true", "at=1", "index=1&wait=1ms", "consistency=stale&max_stale=5s", "cas=0&flags=1", "raw", "all=true",
+		"prefix=a&limit=2&after=b&separator=/&values=true", "at=1", "index=1&wait=1ms",
+		"consistency=stale&max_stale=5s", "cas=0&flags=1", "raw", "all=true",
 		"prefix=%ff", "a=1;b=2", "=&=", "%", "ttl=1s", "key=a&from=99999",
 		"tag=a&tag=b&meta=k:v&healthy=true&detail=true", "acquire=s&ttl=1s", "release=s", "node=a", "id=web",
 	} {
@@ -94,7 +104,10 @@ func FuzzQueries(f *testing.F) {
 		if strings.Contains(query, "wait") || strings.Contains(query, "index") {
 			query = "index=0&wait=0s"
 		}
-		for _, target := range []string{"/kv/a", "/kv", "/batch/get", "/cluster/digest", "/health", "/services", "/services/web", "/services/web/checks", "/checks", "/checks/a", "/sessions", "/sessions/a"} {
+		for _, target := range []string{
+			"/kv/a", "/kv", "/batch/get", "/cluster/digest", "/health", "/services", "/services/web",
+			"/services/web/checks", "/checks", "/checks/a", "/sessions", "/sessions/a",
+		} {
 			r := httptest.NewRequest([]string{http.MethodGet, http.MethodDelete, http.MethodPut}[which%3], target, nil)
 			r.URL.RawQuery = query
 			if target == "/cluster/digest" && strings.Contains(query, "at") {
@@ -112,7 +125,8 @@ func FuzzKeyPaths(f *testing.F) {
 	}
 	s := apitest.New(apitest.Config{}, apitest.NewLocal(outside{f}), &apitest.Cluster{})
 	f.Fuzz(func(t *testing.T, key string) {
-		if u, err := url.ParseRequestURI("/" + strings.ReplaceAll(key, " ", "%20")); err == nil { // the key as a raw path
+		// the key as a raw path
+		if u, err := url.ParseRequestURI("/" + strings.ReplaceAll(key, " ", "%20")); err == nil {
 			r := httptest.NewRequest(http.MethodGet, "/health/live", nil)
 			r.URL = u
 			r.URL.RawQuery = ""
@@ -141,8 +155,10 @@ func FuzzKeyPaths(f *testing.F) {
 // FuzzDeniedKeys: whatever the path is, no request of a token reaches a key that its rules deny.
 func FuzzDeniedKeys(f *testing.F) {
 	for _, path := range []string{
-		"/kv/secret/x", "/kv/secret%2fx", "/kv/%73ecret/x", "/kv//secret/x", "/kv/a/../secret/x", "/kv/./secret/x", "/kv/", "/kv", "/kv/secret", "/kv/secret/", "/kv%2fsecret/x",
-		"//kv/secret/x", "/KV/secret/x", "/kv/secret/x/", "/kv/secret/x%00", "/kv/SECRET/x", "/kv/a/%2e%2e/secret/x", "/kv/secret;/x", "/kv/" + strings.Repeat("s", 4096),
+		"/kv/secret/x", "/kv/secret%2fx", "/kv/%73ecret/x", "/kv//secret/x", "/kv/a/../secret/x", "/kv/./secret/x",
+		"/kv/", "/kv", "/kv/secret", "/kv/secret/", "/kv%2fsecret/x",
+		"//kv/secret/x", "/KV/secret/x", "/kv/secret/x/", "/kv/secret/x%00", "/kv/SECRET/x", "/kv/a/%2e%2e/secret/x",
+		"/kv/secret;/x", "/kv/" + strings.Repeat("s", 4096),
 		"/kv/secret/" + strings.Repeat("%41", 4089), "/watch", "/export", "/services/secret", "*",
 	} {
 		for method := range uint8(4) {
@@ -151,11 +167,14 @@ func FuzzDeniedKeys(f *testing.F) {
 	}
 	l := apitest.NewLocal(outside{f})
 	put := func(key string) {
-		l.Apply0(&command.Txn{Then: []*command.Op{{Kind: command.Op_SET, Key: []byte(key), Value: []byte("TOP SECRET")}}}, command.Type_TYPE_TXN)
+		l.Apply0(&command.Txn{
+			Then: []*command.Op{{Kind: command.Op_SET, Key: []byte(key), Value: []byte("TOP SECRET")}},
+		}, command.Type_TYPE_TXN)
 	}
 	put("secret/x")
 	put("secret")
-	secret, _ := l.Token(outside{f}, `{"keys":{"":"write","secret/":"deny","secret":"deny"},"services":{"":"write"}}`, 0)
+	secret, _ := l.Token(outside{f},
+		`{"keys":{"":"write","secret/":"deny","secret":"deny"},"services":{"":"write"}}`, 0)
 	denied := func(key []byte) bool { return string(key) == "secret" || strings.HasPrefix(string(key), "secret/") }
 	node := &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
 		for _, op := range p.Command.(*command.Txn).Then {
@@ -171,7 +190,8 @@ func FuzzDeniedKeys(f *testing.F) {
 		if err != nil || strings.HasPrefix(u.Path, "/watch") || strings.Contains(u.RawQuery, "index") {
 			return // it would wait
 		}
-		r := httptest.NewRequest([]string{http.MethodGet, http.MethodPut, http.MethodPost, http.MethodDelete}[method%4], "/kv/x", nil)
+		r := httptest.NewRequest([]string{http.MethodGet, http.MethodPut, http.MethodPost, http.MethodDelete}[method%4],
+			"/kv/x", nil)
 		r.URL = u
 		r.Header.Set("X-Konsul-Token", secret)
 		if !strings.HasPrefix(u.Path, "/kv") && r.Method != http.MethodGet {

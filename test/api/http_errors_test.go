@@ -60,7 +60,8 @@ func TestErrorTable(t *testing.T) {
 		}
 		for _, a := range []*apitest.Response{
 			s.Put("/kv/a", "x"), s.Delete("/kv/a"), s.Get("/kv/a"), s.Get("/kv"), s.Delete("/kv?all=true"),
-			s.Post("/batch/set", `{"items":{"a":"x"}}`), s.Post("/batch/get", `{"keys":["a"]}`), s.Post("/txn", `{"then":[{"op":"get","key":"a"}]}`),
+			s.Post("/batch/set", `{"items":{"a":"x"}}`), s.Post("/batch/get", `{"keys":["a"]}`),
+			s.Post("/txn", `{"then":[{"op":"get","key":"a"}]}`),
 		} {
 			a.Want(c.status, c.code)
 			if got := a.Header.Get("Retry-After") != ""; got != c.retry {
@@ -116,8 +117,13 @@ func TestRoutes(t *testing.T) {
 		s.Get(target).Want(404, "not_found")
 	}
 	for target, allow := range map[string]string{
-		"/kv": "GET, HEAD, DELETE", "/batch/set": "POST", "/txn": "POST", "/watch": "GET", "/health": "GET, HEAD", "/cluster/leave/x": "DELETE",
-		"/kv/a": "GET, HEAD, PUT, POST, DELETE",
+		"/kv":              "GET, HEAD, DELETE",
+		"/batch/set":       "POST",
+		"/txn":             "POST",
+		"/watch":           "GET",
+		"/health":          "GET, HEAD",
+		"/cluster/leave/x": "DELETE",
+		"/kv/a":            "GET, HEAD, PUT, POST, DELETE",
 	} {
 		for _, method := range []string{http.MethodPatch, http.MethodOptions, "BREW"} {
 			if a := s.Do(method, target, "").Want(405, "method_not_allowed"); a.Header.Get("Allow") != allow {
@@ -146,8 +152,12 @@ func TestContentTypes(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for target, body := range map[string]string{
-		"/txn": `{"then":[{"op":"get","key":"a"}]}`, "/batch/set": `{"items":{"a":"x"}}`, "/batch/get": `{"keys":["a"]}`, "/batch/delete": `{"keys":["a"]}`,
-		"/cluster/transfer": `{}`, "/cluster/join": `{}`,
+		"/txn":              `{"then":[{"op":"get","key":"a"}]}`,
+		"/batch/set":        `{"items":{"a":"x"}}`,
+		"/batch/get":        `{"keys":["a"]}`,
+		"/batch/delete":     `{"keys":["a"]}`,
+		"/cluster/transfer": `{}`,
+		"/cluster/join":     `{}`,
 	} {
 		for _, ct := range []string{"text/plain", "application/json2", ";"} {
 			s.Do(http.MethodPost, target, body, "Content-Type", ct).Want(415, "unsupported_media_type")
@@ -166,7 +176,10 @@ func TestContentTypes(t *testing.T) {
 func TestUnknownParameters(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
-	for _, target := range []string{"/kv/a?tll=10s", "/kv/a?tag=a&tag=b", "/kv/a?csa=0", "/kv/a?cas=0&cas=0", "/kv/a?cas=", "/kv/a?flags=x", "/kv/a?%zz=1"} {
+	for _, target := range []string{
+		"/kv/a?tll=10s", "/kv/a?tag=a&tag=b", "/kv/a?csa=0", "/kv/a?cas=0&cas=0", "/kv/a?cas=", "/kv/a?flags=x",
+		"/kv/a?%zz=1",
+	} {
 		s.Put(target, "x").Want(400, "bad_request")
 	}
 	s.Delete("/kv/a?raw=true").Want(400, "bad_request")
@@ -234,23 +247,30 @@ func TestBadServicesNameTheField(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for field, says := range map[string]string{
-		`"ttl":30`:                               `malformed JSON: "ttl": must be a duration such as "30s", and not negative`,
-		`"ttl":"-1s"`:                            `malformed JSON: "ttl": must be a duration such as "30s", and not negative`,
-		`"port":"80"`:                            `malformed JSON: "port" has the wrong type: it must be a whole number`,
-		`"port":-1`:                              "port must be a whole number from 0 to 65535",
-		`"port":65536`:                           "port must be a whole number from 0 to 65535",
-		`"id":5`:                                 `malformed JSON: "id" has the wrong type: it must be a string`,
-		`"tags":"a"`:                             `malformed JSON: "tags" has the wrong type: it must be an array`,
-		`"tags":["a",1]`:                         `malformed JSON: "tags.1" has the wrong type: it must be a string`,
-		`"tags":["a",""]`:                        "tags[1] is empty",
-		`"meta":{"a":{}}`:                        `malformed JSON: "meta.a" has the wrong type: it must be a string`,
-		`"prot":80`:                              `malformed JSON: unknown field "prot"`,
-		`"checks":[{"x":1}]`:                     `malformed JSON: unknown field "checks.0.x"`,
-		`"checks":[{"http":5}]`:                  `malformed JSON: "checks.0.http" has the wrong type: it must be a string`,
-		`"checks":[{"http":"h"}]`:                "checks[0].http must be a URL that begins with http:// or https:// and has a host",
-		`"checks":[{"tcp":"h"}]`:                 "checks[0].tcp must be host:port, the port from 1 to 65535",
-		`"checks":[{"tcp":""}]`:                  `checks[0].ttl, http, tcp, grpc or passive: a check has exactly one of them, and it is not empty`,
-		`"checks":[{"tcp":"h:1","interval":10}]`: `malformed JSON: "checks.0.interval": must be a duration such as "30s", and not negative`,
+		`"ttl":30`: `malformed JSON: "ttl": ` +
+			`must be a duration such as "30s", and not negative`,
+		`"ttl":"-1s"`: `malformed JSON: "ttl": ` +
+			`must be a duration such as "30s", and not negative`,
+		`"port":"80"`: `malformed JSON: "port" has the wrong type: ` +
+			`it must be a whole number`,
+		`"port":-1`:          "port must be a whole number from 0 to 65535",
+		`"port":65536`:       "port must be a whole number from 0 to 65535",
+		`"id":5`:             `malformed JSON: "id" has the wrong type: it must be a string`,
+		`"tags":"a"`:         `malformed JSON: "tags" has the wrong type: it must be an array`,
+		`"tags":["a",1]`:     `malformed JSON: "tags.1" has the wrong type: it must be a string`,
+		`"tags":["a",""]`:    "tags[1] is empty",
+		`"meta":{"a":{}}`:    `malformed JSON: "meta.a" has the wrong type: it must be a string`,
+		`"prot":80`:          `malformed JSON: unknown field "prot"`,
+		`"checks":[{"x":1}]`: `malformed JSON: unknown field "checks.0.x"`,
+		`"checks":[{"http":5}]`: `malformed JSON: "checks.0.http" has the wrong type: ` +
+			`it must be a string`,
+		`"checks":[{"http":"h"}]`: "checks[0].http must be a URL that begins with http:// or https:// " +
+			"and has a host",
+		`"checks":[{"tcp":"h"}]`: "checks[0].tcp must be host:port, the port from 1 to 65535",
+		`"checks":[{"tcp":""}]`: `checks[0].ttl, http, tcp, grpc or passive: ` +
+			`a check has exactly one of them, and it is not empty`,
+		`"checks":[{"tcp":"h:1","interval":10}]`: `malformed JSON: "checks.0.interval": ` +
+			`must be a duration such as "30s", and not negative`,
 	} {
 		body := `{"address":"h",` + field + `,"port":1}`
 		if strings.HasPrefix(field, `"port"`) {

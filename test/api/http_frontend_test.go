@@ -25,7 +25,8 @@ func echo(svc *service.Service) api.Frontend {
 			return err
 		}
 		defer other.Close()
-		v, changed, err := svc.Read(r.Context(), r.Caller(), service.ReadOptions{Wait: 10 * time.Millisecond, After: 1 << 20}, fsm.Filter{Key: r.Key})
+		v, changed, err := svc.Read(r.Context(), r.Caller(),
+			service.ReadOptions{Wait: 10 * time.Millisecond, After: 1 << 20}, fsm.Filter{Key: r.Key})
 		if err != nil {
 			return err
 		}
@@ -42,15 +43,25 @@ func echo(svc *service.Service) api.Frontend {
 	return api.Frontend{
 		Prefix: "/echo",
 		Routes: []api.Route{
-			{Method: http.MethodGet, Pattern: "/kv/{key}", Serve: get, Permission: permission.OnEach(acl.Read, acl.Keys)},
-			{Method: http.MethodPut, Pattern: "/say/{name}", Permission: permission.On(acl.Sessions, acl.Write), Serve: func(r *api.Request) error {
-				name := r.Param("name")
-				if err := r.ReadBody("body", 10); err != nil {
-					return err
-				}
-				r.Out = append(append(r.Out, name...), r.Body...)
-				return r.End()
-			}},
+			{
+				Method:     http.MethodGet,
+				Pattern:    "/kv/{key}",
+				Serve:      get,
+				Permission: permission.OnEach(acl.Read, acl.Keys),
+			},
+			{
+				Method:     http.MethodPut,
+				Pattern:    "/say/{name}",
+				Permission: permission.On(acl.Sessions, acl.Write),
+				Serve: func(r *api.Request) error {
+					name := r.Param("name")
+					if err := r.ReadBody("body", 10); err != nil {
+						return err
+					}
+					r.Out = append(append(r.Out, name...), r.Body...)
+					return r.End()
+				},
+			},
 		},
 		Error: func(r *api.Request, f api.Failure) (int, api.ContentType) {
 			r.Out = append(r.Out, "sorry: "+f.Text...)
@@ -64,7 +75,8 @@ func echo(svc *service.Service) api.Frontend {
 func TestAFrontendHasItsOwnForm(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)
-	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Frontends: []apitest.Frontend{echo}}, l, nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Frontends: []apitest.Frontend{echo}}, l,
+		nil)
 	secret, _ := l.Token(t, `{"keys":{"a/":"write"},"sessions":"write"}`, 0)
 	s.Put("/kv/a/b%2Fc", "v", "X-Konsul-Token", secret).Want(200)
 	for _, c := range []struct {

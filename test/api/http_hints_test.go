@@ -26,9 +26,18 @@ func TestRefusalsSayWhereToGo(t *testing.T) {
 		{s.Put("/kv/a?wait=1s", ""), 400, "bad_request", "acquire=SESSION"},
 		{s.Put("/kv/a?acquire&wait=1s", ""), 400, "bad_request", "the session id in parameter acquire"},
 		{s.Get("/kv/a?stale"), 400, "bad_request", "consistency=stale"},
-		{s.PutJSON("/kv/a?cas=0", `{"value":"v","cas":7}`), 400, "bad_request", "cas is 0 in the query and 7 in the body"},
-		{s.PutJSON("/kv/a?flags=1", `{"value":"v","flags":0}`), 400, "bad_request", "flags is 1 in the query and 0 in the body"},
-		{s.PutJSON("/kv/a?ttl=0s", `{"value":"v","ttl":"5s"}`), 400, "bad_request", "ttl is 0s in the query and 5s in the body"},
+		{
+			s.PutJSON("/kv/a?cas=0", `{"value":"v","cas":7}`), 400, "bad_request",
+			"cas is 0 in the query and 7 in the body",
+		},
+		{
+			s.PutJSON("/kv/a?flags=1", `{"value":"v","flags":0}`), 400, "bad_request",
+			"flags is 1 in the query and 0 in the body",
+		},
+		{
+			s.PutJSON("/kv/a?ttl=0s", `{"value":"v","ttl":"5s"}`), 400, "bad_request",
+			"ttl is 0s in the query and 5s in the body",
+		},
 		{s.PutJSON("/kv/a", `{"colour":"red"}`), 400, "bad_request", `the body is {"value":"..."}`},
 	} {
 		if text := tc.response.Want(tc.status, tc.code).String("error"); !strings.Contains(text, tc.says) {

@@ -26,7 +26,9 @@ func TestRequestIDs(t *testing.T) {
 		}
 		made[id] = true
 	}
-	for _, given := range []string{"order-4711", "0af7651916cd43dd8448eb211c80319c", "a/b:c=d", strings.Repeat("x", 128)} {
+	for _, given := range []string{
+		"order-4711", "0af7651916cd43dd8448eb211c80319c", "a/b:c=d", strings.Repeat("x", 128),
+	} {
 		if got := s.Get("/health/live", "X-Request-Id", given).Header["X-Request-Id"]; len(got) != 1 || got[0] != given {
 			t.Errorf("%q became %q", given, got)
 		}
@@ -38,8 +40,11 @@ func TestRequestIDsOfErrors(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
-	s := apitest.Start(t, apitest.Config{Service: service.Config{Logger: hclog.New(&hclog.LoggerOptions{Output: &log})}}, node, nil)
-	node.ApplyFunc = func(context.Context, raftstore.Proposal) (*command.Result, error) { return nil, errors.New("a bug") }
+	s := apitest.Start(t,
+		apitest.Config{Service: service.Config{Logger: hclog.New(&hclog.LoggerOptions{Output: &log})}}, node, nil)
+	node.ApplyFunc = func(context.Context, raftstore.Proposal) (*command.Result, error) {
+		return nil, errors.New("a bug")
+	}
 	a := s.Put("/kv/a", "x", "X-Request-Id", "order-4711").Want(500, "internal")
 	if a.String("request_id") != "order-4711" || !strings.Contains(log.String(), "request_id=order-4711") {
 		t.Errorf("the response is %s, and the log:\n%s", a.Body, log.String())

@@ -50,7 +50,8 @@ func TestAddRefusesInvalidRequests(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for _, query := range []string{
-		"delta=1", "key=n", "key=n&delta=1.5", "key=n&delta=9223372036854775808", "key=n&delta=1&flags=1", "key=n&delta=1&ttl=1ns",
+		"delta=1", "key=n", "key=n&delta=1.5", "key=n&delta=9223372036854775808", "key=n&delta=1&flags=1",
+		"key=n&delta=1&ttl=1ns",
 	} {
 		s.Post("/add?"+query, "").Want(400, "bad_request")
 	}
@@ -62,7 +63,8 @@ func TestAddRefusesInvalidRequests(t *testing.T) {
 	require.NoError(t, resp.Body.Close())
 	require.Equal(t, 400, resp.StatusCode)
 	for _, op := range []string{
-		`"add"`, `"add","delta":1.5`, `"add","delta":1,"value":"1"`, `"add","delta":1,"flags":1`, `"set","value":"1","delta":1`,
+		`"add"`, `"add","delta":1.5`, `"add","delta":1,"value":"1"`, `"add","delta":1,"flags":1`,
+		`"set","value":"1","delta":1`,
 	} {
 		s.Post("/txn", `{"then":[{"key":"n","op":`+op+`}]}`).Want(400, "bad_request")
 	}
@@ -89,7 +91,8 @@ func TestAddKeepsFlagsLockAndTTL(t *testing.T) {
 func TestARefusedAddUndoesItsTransaction(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
-	a := s.Post("/txn", `{"then":[{"op":"add","key":"n","delta":1},{"op":"set","key":"t","value":"secret"},{"op":"add","key":"t","delta":1}]}`)
+	a := s.Post("/txn", `{"then":[{"op":"add","key":"n","delta":1},{"op":"set","key":"t","value":"secret"},`+
+		`{"op":"add","key":"t","delta":1}]}`)
 	require.EqualValues(t, 2, a.Want(409, "not_integer").Uint("op"))
 	require.NotContains(t, string(a.Body), "secret")
 	s.Get("/kv/n").Want(404)

@@ -36,11 +36,14 @@ func TestApplyWritesOnlyTheDifferences(t *testing.T) {
 	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	session := s.Post("/sessions", "{}").String("id")
-	for _, key := range []string{"p/same?flags=1", "p/value?flags=7", "p/ttl?ttl=1h", "p/held?acquire=" + session, "p/extra", "pp"} {
+	for _, key := range []string{
+		"p/same?flags=1", "p/value?flags=7", "p/ttl?ttl=1h", "p/held?acquire=" + session, "p/extra", "pp",
+	} {
 		s.Put("/kv/"+key, "old").Want(200)
 	}
 	const body = `{"items":{"p/same":"old","p/value":"new","p/ttl":"old","p/held":"new","p/empty":""}}`
-	const counts = `"transactions":1,"created":1,"updated":2,"deleted":0,"unchanged":1,"extra":1,"skipped":1,"conflicts":0`
+	const counts = `"transactions":1,"created":1,"updated":2,"deleted":0,"unchanged":1,"extra":1,"skipped":1,` +
+		`"conflicts":0`
 	before := l.Published()
 	plan := s.Post("/apply?prefix=p/&partial&dry_run", body).Want(200)
 	require.Contains(t, string(plan.Body), counts)
@@ -64,12 +67,14 @@ func TestApplyKeepsLaterWritesAndSoDoesItsUndo(t *testing.T) {
 	post := func(secret, target, body string) *apitest.Response {
 		return s.Post(target, body, "X-Konsul-Token", secret).Want(200)
 	}
-	from := post(mine, "/batch/set", `{"items":{"p/both":"1","p/equal":"2","p/agreed":"1","p/quiet":"1","p/gone":"1"}}`).Index()
+	from := post(mine, "/batch/set",
+		`{"items":{"p/both":"1","p/equal":"2","p/agreed":"1","p/quiet":"1","p/gone":"1"}}`).Index()
 	post(theirs, "/batch/set", `{"items":{"p/both":"3","p/equal":"3","p/agreed":"2","p/new":"3"}}`)
 	target := fmt.Sprint("/apply?prefix=p/&partial&prune&from=", from)
 	const body = `{"items":{"p/both":"2","p/equal":"2","p/agreed":"2","p/quiet":"2"}}`
 	first := post(mine, target, body)
-	require.Regexp(t, `"conflict_keys":\[{"key":"p/equal"[^}]*},{"key":"p/new"[^}]*},{"key":"p/both"[^}]*}]`, string(first.Body))
+	require.Regexp(t, `"conflict_keys":\[{"key":"p/equal"[^}]*},{"key":"p/new"[^}]*},{"key":"p/both"[^}]*}]`,
+		string(first.Body))
 
 	require.JSONEq(t, string(first.Body), string(post(mine, target, body).Body), "a retry has the same result")
 	post(theirs, "/batch/set", `{"items":{"p/new":"4"}}`)
@@ -86,7 +91,8 @@ func TestApplyIsOneTransactionWhereThatFits(t *testing.T) {
 	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	for _, c := range []struct{ keys, size, transactions int }{
-		{command.MaxOps, 1000, 1}, {command.MaxOps + 1, 1, 2}, {2, command.MaxValueLen - 540, 1}, {2, command.MaxValueLen, 2},
+		{command.MaxOps, 1000, 1}, {command.MaxOps + 1, 1, 2}, {2, command.MaxValueLen - 540, 1},
+		{2, command.MaxValueLen, 2},
 	} {
 		before := l.Published()
 		a := s.Post("/apply?prefix=p/", manyItems(c.keys, strings.Repeat("v", c.size))).Want(200)
@@ -99,13 +105,16 @@ func TestADryRunFindsTheWritesOfAnInterruptedApply(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)
 	var loseResult atomic.Bool
-	s := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
-		res, err := l.Apply(ctx, p)
-		if loseResult.Swap(false) {
-			return nil, raftstore.ErrOutcomeUnknown
-		}
-		return res, err
-	}}, nil)
+	s := apitest.Start(t, apitest.Config{}, &apitest.Node{
+		Node: l,
+		ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
+			res, err := l.Apply(ctx, p)
+			if loseResult.Swap(false) {
+				return nil, raftstore.ErrOutcomeUnknown
+			}
+			return res, err
+		},
+	}, nil)
 	target := fmt.Sprint("/apply?prefix=p/&from=", s.Put("/kv/p/0", "old").Index())
 	body := manyItems(command.MaxOps+1, "new")
 	loseResult.Store(true)
@@ -137,13 +146,19 @@ func TestApplyOfBadInputChangesNothing(t *testing.T) {
 		return strings.TrimSuffix(manyItems(command.MaxOps+1, ""), "}}") + "," + item + "}}"
 	}
 	s.Post("/apply?prefix=p&prune", manyItems(1, "")).Want(400, "bad_request")
-	for _, body := range []string{`{}`, `{"items":{}}`, afterAChunk(`"q":""`), afterAChunk(`"p/z":null`), afterAChunk(`"p/0":""`)} {
+	for _, body := range []string{
+		`{}`, `{"items":{}}`, afterAChunk(`"q":""`), afterAChunk(`"p/z":null`), afterAChunk(`"p/0":""`),
+	} {
 		s.Post("/apply?prefix=p/&prune", body).Want(400, "bad_request")
 	}
-	for _, field := range []string{`"flags":{"p/z":1}`, `"flags":{"p/k":-1}`, `"ttls":{"p/z":"1h"}`, `"ttls":{"p/k":"1ms"}`, `"ttls":{"p/k":"999999h"}`} {
+	for _, field := range []string{
+		`"flags":{"p/z":1}`, `"flags":{"p/k":-1}`, `"ttls":{"p/z":"1h"}`, `"ttls":{"p/k":"1ms"}`,
+		`"ttls":{"p/k":"999999h"}`,
+	} {
 		s.Post("/apply?prefix=p/", `{"items":{"p/k":""},`+field+"}").Want(400, "bad_request")
 	}
-	s.Post("/apply?prefix=p/", afterAChunk(`"p/z":"`+strings.Repeat("v", command.MaxValueLen+1)+`"`)).Want(413, "too_large")
+	s.Post("/apply?prefix=p/", afterAChunk(`"p/z":"`+strings.Repeat("v", command.MaxValueLen+1)+`"`)).Want(413,
+		"too_large")
 	s.Post("/apply?prefix=p/", manyItems(wire.MaxApplyKeys+1, "")).Want(413, "too_large")
 	require.Equal(t, before, l.Published())
 }
@@ -192,10 +207,13 @@ func TestASmallApplyWritesAllOrNothing(t *testing.T) {
 					other.Put("/kv/"+key+query, "other").Want(200)
 				}
 			}
-			s := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
-				write(c.beforeProposal, "")
-				return l.Apply(ctx, p)
-			}}, nil)
+			s := apitest.Start(t, apitest.Config{}, &apitest.Node{
+				Node: l,
+				ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
+					write(c.beforeProposal, "")
+					return l.Apply(ctx, p)
+				},
+			}, nil)
 			other.Post("/batch/set", `{"items":{"p/host":"db","p/user":"old","p/password":"old"}}`).Want(200)
 			write(c.beforePlan, "?acquire="+other.Post("/sessions", "{}").String("id"))
 			target := fmt.Sprint("/apply?prefix=p/&prune&from=", l.Published())

@@ -23,8 +23,14 @@ func TestEveryWriteHasTheStatedName(t *testing.T) {
 			{"PUT", "/kv/p/k", "1"},
 			{"POST", "/add?key=p/k&delta=1", ""},
 			{"POST", "/txn", `{"then":[{"op":"set","key":"p/k","value":"txn"}]}`},
-			{"POST", "/bulk", `{"ops":[{"op":"set","key":"p/k","value":"shared"},{"op":"set","key":"other","value":""}]}`},
-			{"POST", "/bulk", fmt.Sprintf(`{"ops":[{"op":"set","key":"p/k","value":"alone","idempotency_key":"%d"}]}`, first)},
+			{
+				"POST", "/bulk",
+				`{"ops":[{"op":"set","key":"p/k","value":"shared"},{"op":"set","key":"other","value":""}]}`,
+			},
+			{
+				"POST", "/bulk",
+				fmt.Sprintf(`{"ops":[{"op":"set","key":"p/k","value":"alone","idempotency_key":"%d"}]}`, first),
+			},
 			{"POST", "/apply?prefix=p/", `{"items":{"p/k":"applied"}}`},
 			{"POST", rollbackTo(first), ""},
 			{"DELETE", "/kv/p/k", ""},
@@ -89,7 +95,8 @@ func TestARepeatedRollbackFindsTheWriteOfItsStatedName(t *testing.T) {
 	good := s.Put("/kv/p/k", "good").Index()
 	bad := s.Put("/kv/p/k", "bad").Index()
 	rollBack := func(name string) any {
-		return s.Post(fmt.Sprint(rollbackTo(good), "&from=", bad), "", wire.AuthorHeader, name).Want(200).Object()["first_index"]
+		return s.Post(fmt.Sprint(rollbackTo(good), "&from=", bad), "", wire.AuthorHeader,
+			name).Want(200).Object()["first_index"]
 	}
 	written := rollBack("ann")
 	require.Equal(t, written, rollBack("ann"))

@@ -14,12 +14,14 @@ import (
 func TestBatch(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
-	set := s.Post("/batch/set", `{"items":{"a":"1","b":{"encoding":"base64","value":"/w=="},"c":{"value":"3"}}}`).Want(200)
+	set := s.Post("/batch/set",
+		`{"items":{"a":"1","b":{"encoding":"base64","value":"/w=="},"c":{"value":"3"}}}`).Want(200)
 	if set.Uint("count") != 3 || set.Uint("modify_index") != set.Index() || set.String("message") == "" {
 		t.Fatalf("%s", set.Body)
 	}
 	got := s.Post("/batch/get", `{"keys":["a","b","none","a","none"]}`).Want(200)
-	want := `{"found":{"a":{"value":"1"},"b":{"value":"/w==","encoding":"base64"}},"not_found":["none"],"index":` + fmt.Sprint(got.Index()) + "}\n"
+	want := `{"found":{"a":{"value":"1"},"b":{"value":"/w==","encoding":"base64"}},"not_found":["none"],"index":` +
+		fmt.Sprint(got.Index()) + "}\n"
 	if string(got.Body) != want {
 		t.Fatalf("%s, want %s", got.Body, want)
 	}
@@ -82,9 +84,13 @@ func TestBatchRefuses(t *testing.T) {
 	s, l := apitest.StartLocal(t)
 	before := l.DB.Published()
 	for target, bodies := range map[string][]string{
-		"/batch/set": {`{}`, `{"items":{}}`, `{"items":[]}`, `{"items":{"a":1}}`, `{"items":{"a":null}}`, `{"items":{"":"x"}}`, `{"items":{"a":{}}}`,
-			`{"items":{"a":"1","a":"2"}}`, `{"items":{"a":{"value":"?","encoding":"base64"}}}`, `{"keys":["a"]}`, `[]`, ``, `{"items":{"a":"1"},"keys_encoding":"base64"}`,
-			`{"items":{"` + strings.Repeat("k", 4097) + `":"x"}}`},
+		"/batch/set": {
+			`{}`, `{"items":{}}`, `{"items":[]}`, `{"items":{"a":1}}`, `{"items":{"a":null}}`, `{"items":{"":"x"}}`,
+			`{"items":{"a":{}}}`,
+			`{"items":{"a":"1","a":"2"}}`, `{"items":{"a":{"value":"?",` +
+				`"encoding":"base64"}}}`, `{"keys":["a"]}`, `[]`, ``, `{"items":{"a":"1"},"keys_encoding":"base64"}`,
+			`{"items":{"` + strings.Repeat("k", 4097) + `":"x"}}`,
+		},
 		"/batch/get":    {`{}`, `{"keys":[]}`, `{"keys":"a"}`, `{"keys":[1]}`, `{"keys":[""]}`, `{"items":{}}`},
 		"/batch/delete": {`{}`, `{"keys":[]}`, `{"keys":{}}`, `{"keys":["a"],"x":1}`},
 	} {

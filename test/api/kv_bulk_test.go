@@ -66,17 +66,20 @@ func TestBulkWritesShareAnEntryUnlessTheyConflict(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	res := wantStatuses(t, s.Post("/bulk", bulkOf(
-		setOp("a"), setOp("b"), setOp("a"), `{"op":"set","key":"c","value":"","cas":9}`, setOp(""), `{"op":"add","key":"n"}`,
+		setOp("a"), setOp("b"), setOp("a"), `{"op":"set","key":"c","value":"","cas":9}`, setOp(""),
+		`{"op":"add","key":"n"}`,
 	)), 200, 200, 200, 409, 400, 400)
 	require.Equal(t, res[0].Index, res[1].Index)
 	require.NotEqual(t, res[0].Index, res[2].Index)
 
 	huge := `{"op":"set","key":"huge","value":"` + strings.Repeat("x", command.MaxValueLen+1) + `"}`
 	wantStatuses(t, s.Post("/bulk", bulkOf(
-		setOp("d"), `{"op":"set","key":"e","value":"","ttl":"999999h"}`, huge, `{"op":"delete","key":"b","idempotency_key":""}`,
+		setOp("d"), `{"op":"set","key":"e","value":"","ttl":"999999h"}`, huge,
+		`{"op":"delete","key":"b","idempotency_key":""}`,
 	)), 200, s.Put("/kv/e?ttl=999999h", "").Status, 413, 400)
 
-	res = wantStatuses(t, s.Post("/bulk", bulkOf(getOp("b"), getOp("c"), `{"op":"get","key":"a","cas":1}`)), 200, 404, 400)
+	res = wantStatuses(t, s.Post("/bulk", bulkOf(getOp("b"), getOp("c"), `{"op":"get","key":"a","cas":1}`)),
+		200, 404, 400)
 	require.JSONEq(t, string(s.Get("/kv/b").Body), string(res[0].Body))
 	require.JSONEq(t, string(s.Get("/kv/c").Body), string(res[1].Body))
 }
@@ -85,12 +88,17 @@ func TestWhichWritesOfABulkShareAnIndex(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	unless := func(key, op string) string {
-		return `{"op":"txn","txn":{"compare":[{"key":"` + key + `","target":"modify_index","op":"!=","value":999}],"then":[` + op + `]}}`
+		return `{"op":"txn","txn":{"compare":[{"key":"` + key +
+			`","target":"modify_index","op":"!=","value":999}],"then":[` + op + `]}}`
 	}
-	shared := []string{setOp("a"), addOp("n"), `{"op":"delete","key":"b","cas":0}`, unless("guard", setOp("c")), unless("guard", setOp("d"))}
+	shared := []string{
+		setOp("a"), addOp("n"), `{"op":"delete","key":"b","cas":0}`, unless("guard", setOp("c")),
+		unless("guard", setOp("d")),
+	}
 	others := []string{
 		setOp("guard"), unless("a", setOp("e")), txnOp(`{"op":"delete_prefix","key":"p/"}`),
-		`{"op":"set","key":"f","value":"","idempotency_key":"own"}`, `{"op":"txn","txn":{"message":"why","then":[` + setOp("g") + `]}}`,
+		`{"op":"set","key":"f","value":"","idempotency_key":"own"}`,
+		`{"op":"txn","txn":{"message":"why","then":[` + setOp("g") + `]}}`,
 	}
 	request := keyedBulkOf(strings.Repeat("k", command.MaxIdempotencyKeyLen), slices.Concat(shared, others)...)
 	allOK := slices.Repeat([]int{200}, len(shared)+len(others))
@@ -106,7 +114,8 @@ func TestAnUndoSelectsAmongTransactionsWithOneIndex(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	s.Put("/kv/text", "x").Want(200)
-	res := wantStatuses(t, s.Post("/bulk", bulkOf(txnOp(setOp("a")), txnOp(setOp("undone")+","+addOp("text")), txnOp(setOp("b")))), 200, 409, 200)
+	res := wantStatuses(t, s.Post("/bulk",
+		bulkOf(txnOp(setOp("a")), txnOp(setOp("undone")+","+addOp("text")), txnOp(setOp("b")))), 200, 409, 200)
 	require.NotContains(t, string(s.Get("/changes").Want(200).Body), "undone")
 	s.Post(undoIndex(res[0].Index), `{"keys":["a"]}`).Want(200)
 	s.Get("/kv/a").Want(404)
@@ -152,10 +161,13 @@ func (viewWithoutAnnotations) Annotation(uint64) (*record.Annotation, error) { r
 func TestAnUndoNeedsKeysIfItsAnnotationIsLost(t *testing.T) {
 	t.Parallel()
 	local := apitest.NewLocal(t)
-	node := &apitest.Node{Node: local, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
-		v, info, err := local.View(ctx, o)
-		return viewWithoutAnnotations{v}, info, err
-	}}
+	node := &apitest.Node{
+		Node: local,
+		ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+			v, info, err := local.View(ctx, o)
+			return viewWithoutAnnotations{v}, info, err
+		},
+	}
 	s := apitest.Start(t, apitest.Config{}, node, apitest.SomeCluster())
 	s.Put("/kv/first", "").Want(200)
 	index := s.Post("/bulk", bulkOf(setOp("a"), setOp("b"))).Want(200).Index()
@@ -181,7 +193,8 @@ func TestABulkBeyondTheLimitsOfOneEntrySucceeds(t *testing.T) {
 	for name, op := range map[string]string{
 		"bytes":      `{"op":"set","key":"KEY","value":"` + strings.Repeat("x", 64<<10) + `"}`,
 		"operations": txnOp(strings.Repeat(addOp("KEY")+",", 100) + addOp("KEY")),
-		"compared":   `{"op":"txn","txn":{"compare":[{"key":"large","target":"value","op":">","value":""}],"then":[` + addOp("KEY") + `]}}`,
+		"compared": `{"op":"txn","txn":{"compare":[{"key":"large","target":"value","op":">","value":""}],"then":[` +
+			addOp("KEY") + `]}}`,
 	} {
 		var ops []string
 		for i := range 20 {
@@ -198,15 +211,20 @@ func TestARepeatedBulkAppliesEachWriteOnce(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		local := apitest.NewLocal(t)
 		refusing := func(err error, refuses func(raftstore.Proposal) bool) service.Node {
-			return &apitest.Node{Node: local, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
-				if refuses(p) {
-					return nil, err
-				}
-				return local.Apply(ctx, p)
-			}}
+			return &apitest.Node{
+				Node: local,
+				ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
+					if refuses(p) {
+						return nil, err
+					}
+					return local.Apply(ctx, p)
+				},
+			}
 		}
 		writesHot := func(p raftstore.Proposal) bool {
-			return command.Overwrites(entryOf(p), func(key []byte) bool { return strings.HasSuffix(string(key), "hot") })
+			return command.Overwrites(entryOf(p), func(key []byte) bool {
+				return strings.HasSuffix(string(key), "hot")
+			})
 		}
 		healthy := apitest.Start(t, apitest.Config{}, local, apitest.SomeCluster())
 		for name, c := range map[string]struct {
@@ -292,7 +310,8 @@ func TestAWeakerTokenWithTheSameNameGetsNoStoredResult(t *testing.T) {
 	strong := tokenWith(`{"keys":{"":"write"}}`)
 	weak := tokenWith(`{"keys":{"open/":"write"}}`)
 
-	compare := `{"op":"txn","txn":{"compare":[{"key":"pin","target":"value","op":"=","value":"1"}],"then":[` + setOp("open/a") + `]}}`
+	compare := `{"op":"txn","txn":{"compare":[{"key":"pin","target":"value","op":"=","value":"1"}],"then":[` +
+		setOp("open/a") + `]}}`
 	conflict := `{"op":"delete","key":"vault","cas":9}`
 	bulk := keyedBulkOf("k", addOp("open/n"), addOp("income"), compare, conflict)
 	first := wantStatuses(t, s.Post("/bulk", bulk, "X-Konsul-Token", strong), 200, 200, 200, 409)
@@ -314,13 +333,16 @@ func TestAPermissionThatEndsDuringARetryHidesTheStoredResult(t *testing.T) {
 	local := apitest.NewLocal(t)
 	secret, policy := local.Token(t, `{"keys":{"a":"write","b":"write"}}`, 0)
 	var proposals atomic.Int64
-	node := &apitest.Node{Node: local, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
-		n := proposals.Add(1)
-		if n == 2 {
-			local.SetPolicy(t, policy, `{"keys":{"b":"write"}}`)
-		}
-		return local.Apply(ctx, p)
-	}}
+	node := &apitest.Node{
+		Node: local,
+		ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
+			n := proposals.Add(1)
+			if n == 2 {
+				local.SetPolicy(t, policy, `{"keys":{"b":"write"}}`)
+			}
+			return local.Apply(ctx, p)
+		},
+	}
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, node, apitest.SomeCluster())
 	request := keyedBulkOf("k", addOp("a"), addOp("b"))
 	wantStatuses(t, s.Post("/bulk", request, "X-Konsul-Token", secret), 200, 200)
@@ -332,10 +354,13 @@ func TestAPermissionThatEndsBeforeTheEntryRefusesOnlyItsWrite(t *testing.T) {
 	local := apitest.NewLocal(t)
 	secret, policy := local.Token(t, `{"keys":{"a":"write","b":"write"}}`, 0)
 	revoke := sync.OnceFunc(func() { local.SetPolicy(t, policy, `{"keys":{"b":"write"}}`) })
-	node := &apitest.Node{Node: local, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
-		revoke()
-		return local.Apply(ctx, p)
-	}}
+	node := &apitest.Node{
+		Node: local,
+		ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
+			revoke()
+			return local.Apply(ctx, p)
+		},
+	}
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, node, apitest.SomeCluster())
 	wantStatuses(t, s.Post("/bulk", keyedBulkOf("k", addOp("a"), addOp("b")), "X-Konsul-Token", secret), 403, 200)
 }
@@ -343,8 +368,11 @@ func TestAPermissionThatEndsBeforeTheEntryRefusesOnlyItsWrite(t *testing.T) {
 func TestAMalformedBulkChangesNothing(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
-	for _, second := range []string{getOp("a"), `{"op":"acquire","key":"b"}`, `{"op":"delete","key":"b","cas":null}`, `{"op":"delete","key":"b","CAS":1}`, `{`,
-		`{"op":"txn"}`, `{"op":"delete","key":"b","txn":{}}`} {
+	for _, second := range []string{
+		getOp("a"), `{"op":"acquire","key":"b"}`, `{"op":"delete","key":"b","cas":null}`,
+		`{"op":"delete","key":"b","CAS":1}`, `{`,
+		`{"op":"txn"}`, `{"op":"delete","key":"b","txn":{}}`,
+	} {
 		s.Post("/bulk", bulkOf(setOp("a"), second)).Want(400, "bad_request")
 	}
 	s.Post("/bulk", bulkOf()).Want(400)
@@ -360,7 +388,8 @@ func TestInvalidTransactionsOfABulkFailAlone(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	misplacedCAS := `{"op":"txn","cas":9,"txn":{"then":[` + setOp("b") + `]}}`
-	wantStatuses(t, s.Post("/bulk", bulkOf(txnOp(setOp("a")), txnOp(""), txnOp(getOp("a")), txnOp(setOp("")), misplacedCAS)),
+	wantStatuses(t,
+		s.Post("/bulk", bulkOf(txnOp(setOp("a")), txnOp(""), txnOp(getOp("a")), txnOp(setOp("")), misplacedCAS)),
 		200, 400, 400, 400, 400)
 }
 
@@ -369,10 +398,13 @@ func TestEachBulkOperationNeedsItsPermission(t *testing.T) {
 	local := apitest.NewLocal(t)
 	secret, _ := local.Token(t, `{"keys":{"w":"write","r":"read"}}`, 0)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, local, apitest.SomeCluster())
-	wantStatuses(t, s.Post("/bulk", bulkOf(setOp("r"), setOp("w"), setOp("x")), "X-Konsul-Token", secret), 403, 200, 403)
-	wantStatuses(t, s.Post("/bulk", bulkOf(getOp("r"), getOp("w"), getOp("x")), "X-Konsul-Token", secret), 404, 200, 403)
+	wantStatuses(t, s.Post("/bulk", bulkOf(setOp("r"), setOp("w"), setOp("x")), "X-Konsul-Token", secret),
+		403, 200, 403)
+	wantStatuses(t, s.Post("/bulk", bulkOf(getOp("r"), getOp("w"), getOp("x")), "X-Konsul-Token", secret),
+		404, 200, 403)
 	comparesHidden := `{"op":"txn","txn":{"compare":[{"key":"x","target":"exists","op":"=","value":true}]}}`
-	wantStatuses(t, s.Post("/bulk", bulkOf(txnOp(setOp("r")), txnOp(setOp("w")), comparesHidden), "X-Konsul-Token", secret), 403, 200, 403)
+	wantStatuses(t, s.Post("/bulk", bulkOf(txnOp(setOp("r")), txnOp(setOp("w")), comparesHidden), "X-Konsul-Token",
+		secret), 403, 200, 403)
 }
 
 func TestARefusedEntryIsSplitOnlyIfItHadNoEffect(t *testing.T) {
@@ -392,26 +424,31 @@ func TestARefusedEntryIsSplitOnlyIfItHadNoEffect(t *testing.T) {
 	} {
 		local := apitest.NewLocal(t)
 		var proposals atomic.Int32
-		node := &apitest.Node{Node: local, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
-			proposals.Add(1)
-			if errors.Is(c.err, errPanic) {
-				panic(c.err)
-			}
-			if grows(p) {
-				return nil, c.err
-			}
-			return local.Apply(ctx, p)
-		}}
+		node := &apitest.Node{
+			Node: local,
+			ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
+				proposals.Add(1)
+				if errors.Is(c.err, errPanic) {
+					panic(c.err)
+				}
+				if grows(p) {
+					return nil, c.err
+				}
+				return local.Apply(ctx, p)
+			},
+		}
 		s := apitest.Start(t, apitest.Config{}, node, apitest.SomeCluster())
 		invalid := setOp("") // keeps the request from failing as a whole
-		wantStatuses(t, s.Post("/bulk", bulkOf(setOp("a"), `{"op":"delete","key":"b"}`, invalid)), append(c.statuses, 400)...)
+		wantStatuses(t, s.Post("/bulk", bulkOf(setOp("a"), `{"op":"delete","key":"b"}`, invalid)),
+			append(c.statuses, 400)...)
 		require.Equal(t, c.proposals, proposals.Load(), c.err)
 	}
 }
 
 func TestTheRateAndTheMetricsCountBulkOperations(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := apitest.Start(t, apitest.Config{HTTP: api.Config{ClientRate: 4}}, apitest.NewLocal(t), apitest.SomeCluster())
+		s := apitest.Start(t, apitest.Config{HTTP: api.Config{ClientRate: 4}}, apitest.NewLocal(t),
+			apitest.SomeCluster())
 		wantStatuses(t, s.Post("/bulk", bulkOf(getOp("a"), getOp("b"))), 404, 404)
 		res := wantStatuses(t, s.Post("/bulk", bulkOf(setOp("a"), setOp("b"), setOp("c"))), 200, 200, 429)
 		require.Positive(t, res[2].RetryAfter)
@@ -421,10 +458,13 @@ func TestTheRateAndTheMetricsCountBulkOperations(t *testing.T) {
 
 func TestBulkOperationsCountAsRequestsInProgress(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		node := &apitest.Node{Node: apitest.NewLocal(t), ApplyFunc: func(ctx context.Context, _ raftstore.Proposal) (*command.Result, error) {
-			<-ctx.Done()
-			return nil, ctx.Err()
-		}}
+		node := &apitest.Node{
+			Node: apitest.NewLocal(t),
+			ApplyFunc: func(ctx context.Context, _ raftstore.Proposal) (*command.Result, error) {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			},
+		}
 		s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxInFlight: 3}}, node, apitest.SomeCluster())
 		response := make(chan *apitest.Response)
 		go func() { response <- s.Post("/bulk", bulkOf(setOp("a"), setOp("b"), setOp("c"))) }()
@@ -439,11 +479,15 @@ func TestBulkGetsEndWhenTheClientLeaves(t *testing.T) {
 	t.Parallel()
 	local := apitest.NewLocal(t)
 	ctx, leave := context.WithCancel(t.Context())
-	node := &apitest.Node{Node: local, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
-		defer leave()
-		return local.View(ctx, o)
-	}}
-	request := httptest.NewRequestWithContext(ctx, "POST", "http://localhost/bulk", strings.NewReader(bulkOf(getOp("a"))))
+	node := &apitest.Node{
+		Node: local,
+		ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+			defer leave()
+			return local.View(ctx, o)
+		},
+	}
+	request := httptest.NewRequestWithContext(ctx, "POST", "http://localhost/bulk",
+		strings.NewReader(bulkOf(getOp("a"))))
 	request.Header.Set("Content-Type", "application/json")
 	response := httptest.NewRecorder()
 	apitest.New(apitest.Config{}, node, apitest.SomeCluster()).ServeHTTP(response, request)

@@ -81,12 +81,15 @@ func TestAStaleReadCatchesUpWithItsTime(t *testing.T) {
 	s, l := apitest.StartLocal(t)
 	applied := s.Put("/kv/k", "old").Index()
 	s.Put("/kv/k", "new").Want(200)
-	lagging := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
-		if o.Consistency == raftstore.Stale && o.At == 0 {
-			o.At = applied
-		}
-		return l.View(ctx, o)
-	}}, nil)
+	lagging := apitest.Start(t, apitest.Config{}, &apitest.Node{
+		Node: l,
+		ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+			if o.Consistency == raftstore.Stale && o.At == 0 {
+				o.At = applied
+			}
+			return l.View(ctx, o)
+		},
+	}, nil)
 	require.Equal(t, "old", lagging.Get("/kv/k?consistency=stale").String("value"))
 	require.Equal(t, "new", lagging.Get("/kv/k?consistency=stale&at="+s.Get("/kv/k").String("time")).String("value"))
 }

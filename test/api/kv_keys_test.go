@@ -56,7 +56,12 @@ func TestPathsAreTakenAsTheyAre(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for target, key := range map[string]string{
-		"/kv//a//b/": "/a//b/", "/kv/../x": "../x", "/kv/%2e%2e/x": "../x", "/kv/a%2Fb": "a/b", "/kv/%252F": "%2F", "/kv/a+b": "a+b",
+		"/kv//a//b/":   "/a//b/",
+		"/kv/../x":     "../x",
+		"/kv/%2e%2e/x": "../x",
+		"/kv/a%2Fb":    "a/b",
+		"/kv/%252F":    "%2F",
+		"/kv/a+b":      "a+b",
 	} {
 		if got := s.Put(target, "v").Want(200).String("key"); got != key {
 			t.Errorf("%s is the key %q, want %q", target, got, key)
@@ -78,7 +83,11 @@ func TestValues(t *testing.T) {
 		all[i] = byte(i)
 	}
 	for name, value := range map[string]string{
-		"empty": "", "text": "héllo\n\t\"", "binary": string(all), "large": strings.Repeat("x", 524288), "control": "\x00\x01\x1f",
+		"empty":   "",
+		"text":    "héllo\n\t\"",
+		"binary":  string(all),
+		"large":   strings.Repeat("x", 524288),
+		"control": "\x00\x01\x1f",
 	} {
 		s.Put("/kv/v", value, "X", "y").Want(200)
 		if raw := s.Get("/kv/v?raw=true").Want(200); string(raw.Body) != value || raw.Header.Get("Content-Type") != "application/octet-stream" {
@@ -103,25 +112,42 @@ func TestPutJSON(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	first := s.PutJSON("/kv/a", `{"value":"x\u00e9","flags":7}`).Want(200)
-	if first.String("message") != "key set" || first.Uint("create_index") != first.Uint("modify_index") || first.Index() != first.Uint("modify_index") {
+	if first.String("message") != "key set" || first.Uint("create_index") != first.Uint("modify_index") ||
+		first.Index() != first.Uint("modify_index") {
 		t.Fatalf("%s", first.Body)
 	}
 	if got := s.Get("/kv/a").Want(200); got.String("value") != "xé" || got.Uint("flags") != 7 {
 		t.Fatalf("%s", got.Body)
 	}
-	second := s.Do(http.MethodPost, "/kv/a", `{"value":"/wA=","encoding":"base64"}`, "Content-Type", "application/json; charset=utf-8").Want(200)
-	if second.Uint("create_index") != first.Uint("create_index") || second.Uint("modify_index") <= first.Uint("modify_index") {
+	second := s.Do(http.MethodPost, "/kv/a", `{"value":"/wA=","encoding":"base64"}`, "Content-Type",
+		"application/json; charset=utf-8").Want(200)
+	if second.Uint("create_index") != first.Uint("create_index") ||
+		second.Uint("modify_index") <= first.Uint("modify_index") {
 		t.Fatalf("%s", second.Body)
 	}
 	if raw := s.Get("/kv/a?raw=true"); string(raw.Body) != "\xff\x00" {
 		t.Fatalf("%q", raw.Body)
 	}
 	for name, body := range map[string]string{
-		"no value": `{}`, "null": `null`, "null value": `{"value":null}`, "unknown field": `{"value":"a","x":1}`, "wrong case": `{"Value":"a"}`,
-		"trailing data": `{"value":"a"}{}`, "twice": `{"value":"a","value":"b"}`, "bad base64": `{"value":"?","encoding":"base64"}`,
-		"bad encoding": `{"value":"a","encoding":"hex"}`, "negative cas": `{"value":"a","cas":-1}`, "text cas": `{"value":"a","cas":"1"}`,
-		"ttl": `{"value":"a","ttl":"10"}`, "number": `{"value":1}`, "invalid UTF-8": "{\"value\":\"\xff\"}", "array": `[]`,
-		"null ttl": `{"value":"a","ttl":null}`, "lone surrogate": `{"value":"\ud800"}`, "unfinished": `{"value":"a"`, "comma": `{"value":"a",}`,
+		"no value":       `{}`,
+		"null":           `null`,
+		"null value":     `{"value":null}`,
+		"unknown field":  `{"value":"a","x":1}`,
+		"wrong case":     `{"Value":"a"}`,
+		"trailing data":  `{"value":"a"}{}`,
+		"twice":          `{"value":"a","value":"b"}`,
+		"bad base64":     `{"value":"?","encoding":"base64"}`,
+		"bad encoding":   `{"value":"a","encoding":"hex"}`,
+		"negative cas":   `{"value":"a","cas":-1}`,
+		"text cas":       `{"value":"a","cas":"1"}`,
+		"ttl":            `{"value":"a","ttl":"10"}`,
+		"number":         `{"value":1}`,
+		"invalid UTF-8":  "{\"value\":\"\xff\"}",
+		"array":          `[]`,
+		"null ttl":       `{"value":"a","ttl":null}`,
+		"lone surrogate": `{"value":"\ud800"}`,
+		"unfinished":     `{"value":"a"`,
+		"comma":          `{"value":"a",}`,
 	} {
 		if a := s.PutJSON("/kv/b", body); a.Status != 400 || a.String("code") != "bad_request" {
 			t.Errorf("%s: %d %s", name, a.Status, a.Body)
@@ -207,7 +233,8 @@ func TestLimits(t *testing.T) {
 	}
 	s.PutJSON("/kv/a", `{"value":"`+strings.Repeat("x", 524289)+`"}`).Want(413, "too_large")
 	s.PutJSON("/kv/a", `{"value":"`+strings.Repeat(" ", 4<<20)+`"}`).Want(413, "too_large")
-	s.Post("/batch/set", `{"items":{"a":"`+strings.Repeat("x", 524288)+`","b":"`+strings.Repeat("x", 524288)+`"}}`).Want(413, "too_large")
+	s.Post("/batch/set", `{"items":{"a":"`+strings.Repeat("x", 524288)+`","b":"`+strings.Repeat("x", 524288)+
+		`"}}`).Want(413, "too_large")
 	s.Post("/batch/set", `{"items":{"a":"`+strings.Repeat("x", 524289)+`"}}`).Want(413, "too_large")
 	var keys, ops []string
 	for i := range 1025 {
@@ -217,7 +244,8 @@ func TestLimits(t *testing.T) {
 	s.Post("/batch/delete", `{"keys":[`+strings.Join(keys, ",")+`]}`).Want(413, "too_large")
 	s.Post("/batch/get", `{"keys":[`+strings.Join(keys, ",")+`]}`).Want(413, "too_large")
 	s.Post("/txn", `{"then":[`+strings.Join(ops, ",")+`]}`).Want(413, "too_large")
-	s.Post("/txn", `{"then":[`+strings.Join(ops[:1000], ",")+`],"else":[`+strings.Join(ops[:25], ",")+`]}`).Want(413, "too_large")
+	s.Post("/txn", `{"then":[`+strings.Join(ops[:1000], ",")+`],"else":[`+strings.Join(ops[:25], ",")+`]}`).Want(413,
+		"too_large")
 	if l.DB.Published() != before {
 		t.Fatal("something was applied")
 	}

@@ -45,7 +45,9 @@ func pages(t *testing.T, s *apitest.Server, query string) (names []string, n int
 func TestListPages(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
-	want := []string{"a", "a/b", "a/b/c", "a/d", "b", "base64:", "base64:_w", "base64:aGk", "b\xff", "b\xff\xfe?>", "é", "\xff"}
+	want := []string{
+		"a", "a/b", "a/b/c", "a/d", "b", "base64:", "base64:_w", "base64:aGk", "b\xff", "b\xff\xfe?>", "é", "\xff",
+	}
 	for _, k := range want {
 		s.Put("/kv/"+apitest.EscapeAll(k), "v"+k).Want(200)
 	}
@@ -147,7 +149,8 @@ func TestListRefuses(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for _, q := range []string{
-		"limit=0", "limit=10001", "limit=x", "limit=-1", "values=maybe", "prefix=%zz", "prefix=a&prefix=b", "consistency=eventual",
+		"limit=0", "limit=10001", "limit=x", "limit=-1", "values=maybe", "prefix=%zz", "prefix=a&prefix=b",
+		"consistency=eventual",
 		"max_stale=5", "wait=5", "at=0", "at=1&index=1", "index=x", "index=1&wait=-1s", "index=1&wait=5", "unknown=1",
 		"prefix=" + strings.Repeat("p", 4097), strings.Repeat("a=1&", 20),
 	} {

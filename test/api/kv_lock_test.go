@@ -19,7 +19,8 @@ func TestSessionResponses(t *testing.T) {
 		t.Fatalf("%s", a.Body)
 	}
 	l.Sleep(10 * time.Second)
-	want := fmt.Sprintf(`{"id":%q,"name":"job","node":"local","ttl":"30s","expires_in":"20s","behavior":"delete","lock_delay":"1s","held":0,"create_index":%d,"modify_index":%d}`,
+	want := fmt.Sprintf(`{"id":%q,"name":"job","node":"local","ttl":"30s","expires_in":"20s","behavior":"delete",`+
+		`"lock_delay":"1s","held":0,"create_index":%d,"modify_index":%d}`,
 		id, index, index)
 	if a := s.Get("/sessions/" + id).Want(200); string(a.Body) != want+"\n" {
 		t.Fatalf("got  %swant %s", a.Body, want)
@@ -34,7 +35,10 @@ func TestSessionResponses(t *testing.T) {
 	if want := fmt.Sprintf(`{"message":"session destroyed","id":%q,"modify_index":%d}`+"\n", id, del.Index()); string(del.Body) != want {
 		t.Fatalf("%s", del.Body)
 	}
-	for _, a := range []*apitest.Response{s.Get("/sessions/" + id), s.Delete("/sessions/" + id), s.Do("PUT", "/sessions/"+id+"/renew", ""), s.Put("/kv/a?acquire="+id, "")} {
+	for _, a := range []*apitest.Response{
+		s.Get("/sessions/" + id), s.Delete("/sessions/" + id), s.Do("PUT", "/sessions/"+id+"/renew", ""),
+		s.Put("/kv/a?acquire="+id, ""),
+	} {
 		if a.Want(404, "session_not_found").String("error") != "session not found" {
 			t.Fatalf("%s", a.Body)
 		}
@@ -63,7 +67,8 @@ func TestLockResponses(t *testing.T) {
 	if want := fmt.Sprintf(`{"message":"lock acquired","key":"job","modify_index":%d,"create_index":%d,"lock_index":%d,"session":%q}`+"\n", token, created, token, one); string(got.Body) != want {
 		t.Fatalf("%s", got.Body)
 	}
-	entry := fmt.Sprintf(`{"key":"job","value":"mine","create_index":%d,"modify_index":%d,"flags":0,"lock_index":%d,"session":%q`+when+`}`, created, token, token, one)
+	entry := fmt.Sprintf(`{"key":"job","value":"mine","create_index":%d,"modify_index":%d,"flags":0,"lock_index":%d,`+
+		`"session":%q`+when+`}`, created, token, token, one)
 	if a := s.Get("/kv/job").Want(200); string(a.Body) != entry+"\n" {
 		t.Fatalf("%s", a.Body)
 	}
@@ -139,7 +144,8 @@ func TestLostSessions(t *testing.T) {
 	at := fmt.Sprint(l.DB.Published())
 	for _, want := range []struct{ event, key string }{{"put", "a"}, {"put", "b"}, {"delete", "da"}, {"delete", "db"}} {
 		f := w.Next()
-		if f.Event != want.event || !strings.Contains(f.Data, `"modify_index":`+at) || !strings.HasPrefix(f.Data, `{"key":"`+want.key+`"`) || strings.Contains(f.Data, `"session"`) {
+		if f.Event != want.event || !strings.Contains(f.Data, `"modify_index":`+at) ||
+			!strings.HasPrefix(f.Data, `{"key":"`+want.key+`"`) || strings.Contains(f.Data, `"session"`) {
 			t.Fatalf("%+v, want %+v at %s", f, want, at)
 		}
 	}
@@ -166,9 +172,12 @@ func TestLocksInTransactions(t *testing.T) {
 		{"op":"get","key":"l"},{"op":"release","key":"l","session":%q},{"op":"acquire","key":"l","value":"2","session":%q},{"op":"release","key":"l","value":"3","flags":4,"session":%q}]}`,
 		one, one, two, two)).Want(200)
 	i := a.Index()
-	want := fmt.Sprintf(`{"succeeded":true,"index":%d,"results":[{"op":"acquire","key":"l","modify_index":%[1]d,"create_index":%[1]d,"lock_index":%[1]d,"session":%[2]q},`+
-		`{"op":"set","key":"k","modify_index":%[1]d,"create_index":%[1]d},{"op":"get","key":"l","found":true,"value":"1","create_index":%[1]d,"modify_index":%[1]d,"flags":0,"lock_index":%[1]d,"session":%[2]q`+when+`},`+
-		`{"op":"release","key":"l","modify_index":%[1]d,"create_index":%[1]d,"lock_index":%[1]d},{"op":"acquire","key":"l","modify_index":%[1]d,"create_index":%[1]d,"lock_index":%[1]d,"session":%[3]q},`+
+	want := fmt.Sprintf(`{"succeeded":true,"index":%d,"results":[{"op":"acquire","key":"l","modify_index":%[1]d,`+
+		`"create_index":%[1]d,"lock_index":%[1]d,"session":%[2]q},`+
+		`{"op":"set","key":"k","modify_index":%[1]d,"create_index":%[1]d},{"op":"get","key":"l","found":true,`+
+		`"value":"1","create_index":%[1]d,"modify_index":%[1]d,"flags":0,"lock_index":%[1]d,"session":%[2]q`+when+`},`+
+		`{"op":"release","key":"l","modify_index":%[1]d,"create_index":%[1]d,"lock_index":%[1]d},`+
+		`{"op":"acquire","key":"l","modify_index":%[1]d,"create_index":%[1]d,"lock_index":%[1]d,"session":%[3]q},`+
 		`{"op":"release","key":"l","modify_index":%[1]d,"create_index":%[1]d,"lock_index":%[1]d}]}`+"\n", i, one, two)
 	if string(a.Body) != want {
 		t.Fatalf("got  %s\nwant %s", a.Body, want)
@@ -195,9 +204,12 @@ func TestLocksInTransactions(t *testing.T) {
 	}
 	s.Get("/kv/undone").Want(404, "key_not_found")
 	for _, op := range []string{
-		`{"op":"acquire","key":"a","value":""}`, `{"op":"acquire","key":"a","session":"s"}`, `{"op":"release","key":"a"}`, `{"op":"set","key":"a","value":"","session":"s"}`,
-		`{"op":"get","key":"a","ttl":"1s"}`, `{"op":"delete","key":"a","session":"s"}`, `{"op":"set","key":"a","value":"","ttl":1}`, `{"op":"set","key":"a","value":"","ttl":"1ms"}`,
-		`{"op":"release","key":"a","session":"s","ttl":"1s"}`, `{"op":"release","key":"a","session":"s","flags":1}`, `{"op":"acquire","key":"a","value":"","session":"a/b"}`,
+		`{"op":"acquire","key":"a","value":""}`, `{"op":"acquire","key":"a","session":"s"}`,
+		`{"op":"release","key":"a"}`, `{"op":"set","key":"a","value":"","session":"s"}`,
+		`{"op":"get","key":"a","ttl":"1s"}`, `{"op":"delete","key":"a","session":"s"}`,
+		`{"op":"set","key":"a","value":"","ttl":1}`, `{"op":"set","key":"a","value":"","ttl":"1ms"}`,
+		`{"op":"release","key":"a","session":"s","ttl":"1s"}`, `{"op":"release","key":"a","session":"s","flags":1}`,
+		`{"op":"acquire","key":"a","value":"","session":"a/b"}`,
 	} {
 		s.Post("/txn", `{"then":[`+op+`]}`).Want(400, "bad_request")
 	}
@@ -249,18 +261,25 @@ func TestBadSessionsAndLocks(t *testing.T) {
 	id := session(t, s, "")
 	before := l.DB.Published()
 	for _, body := range []string{
-		`null`, `[]`, `{"ttl":10}`, `{"ttl":"x"}`, `{"ttl":"-1s"}`, `{"ttl":"1ms"}`, `{"ttl":"1000000h"}`, `{"behavior":"keep"}`, `{"behavior":""}`, `{"lock_delay":"-1s"}`, `{"lock_delay":"2h"}`,
-		`{"name":"a/b"}`, `{"name":"` + strings.Repeat("n", 129) + `"}`, `{"id":"mine"}`, `{"ttl":"1s","ttl":"1s"}`, `{"TTL":"1s"}`, `{}{}`,
+		`null`, `[]`, `{"ttl":10}`, `{"ttl":"x"}`, `{"ttl":"-1s"}`, `{"ttl":"1ms"}`, `{"ttl":"1000000h"}`,
+		`{"behavior":"keep"}`, `{"behavior":""}`, `{"lock_delay":"-1s"}`, `{"lock_delay":"2h"}`,
+		`{"name":"a/b"}`, `{"name":"` + strings.Repeat("n", 129) + `"}`, `{"id":"mine"}`, `{"ttl":"1s","ttl":"1s"}`,
+		`{"TTL":"1s"}`, `{}{}`,
 	} {
 		s.Post("/sessions", body).Want(400, "bad_request")
 	}
 	for _, target := range []string{
-		"/kv/a?ttl=x", "/kv/a?ttl=-1s", "/kv/a?ttl=1ms", "/kv/a?ttl=1000000h", "/kv/a?ttl=1", "/kv/a?acquire=", "/kv/a?acquire=a%2Fb", "/kv/a?release=", "/kv/a?acquire=a&release=a",
-		"/kv/a?acquire=" + strings.Repeat("s", 129), "/kv/a?session=" + id, "/kv/a?release=" + id + "&ttl=1s", "/kv/a?release=" + id + "&flags=1", "/sessions/a%2Fb/renew", "/sessions/" + id + "/renew?ttl=1s",
+		"/kv/a?ttl=x", "/kv/a?ttl=-1s", "/kv/a?ttl=1ms", "/kv/a?ttl=1000000h", "/kv/a?ttl=1", "/kv/a?acquire=",
+		"/kv/a?acquire=a%2Fb", "/kv/a?release=", "/kv/a?acquire=a&release=a",
+		"/kv/a?acquire=" + strings.Repeat("s", 129), "/kv/a?session=" + id, "/kv/a?release=" + id + "&ttl=1s",
+		"/kv/a?release=" + id + "&flags=1", "/sessions/a%2Fb/renew", "/sessions/" + id + "/renew?ttl=1s",
 	} {
 		s.Put(target, "").Want(400, "bad_request")
 	}
-	for _, body := range []string{`{"value":"x","ttl":10}`, `{"value":"x","ttl":"1ms"}`, `{"value":"x","session":"a"}`, `{"value":"x","acquire":"a"}`} {
+	for _, body := range []string{
+		`{"value":"x","ttl":10}`, `{"value":"x","ttl":"1ms"}`, `{"value":"x","session":"a"}`,
+		`{"value":"x","acquire":"a"}`,
+	} {
 		s.PutJSON("/kv/a", body).Want(400, "bad_request")
 	}
 	s.PutJSON("/kv/a?acquire="+id, `{}`).Want(400, "bad_request")
@@ -271,7 +290,10 @@ func TestBadSessionsAndLocks(t *testing.T) {
 	s.Delete("/kv/a?ttl=1s").Want(400, "bad_request")
 	s.Delete("/kv/a?acquire="+id).Want(400, "bad_request")
 	s.Delete("/sessions/"+id+"?x=1").Want(400, "bad_request")
-	for _, target := range []string{"/sessions?index=1", "/sessions/" + id + "?index=1", "/sessions?x=1", "/sessions/%FF", "/sessions/" + strings.Repeat("s", 129), "/kv/a?ttl=1s"} {
+	for _, target := range []string{
+		"/sessions?index=1", "/sessions/" + id + "?index=1", "/sessions?x=1", "/sessions/%FF",
+		"/sessions/" + strings.Repeat("s", 129), "/kv/a?ttl=1s",
+	} {
 		s.Get(target).Want(400, "bad_request")
 	}
 	s.Do("POST", "/sessions", `{}`, "Content-Type", "text/plain").Want(415, "unsupported_media_type")
@@ -318,11 +340,15 @@ func TestIdempotencyOfTheRegistry(t *testing.T) {
 		first.PutJSON("/checks/old", `{"ttl":"1h"}`).Want(200)
 		for i, c := range []struct{ method, target, body string }{
 			{"PUT", "/services/near", `{"address":"h","port":1,"checks":[{"tcp":"localhost:1"}]}`},
-			{"PUT", "/services/web", apitest.WebBody}, {"PUT", "/services/beating/heartbeat", ""}, {"DELETE", "/services/leaving", ""},
+			{"PUT", "/services/web", apitest.WebBody}, {"PUT", "/services/beating/heartbeat", ""},
+			{"DELETE", "/services/leaving", ""},
 			{"PUT", "/services/beating/checks/ttl", `{"status":"passing"}`}, {"DELETE", "/checks/old?node=" + node, ""},
-			{"POST", "/sessions", `{"ttl":"1h"}`}, {"PUT", "/sessions/" + holder + "/renew", ""}, {"DELETE", "/sessions/" + leaving, ""},
-			{"PUT", "/kv/lock?acquire=" + holder, "x"}, {"PUT", "/kv/lock?release=" + holder, ""}, {"PUT", "/kv/short?ttl=1h", "x"},
-			{"PUT", "/services/none/heartbeat", ""}, {"DELETE", "/services/none", ""}, {"PUT", "/kv/lock?release=" + holder, "not again"},
+			{"POST", "/sessions", `{"ttl":"1h"}`}, {"PUT", "/sessions/" + holder + "/renew", ""},
+			{"DELETE", "/sessions/" + leaving, ""},
+			{"PUT", "/kv/lock?acquire=" + holder, "x"}, {"PUT", "/kv/lock?release=" + holder, ""},
+			{"PUT", "/kv/short?ttl=1h", "x"},
+			{"PUT", "/services/none/heartbeat", ""}, {"DELETE", "/services/none", ""},
+			{"PUT", "/kv/lock?release=" + holder, "not again"},
 		} {
 			var bodies []string
 			for _, s := range servers {

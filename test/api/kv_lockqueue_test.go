@@ -132,7 +132,10 @@ func TestWaitingForALockIsRefused(t *testing.T) {
 		secret, token := l.Token(t, `{"keys":{"job":"write"},"sessions":"write"}`, 0)
 		auth := []string{"Authorization", "Bearer " + secret}
 		one, two := s.Post("/sessions", "", auth...).Want(201).String("id"), s.Post("/sessions", "", auth...).Want(201).String("id")
-		for _, query := range []string{"wait=1s", "wait=1s&release=" + one, "keep_value&acquire=" + one, "wait=1s&cas=0&acquire=" + one, "wait=1s&keep_value&flags=1&acquire=" + one} {
+		for _, query := range []string{
+			"wait=1s", "wait=1s&release=" + one, "keep_value&acquire=" + one, "wait=1s&cas=0&acquire=" + one,
+			"wait=1s&keep_value&flags=1&acquire=" + one,
+		} {
 			s.Put("/kv/job?"+query, "", auth...).Want(400, "bad_request")
 		}
 		s.Put("/kv/job?wait=1s&acquire="+one, "", "Idempotency-Key", "k", auth[0], auth[1]).Want(400, "bad_request")

@@ -55,7 +55,8 @@ func TestLogInAndBeforeTheHistory(t *testing.T) {
 	on(5, "PUT", "/kv/x%ff")
 	deleted := on(6, "DELETE", "/kv?prefix=x")
 	for limit := range 4 {
-		want("deleted x\xfe, deleted x\xff, created x\xff, created x\xfe, updated a, created b, created a", false, client.LogOptions{Limit: limit})
+		want("deleted x\xfe, deleted x\xff, created x\xff, created x\xfe, updated a, created b, created a", false,
+			client.LogOptions{Limit: limit})
 	}
 	want("created x\xff, created x\xfe", false, client.LogOptions{Prefix: "x", After: fmt.Sprint(deleted)})
 	want("updated a, created b", false, since(1), client.AsOf(client.Point{Time: day(3)}))
@@ -68,7 +69,9 @@ func TestLogInAndBeforeTheHistory(t *testing.T) {
 	want("deleted b", false, since(6))
 	_, log := readLog(t, c, client.LogOptions{})
 	require.Equal(t, dropped, log.OldestIndex)
-	require.Equal(t, []time.Time{day(7), day(6), day(3)}, []time.Time{log.Changes[0].Time, log.OldestTime, log.Changes[1].Time})
+	require.Equal(t, []time.Time{day(7), day(6), day(3)}, []time.Time{
+		log.Changes[0].Time, log.OldestTime, log.Changes[1].Time,
+	})
 
 	backup := s.Get("/snapshot").Want(200).Body
 	on(8, "PUT", "/kv/lost")
@@ -76,7 +79,9 @@ func TestLogInAndBeforeTheHistory(t *testing.T) {
 	on(9, "PUT", "/kv/c")
 	want("created c, updated a", true, since(2))
 
-	for _, query := range []string{"after=x", "after=0", "after=1.!", "limit=1001", "since=soon", "index=1", "key=", "key=a&prefix=a", "group=x"} {
+	for _, query := range []string{
+		"after=x", "after=0", "after=1.!", "limit=1001", "since=soon", "index=1", "key=", "key=a&prefix=a", "group=x",
+	} {
 		s.Get("/changes?"+query).Want(400, "bad_request")
 	}
 }

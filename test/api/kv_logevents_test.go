@@ -15,7 +15,9 @@ import (
 )
 
 // readLogEvents returns the events of all pages of a log.
-func readLogEvents(t *testing.T, c *client.Client, o client.LogOptions, options ...client.ReadOption) (all []client.LogEvent) {
+func readLogEvents(
+	t *testing.T, c *client.Client, o client.LogOptions, options ...client.ReadOption,
+) (all []client.LogEvent) {
 	t.Helper()
 	for {
 		log, err := c.Changes().Log(t.Context(), o, options...)
@@ -53,7 +55,13 @@ func TestLogEventsFollowPagesAndFilters(t *testing.T) {
 		require.Equal(t, now, log.OldestTime)
 		s.Post("/txn", `{"then":[{"op":"set","key":"x","value":"1"},{"op":"set","key":"y","value":"1"}]}`).Want(200)
 		s.Delete("/kv/x").Want(200)
-		return client.LogEvent{Index: index, Time: now, Author: name + wire.UnverifiedSuffix, Kind: kind, Prefix: prefix}
+		return client.LogEvent{
+			Index:  index,
+			Time:   now,
+			Author: name + wire.UnverifiedSuffix,
+			Kind:   kind,
+			Prefix: prefix,
+		}
 	}
 	inner := cause(wire.LogHistoryDrop, "a/b/", "ann")
 	restore := cause(wire.LogRestore, "", "bob")

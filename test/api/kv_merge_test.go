@@ -53,7 +53,10 @@ func TestMergeSaysWhyItRefusesAKey(t *testing.T) {
 		{"binary", "a\n\x00\nc", "A\n\x00\nc", "A\n\x00\nC", "not text"},
 		{"leased?ttl=1h", "a\nb\nc", "A\nb\nc", "A\nb\nC", "TTL"},
 		{"large", half + "\nb\nc", "a\nb\nc", "a\nb\n" + half, "too large"},
-		{"moved.yaml", "secret: 1\nb: 2\n", "b: 2\n", "b: 2\nsecret: 3\n", "line 3 of the merged value does not parse as YAML"},
+		{
+			"moved.yaml", "secret: 1\nb: 2\n", "b: 2\n", "b: 2\nsecret: 3\n",
+			"line 3 of the merged value does not parse as YAML",
+		},
 	} {
 		merge := editTwice(s, c.key, c.before, c.after, c.now)
 		newest := l.Published()

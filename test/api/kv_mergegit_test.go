@@ -19,7 +19,8 @@ import (
 )
 
 var (
-	mergeRepo    = flag.String("merge-repo", "", "absolute path of a git repository for TestMergeEqualsGitOnRealCommits")
+	mergeRepo = flag.String("merge-repo", "",
+		"absolute path of a git repository for TestMergeEqualsGitOnRealCommits")
 	mergeCommits = flag.Int("merge-commits", 100, "how many of its newest commits are reverted")
 )
 
@@ -40,7 +41,8 @@ func TestMergeEqualsGitOnGeneratedCommits(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	blocks := func(n int) (all []string) {
 		for range n {
-			all = append(all, fmt.Sprintf("- name: n%d\n  replicas: %d\n  enabled: true\n", random.Int(), random.IntN(3)))
+			all = append(all, fmt.Sprintf("- name: n%d\n  replicas: %d\n  enabled: true\n",
+				random.Int(), random.IntN(3)))
 		}
 		return all
 	}
@@ -133,7 +135,8 @@ func (r gitRepo) compareReverts(count int) {
 			want = r.read(later, paths)
 		}
 		equal := assert.ObjectsAreEqual(want, r.stored(paths))
-		assert.True(r.t, equal, "the undo of %.8s after %.8s differs from git's (git has a conflict: %t)", commit, later, want == nil)
+		assert.True(r.t, equal, "the undo of %.8s after %.8s differs from git's (git has a conflict: %t)",
+			commit, later, want == nil)
 	}
 	r.t.Logf("%d commits: git reverts %d, and the undo %d", compared, clean, merged)
 	require.Equal(r.t, count, compared, "the repository has too few commits")

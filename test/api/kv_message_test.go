@@ -128,7 +128,8 @@ func TestAWriteThatCannotCarryAMessageRefusesIt(t *testing.T) {
 	for _, err := range []error{
 		errRegister, c.Deregister(ctx, "web", "", why),
 		errCreate, c.DestroySession(ctx, "id", why),
-		c.RegisterNodeCheck(ctx, "disk", client.CheckSpec{TTL: time.Minute}, why), c.DeregisterNodeCheck(ctx, "", "disk", why),
+		c.RegisterNodeCheck(ctx, "disk", client.CheckSpec{TTL: time.Minute}, why),
+		c.DeregisterNodeCheck(ctx, "", "disk", why),
 	} {
 		require.ErrorIs(t, err, client.ErrBadRequest)
 		require.ErrorContains(t, err, "only a write of keys takes a message")

@@ -55,8 +55,15 @@ func requireSameEntry(t *testing.T, text []byte, got *kvpb.Entry) {
 	var e client.Entry
 	require.NoError(t, json.Unmarshal(text, &e))
 	want := &kvpb.Entry{
-		Key: []byte(e.Key), Value: e.Value, CreateIndex: e.CreateIndex, ModifyIndex: e.ModifyIndex, Flags: e.Flags,
-		LockIndex: e.LockIndex, Session: e.Session, Author: e.Author, Prefix: strings.Contains(string(text), `"prefix":true`),
+		Key:         []byte(e.Key),
+		Value:       e.Value,
+		CreateIndex: e.CreateIndex,
+		ModifyIndex: e.ModifyIndex,
+		Flags:       e.Flags,
+		LockIndex:   e.LockIndex,
+		Session:     e.Session,
+		Author:      e.Author,
+		Prefix:      strings.Contains(string(text), `"prefix":true`),
 	}
 	if e.ExpiresIn > 0 {
 		want.ExpiresInNanos = new(int64(e.ExpiresIn))
@@ -127,7 +134,10 @@ func TestBulkOperationsAgreeInBothEncodings(t *testing.T) {
 		json, protobuf string
 	}
 	set := func(status int, key, value string) operation {
-		return operation{status, fmt.Sprintf(`"op":"set","key":%q,"value":%q`, key, value), fmt.Sprintf(`op:"set" key:%q value:%q`, key, value)}
+		return operation{
+			status, fmt.Sprintf(`"op":"set","key":%q,"value":%q`, key, value),
+			fmt.Sprintf(`op:"set" key:%q value:%q`, key, value),
+		}
 	}
 	get := func(status int, key string) operation {
 		return operation{status, fmt.Sprintf(`"op":"get","key":%q`, key), fmt.Sprintf(`op:"get" key:%q`, key)}
@@ -140,12 +150,19 @@ func TestBulkOperationsAgreeInBothEncodings(t *testing.T) {
 				`then {op:"add" key:"n" delta:1} else {op:"delete" key:"e"} message:"why"}`}
 	}
 	tokenName := regexp.MustCompile(`token \w+`) // differs between the nodes
-	once := operation{200, `"op":"add","key":"n","delta":-5,"idempotency_key":"k"`, `op:"add" key:"n" delta:-5 idempotency_key:"k"`}
+	once := operation{
+		200, `"op":"add","key":"n","delta":-5,"idempotency_key":"k"`, `op:"add" key:"n" delta:-5 idempotency_key:"k"`,
+	}
 	for i, op := range []operation{
-		set(200, "a", ""), set(403, "ro", "v"), set(400, "", "v"), set(413, "a", strings.Repeat("v", client.MaxValueLen+1)),
-		set(200, "large", strings.Repeat("v", wire.MaxBulkValue+1)), get(413, "large"), get(404, "none"), get(403, "hidden"),
+		set(200, "a", ""), set(403, "ro", "v"), set(400, "", "v"),
+		set(413, "a", strings.Repeat("v", client.MaxValueLen+1)),
+		set(200, "large", strings.Repeat("v", wire.MaxBulkValue+1)), get(413, "large"), get(404, "none"),
+		get(403, "hidden"),
 		once, once,
-		{200, `"op":"set","key":"f","value":"/w==","encoding":"base64","flags":3,"ttl":"1s"`, `op:"set" key:"f" value:"\xff" flags:3 ttl_nanos:1000000000`},
+		{
+			200, `"op":"set","key":"f","value":"/w==","encoding":"base64","flags":3,"ttl":"1s"`,
+			`op:"set" key:"f" value:"\xff" flags:3 ttl_nanos:1000000000`,
+		},
 		{409, `"op":"set","key":"a","value":"v","cas":0`, `op:"set" key:"a" value:"v" cas:0`},
 		{400, `"op":"set","key":"a"`, `op:"set" key:"a"`},
 		{400, `"op":"add","key":"n"`, `op:"add" key:"n"`},
@@ -154,23 +171,27 @@ func TestBulkOperationsAgreeInBothEncodings(t *testing.T) {
 		{400, `"op":"delete","key":"a","idempotency_key":""`, `op:"delete" key:"a" idempotency_key:""`},
 		{400, `"op":"txn","txn":{}`, `op:"txn" txn {}`},
 		{400, `"op":"txn","txn":{"then":[{"op":"get","key":"a"}]}`, `op:"txn" txn {then {op:"get" key:"a"}}`},
-		compare(200, "value", `""`, `value:""`), compare(200, "value", `"v"`, `value:"v"`), compare(400, "value", "1", "index:1"),
+		compare(200, "value", `""`, `value:""`), compare(200, "value", `"v"`, `value:"v"`),
+		compare(400, "value", "1", "index:1"),
 		compare(200, "exists", "true", "exists:true"), compare(200, "exists", "false", "exists:false"),
 		compare(200, "lock_index", "0", "index:0"), compare(200, "lock_index", "1", "index:1"),
 		compare(400, "modify_index", "true", "exists:true"),
 	} {
 		want := wantStatuses(t, first.Post("/bulk", bulkOf("{"+op.json+"}"), firstToken...), op.status)[0]
-		resp := second.Post("/bulk", bulkInProtobuf(t, op.protobuf), append([]string{"Content-Type", protobuf}, secondToken...)...)
+		resp := second.Post("/bulk", bulkInProtobuf(t, op.protobuf),
+			append([]string{"Content-Type", protobuf}, secondToken...)...)
 		got := parseProtobuf(t, resp, &kvpb.BulkResults{}).Results[0]
 		require.Equal(t, []any{want.Status, want.Index}, []any{int(got.Status), got.Index}, i)
-		require.Equal(t, tokenName.ReplaceAllString(string(want.Body), ""), tokenName.ReplaceAllString(got.GetJson(), ""), i)
+		require.Equal(t, tokenName.ReplaceAllString(string(want.Body), ""),
+			tokenName.ReplaceAllString(got.GetJson(), ""), i)
 	}
 	require.Equal(t, first.Get("/export", firstToken...).Want(200).Body, second.Get("/export", secondToken...).Body)
 }
 
 func TestAResultInProtobufSaysWhenToRetry(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := apitest.Start(t, apitest.Config{HTTP: api.Config{ClientRate: 1}}, apitest.NewLocal(t), apitest.SomeCluster())
+		s := apitest.Start(t, apitest.Config{HTTP: api.Config{ClientRate: 1}}, apitest.NewLocal(t),
+			apitest.SomeCluster())
 		resp := s.Post("/bulk", bulkOf(getOp("a"), getOp("b")), "Accept", protobuf)
 		refused := parseProtobuf(t, resp, &kvpb.BulkResults{}).Results[1]
 		require.EqualValues(t, 429, refused.Status)
@@ -194,7 +215,8 @@ func TestAcceptSelectsTheEncoding(t *testing.T) {
 	} {
 		for _, accept := range accepts {
 			for _, resp := range []*apitest.Response{
-				s.Get("/kv", "Accept", accept), s.Get("/kv/a", "Accept", accept), s.Post("/bulk", bulkOf(getOp("a")), "Accept", accept),
+				s.Get("/kv", "Accept", accept), s.Get("/kv/a", "Accept", accept),
+				s.Post("/bulk", bulkOf(getOp("a")), "Accept", accept),
 			} {
 				require.Equal(t, want, resp.Want(200).Header.Get("Content-Type"), accept)
 				require.Equal(t, "Accept", resp.Header.Get("Vary"))
@@ -265,7 +287,12 @@ func TestProtobufIsStreamed(t *testing.T) {
 		s.Put(fmt.Sprintf("/kv/%04000d", i), "").Want(200)
 	}
 	gets := bulkOf(slices.Repeat([]string{getOp("a")}, 10)...)
-	for _, c := range [][3]string{{"GET", "/kv"}, {"GET", "/kv?values"}, {"GET", "/kv/large"}, {"POST", "/bulk", gets}} {
+	for _, c := range [][3]string{
+		{"GET", "/kv"},
+		{"GET", "/kv?values"},
+		{"GET", "/kv/large"},
+		{"POST", "/bulk", gets},
+	} {
 		request := httptest.NewRequestWithContext(t.Context(), c[0], "http://localhost"+c[1], strings.NewReader(c[2]))
 		request.Header.Set("Accept", protobuf)
 		w := &writeSizes{ResponseRecorder: httptest.NewRecorder()}
@@ -279,7 +306,8 @@ func TestProtobufWorksOnEveryMember(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, servers := apitest.StartCluster(t, 3)
 		for i, s := range servers {
-			s.Post("/bulk", bulkInProtobuf(t, fmt.Sprintf(`op:"set" key:"%d" value:"\xff"`, i)), "Content-Type", protobuf).Want(200)
+			s.Post("/bulk", bulkInProtobuf(t, fmt.Sprintf(`op:"set" key:"%d" value:"\xff"`, i)), "Content-Type",
+				protobuf).Want(200)
 			page := parseProtobuf(t, s.Get("/kv?values", "Accept", protobuf), &kvpb.Page{})
 			require.Len(t, page.Entries, i+1)
 			require.Equal(t, "\xff", string(page.Entries[i].Value))
@@ -290,7 +318,8 @@ func TestProtobufWorksOnEveryMember(t *testing.T) {
 // The decoder allocates no element that was not counted, and accepts only what the library reads
 // in the same way.
 func FuzzBulkInProtobuf(f *testing.F) {
-	f.Add([]byte(bulkInProtobuf(f, `op:"set" key:"a" value:"" cas:0 delta:-1`, `txn {compare {index:1} then {} else {key:"b"}}`)))
+	f.Add([]byte(bulkInProtobuf(f, `op:"set" key:"a" value:"" cas:0 delta:-1`,
+		`txn {compare {index:1} then {} else {key:"b"}}`)))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		var got wire.Bulk
 		err := kvproto.DecodeBulk(body, 1024, &got)
@@ -309,7 +338,9 @@ func FuzzBulkInProtobuf(f *testing.F) {
 		require.Len(t, got.Ops, len(want.Ops))
 		for i, op := range got.Ops {
 			w := want.Ops[i]
-			require.Equal(t, []any{w.Op, w.Key, w.Value, w.Cas, w.Delta}, []any{op.Op.Op, []byte(op.Key), []byte(op.Value), op.CAS, op.Delta})
+			require.Equal(t, []any{w.Op, w.Key, w.Value, w.Cas, w.Delta}, []any{
+				op.Op.Op, []byte(op.Key), []byte(op.Value), op.CAS, op.Delta,
+			})
 		}
 	})
 }

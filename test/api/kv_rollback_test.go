@@ -36,12 +36,19 @@ func TestRollbackRestoresRevertsAndDeletes(t *testing.T) {
 	s.Post("/batch/set", `{"items":{`+strings.Join(items, ",")+"}}").Want(200)
 	before := state()
 	to := s.Delete("/kv?prefix=p/gone/").Uint("index") - 1
-	for key, value := range map[string]string{"p/value": "x", "p/flags": "\xfe", "p/permanent?ttl=1h": "\xfe", "p/new": "x", "q": "x"} {
+	for key, value := range map[string]string{
+		"p/value":            "x",
+		"p/flags":            "\xfe",
+		"p/permanent?ttl=1h": "\xfe",
+		"p/new":              "x",
+		"q":                  "x",
+	} {
 		s.Put("/kv/"+key, value).Want(200)
 	}
 	after, from := state(), l.Published()
 
-	const counts = `"restored":1025,"reverted":3,"deleted":1,"unchanged":1,"skipped":0,"conflicts":0,"skipped_keys":[],"conflict_keys":[]`
+	const counts = `"restored":1025,"reverted":3,"deleted":1,"unchanged":1,"skipped":0,"conflicts":0,` +
+		`"skipped_keys":[],"conflict_keys":[]`
 	states := fmt.Sprintf(`{"from":%d,"to":%d,`, from, to)
 	require.Contains(t, string(s.Post(rollbackTo(to)+"&dry_run", "").Body), states+counts)
 	require.Equal(t, from, l.Published())
@@ -79,7 +86,9 @@ func rollBackLocksAndDeadlines(t *testing.T, belowWatermark bool) {
 	s, l := apitest.StartLocal(t)
 	releases := s.Post("/sessions", "{}").String("id")
 	deletes := s.Post("/sessions", `{"behavior":"delete"}`).String("id")
-	for _, key := range []string{"expired?ttl=1m", "alive?ttl=1h", "ephemeral?acquire=" + deletes, "released?acquire=" + releases, "held"} {
+	for _, key := range []string{
+		"expired?ttl=1m", "alive?ttl=1h", "ephemeral?acquire=" + deletes, "released?acquire=" + releases, "held",
+	} {
 		s.Put("/kv/p/"+key, "old").Want(200)
 	}
 	to := s.Delete("/kv?prefix=p/").Index() - 1
@@ -90,8 +99,10 @@ func rollBackLocksAndDeadlines(t *testing.T, belowWatermark bool) {
 		s.Delete("/sessions/" + deletes).Want(200)
 		l.RaiseWatermark(t)
 	}
-	require.Contains(t, string(s.Post(rollbackTo(to), "").Body), `"skipped_keys":[{"key":"p/ephemeral"},{"key":"p/expired"},{"key":"p/held"},{"key":"p/later"}]`)
-	require.JSONEq(t, `{"kv":{"p/alive":{"value":"old","ttl":"50m0s"},"p/held":"new","p/later":"new","p/released":"old"},"services":{}}`, string(s.Get("/export").Body))
+	require.Contains(t, string(s.Post(rollbackTo(to), "").Body),
+		`"skipped_keys":[{"key":"p/ephemeral"},{"key":"p/expired"},{"key":"p/held"},{"key":"p/later"}]`)
+	require.JSONEq(t, `{"kv":{"p/alive":{"value":"old","ttl":"50m0s"},`+
+		`"p/held":"new","p/later":"new","p/released":"old"},"services":{}}`, string(s.Get("/export").Body))
 	require.NotContains(t, s.Get("/kv/p/released").Object(), "session")
 }
 
@@ -104,8 +115,10 @@ func TestRollbackKeepsConcurrentWrites(t *testing.T) {
 	s.Post("/batch/set", `{"items":{"p/a":"3","p/b":"3","p/c":"3"}}`).Want(200)
 	for range 2 { // the writes of the first attempt are no conflicts
 		a := s.Post(fmt.Sprint(rollbackTo(to), "&from=", from), "")
-		require.Contains(t, string(a.Body), `"restored":1,"reverted":0,"deleted":0,"unchanged":0,"skipped":0,"conflicts":3`)
-		require.JSONEq(t, `{"kv":{"p/a":"3","p/b":"3","p/c":"3","p/quiet":"1"},"services":{}}`, string(s.Get("/export").Body))
+		require.Contains(t, string(a.Body),
+			`"restored":1,"reverted":0,"deleted":0,"unchanged":0,"skipped":0,"conflicts":3`)
+		require.JSONEq(t, `{"kv":{"p/a":"3","p/b":"3","p/c":"3","p/quiet":"1"},"services":{}}`,
+			string(s.Get("/export").Body))
 	}
 }
 
@@ -122,7 +135,12 @@ func TestRollbackNeedsTheWholePrefix(t *testing.T) {
 // The target of the rollback expires before the rollback is repeated.
 func TestAnInterruptedRollbackKeepsItsHistory(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		l := &apitest.Local{Machine: fsmtest.Open(t, mvcc.Options{InMemory: true, History: mvcc.History{NoWatermarkDelay: true, Limits: history.Limits{Retention: time.Minute}}})}
+		l := &apitest.Local{
+			Machine: fsmtest.Open(t, mvcc.Options{
+				InMemory: true,
+				History:  mvcc.History{NoWatermarkDelay: true, Limits: history.Limits{Retention: time.Minute}},
+			}),
+		}
 		l.Engine = l.DB
 		trimAfter := func(d time.Duration) {
 			l.RaiseWatermark(t)
@@ -130,13 +148,16 @@ func TestAnInterruptedRollbackKeepsItsHistory(t *testing.T) {
 		}
 		const keys = 3
 		writes := 0
-		s := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
-			writes++
-			if writes == 2*keys+1 { // the last chunk
-				return nil, raftstore.ErrOutcomeUnknown
-			}
-			return l.Apply(ctx, p)
-		}}, nil)
+		s := apitest.Start(t, apitest.Config{}, &apitest.Node{
+			Node: l,
+			ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
+				writes++
+				if writes == 2*keys+1 { // the last chunk
+					return nil, raftstore.ErrOutcomeUnknown
+				}
+				return l.Apply(ctx, p)
+			},
+		}, nil)
 		largest := strings.Repeat("v", command.MaxValueLen)
 		for i := range keys {
 			s.Put(fmt.Sprint("/kv/p/", i), largest).Want(200)
@@ -144,7 +165,8 @@ func TestAnInterruptedRollbackKeepsItsHistory(t *testing.T) {
 		to := s.Delete("/kv?prefix=p/").Index() - 1
 		s.Post(rollbackTo(to), "").Want(504)
 		trimAfter(5 * time.Minute)
-		require.Contains(t, string(s.Post(rollbackTo(to), "").Body), `"restored":1,"reverted":0,"deleted":0,"unchanged":2`)
+		require.Contains(t, string(s.Post(rollbackTo(to), "").Body),
+			`"restored":1,"reverted":0,"deleted":0,"unchanged":2`)
 		trimAfter(11 * time.Minute)
 		require.Greater(t, s.Post(rollbackTo(to), "").Want(410, "compacted").Uint("oldest_index"), to)
 
@@ -181,10 +203,13 @@ func TestRollbackKeepsAnEqualValueThatIsInUse(t *testing.T) {
 	from := l.Published()
 	s.Put("/kv/p/locked?acquire="+session, "v").Want(200)
 	s.Put("/kv/p/renewed?ttl=1h", "v").Want(200)
-	busy := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
-		s.Put("/kv/p/busy", "v")
-		return l.Apply(ctx, p)
-	}}, nil)
+	busy := apitest.Start(t, apitest.Config{}, &apitest.Node{
+		Node: l,
+		ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
+			s.Put("/kv/p/busy", "v")
+			return l.Apply(ctx, p)
+		},
+	}, nil)
 	require.EqualValues(t, 3, busy.Post(fmt.Sprint(rollbackTo(to), "&from=", from), "").Uint("conflicts"))
 }
 
@@ -194,12 +219,15 @@ func TestRollbackDoesNotCrossARestore(t *testing.T) {
 	s.Put("/kv/p/k", "restored").Want(200)
 	backup := string(s.Get("/snapshot").Want(200).Body)
 	to := s.Put("/kv/p/k", "replaced").Index()
-	racing := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
-		if o.At == to {
-			defer s.Put("/snapshot", backup)
-		}
-		return l.View(ctx, o)
-	}}, nil)
+	racing := apitest.Start(t, apitest.Config{}, &apitest.Node{
+		Node: l,
+		ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+			if o.At == to {
+				defer s.Put("/snapshot", backup)
+			}
+			return l.View(ctx, o)
+		},
+	}, nil)
 	racing.Post(rollbackTo(to), "").Want(410, "compacted")
 	s.Post(fmt.Sprint("/apply?prefix=p/&from=", to), manyItems(1, "")).Want(410, "compacted")
 	require.Equal(t, "restored", s.Get("/kv/p/k").String("value"))

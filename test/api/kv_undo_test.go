@@ -32,13 +32,16 @@ func TestUndoSelectsKeysByTheirExactNames(t *testing.T) {
 	for _, body := range []string{`{"keys":[]}`, `{"keys":[""]}`, `{"key":"pool"}`} {
 		s.Post(undoIndex(index), body).Want(400, "bad_request")
 	}
-	for _, target := range []string{"/undo", undoIndex(1), undoIndex(index + 1), undoIndex(index) + "&key=pool", "/undo?index=10m"} {
+	for _, target := range []string{
+		"/undo", undoIndex(1), undoIndex(index + 1), undoIndex(index) + "&key=pool", "/undo?index=10m",
+	} {
 		s.Post(target, "").Want(400, "bad_request")
 	}
 	require.Equal(t, index, l.Published())
 
 	require.EqualValues(t, 1, s.Post(undoIndex(index), `{"keys":["pool","pool"]}`).Want(200).Uint("reverted"))
-	require.JSONEq(t, `{"kv":{"pool":"good","pool_max":"bad","other":"good"},"services":{}}`, string(s.Get("/export").Body))
+	require.JSONEq(t, `{"kv":{"pool":"good","pool_max":"bad","other":"good"},"services":{}}`,
+		string(s.Get("/export").Body))
 	s.Post(undoIndex(s.Post("/sessions", "{}").Index()), "").Want(404, "not_found")
 }
 
@@ -50,7 +53,13 @@ func TestRollbackOfOneKey(t *testing.T) {
 	secret, _ := l.Token(t, `{"keys":{"pool":"write"}}`, 0)
 	to := s.Put("/kv/pool", "good", "X-Konsul-Token", admin).Index()
 	s.Post("/batch/set", `{"items":{"pool":"bad","pool_max":"later"}}`, "X-Konsul-Token", admin).Want(200)
-	for query, status := range map[string]int{"key=pool": 200, "key=pool_max": 403, "key=": 400, "key=pool&all": 400, "key=pool&prefix=p": 400} {
+	for query, status := range map[string]int{
+		"key=pool":          200,
+		"key=pool_max":      403,
+		"key=":              400,
+		"key=pool&all":      400,
+		"key=pool&prefix=p": 400,
+	} {
 		s.Post(fmt.Sprint("/rollback?", query, "&to=", to), "", "X-Konsul-Token", secret).Want(status)
 	}
 	require.Equal(t, "good", s.Get("/kv/pool", "X-Konsul-Token", admin).String("value"))
@@ -101,7 +110,8 @@ func TestAResultNamesAColleaguesKeysAmongThousands(t *testing.T) {
 		require.Len(t, keys, 102)
 		for i, want := range []string{"p/y created", "p/z deleted"} {
 			k := keys[100+i]
-			require.Equal(t, fmt.Sprintln(want, index, "bob (unverified) why"), fmt.Sprintln(string(k.Key), k.Kind, k.Index, k.Author, k.Message))
+			require.Equal(t, fmt.Sprintln(want, index, "bob (unverified) why"),
+				fmt.Sprintln(string(k.Key), k.Kind, k.Index, k.Author, k.Message))
 		}
 	}
 }

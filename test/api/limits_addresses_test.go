@@ -30,7 +30,11 @@ func TestOneAddressYieldsConnectionsToAnother(t *testing.T) {
 			defer stop()
 			var served atomic.Int32
 			hog := func() {
-				tr := &http.Transport{DialContext: bubble.Network{From: "10.0.0.66"}.DialContext, TLSClientConfig: s.CA.Trust(), ForceAttemptHTTP2: http2}
+				tr := &http.Transport{
+					DialContext:       bubble.Network{From: "10.0.0.66"}.DialContext,
+					TLSClientConfig:   s.CA.Trust(),
+					ForceAttemptHTTP2: http2,
+				}
 				defer tr.CloseIdleConnections()
 				for ctx.Err() == nil {
 					if got, _ := s.do(&http.Client{Transport: tr}, http.MethodGet, "/health/live", nil); got == http.StatusOK {

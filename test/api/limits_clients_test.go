@@ -179,7 +179,8 @@ func TestAnonymousClientsDoNotUseTheRateOfAToken(t *testing.T) {
 func TestTheTokensOfANameHaveOneRate(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := apitest.NewLocal(t)
-		s := apitest.Start(t, apitest.Config{HTTP: api.Config{ClientRate: 1}, Service: service.Config{ACL: true}}, l, nil)
+		s := apitest.Start(t, apitest.Config{HTTP: api.Config{ClientRate: 1}, Service: service.Config{ACL: true}}, l,
+			nil)
 		getAs := func(id, name string) *apitest.Response {
 			secret, hash := acl.NewSecret()
 			l.ChangeACL(t, &command.Acl{Step: command.Acl_CREATE_TOKEN, Id: id, Name: name, Sha256: hash[:]})

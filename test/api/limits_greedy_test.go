@@ -48,14 +48,16 @@ func wantProbes(t *testing.T, s *apitest.Server) {
 		if got := readStatus(apitest.Raw(t, s, "GET "+path+" HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")); got != 200 {
 			t.Errorf("%s: status %d", path, got)
 		}
-		if took := time.Since(begin); took > 5*time.Second { // far more than it needs, far less than any timeout of the server
+		// far more than it needs, far less than any timeout of the server
+		if took := time.Since(begin); took > 5*time.Second {
 			t.Errorf("%s: served after %s", path, took)
 		}
 	}
 }
 
 func rawPut(path string, length int, body string) string {
-	return fmt.Sprintf("PUT %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n%s", path, length, body)
+	return fmt.Sprintf("PUT %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n%s",
+		path, length, body)
 }
 
 func TestStalledConnectionsAreEvicted(t *testing.T) {
@@ -102,10 +104,15 @@ func TestProbesGetThroughBusyConnections(t *testing.T) {
 		local := apitest.NewLocal(t)
 		hang, release := context.WithCancel(context.Background())
 		defer release()
-		node := &apitest.Node{Node: local, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
-			<-hang.Done()
-			return local.View(ctx, o)
-		}}
+		node := &apitest.Node{
+			Node: local,
+			ViewFunc: func(
+				ctx context.Context, o raftstore.ReadOptions,
+			) (service.StateView, raftstore.ReadInfo, error) {
+				<-hang.Done()
+				return local.View(ctx, o)
+			},
+		}
 		s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxConnections: 8}}, node, nil)
 		var busy []net.Conn
 		for range 8 {
@@ -167,7 +174,9 @@ func TestUnfinishedBodiesShareABudget(t *testing.T) {
 		for _, conn := range unfinished {
 			_ = conn.Close()
 		}
-		testkit.Until(t, "the release of the memory", func() bool { return apitest.Metric(t, s, "konsul_http_memory_bytes") == 0 })
+		testkit.Until(t, "the release of the memory", func() bool {
+			return apitest.Metric(t, s, "konsul_http_memory_bytes") == 0
+		})
 	})
 }
 
@@ -193,7 +202,10 @@ func dialNarrow(t *testing.T, s *apitest.Server) net.Conn {
 func TestSlowReadersShareABudget(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
-	s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 2 << 20}, Service: service.Config{ReadTimeout: testkit.Timeout}})
+	s := greedy(t, apitest.Config{
+		HTTP:    api.Config{MaxMemory: 2 << 20},
+		Service: service.Config{ReadTimeout: testkit.Timeout},
+	})
 	large := strings.Repeat("v", 512<<10)
 	s.Put("/kv/large", large).Want(200)
 	// Each reader gets its memory before the next request begins. A reader that still waited could
@@ -215,17 +227,22 @@ func TestSlowReadersShareABudget(t *testing.T) {
 func TestBlockingReadsShareABudget(t *testing.T) {
 	t.Parallel()
 	const budget, reads = 2 << 20, 100
-	s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: budget}, Service: service.Config{ReadTimeout: testkit.Timeout}})
+	s := greedy(t, apitest.Config{
+		HTTP:    api.Config{MaxMemory: budget},
+		Service: service.Config{ReadTimeout: testkit.Timeout},
+	})
 	large := strings.Repeat("v", 300<<10)
 	index := s.Put("/kv/large", large).Want(200).Index()
 	var waiting []net.Conn
 	for range reads {
-		waiting = append(waiting, apitest.Raw(t, s, fmt.Sprintf("GET /kv/large?index=%d HTTP/1.1\r\nHost: localhost\r\n\r\n", index)))
+		waiting = append(waiting,
+			apitest.Raw(t, s, fmt.Sprintf("GET /kv/large?index=%d HTTP/1.1\r\nHost: localhost\r\n\r\n", index)))
 	}
 	testkit.Until(t, "all reads to block", func() bool { return apitest.Metric(t, s, "konsul_http_waiting") == reads })
 	s.Put("/kv/large", large).Want(200)
 	for i, conn := range waiting {
-		if used := apitest.Metric(t, s, "konsul_http_memory_bytes"); used > budget+64<<10 { // a response of a few KiB is not refused
+		// a response of a few KiB is not refused
+		if used := apitest.Metric(t, s, "konsul_http_memory_bytes"); used > budget+64<<10 {
 			t.Fatalf("%v bytes are in use", used)
 		}
 		// Ten stalled clients stay. The budget serves six of them at a time, for a second.
@@ -313,7 +330,10 @@ func TestWatchesOfEmptyValuesShareTheBudget(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
 	l := apitest.NewLocal(t)
-	s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxMemory: 1 << 20, SendTimeout: time.Hour}, Native: native.Config{Keepalive: 50 * time.Millisecond}}, l, nil)
+	s := apitest.Start(t, apitest.Config{
+		HTTP:   api.Config{MaxMemory: 1 << 20, SendTimeout: time.Hour},
+		Native: native.Config{Keepalive: 50 * time.Millisecond},
+	}, l, nil)
 	from := s.Put("/kv/first", "").Want(200).Index()
 	txn := new(command.Txn)
 	for i := range 200 {
@@ -329,7 +349,9 @@ func TestWatchesOfEmptyValuesShareTheBudget(t *testing.T) {
 			t.Fatalf("status %d", got)
 		}
 	}
-	testkit.Until(t, "the end of a watch that does not read", func() bool { return apitest.Metric(t, s, "konsul_watchers") < stuck+1 })
+	testkit.Until(t, "the end of a watch that does not read", func() bool {
+		return apitest.Metric(t, s, "konsul_watchers") < stuck+1
+	})
 }
 
 // An import or restore whose client is stalled is replaced by the next one.
@@ -338,13 +360,17 @@ func TestStalledTransfersAreEvicted(t *testing.T) {
 		s := greedy(t, apitest.Config{HTTP: api.Config{SendTimeout: 4 * time.Second}})
 		var stalled []net.Conn
 		for range 4 {
-			conn := apitest.Raw(t, s, "POST /import HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: 100\r\n\r\n{\"kv\":{")
+			conn := apitest.Raw(t, s,
+				"POST /import HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: 100\r\n"+
+					"\r\n{\"kv\":{")
 			if got := readStatus(conn); got != 100 { // the node asks for the body when the import has its place
 				t.Fatalf("status %d, want 100", got)
 			}
 			stalled = append(stalled, conn)
 		}
-		testkit.Until(t, "a slot for an import", func() bool { return s.Post("/import", `{"kv":{"a":"b"}}`).Status == 200 })
+		testkit.Until(t, "a slot for an import", func() bool {
+			return s.Post("/import", `{"kv":{"a":"b"}}`).Status == 200
+		})
 		s.Get("/export").Want(200)
 		responses := make(chan int, len(stalled))
 		for _, conn := range stalled {

@@ -26,7 +26,11 @@ func (s *secureServer) dial(from string, protocols ...string) *tls.Conn {
 	socket, err := bubble.Network{From: from}.DialContext(s.t.Context(), "tcp", s.Addr)
 	require.NoError(s.t, err)
 	s.t.Cleanup(func() { _ = socket.Close() })
-	conn := tls.Client(socket, &tls.Config{InsecureSkipVerify: true, NextProtos: protocols, CurvePreferences: []tls.CurveID{tls.X25519}})
+	conn := tls.Client(socket, &tls.Config{
+		InsecureSkipVerify: true,
+		NextProtos:         protocols,
+		CurvePreferences:   []tls.CurveID{tls.X25519},
+	})
 	require.NoError(s.t, conn.Handshake())
 	return conn
 }

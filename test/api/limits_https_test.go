@@ -111,7 +111,8 @@ func TestUnfinishedHandshakesAreEvicted(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := secure(t, apitest.Config{HTTP: api.Config{MaxConnections: 20}})
 		for i := range 100 {
-			apitest.RawTo(t, s.Addr, []string{"", "\x16\x03\x01\x02\x00\x01"}[i%2]) // nothing, or the beginning of a handshake
+			// nothing, or the beginning of a handshake
+			apitest.RawTo(t, s.Addr, []string{"", "\x16\x03\x01\x02\x00\x01"}[i%2])
 		}
 		for _, c := range []*http.Client{s.HTTP1, s.HTTP2} {
 			s.want(c, http.MethodGet, "/health/live", "")
@@ -150,7 +151,9 @@ func TestStreamsWithUnfinishedBodiesShareABudget(t *testing.T) {
 			}()
 			bubble.Tick() // their ages decide which one is evicted
 		}
-		testkit.Until(t, "the use of the budget", func() bool { return s.metric("konsul_http_memory_bytes") > budget/2 })
+		testkit.Until(t, "the use of the budget", func() bool {
+			return s.metric("konsul_http_memory_bytes") > budget/2
+		})
 		for range 10 {
 			s.want(s.HTTP2, http.MethodPut, "/kv/small", "x")
 			if used := s.metric("konsul_http_memory_bytes"); used > budget+64<<10 {
@@ -195,7 +198,11 @@ func TestConnectionsOfUnfinishedStreamsAreEvicted(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := secure(t, apitest.Config{HTTP: api.Config{MaxConnections: 10}})
 		for range 10 {
-			tr := &http.Transport{DialContext: bubble.Network{}.DialContext, TLSClientConfig: s.CA.Trust(), ForceAttemptHTTP2: true}
+			tr := &http.Transport{
+				DialContext:       bubble.Network{}.DialContext,
+				TLSClientConfig:   s.CA.Trust(),
+				ForceAttemptHTTP2: true,
+			}
 			t.Cleanup(tr.CloseIdleConnections)
 			for range 3 {
 				go s.do(&http.Client{Transport: tr}, http.MethodPut, "/kv/a", slowBody(t, "x"))

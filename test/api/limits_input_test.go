@@ -57,20 +57,24 @@ func TestDecodedBodiesShareABudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l, entered, resume := apitest.NewLocal(t), make(chan struct{}), make(chan struct{})
 		var writes atomic.Int32
-		node := &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
-			if writes.Add(1) == 1 {
-				close(entered)
-				select {
-				case <-resume:
-				case <-t.Context().Done():
+		node := &apitest.Node{
+			Node: l,
+			ApplyFunc: func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
+				if writes.Add(1) == 1 {
+					close(entered)
+					select {
+					case <-resume:
+					case <-t.Context().Done():
+					}
 				}
-			}
-			return l.Apply(ctx, p)
-		}}
+				return l.Apply(ctx, p)
+			},
+		}
 		s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxMemory: 2 << 20}}, node, nil)
 		// The body has 8 KB, and counts for most of the budget.
 		wide := `{"then":[` + strings.Repeat(`{"op":"delete","key":"k"},`, 300) + `{"op":"delete","key":"k"}]}`
-		first := apitest.Raw(t, s, fmt.Sprintf("POST /txn HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s", len(wide), wide))
+		first := apitest.Raw(t, s,
+			fmt.Sprintf("POST /txn HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s", len(wide), wide))
 		<-entered
 		s.Post("/txn", wide).Want(429)
 		s.Post("/txn", `{"then":[{"op":"delete","key":"a"},{"op":"delete","key":"b"}]}`).Want(200)
@@ -93,7 +97,8 @@ func TestLargeHeadersShareABudget(t *testing.T) {
 		require.Equal(t, 429, readStatus(apitest.Raw(t, s, blocking)))
 
 		// The server does not wait for the body of such a request.
-		unfinished := apitest.Raw(t, s, "PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n"+headerFields(1000)+"\r\n")
+		unfinished := apitest.Raw(t, s,
+			"PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n"+headerFields(1000)+"\r\n")
 		answer, err := io.ReadAll(unfinished)
 		require.NoError(t, err)
 		require.Contains(t, string(answer), "Connection: close")
@@ -108,7 +113,9 @@ func TestTheFieldsOfAnUnfinishedHeaderCount(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := greedy(t, apitest.Config{})
 		apitest.Raw(t, s, "GET / HTTP/1.1\r\n"+headerFields(1000))
-		testkit.Until(t, "the reservation", func() bool { return apitest.Metric(t, s, "konsul_http_memory_bytes") > 64<<10 })
+		testkit.Until(t, "the reservation", func() bool {
+			return apitest.Metric(t, s, "konsul_http_memory_bytes") > 64<<10
+		})
 	})
 }
 
@@ -152,11 +159,12 @@ func TestAScanEndsWhenItsClientHasLeft(t *testing.T) {
 		ctx, leave := context.WithCancel(r.Context())
 		defer leave()
 		n := 0
-		_, err := svc.KV.List(ctx, r.Caller(), service.ReadOptions{}, kv.ListOptions{Values: true}, func([]byte, *record.KV) error {
-			n++
-			leave()
-			return nil
-		})
+		_, err := svc.KV.List(ctx, r.Caller(), service.ReadOptions{},
+			kv.ListOptions{Values: true}, func([]byte, *record.KV) error {
+				n++
+				leave()
+				return nil
+			})
 		visited <- n
 		return err
 	})})
@@ -174,7 +182,8 @@ func TestAnnouncedTrailersCount(t *testing.T) {
 		for i := range 1000 {
 			names = append(names, fmt.Sprint(i))
 		}
-		put := "PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\nTrailer: " + strings.Join(names, ",") + "\r\n\r\n"
+		put := "PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\nTrailer: " +
+			strings.Join(names, ",") + "\r\n\r\n"
 		apitest.Raw(t, s, put)
 		require.Equal(t, 429, readStatus(apitest.Raw(t, s, put+"0\r\n\r\n")))
 	})

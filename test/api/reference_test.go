@@ -49,7 +49,10 @@ func TestTheReferenceHasExactlyTheErrorCodes(t *testing.T) {
 func TestEveryCodeHasAStatus(t *testing.T) {
 	t.Parallel()
 	var files []string
-	for _, dir := range []string{"api", "api/internal/*", "api/jsonbody", "api/native", "api/native/document", "service", "service/*", "service/internal/*", "consul", "consul/catalog"} {
+	for _, dir := range []string{
+		"api", "api/internal/*", "api/jsonbody", "api/native", "api/native/document", "service", "service/*",
+		"service/internal/*", "consul", "consul/catalog",
+	} {
 		more, err := filepath.Glob("../../" + dir + "/*.go")
 		require.NoError(t, err)
 		files = append(files, more...)

@@ -21,9 +21,12 @@ func TestServiceChecks(t *testing.T) {
 		return fmt.Sprintf(`{"service":"web","instance":"w1","node":"konsul-cluster","id":%q`, id)
 	}
 	numbers := fmt.Sprintf(`,"create_index":%d,"modify_index":%d`, i, i)
-	want := `{"checks":[` + own("ttl") + `,"name":"alive","kind":"ttl","status":"critical","output":""` + numbers + `,"ttl":"10s"},` +
-		own("http") + `,"name":"","kind":"http","status":"critical","output":""` + numbers + `,"http":"http://h:1/ok","interval":"2s","timeout":"2s"},` +
-		own("port") + `,"name":"","kind":"tcp","status":"warning","output":""` + numbers + `,"tcp":"h:1","interval":"10s","timeout":"1s","passing_after":2,"critical_after":3}]}` + "\n"
+	want := `{"checks":[` + own("ttl") + `,"name":"alive","kind":"ttl","status":"critical","output":""` + numbers +
+		`,"ttl":"10s"},` +
+		own("http") + `,"name":"","kind":"http","status":"critical","output":""` + numbers +
+		`,"http":"http://h:1/ok","interval":"2s","timeout":"2s"},` +
+		own("port") + `,"name":"","kind":"tcp","status":"warning","output":""` + numbers +
+		`,"tcp":"h:1","interval":"10s","timeout":"1s","passing_after":2,"critical_after":3}]}` + "\n"
 	if a := s.Get("/services/web/checks").Want(200); string(a.Body) != want {
 		t.Fatalf("got  %swant %s", a.Body, want)
 	}
@@ -32,13 +35,15 @@ func TestServiceChecks(t *testing.T) {
 		t.Fatalf("%s", a.Body)
 	}
 	status := func() map[string]any {
-		return s.Get("/services/web").Want(200).Object()["instances"].([]any)[0].(map[string]any)["checks"].([]any)[0].(map[string]any)
+		return s.Get("/services/web").Want(
+			200).Object()["instances"].([]any)[0].(map[string]any)["checks"].([]any)[0].(map[string]any)
 	}
 	if c := status(); c["status"] != "passing" || c["output"] != "fine" || fmt.Sprint(c["modify_index"]) != fmt.Sprint(a.Index()) {
 		t.Fatalf("%v", c)
 	}
 	l.Advance(9 * time.Second)
-	s.PutJSON("/services/web/checks/ttl?id=w1", `{"status":"warning","output":"`+strings.Repeat("\u00e9", 3000)+`"}`).Want(200)
+	s.PutJSON("/services/web/checks/ttl?id=w1",
+		`{"status":"warning","output":"`+strings.Repeat("\u00e9", 3000)+`"}`).Want(200)
 	l.Advance(9 * time.Second)
 	if c := status(); c["status"] != "warning" || len(c["output"].(string)) != 4096 {
 		t.Fatalf("%v", c)
@@ -59,7 +64,8 @@ func TestServiceChecks(t *testing.T) {
 func TestNodeChecks(t *testing.T) {
 	t.Parallel()
 	s, l := apitest.StartLocal(t)
-	l.Apply0(&record.Service{Name: "web", Id: "web", Node: apitest.LocalID, DependsOnNode: true}, command.Type_TYPE_SERVICE_SET)
+	l.Apply0(&record.Service{Name: "web", Id: "web", Node: apitest.LocalID, DependsOnNode: true},
+		command.Type_TYPE_SERVICE_SET)
 	a := s.PutJSON("/checks/disk", `{"ttl":"10s","status":"passing","name":"disk space"}`).Want(200)
 	if want := fmt.Sprintf(`{"message":"check registered","node":"local","id":"disk","modify_index":%d}`+"\n", a.Index()); string(a.Body) != want {
 		t.Fatalf("%s", a.Body)
@@ -69,7 +75,8 @@ func TestNodeChecks(t *testing.T) {
 		t.Fatal("unhealthy with a check that passes")
 	}
 	l.Advance(10 * time.Second)
-	want := fmt.Sprintf(`{"checks":[{"node":"local","id":"disk","name":"disk space","kind":"ttl","status":"critical","output":"TTL expired","create_index":%d,"modify_index":%d,"ttl":"10s"}]}`+"\n",
+	want := fmt.Sprintf(`{"checks":[{"node":"local","id":"disk","name":"disk space","kind":"ttl",`+
+		`"status":"critical","output":"TTL expired","create_index":%d,"modify_index":%d,"ttl":"10s"}]}`+"\n",
 		a.Index(), l.DB.Published())
 	if list := s.Get("/checks").Want(200); string(list.Body) != want {
 		t.Fatalf("got  %swant %s", list.Body, want)
@@ -78,7 +85,8 @@ func TestNodeChecks(t *testing.T) {
 		t.Fatal("healthy with a critical check of the node")
 	}
 	up := s.PutJSON("/checks/disk/status", `{"status":"passing","output":"40 GB free"}`).Want(200)
-	if string(up.Body) != `{"message":"check updated","node":"local","check":"disk","status":"passing"}`+"\n" || !healthy() {
+	if string(up.Body) != `{"message":"check updated","node":"local","check":"disk","status":"passing"}`+"\n" ||
+		!healthy() {
 		t.Fatalf("%s", up.Body)
 	}
 	s.PutJSON("/checks/web", `{"http":"http://h/"}`).Want(200)
@@ -100,19 +108,31 @@ func TestBadChecks(t *testing.T) {
 	s, l := apitest.StartLocal(t)
 	before := l.DB.Published()
 	for _, body := range []string{
-		``, `{}`, `[]`, `{"ttl":"0s"}`, `{"ttl":"1ms"}`, `{"ttl":1}`, `{"ttl":"1s","http":"http://h"}`, `{"ttl":"1s","interval":"1s"}`, `{"ttl":"1s","timeout":"1s"}`, `{"ttl":"1s","passing_after":2}`,
-		`{"http":""}`, `{"http":"h:1"}`, `{"http":"ftp://h"}`, `{"http":"http://"}`, `{"tcp":"h"}`, `{"tcp":":1"}`, `{"tcp":"h:0"}`, `{"tcp":"h:99999"}`,
-		`{"grpc":"h"}`, `{"http":"http://h/","tls":true}`, `{"ttl":"1s","tls":true}`, `{"tcp":"h:1","tls_server_name":"h"}`,
-		`{"tcp":"h:1","interval":"0s"}`, `{"tcp":"h:1","interval":"500ms"}`, `{"tcp":"h:1","interval":"25h"}`, `{"tcp":"h:1","timeout":"0s"}`,
-		`{"tcp":"h:1","interval":"2m","timeout":"61s"}`, `{"tcp":"h:1","passing_after":-1}`, `{"tcp":"h:1","status":"good"}`, `{"tcp":"h:1","id":"other"}`, `{"tcp":"h:1","id":"a\nb"}`,
+		``, `{}`, `[]`, `{"ttl":"0s"}`, `{"ttl":"1ms"}`, `{"ttl":1}`, `{"ttl":"1s","http":"http://h"}`,
+		`{"ttl":"1s","interval":"1s"}`, `{"ttl":"1s","timeout":"1s"}`, `{"ttl":"1s","passing_after":2}`,
+		`{"http":""}`, `{"http":"h:1"}`, `{"http":"ftp://h"}`, `{"http":"http://"}`, `{"tcp":"h"}`, `{"tcp":":1"}`,
+		`{"tcp":"h:0"}`, `{"tcp":"h:99999"}`,
+		`{"grpc":"h"}`, `{"http":"http://h/","tls":true}`, `{"ttl":"1s","tls":true}`,
+		`{"tcp":"h:1","tls_server_name":"h"}`,
+		`{"tcp":"h:1","interval":"0s"}`, `{"tcp":"h:1","interval":"500ms"}`, `{"tcp":"h:1","interval":"25h"}`,
+		`{"tcp":"h:1","timeout":"0s"}`,
+		`{"tcp":"h:1","interval":"2m","timeout":"61s"}`, `{"tcp":"h:1","passing_after":-1}`,
+		`{"tcp":"h:1","status":"good"}`, `{"tcp":"h:1","id":"other"}`, `{"tcp":"h:1","id":"a\nb"}`,
 		`{"script":"rm"}`, `{"tcp":"h:1","tcp":"h:1"}`, `{"tcp":"h:1"}x`,
 	} {
 		s.PutJSON("/checks/a", body).Want(400, "bad_request")
 	}
-	for _, body := range []string{`{"http":"http://` + strings.Repeat("h", 2048) + `"}`, `{"tcp":"h:1","passing_after":101}`, `{"tcp":"h:1","critical_after":18446744073709551615}`, `{"tcp":"h:1","name":"` + strings.Repeat("n", keys.MaxIDLen+1) + `"}`} {
+	for _, body := range []string{
+		`{"http":"http://` + strings.Repeat("h", 2048) + `"}`, `{"tcp":"h:1","passing_after":101}`,
+		`{"tcp":"h:1","critical_after":18446744073709551615}`,
+		`{"tcp":"h:1","name":"` + strings.Repeat("n", keys.MaxIDLen+1) + `"}`,
+	} {
 		s.PutJSON("/checks/a", body).Want(413, "too_large")
 	}
-	for _, body := range []string{``, `{}`, `{"status":"good"}`, `{"status":1}`, `{"status":""}`, `{"output":"x"}`, `{"status":"passing","output":1}`, `{"status":"passing","x":1}`, `null`} {
+	for _, body := range []string{
+		``, `{}`, `{"status":"good"}`, `{"status":1}`, `{"status":""}`, `{"output":"x"}`,
+		`{"status":"passing","output":1}`, `{"status":"passing","x":1}`, `null`,
+	} {
 		s.PutJSON("/checks/a/status", body).Want(400, "bad_request")
 		s.PutJSON("/services/a/checks/b", body).Want(400, "bad_request")
 	}
@@ -137,7 +157,8 @@ func TestPassiveChecks(t *testing.T) {
 	web := `{"address":"h","port":1,"checks":[{"passive":true,"status":"passing"}]}`
 	s.PutJSON("/services/web", web).Want(200)
 	s.PutJSON("/services/web", `{"address":"h","port":1,"checks":[{"passive":false}]}`).Want(400, "bad_request")
-	s.PutJSON("/services/web", `{"address":"h","port":1,"checks":[{"passive":true,"ttl":"1m"}]}`).Want(400, "bad_request")
+	s.PutJSON("/services/web", `{"address":"h","port":1,"checks":[{"passive":true,"ttl":"1m"}]}`).Want(400,
+		"bad_request")
 	l.Advance(time.Hour)
 	if a := s.Get("/services/web/checks").Want(200); !strings.Contains(string(a.Body), `"id":"passive","name":"","kind":"passive","status":"passing"`) || !strings.Contains(string(a.Body), `"passive":true`) {
 		t.Errorf("%s", a.Body)
@@ -154,7 +175,8 @@ func TestPassiveChecks(t *testing.T) {
 func TestSecretsOfChecksAreNotShown(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
-	s.PutJSON("/services/web", `{"address":"h","port":1,"checks":[{"http":"http://probe:hunter2@h:1/ok?token=hunter2"}]}`).Want(200)
+	s.PutJSON("/services/web",
+		`{"address":"h","port":1,"checks":[{"http":"http://probe:hunter2@h:1/ok?token=hunter2"}]}`).Want(200)
 	s.PutJSON("/checks/disk", `{"http":"http://hunter2@h:1/disk"}`).Want(200)
 	for _, path := range []string{"/services/web", "/services/web/checks", "/services?detail=true", "/checks"} {
 		if a := s.Get(path).Want(200); strings.Contains(string(a.Body), "hunter2") {

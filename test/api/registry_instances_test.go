@@ -22,11 +22,13 @@ func TestServiceResponses(t *testing.T) {
 		t.Fatalf("%s", i.Body)
 	}
 	l.Sleep(10 * time.Second)
-	fields := fmt.Sprintf(`"id":"web","address":"10.0.0.1","port":8080,"tags":["prod","v2"],"meta":{"arch":"arm","zone":"a"},"ttl":"30s","expires_in":"20s",`+
+	fields := fmt.Sprintf(`"id":"web","address":"10.0.0.1","port":8080,"tags":["prod","v2"],`+
+		`"meta":{"arch":"arm","zone":"a"},"ttl":"30s","expires_in":"20s",`+
 		`"create_index":%d,"modify_index":%d,"node":"konsul-cluster","healthy":true`, index, index)
 	want := `{"name":"web",` + fields + `,"instances":[{` + fields + `,"checks":[]}]}` + "\n"
 	get := s.Get("/services/web").Want(200)
-	if string(get.Body) != want || get.Header.Get("X-Konsul-Node") != "local" || get.Header.Get("X-Konsul-Leader") != "local" {
+	if string(get.Body) != want || get.Header.Get("X-Konsul-Node") != "local" ||
+		get.Header.Get("X-Konsul-Leader") != "local" {
 		t.Fatalf("got  %s\nwant %s", get.Body, want)
 	}
 	beat := s.PutJSON("/services/web/heartbeat", "").Want(200)
@@ -41,7 +43,8 @@ func TestServiceResponses(t *testing.T) {
 	}
 	again := s.PutJSON("/services/web", `{"address":"10.0.0.2","port":0}`).Want(200)
 	a := s.Get("/services/web").Want(200)
-	if a.Uint("create_index") != index || a.Uint("modify_index") != again.Index() || a.String("address") != "10.0.0.2" || a.Object()["ttl"] != nil {
+	if a.Uint("create_index") != index || a.Uint("modify_index") != again.Index() ||
+		a.String("address") != "10.0.0.2" || a.Object()["ttl"] != nil {
 		t.Fatalf("%s", a.Body)
 	}
 	if a := s.Do("PUT", "/services/web/heartbeat", "{}").Want(200); strings.Contains(string(a.Body), "expires_in") {
@@ -49,7 +52,9 @@ func TestServiceResponses(t *testing.T) {
 	}
 	// The default id is the name as the request spells it.
 	for request, body := range map[string]string{
-		"PUT /services/Web/heartbeat": "", "DELETE /services/Web?id=Web": "", "PUT /services/Web/checks/ttl": `{"status":"passing"}`,
+		"PUT /services/Web/heartbeat":  "",
+		"DELETE /services/Web?id=Web":  "",
+		"PUT /services/Web/checks/ttl": `{"status":"passing"}`,
 	} {
 		method, path, _ := strings.Cut(request, " ")
 		if e := s.Do(method, path, body).Want(404, "service_not_found"); e.String("error") != `service not found: "Web" has no instance "Web"` {
@@ -112,12 +117,14 @@ func TestServiceSelection(t *testing.T) {
 	s, _ := apitest.StartLocal(t)
 	for _, body := range []string{
 		`{"id":"a","address":"h","port":1,"tags":["prod","v1"],"meta":{"zone":"a","url":"http://x"}}`,
-		`{"id":"b","address":"h","port":1,"tags":["prod"],"meta":{"zone":"b"},"checks":[{"ttl":"10s","status":"passing"}]}`,
+		`{"id":"b","address":"h","port":1,"tags":["prod"],"meta":{"zone":"b"},` +
+			`"checks":[{"ttl":"10s","status":"passing"}]}`,
 		`{"id":"c","address":"h","port":1,"tags":["test"],"meta":{"a:b":"c"},"checks":[{"ttl":"10s"}]}`,
 	} {
 		s.PutJSON("/services/web", body).Want(200)
 	}
-	s.PutJSON("/services/db", `{"address":"h","port":1,"tags":["prod"],"checks":[{"ttl":"10s","status":"warning"}]}`).Want(200)
+	s.PutJSON("/services/db",
+		`{"address":"h","port":1,"tags":["prod"],"checks":[{"ttl":"10s","status":"warning"}]}`).Want(200)
 	for _, c := range []struct{ query, instances, names string }{
 		{"", "a b c", "db web"},
 		{"tag=prod", "a b", "db web"},
@@ -212,15 +219,31 @@ func TestBlockingReadsOfServices(t *testing.T) {
 			}, 200},
 			{"/services", func() uint64 { return s.PutJSON("/services/db", apitest.WebBody).Want(200).Index() }, 200},
 			{"/services/web/checks", func() uint64 {
-				return s.PutJSON("/services/web", strings.Replace(apitest.WebBody, `"ttl"`, `"checks":[{"ttl":"10s"}],"ttl"`, 1)).Want(200).Index()
+				return s.PutJSON("/services/web",
+					strings.Replace(apitest.WebBody, `"ttl"`, `"checks":[{"ttl":"10s"}],"ttl"`, 1)).Want(200).Index()
 			}, 200},
-			{"/services/web", func() uint64 { return s.PutJSON("/services/web/checks/ttl", `{"status":"passing"}`).Want(200).Index() }, 200},
+			{
+				"/services/web",
+				func() uint64 {
+					return s.PutJSON("/services/web/checks/ttl", `{"status":"passing"}`).Want(200).Index()
+				}, 200,
+			},
 			{"/checks", func() uint64 { return s.PutJSON("/checks/disk", `{"ttl":"10m"}`).Want(200).Index() }, 200},
-			{"/checks", func() uint64 { return s.PutJSON("/checks/disk/status", `{"status":"passing"}`).Want(200).Index() }, 200},
+			{
+				"/checks",
+				func() uint64 { return s.PutJSON("/checks/disk/status", `{"status":"passing"}`).Want(200).Index() },
+				200,
+			},
 			{"/services/web", func() uint64 { l.Advance(30 * time.Second); return l.DB.Published() }, 410},
-			{"/services/web", func() uint64 { return s.PutJSON("/services/web", apitest.WebBody).Want(200).Index() }, 200},
+			{
+				"/services/web", func() uint64 { return s.PutJSON("/services/web", apitest.WebBody).Want(200).Index() },
+				200,
+			},
 			{"/services", func() uint64 { return s.Delete("/services/web").Want(200).Index() }, 200},
-			{"/services/none", func() uint64 { return s.PutJSON("/services/none", apitest.WebBody).Want(200).Index() }, 200},
+			{
+				"/services/none",
+				func() uint64 { return s.PutJSON("/services/none", apitest.WebBody).Want(200).Index() }, 200,
+			},
 		} {
 			sep := "?"
 			if strings.Contains(c.target, "?") {
@@ -261,8 +284,10 @@ func TestWatchServices(t *testing.T) {
 	l.Advance(30 * time.Second)
 	gone := l.DB.Published()
 	shown := func(name string, index uint64) string {
-		return fmt.Sprintf(`{"name":%q,"id":%q,"address":"10.0.0.1","port":8080,"tags":["prod","v2"],"meta":{"arch":"arm","zone":"a"},"ttl":"30s",`+
-			`"create_index":%d,"modify_index":%d,"node":"konsul-cluster","healthy":true,"checks":[]}`, name, name, index, index)
+		return fmt.Sprintf(`{"name":%q,"id":%q,"address":"10.0.0.1","port":8080,"tags":["prod","v2"],`+
+			`"meta":{"arch":"arm","zone":"a"},"ttl":"30s",`+
+			`"create_index":%d,"modify_index":%d,"node":"konsul-cluster","healthy":true,"checks":[]}`,
+			name, name, index, index)
 	}
 	last := func(data string) string { return strings.TrimSuffix(data, "}") + `,"last":true}` }
 	deleted := func(name, prev string) string {
@@ -313,7 +338,8 @@ func TestEveryExpiryIsSeen(t *testing.T) {
 	for range 7 {
 		l.Advance(time.Second)
 		at := l.DB.Published()
-		for (s.Get("/services/s").Status == 200 && len(deleted) < n-len(instanceIDs(t, s.Get("/services/s")))) || (len(deleted) < n && s.Get("/services/s").Status == 410) {
+		for (s.Get("/services/s").Status == 200 && len(deleted) < n-len(instanceIDs(t, s.Get("/services/s")))) ||
+			(len(deleted) < n && s.Get("/services/s").Status == 410) {
 			f := w.Next()
 			if f.Event != "delete" || !strings.Contains(f.Data, fmt.Sprintf(`"index":%d,`, at)) || deleted[f.Data] {
 				t.Fatalf("%+v, want a deletion at %d", f, at)
@@ -398,16 +424,26 @@ func TestBadServices(t *testing.T) {
 		s.Delete("/services/web?id="+id).Want(400, "bad_request")
 	}
 	for _, body := range []string{
-		``, `null`, `[]`, `{}`, `{"address":"h"}`, `{"port":1}`, `{"address":"","port":1}`, `{"address":1,"port":1}`, `{"address":"h","port":"1"}`,
-		`{"address":"h","port":-1}`, `{"address":"h","port":65536}`, `{"address":"h","port":99999999999}`, `{"address":"h","port":1.5}`,
-		`{"address":"h","port":1,"prot":2}`, `{"address":"h","address":"h","port":1}`, `{"address":"h","port":1}x`, `{"name":"web","address":"h","port":1}`,
-		`{"address":"h","port":1,"id":""}`, `{"address":"h","port":1,"id":"a\nb"}`, `{"address":"h","port":1,"id":"` + longID + `"}`,
-		`{"address":"h","port":1,"ttl":30}`, `{"address":"h","port":1,"ttl":"30"}`, `{"address":"h","port":1,"ttl":"-1s"}`, `{"address":"h","port":1,"ttl":"99ms"}`,
-		`{"address":"h","port":1,"ttl":"99999999h"}`, `{"address":"h","port":1,"ttl":"876000h"}`, `{"address":"h","port":1,"ttl":""}`,
-		`{"address":"h","port":1,"tags":"a"}`, `{"address":"h","port":1,"tags":[1]}`, `{"address":"h","port":1,"tags":[""]}`, `{"address":"h","port":1,"tags":null}`,
-		`{"address":"h","port":1,"meta":[]}`, `{"address":"h","port":1,"meta":{"a":1}}`, `{"address":"h","port":1,"meta":{"a":"1","a":"2"}}`, `{"address":"h","port":1,"meta":{"":"1"}}`,
-		`{"address":"h","port":1,"checks":{}}`, `{"address":"h","port":1,"checks":[{}]}`, `{"address":"h","port":1,"checks":[1]}`,
-		`{"address":"h","port":1,"checks":[{"ttl":"1s","tcp":"h:1"}]}`, `{"address":"h","port":1,"checks":[{"ttl":"1s"},{"ttl":"2s"}]}`, "{\"address\":\"\xff\",\"port\":1}",
+		``, `null`, `[]`, `{}`, `{"address":"h"}`, `{"port":1}`, `{"address":"","port":1}`, `{"address":1,"port":1}`,
+		`{"address":"h","port":"1"}`,
+		`{"address":"h","port":-1}`, `{"address":"h","port":65536}`, `{"address":"h","port":99999999999}`,
+		`{"address":"h","port":1.5}`,
+		`{"address":"h","port":1,"prot":2}`, `{"address":"h","address":"h","port":1}`, `{"address":"h","port":1}x`,
+		`{"name":"web","address":"h","port":1}`,
+		`{"address":"h","port":1,"id":""}`, `{"address":"h","port":1,"id":"a\nb"}`,
+		`{"address":"h","port":1,"id":"` + longID + `"}`,
+		`{"address":"h","port":1,"ttl":30}`, `{"address":"h","port":1,"ttl":"30"}`,
+		`{"address":"h","port":1,"ttl":"-1s"}`, `{"address":"h","port":1,"ttl":"99ms"}`,
+		`{"address":"h","port":1,"ttl":"99999999h"}`, `{"address":"h","port":1,"ttl":"876000h"}`,
+		`{"address":"h","port":1,"ttl":""}`,
+		`{"address":"h","port":1,"tags":"a"}`, `{"address":"h","port":1,"tags":[1]}`,
+		`{"address":"h","port":1,"tags":[""]}`, `{"address":"h","port":1,"tags":null}`,
+		`{"address":"h","port":1,"meta":[]}`, `{"address":"h","port":1,"meta":{"a":1}}`,
+		`{"address":"h","port":1,"meta":{"a":"1","a":"2"}}`, `{"address":"h","port":1,"meta":{"":"1"}}`,
+		`{"address":"h","port":1,"checks":{}}`, `{"address":"h","port":1,"checks":[{}]}`,
+		`{"address":"h","port":1,"checks":[1]}`,
+		`{"address":"h","port":1,"checks":[{"ttl":"1s","tcp":"h:1"}]}`,
+		`{"address":"h","port":1,"checks":[{"ttl":"1s"},{"ttl":"2s"}]}`, "{\"address\":\"\xff\",\"port\":1}",
 	} {
 		s.PutJSON("/services/web", body).Want(400, "bad_request")
 	}
@@ -417,24 +453,32 @@ func TestBadServices(t *testing.T) {
 		pairs[i] = fmt.Sprintf(`"k%d":""`, i)
 	}
 	for _, body := range []string{
-		`{"address":"` + strings.Repeat("h", 256) + `","port":1}`, `{"address":"h","port":1,"tags":[` + many(1025, `"t"`) + `]}`,
-		`{"address":"h","port":1,"tags":["` + strings.Repeat("t", 2049) + `"]}`, `{"address":"h","port":1,"meta":{` + strings.Join(pairs[:65], ",") + `}}`,
-		`{"address":"h","port":1,"meta":{"a":"` + strings.Repeat("v", 1025) + `"}}`, `{"address":"h","port":1,"checks":[` + many(17, `{"ttl":"1s"}`) + `]}`,
+		`{"address":"` + strings.Repeat("h", 256) + `","port":1}`,
+		`{"address":"h","port":1,"tags":[` + many(1025, `"t"`) + `]}`,
+		`{"address":"h","port":1,"tags":["` + strings.Repeat("t", 2049) + `"]}`,
+		`{"address":"h","port":1,"meta":{` + strings.Join(pairs[:65], ",") + `}}`,
+		`{"address":"h","port":1,"meta":{"a":"` + strings.Repeat("v", 1025) + `"}}`,
+		`{"address":"h","port":1,"checks":[` + many(17, `{"ttl":"1s"}`) + `]}`,
 		`{"address":"h","port":1` + strings.Repeat(" ", 500_000) + `}`,
 	} {
 		s.PutJSON("/services/web", body).Want(413, "too_large").Uint("limit")
 	}
 	for list, want := range map[string]uint64{
-		`"tags":[` + many(1100, `"t"`) + `]`: 1024, `"meta":{` + strings.Join(pairs, ",") + `}`: 64, `"checks":[` + many(1100, `{}`) + `]`: 16,
+		`"tags":[` + many(1100, `"t"`) + `]`:        1024,
+		`"meta":{` + strings.Join(pairs, ",") + `}`: 64,
+		`"checks":[` + many(1100, `{}`) + `]`:       16,
 	} {
 		if got := s.PutJSON("/services/web", `{"address":"h","port":1,`+list+`}`).Want(413, "too_large").Uint("limit"); got != want {
 			t.Errorf("%.10s: the limit is %d, want %d", list, got, want)
 		}
 	}
 	for _, target := range []string{
-		"/services?tags=a", "/services?meta=a", "/services?healthy=maybe", "/services?detail=2", "/services?limit=3", "/services/web?detail", "/services/web?at=0",
-		"/services/web?index=x", "/services/web?wait=1", "/services/web?consistency=maybe", "/services/web/checks?node=a", "/services/web?healthy&healthy",
-		"/watch?services=true&prefix=a", "/watch?service=a&key=a", "/watch?services=maybe", "/watch?services=false", "/watch?service=",
+		"/services?tags=a", "/services?meta=a", "/services?healthy=maybe", "/services?detail=2", "/services?limit=3",
+		"/services/web?detail", "/services/web?at=0",
+		"/services/web?index=x", "/services/web?wait=1", "/services/web?consistency=maybe",
+		"/services/web/checks?node=a", "/services/web?healthy&healthy",
+		"/watch?services=true&prefix=a", "/watch?service=a&key=a", "/watch?services=maybe", "/watch?services=false",
+		"/watch?service=",
 		"/services?" + strings.Repeat("tag=a&", 17),
 	} {
 		s.Get(target).Want(400, "bad_request")
@@ -454,15 +498,25 @@ func TestServiceRoutes(t *testing.T) {
 	t.Parallel()
 	s, _ := apitest.StartLocal(t)
 	for target, allow := range map[string]string{
-		"/services": "GET, HEAD", "/services/web": "GET, HEAD, PUT, DELETE", "/services/web/heartbeat": "PUT", "/services/web/checks": "GET, HEAD",
-		"/services/web/checks/ttl": "PUT", "/checks": "GET, HEAD", "/checks/a": "PUT, DELETE", "/checks/a/status": "PUT",
-		"/sessions": "GET, HEAD, POST", "/sessions/a": "GET, HEAD, DELETE", "/sessions/a/renew": "PUT",
+		"/services":                "GET, HEAD",
+		"/services/web":            "GET, HEAD, PUT, DELETE",
+		"/services/web/heartbeat":  "PUT",
+		"/services/web/checks":     "GET, HEAD",
+		"/services/web/checks/ttl": "PUT",
+		"/checks":                  "GET, HEAD",
+		"/checks/a":                "PUT, DELETE",
+		"/checks/a/status":         "PUT",
+		"/sessions":                "GET, HEAD, POST",
+		"/sessions/a":              "GET, HEAD, DELETE",
+		"/sessions/a/renew":        "PUT",
 	} {
 		if a := s.Do("PATCH", target, "").Want(405, "method_not_allowed"); a.Header.Get("Allow") != allow {
 			t.Errorf("%s: Allow %q, want %q", target, a.Header.Get("Allow"), allow)
 		}
 	}
-	for _, target := range []string{"/services/", "/services/web/", "/services/web/more", "/sessions/", "/sessions/a/b", "/checks/"} {
+	for _, target := range []string{
+		"/services/", "/services/web/", "/services/web/more", "/sessions/", "/sessions/a/b", "/checks/",
+	} {
 		s.Get(target).Want(404, "not_found")
 	}
 }

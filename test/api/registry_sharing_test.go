@@ -58,7 +58,9 @@ func TestEqualBlockingQueriesShareTheirResponse(t *testing.T) {
 			reader = svc.Registry.Reader
 			test := native.Frontend(svc, native.Config{}) // for its tokens and errors
 			test.Prefix, test.StrictQuery = "/test", true
-			test.Routes = []api.Route{{Method: http.MethodGet, Pattern: "/list", Serve: list, Permission: permission.AnyToken}}
+			test.Routes = []api.Route{
+				{Method: http.MethodGet, Pattern: "/list", Serve: list, Permission: permission.AnyToken},
+			}
 			return test
 		})
 		herd := func(size int, id, forRoot, forWeb string) int64 {
@@ -83,7 +85,8 @@ func TestEqualBlockingQueriesShareTheirResponse(t *testing.T) {
 		s.PutJSON("/services/db", `{"address":"h","port":1}`, root...).Want(200)
 		require.EqualValues(t, 2, herd(60, "1", "db web ", "web "))
 		padding.Store(16 << 20)
-		require.EqualValues(t, 2+3, herd(3, "2", "db web web ", "web web "), "each query streams a response that is too large to share")
+		require.EqualValues(t, 2+3, herd(3, "2", "db web web ", "web web "),
+			"each query streams a response that is too large to share")
 	})
 }
 
@@ -93,12 +96,13 @@ func TestBlockingQueriesOfDifferentStatesShareTheirResponse(t *testing.T) {
 		encodings, resume := 0, make(chan struct{})
 		var reader *registry.Reader
 		count := func(r *api.Request) error {
-			return r.Respond(reader, registry.InstancesQuery("web", service.ReadOptions{Wait: time.Minute}), nil, func(v *registry.View) error {
-				encodings++
-				<-resume
-				r.Out = fmt.Append(r.Out, v.Service("web").Instances)
-				return nil
-			})
+			return r.Respond(reader, registry.InstancesQuery("web", service.ReadOptions{Wait: time.Minute}),
+				nil, func(v *registry.View) error {
+					encodings++
+					<-resume
+					r.Out = fmt.Append(r.Out, v.Service("web").Instances)
+					return nil
+				})
 		}
 		s, root, _ := startWithWebTokens(t, func(svc *service.Service) api.Frontend {
 			reader = svc.Registry.Reader

@@ -110,13 +110,17 @@ func TestExportAndImportOfAPrefix(t *testing.T) {
 		s.Put(key, "x").Want(200)
 	}
 	file := s.Get("/export?prefix=app/").Want(200)
-	for body, target := range map[string]string{string(file.Body): "/import", string(s.Get("/export").Want(200).Body): "/import?prefix=app/"} {
+	for body, target := range map[string]string{
+		string(file.Body):                       "/import",
+		string(s.Get("/export").Want(200).Body): "/import?prefix=app/",
+	} {
 		other, _ := apitest.StartLocal(t)
 		if a := other.Post(target, body).Want(200); a.Uint("kv") != 2 {
 			t.Errorf("%s: %s", target, a.Body)
 		}
 		list := other.Get("/kv").Want(200)
-		want := base64.StdEncoding.EncodeToString([]byte("app/1")) + `","` + base64.StdEncoding.EncodeToString([]byte("app/\xff"))
+		want := base64.StdEncoding.EncodeToString([]byte("app/1")) + `","` +
+			base64.StdEncoding.EncodeToString([]byte("app/\xff"))
 		if !strings.Contains(string(list.Body), `["`+want+`"]`) {
 			t.Errorf("%s: %s", target, list.Body)
 		}
@@ -273,7 +277,9 @@ func TestImportSkipsWhatAppears(t *testing.T) {
 	node.ApplyFunc = func(ctx context.Context, p raftstore.Proposal) (*command.Result, error) {
 		if once {
 			once = false
-			local.Apply0(&command.Txn{Then: []*command.Op{{Kind: command.Op_SET, Key: []byte("k5"), Value: []byte("theirs")}}}, command.Type_TYPE_TXN)
+			local.Apply0(&command.Txn{
+				Then: []*command.Op{{Kind: command.Op_SET, Key: []byte("k5"), Value: []byte("theirs")}},
+			}, command.Type_TYPE_TXN)
 		}
 		return local.Apply(ctx, p)
 	}
@@ -306,14 +312,16 @@ func TestImportSaysWhereItEnded(t *testing.T) {
 		status int
 		key    string
 	}{
-		"a number":            {`"bad":1`, 400, "bad"},
-		"half a record":       {`"bad":"x`, 400, "bad"},
-		"an unknown field":    {`"bad":{"value":"x","colour":"red"}`, 400, "bad"},
-		"no value":            {`"bad":{"flags":1}`, 400, "bad"},
-		"bad base64":          {`"bad":{"value":"!","encoding":"base64"}`, 400, "bad"},
-		"a bad encoding":      {`"bad":{"value":"!","encoding":"rot13"}`, 400, "bad"},
-		"an empty key":        {`"":"x"`, 400, ""},
-		"a long key":          {`"` + strings.Repeat("k", command.MaxKeyLen+1) + `":"x"`, 400, strings.Repeat("k", command.MaxKeyLen+1)},
+		"a number":         {`"bad":1`, 400, "bad"},
+		"half a record":    {`"bad":"x`, 400, "bad"},
+		"an unknown field": {`"bad":{"value":"x","colour":"red"}`, 400, "bad"},
+		"no value":         {`"bad":{"flags":1}`, 400, "bad"},
+		"bad base64":       {`"bad":{"value":"!","encoding":"base64"}`, 400, "bad"},
+		"a bad encoding":   {`"bad":{"value":"!","encoding":"rot13"}`, 400, "bad"},
+		"an empty key":     {`"":"x"`, 400, ""},
+		"a long key": {
+			`"` + strings.Repeat("k", command.MaxKeyLen+1) + `":"x"`, 400, strings.Repeat("k", command.MaxKeyLen+1),
+		},
 		"a large value":       {`"bad":"` + long + `"`, 413, "bad"},
 		"a value of 20 MB":    {`"bad":"` + strings.Repeat("v", 20<<20) + `"`, 413, "bad"},
 		"a half surrogate":    {`"bad":"\ud800"`, 400, "bad"},
@@ -326,7 +334,8 @@ func TestImportSaysWhereItEnded(t *testing.T) {
 			good := strings.TrimSuffix(importDocument(3000), "\n}}") + ",\n"
 			a := s.Post("/import", good+c.record+"}}").Want(c.status)
 			// Two chunks of 1,024 were applied, the one with the error was not.
-			if a.String("key") != c.key || a.Uint("line") != 3002 || a.Uint("offset") < uint64(len(good)) || a.Uint("kv") != 2048 {
+			if a.String("key") != c.key || a.Uint("line") != 3002 || a.Uint("offset") < uint64(len(good)) ||
+				a.Uint("kv") != 2048 {
 				t.Errorf("%.500s", a.Body)
 			}
 			if !strings.Contains(a.String("error"), "line 3002") || !strings.Contains(a.String("error"), "2048 keys") {
@@ -354,13 +363,16 @@ func TestImportRefuses(t *testing.T) {
 			t.Errorf("%s: %s", name, a.Body)
 		}
 	}
-	for _, query := range []string{"on_conflict=ask", "dry_run=perhaps", "colour=red", "prefix=" + strings.Repeat("p", command.MaxKeyLen+1)} {
+	for _, query := range []string{
+		"on_conflict=ask", "dry_run=perhaps", "colour=red", "prefix=" + strings.Repeat("p", command.MaxKeyLen+1),
+	} {
 		s.Post("/import?"+query, `{"kv":{}}`).Want(400, "bad_request")
 	}
 	s.Do(http.MethodPost, "/import", "a: b", "Content-Type", "application/yaml").Want(415)
 	s.Do(http.MethodPost, "/import", "x", "Content-Encoding", "gzip").Want(415)
 	s.Post("/import", `{"kv":{}}`, "Idempotency-Key", "k").Want(400, "bad_request")
-	s.Do(http.MethodPost, "/import", `{"kv":{"as":"curl -d sends it"}}`, "Content-Type", "application/x-www-form-urlencoded").Want(200)
+	s.Do(http.MethodPost, "/import",
+		`{"kv":{"as":"curl -d sends it"}}`, "Content-Type", "application/x-www-form-urlencoded").Want(200)
 }
 
 // Errors of the cluster keep their codes, and say how much was imported.
@@ -441,7 +453,8 @@ func TestImportsAreBounded(t *testing.T) {
 		t.Cleanup(func() { w.Close() })
 		bodies = append(bodies, w)
 		go func() {
-			resp, err := client.Do(s.Request(http.MethodPost, "/import", r, "Content-Type", "application/json", "Expect", "100-continue"))
+			resp, err := client.Do(s.Request(http.MethodPost, "/import", r, "Content-Type", "application/json",
+				"Expect", "100-continue"))
 			if err != nil {
 				done <- 0
 				return
@@ -474,8 +487,10 @@ func TestExportAndImportServices(t *testing.T) {
 	s.PutJSON("/services/web", `{"address":"10.0.0.1","port":8080}`).Want(200)
 	s.PutJSON("/services/api", apitest.WebBody).Want(200)
 	for _, id := range []string{"db-1", "db"} {
-		s.PutJSON("/services/db", `{"id":"`+id+`","address":"`+id+`","port":1,"checks":[{"ttl":"10s","status":"warning"},`+
-			`{"id":"h","name":"n","http":"http://h/","interval":"3s","timeout":"2s","passing_after":2,"critical_after":3}]}`).Want(200)
+		s.PutJSON("/services/db",
+			`{"id":"`+id+`","address":"`+id+`","port":1,"checks":[{"ttl":"10s","status":"warning"},`+
+				`{"id":"h","name":"n","http":"http://h/","interval":"3s","timeout":"2s","passing_after":2,`+
+				`"critical_after":3}]}`).Want(200)
 	}
 	s.PutJSON("/kv/ttl", `{"value":"v","ttl":"1h"}`).Want(200)
 	s.Put("/kv/a", "1").Want(200)
@@ -515,9 +530,12 @@ func TestExportAndImportServices(t *testing.T) {
 		t.Errorf("%s", a.Body)
 	}
 	for _, bad := range []string{
-		`"web":{"address":"x"}`, `"web":{"port":1}`, `"web":{"address":"x","port":70000}`, `"web":{"name":"api","address":"x","port":1}`,
-		`"w/b":{"address":"x","port":1}`, `"web":{"address":"x","port":1,"colour":1}`, `"web":{"address":"x","port":1,"ttl":"1ns"}`,
-		`"web":{"instances":[{"id":"a\nb","address":"x","port":1}]}`, `"web":[]`, `"web":{"data":"!","data_encoding":"base64"}`,
+		`"web":{"address":"x"}`, `"web":{"port":1}`, `"web":{"address":"x","port":70000}`,
+		`"web":{"name":"api","address":"x","port":1}`,
+		`"w/b":{"address":"x","port":1}`, `"web":{"address":"x","port":1,"colour":1}`,
+		`"web":{"address":"x","port":1,"ttl":"1ns"}`,
+		`"web":{"instances":[{"id":"a\nb","address":"x","port":1}]}`, `"web":[]`,
+		`"web":{"data":"!","data_encoding":"base64"}`,
 	} {
 		if a := other.Post("/import", `{"services":{`+bad+`}}`).Want(400, "bad_request"); !strings.Contains(a.String("error"), "line 1") {
 			t.Errorf("%s: %s", bad, a.Body)

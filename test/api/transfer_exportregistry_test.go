@@ -35,7 +35,11 @@ func TestAnImportRefusesRedactedChecks(t *testing.T) {
 	t.Parallel()
 	for _, r := range []struct{ method, target, body string }{
 		{"PUT", "/services/web", `{"address":"h","port":1,"checks":[{"http":"http://h/?key=secret"}]}`},
-		{"POST", "/import", `{"services":{"web":{"instances":[{"address":"h","port":1,"checks":[{"http":"http://h/","headers":{"A":["secret"]}}]}]}}}`},
+		{
+			"POST", "/import",
+			`{"services":{"web":{"instances":[{"address":"h","port":1,"checks":[{"http":"http://h/",` +
+				`"headers":{"A":["secret"]}}]}]}}}`,
+		},
 		{"PUT", "/checks/disk", `{"http":"http://secret@h/"}`},
 	} {
 		s := apitest.StartMember(t, service.Config{ACL: true})
@@ -44,7 +48,8 @@ func TestAnImportRefusesRedactedChecks(t *testing.T) {
 		export := func(secret string) string {
 			return string(s.Get("/export", "Authorization", "Bearer "+secret).Want(200).Body)
 		}
-		s.PutAll([]string{`/services/db {"address":"h","port":1,"checks":[{"http":"http://h/"}]}`}, "Authorization", "Bearer "+owner)
+		s.PutAll([]string{`/services/db {"address":"h","port":1,"checks":[{"http":"http://h/"}]}`}, "Authorization",
+			"Bearer "+owner)
 		s.Post("/import", export(reader), "Authorization", "Bearer "+owner).Want(200) // it omits nothing
 
 		s.Do(r.method, r.target, r.body, "Authorization", "Bearer "+owner).Want(200)

@@ -40,14 +40,18 @@ func TestADryRunDoesNotKeepItsRecords(t *testing.T) {
 	s, _ := apitest.StartLocal(t)
 	for _, c := range []struct{ begin, record, end string }{
 		{`{"nodes":{`, `"%0100d":{"address":"h"},`, `"last":{}}}`},
-		{`{"services":{"s":{"instances":[`, `{"id":"%0100d","address":"h","port":1,"node":"n"},`, `{"address":"h","port":1}]}}}`},
+		{
+			`{"services":{"s":{"instances":[`, `{"id":"%0100d","address":"h","port":1,"node":"n"},`,
+			`{"address":"h","port":1}]}}}`,
+		},
 	} {
 		var records strings.Builder
 		for i := range 50_000 {
 			fmt.Fprintf(&records, c.record, i)
 		}
 		probe, w := new(heapProbe), httptest.NewRecorder()
-		body := io.MultiReader(strings.NewReader(c.begin), strings.NewReader(records.String()), probe, strings.NewReader(c.end))
+		body := io.MultiReader(strings.NewReader(c.begin), strings.NewReader(records.String()), probe,
+			strings.NewReader(c.end))
 		before := apitest.LiveBytes()
 		s.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/import?dry_run", body))
 		runtime.KeepAlive(&records)
@@ -60,7 +64,8 @@ func TestAnExportEncodesOneInstanceAtATime(t *testing.T) {
 	s, node := apitest.StartLocal(t)
 	const instances, size = 64, 60 << 10
 	for i := range instances { // JSON has six bytes for each byte of this data
-		node.Apply0(&record.Service{Name: "s", Id: fmt.Sprint(i), Data: make([]byte, size)}, command.Type_TYPE_SERVICE_SET)
+		node.Apply0(&record.Service{Name: "s", Id: fmt.Sprint(i), Data: make([]byte, size)},
+			command.Type_TYPE_SERVICE_SET)
 	}
 	probe, before := &heapProbe{ResponseWriter: httptest.NewRecorder()}, apitest.LiveBytes()
 	s.ServeHTTP(probe, httptest.NewRequest(http.MethodGet, "/export", nil))

@@ -46,7 +46,9 @@ func idleWatchers(t testing.TB) {
 			t.Fatalf("watch %d: %q, %v", i, line, err)
 		}
 	}
-	testkit.Until(t, "all watches", func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_watchers 1000") })
+	testkit.Until(t, "all watches", func() bool {
+		return strings.Contains(string(s.Get("/metrics").Body), "konsul_watchers 1000")
+	})
 	with, _ := processMemory()
 	each := (int64(with) - int64(before)) / n
 	t.Logf("%d bytes for each idle watch, both ends of its connection included", each)
@@ -54,6 +56,8 @@ func idleWatchers(t testing.TB) {
 	for _, conn := range conns {
 		conn.Close()
 	}
-	testkit.Until(t, "the end of all watches", func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_watchers 0") })
+	testkit.Until(t, "the end of all watches", func() bool {
+		return strings.Contains(string(s.Get("/metrics").Body), "konsul_watchers 0")
+	})
 	testkit.Until(t, "the end of their goroutines", func() bool { return runtime.NumGoroutine() <= goroutines+5 })
 }

@@ -26,7 +26,8 @@ import (
 func startWithoutKeepalives(t *testing.T) (*apitest.Server, *apitest.Local, *client.Client) {
 	t.Helper()
 	l := apitest.NewLocal(t)
-	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Native: native.Config{Keepalive: time.Hour}}, l, nil)
+	s := apitest.Start(t,
+		apitest.Config{Service: service.Config{ACL: true}, Native: native.Config{Keepalive: time.Hour}}, l, nil)
 	secret, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)
 	return s, l, clientOf(t, s, secret, nil)
 }
@@ -45,7 +46,11 @@ func clientOf(t *testing.T, s *apitest.Server, token string, onResponse func(*ht
 		}
 		return resp, err
 	})
-	c, err := client.New(client.Config{Addresses: []string{s.HTTP.URL}, Token: token, HTTPClient: &http.Client{Transport: transport}})
+	c, err := client.New(client.Config{
+		Addresses:  []string{s.HTTP.URL},
+		Token:      token,
+		HTTPClient: &http.Client{Transport: transport},
+	})
 	require.NoError(t, err)
 	return c
 }
@@ -152,7 +157,8 @@ func TestAWatchSurvivesACutAtEveryByte(t *testing.T) {
 					break
 				}
 			}
-			require.Equal(t, "put a/1, put a/2, end 1; delete a/1, delete a/2, end 2; put a/3, end 3; ", got, "cut after %d bytes", length)
+			require.Equal(t, "put a/1, put a/2, end 1; delete a/1, delete a/2, end 2; put a/3, end 3; ", got,
+				"cut after %d bytes", length)
 		}
 	})
 }

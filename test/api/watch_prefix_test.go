@@ -83,7 +83,8 @@ func TestWatchPrefixYieldsStates(t *testing.T) {
 		_, err := c.DeletePrefix(ctx, "a/")
 		require.NoError(t, err)
 		require.Empty(t, w.next().Entries)
-		require.Equal(t, "a/password=1 a/user=9", stateText(newest), "a slow consumer gets the newest state, and keeps it")
+		require.Equal(t, "a/password=1 a/user=9", stateText(newest),
+			"a slow consumer gets the newest state, and keeps it")
 		require.Empty(t, empty.Entries)
 		cancel()
 		w.wantEnd(context.Canceled)

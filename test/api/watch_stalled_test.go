@@ -24,7 +24,9 @@ func TestAStalledNodeEndsWatchesOnlyIfItMissesChanges(t *testing.T) {
 		var missing atomic.Bool
 		local := apitest.NewLocal(t)
 		node := &apitest.Node{Node: stalledNode{local}}
-		node.ViewFunc = func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+		node.ViewFunc = func(
+			ctx context.Context, o raftstore.ReadOptions,
+		) (service.StateView, raftstore.ReadInfo, error) {
 			if missing.Load() {
 				<-ctx.Done()
 				return nil, raftstore.ReadInfo{}, raftstore.ErrNotReady

@@ -82,7 +82,9 @@ func TestAWatchBeginsWithTheState(t *testing.T) {
 		wantEvents(t, resumed, "a/x=2 a/z=2")
 		wantEvents(t, resumed, "-a/y")
 
-		for _, query := range []string{"key=a", "services", "prefix=a&from=1", "prefix=a&consistency=any", "prefix=a&at=1"} {
+		for _, query := range []string{
+			"key=a", "services", "prefix=a&from=1", "prefix=a&consistency=any", "prefix=a&at=1",
+		} {
 			s.Get("/watch?state&"+query).Want(400, "bad_request")
 		}
 	})
@@ -110,7 +112,8 @@ func TestAWatchStartsOverIfChangesCannotContinueTheCopy(t *testing.T) {
 		}
 		resume(s, stateWatch, narrow, id)
 		resume(s, stateWatch+"x", secret, id)
-		resume(apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, otherCluster{l}, nil), stateWatch, secret, id)
+		resume(apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, otherCluster{l}, nil),
+			stateWatch, secret, id)
 
 		setKeys(t, writer, "1", "a/x")
 		l.DropHistory()

@@ -31,10 +31,29 @@ func TestWatchPrefix(t *testing.T) {
 	i2 := s.Delete("/kv/a/1").Want(200).Index()
 	i3 := s.Post("/batch/set", `{"items":{"a/3":"3","b":"0","a/2":"2"}}`).Want(200).Index()
 	want := []apitest.Frame{
-		{ID: fmt.Sprint(i1), Event: "put", Data: fmt.Sprintf(`{"key":"a/1","value":"x","create_index":%d,"modify_index":%d,"flags":0`+when+`,"last":true}`, i1, i1)},
-		{ID: fmt.Sprint(i2), Event: "delete", Data: fmt.Sprintf(`{"key":"a/1","index":%d,"modify_index":%d,"prev":{"key":"a/1","value":"x","create_index":%d,"modify_index":%d,"flags":0`+when+`}`+when+`,"last":true}`, i2, i2, i1, i1)},
-		{Event: "put", Data: fmt.Sprintf(`{"key":"a/2","value":"2","create_index":%d,"modify_index":%d,"flags":0`+when+`}`, i3, i3)},
-		{ID: fmt.Sprint(i3), Event: "put", Data: fmt.Sprintf(`{"key":"a/3","value":"3","create_index":%d,"modify_index":%d,"flags":0`+when+`,"last":true}`, i3, i3)},
+		{
+			ID:    fmt.Sprint(i1),
+			Event: "put",
+			Data: fmt.Sprintf(`{"key":"a/1","value":"x","create_index":%d,"modify_index":%d,"flags":0`+when+
+				`,"last":true}`, i1, i1),
+		},
+		{
+			ID:    fmt.Sprint(i2),
+			Event: "delete",
+			Data: fmt.Sprintf(`{"key":"a/1","index":%d,"modify_index":%d,"prev":{"key":"a/1","value":"x",`+
+				`"create_index":%d,"modify_index":%d,"flags":0`+when+`}`+when+`,"last":true}`, i2, i2, i1, i1),
+		},
+		{
+			Event: "put",
+			Data: fmt.Sprintf(`{"key":"a/2","value":"2","create_index":%d,"modify_index":%d,"flags":0`+when+`}`,
+				i3, i3),
+		},
+		{
+			ID:    fmt.Sprint(i3),
+			Event: "put",
+			Data: fmt.Sprintf(`{"key":"a/3","value":"3","create_index":%d,"modify_index":%d,"flags":0`+when+
+				`,"last":true}`, i3, i3),
+		},
 	}
 	for _, f := range want {
 		if got := w.Next(); got != f {
@@ -74,7 +93,8 @@ func TestWatchKeyIsExact(t *testing.T) {
 	s.Put("/kv/a", "no").Want(200)
 	s.Put("/kv/a%FFb", "no").Want(200)
 	i := s.Put("/kv/a%FF", "yes").Want(200).Index()
-	want := fmt.Sprintf(`{"key":"Yf8=","key_encoding":"base64","value":"yes","create_index":%d,"modify_index":%d,"flags":0`+when+`,"last":true}`, i, i)
+	want := fmt.Sprintf(`{"key":"Yf8=","key_encoding":"base64","value":"yes","create_index":%d,`+
+		`"modify_index":%d,"flags":0`+when+`,"last":true}`, i, i)
 	if got := w.Next(); got.Data != want {
 		t.Fatalf("%+v", got)
 	}
@@ -107,7 +127,8 @@ func TestWatchRefuses(t *testing.T) {
 	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	for _, q := range []string{
-		"", "key=", "key=a&prefix=b", "service=a/b", "services=false", "key=a&services=true", "key=a&from=x", "key=a&prev=maybe", "key=a&x=1",
+		"", "key=", "key=a&prefix=b", "service=a/b", "services=false", "key=a&services=true", "key=a&from=x",
+		"key=a&prev=maybe", "key=a&x=1",
 		"key=" + strings.Repeat("k", 4097), "prefix=" + strings.Repeat("k", 4097),
 	} {
 		s.Get("/watch?"+q).Want(400, "bad_request")
@@ -218,7 +239,9 @@ func TestDrain(t *testing.T) {
 	w := s.Watch("/watch?key=a")
 	blocked := make(chan *apitest.Response, 1)
 	go func() { blocked <- s.Get("/kv/a?index=100&wait=1m") }()
-	testkit.Until(t, "both to block", func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_http_waiting 2") })
+	testkit.Until(t, "both to block", func() bool {
+		return strings.Contains(string(s.Get("/metrics").Body), "konsul_http_waiting 2")
+	})
 	s.Drain()
 	if f := w.Next(); f.Event != "error" || !strings.Contains(f.Data, `"shutting_down"`) {
 		t.Fatalf("%+v", f)
@@ -242,7 +265,9 @@ func TestBlockingReads(t *testing.T) {
 		responses := make(chan *apitest.Response, 2)
 		go func() { responses <- s.Get(fmt.Sprintf("/kv/a?index=%d&wait=10s", now)) }()
 		go func() { responses <- s.Get(fmt.Sprintf("/kv?prefix=a&index=%d&wait=10s", now)) }()
-		testkit.Until(t, "both to block", func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_http_waiting 2") })
+		testkit.Until(t, "both to block", func() bool {
+			return strings.Contains(string(s.Get("/metrics").Body), "konsul_http_waiting 2")
+		})
 		s.Put("/kv/b", "unrelated").Want(200)
 		select {
 		case a := <-responses:
@@ -259,7 +284,9 @@ func TestBlockingReads(t *testing.T) {
 			t.Fatalf("%s", a.Body)
 		}
 		go func() { responses <- s.Get(fmt.Sprintf("/kv/a?index=%d&wait=10s", put)) }()
-		testkit.Until(t, "the read to block", func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_http_waiting 1") })
+		testkit.Until(t, "the read to block", func() bool {
+			return strings.Contains(string(s.Get("/metrics").Body), "konsul_http_waiting 1")
+		})
 		s.Delete("/kv/a").Want(200)
 		(<-responses).Want(404, "key_not_found")
 	})

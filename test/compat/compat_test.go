@@ -56,7 +56,9 @@ func (f fixture) cluster(t *testing.T) (*harness.Cluster, *harness.Node) {
 func (f fixture) konsul(t *testing.T, n *harness.Node, args ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(testkit.Context(t), n.Binary(), args...)
-	cmd.Env = []string{"KONSUL_HTTP_ADDR=" + n.HTTP, "KONSUL_TOKEN=" + management, "KONSUL_ENCRYPTION_KEY_FILE=" + f.keyFile()}
+	cmd.Env = []string{
+		"KONSUL_HTTP_ADDR=" + n.HTTP, "KONSUL_TOKEN=" + management, "KONSUL_ENCRYPTION_KEY_FILE=" + f.keyFile(),
+	}
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
@@ -167,7 +169,8 @@ func (f fixture) checkState(t *testing.T, n *harness.Node) {
 	require.NoError(t, err)
 	require.NotEmpty(t, lock.Session)
 	get(t, n.Client, "/sessions/"+lock.Session, 200, `"name":"holder"`, `"behavior":"delete"`, `"owner":"bootstrap"`)
-	get(t, n.Client, "/acl/login-rules/ci", 200, `"audience":"konsul"`, `"team":"shop"`, `"policies":["app"]`, "Ed25519")
+	get(t, n.Client, "/acl/login-rules/ci", 200, `"audience":"konsul"`, `"team":"shop"`,
+		`"policies":["app"]`, "Ed25519")
 	get(t, n.Client, "/services/web", 200, `"192.0.2.1"`, `8080`, `"primary"`, `"zone":"a"`)
 	get(t, n.Client, "/services/web/checks", 200, `"warning"`, `"slow"`)
 	get(t, n.Client, "/v1/health/service/db", 200, `"Node":"app1"`, `"192.0.2.7"`, `"Port":5432`, `"serfHealth"`)
@@ -211,7 +214,8 @@ func TestDataDirectoriesOpen(t *testing.T) {
 func TestBackupsAreRestored(t *testing.T) {
 	forEachFixture(t, func(t *testing.T, f fixture) {
 		_, n := f.cluster(t)
-		f.konsul(t, n, "backup", "restore", f.path("full.snap"), f.path("increment.snap"), "--data-dir", n.DataDir, "--node-id", "n1")
+		f.konsul(t, n, "backup", "restore", f.path("full.snap"), f.path("increment.snap"), "--data-dir", n.DataDir,
+			"--node-id", "n1")
 		n.Start()
 		n.WaitReady(testkit.Timeout)
 		f.checkState(t, n)

@@ -56,9 +56,11 @@ func (f fixture) write(t *testing.T) {
 	put(n.Client, "/kv/app/binary", "\x00\xff\x01")
 	session := konsul("session", "create", "--name", "holder", "--ttl", "24h", "--behavior", "delete")
 	konsul("kv", "put", "app/lock", "held", "--acquire", session)
-	konsul("service", "register", "web", "--address", "192.0.2.1", "--port", "8080", "--tag", "primary", "--meta", "zone=a", "--check-ttl", "24h")
+	konsul("service", "register", "web", "--address", "192.0.2.1", "--port", "8080", "--tag", "primary",
+		"--meta", "zone=a", "--check-ttl", "24h")
 	put(n.Client, "/acl/policies/app", `{"rules":{"keys":{"app/":"read"}}}`)
-	konsul("acl", "token", "create", "--id", "app", "--policy", "app", "--expires-in", "720h", "--out", f.path("app.token"))
+	konsul("acl", "token", "create", "--id", "app", "--policy", "app", "--expires-in", "720h",
+		"--out", f.path("app.token"))
 	rule, err := json.Marshal(apitest.LoginRule(logintest.New(), "app"))
 	require.NoError(t, err)
 	put(n.Client, "/acl/login-rules/ci", string(rule))

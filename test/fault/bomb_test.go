@@ -39,7 +39,8 @@ func TestABackupLargerThanADisk(t *testing.T) {
 		must(t, err)
 		a, err := n.Do(ctx, "PUT", "/snapshot", bomb)
 		must(t, err)
-		if a.Status != 503 || !strings.Contains(string(a.Body), "disk_full") || !strings.Contains(string(a.Body), "the restore needs") {
+		if a.Status != 503 || !strings.Contains(string(a.Body), "disk_full") ||
+			!strings.Contains(string(a.Body), "the restore needs") {
 			t.Errorf("%s answers %d: %s", n.Name, a.Status, a.Body)
 		}
 		if e, err := n.Read(ctx, "before", ""); err != nil || string(e.Bytes()) != n.Name {
@@ -56,7 +57,8 @@ func TestAnOfflineRestoreNeedsSpaceForTheNode(t *testing.T) {
 	small := newDisk(t, "xfs", 600)
 	c := harness.New(t, harness.Options{DataDir: func(int) string { return filepath.Join(small.mount, "data") }})
 	restore := func(keys int) (string, error) {
-		cmd := exec.Command(harness.Binary(t, harness.Plain), "backup", "restore", "-", "--data-dir", c.Nodes[0].DataDir)
+		cmd := exec.Command(harness.Binary(t, harness.Plain), "backup", "restore", "-",
+			"--data-dir", c.Nodes[0].DataDir)
 		cmd.Stdin = bytes.NewReader(largeBackup(t, keys))
 		out, err := cmd.CombinedOutput()
 		return string(out), err

@@ -227,7 +227,10 @@ func startOnSmallDisk(t *testing.T, megabytes int) (*disk, *harness.Node) {
 	d := newDisk(t, "xfs", megabytes)
 	c := harness.Start(t, harness.Options{
 		Nodes: 1, DataDir: func(int) string { return filepath.Join(d.mount, "data") },
-		Env: map[string]string{"KONSUL_MIN_FREE_SPACE": fmt.Sprint(smallDiskReserve>>20, "MiB"), "KONSUL_HISTORY_SHARE": "50"},
+		Env: map[string]string{
+			"KONSUL_MIN_FREE_SPACE": fmt.Sprint(smallDiskReserve>>20, "MiB"),
+			"KONSUL_HISTORY_SHARE":  "50",
+		},
 	})
 	return d, c.Nodes[0]
 }

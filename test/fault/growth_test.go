@@ -42,9 +42,11 @@ func TestAGrowingStoreFillsThreeDisks(t *testing.T) {
 			h := healthOf(t, n)
 			if _, warned := warnedAt[n]; !warned && diskWarning(h) != "" {
 				warnedAt[n] = float64(h.Raft.AppliedIndex)
-				require.Contains(t, diskWarning(h), "may not fit", "the warning must come before a snapshot is postponed")
+				require.Contains(t, diskWarning(h), "may not fit",
+					"the warning must come before a snapshot is postponed")
 				must(t, post(t, n, "/admin/compact"))
-				require.GreaterOrEqual(t, n.MustMetric("konsul_raft_snapshot_index"), warnedAt[n], "a snapshot must still fit")
+				require.GreaterOrEqual(t, n.MustMetric("konsul_raft_snapshot_index"), warnedAt[n],
+					"a snapshot must still fit")
 			}
 			// The history has 105 MiB from 500 values on. Only the writes themselves may shorten
 			// it.
@@ -143,7 +145,8 @@ func compactWithoutSnapshot(t *testing.T, into func(*testing.T, *harness.Node) p
 	// alone would leave a margin of less than one memtable.
 	deleteKeys(t, n, "cache/")
 	deleteKeys(t, n, "app/001")
-	out, err := exec.Command(n.Binary(), "cluster", "compact", "--drop-history", "--yes", "--http-addr", n.Addr).CombinedOutput()
+	out, err := exec.Command(n.Binary(), "cluster", "compact", "--drop-history", "--yes",
+		"--http-addr", n.Addr).CombinedOutput()
 	require.Error(t, err)
 	require.Contains(t, string(out), "the old values are still on its disk")
 	must(t, post(t, n, "/admin/compact")) // the unfinished drop does not prevent it
@@ -175,7 +178,9 @@ func TestABackupDuringACompactionDoesNotFillTheDisk(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- post(t, n, "/admin/compact") }()
 	// A flush also changes the size, and a compaction that begins after the backup is refused.
-	testkit.Until(t, "the compaction to begin", func() bool { return healthOf(t, n).Persistence.Disk.SST > tables+12<<20 })
+	testkit.Until(t, "the compaction to begin", func() bool {
+		return healthOf(t, n).Persistence.Disk.SST > tables+12<<20
+	})
 
 	download, err := http.Get("http://" + n.Addr + "/snapshot") // it stalls, because it is not read
 	must(t, err)
@@ -243,7 +248,9 @@ func TestASnapshotCostsNoHistory(t *testing.T) {
 		require.Greater(t, history.LimitBytes, int64(80<<20), "the snapshot lowers the limit of the history")
 	}
 	must(t, <-done)
-	testkit.Until(t, "the removal of the older snapshot", func() bool { return healthOf(t, n).Persistence.Disk.Snapshots < 200<<20 })
+	testkit.Until(t, "the removal of the older snapshot", func() bool {
+		return healthOf(t, n).Persistence.Disk.Snapshots < 200<<20
+	})
 	// After its first minute the node scrubs that snapshot, whose space returns only at the close.
 	testkit.Until(t, "the node to close it", func() bool { return !hasRemovedSnapshotOpen(n) })
 
@@ -251,7 +258,9 @@ func TestASnapshotCostsNoHistory(t *testing.T) {
 	putRandom(t, n, "between")
 	started := strings.Count(n.Log(1<<20), "starting snapshot")
 	require.ErrorContains(t, post(t, n, "/cluster/snapshot"), "does not fit")
-	testkit.Until(t, "a line in the log", func() bool { return strings.Contains(n.Log(1<<20), "snapshots are postponed") })
+	testkit.Until(t, "a line in the log", func() bool {
+		return strings.Contains(n.Log(1<<20), "snapshots are postponed")
+	})
 	require.Equal(t, started, strings.Count(n.Log(1<<20), "starting snapshot"), "the snapshot has started")
 	putRandom(t, n, "after")
 	h := healthOf(t, n)
@@ -412,7 +421,8 @@ func konsul(t testing.TB, c *harness.Cluster, args ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, c.Nodes[0].Binary(), append(args, "--http-addr", c.Nodes[0].Addr)...).CombinedOutput()
+	out, err := exec.CommandContext(ctx, c.Nodes[0].Binary(),
+		append(args, "--http-addr", c.Nodes[0].Addr)...).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	return string(out)
 }

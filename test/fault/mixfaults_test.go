@@ -48,7 +48,8 @@ var faults = []named[func(ctx context.Context, m *mixture, i int)]{
 	{"slow-link", func(ctx context.Context, m *mixture, i int) {
 		n := m.Nodes[i]
 		n.MarkDown() // the slow link also affects its clients
-		must(m.t, sh("nsenter --net=/run/netns/%s tc qdisc add dev eth0 root tbf rate 20mbit burst 64kb latency 100ms", m.net.Name(i)))
+		must(m.t, sh("nsenter --net=/run/netns/%s tc qdisc add dev eth0 root tbf rate 20mbit burst 64kb latency 100ms",
+			m.net.Name(i)))
 		must(m.t, sh("tc qdisc add dev %s root tbf rate 20mbit burst 64kb latency 100ms", m.net.Name(i)))
 		harness.Hold(ctx, 8*time.Second)
 		must(m.t, sh("nsenter --net=/run/netns/%s tc qdisc del dev eth0 root", m.net.Name(i)))

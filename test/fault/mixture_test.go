@@ -23,7 +23,8 @@ import (
 var (
 	mixtureTime = flag.Duration("mixture", 0, "how long the mixture lasts; default 1h, with -short 2m")
 	mixtureSeed = flag.Uint64("mixture-seed", 0, "the seed of the mixture's choices; default random")
-	mixtureOnly = flag.String("mixture-only", "", "the workloads and faults of the mixture, separated by commas; default all")
+	mixtureOnly = flag.String("mixture-only", "",
+		"the workloads and faults of the mixture, separated by commas; default all")
 )
 
 // nodeMemory is the limit of each node, in bytes.
@@ -66,7 +67,12 @@ func newMixture(t testing.TB) *mixture {
 		seed = rand.Uint64()
 	}
 	t.Logf("choices: -args -mixture-seed=%d", seed)
-	m := &mixture{t: t, net: harness.NewNetwork(t, 3), rand: rand.New(rand.NewPCG(seed, 0)), errors: harness.NewLedger("")}
+	m := &mixture{
+		t:      t,
+		net:    harness.NewNetwork(t, 3),
+		rand:   rand.New(rand.NewPCG(seed, 0)),
+		errors: harness.NewLedger(""),
+	}
 	o := m.net.Options()
 	m.token = strings.TrimSpace(harness.NewSecret())
 	tokenFile := filepath.Join(t.TempDir(), "admin.token")
@@ -91,7 +97,9 @@ func newMixture(t testing.TB) *mixture {
 // choose returns one of the workloads or faults that -mixture-only allows.
 func choose[F any](r *rand.Rand, all []named[F]) named[F] {
 	only := strings.Split(*mixtureOnly, ",")
-	allowed := slices.DeleteFunc(slices.Clone(all), func(n named[F]) bool { return *mixtureOnly != "" && !slices.Contains(only, n.name) })
+	allowed := slices.DeleteFunc(slices.Clone(all), func(n named[F]) bool {
+		return *mixtureOnly != "" && !slices.Contains(only, n.name)
+	})
 	return allowed[r.IntN(len(allowed))]
 }
 
@@ -138,7 +146,8 @@ func (m *mixture) round(number int, d time.Duration) {
 	clients.Stop()
 	elections.Stop()
 	took := clients.Percentile(0.99, elections)
-	m.t.Logf("round %d: %d requests, 99 %% below %s, longest %s; %s", number, took.N, took.At.Round(time.Millisecond), took.Longest.Round(time.Millisecond), log.String())
+	m.t.Logf("round %d: %d requests, 99 %% below %s, longest %s; %s",
+		number, took.N, took.At.Round(time.Millisecond), took.Longest.Round(time.Millisecond), log.String())
 	m.t.Logf("the slow ones began at and took: %s", strings.Join(took.Slow, ", "))
 	testkit.AtMost(m.t, "99th percentile of the ordinary requests", took.At, time.Second)
 	if took.N == 0 {

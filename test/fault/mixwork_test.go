@@ -39,7 +39,9 @@ var workloads = []named[func(ctx context.Context, m *mixture, r *rand.Rand)]{
 }
 
 // ask sends a request to one of the nodes and records an error that is not allowed.
-func (m *mixture) ask(ctx context.Context, r *rand.Rand, method, target string, body []byte, header ...string) *harness.Response {
+func (m *mixture) ask(
+	ctx context.Context, r *rand.Rand, method, target string, body []byte, header ...string,
+) *harness.Response {
 	n := m.Nodes[r.IntN(len(m.Nodes))]
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -77,7 +79,8 @@ func deletePrefix(ctx context.Context, m *mixture, r *rand.Rand) {
 
 // largeSession ends a session that holds 100 MB.
 func largeSession(ctx context.Context, m *mixture, r *rand.Rand) {
-	a := m.ask(ctx, r, "POST", "/sessions", []byte(`{"ttl":"30s","lock_delay":"0s"}`), "Content-Type", "application/json")
+	a := m.ask(ctx, r, "POST", "/sessions", []byte(`{"ttl":"30s","lock_delay":"0s"}`), "Content-Type",
+		"application/json")
 	var s struct {
 		ID string `json:"id"`
 	}
@@ -86,7 +89,8 @@ func largeSession(ctx context.Context, m *mixture, r *rand.Rand) {
 	}
 	value := []byte(harness.Text(512 << 10))
 	for i := 0; i < 200 && ctx.Err() == nil; i++ {
-		m.ask(ctx, r, "PUT", fmt.Sprintf("/kv/held/%d?acquire=%s", i, s.ID), value, "Content-Type", "application/octet-stream")
+		m.ask(ctx, r, "PUT", fmt.Sprintf("/kv/held/%d?acquire=%s", i, s.ID), value, "Content-Type",
+			"application/octet-stream")
 	}
 	m.ask(ctx, r, "DELETE", "/sessions/"+s.ID, nil)
 }
@@ -127,7 +131,8 @@ func largeEvents(ctx context.Context, m *mixture, r *rand.Rand) {
 		})
 	}
 	for i := range 20 {
-		m.ask(ctx, r, "PUT", fmt.Sprintf("/kv/events/%d", i), []byte(harness.Text(500_000)), "Content-Type", "application/octet-stream")
+		m.ask(ctx, r, "PUT", fmt.Sprintf("/kv/events/%d", i), []byte(harness.Text(500_000)), "Content-Type",
+			"application/octet-stream")
 	}
 	wg.Wait()
 }
@@ -148,7 +153,8 @@ func silent(ctx context.Context, m *mixture, r *rand.Rand, connections, body int
 			defer context.AfterFunc(ctx, func() { c.Close() })()
 			defer c.Close()
 			if body > 0 {
-				fmt.Fprintf(c, "POST /txn HTTP/1.1\r\nHost: %s\r\nAuthorization: Bearer %s\r\nContent-Length: %d\r\n\r\n", n.HTTP, m.token, body)
+				fmt.Fprintf(c, "POST /txn HTTP/1.1\r\nHost: %s\r\nAuthorization: Bearer %s\r\n"+
+					"Content-Length: %d\r\n\r\n", n.HTTP, m.token, body)
 				piece := bytes.Repeat([]byte(" "), 64<<10)
 				for sent := len(piece); sent < body && err == nil; sent += len(piece) {
 					_, err = c.Write(piece)
@@ -170,7 +176,8 @@ func queue(ctx context.Context, m *mixture, r *rand.Rand) {
 		if a == nil || a.JSON(&page) != nil || len(page.Keys) == 0 {
 			return
 		}
-		m.ask(ctx, r, "POST", "/batch/delete", []byte(`{"keys":["`+strings.Join(page.Keys, `","`)+`"]}`), "Content-Type", "application/json")
+		m.ask(ctx, r, "POST", "/batch/delete", []byte(`{"keys":["`+strings.Join(page.Keys, `","`)+`"]}`),
+			"Content-Type", "application/json")
 	}
 }
 
@@ -203,7 +210,8 @@ func transfers(ctx context.Context, m *mixture, r *rand.Rand) {
 	}
 	for range 3 {
 		to := s.Peers[r.IntN(len(s.Peers))].ID
-		m.ask(ctx, r, "POST", "/cluster/transfer", fmt.Appendf(nil, `{"to":%q}`, to), "Content-Type", "application/json")
+		m.ask(ctx, r, "POST", "/cluster/transfer", fmt.Appendf(nil, `{"to":%q}`, to), "Content-Type",
+			"application/json")
 		harness.Hold(ctx, time.Second)
 	}
 }

@@ -44,7 +44,8 @@ func TestAStartThatCannotOpenFiles(t *testing.T) {
 		t.Errorf("without permissions: %s", out)
 	}
 
-	must(t, sh("rm -r %[2]s && cp -a %[1]s %[2]s && chown -R %[3]s %[2]s && chmod 0 %[2]s/snapshots/*/meta.json", n.DataDir, dir, nobody))
+	must(t, sh("rm -r %[2]s && cp -a %[1]s %[2]s && chown -R %[3]s %[2]s && chmod 0 %[2]s/snapshots/*/meta.json",
+		n.DataDir, dir, nobody))
 	out, serves = tryStart(t, "exec setpriv --reuid "+nobody+" --clear-groups "+binary, dir)
 	if serves || !strings.Contains(out, "make it the owner") || strings.Contains(out, "corrupt") {
 		t.Errorf("without the permission for a snapshot: %s", out)
@@ -75,8 +76,10 @@ func TestAStartThatCannotOpenFiles(t *testing.T) {
 func tryStart(t *testing.T, command, dir string) (output string, serves bool) {
 	t.Helper()
 	log := filepath.Join(t.TempDir(), "log")
-	env := []string{"PATH=" + os.Getenv("PATH"), "HOME=/", "KONSUL_DATA_DIR=" + dir, "KONSUL_BACKUP_DIR=" + dir + "-backups",
-		"KONSUL_HOST=127.0.0.1", "KONSUL_PORT=" + testkit.Port(t), "KONSUL_RAFT_BIND_ADDR=" + testkit.Addr(t)}
+	env := []string{
+		"PATH=" + os.Getenv("PATH"), "HOME=/", "KONSUL_DATA_DIR=" + dir, "KONSUL_BACKUP_DIR=" + dir + "-backups",
+		"KONSUL_HOST=127.0.0.1", "KONSUL_PORT=" + testkit.Port(t), "KONSUL_RAFT_BIND_ADDR=" + testkit.Addr(t),
+	}
 	node, err := harness.StartProcess([]string{"sh", "-c", command}, env, "/", log)
 	must(t, err)
 	defer func() { _ = node.Kill() }()

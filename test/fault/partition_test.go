@@ -75,7 +75,8 @@ func isolatedLeaderScenario(t testing.TB) {
 		isolated := time.Now()
 		load.WaitWrite(t, isolated.Add(time.Second))
 		testkit.AtMost(t, "time until writes resume", time.Since(isolated), 15*time.Second)
-		t.Logf("round %d: longest time without a write %s", round+1, load.LongestGap(cutAt, time.Now()).Round(time.Millisecond))
+		t.Logf("round %d: longest time without a write %s",
+			round+1, load.LongestGap(cutAt, time.Now()).Round(time.Millisecond))
 		w.Heal()
 		c.Nodes[l].WaitReady(testkit.Timeout)
 		recovers(t, c)

@@ -50,7 +50,10 @@ func TestNoPlaintextReachesTheDevice(t *testing.T) {
 		name, value, _ := strings.Cut(setting, "=")
 		env[name] = value
 	}
-	c := harness.Start(t, harness.Options{Env: env, DataDir: func(i int) string { return s.path(fmt.Sprint("data", i)) }})
+	c := harness.Start(t, harness.Options{
+		Env:     env,
+		DataDir: func(i int) string { return s.path(fmt.Sprint("data", i)) },
+	})
 	n := c.Nodes[0]
 	s.env = append(s.env, "KONSUL_HTTP_ADDR="+n.Addr)
 	start := func(n *harness.Node) {
@@ -61,7 +64,9 @@ func TestNoPlaintextReachesTheDevice(t *testing.T) {
 	for range 3 { // a full backup, and increments to merge
 		s.write(n)
 		now := float64(time.Now().Unix())
-		testkit.Until(t, "the bucket to have all writes", func() bool { return n.MustMetric("konsul_backup_recovery_point_timestamp_seconds") > now })
+		testkit.Until(t, "the bucket to have all writes", func() bool {
+			return n.MustMetric("konsul_backup_recovery_point_timestamp_seconds") > now
+		})
 	}
 	s.check("writes and scheduled backups")
 	s.step(nil, "backup", "verify", source, withKey)
@@ -74,7 +79,8 @@ func TestNoPlaintextReachesTheDevice(t *testing.T) {
 	s.step(nil, "import", "--from-consul", "http://"+n.Addr, "--dry-run")
 
 	plain := s.step(nil, "backup", "save", "-")
-	require.Subset(t, s.search(plain), []string{"key", "small value", "large value"}, "compression hides data from the search")
+	require.Subset(t, s.search(plain), []string{"key", "small value", "large value"},
+		"compression hides data from the search")
 	s.step(plain, "backup", "restore", "-", "--yes") // the command has no key
 	s.step(nil, "backup", "save", "full.snap", "--on-node")
 	var full struct{ Index uint64 }
@@ -102,7 +108,8 @@ func TestNoPlaintextReachesTheDevice(t *testing.T) {
 	written = s.write(joined)
 	n.Kill9()
 	joined.Kill9()
-	out, _ := s.command("cluster", "recover", "--data-dir", n.DataDir, "--skip", fmt.Sprint(written+1000), "--yes", withKey).CombinedOutput()
+	out, _ := s.command("cluster", "recover", "--data-dir", n.DataDir, "--skip", fmt.Sprint(written+1000),
+		"--yes", withKey).CombinedOutput()
 	require.Contains(t, string(out), "no entry fails on this node")
 	s.check("the trial of --skip")
 	s.step(nil, "cluster", "recover", "--data-dir", n.DataDir, "--yes", withKey)
@@ -116,7 +123,8 @@ func TestNoPlaintextReachesTheDevice(t *testing.T) {
 	env["KONSUL_PERSISTENCE_TYPE"] = "memory"
 	n = harness.Start(t, harness.Options{Env: env, DataDir: func(int) string { return s.path("synced") }}).Nodes[0]
 	s.step(plain, "backup", "restore", "-", "--yes", "--http-addr", n.Addr)
-	response, err := n.Post(testkit.Context(t), "/admin/config", json.RawMessage(`{"persistence":{"enabled":true,"type":"badger"}}`))
+	response, err := n.Post(testkit.Context(t), "/admin/config",
+		json.RawMessage(`{"persistence":{"enabled":true,"type":"badger"}}`))
 	must(t, err)
 	must(t, response.Want(200))
 	must(t, post(t, n, "/admin/sync"))
@@ -130,7 +138,8 @@ func TestNoPlaintextReachesTheDevice(t *testing.T) {
 	_, err = f.Write(plain)
 	must(t, err)
 	must(t, f.Close())
-	require.Subset(t, s.searchDevice(), []string{"key", "small value", "large value"}, "the search misses a removed file")
+	require.Subset(t, s.searchDevice(), []string{"key", "small value", "large value"},
+		"the search misses a removed file")
 }
 
 // searchedDisk is a disk that is searched for the keys and values that a test has written.

@@ -47,7 +47,9 @@ func (p *pullTest) put(values map[string]string) {
 }
 
 func (p *pullTest) command(flags ...string) *exec.Cmd {
-	args := []string{"kv", "pull", "--prefix=app/", p.dir, "--prune", "--exec=echo reloaded", "--http-addr=" + p.node.HTTP}
+	args := []string{
+		"kv", "pull", "--prefix=app/", p.dir, "--prune", "--exec=echo reloaded", "--http-addr=" + p.node.HTTP,
+	}
 	return exec.Command(p.node.Binary(), append(args, flags...)...)
 }
 

@@ -33,7 +33,9 @@ func TestPowerCutDuringARewrite(t *testing.T) {
 			past.writeMixed(64)
 			// A file system may store the changes of a directory before the data of its files.
 			for _, namesSurvive := range testkit.Size([]bool{true}, []bool{true, false}) {
-				for _, point := range []string{"history.rewrite-written", "history.rewrite-renamed", "history.after-remove"} {
+				for _, point := range []string{
+					"history.rewrite-written", "history.rewrite-renamed", "history.after-remove",
+				} {
 					t.Logf("power cut at %s; the names survive: %t", point, namesSurvive)
 					writeUntil(t, n, point)
 					if namesSurvive {

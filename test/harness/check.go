@@ -16,7 +16,8 @@ import (
 func (c *Cluster) Verify(t testing.TB, l *Ledger) {
 	t.Helper()
 	if bad := c.Check(l); len(bad) > 0 {
-		t.Fatalf("%d contradictions to the responses that the writers got:\n%s", len(bad), strings.Join(bad[:min(len(bad), 10)], "\n"))
+		t.Fatalf("%d contradictions to the responses that the writers got:\n%s",
+			len(bad), strings.Join(bad[:min(len(bad), 10)], "\n"))
 	}
 }
 
@@ -72,7 +73,8 @@ func (n *Node) ownState(prefix string, index uint64) (map[string]Entry, error) {
 	err := testkit.Poll(testkit.Timeout, func() error {
 		s, err := n.Status(ctx)
 		if err == nil && s.AppliedIndex < index {
-			err = fmt.Errorf("applied %s, want %s", strconv.FormatUint(s.AppliedIndex, 10), strconv.FormatUint(index, 10))
+			err = fmt.Errorf("applied %s, want %s",
+				strconv.FormatUint(s.AppliedIndex, 10), strconv.FormatUint(index, 10))
 		}
 		return err
 	})
@@ -103,15 +105,18 @@ func (l *Ledger) compare(node string, have map[string]Entry) (bad []string) {
 		case !ok:
 			bad = append(bad, fmt.Sprintf("%s: lost %s, acknowledged at index %d", node, key, a.Index))
 		case e.Value != a.Value || e.ModifyIndex != a.Index:
-			bad = append(bad, fmt.Sprintf("%s: %s is at index %d, acknowledged at %d; value equal: %v", node, key, e.ModifyIndex, a.Index, e.Value == a.Value))
+			bad = append(bad, fmt.Sprintf("%s: %s is at index %d, acknowledged at %d; value equal: %v",
+				node, key, e.ModifyIndex, a.Index, e.Value == a.Value))
 		}
 	}
 	for key, e := range have {
 		if l.refused[key] {
-			bad = append(bad, fmt.Sprintf("%s: %s was refused as not applied, but is there at index %d", node, key, e.ModifyIndex))
+			bad = append(bad, fmt.Sprintf("%s: %s was refused as not applied, but is there at index %d",
+				node, key, e.ModifyIndex))
 		}
 		if _, unknown := l.unknown[key]; (unknown || l.acked[key].Index != 0) && e.CreateIndex != e.ModifyIndex {
-			bad = append(bad, fmt.Sprintf("%s: %s was applied twice, at %d and %d", node, key, e.CreateIndex, e.ModifyIndex))
+			bad = append(bad, fmt.Sprintf("%s: %s was applied twice, at %d and %d",
+				node, key, e.CreateIndex, e.ModifyIndex))
 		}
 		if v, ok := l.unknown[key]; ok && v != e.Value {
 			bad = append(bad, fmt.Sprintf("%s: %s has a value that no client wrote", node, key))

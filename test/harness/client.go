@@ -80,7 +80,9 @@ func (c *Client) Do(ctx context.Context, method, target string, body []byte, hea
 	return &Response{method, target, resp.StatusCode, resp.Header, b}, nil
 }
 
-func (c *Client) open(ctx context.Context, method, target string, body []byte, header ...string) (*http.Response, error) {
+func (c *Client) open(
+	ctx context.Context, method, target string, body []byte, header ...string,
+) (*http.Response, error) {
 	var r io.Reader
 	if body != nil {
 		r = bytes.NewReader(body)
@@ -201,18 +203,49 @@ func OutcomeOf(err error) Outcome {
 
 // codes is the contract's table of errors.
 var codes = map[string]int{
-	"bad_request": 400, "unauthenticated": 401, "forbidden": 403,
-	"key_not_found": 404, "service_not_found": 404, "not_found": 404,
-	"method_not_allowed": 405, "unsupported_media_type": 415,
-	"cas_conflict": 409, "exists": 409, "wrong_cluster": 409,
-	"session_not_found": 404, "check_not_found": 404, "lock_held": 409, "lock_delay": 409, "not_holder": 409, "limit_reached": 409, "registry_full": 409,
-	"not_integer": 409, "overflow": 409,
-	"service_expired": 410, "compacted": 410, "too_large": 413, "overloaded": 429,
-	"no_leader": 503, "not_ready": 503, "shutting_down": 503, "disk_full": 503,
-	"outcome_unknown": 504,
+	"bad_request":            400,
+	"unauthenticated":        401,
+	"forbidden":              403,
+	"key_not_found":          404,
+	"service_not_found":      404,
+	"not_found":              404,
+	"method_not_allowed":     405,
+	"unsupported_media_type": 415,
+	"cas_conflict":           409,
+	"exists":                 409,
+	"wrong_cluster":          409,
+	"session_not_found":      404,
+	"check_not_found":        404,
+	"lock_held":              409,
+	"lock_delay":             409,
+	"not_holder":             409,
+	"limit_reached":          409,
+	"registry_full":          409,
+	"not_integer":            409,
+	"overflow":               409,
+	"service_expired":        410,
+	"compacted":              410,
+	"too_large":              413,
+	"overloaded":             429,
+	"no_leader":              503,
+	"not_ready":              503,
+	"shutting_down":          503,
+	"disk_full":              503,
+	"outcome_unknown":        504,
 	// Errors of membership requests and of a watch whose data was replaced.
-	"member_not_found": 404, "last_voter": 409, "would_lose_quorum": 409, "not_voter": 409, "address_in_use": 409, "member_exists": 409, "not_admitted": 409,
-	"has_state": 409, "removed": 409, "already_running": 409, "transfer_failed": 503, "not_formed": 503, "reset": 410,
+	"member_not_found":  404,
+	"last_voter":        409,
+	"would_lose_quorum": 409,
+	"not_voter":         409,
+	"address_in_use":    409,
+	"member_exists":     409,
+	"not_admitted":      409,
+	"has_state":         409,
+	"removed":           409,
+	"already_running":   409,
+	"transfer_failed":   503,
+	"not_formed":        503,
+	"reset":             410,
 }
 
 // Documented reports whether the contract has this combination of status and code.
@@ -244,5 +277,6 @@ func AcrossElections[T any](send func(context.Context) (T, error)) (result T, er
 // causes, too, which a test must not hide.
 func (e *APIError) ofElection() bool {
 	return e.Code == "no_leader" || e.Code == "outcome_unknown" ||
-		(e.Code == "not_ready" && (strings.Contains(e.Text, "just been elected") || strings.Contains(e.Text, "no majority confirmed")))
+		(e.Code == "not_ready" &&
+			(strings.Contains(e.Text, "just been elected") || strings.Contains(e.Text, "no majority confirmed")))
 }

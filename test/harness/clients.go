@@ -31,7 +31,10 @@ type request struct {
 // StartClients starts n clients that run until Stop. Values are size bytes of text.
 func (c *Cluster) StartClients(prefix string, n, size int, pause time.Duration) *Clients {
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &Clients{begun: time.Now(), Load: &Load{nodes: slices.Clone(c.Nodes), cancel: cancel, Ledger: NewLedger(prefix)}}
+	l := &Clients{
+		begun: time.Now(),
+		Load:  &Load{nodes: slices.Clone(c.Nodes), cancel: cancel, Ledger: NewLedger(prefix)},
+	}
 	for w := range n {
 		l.wg.Go(func() {
 			for i := 0; ctx.Err() == nil; i++ {
@@ -75,7 +78,8 @@ func (l *Clients) once(turn int, working bool, key, value string) {
 	l.Ledger.mu.Lock()
 	defer l.Ledger.mu.Unlock()
 	if gone := (*APIError)(nil); err == nil || (errors.As(err, &gone) && gone.Status == 404) {
-		l.Wrong = append(l.Wrong, fmt.Sprintf("%s: read of %s after its write was acknowledged: value %.20q, error %v", node.Name, key, e.Value, err))
+		l.Wrong = append(l.Wrong, fmt.Sprintf("%s: read of %s after its write was acknowledged: value %.20q, error %v",
+			node.Name, key, e.Value, err))
 		return
 	}
 	l.record(node, err, start, end)
@@ -117,7 +121,8 @@ func (l *Clients) Percentile(p float64, elections *Elections) (t Took) {
 	slices.SortFunc(slow, func(a, b request) int { return a.from.Compare(b.from) })
 	for i, r := range slow {
 		if i%(len(slow)/20+1) == 0 {
-			t.Slow = append(t.Slow, fmt.Sprintf("%.1f+%.1fs %s", r.from.Sub(l.begun).Seconds(), took(r).Seconds(), r.what))
+			t.Slow = append(t.Slow, fmt.Sprintf("%.1f+%.1fs %s",
+				r.from.Sub(l.begun).Seconds(), took(r).Seconds(), r.what))
 		}
 	}
 	return t
@@ -143,7 +148,8 @@ func (c *Cluster) WatchElections() *Elections {
 			if err != nil {
 				continue
 			}
-			if now != leader || now.down.overlaps(seen, began) { // the same leader may have been down since the last check
+			// the same leader may have been down since the last check
+			if now != leader || now.down.overlaps(seen, began) {
 				e.add(seen, time.Now())
 			}
 			leader, seen = now, began

@@ -91,7 +91,8 @@ func (c *Cluster) StartHostAgent(name string, flags ...string) *Node {
 	}
 	n.Client, n.DataDir, n.LogFile = NewClient(n.HTTP), filepath.Join(n.Dir, "data"), filepath.Join(n.Dir, "log")
 	n.args = append([]string{
-		"host-agent", "--servers", c.Addresses(), "--node-name", name, "--data-dir", n.DataDir, "--http-addr", n.HTTP, "--dns-addr", n.DNS,
+		"host-agent", "--servers", c.Addresses(), "--node-name", name, "--data-dir", n.DataDir, "--http-addr", n.HTTP,
+		"--dns-addr", n.DNS,
 	}, flags...)
 	c.t.Cleanup(n.cleanup)
 	n.Start()
@@ -104,8 +105,12 @@ func (c *Cluster) add(i int) *Node {
 	c.t.Helper()
 	host, port := c.hosts(i), testkit.Port(c.t)
 	n := &Node{
-		Name: fmt.Sprintf("node%d", i+1), HTTP: net.JoinHostPort(host, port), Raft: net.JoinHostPort(host, testkit.Port(c.t)),
-		t: c.t, binary: Binary(c.t, c.o.Variant), env: map[string]string{},
+		Name:   fmt.Sprintf("node%d", i+1),
+		HTTP:   net.JoinHostPort(host, port),
+		Raft:   net.JoinHostPort(host, testkit.Port(c.t)),
+		t:      c.t,
+		binary: Binary(c.t, c.o.Variant),
+		env:    map[string]string{},
 	}
 	n.Client = NewClient(n.HTTP)
 	n.Dir = filepath.Join(c.root, n.Name)

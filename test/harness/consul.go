@@ -25,7 +25,13 @@ func (c ConsulClient) put(ctx context.Context, target string, body []byte, ifFal
 	case text == "false":
 		return nil, &APIError{Method: a.Method, Target: a.Target, Status: http.StatusConflict, Code: ifFalse}
 	case a.Status == http.StatusNotFound, strings.HasPrefix(text, "invalid session"):
-		return nil, &APIError{Method: a.Method, Target: a.Target, Status: http.StatusNotFound, Code: "session_not_found", Text: text}
+		return nil, &APIError{
+			Method: a.Method,
+			Target: a.Target,
+			Status: http.StatusNotFound,
+			Code:   "session_not_found",
+			Text:   text,
+		}
 	case a.Status != http.StatusOK: // the status does not say whether the write was applied
 		return nil, fmt.Errorf("PUT %s: %d %s", a.Target, a.Status, text)
 	}
@@ -34,7 +40,8 @@ func (c ConsulClient) put(ctx context.Context, target string, body []byte, ifFal
 
 // CreateSession creates a session that depends on no check, and returns its id.
 func (c ConsulClient) CreateSession(ctx context.Context, ttl, lockDelay time.Duration) (string, error) {
-	a, err := c.put(ctx, "/session/create", fmt.Appendf(nil, `{"TTL":%q,"LockDelay":%q,"NodeChecks":[]}`, ttl, lockDelay), "")
+	a, err := c.put(ctx, "/session/create",
+		fmt.Appendf(nil, `{"TTL":%q,"LockDelay":%q,"NodeChecks":[]}`, ttl, lockDelay), "")
 	if err != nil {
 		return "", err
 	}

@@ -40,7 +40,8 @@ func KeyPath(key string) string {
 	for i := range len(key) {
 		c := key[i]
 		switch {
-		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9', c == '-', c == '_', c == '~', c == '/', c == '.':
+		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9', c == '-', c == '_', c == '~',
+			c == '/', c == '.':
 			b.WriteByte(c)
 		default:
 			b.WriteString("%" + strings.ToUpper(hex2(c)))

@@ -37,7 +37,13 @@ type broken struct {
 
 // NewLedger returns an empty ledger for keys below prefix.
 func NewLedger(prefix string) *Ledger {
-	return &Ledger{Prefix: prefix, acked: map[string]Ack{}, unknown: map[string]string{}, refused: map[string]bool{}, Errors: map[string]int{}}
+	return &Ledger{
+		Prefix:  prefix,
+		acked:   map[string]Ack{},
+		unknown: map[string]string{},
+		refused: map[string]bool{},
+		Errors:  map[string]int{},
+	}
 }
 
 // Ack is an acknowledged write.
@@ -253,11 +259,13 @@ func (l *Ledger) NoWrongErrors(t testing.TB) {
 	t.Helper()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	t.Logf("%d acknowledged, %d refused, %d unknown; errors: %v", len(l.acked), len(l.refused), len(l.unknown), l.Errors)
+	t.Logf("%d acknowledged, %d refused, %d unknown; errors: %v",
+		len(l.acked), len(l.refused), len(l.unknown), l.Errors)
 	wrong := slices.Clone(l.Wrong)
 	for _, b := range l.broken {
 		if !b.node.down.overlaps(b.from, b.to) { // MarkEnded may have been called later
-			wrong = append(wrong, fmt.Sprintf("%s was up from %s to %s: %v", b.node.Name, b.from.Format("05.000"), b.to.Format("05.000"), b.err))
+			wrong = append(wrong, fmt.Sprintf("%s was up from %s to %s: %v",
+				b.node.Name, b.from.Format("05.000"), b.to.Format("05.000"), b.err))
 		}
 	}
 	for i, w := range wrong {

@@ -64,10 +64,13 @@ func NewNetwork(t testing.TB, nodes int) *Network {
 	t.Helper()
 	w := &Network{t, nodes, networks.Add(1) % 256}
 	t.Cleanup(w.remove)
-	w.run("ip link add kbr%[1]d type bridge && ip addr add 10.213.%[1]d.254/24 dev kbr%[1]d && ip link set kbr%[1]d up", w.id)
+	w.run("ip link add kbr%[1]d type bridge && ip addr add 10.213.%[1]d.254/24 dev kbr%[1]d && ip link set kbr%[1]d up",
+		w.id)
 	for i := range nodes {
-		w.run("ip netns add %[2]s && ip link add %[2]s type veth peer name eth0 netns %[2]s && ip link set %[2]s master kbr%[1]d up && "+
-			"nsenter --net=/run/netns/%[2]s sh -ec 'ip addr add %[3]s/24 dev eth0; ip link set eth0 up; ip link set lo up'", w.id, w.Name(i), w.IP(i))
+		w.run("ip netns add %[2]s && ip link add %[2]s type veth peer name eth0 netns %[2]s && ip link set %[2]s "+
+			"master kbr%[1]d up && "+
+			"nsenter --net=/run/netns/%[2]s sh -ec 'ip addr add %[3]s/24 dev eth0; ip link set eth0 up; "+
+			"ip link set lo up'", w.id, w.Name(i), w.IP(i))
 	}
 	return w
 }
@@ -96,8 +99,12 @@ func (w *Network) remove() {
 // Options returns the options of a cluster in the network. Unlike "ip netns exec", nsenter leaves
 // /sys as it is, where a node reads its memory limit.
 func (w *Network) Options() Options {
-	return Options{Nodes: w.nodes, Host: w.IP, Env: map[string]string{"KONSUL_TLS_CLUSTER_KEY_FILE": ClusterSecret(w.t)},
-		Prefix: func(i int) []string { return []string{"nsenter", "--net=/run/netns/" + w.Name(i)} }}
+	return Options{
+		Nodes:  w.nodes,
+		Host:   w.IP,
+		Env:    map[string]string{"KONSUL_TLS_CLUSTER_KEY_FILE": ClusterSecret(w.t)},
+		Prefix: func(i int) []string { return []string{"nsenter", "--net=/run/netns/" + w.Name(i)} },
+	}
 }
 
 // Deafen drops all packets from node b at node a, without an error at the sender.

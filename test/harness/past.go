@@ -81,7 +81,8 @@ func (l *Ledger) checkStateAt(ctx context.Context, n *Node, index uint64) error 
 	for key, a := range l.acked {
 		value, found := values[key]
 		if found != (a.Index <= index) || (found && value != a.Value) {
-			return testkit.Permanent(fmt.Errorf("%s, written at index %d, is wrong at %d; it exists: %t", key, a.Index, index, found))
+			return testkit.Permanent(fmt.Errorf("%s, written at index %d, is wrong at %d; it exists: %t",
+				key, a.Index, index, found))
 		}
 	}
 	return nil

@@ -37,7 +37,9 @@ func (c *Client) Acquire(ctx context.Context, key, session string, value []byte)
 }
 
 // AcquireInTurn is Acquire that waits in the key's queue.
-func (c *Client) AcquireInTurn(ctx context.Context, key, session string, value []byte, wait time.Duration) (uint64, error) {
+func (c *Client) AcquireInTurn(
+	ctx context.Context, key, session string, value []byte, wait time.Duration,
+) (uint64, error) {
 	return c.acquire(ctx, KeyPath(key)+"?acquire="+session+"&wait="+wait.String(), value)
 }
 

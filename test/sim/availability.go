@@ -185,7 +185,8 @@ func (p *progressCheck) observe(d time.Duration) error {
 				case last.failure.Code == "session_not_found":
 					return fmt.Errorf("a renewed session has expired: %v", last)
 				case gap > p.bound:
-					return fmt.Errorf("the writer of %s has had no successful %s for %v; its last finished call: %v\n%s",
+					return fmt.Errorf("the writer of %s has had no successful %s for %v; "+
+						"its last finished call: %v\n%s",
 						w.first.ID(), s.name, p.bound, last, p.describeNodes())
 				}
 			}

@@ -28,7 +28,11 @@ func (r *run) disturbBucket(*member) {
 	}
 	r.logf("%v", errOutage)
 	bucket.outages.Add(1)
-	r.active = append(r.active, &activeFault{text: errOutage.Error(), until: r.faultTime(), heal: func() { bucket.outages.Add(-1) }})
+	r.active = append(r.active, &activeFault{
+		text:  errOutage.Error(),
+		until: r.faultTime(),
+		heal:  func() { bucket.outages.Add(-1) },
+	})
 }
 
 // checkBackups checks that the bucket catches up with a healed cluster, and that a clean stop of

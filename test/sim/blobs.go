@@ -49,7 +49,8 @@ func (r *run) crashCollecting(m *member) {
 	if m.disturbed {
 		return
 	}
-	point := pick(r.rand, "durable.after-blobs", "collect.after-scan", "collect.after-copy", afterCopies, "collect.after-list")
+	point := pick(r.rand, "durable.after-blobs", "collect.after-scan", "collect.after-copy", afterCopies,
+		"collect.after-list")
 	reached, release := r.world.Hardware().HoldAt(m.Node, point)
 	defer release()
 	r.operate(m, "collect garbage", pick(r.rand, gcRequest, compactRequest), nil)

@@ -57,8 +57,16 @@ func newBubbleWorld(t *testing.T, seed uint64, timeline, detail func(string)) *b
 	t.Helper()
 	latency := pick(rand.New(rand.NewPCG(seed, 1)), time.Millisecond, 5*time.Millisecond, 20*time.Millisecond)
 	w := &bubbleWorld{
-		t: t, seed: seed, begin: time.Now(), dir: t.TempDir(), timeline: timeline, detail: detail, logLevel: hclog.Info,
-		net: &network{latency: latency, healed: make(chan struct{})}, stalls: make(chan Node), processes: map[string]*process{},
+		t:         t,
+		seed:      seed,
+		begin:     time.Now(),
+		dir:       t.TempDir(),
+		timeline:  timeline,
+		detail:    detail,
+		logLevel:  hclog.Info,
+		net:       &network{latency: latency, healed: make(chan struct{})},
+		stalls:    make(chan Node),
+		processes: map[string]*process{},
 	}
 	for _, ip := range clientIPs {
 		w.clients = append(w.clients, w.net.newSockets(ip))
@@ -237,19 +245,31 @@ type slowness struct {
 var (
 	// Every write passes a frequent failpoint.
 	frequentSteps = []slowness{
-		{}, {}, {chance: 0.3, longest: 20 * time.Millisecond}, {chance: 0.01, longest: time.Second}, {chance: 0.003, longest: 8 * time.Second},
+		{}, {}, {chance: 0.3, longest: 20 * time.Millisecond}, {chance: 0.01, longest: time.Second},
+		{chance: 0.003, longest: 8 * time.Second},
 	}
 	// The time of an expensive step depends on the size of the data.
 	expensiveSteps = []slowness{
-		{}, {}, {chance: 1, longest: 200 * time.Millisecond, lasts: true}, {chance: 1, shortest: 2 * time.Second, longest: 4 * time.Second, lasts: true},
+		{}, {}, {chance: 1, longest: 200 * time.Millisecond, lasts: true},
+		{chance: 1, shortest: 2 * time.Second, longest: 4 * time.Second, lasts: true},
 		{chance: 0.5, longest: 15 * time.Second},
 	}
 	// A rewrite of the history or of blobs must sleep often enough for a kill to meet it.
-	rewriteSteps = []slowness{{}, {chance: 0.5, longest: 100 * time.Millisecond}, {chance: 0.05, longest: 3 * time.Second}}
+	rewriteSteps = []slowness{
+		{},
+		{chance: 0.5, longest: 100 * time.Millisecond},
+		{chance: 0.05, longest: 3 * time.Second},
+	}
 	// A sweep takes no simulated time, so only a late start lets requests meet a range tombstone.
-	sweepStarts = []slowness{{}, {chance: 1, longest: time.Second}, {chance: 1, longest: time.Second}, {chance: 1, longest: 4 * time.Second}}
-	otherSteps  = []slowness{
-		{}, {}, {}, {}, {}, {}, {}, {}, {chance: 1, longest: 50 * time.Millisecond}, {chance: 1, longest: 50 * time.Millisecond},
+	sweepStarts = []slowness{
+		{},
+		{chance: 1, longest: time.Second},
+		{chance: 1, longest: time.Second},
+		{chance: 1, longest: 4 * time.Second},
+	}
+	otherSteps = []slowness{
+		{}, {}, {}, {}, {}, {}, {}, {}, {chance: 1, longest: 50 * time.Millisecond},
+		{chance: 1, longest: 50 * time.Millisecond},
 		{chance: 0.2, longest: 2 * time.Second}, {chance: 0.1, longest: 12 * time.Second},
 	}
 )
@@ -266,7 +286,8 @@ func (w *bubbleWorld) delay(name string) time.Duration {
 		choices = frequentSteps
 	case name == "sweep.before-start":
 		choices = sweepStarts
-	case strings.HasSuffix(name, ".scan") || slices.Contains([]string{"snapshot.after-stream", "replace.after-fill", "restore.before-jump"}, name):
+	case strings.HasSuffix(name, ".scan") ||
+		slices.Contains([]string{"snapshot.after-stream", "replace.after-fill", "restore.before-jump"}, name):
 		choices = expensiveSteps
 	}
 	hash := fnv.New64()

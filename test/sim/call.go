@@ -131,7 +131,8 @@ func (c *call) result() string {
 }
 
 func (c *call) String() string {
-	text := fmt.Sprintf("[%.3f-%.3f %s] %s %s", c.sent.Seconds(), c.received.Seconds(), c.node, c.request.method, c.request.target)
+	text := fmt.Sprintf("[%.3f-%.3f %s] %s %s",
+		c.sent.Seconds(), c.received.Seconds(), c.node, c.request.method, c.request.target)
 	if c.request.idempotencyKey != "" {
 		text += " with key " + c.request.idempotencyKey
 	}

@@ -50,7 +50,9 @@ func single(op *command.Op) change {
 
 func deletePrefix(prefix string) change {
 	op := &command.Op{Kind: command.Op_DELETE_PREFIX, Key: []byte(prefix)}
-	return change{&command.Txn{Then: []*command.Op{op}}, request{method: http.MethodDelete, target: "/kv?prefix=" + prefix}}
+	return change{
+		&command.Txn{Then: []*command.Op{op}}, request{method: http.MethodDelete, target: "/kv?prefix=" + prefix},
+	}
 }
 
 func renewSession(id string) change {

@@ -124,7 +124,9 @@ func (c *checker) checkClock(writes []*write) {
 	var stamped []*call
 	for _, w := range writes {
 		first := w.attempts[0]
-		isOwnEntry := slices.ContainsFunc(c.outcomes[w.identity], func(o outcome) bool { return o.entry == first.index })
+		isOwnEntry := slices.ContainsFunc(c.outcomes[w.identity], func(o outcome) bool {
+			return o.entry == first.index
+		})
 		if isOwnEntry {
 			stamped = append(stamped, first)
 		}
@@ -141,7 +143,8 @@ func (c *checker) checkClock(writes []*write) {
 		realTime := call.received - base.sent
 		isTooFast := passed > realTime
 		if isTooFast {
-			c.report(call, "cluster time has advanced by %v in at most %v of real time, so TTLs end early\n\t%v", passed, realTime, base)
+			c.report(call, "cluster time has advanced by %v in at most %v of real time, so TTLs end early\n\t%v",
+				passed, realTime, base)
 		}
 		hasFallenBehind := passed < call.sent-base.sent
 		if hasFallenBehind || isTooFast {

@@ -31,7 +31,10 @@ func newExample(t *testing.T) *example {
 		txn := &command.Txn{Then: []*command.Op{{Kind: command.Op_SET, Key: []byte("k"), Value: []byte(value)}}}
 		data, err := command.Encode(&command.Header{Operator: true}, command.Type_TYPE_TXN, txn)
 		require.NoError(t, err)
-		e.journal = append(e.journal, Applied{failpoint.Entry{Index: index, Data: data, Stamp: command.Stamp{Cluster: int64(at)}.Encode()}, "n1"})
+		e.journal = append(e.journal, Applied{
+			failpoint.Entry{Index: index, Data: data, Stamp: command.Stamp{Cluster: int64(at)}.Encode()},
+			"n1",
+		})
 		put := exchange(at, index, fmt.Sprintf(`{"key":"k","create_index":1,"modify_index":%d}`, index))
 		e.writes = append(e.writes, &write{identity: identityOf(txn, "", ""), txn: txn, attempts: []*call{put}})
 		written := entry{Key: "k", Value: value, CreateIndex: 1, ModifyIndex: index}
@@ -52,7 +55,13 @@ const (
 
 // exchange returns a successful call that takes 100 ms.
 func exchange(sent time.Duration, index uint64, body string) *call {
-	return &call{sent: sent, received: sent + 100*time.Millisecond, status: http.StatusOK, index: index, body: []byte(body)}
+	return &call{
+		sent:     sent,
+		received: sent + 100*time.Millisecond,
+		status:   http.StatusOK,
+		index:    index,
+		body:     []byte(body),
+	}
 }
 
 func (e *example) secondPut() *call { return e.writes[1].attempts[0] }
@@ -79,7 +88,10 @@ func TestTheCheckerJudges(t *testing.T) {
 		{"a watch that is behind", func(e *example) { e.streams[0].events, e.streams[0].complete = e.streams[0].events[:1], 1 }, ""},
 
 		{"a lost write", func(e *example) { e.journal = e.journal[:1] }, "not in the log at index 2"},
-		{"a refused write that was applied", func(e *example) { fail(e.secondPut(), 503, "no_leader") }, "refused is applied"},
+		{
+			"a refused write that was applied", func(e *example) { fail(e.secondPut(), 503, "no_leader") },
+			"refused is applied",
+		},
 		{"a write that was applied twice", func(e *example) {
 			again := e.journal[1]
 			again.Index = 3
@@ -91,26 +103,49 @@ func TestTheCheckerJudges(t *testing.T) {
 			other.Index = 2
 			e.journal = append(e.journal, other)
 		}, "different entries at index 2"},
-		{"a write with an old index", func(e *example) { e.secondPut().sent = 4 * time.Second }, "a write has index 2, but began after"},
-		{"a wrong result", func(e *example) { e.secondPut().body = []byte(`{"create_index":2,"modify_index":2}`) }, "result differs"},
+		{
+			"a write with an old index", func(e *example) { e.secondPut().sent = 4 * time.Second },
+			"a write has index 2, but began after",
+		},
+		{
+			"a wrong result", func(e *example) { e.secondPut().body = []byte(`{"create_index":2,"modify_index":2}`) },
+			"result differs",
+		},
 		{"a wrong refusal", func(e *example) { e.secondPut().status, e.secondPut().failure.Code = 409, "exists" }, "result differs"},
 		{"an internal error", func(e *example) { fail(e.reads[0].call, 500, "internal") }, "no such error"},
-		{"a fast clock", func(e *example) { e.journal[1].Stamp = command.Stamp{Cluster: int64(3 * time.Second)}.Encode() }, "TTLs end early"},
+		{
+			"a fast clock",
+			func(e *example) { e.journal[1].Stamp = command.Stamp{Cluster: int64(3 * time.Second)}.Encode() },
+			"TTLs end early",
+		},
 		{"a stale linearizable read", func(e *example) { e.readFirstValue(false, 0) }, "a read is stale"},
-		{"a stale read beyond its bound", func(e *example) { e.readFirstValue(true, 500*time.Millisecond) }, "a read is stale"},
+		{
+			"a stale read beyond its bound", func(e *example) { e.readFirstValue(true, 500*time.Millisecond) },
+			"a read is stale",
+		},
 		{"a wrong value", func(e *example) { e.reads[0].body = []byte(firstValue) }, "a read differs"},
 		{"a wrong author", func(e *example) { e.streams[0].events[1].entry.Author = "eve" }, "a watch differs"},
 		{"a time that selects too little", func(e *example) {
 			e.readFirstValue(false, 0)
 			e.reads[0].atTime = time.UnixMicro(1)
 		}, "misses the earlier change"},
-		{"a time that selects too much", func(e *example) { e.reads[0].atTime = time.UnixMicro(-1) }, "has the later change"},
+		{
+			"a time that selects too much", func(e *example) { e.reads[0].atTime = time.UnixMicro(-1) },
+			"has the later change",
+		},
 		{"a missing key", func(e *example) { e.reads[0].status, e.reads[0].failure.Code = 404, "key_not_found" }, "a read differs"},
 		{"a missing event", func(e *example) { e.streams[0].events = e.streams[0].events[1:] }, "a watch differs"},
 		{"a missing last event", func(e *example) { e.streams[0].events = e.streams[0].events[:1] }, "a watch differs"},
-		{"a repeated event", func(e *example) { e.streams[0].events = append(e.streams[0].events, e.streams[0].events[1]) }, "a watch differs"},
+		{
+			"a repeated event",
+			func(e *example) { e.streams[0].events = append(e.streams[0].events, e.streams[0].events[1]) },
+			"a watch differs",
+		},
 		{"a last event without its mark", func(e *example) { e.streams[0].events[1].last = false }, "a watch differs"},
-		{"an incomplete state", func(e *example) { e.states[0].states[1].entries = nil }, "the copy of a prefix differs"},
+		{
+			"an incomplete state", func(e *example) { e.states[0].states[1].entries = nil },
+			"the copy of a prefix differs",
+		},
 		{"an older state", func(e *example) { slices.Reverse(e.states[0].states) }, "has gone back"},
 		{"a reset without a restore", func(e *example) { e.streams[0].ending = "reset" }, "there is no restore"},
 	} {

@@ -65,7 +65,8 @@ func (c *checker) checkRevocations() {
 		}
 		at, wasRevoked := c.revokedAt[end.Id]
 		if end.Author != command.AuthorRevocation || !wasRevoked || at > e.index {
-			text := fmt.Sprintf("a session has ended without a cause: %s ends %s at index %d", end.Author, end.Id, e.index)
+			text := fmt.Sprintf("a session has ended without a cause: %s ends %s at index %d",
+				end.Author, end.Id, e.index)
 			c.problems = append(c.problems, problem{text: text})
 		}
 	}
@@ -84,14 +85,16 @@ func (r *replayer) applyACL(e logEntry, m *command.Acl) {
 	ruleChanged := rule != nil && rule.Rule != state.LoginRules[m.Id].GetRule()
 	wasRotated := m.Step == command.Acl_ROTATE_TOKEN && token != nil
 	// Only the node that verifies a JWT refuses a denied name, so the model accepts such a login.
-	if m.Step == command.Acl_LOGIN && state.Tokens[m.Id] != nil && slices.Contains(state.LoginRules[loginRule].GetDeniedNames(), m.Name) {
+	if m.Step == command.Acl_LOGIN && state.Tokens[m.Id] != nil &&
+		slices.Contains(state.LoginRules[loginRule].GetDeniedNames(), m.Name) {
 		r.deniedLogins = append(r.deniedLogins, e.index)
 	}
 	v := r.at(e.index)
 	for id, s := range v.sessions {
 		byToken := (lostLastToken || wasRotated) && s.Owner == token.Name
 		byRule := ruleChanged && strings.HasPrefix(s.Owner, m.Id+"/")
-		byDenial := rule != nil && !slices.Contains(rule.DeniedNames, s.Owner) && slices.Contains(m.DeniedNames, s.Owner)
+		byDenial := rule != nil && !slices.Contains(rule.DeniedNames, s.Owner) &&
+			slices.Contains(m.DeniedNames, s.Owner)
 		if !byToken && !byRule && !byDenial {
 			continue
 		}
@@ -111,7 +114,8 @@ func (v *version) checkSessions(list []wire.Session) error {
 	for id, s := range v.sessions {
 		want[id] = s.Owner
 		if slices.Contains(v.revoked, s.CreateIndex) {
-			return fmt.Errorf("a session has survived the revocation of its owner: %s of %s at index %d", id, s.Owner, v.index)
+			return fmt.Errorf("a session has survived the revocation of its owner: %s of %s at index %d",
+				id, s.Owner, v.index)
 		}
 	}
 	if !maps.Equal(got, want) {

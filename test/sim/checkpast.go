@@ -198,7 +198,8 @@ func (c *checker) checkOldest(call *call, index, lost, highest uint64) {
 	case oldest == nil || index >= lost:
 		c.report(call, "a node has lost the history of index %d without a cause", index)
 	case *oldest <= index || *oldest > highest:
-		c.report(call, "a refusal names the oldest index %d, which must be above %d and at most %d", *oldest, index, highest)
+		c.report(call, "a refusal names the oldest index %d, which must be above %d and at most %d",
+			*oldest, index, highest)
 	}
 }
 
@@ -207,7 +208,8 @@ func (c *checker) checkOldest(call *call, index, lost, highest uint64) {
 func (c *checker) checkNotDropped(read *call, at uint64, key string, changed uint64) {
 	for _, d := range c.drops.between(max(changed, c.historyStart(at)), c.seenBefore(read.sent).index) {
 		if changed != 0 && strings.HasPrefix(key, d.prefix) && c.at(d.index).keys[key].Modify != changed {
-			c.report(read, "a read shows the change of %s at index %d, which index %d has dropped", key, changed, d.index)
+			c.report(read, "a read shows the change of %s at index %d, which index %d has dropped",
+				key, changed, d.index)
 		}
 	}
 }

@@ -212,7 +212,8 @@ func (c *checker) checkStates(p *prefixStates) {
 		last = s.index
 		want := c.at(s.index).list(p.prefix)
 		if !slices.Equal(s.entries, want) {
-			c.report(p.call, "the copy of a prefix differs from the model at index %d: %s", s.index, firstDifference(s.entries, want))
+			c.report(p.call, "the copy of a prefix differs from the model at index %d: %s",
+				s.index, firstDifference(s.entries, want))
 			return
 		}
 	}
@@ -226,7 +227,8 @@ func (c *checker) checkKeyStates(k *keyStates) {
 		found := slices.IndexFunc(rest, func(v version) bool { return entryOf(k.key, v.keys[k.key]) == e })
 		isRepeated := i > 0 && e == k.states[i-1]
 		if found < 0 || isRepeated {
-			c.report(k.call, "WatchKey has yielded no new state of the model since index %d: %.300s", rest[0].index, fmt.Sprintf("%+v", e))
+			c.report(k.call, "WatchKey has yielded no new state of the model since index %d: %.300s",
+				rest[0].index, fmt.Sprintf("%+v", e))
 			return
 		}
 		rest = rest[found:]

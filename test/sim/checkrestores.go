@@ -18,7 +18,8 @@ func (c *checker) checkRestores() {
 		for key, kv := range backup.keys {
 			if kv.Deadline != 0 {
 				c.checkTimeLeft(restored, "kv:"+key, restored.keys[key].Deadline, kv.Deadline-backup.now)
-				c.checkTimeLeft(restored, "kv:"+key, restored.keys[key].Deadline, before.keys[key].Deadline-restored.now)
+				c.checkTimeLeft(restored, "kv:"+key, restored.keys[key].Deadline,
+					before.keys[key].Deadline-restored.now)
 			}
 		}
 		for subject, lease := range backup.leases {
@@ -48,7 +49,9 @@ func (c *checker) checkRestoreClocks(journal []Applied) {
 			continue
 		}
 		// The model skips some entries, such as changes of members. They start the clock, too.
-		isFirst := !slices.ContainsFunc(journal, func(e Applied) bool { return restored.index < e.Index && e.Index < next.index })
+		isFirst := !slices.ContainsFunc(journal, func(e Applied) bool {
+			return restored.index < e.Index && e.Index < next.index
+		})
 		passed := next.stamp - time.Duration(restored.now)
 		if isFirst && passed > 0 {
 			c.reportRestore(restored, "%v of cluster time have passed before entry %d", passed, next.index)

@@ -243,7 +243,9 @@ func (c *checker) checkRewriteEntry(plans []*plan, index uint64, txn *command.Tx
 			return
 		}
 	}
-	c.problems = append(c.problems, problem{text: fmt.Sprintf("no rewrite permits entry %d: %.300s", index, fmt.Sprint(txn))})
+	c.problems = append(c.problems, problem{
+		text: fmt.Sprintf("no rewrite permits entry %d: %.300s", index, fmt.Sprint(txn)),
+	})
 }
 
 // permits returns an error unless the request may write exactly txn at an index.
@@ -308,8 +310,14 @@ func (c *checker) checkCounts(p *plan, all keyFields) {
 		}
 	}
 	counts := map[decision]uint64{
-		keyCreated: r.Created + r.Restored, keyUpdated: r.Updated + r.Reverted, keyDeleted: r.Deleted,
-		keyUnchanged: r.Unchanged, keyExtra: r.Extra, keySkipped: r.Skipped, keyConflict: r.Conflicts, keyWithheld: r.Withheld,
+		keyCreated:   r.Created + r.Restored,
+		keyUpdated:   r.Updated + r.Reverted,
+		keyDeleted:   r.Deleted,
+		keyUnchanged: r.Unchanged,
+		keyExtra:     r.Extra,
+		keySkipped:   r.Skipped,
+		keyConflict:  r.Conflicts,
+		keyWithheld:  r.Withheld,
 	}
 	ignored := uint64(len(all))
 	for _, n := range counts {
@@ -318,7 +326,8 @@ func (c *checker) checkCounts(p *plan, all keyFields) {
 	counts[keyIgnored] = ignored
 	for field, n := range counts {
 		if n < least[field] || n > most[field] {
-			c.report(p.call, "a rewrite counts %d keys as %s, and the model %d to %d", int64(n), field, least[field], most[field])
+			c.report(p.call, "a rewrite counts %d keys as %s, and the model %d to %d",
+				int64(n), field, least[field], most[field])
 		}
 	}
 }

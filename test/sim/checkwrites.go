@@ -90,7 +90,9 @@ func (c *checker) checkEffects(identity string, outcomes []outcome, writes []*wr
 		}
 	}
 	if len(writes) == 0 {
-		c.problems = append(c.problems, problem{text: fmt.Sprintf("no client has sent entry %d: %.200q", outcomes[0].entry, identity)})
+		c.problems = append(c.problems, problem{
+			text: fmt.Sprintf("no client has sent entry %d: %.200q", outcomes[0].entry, identity),
+		})
 		return
 	}
 	allowed := 0
@@ -145,7 +147,8 @@ func (c *checker) checkAttempt(w *write, attempt *call) {
 	case i < 0:
 		c.report(attempt, "an acknowledged write is not in the log at index %d", index)
 	case index <= seen.index:
-		c.report(attempt, "a write has index %d, but began after a client had seen index %d\n\t%v", index, seen.index, seen.call)
+		c.report(attempt, "a write has index %d, but began after a client had seen index %d\n\t%v",
+			index, seen.index, seen.call)
 	default:
 		c.checkResult(w.txn, outcomes[i], attempt)
 		c.checkAcknowledgedOnce(w, outcomes[i], attempt)
@@ -192,7 +195,8 @@ func (c *checker) checkRefusedAcquisition(op *command.Op, attempt *call) {
 		"lock_delay":        hasDelay,
 	}
 	if !isTrue[attempt.failure.Code] {
-		c.report(attempt, "the refusal is wrong: at index %d the model has holder %q, session exists: %t, lock delay: %t",
+		c.report(attempt,
+			"the refusal is wrong: at index %d the model has holder %q, session exists: %t, lock delay: %t",
 			attempt.index, holder, hasSession, hasDelay)
 	}
 }
@@ -252,7 +256,8 @@ func (c *checker) checkResult(txn *command.Txn, o outcome, attempt *call) {
 		want[0] = goResult(txn.Then[0], want[0])
 	}
 	if err != nil || got.Succeeded != o.result.Succeeded || !slices.Equal(got.Results, want) {
-		c.report(attempt, "the result differs from the model, which has succeeded: %t, %.600s", o.result.Succeeded, fmt.Sprintf("%+v", want))
+		c.report(attempt, "the result differs from the model, which has succeeded: %t, %.600s",
+			o.result.Succeeded, fmt.Sprintf("%+v", want))
 	}
 }
 
@@ -283,7 +288,14 @@ func expectedResults(txn *command.Txn, o outcome) []entry {
 	var results []entry
 	deleted := o.deleted
 	for i, r := range o.result.Results {
-		e := entry{Value: string(r.Value), Flags: r.Flags, CreateIndex: r.CreateIndex, ModifyIndex: r.ModifyIndex, LockIndex: r.LockIndex, Session: r.Session}
+		e := entry{
+			Value:       string(r.Value),
+			Flags:       r.Flags,
+			CreateIndex: r.CreateIndex,
+			ModifyIndex: r.ModifyIndex,
+			LockIndex:   r.LockIndex,
+			Session:     r.Session,
+		}
 		switch ops[i].Kind {
 		case command.Op_GET:
 			e.Time, e.Author = wallTime(r.Time), r.Author

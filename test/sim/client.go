@@ -45,7 +45,13 @@ type client struct {
 
 func (r *run) newClient() *client {
 	rnd := r.newRand()
-	return &client{run: r, rand: rnd, name: fmt.Sprintf("%06x", rnd.IntN(1<<24)), indexes: []uint64{0}, modified: map[string]uint64{}}
+	return &client{
+		run:      r,
+		rand:     rnd,
+		name:     fmt.Sprintf("%06x", rnd.IntN(1<<24)),
+		indexes:  []uint64{0},
+		modified: map[string]uint64{},
+	}
 }
 
 // startClients starts the workload, which lasts until the end of the run.
@@ -204,14 +210,31 @@ func (c *client) writeKeys() {
 }
 
 func (c *client) put(key string, cas *uint64, ttl time.Duration) change {
-	return single(&command.Op{Kind: command.Op_SET, Key: []byte(key), Value: c.value(), Flags: c.rand.Uint64N(3), Cas: cas, Ttl: int64(ttl)})
+	return single(&command.Op{
+		Kind:  command.Op_SET,
+		Key:   []byte(key),
+		Value: c.value(),
+		Flags: c.rand.Uint64N(3),
+		Cas:   cas,
+		Ttl:   int64(ttl),
+	})
 }
 
 func (c *client) randomTxn() *command.Txn {
 	key := pick(c.rand, someKeys...)
-	compare := &command.Compare{Key: []byte(key), Target: command.Compare_EXISTS, Operator: command.Compare_EQUAL, Exists: true}
+	compare := &command.Compare{
+		Key:      []byte(key),
+		Target:   command.Compare_EXISTS,
+		Operator: command.Compare_EQUAL,
+		Exists:   true,
+	}
 	if c.rand.IntN(2) == 0 {
-		compare = &command.Compare{Key: []byte(key), Target: command.Compare_MODIFY_INDEX, Operator: command.Compare_GREATER, Number: c.modified[key]}
+		compare = &command.Compare{
+			Key:      []byte(key),
+			Target:   command.Compare_MODIFY_INDEX,
+			Operator: command.Compare_GREATER,
+			Number:   c.modified[key],
+		}
 	}
 	return &command.Txn{
 		Compare: []*command.Compare{compare}, Then: c.randomOps(), Else: c.randomOps(), Message: c.message(),
@@ -248,7 +271,11 @@ const largePrefix = 300
 func (c *client) manyKeys(prefix string) *command.Txn {
 	txn := new(command.Txn)
 	for i := range largePrefix {
-		txn.Then = append(txn.Then, &command.Op{Kind: command.Op_SET, Key: fmt.Append(nil, prefix, "many/", i), Value: []byte(c.unique())})
+		txn.Then = append(txn.Then, &command.Op{
+			Kind:  command.Op_SET,
+			Key:   fmt.Append(nil, prefix, "many/", i),
+			Value: []byte(c.unique()),
+		})
 	}
 	return txn
 }
@@ -295,7 +322,13 @@ func (c *client) useLock(name string) {
 			ch.request.target += "&wait=1s"
 		}
 	case n < 10:
-		ch = single(&command.Op{Kind: command.Op_RELEASE, Key: key, Value: []byte(c.unique()), HasValue: true, Session: c.session})
+		ch = single(&command.Op{
+			Kind:     command.Op_RELEASE,
+			Key:      key,
+			Value:    []byte(c.unique()),
+			HasValue: true,
+			Session:  c.session,
+		})
 	case n < 11:
 		c.endLockDelay(name)
 		return

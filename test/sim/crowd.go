@@ -148,9 +148,16 @@ func (c *client) writeInCrowd() {
 // setEither returns a transaction that sets key if that has changed, and otherwise any key.
 func (c *client) setEither(key string) *command.Txn {
 	return &command.Txn{
-		Compare: []*command.Compare{{Key: []byte(key), Target: command.Compare_MODIFY_INDEX, Operator: command.Compare_GREATER, Number: c.modified[key]}},
-		Then:    []*command.Op{{Kind: command.Op_SET, Key: []byte(key), Value: c.value()}},
-		Else:    []*command.Op{{Kind: command.Op_SET, Key: []byte(pick(c.rand, someKeys...)), Value: c.value()}},
+		Compare: []*command.Compare{
+			{
+				Key:      []byte(key),
+				Target:   command.Compare_MODIFY_INDEX,
+				Operator: command.Compare_GREATER,
+				Number:   c.modified[key],
+			},
+		},
+		Then: []*command.Op{{Kind: command.Op_SET, Key: []byte(key), Value: c.value()}},
+		Else: []*command.Op{{Kind: command.Op_SET, Key: []byte(pick(c.rand, someKeys...)), Value: c.value()}},
 	}
 }
 

@@ -24,7 +24,11 @@ type eventSource struct {
 
 // followEvents records the states that an eventSource shows until the run ends.
 func (f *follower) followEvents() {
-	s := &eventSource{follower: f, keys: map[string]entry{}, shown: &prefixStates{call: f.begin("EventSource"), prefix: f.prefix}}
+	s := &eventSource{
+		follower: f,
+		keys:     map[string]entry{},
+		shown:    &prefixStates{call: f.begin("EventSource"), prefix: f.prefix},
+	}
 	f.repeat(s.connect)
 	s.shown.err = f.run.ctx.Err()
 	s.shown.received = f.run.now()
@@ -65,7 +69,13 @@ func (s *eventSource) receive(c *call, fields map[string]string) {
 	switch fields["event"] {
 	case "reset":
 		clear(s.keys)
-		s.shown.starts = append(s.shown.starts, &call{request: c.request, node: c.node, sent: c.sent, status: c.status, index: data.Index})
+		s.shown.starts = append(s.shown.starts, &call{
+			request: c.request,
+			node:    c.node,
+			sent:    c.sent,
+			status:  c.status,
+			index:   data.Index,
+		})
 	case "put":
 		s.keys[data.Key] = data.entry
 	case "delete":

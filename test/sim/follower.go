@@ -163,9 +163,15 @@ func (f *follower) followChanges() {
 		for _, e := range change.Events {
 			deleted := e.Type == konsul.EventDelete
 			if deleted {
-				e.Entry = konsul.Entry{Key: e.Key, ModifyIndex: e.Index, Time: e.Time, Author: e.Author} // as in the stream
+				// as in the stream
+				e.Entry = konsul.Entry{Key: e.Key, ModifyIndex: e.Index, Time: e.Time, Author: e.Author}
 			}
-			s.events = append(s.events, event{index: e.Index, deleted: deleted, entry: entryFromClient(e.Entry), received: now})
+			s.events = append(s.events, event{
+				index:    e.Index,
+				deleted:  deleted,
+				entry:    entryFromClient(e.Entry),
+				received: now,
+			})
 		}
 		s.events[len(s.events)-1].last = true
 		s.complete = change.Index

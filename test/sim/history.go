@@ -99,7 +99,12 @@ type write struct {
 // Values are unique, so most identities belong to one request.
 func identityOf(m proto.Message, idempotencyKey, author string) string {
 	if create, ok := m.(*command.SessionCreate); ok { // the node chooses the id
-		m = &command.SessionCreate{Name: create.Name, Ttl: create.Ttl, LockDelay: create.LockDelay, Behavior: create.Behavior}
+		m = &command.SessionCreate{
+			Name:      create.Name,
+			Ttl:       create.Ttl,
+			LockDelay: create.LockDelay,
+			Behavior:  create.Behavior,
+		}
 	}
 	encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(m)
 	return fmt.Sprintf("%T %q %q %s", m, idempotencyKey, author, encoded)

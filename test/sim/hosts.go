@@ -120,7 +120,9 @@ func (a *agent) leave(c *client) {
 
 // concernsHost tells the batches for the host from those for members, which the model omits.
 func concernsHost(b *command.Batch) bool {
-	return slices.ContainsFunc(b.Expect, func(e *command.Expect) bool { return e.Node == hostName || e.Service == "hosted" })
+	return slices.ContainsFunc(b.Expect, func(e *command.Expect) bool {
+		return e.Node == hostName || e.Service == "hosted"
+	})
 }
 
 // host is the node of the agents. It is zero if there is none, and has no id after a leave.
@@ -139,7 +141,8 @@ func (c *checker) checkHost() {
 	for i := 1; i < len(c.versions); i++ {
 		before, after := &c.versions[i-1], &c.versions[i]
 		if broken := brokenHostRule(before, after); broken != "" && !after.restored {
-			text := fmt.Sprintf("entry %d %s: the host was %+v, and is %+v", after.index, broken, before.host, after.host)
+			text := fmt.Sprintf("entry %d %s: the host was %+v, and is %+v",
+				after.index, broken, before.host, after.host)
 			c.problems = append(c.problems, problem{text: text})
 			return
 		}

@@ -44,6 +44,7 @@ func (c *checker) checkLogEvents(r *read) {
 		}
 	}
 	if !slices.Equal(got.Events, want) {
-		c.report(r.call, "the events of a list of changes differ from the model at index %d: %s", r.index, firstDifference(got.Events, want))
+		c.report(r.call, "the events of a list of changes differ from the model at index %d: %s",
+			r.index, firstDifference(got.Events, want))
 	}
 }

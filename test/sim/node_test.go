@@ -155,7 +155,12 @@ func isClosed(c <-chan struct{}) bool {
 // run starts the parts of a node in the order of package server, and stops them after a signal.
 func (p *process) run(dir string, join []string) error {
 	n := p.node
-	log := hclog.New(&hclog.LoggerOptions{Name: n.ID(), Level: n.world.logLevel, Output: processLog{p}, DisableTime: true})
+	log := hclog.New(&hclog.LoggerOptions{
+		Name:        n.ID(),
+		Level:       n.world.logLevel,
+		Output:      processLog{p},
+		DisableTime: true,
+	})
 	apiAddr, raftAddr := n.Addrs()
 	metrics := prometheus.NewRegistry()
 	store, err := raftstore.Open(raftstore.Config{
@@ -164,7 +169,10 @@ func (p *process) run(dir string, join []string) error {
 		SnapshotInterval: n.SnapshotInterval, SnapshotThreshold: n.SnapshotThreshold,
 		TrailingLogs: n.TrailingLogs, MaxAppendEntries: n.MaxAppendEntries, QueueDepth: n.QueueDepth,
 		SegmentSize: 1 << 20, Badger: store.BadgerOptions{ValueLogFileSize: 1 << 20}, Logger: log, Registerer: metrics,
-		History:        mvcc.History{NoWatermarkDelay: n.NoWatermarkDelay, Limits: enginehistory.Limits{Retention: n.Limits.Retention, MinBytes: n.Limits.Bytes}},
+		History: mvcc.History{
+			NoWatermarkDelay: n.NoWatermarkDelay,
+			Limits:           enginehistory.Limits{Retention: n.Limits.Retention, MinBytes: n.Limits.Bytes},
+		},
 		WallClock:      func() time.Time { return time.Now().Add(n.clockError) },
 		BootstrapToken: sha256.Sum256([]byte(ManagementSecret)),
 		Fatal:          func(err error) { panic(fmt.Sprintf("%s cannot continue: %v", p.name, err)) },
@@ -177,7 +185,13 @@ func (p *process) run(dir string, join []string) error {
 		return errors.Join(err, store.Close())
 	}
 	manager := cluster.New(cluster.Config{
-		RaftAddr: raftAddr, APIAddr: apiAddr, DataDir: dir, BootstrapExpect: n.expect, Join: join, Network: p.sockets, Logger: log,
+		RaftAddr:        raftAddr,
+		APIAddr:         apiAddr,
+		DataDir:         dir,
+		BootstrapExpect: n.expect,
+		Join:            join,
+		Network:         p.sockets,
+		Logger:          log,
 	}, store)
 	svc := service.New(service.Config{
 		Backups: backups.Config{SpoolDir: filepath.Dir(dir)}, Logger: log,
@@ -222,7 +236,13 @@ func (p *process) startBackups(store *raftstore.Store, log hclog.Logger) (stop f
 		return func() {}
 	}
 	schedule := &backup.Schedule{
-		Node: store, Store: w.bucket, Mine: store.IsLeader, Every: 20 * time.Second, Increment: 2 * time.Second, Keep: 2, Log: log.Named("backup"),
+		Node:      store,
+		Store:     w.bucket,
+		Mine:      store.IsLeader,
+		Every:     20 * time.Second,
+		Increment: 2 * time.Second,
+		Keep:      2,
+		Log:       log.Named("backup"),
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup

@@ -172,7 +172,10 @@ func (rs roles) canSpare(m *member) bool {
 
 func (r *run) leave(m *member) {
 	if rs := r.roles(); rs.isMember(m) && rs.canSpare(m) {
-		r.requestRole(m, outside, "remove "+m.ID(), request{method: http.MethodDelete, target: "/cluster/leave/" + m.ID()})
+		r.requestRole(m, outside, "remove "+m.ID(), request{
+			method: http.MethodDelete,
+			target: "/cluster/leave/" + m.ID(),
+		})
 	}
 }
 
@@ -192,7 +195,8 @@ func (r *run) changeVote(m *member) {
 }
 
 func (r *run) transfer(m *member) {
-	r.operate(r.anyMember(r.rand), "transfer leadership to "+m.ID(), post("/cluster/transfer", wire.TransferRequest{To: m.ID()}), nil)
+	r.operate(r.anyMember(r.rand),
+		"transfer leadership to "+m.ID(), post("/cluster/transfer", wire.TransferRequest{To: m.ID()}), nil)
 }
 
 func (r *run) snapshot(m *member) {
@@ -204,8 +208,10 @@ func (r *run) dropHistory(m *member) {
 }
 
 func (r *run) dropPrefix(m *member) {
-	prefix := pick(r.rand, "a/", "a/1", "b/", "locks/", configPrefix, "cfg/1", busyKey, busyFolder, quietFolder+settingName+"0")
-	r.operate(m, "drop the history of "+prefix, post("/admin/compact", wire.CompactRequest{DropHistory: true, Prefix: prefix}), nil)
+	prefix := pick(r.rand, "a/", "a/1", "b/", "locks/", configPrefix, "cfg/1", busyKey, busyFolder,
+		quietFolder+settingName+"0")
+	r.operate(m, "drop the history of "+prefix,
+		post("/admin/compact", wire.CompactRequest{DropHistory: true, Prefix: prefix}), nil)
 }
 
 // backupOrRestore takes a backup, or restores one of the earlier backups.

@@ -95,7 +95,8 @@ func (c *client) useAnySession() {
 
 func (t *tenant) addToken(c *client) {
 	if subject, logsIn := strings.CutPrefix(t.name, loginRule+"/"); logsIn {
-		got := c.run.send(c.anyNode(), post("/acl/login", wire.LoginRequest{Rule: loginRule, JWT: t.issuer.JWT(subject, nil)}))
+		got := c.run.send(c.anyNode(),
+			post("/acl/login", wire.LoginRequest{Rule: loginRule, JWT: t.issuer.JWT(subject, nil)}))
 		var token wire.Token
 		if got.status == http.StatusCreated && json.Unmarshal(got.body, &token) == nil {
 			t.tokens = append(t.tokens, token)
@@ -103,7 +104,12 @@ func (t *tenant) addToken(c *client) {
 		return
 	}
 	id := c.unique()
-	create := wire.TokenRequest{ID: id, Name: t.name, Policies: []string{tenantPolicy}, SecretSHA256: sha256Hex(secretOf(id))}
+	create := wire.TokenRequest{
+		ID:           id,
+		Name:         t.name,
+		Policies:     []string{tenantPolicy},
+		SecretSHA256: sha256Hex(secretOf(id)),
+	}
 	if !c.sendAs(ManagementSecret, post("/acl/tokens", create)).refused() {
 		t.tokens = append(t.tokens, wire.Token{ID: id, Secret: secretOf(id)})
 	}

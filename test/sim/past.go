@@ -144,7 +144,8 @@ func (r *run) pastBounds(members []*member) (pastBounds, error) {
 	// Restores and drops depend only on tokens. The other entries are expensive to replay.
 	t, err := replay(slices.DeleteFunc(slices.Clone(journal), func(a Applied) bool {
 		e, err := command.Decode(a.Data)
-		return err != nil || (e.Type != command.Type_TYPE_RESTORE && e.Type != command.Type_TYPE_HISTORY_DROP && e.Type != command.Type_TYPE_ACL)
+		return err != nil || (e.Type != command.Type_TYPE_RESTORE && e.Type != command.Type_TYPE_HISTORY_DROP &&
+			e.Type != command.Type_TYPE_ACL)
 	}))
 	if err != nil {
 		return pastBounds{}, err
@@ -225,7 +226,8 @@ func (c *client) hasWholePast(m *member, members []*member) error {
 	}
 	if lacking > b.required {
 		time.Sleep(2 * time.Second) // each attempt reads much
-		return fmt.Errorf("the history of %s must reach back to index %d, but lacks changes up to %d", m.ID(), b.required, lacking)
+		return fmt.Errorf("the history of %s must reach back to index %d, but lacks changes up to %d",
+			m.ID(), b.required, lacking)
 	}
 	for _, d := range b.drops {
 		if err := c.refusesBefore(m, d.prefix, d.index); err != nil {
@@ -282,7 +284,8 @@ func (c *client) refusesBefore(m *member, prefix string, start uint64) error {
 	list := c.run.send(m, (&read{key: prefix, list: true, at: start - 1}).request())
 	_, ending := c.watchBetween(m, prefix, start-1, start)
 	if list.failure.Code != "compacted" || (ending != "compacted" && ending != "reset") {
-		return fmt.Errorf("%s has a history before its start at index %d: a watch ends with %q, and %v", m.ID(), start, ending, list)
+		return fmt.Errorf("%s has a history before its start at index %d: a watch ends with %q, and %v",
+			m.ID(), start, ending, list)
 	}
 	return nil
 }

@@ -183,7 +183,8 @@ func (c *client) hasThinned(m *member, members []*member) error {
 		c.run.history.thinned.Add(busy - quiet)
 	case m.settings.raisesWatermarkSoon(): // nothing above the GC watermark is thinned
 		time.Sleep(2 * time.Second) // pastBounds is expensive
-		return fmt.Errorf("%s does not thin its history: it has %s after index %d, and %s after %d", m.ID(), quietFolder, quiet, busyFolder, busy)
+		return fmt.Errorf("%s does not thin its history: it has %s after index %d, and %s after %d",
+			m.ID(), quietFolder, quiet, busyFolder, busy)
 	}
 	return nil
 }

@@ -113,7 +113,8 @@ func mergeJournal(journal []Applied) ([]logEntry, error) {
 	for i, e := range journal {
 		if i > 0 && journal[i-1].Index == e.Index {
 			if other := journal[i-1]; !bytes.Equal(other.Data, e.Data) || !bytes.Equal(other.Stamp, e.Stamp) {
-				return nil, fmt.Errorf("%s and %s have applied different entries at index %d: %.80q and %.80q", other.Node, e.Node, e.Index, other.Data, e.Data)
+				return nil, fmt.Errorf("%s and %s have applied different entries at index %d: %.80q and %.80q",
+					other.Node, e.Node, e.Index, other.Data, e.Data)
 			}
 			continue
 		}
@@ -337,11 +338,19 @@ func (r *replayer) addVersion(e logEntry) *version {
 	m := r.model
 	txn, _ := e.Message.(*command.Txn)
 	r.versions = append(r.versions, version{
-		index: m.Index, stamp: time.Duration(e.Stamp), wall: e.Wall, now: m.Registry.Now, keys: m.Keys(), changes: m.Changes,
-		leases: maps.Clone(m.Registry.Leases), services: maps.Clone(m.Registry.Services),
-		host:    hostFrom(m.Registry.Nodes[hostName], m.Registry.Checks[hostLease]),
-		message: txn.GetMessage(), undoes: txn.GetUndoes(),
-		sessions: maps.Clone(m.Registry.Sessions), revoked: r.versions[len(r.versions)-1].revoked,
+		index:    m.Index,
+		stamp:    time.Duration(e.Stamp),
+		wall:     e.Wall,
+		now:      m.Registry.Now,
+		keys:     m.Keys(),
+		changes:  m.Changes,
+		leases:   maps.Clone(m.Registry.Leases),
+		services: maps.Clone(m.Registry.Services),
+		host:     hostFrom(m.Registry.Nodes[hostName], m.Registry.Checks[hostLease]),
+		message:  txn.GetMessage(),
+		undoes:   txn.GetUndoes(),
+		sessions: maps.Clone(m.Registry.Sessions),
+		revoked:  r.versions[len(r.versions)-1].revoked,
 	})
 	return &r.versions[len(r.versions)-1]
 }

@@ -24,7 +24,8 @@ const (
 // isRewritten reports whether rewrites may write a key. No other write of it may use
 // compare-and-set, because the checker recognizes the entries of rewrites by that.
 func isRewritten(key string) bool {
-	return strings.HasPrefix(key, configPrefix) || strings.HasPrefix(key, orderPrefix) || isSetting(key) || key == busyKey
+	return strings.HasPrefix(key, configPrefix) || strings.HasPrefix(key, orderPrefix) || isSetting(key) ||
+		key == busyKey
 }
 
 // configKeys has a key that begins with another, so that an exact name differs from a prefix.
@@ -135,7 +136,10 @@ func (c *client) configEdit() change {
 		set.Flags = c.rand.Uint64N(2)
 		return single(set)
 	}
-	other := pick(c.rand, fsmtest.Set(keys[1], c.configValue()), &command.Op{Kind: command.Op_DELETE, Key: []byte(keys[1])})
+	other := pick(c.rand, fsmtest.Set(keys[1], c.configValue()), &command.Op{
+		Kind: command.Op_DELETE,
+		Key:  []byte(keys[1]),
+	})
 	return transaction(&command.Txn{Then: []*command.Op{set, other}})
 }
 

@@ -28,9 +28,14 @@ func (c *client) useServices() {
 	case n < 10:
 		ch = c.registration(name, id)
 	case n < 16:
-		ch = change{&command.Heartbeat{Name: name, Id: id}, request{method: http.MethodPut, target: path + "/heartbeat?id=" + id}}
+		ch = change{
+			&command.Heartbeat{Name: name, Id: id},
+			request{method: http.MethodPut, target: path + "/heartbeat?id=" + id},
+		}
 	case n < 19:
-		ch = change{&command.ServiceDelete{Name: name, Id: id}, request{method: http.MethodDelete, target: path + "?id=" + id}}
+		ch = change{
+			&command.ServiceDelete{Name: name, Id: id}, request{method: http.MethodDelete, target: path + "?id=" + id},
+		}
 	default:
 		ch = change{&command.ServiceDelete{Name: name}, request{method: http.MethodDelete, target: path}}
 	}
@@ -74,7 +79,8 @@ func (c *checker) checkRegistry(backup *call) {
 		want = append(want, instanceOf(services[name]))
 	}
 	if !slices.Equal(got, want) {
-		c.report(backup, "the instances differ from the model at index %d: %s", backup.index, firstDifference(got, want))
+		c.report(backup, "the instances differ from the model at index %d: %s",
+			backup.index, firstDifference(got, want))
 	}
 }
 

@@ -56,8 +56,10 @@ func TestSimulation(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	t.Logf("%d runs have passed, and %d have failed; %d nodes have thinned their history", passed.Load(), failed.Load(), thinned.Load())
-	t.Logf("collections have written %d files of blobs; crash-collecting has killed %d nodes", copied.Load(), interrupted.Load())
+	t.Logf("%d runs have passed, and %d have failed; %d nodes have thinned their history",
+		passed.Load(), failed.Load(), thinned.Load())
+	t.Logf("collections have written %d files of blobs; crash-collecting has killed %d nodes",
+		copied.Load(), interrupted.Load())
 }
 
 func runProcess(t *testing.T) (timeline string, passed bool) {
@@ -85,7 +87,8 @@ func runProcess(t *testing.T) (timeline string, passed bool) {
 	if err := os.WriteFile(kept, append(details, output...), 0o600); err != nil {
 		t.Error(err)
 	}
-	t.Errorf("seed %d has failed (%v). Its timeline:\n%.60000s\nAll requests and the logs of the nodes are in %s.\nTo try the seed again: make simulate SEED=%[1]d FAULTS=%[5]s",
+	t.Errorf("seed %d has failed (%v). Its timeline:\n%.60000s\nAll requests and the logs of the nodes are in %s.\n"+
+		"To try the seed again: make simulate SEED=%[1]d FAULTS=%[5]s",
 		seed, err, output, kept, *faults)
 	return string(output), false
 }
@@ -162,7 +165,8 @@ func reportStoppedClock(ctx context.Context, lines *atomic.Int64) {
 			}
 		}
 		if !isBusy && len(waiting) > 0 {
-			fmt.Println("The clock stands still, because goroutines wait for a lock. That is a deadlock, or the holder sleeps",
+			fmt.Println("The clock stands still, because goroutines wait for a lock. "+
+				"That is a deadlock, or the holder sleeps",
 				"at a failpoint and the lock must be a failpoint.Mutex.\n\n"+strings.Join(waiting, "\n\n"))
 			os.Exit(1)
 		}

@@ -124,7 +124,8 @@ func (c *checker) checkChanges(r *read) {
 		}
 	}
 	if !slices.Equal(got.Changes, want) {
-		c.report(r.call, "a list of changes differs from the model at index %d: %s", r.index, firstDifference(got.Changes, want))
+		c.report(r.call, "a list of changes differs from the model at index %d: %s",
+			r.index, firstDifference(got.Changes, want))
 	}
 }
 

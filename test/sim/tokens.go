@@ -41,7 +41,12 @@ func sha256Hex(text string) string {
 }
 
 func managementToken(id, name string) wire.TokenRequest {
-	return wire.TokenRequest{ID: id, Name: name, Policies: []string{acl.Management}, SecretSHA256: sha256Hex(secretOf(id))}
+	return wire.TokenRequest{
+		ID:           id,
+		Name:         name,
+		Policies:     []string{acl.Management},
+		SecretSHA256: sha256Hex(secretOf(id)),
+	}
 }
 
 // createAuthors waits until the new cluster has the tokens of authors, and the policies.

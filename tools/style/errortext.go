@@ -28,8 +28,9 @@ var foreignErrors = map[string]string{
 }
 
 var (
-	testCode  = regexp.MustCompile(`_test\.go$|test/|^bench/compare/`)
-	search    = regexp.MustCompile(`^strings\.(Contains$|Has|Cut|Index$|Replace|Trim(Prefix|Suffix))|^fmt\.Sscan|\.(Match|Find)String`)
+	testCode = regexp.MustCompile(`_test\.go$|test/|^bench/compare/`)
+	search   = regexp.MustCompile(
+		`^strings\.(Contains$|Has|Cut|Index$|Replace|Trim(Prefix|Suffix))|^fmt\.Sscan|\.(Match|Find)String`)
 	errorText = regexp.MustCompile(`^[\w.]+\.(Error\(\)|Message|Reason|Text)$`)
 )
 

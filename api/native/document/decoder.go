@@ -59,7 +59,8 @@ func (d *decoder) skipByteOrderMark() error {
 	case err != nil && !errors.Is(err, io.EOF):
 		return err
 	case bytes.HasPrefix(head, []byte{0xff, 0xfe}), bytes.HasPrefix(head, []byte{0xfe, 0xff}):
-		return apierror.BadRequest("the document is UTF-16: convert it to UTF-8, for instance with iconv -f UTF-16 -t UTF-8")
+		return apierror.BadRequest("the document is UTF-16: " +
+			"convert it to UTF-8, for instance with iconv -f UTF-16 -t UTF-8")
 	case bytes.HasPrefix(head, []byte{0x1f, 0x8b}):
 		if snapshot.IsConsul(d.in) {
 			return apierror.BadRequest("%s", snapshot.ConsulAdvice)

@@ -38,7 +38,20 @@ type handlers struct {
 func Routes(svc *service.Service, readOptions func(*api.Request) (service.ReadOptions, error)) []api.Route {
 	h := handlers{svc, readOptions}
 	return []api.Route{
-		{Method: http.MethodGet, Pattern: "/export", Serve: h.exportData, Permission: permission.OnEach(acl.Read, acl.Keys, acl.Services), Downloads: true, NoHead: true},
-		{Method: http.MethodPost, Pattern: "/import", Serve: h.importData, Permission: permission.On(acl.Data, acl.Write), TakesMessage: true},
+		{
+			Method:     http.MethodGet,
+			Pattern:    "/export",
+			Serve:      h.exportData,
+			Permission: permission.OnEach(acl.Read, acl.Keys, acl.Services),
+			Downloads:  true,
+			NoHead:     true,
+		},
+		{
+			Method:       http.MethodPost,
+			Pattern:      "/import",
+			Serve:        h.importData,
+			Permission:   permission.On(acl.Data, acl.Write),
+			TakesMessage: true,
+		},
 	}
 }

@@ -84,8 +84,13 @@ type weights struct {
 
 func instanceOf(s *record.Service) instance {
 	in := instance{
-		InstanceFields: convert.InstanceFields(s), Checks: checksOf(s.Checks), Node: s.Node, DependsOnNode: s.DependsOnNode,
-		InheritsAddress: s.InheritsAddress, LocalID: s.LocalId, Extra: string(s.Extra),
+		InstanceFields:  convert.InstanceFields(s),
+		Checks:          checksOf(s.Checks),
+		Node:            s.Node,
+		DependsOnNode:   s.DependsOnNode,
+		InheritsAddress: s.InheritsAddress,
+		LocalID:         s.LocalId,
+		Extra:           string(s.Extra),
 	}
 	if len(in.Tags) == 0 {
 		in.Tags = nil

@@ -27,10 +27,23 @@ type check struct {
 func checksOf(all []*record.Check) (checks []check) {
 	for _, c := range all {
 		out := check{
-			CheckSpec: wire.CheckSpec{ID: &c.Id, Name: c.Name, Status: new(c.Status.Name()), CheckFields: convert.CheckFields(c)},
-			Output:    c.Output, NodeScoped: c.NodeScoped, Notes: c.Notes, DeregisterAfter: wire.Duration(c.DeregisterAfter),
-			Method: c.Method, Headers: map[string][]string{}, Body: c.Body, Confined: c.Confined, Extra: string(c.Extra),
-			WarningAfter: c.WarningAfter, DisableRedirects: c.DisableRedirects,
+			CheckSpec: wire.CheckSpec{
+				ID:          &c.Id,
+				Name:        c.Name,
+				Status:      new(c.Status.Name()),
+				CheckFields: convert.CheckFields(c),
+			},
+			Output:           c.Output,
+			NodeScoped:       c.NodeScoped,
+			Notes:            c.Notes,
+			DeregisterAfter:  wire.Duration(c.DeregisterAfter),
+			Method:           c.Method,
+			Headers:          map[string][]string{},
+			Body:             c.Body,
+			Confined:         c.Confined,
+			Extra:            string(c.Extra),
+			WarningAfter:     c.WarningAfter,
+			DisableRedirects: c.DisableRedirects,
 		}
 		for _, h := range c.Headers {
 			out.Headers[h.Name] = h.Values

@@ -34,10 +34,11 @@ func (h handlers) importData(r *api.Request) error {
 	if enc := header.Get("Content-Encoding"); enc != "" && enc != "identity" {
 		return api.Unsupported("content encoding %q is not supported", enc)
 	}
-	result, err := h.svc.Transfer.Import(r.Context(), r.Caller(), o, func(ctx context.Context, im *transfer.Importer) error {
-		p := parser{decoder: newDecoder(r.LongBody(ctx)), im: im}
-		return p.locate(r.Context(), p.document())
-	})
+	result, err := h.svc.Transfer.Import(r.Context(), r.Caller(),
+		o, func(ctx context.Context, im *transfer.Importer) error {
+			p := parser{decoder: newDecoder(r.LongBody(ctx)), im: im}
+			return p.locate(r.Context(), p.document())
+		})
 	if err != nil {
 		return err
 	}
@@ -78,7 +79,12 @@ func (p *parser) document() error {
 	if err := p.skipByteOrderMark(); err != nil {
 		return err
 	}
-	sections := map[string]func() error{sectionKeys: p.key, sectionBinaryKeys: p.binaryKey, sectionNodes: p.node, sectionServices: p.service}
+	sections := map[string]func() error{
+		sectionKeys:       p.key,
+		sectionBinaryKeys: p.binaryKey,
+		sectionNodes:      p.node,
+		sectionServices:   p.service,
+	}
 	seen := map[string]bool{}
 	err := p.object(func(section string) error {
 		switch {

@@ -60,7 +60,10 @@ func newServer() *Server {
 
 // Env returns the environment, as NAME=value, with which Konsul uses this server.
 func (s *Server) Env() []string {
-	return []string{"AWS_ENDPOINT_URL_S3=" + s.URL, "AWS_REGION=us-east-1", "AWS_ACCESS_KEY_ID=test", "AWS_SECRET_ACCESS_KEY=test-secret"}
+	return []string{
+		"AWS_ENDPOINT_URL_S3=" + s.URL, "AWS_REGION=us-east-1", "AWS_ACCESS_KEY_ID=test",
+		"AWS_SECRET_ACCESS_KEY=test-secret",
+	}
 }
 
 // Inject passes all later requests to fault. nil ends the fault.

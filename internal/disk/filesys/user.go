@@ -30,7 +30,8 @@ func CheckUser(path string) error {
 	if u, err := user.LookupId(strconv.Itoa(uid)); err == nil {
 		name = u.Username
 	}
-	return fmt.Errorf("%s belongs to the user %s, who could not open the files that root writes: run the command with `sudo -u %s`", path, name, name)
+	return fmt.Errorf("%s belongs to the user %s, who could not open the files that root writes: "+
+		"run the command with `sudo -u %s`", path, name, name)
 }
 
 // InheritOwner gives the files at paths to the owner of dir, if root runs this process. It does not

@@ -15,11 +15,24 @@ var remedies = []struct {
 	is  []syscall.Errno
 	how error
 }{
-	{[]syscall.Errno{syscall.EMFILE}, errors.New("this process has too many files open: raise its limit (ulimit -n, or LimitNOFILE of the systemd unit)")},
-	{[]syscall.Errno{syscall.ENFILE}, errors.New("this machine has too many files open: raise its limit (sysctl fs.file-max)")},
-	{[]syscall.Errno{syscall.EACCES, syscall.EPERM}, errors.New("the user that runs konsul must own this path and be able to write to it")},
-	{[]syscall.Errno{syscall.EROFS}, errors.New("the file system is read-only: look for disk errors in the kernel's log, and mount it writable; " +
-		"under systemd, add the directory to ReadWritePaths")},
+	{
+		[]syscall.Errno{syscall.EMFILE},
+		errors.New("this process has too many files open: " +
+			"raise its limit (ulimit -n, or LimitNOFILE of the systemd unit)"),
+	},
+	{
+		[]syscall.Errno{syscall.ENFILE},
+		errors.New("this machine has too many files open: raise its limit (sysctl fs.file-max)"),
+	},
+	{
+		[]syscall.Errno{syscall.EACCES, syscall.EPERM},
+		errors.New("the user that runs konsul must own this path and be able to write to it"),
+	},
+	{
+		[]syscall.Errno{syscall.EROFS},
+		errors.New("the file system is read-only: look for disk errors in the kernel's log, and mount it writable; " +
+			"under systemd, add the directory to ReadWritePaths"),
+	},
 	{[]syscall.Errno{syscall.ENOSPC}, errors.New("free disk space or inodes")},
 	{[]syscall.Errno{syscall.EDQUOT}, errors.New("free disk space or raise the quota")},
 	{[]syscall.Errno{syscall.ENOMEM}, errors.New("free memory")},

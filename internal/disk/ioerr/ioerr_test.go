@@ -17,7 +17,10 @@ func TestExplain(t *testing.T) {
 	}{
 		{fmt.Errorf("opening: %w", path(syscall.EMFILE)), "ulimit -n"},
 		{errors.New("while opening memtables err: " + path(syscall.EMFILE).Error()), "ulimit -n"},
-		{errors.New("while opening file: " + path(syscall.EMFILE).Error() + "\nunable to open: 000002.vlog"), "ulimit -n"},
+		{
+			errors.New("while opening file: " + path(syscall.EMFILE).Error() + "\nunable to open: 000002.vlog"),
+			"ulimit -n",
+		},
 		{path(syscall.ENFILE), "fs.file-max"},
 		{path(syscall.EACCES), "must own this path"},
 		{path(syscall.EROFS), "read-only"},

@@ -47,7 +47,13 @@ func TestSweep(t *testing.T) {
 	if err := Sweep(dir); err != nil {
 		t.Fatal(err)
 	}
-	for name, want := range map[string]bool{"record.json": true, "record.json.tmp": false, "tmp": true, ".konsul-1.tmp": true, "1-2-3.tmp": true} {
+	for name, want := range map[string]bool{
+		"record.json":     true,
+		"record.json.tmp": false,
+		"tmp":             true,
+		".konsul-1.tmp":   true,
+		"1-2-3.tmp":       true,
+	} {
 		if _, err := os.Stat(filepath.Join(dir, name)); (err == nil) != want {
 			t.Errorf("%s: %v", name, err)
 		}

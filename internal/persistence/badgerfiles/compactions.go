@@ -55,7 +55,13 @@ type Compactions struct {
 // NewCompactions returns the Compactions of the engine in dir. It calls damaged if a table is
 // missing.
 func NewCompactions(dir string, damaged func(error)) *Compactions {
-	return &Compactions{dir: dir, damaged: damaged, begun: map[int]int{}, unseen: map[int]bool{}, disordered: map[uint64]bool{}}
+	return &Compactions{
+		dir:        dir,
+		damaged:    damaged,
+		begun:      map[int]int{},
+		unseen:     map[int]bool{},
+		disordered: map[uint64]bool{},
+	}
 }
 
 // manifestHead is the length of the header of a MANIFEST.
@@ -146,7 +152,8 @@ func (c *Compactions) end(id int) {
 			c.made = slices.Delete(c.made, i, i+1)
 		} else if tables > 0 {
 			c.damaged(fmt.Errorf("%w: %s: a compaction created fewer than its %d tables, "+
-				"because file descriptors, inodes or memory ran out, or because the disk failed", ErrCorrupt, c.dir, tables))
+				"because file descriptors, inodes or memory ran out, or because the disk failed",
+				ErrCorrupt, c.dir, tables))
 		}
 	}
 	c.ended = c.ended[:0]

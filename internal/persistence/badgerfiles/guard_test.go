@@ -110,7 +110,8 @@ func scanLayered(t *testing.T, gd *Guard, txn *badger.Txn, what string) error {
 		}
 		value, err := it.Item().ValueCopy(nil)
 		if err != nil || !bytes.Equal(value, layeredValue(i, version)) {
-			t.Fatalf("%s: a scan has a wrong result for key %d: %q at version %d", what, i, it.Item().Key(), it.Item().Version())
+			t.Fatalf("%s: a scan has a wrong result for key %d: %q at version %d",
+				what, i, it.Item().Key(), it.Item().Version())
 		}
 	}
 	return nil
@@ -140,7 +141,8 @@ func placesToDamage(t *testing.T, tbl *table.Table, step int64) (places []int64)
 func TestDamageInAnOpenEngine(t *testing.T) {
 	t.Parallel()
 	plain := badger.DefaultOptions("").WithCompression(options.None).WithBlockCacheSize(0)
-	encrypted := badger.DefaultOptions("").WithEncryptionKey(bytes.Repeat([]byte{7}, 32)).WithIndexCacheSize(1 << 20).WithBlockCacheSize(1)
+	encrypted := badger.DefaultOptions("").WithEncryptionKey(bytes.Repeat([]byte{7},
+		32)).WithIndexCacheSize(1 << 20).WithBlockCacheSize(1)
 	for name, c := range map[string]struct {
 		options badger.Options
 		cache   int64

@@ -41,7 +41,8 @@ type field[S, F any] uintptr
 func findField[S, F any](path string) field[S, F] {
 	typ, offset := follow(reflect.TypeFor[S](), path)
 	if typ != reflect.TypeFor[F]() {
-		missingFields = append(missingFields, fmt.Sprintf("%v.%s of type %v", reflect.TypeFor[S](), path, reflect.TypeFor[F]()))
+		missingFields = append(missingFields,
+			fmt.Sprintf("%v.%s of type %v", reflect.TypeFor[S](), path, reflect.TypeFor[F]()))
 	}
 	return field[S, F](offset)
 }

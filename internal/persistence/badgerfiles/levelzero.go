@@ -21,7 +21,9 @@ import (
 // again. c is nil for an engine in memory, which is never restarted.
 func (c *Compactions) MayDropDeletions(tables []badger.TableInfo) bool {
 	for i, t := range tables {
-		if t.Level == 0 && !slices.ContainsFunc(tables, func(low badger.TableInfo) bool { return low.Level > 0 && Overlap(tables[i], low) }) {
+		if t.Level == 0 && !slices.ContainsFunc(tables, func(low badger.TableInfo) bool {
+			return low.Level > 0 && Overlap(tables[i], low)
+		}) {
 			return false
 		}
 	}
@@ -72,7 +74,8 @@ func (gd *Guard) PreventMerges() {
 
 // Overlap reports whether the key ranges of two tables overlap.
 func Overlap(a, b badger.TableInfo) bool {
-	return bytes.Compare(TableKey(a.Left), TableKey(b.Right)) <= 0 && bytes.Compare(TableKey(b.Left), TableKey(a.Right)) <= 0
+	return bytes.Compare(TableKey(a.Left), TableKey(b.Right)) <= 0 &&
+		bytes.Compare(TableKey(b.Left), TableKey(a.Right)) <= 0
 }
 
 // TableKey returns a bound of a table without the version at its end.

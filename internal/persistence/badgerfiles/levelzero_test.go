@@ -22,12 +22,27 @@ func TestTablesThatAStartPutsInTheWrongOrder(t *testing.T) {
 		tables []badger.TableInfo
 		want   bool
 	}{
-		"none":                              {nil, false},
-		"by age":                            {[]badger.TableInfo{table(0, 2, 20), table(0, 1, 10), table(0, 3, 20)}, false},
-		"lower levels do not count":         {[]badger.TableInfo{from(table(0, 2, 20), "c", "d"), from(table(6, 3, 10), "a", "d")}, false},
-		"a merge that took its number last": {[]badger.TableInfo{table(0, 7, 60), table(0, 8, 70), table(0, 9, 50)}, true},
-		"a newer one has gone down before":  {[]badger.TableInfo{from(table(0, 9, 50), "a", "z"), from(table(6, 10, 60), "b", "b")}, true},
-		"a newer one beside it is below":    {[]badger.TableInfo{from(table(0, 9, 50), "a", "c"), from(table(6, 10, 60), "d", "e")}, false},
+		"none": {nil, false},
+		"by age": {
+			[]badger.TableInfo{table(0, 2, 20), table(0, 1, 10), table(0, 3, 20)},
+			false,
+		},
+		"lower levels do not count": {
+			[]badger.TableInfo{from(table(0, 2, 20), "c", "d"), from(table(6, 3, 10), "a", "d")},
+			false,
+		},
+		"a merge that took its number last": {
+			[]badger.TableInfo{table(0, 7, 60), table(0, 8, 70), table(0, 9, 50)},
+			true,
+		},
+		"a newer one has gone down before": {
+			[]badger.TableInfo{from(table(0, 9, 50), "a", "z"), from(table(6, 10, 60), "b", "b")},
+			true,
+		},
+		"a newer one beside it is below": {
+			[]badger.TableInfo{from(table(0, 9, 50), "a", "c"), from(table(6, 10, 60), "d", "e")},
+			false,
+		},
 	} {
 		if got := disordered(c.tables); got != c.want {
 			t.Errorf("%s: %v, want %v", name, got, c.want)

@@ -85,14 +85,16 @@ func readManifest(dir string) (files []tableFile, err error) {
 	if err != nil {
 		return nil, err
 	}
-	m, end, err := badger.ReplayManifestFile(f, 0, badger.DefaultOptions(dir).WithLogger(nil)) // the default writes to standard error
+	// the default writes to standard error
+	m, end, err := badger.ReplayManifestFile(f, 0, badger.DefaultOptions(dir).WithLogger(nil))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrCorrupt, path, err)
 	}
 	// Badger treats a length beyond the end of the file as an entry that a crash left half written,
 	// and ignores the rest of the file.
 	if end < info.Size() {
-		return nil, fmt.Errorf("%w: %s: the entries after byte %d of %d are unreadable", ErrCorrupt, path, end, info.Size())
+		return nil, fmt.Errorf("%w: %s: the entries after byte %d of %d are unreadable",
+			ErrCorrupt, path, end, info.Size())
 	}
 	for id, t := range m.Tables {
 		files = append(files, tableFile{id, t.Level, table.NewFilename(id, dir), t.KeyID, t.Compression})

@@ -30,7 +30,8 @@ func openOverwritten(t *testing.T) (db *badger.DB, gd *Guard) {
 	t.Helper()
 	o := badger.DefaultOptions(t.TempDir()).WithLogger(nil).WithMemTableSize(1 << 20).WithValueThreshold(1 << 10).
 		WithValueLogFileSize(1 << 20).WithNumCompactors(0).WithNumLevelZeroTables(1).WithBaseTableSize(20 << 10).
-		WithCompression(options.None).WithBlockCacheSize(0).WithBlockSize(256).WithChecksumVerificationMode(options.OnBlockRead)
+		WithCompression(options.None).WithBlockCacheSize(0).WithBlockSize(256).WithChecksumVerificationMode(
+		options.OnBlockRead)
 	o.TableSizeMultiplier = 1
 	random := rand.New(rand.NewPCG(1, 2))
 	for round := range rounds {
@@ -102,7 +103,11 @@ func TestTheNewestVersionsAreThoseThatBadgerFinds(t *testing.T) {
 	db, gd := openOverwritten(t)
 	for at := uint64(1); at <= 1+rounds*versionsPerRound; at += versionsPerRound / 8 {
 		txn := db.NewTransactionAt(at, false)
-		for _, o := range []badger.IteratorOptions{{}, {Prefix: []byte("key00")}, {PrefetchValues: true, PrefetchSize: 10}} {
+		for _, o := range []badger.IteratorOptions{
+			{},
+			{Prefix: []byte("key00")},
+			{PrefetchValues: true, PrefetchSize: 10},
+		} {
 			it := gd.IterateNewest(txn, o)
 			for _, from := range [][]byte{overwrittenKey(7), nil, []byte("z")} {
 				require.Equal(t, plainNewest(t, txn, o.Prefix, from), itemsFrom(t, it, from), "at %d from %q", at, from)

@@ -118,7 +118,8 @@ func (l *Logs) Prepare(save func(LogState) error) error {
 func (l *Logs) findLost(logs map[uint64]int64, retained map[string]int64) error {
 	for name, size := range retained {
 		if size > 0 && logs[LogID(name)] == 0 {
-			return fmt.Errorf("%w: %s is missing, and its records are in no table", ErrCorrupt, filepath.Join(l.dir, name))
+			return fmt.Errorf("%w: %s is missing, and its records are in no table",
+				ErrCorrupt, filepath.Join(l.dir, name))
 		}
 	}
 	for name, offset := range l.Logs {
@@ -126,7 +127,8 @@ func (l *Logs) findLost(logs map[uint64]int64, retained map[string]int64) error 
 		hadRecords := offset > logHeaderLen
 		bothNamesMissing := logs[LogID(name)] == 0 && !hasLink
 		if l.Retained && hadRecords && bothNamesMissing {
-			return fmt.Errorf("%w: %s is missing, with %d bytes that were durable", ErrCorrupt, filepath.Join(l.dir, name), offset)
+			return fmt.Errorf("%w: %s is missing, with %d bytes that were durable",
+				ErrCorrupt, filepath.Join(l.dir, name), offset)
 		}
 	}
 	return nil

@@ -116,7 +116,9 @@ func (g *tableReader) verifyPrefix(prefix []byte) (err error) {
 	}
 	// blocksBelow counts the blocks that begin below key.
 	blocksBelow := func(key []byte) int {
-		return sort.Search(index.OffsetsLength(), func(i int) bool { return bytes.Compare(firstKey(index, i), key) >= 0 })
+		return sort.Search(index.OffsetsLength(), func(i int) bool {
+			return bytes.Compare(firstKey(index, i), key) >= 0
+		})
 	}
 	lo, hi := max(blocksBelow(prefix)-1, 0), index.OffsetsLength()-1
 	if end := keys.PrefixEnd(prefix); end != nil {

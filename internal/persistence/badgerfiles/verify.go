@@ -68,7 +68,9 @@ func VerifyTablesExcept(ctx context.Context, dir string, key []byte, skipped []b
 	return verifyTables(ctx, dir, tables, key, true, everyBlock(ctx))
 }
 
-func verifyTables(ctx context.Context, dir string, tables []tableFile, key []byte, live bool, check func(*tableReader) error) error {
+func verifyTables(
+	ctx context.Context, dir string, tables []tableFile, key []byte, live bool, check func(*tableReader) error,
+) error {
 	if len(tables) == 0 {
 		return nil
 	}

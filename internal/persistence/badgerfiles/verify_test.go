@@ -17,7 +17,8 @@ import (
 func TestOutOfFilesIsNoDamage(t *testing.T) {
 	key := bytes.Repeat([]byte{7}, 32)
 	dir := t.TempDir()
-	bdb, err := badger.OpenManaged(badger.DefaultOptions(dir).WithEncryptionKey(key).WithIndexCacheSize(1 << 20).WithLogger(nil))
+	bdb, err := badger.OpenManaged(
+		badger.DefaultOptions(dir).WithEncryptionKey(key).WithIndexCacheSize(1 << 20).WithLogger(nil))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -48,7 +48,12 @@ func openFlattenable(t *testing.T) *flattenable {
 	t.Cleanup(compactions.Close)
 	guard := NewGuard(f.dir, nil, func(err error) { t.Error(err) })
 	var err error
-	f.db, err = badger.Open(o.WithLogger(Watcher{Logger: f, Compactions: compactions, Throttle: NewThrottle(new(atomic.Uint64), nil, 1), Guard: guard}))
+	f.db, err = badger.Open(o.WithLogger(Watcher{
+		Logger:      f,
+		Compactions: compactions,
+		Throttle:    NewThrottle(new(atomic.Uint64), nil, 1),
+		Guard:       guard,
+	}))
 	require.NoError(t, err)
 	require.NoError(t, guard.Opened(f.db))
 	t.Cleanup(func() { require.NoError(t, f.db.Close()) })

@@ -250,7 +250,11 @@ func TestACollectionTakesTheCheapestFilesFirst(t *testing.T) {
 func TestAStepCopiesAtMostOneFile(t *testing.T) {
 	var usages []fileUsage
 	for range 7 {
-		usages = append(usages, fileUsage{file: &file{size: FileBytes}, live: FileBytes / 3, garbage: FileBytes / 3 * 2})
+		usages = append(usages, fileUsage{
+			file:    &file{size: FileBytes},
+			live:    FileBytes / 3,
+			garbage: FileBytes / 3 * 2,
+		})
 	}
 	steps := planSteps(usages, &engine{}, false)
 	require.Len(t, steps, 3)

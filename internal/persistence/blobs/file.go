@@ -51,7 +51,11 @@ var (
 
 // newEntry returns an entry without its offset.
 func newEntry(n name, version uint64, record, stored []byte) entry {
-	x := extent{StoredLen: uint32(len(stored)), RecordLen: uint32(len(record)), Checksum: crc32.Checksum(stored, castagnoli)}
+	x := extent{
+		StoredLen: uint32(len(stored)),
+		RecordLen: uint32(len(record)),
+		Checksum:  crc32.Checksum(stored, castagnoli),
+	}
 	return entry{Name: n, Version: version, Extent: x}
 }
 

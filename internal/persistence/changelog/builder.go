@@ -64,7 +64,15 @@ func newBuilder() *builder { return &builder{usage: usage{}} }
 
 // createSegment returns an empty, open segment.
 func (l *Log) createSegment(from Position, rewrites int) (s *segment, err error) {
-	s = &segment{log: l, id: l.ids.Add(1), from: from, to: from, rewrites: rewrites, time: time.Now(), open: newBuilder()}
+	s = &segment{
+		log:      l,
+		id:       l.ids.Add(1),
+		from:     from,
+		to:       from,
+		rewrites: rewrites,
+		time:     time.Now(),
+		open:     newBuilder(),
+	}
 	if l.opts.Dir == "" {
 		return s, nil
 	}

@@ -131,8 +131,19 @@ func (d *decoder) position() Position { return Position{d.number(), d.number()} 
 
 func (d *decoder) change() Change {
 	return Change{
-		Position: d.position(), Key: d.bytes(), Before: d.bytes(), After: d.bytes(), Since: d.number(), Number: d.number(), Last: d.bool(),
-		Class: Class{Kind: Kind(d.number()), Evidence: d.bytes(), Author: string(d.bytes()), Folder: int(d.number())},
+		Position: d.position(),
+		Key:      d.bytes(),
+		Before:   d.bytes(),
+		After:    d.bytes(),
+		Since:    d.number(),
+		Number:   d.number(),
+		Last:     d.bool(),
+		Class: Class{
+			Kind:     Kind(d.number()),
+			Evidence: d.bytes(),
+			Author:   string(d.bytes()),
+			Folder:   int(d.number()),
+		},
 	}
 }
 

@@ -66,7 +66,9 @@ func (list drops) cover(stored []byte, index uint64) bool {
 		return false
 	}
 	key, ok := keys.Owner(stored)
-	return ok && slices.ContainsFunc(list, func(d DroppedPrefix) bool { return index <= d.Index && bytes.HasPrefix(key, d.Prefix) })
+	return ok && slices.ContainsFunc(list, func(d DroppedPrefix) bool {
+		return index <= d.Index && bytes.HasPrefix(key, d.Prefix)
+	})
 }
 
 // omissions returns ranges that cover all dropped changes.

@@ -82,7 +82,8 @@ func Open(o Options) (*Log, error) {
 	if o.Dir != "" {
 		err := l.load()
 		if isDamage(err) {
-			o.Logger.Error("the directory of the history is damaged, so the node has no history: stop the node and rename that directory", "error", err)
+			o.Logger.Error("the directory of the history is damaged, so the node has no history: "+
+				"stop the node and rename that directory", "error", err)
 		} else if err != nil {
 			return nil, err
 		}

@@ -77,7 +77,11 @@ type node struct {
 // newNode returns a log that removes nothing, with segments of the given size.
 func newNode(t *testing.T, m *model, segmentBytes int64, o Options) *node {
 	t.Helper()
-	n := &node{t: t, model: m, bounds: Limits{Retention: 30 * day, Bytes: segmentBytes * segmentsPerSize, Space: math.MaxInt64}}
+	n := &node{
+		t:      t,
+		model:  m,
+		bounds: Limits{Retention: 30 * day, Bytes: segmentBytes * segmentsPerSize, Space: math.MaxInt64},
+	}
 	o.Limits = func(int64) Limits { return n.bounds }
 	o.Logger = hclog.NewNullLogger()
 	n.open(o)
@@ -167,7 +171,8 @@ func (n *node) compare(after, upTo uint64, f Filter) error {
 			}
 			got = append(got, c)
 		}
-		require.True(n.t, slices.EqualFunc(want, got, equalChanges), "%d to %d: %d changes, want %d", after, upTo, len(got), len(want))
+		require.True(n.t, slices.EqualFunc(want, got, equalChanges), "%d to %d: %d changes, want %d",
+			after, upTo, len(got), len(want))
 		slices.Reverse(want)
 	}
 	f.SkipNoise = false
@@ -215,7 +220,11 @@ func TestReadsEqualTheModelAcrossCrashesAndFailures(t *testing.T) {
 				m.changes[i].Kind = Fresh
 			}
 		}
-		o := []Options{{}, {Dir: t.TempDir()}, {Dir: t.TempDir(), Sealer: encryption.DeriveSealer([]byte("key"), "")}}[seed%3]
+		o := []Options{
+			{},
+			{Dir: t.TempDir()},
+			{Dir: t.TempDir(), Sealer: encryption.DeriveSealer([]byte("key"), "")},
+		}[seed%3]
 		n := newNode(t, m, 10_000<<(seed%5), o)
 		var applied, durable uint64
 		for applied < m.last {
@@ -329,7 +338,9 @@ func TestADamagedDirectoryDoesNotPreventAStart(t *testing.T) {
 
 func TestAKeyEncryptsTheFiles(t *testing.T) {
 	for _, secret := range [][]byte{nil, []byte("key")} {
-		m := &model{changes: []Change{{Position: Position{Index: 1}, Key: []byte("password"), After: []byte("hunter2")}}}
+		m := &model{
+			changes: []Change{{Position: Position{Index: 1}, Key: []byte("password"), After: []byte("hunter2")}},
+		}
 		n := newNode(t, m, 1000, Options{Dir: t.TempDir(), Sealer: encryption.DeriveSealer(secret, "")})
 		n.apply(0, 1)
 		require.NoError(t, n.Close())

@@ -189,7 +189,8 @@ func TestSharesFavorTheSmallerBranch(t *testing.T) {
 	}
 	s.size = s.usage.total()
 	sh := divide(10_000, []*segment{s}, Kind.isNoise)
-	require.Equal(t, map[group]bool{{path: "app/jobs/", merged: true}: true, {path: "eve/", merged: true}: true}, sh.excess)
+	require.Equal(t, map[group]bool{{path: "app/jobs/", merged: true}: true, {path: "eve/", merged: true}: true},
+		sh.excess)
 	require.True(t, sh.exceeds(group{path: "eve/7/"}))
 }
 
@@ -233,7 +234,12 @@ func secretModel() *model {
 		}
 		for seq, key := range stored {
 			value := fmt.Appendf(nil, "%s %x", key, m.r.Perm(50))
-			m.changes = append(m.changes, Change{Position: Position{m.last, uint64(seq)}, Key: key, After: value, Class: class})
+			m.changes = append(m.changes, Change{
+				Position: Position{m.last, uint64(seq)},
+				Key:      key,
+				After:    value,
+				Class:    class,
+			})
 		}
 	}
 	return m

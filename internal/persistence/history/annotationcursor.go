@@ -42,7 +42,9 @@ func (l *annotationCursor) at(ctx context.Context, index uint64) (*record.Annota
 	return annotation, err
 }
 
-func (l *annotationCursor) find(ctx context.Context, index uint64) (annotation *record.Annotation, from uint64, err error) {
+func (l *annotationCursor) find(
+	ctx context.Context, index uint64,
+) (annotation *record.Annotation, from uint64, err error) {
 	if l.next == nil || index+maxAnnotationSteps < l.from {
 		l.close()
 		changes := l.r.h.keys.between(l.complete, index)

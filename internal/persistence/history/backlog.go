@@ -109,7 +109,9 @@ func (b *Backlog) changes(ctx context.Context, after, upTo uint64) (changelog.Ra
 	return b.log.Range(from, changelog.After(upTo)), nil
 }
 
-func (b *Backlog) readPage(ctx context.Context, changes changelog.Range, after, upTo uint64, limit int) (page []Change, complete uint64, err error) {
+func (b *Backlog) readPage(
+	ctx context.Context, changes changelog.Range, after, upTo uint64, limit int,
+) (page []Change, complete uint64, err error) {
 	failpoint.Hit("backlog.scan")
 	b.rest = changelog.Position{}
 	size := 0
@@ -133,7 +135,12 @@ func (b *Backlog) readPage(ctx context.Context, changes changelog.Range, after, 
 			b.rest = c.Position
 			return page, c.Index - 1, nil
 		}
-		page = append(page, Change{Index: c.Index, Key: bytes.Clone(c.Key), Value: bytes.Clone(c.After), Deleted: c.After == nil})
+		page = append(page, Change{
+			Index:   c.Index,
+			Key:     bytes.Clone(c.Key),
+			Value:   bytes.Clone(c.After),
+			Deleted: c.After == nil,
+		})
 		size += len(c.Key) + len(c.After)
 	}
 	return page, upTo, nil

@@ -87,7 +87,9 @@ func TestABacklogEndsAtThePublished(t *testing.T) {
 
 // changesPage returns the first page of the changes after index after; more reports whether there
 // are others up to upTo.
-func changesPage(ctx context.Context, e *testEngine, prefix []byte, after, upTo uint64, limit int) (changes []Change, more bool, err error) {
+func changesPage(
+	ctx context.Context, e *testEngine, prefix []byte, after, upTo uint64, limit int,
+) (changes []Change, more bool, err error) {
 	changes, complete, err := e.Backlog(prefix, false).Next(ctx, after, upTo, limit)
 	return changes, complete < min(upTo, e.Published()), err
 }

@@ -17,7 +17,13 @@ import (
 
 // classifyKey sets Since and the class in the change of a user's key.
 func (h *History) classifyKey(c *changelog.Change, w *Write) {
-	change := noise.Change{Index: c.Index, Key: userKey(c.Key), Before: decodeKV(c.Before), After: decodeKV(c.After), Annotation: w.Annotation}
+	change := noise.Change{
+		Index:      c.Index,
+		Key:        userKey(c.Key),
+		Before:     decodeKV(c.Before),
+		After:      decodeKV(c.After),
+		Annotation: w.Annotation,
+	}
 	c.Since = change.Before.GetModifyIndex()
 	c.Folder = bytes.LastIndexByte(c.Key, '/') + 1
 	if w.DeletedPrefix > 0 { // one group, so that its undo stays whole

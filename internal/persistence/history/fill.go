@@ -130,7 +130,9 @@ func (h *History) fillLog(l *namedLog, number byte, members []changelog.Fetch) (
 
 // askEach copies from one member after the other. It returns those whose segments are too thin to
 // take while another member may have more; see changelog.Log.Fill.
-func (h *History) askEach(l *namedLog, number byte, members []changelog.Fetch, lastResort bool) (tooThin []changelog.Fetch) {
+func (h *History) askEach(
+	l *namedLog, number byte, members []changelog.Fetch, lastResort bool,
+) (tooThin []changelog.Fetch) {
 	for _, member := range members {
 		fetch := func(request []byte) ([]byte, error) { return member(append([]byte{number}, request...)) }
 		err := h.fillFrom(l, fetch, lastResort)
@@ -156,7 +158,8 @@ func (h *History) fillFrom(l *namedLog, fetch changelog.Fetch, lastResort bool) 
 		case err == nil:
 			h.noteProgress()
 			l.asked.broken = 0
-			h.log.Info("copied a part of the history from a member", "log", l.name, "oldest_index", l.OldestQuiet(h.Recorded()))
+			h.log.Info("copied a part of the history from a member",
+				"log", l.name, "oldest_index", l.OldestQuiet(h.Recorded()))
 		case errors.Is(err, changelog.ErrTooThin):
 			return err
 		case begun:
@@ -172,7 +175,9 @@ func (h *History) fillFrom(l *namedLog, fetch changelog.Fetch, lastResort bool) 
 
 // copySegment copies the last segment of a gap, and reports whether the log has accepted a page.
 // Each page is progress, because a segment can take minutes on a slow link.
-func (h *History) copySegment(l *namedLog, from, to changelog.Position, fetch changelog.Fetch, lastResort bool) (begun bool, err error) {
+func (h *History) copySegment(
+	l *namedLog, from, to changelog.Position, fetch changelog.Fetch, lastResort bool,
+) (begun bool, err error) {
 	requests := 0
 	err = l.Fill(from, to, func(request []byte) ([]byte, error) {
 		requests++

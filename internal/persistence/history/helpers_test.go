@@ -115,7 +115,9 @@ func (e *testEngine) Record(index uint64, key []byte) ([]byte, uint64, error) {
 	return w.After.Value, w.Index, nil
 }
 
-func (e *testEngine) Records(index uint64, prefix []byte, wanted func([]byte) bool, fn func(key, record []byte) error) error {
+func (e *testEngine) Records(
+	index uint64, prefix []byte, wanted func([]byte) bool, fn func(key, record []byte) error,
+) error {
 	e.mu.Lock()
 	all := slices.Sorted(maps.Keys(e.versions))
 	e.mu.Unlock()

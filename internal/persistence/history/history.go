@@ -101,7 +101,10 @@ func Open(closing context.Context, engine Engine, o Options) (_ *History, err er
 	h.keys = namedLog{name: "keys", eighths: 7}
 	h.registry = namedLog{name: "registry", eighths: 1}
 	for _, l := range h.logs() {
-		files := changelog.Options{Logger: h.log, Limits: func(size int64) changelog.Limits { return h.limits(size, l.eighths) }}
+		files := changelog.Options{
+			Logger: h.log,
+			Limits: func(size int64) changelog.Limits { return h.limits(size, l.eighths) },
+		}
 		if o.Root != "" && !o.Off {
 			files.Dir = filepath.Join(o.Root, Dir, l.name)
 			files.Sealer = encryption.DeriveSealer(o.EncryptionKey, "history")
@@ -191,7 +194,9 @@ func (h *History) LastUnwanted() uint64 {
 
 // IsShortLived reports whether a user's key has a prefix of Limits.ShortLived.
 func (h *History) IsShortLived(key []byte) bool {
-	return slices.ContainsFunc(h.opts.ShortLived, func(prefix string) bool { return bytes.HasPrefix(key, []byte(prefix)) })
+	return slices.ContainsFunc(h.opts.ShortLived, func(prefix string) bool {
+		return bytes.HasPrefix(key, []byte(prefix))
+	})
 }
 
 // Purge returns when the history is within its limits, and its files have no dropped change. That

@@ -98,7 +98,12 @@ func TestKeepOutlastsTheRetention(t *testing.T) {
 
 func TestATimeIsFoundAfterTheClockSteppedBack(t *testing.T) {
 	e := openTest(t, Options{Root: t.TempDir()})
-	for _, annotation := range []*record.Annotation{{Time: 900, SortedFrom: 1}, {Time: 910, SortedFrom: 1}, {Time: 905, SortedFrom: 3}, {Time: 920, SortedFrom: 3}} {
+	for _, annotation := range []*record.Annotation{
+		{Time: 900, SortedFrom: 1},
+		{Time: 910, SortedFrom: 1},
+		{Time: 905, SortedFrom: 3},
+		{Time: 920, SortedFrom: 3},
+	} {
 		value, err := keys.EncodeRecord(annotation)
 		require.NoError(t, err)
 		put(t, e, e.Published()+1, string(keys.AnnotationKey()), string(value))

@@ -49,7 +49,13 @@ const minSpace = 4 << 20
 // limits returns the limits of a log that has size bytes, and gets some eighths of the space.
 func (h *History) limits(size, eighths int64) changelog.Limits {
 	// Open views and watches that are slightly behind need the changes above the watermark.
-	l := changelog.Limits{Retention: h.opts.Retention, Bytes: h.opts.MinBytes, Keep: h.engine.Watermark(), Grace: h.opts.Grace, Space: 4 * h.opts.MinBytes}
+	l := changelog.Limits{
+		Retention: h.opts.Retention,
+		Bytes:     h.opts.MinBytes,
+		Keep:      h.engine.Watermark(),
+		Grace:     h.opts.Grace,
+		Space:     4 * h.opts.MinBytes,
+	}
 	if k := h.kept.Load(); k != nil && time.Now().Before(k.until) {
 		l.Keep = min(l.Keep, k.index)
 	}

@@ -252,9 +252,14 @@ func (s *logScan) visitChange(ctx context.Context, c changelog.Change) error {
 // emit calls visit. kv is nil for a deletion, and annotation is nil if it is unknown.
 func (s *logScan) emit(p LogPosition, kv *record.KV, annotation *record.Annotation) error {
 	e := LogEntry{
-		LogPosition: p, Deleted: kv == nil, BeforeHistory: p.Index <= s.start,
-		Time: annotation.GetTime(), Author: annotation.GetAuthor(), Message: annotation.GetMessage(), Undoes: annotation.GetUndoes(),
-		Independent: annotation.GetIndependent(),
+		LogPosition:   p,
+		Deleted:       kv == nil,
+		BeforeHistory: p.Index <= s.start,
+		Time:          annotation.GetTime(),
+		Author:        annotation.GetAuthor(),
+		Message:       annotation.GetMessage(),
+		Undoes:        annotation.GetUndoes(),
+		Independent:   annotation.GetIndependent(),
 	}
 	if kv != nil {
 		e.Time, e.Author = kv.Time, kv.Author

@@ -281,7 +281,9 @@ func (r Reader) checkEntry(ctx context.Context, f changelog.Filter, partial bool
 
 // ChangedKeys calls fn, in order, for the stored keys of users that may have changed after since.
 // before reads the record that the key's first such change has replaced; nil if there is none.
-func (r Reader) ChangedKeys(ctx context.Context, since uint64, fn func(key []byte, before func() ([]byte, error)) error) (err error) {
+func (r Reader) ChangedKeys(
+	ctx context.Context, since uint64, fn func(key []byte, before func() ([]byte, error)) error,
+) (err error) {
 	defer func() { err = r.h.asCompacted(&r.h.keys, usersKeys, err) }()
 	if err := r.h.Wait(ctx, r.index); err != nil {
 		return err
@@ -310,7 +312,8 @@ type CompactedError struct {
 
 func (e *CompactedError) Error() string {
 	if e.Partial {
-		return fmt.Sprintf("the history has only a part of this change, which a partial undo can revert: it has all changes of these keys after index %d", e.Oldest)
+		return fmt.Sprintf("the history has only a part of this change, which a partial undo can revert: "+
+			"it has all changes of these keys after index %d", e.Oldest)
 	}
 	return fmt.Sprintf("%v: the oldest index that works is %d", ErrCompacted, e.Oldest)
 }

@@ -197,7 +197,8 @@ func (r *recorder) writeOrGiveUp(commits []Commit, after, upTo uint64) {
 		err = r.write(commits, after, upTo)
 	}
 	if err != nil && !r.failing {
-		r.h.log.Error("cannot write the history; it begins again when writing works, unless another member has the missing changes",
+		r.h.log.Error("cannot write the history; "+
+			"it begins again when writing works, unless another member has the missing changes",
 			"after_index", after, "error", err)
 	}
 	r.failing = err != nil

@@ -7,7 +7,13 @@ import (
 )
 
 func TestFold(t *testing.T) {
-	for name, want := range map[string]string{"": "", "Web-1": "web-1", "ZÜRICH": "zürich", "Платежи": "платежи", "\u212aafka": "\u212aafka"} {
+	for name, want := range map[string]string{
+		"":           "",
+		"Web-1":      "web-1",
+		"ZÜRICH":     "zürich",
+		"Платежи":    "платежи",
+		"\u212aafka": "\u212aafka",
+	} {
 		if got := Fold(name); got != want {
 			t.Errorf("Fold(%q) = %q, want %q", name, got, want)
 		}

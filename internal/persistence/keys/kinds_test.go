@@ -103,7 +103,15 @@ func TestKindOf(t *testing.T) {
 func FuzzDecodeKV(f *testing.F) {
 	for _, m := range []proto.Message{
 		&record.KV{},
-		&record.KV{Value: []byte("v"), Flags: 1, CreateIndex: 2, ModifyIndex: 3, LockIndex: 4, Session: "s", Deadline: 5},
+		&record.KV{
+			Value:       []byte("v"),
+			Flags:       1,
+			CreateIndex: 2,
+			ModifyIndex: 3,
+			LockIndex:   4,
+			Session:     "s",
+			Deadline:    5,
+		},
 		&record.KV{LockCount: 6, Time: 7, Author: "a"},
 	} {
 		b, err := EncodeRecord(m)

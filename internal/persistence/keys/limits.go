@@ -124,7 +124,8 @@ func CheckService(name string, data []byte, ttl time.Duration) error {
 		return fmt.Errorf("service: %w", err)
 	}
 	if len(data) > MaxServiceBytes-serviceOverhead {
-		return fmt.Errorf("%w: service %q: %d bytes, at most %d", ErrValueTooLarge, name, len(data), MaxServiceBytes-serviceOverhead)
+		return fmt.Errorf("%w: service %q: %d bytes, at most %d",
+			ErrValueTooLarge, name, len(data), MaxServiceBytes-serviceOverhead)
 	}
 	if err := CheckTTL(ttl); err != nil {
 		return fmt.Errorf("service %q: %w", name, err)

@@ -11,7 +11,15 @@ import (
 )
 
 func TestRecords(t *testing.T) {
-	kv := &record.KV{Value: []byte("v"), Flags: 7, CreateIndex: 1, ModifyIndex: 2, LockIndex: 3, Session: "s", Deadline: 4}
+	kv := &record.KV{
+		Value:       []byte("v"),
+		Flags:       7,
+		CreateIndex: 1,
+		ModifyIndex: 2,
+		LockIndex:   3,
+		Session:     "s",
+		Deadline:    4,
+	}
 	b, err := EncodeRecord(kv)
 	if err != nil || b[0] != 1 {
 		t.Fatal(b, err)
@@ -20,13 +28,25 @@ func TestRecords(t *testing.T) {
 	if err := DecodeRecord(b, &back); err != nil || !proto.Equal(kv, &back) {
 		t.Fatal(&back, err)
 	}
-	for name, bad := range map[string][]byte{"empty": nil, "a newer format": {2}, "cut off": b[:len(b)-1], "not protobuf": {1, 0xff}} {
+	for name, bad := range map[string][]byte{
+		"empty":          nil,
+		"a newer format": {2},
+		"cut off":        b[:len(b)-1],
+		"not protobuf":   {1, 0xff},
+	} {
 		if err := DecodeRecord(bad, &back); !errors.Is(err, errRecord) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	largest, err := EncodeRecord(&record.KV{Value: make([]byte, MaxValueLen), Session: string(make([]byte, 128)), Flags: 1 << 63,
-		CreateIndex: 1 << 63, ModifyIndex: 1 << 63, LockIndex: 1 << 63, Deadline: -1})
+	largest, err := EncodeRecord(&record.KV{
+		Value:       make([]byte, MaxValueLen),
+		Session:     string(make([]byte, 128)),
+		Flags:       1 << 63,
+		CreateIndex: 1 << 63,
+		ModifyIndex: 1 << 63,
+		LockIndex:   1 << 63,
+		Deadline:    -1,
+	})
 	if err != nil || len(largest) > MaxRecordLen {
 		t.Fatal(len(largest), err)
 	}
@@ -36,7 +56,8 @@ func TestRecords(t *testing.T) {
 func FuzzDecodeRecord(f *testing.F) {
 	for _, m := range []proto.Message{
 		&record.KV{Value: []byte("v"), Flags: 7, CreateIndex: 1, ModifyIndex: 2}, &record.Service{Data: []byte("{}")},
-		&record.Member{Id: "n1", RaftAddress: "h:7000"}, &record.Cluster{Id: "c"}, &record.Idempotency{Index: 1}, &record.IdempotencyWindow{Count: 1},
+		&record.Member{Id: "n1", RaftAddress: "h:7000"}, &record.Cluster{Id: "c"}, &record.Idempotency{Index: 1},
+		&record.IdempotencyWindow{Count: 1},
 	} {
 		b, err := EncodeRecord(m)
 		if err != nil {
@@ -46,7 +67,10 @@ func FuzzDecodeRecord(f *testing.F) {
 	}
 	f.Add([]byte{1, 0x0a, 0xff, 0xff, 0xff, 0xff, 0x0f})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		for _, m := range []proto.Message{&record.KV{}, &record.Service{}, &record.Member{}, &record.Cluster{}, &record.Idempotency{}, &record.IdempotencyWindow{}} {
+		for _, m := range []proto.Message{
+			&record.KV{}, &record.Service{}, &record.Member{}, &record.Cluster{}, &record.Idempotency{},
+			&record.IdempotencyWindow{},
+		} {
 			if err := DecodeRecord(b, m); err != nil {
 				if !errors.Is(err, errRecord) {
 					t.Fatal(err)

@@ -245,7 +245,8 @@ func BenchmarkIncrement(b *testing.B) {
 			index := db.Published() + 1
 			var pairs []string
 			for i := range uint64(10) {
-				pairs = append(pairs, fmt.Sprintf("kv:bench/%08d", random.IntN(size)), string(benchRecord(b, 10*index+i)))
+				pairs = append(pairs, fmt.Sprintf("kv:bench/%08d", random.IntN(size)),
+					string(benchRecord(b, 10*index+i)))
 			}
 			put(b, db, index, pairs...)
 		}

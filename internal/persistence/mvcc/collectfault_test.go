@@ -175,7 +175,8 @@ func TestACollectionWritesNothingInTheClear(t *testing.T) {
 			for _, path := range blobPaths(o.Dir) {
 				content, err := os.ReadFile(path)
 				require.NoError(t, err)
-				inTheClear = append(inTheClear, bytes.Contains(content, largeValue(1)[:32]) || bytes.Contains(content, []byte("needed")))
+				inTheClear = append(inTheClear,
+					bytes.Contains(content, largeValue(1)[:32]) || bytes.Contains(content, []byte("needed")))
 			}
 		}))
 		require.Equal(t, []bool{key == nil, key == nil}, inTheClear, "the source and the copy")

@@ -254,7 +254,9 @@ func TestScheduledCompaction(t *testing.T) {
 	if db.compactor.isDue(eng) {
 		t.Fatal("it is not quiet yet")
 	}
-	testkit.Until(t, "a janitor that has seen the last write", func() bool { return db.written.isQuietFor(janitorEvery) })
+	testkit.Until(t, "a janitor that has seen the last write", func() bool {
+		return db.written.isQuietFor(janitorEvery)
+	})
 	db.written.quietFor.Store(int64(quietTime))
 	stored, versions := eng.stored()
 	worth := db.compactor.isDue(eng)

@@ -17,12 +17,18 @@ const benchKeys = 100_000
 // only into the larger cache. Run each case in its own process with -benchtime 1x, because peak-MiB
 // is the peak of the process. ../store/DESIGN.md summarizes the results.
 func BenchmarkCompression(b *testing.B) {
-	values := map[string]func(uint64) []byte{"random": func(n uint64) []byte { return randomBytes(n, 256) }, "json": jsonValue}
+	values := map[string]func(uint64) []byte{
+		"random": func(n uint64) []byte { return randomBytes(n, 256) },
+		"json":   jsonValue,
+	}
 	for name, value := range values {
 		for _, cacheMiB := range []int64{0, 8, 64} {
 			b.Run(fmt.Sprintf("%s/cache=%d", name, cacheMiB), func(b *testing.B) {
 				for b.Loop() {
-					db := openTest(b, Options{Dir: b.TempDir(), Badger: store.BadgerOptions{BlockCacheSize: cacheMiB << 20}})
+					db := openTest(b, Options{
+						Dir:    b.TempDir(),
+						Badger: store.BadgerOptions{BlockCacheSize: cacheMiB << 20},
+					})
 					measurePuts(b, db, value)
 					getRandom(b, db) // fills the cache
 					b.ReportMetric(getRandom(b, db), "cpu-ns/get")
@@ -36,8 +42,10 @@ func BenchmarkCompression(b *testing.B) {
 // jsonValue returns about 256 bytes of configuration, of which a fifth varies.
 func jsonValue(n uint64) []byte {
 	r := randomBytes(n, 20)
-	return fmt.Appendf(nil, `{"id":"%x","host":"10.%d.%d.%d","port":%d,"region":"eu-central-1","tags":["production","web"],`+
-		`"limits":{"connections":1024,"timeout":"30s","retries":3},"health":"/health/ready","enabled":true,"revision":%d}`,
+	return fmt.Appendf(nil,
+		`{"id":"%x","host":"10.%d.%d.%d","port":%d,"region":"eu-central-1","tags":["production","web"],`+
+			`"limits":{"connections":1024,"timeout":"30s","retries":3},`+
+			`"health":"/health/ready","enabled":true,"revision":%d}`,
 		r[:16], r[16], r[17], r[18], 8000+int(r[19]), n)
 }
 

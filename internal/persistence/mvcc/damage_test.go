@@ -200,7 +200,9 @@ func TestDamageIsNeverShown(t *testing.T) {
 	t.Parallel()
 	whole := behindEngine(t)
 	var files []string
-	for _, pattern := range []string{"*.sst", "*.blob", "*.mem", "*.vlog", "MANIFEST", "state.json", "KEYREGISTRY", "DISCARD"} {
+	for _, pattern := range []string{
+		"*.sst", "*.blob", "*.mem", "*.vlog", "MANIFEST", "state.json", "KEYREGISTRY", "DISCARD",
+	} {
 		found, err := filepath.Glob(filepath.Join(whole, store.EngineDir, "1", pattern))
 		if err != nil {
 			t.Fatal(err)

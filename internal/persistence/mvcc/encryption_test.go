@@ -26,7 +26,11 @@ func TestEncryptedEngine(t *testing.T) {
 	dir := t.TempDir()
 	key := bytes.Repeat([]byte{7}, 32)
 	open := func(key []byte) (*DB, error) {
-		return Open(Options{Dir: dir, EncryptionKey: key, Badger: store.BadgerOptions{MemTableSize: small.MemTableSize}}, hclog.NewNullLogger())
+		return Open(Options{
+			Dir:           dir,
+			EncryptionKey: key,
+			Badger:        store.BadgerOptions{MemTableSize: small.MemTableSize},
+		}, hclog.NewNullLogger())
 	}
 	db, err := open(key)
 	if err != nil {

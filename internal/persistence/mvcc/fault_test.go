@@ -84,9 +84,11 @@ func TestKilledWhileReplacing(t *testing.T) {
 // TestKilledWhileMakingDurable kills the process between every two steps, the sweeper's included:
 // the recorded state of the logs is right at each, and the next start finds no damage.
 func TestKilledWhileMakingDurable(t *testing.T) {
-	for _, point := range append([]string{"durable.after-blobs", "durable.after-sync", "durable.after-offsets", "durable.after-state",
+	for _, point := range append([]string{
+		"durable.after-blobs", "durable.after-sync", "durable.after-offsets", "durable.after-state",
 		"sweep.after-step", "sweep.after-sync", "sweep.after-state",
-		"history.before-write", "history.after-sync", "history.after-rename"}, collectionPoints...) {
+		"history.before-write", "history.after-sync", "history.after-rename",
+	}, collectionPoints...) {
 		dir := t.TempDir()
 		for range 2 { // the second run begins with the durable offsets of the first
 			applyUntil(t, dir, point)
@@ -106,7 +108,8 @@ func applyUntil(t *testing.T, dir, point string) {
 func run(t *testing.T, name string, args ...string) {
 	t.Helper()
 	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
-		t.Fatalf("%s %s: %v\n%s\nthis test needs root, mkfs.ext4, mkfs.xfs, xfs_io and loop devices", name, strings.Join(args, " "), err, out)
+		t.Fatalf("%s %s: %v\n%s\nthis test needs root, mkfs.ext4, mkfs.xfs, xfs_io and loop devices",
+			name, strings.Join(args, " "), err, out)
 	}
 }
 
@@ -234,7 +237,8 @@ func applyOnAFullDisk(t *testing.T, valueSize int) {
 
 func init() {
 	// Badger ends the workers of a table only by writing it, which load cannot do on a full disk.
-	knownLeaks = append(knownLeaks, goleak.IgnoreTopFunction("github.com/dgraph-io/badger/v4/table.(*Builder).handleBlock"))
+	knownLeaks = append(knownLeaks,
+		goleak.IgnoreTopFunction("github.com/dgraph-io/badger/v4/table.(*Builder).handleBlock"))
 }
 
 // TestReplaceOnAFullDisk: it returns an error and keeps the old engine, without a fault.

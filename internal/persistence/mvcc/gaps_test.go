@@ -81,7 +81,10 @@ func scanIsWhole(db *DB) error {
 	defer v.Close()
 	var scanned, whole []string
 	err = errors.Join(
-		v.ScanKeys([]byte(keys.KVPrefix), nil, func(key []byte) error { scanned = append(scanned, string(key)); return nil }),
+		v.ScanKeys([]byte(keys.KVPrefix), nil, func(key []byte) error {
+			scanned = append(scanned, string(key))
+			return nil
+		}),
 		v.disk.Each(context.Background(), func(key, _ []byte, _ uint64) error {
 			if bytes.HasPrefix(key, []byte(keys.KVPrefix)) {
 				whole = append(whole, string(key))

@@ -34,7 +34,13 @@ func TestEntryRetainsNoLargeValues(t *testing.T) {
 	const names = 40 // 20 MB, more than keptBytes
 	db := openTest(t, Options{InMemory: true, Badger: small})
 	record1 := func(i int) *record.KV {
-		return &record.KV{Value: randomBytes(uint64(i), keys.MaxValueLen), Flags: 7, CreateIndex: uint64(i), ModifyIndex: uint64(i), Session: "s"}
+		return &record.KV{
+			Value:       randomBytes(uint64(i), keys.MaxValueLen),
+			Flags:       7,
+			CreateIndex: uint64(i),
+			ModifyIndex: uint64(i),
+			Session:     "s",
+		}
 	}
 	key := func(i int) []byte { return keys.KVKey(fmt.Appendf(nil, "large/%02d", i)) }
 	for i := 1; i <= names; i++ {
@@ -45,7 +51,8 @@ func TestEntryRetainsNoLargeValues(t *testing.T) {
 	tx := u.At(names + 1)
 	for i := 1; i <= names; i++ {
 		kv, length, err := tx.Head(key(i))
-		if err != nil || length != keys.MaxValueLen || kv.Value != nil || kv.Flags != 7 || kv.CreateIndex != uint64(i) || kv.Session != "s" {
+		if err != nil || length != keys.MaxValueLen || kv.Value != nil || kv.Flags != 7 ||
+			kv.CreateIndex != uint64(i) || kv.Session != "s" {
 			t.Fatalf("head of key %d: %v, %d bytes, %v", i, kv, length, err)
 		}
 		if b, found, err := tx.Get(key(i)); err != nil || !found || !bytes.Equal(b, mustEncode(t, record1(i))) {
@@ -116,7 +123,8 @@ func TestSetHeadKeepsTheValue(t *testing.T) {
 			defer view.Close()
 			kv, err := view.KV([]byte("k"))
 			if err != nil || !bytes.Equal(kv.Value, value) || kv.Flags != flags || kv.ModifyIndex != index {
-				t.Fatalf("value of %d bytes at %d: %d bytes, flags %d, modified at %d, %v", length, index, len(kv.GetValue()), kv.GetFlags(), kv.GetModifyIndex(), err)
+				t.Fatalf("value of %d bytes at %d: %d bytes, flags %d, modified at %d, %v",
+					length, index, len(kv.GetValue()), kv.GetFlags(), kv.GetModifyIndex(), err)
 			}
 		}
 		u := db.NewUpdate(1)

@@ -31,7 +31,11 @@ const smallValueLog = 1 << 20
 
 // small makes flushes and compactions happen early.
 var small = store.BadgerOptions{
-	MemTableSize: 8 << 20, NumMemtables: 2, NumLevelZeroTables: 2, BlockCacheSize: 8 << 20, ValueLogFileSize: smallValueLog,
+	MemTableSize:       8 << 20,
+	NumMemtables:       2,
+	NumLevelZeroTables: 2,
+	BlockCacheSize:     8 << 20,
+	ValueLogFileSize:   smallValueLog,
 }
 
 // withoutBlobs is small for the tests that fill Badger's logs and tables with large records.
@@ -119,7 +123,9 @@ var allKeys = []byte(keys.KVPrefix)
 
 // changesPage returns the first page of the changes after index after; more reports whether there
 // are others up to upTo.
-func changesPage(ctx context.Context, db *DB, prefix []byte, after, upTo uint64, limit int) (changes []history.Change, more bool, err error) {
+func changesPage(
+	ctx context.Context, db *DB, prefix []byte, after, upTo uint64, limit int,
+) (changes []history.Change, more bool, err error) {
 	changes, complete, err := db.history.Backlog(prefix, false).Next(ctx, after, upTo, limit)
 	return changes, complete < min(upTo, db.Published()), err
 }

@@ -22,8 +22,12 @@ func (db *DB) openHistory(eng *engineDir) error {
 		return err
 	}
 	db.history, err = history.Open(db.closing, historyEngine{db}, history.Options{
-		Limits: db.opts.History.Limits, Root: db.store.Root(), EncryptionKey: db.opts.EncryptionKey, Start: start, Logger: db.log,
-		Observe: func(begin time.Time, err error) { db.metrics.observe(opChanges, begin, err) },
+		Limits:        db.opts.History.Limits,
+		Root:          db.store.Root(),
+		EncryptionKey: db.opts.EncryptionKey,
+		Start:         start,
+		Logger:        db.log,
+		Observe:       func(begin time.Time, err error) { db.metrics.observe(opChanges, begin, err) },
 	})
 	if err != nil {
 		return err
@@ -42,7 +46,8 @@ func (db *DB) historyStart(eng *engineDir) (uint64, []history.DroppedPrefix, err
 	annotation, annotationErr := keys.ReadAnnotation(v)
 	var dropped record.Dropped
 	_, droppedErr := keys.Read(v, keys.DroppedKey(), &dropped)
-	return max(reset.GetIndex(), annotation.GetDroppedAt()), droppedPrefixes(&dropped), cmp.Or(resetErr, annotationErr, droppedErr)
+	return max(reset.GetIndex(), annotation.GetDroppedAt()), droppedPrefixes(&dropped), cmp.Or(resetErr,
+		annotationErr, droppedErr)
 }
 
 func droppedPrefixes(dropped *record.Dropped) (all []history.DroppedPrefix) {
@@ -123,7 +128,9 @@ func (e historyEngine) Record(index uint64, key []byte) ([]byte, uint64, error) 
 }
 
 // Records implements history.Engine.
-func (e historyEngine) Records(index uint64, prefix []byte, wanted func([]byte) bool, fn func(key, record []byte) error) error {
+func (e historyEngine) Records(
+	index uint64, prefix []byte, wanted func([]byte) bool, fn func(key, record []byte) error,
+) error {
 	eng, err := e.acquire()
 	if err != nil {
 		return err
@@ -152,7 +159,9 @@ func (s historyState) At(index uint64) (history.State, error) {
 }
 
 // Each implements history.State.
-func (s historyState) Each(prefix, start []byte, values bool, yield func(key, record []byte, version uint64) bool) error {
+func (s historyState) Each(
+	prefix, start []byte, values bool, yield func(key, record []byte, version uint64) bool,
+) error {
 	return s.scan(prefix, start, values, func(key, record []byte, version uint64) error {
 		if !yield(key, record, version) {
 			return ErrStop

@@ -161,7 +161,12 @@ func TestTheHistoryReachesBackThirtyDays(t *testing.T) {
 		db := openTest(t, o)
 		applyLimits(t, db)
 		v := db.mustView(t)
-		for days, want := range map[time.Duration]string{30: "31 days ago", 29: "29 days ago", 8: "29 days ago", 0: "7 days ago"} {
+		for days, want := range map[time.Duration]string{
+			30: "31 days ago",
+			29: "29 days ago",
+			8:  "29 days ago",
+			0:  "7 days ago",
+		} {
 			index, err := v.IndexAt(ago(days))
 			require.NoError(t, err)
 			requireValueAt(t, db, "kv:a", index, want)

@@ -71,7 +71,10 @@ func TestAnIncrementDoesNotWaitForTheSweeper(t *testing.T) {
 	put(t, db, 5, "kv:b/2", v, "kv:c", v)
 	for since, want := range map[uint64][]string{
 		// All other records are listed, so those of b/1 are deleted by their absence.
-		1: {"+kv:a", "-kv:b/1", "+kv:b/2", "-kv:b/x/1", "-kv:b/x/2", "+kv:c", "+" + string(keys.DueKey(5, []byte("kv:d")))},
+		1: {
+			"+kv:a", "-kv:b/1", "+kv:b/2", "-kv:b/x/1", "-kv:b/x/2", "+kv:c",
+			"+" + string(keys.DueKey(5, []byte("kv:d"))),
+		},
 		4: {"+kv:b/2", "+kv:c"},
 		5: nil,
 	} {

@@ -23,7 +23,11 @@ func (m *model) log(index, oldest uint64, o history.LogOptions) (all []history.L
 		allowed, _ := o.Allowed(key)
 		allowed = allowed && (!o.Exact || bytes.Equal(key, o.Prefix))
 		if allowed && (c.Index > oldest || atOldest[string(c.Key)].Index == c.Index) {
-			all = append(all, history.LogEntry{LogPosition: history.LogPosition{Index: c.Index, Key: key}, Deleted: c.Deleted, BeforeHistory: c.Index <= oldest})
+			all = append(all, history.LogEntry{
+				LogPosition:   history.LogPosition{Index: c.Index, Key: key},
+				Deleted:       c.Deleted,
+				BeforeHistory: c.Index <= oldest,
+			})
 		}
 	}
 	slices.SortStableFunc(all, func(a, b history.LogEntry) int { return cmp.Compare(b.Index, a.Index) })
@@ -83,12 +87,16 @@ func TestLogExaminesFewKeysOfALargeIndex(t *testing.T) {
 	put(t, db, 1, pairs...)
 	commitRangeDeletion(t, db, 2, "")
 	examined := 0
-	o := history.LogOptions{After: history.LogPosition{Index: 2, Key: []byte("500")}, Allowed: func([]byte) (bool, []byte) {
-		examined++
-		return true, nil
-	}}
+	o := history.LogOptions{
+		After: history.LogPosition{Index: 2, Key: []byte("500")},
+		Allowed: func([]byte) (bool, []byte) {
+			examined++
+			return true, nil
+		},
+	}
 	page := readLog(t, db.mustView(t), o, 10)
-	require.Equal(t, history.LogEntry{LogPosition: history.LogPosition{Index: 2, Key: []byte("501")}, Deleted: true}, page[0])
+	require.Equal(t, history.LogEntry{LogPosition: history.LogPosition{Index: 2, Key: []byte("501")}, Deleted: true},
+		page[0])
 	require.Less(t, examined, 30)
 	require.Len(t, readLog(t, db.mustView(t), history.LogOptions{}, 3000), 2000)
 
@@ -151,5 +159,7 @@ func BenchmarkLog(b *testing.B) {
 	write("other/", 500)
 	measure("deletion is older than the page", history.LogOptions{})
 	measure("start of the deletion", history.LogOptions{After: history.LogPosition{Index: deleted + 1}})
-	measure("inside the deletion", history.LogOptions{After: history.LogPosition{Index: deleted, Key: []byte("large/05")}})
+	measure("inside the deletion", history.LogOptions{
+		After: history.LogPosition{Index: deleted, Key: []byte("large/05")},
+	})
 }

@@ -43,10 +43,14 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		Name: "konsul_persistence_operations_total", Help: "Operations on the engine.",
 	}, []string{"operation", "status"})
 	seconds := prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "konsul_persistence_operation_duration_seconds", Help: "Duration of operations on the engine; for set and delete, of the commits that contain them.",
+		Name:    "konsul_persistence_operation_duration_seconds",
+		Help:    "Duration of operations on the engine; for set and delete, of the commits that contain them.",
 		Buckets: prometheus.ExponentialBuckets(2e-6, 4, 13), // 2 us to 33 s
 	}, []string{"operation"})
-	for _, op := range []string{opGet, opScan, opCommit, opSet, opDelete, opChanges, opSnapshot, opReplace, opDigest, opMakeDurable, opCompact, opGC} {
+	for _, op := range []string{
+		opGet, opScan, opCommit, opSet, opDelete, opChanges, opSnapshot, opReplace, opDigest, opMakeDurable,
+		opCompact, opGC,
+	} {
 		m.seconds[op] = seconds.WithLabelValues(op)
 		m.done[op] = operations.WithLabelValues(op, "success")
 		m.failed[op] = operations.WithLabelValues(op, "error")
@@ -79,38 +83,48 @@ func gauges(db *DB) []prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help, ConstLabels: labels}, fn)
 	}
 	size := func(kind string, of func(Usage) int64) prometheus.Collector {
-		return gauge("konsul_persistence_database_size_bytes", DatabaseSizeHelp, prometheus.Labels{"type": kind}, func() float64 {
-			u, err := db.Usage()
-			if err != nil {
-				return 0
-			}
-			return float64(of(u))
-		})
+		return gauge("konsul_persistence_database_size_bytes", DatabaseSizeHelp,
+			prometheus.Labels{"type": kind}, func() float64 {
+				u, err := db.Usage()
+				if err != nil {
+					return 0
+				}
+				return float64(of(u))
+			})
 	}
 	return []prometheus.Collector{
 		size("sst", func(u Usage) int64 { return u.SST }),
 		size("vlog", func(u Usage) int64 { return u.VLog }),
 		size("mem", func(u Usage) int64 { return u.Mem }),
 		size("history", func(u Usage) int64 { return u.History }),
-		gauge("konsul_persistence_history_seconds", "How far back the history has all changes of keys.", nil, func() float64 {
-			report, _ := db.history.Report() // empty after an error
-			return report.Age().Seconds()
+		gauge("konsul_persistence_history_seconds",
+			"How far back the history has all changes of keys.", nil, func() float64 {
+				report, _ := db.history.Report() // empty after an error
+				return report.Age().Seconds()
+			}),
+		gauge("konsul_persistence_history_quiet_seconds",
+			"How far back the history has the changes of rarely written keys.", nil, func() float64 {
+				report, _ := db.history.Report()
+				return report.QuietAge().Seconds()
+			}),
+		gauge("konsul_persistence_history_shortened",
+			"1 if the history has lost quiet changes that are younger than the retention.", nil, func() float64 {
+				report, _ := db.history.Report()
+				if report.Shortened {
+					return 1
+				}
+				return 0
+			}),
+		gauge("konsul_persistence_published_index", "Newest index that readers see.", nil, func() float64 {
+			return float64(db.Published())
 		}),
-		gauge("konsul_persistence_history_quiet_seconds", "How far back the history has the changes of rarely written keys.", nil, func() float64 {
-			report, _ := db.history.Report()
-			return report.QuietAge().Seconds()
+		gauge("konsul_persistence_durable_index", "Everything up to this index survives a power cut without the log.",
+			nil, func() float64 { return float64(db.DurableIndex()) }),
+		gauge("konsul_persistence_floor_index", "Oldest index whose state is in the engine's tables. "+
+			"Older ones are in the history.", nil, func() float64 { return float64(db.Watermark()) }),
+		gauge("konsul_persistence_unverified_bytes", "Bytes of tables that are not verified yet.", nil, func() float64 {
+			return float64(db.store.Unverified())
 		}),
-		gauge("konsul_persistence_history_shortened", "1 if the history has lost quiet changes that are younger than the retention.", nil, func() float64 {
-			report, _ := db.history.Report()
-			if report.Shortened {
-				return 1
-			}
-			return 0
-		}),
-		gauge("konsul_persistence_published_index", "Newest index that readers see.", nil, func() float64 { return float64(db.Published()) }),
-		gauge("konsul_persistence_durable_index", "Everything up to this index survives a power cut without the log.", nil, func() float64 { return float64(db.DurableIndex()) }),
-		gauge("konsul_persistence_floor_index", "Oldest index whose state is in the engine's tables. Older ones are in the history.", nil, func() float64 { return float64(db.Watermark()) }),
-		gauge("konsul_persistence_unverified_bytes", "Bytes of tables that are not verified yet.", nil, func() float64 { return float64(db.store.Unverified()) }),
 		gauge("konsul_persistence_keys", "User keys.", nil, func() float64 { return float64(db.Counts().Keys) }),
 		gauge("konsul_persistence_services", "Services.", nil, func() float64 { return float64(db.Counts().Services) }),
 	}

@@ -278,7 +278,10 @@ const noHistoryPrefix = "sys:other:"
 func randomEntry(r *rand.Rand, maxValue int) entry {
 	prefixes := []string{"kv:a/", "kv:b/", "kv:a/b/", "svc:", noHistoryPrefix}
 	key := func() string { return prefixes[r.IntN(len(prefixes))] + fmt.Sprint(r.IntN(12)) }
-	kinds := []string{"put", "put", "put", "put", "delete", "copy", "swap if even", "delete if there", "put", "put", "copy", "count", "touch"}
+	kinds := []string{
+		"put", "put", "put", "put", "delete", "copy", "swap if even", "delete if there", "put", "put", "copy",
+		"count", "touch",
+	}
 	e := make(entry, 1+r.IntN(4)*r.IntN(2))
 	for i := range e {
 		value := make([]byte, r.IntN(1+r.IntN(maxValue)))

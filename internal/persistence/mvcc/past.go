@@ -123,7 +123,9 @@ func (v *View) Changed(ctx context.Context, o history.EntryOptions, fn func(key 
 }
 
 // Log visits the newest changes of users' keys up to the view's index; see [history.Reader.Log].
-func (v *View) Log(ctx context.Context, o history.LogOptions, visit func(history.LogEntry) bool) (history.LogResult, error) {
+func (v *View) Log(
+	ctx context.Context, o history.LogOptions, visit func(history.LogEntry) bool,
+) (history.LogResult, error) {
 	if v.engine == nil {
 		return history.LogResult{}, ErrClosed
 	}

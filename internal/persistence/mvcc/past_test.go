@@ -149,7 +149,9 @@ func (m *machine) checkPages(index uint64) {
 		}
 		got, after = append(got, page...), complete
 	}
-	want := slices.DeleteFunc(m.model.between(prefix, index, m.applied), func(c history.Change) bool { return exact && string(c.Key) != prefix })
+	want := slices.DeleteFunc(m.model.between(prefix, index, m.applied), func(c history.Change) bool {
+		return exact && string(c.Key) != prefix
+	})
 	checkChanges(m.t, "Backlog", got, want)
 }
 
@@ -163,7 +165,9 @@ func (m *machine) checkChangedSince(index uint64) {
 	for _, key := range m.someKeys() {
 		got, err := m.db.ChangedSince(m.t.Context(), []byte(key), true, index)
 		require.NoError(m.t, err)
-		want := slices.ContainsFunc(m.model.versions[key], func(c history.Change) bool { return index < c.Index && c.Index <= m.applied })
+		want := slices.ContainsFunc(m.model.versions[key], func(c history.Change) bool {
+			return index < c.Index && c.Index <= m.applied
+		})
 		require.Equal(m.t, want, got, "exactly %q since %d", key, index)
 	}
 }
@@ -207,7 +211,8 @@ func (m *machine) checkIncrements(since uint64) {
 		r, err := merged.Next()
 		require.NoError(m.t, err)
 		if want := state[key]; string(r.Key) != key || r.Version != want.Index || !bytes.Equal(r.Value, want.Value) {
-			m.t.Fatalf("the increments since %d and %d give %q of %d, want %q of %d", since, middle, r.Key, r.Version, key, want.Index)
+			m.t.Fatalf("the increments since %d and %d give %q of %d, want %q of %d",
+				since, middle, r.Key, r.Version, key, want.Index)
 		}
 	}
 	_, err := merged.Next()

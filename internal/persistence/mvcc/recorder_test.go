@@ -73,7 +73,12 @@ func TestAllNodesLogTheSameChanges(t *testing.T) {
 		require.Len(t, want, len(single.model.changes)-len(single.model.between(noHistoryPrefix, 0, single.applied)))
 
 		// Its small limit makes segments end inside indexes.
-		batched := newMachine(t, 2, Options{Dir: t.TempDir(), Badger: small, RangeAfter: 1, History: History{NoWatermarkDelay: true, Limits: history.Limits{MinBytes: 2 << 20}}})
+		batched := newMachine(t, 2, Options{
+			Dir:        t.TempDir(),
+			Badger:     small,
+			RangeAfter: 1,
+			History:    History{NoWatermarkDelay: true, Limits: history.Limits{MinBytes: 2 << 20}},
+		})
 		defer batched.close()
 		batched.db.history.Keep(0, time.Hour)
 		batched.model, batched.log = single.model, single.log
@@ -85,7 +90,9 @@ func TestAllNodesLogTheSameChanges(t *testing.T) {
 		late.applyTo(5)
 		late.applied = single.applied
 		late.replace(0)
-		late.db.history.Fill([]changelog.Fetch{func(request []byte) ([]byte, error) { return batched.db.history.Serve(t.Context(), request) }})
+		late.db.history.Fill([]changelog.Fetch{
+			func(request []byte) ([]byte, error) { return batched.db.history.Serve(t.Context(), request) },
+		})
 
 		for _, m := range []*machine{batched, late} {
 			got := m.logged()

@@ -51,7 +51,8 @@ func TestReplace(t *testing.T) {
 			if err != nil || h.Index != 250 || h.ClusterID != "c1" {
 				t.Fatal(h, err)
 			}
-			if db.Published() != 250 || db.Watermark() != 250 || db.DurableIndex() != 250 || db.Counts() != (store.Counts{Keys: 11, Services: 12}) {
+			if db.Published() != 250 || db.Watermark() != 250 || db.DurableIndex() != 250 ||
+				db.Counts() != (store.Counts{Keys: 11, Services: 12}) {
 				t.Fatal(db.Published(), db.Watermark(), db.DurableIndex(), db.Counts())
 			}
 			if mustDigest(t, db, 250) != source.model.digest(250) {

@@ -26,7 +26,11 @@ const (
 // level, and a newer one on level zero.
 func twoLevels(t *testing.T) Options {
 	t.Helper()
-	o := Options{Dir: t.TempDir(), Badger: store.BadgerOptions{ValueLogFileSize: smallValueLog, NoBlobs: true}, VerifyInBackground: true}
+	o := Options{
+		Dir:                t.TempDir(),
+		Badger:             store.BadgerOptions{ValueLogFileSize: smallValueLog, NoBlobs: true},
+		VerifyInBackground: true,
+	}
 	db := openTest(t, o)
 	for index := uint64(1); index <= 6; index++ {
 		put(t, db, index, fmt.Sprint("kv:", index%3), string(randomBytes(index, 300_000)))

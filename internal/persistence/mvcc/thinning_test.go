@@ -44,8 +44,18 @@ type edit struct {
 func newWriter(t *testing.T, limits history.Limits) *writer {
 	t.Helper()
 	limits.MinBytes = thinnedLimit
-	db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: History{NoWatermarkDelay: true, Limits: limits}})
-	w := &writer{t: t, db: db, now: time.Now().Truncate(time.Second), edits: []edit{{}}, present: map[string]*record.KV{}}
+	db := openTest(t, Options{
+		Dir:     t.TempDir(),
+		Badger:  small,
+		History: History{NoWatermarkDelay: true, Limits: limits},
+	})
+	w := &writer{
+		t:       t,
+		db:      db,
+		now:     time.Now().Truncate(time.Second),
+		edits:   []edit{{}},
+		present: map[string]*record.KV{},
+	}
 	w.set("", "first", "1")
 	return w
 }
@@ -79,7 +89,13 @@ func (w *writer) apply(e edit) uint64 {
 			delete(w.present, key)
 			continue
 		}
-		kv := &record.KV{Value: []byte(value), CreateIndex: index, ModifyIndex: index, Time: annotation.Time, Author: e.author}
+		kv := &record.KV{
+			Value:       []byte(value),
+			CreateIndex: index,
+			ModifyIndex: index,
+			Time:        annotation.Time,
+			Author:      e.author,
+		}
 		if old := w.present[key]; old != nil {
 			kv.CreateIndex = old.CreateIndex
 		}
@@ -191,7 +207,9 @@ func (w *writer) requireUndo(index uint64) {
 	v := w.db.mustView(w.t)
 	defer v.Close()
 	got := readLog(w.t, v, history.LogOptions{After: history.LogPosition{Index: index + 1}}, 1)[0]
-	require.Equal(w.t, []any{index, e.author, e.message, record.WallMicros(e.time)}, []any{got.Index, got.Author, got.Message, got.Time})
+	require.Equal(w.t, []any{index, e.author, e.message, record.WallMicros(e.time)}, []any{
+		got.Index, got.Author, got.Message, got.Time,
+	})
 }
 
 // requireRightOrRefused reads the past at an index, and at its time.
@@ -238,12 +256,18 @@ func (w *writer) requireListRightOrRefused(prefix string, index uint64) {
 
 // newNode returns a node that gets a snapshot, and copies the history from others.
 func (w *writer) newNode(limit int64, others ...*DB) *DB {
-	db := openTest(w.t, Options{Dir: w.t.TempDir(), Badger: small, History: History{Limits: history.Limits{MinBytes: limit}}})
+	db := openTest(w.t, Options{
+		Dir:     w.t.TempDir(),
+		Badger:  small,
+		History: History{Limits: history.Limits{MinBytes: limit}},
+	})
 	_, err := db.Replace(w.t.Context(), bytes.NewReader(takeSnapshot(w.t, w.db, w.db.Published(), snapshot.Header{})))
 	require.NoError(w.t, err)
 	var members []changelog.Fetch
 	for _, other := range others {
-		members = append(members, func(request []byte) ([]byte, error) { return other.history.Serve(w.t.Context(), request) })
+		members = append(members, func(request []byte) ([]byte, error) {
+			return other.history.Serve(w.t.Context(), request)
+		})
 	}
 	db.history.Fill(members)
 	return db
@@ -269,27 +293,46 @@ func TestQuietChangesOutliveBusyOnes(t *testing.T) {
 		// rare means that the other writes are hours apart, so they are quiet too, and do not fit.
 		rare bool
 	}{
-		"a busy key in the folder":  {write: func(w *writer, _ int) { w.set("ann", "app/status", w.random(1000)) }},
-		"a busy key in each folder": {write: func(w *writer, i int) { w.set("ann", fmt.Sprintf("app/%d/status", i%3), w.random(1000)) }},
+		"a busy key in the folder": {write: func(w *writer, _ int) { w.set("ann", "app/status", w.random(1000)) }},
+		"a busy key in each folder": {
+			write: func(w *writer, i int) { w.set("ann", fmt.Sprintf("app/%d/status", i%3), w.random(1000)) },
+		},
 		"keys with a TTL in the folder": {write: func(w *writer, i int) {
-			w.apply(edit{author: "ann", ttl: true, values: map[string]string{fmt.Sprintf("app/%04d", i): w.random(900)}})
+			w.apply(edit{
+				author: "ann",
+				ttl:    true,
+				values: map[string]string{fmt.Sprintf("app/%04d", i): w.random(900)},
+			})
 		}},
 		"a queue in the folder": {write: func(w *writer, i int) {
 			w.set("ann", fmt.Sprintf("app/%04d", i), w.random(900))
 			w.set("ann", fmt.Sprintf("app/%04d", i), "")
 		}},
 		"long messages": {write: func(w *writer, i int) {
-			w.apply(edit{author: "eve", message: fmt.Sprintf("%x", w.random(500)), values: map[string]string{"app/x": fmt.Sprint(i)}})
+			w.apply(edit{
+				author:  "eve",
+				message: fmt.Sprintf("%x", w.random(500)),
+				values:  map[string]string{"app/x": fmt.Sprint(i)},
+			})
 		}},
-		"new folders below a prefix":        {rare: true, write: func(w *writer, i int) { w.set("ann", fmt.Sprintf("scratch/%d/x", i), w.random(900)) }},
-		"another author in new top folders": {rare: true, write: func(w *writer, i int) { w.set("eve", fmt.Sprintf("%d/x", i), w.random(900)) }},
+		"new folders below a prefix": {
+			rare:  true,
+			write: func(w *writer, i int) { w.set("ann", fmt.Sprintf("scratch/%d/x", i), w.random(900)) },
+		},
+		"another author in new top folders": {
+			rare:  true,
+			write: func(w *writer, i int) { w.set("eve", fmt.Sprintf("%d/x", i), w.random(900)) },
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			w := newWriter(t, history.Limits{})
 			w.set("ann", "app/old", "1")
 			w.now = w.now.Add(2 * time.Hour)
-			quiet := []uint64{w.set("ann", "app/old", "2"), w.set("ann", "app/old", ""), w.set("ann", "app/new", "1"), w.set("ann", "app/new", "")}
+			quiet := []uint64{
+				w.set("ann", "app/old", "2"), w.set("ann", "app/old", ""), w.set("ann", "app/new", "1"),
+				w.set("ann", "app/new", ""),
+			}
 			w.set("ann", "app/db", "first")
 			w.now = w.now.Add(2 * time.Hour)
 			for i := range testkit.Size(4, 8) * thinnedLimit / 1000 {
@@ -299,7 +342,11 @@ func TestQuietChangesOutliveBusyOnes(t *testing.T) {
 				test.write(w, i)
 				if i%100 == 0 {
 					values := map[string]string{"app/db": fmt.Sprint(i), fmt.Sprint("config/", i%300): fmt.Sprint(i)}
-					quiet = append(quiet, w.apply(edit{author: "ann", message: strings.Repeat("why", i%200/100), values: values}))
+					quiet = append(quiet, w.apply(edit{
+						author:  "ann",
+						message: strings.Repeat("why", i%200/100),
+						values:  values,
+					}))
 					w.thin()
 					require.LessOrEqual(t, w.db.history.Size(), int64(thinnedLimit))
 					require.Less(t, len(historyFiles(w.db.opts.Dir)), 40)
@@ -372,7 +419,8 @@ func TestTheOldestQuietChangesGoFirst(t *testing.T) {
 	}
 	w.requireUndo(byHand)
 	w.requireUndo(note)
-	require.Equal(t, &changelog.Overflow{Author: "terraform (unverified)", Folder: []byte("prod/")}, report(t, w.db).Overflow)
+	require.Equal(t, &changelog.Overflow{Author: "terraform (unverified)", Folder: []byte("prod/")},
+		report(t, w.db).Overflow)
 }
 
 func TestNoiseStaysHiddenAfterARestartAndOnANewNode(t *testing.T) {
@@ -492,7 +540,9 @@ func TestADropInASnapshotReplacesAnEarlierOne(t *testing.T) {
 	t.Parallel()
 	drop := func(db *DB, index uint64) {
 		u := db.NewUpdate(index)
-		require.NoError(t, u.At(index).SetDropped(&record.Dropped{Prefixes: []*record.DroppedPrefix{{Prefix: []byte("a"), Index: index}}}))
+		require.NoError(t, u.At(index).SetDropped(&record.Dropped{
+			Prefixes: []*record.DroppedPrefix{{Prefix: []byte("a"), Index: index}},
+		}))
 		_, err := u.Commit(index)
 		require.NoError(t, err)
 	}

@@ -66,11 +66,13 @@ func TestUpdateRefusesWhatCannotBeApplied(t *testing.T) {
 	db := openTest(t, Options{InMemory: true, Badger: small})
 	put(t, db, 5, "kv:a", "1")
 	for name, apply := range map[string]func(u *Update){
-		"an index that goes down":    func(u *Update) { u.At(8); u.At(7) },
-		"an index before the first":  func(u *Update) { u.At(5) },
-		"an index after the last":    func(u *Update) { u.At(11) },
-		"a record that is too large": func(u *Update) { u.At(6).Set([]byte("kv:b"), make([]byte, keys.MaxRecordLen+1)) },
-		"an empty stored key":        func(u *Update) { u.At(6).Set(nil, nil) },
+		"an index that goes down":   func(u *Update) { u.At(8); u.At(7) },
+		"an index before the first": func(u *Update) { u.At(5) },
+		"an index after the last":   func(u *Update) { u.At(11) },
+		"a record that is too large": func(u *Update) {
+			u.At(6).Set([]byte("kv:b"), make([]byte, keys.MaxRecordLen+1))
+		},
+		"an empty stored key": func(u *Update) { u.At(6).Set(nil, nil) },
 	} {
 		u := db.NewUpdate(6)
 		apply(u)

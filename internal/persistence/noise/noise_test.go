@@ -90,7 +90,9 @@ func TestProgramsLeaveNoQuietChange(t *testing.T) {
 			s.repeat(3, 0, func(string) { s.repeat(1000, 11*time.Second, func(key string) { s.put("job", key) }) })
 		},
 		"a folder for each hour": func(s *store) {
-			s.repeat(10, 0, func(hour string) { s.repeat(12, 5*time.Minute, func(key string) { s.put("job", hour+"/"+key) }) })
+			s.repeat(10, 0, func(hour string) {
+				s.repeat(12, 5*time.Minute, func(key string) { s.put("job", hour+"/"+key) })
+			})
 		},
 		"a nightly sync": func(s *store) {
 			s.repeat(4, 24*time.Hour, func(string) { s.repeat(200, 0, func(key string) { s.put("job", key) }) })
@@ -139,10 +141,12 @@ func TestWorkersThatWriteAKeyInTurnBecomeBusy(t *testing.T) {
 
 func TestPeopleMakeNoNoise(t *testing.T) {
 	for name, play := range map[string]func(s *store){
-		"quick edits":       func(s *store) { s.repeat(19, 0, func(string) { s.put("ann", "k") }) },
-		"daily edits":       func(s *store) { s.repeat(100, 24*time.Hour, func(string) { s.put("ann", "k") }) },
-		"a month of work":   func(s *store) { s.repeat(1500, 30*time.Minute, func(key string) { s.put("ann", key) }) },
-		"a loop over files": func(s *store) { s.repeat(100, 0, func(key string) { s.put("ann", key); s.put("ann", key) }) },
+		"quick edits":     func(s *store) { s.repeat(19, 0, func(string) { s.put("ann", "k") }) },
+		"daily edits":     func(s *store) { s.repeat(100, 24*time.Hour, func(string) { s.put("ann", "k") }) },
+		"a month of work": func(s *store) { s.repeat(1500, 30*time.Minute, func(key string) { s.put("ann", key) }) },
+		"a loop over files": func(s *store) {
+			s.repeat(100, 0, func(key string) { s.put("ann", key); s.put("ann", key) })
+		},
 		"commits": func(s *store) {
 			s.repeat(500, 10*time.Minute, func(id string) { s.message = id; s.put("ci", "k") })
 		},

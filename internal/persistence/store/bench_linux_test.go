@@ -60,7 +60,12 @@ func writeEvery(b *testing.B, d *Dir, nth, keys int, record []byte) {
 	index := d.Published() + 1
 	var w testWrites
 	for i := 0; i < keys; i += nth {
-		w.writes = append(w.writes, Write{Index: index, Key: fmt.Appendf(nil, "kv:%08d", i), Size: len(record), Deleted: record == nil})
+		w.writes = append(w.writes, Write{
+			Index:   index,
+			Key:     fmt.Appendf(nil, "kv:%08d", i),
+			Size:    len(record),
+			Deleted: record == nil,
+		})
 		w.records = append(w.records, record)
 	}
 	require.NoError(b, d.Write(w))

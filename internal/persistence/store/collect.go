@@ -152,7 +152,8 @@ func (c collection) BeforeCopy() error {
 	o := d.store.opts.Badger
 	need := min(o.spaceFloor(d.tableBytes())+blobs.FileBytes, o.Reserve())
 	if free < need {
-		return fmt.Errorf("%w: %s has %d bytes left, a collection needs %d: free disk space", ErrNoSpace, d.path, free, need)
+		return fmt.Errorf("%w: %s has %d bytes left, a collection needs %d: free disk space",
+			ErrNoSpace, d.path, free, need)
 	}
 	return nil
 }

@@ -72,7 +72,8 @@ func currentOrNew(root string) (string, error) {
 	if found, err := filesys.Glob(root, "*/"+stateFile); err != nil {
 		return "", err
 	} else if len(found) > 0 {
-		return "", fmt.Errorf("%w: %s is missing, but %s is there", ErrCorrupt, filepath.Join(root, currentFile), found[0])
+		return "", fmt.Errorf("%w: %s is missing, but %s is there",
+			ErrCorrupt, filepath.Join(root, currentFile), found[0])
 	}
 	return freshDir(root)
 }

@@ -17,7 +17,8 @@ func (d *Dir) drainLogs(st *state, known, inBackground bool) error {
 		return err
 	}
 	if was > size {
-		d.store.log.Info("flushing logs that were written with a larger memtable size", "dir", d.path, "bytes", was, "now", size)
+		d.store.log.Info("flushing logs that were written with a larger memtable size",
+			"dir", d.path, "bytes", was, "now", size)
 		if err := d.openBadger(was); err != nil {
 			return err
 		}

@@ -51,7 +51,9 @@ func deletionOutlivesMerge(t *testing.T, low bool) {
 		s.Live().AdvanceWatermark(index)
 		d := s.Live()
 		testkit.Until(t, "a merge of level zero", func() bool { // Badger merges tables that are 10 s old
-			return hasTable(d, func(t badger.TableInfo) bool { return t.Level == 0 && t.OnDiskSize > 3*minMemTableSize })
+			return hasTable(d, func(t badger.TableInfo) bool {
+				return t.Level == 0 && t.OnDiskSize > 3*minMemTableSize
+			})
 		})
 		stop()
 		testkit.Until(t, "the end of the first compaction", func() bool {
@@ -175,7 +177,8 @@ func hasTable(d *Dir, is func(badger.TableInfo) bool) bool {
 func TestTheWatermarkIsTakenBackWhenItCannotBeWritten(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
-	s, err := start(Options{Dir: t.TempDir(), Badger: BadgerOptions{MemTableSize: minMemTableSize}}, hclog.NewNullLogger())
+	s, err := start(Options{Dir: t.TempDir(), Badger: BadgerOptions{MemTableSize: minMemTableSize}},
+		hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -281,7 +281,15 @@ func TestAFlushedLogIsNotReplayed(t *testing.T) {
 // has a value, the second its deletion, and a compaction has dropped both.
 func twoHeldLogs(t *testing.T, dir string) (s *Store, d *Dir, ids []uint64) {
 	t.Helper()
-	o := Options{Dir: dir, Badger: BadgerOptions{MemTableSize: minMemTableSize, NumLevelZeroTables: 3, ValueLogFileSize: smallValueLog, NoBlobs: true}}
+	o := Options{
+		Dir: dir,
+		Badger: BadgerOptions{
+			MemTableSize:       minMemTableSize,
+			NumLevelZeroTables: 3,
+			ValueLogFileSize:   smallValueLog,
+			NoBlobs:            true,
+		},
+	}
 	index := uint64(0)
 	write := func(key, value string) {
 		index++

@@ -33,11 +33,17 @@ func TestOpenFindsDamage(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
 	for name, damage := range map[string]func(t *testing.T, root string){
-		"CURRENT lost":           func(t *testing.T, root string) { t.Helper(); removeFile(t, root, "CURRENT") },
-		"CURRENT is nonsense":    func(t *testing.T, root string) { t.Helper(); writeText(t, root, "CURRENT", "../../etc") },
-		"CURRENT names nothing":  func(t *testing.T, root string) { t.Helper(); writeText(t, root, "CURRENT", "9\n") },
-		"state.json lost":        func(t *testing.T, root string) { t.Helper(); removeFile(t, root, "1/state.json") },
-		"state.json is nonsense": func(t *testing.T, root string) { t.Helper(); writeText(t, root, "1/state.json", "{") },
+		"CURRENT lost": func(t *testing.T, root string) { t.Helper(); removeFile(t, root, "CURRENT") },
+		"CURRENT is nonsense": func(t *testing.T, root string) {
+			t.Helper()
+			writeText(t, root, "CURRENT", "../../etc")
+		},
+		"CURRENT names nothing": func(t *testing.T, root string) { t.Helper(); writeText(t, root, "CURRENT", "9\n") },
+		"state.json lost":       func(t *testing.T, root string) { t.Helper(); removeFile(t, root, "1/state.json") },
+		"state.json is nonsense": func(t *testing.T, root string) {
+			t.Helper()
+			writeText(t, root, "1/state.json", "{")
+		},
 		"MANIFEST is nonsense": func(t *testing.T, root string) {
 			t.Helper()
 			writeText(t, root, "1/MANIFEST", "hello, this is not one")

@@ -77,7 +77,9 @@ func (r *ranges) hides(stored []byte, version, at uint64) bool {
 
 // anyBetween reports whether there is a range tombstone above one index and up to another.
 func (r *ranges) anyBetween(after, upTo uint64) bool {
-	return r != nil && slices.ContainsFunc(r.list, func(x rangeTombstone) bool { return after < x.Index && x.Index <= upTo })
+	return r != nil && slices.ContainsFunc(r.list, func(x rangeTombstone) bool {
+		return after < x.Index && x.Index <= upTo
+	})
 }
 
 // HasRanges reports whether a range tombstone above one index and up to another is not swept yet.
@@ -116,7 +118,12 @@ func (d *Dir) addRanges(index uint64, prefixes [][]byte) {
 				d.pinUnpublished(index - 1)
 			}
 			d.rangeID++
-			list = append(list, rangeTombstone{id: d.rangeID, Index: index, Prefix: bytes.Clone(prefix), uncounted: true})
+			list = append(list, rangeTombstone{
+				id:        d.rangeID,
+				Index:     index,
+				Prefix:    bytes.Clone(prefix),
+				uncounted: true,
+			})
 		}
 		return list
 	})

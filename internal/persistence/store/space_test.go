@@ -83,5 +83,8 @@ func TestWaitingForSpaceEndsWithTheEngine(t *testing.T) {
 	if s.Waits() != nil {
 		t.Error("the disk counts as full for ever")
 	}
-	testkit.Until(t, "the removal of the old engine", func() bool { _, err := os.Stat(d.path); return errors.Is(err, os.ErrNotExist) })
+	testkit.Until(t, "the removal of the old engine", func() bool {
+		_, err := os.Stat(d.path)
+		return errors.Is(err, os.ErrNotExist)
+	})
 }

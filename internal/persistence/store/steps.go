@@ -50,7 +50,8 @@ func (w *tableRewriter) pad(ctx context.Context) error {
 	return nil
 }
 
-var errWritesHeld = fmt.Errorf("%w: writes wait for the end of a compaction, because the disk cannot hold the tables twice", ErrNoSpace)
+var errWritesHeld = fmt.Errorf("%w: writes wait for the end of a compaction, "+
+	"because the disk cannot hold the tables twice", ErrNoSpace)
 
 // holdWrites limits the writes to a part of one memtable until release is called, if the disk
 // cannot hold the tables twice. Flatten would move each new table down at once, and those have no

@@ -154,7 +154,8 @@ func TestConflictsBetweenPolicies(t *testing.T) {
 		{[]Rules{all("a/", Read)}, "a0", Deny},
 	} {
 		p := Combine(c.policies...)
-		if !p.AllowsName(Keys, []byte(c.name), c.want) || (c.want < Write && p.AllowsName(Keys, []byte(c.name), c.want+1)) {
+		if !p.AllowsName(Keys, []byte(c.name), c.want) ||
+			(c.want < Write && p.AllowsName(Keys, []byte(c.name), c.want+1)) {
 			t.Errorf("%v: %q must have %v", c.policies, c.name, c.want)
 		}
 		if p.AllowsName(Services, []byte(c.name), List) {
@@ -165,7 +166,8 @@ func TestConflictsBetweenPolicies(t *testing.T) {
 		policies []Rules
 		want     Level
 	}{
-		{[]Rules{{}, {}}, Deny}, {[]Rules{{Data: &read}, {Data: &write}, {}}, Write}, {[]Rules{{Data: &write}, {Data: &deny}}, Deny},
+		{[]Rules{{}, {}}, Deny}, {[]Rules{{Data: &read}, {Data: &write}, {}}, Write},
+		{[]Rules{{Data: &write}, {Data: &deny}}, Deny},
 	} {
 		if p := Combine(c.policies...); !p.Allows(Data, c.want) || p.Allows(Data, c.want+1) || p.Allows(Cluster, List) {
 			t.Errorf("%v: data must have %v", c.policies, c.want)
@@ -186,7 +188,8 @@ func TestTokens(t *testing.T) {
 	short := &Token{ID: "short", Hash: hash, Policies: []string{"app", "not there"}, Expires: 100}
 	s := stateOf([]*Policy{app}, []*Token{short, {ID: "admin", Hash: otherHash, Policies: []string{Management}}})
 	id, err := s.Authenticate(secret, 99)
-	if err != nil || id.Token != short || !id.AllowsName(Keys, []byte("app/x"), Write) || id.AllowsName(Keys, []byte("x"), List) {
+	if err != nil || id.Token != short || !id.AllowsName(Keys, []byte("app/x"), Write) ||
+		id.AllowsName(Keys, []byte("x"), List) {
 		t.Fatalf("%+v %v", id, err)
 	}
 	for _, c := range []struct {
@@ -234,13 +237,17 @@ func TestExplain(t *testing.T) {
 	write := Write
 	s := stateOf([]*Policy{
 		{Name: "app", Rules: Rules{Keys: map[string]Level{"app/": Write, "app/x": Read}, Data: &write, Checks: &write}},
-		{Name: "no", Rules: Rules{Nodes: map[string]Level{"prefix:db": Read}, Keys: map[string]Level{"key:app/x": Deny}}},
+		{
+			Name:  "no",
+			Rules: Rules{Nodes: map[string]Level{"prefix:db": Read}, Keys: map[string]Level{"key:app/x": Deny}},
+		},
 	}, nil)
 	for _, c := range []struct {
 		r          Resource
 		name, want string
 	}{
-		{Keys, "app/x", `policy "no" has keys "key:app/x": deny`}, {Keys, "app/y", `policy "app" has keys "app/": write`},
+		{Keys, "app/x", `policy "no" has keys "key:app/x": deny`},
+		{Keys, "app/y", `policy "app" has keys "app/": write`},
 		{Keys, "b", "no rule matches it, and the default is deny"}, {Data, "", `policy "app" has data: write`},
 		{Nodes, "web1", `policy "app" has checks: write`}, {Hosts, "DB1", `policy "no" has nodes "prefix:db": read`},
 		{Checks, "", `policy "no" has nodes "prefix:db": read`},
@@ -252,7 +259,10 @@ func TestExplain(t *testing.T) {
 }
 
 func TestParseRefusesMistakes(t *testing.T) {
-	for _, text := range []string{`{"key":{}}`, `{"keys":{"a":"reed"}}`, `{"sessions":"all"}`, `{"keys":"read"}`, `{} {}`, ``, `[]`, `{"keys":{"a":1}}`} {
+	for _, text := range []string{
+		`{"key":{}}`, `{"keys":{"a":"reed"}}`, `{"sessions":"all"}`, `{"keys":"read"}`, `{} {}`, ``, `[]`,
+		`{"keys":{"a":1}}`,
+	} {
 		if r, err := Parse([]byte(text)); err == nil {
 			t.Errorf("%s: %+v", text, r)
 		}
@@ -275,7 +285,15 @@ func BenchmarkDecision(b *testing.B) {
 }
 
 func TestNamesOfServicesIgnoreCase(t *testing.T) {
-	rules := map[string]Level{"": Write, "payments": Deny, "Web": Read, "db": Write, "DB": Deny, "key:Log": List, "LOG": Read}
+	rules := map[string]Level{
+		"":         Write,
+		"payments": Deny,
+		"Web":      Read,
+		"db":       Write,
+		"DB":       Deny,
+		"key:Log":  List,
+		"LOG":      Read,
+	}
 	app := &Policy{Name: "app", Rules: Rules{Services: rules, Keys: rules}}
 	p := Combine(app.Rules)
 	for name, want := range map[string]Level{"Payments": Deny, "web": Read, "WEB": Read, "db": Deny, "log": Read} {
@@ -314,7 +332,8 @@ func TestReadOnlyTakesNothingAway(t *testing.T) {
 	if !Combine(management, readOnly).Equal(Combine(management)) {
 		t.Error("read-only restricts management")
 	}
-	want, err := Parse([]byte(`{"keys":{"":"read"},"services":{"":"read"},"events":{"":"read"},"agents":{"":"read"},"checks":"read","cluster":"read"}`))
+	want, err := Parse([]byte(`{"keys":{"":"read"},"services":{"":"read"},"events":{"":"read"},"agents":{"":"read"},` +
+		`"checks":"read","cluster":"read"}`))
 	if err != nil || !Combine(readOnly).Equal(Combine(want)) {
 		t.Errorf("read-only is %+v, %v", readOnly, err)
 	}

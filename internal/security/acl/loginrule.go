@@ -53,7 +53,8 @@ func ParseLoginRule(text string) (*LoginRule, error) {
 	case strings.Contains(r.Issuer+r.Audience, "*"):
 		return nil, errors.New("issuer and audience have no wildcards: write each in full, without *")
 	case len(r.Claims) == 0:
-		return nil, errors.New(`claims are missing: require at least one, such as "sub", or every user of the issuer could log in`)
+		return nil, errors.New(`claims are missing: ` +
+			`require at least one, such as "sub", or every user of the issuer could log in`)
 	case len(r.Policies) == 0:
 		return nil, errors.New("policies are missing: name at least one")
 	case r.Lifetime < MinLifetime || r.Lifetime > MaxLifetime:
@@ -68,7 +69,8 @@ func ParseLoginRule(text string) (*LoginRule, error) {
 			return nil, fmt.Errorf("the claim %q needs a value", name)
 		}
 		if strings.Contains(value, "*") {
-			return nil, fmt.Errorf("the value of the claim %q has a *, but there are no wildcards: write the whole value, or require another claim", name)
+			return nil, fmt.Errorf("the value of the claim %q has a *, but there are no wildcards: "+
+				"write the whole value, or require another claim", name)
 		}
 	}
 	return r, nil

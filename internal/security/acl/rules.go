@@ -76,7 +76,10 @@ const (
 	resources
 )
 
-var resourceNames = [resources]string{"keys", "services", "events", "agents", "nodes", "node_sessions", "hosts", "sessions", "checks", "cluster", "data", "acl"}
+var resourceNames = [resources]string{
+	"keys", "services", "events", "agents", "nodes", "node_sessions", "hosts", "sessions", "checks", "cluster",
+	"data", "acl",
+}
 
 func (r Resource) String() string { return resourceNames[r] }
 
@@ -224,9 +227,11 @@ func CheckName(r Resource, text string) error {
 	wildcard := strings.IndexAny(text, "*?")
 	switch {
 	case r.inCatalog() && strings.Contains(text, "/"):
-		return fmt.Errorf(`the names of %s have no slash: write one name, "prefix:" and the start of several, or "" for all`, r)
+		return fmt.Errorf(`the names of %s have no slash: `+
+			`write one name, "prefix:" and the start of several, or "" for all`, r)
 	case strings.HasPrefix(text, prefixMark) && strings.HasSuffix(text, "*"):
-		return fmt.Errorf("rules have no wildcards: use %q for all %s with that prefix", strings.TrimRight(text, "*"), r)
+		return fmt.Errorf("rules have no wildcards: use %q for all %s with that prefix",
+			strings.TrimRight(text, "*"), r)
 	case wildcard < 0 || isMarked(text):
 		return nil
 	}

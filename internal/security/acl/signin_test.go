@@ -25,7 +25,9 @@ func TestOnlyTheSecretMakesASignIn(t *testing.T) {
 	raw, err := base64.RawURLEncoding.DecodeString(rest)
 	require.NoError(t, err)
 	require.NotContains(t, string(raw), secret)
-	refused := []string{"", ".", secret, id + ".", token.SealSignIn("made with a backup", now), token.SealSignIn("", now)}
+	refused := []string{
+		"", ".", secret, id + ".", token.SealSignIn("made with a backup", now), token.SealSignIn("", now),
+	}
 	for i := range raw {
 		raw[i] ^= 1
 		refused = append(refused, id+"."+base64.RawURLEncoding.EncodeToString(raw), sealed[:i])

@@ -44,7 +44,10 @@ func BuiltIn(name string) (Rules, bool) {
 		return Rules{Keys: all, Services: all, Events: all, Agents: all, Checks: &read, Cluster: &read}, true
 	}
 	if service, ok := strings.CutPrefix(name, ServiceIdentity); ok && service != "" {
-		return Rules{Services: map[string]Level{"": Read, service: Write, service + "-sidecar-proxy": Write}, Checks: &read}, true
+		return Rules{
+			Services: map[string]Level{"": Read, service: Write, service + "-sidecar-proxy": Write},
+			Checks:   &read,
+		}, true
 	}
 	if node, ok := strings.CutPrefix(name, NodeIdentity); ok && node != "" {
 		return Rules{Services: map[string]Level{"": Read}, Nodes: map[string]Level{node: Write}}, true
@@ -209,7 +212,10 @@ func NewState(r Records) *State {
 	for _, t := range r.Tokens {
 		s.byHash[t.Hash] = t
 	}
-	s.anonymous = &Identity{Permissions: s.combine([]string{Anonymous}), Version: s.version(&Token{Policies: []string{Anonymous}})}
+	s.anonymous = &Identity{
+		Permissions: s.combine([]string{Anonymous}),
+		Version:     s.version(&Token{Policies: []string{Anonymous}}),
+	}
 	s.dns = s.anonymous
 	if s.Policies[DNS] != nil {
 		s.dns = &Identity{Permissions: s.combine([]string{DNS})}

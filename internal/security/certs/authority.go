@@ -36,8 +36,12 @@ type Authority struct {
 // NewAuthority creates an authority that is valid for ten years.
 func NewAuthority() (Pair, error) {
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: "Konsul authority " + rand.Text()[:8]}, NotAfter: time.Now().Add(authorityAge),
-		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
+		Subject:               pkix.Name{CommonName: "Konsul authority " + rand.Text()[:8]},
+		NotAfter:              time.Now().Add(authorityAge),
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		MaxPathLenZero:        true,
+		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
 	return sign(template, nil)
 }
@@ -60,7 +64,9 @@ func ParseAuthority(p Pair) (*Authority, error) {
 // certificate follows it, so that the nodes of a cluster trust each other.
 func (a *Authority) Server(names []string, age time.Duration) (Pair, error) {
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: names[0]}, NotAfter: time.Now().Add(age), KeyUsage: x509.KeyUsageDigitalSignature,
+		Subject:     pkix.Name{CommonName: names[0]},
+		NotAfter:    time.Now().Add(age),
+		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
 	for _, name := range append([]string{"localhost", "127.0.0.1", "::1"}, names...) {

@@ -58,7 +58,11 @@ func TestNewFilesReplaceOldOnesOnlyIfTheyAreGood(t *testing.T) {
 	ca := certstest.New(t)
 	files := ca.Node("node")
 	var log bytes.Buffer
-	open, err := certs.Open(certs.Options{CertFile: files.Cert, KeyFile: files.Key, Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
+	open, err := certs.Open(certs.Options{
+		CertFile: files.Cert,
+		KeyFile:  files.Key,
+		Logger:   hclog.New(&hclog.LoggerOptions{Output: &log}),
+	})
 	require.NoError(t, err)
 	inUse := func() *x509.Certificate {
 		cfg, err := open.Server().GetConfigForClient(nil)

@@ -134,7 +134,8 @@ func (f *Files) Reload() {
 		if err == nil {
 			f.now.Store(next)
 			f.failed = nil
-			f.o.Logger.Info("reloaded the certificate of the API", "names", next.leaf.DNSNames, "expires", next.leaf.NotAfter)
+			f.o.Logger.Info("reloaded the certificate of the API",
+				"names", next.leaf.DNSNames, "expires", next.leaf.NotAfter)
 			return
 		}
 		err = fmt.Errorf("%s: %w", f.o.CertFile, err)
@@ -164,7 +165,11 @@ func (f *Files) load(contents [3][]byte) (*loaded, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading %s and %s: %w", f.o.CertFile, f.o.KeyFile, err)
 	}
-	server := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}, NextProtos: []string{"h2", "http/1.1"}}
+	server := &tls.Config{
+		MinVersion:   tls.VersionTLS12,
+		Certificates: []tls.Certificate{pair},
+		NextProtos:   []string{"h2", "http/1.1"},
+	}
 	roots, err := x509.SystemCertPool()
 	if err != nil {
 		roots = x509.NewCertPool()

@@ -48,7 +48,8 @@ func OpenDirectory(dir string, keys *Keys, fresh bool) (d *Directory, replaced s
 		return nil, "", nil
 	case errors.Is(err, fs.ErrNotExist) && !fresh:
 		return nil, "", fmt.Errorf("%s %w: start it without persistence.encryption.key_file; "+
-			"to encrypt it, move the data directory away and let the node join again, or restore a backup into an empty one", dir, ErrNotEncrypted)
+			"to encrypt it, move the data directory away and let the node join again, "+
+			"or restore a backup into an empty one", dir, ErrNotEncrypted)
 	case errors.Is(err, fs.ErrNotExist):
 		d = &Directory{secret: make([]byte, KeySize)}
 		_, _ = rand.Read(d.secret)
@@ -74,11 +75,13 @@ func readDirectory(text []byte, keys *Keys) (*Directory, string, error) {
 		return nil, "", fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	if f.Format != dirFormat {
-		return nil, "", fmt.Errorf("format %d is not known to this version, which knows %d: use the version that wrote it, or a newer one", f.Format, dirFormat)
+		return nil, "", fmt.Errorf("format %d is not known to this version, which knows %d: "+
+			"use the version that wrote it, or a newer one", f.Format, dirFormat)
 	}
 	key := keys.find(f.MasterKey)
 	if key == nil {
-		return nil, "", fmt.Errorf("%w: it needs the key with the id %q, the key file has %q", ErrWrongKey, printable(f.MasterKey), keys.ID())
+		return nil, "", fmt.Errorf("%w: it needs the key with the id %q, the key file has %q",
+			ErrWrongKey, printable(f.MasterKey), keys.ID())
 	}
 	secret, err := newSealer(derive(key.secret, "data key")).Open(nil, f.DataKey, []byte(f.MasterKey))
 	if err != nil || len(secret) != KeySize {

@@ -47,9 +47,15 @@ func TestKeyFile(t *testing.T) {
 		many = append(many, NewKeyLine())
 	}
 	for name, path := range map[string]string{
-		"empty": keyFile(t), "comment only": keyFile(t, "# none\n"), "not base64": keyFile(t, "secret!\n"),
-		"too short": keyFile(t, short), "repeated": keyFile(t, a, a), "too many": keyFile(t, many...),
-		"huge": keyFile(t, strings.Repeat("#\n", maxKeyFile)), "missing": filepath.Join(t.TempDir(), "none"), "directory": t.TempDir(),
+		"empty":        keyFile(t),
+		"comment only": keyFile(t, "# none\n"),
+		"not base64":   keyFile(t, "secret!\n"),
+		"too short":    keyFile(t, short),
+		"repeated":     keyFile(t, a, a),
+		"too many":     keyFile(t, many...),
+		"huge":         keyFile(t, strings.Repeat("#\n", maxKeyFile)),
+		"missing":      filepath.Join(t.TempDir(), "none"),
+		"directory":    t.TempDir(),
 	} {
 		_, err := ReadKeyFile(path)
 		if !errors.Is(err, ErrBadKeyFile) || !strings.Contains(err.Error(), path) {
@@ -64,7 +70,12 @@ func TestKeyFile(t *testing.T) {
 func TestKeyFileMode(t *testing.T) {
 	path := keyFile(t, NewKeyLine())
 	for mode, want := range map[os.FileMode]struct{ ok, exposed bool }{
-		0o600: {true, false}, 0o400: {true, false}, 0o440: {true, false}, 0o444: {true, true}, 0o620: {false, false}, 0o602: {false, false},
+		0o600: {true, false},
+		0o400: {true, false},
+		0o440: {true, false},
+		0o444: {true, true},
+		0o620: {false, false},
+		0o602: {false, false},
 	} {
 		if err := os.Chmod(path, mode); err != nil {
 			t.Fatal(err)
@@ -98,8 +109,10 @@ func TestSealer(t *testing.T) {
 			}
 		}
 		for name, err := range map[string]error{
-			"elsewhere": second(s.Open(nil, sealed, []byte("8"))), "another key": second(other.Open(nil, sealed, []byte("7"))),
-			"cut": second(s.Open(nil, sealed[:len(sealed)-1], []byte("7"))), "nothing": second(s.Open(nil, nil, []byte("7"))),
+			"elsewhere":   second(s.Open(nil, sealed, []byte("8"))),
+			"another key": second(other.Open(nil, sealed, []byte("7"))),
+			"cut":         second(s.Open(nil, sealed[:len(sealed)-1], []byte("7"))),
+			"nothing":     second(s.Open(nil, nil, []byte("7"))),
 		} {
 			if !errors.Is(err, ErrDamaged) {
 				t.Errorf("%s: %v", name, err)
@@ -266,8 +279,10 @@ func TestDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, text := range map[string]string{
-		"cut": string(text[:len(text)/2]), "empty": "", "changed": strings.Replace(string(text), `"data_key": "`, `"data_key": "AAAA`, 1),
-		"newer": strings.Replace(string(text), `"format": 1`, `"format": 2`, 1),
+		"cut":     string(text[:len(text)/2]),
+		"empty":   "",
+		"changed": strings.Replace(string(text), `"data_key": "`, `"data_key": "AAAA`, 1),
+		"newer":   strings.Replace(string(text), `"format": 1`, `"format": 2`, 1),
 	} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)

@@ -166,7 +166,8 @@ func (i *identity) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 			i.foreign = ""
 			return fileKey, nil
 		}
-		i.foreign = fmt.Sprintf("it needs the key with the id %q, the key file has %q", printable(s.Args[0]), i.keys.ids())
+		i.foreign = fmt.Sprintf("it needs the key with the id %q, the key file has %q",
+			printable(s.Args[0]), i.keys.ids())
 	}
 	return nil, age.ErrIncorrectIdentity
 }

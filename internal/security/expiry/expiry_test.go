@@ -15,7 +15,10 @@ import (
 func TestTheLogWarnsDailyFromTwoWeeksBefore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const day = 24 * time.Hour
-		sources := []Source{{Name: "unset"}, {Name: "a.pem", First: &x509.Certificate{NotAfter: time.Now().Add(14*day + time.Hour)}}}
+		sources := []Source{
+			{Name: "unset"},
+			{Name: "a.pem", First: &x509.Certificate{NotAfter: time.Now().Add(14*day + time.Hour)}},
+		}
 		m := Monitor(func() []Source { return sources })
 		var out testkit.Log
 		go m.Log(t.Context(), hclog.New(&hclog.LoggerOptions{Output: &out}))

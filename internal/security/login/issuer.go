@@ -71,7 +71,8 @@ func (v *Verifier) issuerOf(rule *acl.LoginRule) *issuer {
 		v.issuers[from] = newIssuer(func(ctx context.Context) (keySet, error) {
 			keys, err := from.fetch(ctx)
 			if err != nil && v.Log != nil {
-				v.Log.Warn("cannot fetch the keys of an issuer; logins fail once the cached keys are too old", "issuer", from.issuer, "error", fmt.Sprintf("%.500s", err))
+				v.Log.Warn("cannot fetch the keys of an issuer; logins fail once the cached keys are too old",
+					"issuer", from.issuer, "error", fmt.Sprintf("%.500s", err))
 			}
 			return keys, err
 		})
@@ -201,4 +202,5 @@ func checkURL(address string) error {
 	return nil
 }
 
-var errNotHTTPS = errors.New("discovery needs an HTTPS URL without a password: correct the issuer, or put its keys into the rule")
+var errNotHTTPS = errors.New("discovery needs an HTTPS URL without a password: " +
+	"correct the issuer, or put its keys into the rule")

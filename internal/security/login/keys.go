@@ -74,7 +74,8 @@ func parseKeys(text []byte) (keySet, error) {
 	case err != nil:
 		return nil, err
 	case len(keys) == 0:
-		return nil, errors.New("found no key for signatures: use a JSON Web Key Set or PEM with ECDSA, Ed25519, or RSA of 2048 to 8192 bits")
+		return nil, errors.New("found no key for signatures: " +
+			"use a JSON Web Key Set or PEM with ECDSA, Ed25519, or RSA of 2048 to 8192 bits")
 	case len(keys) > maxKeys:
 		return nil, fmt.Errorf("found %d keys, at most %d", len(keys), maxKeys)
 	}

@@ -161,7 +161,8 @@ func (c claims) checkEmail(rule *acl.LoginRule) error {
 	used := requiredValue(rule, "email") != "" || strings.TrimPrefix(rule.NameClaim, "/") == "email"
 	verified, stated := c["email_verified"]
 	if used && stated && !hasText(verified, "true") {
-		return errors.New(`its claim "email_verified" is not true, and the rule uses "email": verify the address at the issuer`)
+		return errors.New(`its claim "email_verified" is not true, and the rule uses "email": ` +
+			`verify the address at the issuer`)
 	}
 	return nil
 }

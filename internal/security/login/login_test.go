@@ -45,8 +45,18 @@ func TestStaticKeys(t *testing.T) {
 	ecKey, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	rule := logintest.New().Rule()
 	rule.Keys = publicPEM(t, rsaKey.Public()) + publicPEM(t, ecKey.Public())
-	all := map[string]any{"iss": rule.Issuer, "aud": []string{"other", "konsul"}, "sub": "a", "team": "shop", "exp": time.Now().Unix() + 3600}
-	for algorithm, key := range map[jose.SignatureAlgorithm]any{jose.RS256: rsaKey, jose.PS384: rsaKey, jose.ES256: ecKey} {
+	all := map[string]any{
+		"iss":  rule.Issuer,
+		"aud":  []string{"other", "konsul"},
+		"sub":  "a",
+		"team": "shop",
+		"exp":  time.Now().Unix() + 3600,
+	}
+	for algorithm, key := range map[jose.SignatureAlgorithm]any{
+		jose.RS256: rsaKey,
+		jose.PS384: rsaKey,
+		jose.ES256: ecKey,
+	} {
 		signer, err := jose.NewSigner(jose.SigningKey{Algorithm: algorithm, Key: key}, nil)
 		require.NoError(t, err)
 		signed, err := jwt.Signed(signer).Claims(all).Serialize()
@@ -76,7 +86,8 @@ func TestNestedClaimsAndNumbersMatchExactly(t *testing.T) {
 	rule.NameClaim = "/k8s.io/name"
 	verify := func(id int64) (*Grant, error) {
 		nested := map[string]any{"name": "web", "a/b": map[string]any{"id": id}}
-		return new(Verifier).Verify(t.Context(), rule, i.JWT("s", map[string]any{"k8s.io": nested, "https://example.com/ok": true}), run)
+		return new(Verifier).Verify(t.Context(), rule,
+			i.JWT("s", map[string]any{"k8s.io": nested, "https://example.com/ok": true}), run)
 	}
 	first, err := verify(9007199254740993)
 	require.NoError(t, err)
@@ -149,7 +160,11 @@ func TestARuleForASharedIssuerMustNameAnOwner(t *testing.T) {
 		{"app.terraform.io", "terraform_workspace_name", "prod", false},
 		{"accounts.google.com", "email_verified", "true", false},
 	} {
-		err := CheckRule(&acl.LoginRule{Issuer: "https://" + c.host, Claims: map[string]string{c.claim: c.value}, NameClaim: "repository"})
+		err := CheckRule(&acl.LoginRule{
+			Issuer:    "https://" + c.host,
+			Claims:    map[string]string{c.claim: c.value},
+			NameClaim: "repository",
+		})
 		require.Equal(t, c.accepted, err == nil, "%v: %v", c, err)
 	}
 }
@@ -248,10 +263,19 @@ func TestALoopReplacesItsOwnTokens(t *testing.T) {
 		next func(i uint64) acl.Token
 		want int
 	}{
-		"one JWT":    {func(uint64) acl.Token { return acl.Token{Name: "a/shop", ClaimsHash: 1, JWTHash: 2} }, maxPerJWT},
-		"new JWTs":   {func(i uint64) acl.Token { return acl.Token{Name: "a/shop", ClaimsHash: 2, JWTHash: i} }, maxPerClaims},
-		"new claims": {func(i uint64) acl.Token { return acl.Token{Name: "a/job", ClaimsHash: i, JWTHash: i} }, room - 1},
-		"new names":  {func(i uint64) acl.Token { return acl.Token{Name: fmt.Sprint("b/", i), ClaimsHash: i, JWTHash: i} }, room - 1},
+		"one JWT": {
+			func(uint64) acl.Token { return acl.Token{Name: "a/shop", ClaimsHash: 1, JWTHash: 2} }, maxPerJWT,
+		},
+		"new JWTs": {
+			func(i uint64) acl.Token { return acl.Token{Name: "a/shop", ClaimsHash: 2, JWTHash: i} }, maxPerClaims,
+		},
+		"new claims": {
+			func(i uint64) acl.Token { return acl.Token{Name: "a/job", ClaimsHash: i, JWTHash: i} }, room - 1,
+		},
+		"new names": {
+			func(i uint64) acl.Token { return acl.Token{Name: fmt.Sprint("b/", i), ClaimsHash: i, JWTHash: i} },
+			room - 1,
+		},
 	} {
 		tokens := map[string]*acl.Token{"healthy": {ID: "healthy", Name: "a/shop", ClaimsHash: 1, JWTHash: 1}}
 		for i := range acl.MaxTokens - 2*room {

@@ -47,7 +47,9 @@ func Replaced(state *acl.State, next *acl.Token) (ids []string) {
 
 // fullGroup returns the tokens of the narrowest limit that next would exceed; nil if there is none.
 func fullGroup(logins []*acl.Token, next *acl.Token, room int) []*acl.Token {
-	sameClaims := filter(logins, func(t *acl.Token) bool { return t.ClaimsHash == next.ClaimsHash && t.Name == next.Name })
+	sameClaims := filter(logins, func(t *acl.Token) bool {
+		return t.ClaimsHash == next.ClaimsHash && t.Name == next.Name
+	})
 	sameJWT := filter(sameClaims, func(t *acl.Token) bool { return t.JWTHash == next.JWTHash })
 	switch {
 	case len(sameJWT) >= maxPerJWT:

@@ -14,7 +14,10 @@ const gitHub = "token.actions.githubusercontent.com"
 // claims whose values belong to one customer. GitHub's job_workflow_ref is not one of them, because
 // any repository can call a public workflow.
 var ownerClaims = map[string][]string{
-	gitHub:                {"repository_id", "repository_owner_id", "enterprise_id", "repository", "repository_owner", "enterprise", "workflow_ref"},
+	gitHub: {
+		"repository_id", "repository_owner_id", "enterprise_id", "repository", "repository_owner", "enterprise",
+		"workflow_ref",
+	},
 	"gitlab.com":          {"project_id", "namespace_id", "project_path", "namespace_path", "sub"},
 	"agent.buildkite.com": {"organization_id", "pipeline_id", "organization_slug", "sub"},
 	"accounts.google.com": {"sub", "email", "hd", "/google/compute_engine/project_id"},

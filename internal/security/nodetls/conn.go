@@ -89,7 +89,9 @@ func (b *begun) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-func (c *Credentials) handshake(raw net.Conn, nodeID string, side func(net.Conn, *tls.Config) *tls.Conn) (*Conn, error) {
+func (c *Credentials) handshake(
+	raw net.Conn, nodeID string, side func(net.Conn, *tls.Config) *tls.Conn,
+) (*Conn, error) {
 	m := c.current.Load()
 	cfg, err := m.config(nodeID)
 	if err != nil {
@@ -101,7 +103,12 @@ func (c *Credentials) handshake(raw net.Conn, nodeID string, side func(net.Conn,
 		return nil, c.explain(fmt.Errorf("TLS handshake: %w", err))
 	}
 	limited.SetLimit(outbound.Unlimited)
-	conn := &Conn{Conn: secured, Peer: secured.ConnectionState().PeerCertificates[0].Subject.CommonName, creds: c, made: m}
+	conn := &Conn{
+		Conn:  secured,
+		Peer:  secured.ConnectionState().PeerCertificates[0].Subject.CommonName,
+		creds: c,
+		made:  m,
+	}
 	conn.verifiedBy.Store(m)
 	return conn, nil
 }

@@ -199,7 +199,8 @@ func (c Config) readFiles() (*material, error) {
 	m.firstAuthority = pemfile.FirstToExpire(pem[2])
 	m.issue = func(nodeID string) (*tls.Certificate, error) {
 		if name := cert.Leaf.Subject.CommonName; name != nodeID {
-			return nil, fmt.Errorf("the certificate %s names node %q, but this is node %q: the subject's common name must be the node's id (raft.node_id)", c.Cert, name, nodeID)
+			return nil, fmt.Errorf("the certificate %s names node %q, but this is node %q: "+
+				"the subject's common name must be the node's id (raft.node_id)", c.Cert, name, nodeID)
 		}
 		return &cert, nil
 	}

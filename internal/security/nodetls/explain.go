@@ -19,10 +19,12 @@ func (c *Credentials) explain(err error) error {
 	case !untrusted(err):
 		return err
 	case c.cfg.ClusterKey != "":
-		return fmt.Errorf("%w: different cluster secrets: copy the file of tls.cluster_key_file (here %s) from a working node to the other one, and restart that one: %w",
+		return fmt.Errorf("%w: different cluster secrets: copy the file of tls.cluster_key_file (here %s) from a "+
+			"working node to the other one, and restart that one: %w",
 			ErrUntrusted, c.cfg.ClusterKey, err)
 	}
-	return fmt.Errorf("%w: certificates of different authorities: tls.peer.ca_file (here %s) needs both, on both nodes: %w",
+	return fmt.Errorf("%w: certificates of different authorities: "+
+		"tls.peer.ca_file (here %s) needs both, on both nodes: %w",
 		ErrUntrusted, c.cfg.CA, err)
 }
 
@@ -35,5 +37,6 @@ func untrusted(err error) bool {
 		return true
 	}
 	return errors.As(err, &alert) && alert.Op == "remote error" &&
-		(strings.Contains(alert.Err.Error(), "bad certificate") || strings.Contains(alert.Err.Error(), "unknown certificate authority"))
+		(strings.Contains(alert.Err.Error(), "bad certificate") ||
+			strings.Contains(alert.Err.Error(), "unknown certificate authority"))
 }

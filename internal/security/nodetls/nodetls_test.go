@@ -38,7 +38,10 @@ func own(t *testing.T, change func(*x509.Certificate)) Config {
 	}
 	public, key, _ := ed25519.GenerateKey(rand.Reader)
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: "n1"}, DNSNames: []string{"host.example", Name}, NotBefore: always, NotAfter: forever,
+		Subject:     pkix.Name{CommonName: "n1"},
+		DNSNames:    []string{"host.example", Name},
+		NotBefore:   always,
+		NotAfter:    forever,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
 	change(template)
@@ -171,7 +174,8 @@ func TestFilesThatAreRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := Open(Config{ClusterKey: path})
-		if err == nil || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), path) || strings.Contains(err.Error(), line[:20]) {
+		if err == nil || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), path) ||
+			strings.Contains(err.Error(), line[:20]) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

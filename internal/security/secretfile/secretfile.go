@@ -17,7 +17,8 @@ func Check(path string) error {
 		return err
 	}
 	if mode := info.Mode().Perm(); mode&0o027 != 0 {
-		return fmt.Errorf("other users can use the secret in %s (mode %04o): run chmod 600 on it; %s", path, mode, mounted())
+		return fmt.Errorf("other users can use the secret in %s (mode %04o): run chmod 600 on it; %s",
+			path, mode, mounted())
 	}
 	return nil
 }
@@ -33,5 +34,6 @@ func Explain(err error) error {
 
 func mounted() string {
 	return fmt.Sprintf("with Docker, run chmod 640 on the host and add the file's group to the container (group_add); "+
-		"with Kubernetes, set defaultMode: 0440 and fsGroup: %d; see \"Files with secrets\" in docs/reference/security.md", os.Getgid())
+		"with Kubernetes, set defaultMode: 0440 and fsGroup: %d; "+
+		"see \"Files with secrets\" in docs/reference/security.md", os.Getgid())
 }

@@ -53,7 +53,9 @@ func (r Round) majority(voters []raft.ServerID) string {
 
 // difference names the members that have another digest; "" = none.
 func (r Round) difference(digest string) string {
-	others := slices.DeleteFunc(slices.Sorted(maps.Keys(r.Digests)), func(id string) bool { return r.Digests[id] == digest })
+	others := slices.DeleteFunc(slices.Sorted(maps.Keys(r.Digests)), func(id string) bool {
+		return r.Digests[id] == digest
+	})
 	if len(others) == 0 {
 		return ""
 	}
@@ -144,7 +146,8 @@ func (c *Comparison) scan(ctx context.Context, index uint64) {
 	if err == nil {
 		c.own.Digest = hex.EncodeToString(sum[:])
 	} else if ctx.Err() == nil {
-		c.Logger.Warn("cannot compute the digest for the comparison with the other members", "index", index, "error", err)
+		c.Logger.Warn("cannot compute the digest for the comparison with the other members",
+			"index", index, "error", err)
 	}
 }
 

@@ -20,5 +20,6 @@ type Node struct {
 
 // undecided describes a difference between members for which there is no majority.
 func undecided(evidence string) error {
-	return fmt.Errorf(`%s, and no majority of the voters agrees: start all members; see docs/guides/diverged-node.md`, evidence)
+	return fmt.Errorf(`%s, and no majority of the voters agrees: start all members; see docs/guides/diverged-node.md`,
+		evidence)
 }

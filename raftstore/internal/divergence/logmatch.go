@@ -118,7 +118,8 @@ func (m *LogMatch) Admit(from raft.ServerID, cmd any) error {
 	}
 	c := &logConflict{leader: string(from), addr: string(req.Addr), term: req.Term, index: index, at: time.Now()}
 	m.conflict.Store(c)
-	m.Logger.Error("the leader's log contradicts this node's: members have lost acknowledged writes", "leader", from, "index", index)
+	m.Logger.Error("the leader's log contradicts this node's: members have lost acknowledged writes",
+		"leader", from, "index", index)
 	return fmt.Errorf("refused: %s", c)
 }
 

@@ -55,7 +55,8 @@ func TestWhichEntriesConflict(t *testing.T) {
 	} {
 		m := startFollower(new(string), tc.engineVersion)
 		require.Equal(t, tc.refused, m.Admit("leader", tc.message) != nil, name)
-		require.Equal(t, tc.refused, m.Admit("leader", &raft.AppendEntriesRequest{Term: 3}) != nil, "a heartbeat after %s", name)
+		require.Equal(t, tc.refused, m.Admit("leader", &raft.AppendEntriesRequest{Term: 3}) != nil,
+			"a heartbeat after %s", name)
 		require.Equal(t, tc.refused, m.Mismatch() != nil, name)
 	}
 }

@@ -107,7 +107,8 @@ func TestPlainRaftReadsTheSizeOfARestoreLast(t *testing.T) {
 			meta.Size = int64(n)
 			w.Close()
 		}()
-		require.NoError(t, a.Restore(meta, r, 0), "fastForward in package restore must now know the size before the call")
+		require.NoError(t, a.Restore(meta, r, 0),
+			"fastForward in package restore must now know the size before the call")
 		require.Equal(t, "restored", a.read())
 	})
 }

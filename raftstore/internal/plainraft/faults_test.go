@@ -116,7 +116,13 @@ func TestPlainRaftStoresHalfAVote(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := newNode(t, "a", threeVoters)
 		require.True(t, a.requestVote("b", 2, firstEntry))
-		require.True(t, a.send(message{from: "c", term: 3, after: firstEntry, values: []string{"committed"}, commit: 2}))
+		require.True(t, a.send(message{
+			from:   "c",
+			term:   3,
+			after:  firstEntry,
+			values: []string{"committed"},
+			commit: 2,
+		}))
 
 		a.store.failSet.Store(true)
 		a.requestVote("c", 4, position{index: 2, term: 3})
@@ -207,7 +213,8 @@ func TestPlainRaftAcknowledgesRemovedEntries(t *testing.T) {
 		a.store.failAppend.Store(false)
 
 		fixed := canGo("Log.cut in raftlog, which makes a failed append after a truncation fatal")
-		require.True(t, a.send(message{from: "b", term: 4, after: position{index: 2, term: 2}, values: []string{"three"}}), fixed)
+		require.True(t,
+			a.send(message{from: "b", term: 4, after: position{index: 2, term: 2}, values: []string{"three"}}), fixed)
 		require.ErrorIs(t, a.store.GetLog(2, new(raft.Log)), raft.ErrLogNotFound, fixed)
 	})
 }

@@ -128,7 +128,12 @@ func (n *node) send(m message) bool {
 
 // requestVote reports whether n votes for a candidate whose log ends at last.
 func (n *node) requestVote(candidate string, term uint64, last position) bool {
-	request := &raft.RequestVoteRequest{RPCHeader: header(candidate), Term: term, LastLogIndex: last.index, LastLogTerm: last.term}
+	request := &raft.RequestVoteRequest{
+		RPCHeader:    header(candidate),
+		Term:         term,
+		LastLogIndex: last.index,
+		LastLogTerm:  last.term,
+	}
 	var response raft.RequestVoteResponse
 	err := n.sender.RequestVote(raft.ServerID(n.addr), n.addr, request, &response)
 	return err == nil && response.Granted
@@ -213,7 +218,9 @@ type transport struct {
 
 func (t *transport) SetHeartbeatHandler(handler func(raft.RPC)) { t.heartbeat = handler }
 
-func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
+func (t *transport) AppendEntries(
+	id raft.ServerID, addr raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse,
+) error {
 	if t.loseEntries.Load() && len(request.Entries) > 0 {
 		return errors.New("the message was lost")
 	}

@@ -240,7 +240,8 @@ func (s *Log) truncateBefore(next uint64) error {
 		return err
 	}
 	if covered := s.Covered(); next-1 > covered {
-		err := fmt.Errorf("%w: raft appends entry %d, but the log ends at %d and the newest snapshot at %d", datadir.ErrDamaged, next, last, covered)
+		err := fmt.Errorf("%w: raft appends entry %d, but the log ends at %d and the newest snapshot at %d",
+			datadir.ErrDamaged, next, last, covered)
 		s.fatal(err)
 		return err
 	}

@@ -63,7 +63,10 @@ func TestLogCache(t *testing.T) {
 			c.Truncate(5, 9)
 			c.add(entries(10, 10, 1))
 		}, "10-10"},
-		{"more than it holds", func(c *logCache) { c.add(entries(1, cacheEntries+10, 1)) }, fmt.Sprintf("11-%d", cacheEntries+10)},
+		{
+			"more than it holds", func(c *logCache) { c.add(entries(1, cacheEntries+10, 1)) },
+			fmt.Sprintf("11-%d", cacheEntries+10),
+		},
 		{"more bytes than it may", func(c *logCache) { c.add(entries(1, 100, 1<<20)) }, "94-100"},
 	} {
 		c := newLogCache()
@@ -135,7 +138,13 @@ func TestTermNeverGoesBack(t *testing.T) {
 
 func testOptions(t *testing.T) Options {
 	t.Helper()
-	return Options{DataDir: t.TempDir(), SyncWrites: true, SegmentSize: 32 << 20, Logger: hclog.NewNullLogger(), Fatal: func(err error) { panic(err) }}
+	return Options{
+		DataDir:     t.TempDir(),
+		SyncWrites:  true,
+		SegmentSize: 32 << 20,
+		Logger:      hclog.NewNullLogger(),
+		Fatal:       func(err error) { panic(err) },
+	}
 }
 
 // newLog returns an empty log on disk.

@@ -77,7 +77,8 @@ func TestPlainWALReturnsADamagedTerm(t *testing.T) {
 	require.NoError(t, w.SetUint64(key, term))
 	require.NoError(t, w.Close())
 	damage(t, dir, metadb.FileName, func(b []byte) []byte {
-		return bytes.ReplaceAll(b, binary.LittleEndian.AppendUint64(nil, term), binary.LittleEndian.AppendUint64(nil, term-1))
+		return bytes.ReplaceAll(b, binary.LittleEndian.AppendUint64(nil, term),
+			binary.LittleEndian.AppendUint64(nil, term-1))
 	})
 
 	fixed := canGo("the file with a checksum in walmeta.go")

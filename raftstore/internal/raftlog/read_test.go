@@ -39,7 +39,8 @@ func TestEveryFlippedBitOfAnEntryIsDamageOrHarmless(t *testing.T) {
 				refused++
 				continue
 			}
-			require.Equal(t, []any{logs[1].Index, logs[1].Term, logs[1].Type, logs[1].Data}, []any{got.Index, got.Term, got.Type, got.Data})
+			require.Equal(t, []any{logs[1].Index, logs[1].Term, logs[1].Type, logs[1].Data},
+				[]any{got.Index, got.Term, got.Type, got.Data})
 		}
 		_, err := file.WriteAt(intact[at:at+1], int64(at))
 		require.NoError(t, err)

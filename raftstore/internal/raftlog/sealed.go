@@ -52,7 +52,8 @@ func (s *entrySealer) open(l *raft.Log) error {
 	case s == nil && !sealed, len(l.Data) == 0:
 		return nil
 	case s == nil:
-		return fmt.Errorf("%w: log entry %d is encrypted, but %s is missing: put it back", datadir.ErrDamaged, l.Index, encryption.File)
+		return fmt.Errorf("%w: log entry %d is encrypted, but %s is missing: put it back",
+			datadir.ErrDamaged, l.Index, encryption.File)
 	case !sealed:
 		return fmt.Errorf("%w: log entry %d is not encrypted", datadir.ErrDamaged, l.Index)
 	}

@@ -23,7 +23,8 @@ func TestSealedEntries(t *testing.T) {
 		{Index: 8, Term: 2, Type: raft.LogNoop},
 	}
 	sealed := s.seal(logs)
-	if string(logs[0].Data) != "command" || bytes.Contains(sealed[0].Data, []byte("command")) || len(sealed[1].Data) != 0 {
+	if string(logs[0].Data) != "command" || bytes.Contains(sealed[0].Data, []byte("command")) ||
+		len(sealed[1].Data) != 0 {
 		t.Fatalf("%q sealed to %q", logs[0].Data, sealed[0].Data)
 	}
 	for i, l := range sealed {
@@ -33,9 +34,12 @@ func TestSealedEntries(t *testing.T) {
 		}
 	}
 	for name, change := range map[string]func(*raft.Log){
-		"index": func(l *raft.Log) { l.Index++ }, "term": func(l *raft.Log) { l.Term++ },
-		"type": func(l *raft.Log) { l.Type = raft.LogConfiguration }, "stamp": func(l *raft.Log) { l.Extensions = []byte{1, 3} },
-		"data": func(l *raft.Log) { l.Data = append(bytes.Clone(l.Data), 0) }, "cut": func(l *raft.Log) { l.Data = l.Data[:5] },
+		"index": func(l *raft.Log) { l.Index++ },
+		"term":  func(l *raft.Log) { l.Term++ },
+		"type":  func(l *raft.Log) { l.Type = raft.LogConfiguration },
+		"stamp": func(l *raft.Log) { l.Extensions = []byte{1, 3} },
+		"data":  func(l *raft.Log) { l.Data = append(bytes.Clone(l.Data), 0) },
+		"cut":   func(l *raft.Log) { l.Data = l.Data[:5] },
 	} {
 		l := *sealed[0]
 		change(&l)

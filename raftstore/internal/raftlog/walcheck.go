@@ -53,7 +53,8 @@ func checkTail(path string, last uint64) error {
 			continue
 		}
 		if checkSum(&l, l.Index) == nil && l.Index > last {
-			return fmt.Errorf("%w: %s cannot be read at byte %d, but entry %d follows at byte %d", datadir.ErrDamaged, path, end, l.Index, at)
+			return fmt.Errorf("%w: %s cannot be read at byte %d, but entry %d follows at byte %d",
+				datadir.ErrDamaged, path, end, l.Index, at)
 		}
 	}
 	return nil

@@ -52,7 +52,8 @@ func (m *walMeta) Load(dir string) (types.PersistentState, error) {
 			return types.PersistentState{}, err
 		}
 		if len(segments) > 0 {
-			return types.PersistentState{}, fmt.Errorf("%w: %s is missing, but %s is there", statefile.ErrDamaged, m.path, segments[0])
+			return types.PersistentState{}, fmt.Errorf("%w: %s is missing, but %s is there",
+				statefile.ErrDamaged, m.path, segments[0])
 		}
 	}
 	return rec.State, nil

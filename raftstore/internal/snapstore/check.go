@@ -63,7 +63,8 @@ func (s *Store) QuickCheck(meta *raft.SnapshotMeta) (snapshot.Header, error) {
 	if err != nil {
 		return snapshot.Header{}, err
 	}
-	if rec.Index != meta.Index || rec.Term != meta.Term || rec.ConfigurationIndex != meta.ConfigurationIndex || !bytes.Equal(want, have) {
+	if rec.Index != meta.Index || rec.Term != meta.Term || rec.ConfigurationIndex != meta.ConfigurationIndex ||
+		!bytes.Equal(want, have) {
 		return snapshot.Header{}, errContradiction
 	}
 	info, err := os.Stat(filepath.Join(s.dir, meta.ID, dataFile))

@@ -13,12 +13,15 @@ import (
 // the leader says it covers. clusterID is this node's cluster, "" if it has none. warn receives
 // inconsistencies of records that every member has.
 func CheckReceived(r io.Reader, index uint64, clusterID string, warn func(error)) (snapshot.Footer, error) {
-	h, footer, err := snapshot.VerifyWith(r, func(src snapshot.Source) snapshot.Source { return statecheck.Replicated(src, warn) })
+	h, footer, err := snapshot.VerifyWith(r, func(src snapshot.Source) snapshot.Source {
+		return statecheck.Replicated(src, warn)
+	})
 	switch {
 	case err != nil:
 		return footer, err
 	case h.Index > index || h.Since != 0:
-		return footer, fmt.Errorf("%w: it has index %d and since %d, but was sent as index %d", snapshot.ErrCorrupt, h.Index, h.Since, index)
+		return footer, fmt.Errorf("%w: it has index %d and since %d, but was sent as index %d",
+			snapshot.ErrCorrupt, h.Index, h.Since, index)
 	case clusterID != "" && h.ClusterID != "" && h.ClusterID != clusterID:
 		return footer, fmt.Errorf("%w: it belongs to cluster %q", datadir.ErrWrongCluster, h.ClusterID)
 	}

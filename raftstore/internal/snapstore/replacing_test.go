@@ -108,7 +108,11 @@ func TestASnapshotBeyondTheRetentionIsNotDamaged(t *testing.T) {
 // leader lists its snapshots for a follower while it writes the next one.
 func TestASnapshotInProgressCausesNoWarning(t *testing.T) {
 	log := new(testkit.Log)
-	s, err := Open(Options{DataDir: t.TempDir(), Retain: 1, Logger: hclog.New(&hclog.LoggerOptions{Level: hclog.Warn, Output: log})})
+	s, err := Open(Options{
+		DataDir: t.TempDir(),
+		Retain:  1,
+		Logger:  hclog.New(&hclog.LoggerOptions{Level: hclog.Warn, Output: log}),
+	})
 	require.NoError(t, err)
 	_, trans := raft.NewInmemTransport("here")
 	sink, err := s.Create(1, 10, 3, raft.Configuration{}, 1, trans)

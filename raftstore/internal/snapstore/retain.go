@@ -27,8 +27,10 @@ func (s *Schedule) Keep(first, wanted uint64) uint64 {
 	if size <= limit {
 		return keep
 	}
-	s.Logger.Warn("the log is too large to keep it for a follower that catches up, so the follower needs a new snapshot; "+
-		"if this repeats, check its network and disk, and the free space of this node", "node", id, "log_bytes", size, "limit", limit)
+	s.Logger.Warn("the log is too large to keep it for a follower that catches up, "+
+		"so the follower needs a new snapshot; "+
+		"if this repeats, check its network and disk, and the free space of this node",
+		"node", id, "log_bytes", size, "limit", limit)
 	// The log must begin after keep+1, or the next call would retain it for the same follower
 	// again.
 	maps.DeleteFunc(followers, func(_ raft.ServerID, index uint64) bool { return index <= keep+1 })

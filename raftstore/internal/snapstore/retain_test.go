@@ -30,7 +30,9 @@ func TestTheRetainedLogIsBoundedInBytes(t *testing.T) {
 			Log: log, LargeState: 1, Logger: hclog.NewNullLogger(),
 			StateBytes: func() int64 { return c.state },
 			SpareBytes: func() int64 { return c.spare },
-			Followers:  func() map[raft.ServerID]uint64 { return map[raft.ServerID]uint64{"n2": 20, "n3": 30, "n4": 200} },
+			Followers: func() map[raft.ServerID]uint64 {
+				return map[raft.ServerID]uint64{"n2": 20, "n3": 30, "n4": 200}
+			},
 		})
 		require.Equal(t, c.want, s.Keep(c.first, 100), name)
 	}

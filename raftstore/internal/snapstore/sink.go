@@ -34,7 +34,9 @@ type sink struct {
 }
 
 // Create implements raft.SnapshotStore.
-func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
+func (s *Store) Create(
+	version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, trans raft.Transport,
+) (raft.SnapshotSink, error) {
 	if err := s.makeDir(); err != nil { // someone may have deleted it with the snapshots
 		return nil, fmt.Errorf("making snapshot: %w", err)
 	}

@@ -29,7 +29,8 @@ func Create(o Options, keys *encryption.Directory, meta *raft.SnapshotMeta, writ
 		return err
 	}
 	_, names := raft.NewInmemTransport("") // only encodes addresses
-	sink, err := snapshots.Create(meta.Version, meta.Index, meta.Term, meta.Configuration, meta.ConfigurationIndex, names)
+	sink, err := snapshots.Create(meta.Version, meta.Index, meta.Term, meta.Configuration,
+		meta.ConfigurationIndex, names)
 	if err != nil {
 		return err
 	}

@@ -97,7 +97,15 @@ func Open(o Options, forRecovery bool) (f *Files, from Origin, err error) {
 	if err := f.Log.Stable.ForgetHalfBootstrap(f.Log, f.Snapshots); err != nil {
 		return f, from, err
 	}
-	d := decision{Options: o, keys: keys, log: f.Log, term: f.Log.Stable.Term(), snapshots: f.Snapshots, unsynced: unsynced, forRecovery: forRecovery}
+	d := decision{
+		Options:     o,
+		keys:        keys,
+		log:         f.Log,
+		term:        f.Log.Stable.Term(),
+		snapshots:   f.Snapshots,
+		unsynced:    unsynced,
+		forRecovery: forRecovery,
+	}
 	from, err = d.run()
 	f.DB = d.db
 	if err != nil {
@@ -184,7 +192,8 @@ func openKeys(o Options) (*encryption.Directory, error) {
 	}
 	if replaced != "" {
 		failpoint.Hit("keys.after-replace")
-		o.Logger.Info("the master key was replaced, but not the data key; the old master key can leave this node's key file unless backups need it",
+		o.Logger.Info("the master key was replaced, but not the data key; "+
+			"the old master key can leave this node's key file unless backups need it",
 			"old", replaced, "new", o.Encryption.ID())
 	}
 	return keys, nil
@@ -232,5 +241,11 @@ func (o Options) segmentSize() int {
 }
 
 func openSnapshots(o Options, keys *encryption.Directory) (*snapstore.Store, error) {
-	return snapstore.Open(snapstore.Options{DataDir: o.DataDir, Retain: o.SnapshotRetention, Keys: keys, DiskFull: o.DiskFull, Logger: o.Logger})
+	return snapstore.Open(snapstore.Options{
+		DataDir:  o.DataDir,
+		Retain:   o.SnapshotRetention,
+		Keys:     keys,
+		DiskFull: o.DiskFull,
+		Logger:   o.Logger,
+	})
 }

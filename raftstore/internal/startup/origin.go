@@ -139,7 +139,8 @@ func (d *decision) checkEnd(checkpoint, end uint64) error {
 	if checkpoint <= end || d.forRecovery {
 		return nil
 	}
-	return fmt.Errorf("%w: this node has applied entries up to %d, but the raft log and the snapshots end at %d: put %s back, or %s",
+	return fmt.Errorf("%w: this node has applied entries up to %d, but the raft log and the snapshots end at %d: "+
+		"put %s back, or %s",
 		datadir.ErrDamaged, checkpoint, end, d.log.Dir, datadir.RecoverySteps(d.DataDir))
 }
 
@@ -228,10 +229,12 @@ func (d *decision) engine(snapIndex uint64) (db *mvcc.DB, fresh bool, err error)
 		why = "the last run did not sync its writes, and did not close its files"
 	case db.MaxVersion() > max(d.last, snapIndex) && !restoredAhead(db, max(d.last, snapIndex)):
 		newest := db.MaxVersion()
-		why = fmt.Sprintf("it has entries up to %d, but the log and the snapshots only up to %d", newest, max(d.last, snapIndex))
+		why = fmt.Sprintf("it has entries up to %d, but the log and the snapshots only up to %d",
+			newest, max(d.last, snapIndex))
 		if d.last == 0 && snapIndex == 0 && d.term == 0 {
 			_ = db.Close()
-			return nil, false, fmt.Errorf("%w: the engine has data up to index %d, but the raft log and the snapshots are gone: "+
+			return nil, false, fmt.Errorf("%w: the engine has data up to index %d, "+
+				"but the raft log and the snapshots are gone: "+
 				"put %s back, or %s", datadir.ErrDamaged, newest, d.log.Dir, datadir.RecoverySteps(d.DataDir))
 		}
 		if d.SyncWrites {
@@ -266,9 +269,15 @@ func (d *decision) reset(db *mvcc.DB, why string, snapIndex uint64) (*mvcc.DB, e
 
 func (d *decision) open() (*mvcc.DB, error) {
 	return mvcc.Open(mvcc.Options{
-		Dir: d.DataDir, InMemory: d.DataDir == "",
-		EncryptionKey: d.keys.Engine(), Badger: d.Badger, History: d.History, MaintenanceInterval: d.MaintenanceInterval, Registerer: d.Registerer,
-		VerifyInBackground: true, Damaged: d.engineDamaged,
+		Dir:                 d.DataDir,
+		InMemory:            d.DataDir == "",
+		EncryptionKey:       d.keys.Engine(),
+		Badger:              d.Badger,
+		History:             d.History,
+		MaintenanceInterval: d.MaintenanceInterval,
+		Registerer:          d.Registerer,
+		VerifyInBackground:  true,
+		Damaged:             d.engineDamaged,
 	}, d.Logger.Named("engine"))
 }
 
@@ -278,7 +287,8 @@ func (d *decision) engineDamaged(err error) { d.Fatal(ExplainDamage(err)) }
 
 // ExplainDamage adds the operator's remedy for a damaged engine.
 func ExplainDamage(err error) error {
-	return fmt.Errorf("%w: %w: start the node again: it rebuilds its engine from its newest snapshot and the log", datadir.ErrDamaged, err)
+	return fmt.Errorf("%w: %w: start the node again: it rebuilds its engine from its newest snapshot and the log",
+		datadir.ErrDamaged, err)
 }
 
 // restoredAhead reports whether an engine is ahead of the log, which ends at last, only

@@ -18,8 +18,14 @@ import (
 func created(t *testing.T) Options {
 	t.Helper()
 	o := Options{
-		DataDir: filepath.Join(t.TempDir(), "data"), NodeID: "n1", SyncWrites: true, SegmentSize: MinSegmentSize, SnapshotRetention: 1,
-		Badger: store.BadgerOptions{MemTableSize: 8 << 20}, Logger: hclog.NewNullLogger(), Fatal: func(err error) { t.Error(err) },
+		DataDir:           filepath.Join(t.TempDir(), "data"),
+		NodeID:            "n1",
+		SyncWrites:        true,
+		SegmentSize:       MinSegmentSize,
+		SnapshotRetention: 1,
+		Badger:            store.BadgerOptions{MemTableSize: 8 << 20},
+		Logger:            hclog.NewNullLogger(),
+		Fatal:             func(err error) { t.Error(err) },
 	}
 	if err := datadir.Make(o.DataDir); err != nil {
 		t.Fatal(err)
@@ -46,7 +52,8 @@ func TestAStartFromASnapshot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !from.Restore || from.Base == nil || from.Base.Index != 7 || f.Log.Stable.Term() != 3 || f.ID.ClusterID() != "c" {
+	if !from.Restore || from.Base == nil || from.Base.Index != 7 || f.Log.Stable.Term() != 3 ||
+		f.ID.ClusterID() != "c" {
 		t.Errorf("origin %+v, term %d, cluster %q", from, f.Log.Stable.Term(), f.ID.ClusterID())
 	}
 	if _, _, err := Open(o, false); !errors.Is(err, datadir.ErrLocked) {

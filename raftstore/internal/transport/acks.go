@@ -131,7 +131,9 @@ func (a ack) expected() time.Duration {
 
 // Confirmed reports whether a majority of voters, self included, has acknowledged term since the
 // confirmation with this number began; if not, next is closed at the next acknowledgement.
-func (a *Acks) Confirmed(self raft.ServerID, voters []raft.ServerID, term, number uint64) (ok bool, next <-chan struct{}) {
+func (a *Acks) Confirmed(
+	self raft.ServerID, voters []raft.ServerID, term, number uint64,
+) (ok bool, next <-chan struct{}) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	count := 0

@@ -146,7 +146,9 @@ func (c *contacts) report(servers []raft.Server) {
 	if votes <= voters/2 {
 		level, text = hclog.Error, "no majority: "+text
 	}
-	longest := slices.MinFunc(unresponsive, func(a, b raft.ServerID) int { return c.members[a].since.Compare(c.members[b].since) })
+	longest := slices.MinFunc(unresponsive, func(a, b raft.ServerID) int {
+		return c.members[a].since.Compare(c.members[b].since)
+	})
 	args := []any{"for", time.Since(c.members[longest].since).Round(time.Second)}
 	for _, id := range unresponsive {
 		m := c.members[id]

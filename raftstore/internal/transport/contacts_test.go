@@ -54,7 +54,8 @@ func TestUnresponsiveMembersAreNamed(t *testing.T) {
 		check(run(time.Hour, "n2", "n3"), "")
 		down["n3"] = true
 		check(run(2*time.Second, "n2", "n3"), "")
-		check(run(150*time.Second, "n2", "n3"), "[WARN]  n3 does not respond: for=3s n3=refused", "[WARN]  n3 does not respond: for=1m3s", "[WARN]  n3 does not respond: for=2m3s")
+		check(run(150*time.Second, "n2", "n3"), "[WARN]  n3 does not respond: for=3s n3=refused",
+			"[WARN]  n3 does not respond: for=1m3s", "[WARN]  n3 does not respond: for=2m3s")
 		down["n2"] = true
 		check(run(50*time.Second, "n2", "n3"), "[ERROR] no majority: n2 and n3 do not respond: for=")
 		down["n2"] = false
@@ -85,7 +86,8 @@ func TestRaftsLinesAreFiltered(t *testing.T) {
 		var out bytes.Buffer
 		l := NewLogger(hclog.New(&hclog.LoggerOptions{Output: &out, DisableTime: true}))
 		for range 90 { // seconds
-			l.Error("failed to heartbeat to", "peer", "n2", "error", fmt.Errorf("connecting: %w", &net.OpError{Op: "dial", Err: io.EOF}))
+			l.Error("failed to heartbeat to",
+				"peer", "n2", "error", fmt.Errorf("connecting: %w", &net.OpError{Op: "dial", Err: io.EOF}))
 			l.Error("failed to appendEntries to", "peer", "n4", "error", cutOff{}) // the node stops
 			l.Error("failed to make requestVote RPC", "target", "n2", "error", errNotCandidate)
 			l.Warn("heartbeat timeout reached, starting election")
@@ -94,7 +96,15 @@ func TestRaftsLinesAreFiltered(t *testing.T) {
 			l.Info("election won")
 			time.Sleep(time.Second)
 		}
-		for text, want := range map[string]int{"[ERROR]": 4, "peer=n2": 2, "peer=n3": 2, "peer=n4": 0, "[WARN]": 0, "[INFO]  heartbeat timeout": 2, "election won": 90} {
+		for text, want := range map[string]int{
+			"[ERROR]":                   4,
+			"peer=n2":                   2,
+			"peer=n3":                   2,
+			"peer=n4":                   0,
+			"[WARN]":                    0,
+			"[INFO]  heartbeat timeout": 2,
+			"election won":              90,
+		} {
 			if got := strings.Count(out.String(), text); got != want {
 				t.Errorf("%d lines have %q, not %d", got, text, want)
 			}

@@ -28,7 +28,11 @@ func (t *Transport) accept() {
 // connection a message came from, so each connection has a transport of its own.
 func (t *Transport) serve(conn *accepted, from raft.ServerID) {
 	one := &oneStream{addr: t.Listener.Addr(), conns: make(chan net.Conn, 1), closed: make(chan struct{})}
-	reader := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: one, Timeout: ioTimeout, Logger: t.log})
+	reader := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream:  one,
+		Timeout: ioTimeout,
+		Logger:  t.log,
+	})
 	defer func() {
 		conn.endActivity()
 		_ = conn.Close()

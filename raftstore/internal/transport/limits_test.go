@@ -37,7 +37,10 @@ func TestRaftsMessagesHaveLimits(t *testing.T) {
 		{cmd: &raft.InstallSnapshotRequest{SnapshotVersion: 1, Configuration: members}},
 		{cmd: &raft.InstallSnapshotRequest{SnapshotVersion: 1}, refused: true},
 		{cmd: &raft.AppendEntriesRequest{Entries: []*raft.Log{{Type: raft.LogConfiguration, Data: members}}}},
-		{cmd: &raft.AppendEntriesRequest{Entries: []*raft.Log{{Type: raft.LogConfiguration, Data: members[:9]}}}, refused: true},
+		{
+			cmd:     &raft.AppendEntriesRequest{Entries: []*raft.Log{{Type: raft.LogConfiguration, Data: members[:9]}}},
+			refused: true,
+		},
 		{cmd: "a message of a later version", refused: true},
 	} {
 		if err := checkMessage(test.cmd); (err != nil) != test.refused {

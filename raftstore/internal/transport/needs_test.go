@@ -33,11 +33,14 @@ func TestTheLeaderWaitsWhileASnapshotIsInstalled(t *testing.T) {
 				}
 				rpc.Respond(&raft.InstallSnapshotResponse{Term: 1, Success: true}, err)
 			})
-			n2.SetHeartbeatHandler(func(rpc raft.RPC) { rpc.Respond(&raft.AppendEntriesResponse{Term: 1, Success: c.heartbeats}, nil) })
+			n2.SetHeartbeatHandler(func(rpc raft.RPC) {
+				rpc.Respond(&raft.AppendEntriesResponse{Term: 1, Success: c.heartbeats}, nil)
+			})
 			done := make(chan error)
 			go func() {
 				m := &raft.InstallSnapshotRequest{RPCHeader: header, Term: 1, LastLogIndex: 7, Size: 5}
-				done <- n1.InstallSnapshot("n2", n2.LocalAddr(), m, &raft.InstallSnapshotResponse{}, strings.NewReader("state"))
+				done <- n1.InstallSnapshot("n2", n2.LocalAddr(), m, &raft.InstallSnapshotResponse{},
+					strings.NewReader("state"))
 			}()
 			heartbeat := &raft.AppendEntriesRequest{RPCHeader: header, Term: 1}
 			heartbeat.Addr = []byte("n1:1") // raft's transport recognizes a heartbeat only with an address

@@ -41,7 +41,8 @@ func (t *Transport) refuseNonMember(from raft.ServerID) error {
 
 // missedAdmission is the advice of a node that has no leader and refuses a non-member.
 const missedAdmission = "if it was admitted while this node was down, start a member that both nodes know; " +
-	"if all such members are lost and the cluster has no leader, run `konsul cluster recover` on the node with the newest log"
+	"if all such members are lost and the cluster has no leader, " +
+	"run `konsul cluster recover` on the node with the newest log"
 
 func notMember(id raft.ServerID) error {
 	return fmt.Errorf("refused: node %s is not a member, by this node's configuration", id)

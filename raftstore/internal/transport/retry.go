@@ -20,7 +20,9 @@ func isHeartbeat(r *raft.AppendEntriesRequest) bool {
 // heartbeat succeeds and sends the message once more. Raft itself would double its pause after each
 // failure, up to 10 s, and leave a follower that is back without entries for that long. A message
 // may be sent late or twice: it only repeats entries of this leader's log.
-func (t *Transport) sendWhenUp(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *Transport) sendWhenUp(
+	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	start := time.Now()
 	err := t.exchange(id, target, t.withCommit(args), resp)
 	if err == nil || !t.waitUp(id, args.Term, start) {

@@ -18,7 +18,9 @@ var (
 
 // AppendEntries implements raft.Transport. Heartbeats come this way, too; their responses confirm
 // leadership.
-func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *Transport) AppendEntries(
+	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	if t.Muted(args.Term) {
 		return errMuted
 	}
@@ -61,7 +63,9 @@ func (t *Transport) checkAddress(id raft.ServerID, target raft.ServerAddress) er
 }
 
 // exchange is one exchange of AppendEntries.
-func (t *Transport) exchange(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *Transport) exchange(
+	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	err := t.NetworkTransport.AppendEntries(id, peerAt(id, target), args, resp)
 	return t.checkResponse(id, args.Term, resp.Term, err)
 }
@@ -101,37 +105,54 @@ func repeated(call func() error) func() error {
 }
 
 // RequestVote implements raft.Transport.
-func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+func (t *Transport) RequestVote(
+	id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
+) error {
 	if !t.MayCampaign(args.LeadershipTransfer) {
 		return errNotCandidate
 	}
-	err := t.contacts.call(id, target, repeated(func() error { return t.NetworkTransport.RequestVote(id, peerAt(id, target), args, resp) }))
+	err := t.contacts.call(id, target, repeated(func() error {
+		return t.NetworkTransport.RequestVote(id, peerAt(id, target), args, resp)
+	}))
 	return t.checkResponse(id, args.Term, resp.Term, err)
 }
 
 // RequestPreVote implements raft.WithPreVote.
-func (t *Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (t *Transport) RequestPreVote(
+	id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
+) error {
 	if !t.MayCampaign(false) {
 		return errNotCandidate
 	}
 	t.awaitTurn(raft.ServerID(args.ID))
-	err := t.contacts.call(id, target, repeated(func() error { return t.NetworkTransport.RequestPreVote(id, peerAt(id, target), args, resp) }))
+	err := t.contacts.call(id, target, repeated(func() error {
+		return t.NetworkTransport.RequestPreVote(id, peerAt(id, target), args, resp)
+	}))
 	return t.checkResponse(id, args.Term, resp.Term, err)
 }
 
 // TimeoutNow implements raft.Transport.
-func (t *Transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+func (t *Transport) TimeoutNow(
+	id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse,
+) error {
 	return repeated(func() error { return t.NetworkTransport.TimeoutNow(id, peerAt(id, target), args, resp) })()
 }
 
 // InstallSnapshot implements raft.Transport.
-func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t *Transport) InstallSnapshot(
+	id raft.ServerID,
+	target raft.ServerAddress,
+	args *raft.InstallSnapshotRequest,
+	resp *raft.InstallSnapshotResponse,
+	data io.Reader,
+) error {
 	if t.Muted(args.Term) {
 		return errMuted
 	}
 	t.Log.SendingSnapshot(args.LastLogIndex, args.LastLogTerm)
 	t.needs.sending(id, args.LastLogIndex)
-	err := t.NetworkTransport.InstallSnapshot(id, snapshotPeerAt(id, target), args, resp, &sentSnapshot{data, t, id, args})
+	err := t.NetworkTransport.InstallSnapshot(id, snapshotPeerAt(id, target), args, resp,
+		&sentSnapshot{data, t, id, args})
 	err = t.checkResponse(id, args.Term, resp.Term, err)
 	if err != nil || !resp.Success {
 		t.needs.forget(id) // the next attempt sends the newest snapshot

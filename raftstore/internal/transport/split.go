@@ -49,7 +49,9 @@ func split(m *raft.AppendEntriesRequest, log *raftlog.Log) iter.Seq2[*raft.Appen
 
 // sendParts sends a replication message part by part. If one fails, or it takes long, it leaves in
 // args the entries that the follower has: raft continues from there.
-func (t *Transport) sendParts(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *Transport) sendParts(
+	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	begun := time.Now()
 	sent := 0
 	for part, err := range split(args, t.Log) {

@@ -39,7 +39,8 @@ func TestMessagesAreBoundedInBytes(t *testing.T) {
 				}
 				before := uint64(20 + len(all))
 				if part.Term != 9 || part.PrevLogEntry != before || part.PrevLogTerm != before {
-					t.Errorf("part %d comes after entry %d of term %d, not %d", i, part.PrevLogEntry, part.PrevLogTerm, before)
+					t.Errorf("part %d comes after entry %d of term %d, not %d",
+						i, part.PrevLogEntry, part.PrevLogTerm, before)
 				}
 				all = append(all, part.Entries...)
 				if part.LeaderCommitIndex != m.LeaderCommitIndex {

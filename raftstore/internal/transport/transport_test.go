@@ -46,7 +46,12 @@ func (r *fakeRaft) Configuration() raft.Configuration {
 func pair(t *testing.T, respond func(raft.RPC)) (*Transport, *fakeRaft, *Transport) {
 	t.Helper()
 	open := func(id member) *Transport {
-		ln, err := peer.Listen(peer.Options{Network: bubble.Network{}, BindAddr: "127.0.0.1:0", Identity: id, Logger: hclog.NewNullLogger()}, peer.NewServer())
+		ln, err := peer.Listen(peer.Options{
+			Network:  bubble.Network{},
+			BindAddr: "127.0.0.1:0",
+			Identity: id,
+			Logger:   hclog.NewNullLogger(),
+		}, peer.NewServer())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -55,10 +60,14 @@ func pair(t *testing.T, respond func(raft.RPC)) (*Transport, *fakeRaft, *Transpo
 			t.Fatal(err)
 		}
 		tr := New(Options{
-			Joining:     func() bool { return false },
-			IsNonMember: func(string) bool { return false },
-			Admit:       func(raft.ServerID, any) error { return nil },
-			Listener:    ln, Dialer: &peer.Dialer{Network: bubble.Network{}, Identity: id}, StallTimeout: time.Minute, Log: log, Acks: NewAcks(),
+			Joining:       func() bool { return false },
+			IsNonMember:   func(string) bool { return false },
+			Admit:         func(raft.ServerID, any) error { return nil },
+			Listener:      ln,
+			Dialer:        &peer.Dialer{Network: bubble.Network{}, Identity: id},
+			StallTimeout:  time.Minute,
+			Log:           log,
+			Acks:          NewAcks(),
 			MayCampaign:   func(bool) bool { return true },
 			CheckSnapshot: func(*raft.InstallSnapshotRequest, io.Reader) error { return nil },
 			Refused:       func(string) {},
@@ -115,7 +124,9 @@ func TestADeposedLeaderSendsNoSnapshot(t *testing.T) {
 
 func TestAnExchangeWithTheFormerAddressOfAMemberFails(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n1, r, n2 := pair(t, func(rpc raft.RPC) { rpc.Respond(&raft.AppendEntriesResponse{Term: 1, Success: true}, nil) })
+		n1, r, n2 := pair(t, func(rpc raft.RPC) {
+			rpc.Respond(&raft.AppendEntriesResponse{Term: 1, Success: true}, nil)
+		})
 		r.n2Addr = "127.0.0.1:1"
 		m := &raft.AppendEntriesRequest{RPCHeader: header, Term: 1, PrevLogEntry: 1, PrevLogTerm: 1}
 		if err := n1.AppendEntries("n2", n2.LocalAddr(), m, &raft.AppendEntriesResponse{}); !errors.Is(err, errMoved) {
@@ -149,7 +160,13 @@ func TestARefusedPartIsNotSentAgainAtOnce(t *testing.T) {
 			m := rpc.Command.(*raft.AppendEntriesRequest)
 			rpc.Respond(&raft.AppendEntriesResponse{Term: 1, Success: m.Entries[len(m.Entries)-1].Index <= 2}, nil)
 		})
-		m := &raft.AppendEntriesRequest{RPCHeader: header, Term: 1, PrevLogEntry: 1, PrevLogTerm: 1, Entries: logs(2, 3, maxMessage)}
+		m := &raft.AppendEntriesRequest{
+			RPCHeader:    header,
+			Term:         1,
+			PrevLogEntry: 1,
+			PrevLogTerm:  1,
+			Entries:      logs(2, 3, maxMessage),
+		}
 		for _, e := range m.Entries {
 			e.Term = 1
 		}
@@ -170,7 +187,9 @@ func TestARefusedPartIsNotSentAgainAtOnce(t *testing.T) {
 // vote.
 func TestARestartedNodeIsAskedForItsVote(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n1, _, n2 := pair(t, func(rpc raft.RPC) { rpc.Respond(&raft.RequestPreVoteResponse{Term: 1, Granted: true}, nil) })
+		n1, _, n2 := pair(t, func(rpc raft.RPC) {
+			rpc.Respond(&raft.RequestPreVoteResponse{Term: 1, Granted: true}, nil)
+		})
 		ask := func() error {
 			m := &raft.RequestPreVoteRequest{RPCHeader: header, Term: 2, LastLogIndex: 1, LastLogTerm: 1}
 			return n1.RequestPreVote("n2", n2.LocalAddr(), m, &raft.RequestPreVoteResponse{})
@@ -205,7 +224,9 @@ func TestImpossibleTermsOfResponsesAreErrors(t *testing.T) {
 func TestEachResponseIsBounded(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var size atomic.Int64
-		n1, _, n2 := pair(t, func(rpc raft.RPC) { rpc.Respond(&raft.RequestVoteResponse{Peers: make([]byte, size.Load())}, nil) })
+		n1, _, n2 := pair(t, func(rpc raft.RPC) {
+			rpc.Respond(&raft.RequestVoteResponse{Peers: make([]byte, size.Load())}, nil)
+		})
 		ask := func(bytes int64) error {
 			size.Store(bytes)
 			m := &raft.RequestVoteRequest{RPCHeader: header, Term: 2, LastLogIndex: 1, LastLogTerm: 1}

@@ -98,10 +98,14 @@ func TestOnlyChangesAreTold(t *testing.T) {
 		r.set(web, here, []*record.Check{passing}, 0) // as after replication
 		told, runs := len(node.updates()), s.runs.Load()
 		testkit.Until(t, "more runs", func() bool { return s.runs.Load() > runs+50 })
-		require.LessOrEqual(t, len(node.updates()), told+1, "a status that had not changed was told (one may have been on its way)")
+		require.LessOrEqual(t, len(node.updates()), told+1,
+			"a status that had not changed was told (one may have been on its way)")
 
 		s.status.Store(int32(record.Status_WARNING))
-		testkit.Until(t, "the change", func() bool { l := node.updates(); return l[len(l)-1].Status == record.Status_WARNING })
+		testkit.Until(t, "the change", func() bool {
+			l := node.updates()
+			return l[len(l)-1].Status == record.Status_WARNING
+		})
 	})
 }
 
@@ -165,7 +169,8 @@ func TestOnlyTheShareOfALostMemberMoves(t *testing.T) {
 		moves[[2]string{before.runner(o, record.SharedNode), after.runner(o, record.SharedNode)}]++
 		require.Equal(t, "n2", before.runner(o, "N2"))
 	}
-	require.InDeltaMapValues(t, map[[2]string]int{{"n1", "n1"}: 1000, {"n3", "n3"}: 1000, {"n2", "n1"}: 500, {"n2", "n3"}: 500}, moves, 100)
+	require.InDeltaMapValues(t,
+		map[[2]string]int{{"n1", "n1"}: 1000, {"n3", "n3"}: 1000, {"n2", "n1"}: 500, {"n2", "n3"}: 500}, moves, 100)
 }
 
 func TestAFailedProposalIsTriedAgain(t *testing.T) {
@@ -198,7 +203,10 @@ func TestRegisteredAnewAndRemoved(t *testing.T) {
 		anew.CreateIndex = 9
 		r.set(web, here, []*record.Check{anew, {Id: "ttl", Kind: record.Check_TTL, Ttl: int64(time.Second)}}, 0)
 		require.Equal(t, 1, r.Count(), "a TTL check is not ours to run")
-		testkit.Until(t, "a result for the new one", func() bool { l := node.updates(); return l[len(l)-1].CreateIndex == 9 })
+		testkit.Until(t, "a result for the new one", func() bool {
+			l := node.updates()
+			return l[len(l)-1].CreateIndex == 9
+		})
 
 		r.set(web, here, nil, 0)
 		require.Zero(t, r.Count())
@@ -222,7 +230,8 @@ func TestAtMostSoManyAtOnce(t *testing.T) {
 			return result{status: record.Status_CRITICAL}
 		})
 		for i := range 5 * minSlots {
-			r.set(owner{service: "web", instance: fmt.Sprint(i)}, here, []*record.Check{httpCheck("http", record.Status_CRITICAL)}, 0)
+			r.set(owner{service: "web", instance: fmt.Sprint(i)}, here,
+				[]*record.Check{httpCheck("http", record.Status_CRITICAL)}, 0)
 		}
 		testkit.Until(t, "a full house", func() bool { return now.Load() == minSlots })
 		bubble.Tick()
@@ -234,10 +243,11 @@ func TestAtMostSoManyAtOnce(t *testing.T) {
 // The bubble fails the test if a goroutine is left.
 func TestCloseLeavesNothingBehind(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		r := newRunner(replica{&fakeNode{}}, hclog.NewNullLogger(), 0, func(ctx context.Context, _ *record.Check) result {
-			<-ctx.Done() // a service that does not respond
-			return critical("")
-		})
+		r := newRunner(replica{&fakeNode{}}, hclog.NewNullLogger(),
+			0, func(ctx context.Context, _ *record.Check) result {
+				<-ctx.Done() // a service that does not respond
+				return critical("")
+			})
 		for i := range 300 {
 			c := httpCheck("http", record.Status_PASSING)
 			c.Timeout = int64(time.Hour)

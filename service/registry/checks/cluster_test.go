@@ -69,7 +69,8 @@ func homeOf(n *raftstoretest.Node) home { return home{node: n.ID} }
 
 func register(t *testing.T, n *raftstoretest.Node, id string, checks ...*record.Check) *command.Result {
 	t.Helper()
-	res, err := n.Store.Apply(t.Context(), raftstore.Own("test", &record.Service{Name: "web", Id: id, Node: n.ID, Checks: checks}))
+	res, err := n.Store.Apply(t.Context(),
+		raftstore.Own("test", &record.Service{Name: "web", Id: id, Node: n.ID, Checks: checks}))
 	require.NoError(t, err)
 	require.Equal(t, command.Result_OK, res.Code)
 	return res
@@ -116,7 +117,8 @@ func TestChecksOfACluster(t *testing.T) {
 		for _, n := range c.Nodes {
 			runners[n.ID] = runOn(t, n)
 		}
-		register(t, home, "late", check("http", record.Check_HTTP, "http://"+addr), check("tcp", record.Check_TCP, addr))
+		register(t, home, "late", check("http", record.Check_HTTP, "http://"+addr),
+			check("tcp", record.Check_TCP, addr))
 		_, err := home.Store.Apply(t.Context(), raftstore.Own("test", &command.CheckSet{Node: home.ID,
 			Check: check("own", record.Check_TCP, addr)}))
 		require.NoError(t, err)
@@ -127,7 +129,9 @@ func TestChecksOfACluster(t *testing.T) {
 		wait("early", "http", record.Status_PASSING)
 		wait("late", "http", record.Status_PASSING)
 		wait("late", "tcp", record.Status_PASSING)
-		testkit.Until(t, "the node's check", func() bool { return nodeCheck(t, home, home.ID, "own") == record.Status_PASSING })
+		testkit.Until(t, "the node's check", func() bool {
+			return nodeCheck(t, home, home.ID, "own") == record.Status_PASSING
+		})
 		require.Contains(t, checkOf(t, home, "late", "http").Output, "200 OK: as told")
 		require.Equal(t, 4, runners[home.ID].Count())
 		for _, n := range c.Nodes {
@@ -181,9 +185,10 @@ func TestChecksMoveToTheLivingMembers(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		var code atomic.Int64
 		code.Store(200)
-		target := check("http", record.Check_HTTP, "http://"+serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			w.WriteHeader(int(code.Load()))
-		})))
+		target := check("http", record.Check_HTTP,
+			"http://"+serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				w.WriteHeader(int(code.Load()))
+			})))
 		home, leader := c.Followers()[0], c.Leader()
 		runners := map[*raftstoretest.Node]*Runner{}
 		for _, n := range c.Nodes {

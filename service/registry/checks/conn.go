@@ -157,7 +157,11 @@ func (r *probe) verify(s tls.ConnectionState) error {
 	if r.check.TlsSkipVerify {
 		return nil
 	}
-	options := x509.VerifyOptions{DNSName: r.serverName(), Roots: r.roots, Intermediates: intermediates(s.PeerCertificates[1:])}
+	options := x509.VerifyOptions{
+		DNSName:       r.serverName(),
+		Roots:         r.roots,
+		Intermediates: intermediates(s.PeerCertificates[1:]),
+	}
 	if _, err := s.PeerCertificates[0].Verify(options); err != nil {
 		return &tls.CertificateVerificationError{Err: err}
 	}

@@ -35,7 +35,8 @@ func issue(t *testing.T, subject, issuer string, c x509.Certificate) []byte {
 	t.Helper()
 	c.Subject, c.NotAfter = pkix.Name{CommonName: subject}, time.Now().Add(time.Hour)
 	c.IsCA, c.BasicConstraintsValid = true, true
-	der, err := x509.CreateCertificate(rand.Reader, &c, &x509.Certificate{Subject: pkix.Name{CommonName: issuer}}, testKey.Public(), testKey)
+	der, err := x509.CreateCertificate(rand.Reader, &c, &x509.Certificate{Subject: pkix.Name{CommonName: issuer}},
+		testKey.Public(), testKey)
 	require.NoError(t, err)
 	return der
 }
@@ -118,7 +119,11 @@ func TestARunReservesWhatItAllocates(t *testing.T) {
 		{"too many names", target(t, withNames(17000), statusOK+end), "sends more than"},
 		{"redirects", target(t, withNames(15000), "HTTP/1.1 302 Found\r\nLocation: /\r\n"+end), "sends more than"},
 		{"headers", target(t, nil, statusOK+tinyFields(12000, ":\n")+end), "200 OK"},
-		{"announced trailers", target(t, nil, statusOK+"Transfer-Encoding: chunked\r\nTrailer: "+tinyFields(15000, ",")+"\r\n\r\n0\r\n\r\n"), "200 OK"},
+		{
+			"announced trailers",
+			target(t, nil, statusOK+"Transfer-Encoding: chunked\r\nTrailer: "+tinyFields(15000, ",")+
+				"\r\n\r\n0\r\n\r\n"), "200 OK",
+		},
 		{"1xx", target(t, nil, strings.Repeat("HTTP/1.1 103\n\n", 10000)), "exceeded"},
 		{"a large frame", target(t, nil, settings+"\x0f\xff\xff\x00\x00\x00\x00\x00\x01"), "too large"},
 		{"endless frames", target(t, nil, strings.Repeat(settings, 12000)), ""},
@@ -165,7 +170,8 @@ func TestChains(t *testing.T) {
 	require.False(t, passes("other.example.com", leaf, signed))
 	require.False(t, passes("", leaf, signed), "the address is not in the certificate")
 	require.False(t, passes(name, leaf, crossSigned))
-	require.False(t, passes(name, leaf, crossSigned, issue(t, "ca", "third", none), signed), "the search for a chain is bounded")
+	require.False(t, passes(name, leaf, crossSigned, issue(t, "ca", "third", none), signed),
+		"the search for a chain is bounded")
 }
 
 func TestAGRPCCheckSendsItsHostOnlyToServersOfHTTP2(t *testing.T) {

@@ -102,10 +102,12 @@ func (r *probe) callResult(resp *http.Response, body []byte) result {
 	case "0":
 	default:
 		text, _ := url.PathUnescape(field("Grpc-Message"))
-		return r.responded(record.Status_CRITICAL, cmp.Or(callErrors[code], "the call failed"), fmt.Sprintf("code %s %s", code, text))
+		return r.responded(record.Status_CRITICAL, cmp.Or(callErrors[code], "the call failed"),
+			fmt.Sprintf("code %s %s", code, text))
 	}
 	var status wrapperspb.Int32Value
-	whole := len(body) >= prefixLen && body[0] == 0 && int64(binary.BigEndian.Uint32(body[1:])) == int64(len(body)-prefixLen)
+	whole := len(body) >= prefixLen && body[0] == 0 &&
+		int64(binary.BigEndian.Uint32(body[1:])) == int64(len(body)-prefixLen)
 	if !whole || proto.Unmarshal(body[prefixLen:], &status) != nil {
 		return r.failed(errors.New("the response is not one message of the health service"))
 	}

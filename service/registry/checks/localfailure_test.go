@@ -27,7 +27,11 @@ import (
 
 func TestTheNodesOwnFaultSaysNothingOfTheService(t *testing.T) {
 	dial := func(err error) error {
-		return &url.Error{Op: "Get", URL: "http://x/", Err: &net.OpError{Op: "dial", Err: os.NewSyscallError("socket", err)}}
+		return &url.Error{
+			Op:  "Get",
+			URL: "http://x/",
+			Err: &net.OpError{Op: "dial", Err: os.NewSyscallError("socket", err)},
+		}
 	}
 	for _, c := range []struct {
 		err  error
@@ -83,7 +87,10 @@ func (c timedOut) Err() error {
 
 // A name server that does not respond uses up the whole timeout of a check.
 func TestAHangingNameServer(t *testing.T) {
-	for kind, target := range map[record.Check_Kind]string{record.Check_HTTP: "http://web.test/", record.Check_TCP: "web.test:80"} {
+	for kind, target := range map[record.Check_Kind]string{
+		record.Check_HTTP: "http://web.test/",
+		record.Check_TCP:  "web.test:80",
+	} {
 		ctx, cancel := context.WithCancel(t.Context())
 		p := newProber()
 		p.preferGo = true
@@ -157,7 +164,9 @@ func TestAPauseIsSeen(t *testing.T) {
 		require.False(t, paused())
 	})
 	stopped := watchPauses(time.Millisecond)
-	child, err := os.StartProcess("/bin/sh", []string{"sh", "-c", fmt.Sprintf("kill -STOP %d; sleep 0.3; kill -CONT %d", os.Getpid(), os.Getpid())}, &os.ProcAttr{})
+	child, err := os.StartProcess("/bin/sh",
+		[]string{"sh", "-c", fmt.Sprintf("kill -STOP %d; sleep 0.3; kill -CONT %d", os.Getpid(), os.Getpid())},
+		&os.ProcAttr{})
 	require.NoError(t, err)
 	_, err = child.Wait()
 	require.NoError(t, err)
@@ -176,7 +185,10 @@ func TestLoopbackTargetsOfAnAbsentNode(t *testing.T) {
 		want       record.Status // 0 = unchanged
 	}{
 		{"another machine, with heartbeats", "10.0.0.1:7000", "10.0.0.2:7000", "http://127.0.0.1:80/", true, 0},
-		{"another machine, without", "10.0.0.1:7000", "10.0.0.2:7000", "http://localhost:80/", false, record.Status_CRITICAL},
+		{
+			"another machine, without", "10.0.0.1:7000", "10.0.0.2:7000", "http://localhost:80/", false,
+			record.Status_CRITICAL,
+		},
 		{"the same machine", "10.0.0.1:7000", "10.0.0.1:7001", "http://[::1]:80/", false, record.Status_WARNING},
 		{"a cluster on one machine", "127.0.0.1:7000", "", "http://127.0.0.1:80/", true, record.Status_WARNING},
 		{"an address for all", "10.0.0.1:7000", "10.0.0.2:7000", "http://10.0.0.9:80/", true, record.Status_WARNING},

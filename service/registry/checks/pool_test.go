@@ -112,10 +112,12 @@ func TestServicesThatHangBecomeCritical(t *testing.T) {
 			return respondAfter(ctx, slowRun+time.Millisecond, 1)
 		})
 		for i := range 2 * minSlots {
-			r.set(owner{service: fmt.Sprint(i), instance: "1"}, here, everySecond("hangs", record.Status_PASSING, timeout, 0), soon)
+			r.set(owner{service: fmt.Sprint(i), instance: "1"}, here,
+				everySecond("hangs", record.Status_PASSING, timeout, 0), soon)
 		}
 		for i := range minSlots / 4 {
-			r.set(owner{service: "other", instance: fmt.Sprint(i)}, here, everySecond("slow", record.Status_PASSING, timeout, 1), soon)
+			r.set(owner{service: "other", instance: fmt.Sprint(i)}, here,
+				everySecond("slow", record.Status_PASSING, timeout, 1), soon)
 		}
 		time.Sleep(4 * timeout)
 		for i := range 2 * minSlots {
@@ -140,7 +142,8 @@ func TestRunsTogetherStayWithinTheirMemory(t *testing.T) {
 			return res
 		})
 		for i := range minSlots {
-			r.set(owner{service: "web", instance: fmt.Sprint(i)}, here, everySecond("http", record.Status_PASSING, time.Second, 0), 0)
+			r.set(owner{service: "web", instance: fmt.Sprint(i)}, here,
+				everySecond("http", record.Status_PASSING, time.Second, 0), 0)
 		}
 		time.Sleep(2 * time.Second)
 		require.GreaterOrEqual(t, complete.Load(), int64(minSlots))

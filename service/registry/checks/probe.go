@@ -147,7 +147,8 @@ func (r *probe) cause(err error) string {
 	case r.ctx.Err() != nil, errors.Is(err, context.DeadlineExceeded):
 		return "no response within the check's timeout"
 	case errors.Is(err, outbound.ErrTooMuch):
-		return fmt.Sprintf("the target sends more than %d KiB in a TLS handshake or %d KiB in all", outbound.MaxHandshake>>10, maxReceived>>10)
+		return fmt.Sprintf("the target sends more than %d KiB in a TLS handshake or %d KiB in all",
+			outbound.MaxHandshake>>10, maxReceived>>10)
 	case !r.check.Confined:
 		return err.Error()
 	case ofNetwork:

@@ -29,7 +29,14 @@ func probeOnce(t *testing.T, kind record.Check_Kind, target string, timeout time
 
 func TestHTTPStatus(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		code := map[string]int{"/ok": 200, "/empty": 204, "/busy": 429, "/bad": 503, "/lost": 404, "/moved": 304}[r.URL.Path]
+		code := map[string]int{
+			"/ok":    200,
+			"/empty": 204,
+			"/busy":  429,
+			"/bad":   503,
+			"/lost":  404,
+			"/moved": 304,
+		}[r.URL.Path]
 		w.WriteHeader(code)
 		if r.URL.Path == "/bad" {
 			_, _ = io.WriteString(w, "out of \xff cheese\n")
@@ -53,7 +60,8 @@ func TestHTTPStatus(t *testing.T) {
 func TestRequestsWithMethodHeadersAndBody(t *testing.T) {
 	srv := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		if r.Method != http.MethodPost || r.Host != "web.example" || r.Header.Get("X-Token") != "secret" || string(body) != "private" {
+		if r.Method != http.MethodPost || r.Host != "web.example" || r.Header.Get("X-Token") != "secret" ||
+			string(body) != "private" {
 			w.WriteHeader(http.StatusBadRequest)
 		}
 	}))
@@ -89,7 +97,12 @@ func TestRedirectsStayWithinTheHost(t *testing.T) {
 	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { asked = true }))
 	defer other.Close()
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		to := map[string]string{"/near": "/there", "/away": other.URL, "/round": "/round", "/words": "/there?a b"}[r.URL.Path]
+		to := map[string]string{
+			"/near":  "/there",
+			"/away":  other.URL,
+			"/round": "/round",
+			"/words": "/there?a b",
+		}[r.URL.Path]
 		if to != "" {
 			http.Redirect(w, r, to, http.StatusFound)
 		}
@@ -118,13 +131,16 @@ func TestTimeoutsAndRefusals(t *testing.T) {
 	ln, err := net.Listen("tcp", testkit.Addr(t)) // no other test takes it after Close
 	require.NoError(t, err)
 	addr := ln.Addr().String()
-	require.Equal(t, result{status: record.Status_PASSING, output: "connected to " + addr}, probeOnce(t, record.Check_TCP, addr, testkit.Timeout))
+	require.Equal(t, result{status: record.Status_PASSING, output: "connected to " + addr},
+		probeOnce(t, record.Check_TCP, addr, testkit.Timeout))
 	require.NoError(t, ln.Close())
 	res = probeOnce(t, record.Check_TCP, addr, testkit.Timeout)
 	require.Equal(t, record.Status_CRITICAL, res.status)
 	require.Contains(t, res.output, "refused")
-	require.Equal(t, record.Status_CRITICAL, probeOnce(t, record.Check_HTTP, "http://user:secret@"+addr, testkit.Timeout).status)
-	require.NotContains(t, probeOnce(t, record.Check_HTTP, "http://user:secret@"+addr, testkit.Timeout).output, "secret")
+	require.Equal(t, record.Status_CRITICAL,
+		probeOnce(t, record.Check_HTTP, "http://user:secret@"+addr, testkit.Timeout).status)
+	require.NotContains(t, probeOnce(t, record.Check_HTTP, "http://user:secret@"+addr, testkit.Timeout).output,
+		"secret")
 	require.Equal(t, record.Status_CRITICAL, probeOnce(t, record.Check_TTL, addr, testkit.Timeout).status)
 }
 
@@ -147,7 +163,8 @@ func TestSwitchingProtocolsDoesNotHang(t *testing.T) {
 	go func() { got <- probeOnce(t, record.Check_HTTP, srv.URL, testkit.Timeout/2) }()
 	select {
 	case res := <-got:
-		require.Equal(t, result{status: record.Status_CRITICAL, output: "GET " + srv.URL + ": 101 Switching Protocols"}, res)
+		require.Equal(t, result{status: record.Status_CRITICAL, output: "GET " + srv.URL + ": 101 Switching Protocols"},
+			res)
 	case <-time.After(testkit.Timeout):
 		t.Fatal("the check hangs")
 	}
@@ -176,7 +193,12 @@ func health(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Grpc-Message", "private%20text")
 	case "plain":
 	default:
-		_, _ = io.WriteString(w, map[string]string{"": "\x00\x00\x00\x00\x02\x08\x01", "down": "\x00\x00\x00\x00\x02\x08\x02", "short": "\x00\x00"}[service])
+		_, _ = io.WriteString(w,
+			map[string]string{
+				"":      "\x00\x00\x00\x00\x02\x08\x01",
+				"down":  "\x00\x00\x00\x00\x02\x08\x02",
+				"short": "\x00\x00",
+			}[service])
 		w.Header().Set(http.TrailerPrefix+"Grpc-Status", "0")
 	}
 }
@@ -188,8 +210,11 @@ func TestGRPC(t *testing.T) {
 	srv.Start()
 	defer srv.Close()
 	for service, want := range map[string]string{
-		"": "SERVING", "/down": "NOT_SERVING", "/unknown": "the server does not know the service (NOT_FOUND): code 5 private text",
-		"/plain": "the response has no gRPC status", "/short": "the response is not one message of the health service",
+		"":         "SERVING",
+		"/down":    "NOT_SERVING",
+		"/unknown": "the server does not know the service (NOT_FOUND): code 5 private text",
+		"/plain":   "the response has no gRPC status",
+		"/short":   "the response is not one message of the health service",
 	} {
 		target := srv.Listener.Addr().String() + service
 		res := probeOnce(t, record.Check_GRPC, target, testkit.Timeout)
@@ -211,7 +236,8 @@ func TestEveryKindUsesTLS(t *testing.T) {
 	defer srv.Close()
 	addr := srv.Listener.Addr().String()
 	for _, check := range []*record.Check{
-		{Kind: record.Check_HTTP, Target: srv.URL}, {Kind: record.Check_TCP, Target: addr, Tls: true}, {Kind: record.Check_GRPC, Target: addr, Tls: true},
+		{Kind: record.Check_HTTP, Target: srv.URL}, {Kind: record.Check_TCP, Target: addr, Tls: true},
+		{Kind: record.Check_GRPC, Target: addr, Tls: true},
 	} {
 		check.TlsServerName, check.TlsSkipVerify = "web.example", true
 		res := newProber().run(testkit.Context(t), check)
@@ -219,14 +245,16 @@ func TestEveryKindUsesTLS(t *testing.T) {
 		check.TlsSkipVerify = false
 		require.Contains(t, newProber().run(testkit.Context(t), check).output, "not web.example")
 		check.Confined = true
-		require.Contains(t, newProber().run(testkit.Context(t), check).output, ": the certificate is not valid for this check")
+		require.Contains(t, newProber().run(testkit.Context(t), check).output,
+			": the certificate is not valid for this check")
 	}
 }
 
 // A target that accepts a connection and stays silent keeps nothing of a run alive.
 func TestConnectionsEndWithTheRun(t *testing.T) {
 	for _, check := range []*record.Check{
-		{Kind: record.Check_HTTP, Target: "https://h/"}, {Kind: record.Check_TCP, Target: "h:1", Tls: true}, {Kind: record.Check_GRPC, Target: "h:1"},
+		{Kind: record.Check_HTTP, Target: "https://h/"}, {Kind: record.Check_TCP, Target: "h:1", Tls: true},
+		{Kind: record.Check_GRPC, Target: "h:1"},
 	} {
 		near, far := net.Pipe()
 		ctx, cancel := context.WithCancel(t.Context())
@@ -243,7 +271,11 @@ func TestConnectionsEndWithTheRun(t *testing.T) {
 
 func TestAFailureExplainsAReplacedLoopbackTarget(t *testing.T) {
 	for notes, want := range map[string]bool{"mine": false, "mine " + record.LoopbackReplaced: true} {
-		res := newProber().run(testkit.Context(t), &record.Check{Kind: record.Check_TCP, Target: "127.0.0.1:1", Notes: notes})
+		res := newProber().run(testkit.Context(t), &record.Check{
+			Kind:   record.Check_TCP,
+			Target: "127.0.0.1:1",
+			Notes:  notes,
+		})
 		require.Equal(t, want, strings.Contains(res.output, "konsul host-agent"), res.output)
 	}
 }
@@ -267,7 +299,8 @@ func TestConfinedChecksRevealNothing(t *testing.T) {
 
 	// The name of a confined check has resolved to an address that it may not reach.
 	for _, addr := range []string{srv.Listener.Addr().String(), "169.254.169.254:80", "0.0.0.0:80"} {
-		_, err := dialTCP(testkit.Context(t), nil, &record.Check{Kind: record.Check_TCP, Target: "web.example:80", Confined: true}, addr)
+		_, err := dialTCP(testkit.Context(t), nil,
+			&record.Check{Kind: record.Check_TCP, Target: "web.example:80", Confined: true}, addr)
 		require.ErrorIs(t, err, errConfined, addr)
 	}
 }

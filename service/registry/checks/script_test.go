@@ -25,7 +25,9 @@ func runScript(ctx context.Context, args ...string) result {
 }
 
 func TestScriptResults(t *testing.T) {
-	for _, name := range []string{"KONSUL_TOKEN", "KONSUL_TOKEN_FILE", "CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE", "KONSUL_OTHER"} {
+	for _, name := range []string{
+		"KONSUL_TOKEN", "KONSUL_TOKEN_FILE", "CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE", "KONSUL_OTHER",
+	} {
 		t.Setenv(name, "marker")
 	}
 	for script, want := range map[string]result{

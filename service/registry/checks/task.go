@@ -228,7 +228,8 @@ func (r *Runner) warnLocked(t *task, why string) {
 		return
 	}
 	r.warned = time.Now()
-	r.log.Warn("checks cannot be run; their status stays as it is", "check", t.check.Id, "service", t.owner.service, "instance", t.owner.instance, "reason", why)
+	r.log.Warn("checks cannot be run; their status stays as it is",
+		"check", t.check.Id, "service", t.owner.service, "instance", t.owner.instance, "reason", why)
 }
 
 // report replicates a result if shouldReport says so. It returns false if that failed. The check is
@@ -248,7 +249,8 @@ func (t *task) report(ctx context.Context, res result) bool {
 		return false
 	case err != nil:
 		t.r.log.Warn("replicating the status of a check failed; retrying",
-			"service", t.owner.service, "instance", t.owner.instance, "check", t.check.Id, "status", res.status, "error", err)
+			"service", t.owner.service, "instance", t.owner.instance, "check", t.check.Id,
+			"status", res.status, "error", err)
 		return false
 	case applied.Code != command.Result_OK:
 		// The check was removed or registered again; the change arrives with the state.

@@ -15,14 +15,19 @@ func removeHost(v view, node string, lease *record.Check) proto.Message {
 	since := v.NodeCriticalSince(node)
 	var parts []*command.Part
 	for in := range v.InstancesOn(node) {
-		parts = append(parts, &command.Part{ServiceDelete: &command.ServiceDelete{Name: in.Name, Id: in.Id, Failed: failed, NodeFailure: since}})
+		parts = append(parts, &command.Part{
+			ServiceDelete: &command.ServiceDelete{Name: in.Name, Id: in.Id, Failed: failed, NodeFailure: since},
+		})
 	}
 	for _, c := range v.NodeChecks(node) {
 		if c.Id != lease.Id {
 			parts = append(parts, &command.Part{CheckDelete: &command.CheckDelete{Node: node, Id: c.Id}})
 		}
 	}
-	last := []*command.Part{{CheckDelete: &command.CheckDelete{Node: node, Id: lease.Id}}, {NodeDelete: &command.NodeDelete{Id: node}}}
+	last := []*command.Part{
+		{CheckDelete: &command.CheckDelete{Node: node, Id: lease.Id}},
+		{NodeDelete: &command.NodeDelete{Id: node}},
+	}
 	if capacity := command.MaxParts - len(last); len(parts) > capacity {
 		parts = parts[:capacity]
 		last = nil

@@ -63,7 +63,13 @@ func (m *members) plan(v view) (todo []proto.Message, next trigger, err error) {
 	}
 	for _, id := range m.all {
 		if v.registered(id) == nil && !slices.Contains(m.present, id) { // it was lost before it could register itself
-			todo = append(todo, setNode(nil, &record.Node{Id: id, Name: id, Uuid: uuidOf(id), Member: true, Lost: true}))
+			todo = append(todo, setNode(nil, &record.Node{
+				Id:     id,
+				Name:   id,
+				Uuid:   uuidOf(id),
+				Member: true,
+				Lost:   true,
+			}))
 		}
 	}
 	for n := range v.Members() {
@@ -73,7 +79,8 @@ func (m *members) plan(v view) (todo []proto.Message, next trigger, err error) {
 			want.Member = member
 			want.Lost = m.lost(n)
 			if !proto.Equal(n, want) {
-				m.log.Info("recording a changed node", "node", n.Id, "name", n.Name, "member", want.Member, "lost", want.Lost)
+				m.log.Info("recording a changed node",
+					"node", n.Id, "name", n.Name, "member", want.Member, "lost", want.Lost)
 				todo = append(todo, setNode(n, want))
 			}
 			continue
@@ -86,7 +93,8 @@ func (m *members) plan(v view) (todo []proto.Message, next trigger, err error) {
 			next.changes = []fsm.Filter{{Nodes: true}, {Services: true}, {NodeChecks: true}}
 			continue
 		}
-		todo = append(todo, unlessChanged(&command.Expect{Node: n.Id, ModifyIndex: n.ModifyIndex}, &command.Part{NodeDelete: &command.NodeDelete{Id: n.Id}}))
+		todo = append(todo, unlessChanged(&command.Expect{Node: n.Id, ModifyIndex: n.ModifyIndex},
+			&command.Part{NodeDelete: &command.NodeDelete{Id: n.Id}}))
 	}
 	return todo, next, nil
 }

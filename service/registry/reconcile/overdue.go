@@ -67,12 +67,17 @@ func (o *overdue) plan(v view) (todo []proto.Message, next trigger, err error) {
 	}
 	for s := range v.Failing() {
 		if due(s.Name, s.Id, s.Checks...) {
-			o.log.Info("deregistering an instance whose check has been critical for too long", "service", s.Name, "instance", s.Id, "node", s.Node)
+			o.log.Info("deregistering an instance whose check has been critical for too long",
+				"service", s.Name, "instance", s.Id, "node", s.Node)
 			remove := &command.ServiceDelete{Name: s.Name, Id: s.Id, Failed: true}
 			if s.NodeStatus == record.Status_CRITICAL {
 				remove.NodeFailure = v.NodeCriticalSince(s.Node)
 			}
-			todo = append(todo, unlessChanged(&command.Expect{Service: s.Name, Instance: s.Id, ModifyIndex: s.ModifyIndex},
+			todo = append(todo, unlessChanged(&command.Expect{
+				Service:     s.Name,
+				Instance:    s.Id,
+				ModifyIndex: s.ModifyIndex,
+			},
 				&command.Part{ServiceDelete: remove}))
 		}
 	}
@@ -82,7 +87,9 @@ func (o *overdue) plan(v view) (todo []proto.Message, next trigger, err error) {
 
 // left returns how much longer the checks of an instance or a node may stay critical; limited is
 // false if none has a limit. left adds the critical checks to still.
-func (o *overdue) left(owner, id string, checks []*record.Check, still map[string]*mono.Instant) (left time.Duration, limited bool) {
+func (o *overdue) left(
+	owner, id string, checks []*record.Check, still map[string]*mono.Instant,
+) (left time.Duration, limited bool) {
 	for _, c := range checks {
 		if c.DeregisterAfter == 0 || c.Status != record.Status_CRITICAL {
 			continue

@@ -137,7 +137,8 @@ func (r *Runner) apply(ctx context.Context, m proto.Message) error {
 		return err
 	}
 	switch res.Code {
-	case command.Result_OK, command.Result_CAS_CONFLICT, command.Result_SESSION_NOT_FOUND, command.Result_SERVICE_NOT_FOUND, command.Result_NODE_NOT_FOUND:
+	case command.Result_OK, command.Result_CAS_CONFLICT, command.Result_SESSION_NOT_FOUND,
+		command.Result_SERVICE_NOT_FOUND, command.Result_NODE_NOT_FOUND:
 		return nil
 	}
 	return fmt.Errorf("refused: %v", res.Code)
@@ -151,7 +152,8 @@ func unlessChanged(expect *command.Expect, part *command.Part) proto.Message {
 
 // setNode replaces the record of a node; have is the one that was read, nil if there is none.
 func setNode(have, want *record.Node) proto.Message {
-	return unlessChanged(&command.Expect{Node: want.Id, ModifyIndex: have.GetModifyIndex()}, &command.Part{NodeSet: want})
+	return unlessChanged(&command.Expect{Node: want.Id, ModifyIndex: have.GetModifyIndex()},
+		&command.Part{NodeSet: want})
 }
 
 // registered returns the record of a node; nil if it has none.

@@ -61,7 +61,9 @@ func stateOf(t *testing.T, n *raftstoretest.Node) (state *registry.State) {
 func nodes(t *testing.T, n *raftstoretest.Node, what string, are func([]*record.Node) bool) (all []*record.Node) {
 	t.Helper()
 	testkit.Until(t, what, func() bool {
-		all = slices.SortedFunc(stateOf(t, n).Nodes(), func(a, b *record.Node) int { return strings.Compare(a.Id, b.Id) })
+		all = slices.SortedFunc(stateOf(t, n).Nodes(), func(a, b *record.Node) int {
+			return strings.Compare(a.Id, b.Id)
+		})
 		return are(all)
 	})
 	return all
@@ -136,7 +138,9 @@ func TestMembersRegisterThemselves(t *testing.T) {
 		wrong := proto.CloneOf(n)
 		wrong.Address = "10.0.0.9"
 		apply(t, leader, wrong)
-		nodes(t, leader, "the right address", func(all []*record.Node) bool { return find(all, "n2").Address == "127.0.0.1" })
+		nodes(t, leader, "the right address", func(all []*record.Node) bool {
+			return find(all, "n2").Address == "127.0.0.1"
+		})
 	})
 }
 
@@ -152,7 +156,10 @@ func TestLostAndRemovedMembers(t *testing.T) {
 		}
 		nodes(t, leader, "all nodes", func(all []*record.Node) bool { return len(all) == 3 })
 		for id, s := range map[string]*command.SessionCreate{
-			"native": {}, "serf": {NodeChecks: []string{registry.SerfHealth}}, "none": {NodeChecks: []string{registry.NodeExists}}, "own": {NodeChecks: []string{registry.SerfHealth}, Node: leader.ID},
+			"native": {},
+			"serf":   {NodeChecks: []string{registry.SerfHealth}},
+			"none":   {NodeChecks: []string{registry.NodeExists}},
+			"own":    {NodeChecks: []string{registry.SerfHealth}, Node: leader.ID},
 		} {
 			s.Id = id
 			if s.Node == "" {
@@ -164,18 +171,23 @@ func TestLostAndRemovedMembers(t *testing.T) {
 
 		stop()
 		gone.Stop()
-		nodes(t, leader, "a lost node", func(all []*record.Node) bool { n := find(all, gone.ID); return n.Member && n.Lost })
+		nodes(t, leader, "a lost node", func(all []*record.Node) bool {
+			n := find(all, gone.ID)
+			return n.Member && n.Lost
+		})
 		testkit.Until(t, "the session with serfHealth to end", func() bool { return len(sessions(t, leader)) == 3 })
 		require.Equal(t, []string{"native", "none", "own"}, sessions(t, leader))
 
 		// A new leader has had no contact with the lost node either.
-		before := find(nodes(t, leader, "the lost node", func([]*record.Node) bool { return true }), gone.ID).ModifyIndex
+		before := find(nodes(t, leader, "the lost node", func([]*record.Node) bool { return true }),
+			gone.ID).ModifyIndex
 		next := c.Followers()[slices.IndexFunc(c.Followers(), func(n *raftstoretest.Node) bool { return n != gone })]
 		require.NoError(t, leader.Store.Transfer(t.Context(), next.ID))
 		testkit.Until(t, "the new leader", next.Store.IsLeader)
 		time.Sleep(300 * time.Millisecond) // many times c.every
 		leader = next
-		require.Equal(t, before, find(nodes(t, leader, "the lost node", func([]*record.Node) bool { return true }), gone.ID).ModifyIndex)
+		require.Equal(t, before,
+			find(nodes(t, leader, "the lost node", func([]*record.Node) bool { return true }), gone.ID).ModifyIndex)
 
 		gone.Start()
 		run(t, gone, Config{Name: gone.ID})
@@ -183,11 +195,16 @@ func TestLostAndRemovedMembers(t *testing.T) {
 
 		ctx := testkit.Context(t)
 		require.NoError(t, leader.Store.RemoveServer(ctx, gone.ID))
-		nodes(t, leader, "no member any more", func(all []*record.Node) bool { n := find(all, gone.ID); return n != nil && !n.Member })
+		nodes(t, leader, "no member any more", func(all []*record.Node) bool {
+			n := find(all, gone.ID)
+			return n != nil && !n.Member
+		})
 		testkit.Until(t, "the sessions of the node to end", func() bool { return len(sessions(t, leader)) == 2 })
 		require.Equal(t, []string{"native", "own"}, sessions(t, leader), "a session of the native API needs no node")
 		apply(t, leader, &command.ServiceDelete{Name: "web"})
-		nodes(t, leader, "the record goes with the last instance", func(all []*record.Node) bool { return find(all, gone.ID) == nil })
+		nodes(t, leader, "the record goes with the last instance", func(all []*record.Node) bool {
+			return find(all, gone.ID) == nil
+		})
 	})
 }
 
@@ -232,7 +249,12 @@ func TestCriticalInstancesAreDeregistered(t *testing.T) {
 		run(t, n, Config{Name: "host"})
 		for _, id := range []string{"stays", "goes"} {
 			apply(t, n, &record.Service{Name: "web", Id: id, Checks: []*record.Check{
-				{Id: "c", Kind: record.Check_PASSIVE, Status: record.Status_PASSING, DeregisterAfter: int64(500 * time.Millisecond)},
+				{
+					Id:              "c",
+					Kind:            record.Check_PASSIVE,
+					Status:          record.Status_PASSING,
+					DeregisterAfter: int64(500 * time.Millisecond),
+				},
 			}})
 		}
 		critical := time.Now()
@@ -261,9 +283,12 @@ func TestARestoreRestartsTheTimerOfACriticalInstance(t *testing.T) {
 		saved := raftstoretest.Save(t, n, 0)
 		time.Sleep(limit / 2)
 		begin := time.Now()
-		_, err := n.Store.Restore(t.Context(), raftstoretest.Source(t, saved), raftstore.RestoreOptions{By: acl.Unrestricted("test")})
+		_, err := n.Store.Restore(t.Context(), raftstoretest.Source(t, saved),
+			raftstore.RestoreOptions{By: acl.Unrestricted("test")})
 		require.NoError(t, err)
-		testkit.Until(t, "the deregistration", func() bool { return len(slices.Collect(stateOf(t, n).Instances("web"))) == 0 })
+		testkit.Until(t, "the deregistration", func() bool {
+			return len(slices.Collect(stateOf(t, n).Instances("web"))) == 0
+		})
 		require.GreaterOrEqual(t, time.Since(begin), limit, "deregistered too early")
 	})
 }
@@ -272,7 +297,12 @@ func TestSessionsEndAlthoughTheirChecksHaveRecovered(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := raftstoretest.New(t, 1).Leader()
 		register := func(name string) {
-			check := &record.Check{Id: name, Kind: record.Check_PASSIVE, Status: record.Status_PASSING, NodeScoped: true}
+			check := &record.Check{
+				Id:         name,
+				Kind:       record.Check_PASSIVE,
+				Status:     record.Status_PASSING,
+				NodeScoped: true,
+			}
 			apply(t, n, &record.Service{Name: name, Id: name, Node: "foo", Checks: []*record.Check{check}})
 		}
 		create := func(id, check string) {

@@ -40,7 +40,8 @@ func (r *Runner) endSessions(v view) (todo []proto.Message, next trigger, err er
 		onNodes = onNodes || len(s.NodeChecks) > 0
 		onServices = onServices || len(s.ServiceChecks) > 0
 		if check, failed := v.FailedCheck(s, s.CreateIndex, members...); failed {
-			r.log.Info("ending a session whose check was critical or removed", "session", s.Id, "name", s.Name, "node", s.Node, "check", check)
+			r.log.Info("ending a session whose check was critical or removed",
+				"session", s.Id, "name", s.Name, "node", s.Node, "check", check)
 			todo = append(todo, &command.SessionDestroy{Id: s.Id, Author: command.AuthorCheck})
 		} else if revoked.ends(s) {
 			r.log.Info("ending a session whose owner was revoked", "session", s.Id, "name", s.Name, "owner", s.Owner)

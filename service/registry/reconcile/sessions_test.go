@@ -27,7 +27,10 @@ func own(t *testing.T, n *raftstoretest.Node, id, name string) {
 	}
 	apply(t, n, token)
 	state, _ = n.Store.FSM().ACL()
-	_, err := n.Store.Apply(t.Context(), raftstore.Proposal{Command: &command.SessionCreate{Id: id}, By: state.Of(state.Tokens[id])})
+	_, err := n.Store.Apply(t.Context(), raftstore.Proposal{
+		Command: &command.SessionCreate{Id: id},
+		By:      state.Of(state.Tokens[id]),
+	})
 	require.NoError(t, err)
 	hold(t, n, id)
 }

@@ -21,7 +21,12 @@ import (
 
 // OpenAudit opens an audit log, which the caller closes.
 func OpenAudit(path string, required bool) *audit.Log {
-	return audit.Open(audit.Config{Path: path, Required: required, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()})
+	return audit.Open(audit.Config{
+		Path:       path,
+		Required:   required,
+		Logger:     hclog.NewNullLogger(),
+		Registerer: prometheus.NewRegistry(),
+	})
 }
 
 // AuditLine has all fields of a line of the audit log.
@@ -75,7 +80,8 @@ func PaddingKeepsNoChangeOutOfTheAuditLog(t *testing.T, requests []Padded, front
 		s := apitest.StartMember(t, service.Config{Audit: log}, frontends...)
 		pad := strings.Repeat("p", 1020)
 		for i, r := range requests {
-			s.Do(r.Method, strings.ReplaceAll(r.Target, "PAD", pad), strings.ReplaceAll(r.Body, "PAD", pad), "X-Request-Id", fmt.Sprint(i)).Want(200)
+			s.Do(r.Method, strings.ReplaceAll(r.Target, "PAD", pad), strings.ReplaceAll(r.Body, "PAD", pad),
+				"X-Request-Id", fmt.Sprint(i)).Want(200)
 		}
 		s.HTTP.Close()
 		log.Close()

@@ -54,7 +54,9 @@ func (f *Follower) View(ctx context.Context, o raftstore.ReadOptions) (service.S
 }
 
 // ReadLock implements service.Node.
-func (f *Follower) ReadLock(ctx context.Context, c raftstore.Consistency, key []byte, session string) (fsm.LockState, error) {
+func (f *Follower) ReadLock(
+	ctx context.Context, c raftstore.Consistency, key []byte, session string,
+) (fsm.LockState, error) {
 	if c == raftstore.Linearizable {
 		f.old.Store(nil)
 	}
@@ -62,7 +64,9 @@ func (f *Follower) ReadLock(ctx context.Context, c raftstore.Consistency, key []
 }
 
 // Backup implements service.Node.
-func (f *Follower) Backup(ctx context.Context, w io.Writer, o raftstore.BackupOptions) (snapshot.Header, snapshot.Footer, error) {
+func (f *Follower) Backup(
+	ctx context.Context, w io.Writer, o raftstore.BackupOptions,
+) (snapshot.Header, snapshot.Footer, error) {
 	f.old.Store(nil)
 	return f.Local.Backup(ctx, w, o)
 }
@@ -80,13 +84,15 @@ func (f *Follower) Apply(ctx context.Context, p raftstore.Proposal) (*command.Re
 
 // Restore implements service.Node.
 func (f *Follower) Restore(ctx context.Context, src snapshot.Source, o raftstore.RestoreOptions) (uint64, error) {
-	return restore.Propose(ctx, src, o, apitest.LocalID, func(ctx context.Context, m proto.Message, c restore.Choices) (*command.Result, error) {
-		return f.Apply(ctx, raftstore.Proposal{Command: m, By: c.By, StatedName: c.StatedName, Tenant: c.Tenant})
-	})
+	return restore.Propose(ctx, src, o,
+		apitest.LocalID, func(ctx context.Context, m proto.Message, c restore.Choices) (*command.Result, error) {
+			return f.Apply(ctx, raftstore.Proposal{Command: m, By: c.By, StatedName: c.StatedName, Tenant: c.Tenant})
+		})
 }
 
 // Everything are the rules of a token that may do everything.
-const Everything = `{"keys":{"":"write"},"services":{"":"write"},"events":{"":"write"},"sessions":"write","checks":"write","cluster":"write","data":"write","acl":"write"}`
+const Everything = `{"keys":{"":"write"},"services":{"":"write"},"events":{"":"write"},` +
+	`"sessions":"write","checks":"write","cluster":"write","data":"write","acl":"write"}`
 
 // StartFollower serves a Follower with the key "a", and the key "held", which the first session
 // holds. Anonymous callers may do everything.

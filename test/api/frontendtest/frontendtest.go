@@ -40,10 +40,14 @@ func EmptyNodeServesNoReads(t *testing.T, status int, targets []string, frontend
 		dir, err := backup.New(t.TempDir())
 		require.NoError(t, err)
 		for _, tokens := range []bool{false, true} {
-			s := apitest.Serve(t, apitest.New(apitest.Config{Service: service.Config{ACL: tokens, Backups: backups.Config{Dir: dir}}, Frontends: frontends}, service.NodeOf(n.Store), n.Manager))
+			s := apitest.Serve(t, apitest.New(apitest.Config{
+				Service:   service.Config{ACL: tokens, Backups: backups.Config{Dir: dir}},
+				Frontends: frontends,
+			}, service.NodeOf(n.Store), n.Manager))
 			for _, target := range targets {
 				require.Equal(t, status, s.Get(target).Status, "%s, tokens: %v", target, tokens)
-				require.Equal(t, status, s.Get(target, "X-Konsul-Token", "secret").Status, "%s, tokens: %v", target, tokens)
+				require.Equal(t, status, s.Get(target, "X-Konsul-Token", "secret").Status, "%s, tokens: %v",
+					target, tokens)
 			}
 			s.Do(http.MethodPost, "/backup", `{"stale":true}`).Want(503, "not_ready")
 		}

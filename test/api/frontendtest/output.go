@@ -25,7 +25,11 @@ import (
 // setLargeValues writes the keys k/0 to k/n-1.
 func setLargeValues(l *apitest.Local, n int) {
 	for i := range n {
-		op := &command.Op{Kind: command.Op_SET, Key: fmt.Appendf(nil, "k/%d", i), Value: []byte(strings.Repeat("v", keys.MaxValueLen))}
+		op := &command.Op{
+			Kind:  command.Op_SET,
+			Key:   fmt.Appendf(nil, "k/%d", i),
+			Value: []byte(strings.Repeat("v", keys.MaxValueLen)),
+		}
 		l.Apply0(&command.Txn{Then: []*command.Op{op}}, command.Type_TYPE_TXN)
 	}
 }
@@ -40,7 +44,11 @@ func SetLargeInstances(t *testing.T, l *apitest.Local, n, checks int) {
 			s.Tags = append(s.Tags, fmt.Sprintf("%d-%02000d", i, tag))
 		}
 		for check := range checks {
-			s.Checks = append(s.Checks, &record.Check{Id: fmt.Sprint(i, "-", check), Kind: record.Check_PASSIVE, Status: record.Status_PASSING})
+			s.Checks = append(s.Checks, &record.Check{
+				Id:     fmt.Sprint(i, "-", check),
+				Kind:   record.Check_PASSIVE,
+				Status: record.Status_PASSING,
+			})
 		}
 		require.Equal(t, command.Result_OK, l.Apply0(s, command.Type_TYPE_SERVICE_SET).Code)
 	}
@@ -120,14 +128,20 @@ func RepeatedReadWaitsOnce(t *testing.T, path string, frontends ...apitest.Front
 	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
 		l := apitest.NewLocal(t)
-		cfg := apitest.Config{HTTP: api.Config{MaxMemory: 600 << 10}, Service: service.Config{ReadTimeout: time.Hour}, Frontends: frontends}
+		cfg := apitest.Config{
+			HTTP:      api.Config{MaxMemory: 600 << 10},
+			Service:   service.Config{ReadTimeout: time.Hour},
+			Frontends: frontends,
+		}
 		s := apitest.New(cfg, l, nil)
 		setLargeValues(l, 1)
 		reads := make(chan struct{})
 		time.AfterFunc(20*time.Second, func() { close(reads) })
-		go s.ServeHTTP(&stuckWriter{header: http.Header{}, reads: reads}, httptest.NewRequest(http.MethodGet, path, nil))
+		go s.ServeHTTP(&stuckWriter{header: http.Header{}, reads: reads},
+			httptest.NewRequest(http.MethodGet, path, nil))
 		begin, w := time.Now(), httptest.NewRecorder()
-		s.ServeHTTP(w, httptest.NewRequest(http.MethodGet, fmt.Sprintf("%s?wait=10s&index=%d", path, l.Published()), nil))
+		s.ServeHTTP(w,
+			httptest.NewRequest(http.MethodGet, fmt.Sprintf("%s?wait=10s&index=%d", path, l.Published()), nil))
 		require.Equal(t, 200, w.Code, path)
 		require.InDelta(t, 20, time.Since(begin).Seconds(), 1, path)
 	})
@@ -149,9 +163,14 @@ func ResponsesEndWithTheirToken(t *testing.T, targets []string, frontends ...api
 			client *http.Client
 			revoke func(id string)
 		}{
-			"deleted":    {s.HTTP1, func(id string) { l.ChangeACL(t, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: id}) }},
-			"expired":    {s.HTTP2, func(string) { l.Sleep(2 * time.Hour) }},
-			"restricted": {s.HTTP2, func(id string) { l.SetPolicy(t, id, `{"keys":{"":"read","x":"deny"},"services":{"":"read"}}`) }},
+			"deleted": {
+				s.HTTP1, func(id string) { l.ChangeACL(t, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: id}) },
+			},
+			"expired": {s.HTTP2, func(string) { l.Sleep(2 * time.Hour) }},
+			"restricted": {
+				s.HTTP2,
+				func(id string) { l.SetPolicy(t, id, `{"keys":{"":"read","x":"deny"},"services":{"":"read"}}`) },
+			},
 		} {
 			secret, id := l.Token(t, rules, time.Hour)
 			other, _ := l.Token(t, rules, 0)

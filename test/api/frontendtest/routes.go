@@ -44,7 +44,8 @@ func requestFor(rc RouteCase, route string) (method, target string) {
 	if rc.Target != "" {
 		return method, rc.Target
 	}
-	return method, strings.NewReplacer("{key}", "app/x", "{name}", "web", "{check}", "ttl", "{session}", "s", "{id}", "nobody").Replace(pattern)
+	return method, strings.NewReplacer("{key}", "app/x", "{name}", "web", "{check}", "ttl", "{session}", "s", "{id}",
+		"nobody").Replace(pattern)
 }
 
 // EveryRouteNeedsItsToken calls each route without a token, and with unknown, expired, too weak and
@@ -116,7 +117,10 @@ func EveryRouteNeedsItsTokenOnAFollower(t *testing.T, cfg apitest.Config, cases 
 		i := slices.Index(c.Nodes, c.Leader())
 		leader, follower := servers[i], servers[(i+1)%3]
 		var first *apitest.Response
-		testkit.Until(t, "the first token", func() bool { first = leader.Post("/acl/bootstrap", ""); return first.Status == 201 })
+		testkit.Until(t, "the first token", func() bool {
+			first = leader.Post("/acl/bootstrap", "")
+			return first.Status == 201
+		})
 		manage := func(method, target, body string) (a *apitest.Response) {
 			testkit.Until(t, target, func() bool {
 				a = leader.Do(method, target, body, "X-Konsul-Token", first.String("secret"))
@@ -127,10 +131,13 @@ func EveryRouteNeedsItsTokenOnAFollower(t *testing.T, cfg apitest.Config, cases 
 		token := func(rules, ttl string) string {
 			name := strings.ToLower(rand.Text())
 			manage("PUT", "/acl/policies/"+name, `{"rules":`+rules+`}`)
-			return manage("POST", "/acl/tokens", fmt.Sprintf(`{"policies":[%q],"expires_in":%q}`, name, ttl)).String("secret")
+			return manage("POST", "/acl/tokens",
+				fmt.Sprintf(`{"policies":[%q],"expires_in":%q}`, name, ttl)).String("secret")
 		}
 		expired := token(rulesFor(RouteCase{}, "", "write"), "1s")
-		testkit.Until(t, "the token to expire", func() bool { return follower.Get("/kv/a", "X-Konsul-Token", expired).Status == 401 })
+		testkit.Until(t, "the token to expire", func() bool {
+			return follower.Get("/kv/a", "X-Konsul-Token", expired).Status == 401
+		})
 
 		for route, rc := range cases {
 			if rc.Resource == "" {
@@ -139,7 +146,8 @@ func EveryRouteNeedsItsTokenOnAFollower(t *testing.T, cfg apitest.Config, cases 
 			method, target := requestFor(rc, route)
 			call := func(secret string) (a *apitest.Response) {
 				testkit.Until(t, "a leader for "+route, func() bool {
-					a = follower.Do(method, target, rc.Body, "X-Konsul-Token", secret, "Content-Type", "application/json")
+					a = follower.Do(method, target, rc.Body, "X-Konsul-Token", secret, "Content-Type",
+						"application/json")
 					return a.Status != 503
 				})
 				return a

@@ -123,7 +123,8 @@ func TestTheDataDirectoryHasTheFormat(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := raftstoretest.New(t, 1).Nodes[0]
 		readAsPrevious := func() error {
-			_, err := statefile.Read(filepath.Join(n.Config.DataDir, datadir.ClusterFile), logformat.First, new(struct{}))
+			_, err := statefile.Read(filepath.Join(n.Config.DataDir, datadir.ClusterFile), logformat.First,
+				new(struct{}))
 			return err
 		}
 		require.NoError(t, readAsPrevious())

@@ -61,7 +61,8 @@ func TestBenchOfBatchesAndWatches(t *testing.T) {
 	}
 	watch := []string{"--workload", "watch", "--clients", "4", "--writers", "1"}
 	r, o = bench(t.Context(), append(watch, "--requests", "100")...)
-	if w := r.Watch; o.code != 0 || w.Watchers != 4 || w.Events != 400 || w.EventsPerSec <= 0 || w.Delivery["p99"] == 0 ||
+	if w := r.Watch; o.code != 0 || w.Watchers != 4 || w.Events != 400 || w.EventsPerSec <= 0 ||
+		w.Delivery["p99"] == 0 ||
 		w.Missing == nil || w.Duplicates == nil || w.OutOfOrder == nil || w.Interrupted {
 		t.Errorf("%+v", o)
 	}
@@ -86,7 +87,8 @@ func TestBenchOfBatchesAndWatches(t *testing.T) {
 		return frame, true
 	})
 	r, o = bench(t.Context(), append(watch, "--requests", "100", "--http-addr", lossy)...)
-	if o.code != 1 || r.Watch.Events != 399 || *r.Watch.Missing != 1 || !strings.Contains(o.stderr, "bench: events: 1 missing, 0 duplicates, 0 out of order") {
+	if o.code != 1 || r.Watch.Events != 399 || *r.Watch.Missing != 1 ||
+		!strings.Contains(o.stderr, "bench: events: 1 missing, 0 duplicates, 0 out of order") {
 		t.Errorf("%+v", o)
 	}
 }

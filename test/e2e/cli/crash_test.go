@@ -20,7 +20,8 @@ import (
 func startProcess(t *testing.T, attr *syscall.SysProcAttr) *exec.Cmd {
 	t.Helper()
 	binary := harness.Binary(t, harness.Plain)
-	cmd := exec.CommandContext(testkit.Context(t), binary, "--port=0", "--dns-addr=", "--persistence-enabled=false", "--raft-bind-addr="+testkit.Addr(t))
+	cmd := exec.CommandContext(testkit.Context(t), binary, "--port=0", "--dns-addr=", "--persistence-enabled=false",
+		"--raft-bind-addr="+testkit.Addr(t))
 	var log testkit.Log
 	cmd.Dir, cmd.Env, cmd.Stderr, cmd.SysProcAttr = t.TempDir(), []string{}, &log, attr
 	err := cmd.Start()
@@ -58,7 +59,8 @@ func TestProcess1ReapsOrphans(t *testing.T) {
 	defer func() { _, _ = cmd.Process.Kill(), cmd.Wait() }()
 	// kill -0 succeeds for a zombie.
 	const script = `orphan=$(sh -c 'sleep 0.1 & echo $!'); while kill -0 $orphan; do sleep 0.01; done`
-	enter := exec.CommandContext(testkit.Context(t), "nsenter", "-t", fmt.Sprint(cmd.Process.Pid), "-U", "-p", "--preserve-credentials", "sh", "-c", script)
+	enter := exec.CommandContext(testkit.Context(t), "nsenter", "-t", fmt.Sprint(cmd.Process.Pid), "-U", "-p",
+		"--preserve-credentials", "sh", "-c", script)
 	if enter.Err != nil {
 		t.Skip(enter.Err)
 	}

@@ -180,11 +180,13 @@ func TestLockCommand(t *testing.T) {
 func BenchmarkTheLockOfAKilledHolder(b *testing.B) { lockIsKilled(newLockTest(b)) }
 
 func lockPassesOn(t *lockTest) {
-	p := t.start("lock", "k", "--", "sh", "-c", `echo "$KONSUL_LOCK_KEY $KONSUL_LOCK_INDEX $KONSUL_LOCK_SESSION"; echo oops >&2; exit 7`)
+	p := t.start("lock", "k", "--", "sh",
+		"-c", `echo "$KONSUL_LOCK_KEY $KONSUL_LOCK_INDEX $KONSUL_LOCK_SESSION"; echo oops >&2; exit 7`)
 	p.exit(7)
 	entry, err := t.client.Get(t.ctx(), "k")
 	out := strings.Fields(p.stdout.String())
-	if err != nil || len(out) != 3 || out[0] != "k" || out[1] != strconv.FormatUint(entry.LockIndex, 10) || out[2] == "" || p.stderr.String() != "oops\n" {
+	if err != nil || len(out) != 3 || out[0] != "k" || out[1] != strconv.FormatUint(entry.LockIndex, 10) ||
+		out[2] == "" || p.stderr.String() != "oops\n" {
 		t.Errorf("out %q, err %q, entry %+v, %v", out, p.stderr.String(), entry, err)
 	}
 	t.free("k")
@@ -215,7 +217,8 @@ func lockKeepsValue(t *lockTest) {
 		p := t.start("lock", "used", "--", "sh", "-c", `touch runs; while [ -e runs ]; do sleep 0.1; done`)
 		t.file("runs", "")
 		session, err := t.client.Session(t.ctx(), t.holder("used"))
-		if err != nil || !strings.HasPrefix(session.Name, "konsul-lock-") || !strings.HasSuffix(session.Name, "-"+strconv.Itoa(p.cmd.Process.Pid)) {
+		if err != nil || !strings.HasPrefix(session.Name, "konsul-lock-") ||
+			!strings.HasSuffix(session.Name, "-"+strconv.Itoa(p.cmd.Process.Pid)) {
 			t.Errorf("held by %+v, %v", session, err)
 		}
 		os.Remove(filepath.Join(t.dir, "runs"))
@@ -264,7 +267,13 @@ func lockForwards(t *lockTest) {
 	p := t.start("lock", "sig", "--", "sh", "-c", `for s in HUP INT QUIT USR1 USR2; do trap "echo got $s >> log" $s; done
 		trap "exit 5" TERM; echo ready >> log; while :; do sleep 0.1; done`)
 	t.file("log", "ready")
-	for s, name := range map[os.Signal]string{syscall.SIGHUP: "HUP", syscall.SIGINT: "INT", syscall.SIGQUIT: "QUIT", syscall.SIGUSR1: "USR1", syscall.SIGUSR2: "USR2"} {
+	for s, name := range map[os.Signal]string{
+		syscall.SIGHUP:  "HUP",
+		syscall.SIGINT:  "INT",
+		syscall.SIGQUIT: "QUIT",
+		syscall.SIGUSR1: "USR1",
+		syscall.SIGUSR2: "USR2",
+	} {
 		p.signal(s)
 		t.file("log", "got "+name)
 	}
@@ -274,7 +283,8 @@ func lockForwards(t *lockTest) {
 }
 
 func lockIsLost(t *lockTest) {
-	p := t.start("lock", "lost", "--ttl", "1h", "--lock-delay", "0s", "--", "sh", "-c", `trap "echo stopped >> log; exit 0" TERM; echo ready >> log; while :; do sleep 0.1; done`)
+	p := t.start("lock", "lost", "--ttl", "1h", "--lock-delay", "0s", "--", "sh",
+		"-c", `trap "echo stopped >> log; exit 0" TERM; echo ready >> log; while :; do sleep 0.1; done`)
 	t.file("log", "ready")
 	if err := t.client.DestroySession(t.ctx(), t.holder("lost")); err != nil {
 		t.Fatal(err)
@@ -294,7 +304,8 @@ func lockIsLost(t *lockTest) {
 // lockKills checks that a command that ignores SIGTERM gets SIGKILL, and its child processes, too.
 func lockKills(t *lockTest) {
 	p := t.start("lock", "deaf", "--ttl", "1h", "--lock-delay", "0s", "--kill-after", "200ms", "--", "sh", "-c",
-		`trap "" TERM; sh -c 'echo $$ > child; while :; do sleep 0.1; done' & echo ready > log; while :; do sleep 0.1; done`)
+		`trap "" TERM; sh -c 'echo $$ > child; while :; do sleep 0.1; done' & echo ready > log; while :; `+
+			`do sleep 0.1; done`)
 	t.file("log", "ready")
 	child := strings.TrimSpace(t.file("child", "\n"))
 	if err := t.client.DestroySession(t.ctx(), t.holder("deaf")); err != nil {
@@ -319,7 +330,8 @@ func (t *lockTest) gone(pid string) {
 func lockWaits(t *lockTest) {
 	p := t.start("lock", "busy", "--", "sleep", "100")
 	t.holder("busy")
-	t.start("lock", "busy", "--wait", "0s", "--", "true").exit(1, "lock busy: the key is held by session", "or look up the holder with `konsul session get "+t.holder("busy")+"`")
+	t.start("lock", "busy", "--wait", "0s", "--", "true").exit(1, "lock busy: the key is held by session",
+		"or look up the holder with `konsul session get "+t.holder("busy")+"`")
 	t.start("lock", "busy", "--wait", "2s", "--json", "--", "true").exit(1, `"code":"lock_held"`)
 	waiting := t.start("lock", "busy", "--", "touch", "never")
 	testkit.Eventually(t, "the session of the one that waits", func() error {
@@ -347,7 +359,8 @@ func lockWaits(t *lockTest) {
 // lock after the TTL, not before.
 func lockIsKilled(t *lockTest) {
 	started := time.Now()
-	p := t.start("lock", "dead", "--ttl", lockTTL.String(), "--lock-delay", "0s", "--", "sh", "-c", `echo $$ > pid; exec sleep 100`)
+	p := t.start("lock", "dead", "--ttl", lockTTL.String(), "--lock-delay", "0s", "--", "sh",
+		"-c", `echo $$ > pid; exec sleep 100`)
 	pid := strings.TrimSpace(t.file("pid", "\n"))
 	t.holder("dead")
 	p.signal(syscall.SIGKILL)
@@ -364,7 +377,8 @@ func lockIsKilled(t *lockTest) {
 }
 
 func registerKeepsAlive(t *lockTest) {
-	p := t.start("service", "register", "web", "--id", "web-1", "--address", "10.0.0.7", "--port", "80", "--ttl", "3s", "--keep-alive")
+	p := t.start("service", "register", "web", "--id", "web-1", "--address", "10.0.0.7", "--port", "80", "--ttl", "3s",
+		"--keep-alive")
 	there := func() error {
 		_, err := t.client.Service(t.ctx(), "web")
 		return err

@@ -111,7 +111,8 @@ func lockFindsAllWhenKilled(t *lockTest) {
 func lockEndsTheRest(t *lockTest) {
 	const daemon = `setsid sh -c 'trap "sleep 0.1; echo done > ended; exit" TERM; echo $$ > pid; while :; do sleep 0.1; done' > /dev/null 2>&1 &
 		until [ -s pid ]; do sleep 0.1; done; exit 3`
-	t.start("lock", "rest", "--kill-after", "1h", "--", "sh", "-c", daemon).exit(3, "stopping the processes that it left running")
+	t.start("lock", "rest", "--kill-after", "1h", "--", "sh", "-c", daemon).exit(3,
+		"stopping the processes that it left running")
 	if text, err := os.ReadFile(filepath.Join(t.dir, "ended")); err != nil || string(text) != "done\n" {
 		t.Errorf("the lock was released before the daemon had ended: %q, %v", text, err)
 	}
@@ -146,7 +147,8 @@ func lockOutlivesItsGuardian(t *lockTest) {
 
 // lockReaps checks that orphans, which become children of the guardian, do not stay as zombies.
 func lockReaps(t *lockTest) {
-	p := t.start("lock", "orphans", "--", "sh", "-c", `for i in 1 2 3 4 5 6 7 8 9; do (sh -c 'echo $$ >> pids' &); done; touch ready; sleep 1000`)
+	p := t.start("lock", "orphans", "--", "sh",
+		"-c", `for i in 1 2 3 4 5 6 7 8 9; do (sh -c 'echo $$ >> pids' &); done; touch ready; sleep 1000`)
 	t.file("ready", "")
 	testkit.Eventually(t, "the orphans to be reaped", func() error {
 		pids := strings.Fields(t.file("pids", ""))

@@ -30,7 +30,9 @@ func TestAProxyRespondsInPlaceOfTheNode(t *testing.T) {
 	behind := exec.Command(harness.Binary(t, harness.Plain), "kv", "get", "k", "--http-addr", "node.example")
 	behind.Env = append(os.Environ(), "HTTP_PROXY="+proxy.URL, "NO_PROXY=", "no_proxy=")
 	said, _ := behind.CombinedOutput()
-	for _, text := range []string{"the proxy " + strings.TrimPrefix(proxy.URL, "http://") + " responded instead of node.example:8500", "NO_PROXY"} {
+	for _, text := range []string{
+		"the proxy " + strings.TrimPrefix(proxy.URL, "http://") + " responded instead of node.example:8500", "NO_PROXY",
+	} {
 		if !strings.Contains(string(said), text) {
 			t.Errorf("behind a proxy: %q does not say %q", said, text)
 		}

@@ -16,7 +16,9 @@ import (
 func TestRealClusterWithFailures(t *testing.T) {
 	t.Parallel()
 	cluster, c := startCluster(t, nil)
-	t.Run("a lock and a service outlive the leader", func(t *testing.T) { helpersOutlive(testkit.Context(t), t, c, cluster) })
+	t.Run("a lock and a service outlive the leader", func(t *testing.T) {
+		helpersOutlive(testkit.Context(t), t, c, cluster)
+	})
 	t.Run("a node that hangs", func(t *testing.T) { hangingNode(testkit.Context(t), t, c, cluster) })
 	t.Run("a killed leader", func(t *testing.T) { killedLeader(testkit.Context(t), t, c, cluster) })
 }
@@ -33,7 +35,8 @@ func helpersOutlive(ctx context.Context, t *testing.T, c *client.Client, cluster
 	if err != nil {
 		t.Fatal(err)
 	}
-	kept, err := c.KeepAlive(ctx, client.Service{Name: "outlive", Address: "h", TTL: 20 * time.Second}, client.KeepAliveOptions{})
+	kept, err := c.KeepAlive(ctx, client.Service{Name: "outlive", Address: "h", TTL: 20 * time.Second},
+		client.KeepAliveOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,9 +21,16 @@ import (
 func oddKeys(ctx context.Context, t *testing.T, c *client.Client) {
 	t.Helper()
 	want := map[string][]byte{}
-	for i, key := range []string{"plain", "a//b", "../x", "./y", "%2F", "a b+c", "?q#f", "/lead", "trail/", "\x00", "\xff\xfe/", "😀",
-		"http://h/p", strings.Repeat("k", client.MaxKeyLen-4)} {
-		want["odd/"+key[:min(len(key), client.MaxKeyLen-4)]] = [][]byte{{}, []byte("text <&>"), {0, 0xff}, bytes.Repeat([]byte{'v'}, client.MaxValueLen)}[i%4]
+	for i, key := range []string{
+		"plain", "a//b", "../x", "./y", "%2F", "a b+c", "?q#f", "/lead", "trail/", "\x00", "\xff\xfe/", "😀",
+		"http://h/p", strings.Repeat("k", client.MaxKeyLen-4),
+	} {
+		want["odd/"+key[:min(len(key), client.MaxKeyLen-4)]] = [][]byte{
+			{},
+			[]byte("text <&>"),
+			{0, 0xff},
+			bytes.Repeat([]byte{'v'}, client.MaxValueLen),
+		}[i%4]
 	}
 	var start client.Meta
 	if _, err := c.Put(ctx, "before", nil, client.WithMeta(&start)); err != nil {
@@ -130,7 +137,8 @@ func conditions(ctx context.Context, t *testing.T, c *client.Client) {
 	}
 	_, err = c.Txn().Then(client.OpGet("cond"), client.OpSet("cond", nil).WithCAS(0)).Commit(ctx)
 	var failed *client.Error
-	if !errors.As(err, &failed) || !client.IsCASConflict(err) || failed.Op != 1 || failed.ModifyIndex != put.ModifyIndex {
+	if !errors.As(err, &failed) || !client.IsCASConflict(err) || failed.Op != 1 ||
+		failed.ModifyIndex != put.ModifyIndex {
 		t.Errorf("transaction: %+v", err)
 	}
 	if _, err := c.Get(ctx, "none"); !client.IsNotFound(err) {

@@ -62,7 +62,8 @@ func TestBatchesOnANode(t *testing.T) {
 	cfg := load(t, loadgen.WorkloadBatch, address)
 	cfg.BatchSize, cfg.Requests = 30, 200
 	r := mustRun(t, cfg)
-	if r.Requests != 200 || r.BatchSize != 30 || r.OpsPerSec <= 0 || r.KeysPerSec < 29.9*r.OpsPerSec || r.KeysPerSec > 30.1*r.OpsPerSec || r.Latency.P50 == 0 || r.Watch != nil {
+	if r.Requests != 200 || r.BatchSize != 30 || r.OpsPerSec <= 0 || r.KeysPerSec < 29.9*r.OpsPerSec ||
+		r.KeysPerSec > 30.1*r.OpsPerSec || r.Latency.P50 == 0 || r.Watch != nil {
 		t.Errorf("result %+v", r)
 	}
 	if _, err := c.Put(t.Context(), "bench/end", nil); err != nil {
@@ -110,10 +111,12 @@ func eachWatcherSeesEachWrite(t testing.TB) {
 	cfg.ProgressEvery, cfg.Progress = 5*time.Millisecond, func(p loadgen.Progress) { progress.Store(p.Events) }
 	r := mustRun(t, cfg)
 	w := *r.Watch
-	if r.Requests != 300 || w.Events != 5*300 || w.EventsPerSec <= 0 || w.Watchers != 5 || w.Writers != 3 || w.Delivery.P50 == 0 || w.Delivery.P50 > w.Delivery.Max || progress.Load() == 0 {
+	if r.Requests != 300 || w.Events != 5*300 || w.EventsPerSec <= 0 || w.Watchers != 5 || w.Writers != 3 ||
+		w.Delivery.P50 == 0 || w.Delivery.P50 > w.Delivery.Max || progress.Load() == 0 {
 		t.Errorf("result %+v, watch %+v, progress %d", r, w, progress.Load())
 	}
-	if w.Err() != nil || w.Missing+w.Duplicates+w.OutOfOrder+w.Ended+w.Resets+w.Compactions+w.Skipped+w.Disconnects+w.Foreign != 0 || w.Interrupted {
+	if w.Err() != nil || w.Missing+w.Duplicates+w.OutOfOrder+w.Ended+w.Resets+w.Compactions+w.Skipped+w.Disconnects+
+		w.Foreign != 0 || w.Interrupted {
 		t.Errorf("watch %+v", w)
 	}
 	cfg.Requests, cfg.Duration = 0, 200*time.Millisecond
@@ -194,14 +197,26 @@ func TestWrongEvents(t *testing.T) {
 	}{
 		"lost": {change: func(_, next string) (string, bool) { return next, true }, broken: true,
 			check: func(w *loadgen.WatchResult) bool { return w.Missing == 1 && w.Events == 299 }},
-		"twice": {change: func(frame, next string) (string, bool) { return "event: put\n" + data(frame) + frame + next, true }, broken: true,
-			check: func(w *loadgen.WatchResult) bool { return w.Duplicates == 1 && w.Events == 300 }},
-		"swapped with the next": {change: func(frame, next string) (string, bool) { return id(frame) + data(next) + id(next) + data(frame), true }, broken: true,
-			check: func(w *loadgen.WatchResult) bool { return w.OutOfOrder == 1 && w.Missing == 0 && w.Events == 300 }},
+		"twice": {
+			change: func(frame, next string) (string, bool) {
+				return "event: put\n" + data(frame) + frame + next, true
+			},
+			broken: true,
+			check:  func(w *loadgen.WatchResult) bool { return w.Duplicates == 1 && w.Events == 300 },
+		},
+		"swapped with the next": {
+			change: func(frame, next string) (string, bool) {
+				return id(frame) + data(next) + id(next) + data(frame), true
+			},
+			broken: true,
+			check:  func(w *loadgen.WatchResult) bool { return w.OutOfOrder == 1 && w.Missing == 0 && w.Events == 300 },
+		},
 		"cut off": {change: func(frame, next string) (string, bool) { return frame[:len(frame)/2], false },
 			check: func(w *loadgen.WatchResult) bool { return w.Events == 300 && w.Disconnects > 0 }},
 		"a reset": {change: func(string, string) (string, bool) { return refusal("reset"), false },
-			check: func(w *loadgen.WatchResult) bool { return w.Resets == 1 && w.Skipped > 0 && w.Events+w.Skipped == 300 }},
+			check: func(w *loadgen.WatchResult) bool {
+				return w.Resets == 1 && w.Skipped > 0 && w.Events+w.Skipped == 300
+			}},
 		"the history is too short": {change: func(string, string) (string, bool) { return refusal("compacted"), false },
 			check: func(w *loadgen.WatchResult) bool {
 				return w.Compactions == 1 && w.Skipped > 0 && w.Events+w.Skipped == 300
@@ -269,7 +284,8 @@ func TestWatchAcrossAKill(t *testing.T) {
 		t.Fatal(err)
 	}
 	w := r.Watch
-	if !killed || w.Err() != nil || w.Disconnects == 0 || w.Events < 6*r.Succeeded || w.Events > 6*r.Requests || w.Interrupted {
+	if !killed || w.Err() != nil || w.Disconnects == 0 || w.Events < 6*r.Succeeded || w.Events > 6*r.Requests ||
+		w.Interrupted {
 		t.Errorf("killed: %v, result %+v, watch %+v", killed, r, w)
 	}
 }
@@ -280,7 +296,14 @@ func TestWorkersShareTheGoClient(t *testing.T) {
 	require.NoError(t, err)
 	target := &loadgen.HTTPTarget{Client: c, Prefix: "bench/"}
 	defer target.Close()
-	cfg := loadgen.Config{Target: target, Workload: loadgen.WorkloadGet, Clients: 8, Requests: 16, Keys: 1, ValueSize: 64}
+	cfg := loadgen.Config{
+		Target:    target,
+		Workload:  loadgen.WorkloadGet,
+		Clients:   8,
+		Requests:  16,
+		Keys:      1,
+		ValueSize: 64,
+	}
 	r, err := loadgen.Run(testkit.Context(t), cfg)
 	require.NoError(t, err)
 	require.Equal(t, map[string]int64{"key_not_found": 16}, r.Errors)

@@ -20,7 +20,10 @@ func TestMain(m *testing.M) { harness.Main(m) }
 func startCluster(t testing.TB, env map[string]string) (*harness.Cluster, *client.Client) {
 	t.Helper()
 	cluster := harness.Start(t, harness.Options{Nodes: 3, Env: env})
-	return cluster, newClient(t, client.Config{Addresses: strings.Split(cluster.Addresses(), ","), AutoIdempotency: true})
+	return cluster, newClient(t, client.Config{
+		Addresses:       strings.Split(cluster.Addresses(), ","),
+		AutoIdempotency: true,
+	})
 }
 
 // newClient returns a client whose retries outlast an election on a busy machine.
@@ -36,7 +39,10 @@ func newClient(t testing.TB, cfg client.Config) *client.Client {
 func TestRealCluster(t *testing.T) {
 	t.Parallel()
 	// A busy machine must not cause an election, which fails writes without idempotency keys.
-	cluster, c := startCluster(t, map[string]string{"KONSUL_RAFT_HEARTBEAT_TIMEOUT": "2s", "KONSUL_RAFT_LEADER_LEASE_TIMEOUT": "2s"})
+	cluster, c := startCluster(t, map[string]string{
+		"KONSUL_RAFT_HEARTBEAT_TIMEOUT":    "2s",
+		"KONSUL_RAFT_LEADER_LEASE_TIMEOUT": "2s",
+	})
 	t.Run("odd keys and values survive every path", func(t *testing.T) { oddKeys(testkit.Context(t), t, c) })
 	t.Run("conditions", func(t *testing.T) { conditions(testkit.Context(t), t, c) })
 	t.Run("blocking reads", func(t *testing.T) { blockingRead(testkit.Context(t), t, c) })

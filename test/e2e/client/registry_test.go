@@ -52,8 +52,15 @@ func services(ctx context.Context, t *testing.T, c *client.Client) {
 		}
 	}
 	next("")
-	service := client.Service{Name: "web", Address: "10.0.0.7", Port: 80, Tags: []string{"a", "b"}, Meta: map[string]string{"z": "1"}, TTL: time.Hour,
-		Checks: []client.CheckSpec{{TTL: time.Hour, Status: client.Passing}}}
+	service := client.Service{
+		Name:    "web",
+		Address: "10.0.0.7",
+		Port:    80,
+		Tags:    []string{"a", "b"},
+		Meta:    map[string]string{"z": "1"},
+		TTL:     time.Hour,
+		Checks:  []client.CheckSpec{{TTL: time.Hour, Status: client.Passing}},
+	}
 	if r, err := c.Register(ctx, service); err != nil || r.ID != "web" {
 		t.Fatalf("%+v, %v", r, err)
 	}
@@ -64,8 +71,10 @@ func services(ctx context.Context, t *testing.T, c *client.Client) {
 	}
 	next(" web web-2")
 	got, err := c.Service(ctx, "web")
-	if err != nil || len(got) != 2 || got[0].Name != "web" || got[0].Port != 80 || !slices.Equal(got[0].Tags, []string{"a", "b"}) || got[0].Meta["z"] != "1" ||
-		got[0].TTL != time.Hour || got[0].ExpiresIn <= 0 || !got[0].Healthy || got[0].Node == "" || len(got[0].Checks) != 1 || got[0].Checks[0].Kind != "ttl" {
+	if err != nil || len(got) != 2 || got[0].Name != "web" || got[0].Port != 80 ||
+		!slices.Equal(got[0].Tags, []string{"a", "b"}) || got[0].Meta["z"] != "1" ||
+		got[0].TTL != time.Hour || got[0].ExpiresIn <= 0 || !got[0].Healthy || got[0].Node == "" ||
+		len(got[0].Checks) != 1 || got[0].Checks[0].Kind != "ttl" {
 		t.Errorf("%+v, %v", got, err)
 	}
 	if err := c.Heartbeat(ctx, "web", ""); err != nil {
@@ -198,7 +207,8 @@ func sessionsAndLocks(ctx context.Context, t *testing.T, c *client.Client) {
 	if entry, err := c.Get(ctx, "lock"); err != nil || entry.Session != "" || entry.LockIndex != first.LockIndex || string(entry.Value) != "was a" {
 		t.Errorf("%+v, %v", entry, err)
 	}
-	second, err := c.Txn().Then(client.OpAcquire("lock", nil, b), client.OpSet("soon", nil).WithTTL(time.Hour)).Commit(ctx)
+	second, err := c.Txn().Then(client.OpAcquire("lock", nil, b),
+		client.OpSet("soon", nil).WithTTL(time.Hour)).Commit(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -80,7 +80,15 @@ func tokensScenario(t testing.TB) {
 	secret := harness.NewSecret()
 	c, management := guarded(t, secret)
 	nobody := c.Nodes[1].As("")
-	for target, want := range map[string]int{"/kv/a": 401, "/cluster/status": 401, "/metrics": 401, "/health": 401, "/acl/tokens": 401, "/health/ready": 200, "/health/live": 200} {
+	for target, want := range map[string]int{
+		"/kv/a":           401,
+		"/cluster/status": 401,
+		"/metrics":        401,
+		"/health":         401,
+		"/acl/tokens":     401,
+		"/health/ready":   200,
+		"/health/live":    200,
+	} {
 		if got := statusOf(t, nobody, "GET", target, ""); got != want {
 			t.Errorf("GET %s without a token: %d, want %d", target, got, want)
 		}
@@ -89,7 +97,9 @@ func tokensScenario(t testing.TB) {
 		t.Errorf("a second first token: %d", got)
 	}
 
-	manage(t, c.Nodes[1].Client, "PUT", "policies/app", map[string]any{"rules": map[string]any{"keys": map[string]string{"app/": "write"}}})
+	manage(t, c.Nodes[1].Client, "PUT", "policies/app", map[string]any{
+		"rules": map[string]any{"keys": map[string]string{"app/": "write"}},
+	})
 	app := manage(t, c.Nodes[2].Client, "POST", "tokens", map[string]any{"policies": []string{"app"}})
 	leader := c.Leader()
 	through, other := c.Other(leader).As(app.Secret), leader.As(app.Secret)
@@ -246,7 +256,8 @@ func TestSecretsAreShownNowhere(t *testing.T) {
 	if err := os.WriteFile(file, []byte(rotated.Secret), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	run("--print-config", exec.Command(n.Binary(), "--print-config", "--acl-enabled", "--tls-cluster-key-file", harness.ClusterSecret(t), "--acl-bootstrap-token-file", file))
+	run("--print-config", exec.Command(n.Binary(), "--print-config", "--acl-enabled",
+		"--tls-cluster-key-file", harness.ClusterSecret(t), "--acl-bootstrap-token-file", file))
 	follow := exec.Command(n.Binary(), "kv", "watch", "--http-addr", n.HTTP, "--token-file", file)
 	if err := follow.Start(); err != nil {
 		t.Fatal(err)
@@ -291,7 +302,8 @@ func TestSecretsAreShownNowhere(t *testing.T) {
 // The first token comes from a file, and again after all management tokens were lost.
 func TestTheFirstToken(t *testing.T) {
 	harness.Parallel(t)
-	n := harness.New(t, harness.Options{Env: settings("KONSUL_ACL_ENABLED", "true", "KONSUL_METRICS_PUBLIC", "true")}).Nodes[0]
+	n := harness.New(t,
+		harness.Options{Env: settings("KONSUL_ACL_ENABLED", "true", "KONSUL_METRICS_PUBLIC", "true")}).Nodes[0]
 	file, secret := filepath.Join(n.Dir, "token"), strings.TrimSpace(harness.NewSecret())
 	if err := os.WriteFile(file, []byte(secret+"\n"), 0o600); err != nil {
 		t.Fatal(err)

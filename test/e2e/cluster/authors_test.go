@@ -26,7 +26,10 @@ func TestTimesAndAuthorsSurviveARestartAndARestore(t *testing.T) {
 	tokenFile := filepath.Join(t.TempDir(), "token")
 	require.NoError(t, os.WriteFile(tokenFile, []byte(management), 0o600))
 	host := c.StartHostAgent("app", "--token-file", tokenFile)
-	token := manage(t, follower.Client, "POST", "tokens", map[string]any{"id": "deploy", "policies": []string{"management"}})
+	token := manage(t, follower.Client, "POST", "tokens", map[string]any{
+		"id":       "deploy",
+		"policies": []string{"management"},
+	})
 	send := func(n *harness.Node, method, target, body string, header ...string) *harness.Response {
 		t.Helper()
 		res, err := n.As(token.Secret).Do(testkit.Context(t), method, target, []byte(body), header...)
@@ -47,7 +50,8 @@ func TestTimesAndAuthorsSurviveARestartAndARestore(t *testing.T) {
 	send(host, "PUT", "/kv/host-native", "v")
 	send(host, "PUT", "/v1/kv/host-consul", "v")
 	for range 2 { // the repeat gets the stored result
-		res := send(follower, "POST", "/txn", `{"then":[{"op":"get","key":"gone"},{"op":"delete","key":"gone"}]}`, "Idempotency-Key", "once")
+		res := send(follower, "POST", "/txn", `{"then":[{"op":"get","key":"gone"},{"op":"delete","key":"gone"}]}`,
+			"Idempotency-Key", "once")
 		require.Regexp(t, `"time":"[^"]+","author":"deploy"`, string(res.Body))
 	}
 	entries := func(n *harness.Node) []client.Entry {
@@ -98,6 +102,7 @@ func TestTimesAndAuthorsSurviveARestartAndARestore(t *testing.T) {
 	send(follower, "PUT", "/snapshot", string(backup))
 	for _, n := range c.Nodes {
 		require.Equal(t, want, entries(n), n.Name)
-		require.Equal(t, 410, statusOf(t, n.Client, "GET", fmt.Sprintf("/kv?at=%s", client.Point{Time: want[0].Time}), ""))
+		require.Equal(t, 410,
+			statusOf(t, n.Client, "GET", fmt.Sprintf("/kv?at=%s", client.Point{Time: want[0].Time}), ""))
 	}
 }

@@ -28,7 +28,9 @@ func TestACrashAtAnyPointOfABackup(t *testing.T) {
 	c := harness.Start(t, harness.Options{Nodes: 1, Variant: harness.Failpoints})
 	n := c.Nodes[0]
 	dir := filepath.Join(n.Dir, "backups")
-	for i, point := range []string{"backup.after-create", "backup.after-stream", "backup.after-sync", "backup.after-rename"} {
+	for i, point := range []string{
+		"backup.after-create", "backup.after-stream", "backup.after-sync", "backup.after-rename",
+	} {
 		t.Run(point, func(t *testing.T) {
 			mustPut(t, n, "round", fmt.Sprint(i))
 			n.SetEnv("KONSUL_FAILPOINTS", "")
@@ -92,7 +94,9 @@ func TestACrashAtAnyPointOfARestore(t *testing.T) {
 		"replace.after-swap", "restore.after-replace", "restore.after-commit"}
 	jumps := []string{"restore.before-jump", "restore.jump-stored", "raftlog.after-cut", "restore.after-jump"}
 	if testing.Short() {
-		points = []string{"restore.after-piece", "restore.before-replace", "replace.after-switch", "restore.after-commit"}
+		points = []string{
+			"restore.after-piece", "restore.before-replace", "replace.after-switch", "restore.after-commit",
+		}
 	}
 	c := harness.Start(t, harness.Options{Nodes: 3, Variant: harness.Failpoints})
 	for i := range 40 {
@@ -240,11 +244,13 @@ func TestACrashAtAnyPointOfAnOfflineRestore(t *testing.T) {
 	}
 	binary := harness.Binary(t, harness.Failpoints)
 	for _, point := range []string{
-		"offline.after-marker", "write.data/node-id", "offline.after-identity", "offline.after-log", "offline.before-close", "offline.before-finish",
+		"offline.after-marker", "write.data/node-id", "offline.after-identity", "offline.after-log",
+		"offline.before-close", "offline.before-finish",
 		"offline.after-finish", "offline.removed.UNUSED", "offline.removed.cluster.json", "offline.after-finish", "",
 	} {
 		data := filepath.Join(dir, "data")
-		cmd := exec.CommandContext(t.Context(), binary, "backup", "restore", file, "--data-dir", data, "--node-id", "restored-1")
+		cmd := exec.CommandContext(t.Context(), binary, "backup", "restore", file, "--data-dir", data,
+			"--node-id", "restored-1")
 		cmd.Env = append(os.Environ(), "KONSUL_FAILPOINTS="+point+"=kill")
 		b, err := cmd.CombinedOutput()
 		out := string(b)

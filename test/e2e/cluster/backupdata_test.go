@@ -75,8 +75,11 @@ func readBackups(t *testing.T, dir string, want kept) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, part := range []string{fmt.Sprintf(`/full.snap","size_bytes":%d,"index":%d,`, sizeOf(t, dir, keptFull), want[keptFull].Index),
-		fmt.Sprintf(`/inc.snap","size_bytes":%d,"index":%d,"since":%d,`, sizeOf(t, dir, keptInc), want[keptInc].Index, want[keptFull].Index)} {
+	for _, part := range []string{
+		fmt.Sprintf(`/full.snap","size_bytes":%d,"index":%d,`, sizeOf(t, dir, keptFull), want[keptFull].Index),
+		fmt.Sprintf(`/inc.snap","size_bytes":%d,"index":%d,"since":%d,`,
+			sizeOf(t, dir, keptInc), want[keptInc].Index, want[keptFull].Index),
+	} {
 		if !strings.Contains(string(list.Body), part) {
 			t.Errorf("the list has no %s: %s", part, list.Body)
 		}
@@ -97,7 +100,8 @@ func readBackups(t *testing.T, dir string, want kept) {
 		sameAsKept(t, n, want[name], want[keptInc])
 	}
 	other := harness.New(t, harness.Options{Nodes: 1}).Nodes[0]
-	konsulIn(t, n, 0, append([]string{"backup", "restore", keptFull, keptInc, "--data-dir", other.DataDir}, withKey...)...)
+	konsulIn(t, n, 0,
+		append([]string{"backup", "restore", keptFull, keptInc, "--data-dir", other.DataDir}, withKey...)...)
 	if withKey != nil {
 		other.SetEnv("KONSUL_ENCRYPTION_KEY_FILE", withKey[1])
 	}
@@ -300,7 +304,14 @@ func fillWithSome(t *testing.T, n *harness.Node, between func(keys map[string]st
 	do("POST", "/batch/set", map[string]any{"items": map[string]string{"batch/a": "1", "batch/b": "2"}})
 	between(keys)
 	// Data after the snapshot is only in the log, or in an increment.
-	do("PUT", "/services/web", map[string]any{"id": "web-1", "address": "10.0.0.1", "port": 80, "tags": []string{"blue"}, "meta": map[string]string{"zone": "a"}, "ttl": "24h"})
+	do("PUT", "/services/web", map[string]any{
+		"id":      "web-1",
+		"address": "10.0.0.1",
+		"port":    80,
+		"tags":    []string{"blue"},
+		"meta":    map[string]string{"zone": "a"},
+		"ttl":     "24h",
+	})
 	do("PUT", "/services/web", map[string]any{"id": "web-2", "address": "10.0.0.2", "port": 80})
 	do("PUT", "/services/old", map[string]any{"address": "10.0.0.3", "port": 1})
 	do("DELETE", "/services/old", nil)

@@ -145,14 +145,16 @@ func (m *backupModel) write(ctx context.Context, n *harness.Node, own string, la
 	switch rand.IntN(10) {
 	case 0, 1, 2:
 		op := set(key())
-		a, err := n.SendJSON(ctx, http.MethodPut, harness.KeyPath(op.Key), map[string]any{"value": op.Value, "flags": op.Flags})
+		a, err := n.SendJSON(ctx, http.MethodPut, harness.KeyPath(op.Key),
+			map[string]any{"value": op.Value, "flags": op.Flags})
 		m.book(a, err, []modelOp{op})
 	case 3: // binary data
 		op := modelOp{Op: "set", Key: mine, Flags: 7, bytes: make([]byte, 100+rand.IntN(100))}
 		for i := range op.bytes {
 			op.bytes[i] = byte(rand.Uint32())
 		}
-		a, err := n.Do(ctx, http.MethodPut, harness.KeyPath(op.Key)+"?flags=7", op.bytes, "Content-Type", "application/octet-stream")
+		a, err := n.Do(ctx, http.MethodPut, harness.KeyPath(op.Key)+"?flags=7", op.bytes, "Content-Type",
+			"application/octet-stream")
 		m.book(a, err, []modelOp{op})
 	case 4, 5:
 		op := modelOp{Op: "delete", Key: key()}
@@ -186,7 +188,9 @@ func (m *backupModel) txn(ctx context.Context, n *harness.Node, key string, then
 	then = append(then, modelOp{Op: "delete", Key: key})
 	other = append(other, modelOp{Op: "set", Key: key, Value: "by a transaction", Flags: 1})
 	a, err := n.Post(ctx, "/txn", map[string]any{
-		"compare": []map[string]any{{"key": key, "target": "exists", "op": "=", "value": true}}, "then": then, "else": other,
+		"compare": []map[string]any{{"key": key, "target": "exists", "op": "=", "value": true}},
+		"then":    then,
+		"else":    other,
 	})
 	if err != nil || a.Status != http.StatusOK {
 		m.book(a, err, then, other...)
@@ -378,7 +382,8 @@ func (b *modelBackup) take(n *harness.Node, stream bool) error {
 func (m *backupModel) check(t *testing.T, other *harness.Cluster, b *modelBackup) {
 	t.Helper()
 	if b.index < b.newest {
-		t.Errorf("%s is of index %d, and %d had been acknowledged before it was asked for", filepath.Base(b.file), b.index, b.newest)
+		t.Errorf("%s is of index %d, and %d had been acknowledged before it was asked for",
+			filepath.Base(b.file), b.index, b.newest)
 	}
 	if err := b.within(); err != nil {
 		t.Errorf("%s: %v", filepath.Base(b.file), err)
@@ -408,7 +413,8 @@ func (m *backupModel) check(t *testing.T, other *harness.Cluster, b *modelBackup
 			t.Errorf("only %d keys to compare, %d are in doubt: the cluster was not well", len(want), len(m.doubts))
 		}
 		if bad := m.differences(want, list); len(bad) > 0 {
-			t.Errorf("%v, the state at %d, on %s: %d of %d keys differ:\n%s", names, b.index, n.Name, len(bad), len(list), strings.Join(bad[:min(len(bad), 5)], "\n"))
+			t.Errorf("%v, the state at %d, on %s: %d of %d keys differ:\n%s",
+				names, b.index, n.Name, len(bad), len(list), strings.Join(bad[:min(len(bad), 5)], "\n"))
 		}
 	}
 }
@@ -426,7 +432,8 @@ func (b *modelBackup) within() error {
 		return err
 	}
 	if h := r.Header(); h.Index != b.index || h.Since != b.since {
-		return fmt.Errorf("its header says %d since %d, the answer said %d since %d", h.Index, h.Since, b.index, b.since)
+		return fmt.Errorf("its header says %d since %d, the answer said %d since %d",
+			h.Index, h.Since, b.index, b.since)
 	}
 	for {
 		_, err := r.Next()
@@ -450,10 +457,12 @@ func (m *backupModel) differences(want map[string]modelEntry, list []harness.Ent
 		got := modelEntry{sha256.Sum256(e.Bytes()), e.CreateIndex, e.ModifyIndex, e.Flags}
 		switch {
 		case !ok:
-			bad = append(bad, fmt.Sprintf("%s is there, made at %d, changed at %d", e.Key, e.CreateIndex, e.ModifyIndex))
+			bad = append(bad, fmt.Sprintf("%s is there, made at %d, changed at %d",
+				e.Key, e.CreateIndex, e.ModifyIndex))
 		case got != w:
-			bad = append(bad, fmt.Sprintf("%s was made at %d, changed at %d, flags %d; should be %d, %d, %d; value equal: %v",
-				e.Key, got.Create, got.Modify, got.Flags, w.Create, w.Modify, w.Flags, got.Sum == w.Sum))
+			bad = append(bad,
+				fmt.Sprintf("%s was made at %d, changed at %d, flags %d; should be %d, %d, %d; value equal: %v",
+					e.Key, got.Create, got.Modify, got.Flags, w.Create, w.Modify, w.Flags, got.Sum == w.Sum))
 		}
 	}
 	for key, w := range want {
@@ -481,8 +490,11 @@ func TestTheModelOfBackupsJudges(t *testing.T) {
 		{8, []modelOp{{Op: "delete", Key: "a"}, set("a", "3")}}, {9, []modelOp{set("doubt", "1")}},
 	}, doubts: []string{"doubt"}}
 	right := map[uint64]string{
-		4: `[]`, 5: `[{"key":"a","value":"1","create_index":5,"modify_index":5},{"key":"p/x","value":"1","create_index":5,"modify_index":5}]`,
-		7: `[{"key":"a","value":"2","create_index":5,"modify_index":7}]`, 9: `[{"key":"a","value":"3","create_index":8,"modify_index":8},{"key":"doubt"}]`,
+		4: `[]`,
+		5: `[{"key":"a","value":"1","create_index":5,"modify_index":5},` +
+			`{"key":"p/x","value":"1","create_index":5,"modify_index":5}]`,
+		7: `[{"key":"a","value":"2","create_index":5,"modify_index":7}]`,
+		9: `[{"key":"a","value":"3","create_index":8,"modify_index":8},{"key":"doubt"}]`,
 	}
 	for index, text := range right {
 		for other, text2 := range right {

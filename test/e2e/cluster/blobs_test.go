@@ -46,7 +46,9 @@ func hasBlob(n *harness.Node, value string) bool {
 // removes the secret without another request.
 func TestACrashAtAnyPointOfACollection(t *testing.T) {
 	harness.Parallel(t)
-	points := []string{"collect.after-sync", "collect.after-list", "collect.after-copy", "collect.after-scan", "durable.after-blobs"}
+	points := []string{
+		"collect.after-sync", "collect.after-list", "collect.after-copy", "collect.after-scan", "durable.after-blobs",
+	}
 	for _, point := range points[:testkit.Size(2, len(points))] {
 		t.Run(point, func(t *testing.T) {
 			r := newCrashRig(t)

@@ -90,7 +90,8 @@ func TestBlockingQueriesMissNothing(t *testing.T) {
 	put := func(n *harness.Node) {
 		version++
 		eventuallyOK(t, n, "PUT", "/v1/kv/app/key", fmt.Sprint(version))
-		eventuallyOK(t, n, "PUT", "/v1/catalog/register", fmt.Sprintf(`{"Node":"a","Address":"192.0.2.1","Service":{"Service":"web","Port":%d}}`, version))
+		eventuallyOK(t, n, "PUT", "/v1/catalog/register",
+			fmt.Sprintf(`{"Node":"a","Address":"192.0.2.1","Service":{"Service":"web","Port":%d}}`, version))
 	}
 	remove := func(n *harness.Node) {
 		eventuallyOK(t, n, "DELETE", "/v1/kv/app/?recurse", "")
@@ -156,7 +157,9 @@ func measureIdleQueries(t testing.TB, readFirst bool, maxBytes int64) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		target := []string{"kv/key?", fmt.Sprintf("kv/app/%d/?recurse&", i), fmt.Sprintf("health/service/s%d?passing&", i)}[i%3]
+		target := []string{
+			"kv/key?", fmt.Sprintf("kv/app/%d/?recurse&", i), fmt.Sprintf("health/service/s%d?passing&", i),
+		}[i%3]
 		if readFirst {
 			_, err = fmt.Fprintf(conn, request, target, 0, n.HTTP)
 			require.NoError(t, err)

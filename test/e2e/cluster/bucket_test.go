@@ -32,7 +32,11 @@ func TestAClusterReturnsFromTheBucket(t *testing.T) {
 		return string(out)
 	}
 	konsul(0, "keygen", key)
-	env := map[string]string{"KONSUL_BACKUP_DESTINATION": bucket, "KONSUL_BACKUP_INCREMENT_INTERVAL": "1s", "KONSUL_ENCRYPTION_KEY_FILE": key}
+	env := map[string]string{
+		"KONSUL_BACKUP_DESTINATION":        bucket,
+		"KONSUL_BACKUP_INCREMENT_INTERVAL": "1s",
+		"KONSUL_ENCRYPTION_KEY_FILE":       key,
+	}
 	for _, e := range server.Env() {
 		name, value, _ := strings.Cut(e, "=")
 		env[name] = value
@@ -79,7 +83,8 @@ func TestAClusterReturnsFromTheBucket(t *testing.T) {
 		n.WaitExit(t)
 	}
 	load.Stop()
-	require.Equal(t, 1, strings.Count(konsul(0, "backup", "list", bucket), "complete"), "the new leader continues the chain")
+	require.Equal(t, 1, strings.Count(konsul(0, "backup", "list", bucket), "complete"),
+		"the new leader continues the chain")
 	require.Contains(t, konsul(1, "backup", "restore", bucket, "--data-dir", t.TempDir()), "--key-file")
 
 	// An empty cluster uses the bucket before the restore.
@@ -97,7 +102,8 @@ func TestAClusterReturnsFromTheBucket(t *testing.T) {
 	c.Nodes[0].Kill9()
 
 	c = harness.New(t, harness.Options{Env: env})
-	require.Contains(t, konsul(0, "backup", "restore", bucket, "--cluster", lost, "--key-file", key, "--data-dir", c.Nodes[0].DataDir), "found index")
+	require.Contains(t, konsul(0, "backup", "restore", bucket, "--cluster", lost, "--key-file", key,
+		"--data-dir", c.Nodes[0].DataDir), "found index")
 	c.Nodes[0].Start()
 	c.WaitReady(testkit.Timeout)
 	c.Verify(t, load.Ledger)
@@ -107,14 +113,19 @@ func TestAClusterReturnsFromTheBucket(t *testing.T) {
 func TestTheOthersSaveTheLastWritesAfterTheBackupNodeHasStopped(t *testing.T) {
 	harness.Parallel(t)
 	destination := t.TempDir()
-	c := harness.New(t, harness.Options{Nodes: 3, Env: map[string]string{"KONSUL_BACKUP_DESTINATION": destination, "KONSUL_BACKUP_NODE": "saver"}})
+	c := harness.New(t, harness.Options{
+		Nodes: 3,
+		Env:   map[string]string{"KONSUL_BACKUP_DESTINATION": destination, "KONSUL_BACKUP_NODE": "saver"},
+	})
 	saver := c.Nodes[0]
 	saver.SetEnv("KONSUL_RAFT_NODE_ID", "saver")
 	for _, n := range c.Nodes {
 		n.Start()
 	}
 	c.WaitReady(testkit.Timeout)
-	testkit.Until(t, "a backup", func() bool { return saver.MustMetric("konsul_backup_recovery_point_timestamp_seconds") > 0 })
+	testkit.Until(t, "a backup", func() bool {
+		return saver.MustMetric("konsul_backup_recovery_point_timestamp_seconds") > 0
+	})
 	saver.Stop()
 	testkit.Eventually(t, "a write", func() error {
 		_, err := c.Nodes[1].Put(testkit.Context(t), "late", []byte("value"), "")

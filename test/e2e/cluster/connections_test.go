@@ -25,7 +25,8 @@ func BenchmarkManyConnections(b *testing.B) {
 	mustPut(b, n, "large", strings.Repeat("v", 400<<10))
 	elections := c.WatchElections()
 	work := func(phase string) harness.Took {
-		clients := c.StartClients(phase, 64, 128, 50*time.Millisecond) // without the pause they would take all processors
+		// without the pause they would take all processors
+		clients := c.StartClients(phase, 64, 128, 50*time.Millisecond)
 		harness.Hold(b.Context(), period)
 		clients.Stop()
 		clients.NoWrongErrors(b)
@@ -40,7 +41,8 @@ func BenchmarkManyConnections(b *testing.B) {
 	crowd.leave()
 	after := work("alone again")
 
-	b.Logf("%d connections, %.0f of them open at the end: the 99th percentile of %d requests is %v, before %v, after %v; memory %d MiB, before %d MiB",
+	b.Logf("%d connections, %.0f of them open at the end: "+
+		"the 99th percentile of %d requests is %v, before %v, after %v; memory %d MiB, before %d MiB",
 		connections, open, among.N, among.At, alone.At, after.At, during>>20, before>>20)
 	// Below 10 ms the scheduler of a busy machine decides. With a single processor, which the node
 	// shares with this test, the ratio is only reported: the garbage collector's work for the

@@ -17,8 +17,12 @@ import (
 func TestACrashAtAnyPointOfTakingASnapshot(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.Start(t, harness.Options{Nodes: 3, Variant: harness.Failpoints,
-		Env: settings("KONSUL_RAFT_SNAPSHOT_THRESHOLD", "50", "KONSUL_RAFT_TRAILING_LOGS", "10", "KONSUL_RAFT_SNAPSHOT_INTERVAL", "200ms")})
-	for _, point := range []string{"snapshot.before-persist", "snapshot.after-stream", "snapshot.after-durable", "snapshot.after-close", "durable.after-sync"} {
+		Env: settings("KONSUL_RAFT_SNAPSHOT_THRESHOLD", "50", "KONSUL_RAFT_TRAILING_LOGS", "10",
+			"KONSUL_RAFT_SNAPSHOT_INTERVAL", "200ms")})
+	for _, point := range []string{
+		"snapshot.before-persist", "snapshot.after-stream", "snapshot.after-durable", "snapshot.after-close",
+		"durable.after-sync",
+	} {
 		t.Run(point, func(t *testing.T) {
 			load := c.StartBatchingWriters("crash/"+point, 6, 100)
 			victim := c.Other()
@@ -36,7 +40,8 @@ func TestACrashAtAnyPointOfTakingASnapshot(t *testing.T) {
 func TestACrashAtAnyPointOfInstallingASnapshot(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.Start(t, harness.Options{Nodes: 3, Variant: harness.Failpoints,
-		Env: stableSettings("KONSUL_RAFT_SNAPSHOT_THRESHOLD", "2000", "KONSUL_RAFT_TRAILING_LOGS", "10", "KONSUL_RAFT_SNAPSHOT_INTERVAL", "500ms")})
+		Env: stableSettings("KONSUL_RAFT_SNAPSHOT_THRESHOLD", "2000", "KONSUL_RAFT_TRAILING_LOGS", "10",
+			"KONSUL_RAFT_SNAPSHOT_INTERVAL", "500ms")})
 	victim := c.Other(c.Leader())
 	mustPut(t, victim, "before", "here")
 	victim.Kill9()
@@ -48,7 +53,10 @@ func TestACrashAtAnyPointOfInstallingASnapshot(t *testing.T) {
 	snapshotNow(t, c.Other(victim))
 	for _, point := range testkit.Size(
 		[]string{"replace.after-fill", "replace.before-switch", "replace.after-switch"},
-		[]string{"replace.after-mkdir", "replace.after-fill", "replace.after-sync", "replace.before-switch", "replace.after-switch", "replace.after-swap"}) {
+		[]string{
+			"replace.after-mkdir", "replace.after-fill", "replace.after-sync", "replace.before-switch",
+			"replace.after-switch", "replace.after-swap",
+		}) {
 		t.Run(point, func(t *testing.T) {
 			if err := os.RemoveAll(victim.DataDir); err != nil {
 				t.Fatal(err)
@@ -83,7 +91,8 @@ func crashAt(t *testing.T, victim *harness.Node, point string) {
 func TestAStopEndsTheSnapshotBeingWritten(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.Start(t, harness.Options{Nodes: 1, Variant: harness.Failpoints,
-		Env: settings("KONSUL_FAILPOINTS", "snapshot.before-persist=sleep(5s)", "KONSUL_RAFT_SNAPSHOT_THRESHOLD", "1", "KONSUL_RAFT_SNAPSHOT_INTERVAL", "200ms")})
+		Env: settings("KONSUL_FAILPOINTS", "snapshot.before-persist=sleep(5s)", "KONSUL_RAFT_SNAPSHOT_THRESHOLD", "1",
+			"KONSUL_RAFT_SNAPSHOT_INTERVAL", "200ms")})
 	n := c.Nodes[0]
 	mustPut(t, n, "k", "v")
 	testkit.Eventually(t, "a snapshot begins", func() error {

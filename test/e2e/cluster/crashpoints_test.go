@@ -48,16 +48,33 @@ func TestACrashAtAnyPointOfUpkeep(t *testing.T) {
 	snapshot, compact := asked("/cluster/snapshot"), asked("/admin/compact")
 	r := newCrashRig(t)
 	for _, c := range []crash{
-		{name: "watermark", do: snapshot, short: 1, points: []string{"watermark.after-state", "watermark.after-raise", "watermark.after-discard"}},
-		{name: "compaction", short: 1, points: []string{"compact.after-read", "compact.after-flatten", "compact.after-watermark", "compact.after-touch"},
+		{
+			name:   "watermark",
+			do:     snapshot,
+			short:  1,
+			points: []string{"watermark.after-state", "watermark.after-raise", "watermark.after-discard"},
+		},
+		{
+			name:  "compaction",
+			short: 1,
+			points: []string{
+				"compact.after-read", "compact.after-flatten", "compact.after-watermark", "compact.after-touch",
+			},
 			do: func(t *testing.T, n *harness.Node) {
 				t.Helper()
 				snapshotNow(t, n) // the versions below it are garbage
 				compact(t, n)
-			}},
-		{name: "history", do: snapshot, short: 1, points: []string{"history.after-sync", "history.after-rename", "history.before-write"}},
+			},
+		},
+		{
+			name:   "history",
+			do:     snapshot,
+			short:  1,
+			points: []string{"history.after-sync", "history.after-rename", "history.before-write"},
+		},
 		{name: "checkpoint", short: 2, points: []string{
-			"durable.after-state", "write.data/checkpoint.json", "checkpoint.before-durable", "durable.after-sync", "durable.after-offsets", "write.1/state.json",
+			"durable.after-state", "write.data/checkpoint.json", "checkpoint.before-durable", "durable.after-sync",
+			"durable.after-offsets", "write.1/state.json",
 			"wrote.1/state.json", "checkpoint.after-durable", "wrote.data/checkpoint.json", "checkpoint.after-write",
 		}, do: func(t *testing.T, n *harness.Node) {
 			t.Helper()
@@ -238,7 +255,8 @@ func TestACrashAtAnyPointOfMakingTheEngineAnew(t *testing.T) {
 	load.Stop()
 	r.ledgers = append(r.ledgers, load.Ledger)
 	points := []string{
-		"wrote.engine/CURRENT", "engine.after-open", "engine.before-reset", "engine.after-mkdir", "write.engine/CURRENT", "engine.after-reset",
+		"wrote.engine/CURRENT", "engine.after-open", "engine.before-reset", "engine.after-mkdir",
+		"write.engine/CURRENT", "engine.after-reset",
 	}
 	restored := []string{"replace.after-switch", "replace.after-fill"}
 	for i, point := range append(points[:testkit.Size(1, len(points))], restored[:testkit.Size(1, len(restored))]...) {
@@ -341,7 +359,10 @@ func TestACrashAtAnyPointOfResetAndRecover(t *testing.T) {
 	load.Stop()
 	for _, point := range testkit.Size(
 		[]string{"reset.moved.node-id"},
-		[]string{"reset.moved.node-id", "reset.after-leave", "reset.after-mkdir", "reset.moved.cluster.json", "reset.moved.engine", "reset.before-rename", "reset.after-rename"}) {
+		[]string{
+			"reset.moved.node-id", "reset.after-leave", "reset.after-mkdir", "reset.moved.cluster.json",
+			"reset.moved.engine", "reset.before-rename", "reset.after-rename",
+		}) {
 		t.Run(point, func(t *testing.T) { crashReset(t, c, point, load.Ledger) })
 		if t.Failed() {
 			return
@@ -357,7 +378,8 @@ func TestACrashAtAnyPointOfResetAndRecover(t *testing.T) {
 	for _, point := range testkit.Size(
 		[]string{"recover.kept.snapshots", "recover.after-snapshot"},
 		[]string{
-			"recover.kept.raft", "recover.kept.snapshots", "recover.before-rename", "recover.after-backup", "recover.after-begin", "recover.after-apply",
+			"recover.kept.raft", "recover.kept.snapshots", "recover.before-rename", "recover.after-backup",
+			"recover.after-begin", "recover.after-apply",
 			"write.data/recovering.json", "recover.after-record", "recover.after-stream", "recover.after-snapshot",
 			"recover.after-checkpoint", "recover.before-end",
 		}) {

@@ -153,7 +153,10 @@ func (k stolenKeys) openFiles(t *testing.T, dataDir string) (opened []string) {
 			}
 			return nil
 		}
-		for kind, keys := range map[string]*encryption.FileKeys{"snapshot": k.data.Files(), "backup": k.master.Files()} {
+		for kind, keys := range map[string]*encryption.FileKeys{
+			"snapshot": k.data.Files(),
+			"backup":   k.master.Files(),
+		} {
 			if decrypts(keys, path) {
 				opened = append(opened, kind)
 			}

@@ -26,7 +26,8 @@ func startWithWebService(t testing.TB) (c *harness.Cluster, query []byte) {
 	t.Helper()
 	c = stable(t)
 	for i, address := range webAddresses {
-		eventuallyOK(t, c.Nodes[i], "PUT", "/v1/agent/service/register", fmt.Sprintf(`{"Name":"web","Address":%q,"Port":80}`, address))
+		eventuallyOK(t, c.Nodes[i], "PUT", "/v1/agent/service/register",
+			fmt.Sprintf(`{"Name":"web","Address":%q,"Port":80}`, address))
 	}
 	standStill(t, c)
 	query, err := new(dns.Msg).SetQuestion("web.service.consul.", dns.TypeA).Pack()

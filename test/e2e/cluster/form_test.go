@@ -115,7 +115,9 @@ func TestASingleNodeKeepsEverything(t *testing.T) {
 func TestBareKonsulIsDurable(t *testing.T) {
 	c := harness.New(t, harness.Options{Nodes: 1})
 	n := c.Nodes[0]
-	for _, name := range []string{"KONSUL_HOST", "KONSUL_PORT", "KONSUL_RAFT_BIND_ADDR", "KONSUL_DNS_ADDR", "KONSUL_DATA_DIR"} {
+	for _, name := range []string{
+		"KONSUL_HOST", "KONSUL_PORT", "KONSUL_RAFT_BIND_ADDR", "KONSUL_DNS_ADDR", "KONSUL_DATA_DIR",
+	} {
 		n.SetEnv(name, "")
 	}
 	n.Client = harness.NewClient("127.0.0.1:8500")

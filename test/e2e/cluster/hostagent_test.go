@@ -35,7 +35,8 @@ type agentProcess struct {
 func startAgent(t *testing.T, dir string, args ...string) agentProcess {
 	t.Helper()
 	log := filepath.Join(t.TempDir(), "log")
-	p, err := harness.StartProcess(append([]string{harness.Binary(t, harness.Plain), "host-agent"}, args...), []string{"PATH=" + os.Getenv("PATH")}, dir, log)
+	p, err := harness.StartProcess(append([]string{harness.Binary(t, harness.Plain), "host-agent"}, args...),
+		[]string{"PATH=" + os.Getenv("PATH")}, dir, log)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = p.Kill() })
 	return agentProcess{p, t, log}
@@ -73,7 +74,8 @@ func TestHostAgent(t *testing.T) {
 	write("management", management)
 	cert := ca.Node("localhost")
 	server := harness.New(t, harness.Options{Host: func(int) string { return "127.0.0.1" }, Env: settings(
-		"KONSUL_NODE_NAME", "server", "KONSUL_TLS_CERT_FILE", cert.Cert, "KONSUL_TLS_KEY_FILE", cert.Key, "KONSUL_TLS_CLUSTER_KEY_FILE", harness.ClusterSecret(t),
+		"KONSUL_NODE_NAME", "server", "KONSUL_TLS_CERT_FILE", cert.Cert, "KONSUL_TLS_KEY_FILE", cert.Key,
+		"KONSUL_TLS_CLUSTER_KEY_FILE", harness.ClusterSecret(t),
 		"KONSUL_ACL_ENABLED", "true", "KONSUL_ACL_BOOTSTRAP_TOKEN_FILE", filepath.Join(dir, "management"),
 	)}).Nodes[0]
 	server.Start()
@@ -81,7 +83,10 @@ func TestHostAgent(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(admin.CloseIdleConnections)
 	token := func(name string, rules client.Rules) string {
-		testkit.Eventually(t, "a policy", func() error { _, err := admin.ACL().SetPolicy(t.Context(), name, "", rules); return err })
+		testkit.Eventually(t, "a policy", func() error {
+			_, err := admin.ACL().SetPolicy(t.Context(), name, "", rules)
+			return err
+		})
 		created, err := admin.ACL().CreateToken(testkit.Context(t), client.TokenSpec{Policies: []string{name}})
 		require.NoError(t, err)
 		return created.Secret
@@ -93,7 +98,9 @@ func TestHostAgent(t *testing.T) {
 	write("default.token", token("other", client.Rules{Services: map[string]client.Level{"other": "write"}}))
 
 	httpAddr, dnsAddr := testkit.Addr(t), testkit.Addr(t)
-	common := []string{"--servers", server.HTTP, "--cacert", ca.File, "--token-file", "host.token", "--node-name", "app"}
+	common := []string{
+		"--servers", server.HTTP, "--cacert", ca.File, "--token-file", "host.token", "--node-name", "app",
+	}
 	start := func(args ...string) agentProcess {
 		if !slices.Contains(args, "--http-addr") {
 			args = append([]string{"--http-addr", httpAddr, "--dns-addr", dnsAddr}, args...)
@@ -106,7 +113,8 @@ func TestHostAgent(t *testing.T) {
 		refused = start(append(elsewhere, "--node-name", "server")...)
 	}
 
-	write("conf/job.hcl", fmt.Sprintf(`service { name = "job" port = 1 token = %q check { args = ["true"] interval = "1s" } }`, services))
+	write("conf/job.hcl",
+		fmt.Sprintf(`service { name = "job" port = 1 token = %q check { args = ["true"] interval = "1s" } }`, services))
 	start("--config-dir", "conf").exits(2, "--enable-local-script-checks")
 	start("--advertise-addr", "0.0.0.0").exits(2, "--advertise-addr")
 	startAgent(t, dir).exits(2, "--servers is missing")
@@ -120,7 +128,8 @@ func TestHostAgent(t *testing.T) {
 		t.Helper()
 		testkit.Eventually(t, name+" in DNS", func() error {
 			answer, err := dns.Exchange(new(dns.Msg).SetQuestion(name+".service.consul.", dns.TypeA), dnsAddr)
-			if err == nil && (answer.Rcode == dns.RcodeServerFailure || !strings.HasSuffix(fmt.Sprint(answer.Answer), want+"]")) {
+			if err == nil &&
+				(answer.Rcode == dns.RcodeServerFailure || !strings.HasSuffix(fmt.Sprint(answer.Answer), want+"]")) {
 				err = fmt.Errorf("the answer is %v", answer)
 			}
 			return err
@@ -131,7 +140,8 @@ func TestHostAgent(t *testing.T) {
 
 	program := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer program.Close()
-	web := fmt.Sprintf(`{"Name":"web","Check":{"HTTP":"http://localhost:%d/","Interval":"1s"}}`, program.Listener.Addr().(*net.TCPAddr).Port)
+	web := fmt.Sprintf(`{"Name":"web","Check":{"HTTP":"http://localhost:%d/","Interval":"1s"}}`,
+		program.Listener.Addr().(*net.TCPAddr).Port)
 	local := harness.NewClient(httpAddr)
 	defer local.CloseIdle()
 	assert.Equal(t, 403, statusOf(t, local, "PUT", "/v1/agent/service/register", web))
@@ -174,7 +184,8 @@ func TestAHostAgentLeaves(t *testing.T) {
 	defer local.CloseIdle()
 	defer remote.CloseIdle()
 	start := func(args ...string) agentProcess {
-		agent := startAgent(t, dir, append(args, "--servers", server.HTTP, "--node-name", "app", "--http-addr", httpAddr, "--dns-addr=")...)
+		agent := startAgent(t, dir,
+			append(args, "--servers", server.HTTP, "--node-name", "app", "--http-addr", httpAddr, "--dns-addr=")...)
 		agent.logs("serving")
 		agent.logs("the host is in the catalog")
 		return agent

@@ -66,7 +66,12 @@ func BenchmarkAHostAgentWithAHundredServicesCostsLittle(b *testing.B) {
 		if i >= services/2 {
 			check = object{"HTTP": fmt.Sprint(target.URL, "/health/", i), "Interval": interval.String()}
 		}
-		put("service/register", object{"Name": fmt.Sprint("s", i), "Port": 8000 + i, "Tags": []string{"v1", "http"}, "Check": check})
+		put("service/register", object{
+			"Name":  fmt.Sprint("s", i),
+			"Port":  8000 + i,
+			"Tags":  []string{"v1", "http"},
+			"Check": check,
+		})
 	}
 	tick := time.NewTicker(interval / (services / 2))
 	defer tick.Stop()
@@ -82,7 +87,8 @@ func BenchmarkAHostAgentWithAHundredServicesCostsLittle(b *testing.B) {
 	begin, cpu, probed := time.Now(), agent.CPU(), probes.Load()
 	run(time.Minute)
 	percent := percentOfCore(agent.CPU()-cpu, begin)
-	b.Logf("%.2f %% of a core; at most %.1f MB resident; now %.1f MB anonymous and %.1f MB of the program's file", percent,
+	b.Logf("%.2f %% of a core; at most %.1f MB resident; now %.1f MB anonymous and %.1f MB of the program's file",
+		percent,
 		float64(resident)/1e6, float64(agent.Memory())/1e6, float64(agent.StatusBytes("RssFile"))/1e6)
 	testkit.AtMost(b, "percent of a core", percent, 1)
 	testkit.AtMost(b, "resident bytes", resident, 40e6)
@@ -129,7 +135,8 @@ func BenchmarkTwoThousandIdleHostsCostLittle(b *testing.B) {
 	leaderCPU, followerCPU := leader.CPU(), follower.CPU()
 	harness.Hold(ctx, time.Minute)
 	percent, hours := percentOfCore(leader.CPU()-leaderCPU, begin), time.Since(begin).Hours()
-	b.Logf("leader: %.1f %% of a core, %d MB; follower: %.1f %%; %.0f log entries an hour; the leader's disk use went from %d to %d MB",
+	b.Logf("leader: %.1f %% of a core, %d MB; follower: %.1f %%; %.0f log entries an hour; "+
+		"the leader's disk use went from %d to %d MB",
 		percent, leader.Memory()/1e6, percentOfCore(follower.CPU()-followerCPU, begin), float64(index()-first)/hours,
 		disk/1e6, harness.DiskUse(b, leader.DataDir)/1e6)
 	testkit.AtMost(b, "the leader's percent of a core", percent, 25)
@@ -148,13 +155,18 @@ type fleet struct{ idle, renewals, disturbed atomic.Int64 }
 // runHost sends the requests of a host agent with three instances until ctx ends.
 func (f *fleet) runHost(ctx context.Context, i int, servers []string) error {
 	rand.Shuffle(len(servers), func(i, j int) { servers[i], servers[j] = servers[j], servers[i] })
-	c, err := hostapi.New(apicall.Config{Addresses: servers, Timeout: 3 * time.Second, RetryTimeout: 3 * time.Second}, apicall.Limits{})
+	c, err := hostapi.New(apicall.Config{Addresses: servers, Timeout: 3 * time.Second, RetryTimeout: 3 * time.Second},
+		apicall.Limits{})
 	if err != nil {
 		return err
 	}
 	defer c.CloseIdleConnections()
 	name, registered, idle := fmt.Sprint("host", i), 0, false
-	renewal := hostapi.HostRenewal{ID: uuid.NewString(), Address: fmt.Sprintf("10.0.%d.%d", i/250, i%250+1), RemoveAfter: wire.Duration(72 * time.Hour)}
+	renewal := hostapi.HostRenewal{
+		ID:          uuid.NewString(),
+		Address:     fmt.Sprintf("10.0.%d.%d", i/250, i%250+1),
+		RemoveAfter: wire.Duration(72 * time.Hour),
+	}
 	for ctx.Err() == nil {
 		next := time.Now().Add(4*time.Second - rand.N(time.Second/2))
 		state, err := c.RenewHost(ctx, name, renewal)
@@ -172,7 +184,9 @@ func (f *fleet) runHost(ctx context.Context, i int, servers []string) error {
 		}
 		renewal.Version, renewal.Revive = state.Version, !state.Alive
 		for ; registered < 3; registered++ {
-			instance := fmt.Appendf(nil, `{"name":"s%d","id":"s%[1]d","port":80,"checks":[{"id":"service:s%[1]d","kind":"PASSIVE","status":"PASSING"}]}`, i%50*3+registered)
+			instance := fmt.Appendf(nil,
+				`{"name":"s%d","id":"s%[1]d","port":80,"checks":[{"id":"service:s%[1]d","kind":"PASSIVE",`+
+					`"status":"PASSING"}]}`, i%50*3+registered)
 			if err := c.ChangeHost(ctx, name, hostapi.HostChange{ID: renewal.ID, Instance: instance}); err != nil {
 				break
 			}

@@ -47,7 +47,8 @@ func BenchmarkABusyKeyHarmsNoOtherKey(b *testing.B) {
 	var health wire.Health
 	require.NoError(b, request(leader, http.MethodGet, "/health").JSON(&health))
 	// A change has both values, and the keys get seven eighths of the limit.
-	require.Greater(b, health.Persistence.History.LimitBytes, int64(writes)*size*5/2, "the disk is too small for this test")
+	require.Greater(b, health.Persistence.History.LimitBytes, int64(writes)*size*5/2,
+		"the disk is too small for this test")
 	backupAge := func() time.Duration {
 		return time.Since(time.Unix(int64(leader.MustMetric("konsul_backup_recovery_point_timestamp_seconds")), 0))
 	}
@@ -75,7 +76,8 @@ func BenchmarkABusyKeyHarmsNoOtherKey(b *testing.B) {
 		}
 	}
 	took := time.Since(begin)
-	b.Logf("%d writes in %v, the slowest in %v; peak memory %d MiB; recovery point at most %v old; the leader's CPU %v, disk %s",
+	b.Logf("%d writes in %v, the slowest in %v; peak memory %d MiB; recovery point at most %v old; "+
+		"the leader's CPU %v, disk %s",
 		writes, took, slowest, memory>>20, oldestBackup, leader.CPU(), diskParts(leader))
 	testkit.AtMost(b, "time for all writes", took, duration*11/10)
 	testkit.AtMost(b, "age of the recovery point", oldestBackup, 30*time.Second)

@@ -27,7 +27,8 @@ func TestASessionOfLargeValuesEndsInLittleMemory(t *testing.T) {
 		t.Errorf("Go's memory limit is %.0f bytes, want half of ulimit -d", limit)
 	}
 	ask := func(method, path, body string, answer any) (int, error) {
-		req, err := http.NewRequestWithContext(testkit.Context(t), method, "http://"+n.HTTP+path, strings.NewReader(body))
+		req, err := http.NewRequestWithContext(testkit.Context(t), method, "http://"+n.HTTP+path,
+			strings.NewReader(body))
 		if err != nil {
 			return 0, err
 		}
@@ -52,7 +53,8 @@ func TestASessionOfLargeValuesEndsInLittleMemory(t *testing.T) {
 			t.Fatalf("key %d: %d %v", i, status, err)
 		}
 	}
-	_, _ = ask("DELETE", "/sessions/"+session.ID, "", &ignored) // on a slow machine this may take longer than the request's timeout
+	// on a slow machine this may take longer than the request's timeout
+	_, _ = ask("DELETE", "/sessions/"+session.ID, "", &ignored)
 	if err := testkit.Poll(2*testkit.Timeout, func() error {
 		for _, node := range c.Nodes {
 			if !node.Running() {

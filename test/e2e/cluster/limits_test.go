@@ -81,20 +81,35 @@ func overTheLimits() map[string]request {
 		wide[fmt.Sprint("limit/", i)] = strings.Repeat("v", 250<<10)
 	}
 	return map[string]request{
-		"value over 512 KiB as bytes":  {"PUT", "/kv/limit/big", bin, big, 413},
-		"value over 512 KiB as JSON":   {"PUT", "/kv/limit/big", js, fmt.Appendf(nil, `{"value":%q}`, big), 413},
-		"value over 512 KiB in base64": {"PUT", "/kv/limit/big", js, fmt.Appendf(nil, `{"encoding":"base64","value":%q}`, base64.StdEncoding.EncodeToString(big)), 413},
-		"value far over":               {"PUT", "/kv/limit/big", bin, bytes.Repeat(big, 8), 413},
-		"key over 4096 bytes":          {"PUT", "/kv/" + strings.Repeat("k", 4097), bin, []byte("v"), 400},
-		"empty key":                    {"PUT", "/kv/", bin, []byte("v"), 400},
-		"1025 items":                   {"POST", "/batch/set", js, items(many), 413},
-		"1025 keys to delete":          {"POST", "/batch/delete", js, []byte(`{"keys":[` + strings.Join(keys, ",") + `]}`), 413},
-		"1025 operations":              {"POST", "/txn", js, []byte(`{"then":[` + strings.Join(ops, ",") + `]}`), 413},
-		"batch over 1 MiB":             {"POST", "/batch/set", js, items(wide), 413},
-		"one item over 512 KiB":        {"POST", "/batch/set", js, items(map[string]string{"limit/a": "v", "limit/big": string(big)}), 413},
-		"a key too long in a batch":    {"POST", "/batch/set", js, items(map[string]string{"limit/a": "v", strings.Repeat("k", 4097): "v"}), 400},
-		"an empty key in a batch":      {"POST", "/batch/set", js, items(map[string]string{"limit/a": "v", "": "v"}), 400},
-		"a key too long in a txn":      {"POST", "/txn", js, fmt.Appendf(nil, `{"then":[{"op":"set","key":"limit/a","value":"v"},{"op":"delete","key":%q}]}`, strings.Repeat("k", 4097)), 400},
+		"value over 512 KiB as bytes": {"PUT", "/kv/limit/big", bin, big, 413},
+		"value over 512 KiB as JSON":  {"PUT", "/kv/limit/big", js, fmt.Appendf(nil, `{"value":%q}`, big), 413},
+		"value over 512 KiB in base64": {
+			"PUT", "/kv/limit/big", js,
+			fmt.Appendf(nil, `{"encoding":"base64","value":%q}`, base64.StdEncoding.EncodeToString(big)), 413,
+		},
+		"value far over":      {"PUT", "/kv/limit/big", bin, bytes.Repeat(big, 8), 413},
+		"key over 4096 bytes": {"PUT", "/kv/" + strings.Repeat("k", 4097), bin, []byte("v"), 400},
+		"empty key":           {"PUT", "/kv/", bin, []byte("v"), 400},
+		"1025 items":          {"POST", "/batch/set", js, items(many), 413},
+		"1025 keys to delete": {
+			"POST", "/batch/delete", js, []byte(`{"keys":[` + strings.Join(keys, ",") + `]}`), 413,
+		},
+		"1025 operations":  {"POST", "/txn", js, []byte(`{"then":[` + strings.Join(ops, ",") + `]}`), 413},
+		"batch over 1 MiB": {"POST", "/batch/set", js, items(wide), 413},
+		"one item over 512 KiB": {
+			"POST", "/batch/set", js, items(map[string]string{"limit/a": "v", "limit/big": string(big)}), 413,
+		},
+		"a key too long in a batch": {
+			"POST", "/batch/set", js, items(map[string]string{"limit/a": "v", strings.Repeat("k", 4097): "v"}), 400,
+		},
+		"an empty key in a batch": {
+			"POST", "/batch/set", js, items(map[string]string{"limit/a": "v", "": "v"}), 400,
+		},
+		"a key too long in a txn": {
+			"POST", "/txn", js,
+			fmt.Appendf(nil, `{"then":[{"op":"set","key":"limit/a","value":"v"},{"op":"delete","key":%q}]}`,
+				strings.Repeat("k", 4097)), 400,
+		},
 	}
 }
 
@@ -114,8 +129,10 @@ func items(m map[string]string) []byte {
 func atTheLimits(t *testing.T, n *harness.Node) {
 	t.Helper()
 	value := bytes.Repeat([]byte("v"), 512<<10)
-	wantStatus(t, 200)(n.Do(testkit.Context(t), "PUT", "/kv/limit/big", value, "Content-Type", "application/octet-stream"))
-	wantStatus(t, 200)(n.Do(testkit.Context(t), "PUT", "/kv/"+strings.Repeat("k", 4096), []byte("v"), "Content-Type", "text/plain"))
+	wantStatus(t, 200)(n.Do(testkit.Context(t), "PUT", "/kv/limit/big", value, "Content-Type",
+		"application/octet-stream"))
+	wantStatus(t, 200)(n.Do(testkit.Context(t), "PUT",
+		"/kv/"+strings.Repeat("k", 4096), []byte("v"), "Content-Type", "text/plain"))
 	many := map[string]string{}
 	for i := range 1024 {
 		many[fmt.Sprint("limit/", i)] = "v"

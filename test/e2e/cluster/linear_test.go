@@ -163,7 +163,9 @@ func oneReadEach(node *harness.Node, key string, n int) chan answer {
 	done := make(chan struct{}, n)
 	for range n {
 		go func() {
-			e, err := harness.AcrossElections(func(ctx context.Context) (harness.Entry, error) { return node.Read(ctx, key, "") })
+			e, err := harness.AcrossElections(func(ctx context.Context) (harness.Entry, error) {
+				return node.Read(ctx, key, "")
+			})
 			out <- answer{time.Now(), e, err}
 			done <- struct{}{}
 		}()

@@ -117,7 +117,8 @@ func (l *lives) judge(t testing.TB, allowed time.Duration) {
 		defer l.mu.Unlock()
 		for key, li := range l.of {
 			if li.ttl > 0 && li.gone.IsZero() {
-				return fmt.Errorf("%s with ttl %s is there %s after it was acknowledged", key, li.ttl, time.Since(li.acked))
+				return fmt.Errorf("%s with ttl %s is there %s after it was acknowledged",
+					key, li.ttl, time.Since(li.acked))
 			}
 		}
 		return nil

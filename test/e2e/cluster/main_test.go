@@ -78,7 +78,9 @@ func settings(env ...string) map[string]string {
 
 // tryPut writes through node.
 func tryPut(n *harness.Node, key, value string) (harness.Written, error) {
-	return harness.AcrossElections(func(ctx context.Context) (harness.Written, error) { return n.Put(ctx, key, []byte(value), "") })
+	return harness.AcrossElections(func(ctx context.Context) (harness.Written, error) {
+		return n.Put(ctx, key, []byte(value), "")
+	})
 }
 
 // mustPut writes through node and returns the index.
@@ -98,7 +100,8 @@ func wantValue(n *harness.Node, key, value string, index uint64) error {
 		return fmt.Errorf("%s: get %q: %w", n.Name, key, err)
 	}
 	if e.Value != value || (index > 0 && e.ModifyIndex != index) {
-		return fmt.Errorf("%s: get %q: %.60q at %d, want %.60q at %d", n.Name, key, e.Value, e.ModifyIndex, value, index)
+		return fmt.Errorf("%s: get %q: %.60q at %d, want %.60q at %d",
+			n.Name, key, e.Value, e.ModifyIndex, value, index)
 	}
 	return nil
 }

@@ -57,9 +57,18 @@ var malformed = []request{
 	{"POST", "/batch/get", "application/json", []byte(`{"keys":[""]}`), 400},
 	{"POST", "/txn", "application/json", []byte(`{"then":[{"op":"explode","key":"m"}]}`), 400},
 	{"POST", "/txn", "application/json", []byte(`{"then":[{"op":"set"}]}`), 400},
-	{"POST", "/txn", "application/json", []byte(`{"compare":[{"key":"m","target":"colour","op":"=","value":"x"}]}`), 400},
-	{"POST", "/txn", "application/json", []byte(`{"compare":[{"key":"m","target":"value","op":"~","value":"x"}]}`), 400},
-	{"POST", "/txn", "application/json", []byte(`{"compare":[{"key":"m","target":"modify_index","op":"=","value":"x"}]}`), 400},
+	{
+		"POST", "/txn", "application/json",
+		[]byte(`{"compare":[{"key":"m","target":"colour","op":"=","value":"x"}]}`), 400,
+	},
+	{
+		"POST", "/txn", "application/json",
+		[]byte(`{"compare":[{"key":"m","target":"value","op":"~","value":"x"}]}`), 400,
+	},
+	{
+		"POST", "/txn", "application/json",
+		[]byte(`{"compare":[{"key":"m","target":"modify_index","op":"=","value":"x"}]}`), 400,
+	},
 	{"POST", "/txn", "text/csv", []byte(`a,b`), 415},
 	{"POST", "/batch/set", "text/plain", []byte(`x`), 415},
 	{"PATCH", "/kv/m", "text/plain", []byte("v"), 405},
@@ -122,7 +131,8 @@ func TestGarbageNeverMakesAServerError(t *testing.T) {
 					t.Errorf("the node is gone after %.200q: %v", raw, err)
 					return
 				}
-				if strings.HasPrefix(status, "5") && status != "505" && status != "501" { // net/http refuses unknown versions and encodings with these
+				// net/http refuses unknown versions and encodings with these
+				if strings.HasPrefix(status, "5") && status != "505" && status != "501" {
 					t.Errorf("status %s for %.200q", status, raw)
 				}
 			}
@@ -135,7 +145,8 @@ func TestGarbageNeverMakesAServerError(t *testing.T) {
 // garbage returns a request of the table above, or random bytes, with some bytes changed.
 func garbage(i int) []byte {
 	r := malformed[i%len(malformed)]
-	raw := fmt.Appendf(nil, "%s %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: %s\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s", r.method, r.target, r.ctype, len(r.body), r.body)
+	raw := fmt.Appendf(nil, "%s %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: %s\r\nContent-Length: %d\r\n"+
+		"Connection: close\r\n\r\n%s", r.method, r.target, r.ctype, len(r.body), r.body)
 	if len(raw) > 4096 {
 		raw = raw[:4096]
 	}
@@ -162,7 +173,8 @@ func exchange(n *harness.Node, raw []byte) (string, error) {
 		return "", err
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(200 * time.Millisecond)) // a changed length can make the server wait for more data
+	// a changed length can make the server wait for more data
+	_ = conn.SetDeadline(time.Now().Add(200 * time.Millisecond))
 	if _, err := conn.Write(raw); err != nil {
 		return "", nil //nolint:nilerror // the server may refuse to read on
 	}

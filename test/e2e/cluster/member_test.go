@@ -94,7 +94,8 @@ func leave(t testing.TB, n *harness.Node, id string) {
 			err = a.Want(200)
 		}
 		e, refused := errors.AsType[*harness.APIError](err)
-		if err == nil || (refused && slices.Contains([]string{"transfer_failed", "would_lose_quorum", "no_leader"}, e.Code)) {
+		if err == nil ||
+			(refused && slices.Contains([]string{"transfer_failed", "would_lose_quorum", "no_leader"}, e.Code)) {
 			return err
 		}
 		return testkit.Permanent(err)

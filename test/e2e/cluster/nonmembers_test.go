@@ -208,7 +208,8 @@ func TestNonMembersGetNothing(t *testing.T) {
 	mustPut(t, c.Nodes[0], "kept", "w")
 	plain := recorders[target].conversations()
 	testkit.Until(t, "a response to a recorded conversation without TLS", func() bool {
-		return slices.ContainsFunc(plain, func(b []byte) bool { return len(say(t, target, b)) > 50 }) // more than the handshake
+		// more than the handshake
+		return slices.ContainsFunc(plain, func(b []byte) bool { return len(say(t, target, b)) > 50 })
 	})
 
 	ours := certstest.New(t)
@@ -242,7 +243,12 @@ func TestNonMembersGetNothing(t *testing.T) {
 	}
 	wantWrongCluster(t, target, ours)
 	randomBytes(t, target, alert)
-	ballot := map[string]any{"phase": "prepare", "from": "x", "expect": 3, "ballot": map[string]any{"round": 1 << 40, "node": "x"}}
+	ballot := map[string]any{
+		"phase":  "prepare",
+		"from":   "x",
+		"expect": 3,
+		"ballot": map[string]any{"round": 1 << 40, "node": "x"},
+	}
 	if a, err := target.Post(testkit.Context(t), "/cluster/bootstrap", ballot); err != nil || a.Status != 400 {
 		t.Errorf("a non-member takes part in forming clusters: %v, %v", a, err)
 	}

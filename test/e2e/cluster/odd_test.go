@@ -19,14 +19,24 @@ import (
 // oddKeys are keys that a router, path cleaner, decoder or log could change. The long one has
 // the maximum length.
 var oddKeys = []string{
-	"a//b", "../x", "..", ".", "./", "a/../b", "/", "//", "/a", "a/", "%2F", "%", "%zz", "a%00b", " ", "a b", " a ", "+", "a+b", "?", "a?b=c", "#", "a#b", "&", "a;b",
-	"emoji/\U0001F600", "ключ", "e\u0301", "\u00e9", "\x00", "a\x00b", "\n", "a\r\nb", "\t", "\"quoted\"", "\\", "a\\b", "'", "<script>", "\u2028", "\ufeff", "null",
+	"a//b", "../x", "..", ".", "./", "a/../b", "/", "//", "/a", "a/", "%2F", "%", "%zz", "a%00b", " ", "a b", " a ",
+	"+", "a+b", "?", "a?b=c", "#", "a#b", "&", "a;b",
+	"emoji/\U0001F600", "ключ", "e\u0301", "\u00e9", "\x00", "a\x00b", "\n", "a\r\nb", "\t", "\"quoted\"", "\\", "a\\b",
+	"'", "<script>", "\u2028", "\ufeff", "null",
 	"{\"op\":\"set\"}", "!badger!key", "kv:", "svc:x", "sys:cluster", strings.Repeat("k", 4096),
 }
 
 var oddValues = map[string][]byte{
-	"empty": {}, "zero byte": {0}, "binary": {0xff, 0xfe, 0, 1, 0x80}, "text": []byte("plain"), "looks like base64": []byte("AAAA"), "json": []byte(`{"value":"x"}`),
-	"surrogate": {0xed, 0xa0, 0x80}, "newlines": []byte("a\r\n\nb\n"), "html": []byte("<a&b>\u2028"), "longest": bytes.Repeat([]byte{0xe9}, 512<<10),
+	"empty":             {},
+	"zero byte":         {0},
+	"binary":            {0xff, 0xfe, 0, 1, 0x80},
+	"text":              []byte("plain"),
+	"looks like base64": []byte("AAAA"),
+	"json":              []byte(`{"value":"x"}`),
+	"surrogate":         {0xed, 0xa0, 0x80},
+	"newlines":          []byte("a\r\n\nb\n"),
+	"html":              []byte("<a&b>\u2028"),
+	"longest":           bytes.Repeat([]byte{0xe9}, 512<<10),
 }
 
 // Every odd key works on every path, written and read through leader and follower, as bytes and
@@ -63,7 +73,8 @@ func single(t *testing.T, to, from *harness.Node, key, value string) {
 	if err != nil || e.Key != key {
 		t.Fatalf("the entry names the key %q (%v)", e.Key, err)
 	}
-	wantStatus(t, 200)(to.SendJSON(testkit.Context(t), "PUT", harness.KeyPath(key), map[string]any{"value": value + "j"}))
+	wantStatus(t, 200)(to.SendJSON(testkit.Context(t), "PUT", harness.KeyPath(key),
+		map[string]any{"value": value + "j"}))
 	if err := wantValue(from, key, value+"j", 0); err != nil {
 		t.Fatal(err)
 	}
@@ -79,12 +90,15 @@ func single(t *testing.T, to, from *harness.Node, key, value string) {
 
 func inBatch(t *testing.T, to, from *harness.Node, key, value string) {
 	t.Helper()
-	wantStatus(t, 200)(to.Post(testkit.Context(t), "/batch/set", map[string]any{"items": map[string]string{key: value}}))
+	wantStatus(t, 200)(to.Post(testkit.Context(t), "/batch/set",
+		map[string]any{"items": map[string]string{key: value}}))
 	var got struct {
 		Found    map[string]struct{ Value string } `json:"found"`
 		NotFound []string                          `json:"not_found"`
 	}
-	a := wantStatus(t, 200)(from.Post(testkit.Context(t), "/batch/get", map[string]any{"keys": []string{key, key + "x"[:min(1, 4096-len(key))]}}))
+	a := wantStatus(t, 200)(from.Post(testkit.Context(t), "/batch/get", map[string]any{
+		"keys": []string{key, key + "x"[:min(1, 4096-len(key))]},
+	}))
 	if err := a.JSON(&got); err != nil || got.Found[key].Value != value {
 		t.Fatalf("batch/get: %s %v", a.Body, err)
 	}
@@ -99,7 +113,10 @@ func inTxn(t *testing.T, to, from *harness.Node, key, value string) {
 	t.Helper()
 	a := wantStatus(t, 200)(to.Post(testkit.Context(t), "/txn", map[string]any{
 		"compare": []any{map[string]any{"key": key, "target": "exists", "op": "=", "value": false}},
-		"then":    []any{map[string]any{"op": "set", "key": key, "value": value}, map[string]any{"op": "get", "key": key}},
+		"then": []any{
+			map[string]any{"op": "set", "key": key, "value": value},
+			map[string]any{"op": "get", "key": key},
+		},
 	}))
 	var r struct{ Succeeded bool }
 	if err := a.JSON(&r); err != nil || !r.Succeeded {
@@ -148,16 +165,26 @@ func TestOddValuesRoundTrip(t *testing.T) {
 				t.Fatalf("%s: %v", name, err)
 			}
 			wantBytes(t, from, key, value)
-			wantStatus(t, 200)(to.SendJSON(testkit.Context(t), "PUT", harness.KeyPath(key), map[string]any{"value": base64.StdEncoding.EncodeToString(value), "encoding": "base64", "flags": 7}))
+			wantStatus(t, 200)(to.SendJSON(testkit.Context(t), "PUT", harness.KeyPath(key), map[string]any{
+				"value":    base64.StdEncoding.EncodeToString(value),
+				"encoding": "base64",
+				"flags":    7,
+			}))
 			if e := wantBytes(t, from, key, value); e.Flags != 7 {
 				t.Errorf("%s: flags %d", name, e.Flags)
 			}
 			if utf8.Valid(value) {
-				wantStatus(t, 200)(to.SendJSON(testkit.Context(t), "POST", harness.KeyPath(key), map[string]any{"value": string(value)}))
+				wantStatus(t, 200)(to.SendJSON(testkit.Context(t), "POST", harness.KeyPath(key),
+					map[string]any{"value": string(value)}))
 				wantBytes(t, from, key, value)
 			}
 			wantStatus(t, 200)(to.Post(testkit.Context(t), "/txn", map[string]any{"then": []any{
-				map[string]any{"op": "set", "key": key, "value": base64.StdEncoding.EncodeToString(value), "encoding": "base64"}}}))
+				map[string]any{
+					"op":       "set",
+					"key":      key,
+					"value":    base64.StdEncoding.EncodeToString(value),
+					"encoding": "base64",
+				}}}))
 			wantBytes(t, from, key, value)
 		}
 	}
@@ -199,8 +226,21 @@ func TestPathsAreDecodedOnce(t *testing.T) {
 	c := harness.Start(t, harness.Options{Nodes: 1})
 	n := c.Nodes[0]
 	for target, key := range map[string]string{
-		"/kv/a%2Fb": "a/b", "/kv/a/b": "a/b", "/kv/a//b": "a//b", "/kv/%2F": "/", "/kv/a/": "a/", "/kv/a%2F": "a/", "/kv/%252F": "%2F", "/kv/a/../b": "a/../b",
-		"/kv/../b": "../b", "/kv/%2e%2e/b": "../b", "/kv/./b": "./b", "/kv/a+b": "a+b", "/kv/a%20b": "a b", "/kv/a:b@c!$&'()*,;=": "a:b@c!$&'()*,;=", "/kv/%61": "a",
+		"/kv/a%2Fb":           "a/b",
+		"/kv/a/b":             "a/b",
+		"/kv/a//b":            "a//b",
+		"/kv/%2F":             "/",
+		"/kv/a/":              "a/",
+		"/kv/a%2F":            "a/",
+		"/kv/%252F":           "%2F",
+		"/kv/a/../b":          "a/../b",
+		"/kv/../b":            "../b",
+		"/kv/%2e%2e/b":        "../b",
+		"/kv/./b":             "./b",
+		"/kv/a+b":             "a+b",
+		"/kv/a%20b":           "a b",
+		"/kv/a:b@c!$&'()*,;=": "a:b@c!$&'()*,;=",
+		"/kv/%61":             "a",
 	} {
 		want := fmt.Sprintf("value of %s", target)
 		wantStatus(t, 200)(n.Do(testkit.Context(t), "PUT", target, []byte(want), "Content-Type", "text/plain"))

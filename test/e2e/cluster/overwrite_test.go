@@ -138,7 +138,8 @@ func BenchmarkOverwriteIsBounded(b *testing.B) {
 	took := time.Since(begin)
 	end := harness.DiskUse(b, n.DataDir)
 	b.Logf("%d writes of %d bytes in %v (%.0f/s); alive %d MB; peak %d MB, at the end %d MB (%.2f times)",
-		f.written.Load(), f.size, took.Round(time.Second), float64(f.written.Load())/took.Seconds(), f.live()>>20, peak.Load()>>20, end>>20, float64(end)/float64(f.live()))
+		f.written.Load(), f.size, took.Round(time.Second), float64(f.written.Load())/took.Seconds(), f.live()>>20,
+		peak.Load()>>20, end>>20, float64(end)/float64(f.live()))
 	settle := time.Now()
 	if err := testkit.Poll(15*time.Minute, func() error {
 		if now := harness.DiskUse(b, n.DataDir); now > limit {
@@ -149,7 +150,8 @@ func BenchmarkOverwriteIsBounded(b *testing.B) {
 		b.Fatalf("waiting for the disk usage to fall: %v", err)
 	}
 	now := harness.DiskUse(b, n.DataDir)
-	b.Logf("after %v %d MB (%.2f times): %s", time.Since(settle).Round(time.Second), now>>20, float64(now)/float64(f.live()), diskParts(n))
+	b.Logf("after %v %d MB (%.2f times): %s",
+		time.Since(settle).Round(time.Second), now>>20, float64(now)/float64(f.live()), diskParts(n))
 }
 
 // diskParts returns the disk usage in /health.

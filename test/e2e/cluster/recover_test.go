@@ -95,7 +95,11 @@ func TestRecoverAfterTheMajorityIsLost(t *testing.T) {
 // the command that the error names. It also gets its history back.
 func TestADamagedNodeComesBack(t *testing.T) {
 	harness.Parallel(t)
-	c := harness.New(t, harness.Options{Nodes: 3, Env: settings("KONSUL_RAFT_TRAILING_LOGS", "300", "KONSUL_RAFT_SNAPSHOT_THRESHOLD", "1000", "KONSUL_RAFT_SNAPSHOT_INTERVAL", "300ms")})
+	c := harness.New(t, harness.Options{
+		Nodes: 3,
+		Env: settings("KONSUL_RAFT_TRAILING_LOGS", "300", "KONSUL_RAFT_SNAPSHOT_THRESHOLD", "1000",
+			"KONSUL_RAFT_SNAPSHOT_INTERVAL", "300ms"),
+	})
 	for i, n := range c.Nodes {
 		n.SetEnv("KONSUL_RAFT_NODE_ID", fmt.Sprint("n", i+1))
 		n.Start()
@@ -110,10 +114,13 @@ func TestADamagedNodeComesBack(t *testing.T) {
 	putMany(t, c, victim, 200)
 	r := rand.New(rand.NewPCG(3, 3))
 	for _, pattern := range testkit.Size([]string{
-		"engine/*/*.sst", blobFiles, "engine/*/MANIFEST", "raft/*.wal", "snapshots/*/state.bin", "checkpoint.json", "node-id",
+		"engine/*/*.sst", blobFiles, "engine/*/MANIFEST", "raft/*.wal", "snapshots/*/state.bin",
+		"checkpoint.json", "node-id",
 	}, []string{
-		"engine/*/*.sst", blobFiles, "engine/*/*.mem", "engine/*/*.vlog", "engine/*/MANIFEST", "engine/*/state.json", "engine/CURRENT",
-		"raft/*.wal", "raft/state.json", "raft/vote.json", "snapshots/*/state.bin", "snapshots/*/meta.json", "snapshots/*/konsul.json",
+		"engine/*/*.sst", blobFiles, "engine/*/*.mem", "engine/*/*.vlog", "engine/*/MANIFEST", "engine/*/state.json",
+		"engine/CURRENT",
+		"raft/*.wal", "raft/state.json", "raft/vote.json", "snapshots/*/state.bin", "snapshots/*/meta.json",
+		"snapshots/*/konsul.json",
 		"checkpoint.json", "cluster.json", "cluster-state.json", "node-id", "incarnation", "engine/history/*/*",
 	}) {
 		for range testkit.Size(1, 4) {
@@ -208,13 +215,15 @@ func damageOne(t *testing.T, c *harness.Cluster, victim *harness.Node, pattern s
 			switch text := said(); {
 			case strings.Contains(text, "konsul cluster reset") && !reset:
 				reset = true
-				out, err := offline(victim, "cluster", "reset", "--data-dir", victim.DataDir, "--http-addr", c.Nodes[0].HTTP, "--yes")
+				out, err := offline(victim, "cluster", "reset", "--data-dir", victim.DataDir,
+					"--http-addr", c.Nodes[0].HTTP, "--yes")
 				if err != nil {
 					return testkit.Permanent(fmt.Errorf("reset: %w\n%s", err, out))
 				}
 			case strings.Contains(text, "start the node again"):
 			default:
-				return testkit.Permanent(fmt.Errorf("byte %d of %s: it ended and does not say how to go on:\n%s", at, path, text))
+				return testkit.Permanent(fmt.Errorf("byte %d of %s: it ended and does not say how to go on:\n%s",
+					at, path, text))
 			}
 		}
 		before = len(victim.Log(64 << 20))

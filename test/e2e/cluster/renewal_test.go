@@ -49,7 +49,10 @@ func TestALockAndAWatchOutliveTheirTokens(t *testing.T) {
 	issuer := logintest.Start(t)
 	rule := apitest.LoginRule(issuer, "app")
 	rule.Lifetime = wire.Duration(lifetime)
-	_, err := admin.ACL().SetPolicy(ctx, "app", "", client.Rules{Keys: map[string]client.Level{"app/": client.LevelWrite}, Sessions: client.LevelWrite})
+	_, err := admin.ACL().SetPolicy(ctx, "app", "", client.Rules{
+		Keys:     map[string]client.Level{"app/": client.LevelWrite},
+		Sessions: client.LevelWrite,
+	})
 	require.NoError(t, err)
 	_, err = admin.ACL().SetLoginRule(ctx, "pods", rule)
 	require.NoError(t, err)

@@ -62,7 +62,8 @@ func startWithoutReading(t *testing.T, pattern string, size int) {
 	// A start always reads the last segment of the log. Background work may have read more in
 	// the meantime.
 	if most := int64(100<<20) + total - unverified; unverified == 0 || read > most {
-		t.Errorf("ready after %v, with %d of %d MB of files to verify: read %d MB, allowed %d", took, unverified>>20, total>>20, read>>20, most>>20)
+		t.Errorf("ready after %v, with %d of %d MB of files to verify: read %d MB, allowed %d",
+			took, unverified>>20, total>>20, read>>20, most>>20)
 	}
 	t.Logf("ready after %v: read %d MB, there are %d MB in files", took, read>>20, total>>20)
 	testkit.Eventually(t, "the files are verified", func() error {

@@ -33,7 +33,9 @@ func TestSessionsEndWhenTheirNodeIsKilled(t *testing.T) {
 	}
 	killed, other := c.Nodes[0], c.Nodes[1]
 	lost, kept := create(killed), create(other)
-	native, err := harness.AcrossElections(func(ctx context.Context) (string, error) { return killed.CreateSession(ctx, 0, 0) })
+	native, err := harness.AcrossElections(func(ctx context.Context) (string, error) {
+		return killed.CreateSession(ctx, 0, 0)
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,7 +19,9 @@ func TestSimulationOnProcesses(t *testing.T) {
 	for range testkit.Size(1, 4) {
 		t.Run("", func(t *testing.T) {
 			t.Log(sim.Run(t, sim.Processes(t), sim.Options{
-				Seed: rand.Uint64N(1e12), Duration: testkit.Size(15*time.Second, 40*time.Second), Nodes: testkit.Size(3, 0),
+				Seed:     rand.Uint64N(1e12),
+				Duration: testkit.Size(15*time.Second, 40*time.Second),
+				Nodes:    testkit.Size(3, 0),
 				Timeline: func(line string) { t.Log(line) },
 			}))
 		})

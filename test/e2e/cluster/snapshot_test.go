@@ -20,7 +20,8 @@ import (
 func TestAFollowerCatchesUpThroughASnapshot(t *testing.T) {
 	harness.Parallel(t)
 	writes := testkit.Size(8_000, 100_000)
-	c := stable(t, "KONSUL_RAFT_SNAPSHOT_THRESHOLD", "2000", "KONSUL_RAFT_TRAILING_LOGS", "500", "KONSUL_RAFT_SNAPSHOT_INTERVAL", "1s")
+	c := stable(t, "KONSUL_RAFT_SNAPSHOT_THRESHOLD", "2000", "KONSUL_RAFT_TRAILING_LOGS", "500",
+		"KONSUL_RAFT_SNAPSHOT_INTERVAL", "1s")
 	follower := c.Other(c.Leader())
 	before := mustPut(t, follower, "before", "here")
 	missed, err := follower.Status(testkit.Context(t))
@@ -37,7 +38,8 @@ func TestAFollowerCatchesUpThroughASnapshot(t *testing.T) {
 	follower.Start()
 	follower.WaitReady(testkit.Timeout)
 	d := c.SameDigest()
-	t.Logf("%d writes missed from index %d; caught up in %s; %d records at index %d", writes, missed.AppliedIndex, time.Since(began).Round(time.Millisecond), d.Records, d.Index)
+	t.Logf("%d writes missed from index %d; caught up in %s; %d records at index %d",
+		writes, missed.AppliedIndex, time.Since(began).Round(time.Millisecond), d.Records, d.Index)
 	if n := snapshots(t, follower); n == 0 {
 		t.Error("the follower has no snapshot: it did not catch up through one")
 	}
@@ -59,7 +61,8 @@ func hasThePast(t *testing.T, n *harness.Node, older uint64) {
 		return err
 	})
 	if len(entries) != 1 || entries[0].Value != "here" {
-		t.Errorf("index %d has %d keys, want only the first value of one: %.200s", older, len(entries), fmt.Sprint(entries))
+		t.Errorf("index %d has %d keys, want only the first value of one: %.200s",
+			older, len(entries), fmt.Sprint(entries))
 	}
 }
 

@@ -20,7 +20,11 @@ const toBadger = `{"persistence": {"enabled": true, "type": "badger"}}`
 // inMemory starts a node without persistence.
 func inMemory(t *testing.T, variant harness.Variant) (*harness.Cluster, *harness.Node) {
 	t.Helper()
-	c := harness.Start(t, harness.Options{Nodes: 1, Variant: variant, Env: settings("KONSUL_PERSISTENCE_ENABLED", "false")})
+	c := harness.Start(t, harness.Options{
+		Nodes:   1,
+		Variant: variant,
+		Env:     settings("KONSUL_PERSISTENCE_ENABLED", "false"),
+	})
 	return c, c.Nodes[0]
 }
 
@@ -104,7 +108,9 @@ func TestMoveFromMemoryToDisk(t *testing.T) {
 // a second attempt succeeds.
 func TestACrashAtAnyPointOfASync(t *testing.T) {
 	harness.Parallel(t)
-	for _, point := range []string{"sync.after-marker", "offline.after-log", "sync.after-snapshot", "sync.after-identity", "sync.after-done"} {
+	for _, point := range []string{
+		"sync.after-marker", "offline.after-log", "sync.after-snapshot", "sync.after-identity", "sync.after-done",
+	} {
 		t.Run(point, func(t *testing.T) {
 			c, n := inMemory(t, harness.Failpoints)
 			n.Kill9()

@@ -52,7 +52,8 @@ func importExportScenario(t testing.TB) {
 		t.Fatal(err)
 	}
 	answer, err := io.ReadAll(resp.Body)
-	if err != nil || resp.StatusCode != http.StatusOK || !strings.Contains(string(answer), fmt.Sprintf(`"kv":%d`, keys)) {
+	if err != nil || resp.StatusCode != http.StatusOK ||
+		!strings.Contains(string(answer), fmt.Sprintf(`"kv":%d`, keys)) {
 		t.Fatalf("import: %v, %d %s", err, resp.StatusCode, answer)
 	}
 	_ = resp.Body.Close()

@@ -77,7 +77,8 @@ func sleepingLeaderScenario(t testing.TB) {
 			if now, err := c.TryLeader(); err != nil || now == leader {
 				return err
 			}
-			_, err := c.Leader().SendJSON(testkit.Context(t), http.MethodPost, "/cluster/transfer", map[string]string{"to": leader.ID()})
+			_, err := c.Leader().SendJSON(testkit.Context(t), http.MethodPost, "/cluster/transfer",
+				map[string]string{"to": leader.ID()})
 			return fmt.Errorf("not yet: %w", err)
 		})
 	}
@@ -107,8 +108,14 @@ const services = 10000
 func register(t testing.TB, c *harness.Cluster, ttl func() time.Duration) {
 	t.Helper()
 	each(t, 48, func(i int) error {
-		body := map[string]any{"address": "10.0.0.1", "port": 8000 + i%1000, "tags": []string{"v1"}, "ttl": ttl().String()}
-		a, err := c.Nodes[i%len(c.Nodes)].SendJSON(testkit.Context(t), http.MethodPut, fmt.Sprintf("/services/service-%d", i), body)
+		body := map[string]any{
+			"address": "10.0.0.1",
+			"port":    8000 + i%1000,
+			"tags":    []string{"v1"},
+			"ttl":     ttl().String(),
+		}
+		a, err := c.Nodes[i%len(c.Nodes)].SendJSON(testkit.Context(t), http.MethodPut,
+			fmt.Sprintf("/services/service-%d", i), body)
 		if err == nil {
 			err = a.Want(http.StatusOK)
 		}
@@ -183,7 +190,8 @@ func BenchmarkAStormOfExpiries(b *testing.B) {
 	b.Logf("all expired within %s; %d writes beside them, the longest pause %s", took.Round(10*time.Millisecond),
 		load.Acked(), load.LongestGap(at.Add(-time.Second), end).Round(time.Millisecond))
 	if before.Term != after.Term || before.LeaderID != after.LeaderID {
-		b.Errorf("an election: leader %s in term %d, then %s in term %d", before.LeaderID, before.Term, after.LeaderID, after.Term)
+		b.Errorf("an election: leader %s in term %d, then %s in term %d",
+			before.LeaderID, before.Term, after.LeaderID, after.Term)
 	}
 	if len(load.Errors) > 0 {
 		b.Errorf("writes failed: %v", load.Errors)

@@ -95,13 +95,20 @@ func (v *victim) floodAgent(t testing.TB, weak http.Header, plans []plan) {
 	agent := &victim{Node: v.startAgent(), plain: true, admin: v.admin, prober: v.bystander, bystander: v.bystander}
 	for i := range 32 { // for large responses
 		tags := slices.Repeat([]string{strings.Repeat("<", 2000)}, 28)
-		agent.must(t, v.asAdmin("PUT", "/v1/agent/service/register", object{"Name": "seed", "ID": fmt.Sprint("seed", i), "Tags": tags}))
+		agent.must(t, v.asAdmin("PUT", "/v1/agent/service/register", object{
+			"Name": "seed",
+			"ID":   fmt.Sprint("seed", i),
+			"Tags": tags,
+		}))
 	}
 	agent.floodAll(t, plans, load{refused: 2, served: 30})
 	index := v.must(t, v.asAdmin("GET", "/v1/kv/seed", "")).header.Get("X-Consul-Index")
 	waiting := make([]*hostile, 5000) // more than the agent's connections
 	for i := range waiting {
-		waiting[i] = &hostile{walkRequest: walkRequest{method: "GET", target: "/v1/kv/seed?wait=10m&index=" + index, header: weak}, streams: 1}
+		waiting[i] = &hostile{
+			walkRequest: walkRequest{method: "GET", target: "/v1/kv/seed?wait=10m&index=" + index, header: weak},
+			streams:     1,
+		}
 	}
 	agent.flood(t, attack{name: "blocking"}, waiting)
 	agent.must(t, walkRequest{method: "GET", target: "/v1/agent/self", header: weak})
@@ -163,10 +170,16 @@ func startVictim(t testing.TB) *victim {
 	})
 	n := c.Nodes[0]
 	n.Start()
-	v := &victim{Node: n, admin: http.Header{"Authorization": {"Bearer " + secret}}, prober: newTransport(http2), bystander: newTransport(http1)}
+	v := &victim{
+		Node:      n,
+		admin:     http.Header{"Authorization": {"Bearer " + secret}},
+		prober:    newTransport(http2),
+		bystander: newTransport(http1),
+	}
 	v.bystander.DialContext, v.bystander.DisableKeepAlives = dialFrom("127.0.0.2"), true
 	v.startAgent = func() *harness.Node {
-		return c.StartHostAgent("app", "--cacert", ca.File, "--tls-server-name", "localhost", "--token-file", filepath.Join(dir, "token"))
+		return c.StartHostAgent("app", "--cacert", ca.File, "--tls-server-name", "localhost",
+			"--token-file", filepath.Join(dir, "token"))
 	}
 	t.Cleanup(v.prober.CloseIdleConnections)
 	v.must(t, v.asAdmin("GET", "/acl/self", ""))
@@ -181,7 +194,9 @@ func (v *victim) checkRunning(t testing.TB) {
 }
 
 // try repeats a request until done accepts its response.
-func (v *victim) try(ctx context.Context, through *http.Transport, r walkRequest, done func(response) error) (a response, err error) {
+func (v *victim) try(
+	ctx context.Context, through *http.Transport, r walkRequest, done func(response) error,
+) (a response, err error) {
 	err = testkit.Poll(testkit.Timeout, func() error {
 		if !v.Running() {
 			return testkit.Permanent(fmt.Errorf("%s: the node has ended", r))
@@ -258,7 +273,10 @@ func (v *victim) seed(t testing.TB) {
 		send("POST", "/sessions", object{"name": escaped(128)})
 		send("PUT", "/v1/event/fire/seed", escaped(100))
 	}
-	send("PUT", "/v1/agent/service/register", object{"Name": "own", "Check": object{"TTL": "24h", "Status": "passing", "CheckID": "own"}})
+	send("PUT", "/v1/agent/service/register", object{
+		"Name":  "own",
+		"Check": object{"TTL": "24h", "Status": "passing", "CheckID": "own"},
+	})
 	if err := g.Wait(); err != nil {
 		t.Fatal(err)
 	}

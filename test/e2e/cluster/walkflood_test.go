@@ -133,7 +133,8 @@ func (d documents) wide(p plan) []walkRequest {
 		tree = "[" + strings.Repeat(tree+",", 49) + tree + "]"
 	}
 	all := p.withValues(d.repeat("", "ID == a#", " or ", "", 8000),
-		d.repeat("[", "{}", ",", "]", size), d.repeat("[", `""`, ",", "]", size), d.repeat("{", `"own/#":""`, ",", "}", size),
+		d.repeat("[", "{}", ",", "]", size), d.repeat("[", `""`, ",", "]", size),
+		d.repeat("{", `"own/#":""`, ",", "}", size),
 		d.repeat("[", tree, ",", "]", size))
 	return append(all, p.request("own", "", d.repeat("", "#=", "&", "", size)))
 }
@@ -274,7 +275,8 @@ func (v *victim) flood(t testing.TB, a attack, conns []*hostile) {
 
 	mu.Lock()
 	defer mu.Unlock()
-	t.Logf("%s: %d clients, statuses %v, %d MiB, %s of CPU time in %s; the other client took %v, then %v", a.name, len(conns), statuses,
+	t.Logf("%s: %d clients, statuses %v, %d MiB, %s of CPU time in %s; the other client took %v, then %v",
+		a.name, len(conns), statuses,
 		v.Memory()>>20, v.CPU()-cpu, time.Since(begin).Round(time.Millisecond), during, after)
 }
 
@@ -321,7 +323,9 @@ func (v *victim) serveBystander(t testing.TB, attack string) (took []time.Durati
 	unique := time.Now().String()
 	for _, value := range []string{unique, strings.Repeat(unique, 1000)} {
 		begin := time.Now()
-		for _, r := range []walkRequest{v.asAdmin("PUT", "/kv/bystander", value), v.asAdmin("GET", "/kv/bystander?raw", "")} {
+		for _, r := range []walkRequest{
+			v.asAdmin("PUT", "/kv/bystander", value), v.asAdmin("GET", "/kv/bystander?raw", ""),
+		} {
 			_, err := v.try(t.Context(), v.bystander, r, func(a response) error {
 				switch {
 				case a.status == http.StatusTooManyRequests && len(value) < 1000:

@@ -101,14 +101,17 @@ func (p plan) candidates(names []string) (all []walkRequest) {
 			gets = append(gets, fmt.Sprintf(`{"KV":{"Verb":"get","Key":"seed/large/%d"}}`, i))
 		}
 		for _, body := range []string{
-			`{"keys":[` + strings.Join(keys, ",") + `]}`, `{"then":[{"op":"get","key":"seed"}]}`, "[" + strings.Join(gets, ",") + "]",
+			`{"keys":[` + strings.Join(keys, ",") + `]}`, `{"then":[{"op":"get","key":"seed"}]}`,
+			"[" + strings.Join(gets, ",") + "]",
 			`[{"KV":{"Verb":"get-tree","Key":"seed/many/"}}]`, "key=own&name=own&id=own",
 		} {
 			all = append(all, p.request("own", "", body))
 		}
 		return all
 	}
-	queries := []string{"recurse&pretty&prefix=seed&from=1&key=seed&name=seed&id=seed&node=seed", "prefix=seed/many/&name=seed", ""}
+	queries := []string{
+		"recurse&pretty&prefix=seed&from=1&key=seed&name=seed&id=seed&node=seed", "prefix=seed/many/&name=seed", "",
+	}
 	if p.frontend.StrictQuery { // it refuses parameters that the route does not have
 		queries = []string{"prefix=seed&from=1", "values=true&limit=10000", "limit=1000", "detail=true", ""}
 	}

@@ -53,7 +53,15 @@ func follow(t testing.TB, name, prefix string, from uint64, nodes ...*harness.No
 func followWith(t testing.TB, hook func(change), name, prefix string, from uint64, nodes ...*harness.Node) *watcher {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &watcher{name: name, nodes: nodes, query: "prefix=" + prefix, complete: from, hook: hook, stop: cancel, done: make(chan struct{})}
+	w := &watcher{
+		name:     name,
+		nodes:    nodes,
+		query:    "prefix=" + prefix,
+		complete: from,
+		hook:     hook,
+		stop:     cancel,
+		done:     make(chan struct{}),
+	}
 	go func() {
 		defer close(w.done)
 		for i := 0; ctx.Err() == nil && w.failure == nil; i++ {

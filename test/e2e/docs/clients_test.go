@@ -102,7 +102,8 @@ func (c *clients) waitForVoters(nodes ...int) {
 	}
 	refused, err := c.nodes[nodes[0]].As("").Get(testkit.Context(c.t), "/kv/lock")
 	require.NoError(c.t, err)
-	require.Contains(c.t, []int{http.StatusUnauthorized, http.StatusForbidden}, refused.Status, "a request without a token")
+	require.Contains(c.t, []int{http.StatusUnauthorized, http.StatusForbidden}, refused.Status,
+		"a request without a token")
 
 	counts := func() (writes, locks int) {
 		c.mu.Lock()
@@ -155,7 +156,8 @@ func (c *clients) requireWrites(node int, before time.Time) (oldestMissing time.
 		delete(missing, e.Key)
 	}
 	for key, at := range missing {
-		require.False(c.t, at.Before(before), "konsul%d has lost %s, which is %s too old for that", node, key, before.Sub(at))
+		require.False(c.t, at.Before(before), "konsul%d has lost %s, which is %s too old for that",
+			node, key, before.Sub(at))
 		if at.Before(oldestMissing) {
 			oldestMissing = at
 		}

@@ -79,14 +79,16 @@ func TestDrill(t *testing.T) {
 	p.loseVolumes(1, 2, 3)
 	p.mustRun("docker compose --profile extra down --volumes")
 	down := time.Now()
-	out, exitStatus, err := p.run("docker compose run --rm -e KONSUL_ENCRYPTION_KEY_FILE= konsul1 backup restore s3://backups/konsul --data-dir /data")
+	out, exitStatus, err := p.run("docker compose run --rm -e KONSUL_ENCRYPTION_KEY_FILE= konsul1 backup restore " +
+		"s3://backups/konsul --data-dir /data")
 	require.NoError(t, err)
 	require.NotZero(t, exitStatus, "a restore without the key")
 	require.Contains(t, out, "--key-file")
 	p.mustRun(p.block("restore s3://"))
 	c.waitForVoters(1, 2, 3)
 	oldest := c.requireWrites(3, disaster.Add(-maxLoss))
-	t.Logf("the oldest lost write was acknowledged %s before the disaster", disaster.Sub(oldest).Round(time.Millisecond))
+	t.Logf("the oldest lost write was acknowledged %s before the disaster",
+		disaster.Sub(oldest).Round(time.Millisecond))
 	c.forget(disaster.Add(-maxLoss), down)
 
 	saved := time.Now()
@@ -175,7 +177,8 @@ func (p *project) trialRestore() []string {
 	rename := strings.NewReplacer("konsul-trial", name).Replace
 	defer func() {
 		if p.t.Failed() {
-			out, _ := exec.Command("sh", "-c", rename("docker logs konsul-trial; docker rm --force konsul-trial")).CombinedOutput()
+			out, _ := exec.Command("sh",
+				"-c", rename("docker logs konsul-trial; docker rm --force konsul-trial")).CombinedOutput()
 			p.t.Logf("%s", out)
 			removeProject(p.t, name)
 		}

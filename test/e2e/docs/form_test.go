@@ -145,7 +145,8 @@ func TestEveryBlockIsTestedOrSaysWhyNot(t *testing.T) {
 				ok = isExcerpt(b.text, read(t, b.argument))
 			}
 			if !ok {
-				t.Errorf("%s:%d: the %q block does not fit its mark %q %s; see test/e2e/docs/DESIGN.md", p.path, b.line, b.language, b.mark, b.argument)
+				t.Errorf("%s:%d: the %q block does not fit its mark %q %s; see test/e2e/docs/DESIGN.md",
+					p.path, b.line, b.language, b.mark, b.argument)
 			}
 		}
 	}

@@ -26,13 +26,15 @@ func TestPackagesSayIfTheyAreNotPublic(t *testing.T) {
 		if notImportable.MatchString(file) {
 			continue
 		}
-		syntax, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, file), nil, parser.PackageClauseOnly|parser.ParseComments)
+		syntax, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, file), nil,
+			parser.PackageClauseOnly|parser.ParseComments)
 		require.NoError(t, err)
 		if syntax.Name.Name != "main" {
 			comments[path.Dir(file)] += syntax.Doc.Text()
 		}
 	}
 	for dir, comment := range comments {
-		assert.NotEqual(t, slices.Contains(public, dir), strings.Contains(comment, notice), "%s must either be public or say %q", dir, notice)
+		assert.NotEqual(t, slices.Contains(public, dir), strings.Contains(comment, notice),
+			"%s must either be public or say %q", dir, notice)
 	}
 }

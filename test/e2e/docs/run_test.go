@@ -134,7 +134,8 @@ func steps(b block) []step {
 	script := step{line: b.line, code: b.text, repeat: b.mark == "test-repeat"}
 	switch {
 	case b.mark == "test-file":
-		script.code = fmt.Sprintf("mkdir -p %q\ncat >%q <<'END_OF_FILE'\n%sEND_OF_FILE", filepath.Dir(b.argument), b.argument, b.text)
+		script.code = fmt.Sprintf("mkdir -p %q\ncat >%q <<'END_OF_FILE'\n%sEND_OF_FILE",
+			filepath.Dir(b.argument), b.argument, b.text)
 	case !b.isRun():
 		return nil
 	case b.mark == "test-background":
@@ -191,7 +192,8 @@ func (s *shell) compare(st step) error {
 	}
 	failsUnnoticed := status != 0 && strings.Trim(st.output, ". \n") == ""
 	if failsUnnoticed || (st.shown && !outputMatches(st.output, got)) {
-		return fmt.Errorf("$ %sends with status %d and prints\n%s\nbut the page shows\n%s", st.code, status, got, st.output)
+		return fmt.Errorf("$ %sends with status %d and prints\n%s\nbut the page shows\n%s",
+			st.code, status, got, st.output)
 	}
 	s.t.Logf("$ %s%s", st.code, got)
 	return nil

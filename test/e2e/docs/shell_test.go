@@ -50,7 +50,8 @@ func startShell(t *testing.T, separateNetwork bool) *shell {
 	}
 	cmd := exec.Command("unshare", append(args, "bash")...)
 	cmd.Dir = s.dir
-	cmd.Env = append(cmd.Environ(), "PATH="+s.private+":"+os.Getenv("PATH"), "CHECKOUT="+harness.Root(), "TEST_PROGRAM="+self)
+	cmd.Env = append(cmd.Environ(), "PATH="+s.private+":"+os.Getenv("PATH"), "CHECKOUT="+harness.Root(),
+		"TEST_PROGRAM="+self)
 	cmd.Env = append(cmd.Env, "KONSUL_AUTHOR=alice") // the reader of the pages
 	input, err := cmd.StdinPipe()
 	require.NoError(t, err)

@@ -239,7 +239,8 @@ func takeOverFailedHost(a *attacker) {
 // then keeps the connection open.
 func checksOf(scheme string, respond func(net.Conn)) func(*attacker) {
 	return func(a *attacker) {
-		check := fmt.Sprintf(`{"HTTP":"%s://%s/","TLSSkipVerify":true,"Interval":"1s","Timeout":"60s"}`, scheme, startTarget(a, respond))
+		check := fmt.Sprintf(`{"HTTP":"%s://%s/","TLSSkipVerify":true,"Interval":"1s","Timeout":"60s"}`,
+			scheme, startTarget(a, respond))
 		checks := strings.Join(slices.Repeat([]string{check}, 16), ",")
 		for i := range hostileChecks() / 16 {
 			id := fmt.Sprint("evil", i)

@@ -52,9 +52,13 @@ var neighbours = []neighbour{
 		{"DNS queries that hang", hangingDNSQueries, dnsSlotsAreTaken},
 		{"DNS connections", fromAddresses(20, silentDNSConnections), saw(displaced)},
 	}},
-	{name: "no token and a rate limit", settings: map[string]string{"KONSUL_HTTP_CLIENT_RATE": "200"}, attacks: []attack{
-		{"polls", polls, saw(`^429 .*client_rate`)},
-	}},
+	{
+		name:     "no token and a rate limit",
+		settings: map[string]string{"KONSUL_HTTP_CLIENT_RATE": "200"},
+		attacks: []attack{
+			{"polls", polls, saw(`^429 .*client_rate`)},
+		},
+	},
 	{name: "a service's token", rules: serviceRules, attacks: []attack{
 		{"watches", watches, saw(noWait)},
 		{"lock waiters", lockWaiters, saw(noWait)},

@@ -89,7 +89,8 @@ func (s *service) repeat(ctx context.Context, activity func(*service, context.Co
 func startService(t *testing.T, c *cluster, name string, p process) *service {
 	t.Helper()
 	ctx := testkit.Context(t)
-	rules := fmt.Sprintf(`{"services":{%q:"write"},"keys":{%q:"write"},"sessions":"write","checks":"read"}`, name, name+"/")
+	rules := fmt.Sprintf(`{"services":{%q:"write"},"keys":{%q:"write"},"sessions":"write","checks":"read"}`,
+		name, name+"/")
 	s := &service{name: name, api: p.As(c.token(t, name, rules)).WithoutReuse(), dnsAddr: p.DNS}
 	s.failing.Store("red")
 	health := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -99,7 +100,8 @@ func startService(t *testing.T, c *cluster, name string, p process) *service {
 	}))
 	t.Cleanup(health.Close)
 	for _, id := range []string{"steady", "red", "blue"} {
-		instance := fmt.Sprintf(`{"Name":%q,"ID":%q,"Check":{"HTTP":%q,"Interval":"1s","Timeout":"10s"}}`, name, name+id, health.URL+"/"+id)
+		instance := fmt.Sprintf(`{"Name":%q,"ID":%q,"Check":{"HTTP":%q,"Interval":"1s","Timeout":"10s"}}`,
+			name, name+id, health.URL+"/"+id)
 		require.NoError(t, call(ctx, s.api, "PUT", registerPath, instance, nil))
 	}
 	require.NoError(t, s.awaitDiscovery(ctx, map[string]bool{"steady": true, "blue": true}))
@@ -269,7 +271,8 @@ func (s *service) storeLargeValue(ctx context.Context) error {
 func (s *service) resolve(ctx context.Context) error {
 	for _, network := range []string{"udp", "tcp"} {
 		client := dns.Client{Net: network, Timeout: inTime}
-		resp, _, err := client.ExchangeContext(ctx, new(dns.Msg).SetQuestion(s.name+".service.consul.", dns.TypeA), s.dnsAddr)
+		resp, _, err := client.ExchangeContext(ctx,
+			new(dns.Msg).SetQuestion(s.name+".service.consul.", dns.TypeA), s.dnsAddr)
 		if err != nil {
 			return fmt.Errorf("%s: %w", network, err)
 		}

@@ -62,7 +62,8 @@ func (m mutation) detect(t *testing.T, tests, program string) {
 			return
 		}
 	}
-	t.Fatalf("the mutation survives: %s did not fail with %q in %d runs. The last one:\n%s", m.test, m.message, attempts, out)
+	t.Fatalf("the mutation survives: %s did not fail with %q in %d runs. The last one:\n%s",
+		m.test, m.message, attempts, out)
 }
 
 // buildTests returns the path of the test binary.
@@ -90,7 +91,8 @@ func (m mutation) build(t *testing.T, verb string, args ...string) string {
 // given time.
 func (m mutation) run(t *testing.T, tests, program string, simulate time.Duration) (string, error) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), tests, "-test.v", "-test.timeout=10m", fmt.Sprintf("-test.run=^%s$", m.test))
+	cmd := exec.CommandContext(t.Context(), tests, "-test.v",
+		"-test.timeout=10m", fmt.Sprintf("-test.run=^%s$", m.test))
 	if m.tag != "" { // as in .ci/run, which runs the long tests only if they have no tag
 		cmd.Args = append(cmd.Args, "-test.short")
 	}

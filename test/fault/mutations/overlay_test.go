@@ -87,7 +87,8 @@ func branchTo(t *testing.T, number int) (offset int, branch string) {
 			continue
 		}
 		begin, end := offsetOf(f.Body.Lbrace)+1, offsetOf(f.End())
-		restIsUnchanged := strings.HasPrefix(string(original), mutated[:begin]) && strings.HasSuffix(string(original), mutated[end:])
+		restIsUnchanged := strings.HasPrefix(string(original), mutated[:begin]) &&
+			strings.HasSuffix(string(original), mutated[end:])
 		if !restIsUnchanged {
 			continue
 		}

@@ -55,11 +55,13 @@ func Start(t *testing.T, binary string, servers []string, token string) *Program
 	p.ctx, p.cancel = context.WithCancel(t.Context())
 	t.Cleanup(p.Stop)
 
-	p.registration, err = c.KeepAlive(p.ctx, client.Service{Name: "living", ID: "go", Address: "127.0.0.1", Port: 80, TTL: TTL}, client.KeepAliveOptions{})
+	p.registration, err = c.KeepAlive(p.ctx,
+		client.Service{Name: "living", ID: "go", Address: "127.0.0.1", Port: 80, TTL: TTL}, client.KeepAliveOptions{})
 	require.NoError(t, err)
 	p.lock, err = c.Lock(testkit.Context(t), "living/go", client.LockOptions{TTL: TTL})
 	require.NoError(t, err)
-	p.run([]string{"KONSUL_HTTP_ADDR=" + p.servers, "KONSUL_TOKEN=" + token}, "lock", "--ttl", TTL.String(), "living/command", "--", "sleep", "600")
+	p.run([]string{"KONSUL_HTTP_ADDR=" + p.servers, "KONSUL_TOKEN=" + token}, "lock", "--ttl", TTL.String(),
+		"living/command", "--", "sleep", "600")
 	p.startConsulClient(p.startAgent(token))
 	testkit.Eventually(t, "the instances and locks of the programs", func() (err error) {
 		p.before, err = p.records()
@@ -72,7 +74,8 @@ func Start(t *testing.T, binary string, servers []string, token string) *Program
 func (p *Programs) run(env []string, args ...string) {
 	p.t.Helper()
 	log := filepath.Join(p.dir, args[0]+".log")
-	process, err := harness.StartProcess(append([]string{p.binary}, args...), append(env, "PATH="+os.Getenv("PATH")), p.dir, log)
+	process, err := harness.StartProcess(append([]string{p.binary}, args...),
+		append(env, "PATH="+os.Getenv("PATH")), p.dir, log)
 	require.NoError(p.t, err)
 	p.processes = append(p.processes, process)
 	p.t.Cleanup(func() {
@@ -86,7 +89,10 @@ func (p *Programs) run(env []string, args ...string) {
 func (p *Programs) startAgent(token string) *harness.Client {
 	p.t.Helper()
 	addr := testkit.Addr(p.t)
-	args := []string{"host-agent", "--servers", p.servers, "--node-name", "living", "--advertise-addr", "192.0.2.1", "--http-addr", addr, "--dns-addr", ""}
+	args := []string{
+		"host-agent", "--servers", p.servers, "--node-name", "living", "--advertise-addr", "192.0.2.1", "--http-addr",
+		addr, "--dns-addr", "",
+	}
 	if token != "" {
 		require.NoError(p.t, os.WriteFile(filepath.Join(p.dir, "token"), []byte(token), 0o600))
 		args = append(args, "--token-file", "token")
@@ -95,7 +101,8 @@ func (p *Programs) startAgent(token string) *harness.Client {
 	agent := harness.NewClient(addr).As(token)
 	p.t.Cleanup(agent.CloseIdle)
 	testkit.Eventually(p.t, "a registration with the host agent", func() error {
-		response, err := agent.Do(p.ctx, http.MethodPut, "/v1/agent/service/register", []byte(`{"Name":"living","Port":80}`))
+		response, err := agent.Do(p.ctx, http.MethodPut, "/v1/agent/service/register",
+			[]byte(`{"Name":"living","Port":80}`))
 		if err != nil {
 			return err
 		}
@@ -110,7 +117,8 @@ func (p *Programs) startConsulClient(agent *harness.Client) {
 	consul := agent.Consul()
 	var session struct{ ID string }
 	testkit.Eventually(p.t, "a session", func() error {
-		response, err := agent.SendJSON(p.ctx, http.MethodPut, "/v1/session/create", map[string]string{"TTL": TTL.String()})
+		response, err := agent.SendJSON(p.ctx, http.MethodPut, "/v1/session/create",
+			map[string]string{"TTL": TTL.String()})
 		if err != nil {
 			return err
 		}

@@ -143,7 +143,8 @@ func (k *contender) keep() {
 // notLost checks that a live session is not reported as missing.
 func (k *contender) notLost(answered time.Duration, err error, what string) {
 	if code(err) == "session_not_found" && answered < k.until {
-		k.j.wrong("%s of session %s was answered %v before its TTL could have passed: %v", what, k.session, k.until-answered, err)
+		k.j.wrong("%s of session %s was answered %v before its TTL could have passed: %v",
+			what, k.session, k.until-answered, err)
 	}
 }
 
@@ -215,7 +216,8 @@ func (k *contender) again(h *hold) {
 	switch {
 	case answered >= k.until:
 	case err == nil && token != h.token:
-		k.j.wrong("%s: session %s held it with token %d, and acquired it again with %d", k.key, k.session, h.token, token)
+		k.j.wrong("%s: session %s held it with token %d, and acquired it again with %d",
+			k.key, k.session, h.token, token)
 	case harness.OutcomeOf(err) == harness.NotDone && status(err) == http.StatusConflict:
 		k.j.wrong("%s: session %s holds it with token %d, but: %v", k.key, k.session, h.token, err)
 	}

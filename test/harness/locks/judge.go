@@ -78,7 +78,8 @@ func (j *Judge) use(h *hold, until time.Duration) {
 	late := j.now() >= until
 	j.mu.Unlock()
 	if seen > h.token && !late {
-		j.wrong("%s: token %d came after token %d, though its holder counts on it until %v", h.key, h.token, seen, until)
+		j.wrong("%s: token %d came after token %d, though its holder counts on it until %v",
+			h.key, h.token, seen, until)
 	}
 }
 
@@ -152,7 +153,9 @@ func Settled(t testing.TB, c *harness.Cluster, o Config) {
 func grab(t testing.TB, n *harness.Node, key string, last uint64) (token uint64) {
 	t.Helper()
 	ctx := testkit.Context(t)
-	session, err := harness.AcrossElections(func(ctx context.Context) (string, error) { return n.CreateSession(ctx, time.Hour, 0) })
+	session, err := harness.AcrossElections(func(ctx context.Context) (string, error) {
+		return n.CreateSession(ctx, time.Hour, 0)
+	})
 	if err != nil {
 		t.Fatalf("%s: making a session: %v", n.Name, err)
 	}

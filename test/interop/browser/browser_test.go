@@ -61,7 +61,12 @@ func startNodes(t testing.TB, nodes int, secret string, settings ...string) *con
 	c := &console{TB: t, tab: newTab(t), cluster: cluster, node: cluster.Nodes[0]}
 	cluster.WaitReady(testkit.Timeout)
 	var err error
-	c.api, err = client.New(client.Config{Addresses: strings.Split(cluster.Addresses(), ","), Token: secret, AutoIdempotency: true, RetryTimeout: testkit.Timeout})
+	c.api, err = client.New(client.Config{
+		Addresses:       strings.Split(cluster.Addresses(), ","),
+		Token:           secret,
+		AutoIdempotency: true,
+		RetryTimeout:    testkit.Timeout,
+	})
 	require.NoError(t, err)
 	t.Cleanup(c.api.CloseIdleConnections)
 	testkit.Eventually(c, "the first read", func() error { _, err := c.api.Services(t.Context()); return err })
@@ -70,8 +75,10 @@ func startNodes(t testing.TB, nodes int, secret string, settings ...string) *con
 
 func newTab(t testing.TB) context.Context {
 	t.Helper()
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.NoSandbox, chromedp.DisableGPU, chromedp.StartTimeout(testkit.Timeout),
-		chromedp.Flag("no-proxy-server", true), chromedp.Flag("host-resolver-rules", "MAP "+proxyName+" 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.*"))
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.NoSandbox, chromedp.DisableGPU,
+		chromedp.StartTimeout(testkit.Timeout),
+		chromedp.Flag("no-proxy-server", true),
+		chromedp.Flag("host-resolver-rules", "MAP "+proxyName+" 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.*"))
 	browser, stop := chromedp.NewExecAllocator(context.Background(), options...)
 	t.Cleanup(stop)
 	tab, closeTab := chromedp.NewContext(browser)
@@ -110,7 +117,10 @@ func (c *console) try(body string, args ...string) (string, error) {
 // js repeats try until it throws nothing.
 func (c *console) js(body string, args ...string) (result string) {
 	c.Helper()
-	testkit.Eventually(c, fmt.Sprintf("%s %.100q", body, args), func() (err error) { result, err = c.try(body, args...); return err })
+	testkit.Eventually(c, fmt.Sprintf("%s %.100q", body, args), func() (err error) {
+		result, err = c.try(body, args...)
+		return err
+	})
 	return result
 }
 

@@ -50,7 +50,8 @@ func TestConsoleWithTokens(t *testing.T) {
 	c.submit("Sign in", "Nothing was changed:")
 	c.look("sign-in")
 	c.signIn(secret)
-	require.Equal(t, ",401", c.js(`const {status} = await fetch('/kv'); if (status >= 500) throw status; return [document.cookie, status]`))
+	require.Equal(t, ",401",
+		c.js(`const {status} = await fetch('/kv'); if (status >= 500) throw status; return [document.cookie, status]`))
 	c.step("backups", backups)
 	c.step("access", access)
 }
@@ -67,7 +68,9 @@ func services(c *console) {
 		Name: "web", ID: "web-1", Address: "10.0.0.1", Port: 80, TTL: time.Hour, Tags: []string{"prod"},
 		Meta: map[string]string{"zone": "a"}, Checks: []client.CheckSpec{{TTL: time.Hour}},
 	}))
-	testkit.Eventually(c, "a report", func() error { return c.api.UpdateCheck(c.Context(), "web", "web-1", "ttl", "passing", markup) })
+	testkit.Eventually(c, "a report", func() error {
+		return c.api.UpdateCheck(c.Context(), "web", "web-1", "ttl", "passing", markup)
+	})
 	c.node = c.cluster.Nodes[2] // the client begins with the first
 	c.open("services", "db")
 	c.look("services")
@@ -107,7 +110,8 @@ func health(c *console) {
 			"Service":{"ID":"shop-%02[1]d","Service":"shop","Port":8080},
 			"Checks":[{"Name":"ready","ServiceID":"shop-%02[1]d","Status":%[2]q,"Output":%[3]q},{"Name":"disk","Status":%[4]q,"Output":"97%% of /var used"}]}`,
 			i, instance, markup, node)
-		c.js(`const r = await fetch('/v1/catalog/register', {method: 'PUT', body: a}); if (!r.ok) throw await r.text()`, body)
+		c.js(`const r = await fetch('/v1/catalog/register', {method: 'PUT', body: a}); if (!r.ok) throw await r.text()`,
+			body)
 	}
 	first := `return all('td:first-child a').slice(0, 4).map(a => a.innerText)`
 	c.open("services", "2 critical, 1 warning, 37 passing")
@@ -115,7 +119,8 @@ func health(c *console) {
 	c.submit("shop", "Node check disk is critical")
 	require.Equal(c, "shop-25,shop-38,shop-17,shop-00", c.js(first))
 	c.look("service")
-	c.js(`if (all('tr')[3].getBoundingClientRect().bottom > innerHeight) throw 'a failing instance is below the window'`)
+	c.js(`if (all('tr')[3].getBoundingClientRect().bottom > innerHeight) throw 'a failing instance is ` +
+		`below the window'`)
 	c.fill("[name=q]", "host-38")
 	c.submit("Filter", "shop-38")
 	require.Equal(c, "shop-38", c.js(first))

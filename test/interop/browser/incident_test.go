@@ -32,7 +32,12 @@ func TestIncident(t *testing.T) {
 	c.ok(c.api.ACL().SetPolicy(c.Context(), "dns", "", client.Rules{Services: map[string]client.Level{"": "read"}}))
 	shop := map[string]client.Level{"shop/": "write"}
 	pipeline := c.token("deploy", "CI pipeline of the shop", client.Rules{Keys: shop})
-	onCall := c.token("maria", "on call", client.Rules{Keys: shop, Services: map[string]client.Level{"": "write"}, Cluster: "read", ACL: "read"})
+	onCall := c.token("maria", "on call", client.Rules{
+		Keys:     shop,
+		Services: map[string]client.Level{"": "write"},
+		Cluster:  "read",
+		ACL:      "read",
+	})
 	c.apply(pipeline, goodConfig, "Configure the checkout")
 	c.startCheckout()
 	c.waitForCheckout(true)
@@ -47,7 +52,8 @@ func TestIncident(t *testing.T) {
 	require.Regexp(c, `(?s)checkout.*since.*UTC`, c.js(`return $('#services-down').innerText`))
 	c.look("incident-1-overview")
 	c.follow(`#services-down a[href^="activity"]`, "Show the difference")
-	require.Regexp(c, `(?s)UTC.*by deploy.*updated\s+shop/checkout/database/host`, c.js(`return $('.changes li').innerText`))
+	require.Regexp(c, `(?s)UTC.*by deploy.*updated\s+shop/checkout/database/host`,
+		c.js(`return $('.changes li').innerText`))
 	require.NotContains(c, c.js(`return document.body.innerHTML`), "db.staging")
 	c.look("incident-2-activity")
 	c.follow(".changes .actions a", "Undo this change?")
@@ -96,7 +102,11 @@ func TestMergeOfAFileThatWasEditedAgain(t *testing.T) {
 func (c *console) token(id, description string, rules client.Rules) string {
 	c.Helper()
 	c.ok(c.api.ACL().SetPolicy(c.Context(), id, description, rules))
-	token, err := c.api.ACL().CreateToken(c.Context(), client.TokenSpec{ID: id, Description: description, Policies: []string{id}})
+	token, err := c.api.ACL().CreateToken(c.Context(), client.TokenSpec{
+		ID:          id,
+		Description: description,
+		Policies:    []string{id},
+	})
 	require.NoError(c, err)
 	return token.Secret
 }
@@ -133,7 +143,10 @@ func (c *console) startCheckout() {
 	}))
 	c.Cleanup(server.Close)
 	c.ok(c.api.Register(c.Context(), client.Service{
-		Name: "checkout", Address: "127.0.0.1", Port: 8080, Checks: []client.CheckSpec{{HTTP: server.URL, Interval: time.Second}},
+		Name:    "checkout",
+		Address: "127.0.0.1",
+		Port:    8080,
+		Checks:  []client.CheckSpec{{HTTP: server.URL, Interval: time.Second}},
 	}))
 }
 

@@ -40,7 +40,8 @@ func brokenFile(c *console) {
 	c.look("editor")
 	for _, height := range []int64{1400, 760} {
 		c.ok(run(c, chromedp.EmulateViewport(1200, height)))
-		c.js(`if ($('html').scrollHeight != a || $('textarea').offsetHeight < a - 380) throw 'the editor does not fit the window'`, fmt.Sprint(height))
+		c.js(`if ($('html').scrollHeight != a || $('textarea').offsetHeight < a - 380) throw 'the editor does not `+
+			`fit the window'`, fmt.Sprint(height))
 	}
 	c.fill("textarea", bad)
 	c.js(`$('textarea').scrollTop = 0`)
@@ -49,7 +50,8 @@ func brokenFile(c *console) {
 	c.press("Save")
 	c.has(key, good)
 	c.press("Back to the editor")
-	c.js(`if ($('textarea').selectionStart != a || !$('textarea').scrollTop) throw 'the mistake is not in view'`, fmt.Sprint(len(bad)-2))
+	c.js(`if ($('textarea').selectionStart != a || !$('textarea').scrollTop) throw 'the mistake is not in view'`,
+		fmt.Sprint(len(bad)-2))
 
 	c.submit("Review the change", "zone: b")
 	c.js(`$('[name=no_verify]').click(); $('[name=message]').focus()`)
@@ -163,7 +165,8 @@ func activity(c *console) {
 	c.put("live/"+markup, markup)
 	c.open("activity?prefix=live/", markup)
 	var x, y float64
-	c.ok(fmt.Sscan(c.js(`const box = $('.actions a').getBoundingClientRect(); return (box.x + 5) + ' ' + (box.y + 5)`), &x, &y))
+	c.ok(fmt.Sscan(c.js(`const box = $('.actions a').getBoundingClientRect(); return (box.x + 5) + ' ' + (box.y + 5)`),
+		&x, &y))
 	c.ok(run(c, chromedp.MouseEvent("mouseMoved", x, y)))
 	c.put("other", "1")
 	c.put("live/one", "1")
@@ -237,7 +240,8 @@ func killedLeader(c *console) {
 
 	c.submit("Overview", "Failure tolerance")
 	c.node.Kill9()
-	c.refreshUntil(`if (!$('#outdated').innerText.includes('could not be refreshed')) throw 'the page seems to be current'`)
+	c.refreshUntil(`if (!$('#outdated').innerText.includes('could not be refreshed')) throw 'the page seems ` +
+		`to be current'`)
 	c.js(`if (all('figure strong').some(e => e.checkVisibility())) throw 'a chart has a current value'`)
 	c.look("outdated")
 }

@@ -24,8 +24,11 @@ func (c *console) look(name string) {
 		c.js(`if (innerWidth != a) throw 'not resized yet'`, fmt.Sprint(width))
 		assert.Empty(c, c.js(cutElements), "%s at %d px", name, width)
 	}
-	require.Empty(c, c.js(`return all('input:not([type=hidden]), select, textarea').filter(e => !e.labels.length).map(e => e.outerHTML)`))
-	require.Empty(c, c.js(`return all('a, button, summary, th').filter(e => !e.textContent.trim()).map(e => e.outerHTML)`))
+	require.Empty(c,
+		c.js(`return all('input:not([type=hidden]), select, `+
+			`textarea').filter(e => !e.labels.length).map(e => e.outerHTML)`))
+	require.Empty(c,
+		c.js(`return all('a, button, summary, th').filter(e => !e.textContent.trim()).map(e => e.outerHTML)`))
 	require.Equal(c, "1", c.js(`return all('main h1').length`))
 	c.ranNothing()
 }
@@ -36,7 +39,13 @@ func (c *console) ranNothing() {
 }
 
 func emptyPages(c *console) {
-	for page, text := range map[string]string{"keys": "No keys", "services": "No services", "sessions": "No sessions", "backups": "No backups", "activity": "No changes"} {
+	for page, text := range map[string]string{
+		"keys":     "No keys",
+		"services": "No services",
+		"sessions": "No sessions",
+		"backups":  "No backups",
+		"activity": "No changes",
+	} {
 		c.open(page, text)
 		c.look("empty-" + page)
 	}

@@ -30,10 +30,16 @@ func TestNoPageIsCut(t *testing.T) {
 	session, err := c.api.CreateSession(c.Context(), client.SessionSpec{Name: id, TTL: time.Hour})
 	require.NoError(c, err)
 	c.ok(c.api.Acquire(c.Context(), key+"/lock", nil, session.ID))
-	rule := client.LoginRule{Issuer: "https://" + host, Audience: "konsul", Claims: map[string]string{"sub": id}, Policies: []string{name}}
+	rule := client.LoginRule{
+		Issuer:   "https://" + host,
+		Audience: "konsul",
+		Claims:   map[string]string{"sub": id},
+		Policies: []string{name},
+	}
 	c.ok(c.api.ACL().SetLoginRule(c.Context(), name, rule))
 	c.signIn(secret)
-	c.js(`const r = await fetch('/v1/catalog/register', {method: 'PUT', body: a, headers: {'X-Consul-Token': b}}); if (!r.ok) throw await r.text()`,
+	c.js(`const r = await fetch('/v1/catalog/register', {method: 'PUT', body: a, headers: {'X-Consul-Token': b}}); `+
+		`if (!r.ok) throw await r.text()`,
 		fmt.Sprintf(`{"Node":%[1]q,"Address":"2001:db8:85a3:1234:5678:8a2e:370:7334","NodeMeta":{"image":%[3]q},
 			"Service":{"Service":%[2]q,"ID":%[3]q,"Address":%[1]q,"Port":8443,"Tags":[%[3]q],"Meta":{"pod":%[3]q}},
 			"Checks":[{"Name":%[3]q,"ServiceID":%[3]q,"Status":"critical","Output":%[4]q},{"Name":%[2]q,"Status":"warning","Output":%[4]q}]}`,
@@ -66,6 +72,8 @@ func TestNoPageIsCut(t *testing.T) {
 		c.open(page.path, page.text)
 		c.js(`for (const details of all('details')) details.open = true`)
 		c.look("long-" + page.name)
-		require.Empty(c, c.js(`return all('td + td:not([data-label], [colspan])').map(td => td.innerText.trim()).join('')`), "cells without a label")
+		require.Empty(c,
+			c.js(`return all('td + td:not([data-label], [colspan])').map(td => td.innerText.trim()).join('')`),
+			"cells without a label")
 	}
 }

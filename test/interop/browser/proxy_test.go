@@ -61,10 +61,15 @@ func TestConsoleBelowThePathOfAProxy(t *testing.T) {
 	c.edit("app/port")
 	c.fill("textarea", "2")
 	c.submit("Review the change", "Your change updates")
-	for status, outcome := range map[int32]string{413: "Nothing was saved", 502: "may or may not", 504: "may or may not"} {
+	for status, outcome := range map[int32]string{
+		413: "Nothing was saved",
+		502: "may or may not",
+		504: "may or may not",
+	} {
 		failure.Store(status)
 		c.press("Save")
-		text := c.js(`const text = $('.result').innerText; if (!text.includes(a)) throw text; return text`, fmt.Sprint("responded with ", status))
+		text := c.js(`const text = $('.result').innerText; if (!text.includes(a)) throw text; return text`,
+			fmt.Sprint("responded with ", status))
 		require.Contains(c, text, outcome)
 		require.Equal(c, "2", c.js(`return $('textarea').value`))
 	}

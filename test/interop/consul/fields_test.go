@@ -56,10 +56,28 @@ type serverCheck struct {
 }
 
 var bodies = []body{
-	{of: api.AgentServiceRegistration{}, path: "agent/service/register", around: "%s", base: `"Name":"web"`, harmless: "AI"},
-	{of: api.AgentServiceConnect{}, path: "agent/service/register", around: `{"Name":"web","Connect":%s}`, harmless: "SidecarService"},
-	{of: api.AgentServiceCheck{}, path: "agent/service/register", around: `{"Name":"web","Check":%s}`, base: httpCheck, bases: checkBases,
-		refused: notRun, harmless: "Shell H2PingUseTLS"},
+	{
+		of:       api.AgentServiceRegistration{},
+		path:     "agent/service/register",
+		around:   "%s",
+		base:     `"Name":"web"`,
+		harmless: "AI",
+	},
+	{
+		of:       api.AgentServiceConnect{},
+		path:     "agent/service/register",
+		around:   `{"Name":"web","Connect":%s}`,
+		harmless: "SidecarService",
+	},
+	{
+		of:       api.AgentServiceCheck{},
+		path:     "agent/service/register",
+		around:   `{"Name":"web","Check":%s}`,
+		base:     httpCheck,
+		bases:    checkBases,
+		refused:  notRun,
+		harmless: "Shell H2PingUseTLS",
+	},
 	{of: serverCheck{}, path: "agent/check/register", around: "%s", base: httpCheck, bases: checkBases,
 		refused: notRun + " OSService", harmless: "Shell H2PingUseTLS OutputMaxSize"},
 	{of: api.CatalogRegistration{}, path: "catalog/register", around: "%s", base: `"Node":"n","Address":"10.0.0.2"`,
@@ -68,12 +86,35 @@ var bodies = []body{
 		harmless: "AI CreateIndex ModifyIndex ContentHash Datacenter"},
 	{of: api.HealthCheck{}, path: "catalog/register", around: onNode + `"Checks":[%s]}`, base: `"Name":"c"`,
 		refused: "Node", harmless: "ServiceName ServiceTags ExposedPort CreateIndex ModifyIndex"},
-	{of: api.HealthCheckDefinition{}, path: "catalog/register", around: onNode + `"Check":{"Name":"c","Definition":%s}}`, refused: "SessionName"},
-	{of: api.CatalogDeregistration{}, path: "catalog/deregister", around: "%s", base: `"Node":"n"`, refused: "Datacenter", harmless: "Address"},
-	{of: api.Node{}, path: "txn", around: `[{"Node":{"Verb":"set","Node":%s}}]`, base: `"Node":"n","Address":"10.0.0.2"`,
-		refused: "Datacenter", harmless: "Locality CreateIndex ModifyIndex"},
-	{of: api.AgentService{}, path: "txn", around: `[{"Service":{"Verb":"set","Node":"n","Service":%s}}]`, base: `"Service":"web"`,
-		harmless: "AI CreateIndex ModifyIndex ContentHash Datacenter"},
+	{
+		of:      api.HealthCheckDefinition{},
+		path:    "catalog/register",
+		around:  onNode + `"Check":{"Name":"c","Definition":%s}}`,
+		refused: "SessionName",
+	},
+	{
+		of:       api.CatalogDeregistration{},
+		path:     "catalog/deregister",
+		around:   "%s",
+		base:     `"Node":"n"`,
+		refused:  "Datacenter",
+		harmless: "Address",
+	},
+	{
+		of:       api.Node{},
+		path:     "txn",
+		around:   `[{"Node":{"Verb":"set","Node":%s}}]`,
+		base:     `"Node":"n","Address":"10.0.0.2"`,
+		refused:  "Datacenter",
+		harmless: "Locality CreateIndex ModifyIndex",
+	},
+	{
+		of:       api.AgentService{},
+		path:     "txn",
+		around:   `[{"Service":{"Verb":"set","Node":"n","Service":%s}}]`,
+		base:     `"Service":"web"`,
+		harmless: "AI CreateIndex ModifyIndex ContentHash Datacenter",
+	},
 	// Other verbs use Index and Session, see TestAPI_KVClientTxn.
 	{of: api.KVTxnOp{}, path: "txn", around: `[{"KV":%s}]`, base: `"Verb":"set","Key":"k"`, harmless: "Index Session"},
 	{of: api.SessionEntry{}, path: "session/create", around: "%s", base: `"NodeChecks":[]`, harmless: "ID CreateIndex"},
@@ -205,7 +246,9 @@ func (s server) reset(t *testing.T) {
 	for path := range strings.FieldsSeq("service/deregister/web service/deregister/x check/deregister/c check/deregister/x") {
 		s.send(t, "PUT", "/v1/agent/"+path, "")
 	}
-	s.must(t, "PUT", "/v1/txn", `[{"KV":{"Verb":"delete-tree"}},{"Node":{"Verb":"delete","Node":{"Node":"x"}}},{"Node":{"Verb":"delete","Node":{"Node":"n"}}}]`)
+	s.must(t, "PUT", "/v1/txn",
+		`[{"KV":{"Verb":"delete-tree"}},{"Node":{"Verb":"delete","Node":{"Node":"x"}}},`+
+			`{"Node":{"Verb":"delete","Node":{"Node":"n"}}}]`)
 	s.must(t, "PUT", "/v1/agent/service/register", `{"Name":"x","Check":{"TTL":"1h","Status":"passing"}}`)
 	s.must(t, "PUT", "/v1/catalog/register", onNode+`"Service":{"Service":"x"}}`)
 }

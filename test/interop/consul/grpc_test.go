@@ -79,8 +79,17 @@ func TestGRPCChecks(t *testing.T) {
 	add("critical", "", api.AgentServiceCheck{GRPC: plain, GRPCUseTLS: true})
 	add("passing", ": SERVING", api.AgentServiceCheck{GRPC: secure, GRPCUseTLS: true})
 	add("passing", ": SERVING", api.AgentServiceCheck{GRPC: secure, GRPCUseTLS: true, TLSServerName: "example.com"})
-	add("critical", "not other.test", api.AgentServiceCheck{GRPC: secure, GRPCUseTLS: true, TLSServerName: "other.test"})
-	add("passing", ": SERVING", api.AgentServiceCheck{GRPC: secure, GRPCUseTLS: true, TLSServerName: "other.test", TLSSkipVerify: true})
+	add("critical", "not other.test", api.AgentServiceCheck{
+		GRPC:          secure,
+		GRPCUseTLS:    true,
+		TLSServerName: "other.test",
+	})
+	add("passing", ": SERVING", api.AgentServiceCheck{
+		GRPC:          secure,
+		GRPCUseTLS:    true,
+		TLSServerName: "other.test",
+		TLSSkipVerify: true,
+	})
 	add("passing", "connected", api.AgentServiceCheck{TCP: secure, TCPUseTLS: true, TLSServerName: "example.com"})
 	add("critical", "", api.AgentServiceCheck{TCP: plain, TCPUseTLS: true})
 	testkit.Eventually(t, "the registration", func() error { return agent.ServiceRegister(service) })

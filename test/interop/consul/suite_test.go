@@ -89,7 +89,10 @@ func TestClient(t *testing.T) {
 }
 
 // timed are tests that allow a request a second or less. They run while no other nodes start.
-var timed = []string{"TestAPI_LockOneShot", "TestAPI_SemaphoreOneShot", "TestAPI_LockForceInvalidate", "TestAPI_SemaphoreForceInvalidate", "TestAPI_SessionRenewPeriodic_Cancel"}
+var timed = []string{
+	"TestAPI_LockOneShot", "TestAPI_SemaphoreOneShot", "TestAPI_LockForceInvalidate",
+	"TestAPI_SemaphoreForceInvalidate", "TestAPI_SessionRenewPeriodic_Cancel",
+}
 
 // group is a process that runs tests of a package, so many at a time.
 type group struct {
@@ -100,9 +103,11 @@ type group struct {
 // mustPass runs the named tests. A test that is skipped or does not exist counts as failed.
 func (g group) mustPass(t *testing.T, names []string) {
 	pkg := packages[g.pkg]
-	cmd := exec.CommandContext(t.Context(), "go", "test", "-json", "-vet=off", "-count=1", "-parallel", strconv.Itoa(g.parallel), "-timeout=5m",
+	cmd := exec.CommandContext(t.Context(), "go", "test", "-json", "-vet=off", "-count=1",
+		"-parallel", strconv.Itoa(g.parallel), "-timeout=5m",
 		"-run", "^("+strings.Join(names, "|")+")$", pkg)
-	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "CONSUL_") }), "TMPDIR="+t.TempDir())
+	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "CONSUL_") }),
+		"TMPDIR="+t.TempDir())
 	events, err := cmd.CombinedOutput()
 	passed, output := map[string]bool{}, map[string][]byte{}
 	for line := range bytes.Lines(events) {

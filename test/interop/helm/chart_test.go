@@ -82,7 +82,8 @@ func run(t *testing.T, name string, args ...string) string {
 }
 
 func template(name, values string, flags ...string) (string, error) {
-	cmd := exec.Command("helm", append([]string{"template", name, chart, "--namespace", namespace, "--values", "-"}, flags...)...)
+	cmd := exec.Command("helm",
+		append([]string{"template", name, chart, "--namespace", namespace, "--values", "-"}, flags...)...)
 	cmd.Stdin = strings.NewReader(values)
 	return output(cmd)
 }
@@ -195,7 +196,9 @@ func TestTheObjectsReferToEachOther(t *testing.T) {
 		r := render(t, values)
 		pod := r.set.Spec.Template
 		selectors := []*meta.LabelSelector{r.set.Spec.Selector, r.budget.Spec.Selector, &r.policy.Spec.PodSelector,
-			r.policy.Spec.Ingress[0].From[0].PodSelector, {MatchLabels: r.client.Spec.Selector}, {MatchLabels: r.headless.Spec.Selector}}
+			r.policy.Spec.Ingress[0].From[0].PodSelector, {MatchLabels: r.client.Spec.Selector}, {
+				MatchLabels: r.headless.Spec.Selector,
+			}}
 		for _, term := range pod.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution {
 			selectors = append(selectors, term.LabelSelector)
 		}
@@ -229,7 +232,8 @@ func TestTheDefaultsAreSafe(t *testing.T) {
 	assert.Len(t, pod.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution, 1)
 	assert.Equal(t, 1, r.budget.Spec.MaxUnavailable.IntValue())
 	assert.Equal(t, apps.ParallelPodManagement, r.set.Spec.PodManagementPolicy)
-	assert.Equal(t, &apps.RollingUpdateStatefulSetStrategy{Partition: new(int32(0))}, r.set.Spec.UpdateStrategy.RollingUpdate)
+	assert.Equal(t, &apps.RollingUpdateStatefulSetStrategy{Partition: new(int32(0))},
+		r.set.Spec.UpdateStrategy.RollingUpdate)
 	assert.True(t, r.headless.Spec.PublishNotReadyAddresses)
 	assert.False(t, r.client.Spec.PublishNotReadyAddresses)
 	assert.Nil(t, r.monitor)
@@ -241,7 +245,8 @@ func TestTheDefaultsAreSafe(t *testing.T) {
 	clients := r.policy.Spec.Ingress[1].Ports
 	require.Len(t, clients, 1)
 	assert.Equal(t, r.port(t, "api"), clients[0].Port.IntVal)
-	assert.Len(t, render(t, "networkPolicy: {clients: []}").policy.Spec.Ingress, 1, "a rule without peers admits everyone")
+	assert.Len(t, render(t, "networkPolicy: {clients: []}").policy.Spec.Ingress, 1,
+		"a rule without peers admits everyone")
 }
 
 func TestValuesReachTheObjects(t *testing.T) {
@@ -273,7 +278,8 @@ func TestTheCustomaryValuesReachTheObjects(t *testing.T) {
 	pod, c := r.set.Spec.Template, r.container()
 	assert.Equal(t, "shop-store", r.set.Name)
 	assert.EqualValues(t, 2, *r.set.Spec.UpdateStrategy.RollingUpdate.Partition)
-	assert.Equal(t, apps.StatefulSetUpdateStrategy{Type: "OnDelete"}, render(t, "updateStrategy: {type: OnDelete}").set.Spec.UpdateStrategy)
+	assert.Equal(t, apps.StatefulSetUpdateStrategy{Type: "OnDelete"},
+		render(t, "updateStrategy: {type: OnDelete}").set.Spec.UpdateStrategy)
 	assert.Equal(t, core.ServiceTypeLoadBalancer, r.client.Spec.Type)
 	assert.Equal(t, "true", r.client.Annotations["internal"])
 	assert.Equal(t, "shop", r.budget.Labels["team"])
@@ -406,7 +412,10 @@ func podObject(ready bool) *core.Pod {
 		status = core.ConditionTrue
 	}
 	p := &core.Pod{TypeMeta: meta.TypeMeta{APIVersion: "v1", Kind: "Pod"}}
-	p.Status.Conditions = []core.PodCondition{{Type: core.PodScheduled, Status: core.ConditionTrue}, {Type: core.PodReady, Status: status}}
+	p.Status.Conditions = []core.PodCondition{
+		{Type: core.PodScheduled, Status: core.ConditionTrue},
+		{Type: core.PodReady, Status: status},
+	}
 	return p
 }
 
@@ -427,12 +436,19 @@ func upgradeFlags(t *testing.T, kubernetes string, objects map[string]any) []str
 		"policy/v1": {"PodDisruptionBudget"}, "networking.k8s.io/v1": {"NetworkPolicy"}} {
 		list := meta.APIResourceList{GroupVersion: version}
 		for _, kind := range kinds {
-			list.APIResources = append(list.APIResources, meta.APIResource{Name: strings.ToLower(kind) + "s", Kind: kind, Namespaced: true})
+			list.APIResources = append(list.APIResources, meta.APIResource{
+				Name:       strings.ToLower(kind) + "s",
+				Kind:       kind,
+				Namespaced: true,
+			})
 		}
 		path := "/api/v1"
 		if group, _, ok := strings.Cut(version, "/"); ok {
 			path = "/apis/" + version
-			groups.Groups = append(groups.Groups, meta.APIGroup{Name: group, Versions: []meta.GroupVersionForDiscovery{{GroupVersion: version, Version: "v1"}}})
+			groups.Groups = append(groups.Groups, meta.APIGroup{
+				Name:     group,
+				Versions: []meta.GroupVersionForDiscovery{{GroupVersion: version, Version: "v1"}},
+			})
 		}
 		responses[path] = list
 	}
@@ -450,5 +466,8 @@ func upgradeFlags(t *testing.T, kubernetes string, objects map[string]any) []str
 	t.Setenv("KUBECACHEDIR", home)
 	config := filepath.Join(home, "config")
 	require.NoError(t, os.WriteFile(config, nil, 0o600))
-	return []string{"--is-upgrade", "--dry-run=server", "--disable-openapi-validation", "--kubeconfig", config, "--kube-apiserver", server.URL}
+	return []string{
+		"--is-upgrade", "--dry-run=server", "--disable-openapi-validation", "--kubeconfig", config,
+		"--kube-apiserver", server.URL,
+	}
 }

@@ -50,7 +50,8 @@ func (o *operator) awaitLog(i int, text string) {
 func TestTheGuideScalesDownAndUp(t *testing.T) {
 	o := installed(t, "replicas: 5\nallowedHosts: [konsul.example]", "k8s.example")
 	for _, host := range []string{"konsul", "konsul.shop.svc", "konsul.shop.svc.k8s.example", "konsul.example"} {
-		require.NoError(t, request(o.service(), "GET", "http://"+host+":8500/kv/color", string(o.secret.Data["admin.token"])))
+		require.NoError(t,
+			request(o.service(), "GET", "http://"+host+":8500/kv/color", string(o.secret.Data["admin.token"])))
 	}
 	o.follow("Scale")
 	o.requireOneCluster(3)

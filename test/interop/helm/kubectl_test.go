@@ -86,7 +86,8 @@ func (o *operator) shell(script string) string {
 
 // execute runs one call of helm or kubectl, and returns its output.
 func (o *operator) execute(command, input string) string {
-	value, isHelm := strings.CutPrefix(command, "helm upgrade konsul deploy/helm/konsul -n konsul --reuse-values --set ")
+	value, isHelm := strings.CutPrefix(command,
+		"helm upgrade konsul deploy/helm/konsul -n konsul --reuse-values --set ")
 	if isHelm {
 		o.upgrade(value)
 		return ""
@@ -132,7 +133,8 @@ func (o *operator) upgrade(value string) {
 	}
 	next := render(o.t, o.values, append(upgradeFlags(o.t, "v1.36.0", objects), "--set", value)...)
 	if !o.orphaned {
-		require.Equal(o.t, o.set.Spec.VolumeClaimTemplates, next.set.Spec.VolumeClaimTemplates, "Kubernetes refuses this change")
+		require.Equal(o.t, o.set.Spec.VolumeClaimTemplates, next.set.Spec.VolumeClaimTemplates,
+			"Kubernetes refuses this change")
 	}
 	o.release, o.orphaned = next, false
 	o.scale()

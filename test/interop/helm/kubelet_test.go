@@ -75,8 +75,16 @@ type pod struct {
 var addresses int
 
 func newCluster(t *testing.T, r release, domain string) *cluster {
-	require.NotEmpty(t, os.Getenv("KONSUL_TEST_BINARY"), "KONSUL_TEST_BINARY does not name the program to test: run .ci/run helm")
-	c := &cluster{release: r, t: t, dir: t.TempDir(), domain: domain, secrets: map[string]map[string][]byte{}, pods: map[int]*pod{}}
+	require.NotEmpty(t, os.Getenv("KONSUL_TEST_BINARY"),
+		"KONSUL_TEST_BINARY does not name the program to test: run .ci/run helm")
+	c := &cluster{
+		release: r,
+		t:       t,
+		dir:     t.TempDir(),
+		domain:  domain,
+		secrets: map[string]map[string][]byte{},
+		pods:    map[int]*pod{},
+	}
 	if r.secret != nil {
 		c.secrets[r.secret.Name] = r.secret.Data
 	}
@@ -139,7 +147,8 @@ func (c *cluster) startPod(i int, name string, spec core.PodSpec) {
 	script := "hostname " + p.name + "; mount --bind . .; cd \"$PWD\"; mount -t proc proc proc\n"
 	for _, mount := range container.VolumeMounts {
 		require.NoError(t, os.Mkdir(p.root+mount.MountPath, 0o755))
-		script += fmt.Sprintf("mount --bind -o %s '%s' .%s\n", map[bool]string{true: "ro", false: "rw"}[mount.ReadOnly], c.volume(p, mount.Name), mount.MountPath)
+		script += fmt.Sprintf("mount --bind -o %s '%s' .%s\n",
+			map[bool]string{true: "ro", false: "rw"}[mount.ReadOnly], c.volume(p, mount.Name), mount.MountPath)
 	}
 	script += `mount -o remount,bind,ro "$PWD"; exec "$@"`
 
@@ -159,8 +168,11 @@ func (c *cluster) startPod(i int, name string, spec core.PodSpec) {
 
 	nsenter, err := exec.LookPath("nsenter")
 	require.NoError(t, err)
-	p.cmd = exec.Command("nsenter", slices.Concat([]string{"--net=/run/netns/" + link, "unshare", "--mount", "--uts", "sh", "-ec", script, "sh", "env", "-i"},
-		p.env, []string{nsenter, "--root=.", "--wd=." + container.WorkingDir}, user(spec), []string{"konsul"}, container.Args)...)
+	p.cmd = exec.Command("nsenter", slices.Concat([]string{
+		"--net=/run/netns/" + link, "unshare", "--mount", "--uts", "sh", "-ec", script, "sh", "env", "-i",
+	},
+		p.env, []string{nsenter, "--root=.", "--wd=." + container.WorkingDir}, user(spec), []string{"konsul"},
+		container.Args)...)
 	log, err := os.Create(p.root + ".log")
 	require.NoError(t, err)
 	defer log.Close()
@@ -182,7 +194,10 @@ func (c *cluster) startPod(i int, name string, spec core.PodSpec) {
 
 // user returns the options of nsenter for the user of a pod.
 func user(spec core.PodSpec) []string {
-	return []string{fmt.Sprint("--setuid=", *spec.SecurityContext.RunAsUser), fmt.Sprint("--setgid=", *spec.SecurityContext.RunAsGroup)}
+	return []string{
+		fmt.Sprint("--setuid=", *spec.SecurityContext.RunAsUser),
+		fmt.Sprint("--setgid=", *spec.SecurityContext.RunAsGroup),
+	}
 }
 
 // volume returns the directory of a volume, with the owners and modes that the kubelet gives it.
@@ -233,7 +248,8 @@ func (c *cluster) publish() {
 func (c *cluster) probe(p *pod, probe *core.Probe) bool {
 	get := probe.HTTPGet
 	client := http.Client{Timeout: time.Duration(probe.TimeoutSeconds) * time.Second,
-		Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}} // as the kubelet
+		// as the kubelet
+		Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	response, err := client.Get(fmt.Sprintf("%s://%s:%d%s", get.Scheme, p.ip, c.port(c.t, get.Port.StrVal), get.Path))
 	if err != nil {
 		return false
@@ -308,8 +324,9 @@ func (c *cluster) kill(i int) {
 func (c *cluster) konsul(i int, args ...string) string {
 	c.t.Helper()
 	p := c.pods[i]
-	cmd := exec.Command("nsenter", slices.Concat([]string{"--target", strconv.Itoa(p.cmd.Process.Pid), "--net", "--uts", "--root", "--wd"},
-		user(c.set.Spec.Template.Spec), []string{"konsul"}, args)...)
+	cmd := exec.Command("nsenter",
+		slices.Concat([]string{"--target", strconv.Itoa(p.cmd.Process.Pid), "--net", "--uts", "--root", "--wd"},
+			user(c.set.Spec.Template.Spec), []string{"konsul"}, args)...)
 	cmd.Env = p.env
 	out, err := output(cmd)
 	require.NoError(c.t, err)

@@ -110,7 +110,8 @@ func TestOneReplicaGrowsToThreeAndLosesItsVolume(t *testing.T) {
 }
 
 func TestPodsWithHTTPSEncryptionDNSAndMetrics(t *testing.T) {
-	r := render(t, "{existingSecret: keys, encryption: true, httpsSecret: certificate, dns: true, serviceMonitor: {enabled: true}}")
+	r := render(t, "{existingSecret: keys, encryption: true, httpsSecret: certificate, dns: true, serviceMonitor: "+
+		"{enabled: true}}")
 	c := newCluster(t, r, "cluster.local")
 	konsul, certs := os.Getenv("KONSUL_TEST_BINARY"), t.TempDir()
 	run(t, konsul, "tls", "ca", "-o", certs)
@@ -118,21 +119,28 @@ func TestPodsWithHTTPSEncryptionDNSAndMetrics(t *testing.T) {
 	read := func(name string) []byte { return []byte(run(t, "cat", filepath.Join(certs, name))) }
 	// As with cert-manager, the authority is only in ca.crt.
 	leaf := run(t, "sed", "/END CERTIFICATE/q", filepath.Join(certs, "konsul.shop.svc.pem"))
-	c.secrets["certificate"] = map[string][]byte{"tls.crt": []byte(leaf), "tls.key": read("konsul.shop.svc-key.pem"), "ca.crt": read("ca.pem")}
+	c.secrets["certificate"] = map[string][]byte{
+		"tls.crt": []byte(leaf),
+		"tls.key": read("konsul.shop.svc-key.pem"),
+		"ca.crt":  read("ca.pem"),
+	}
 	c.secrets["keys"] = map[string][]byte{"cluster.key": []byte(run(t, konsul, "keygen", "--cluster")),
 		"admin.token": []byte(run(t, konsul, "keygen")), "encryption.key": []byte(run(t, konsul, "keygen"))}
 	c.install()
 
 	c.konsul(0, "kv", "put", "color", "ultramarine")
 	assert.Equal(t, "ultramarine", c.konsul(1, "kv", "get", "color"))
-	assert.Empty(t, run(t, "sh", "-c", `grep -rl ultramarine "$1"; test $? = 1`, "sh", filepath.Join(c.dir, "data-konsul-0")))
+	assert.Empty(t,
+		run(t, "sh", "-c", `grep -rl ultramarine "$1"; test $? = 1`, "sh", filepath.Join(c.dir, "data-konsul-0")))
 	c.konsul(0, "backup", "save", "monday.snap")
 
 	scrape := r.monitor.Spec.Endpoints[0]
 	transport := c.service()
 	transport.TLSClientConfig = &tls.Config{ServerName: scrape.TLSConfig.ServerName, RootCAs: x509.NewCertPool()}
-	transport.TLSClientConfig.RootCAs.AppendCertsFromPEM(c.secrets[scrape.TLSConfig.CA.Secret.Name][scrape.TLSConfig.CA.Secret.Key])
-	assert.NoError(t, request(transport, "GET", fmt.Sprintf("%s://%s:%d/metrics", scrape.Scheme, c.pods[0].ip, r.port(t, scrape.Port)), ""))
+	transport.TLSClientConfig.RootCAs.AppendCertsFromPEM(
+		c.secrets[scrape.TLSConfig.CA.Secret.Name][scrape.TLSConfig.CA.Secret.Key])
+	assert.NoError(t, request(transport, "GET",
+		fmt.Sprintf("%s://%s:%d/metrics", scrape.Scheme, c.pods[0].ip, r.port(t, scrape.Port)), ""))
 
 	dns, err := net.DialTimeout("tcp", fmt.Sprint(c.pods[0].ip, ":", r.port(t, "dns-tcp")), waitTimeout)
 	require.NoError(t, err)

@@ -57,12 +57,27 @@ func newSamples(c *checkedClient, n *clustertest.Node, operation string) samples
 	c.do(200, "DELETE /kv/text", "")
 	index := c.do(200, "PUT /kv/text?acquire="+session, `{"value":"1"}`).Index()
 	s := samples{
-		"at": index, "from": index, "since": index, "Last-Event-ID": index, "rollback to": index,
-		"session": session, "acquire": session, "release": session, "node": n.ID(), "X-Konsul-Cluster": n.Store.ClusterID(),
-		"wait": "1ms", "address": "127.0.0.1", "remove_after": "1h",
-		"http": "https://127.0.0.1:1/", "tcp": "127.0.0.1:1", "grpc": "127.0.0.1:1",
-		"consul_rules": `key "a" { policy = "read" }`, "secret_sha256": strings.Repeat("ab", 32),
-		"renewHost id": host, "changeHost id": host, "leaveHost id": host,
+		"at":               index,
+		"from":             index,
+		"since":            index,
+		"Last-Event-ID":    index,
+		"rollback to":      index,
+		"session":          session,
+		"acquire":          session,
+		"release":          session,
+		"node":             n.ID(),
+		"X-Konsul-Cluster": n.Store.ClusterID(),
+		"wait":             "1ms",
+		"address":          "127.0.0.1",
+		"remove_after":     "1h",
+		"http":             "https://127.0.0.1:1/",
+		"tcp":              "127.0.0.1:1",
+		"grpc":             "127.0.0.1:1",
+		"consul_rules":     `key "a" { policy = "read" }`,
+		"secret_sha256":    strings.Repeat("ab", 32),
+		"renewHost id":     host,
+		"changeHost id":    host,
+		"leaveHost id":     host,
 
 		"changeHost instance":           raw(`{"name":"text","id":"text"}`),
 		"changeHost check":              raw(`{"id":"text","kind":"PASSIVE"}`),
@@ -305,7 +320,8 @@ type rule func(call) bool
 const nameList = "(`[\\w=-]+`(?:(?:,| and| or| with) `[\\w=-]+`)*)"
 
 var (
-	rulePattern = regexp.MustCompile("(?:" + nameList + " )?(needs?|excludes|exactly one of|at least one of) " + nameList)
+	rulePattern = regexp.MustCompile("(?:" + nameList +
+		" )?(needs?|excludes|exactly one of|at least one of) " + nameList)
 	namePattern = regexp.MustCompile("`(.*?)`")
 )
 

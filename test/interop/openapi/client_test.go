@@ -47,12 +47,25 @@ func newCheckedClient(t *testing.T, s *apitest.Server) *checkedClient {
 	t.Helper()
 	doc := loadDocument(t, s)
 	closeSchemas(doc)
-	c := &checkedClient{t: t, server: s, doc: doc, routes: map[string]*routers.Route{}, mux: chi.NewMux(), seen: map[string]bool{}}
+	c := &checkedClient{
+		t:      t,
+		server: s,
+		doc:    doc,
+		routes: map[string]*routers.Route{},
+		mux:    chi.NewMux(),
+		seen:   map[string]bool{},
+	}
 	for path, item := range doc.Paths.Map() {
 		pattern := strings.Replace(path, "{key}", "*", 1) // a key may have slashes
 		for method, op := range item.Operations() {
 			c.mux.Method(method, pattern, http.NotFoundHandler())
-			c.routes[method+" "+pattern] = &routers.Route{Spec: doc, Path: path, PathItem: item, Method: method, Operation: op}
+			c.routes[method+" "+pattern] = &routers.Route{
+				Spec:      doc,
+				Path:      path,
+				PathItem:  item,
+				Method:    method,
+				Operation: op,
+			}
 		}
 	}
 	return c
@@ -84,7 +97,8 @@ func (c *checkedClient) watch(target string, header ...string) func(kinds ...str
 	in := c.request("GET "+target, "", header...)
 	events := c.server.Watch(target, pairs(in.Request.Header)...)
 	assert.NoError(c.t, c.checkResponse(in, 200, events.Header, nil), target)
-	schemas := in.Route.Operation.Responses.Status(200).Value.Content["text/event-stream"].Extensions["x-events"].(map[string]any)
+	schemas := in.Route.Operation.Responses.Status(
+		200).Value.Content["text/event-stream"].Extensions["x-events"].(map[string]any)
 	return func(kinds ...string) {
 		c.t.Helper()
 		defer events.Close()
@@ -119,18 +133,26 @@ func (c *checkedClient) request(request, body string, header ...string) *openapi
 		r.Header.Set("Authorization", "Bearer "+c.secret)
 	}
 	for name := range r.URL.Query() {
-		assert.NotNil(c.t, route.Operation.Parameters.GetByInAndName("query", name), "%s: openapi.yaml lacks the parameter %s", request, name)
+		assert.NotNil(c.t, route.Operation.Parameters.GetByInAndName("query", name),
+			"%s: openapi.yaml lacks the parameter %s", request, name)
 	}
-	in := &openapi3filter.RequestValidationInput{Request: r, PathParams: params, Route: route, Options: &openapi3filter.Options{
-		AuthenticationFunc: openapi3filter.NoopAuthenticationFunc, SkipSettingDefaults: true,
-		ExcludeRequestBody: body == "" && r.Header.Get("Content-Type") != "", // it would decode nothing as JSON
-	}}
+	in := &openapi3filter.RequestValidationInput{
+		Request:    r,
+		PathParams: params,
+		Route:      route,
+		Options: &openapi3filter.Options{
+			AuthenticationFunc: openapi3filter.NoopAuthenticationFunc, SkipSettingDefaults: true,
+			ExcludeRequestBody: body == "" && r.Header.Get("Content-Type") != "", // it would decode nothing as JSON
+		},
+	}
 	assert.NoError(c.t, openapi3filter.ValidateRequest(c.t.Context(), in), "%s %s", request, body)
 	return in
 }
 
 // checkResponse validates a response, and records it in c.seen.
-func (c *checkedClient) checkResponse(in *openapi3filter.RequestValidationInput, status int, header http.Header, body []byte) error {
+func (c *checkedClient) checkResponse(
+	in *openapi3filter.RequestValidationInput, status int, header http.Header, body []byte,
+) error {
 	op := in.Route.Operation
 	c.seen[fmt.Sprint(op.OperationID, " ", status)] = true
 	for _, p := range op.Parameters {
@@ -151,7 +173,8 @@ func (c *checkedClient) checkResponse(in *openapi3filter.RequestValidationInput,
 		}
 	}
 	var failure struct{ Code string }
-	if status >= 400 && json.Unmarshal(body, &failure) == nil && failure.Code != "" && api.Statuses[failure.Code] != status {
+	if status >= 400 && json.Unmarshal(body, &failure) == nil && failure.Code != "" &&
+		api.Statuses[failure.Code] != status {
 		err = errors.Join(err, fmt.Errorf("the code %s has the status %d", failure.Code, status))
 	}
 	return err

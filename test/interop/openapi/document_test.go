@@ -61,7 +61,8 @@ func TestOpenAPIIsComplete(t *testing.T) {
 	t.Run("components have distinct names", func(t *testing.T) { // generators name their types after them
 		c := doc.Components
 		names := slices.Concat(slices.Collect(maps.Keys(c.Schemas)), slices.Collect(maps.Keys(c.Parameters)),
-			slices.Collect(maps.Keys(c.Headers)), slices.Collect(maps.Keys(c.RequestBodies)), slices.Collect(maps.Keys(c.Responses)))
+			slices.Collect(maps.Keys(c.Headers)), slices.Collect(maps.Keys(c.RequestBodies)),
+			slices.Collect(maps.Keys(c.Responses)))
 		seen := map[string]bool{}
 		for _, name := range names {
 			assert.False(t, seen[name], name)
@@ -73,7 +74,8 @@ func TestOpenAPIIsComplete(t *testing.T) {
 func checkOperation(t *testing.T, doc *openapi3.T, op *openapi3.Operation, p permission.Permission) {
 	t.Helper()
 	id := op.OperationID
-	assert.True(t, id != "" && op.Summary != "" && op.Responses.Default() != nil, "%q lacks an id, a summary or errors", id)
+	assert.True(t, id != "" && op.Summary != "" && op.Responses.Default() != nil,
+		"%q lacks an id, a summary or errors", id)
 	assert.True(t, len(op.Tags) == 1 && doc.Tags.Get(op.Tags[0]) != nil, "%s has the tags %q", id, op.Tags)
 	assert.Equal(t, strings.ReplaceAll(apitest.DescribePermission(p), "`", ""), op.Extensions["x-permission"], id)
 	for status, response := range op.Responses.Map() {
@@ -85,7 +87,8 @@ func checkOperation(t *testing.T, doc *openapi3.T, op *openapi3.Operation, p per
 	case p.String() == permission.Open.String():
 		assert.Equal(t, &openapi3.SecurityRequirements{}, op.Security, "%s needs no token", id)
 	case p.String() == permission.AnyToken.String(), p.About(acl.ACL):
-		assert.Equal(t, &openapi3.SecurityRequirements{{"bearer": {}}, {"tokenHeader": {}}}, op.Security, "%s always needs a token", id)
+		assert.Equal(t, &openapi3.SecurityRequirements{{"bearer": {}}, {"tokenHeader": {}}}, op.Security,
+			"%s always needs a token", id)
 	default:
 		assert.Nil(t, op.Security, "%s has the default security", id)
 	}
@@ -145,7 +148,8 @@ func TestOpenAPIHasTheWireFields(t *testing.T) {
 			hasAll := func(s *openapi3.SchemaRef) bool {
 				return !slices.ContainsFunc(fields, func(name string) bool { return s.Value.Properties[name] == nil })
 			}
-			assert.True(t, slices.ContainsFunc(schemas, hasAll), "no schema has all fields of %s in %s: %s", decl[1], file, fields)
+			assert.True(t, slices.ContainsFunc(schemas, hasAll), "no schema has all fields of %s in %s: %s",
+				decl[1], file, fields)
 		}
 	}
 }

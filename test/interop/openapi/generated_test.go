@@ -21,10 +21,12 @@ func TestGeneratedGoClient(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.CopyFS(dir, os.DirFS("testdata")))
 	client := filepath.Join(dir, "konsul.go")
-	run(t, "go", "tool", "oapi-codegen", "-generate", "types,client", "-package", "konsul", "-o", client, startNode(t)+"/openapi.json")
+	run(t, "go", "tool", "oapi-codegen", "-generate", "types,client", "-package", "konsul", "-o", client,
+		startNode(t)+"/openapi.json")
 	// Compiling takes most of the time: the client has 30,000 lines.
 	const fast = "-N -l -dwarf=false"
-	run(t, "go", "test", "-count=1", "-vet=off", "-timeout=2m", "-gcflags="+fast, client, filepath.Join(dir, "calls_test.go"))
+	run(t, "go", "test", "-count=1", "-vet=off", "-timeout=2m", "-gcflags="+fast, client,
+		filepath.Join(dir, "calls_test.go"))
 }
 
 func run(t *testing.T, name string, args ...string) {

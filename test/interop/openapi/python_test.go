@@ -17,6 +17,7 @@ func TestGeneratedPythonClient(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.CopyFS(dir, os.DirFS("testdata")))
 	client := filepath.Join(dir, "konsulapi")
-	run(t, "openapi-python-client", "generate", "--meta", "none", "--output-path", client, "--url", startNode(t)+"/openapi.json")
+	run(t, "openapi-python-client", "generate", "--meta", "none", "--output-path", client,
+		"--url", startNode(t)+"/openapi.json")
 	run(t, "python3", filepath.Join(dir, "calls.py"))
 }

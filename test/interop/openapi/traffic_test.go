@@ -41,8 +41,13 @@ func TestOpenAPIDescribesRealTraffic(t *testing.T) {
 		backupDir := t.TempDir()
 		dir, err := backup.New(backupDir)
 		require.NoError(t, err)
-		cfg := service.Config{ACL: true, Backups: backups.Config{Dir: dir, SpoolDir: t.TempDir()}, Logger: hclog.New(&hclog.LoggerOptions{Output: io.Discard}), Admin: admin.Config{
-			Options: "datacenter: dc1"}}
+		cfg := service.Config{
+			ACL:     true,
+			Backups: backups.Config{Dir: dir, SpoolDir: t.TempDir()},
+			Logger:  hclog.New(&hclog.LoggerOptions{Output: io.Discard}),
+			Admin: admin.Config{
+				Options: "datacenter: dc1"},
+		}
 		c := newCheckedClient(t, serveNode(t, cfg, nodes.Nodes[0]))
 		c.secret = c.do(201, "POST /acl/bootstrap", "").String("secret")
 
@@ -75,7 +80,8 @@ func callHosts(c *checkedClient) {
 	const id = `"id":"0b0c0d0e-0000-4000-8000-000000000001"`
 	c.do(409, "POST /hosts/app1/changes", `{`+id+`,"remove_instance":"web"}`)
 	c.do(200, "PUT /hosts/app1", `{`+id+`,"address":"10.0.0.1"}`)
-	c.do(200, "PUT /hosts/app1", `{`+id+`,"address":"10.0.0.1","meta":{"a":"b"},"remove_after":"1h","version":1,"revive":true}`)
+	c.do(200, "PUT /hosts/app1",
+		`{`+id+`,"address":"10.0.0.1","meta":{"a":"b"},"remove_after":"1h","version":1,"revive":true}`)
 	c.do(409, "PUT /hosts/app1", `{`+id+`,"address":"10.0.0.2"}`)
 	c.do(200, "POST /hosts/app1/changes", `{`+id+`,"instance":{"name":"on-host","id":"on-host"}}`)
 	c.do(409, "POST /hosts/app1/leave", `{`+id+`,"address":"10.0.0.2"}`)
@@ -131,7 +137,8 @@ func callLogin(c *checkedClient) {
 func callKeys(c *checkedClient) {
 	for _, method := range []string{"PUT", "POST"} {
 		c.do(200, method+" /kv/app/"+method+"?cas=0&flags=7&ttl=1h", "text", asBytes...)
-		c.do(200, method+" /kv/app/%FF"+method, `{"value":"/w==","encoding":"base64","cas":0,"flags":18446744073709551615,"ttl":"1h"}`)
+		c.do(200, method+" /kv/app/%FF"+method,
+			`{"value":"/w==","encoding":"base64","cas":0,"flags":18446744073709551615,"ttl":"1h"}`)
 		c.do(409, method+" /kv/app/"+method, `{"value":"v","cas":0}`)
 	}
 	c.do(413, "PUT /kv/large", strings.Repeat("x", 512<<10+1), asBytes...)
@@ -162,15 +169,18 @@ func callKeys(c *checkedClient) {
 	c.do(200, "GET /changes?prefix=app/&limit=2&since=1h", "")
 	c.do(200, fmt.Sprintf("POST /rollback?prefix=app/&to=%d&from=%d&dry_run=true", first, last), "")
 	c.do(200, "PUT /kv/applied/%FF", `{"value":"v"}`)
-	applied := c.do(200, "POST /apply?prefix=applied/", `{"items":{"YXBwbGllZC9h":"1"},"keys_encoding":"base64"}`).Index()
-	c.do(200, fmt.Sprint("POST /apply?prefix=applied/&prune=true&dry_run=true&from=", applied), `{"items":{"applied/a":"2"}}`)
+	applied := c.do(200, "POST /apply?prefix=applied/",
+		`{"items":{"YXBwbGllZC9h":"1"},"keys_encoding":"base64"}`).Index()
+	c.do(200, fmt.Sprint("POST /apply?prefix=applied/&prune=true&dry_run=true&from=", applied),
+		`{"items":{"applied/a":"2"}}`)
 	c.do(200, fmt.Sprintf("GET /diff?prefix=app&after=a&limit=100&values=true&from=%d&to=%d", first, applied), "")
 	c.do(200, "DELETE /kv?all=true", "")
 	undo := fmt.Sprint("POST /undo?message=why&index=", c.do(200, "PUT /kv/app/undone", `{"value":"v"}`).Index())
 	c.do(404, undo, `{"keys":["app/other"]}`)
 	c.do(200, fmt.Sprint("POST /undo?index=", c.do(200, undo, "").Index()), "")
 	c.do(200, "PUT /kv/app/merged.json", `{"value":"a\nb\nc"}`)
-	merge := fmt.Sprint("POST /undo?merge=true&index=", c.do(200, "PUT /kv/app/merged.json", `{"value":"A\nb\nc"}`).Index())
+	merge := fmt.Sprint("POST /undo?merge=true&index=",
+		c.do(200, "PUT /kv/app/merged.json", `{"value":"A\nb\nc"}`).Index())
 	edited := c.do(200, "PUT /kv/app/merged.json", `{"value":"A\nb\nC"}`).Index()
 	c.do(200, merge, "")
 	c.do(200, fmt.Sprint(merge, "&dry_run=true&no_verify=true&merge_at=", edited), "")
@@ -200,7 +210,8 @@ func callBatches(c *checkedClient) {
 	c.do(409, "POST /txn", `{"then":[{"op":"set","key":"app/PUT","value":"v","cas":0}]}`)
 	c.do(200, "POST /bulk", `{"ops":[{"op":"txn","txn":{"then":[{"op":"delete","key":"none"}]}}]}`)
 	c.do(200, "POST /bulk", `{"ops":[{"op":"get","key":"b/1"},{"op":"get","key":"none"}]}`)
-	c.do(200, "POST /bulk", `{"idempotency_key":"bulk","ops":[{"op":"set","key":"bulk/a","value":"1"},{"op":"add","key":"bulk/n","delta":1},{"op":"delete","key":"none"}]}`)
+	c.do(200, "POST /bulk", `{"idempotency_key":"bulk","ops":[{"op":"set","key":"bulk/a","value":"1"},`+
+		`{"op":"add","key":"bulk/n","delta":1},{"op":"delete","key":"none"}]}`)
 	c.do(200, "POST /batch/delete", `{"keys":["b/1"]}`)
 	c.do(200, "POST /add?key=%FE&delta=-2&ttl=1h&cas=0", "")
 	c.do(409, "POST /add?key=app/PUT&delta=1", "")
@@ -344,9 +355,12 @@ func callMaintenance(c *checkedClient, n *clustertest.Node) {
 }
 
 func callMoveToDisk(c *checkedClient) {
-	n := clustertest.Started(c.t, clustertest.Options{Nodes: 1, Store: func(cfg *raftstore.Config) { cfg.InMemory = true }}).Nodes[0]
+	n := clustertest.Started(c.t,
+		clustertest.Options{Nodes: 1, Store: func(cfg *raftstore.Config) { cfg.InMemory = true }}).Nodes[0]
 	defer n.Stop()
-	c = c.on(serveNode(c.t, service.Config{Admin: admin.Config{PersistenceType: "memory", MoveTo: filepath.Join(c.t.TempDir(), "data")}}, n), "")
+	c = c.on(serveNode(c.t, service.Config{
+		Admin: admin.Config{PersistenceType: "memory", MoveTo: filepath.Join(c.t.TempDir(), "data")},
+	}, n), "")
 	c.do(200, "PUT /kv/a", `{"value":"v"}`)
 	c.do(409, "POST /admin/sync", "")
 	c.do(200, "POST /admin/config", `{"persistence":{"enabled":true,"type":"badger"}}`)
@@ -363,10 +377,12 @@ func callCluster(c *checkedClient, nodes *clustertest.Cluster) {
 	joiner.do(200, "GET /cluster/status", "")
 	joiner.do(200, "GET /health", "")
 	joiner.do(503, "GET /health/ready", "")
-	joiner.do(200, "POST /cluster/bootstrap", `{"phase":"prepare","from":"a","expect":3,"ballot":{"round":1,"node":"a"}}`)
+	joiner.do(200, "POST /cluster/bootstrap",
+		`{"phase":"prepare","from":"a","expect":3,"ballot":{"round":1,"node":"a"}}`)
 	joiner.do(200, "POST /cluster/join", fmt.Sprintf(`{"join":[%q]}`, first.API))
 	nodes.WaitVoters(2, first, second)
-	member := fmt.Sprintf(`{"node_id":%q,"address":%q,"api_address":%q,"voter":true`, second.ID(), second.Raft, second.API)
+	member := fmt.Sprintf(`{"node_id":%q,"address":%q,"api_address":%q,"voter":true`,
+		second.ID(), second.Raft, second.API)
 	c.do(200, "POST /cluster/join", member+"}")
 	c.do(409, "POST /cluster/join", member+`,"cluster_id":"other"}`)
 

@@ -30,7 +30,9 @@ type example string
 
 func startExample(t *testing.T, file, argument string, addresses ...string) example {
 	t.Helper()
-	env := []string{"PATH=" + os.Getenv("PATH"), "PYTHONDONTWRITEBYTECODE=1", "KONSUL_HTTP_ADDR=" + strings.Join(addresses, ",")}
+	env := []string{
+		"PATH=" + os.Getenv("PATH"), "PYTHONDONTWRITEBYTECODE=1", "KONSUL_HTTP_ADDR=" + strings.Join(addresses, ","),
+	}
 	return example(startWith(t, env, interpreters[filepath.Ext(file)], "../../../docs/examples/"+file, argument))
 }
 
@@ -70,7 +72,8 @@ func TestExamplesFollowAConfiguration(t *testing.T) {
 			n := fmt.Sprint(len(want))
 			body := fmt.Sprintf(`{"items":{"app/a":%q,"app/b":%[1]q,"other":"x"}}`, n)
 			testkit.Eventually(t, "write "+n, func() error {
-				a, err := third.Do(testkit.Context(t), http.MethodPost, "/batch/set", []byte(body), "Idempotency-Key", n)
+				a, err := third.Do(testkit.Context(t), http.MethodPost, "/batch/set", []byte(body),
+					"Idempotency-Key", n)
 				if err != nil {
 					return err
 				}
@@ -229,7 +232,8 @@ func TestExamplesElectOneLeader(t *testing.T) {
 		steps := e.leader.steps(t)
 		last, next := steps[len(steps)-1], e.successor.steps(t)[0]
 		renewed := time.UnixMilli(e.link.renewed.Load())
-		t.Logf("%s: after the last renewal, the leader worked for %s, and its successor began after %s", e.key, last.at.Sub(renewed), next.at.Sub(renewed))
+		t.Logf("%s: after the last renewal, the leader worked for %s, and its successor began after %s",
+			e.key, last.at.Sub(renewed), next.at.Sub(renewed))
 		require.Less(t, last.at.Sub(renewed), ttl, e.key)
 		require.True(t, next.at.After(last.at), e.key)
 		require.Greater(t, next.token, last.token, e.key)

@@ -29,9 +29,15 @@ var kinds = []struct{ name, register, body, heartbeat, report string }{
 	{name: "v1-ttl", register: "/v1/agent/service/register", heartbeat: "/v1/agent/check/pass/service:$ID",
 		body: `{"Name":"web","ID":"$ID","Address":"$ADDRESS","Port":80,"Check":{"TTL":"10s"}}`},
 	{name: "v1-http", register: "/v1/agent/service/register",
-		body: `{"Name":"web","ID":"$ID","Address":"$ADDRESS","Port":80,"Check":{"HTTP":"$URL","Interval":"2s","Timeout":"10s"}}`},
-	{name: "native-ttl", register: "/services/web", heartbeat: "/services/web/checks/ttl?id=$ID", report: `{"status":"passing"}`,
-		body: `{"id":"$ID","address":"$ADDRESS","port":80,"checks":[{"ttl":"10s"}]}`},
+		body: `{"Name":"web","ID":"$ID","Address":"$ADDRESS","Port":80,"Check":{"HTTP":"$URL","Interval":"2s",` +
+			`"Timeout":"10s"}}`},
+	{
+		name:      "native-ttl",
+		register:  "/services/web",
+		heartbeat: "/services/web/checks/ttl?id=$ID",
+		report:    `{"status":"passing"}`,
+		body:      `{"id":"$ID","address":"$ADDRESS","port":80,"checks":[{"ttl":"10s"}]}`,
+	},
 	{name: "native-http", register: "/services/web",
 		body: `{"id":"$ID","address":"$ADDRESS","port":80,"checks":[{"http":"$URL","interval":"2s","timeout":"10s"}]}`},
 	{name: "native-heartbeat", register: "/services/web", heartbeat: "/services/web/heartbeat?id=$ID",
@@ -56,7 +62,9 @@ func TestNoInstanceIsMissingWhileANodeIsDown(t *testing.T) {
 			}
 		}
 		for name, read := range readers {
-			testkit.Eventually(t, name+" to have all instances", func() error { return f.complete(testkit.Context(t), read) })
+			testkit.Eventually(t, name+" to have all instances", func() error {
+				return f.complete(testkit.Context(t), read)
+			})
 		}
 		t.Logf("killing %s; the leader is %s", victim.Name, c.Leader().Name)
 		stop := f.observe(t, readers)
@@ -87,7 +95,11 @@ func startFleet(t *testing.T, c *harness.Cluster) *fleet {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := &http.Server{Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { f.probed.Store(r.URL.Path[1:], true) })}
+	server := &http.Server{
+		Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			f.probed.Store(r.URL.Path[1:], true)
+		}),
+	}
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = server.Serve(listener) })
 	t.Cleanup(func() {
@@ -97,7 +109,8 @@ func startFleet(t *testing.T, c *harness.Cluster) *fleet {
 	for i := range instances {
 		kind := kinds[i%len(kinds)]
 		id, address := fmt.Sprint(kind.name, "-", i), fmt.Sprint("198.51.100.", i+1)
-		fill := strings.NewReplacer("$ID", id, "$ADDRESS", address, "$URL", fmt.Sprintf("http://%s/%s", listener.Addr(), id)).Replace
+		fill := strings.NewReplacer("$ID", id, "$ADDRESS", address, "$URL",
+			fmt.Sprintf("http://%s/%s", listener.Addr(), id)).Replace
 		f.ids[address] = id
 		put(t, c.Nodes[i%len(c.Nodes)], kind.register, fill(kind.body))
 		if kind.heartbeat == "" {
@@ -248,7 +261,8 @@ func healthy(n *harness.Node) reader {
 func resolved(n *harness.Node) reader {
 	return func(ctx context.Context) (addresses []string, err error) {
 		client := dns.Client{Net: "tcp", Timeout: testkit.Timeout}
-		response, _, err := client.ExchangeContext(ctx, new(dns.Msg).SetQuestion("web.service.consul.", dns.TypeA), n.DNS)
+		response, _, err := client.ExchangeContext(ctx,
+			new(dns.Msg).SetQuestion("web.service.consul.", dns.TypeA), n.DNS)
 		if err != nil {
 			return nil, err
 		}

@@ -68,7 +68,8 @@ func newClient(t *testing.T, cfg client.Config) *client.Client {
 // environment returns the variables of a program that uses p.
 func (c *cluster) environment(p *proxy) []string {
 	return []string{
-		"PATH=" + os.Getenv("PATH"), "PYTHONDONTWRITEBYTECODE=1", "KONSUL_HTTP_ADDR=" + p.url, "KONSUL_TOKEN=" + c.secret,
+		"PATH=" + os.Getenv("PATH"), "PYTHONDONTWRITEBYTECODE=1", "KONSUL_HTTP_ADDR=" + p.url,
+		"KONSUL_TOKEN=" + c.secret,
 	}
 }
 

@@ -21,7 +21,8 @@ func ACLCommand(resetACL func(dataDir string) error) *cobra.Command {
 	f := &kvFlags{}
 	cmd := group("acl", "Manage tokens and policies",
 		"Manage tokens and policies, for clusters with acl.enabled. A policy is a named set of rules. A token has\n"+
-			"policies, and a secret that clients send, from a file that --token-file or "+clientenv.TokenFileVar+" names.",
+			"policies, and a secret that clients send, from a file that --token-file or "+
+			clientenv.TokenFileVar+" names.",
 		aclBootstrap(f, resetACL), aclSelf(f), aclCheck(f), tokenCommand(f), policyCommand(f),
 		aclLogin(f), aclLogout(f), loginRuleCommand(f))
 	f.register(cmd, defaultTimeout)
@@ -50,7 +51,8 @@ func aclBootstrap(f *kvFlags, resetACL func(dataDir string) error) *cobra.Comman
 				if err := resetACL(dataDir); err != nil {
 					return explain("acl bootstrap --reset", err)
 				}
-				return f.done(cmd, map[string]any{"data_dir": dataDir}, "Start the node, then run `konsul acl bootstrap` on its machine.")
+				return f.done(cmd, map[string]any{"data_dir": dataDir},
+					"Start the node, then run `konsul acl bootstrap` on its machine.")
 			}
 			f.noToken = true // KONSUL_TOKEN_FILE may name the file that is to be written
 			return f.run(cmd, "acl bootstrap", func(c *client.Client) error {
@@ -114,7 +116,8 @@ func aclCheck(f *kvFlags) *cobra.Command {
 		Use:   "check RESOURCE [NAME] LEVEL",
 		Short: "Check whether a token has a permission, and why",
 		Long: "Check whether a token has a permission, and show which rule decides. RESOURCE is one of\n" +
-			strings.Join(namedResources, ", ") + " with a NAME, or one of\n" + strings.Join(plainResources, ", ") + ".\n" +
+			strings.Join(namedResources, ", ") + " with a NAME, or one of\n" +
+			strings.Join(plainResources, ", ") + ".\n" +
 			"LEVEL is list, read or write. Exits with 0 if it is allowed, 1 if not.",
 		Example: "  konsul acl check keys app/config write\n  konsul acl check cluster read --id backup",
 		Args:    args(2, 3),
@@ -128,7 +131,8 @@ func aclCheck(f *kvFlags) *cobra.Command {
 			check := client.AccessCheck{Token: token, Resource: args[0], Level: client.Level(args[len(args)-1])}
 			named := slices.Contains(namedResources, check.Resource)
 			if named != (len(args) == 3) {
-				return usage(cmd, "NAME is required for %s, and not allowed for other resources", strings.Join(namedResources, ", "))
+				return usage(cmd, "NAME is required for %s, and not allowed for other resources",
+					strings.Join(namedResources, ", "))
 			}
 			if named {
 				check.Name = args[1]
@@ -154,8 +158,8 @@ func aclCheck(f *kvFlags) *cobra.Command {
 }
 
 func tokenCommand(f *kvFlags) *cobra.Command {
-	return group("token", "Create, list, update, rotate and delete tokens", "Create, list, update, rotate and delete tokens. Secrets are "+
-		"shown once, when they are created.",
+	return group("token", "Create, list, update, rotate and delete tokens",
+		"Create, list, update, rotate and delete tokens. Secrets are shown once, when they are created.",
 		tokenCreate(f), tokenList(f), tokenGet(f), tokenUpdate(f), tokenRotate(f), tokenDelete(f))
 }
 
@@ -181,13 +185,16 @@ func tokenCreate(f *kvFlags) *cobra.Command {
 				return usage(cmd, "--expires-in %v: it must be more than 0", spec.ExpiresIn)
 			}
 			return f.run(cmd, "acl token create", func(c *client.Client) error {
-				return f.issue(cmd, out, func() (client.Token, error) { return c.ACL().CreateToken(cmd.Context(), spec) })
+				return f.issue(cmd, out, func() (client.Token, error) {
+					return c.ACL().CreateToken(cmd.Context(), spec)
+				})
 			})
 		},
 	}
 	secretFlag(cmd, &out)
 	cmd.Flags().StringSliceVar(&spec.Policies, "policy", nil, "a policy of the token; may be repeated")
-	cmd.Flags().StringVar(&spec.Name, "name", "", "who uses the token, such as shop or alice@example.com (default: the id)")
+	cmd.Flags().StringVar(&spec.Name, "name", "",
+		"who uses the token, such as shop or alice@example.com (default: the id)")
 	cmd.Flags().StringVar(&spec.ID, "id", "", "id of the token, which logs show (default: a random one)")
 	cmd.Flags().StringVar(&spec.Description, "description", "", "what the token is for")
 	cmd.Flags().DurationVar(&spec.ExpiresIn, "expires-in", 0, "how long it is valid (default: until it is deleted)")
@@ -331,7 +338,9 @@ func tokenRotate(f *kvFlags) *cobra.Command {
 				}
 			}
 			return f.run(cmd, what, func(c *client.Client) error {
-				return f.issue(cmd, out, func() (client.Token, error) { return c.ACL().RotateToken(cmd.Context(), args[0]) })
+				return f.issue(cmd, out, func() (client.Token, error) {
+					return c.ACL().RotateToken(cmd.Context(), args[0])
+				})
 			})
 		},
 	}
@@ -361,9 +370,10 @@ func (f *kvFlags) confirmRotation(cmd *cobra.Command, what, id string) error {
 func tokenDelete(f *kvFlags) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use:               "delete ID",
-		Short:             "Delete a token",
-		Long:              "Delete a token. Its requests are refused immediately, and its watches end.\n" + lastTokenHelp,
+		Use:   "delete ID",
+		Short: "Delete a token",
+		Long: "Delete a token. Its requests are refused immediately, and its watches end.\n" +
+			lastTokenHelp,
 		Example:           "  konsul acl token delete web-1",
 		Args:              args(1, 1),
 		ValidArgsFunction: completeTokens(f),

@@ -41,7 +41,9 @@ func aclLogin(f *kvFlags) *cobra.Command {
 			}
 			f.noToken = true // KONSUL_TOKEN_FILE may name the file that is to be written
 			return f.run(cmd, "acl login", func(c *client.Client) error {
-				err := f.issue(cmd, out, func() (client.Token, error) { return c.ACL().Login(cmd.Context(), rule, jwt) })
+				err := f.issue(cmd, out, func() (client.Token, error) {
+					return c.ACL().Login(cmd.Context(), rule, jwt)
+				})
 				if errors.Is(err, client.ErrUnauthenticated) {
 					return errors.Join(err, apicall.ErrLogin) // selects the advice
 				}
@@ -80,7 +82,8 @@ func aclLogout(f *kvFlags) *cobra.Command {
 }
 
 func loginRuleCommand(f *kvFlags) *cobra.Command {
-	return group("login-rule", "Set, show and delete login rules", "Set, show and delete login rules, which say which JWTs get tokens.",
+	return group("login-rule", "Set, show and delete login rules",
+		"Set, show and delete login rules, which say which JWTs get tokens.",
 		loginRuleSet(f), loginRuleGet(f), loginRuleList(f), loginRuleDelete(f))
 }
 
@@ -160,7 +163,8 @@ func readLoginRule(cmd *cobra.Command, path string) (rule client.LoginRule, err 
 	if len(text) > maxRules { // the rest may have a claim
 		return rule, fmt.Errorf("the rule has more than %d bytes", maxRules)
 	}
-	err = decodeRules(path, text, &rule, `claims takes {NAME: "VALUE"}, policies and denied_names a list, and the other fields a string`)
+	err = decodeRules(path, text, &rule,
+		`claims takes {NAME: "VALUE"}, policies and denied_names a list, and the other fields a string`)
 	return rule, err
 }
 
@@ -225,7 +229,9 @@ func loginRuleDelete(f *kvFlags) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			what := "acl login-rule delete " + readable([]byte(args[0]))
 			if !yes && interactive(cmd) {
-				fmt.Fprintf(cmd.ErrOrStderr(), "This revokes all tokens of the rule %s, and ends their sessions and locks.\n", readable([]byte(args[0])))
+				fmt.Fprintf(cmd.ErrOrStderr(),
+					"This revokes all tokens of the rule %s, and ends their sessions and locks.\n",
+					readable([]byte(args[0])))
 				if err := Confirm(cmd, cmd.ErrOrStderr()); err != nil {
 					return err
 				}

@@ -19,7 +19,8 @@ const oldRulesHelp = "Policies have no history, so the command prints the old ru
 	"or the old policy as the field `previous` with --json."
 
 func policyCommand(f *kvFlags) *cobra.Command {
-	return group("policy", "Set, show and delete policies", "Set, show and delete policies: named sets of rules, which tokens have.",
+	return group("policy", "Set, show and delete policies",
+		"Set, show and delete policies: named sets of rules, which tokens have.",
 		policySet(f), policyGet(f), policyList(f), policyDelete(f))
 }
 
@@ -39,12 +40,16 @@ func policySet(f *kvFlags) *cobra.Command {
 			"See docs/reference/policies.md.\n\n" +
 			"The command also translates Consul's rules, and warns if a rule allows less\n" +
 			"than in Consul.\n\n" + oldRulesHelp,
-		Example: "  konsul acl policy set app app.yaml\n  echo 'keys: {app/: read}' | konsul acl policy set app-reader -",
-		Args:    args(2, 2),
+		Example: "  konsul acl policy set app app.yaml\n" +
+			"  echo 'keys: {app/: read}' | konsul acl policy set app-reader -",
+		Args: args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			rules, err := readRules(cmd, args[1])
 			if err != nil {
-				return &ExitError{Code: exitUsage, Err: fmt.Errorf("acl policy set %s: %w", readable([]byte(args[0])), err)}
+				return &ExitError{
+					Code: exitUsage,
+					Err:  fmt.Errorf("acl policy set %s: %w", readable([]byte(args[0])), err),
+				}
 			}
 			what := "acl policy set " + readable([]byte(args[0]))
 			if !yes && rules.ACL != client.LevelWrite {
@@ -114,7 +119,8 @@ func readRules(cmd *cobra.Command, path string) (client.Rules, error) {
 	if isConsulRules(string(text)) {
 		return translateRules(cmd, path, string(text))
 	}
-	form := fmt.Sprintf("%s take {NAME: LEVEL}; %s take a level", strings.Join(namedResources, ", "), strings.Join(plainResources, ", "))
+	form := fmt.Sprintf("%s take {NAME: LEVEL}; %s take a level",
+		strings.Join(namedResources, ", "), strings.Join(plainResources, ", "))
 	err = decodeRules(path, text, &rules, form)
 	return rules, err
 }
@@ -152,9 +158,10 @@ func decodeRules(path string, text []byte, rules any, form string) error {
 
 func policyGet(f *kvFlags) *cobra.Command {
 	return &cobra.Command{
-		Use:               "get NAME",
-		Short:             "Print the rules of a policy",
-		Long:              "Print the rules of a policy, as `konsul acl policy set` reads them. With --json also its description, author and time.",
+		Use:   "get NAME",
+		Short: "Print the rules of a policy",
+		Long: "Print the rules of a policy, as `konsul acl policy set` reads them. " +
+			"With --json also its description, author and time.",
 		Example:           "  konsul acl policy get app > app.yaml",
 		Args:              args(1, 1),
 		ValidArgsFunction: completePolicies(f),
@@ -225,7 +232,9 @@ func policyList(f *kvFlags) *cobra.Command {
 				}
 				rows := [][]string{{"NAME", "BUILT IN", "CHANGED", "DESCRIPTION"}}
 				for _, p := range policies {
-					rows = append(rows, []string{p.Name, yesNo(p.BuiltIn), timeAndAuthor(p.LastChange), readable([]byte(p.Description))})
+					rows = append(rows, []string{
+						p.Name, yesNo(p.BuiltIn), timeAndAuthor(p.LastChange), readable([]byte(p.Description)),
+					})
 				}
 				return table(cmd.OutOrStdout(), rows)
 			})

@@ -13,7 +13,8 @@ import (
 
 // secretFlag adds the flag for the file of a new secret.
 func secretFlag(cmd *cobra.Command, out *string) {
-	cmd.Flags().StringVar(out, "out", "-", "write the secret to this file, readable by its owner only; - is standard output")
+	cmd.Flags().StringVar(out, "out",
+		"-", "write the secret to this file, readable by its owner only; - is standard output")
 }
 
 // issue makes a token and writes its secret to out. The file is created before the token, so that a
@@ -43,14 +44,17 @@ func (f *kvFlags) issue(cmd *cobra.Command, out string, create func() (client.To
 		return int64(written), err
 	})
 	if err != nil && token.ID != "" {
-		return fmt.Errorf("token %s exists, but its secret could not be written to %s: %w; `konsul acl token rotate %s` makes another secret "+
-			"and ends the sessions of its name; `konsul acl bootstrap --help` says what to do if there is no other management token", token.ID, out, err, token.ID)
+		return fmt.Errorf("token %s exists, but its secret could not be written to %s: %w; "+
+			"`konsul acl token rotate %s` makes another secret "+
+			"and ends the sessions of its name; `konsul acl bootstrap --help` says what to do if there is no other "+
+			"management token", token.ID, out, err, token.ID)
 	}
 	if err != nil {
 		return err
 	}
 	token.Secret = ""
-	return f.done(cmd, token, fmt.Sprintf("The secret of token %s (%s) is in %s.", token.ID, readable([]byte(token.Name)), out))
+	return f.done(cmd, token,
+		fmt.Sprintf("The secret of token %s (%s) is in %s.", token.ID, readable([]byte(token.Name)), out))
 }
 
 // showSecret prints the secret on standard output and all else on standard error, so that a program
@@ -59,7 +63,8 @@ func (f *kvFlags) showSecret(cmd *cobra.Command, token client.Token) error {
 	if f.json {
 		return printJSON(cmd.OutOrStdout(), token)
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "This is the secret of token %s (%s). It is not shown again.\n", token.ID, strings.Join(token.Policies, ", "))
+	fmt.Fprintf(cmd.ErrOrStderr(), "This is the secret of token %s (%s). It is not shown again.\n",
+		token.ID, strings.Join(token.Policies, ", "))
 	_, err := fmt.Fprintln(cmd.OutOrStdout(), token.Secret)
 	return err
 }

@@ -43,7 +43,9 @@ type inspection struct {
 	Encrypted bool   `json:"encrypted"`
 }
 
-func inspect(cmd *cobra.Command, k *keyFile, path string, check func(snapshot.Source) snapshot.Source) (inspection, error) {
+func inspect(
+	cmd *cobra.Command, k *keyFile, path string, check func(snapshot.Source) snapshot.Source,
+) (inspection, error) {
 	keys, err := k.read()
 	if err != nil {
 		return inspection{}, err

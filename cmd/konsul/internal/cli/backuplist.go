@@ -20,8 +20,9 @@ func backupList(f *kvFlags, keys *keyFile) *cobra.Command {
 			"scheduled backups.\n\n" +
 			"The list shows missing files. To find damaged files, use `konsul backup\n" +
 			"verify`.",
-		Example: "  konsul backup list\n  konsul backup list s3://backups/konsul\n  konsul backup list --http-addr 127.0.0.1:8502 --json",
-		Args:    args(0, 1),
+		Example: "  konsul backup list\n  konsul backup list s3://backups/konsul\n" +
+			"  konsul backup list --http-addr 127.0.0.1:8502 --json",
+		Args: args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
 				return explain("backup list", f.listSource(cmd, keys, args[0]))
@@ -52,7 +53,8 @@ func (f *kvFlags) listSource(cmd *cobra.Command, keys *keyFile, location string)
 		}{all.Ranges(), unreadable})
 	}
 	if len(all) == 0 {
-		fmt.Fprintln(cmd.ErrOrStderr(), "konsul: warning: the source has no backups; compare it with backup.destination")
+		fmt.Fprintln(cmd.ErrOrStderr(),
+			"konsul: warning: the source has no backups; compare it with backup.destination")
 	}
 	return printRanges(cmd.OutOrStdout(), rangesOf(all))
 }
@@ -67,7 +69,10 @@ func printBackups(cmd *cobra.Command, list client.BackupList) error {
 		if b.Since > 0 {
 			since = number(b.Since)
 		}
-		rows = append(rows, []string{b.CreatedAt.UTC().Format(time.RFC3339), number(b.Index), since, number(b.Keys), fmt.Sprint(b.SizeBytes), readable([]byte(b.Path))})
+		rows = append(rows, []string{
+			b.CreatedAt.UTC().Format(time.RFC3339), number(b.Index), since, number(b.Keys), fmt.Sprint(b.SizeBytes),
+			readable([]byte(b.Path)),
+		})
 	}
 	out := cmd.OutOrStdout()
 	d := list.Destination
@@ -102,8 +107,10 @@ func printRanges(out io.Writer, ranges []client.BackupRange) error {
 		if r.Timeline != "" {
 			cluster += "/" + r.Timeline
 		}
-		rows = append(rows, []string{readable([]byte(cluster)), r.From.Format(backup.TimeLayout), r.To.Format(backup.TimeLayout),
-			number(r.ToIndex), fmt.Sprint(r.Increments), size(r.SizeBytes), state})
+		rows = append(rows, []string{
+			readable([]byte(cluster)), r.From.Format(backup.TimeLayout), r.To.Format(backup.TimeLayout),
+			number(r.ToIndex), fmt.Sprint(r.Increments), size(r.SizeBytes), state,
+		})
 	}
 	return table(out, rows)
 }

@@ -43,8 +43,9 @@ func TestARestoreShowsEachPhaseOnce(t *testing.T) {
 	})
 	o := run(t, "", "backup", "restore", at, "--yes", "--on-node", "x")
 	require.Zero(t, o.code, o.stderr)
-	require.Regexp(t, `^Writes pause .*\nThe history ends.*\n(checking on the node: \d+ s\n)+(copying to all nodes: 1.0 MiB.*\n)+`+
-		`(verifying .*25 %.*\n)+(building .*50 %.*\n)+(saving snapshots .*\n)+$`, o.stderr)
+	require.Regexp(t,
+		`^Writes pause .*\nThe history ends.*\n(checking on the node: \d+ s\n)+(copying to all nodes: 1.0 MiB.*\n)+`+
+			`(verifying .*25 %.*\n)+(building .*50 %.*\n)+(saving snapshots .*\n)+$`, o.stderr)
 }
 
 func TestAnInterruptedRestoreSaysThatItMayContinue(t *testing.T) {

@@ -50,7 +50,8 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 			"credentials. --timeout limits each wait for the node to accept data, not the\n" +
 			"whole restore.",
 		Example: "  konsul backup restore s3://backups/konsul --until 2026-03-01T14:30:00Z\n" +
-			"  konsul backup restore monday.snap\n  konsul backup restore --yes monday.snap tuesday.snap wednesday.snap\n" +
+			"  konsul backup restore monday.snap\n" +
+			"  konsul backup restore --yes monday.snap tuesday.snap wednesday.snap\n" +
 			"  ssh vault 'cat monday.snap' | konsul backup restore --yes -\n" +
 			"  konsul backup restore monday.snap --data-dir /var/lib/konsul/data",
 		Args: args(1, maxBackupFiles),
@@ -72,7 +73,8 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 			}
 			switch {
 			case dataDir != "":
-				fmt.Fprintln(cmd.ErrOrStderr(), "A backup has no history, so the new cluster cannot undo earlier changes.")
+				fmt.Fprintln(cmd.ErrOrStderr(),
+					"A backup has no history, so the new cluster cannot undo earlier changes.")
 			case yes:
 				fmt.Fprint(cmd.ErrOrStderr(), restoreEffects)
 			default:
@@ -108,7 +110,8 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 	cmd.Flags().BoolVar(&onNode, "on-node", false, "FILEs are names in the node's backup directory")
 	if offline != nil {
 		cmd.Flags().StringVar(&dataDir, "data-dir", "", "fill this empty data directory instead, without a node")
-		cmd.Flags().StringVar(&nodeID, "node-id", "", "with --data-dir: the node's id; default the configured one, or a random one [KONSUL_RAFT_NODE_ID]")
+		cmd.Flags().StringVar(&nodeID, "node-id", "",
+			"with --data-dir: the node's id; default the configured one, or a random one [KONSUL_RAFT_NODE_ID]")
 	}
 	return cmd
 }
@@ -132,9 +135,12 @@ func (f *kvFlags) restored(cmd *cobra.Command, r client.RestoreResult) error {
 		describeState(r.Backup.Index, r.Backup.ClusterID, r.Backup.CreatedAt), r.Index)
 	switch acl := r.ACL; {
 	case acl.Restored:
-		fmt.Fprintf(cmd.OutOrStdout(), "The backup's tokens (%d) and policies (%d) replace the cluster's. Other tokens are invalid now.\n", acl.Tokens, acl.Policies)
+		fmt.Fprintf(cmd.OutOrStdout(),
+			"The backup's tokens (%d) and policies (%d) replace the cluster's. Other tokens are invalid now.\n",
+			acl.Tokens, acl.Policies)
 	case acl.Tokens+acl.Policies > 0:
-		fmt.Fprintf(cmd.OutOrStdout(), "The backup's tokens (%d) and policies (%d) were not restored; the cluster keeps its own. To replace them, repeat the command with --with-acl.\n",
+		fmt.Fprintf(cmd.OutOrStdout(), "The backup's tokens (%d) and policies (%d) were not restored; "+
+			"the cluster keeps its own. To replace them, repeat the command with --with-acl.\n",
 			acl.Tokens, acl.Policies)
 	}
 	return nil
@@ -154,7 +160,8 @@ func (f *kvFlags) confirm(cmd *cobra.Command, in *restoreInput) error {
 		if err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "This replaces all data of cluster %s (nodes: %d, keys: %d, services: %d) by that of %s.\n",
+		_, err = fmt.Fprintf(cmd.ErrOrStderr(),
+			"This replaces all data of cluster %s (nodes: %d, keys: %d, services: %d) by that of %s.\n",
 			s.ClusterID, len(s.Peers), h.Persistence.NumKeys, h.Persistence.NumServices, in)
 		return err
 	})
@@ -188,7 +195,9 @@ func spool(cmd *cobra.Command, r io.Reader) (backup.LocalFile, error) {
 }
 
 // openChain opens and verifies files. The caller must close them, also after an error.
-func openChain(cmd *cobra.Command, keys *encryption.Keys, input *restoreInput) (*backup.Chain, []backup.LocalFile, error) {
+func openChain(
+	cmd *cobra.Command, keys *encryption.Keys, input *restoreInput,
+) (*backup.Chain, []backup.LocalFile, error) {
 	files, names, err := input.open(cmd, keys)
 	if err != nil {
 		return nil, files, err
@@ -216,7 +225,9 @@ func closeAll(files []backup.LocalFile) {
 }
 
 // send uploads a chain as one complete backup.
-func send(cmd *cobra.Command, c *client.Client, k *keyFile, in *restoreInput, o client.RestoreOptions) (client.RestoreResult, error) {
+func send(
+	cmd *cobra.Command, c *client.Client, k *keyFile, in *restoreInput, o client.RestoreOptions,
+) (client.RestoreResult, error) {
 	keys, err := k.read()
 	if err != nil {
 		return client.RestoreResult{}, err
@@ -250,7 +261,9 @@ func send(cmd *cobra.Command, c *client.Client, k *keyFile, in *restoreInput, o 
 }
 
 // restoreOnNode restores files of the node's backup directory.
-func restoreOnNode(cmd *cobra.Command, c *client.Client, paths []string, o client.RestoreOptions) (client.RestoreResult, error) {
+func restoreOnNode(
+	cmd *cobra.Command, c *client.Client, paths []string, o client.RestoreOptions,
+) (client.RestoreResult, error) {
 	var progress sync.WaitGroup
 	defer progress.Wait()
 	ctx, cancel := context.WithCancel(cmd.Context())
@@ -259,7 +272,9 @@ func restoreOnNode(cmd *cobra.Command, c *client.Client, paths []string, o clien
 	return c.Backups().Restore(ctx, paths, o)
 }
 
-func restoreOffline(cmd *cobra.Command, f *kvFlags, k *keyFile, offline LocalNode, dataDir, nodeID string, in *restoreInput) error {
+func restoreOffline(
+	cmd *cobra.Command, f *kvFlags, k *keyFile, offline LocalNode, dataDir, nodeID string, in *restoreInput,
+) error {
 	keys, err := k.read()
 	if err != nil {
 		return explain("backup restore", err)
@@ -275,16 +290,27 @@ func restoreOffline(cmd *cobra.Command, f *kvFlags, k *keyFile, offline LocalNod
 	if err != nil {
 		return explain("backup restore", err)
 	}
-	dir, err := offline.Restore(cmd.Context(), RestoreTarget{ConfigFile: k.configFile, DataDir: dataDir, NodeID: nodeID, Keys: keys}, src)
+	dir, err := offline.Restore(cmd.Context(),
+		RestoreTarget{ConfigFile: k.configFile, DataDir: dataDir, NodeID: nodeID, Keys: keys}, src)
 	meter.done()
 	if err != nil {
 		return explain("backup restore", err)
 	}
 	if f.json {
-		return printJSON(cmd.OutOrStdout(), map[string]any{"data_dir": dataDir, "cluster_id": dir.ClusterID, "node_id": dir.NodeID, "encrypted": dir.Encrypted,
-			"access": dir.Access, "index": chain.Header.Index, "backup": describe("", chain.Header, snapshot.Footer{}).BackupInfo})
+		return printJSON(cmd.OutOrStdout(), map[string]any{
+			"data_dir":   dataDir,
+			"cluster_id": dir.ClusterID,
+			"node_id":    dir.NodeID,
+			"encrypted":  dir.Encrypted,
+			"access":     dir.Access,
+			"index":      chain.Header.Index,
+			"backup": describe("", chain.Header,
+				snapshot.Footer{}).BackupInfo,
+		})
 	}
-	fmt.Fprintf(cmd.OutOrStdout(), "restored into %s, as the new cluster %s: start the node on it; other nodes join with empty data directories\n", dataDir, dir.ClusterID)
+	fmt.Fprintf(cmd.OutOrStdout(),
+		"restored into %s, as the new cluster %s: start the node on it; other nodes join with empty data directories\n",
+		dataDir, dir.ClusterID)
 	fmt.Fprintf(cmd.OutOrStdout(), "Node id: %s. Encrypted: %s.\n", dir.NodeID, yesNo(dir.Encrypted))
 	if k.configFile == "" {
 		fmt.Fprintln(cmd.OutOrStdout(), "If the node's configuration differs, repeat the command with --config FILE.")

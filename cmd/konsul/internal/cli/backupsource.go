@@ -37,8 +37,10 @@ const bucketRetry = 2 * time.Minute
 
 // register adds the flags that select a chain.
 func (in *restoreInput) register(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&in.until, "until", "", "use the newest state in SOURCE up to this time (2026-03-01T14:30:00Z) or age (10m)")
-	cmd.Flags().StringVar(&in.cluster, "cluster", "", "the cluster as 'backup list' shows it, if SOURCE has backups of several")
+	cmd.Flags().StringVar(&in.until, "until", "",
+		"use the newest state in SOURCE up to this time (2026-03-01T14:30:00Z) or age (10m)")
+	cmd.Flags().StringVar(&in.cluster, "cluster", "",
+		"the cluster as 'backup list' shows it, if SOURCE has backups of several")
 	cmd.Flags().BoolVar(&in.allowUnencrypted, "allow-unencrypted", false,
 		"accept unencrypted files despite a key; anyone who can write to SOURCE can forge them")
 }
@@ -50,7 +52,9 @@ func isSource(path string) bool {
 }
 
 // scanSource lists a directory or bucket.
-func scanSource(cmd *cobra.Command, k *keyFile, location string) (backup.Store, backup.Catalog, []backup.Unreadable, error) {
+func scanSource(
+	cmd *cobra.Command, k *keyFile, location string,
+) (backup.Store, backup.Catalog, []backup.Unreadable, error) {
 	if !isSource(location) {
 		return nil, nil, nil, fmt.Errorf("%s is neither a directory nor s3://BUCKET/PREFIX", location)
 	}
@@ -70,14 +74,16 @@ func scanSource(cmd *cobra.Command, k *keyFile, location string) (backup.Store, 
 }
 
 func warnUnreadable(cmd *cobra.Command, path, reason string) {
-	fmt.Fprintf(cmd.ErrOrStderr(), "konsul: warning: cannot read %s: %s\n", readable([]byte(path)), readable([]byte(reason)))
+	fmt.Fprintf(cmd.ErrOrStderr(), "konsul: warning: cannot read %s: %s\n",
+		readable([]byte(path)), readable([]byte(reason)))
 }
 
 // plan finds the chain if the argument is a directory or bucket.
 func (in *restoreInput) plan(cmd *cobra.Command, k *keyFile, onNode bool) (err error) {
 	if onNode || len(in.paths) > 1 || !isSource(in.paths[0]) {
 		if in.until != "" || in.cluster != "" || in.allowUnencrypted {
-			return usage(cmd, "--until, --cluster and --allow-unencrypted need one SOURCE: a directory on this machine, or s3://BUCKET/PREFIX")
+			return usage(cmd, "--until, --cluster and --allow-unencrypted need one SOURCE: "+
+				"a directory on this machine, or s3://BUCKET/PREFIX")
 		}
 		return nil
 	}
@@ -85,7 +91,8 @@ func (in *restoreInput) plan(cmd *cobra.Command, k *keyFile, onNode bool) (err e
 	if in.until != "" {
 		p, err := wire.ParsePoint(in.until)
 		if err != nil || !p.IsTime() {
-			return usage(cmd, "--until %q: give a time with its zone, such as 2026-03-01T14:30:00Z, or an age such as 10m", in.until)
+			return usage(cmd,
+				"--until %q: give a time with its zone, such as 2026-03-01T14:30:00Z, or an age such as 10m", in.until)
 		}
 		until = p.TimeAt(time.Now())
 	}
@@ -114,12 +121,15 @@ func (in *restoreInput) String() string {
 }
 
 func describeState(index uint64, cluster string, at time.Time) string {
-	return fmt.Sprintf("index %d of cluster %s at %s", index, readable([]byte(cluster)), at.UTC().Format(backup.TimeLayout))
+	return fmt.Sprintf("index %d of cluster %s at %s",
+		index, readable([]byte(cluster)), at.UTC().Format(backup.TimeLayout))
 }
 
 // open returns the files of the chain and their names. The caller must close the files, also after
 // an error.
-func (in *restoreInput) open(cmd *cobra.Command, keys *encryption.Keys) (files []backup.LocalFile, names []string, err error) {
+func (in *restoreInput) open(
+	cmd *cobra.Command, keys *encryption.Keys,
+) (files []backup.LocalFile, names []string, err error) {
 	if in.store != nil {
 		files, err = in.fetch(cmd, keys)
 		return files, []string{"the full backup", "the increments"}, NeedsKey(err)

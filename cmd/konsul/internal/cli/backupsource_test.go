@@ -24,7 +24,11 @@ func TestARestoreFindsTheChainInADirectory(t *testing.T) {
 		require.NoError(t, err)
 		w, err := snapshot.NewWriter(f, h)
 		require.NoError(t, err)
-		require.NoError(t, w.Write(snapshot.Record{Key: []byte{byte(minute)}, Version: h.Index, Value: []byte("value")}))
+		require.NoError(t, w.Write(snapshot.Record{
+			Key:     []byte{byte(minute)},
+			Version: h.Index,
+			Value:   []byte("value"),
+		}))
 		_, err = w.Close()
 		require.NoError(t, err)
 		require.NoError(t, f.Close())
@@ -46,7 +50,8 @@ func TestARestoreFindsTheChainInADirectory(t *testing.T) {
 	require.Regexp(t, `c 2026-03-01T14:01:00.000Z 2026-03-01T14:03:00.000Z 30 2 .* complete$`, list)
 	require.Contains(t, restore(0), "found index 30 of cluster c at 2026-03-01T14:03:00.000Z")
 	require.Equal(t, "index 30, 3 records, error <nil>", <-received)
-	require.Contains(t, restore(0, "--until", "2026-03-01T15:02:30+01:00"), "found index 20 of cluster c at 2026-03-01T14:02:00.000Z")
+	require.Contains(t, restore(0, "--until", "2026-03-01T15:02:30+01:00"),
+		"found index 20 of cluster c at 2026-03-01T14:02:00.000Z")
 	require.Equal(t, "index 20, 2 records, error <nil>", <-received)
 
 	require.Contains(t, restore(2, "--until", "yesterday"), "a time with its zone")

@@ -32,7 +32,8 @@ func backupVerify(f *kvFlags, keys *keyFile, check func(snapshot.Source) snapsho
 				return err
 			}
 			if !isSource(args[0]) {
-				return usage(cmd, "%s is neither a directory nor s3://BUCKET/PREFIX; `konsul backup inspect` verifies one file", readable([]byte(args[0])))
+				return usage(cmd, "%s is neither a directory nor s3://BUCKET/PREFIX; "+
+					"`konsul backup inspect` verifies one file", readable([]byte(args[0])))
 			}
 			in.paths = args
 			if err := in.plan(cmd, keys, false); err != nil {
@@ -44,7 +45,8 @@ func backupVerify(f *kvFlags, keys *keyFile, check func(snapshot.Source) snapsho
 				err = v.print(cmd.OutOrStdout(), f.json)
 			}
 			if err == nil && len(v.Damaged) > 0 {
-				err = errors.New("a restore works, but only with older backups in place of the damaged files: find out what has changed them")
+				err = errors.New("a restore works, but only with older backups in place of the damaged files: " +
+					"find out what has changed them")
 			}
 			return explain("backup verify", err)
 		},
@@ -63,7 +65,9 @@ type verifiedChain struct {
 }
 
 // verifyChain does all steps of a restore, except that it discards the records.
-func verifyChain(cmd *cobra.Command, k *keyFile, in *restoreInput, check func(snapshot.Source) snapshot.Source) (verifiedChain, error) {
+func verifyChain(
+	cmd *cobra.Command, k *keyFile, in *restoreInput, check func(snapshot.Source) snapshot.Source,
+) (verifiedChain, error) {
 	keys, err := k.read()
 	if err != nil {
 		return verifiedChain{}, err

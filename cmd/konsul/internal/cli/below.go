@@ -80,7 +80,8 @@ func Confirm(cmd *cobra.Command, out io.Writer) error {
 func keyboard(cmd *cobra.Command) (*os.File, error) {
 	stdin, isFile := cmd.InOrStdin().(*os.File)
 	if !isFile || !IsTerminal(stdin) {
-		return nil, usage(cmd, "cannot ask for confirmation, because standard input is not a terminal: add --yes to confirm")
+		return nil, usage(cmd,
+			"cannot ask for confirmation, because standard input is not a terminal: add --yes to confirm")
 	}
 	return stdin, nil
 }

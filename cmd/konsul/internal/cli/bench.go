@@ -41,7 +41,8 @@ func benchCommand() *cobra.Command {
 			"The keys remain afterwards: remove them with `konsul kv delete bench/\n" +
 			"--prefix`.",
 		Example: "  konsul bench\n  konsul bench --workload get --clients 256 --duration 30s\n" +
-			"  konsul bench --workload batch --batch-size 500\n  konsul bench --workload watch --clients 100 --writers 2\n" +
+			"  konsul bench --workload batch --batch-size 500\n" +
+			"  konsul bench --workload watch --clients 100 --writers 2\n" +
 			"  konsul bench --single-requests --http-addr 127.0.0.1:8501,127.0.0.1:8502,127.0.0.1:8503 --json",
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.bench(cmd) },
@@ -59,7 +60,8 @@ func benchCommand() *cobra.Command {
 	flags.Uint64Var(&f.cfg.Keys, "keys", 10000, "number of different keys")
 	flags.StringVar(&f.consistency, "consistency", "linearizable", "for gets: linearizable or stale")
 	flags.Uint64Var(&f.cfg.Seed, "seed", 1, "seed for the sequence of keys")
-	flags.BoolVar(&f.single, "single-requests", false, "send each call as one HTTP request, with a connection for each client, spread over the addresses")
+	flags.BoolVar(&f.single, "single-requests", false,
+		"send each call as one HTTP request, with a connection for each client, spread over the addresses")
 	flags.BoolVar(&f.json, "json", false, "print JSON")
 	CompleteValues(cmd, "workload", loadgen.Workloads...)
 	CompleteValues(cmd, "consistency", "linearizable", "stale")
@@ -182,7 +184,10 @@ func (f *benchFlags) target(cmd *cobra.Command) (*loadgen.HTTPTarget, error) {
 		}
 	}
 	f.cfg.Target = target
-	for flag, of := range map[string]loadgen.Workload{"batch-size": loadgen.WorkloadBatch, "writers": loadgen.WorkloadWatch} {
+	for flag, of := range map[string]loadgen.Workload{
+		"batch-size": loadgen.WorkloadBatch,
+		"writers":    loadgen.WorkloadWatch,
+	} {
 		switch set := cmd.Flags().Lookup(flag); {
 		case set.Changed && f.cfg.Workload != of:
 			return nil, usage(cmd, "--%s is for --workload %s", flag, of)

@@ -34,8 +34,10 @@ func printResult(out io.Writer, r *loadgen.Result) error {
 // printWatch prints the results of the writers and the watchers, with the problems that occurred.
 func printWatch(out io.Writer, r *loadgen.Result) error {
 	w := r.Watch
-	fmt.Fprintf(out, "%s, %d watchers, %d writers, %d keys, values of %d bytes: %d writes in %.1f s, %.0f/s; %d events, %.0f/s\n",
-		r.Workload, w.Watchers, w.Writers, r.Keys, r.ValueSize, r.Requests, r.Seconds, r.OpsPerSec, w.Events, w.EventsPerSec)
+	fmt.Fprintf(out,
+		"%s, %d watchers, %d writers, %d keys, values of %d bytes: %d writes in %.1f s, %.0f/s; %d events, %.0f/s\n",
+		r.Workload, w.Watchers, w.Writers, r.Keys, r.ValueSize, r.Requests, r.Seconds, r.OpsPerSec, w.Events,
+		w.EventsPerSec)
 	if err := table(out, [][]string{latencyHead, latencyRow("put", r.Latency), latencyRow("delivery", w.Delivery)}); err != nil {
 		return err
 	}

@@ -31,7 +31,8 @@ type certFlags struct {
 
 func tlsCommand() *cobra.Command {
 	return group("tls", "Create certificates for HTTPS",
-		"Create certificates for HTTPS on the API, if you have no certificate authority of your own.", tlsAuthority(), tlsCert())
+		"Create certificates for HTTPS on the API, if you have no certificate authority of your own.",
+		tlsAuthority(), tlsCert())
 }
 
 func tlsAuthority() *cobra.Command {
@@ -52,7 +53,8 @@ func tlsAuthority() *cobra.Command {
 			if err != nil {
 				return explain("tls ca", err)
 			}
-			fmt.Fprintf(cmd.OutOrStdout(), "Created %s and %s. Next: konsul tls cert NAME -o %s, with the names and addresses of each node.\n",
+			fmt.Fprintf(cmd.OutOrStdout(),
+				"Created %s and %s. Next: konsul tls cert NAME -o %s, with the names and addresses of each node.\n",
 				f.path(authorityCert), f.path(authorityKey), f.dir)
 			return nil
 		},
@@ -94,13 +96,17 @@ func tlsCert() *cobra.Command {
 			if err != nil {
 				return explain("tls cert", err)
 			}
-			next := "On the node set tls.cert_file and tls.key_file to them; give clients KONSUL_CACERT=" + f.path(authorityCert)
+			next := "On the node set tls.cert_file and tls.key_file to them; give clients KONSUL_CACERT=" +
+				f.path(authorityCert)
 			if forClient {
-				next = "On the nodes set tls.client_ca_file to " + f.path(authorityCert) + "; give the client KONSUL_CLIENT_CERT and KONSUL_CLIENT_KEY"
+				next = "On the nodes set tls.client_ca_file to " + f.path(authorityCert) +
+					"; give the client KONSUL_CLIENT_CERT and KONSUL_CLIENT_KEY"
 			} else if slices.Contains(names, "node.konsul") {
-				next = "On the node with raft.node_id " + names[0] + " set tls.peer.cert_file and tls.peer.key_file to them, and tls.peer.ca_file to " + f.path(authorityCert)
+				next = "On the node with raft.node_id " + names[0] + " set tls.peer.cert_file and tls.peer.key_file " +
+					"to them, and tls.peer.ca_file to " + f.path(authorityCert)
 			}
-			fmt.Fprintf(cmd.OutOrStdout(), "Created %s and %s, valid for %d days. %s.\n", f.path(cert), f.path(key), days, next)
+			fmt.Fprintf(cmd.OutOrStdout(), "Created %s and %s, valid for %d days. %s.\n",
+				f.path(cert), f.path(key), days, next)
 			return nil
 		},
 	}
@@ -130,7 +136,8 @@ func (f *certFlags) issue(names []string, forClient bool, age time.Duration) (ce
 		ca.Key, err = os.ReadFile(f.path(authorityKey))
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return certs.Pair{}, fmt.Errorf("there is no certificate authority in %s: create one with `konsul tls ca -o %s`", f.dir, f.dir)
+		return certs.Pair{}, fmt.Errorf("there is no certificate authority in %s: "+
+			"create one with `konsul tls ca -o %s`", f.dir, f.dir)
 	}
 	if err != nil {
 		return certs.Pair{}, err

@@ -36,7 +36,8 @@ var lookupHost = net.DefaultResolver.LookupHost
 // Commands returns the client's commands, to be added to the root. node may be nil.
 func Commands(version string, node LocalNode) []*cobra.Command {
 	return []*cobra.Command{
-		kvCommand(node), txnCommand(), serviceCommand(), sessionCommand(), lockCommand(), exportCommand(), importCommand(),
+		kvCommand(node), txnCommand(), serviceCommand(), sessionCommand(), lockCommand(), exportCommand(),
+		importCommand(),
 		clusterCommand(), debugCommand(), benchCommand(),
 		keygenCommand(), tlsCommand(), versionCommand(version), completionCommand(),
 		hostCommand(),
@@ -74,10 +75,15 @@ func (c *connection) register(cmd *cobra.Command, timeout time.Duration) {
 
 func (c *connection) registerOn(flags *pflag.FlagSet, timeout time.Duration) {
 	flags.StringVar(&c.addr, "http-addr", "",
-		"API address (a host alone means port "+client.DefaultPort+"; a URL may have a path), or several separated by commas for fail-over ["+clientenv.AddrVar+"] (default "+client.DefaultAddress+")")
-	flags.StringVar(&c.tokenFlags.TokenFile, "token-file", "", "file with the secret of a token, for nodes that need one ["+clientenv.TokenFileVar+"] (default: the secret in "+clientenv.TokenVar+")")
-	flags.StringVar(&c.tokenFlags.LoginRule, "login-rule", "", "log in with this rule and --jwt-file, instead of a stored token ["+clientenv.LoginRuleVar+"]")
-	flags.StringVar(&c.tokenFlags.JWTFile, "jwt-file", "", "file with the JWT for --login-rule ["+clientenv.JWTFileVar+"]")
+		"API address (a host alone means port "+client.DefaultPort+"; a URL may have a path), "+
+			"or several separated by commas for fail-over ["+clientenv.AddrVar+"] (default "+client.DefaultAddress+")")
+	flags.StringVar(&c.tokenFlags.TokenFile, "token-file", "",
+		"file with the secret of a token, for nodes that need one ["+clientenv.TokenFileVar+
+			"] (default: the secret in "+clientenv.TokenVar+")")
+	flags.StringVar(&c.tokenFlags.LoginRule, "login-rule", "",
+		"log in with this rule and --jwt-file, instead of a stored token ["+clientenv.LoginRuleVar+"]")
+	flags.StringVar(&c.tokenFlags.JWTFile, "jwt-file", "",
+		"file with the JWT for --login-rule ["+clientenv.JWTFileVar+"]")
 	c.secure.Register(flags)
 	flags.DurationVar(&c.timeout, "timeout", timeout, "how long to wait for a response")
 }

@@ -65,7 +65,8 @@ func clusterStatus(f *kvFlags) *cobra.Command {
 				if err := c.Admin().Ready(cmd.Context()); errors.Is(err, client.ErrNotReady) {
 					why = Reason(err)
 				}
-				return errors.Join(printStatus(cmd.OutOrStdout(), status, why), left.print(cmd.OutOrStdout()), backupFailure(status))
+				return errors.Join(printStatus(cmd.OutOrStdout(), status, why), left.print(cmd.OutOrStdout()),
+					backupFailure(status))
 			})
 		},
 	}
@@ -90,7 +91,8 @@ func backupRows(b *client.BackupStatus) [][]string {
 	}
 	point := "unknown"
 	if !b.RecoveryPoint.IsZero() {
-		point = fmt.Sprintf("%s (%v ago)", b.RecoveryPoint.UTC().Format(backup.TimeLayout), time.Since(b.RecoveryPoint).Round(time.Second))
+		point = fmt.Sprintf("%s (%v ago)",
+			b.RecoveryPoint.UTC().Format(backup.TimeLayout), time.Since(b.RecoveryPoint).Round(time.Second))
 	}
 	return [][]string{{"backups", state}, {"recovery point", point}}
 }
@@ -121,7 +123,8 @@ func printStatus(out io.Writer, s client.Status, why string) error {
 	switch {
 	case err != nil:
 	case s.State == stateRemoved:
-		_, err = fmt.Fprintln(out, "\nremoved from its cluster: to let it join again, stop it, rename its data directory and start it")
+		_, err = fmt.Fprintln(out,
+			"\nremoved from its cluster: to let it join again, stop it, rename its data directory and start it")
 	case why != "":
 		_, err = fmt.Fprintln(out, "\nnot ready: "+why)
 	case !s.HasState && s.LeaderID == "":
@@ -152,18 +155,23 @@ func printTroubles(out io.Writer, s client.Status) error {
 				"stop it and run `konsul cluster reset --data-dir DIR --http-addr OTHER-NODES`")
 		}
 		if p.Voter && p.Unreachable && s.LeaderID != "" {
-			found = append(found, fmt.Sprintf("%s: unreachable; start it, or, if its data is lost, remove it with `konsul cluster leave %s`", label, p.ID))
+			found = append(found,
+				fmt.Sprintf("%s: unreachable; "+
+					"start it, or, if its data is lost, remove it with `konsul cluster leave %s`", label, p.ID))
 		}
 		if p.Stalled {
 			found = append(found, label+": its disk hangs or fails; check that disk, and use the other nodes")
 		} else if p.Healthy && p.Behind {
-			found = append(found, label+": far behind the leader; wait until it has caught up, or check its network and disk")
+			found = append(found,
+				label+": far behind the leader; wait until it has caught up, or check its network and disk")
 		}
 		if p.DiskFull {
-			found = append(found, label+": the disk is full or cannot be written; the node accepts no new data, and its /health names the cause")
+			found = append(found, label+": the disk is full or cannot be written; "+
+				"the node accepts no new data, and its /health names the cause")
 		} else if p.DiskLow() {
 			found = append(found, fmt.Sprintf("%s: the disk has %s free, and should have %s for the next snapshot; "+
-				"enlarge it, or delete keys and run `konsul cluster compact`", label, size(p.DiskFreeBytes), size(p.DiskWantedBytes)))
+				"enlarge it, or delete keys and run `konsul cluster compact`",
+				label, size(p.DiskFreeBytes), size(p.DiskWantedBytes)))
 		}
 		offset := (time.Duration(p.ClockOffsetMS) * time.Millisecond).Round(time.Second)
 		if offset.Abs() > clockTolerance {
@@ -171,7 +179,8 @@ func printTroubles(out io.Writer, s client.Status) error {
 			if offset < 0 {
 				direction = "behind"
 			}
-			found = append(found, fmt.Sprintf("%s: the clock is %v %s that of %s; synchronise the clocks (NTP)", label, offset.Abs(), direction, memberLabel(s, s.NodeID)))
+			found = append(found, fmt.Sprintf("%s: the clock is %v %s that of %s; synchronise the clocks (NTP)",
+				label, offset.Abs(), direction, memberLabel(s, s.NodeID)))
 		}
 	}
 	if len(found) == 0 {
@@ -195,7 +204,8 @@ func joinHint(s client.Status) string {
 	if s.BootstrapExpect > 1 {
 		return fmt.Sprintf("it waits until it has found %d new nodes at the addresses in raft.join", s.BootstrapExpect)
 	}
-	return fmt.Sprintf("it joins when a node in raft.join accepts it, or with `konsul cluster join ADDR --http-addr %s`", s.APIAddress)
+	return fmt.Sprintf("it joins when a node in raft.join accepts it, "+
+		"or with `konsul cluster join ADDR --http-addr %s`", s.APIAddress)
 }
 
 func clusterLeader(f *kvFlags) *cobra.Command {
@@ -253,7 +263,12 @@ func memberLabel(s client.Status, id string) string {
 }
 
 func printPeers(out io.Writer, peers []client.Peer) error {
-	rows := [][]string{{"NODE", "RAFT ADDRESS", "API ADDRESS", "ROLE", "HEALTHY", "APPLIED", "HISTORY", "LAST CONTACT", "VERSION", "FORMAT"}}
+	rows := [][]string{
+		{
+			"NODE", "RAFT ADDRESS", "API ADDRESS", "ROLE", "HEALTHY", "APPLIED", "HISTORY", "LAST CONTACT",
+			"VERSION", "FORMAT",
+		},
+	}
 	withIDs := slices.ContainsFunc(peers, hasOwnName)
 	if withIDs {
 		rows[0] = append(rows[0], "ID")
@@ -273,7 +288,9 @@ func printPeers(out io.Writer, peers []client.Peer) error {
 			format = "-"
 		}
 		name := readable([]byte(cmp.Or(p.Name, p.ID)))
-		row := []string{name, p.Address, p.APIAddress, role(p), healthy(p), applied, historyReach(p), contact, version, format}
+		row := []string{
+			name, p.Address, p.APIAddress, role(p), healthy(p), applied, historyReach(p), contact, version, format,
+		}
 		if withIDs {
 			row = append(row, p.ID)
 		}
@@ -347,10 +364,17 @@ func clusterJoin(f *kvFlags) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.run(cmd, "cluster join "+args[0], func(c *client.Client) error {
 				if n := len(c.Cluster().Nodes(cmd.Context())); n > len(c.Addresses()) {
-					return usage(cmd, "which of the nodes at the %d addresses is to join? Give its own name or IP address in --http-addr", n)
+					return usage(cmd,
+						"which of the nodes at the %d addresses is to join? Give its own name or IP address "+
+							"in --http-addr", n)
 				}
 				if status, ok := memberAlready(cmd.Context(), c, args[0]); ok {
-					return f.done(cmd, map[string]any{"cluster_id": status.ClusterID, "node_id": status.NodeID, "leader_id": status.LeaderID},
+					return f.done(cmd,
+						map[string]any{
+							"cluster_id": status.ClusterID,
+							"node_id":    status.NodeID,
+							"leader_id":  status.LeaderID,
+						},
 						fmt.Sprintf("%s is a member of the cluster %s already", status.NodeID, status.ClusterID))
 				}
 				joined, err := join(cmd.Context(), c, args[0])
@@ -413,7 +437,8 @@ func clusterLeave(f *kvFlags) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.run(cmd, "cluster leave", func(c *client.Client) error {
 				if n := len(c.Cluster().Nodes(cmd.Context())); len(args) == 0 && n > 1 {
-					return usage(cmd, "which of the nodes at the %d addresses is to leave? Name it: %s ID", n, cmd.CommandPath())
+					return usage(cmd, "which of the nodes at the %d addresses is to leave? Name it: %s ID",
+						n, cmd.CommandPath())
 				}
 				id, err := nodeArg(cmd, c, args)
 				if err != nil {

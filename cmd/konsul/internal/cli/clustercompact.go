@@ -27,7 +27,8 @@ func clusterCompact(f *kvFlags) *cobra.Command {
 			"it has removed, and 'kv log' shows the drop.\n\n" +
 			"The command reaches each member at its advertised address or through\n" +
 			"--http-addr. If a member fails, it continues with the others and exits with 1.",
-		Example:           "  konsul cluster compact\n  konsul cluster compact --drop-history\n  konsul cluster compact --drop-history --prefix shop/db/",
+		Example: "  konsul cluster compact\n  konsul cluster compact --drop-history\n" +
+			"  konsul cluster compact --drop-history --prefix shop/db/",
 		Args:              args(0, 1),
 		ValidArgsFunction: completeNodes(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -43,7 +44,9 @@ func clusterCompact(f *kvFlags) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				status.Peers = slices.DeleteFunc(status.Peers, func(p client.Peer) bool { return len(args) == 1 && p.ID != args[0] })
+				status.Peers = slices.DeleteFunc(status.Peers, func(p client.Peer) bool {
+					return len(args) == 1 && p.ID != args[0]
+				})
 				if len(status.Peers) == 0 {
 					return fmt.Errorf("member %w; see `konsul cluster status`", client.ErrNotFound)
 				}
@@ -56,7 +59,8 @@ func clusterCompact(f *kvFlags) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&o.DropHistory, "drop-history", false, "also drop the history, the Raft log and old snapshots on all members")
+	cmd.Flags().BoolVar(&o.DropHistory, "drop-history", false,
+		"also drop the history, the Raft log and old snapshots on all members")
 	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "drop only the history of the keys with this prefix")
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return cmd
@@ -68,7 +72,9 @@ func confirmDrop(cmd *cobra.Command, clusterID, prefix string) error {
 		what += fmt.Sprintf(" of the keys with the prefix %q", prefix)
 	}
 	if interactive(cmd) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "This drops %s on all members of cluster %s. Earlier changes cannot be undone afterwards.\n", what, clusterID)
+		fmt.Fprintf(cmd.ErrOrStderr(),
+			"This drops %s on all members of cluster %s. Earlier changes cannot be undone afterwards.\n",
+			what, clusterID)
 	}
 	return Confirm(cmd, cmd.ErrOrStderr())
 }
@@ -94,7 +100,8 @@ func (f *kvFlags) compactMembers(cmd *cobra.Command, c *client.Client, s client.
 		}
 		if o.DropHistory { // one drop applies to all members, and another would take newer changes
 			o = client.CompactOptions{}
-			advice = "the history is dropped, and such a member removes its copy by itself when it has caught up and has the space"
+			advice = "the history is dropped, " +
+				"and such a member removes its copy by itself when it has caught up and has the space"
 		}
 		if dropping && result.SnapshotPostponed { // the old values may be a leaked secret
 			failures = append(failures, p.ID+": the old values are still on its disk")

@@ -9,7 +9,8 @@ func TestCompletionOffersOnlyPlainNames(t *testing.T) {
 	n := newNode(t, map[string]string{
 		"GET /kv?consistency=stale&limit=200&separator=%2F": `200 {"keys":` + names + `,"a\tb"]}`,
 		"GET /services?consistency=stale":                   `200 {"services":` + names + `]}`,
-		"GET /sessions?consistency=stale":                   `200 {"sessions":[{"id":"s-1","name":"my $(id)\u001b job"}]}`,
+		"GET /sessions?consistency=stale": `200 {"sessions":[{"id":"s-1",` +
+			`"name":"my $(id)\u001b job"}]}`,
 	})
 	t.Setenv("KONSUL_HTTP_ADDR", n.URL)
 	run(t, "", "__complete", "kv", "get", "").check(t, 0, "grün-1.a\n:6\n")

@@ -22,7 +22,8 @@ func TestHostLeave(t *testing.T) {
 func TestAdviceForARefusalOfAHostAgent(t *testing.T) {
 	n := newNode(t, map[string]string{"PUT /v1/agent/reload": "403 Permission denied"})
 	t.Setenv("KONSUL_HTTP_ADDR", n.URL)
-	const want = "konsul: host reload: Permission denied; use --token-file with a management token, or one with hosts: {NAME: write} or agents: {NAME: write}\n"
+	const want = "konsul: host reload: Permission denied; " +
+		"use --token-file with a management token, or one with hosts: {NAME: write} or agents: {NAME: write}\n"
 	require.Equal(t, want, run(t, "", "host", "reload").stderr)
 }
 

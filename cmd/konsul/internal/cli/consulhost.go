@@ -30,10 +30,12 @@ func (f *kvFlags) onHostAgent(cmd *cobra.Command, fn func(*client.Client) error)
 		}
 		err := fn(c)
 		if errors.Is(err, syscall.ECONNREFUSED) { // the usual advice is to start a server
-			return fmt.Errorf("%s; is `konsul host-agent` running there? Name its address with --http-addr", Reason(err))
+			return fmt.Errorf("%s; is `konsul host-agent` running there? Name its address with --http-addr",
+				Reason(err))
 		}
 		if errors.Is(err, client.ErrForbidden) { // the refused token may be the agent's default token
-			return fmt.Errorf("%s; use --token-file with a management token, or one with hosts: {NAME: write} or agents: {NAME: write}", Reason(err))
+			return fmt.Errorf("%s; use --token-file with a management token, or one with hosts: {NAME: "+
+				"write} or agents: {NAME: write}", Reason(err))
 		}
 		return err
 	})

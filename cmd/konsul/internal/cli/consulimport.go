@@ -76,12 +76,15 @@ func addConsulImport(cmd *cobra.Command, f *kvFlags, o *client.ImportOptions) {
 }
 
 func (i *consulImport) register(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&i.address, "from-consul", "", "copy from the Consul that has its API at this address, in place of a FILE")
-	cmd.Flags().StringVar(&i.state, "state", "", "with --from-consul: state file that records the copied keys, so that "+
-		"the next import copies only changes")
-	cmd.Flags().BoolVar(&i.withACL, "with-acl", false, "with --from-consul: also copy the policies, and the tokens with their secrets")
-	cmd.Flags().BoolVar(&i.delete, "delete", false, "with --state: also delete the keys, services, nodes and (with --with-acl) tokens and policies that an earlier "+
-		"import copied and Consul no longer has")
+	cmd.Flags().StringVar(&i.address, "from-consul", "",
+		"copy from the Consul that has its API at this address, in place of a FILE")
+	cmd.Flags().StringVar(&i.state, "state", "",
+		"with --from-consul: state file that records the copied keys, so that the next import copies only changes")
+	cmd.Flags().BoolVar(&i.withACL, "with-acl", false,
+		"with --from-consul: also copy the policies, and the tokens with their secrets")
+	cmd.Flags().BoolVar(&i.delete, "delete", false,
+		"with --state: also delete the keys, services, "+
+			"nodes and (with --with-acl) tokens and policies that an earlier import copied and Consul no longer has")
 }
 
 // args checks the arguments of the command: a file, unless the data comes from Consul.
@@ -128,8 +131,12 @@ func (i *consulImport) source(cmd *cobra.Command) (*migrate.Source, error) {
 		needed = "a management token of Consul" // reading secrets needs acl = "write"
 	}
 	return &migrate.Source{
-		Address: address, Token: token, HTTP: migrate.NewHTTP(settings), OnRetry: retryReporter(cmd.ErrOrStderr()), Name: "Consul",
-		Advice: "give " + needed + " in " + envConsulTokenFile + " or " + envConsulToken,
+		Address: address,
+		Token:   token,
+		HTTP:    migrate.NewHTTP(settings),
+		OnRetry: retryReporter(cmd.ErrOrStderr()),
+		Name:    "Consul",
+		Advice:  "give " + needed + " in " + envConsulTokenFile + " or " + envConsulToken,
 	}, nil
 }
 
@@ -155,7 +162,8 @@ func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o migrate.Options) er
 		if errors.Is(err, context.Canceled) {
 			err = errors.New("interrupted; import again to continue")
 		}
-		if err != nil && report.Keys+report.Unchanged+report.Deleted+report.Refused.Count+report.Policies.Copied+report.Tokens.Copied == 0 {
+		if err != nil && report.Keys+report.Unchanged+report.Deleted+report.Refused.Count+report.Policies.Copied+
+			report.Tokens.Copied == 0 {
 			return err
 		}
 		if err == nil && report.Keys+report.Unchanged+report.Skipped == 0 {
@@ -176,7 +184,9 @@ func (c *connection) catalog(cmd *cobra.Command) (*migrate.Source, error) {
 }
 
 // copy copies the data from Consul. It uses the file of --state, if there is one.
-func (i *consulImport) copy(cmd *cobra.Command, from *migrate.Source, to *client.Client, o migrate.Options) (report migrate.Report, err error) {
+func (i *consulImport) copy(
+	cmd *cobra.Command, from *migrate.Source, to *client.Client, o migrate.Options,
+) (report migrate.Report, err error) {
 	if i.state == "" {
 		return migrate.Copy(cmd.Context(), from, to, o)
 	}
@@ -247,7 +257,8 @@ func describeCopy(r migrate.Report, dry bool) string {
 	}
 	describeNamed(&text, "cannot be copied", r.Refused)
 	describeGone(&text, r)
-	describeNamed(&text, "changed here and in Consul since the last import, and left as they are here (--on-conflict overwrite takes Consul's values)", r.Kept)
+	describeNamed(&text, "changed here and in Consul since the last import, "+
+		"and left as they are here (--on-conflict overwrite takes Consul's values)", r.Kept)
 	describeNamed(&text, "to check in the ACLs", r.Differences)
 	describeLeftBehind(&text, r.LeftBehind)
 	describeNamed(&text, "not checked, so more may be left behind", r.Unknown)
@@ -255,7 +266,8 @@ func describeCopy(r migrate.Report, dry bool) string {
 	describeCounts(&text, r, dry)
 	describeNamed(&text, "in Consul and not copied, because they have a host agent here", r.Moved)
 	if r.Ignored.Count > 0 {
-		fmt.Fprintf(&text, "no action needed: %s no effect (see --json)\n", plural(r.Ignored.Count, "ACL rule has", "ACL rules have"))
+		fmt.Fprintf(&text, "no action needed: %s no effect (see --json)\n",
+			plural(r.Ignored.Count, "ACL rule has", "ACL rules have"))
 	}
 	return text.String()
 }
@@ -296,7 +308,8 @@ func describeGone(text *strings.Builder, r migrate.Report) {
 
 func describeCounts(text *strings.Builder, r migrate.Report, dry bool) {
 	would := map[bool]string{true: "would have "}[dry]
-	fmt.Fprintf(text, "%scopied %s, %s unchanged", would, plural(r.Keys, "key", "keys"), plural(r.Unchanged, "is", "are"))
+	fmt.Fprintf(text, "%scopied %s, %s unchanged",
+		would, plural(r.Keys, "key", "keys"), plural(r.Unchanged, "is", "are"))
 	if r.Deleted > 0 {
 		fmt.Fprintf(text, ", %sdeleted %d", would, r.Deleted)
 	}
@@ -322,7 +335,8 @@ func (w countWords) describe(text *strings.Builder, would, one, many string, n m
 	if n == (migrate.Counts{}) {
 		return
 	}
-	fmt.Fprintf(text, "%s%s %s, %s unchanged", would, w.copied, plural(n.Copied, one, many), plural(n.Unchanged, "is", "are"))
+	fmt.Fprintf(text, "%s%s %s, %s unchanged",
+		would, w.copied, plural(n.Copied, one, many), plural(n.Unchanged, "is", "are"))
 	if n.Deleted > 0 {
 		fmt.Fprintf(text, ", %s%s %d", would, w.deleted, n.Deleted)
 	}

@@ -178,7 +178,12 @@ func (a *archive) add(name string, data []byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.err == nil {
-		a.err = a.tar.WriteHeader(&tar.Header{Name: "konsul-debug/" + name, Mode: 0o600, Size: int64(len(data)), ModTime: time.Now()})
+		a.err = a.tar.WriteHeader(&tar.Header{
+			Name:    "konsul-debug/" + name,
+			Mode:    0o600,
+			Size:    int64(len(data)),
+			ModTime: time.Now(),
+		})
 	}
 	if a.err == nil {
 		_, a.err = a.tar.Write(data)

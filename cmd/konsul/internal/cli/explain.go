@@ -77,7 +77,8 @@ func reason(err error) string {
 	case client.IsUnreachable(err) && errors.Is(err, syscall.ECONNREFUSED):
 		return fmt.Sprintf("cannot connect to %s: connection refused", e.Address)
 	case errors.Is(err, client.ErrNotKonsul) && client.IsUnknownOutcome(err):
-		return e.Address + " does not respond like Konsul, and the write may or may not have been applied: is it its API address?"
+		return e.Address + " does not respond like Konsul, and the write may or may not have been applied: " +
+			"is it its API address?"
 	case errors.Is(err, client.ErrNotKonsul):
 		return e.Address + " does not respond like Konsul: is it its API address? Behind a proxy it may need a path"
 	case e.Status != 0 && e.Message != "":
@@ -108,7 +109,8 @@ func advice(err error) string {
 	case hungUp(err):
 		return "is it the address of the API, and not of Raft?"
 	case client.IsUnreachable(err) && e != nil && !hasPort(e.Address):
-		return fmt.Sprintf("a URL without a port means port 80 or 443; a node is at %s, unless it is configured otherwise", net.JoinHostPort(strings.Trim(e.Address, "[]"), client.DefaultPort))
+		return fmt.Sprintf("a URL without a port means port 80 or 443; a node is at %s, "+
+			"unless it is configured otherwise", net.JoinHostPort(strings.Trim(e.Address, "[]"), client.DefaultPort))
 	case client.IsUnreachable(err) && e != nil:
 		return unreachableAdvice(e.Address)
 	case client.IsUnknownOutcome(err):
@@ -124,7 +126,8 @@ func advice(err error) string {
 	case e != nil && !e.OldestTime.IsZero():
 		return "another node may have older states"
 	case client.IsCompacted(err):
-		return fmt.Sprintf("use index %d, fewer keys or another node, or start again from the current state", e.OldestIndex)
+		return fmt.Sprintf("use index %d, fewer keys or another node, or start again from the current state",
+			e.OldestIndex)
 	case client.IsReset(err):
 		return "read everything again, then continue from there"
 	case errors.Is(err, apicall.ErrRemoved):
@@ -140,8 +143,8 @@ func advice(err error) string {
 	case errors.Is(err, client.ErrUnauthenticated) && errors.Is(err, apicall.ErrLogin):
 		return "check the JWT file, and the rule; `konsul acl login-rule list` names the rules, and `get` prints one"
 	case errors.Is(err, client.ErrUnauthenticated):
-		return "name the file with the secret of a token with --token-file or in " + clientenv.TokenFileVar + "; `konsul acl token create` " +
-			"creates one, and `konsul acl bootstrap` the first"
+		return "name the file with the secret of a token with --token-file or in " + clientenv.TokenFileVar +
+			"; `konsul acl token create` creates one, and `konsul acl bootstrap` the first"
 	case errors.Is(err, client.ErrForbidden):
 		return "`konsul acl self` shows what your token may do"
 	case errors.Is(err, client.ErrBootstrapped):

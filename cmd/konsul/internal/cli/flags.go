@@ -28,7 +28,8 @@ func flagError(cmd *cobra.Command, err error) error {
 			return usage(cmd, "%w, did you mean --%s?", err, near)
 		}
 		if cmd.Name() == "put" {
-			return usage(cmd, "%w; a value that begins with - comes after --, as in: %s KEY -- -5", err, cmd.CommandPath())
+			return usage(cmd, "%w; a value that begins with - comes after --, as in: %s KEY -- -5",
+				err, cmd.CommandPath())
 		}
 	case errors.As(err, &unknown):
 		if hint := flagHint(cmd, unknown.GetSpecifiedName()); hint != "" {
@@ -38,7 +39,8 @@ func flagError(cmd *cobra.Command, err error) error {
 			return usage(cmd, "%w, did you mean --%s?", err, near)
 		}
 	case errors.As(err, &invalid) && invalid.GetFlag().Name == "since" && cmd.Name() == "save":
-		return usage(cmd, "--since %q: it must be the index of a backup, which `konsul backup inspect FILE` shows", invalid.GetValue())
+		return usage(cmd, "--since %q: it must be the index of a backup, which `konsul backup inspect FILE` shows",
+			invalid.GetValue())
 	case errors.As(err, &invalid):
 		if wanted := kinds[invalid.GetFlag().Value.Type()]; wanted != "" {
 			return usage(cmd, "--%s %q: it must be %s", invalid.GetFlag().Name, invalid.GetValue(), wanted)

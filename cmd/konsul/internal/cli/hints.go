@@ -69,8 +69,9 @@ var commandHints = map[string]string{
 
 // absent maps commands of consul that have no single equivalent here to what to do instead.
 var absent = map[string]string{
-	"leave":  "for a host agent, use `konsul host leave`; for a server, `konsul cluster leave`",
-	"reload": "for a host agent, use `konsul host reload`; for a server, send SIGHUP to the node's process: it reads the log level again; other options need a restart",
+	"leave": "for a host agent, use `konsul host leave`; for a server, `konsul cluster leave`",
+	"reload": "for a host agent, use `konsul host reload`; for a server, send SIGHUP to the node's process: " +
+		"it reads the log level again; other options need a restart",
 }
 
 // destructive are the commands that remove or replace data, members or secrets. A similar spelling
@@ -127,7 +128,8 @@ func flagHint(cmd *cobra.Command, name string) string {
 	case "endpoints", "endpoint":
 		return "the node's address is --http-addr"
 	case "token":
-		return "every user of this machine could see the secret: put it into a file, and name that with --token-file or in " + clientenv.TokenFileVar
+		return "every user of this machine could see the secret: " +
+			"put it into a file, and name that with --token-file or in " + clientenv.TokenFileVar
 	case "lease":
 		return "--ttl sets the lifetime of a key; --acquire locks a key for a session"
 	case "modify-index":

@@ -14,7 +14,11 @@ import (
 
 // The command `konsul` starts a node at the default address, so it helps only there.
 func TestOnlyTheDefaultAddressSuggestsStartingANode(t *testing.T) {
-	for address, want := range map[string]bool{"127.0.0.1:8500": true, "127.0.0.1:8503": false, "10.0.0.1:8500": false} {
+	for address, want := range map[string]bool{
+		"127.0.0.1:8500": true,
+		"127.0.0.1:8503": false,
+		"10.0.0.1:8500":  false,
+	} {
 		err := cli.Explain("kv get k", &client.Error{Code: "unreachable", Address: address, Op: -1})
 		if strings.Contains(err.Error(), "Start one with `konsul`") != want {
 			t.Errorf("%s: %v", address, err)
@@ -53,13 +57,32 @@ func TestHints(t *testing.T) {
 // TestAdvice checks that the advice fits the reason and does not repeat it.
 func TestAdvice(t *testing.T) {
 	for name, tc := range map[string]struct{ args, stdin, asked, response, out string }{
-		"an operation": {args: "txn -", stdin: "{}", asked: "POST /txn", response: `409 {"error":"the key has modify_index 3, not 2","code":"cas_conflict","modify_index":3,"op":1}`,
-			out: "konsul: txn -: operation 1: the key has modify_index 3, not 2; read the key again and decide\n"},
-		"unknown": {args: "kv put k v", asked: "PUT /kv/k", response: `504 {"error":"outcome unknown: it may or may not have been applied","code":"outcome_unknown"}`,
-			out: "konsul: kv put k: outcome unknown: it may or may not have been applied; check whether the change was applied before you try again\n"},
-		"a removed node": {args: "kv get k", asked: "GET /kv/k", response: `503 {"error":"node was removed from the cluster","code":"not_ready","removed":true}`,
-			out: "konsul: kv get k: node was removed from the cluster; use another node; to let this one join again, stop it, rename its data directory and start it\n"},
-		"a file that is not there": {args: "kv put k @home", out: "konsul: reading the value: open home: no such file or directory; a text that starts with @ comes from standard input, with - as VALUE\n"},
+		"an operation": {
+			args:     "txn -",
+			stdin:    "{}",
+			asked:    "POST /txn",
+			response: `409 {"error":"the key has modify_index 3, not 2","code":"cas_conflict","modify_index":3,"op":1}`,
+			out:      "konsul: txn -: operation 1: the key has modify_index 3, not 2; read the key again and decide\n",
+		},
+		"unknown": {
+			args:     "kv put k v",
+			asked:    "PUT /kv/k",
+			response: `504 {"error":"outcome unknown: it may or may not have been applied","code":"outcome_unknown"}`,
+			out: "konsul: kv put k: outcome unknown: it may or may not have been applied; " +
+				"check whether the change was applied before you try again\n",
+		},
+		"a removed node": {
+			args:     "kv get k",
+			asked:    "GET /kv/k",
+			response: `503 {"error":"node was removed from the cluster","code":"not_ready","removed":true}`,
+			out: "konsul: kv get k: node was removed from the cluster; use another node; " +
+				"to let this one join again, stop it, rename its data directory and start it\n",
+		},
+		"a file that is not there": {
+			args: "kv put k @home",
+			out: "konsul: reading the value: open home: no such file or directory; " +
+				"a text that starts with @ comes from standard input, with - as VALUE\n",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv("KONSUL_HTTP_ADDR", newNode(t, map[string]string{tc.asked: tc.response}).URL)

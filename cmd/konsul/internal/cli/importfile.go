@@ -94,13 +94,15 @@ func (x *consulExport) next() error {
 	err := x.in.Decode(&element)
 	if err == nil {
 		// Unknown and repeated fields are errors, or a misspelt "value" would empty the key.
-		err = jsonv2.Unmarshal(element, &record, jsonv2.RejectUnknownMembers(true), jsonv2.MatchCaseInsensitiveNames(true))
+		err = jsonv2.Unmarshal(element, &record, jsonv2.RejectUnknownMembers(true),
+			jsonv2.MatchCaseInsensitiveNames(true))
 	}
 	if err != nil {
 		return fmt.Errorf("key %d of the array: %s", x.count+1, jsonProblem(err))
 	}
 	if record.Key == nil {
-		return fmt.Errorf("element %d of the array has no key: an array must be the output of `consul kv export`", x.count+1)
+		return fmt.Errorf("element %d of the array has no key: an array must be the output of `consul kv export`",
+			x.count+1)
 	}
 	if x.count > 0 {
 		x.out.WriteString(",\n")

@@ -62,7 +62,8 @@ func writeKeyFile(path, line string) error {
 	defer root.Close()
 	_, err = writeAtomically(root, filepath.Base(path), 0o600, false, strings.NewReader(line).WriteTo)
 	if errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("%s exists and is left as it is: overwriting a key makes its data unreadable; choose another name", path)
+		return fmt.Errorf("%s exists and is left as it is: overwriting a key makes its data unreadable; "+
+			"choose another name", path)
 	}
 	if err != nil {
 		return fmt.Errorf("writing the key: %w", err)

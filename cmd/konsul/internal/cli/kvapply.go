@@ -67,7 +67,8 @@ func kvApply(f *kvFlags, node LocalNode) *cobra.Command {
 			"recorded it in the directory. If a key is locked or another client changes it\n" +
 			"meanwhile, the command writes nothing and exits with 1. With --partial, or if\n" +
 			"the differences need several transactions, it writes the other keys.\n\n" + applyBackupHelp,
-		Example: "  konsul kv apply --prefix app/ config/ --prune\n  konsul kv apply --prefix app/ app.yaml --dry-run --keys-only\n" +
+		Example: "  konsul kv apply --prefix app/ config/ --prune\n" +
+			"  konsul kv apply --prefix app/ app.yaml --dry-run --keys-only\n" +
 			"  konsul kv apply --prefix app/ --backup monday.snap tuesday.snap\n" +
 			"  konsul kv apply --prefix app/ --backup s3://backups/konsul --until 48h",
 		Args: args(1, maxBackupFiles),
@@ -90,13 +91,16 @@ func kvApply(f *kvFlags, node LocalNode) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "the prefix of the keys; a missing slash at its end is added")
 	cmd.Flags().BoolVar(&o.Prune, "prune", false, "delete the keys that SOURCE does not have")
-	cmd.Flags().BoolVar(&o.Partial, "partial", false, "write the other keys if some are locked or were changed meanwhile")
+	cmd.Flags().BoolVar(&o.Partial, "partial", false,
+		"write the other keys if some are locked or were changed meanwhile")
 	registerMessage(cmd, &o.Message)
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "change nothing, and exit with 4 if there are differences")
 	cmd.Flags().Var(pointFlag{&o.From}, "keep-after", keepAfterHelp)
 	cmd.Flags().BoolVar(&a.keysOnly, "keys-only", false, "print no values")
-	cmd.Flags().BoolVar(&a.showStored, "show-stored", false, "print the stored values even if the output is not a terminal")
-	cmd.Flags().BoolVar(&a.numberedLists, "numbered-lists", false, "give each element of a list its own key, as Traefik expects")
+	cmd.Flags().BoolVar(&a.showStored, "show-stored", false,
+		"print the stored values even if the output is not a terminal")
+	cmd.Flags().BoolVar(&a.numberedLists, "numbered-lists", false,
+		"give each element of a list its own key, as Traefik expects")
 	cmd.Flags().BoolVar(&a.noVerify, "no-verify", false, "accept .json, .yaml and .yml keys that do not parse")
 	cmd.Flags().BoolVar(&a.yes, "yes", false, "skip the confirmation prompt")
 	a.registerBackup(cmd)
@@ -110,7 +114,10 @@ func (a *applyCommand) readSource(cmd *cobra.Command, paths []string) error {
 		return &ExitError{Code: exitUsage, Err: exit.Err}
 	}
 	if err != nil {
-		return &ExitError{Code: exitUsage, Err: &explained{text: "kv apply: " + escapeControls(err.Error()), cause: err}}
+		return &ExitError{
+			Code: exitUsage,
+			Err:  &explained{text: "kv apply: " + escapeControls(err.Error()), cause: err},
+		}
 	}
 	a.options.Items = keys.Items
 	a.options.Flags = keys.Flags
@@ -123,7 +130,10 @@ func (a *applyCommand) readKeys(cmd *cobra.Command, paths []string) (kvsource.Ke
 	if a.fromBackup {
 		return a.readBackup(cmd, paths)
 	}
-	keys, err := kvsource.Read(paths[0], cmd.InOrStdin(), kvsource.Options{Prefix: a.options.Prefix, NumberedLists: a.numberedLists})
+	keys, err := kvsource.Read(paths[0], cmd.InOrStdin(), kvsource.Options{
+		Prefix:        a.options.Prefix,
+		NumberedLists: a.numberedLists,
+	})
 	if keys.Incomplete && a.options.Prune {
 		return keys, fmt.Errorf("the last `konsul kv pull` to %s could not write or read every key, "+
 			"and --prune would delete these keys; omit --prune, or pull again without errors "+
@@ -200,7 +210,8 @@ func (a *applyCommand) plan(cmd *cobra.Command, c *client.Client) (client.ApplyR
 	plan, err := c.Changes().Apply(cmd.Context(), o)
 	// ReadBackup cannot know the size of the keys as JSON.
 	if a.fromBackup && errors.Is(err, client.ErrTooLarge) {
-		text := fmt.Sprintf("kv apply: the backup has too much data below %q (%s); apply longer prefixes one by one, or see docs/guides/undo.md",
+		text := fmt.Sprintf("kv apply: the backup has too much data below %q (%s); "+
+			"apply longer prefixes one by one, or see docs/guides/undo.md",
 			o.Prefix, Reason(err))
 		return plan, &ExitError{Code: exitUsage, Err: &explained{text: text, cause: err}}
 	}
@@ -225,7 +236,9 @@ func printPlan(w io.Writer, plan client.ApplyResult, hidesStored bool) error {
 }
 
 // write applies a plan. Its errors say how to continue, even after an interrupt.
-func (a *applyCommand) write(cmd *cobra.Command, c *client.Client, plan client.ApplyResult) (client.ApplyResult, error) {
+func (a *applyCommand) write(
+	cmd *cobra.Command, c *client.Client, plan client.ApplyResult,
+) (client.ApplyResult, error) {
 	defer interruptible(cmd)()
 	o := a.options
 	o.From = client.Point{Index: plan.From}
@@ -245,11 +258,23 @@ func (a *applyCommand) report(cmd *cobra.Command, r client.ApplyResult) error {
 		}
 	}
 	doc := map[string]any{
-		"from": r.From, "transactions": r.Transactions, "differences": r.Differences,
-		"created": r.Created, "updated": r.Updated, "deleted": r.Deleted, "unchanged": r.Unchanged,
-		"extra": r.Extra, "skipped": r.Skipped, "conflicts": r.Conflicts, "withheld": r.Withheld,
-		"extra_keys": keyObjects(r.ExtraKeys), "skipped_keys": keyObjects(r.SkippedKeys), "conflict_keys": r.ConflictKeys,
-		"omitted_keys": keyObjects(a.omitted), "keys": r.Keys, "author": r.Author,
+		"from":          r.From,
+		"transactions":  r.Transactions,
+		"differences":   r.Differences,
+		"created":       r.Created,
+		"updated":       r.Updated,
+		"deleted":       r.Deleted,
+		"unchanged":     r.Unchanged,
+		"extra":         r.Extra,
+		"skipped":       r.Skipped,
+		"conflicts":     r.Conflicts,
+		"withheld":      r.Withheld,
+		"extra_keys":    keyObjects(r.ExtraKeys),
+		"skipped_keys":  keyObjects(r.SkippedKeys),
+		"conflict_keys": r.ConflictKeys,
+		"omitted_keys":  keyObjects(a.omitted),
+		"keys":          r.Keys,
+		"author":        r.Author,
 	}
 	addUndo(cmd, doc, a.options.Prefix, r.Indexes)
 	kept := r.Skipped + r.Conflicts + r.Withheld
@@ -260,7 +285,8 @@ func (a *applyCommand) report(cmd *cobra.Command, r client.ApplyResult) error {
 	case a.options.DryRun && r.Transactions+kept > 0:
 		return &ExitError{Code: exitDiffers}
 	case r.Conflicts > 0:
-		return fmt.Errorf("%s from the source; a new apply (one without --keep-after) overwrites the later changes", differ)
+		return fmt.Errorf("%s from the source; a new apply (one without --keep-after) overwrites the later changes",
+			differ)
 	case r.Skipped > 0:
 		return fmt.Errorf("%s from the source; start a new apply when the locks are released", differ)
 	}
@@ -283,11 +309,13 @@ func (a *applyCommand) describe(r client.ApplyResult, isPlan bool) string {
 			r.From, created, r.Updated, r.Deleted, r.Unchanged)
 	}
 	if r.Withheld > 0 {
-		text = "nothing is written, because some keys are locked or have changed; --partial writes the other " + plural(r.Withheld, "key", "keys")
+		text = "nothing is written, because some keys are locked or have changed; --partial writes the other " +
+			plural(r.Withheld, "key", "keys")
 	}
 	text += replacedLines(r)
 	if r.Transactions > 1 {
-		text += fmt.Sprintf("\nnot atomic: the changes take %d transactions, and readers can see the states between them", r.Transactions)
+		text += fmt.Sprintf("\nnot atomic: the changes take %d transactions, "+
+			"and readers can see the states between them", r.Transactions)
 	}
 	text += keysLine("keys that are locked, and are kept", r.SkippedKeys, r.Skipped)
 	text += conflictLines(r.ConflictKeys, r.Conflicts)

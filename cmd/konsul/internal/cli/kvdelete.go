@@ -36,11 +36,14 @@ func kvDelete(f *kvFlags) *cobra.Command {
 			}
 			what := "kv delete " + readable([]byte(args[0]))
 			if prefix {
-				return f.stream(cmd, what, func(c *client.Client) error { return deletePrefix(cmd, f, c, args[0], message, yes, guarded) })
+				return f.stream(cmd, what, func(c *client.Client) error {
+					return deletePrefix(cmd, f, c, args[0], message, yes, guarded)
+				})
 			}
 			return f.run(cmd, what, func(c *client.Client) error {
 				if guarded {
-					result, err := commitOp(cmd, c, withCAS(cmd, client.OpDelete(args[0]), cas), guarded, client.Message(message))
+					result, err := commitOp(cmd, c, withCAS(cmd, client.OpDelete(args[0]), cas), guarded,
+						client.Message(message))
 					if err != nil {
 						return err
 					}
@@ -121,7 +124,9 @@ func deletePrefix(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix, mess
 
 // firstKeyLines returns further lines that name the first of total keys with a prefix, and their
 // last changes. It returns "" if it cannot read them, because a deletion must not fail for that.
-func firstKeyLines(ctx context.Context, c *client.Client, prefix string, total int, options ...client.ReadOption) string {
+func firstKeyLines(
+	ctx context.Context, c *client.Client, prefix string, total int, options ...client.ReadOption,
+) string {
 	const named = 20
 	page, err := c.ListEntries(ctx, client.ListOptions{Prefix: prefix, PageSize: named}, options...)
 	if err != nil {
@@ -140,12 +145,16 @@ func checkUndo(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix string) 
 	defer cancel()
 	undoable, err := c.Changes().CanUndoDeletion(ctx, prefix)
 	if err == nil && !undoable {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning: this deletion cannot be undone, because the keys are too large for the history, or excluded from it")
+		fmt.Fprintln(cmd.ErrOrStderr(),
+			"warning: this deletion cannot be undone, because the keys are too large for the history, "+
+				"or excluded from it")
 	}
 	return undoable, err
 }
 
-func commitDeletePrefix(cmd *cobra.Command, c *client.Client, prefix string, guarded bool, options ...client.WriteOption) (int, error) {
+func commitDeletePrefix(
+	cmd *cobra.Command, c *client.Client, prefix string, guarded bool, options ...client.WriteOption,
+) (int, error) {
 	if !guarded {
 		return c.DeletePrefix(cmd.Context(), prefix, options...)
 	}
@@ -165,7 +174,8 @@ func confirmDeletion(cmd *cobra.Command, c *client.Client, prefix string) error 
 	if n == 0 {
 		return nil
 	}
-	text := fmt.Sprintf("This deletes %s with %s", plural(n, "key that starts", "keys that start"), readable([]byte(prefix)))
+	text := fmt.Sprintf("This deletes %s with %s",
+		plural(n, "key that starts", "keys that start"), readable([]byte(prefix)))
 	fmt.Fprintln(cmd.ErrOrStderr(), text+firstKeyLines(cmd.Context(), c, prefix, n))
 	return Confirm(cmd, cmd.ErrOrStderr())
 }

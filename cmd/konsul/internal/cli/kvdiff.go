@@ -26,7 +26,8 @@ func kvDiff(f *kvFlags) *cobra.Command {
 			"the keys of the longer. It is an error if neither has a key. A key that the\n" +
 			"token may not read counts as missing. With --json, a key is `deleted` if only\n" +
 			"PREFIX has it, and `created` if only OTHER has it.",
-		Example: "  konsul kv diff app/ --from 10m\n  konsul kv diff --from 2026-03-01T09:30:00Z --to 1042 --keys-only\n" +
+		Example: "  konsul kv diff app/ --from 10m\n" +
+			"  konsul kv diff --from 2026-03-01T09:30:00Z --to 1042 --keys-only\n" +
 			"  konsul kv diff staging/ prod/",
 		Args: args(0, 2),
 		ValidArgsFunction: func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
@@ -35,12 +36,14 @@ func kvDiff(f *kvFlags) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case len(args) == 2 && !o.From.IsZero():
-				return usage(cmd, "--from and a second prefix exclude each other; --to compares two prefixes in an earlier state")
+				return usage(cmd,
+					"--from and a second prefix exclude each other; --to compares two prefixes in an earlier state")
 			case len(args) == 2:
 				read.at = o.To
 				return f.diffPrefixes(cmd, args[0], args[1], keysOnly, read)
 			case o.From.IsZero():
-				return usage(cmd, "a second prefix or --from is required: an index, a time, or an age such as 10m; `konsul kv log` shows the newest changes")
+				return usage(cmd, "a second prefix or --from is required: an index, a time, or an age such as 10m; "+
+					"`konsul kv log` shows the newest changes")
 			case len(args) > 0:
 				o.Prefix = args[0]
 			}
@@ -74,7 +77,8 @@ func (f *kvFlags) printDiff(
 		hintPattern(cmd, o.Prefix)
 	}
 	if err == nil && !f.json {
-		fmt.Fprintf(cmd.ErrOrStderr(), "%s between index %d and index %d\n", plural(count, "key differs", "keys differ"), from, to)
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s between index %d and index %d\n",
+			plural(count, "key differs", "keys differ"), from, to)
 	}
 	return err
 }

@@ -71,7 +71,8 @@ func (p *prefixDiff) execute(cmd *cobra.Command, c *client.Client, read readFlag
 	}
 	count := unpaired + p.kinds[wire.KeyUpdated]
 	if !p.json {
-		fmt.Fprintf(cmd.ErrOrStderr(), "%s between %s (-) and %s (+) at index %d\n", plural(count, "key differs", "keys differ"), &p.a, &p.b, p.index)
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s between %s (-) and %s (+) at index %d\n",
+			plural(count, "key differs", "keys differ"), &p.a, &p.b, p.index)
 	} else if count == 0 {
 		return p.printPage(cmd.OutOrStdout(), []client.Difference{})
 	}
@@ -84,7 +85,8 @@ func (p *prefixDiff) merge(w io.Writer) error {
 	err := cmp.Or(a.advance(b), b.advance(a))
 	if err == nil && a.entry == nil && b.entry == nil {
 		// "0 keys differ" would mislead a user who has named two keys.
-		return fmt.Errorf("no key starts with %s or %s; `konsul kv list` shows the keys, and --from and --to compare two indexes", a, b)
+		return fmt.Errorf("no key starts with %s or %s; "+
+			"`konsul kv list` shows the keys, and --from and --to compare two indexes", a, b)
 	}
 	for err == nil && (a.entry != nil || b.entry != nil) {
 		var d client.Difference
@@ -107,7 +109,8 @@ func (p *prefixDiff) merge(w io.Writer) error {
 }
 
 func sameContent(a, b *client.Entry) bool {
-	return a != nil && b != nil && bytes.Equal(a.Value, b.Value) && a.Flags == b.Flags && (a.ExpiresIn == 0) == (b.ExpiresIn == 0)
+	return a != nil && b != nil && bytes.Equal(a.Value, b.Value) && a.Flags == b.Flags &&
+		(a.ExpiresIn == 0) == (b.ExpiresIn == 0)
 }
 
 func (p *prefixDiff) print(w io.Writer, d client.Difference) error {

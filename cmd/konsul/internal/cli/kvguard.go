@@ -25,20 +25,24 @@ func lockFromEnv(cmd *cobra.Command) (envLock, error) {
 	key := os.Getenv(envLockKey)
 	token, err := strconv.ParseUint(os.Getenv(envLockIndex), 10, 64)
 	if err != nil || token == 0 || key == "" { // 0 would match a lock without a holder
-		return envLock{}, usage(cmd, "--guard needs %s and %s: run this command under `konsul lock`", envLockKey, envLockIndex)
+		return envLock{}, usage(cmd, "--guard needs %s and %s: run this command under `konsul lock`",
+			envLockKey, envLockIndex)
 	}
 	return envLock{key: key, token: token}, nil
 }
 
 // lost returns the error for a guard that has failed.
 func (l envLock) lost() error {
-	err := fmt.Errorf("nothing was written: the lock %s was lost; stop the work, and acquire the lock again", readable([]byte(l.key)))
+	err := fmt.Errorf("nothing was written: the lock %s was lost; stop the work, and acquire the lock again",
+		readable([]byte(l.key)))
 	return &ExitError{Code: exitLockLost, Err: err}
 }
 
 // commitDocument runs a transaction in JSON. If guarded is set, it runs only while the lock in the
 // environment is held. The guard is the last comparison, so that the others keep their numbers.
-func commitDocument(cmd *cobra.Command, c *client.Client, doc []byte, guarded bool, options ...client.WriteOption) (client.TxnResult, error) {
+func commitDocument(
+	cmd *cobra.Command, c *client.Client, doc []byte, guarded bool, options ...client.WriteOption,
+) (client.TxnResult, error) {
 	if !guarded {
 		return c.CommitJSON(cmd.Context(), doc, options...)
 	}
@@ -57,11 +61,15 @@ func commitDocument(cmd *cobra.Command, c *client.Client, doc []byte, guarded bo
 	}
 	for field := range txn {
 		if field != "compare" && field != "then" && field != "message" {
-			return client.TxnResult{}, usage(cmd, `--guard excludes the field %q: only "then" runs under the lock`, field)
+			return client.TxnResult{}, usage(cmd,
+				`--guard excludes the field %q: only "then" runs under the lock`, field)
 		}
 	}
 	guard, err := json.Marshal(wire.Compare{
-		EncodedKey: wire.KeyOf([]byte(lock.key)), Target: "lock_index", Op: "=", Value: json.RawMessage(number(lock.token)),
+		EncodedKey: wire.KeyOf([]byte(lock.key)),
+		Target:     "lock_index",
+		Op:         "=",
+		Value:      json.RawMessage(number(lock.token)),
 	})
 	if err != nil {
 		return client.TxnResult{}, err
@@ -83,7 +91,9 @@ func commitDocument(cmd *cobra.Command, c *client.Client, doc []byte, guarded bo
 }
 
 // commitOp is commitDocument for one operation.
-func commitOp(cmd *cobra.Command, c *client.Client, op client.Op, guarded bool, options ...client.WriteOption) (client.OpResult, error) {
+func commitOp(
+	cmd *cobra.Command, c *client.Client, op client.Op, guarded bool, options ...client.WriteOption,
+) (client.OpResult, error) {
 	txn := c.Txn().Then(op)
 	var lock envLock
 	if guarded {

@@ -63,7 +63,14 @@ func kvList(f *kvFlags) *cobra.Command {
 	return cmd
 }
 
-func list(ctx context.Context, out *bufio.Writer, c *client.Client, o client.ListOptions, values, asJSON bool, options []client.ReadOption) error {
+func list(
+	ctx context.Context,
+	out *bufio.Writer,
+	c *client.Client,
+	o client.ListOptions,
+	values, asJSON bool,
+	options []client.ReadOption,
+) error {
 	print := lines(out)
 	if asJSON {
 		print = array(out)

@@ -38,7 +38,8 @@ func kvLog(kv *kvFlags) *cobra.Command {
 			"Busy keys lose their past first, so the command says up to which index changes\n" +
 			"may be missing. For the time before the node's history begins, it shows at most\n" +
 			"the last write of each key.",
-		Example:           "  konsul kv log\n  konsul kv log app/ --author alice --since 1h\n  konsul kv log --key app/config --diff",
+		Example: "  konsul kv log\n  konsul kv log app/ --author alice --since 1h\n" +
+			"  konsul kv log --key app/config --diff",
 		Args:              args(0, 1),
 		ValidArgsFunction: completeKeys(kv),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -216,7 +217,8 @@ func (f *logFlags) printNotes(w io.Writer, log client.Log) {
 	}
 	if log.Incomplete {
 		start := indexAndTime(log.OldestIndex, log.OldestTime)
-		notes = append(notes, "the history is complete after index "+start+"; up to there "+wire.DescribeGap(log.OldestIndex, log.Events))
+		notes = append(notes,
+			"the history is complete after index "+start+"; up to there "+wire.DescribeGap(log.OldestIndex, log.Events))
 	}
 	if at := nextAt(log); at > 0 {
 		notes = append(notes, "for older changes, continue with --at "+number(at))

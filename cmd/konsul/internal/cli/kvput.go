@@ -70,11 +70,17 @@ func kvPut(f *kvFlags) *cobra.Command {
 					put = func() (client.PutResult, error) {
 						result, err := commitOp(cmd, c, op, guarded, client.Message(message))
 						e := result.Entry
-						return client.PutResult{ModifyIndex: e.ModifyIndex, CreateIndex: e.CreateIndex, LockIndex: e.LockIndex}, err
+						return client.PutResult{
+							ModifyIndex: e.ModifyIndex,
+							CreateIndex: e.CreateIndex,
+							LockIndex:   e.LockIndex,
+						}, err
 					}
 				case acquire != "":
 					done = "set and held"
-					put = func() (client.PutResult, error) { return c.Acquire(cmd.Context(), args[0], value, acquire, options...) }
+					put = func() (client.PutResult, error) {
+						return c.Acquire(cmd.Context(), args[0], value, acquire, options...)
+					}
 				case release != "":
 					done = "set and released"
 					put = func() (client.PutResult, error) {
@@ -98,7 +104,8 @@ func kvPut(f *kvFlags) *cobra.Command {
 	}
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "write only if the key's modify_index is this; 0 = only if it does not exist")
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "how long the key lives (default: until it is deleted)")
-	cmd.Flags().StringVar(&acquire, "acquire", "", "write only if this session can hold the key, and make it the holder")
+	cmd.Flags().StringVar(&acquire, "acquire", "",
+		"write only if this session can hold the key, and make it the holder")
 	cmd.Flags().StringVar(&release, "release", "", "write only if this session holds the key, and release it")
 	cmd.Flags().Uint64Var(&flags, "flags", 0, "a number kept with the entry, for your own use")
 	cmd.Flags().BoolVar(&guarded, "guard", false, guardHelp)

@@ -23,7 +23,8 @@ func kvRollback(f *kvFlags) *cobra.Command {
 			"It does not write locked, ephemeral or expired keys. If another client changes\n" +
 			"a key meanwhile, the command keeps that change and exits with 1.\n\n" +
 			"The command waits up to an hour longer than --timeout.",
-		Example: "  konsul kv rollback --prefix app/ --to 10m --dry-run\n  konsul kv rollback --prefix app/ --to 2026-03-01T09:30:00Z\n" +
+		Example: "  konsul kv rollback --prefix app/ --to 10m --dry-run\n" +
+			"  konsul kv rollback --prefix app/ --to 2026-03-01T09:30:00Z\n" +
 			"  konsul kv rollback --key db/pool --to 1041    # not db/pool_max",
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -31,7 +32,8 @@ func kvRollback(f *kvFlags) *cobra.Command {
 			case o.All == (o.Prefix+o.Key != ""), o.Prefix != "" && o.Key != "":
 				return usage(cmd, "exactly one of --prefix, --key and --all is required, and must not be empty")
 			case o.To.IsZero():
-				return usage(cmd, "--to is required: an index, a time, or an age such as 10m; `konsul kv log` shows the newest changes")
+				return usage(cmd, "--to is required: an index, a time, or an age such as 10m; "+
+					"`konsul kv log` shows the newest changes")
 			}
 			return f.stream(cmd, "kv rollback", func(c *client.Client) error { return f.runRollback(cmd, c, o, yes) })
 		},
@@ -91,8 +93,8 @@ func rollback(cmd *cobra.Command, c *client.Client, o client.RollbackOptions) (c
 
 // describeCompacted explains a rollback that needs changes which the node has lost.
 func describeCompacted(o client.RollbackOptions, failed *client.Error) string {
-	return fmt.Sprintf("kv rollback: the history of %s lacks changes after --to %s, and the oldest index that works is %s; "+
-		"`konsul kv log` shows whether a drop of the history is the cause; "+
+	return fmt.Sprintf("kv rollback: the history of %s lacks changes after --to %s, "+
+		"and the oldest index that works is %s; `konsul kv log` shows whether a drop of the history is the cause; "+
 		"otherwise another node may have more, and a prefix without busy keys reaches further back; "+
 		"`konsul kv undo` reverts the older changes that are still in the history",
 		failed.Address, o.To, indexAndTime(failed.OldestIndex, failed.OldestTime))
@@ -108,7 +110,8 @@ func (f *kvFlags) reportRollback(cmd *cobra.Command, o client.RollbackOptions, r
 		return err
 	case r.Conflicts > 0:
 		return fmt.Errorf("%s not rolled back, because other clients wrote meanwhile; "+
-			"a new rollback with `--to %d` alone replaces their writes too", plural(r.Conflicts, "key is", "keys are"), r.To)
+			"a new rollback with `--to %d` alone replaces their writes too",
+			plural(r.Conflicts, "key is", "keys are"), r.To)
 	case r.Skipped > 0 && o.Key != "":
 		return errors.New("the key is not rolled back; write its old value with `konsul kv put`")
 	}
@@ -131,7 +134,8 @@ func describeRollback(cmd *cobra.Command, o client.RollbackOptions, r client.Rol
 	case !changesKeys(r) && r.Skipped+r.Conflicts == 0:
 		text += "\nnothing to undo: --to must be before the unwanted change; `konsul kv undo INDEX` reverts one change"
 	case o.To.Index > 0 && o.From.IsZero() && o.Key == "":
-		text += fmt.Sprintf("\nindex %d itself stays; if it is the unwanted change, `konsul kv show %d%s` says how to undo it", r.To, r.To, connectionFlags(cmd))
+		text += fmt.Sprintf("\nindex %d itself stays; "+
+			"if it is the unwanted change, `konsul kv show %d%s` says how to undo it", r.To, r.To, connectionFlags(cmd))
 	}
 	return text + rollbackNotes(r, o.DryRun)
 }

@@ -111,7 +111,10 @@ func (p *changePrinter) find(key string) (client.LogEntry, error) {
 		exit, code, reason = exitFailed, "compacted", "this node's history no longer has a change of "+subject+" at this index"
 	}
 	text := fmt.Sprintf("kv show %d: %s; `konsul kv log` lists the changes", p.index, reason)
-	return client.LogEntry{}, &ExitError{Code: exit, Err: &explained{text: text, cause: &client.Error{Code: code, Op: -1}}}
+	return client.LogEntry{}, &ExitError{
+		Code: exit,
+		Err:  &explained{text: text, cause: &client.Error{Code: code, Op: -1}},
+	}
 }
 
 // findEvent returns the event at the index. It reads the newest state, because the history may no
@@ -196,8 +199,16 @@ func (p *changePrinter) print(differences ...client.Difference) (err error) {
 	for _, d := range differences {
 		if p.json {
 			err = printJSON(w, shownKeyJSON{
-				Index: p.index, Time: p.head.Time, Author: p.head.Author, Message: p.head.Message, Undoes: p.head.Undoes,
-				Incomplete: p.lost, Kind: d.Kind, EncodedKey: wire.KeyOf([]byte(d.Key)), Before: d.Before, After: d.After,
+				Index:       p.index,
+				Time:        p.head.Time,
+				Author:      p.head.Author,
+				Message:     p.head.Message,
+				Undoes:      p.head.Undoes,
+				Incomplete:  p.lost,
+				Kind:        d.Kind,
+				EncodedKey:  wire.KeyOf([]byte(d.Key)),
+				Before:      d.Before,
+				After:       d.After,
 				Independent: p.head.Independent,
 			})
 		} else {

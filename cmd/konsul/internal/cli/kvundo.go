@@ -49,14 +49,18 @@ func kvUndo(f *kvFlags) *cobra.Command {
 				return usage(cmd, "--merge-at, --no-verify and --show-stored need --merge")
 			}
 			o.Keys = args[1:]
-			return f.stream(cmd, "kv undo", func(c *client.Client) error { return f.runUndo(cmd, c, o, yes, showStored) })
+			return f.stream(cmd, "kv undo", func(c *client.Client) error {
+				return f.runUndo(cmd, c, o, yes, showStored)
+			})
 		},
 	}
-	cmd.Flags().BoolVar(&o.Partial, "partial", false, "write the other keys if some are locked, changed, hidden from the token, or not in the history")
+	cmd.Flags().BoolVar(&o.Partial, "partial", false,
+		"write the other keys if some are locked, changed, hidden from the token, or not in the history")
 	cmd.Flags().BoolVar(&o.Merge, "merge", false, "revert only the lines of the change in a text that was edited again")
 	cmd.Flags().Uint64Var(&o.MergeAt, "merge-at", 0, "store exactly the merge of the dry run that printed this `index`")
 	cmd.Flags().BoolVar(&o.NoVerify, "no-verify", false, "accept merged JSON or YAML that does not parse")
-	cmd.Flags().BoolVar(&showStored, "show-stored", false, "print the preview of a merge even if the output is not a terminal")
+	cmd.Flags().BoolVar(&showStored, "show-stored", false,
+		"print the preview of a merge even if the output is not a terminal")
 	registerMessage(cmd, &o.Message)
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "list the keys, and change nothing; kv show prints their values")
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
@@ -113,7 +117,8 @@ func undo(cmd *cobra.Command, c *client.Client, o client.UndoOptions) (client.Ro
 	case !o.DryRun && mayHaveWritten(err):
 		return result, unfinished("kv undo", err, "")
 	case ok && client.IsCompacted(err):
-		text := fmt.Sprintf("kv undo: the history of %s lacks old values of change %d; unless a restore or a drop has removed them, another node may have them", failed.Address, o.Index)
+		text := fmt.Sprintf("kv undo: the history of %s lacks old values of change %d; "+
+			"unless a restore or a drop has removed them, another node may have them", failed.Address, o.Index)
 		if !o.Partial && len(o.Keys) == 0 {
 			text += fmt.Sprintf("; if `konsul kv show %d` still has some of its keys, --partial undoes these", o.Index)
 		}
@@ -124,7 +129,9 @@ func undo(cmd *cobra.Command, c *client.Client, o client.UndoOptions) (client.Ro
 
 // reportUndo prints the result. It returns an error if a key is not reverted. With --partial it
 // does so only if no other key is reverted either.
-func (f *kvFlags) reportUndo(cmd *cobra.Command, c *client.Client, o client.UndoOptions, r client.RollbackResult) error {
+func (f *kvFlags) reportUndo(
+	cmd *cobra.Command, c *client.Client, o client.UndoOptions, r client.RollbackResult,
+) error {
 	if r.Conflicts > 0 && !o.Merge && writesNothing(r) {
 		// The later edits may have reverted the change, as an earlier merge does.
 		plan, err := planMerge(cmd.Context(), c, o)
@@ -177,7 +184,8 @@ func describeUndo(o client.UndoOptions, r client.RollbackResult) string {
 		text += mergeLines(r.Merges)
 	}
 	if r.Incomplete {
-		text += "\nthe change has more keys, which stay as they are: you may not read them, or the history has lost them"
+		text += "\nthe change has more keys, which stay as they are: " +
+			"you may not read them, or the history has lost them"
 	}
 	return text + rollbackNotes(r, o.DryRun)
 }
@@ -207,14 +215,16 @@ func summarizeUndo(o client.UndoOptions, r client.RollbackResult) string {
 	case !changesKeys(r) && r.MergeAt > 0:
 		return fmt.Sprintf("nothing to undo: the edits of change %d are already reverted", o.Index)
 	case !changesKeys(r):
-		return fmt.Sprintf("nothing to undo: the keys have the values from before change %d; an undo ignores locks and the length of a TTL", o.Index)
+		return fmt.Sprintf("nothing to undo: the keys have the values from before change %d; "+
+			"an undo ignores locks and the length of a TTL", o.Index)
 	case o.DryRun:
 		change := "change " + number(o.Index)
 		own := slices.IndexFunc(r.Keys, func(d client.Difference) bool { return d.Index == o.Index })
 		if own >= 0 {
 			change = describeLastChange(r.Keys[own])
 		}
-		return fmt.Sprintf("%s\nits undo would restore %s, revert %d and delete %d", change, restored, r.Reverted, r.Deleted)
+		return fmt.Sprintf("%s\nits undo would restore %s, revert %d and delete %d",
+			change, restored, r.Reverted, r.Deleted)
 	}
 	outcome := fmt.Sprintf("change %d is undone", o.Index)
 	if r.Incomplete || r.Skipped+r.Conflicts > 0 {

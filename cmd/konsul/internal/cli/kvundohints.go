@@ -18,7 +18,8 @@ const maxCountedWrites = 100
 // conflictHints returns further lines with the ways to continue after an undo with conflicts.
 func conflictHints(cmd *cobra.Command, c *client.Client, o client.UndoOptions, r client.RollbackResult) (text string) {
 	if canMerge(cmd.Context(), c, o) {
-		text += fmt.Sprintf("\nto revert only the lines of this change, and keep the later edits: `%s`", mergeCommand(cmd, o))
+		text += fmt.Sprintf("\nto revert only the lines of this change, and keep the later edits: `%s`",
+			mergeCommand(cmd, o))
 	}
 	if r.Unparsable > 0 {
 		text += "\nto store a merged value that does not parse, repeat the command with --no-verify"

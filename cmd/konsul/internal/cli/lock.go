@@ -91,8 +91,10 @@ func lockCommand() *cobra.Command {
 	flags := cmd.Flags()
 	flags.DurationVar(&f.ttl, "ttl", client.DefaultLockTTL, "how long the lock outlives a holder that died")
 	flags.DurationVar(&f.wait, "wait", 0, "how long to wait for the lock; 0s = not at all (default: until it is free)")
-	flags.DurationVar(&f.delay, "lock-delay", 0, "how long it stays free after its holder was lost (default 15s, or --kill-after if that is longer)")
-	flags.DurationVar(&f.killAfter, "kill-after", defaultKill, "how long COMMAND and its child processes may take to exit")
+	flags.DurationVar(&f.delay, "lock-delay", 0,
+		"how long it stays free after its holder was lost (default 15s, or --kill-after if that is longer)")
+	flags.DurationVar(&f.killAfter, "kill-after", defaultKill,
+		"how long COMMAND and its child processes may take to exit")
 	flags.BoolVar(&f.leave, "leave", false, "let processes that outlive COMMAND continue without the lock")
 	flags.StringVar(&f.value, "value", "", "written to the key, at most 4 KiB (default: the key keeps its value)")
 	flags.BoolVar(&f.json, "json", false, "report errors as JSON; the output is COMMAND's")
@@ -121,10 +123,18 @@ func (f *lockFlags) lock(cmd *cobra.Command, key string, argv []string) error {
 	if err != nil {
 		return explainLock(what, err)
 	}
-	r := &lockRun{flags: f, lock: lock, signals: signals, stop: cmd.Context().Done(), stderr: cmd.ErrOrStderr(), what: what}
+	r := &lockRun{
+		flags:   f,
+		lock:    lock,
+		signals: signals,
+		stop:    cmd.Context().Done(),
+		stderr:  cmd.ErrOrStderr(),
+		what:    what,
+	}
 	status, err := r.run(&exec.Cmd{Path: path, Args: argv, Stdin: cmd.InOrStdin(),
 		Stdout: unescaped(cmd.OutOrStdout()), Stderr: unescaped(cmd.ErrOrStderr()),
-		Env: append(os.Environ(), envLockKey+"="+key, envLockIndex+"="+number(lock.Index), envLockSession+"="+lock.Session)})
+		Env: append(os.Environ(), envLockKey+"="+key, envLockIndex+"="+number(lock.Index),
+			envLockSession+"="+lock.Session)})
 	lost := r.unlock(cmd.Context())
 	switch {
 	case lost != nil:
@@ -185,7 +195,10 @@ func findCommand(name string) (string, error) {
 	case err == nil:
 		return path, nil
 	case errors.Is(err, os.ErrPermission):
-		return "", &ExitError{Code: guard.CannotRun, Err: fmt.Errorf("%s cannot be run: %w", readable([]byte(name)), err)}
+		return "", &ExitError{
+			Code: guard.CannotRun,
+			Err:  fmt.Errorf("%s cannot be run: %w", readable([]byte(name)), err),
+		}
 	}
 	return "", &ExitError{Code: exitNoCommand, Err: fmt.Errorf("command %s not found: %w", readable([]byte(name)), err)}
 }
@@ -213,7 +226,10 @@ func (f *lockFlags) acquire(cmd *cobra.Command, c *client.Client, signals <-chan
 				guard.ReapOrphans()
 			case s := <-signals:
 				if guard.EndsWait(s) {
-					cancel(&ExitError{Code: guard.BySignal + guard.Number(s), Err: fmt.Errorf("lock %s: %v while waiting", readable([]byte(f.key)), s)})
+					cancel(&ExitError{
+						Code: guard.BySignal + guard.Number(s),
+						Err:  fmt.Errorf("lock %s: %v while waiting", readable([]byte(f.key)), s),
+					})
 					return
 				}
 			case <-waiting.Done():

@@ -30,9 +30,18 @@ func (r *lockRun) run(cmd *exec.Cmd) (int, error) {
 	foreground, restore := guard.TakeTerminal(cmd.Stdin)
 	defer restore()
 	cmd.WaitDelay = guard.Drain
-	j, err := guard.Start(guard.Command{Cmd: cmd, KillAfter: r.flags.killAfter, HoldTimeout: r.flags.ttl * 2 / 3, Leave: r.flags.leave, Foreground: foreground})
+	j, err := guard.Start(guard.Command{
+		Cmd:         cmd,
+		KillAfter:   r.flags.killAfter,
+		HoldTimeout: r.flags.ttl * 2 / 3,
+		Leave:       r.flags.leave,
+		Foreground:  foreground,
+	})
 	if err != nil {
-		return 0, &ExitError{Code: guard.CannotRun, Err: fmt.Errorf("%s: running %s: %w", r.what, readable([]byte(cmd.Path)), err)}
+		return 0, &ExitError{
+			Code: guard.CannotRun,
+			Err:  fmt.Errorf("%s: running %s: %w", r.what, readable([]byte(cmd.Path)), err),
+		}
 	}
 	r.follow(j)
 	return j.Status, nil
@@ -77,7 +86,8 @@ func (r *lockRun) unlock(ctx context.Context) error {
 	case errors.Is(err, client.ErrLockLost):
 		return err
 	case err != nil:
-		fmt.Fprintf(r.stderr, "konsul: %s: %s; it is free in %v at the latest\n", r.what, Reason(err), r.flags.ttl+r.flags.delay)
+		fmt.Fprintf(r.stderr, "konsul: %s: %s; it is free in %v at the latest\n",
+			r.what, Reason(err), r.flags.ttl+r.flags.delay)
 	}
 	return nil
 }

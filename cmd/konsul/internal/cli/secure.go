@@ -16,11 +16,23 @@ var secureFlags = []struct {
 	name, env, doc string
 	field          func(*Secure) *string
 }{
-	{"cacert", clientenv.CACertVar, "file with the certificate authorities that sign the nodes' certificates (default: the " +
-		"system's)", func(s *Secure) *string { return &s.CACert }},
-	{"client-cert", clientenv.ClientCertVar, "file with a client certificate, for nodes that ask for one", func(s *Secure) *string { return &s.ClientCert }},
-	{"client-key", clientenv.ClientKeyVar, "file with the private key of that certificate", func(s *Secure) *string { return &s.ClientKey }},
-	{"tls-server-name", clientenv.ServerNameVar, "name in the nodes' certificates, if it differs from the address", func(s *Secure) *string { return &s.ServerName }},
+	{
+		"cacert", clientenv.CACertVar,
+		"file with the certificate authorities that sign the nodes' certificates (default: the " +
+			"system's)", func(s *Secure) *string { return &s.CACert },
+	},
+	{
+		"client-cert", clientenv.ClientCertVar, "file with a client certificate, for nodes that ask for one",
+		func(s *Secure) *string { return &s.ClientCert },
+	},
+	{
+		"client-key", clientenv.ClientKeyVar, "file with the private key of that certificate",
+		func(s *Secure) *string { return &s.ClientKey },
+	},
+	{
+		"tls-server-name", clientenv.ServerNameVar, "name in the nodes' certificates, if it differs from the address",
+		func(s *Secure) *string { return &s.ServerName },
+	},
 }
 
 // Register adds the flags.

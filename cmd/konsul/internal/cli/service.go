@@ -22,7 +22,8 @@ func serviceCommand() *cobra.Command {
 	cmd := group("service", "Register, find and watch services",
 		"Register, find and watch services. A service has a name and any number of instances,\n"+
 			"each with an id, an address, a port, and checks that say whether it is healthy.",
-		serviceRegister(f), serviceGet(f), serviceList(f), serviceWatch(f), serviceHeartbeat(f), serviceCheck(f), serviceDeregister(f))
+		serviceRegister(f), serviceGet(f), serviceList(f), serviceWatch(f), serviceHeartbeat(f), serviceCheck(f),
+		serviceDeregister(f))
 	f.register(cmd, defaultTimeout)
 	cmd.PersistentFlags().BoolVar(&f.json, "json", false, "print JSON")
 	return cmd
@@ -177,7 +178,9 @@ func printInstances(out io.Writer, instances []client.Instance, names bool) erro
 		if i.TTL > 0 {
 			expires = i.ExpiresIn.Round(100 * time.Millisecond).String()
 		}
-		rows = append(rows, []string{i.ID, address(i), health(i), expires, dash(strings.Join(i.Tags, ",")), dash(metaText(i.Meta)), dash(i.Node)})
+		rows = append(rows, []string{
+			i.ID, address(i), health(i), expires, dash(strings.Join(i.Tags, ",")), dash(metaText(i.Meta)), dash(i.Node),
+		})
 	}
 	if names {
 		rows[0] = append([]string{"SERVICE"}, rows[0]...)
@@ -243,7 +246,8 @@ func serviceHeartbeat(f *kvFlags) *cobra.Command {
 				if err := c.Heartbeat(cmd.Context(), args[0], id); err != nil {
 					return err
 				}
-				return f.done(cmd, map[string]any{"name": args[0], "id": cmp.Or(id, args[0])}, instanceName(args[0], id)+" is renewed")
+				return f.done(cmd, map[string]any{"name": args[0], "id": cmp.Or(id, args[0])},
+					instanceName(args[0], id)+" is renewed")
 			})
 		},
 	}
@@ -334,7 +338,8 @@ func serviceCheck(f *kvFlags) *cobra.Command {
 				if err := c.UpdateCheck(cmd.Context(), args[0], id, args[1], client.CheckStatus(status), output); err != nil {
 					return err
 				}
-				return f.done(cmd, map[string]any{"name": args[0], "id": cmp.Or(id, args[0]), "check": args[1], "status": status},
+				return f.done(cmd,
+					map[string]any{"name": args[0], "id": cmp.Or(id, args[0]), "check": args[1], "status": status},
 					fmt.Sprintf("check %s of %s is %s", readable([]byte(args[1])), instanceName(args[0], id), status))
 			})
 		},

@@ -35,7 +35,8 @@ func serviceRegister(shared *kvFlags) *cobra.Command {
 			"docs/concepts/health.md.",
 		Example: "  konsul service register web --address 10.0.0.7 --port 80 --tag primary --meta zone=a\n" +
 			"  konsul service register web --id web-2 --address 10.0.0.8 --port 80 --ttl 30s\n" +
-			"  konsul service register web --address 10.0.0.7 --port 80 --check-http http://10.0.0.7/health --check-interval 5s\n" +
+			"  konsul service register web --address 10.0.0.7 --port 80 --check-http http://10.0.0.7/health " +
+			"--check-interval 5s\n" +
 			"  konsul service register web --address 10.0.0.7 --port 80 --keep-alive",
 		Args:              args(1, 1),
 		ValidArgsFunction: completeServices(shared),
@@ -61,17 +62,21 @@ func serviceRegister(shared *kvFlags) *cobra.Command {
 	flags.StringVar(&f.service.ID, "id", "", "id of the instance (default: the name; ADDRESS:PORT with --keep-alive)")
 	flags.StringVar(&f.service.Address, "address", "", "address or host name of the instance")
 	flags.IntVar(&f.service.Port, "port", 0, "port of the instance; 0 if it has none")
-	flags.DurationVar(&f.service.TTL, "ttl", 0, "how long it lives without a heartbeat (default: until it is deregistered; 30s with --keep-alive)")
+	flags.DurationVar(&f.service.TTL, "ttl", 0,
+		"how long it lives without a heartbeat (default: until it is deregistered; 30s with --keep-alive)")
 	flags.StringArrayVar(&f.service.Tags, "tag", nil, "a tag; may be repeated")
 	flags.StringArrayVar(&f.meta, "meta", nil, "KEY=VALUE, for your own use; may be repeated")
 	flags.StringVar(&f.check.HTTP, "check-http", "", "URL to GET: 2xx passes, 429 warns, all else is critical")
 	flags.StringVar(&f.check.TCP, "check-tcp", "", "HOST:PORT to connect to")
-	flags.StringVar(&f.check.GRPC, "check-grpc", "", "HOST:PORT[/SERVICE] of a gRPC health service: only SERVING passes")
+	flags.StringVar(&f.check.GRPC, "check-grpc", "",
+		"HOST:PORT[/SERVICE] of a gRPC health service: only SERVING passes")
 	flags.BoolVar(&f.check.TLS, "check-tls", false, "the TCP and gRPC checks use TLS")
-	flags.StringVar(&f.check.TLSServerName, "check-tls-server-name", "", "name that the certificate must have (default: the host)")
+	flags.StringVar(&f.check.TLSServerName, "check-tls-server-name", "",
+		"name that the certificate must have (default: the host)")
 	flags.BoolVar(&f.check.TLSSkipVerify, "check-tls-skip-verify", false, "accept any certificate")
 	flags.DurationVar(&f.check.TTL, "check-ttl", 0, "critical unless 'konsul service check NAME ttl' runs this often")
-	flags.DurationVar(&f.check.Interval, "check-interval", 0, "how often the HTTP, TCP and gRPC checks run (default 10s)")
+	flags.DurationVar(&f.check.Interval, "check-interval", 0,
+		"how often the HTTP, TCP and gRPC checks run (default 10s)")
 	flags.DurationVar(&f.check.Timeout, "check-timeout", 0, "how long they wait for a response (default 5s)")
 	flags.BoolVar(&f.keepAlive, "keep-alive", false, "keep running, send heartbeats, and deregister when interrupted")
 	return cmd
@@ -113,7 +118,11 @@ func (f *registerFlags) addChecks(cmd *cobra.Command) error {
 	case !all.TLS && all.HTTP == "" && (all.TLSServerName != "" || all.TLSSkipVerify):
 		return usage(cmd, "--check-tls-server-name and --check-tls-skip-verify are for --check-http and --check-tls")
 	}
-	for _, spec := range []client.CheckSpec{{HTTP: all.HTTP}, {TCP: all.TCP, TLS: all.TLS}, {GRPC: all.GRPC, TLS: all.TLS}} {
+	for _, spec := range []client.CheckSpec{
+		{HTTP: all.HTTP},
+		{TCP: all.TCP, TLS: all.TLS},
+		{GRPC: all.GRPC, TLS: all.TLS},
+	} {
 		if spec.HTTP+spec.TCP+spec.GRPC == "" {
 			continue
 		}
@@ -148,7 +157,8 @@ func metaPairs(cmd *cobra.Command, texts []string) (map[string]string, error) {
 }
 
 func (f *registerFlags) registered(cmd *cobra.Command, result client.RegisterResult) error {
-	return f.done(cmd, result, fmt.Sprintf("%s is registered (index %d)", instanceName(result.Name, result.ID), result.ModifyIndex))
+	return f.done(cmd, result,
+		fmt.Sprintf("%s is registered (index %d)", instanceName(result.Name, result.ID), result.ModifyIndex))
 }
 
 // keepRegistered keeps the instance registered until an interrupt.
@@ -159,7 +169,8 @@ func (f *registerFlags) keepRegistered(cmd *cobra.Command, c *client.Client) err
 	r, err := c.KeepAlive(interrupted, f.service, client.KeepAliveOptions{
 		OnTrouble: troubleReporter(cmd.ErrOrStderr(), "the heartbeat of "+name+" failed: ", "trying again"),
 		OnRegister: func(result client.RegisterResult) {
-			fmt.Fprintf(cmd.ErrOrStderr(), "konsul: %s was gone and is registered again (index %d)\n", instanceName(result.Name, result.ID), result.ModifyIndex)
+			fmt.Fprintf(cmd.ErrOrStderr(), "konsul: %s was gone and is registered again (index %d)\n",
+				instanceName(result.Name, result.ID), result.ModifyIndex)
 		},
 	})
 	if err != nil {

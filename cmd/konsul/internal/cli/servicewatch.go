@@ -16,7 +16,8 @@ func serviceWatch(f *kvFlags) *cobra.Command {
 		Long: "Print each change of the instances of one service or of all services, as\n" +
 			"`konsul kv watch` does for keys. An expiry appears as a deletion. A heartbeat\n" +
 			"is not a change.",
-		Example:           "  konsul service watch\n  konsul service watch web\n  konsul service watch web --from 1042 --json",
+		Example: "  konsul service watch\n  konsul service watch web\n" +
+			"  konsul service watch web --from 1042 --json",
 		Args:              args(0, 1),
 		ValidArgsFunction: completeServices(f),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -55,10 +55,13 @@ func sessionCreate(f *kvFlags) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().DurationVar(&spec.TTL, "ttl", 0, "how long it lives without being renewed (default: until it is destroyed)")
+	cmd.Flags().DurationVar(&spec.TTL, "ttl", 0,
+		"how long it lives without being renewed (default: until it is destroyed)")
 	cmd.Flags().StringVar(&spec.Name, "name", "", "a human-readable name")
-	cmd.Flags().StringVar(&behavior, "behavior", string(client.ReleaseKeys), "what happens to its keys when it ends: release or delete")
-	cmd.Flags().DurationVar(&spec.LockDelay, "lock-delay", 0, "how long its keys stay free after it is lost (default 15s)")
+	cmd.Flags().StringVar(&behavior, "behavior", string(client.ReleaseKeys),
+		"what happens to its keys when it ends: release or delete")
+	cmd.Flags().DurationVar(&spec.LockDelay, "lock-delay", 0,
+		"how long its keys stay free after it is lost (default 15s)")
 	CompleteValues(cmd, "behavior", "release", "delete")
 	return cmd
 }
@@ -128,7 +131,8 @@ func sessionEndDelay(f *kvFlags) *cobra.Command {
 				if ended == 0 {
 					hintUnusedPattern(cmd, c, key)
 				}
-				return f.done(cmd, map[string]any{"ended": ended}, plural(ended, "lock delay is", "lock delays are")+" ended")
+				return f.done(cmd, map[string]any{"ended": ended},
+					plural(ended, "lock delay is", "lock delays are")+" ended")
 			})
 		},
 	}
@@ -209,7 +213,10 @@ func printSessions(out io.Writer, sessions []client.Session) error {
 			ttl = s.TTL.String()
 			expires = s.ExpiresIn.Round(100 * time.Millisecond).String()
 		}
-		rows = append(rows, []string{s.ID, dash(s.Name), dash(readable([]byte(s.Owner))), ttl, expires, string(s.Behavior), s.LockDelay.String(), fmt.Sprint(s.Held), dash(s.Node)})
+		rows = append(rows, []string{
+			s.ID, dash(s.Name), dash(readable([]byte(s.Owner))), ttl, expires, string(s.Behavior), s.LockDelay.String(),
+			fmt.Sprint(s.Held), dash(s.Node),
+		})
 	}
 	return table(out, rows)
 }

@@ -60,13 +60,15 @@ func compareLogs(all []client.Status) (out survivors) {
 		if s.LastLogIndex == 0 || s.State == stateRemoved || otherCluster {
 			continue
 		}
-		if cmp.Or(cmp.Compare(s.LastLogTerm, newest.LastLogTerm), cmp.Compare(s.LastLogIndex, newest.LastLogIndex)) > 0 {
+		if cmp.Or(cmp.Compare(s.LastLogTerm, newest.LastLogTerm),
+			cmp.Compare(s.LastLogIndex, newest.LastLogIndex)) > 0 {
 			newest = s
 		}
 		out.add(s.Peers)
 	}
 	slices.SortFunc(out.nodes, func(a, b client.Peer) int {
-		return cmp.Or(cmp.Compare(b.LastLogTerm, a.LastLogTerm), cmp.Compare(b.LastLogIndex, a.LastLogIndex), cmp.Compare(a.ID, b.ID))
+		return cmp.Or(cmp.Compare(b.LastLogTerm, a.LastLogTerm), cmp.Compare(b.LastLogIndex, a.LastLogIndex),
+			cmp.Compare(a.ID, b.ID))
 	})
 	for _, p := range newest.Peers {
 		if p.Voter {
@@ -110,18 +112,22 @@ func (s *survivors) print(out io.Writer) (err error) {
 		_, err = fmt.Fprintf(out, "\nNode %s has contact with a leader, so the cluster needs no recovery.\n", s.led)
 	case s.recoverFrom() == "":
 		_, err = fmt.Fprintf(out, "\n%d of %d voters respond, so the cluster needs no recovery. "+
-			"If they elect no leader, check their disks and the network between their Raft ports.\n", s.responding, s.voters)
+			"If they elect no leader, check their disks and the network between their Raft ports.\n",
+			s.responding, s.voters)
 	default:
 		rows := [][]string{{"NODE", "RAFT ADDRESS", "LAST LOG TERM", "LAST LOG INDEX"}}
 		for _, p := range s.nodes {
 			rows = append(rows, []string{p.ID, p.Address, number(p.LastLogTerm), number(p.LastLogIndex)})
 		}
-		fmt.Fprintf(out, "\nNo majority: %d of %d voters respond. Start the others if their disks still exist.\n\n", s.responding, s.voters)
+		fmt.Fprintf(out, "\nNo majority: %d of %d voters respond. Start the others if their disks still exist.\n\n",
+			s.responding, s.voters)
 		if err := table(out, rows); err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(out, "\nIf the others are lost for good, recover from %[1]s: it has the newest log. Stop all nodes, and run on %[1]s:\n"+
-			"  konsul cluster recover --data-dir DIR\n", s.recoverFrom())
+		_, err = fmt.Fprintf(out,
+			"\nIf the others are lost for good, recover from %[1]s: it has the newest log. "+
+				"Stop all nodes, and run on %[1]s:\n"+
+				"  konsul cluster recover --data-dir DIR\n", s.recoverFrom())
 	}
 	return err
 }

@@ -19,7 +19,13 @@ func TestStatusNamesTheNodeToRecoverFrom(t *testing.T) {
 		for len(peers) < 5 {
 			peers = append(peers, peer("lost", 0, 0))
 		}
-		return client.Status{ClusterID: cluster, NodeID: peers[0].ID, LastLogTerm: peers[0].LastLogTerm, LastLogIndex: peers[0].LastLogIndex, Peers: peers}
+		return client.Status{
+			ClusterID:    cluster,
+			NodeID:       peers[0].ID,
+			LastLogTerm:  peers[0].LastLogTerm,
+			LastLogIndex: peers[0].LastLogIndex,
+			Peers:        peers,
+		}
 	}
 	a, longer, newer, led := peer("a", 2, 50), peer("b", 2, 60), peer("c", 3, 40), peer("d", 3, 70)
 	led.Healthy = true
@@ -27,12 +33,16 @@ func TestStatusNamesTheNodeToRecoverFrom(t *testing.T) {
 		nodes      []client.Status
 		from, says string
 	}{
-		"the longer log":    {[]client.Status{status("x", a, longer)}, "b", "2 of 5 voters"},
-		"the newer term":    {[]client.Status{status("x", longer, newer)}, "c", "recover from c"},
-		"several addresses": {[]client.Status{{NodeID: "empty"}, status("x", a), status("x", newer)}, "c", "konsul cluster recover"},
-		"another cluster":   {[]client.Status{status("x", a), status("y", newer)}, "a", "recover from a"},
-		"a majority":        {[]client.Status{status("x", a, longer, newer)}, "", "needs no recovery"},
-		"a leader":          {[]client.Status{status("x", a), status("x", led)}, "", "d has contact with a leader"},
+		"the longer log": {[]client.Status{status("x", a, longer)}, "b", "2 of 5 voters"},
+		"the newer term": {[]client.Status{status("x", longer, newer)}, "c", "recover from c"},
+		"several addresses": {
+			[]client.Status{{NodeID: "empty"}, status("x", a), status("x", newer)},
+			"c",
+			"konsul cluster recover",
+		},
+		"another cluster": {[]client.Status{status("x", a), status("y", newer)}, "a", "recover from a"},
+		"a majority":      {[]client.Status{status("x", a, longer, newer)}, "", "needs no recovery"},
+		"a leader":        {[]client.Status{status("x", a), status("x", led)}, "", "d has contact with a leader"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var addrs []string

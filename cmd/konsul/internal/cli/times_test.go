@@ -22,9 +22,11 @@ func TestCommandsShowTimeAndAuthor(t *testing.T) {
 	const when = "2026-03-01T09:30:00.000001Z"
 	const timeAndAuthor = `"time":"` + when + `","author":"deploy"`
 	n := newNode(t, map[string]string{
-		"GET /kv/k":                              `200 {"key":"k",` + timeAndAuthor + `}`,
-		"GET /changes?group=true&key=k&limit=20": `200 {"changes":[{"index":5,` + timeAndAuthor + `,"kind":"deleted","key":"k"}]}`,
-		"GET /watch?from=10m0s&prefix=":          "200 id: 5\nevent: delete\ndata: {\"key\":\"k\"," + timeAndAuthor + "}\n\n",
+		"GET /kv/k": `200 {"key":"k",` + timeAndAuthor + `}`,
+		"GET /changes?group=true&key=k&limit=20": `200 {"changes":[{"index":5,` + timeAndAuthor +
+			`,"kind":"deleted","key":"k"}]}`,
+		"GET /watch?from=10m0s&prefix=": "200 id: 5\nevent: delete\ndata: {\"key\":\"k\"," +
+			timeAndAuthor + "}\n\n",
 	})
 	t.Setenv("KONSUL_HTTP_ADDR", n.URL)
 	for _, command := range []string{"kv get k --detail", "kv log --key k", "kv watch --from 10m"} {

@@ -110,7 +110,8 @@ func importCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&f.json, "json", false, "print JSON")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false,
 		"change nothing, and check everything except the registry's quota")
-	cmd.Flags().StringVar(&policy, "on-conflict", string(client.Overwrite), "what to do with keys, services and nodes that exist: overwrite, skip or fail")
+	cmd.Flags().StringVar(&policy, "on-conflict", string(client.Overwrite),
+		"what to do with keys, services and nodes that exist: overwrite, skip or fail")
 	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "only keys with this prefix, and no services")
 	registerMessage(cmd, &o.Message)
 	CompleteValues(cmd, "on-conflict", "overwrite", "skip", "fail")
@@ -184,7 +185,9 @@ func writeTo(cmd *cobra.Command, name string, replace bool, write func(io.Writer
 
 // writeAtomically writes a file that gets its name when it is complete and on disk. Without replace
 // an existing file is fs.ErrExist.
-func writeAtomically(root *os.Root, name string, mode fs.FileMode, replace bool, write func(io.Writer) (int64, error)) (n int64, err error) {
+func writeAtomically(
+	root *os.Root, name string, mode fs.FileMode, replace bool, write func(io.Writer) (int64, error),
+) (n int64, err error) {
 	tmp, err := atomicfile.Create(root)
 	if err != nil {
 		return 0, err

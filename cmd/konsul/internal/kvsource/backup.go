@@ -22,7 +22,8 @@ var errBackup = errors.New("it is a backup; to apply the keys in it, add --backu
 func ReadBackup(src snapshot.Source, prefix string) (Keys, error) {
 	entries, err := backup.ReadPrefix(src, prefix, wire.MaxApplyKeys, wire.MaxApplyBytes)
 	if errors.Is(err, backup.ErrLargePrefix) {
-		return Keys{}, fmt.Errorf("the backup has more than %d keys or %d bytes below %q; apply longer prefixes one by one, or see docs/guides/undo.md",
+		return Keys{}, fmt.Errorf("the backup has more than %d keys or %d bytes below %q; "+
+			"apply longer prefixes one by one, or see docs/guides/undo.md",
 			wire.MaxApplyKeys, wire.MaxApplyBytes, prefix)
 	}
 	if err != nil {
@@ -48,7 +49,8 @@ func ReadBackup(src snapshot.Source, prefix string) (Keys, error) {
 		return Keys{}, fmt.Errorf("the backup has no keys below %q; name the folder that has the keys, "+
 			"or choose an older backup, for example with --until", prefix)
 	case len(keys.Items) == 0:
-		return Keys{}, fmt.Errorf("all keys below %q in the backup were to end with their sessions; their programs must write them again", prefix)
+		return Keys{}, fmt.Errorf("all keys below %q in the backup were to end with their sessions; "+
+			"their programs must write them again", prefix)
 	}
 	return keys, nil
 }

@@ -19,7 +19,8 @@ import (
 )
 
 // storeWhole is the advice for a file that has no form as keys.
-const storeWhole = "to store the whole file as one value, run `konsul kv put KEY @FILE`, or apply the directory that contains it"
+const storeWhole = "to store the whole file as one value, run `konsul kv put KEY @FILE`, " +
+	"or apply the directory that contains it"
 
 var errNoMap = errors.New("expected a map of names and values")
 

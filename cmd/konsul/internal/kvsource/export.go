@@ -76,7 +76,8 @@ func (r *reader) addExported(key string, entry *yaml.Node, isBase64 bool) error 
 		return err
 	}
 	if !strings.HasPrefix(key, r.Prefix) {
-		return fmt.Errorf("the file is an export, and its key %.200q is not below %q; export and apply the same prefix", key, r.Prefix)
+		return fmt.Errorf("the file is an export, and its key %.200q is not below %q; export and apply the same prefix",
+			key, r.Prefix)
 	}
 	value := entry
 	if entry.Kind == yaml.MappingNode {
@@ -102,5 +103,6 @@ func (r *reader) addExported(key string, entry *yaml.Node, isBase64 bool) error 
 }
 
 func cannotApply(name string) error {
-	return fmt.Errorf("the file is an export with the field %.200q, which an apply cannot write; remove the field, or use `konsul import`", name)
+	return fmt.Errorf("the file is an export with the field %.200q, which an apply cannot write; "+
+		"remove the field, or use `konsul import`", name)
 }

@@ -70,7 +70,8 @@ func Read(path string, stdin io.Reader, o Options) (Keys, error) {
 	case len(r.problems) > 0:
 		return Keys{}, errors.New(strings.Join(r.problems, "\n"))
 	case len(r.Items) == 0:
-		return Keys{}, fmt.Errorf("%s has no keys with a value; to remove all keys of a prefix, use `konsul kv delete --prefix`", r.name)
+		return Keys{}, fmt.Errorf("%s has no keys with a value; "+
+			"to remove all keys of a prefix, use `konsul kv delete --prefix`", r.name)
 	}
 	return r.Keys, nil
 }
@@ -152,7 +153,8 @@ func (r *reader) omit(key string) {
 
 func (r *reader) checkSize() error {
 	if len(r.Items) > wire.MaxApplyKeys || r.size > wire.MaxApplyBytes {
-		return fmt.Errorf("%w: it has more than %d keys or %d bytes; apply its parts to separate prefixes", errTooLarge, wire.MaxApplyKeys, wire.MaxApplyBytes)
+		return fmt.Errorf("%w: it has more than %d keys or %d bytes; apply its parts to separate prefixes",
+			errTooLarge, wire.MaxApplyKeys, wire.MaxApplyBytes)
 	}
 	return nil
 }

@@ -26,16 +26,27 @@ func TestDocumentsKeepTheirText(t *testing.T) {
 	for text, want := range map[string]map[string]string{
 		"a: 1.10\nb: 010\nno: no\nd: 2026-03-01\n1.0: 123456789012345678901234567890": {
 			"a": "1.10", "b": "010", "no": "no", "d": "2026-03-01", "1.0": "123456789012345678901234567890"},
-		"---\na: {b: {c: ''}, none: {}}\na/d: |\n  x\n---\n":             {"a/b/c": "", "a/d": "x\n"},
-		"a: [1.10, 010, no, true, ~, '1', {b: []}]":                      {"a": `[1.10,8,"no",true,null,"1",{"b":[]}]`},
-		"a: &a {x: 1, y: 1}\nb: {<<: [{x: 3}, *a], y: 2}":                {"a/x": "1", "a/y": "1", "b/x": "3", "b/y": "2"},
-		"a: [True, 0x1F, +1, .5, 1_000, !!int '7', !!str 7, 2026-03-01]": {"a": `[true,31,1,0.5,1000,7,"7","2026-03-01"]`},
+		"---\na: {b: {c: ''}, none: {}}\na/d: |\n  x\n---\n": {"a/b/c": "", "a/d": "x\n"},
+		"a: [1.10, 010, no, true, ~, '1', {b: []}]":          {"a": `[1.10,8,"no",true,null,"1",{"b":[]}]`},
+		"a: &a {x: 1, y: 1}\nb: {<<: [{x: 3}, *a], y: 2}": {
+			"a/x": "1",
+			"a/y": "1",
+			"b/x": "3",
+			"b/y": "2",
+		},
+		"a: [True, 0x1F, +1, .5, 1_000, !!int '7', !!str 7, 2026-03-01]": {
+			"a": `[true,31,1,0.5,1000,7,"7","2026-03-01"]`,
+		},
 		"kv: {host: a}": {"kv/host": "a"},
 		`{"kv":{"p/a":"null","p/b":{"value":"/w==","encoding":"base64"}},"services":{}}`: {"a": "null", "b": "\xff"},
 		"kv: {p/edited: 1}": {"edited": "1"},
 		`[{"key":"p/","flags":0,"value":""},{"key":"p/a","flags":0,"value":"eA=="}]`: {"": "", "a": "x"},
 		"a: !!binary /wA=": {"a": "\xff\x00"},
-		"\ufeff\t" + `{"a":{"<<":"\ud83d\ude00\/"},"b":1.10,"c":["null",null,1e999]}`: {"a/<<": "😀/", "b": "1.10", "c": `["null",null,1e999]`},
+		"\ufeff\t" + `{"a":{"<<":"\ud83d\ude00\/"},"b":1.10,"c":["null",null,1e999]}`: {
+			"a/<<": "😀/",
+			"b":    "1.10",
+			"c":    `["null",null,1e999]`,
+		},
 	} {
 		keys, err := Read("-", strings.NewReader(text), below)
 		require.NoError(t, err, text)
@@ -64,14 +75,15 @@ func TestErrorsOfDocumentsNameTheLine(t *testing.T) {
 		"a: {x: 1}\na: {y: 1}":                     `line 2: the name "a" is defined twice`,
 		"{\"a\":1,\n\"a\":2}":                      "line 2: duplicate",
 		"a/b: 1\na: {b: 2}":                        `line 2: the key "p/a/b" is defined twice`,
-		"a: 1\n---\nb: 1":                          "line 2: a second document begins; to store the whole file as one value, run `konsul kv put",
-		"a: 1\nb: c: d":                            "line 2",
-		"a: !vault x":                              "line 1: the tag",
-		"[a]: 1":                                   "line 1: a name must be text",
-		"a: &a {b: *a}":                            "cycle",
-		"a: &a {<<: *a}":                           "cycle",
-		"a: &a [*a]":                               "cycle",
-		bomb:                                       "expands to more than",
+		"a: 1\n---\nb: 1": "line 2: a second document begins; " +
+			"to store the whole file as one value, run `konsul kv put",
+		"a: 1\nb: c: d":  "line 2",
+		"a: !vault x":    "line 1: the tag",
+		"[a]: 1":         "line 1: a name must be text",
+		"a: &a {b: *a}":  "cycle",
+		"a: &a {<<: *a}": "cycle",
+		"a: &a [*a]":     "cycle",
+		bomb:             "expands to more than",
 		"? " + strings.Repeat("k", client.MaxKeyLen) + "\n: {}": "line 1: the key has more than",
 		"a: " + strings.Repeat("v", client.MaxValueLen+1):       "line 1: the value has more than",
 	} {
@@ -98,7 +110,13 @@ func TestDirectories(t *testing.T) {
 	require.Equal(t, map[string]string{"a/b.txt": "\xff\n", "mounted": "\xff\n"}, texts(keys.Items))
 
 	link := filepath.Join(dir, "link")
-	for target, want := range map[string]string{"..": "leaves", t.TempDir(): "leaves", ".git/config": "hidden", ".": "cycle", "missing": "missing"} {
+	for target, want := range map[string]string{
+		"..":          "leaves",
+		t.TempDir():   "leaves",
+		".git/config": "hidden",
+		".":           "cycle",
+		"missing":     "missing",
+	} {
 		require.NoError(t, os.Symlink(target, link))
 		_, err := Read(dir, nil, below)
 		require.ErrorContains(t, err, want)
@@ -146,17 +164,28 @@ func TestLinksOnThePathToTheSourceStayInTheCheckout(t *testing.T) {
 		require.NoError(t, os.WriteFile(filepath.Join(home, name, "app.yaml"), []byte("a: 1"), 0o600))
 	}
 	for link, target := range map[string]string{
-		"checkout/out": "../secrets", "checkout/out.yaml": "../secrets/app.yaml", "checkout/git": ".git", "checkout/chain": "out",
-		"checkout/envs/prod": "../base", "archive/out": "../secrets", "archive/app.yaml": "..data/app.yaml", "archive/work": "../checkout",
+		"checkout/out":       "../secrets",
+		"checkout/out.yaml":  "../secrets/app.yaml",
+		"checkout/git":       ".git",
+		"checkout/chain":     "out",
+		"checkout/envs/prod": "../base",
+		"archive/out":        "../secrets",
+		"archive/app.yaml":   "..data/app.yaml",
+		"archive/work":       "../checkout",
 	} {
 		require.NoError(t, os.Symlink(target, filepath.Join(home, link)))
 	}
 	t.Chdir(filepath.Join(home, "archive/work"))
-	for _, path := range []string{"out", "out/", "out/.", "out/app.yaml", "out.yaml", "git/app.yaml", "chain", home + "/checkout/out", "../archive/out"} {
+	for _, path := range []string{
+		"out", "out/", "out/.", "out/app.yaml", "out.yaml", "git/app.yaml", "chain", home + "/checkout/out",
+		"../archive/out",
+	} {
 		_, err := Read(path, nil, below)
 		require.ErrorContains(t, err, "the symbolic link", path)
 	}
-	for _, path := range []string{"envs/prod", "envs/prod/app.yaml", "../secrets", "../archive/app.yaml", home + "/archive/work/base"} {
+	for _, path := range []string{
+		"envs/prod", "envs/prod/app.yaml", "../secrets", "../archive/app.yaml", home + "/archive/work/base",
+	} {
 		_, err := Read(path, nil, below)
 		require.NoError(t, err, path)
 	}

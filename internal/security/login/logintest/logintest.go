@@ -73,7 +73,14 @@ func (i *Issuer) Keys() string {
 
 // Rule returns a rule that accepts the issuer's JWTs. It requires the claim "team".
 func (i *Issuer) Rule() *acl.LoginRule {
-	rule := &acl.LoginRule{Name: "r", Issuer: i.url, CA: i.ca, Audience: "konsul", Claims: map[string]string{"team": "shop"}, NameClaim: "sub"}
+	rule := &acl.LoginRule{
+		Name:      "r",
+		Issuer:    i.url,
+		CA:        i.ca,
+		Audience:  "konsul",
+		Claims:    map[string]string{"team": "shop"},
+		NameClaim: "sub",
+	}
 	if i.ca == "" {
 		rule.Keys = i.Keys()
 	}

@@ -84,10 +84,12 @@ func (c *config) api() string { return local(c.Ports.HTTPS) }
 // options returns the arguments of konsul.
 func (c *config) options() []string {
 	o := []string{
-		"agent", "--host", "127.0.0.1", "--port", strconv.Itoa(c.Ports.HTTPS), "--raft-bind-addr", local(c.Ports.Server),
+		"agent", "--host", "127.0.0.1", "--port", strconv.Itoa(c.Ports.HTTPS), "--raft-bind-addr",
+		local(c.Ports.Server),
 		"--dns-addr", local(c.Ports.DNS),
 		"--data-dir", c.DataDir, "--persistence-backup-dir", filepath.Join(filepath.Dir(c.DataDir), "backups"),
-		"--node-id", c.NodeID, "--node-name", c.NodeName, "--datacenter", cmp.Or(c.Datacenter, "dc1"), "--log-level", cmp.Or(c.LogLevel, "info"),
+		"--node-id", c.NodeID, "--node-name", c.NodeName, "--datacenter", cmp.Or(c.Datacenter, "dc1"), "--log-level",
+		cmp.Or(c.LogLevel, "info"),
 	}
 	if len(c.RetryJoin) > 0 {
 		o = append(o, "--join", strings.Join(c.RetryJoin, ","))
@@ -161,7 +163,8 @@ func dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	}
 }
 
-const roots = `{"ActiveRootID":"none","TrustDomain":"none.consul","Roots":[{"ID":"none","Name":"placeholder","Active":true}]}`
+const roots = `{"ActiveRootID":"none","TrustDomain":"none.consul","Roots":[{"ID":"none","Name":"placeholder",` +
+	`"Active":true}]}`
 
 func (c *config) handler() http.Handler {
 	proxy := &httputil.ReverseProxy{

@@ -76,8 +76,10 @@ func startFleet(t *testing.T, private ...string) *fleet {
 	list := leader.HTTP + "," + second.HTTP + "," + f.servers.Other(leader, second).HTTP
 	for _, h := range f.hosts {
 		require.NoError(t, os.Mkdir(h.dir, 0o700))
-		h.root = h.spawn("agent", append(o.Prefix(h.index), "unshare", "--uts", "--ipc", "--pid", "--mount-proc", "--kill-child", "sh", "-ec", boot),
-			"NAME="+h.name, "IP="+h.ip, "SERVERS="+list, "KONSUL="+leader.Binary(), "PRIVATE="+strings.Join(private, " "))
+		h.root = h.spawn("agent", append(o.Prefix(h.index), "unshare", "--uts", "--ipc", "--pid", "--mount-proc",
+			"--kill-child", "sh", "-ec", boot),
+			"NAME="+h.name, "IP="+h.ip, "SERVERS="+list, "KONSUL="+leader.Binary(),
+			"PRIVATE="+strings.Join(private, " "))
 		t.Cleanup(h.kill)
 		// Before this file exists, a command could still enter the namespaces of the test.
 		testkit.Eventually(t, h.name+" to boot", func() error {
@@ -116,7 +118,9 @@ func (h *host) log(name string) string {
 // enter returns a command line that runs argv on the host.
 func (h *host) enter(argv ...string) []string {
 	pid := fmt.Sprint(h.root.PID())
-	return append([]string{"nsenter", "--target", pid, "--net", "--uts", "--ipc", "--mount", "--pid=/proc/" + pid + "/ns/pid_for_children"}, argv...)
+	return append([]string{
+		"nsenter", "--target", pid, "--net", "--uts", "--ipc", "--mount", "--pid=/proc/" + pid + "/ns/pid_for_children",
+	}, argv...)
 }
 
 // as returns a command line that runs argv as a user of the system.

@@ -128,7 +128,8 @@ func startWriters(t *testing.T, bin string, hosts []*host) *writers {
 		wg.Go(func() {
 			for ctx := t.Context(); ctx.Err() == nil; harness.Hold(ctx, 250*time.Millisecond) {
 				sent := time.Now()
-				_, err := w.query(ctx, h, "CREATE TABLE IF NOT EXISTS writes (at timestamptz); INSERT INTO writes VALUES (now())")
+				_, err := w.query(ctx, h,
+					"CREATE TABLE IF NOT EXISTS writes (at timestamptz); INSERT INTO writes VALUES (now())")
 				w.record(h, sent, err)
 			}
 		})
@@ -151,7 +152,8 @@ func (w *writers) record(h *host, sent time.Time, err error) {
 		w.latest = time.Now()
 	case sent.After(w.since): // an earlier write may have ended before the last primary began
 		if n > 0 {
-			w.t.Logf("%s accepts a write %.1f s after %s", h.name, time.Since(w.latest).Seconds(), w.primaries[n-1].name)
+			w.t.Logf("%s accepts a write %.1f s after %s",
+				h.name, time.Since(w.latest).Seconds(), w.primaries[n-1].name)
 		}
 		w.primaries, w.since, w.latest = append(w.primaries, h), time.Now(), time.Now()
 	}

@@ -80,7 +80,8 @@ func brokerStarted(h *host) error {
 // requireOneCluster asks the last broker for the running members of its cluster.
 func requireOneCluster(t *testing.T, hosts []*host) {
 	t.Helper()
-	out, err := hosts[len(hosts)-1].run(as("rabbitmq", "/usr/lib/rabbitmq/bin/rabbitmqctl", "cluster_status", "--formatter", "json")...)
+	out, err := hosts[len(hosts)-1].run(as("rabbitmq", "/usr/lib/rabbitmq/bin/rabbitmqctl", "cluster_status",
+		"--formatter", "json")...)
 	require.NoError(t, err)
 	var status struct {
 		Running []string `json:"running_nodes"`
@@ -108,7 +109,9 @@ func brokersPass(t *testing.T, server *harness.Node, hosts []*host) error {
 		return err
 	}
 	for _, h := range hosts {
-		if !slices.ContainsFunc(entries, func(e entry) bool { return e.Node.Node == h.name && e.Node.Address == h.ip }) {
+		if !slices.ContainsFunc(entries, func(e entry) bool {
+			return e.Node.Node == h.name && e.Node.Address == h.ip
+		}) {
 			return fmt.Errorf("%s is not among the passing brokers %v", h.name, entries)
 		}
 	}

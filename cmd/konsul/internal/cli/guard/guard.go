@@ -92,7 +92,8 @@ func (g *guard) follow(t *tree) int {
 			case ended == nil && t.gone():
 				return t.status
 			case kill.IsZero() && now.After(drainEnd):
-				fmt.Fprintln(g.stderr, "konsul: the command has ended; stopping the processes that it left running (--leave keeps them)")
+				fmt.Fprintln(g.stderr,
+					"konsul: the command has ended; stopping the processes that it left running (--leave keeps them)")
 				end(g.killAfter)
 			case !kill.IsZero() && !now.Before(kill):
 				t.signalAll(syscall.SIGKILL)

@@ -44,8 +44,10 @@ func Start(c Command) (*Job, error) {
 	}
 	guardian := &exec.Cmd{
 		Path: "/proc/self/exe", // the file on disk may have been replaced by another version
-		Args: append([]string{os.Args[0], guardianCommand, c.KillAfter.String(), c.HoldTimeout.String(), strconv.FormatBool(c.Leave),
-			strconv.FormatBool(c.Foreground), c.Path}, c.Args...),
+		Args: append([]string{
+			os.Args[0], guardianCommand, c.KillAfter.String(), c.HoldTimeout.String(), strconv.FormatBool(c.Leave),
+			strconv.FormatBool(c.Foreground), c.Path,
+		}, c.Args...),
 		Env: c.Env, Stdin: c.Stdin, Stdout: c.Stdout, Stderr: c.Stderr, WaitDelay: c.WaitDelay,
 		ExtraFiles:  []*os.File{ordersRead, reportWrite},
 		SysProcAttr: &syscall.SysProcAttr{Setpgid: true}, // so that it does not get signals for this program's group
@@ -55,7 +57,8 @@ func Start(c Command) (*Job, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("starting its guardian: %w", err), orders.Close(), report.Close())
 	}
-	j := &Job{Order: func(o byte) { _, _ = orders.Write([]byte{o}) }, Ended: make(chan struct{})} // an error means that the guardian has ended
+	// an error means that the guardian has ended
+	j := &Job{Order: func(o byte) { _, _ = orders.Write([]byte{o}) }, Ended: make(chan struct{})}
 	text, _ := io.ReadAll(report)
 	_ = report.Close()
 	go func() {
@@ -95,15 +98,31 @@ func RunGuardian(args []string) (status int, is bool) {
 	}
 	var t *tree
 	if err == nil {
-		t, err = startTree(&exec.Cmd{Path: args[5], Args: args[6:], Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
-			SysProcAttr: &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL, Foreground: args[4] == "true"}})
+		t, err = startTree(&exec.Cmd{
+			Path:   args[5],
+			Args:   args[6:],
+			Stdin:  os.Stdin,
+			Stdout: os.Stdout,
+			Stderr: os.Stderr,
+			SysProcAttr: &syscall.SysProcAttr{
+				Setpgid:    true,
+				Pdeathsig:  syscall.SIGKILL,
+				Foreground: args[4] == "true",
+			},
+		})
 	}
 	if err != nil {
 		_, _ = report.WriteString(err.Error())
 		return CannotRun, true
 	}
 	_ = report.Close()
-	return (&guard{killAfter: killAfter, holdTimeout: holdTimeout, leave: args[3] == "true", orders: readOrders(), stderr: os.Stderr}).follow(t), true
+	return (&guard{
+		killAfter:   killAfter,
+		holdTimeout: holdTimeout,
+		leave:       args[3] == "true",
+		orders:      readOrders(),
+		stderr:      os.Stderr,
+	}).follow(t), true
 }
 
 func readOrders() <-chan byte {

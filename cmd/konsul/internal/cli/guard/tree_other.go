@@ -28,7 +28,13 @@ func Start(c Command) (*Job, error) {
 	orders := make(chan byte, 16)
 	j := &Job{Order: func(o byte) { orders <- o }, Ended: make(chan struct{})}
 	go func() {
-		j.Status = (&guard{killAfter: c.KillAfter, holdTimeout: c.HoldTimeout, leave: c.Leave, orders: orders, stderr: c.Stderr}).follow(t)
+		j.Status = (&guard{
+			killAfter:   c.KillAfter,
+			holdTimeout: c.HoldTimeout,
+			leave:       c.Leave,
+			orders:      orders,
+			stderr:      c.Stderr,
+		}).follow(t)
 		close(j.Ended)
 	}()
 	return j, nil
