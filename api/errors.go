@@ -44,17 +44,17 @@ const statusClientGone = 499
 var Statuses = func() map[string]int {
 	byCode := map[string]int{}
 	for status, codes := range map[int]string{
-		http.StatusBadRequest: "bad_request not_a_backup backup_too_new backup_too_old backup_key backup_corrupt " +
-			"backup_chain",
+		http.StatusBadRequest: "bad_request not_a_backup " +
+			"backup_too_new backup_too_old backup_key backup_corrupt backup_chain",
 		http.StatusUnauthorized: "unauthenticated",
 		http.StatusForbidden:    "forbidden host_not_allowed",
 		http.StatusNotFound: "not_found key_not_found service_not_found session_not_found check_not_found " +
 			"member_not_found token_not_found policy_not_found login_rule_not_found",
 		http.StatusMethodNotAllowed: "method_not_allowed",
-		http.StatusConflict: "cas_conflict exists not_integer overflow limit_reached registry_full lock_held " +
-			"lock_delay not_holder policy_in_use acl_bootstrapped " +
-			"wrong_cluster wrong_state already_running removed last_voter would_lose_quorum not_voter address_in_use " +
-			"member_exists not_admitted host_conflict",
+		http.StatusConflict: "cas_conflict exists not_integer overflow limit_reached registry_full " +
+			"lock_held lock_delay not_holder policy_in_use acl_bootstrapped " +
+			"wrong_cluster wrong_state already_running removed last_voter would_lose_quorum not_voter " +
+			"address_in_use member_exists not_admitted host_conflict",
 		http.StatusGone:                  "compacted reset service_expired",
 		http.StatusRequestEntityTooLarge: "too_large",
 		http.StatusUnsupportedMediaType:  "unsupported_media_type",

@@ -32,8 +32,8 @@ func (s *Server) checkHost(r *http.Request) error {
 	return &apierror.Error{
 		Code: "host_not_allowed",
 		Text: fmt.Sprintf("requests for the host %.100q are refused, because a web page could have sent them: "+
-			"use the node's IP address, or add the name to http.allowed_hosts (--http-allowed-hosts, "+
-			"KONSUL_HTTP_ALLOWED_HOSTS)", r.Host),
+			"use the node's IP address, or add the name to http.allowed_hosts "+
+			"(--http-allowed-hosts, KONSUL_HTTP_ALLOWED_HOSTS)", r.Host),
 	}
 }
 

@@ -56,10 +56,18 @@ func (s CheckSpec) wire() wire.CheckSpec {
 		Name:   s.Name,
 		Status: optional(string(s.Status)),
 		CheckFields: wire.CheckFields{
-			TTL: wire.Duration(s.TTL), Passive: optional(s.Passive), HTTP: s.HTTP, TCP: s.TCP, GRPC: s.GRPC,
-			TLS: s.TLS, TLSServerName: s.TLSServerName, TLSSkipVerify: s.TLSSkipVerify,
-			Interval: optional(wire.Duration(s.Interval)), Timeout: optional(wire.Duration(s.Timeout)),
-			PassingAfter: uint64(s.PassingAfter), CriticalAfter: uint64(s.CriticalAfter),
+			TTL:           wire.Duration(s.TTL),
+			Passive:       optional(s.Passive),
+			HTTP:          s.HTTP,
+			TCP:           s.TCP,
+			GRPC:          s.GRPC,
+			TLS:           s.TLS,
+			TLSServerName: s.TLSServerName,
+			TLSSkipVerify: s.TLSSkipVerify,
+			Interval:      optional(wire.Duration(s.Interval)),
+			Timeout:       optional(wire.Duration(s.Timeout)),
+			PassingAfter:  uint64(s.PassingAfter),
+			CriticalAfter: uint64(s.CriticalAfter),
 		},
 	}
 }

@@ -108,8 +108,8 @@ func (c Cluster) Leave(ctx context.Context, nodeID string) error {
 // Transfer transfers leadership to a node, or with "" to the voter with the newest log. It returns
 // the id of the new leader, if the server reports it.
 func (c Cluster) Transfer(ctx context.Context, to string) (string, error) {
-	result, err := fetch[wire.Transferred](ctx, c.client,
-		adminRequest("/cluster/transfer", wire.TransferRequest{To: to}))
+	req := adminRequest("/cluster/transfer", wire.TransferRequest{To: to})
+	result, err := fetch[wire.Transferred](ctx, c.client, req)
 	return result.LeaderID, err
 }
 

@@ -41,12 +41,13 @@ func (a Admin) LogLevel(ctx context.Context) (string, error) {
 // SetLogLevel sets the level of one node's log to trace, debug, info, warn or error, until the node
 // restarts or reloads its configuration. It needs cluster: write, and no leader.
 func (a Admin) SetLogLevel(ctx context.Context, level string) error {
-	return a.client.call(ctx, &request{
+	req := &request{
 		Method:   http.MethodPut,
 		Path:     "/debug/log-level",
 		Document: wire.LogLevel{Level: level},
 		Harmless: true,
-	}, nil)
+	}
+	return a.client.call(ctx, req, nil)
 }
 
 func (c *Client) fetchBytes(ctx context.Context, req *request) ([]byte, error) {

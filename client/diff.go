@@ -52,8 +52,17 @@ type differenceJSON struct {
 // MarshalJSON encodes the difference as the HTTP API does.
 func (d Difference) MarshalJSON() ([]byte, error) {
 	return marshalPlain(differenceJSON{
-		wire.KeyOf([]byte(d.Key)), d.Kind, d.Index, d.Time, d.Author, d.Message, d.Undoes, d.Before, d.After,
-		d.Merged, d.NotMerged,
+		EncodedKey: wire.KeyOf([]byte(d.Key)),
+		Kind:       d.Kind,
+		Index:      d.Index,
+		Time:       d.Time,
+		Author:     d.Author,
+		Message:    d.Message,
+		Undoes:     d.Undoes,
+		Before:     d.Before,
+		After:      d.After,
+		Merged:     d.Merged,
+		NotMerged:  d.NotMerged,
 	})
 }
 
@@ -68,7 +77,17 @@ func (d *Difference) UnmarshalJSON(b []byte) error {
 		return fmt.Errorf("decoding the key: %w", err)
 	}
 	*d = Difference{
-		string(key), j.Kind, j.Index, j.Time, j.Author, j.Message, j.Undoes, j.Before, j.After, j.Merged, j.NotMerged,
+		Key:       string(key),
+		Kind:      j.Kind,
+		Index:     j.Index,
+		Time:      j.Time,
+		Author:    j.Author,
+		Message:   j.Message,
+		Undoes:    j.Undoes,
+		Before:    j.Before,
+		After:     j.After,
+		Merged:    j.Merged,
+		NotMerged: j.NotMerged,
 	}
 	return nil
 }

@@ -40,8 +40,8 @@ func exampleNode() *httptest.Server {
 				return
 			}
 			w.Header().Set("X-Konsul-Index", "9")
-			io.WriteString(w, "id: 12\nevent: put\n"+
-				"data: {\"key\":\"app/config\",\"value\":\"on\",\"create_index\":7,\"modify_index\":12,\"flags\":0}\n\n")
+			const entry = `{"key":"app/config","value":"on","create_index":7,"modify_index":12,"flags":0}`
+			io.WriteString(w, "id: 12\nevent: put\ndata: "+entry+"\n\n")
 		case "POST /sessions":
 			w.WriteHeader(http.StatusCreated)
 			io.WriteString(w, `{"id":"a1b2","ttl":"10s","modify_index":20}`)
@@ -282,8 +282,8 @@ func ExampleClient_KeepAlive() {
 	c, _ := client.New(client.Config{Addresses: []string{node.URL}})
 
 	ctx := context.Background() // in a real program: from signal.NotifyContext
-	registration, err := c.KeepAlive(ctx,
-		client.Service{Name: "web", Address: "10.0.0.7", Port: 80, TTL: 30 * time.Second}, client.KeepAliveOptions{})
+	web := client.Service{Name: "web", Address: "10.0.0.7", Port: 80, TTL: 30 * time.Second}
+	registration, err := c.KeepAlive(ctx, web, client.KeepAliveOptions{})
 	if err != nil {
 		panic(err)
 	}

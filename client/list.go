@@ -120,12 +120,8 @@ func (c *Client) page(ctx context.Context, o ListOptions, values bool, options [
 	}
 	var page Page
 	req := &request{Method: http.MethodGet, Path: "/kv"}
-	for name, value := range map[string]string{
-		"prefix":    o.Prefix,
-		"after":     o.After,
-		"separator": o.Separator,
-		"contains":  o.Contains,
-	} {
+	filters := map[string]string{"prefix": o.Prefix, "after": o.After, "separator": o.Separator, "contains": o.Contains}
+	for name, value := range filters {
 		if value != "" {
 			req.set(name, value)
 		}

@@ -235,8 +235,8 @@ func (l *Lock) monitor(index uint64, lockDelay time.Duration) {
 	ctx := l.keeper.ctx
 	for failures := 0; ctx.Err() == nil; {
 		var meta Meta
-		entry, err := l.client.Get(ctx, l.Key, Wait(index, wire.DefaultWait), InCluster(l.keeper.cluster),
-			WithMeta(&meta))
+		wait := Wait(index, wire.DefaultWait)
+		entry, err := l.client.Get(ctx, l.Key, wait, InCluster(l.keeper.cluster), WithMeta(&meta))
 		switch {
 		case errors.Is(err, ErrUnauthenticated):
 			l.keeper.trouble(err)

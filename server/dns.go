@@ -22,8 +22,9 @@ func (s *Server) startDNS(svc *service.Service, metrics prometheus.Registerer) (
 	case err == nil:
 		log.Info("serving", "addr", s.dns.Addr(), "domain", cfg.Domain)
 	case s.cfg.IsSet("dns.addr"):
-		return fmt.Errorf("listening on %s for DNS: %w: choose another address with --dns-addr (dns.addr, "+
-			"KONSUL_DNS_ADDR), or an empty one for no DNS", cfg.Addr, err)
+		return fmt.Errorf("listening on %s for DNS: %w: "+
+			"choose another address with --dns-addr (dns.addr, KONSUL_DNS_ADDR), or an empty one for no DNS",
+			cfg.Addr, err)
 	default:
 		log.Warn("this node answers no DNS queries, because its default address cannot be used: "+
 			"choose another with --dns-addr (dns.addr, KONSUL_DNS_ADDR)", "error", err)

@@ -31,7 +31,10 @@ func StartClusterWith(t *testing.T, n int, cfg Config) (*clustertest.Cluster, []
 	var servers []*Server
 	for i, node := range c.Nodes {
 		cfg := cfg
-		cfg.Service.Admin.Version, cfg.Service.Admin.RaftDir, cfg.Native.Registerer, cfg.Native.Gatherer = "test", filepath.Join(node.Dir, "raft"), registries[i], registries[i]
+		cfg.Service.Admin.Version = "test"
+		cfg.Service.Admin.RaftDir = filepath.Join(node.Dir, "raft")
+		cfg.Native.Registerer = registries[i]
+		cfg.Native.Gatherer = registries[i]
 		servers = append(servers, Serve(t, New(cfg, service.NodeOf(node.Store), node.Manager)))
 	}
 	return c, servers

@@ -22,10 +22,10 @@ func (l *Local) Backup(
 
 // Restore implements backups.Node.
 func (l *Local) Restore(ctx context.Context, src snapshot.Source, o raftstore.RestoreOptions) (uint64, error) {
-	return restore.Propose(ctx, src, o,
-		LocalID, func(ctx context.Context, m proto.Message, c restore.Choices) (*command.Result, error) {
-			return l.Apply(ctx, raftstore.Proposal{Command: m, By: c.By, StatedName: c.StatedName, Tenant: c.Tenant})
-		})
+	apply := func(ctx context.Context, m proto.Message, c restore.Choices) (*command.Result, error) {
+		return l.Apply(ctx, raftstore.Proposal{Command: m, By: c.By, StatedName: c.StatedName, Tenant: c.Tenant})
+	}
+	return restore.Propose(ctx, src, o, LocalID, apply)
 }
 
 // RestoreProgress implements backups.Node.

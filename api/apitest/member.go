@@ -27,8 +27,8 @@ func StartMember(t *testing.T, cfg service.Config, frontends ...Frontend) *Membe
 
 // SetLost stores the record of this member, as the leader does.
 func (s *Member) SetLost(lost bool) {
-	s.Node.Apply0(&record.Node{Id: LocalID, Name: "one", Address: "10.0.0.1", Member: true, Lost: lost},
-		command.Type_TYPE_NODE_SET)
+	node := &record.Node{Id: LocalID, Name: "one", Address: "10.0.0.1", Member: true, Lost: lost}
+	s.Node.Apply0(node, command.Type_TYPE_NODE_SET)
 }
 
 // PutAll sends requests, each a target and a body with a space between them.

@@ -19,15 +19,16 @@ func RefusedOnAnOpenRoute(
 ) {
 	t.Helper()
 	open := func(svc *service.Service) api.Frontend {
+		serve := func(r *api.Request) error {
+			for name, err := range call(r.Context(), svc, r.Caller()) {
+				assert.ErrorContains(t, err, "the request has no token", name)
+			}
+			return r.Send(http.StatusOK, api.Text, nil)
+		}
 		frontend := native.Frontend(svc, native.Config{})
 		frontend.Prefix = "/open"
 		frontend.Routes = []api.Route{
-			{Method: http.MethodPost, Pattern: "/all", Permission: permission.Open, Serve: func(r *api.Request) error {
-				for name, err := range call(r.Context(), svc, r.Caller()) {
-					assert.ErrorContains(t, err, "the request has no token", name)
-				}
-				return r.Send(http.StatusOK, api.Text, nil)
-			}},
+			{Method: http.MethodPost, Pattern: "/all", Permission: permission.Open, Serve: serve},
 		}
 		return frontend
 	}

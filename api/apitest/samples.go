@@ -7,9 +7,9 @@ import (
 
 // OddKeys are keys that a router, an encoder or the engine could get wrong.
 var OddKeys = []string{
-	"plain", "a/b", "a//b", "//", "/", "a/", "/a", ".", "..", "../x", "a/../b", "a/./b", "./", "%2F", "%",
-	"%zz", "a b", "a+b",
-	"?", "#", "a?b=c&d", ";", "emoji😀", "é", "\x00", "a\x00b", "\xff\xfe", "a\nb", "\"quoted\"", "\\", "<>&", "\u2028",
+	"plain", "a/b", "a//b", "//", "/", "a/", "/a", ".", "..", "../x", "a/../b", "a/./b", "./",
+	"%2F", "%", "%zz", "a b", "a+b", "?", "#", "a?b=c&d", ";",
+	"emoji😀", "é", "\x00", "a\x00b", "\xff\xfe", "a\nb", "\"quoted\"", "\\", "<>&", "\u2028",
 	strings.Repeat("k", 4096), strings.Repeat("\xff", 4096), "kv/", "kv:", "svc:x", "sys:cluster",
 }
 

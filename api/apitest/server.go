@@ -56,12 +56,8 @@ func New(cfg Config, node service.Node, cl admin.Cluster) *api.Server {
 	}
 	cfg.HTTP.Registerer = cfg.Native.Registerer
 	svc := service.New(cfg.Service, node, cl)
-	cfg.Native.DNS = dns.NewResolver(dns.Config{
-		Domain:     "consul",
-		Datacenter: "dc1",
-		Recursors:  cfg.Recursors,
-		Logger:     svc.Config().Logger,
-	}, svc.Registry.Discovery())
+	dnsConfig := dns.Config{Domain: "consul", Datacenter: "dc1", Recursors: cfg.Recursors, Logger: svc.Config().Logger}
+	cfg.Native.DNS = dns.NewResolver(dnsConfig, svc.Registry.Discovery())
 	frontends := []api.Frontend{native.Frontend(svc, cfg.Native)}
 	if cfg.Routes != nil {
 		frontends[0].Routes = append(frontends[0].Routes, cfg.Routes(svc)...)
@@ -158,8 +154,8 @@ func (s *Server) Get(target string, header ...string) *Response {
 // Put sends the value as raw bytes.
 func (s *Server) Put(target, value string, header ...string) *Response {
 	s.t.Helper()
-	return s.Do(http.MethodPut, target, value,
-		append([]string{"Content-Type", "application/octet-stream"}, header...)...)
+	header = append([]string{"Content-Type", "application/octet-stream"}, header...)
+	return s.Do(http.MethodPut, target, value, header...)
 }
 
 // PutJSON sends a body that is JSON.

@@ -32,8 +32,9 @@ func (h host) recordType() uint16 {
 // then reject the whole response, with the records of all other instances.
 const maxName = 253
 
-var hostPattern = regexp.MustCompile(
-	`^[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?)*\.?$`)
+const labelPattern = `[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?`
+
+var hostPattern = regexp.MustCompile(`^` + labelPattern + `(\.` + labelPattern + `)*\.?$`)
 
 // hostOf returns the zero value if address is neither an IP address nor a host name.
 func hostOf(address string) host {

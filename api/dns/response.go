@@ -164,11 +164,11 @@ func (r *response) ports(all iter.Seq2[registrystate.Instance, host]) {
 // address.
 func (r *response) target(at host, n *record.Node) string {
 	end := "." + r.h.cfg.Datacenter + "." + r.h.zone
-	switch {
-	case at.name != "":
+	if at.name != "" {
 		return at.name
-	case r.view.ShowsNode(n.Id) && at == hostOf(n.Address) && at == addressOfNode(n, at.recordType()) &&
-		labelOf(n) != "":
+	}
+	isNodeAddress := r.view.ShowsNode(n.Id) && at == hostOf(n.Address) && at == addressOfNode(n, at.recordType())
+	if isNodeAddress && labelOf(n) != "" {
 		return labelOf(n) + ".node" + end
 	}
 	return hex.EncodeToString(at.ip.AsSlice()) + ".addr" + end

@@ -121,12 +121,13 @@ func (h checkHandlers) register(r *api.Request) error {
 	}
 	check.Id = id
 	index, err := h.svc.Registry.RegisterNodeCheck(r.Context(), r.Caller(), check)
-	return respond(r, wire.NodeCheckChanged{
+	out := wire.NodeCheckChanged{
 		Message:     "check registered",
 		Node:        h.svc.Registry.AgentOf(r.Caller()),
 		ID:          id,
 		ModifyIndex: index,
-	}, err)
+	}
+	return respond(r, out, err)
 }
 
 func (h checkHandlers) deregister(r *api.Request) error {
@@ -138,12 +139,8 @@ func (h checkHandlers) deregister(r *api.Request) error {
 		return err
 	}
 	index, err := h.svc.Registry.DeregisterNodeCheck(r.Context(), r.Caller(), ref.Node, ref.ID)
-	return respond(r, wire.NodeCheckChanged{
-		Message:     "check deregistered",
-		Node:        ref.Node,
-		ID:          ref.ID,
-		ModifyIndex: index,
-	}, err)
+	out := wire.NodeCheckChanged{Message: "check deregistered", Node: ref.Node, ID: ref.ID, ModifyIndex: index}
+	return respond(r, out, err)
 }
 
 // nodeCheckOf returns the check that a request names. Its node is by default the caller's agent.
@@ -185,8 +182,8 @@ func (h checkHandlers) update(r *api.Request, ref registry.CheckRef) error {
 	if err != nil {
 		return err
 	}
-	err = h.svc.Registry.UpdateCheck(r.Context(), r.Caller(), ref,
-		registry.CheckResult{Status: status, Output: result.Output})
+	update := registry.CheckResult{Status: status, Output: result.Output}
+	err = h.svc.Registry.UpdateCheck(r.Context(), r.Caller(), ref, update)
 	return respond(r, wire.CheckUpdated{
 		Message: "check updated",
 		Name:    ref.Service,

@@ -127,9 +127,6 @@ func (h memberHandlers) snapshot(r *api.Request) error {
 	}
 	begin := time.Now()
 	index, err := h.admin.TakeSnapshot(r.Context(), r.Caller())
-	return respond(r, wire.SnapshotTaken{
-		Message:    "snapshot taken",
-		Index:      index,
-		DurationMS: time.Since(begin).Milliseconds(),
-	}, err)
+	out := wire.SnapshotTaken{Message: "snapshot taken", Index: index, DurationMS: time.Since(begin).Milliseconds()}
+	return respond(r, out, err)
 }

@@ -157,8 +157,8 @@ func decodeOp(in *wire.Op) (op *kv.Op, err error) {
 func decodeCompare(in *wire.Compare) (c *kv.Compare, err error) {
 	target, ok := compareTargets[in.Target]
 	if !ok {
-		return nil, apierror.BadRequest("target must be value, modify_index, create_index, exists, " +
-			"session or lock_index")
+		return nil, apierror.BadRequest(
+			"target must be value, modify_index, create_index, exists, session or lock_index")
 	}
 	operator, ok := compareOperators[in.Op]
 	if !ok {

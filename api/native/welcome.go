@@ -23,8 +23,8 @@ code, pre { font: 0.9em ui-monospace, monospace }
 pre { padding: 0.75rem 1rem; border: 1px solid; border-radius: 0.4rem; overflow-x: auto }
 </style>
 <h1>Konsul</h1>
-<p>This is node <code>{{.Node}}</code> of a Konsul cluster, version {{.Version}}: a replicated key-value store and service
-registry. Programs talk to this address over HTTP.</p>
+<p>This is node <code>{{.Node}}</code> of a Konsul cluster, version {{.Version}}:
+a replicated key-value store and service registry. Programs talk to this address over HTTP.</p>
 <pre>curl -X PUT -d hello {{.URL}}/kv/greeting
 curl {{.URL}}/kv/greeting</pre>
 <ul>
@@ -48,8 +48,9 @@ func (h monitoringHandlers) welcome(r *api.Request) error {
 			Message string `json:"message"`
 			Version string `json:"version"`
 		}{
-			"This is a node of Konsul, a key-value store and service registry. Try /kv, /services, /cluster/status, " +
-				"/health or /openapi.json; see https://github.com/neogan74/konsul", version,
+			Message: "This is a node of Konsul, a key-value store and service registry. " +
+				"Try /kv, /services, /cluster/status, /health or /openapi.json; see https://github.com/neogan74/konsul",
+			Version: version,
 		})
 	}
 	url := "http://" + r.HTTP().Host

@@ -53,8 +53,8 @@ func takeBackup(c *call) error {
 
 func download(c *call) error {
 	begin := func(_ wire.BackupInfo, name string) { c.beginFile(name) }
-	return c.ui.svc.Backups.Stream(c.Context(), c.Caller(), c.Request,
-		backups.StreamOptions{Stale: c.stale, Begin: begin})
+	options := backups.StreamOptions{Stale: c.stale, Begin: begin}
+	return c.ui.svc.Backups.Stream(c.Context(), c.Caller(), c.Request, options)
 }
 
 func downloadFile(c *call) error {
@@ -80,8 +80,8 @@ func restore(c *call) error {
 	if err != nil {
 		return err
 	}
-	result, err := c.ui.svc.Backups.Restore(c.Context(), c.Caller(),
-		wire.RestoreRequest{Path: chain(list.Backups, c.get("path"))})
+	req := wire.RestoreRequest{Path: chain(list.Backups, c.get("path"))}
+	result, err := c.ui.svc.Backups.Restore(c.Context(), c.Caller(), req)
 	note := "The backup is restored."
 	if result.ACL.Tokens+result.ACL.Policies > 0 {
 		note += " Its tokens and policies are not: konsul backup restore --with-acl restores them."

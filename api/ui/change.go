@@ -67,8 +67,8 @@ func changePage(c *call) error {
 	d["HasEffect"] = ch.More > 0 || slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return k.Undo.Writes })
 	if ch.More > 0 || log.Next != "" {
 		last := log.Changes[len(log.Changes)-1]
-		d["MoreKeys"] = link("activity/change", "index", index, "values", values, "after",
-			kv.LogCursor(index, last.Key))
+		after := kv.LogCursor(index, last.Key)
+		d["MoreKeys"] = link("activity/change", "index", index, "values", values, "after", after)
 	}
 	return c.page("change", fmt.Sprint("Change at index ", index), d)
 }

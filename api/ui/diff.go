@@ -132,8 +132,8 @@ func diffPart(before, after []byte, first uint64, n int) (lines []line, next uin
 	}
 	markChanges(lines)
 	if shown < total {
-		lines = slices.Insert(lines, 0,
-			note("The difference is too large for this page, which shows %d of its %d lines.", shown, total))
+		tooLarge := note("The difference is too large for this page, which shows %d of its %d lines.", shown, total)
+		lines = slices.Insert(lines, 0, tooLarge)
 	}
 	return lines, next
 }

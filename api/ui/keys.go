@@ -46,8 +46,8 @@ func keysPage(c *call) error {
 	d["Deletes"] = c.Caller().Allows(permission.OnAll(acl.Keys, acl.Write).For(o.Prefix))
 	d["ReadsSome"] = c.Caller().Allows(permission.OnEach(acl.Read, acl.Keys).For(o.Prefix))
 	d["ReadsAll"] = c.Caller().Allows(permission.OnAll(acl.Keys, acl.Read).For(o.Prefix))
-	rest := link("keys", "prefix", quote(prefix), "q", quote(part), "values", d["Values"], "after",
-		string(next), "at", c.at)
+	rest := link("keys", "prefix", quote(prefix), "q", quote(part), "values", d["Values"],
+		"after", string(next), "at", c.at)
 	switch {
 	case next == nil:
 	case part != "" && !full:

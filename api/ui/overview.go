@@ -122,10 +122,10 @@ func problems(s wire.Status, h wire.Health, members []member) (all []problem) {
 			all = append(all, problem{Text: "Node " + p.Name + " is unreachable. Restart it, or check its network."})
 		case p.Unreachable:
 			all = append(all, problem{
-				Text: "Node " + p.Name +
-					" is unreachable. Restart it, or check its network. It then catches up by itself.",
-				LastResort: "Removing " + p.Name +
-					" cannot be undone: it can only return with an empty data directory. The command takes its id:",
+				Text: "Node " + p.Name + " is unreachable. Restart it, or check its network. " +
+					"It then catches up by itself.",
+				LastResort: "Removing " + p.Name + " cannot be undone: it can only return with an empty data directory. " +
+					"The command takes its id:",
 				Command: "konsul cluster leave " + p.ID,
 			})
 		case p.Diverged:
@@ -148,13 +148,13 @@ func problems(s wire.Status, h wire.Health, members []member) (all []problem) {
 			})
 		case p.Healthy && p.Behind:
 			all = append(all, problem{
-				Text: "Node " + p.Name +
-					" is far behind the leader. Wait until it has caught up, or check its network and disk.",
+				Text: "Node " + p.Name + " is far behind the leader. " +
+					"Wait until it has caught up, or check its network and disk.",
 			})
 		case p.DiskLow() && p.ID != s.NodeID: // this node's disk is in the warnings
 			all = append(all, problem{
-				Text: "The disk of node " + p.Name +
-					" may be too small for its next snapshot. Add space, or delete keys and compact:",
+				Text: "The disk of node " + p.Name + " may be too small for its next snapshot. " +
+					"Add space, or delete keys and compact:",
 				Command: "konsul cluster compact " + p.ID,
 			})
 		}

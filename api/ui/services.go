@@ -23,8 +23,8 @@ func servicesPage(c *call) error {
 	defer v.Close()
 	all := c.outages(v, "")
 	down, degraded := all.failing()
-	found := seq.Where(seq.Concat(slices.Values(down), slices.Values(degraded), all.passing),
-		newRegistryPage(c, v).matchesService)
+	worstFirst := seq.Concat(slices.Values(down), slices.Values(degraded), all.passing)
+	found := seq.Where(worstFirst, newRegistryPage(c, v).matchesService)
 	return c.page("services", "Services", data{"Services": paginate(c, "skip", found, itself)})
 }
 
@@ -41,7 +41,9 @@ func (p *registryPage) matchesService(s serviceRow) bool {
 }
 
 func (p *registryPage) matchesInstance(in registrystate.Instance) bool {
-	return p.filter == "" || p.matches(in.Name, in.Id, endpoint(in), p.v.NodeName(in.Node)) || p.matches(in.Tags...) ||
+	return p.filter == "" ||
+		p.matches(in.Name, in.Id, endpoint(in), p.v.NodeName(in.Node)) ||
+		p.matches(in.Tags...) ||
 		p.matchesPairs(in.Meta)
 }
 

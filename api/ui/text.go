@@ -50,9 +50,9 @@ func excerpt(s string) string {
 func formatOf(value []byte) string {
 	s := string(value)
 	lf := strings.ReplaceAll(s, "\r\n", "\n")
+	isControl := func(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\t' }
 	switch {
-	case !utf8.Valid(value),
-		strings.ContainsFunc(lf, func(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\t' }):
+	case !utf8.Valid(value), strings.ContainsFunc(lf, isControl):
 		return "hex"
 	case lf != s && strings.ReplaceAll(lf, "\n", "\r\n") != s:
 		return "hex"

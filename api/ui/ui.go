@@ -41,11 +41,13 @@ func (u *Console) Frontend() api.Frontend {
 // endpoints returns the routes. The operations that they call check their own permissions too.
 func (u *Console) endpoints() []api.Route {
 	var (
-		readKeys, writeKeys         = permission.OnEach(acl.Read, acl.Keys), permission.OnEach(acl.Write, acl.Keys)
-		readServices, writeServices = permission.OnEach(acl.Read,
-			acl.Services), permission.OnEach(acl.Write, acl.Services)
-		readData, writeData = permission.On(acl.Data, acl.Read), permission.On(acl.Data, acl.Write)
-		writeACL            = permission.On(acl.ACL, acl.Write)
+		readKeys      = permission.OnEach(acl.Read, acl.Keys)
+		writeKeys     = permission.OnEach(acl.Write, acl.Keys)
+		readServices  = permission.OnEach(acl.Read, acl.Services)
+		writeServices = permission.OnEach(acl.Write, acl.Services)
+		readData      = permission.On(acl.Data, acl.Read)
+		writeData     = permission.On(acl.Data, acl.Write)
+		writeACL      = permission.On(acl.ACL, acl.Write)
 	)
 	const get, post = http.MethodGet, http.MethodPost
 	return []api.Route{

@@ -26,14 +26,14 @@ func MetaOf(h http.Header) Meta {
 		n, _ := strconv.ParseUint(h.Get(name), 10, 64)
 		return n
 	}
+	// A node without any contact with a leader returns the largest number.
+	stalenessMS := min(number("X-Konsul-Staleness-Ms"), math.MaxInt64/1_000_000)
 	return Meta{
-		Index:   number("X-Konsul-Index"),
-		Cluster: h.Get(wire.ClusterHeader),
-		Node:    h.Get("X-Konsul-Node"),
-		Leader:  h.Get("X-Konsul-Leader"),
-		// A node without any contact with a leader returns the largest number.
-		Staleness: time.Duration(min(number("X-Konsul-Staleness-Ms"),
-			math.MaxInt64/1_000_000)) * time.Millisecond,
+		Index:           number("X-Konsul-Index"),
+		Cluster:         h.Get(wire.ClusterHeader),
+		Node:            h.Get("X-Konsul-Node"),
+		Leader:          h.Get("X-Konsul-Leader"),
+		Staleness:       time.Duration(stalenessMS) * time.Millisecond,
 		EncryptedAtRest: h.Get("X-Konsul-Encrypted-At-Rest") == "true",
 		Permissions:     h.Get("X-Konsul-Permissions"),
 	}

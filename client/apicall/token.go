@@ -41,7 +41,8 @@ func newTokenSource(cfg Config, c *Caller) (tokenSource, error) {
 		return nil, errors.New("the token has a line break in it")
 	case (cfg.LoginRule == "") != (cfg.JWTFile == ""):
 		return nil, errors.New("Config.LoginRule and Config.JWTFile must be used together")
-	case cfg.Token != "" && cfg.TokenFile != "", cfg.Token != "" && cfg.LoginRule != "",
+	case cfg.Token != "" && cfg.TokenFile != "",
+		cfg.Token != "" && cfg.LoginRule != "",
 		cfg.TokenFile != "" && cfg.LoginRule != "":
 		return nil, errors.New("set only one of Config.Token, Config.TokenFile and Config.LoginRule")
 	case cfg.LoginRule != "":

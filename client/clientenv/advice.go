@@ -28,8 +28,8 @@ func TLSAdvice(err error, address string) string {
 	case errors.As(err, &invalid):
 		return "the node needs another certificate (tls.cert_file)"
 	case errors.Is(err, apicall.ErrClientCertificate):
-		return "give a certificate from an authority that the node trusts (tls.client_ca_file) with --client-cert " +
-			"and --client-key"
+		return "give a certificate from an authority that the node trusts (tls.client_ca_file) " +
+			"with --client-cert and --client-key"
 	}
 	return ""
 }

@@ -15,7 +15,8 @@ func (c *Config) PeerOpen() bool {
 
 func (r *Result) checkPeerTLS(report reportFunc) {
 	files := []struct{ key, value string }{
-		{"tls.peer.cert_file", r.TLS.Peer.CertFile}, {"tls.peer.key_file", r.TLS.Peer.KeyFile},
+		{"tls.peer.cert_file", r.TLS.Peer.CertFile},
+		{"tls.peer.key_file", r.TLS.Peer.KeyFile},
 		{"tls.peer.ca_file", r.TLS.Peer.CAFile},
 	}
 	given := 0

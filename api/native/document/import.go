@@ -34,11 +34,11 @@ func (h handlers) importData(r *api.Request) error {
 	if enc := header.Get("Content-Encoding"); enc != "" && enc != "identity" {
 		return api.Unsupported("content encoding %q is not supported", enc)
 	}
-	result, err := h.svc.Transfer.Import(r.Context(), r.Caller(),
-		o, func(ctx context.Context, im *transfer.Importer) error {
-			p := parser{decoder: newDecoder(r.LongBody(ctx)), im: im}
-			return p.locate(r.Context(), p.document())
-		})
+	parse := func(ctx context.Context, im *transfer.Importer) error {
+		p := parser{decoder: newDecoder(r.LongBody(ctx)), im: im}
+		return p.locate(r.Context(), p.document())
+	}
+	result, err := h.svc.Transfer.Import(r.Context(), r.Caller(), o, parse)
 	if err != nil {
 		return err
 	}
