@@ -93,7 +93,8 @@ func TestTheFirstTokenIsOnlyGivenOverLoopback(t *testing.T) {
 		want          int
 	}{{"192.0.2.1", "127.0.0.1", 403}, {"127.0.0.1", "192.0.2.2", 403}, {"127.0.0.1", "127.0.0.1", 201}} {
 		ctx := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP(c.local)})
-		r, w := httptest.NewRequestWithContext(ctx, http.MethodPost, "http://localhost/acl/bootstrap", nil), httptest.NewRecorder()
+		r := httptest.NewRequestWithContext(ctx, http.MethodPost, "http://localhost/acl/bootstrap", nil)
+		w := httptest.NewRecorder()
 		r.RemoteAddr = c.remote + ":1"
 		s.ServeHTTP(w, r)
 		if w.Code != c.want {

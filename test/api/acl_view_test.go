@@ -85,7 +85,8 @@ func TestReadsLeaveOutWhatATokenMayNotRead(t *testing.T) {
 	}
 	batch := s.Post("/batch/get", `{"keys":["app/a","app/none","app/secret/b","names/a","none"]}`, "X-Konsul-Token",
 		secret).Want(200)
-	if want := `{"found":{"app/a":{"value":"value of app/a"}},"not_found":["app/none"],`; !strings.HasPrefix(string(batch.Body), want) {
+	want := `{"found":{"app/a":{"value":"value of app/a"}},"not_found":["app/none"],`
+	if !strings.HasPrefix(string(batch.Body), want) {
 		t.Errorf("%s", batch.Body)
 	}
 	for _, target := range []string{
@@ -109,14 +110,16 @@ func TestOwnersSeeWhatChecksRead(t *testing.T) {
 			t.Errorf("%s: %s", target, body)
 		}
 	}
-	if export := string(s.Get("/export", "X-Konsul-Token", secret).Want(200).Body); strings.Contains(export, "password") || !strings.Contains(export, "http://xxxxx@h/") {
+	export := string(s.Get("/export", "X-Konsul-Token", secret).Want(200).Body)
+	if strings.Contains(export, "password") || !strings.Contains(export, "http://xxxxx@h/") {
 		t.Errorf("the URLs of checks need checks: write: %s", export)
 	}
 	watch := s.Watch("/watch?service=web&from=1", "X-Konsul-Token", secret)
 	if f := watch.Next(); strings.Contains(f.Data, "metadata") {
 		t.Errorf("%+v", f)
 	}
-	if all := string(s.Get("/export", "X-Konsul-Token", admin).Want(200).Body); strings.Count(all, "user:password@") != 4 {
+	all := string(s.Get("/export", "X-Konsul-Token", admin).Want(200).Body)
+	if strings.Count(all, "user:password@") != 4 {
 		t.Errorf("%s", all)
 	}
 }
@@ -162,7 +165,9 @@ func TestWatchesLeaveOutEvents(t *testing.T) {
 	s.Delete("/kv?prefix=app/secret/", "X-Konsul-Token", admin).Want(200) // one of them may be seen
 	s.Delete("/services/hidden", "X-Konsul-Token", admin).Want(200)
 	last := s.Delete("/services/web", "X-Konsul-Token", admin).Want(200).Index()
-	if f := watch.Next(); f.Event != "delete" || !strings.Contains(f.Data, `"key":"app/secret/open"`) || !strings.Contains(f.Data, "value of app/secret/open") {
+	f := watch.Next()
+	if f.Event != "delete" || !strings.Contains(f.Data, `"key":"app/secret/open"`) ||
+		!strings.Contains(f.Data, "value of app/secret/open") {
 		t.Errorf("%+v", f)
 	}
 	if f := services.Next(); f.ID != fmt.Sprint(last) || !strings.Contains(f.Data, `"name":"web"`) {

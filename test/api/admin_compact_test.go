@@ -127,7 +127,8 @@ func TestDiskUseByPart(t *testing.T) {
 			}
 		}
 		for k := range 4 {
-			if got := s.Get(fmt.Sprintf("/kv/k%d?raw=true", k)).Want(200); !strings.HasPrefix(string(got.Body), fmt.Sprintf("%07d ", (rounds-1)*1000+k)) {
+			got := s.Get(fmt.Sprintf("/kv/k%d?raw=true", k)).Want(200)
+			if !strings.HasPrefix(string(got.Body), fmt.Sprintf("%07d ", (rounds-1)*1000+k)) {
 				t.Errorf("k%d begins with %.8s", k, got.Body)
 			}
 		}
@@ -203,7 +204,8 @@ func TestMoveToDiskResponses(t *testing.T) {
 	if p, _ := a.Object()["persistence"].(map[string]any); p["data_dir"] != "/somewhere" || p["enabled"] != true {
 		t.Errorf("%s", a.Body)
 	}
-	if a := s.Post("/admin/sync", "").Want(200); a.Uint("num_keys") != 1 || a.String("data_dir") != "/somewhere" || a.Uint("index") == 0 {
+	a = s.Post("/admin/sync", "").Want(200)
+	if a.Uint("num_keys") != 1 || a.String("data_dir") != "/somewhere" || a.Uint("index") == 0 {
 		t.Errorf("%s", a.Body)
 	}
 	disk, _ := apitest.StartLocal(t)

@@ -72,7 +72,10 @@ func TestFieldNames(t *testing.T) {
 		}
 	}
 	peer := s.Get("/cluster/peers").Object()["peers"].([]any)[0].(map[string]any)
-	if got := strings.Join(slices.Sorted(maps.Keys(peer)), " "); got != "address api_address applied_index behind clock_offset_ms disk_free_bytes disk_full disk_wanted_bytes diverged format healthy history_fetching history_quiet_seconds history_seconds history_shortened id last_contact_ms last_log_index last_log_term leader stalled unreachable version voter" {
+	got := strings.Join(slices.Sorted(maps.Keys(peer)), " ")
+	if got != "address api_address applied_index behind clock_offset_ms disk_free_bytes disk_full disk_wanted_bytes "+
+		"diverged format healthy history_fetching history_quiet_seconds history_seconds history_shortened id "+
+		"last_contact_ms last_log_index last_log_term leader stalled unreachable version voter" {
 		t.Errorf("peer: %s", got)
 	}
 	for field, want := range map[string]string{
@@ -111,7 +114,8 @@ func TestClusterRequests(t *testing.T) {
 		}
 		return cluster.JoinResponse{ClusterID: "there"}, nil
 	}
-	if a := s.Post("/cluster/join", `{"join":["bad","good","more"]}`).Want(200); a.String("cluster_id") != "there" || !slices.Equal(asked, []string{"bad", "good"}) {
+	a = s.Post("/cluster/join", `{"join":["bad","good","more"]}`).Want(200)
+	if a.String("cluster_id") != "there" || !slices.Equal(asked, []string{"bad", "good"}) {
 		t.Fatalf("%q %s", asked, a.Body)
 	}
 	s.Post("/cluster/join", `{"join":["bad"]}`).Want(503, "no_leader")
@@ -133,7 +137,9 @@ func TestClusterRequests(t *testing.T) {
 			OK:     r.Phase == cluster.PhasePrepare && r.Ballot.Round == 3 && r.Expect == 3,
 		}, nil
 	}
-	if a := s.Post("/cluster/bootstrap", `{"phase":"prepare","from":"n2","expect":3,"ballot":{"round":3,"node":"n2"}}`).Want(200); a.Object()["ok"] != true {
+	const prepare = `{"phase":"prepare","from":"n2","expect":3,"ballot":{"round":3,"node":"n2"}}`
+	a = s.Post("/cluster/bootstrap", prepare).Want(200)
+	if a.Object()["ok"] != true {
 		t.Fatalf("%s", a.Body)
 	}
 }
@@ -241,8 +247,9 @@ func TestHealth(t *testing.T) {
 		t.Fatalf("%v", h)
 	}
 	cl.FaultFunc = func() error { return fmt.Errorf("a member: %w", cluster.ErrMemberExists) }
-	if h := s.Get("/health").Want(200); h.String("status") != "degraded" || !strings.Contains(h.String("reason"), "a member") {
-		t.Fatalf("%s", h.Body)
+	degraded := s.Get("/health").Want(200)
+	if degraded.String("status") != "degraded" || !strings.Contains(degraded.String("reason"), "a member") {
+		t.Fatalf("%s", degraded.Body)
 	}
 	s.Get("/health/ready").Want(503, "not_ready")
 	s.Put("/kv/a", "y").Want(503, "not_ready")
@@ -250,8 +257,9 @@ func TestHealth(t *testing.T) {
 	s.Get("/kv/a?raw=true").Want(200)
 	cl.FaultFunc = nil
 	node.ReadyFunc = func(context.Context) error { return fmt.Errorf("waiting: %w", raftstore.ErrNoLeader) }
-	if h := s.Get("/health").Want(200); h.String("status") != "degraded" || !strings.Contains(h.String("reason"), "no leader") {
-		t.Fatalf("%s", h.Body)
+	degraded = s.Get("/health").Want(200)
+	if degraded.String("status") != "degraded" || !strings.Contains(degraded.String("reason"), "no leader") {
+		t.Fatalf("%s", degraded.Body)
 	}
 	s.Get("/health/ready").Want(503, "no_leader")
 	node.ReadyFunc = func(context.Context) error { return errors.New("behind") }

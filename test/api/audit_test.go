@@ -151,7 +151,8 @@ func TestWritesNeedARequiredAuditLog(t *testing.T) {
 		}, apitest.NewLocal(t), nil)
 		s.Put("/kv/a", "x")
 		testkit.Until(t, "the error of the full disk", func() bool { return log.Trouble() != nil })
-		if a := s.Get("/health").Want(200); a.String("status") != "degraded" || !strings.Contains(a.String("reason"), syscall.ENOSPC.Error()) {
+		a := s.Get("/health").Want(200)
+		if a.String("status") != "degraded" || !strings.Contains(a.String("reason"), syscall.ENOSPC.Error()) {
 			t.Errorf("health: %s", a.Body)
 		}
 		s.Get("/kv/a").Want(200)

@@ -185,7 +185,8 @@ func TestNoNameLeavesTheDirectory(t *testing.T) {
 	names := pitfalls(t)
 	same := unchanged(t, s)
 	for _, name := range names {
-		if status, code := backupRequest(t, s, "/backup", map[string]any{"path": name}); status != 400 || code != "bad_request" {
+		status, code := backupRequest(t, s, "/backup", map[string]any{"path": name})
+		if status != 400 || code != "bad_request" {
 			t.Errorf("saving %.60q: %d %s", name, status, code)
 		}
 		same(fmt.Sprintf("saving %.60q", name))
@@ -218,7 +219,8 @@ func TestNoNameLeavesTheDirectory(t *testing.T) {
 	s.Do(http.MethodPut, "/snapshot?path=../outside/secret.snap", "").Want(400, "bad_request")
 	same("other endpoints")
 	var list struct{ Backups []struct{ Path string } }
-	if err := json.Unmarshal(s.Get("/backups").Want(200).Body, &list); err != nil || len(list.Backups) != 1 || list.Backups[0].Path != "./backups/good.snap" {
+	err := json.Unmarshal(s.Get("/backups").Want(200).Body, &list)
+	if err != nil || len(list.Backups) != 1 || list.Backups[0].Path != "./backups/good.snap" {
 		t.Errorf("listed: %+v, %v", list, err)
 	}
 	same("the list")
@@ -257,7 +259,8 @@ func TestALinkThatComesAndGoes(t *testing.T) {
 	}()
 	for range 100 {
 		backupRequest(t, s, "/backup", map[string]any{"path": "swap/new.snap"})
-		if status, code := backupRequest(t, s, "/restore", map[string]any{"path": "swap/secret.snap"}); status != 400 && status != 404 {
+		status, code := backupRequest(t, s, "/restore", map[string]any{"path": "swap/secret.snap"})
+		if status != 400 && status != 404 {
 			t.Fatalf("%d %s", status, code)
 		}
 	}
@@ -323,7 +326,8 @@ func damageFiles(t *testing.T, s *apitest.Server) {
 		}
 		chain := []string{"full.snap", "inc.snap"}
 		chain[slices.Index(chain, name)] = "bad.snap"
-		if status, code := backupRequest(t, s, "/restore", map[string]any{"path": chain}); status != 400 || !slices.Contains(codes, code) {
+		status, code := backupRequest(t, s, "/restore", map[string]any{"path": chain})
+		if status != 400 || !slices.Contains(codes, code) {
 			t.Fatalf("%s with %s: %d %s", name, what, status, code)
 		}
 	}
@@ -345,7 +349,8 @@ func damageFiles(t *testing.T, s *apitest.Server) {
 	}
 	same("damage")
 	// Undamaged files are accepted.
-	if status, code := backupRequest(t, s, "/restore", map[string]any{"path": []string{"full.snap", "inc.snap"}}); status != 200 {
+	status, code := backupRequest(t, s, "/restore", map[string]any{"path": []string{"full.snap", "inc.snap"}})
+	if status != 200 {
 		t.Fatalf("%d %s", status, code)
 	}
 	s.Get("/kv/mine").Want(404)

@@ -75,7 +75,8 @@ func TestBackupAndRestoreAsInTheGuide(t *testing.T) {
 		Path    string
 		Index   uint64
 	}
-	if err := json.Unmarshal(s.Do(http.MethodPost, "/restore", `{"path": "./backups/backup-2025-01-12.db"}`).Want(200).Body, &r); err != nil {
+	restored := s.Do(http.MethodPost, "/restore", `{"path": "./backups/backup-2025-01-12.db"}`).Want(200)
+	if err := json.Unmarshal(restored.Body, &r); err != nil {
 		t.Fatal(err)
 	}
 	if r.Message != "Restore completed successfully" || r.Path != "./backups/backup-2025-01-12.db" ||
@@ -92,7 +93,8 @@ func TestABackupIsReplacedOnRequestOnly(t *testing.T) {
 	s, _, _ := startWithBackups(t)
 	first := saveBackup(t, s, `{"path":"monday.snap"}`)
 	s.Put("/kv/a", "x")
-	if a := s.Post("/backup", `{"path":"./backups/monday.snap"}`).Want(409, "exists"); !strings.Contains(a.String("error"), "overwrite") {
+	a := s.Post("/backup", `{"path":"./backups/monday.snap"}`).Want(409, "exists")
+	if !strings.Contains(a.String("error"), "overwrite") {
 		t.Errorf("it says %s", a.Body)
 	}
 	if again := saveBackup(t, s, `{"path":"monday.snap","overwrite":true}`); again.Index <= first.Index {

@@ -39,10 +39,12 @@ func TestRealCluster(t *testing.T) {
 		var digests []string
 		for _, s := range servers {
 			digests = append(digests, string(s.Get(fmt.Sprintf("/cluster/digest?at=%d", last)).Want(200).Body))
-			if a := s.Get("/kv/plain?consistency=stale&max_stale=5s").Want(200); a.Header.Get("X-Konsul-Staleness-Ms") == "" {
+			a := s.Get("/kv/plain?consistency=stale&max_stale=5s").Want(200)
+			if a.Header.Get("X-Konsul-Staleness-Ms") == "" {
 				t.Fatalf("%v", a.Header)
 			}
-			if st := s.Get("/cluster/status").Want(200); len(st.Object()["peers"].([]any)) != 3 || st.String("version") == "" {
+			st := s.Get("/cluster/status").Want(200)
+			if len(st.Object()["peers"].([]any)) != 3 || st.String("version") == "" {
 				t.Fatalf("%s", st.Body)
 			}
 			if h := s.Get("/health").Want(200); h.String("status") != "healthy" {

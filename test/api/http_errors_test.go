@@ -67,7 +67,8 @@ func TestErrorTable(t *testing.T) {
 			if got := a.Header.Get("Retry-After") != ""; got != c.retry {
 				t.Errorf("%v: Retry-After %q", c.err, a.Header.Get("Retry-After"))
 			}
-			if got := strings.Contains(string(a.Body), `"removed":true`); got != errors.Is(c.err, raftstore.ErrRemoved) {
+			got := strings.Contains(string(a.Body), `"removed":true`)
+			if got != errors.Is(c.err, raftstore.ErrRemoved) {
 				t.Errorf("%v: the field removed is wrong in %s", c.err, a.Body)
 			}
 			if strings.Contains(string(a.Body), "a bug with details") {
@@ -101,7 +102,9 @@ func TestPanicsGetAResponse(t *testing.T) {
 	s := apitest.Start(t, apitest.Config{}, node, nil)
 	node.ApplyFunc = func(context.Context, raftstore.Proposal) (*command.Result, error) { panic("a bug") }
 	s.Put("/kv/a", "x").Want(500, "internal")
-	if m := string(s.Get("/metrics").Want(200).Body); !strings.Contains(m, `konsul_http_request_duration_seconds_count{method="PUT",route="/kv/{key}",status="500"} 1`) {
+	m := string(s.Get("/metrics").Want(200).Body)
+	const counted = `konsul_http_request_duration_seconds_count{method="PUT",route="/kv/{key}",status="500"} 1`
+	if !strings.Contains(m, counted) {
 		t.Fatal("the panic is not counted")
 	}
 	s.Get("/kv/a").Want(404)
@@ -280,7 +283,8 @@ func TestBadServicesNameTheField(t *testing.T) {
 			t.Errorf("%s: %s", field, got)
 		}
 	}
-	if got := s.Get("/watch?service=a&key=a").Want(400, "bad_request").String("error"); got != "exactly one of the parameters key, prefix, service and services is required" {
+	got := s.Get("/watch?service=a&key=a").Want(400, "bad_request").String("error")
+	if got != "exactly one of the parameters key, prefix, service and services is required" {
 		t.Error(got)
 	}
 }

@@ -56,7 +56,8 @@ func (unformed) Term() uint64                       { return 0 }
 func TestANodeWithoutAClusterSaysSo(t *testing.T) {
 	t.Parallel()
 	s := apitest.Start(t, apitest.Config{}, unformed{apitest.NewLocal(t)}, nil)
-	if text := s.Get("/health/ready").Want(503, "no_leader").String("error"); !strings.Contains(text, "not in a cluster yet") {
+	text := s.Get("/health/ready").Want(503, "no_leader").String("error")
+	if !strings.Contains(text, "not in a cluster yet") {
 		t.Error(text)
 	}
 }

@@ -29,7 +29,8 @@ func TestRequestIDs(t *testing.T) {
 	for _, given := range []string{
 		"order-4711", "0af7651916cd43dd8448eb211c80319c", "a/b:c=d", strings.Repeat("x", 128),
 	} {
-		if got := s.Get("/health/live", "X-Request-Id", given).Header["X-Request-Id"]; len(got) != 1 || got[0] != given {
+		got := s.Get("/health/live", "X-Request-Id", given).Header["X-Request-Id"]
+		if len(got) != 1 || got[0] != given {
 			t.Errorf("%q became %q", given, got)
 		}
 	}

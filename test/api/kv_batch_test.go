@@ -30,7 +30,8 @@ func TestBatch(t *testing.T) {
 	if foundBy(t, past)["a"].Value != "1" {
 		t.Fatalf("%s", past.Body)
 	}
-	if del := s.Post("/batch/delete", `{"keys":["a","b","a","none"]}`).Want(200); del.Uint("count") != 4 || del.Uint("deleted") != 2 {
+	del := s.Post("/batch/delete", `{"keys":["a","b","a","none"]}`).Want(200)
+	if del.Uint("count") != 4 || del.Uint("deleted") != 2 {
 		t.Fatalf("%s", del.Body)
 	}
 }

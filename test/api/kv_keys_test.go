@@ -90,7 +90,8 @@ func TestValues(t *testing.T) {
 		"control": "\x00\x01\x1f",
 	} {
 		s.Put("/kv/v", value, "X", "y").Want(200)
-		if raw := s.Get("/kv/v?raw=true").Want(200); string(raw.Body) != value || raw.Header.Get("Content-Type") != "application/octet-stream" {
+		raw := s.Get("/kv/v?raw=true").Want(200)
+		if string(raw.Body) != value || raw.Header.Get("Content-Type") != "application/octet-stream" {
 			t.Fatalf("%s: raw value differs (%d bytes)", name, len(raw.Body))
 		}
 		got := s.Get("/kv/v").Want(200)
@@ -181,7 +182,8 @@ func TestCAS(t *testing.T) {
 	if got := s.Get("/kv/a"); got.String("value") != "y" || got.Uint("flags") != 0 {
 		t.Fatalf("%s", got.Body)
 	}
-	if a := s.Delete(fmt.Sprintf("/kv/a?cas=%d", now)).Want(200); a.Object()["deleted"] != true || a.String("message") != "key deleted" {
+	a := s.Delete(fmt.Sprintf("/kv/a?cas=%d", now)).Want(200)
+	if a.Object()["deleted"] != true || a.String("message") != "key deleted" {
 		t.Fatalf("%s", a.Body)
 	}
 	if a := s.Delete("/kv/a").Want(200); a.Object()["deleted"] != false {

@@ -69,7 +69,8 @@ func TestListPages(t *testing.T) {
 	if got, _ := pages(t, s, "prefix=base64:&after=base64:"); !slices.Equal(got, []string{"base64:_w", "base64:aGk"}) {
 		t.Errorf("after a key that looks like a mark: %q", got)
 	}
-	if got, _ := pages(t, s, "prefix=b&after=a"); !slices.Equal(got, []string{"b", "base64:", "base64:_w", "base64:aGk", "b\xff", "b\xff\xfe?>"}) {
+	got, _ := pages(t, s, "prefix=b&after=a")
+	if !slices.Equal(got, []string{"b", "base64:", "base64:_w", "base64:aGk", "b\xff", "b\xff\xfe?>"}) {
 		t.Errorf("after before the prefix: %q", got)
 	}
 	if got, _ := pages(t, s, "prefix=a&after=z"); len(got) != 0 {

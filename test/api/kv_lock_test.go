@@ -15,11 +15,12 @@ func TestSessionResponses(t *testing.T) {
 	s, l := apitest.StartLocal(t)
 	a := s.Post("/sessions", `{"ttl":"30s","behavior":"delete","lock_delay":"1s","name":"job"}`).Want(201)
 	id, index := a.String("id"), a.Index()
-	if want := fmt.Sprintf(`{"id":%q,"ttl":"30s","modify_index":%d}`+"\n", id, index); string(a.Body) != want || len(id) != 36 {
+	want := fmt.Sprintf(`{"id":%q,"ttl":"30s","modify_index":%d}`+"\n", id, index)
+	if string(a.Body) != want || len(id) != 36 {
 		t.Fatalf("%s", a.Body)
 	}
 	l.Sleep(10 * time.Second)
-	want := fmt.Sprintf(`{"id":%q,"name":"job","node":"local","ttl":"30s","expires_in":"20s","behavior":"delete",`+
+	want = fmt.Sprintf(`{"id":%q,"name":"job","node":"local","ttl":"30s","expires_in":"20s","behavior":"delete",`+
 		`"lock_delay":"1s","held":0,"create_index":%d,"modify_index":%d}`,
 		id, index, index)
 	if a := s.Get("/sessions/" + id).Want(200); string(a.Body) != want+"\n" {
@@ -28,11 +29,13 @@ func TestSessionResponses(t *testing.T) {
 	if a := s.Get("/sessions").Want(200); string(a.Body) != `{"sessions":[`+want+"]}\n" {
 		t.Fatalf("%s", a.Body)
 	}
-	if a := s.Do("PUT", "/sessions/"+id+"/renew", "").Want(200); string(a.Body) != fmt.Sprintf(`{"message":"session renewed","id":%q,"expires_in":"30s"}`+"\n", id) {
+	a = s.Do("PUT", "/sessions/"+id+"/renew", "").Want(200)
+	if string(a.Body) != fmt.Sprintf(`{"message":"session renewed","id":%q,"expires_in":"30s"}`+"\n", id) {
 		t.Fatalf("%s", a.Body)
 	}
 	del := s.Delete("/sessions/" + id).Want(200)
-	if want := fmt.Sprintf(`{"message":"session destroyed","id":%q,"modify_index":%d}`+"\n", id, del.Index()); string(del.Body) != want {
+	want = fmt.Sprintf(`{"message":"session destroyed","id":%q,"modify_index":%d}`+"\n", id, del.Index())
+	if string(del.Body) != want {
 		t.Fatalf("%s", del.Body)
 	}
 	for _, a := range []*apitest.Response{
@@ -48,7 +51,8 @@ func TestSessionResponses(t *testing.T) {
 	s.Get("/sessions/"+short).Want(404, "session_not_found")
 	eternal := s.Do("POST", "/sessions", "").Want(201)
 	l.Advance(1000 * time.Hour)
-	if a := s.Get("/sessions/" + eternal.String("id")).Want(200); eternal.String("ttl") != "0s" || a.String("lock_delay") != "15s" || a.Object()["expires_in"] != nil {
+	a = s.Get("/sessions/" + eternal.String("id")).Want(200)
+	if eternal.String("ttl") != "0s" || a.String("lock_delay") != "15s" || a.Object()["expires_in"] != nil {
 		t.Fatalf("%s %s", eternal.Body, a.Body)
 	}
 	if a := s.Do("PUT", "/sessions/"+eternal.String("id")+"/renew", "{}").Want(200); a.Object()["expires_in"] != nil {
@@ -64,7 +68,9 @@ func TestLockResponses(t *testing.T) {
 	created := s.Put("/kv/job", "free").Want(200).Index()
 	got := s.Put("/kv/job?acquire="+one, "mine").Want(200)
 	token := got.Index()
-	if want := fmt.Sprintf(`{"message":"lock acquired","key":"job","modify_index":%d,"create_index":%d,"lock_index":%d,"session":%q}`+"\n", token, created, token, one); string(got.Body) != want {
+	want := fmt.Sprintf(`{"message":"lock acquired","key":"job","modify_index":%d,"create_index":%d,"lock_index":%d,`+
+		`"session":%q}`+"\n", token, created, token, one)
+	if string(got.Body) != want {
 		t.Fatalf("%s", got.Body)
 	}
 	entry := fmt.Sprintf(`{"key":"job","value":"mine","create_index":%d,"modify_index":%d,"flags":0,"lock_index":%d,`+
@@ -82,7 +88,8 @@ func TestLockResponses(t *testing.T) {
 	if held.String("session") != one || held.Uint("modify_index") != token || held.Header.Get("Retry-After") != "" {
 		t.Fatalf("%s", held.Body)
 	}
-	if e := s.Put("/kv/job?release="+two, "").Want(409, "not_holder"); e.String("session") != one || e.Uint("modify_index") != token {
+	e := s.Put("/kv/job?release="+two, "").Want(409, "not_holder")
+	if e.String("session") != one || e.Uint("modify_index") != token {
 		t.Fatalf("%s", e.Body)
 	}
 	again := s.PutJSON("/kv/job?acquire="+one, `{"value":"still mine","flags":7}`).Want(200)
@@ -94,10 +101,13 @@ func TestLockResponses(t *testing.T) {
 		t.Fatalf("a put keeps the holder: %s", plain.Body)
 	}
 	free := s.Put("/kv/job?release="+one, "").Want(200)
-	if want := fmt.Sprintf(`{"message":"lock released","key":"job","modify_index":%d,"create_index":%d,"lock_index":%d}`+"\n", free.Index(), created, token); string(free.Body) != want {
+	want = fmt.Sprintf(`{"message":"lock released","key":"job","modify_index":%d,"create_index":%d,"lock_index":%d}`+
+		"\n", free.Index(), created, token)
+	if string(free.Body) != want {
 		t.Fatalf("%s", free.Body)
 	}
-	if a := s.Get("/kv/job").Want(200); a.String("value") != "anybody's" || a.Uint("lock_index") != token || a.Object()["session"] != nil {
+	a := s.Get("/kv/job").Want(200)
+	if a.String("value") != "anybody's" || a.Uint("lock_index") != token || a.Object()["session"] != nil {
 		t.Fatalf("%s", a.Body)
 	}
 	if e := s.Put("/kv/job?release="+one, "").Want(409, "not_holder"); e.Object()["session"] != nil {
@@ -133,7 +143,8 @@ func TestLostSessions(t *testing.T) {
 	t.Parallel()
 	s, l := apitest.StartLocal(t)
 	w := s.Watch("/watch?prefix=")
-	release, del := session(t, s, `{"ttl":"1s","lock_delay":"0s"}`), session(t, s, `{"ttl":"1s","behavior":"delete","lock_delay":"3s"}`)
+	release := session(t, s, `{"ttl":"1s","lock_delay":"0s"}`)
+	del := session(t, s, `{"ttl":"1s","behavior":"delete","lock_delay":"3s"}`)
 	for _, key := range []string{"a", "b"} {
 		s.Put("/kv/"+key+"?acquire="+release, "r").Want(200)
 		s.Put("/kv/d"+key+"?acquire="+del, "d").Want(200)
@@ -168,8 +179,11 @@ func TestLocksInTransactions(t *testing.T) {
 	s, l := apitest.StartLocal(t)
 	when := l.StopClock()
 	one, two := session(t, s, ""), session(t, s, "")
-	a := s.Post("/txn", fmt.Sprintf(`{"then":[{"op":"acquire","key":"l","value":"1","session":%q},{"op":"set","key":"k","value":"v","ttl":"1m"},
-		{"op":"get","key":"l"},{"op":"release","key":"l","session":%q},{"op":"acquire","key":"l","value":"2","session":%q},{"op":"release","key":"l","value":"3","flags":4,"session":%q}]}`,
+	a := s.Post("/txn", fmt.Sprintf(`{"then":[{"op":"acquire","key":"l","value":"1","session":%q},
+		{"op":"set","key":"k","value":"v","ttl":"1m"},
+		{"op":"get","key":"l"},{"op":"release","key":"l","session":%q},
+		{"op":"acquire","key":"l","value":"2","session":%q},
+		{"op":"release","key":"l","value":"3","flags":4,"session":%q}]}`,
 		one, one, two, two)).Want(200)
 	i := a.Index()
 	want := fmt.Sprintf(`{"succeeded":true,"index":%d,"results":[{"op":"acquire","key":"l","modify_index":%[1]d,`+
@@ -240,7 +254,9 @@ func TestKeysWithTTL(t *testing.T) {
 		if a := (<-response).Want(404, "key_not_found"); a.Index() != l.DB.Published() {
 			t.Fatalf("index %d, want %d", a.Index(), l.DB.Published())
 		}
-		if f := w.Next(); f.Event != "delete" || f.ID != fmt.Sprint(l.DB.Published()) || !strings.Contains(f.Data, `"prev":{"key":"a","value":"x"`) {
+		f := w.Next()
+		if f.Event != "delete" || f.ID != fmt.Sprint(l.DB.Published()) ||
+			!strings.Contains(f.Data, `"prev":{"key":"a","value":"x"`) {
 			t.Fatalf("%+v", f)
 		}
 		s.Put("/kv/b", "for ever").Want(200) // each put decides anew

@@ -39,12 +39,15 @@ func TestLockQueue(t *testing.T) {
 		refused := contend(s, ended)
 		ctx, hangUp := context.WithTimeout(t.Context(), time.Second)
 		defer hangUp()
-		if resp, err := s.HTTP.Client().Do(s.Request(http.MethodPut, "/kv/job?wait=1m&acquire="+gone, nil).WithContext(ctx)); err == nil {
+		acquire := s.Request(http.MethodPut, "/kv/job?wait=1m&acquire="+gone, nil)
+		resp, err := s.HTTP.Client().Do(acquire.WithContext(ctx))
+		if err == nil {
 			resp.Body.Close()
 			t.Fatal("the request did not wait")
 		}
 		begin := time.Now()
-		if a := s.Put("/kv/job?wait=2s&acquire="+gone, "").Want(409, "lock_held"); a.String("session") != ids[0] || time.Since(begin) != 2*time.Second {
+		a := s.Put("/kv/job?wait=2s&acquire="+gone, "").Want(409, "lock_held")
+		if a.String("session") != ids[0] || time.Since(begin) != 2*time.Second {
 			t.Errorf("after %v: %s", time.Since(begin), a.Body)
 		}
 		if l.DB.Published() != before {
@@ -131,7 +134,8 @@ func TestWaitingForALockIsRefused(t *testing.T) {
 		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 		secret, token := l.Token(t, `{"keys":{"job":"write"},"sessions":"write"}`, 0)
 		auth := []string{"Authorization", "Bearer " + secret}
-		one, two := s.Post("/sessions", "", auth...).Want(201).String("id"), s.Post("/sessions", "", auth...).Want(201).String("id")
+		one := s.Post("/sessions", "", auth...).Want(201).String("id")
+		two := s.Post("/sessions", "", auth...).Want(201).String("id")
 		for _, query := range []string{
 			"wait=1s", "wait=1s&release=" + one, "keep_value&acquire=" + one, "wait=1s&cas=0&acquire=" + one,
 			"wait=1s&keep_value&flags=1&acquire=" + one,

@@ -15,11 +15,15 @@ func TestTxn(t *testing.T) {
 	when := l.StopClock()
 	a := s.Put("/kv/a", "1").Want(200).Uint("modify_index")
 	res := s.Post("/txn", fmt.Sprintf(`{
-		"compare":[{"key":"a","target":"value","op":"=","value":"1"},{"key":"a","target":"modify_index","op":"=","value":%d},
-			{"key":"a","target":"create_index","op":"<","value":"%d"},{"key":"none","target":"exists","op":"=","value":false},
+		"compare":[{"key":"a","target":"value","op":"=","value":"1"},
+		{"key":"a","target":"modify_index","op":"=","value":%d},
+			{"key":"a","target":"create_index","op":"<","value":"%d"},
+			{"key":"none","target":"exists","op":"=","value":false},
 			{"key":"a","target":"value","op":"!=","value":"MQA=","encoding":"base64"}],
-		"then":[{"op":"set","key":"a","value":"2","flags":9},{"op":"get","key":"a"},{"op":"get","key":"none"},{"op":"delete","key":"a"},{"op":"delete","key":"a"},
-			{"op":"set","key":"p/1","value":"/w==","encoding":"base64"},{"op":"get","key":"p/1"},{"op":"set","key":"/w==","key_encoding":"base64","value":""},
+		"then":[{"op":"set","key":"a","value":"2","flags":9},{"op":"get","key":"a"},{"op":"get","key":"none"},
+		{"op":"delete","key":"a"},{"op":"delete","key":"a"},
+			{"op":"set","key":"p/1","value":"/w==","encoding":"base64"},{"op":"get","key":"p/1"},
+			{"op":"set","key":"/w==","key_encoding":"base64","value":""},
 			{"op":"delete_prefix","key":"p/"}],
 		"else":[]}`, a, a+1)).Want(200)
 	i := res.Uint("index")
@@ -60,7 +64,8 @@ func TestTxnElseAndConflict(t *testing.T) {
 		t.Fatalf("%s", c.Body)
 	}
 	s.Get("/kv/b").Want(404)
-	if empty := s.Post("/txn", `{"compare":[{"key":"a","target":"exists","op":"=","value":"true"}]}`).Want(200); len(empty.Object()["results"].([]any)) != 0 {
+	empty := s.Post("/txn", `{"compare":[{"key":"a","target":"exists","op":"=","value":"true"}]}`).Want(200)
+	if len(empty.Object()["results"].([]any)) != 0 {
 		t.Fatalf("%s", empty.Body)
 	}
 }

@@ -37,7 +37,8 @@ func TestOneAddressYieldsConnectionsToAnother(t *testing.T) {
 				}
 				defer tr.CloseIdleConnections()
 				for ctx.Err() == nil {
-					if got, _ := s.do(&http.Client{Transport: tr}, http.MethodGet, "/health/live", nil); got == http.StatusOK {
+					got, _ := s.do(&http.Client{Transport: tr}, http.MethodGet, "/health/live", nil)
+					if got == http.StatusOK {
 						served.Add(1)
 					}
 					time.Sleep(900 * time.Millisecond) // not long enough to count as stalled

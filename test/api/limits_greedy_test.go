@@ -45,7 +45,8 @@ func wantProbes(t *testing.T, s *apitest.Server) {
 	t.Helper()
 	for _, path := range []string{"/health/live", "/health/ready", "/health"} {
 		begin := time.Now()
-		if got := readStatus(apitest.Raw(t, s, "GET "+path+" HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")); got != 200 {
+		got := readStatus(apitest.Raw(t, s, "GET "+path+" HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"))
+		if got != 200 {
 			t.Errorf("%s: status %d", path, got)
 		}
 		// far more than it needs, far less than any timeout of the server
@@ -168,7 +169,8 @@ func TestUnfinishedBodiesShareABudget(t *testing.T) {
 		s.Put("/kv/small", "x").Want(200)
 		s.Put("/kv/other", large).Want(200)
 		// Further requests on its connection would have a cancelled context.
-		if resp, err := http.ReadResponse(bufio.NewReader(unfinished[0]), nil); err != nil || resp.StatusCode != http.StatusTooManyRequests || !resp.Close {
+		resp, err := http.ReadResponse(bufio.NewReader(unfinished[0]), nil)
+		if err != nil || resp.StatusCode != http.StatusTooManyRequests || !resp.Close {
 			t.Errorf("the slowest client got %v, %v; want 429 and the end of the connection", resp, err)
 		}
 		for _, conn := range unfinished {
@@ -345,7 +347,9 @@ func TestWatchesOfEmptyValuesShareTheBudget(t *testing.T) {
 	s.Watch("/watch?key=idle")
 	const stuck = 3
 	for range stuck {
-		if got := readStatus(apitest.Raw(t, s, fmt.Sprintf("GET /watch?prefix=&from=%d HTTP/1.1\r\nHost: localhost\r\n\r\n", from))); got != 200 {
+		got := readStatus(apitest.Raw(t, s,
+			fmt.Sprintf("GET /watch?prefix=&from=%d HTTP/1.1\r\nHost: localhost\r\n\r\n", from)))
+		if got != 200 {
 			t.Fatalf("status %d", got)
 		}
 	}

@@ -82,7 +82,8 @@ func TestBothVersionsOfHTTPOverTLS(t *testing.T) {
 		if got := s.want(c, http.MethodGet, "/kv/a//../b?raw", ""); got != large {
 			t.Errorf("HTTP/%d: %d bytes", version, len(got))
 		}
-		if status, text := s.do(c, http.MethodPut, "/kv/a", strings.NewReader(strings.Repeat("v", 4<<20))); status != 413 {
+		status, text := s.do(c, http.MethodPut, "/kv/a", strings.NewReader(strings.Repeat("v", 4<<20)))
+		if status != 413 {
 			t.Errorf("HTTP/%d: a value too large: status %d, %s", version, status, text)
 		}
 		resp, err := c.Get("https://" + s.Addr + "/watch?prefix=")

@@ -57,11 +57,13 @@ func TestEveryCodeHasAStatus(t *testing.T) {
 		require.NoError(t, err)
 		files = append(files, more...)
 	}
+	errorCode := regexp.MustCompile(`(?:Code: |Code, \w+\.Text = |[ (]New\(|apierror\.New\(|lockFailure\(|refuse\(|` +
+		`\{[\w.]+, )"([a-z_]+)"[,)]`)
 	codes := 0
 	for _, file := range slices.DeleteFunc(files, func(f string) bool { return strings.HasSuffix(f, "_test.go") }) {
 		source, err := os.ReadFile(file)
 		require.NoError(t, err)
-		for _, code := range regexp.MustCompile(`(?:Code: |Code, \w+\.Text = |[ (]New\(|apierror\.New\(|lockFailure\(|refuse\(|\{[\w.]+, )"([a-z_]+)"[,)]`).FindAllSubmatch(source, -1) {
+		for _, code := range errorCode.FindAllSubmatch(source, -1) {
 			codes++
 			require.Contains(t, api.Statuses, string(code[1]), file)
 		}

@@ -15,8 +15,10 @@ import (
 func TestServiceChecks(t *testing.T) {
 	t.Parallel()
 	s, l := apitest.StartLocal(t)
-	i := s.PutJSON("/services/web", `{"id":"w1","address":"h","port":1,"checks":[{"ttl":"10s","name":"alive"},{"http":"http://h:1/ok","interval":"2s"},
-		{"id":"port","tcp":"h:1","timeout":"1s","passing_after":2,"critical_after":3,"status":"warning"}]}`).Want(200).Index()
+	i := s.PutJSON("/services/web", `{"id":"w1","address":"h","port":1,"checks":[
+		{"ttl":"10s","name":"alive"},{"http":"http://h:1/ok","interval":"2s"},
+		{"id":"port","tcp":"h:1","timeout":"1s","passing_after":2,"critical_after":3,
+		"status":"warning"}]}`).Want(200).Index()
 	own := func(id string) string {
 		return fmt.Sprintf(`{"service":"web","instance":"w1","node":"konsul-cluster","id":%q`, id)
 	}
@@ -38,7 +40,8 @@ func TestServiceChecks(t *testing.T) {
 		return s.Get("/services/web").Want(
 			200).Object()["instances"].([]any)[0].(map[string]any)["checks"].([]any)[0].(map[string]any)
 	}
-	if c := status(); c["status"] != "passing" || c["output"] != "fine" || fmt.Sprint(c["modify_index"]) != fmt.Sprint(a.Index()) {
+	c := status()
+	if c["status"] != "passing" || c["output"] != "fine" || fmt.Sprint(c["modify_index"]) != fmt.Sprint(a.Index()) {
 		t.Fatalf("%v", c)
 	}
 	l.Advance(9 * time.Second)
@@ -53,7 +56,8 @@ func TestServiceChecks(t *testing.T) {
 		t.Fatalf("%v", c)
 	}
 	s.PutJSON("/services/web/checks/ttl", `{"status":"passing"}`).Want(404, "service_not_found")
-	if e := s.PutJSON("/services/web/checks/none?id=w1", `{"status":"passing"}`).Want(404, "check_not_found"); e.String("error") != "check not found" {
+	e := s.PutJSON("/services/web/checks/none?id=w1", `{"status":"passing"}`).Want(404, "check_not_found")
+	if e.String("error") != "check not found" {
 		t.Fatalf("%s", e.Body)
 	}
 	s.PutJSON("/services/web/checks/http?id=w1", `{"status":"passing"}`).Want(400, "bad_request")
@@ -67,7 +71,8 @@ func TestNodeChecks(t *testing.T) {
 	l.Apply0(&record.Service{Name: "web", Id: "web", Node: apitest.LocalID, DependsOnNode: true},
 		command.Type_TYPE_SERVICE_SET)
 	a := s.PutJSON("/checks/disk", `{"ttl":"10s","status":"passing","name":"disk space"}`).Want(200)
-	if want := fmt.Sprintf(`{"message":"check registered","node":"local","id":"disk","modify_index":%d}`+"\n", a.Index()); string(a.Body) != want {
+	want := fmt.Sprintf(`{"message":"check registered","node":"local","id":"disk","modify_index":%d}`+"\n", a.Index())
+	if string(a.Body) != want {
 		t.Fatalf("%s", a.Body)
 	}
 	healthy := func() bool { return s.Get("/services/web").Want(200).Object()["healthy"].(bool) }
@@ -75,7 +80,7 @@ func TestNodeChecks(t *testing.T) {
 		t.Fatal("unhealthy with a check that passes")
 	}
 	l.Advance(10 * time.Second)
-	want := fmt.Sprintf(`{"checks":[{"node":"local","id":"disk","name":"disk space","kind":"ttl",`+
+	want = fmt.Sprintf(`{"checks":[{"node":"local","id":"disk","name":"disk space","kind":"ttl",`+
 		`"status":"critical","output":"TTL expired","create_index":%d,"modify_index":%d,"ttl":"10s"}]}`+"\n",
 		a.Index(), l.DB.Published())
 	if list := s.Get("/checks").Want(200); string(list.Body) != want {
@@ -160,14 +165,17 @@ func TestPassiveChecks(t *testing.T) {
 	s.PutJSON("/services/web", `{"address":"h","port":1,"checks":[{"passive":true,"ttl":"1m"}]}`).Want(400,
 		"bad_request")
 	l.Advance(time.Hour)
-	if a := s.Get("/services/web/checks").Want(200); !strings.Contains(string(a.Body), `"id":"passive","name":"","kind":"passive","status":"passing"`) || !strings.Contains(string(a.Body), `"passive":true`) {
+	a := s.Get("/services/web/checks").Want(200)
+	if !strings.Contains(string(a.Body), `"id":"passive","name":"","kind":"passive","status":"passing"`) ||
+		!strings.Contains(string(a.Body), `"passive":true`) {
 		t.Errorf("%s", a.Body)
 	}
 	s.PutJSON("/services/web/checks/passive", `{"status":"critical","output":"by hand"}`).Want(200)
 	export := s.Get("/export").Want(200)
 	s.Delete("/services/web").Want(200)
 	s.Post("/import", string(export.Body)).Want(200)
-	if a := s.Get("/services/web/checks").Want(200); !strings.Contains(string(a.Body), `"kind":"passive","status":"critical"`) {
+	a = s.Get("/services/web/checks").Want(200)
+	if !strings.Contains(string(a.Body), `"kind":"passive","status":"critical"`) {
 		t.Errorf("after an export and an import: %s", a.Body)
 	}
 }

@@ -18,31 +18,34 @@ func TestServiceResponses(t *testing.T) {
 	s, l := apitest.StartLocal(t)
 	i := s.PutJSON("/services/web", apitest.WebBody).Want(200)
 	index := i.Index()
-	if want := fmt.Sprintf(`{"message":"service registered","name":"web","id":"web","modify_index":%d}`+"\n", index); string(i.Body) != want {
+	want := fmt.Sprintf(`{"message":"service registered","name":"web","id":"web","modify_index":%d}`+"\n", index)
+	if string(i.Body) != want {
 		t.Fatalf("%s", i.Body)
 	}
 	l.Sleep(10 * time.Second)
 	fields := fmt.Sprintf(`"id":"web","address":"10.0.0.1","port":8080,"tags":["prod","v2"],`+
 		`"meta":{"arch":"arm","zone":"a"},"ttl":"30s","expires_in":"20s",`+
 		`"create_index":%d,"modify_index":%d,"node":"konsul-cluster","healthy":true`, index, index)
-	want := `{"name":"web",` + fields + `,"instances":[{` + fields + `,"checks":[]}]}` + "\n"
+	want = `{"name":"web",` + fields + `,"instances":[{` + fields + `,"checks":[]}]}` + "\n"
 	get := s.Get("/services/web").Want(200)
 	if string(get.Body) != want || get.Header.Get("X-Konsul-Node") != "local" ||
 		get.Header.Get("X-Konsul-Leader") != "local" {
 		t.Fatalf("got  %s\nwant %s", get.Body, want)
 	}
 	beat := s.PutJSON("/services/web/heartbeat", "").Want(200)
-	if want := `{"message":"heartbeat received","name":"web","id":"web","expires_in":"30s"}` + "\n"; string(beat.Body) != want {
+	received := `{"message":"heartbeat received","name":"web","id":"web","expires_in":"30s"}` + "\n"
+	if string(beat.Body) != received {
 		t.Fatalf("%s", beat.Body)
 	}
 	if a := s.Get("/services/web").Want(200); a.String("expires_in") != "30s" || a.Uint("modify_index") != index {
 		t.Fatalf("a heartbeat is no change: %s", a.Body)
 	}
-	if a := s.Get("/services?detail=true").Want(200); string(a.Body) != `{"details":[`+strings.TrimSuffix(strings.Replace(want, "20s", "30s", 2), "\n")+"]}\n" {
+	a := s.Get("/services?detail=true").Want(200)
+	if string(a.Body) != `{"details":[`+strings.TrimSuffix(strings.Replace(want, "20s", "30s", 2), "\n")+"]}\n" {
 		t.Fatalf("%s", a.Body)
 	}
 	again := s.PutJSON("/services/web", `{"address":"10.0.0.2","port":0}`).Want(200)
-	a := s.Get("/services/web").Want(200)
+	a = s.Get("/services/web").Want(200)
 	if a.Uint("create_index") != index || a.Uint("modify_index") != again.Index() ||
 		a.String("address") != "10.0.0.2" || a.Object()["ttl"] != nil {
 		t.Fatalf("%s", a.Body)
@@ -57,12 +60,15 @@ func TestServiceResponses(t *testing.T) {
 		"PUT /services/Web/checks/ttl": `{"status":"passing"}`,
 	} {
 		method, path, _ := strings.Cut(request, " ")
-		if e := s.Do(method, path, body).Want(404, "service_not_found"); e.String("error") != `service not found: "Web" has no instance "Web"` {
+		e := s.Do(method, path, body).Want(404, "service_not_found")
+		if e.String("error") != `service not found: "Web" has no instance "Web"` {
 			t.Fatalf("%s: %s", request, e.Body)
 		}
 	}
 	del := s.Delete("/services/web").Want(200)
-	if want := fmt.Sprintf(`{"message":"service deregistered","name":"web","deleted":1,"modify_index":%d}`+"\n", del.Index()); string(del.Body) != want {
+	want = fmt.Sprintf(`{"message":"service deregistered","name":"web","deleted":1,"modify_index":%d}`+"\n",
+		del.Index())
+	if string(del.Body) != want {
 		t.Fatalf("%s", del.Body)
 	}
 	if e := s.Delete("/services/web").Want(404, "service_not_found"); e.String("error") != "service not found" {
@@ -142,7 +148,8 @@ func TestServiceSelection(t *testing.T) {
 		if got := strings.Join(instanceIDs(t, a), " "); got != c.instances {
 			t.Errorf("%s: instances %q, want %q", c.query, got, c.instances)
 		}
-		if first := a.Object()["id"]; (c.instances != "" && first != c.instances[:1]) || (c.instances == "" && first != nil) {
+		first := a.Object()["id"]
+		if (c.instances != "" && first != c.instances[:1]) || (c.instances == "" && first != nil) {
 			t.Errorf("%s: %s", c.query, a.Body)
 		}
 		if got := strings.Join(serviceNames(s.Get("/services?"+c.query).Want(200)), " "); got != c.names {
@@ -168,7 +175,8 @@ func TestServiceExpires(t *testing.T) {
 		t.Fatalf("%s", a.Body)
 	}
 	l.Advance(1)
-	if e := s.Get("/services/web").Want(410, "service_expired"); e.String("error") != "service expired" || e.Index() == 0 {
+	e := s.Get("/services/web").Want(410, "service_expired")
+	if e.String("error") != "service expired" || e.Index() == 0 {
 		t.Fatalf("%s", e.Body)
 	}
 	s.Do("PUT", "/services/web/heartbeat", "").Want(410, "service_expired")
@@ -196,7 +204,8 @@ func TestServicesOfThePast(t *testing.T) {
 	if a.String("address") != "10.0.0.1" || a.String("expires_in") != "30s" {
 		t.Fatalf("%s", a.Body)
 	}
-	if a := s.Get("/services/web?consistency=stale&max_stale=5s").Want(200); a.Header.Get("X-Konsul-Staleness-Ms") == "" || a.String("address") != "new" {
+	a = s.Get("/services/web?consistency=stale&max_stale=5s").Want(200)
+	if a.Header.Get("X-Konsul-Staleness-Ms") == "" || a.String("address") != "new" {
 		t.Fatalf("%v %s", a.Header, a.Body)
 	}
 	s.Get(fmt.Sprintf("/services?at=%d", i-1)).Want(200)
@@ -316,7 +325,9 @@ func TestWatchServices(t *testing.T) {
 		t.Fatalf("%+v", f)
 	}
 	l.Advance(time.Second)
-	if f := one.Next(); f.Event != "put" || !strings.Contains(f.Data, `"healthy":false`) || !strings.Contains(f.Data, `"output":"TTL expired"`) {
+	f := one.Next()
+	if f.Event != "put" || !strings.Contains(f.Data, `"healthy":false`) ||
+		!strings.Contains(f.Data, `"output":"TTL expired"`) {
 		t.Fatalf("%+v", f)
 	}
 	if f := s.Watch(fmt.Sprintf("/watch?service=web&from=%d", i2)).Next(); f.ID != fmt.Sprint(gone) {
@@ -400,7 +411,8 @@ func TestHealthCountsServices(t *testing.T) {
 		t.Fatalf("%v", h)
 	}
 	m := string(s.Get("/metrics").Want(200).Body)
-	if line := `konsul_http_request_duration_seconds_count{method="PUT",route="/services/{name}",status="200"} 2`; !strings.Contains(m, line) {
+	line := `konsul_http_request_duration_seconds_count{method="PUT",route="/services/{name}",status="200"} 2`
+	if !strings.Contains(m, line) {
 		t.Errorf("no %s", line)
 	}
 }
@@ -468,7 +480,8 @@ func TestBadServices(t *testing.T) {
 		`"meta":{` + strings.Join(pairs, ",") + `}`: 64,
 		`"checks":[` + many(1100, `{}`) + `]`:       16,
 	} {
-		if got := s.PutJSON("/services/web", `{"address":"h","port":1,`+list+`}`).Want(413, "too_large").Uint("limit"); got != want {
+		got := s.PutJSON("/services/web", `{"address":"h","port":1,`+list+`}`).Want(413, "too_large").Uint("limit")
+		if got != want {
 			t.Errorf("%.10s: the limit is %d, want %d", list, got, want)
 		}
 	}

@@ -107,7 +107,10 @@ func TestBlockingQueriesOfDifferentStatesShareTheirResponse(t *testing.T) {
 		s, root, _ := startWithWebTokens(t, func(svc *service.Service) api.Frontend {
 			reader = svc.Registry.Reader
 			test := native.Frontend(svc, native.Config{})
-			test.Prefix, test.Routes = "/test", []api.Route{{Method: http.MethodGet, Pattern: "/count", Serve: count, Permission: permission.AnyToken}}
+			test.Prefix = "/test"
+			test.Routes = []api.Route{
+				{Method: http.MethodGet, Pattern: "/count", Serve: count, Permission: permission.AnyToken},
+			}
 			return test
 		})
 		var queries sync.WaitGroup

@@ -66,7 +66,8 @@ func TestExportAndImportKeepEveryByte(t *testing.T) {
 	for _, policy := range []string{"overwrite", "skip", "fail"} {
 		other, _ := apitest.StartLocal(t)
 		a := other.Post("/import?on_conflict="+policy, string(file.Body)).Want(200)
-		if n := uint64(len(keys) + len(apitest.LargeValues()) + 2); a.Uint("kv") != n || a.Uint("services") != 0 || a.Uint("skipped") != 0 {
+		n := uint64(len(keys) + len(apitest.LargeValues()) + 2)
+		if a.Uint("kv") != n || a.Uint("services") != 0 || a.Uint("skipped") != 0 {
 			t.Fatalf("%s, want %d keys", a.Body, n)
 		}
 		if got := storedState(t, other); got != want {
@@ -98,7 +99,8 @@ func TestExportIsTheSeedsFormat(t *testing.T) {
 		t.Errorf("%v, %v", doc.KV, doc.Services)
 	}
 	empty, _ := apitest.StartLocal(t)
-	if got := strings.Join(strings.Fields(string(empty.Get("/export").Want(200).Body)), ""); got != `{"kv":{},"services":{}}` {
+	got := strings.Join(strings.Fields(string(empty.Get("/export").Want(200).Body)), "")
+	if got != `{"kv":{},"services":{}}` {
 		t.Errorf("an empty store: %s", got)
 	}
 }
@@ -132,7 +134,8 @@ func TestExportOfThePast(t *testing.T) {
 	s, l := apitest.StartLocal(t)
 	at := s.Put("/kv/a", "then").Want(200).Index()
 	s.Put("/kv/a", "now").Want(200)
-	if a := s.Get(fmt.Sprintf("/export?at=%d", at)).Want(200); !strings.Contains(string(a.Body), `"a":"then"`) || a.Index() != at {
+	a := s.Get(fmt.Sprintf("/export?at=%d", at)).Want(200)
+	if !strings.Contains(string(a.Body), `"a":"then"`) || a.Index() != at {
 		t.Errorf("%s at %d", a.Body, a.Index())
 	}
 	s.PutJSON("/kv/ttl", `{"value":"v","ttl":"1h"}`).Want(200)
@@ -434,7 +437,8 @@ func TestImportEndsWhenTheNodeStops(t *testing.T) {
 		s.Drain()
 		return local.Apply(ctx, p)
 	}
-	if a := s.Post("/import", importDocument(50000)).Want(503, "shutting_down"); a.Uint("kv") == 0 || a.Uint("kv") == 50000 {
+	a := s.Post("/import", importDocument(50000)).Want(503, "shutting_down")
+	if a.Uint("kv") == 0 || a.Uint("kv") == 50000 {
 		t.Errorf("%s", a.Body)
 	}
 }
@@ -502,7 +506,8 @@ func TestExportAndImportServices(t *testing.T) {
 		Services map[string]map[string]any
 	}
 	apitest.Parse(t, file.Body, &doc)
-	if want := "map[address:10.0.0.1 name:web port:8080]"; fmt.Sprint(doc.Services["web"]) != want || len(doc.Services) != 3 {
+	want := "map[address:10.0.0.1 name:web port:8080]"
+	if fmt.Sprint(doc.Services["web"]) != want || len(doc.Services) != 3 {
 		t.Errorf("%v", doc.Services)
 	}
 	if ttl := doc.KV["ttl"].(map[string]any)["ttl"]; ttl != "45m0s" {
@@ -519,14 +524,16 @@ func TestExportAndImportServices(t *testing.T) {
 		t.Errorf("%s", a.Body)
 	}
 	for query, want := range map[string]uint64{"": 3, "dry_run=true": 3, "prefix=w": 0, "prefix=": 3} {
-		if a := other.Post("/import?"+query, string(file.Body)).Want(200); a.Uint("services") != want || a.Uint("skipped") != 0 {
+		a := other.Post("/import?"+query, string(file.Body)).Want(200)
+		if a.Uint("services") != want || a.Uint("skipped") != 0 {
 			t.Errorf("%s: %s", query, a.Body)
 		}
 	}
 	if a := other.Post("/import?on_conflict=skip", string(file.Body)).Want(200); a.Uint("skipped") != 5 {
 		t.Errorf("%s", a.Body)
 	}
-	if a := other.Post("/import?on_conflict=fail", `{"services":{"web":{"address":"x","port":1}}}`).Want(409, "exists"); a.String("field") != "services.web" {
+	a := other.Post("/import?on_conflict=fail", `{"services":{"web":{"address":"x","port":1}}}`).Want(409, "exists")
+	if a.String("field") != "services.web" {
 		t.Errorf("%s", a.Body)
 	}
 	for _, bad := range []string{
@@ -537,7 +544,8 @@ func TestExportAndImportServices(t *testing.T) {
 		`"web":{"instances":[{"id":"a\nb","address":"x","port":1}]}`, `"web":[]`,
 		`"web":{"data":"!","data_encoding":"base64"}`,
 	} {
-		if a := other.Post("/import", `{"services":{`+bad+`}}`).Want(400, "bad_request"); !strings.Contains(a.String("error"), "line 1") {
+		a := other.Post("/import", `{"services":{`+bad+`}}`).Want(400, "bad_request")
+		if !strings.Contains(a.String("error"), "line 1") {
 			t.Errorf("%s: %s", bad, a.Body)
 		}
 	}

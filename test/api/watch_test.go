@@ -319,10 +319,12 @@ func TestReadsOfThePast(t *testing.T) {
 	if a := s.Get("/kv/a?consistency=stale&max_stale=5s").Want(200); a.Header.Get("X-Konsul-Staleness-Ms") != "0" {
 		t.Fatalf("%v", a.Header)
 	}
-	if a := s.Get("/kv/a").Want(200); a.Header.Get("X-Konsul-Node") != apitest.LocalID || a.Header.Get("X-Konsul-Leader") != apitest.LocalID {
+	a := s.Get("/kv/a").Want(200)
+	if a.Header.Get("X-Konsul-Node") != apitest.LocalID || a.Header.Get("X-Konsul-Leader") != apitest.LocalID {
 		t.Fatalf("%v", a.Header)
 	}
-	if resp, err := s.HTTP.Client().Do(s.Request(http.MethodHead, "/kv/a", nil)); err != nil || resp.StatusCode != http.StatusOK {
+	resp, err := s.HTTP.Client().Do(s.Request(http.MethodHead, "/kv/a", nil))
+	if err != nil || resp.StatusCode != http.StatusOK {
 		t.Fatalf("HEAD: %v", err)
 	}
 }

@@ -159,7 +159,8 @@ func EveryRouteNeedsItsTokenOnAFollower(t *testing.T, cfg apitest.Config, cases 
 			if rc.Resource == "cluster" && rc.Level == "write" {
 				continue // these would change the members or the leader
 			}
-			if a := call(token(rulesFor(rc, rc.Level, "deny"), "1h")); a.Status == 401 || a.Status == 403 || a.Status == 500 {
+			a := call(token(rulesFor(rc, rc.Level, "deny"), "1h"))
+			if a.Status == 401 || a.Status == 403 || a.Status == 500 {
 				t.Errorf("%s: %d %s", route, a.Status, a.Body)
 			}
 		}
