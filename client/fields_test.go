@@ -24,7 +24,8 @@ func TestConversionsKeepEveryFieldOfAnInstance(t *testing.T) {
 	var service Service
 	for _, field := range reflect.VisibleFields(reflect.TypeOf(want)) {
 		require.NotZero(t, reflect.ValueOf(want).FieldByName(field.Name).Interface(), "set %s in this test", field.Name)
-		from, to := reflect.ValueOf(instance).FieldByName(field.Name), reflect.ValueOf(&service).Elem().FieldByName(field.Name)
+		from := reflect.ValueOf(instance).FieldByName(field.Name)
+		to := reflect.ValueOf(&service).Elem().FieldByName(field.Name)
 		require.True(t, from.IsValid() && to.IsValid(), "add %s to Instance and Service", field.Name)
 		to.Set(from)
 	}

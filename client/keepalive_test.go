@@ -271,7 +271,8 @@ func TestKeepAliveEndsInACallback(t *testing.T) {
 func TestKeepAliveFailsAtFirst(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		d := newDouble(t, failure(400, "bad_request"))
-		if _, err := to(t, d).KeepAlive(testkit.Context(t), client.Service{Name: "web"}, client.KeepAliveOptions{}); !errors.Is(err, client.ErrBadRequest) {
+		_, err := to(t, d).KeepAlive(testkit.Context(t), client.Service{Name: "web"}, client.KeepAliveOptions{})
+		if !errors.Is(err, client.ErrBadRequest) {
 			t.Error(err)
 		}
 		d = newDouble(t, script(says(200, registered), failure(403, "forbidden")))
@@ -340,7 +341,8 @@ func TestWatchOfServices(t *testing.T) {
 		d2 := newDouble(t, failure(410, "compacted"))
 		for range to(t, d2).Watch(testkit.Context(t), client.WatchOptions{Service: "web", From: 3}) {
 		}
-		if lines := append(d.lines(), d2.lines()...); lines[0] != "GET /watch?services=true" || lines[2] != "GET /watch?from=3&service=web" {
+		lines := append(d.lines(), d2.lines()...)
+		if lines[0] != "GET /watch?services=true" || lines[2] != "GET /watch?from=3&service=web" {
 			t.Errorf("asked %q", lines)
 		}
 	})

@@ -50,7 +50,8 @@ func TestKeysArriveAsTheyAre(t *testing.T) {
 			if got := <-lines; got != "PUT "+path+" HTTP/1.1" {
 				t.Errorf("request line %q, want PUT %s", got, path)
 			}
-			if back, err := url.PathUnescape(strings.TrimPrefix(path[len("/kv/"):], "?key=")); err != nil || back != key {
+			back, err := url.PathUnescape(strings.TrimPrefix(path[len("/kv/"):], "?key="))
+			if err != nil || back != key {
 				t.Errorf("%q decodes to %q, %v", path, back, err)
 			}
 		})

@@ -105,7 +105,8 @@ func TestLockWaits(t *testing.T) {
 			got <- lock
 		}()
 		var held *client.Error
-		if err := <-waiting; !errors.Is(err, client.ErrLockHeld) || !errors.As(err, &held) || held.Session != first.Session {
+		err := <-waiting
+		if !errors.Is(err, client.ErrLockHeld) || !errors.As(err, &held) || held.Session != first.Session {
 			t.Errorf("waits for %v", err)
 		}
 		if !first.Held() {

@@ -147,10 +147,13 @@ func TestRequestsAndResponses(t *testing.T) {
 				compare {key:"v" target:"value" op:"<" value:"\xff"}
 				compare {key:"x\xff" target:"exists" op:"=" exists:false}
 				compare {key:"k" target:"create_index" op:">" index:1}
-				then {op:"set" key:"k" value:"\xff" cas:9 flags:2} then {op:"get" key:"k"} then {op:"set" key:"e" value:""}
+				then {op:"set" key:"k" value:"\xff" cas:9 flags:2}
+				then {op:"get" key:"k"}
+				then {op:"set" key:"e" value:""}
 				else {op:"delete" key:"k"} else {op:"delete_prefix" key:"p/"}`,
 			respond: `{"succeeded":true,"index":12,"results":[{"op":"set","key":"k","modify_index":12,"create_index":3},
-				{"op":"get","key":"k","found":true,"value":"v","create_index":3,"modify_index":9,"flags":4,"lock_index":2,"session":"s"},
+				{"op":"get","key":"k","found":true,"value":"v","create_index":3,"modify_index":9,
+				"flags":4,"lock_index":2,"session":"s"},
 				{"op":"delete","key":"k","deleted":true},{"op":"delete_prefix","key":"p/","count":5}]}`,
 			want: []any{true, uint64(12), true, entryK, 1, 5},
 		},
@@ -202,8 +205,10 @@ func TestRequestsAndResponses(t *testing.T) {
 		"status": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Cluster().Status(ctx) },
 			sent: "GET /cluster/status",
-			respond: `{"cluster_id":"c","node_id":"n1","state":"leader","leader_id":"n1","leader_addr":"h:7000","term":3,"commit_index":8,
-				"applied_index":7,"peers":[{"id":"n1","address":"h:7000","api_address":"h:8500","voter":true,"leader":true,"last_contact_ms":0,"applied_index":7,"healthy":true}]}`,
+			respond: `{"cluster_id":"c","node_id":"n1","state":"leader","leader_id":"n1","leader_addr":"h:7000",
+				"term":3,"commit_index":8,
+				"applied_index":7,"peers":[{"id":"n1","address":"h:7000","api_address":"h:8500",
+				"voter":true,"leader":true,"last_contact_ms":0,"applied_index":7,"healthy":true}]}`,
 			want: client.Status{
 				ClusterID:    "c",
 				NodeID:       "n1",
@@ -329,7 +334,8 @@ func TestMetaTokenAndKeyOfARequest(t *testing.T) {
 	})
 	c := newClient(t, client.Config{Addresses: []string{d.URL}, Token: "secret"})
 	var meta client.Meta
-	if _, err := c.Put(testkit.Context(t), "k", nil, client.IdempotencyKey("once"), client.WithMeta(&meta)); err != nil {
+	_, err := c.Put(testkit.Context(t), "k", nil, client.IdempotencyKey("once"), client.WithMeta(&meta))
+	if err != nil {
 		t.Fatal(err)
 	}
 	if meta.Index != 5 || meta.Staleness < 1000*time.Hour {
@@ -348,7 +354,8 @@ func TestNotFoundHasAnIndex(t *testing.T) {
 		reply(w, 404, `{"error":"key not found","code":"key_not_found"}`)
 	})
 	var meta client.Meta
-	if _, err := to(t, d).Get(testkit.Context(t), "k", client.WithMeta(&meta)); !client.IsNotFound(err) || meta.Index != 5 {
+	_, err := to(t, d).Get(testkit.Context(t), "k", client.WithMeta(&meta))
+	if !client.IsNotFound(err) || meta.Index != 5 {
 		t.Errorf("meta %+v, %v", meta, err)
 	}
 }
@@ -393,7 +400,8 @@ func TestListEndsWithAnErrorOrABreak(t *testing.T) {
 	if n != 3 || !client.IsCompacted(last) {
 		t.Errorf("%d steps, the last with %v", n, last)
 	}
-	for range to(t, newDouble(t, says(200, `{"keys":["a","b"],"next":"b"}`))).Keys(testkit.Context(t), client.ListOptions{}) {
+	twoPages := to(t, newDouble(t, says(200, `{"keys":["a","b"],"next":"b"}`)))
+	for range twoPages.Keys(testkit.Context(t), client.ListOptions{}) {
 		break
 	}
 }

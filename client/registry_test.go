@@ -13,8 +13,10 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-const instanceJSON = `{"id":"web-1","address":"10.0.0.7","port":80,"tags":["a"],"meta":{"z":"b"},"ttl":"30s","expires_in":"12.5s",
-	"create_index":3,"modify_index":9,"node":"n1","healthy":true,"checks":[{"id":"http","name":"","kind":"http","status":"warning","output":"429",
+const instanceJSON = `{"id":"web-1","address":"10.0.0.7","port":80,"tags":["a"],"meta":{"z":"b"},
+	"ttl":"30s","expires_in":"12.5s",
+	"create_index":3,"modify_index":9,"node":"n1","healthy":true,
+	"checks":[{"id":"http","name":"","kind":"http","status":"warning","output":"429",
 	"create_index":3,"modify_index":8,"http":"http://10.0.0.7/","interval":"10s","timeout":"5s","passing_after":2}]}`
 
 var instance1 = client.Instance{
@@ -109,7 +111,8 @@ func TestRegistryRequests(t *testing.T) {
 						{ID: "t", Name: "T", TTL: time.Minute, Status: client.Passing}, {TCP: "h:1"}},
 				})
 			},
-			sent: "PUT /services/web", body: `{"id":"web-1","address":"a<b","port":80,"tags":["a"],"meta":{"z":"b"},"ttl":"30s","checks":[
+			sent: "PUT /services/web",
+			body: `{"id":"web-1","address":"a<b","port":80,"tags":["a"],"meta":{"z":"b"},"ttl":"30s","checks":[
 				{"http":"http://h/","interval":"5s","timeout":"1s","passing_after":2,"critical_after":3},
 				{"id":"t","name":"T","ttl":"1m0s","status":"passing"},{"tcp":"h:1"}]}`,
 			responded: `{"message":"service registered","name":"web","id":"web-1","modify_index":9}`,
@@ -268,7 +271,9 @@ func TestRegistryRequests(t *testing.T) {
 					client.OpSet("m", []byte("v")).WithTTL(time.Minute)).Commit(ctx)
 				return err
 			}),
-			sent: "POST /txn", body: `then {op:"acquire" key:"k" value:"" session:"s-1"} then {op:"release" key:"l" session:"s-1"}
+			sent: "POST /txn",
+			body: `then {op:"acquire" key:"k" value:"" session:"s-1"}
+				then {op:"release" key:"l" session:"s-1"}
 				then {op:"set" key:"m" value:"v" ttl_nanos:60000000000}`,
 		},
 		"status": {
@@ -317,7 +322,8 @@ func TestRegistryJSON(t *testing.T) {
 			t.Fatal(err)
 		}
 		back := reflect.New(reflect.TypeOf(v).Elem()).Interface()
-		if err := back.(interface{ UnmarshalJSON([]byte) error }).UnmarshalJSON(encoded); err != nil || !reflect.DeepEqual(v, back) {
+		err = back.(interface{ UnmarshalJSON([]byte) error }).UnmarshalJSON(encoded)
+		if err != nil || !reflect.DeepEqual(v, back) {
 			t.Errorf("%s: %+v, %v", encoded, back, err)
 		}
 	}

@@ -477,7 +477,8 @@ func TestConfigurationIsChecked(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := strings.Join(c.Addresses(), " "); got != "http://h:8500 http://h:8500 http://[::1]:8500 http://[::1]:8500 http://10.0.0.1:8500 https://h" {
+	got := strings.Join(c.Addresses(), " ")
+	if got != "http://h:8500 http://h:8500 http://[::1]:8500 http://[::1]:8500 http://10.0.0.1:8500 https://h" {
 		t.Errorf("addresses without a port: %s", got)
 	}
 	if c, err := client.New(client.Config{}); err != nil || c.Addresses()[0] != client.DefaultAddress {
@@ -494,7 +495,8 @@ func TestARemovedNodeIsNotWaitedFor(t *testing.T) {
 	gone := newDouble(t, says(503, `{"error":"node was removed from the cluster","code":"not_ready","removed":true}`))
 	reported := 0
 	cfg := client.Config{Addresses: []string{gone.URL}, FailFast: true, OnRetry: func(error) { reported++ }}
-	if _, err := newClient(t, cfg).Put(testkit.Context(t), "k", nil); !errors.Is(err, client.ErrNotReady) || len(gone.requests()) != 1 {
+	_, err := newClient(t, cfg).Put(testkit.Context(t), "k", nil)
+	if !errors.Is(err, client.ErrNotReady) || len(gone.requests()) != 1 {
 		t.Errorf("%v after %d requests", err, len(gone.requests()))
 	}
 	cfg.Addresses = append(cfg.Addresses, newDouble(t, says(200, putOK)).URL)
@@ -507,7 +509,8 @@ func TestWaitingIsReported(t *testing.T) {
 	d := newDouble(t, script(failure(503, "no_leader"), says(200, putOK)))
 	var reported []error
 	cfg := client.Config{Addresses: []string{d.URL}, OnRetry: func(err error) { reported = append(reported, err) }}
-	if _, err := newClient(t, cfg).Put(testkit.Context(t), "k", nil); err != nil || len(reported) != 1 || !errors.Is(reported[0], client.ErrNoLeader) {
+	_, err := newClient(t, cfg).Put(testkit.Context(t), "k", nil)
+	if err != nil || len(reported) != 1 || !errors.Is(reported[0], client.ErrNoLeader) {
 		t.Errorf("%v, told %v", err, reported)
 	}
 }
@@ -532,7 +535,8 @@ func TestAnotherServerIsNotKonsul(t *testing.T) {
 			t.Errorf("%d: %v", status, err)
 		}
 	}
-	if _, err := to(t, newDouble(t, failure(404, "key_not_found"))).Get(testkit.Context(t), "k"); errors.Is(err, client.ErrNotKonsul) {
+	_, err := to(t, newDouble(t, failure(404, "key_not_found"))).Get(testkit.Context(t), "k")
+	if errors.Is(err, client.ErrNotKonsul) {
 		t.Error(err)
 	}
 }

@@ -36,7 +36,8 @@ func TestBackupsWaitsForTheDestination(t *testing.T) {
 			}
 			io.WriteString(w, `{"destination":{"error":"it hangs"}}`)
 		})
-		if list, err := transferClient(t, client.DefaultTimeout, url).Backups().List(t.Context()); err != nil || list.Destination == nil {
+		list, err := transferClient(t, client.DefaultTimeout, url).Backups().List(t.Context())
+		if err != nil || list.Destination == nil {
 			t.Errorf("%+v, %v", list, err)
 		}
 	})
@@ -112,13 +113,15 @@ func TestTransfersThatStandStillEnd(t *testing.T) {
 		})
 		defer close(hang)
 		c := transferClient(t, 100*time.Millisecond, url)
-		if _, err := c.Backups().Export(context.Background(), io.Discard, client.ExportOptions{}); err == nil || !strings.Contains(err.Error(), "no data was sent or received for 100ms") {
+		_, err := c.Backups().Export(context.Background(), io.Discard, client.ExportOptions{})
+		if err == nil || !strings.Contains(err.Error(), "no data was sent or received for 100ms") {
 			t.Errorf("export: %v", err)
 		}
-		if err := c.Backups().Download(context.Background(), io.Discard, client.BackupOptions{}); err == nil || !strings.Contains(err.Error(), "no data was sent or received for 100ms") {
+		err = c.Backups().Download(context.Background(), io.Discard, client.BackupOptions{})
+		if err == nil || !strings.Contains(err.Error(), "no data was sent or received for 100ms") {
 			t.Errorf("backup: %v", err)
 		}
-		_, err := c.Backups().Import(context.Background(), endless{}, client.ImportOptions{})
+		_, err = c.Backups().Import(context.Background(), endless{}, client.ImportOptions{})
 		if !client.IsUnknownOutcome(err) || !strings.Contains(err.Error(), "no data was sent or received for 100ms") {
 			t.Errorf("import: %v", err)
 		}

@@ -246,7 +246,8 @@ func TestACopyDoesNotReplaceAMember(t *testing.T) {
 				Rejoin:      true,
 				Format:      logformat.Newest,
 			}
-			if _, err := c.Nodes[0].Manager.Join(testkit.Context(t), req); !errors.Is(err, cluster.ErrMemberExists) || !strings.Contains(err.Error(), n.Raft) {
+			_, err := c.Nodes[0].Manager.Join(testkit.Context(t), req)
+			if !errors.Is(err, cluster.ErrMemberExists) || !strings.Contains(err.Error(), n.Raft) {
 				t.Errorf("a copy of %s joined: %v", n.ID(), err)
 			}
 			if p := peerOf(t, c.Nodes[0], n.ID()); p.Address != n.Raft {

@@ -51,7 +51,8 @@ func wantAddresses(t *testing.T, nodes ...*clustertest.Node) {
 	testkit.Eventually(t, "the new addresses", func() error {
 		for _, through := range nodes {
 			for _, n := range nodes {
-				if p := peerOf(t, through, n.ID()); p.Address != n.Raft || p.APIAddress != n.API || !p.Voter || !p.Healthy {
+				p := peerOf(t, through, n.ID())
+				if p.Address != n.Raft || p.APIAddress != n.API || !p.Voter || !p.Healthy {
 					return fmt.Errorf("%s has %+v", through.ID(), p)
 				}
 				if addr, ok := through.Store.PeerClient().Redirects().Get(n.ID()); ok {

@@ -413,7 +413,8 @@ func storm(t *testing.T, nodes, expect, wipes int) {
 	ids := map[string]bool{}
 	for _, n := range all {
 		id := n.store.ClusterID()
-		if f := n.m.votes.decided().member(n.store.id); n.store.HasState() && (f == nil || f.Incarnation != n.store.Incarnation()) {
+		f := n.m.votes.decided().member(n.store.id)
+		if n.store.HasState() && (f == nil || f.Incarnation != n.store.Incarnation()) {
 			t.Errorf("%s took the place of %+v", n.store.id, f)
 		}
 		if id != "" || !n.wiped {

@@ -45,7 +45,8 @@ func TestVotesSurviveARestart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r, _ := v.prepare(Ballot{Round: 2, Node: "a"}); !r.OK || r.Accepted != high || r.Value == nil || r.Value.ClusterID != "x" {
+	r, _ := v.prepare(Ballot{Round: 2, Node: "a"})
+	if !r.OK || r.Accepted != high || r.Value == nil || r.Value.ClusterID != "x" {
 		t.Errorf("forgot its vote: %+v", r)
 	}
 	if err := v.decide(value); err != nil {
@@ -112,11 +113,14 @@ func TestNonMembersAtAJoinAddress(t *testing.T) {
 		if got, err := m.finder.askStatus(context.Background(), endpoint{base: s.URL}); err == nil {
 			t.Errorf("%s: %+v", name, got)
 		}
-		if _, err := m.SendJoin(context.Background(), s.URL); !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), "it must be a node's API address") {
+		_, err = m.SendJoin(context.Background(), s.URL)
+		if !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), "it must be a node's API address") {
 			t.Errorf("%s: told to join it: %v", name, err)
 		}
 		s.Close()
-		if _, err := m.SendJoin(context.Background(), s.URL); !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), "check that a node runs there") || strings.Contains(err.Error(), "API address") {
+		_, err = m.SendJoin(context.Background(), s.URL)
+		if !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), "check that a node runs there") ||
+			strings.Contains(err.Error(), "API address") {
 			t.Errorf("%s: told to join where no node listens: %v", name, err)
 		}
 	}

@@ -184,7 +184,8 @@ func TestTheSameValueIsNoChange(t *testing.T) {
 	if again := put(command.Op_ACQUIRE, "v", "s"); again.ModifyIndex != held.ModifyIndex || again.LockCount != 1 {
 		t.Errorf("acquired again: %v", again)
 	}
-	if again := put(command.Op_ACQUIRE, "w", "s"); again.ModifyIndex == held.ModifyIndex || again.LockIndex != held.LockIndex {
+	again := put(command.Op_ACQUIRE, "w", "s")
+	if again.ModifyIndex == held.ModifyIndex || again.LockIndex != held.LockIndex {
 		t.Errorf("another value: %v", again)
 	}
 }

@@ -28,10 +28,19 @@ func TestACheckDefinedAnewKeepsItsState(t *testing.T) {
 		{name: "another interval", was: http, edit: func(c *record.Check) { c.Interval++ }},
 		{name: "another timeout", was: http, edit: func(c *record.Check) { c.Timeout++ }},
 		{name: "a name", was: http, edit: func(c *record.Check) { c.Name = "front door" }},
-		{name: "more results in a row", was: http, edit: func(c *record.Check) { c.PassingAfter, c.CriticalAfter = 3, 3 }},
+		{
+			name: "more results in a row",
+			was:  http,
+			edit: func(c *record.Check) { c.PassingAfter, c.CriticalAfter = 3, 3 },
+		},
 		{name: "another id", was: http, edit: func(c *record.Check) { c.Id = "front" }},
 		{name: "another target", was: http, edit: func(c *record.Check) { c.Target += "x" }, anew: true},
-		{name: "another kind", was: http, edit: func(c *record.Check) { c.Kind, c.Target = record.Check_TCP, "h:1" }, anew: true},
+		{
+			name: "another kind",
+			was:  http,
+			edit: func(c *record.Check) { c.Kind, c.Target = record.Check_TCP, "h:1" },
+			anew: true,
+		},
 		{
 			name:  "a name for a TTL check",
 			was:   ttl,

@@ -51,7 +51,8 @@ func TestWatchersSeeEveryLargeValue(t *testing.T) {
 			t.Fatalf("after %d of %d events: %v", i, keys, err)
 		}
 		for _, ev := range events {
-			if want := fmt.Sprintf("large/%04d", i); string(ev.Key) != want || ev.Record.Session != "" || string(ev.Record.Value) != largeValue(i) {
+			want := fmt.Sprintf("large/%04d", i)
+			if string(ev.Key) != want || ev.Record.Session != "" || string(ev.Record.Value) != largeValue(i) {
 				t.Fatalf("event %d is of %q, held by %q, with %d bytes",
 					i, ev.Key, ev.Record.Session, len(ev.Record.Value))
 			}

@@ -57,7 +57,8 @@ func TestLockIndexOnlyGrows(t *testing.T) {
 	if res := m.Txn(acquire("k", "a")); res.Results[0].LockIndex != last || res.Results[0].ModifyIndex != res.Index {
 		t.Fatalf("acquired again: %v", res)
 	}
-	if res := refusedWith(t, m.Txn(Set("x", "1"), acquire("k", "b")), command.Result_LOCK_HELD); res.Session != "a" || res.FailedOp != 1 || !res.Exists {
+	res := refusedWith(t, m.Txn(Set("x", "1"), acquire("k", "b")), command.Result_LOCK_HELD)
+	if res.Session != "a" || res.FailedOp != 1 || !res.Exists {
 		t.Fatalf("%v", res)
 	}
 	if _, found := readKey(t, m, "x"); found {
@@ -66,7 +67,8 @@ func TestLockIndexOnlyGrows(t *testing.T) {
 	if res := refusedWith(t, m.Txn(release("k", "b")), command.Result_NOT_HOLDER); res.Session != "a" {
 		t.Fatalf("%v", res)
 	}
-	if res := m.Txn(Set("k", "a plain put keeps the holder")); res.Results[0].Session != "a" || res.Results[0].LockIndex != last {
+	res = m.Txn(Set("k", "a plain put keeps the holder"))
+	if res.Results[0].Session != "a" || res.Results[0].LockIndex != last {
 		t.Fatalf("%v", res)
 	}
 	m.Txn(release("k", "a"))
@@ -183,7 +185,8 @@ func TestSessionKeys(t *testing.T) {
 			t.Fatalf("%v", res)
 		}
 	}
-	if res := refusedWith(t, m.Txn(acquire("one more", "a")), command.Result_LIMIT); res.Limit != command.MaxSessionKeys {
+	res := refusedWith(t, m.Txn(acquire("one more", "a")), command.Result_LIMIT)
+	if res.Limit != command.MaxSessionKeys {
 		t.Fatalf("%v", res)
 	}
 	m.Txn(DeletePrefix("k00"), release("k0100", "a"))
@@ -232,7 +235,9 @@ func TestKeyAndSessionEndTogether(t *testing.T) {
 
 func TestSessions(t *testing.T) {
 	m := New(t)
-	if res := wantCode(t, session(m, 1, &command.SessionCreate{Id: "a", Name: "n", Node: "n1", Ttl: int64(time.Second)}), command.Result_OK); res.CreateIndex != 1 {
+	res := wantCode(t, session(m, 1, &command.SessionCreate{Id: "a", Name: "n", Node: "n1", Ttl: int64(time.Second)}),
+		command.Result_OK)
+	if res.CreateIndex != 1 {
 		t.Fatalf("%v", res)
 	}
 	wantCode(t, session(m, 1, &command.SessionCreate{Id: "a"}), command.Result_EXISTS)

@@ -31,7 +31,8 @@ func oneOf[T any](r *rand.Rand, all ...T) T { return all[r.IntN(len(all))] }
 // registryCommand returns a command on few names, so that most commands meet existing records.
 func registryCommand(r *rand.Rand, now int64) Command {
 	name, id, node := oneOf(r, "web", "WEB", "web-1", "api"), oneOf(r, "a", "a/b"), oneOf(r, someNodes...)
-	checkID, status := oneOf(r, "c", registry.NodeMaintenance), oneOf(r, record.Status_PASSING, record.Status_PASSING, record.Status_WARNING, record.Status_CRITICAL)
+	checkID := oneOf(r, "c", registry.NodeMaintenance)
+	status := oneOf(r, record.Status_PASSING, record.Status_PASSING, record.Status_WARNING, record.Status_CRITICAL)
 	check := &record.Check{Id: checkID, Kind: record.Check_TTL, Ttl: int64(3 * time.Second), Status: status}
 	update := &command.CheckUpdate{
 		Service:  name,

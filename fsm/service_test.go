@@ -128,7 +128,8 @@ func TestServiceAgain(t *testing.T) {
 	if a := in.Checks[0]; a.CreateIndex != 3 || a.Status != record.Status_PASSING {
 		t.Fatalf("a check that is another now: %v", a)
 	}
-	if b := in.Checks[1]; b.CreateIndex != 1 || b.ModifyIndex != 2 || b.Output != "slow" || b.Status != record.Status_WARNING {
+	b := in.Checks[1]
+	if b.CreateIndex != 1 || b.ModifyIndex != 2 || b.Output != "slow" || b.Status != record.Status_WARNING {
 		t.Fatalf("a check that is the same: %v", b)
 	}
 	setService(m, 3, web)
@@ -138,7 +139,8 @@ func TestServiceAgain(t *testing.T) {
 		t.Fatalf("created at %d", res.CreateIndex)
 	}
 	m.Tick(4 * time.Second)
-	if res := m.At(0, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: "web"}); res.Code != command.Result_OK || res.Count != 0 {
+	res := m.At(0, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: "web"})
+	if res.Code != command.Result_OK || res.Count != 0 {
 		t.Fatalf("deleting what has expired: %v", res)
 	}
 	wantCode(t, heartbeat(m, 0, "web", "web"), command.Result_SERVICE_NOT_FOUND)

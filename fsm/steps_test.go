@@ -45,7 +45,8 @@ func TestSessionEndsInSteps(t *testing.T) {
 	if freed := keys - left; freed == 0 || freed > command.MaxStoredBytes/command.MaxValueLen+1 {
 		t.Fatalf("the first entry released %d keys", freed)
 	}
-	if res := m.At(time.Second, command.Type_TYPE_SESSION_RENEW, &command.SessionRenew{Id: "a"}); res.Code != command.Result_SESSION_NOT_FOUND {
+	res := m.At(time.Second, command.Type_TYPE_SESSION_RENEW, &command.SessionRenew{Id: "a"})
+	if res.Code != command.Result_SESSION_NOT_FOUND {
 		t.Fatalf("renewed while it ends: %v", res)
 	}
 	refusedWith(t, m.Txn(acquire("other", "a")), command.Result_SESSION_NOT_FOUND)
@@ -122,7 +123,8 @@ func TestTransactionOverManyLargeValues(t *testing.T) {
 		}
 	}
 	before := m.MustDigest(uint64(len(m.Log)))
-	if res := do(compares(command.Compare_VALUE, command.Compare_GREATER)); res.Code != command.Result_RESULT_TOO_LARGE || res.Limit != command.MaxStoredBytes {
+	res := do(compares(command.Compare_VALUE, command.Compare_GREATER))
+	if res.Code != command.Result_RESULT_TOO_LARGE || res.Limit != command.MaxStoredBytes {
 		t.Fatalf("%d large values were compared: %v", keys, res)
 	}
 	var ops []*command.Op
@@ -156,10 +158,12 @@ func TestServiceOfManyInstancesGoesInSteps(t *testing.T) {
 	}
 	register("new")
 	rest := &command.ServiceDelete{Name: "web", UpTo: first.Index}
-	if res := m.Do(Command{Type: command.Type_TYPE_SERVICE_DELETE, Message: rest}); res.Count != instances-command.MaxExpiriesPerTick || res.More {
+	res := m.Do(Command{Type: command.Type_TYPE_SERVICE_DELETE, Message: rest})
+	if res.Count != instances-command.MaxExpiriesPerTick || res.More {
 		t.Fatalf("%v", res)
 	}
-	if res := m.Do(Command{Type: command.Type_TYPE_SERVICE_DELETE, Message: rest}); res.Code != command.Result_SERVICE_NOT_FOUND || m.DB.Counts().Services != 1 {
+	res = m.Do(Command{Type: command.Type_TYPE_SERVICE_DELETE, Message: rest})
+	if res.Code != command.Result_SERVICE_NOT_FOUND || m.DB.Counts().Services != 1 {
 		t.Fatalf("%v, %d instances", res, m.DB.Counts().Services)
 	}
 }

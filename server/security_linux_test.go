@@ -22,8 +22,10 @@ func TestErrorsAboutFilesWithSecretsSayWhatToDo(t *testing.T) {
 		set     func(*config.Result)
 		private bool // the node refuses a file that all users may read
 	}{
-		"tls.cluster_key_file":     {func(c *config.Result) { c.TLS.ClusterKeyFile = file }, true},
-		"tls.peer.key_file":        {func(c *config.Result) { c.TLS.Peer.CertFile, c.TLS.Peer.KeyFile, c.TLS.Peer.CAFile = file, file, file }, true},
+		"tls.cluster_key_file": {func(c *config.Result) { c.TLS.ClusterKeyFile = file }, true},
+		"tls.peer.key_file": {func(c *config.Result) {
+			c.TLS.Peer.CertFile, c.TLS.Peer.KeyFile, c.TLS.Peer.CAFile = file, file, file
+		}, true},
 		"acl.bootstrap_token_file": {func(c *config.Result) { c.ACL.BootstrapTokenFile = file }, true},
 		"tls.key_file":             {func(c *config.Result) { c.TLS.CertFile, c.TLS.KeyFile = file, file }, false},
 		"encryption.key_file":      {func(c *config.Result) { c.Persistence.Encryption.KeyFile = file }, false},

@@ -45,7 +45,11 @@ func startWith(t testing.TB, cfg dns.Config, svc service.Config) *resolver {
 	l := apitest.NewLocal(t)
 	reg := prometheus.NewRegistry()
 	cfg.MaxUDPSize = cmp.Or(cfg.MaxUDPSize, 1232)
-	cfg.Addrs, cfg.Domain, cfg.Datacenter, cfg.Logger, cfg.Registerer = []string{"127.0.0.1:0"}, "consul", "dc1", hclog.NewNullLogger(), reg
+	cfg.Addrs = []string{"127.0.0.1:0"}
+	cfg.Domain = "consul"
+	cfg.Datacenter = "dc1"
+	cfg.Logger = hclog.NewNullLogger()
+	cfg.Registerer = reg
 	s, err := dns.Start(cfg, service.New(svc, l, &apitest.Cluster{}).Registry.Discovery())
 	if err != nil {
 		t.Fatal(err)
@@ -267,7 +271,9 @@ func TestNames(t *testing.T) {
 	r.want("x.query.consul. A", "NXDOMAIN")
 	r.want("x.consul. A", "NXDOMAIN")
 	r.want("example.com. A", "REFUSED")
-	if soa := r.send("udp", "consul.", "SOA", 0); len(soa.Answer) != 1 || !strings.Contains(soa.Answer[0].String(), "ns.consul. hostmaster.consul.") || !soa.Authoritative {
+	soa := r.send("udp", "consul.", "SOA", 0)
+	if len(soa.Answer) != 1 || !strings.Contains(soa.Answer[0].String(), "ns.consul. hostmaster.consul.") ||
+		!soa.Authoritative {
 		t.Errorf("%v", soa)
 	}
 }
@@ -496,7 +502,8 @@ func TestRecursors(t *testing.T) {
 	}
 	m := new(wire.Msg).SetQuestion("db.example.com.", wire.TypeA)
 	m.RecursionDesired = false
-	if got, _, err := (&wire.Client{Timeout: testkit.Timeout}).Exchange(m, r.addr); err != nil || got.Rcode != wire.RcodeRefused {
+	got, _, err := (&wire.Client{Timeout: testkit.Timeout}).Exchange(m, r.addr)
+	if err != nil || got.Rcode != wire.RcodeRefused {
 		t.Errorf("without the wish for recursion: %v, %v", got, err)
 	}
 }
@@ -602,7 +609,8 @@ func TestMetrics(t *testing.T) {
 	r.send("udp", "x.service.consul.", "A", 0)
 	testkit.Eventually(t, "the metrics", func() error { // counted after the response is sent
 		families, err := r.reg.Gather()
-		if text := fmt.Sprint(families); !strings.Contains(text, "konsul_dns_query_duration_seconds") || !strings.Contains(text, "nxdomain") {
+		text := fmt.Sprint(families)
+		if !strings.Contains(text, "konsul_dns_query_duration_seconds") || !strings.Contains(text, "nxdomain") {
 			return errors.Join(err, errors.New(text))
 		}
 		return err
@@ -639,7 +647,8 @@ func TestTaggedAddresses(t *testing.T) {
 	r.want("inherits.service.consul. AAAA", "NOERROR", "inherits.service.consul. 0 IN AAAA fd00::1")
 	r.want("own.service.consul. AAAA", "NOERROR")
 	r.want("both.service.consul. A", "NOERROR", "both.service.consul. 0 IN A 10.0.0.4")
-	if got := texts(r.send("udp", "both.service.consul.", "AAAA", 0).Answer); !slices.Equal(got, []string{"both.service.consul. 0 IN AAAA fd00::4"}) {
+	got := texts(r.send("udp", "both.service.consul.", "AAAA", 0).Answer)
+	if !slices.Equal(got, []string{"both.service.consul. 0 IN AAAA fd00::4"}) {
 		t.Errorf("AAAA records: %q", got)
 	}
 }
@@ -647,8 +656,10 @@ func TestTaggedAddresses(t *testing.T) {
 func TestNamesOfOtherCatalogsDoNotExist(t *testing.T) {
 	r := start(t, dns.Config{})
 	r.view()
-	for name := range strings.FieldsSeq(`web.service.dc2 web.service.dc2.dc web.service.dc1.peer web.service.a.ns web.service.a.ap.dc1.dc
-		web.service.a.sg web.service.a.dc1 _web._tcp.a.peer alpha.node.a.peer web.connect web.ingress web.virtual web.query`) {
+	const names = `web.service.dc2 web.service.dc2.dc web.service.dc1.peer web.service.a.ns web.service.a.ap.dc1.dc
+		web.service.a.sg web.service.a.dc1 _web._tcp.a.peer alpha.node.a.peer
+		web.connect web.ingress web.virtual web.query`
+	for name := range strings.FieldsSeq(names) {
 		r.want(name+".consul. A", "NXDOMAIN")
 	}
 }

@@ -210,7 +210,8 @@ func TestPagesOfKeysAndVersionsLeaveNothingOut(t *testing.T) {
 		n := 0
 		for next := []string{"", target}; next != nil; {
 			page := string(s.Get(follow(html.UnescapeString(next[1]))).Want(200).Body)
-			n, next = n+strings.Count(page, item), regexp.MustCompile(`href="([^"]+)">Next page`).FindStringSubmatch(page)
+			n += strings.Count(page, item)
+			next = regexp.MustCompile(`href="([^"]+)">Next page`).FindStringSubmatch(page)
 		}
 		require.Equal(t, pageSize+1, n, target)
 	}

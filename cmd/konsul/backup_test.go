@@ -147,7 +147,9 @@ func TestFailedScheduledBackupsAreSeen(t *testing.T) {
 	require.NoError(t, os.WriteFile(dir+"/backups/scheduled", []byte("a file in the way"), 0o600))
 	started := make(chan string, 1)
 	a := newTestAgent(t, func(addr string) { started <- addr })
-	a.cfg.Persistence.Enabled, a.cfg.Persistence.DataDir, a.cfg.Persistence.BackupDir = true, dir+"/data", dir+"/backups"
+	a.cfg.Persistence.Enabled = true
+	a.cfg.Persistence.DataDir = dir + "/data"
+	a.cfg.Persistence.BackupDir = dir + "/backups"
 	a.cfg.Backup.Schedule = time.Minute
 	ended := make(chan error, 1)
 	go func() { ended <- a.run(t.Context()) }()

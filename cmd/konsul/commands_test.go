@@ -57,7 +57,8 @@ func TestCommandsWithANode(t *testing.T) {
 	has(konsul("", "cluster", "status"), 0, "(leader)", raftAddress)
 	// The members of a new cluster announce their names and API addresses shortly after it serves.
 	testkit.Eventually(t, "the node's name and API address among the peers", func() error {
-		if o := konsul("", "cluster", "peers"); !strings.Contains(o.stdout, address) || !strings.Contains(o.stdout, "\nalpha ") {
+		o := konsul("", "cluster", "peers")
+		if !strings.Contains(o.stdout, address) || !strings.Contains(o.stdout, "\nalpha ") {
 			return errors.New(o.stdout + o.stderr)
 		}
 		return nil

@@ -116,7 +116,8 @@ func TestMovingServices(t *testing.T) {
 	same := func(path string) string {
 		t.Helper()
 		indexes := regexp.MustCompile(`,"(Create|Modify)Index":\d+`)
-		want, got := indexes.ReplaceAllString(from.consul("GET", path, ""), ""), indexes.ReplaceAllString(to.consul("GET", path, ""), "")
+		want := indexes.ReplaceAllString(from.consul("GET", path, ""), "")
+		got := indexes.ReplaceAllString(to.consul("GET", path, ""), "")
 		require.JSONEq(t, want, got)
 		return got
 	}
@@ -127,7 +128,9 @@ func TestMovingServices(t *testing.T) {
 	}
 	from.consul("PUT", "catalog/register", `{"Node":"db-host","Address":"10.0.0.9","NodeMeta":{"rack":"7"},
 		"Service":{"ID":"db-1","Service":"db","Port":5432,"Tags":["main"],"Weights":{"Passing":3,"Warning":1}},
-		"Checks":[{"CheckID":"ping","Status":"passing"},{"CheckID":"up","Status":"warning","ServiceID":"db-1","Definition":{"TCP":"10.0.0.9:5432","Interval":"10s"}}]}`)
+		"Checks":[{"CheckID":"ping","Status":"passing"},
+		{"CheckID":"up","Status":"warning","ServiceID":"db-1",
+		"Definition":{"TCP":"10.0.0.9:5432","Interval":"10s"}}]}`)
 	from.consul("PUT", "agent/service/register",
 		`{"ID":"web-1","Name":"web","Port":80,"Check":{"TTL":"1h","Status":"passing"}}`)
 	copying("registered 2 service instances, 0 are unchanged\nregistered 1 node, 0 are unchanged\n")

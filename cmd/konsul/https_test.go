@@ -42,7 +42,9 @@ func TestClientCertificates(t *testing.T) {
 	t.Parallel()
 	ca, other := certstest.New(t), certstest.New(t)
 	node := ca.Node("node")
-	user, expired, untrusted := ca.User("user", time.Hour), ca.User("expired", -time.Minute), other.User("untrusted", time.Hour)
+	user := ca.User("user", time.Hour)
+	expired := ca.User("expired", -time.Minute)
+	untrusted := other.User("untrusted", time.Hour)
 	for _, auth := range []string{"require", "optional"} {
 		n, _ := startSecure(t, t.TempDir(), node, ca.Trust(user), "--tls-client-ca-file="+ca.File,
 			"--tls-client-auth="+auth)

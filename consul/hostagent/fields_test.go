@@ -136,8 +136,9 @@ func TestEachAgentGetsTheEventsThatSelectIt(t *testing.T) {
 		a.put("service/register", `{"Name":"web","ID":"w1","Tags":["blue"]}`)
 		b.put("service/register", `{"Name":"web","Tags":["green"]}`)
 		b.put("service/register", `{"Name":"db","Tags":["blue"]}`)
-		for event := range strings.FieldsSeq(`all node?node=^b$ server?node=server remote?node=konsul-cluster name?service=^web$ id?service=w1
-			tag?service=web&tag=blue none?node=^a$&service=db`) {
+		const fired = `all node?node=^b$ server?node=server remote?node=konsul-cluster
+			name?service=^web$ id?service=w1 tag?service=web&tag=blue none?node=^a$&service=db`
+		for event := range strings.FieldsSeq(fired) {
 			a.Put("/v1/event/fire/"+event, "").Want(200)
 		}
 		// Later registrations do not change who has got an event.

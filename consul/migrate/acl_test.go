@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptrace"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -160,6 +161,8 @@ func namesIn(list migrate.Named) (names []string) {
 // perhaps a body, "=>" and the status. The response must contain each +text, and no -text.
 func (m *aclMove) decides(table string) {
 	m.t.Helper()
+	// A body continues on the next line after a comma.
+	table = regexp.MustCompile(`,\n\t+`).ReplaceAllString(table, ",")
 	for line := range strings.Lines(table) {
 		left, right, ok := strings.Cut(line, "=>")
 		if !ok {
@@ -191,7 +194,8 @@ func TestTheOldSecretsGetConsulsDecisions(t *testing.T) {
 		require.Equal(t, []string{"dc2-only"}, namesIn(r.LeftBehind["policies for other datacenters"]))
 		m.decides(`
 			root PUT /v1/catalog/register {"Node":"app1","Address":"10.1.1.1","Service":{"Service":"web"}} => 200
-			root PUT /v1/catalog/register {"Node":"db1","Address":"10.2.2.2","Service":{"Service":"web"},"Check":{"Name":"disk"}} => 200
+			root PUT /v1/catalog/register {"Node":"db1","Address":"10.2.2.2",
+				"Service":{"Service":"web"},"Check":{"Name":"disk"}} => 200
 			root PUT /v1/catalog/register {"Node":"db1","Address":"10.2.2.2","Service":{"Service":"vault"}} => 200
 			root PUT /v1/kv/app/secret x => 200
 			root PUT /v1/kv/app/fixed x => 200
@@ -440,8 +444,10 @@ func TestATokenForOneNodeCanUseThatNode(t *testing.T) {
 		m.tokens["app1"] += "," + has("patroni")
 		m.copyACL()
 		m.decides(`
-			root PUT /v1/catalog/register {"Node":"app1","Address":"10.1.1.1","Check":{"Name":"disk","Status":"passing"}} => 200
-			root PUT /v1/catalog/register {"Node":"db1","Address":"10.2.2.2","Check":{"Name":"disk","Status":"passing"}} => 200
+			root PUT /v1/catalog/register {"Node":"app1","Address":"10.1.1.1",
+				"Check":{"Name":"disk","Status":"passing"}} => 200
+			root PUT /v1/catalog/register {"Node":"db1","Address":"10.2.2.2",
+				"Check":{"Name":"disk","Status":"passing"}} => 200
 			app1 PUT /v1/session/create {"Node":"app1","NodeChecks":["disk"]} => 200
 			app1 PUT /v1/txn [{"Node":{"Verb":"get","Node":{"Node":"app1"}}}] => 200 +10.1.1.1
 			app1 PUT /v1/txn [{"Node":{"Verb":"get","Node":{"Node":"db1"}}}] => 409`)
@@ -529,8 +535,10 @@ func TestASessionNeedsNoPermissionForItsChecks(t *testing.T) {
 	withACLs(t, func(t *testing.T, m *aclMove) {
 		m.copyACL()
 		m.decides(`
-			root PUT /v1/catalog/register {"Node":"app1","Address":"h","Checks":[{"Name":"disk","Status":"passing"},{"Name":"bad"}]} => 200
-			root PUT /v1/catalog/register {"Node":"app1","Address":"h","Service":{"Service":"db"},"Check":{"Name":"up","ServiceID":"db","Status":"passing"}} => 200
+			root PUT /v1/catalog/register {"Node":"app1","Address":"h",
+				"Checks":[{"Name":"disk","Status":"passing"},{"Name":"bad"}]} => 200
+			root PUT /v1/catalog/register {"Node":"app1","Address":"h","Service":{"Service":"db"},
+				"Check":{"Name":"up","ServiceID":"db","Status":"passing"}} => 200
 			one-host PUT /v1/session/create {"Node":"app1","Checks":["disk","up"]} => 200
 			one-host PUT /v1/session/create {"Node":"app1","NodeChecks":["disk"],"ServiceChecks":[{"ID":"up"}]} => 200
 			one-host PUT /v1/session/create {"Node":"app1","Checks":["bad"]} => 500

@@ -22,10 +22,13 @@ import (
 const webInstance = `[{
 	"Node":{"ID":"40e4a748-2192-161a-0510-9bf59fe950b5","Node":"N1","Address":"10.0.0.1","Datacenter":"dc1",
 		"TaggedAddresses":{"lan":"10.0.0.1"},"Meta":{"rack":"7"},"CreateIndex":5,"ModifyIndex":6},
-	"Service":{"ID":"web","Service":"web","Tags":["a"],"Address":"","Meta":null,"Port":80,"Weights":{"Passing":10,"Warning":1},
-		"EnableTagOverride":true,"Proxy":{"Mode":"","MeshGateway":{},"Expose":{}},"Connect":{},"PeerName":"","ModifyIndex":7},
+	"Service":{"ID":"web","Service":"web","Tags":["a"],"Address":"","Meta":null,"Port":80,
+	"Weights":{"Passing":10,"Warning":1},
+		"EnableTagOverride":true,"Proxy":{"Mode":"","MeshGateway":{},"Expose":{}},"Connect":{},
+		"PeerName":"","ModifyIndex":7},
 	"Checks":[{"Node":"N1","CheckID":"serfHealth","Status":"passing","ServiceID":"","ServiceTags":[],"ModifyIndex":6},
-		{"Node":"N1","CheckID":"service:web","Name":"up","Status":%q,"ServiceID":"web","ServiceName":"web","ServiceTags":["a"],
+		{"Node":"N1","CheckID":"service:web","Name":"up","Status":%q,
+		"ServiceID":"web","ServiceName":"web","ServiceTags":["a"],
 		"Type":"http","Interval":"10s","Timeout":"","ExposedPort":0,"Definition":{},"ModifyIndex":9}%s]}]`
 
 // withCatalog runs a test with a Consul that has the key a, web on N1, db on n2, and the node idle.

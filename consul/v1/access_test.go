@@ -34,7 +34,8 @@ func documentedNeeds(t *testing.T) map[string]string {
 		t.Fatal(err)
 	}
 	needs := map[string]string{}
-	for _, row := range regexp.MustCompile("(?m)^\\| (`[A-Z]+ /v1/[^|]*) \\| ([^|]*) \\|").FindAllStringSubmatch(string(text), -1) {
+	tableRow := regexp.MustCompile("(?m)^\\| (`[A-Z]+ /v1/[^|]*) \\| ([^|]*) \\|")
+	for _, row := range tableRow.FindAllStringSubmatch(string(text), -1) {
 		for _, endpoint := range strings.Split(row[1], ", ") {
 			needs[strings.Trim(endpoint, "`")] = strings.Trim(row[2], "`")
 		}
@@ -123,7 +124,8 @@ func TestTransactionsRevealNothing(t *testing.T) {
 		`{"Service":{"Verb":"delete-cas","Node":"one","Service":{"ID":"web","ModifyIndex":9}}}`,
 		`{"Check":{"Verb":"delete-cas","Check":{"Node":"one","CheckID":"c","ModifyIndex":9}}}`,
 	} {
-		if a := s.Do("PUT", "/v1/txn", "["+op+"]", "X-Consul-Token", secret); a.Status != 403 || !strings.HasPrefix(string(a.Body), "Permission denied") {
+		a := s.Do("PUT", "/v1/txn", "["+op+"]", "X-Consul-Token", secret)
+		if a.Status != 403 || !strings.HasPrefix(string(a.Body), "Permission denied") {
 			t.Errorf("%s: %d %s", op, a.Status, a.Body)
 		}
 	}

@@ -25,8 +25,11 @@ func TestRegistrationWithTheAgent(t *testing.T) {
 	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
-	body := `{"id":"w1","NAME":"web","tags":["a"],"meta":{"tagged_addresses":"x"},"Port":80,"tagged_addresses":{"my_lan":{"address":"10.0.0.7","port":81}},
-		"proxy":{"destination_service_name":"db","config":{"a_b":1}},"weights":{"passing":5,"warning":1},"checks":[{"ttl":"15.0s"},{"http":"http://127.0.0.1:1/","interval":10000000000,"header":{"X-Secret":["s"]}}]}`
+	body := `{"id":"w1","NAME":"web","tags":["a"],"meta":{"tagged_addresses":"x"},"Port":80,
+		"tagged_addresses":{"my_lan":{"address":"10.0.0.7","port":81}},
+		"proxy":{"destination_service_name":"db","config":{"a_b":1}},"weights":{"passing":5,"warning":1},
+		"checks":[{"ttl":"15.0s"},
+		{"http":"http://127.0.0.1:1/","interval":10000000000,"header":{"X-Secret":["s"]}}]}`
 	ask(t, s, "PUT", "/v1/agent/service/register", body, 200, "")
 	web := decode[object](t, s, "/v1/agent/service/w1")
 	if web["Service"] != "web" || web["Address"] != "" ||
@@ -36,16 +39,19 @@ func TestRegistrationWithTheAgent(t *testing.T) {
 		web["Proxy"].(object)["Config"].(object)["a_b"] != 1.0 || web["Weights"].(object)["Passing"] != 5.0 {
 		t.Errorf("%v", web)
 	}
-	if checks := decode[map[string]object](t, s, "/v1/agent/checks"); len(checks) != 2 || checks["service:w1:1"]["Status"] != "critical" || checks["service:w1:2"]["Type"] != "http" {
+	checks := decode[map[string]object](t, s, "/v1/agent/checks")
+	if len(checks) != 2 || checks["service:w1:1"]["Status"] != "critical" || checks["service:w1:2"]["Type"] != "http" {
 		t.Errorf("%v", checks)
 	}
-	if a := s.Get("/services/web").Want(200); !strings.Contains(string(a.Body), `"id":"w1","address":"127.0.0.1","port":80`) {
+	a := s.Get("/services/web").Want(200)
+	if !strings.Contains(string(a.Body), `"id":"w1","address":"127.0.0.1","port":80`) {
 		t.Errorf("the native API: %s", a.Body)
 	}
 	ask(t, s, "PUT", "/v1/agent/check/pass/service:w1:1?note=fine", "", 200, "")
 	before := l.Published()
 	ask(t, s, "PUT", "/v1/agent/service/register", body, 200, "") // the same again
-	if got := decode[map[string]object](t, s, "/v1/agent/checks")["service:w1:1"]; got["Status"] != "passing" || got["Output"] != "fine" {
+	got := decode[map[string]object](t, s, "/v1/agent/checks")["service:w1:1"]
+	if got["Status"] != "passing" || got["Output"] != "fine" {
 		t.Errorf("a check that was registered again: %v", got)
 	}
 	if l.Published() != before {
@@ -76,7 +82,8 @@ func TestRegistrationsThatAreRefused(t *testing.T) {
 		`{"Name":"a","Check":{"TCP":"x:1"}}`:                              "Interval",
 		`{"Name":"a","Check":{"Name":"c"}}`:                               "must have",
 	} {
-		if a := s.Do("PUT", "/v1/agent/service/register", body); a.Status != 400 || !strings.Contains(string(a.Body), want) {
+		a := s.Do("PUT", "/v1/agent/service/register", body)
+		if a.Status != 400 || !strings.Contains(string(a.Body), want) {
 			t.Errorf("%s: %d %s, want %s", body, a.Status, a.Body, want)
 		}
 	}
@@ -88,8 +95,11 @@ func TestChecksWithTLS(t *testing.T) {
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	const names = `"TLSServerName":"web.example","TLSSkipVerify":true,"Interval":"1s"`
-	ask(t, s, "PUT", "/v1/agent/service/register", `{"Name":"web","Checks":[{"GRPC":"h:1/a.B","grpc_use_tls":true,`+names+`},
-		{"TCP":"h:2","TCPUseTLS":true,`+names+`},{"HTTP":"https://h/","GRPCUseTLS":true,`+names+`},{"TCP":"h:3","GRPCUseTLS":true,`+names+`}]}`, 200, "")
+	ask(t, s, "PUT", "/v1/agent/service/register", `{"Name":"web","Checks":[
+		{"GRPC":"h:1/a.B","grpc_use_tls":true,`+names+`},
+		{"TCP":"h:2","TCPUseTLS":true,`+names+`},
+		{"HTTP":"https://h/","GRPCUseTLS":true,`+names+`},
+		{"TCP":"h:3","GRPCUseTLS":true,`+names+`}]}`, 200, "")
 	const stored = `"tls_server_name":"web.example","tls_skip_verify":true,`
 	body := string(s.Get("/services/web/checks").Want(200).Body)
 	for _, want := range []string{
@@ -184,7 +194,8 @@ func TestMaintenanceAndHealthOfTheAgent(t *testing.T) {
 	joinMember(t, l, false)
 	health := func(target string, status int, want string) {
 		t.Helper()
-		if a := s.Get("/v1/agent/health/service/" + target); a.Status != status || !strings.Contains(string(a.Body), want) {
+		a := s.Get("/v1/agent/health/service/" + target)
+		if a.Status != status || !strings.Contains(string(a.Body), want) {
 			t.Errorf("%s: %d %s, want %d %s", target, a.Status, a.Body, status, want)
 		}
 	}
@@ -199,7 +210,8 @@ func TestMaintenanceAndHealthOfTheAgent(t *testing.T) {
 	ask(t, s, "PUT", "/v1/agent/service/maintenance/web", "", 400, "Missing value for enable")
 	ask(t, s, "PUT", "/v1/agent/service/maintenance/web?enable=true&reason=broken", "", 200, "")
 	health("id/web", 503, `"AggregatedStatus":"maintenance"`)
-	if got := decode[map[string]object](t, s, "/v1/agent/checks")["_service_maintenance:web"]; got["Notes"] != "broken" || got["Status"] != "critical" {
+	got := decode[map[string]object](t, s, "/v1/agent/checks")["_service_maintenance:web"]
+	if got["Notes"] != "broken" || got["Status"] != "critical" {
 		t.Errorf("%v", got)
 	}
 	ask(t, s, "GET", "/v1/health/service/web?passing", "", 200, "[]")
@@ -220,7 +232,8 @@ func TestHashOfAService(t *testing.T) {
 		if hash == "" || !strings.Contains(string(first.Body), `"ContentHash":"`+hash+`"`) {
 			t.Fatalf("%v %s", first.Header, first.Body)
 		}
-		if again := s.Get("/v1/agent/service/web?wait=20ms&hash=" + hash); again.Header.Get("X-Consul-ContentHash") != hash {
+		again := s.Get("/v1/agent/service/web?wait=20ms&hash=" + hash)
+		if again.Header.Get("X-Consul-ContentHash") != hash {
 			t.Errorf("%v", again.Header)
 		}
 		response := make(chan *apitest.Response)
@@ -229,7 +242,9 @@ func TestHashOfAService(t *testing.T) {
 		ask(t, s, "PUT", "/v1/agent/service/register", `{"Name":"other","Port":80}`, 200, "")
 		ask(t, s, "PUT", "/v1/agent/service/register", `{"Name":"web","Port":81}`, 200, "")
 		changed := time.Now()
-		if a := <-response; time.Since(changed) > 0 || a.Header.Get("X-Consul-ContentHash") == hash || !strings.Contains(string(a.Body), `"Port":81`) {
+		a := <-response
+		if time.Since(changed) > 0 || a.Header.Get("X-Consul-ContentHash") == hash ||
+			!strings.Contains(string(a.Body), `"Port":81`) {
 			t.Errorf("%v %s", a.Header, a.Body)
 		}
 	})
@@ -241,14 +256,17 @@ func TestRegistrationWithTheCatalog(t *testing.T) {
 	joinMember(t, l, false)
 	node := `"Node":"foo","ID":"e0155642-135d-4739-9853-a1ee6c9f945b","Address":"127.0.0.2",` +
 		`"TaggedAddresses":{"lan":"127.0.0.2"},"NodeMeta":{"os":"linux"}`
-	ask(t, s, "PUT", "/v1/catalog/register", `{`+node+`,"Service":{"ID":"r1","Service":"redis","Port":8000},"Check":{"CheckID":"alive","Status":"passing","Definition":{"TCP":"1.1.1.1:1","Interval":"5s"}},
+	ask(t, s, "PUT", "/v1/catalog/register", `{`+node+`,"Service":{"ID":"r1","Service":"redis","Port":8000},
+		"Check":{"CheckID":"alive","Status":"passing","Definition":{"TCP":"1.1.1.1:1","Interval":"5s"}},
 		"Checks":[{"CheckID":"r1:up","ServiceID":"r1","Status":"warning","Output":"slow"}]}`, 200, "true")
-	if got := decode[[]object](t, s, "/v1/health/node/foo"); ids(got, "CheckID") != "alive r1:up" || got[0]["Type"] != "tcp" || got[1]["Output"] != "slow" {
+	got := decode[[]object](t, s, "/v1/health/node/foo")
+	if ids(got, "CheckID") != "alive r1:up" || got[0]["Type"] != "tcp" || got[1]["Output"] != "slow" {
 		t.Errorf("%v", got)
 	}
 	// The same id on another node, of the same service.
 	ask(t, s, "PUT", "/v1/agent/service/register", `{"ID":"r1","Name":"redis"}`, 200, "")
-	if got := decode[[]object](t, s, "/v1/catalog/service/redis"); ids(got, "ServiceID") != "r1 r1" || ids(got, "Node") != "foo one" {
+	got = decode[[]object](t, s, "/v1/catalog/service/redis")
+	if ids(got, "ServiceID") != "r1 r1" || ids(got, "Node") != "foo one" {
 		t.Errorf("%v", got)
 	}
 	before := l.Published()
@@ -357,7 +375,8 @@ func TestTheAgentListsAnIDOnce(t *testing.T) {
 	if body := string(s.Get("/v1/agent/checks").Body); strings.Count(body, `"CheckID"`) != 1 {
 		t.Errorf("checks: %s", body)
 	}
-	if body := string(s.Get("/v1/agent/services").Body); strings.Count(body, `"Service":"web"`) != 1 || strings.Contains(body, `"api"`) {
+	body := string(s.Get("/v1/agent/services").Body)
+	if strings.Count(body, `"Service":"web"`) != 1 || strings.Contains(body, `"api"`) {
 		t.Errorf("the list must have the oldest instance, like /v1/agent/service/w: %s", body)
 	}
 }

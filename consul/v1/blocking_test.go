@@ -170,7 +170,8 @@ func TestTheServicesOfALargeNode(t *testing.T) {
 	for readable, ids := range want {
 		secret, _ := l.Token(t, `{"services":{"`+readable+`":"read"},"checks":"read"}`, 0)
 		var got []string
-		for _, in := range s.Get("/v1/catalog/node-services/host", "X-Consul-Token", secret).Want(200).Object()["Services"].([]any) {
+		node := s.Get("/v1/catalog/node-services/host", "X-Consul-Token", secret).Want(200).Object()
+		for _, in := range node["Services"].([]any) {
 			got = append(got, in.(map[string]any)["ID"].(string))
 		}
 		slices.Sort(ids)

@@ -46,7 +46,8 @@ func TestMembersAreNodes(t *testing.T) {
 		self["Member"]["Status"] != 1.0 || self["Stats"]["raft"].(object)["state"] != "leader" {
 		t.Errorf("%v", self)
 	}
-	if a := s.Get("/v1/health/node/one"); !strings.Contains(string(a.Body), `"CheckID":"serfHealth","Name":"Serf Health Status","Status":"passing"`) {
+	a := s.Get("/v1/health/node/one")
+	if !strings.Contains(string(a.Body), `"CheckID":"serfHealth","Name":"Serf Health Status","Status":"passing"`) {
 		t.Errorf("%s", a.Body)
 	}
 	joinMember(t, l, true)
@@ -142,7 +143,8 @@ func TestConsulServices(t *testing.T) {
 	if node.Node["Node"] != "konsul-cluster" || len(node.Services) != 1 || node.Services["w2"]["Port"] != 81.0 {
 		t.Errorf("%v", node)
 	}
-	if a := s.Get("/v1/catalog/service/web?filter=Port==="); a.Status != 400 || !strings.Contains(string(a.Body), "boolean expression") {
+	a := s.Get("/v1/catalog/service/web?filter=Port===")
+	if a.Status != 400 || !strings.Contains(string(a.Body), "boolean expression") {
 		t.Errorf("%d %s", a.Status, a.Body)
 	}
 	if a := s.Get("/v1/catalog/service/web?filter=ServicePost==80"); a.Status != 400 {

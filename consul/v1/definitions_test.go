@@ -72,7 +72,8 @@ EOF
   "meta": {"node_meta": "1", "Name": "2"}, "weights": {"passing": 3}, "check": {},
   "tagged_addresses": {"lan_ipv4": {"address": "10.0.0.1", "port": 81}},
   "connect": [{"sidecar_service": {}}], "proxy": {"upstreams": [{"destination_name": "db"}]},
-  "checks": [{"http": "http:\/\/localhost\/", "interval": "2s", "header": {"x_id": ["1"]}, "body": "<ping>\n"}, {"ttl": "5s"}]
+  "checks": [{"http": "http:\/\/localhost\/", "interval": "2s", "header": {"x_id": ["1"]}, "body": "<ping>\n"},
+  	{"ttl": "5s"}]
 }, "checks": [], "services": null}`,
 }
 
@@ -86,13 +87,16 @@ func TestDefinitionForms(t *testing.T) {
 		require.Equal(t, []string{"secret", name + ":1"}, []string{in.Token, in.Source})
 		require.Regexp(t, `^\[`+name+`:\d+: (sidecar_service|SidecarService)\]$`, fmt.Sprint(d.Ignored))
 		require.JSONEq(t, `{"TaggedAddresses":{"lan_ipv4":{"Address":"10.0.0.1","Port":81}},
-			"Proxy":{"Upstreams":[{"DestinationName":"db","MeshGateway":{}}],"MeshGateway":{},"Expose":{}}}`, string(in.Extra), name)
+			"Proxy":{"Upstreams":[{"DestinationName":"db","MeshGateway":{}}],"MeshGateway":{},"Expose":{}}}`,
+			string(in.Extra), name)
 		in.Extra = nil
 		requireRecord(t, `name:"web" id:"web" port:80 depends_on_node:true tags:["a","b"] weights{passing:3 warning:1}
 			meta{key:"Name" value:"2"} meta{key:"node_meta" value:"1"}
-			checks{id:"service:web:1" name:"Service 'web' check" node_scoped:true status:CRITICAL kind:HTTP target:"http://localhost/"
+			checks{id:"service:web:1" name:"Service 'web' check" node_scoped:true status:CRITICAL
+				kind:HTTP target:"http://localhost/"
 				interval:2000000000 timeout:10000000000 headers{name:"x_id" values:"1"} body:"<ping>\n"}
-			checks{id:"service:web:2" name:"Service 'web' check" node_scoped:true status:CRITICAL kind:TTL ttl:5000000000}`, in.Service)
+			checks{id:"service:web:2" name:"Service 'web' check" node_scoped:true status:CRITICAL
+				kind:TTL ttl:5000000000}`, in.Service)
 	}
 }
 
@@ -113,7 +117,8 @@ func TestDefinitionsOfADirectory(t *testing.T) {
 	}
 	require.Equal(t, []string{"linked a.hcl:1", "db1 b.hcl:1", "cache b.hcl:2"}, found)
 	require.Equal(t, []string{"a.json:2: output_max_size", "consul.hcl: encrypt", "consul.hcl: acl"}, d.Ignored)
-	requireRecord(t, `name:"db" id:"db1" depends_on_node:true checks{id:"ping" name:"ping" node_scoped:true status:CRITICAL
+	requireRecord(t, `name:"db" id:"db1" depends_on_node:true
+		checks{id:"ping" name:"ping" node_scoped:true status:CRITICAL
 		kind:SCRIPT args:["ping","-c1"] interval:1000000000 timeout:30000000000}`, d.Instances[1].Service)
 	require.Len(t, d.NodeChecks, 1)
 	requireRecord(t, `id:"disk" node_scoped:true status:CRITICAL kind:TTL ttl:1000000000`, d.NodeChecks[0])

@@ -21,17 +21,24 @@ import (
 func registerEverything(t *testing.T, s *apitest.Member, header ...string) {
 	t.Helper()
 	s.PutAll([]string{
-		`/services/native {"id":"n1","address":"h","port":1,"tags":["t"],"meta":{"k":"v"},"ttl":"1h","checks":[{"ttl":"1m"},{"tcp":"localhost:1"},
+		`/services/native {"id":"n1","address":"h","port":1,"tags":["t"],"meta":{"k":"v"},"ttl":"1h",
+			"checks":[{"ttl":"1m"},{"tcp":"localhost:1"},
 			{"grpc":"h:1/a.B","tls":true,"tls_server_name":"n"}]}`,
 		`/checks/disk {"http":"http://h/?key=secret"}`,
 		`/v1/agent/maintenance?enable=true&reason=repair`,
-		`/v1/agent/service/register {"Name":"web","Port":80,"Weights":{"Passing":7,"Warning":2},"Proxy":{"Config":{"a":null,"b":"<"}},
-			"Checks":[{"TTL":"1m","Notes":"a note"},{"HTTP":"https://h/","Method":"POST","Header":{"X-Key":["secret","2"]},"Body":"secret",
-			"TLSSkipVerify":true,"Interval":"1s","Timeout":"9s","SuccessBeforePassing":2,"DisableRedirects":true,"FailuresBeforeWarning":1,"FailuresBeforeCritical":3,"DeregisterCriticalServiceAfter":"1h"}]}`,
+		`/v1/agent/service/register {"Name":"web","Port":80,"Weights":{"Passing":7,"Warning":2},
+			"Proxy":{"Config":{"a":null,"b":"<"}},
+			"Checks":[{"TTL":"1m","Notes":"a note"},
+			{"HTTP":"https://h/","Method":"POST","Header":{"X-Key":["secret","2"]},"Body":"secret",
+			"TLSSkipVerify":true,"Interval":"1s","Timeout":"9s","SuccessBeforePassing":2,"DisableRedirects":true,
+			"FailuresBeforeWarning":1,"FailuresBeforeCritical":3,"DeregisterCriticalServiceAfter":"1h"}]}`,
 		`/v1/agent/service/maintenance/web?enable=true`,
-		`/v1/catalog/register {"Node":"far","ID":"6e6f6465-0000-4000-8000-000000000002","Address":"10.9.9.9","TaggedAddresses":{"wan":"w"},
-			"NodeMeta":{"rack":"r"},"Service":{"Service":"web"},"Checks":[{"CheckID":"ping","Status":"passing","Output":"pong"},
-			{"CheckID":"up","ServiceID":"web","Status":"warning","Output":"slow","Definition":{"HTTP":"http://h/","Body":"secret"}}]}`,
+		`/v1/catalog/register {"Node":"far","ID":"6e6f6465-0000-4000-8000-000000000002","Address":"10.9.9.9",
+			"TaggedAddresses":{"wan":"w"},
+			"NodeMeta":{"rack":"r"},"Service":{"Service":"web"},
+			"Checks":[{"CheckID":"ping","Status":"passing","Output":"pong"},
+			{"CheckID":"up","ServiceID":"web","Status":"warning","Output":"slow",
+			"Definition":{"HTTP":"http://h/","Body":"secret"}}]}`,
 	}, header...)
 	s.Node.Apply0(&record.Service{
 		Name: "engine",
@@ -125,10 +132,12 @@ func TestExportAndImportKeepEveryFieldOfTheRegistry(t *testing.T) {
 func TestImportMovesTheInstancesOfUnknownMembersToThisNode(t *testing.T) {
 	t.Parallel()
 	s := startMember(t, service.Config{})
-	imported := s.Post("/import", `{"nodes":{"old1":{"member":true,"checks":[{"id":"disk","passive":true,"status":"critical"}]}},
+	imported := s.Post("/import", `{"nodes":{"old1":{"member":true,
+		"checks":[{"id":"disk","passive":true,"status":"critical"}]}},
 		"services":{"web":{"instances":[
 		{"address":"10.0.0.7","port":1,"node":"old1","inherits_address":true},
-		{"id":"web@2","local_id":"web","address":"10.0.0.8","port":1,"node":"old2","inherits_address":true}]}}}`).Want(200)
+		{"id":"web@2","local_id":"web","address":"10.0.0.8","port":1,
+		"node":"old2","inherits_address":true}]}}}`).Want(200)
 	require.Equal(t, "10.0.0.7", s.Get("/v1/agent/service/web").Want(200).String("Address"))
 	require.Equal(t, "10.0.0.8", s.Get("/v1/agent/service/web@2").Want(200).String("Address"))
 	require.EqualValues(t, 1, imported.Uint("skipped"))

@@ -48,7 +48,11 @@ func TestConditionsHoldWhenATransactionIsApplied(t *testing.T) {
 func TestGetTreeReadsAtItsPlaceInTheTransaction(t *testing.T) {
 	t.Parallel()
 	s, l := startConsul(t)
-	const get, set, remove = `{"KV":{"Verb":"get-tree","Key":"q/"}}`, `{"KV":{"Verb":"set","Key":"q/set"}}`, `{"KV":{"Verb":"delete-tree","Key":"q"}}`
+	const (
+		get    = `{"KV":{"Verb":"get-tree","Key":"q/"}}`
+		set    = `{"KV":{"Verb":"set","Key":"q/set"}}`
+		remove = `{"KV":{"Verb":"delete-tree","Key":"q"}}`
+	)
 	for ops, entries := range map[string]int{get + "," + remove: 1, set + "," + get: 3} {
 		s.Do("DELETE", "/kv?all=true", "").Want(200)
 		a := racing(t, l, func() { s.Put("/kv/q/before", "") }, func() { s.Put("/kv/q/after", "") }).Put("/v1/txn",
@@ -130,7 +134,8 @@ func TestHostileRegistrations(t *testing.T) {
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	s.Put("/v1/agent/service/register", `{"Name":"web","a\"b":1,"Service\":\"db\",\"ID":"db"}`).Want(200)
-	if got := decode[map[string]object](t, s, "/v1/agent/services")["web"]; got["Service"] != "web" || got[`a"b`] != nil {
+	got := decode[map[string]object](t, s, "/v1/agent/services")["web"]
+	if got["Service"] != "web" || got[`a"b`] != nil {
 		t.Errorf("%v", got)
 	}
 	deep := strings.Repeat("[", 100) + strings.Repeat("]", 100)
@@ -234,7 +239,8 @@ func TestAnInstanceBreaksNoFilter(t *testing.T) {
 		`d in Proxy.Config.c`,
 		`any Proxy.Upstreams as u { u.DestinationName == x }`, `Locality.Zone == a or Service == db`,
 	} {
-		if got := decode[map[string]object](t, s, "/v1/agent/services?filter="+url.QueryEscape(filter)); len(got) != 1 || got["db"] == nil {
+		got := decode[map[string]object](t, s, "/v1/agent/services?filter="+url.QueryEscape(filter))
+		if len(got) != 1 || got["db"] == nil {
 			t.Errorf("%s: %v", filter, got)
 		}
 	}

@@ -93,7 +93,9 @@ func TestStoredFieldsHaveTheTypesOfConsulsClient(t *testing.T) {
 			assert.Equal(t, 400, a.Status, "%s through door %d", field, door)
 		}
 	}
-	for _, a := range doors(`"Addre\u017f\u017f":"","Meta\u0000":"forged","Data\u212aenter":"forged","Name\u017fpace":"default","AI":"forged","Kind":"kept"`) {
+	const lookalikes = `"Addre\u017f\u017f":"","Meta\u0000":"forged","Data\u212aenter":"forged",` +
+		`"Name\u017fpace":"default","AI":"forged","Kind":"kept"`
+	for _, a := range doors(lookalikes) {
 		a.Want(200)
 	}
 	for _, list := range []string{"/v1/health/service/web", "/v1/catalog/service/web"} {

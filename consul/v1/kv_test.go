@@ -15,7 +15,9 @@ import (
 func consulIndex(t *testing.T, a *apitest.Response) uint64 {
 	t.Helper()
 	var n uint64
-	if _, err := fmt.Sscan(a.Header.Get("X-Consul-Index"), &n); err != nil || n == 0 || a.Header.Get("X-Consul-KnownLeader") != "true" || a.Header.Get("X-Consul-LastContact") == "" {
+	_, err := fmt.Sscan(a.Header.Get("X-Consul-Index"), &n)
+	if err != nil || n == 0 || a.Header.Get("X-Consul-KnownLeader") != "true" ||
+		a.Header.Get("X-Consul-LastContact") == "" {
 		t.Fatalf("headers %v", a.Header)
 	}
 	return n
@@ -36,7 +38,8 @@ func TestOneKey(t *testing.T) {
 	if a := ask(t, s, "GET", "/v1/kv/a/b?raw", "", 200, "v"); a.Header.Get("X-Content-Type-Options") != "nosniff" {
 		t.Errorf("%v", a.Header)
 	}
-	if pretty := string(s.Get("/v1/kv/a/b?pretty").Body); !strings.HasPrefix(pretty, "[\n    {\n        \"LockIndex\": 0,") {
+	pretty := string(s.Get("/v1/kv/a/b?pretty").Body)
+	if !strings.HasPrefix(pretty, "[\n    {\n        \"LockIndex\": 0,") {
 		t.Errorf("%s", pretty)
 	}
 	before := l.Published()
@@ -74,7 +77,8 @@ func TestConsulListsOfKeys(t *testing.T) {
 	ask(t, s, "GET", "/v1/kv/app/?keys&separator=/", "", 200, `["app/x/","app/y","app/z/"]`)
 	ask(t, s, "GET", "/v1/kv/?keys=&separator=/", "", 200, `["a","app/","b"]`)
 	ask(t, s, "GET", "/v1/kv/none?keys", "", 404, "")
-	if a := s.Get("/v1/kv/app/?recurse="); strings.Count(string(a.Body), `"Key"`) != 4 || !strings.Contains(string(a.Body), `"Key":"app/z/1"`) {
+	a := s.Get("/v1/kv/app/?recurse=")
+	if strings.Count(string(a.Body), `"Key"`) != 4 || !strings.Contains(string(a.Body), `"Key":"app/z/1"`) {
 		t.Errorf("%s", a.Body)
 	}
 	ask(t, s, "DELETE", "/v1/kv/app/x?recurse", "", 200, "true")
@@ -104,13 +108,16 @@ func TestConsulRequestsThatAreRefused(t *testing.T) {
 		{"POST", "/v1/kv/a", 405, "this endpoint allows only these methods: GET, HEAD, PUT, DELETE"},
 		{"GET", "/v1/none", 404, "no such endpoint"},
 	} {
-		if a := s.Do(c.method, c.target, ""); a.Status != c.status || !strings.HasPrefix(string(a.Body), c.want) || !strings.HasPrefix(a.Header.Get("Content-Type"), "text/plain") {
+		a := s.Do(c.method, c.target, "")
+		if a.Status != c.status || !strings.HasPrefix(string(a.Body), c.want) ||
+			!strings.HasPrefix(a.Header.Get("Content-Type"), "text/plain") {
 			t.Errorf("%s %s: %d %s, want %d %s", c.method, c.target, a.Status, a.Body, c.status, c.want)
 		}
 	}
 	wantInBody(t, s.Put("/v1/txn",
 		`[{"KV":{"Verb":"set","Key":"a","Value":"`+strings.Repeat("AAAA", 175_000)+`"}}]`).Want(413), "is too large")
-	if a := s.Do("PUT", "/v1/kv/a", strings.Repeat("x", 512<<10+1)); a.Status != 413 || !strings.Contains(string(a.Body), "too large") {
+	a := s.Do("PUT", "/v1/kv/a", strings.Repeat("x", 512<<10+1))
+	if a.Status != 413 || !strings.Contains(string(a.Body), "too large") {
 		t.Errorf("%d %s", a.Status, a.Body)
 	}
 	if l.Published() > before+1 { // only the acquisition is an entry
@@ -146,7 +153,8 @@ func TestConsulBlockingQueries(t *testing.T) {
 			synctest.Wait()
 			c.change()
 			changed := time.Now()
-			if a := <-response; time.Since(changed) > 0 || consulIndex(t, a) <= at || string(a.Body) == string(first.Body) {
+			a := <-response
+			if time.Since(changed) > 0 || consulIndex(t, a) <= at || string(a.Body) == string(first.Body) {
 				t.Errorf("index %d after %d: %s", consulIndex(t, a), at, a.Body)
 			}
 		}
@@ -163,7 +171,8 @@ func TestConsulLocks(t *testing.T) {
 	ask(t, s, "PUT", "/v1/kv/l?acquire="+one, "x", 200, "true")
 	ask(t, s, "PUT", "/v1/kv/l?acquire="+two, "y", 200, "false")
 	ask(t, s, "PUT", "/v1/kv/l?acquire="+one, "z", 200, "true")
-	if a := s.Get("/v1/kv/l"); !strings.Contains(string(a.Body), `{"LockIndex":1,"Key":"l","Flags":0,"Value":"eg==","Session":"`+one+`"`) {
+	a := s.Get("/v1/kv/l")
+	if !strings.Contains(string(a.Body), `{"LockIndex":1,"Key":"l","Flags":0,"Value":"eg==","Session":"`+one+`"`) {
 		t.Errorf("%s", a.Body)
 	}
 	if a := s.Get("/kv/l").Want(200); a.String("session") != one {
@@ -183,7 +192,10 @@ func TestConsulTransactions(t *testing.T) {
 	session := s.Post("/sessions", "").Want(201).String("id")
 	s.Put("/kv/a", "1").Want(200)
 	at := l.Published()
-	bad := `[{"KV":{"Verb":"lock","Key":"x"}},{"kv":{"verb":"get","key":"none"}},{"KV":{"Verb":"set","Key":"n","Value":"dg=="}},{"KV":{"Verb":"cas","Key":"a","Index":1}},
+	bad := `[{"KV":{"Verb":"lock","Key":"x"}},
+		{"kv":{"verb":"get","key":"none"}},
+		{"KV":{"Verb":"set","Key":"n","Value":"dg=="}},
+		{"KV":{"Verb":"cas","Key":"a","Index":1}},
 		{"KV":{"Verb":"check-not-exists","Key":"a"}},{"KV":{"Verb":"check-index","Key":"n","Index":1}}]`
 	ask(t, s, "PUT", "/v1/txn", bad, 409, `{"Results":null,"Errors":[{"OpIndex":0,"What":"failed to lock key \"x\": `+
 		`missing session"},{"OpIndex":1,"What":"key \"none\" doesn't exist"},`+
@@ -192,8 +204,13 @@ func TestConsulTransactions(t *testing.T) {
 	if l.Published() != at {
 		t.Fatal("a transaction that fails was applied")
 	}
-	good := fmt.Sprintf(`[{"KV":{"Verb":"lock","Key":"x","Value":"dg==","Session":%q}},{"KV":{"Verb":"get","Key":"x"}},{"KV":{"Verb":"check-session","Key":"x","Session":%[1]q}},
-		{"KV":{"Verb":"cas","Key":"a","Index":%d,"Value":"dw==","Flags":7}},{"KV":{"Verb":"get-or-empty","Key":"none"}},{"KV":{"Verb":"delete","Key":"none"}},{"KV":{"Verb":"get-tree","Key":"a"}}]`, session, at)
+	good := fmt.Sprintf(`[{"KV":{"Verb":"lock","Key":"x","Value":"dg==","Session":%q}},
+		{"KV":{"Verb":"get","Key":"x"}},
+		{"KV":{"Verb":"check-session","Key":"x","Session":%[1]q}},
+		{"KV":{"Verb":"cas","Key":"a","Index":%d,"Value":"dw==","Flags":7}},
+		{"KV":{"Verb":"get-or-empty","Key":"none"}},
+		{"KV":{"Verb":"delete","Key":"none"}},
+		{"KV":{"Verb":"get-tree","Key":"a"}}]`, session, at)
 	a := s.Do("PUT", "/v1/txn", good)
 	now := l.Published()
 	locked := fmt.Sprintf(`"Session":%q,"CreateIndex":%d,"ModifyIndex":%[2]d}}`, session, now)
@@ -209,7 +226,8 @@ func TestConsulTransactions(t *testing.T) {
 		t.Errorf("%d %s\nwant %s", a.Status, a.Body, want)
 	}
 	before := l.Published()
-	if a := s.Do("PUT", "/v1/txn", `[{"KV":{"Verb":"get","Key":"a"}}]`); a.Status != 200 || !strings.Contains(string(a.Body), `"Value":"dw=="`) || l.Published() != before {
+	a = s.Do("PUT", "/v1/txn", `[{"KV":{"Verb":"get","Key":"a"}}]`)
+	if a.Status != 200 || !strings.Contains(string(a.Body), `"Value":"dw=="`) || l.Published() != before {
 		t.Errorf("a transaction that only reads: %s", a.Body)
 	}
 	for body, want := range map[string]string{

@@ -18,7 +18,8 @@ func TestNamesIgnoreCase(t *testing.T) {
 			}
 		}
 	}
-	ask(t, s, "PUT", "/v1/catalog/register", `{"Node":"Far","Address":"10.0.0.1","Service":{"ID":"a","Service":"Orders"},
+	ask(t, s, "PUT", "/v1/catalog/register", `{"Node":"Far","Address":"10.0.0.1",
+		"Service":{"ID":"a","Service":"Orders"},
 		"Check":{"CheckID":"disk","Status":"passing"}}`, 200, "true")
 	ask(t, s, "PUT", "/v1/catalog/register",
 		`{"Node":"FAR","SkipNodeUpdate":true,"Address":"10.0.0.1","Service":{"ID":"A","Service":"orders"}}`, 200,

@@ -95,7 +95,8 @@ func TestServersAreRemovedByIDAndByAddress(t *testing.T) {
 		t.Error(got)
 	}
 	for _, target := range []string{"peer?id=x", "peer?address=10.0.0.9:1"} {
-		if a := s.Do("DELETE", "/v1/operator/raft/"+target, ""); a.Status != 500 || !strings.Contains(string(a.Body), "is no server of this cluster") {
+		a := s.Do("DELETE", "/v1/operator/raft/"+target, "")
+		if a.Status != 500 || !strings.Contains(string(a.Body), "is no server of this cluster") {
 			t.Errorf("%s: %d %s", target, a.Status, a.Body)
 		}
 	}
@@ -104,7 +105,8 @@ func TestServersAreRemovedByIDAndByAddress(t *testing.T) {
 			t.Errorf("%s: %d %s", target, a.Status, a.Body)
 		}
 	}
-	if a := s.Do("POST", "/v1/operator/raft/transfer-leader?id=c", ""); a.Status < 400 || !strings.Contains(string(a.Body), cluster.ErrTransferFailed.Error()) {
+	a := s.Do("POST", "/v1/operator/raft/transfer-leader?id=c", "")
+	if a.Status < 400 || !strings.Contains(string(a.Body), cluster.ErrTransferFailed.Error()) {
 		t.Errorf("%d %s", a.Status, a.Body)
 	}
 }
@@ -129,7 +131,9 @@ func TestAutopilotHealth(t *testing.T) {
 		}
 		return h
 	}
-	if h := read(429); h.Healthy || h.FailureTolerance != 0 || h.Servers[1].LastContact != "12ms" || h.Servers[2].Healthy || h.Servers[2].SerfStatus != "failed" {
+	h := read(429)
+	if h.Healthy || h.FailureTolerance != 0 || h.Servers[1].LastContact != "12ms" || h.Servers[2].Healthy ||
+		h.Servers[2].SerfStatus != "failed" {
 		t.Errorf("%+v", h)
 	}
 	cl.PeersFunc()[2].Healthy = true
@@ -176,11 +180,13 @@ func TestTokensOfConsulsClients(t *testing.T) {
 		Policies             []struct{ Name string }
 	}
 	a := s.Put("/v1/acl/bootstrap", "")
-	if err := json.Unmarshal(a.Body, &made); err != nil || a.Status != 200 || made.SecretID == "" || made.Policies[0].Name != "management" {
+	err := json.Unmarshal(a.Body, &made)
+	if err != nil || a.Status != 200 || made.SecretID == "" || made.Policies[0].Name != "management" {
 		t.Fatalf("%d %s %v", a.Status, a.Body, err)
 	}
 	a = s.Get("/v1/acl/token/self?token=" + made.SecretID)
-	if err := json.Unmarshal(a.Body, &self); err != nil || a.Status != 200 || self.SecretID != made.SecretID || self.AccessorID != made.AccessorID {
+	err = json.Unmarshal(a.Body, &self)
+	if err != nil || a.Status != 200 || self.SecretID != made.SecretID || self.AccessorID != made.AccessorID {
 		t.Errorf("%d %s %v", a.Status, a.Body, err)
 	}
 	for target, want := range map[string]string{

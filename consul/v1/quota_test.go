@@ -46,7 +46,9 @@ func TestAFullRegistry(t *testing.T) {
 	s.Get("/kv/k").Want(404)
 	s.Get("/services/new").Want(404)
 	health := s.Get("/health").Object()
-	if p := health["persistence"].(object); fmt.Sprintf("%v %v", p["registry_bytes"], p["registry_quota_bytes"]) != fmt.Sprint(full, quota) || health["warnings"] == nil {
+	p := health["persistence"].(object)
+	if fmt.Sprintf("%v %v", p["registry_bytes"], p["registry_quota_bytes"]) != fmt.Sprint(full, quota) ||
+		health["warnings"] == nil {
 		t.Errorf("%v", health)
 	}
 

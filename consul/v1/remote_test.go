@@ -76,7 +76,8 @@ func TestRemoteRegistrationsMeanTheCallersHost(t *testing.T) {
 func TestRemoteRegistrationsWithoutAKnownHost(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)
-	direct, behindProxy := serveConsul(apitest.Config{}, l), serveConsul(apitest.Config{HTTP: api.Config{LocalProxy: true}}, l)
+	direct := serveConsul(apitest.Config{}, l)
+	behindProxy := serveConsul(apitest.Config{HTTP: api.Config{LocalProxy: true}}, l)
 	refused := func(why string, s *api.Server, ip string, header ...string) {
 		for _, c := range ofOwnHost {
 			w := sendFrom(s, ip, c.target, c.body, header...)

@@ -106,7 +106,8 @@ func TestSessionsWithChecks(t *testing.T) {
 		t.Errorf("%s", a.Body)
 	}
 	old := consulSession(t, s, `{"Node":"foo","Checks":["alive","web:up"]}`)
-	if a := s.Get("/v1/session/info/" + old); !strings.Contains(string(a.Body), `"NodeChecks":["alive"],"ServiceChecks":[{"ID":"web:up"}]`) {
+	a := s.Get("/v1/session/info/" + old)
+	if !strings.Contains(string(a.Body), `"NodeChecks":["alive"],"ServiceChecks":[{"ID":"web:up"}]`) {
 		t.Errorf("%s", a.Body)
 	}
 }
@@ -116,8 +117,11 @@ func TestSessionsOfBothAPIs(t *testing.T) {
 	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
-	ours, theirs := s.Post("/sessions", `{"ttl":"10s","name":"native"}`).Want(201).String("id"), consulSession(t, s, `{"TTL":"10s"}`)
-	if a := s.Get("/v1/session/info/" + ours); !strings.Contains(string(a.Body), `"Name":"native","Node":"one"`) || !strings.Contains(string(a.Body), `"TTL":"10s","NodeChecks":[]`) {
+	ours := s.Post("/sessions", `{"ttl":"10s","name":"native"}`).Want(201).String("id")
+	theirs := consulSession(t, s, `{"TTL":"10s"}`)
+	a := s.Get("/v1/session/info/" + ours)
+	if !strings.Contains(string(a.Body), `"Name":"native","Node":"one"`) ||
+		!strings.Contains(string(a.Body), `"TTL":"10s","NodeChecks":[]`) {
 		t.Errorf("%s", a.Body)
 	}
 	ask(t, s, "PUT", "/v1/kv/lock?acquire="+theirs, "x", 200, "true")
@@ -137,7 +141,8 @@ func TestASessionLastsTwiceItsTTL(t *testing.T) {
 	t.Parallel()
 	s, l := startConsul(t)
 	joinMember(t, l, false)
-	primary, replica := consulSession(t, s, `{"TTL":"15s","Checks":[],"LockDelay":"0s","Behavior":"delete"}`), consulSession(t, s, "")
+	primary := consulSession(t, s, `{"TTL":"15s","Checks":[],"LockDelay":"0s","Behavior":"delete"}`)
+	replica := consulSession(t, s, "")
 	ask(t, s, "PUT", "/v1/kv/leader?acquire="+primary, "", 200, "true")
 	wantInBody(t, s.Get("/v1/session/info/"+primary), `"TTL":"15s"`)
 	wantInBody(t, s.Get("/sessions/"+primary), `"ttl":"30s"`)

@@ -65,7 +65,8 @@ func (s frontends) retryOn(other frontends) {
 func TestWhichCallersAreRemote(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)
-	direct, behindProxy := apitest.New(apitest.Config{}, l, nil), apitest.New(apitest.Config{HTTP: api.Config{LocalProxy: true}}, l, nil)
+	direct := apitest.New(apitest.Config{}, l, nil)
+	behindProxy := apitest.New(apitest.Config{HTTP: api.Config{LocalProxy: true}}, l, nil)
 	for _, c := range []struct {
 		server     *api.Server
 		from, want string
@@ -74,7 +75,8 @@ func TestWhichCallersAreRemote(t *testing.T) {
 		{direct, ownAddress(t), apitest.LocalID},
 		{direct, "203.0.113.9", record.SharedNode}, {behindProxy, "127.0.0.1", record.SharedNode},
 	} {
-		r, w := httptest.NewRequest(http.MethodPut, "/checks/c", strings.NewReader(`{"ttl":"1m"}`)), httptest.NewRecorder()
+		r := httptest.NewRequest(http.MethodPut, "/checks/c", strings.NewReader(`{"ttl":"1m"}`))
+		w := httptest.NewRecorder()
 		r.RemoteAddr = c.from + ":1234"
 		c.server.ServeHTTP(w, r)
 		require.Contains(t, w.Body.String(), `"node":"`+c.want+`"`, c.from)
@@ -206,7 +208,9 @@ func TestATokenTakesNoChecksOfOthers(t *testing.T) {
 		secret, _ := s.Node.Token(t, rules, 0)
 		return append([]string{"Authorization", "Bearer " + secret}, forwarded...)
 	}
-	web, db, checks := as(`{"services":{"web":"write"}}`), as(`{"services":{"db":"write"}}`), as(`{"checks":"write","services":{"x":"write"}}`)
+	web := as(`{"services":{"web":"write"}}`)
+	db := as(`{"services":{"db":"write"}}`)
+	checks := as(`{"checks":"write","services":{"x":"write"}}`)
 	s.Put("/v1/agent/check/register", `{"Name":"disk","TTL":"1m"}`, checks...).Want(200)
 	s.Put("/v1/agent/service/register", `{"Name":"db","Address":"h","Check":{"TCP":"h:1","Interval":"1s"}}`,
 		db...).Want(200)

@@ -12,9 +12,13 @@ func TestTransactionsWithServices(t *testing.T) {
 	s, l := startConsul(t)
 	joinMember(t, l, false)
 	at := l.Published()
-	a := s.Do("PUT", "/v1/txn", `[{"KV":{"Verb":"set","Key":"k","Value":"dg=="}},{"KV":null,"Service":null,"Check":null,"Node":{"Verb":"set","Node":{"Node":"n1","Address":"1.1.1.1"}}},
-		{"Service":{"Verb":"set","Node":"n1","Service":{"ID":"s1","Service":"web","Port":80,"Weights":{"Passing":0,"Warning":0}}}},
-		{"Check":{"Verb":"set","Check":{"Node":"n1","CheckID":"c1","ServiceID":"s1","Status":"passing","Definition":{"TCP":"1.1.1.1:1"}}}},{"Node":{"Verb":"get","Node":{"Node":"one"}}}]`)
+	a := s.Do("PUT", "/v1/txn", `[{"KV":{"Verb":"set","Key":"k","Value":"dg=="}},
+		{"KV":null,"Service":null,"Check":null,"Node":{"Verb":"set","Node":{"Node":"n1","Address":"1.1.1.1"}}},
+		{"Service":{"Verb":"set","Node":"n1","Service":{"ID":"s1","Service":"web","Port":80,
+		"Weights":{"Passing":0,"Warning":0}}}},
+		{"Check":{"Verb":"set","Check":{"Node":"n1","CheckID":"c1","ServiceID":"s1","Status":"passing",
+		"Definition":{"TCP":"1.1.1.1:1"}}}},
+		{"Node":{"Verb":"get","Node":{"Node":"one"}}}]`)
 	if a.Status != 200 || l.Published() != at+1 {
 		t.Fatalf("%d entries: %d %s", l.Published()-at, a.Status, a.Body)
 	}
@@ -30,8 +34,11 @@ func TestTransactionsWithServices(t *testing.T) {
 	}
 	modified := uint64(service["ModifyIndex"].(float64))
 	at = l.Published()
-	ask(t, s, "PUT", "/v1/txn", `[{"KV":{"Verb":"set","Key":"k"}},{"Service":{"Verb":"cas","Node":"n1","Service":{"ID":"s1","Service":"web","ModifyIndex":1}}},{"Node":{"Verb":"get","Node":{"Node":"none"}}},
-		{"Check":{"Verb":"get","Check":{"Node":"n1","CheckID":"none"}}}]`, 409, `{"Results":null,"Errors":[{"OpIndex":1,"What":"failed to set service \"s1\" on node \"n1\", index is stale"},`+
+	ask(t, s, "PUT", "/v1/txn", `[{"KV":{"Verb":"set","Key":"k"}},
+		{"Service":{"Verb":"cas","Node":"n1","Service":{"ID":"s1","Service":"web","ModifyIndex":1}}},
+		{"Node":{"Verb":"get","Node":{"Node":"none"}}},
+		{"Check":{"Verb":"get","Check":{"Node":"n1","CheckID":"none"}}}]`, 409, `{"Results":null,"Errors":[`+
+		`{"OpIndex":1,"What":"failed to set service \"s1\" on node \"n1\", index is stale"},`+
 		`{"OpIndex":2,"What":"node \"none\" doesn't exist"},`+
 		`{"OpIndex":3,"What":"check \"none\" on node \"n1\" doesn't exist"}]}`)
 	if l.Published() != at {
@@ -43,7 +50,9 @@ func TestTransactionsWithServices(t *testing.T) {
 		`[{"Service":{"Verb":"delete","Node":"n1","Service":{"ID":"s1"}}},`+
 			`{"KV":{"Verb":"lock","Key":"l","Session":"nobody"}}]`, 409,
 		`{"Results":null,"Errors":[{"OpIndex":1,"What":"failed to lock key \"l\": invalid session \"nobody\""}]}`)
-	a = s.Do("PUT", "/v1/txn", fmt.Sprintf(`[{"Service":{"Verb":"delete-cas","Node":"n1","Service":{"ID":"s1","ModifyIndex":%d}}},{"KV":{"Verb":"lock","Key":"l","Session":%q}},
+	a = s.Do("PUT", "/v1/txn", fmt.Sprintf(`[
+		{"Service":{"Verb":"delete-cas","Node":"n1","Service":{"ID":"s1","ModifyIndex":%d}}},
+		{"KV":{"Verb":"lock","Key":"l","Session":%q}},
 		{"KV":{"Verb":"check-not-exists","Key":"none"}}]`, modified, session))
 	if a.Status != 200 || strings.Count(string(a.Body), `"KV"`) != 1 {
 		t.Errorf("%d %s", a.Status, a.Body)

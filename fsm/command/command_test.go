@@ -369,7 +369,8 @@ func FuzzDecode(f *testing.F) {
 			t.Fatal(err)
 		}
 		m2 := m.ProtoReflect().New().Interface()
-		if err := command.Unmarshal(e2.Payload, m2); err != nil || !proto.Equal(m, m2) || e2.Header.GetIdempotencyKey() != e.Header.GetIdempotencyKey() {
+		err = command.Unmarshal(e2.Payload, m2)
+		if err != nil || !proto.Equal(m, m2) || e2.Header.GetIdempotencyKey() != e.Header.GetIdempotencyKey() {
 			t.Fatalf("%v became %v: %v", m, m2, err)
 		}
 	})

@@ -111,7 +111,8 @@ func TestEveryTypeHasItsMessage(t *testing.T) {
 			continue
 		}
 		var invalid *InvalidError
-		if err := Validate(Type(n), m.ProtoReflect().New().Interface()); errors.As(err, &invalid) && (invalid.Field == "command" || invalid.Field == "command type") {
+		err := Validate(Type(n), m.ProtoReflect().New().Interface())
+		if errors.As(err, &invalid) && (invalid.Field == "command" || invalid.Field == "command type") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -119,15 +119,18 @@ func TestValidateRegistry(t *testing.T) {
 		"a long interval":     check(func(c *record.Check) { c.Interval = int64(24*time.Hour) + 1 }),
 		"body of a tcp check": check(func(c *record.Check) { c.Kind, c.Target, c.Body = record.Check_TCP, "h:1", "b" }),
 		"a large body":        check(func(c *record.Check) { c.Body = strings.Repeat("x", command.MaxExtraBytes) }),
-		"timeout > 1m":        check(func(c *record.Check) { c.Interval, c.Timeout = int64(time.Hour), int64(time.Minute)+1 }),
-		"no timeout":          check(func(c *record.Check) { c.Timeout = 0 }),
-		"http with ttl":       check(func(c *record.Check) { c.Ttl = int64(time.Second) }),
-		"ttl with target":     check(func(c *record.Check) { c.Kind, c.Ttl = record.Check_TTL, int64(time.Second) }),
-		"ttl without":         check(func(c *record.Check) { c.Kind = record.Check_TTL }),
-		"passing_after 101":   check(func(c *record.Check) { c.PassingAfter = 101 }),
-		"check of nobody":     &command.CheckSet{Node: "n1"},
-		"check of no node":    &command.CheckSet{Check: check(func(*record.Check) {}).Check},
-		"update of nobody":    &command.CheckUpdate{Id: "c", Status: record.Status_PASSING},
+		"timeout > 1m": check(func(c *record.Check) {
+			c.Interval = int64(time.Hour)
+			c.Timeout = int64(time.Minute) + 1
+		}),
+		"no timeout":        check(func(c *record.Check) { c.Timeout = 0 }),
+		"http with ttl":     check(func(c *record.Check) { c.Ttl = int64(time.Second) }),
+		"ttl with target":   check(func(c *record.Check) { c.Kind, c.Ttl = record.Check_TTL, int64(time.Second) }),
+		"ttl without":       check(func(c *record.Check) { c.Kind = record.Check_TTL }),
+		"passing_after 101": check(func(c *record.Check) { c.PassingAfter = 101 }),
+		"check of nobody":   &command.CheckSet{Node: "n1"},
+		"check of no node":  &command.CheckSet{Check: check(func(*record.Check) {}).Check},
+		"update of nobody":  &command.CheckUpdate{Id: "c", Status: record.Status_PASSING},
 		"update of two": &command.CheckUpdate{
 			Node:     "n",
 			Service:  "s",

@@ -30,7 +30,8 @@ func BenchmarkRead(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		if err := w.Write(snapshot.Record{Key: keys.KVKey(fmt.Appendf(nil, "%06d", i)), Value: value, Version: i + 1}); err != nil {
+		err = w.Write(snapshot.Record{Key: keys.KVKey(fmt.Appendf(nil, "%06d", i)), Value: value, Version: i + 1})
+		if err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -83,7 +83,8 @@ func TestEveryStateIsAccepted(t *testing.T) {
 				continue
 			}
 			increment := save(t, m, since)
-			if err := errors.Join(read(t, statecheck.Backup, increment), read(t, statecheck.Backup, full, increment)); err != nil {
+			err := errors.Join(read(t, statecheck.Backup, increment), read(t, statecheck.Backup, full, increment))
+			if err != nil {
 				t.Fatalf("seed %d, the increment after %d commands: %v", seed, i+1, err)
 			}
 		}

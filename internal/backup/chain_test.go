@@ -38,7 +38,8 @@ func longChain(t testing.TB, keys *encryption.FileKeys, n, records, size int) (f
 		}
 		for k := range records {
 			_, _ = rnd.Read(value)
-			if err := w.Write(snapshot.Record{Key: fmt.Appendf(nil, "%06d/%06d", k, i), Version: h.Index, Value: value}); err != nil {
+			err := w.Write(snapshot.Record{Key: fmt.Appendf(nil, "%06d/%06d", k, i), Version: h.Index, Value: value})
+			if err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -114,7 +115,8 @@ func TestABombIsNotUnpacked(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range 200 {
-		if err := w.Write(snapshot.Record{Key: fmt.Appendf(nil, "%03d", i), Value: make([]byte, 1<<20), Version: 1}); err != nil {
+		err := w.Write(snapshot.Record{Key: fmt.Appendf(nil, "%03d", i), Value: make([]byte, 1<<20), Version: 1})
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -68,7 +68,8 @@ func TestEncryptedBackups(t *testing.T) {
 	if err := read(fileKeys(t), file); !errors.Is(err, encryption.ErrWrongKey) {
 		t.Errorf("with another key: %v", err)
 	}
-	if list, unreadable, err := (&Dir{abs: d.abs}).List(t.Context()); err != nil || len(list) != 1 || len(unreadable) != 1 {
+	list, unreadable, err := (&Dir{abs: d.abs}).List(t.Context())
+	if err != nil || len(list) != 1 || len(unreadable) != 1 {
 		t.Errorf("without a key: %+v, %+v, %v", list, unreadable, err)
 	}
 	rnd := rand.New(rand.NewPCG(3, 4))

@@ -27,7 +27,12 @@ func stream(h snapshot.Header, n int) Stream {
 			return h, snapshot.Footer{}, err
 		}
 		for i := range n {
-			if err := sw.Write(snapshot.Record{Key: fmt.Appendf(nil, "kv:%06d", i), Version: h.Index, Value: []byte("value")}); err != nil {
+			err := sw.Write(snapshot.Record{
+				Key:     fmt.Appendf(nil, "kv:%06d", i),
+				Version: h.Index,
+				Value:   []byte("value"),
+			})
+			if err != nil {
 				return h, snapshot.Footer{}, err
 			}
 		}
@@ -324,12 +329,14 @@ func TestChain(t *testing.T) {
 	if f, err := snapshot.Copy(io.Discard, src); err != nil || f.Records != 10 || last != c.Bytes {
 		t.Fatalf("%+v %v, read %d of %d", f, err, last, c.Bytes)
 	}
-	if _, err := NewChain(t.Context(), nil, []File{files[1], files[0]}, []string{"inc", "full"}, nil); !errors.Is(err, snapshot.ErrChain) {
+	_, err = NewChain(t.Context(), nil, []File{files[1], files[0]}, []string{"inc", "full"}, nil)
+	if !errors.Is(err, snapshot.ErrChain) {
 		t.Fatal(err)
 	}
 	other := bytes.Clone(full.Bytes())
 	other[len(other)/2] ^= 4
-	if _, err := NewChain(t.Context(), nil, []File{bytes.NewReader(other)}, []string{"full"}, nil); !errors.Is(err, snapshot.ErrCorrupt) || !strings.Contains(err.Error(), "full: ") {
+	_, err = NewChain(t.Context(), nil, []File{bytes.NewReader(other)}, []string{"full"}, nil)
+	if !errors.Is(err, snapshot.ErrCorrupt) || !strings.Contains(err.Error(), "full: ") {
 		t.Fatal(err)
 	}
 	ended, cancel := context.WithCancel(t.Context())

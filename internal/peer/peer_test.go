@@ -111,7 +111,8 @@ func TestWhatWasNotSentSaysSo(t *testing.T) {
 		if _, err := c.Call(testkit.Context(t), "server", "127.0.0.1:1", echo, nil); !errors.Is(err, ErrNotSent) {
 			t.Errorf("no node listens: %v", err)
 		}
-		if _, err := c.Call(testkit.Context(t), "server", addr, echo, make([]byte, MaxBody+1)); !errors.Is(err, ErrNotSent) {
+		_, err := c.Call(testkit.Context(t), "server", addr, echo, make([]byte, MaxBody+1))
+		if !errors.Is(err, ErrNotSent) {
 			t.Errorf("too large: %v", err)
 		}
 		const late = 204

@@ -85,13 +85,15 @@ func TestOnlyTheSecretLetsNodesTalk(t *testing.T) {
 	if err := ask(t, l, "client", credentials(t, secret(t, ours), false)); err != nil {
 		t.Error(err)
 	}
-	if err := ask(t, l, "client", credentials(t, secret(t, other, ours), false)); !errors.Is(err, nodetls.ErrUntrusted) {
+	err := ask(t, l, "client", credentials(t, secret(t, other, ours), false))
+	if !errors.Is(err, nodetls.ErrUntrusted) {
 		t.Error("a node of another cluster was let in")
 	}
 	if err := ask(t, l, "client", nil); err == nil {
 		t.Error("a node without TLS was let in")
 	}
-	if err := ask(t, secured(t, nil), "client", credentials(t, secret(t, ours), false)); !errors.Is(err, nodetls.ErrPlainText) {
+	err = ask(t, secured(t, nil), "client", credentials(t, secret(t, ours), false))
+	if !errors.Is(err, nodetls.ErrPlainText) {
 		t.Errorf("a node without TLS was taken for one with: %v", err)
 	}
 }

@@ -307,8 +307,13 @@ func TestAllThatIsWrongIsReportedAtOnce(t *testing.T) {
 	_, err := load(t, "http: {prot: 1}\nraft: {commit_timeout: 5}",
 		[]string{"KONSUL_LOG_LEVL=info", "KONSUL_PORT=high"}, "--raft-node-id=a/b")
 	require.ErrorIs(t, err, config.ErrInvalid)
-	for _, want := range []string{"http.prot (file ", "did you mean http.port?", "raft.commit_timeout (file ",
-		"KONSUL_LOG_LEVL", "did you mean KONSUL_LOG_LEVEL?", "http.port (environment KONSUL_PORT)", "raft.node_id (flag --raft-node-id)"} {
+	for _, want := range []string{
+		"http.prot (file ", "did you mean http.port?",
+		"raft.commit_timeout (file ",
+		"KONSUL_LOG_LEVL", "did you mean KONSUL_LOG_LEVEL?",
+		"http.port (environment KONSUL_PORT)",
+		"raft.node_id (flag --raft-node-id)",
+	} {
 		require.ErrorContains(t, err, want)
 	}
 	require.Len(t, strings.Split(err.Error(), "\n"), 5)

@@ -59,10 +59,12 @@ func testExport(t *testing.T, e persistence.Engine) {
 		t.Fatal(err)
 	}
 	file := throughJSON(t, data)
-	if kv := file["kv"].(map[string]any); kv["a"] != "0" || !reflect.DeepEqual(kv["binary"], map[string]any{"encoding": "base64", "value": "AP8="}) {
+	kv := file["kv"].(map[string]any)
+	if kv["a"] != "0" || !reflect.DeepEqual(kv["binary"], map[string]any{"encoding": "base64", "value": "AP8="}) {
 		t.Fatalf("a = %v, binary = %v", kv["a"], kv["binary"])
 	}
-	if web := file["services"].(map[string]any)["web"]; !reflect.DeepEqual(web, map[string]any{"name": "web", "address": "10.0.0.1", "port": 8080.0}) {
+	web := file["services"].(map[string]any)["web"]
+	if !reflect.DeepEqual(web, map[string]any{"name": "web", "address": "10.0.0.1", "port": 8080.0}) {
 		t.Fatalf("web = %v", web)
 	}
 	for key := range want {
@@ -93,7 +95,9 @@ func testImport(t *testing.T, e persistence.Engine) {
 	for i := range 2500 {
 		kv[fmt.Sprintf("k%05d", i)] = "v"
 	}
-	kv["large"], kv["larger"], kv["largest"] = string(make([]byte, 400<<10)), string(make([]byte, 500<<10)), string(make([]byte, keys.MaxValueLen))
+	kv["large"] = string(make([]byte, 400<<10))
+	kv["larger"] = string(make([]byte, 500<<10))
+	kv["largest"] = string(make([]byte, keys.MaxValueLen))
 	for name, bad := range map[string]map[string]any{
 		"a number":      {"kv": map[string]any{"a": "1", "b": 2}},
 		"a list":        {"kv": []any{}},

@@ -47,7 +47,8 @@ func writeUntilKilled(dir string, syncWrites bool) error {
 	}
 	for n := len(keys) + 1; ; n++ {
 		number := strconv.Itoa(n)
-		if err := e.BatchSet(map[string][]byte{"batch/" + number: make([]byte, 20_000), "last": []byte(number)}); err != nil {
+		err := e.BatchSet(map[string][]byte{"batch/" + number: make([]byte, 20_000), "last": []byte(number)})
+		if err != nil {
 			return err
 		}
 		fmt.Println(number)

@@ -103,7 +103,8 @@ func (p *Process) Terminate(d time.Duration) error {
 
 // Kill sends SIGKILL, which also ends a stopped process, and waits for its end.
 func (p *Process) Kill() error {
-	if err := p.signal(syscall.SIGKILL); err != nil && !errors.Is(err, os.ErrProcessDone) && !errors.Is(err, syscall.ESRCH) {
+	err := p.signal(syscall.SIGKILL)
+	if err != nil && !errors.Is(err, os.ErrProcessDone) && !errors.Is(err, syscall.ESRCH) {
 		return err
 	}
 	return p.wait(testkit.Timeout)

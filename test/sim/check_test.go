@@ -85,7 +85,10 @@ func TestTheCheckerJudges(t *testing.T) {
 		{"an unknown outcome that was applied", func(e *example) { fail(e.secondPut(), 504, "outcome_unknown") }, ""},
 		{"a stale read that may be stale", func(e *example) { e.readFirstValue(true, 0) }, ""},
 		{"a stale read within its bound", func(e *example) { e.readFirstValue(true, time.Second) }, ""},
-		{"a watch that is behind", func(e *example) { e.streams[0].events, e.streams[0].complete = e.streams[0].events[:1], 1 }, ""},
+		{"a watch that is behind", func(e *example) {
+			e.streams[0].events = e.streams[0].events[:1]
+			e.streams[0].complete = 1
+		}, ""},
 
 		{"a lost write", func(e *example) { e.journal = e.journal[:1] }, "not in the log at index 2"},
 		{
@@ -111,7 +114,10 @@ func TestTheCheckerJudges(t *testing.T) {
 			"a wrong result", func(e *example) { e.secondPut().body = []byte(`{"create_index":2,"modify_index":2}`) },
 			"result differs",
 		},
-		{"a wrong refusal", func(e *example) { e.secondPut().status, e.secondPut().failure.Code = 409, "exists" }, "result differs"},
+		{"a wrong refusal", func(e *example) {
+			e.secondPut().status = 409
+			e.secondPut().failure.Code = "exists"
+		}, "result differs"},
 		{"an internal error", func(e *example) { fail(e.reads[0].call, 500, "internal") }, "no such error"},
 		{
 			"a fast clock",
@@ -133,7 +139,10 @@ func TestTheCheckerJudges(t *testing.T) {
 			"a time that selects too much", func(e *example) { e.reads[0].atTime = time.UnixMicro(-1) },
 			"has the later change",
 		},
-		{"a missing key", func(e *example) { e.reads[0].status, e.reads[0].failure.Code = 404, "key_not_found" }, "a read differs"},
+		{"a missing key", func(e *example) {
+			e.reads[0].status = 404
+			e.reads[0].failure.Code = "key_not_found"
+		}, "a read differs"},
 		{"a missing event", func(e *example) { e.streams[0].events = e.streams[0].events[1:] }, "a watch differs"},
 		{"a missing last event", func(e *example) { e.streams[0].events = e.streams[0].events[:1] }, "a watch differs"},
 		{

@@ -15,8 +15,11 @@ import (
 )
 
 // processSleeps are the actions of the failpoints in a process. Every write passes the last four.
-const processSleeps = "*=random(0.2,300ms);apply.before-batch=random(0.01,300ms);raftlog.before-append=random(0.01,300ms);" +
-	"history.before-write=random(0.01,300ms);raftlog.sync=random(0.01,300ms)"
+const processSleeps = "*=random(0.2,300ms);" +
+	"apply.before-batch=random(0.01,300ms);" +
+	"raftlog.before-append=random(0.01,300ms);" +
+	"history.before-write=random(0.01,300ms);" +
+	"raftlog.sync=random(0.01,300ms)"
 
 // processWorld is a World of real processes, built with failpoints.
 type processWorld struct {

@@ -22,7 +22,8 @@ func TestFold(t *testing.T) {
 		}
 	}
 	for r := rune(0); r < 2*foldEnd; r++ {
-		if got := Fold(string(r)); len(got) > len(string(r)) || Fold(got) != got || (unicode.IsPrint(r) && r != '/' && CheckName(got) != nil) {
+		got := Fold(string(r))
+		if len(got) > len(string(r)) || Fold(got) != got || (unicode.IsPrint(r) && r != '/' && CheckName(got) != nil) {
 			t.Errorf("Fold(%q) = %q, which is longer, not folded or not a name", r, got)
 		}
 	}

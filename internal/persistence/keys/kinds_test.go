@@ -138,7 +138,8 @@ func FuzzDecodeKV(f *testing.F) {
 			t.Fatalf("%x: DecodeKV returns %v, want %v, %v", b, kv, &want, err)
 		}
 		// The state machine can read it without its value.
-		if head, field := CutValue(b); (len(field) > 0 && valueLen(len(field)) != len(kv.Value)) || bytes.HasPrefix(head[1:], []byte{kvValueTag}) {
+		head, field := CutValue(b)
+		if (len(field) > 0 && valueLen(len(field)) != len(kv.Value)) || bytes.HasPrefix(head[1:], []byte{kvValueTag}) {
 			t.Fatalf("%x: %x without its value", b, head)
 		}
 	})

@@ -25,7 +25,8 @@ func FuzzIDsKeepTheirTextAndOrder(f *testing.F) {
 			string(InstanceCheckSubject("s", a, b)): {"s", a, "", b},
 			string(NodeCheckKey("n", b)):            {"", "", "n", b},
 		} {
-			if s, ok := ParseSubject([]byte(subject)); !ok || [4]string{s.Service, s.Instance, s.Node, s.Check} != want {
+			s, ok := ParseSubject([]byte(subject))
+			if !ok || [4]string{s.Service, s.Instance, s.Node, s.Check} != want {
 				t.Errorf("%q is parsed as %+v, want %q", subject, s, want)
 			}
 		}

@@ -25,9 +25,10 @@ const beforeCopy = "collect.after-create"
 
 // TestPowerCutDuringACollection cuts the power after each step, and after the last one.
 func TestPowerCutDuringACollection(t *testing.T) {
+	points := append([]string{"durable.after-blobs", "durable.after-state", afterCollection}, collectionPoints...)
 	for _, kind := range fileSystems {
 		d := newDisk(t, kind)
-		for _, point := range append([]string{"durable.after-blobs", "durable.after-state", afterCollection}, collectionPoints...) {
+		for _, point := range points {
 			// A file system may store the changes of a directory before the data of its files.
 			for _, namesSurvive := range []bool{true, false} {
 				t.Logf("%s: power cut at %s; the names survive: %t", kind, point, namesSurvive)

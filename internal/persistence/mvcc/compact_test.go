@@ -109,7 +109,8 @@ func TestCompactLeavesWhatIsAlive(t *testing.T) {
 			if live := keys * (size + 9); !o.InMemory && (m.After.SST > live*11/10 || m.Before.SST < m.After.SST*3/2) {
 				t.Errorf("%d bytes before and %d after, alive are %d", m.Before.SST, m.After.SST, live)
 			}
-			if changes, _, err := changesPage(context.Background(), db, allKeys, index-1, index, 1000); err != nil || len(changes) != 50 {
+			changes, _, err := changesPage(context.Background(), db, allKeys, index-1, index, 1000)
+			if err != nil || len(changes) != 50 {
 				t.Errorf("%d changes, %v", len(changes), err)
 			}
 		})

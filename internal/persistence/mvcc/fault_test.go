@@ -228,7 +228,8 @@ func applyOnAFullDisk(t *testing.T, valueSize int) {
 		t.Fatal(err)
 	}
 	for i := uint64(1); i <= n; i++ {
-		if value, found, err := v.Get(fmt.Appendf(nil, "kv:%05d", i)); !found || err != nil || !bytes.Equal(value, randomBytes(i, valueSize)) {
+		value, found, err := v.Get(fmt.Appendf(nil, "kv:%05d", i))
+		if !found || err != nil || !bytes.Equal(value, randomBytes(i, valueSize)) {
 			t.Fatalf("key %d after the disk was full: %v, %v", i, found, err)
 		}
 	}

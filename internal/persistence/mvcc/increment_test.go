@@ -105,7 +105,8 @@ func TestAnIncrementVerifiesOnlyTheTablesThatItReads(t *testing.T) {
 		}
 		put(t, source, 2, pairs...)
 		db := openTest(t, Options{Dir: t.TempDir(), Badger: withoutBlobs, History: noDelay})
-		if _, err := db.Replace(t.Context(), bytes.NewReader(takeSnapshot(t, source, 2, snapshot.Header{}))); err != nil {
+		_, err := db.Replace(t.Context(), bytes.NewReader(takeSnapshot(t, source, 2, snapshot.Header{})))
+		if err != nil {
 			t.Fatal(err)
 		}
 		put(t, db, 4, "kv:new", string(asKV([]byte("v"))))

@@ -76,7 +76,8 @@ func TestDamageWithinAPrefix(t *testing.T) {
 		put(t, db, i, fmt.Sprintf("kv:%c/%d", 'a'+i%3, i), string(randomBytes(i, 300_000)))
 	}
 	// This moves all records into tables.
-	if _, err := db.Replace(t.Context(), bytes.NewReader(takeSnapshot(t, db, db.Published(), snapshot.Header{}))); err != nil {
+	_, err := db.Replace(t.Context(), bytes.NewReader(takeSnapshot(t, db, db.Published(), snapshot.Header{})))
+	if err != nil {
 		t.Fatal(err)
 	}
 	v, err := db.View()

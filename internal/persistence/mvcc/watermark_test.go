@@ -115,7 +115,8 @@ func TestOpenReadersHoldTheWatermark(t *testing.T) {
 		}
 	}
 	var compacted *CompactedError
-	if _, err := db.RecentViewAt(89); !errors.As(err, &compacted) || compacted.Oldest != 90 || !errors.Is(err, ErrCompacted) {
+	_, err = db.RecentViewAt(89)
+	if !errors.As(err, &compacted) || compacted.Oldest != 90 || !errors.Is(err, ErrCompacted) {
 		t.Fatal(err)
 	}
 	if _, err := db.Snapshot(89); !errors.Is(err, ErrCompacted) {

@@ -193,7 +193,8 @@ func TestTheEndOfALogIsNoDamage(t *testing.T) {
 				}
 				closeStore(t, s)
 			}
-			if held, err := badgerfiles.RetainedLogs(engine); err != nil || (len(held) > 0 && slices.Contains(slices.Collect(maps.Keys(held)), log)) {
+			held, err := badgerfiles.RetainedLogs(engine)
+			if err != nil || (len(held) > 0 && slices.Contains(slices.Collect(maps.Keys(held)), log)) {
 				t.Error("left behind: ", held, err)
 			}
 		})

@@ -173,7 +173,8 @@ func TestConflictsBetweenPolicies(t *testing.T) {
 			t.Errorf("%v: data must have %v", c.policies, c.want)
 		}
 	}
-	if a, b := Combine(all("a/", Read), all("b", Deny)), Combine(all("a/", Read)); !a.Equal(b) || a.Equal(Combine(all("a/", List))) || a.Equal(Combine(all("a/", Read), Rules{Data: &read})) {
+	a, b := Combine(all("a/", Read), all("b", Deny)), Combine(all("a/", Read))
+	if !a.Equal(b) || a.Equal(Combine(all("a/", List))) || a.Equal(Combine(all("a/", Read), Rules{Data: &read})) {
 		t.Error("permissions are compared by what they allow")
 	}
 	if new(Permissions).AllowsName(Keys, []byte("a"), List) || new(Permissions).AllowsAny(Keys, nil, List) {
@@ -304,7 +305,8 @@ func TestNamesOfServicesIgnoreCase(t *testing.T) {
 	if !p.AllowsName(Keys, []byte("Payments"), Write) || !p.AllowsName(Keys, []byte("db"), Write) {
 		t.Error("rules for keys are exact")
 	}
-	if got := stateOf([]*Policy{app}, nil).Explain([]string{"app"}, Services, "Db"); got != `policy "app" has services "DB": deny` {
+	got := stateOf([]*Policy{app}, nil).Explain([]string{"app"}, Services, "Db")
+	if got != `policy "app" has services "DB": deny` {
 		t.Error(got)
 	}
 }
@@ -320,7 +322,8 @@ func TestParseRefusesNamesThatMatchNothing(t *testing.T) {
 		`{"keys":{"key:secret/*":"deny"}}`:  "",
 		`{"services":{"key:web-*":"deny"}}`: "",
 	} {
-		if _, err := Parse([]byte(text)); (err == nil) != (hint == "") || (err != nil && !strings.Contains(err.Error(), hint)) {
+		_, err := Parse([]byte(text))
+		if (err == nil) != (hint == "") || (err != nil && !strings.Contains(err.Error(), hint)) {
 			t.Errorf("%s: %v", text, err)
 		}
 	}

@@ -166,7 +166,8 @@ func TestFiles(t *testing.T) {
 				t.Errorf("%d bytes: %v", size, err)
 			}
 		}
-		if _, err := decrypt(other, bytes.NewReader(file)); !errors.Is(err, ErrWrongKey) || !strings.Contains(err.Error(), old.list[0].id) {
+		_, err := decrypt(other, bytes.NewReader(file))
+		if !errors.Is(err, ErrWrongKey) || !strings.Contains(err.Error(), old.list[0].id) {
 			t.Errorf("with another key: %v", err)
 		}
 	}

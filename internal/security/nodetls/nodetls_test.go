@@ -150,7 +150,8 @@ func TestAConnectionEndsWhenItsSecretIsWithdrawn(t *testing.T) {
 				}
 			}
 			time.Sleep(2 * time.Second)
-			if err := say(); strings.Contains(lines, first) != (err == nil) || (err != nil && !errors.Is(err, ErrWithdrawn)) {
+			err := say()
+			if strings.Contains(lines, first) != (err == nil) || (err != nil && !errors.Is(err, ErrWithdrawn)) {
 				t.Errorf("afterwards: %v", err)
 			}
 		}

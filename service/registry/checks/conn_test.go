@@ -159,7 +159,9 @@ func TestChains(t *testing.T) {
 	p := newProber()
 	p.roots = x509.NewCertPool()
 	p.roots.AddCert(root)
-	leaf, signed, crossSigned := issue(t, "web", "ca", names), issue(t, "ca", "root", none), issue(t, "ca", "other", none)
+	leaf := issue(t, "web", "ca", names)
+	signed := issue(t, "ca", "root", none)
+	crossSigned := issue(t, "ca", "other", none)
 	passes := func(name string, chain ...[]byte) bool {
 		check := target(t, presenting(chain...), statusOK+"\r\n"+strings.Repeat("x", 1<<20))
 		check.TlsSkipVerify, check.TlsServerName = false, name

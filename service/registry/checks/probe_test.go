@@ -115,7 +115,8 @@ func TestRedirectsStayWithinTheHost(t *testing.T) {
 	require.Equal(t, record.Status_CRITICAL, newProber().run(testkit.Context(t), direct).status)
 	require.Equal(t, record.Status_CRITICAL, probeOnce(t, record.Check_HTTP, srv.URL+"/round", testkit.Timeout).status)
 	require.Contains(t, probeOnce(t, record.Check_HTTP, srv.URL+"/words", testkit.Timeout).output, "302 Found")
-	plain, secure := httptest.NewRequest(http.MethodGet, "http://h/", nil), httptest.NewRequest(http.MethodGet, "https://h/", nil)
+	plain := httptest.NewRequest(http.MethodGet, "http://h/", nil)
+	secure := httptest.NewRequest(http.MethodGet, "https://h/", nil)
 	require.ErrorIs(t, checkRedirect(secure, []*http.Request{plain}), http.ErrUseLastResponse, "from port 80 to 443")
 }
 

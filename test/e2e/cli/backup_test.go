@@ -84,7 +84,8 @@ func TestAnInterruptLeavesNoUnfinishedBackup(t *testing.T) {
 	case <-time.After(testkit.Timeout):
 		t.Fatalf("the restore sent nothing: %s", end(os.Kill))
 	}
-	if said := end(os.Interrupt); !strings.Contains(said, "interrupt") || !strings.Contains(said, "may still complete the restore") {
+	said := end(os.Interrupt)
+	if !strings.Contains(said, "interrupt") || !strings.Contains(said, "may still complete the restore") {
 		t.Errorf("it says %q", said)
 	}
 }

@@ -264,8 +264,9 @@ func lockExcludes(t *lockTest) {
 }
 
 func lockForwards(t *lockTest) {
-	p := t.start("lock", "sig", "--", "sh", "-c", `for s in HUP INT QUIT USR1 USR2; do trap "echo got $s >> log" $s; done
-		trap "exit 5" TERM; echo ready >> log; while :; do sleep 0.1; done`)
+	const script = `for s in HUP INT QUIT USR1 USR2; do trap "echo got $s >> log" $s; done
+		trap "exit 5" TERM; echo ready >> log; while :; do sleep 0.1; done`
+	p := t.start("lock", "sig", "--", "sh", "-c", script)
 	t.file("log", "ready")
 	for s, name := range map[os.Signal]string{
 		syscall.SIGHUP:  "HUP",

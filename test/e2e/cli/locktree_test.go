@@ -109,7 +109,8 @@ func lockFindsAllWhenKilled(t *lockTest) {
 // lockEndsTheRest checks that processes that the command leaves get SIGTERM and time, or continue
 // with --leave.
 func lockEndsTheRest(t *lockTest) {
-	const daemon = `setsid sh -c 'trap "sleep 0.1; echo done > ended; exit" TERM; echo $$ > pid; while :; do sleep 0.1; done' > /dev/null 2>&1 &
+	const daemon = `setsid sh -c 'trap "sleep 0.1; echo done > ended; exit" TERM
+			echo $$ > pid; while :; do sleep 0.1; done' > /dev/null 2>&1 &
 		until [ -s pid ]; do sleep 0.1; done; exit 3`
 	t.start("lock", "rest", "--kill-after", "1h", "--", "sh", "-c", daemon).exit(3,
 		"stopping the processes that it left running")

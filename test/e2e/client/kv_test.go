@@ -144,7 +144,8 @@ func conditions(ctx context.Context, t *testing.T, c *client.Client) {
 	if _, err := c.Get(ctx, "none"); !client.IsNotFound(err) {
 		t.Errorf("get: %v", err)
 	}
-	if entry, err := c.Get(ctx, "cond", client.At(put.ModifyIndex)); err != nil || entry.ModifyIndex != put.ModifyIndex {
+	entry, err := c.Get(ctx, "cond", client.At(put.ModifyIndex))
+	if err != nil || entry.ModifyIndex != put.ModifyIndex {
 		t.Errorf("get the past: %+v, %v", entry, err)
 	}
 	if _, err := c.Put(ctx, "cond", make([]byte, 512<<10+1)); err == nil || client.IsNotApplied(err) {

@@ -144,7 +144,8 @@ func TestWatchingIsInterrupted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if w := r.Watch; r.Failed != 0 || r.Seconds > testkit.Timeout.Seconds() || !w.Interrupted || w.Events < 100 || w.Err() != nil {
+	w := r.Watch
+	if r.Failed != 0 || r.Seconds > testkit.Timeout.Seconds() || !w.Interrupted || w.Events < 100 || w.Err() != nil {
 		t.Errorf("result %+v, watch %+v", r, w)
 	}
 	if _, err := loadgen.Run(ctx, cfg); err == nil {

@@ -84,7 +84,9 @@ func services(ctx context.Context, t *testing.T, c *client.Client) {
 		t.Error(err)
 	}
 	next(" web-2")
-	if checks, err := c.ServiceChecks(ctx, "web"); err != nil || len(checks) != 1 || checks[0].Status != client.Critical || checks[0].Output != "broken" || checks[0].Service != "web" {
+	checks, err := c.ServiceChecks(ctx, "web")
+	if err != nil || len(checks) != 1 || checks[0].Status != client.Critical || checks[0].Output != "broken" ||
+		checks[0].Service != "web" {
 		t.Errorf("%+v, %v", checks, err)
 	}
 	service.TTL = time.Second
@@ -127,7 +129,11 @@ func services(ctx context.Context, t *testing.T, c *client.Client) {
 			break
 		}
 	}
-	if want := []string{"put web/web true", "put web/web-2 true", "put web/web false", "put web/web-2 true", "delete web/web-2 false", "delete web/web false"}; !slices.Equal(events, want) {
+	want := []string{
+		"put web/web true", "put web/web-2 true", "put web/web false", "put web/web-2 true", "delete web/web-2 false",
+		"delete web/web false",
+	}
+	if !slices.Equal(events, want) {
 		t.Errorf("events %q", events)
 	}
 	if err := c.Heartbeat(ctx, "web", "web"); !errors.Is(err, client.ErrServiceNotFound) {
@@ -160,7 +166,8 @@ func nodeChecks(ctx context.Context, t *testing.T, c *client.Client) {
 	if all, err := c.Instances(ctx, client.Healthy()); err != nil || len(all) != 1 {
 		t.Errorf("when it passes: %+v, %v", all, err)
 	}
-	if checks, err := c.NodeChecks(ctx, status.NodeID); err != nil || len(checks) != 1 || checks[0].Node != status.NodeID || checks[0].Output != "ok" {
+	checks, err := c.NodeChecks(ctx, status.NodeID)
+	if err != nil || len(checks) != 1 || checks[0].Node != status.NodeID || checks[0].Output != "ok" {
 		t.Errorf("%+v, %v", checks, err)
 	}
 	if err := c.DeregisterNodeCheck(ctx, status.NodeID, "disk"); err != nil {
@@ -192,10 +199,12 @@ func sessionsAndLocks(ctx context.Context, t *testing.T, c *client.Client) {
 		t.Fatalf("%+v, %v", first, err)
 	}
 	var e *client.Error
-	if _, err := c.Acquire(ctx, "lock", nil, b); !client.IsLockHeld(err) || !errors.As(err, &e) || e.Session != a || e.ModifyIndex != first.ModifyIndex {
+	_, err = c.Acquire(ctx, "lock", nil, b)
+	if !client.IsLockHeld(err) || !errors.As(err, &e) || e.Session != a || e.ModifyIndex != first.ModifyIndex {
 		t.Errorf("by another: %v", err)
 	}
-	if again, err := c.Acquire(ctx, "lock", []byte("a"), a); err != nil || again.LockIndex != first.LockIndex || again.ModifyIndex <= first.ModifyIndex {
+	again, err := c.Acquire(ctx, "lock", []byte("a"), a)
+	if err != nil || again.LockIndex != first.LockIndex || again.ModifyIndex <= first.ModifyIndex {
 		t.Errorf("again: %+v, %v", again, err)
 	}
 	if err := c.Release(ctx, "lock", b); !errors.Is(err, client.ErrNotHolder) || !errors.As(err, &e) || e.Session != a {
@@ -204,7 +213,8 @@ func sessionsAndLocks(ctx context.Context, t *testing.T, c *client.Client) {
 	if _, err := c.PutAndRelease(ctx, "lock", []byte("was a"), a); err != nil {
 		t.Error(err)
 	}
-	if entry, err := c.Get(ctx, "lock"); err != nil || entry.Session != "" || entry.LockIndex != first.LockIndex || string(entry.Value) != "was a" {
+	entry, err := c.Get(ctx, "lock")
+	if err != nil || entry.Session != "" || entry.LockIndex != first.LockIndex || string(entry.Value) != "was a" {
 		t.Errorf("%+v, %v", entry, err)
 	}
 	second, err := c.Txn().Then(client.OpAcquire("lock", nil, b),
@@ -218,7 +228,9 @@ func sessionsAndLocks(ctx context.Context, t *testing.T, c *client.Client) {
 	if entry, err := c.Get(ctx, "soon"); err != nil || entry.ExpiresIn <= 0 || entry.ExpiresIn > time.Hour {
 		t.Errorf("%+v, %v", entry, err)
 	}
-	if got, err := c.Session(ctx, b); err != nil || got.Held != 1 || got.Name != "b" || got.Behavior != client.DeleteKeys || got.TTL != 0 || got.LockDelay != 0 {
+	got, err := c.Session(ctx, b)
+	if err != nil || got.Held != 1 || got.Name != "b" || got.Behavior != client.DeleteKeys || got.TTL != 0 ||
+		got.LockDelay != 0 {
 		t.Errorf("%+v, %v", got, err)
 	}
 	if err := c.DestroySession(ctx, b); err != nil {
@@ -270,7 +282,8 @@ func lockKeepsTheRest(ctx context.Context, t *testing.T, c *client.Client) {
 		}
 		return entry
 	}
-	if e := cycle(client.LockOptions{}); string(e.Value) != "\x00\xff" || e.Flags != 7 || e.ExpiresIn <= 0 || e.ExpiresIn > time.Hour {
+	e := cycle(client.LockOptions{})
+	if string(e.Value) != "\x00\xff" || e.Flags != 7 || e.ExpiresIn <= 0 || e.ExpiresIn > time.Hour {
 		t.Errorf("after a lock: %+v", e)
 	}
 	// No write may be lost. Their number is fixed, because each one can make Lock try again.

@@ -41,7 +41,8 @@ func TestACrashAtAnyPointOfABackup(t *testing.T) {
 			n.SetEnv("KONSUL_FAILPOINTS", point+"=kill")
 			n.Restart()
 			n.WaitReady(testkit.Timeout)
-			if _, err := n.Post(testkit.Context(t), "/backup", map[string]any{"path": "a.snap", "overwrite": true}); err == nil {
+			_, err := n.Post(testkit.Context(t), "/backup", map[string]any{"path": "a.snap", "overwrite": true})
+			if err == nil {
 				t.Fatal("it was not killed")
 			}
 			n.SetEnv("KONSUL_FAILPOINTS", "")
@@ -89,9 +90,12 @@ func headerOf(t *testing.T, path string) snapshot.Header {
 // the new one, complete, and accept writes.
 func TestACrashAtAnyPointOfARestore(t *testing.T) {
 	harness.Parallel(t)
-	points := []string{"restore.after-begin", "restore.after-piece", "restore.after-upload", "restore.before-replace",
-		"replace.after-mkdir", "replace.after-fill", "replace.after-sync", "replace.before-switch", "replace.after-switch",
-		"replace.after-swap", "restore.after-replace", "restore.after-commit"}
+	points := []string{
+		"restore.after-begin", "restore.after-piece", "restore.after-upload", "restore.before-replace",
+		"replace.after-mkdir", "replace.after-fill", "replace.after-sync",
+		"replace.before-switch", "replace.after-switch", "replace.after-swap",
+		"restore.after-replace", "restore.after-commit",
+	}
 	jumps := []string{"restore.before-jump", "restore.jump-stored", "raftlog.after-cut", "restore.after-jump"}
 	if testing.Short() {
 		points = []string{

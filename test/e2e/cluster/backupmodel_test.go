@@ -507,7 +507,8 @@ func TestTheModelOfBackupsJudges(t *testing.T) {
 			}
 		}
 	}
-	if bad := m.differences(m.at(7), []harness.Entry{{Key: "a", Value: "2", CreateIndex: 5, ModifyIndex: 7, Flags: 1}}); len(bad) != 1 {
+	bad := m.differences(m.at(7), []harness.Entry{{Key: "a", Value: "2", CreateIndex: 5, ModifyIndex: 7, Flags: 1}})
+	if len(bad) != 1 {
 		t.Errorf("flags: %v", bad)
 	}
 }

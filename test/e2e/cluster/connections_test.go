@@ -96,7 +96,8 @@ func newCrowd(t testing.TB, addr string, size int) *crowd {
 			_, _ = fmt.Fprint(conn, "GET /kv/large HTTP/1.1\r\nHost: localhost\r\n\r\n")
 		default:
 			_, _ = fmt.Fprintf(conn, "GET /watch?key=quiet/%d HTTP/1.1\r\nHost: localhost\r\n\r\n", i)
-			if line, err := bufio.NewReaderSize(conn, 16).ReadString('\n'); err != nil || !strings.Contains(line, "200") {
+			line, err := bufio.NewReaderSize(conn, 16).ReadString('\n')
+			if err != nil || !strings.Contains(line, "200") {
 				t.Fatalf("watch %d: %q, %v", i, line, err)
 			}
 		}

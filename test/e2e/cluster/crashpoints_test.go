@@ -265,7 +265,9 @@ func TestACrashAtAnyPointOfMakingTheEngineAnew(t *testing.T) {
 				snapshotNow(t, r.n)
 			}
 			r.n.Kill9()
-			for _, path := range globbed(t, r.n, testkit.Size("engine/*/MANIFEST", []string{"engine/*/MANIFEST", "engine/*/*.mem"}[i%2])) {
+			patterns := []string{"engine/*/MANIFEST", "engine/*/*.mem"}
+			lost := testkit.Size(patterns[0], patterns[i%2])
+			for _, path := range globbed(t, r.n, lost) {
 				if err := os.Remove(path); err != nil {
 					t.Fatal(err)
 				}

@@ -42,14 +42,16 @@ func TestASessionOfLargeValuesEndsInLittleMemory(t *testing.T) {
 	var session struct {
 		ID string `json:"id"`
 	}
-	if status, err := ask("POST", "/sessions", `{"lock_delay":"0s"}`, &session); status != http.StatusCreated || err != nil {
+	status, err := ask("POST", "/sessions", `{"lock_delay":"0s"}`, &session)
+	if status != http.StatusCreated || err != nil {
 		t.Fatal(status, err)
 	}
 	value := make([]byte, 512<<10)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(value)
 	var ignored any
 	for i := range keys {
-		if status, err := ask("PUT", fmt.Sprintf("/kv/large/%d?acquire=%s", i, session.ID), string(value), &ignored); status != http.StatusOK || err != nil {
+		status, err := ask("PUT", fmt.Sprintf("/kv/large/%d?acquire=%s", i, session.ID), string(value), &ignored)
+		if status != http.StatusOK || err != nil {
 			t.Fatalf("key %d: %d %v", i, status, err)
 		}
 	}
@@ -65,7 +67,8 @@ func TestASessionOfLargeValuesEndsInLittleMemory(t *testing.T) {
 			var kv struct {
 				Session string `json:"session"`
 			}
-			if status, err := ask("GET", fmt.Sprint("/kv/large/", i), "", &kv); status != http.StatusOK || err != nil || kv.Session != "" {
+			status, err := ask("GET", fmt.Sprint("/kv/large/", i), "", &kv)
+			if status != http.StatusOK || err != nil || kv.Session != "" {
 				return fmt.Errorf("key %d: status %d, held by %q: %w", i, status, kv.Session, err)
 			}
 		}

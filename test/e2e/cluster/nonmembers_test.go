@@ -238,7 +238,8 @@ func TestNonMembersGetNothing(t *testing.T) {
 			}
 		}
 	}
-	if answer := sayOverTLS(t, target, ours.Trust(certificate(t, ours, "removed")), vote); !bytes.Contains(answer, []byte("certificate")) {
+	answer := sayOverTLS(t, target, ours.Trust(certificate(t, ours, "removed")), vote)
+	if !bytes.Contains(answer, []byte("certificate")) {
 		t.Errorf("a node that speaks for another one: %q", answer)
 	}
 	wantWrongCluster(t, target, ours)

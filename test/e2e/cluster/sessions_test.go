@@ -39,7 +39,10 @@ func TestSessionsEndWhenTheirNodeIsKilled(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := harness.AcrossElections(func(ctx context.Context) (uint64, error) { return other.Acquire(ctx, "lock", lost, []byte("x")) }); err != nil {
+	_, err = harness.AcrossElections(func(ctx context.Context) (uint64, error) {
+		return other.Acquire(ctx, "lock", lost, []byte("x"))
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
 	killed.Kill9()

@@ -173,7 +173,8 @@ func TestASyncNeedsADirectoryOfItsOwn(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustPost(t, n, "/admin/config", toBadger)
-	if a := post(t, n, "/admin/sync", ""); a.Status != http.StatusConflict || !strings.Contains(string(a.Body), "precious") {
+	a := post(t, n, "/admin/sync", "")
+	if a.Status != http.StatusConflict || !strings.Contains(string(a.Body), "precious") {
 		t.Errorf("%d %s", a.Status, a.Body)
 	}
 	if _, err := os.Stat(file); err != nil {

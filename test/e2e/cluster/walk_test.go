@@ -297,7 +297,9 @@ func (v *victim) weakToken(t testing.TB) http.Header {
 		"sessions": "read", "checks": "read", "cluster": "read", "data": "read", "acl": "read",
 	}}))
 	var token issued
-	if err := json.Unmarshal([]byte(v.must(t, v.asAdmin("POST", "/acl/tokens", object{"policies": []string{"seed"}})).body), &token); err != nil {
+	err := json.Unmarshal([]byte(v.must(t,
+		v.asAdmin("POST", "/acl/tokens", object{"policies": []string{"seed"}})).body), &token)
+	if err != nil {
 		t.Fatal(err)
 	}
 	login := v.must(t, walkRequest{method: "POST", target: "/ui/sign-in", body: []string{"secret=" + token.Secret}})

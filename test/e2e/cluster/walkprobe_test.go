@@ -192,7 +192,8 @@ func collectionFields(t testing.TB) []string {
 			for _, id := range f.Names {
 				name := id.Name
 				if f.Tag != nil {
-					if tag, _, _ := strings.Cut(reflect.StructTag(strings.Trim(f.Tag.Value, "`")).Get("json"), ","); tag != "" {
+					tag, _, _ := strings.Cut(reflect.StructTag(strings.Trim(f.Tag.Value, "`")).Get("json"), ",")
+					if tag != "" {
 						name = tag
 					}
 				}

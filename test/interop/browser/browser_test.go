@@ -130,8 +130,14 @@ func (c *console) see(text string) {
 	c.Helper()
 	c.js(`const text = $('main').innerText;
 		if (text.includes(a)) return;
-		if (!$('[aria-busy], .result') && /Reload it, or use|this node's own data/.test(text)) { window.left = true; location.reload() }
-		if (text.includes('send it again')) { const form = $('.result').closest('form'); if (!form.ariaBusy) form.requestSubmit() }
+		if (!$('[aria-busy], .result') && /Reload it, or use|this node's own data/.test(text)) {
+			window.left = true;
+			location.reload();
+		}
+		if (text.includes('send it again')) {
+			const form = $('.result').closest('form');
+			if (!form.ariaBusy) form.requestSubmit();
+		}
 		throw Error(text.slice(0, 1500))`, text)
 }
 
@@ -143,7 +149,8 @@ func (c *console) open(page, text string) {
 			return err
 		}
 		_, err := c.try(`const text = $('main').innerText;
-			if (!text.includes(a) || /Reload it, or use|this node's own data/.test(text)) throw Error(text.slice(0, 1500))`, text)
+			const isStale = /Reload it, or use|this node's own data/.test(text);
+			if (!text.includes(a) || isStale) throw Error(text.slice(0, 1500))`, text)
 		return err
 	})
 }

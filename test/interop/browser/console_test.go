@@ -108,7 +108,8 @@ func health(c *console) {
 		}
 		body := fmt.Sprintf(`{"Node":"host-%02d","Address":"10.0.1.%[1]d","NodeMeta":{"rack":"r1"},
 			"Service":{"ID":"shop-%02[1]d","Service":"shop","Port":8080},
-			"Checks":[{"Name":"ready","ServiceID":"shop-%02[1]d","Status":%[2]q,"Output":%[3]q},{"Name":"disk","Status":%[4]q,"Output":"97%% of /var used"}]}`,
+			"Checks":[{"Name":"ready","ServiceID":"shop-%02[1]d","Status":%[2]q,"Output":%[3]q},
+			{"Name":"disk","Status":%[4]q,"Output":"97%% of /var used"}]}`,
 			i, instance, markup, node)
 		c.js(`const r = await fetch('/v1/catalog/register', {method: 'PUT', body: a}); if (!r.ok) throw await r.text()`,
 			body)

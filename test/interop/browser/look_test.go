@@ -12,7 +12,8 @@ import (
 
 // cutElements is a script that returns the elements which are wider than their box or the window.
 const cutElements = `return all('html, .table, .card, .notice, .diff, td')
-	.filter(e => e.checkVisibility() && (e.scrollWidth > e.clientWidth + 1 || e.getBoundingClientRect().right > innerWidth))
+	.filter(e => e.checkVisibility())
+	.filter(e => e.scrollWidth > e.clientWidth + 1 || e.getBoundingClientRect().right > innerWidth)
 	.map(e => e.outerHTML.slice(0, 200))`
 
 // look checks what every page must have: on a phone, in the narrowest window that has columns, and
@@ -57,16 +58,19 @@ func overview(c *console) {
 	c.open("", "The cluster is healthy")
 	require.Equal(c, "host-node1,host-node2,host-node3", c.js(`return all('#members td a').map(a => a.innerText)`))
 	require.Equal(c, "3", c.js(`return all('td').filter(td => /iB free/.test(td.innerText)).length`))
-	c.refreshUntil(`await fetch('/kv/traffic', {method: 'DELETE'}); await fetch('/kv/traffic'); // only recent requests give a value
+	// Only recent requests give a value.
+	c.refreshUntil(`await fetch('/kv/traffic', {method: 'DELETE'}); await fetch('/kv/traffic');
 		if (!all('figure strong').every(e => e.innerText >= 0)) throw 'a chart has no value'`)
 	c.js(`if ($('#no-tolerance')) throw 'three nodes tolerate a failure'`)
 	c.look("overview")
 	testkit.Eventually(c, "a load within 300 ms", func() error {
 		c.open("", "leader")
 		var ms, sent float64
-		c.ok(fmt.Sscan(c.js(`const [page] = performance.getEntriesByType('navigation'), parts = performance.getEntriesByType('resource');
+		measured := c.js(`const [page] = performance.getEntriesByType('navigation');
+			const parts = performance.getEntriesByType('resource');
 			if (!page.loadEventEnd || parts.some(p => !p.name.startsWith(origin))) throw 'not loaded, or from outside';
-			return page.loadEventEnd + ' ' + parts.reduce((n, p) => n + p.transferSize, page.transferSize)`), &ms, &sent))
+			return page.loadEventEnd + ' ' + parts.reduce((n, p) => n + p.transferSize, page.transferSize)`)
+		c.ok(fmt.Sscan(measured, &ms, &sent))
 		c.Logf("first page: %.0f ms, %.0f bytes", ms, sent)
 		require.True(c, sent > 0 && sent < 150_000)
 		if testkit.Measuring() && ms > 300 {

@@ -42,7 +42,8 @@ func TestNoPageIsCut(t *testing.T) {
 		`if (!r.ok) throw await r.text()`,
 		fmt.Sprintf(`{"Node":%[1]q,"Address":"2001:db8:85a3:1234:5678:8a2e:370:7334","NodeMeta":{"image":%[3]q},
 			"Service":{"Service":%[2]q,"ID":%[3]q,"Address":%[1]q,"Port":8443,"Tags":[%[3]q],"Meta":{"pod":%[3]q}},
-			"Checks":[{"Name":%[3]q,"ServiceID":%[3]q,"Status":"critical","Output":%[4]q},{"Name":%[2]q,"Status":"warning","Output":%[4]q}]}`,
+			"Checks":[{"Name":%[3]q,"ServiceID":%[3]q,"Status":"critical","Output":%[4]q},
+			{"Name":%[2]q,"Status":"warning","Output":%[4]q}]}`,
 			host, name, id, output), secret)
 	c.open("backups", "Take a backup")
 	c.submit("Take a backup", "Restore this backup")

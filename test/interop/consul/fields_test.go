@@ -243,7 +243,9 @@ func (s server) reset(t *testing.T) {
 	for _, id := range sessionID.FindAllString(s.must(t, "GET", "/v1/session/list", ""), -1) {
 		s.must(t, "PUT", "/v1/session/destroy/"+id, "")
 	}
-	for path := range strings.FieldsSeq("service/deregister/web service/deregister/x check/deregister/c check/deregister/x") {
+	for _, path := range []string{
+		"service/deregister/web", "service/deregister/x", "check/deregister/c", "check/deregister/x",
+	} {
 		s.send(t, "PUT", "/v1/agent/"+path, "")
 	}
 	s.must(t, "PUT", "/v1/txn",
@@ -273,7 +275,8 @@ func TestEveryFieldIsHonouredOrRefused(t *testing.T) {
 			with := fmt.Sprintf(b.around, "{"+strings.TrimPrefix(base+","+member, ",")+"}")
 			before := s.stateAfter(t, path, without)
 			if has(alwaysRefused+b.refused, field) {
-				if status, text := s.send(t, "PUT", path, with); status != http.StatusBadRequest && text != "No path to datacenter" {
+				status, text := s.send(t, "PUT", path, with)
+				if status != http.StatusBadRequest && text != "No path to datacenter" {
 					t.Errorf("%s is not refused: %d %s", with, status, text)
 				}
 				return
@@ -325,7 +328,8 @@ func TestEveryEndpointIsServedOrExplained(t *testing.T) {
 		t.Fatalf("the source of the client was not found: %v", err)
 	}
 	endpoint := regexp.MustCompile(`"(/v1/[a-z/-]+)`)
-	for _, file := range slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.go") }) {
+	isTest := func(name string) bool { return strings.HasSuffix(name, "_test.go") }
+	for _, file := range slices.DeleteFunc(files, isTest) {
 		source, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
@@ -335,7 +339,8 @@ func TestEveryEndpointIsServedOrExplained(t *testing.T) {
 			if strings.HasSuffix(path, "/") {
 				path += "x"
 			}
-			if _, text := s.send(t, "GET", path, ""); strings.Contains(text, "no such endpoint") && !has(fragments, match[1]) {
+			_, text := s.send(t, "GET", path, "")
+			if strings.Contains(text, "no such endpoint") && !has(fragments, match[1]) {
 				t.Errorf("%s is missing in notOffered of consul/v1", path)
 			}
 		}

@@ -54,7 +54,9 @@ func TestGRPCChecks(t *testing.T) {
 	issuer := httptest.NewTLSServer(nil) // its certificate is for example.com and 127.0.0.1
 	issuer.Close()
 	roots := filepath.Join(t.TempDir(), "roots.pem")
-	if err := os.WriteFile(roots, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: issuer.Certificate().Raw}), 0o600); err != nil {
+	err := os.WriteFile(roots,
+		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: issuer.Certificate().Raw}), 0o600)
+	if err != nil {
 		t.Fatal(err)
 	}
 	h := health.NewServer()

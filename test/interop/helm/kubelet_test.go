@@ -140,9 +140,10 @@ func (c *cluster) startPod(i int, name string, spec core.PodSpec) {
 	p := &pod{name: name, spec: spec, ip: fmt.Sprintf("10.213.0.%d", addresses), exited: make(chan struct{})}
 	p.root = filepath.Join(c.dir, p.ip)
 	link := fmt.Sprint("pod", addresses)
-	run(t, "sh", "-ec", `ip netns add $1; ip link add $1 type veth peer name eth0 netns $1; ip link set $1 master pods up
+	const prepare = `ip netns add $1; ip link add $1 type veth peer name eth0 netns $1; ip link set $1 master pods up
 		nsenter --net=/run/netns/$1 sh -ec "ip addr add $2/24 dev eth0; ip link set eth0 up; ip link set lo up"
-		umask 022; mkdir -p "$3/etc" "$3/proc"; install -D "$KONSUL_TEST_BINARY" "$3/usr/local/bin/konsul"`, "sh", link, p.ip, p.root)
+		umask 022; mkdir -p "$3/etc" "$3/proc"; install -D "$KONSUL_TEST_BINARY" "$3/usr/local/bin/konsul"`
+	run(t, "sh", "-ec", prepare, "sh", link, p.ip, p.root)
 
 	script := "hostname " + p.name + "; mount --bind . .; cd \"$PWD\"; mount -t proc proc proc\n"
 	for _, mount := range container.VolumeMounts {

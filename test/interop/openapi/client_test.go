@@ -156,7 +156,8 @@ func (c *checkedClient) checkResponse(
 	op := in.Route.Operation
 	c.seen[fmt.Sprint(op.OperationID, " ", status)] = true
 	for _, p := range op.Parameters {
-		if name := p.Value.Name; status < 300 && (in.Request.URL.Query().Has(name) || in.Request.Header.Get(name) != "") {
+		name := p.Value.Name
+		if status < 300 && (in.Request.URL.Query().Has(name) || in.Request.Header.Get(name) != "") {
 			c.seen[op.OperationID+" "+name] = true
 		}
 	}

@@ -140,7 +140,8 @@ func TestOpenAPIHasTheWireFields(t *testing.T) {
 	for _, file := range slices.DeleteFunc(files, func(f string) bool { return strings.HasSuffix(f, "_test.go") }) {
 		source, err := os.ReadFile(file)
 		require.NoError(t, err)
-		for _, decl := range regexp.MustCompile(`(?ms)^type (\w+) struct \{$(.*?)^\}`).FindAllStringSubmatch(string(source), -1) {
+		structType := regexp.MustCompile(`(?ms)^type (\w+) struct \{$(.*?)^\}`)
+		for _, decl := range structType.FindAllStringSubmatch(string(source), -1) {
 			var fields []string
 			for _, tag := range regexp.MustCompile(`(?m)^\t\S.*json:"(\w+)`).FindAllStringSubmatch(decl[2], -1) {
 				fields = append(fields, tag[1])

@@ -232,7 +232,8 @@ func callSessions(c *checkedClient) {
 	}
 	c.do(404, "PUT /kv/lock?acquire=none", `{"value":"v"}`)
 	locked := c.do(200, "POST /txn", fmt.Sprintf(`{"then":[{"op":"acquire","key":"lock","value":"v","session":%[1]q},
-		{"op":"release","key":"lock","session":%[1]q},{"op":"acquire","key":"lock","value":"v","session":%[1]q}]}`, id)).Index()
+		{"op":"release","key":"lock","session":%[1]q},
+		{"op":"acquire","key":"lock","value":"v","session":%[1]q}]}`, id)).Index()
 	c.do(200, "GET /kv/lock", "")
 	c.do(200, "PUT /kv/count?acquire="+id, "1", asBytes...)
 	c.do(200, "POST /add?key=count&delta=1", "")
@@ -252,9 +253,11 @@ func callSessions(c *checkedClient) {
 
 func callServices(c *checkedClient) {
 	one, all := c.watch("/watch?service=web&prev=true"), c.watch("/watch?services=true")
-	c.do(200, "PUT /services/web", `{"id":"web/1","address":"10.0.0.1","port":80,"tags":["a"],"meta":{"zone":"a"},"ttl":"1h","checks":[
+	c.do(200, "PUT /services/web", `{"id":"web/1","address":"10.0.0.1","port":80,"tags":["a"],"meta":{"zone":"a"},
+		"ttl":"1h","checks":[
 		{"id":"c/1","name":"n","ttl":"1h","status":"passing"}, {"passive":true,"status":"warning"},
-		{"http":"http://10.0.0.1/","interval":"1h","timeout":"1s","passing_after":2,"critical_after":2,"status":"passing"},
+		{"http":"http://10.0.0.1/","interval":"1h","timeout":"1s",
+		"passing_after":2,"critical_after":2,"status":"passing"},
 		{"tcp":"10.0.0.1:80","status":"passing"}]}`)
 	c.do(200, "PUT /services/web", `{"address":"10.0.0.2","port":80}`)
 	c.do(200, "DELETE /services/web?id=web", "")
@@ -289,11 +292,13 @@ func callTransfer(c *checkedClient) {
 	c.do(200, "POST /import", `{"services":{"opaque":{"data":"/w==","data_encoding":"base64"}}}`)
 	c.do(200, "GET /services/opaque", "")
 	c.do(200, "POST /import", `{"nodes":{"ext":{"address":"10.0.0.9","uuid":"11111111-2222-3333-4444-555555555555",
-		"addresses":{"lan":"10.0.0.9"},"meta":{"rack":"1"},"checks":[{"id":"up","passive":true,"status":"passing","output":"ok"}]}},
+		"addresses":{"lan":"10.0.0.9"},"meta":{"rack":"1"},
+		"checks":[{"id":"up","passive":true,"status":"passing","output":"ok"}]}},
 		"services":{"db":{"id":"ext/db","node":"ext","local_id":"db","depends_on_node":true,"inherits_address":true,
 		"address":"10.0.0.9","port":1,"weights":{"passing":2,"warning":1},"extra":"{}","checks":[
 		{"id":"h","node_scoped":true,"notes":"n","deregister_after":"1h","http":"https://10.0.0.9/","method":"POST",
-		"headers":{"A":["b"]},"body":"b","critical_after":2,"warning_after":1,"disable_redirects":true,"tls_skip_verify":true,"extra":"{}"}]}}}`)
+		"headers":{"A":["b"]},"body":"b","critical_after":2,"warning_after":1,
+		"disable_redirects":true,"tls_skip_verify":true,"extra":"{}"}]}}}`)
 	c.do(200, "GET /services/db", "")
 	c.do(200, "GET /services/db/checks", "")
 	c.do(200, "GET /checks", "")

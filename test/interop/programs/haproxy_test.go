@@ -58,7 +58,9 @@ func TestNoInstanceIsMissingWhileANodeIsDown(t *testing.T) {
 		readers := map[string]reader{"HAProxy": proxy}
 		for _, n := range c.Nodes {
 			if n != victim {
-				readers[n.Name+", /v1"], readers[n.Name+", native"], readers[n.Name+", DNS"] = passing(n), healthy(n), resolved(n)
+				readers[n.Name+", /v1"] = passing(n)
+				readers[n.Name+", native"] = healthy(n)
+				readers[n.Name+", DNS"] = resolved(n)
 			}
 		}
 		for name, read := range readers {

@@ -19,7 +19,8 @@ const (
 
 func TestACL(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "rules")
-	if err := os.WriteFile(file, []byte("# for the shop\nkeys: {app/: write, \"\": read}\nsessions: write\n"), 0o600); err != nil {
+	err := os.WriteFile(file, []byte("# for the shop\nkeys: {app/: write, \"\": read}\nsessions: write\n"), 0o600)
+	if err != nil {
 		t.Fatal(err)
 	}
 	for name, tc := range map[string]struct {
@@ -321,7 +322,8 @@ func TestSecretsGoIntoFiles(t *testing.T) {
 		filepath.Join(dir, "none", "x"): "no such file",
 		"":                              "--out is empty",
 	} {
-		if o := run(t, "", "acl", "token", "rotate", "web-1", "--yes", "--out", out); o.code == 0 || !strings.Contains(o.stderr, says) {
+		o := run(t, "", "acl", "token", "rotate", "web-1", "--yes", "--out", out)
+		if o.code == 0 || !strings.Contains(o.stderr, says) {
 			t.Errorf("--out %q: %+v", out, o)
 		}
 	}

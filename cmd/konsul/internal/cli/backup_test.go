@@ -65,10 +65,12 @@ func TestBackupsTakeAsLongAsTheyTake(t *testing.T) {
 		}
 	})
 	file := filepath.Join(t.TempDir(), "a.snap")
-	if o := run(t, "", "backup", "save", at, "--timeout", timeout.String(), file); o.code != 0 || !strings.Contains(o.stdout, "index 9, 100 keys") {
+	o := run(t, "", "backup", "save", at, "--timeout", timeout.String(), file)
+	if o.code != 0 || !strings.Contains(o.stdout, "index 9, 100 keys") {
 		t.Errorf("%+v", o)
 	}
-	if o := run(t, "", "backup", "restore", "--yes", at, "--timeout", timeout.String(), file); o.code != 0 || !strings.HasPrefix(o.stdout, "restored: ") {
+	o = run(t, "", "backup", "restore", "--yes", at, "--timeout", timeout.String(), file)
+	if o.code != 0 || !strings.HasPrefix(o.stdout, "restored: ") {
 		t.Errorf("%+v", o)
 	}
 }
@@ -101,7 +103,8 @@ func TestAKeyIsNotForTheNode(t *testing.T) {
 	at := "--http-addr=" + n.URL
 	for _, args := range [][]string{{"backup", "save"}, {"backup", "restore", "--yes", "x"}} {
 		args = append(args, at, "--on-node")
-		if o := run(t, "", append(args, "--key-file", "key")...); o.code != 2 || !strings.Contains(o.stderr, "--key-file and --on-node exclude each other") {
+		o := run(t, "", append(args, "--key-file", "key")...)
+		if o.code != 2 || !strings.Contains(o.stderr, "--key-file and --on-node exclude each other") {
 			t.Errorf("%v: %+v", args, o)
 		}
 		t.Setenv("KONSUL_ENCRYPTION_KEY_FILE", "/none")
@@ -142,7 +145,9 @@ func TestASaveDoesNotReplaceAFile(t *testing.T) {
 		}
 		return string(b)
 	}
-	if o := run(t, "", "backup", "save", at, file); o.code != 1 || !strings.Contains(o.stderr, "exists") || !strings.Contains(o.stderr, "--force") || content() != "precious" {
+	o := run(t, "", "backup", "save", at, file)
+	if o.code != 1 || !strings.Contains(o.stderr, "exists") || !strings.Contains(o.stderr, "--force") ||
+		content() != "precious" {
 		t.Errorf("%+v, and the file has %.20q", o, content())
 	}
 	if o := run(t, "", "backup", "save", at, "--force", file); o.code != 0 || content() != string(whole) {

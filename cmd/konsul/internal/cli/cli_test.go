@@ -97,14 +97,19 @@ const entry = `{"key":"k","value":"v\u0000<","create_index":3,"modify_index":9,"
 // TestOutput: what each command prints, asks and sends.
 func TestOutput(t *testing.T) {
 	const peers = `{"peers":[
-		{"id":"n1","address":"10.0.0.1:7000","api_address":"10.0.0.1:8500","voter":true,"leader":true,"last_contact_ms":0,"applied_index":120,"healthy":true,"version":"1.2.0","format":2,"history_seconds":2591999},
-		{"id":"node-two","address":"10.0.0.2:7000","api_address":"10.0.0.2:8500","voter":true,"leader":false,"last_contact_ms":12,"applied_index":119,"healthy":true,"history_seconds":90000,"history_fetching":true},
-		{"id":"n3","address":"10.0.0.3:7000","api_address":"","voter":false,"leader":false,"last_contact_ms":-1,"applied_index":0,"healthy":false,"unreachable":true}]`
-	const peersTable = `NODE      RAFT ADDRESS   API ADDRESS    ROLE       HEALTHY  APPLIED  HISTORY         LAST CONTACT  VERSION  FORMAT
+		{"id":"n1","address":"10.0.0.1:7000","api_address":"10.0.0.1:8500","voter":true,"leader":true,
+		"last_contact_ms":0,"applied_index":120,"healthy":true,
+		"version":"1.2.0","format":2,"history_seconds":2591999},
+		{"id":"node-two","address":"10.0.0.2:7000","api_address":"10.0.0.2:8500","voter":true,"leader":false,
+		"last_contact_ms":12,"applied_index":119,"healthy":true,"history_seconds":90000,"history_fetching":true},
+		{"id":"n3","address":"10.0.0.3:7000","api_address":"","voter":false,"leader":false,
+		"last_contact_ms":-1,"applied_index":0,"healthy":false,"unreachable":true}]`
+	peersTable := `
+NODE      RAFT ADDRESS   API ADDRESS    ROLE       HEALTHY  APPLIED  HISTORY         LAST CONTACT  VERSION  FORMAT
 n1        10.0.0.1:7000  10.0.0.1:8500  leader     yes      120      29d             -             1.2.0    2
 node-two  10.0.0.2:7000  10.0.0.2:8500  voter      yes      119      25h (fetching)  12 ms         -        -
 n3        10.0.0.3:7000                 non-voter  no       -        -               -             -        -
-`
+`[1:] // without the first newline
 	file := filepath.Join(t.TempDir(), "value")
 	if err := os.WriteFile(file, []byte("from\x00file"), 0o600); err != nil {
 		t.Fatal(err)
@@ -228,10 +233,17 @@ n3        10.0.0.3:7000                 non-voter  no       -        -          
 			},
 			out: "[\n  " + entry + "\n]\n",
 		},
-		"txn": {args: "txn -", stdin: `{"then":[]}`, response: map[string]string{"POST /txn": `200 {"succeeded":true,"index":5,"results":[{"op":"get","key":"k","found":true,"value":"v"},
-			{"op":"set","key":"l","modify_index":5,"create_index":5},{"op":"delete_prefix","key":"p","count":3},{"op":"get","key":"m","found":false}]}`},
-			body: `{"then":[]}`, out: "\"then\" ran (index 5)\n0:  k = v\n1:  l is set\n2:  3 deleted\n" +
-				"3:  nothing there\n"},
+		"txn": {
+			args:  "txn -",
+			stdin: `{"then":[]}`,
+			response: map[string]string{"POST /txn": `200 {"succeeded":true,"index":5,"results":[
+				{"op":"get","key":"k","found":true,"value":"v"},
+				{"op":"set","key":"l","modify_index":5,"create_index":5},
+				{"op":"delete_prefix","key":"p","count":3},
+				{"op":"get","key":"m","found":false}]}`},
+			body: `{"then":[]}`,
+			out:  "\"then\" ran (index 5)\n0:  k = v\n1:  l is set\n2:  3 deleted\n3:  nothing there\n",
+		},
 		"txn json": {
 			args:  "txn - --json",
 			stdin: `{}`,
@@ -259,8 +271,17 @@ n3        10.0.0.3:7000                 non-voter  no       -        -          
 				"log format     1 (2 when every member reads it)\n\n" + peersTable +
 				"\nfailure tolerance: 1 (how many more voters may fail)\n",
 		},
-		"status with troubles": {args: "cluster status", response: map[string]string{"GET /health/ready": "200 {}", "GET /cluster/status": `200 {"cluster_id":"c-1","node_id":"n1","state":"leader","has_state":true,"leader_id":"n1","leader_addr":"a:1",
-			"peers":[{"id":"n1","voter":true,"unreachable":true,"clock_offset_ms":-3400},{"id":"n2","disk_full":true,"history_seconds":179,"history_quiet_seconds":900000,"history_shortened":true,"clock_offset_ms":3600},{"id":"n3","healthy":true,"behind":true,"disk_free_bytes":1073741824,"disk_wanted_bytes":3221225472,"clock_offset_ms":-3600000}]}`},
+		"status with troubles": {args: "cluster status",
+			response: map[string]string{
+				"GET /health/ready": "200 {}",
+				"GET /cluster/status": `200 {"cluster_id":"c-1","node_id":"n1","state":"leader","has_state":true,
+					"leader_id":"n1","leader_addr":"a:1","peers":[
+					{"id":"n1","voter":true,"unreachable":true,"clock_offset_ms":-3400},
+					{"id":"n2","disk_full":true,"history_seconds":179,"history_quiet_seconds":900000,
+						"history_shortened":true,"clock_offset_ms":3600},
+					{"id":"n3","healthy":true,"behind":true,"disk_free_bytes":1073741824,
+						"disk_wanted_bytes":3221225472,"clock_offset_ms":-3600000}]}`,
+			},
 			out: "cluster        c-1\nnode           n1 (leader)\nleader         n1 (a:1)\nterm           0\n" +
 				"commit index   0\napplied index  0\nlast log       term 0, index 0\nlog format     0\n\n" +
 				"NODE  RAFT ADDRESS  API ADDRESS  ROLE       HEALTHY  APPLIED  HISTORY                    LAST " +
@@ -441,7 +462,8 @@ func TestFailures(t *testing.T) {
 		"a partial rollback": {
 			args: "kv rollback --prefix p --to 1 --keep-after 2",
 			response: map[string]string{
-				"POST /rollback?all=false&dry_run=false&from=2&prefix=p&to=1": `410 {"error":"gone","code":"compacted","kv":5}`,
+				"POST /rollback?all=false&dry_run=false&from=2&prefix=p&to=1": `410 {"error":"gone",
+					"code":"compacted","kv":5}`,
 			},
 			code: 1,
 			says: []string{"may be written"},
@@ -835,7 +857,8 @@ func TestHelpHasExamples(t *testing.T) {
 	for _, cmd := range cli.Commands("x", nil) {
 		visit(cmd)
 	}
-	if o := run(t, "", "kv", "put", "--help"); o.code != 0 || !strings.Contains(o.stdout, "--http-addr") || !strings.Contains(o.stdout, "@logo.png") {
+	o := run(t, "", "kv", "put", "--help")
+	if o.code != 0 || !strings.Contains(o.stdout, "--http-addr") || !strings.Contains(o.stdout, "@logo.png") {
 		t.Errorf("%+v", o)
 	}
 }

@@ -105,10 +105,14 @@ web-2  [::1]:8080   healthy                    -           -     -        n1
 			response: `200 {"services":["web"]}`,
 			out:      `{"services":["web"]}` + "\n",
 		},
-		"list detail": {args: "service list --detail", line: "GET /services?detail=true", response: all, out: `SERVICE  ID     ADDRESS      HEALTH                     EXPIRES IN  TAGS  META     NODE
-web      web-1  10.0.0.7:80  unhealthy (http critical)  12.3s       a,b   y=2,z=1  n1
-web      web-2  [::1]:8080   healthy                    -           -     -        n1
-`},
+		"list detail": {
+			args:     "service list --detail",
+			line:     "GET /services?detail=true",
+			response: all,
+			out: "SERVICE  ID     ADDRESS      HEALTH                     EXPIRES IN  TAGS  META     NODE\n" +
+				"web      web-1  10.0.0.7:80  unhealthy (http critical)  12.3s       a,b   y=2,z=1  n1\n" +
+				"web      web-2  [::1]:8080   healthy                    -           -     -        n1\n",
+		},
 		"list nothing": {
 			args:     "service list --json",
 			line:     "GET /services",
