@@ -52,6 +52,12 @@ func (f fixture) cluster(t *testing.T) (*harness.Cluster, *harness.Node) {
 	return c, n
 }
 
+// unpack gives a stopped node the fixture's data directory.
+func (f fixture) unpack(t *testing.T, n *harness.Node) {
+	t.Helper()
+	require.NoError(t, harness.Shell("tar -xzof %q -C %q", f.path("data.tar.gz"), n.Dir))
+}
+
 // konsul runs a command with the fixture's key and the management token.
 func (f fixture) konsul(t *testing.T, n *harness.Node, args ...string) string {
 	t.Helper()
@@ -160,11 +166,17 @@ var largeValue = strings.Repeat("large", 1000)
 // checkState compares a node with the writes of TestWriteFixtures.
 func (f fixture) checkState(t *testing.T, n *harness.Node) {
 	t.Helper()
-	get(t, n.Client, "/kv", 200, `["app/binary","app/color","app/lock","app/ttl","other"]`)
+	get(t, n.Client, "/kv", 200,
+		`["app/binary","app/color","app/lock","app/ttl","bulk/set","bulk/sum","large/early","large/late"]`)
 	get(t, n.Client, "/kv/app/color", 200, `"value":"green"`, `"flags":42`, `"author":"bootstrap"`)
 	get(t, n.Client, "/kv/app/binary?raw=true", 200, "\x00\xff\x01")
 	get(t, n.Client, "/kv/app/ttl", 200, `"expires_in"`)
-	get(t, n.Client, "/kv/other?raw=true", 200, largeValue)
+	get(t, n.Client, "/kv/large/early?raw=true", 200, largeValue)
+	get(t, n.Client, "/kv/large/late?raw=true", 200, largeValue)
+	set, err := n.Read(testkit.Context(t), "bulk/set", "")
+	require.NoError(t, err)
+	// Only the writes of a bulk entry share their index.
+	get(t, n.Client, "/kv/bulk/sum", 200, `"value":"5"`, fmt.Sprintf(`"modify_index":%d,`, set.ModifyIndex))
 	lock, err := n.Read(testkit.Context(t), "app/lock", "")
 	require.NoError(t, err)
 	require.NotEmpty(t, lock.Session)
@@ -192,7 +204,10 @@ func (f fixture) checkState(t *testing.T, n *harness.Node) {
 func TestDataDirectoriesOpen(t *testing.T) {
 	forEachFixture(t, func(t *testing.T, f fixture) {
 		c, n := f.cluster(t)
-		require.NoError(t, harness.Shell("tar -xzof %q -C %q", f.path("data.tar.gz"), n.Dir))
+		f.unpack(t, n)
+		blobs, err := filepath.Glob(filepath.Join(n.DataDir, "engine/*/*.blob"))
+		require.NoError(t, err)
+		require.NotEmpty(t, blobs)
 		n.Start()
 		n.WaitReady(testkit.Timeout)
 		f.checkState(t, n)
@@ -208,6 +223,19 @@ func TestDataDirectoriesOpen(t *testing.T) {
 		testkit.Until(t, "the host's lease", func() bool {
 			return strings.Contains(host.Log(1<<16), "the host is in the catalog")
 		})
+	})
+}
+
+// The node of a fixture has stopped cleanly, so its next start applies no old entry. Without its
+// engine it must restore the snapshot and replay the log.
+func TestLogsAreReplayed(t *testing.T) {
+	forEachFixture(t, func(t *testing.T, f fixture) {
+		_, n := f.cluster(t)
+		f.unpack(t, n)
+		require.NoError(t, os.RemoveAll(filepath.Join(n.DataDir, "engine")))
+		n.Start()
+		n.WaitReady(testkit.Timeout)
+		f.checkState(t, n)
 	})
 }
 

@@ -8,10 +8,12 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/internal/security/login/logintest"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -32,16 +34,35 @@ func TestWriteFixtures(t *testing.T) {
 	}
 }
 
+// send requires that a request succeeds. header holds names and values alternately.
+func send(t *testing.T, c *harness.Client, method, target, body string, header ...string) *harness.Response {
+	t.Helper()
+	response, err := c.Do(testkit.Context(t), method, target, []byte(body), header...)
+	require.NoError(t, err)
+	require.NoError(t, response.Want(200))
+	return response
+}
+
+// signInAndOut logs a sign-out from the console. checkState cannot test its effect, because the
+// cookie expires after some hours anyway.
+func signInAndOut(t *testing.T, n *harness.Node) {
+	t.Helper()
+	browser := n.As("")
+	defer browser.CloseIdle()
+	signedIn := send(t, browser, "POST", "/ui/sign-in", "secret="+management, api.FormHeader, "page")
+	cookie, _, _ := strings.Cut(signedIn.Header.Get("Set-Cookie"), ";")
+	send(t, browser, "GET", "/ui/keys", "", "Cookie", cookie)
+	send(t, browser, "POST", "/ui/sign-out", "", api.FormHeader, "page", "Cookie", cookie)
+	refused, err := browser.Do(testkit.Context(t), "GET", "/ui/keys", nil, "Cookie", cookie)
+	require.NoError(t, err)
+	require.NoError(t, refused.Want(401))
+}
+
 func (f fixture) write(t *testing.T) {
 	t.Helper()
 	require.NoError(t, os.MkdirAll(string(f), 0o755))
 	c, n := f.cluster(t)
 	konsul := func(args ...string) string { return f.konsul(t, n, args...) }
-	put := func(c *harness.Client, target, body string) {
-		response, err := c.Do(testkit.Context(t), "PUT", target, []byte(body))
-		require.NoError(t, err)
-		require.NoError(t, response.Want(200))
-	}
 	if f.keyFile() != "" {
 		konsul("keygen", f.keyFile())
 	}
@@ -53,22 +74,23 @@ func (f fixture) write(t *testing.T) {
 	konsul("kv", "put", "app/color", "blue")
 	konsul("kv", "put", "app/deleted", "gone")
 	konsul("kv", "put", "app/ttl", "v", "--ttl", "24h")
-	put(n.Client, "/kv/app/binary", "\x00\xff\x01")
+	send(t, n.Client, "PUT", "/kv/app/binary", "\x00\xff\x01")
+	konsul("kv", "put", "large/early", largeValue)
 	session := konsul("session", "create", "--name", "holder", "--ttl", "24h", "--behavior", "delete")
 	konsul("kv", "put", "app/lock", "held", "--acquire", session)
 	konsul("service", "register", "web", "--address", "192.0.2.1", "--port", "8080", "--tag", "primary",
 		"--meta", "zone=a", "--check-ttl", "24h")
-	put(n.Client, "/acl/policies/app", `{"rules":{"keys":{"app/":"read"}}}`)
+	send(t, n.Client, "PUT", "/acl/policies/app", `{"rules":{"keys":{"app/":"read"}}}`)
 	konsul("acl", "token", "create", "--id", "app", "--policy", "app", "--expires-in", "720h",
 		"--out", f.path("app.token"))
 	rule, err := json.Marshal(apitest.LoginRule(logintest.New(), "app"))
 	require.NoError(t, err)
-	put(n.Client, "/acl/login-rules/ci", string(rule))
+	send(t, n.Client, "PUT", "/acl/login-rules/ci", string(rule))
 	konsul("acl", "token", "create", "--id", "revoked", "--policy", "app")
 
 	hostDir := t.TempDir()
 	host := startHost(t, c, hostDir)
-	put(host.Client, "/v1/agent/service/register", `{"Name":"db","Port":5432,"Check":{"TTL":"24h"}}`)
+	send(t, host.Client, "PUT", "/v1/agent/service/register", `{"Name":"db","Port":5432,"Check":{"TTL":"24h"}}`)
 	testkit.Eventually(t, "the host's instance", func() error {
 		response, err := n.Get(t.Context(), "/services/db")
 		require.NoError(t, err)
@@ -81,8 +103,11 @@ func (f fixture) write(t *testing.T) {
 	require.NotNil(t, index)
 	konsul("cluster", "snapshot")
 	konsul("kv", "put", "app/color", "green", "--flags", "42")
-	konsul("kv", "put", "other", largeValue)
+	konsul("kv", "put", "large/late", largeValue)
 	konsul("kv", "delete", "app/deleted")
+	send(t, n.Client, "POST", "/bulk",
+		`{"ops":[{"op":"set","key":"bulk/set","value":"v"},{"op":"add","key":"bulk/sum","delta":5}]}`)
+	signInAndOut(t, n)
 	konsul("acl", "token", "delete", "revoked") // leaves a marker
 	konsul("service", "check", "web", "ttl", "--status", "warning", "--output", "slow")
 	konsul("backup", "save", f.path("increment.snap"), "--since", index[1])
