@@ -13,8 +13,10 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -167,6 +169,79 @@ var golden = map[string]struct {
 		Replaces:   []string{"t-0"},
 		JwtHash:    1 << 63,
 		ClaimsHash: 5}},
+	"acl-delete-policy": {nil, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_DELETE_POLICY, Id: "app"}},
+	"acl-delete-token":  {nil, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: "t-1"}},
+	"acl-delete-rule":   {nil, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_DELETE_LOGIN_RULE, Id: "ci"}},
+	"acl-reset":         {nil, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_RESET, Id: "r-1"}},
+	"acl-bootstrap": {
+		nil, command.Type_TYPE_ACL,
+		&command.Acl{Step: command.Acl_BOOTSTRAP, Id: "t-0", Sha256: someHash, GivenSecret: true},
+	},
+	"acl-rotate-token": {
+		nil, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_ROTATE_TOKEN, Id: "t-1", Sha256: someHash},
+	},
+	"acl-update-token": {
+		nil, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_UPDATE_TOKEN, Id: "t-1", Policies: []string{"app"}},
+	},
+	"acl-sign-out": {nil, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_SIGN_OUT, Id: "t-1", SignIn: 18e17}},
+	"bulk": {nil, command.Type_TYPE_BULK, &command.Bulk{Parts: []*command.Txn{
+		{Then: []*command.Op{set("a", "1")}},
+		{},
+		{Then: []*command.Op{{Kind: command.Op_ADD, Key: []byte("b"), Delta: -2}}},
+	}}},
+	"batch": {&command.Header{Operator: true, StatedName: "alice"}, command.Type_TYPE_BATCH, &command.Batch{
+		Expect: []*command.Expect{{Node: "n1", ModifyIndex: 7}},
+		Parts: []*command.Part{
+			{Txn: &command.Txn{Then: []*command.Op{set("k", "v")}, Message: "why", Undoes: 5}},
+			{NodeDelete: &command.NodeDelete{Id: "n1"}},
+		},
+		UseReserve: true,
+	}},
+	"node-set":    {nil, command.Type_TYPE_NODE_SET, &record.Node{Id: "n1", Name: "n1", Address: "10.0.0.1"}},
+	"node-delete": {nil, command.Type_TYPE_NODE_DELETE, &command.NodeDelete{Id: "n1"}},
+	"user-event": {
+		nil, command.Type_TYPE_USER_EVENT, &command.UserEvent{Id: "e-1", Name: "deploy", Payload: []byte("v2")},
+	},
+	"format-raise":   {nil, command.Type_TYPE_FORMAT_RAISE, &command.FormatRaise{Format: logformat.First}},
+	"backup-marker":  {nil, command.Type_TYPE_BACKUP_MARKER, &command.BackupMarker{Random: 7}},
+	"history-drop":   {nil, command.Type_TYPE_HISTORY_DROP, &command.HistoryDrop{Prefix: []byte("p/")}},
+	"lock-delay-end": {nil, command.Type_TYPE_LOCK_DELAY_END, &command.LockDelayEnd{Key: []byte("l"), Prefix: true}},
+	"restore-begin": {
+		nil, command.Type_TYPE_RESTORE, &command.Restore{Step: command.Restore_BEGIN, Id: "r-1", Node: "n1"},
+	},
+	"restore-chunk": {
+		nil, command.Type_TYPE_RESTORE,
+		&command.Restore{Step: command.Restore_CHUNK, Id: "r-1", Seq: 1, Data: []byte{0}},
+	},
+	"restore-commit": {
+		nil, command.Type_TYPE_RESTORE,
+		&command.Restore{Step: command.Restore_COMMIT, Id: "r-1", Chunks: 2, Sha256: someHash, Index: 1 << 32},
+	},
+	"restore-abort": {nil, command.Type_TYPE_RESTORE, &command.Restore{Step: command.Restore_ABORT, Id: "r-1"}},
+}
+
+var someHash = bytes.Repeat([]byte{9}, 32)
+
+func TestEveryKindOfEntryIsGolden(t *testing.T) {
+	covered := map[protoreflect.Enum]bool{}
+	for _, g := range golden {
+		covered[g.typ] = true
+		switch m := g.msg.(type) {
+		case *command.Acl:
+			covered[m.Step] = true
+		case *command.Restore:
+			covered[m.Step] = true
+		}
+	}
+	for _, unspecified := range []protoreflect.Enum{command.Type(0), command.Acl_Step(0), command.Restore_Step(0)} {
+		values := unspecified.Descriptor().Values()
+		for i := range values.Len() {
+			kind := unspecified.Type().New(values.Get(i).Number())
+			if kind != unspecified && !covered[kind] {
+				t.Errorf("%s has no golden entry: add one, and run the tests with -update", values.Get(i).FullName())
+			}
+		}
+	}
 }
 
 func TestGoldenEntries(t *testing.T) {
