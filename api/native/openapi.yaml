@@ -1851,7 +1851,8 @@ components:
       required: true
       description: |
         The rest of the path, percent-decoded once: 1 to 4,096 bytes. A key may have slashes, and `a/b` is the same
-        key as `a%2Fb`. The node does not normalize the path.
+        key as `a%2Fb`. The node does not normalize the path. If a library or a proxy does, as with `a//b`, send the
+        key as a parameter instead: `/kv/?key=a//b`.
       schema: {type: string, minLength: 1}
     ServiceName: {name: name, in: path, required: true, schema: {$ref: "#/components/schemas/Name"}, description: The service.}
     SessionId: {name: session, in: path, required: true, schema: {type: string}, description: The id of the session.}
